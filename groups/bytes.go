@@ -6,37 +6,37 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// A group knows at any time what it takes, so that nothing has to be counted for a commit or a
-// heartbeat: memberBytes, and the sums in offsets and in the consumer group, follow each change.
+// Memory usage is tracked incrementally, so that a commit or a heartbeat does not have to recount
+// it. Every change updates memberBytes or the sums in offsets and in the consumer group.
 
-// What may always be kept, however full the server is, by who has less: a member that says a little
-// more when it joins again, a text beside an offset.
+// An existing member, and the metadata of an existing offset, may grow to these sizes even when the
+// memory limit is reached.
 const (
 	memberBytesFree   = 1024
 	metadataBytesFree = 64
 )
 
-// fullError is a refusal for want of memory, as the Kafka error of which clients tell their users
-// best: one that they know in the answer to that request, and do not repeat the request for.
-type fullError struct{ kind, reason error }
+// memoryError is a rejection at the memory limit. kind is the Kafka error to send. It is chosen per
+// request so that clients recognize it and report it to the application instead of retrying.
+type memoryError struct{ kind, reason error }
 
-func refuseAs(kind, reason error) error {
+func asMemoryError(kind, reason error) error {
 	if reason == nil {
 		return nil
 	}
-	return &fullError{kind, reason}
+	return &memoryError{kind, reason}
 }
 
-// Error is the reason alone.
-func (e *fullError) Error() string { return e.reason.Error() }
+// Error returns the text of the reason, without the Kafka error.
+func (e *memoryError) Error() string { return e.reason.Error() }
 
-// Unwrap returns both.
-func (e *fullError) Unwrap() []error { return []error{e.kind, e.reason} }
+// Unwrap returns the Kafka error and the reason.
+func (e *memoryError) Unwrap() []error { return []error{e.kind, e.reason} }
 
-// Memory is what the group takes.
+// Memory returns the group's memory usage.
 func (g *group) Memory() memory.Usage {
 	u := memory.Usage{
-		Kept: memory.Group + memory.Text(len(g.id)) + g.offsets.bytes() + g.underWay,
+		Kept: memory.Group + memory.Text(len(g.id)) + g.offsets.bytes() + g.inFlightBytes,
 		Live: g.memberBytes + int64(len(g.pending))*memory.PendingMember,
 	}
 	if g.consumers != nil {
@@ -48,14 +48,14 @@ func (g *group) Memory() memory.Usage {
 	return u
 }
 
-// weigh brings the group's sum up to date after a change of the member.
-func (g *classicGroup) weigh(m *member) {
+// updateSize updates memberBytes after m has changed.
+func (g *classicGroup) updateSize(m *member) {
 	g.memberBytes -= m.bytes
-	m.bytes = m.weight()
+	m.bytes = m.size()
 	g.memberBytes += m.bytes
 }
 
-func (m *member) weight() int64 {
+func (m *member) size() int64 {
 	n := memory.Member + memory.Text(len(m.id)) + memory.Text(len(m.clientID)) +
 		memory.Text(len(m.clientHost)) + memory.Text(len(m.assignment)) + protocolBytes(m.protocols)
 	if m.instanceID != nil {
@@ -72,24 +72,24 @@ func protocolBytes(protocols []Protocol) int64 {
 	return n
 }
 
-// claimJoin makes sure of the memory for what a member brings. One that is there may join again
-// with as much as it has.
-func (g *group) claimJoin(fx *effects, c *joinCall) error {
+// reserveJoin reserves memory for a joining member. An existing member needs none unless it grows.
+func (g *group) reserveJoin(fx *effects, c *joinCall) error {
 	wants := memory.Member + protocolBytes(c.Protocols)
 	more := memory.Usage{Live: wants - g.allowance(c.MemberID, c.InstanceID)}
-	return refuseAs(ErrGroupMaxSizeReached, fx.Grow(g, more))
+	return asMemoryError(ErrGroupMaxSizeReached, fx.Grow(g, more))
 }
 
-// claimHeartbeat is claimJoin for a member whose partitions are assigned by the server.
-func (g *group) claimHeartbeat(fx *effects, r *consumer.HeartbeatRequest) error {
+// reserveHeartbeat reserves memory for a member that uses the consumer protocol.
+func (g *group) reserveHeartbeat(fx *effects, r *consumer.HeartbeatRequest) error {
 	if r.MemberEpoch < 0 {
-		return nil // it leaves
+		return nil // the member is leaving
 	}
 	more := memory.Usage{Live: r.Bytes() - g.allowance(r.MemberID, r.InstanceID)}
-	return refuseAs(ErrGroupMaxSizeReached, fx.Grow(g, more))
+	return asMemoryError(ErrGroupMaxSizeReached, fx.Grow(g, more))
 }
 
-// allowance is what a member may take without asking: 0 if the group does not know it.
+// allowance returns the memory that a member may use without a reservation, or 0 for an unknown
+// member.
 func (g *group) allowance(memberID string, instanceID *string) int64 {
 	if g.consumers != nil {
 		if has := g.consumers.MemberBytes(memberID, instanceID); has > 0 {
@@ -104,9 +104,8 @@ func (g *group) allowance(memberID string, instanceID *string) int64 {
 	return max(m.bytes, memory.Member+memberBytesFree)
 }
 
-// claimAssignments makes sure of the memory for what the leader assigns. Who has been assigned as
-// much before may have it again.
-func (g *group) claimAssignments(fx *effects, given []Assignment) error {
+// reserveAssignments reserves memory for the growth of the members' assignments.
+func (g *group) reserveAssignments(fx *effects, given []Assignment) error {
 	more := int64(0)
 	for i := range given {
 		if m := g.byID[given[i].MemberID]; m != nil {
@@ -116,7 +115,7 @@ func (g *group) claimAssignments(fx *effects, given []Assignment) error {
 	return fx.Grow(g, memory.Usage{Live: more})
 }
 
-// recordBytes is what records take until they are on the disk.
+// recordBytes returns the memory that records use while their write is in flight.
 func recordBytes(records []coordinator.Record) int64 {
 	n := int64(len(records)) * memory.UnderWay
 	for i := range records {
@@ -125,17 +124,17 @@ func recordBytes(records []coordinator.Record) int64 {
 	return n
 }
 
-// bytes is what the offsets take, those of open transactions and those on their way included.
+// bytes returns the memory of the offsets, including open transactions and in-flight commits.
 func (o *offsets) bytes() int64 {
 	n := o.kept + memory.Map(len(o.byTopic), memory.OffsetTopic) +
-		memory.Map(len(o.undecided), memory.UndecidedOffset)
+		memory.Map(len(o.inFlight), memory.UndecidedOffset)
 	for _, held := range o.open.byProducer {
 		n += memory.OpenTransaction + memory.Map(len(held), memory.OpenOffset)
 	}
 	return n
 }
 
-// offsetTopicBytes is what the offsets of one topic take without their texts.
+// offsetTopicBytes returns the memory of one topic's offsets, without their metadata strings.
 func offsetTopicBytes(topic string, partitions int) int64 {
 	if partitions == 0 {
 		return 0

@@ -2,15 +2,15 @@ package groups
 
 import "github.com/chronosdb/chronosdb/groups/memory"
 
-// checkMemory compares the account with a sum over all that the coordinator keeps. Every story ends
-// with it, and the models do it after each step.
-func (w *world) checkMemory() {
+// checkMemory compares the memory account with a recount of all groups. It runs at the end of every
+// test, and after each step of the model tests.
+func (w *harness) checkMemory() {
 	w.T.Helper()
 	w.Settle()
 	var want memory.Usage
 	for id, g := range w.groups() {
-		if got, sum := g.Memory().Total(), weigh(g); got != sum {
-			w.T.Fatalf("group %q says that it takes %d bytes, and takes %d: %+v", id, got, sum, g)
+		if got, sum := g.Memory().Total(), recountMemory(g); got != sum {
+			w.T.Fatalf("group %q reports %d bytes, but a recount gives %d: %+v", id, got, sum, g)
 		}
 		want = want.Plus(g.Memory())
 	}
@@ -19,17 +19,17 @@ func (w *world) checkMemory() {
 	}
 }
 
-// weigh adds up what a group takes, without any sum that the group keeps. The part of a consumer
-// group is looked at by the model of its package.
-func weigh(g *group) int64 {
+// recountMemory computes a group's memory without its running sums. The model test of package
+// consumer checks the sums of consumer groups.
+func recountMemory(g *group) int64 {
 	n := memory.Group + memory.Text(len(g.id)) + int64(len(g.pending))*memory.PendingMember +
 		memory.Map(len(g.offsets.byTopic), memory.OffsetTopic) +
-		memory.Map(len(g.offsets.undecided), memory.UndecidedOffset)
-	if g.undecided > 0 {
-		n += g.underWay // what is written is forgotten
+		memory.Map(len(g.offsets.inFlight), memory.UndecidedOffset)
+	if g.inFlight > 0 {
+		n += g.inFlightBytes // in-flight records are not available for a recount
 	}
 	for _, m := range g.members {
-		n += m.weight()
+		n += m.size()
 	}
 	for topic, partitions := range g.offsets.byTopic {
 		n += memory.MapHeader + memory.Text(len(topic)) + memory.Map(len(partitions), memory.Offset)

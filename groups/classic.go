@@ -21,43 +21,44 @@ type classicGroup struct {
 	// protocolType is empty in a group that never had members.
 	protocolType string
 	protocol     string // chosen for the generation; empty without members
-	leader       string // member id; empty without members
+	leader       string // member ID; empty without members
 
-	members   []*member          // in the order of joining, so that elections are repeatable
-	byID      map[string]*member // the same members
-	static    map[string]*member // those with an instance id, by it
+	members   []*member          // in join order, so that the choice of leader is deterministic
+	byID      map[string]*member // members by member ID
+	static    map[string]*member // static members by instance ID
 	supported map[string]int     // protocol name -> members that support it
-	joining   int                // members parked in a join
-	unsynced  int                // members whose flag unsynced is set
-	// pending holds the ids handed out with ErrMemberIDRequired, and until when.
+	joining   int                // members waiting for a JoinGroup response
+	unsynced  int                // members that have yet to send SyncGroup
+	// pending maps the member IDs returned with ErrMemberIDRequired to their expiry times.
 	pending map[string]time.Time
 
 	joinDeadline time.Time // end of PreparingRebalance, or zero
-	syncDeadline time.Time // when members that did not sync are given up, or zero
+	syncDeadline time.Time // when unsynced members are removed, or zero
 	initial      initialDelay
 
-	// storing: the leader's assignment of this generation is on its way to the disk.
+	// storing means that the write of this generation's assignment is in flight.
 	storing bool
-	// memberBytes is what the members take together.
+	// memberBytes is the memory used by all members.
 	memberBytes int64
 }
 
-// initialDelay is the waiting time of a group's first rebalance.
+// initialDelay is the state of the initial rebalance delay (group.initial.rebalance.delay.ms).
 type initialDelay struct {
 	on        bool
-	memberNew bool          // somebody joined since the delay was set
-	delay     time.Duration // the present delay
-	left      time.Duration // how much more may follow
+	memberNew bool          // a member joined during the current delay
+	delay     time.Duration // length of the current delay
+	left      time.Duration // remaining budget for extensions
 }
 
 func (g *classicGroup) transition(to State, now clock.UnixMs) {
-	invariant.Check(to.mayFollow(g.state), "group %q goes from %v to %v", g.id, g.state, to)
+	invariant.Check(to.mayFollow(g.state), "group %q: illegal transition from %v to %v", g.id, g.state,
+		to)
 	g.state = to
 	g.stateSince = now
 }
 
-// supports says whether a member with these protocols fits in: in an empty group any
-// does, else it must share at least one with all members (supportsProtocols).
+// supports reports whether a member with these protocols can join. An empty group accepts any
+// protocol. Otherwise all members must support at least one of them (Kafka's supportsProtocols).
 func (g *classicGroup) supports(protocolType string, protocols []Protocol) bool {
 	if g.state == Empty {
 		return protocolType != "" && len(protocols) > 0
@@ -73,9 +74,9 @@ func (g *classicGroup) supports(protocolType string, protocols []Protocol) bool 
 	return false
 }
 
-// selectProtocol holds the vote: each member names its favourite among the protocols
-// that all support, the most votes win, and among equals the one an earlier member
-// named first, so that the outcome does not depend on chance.
+// selectProtocol chooses the protocol of the generation. Each member votes for its first preference
+// among the protocols that all members support. A tie goes to the vote of the earliest member,
+// which keeps the result deterministic.
 func (g *classicGroup) selectProtocol() string {
 	candidates := make(map[string]bool)
 	for name, n := range g.supported {
@@ -111,7 +112,7 @@ func (g *classicGroup) countProtocols(m *member, by int) {
 	}
 }
 
-// add takes a member in. The first one sets the protocol type and leads.
+// add adds a member. The first member sets the protocol type and becomes the leader.
 func (g *classicGroup) add(m *member, protocolType string) {
 	invariant.Check(g.byID[m.id] == nil, "group %q: member %q added twice", g.id, m.id)
 	if len(g.members) == 0 {
@@ -126,15 +127,15 @@ func (g *classicGroup) add(m *member, protocolType string) {
 		g.static[*m.instanceID] = m
 	}
 	g.countProtocols(m, 1)
-	g.weigh(m)
+	g.updateSize(m)
 	delete(g.pending, m.id)
 }
 
-// remove takes a member out; its parked requests are answered with ErrUnknownMember,
-// so that a client that is still there joins anew.
+// remove removes a member. Its waiting requests fail with ErrUnknownMember, which makes a live
+// client join again.
 func (g *classicGroup) remove(fx *effects, m *member) {
-	g.answerJoin(fx, m, JoinResponse{Err: ErrUnknownMember, Generation: -1})
-	g.answerSync(fx, m, SyncResponse{Err: ErrUnknownMember})
+	g.respondJoin(fx, m, JoinResponse{Err: ErrUnknownMember, Generation: -1})
+	g.respondSync(fx, m, SyncResponse{Err: ErrUnknownMember})
 	g.setUnsynced(m, false)
 	for i := range g.members {
 		if g.members[i] == m {
@@ -156,32 +157,32 @@ func (g *classicGroup) remove(fx *effects, m *member) {
 	}
 }
 
-// rename gives a static member that came back its new id. Whoever still waits under
-// the old one is fenced.
+// rename gives a restarted static member its new member ID. Requests that wait under the old ID are
+// fenced.
 func (g *classicGroup) rename(fx *effects, m *member, id string) {
-	g.answerJoin(fx, m, JoinResponse{Err: ErrFencedInstanceID, Generation: -1, MemberID: m.id})
-	g.answerSync(fx, m, SyncResponse{Err: ErrFencedInstanceID})
+	g.respondJoin(fx, m, JoinResponse{Err: ErrFencedInstanceID, Generation: -1, MemberID: m.id})
+	g.respondSync(fx, m, SyncResponse{Err: ErrFencedInstanceID})
 	delete(g.byID, m.id)
 	if g.leader == m.id {
 		g.leader = id
 	}
 	m.id = id
 	g.byID[id] = m
-	g.weigh(m)
+	g.updateSize(m)
 }
 
-// park keeps the reply of a join until the rebalance is over. A join of the same
-// member that is parked already belongs to a connection the client has given up; it
-// is told to come back, so that every request gets its one answer.
+// park holds a JoinGroup response until the join phase completes. If the member already has a
+// parked join, the client has abandoned that connection. The old join then fails with
+// ErrRebalanceInProgress, so that every request gets exactly one response.
 func (g *classicGroup) park(fx *effects, m *member, reply func(JoinResponse)) {
-	g.answerJoin(fx, m, JoinResponse{
+	g.respondJoin(fx, m, JoinResponse{
 		Err: ErrRebalanceInProgress, Generation: -1, MemberID: m.id,
 	})
 	m.join = reply
 	g.joining++
 }
 
-func (g *classicGroup) answerJoin(fx *effects, m *member, r JoinResponse) bool {
+func (g *classicGroup) respondJoin(fx *effects, m *member, r JoinResponse) bool {
 	reply := m.join
 	if reply == nil {
 		return false
@@ -192,7 +193,7 @@ func (g *classicGroup) answerJoin(fx *effects, m *member, r JoinResponse) bool {
 	return true
 }
 
-func (g *classicGroup) answerSync(fx *effects, m *member, r SyncResponse) bool {
+func (g *classicGroup) respondSync(fx *effects, m *member, r SyncResponse) bool {
 	reply := m.sync
 	if reply == nil {
 		return false
@@ -221,7 +222,7 @@ func (g *classicGroup) allJoined() bool {
 	return g.joining == len(g.members) && len(g.pending) == 0
 }
 
-// rebalanceTimeout is the longest any member asks for.
+// rebalanceTimeout returns the largest rebalance timeout of the members.
 func (g *classicGroup) rebalanceTimeout() time.Duration {
 	var longest time.Duration
 	for _, m := range g.members {
@@ -230,9 +231,9 @@ func (g *classicGroup) rebalanceTimeout() time.Duration {
 	return longest
 }
 
-// check finds the member a request speaks for. An instance id that meanwhile belongs
-// to another member id fences the request (validateMember).
-func (g *classicGroup) check(memberID string, instanceID *string) (*member, error) {
+// validateMember returns the member that sent a request. The request is fenced if its instance ID
+// belongs to another member ID.
+func (g *classicGroup) validateMember(memberID string, instanceID *string) (*member, error) {
 	if instanceID != nil {
 		switch m := g.static[*instanceID]; {
 		case m == nil:
@@ -248,7 +249,7 @@ func (g *classicGroup) check(memberID string, instanceID *string) (*member, erro
 	return m, nil
 }
 
-// joinedMembers is what the leader has to know.
+// joinedMembers returns the members and subscriptions for the leader's JoinGroup response.
 func (g *classicGroup) joinedMembers() []JoinMember {
 	all := make([]JoinMember, len(g.members))
 	for i, m := range g.members {
@@ -259,8 +260,8 @@ func (g *classicGroup) joinedMembers() []JoinMember {
 	return all
 }
 
-// joined answers a member with the generation it is in.
-func (g *classicGroup) joined(m *member) JoinResponse {
+// joinResponse builds the JoinGroup response of the current generation for m.
+func (g *classicGroup) joinResponse(m *member) JoinResponse {
 	r := JoinResponse{
 		Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol,
 		Leader: g.leader, MemberID: m.id,

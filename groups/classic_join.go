@@ -9,58 +9,59 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// joinCall is a join on its way through the group: the request with its protocols
-// already copied, and the reply.
+// joinCall is a JoinGroup request with its reply callback. Its protocols have been copied out of
+// the request buffer.
 type joinCall struct {
 	JoinRequest
 	reply func(JoinResponse)
 }
 
-func (c *joinCall) refuse(fx *effects, memberID string, err error) {
+func (c *joinCall) reject(fx *effects, memberID string, err error) {
 	fx.Answer(func() {
 		c.reply(JoinResponse{Err: err, Generation: -1, MemberID: memberID})
 	})
 }
 
-// checkJoin refuses what no group could accept, before any group is looked up.
+// checkJoin validates a request independently of any group.
 func (o *Options) checkJoin(r *JoinRequest) error {
 	if err := checkGroupID(r.GroupID); err != nil {
 		return err
 	}
 	if r.SessionTimeout < o.SessionTimeoutMin || r.SessionTimeout > o.SessionTimeoutMax {
-		return fmt.Errorf("session timeout %v, allowed are %v to %v: %w",
+		return fmt.Errorf("session timeout %v is outside the allowed range of %v to %v: %w",
 			r.SessionTimeout, o.SessionTimeoutMin, o.SessionTimeoutMax, ErrInvalidSessionTimeout)
 	}
 	if r.InstanceID != nil && len(*r.InstanceID) > instanceIDBytesMax {
-		return fmt.Errorf("group instance id of %d bytes, allowed are %d: %w",
+		return fmt.Errorf("group instance ID has %d bytes, but the limit is %d: %w",
 			len(*r.InstanceID), instanceIDBytesMax, ErrLimit)
 	}
 	bytes := 0
 	for i := range r.Protocols {
 		bytes += len(r.Protocols[i].Name) + len(r.Protocols[i].Metadata)
 		if len(r.Protocols[i].Name) > storedStringBytesMax {
-			return fmt.Errorf("protocol name of %d bytes: %w", len(r.Protocols[i].Name), ErrLimit)
+			return fmt.Errorf("protocol name of %d bytes is too long: %w", len(r.Protocols[i].Name),
+				ErrLimit)
 		}
 	}
 	if bytes > o.MemberBytesMax {
-		return fmt.Errorf("subscriptions of %d bytes, allowed are %d for one member: %w",
+		return fmt.Errorf("subscriptions have %d bytes, but the limit is %d per member: %w",
 			bytes, o.MemberBytesMax, ErrLimit)
 	}
 	if max(len(r.ProtocolType), len(r.ClientID), len(r.ClientHost)) > storedStringBytesMax {
-		return fmt.Errorf("protocol type, client id or host above %d bytes: %w",
+		return fmt.Errorf("protocol type, client ID or host exceeds %d bytes: %w",
 			storedStringBytesMax, ErrLimit)
 	}
 	return nil
 }
 
-// join is the JoinGroup transition (classicGroupJoinToClassicGroup).
+// join handles JoinGroup for a group of any type (Kafka's classicGroupJoinToClassicGroup).
 func (g *group) join(fx *effects, c *joinCall) {
 	fx.Touch(g)
 	if c.RebalanceTimeout <= 0 {
 		c.RebalanceTimeout = c.SessionTimeout
 	}
-	if err := g.claimJoin(fx, c); err != nil {
-		c.refuse(fx, c.MemberID, err)
+	if err := g.reserveJoin(fx, c); err != nil {
+		c.reject(fx, c.MemberID, err)
 		return
 	}
 	if g.joinConsumers(fx, c) {
@@ -68,20 +69,19 @@ func (g *group) join(fx *effects, c *joinCall) {
 	}
 	switch {
 	case g.state == Dead:
-		// The group's tombstones are on their way; a moment later a new group of that
-		// name can be made.
-		c.refuse(fx, c.MemberID, ErrCoordinatorNotAvailable)
+		// The group is being deleted. The client's retry can create a new group with this ID.
+		c.reject(fx, c.MemberID, ErrCoordinatorNotAvailable)
 	case g.shares != nil:
-		c.refuse(fx, "", fmt.Errorf("group %s is a share group: %w", g.id, ErrInconsistentGroupProtocol))
+		c.reject(fx, "", fmt.Errorf("group %s is a share group: %w", g.id, ErrInconsistentGroupProtocol))
 	case !g.hasRoomFor(c):
 		if m := g.byID[c.MemberID]; m != nil {
 			g.remove(fx, m)
 		}
 		delete(g.pending, c.MemberID)
-		c.refuse(fx, "", ErrGroupMaxSizeReached)
+		c.reject(fx, "", ErrGroupMaxSizeReached)
 		g.maybeCompleteJoin(fx)
 	case !g.supports(c.ProtocolType, c.Protocols):
-		c.refuse(fx, c.MemberID, ErrInconsistentGroupProtocol)
+		c.reject(fx, c.MemberID, ErrInconsistentGroupProtocol)
 	case c.MemberID == "" && c.InstanceID != nil:
 		g.joinStatic(fx, c)
 	case c.MemberID == "":
@@ -91,9 +91,9 @@ func (g *group) join(fx *effects, c *joinCall) {
 	}
 }
 
-// hasRoomFor applies the bound on members. While a rebalance collects members, those
-// that joined count, so that the slowest are left out; afterwards all members do
-// (acceptJoiningMember, which refuses also a static member that comes back).
+// hasRoomFor enforces the maximum group size. During the join phase only the members that have
+// rejoined count, so the slowest members are left out. At other times all members count. Unlike
+// Kafka's acceptJoiningMember, it accepts a restarted static member into a full group.
 func (g *classicGroup) hasRoomFor(c *joinCall) bool {
 	limit := g.env.o.GroupMaxSize
 	m := g.memberOf(c.MemberID, c.InstanceID)
@@ -107,7 +107,8 @@ func (g *classicGroup) hasRoomFor(c *joinCall) bool {
 	}
 }
 
-// memberOf returns the member of that id, or else of that instance id; nil if there is none.
+// memberOf looks up a member by member ID and then by instance ID. It returns nil if neither is
+// known.
 func (g *classicGroup) memberOf(memberID string, instanceID *string) *member {
 	if m := g.byID[memberID]; m != nil || instanceID == nil {
 		return m
@@ -115,28 +116,27 @@ func (g *classicGroup) memberOf(memberID string, instanceID *string) *member {
 	return g.static[*instanceID]
 }
 
-// joinDynamic admits a client without an id. It first only gets one, if it can come
-// back with it: were the answer lost, a member nobody speaks for would hold up the
-// rebalance (KIP-394).
+// joinDynamic handles a join without a member ID. A client that supports KIP-394 only receives an
+// ID and must join again with it. Otherwise a lost response would leave a member without a client,
+// which would delay the rebalance.
 func (g *classicGroup) joinDynamic(fx *effects, c *joinCall) {
 	id := g.env.newMemberID(c.ClientID)
 	if !c.RequireKnownMember {
 		g.addAndRebalance(fx, c, id)
 		return
 	}
-	// Kafka does not bound the pending ones; each costs memory until its time is
-	// up, so here they count against the size of the group.
+	// Kafka does not limit pending members. They use memory until they expire, so the maximum group
+	// size applies to them too.
 	if len(g.pending) >= g.env.o.GroupMaxSize {
-		c.refuse(fx, "", ErrGroupMaxSizeReached)
+		c.reject(fx, "", ErrGroupMaxSizeReached)
 		return
 	}
 	g.pending[id] = fx.Now.Add(min(c.SessionTimeout, consumer.FirstSilenceMax))
-	c.refuse(fx, id, ErrMemberIDRequired)
+	c.reject(fx, id, ErrMemberIDRequired)
 }
 
-// joinStatic admits a client that names its instance but no member id: it has just
-// started, either for the first time or in place of the process that had the instance
-// id before (KIP-345).
+// joinStatic handles a join with an instance ID but no member ID. The client is either new or
+// replaces the previous process with that instance ID (KIP-345).
 func (g *classicGroup) joinStatic(fx *effects, c *joinCall) {
 	id := g.env.newMemberID(*c.InstanceID)
 	m := g.static[*c.InstanceID]
@@ -144,7 +144,7 @@ func (g *classicGroup) joinStatic(fx *effects, c *joinCall) {
 		g.addAndRebalance(fx, c, id)
 		return
 	}
-	g.env.log.Info("static member came back", zap.String("group", g.id),
+	g.env.log.Info("static member rejoined", zap.String("group", g.id),
 		zap.String("instance", *c.InstanceID), zap.String("old", m.id), zap.String("new", id))
 	oldLeader, oldTopics := g.leader, g.topicsOfMember(m)
 	g.rename(fx, m, id)
@@ -153,83 +153,83 @@ func (g *classicGroup) joinStatic(fx *effects, c *joinCall) {
 	m.deadline = fx.Now.Add(m.session)
 	switch g.state {
 	case Stable:
-		// Kafka looks at the protocol only. Changed topics would then stay without an
-		// assignment until the next rebalance, so they start one here; owned partitions
-		// and user data, which always change when a process restarts, do not.
+		// Kafka compares only the protocol, which leaves newly subscribed topics unassigned until the
+		// next rebalance. Here a change of topics also starts a rebalance. Owned partitions and user data
+		// are ignored, because they change on every restart.
 		if g.selectProtocol() != g.protocol || !sameTopics(oldTopics, g.topicsOfMember(m)) {
-			g.prepareRebalance(fx, "a static member came back with another subscription")
+			g.prepareRebalance(fx, "a static member rejoined with a different subscription")
 			return
 		}
 		g.storeRenamed(fx, m, c.CanSkipAssignment, oldLeader)
 	case CompletingRebalance:
-		// The leader may be assigning to the old id right now.
-		g.prepareRebalance(fx, "a static member came back during assignment")
+		// The leader may be assigning partitions to the old member ID.
+		g.prepareRebalance(fx, "a static member rejoined during assignment")
 	default:
 		g.maybeCompleteJoin(fx)
 	}
 }
 
-// storeRenamed lets a static member back into its generation without a rebalance, as
-// soon as its new id is durable: after a restart the old one must stay fenced.
+// storeRenamed readmits a static member to its generation without a rebalance. The response waits
+// until the new member ID is durable, because the old ID must stay fenced after a restart.
 func (g *classicGroup) storeRenamed(fx *effects, m *member, canSkip bool, oldLeader string) {
 	id, generation := m.id, g.generation
 	g.container.storeMetadata(fx, nil, func(fx *effects, err error) {
 		if g.state != Stable || g.generation != generation || g.byID[id] != m {
-			return // a rebalance has begun, which will answer the member
+			return // a rebalance has started and will send the response
 		}
 		m.deadline = fx.Now.Add(m.session)
-		r := g.joined(m)
+		r := g.joinResponse(m)
 		switch {
 		case err != nil:
-			// The client comes back without an id and is renamed once more.
+			// The client retries without a member ID and gets another new one.
 			r = JoinResponse{Err: err, Generation: -1}
 		case !canSkip:
-			// An old client would assign anew if it were told that it leads, so it
-			// learns the id that led before, as in Kafka.
+			// An old client would compute a new assignment if it saw itself as the leader. As in Kafka, it
+			// is given the previous leader ID.
 			r.Leader, r.Members = oldLeader, nil
 		default:
 			r.SkipAssignment = m.id == g.leader
 		}
-		g.answerJoin(fx, m, r)
+		g.respondJoin(fx, m, r)
 	})
 }
 
-// joinKnown is a join with a member id: the second step of a dynamic member, a member
-// following a rebalance, or one that wants a rebalance.
+// joinKnown handles a join with a member ID. The sender is a new dynamic member in its second step,
+// or an existing member that takes part in or requests a rebalance.
 func (g *classicGroup) joinKnown(fx *effects, c *joinCall) {
 	if _, ok := g.pending[c.MemberID]; ok && c.InstanceID == nil {
 		g.addAndRebalance(fx, c, c.MemberID)
 		return
 	}
-	m, err := g.check(c.MemberID, c.InstanceID)
+	m, err := g.validateMember(c.MemberID, c.InstanceID)
 	if err != nil {
-		c.refuse(fx, c.MemberID, err)
+		c.reject(fx, c.MemberID, err)
 		return
 	}
 	same := m.matches(c.Protocols)
 	switch {
 	case g.state == CompletingRebalance && same,
 		g.state == Stable && same && m.id != g.leader:
-		// Most likely the answer to its last join was lost: it needs no rebalance to
-		// get another one. The leader of a stable group, however, joins because it
-		// wants one: the topics have changed.
-		r := g.joined(m)
+		// The member probably lost its last JoinGroup response, so resend it without a rebalance. The
+		// leader of a stable group is excluded: it rejoins to request a rebalance when topics have
+		// changed.
+		r := g.joinResponse(m)
 		fx.Answer(func() { c.reply(r) })
 	case g.state == PreparingRebalance, g.state == CompletingRebalance, g.state == Stable:
 		g.update(fx, m, c)
 		g.maybeRebalance(fx, "member "+m.id+" joins: "+c.Reason)
 	default:
-		c.refuse(fx, c.MemberID, ErrUnknownMember)
+		c.reject(fx, c.MemberID, ErrUnknownMember)
 	}
 }
 
-// update takes over what the member says about itself and parks its reply.
+// update copies the protocols and timeouts of a join to the member, and parks the join.
 func (g *classicGroup) update(fx *effects, m *member, c *joinCall) {
 	g.countProtocols(m, -1)
 	m.protocols = c.Protocols
 	g.countProtocols(m, 1)
 	m.session, m.rebalance = c.SessionTimeout, c.RebalanceTimeout
-	g.weigh(m)
+	g.updateSize(m)
 	g.park(fx, m, c.reply)
 }
 
@@ -248,16 +248,16 @@ func (g *classicGroup) addAndRebalance(fx *effects, c *joinCall, id string) {
 	g.maybeRebalance(fx, "new member "+id+": "+c.Reason)
 }
 
-// expirePending forgets the ids that nobody came back with.
+// expirePending removes the pending member IDs whose clients did not rejoin in time.
 func (g *classicGroup) expirePending(fx *effects) {
-	gone := false
+	removed := false
 	for id, until := range g.pending {
 		if !until.After(fx.Now) {
 			delete(g.pending, id)
-			gone = true
+			removed = true
 		}
 	}
-	if gone {
+	if removed {
 		g.maybeCompleteJoin(fx)
 	}
 }

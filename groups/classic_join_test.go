@@ -63,18 +63,18 @@ func TestJoinErrors(t *testing.T) {
 	for name, tt := range joinErrors {
 		t.Run(name, func(t *testing.T) {
 			full := errors.Is(tt.want, ErrGroupMaxSizeReached)
-			inWorld(t, func(o *Options) {
+			withHarness(t, func(o *Options) {
 				if full {
 					o.GroupMaxSize = 2
 				}
-			}, func(w *world) {
+			}, func(w *harness) {
 				members := w.stable("g", 2)
 				r := joinRequest("g", "")
 				tt.change(&r)
 				resp := w.join(r).Get()
 				wantErr(t, resp.Err, tt.want)
 				if resp.Generation != -1 || resp.Members != nil || resp.Leader != "" {
-					t.Errorf("a refusal tells about the group: %+v", resp)
+					t.Errorf("an error response exposes group state: %+v", resp)
 				}
 				wantErr(t, w.heartbeat("g", members[1]), nil)
 			})
@@ -83,7 +83,7 @@ func TestJoinErrors(t *testing.T) {
 }
 
 func TestFirstRebalanceWaitsForMembers(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		a := w.join(joinRequest("g", ""))
 		w.Advance(3*time.Second - 1)
 		a.WantParked()
@@ -110,7 +110,7 @@ func TestFirstRebalanceWaitsForMembers(t *testing.T) {
 // TestFirstRebalanceEndsAtRebalanceTimeout adds a member every second: the delay grows
 // only up to the rebalance timeout (20 s).
 func TestFirstRebalanceEndsAtRebalanceTimeout(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		first := w.join(joinRequest("g", ""))
 		waited := 0
 		for ; !first.IsThere() && waited < 60; waited++ {
@@ -124,7 +124,7 @@ func TestFirstRebalanceEndsAtRebalanceTimeout(t *testing.T) {
 }
 
 func TestNoInitialDelay(t *testing.T) {
-	inWorld(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *world) {
+	withHarness(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *harness) {
 		if r := w.join(joinRequest("g", "")).Get(); r.Err != nil || r.Generation != 1 {
 			t.Fatalf("got %+v", r)
 		}
@@ -132,7 +132,7 @@ func TestNoInitialDelay(t *testing.T) {
 }
 
 func TestMemberIDRequired(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r := joinRequest("g", "")
 		r.RequireKnownMember = true
 		first := w.join(r).Get()
@@ -149,10 +149,9 @@ func TestMemberIDRequired(t *testing.T) {
 	})
 }
 
-// TestPendingMember holds up a rebalance, because it is expected, until its session
-// timeout.
+// A pending member delays a rebalance until its session timeout.
 func TestPendingMember(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 1)
 		r := joinRequest("g", "")
 		r.RequireKnownMember = true
@@ -170,7 +169,7 @@ func TestPendingMember(t *testing.T) {
 }
 
 func TestPendingMembersAreBounded(t *testing.T) {
-	inWorld(t, func(o *Options) { o.GroupMaxSize = 3 }, func(w *world) {
+	withHarness(t, func(o *Options) { o.GroupMaxSize = 3 }, func(w *harness) {
 		r := joinRequest("g", "")
 		r.RequireKnownMember = true
 		for range 3 {
@@ -198,8 +197,8 @@ func TestVote(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, nil, func(w *world) {
-				var calls []*answer[JoinResponse]
+			withHarness(t, nil, func(w *harness) {
+				var calls []*response[JoinResponse]
 				for _, protocols := range tt.members {
 					r := joinRequest("g", "")
 					r.Protocols = nil
@@ -225,7 +224,7 @@ func TestVote(t *testing.T) {
 	}
 }
 
-// TestRejoin covers who may join again without a rebalance.
+// TestRejoin checks which rejoins cause a rebalance.
 func TestRejoin(t *testing.T) {
 	tests := map[string]struct {
 		member    int
@@ -236,11 +235,11 @@ func TestRejoin(t *testing.T) {
 		"follower, other topics": {1, func(r *JoinRequest) {
 			r.Protocols[0].Metadata = subscription("x")
 		}, true},
-		"leader wants one": {0, func(*JoinRequest) {}, true},
+		"leader requests a rebalance": {0, func(*JoinRequest) {}, true},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, nil, func(w *world) {
+			withHarness(t, nil, func(w *harness) {
 				members := w.stable("g", 2)
 				r := joinRequest("g", members[tt.member].MemberID)
 				tt.change(&r)
@@ -265,9 +264,9 @@ func TestRejoin(t *testing.T) {
 	}
 }
 
-// TestRejoinDuringAssignment: the answer to a join was lost, the client asks again.
+// A client retries a join whose response was lost.
 func TestRejoinDuringAssignment(t *testing.T) {
-	inWorld(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *world) {
+	withHarness(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *harness) {
 		a := w.join(joinRequest("g", "")).Get()
 		again := w.join(joinRequest("g", a.MemberID)).Get()
 		if again.Err != nil || again.Generation != 1 || len(again.Members) != 1 {
@@ -284,7 +283,7 @@ func TestRejoinDuringAssignment(t *testing.T) {
 
 // TestParkedJoinIsReplaced: a client that lost its connection joins again on another.
 func TestParkedJoinIsReplaced(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		first := w.join(joinRequest("g", members[0].MemberID))
 		second := w.join(joinRequest("g", members[0].MemberID))
@@ -298,7 +297,7 @@ func TestParkedJoinIsReplaced(t *testing.T) {
 }
 
 func TestRequestBuffersMayBeReused(t *testing.T) {
-	inWorld(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *world) {
+	withHarness(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *harness) {
 		r := joinRequest("g", "")
 		want := slices.Clone(r.Protocols[0].Metadata)
 		m := w.join(r).Get()

@@ -8,8 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// maybeRebalance starts a rebalance if there is none, else looks whether the present
-// one is complete.
+// maybeRebalance starts a rebalance, or tries to complete the join phase if one is in progress.
 func (g *classicGroup) maybeRebalance(fx *effects, reason string) {
 	if g.state.canRebalance() {
 		g.prepareRebalance(fx, reason)
@@ -41,8 +40,8 @@ func (g *classicGroup) prepareRebalance(fx *effects, reason string) {
 	g.joinDeadline = fx.Now.Add(g.rebalanceTimeout())
 }
 
-// prepareInitial gives the members of a new group time to arrive together: else the
-// first one would get everything and lose most of it a moment later.
+// prepareInitial delays the first rebalance of an empty group so that more members can join.
+// Otherwise the first member would get all partitions and lose most of them a moment later.
 func (g *classicGroup) prepareInitial(fx *effects) {
 	delay := g.env.o.InitialRebalanceDelay
 	if delay < 0 {
@@ -55,17 +54,18 @@ func (g *classicGroup) prepareInitial(fx *effects) {
 	g.joinDeadline = fx.Now.Add(delay)
 }
 
-// maybeCompleteJoin ends the joining early when everybody is there. The first
-// rebalance always takes its delay: there, nobody knows who everybody is.
+// maybeCompleteJoin ends the join phase early if all members have joined. The initial rebalance
+// always waits for its delay, because the set of members is not known yet.
 func (g *classicGroup) maybeCompleteJoin(fx *effects) {
 	if g.state == PreparingRebalance && !g.initial.on && g.allJoined() {
 		g.completeJoin(fx)
 	}
 }
 
-// joinTimeUp is the end of the joining by time. The first rebalance goes on if members
-// came meanwhile, up to the rebalance timeout (tryCompleteInitialRebalanceElseSchedule).
-func (g *classicGroup) joinTimeUp(fx *effects) {
+// handleJoinTimeout ends the join phase at its deadline. The initial rebalance is extended instead
+// if members joined during the delay, up to the rebalance timeout (Kafka's
+// tryCompleteInitialRebalanceElseSchedule).
+func (g *classicGroup) handleJoinTimeout(fx *effects) {
 	if i := &g.initial; i.on && i.memberNew && i.left > 0 {
 		next := min(g.env.o.InitialRebalanceDelay, i.left)
 		i.left = max(i.left-i.delay, 0)
@@ -77,16 +77,16 @@ func (g *classicGroup) joinTimeUp(fx *effects) {
 	g.completeJoin(fx)
 }
 
-// completeJoin opens the next generation with the members that joined
-// (completeClassicGroupJoin).
+// completeJoin starts the next generation with the members that joined (Kafka's
+// completeClassicGroupJoin).
 func (g *classicGroup) completeJoin(fx *effects) {
 	fx.Touch(g.container)
 	g.joinDeadline = time.Time{}
 	g.initial = initialDelay{}
 	g.dropLateMembers(fx)
 	if len(g.members) > 0 && !g.electJoined() {
-		// Only static members are left and none of them is back. They keep their places
-		// until their sessions end, and with them the whole group.
+		// Only static members remain, and none has rejoined. Keep waiting until one rejoins or their
+		// sessions expire.
 		g.joinDeadline = fx.Now.Add(g.rebalanceTimeout())
 		return
 	}
@@ -102,9 +102,9 @@ func (g *classicGroup) completeJoin(fx *effects) {
 	g.env.log.Info("generation complete", zap.String("group", g.id),
 		zap.Int32("generation", g.generation), zap.Int("members", len(g.members)))
 	for _, m := range g.members {
-		g.answerJoin(fx, m, g.joined(m))
+		g.respondJoin(fx, m, g.joinResponse(m))
 		m.deadline = fx.Now.Add(m.session)
-		if m.isNew { // its client may have gone while it waited
+		if m.isNew { // the client may have exited while it waited
 			m.deadline = fx.Now.Add(min(m.session, consumer.FirstSilenceMax))
 		}
 		m.isNew = false
@@ -113,8 +113,8 @@ func (g *classicGroup) completeJoin(fx *effects) {
 	g.syncDeadline = fx.Now.Add(g.rebalanceTimeout())
 }
 
-// dropLateMembers removes the dynamic members that did not join in time. Static ones
-// stay: an instance that restarts is exactly what static membership is for.
+// dropLateMembers removes the dynamic members that did not rejoin in time. Static members stay,
+// because they may just be restarting.
 func (g *classicGroup) dropLateMembers(fx *effects) {
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.join == nil && m.instanceID == nil {
@@ -124,7 +124,8 @@ func (g *classicGroup) dropLateMembers(fx *effects) {
 	}
 }
 
-// electJoined makes sure that a member that joined leads; false if none did.
+// electJoined ensures that the leader is a member that has rejoined. It returns false if no member
+// has.
 func (g *classicGroup) electJoined() bool {
 	if leader := g.byID[g.leader]; leader != nil && leader.join != nil {
 		return true
@@ -145,19 +146,19 @@ func (g *classicGroup) becomeEmpty(fx *effects) {
 	g.transition(Empty, fx.NowMs())
 	g.container.storeMetadata(fx, nil, func(_ *effects, err error) {
 		if err != nil {
-			// After a restart the last members would be back, and time out.
-			g.env.log.Warn("empty generation not stored yet", zap.String("group", g.id),
+			// If the write never succeeds, a restart restores the last members, which then time out.
+			g.env.log.Warn("cannot store the empty generation; will retry", zap.String("group", g.id),
 				zap.Error(err))
 		}
 	})
 }
 
-// resetAssignments sends everybody who waits for an assignment away with err.
+// resetAssignments clears all assignments and fails the waiting SyncGroup requests with err.
 func (g *classicGroup) resetAssignments(fx *effects, err error) {
 	for _, m := range g.members {
 		m.assignment = nil
-		g.weigh(m)
-		if g.answerSync(fx, m, SyncResponse{Err: err}) {
+		g.updateSize(m)
+		if g.respondSync(fx, m, SyncResponse{Err: err}) {
 			m.deadline = fx.Now.Add(m.session)
 		}
 	}
@@ -173,11 +174,11 @@ func (g *classicGroup) clearUnsynced() {
 
 func isDue(deadline, now time.Time) bool { return !deadline.IsZero() && !deadline.After(now) }
 
-// expireSessions removes the members that were silent for too long.
+// expireSessions removes the members whose sessions have timed out.
 func (g *classicGroup) expireSessions(fx *effects) {
 	for _, m := range append([]*member(nil), g.members...) {
-		// Looked at one by one: the end of one may complete a rebalance, and that changes
-		// what is expected of the others.
+		// Check each member just before removing it. A removal may complete a rebalance, which changes
+		// the deadlines of the other members.
 		if g.byID[m.id] != m || !m.expectsHeartbeat() || !isDue(m.deadline, fx.Now) {
 			continue
 		}
@@ -188,22 +189,22 @@ func (g *classicGroup) expireSessions(fx *effects) {
 	}
 }
 
-// expireUnsynced removes the members that joined but never asked for their assignment,
-// and rebalances without them (expirePendingSync).
+// expireUnsynced removes the members that joined but never sent SyncGroup, and rebalances without
+// them (Kafka's expirePendingSync).
 func (g *classicGroup) expireUnsynced(fx *effects) {
 	g.syncDeadline = time.Time{}
 	if g.state != CompletingRebalance && g.state != Stable {
 		return
 	}
-	gone := 0
+	removed := 0
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.unsynced {
 			g.env.count.rebalanceTimeouts.Add(1)
 			g.remove(fx, m)
-			gone++
+			removed++
 		}
 	}
-	if gone > 0 {
+	if removed > 0 {
 		g.prepareRebalance(fx, "members did not fetch their assignment")
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestHeartbeatErrors is the table of heartbeat answers, by state of the group.
+// TestHeartbeatErrors checks the heartbeat response in each state of the group.
 func TestHeartbeatErrors(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		beat := func(group, member string, generation int32, want error) {
 			t.Helper()
 			wantErr(t, w.C.Heartbeat(HeartbeatRequest{
@@ -34,7 +34,7 @@ func TestHeartbeatErrors(t *testing.T) {
 }
 
 func TestSilentMemberIsDropped(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		for range 3 {
 			w.Advance(session / 2)
@@ -45,7 +45,7 @@ func TestSilentMemberIsDropped(t *testing.T) {
 			}
 		}
 		wantErr(t, w.heartbeat("g", members[1]), ErrUnknownMember)
-		// The one that is left has nobody to wait for.
+		// The only remaining member completes the rebalance at once.
 		if r := w.join(joinRequest("g", members[0].MemberID)).Get(); r.Generation != 2 {
 			t.Fatalf("got %+v", r)
 		}
@@ -55,9 +55,9 @@ func TestSilentMemberIsDropped(t *testing.T) {
 	})
 }
 
-// TestSilentGroupBecomesEmpty: everybody goes; the generation that says so is stored.
+// All members time out, and the empty generation is stored.
 func TestSilentGroupBecomesEmpty(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.stable("g", 3)
 		w.Advance(session)
 		w.wantState("g", Empty)
@@ -72,10 +72,9 @@ func TestSilentGroupBecomesEmpty(t *testing.T) {
 	})
 }
 
-// TestLateMemberIsDropped: it heartbeats, but does not join within the rebalance
-// timeout.
+// The member sends heartbeats but does not rejoin within the rebalance timeout.
 func TestLateMemberIsDropped(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		lead := w.join(joinRequest("g", members[0].MemberID))
 		for range 9 {
@@ -93,7 +92,7 @@ func TestLateMemberIsDropped(t *testing.T) {
 
 // TestLateLeaderLosesTheLead: another member that joined leads the next generation.
 func TestLateLeaderLosesTheLead(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		r := joinRequest("g", members[1].MemberID)
 		r.Protocols[0].Metadata = subscription("x")
@@ -108,10 +107,10 @@ func TestLateLeaderLosesTheLead(t *testing.T) {
 	})
 }
 
-// TestNewMemberGivesUp: a client that never saw an answer is dropped after 5 minutes,
-// long before a rebalance timeout of an hour.
+// A member that is still in its first join is removed after 5 minutes, even with a rebalance
+// timeout of an hour.
 func TestNewMemberGivesUp(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		slow := joinRequest("g", "")
 		slow.RebalanceTimeout = time.Hour
 		first := w.join(slow)
@@ -154,7 +153,7 @@ func TestSyncErrors(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *world) {
+			withHarness(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *harness) {
 				m := w.join(joinRequest("g", "")).Get()
 				r := SyncRequest{GroupID: "g", MemberID: m.MemberID, Generation: m.Generation}
 				tt.change(&r)
@@ -164,9 +163,9 @@ func TestSyncErrors(t *testing.T) {
 	}
 }
 
-// TestSyncDuringRebalance: too late for the old generation.
+// A SyncGroup for the old generation fails once a rebalance has started.
 func TestSyncDuringRebalance(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		w.join(joinRequest("g", members[0].MemberID))
 		wantErr(t, w.sync(SyncRequest{
@@ -175,10 +174,9 @@ func TestSyncDuringRebalance(t *testing.T) {
 	})
 }
 
-// TestFollowersWaitForTheLeaderAndTheDisk: nobody gets an assignment that a crash could
-// take back.
+// No member receives an assignment that a crash could lose.
 func TestFollowersWaitForTheLeaderAndTheDisk(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		a, b := w.join(joinRequest("g", "")), w.join(joinRequest("g", ""))
 		w.Advance(6 * time.Second)
 		lead, follow := a.Get(), b.Get()
@@ -207,7 +205,7 @@ func TestFollowersWaitForTheLeaderAndTheDisk(t *testing.T) {
 	})
 }
 
-// TestAssignmentThatCannotBeStored sends everybody back to join.
+// All members must rejoin if the assignment cannot be stored.
 func TestAssignmentThatCannotBeStored(t *testing.T) {
 	lost := errors.New("disk is gone")
 	for name, fail := range map[string]func(l *memLog){
@@ -215,7 +213,7 @@ func TestAssignmentThatCannotBeStored(t *testing.T) {
 		"lost by the disk":   func(l *memLog) { l.Lose(lost) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, nil, func(w *world) {
+			withHarness(t, nil, func(w *harness) {
 				a, b := w.join(joinRequest("g", "")), w.join(joinRequest("g", ""))
 				w.Advance(6 * time.Second)
 				lead, follow := a.Get(), b.Get()
@@ -225,7 +223,7 @@ func TestAssignmentThatCannotBeStored(t *testing.T) {
 					GroupID: "g", MemberID: lead.MemberID, Generation: 1,
 					Assignments: []Assignment{{follow.MemberID, []byte("all")}},
 				})
-				for _, c := range []*answer[SyncResponse]{ls, fs} {
+				for _, c := range []*response[SyncResponse]{ls, fs} {
 					wantErr(t, c.Get().Err, ErrCoordinatorNotAvailable)
 					wantErr(t, c.Get().Err, lost)
 				}
@@ -238,7 +236,7 @@ func TestAssignmentThatCannotBeStored(t *testing.T) {
 // TestMemberJoinsWhileAssignmentIsStored: the write of the old generation ends without
 // effect.
 func TestMemberJoinsWhileAssignmentIsStored(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		a := w.join(joinRequest("g", ""))
 		w.Advance(3 * time.Second)
 		lead := a.Get()
@@ -262,7 +260,7 @@ func TestMemberJoinsWhileAssignmentIsStored(t *testing.T) {
 
 // TestLeaderSyncsTwice: a retry while the assignment is being stored changes nothing.
 func TestLeaderSyncsTwice(t *testing.T) {
-	inWorld(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *world) {
+	withHarness(t, func(o *Options) { o.InitialRebalanceDelay = -1 }, func(w *harness) {
 		m := w.join(joinRequest("g", "")).Get()
 		w.log.Hold()
 		r := SyncRequest{
@@ -285,7 +283,7 @@ func TestLeaderSyncsTwice(t *testing.T) {
 
 // TestRefusedRecordIsSavedAgain: the disk was full when the group became empty.
 func TestRefusedRecordIsSavedAgain(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		m := w.stable("g", 1)[0]
 		r := commitRequest("g", 1)
 		r.MemberID, r.Generation = m.MemberID, m.Generation
@@ -304,9 +302,9 @@ func TestRefusedRecordIsSavedAgain(t *testing.T) {
 	})
 }
 
-// TestRefusedGroupIsNotForgotten: it holds nothing, but its generations have been told.
+// The group holds no state, but clients have seen its generation numbers, which must not be reused.
 func TestRefusedGroupIsNotForgotten(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.log.Refuse(errors.New("no space"))
 		w.join(joinRequest("g", ""))
 		w.Advance(3 * time.Second)
@@ -320,9 +318,9 @@ func TestRefusedGroupIsNotForgotten(t *testing.T) {
 	})
 }
 
-// TestUnsyncedMemberIsDropped: it joined, but never asked for its assignment.
+// The member joins but never sends SyncGroup.
 func TestUnsyncedMemberIsDropped(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		a, b := w.join(joinRequest("g", "")), w.join(joinRequest("g", ""))
 		w.Advance(6 * time.Second)
 		lead, mute := a.Get(), b.Get()
@@ -341,7 +339,7 @@ func TestUnsyncedMemberIsDropped(t *testing.T) {
 
 // TestLeaderDiesBeforeItAssigns: the others are told to join again, and one of them leads.
 func TestLeaderDiesBeforeItAssigns(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		a, b := w.join(joinRequest("g", "")), w.join(joinRequest("g", ""))
 		w.Advance(6 * time.Second)
 		lead, follow := a.Get(), b.Get()
@@ -359,7 +357,7 @@ func TestLeaderDiesBeforeItAssigns(t *testing.T) {
 }
 
 func TestLeave(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: "m"}}})
 		wantErr(t, r.Err, nil)
 		wantErr(t, r.Members[0].Err, ErrUnknownMember) // there is no group
@@ -370,7 +368,7 @@ func TestLeave(t *testing.T) {
 		r = w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: id}}})
 		wantErr(t, r.Err, nil)
 		wantErr(t, r.Members[0].Err, nil)
-		w.wantState("g", Stable) // nobody who has an assignment is concerned
+		w.wantState("g", Stable) // a pending member has no assignment
 
 		r = w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 			{MemberID: "x"},
@@ -387,7 +385,7 @@ func TestLeave(t *testing.T) {
 		wantErr(t, w.heartbeat("g", members[0]), ErrUnknownMember)
 		wantErr(t, w.heartbeat("g", members[1]), ErrRebalanceInProgress)
 
-		// A parked join of a leaving member is answered.
+		// The waiting join of a leaving member gets a response.
 		parked := w.join(joinRequest("g", members[1].MemberID))
 		w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 			{MemberID: members[1].MemberID}, {MemberID: members[2].MemberID},
@@ -398,7 +396,7 @@ func TestLeave(t *testing.T) {
 	})
 }
 
-// TestStateTransitions holds the table of states against Kafka's.
+// TestStateTransitions compares the legal transitions with Kafka's.
 func TestStateTransitions(t *testing.T) {
 	legal := map[State][]State{
 		Empty:               {PreparingRebalance, Dead},

@@ -6,8 +6,8 @@ import (
 )
 
 // staticGroup is a stable group of the instances i0, i1, ...
-func staticGroup(w *world, n int) []JoinResponse {
-	calls := make([]*answer[JoinResponse], n)
+func staticGroup(w *harness, n int) []JoinResponse {
+	calls := make([]*response[JoinResponse], n)
 	for i := range calls {
 		calls[i] = w.join(staticJoin(i))
 	}
@@ -27,8 +27,7 @@ func staticJoin(i int) JoinRequest {
 	return r
 }
 
-// TestStaticMemberComesBack is the point of KIP-345: a restart of one process costs no
-// rebalance, and the old process is shut out.
+// A restart of a static member causes no rebalance, and fences the old process (KIP-345).
 func TestStaticMemberComesBack(t *testing.T) {
 	tests := map[string]struct {
 		member     int
@@ -51,14 +50,14 @@ func TestStaticMemberComesBack(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(o *Options) { o.GroupMaxSize = 2 }, func(w *world) {
+			withHarness(t, func(o *Options) { o.GroupMaxSize = 2 }, func(w *harness) {
 				members := staticGroup(w, 2)
 				old := members[tt.member]
 				r := staticJoin(tt.member)
 				tt.change(&r)
 				w.log.Hold()
 				c := w.join(r)
-				c.WantParked() // the new id has to be durable first
+				c.WantParked() // the new member ID must be durable first
 				w.log.Free()
 				got := c.Get()
 				if got.Err != nil || got.Generation != 1 || got.MemberID == old.MemberID {
@@ -86,8 +85,8 @@ func TestStaticMemberComesBack(t *testing.T) {
 	}
 }
 
-// wantFenced tries every request in the name of the old process.
-func wantFenced(w *world, old JoinResponse, instance *string) {
+// wantFenced checks that every request with the old member ID is fenced.
+func wantFenced(w *harness, old JoinResponse, instance *string) {
 	w.T.Helper()
 	wantErr(w.T, w.C.Heartbeat(HeartbeatRequest{
 		GroupID: "g", MemberID: old.MemberID, Generation: 1, InstanceID: instance,
@@ -107,9 +106,9 @@ func wantFenced(w *world, old JoinResponse, instance *string) {
 	wantErr(w.T, l.Members[0].Err, ErrFencedInstanceID)
 }
 
-// TestStaticMemberComesBackChanged: other topics, or another protocol, need a rebalance.
+// A changed subscription causes a rebalance.
 func TestStaticMemberComesBackChanged(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := staticGroup(w, 2)
 		r := staticJoin(1)
 		r.Protocols[0].Metadata = subscription("orders", "payments")
@@ -125,9 +124,9 @@ func TestStaticMemberComesBackChanged(t *testing.T) {
 	})
 }
 
-// TestStaticMemberComesBackDuringAssignment: the leader may be assigning to the old id.
+// The leader may be assigning partitions to the old member ID, so the rebalance restarts.
 func TestStaticMemberComesBackDuringAssignment(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		a, b := w.join(staticJoin(0)), w.join(staticJoin(1))
 		w.Advance(6 * time.Second)
 		lead := a.Get()
@@ -147,9 +146,9 @@ func TestStaticMemberComesBackDuringAssignment(t *testing.T) {
 	})
 }
 
-// TestStaticMemberThatCannotBeStored: it is told to try again, and can.
+// The join fails with a retriable error, and the retry succeeds.
 func TestStaticMemberThatCannotBeStored(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		staticGroup(w, 2)
 		w.log.Refuse(ErrLimit)
 		wantErr(t, w.join(staticJoin(1)).Get().Err, ErrCoordinatorNotAvailable)
@@ -161,10 +160,9 @@ func TestStaticMemberThatCannotBeStored(t *testing.T) {
 	})
 }
 
-// TestStaticMemberKeepsItsPlaceInARebalance while a dynamic one would be dropped; only
-// its session timeout ends it.
+// A static member that misses a rebalance stays in the group until its session timeout.
 func TestStaticMemberKeepsItsPlaceInARebalance(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r0, r1 := staticJoin(0), staticJoin(1)
 		r1.SessionTimeout = time.Minute
 		a, b := w.join(r0), w.join(r1)
@@ -182,9 +180,10 @@ func TestStaticMemberKeepsItsPlaceInARebalance(t *testing.T) {
 	})
 }
 
-// TestAbsentStaticLeaderLosesTheLead, also over a restart.
+// Another member replaces a static leader that does not rejoin, and is still the leader after a
+// restart.
 func TestAbsentStaticLeaderLosesTheLead(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r0 := staticJoin(0)
 		r0.SessionTimeout = time.Minute
 		a, b := w.join(r0), w.join(joinRequest("g", ""))
@@ -208,9 +207,9 @@ func TestAbsentStaticLeaderLosesTheLead(t *testing.T) {
 	})
 }
 
-// TestOnlyAbsentStaticMembers: a rebalance that nobody joins waits for the sessions.
+// A rebalance that no member joins lasts until the sessions time out.
 func TestOnlyAbsentStaticMembers(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r := staticJoin(0)
 		r.SessionTimeout = time.Minute
 		r.RebalanceTimeout = 6 * time.Second
@@ -228,7 +227,7 @@ func TestOnlyAbsentStaticMembers(t *testing.T) {
 }
 
 func TestLeaveByInstance(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		staticGroup(w, 2)
 		r := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 			{InstanceID: ptr("i1")}, {InstanceID: ptr("i1")},

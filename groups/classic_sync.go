@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// sync is the SyncGroup transition (classicGroupSyncToClassicGroup).
+// sync handles SyncGroup for a group of any type (Kafka's classicGroupSyncToClassicGroup).
 func (g *group) sync(fx *effects, r *SyncRequest, reply func(SyncResponse)) {
 	if g.consumers != nil {
 		g.syncConsumers(fx, r, reply)
@@ -15,7 +15,7 @@ func (g *group) sync(fx *effects, r *SyncRequest, reply func(SyncResponse)) {
 	}
 	m, err := g.checkSync(r)
 	if err == nil && m.id == g.leader && g.state == CompletingRebalance {
-		err = g.claimAssignments(fx, r.Assignments)
+		err = g.reserveAssignments(fx, r.Assignments)
 	}
 	if err != nil {
 		fx.Answer(func() { reply(SyncResponse{Err: err}) })
@@ -24,12 +24,13 @@ func (g *group) sync(fx *effects, r *SyncRequest, reply func(SyncResponse)) {
 	fx.Touch(g)
 	g.setUnsynced(m, false)
 	if g.state == Stable {
-		answer := g.synced(m)
-		fx.Answer(func() { reply(answer) })
+		resp := g.syncResponse(m)
+		fx.Answer(func() { reply(resp) })
 		return
 	}
-	// As with joins, a sync that is parked already belongs to a lost connection.
-	g.answerSync(fx, m, SyncResponse{Err: ErrRebalanceInProgress})
+	// An earlier SyncGroup that is still waiting belongs to a connection that the client has
+	// abandoned.
+	g.respondSync(fx, m, SyncResponse{Err: ErrRebalanceInProgress})
 	m.sync = reply
 	if m.id == g.leader && !g.storing {
 		g.storeAssignments(fx, r.Assignments)
@@ -44,7 +45,7 @@ func (g *classicGroup) checkSync(r *SyncRequest) (*member, error) {
 		return nil, ErrUnknownMember
 	case PreparingRebalance, CompletingRebalance, Stable:
 	}
-	m, err := g.check(r.MemberID, r.InstanceID)
+	m, err := g.validateMember(r.MemberID, r.InstanceID)
 	if err != nil {
 		return nil, err
 	}
@@ -60,22 +61,22 @@ func (g *classicGroup) checkSync(r *SyncRequest) (*member, error) {
 	}
 	for i := range r.Assignments {
 		if n := len(r.Assignments[i].Assignment); n > g.env.o.MemberBytesMax {
-			return nil, fmt.Errorf("assignment of %d bytes for member %q, allowed are %d: %w",
+			return nil, fmt.Errorf("assignment of %d bytes for member %q exceeds the limit of %d: %w",
 				n, r.Assignments[i].MemberID, g.env.o.MemberBytesMax, ErrLimit)
 		}
 	}
 	return m, nil
 }
 
-func (g *classicGroup) synced(m *member) SyncResponse {
+func (g *classicGroup) syncResponse(m *member) SyncResponse {
 	return SyncResponse{
 		ProtocolType: g.protocolType, Protocol: g.protocol, Assignment: m.assignment,
 	}
 }
 
-// storeAssignments stores the generation. It becomes Stable, and the members get their
-// assignments, only once that is durable: an assignment that a restart forgets could
-// be given to two members.
+// storeAssignments stores the generation with the leader's assignments. The group becomes Stable
+// and the members receive their assignments only when the record is durable. Otherwise a restart
+// could lose the assignment and give a partition to two members.
 func (g *classicGroup) storeAssignments(fx *effects, given []Assignment) {
 	assignments := make(map[string][]byte, len(given))
 	for i := range given {
@@ -91,14 +92,14 @@ func (g *classicGroup) storeAssignments(fx *effects, given []Assignment) {
 	generation := g.generation
 	g.storing = true
 	g.container.storeMetadata(fx, assignments, func(fx *effects, err error) {
-		// A member may have come or gone meanwhile, and a rebalance begun.
+		// A new rebalance may have started during the write.
 		if g.state == CompletingRebalance && g.generation == generation {
-			g.assigned(fx, assignments, err)
+			g.completeSync(fx, assignments, err)
 		}
 	})
 }
 
-func (g *classicGroup) assigned(fx *effects, assignments map[string][]byte, err error) {
+func (g *classicGroup) completeSync(fx *effects, assignments map[string][]byte, err error) {
 	fx.Touch(g.container)
 	g.storing = false
 	if err != nil {
@@ -109,24 +110,24 @@ func (g *classicGroup) assigned(fx *effects, assignments map[string][]byte, err 
 	g.transition(Stable, fx.NowMs())
 	for _, m := range g.members {
 		m.assignment = assignments[m.id]
-		g.weigh(m)
-		if g.answerSync(fx, m, g.synced(m)) {
+		g.updateSize(m)
+		if g.respondSync(fx, m, g.syncResponse(m)) {
 			m.deadline = fx.Now.Add(m.session)
 		}
 	}
 }
 
-// heartbeat keeps a member alive (classicGroupHeartbeatToClassicGroup). It only moves a
-// deadline to later, so the group's timer may stay as it is.
+// heartbeat handles Heartbeat (Kafka's classicGroupHeartbeatToClassicGroup). In a classic group it
+// only postpones a deadline, so the group's timer need not change.
 func (g *group) heartbeat(fx *effects, r *HeartbeatRequest) error {
 	if g.state == Dead {
 		return ErrCoordinatorNotAvailable
 	}
 	if g.consumers != nil {
-		fx.Touch(g) // it may have to join again within a time
+		fx.Touch(g) // the heartbeat may set a deadline for rejoining
 		return g.consumers.HeartbeatClassic(fx.Now, r.MemberID, r.InstanceID, r.Generation)
 	}
-	m, err := g.check(r.MemberID, r.InstanceID)
+	m, err := g.validateMember(r.MemberID, r.InstanceID)
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,8 @@ func (g *group) heartbeat(fx *effects, r *HeartbeatRequest) error {
 	return nil
 }
 
-// leave takes members out at once (classicGroupLeaveToClassicGroup).
+// leave handles LeaveGroup, which removes members immediately (Kafka's
+// classicGroupLeaveToClassicGroup).
 func (g *group) leave(fx *effects, members []LeaveMember) LeaveResponse {
 	if g.state == Dead {
 		return LeaveResponse{Err: ErrCoordinatorNotAvailable}
@@ -157,8 +159,8 @@ func (g *group) leave(fx *effects, members []LeaveMember) LeaveResponse {
 			Err: g.leaveOne(fx, &members[i]),
 		}
 	}
-	// Kafka also rebalances a stable group when only a pending member goes, which
-	// concerns nobody who has an assignment.
+	// Unlike Kafka, do not rebalance when only a pending member leaves, because no assignment is
+	// affected.
 	if len(g.members) < before && (g.state == Stable || g.state == CompletingRebalance) {
 		g.prepareRebalance(fx, "members left")
 	} else {
@@ -167,8 +169,8 @@ func (g *group) leave(fx *effects, members []LeaveMember) LeaveResponse {
 	return LeaveResponse{Members: results}
 }
 
-// refuseLeave gives all members the same answer.
-func refuseLeave(members []LeaveMember, err error) LeaveResponse {
+// rejectLeave returns a response with the same error for every member.
+func rejectLeave(members []LeaveMember, err error) LeaveResponse {
 	results := make([]LeaveResult, len(members))
 	for i, m := range members {
 		results[i] = LeaveResult{MemberID: m.MemberID, InstanceID: m.InstanceID, Err: err}
@@ -183,13 +185,13 @@ func (g *classicGroup) leaveOne(fx *effects, l *LeaveMember) error {
 	}
 	var m *member
 	if l.MemberID == "" && l.InstanceID != nil {
-		// An administrator removes an instance without knowing its member id.
+		// An administrator may remove a static member without knowing its member ID.
 		if m = g.static[*l.InstanceID]; m == nil {
 			return ErrUnknownMember
 		}
 	} else {
 		var err error
-		if m, err = g.check(l.MemberID, l.InstanceID); err != nil {
+		if m, err = g.validateMember(l.MemberID, l.InstanceID); err != nil {
 			return err
 		}
 	}
@@ -199,15 +201,15 @@ func (g *classicGroup) leaveOne(fx *effects, l *LeaveMember) error {
 	return nil
 }
 
-// Abandon answers everything that is parked; the coordinator closes.
+// Abandon fails all waiting JoinGroup and SyncGroup requests when the shard closes.
 func (g *classicGroup) Abandon(fx *effects, reason error) {
 	for _, m := range g.members {
-		g.answerJoin(fx, m, JoinResponse{Err: reason, Generation: -1, MemberID: m.id})
-		g.answerSync(fx, m, SyncResponse{Err: reason})
+		g.respondJoin(fx, m, JoinResponse{Err: reason, Generation: -1, MemberID: m.id})
+		g.respondSync(fx, m, SyncResponse{Err: reason})
 	}
 }
 
-// describe copies what may be seen of the group.
+// describe returns the data for a DescribeGroups response.
 func (g *classicGroup) describe() Description {
 	d := Description{GroupID: g.id, State: g.state.String(), ProtocolType: g.protocolType}
 	stable := g.state == Stable

@@ -7,18 +7,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// guarded makes the coordinator go by a clock that is doubted when it jumps ahead by more than a
-// minute, as in a server.
+// guarded wraps the clock in a clock guard, as the server does. The guard distrusts the clock after
+// a forward jump of more than a minute.
 func guarded(o *Options) {
 	o.Clock = clock.NewGuard(o.Clock, clock.GuardOptions{Limits: clock.Limits{Jump: time.Minute}})
 }
 
-// TestOffsetsOutliveAWrongClock: what was committed stays for its time, whatever the clock has said
-// meanwhile, and before.
+// Offsets are kept for their retention time, whether they were committed before or during a clock
+// error.
 func TestOffsetsOutliveAWrongClock(t *testing.T) {
 	for _, by := range []time.Duration{30 * day, -30 * day} {
 		t.Run(by.String(), func(t *testing.T) {
-			inWorld(t, guarded, func(w *world) {
+			withHarness(t, guarded, func(w *harness) {
 				w.mustCommit(commitRequest("before", 1))
 				set := func(by time.Duration) { w.Clock.Set(w.Clock.Now().Add(by)) }
 				set(by)
@@ -29,7 +29,7 @@ func TestOffsetsOutliveAWrongClock(t *testing.T) {
 				for d := time.Duration(0); d < 6*day; d += day {
 					for _, g := range []string{"before", "meanwhile"} {
 						if w.offset(g, "orders", 0) == -1 {
-							t.Fatalf("%s is gone after %v: the group begins anew", g, d)
+							t.Fatalf("the offset of group %s expired after only %v", g, d)
 						}
 					}
 					w.Advance(day)
@@ -37,7 +37,7 @@ func TestOffsetsOutliveAWrongClock(t *testing.T) {
 				w.Advance(2 * day)
 				for _, g := range []string{"before", "meanwhile"} {
 					if w.offset(g, "orders", 0) != -1 {
-						t.Errorf("%s is there after its time", g)
+						t.Errorf("the offset of group %s did not expire", g)
 					}
 				}
 			})
@@ -45,9 +45,9 @@ func TestOffsetsOutliveAWrongClock(t *testing.T) {
 	}
 }
 
-// TestMembersOutliveAWrongClock: a session is counted by the time that passes.
+// Sessions use monotonic time, so clock steps do not affect them.
 func TestMembersOutliveAWrongClock(t *testing.T) {
-	inWorld(t, guarded, func(w *world) {
+	withHarness(t, guarded, func(w *harness) {
 		members := w.stable("g", 2)
 		for _, by := range []time.Duration{time.Hour, -time.Hour, -time.Hour, time.Hour} {
 			w.Clock.Set(w.Clock.Now().Add(by))
@@ -60,7 +60,7 @@ func TestMembersOutliveAWrongClock(t *testing.T) {
 				}
 			}
 		}
-		w.Advance(day) // nobody sends heartbeats any more
+		w.Advance(day) // without heartbeats
 		if err := w.heartbeat("g", members[0]); err == nil {
 			t.Error("a member that was silent for a day is still there")
 		}

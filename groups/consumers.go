@@ -13,28 +13,28 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 )
 
-// consumers is the part of a group whose members use the protocol of KIP-848. What it does is
-// decided in package consumer; this file stores it and answers. The offsets of the group are kept
-// as those of any other.
+// consumers is the state of a group that uses the consumer protocol (KIP-848). Package consumer
+// implements the protocol; this file stores its records and sends its responses. Offsets are
+// handled as for any other group.
 type consumers struct {
 	*consumer.Group
-	// last is the newest write on its way to the disk, nil if there is none. Answers that have
-	// nothing to store wait for it, because they tell of what it stores.
-	last *consumersWrite
-	// ends is set while it is being stored that the group becomes a classic one.
-	ends bool
+	// lastWrite is the newest in-flight write, or nil. A response that has no records of its own waits
+	// for this write, because it may reveal the state being written.
+	lastWrite *consumersWrite
+	// downgrading is set while the write that converts the group to a classic group is in flight.
+	downgrading bool
 }
 
 type consumersWrite struct {
-	// then is called under the shard's lock when the outcome is known.
+	// then holds the callbacks that run under the shard's lock when the write completes.
 	then []func(fx *effects, ok bool)
 }
 
-func (c *consumers) isVoid() bool {
-	return c == nil || c.Size() == 0 && !c.IsStored() && c.last == nil
+func (c *consumers) isRemovable() bool {
+	return c == nil || c.Size() == 0 && !c.IsStored() && c.lastWrite == nil
 }
 
-// noTopics is what there is to assign without Options.Topics.
+// noTopics is the empty topic metadata that is used if Options.Topics is nil.
 type noTopics struct{}
 
 func (noTopics) Version() int64                              { return 1 }
@@ -44,25 +44,25 @@ func (noTopics) All() iter.Seq2[string, assignor.Topic] {
 	return func(func(string, assignor.Topic) bool) {}
 }
 
-// ConsumerHeartbeat is the one request of consumer groups. The answer comes when all that it tells
-// is durable. The call takes a few seconds at most, if it has to match a regular expression against
-// the topics.
+// ConsumerHeartbeat handles ConsumerGroupHeartbeat. It replies once the state in the response is
+// durable. The call may block for a few seconds if it has to match a regular expression against all
+// topics.
 func (c *Coordinator) ConsumerHeartbeat(
 	groupID string, r consumer.HeartbeatRequest, reply func(consumer.HeartbeatResponse),
 ) {
-	refuse := func(err error) { reply(consumer.HeartbeatResponse{Err: err, MemberID: r.MemberID}) }
+	reject := func(err error) { reply(consumer.HeartbeatResponse{Err: err, MemberID: r.MemberID}) }
 	if r.MemberID == "" && r.MemberEpoch == consumer.JoinEpoch {
 		r.MemberID = c.env.newMemberID(r.ClientID)
 	}
 	if err := cmp.Or(checkGroupID(groupID), r.Validate(&c.o.Consumer)); err != nil {
-		refuse(err)
+		reject(err)
 		return
 	}
 	var search *consumer.Search
 	beat := func(fx *effects, g *group) error {
 		if search == nil {
 			if search = c.env.search(fx, g, &r); search != nil {
-				return nil // it is run outside of the lock, and then the heartbeat
+				return nil // run the search without the lock, then retry the heartbeat
 			}
 		}
 		g, err := c.consumersOf(fx, g, groupID, &r)
@@ -73,17 +73,17 @@ func (c *Coordinator) ConsumerHeartbeat(
 	}
 	err := c.update(groupID, beat)
 	if err == nil && search != nil {
-		if err = c.find(search, groupID); err == nil {
+		if err = c.runSearch(search, groupID); err == nil {
 			err = c.update(groupID, beat)
 		}
 	}
 	if err != nil {
-		refuse(err)
+		reject(err)
 	}
 }
 
-// search returns what has to be searched for before a heartbeat, nil for nothing. The group may be
-// nil, or a classic one.
+// search returns the regular expression search that must run before the heartbeat, or nil. g may be
+// nil or a classic group.
 func (e *env) search(
 	fx *effects, g *group, r *consumer.HeartbeatRequest,
 ) *consumer.Search {
@@ -94,8 +94,8 @@ func (e *env) search(
 	return known.Search(e.moment(fx), r)
 }
 
-// find runs a search. An error refuses the heartbeat that waits for it.
-func (c *Coordinator) find(search *consumer.Search, groupID string) error {
+// runSearch matches a regular expression against all topics. An error fails the heartbeat.
+func (c *Coordinator) runSearch(search *consumer.Search, groupID string) error {
 	late, err := search.Run(c.o.Clock)
 	if late {
 		c.env.log.Warn("a regular expression takes too long to match against all topics; "+
@@ -104,8 +104,8 @@ func (c *Coordinator) find(search *consumer.Search, groupID string) error {
 	return err
 }
 
-// consumersOf returns g as a consumer group with room for the heartbeat. For a member that joins, a
-// classic group becomes one, and one is made if g is nil.
+// consumersOf returns g as a consumer group, and reserves memory for the heartbeat. For a joining
+// member it creates the group if g is nil, or converts a classic group.
 func (c *Coordinator) consumersOf(
 	fx *effects, g *group, groupID string, r *consumer.HeartbeatRequest,
 ) (*group, error) {
@@ -114,17 +114,17 @@ func (c *Coordinator) consumersOf(
 	case g != nil && g.shares != nil && g.state != Dead:
 		return nil, g.errIsShareGroup()
 	case g == nil && !join, g != nil && g.consumers == nil && g.state == Empty && !join:
-		// Kafka says that there is no such group. The member would give up; so it joins anew.
+		// Kafka returns GROUP_ID_NOT_FOUND, which is fatal for the client. This error makes it rejoin.
 		return nil, fmt.Errorf("group %q has no members: %w", groupID, ErrUnknownMember)
 	case g == nil:
 		var err error
 		if g, err = c.create(fx, groupID); err != nil {
-			return nil, refuseAs(ErrGroupMaxSizeReached, err)
+			return nil, asMemoryError(ErrGroupMaxSizeReached, err)
 		}
 	case g.state == Dead:
-		return nil, ErrCoordinatorNotAvailable // a moment later the name is free
+		return nil, ErrCoordinatorNotAvailable // the group is being deleted; the client retries
 	}
-	if err := g.claimHeartbeat(fx, r); err != nil {
+	if err := g.reserveHeartbeat(fx, r); err != nil {
 		return nil, err
 	}
 	if g.state != Empty {
@@ -137,7 +137,7 @@ func (c *Coordinator) consumersOf(
 	return g, nil
 }
 
-// moment is what consumer groups have to know of the world.
+// moment returns the current time and topic metadata.
 func (e *env) moment(fx *effects) consumer.Moment {
 	return consumer.Moment{Now: fx.Now, Topics: e.o.Topics()}
 }
@@ -152,7 +152,7 @@ func (g *group) consumerHeartbeat(
 	at.Found = found
 	response, records := g.consumers.Heartbeat(at, r)
 	if g.consumers.Size() != size {
-		g.env.log.Info("consumer group changes", zap.String("group", g.id),
+		g.env.log.Info("consumer group membership changed", zap.String("group", g.id),
 			zap.String("member", r.MemberID), zap.Int32("member epoch", r.MemberEpoch),
 			zap.Int("members", g.consumers.Size()))
 	}
@@ -166,8 +166,8 @@ func (g *group) consumerHeartbeat(
 	})
 }
 
-// consumersChanged ends a transition: it notes what that means for the rest of the group, and
-// stores the records.
+// consumersChanged finishes a change of the consumer group. It updates the metrics, stores the
+// records and starts a downgrade if one is due. epoch is the group epoch before the change.
 func (g *group) consumersChanged(
 	fx *effects, epoch int32, changes []consumer.Record, then func(fx *effects, ok bool),
 ) {
@@ -175,7 +175,7 @@ func (g *group) consumersChanged(
 	c := g.consumers
 	g.env.count.rebalances.Add(int64(c.Epoch() - epoch))
 	if c.Epoch() != epoch && c.Size() == 0 {
-		g.stateSince = fx.NowMs() // the retention of the offsets counts from here
+		g.stateSince = fx.NowMs() // offset retention starts now
 	}
 	g.storeConsumers(fx, changes, then)
 	if len(changes) > 0 {
@@ -183,35 +183,35 @@ func (g *group) consumersChanged(
 	}
 }
 
-// storeConsumers stores the records of a transition. If the group was a classic one, that ends with
-// them. Without records, then is called once all earlier ones are stored.
+// storeConsumers stores the records of a change, preceded by a tombstone if the group has a classic
+// record. If there are no records, it runs the callback once all earlier writes have completed.
 func (g *group) storeConsumers(
 	fx *effects, changes []consumer.Record, then func(fx *effects, ok bool),
 ) {
 	c := g.consumers
 	if len(changes) == 0 {
-		if c.last == nil {
+		if c.lastWrite == nil {
 			then(fx, true)
 		} else {
-			c.last.then = append(c.last.then, then)
+			c.lastWrite.then = append(c.lastWrite.then, then)
 		}
 		return
 	}
 	records := make([]coordinator.Record, 0, len(changes)+1)
-	endsClassic := g.stored || g.saved != g.revision // a record of it is, or may come, in the log
+	endsClassic := g.stored || g.saved != g.revision // a classic record may be in the log
 	if endsClassic {
 		records = append(records, groupTombstone(g.id, fx.NowMs()).Record)
 	}
-	records = stamped(records, changes, fx)
+	records = appendStamped(records, changes, fx)
 	w := &consumersWrite{then: []func(*effects, bool){then}}
-	c.last = w
+	c.lastWrite = w
 	g.storeInParts(fx, records, func(fx *effects, err error) {
 		if err == nil && endsClassic {
 			g.stored, g.saved = false, g.revision
 		}
 		ok := c.Stored(err)
-		if c.last == w {
-			c.last = nil
+		if c.lastWrite == w {
+			c.lastWrite = nil
 		}
 		for _, then := range w.then {
 			then(fx, ok)
@@ -219,8 +219,9 @@ func (g *group) storeConsumers(
 	}, nil)
 }
 
-// storeInParts stores records in as few appends as their size allows. It calls stored, unless that
-// is nil, for the range of each that is durable, and then after the last one with the first error.
+// storeInParts stores records in as few appends as the size limit allows. If stored is not nil, it
+// receives the index range of each durable append. The callback then runs after the last append and
+// receives the first error.
 func (g *group) storeInParts(
 	fx *effects, records []coordinator.Record, then func(fx *effects, err error),
 	stored func(from, to int),
@@ -250,11 +251,11 @@ func (g *group) storeInParts(
 	}
 }
 
-// endConsumers removes the records of a consumer group without members, and then what is left of
-// it. Then is called when that is durable, or with the reason why it is not.
-func (g *group) endConsumers(fx *effects, then func(fx *effects, err error)) {
+// deleteConsumers deletes the records of an empty consumer group, and clears g.consumers once the
+// tombstones are durable. The callback receives the outcome.
+func (g *group) deleteConsumers(fx *effects, then func(fx *effects, err error)) {
 	c := g.consumers
-	if c.isVoid() {
+	if c.isRemovable() {
 		g.consumers = nil
 		then(fx, nil)
 		return
@@ -264,7 +265,7 @@ func (g *group) endConsumers(fx *effects, then func(fx *effects, err error)) {
 			then(fx, ErrCoordinatorNotAvailable)
 			return
 		}
-		if c.last == nil && c.Size() == 0 && g.consumers == c {
+		if c.lastWrite == nil && c.Size() == 0 && g.consumers == c {
 			g.consumers = nil
 		}
 		then(fx, nil)
@@ -278,7 +279,7 @@ func (g *group) consumersDeadline() time.Time {
 	return g.consumers.NextDeadline()
 }
 
-// tickConsumers removes members whose time is up.
+// tickConsumers removes the members whose session or rebalance timeout has expired.
 func (g *group) tickConsumers(fx *effects) {
 	if g.consumers == nil {
 		return
@@ -297,7 +298,7 @@ func (g *group) tickConsumers(fx *effects) {
 	g.consumersChanged(fx, epoch, records, func(*effects, bool) {})
 }
 
-// applyConsumers replays a record of a kind that classic groups do not have.
+// applyConsumers replays a consumer group record. It counts and skips records of unknown types.
 func (r *replayer) applyConsumers(key, value []byte) error {
 	id, ours, err := consumer.GroupOf(key)
 	if err != nil {
@@ -334,17 +335,17 @@ func (g *group) consumersLoaded(fx *effects) {
 	}
 	g.consumers.Configure(g.env.o.consumerOf(g.id))
 	g.consumers.Loaded(fx.Now)
-	if g.consumers.isVoid() {
+	if g.consumers.isRemovable() {
 		g.consumers = nil
 		return
 	}
 	g.protocolType = consumerProtocolType
-	// It is not stored since when the group has no members. Offsets that live too long do less
-	// harm than others.
+	// The time at which the group became empty is not stored, so offset retention restarts. Keeping
+	// offsets too long is safer than expiring them early.
 	g.stateSince = fx.NowMs()
 }
 
-// checkFetch decides whether offsets may be read. Without a group, g is nil.
+// checkFetch validates an OffsetFetch request. g is nil if the group does not exist.
 func (g *group) checkFetch(r *FetchRequest) error {
 	if g == nil || g.consumers == nil {
 		return nil
@@ -352,8 +353,8 @@ func (g *group) checkFetch(r *FetchRequest) error {
 	return g.consumers.CheckFetch(r.MemberID, r.MemberEpoch)
 }
 
-// isDeserted says that the group has no members of any kind.
-func (g *group) isDeserted() bool { return g.state == Empty && g.size() == 0 }
+// isEmpty reports whether the group has no members of any protocol.
+func (g *group) isEmpty() bool { return g.state == Empty && g.size() == 0 }
 
 func (g *group) size() int {
 	if g.consumers != nil {
@@ -365,7 +366,7 @@ func (g *group) size() int {
 	return len(g.members)
 }
 
-// stateName and typeName are how Kafka calls the group's state and type.
+// stateName and typeName return Kafka's names for the group's state and type.
 func (g *group) stateName() string {
 	if g.consumers != nil && g.state != Dead {
 		return string(g.consumers.State())

@@ -37,15 +37,15 @@ func consumerBeat(id string, epoch int32) consumer.HeartbeatRequest {
 	return r
 }
 
-func (w *world) beat(group, id string, epoch int32) *answer[consumer.HeartbeatResponse] {
+func (w *harness) beat(group, id string, epoch int32) *response[consumer.HeartbeatResponse] {
 	c := coordinatortest.NewAnswer[consumer.HeartbeatResponse](w.T)
 	w.C.ConsumerHeartbeat(group, consumerBeat(id, epoch), c.Reply)
 	w.Settle()
 	return c
 }
 
-// consuming brings a member into an empty group.
-func (w *world) consuming(group, id string) consumer.HeartbeatResponse {
+// consuming joins a member to an empty consumer group.
+func (w *harness) consuming(group, id string) consumer.HeartbeatResponse {
 	w.T.Helper()
 	r := w.beat(group, id, consumer.JoinEpoch).Get()
 	if r.Err != nil || r.MemberEpoch == 0 || r.Assignment.Count() != 4 {
@@ -54,7 +54,7 @@ func (w *world) consuming(group, id string) consumer.HeartbeatResponse {
 	return r
 }
 
-func (w *world) wantListed(group, state, kind string) {
+func (w *harness) wantListed(group, state, kind string) {
 	w.T.Helper()
 	all, err := w.C.List(ListFilter{Types: []string{kind}})
 	if err != nil || len(all) != 1 || all[0].GroupID != group || all[0].State != state {
@@ -62,9 +62,9 @@ func (w *world) wantListed(group, state, kind string) {
 	}
 }
 
-// TestConsumerGroup is the life of a group, with restarts.
+// TestConsumerGroup covers the life cycle of a group, with restarts.
 func TestConsumerGroup(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		wantErr(t, w.beat("g", "a", 1).Get().Err, ErrUnknownMember)
 		a := w.consuming("g", "a")
 		w.wantListed("g", "Stable", "consumer")
@@ -107,16 +107,16 @@ func TestConsumerGroup(t *testing.T) {
 	})
 }
 
-func (w *world) deleteGroup(group string) error {
+func (w *harness) deleteGroup(group string) error {
 	c := coordinatortest.NewAnswer[error](w.T)
 	w.C.DeleteGroup(group, c.Reply)
 	return c.Get()
 }
 
-// TestConsumerGroupIsDeletedDurably also if it has no offsets: the answer comes when the group cannot
-// come back, and says so if it may.
+// The deletion of a group without offsets also waits for its tombstones, and reports a failed
+// write.
 func TestConsumerGroupIsDeletedDurably(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "a")
 		wantErr(t, w.beat("g", "a", consumer.LeaveEpoch).Get().Err, nil)
 		w.log.Lose(errors.New("no space"))
@@ -135,9 +135,9 @@ func TestConsumerGroupIsDeletedDurably(t *testing.T) {
 	})
 }
 
-// TestConsumerAnswersWait for the disk, also those that have nothing to store themselves.
+// Responses wait for in-flight writes, even if they write nothing themselves.
 func TestConsumerAnswersWait(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.log.Hold()
 		join := w.beat("g", "a", consumer.JoinEpoch)
 		join.WantParked()
@@ -161,7 +161,7 @@ func TestConsumerAnswersWait(t *testing.T) {
 }
 
 func TestConsumerSessionTimeout(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "a")
 		w.Advance(44 * time.Second)
 		wantErr(t, w.beat("g", "a", 1).Get().Err, nil)
@@ -176,10 +176,9 @@ func TestConsumerSessionTimeout(t *testing.T) {
 	})
 }
 
-// TestConsumerOffsetsExpire a retention time after the last member has left, and with them the
-// group.
+// The offsets and the group expire one retention period after the last member has left.
 func TestConsumerOffsetsExpire(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		a := w.consuming("g", "a")
 		r := commitRequest("g", 7)
 		r.MemberID, r.Generation = "a", a.MemberEpoch
@@ -200,9 +199,9 @@ func TestConsumerOffsetsExpire(t *testing.T) {
 	})
 }
 
-// TestGroupsChangeTheirType when they have no members, and keep their offsets.
+// An empty group can change its type and keeps its offsets.
 func TestGroupsChangeTheirType(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		classic := w.stable("g", 1)[0]
 		r := commitRequest("g", 7)
 		r.MemberID, r.Generation = classic.MemberID, classic.Generation
@@ -227,9 +226,9 @@ func TestGroupsChangeTheirType(t *testing.T) {
 	})
 }
 
-// TestConsumersCommitInTransactions as members in their epoch, or as nobody.
+// A transactional commit must either carry the member's current epoch or be anonymous.
 func TestConsumersCommitInTransactions(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		a := w.consuming("g", "a")
 		r := txnRequest(producer, 7)
 		for _, c := range []struct {
@@ -249,7 +248,7 @@ func TestConsumersCommitInTransactions(t *testing.T) {
 	})
 }
 
-// slowTopics are matched for as long as the test wants.
+// slowTopics blocks the iteration over all topics until matched is closed.
 type slowTopics struct {
 	oneTopic
 	matched chan struct{}
@@ -262,17 +261,17 @@ func (s slowTopics) All() iter.Seq2[string, assignor.Topic] {
 	}
 }
 
-// TestRegexHoldsUpNobodyElse however long it takes to match it against all topics.
+// A slow regular expression match must not block other requests of the shard.
 func TestRegexHoldsUpNobodyElse(t *testing.T) {
 	var topics slowTopics
-	inWorld(t, func(o *Options) {
+	withHarness(t, func(o *Options) {
 		topics.matched = make(chan struct{})
 		o.Topics = func() consumer.Topics { return topics }
-	}, func(w *world) {
+	}, func(w *harness) {
 		r := consumerBeat("a", consumer.JoinEpoch)
 		r.TopicNames, r.TopicRegex = nil, ptr("ord.*")
 		a := coordinatortest.NewAnswer[consumer.HeartbeatResponse](t)
-		// It ends when the topics are matched, which the test waits for.
+		// The goroutine exits after the topics are matched. The test waits for its response.
 		go func() { w.C.ConsumerHeartbeat("g", r, a.Reply) }()
 		a.WantParked()
 		w.mustCommit(commitRequest("h", 1))

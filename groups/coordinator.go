@@ -9,30 +9,30 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 )
 
-// Coordinator serves all groups. Its methods may be called from any goroutine;
-// those that take a reply function call it exactly once, from any goroutine, possibly
-// before they return, and never under a lock.
+// Coordinator serves all groups. It is safe for concurrent use. A method that takes a reply
+// function calls it exactly once and without holding a lock. The call may come from any goroutine,
+// possibly before the method returns.
 //
-// Byte slices of requests are copied where they are kept; those of answers belong to
-// the coordinator and must not be changed.
+// The coordinator copies the byte slices that it retains from requests. Callers must not modify the
+// byte slices in responses.
 type Coordinator struct {
 	o     Options
 	env   *env
 	count counters
 	run   *coordinator.Runtime[*group]
-	// open are the transactions of each shard, by partition: set while it loads, from then on owned by
-	// whoever holds the shard's lock.
+	// open holds the open transactions of each shard, indexed by partition. The loader sets an
+	// element, and afterwards the shard's lock guards it.
 	open []openTransactions
 }
 
-// What this package says most often of its frame.
+// Short names for the types of the coordinator runtime.
 type (
 	shard   = coordinator.Shard[*group]
 	effects = coordinator.Effects
 )
 
-// Open validates the options and starts loading every shard in the background. A shard
-// answers ErrCoordinatorLoading until its log is replayed; Ready tells when all are.
+// Open validates the options and starts loading all shards in the background. A shard returns
+// ErrCoordinatorLoading until its log is replayed. See Ready.
 func Open(o Options) (*Coordinator, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -51,27 +51,26 @@ func Open(o Options) (*Coordinator, error) {
 	return c, nil
 }
 
-// checkAll looks for expired offsets, and stores what earlier writes should have.
+// checkAll retries failed writes and expires offsets in all groups of a shard.
 func checkAll(s *shard, fx *effects) {
 	for g := range s.All() {
-		g.saveAgain(fx)
+		g.retryFailedWrites(fx)
 		g.expire(fx)
 	}
 }
 
-// Close answers every waiting request with ErrCoordinatorNotAvailable, stops all timers
-// and waits for the goroutines. The logs stay with their owner, and must still answer:
-// close the coordinator before them.
+// Close fails all waiting requests with ErrCoordinatorNotAvailable, stops the timers and waits for
+// the goroutines. It does not close the logs, which must stay usable until it returns.
 func (c *Coordinator) Close() error {
 	c.run.Close()
 	return nil
 }
 
-// Lead loads a shard whose partition this node has begun to lead. Lead, Resign and Close are called
-// one at a time.
+// Lead loads a shard after this broker has become the leader of its partition. Lead, Resign and
+// Close must not be called concurrently.
 func (c *Coordinator) Lead(partition int32, log coordinator.LedLog) { c.run.Lead(partition, log) }
 
-// Resign unloads it.
+// Resign unloads a shard after this broker has lost the leadership of its partition.
 func (c *Coordinator) Resign(partition int32) { c.run.Resign(partition) }
 
 // Ready is closed once every shard is loaded.
@@ -82,7 +81,8 @@ func (c *Coordinator) PartitionFor(groupID string) int32 {
 	return coordinator.PartitionFor(groupID, c.o.Partitions)
 }
 
-// update runs a transition for a group, which is nil if there is none of that id.
+// update validates the group ID and runs transition under the shard's lock. g is nil if the group
+// does not exist.
 func (c *Coordinator) update(
 	groupID string, transition func(fx *effects, g *group) error,
 ) error {
@@ -94,14 +94,14 @@ func (c *Coordinator) update(
 
 func checkGroupID(groupID string) error {
 	if groupID == "" || len(groupID) > groupIDBytesMax {
-		return fmt.Errorf("group id of %d bytes, allowed are 1 to %d: %w",
+		return fmt.Errorf("group ID has %d bytes; want 1 to %d: %w",
 			len(groupID), groupIDBytesMax, ErrInvalidGroupID)
 	}
 	return nil
 }
 
-// updateOffsets is update for requests that only concern offsets. Very old clients keep some under
-// the empty group id.
+// updateOffsets is like update but accepts the empty group ID, under which very old clients commit
+// offsets.
 func (c *Coordinator) updateOffsets(
 	groupID string, transition func(fx *effects, g *group) error,
 ) error {
@@ -111,24 +111,24 @@ func (c *Coordinator) updateOffsets(
 	return c.update(groupID, transition)
 }
 
-// create makes a group unless there is no memory for a new one. If nothing comes of it, it is
-// forgotten again.
+// create adds a group, or fails at the memory limit. The group is removed again if it holds no
+// state at the end of the transition.
 func (c *Coordinator) create(fx *effects, id string) (*group, error) {
 	g := newGroup(c.env, id, fx.NowMs())
 	return g, c.run.Add(fx, g)
 }
 
-// Join adds or keeps a member; the answer comes when the rebalance is complete.
+// Join handles JoinGroup. It replies when the join phase of the rebalance completes.
 func (c *Coordinator) Join(r JoinRequest, reply func(JoinResponse)) {
-	refuse := func(err error) {
+	reject := func(err error) {
 		reply(JoinResponse{Err: err, Generation: -1, MemberID: r.MemberID})
 	}
 	if err := c.o.checkJoin(&r); err != nil {
-		refuse(err)
+		reject(err)
 		return
 	}
-	r.InstanceID = ownString(r.InstanceID)
-	r.Protocols = ownProtocols(r.Protocols)
+	r.InstanceID = cloneString(r.InstanceID)
+	r.Protocols = cloneProtocols(r.Protocols)
 	call := &joinCall{JoinRequest: r, reply: reply}
 	if err := c.update(r.GroupID, func(fx *effects, g *group) (err error) {
 		if g == nil {
@@ -136,17 +136,17 @@ func (c *Coordinator) Join(r JoinRequest, reply func(JoinResponse)) {
 				return ErrUnknownMember
 			}
 			if g, err = c.create(fx, r.GroupID); err != nil {
-				return refuseAs(ErrGroupMaxSizeReached, err)
+				return asMemoryError(ErrGroupMaxSizeReached, err)
 			}
 		}
 		g.join(fx, call)
 		return nil
 	}); err != nil {
-		refuse(err)
+		reject(err)
 	}
 }
 
-func ownString(s *string) *string {
+func cloneString(s *string) *string {
 	if s == nil {
 		return nil
 	}
@@ -154,7 +154,7 @@ func ownString(s *string) *string {
 	return &own
 }
 
-// Sync hands out a member's assignment, once the leader has brought it and it is
+// Sync handles SyncGroup. It replies with the member's assignment once the leader's assignments are
 // durable.
 func (c *Coordinator) Sync(r SyncRequest, reply func(SyncResponse)) {
 	if err := c.update(r.GroupID, func(fx *effects, g *group) error {
@@ -168,9 +168,9 @@ func (c *Coordinator) Sync(r SyncRequest, reply func(SyncResponse)) {
 	}
 }
 
-// Heartbeat keeps a member alive and tells it whether it has to join again. While the shard loads,
-// all members are taken to be well, as in Kafka: after that they have a session timeout to be heard
-// of, and some clients take any other answer for the end of their session.
+// Heartbeat extends a member's session. Its error tells the member whether to rejoin. As in Kafka,
+// every heartbeat succeeds while the shard loads, because some clients treat any error as the end
+// of their session. Members get a full session timeout after the load.
 func (c *Coordinator) Heartbeat(r HeartbeatRequest) error {
 	err := c.update(r.GroupID, func(fx *effects, g *group) error {
 		if g == nil {
@@ -184,11 +184,11 @@ func (c *Coordinator) Heartbeat(r HeartbeatRequest) error {
 	return err
 }
 
-// Leave takes members out of their group at once.
+// Leave handles LeaveGroup, which removes members immediately.
 func (c *Coordinator) Leave(r LeaveRequest) (resp LeaveResponse) {
 	if err := c.update(r.GroupID, func(fx *effects, g *group) error {
 		if g == nil {
-			resp = refuseLeave(r.Members, ErrUnknownMember)
+			resp = rejectLeave(r.Members, ErrUnknownMember)
 			return nil
 		}
 		resp = g.leave(fx, r.Members)
@@ -199,7 +199,7 @@ func (c *Coordinator) Leave(r LeaveRequest) (resp LeaveResponse) {
 	return resp
 }
 
-// Commit stores offsets and answers when they are durable.
+// Commit handles OffsetCommit. It replies when the offsets are durable.
 func (c *Coordinator) Commit(r CommitRequest, reply func(CommitResponse)) {
 	if err := c.updateOffsets(r.GroupID, func(fx *effects, g *group) (err error) {
 		if g == nil {
@@ -209,17 +209,17 @@ func (c *Coordinator) Commit(r CommitRequest, reply func(CommitResponse)) {
 		}
 		return g.commit(fx, &r, reply)
 	}); err != nil {
-		reply(refuseCommit(&r, err))
+		reply(commitResponse(&r, err))
 	}
 }
 
-// createForCommit makes a group for a commit to an unknown one: a client without
-// membership may, a member of a generation that is gone may not.
+// createForCommit handles a commit to an unknown group. It creates the group for a client that does
+// not use membership, and rejects a commit that names a generation.
 func (c *Coordinator) createForCommit(fx *effects, r *CommitRequest) (*group, error) {
 	switch {
 	case r.Generation < 0:
 		g, err := c.create(fx, r.GroupID)
-		return g, refuseAs(ErrCommitTooLarge, err)
+		return g, asMemoryError(ErrCommitTooLarge, err)
 	case r.CanTellGroupNotFound:
 		return nil, ErrGroupNotFound
 	default:
@@ -248,15 +248,15 @@ func (c *Coordinator) fetch(r FetchRequest) (resp FetchResponse) {
 	return resp
 }
 
-// List returns the groups that pass the filter, by id. It fails with
-// ErrCoordinatorLoading while any shard is still loading.
+// List returns the groups that match the filter, sorted by ID. It fails with ErrCoordinatorLoading
+// while any shard is loading.
 func (c *Coordinator) List(f ListFilter) ([]Listing, error) {
 	var all []Listing
 	if err := c.run.UpdateAll(func(_ *effects, g *group) {
 		l := Listing{
 			GroupID: g.id, ProtocolType: g.protocolType, State: g.stateName(), Type: g.typeName(),
 		}
-		if f.passes(&l) {
+		if f.matches(&l) {
 			all = append(all, l)
 		}
 	}); err != nil {
@@ -266,11 +266,11 @@ func (c *Coordinator) List(f ListFilter) ([]Listing, error) {
 	return all, nil
 }
 
-func (f *ListFilter) passes(l *Listing) bool {
-	return holdsFold(f.States, l.State) && holdsFold(f.Types, l.Type)
+func (f *ListFilter) matches(l *Listing) bool {
+	return matchesFold(f.States, l.State) && matchesFold(f.Types, l.Type)
 }
 
-func holdsFold(list []string, s string) bool {
+func matchesFold(list []string, s string) bool {
 	return len(list) == 0 ||
 		slices.ContainsFunc(list, func(e string) bool { return strings.EqualFold(e, s) })
 }
@@ -287,34 +287,34 @@ func (c *Coordinator) Describe(groupID string) (d Description, err error) {
 	return d, err
 }
 
-// DeleteGroup removes a group without members and its offsets; the answer comes when
-// the tombstones are durable. ErrNonEmptyGroup, ErrGroupNotFound.
+// DeleteGroup deletes an empty group and its offsets, and replies when the tombstones are durable.
+// Its errors include ErrNonEmptyGroup and ErrGroupNotFound.
 func (c *Coordinator) DeleteGroup(groupID string, reply func(error)) {
 	if err := c.run.Update(groupID, func(fx *effects, g *group) error {
 		if err := g.checkDelete(); err != nil {
 			return err
 		}
-		clear(g.pending) // nobody who has an id yet is a member
-		g.die(fx, func(fx *effects, err error) { fx.Answer(func() { reply(err) }) })
+		clear(g.pending) // pending member IDs do not prevent a deletion
+		g.delete(fx, func(fx *effects, err error) { fx.Answer(func() { reply(err) }) })
 		return nil
 	}); err != nil {
 		reply(err)
 	}
 }
 
-// DeleteOffsets removes committed offsets and answers when that is durable.
-// ErrGroupSubscribed for topics the group consumes.
+// DeleteOffsets deletes committed offsets and replies when the tombstones are durable. Topics that
+// the group subscribes to fail with ErrGroupSubscribed.
 func (c *Coordinator) DeleteOffsets(r DeleteOffsetsRequest, reply func(CommitResponse)) {
 	if err := c.update(r.GroupID, func(fx *effects, g *group) error {
 		return g.deleteOffsets(fx, &r, reply)
 	}); err != nil {
-		reply(refuseDelete(&r, err))
+		reply(deleteResponse(&r, err))
 	}
 }
 
-// ForgetTopic removes the offsets that any group committed for a deleted topic. A zero
-// id means every topic of that name. It fails if a shard is not loaded, and does not
-// wait for the disk: what a crash brings back, loading or retention removes.
+// ForgetTopic removes all groups' offsets for a deleted topic. A zero ID matches every topic with
+// that name. It fails if a shard is not loaded. It does not wait for the tombstones: if a crash
+// loses them, the next load or retention removes the offsets.
 func (c *Coordinator) ForgetTopic(name string, id TopicID) error {
 	return c.run.UpdateAll(func(fx *effects, g *group) { g.forgetTopic(fx, name, id) })
 }

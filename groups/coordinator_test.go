@@ -35,7 +35,7 @@ func TestOptionsValidate(t *testing.T) {
 }
 
 func TestListAndDescribe(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("b", 2)
 		w.mustCommit(commitRequest("a", 1))
 		tests := []struct {
@@ -92,15 +92,15 @@ func TestListAndDescribe(t *testing.T) {
 	})
 }
 
-// everyRequest sends one of each and wants them all refused with want.
-func everyRequest(w *world, want error) {
+// everyRequest checks that each type of request fails with want.
+func everyRequest(w *harness, want error) {
 	w.T.Helper()
 	t := w.T
 	wantErr(t, w.join(joinRequest("g", "")).Get().Err, want)
 	wantErr(t, w.sync(SyncRequest{GroupID: "g"}).Get().Err, want)
 	beat := want
 	if errors.Is(want, ErrCoordinatorLoading) {
-		beat = nil // nobody is to leave the group for that
+		beat = nil // heartbeats succeed while the shard loads
 	}
 	wantErr(t, w.C.Heartbeat(HeartbeatRequest{GroupID: "g"}), beat)
 	wantErr(t, w.C.Leave(LeaveRequest{GroupID: "g"}).Err, want)
@@ -117,10 +117,10 @@ func everyRequest(w *world, want error) {
 	wantErr(t, err, want)
 }
 
-// TestLoading: until the log is replayed every request is told to come back.
+// Requests fail with retriable errors until the log is replayed.
 func TestLoading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newHarness(t)
 		gate := make(chan error)
 		w.o.OpenLog = func(int32) (coordinator.Log, error) { return w.log, <-gate }
 		w.Load()
@@ -139,10 +139,10 @@ func TestLoading(t *testing.T) {
 	})
 }
 
-// TestBadRecord: a shard does not serve half of its groups.
+// A corrupt record fails the whole load, so that a shard never serves partial state.
 func TestBadRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newHarness(t)
 		w.log.Fill(
 			coordinator.Record{Key: []byte{0, 99, 1}, Value: []byte("a kind of a later version")},
 			coordinator.Record{Key: metadataKey("g"), Value: []byte{0, 3, 1}},
@@ -156,9 +156,9 @@ func TestBadRecord(t *testing.T) {
 	})
 }
 
-// TestClose answers whatever is parked, and everything after it.
+// Close fails all waiting requests and all later ones.
 func TestClose(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		a, b := w.join(joinRequest("h", "")), w.join(joinRequest("h", ""))
 		w.Advance(6 * time.Second)
@@ -168,7 +168,7 @@ func TestClose(t *testing.T) {
 		})
 		parkedJoin := w.join(joinRequest("g", members[0].MemberID))
 		w.log.Hold()
-		var commits []*answer[CommitResponse]
+		var commits []*response[CommitResponse]
 		for range 3 {
 			commits = append(commits, w.commit(commitRequest("i", 1)))
 		}
@@ -186,11 +186,11 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// TestManyShards: groups are spread and found again.
+// Groups are spread over the shards and survive a restart.
 func TestManyShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logs := make([]memLog, 7)
-		w := newWorld(t)
+		w := newHarness(t)
 		w.o.Partitions = 7
 		w.o.OpenLog = func(p int32) (coordinator.Log, error) { return &logs[p], nil }
 		w.Open()
@@ -211,9 +211,9 @@ func TestManyShards(t *testing.T) {
 	})
 }
 
-// TestMembersFindBackAfterRestart: they have a session timeout to be heard of.
+// After a restart, members have a full session timeout to reconnect.
 func TestMembersFindBackAfterRestart(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		w.Advance(session - time.Second)
 		w.Restart()
@@ -229,13 +229,13 @@ func TestMembersFindBackAfterRestart(t *testing.T) {
 	})
 }
 
-// TestSmallerLimitAfterRestart: a group above it has to gather anew.
+// A group that exceeds a lowered size limit rebalances.
 func TestSmallerLimitAfterRestart(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 3)
 		w.o.GroupMaxSize = 2
 		w.Restart()
-		var calls []*answer[JoinResponse]
+		var calls []*response[JoinResponse]
 		for _, m := range members {
 			calls = append(calls, w.join(joinRequest("g", m.MemberID)))
 		}

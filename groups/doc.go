@@ -1,55 +1,55 @@
-// Package groups is the coordinator of consumer groups: who is in a group, which
-// generation it is in, which bytes its leader assigned to whom, and which offsets it
-// committed.
+// Package groups is the group coordinator. It manages the members, generations, assignments and
+// committed offsets of Kafka groups.
 //
-// Most of what follows is about classic groups, whose members assign the partitions
-// themselves. Those of KIP-848, which are assigned theirs, are kept by package consumer;
-// consumers.go makes one of them a part of its group here. shares.go does the same for share groups
-// (KIP-932), which package share keeps.
+// This package implements the classic protocol, in which the group leader assigns the partitions.
+// Package consumer implements the consumer protocol (KIP-848), and package share implements share
+// groups (KIP-932). The group struct in group.go holds a group of any type together with its
+// offsets.
 //
-// # Shape
+// # Structure
 //
-// Package coordinator is the frame: it keeps each group in the shard of its partition of the
-// offsets topic, runs requests one after the other in each shard, stores records and gives answers.
-// The group itself (classic) is a plain value without locks, clocks or goroutines: a transition
-// takes the request and the time, changes the group, and leaves what must happen outside (answers,
-// records to store) in an effects value. That is why the whole protocol can be tested as a table.
+// Package coordinator provides the runtime. It keeps each group in the shard for its partition of
+// the offsets topic, serializes the requests of a shard, appends records and sends responses. A
+// group has no mutex, clock or goroutine. Each request runs as a transition: a function that
+// changes the group and collects the responses and records in an effects value, called fx. The
+// protocol can therefore be tested with tables.
+//
+// A request is parked when its response has to wait, as a JoinGroup does until the rebalance
+// completes.
 //
 // # Durability
 //
-// Two things are stored, in Kafka's own record formats: an offset per group,
-// topic and partition, and one record per group with its generation, members and
-// assignments. A commit, and the assignment of a new generation, are answered only
-// after the log says that the record is durable, and become visible only then, in
-// the order of the log, so that a replay yields what was there before. What is not
-// stored, as in Kafka, is a rebalance in progress: after a restart a group is Stable
-// or Empty, and its members find their way back with their next heartbeat.
+// A classic group stores two kinds of records, in Kafka's formats: one for each committed offset,
+// and one with the generation, members and assignments. An offset commit or a new assignment is
+// acknowledged and becomes visible only when its record is durable. The changes are applied in log
+// order, so a replay rebuilds the same state. As in Kafka, a rebalance in progress is not stored.
+// After a restart a group is Stable or Empty, and its members resume with their next heartbeat.
 //
 // # Transactions
 //
-// A producer may commit offsets in its transaction. They are written at once, as its own
-// transactional batch, and kept aside until the transaction's marker comes. Of two offsets for one
-// partition the later record counts, whichever transaction ends first, so that a replay, also of a
-// compacted log, comes to the same result.
+// Offsets committed in a transaction are written at once, as a transactional batch of the producer,
+// and take effect with the commit marker. If a partition has two offset records, the later record
+// wins, whichever transaction ends first. A replay thus gives the same result even after
+// compaction.
 //
 // # Memory
 //
-// Each group knows what it takes (bytes.go), and package memory bounds all of them together. What a
-// request adds is claimed before it is stored. A refusal is an error that clients tell their users
-// of: GROUP_MAX_SIZE_REACHED for who joins, INVALID_COMMIT_OFFSET_SIZE for an offset, or in a
-// transaction TRANSACTION_ABORTABLE. Who is there already can always commit, join again and leave
-// with about as much as before.
+// Each group tracks its memory usage (bytes.go), and package memory limits the total. A request
+// reserves memory before it stores anything. At the limit it fails with an error that clients
+// report to the application: GROUP_MAX_SIZE_REACHED for a join, INVALID_COMMIT_OFFSET_SIZE for an
+// offset commit, and TRANSACTION_ABORTABLE for a commit in a transaction. Existing members can
+// always commit, rejoin and leave, as long as they need about as much memory as before.
 //
-// # Time
+// # Timeouts
 //
-// A client that joins has a minute for each of its first steps, or its session timeout if that is
-// shorter: to come back with the member id that it was given, and then to fetch its assignment or
-// send a heartbeat. Most clients take milliseconds, and one that only looks for answers now and
-// then still gets in; who is dropped joins anew. From then on the session timeout counts that it
-// has asked for. Kafka gives it that from the start, which may be half an hour for somebody who has
-// gone.
+// A new member has one minute, or its session timeout if that is shorter, for each of its first two
+// steps. The first is to rejoin with the member ID that it was given. The second is to fetch its
+// assignment or send a heartbeat. Most clients need milliseconds, and a minute also suffices for a
+// client that polls rarely. A member that is dropped can join again. After these steps the
+// requested session timeout applies. Kafka applies it from the start, and may thus wait half an
+// hour for a client that has exited.
 //
-// Every group computes the one moment at which it needs attention next (session
-// timeouts, the end of a rebalance, members that never joined) and its shard keeps
-// at most one timer for it. A heartbeat only moves a deadline; it arms nothing.
+// Each group computes its earliest deadline, such as a session timeout or the end of a rebalance,
+// and its shard keeps at most one timer for it. A heartbeat only postpones a deadline and does not
+// reset the timer.
 package groups

@@ -10,10 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// greedy has a client commit offsets with long texts, each in a group of its own, until that is
-// refused, and then for more and more partitions of its first group, and returns how many groups it
-// has made.
-func (w *world) greedy() (made int) {
+// fillMemory commits offsets with large metadata until the memory limit is reached, first in new
+// groups and then in more partitions of the first group. It returns the number of groups created.
+func (w *harness) fillMemory() (made int) {
 	w.T.Helper()
 	commit := func(group string, partition int) error {
 		r := commitRequest(group, 1)
@@ -30,12 +29,12 @@ func (w *world) greedy() (made int) {
 			}
 			w.checkMemory()
 		}
-		w.T.Fatal("nothing refuses")
+		w.T.Fatal("the memory limit was never reached")
 		return 0
 	}
 	made = until(func(i int) error { return commit(fmt.Sprint("greedy-", i), 0) })
 	if more := until(func(i int) error { return commit("greedy-0", i+1) }); more == 0 {
-		w.T.Error("nothing is kept for groups that are there")
+		w.T.Error("no memory is reserved for existing groups")
 	}
 	if m := w.o.Memory.Metrics(); m.Used.Total() > m.Limit {
 		w.T.Errorf("more is used than allowed: %+v", m)
@@ -43,10 +42,10 @@ func (w *world) greedy() (made int) {
 	return made
 }
 
-// TestFullServer: who is there goes on, and who is new is told.
+// At the memory limit, existing members keep working and new groups are rejected.
 func TestFullServer(t *testing.T) {
 	const limit = 100_000
-	inWorld(t, func(o *Options) { o.Memory = memory.NewAccount(limit, nil) }, func(w *world) {
+	withHarness(t, func(o *Options) { o.Memory = memory.NewAccount(limit, nil) }, func(w *harness) {
 		members := w.stable("old", 2)
 		commit := func(offset int64, metadata string) {
 			t.Helper()
@@ -56,11 +55,11 @@ func TestFullServer(t *testing.T) {
 			w.mustCommit(r)
 		}
 		commit(1, "")
-		made := w.greedy()
+		made := w.fillMemory()
 
 		commit(2, "a little more")
 		wantErr(t, w.heartbeat("old", members[1]), nil)
-		again := make([]*answer[JoinResponse], len(members))
+		again := make([]*response[JoinResponse], len(members))
 		for i, m := range members {
 			r := joinRequest("old", m.MemberID)
 			r.Protocols = []Protocol{{"range", subscription("orders", "payments")}}
@@ -83,8 +82,8 @@ func TestFullServer(t *testing.T) {
 		for _, err := range newcomers() {
 			wantErr(t, err, ErrGroupMaxSizeReached)
 			wantErr(t, err, ErrLimit)
-			if !strings.Contains(err.Error(), `more of "new"`) {
-				t.Errorf("the client is told %q", err)
+			if !strings.Contains(err.Error(), `more bytes for "new"`) {
+				t.Errorf("the error is %q", err)
 			}
 		}
 
@@ -96,7 +95,7 @@ func TestFullServer(t *testing.T) {
 		}
 		commit(3, "")
 		wantErr(t, w.commit(commitRequest("new", 1)).Get().Err, ErrLimit)
-		joins := w.join(joinRequest("old", "")) // members have room of their own
+		joins := w.join(joinRequest("old", "")) // members have their own reserve
 		wantErr(t, w.heartbeat("old", members[0]), ErrRebalanceInProgress)
 		joins.WantParked()
 
@@ -107,14 +106,14 @@ func TestFullServer(t *testing.T) {
 	})
 }
 
-// TestFullServerForgetsWhoIsRefused: a refusal leaves nothing behind.
+// A rejected join leaks no memory.
 func TestFullServerForgetsWhoIsRefused(t *testing.T) {
-	inWorld(t, func(o *Options) { o.Memory = memory.NewAccount(10_000, nil) }, func(w *world) {
+	withHarness(t, func(o *Options) { o.Memory = memory.NewAccount(10_000, nil) }, func(w *harness) {
 		for i := range 100 {
 			r := joinRequest(fmt.Sprint("g", i), "")
 			r.Protocols = []Protocol{{"range", make([]byte, 20_000)}}
 			if err := w.join(r).Get().Err; !errors.Is(err, ErrGroupMaxSizeReached) {
-				t.Fatalf("a subscription that is larger than the limit is answered with %v", err)
+				t.Fatalf("a subscription above the limit returned %v", err)
 			}
 		}
 		if m := w.o.Memory.Metrics(); m.Used.Total() != 0 || m.Refused != 100 {
@@ -123,9 +122,9 @@ func TestFullServerForgetsWhoIsRefused(t *testing.T) {
 	})
 }
 
-// TestRefusedConsumerLeavesAClassicGroupAsItIs: it must not have become a consumer group by then.
+// A rejected heartbeat must not upgrade the classic group.
 func TestRefusedConsumerLeavesAClassicGroupAsItIs(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 1)
 		others := memory.Usage{Kept: memory.LimitDefault, Live: memory.LimitDefault}
 		w.o.Memory.Charge(others)
@@ -136,10 +135,9 @@ func TestRefusedConsumerLeavesAClassicGroupAsItIs(t *testing.T) {
 	})
 }
 
-// TestDefaultLimitHoldsWhatUsersBring: ten thousand groups, each of three members with a hundred
-// offsets.
+// The default limit fits 10,000 groups with three members and 100 offsets each.
 func TestDefaultLimitHoldsWhatUsersBring(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 3)
 		r := commitRequest("g", 1)
 		r.MemberID, r.Generation = members[0].MemberID, members[0].Generation
@@ -149,7 +147,7 @@ func TestDefaultLimitHoldsWhatUsersBring(t *testing.T) {
 		w.mustCommit(r)
 		all := w.o.Memory.Metrics().Used.Total() * 10_000
 		if !memory.NewAccount(0, nil).ClaimNew(memory.Usage{Kept: all}) {
-			t.Errorf("they take %d bytes, allowed are %d", all, memory.LimitDefault)
+			t.Errorf("the groups need %d bytes, but the limit is %d", all, memory.LimitDefault)
 		}
 		t.Logf("they take %d MB", all>>20)
 	})

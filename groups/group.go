@@ -10,13 +10,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// env is what all groups of a coordinator share; constant after Open.
+// env holds the dependencies that all groups of a coordinator share. It is constant after Open.
 type env struct {
 	o           *Options
 	log         *zap.Logger
 	count       *counters
 	newMemberID func(prefix string) string
-	// shareGroupAdded has room for one signal.
+	// shareGroupAdded has capacity 1. See Coordinator.ShareGroupAdded.
 	shareGroupAdded chan struct{}
 }
 
@@ -34,15 +34,16 @@ type group struct {
 	// shares is set in a share group (KIP-932).
 	shares *share.Group
 
-	// stored: the log holds a record of the group, so its end needs a tombstone.
+	// stored means that the log has a classic metadata record of the group, so a deletion needs a
+	// tombstone.
 	stored bool
-	// revision counts the versions of that record that were to be stored, and saved is
-	// the last one that is durable; where they differ for good, a write was refused.
+	// revision counts the attempts to write that record, and saved is the last durable revision. If
+	// they differ while no write is in flight, a write has failed.
 	revision, saved uint64
-	// undecided counts writes about the group whose outcome is not known.
-	undecided int
-	// underWay is the memory of their records.
-	underWay int64
+	// inFlight counts the group's writes that have not completed.
+	inFlight int
+	// inFlightBytes is the memory used by the records of those writes.
+	inFlightBytes int64
 
 	offsets offsets
 }
@@ -63,34 +64,33 @@ func (g *group) reset(now clock.UnixMs) {
 	}
 }
 
-// ID returns the group id.
+// ID returns the group ID.
 func (g *group) ID() string { return g.id }
 
-// IsVoid says that nothing is lost when the group is forgotten. A group whose record
-// was refused by the log stays: under its name generations must not start anew.
+// IsRemovable reports whether the group holds no state and can be removed from memory. A group
+// whose metadata write failed must stay, because its generation numbers must not be reused.
 func (g *group) IsVoid() bool {
-	return g.state == Empty && g.consumers.isVoid() && (g.shares == nil || g.shares.IsVoid()) &&
-		!g.stored && g.saved == g.revision && g.undecided == 0 &&
+	return g.state == Empty && g.consumers.isRemovable() && (g.shares == nil || g.shares.IsVoid()) &&
+		!g.stored && g.saved == g.revision && g.inFlight == 0 &&
 		len(g.pending) == 0 && g.offsets.count == 0
 }
 
-// store has records written that concern the group. It is not forgotten before their outcome is
-// known.
+// store queues a write for the group, and keeps the group in memory until the write completes.
 func (g *group) store(fx *effects, w coordinator.Write) {
-	decided, bytes := w.Decided, recordBytes(w.Records)
+	onComplete, bytes := w.Decided, recordBytes(w.Records)
 	w.Decided = func(fx *effects, err error) {
-		g.undecided--
-		g.underWay -= bytes
+		g.inFlight--
+		g.inFlightBytes -= bytes
 		fx.Touch(g)
-		decided(fx, err)
+		onComplete(fx, err)
 	}
-	g.undecided++
-	g.underWay += bytes
+	g.inFlight++
+	g.inFlightBytes += bytes
 	fx.Touch(g)
 	fx.Store(w)
 }
 
-// NextDeadline is when tick has something to do next; zero for never.
+// NextDeadline returns when Tick must next be called, or the zero time if there is no deadline.
 func (g *group) NextDeadline() time.Time {
 	next := earliest(earliest(g.joinDeadline, g.syncDeadline), g.consumersDeadline())
 	if g.shares != nil {
@@ -107,15 +107,14 @@ func (g *group) NextDeadline() time.Time {
 	return next
 }
 
-// Tick does all that is due at fx.Now, and nothing if nothing is: a timer that fires
-// too early, or for a deadline that has moved, does no harm.
+// Tick handles all deadlines that have passed at fx.Now. Calling it early is harmless.
 func (g *group) Tick(fx *effects) {
 	g.tickConsumers(fx)
 	g.tickShares(fx)
 	g.expirePending(fx)
 	g.expireSessions(fx)
 	if isDue(g.joinDeadline, fx.Now) && g.state == PreparingRebalance {
-		g.joinTimeUp(fx)
+		g.handleJoinTimeout(fx)
 	}
 	if isDue(g.syncDeadline, fx.Now) {
 		g.expireUnsynced(fx)

@@ -41,19 +41,19 @@ func (l *memLog) size() int {
 	return len(records)
 }
 
-// world is a coordinator with one shard and its log.
-type world struct {
+// harness is a coordinator with one shard and its log.
+type harness struct {
 	coordinatortest.World[*Coordinator]
 	log *memLog
 	o   Options
 }
 
-type answer[T any] = coordinatortest.Answer[T]
+type response[T any] = coordinatortest.Answer[T]
 
 var wantErr = coordinatortest.WantErr
 
-func newWorld(t *testing.T) *world {
-	w := &world{log: &memLog{}}
+func newHarness(t *testing.T) *harness {
+	w := &harness{log: &memLog{}}
 	w.World = coordinatortest.NewWorld(t, func() (*Coordinator, error) { return Open(w.o) })
 	w.o = Options{
 		Partitions: 1, Clock: w.Clock, Memory: memory.NewAccount(0, nil),
@@ -62,25 +62,25 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// inWorld runs a story in a bubble, so that Settle can wait for every goroutine.
-func inWorld(t *testing.T, change func(o *Options), story func(w *world)) {
+// withHarness runs a test in a synctest bubble, so that WaitIdle can wait for every goroutine.
+func withHarness(t *testing.T, change func(o *Options), scenario func(w *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newHarness(t)
 		if change != nil {
 			change(&w.o)
 		}
 		w.Open()
-		defer w.closeEmpty() // also when the story fails: no goroutine may be left
-		story(w)
-		if w.o.Memory.Metrics().Used.Total() > 0 { // else it has closed the coordinator
+		defer w.closeEmpty() // no goroutine may outlive a failed test
+		scenario(w)
+		if w.o.Memory.Metrics().Used.Total() > 0 { // 0 if the test has closed the coordinator
 			w.checkMemory()
 		}
 	})
 }
 
-// closeEmpty closes the coordinator, which gives all its memory back.
-func (w *world) closeEmpty() {
+// closeEmpty closes the coordinator and checks that it has released all its memory.
+func (w *harness) closeEmpty() {
 	w.Close()
 	if used := w.o.Memory.Metrics().Used.Total(); used != 0 {
 		w.T.Errorf("a closed coordinator has %d bytes in the account", used)
@@ -88,7 +88,7 @@ func (w *world) closeEmpty() {
 }
 
 // group returns the live group, or fails.
-func (w *world) group(id string) *group {
+func (w *harness) group(id string) *group {
 	w.T.Helper()
 	g := w.groups()[id]
 	if g == nil {
@@ -97,14 +97,14 @@ func (w *world) group(id string) *group {
 	return g
 }
 
-// groups returns the live groups by id.
-func (w *world) groups() map[string]*group {
+// groups returns the loaded groups by ID.
+func (w *harness) groups() map[string]*group {
 	all := make(map[string]*group)
 	w.C.run.Visit(func(g *group) { all[g.id] = g })
 	return all
 }
 
-func (w *world) wantState(id string, want State) {
+func (w *harness) wantState(id string, want State) {
 	w.T.Helper()
 	if g := w.group(id); g.state != want {
 		w.T.Fatalf("group %q is %v, want %v", id, g.state, want)
@@ -135,22 +135,22 @@ func joinRequest(group, id string) JoinRequest {
 	}
 }
 
-func (w *world) join(r JoinRequest) *answer[JoinResponse] {
+func (w *harness) join(r JoinRequest) *response[JoinResponse] {
 	return coordinatortest.Ask(w.T, w.C.Join, r)
 }
 
-func (w *world) sync(r SyncRequest) *answer[SyncResponse] {
+func (w *harness) sync(r SyncRequest) *response[SyncResponse] {
 	return coordinatortest.Ask(w.T, w.C.Sync, r)
 }
 
-func (w *world) commit(r CommitRequest) *answer[CommitResponse] {
+func (w *harness) commit(r CommitRequest) *response[CommitResponse] {
 	return coordinatortest.Ask(w.T, w.C.Commit, r)
 }
 
 // stable builds a group of n members and brings it to Stable; the first one leads.
-func (w *world) stable(group string, n int) []JoinResponse {
+func (w *harness) stable(group string, n int) []JoinResponse {
 	w.T.Helper()
-	calls := make([]*answer[JoinResponse], n)
+	calls := make([]*response[JoinResponse], n)
 	for i := range calls {
 		calls[i] = w.join(joinRequest(group, ""))
 	}
@@ -171,10 +171,10 @@ func (w *world) stable(group string, n int) []JoinResponse {
 	return members
 }
 
-// syncAll lets all members sync; each is assigned its own id as bytes.
-func (w *world) syncAll(group string, members []JoinResponse) {
+// syncAll sends SyncGroup for all members. Each member's assignment is its own ID.
+func (w *harness) syncAll(group string, members []JoinResponse) {
 	w.T.Helper()
-	syncs := make([]*answer[SyncResponse], len(members))
+	syncs := make([]*response[SyncResponse], len(members))
 	for i, m := range members {
 		r := SyncRequest{GroupID: group, MemberID: m.MemberID, Generation: m.Generation}
 		if m.MemberID == m.Leader {
@@ -192,7 +192,7 @@ func (w *world) syncAll(group string, members []JoinResponse) {
 	}
 }
 
-func (w *world) heartbeat(group string, m JoinResponse) error {
+func (w *harness) heartbeat(group string, m JoinResponse) error {
 	return w.C.Heartbeat(HeartbeatRequest{
 		GroupID: group, MemberID: m.MemberID, Generation: m.Generation,
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// TestAccountFollowsTheHeap: the costs in package memory are what groups take in truth.
+// The estimates in package memory must match the real heap usage of groups.
 func TestAccountFollowsTheHeap(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -39,7 +39,7 @@ func TestAccountFollowsTheHeap(t *testing.T) {
 			account := memory.NewAccount(1<<30, nil)
 			c, err := Open(Options{
 				Memory: account, InitialRebalanceDelay: -1,
-				OpenLog: func(int32) (coordinator.Log, error) { return &forgetful{}, nil },
+				OpenLog: func(int32) (coordinator.Log, error) { return &discardLog{}, nil },
 			})
 			wantErr(t, err, nil)
 			defer c.Close()
@@ -51,7 +51,7 @@ func TestAccountFollowsTheHeap(t *testing.T) {
 	}
 }
 
-// committing makes a group of offsets.
+// committing creates a group that has only offsets.
 func committing(topics, partitions, metadataBytes int) func(c *Coordinator, group string) {
 	return func(c *Coordinator, group string) {
 		r := CommitRequest{GroupID: group, Generation: -1, RetentionMs: -1}
@@ -70,18 +70,18 @@ func committing(topics, partitions, metadataBytes int) func(c *Coordinator, grou
 	}
 }
 
-// forgetful is a log with transactions that keeps nothing.
-type forgetful struct{ coordinatortest.Forgetful }
+// discardLog is a transactional log that discards all records.
+type discardLog struct{ coordinatortest.Forgetful }
 
-func (l *forgetful) AppendInTransaction(
+func (l *discardLog) AppendInTransaction(
 	_ *TxnCommitRequest, records []coordinator.Record,
 ) (coordinator.Pending, error) {
 	return l.Append(records)
 }
 
-func (l *forgetful) EndTransaction(Marker) (coordinator.Pending, error) { return l.Append(nil) }
+func (l *discardLog) EndTransaction(Marker) (coordinator.Pending, error) { return l.Append(nil) }
 
-func (l *forgetful) ReplayEntries(func(e *Entry) error) error { return nil }
+func (l *discardLog) ReplayEntries(func(e *Entry) error) error { return nil }
 
 // committingInTransaction makes a group with an offset of a transaction that does not end.
 func committingInTransaction(c *Coordinator, group string) {
@@ -92,20 +92,20 @@ func committingInTransaction(c *Coordinator, group string) {
 	<-done
 }
 
-// joining makes a classic group of members, or of ids that nobody comes back with.
-func joining(members, subscriptionBytes int, isAway bool) func(c *Coordinator, group string) {
+// joining creates a classic group with members, or with only pending member IDs.
+func joining(members, subscriptionBytes int, isPending bool) func(c *Coordinator, group string) {
 	return func(c *Coordinator, group string) {
 		for i := range members {
 			r := joinRequest(group, "")
 			r.ClientID, r.ClientHost = fmt.Sprint("client-", i), fmt.Sprint("/10.0.0.", i)
 			r.Protocols = []Protocol{{"range", make([]byte, subscriptionBytes)}}
-			r.SessionTimeout, r.RequireKnownMember = time.Minute, isAway
+			r.SessionTimeout, r.RequireKnownMember = time.Minute, isPending
 			c.Join(r, func(JoinResponse) {})
 		}
 	}
 }
 
-// beating makes a group of consumers whose partitions the server assigns.
+// beating creates a group that uses the consumer protocol.
 func beating(members, topics int) func(c *Coordinator, group string) {
 	return func(c *Coordinator, group string) {
 		for i := range members {

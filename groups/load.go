@@ -44,7 +44,7 @@ type replayer struct {
 // applyEntry applies a record or a marker.
 func (r *replayer) applyEntry(e *Entry) error {
 	if e.Marker != nil {
-		r.open.end(e.Marker, func(id string) *group { return r.groups[id] }, r.forgetVoid)
+		r.open.end(e.Marker, func(id string) *group { return r.groups[id] }, r.removeIfEmpty)
 		return nil
 	}
 	if e.ProducerID == batch.NoProducerID {
@@ -55,19 +55,19 @@ func (r *replayer) applyEntry(e *Entry) error {
 		return err
 	}
 	if !rec.isOffset || rec.tombstone {
-		return r.apply(e.Key, e.Value) // written by nobody; Kafka lets it count at once
+		return r.apply(e.Key, e.Value) // we never write this; Kafka applies it immediately
 	}
 	g := r.groups[rec.groupID]
 	if g == nil {
 		g = newGroup(r.env, rec.groupID, 0)
 		r.groups[rec.groupID] = g
 	}
-	g.offsets.hold(e.ProducerID, rec.key, *rec.offset)
+	g.offsets.addOpen(e.ProducerID, rec.key, *rec.offset)
 	r.open.add(e.ProducerID, rec.groupID)
 	return nil
 }
 
-func (r *replayer) forgetVoid(g *group) {
+func (r *replayer) removeIfEmpty(g *group) {
 	if g.IsVoid() {
 		delete(r.groups, g.id)
 	}
@@ -98,7 +98,7 @@ func (r *replayer) apply(key, value []byte) error {
 	case rec.isOffset:
 		g.offsets.set(rec.key, *rec.offset)
 	case rec.tombstone:
-		// It may stand behind records of the consumer group that the classic one has become.
+		// After an upgrade, the tombstone of the classic group may follow the consumer group's records.
 		consumers, shares := g.consumers, g.shares
 		g.reset(0)
 		g.consumers, g.shares = consumers, shares

@@ -5,16 +5,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TxnOffsetsLog is a partition of the offsets topic that can hold transactions. With any other log,
-// commits in transactions are refused.
+// TxnOffsetsLog is a partition of the offsets topic that supports transactions. Transactional
+// commits fail if the log does not implement it.
 type TxnOffsetsLog interface {
 	coordinator.Log
-	// AppendInTransaction is Append for records in the transaction of the request's producer. It
-	// uses nothing else of the request but the guard.
+	// AppendInTransaction appends records in the producer's transaction. It uses only the producer ID,
+	// the producer epoch and the guard of r.
 	AppendInTransaction(r *TxnCommitRequest, records []coordinator.Record) (coordinator.Pending, error)
-	// EndTransaction writes a marker, also where the transaction is not open.
+	// EndTransaction writes a transaction marker, even if the producer has no open transaction in this
+	// partition.
 	EndTransaction(m Marker) (coordinator.Pending, error)
-	// ReplayEntries is Replay with what belongs to transactions. The entry, too, is only valid
+	// ReplayEntries is like Replay, but also yields producer IDs and markers. The entry is valid only
 	// during the call.
 	ReplayEntries(fn func(e *Entry) error) error
 }
@@ -22,8 +23,8 @@ type TxnOffsetsLog interface {
 // Entry is a stored record, or a marker.
 type Entry struct {
 	Key, Value []byte
-	// ProducerID is whose transaction the record is in; batch.NoProducerID outside of one.
+	// ProducerID identifies the record's transaction, or is batch.NoProducerID.
 	ProducerID batch.ProducerID
-	// Marker is set in place of all others.
+	// Marker is set for a transaction marker. The other fields are then unused.
 	Marker *Marker
 }

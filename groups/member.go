@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// member is one client in a group. It belongs to its group.
+// member is a member of a classic group. The shard's lock guards it.
 type member struct {
 	id                   string
 	instanceID           *string // nil for a dynamic member
@@ -16,23 +16,23 @@ type member struct {
 	session, rebalance   time.Duration
 	protocols            []Protocol // in order of preference, names are unique
 	assignment           []byte
-	bytes                int64 // what it takes, set through group.weigh
+	bytes                int64 // memory usage; see classicGroup.updateSize
 
-	join func(JoinResponse) // parked join, nil if none; set through group.park
-	sync func(SyncResponse) // parked sync, nil if none
+	join func(JoinResponse) // reply of the waiting JoinGroup, or nil; see classicGroup.park
+	sync func(SyncResponse) // reply of the waiting SyncGroup, or nil
 
-	// isNew: it has never got an answer to a join, so it does not heartbeat yet.
+	// isNew means that the member has not completed a join yet, and so sends no heartbeats.
 	isNew bool
-	// unsynced: it was told of the generation and has not asked for its assignment.
+	// unsynced means that the member has not sent SyncGroup for the current generation.
 	unsynced bool
-	// deadline is when it is given up, unless it waits for us (see expectsHeartbeat).
+	// deadline is when the session expires. It applies only if expectsHeartbeat is true.
 	deadline time.Time
 }
 
-// expectsHeartbeat says whether the deadline counts. A member parked in a join or a
-// sync cannot send heartbeats and is alive as far as anybody knows; only a new one is
-// given up even then, because its client may have gone and come back as another
-// (ClassicGroupMember.java, hasSatisfiedHeartbeat).
+// expectsHeartbeat reports whether the session deadline applies. A member that waits in JoinGroup
+// or SyncGroup cannot send heartbeats and is assumed to be alive. A new member expires even then,
+// because its client may have retried under another member ID (hasSatisfiedHeartbeat in Kafka's
+// ClassicGroupMember.java).
 func (m *member) expectsHeartbeat() bool {
 	return m.isNew || (m.join == nil && m.sync == nil)
 }
@@ -48,7 +48,8 @@ func (m *member) metadata(protocol string) []byte {
 	return nil
 }
 
-// matches says whether the member would join with exactly what it has joined with.
+// matches reports whether protocols equals the member's current protocols, including their
+// metadata.
 func (m *member) matches(protocols []Protocol) bool {
 	if len(m.protocols) != len(protocols) {
 		return false
@@ -62,7 +63,7 @@ func (m *member) matches(protocols []Protocol) bool {
 	return true
 }
 
-// vote returns the member's favourite among the candidates.
+// vote returns the member's first preference among the candidates.
 func (m *member) vote(candidates map[string]bool) string {
 	for i := range m.protocols {
 		if candidates[m.protocols[i].Name] {
@@ -72,9 +73,9 @@ func (m *member) vote(candidates map[string]bool) string {
 	return ""
 }
 
-// ownProtocols copies the protocols out of the request, whose buffer is reused, and
+// cloneProtocols copies the protocols out of the request, whose buffer is reused, and
 // drops repeated names, which would count as several votes.
-func ownProtocols(protocols []Protocol) []Protocol {
+func cloneProtocols(protocols []Protocol) []Protocol {
 	own := make([]Protocol, 0, len(protocols))
 	seen := make(map[string]bool, len(protocols))
 	for _, p := range protocols {
@@ -87,8 +88,8 @@ func ownProtocols(protocols []Protocol) []Protocol {
 	return own
 }
 
-// newMemberID returns the prefix, cut to a sane length, and a random UUID: an id that
-// nobody can guess, because knowing it is all it takes to speak for the member.
+// newMemberID returns the truncated prefix followed by a random UUID. The ID must be unguessable,
+// because any client that knows it can act as the member.
 func newMemberID(prefix string) string {
 	var u [16]byte
 	_, _ = rand.Read(u[:]) // never fails: crypto/rand ends the process instead

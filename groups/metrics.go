@@ -5,28 +5,27 @@ import (
 	"sync/atomic"
 )
 
-// Metrics is a snapshot of what the coordinator counts. Counters start at zero with
-// each process.
+// Metrics is a snapshot of the coordinator's metrics. Counters start at zero with each process.
 type Metrics struct {
 	// Groups is the number of groups by state name.
 	Groups map[string]int64
-	// Members and Offsets are how many are held now.
+	// Members and Offsets are the current numbers of members and committed offsets.
 	Members, Offsets int64
-	// Rebalances counts completed ones; SessionTimeouts and RebalanceTimeouts count
-	// members that were dropped for one of them.
+	// Rebalances counts completed rebalances. SessionTimeouts and RebalanceTimeouts count the members
+	// removed by each timeout.
 	Rebalances, SessionTimeouts, RebalanceTimeouts int64
-	// Commits counts durable offset commits (one per partition); CommitFailures those
-	// that the log refused or lost.
+	// Commits counts durable offset commits, one per partition. CommitFailures counts those whose
+	// write failed.
 	Commits, CommitFailures int64
 	// ExpiredOffsets counts offsets removed by retention.
 	ExpiredOffsets int64
-	// MemoryBytes is what the groups take.
+	// MemoryBytes is the memory used by all groups.
 	MemoryBytes int64
 	// ShardsLoading is how many shards are not loaded yet.
 	ShardsLoading int64
 }
 
-// counters are the moving parts behind Metrics.
+// counters holds the live counters of Metrics.
 type counters struct {
 	rebalances, sessionTimeouts, rebalanceTimeouts atomic.Int64
 	commits, commitFailures, expired               atomic.Int64
@@ -56,15 +55,16 @@ func (c *Coordinator) Metrics() Metrics {
 	return m
 }
 
-// GroupFigures is one group as EachGroup shows it. It is only valid during the visit.
+// GroupStats describes one group to the callback of EachGroup. It is valid only during the
+// callback.
 type GroupFigures struct {
 	ID      string
 	Members int
 	// OffsetCount is how many offsets the group has committed; Offsets yields them, in no order.
 	OffsetCount int
 	Offsets     iter.Seq[CommittedOffset]
-	// The lag of a share group does not follow from Offsets. Whoever has asked the partitions' leaders
-	// fills in ShareLags.
+	// A share group's lag cannot be computed from Offsets. The caller fills in ShareLags with data
+	// from the partition leaders.
 	IsShare   bool
 	ShareLags []ShareLag
 }
@@ -82,18 +82,19 @@ type CommittedOffset struct {
 // group's shard meanwhile, so visit must be quick and must not call the coordinator.
 func (c *Coordinator) EachGroup(visit func(g GroupFigures)) {
 	c.run.Visit(func(g *group) {
-		figures := GroupFigures{
+		stats := GroupFigures{
 			ID: g.id, Members: g.size(), OffsetCount: g.offsets.count, Offsets: g.offsets.all,
 			IsShare: g.shares != nil,
 		}
 		if g.shares != nil {
-			figures.OffsetCount, figures.Offsets = g.shares.PartitionCount(), g.shareOffsets
+			stats.OffsetCount, stats.Offsets = g.shares.PartitionCount(), g.shareOffsets
 		}
-		visit(figures)
+		visit(stats)
 	})
 }
 
-// shareOffsets yields those at which a consumer group would have a share group's lag.
+// shareOffsets yields, for each partition of a share group, the committed offset at which a
+// consumer group would have the same lag.
 func (g *group) shareOffsets(yield func(CommittedOffset) bool) {
 	topics := g.env.o.Topics()
 	for _, p := range g.shares.Progress(topics) {
@@ -105,13 +106,13 @@ func (g *group) shareOffsets(yield func(CommittedOffset) bool) {
 	}
 }
 
-// ShareTally counts stored records of a share group.
+// ShareStats counts the unfinished records in a share group's stored state.
 type ShareTally struct {
-	Waiting int64 // come again, now or later
-	Dead    int64 // wait for their letters
+	Waiting int64 // waiting for redelivery
+	Dead    int64 // waiting for their dead letters
 }
 
-// ShareTallies returns those of all share groups, by id.
+// ShareStats returns the statistics of all share groups, by group ID.
 func (c *Coordinator) ShareTallies() map[string]ShareTally {
 	all := map[string]ShareTally{}
 	c.run.Visit(func(g *group) {
@@ -122,7 +123,8 @@ func (c *Coordinator) ShareTallies() map[string]ShareTally {
 		for _, p := range g.shares.Progress(g.env.o.Topics()) {
 			t := p.State.Tally(0)
 			if sum.Waiting += t.Ready + t.Waiting; g.shares.Size() == 0 {
-				sum.Waiting += t.Held // A leader has crashed, and nobody has come since.
+				// Without members, acquired records are left over from a leader crash and will be redelivered.
+				sum.Waiting += t.Held
 			}
 			sum.Dead += t.Dead
 		}

@@ -9,19 +9,21 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// A group changes its protocol while its consumers are restarted one by one, in either direction.
-// The first member that speaks the consumer protocol makes a consumer group of a classic one; the
-// classic members in it are served by package consumer. When the last member leaves that speaks the
-// consumer protocol, the others are a classic group again.
+// A group can migrate between the classic and the consumer protocol during a rolling restart of its
+// clients. The first member that uses the consumer protocol upgrades a classic group, and package
+// consumer then also serves the classic members. When the last such member leaves, the group is
+// downgraded to a classic group.
 
-// upgrade makes a consumer group of a classic one with members. Kafka also does so during a
-// rebalance; but then nobody knows which partitions the members still have.
+// upgrade converts a classic group with members to a consumer group. Unlike in Kafka, the group
+// must be Stable, because the coordinator cannot know which partitions the members own during a
+// rebalance.
 func (g *group) upgrade(fx *effects, join bool) error {
 	switch {
 	case g.protocolType != consumerProtocolType:
 		return fmt.Errorf("group %s is not a consumer group: %w", g.id, ErrGroupNotFound)
 	case g.env.o.NoUpgrade:
-		return fmt.Errorf("group %s is a classic group, and stays one: %w", g.id, ErrGroupNotFound)
+		return fmt.Errorf("group %s is a classic group, and the migration policy forbids an upgrade: %w",
+			g.id, ErrGroupNotFound)
 	case !join:
 		return fmt.Errorf("group %s is a classic group: %w", g.id, ErrUnknownMember)
 	case len(g.members) >= g.env.o.Consumer.MaxSize:
@@ -45,25 +47,25 @@ func (g *group) upgrade(fx *effects, join bool) error {
 		return fmt.Errorf("group %s cannot become a consumer group: %w: %w",
 			g.id, ErrGroupNotFound, err)
 	}
-	g.env.log.Info("classic group becomes a consumer group", zap.String("group", g.id),
+	g.env.log.Info("upgrading classic group to a consumer group", zap.String("group", g.id),
 		zap.Int32("generation", g.generation), zap.Int("members", len(members)))
-	for _, m := range g.members { // they join the new group when they come again
-		g.answerJoin(fx, m, JoinResponse{
+	for _, m := range g.members { // their retries join the consumer group
+		g.respondJoin(fx, m, JoinResponse{
 			Err: ErrRebalanceInProgress, Generation: -1, MemberID: m.id,
 		})
 	}
-	g.become(&kmsg.GroupMetadataValue{Generation: g.generation}, fx)
+	g.resetClassic(&kmsg.GroupMetadataValue{Generation: g.generation}, fx)
 	g.consumers = &consumers{Group: c}
 	g.protocolType = consumerProtocolType
 	return nil
 }
 
-// become makes the group a classic one with other members. What it has on its way to the disk stays
-// its own.
-func (g *group) become(v *kmsg.GroupMetadataValue, fx *effects) {
-	undecided, underWay, revision, saved := g.undecided, g.underWay, g.revision, g.saved
+// resetClassic replaces the membership with the classic group v. It preserves the tracking of
+// in-flight writes.
+func (g *group) resetClassic(v *kmsg.GroupMetadataValue, fx *effects) {
+	inFlight, inFlightBytes, revision, saved := g.inFlight, g.inFlightBytes, g.revision, g.saved
 	g.restore(v, fx.NowMs())
-	g.undecided, g.underWay, g.revision, g.saved = undecided, underWay, revision, saved
+	g.inFlight, g.inFlightBytes, g.revision, g.saved = inFlight, inFlightBytes, revision, saved
 	for _, m := range g.members {
 		m.deadline = fx.Now.Add(m.session)
 	}
@@ -77,19 +79,21 @@ func consumerProtocols(protocols []Protocol) []consumer.Protocol {
 	return all
 }
 
-// maybeDowngrade begins a downgrade if there is a reason to, and none is under way.
+// maybeDowngrade starts a downgrade if only classic members remain, the policy allows it, and none
+// is in progress.
 func (g *group) maybeDowngrade(fx *effects) {
-	if c := g.consumers; c.IsClassic() && !c.ends && !g.env.o.NoDowngrade {
+	if c := g.consumers; c.IsClassic() && !c.downgrading && !g.env.o.NoDowngrade {
 		g.downgrade(fx)
 	}
 }
 
-// downgrade makes a classic group of a consumer group whose members all speak the classic protocol.
-// It happens once that is durable. If a change comes first, it is begun anew then.
+// downgrade converts a consumer group with only classic members to a classic group. The conversion
+// takes effect when its records are durable. It starts over if the group changes in the meantime.
 //
-// The members keep their generation, so that they can commit what they have read before they join
-// again. A restart in between forgets that they have to. So the log has a generation that none of
-// them is in, or what the last member had would be nobody's.
+// In memory the members keep their generation, so that they can commit offsets before they rejoin.
+// The record has a higher generation, which forces them to rejoin after a restart too. Otherwise a
+// restart would lose the pending rebalance, and the partitions of the departed member would stay
+// unassigned.
 func (g *group) downgrade(fx *effects) {
 	c := g.consumers
 	epoch, generation := c.Epoch(), c.TargetEpoch()
@@ -109,58 +113,58 @@ func (g *group) downgrade(fx *effects) {
 		value.Members = append(value.Members, v)
 	}
 	end = append(end, consumer.Record{Key: metadataKey(g.id), Value: value.AppendTo(nil)})
-	c.ends = true
+	c.downgrading = true
 	g.storeConsumers(fx, end, func(fx *effects, ok bool) {
-		c.ends = false
+		c.downgrading = false
 		if !ok || g.consumers != c {
 			return
 		}
-		if c.last != nil || c.Epoch() != epoch {
+		if c.lastWrite != nil || c.Epoch() != epoch {
 			g.maybeDowngrade(fx)
 			return
 		}
-		g.env.log.Info("consumer group becomes a classic group", zap.String("group", g.id),
+		g.env.log.Info("downgrading consumer group to a classic group", zap.String("group", g.id),
 			zap.Int32("generation", generation), zap.Int("members", len(members)))
 		value.Generation = generation
-		g.become(&value, fx)
-		g.prepareRebalance(fx, "the last member that speaks the consumer protocol has left")
+		g.resetClassic(&value, fx)
+		g.prepareRebalance(fx, "the last member that uses the consumer protocol has left")
 	})
-	g.stored = true // from here on the log may have it
+	g.stored = true // the classic record may be in the log from now on
 }
 
-// joinConsumers serves a classic member that joins a consumer group, and reports whether it has. A
-// group without members becomes a classic one as soon as its records are removed.
+// joinConsumers handles JoinGroup for a consumer group, and reports whether it handled the request.
+// An empty consumer group becomes a classic group as soon as its records are deleted.
 func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 	if g.consumers == nil || g.state == Dead {
 		return false
 	}
 	if g.consumers.Size() == 0 {
-		if g.consumers.last == nil { // else the next one to come would have to wait for this one
-			g.endConsumers(fx, func(*effects, error) {})
+		if g.consumers.lastWrite == nil { // another write would only delay the next join
+			g.deleteConsumers(fx, func(*effects, error) {})
 		}
 		if g.consumers != nil {
-			c.refuse(fx, c.MemberID, ErrCoordinatorNotAvailable) // the client comes back at once
+			c.reject(fx, c.MemberID, ErrCoordinatorNotAvailable) // the client retries at once
 		}
 		return g.consumers != nil
 	}
 	if c.ProtocolType != consumerProtocolType {
-		c.refuse(fx, "", ErrInconsistentGroupProtocol)
+		c.reject(fx, "", ErrInconsistentGroupProtocol)
 		return true
 	}
-	if g.consumers.ends {
-		// To let it in would begin the end anew, and so each of many members would store them all.
-		c.refuse(fx, c.MemberID, ErrCoordinatorNotAvailable)
+	if g.consumers.downgrading {
+		// A join would restart the downgrade, so every joining member would rewrite the whole group.
+		c.reject(fx, c.MemberID, ErrCoordinatorNotAvailable)
 		return true
 	}
-	_, named := g.pending[c.MemberID]
+	_, isPending := g.pending[c.MemberID]
 	r := consumer.ClassicJoin{
-		MemberID: c.MemberID, InstanceID: c.InstanceID, IsNew: c.MemberID == "" || named,
+		MemberID: c.MemberID, InstanceID: c.InstanceID, IsNew: c.MemberID == "" || isPending,
 		Session: c.SessionTimeout, Rebalance: c.RebalanceTimeout,
 		Protocols: consumerProtocols(c.Protocols), ClientID: c.ClientID, ClientHost: c.ClientHost,
 	}
 	if c.MemberID == "" {
 		if c.RequireKnownMember && c.InstanceID == nil {
-			g.joinDynamic(fx, c) // gives it an id, no more
+			g.joinDynamic(fx, c) // only assigns a member ID
 			return true
 		}
 		r.MemberID = g.env.newMemberID(c.ClientID)
@@ -173,11 +177,11 @@ func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 			joined.Err = ErrCoordinatorNotAvailable
 		}
 		if joined.Err != nil {
-			c.refuse(fx, c.MemberID, joined.Err)
+			c.reject(fx, c.MemberID, joined.Err)
 			return
 		}
 		fx.Answer(func() {
-			c.reply(JoinResponse{ // nobody leads
+			c.reply(JoinResponse{ // no leader, because the server assigns
 				Generation: joined.Epoch, ProtocolType: consumerProtocolType,
 				Protocol: joined.Protocol, MemberID: joined.MemberID,
 			})
@@ -186,20 +190,20 @@ func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 	return true
 }
 
-// syncConsumers hands a classic member of a consumer group its assignment.
+// syncConsumers handles SyncGroup from a classic member of a consumer group.
 func (g *group) syncConsumers(fx *effects, r *SyncRequest, reply func(SyncResponse)) {
 	fx.Touch(g)
-	answer := SyncResponse{ProtocolType: consumerProtocolType, Protocol: orEmpty(r.Protocol)}
-	answer.Assignment, answer.Err = g.consumers.SyncClassic(
+	resp := SyncResponse{ProtocolType: consumerProtocolType, Protocol: orEmpty(r.Protocol)}
+	resp.Assignment, resp.Err = g.consumers.SyncClassic(
 		g.env.moment(fx), r.MemberID, r.InstanceID, r.Generation)
 	if r.ProtocolType != nil && *r.ProtocolType != consumerProtocolType {
-		answer = SyncResponse{Err: ErrInconsistentGroupProtocol}
+		resp = SyncResponse{Err: ErrInconsistentGroupProtocol}
 	}
 	g.storeConsumers(fx, nil, func(fx *effects, ok bool) {
 		if !ok {
-			answer = SyncResponse{Err: ErrCoordinatorNotAvailable}
+			resp = SyncResponse{Err: ErrCoordinatorNotAvailable}
 		}
-		fx.Answer(func() { reply(answer) })
+		fx.Answer(func() { reply(resp) })
 	})
 }
 
@@ -210,8 +214,8 @@ func orEmpty(s *string) string {
 	return *s
 }
 
-// leaveConsumers takes members out of a consumer group, all in one transition: if only classic ones
-// stay, the group is stored whole.
+// leaveConsumers handles LeaveGroup for a consumer group. It removes all members in one change,
+// because each change could start a downgrade, which rewrites the whole group.
 func (g *group) leaveConsumers(fx *effects, members []LeaveMember) LeaveResponse {
 	leaving := make([]consumer.ClassicLeave, len(members))
 	for i, m := range members {

@@ -14,27 +14,28 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
-// Members of both protocols come and go in one group, which so changes its type again and again, on a
-// disk that is slow, full or without power. Of two members that have the same partition at most one
-// may commit; and in the end every partition has one owner, and the group the right type.
+// Members of both protocols join and leave one group, which is upgraded and downgraded repeatedly.
+// The disk is slow, fills up or loses power. If two members believe that they own a partition, at
+// most one may commit. At the end, every partition must have one owner and the group must have the
+// right type.
 
 const (
-	moveSteps = 400
-	moveSeeds = 60
+	migrationSteps = 400
+	migrationSeeds = 60
 )
 
 func TestMembersOfBothProtocols(t *testing.T) {
 	types := make(map[string]int)
-	coordinatortest.Histories(t, moveSeeds, func(t *testing.T, seed uint64) {
-		inWorld(t, withTopics, func(w *world) {
-			m := &mover{w: w, rng: rand.New(rand.NewPCG(seed, 1))}
+	coordinatortest.Histories(t, migrationSeeds, func(t *testing.T, seed uint64) {
+		withHarness(t, withTopics, func(w *harness) {
+			m := &migrationModel{w: w, rng: rand.New(rand.NewPCG(seed, 1))}
 			for range 4 {
-				m.all = append(m.all, &moving{})
+				m.all = append(m.all, &migrationClient{})
 			}
-			for range moveSteps {
+			for range migrationSteps {
 				m.act()
 			}
-			types[m.rest()]++
+			types[m.converge()]++
 		})
 	})
 	if types["classic"] == 0 || types["consumer"] == 0 {
@@ -42,27 +43,27 @@ func TestMembersOfBothProtocols(t *testing.T) {
 	}
 }
 
-// moving is a client. A classic one gives up all it has when it joins.
-type moving struct {
+// migrationClient is a simulated client. A classic client revokes all its partitions when it joins.
+type migrationClient struct {
 	modern         bool
 	id             string
 	gen            int32
 	joined, synced bool
 	owned          map[int32]bool
 	lead           []JoinMember
-	take           func() bool // looks for the answer that the client waits for; nil if it waits for none
+	poll           func() bool // handles the awaited response if it has arrived; nil if none is awaited
 }
 
-type mover struct {
-	w    *world
+type migrationModel struct {
+	w    *harness
 	rng  *rand.Rand
 	made int
-	all  []*moving
-	// isOver says that no client begins to speak the consumer protocol any more.
-	isOver bool
+	all  []*migrationClient
+	// classicOnly means that no new client uses the consumer protocol.
+	classicOnly bool
 }
 
-func (m *mover) act() {
+func (m *migrationModel) act() {
 	c := m.all[m.rng.IntN(len(m.all))]
 	switch n := m.rng.IntN(100); {
 	case n < 70:
@@ -85,13 +86,13 @@ func (m *mover) act() {
 	m.w.checkMemory()
 }
 
-// step takes an answer that has come, or sends the next request.
-func (m *mover) step(c *moving) {
-	if c.take == nil {
+// step handles the client's response or sends its next request.
+func (m *migrationModel) step(c *migrationClient) {
+	if c.poll == nil {
 		switch {
 		case c.id == "":
 			m.made++
-			*c = moving{modern: !m.isOver && m.rng.IntN(2) == 0, id: fmt.Sprint("m", m.made)}
+			*c = migrationClient{modern: !m.classicOnly && m.rng.IntN(2) == 0, id: fmt.Sprint("m", m.made)}
 			if !c.modern {
 				c.id = ""
 			}
@@ -101,30 +102,30 @@ func (m *mover) step(c *moving) {
 		case !c.synced:
 			m.sync(c)
 		default:
-			c.heard(m.w.C.Heartbeat(HeartbeatRequest{GroupID: "g", MemberID: c.id, Generation: c.gen}))
+			c.handleError(m.w.C.Heartbeat(HeartbeatRequest{GroupID: "g", MemberID: c.id, Generation: c.gen}))
 			return
 		}
 		m.w.Settle()
 	}
-	if c.take != nil && c.take() {
-		c.take = nil
+	if c.poll != nil && c.poll() {
+		c.poll = nil
 	}
 }
 
-// heard does what a client does about an error, and reports whether there was none.
-func (c *moving) heard(err error) bool {
+// handleError reacts to an error as a real client would. It reports whether err is nil.
+func (c *migrationClient) handleError(err error) bool {
 	switch {
 	case err == nil:
 		return true
 	case errors.Is(err, ErrRebalanceInProgress), errors.Is(err, ErrIllegalGeneration):
 		c.joined, c.synced = false, false
 	case errors.Is(err, ErrUnknownMember), errors.Is(err, ErrFencedMemberEpoch):
-		*c = moving{}
+		*c = migrationClient{}
 	}
 	return false
 }
 
-func (m *mover) join(c *moving) {
+func (m *migrationModel) join(c *migrationClient) {
 	if c.modern {
 		r := consumerBeat(c.id, c.gen)
 		r.RebalanceTimeout, r.TopicNames = rebalance, []string{"orders"}
@@ -135,16 +136,16 @@ func (m *mover) join(c *moving) {
 		if c.gen == consumer.JoinEpoch {
 			r.Owned = r.Owned[:0]
 		}
-		answer := coordinatortest.NewAnswer[consumer.HeartbeatResponse](m.w.T)
-		m.w.C.ConsumerHeartbeat("g", r, answer.Reply)
-		c.take = func() bool {
-			if answer.IsThere() && c.heard(answer.Get().Err) {
-				c.gen, c.owned = answer.Get().MemberEpoch, make(map[int32]bool)
-				for _, p := range answer.Get().Assignment.All() {
+		resp := coordinatortest.NewAnswer[consumer.HeartbeatResponse](m.w.T)
+		m.w.C.ConsumerHeartbeat("g", r, resp.Reply)
+		c.poll = func() bool {
+			if resp.IsThere() && c.handleError(resp.Get().Err) {
+				c.gen, c.owned = resp.Get().MemberEpoch, make(map[int32]bool)
+				for _, p := range resp.Get().Assignment.All() {
 					c.owned[p] = true
 				}
 			}
-			return answer.IsThere()
+			return resp.IsThere()
 		}
 		return
 	}
@@ -154,18 +155,18 @@ func (m *mover) join(c *moving) {
 	s := kmsg.NewConsumerMemberMetadata()
 	s.Topics = []string{"orders"}
 	r.Protocols = []Protocol{{"range", s.AppendTo(nil)}}
-	answer := coordinatortest.NewAnswer[JoinResponse](m.w.T)
-	m.w.C.Join(r, answer.Reply)
-	c.take = func() bool {
-		if answer.IsThere() && c.heard(answer.Get().Err) {
-			c.id, c.gen, c.joined = answer.Get().MemberID, answer.Get().Generation, true
-			c.lead = answer.Get().Members
+	resp := coordinatortest.NewAnswer[JoinResponse](m.w.T)
+	m.w.C.Join(r, resp.Reply)
+	c.poll = func() bool {
+		if resp.IsThere() && c.handleError(resp.Get().Err) {
+			c.id, c.gen, c.joined = resp.Get().MemberID, resp.Get().Generation, true
+			c.lead = resp.Get().Members
 		}
-		return answer.IsThere()
+		return resp.IsThere()
 	}
 }
 
-func (m *mover) sync(c *moving) {
+func (m *migrationModel) sync(c *migrationClient) {
 	r := SyncRequest{GroupID: "g", MemberID: c.id, Generation: c.gen}
 	for i, member := range c.lead {
 		var own []int32
@@ -174,12 +175,12 @@ func (m *mover) sync(c *moving) {
 		}
 		r.Assignments = append(r.Assignments, Assignment{member.MemberID, assignmentOf(own...)})
 	}
-	answer := coordinatortest.NewAnswer[SyncResponse](m.w.T)
-	m.w.C.Sync(r, answer.Reply)
-	c.take = func() bool {
-		if answer.IsThere() && c.heard(answer.Get().Err) {
+	resp := coordinatortest.NewAnswer[SyncResponse](m.w.T)
+	m.w.C.Sync(r, resp.Reply)
+	c.poll = func() bool {
+		if resp.IsThere() && c.handleError(resp.Get().Err) {
 			a := kmsg.NewConsumerMemberAssignment()
-			if err := a.ReadFrom(answer.Get().Assignment); err != nil {
+			if err := a.ReadFrom(resp.Get().Assignment); err != nil {
 				m.w.T.Fatal(err)
 			}
 			c.synced, c.owned = true, make(map[int32]bool)
@@ -189,12 +190,12 @@ func (m *mover) sync(c *moving) {
 				}
 			}
 		}
-		return answer.IsThere()
+		return resp.IsThere()
 	}
 }
 
-func (m *mover) leave(c *moving) {
-	if c.take != nil || c.id == "" {
+func (m *migrationModel) leave(c *migrationClient) {
+	if c.poll != nil || c.id == "" {
 		return
 	}
 	if c.modern {
@@ -202,11 +203,11 @@ func (m *mover) leave(c *moving) {
 	} else {
 		m.w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: c.id}}})
 	}
-	*c = moving{}
+	*c = migrationClient{}
 }
 
-// restart stops the coordinator, or cuts its power.
-func (m *mover) restart() {
+// restart restarts the coordinator after a clean shutdown or a power loss.
+func (m *migrationModel) restart() {
 	isCrash := m.rng.IntN(2) == 0
 	if !isCrash {
 		m.w.log.Free()
@@ -217,18 +218,18 @@ func (m *mover) restart() {
 		m.w.log.Crash(m.rng)
 	}
 	for _, c := range m.all {
-		if c.take != nil && c.take() {
-			c.take = nil
+		if c.poll != nil && c.poll() {
+			c.poll = nil
 		}
 	}
 	m.w.Open()
 }
 
-// check wants at most one member that may commit for each partition.
-func (m *mover) check() {
+// check verifies that at most one member can commit for each partition.
+func (m *migrationModel) check() {
 	m.w.log.Free()
 	m.w.Settle()
-	owners := make(map[int32]*moving)
+	owners := make(map[int32]*migrationClient)
 	for _, c := range m.all {
 		for p := range c.owned {
 			if other := owners[p]; other != nil && m.mayCommit(c) && m.mayCommit(other) {
@@ -239,21 +240,21 @@ func (m *mover) check() {
 	}
 }
 
-func (m *mover) mayCommit(c *moving) bool {
+func (m *migrationModel) mayCommit(c *migrationClient) bool {
 	r := commitRequest("g", 1)
 	r.MemberID, r.Generation = c.id, c.gen
 	return m.w.commit(r).Get().Err == nil
 }
 
-// rest lets the members come to rest, and returns the type of their group.
-func (m *mover) rest() string {
+// converge runs the clients until the group is stable, and returns the group's type.
+func (m *migrationModel) converge() string {
 	m.w.log.Free()
 	m.w.Settle()
-	if m.rng.IntN(2) == 0 { // by chance, hardly any group would end with classic members only
-		m.isOver = true
+	if m.rng.IntN(2) == 0 { // otherwise few runs would end with only classic members
+		m.classicOnly = true
 		for _, c := range m.all {
-			if c.modern && c.take != nil && c.take() {
-				c.take = nil
+			if c.modern && c.poll != nil && c.poll() {
+				c.poll = nil
 			}
 			if c.modern {
 				m.leave(c)

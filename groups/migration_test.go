@@ -11,9 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// cooperative is a classic consumer that gives up only what it has to.
+// cooperative is a classic consumer that uses cooperative rebalancing.
 type cooperative struct {
-	w     *world
+	w     *harness
 	id    string
 	gen   int32
 	owned []int32
@@ -38,7 +38,7 @@ func assignmentOf(partitions ...int32) []byte {
 	return a.AppendTo(nil)
 }
 
-// rejoin joins a consumer group, takes what it is given, and gives up the rest.
+// rejoin joins a consumer group and replaces the owned partitions with the new assignment.
 func (c *cooperative) rejoin() {
 	c.w.T.Helper()
 	r := c.w.join(c.request()).Get()
@@ -64,7 +64,7 @@ func (c *cooperative) beat() error {
 }
 
 // classicPair is a stable classic group of two members with two partitions each.
-func classicPair(w *world) (a, b *cooperative) {
+func classicPair(w *harness) (a, b *cooperative) {
 	w.T.Helper()
 	a, b = &cooperative{w: w}, &cooperative{w: w}
 	one, two := w.join(a.request()), w.join(b.request())
@@ -82,10 +82,10 @@ func classicPair(w *world) (a, b *cooperative) {
 	return a, b
 }
 
-// TestRollingUpgrade: a classic group gets a member that speaks the consumer protocol. The classic
-// ones give up what it gets, and keep the rest all the time.
+// A member with the consumer protocol joins a classic group. The classic members revoke only the
+// partitions that move to it.
 func TestRollingUpgrade(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		a, b := classicPair(w)
 		r := commitRequest("g", 7)
 		r.MemberID, r.Generation = a.id, a.gen
@@ -124,10 +124,10 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 }
 
-// TestRollingDowngrade: when the last member leaves that speaks the consumer protocol, the others
-// are a classic group again, which rebalances.
+// When the last member with the consumer protocol leaves, the group becomes a classic group and
+// rebalances.
 func TestRollingDowngrade(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "old")
 		a := &cooperative{w: w}
 		r := a.request()
@@ -147,10 +147,10 @@ func TestRollingDowngrade(t *testing.T) {
 		wantErr(t, a.beat(), ErrRebalanceInProgress)
 		commit := commitRequest("g", 7)
 		commit.MemberID, commit.Generation = a.id, a.gen
-		wantErr(t, w.commit(commit).Get().Err, nil) // what it has read before it joins again
+		wantErr(t, w.commit(commit).Get().Err, nil) // a commit before the rejoin succeeds
 		w.Restart()
 		w.wantListed("g", "Stable", "classic")
-		wantErr(t, a.beat(), ErrIllegalGeneration) // or nobody had what the other one has left
+		wantErr(t, a.beat(), ErrIllegalGeneration) // forces the rejoin that reassigns the partitions
 		c := w.join(a.request())
 		got := c.Get()
 		if got.Err != nil || got.Leader != a.id || got.Generation < a.gen {
@@ -159,24 +159,23 @@ func TestRollingDowngrade(t *testing.T) {
 	})
 }
 
-// TestCommitDuringMigration: a commit that is on its way to the disk while the group changes its
-// protocol counts, and is answered.
+// A commit that is in flight during a migration is applied and acknowledged.
 func TestCommitDuringMigration(t *testing.T) {
-	for name, migrate := range map[string]func(w *world) (member string, generation int32, change func()){
-		"to classic": func(w *world) (string, int32, func()) {
+	for name, migrate := range map[string]func(w *harness) (member string, generation int32, change func()){
+		"to classic": func(w *harness) (string, int32, func()) {
 			w.consuming("g", "old")
 			a := &cooperative{w: w}
 			a.id = w.join(a.request()).Get().MemberID
 			a.rejoin()
 			return a.id, a.gen, func() { w.beat("g", "old", consumer.LeaveEpoch) }
 		},
-		"to consumer": func(w *world) (string, int32, func()) {
+		"to consumer": func(w *harness) (string, int32, func()) {
 			a, _ := classicPair(w)
 			return a.id, a.gen, func() { w.beat("g", "new", consumer.JoinEpoch) }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, withTopics, func(w *world) {
+			withHarness(t, withTopics, func(w *harness) {
 				r := commitRequest("g", 7)
 				var change func()
 				r.MemberID, r.Generation, change = migrate(w)
@@ -200,10 +199,9 @@ func TestCommitDuringMigration(t *testing.T) {
 	}
 }
 
-// TestDowngradeIsNotBegunAnew by each member that joins while it is on its way to the disk: then many
-// members would store the whole group as many times.
+// Joins must not restart a downgrade in flight, or each member would rewrite the whole group.
 func TestDowngradeIsNotBegunAnew(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "old")
 		a := &cooperative{w: w}
 		a.id = w.join(a.request()).Get().MemberID
@@ -227,9 +225,9 @@ func TestDowngradeIsNotBegunAnew(t *testing.T) {
 	})
 }
 
-// TestManyMembersLeaveAtOnce: what is left becomes a classic group once, not with each of them.
+// One LeaveGroup request with many members causes only one downgrade.
 func TestManyMembersLeaveAtOnce(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "old")
 		leave := []LeaveMember{{MemberID: "old"}}
 		for range 30 {
@@ -250,9 +248,9 @@ func TestManyMembersLeaveAtOnce(t *testing.T) {
 	})
 }
 
-// TestMembersLeaveDuringADowngrade, one after the other: it is begun anew once, when it has ended.
+// Members that leave during a downgrade restart it only once, after its write completes.
 func TestMembersLeaveDuringADowngrade(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "old")
 		var ids []string
 		for range 30 {
@@ -274,9 +272,9 @@ func TestMembersLeaveDuringADowngrade(t *testing.T) {
 	})
 }
 
-// TestClassicMembersTakeOverAnEmptyGroup although one of them always comes while the disk is at work.
+// Retried joins must not keep delaying the conversion of an empty consumer group.
 func TestClassicMembersTakeOverAnEmptyGroup(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "old")
 		wantErr(t, w.beat("g", "old", consumer.LeaveEpoch).Get().Err, nil)
 		w.log.Hold()
@@ -285,7 +283,7 @@ func TestClassicMembersTakeOverAnEmptyGroup(t *testing.T) {
 		before := w.log.size()
 		wantErr(t, w.join(r).Get().Err, ErrCoordinatorNotAvailable)
 		if n := w.log.size() - before; n > 0 {
-			t.Errorf("the second one stores %d records, for which the third would have to wait", n)
+			t.Errorf("the second join wrote %d records, which would delay the third", n)
 		}
 		w.log.Free()
 		w.Settle()
@@ -294,11 +292,11 @@ func TestClassicMembersTakeOverAnEmptyGroup(t *testing.T) {
 	})
 }
 
-// TestGroupsThatCannotUpgrade stay what they are.
+// A group cannot be upgraded during a rebalance, or if it has another protocol type.
 func TestGroupsThatCannotUpgrade(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		a, _ := classicPair(w)
-		c := w.join(a.request()) // it leads, and wants a rebalance
+		c := w.join(a.request()) // the leader's join starts a rebalance
 		c.WantParked()
 		wantErr(t, w.beat("g", "new", consumer.JoinEpoch).Get().Err, ErrCoordinatorNotAvailable)
 		wantErr(t, w.beat("g", "new", 1).Get().Err, ErrUnknownMember)

@@ -12,15 +12,15 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
-// The model: a few clients do what clients do, in random order, on a disk that may be
-// slow, with power cuts and restarts. An oracle that knows only requests and answers
-// checks what users rely on:
+// In this model test, a few clients send requests in random order. The disk may be slow, and the
+// coordinator restarts or loses power. An oracle that sees only requests and responses checks these
+// properties:
 //
-//   - every request is answered exactly once;
-//   - an acknowledged offset never goes back and never vanishes, except by a delete;
-//   - in one generation a partition has one owner, whatever crashes in between;
-//   - generations only grow, and a commit is accepted in the newest one only;
-//   - what a replay builds equals what the coordinator holds.
+//   - Every request gets exactly one response.
+//   - An acknowledged offset is never rolled back or lost, unless the group is deleted.
+//   - A partition has one owner per generation, even across crashes.
+//   - Generations only increase, and commits are accepted only in the newest generation.
+//   - A replay rebuilds the coordinator's state.
 
 const (
 	modelSteps      = 1500
@@ -30,14 +30,14 @@ const (
 
 func TestModel(t *testing.T) {
 	coordinatortest.Histories(t, modelSeeds, func(t *testing.T, seed uint64) {
-		inWorld(t, func(o *Options) {
+		withHarness(t, func(o *Options) {
 			o.GroupMaxSize = 6
 			o.OffsetRetentionCheck = 1000 * time.Hour // expiry has its own tests
-		}, func(w *world) {
+		}, func(w *harness) {
 			m := newModel(w, seed)
 			for m.step = range modelSteps {
 				m.act()
-				m.harvest()
+				m.collectResponses()
 				m.w.checkMemory()
 			}
 			m.finish()
@@ -49,20 +49,20 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// actor is one client, static if it has an instance.
+// actor is one client. It is a static member if instance is set.
 type actor struct {
 	group    string
 	instance *string
 	id       string
 	gen      int32
-	lead     []JoinMember // who to assign to, if it leads
-	join     *answer[JoinResponse]
-	sync     *answer[SyncResponse]
+	lead     []JoinMember // the group's members, if this client is the leader
+	join     *response[JoinResponse]
+	sync     *response[SyncResponse]
 	syncGen  int32 // the generation the sync was sent for
 }
 
-// owner is how the oracle names who got a partition: a static member keeps its
-// partitions when it comes back under another id.
+// owner identifies the client to the oracle. A static member uses its instance ID, because it keeps
+// its partitions under a new member ID.
 func (a *actor) owner() string {
 	if a.instance != nil {
 		return "instance " + *a.instance
@@ -71,46 +71,46 @@ func (a *actor) owner() string {
 }
 
 type sentCommit struct {
-	group     string
-	partition int32
-	offset    int64
-	gen       int32 // -1 for a simple one
-	newest    int32 // the newest generation anybody knew of when it was sent
-	life      int
-	call      *answer[CommitResponse]
+	group       string
+	partition   int32
+	offset      int64
+	gen         int32 // -1 for a commit without membership
+	newest      int32 // newest generation known to any client when the commit was sent
+	incarnation int
+	call        *response[CommitResponse]
 }
 
 type sentDelete struct {
-	group string
-	life  int
-	call  *answer[error]
+	group       string
+	incarnation int
+	call        *response[error]
 }
 
-// truth is what the oracle knows of one group.
-type truth struct {
-	life    int             // counts deletes that may have happened
-	floor   map[int32]int64 // acknowledged offset by partition; absent after a delete
-	sent    map[int32]map[int64]bool
-	newest  int32               // newest generation told to anybody, since the last restart
-	durable int32               // newest generation whose assignment was told
-	owners  map[[2]int32]string // by generation and partition
+// oracle is the expected state of one group.
+type oracle struct {
+	incarnation int             // counts deletes that may have happened
+	floor       map[int32]int64 // acknowledged offset by partition; absent after a delete
+	sent        map[int32]map[int64]bool
+	newest      int32               // newest generation in a response since the last restart
+	durable     int32               // newest generation whose assignment a client has received
+	owners      map[[2]int32]string // by generation and partition
 }
 
 type model struct {
-	w       *world
+	w       *harness
 	rng     *rand.Rand
 	step    int
 	actors  []*actor
 	commits []sentCommit
 	deletes []sentDelete
-	truths  map[string]*truth
+	oracles map[string]*oracle
 	offset  int64 // the next offset to commit: it only grows
 
 	synced, acked, crashes int
 }
 
-func newModel(w *world, seed uint64) *model {
-	m := &model{w: w, rng: rand.New(rand.NewPCG(seed, 1)), truths: make(map[string]*truth)}
+func newModel(w *harness, seed uint64) *model {
+	m := &model{w: w, rng: rand.New(rand.NewPCG(seed, 1)), oracles: make(map[string]*oracle)}
 	for i := range 8 {
 		a := &actor{group: fmt.Sprint("g", i%2), gen: -1}
 		if i%4 == 3 {
@@ -119,27 +119,27 @@ func newModel(w *world, seed uint64) *model {
 		m.actors = append(m.actors, a)
 	}
 	for _, g := range []string{"g0", "g1"} {
-		m.truths[g] = &truth{}
-		m.truths[g].reset()
-		m.truths[g].sent = make(map[int32]map[int64]bool)
+		m.oracles[g] = &oracle{}
+		m.oracles[g].reset()
+		m.oracles[g].sent = make(map[int32]map[int64]bool)
 	}
 	return m
 }
 
-// reset forgets what a delete may have removed.
-func (tr *truth) reset() {
+// reset discards the expectations that a deletion may have invalidated.
+func (tr *oracle) reset() {
 	tr.floor = make(map[int32]int64)
 	tr.owners = make(map[[2]int32]string)
 	tr.newest, tr.durable = 0, 0
-	tr.life++
+	tr.incarnation++
 }
 
-// act does one random thing.
+// act performs one random operation.
 func (m *model) act() {
 	a := m.actors[m.rng.IntN(len(m.actors))]
 	switch n := m.rng.IntN(100); {
 	case n < 30:
-		m.goOn(a)
+		m.joinOrSync(a)
 	case n < 45:
 		m.commit(a)
 	case n < 60:
@@ -166,8 +166,8 @@ func (m *model) act() {
 	m.w.Settle()
 }
 
-// goOn takes the next step of the protocol: join, or sync.
-func (m *model) goOn(a *actor) {
+// joinOrSync sends the client's next request of the rebalance protocol.
+func (m *model) joinOrSync(a *actor) {
 	switch {
 	case a.join != nil || a.sync != nil:
 	case a.gen >= 0 && m.rng.IntN(10) > 0:
@@ -215,7 +215,7 @@ func mergeAssignments(all []Assignment) []Assignment {
 }
 
 func (m *model) commit(a *actor) {
-	tr := m.truths[a.group]
+	tr := m.oracles[a.group]
 	m.offset++
 	p := int32(m.rng.IntN(modelPartitions))
 	r := CommitRequest{
@@ -234,7 +234,7 @@ func (m *model) commit(a *actor) {
 	tr.sent[p][m.offset] = true
 	c := sentCommit{
 		group: a.group, partition: p, offset: m.offset, gen: a.gen, newest: tr.newest,
-		life: tr.life, call: coordinatortest.NewAnswer[CommitResponse](m.w.T),
+		incarnation: tr.incarnation, call: coordinatortest.NewAnswer[CommitResponse](m.w.T),
 	}
 	m.commits = append(m.commits, c)
 	m.w.C.Commit(r, c.call.Reply)
@@ -247,11 +247,11 @@ func (m *model) beat(a *actor) {
 	err := m.w.C.Heartbeat(HeartbeatRequest{
 		GroupID: a.group, MemberID: a.id, Generation: a.gen, InstanceID: a.instance,
 	})
-	m.heard(a, err)
+	m.handleError(a, err)
 }
 
-// heard does what a client does about an error.
-func (m *model) heard(a *actor, err error) {
+// handleError reacts to an error as a real client would.
+func (m *model) handleError(a *actor, err error) {
 	switch {
 	case errors.Is(err, ErrUnknownMember), errors.Is(err, ErrFencedInstanceID):
 		a.id, a.gen, a.lead = "", -1, nil
@@ -269,15 +269,15 @@ func (m *model) leave(a *actor) {
 }
 
 func (m *model) delete(group string) {
-	tr := m.truths[group]
+	tr := m.oracles[group]
 	c := coordinatortest.NewAnswer[error](m.w.T)
 	m.w.C.DeleteGroup(group, c.Reply)
 	m.w.Settle()
 	if c.IsThere() && c.Get() != nil && !errors.Is(c.Get(), ErrCoordinatorNotAvailable) {
-		return // refused: nothing may have changed
+		return // the deletion was rejected, so nothing has changed
 	}
 	tr.reset()
-	m.deletes = append(m.deletes, sentDelete{group: group, life: tr.life, call: c})
+	m.deletes = append(m.deletes, sentDelete{group: group, incarnation: tr.incarnation, call: c})
 }
 
 // restart is a clean stop or a power cut.
@@ -294,15 +294,15 @@ func (m *model) restart() {
 		m.compareReplay()
 		m.w.Close()
 	}
-	m.harvest()
+	m.collectResponses()
 	m.w.Open()
-	for _, tr := range m.truths {
-		tr.newest = tr.durable // a generation nobody was assigned anything in is gone
+	for _, tr := range m.oracles {
+		tr.newest = tr.durable // a generation without assignments is not stored
 	}
 }
 
-// harvest takes the answers that have come.
-func (m *model) harvest() {
+// collectResponses handles the responses that have arrived.
+func (m *model) collectResponses() {
 	for _, a := range m.actors {
 		if a.join != nil && a.join.IsThere() {
 			m.joined(a, a.join.Get())
@@ -325,17 +325,17 @@ func (m *model) harvest() {
 }
 
 func (m *model) joined(a *actor, r JoinResponse) {
-	tr := m.truths[a.group]
+	tr := m.oracles[a.group]
 	if errors.Is(r.Err, ErrMemberIDRequired) {
 		a.id = r.MemberID
 		return
 	}
 	if r.Err != nil {
-		m.heard(a, r.Err)
+		m.handleError(a, r.Err)
 		return
 	}
 	if r.Generation < tr.durable {
-		m.fail("generation %d was told after %d was assigned", r.Generation, tr.durable)
+		m.fail("joined generation %d after generation %d was assigned", r.Generation, tr.durable)
 	}
 	tr.newest = max(tr.newest, r.Generation)
 	a.id, a.gen, a.lead = r.MemberID, r.Generation, nil
@@ -356,11 +356,11 @@ func (m *model) joined(a *actor, r JoinResponse) {
 
 func (m *model) assigned(a *actor, r SyncResponse) {
 	if r.Err != nil {
-		m.heard(a, r.Err)
+		m.handleError(a, r.Err)
 		return
 	}
 	m.synced++
-	tr := m.truths[a.group]
+	tr := m.oracles[a.group]
 	tr.durable = max(tr.durable, a.syncGen)
 	for _, p := range r.Assignment {
 		k := [2]int32{a.syncGen, int32(p)}
@@ -378,8 +378,8 @@ func (m *model) committed(c sentCommit) {
 		return
 	}
 	m.acked++
-	tr := m.truths[c.group]
-	if c.life != tr.life {
+	tr := m.oracles[c.group]
+	if c.incarnation != tr.incarnation {
 		return
 	}
 	if c.gen >= 0 && c.gen < c.newest {
@@ -389,7 +389,7 @@ func (m *model) committed(c sentCommit) {
 }
 
 func (m *model) fetch(group string) {
-	tr := m.truths[group]
+	tr := m.oracles[group]
 	r := m.w.C.Fetch(FetchRequest{GroupID: group})
 	if r.Err != nil {
 		m.fail("fetch: %v", r.Err)
@@ -399,7 +399,7 @@ func (m *model) fetch(group string) {
 		for _, p := range topic.Partitions {
 			got[p.Partition] = p.Offset
 			if !tr.sent[p.Partition][p.Offset] {
-				m.fail("nobody committed %d for partition %d", p.Offset, p.Partition)
+				m.fail("offset %d was never committed for partition %d", p.Offset, p.Partition)
 			}
 		}
 	}
@@ -411,28 +411,29 @@ func (m *model) fetch(group string) {
 	}
 }
 
-// finish closes the coordinator and looks at what is left.
+// finish checks the final offsets, closes the coordinator, and checks that every request got a
+// response.
 func (m *model) finish() {
 	m.w.log.Free()
 	m.w.Settle()
-	m.harvest()
-	for g := range m.truths {
+	m.collectResponses()
+	for g := range m.oracles {
 		m.fetch(g)
 	}
 	m.compareReplay()
 	m.w.Restart()
-	for g := range m.truths {
+	for g := range m.oracles {
 		m.fetch(g)
 	}
 	m.w.Close()
-	m.harvest()
+	m.collectResponses()
 	for _, a := range m.actors {
 		if a.join != nil || a.sync != nil {
-			m.fail("a request is not answered")
+			m.fail("a request got no response")
 		}
 	}
 	if len(m.commits) > 0 {
-		m.fail("%d commits are not answered", len(m.commits))
+		m.fail("%d commits got no response", len(m.commits))
 	}
 	for _, d := range m.deletes {
 		_ = d.call.Get()
@@ -444,7 +445,7 @@ func (m *model) fail(format string, args ...any) {
 	m.w.T.Fatalf("step %d: "+format, append([]any{m.step}, args...)...)
 }
 
-// durableView is what a restart must bring back of a group.
+// durableView is the part of a group that must survive a restart.
 type durableView struct {
 	Generation            int32
 	State, Type, Protocol string

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// topicPartition names what an offset is committed for.
+// topicPartition is the key of a committed offset.
 type topicPartition struct {
 	topic     string
 	partition int32
@@ -28,19 +28,19 @@ type committed struct {
 	metadata    string
 	topicID     TopicID
 	at          clock.UnixMs
-	expires     clock.UnixMs // noExpiry, or what an old client asked for
+	expires     clock.UnixMs // noExpiry, or the expiry that an old client requested
 }
 
-// offsets are the durable offsets of one group: the fold of its records in log order.
+// offsets holds the durable offsets of one group. Their records are applied in log order.
 type offsets struct {
 	byTopic map[string]map[int32]committed
 	open    openOffsets
-	count   int // of both
-	// kept is the memory of byTopic, and of the texts in open.
+	count   int // entries in byTopic and open
+	// kept is the memory used by byTopic and by the metadata strings in open.
 	kept int64
-	// undecided counts, per key, commits whose outcome is not known. Tombstones have to
-	// cover them too, and retention leaves them alone.
-	undecided map[topicPartition]int
+	// inFlight counts the commits of each key whose writes have not completed. A deletion must write
+	// tombstones for these keys too, and retention skips them.
+	inFlight map[topicPartition]int
 }
 
 func newOffsets() offsets {
@@ -52,9 +52,9 @@ func (o *offsets) get(k topicPartition) (committed, bool) {
 	return c, ok
 }
 
-// set makes a record count that belongs to no transaction.
+// set applies a non-transactional offset commit.
 func (o *offsets) set(k topicPartition, c committed) {
-	o.supersede(k, everything)
+	o.supersede(k, afterAllOpen)
 	o.put(k, c)
 }
 
@@ -75,7 +75,7 @@ func (o *offsets) put(k topicPartition, c committed) {
 }
 
 func (o *offsets) remove(k topicPartition) {
-	o.supersede(k, everything)
+	o.supersede(k, afterAllOpen)
 	partitions := o.byTopic[k.topic]
 	old, known := partitions[k.partition]
 	if !known {
@@ -90,38 +90,38 @@ func (o *offsets) remove(k topicPartition) {
 	}
 }
 
-// expect notes that commits are on their way, in a transaction or not, and decide that their
-// outcome is known.
-func (o *offsets) expect(keys []topicPartition, inTxn bool) {
-	if o.undecided == nil {
-		o.undecided = make(map[topicPartition]int, len(keys))
+// addInFlight registers commits whose write has started. removeInFlight reverses it when the write
+// completes.
+func (o *offsets) addInFlight(keys []topicPartition, inTxn bool) {
+	if o.inFlight == nil {
+		o.inFlight = make(map[topicPartition]int, len(keys))
 	}
-	if inTxn && o.open.opening == nil {
-		o.open.opening = make(map[topicPartition]int, len(keys))
+	if inTxn && o.open.inFlight == nil {
+		o.open.inFlight = make(map[topicPartition]int, len(keys))
 	}
 	for _, k := range keys {
-		o.undecided[k]++
+		o.inFlight[k]++
 		if inTxn {
-			o.open.opening[k]++
+			o.open.inFlight[k]++
 		}
 	}
 }
 
-func (o *offsets) decide(keys []topicPartition, inTxn bool) {
+func (o *offsets) removeInFlight(keys []topicPartition, inTxn bool) {
 	for _, k := range keys {
-		countDown(o.undecided, k)
+		countDown(o.inFlight, k)
 		if inTxn {
-			countDown(o.open.opening, k)
+			countDown(o.open.inFlight, k)
 		}
 	}
-	if len(o.undecided) == 0 && len(keys) > undecidedKept {
-		// Maps do not shrink, and such a commit may come once.
-		o.undecided, o.open.opening = nil, nil
+	if len(o.inFlight) == 0 && len(keys) > inFlightKeysKept {
+		// Go maps do not shrink, so free them after a large commit.
+		o.inFlight, o.open.inFlight = nil, nil
 	}
 }
 
-// undecidedKept is up to how many commits the map of those on their way is worth keeping.
-const undecidedKept = 8
+// inFlightKeysKept is the largest commit after which the empty inFlight map is kept for reuse.
+const inFlightKeysKept = 8
 
 func countDown(counts map[topicPartition]int, k topicPartition) {
 	counts[k]--
@@ -130,7 +130,8 @@ func countDown(counts map[topicPartition]int, k topicPartition) {
 	}
 }
 
-// keys returns every key, stored or on its way, that pick accepts.
+// keys returns the keys that pick accepts, including those of in-flight commits and open
+// transactions.
 func (o *offsets) keys(pick func(topicPartition) bool) []topicPartition {
 	var all []topicPartition
 	for topic, partitions := range o.byTopic {
@@ -141,7 +142,7 @@ func (o *offsets) keys(pick func(topicPartition) bool) []topicPartition {
 		}
 	}
 	others := make(map[topicPartition]int)
-	maps.Copy(others, o.undecided)
+	maps.Copy(others, o.inFlight)
 	for _, held := range o.open.byProducer {
 		for k := range held {
 			others[k]++
@@ -171,12 +172,12 @@ func (g *group) checkCommit(fx *effects, r *CommitRequest) error {
 		})
 	}
 	if r.Generation < 0 && g.state == Empty {
-		return nil // an administrator, or a consumer that assigns partitions itself
+		return nil // an admin client, or a consumer with manual assignment
 	}
 	if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
-		return ErrUnknownMember // the same, but the group has members
+		return ErrUnknownMember // such clients may commit only to an empty group
 	}
-	m, err := g.check(r.MemberID, r.InstanceID)
+	m, err := g.validateMember(r.MemberID, r.InstanceID)
 	if err != nil {
 		return err
 	}
@@ -184,10 +185,10 @@ func (g *group) checkCommit(fx *effects, r *CommitRequest) error {
 		return ErrIllegalGeneration
 	}
 	if g.state == CompletingRebalance {
-		// The partitions may be somebody else's by now.
+		// The partitions may already be assigned to another member.
 		return ErrRebalanceInProgress
 	}
-	m.deadline = fx.Now.Add(m.session) // a commit is as good as a heartbeat
+	m.deadline = fx.Now.Add(m.session) // a commit counts as a heartbeat
 	return nil
 }
 
@@ -203,7 +204,7 @@ func partitionsOf(topics []CommitTopic) iter.Seq2[assignor.TopicID, int32] {
 	}
 }
 
-// commit is the OffsetCommit transition.
+// commit handles OffsetCommit.
 func (g *group) commit(fx *effects, r *CommitRequest, reply func(CommitResponse)) error {
 	fx.Touch(g)
 	if err := g.checkCommit(fx, r); err != nil {
@@ -212,13 +213,13 @@ func (g *group) commit(fx *effects, r *CommitRequest, reply func(CommitResponse)
 	return g.storeCommit(fx, r, nil, reply)
 }
 
-// storeCommit stores what a checked request commits: in a transaction, unless that is nil.
+// storeCommit writes the offsets of a validated request. txn is nil outside of a transaction.
 func (g *group) storeCommit(
-	fx *effects, r *CommitRequest, in *txnCommit, reply func(CommitResponse),
+	fx *effects, r *CommitRequest, txn *txnCommit, reply func(CommitResponse),
 ) error {
 	plan := g.planCommit(fx, r)
 	if plan.bytes > appendBytesMax {
-		return fmt.Errorf("%d bytes in one request, allowed are %d: %w",
+		return fmt.Errorf("the offsets need %d bytes, but the limit is %d per request: %w",
 			plan.bytes, appendBytesMax, ErrCommitTooLarge)
 	}
 	if len(plan.keys) == 0 {
@@ -226,28 +227,28 @@ func (g *group) storeCommit(
 		return nil
 	}
 	w := coordinator.Write{Records: plan.records}
-	if in != nil {
+	if txn != nil {
 		w.Append = inTransaction(func(log TxnOffsetsLog) (coordinator.Pending, error) {
-			return log.AppendInTransaction(in.r, plan.records)
+			return log.AppendInTransaction(txn.r, plan.records)
 		})
 	}
-	g.offsets.expect(plan.keys, in != nil)
+	g.offsets.addInFlight(plan.keys, txn != nil)
 	w.Decided = func(fx *effects, err error) {
-		g.offsets.decide(plan.keys, in != nil)
+		g.offsets.removeInFlight(plan.keys, txn != nil)
 		if err != nil {
 			g.env.count.commitFailures.Add(int64(len(plan.keys)))
-			fx.Answer(func() { reply(refuseCommit(r, err)) })
+			fx.Answer(func() { reply(commitResponse(r, err)) })
 			return
 		}
 		for i, k := range plan.keys {
-			if in == nil {
+			if txn == nil {
 				g.offsets.set(k, plan.values[i])
 			} else {
-				g.offsets.hold(in.r.ProducerID, k, plan.values[i])
+				g.offsets.addOpen(txn.r.ProducerID, k, plan.values[i])
 			}
 		}
-		if in != nil {
-			in.open.add(in.r.ProducerID, g.id)
+		if txn != nil {
+			txn.open.add(txn.r.ProducerID, g.id)
 		}
 		g.env.count.commits.Add(int64(len(plan.keys)))
 		fx.Answer(func() { reply(plan.response) })
@@ -256,11 +257,11 @@ func (g *group) storeCommit(
 	return nil
 }
 
-// commitPlan is what a commit will store, and the answer once it has.
+// commitPlan holds the records of a commit, and the response to send once they are durable.
 type commitPlan struct {
 	keys     []topicPartition
-	values   []committed          // as many as keys
-	records  []coordinator.Record // as many as keys
+	values   []committed          // parallel to keys
+	records  []coordinator.Record // parallel to keys
 	bytes    int
 	response CommitResponse
 }
@@ -271,7 +272,7 @@ func (g *group) planCommit(fx *effects, r *CommitRequest) *commitPlan {
 	if r.RetentionMs >= 0 {
 		expires = now + clock.UnixMs(r.RetentionMs)
 	}
-	plan := &commitPlan{response: refuseCommit(r, nil)}
+	plan := &commitPlan{response: commitResponse(r, nil)}
 	n := 0
 	for i := range r.Topics {
 		n += len(r.Topics[i].Partitions)
@@ -306,25 +307,26 @@ func (p *commitPlan) add(groupID string, k topicPartition, c committed) {
 
 func (g *group) checkOffset(fx *effects, k topicPartition, metadata string) error {
 	if len(metadata) > g.env.o.OffsetMetadataMaxBytes {
-		return fmt.Errorf("%d bytes beside the offset of %s-%d, allowed are %d: %w",
+		return fmt.Errorf("%d bytes of offset metadata for %s-%d exceed the limit of %d: %w",
 			len(metadata), k.topic, k.partition, g.env.o.OffsetMetadataMaxBytes,
 			ErrOffsetMetadataTooLarge)
 	}
 	if len(k.topic) > storedStringBytesMax {
-		return fmt.Errorf("topic name of %d bytes, allowed are %d: %w",
+		return fmt.Errorf("topic name has %d bytes, but the limit is %d: %w",
 			len(k.topic), storedStringBytesMax, ErrLimit)
 	}
-	// The offset of a partition that has one takes its place, with a text about as long.
+	// Replacing an offset needs memory only if its metadata grows.
 	old, isKnown := g.offsets.get(k)
 	more := len(metadata) - max(len(old.metadata), metadataBytesFree)
-	if !isKnown && g.offsets.undecided[k] == 0 && !g.offsets.open.has(k) {
+	if !isKnown && g.offsets.inFlight[k] == 0 && !g.offsets.open.has(k) {
 		more = len(metadata) + memory.Offset
 	}
-	return refuseAs(ErrCommitTooLarge, fx.Grow(g, memory.Usage{Kept: int64(more)}))
+	return asMemoryError(ErrCommitTooLarge, fx.Grow(g, memory.Usage{Kept: int64(more)}))
 }
 
-// refuseCommit mirrors the request with the same outcome for every partition.
-func refuseCommit(r *CommitRequest, err error) CommitResponse {
+// commitResponse returns a response with the same error, or nil, for every partition of the
+// request.
+func commitResponse(r *CommitRequest, err error) CommitResponse {
 	resp := CommitResponse{Err: err, Topics: make([]CommitTopicResult, len(r.Topics))}
 	for i := range r.Topics {
 		t := &r.Topics[i]

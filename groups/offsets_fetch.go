@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// fetch answers from the durable offsets; without a group, g is nil and every offset
-// is missing, which is no error.
+// fetch handles OffsetFetch from the durable offsets. g is nil if the group does not exist; every
+// offset is then -1, without an error.
 func (g *group) fetch(r *FetchRequest) FetchResponse {
 	if r.Topics == nil {
 		return g.fetchAll(r.RequireStable)
@@ -63,8 +63,8 @@ func fetched(partition int32, c *committed) FetchedOffset {
 	}
 }
 
-// isSameTopic says whether both ids can be of one topic; an unknown id fits any. An
-// offset of a topic that was deleted means nothing to its successor of the same name.
+// isSameTopic reports whether two IDs can refer to the same topic. A zero ID matches any ID. The
+// check keeps the offsets of a deleted topic from applying to a new topic with the same name.
 func isSameTopic(a, b TopicID) bool {
 	return a == b || a == TopicID{} || b == TopicID{}
 }

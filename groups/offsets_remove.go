@@ -9,15 +9,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// expire removes the offsets whose retention is over and, when an Empty group has none
-// left, the group (OffsetMetadataManager.java, cleanupExpiredOffsets).
+// expire deletes the offsets whose retention has passed. It also deletes an empty group that has no
+// offsets left (cleanupExpiredOffsets in Kafka's OffsetMetadataManager.java).
 func (g *group) expire(fx *effects) {
 	if g.state == Dead || g.shares != nil || !g.mayExpire() {
 		return
 	}
-	var consumes func(topic string) bool // read from the subscriptions only if it matters
+	var consumes func(topic string) bool // computed lazily, because it parses the subscriptions
 	keys := g.offsets.keys(func(k topicPartition) bool {
-		if g.offsets.undecided[k] > 0 || !g.isExpired(k, fx) {
+		if g.offsets.inFlight[k] > 0 || !g.isExpired(k, fx) {
 			return false
 		}
 		if consumes == nil {
@@ -25,28 +25,29 @@ func (g *group) expire(fx *effects) {
 		}
 		return !consumes(k.topic)
 	})
-	if g.isDeserted() && len(keys) == g.offsets.count && len(g.offsets.undecided) == 0 &&
+	if g.isEmpty() && len(keys) == g.offsets.count && len(g.offsets.inFlight) == 0 &&
 		len(g.pending) == 0 {
 		g.env.count.expired.Add(int64(len(keys)))
-		g.die(fx, func(*effects, error) {})
+		g.delete(fx, func(*effects, error) {})
 		return
 	}
 	if len(keys) == 0 {
 		return
 	}
-	g.env.log.Info("offsets expire", zap.String("group", g.id), zap.Int("offsets", len(keys)))
+	g.env.log.Info("deleting expired offsets", zap.String("group", g.id),
+		zap.Int("offsets", len(keys)))
 	g.env.count.expired.Add(int64(len(keys)))
 	g.removeOffsets(fx, keys, func(*effects, error) {})
 }
 
-// mayExpire says whether the group's state lets offsets expire at all: not while it
-// rebalances, and not if we cannot know what it consumes.
+// mayExpire reports whether offsets can expire in the group's state. They cannot during a
+// rebalance, or if the members' subscriptions are in an unknown format.
 func (g *group) mayExpire() bool {
 	return g.state == Empty || (g.state == Stable && g.protocolType == consumerProtocolType)
 }
 
-// isExpired applies the retention. It counts from the commit, or, in a group that has
-// lost its members, from that moment if it is later.
+// isExpired reports whether an offset's retention has passed. Retention starts at the commit, or
+// when the group became empty if that is later.
 func (g *group) isExpired(k topicPartition, fx *effects) bool {
 	keep := g.env.o.OffsetRetention
 	c, ok := g.offsets.get(k)
@@ -62,14 +63,14 @@ func (g *group) isExpired(k topicPartition, fx *effects) bool {
 	}
 }
 
-// die writes the tombstones of an Empty group. It stays visible, but refuses changes,
-// until they are durable; then it is gone, or, if they could not be written, Empty.
-func (g *group) die(fx *effects, then func(fx *effects, err error)) {
+// delete writes the tombstones of an empty group. Until they are durable, the group is visible as
+// Dead and rejects changes. If the write fails, the group becomes Empty again.
+func (g *group) delete(fx *effects, then func(fx *effects, err error)) {
 	since := g.stateSince
 	g.transition(Dead, fx.NowMs())
 	fx.Touch(g)
 	var first error
-	parts := 3 // the records of a consumer group, of a share group, and all others
+	parts := 3 // consumer group records, share group records, and all other records
 	ended := func(fx *effects, err error) {
 		if first == nil {
 			first = err
@@ -78,13 +79,13 @@ func (g *group) die(fx *effects, then func(fx *effects, err error)) {
 			return
 		}
 		fx.Touch(g)
-		// Without a record and without offsets an Empty group is forgotten by its shard.
+		// The shard removes an Empty group that has no record and no offsets.
 		g.transition(Empty, since)
 		then(fx, first)
 	}
-	hasRecord := g.stored || g.undecided > 0 // it may be on its way to the disk
-	g.endConsumers(fx, ended)
-	g.endShares(fx, ended)
+	hasRecord := g.stored || g.inFlight > 0 // the record may still be in flight
+	g.deleteConsumers(fx, ended)
+	g.deleteShares(fx, ended)
 	every := func(topicPartition) bool { return true }
 	records := g.offsetTombstones(g.offsets.keys(every))
 	if hasRecord {
@@ -98,14 +99,15 @@ func (g *group) die(fx *effects, then func(fx *effects, err error)) {
 	})
 }
 
-// removeOffsets writes tombstones and forgets the offsets when they are durable.
+// removeOffsets writes tombstones, and removes the offsets from memory when the tombstones are
+// durable.
 func (g *group) removeOffsets(
 	fx *effects, keys []topicPartition, then func(fx *effects, err error),
 ) {
 	g.storeTombstones(fx, g.offsetTombstones(keys), then)
 }
 
-// tombstone is a record that removes something, and the offset it removes, if any.
+// tombstone is a tombstone record. If isOffset is set, offset is the key that it deletes.
 type tombstone struct {
 	coordinator.Record
 	offset   topicPartition
@@ -126,8 +128,8 @@ func groupTombstone(id string, now clock.UnixMs) tombstone {
 	return tombstone{Record: coordinator.Record{Key: metadataKey(id), Timestamp: now}}
 }
 
-// storeTombstones writes them, forgets each offset when that is durable, and calls then with the
-// first error at the end.
+// storeTombstones writes tombstones and removes each offset once its tombstone is durable. The
+// callback runs at the end and receives the first error.
 func (g *group) storeTombstones(
 	fx *effects, all []tombstone, then func(fx *effects, err error),
 ) {
@@ -153,19 +155,20 @@ func tombstoneRecords(part []tombstone, now clock.UnixMs) []coordinator.Record {
 	return records
 }
 
-// checkDelete says whether the whole group may be deleted. Without a group, g is nil.
+// checkDelete returns an error if the group cannot be deleted. g is nil if the group does not
+// exist.
 func (g *group) checkDelete() error {
 	switch {
 	case g == nil || g.state == Dead:
 		return ErrGroupNotFound
-	case g.isDeserted():
+	case g.isEmpty():
 		return nil
 	default:
 		return ErrNonEmptyGroup
 	}
 }
 
-// deleteOffsets is the OffsetDelete transition. Without a group, g is nil.
+// deleteOffsets handles OffsetDelete. g is nil if the group does not exist.
 func (g *group) deleteOffsets(
 	fx *effects, r *DeleteOffsetsRequest, reply func(CommitResponse),
 ) error {
@@ -175,9 +178,9 @@ func (g *group) deleteOffsets(
 	case g.shares != nil:
 		return g.errIsShareGroup()
 	case g.state != Empty && g.protocolType != consumerProtocolType:
-		return ErrNonEmptyGroup // we cannot know what such a group consumes
+		return ErrNonEmptyGroup // the subscriptions of other protocol types are opaque
 	}
-	resp := refuseDelete(r, nil)
+	resp := deleteResponse(r, nil)
 	var keys []topicPartition
 	consumes := g.consumed()
 	for i := range r.Topics {
@@ -189,32 +192,33 @@ func (g *group) deleteOffsets(
 			switch {
 			case subscribed:
 				resp.Topics[i].Partitions[j].Err = ErrGroupSubscribed
-			case stored || g.offsets.undecided[k] > 0 || g.offsets.open.has(k):
+			case stored || g.offsets.inFlight[k] > 0 || g.offsets.open.has(k):
 				keys = append(keys, k)
 			}
 		}
 	}
 	if len(keys) > 0 {
-		g.outliveOffsets(fx)
+		g.ensureMetadataRecord(fx)
 	}
 	g.removeOffsets(fx, keys, func(fx *effects, err error) {
 		if err != nil {
-			resp = refuseDelete(r, err)
+			resp = deleteResponse(r, err)
 		}
 		fx.Answer(func() { reply(resp) })
 	})
 	return nil
 }
 
-// outliveOffsets gives a record to a group that consists of its offsets alone. It would be
-// forgotten with the last one, where in Kafka it stays Empty until it expires or is deleted.
-func (g *group) outliveOffsets(fx *effects) {
+// ensureMetadataRecord stores a metadata record for a group that has only offsets. The group would
+// otherwise vanish with its last offset, whereas in Kafka it stays Empty until it expires or is
+// deleted.
+func (g *group) ensureMetadataRecord(fx *effects) {
 	if g.state == Empty && g.consumers == nil && !g.stored && g.saved == g.revision {
-		g.storeMetadata(fx, nil, func(*effects, error) {}) // saveAgain sees to a refusal
+		g.storeMetadata(fx, nil, func(*effects, error) {}) // retryFailedWrites handles an error
 	}
 }
 
-func refuseDelete(r *DeleteOffsetsRequest, err error) CommitResponse {
+func deleteResponse(r *DeleteOffsetsRequest, err error) CommitResponse {
 	resp := CommitResponse{Err: err, Topics: make([]CommitTopicResult, len(r.Topics))}
 	for i := range r.Topics {
 		t := &r.Topics[i]
@@ -234,7 +238,7 @@ func (g *group) forgetTopic(fx *effects, name string, id TopicID) {
 	if g.state == Dead {
 		return
 	}
-	g.forgetGoneShares(fx)
+	g.forgetDeletedShares(fx)
 	keys := g.offsets.keys(func(k topicPartition) bool {
 		c, ok := g.offsets.get(k)
 		return k.topic == name && (!ok || isSameTopic(c.topicID, id))
@@ -244,15 +248,16 @@ func (g *group) forgetTopic(fx *effects, name string, id TopicID) {
 	}
 }
 
-// forgetGoneTopics is for a group that was not loaded when a topic was deleted, or whose removal of
-// the offsets a crash has taken back.
-func (g *group) forgetGoneTopics(fx *effects) {
+// forgetDeletedTopics removes the offsets of topics that no longer exist. Such offsets remain if
+// the group was not loaded when the topic was deleted, or if a crash lost their tombstones.
+func (g *group) forgetDeletedTopics(fx *effects) {
 	topics := g.env.o.Topics()
 	if topics == (noTopics{}) || mutant.On(mutant.GoneOffsetsLoaded) {
 		return
 	}
 	keys := g.offsets.keys(func(k topicPartition) bool {
-		// A tombstone would also take what a transaction has committed for a new topic of that name.
+		// Skip keys in open transactions, which may belong to a new topic with the same name. A tombstone
+		// would delete those offsets too.
 		c, ok := g.offsets.get(k)
 		if !ok || c.topicID == (TopicID{}) || g.offsets.open.has(k) {
 			return false
@@ -261,7 +266,7 @@ func (g *group) forgetGoneTopics(fx *effects) {
 		return !exists
 	})
 	if len(keys) > 0 {
-		g.env.log.Info("offsets of deleted topics are removed", zap.String("group", g.id),
+		g.env.log.Info("removing offsets of deleted topics", zap.String("group", g.id),
 			zap.Int("offsets", len(keys)))
 		g.removeOffsets(fx, keys, func(*effects, error) {})
 	}

@@ -13,29 +13,29 @@ import (
 
 const day = 24 * time.Hour
 
-// TestRetention says when an offset and its group are gone.
+// TestRetention checks when an offset and its group expire.
 func TestRetention(t *testing.T) {
-	member := func(w *world) {
+	member := func(w *harness) {
 		m := w.stable("g", 1)[0]
 		r := commitRequest("g", 1)
 		r.MemberID, r.Generation = m.MemberID, m.Generation
 		w.mustCommit(r)
 	}
 	tests := map[string]struct {
-		story func(w *world)
-		lives time.Duration // after the story, at least; a check later it must be gone
+		scenario func(w *harness)
+		lives    time.Duration // retention after the setup; the next check must delete the offset
 	}{
-		"simple commit": {func(w *world) { w.mustCommit(commitRequest("g", 1)) }, 7 * day},
-		"retention of its own": {func(w *world) {
+		"simple commit": {func(w *harness) { w.mustCommit(commitRequest("g", 1)) }, 7 * day},
+		"retention of its own": {func(w *harness) {
 			r := commitRequest("g", 1)
 			r.RetentionMs = time.Hour.Milliseconds()
 			w.mustCommit(r)
 		}, time.Hour},
-		"from the last member on": {func(w *world) {
+		"from the last member on": {func(w *harness) {
 			member(w)
 			w.Advance(session)
 		}, 7 * day},
-		"from a commit after that": {func(w *world) {
+		"from a commit after that": {func(w *harness) {
 			member(w)
 			w.Advance(session)
 			w.Advance(6 * day)
@@ -45,18 +45,18 @@ func TestRetention(t *testing.T) {
 	for name, tt := range tests {
 		for _, restarts := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, restart %v", name, restarts), func(t *testing.T) {
-				inWorld(t, nil, func(w *world) {
-					tt.story(w)
+				withHarness(t, nil, func(w *harness) {
+					tt.scenario(w)
 					if restarts {
 						w.Restart()
 					}
 					w.Advance(tt.lives - time.Second)
 					if w.offset("g", "orders", 0) == -1 {
-						t.Fatal("gone too early")
+						t.Fatal("the offset expired too early")
 					}
 					w.Advance(2*OffsetRetentionCheckDefault + time.Second)
 					if w.offset("g", "orders", 0) != -1 {
-						t.Fatal("still there")
+						t.Fatal("the offset did not expire")
 					}
 					if m := w.C.Metrics(); m.ExpiredOffsets != 1 {
 						t.Errorf("counted %d", m.ExpiredOffsets)
@@ -74,10 +74,9 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-// TestRetentionSparesWhatIsConsumed: an offset of a subscribed topic stays for as long
-// as the group is there, that of another topic does not.
+// In an active group, only the offsets of unsubscribed topics expire.
 func TestRetentionSparesWhatIsConsumed(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		m := w.stable("g", 1)[0]
 		r := commitRequest("g", 1)
 		r.MemberID, r.Generation = m.MemberID, m.Generation
@@ -99,10 +98,9 @@ func TestRetentionSparesWhatIsConsumed(t *testing.T) {
 	})
 }
 
-// TestRetentionSparesWhatIsBeingCommitted: the old offset is over its time, the new one
-// is on its way to the disk.
+// The old offset has passed its retention while a new commit is in flight.
 func TestRetentionSparesWhatIsBeingCommitted(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.mustCommit(commitRequest("g", 1))
 		w.Advance(7*day - time.Second)
 		w.log.Hold()
@@ -119,9 +117,9 @@ func TestRetentionSparesWhatIsBeingCommitted(t *testing.T) {
 	})
 }
 
-// TestEmptyGroupWithoutOffsetsGoes at the next check.
+// The next retention check deletes an empty group without offsets.
 func TestEmptyGroupWithoutOffsetsGoes(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.stable("g", 1)
 		w.Advance(session)
 		w.wantState("g", Empty)
@@ -135,12 +133,12 @@ func TestEmptyGroupWithoutOffsetsGoes(t *testing.T) {
 	})
 }
 
-func deleteGroup(w *world, id string) *answer[error] {
+func deleteGroup(w *harness, id string) *response[error] {
 	return coordinatortest.Ask(w.T, w.C.DeleteGroup, id)
 }
 
 func TestDeleteGroup(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		wantErr(t, deleteGroup(w, "g").Get(), ErrGroupNotFound)
 		w.stable("g", 1)
 		wantErr(t, deleteGroup(w, "g").Get(), ErrNonEmptyGroup)
@@ -171,7 +169,7 @@ func TestDeleteGroup(t *testing.T) {
 }
 
 func TestDeleteGroupThatCannotBeStored(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.mustCommit(commitRequest("g", 1))
 		w.log.Refuse(errors.New("disk is gone"))
 		wantErr(t, deleteGroup(w, "g").Get(), ErrCoordinatorNotAvailable)
@@ -182,9 +180,9 @@ func TestDeleteGroupThatCannotBeStored(t *testing.T) {
 	})
 }
 
-// TestDeleteOvertakesNothing: the record of the group is still on its way to the disk.
+// The group is deleted while its first metadata record is in flight.
 func TestDeleteOvertakesNothing(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.log.Hold()
 		w.join(joinRequest("g", ""))
 		w.Advance(3 * time.Second)
@@ -201,7 +199,7 @@ func TestDeleteOvertakesNothing(t *testing.T) {
 
 // TestDeleteLargeGroup needs several appends for its tombstones.
 func TestDeleteLargeGroup(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		name := strings.Repeat("n", 20_000)
 		for i := range 10 {
 			r := commitRequest(name, 1)
@@ -227,7 +225,7 @@ func TestDeleteLargeGroup(t *testing.T) {
 }
 
 func TestDeleteOffsets(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		del := func(group string) CommitResponse {
 			c := coordinatortest.NewAnswer[CommitResponse](w.T)
 			w.C.DeleteOffsets(DeleteOffsetsRequest{GroupID: group, Topics: []FetchTopic{
@@ -261,7 +259,7 @@ func TestDeleteOffsets(t *testing.T) {
 }
 
 func TestGroupOutlivesItsDeletedOffsets(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		del := func() error {
 			c := coordinatortest.NewAnswer[CommitResponse](w.T)
 			w.C.DeleteOffsets(DeleteOffsetsRequest{GroupID: "g", Topics: []FetchTopic{
@@ -282,7 +280,7 @@ func TestGroupOutlivesItsDeletedOffsets(t *testing.T) {
 }
 
 func TestDeleteOffsetsOfAnotherKindOfGroup(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r := joinRequest("g", "")
 		r.ProtocolType = "connect"
 		w.join(r)
@@ -293,7 +291,7 @@ func TestDeleteOffsetsOfAnotherKindOfGroup(t *testing.T) {
 }
 
 func TestForgetTopic(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r := commitRequest("g", 1)
 		r.Topics[0].TopicID = TopicID{1}
 		r.Topics = append(r.Topics, CommitTopic{
@@ -303,7 +301,7 @@ func TestForgetTopic(t *testing.T) {
 		wantErr(t, w.C.ForgetTopic("orders", TopicID{2}), nil)
 		w.Settle()
 		if got := w.offset("g", "orders", 0); got != 1 {
-			t.Errorf("the topic is another one, offset is %d", got)
+			t.Errorf("after the deletion of another topic with the same name, the offset is %d", got)
 		}
 		wantErr(t, w.C.ForgetTopic("orders", TopicID{1}), nil)
 		w.Settle()
@@ -314,16 +312,16 @@ func TestForgetTopic(t *testing.T) {
 	})
 }
 
-// TestLoadingForgetsTopicsThatAreGone: nobody has told the group.
+// ForgetTopic is never called, so the load has to remove the offsets.
 func TestLoadingForgetsTopicsThatAreGone(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		r := commitRequest("g", 1)
 		r.Topics[0].TopicID = TopicID(orders.ID)
 		r.Topics = append(r.Topics,
 			CommitTopic{Topic: "gone", TopicID: TopicID{2}, Partitions: []CommitPartition{{Offset: 2}}},
 			CommitTopic{Topic: "by name", Partitions: []CommitPartition{{Offset: 3}}})
 		w.mustCommit(r)
-		for _, topics := range []consumer.Topics{oneTopic{}, noTopics{}} { // The second finds it stored.
+		for _, topics := range []consumer.Topics{oneTopic{}, noTopics{}} { // The second load checks the tombstone.
 			w.o.Topics = func() consumer.Topics { return topics }
 			w.Restart()
 			w.Settle()
@@ -335,9 +333,9 @@ func TestLoadingForgetsTopicsThatAreGone(t *testing.T) {
 	})
 }
 
-// TestLoadingKeepsAnOpenOffsetOfANewTopic: it has the name of one that is gone.
+// The open transaction's topic has the same name as a deleted topic.
 func TestLoadingKeepsAnOpenOffsetOfANewTopic(t *testing.T) {
-	inWorld(t, withTopics, func(w *world) {
+	withHarness(t, withTopics, func(w *harness) {
 		old, open := commitRequest("g", 1), txnRequest(producer, 5)
 		old.Topics[0].TopicID, open.Topics[0].TopicID = TopicID{2}, TopicID(orders.ID)
 		w.mustCommit(old)

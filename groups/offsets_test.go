@@ -19,7 +19,7 @@ func commitRequest(group string, offset int64) CommitRequest {
 	}
 }
 
-func (w *world) mustCommit(r CommitRequest) {
+func (w *harness) mustCommit(r CommitRequest) {
 	w.T.Helper()
 	resp := w.commit(r).Get()
 	wantErr(w.T, resp.Err, nil)
@@ -31,7 +31,7 @@ func (w *world) mustCommit(r CommitRequest) {
 }
 
 // offset fetches one committed offset.
-func (w *world) offset(group, topic string, partition int32) int64 {
+func (w *harness) offset(group, topic string, partition int32) int64 {
 	w.T.Helper()
 	r := w.C.Fetch(FetchRequest{
 		GroupID: group, Topics: []FetchTopic{{Topic: topic, Partitions: []int32{partition}}},
@@ -47,43 +47,43 @@ type prepared struct {
 	generation int32
 }
 
-func noGroup(*world) prepared { return prepared{"g", "", -1} }
+func noGroup(*harness) prepared { return prepared{"g", "", -1} }
 
-func stableGroup(w *world) prepared {
+func stableGroup(w *harness) prepared {
 	m := w.stable("g", 2)
 	return prepared{"g", m[1].MemberID, 1}
 }
 
-func preparingGroup(w *world) prepared {
+func preparingGroup(w *harness) prepared {
 	p := stableGroup(w)
 	w.join(joinRequest("g", w.group("g").leader))
 	return p
 }
 
-func completingGroup(w *world) prepared {
+func completingGroup(w *harness) prepared {
 	a := w.join(joinRequest("g", ""))
 	w.Advance(3 * time.Second)
 	return prepared{"g", a.Get().MemberID, 1}
 }
 
-func emptyGroup(w *world) prepared {
+func emptyGroup(w *harness) prepared {
 	p := stableGroup(w)
 	w.Advance(session)
 	w.wantState("g", Empty)
 	return p
 }
 
-// asItIs and asSimple change a member's commit.
-func asItIs(*CommitRequest) {}
+// unchanged and asSimple are modifiers for a member's commit request.
+func unchanged(*CommitRequest) {}
 
 func asSimple(r *CommitRequest) { r.MemberID, r.Generation = "", -1 }
 
 var commitErrors = map[string]struct {
-	prepare func(w *world) prepared
+	prepare func(w *harness) prepared
 	change  func(r *CommitRequest)
 	want    error
 }{
-	"simple, no group": {noGroup, asItIs, nil},
+	"simple, no group": {noGroup, unchanged, nil},
 	"simple, empty id": {noGroup, func(r *CommitRequest) { r.GroupID = "" }, nil},
 	"long group id": {noGroup, func(r *CommitRequest) {
 		r.GroupID = strings.Repeat("g", 40000)
@@ -94,7 +94,7 @@ var commitErrors = map[string]struct {
 	"member, no group, v9": {noGroup, func(r *CommitRequest) {
 		r.Generation, r.CanTellGroupNotFound = 3, true
 	}, ErrGroupNotFound},
-	"member":          {stableGroup, asItIs, nil},
+	"member":          {stableGroup, unchanged, nil},
 	"simple, members": {stableGroup, asSimple, ErrUnknownMember},
 	"old generation": {stableGroup, func(r *CommitRequest) {
 		r.Generation = 0
@@ -108,10 +108,10 @@ var commitErrors = map[string]struct {
 	"unknown instance": {stableGroup, func(r *CommitRequest) {
 		r.InstanceID = ptr("i")
 	}, ErrUnknownMember},
-	"members join":             {preparingGroup, asItIs, nil},
-	"assignment on its way":    {completingGroup, asItIs, ErrRebalanceInProgress},
+	"members join":             {preparingGroup, unchanged, nil},
+	"assignment on its way":    {completingGroup, unchanged, ErrRebalanceInProgress},
 	"simple, members are gone": {emptyGroup, asSimple, nil},
-	"member that is gone":      {emptyGroup, asItIs, ErrUnknownMember},
+	"member that is gone":      {emptyGroup, unchanged, ErrUnknownMember},
 	"too many bytes": {noGroup, func(r *CommitRequest) {
 		for p := range int32(3000) {
 			r.Topics[0].Partitions = append(r.Topics[0].Partitions, CommitPartition{
@@ -121,11 +121,11 @@ var commitErrors = map[string]struct {
 	}, ErrCommitTooLarge},
 }
 
-// TestCommitErrors is the table of who may commit when.
+// TestCommitErrors checks which clients may commit in each group state.
 func TestCommitErrors(t *testing.T) {
 	for name, tt := range commitErrors {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, nil, func(w *world) {
+			withHarness(t, nil, func(w *harness) {
 				p := tt.prepare(w)
 				r := commitRequest(p.group, 42)
 				r.MemberID, r.Generation = p.member, p.generation
@@ -146,8 +146,8 @@ func TestCommitErrors(t *testing.T) {
 
 // TestCommitPartly: one bad partition does not spoil the others.
 func TestCommitPartly(t *testing.T) {
-	limit := memory.NewAccount(5500, nil) // for two offsets with a text between them
-	inWorld(t, func(o *Options) { o.Memory = limit }, func(w *world) {
+	limit := memory.NewAccount(5500, nil) // fits two offsets, one with large metadata
+	withHarness(t, func(o *Options) { o.Memory = limit }, func(w *harness) {
 		r := commitRequest("g", 1)
 		r.Topics[0].Partitions = []CommitPartition{
 			{Partition: 0, Offset: 10, Metadata: strings.Repeat("m", 4096)},
@@ -171,9 +171,9 @@ func TestCommitPartly(t *testing.T) {
 	})
 }
 
-// TestCommitWaitsForTheDisk: neither the answer nor the offset comes before.
+// A commit is neither acknowledged nor visible before it is durable.
 func TestCommitWaitsForTheDisk(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.mustCommit(commitRequest("g", 1))
 		w.log.Hold()
 		c := w.commit(commitRequest("g", 2))
@@ -196,13 +196,13 @@ func TestCommitThatIsLost(t *testing.T) {
 		"lost":    func(l *memLog) { l.Lose(lost) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, nil, func(w *world) {
+			withHarness(t, nil, func(w *harness) {
 				set(w.log)
 				resp := w.commit(commitRequest("g", 1)).Get()
 				wantErr(t, resp.Err, ErrCoordinatorNotAvailable)
 				wantErr(t, resp.Topics[0].Partitions[0].Err, lost)
 				if n := len(w.groups()); n != 0 {
-					t.Errorf("%d groups are left of nothing", n)
+					t.Errorf("a failed commit left %d groups", n)
 				}
 				if m := w.C.Metrics(); m.CommitFailures != 1 || m.Commits != 0 {
 					t.Errorf("counted %+v", m)
@@ -213,10 +213,10 @@ func TestCommitThatIsLost(t *testing.T) {
 }
 
 func TestWritesAreBounded(t *testing.T) {
-	inWorld(t, func(o *Options) { o.WritesMax = 2 }, func(w *world) {
+	withHarness(t, func(o *Options) { o.WritesMax = 2 }, func(w *harness) {
 		w.log.Hold()
-		var parked []*answer[CommitResponse]
-		for range 3 { // the settler holds one in hand
+		var parked []*response[CommitResponse]
+		for range 3 { // the completer has dequeued one write
 			parked = append(parked, w.commit(commitRequest("g", 1)))
 		}
 		wantErr(t, w.commit(commitRequest("g", 2)).Get().Err, ErrCoordinatorNotAvailable)
@@ -227,9 +227,9 @@ func TestWritesAreBounded(t *testing.T) {
 	})
 }
 
-// TestCommitKeepsMemberAlive: it counts as a heartbeat.
+// A commit counts as a heartbeat.
 func TestCommitKeepsMemberAlive(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		m := w.stable("g", 1)[0]
 		for i := range 5 {
 			w.Advance(session / 2)
@@ -241,7 +241,7 @@ func TestCommitKeepsMemberAlive(t *testing.T) {
 }
 
 func TestFetch(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		all := w.C.Fetch(FetchRequest{GroupID: "g"})
 		if all.Err != nil || len(all.Topics) != 0 {
 			t.Fatalf("unknown group: %+v", all)
@@ -271,7 +271,7 @@ func TestFetch(t *testing.T) {
 			if got := all.Topics[1].Partitions[0]; got != want {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
-			// Asked by name, by its id, and by the id of a later topic of that name.
+			// Fetch by name, by topic ID, and by the ID of a later topic with the same name.
 			for ask, want := range map[TopicID]int64{{}: 9, id: 9, {2}: -1} {
 				got := w.C.Fetch(FetchRequest{GroupID: "g", Topics: []FetchTopic{
 					{Topic: "a", TopicID: ask, Partitions: []int32{1}},

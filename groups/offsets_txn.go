@@ -8,26 +8,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// openOffsets are the durable offsets that transactions have committed and that do not count yet,
-// because the transactions have not ended. The rules are those of Kafka's OffsetMetadataManager.
+// openOffsets holds the offsets of open transactions. They are durable, but take effect only when
+// their transaction commits. The rules follow Kafka's OffsetMetadataManager.
 type openOffsets struct {
 	byProducer map[batch.ProducerID]map[topicPartition]openOffset
-	// opening counts, per key, commits in transactions whose outcome on the disk is not known.
-	opening map[topicPartition]int
-	// written counts the offsets that were ever kept here.
+	// inFlight counts the transactional commits of each key whose writes have not completed.
+	inFlight map[topicPartition]int
+	// written is the last openOffset.number assigned.
 	written uint64
 }
 
 type openOffset struct {
 	committed
-	// number is their order in the log: of two offsets for one partition the later record counts,
-	// whichever transaction ends first.
+	// number gives the order of the records in the log. Of two offsets for a partition, the later
+	// record wins, whichever transaction ends first.
 	number uint64
 }
 
-// has says whether the offset of the key may still change by the end of a transaction.
+// has reports whether an open transaction may still change the offset of k.
 func (o *openOffsets) has(k topicPartition) bool {
-	if o.opening[k] > 0 {
+	if o.inFlight[k] > 0 {
 		return true
 	}
 	for _, held := range o.byProducer {
@@ -38,8 +38,8 @@ func (o *openOffsets) has(k topicPartition) bool {
 	return false
 }
 
-// hold keeps the offset of a transaction until that ends.
-func (o *offsets) hold(id batch.ProducerID, k topicPartition, c committed) {
+// addOpen keeps a transactional offset until its transaction ends.
+func (o *offsets) addOpen(id batch.ProducerID, k topicPartition, c committed) {
 	held := o.open.byProducer[id]
 	if held == nil {
 		if o.open.byProducer == nil {
@@ -57,7 +57,7 @@ func (o *offsets) hold(id batch.ProducerID, k topicPartition, c committed) {
 	held[k] = openOffset{c, o.open.written}
 }
 
-// end ends the transaction of a producer: its offsets count from now on, or are gone.
+// end applies a producer's open offsets on a commit, or discards them on an abort.
 func (o *offsets) end(id batch.ProducerID, commit bool) {
 	held := o.open.byProducer[id]
 	delete(o.open.byProducer, id)
@@ -71,10 +71,11 @@ func (o *offsets) end(id batch.ProducerID, commit bool) {
 	}
 }
 
-// everything is a number above that of every open offset.
-const everything = math.MaxUint64
+// afterAllOpen is larger than every openOffset.number.
+const afterAllOpen = math.MaxUint64
 
-// supersede drops the open offsets of a key that came before a record that counts.
+// supersede drops the open offsets of k whose number is below before, because a later record has
+// taken effect.
 func (o *offsets) supersede(k topicPartition, before uint64) {
 	for id, held := range o.open.byProducer {
 		c, ok := held[k]
@@ -90,9 +91,9 @@ func (o *offsets) supersede(k topicPartition, before uint64) {
 	}
 }
 
-// checkTxnCommit decides whether the sender may commit in a transaction (ClassicGroup.java,
-// validateOffsetCommit). Clients before version 3 do not say who they are, and are let in; the
-// state of a rebalance does not matter, as the generation says enough.
+// checkTxnCommit validates the sender of a TxnOffsetCommit (validateOffsetCommit in Kafka's
+// ClassicGroup.java). Requests before version 3 carry no member ID and are accepted. The rebalance
+// state is not checked, because the generation check suffices.
 func (g *group) checkTxnCommit(r *TxnCommitRequest) error {
 	isAnonymous := r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil
 	switch {
@@ -108,13 +109,13 @@ func (g *group) checkTxnCommit(r *TxnCommitRequest) error {
 			Partitions: partitionsOf(r.Topics),
 		})
 		if errors.Is(err, ErrStaleMemberEpoch) && !r.CanTellGroupNotFound {
-			return ErrIllegalGeneration // what older clients know in transactions
+			return ErrIllegalGeneration // older clients expect this error in transactions
 		}
 		return err
 	case r.Generation < 0 && g.state == Empty:
 		return nil
 	}
-	if _, err := g.check(r.MemberID, r.InstanceID); err != nil {
+	if _, err := g.validateMember(r.MemberID, r.InstanceID); err != nil {
 		return err
 	}
 	if r.Generation != g.generation {

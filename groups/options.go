@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// The defaults of Options; each is Kafka's own unless it says otherwise.
+// The defaults of Options. They equal Kafka's unless noted.
 const (
 	PartitionsDefault             = 50
 	SessionTimeoutMinDefault      = 6 * time.Second
@@ -23,30 +23,28 @@ const (
 	OffsetRetentionDefault        = 7 * 24 * time.Hour
 	OffsetRetentionCheckDefault   = 10 * time.Minute
 	OffsetMetadataMaxBytesDefault = 4096
-	// GroupMaxSizeDefault bounds the members of a group. Kafka leaves it open.
+	// GroupMaxSizeDefault limits the members of a group. Kafka has no limit by default.
 	GroupMaxSizeDefault = 4096
-	// MemberBytesMaxDefault bounds what one member may make us remember: all its
-	// subscriptions together, and its assignment. Kafka leaves it open.
+	// MemberBytesMaxDefault limits the total size of a member's subscriptions, and the size of its
+	// assignment. Kafka has no such limit.
 	MemberBytesMaxDefault = 1 << 20
-	// WritesMaxDefault bounds the writes of one shard that wait for the disk.
+	// WritesMaxDefault limits the in-flight writes of one shard.
 	WritesMaxDefault = 4096
 )
 
 // Limits that no option changes.
 const (
-	// groupIDBytesMax bounds a group id; the stored string has 16 bit of length.
+	// groupIDBytesMax limits a group ID, which is stored with an int16 length.
 	groupIDBytesMax = storedStringBytesMax
-	// newMemberTimeout is how long a member that joins for the first time may wait in
-	// a rebalance before it is given up, in place of its session timeout: its client
-	// does not send heartbeats yet (GroupCoordinatorConfig, CLASSIC_GROUP_NEW_MEMBER_
-	// JOIN_TIMEOUT_MS).
+	// newMemberTimeout is how long a new member may wait in its first rebalance. It replaces the
+	// session timeout, because the client sends no heartbeats yet (Kafka's
+	// CLASSIC_GROUP_NEW_MEMBER_JOIN_TIMEOUT_MS).
 	newMemberTimeout = 5 * time.Minute
-	// storedStringBytesMax bounds every string that goes into a record, where it has
-	// 16 bits of length.
+	// storedStringBytesMax limits the strings in records, which have an int16 length.
 	storedStringBytesMax = 32767
-	// instanceIDBytesMax bounds a group instance id, as Kafka's clients do.
+	// instanceIDBytesMax limits a group instance ID, as Kafka's clients do.
 	instanceIDBytesMax = 249
-	// memberIDPrefixBytesMax is how much of a client id goes into a member id.
+	// memberIDPrefixBytesMax limits the part of a client ID that is used in a member ID.
 	memberIDPrefixBytesMax = 255
 	// appendBytesMax bounds the records of one append, which become one batch of the
 	// offsets topic, whose max.message.bytes is 10 MiB.
@@ -62,15 +60,15 @@ type Options struct {
 	// goroutine, again after a failure, and never twice at the same time for one
 	// partition.
 	OpenLog func(partition int32) (coordinator.Log, error)
-	// Moves says that shards come and go with Lead and Resign, as in a cluster.
+	// Clustered means that Lead and Resign load and unload the shards.
 	Moves bool
 	// Clock is the time source.
 	Clock clock.Clock
-	// Logger is told about rebalances and failures.
+	// Logger logs rebalances and failures.
 	Logger *zap.Logger
 
-	// Memory is the account of what clients make the coordinator keep; nil is one of its own with the
-	// default limit.
+	// Memory limits the memory of the groups. If it is nil, the coordinator uses its own account with
+	// the default limit.
 	Memory *memory.Account
 
 	// SessionTimeoutMin and SessionTimeoutMax bound what members may ask for.
@@ -79,30 +77,31 @@ type Options struct {
 	// for more members; each new one extends it, up to the rebalance timeout.
 	// Negative means none.
 	InitialRebalanceDelay time.Duration
-	// OffsetRetention is how long offsets outlive the group's last member, or, in a
-	// group without members, the commit.
+	// OffsetRetention is how long offsets are kept after the group becomes empty, or after their
+	// commit if that is later.
 	OffsetRetention time.Duration
-	// OffsetRetentionCheck is the time between two looks for expired offsets.
+	// OffsetRetentionCheck is the interval between checks for expired offsets.
 	OffsetRetentionCheck time.Duration
-	// OffsetMetadataMaxBytes bounds the text stored beside an offset.
+	// OffsetMetadataMaxBytes limits the metadata string of an offset.
 	OffsetMetadataMaxBytes int
 	// GroupMaxSize bounds the members of a group, pending ones included.
 	GroupMaxSize int
 	// MemberBytesMax bounds the subscriptions and the assignment of one member.
 	MemberBytesMax int
-	// WritesMax bounds the writes of one shard that wait for the disk.
+	// WritesMax limits the in-flight writes of one shard.
 	WritesMax int
 
-	// Topics returns what consumer groups can be assigned. It is called for every heartbeat,
-	// under the shard's lock. It must know every topic for which offsets were committed: loading
-	// removes those of others. Without it there are no topics, and offsets stay.
+	// Topics returns the current topic metadata. It is called for every heartbeat, under the shard's
+	// lock. The result must include every existing topic, because loading a shard deletes the offsets
+	// of unknown topics. If Topics is nil, no partitions are assigned and loading deletes no offsets.
 	Topics func() consumer.Topics
-	// Consumer are the settings of consumer groups.
+	// Consumer holds the default settings of consumer groups.
 	Consumer consumer.Options
-	// ConsumerOf returns the settings of one consumer group, or nil if it has those of all. It is
-	// called for every heartbeat, under the shard's lock.
+	// ConsumerOf returns the settings of one consumer group, or nil for the defaults. It is called for
+	// every heartbeat, under the shard's lock.
 	ConsumerOf func(groupID string) *consumer.Options
-	// ShareOf returns the settings of a share group, likewise; without it all have Kafka's.
+	// ShareOf returns the settings of a share group, and is called like ConsumerOf. If it is nil,
+	// Kafka's defaults apply.
 	ShareOf func(groupID string) share.Options
 	// NoUpgrade keeps classic groups with members from becoming consumer groups, NoDowngrade consumer
 	// groups with members from becoming classic ones (ConsumerGroupMigrationPolicy).
@@ -149,7 +148,7 @@ func (o *Options) consumerOf(groupID string) *consumer.Options {
 	return &o.Consumer
 }
 
-// Validate refuses what cannot work, and says what would.
+// Validate returns an error that describes the first invalid option.
 func (o *Options) Validate() error {
 	if o.OpenLog == nil {
 		return errors.New("groups: OpenLog is nil; it must open partitions of the offsets topic")

@@ -15,18 +15,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// The versions of Kafka's record formats that are written. Older ones are read too.
+// The coordinator writes these versions of Kafka's record formats. It also reads older versions.
 const (
 	offsetKeyVersion    = 1
 	metadataKeyVersion  = 2
-	offsetValueExpiring = 1 // the only version with an expiry of its own
+	offsetValueExpiring = 1 // the only version with an expiry timestamp
 	offsetValuePlain    = 3
-	offsetValueTopicID  = 4 // the first one that can carry a topic id
+	offsetValueTopicID  = 4 // the first version with a topic ID
 	metadataValue       = 3
 )
 
-// errRecord is wrapped by everything that is wrong with a stored record.
-var errRecord = errors.New("bad record in the offsets topic")
+// errRecord is wrapped by all errors from decoding a stored record.
+var errRecord = errors.New("corrupt record in the offsets topic")
 
 func offsetKey(groupID string, k topicPartition) []byte {
 	key := kmsg.OffsetCommitKey{
@@ -59,16 +59,16 @@ func metadataKey(groupID string) []byte {
 	return key.AppendTo(make([]byte, 0, 4+len(groupID)))
 }
 
-// storeMetadata stores the group as it is, with other assignments if they are given.
-// decided may be called before it returns.
+// storeMetadata writes the classic group's metadata record. If assignments is not nil, it is stored
+// in place of the members' current assignments. onComplete may run before storeMetadata returns.
 func (g *group) storeMetadata(
-	fx *effects, assignments map[string][]byte, decided func(fx *effects, err error),
+	fx *effects, assignments map[string][]byte, onComplete func(fx *effects, err error),
 ) {
 	g.revision++
 	revision := g.revision
 	record, err := g.metadataRecord(fx.NowMs(), assignments)
 	if err != nil {
-		decided(fx, err)
+		onComplete(fx, err)
 		return
 	}
 	g.store(fx, coordinator.Write{
@@ -78,24 +78,25 @@ func (g *group) storeMetadata(
 				g.stored = true
 				g.saved = max(g.saved, revision)
 			}
-			decided(fx, err)
+			onComplete(fx, err)
 		},
 	})
 }
 
-// saveAgain stores what an earlier write should have: the disk was full, maybe.
-func (g *group) saveAgain(fx *effects) {
+// retryFailedWrites stores the state whose earlier write failed, for example on a full disk.
+func (g *group) retryFailedWrites(fx *effects) {
 	if g.consumers != nil {
 		g.tickConsumers(fx)
 		return
 	}
 	g.tickShares(fx)
-	if g.saved == g.revision || g.undecided > 0 || (g.state != Empty && g.state != Stable) {
+	if g.saved == g.revision || g.inFlight > 0 || (g.state != Empty && g.state != Stable) {
 		return
 	}
 	g.storeMetadata(fx, nil, func(_ *effects, err error) {
 		if err != nil {
-			g.env.log.Warn("group still not stored", zap.String("group", g.id), zap.Error(err))
+			g.env.log.Warn("cannot store the group metadata; will retry", zap.String("group", g.id),
+				zap.Error(err))
 		}
 	})
 }
@@ -126,8 +127,8 @@ func (g *group) metadataRecord(
 	}
 	record := coordinator.Record{Key: metadataKey(g.id), Value: value.AppendTo(nil), Timestamp: now}
 	if record.Size() > appendBytesMax {
-		return record, fmt.Errorf("group %q with %d members takes %d bytes, allowed are %d; "+
-			"use fewer members or smaller subscriptions: %w",
+		return record, fmt.Errorf("group %q with %d members needs %d bytes, but the limit is %d; use "+
+			"fewer members or smaller subscriptions: %w",
 			g.id, len(g.members), record.Size(), appendBytesMax, ErrLimit)
 	}
 	return record, nil
@@ -137,9 +138,9 @@ func toMillis(d time.Duration) int32 {
 	return int32(min(d.Milliseconds(), math.MaxInt32))
 }
 
-// stored is one decoded record: an offset or a group's metadata, or neither when the
-// record is of a kind this version does not know.
-type stored struct {
+// decodedRecord is a decoded offset or classic metadata record. known is false for any other type
+// of record.
+type decodedRecord struct {
 	groupID  string
 	offset   *committed // set with isOffset, unless tombstone
 	key      topicPartition
@@ -148,11 +149,11 @@ type stored struct {
 	known, isOffset, tombstone bool
 }
 
-// decodeRecord reads one record of the offsets topic. A key version it does not know
-// is no error: later versions of the coordinator add kinds of records.
-func decodeRecord(key, value []byte) (stored, error) {
+// decodeRecord decodes one record of the offsets topic. An unknown key version is not an error,
+// because later releases may add record types.
+func decodeRecord(key, value []byte) (decodedRecord, error) {
 	if len(key) < 2 {
-		return stored{}, fmt.Errorf("key of %d bytes: %w", len(key), errRecord)
+		return decodedRecord{}, fmt.Errorf("key of %d bytes: %w", len(key), errRecord)
 	}
 	switch version := int16(binary.BigEndian.Uint16(key)); version {
 	case 0, offsetKeyVersion:
@@ -160,16 +161,16 @@ func decodeRecord(key, value []byte) (stored, error) {
 	case metadataKeyVersion:
 		return decodeMetadata(key, value)
 	default:
-		return stored{}, nil
+		return decodedRecord{}, nil
 	}
 }
 
-func decodeOffset(key, value []byte) (stored, error) {
+func decodeOffset(key, value []byte) (decodedRecord, error) {
 	var k kmsg.OffsetCommitKey
 	if err := k.ReadFrom(key); err != nil {
-		return stored{}, fmt.Errorf("offset key: %w: %w", errRecord, err)
+		return decodedRecord{}, fmt.Errorf("offset key: %w: %w", errRecord, err)
 	}
-	s := stored{
+	s := decodedRecord{
 		groupID: k.Group, key: topicPartition{k.Topic, k.Partition},
 		known: true, isOffset: true, tombstone: value == nil,
 	}
@@ -178,7 +179,7 @@ func decodeOffset(key, value []byte) (stored, error) {
 	}
 	v := kmsg.NewOffsetCommitValue()
 	if err := v.ReadFrom(value); err != nil {
-		return stored{}, fmt.Errorf("offset of group %q for %s-%d: %w: %w",
+		return decodedRecord{}, fmt.Errorf("offset of group %q for %s-%d: %w: %w",
 			k.Group, k.Topic, k.Partition, errRecord, err)
 	}
 	c := committed{
@@ -195,24 +196,25 @@ func decodeOffset(key, value []byte) (stored, error) {
 	return s, nil
 }
 
-func decodeMetadata(key, value []byte) (stored, error) {
+func decodeMetadata(key, value []byte) (decodedRecord, error) {
 	var k kmsg.GroupMetadataKey
 	if err := k.ReadFrom(key); err != nil {
-		return stored{}, fmt.Errorf("group key: %w: %w", errRecord, err)
+		return decodedRecord{}, fmt.Errorf("group key: %w: %w", errRecord, err)
 	}
-	s := stored{groupID: k.Group, known: true, tombstone: value == nil}
+	s := decodedRecord{groupID: k.Group, known: true, tombstone: value == nil}
 	if value == nil {
 		return s, nil
 	}
 	v := kmsg.NewGroupMetadataValue()
 	if err := v.ReadFrom(value); err != nil {
-		return stored{}, fmt.Errorf("metadata of group %q: %w: %w", k.Group, errRecord, err)
+		return decodedRecord{}, fmt.Errorf("metadata of group %q: %w: %w", k.Group, errRecord, err)
 	}
 	s.metadata = &v
 	return s, nil
 }
 
-// restore makes the group what the record says: Stable with its members, or Empty.
+// restore resets the group to the state in a metadata record. The group becomes Stable if the
+// record has members, and Empty otherwise.
 func (g *group) restore(v *kmsg.GroupMetadataValue, now clock.UnixMs) {
 	g.reset(now)
 	g.stored = true
@@ -251,12 +253,12 @@ func restoreMember(v *kmsg.GroupMetadataValueMember, protocol string) *member {
 	return m
 }
 
-// Loaded is called once after the replay: the members have a session timeout from now
-// to find us again (GroupMetadataManager.java, onLoaded).
+// Loaded is called once after the replay. It gives each member a full session timeout to reconnect
+// (onLoaded in Kafka's GroupMetadataManager.java).
 func (g *group) Loaded(fx *effects) {
 	g.consumersLoaded(fx)
 	g.sharesLoaded(fx)
-	g.forgetGoneTopics(fx)
+	g.forgetDeletedTopics(fx)
 	for _, m := range g.members {
 		m.deadline = fx.Now.Add(m.session)
 	}

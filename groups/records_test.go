@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
-// TestRecordBytes holds the stored bytes against Kafka's format, written out by hand
-// (GroupCoordinatorRecordHelpers.java and the JSON schemas beside it).
+// TestRecordBytes compares the stored bytes with literals that follow Kafka's format
+// (GroupCoordinatorRecordHelpers.java and its JSON schemas).
 func TestRecordBytes(t *testing.T) {
 	k := topicPartition{"ab", 3}
 	plain := committed{offset: 5, leaderEpoch: 2, metadata: "m", at: 7, expires: noExpiry}
@@ -43,7 +43,7 @@ func TestRecordBytes(t *testing.T) {
 			s, err := decodeRecord(r.Key, r.Value)
 			want := tt.c
 			if want.expires != noExpiry {
-				want.leaderEpoch = -1 // version 1 has no place for it
+				want.leaderEpoch = -1 // version 1 has no leader epoch
 			}
 			if err != nil || s.groupID != "g" || s.key != k || *s.offset != want {
 				t.Errorf("decoded %+v, %v", s, err)
@@ -55,9 +55,9 @@ func TestRecordBytes(t *testing.T) {
 	}
 }
 
-// TestMetadataRecord goes through kmsg's own decoder.
+// TestMetadataRecord decodes the stored record with kmsg.
 func TestMetadataRecord(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		r := joinRequest("g", "")
 		r.InstanceID = ptr("inst")
 		r.RebalanceTimeout = 40 * time.Second
@@ -87,9 +87,9 @@ func TestMetadataRecord(t *testing.T) {
 	})
 }
 
-// TestGroupThatIsTooLargeToStore gets no assignment.
+// SyncGroup fails if the group's record exceeds the append limit.
 func TestGroupThatIsTooLargeToStore(t *testing.T) {
-	inWorld(t, func(o *Options) { o.MemberBytesMax = 8 << 20 }, func(w *world) {
+	withHarness(t, func(o *Options) { o.MemberBytesMax = 8 << 20 }, func(w *harness) {
 		r := joinRequest("g", "")
 		r.Protocols[0].Metadata = make([]byte, 7_000_000)
 		a, b := w.join(r), w.join(r)
@@ -101,8 +101,7 @@ func TestGroupThatIsTooLargeToStore(t *testing.T) {
 	})
 }
 
-// FuzzDecodeRecord: any bytes may be in the topic; none may panic, and what is
-// understood must be written again as it was read.
+// FuzzDecodeRecord checks that no input panics, and that decoded offsets survive a round trip.
 func FuzzDecodeRecord(f *testing.F) {
 	c := committed{offset: 5, leaderEpoch: 2, metadata: "m", at: 7, expires: noExpiry}
 	r := offsetRecord("g", topicPartition{"t", 1}, &c)
@@ -133,8 +132,7 @@ func FuzzDecodeRecord(f *testing.F) {
 	})
 }
 
-// FuzzTopicsOf compares with kmsg, which reads the whole subscription: what it
-// understands we must understand alike.
+// FuzzTopicsOf checks that topicsOf agrees with kmsg on every subscription that kmsg can decode.
 func FuzzTopicsOf(f *testing.F) {
 	f.Add(subscription("orders", "payments"))
 	f.Add(subscription())

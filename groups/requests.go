@@ -2,8 +2,8 @@ package groups
 
 import "time"
 
-// Protocol is one way of dividing partitions that a member supports, with the
-// member's subscription in that protocol's own bytes.
+// Protocol is an assignment strategy that a member supports, with the member's encoded
+// subscription.
 type Protocol struct {
 	Name     string
 	Metadata []byte
@@ -12,7 +12,7 @@ type Protocol struct {
 // JoinRequest asks to become, or stay, a member of a group.
 type JoinRequest struct {
 	GroupID string
-	// MemberID is empty for a client that has not got one yet.
+	// MemberID is empty on a client's first join.
 	MemberID string
 	// InstanceID is set by static members (KIP-345), nil for dynamic ones.
 	InstanceID           *string
@@ -24,34 +24,34 @@ type JoinRequest struct {
 	// RebalanceTimeout is how long the member may take to join again. Protocol
 	// version 0 has no such field; zero means the session timeout.
 	RebalanceTimeout time.Duration
-	// RequireKnownMember makes a dynamic member without an id come back with the one
-	// it is given (KIP-394, version 4 and later).
+	// RequireKnownMember makes a new dynamic member join again with the member ID that it is given
+	// (KIP-394, version 4 and later).
 	RequireKnownMember bool
-	// CanSkipAssignment says that the client understands JoinResponse.SkipAssignment
-	// (KIP-814, version 9 and later).
+	// CanSkipAssignment means that the client understands JoinResponse.SkipAssignment (KIP-814,
+	// version 9 and later).
 	CanSkipAssignment bool
-	// Reason is for the log only.
+	// Reason is only logged.
 	Reason string
 }
 
-// JoinResponse answers a JoinRequest.
+// JoinResponse is the response to a JoinRequest.
 type JoinResponse struct {
 	Err error
 	// Generation is -1 with an error.
 	Generation int32
 	// ProtocolType and Protocol are empty (null from version 7 on) with an error.
 	ProtocolType, Protocol string
-	// Leader is the member id of the leader.
+	// Leader is the member ID of the leader.
 	Leader string
-	// SkipAssignment tells a static leader that came back to keep the assignment.
+	// SkipAssignment tells a restarted static leader to keep the current assignment.
 	SkipAssignment bool
-	// MemberID is the member's id, also with ErrMemberIDRequired.
+	// MemberID is the member's ID. It is also set with ErrMemberIDRequired.
 	MemberID string
 	// Members is filled for the leader only.
 	Members []JoinMember
 }
 
-// JoinMember is what the leader learns about a member.
+// JoinMember describes a member to the group leader.
 type JoinMember struct {
 	MemberID   string
 	InstanceID *string
@@ -59,7 +59,8 @@ type JoinMember struct {
 	Metadata []byte
 }
 
-// SyncRequest fetches a member's assignment; the leader's brings all of them.
+// SyncRequest fetches a member's assignment. The leader's request carries the assignments of all
+// members.
 type SyncRequest struct {
 	GroupID, MemberID string
 	Generation        int32
@@ -69,42 +70,42 @@ type SyncRequest struct {
 	Assignments            []Assignment
 }
 
-// Assignment is what the leader gave to one member, in bytes only clients read.
+// Assignment is the leader's encoded assignment for one member.
 type Assignment struct {
 	MemberID   string
 	Assignment []byte
 }
 
-// SyncResponse answers a SyncRequest.
+// SyncResponse is the response to a SyncRequest.
 type SyncResponse struct {
 	Err                    error
 	ProtocolType, Protocol string
 	Assignment             []byte
 }
 
-// HeartbeatRequest says that a member is alive.
+// HeartbeatRequest keeps a member's session alive.
 type HeartbeatRequest struct {
 	GroupID, MemberID string
 	Generation        int32
 	InstanceID        *string
 }
 
-// LeaveRequest takes members out of a group.
+// LeaveRequest removes members from a group.
 type LeaveRequest struct {
 	GroupID string
 	Members []LeaveMember
 }
 
-// LeaveMember names one leaving member, by member id, by instance id, or by both.
+// LeaveMember identifies a leaving member by member ID, instance ID or both.
 type LeaveMember struct {
 	MemberID   string
 	InstanceID *string
-	// Reason is for the log only.
+	// Reason is only logged.
 	Reason string
 }
 
-// LeaveResponse answers a LeaveRequest; Members is in the order of the request and
-// empty when Err is set.
+// LeaveResponse is the response to a LeaveRequest. Members is in request order, and is empty if Err
+// is set.
 type LeaveResponse struct {
 	Err     error
 	Members []LeaveResult
@@ -117,13 +118,13 @@ type LeaveResult struct {
 	Err        error
 }
 
-// TopicID is the id of a topic; all zeros when the client gave only a name.
+// TopicID is the ID of a topic, or zero if the client gave only a name.
 type TopicID [16]byte
 
 // CommitRequest stores offsets.
 type CommitRequest struct {
 	GroupID, MemberID string
-	// Generation is -1 for a commit by something that is not a member.
+	// Generation is -1 if the client is not a member of the group.
 	Generation int32
 	InstanceID *string
 	// RetentionMs overrides Options.OffsetRetention for these offsets (versions 2 to
@@ -132,8 +133,8 @@ type CommitRequest struct {
 	// CanTellGroupNotFound lets a commit by a member of an unknown group fail with
 	// ErrGroupNotFound (version 9 and later) in place of ErrIllegalGeneration.
 	CanTellGroupNotFound bool
-	// BeforeMemberEpochs says that the client speaks a version without them (8 and earlier), which
-	// members of consumer groups must not.
+	// BeforeMemberEpochs means that the request version (8 or earlier) has no member epochs. Members
+	// that use the consumer protocol must not send such versions.
 	BeforeMemberEpochs bool
 	Topics             []CommitTopic
 }
@@ -154,8 +155,8 @@ type CommitPartition struct {
 	Metadata    string
 }
 
-// CommitResponse answers a CommitRequest. Topics mirrors the request, in order. A
-// refusal of the whole request is in Err and in every partition.
+// CommitResponse is the response to a CommitRequest. Topics is in request order. An error for the
+// whole request is set in Err and in every partition.
 type CommitResponse struct {
 	Err    error
 	Topics []CommitTopicResult
@@ -177,14 +178,13 @@ type CommitPartitionResult struct {
 // FetchRequest asks for committed offsets.
 type FetchRequest struct {
 	GroupID string
-	// MemberID and MemberEpoch are those of a member of a consumer group, which is refused if
-	// it is in another epoch; nil for anybody else.
+	// MemberID and MemberEpoch identify a member of a consumer group. The request fails if the epoch
+	// is not current. MemberID is nil for other clients.
 	MemberID    *string
 	MemberEpoch int32
 	// Topics is nil to ask for everything the group has committed.
 	Topics []FetchTopic
-	// RequireStable refuses offsets with ErrUnstableOffset that the end of a transaction may
-	// change.
+	// RequireStable returns ErrUnstableOffset for offsets that an open transaction may change.
 	RequireStable bool
 }
 
@@ -196,8 +196,8 @@ type FetchTopic struct {
 	Partitions []int32
 }
 
-// FetchResponse answers a FetchRequest: the topics of the request in its order, or
-// all topics by name.
+// FetchResponse is the response to a FetchRequest. Topics is in request order, or sorted by name if
+// all topics were requested.
 type FetchResponse struct {
 	Err    error
 	Topics []FetchTopicResult
@@ -220,8 +220,7 @@ type FetchedOffset struct {
 	Err error
 }
 
-// ListFilter narrows a listing; an empty list lets everything pass. Letter case does
-// not matter.
+// ListFilter selects groups by state and type, ignoring case. An empty list matches every group.
 type ListFilter struct {
 	States, Types []string
 }
@@ -229,11 +228,11 @@ type ListFilter struct {
 // Listing is one group of a listing.
 type Listing struct {
 	GroupID, ProtocolType string
-	// State is the name of a State or of a consumer.State, Type "classic" or "consumer".
+	// State is the name of a State or a consumer.State. Type is "classic", "consumer" or "share".
 	State, Type string
 }
 
-// Description is the whole visible state of a group.
+// Description describes a classic group for DescribeGroups.
 type Description struct {
 	GroupID, State, ProtocolType string
 	// Protocol, and the metadata of the members, are only filled while the group is Stable. Their

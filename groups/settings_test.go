@@ -7,10 +7,10 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// TestGroupsHaveSettingsOfTheirOwn, which hold from the next heartbeat on, and from a restart.
+// Per-group settings apply from the next heartbeat, and after a restart.
 func TestGroupsHaveSettingsOfTheirOwn(t *testing.T) {
-	var own *consumer.Options // of "g"
-	inWorld(t, func(o *Options) {
+	var own *consumer.Options // settings of group "g"
+	withHarness(t, func(o *Options) {
 		withTopics(o)
 		o.ConsumerOf = func(groupID string) *consumer.Options {
 			if groupID == "g" {
@@ -18,7 +18,7 @@ func TestGroupsHaveSettingsOfTheirOwn(t *testing.T) {
 			}
 			return nil
 		}
-	}, func(w *world) {
+	}, func(w *harness) {
 		a := w.consuming("g", "a")
 		w.consuming("other", "a")
 		own = &consumer.Options{SessionTimeout: time.Hour, HeartbeatInterval: 7 * time.Second}
@@ -40,15 +40,15 @@ func TestGroupsHaveSettingsOfTheirOwn(t *testing.T) {
 	})
 }
 
-// TestMigrationCanBeForbidden, each way for itself.
+// Upgrades and downgrades can be disabled separately.
 func TestMigrationCanBeForbidden(t *testing.T) {
-	inWorld(t, func(o *Options) { withTopics(o); o.NoUpgrade = true }, func(w *world) {
+	withHarness(t, func(o *Options) { withTopics(o); o.NoUpgrade = true }, func(w *harness) {
 		a, _ := classicPair(w)
 		wantErr(t, w.beat("g", "new", consumer.JoinEpoch).Get().Err, ErrGroupNotFound)
 		wantErr(t, a.beat(), nil)
 		w.wantListed("g", "Stable", "classic")
 	})
-	inWorld(t, func(o *Options) { withTopics(o); o.NoDowngrade = true }, func(w *world) {
+	withHarness(t, func(o *Options) { withTopics(o); o.NoDowngrade = true }, func(w *harness) {
 		w.consuming("g", "old")
 		a := &cooperative{w: w}
 		a.id = w.join(a.request()).Get().MemberID

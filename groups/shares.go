@@ -12,53 +12,54 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
-// A share group is a group whose field shares is set. What it does is decided in package share;
-// this file stores its membership and answers, shares_state.go does so for its partitions. It stays
-// one until it is deleted, and does not expire: it may have records that wait for a retry.
+// A share group is a group whose shares field is set. Package share implements its logic. This file
+// stores the membership and sends the responses, and shares_state.go does the same for the
+// partition states. A share group keeps its type until it is deleted. It never expires, because
+// records may be waiting for a retry.
 
-// shareType is Kafka's name of the type, and of its protocol.
+// shareType is Kafka's group type and protocol type for share groups.
 const shareType = "share"
 
-// errIsShareGroup refuses what is for groups of other types.
+// errIsShareGroup returns the error for a request that does not apply to share groups.
 func (g *group) errIsShareGroup() error {
 	return fmt.Errorf("group %s is a share group: %w", g.id, ErrGroupNotFound)
 }
 
-// checkShares says whether the group, which may be nil, is a share group that takes changes.
+// checkShares returns an error unless g is a share group that is not being deleted. g may be nil.
 func (g *group) checkShares(id string) error {
 	switch {
 	case g == nil:
 		return fmt.Errorf("%w: %s", share.ErrNotShareGroup, id)
 	case g.state == Dead:
-		return ErrCoordinatorNotAvailable // a moment later the name is free
+		return ErrCoordinatorNotAvailable // the group is being deleted; the client retries
 	case g.shares == nil:
 		return fmt.Errorf("%w: %s is a %s group", share.ErrOtherType, id, g.typeName())
 	}
 	return nil
 }
 
-// sharesOf returns g if it is a share group, and makes one if it is nil.
+// sharesOf returns g if it is a share group, and creates a share group if g is nil.
 func (c *Coordinator) sharesOf(fx *effects, g *group, id string) (*group, error) {
 	if g != nil {
 		return g, g.checkShares(id)
 	}
 	g, err := c.create(fx, id)
 	if err != nil {
-		return nil, refuseAs(ErrGroupMaxSizeReached, err)
+		return nil, asMemoryError(ErrGroupMaxSizeReached, err)
 	}
 	g.shares, g.protocolType = share.NewGroup(id), shareType
 	g.env.signalShareGroup()
 	return g, nil
 }
 
-// ShareHeartbeat is the one request of a share group's members to its coordinator. One that changes
-// something is answered when that is durable.
+// ShareHeartbeat handles ShareGroupHeartbeat. If the heartbeat changes the group, the reply waits
+// until the change is durable.
 func (c *Coordinator) ShareHeartbeat(
 	groupID string, r share.HeartbeatRequest, reply func(share.HeartbeatResponse),
 ) {
 	beat := func(fx *effects, g *group) (err error) {
 		if g == nil && r.MemberEpoch != share.JoinEpoch {
-			// Kafka says that there is no such group. The member would give up; so it joins anew.
+			// Kafka returns GROUP_ID_NOT_FOUND, which is fatal for the client. This error makes it rejoin.
 			return fmt.Errorf("group %q has no members: %w", groupID, ErrUnknownMember)
 		}
 		if g, err = c.sharesOf(fx, g, groupID); err != nil {
@@ -83,7 +84,7 @@ func (g *group) shareHeartbeat(
 			has = max(has, memory.ConsumerMember+memberBytesFree)
 		}
 		if err := fx.Grow(g, memory.Usage{Live: r.Bytes() - has}); err != nil {
-			return refuseAs(ErrGroupMaxSizeReached, err)
+			return asMemoryError(ErrGroupMaxSizeReached, err)
 		}
 	}
 	size := g.shares.Size()
@@ -92,7 +93,8 @@ func (g *group) shareHeartbeat(
 		return response.Err
 	}
 	if g.shares.Size() != size {
-		g.env.log.Info("share group changes", zap.String("group", g.id), zap.String("member", r.MemberID),
+		g.env.log.Info("share group membership changed", zap.String("group", g.id),
+			zap.String("member", r.MemberID),
 			zap.Int32("member epoch", r.MemberEpoch), zap.Int("members", g.shares.Size()))
 	}
 	g.saveShares(fx, func(fx *effects, err error) {
@@ -102,7 +104,7 @@ func (g *group) shareHeartbeat(
 	return nil
 }
 
-// saveShares stores what has changed of the membership, if anything has, and calls then.
+// saveShares stores any unsaved membership changes and passes the outcome to the callback.
 func (g *group) saveShares(fx *effects, then func(fx *effects, err error)) {
 	fx.Touch(g)
 	changes, undo := g.shares.Save()
@@ -110,7 +112,7 @@ func (g *group) saveShares(fx *effects, then func(fx *effects, err error)) {
 		then(fx, nil)
 		return
 	}
-	g.storeInParts(fx, stamped(nil, changes, fx), func(fx *effects, err error) {
+	g.storeInParts(fx, appendStamped(nil, changes, fx), func(fx *effects, err error) {
 		if err != nil {
 			undo()
 		}
@@ -118,15 +120,18 @@ func (g *group) saveShares(fx *effects, then func(fx *effects, err error)) {
 	}, nil)
 }
 
-// stamped appends records to others, with the time.
-func stamped(to []coordinator.Record, records []consumer.Record, fx *effects) []coordinator.Record {
+// appendStamped appends records to a slice, giving each the current timestamp.
+func appendStamped(
+	to []coordinator.Record, records []consumer.Record, fx *effects,
+) []coordinator.Record {
 	for _, r := range records {
 		to = append(to, coordinator.Record{Key: r.Key, Value: r.Value, Timestamp: fx.NowMs()})
 	}
 	return to
 }
 
-// tickShares removes members whose time is up, and stores what an earlier write should have.
+// tickShares removes the members whose sessions have timed out, and retries failed membership
+// writes.
 func (g *group) tickShares(fx *effects) {
 	if g.shares == nil || g.state == Dead {
 		return
@@ -138,10 +143,10 @@ func (g *group) tickShares(fx *effects) {
 	g.saveShares(fx, func(*effects, error) {})
 }
 
-// endShares removes the records of a share group without members. Its own record goes last, and
-// only if all others have gone: what a crash leaves in between is a share group that is further
-// behind.
-func (g *group) endShares(fx *effects, then func(fx *effects, err error)) {
+// deleteShares deletes the records of an empty share group. It deletes the group record last, and
+// only if all other tombstones are durable. A crash in between therefore leaves a valid share group
+// that has lost some of its progress.
+func (g *group) deleteShares(fx *effects, then func(fx *effects, err error)) {
 	if g.shares == nil {
 		then(fx, nil)
 		return
@@ -158,7 +163,7 @@ func (g *group) endShares(fx *effects, then func(fx *effects, err error)) {
 				end(fx, err)
 				return
 			}
-			g.storeInParts(fx, stamped(nil, []consumer.Record{g.shares.Tombstone()}, fx), end, nil)
+			g.storeInParts(fx, appendStamped(nil, []consumer.Record{g.shares.Tombstone()}, fx), end, nil)
 		})
 	})
 }
@@ -178,7 +183,7 @@ func (c *Coordinator) DescribeShares(groupID string) (d share.Description, err e
 	return d, cmp.Or(unconfirmed, err)
 }
 
-// applyShares replays a record of a kind that only share groups have, and says whether it is one.
+// applyShares replays a record if it belongs to a share group, and reports whether it does.
 func (r *replayer) applyShares(key, value []byte) (bool, error) {
 	id, ours, err := share.GroupOf(key)
 	if !ours {
@@ -198,12 +203,12 @@ func (r *replayer) applyShares(key, value []byte) (bool, error) {
 	if g.shares.IsVoid() {
 		g.shares = nil
 	}
-	r.forgetVoid(g)
+	r.removeIfEmpty(g)
 	return true, nil
 }
 
-// sharesLoaded is called once after the replay. An older release, which passes the records of share
-// groups over, may have given the id to a consumer group. That one keeps it, as a classic one does.
+// sharesLoaded is called once after the replay. An older release, which skips share group records,
+// may have reused the group ID for a consumer or classic group. That group keeps the ID.
 func (g *group) sharesLoaded(fx *effects) {
 	if g.consumers != nil {
 		g.shares = nil
@@ -216,7 +221,7 @@ func (g *group) sharesLoaded(fx *effects) {
 		return
 	}
 	g.protocolType = shareType
-	g.forgetGoneShares(fx)
+	g.forgetDeletedShares(fx)
 	g.storeShares(fx, g.shares.Migrate(g.env.o.Topics()), func(*effects, error) {})
 	g.env.signalShareGroup()
 }

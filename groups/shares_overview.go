@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// ShareOverview is what is needed to measure the progress of a share group.
+// ShareOverview holds the data for measuring the progress of a share group.
 type ShareOverview struct {
 	ID         string
 	Members    int
@@ -15,7 +15,7 @@ type ShareOverview struct {
 	Partitions []share.Progress
 }
 
-// ShareLag is the lag of a share group in one partition. A figure that is not known is -1.
+// ShareLag is the lag of a share group in one partition. Unknown values are -1.
 type ShareLag struct {
 	Topic     string
 	Partition share.Partition
@@ -46,8 +46,8 @@ func (c *Coordinator) ConfirmedShareOverviews(
 	return all, err
 }
 
-// ShareGroupAdded receives a value after a share group was created or loaded. It is for one
-// receiver.
+// ShareGroupAdded returns a channel that is signaled after a share group is created or loaded. It
+// supports one receiver.
 func (c *Coordinator) ShareGroupAdded() <-chan struct{} { return c.env.shareGroupAdded }
 
 func (e *env) signalShareGroup() {

@@ -21,8 +21,9 @@ func newToken() share.Token { return share.Token(1 + rand.Uint64N(math.MaxUint64
 
 func everyTopic(assignor.TopicID) bool { return true }
 
-// ExchangeShares is what the leaders of partitions ask. The answer comes when all that it grants is
-// durable. After an error any part of it may have been done.
+// ExchangeShares handles a partition leader's request to claim or change share group states. It
+// replies when everything granted is durable. After an error, any part of the request may have been
+// applied.
 func (c *Coordinator) ExchangeShares(
 	groupID string, q *share.Exchange, reply func(share.Answer, error),
 ) {
@@ -31,16 +32,16 @@ func (c *Coordinator) ExchangeShares(
 			return ErrCoordinatorNotAvailable
 		}
 		if g == nil || g.shares == nil {
-			// A group of its own has no state and no member, and refuses everything.
-			answer, _ := share.NewGroup(groupID).Exchange(q, consumer.Moment{Topics: c.o.Topics()}, newToken,
+			// A temporary empty group produces the right rejection for each claim and change.
+			resp, _ := share.NewGroup(groupID).Exchange(q, consumer.Moment{Topics: c.o.Topics()}, newToken,
 				true)
-			fx.Answer(func() { reply(answer, nil) })
+			fx.Answer(func() { reply(resp, nil) })
 			return nil
 		}
 		isFull := fx.Grow(g, memory.Usage{Kept: g.shares.Growth(q)}) != nil
-		answer, writes := g.shares.Exchange(q, g.env.moment(fx), newToken, isFull)
+		resp, writes := g.shares.Exchange(q, g.env.moment(fx), newToken, isFull)
 		g.storeShares(fx, writes, func(fx *effects, err error) {
-			fx.Answer(func() { reply(answer, err) })
+			fx.Answer(func() { reply(resp, err) })
 		})
 		return nil
 	}); err != nil {
@@ -48,8 +49,8 @@ func (c *Coordinator) ExchangeShares(
 	}
 }
 
-// storeShares stores writes in as few appends as their size allows, none of them in two, and calls
-// then with the first error.
+// storeShares combines writes into as few appends as the size limit allows, without splitting a
+// write. The callback receives the first error.
 func (g *group) storeShares(
 	fx *effects, writes []share.Write, then func(fx *effects, err error),
 ) {
@@ -63,7 +64,7 @@ func (g *group) storeShares(
 		var records []coordinator.Record
 		n := 0
 		for bytes := int64(0); n < len(writes); n++ {
-			more := stamped(records, writes[n].Records, fx)
+			more := appendStamped(records, writes[n].Records, fx)
 			if bytes += recordBytes(more[len(records):]); n > 0 && bytes > appendBytesMax/2 {
 				break
 			}
@@ -82,16 +83,16 @@ func (g *group) storeShares(
 	}
 }
 
-// ShareStart is where a share group is to begin in a partition.
+// ShareStart is the new start offset of a share group in one partition.
 type ShareStart struct {
 	Partition share.Partition `json:"Partition"`
 	Offset    batch.Offset    `json:"Offset"`
-	// LeaderEpoch is one in which the log has reached the offset, or batch.NoLeaderEpoch.
+	// LeaderEpoch is a leader epoch in which the log had reached Offset, or batch.NoLeaderEpoch.
 	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
 }
 
-// ResetShares makes a share group without members begin anew in some partitions, each named once.
-// The group is made if there is none. ErrNonEmptyGroup, share.ErrNotShareGroup.
+// ResetShares sets the start offsets of an empty share group, creating the group if needed. Each
+// partition may appear only once. Its errors include ErrNonEmptyGroup and share.ErrNotShareGroup.
 func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply func(error)) {
 	if err := c.update(groupID, func(fx *effects, g *group) (err error) {
 		if g, err = c.sharesOf(fx, g, groupID); err != nil {
@@ -101,7 +102,7 @@ func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply fun
 		for _, s := range starts {
 			q.Claims = append(q.Claims, share.Claim{Partition: s.Partition})
 		}
-		err = cmp.Or(g.checkNoSharers(), fx.Grow(g, memory.Usage{Kept: g.shares.Growth(&q)}))
+		err = cmp.Or(g.checkNoShareMembers(), fx.Grow(g, memory.Usage{Kept: g.shares.Growth(&q)}))
 		if err != nil {
 			return err
 		}
@@ -134,21 +135,21 @@ func (g *group) logReset(s ShareStart, dropped int64) {
 	}
 }
 
-func (g *group) checkNoSharers() error {
+func (g *group) checkNoShareMembers() error {
 	if n := g.shares.Size(); n > 0 {
 		return fmt.Errorf("%w: %s has %d members; stop them first", ErrNonEmptyGroup, g.id, n)
 	}
 	return nil
 }
 
-// RemoveShares makes a share group without members forget some topics. ErrNonEmptyGroup,
-// share.ErrNotShareGroup.
+// RemoveShares deletes an empty share group's state for the given topics. Its errors include
+// ErrNonEmptyGroup and share.ErrNotShareGroup.
 func (c *Coordinator) RemoveShares(groupID string, topics []assignor.TopicID, reply func(error)) {
 	if err := c.update(groupID, func(fx *effects, g *group) error {
 		if err := g.checkShares(groupID); err != nil {
 			return err
 		}
-		if err := g.checkNoSharers(); err != nil {
+		if err := g.checkNoShareMembers(); err != nil {
 			return err
 		}
 		writes := g.shares.Remove(func(id assignor.TopicID) bool { return slices.Contains(topics, id) })
@@ -159,8 +160,8 @@ func (c *Coordinator) RemoveShares(groupID string, topics []assignor.TopicID, re
 	}
 }
 
-// forgetGoneShares removes the state in topics that are not there any more.
-func (g *group) forgetGoneShares(fx *effects) {
+// forgetDeletedShares deletes the share group's state for topics that no longer exist.
+func (g *group) forgetDeletedShares(fx *effects) {
 	topics := g.env.o.Topics()
 	if g.shares == nil || topics == (noTopics{}) {
 		return
@@ -171,8 +172,9 @@ func (g *group) forgetGoneShares(fx *effects) {
 	}), func(*effects, error) {})
 }
 
-// CommitRedriven stores how far a share group's dead letters were sent back. It is an offset of the
-// group like any other, which no client can commit.
+// CommitRedriven stores the offset in the dead-letter topic up to which a share group's dead
+// letters have been redriven. It is an ordinary committed offset of the group, but clients cannot
+// commit it.
 func (c *Coordinator) CommitRedriven(groupID string, o CommittedOffset, reply func(error)) {
 	r := CommitRequest{GroupID: groupID, RetentionMs: -1, Topics: []CommitTopic{{
 		Topic: o.Topic, TopicID: o.TopicID,
@@ -188,7 +190,7 @@ func (c *Coordinator) CommitRedriven(groupID string, o CommittedOffset, reply fu
 	}
 }
 
-// Redriven returns what CommitRedriven has stored.
+// Redriven returns the offsets stored by CommitRedriven.
 func (c *Coordinator) Redriven(groupID string) (all []CommittedOffset, err error) {
 	err = c.update(groupID, func(_ *effects, g *group) error {
 		if err := g.checkShares(groupID); err != nil {

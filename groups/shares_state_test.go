@@ -18,7 +18,7 @@ import (
 
 func ordersAt(index int32) share.Partition { return share.Partition{Topic: orders.ID, Index: index} }
 
-func (w *world) exchange(q share.Exchange) (a share.Answer, err error) {
+func (w *harness) exchange(q share.Exchange) (a share.Answer, err error) {
 	c := coordinatortest.NewAnswer[error](w.T)
 	w.C.ExchangeShares("g", &q, func(got share.Answer, err error) {
 		a = got
@@ -28,18 +28,19 @@ func (w *world) exchange(q share.Exchange) (a share.Answer, err error) {
 	return a, err
 }
 
-// claim begins at offset 1.
-func (w *world) claim(p share.Partition) share.Grant {
+// claim claims a partition with the initial offset 1.
+func (w *harness) claim(p share.Partition) share.Grant {
 	w.T.Helper()
 	a, err := w.exchange(share.Exchange{Claims: []share.Claim{{Partition: p, Start: 1}}})
 	wantErr(w.T, err, nil)
 	return a.Claims[0]
 }
 
-// hold is a change by which every other record is held, of so many behind those of the change before.
-func (w *world) hold(p share.Partition, tenure share.Token, serial uint64, records int) share.Verdict {
+// hold stores a change that acquires the given number of records, at every other offset from
+// serial*1000.
+func (w *harness) hold(p share.Partition, token share.Token, serial uint64, records int) share.Verdict {
 	w.T.Helper()
-	c := share.Change{Partition: p, Tenure: tenure, Serial: serial}
+	c := share.Change{Partition: p, Tenure: token, Serial: serial}
 	for i := range records {
 		at := batch.Offset(int(serial)*1000 + 2*i)
 		c.State = c.State.With(share.NewState(at+1, share.Span{First: at, Last: at, Count: 1, Phase: share.Held}))
@@ -49,19 +50,19 @@ func (w *world) hold(p share.Partition, tenure share.Token, serial uint64, recor
 	return a.Changes[0]
 }
 
-// work leaves a snapshot and deltas of a partition, which starts at 1000.
-func (w *world) work(p share.Partition) share.Token {
+// work writes a snapshot and deltas for a partition, whose start offset becomes 1000.
+func (w *harness) work(p share.Partition) share.Token {
 	w.T.Helper()
-	tenure := w.claim(p).Tenure
+	token := w.claim(p).Tenure
 	for serial := range uint64(4) {
-		if v := w.hold(p, tenure, serial+1, 30); v != share.Granted {
+		if v := w.hold(p, token, serial+1, 30); v != share.Granted {
 			w.T.Fatalf("change %d has the verdict %d", serial+1, v)
 		}
 	}
-	return tenure
+	return token
 }
 
-func (w *world) resetShares(offset batch.Offset, partitions ...share.Partition) error {
+func (w *harness) resetShares(offset batch.Offset, partitions ...share.Partition) error {
 	var starts []ShareStart
 	for _, p := range partitions {
 		starts = append(starts, ShareStart{p, offset, batch.NoLeaderEpoch})
@@ -71,14 +72,14 @@ func (w *world) resetShares(offset batch.Offset, partitions ...share.Partition) 
 	return c.Get()
 }
 
-func (w *world) removeShares(topics ...assignor.TopicID) error {
+func (w *harness) removeShares(topics ...assignor.TopicID) error {
 	c := coordinatortest.NewAnswer[error](w.T)
 	w.C.RemoveShares("g", topics, c.Reply)
 	return c.Get()
 }
 
-// wantStarts checks those of all partitions, before and after a restart.
-func (w *world) wantStarts(want ...batch.Offset) {
+// wantStarts checks the start offsets of all partitions, before and after a restart.
+func (w *harness) wantStarts(want ...batch.Offset) {
 	w.T.Helper()
 	for _, when := range []string{"before", "after"} {
 		var got []batch.Offset
@@ -93,7 +94,7 @@ func (w *world) wantStarts(want ...batch.Offset) {
 }
 
 // wantLiveKeys checks how many records compaction would leave.
-func (w *world) wantLiveKeys(want int) {
+func (w *harness) wantLiveKeys(want int) {
 	w.T.Helper()
 	live := map[string]bool{}
 	records, _ := w.log.Records()
@@ -107,7 +108,7 @@ func (w *world) wantLiveKeys(want int) {
 	}
 }
 
-func (w *world) wantNothingLeft() {
+func (w *harness) wantNothingLeft() {
 	w.T.Helper()
 	w.wantLiveKeys(0)
 	if used := w.o.Memory.Metrics().Used.Total(); used != 0 || len(w.groups()) > 0 {
@@ -116,7 +117,7 @@ func (w *world) wantNothingLeft() {
 }
 
 func TestSharesAreResetAndRemoved(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		w.setTopic("jobs", jobs)
 		wantErr(t, w.removeShares(orders.ID), share.ErrNotShareGroup)
 		wantErr(t, w.resetShares(7, share.Partition{Topic: jobs.ID}), nil)
@@ -136,19 +137,19 @@ func TestSharesAreResetAndRemoved(t *testing.T) {
 		wantErr(t, w.resetShares(5, ordersAt(0)), nil)
 		w.wantStarts(5, 1000, 7)
 		if w.hold(ordersAt(0), first, 5, 1) != share.Fenced || w.hold(ordersAt(1), second, 5, 1) != share.Granted {
-			t.Error("the reset has not ended its own partition's tenure, and that alone")
+			t.Error("the reset must invalidate the fencing token of exactly its own partition")
 		}
 		wantErr(t, w.removeShares(orders.ID), nil)
 		w.wantStarts(7)
 		if w.hold(ordersAt(1), second, 6, 1) != share.Fenced || w.claim(ordersAt(1)).Verdict != share.Unwanted {
-			t.Error("a leader brings back what was removed")
+			t.Error("a leader restored the removed state")
 		}
 		w.wantLiveKeys(3)
 	})
 }
 
 func TestSharesOfDeletedTopicsGo(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		w.setTopic("jobs", jobs)
 		w.shares("a", 0, "orders", "jobs")
 		w.work(ordersAt(0))
@@ -159,7 +160,7 @@ func TestSharesOfDeletedTopicsGo(t *testing.T) {
 		w.wantStarts(1000)
 
 		w.Close()
-		w.setTopic("orders", assignor.Topic{ID: assignor.TopicID{9}, Partitions: 1}) // another one of that name
+		w.setTopic("orders", assignor.Topic{ID: assignor.TopicID{9}, Partitions: 1}) // recreated topic
 		w.Open()
 		w.wantStarts()
 		w.wantLiveKeys(2) // the group and its member
@@ -167,12 +168,12 @@ func TestSharesOfDeletedTopicsGo(t *testing.T) {
 }
 
 // busyGroup leaves an empty share group with records of every kind.
-func (w *world) busyGroup() {
+func (w *harness) busyGroup() {
 	w.T.Helper()
 	w.shares("a", 0, "orders")
 	w.work(ordersAt(0))
 	w.work(ordersAt(1))
-	w.claim(ordersAt(1)) // Its deltas are outdated, and still in the log.
+	w.claim(ordersAt(1)) // This leaves stale deltas in the log.
 	c := coordinatortest.NewAnswer[error](w.T)
 	w.C.CommitRedriven("g", CommittedOffset{Topic: "orders", Offset: 3}, c.Reply)
 	wantErr(w.T, c.Get(), nil)
@@ -180,15 +181,15 @@ func (w *world) busyGroup() {
 }
 
 func TestADeletedShareGroupLeavesNothing(t *testing.T) {
-	for name, before := range map[string]func(w *world){
-		"at once": func(*world) {}, "after a restart": (*world).Restart,
-		"after a failure": func(w *world) {
+	for name, before := range map[string]func(w *harness){
+		"at once": func(*harness) {}, "after a restart": (*harness).Restart,
+		"after a failure": func(w *harness) {
 			w.log.Lose(errors.New("no space"))
 			wantErr(w.T, w.deleteGroup("g"), ErrCoordinatorNotAvailable)
 			w.log.Free()
 			w.wantListed("g", "Empty", "share")
 		},
-		"after a member's end was lost": func(w *world) {
+		"after a member's end was lost": func(w *harness) {
 			w.shares("b", 0, "orders")
 			w.log.Lose(errors.New("no space"))
 			w.shareBeat("g", "b", share.LeaveEpoch)
@@ -196,11 +197,11 @@ func TestADeletedShareGroupLeavesNothing(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSharing(t, nil, func(w *sharing) {
+			withShareHarness(t, nil, func(w *shareHarness) {
 				w.busyGroup()
-				before(w.world)
+				before(w.harness)
 				w.log.Hold()
-				deleted := deleteGroup(w.world, "g")
+				deleted := deleteGroup(w.harness, "g")
 				deleted.WantParked()
 				wantErr(t, w.shareBeat("g", "c", 0, "orders").Get().Err, ErrCoordinatorNotAvailable)
 				_, err := w.exchange(share.Exchange{Claims: []share.Claim{{Partition: ordersAt(0)}}})
@@ -215,9 +216,10 @@ func TestADeletedShareGroupLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestADeletionOfSharesIsCutShort after each of its records: what is left can be deleted.
+// A crash interrupts the deletion after each of its appends. The rest of the group must still be
+// deletable.
 func TestADeletionOfSharesIsCutShort(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		w.busyGroup()
 		from := w.log.size()
 		wantErr(t, w.deleteGroup("g"), nil)
@@ -240,11 +242,11 @@ func TestADeletionOfSharesIsCutShort(t *testing.T) {
 	})
 }
 
-// TestSharesOnAFullServer: who is there goes on, and who is new is told.
+// At the memory limit, existing members and partitions keep working, and new ones are rejected.
 func TestSharesOnAFullServer(t *testing.T) {
-	inSharing(t, func(o *Options) { o.Memory = memory.NewAccount(100_000, nil) }, func(w *sharing) {
+	withShareHarness(t, func(o *Options) { o.Memory = memory.NewAccount(100_000, nil) }, func(w *shareHarness) {
 		epoch := w.shares("a", 0, "orders").MemberEpoch
-		tenure := w.claim(ordersAt(0)).Tenure
+		token := w.claim(ordersAt(0)).Tenure
 		made := 0
 		for ; w.shareBeat(fmt.Sprint("g", made), "a", 0, "orders").Get().Err == nil && made < 1000; made++ {
 			w.checkMemory()
@@ -263,8 +265,8 @@ func TestSharesOnAFullServer(t *testing.T) {
 		}
 		w.shares("a", epoch)
 		w.shares("a", 0, "orders")
-		if w.hold(ordersAt(0), tenure, 1, 400) != share.Granted || w.claim(ordersAt(0)).Verdict != share.Granted {
-			t.Error("a partition that has begun does not go on")
+		if w.hold(ordersAt(0), token, 1, 400) != share.Granted || w.claim(ordersAt(0)).Verdict != share.Granted {
+			t.Error("an existing partition was rejected at the memory limit")
 		}
 		w.Advance(share.DefaultOptions().SessionTimeout)
 		for id := range w.groups() {
@@ -274,9 +276,9 @@ func TestSharesOnAFullServer(t *testing.T) {
 	})
 }
 
-// TestARefusedShareRequestMakesNoGroup, which would never expire.
+// A rejected request must not leave a share group behind, because it would never expire.
 func TestARefusedShareRequestMakesNoGroup(t *testing.T) {
-	inSharing(t, func(o *Options) { o.Memory = memory.NewAccount(100_000, nil) }, func(w *sharing) {
+	withShareHarness(t, func(o *Options) { o.Memory = memory.NewAccount(100_000, nil) }, func(w *shareHarness) {
 		var topics []string
 		var partitions []share.Partition
 		for i := range int32(5000) {

@@ -42,30 +42,30 @@ func (s *someTopics) Name(id assignor.TopicID) (string, bool) {
 
 func (s *someTopics) All() iter.Seq2[string, assignor.Topic] { return maps.All(s.byName) }
 
-// sharing is a world whose topics change. It begins with "orders".
-type sharing struct {
-	*world
+// shareHarness is a harness with changeable topics. It starts with the topic "orders".
+type shareHarness struct {
+	*harness
 	topics atomic.Pointer[someTopics]
 }
 
 var jobs = assignor.Topic{ID: assignor.TopicID{2, 7}, Partitions: 3}
 
-func inSharing(t *testing.T, change func(o *Options), story func(w *sharing)) {
+func withShareHarness(t *testing.T, change func(o *Options), scenario func(w *shareHarness)) {
 	t.Helper()
-	s := &sharing{}
+	s := &shareHarness{}
 	s.topics.Store(&someTopics{1, map[string]assignor.Topic{"orders": orders}})
-	inWorld(t, func(o *Options) {
+	withHarness(t, func(o *Options) {
 		if o.Topics = func() consumer.Topics { return s.topics.Load() }; change != nil {
 			change(o)
 		}
-	}, func(w *world) {
-		s.world = w
-		story(s)
+	}, func(w *harness) {
+		s.harness = w
+		scenario(s)
 	})
 }
 
-// setTopic makes or changes one, and removes one without partitions.
-func (w *sharing) setTopic(name string, t assignor.Topic) {
+// setTopic creates or changes a topic, or deletes it if t has no partitions.
+func (w *shareHarness) setTopic(name string, t assignor.Topic) {
 	next := &someTopics{w.topics.Load().version + 1, maps.Clone(w.topics.Load().byName)}
 	if next.byName[name] = t; t.Partitions == 0 {
 		delete(next.byName, name)
@@ -73,29 +73,29 @@ func (w *sharing) setTopic(name string, t assignor.Topic) {
 	w.topics.Store(next)
 }
 
-func (w *world) shareBeat(group, id string, epoch int32, topics ...string) *answer[share.HeartbeatResponse] {
+func (w *harness) shareBeat(group, id string, epoch int32, topics ...string) *response[share.HeartbeatResponse] {
 	c := coordinatortest.NewAnswer[share.HeartbeatResponse](w.T)
 	w.C.ShareHeartbeat(group, share.HeartbeatRequest{MemberID: id, MemberEpoch: epoch, TopicNames: topics}, c.Reply)
 	w.Settle()
 	return c
 }
 
-// shares is a heartbeat to the group "g" that is accepted.
-func (w *world) shares(id string, epoch int32, topics ...string) share.HeartbeatResponse {
+// shares sends a heartbeat to group "g" and requires it to succeed.
+func (w *harness) shares(id string, epoch int32, topics ...string) share.HeartbeatResponse {
 	w.T.Helper()
 	r := w.shareBeat("g", id, epoch, topics...).Get()
 	wantErr(w.T, r.Err, nil)
 	return r
 }
 
-func (w *world) describeShares() share.Description {
+func (w *harness) describeShares() share.Description {
 	w.T.Helper()
 	d, err := w.C.DescribeShares("g")
 	wantErr(w.T, err, nil)
 	return d
 }
 
-func (w *world) wantSharers(want ...string) {
+func (w *harness) wantSharers(want ...string) {
 	w.T.Helper()
 	var got []string
 	for _, m := range w.describeShares().Members {
@@ -106,8 +106,9 @@ func (w *world) wantSharers(want ...string) {
 	}
 }
 
-// wantTold checks that a member hears of so many partitions, in an epoch after another one.
-func (w *world) wantTold(r share.HeartbeatResponse, after int32, partitions int) int32 {
+// wantAssigned checks that the response assigns the given number of partitions, in an epoch above
+// after.
+func (w *harness) wantAssigned(r share.HeartbeatResponse, after int32, partitions int) int32 {
 	w.T.Helper()
 	if r.MemberEpoch <= after || !r.HasAssignment || r.Assignment.Count() != partitions {
 		w.T.Fatalf("got %+v, want %d partitions after epoch %d", r, partitions, after)
@@ -116,27 +117,27 @@ func (w *world) wantTold(r share.HeartbeatResponse, after int32, partitions int)
 }
 
 func TestShareEpochs(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		wantErr(t, w.shareBeat("g", "a", 1).Get().Err, ErrUnknownMember)
-		first := w.wantTold(w.shares("a", 0, "orders"), 0, 4)
+		first := w.wantAssigned(w.shares("a", 0, "orders"), 0, 4)
 		w.wantListed("g", "Stable", "share")
 		size := w.log.size()
 		if r := w.shares("a", first); r.MemberEpoch != first || r.HasAssignment || w.log.size() != size ||
 			r.HeartbeatInterval != 5*time.Second {
-			t.Errorf("a heartbeat without news gets %+v, and has written %d records", r, w.log.size()-size)
+			t.Errorf("an unchanged heartbeat got %+v and wrote %d records", r, w.log.size()-size)
 		}
 		w.shares("b", 0, "orders")
-		second := w.wantTold(w.shares("a", first), first, 4)
+		second := w.wantAssigned(w.shares("a", first), first, 4)
 		w.shares("b", share.LeaveEpoch)
-		// The answers with the second and the third epoch are lost.
-		third := w.wantTold(w.shares("a", first), second, 4)
-		w.wantTold(w.shares("a", first), second, 4)
+		// The responses with the second and the third epoch are lost.
+		third := w.wantAssigned(w.shares("a", first), second, 4)
+		w.wantAssigned(w.shares("a", first), second, 4)
 		w.shares("b", 0, "orders")
-		fourth := w.wantTold(w.shares("a", third), third, 4)
+		fourth := w.wantAssigned(w.shares("a", third), third, 4)
 		for _, epoch := range []int32{first, second, fourth + 1} {
 			wantErr(t, w.shareBeat("g", "a", epoch).Get().Err, consumer.ErrFencedMemberEpoch)
 		}
-		w.wantTold(w.shares("a", 0, "orders"), third, 4)
+		w.wantAssigned(w.shares("a", 0, "orders"), third, 4)
 		wantErr(t, w.shareBeat("g", "c", share.LeaveEpoch).Get().Err, ErrUnknownMember)
 		w.shares("a", share.LeaveEpoch)
 		w.shares("b", share.LeaveEpoch)
@@ -146,11 +147,11 @@ func TestShareEpochs(t *testing.T) {
 }
 
 func TestShareSessionsAndSize(t *testing.T) {
-	inSharing(t, func(o *Options) {
+	withShareHarness(t, func(o *Options) {
 		o.ShareOf = func(string) share.Options {
 			return share.Options{SessionTimeout: session, HeartbeatInterval: time.Second, MaxSize: 2}
 		}
-	}, func(w *sharing) {
+	}, func(w *shareHarness) {
 		w.shares("a", 0, "orders")
 		w.shares("b", 0, "orders")
 		wantErr(t, w.shareBeat("g", "c", 0, "orders").Get().Err, consumer.ErrGroupMaxSizeReached)
@@ -160,7 +161,7 @@ func TestShareSessionsAndSize(t *testing.T) {
 		w.wantSharers("a", "b")
 		w.Advance(time.Millisecond)
 		w.wantSharers("b")
-		w.wantTold(w.shares("b", b.MemberEpoch), b.MemberEpoch, 4)
+		w.wantAssigned(w.shares("b", b.MemberEpoch), b.MemberEpoch, 4)
 		w.shares("c", 0, "orders")
 		w.Advance(session / 2)
 		w.Restart()
@@ -175,29 +176,29 @@ func TestShareSessionsAndSize(t *testing.T) {
 }
 
 func TestShareAssignmentsFollowTopics(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
-		epoch := w.wantTold(w.shares("a", 0, "jobs"), 0, 0)
+	withShareHarness(t, nil, func(w *shareHarness) {
+		epoch := w.wantAssigned(w.shares("a", 0, "jobs"), 0, 0)
 		w.setTopic("jobs", jobs)
-		epoch = w.wantTold(w.shares("a", epoch), epoch, 3)
+		epoch = w.wantAssigned(w.shares("a", epoch), epoch, 3)
 		w.setTopic("other", assignor.Topic{ID: assignor.TopicID{3}, Partitions: 1})
 		if r := w.shares("a", epoch); r.MemberEpoch != epoch || r.HasAssignment {
-			t.Errorf("a topic of others gives %+v", r)
+			t.Errorf("after an unrelated topic change, got %+v", r)
 		}
 		w.setTopic("jobs", assignor.Topic{ID: jobs.ID, Partitions: 5})
-		w.describeShares() // It is the first to see that.
-		epoch = w.wantTold(w.shares("a", epoch), epoch, 5)
-		epoch = w.wantTold(w.shares("a", epoch, "orders", "jobs"), epoch, 9)
+		w.describeShares() // Describe sees the change before any heartbeat does.
+		epoch = w.wantAssigned(w.shares("a", epoch), epoch, 5)
+		epoch = w.wantAssigned(w.shares("a", epoch, "orders", "jobs"), epoch, 9)
 		w.setTopic("jobs", assignor.Topic{})
-		epoch = w.wantTold(w.shares("a", epoch), epoch, 4)
+		epoch = w.wantAssigned(w.shares("a", epoch), epoch, 4)
 		w.Close()
 		w.setTopic("jobs", jobs)
 		w.Open()
-		w.wantTold(w.shares("a", epoch), epoch, 7)
+		w.wantAssigned(w.shares("a", epoch), epoch, 7)
 	})
 }
 
 func TestShareAssignmentsAreEven(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		for members := 1; members <= 24; members++ {
 			w.shares(fmt.Sprint("m", members), 0, "jobs")
 			for partitions := 1; partitions <= 26; partitions++ {
@@ -220,9 +221,9 @@ func TestShareAssignmentsAreEven(t *testing.T) {
 	})
 }
 
-// TestShareMembersKeepTheirPartitionsInARestart: the first two have all, which no fresh deal gives them.
+// The first two members have all partitions, which an assignment from scratch would not reproduce.
 func TestShareMembersKeepTheirPartitionsInARestart(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		for _, id := range []string{"a", "b", "c", "d"} {
 			w.shares(id, 0, "orders")
 		}
@@ -235,7 +236,7 @@ func TestShareMembersKeepTheirPartitionsInARestart(t *testing.T) {
 }
 
 func TestShareMembersOutliveARestart(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		r := share.HeartbeatRequest{
 			MemberID: "a", RackID: ptr("north"), TopicNames: []string{"orders", "jobs"}, ClientID: "c", ClientHost: "/h",
 		}
@@ -249,29 +250,29 @@ func TestShareMembersOutliveARestart(t *testing.T) {
 		if !reflect.DeepEqual(after.Members, before.Members) || after.Members[0].RackID != "north" {
 			t.Errorf("got %+v, want %+v", after.Members, before.Members)
 		}
-		w.wantTold(w.shares("a", c.Get().MemberEpoch), before.Epoch, 4)
+		w.wantAssigned(w.shares("a", c.Get().MemberEpoch), before.Epoch, 4)
 	})
 }
 
-// TestShareAnswersWait for the disk if they have changed something. Others do not.
+// Only heartbeats that change the group wait for the disk.
 func TestShareAnswersWait(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
+	withShareHarness(t, nil, func(w *shareHarness) {
 		epoch := w.shares("a", 0, "orders").MemberEpoch
 		w.log.Hold()
 		w.shares("a", epoch)
-		join, told := w.shareBeat("g", "b", 0, "orders"), w.shareBeat("g", "a", epoch)
+		join, heartbeat := w.shareBeat("g", "b", 0, "orders"), w.shareBeat("g", "a", epoch)
 		join.WantParked()
-		told.WantParked()
+		heartbeat.WantParked()
 		w.log.Free()
-		w.wantTold(join.Get(), epoch, 4)
-		w.wantTold(told.Get(), epoch, 4)
+		w.wantAssigned(join.Get(), epoch, 4)
+		w.wantAssigned(heartbeat.Get(), epoch, 4)
 	})
 }
 
-// TestShareWritesFail: the member hears of it, and what was not stored is stored later.
+// A failed write is reported to the member and repeated later.
 func TestShareWritesFail(t *testing.T) {
 	for _, fail := range []func(l *memLog, err error){(*memLog).Refuse, (*memLog).Lose} {
-		inSharing(t, nil, func(w *sharing) {
+		withShareHarness(t, nil, func(w *shareHarness) {
 			fail(w.log, errors.New("no space"))
 			wantErr(t, w.shareBeat("g", "a", 0, "orders").Get().Err, ErrCoordinatorNotAvailable)
 			w.log.Free()
@@ -281,17 +282,17 @@ func TestShareWritesFail(t *testing.T) {
 			wantErr(t, w.shareBeat("g", "b", share.LeaveEpoch).Get().Err, ErrCoordinatorNotAvailable)
 			wantErr(t, w.shareBeat("g", "a", epoch).Get().Err, ErrCoordinatorNotAvailable)
 			w.log.Free()
-			epoch = w.wantTold(w.shares("a", epoch), epoch, 4)
+			epoch = w.wantAssigned(w.shares("a", epoch), epoch, 4)
 			w.Restart()
 			w.wantSharers("a")
-			w.wantTold(w.shares("a", epoch), epoch, 4)
+			w.wantAssigned(w.shares("a", epoch), epoch, 4)
 		})
 	}
 }
 
 func TestAShareGroupIsOfNoOtherType(t *testing.T) {
-	inSharing(t, nil, func(w *sharing) {
-		refuses := func() {
+	withShareHarness(t, nil, func(w *shareHarness) {
+		wantRejected := func() {
 			size := w.log.size()
 			wantErr(t, w.join(joinRequest("g", "")).Get().Err, ErrInconsistentGroupProtocol)
 			wantErr(t, w.heartbeat("g", JoinResponse{MemberID: "a", Generation: 1}), ErrUnknownMember)
@@ -309,13 +310,13 @@ func TestAShareGroupIsOfNoOtherType(t *testing.T) {
 			}
 		}
 		w.shares("a", 0, "orders")
-		refuses()
+		wantRejected()
 		wantErr(t, w.deleteGroup("g"), ErrNonEmptyGroup)
 		w.wantSharers("a")
 		w.shares("a", share.LeaveEpoch)
-		refuses()
+		wantRejected()
 		w.Restart()
-		refuses()
+		wantRejected()
 		wantErr(t, w.deleteGroup("g"), nil)
 		w.consuming("g", "a")
 		w.Restart()
@@ -324,23 +325,23 @@ func TestAShareGroupIsOfNoOtherType(t *testing.T) {
 }
 
 func TestOtherGroupsAreNoShareGroups(t *testing.T) {
-	for name, begin := range map[string]func(w *world) (end func()){
-		"classic": func(w *world) func() {
+	for name, begin := range map[string]func(w *harness) (end func()){
+		"classic": func(w *harness) func() {
 			w.stable("g", 1)
 			return func() { w.Advance(session) }
 		},
-		"consumer": func(w *world) func() {
+		"consumer": func(w *harness) func() {
 			w.consuming("g", "a")
 			return func() { w.beat("g", "a", consumer.LeaveEpoch) }
 		},
-		"offsets": func(w *world) func() {
+		"offsets": func(w *harness) func() {
 			w.mustCommit(commitRequest("g", 1))
 			return func() {}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSharing(t, nil, func(w *sharing) {
-				for _, next := range []func(){begin(w.world), func() { wantErr(t, w.deleteGroup("g"), nil) }} {
+			withShareHarness(t, nil, func(w *shareHarness) {
+				for _, next := range []func(){begin(w.harness), func() { wantErr(t, w.deleteGroup("g"), nil) }} {
 					wantErr(t, w.shareBeat("g", "a", 0, "orders").Get().Err, share.ErrNotShareGroup)
 					wantErr(t, w.resetShares(5, ordersAt(0)), share.ErrNotShareGroup)
 					wantErr(t, w.removeShares(orders.ID), share.ErrNotShareGroup)
@@ -358,23 +359,23 @@ func TestOtherGroupsAreNoShareGroups(t *testing.T) {
 	}
 }
 
-// TestAnOlderReleaseHasGivenTheIDAway, for it has not seen the share group.
+// An older release, which ignores share group records, has reused the group ID.
 func TestAnOlderReleaseHasGivenTheIDAway(t *testing.T) {
-	for kind, begin := range map[string]func(w *world){
-		"classic":  func(w *world) { w.stable("g", 1) },
-		"consumer": func(w *world) { w.consuming("g", "a") },
+	for kind, begin := range map[string]func(w *harness){
+		"classic":  func(w *harness) { w.stable("g", 1) },
+		"consumer": func(w *harness) { w.consuming("g", "a") },
 	} {
 		var records []coordinator.Record
-		for _, story := range []func(w *world){func(w *world) { w.shares("a", 0, "orders") }, begin} {
-			inSharing(t, nil, func(w *sharing) {
-				story(w.world)
+		for _, scenario := range []func(w *harness){func(w *harness) { w.shares("a", 0, "orders") }, begin} {
+			withShareHarness(t, nil, func(w *shareHarness) {
+				scenario(w.harness)
 				stored, _ := w.log.Records()
 				for _, s := range stored {
 					records = append(records, s.Record)
 				}
 			})
 		}
-		inSharing(t, nil, func(w *sharing) {
+		withShareHarness(t, nil, func(w *shareHarness) {
 			w.log.Fill(records...)
 			w.Restart()
 			w.wantListed("g", "Stable", kind)

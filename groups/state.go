@@ -2,22 +2,22 @@ package groups
 
 import "slices"
 
-// State is where a group stands in the rebalance protocol.
+// State is the state of a group in the classic rebalance protocol.
 type State int8
 
-// The states of a group; the comments say how it leaves them.
+// The states of a classic group.
 const (
-	// Empty has no members, maybe offsets. The first join starts a rebalance; the
-	// expiry of the last offset, or a delete, ends the group.
+	// Empty has no members but may have offsets. A join starts a rebalance. The group is removed when
+	// it is deleted or its last offset expires.
 	Empty State = iota
-	// PreparingRebalance waits for members to join, until all have or time is up.
+	// PreparingRebalance waits until all members have joined or the rebalance times out.
 	PreparingRebalance
-	// CompletingRebalance waits for the leader's assignment to be durable. A change of
-	// members starts over.
+	// CompletingRebalance waits until the leader's assignment is durable. A membership change restarts
+	// the rebalance.
 	CompletingRebalance
-	// Stable works in its generation until members change.
+	// Stable lasts until the next rebalance.
 	Stable
-	// Dead is about to be removed: its tombstones are on their way to the disk.
+	// Dead is being deleted: the write of its tombstones is in flight.
 	Dead
 )
 
@@ -29,9 +29,9 @@ var stateNames = [...]string{
 	Dead:                "Dead",
 }
 
-// legalPrevious says from which states a state may be entered. Dead may fall back to
-// Empty when its tombstones could not be written. Source of the others: Kafka's
-// ClassicGroupState.java.
+// legalPrevious lists the states from which each state may be entered. It follows Kafka's
+// ClassicGroupState.java, except that Dead may return to Empty, because writing the tombstones can
+// fail.
 var legalPrevious = [...][]State{
 	Empty:               {PreparingRebalance, Dead},
 	PreparingRebalance:  {Empty, CompletingRebalance, Stable},

@@ -2,13 +2,12 @@ package groups
 
 import "encoding/binary"
 
-// consumerProtocolType is the protocol type of ordinary consumers; Connect and others
-// have their own, whose bytes we do not understand.
+// consumerProtocolType is the protocol type of ordinary consumers. The metadata of other types,
+// such as Kafka Connect's, is opaque to the coordinator.
 const consumerProtocolType = "consumer"
 
-// topicsOf reads the topics out of a consumer's subscription, or returns nil if the
-// bytes are something else. All versions of the format begin alike (version, topics),
-// so a version newer than ours can be read too.
+// topicsOf decodes the topics of a consumer subscription, or returns nil if it is malformed. Every
+// version of the format starts with the version and the topics, so newer versions can be read too.
 func topicsOf(subscription []byte) []string {
 	if len(subscription) < 6 {
 		return nil
@@ -34,8 +33,8 @@ func topicsOf(subscription []byte) []string {
 	return topics
 }
 
-// topicsOfMember returns what one member subscribed to in this generation; nil if that
-// is not known.
+// topicsOfMember returns the topics that m subscribes to in this generation, or nil if they are
+// unknown.
 func (g *classicGroup) topicsOfMember(m *member) []string {
 	if g.protocolType != consumerProtocolType {
 		return nil
@@ -43,7 +42,7 @@ func (g *classicGroup) topicsOfMember(m *member) []string {
 	return topicsOf(m.metadata(g.protocol))
 }
 
-// subscribedTopics joins the topics of all members; nil if they are not known.
+// subscribedTopics returns the union of all members' topics, or nil if any subscription is unknown.
 func (g *group) subscribedTopics() map[string]struct{} {
 	if g.protocolType != consumerProtocolType {
 		return nil
@@ -61,9 +60,9 @@ func (g *group) subscribedTopics() map[string]struct{} {
 	return all
 }
 
-// consumed returns a function that says whether the group consumes a topic; one of consumers whose
-// topics are not known is taken to consume all. The topics are read anew each time: to keep them
-// would take more memory than the subscriptions.
+// consumed returns a function that reports whether the group subscribes to a topic. If a consumer's
+// subscription cannot be decoded, every topic counts as subscribed. The result is not cached,
+// because it would use more memory than the encoded subscriptions.
 func (g *group) consumed() func(topic string) bool {
 	switch {
 	case g.consumers != nil:

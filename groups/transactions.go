@@ -8,11 +8,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TxnCommitRequest stores offsets in the transaction of a producer (TxnOffsetCommit). They count
-// once the transaction is committed.
+// TxnCommitRequest is a TxnOffsetCommit request. Its offsets take effect when the transaction
+// commits.
 type TxnCommitRequest struct {
 	GroupID, MemberID string
-	// Generation is -1 for clients that do not say who they are (before version 3).
+	// Generation is -1 before version 3, which does not identify the member.
 	Generation int32
 	InstanceID *string
 	// CanTellGroupNotFound is as in CommitRequest (version 6 and later). Such clients also know
@@ -21,13 +21,13 @@ type TxnCommitRequest struct {
 
 	ProducerID    batch.ProducerID
 	ProducerEpoch batch.ProducerEpoch
-	// Guard is handed to the log with the offsets. It may keep them from beginning a transaction
-	// that has ended since the caller made sure that the group's partition is in it.
+	// Guard is passed to the log with the offsets. It lets the log reject them if the transaction has
+	// ended since the caller verified that it includes the group's partition.
 	Guard  any
 	Topics []CommitTopic
 }
 
-// plain is the request without its transaction.
+// plain converts the request to a non-transactional CommitRequest.
 func (r *TxnCommitRequest) plain() *CommitRequest {
 	return &CommitRequest{
 		GroupID: r.GroupID, MemberID: r.MemberID, Generation: r.Generation, InstanceID: r.InstanceID,
@@ -41,13 +41,13 @@ type Marker struct {
 	ProducerEpoch    batch.ProducerEpoch
 	CoordinatorEpoch int32
 	Commit           bool
-	RaisesEpoch      bool // it is refused unless its epoch is above the producer's
+	RaisesEpoch      bool // reject the marker unless it raises the producer's epoch
 }
 
-// CommitInTransaction stores offsets in a transaction, and answers when they are durable. Until
-// EndTransaction, Fetch gives the offsets from before, or refuses those that may change with
-// ErrUnstableOffset. The caller makes sure that the transaction is open and has the group's
-// partition (PartitionFor) in it. What the log refuses is in the answer, wrapped.
+// CommitInTransaction stores offsets in a transaction, and replies when they are durable. Until
+// EndTransaction, Fetch returns the previous offsets, or ErrUnstableOffset with RequireStable. The
+// caller must verify that the transaction is open and includes the group's partition (see
+// PartitionFor). The response wraps any error from the log.
 func (c *Coordinator) CommitInTransaction(r TxnCommitRequest, reply func(CommitResponse)) {
 	plain := r.plain()
 	if err := c.update(r.GroupID, func(fx *effects, g *group) (err error) {
@@ -59,26 +59,27 @@ func (c *Coordinator) CommitInTransaction(r TxnCommitRequest, reply func(CommitR
 		if err := g.checkTxnCommit(&r); err != nil {
 			return err
 		}
-		in := &txnCommit{r: &r, open: c.open[c.PartitionFor(r.GroupID)]}
-		return g.storeCommit(fx, plain, in, reply)
+		txn := &txnCommit{r: &r, open: c.open[c.PartitionFor(r.GroupID)]}
+		return g.storeCommit(fx, plain, txn, reply)
 	}); err != nil {
-		reply(refuseCommit(plain, err))
+		reply(commitResponse(plain, err))
 	}
 }
 
-// txnCommit is what storeCommit has to know of a transaction.
+// txnCommit is the transactional context of storeCommit.
 type txnCommit struct {
 	r    *TxnCommitRequest
 	open openTransactions
 }
 
-// EndTransaction writes a marker into a partition of the offsets topic. When it is durable, the
-// offsets that the producer's transaction has committed there count, or are gone, and done is
-// called. A marker for a transaction that is not open is written too: it keeps out what comes late.
+// EndTransaction writes a marker to a partition of the offsets topic. When the marker is durable,
+// it applies or discards the transaction's offsets and calls done. The marker is written even if no
+// transaction is open, because it fences delayed writes.
 func (c *Coordinator) EndTransaction(partition int32, m Marker, done func(error)) {
 	if partition < 0 || partition >= c.o.Partitions {
-		done(fmt.Errorf("there is no partition %d of the offsets topic, it has %d: %w",
-			partition, c.o.Partitions, ErrCoordinatorNotAvailable))
+		done(
+			fmt.Errorf("partition %d of the offsets topic does not exist; the topic has %d partitions: %w",
+				partition, c.o.Partitions, ErrCoordinatorNotAvailable))
 		return
 	}
 	if err := c.run.Shard(partition).Update(func(fx *effects) error {
@@ -99,21 +100,21 @@ func (c *Coordinator) EndTransaction(partition int32, m Marker, done func(error)
 	}
 }
 
-// inTransaction is how something is written that only a log with transactions can hold.
+// inTransaction adapts a write that needs a TxnOffsetsLog for use as coordinator.Write.Append.
 func inTransaction(
 	write func(log TxnOffsetsLog) (coordinator.Pending, error),
 ) func(coordinator.Log) (coordinator.Pending, error) {
 	return func(log coordinator.Log) (coordinator.Pending, error) {
 		txnLog, ok := log.(TxnOffsetsLog)
 		if !ok {
-			return nil, errors.New("this log cannot hold transactions")
+			return nil, errors.New("the offsets log does not support transactions")
 		}
 		return write(txnLog)
 	}
 }
 
-// openTransactions says in which groups of a shard the transaction of a producer has offsets. A
-// group may have lost them since.
+// openTransactions maps each producer to the groups of a shard in which its open transaction has
+// written offsets. A listed group may have dropped those offsets since.
 type openTransactions map[batch.ProducerID]map[string]struct{}
 
 func (t openTransactions) add(id batch.ProducerID, groupID string) {
@@ -123,7 +124,7 @@ func (t openTransactions) add(id batch.ProducerID, groupID string) {
 	t[id][groupID] = struct{}{}
 }
 
-// end ends a transaction in all groups, and tells which have changed.
+// end applies a marker to all groups in the transaction, and calls changed for each.
 func (t openTransactions) end(m *Marker, find func(id string) *group, changed func(g *group)) {
 	for groupID := range t[m.ProducerID] {
 		if g := find(groupID); g != nil {

@@ -20,19 +20,19 @@ func txnRequest(id batch.ProducerID, offset int64) TxnCommitRequest {
 	return TxnCommitRequest{GroupID: "g", Generation: -1, ProducerID: id, Topics: r.Topics}
 }
 
-func (w *world) commitTxn(r TxnCommitRequest) *answer[CommitResponse] {
+func (w *harness) commitTxn(r TxnCommitRequest) *response[CommitResponse] {
 	return coordinatortest.Ask(w.T, w.C.CommitInTransaction, r)
 }
 
-func (w *world) end(id batch.ProducerID, commit bool) *answer[error] {
+func (w *harness) end(id batch.ProducerID, commit bool) *response[error] {
 	c := coordinatortest.NewAnswer[error](w.T)
 	w.C.EndTransaction(0, Marker{ProducerID: id, Commit: commit}, c.Reply)
 	w.Settle()
 	return c
 }
 
-// stable fetches the offset of orders-0 that no open transaction may change.
-func (w *world) stableOffset() (int64, error) {
+// stableOffset fetches the offset of orders-0 with RequireStable.
+func (w *harness) stableOffset() (int64, error) {
 	w.T.Helper()
 	r := w.C.Fetch(FetchRequest{
 		GroupID: "g", RequireStable: true, Topics: []FetchTopic{{Topic: "orders", Partitions: []int32{0}}},
@@ -46,12 +46,12 @@ func (w *world) stableOffset() (int64, error) {
 	return one.Offset, one.Err
 }
 
-// TestCommitInTransaction: the offset does not count before the marker, nor after an abort, and a
-// restart at any point changes nothing.
+// A transactional offset takes effect only with a commit marker. A restart at any point changes
+// nothing.
 func TestCommitInTransaction(t *testing.T) {
 	for _, commit := range []bool{false, true} {
 		for _, restarts := range []bool{false, true} {
-			inWorld(t, nil, func(w *world) {
+			withHarness(t, nil, func(w *harness) {
 				maybeRestart := func() {
 					if restarts {
 						w.Restart()
@@ -65,7 +65,7 @@ func TestCommitInTransaction(t *testing.T) {
 				}
 				_, err := w.stableOffset()
 				wantErr(t, err, ErrUnstableOffset)
-				wantErr(t, w.end(zombie, true).Get(), nil) // has nothing here
+				wantErr(t, w.end(zombie, true).Get(), nil) // a producer without open offsets
 				_, err = w.stableOffset()
 				wantErr(t, err, ErrUnstableOffset)
 				wantErr(t, w.end(producer, commit).Get(), nil)
@@ -82,10 +82,10 @@ func TestCommitInTransaction(t *testing.T) {
 	}
 }
 
-// TestTxnCommitIsChecked: from version 3 on clients say who they are.
+// From version 3 on, the request identifies the member, which is validated.
 func TestTxnCommitIsChecked(t *testing.T) {
 	for name, tt := range map[string]struct {
-		prepare func(w *world) prepared
+		prepare func(w *harness) prepared
 		change  func(r *TxnCommitRequest)
 		want    error
 	}{
@@ -96,18 +96,18 @@ func TestTxnCommitIsChecked(t *testing.T) {
 		"member of no group, version 6": {noGroup, func(r *TxnCommitRequest) {
 			r.Generation, r.CanTellGroupNotFound = 3, true
 		}, ErrGroupNotFound},
-		"member":                      {stableGroup, func(*TxnCommitRequest) {}, nil},
-		"members join":                {preparingGroup, func(*TxnCommitRequest) {}, nil},
-		"assignment on its way":       {completingGroup, func(*TxnCommitRequest) {}, nil},
-		"old generation":              {stableGroup, func(r *TxnCommitRequest) { r.Generation = 0 }, ErrIllegalGeneration},
-		"id without generation":       {stableGroup, func(r *TxnCommitRequest) { r.Generation = -1 }, ErrIllegalGeneration},
-		"stranger":                    {stableGroup, func(r *TxnCommitRequest) { r.MemberID = "x" }, ErrUnknownMember},
-		"unknown instance":            {stableGroup, func(r *TxnCommitRequest) { r.InstanceID = ptr("i") }, ErrUnknownMember},
-		"member that is gone":         {emptyGroup, func(*TxnCommitRequest) {}, ErrUnknownMember},
-		"nobody, all members left it": {emptyGroup, func(r *TxnCommitRequest) { r.MemberID, r.Generation = "", -1 }, nil},
+		"member":                 {stableGroup, func(*TxnCommitRequest) {}, nil},
+		"members join":           {preparingGroup, func(*TxnCommitRequest) {}, nil},
+		"assignment on its way":  {completingGroup, func(*TxnCommitRequest) {}, nil},
+		"old generation":         {stableGroup, func(r *TxnCommitRequest) { r.Generation = 0 }, ErrIllegalGeneration},
+		"id without generation":  {stableGroup, func(r *TxnCommitRequest) { r.Generation = -1 }, ErrIllegalGeneration},
+		"stranger":               {stableGroup, func(r *TxnCommitRequest) { r.MemberID = "x" }, ErrUnknownMember},
+		"unknown instance":       {stableGroup, func(r *TxnCommitRequest) { r.InstanceID = ptr("i") }, ErrUnknownMember},
+		"member that is gone":    {emptyGroup, func(*TxnCommitRequest) {}, ErrUnknownMember},
+		"anonymous, empty group": {emptyGroup, func(r *TxnCommitRequest) { r.MemberID, r.Generation = "", -1 }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, nil, func(w *world) {
+			withHarness(t, nil, func(w *harness) {
 				p := tt.prepare(w)
 				r := txnRequest(producer, 5)
 				r.GroupID, r.MemberID, r.Generation = p.group, p.member, p.generation
@@ -120,10 +120,10 @@ func TestTxnCommitIsChecked(t *testing.T) {
 	}
 }
 
-// TestUnstableFromTheStart: who takes over a partition must see the commit of the member before it
-// also while that is on its way to the disk.
+// An offset is already unstable while its write is in flight, so that the partition's next owner
+// cannot miss the commit.
 func TestUnstableFromTheStart(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.log.Hold()
 		late := w.commitTxn(txnRequest(producer, 5))
 		late.WantParked()
@@ -142,9 +142,9 @@ func TestUnstableFromTheStart(t *testing.T) {
 	})
 }
 
-// TestTxnCommitThatIsRefused by the log leaves nothing behind.
+// A transactional commit that the log rejects leaves no state.
 func TestTxnCommitThatIsRefused(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		fenced := errors.New("fenced")
 		w.log.Refuse(fenced)
 		wantErr(t, w.commitTxn(txnRequest(producer, 5)).Get().Err, fenced)
@@ -161,12 +161,12 @@ func TestTxnCommitThatIsRefused(t *testing.T) {
 	})
 }
 
-// TestPlainLog: without transactions in the log there are none in groups, and all else works.
+// On a log without transaction support, only transactional commits fail.
 func TestPlainLog(t *testing.T) {
 	log := struct{ coordinator.Log }{&memLog{}}
-	inWorld(t, func(o *Options) {
+	withHarness(t, func(o *Options) {
 		o.OpenLog = func(int32) (coordinator.Log, error) { return log, nil }
-	}, func(w *world) {
+	}, func(w *harness) {
 		w.mustCommit(commitRequest("g", 1))
 		wantErr(t, w.commitTxn(txnRequest(producer, 5)).Get().Err, ErrCoordinatorNotAvailable)
 		w.Restart()
@@ -176,10 +176,10 @@ func TestPlainLog(t *testing.T) {
 	})
 }
 
-// TestOpenTransactionKeepsItsGroup: neither retention nor a lack of anything else ends a group in
-// which a transaction is open; a delete does, and the transaction's offsets go with it.
+// A group with an open transaction does not expire. Deleting the group also deletes the
+// transaction's offsets.
 func TestOpenTransactionKeepsItsGroup(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		w.mustCommit(commitRequest("g", 1))
 		wantErr(t, w.commitTxn(txnRequest(producer, 5)).Get().Err, nil)
 		w.Advance(9 * day)
@@ -198,15 +198,15 @@ func TestOpenTransactionKeepsItsGroup(t *testing.T) {
 	})
 }
 
-// recorded is an offset with its place in the log.
+// recorded is an offset with the position of its record in the log.
 type recorded struct {
 	offset int64
 	at     int
 }
 
-// offsetsByTheBook folds a log by the letter of Kafka's OffsetMetadataManager, for the partitions
-// of one topic in one group: of two records the later one counts, whenever their transactions end.
-func offsetsByTheBook(
+// referenceOffsets replays the offsets of one group and topic by the rules of Kafka's
+// OffsetMetadataManager. The later of two records wins, regardless of when their transactions end.
+func referenceOffsets(
 	t *testing.T, log *memLog,
 ) (now map[int32]recorded, open map[batch.ProducerID]map[int32]recorded) {
 	now, open = map[int32]recorded{}, map[batch.ProducerID]map[int32]recorded{}
@@ -249,15 +249,15 @@ func offsetsByTheBook(
 	return now, open
 }
 
-// TestTransactionsAgreeWithTheBook plays random histories of commits, transactions, deletes and
-// crashes, and compares what is fetched with what the log says. An offset is refused as unstable
-// exactly if the end of a transaction could change it.
+// This test runs random commits, transactions, deletions and crashes, and compares the fetched
+// offsets with referenceOffsets. An offset must be unstable exactly if an open transaction could
+// change it.
 func TestTransactionsAgreeWithTheBook(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	const partitions, producers = 3, 3
 	for range 60 {
-		inWorld(t, nil, func(w *world) {
+		withHarness(t, nil, func(w *harness) {
 			for step := range 60 {
 				id := batch.ProducerID(rng.IntN(producers))
 				topics := []CommitTopic{{Topic: "orders", Partitions: []CommitPartition{
@@ -294,7 +294,7 @@ func TestTransactionsAgreeWithTheBook(t *testing.T) {
 				}
 				w.log.Free()
 				synctest.Wait()
-				checkByTheBook(t, w, partitions)
+				checkAgainstReference(t, w, partitions)
 				if t.Failed() {
 					t.Fatalf("seed %d, step %d", seed, step)
 				}
@@ -303,9 +303,9 @@ func TestTransactionsAgreeWithTheBook(t *testing.T) {
 	}
 }
 
-func checkByTheBook(t *testing.T, w *world, partitions int32) {
+func checkAgainstReference(t *testing.T, w *harness, partitions int32) {
 	t.Helper()
-	now, open := offsetsByTheBook(t, w.log)
+	now, open := referenceOffsets(t, w.log)
 	for k := range partitions {
 		r := FetchRequest{GroupID: "g", Topics: []FetchTopic{{Topic: "orders", Partitions: []int32{k}}}}
 		want, ok := now[k]
@@ -321,7 +321,7 @@ func checkByTheBook(t *testing.T, w *world, partitions int32) {
 		}
 		r.RequireStable = true
 		if got := w.C.Fetch(r).Topics[0].Partitions[0]; errors.Is(got.Err, ErrUnstableOffset) != mayChange {
-			t.Errorf("partition %d may change: %v, but is answered with %v", k, mayChange, got.Err)
+			t.Errorf("partition %d: want unstable = %v, got error %v", k, mayChange, got.Err)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// TestWhoGoesWhileItJoins is forgotten soon, however long a session it has asked for.
+// A client that exits during its first join is removed soon, however long its session timeout is.
 func TestWhoGoesWhileItJoins(t *testing.T) {
 	long := func(o *Options) { o.Consumer.SessionTimeout = 20 * time.Minute }
 	request := func() JoinRequest {
@@ -16,23 +16,23 @@ func TestWhoGoesWhileItJoins(t *testing.T) {
 		return r
 	}
 	t.Run("before it comes back with its id", func(t *testing.T) {
-		inWorld(t, nil, func(w *world) {
+		withHarness(t, nil, func(w *harness) {
 			r := request()
 			r.RequireKnownMember = true
-			answer := w.join(r).Get()
-			wantErr(t, answer.Err, ErrMemberIDRequired)
+			resp := w.join(r).Get()
+			wantErr(t, resp.Err, ErrMemberIDRequired)
 			w.Advance(consumer.FirstSilenceMax - time.Second)
 			w.group("g")
 			w.Advance(time.Second)
 			if len(w.groups()) > 0 {
 				t.Error("the group is still there")
 			}
-			r.MemberID = answer.MemberID
+			r.MemberID = resp.MemberID
 			wantErr(t, w.join(r).Get().Err, ErrUnknownMember)
 		})
 	})
 	t.Run("before it fetches its assignment", func(t *testing.T) {
-		inWorld(t, nil, func(w *world) {
+		withHarness(t, nil, func(w *harness) {
 			join := w.join(request())
 			w.Advance(InitialRebalanceDelayDefault)
 			wantErr(t, join.Get().Err, nil)
@@ -43,7 +43,7 @@ func TestWhoGoesWhileItJoins(t *testing.T) {
 		})
 	})
 	t.Run("not if it sends heartbeats", func(t *testing.T) {
-		inWorld(t, nil, func(w *world) {
+		withHarness(t, nil, func(w *harness) {
 			join := w.join(request())
 			w.Advance(InitialRebalanceDelayDefault)
 			m := join.Get()
@@ -54,7 +54,7 @@ func TestWhoGoesWhileItJoins(t *testing.T) {
 		})
 	})
 	t.Run("in a consumer group", func(t *testing.T) {
-		inWorld(t, long, func(w *world) {
+		withHarness(t, long, func(w *harness) {
 			wantErr(t, w.beat("g", "m", consumer.JoinEpoch).Get().Err, nil)
 			wantErr(t, w.join(request()).Get().Err, nil)
 			w.Advance(consumer.FirstSilenceMax - time.Second)

@@ -8,33 +8,33 @@ import (
 	"time"
 )
 
-// ledLog is the world's log in one leadership.
-type ledLog struct {
+// leaderLog is the harness's log during one leader epoch.
+type leaderLog struct {
 	*memLog
-	// isReplaced is what others know, hasHeard what this node does.
-	isReplaced, hasHeard atomic.Bool
+	// isReplaced means that another broker leads, and knowsReplaced that this broker has noticed.
+	isReplaced, knowsReplaced atomic.Bool
 }
 
-func (l *ledLog) IsLed() bool { return !l.hasHeard.Load() }
+func (l *leaderLog) IsLed() bool { return !l.knowsReplaced.Load() }
 
-func (l *ledLog) Confirm(context.Context) error {
+func (l *leaderLog) Confirm(context.Context) error {
 	if l.isReplaced.Load() {
 		return errors.New("another one leads")
 	}
 	return nil
 }
 
-func (w *world) lead() *ledLog {
-	l := &ledLog{memLog: w.log}
+func (w *harness) lead() *leaderLog {
+	l := &leaderLog{memLog: w.log}
 	w.C.Lead(0, l)
 	w.Settle()
 	return l
 }
 
-func shardsMove(o *Options) { o.Moves = true }
+func clustered(o *Options) { o.Moves = true }
 
 func TestAShardComesAndGoesWithItsLeadership(t *testing.T) {
-	inWorld(t, shardsMove, func(w *world) {
+	withHarness(t, clustered, func(w *harness) {
 		wantErr(t, w.commit(commitRequest("g", 1)).Get().Err, ErrNotCoordinator)
 		first := w.lead()
 		member := w.stable("g", 1)[0]
@@ -42,11 +42,11 @@ func TestAShardComesAndGoesWithItsLeadership(t *testing.T) {
 		r.MemberID, r.Generation = member.MemberID, member.Generation
 		w.mustCommit(r)
 
-		// The leadership ends with a commit on its way, which the next leader has all the same.
+		// The leadership ends while a commit is in flight. The commit fails but reaches the next leader.
 		w.log.Hold()
 		r.Topics[0].Partitions[0].Offset = 6
 		waiting := w.commit(r)
-		first.hasHeard.Store(true)
+		first.knowsReplaced.Store(true)
 		wantErr(t, w.heartbeat("g", member), ErrNotCoordinator)
 		w.C.Resign(0)
 		wantErr(t, waiting.Get().Err, ErrNotCoordinator)
@@ -65,9 +65,10 @@ func TestAShardComesAndGoesWithItsLeadership(t *testing.T) {
 	})
 }
 
-// TestACoordinatorThatWasReplaced, and has not heard of it, tells no offsets: they may be old.
+// A deposed coordinator that has not noticed yet must not return offsets, because they may be
+// stale.
 func TestACoordinatorThatWasReplaced(t *testing.T) {
-	inWorld(t, shardsMove, func(w *world) {
+	withHarness(t, clustered, func(w *harness) {
 		l := w.lead()
 		w.mustCommit(commitRequest("g", 5))
 		l.isReplaced.Store(true)
@@ -75,9 +76,10 @@ func TestACoordinatorThatWasReplaced(t *testing.T) {
 	})
 }
 
-// Retention deletes records by these overviews, so a shard that may miss a group must not give any.
+// Retention deletes records based on these overviews, so a shard that may be missing a group must
+// return an error.
 func TestShareOverviewsNeedTheConfirmedLeader(t *testing.T) {
-	inWorld(t, shardsMove, func(w *world) {
+	withHarness(t, clustered, func(w *harness) {
 		ask := func(shard int32) error {
 			_, err := w.C.ConfirmedShareOverviews(t.Context(), shard)
 			return err
