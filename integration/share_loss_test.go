@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-const sharesGoBack = "the group goes back"
+const sharesGoBack = "rewinding the group"
 
 // putPatiently appends records from an offset on through a client, which waits for a leader.
 func (q *rawQueue) putPatiently(first, records int) {
