@@ -1,10 +1,10 @@
-// Package condition decides what an operator is told about a server: what is wrong or will be soon,
-// how bad it is, and what to do.
+// Package condition evaluates the health conditions of a server. A condition is a named problem,
+// current or imminent, with a severity (Level), a summary and a remedy.
 //
-// It is a pure core. A Reading is what somebody has just found out about one thing; Limit and Space
-// make one of figures. A Monitor takes readings with the time, and says which conditions hold and
-// which lines of the log are due. It reads nothing itself, and has no clock.
+// A Reading is one observation of a condition. Limit and Space derive readings from resource usage.
+// A Monitor takes readings and the current time, tracks which conditions are active, and decides
+// when to log them. The package does no I/O and has no clock.
 //
-// Nothing flaps: a condition that holds ends only at a lower figure than that at which it begins,
-// and the log hears of its end when that has lasted for a while.
+// Two rules prevent flapping. A condition clears at a lower usage than the one that raised it
+// (hysteresis), and an improvement is logged only after it has lasted for clearDelay.
 package condition

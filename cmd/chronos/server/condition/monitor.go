@@ -7,77 +7,79 @@ import (
 )
 
 const (
-	// remindEvery is how often the log hears of a condition that lasts.
+	// remindEvery is how often an unchanged active condition is logged again.
 	remindEvery = 30 * time.Minute
-	// calm is how long a condition has to be over, or less bad, before the log hears of it: one that
-	// comes and goes has one line.
-	calm = 10 * time.Second
-	// patience is how long it has to look as if only a restart would help before it is believed: one
-	// stops everybody's work for a while.
-	patience = time.Minute
+	// clearDelay is how long an improvement must last before it is logged. An intermittent condition
+	// is therefore logged only once.
+	clearDelay = 10 * time.Second
+	// stuckDelay is how long readings must stay at Stuck before the condition gets that level. Stuck
+	// asks for a restart, which interrupts all clients.
+	stuckDelay = time.Minute
 )
 
-// Condition is one that holds.
+// Condition is an active health condition.
 type Condition struct {
 	Name  string        `json:"name"`
 	Level Level         `json:"level"`
 	What  string        `json:"what"`
 	Do    string        `json:"do"`
-	Lasts time.Duration `json:"-"` // since it is at all
+	Lasts time.Duration `json:"-"` // time since it became active, at any level
 }
 
-// Line is one that is due in the log.
+// LogEntry is a change or a reminder that the caller should log.
 type Line struct {
-	Condition // as it is now; at its end, Level is Fine and What and Do are those of before
-	Event     Event
+	// Condition is the current state. For Cleared, Level is Fine, and Summary and Remedy describe the
+	// last active state.
+	Condition
+	Event Event
 }
 
-// Event says why a line is due.
+// Event is the reason for a LogEntry.
 type Event int
 
 const (
-	// Begins means that the condition has begun, or become worse.
+	// Raised means that the condition has become active or more severe.
 	Begins Event = iota
-	// Lasts means that it still holds.
+	// Reminder means that the condition is still active at the same level.
 	Lasts
-	// Eases means that it is less bad and still holds.
+	// Lowered means that the condition is less severe but still active.
 	Eases
-	// Ends means that it is over.
+	// Cleared means that the condition is no longer active.
 	Ends
 )
 
-// Monitor remembers which conditions hold, and what the log has heard of them. It is for one
-// goroutine at a time. The zero value knows of none.
+// Monitor tracks which conditions are active and which of their changes have been logged. It is not
+// safe for concurrent use. The zero value is ready to use.
 type Monitor struct {
-	states []*state // in the order in which they were read first; one for each name
+	states []*state // one for each name, in order of first reading
 }
 
-// state is what is known of one condition.
+// state is the history of one condition.
 type state struct {
 	Condition
-	since time.Duration // when it began, while it holds
-	stuck time.Duration // when it was last read as less than Stuck
+	since      time.Duration // when the condition became active
+	notStuckAt time.Duration // time of the last reading below Stuck
 
-	told      Level         // what the log has heard last
-	toldAt    time.Duration // when
-	confirmed time.Duration // when it was last as bad as that
+	logged    Level         // level of the last log entry
+	loggedAt  time.Duration // time of the last log entry
+	confirmed time.Duration // when Level was last at least the logged level
 }
 
-// Look takes what was read at a time, which counts from any moment and never goes back. It returns
-// the lines that are due. What is missing among the readings could not be read, and is as it was.
+// Update applies readings and returns the entries to log. now is a monotonic time with any origin.
+// A condition that has no reading keeps its state.
 func (m *Monitor) Look(now time.Duration, readings []Reading) []Line {
-	var due []Line
+	var entries []Line
 	for _, r := range readings {
 		s := m.stateOf(now, r.Name)
-		s.read(now, r)
-		if event, ok := s.due(now); ok {
-			due = append(due, Line{Condition: s.Condition, Event: event})
+		s.apply(now, r)
+		if event, ok := s.nextEvent(now); ok {
+			entries = append(entries, Line{Condition: s.Condition, Event: event})
 		}
 	}
-	return due
+	return entries
 }
 
-// Holding returns the conditions that hold, the worst first.
+// Active returns the active conditions, the most severe first.
 func (m *Monitor) Holding() []Condition {
 	var all []Condition
 	for _, s := range m.states {
@@ -89,7 +91,8 @@ func (m *Monitor) Holding() []Condition {
 	return all
 }
 
-// Levels returns how bad each condition is that was ever read, those included that do not hold.
+// Levels returns the level of every condition that has had a reading, including inactive
+// conditions.
 func (m *Monitor) Levels() map[string]Level {
 	all := make(map[string]Level, len(m.states))
 	for _, s := range m.states {
@@ -98,7 +101,7 @@ func (m *Monitor) Levels() map[string]Level {
 	return all
 }
 
-// SortWorstFirst puts what is worse before what is less bad, and leaves the rest in its order.
+// SortWorstFirst sorts conditions by descending severity. The sort is stable.
 func SortWorstFirst(all []Condition) {
 	slices.SortStableFunc(all, func(a, b Condition) int { return cmp.Compare(b.Level, a.Level) })
 }
@@ -109,20 +112,20 @@ func (m *Monitor) stateOf(now time.Duration, name string) *state {
 			return s
 		}
 	}
-	s := &state{Condition: Condition{Name: name}, stuck: now}
+	s := &state{Condition: Condition{Name: name}, notStuckAt: now}
 	m.states = append(m.states, s)
 	return s
 }
 
-// read takes a reading over.
-func (s *state) read(now time.Duration, r Reading) {
+// apply updates the state from a reading, subject to hysteresis and stuckDelay.
+func (s *state) apply(now time.Duration, r Reading) {
 	level := max(r.Level, min(s.Level, r.Held))
 	if r.Level < Stuck {
-		s.stuck = now
-	} else if now-s.stuck < patience {
+		s.notStuckAt = now
+	} else if now-s.notStuckAt < stuckDelay {
 		level = Failing
 	}
-	if level > Fine { // the line about the end says what has ended, and how long it was
+	if level > Fine { // Otherwise keep the old text and duration for the Cleared entry.
 		if s.Level == Fine {
 			s.since = now
 		}
@@ -131,25 +134,25 @@ func (s *state) read(now time.Duration, r Reading) {
 	s.Level = level
 }
 
-// due says whether the log should hear of the condition now.
-func (s *state) due(now time.Duration) (Event, bool) {
-	if s.Level >= s.told {
+// nextEvent returns the event to log now, if there is one, and records it as logged.
+func (s *state) nextEvent(now time.Duration) (Event, bool) {
+	if s.Level >= s.logged {
 		s.confirmed = now
 	}
 	var event Event
 	switch {
-	case s.Level > s.told:
+	case s.Level > s.logged:
 		event = Begins
-	case s.Level < s.told && now-s.confirmed < calm,
-		s.Level == s.told && (s.told == Fine || now-s.toldAt < remindEvery):
+	case s.Level < s.logged && now-s.confirmed < clearDelay,
+		s.Level == s.logged && (s.logged == Fine || now-s.loggedAt < remindEvery):
 		return 0, false
 	case s.Level == Fine:
 		event = Ends
-	case s.Level < s.told:
+	case s.Level < s.logged:
 		event = Eases
 	default:
 		event = Lasts
 	}
-	s.told, s.toldAt = s.Level, now
+	s.logged, s.loggedAt = s.Level, now
 	return event, true
 }

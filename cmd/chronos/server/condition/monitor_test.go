@@ -7,20 +7,21 @@ import (
 	"time"
 )
 
-// TestStory follows one limit of 100 through a day: what the log hears, and what is told to who asks.
+// TestConditionLifecycle varies the usage of a limit of 100 over a day, and checks the log entries
+// and the reported level.
 func TestStory(t *testing.T) {
 	var m Monitor
 	for _, step := range []struct {
 		at   time.Duration
 		used int64
-		line string // what is due, with how long it has lasted
+		line string // expected event, level and duration
 		now  Level
 	}{
 		{0, 10, "", Fine},
 		{5 * time.Second, 80, "begins near 0s", Near},
-		{10 * time.Second, 76, "", Near}, // not far enough from where it began
+		{10 * time.Second, 76, "", Near}, // still above the clearing threshold
 		{15 * time.Second, 81, "", Near},
-		{20 * time.Second, 74, "", Fine}, // told at once to who asks, and to the log when it lasts
+		{20 * time.Second, 74, "", Fine}, // the level drops at once, but logging waits for clearDelay
 		{25 * time.Second, 80, "", Near},
 		{30 * time.Second, 100, "begins failing 5s", Failing},
 		{35 * time.Second, 96, "", Failing},
@@ -48,7 +49,7 @@ func TestStory(t *testing.T) {
 	}
 }
 
-// TestNothingFlaps moves a figure up and down across its threshold for an hour.
+// TestNothingFlaps moves the usage up and down across its threshold for an hour.
 func TestNothingFlaps(t *testing.T) {
 	var m Monitor
 	lines := 0
@@ -56,12 +57,13 @@ func TestNothingFlaps(t *testing.T) {
 		used := int64(60 + at/(5*time.Second)%2*60) // 60, 120, 60, ...
 		lines += len(m.Look(at, []Reading{Limit{Name: "things", Used: used, Max: 100}.Reading()}))
 	}
-	if lines > 3 { // the beginning, and a reminder each half hour
+	if lines > 3 { // the first entry and a reminder every half hour
 		t.Errorf("%d lines in an hour", lines)
 	}
 }
 
-// TestARestartIsAskedForLate: what looks as if only a restart would help has to look so for a while.
+// TestStuckIsDelayed checks that a condition becomes Stuck only after stuckDelay of uninterrupted
+// Stuck readings.
 func TestARestartIsAskedForLate(t *testing.T) {
 	var m Monitor
 	began := time.Hour
@@ -72,7 +74,7 @@ func TestARestartIsAskedForLate(t *testing.T) {
 	}{
 		{0, Stuck, Failing},
 		{50 * time.Second, Stuck, Failing},
-		{55 * time.Second, Failing, Failing}, // it was about to end by itself
+		{55 * time.Second, Failing, Failing}, // restarts the delay
 		{114 * time.Second, Stuck, Failing},
 		{116 * time.Second, Stuck, Stuck},
 		{117 * time.Second, Fine, Fine},
@@ -89,7 +91,7 @@ func TestTheWorstComesFirst(t *testing.T) {
 	m.Look(0, []Reading{
 		{Name: "a", Level: Near}, {Name: "b"}, {Name: "c", Level: Failing}, {Name: "d", Level: Near},
 	})
-	m.Look(1, []Reading{{Name: "b"}}) // what could not be read is as it was
+	m.Look(1, []Reading{{Name: "b"}}) // conditions without a reading keep their state
 	var names []string
 	for _, c := range m.Holding() {
 		names = append(names, c.Name)

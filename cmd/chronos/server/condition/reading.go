@@ -2,22 +2,22 @@ package condition
 
 import "fmt"
 
-// Level says how bad a condition is. The numbers are those of the metric, so they stay.
+// Level is the severity of a condition. The metric chronos_condition exports the numeric values, so
+// they must not change.
 type Level int
 
 const (
-	// Fine means that there is nothing to tell.
+	// Fine means that the condition is not active.
 	Fine Level = iota
-	// Near means that nothing is refused yet.
+	// Near is a warning: no requests are rejected yet.
 	Near
-	// Failing means that something is refused, waits, or is not served.
+	// Failing means that some work is rejected, delayed or not served.
 	Failing
-	// Stuck is Failing of a kind that goes on until the process is started again, and ends then.
+	// Stuck is a failure that a restart of the process resolves, and that lasts until then.
 	Stuck
 )
 
-// String returns the level's name, as people and programs are told it.
-// The text is part of the HTTP API and must not be reworded.
+// String returns the name of the level. The text is part of the HTTP API and must not be reworded.
 func (l Level) String() string {
 	return [...]string{"fine", "near", "failing", "stuck"}[l]
 }
@@ -33,36 +33,38 @@ func (l *Level) UnmarshalText(text []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%q is no level of a condition", text)
+	return fmt.Errorf("unknown condition level %q", text)
 }
 
-// Reading is what was found out about one thing that can go wrong.
+// Reading is one observation of a health condition.
 type Reading struct {
-	Name string // the condition's, in small letters with underscores; it stays the same
-	// Level is how bad it is by itself. Held, above it or the same, is what a condition that holds
-	// already does not fall below: a figure has to get well away from its limit first.
+	Name string // stable name of the condition, in snake_case
+	// Level is the severity of this observation alone. HoldLevel provides hysteresis: it is the
+	// severity under the lower thresholds at which a condition clears. An active condition does not
+	// drop below HoldLevel, but HoldLevel never raises it.
 	Level, Held Level
-	What        string // a sentence without its period, with figures
-	Do          string // what ends it, likewise
+	What        string // describes the problem and the measured values; no final period
+	Do          string // tells the operator what to do; no final period
 }
 
-// Limit is how much there is of something, and how much there may be.
+// Limit is the current and the maximum usage of a resource.
 type Limit struct {
-	Name      string // of the condition
-	Used, Max int64  // a Max of 0 is no limit
-	Bytes     bool   // rather than a number of things
-	Refused   bool   // something was refused just now for want of it, whatever the figures are
-	Of        string // what is counted, with a verb: "Kafka connections are open"
-	Do        string // what to do when it is near or reached
+	Name      string // name of the condition
+	Used, Max int64  // a Max of 0 means unlimited
+	Bytes     bool   // Used and Max are sizes, not counts
+	Refused   bool   // a shortage has just caused a rejection, regardless of Used
+	Of        string // follows "3 of 4" in the summary: "Kafka connections are open"
+	Do        string // what to do when the limit is near or reached
 }
 
-// Where a limit is near and where it is reached, in percent, and where a condition that holds ends.
+// Usage thresholds in percent. The first value of each pair raises the level, and usage must fall
+// below the second to lower it again.
 const (
 	nearPercent, nearEndPercent       = 80, 75
 	reachedPercent, reachedEndPercent = 100, 95
 )
 
-// Share is how much of the limit is used: 1 is all of it.
+// Ratio returns Used divided by Max, or 0 if there is no limit.
 func (l Limit) Share() float64 {
 	if l.Max <= 0 {
 		return 0
@@ -70,43 +72,43 @@ func (l Limit) Share() float64 {
 	return float64(l.Used) / float64(l.Max)
 }
 
-// Reading judges the figures.
+// Reading compares the usage with the thresholds.
 func (l Limit) Reading() Reading {
-	share := 100 * l.Share()
+	percent := 100 * l.Share()
 	text := func(n int64) string { return fmt.Sprint(n) }
 	if l.Bytes {
 		text = bytesText
 	}
 	return Reading{
 		Name:  l.Name,
-		Level: levelOf(share >= nearPercent, l.Refused || share >= reachedPercent),
-		Held:  levelOf(share >= nearEndPercent, l.Refused || share >= reachedEndPercent),
+		Level: levelOf(percent >= nearPercent, l.Refused || percent >= reachedPercent),
+		Held:  levelOf(percent >= nearEndPercent, l.Refused || percent >= reachedEndPercent),
 		What:  fmt.Sprintf("%s of %s %s", text(l.Used), text(l.Max), l.Of),
 		Do:    l.Do,
 	}
 }
 
-// Space is the room on the disk of a data directory.
+// Space is the disk space of the file system that holds a data directory.
 type Space struct {
-	Free, Total int64 // bytes; a Total of 0 is unknown
-	// Refused says that a write has just been refused for want of space, whatever the figures are: a
-	// quota shows in none.
+	Free, Total int64 // bytes; Total is 0 if unknown
+	// Refused is set if a write has just failed for lack of space. An exhausted disk quota causes this
+	// without showing in Free.
 	Refused bool
 }
 
-// A disk is nearly full when a tenth of it is left, and not more than so much: of a large one, a
-// tenth lasts for long. It is full when the next write may not fit. A condition that holds ends
-// when a quarter more is free, and four times as much.
+// A disk is nearly full when less than a tenth of it is free. nearFreeBytesMax caps that threshold,
+// because a tenth of a large disk lasts a long time. A disk is full below fullFreeBytes, where the
+// next write may not fit. "Nearly full" clears at 1.25 times its threshold, and "full" at 4 times.
 const (
-	nearFreeShare    = 10
+	nearFreeDivisor  = 10
 	nearFreeBytesMax = 10 << 30
 	fullFreeBytes    = 2 << 20
 )
 
-// Reading judges the figures.
+// Reading compares the usage with the thresholds.
 func (s Space) Reading() Reading {
 	known := s.Total > 0
-	near := min(s.Total/nearFreeShare, nearFreeBytesMax)
+	near := min(s.Total/nearFreeDivisor, nearFreeBytesMax)
 	full := s.Refused || known && s.Free < fullFreeBytes
 	r := Reading{
 		Name:  "disk_space",
@@ -114,13 +116,13 @@ func (s Space) Reading() Reading {
 		Held:  levelOf(known && s.Free < near+near/4, full || known && s.Free < 4*fullFreeBytes),
 		What: fmt.Sprintf("the disk is nearly full: %s of %s are free",
 			bytesText(s.Free), bytesText(s.Total)),
-		Do: "make room on the disk of the data directory, or shorten the retention of topics; " +
-			"a full disk refuses records until there is room, and loses none",
+		Do: "free space on the disk of the data directory, or shorten topic retention; a full disk " +
+			"rejects writes until space is available, but loses no records",
 	}
 	switch {
 	case s.Refused && s.Free >= fullFreeBytes:
-		r.What = fmt.Sprintf("records were refused just now for want of disk space, though %s of %s "+
-			"are free now; a quota may be used up", bytesText(s.Free), bytesText(s.Total))
+		r.What = fmt.Sprintf("records were just rejected for lack of disk space, although %s of %s are "+
+			"free; a disk quota may be exhausted", bytesText(s.Free), bytesText(s.Total))
 	case full:
 		r.What = fmt.Sprintf("the disk is full and records are refused: %s of %s are free",
 			bytesText(s.Free), bytesText(s.Total))
@@ -139,7 +141,7 @@ func levelOf(near, reached bool) Level {
 	}
 }
 
-// bytesText shows a size to a person, with three digits or so.
+// bytesText formats a size in binary units, with about three digits.
 func bytesText(n int64) string {
 	const units = "KMGTPE"
 	if n < 1<<10 {

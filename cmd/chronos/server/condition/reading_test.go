@@ -33,7 +33,7 @@ func TestSpace(t *testing.T) {
 
 func TestLimit(t *testing.T) {
 	for _, c := range []struct {
-		used, most  int64
+		used, limit int64
 		level, held Level
 	}{
 		{0, 100, Fine, Fine},
@@ -45,8 +45,8 @@ func TestLimit(t *testing.T) {
 		{300, 100, Failing, Failing},
 		{300, 0, Fine, Fine}, // no limit
 	} {
-		if r := (Limit{Used: c.used, Max: c.most}).Reading(); r.Level != c.level || r.Held != c.held {
-			t.Errorf("%d of %d: %v, held at %v; want %v and %v", c.used, c.most, r.Level, r.Held, c.level, c.held)
+		if r := (Limit{Used: c.used, Max: c.limit}).Reading(); r.Level != c.level || r.Held != c.held {
+			t.Errorf("%d of %d: %v, held at %v; want %v and %v", c.used, c.limit, r.Level, r.Held, c.level, c.held)
 		}
 	}
 	r := Limit{Used: 5 * gib / 2, Max: 3 * gib, Bytes: true, Of: "of memory are in use"}.Reading()
@@ -79,6 +79,6 @@ func TestLevelsHaveNames(t *testing.T) {
 	}
 	var level Level
 	if err := json.Unmarshal([]byte(`"bad"`), &level); err == nil {
-		t.Error("an unknown name is a level")
+		t.Error("an unknown level name was accepted")
 	}
 }
