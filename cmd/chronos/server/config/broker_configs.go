@@ -9,15 +9,15 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// BrokerConfigs tells Kafka tools, which read them with DescribeConfigs, how this server was
-// started: under Kafka's names where there are such, under chronos names for the rest.
+// BrokerConfigs returns the server's settings for DescribeConfigs. A setting uses Kafka's name if
+// there is one, and otherwise a name that starts with "chronos.".
 func (c *Config) BrokerConfigs() []api.BrokerConfig {
 	d := Default()
 	return slices.Concat(c.topicBrokerConfigs(), c.Groups.brokerConfigs(), c.Consumer.brokerConfigs(),
 		c.Share.brokerConfigs(), []api.BrokerConfig{
 			{
 				Name: "listeners", Type: metadata.ConfigString, Value: "PLAINTEXT://" + c.KafkaAddr,
-				Set: c.KafkaAddr != d.KafkaAddr, Doc: "Where clients connect (--kafka-addr).",
+				Set: c.KafkaAddr != d.KafkaAddr, Doc: "The listen address for Kafka clients (--kafka-addr).",
 			},
 			{
 				Name: "log.dirs", Type: metadata.ConfigString, Value: c.DataDir, Set: c.DataDir != d.DataDir,
@@ -32,46 +32,47 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 				Name: "log.retention.check.interval.ms", Type: metadata.ConfigLong,
 				Value: strconv.FormatInt(c.RetentionCheck.Milliseconds(), 10),
 				Set:   c.RetentionCheck != d.RetentionCheck,
-				Doc:   "The time between looks for segments to delete (--retention-check-interval).",
+				Doc:   "The interval between checks for segments to delete (--retention-check-interval).",
 			},
 			{
 				Name: "log.cleaner.backoff.ms", Type: metadata.ConfigLong,
 				Value: strconv.FormatInt(c.CompactionCheck.Milliseconds(), 10),
 				Set:   c.CompactionCheck != d.CompactionCheck,
-				Doc:   "The time between looks for topics to compact (--compaction-check-interval).",
+				Doc:   "The interval between checks for logs to compact (--compaction-check-interval).",
 			},
 			{
 				Name: "log.cleaner.dedupe.buffer.size", Type: metadata.ConfigLong,
 				Value: strconv.FormatInt(c.CompactionMemory, 10),
 				Set:   c.CompactionMemory != d.CompactionMemory,
-				Doc:   "Memory for the keys of a compaction (--compaction-memory).",
+				Doc:   "Memory for the key map of log compaction (--compaction-memory).",
 			},
 			{
 				Name: "log.cleaner.io.max.bytes.per.second", Type: metadata.ConfigDouble,
 				Value: bytesPerSecond(c.CompactionRate), Set: c.CompactionRate != d.CompactionRate,
-				Doc: "Bound on what compactions read and write (--compaction-bytes-per-second).",
+				Doc: "The rate to which compaction I/O is throttled (--compaction-bytes-per-second).",
 			},
 			{
 				Name: "socket.request.max.bytes", Type: metadata.ConfigInt,
 				Value: strconv.FormatInt(c.MaxRequestBytes, 10),
 				Set:   c.MaxRequestBytes != d.MaxRequestBytes,
-				Doc:   "The largest produce request (--max-request-bytes).",
+				Doc:   "The maximum size of a produce request (--max-request-bytes).",
 			},
 			{
 				Name: "max.connections", Type: metadata.ConfigInt,
 				Value: strconv.FormatInt(c.MaxConnections, 10), Set: c.MaxConnections != d.MaxConnections,
-				Doc: "Open connections; the one idle for longest goes for a new one (--max-connections).",
+				Doc: "The maximum number of connections; at the limit, a new connection evicts the " +
+					"longest-idle one (--max-connections).",
 			},
 			{
 				Name: "max.connections.per.ip", Type: metadata.ConfigInt,
 				Value: strconv.FormatInt(perAddress(c.MaxPerAddress), 10),
 				Set:   c.MaxPerAddress != d.MaxPerAddress,
-				Doc:   "Open connections from one other machine (--max-connections-per-ip).",
+				Doc:   "The maximum number of connections per remote IP address (--max-connections-per-ip).",
 			},
 			{
 				Name: "num.partitions", Type: metadata.ConfigInt,
 				Value: strconv.FormatInt(c.NumPartitions, 10), Set: c.NumPartitions != d.NumPartitions,
-				Doc: "Partitions of a topic created without a number (--num-partitions).",
+				Doc: "The default number of partitions of a new topic (--num-partitions).",
 			},
 			{
 				Name: "chronos.fsync.mode", Type: metadata.ConfigString, Value: c.FsyncMode,
@@ -82,34 +83,34 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 				Name: "chronos.fsync.interval.ms", Type: metadata.ConfigLong,
 				Value: strconv.FormatInt(c.FsyncInterval.Milliseconds(), 10),
 				Set:   c.FsyncInterval != d.FsyncInterval,
-				Doc:   "The time between fsyncs in the mode periodic (--fsync-interval).",
+				Doc:   "The interval between fsyncs in periodic mode (--fsync-interval).",
 			},
 			{
 				Name: "chronos.tick.ms", Type: metadata.ConfigInt, Value: strconv.FormatInt(c.TickMs, 10),
 				Set: c.TickMs != d.TickMs,
-				Doc: "The resolution of deliveries (--tick-ms).",
+				Doc: "The timer resolution of scheduled deliveries (--tick-ms).",
 			},
 			{
 				Name: "chronos.wheel.size", Type: metadata.ConfigInt,
 				Value: strconv.FormatInt(c.WheelSize, 10), Set: c.WheelSize != d.WheelSize,
-				Doc: "Slots of the timing wheel (--wheel-size).",
+				Doc: "The number of slots in the timing wheel (--wheel-size).",
 			},
 			{
 				Name: "chronos.max.clock.jump.ms", Type: metadata.ConfigLong,
 				Value: strconv.FormatInt(c.MaxClockJump.Milliseconds(), 10),
 				Set:   c.MaxClockJump != d.MaxClockJump,
-				Doc:   "The jump ahead of the clock that pauses deliveries (--max-clock-jump).",
+				Doc:   "The forward clock jump above which deliveries pause (--max-clock-jump).",
 			},
 			{
 				Name: "chronos.max.downtime.ms", Type: metadata.ConfigLong,
 				Value: strconv.FormatInt(c.MaxDowntime.Milliseconds(), 10),
 				Set:   c.MaxDowntime != d.MaxDowntime,
-				Doc:   "The time since the newest record that a start believes (--max-downtime).",
+				Doc:   "The apparent downtime above which deliveries pause after a reboot (--max-downtime).",
 			},
 			{
 				Name: metadata.ConfigDedupTTL, Type: metadata.ConfigLong,
 				Value: strconv.FormatInt(c.DedupTTL.Milliseconds(), 10), Set: c.DedupTTL != d.DedupTTL,
-				Doc: "How long message ids are remembered (--dedup-ttl).",
+				Doc: "How long message IDs are kept for deduplication (--dedup-ttl).",
 			},
 			{
 				Name: "chronos.journal.bytes", Type: metadata.ConfigLong,
@@ -119,7 +120,7 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 		})
 }
 
-// bytesPerSecond writes a bound as Kafka does: a decimal number, the largest one for no bound.
+// bytesPerSecond formats a rate limit as Kafka does: as a double, whose maximum means unlimited.
 func bytesPerSecond(n int64) string {
 	if n == 0 {
 		return metadata.FormatDouble(math.MaxFloat64) // java.lang.Double.MAX_VALUE
@@ -127,7 +128,8 @@ func bytesPerSecond(n int64) string {
 	return metadata.FormatDouble(float64(n))
 }
 
-// perAddress is a limit as Kafka says it, which has a large number for none.
+// perAddress converts a connection limit to Kafka's convention, in which math.MaxInt32 means
+// unlimited.
 func perAddress(limit int64) int64 {
 	if limit == 0 {
 		return math.MaxInt32

@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-// TestBytesPerSecondAsJavaWritesIt: from the Javadoc of Double.toString.
+// TestBytesPerSecondAsJavaWritesIt checks the format that the Javadoc of Double.toString specifies.
 func TestBytesPerSecondAsJavaWritesIt(t *testing.T) {
 	for n, want := range map[int64]string{
 		0: "1.7976931348623157E308", 1: "1.0", 3 << 20: "3145728.0", 9_999_999: "9999999.0",

@@ -18,19 +18,19 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
-// Cluster is what makes a server a broker. Without PeerAddr it is a single node.
+// Cluster holds the settings of a broker. If PeerAddr is empty, the server is a single node.
 type Cluster struct {
 	PeerAddr, AdvertisedPeerAddr string
-	Peers, Join                  string // lists
+	Peers, Join                  string // unparsed lists; see PeerList and JoinList
 	Rack                         string
 	Weight                       int64
-	Cert, Key, CA                string // files
+	Cert, Key, CA                string // paths of PEM files
 	AllowPlaintext, AcceptLoss   bool
 }
 
 const weightDefault = 100
 
-// IsOn says whether the server is a broker of a cluster.
+// IsEnabled reports whether the server is a broker of a cluster.
 func (c *Cluster) IsOn() bool { return c.PeerAddr != "" }
 
 func (c *Cluster) register(f *pflag.FlagSet) {
@@ -38,47 +38,51 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 		return flagvalue.Optional(flagvalue.Text(target, kind))
 	}
 	f.Var(flagvalue.Optional(flagvalue.Address(&c.PeerAddr)), "peer-addr",
-		"where to listen for other brokers; makes this server a broker of a cluster, for good")
+		"listen address for other brokers; permanently makes this server a broker of a cluster")
 	f.Var(text(&c.Peers, "list"), "peers",
-		"the brokers that begin a cluster together, as 1@host:9093,2@host:9093,3@host:9093")
-	f.Var(text(&c.Join, "list"), "join", "peer addresses of brokers whose cluster this one joins")
+		"brokers that bootstrap a cluster together, as 1@host:9093,2@host:9093,3@host:9093")
+	f.Var(text(&c.Join, "list"), "join", "peer addresses of brokers in an existing cluster to join")
 	f.Var(flagvalue.Advertised(&c.AdvertisedPeerAddr), "advertised-peer-addr",
-		"address that other brokers are told (default: this one's in --peers, or --peer-addr)")
+		"address advertised to other brokers (default: its entry in --peers, or --peer-addr)")
 	f.Var(text(&c.Rack, "name"), "rack",
-		"rack or zone: copies go to different ones, and consumers with this client.rack read here")
+		"rack or zone of this broker; replicas are spread across racks, and consumers with the\nsame "+
+			"client.rack fetch from this broker")
 	f.Var(flagvalue.Integer(&c.Weight, 1, cluster.WeightMax), "weight",
-		"this broker's share of new partitions, beside the others'")
+		"relative weight of this broker in the placement of new partitions")
 	f.Var(text(&c.Cert, "file"), "peer-cert", "this broker's certificate for mutual TLS, in PEM")
-	f.Var(text(&c.Key, "file"), "peer-key", "its private key")
-	f.Var(text(&c.CA, "file"), "peer-ca", "certificate of the authority that signs those of brokers")
+	f.Var(text(&c.Key, "file"), "peer-key", "private key for --peer-cert, in PEM")
+	f.Var(text(&c.CA, "file"), "peer-ca",
+		"CA certificate that signs the brokers' certificates, in PEM")
 	f.Var(flagvalue.Boolean(&c.AllowPlaintext), "peer-allow-plaintext",
-		"talk to brokers on other machines without TLS: whoever reaches --peer-addr can be one")
+		"connect to brokers on other machines without TLS; anyone who can reach --peer-addr\ncan then "+
+			"act as a broker")
 	f.Lookup("peer-allow-plaintext").NoOptDefVal = "true"
 	f.Var(flagvalue.Boolean(&c.AcceptLoss), "accept-loss",
-		"let an empty data directory take this broker's place, though partitions are lost with the old"+
-			" one")
+		"allow an empty data directory to replace this broker's previous one, even if\npartitions are "+
+			"lost")
 	f.Lookup("accept-loss").NoOptDefVal = "true"
 }
 
-// items splits a list as people write one.
-func items(list string) []string {
+// splitList splits a list at commas, semicolons and white space.
+func splitList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool {
 		return r == ',' || r == ';' || unicode.IsSpace(r)
 	})
 }
 
-// JoinList returns the addresses of --join. One that is copied from --peers may have its id.
+// JoinList returns the addresses in --join. It drops an "id@" prefix, so that entries can be copied
+// from --peers.
 func (c *Cluster) JoinList() (addrs []string) {
-	for _, item := range items(c.Join) {
+	for _, item := range splitList(c.Join) {
 		addrs = append(addrs, item[strings.Index(item, "@")+1:])
 	}
 	return addrs
 }
 
-// PeerList returns the addresses of --peers, by node id.
+// PeerList returns the addresses in --peers, by node ID.
 func (c *Cluster) PeerList() (map[int32]string, error) {
 	peers, taken := map[int32]string{}, map[string]bool{}
-	for _, item := range items(c.Peers) {
+	for _, item := range splitList(c.Peers) {
 		text, addr, _ := strings.Cut(strings.Replace(item, "=", "@", 1), "@")
 		id, err := strconv.ParseUint(text, 10, 31)
 		if err != nil || addr == "" {
@@ -88,18 +92,18 @@ func (c *Cluster) PeerList() (map[int32]string, error) {
 			return nil, err
 		}
 		if peers[int32(id)] != "" || taken[addr] {
-			return nil, usage.Errorf("--peers has the id or the address of %q twice", item)
+			return nil, usage.Errorf("--peers lists the ID or the address of %q twice", item)
 		}
 		peers[int32(id)], taken[addr] = addr, true
 	}
 	if len(peers) > cluster.BrokersMax {
-		return nil, usage.Errorf("--peers has %d brokers; %d are the most", len(peers),
+		return nil, usage.Errorf("--peers has %d brokers; the maximum is %d", len(peers),
 			cluster.BrokersMax)
 	}
 	return peers, nil
 }
 
-// checkReachable refuses an address that nobody could connect to.
+// checkReachable rejects an address that cannot be dialed, such as a wildcard address.
 func checkReachable(flag, addr string) error {
 	if err := flagvalue.Advertised(new(string)).Set(addr); err != nil {
 		return usage.Errorf("%s has %q: %v", flag, addr, err)
@@ -107,19 +111,19 @@ func checkReachable(flag, addr string) error {
 	return nil
 }
 
-// AdvertisedPeerAddr returns where other brokers reach this one.
+// AdvertisedPeerAddr returns the address at which other brokers reach this broker.
 func (c *Config) AdvertisedPeerAddr() string {
-	peers, _ := c.Cluster.PeerList() // Check has refused a wrong one.
+	peers, _ := c.Cluster.PeerList() // Check has validated the list.
 	return cmp.Or(c.Cluster.AdvertisedPeerAddr, peers[int32(c.NodeID)], c.Cluster.PeerAddr)
 }
 
-// checkCluster refuses flags of a cluster that do not go together.
+// checkCluster rejects inconsistent cluster flags.
 func (c *Config) checkCluster() error {
 	k := &c.Cluster
 	if !k.IsOn() {
 		if k.Peers+k.Join+k.AdvertisedPeerAddr+k.Cert+k.Key+k.CA != "" {
-			return usage.Errorf("flags for a cluster are given, and --peer-addr is not; say where this" +
-				" broker listens for the others")
+			return usage.Errorf("cluster flags require --peer-addr; set it to the address on which this " +
+				"broker listens for other brokers")
 		}
 		return nil
 	}
@@ -132,14 +136,16 @@ func (c *Config) checkCluster() error {
 	case err != nil:
 		return err
 	case c.FsyncMode == "periodic":
-		return usage.Errorf("--fsync-mode periodic could lose what a cluster has acknowledged; use batch")
+		return usage.Errorf(
+			"--fsync-mode periodic could lose writes that a cluster has acknowledged; use batch")
 	case len(peers) > 0 && k.Join != "":
-		return usage.Errorf("--peers begins a cluster and --join enters one; give one of them")
+		return usage.Errorf(
+			"--peers bootstraps a new cluster and --join joins an existing one; give only one of them")
 	case len(peers) > 0 && peers[int32(c.NodeID)] == "":
-		return usage.Errorf("--peers does not have this broker, whose --node-id is %d", c.NodeID)
+		return usage.Errorf("--peers does not list this broker, whose --node-id is %d", c.NodeID)
 	case clientPort == "0" && c.AdvertisedAddr == "":
-		return usage.Errorf("--kafka-addr needs a fixed port in a cluster: other brokers tell it to" +
-			" clients")
+		return usage.Errorf(
+			"--kafka-addr needs a fixed port in a cluster, because other brokers advertise it to clients")
 	case (k.Cert == "") != (k.Key == "") || (k.Cert == "") != (k.CA == ""):
 		return usage.Errorf("--peer-cert, --peer-key and --peer-ca go together; give all three")
 	case checkReachable("", c.AdvertisedPeerAddr()) != nil:
@@ -149,8 +155,8 @@ func (c *Config) checkCluster() error {
 	return c.checkPlaintext()
 }
 
-// checkPlaintext refuses what the network would: other machines, without TLS or leave to do
-// without.
+// checkPlaintext rejects a non-loopback peer IP address unless TLS is configured or plaintext is
+// allowed. The peer network would reject such connections later.
 func (c *Config) checkPlaintext() error {
 	host, _, _ := net.SplitHostPort(c.AdvertisedPeerAddr())
 	if ip := net.ParseIP(host); ip == nil || ip.IsLoopback() || c.Cluster.Cert != "" ||
@@ -161,7 +167,7 @@ func (c *Config) checkPlaintext() error {
 		" --peer-ca, or, in a network that you trust, --peer-allow-plaintext")
 }
 
-// LoadTLS reads the certificates; nil if none are given.
+// LoadTLS loads the peer certificates. It returns nil if TLS is not configured.
 func (c *Cluster) LoadTLS(now time.Time) (*peer.Certificates, error) {
 	if c.Cert == "" {
 		return nil, nil //nolint:nilnil // No certificates are no error.

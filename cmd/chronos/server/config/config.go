@@ -16,41 +16,41 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Config is everything that can be chosen about a server. Each field is one flag, one CHRONOS_
-// environment variable and one key of the configuration file, all of the same name; Register
-// is the one place that ties them together.
+// Config holds all settings of a server. Each setting has a flag, a CHRONOS_ environment variable
+// and a key in the configuration file, all with the same name. Register binds the fields to those
+// names.
 type Config struct {
 	NodeID           int64
 	DataDir          string
 	KafkaAddr        string // host:port to listen on for Kafka clients
 	HTTPAddr         string // host:port to listen on for /health, /metrics and the HTTP API
-	HTTPRemoteWrites bool   // whether the HTTP API takes orders from other machines
-	HTTPConnections  int64  // most open connections of the HTTP side
-	AdvertisedAddr   string // host:port told to clients; empty: follows from KafkaAddr
+	HTTPRemoteWrites bool   // the HTTP API accepts writes from other machines
+	HTTPConnections  int64  // maximum number of open HTTP connections
+	AdvertisedAddr   string // host:port for clients; derived from KafkaAddr if empty
 	AutoCreateTopics bool
-	NumPartitions    int64  // of a topic that is created without saying how many
-	MaxPartitions    int64  // of all topics together
-	TopicDefaults    string // name=value pairs of configs that topics have which do not set them
-	SegmentBytes     int64  // size at which a log file is closed and the next one begun
+	NumPartitions    int64  // default partition count of a new topic
+	MaxPartitions    int64  // limit on the partitions of all topics together
+	TopicDefaults    string // default topic configs, as name=value pairs
+	SegmentBytes     int64  // size at which a log segment is rolled
 	JournalBytes     int64  // size of the commit journal
 	FsyncMode        string
-	FsyncInterval    time.Duration // between fsyncs in the mode periodic
+	FsyncInterval    time.Duration // time between fsyncs in periodic mode
 	TickMs           int64         // resolution of the timing wheel
 	WheelSize        int64         // slots of the timing wheel
-	MaxClockJump     time.Duration // of the time of day ahead of the time that passes; 0: any
-	MaxDowntime      time.Duration // between the newest recorded time and a start; 0: any
-	RetentionCheck   time.Duration // pause between looks for expired segments
-	CompactionCheck  time.Duration // pause between looks for what is to be compacted
-	CompactionMemory int64         // for the keys of a compaction
-	CompactionRate   int64         // bytes a second; 0 is no limit
-	ScrubInterval    time.Duration // between the starts of two scrubs; 0 is none
-	ScrubRate        int64         // bytes a second
-	DedupTTL         time.Duration // how long message ids count, unless a topic says otherwise
-	MaxRequestBytes  int64         // of Produce; every other request is bounded by 1 MiB
+	MaxClockJump     time.Duration // largest trusted forward clock jump; 0 is unlimited
+	MaxDowntime      time.Duration // longest trusted downtime at startup; 0 is unlimited
+	RetentionCheck   time.Duration // interval between checks for expired segments
+	CompactionCheck  time.Duration // interval between checks for logs to compact
+	CompactionMemory int64         // bytes for the key map of a compaction
+	CompactionRate   int64         // bytes per second; 0 is unlimited
+	ScrubInterval    time.Duration // time between the starts of scrubs; 0 disables them
+	ScrubRate        int64         // bytes per second
+	DedupTTL         time.Duration // default retention of message IDs
+	MaxRequestBytes  int64         // limit for Produce; other requests are limited to 1 MiB
 	Groups           Groups
 	Cluster          Cluster
-	MaxConnections   int64 // of Kafka clients; the one idle longest goes for a new one
-	MaxPerAddress    int64 // of them from one other machine; 0: any number
+	MaxConnections   int64 // limit on Kafka connections; the longest-idle one is evicted
+	MaxPerAddress    int64 // limit on Kafka connections per remote IP; 0 is unlimited
 	Consumer         Consumer
 	Share            Share
 	LogLevel         string
@@ -58,7 +58,7 @@ type Config struct {
 	ConfigFile       string
 }
 
-// The bounds of the flags. Each is where a value stops making sense, not a measured optimum.
+// Valid ranges of the flags. These are sanity limits, not measured optima.
 const (
 	partitionsMax    = metadata.MaxPartitionsPerTopic
 	httpConnsMax     = 1 << 16
@@ -89,8 +89,8 @@ const (
 	requestBytesMin  = 1 << 20
 )
 
-// Default is what runs when nothing is chosen: a server that only this machine can reach,
-// because there is no authentication yet.
+// Default returns the default settings. The server listens only on loopback addresses, because
+// there is no authentication yet.
 func Default() Config {
 	return Config{
 		NodeID:           1,
@@ -126,7 +126,7 @@ func Default() Config {
 	}
 }
 
-// Check refuses settings that do not go together.
+// Check rejects inconsistent settings.
 func (c *Config) Check() error {
 	limits := c.Consumer.Limits()
 	if err := limits.Validate(); err != nil {
@@ -139,73 +139,74 @@ func (c *Config) Check() error {
 	return c.checkCluster()
 }
 
-// Register adds a flag for each field of c, whose current value is the default. The order is
-// that of --help: what most people change comes first.
+// Register adds a flag for each field of c, with the field's current value as the default. --help
+// lists the flags in this order, so the most commonly used come first.
 func (c *Config) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	f.Var(flagvalue.Directory(&c.DataDir), "data-dir",
-		"directory that holds the logs; made when missing")
-	f.Var(flagvalue.Address(&c.KafkaAddr), "kafka-addr", "where to listen for Kafka clients")
-	f.Var(flagvalue.Address(&c.HTTPAddr), "http-addr", "where to listen for /health, /metrics and /v1")
+		"directory that holds the logs; created if missing")
+	f.Var(flagvalue.Address(&c.KafkaAddr), "kafka-addr", "listen address for Kafka clients")
+	f.Var(flagvalue.Address(&c.HTTPAddr), "http-addr", "listen address for /health, /metrics and /v1")
 	f.Var(flagvalue.Boolean(&c.HTTPRemoteWrites), "http-allow-remote-writes",
-		"let other machines cancel, move, pause and accept the clock over HTTP, not only this one;\n"+
-			"a reverse proxy here that adds no X-Forwarded-For may let them anyway: see docs/security.md")
+		"accept HTTP writes (such as cancel, move, pause and clock accept) from other machines;\na "+
+			"local reverse proxy that adds no X-Forwarded-For may allow them anyway: see docs/security.md")
 	f.Lookup("http-allow-remote-writes").NoOptDefVal = "true"
 	f.Var(flagvalue.Integer(&c.HTTPConnections, httpserver.ConnectionsMin, httpConnsMax),
 		"http-max-connections",
-		"most open HTTP connections; one more closes the one that was idle longest")
+		"maximum open HTTP connections; at the limit, the longest-idle connection is closed")
 	f.Var(flagvalue.Advertised(&c.AdvertisedAddr), "advertised-addr",
-		"address that clients are told to connect to (default: follows from --kafka-addr)")
-	f.Var(flagvalue.Integer(&c.NodeID, 0, math.MaxInt32), "node-id", "broker id of this server")
+		"address advertised to Kafka clients (default: derived from --kafka-addr)")
+	f.Var(flagvalue.Integer(&c.NodeID, 0, math.MaxInt32), "node-id", "broker ID of this server")
 	f.Var(flagvalue.Boolean(&c.AutoCreateTopics), "auto-create-topics",
-		"create a topic when a client first names it")
+		"create a missing topic when a client first requests it")
 	f.Lookup("auto-create-topics").NoOptDefVal = "true"
 	f.Var(flagvalue.Integer(&c.NumPartitions, 1, partitionsMax), "num-partitions",
-		"partitions of a topic created without a number")
+		"default number of partitions of a new topic")
 	f.Var(flagvalue.Integer(&c.MaxPartitions, 1, allPartitionsMax), "max-partitions",
-		"partitions of all topics together; a topic beyond it is refused with POLICY_VIOLATION")
+		"maximum partitions across all topics; creating more fails with POLICY_VIOLATION")
 	f.Var(configPairs(&c.TopicDefaults), "topic-defaults",
-		"configs of topics that do not set them, such as 'log.retention.hours=24 cleanup.policy=compact'")
+		"default topic configs, such as 'log.retention.hours=24 cleanup.policy=compact'")
 	f.Var(flagvalue.OneOf(&c.FsyncMode, "batch", "every_event", "periodic"), "fsync-mode",
-		"batch: one fsync covers many acks; every_event: one for each request;\n"+
-			"periodic: ack after the write, so a power cut can lose the last interval")
+		"batch: one fsync covers many acks; every_event: one fsync per request;\nperiodic: ack before "+
+			"fsync, so a power failure can lose the last --fsync-interval")
 	f.Var(flagvalue.Duration(&c.FsyncInterval, fsyncIntervalMin, fsyncIntervalMax), "fsync-interval",
 		"time between fsyncs in --fsync-mode periodic")
 	f.Var(flagvalue.Size(&c.SegmentBytes, segmentBytesMin, segmentBytesMax), "segment-size",
-		"size at which a log segment is closed; a topic's segment.bytes goes first")
+		"size at which a log segment is rolled; a topic's segment.bytes overrides it")
 	f.Var(flagvalue.Size(&c.JournalBytes, journalBytesMin, journalBytesMax), "journal-size",
-		"disk space for the commit journal, which makes many partitions durable at once;\n"+
-			"none in --fsync-mode periodic")
+		"disk space for the commit journal, which makes many partitions durable at once;\nnot used "+
+			"with --fsync-mode periodic")
 	f.Var(flagvalue.Duration(&c.RetentionCheck, retentionMin, retentionMax),
-		"retention-check-interval", "time between looks for segments to delete")
+		"retention-check-interval", "interval between checks for segments to delete")
 	f.Var(flagvalue.Duration(&c.CompactionCheck, compactionMin, compactionMax),
 		"compaction-check-interval",
-		"time between looks for topics to compact, and for settled records to free the disk of")
+		"interval between checks for logs to compact and for finished scheduled records to\nremove "+
+			"from disk")
 	f.Var(flagvalue.Size(&c.CompactionMemory, compactionMapMin, compactionMapMax), "compaction-memory",
-		"memory for the keys of a compaction; more keys take more passes")
+		"memory for the key map of log compaction; keys that do not fit need more passes")
 	f.Var(flagvalue.Size(&c.CompactionRate, 0, compactionRate), "compaction-bytes-per-second",
-		"bound on what compactions read and write; 0 is none")
+		"rate to which compaction reads and writes are throttled; 0 is unlimited")
 	f.Var(flagvalue.Size(&c.MaxRequestBytes, requestBytesMin, defaults.RequestBytesMax),
-		"max-request-bytes", "largest produce request; other requests are bounded by 1MiB")
+		"max-request-bytes", "maximum size of a produce request; other requests are limited to 1MiB")
 	f.Var(flagvalue.Integer(&c.MaxConnections, 1, connectionsMax), "max-connections",
-		"open connections of Kafka clients, at most half of the process' file handles;\n"+
-			"for one more, the one that has been idle for longest is closed")
+		"maximum open Kafka connections, capped at half of the file descriptor limit;\nat the limit, "+
+			"the longest-idle connection is closed")
 	f.Var(flagvalue.Integer(&c.MaxPerAddress, 0, connectionsMax), "max-connections-per-ip",
-		"the same for each other machine, at which one more is refused; 0 is no limit")
+		"maximum open Kafka connections per remote IP address; more are refused; 0 is unlimited")
 	f.Var(flagvalue.Integer(&c.TickMs, 1, tickMsMax), "tick-ms",
-		"resolution of deliveries in milliseconds")
+		"timer resolution of scheduled deliveries in milliseconds")
 	f.Var(flagvalue.Integer(&c.WheelSize, wheelSlotsMin, wheelSlotsMax), "wheel-size",
 		"slots of the timing wheel; records due later than tick-ms * wheel-size wait on disk")
 	f.Var(flagvalue.Duration(&c.MaxClockJump, 0, clockJumpMax), "max-clock-jump",
-		"a longer jump ahead of the time of day pauses deliveries until it agrees with the time\n"+
-			"that has passed, a machine's suspension counted; 0 trusts it always")
+		"pause deliveries if the system clock jumps ahead of the elapsed time (including suspend)\nby "+
+			"more than this, until the clock is corrected or accepted; 0 disables the check")
 	f.Var(flagvalue.Duration(&c.MaxDowntime, 0, downtimeMax), "max-downtime",
-		"if more time seems to have passed since the newest recorded time when the machine was\n"+
-			"started anew, deliveries wait until the clock is set right or accepted; 0 is any")
+		"pause deliveries if, after a reboot, the clock is more than this past the newest\nrecorded "+
+			"time, until the clock is corrected or accepted; 0 is unlimited")
 	f.Var(flagvalue.Duration(&c.DedupTTL, time.Second, dedupTTLMax), "dedup-ttl",
-		"how long message ids are remembered; a topic's chronos.dedup.ttl.ms goes first")
+		"how long message IDs are kept for deduplication; a topic's chronos.dedup.ttl.ms overrides it")
 	c.registerScrub(f)
-	c.registerParts(f)
+	c.registerComponents(f)
 	f.Var(flagvalue.Optional(flagvalue.Text(&c.ConfigFile, "file")), "config",
 		"YAML file whose keys are the names of these flags")
 }
@@ -214,10 +215,10 @@ func (c *Config) registerScrub(f *pflag.FlagSet) {
 	f.Var(flagvalue.Duration(&c.ScrubInterval, 0, scrubIntervalMax), "scrub-interval",
 		"how often all logs are read in the background to find corruption; 0 turns the scrub off")
 	f.Var(flagvalue.Size(&c.ScrubRate, scrubRateMin, scrubRateMax), "scrub-bytes-per-second",
-		"limit on what the scrub reads")
+		"rate to which the background scrub's reads are throttled")
 }
 
-func (c *Config) registerParts(f *pflag.FlagSet) {
+func (c *Config) registerComponents(f *pflag.FlagSet) {
 	c.Cluster.register(f)
 	c.Groups.register(f)
 	c.Consumer.register(f)
@@ -225,10 +226,10 @@ func (c *Config) registerParts(f *pflag.FlagSet) {
 	registerLogFlags(f, c)
 }
 
-// registerLogFlags adds those of the server's own log.
+// registerLogFlags adds the flags that control logging.
 func registerLogFlags(f *pflag.FlagSet, c *Config) {
 	f.Var(flagvalue.OneOf(&c.LogLevel, "debug", "info", "warn", "error"), "log-level",
-		"least severe log line to print")
+		"minimum severity of log messages")
 	f.Var(flagvalue.OneOf(&c.LogFormat, "auto", "console", "json"), "log-format",
-		"auto: console on a terminal, JSON elsewhere")
+		"format of log messages; auto selects console on a terminal and JSON otherwise")
 }

@@ -21,17 +21,17 @@ const (
 	groupSizeMax = 100_000
 )
 
-// Consumer are the settings of consumer groups, whose partitions the server assigns. Flags
-// are named as Kafka's broker configs: --group-consumer-max-size is group.consumer.max.size.
+// Consumer holds the settings of consumer groups with server-side assignment (KIP-848). The flags
+// are named after Kafka's broker configs: --group-consumer-max-size is group.consumer.max.size.
 type Consumer struct {
 	SessionTimeout       time.Duration
-	SessionTimeoutMin    time.Duration // the bounds of what is configured for single groups
+	SessionTimeoutMin    time.Duration // the Min and Max fields limit per-group overrides
 	SessionTimeoutMax    time.Duration
 	HeartbeatInterval    time.Duration
 	HeartbeatIntervalMin time.Duration
 	HeartbeatIntervalMax time.Duration
 	MaxSize              int64
-	Assignors            string // by comma
+	Assignors            string // comma-separated
 	MigrationPolicy      string
 }
 
@@ -52,56 +52,56 @@ func defaultConsumer() Consumer {
 
 func milliseconds(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// consumerTime is one of the settings that are times.
-type consumerTime struct {
+// durationFlag describes a duration setting of Consumer.
+type durationFlag struct {
 	flag  string
 	value *time.Duration
 	doc   string
 }
 
-func (c *Consumer) times() []consumerTime {
-	return []consumerTime{
+func (c *Consumer) durationFlags() []durationFlag {
+	return []durationFlag{
 		{
 			"group-consumer-session-timeout", &c.SessionTimeout,
-			"how long a member of a consumer group may be silent",
+			"default session timeout of consumer group members",
 		},
 		{
 			"group-consumer-min-session-timeout", &c.SessionTimeoutMin,
-			"the least that consumer.session.timeout.ms of a group may be",
+			"minimum allowed consumer.session.timeout.ms of a group",
 		},
 		{
 			"group-consumer-max-session-timeout", &c.SessionTimeoutMax,
-			"the most that consumer.session.timeout.ms of a group may be",
+			"maximum allowed consumer.session.timeout.ms of a group",
 		},
 		{
 			"group-consumer-heartbeat-interval", &c.HeartbeatInterval,
-			"how often the members of consumer groups send heartbeats",
+			"default heartbeat interval of consumer group members",
 		},
 		{
 			"group-consumer-min-heartbeat-interval", &c.HeartbeatIntervalMin,
-			"the least that consumer.heartbeat.interval.ms of a group may be",
+			"minimum allowed consumer.heartbeat.interval.ms of a group",
 		},
 		{
 			"group-consumer-max-heartbeat-interval", &c.HeartbeatIntervalMax,
-			"the most that consumer.heartbeat.interval.ms of a group may be",
+			"maximum allowed consumer.heartbeat.interval.ms of a group",
 		},
 	}
 }
 
 func (c *Consumer) register(f *pflag.FlagSet) {
-	for _, t := range c.times() {
+	for _, t := range c.durationFlags() {
 		f.Var(flagvalue.Duration(t.value, time.Millisecond, groupTimeMax), t.flag, t.doc)
 	}
 	f.Var(flagvalue.Integer(&c.MaxSize, 1, groupSizeMax), "group-consumer-max-size",
-		"most members of a consumer group")
+		"maximum number of members in a consumer group")
 	f.Var(assignorNames(&c.Assignors), "group-consumer-assignors",
-		"assignors that members may choose; the first is the default")
+		"assignors that consumer group members may choose; the first is the default")
 	f.Var(flagvalue.OneOf(&c.MigrationPolicy, "bidirectional", "upgrade", "downgrade", "disabled"),
 		"group-consumer-migration-policy",
-		"whether groups with members change from the classic to the consumer protocol, and back")
+		"whether non-empty groups may migrate from the classic to the consumer protocol, and back")
 }
 
-// assignorNames are some of the assignors, by comma.
+// assignorNames returns a flag value for a comma-separated list of distinct assignor names.
 func assignorNames(target *string) *flagvalue.Value[string] {
 	v := flagvalue.Text(target, flagvalue.ListKind)
 	v.Parse = func(text string) (string, error) {
@@ -109,7 +109,8 @@ func assignorNames(target *string) *flagvalue.Value[string] {
 		for i, name := range names {
 			names[i] = strings.ToLower(strings.TrimSpace(name))
 			if assignor.ByName(names[i]) == nil || slices.Contains(names[:i], names[i]) {
-				return "", fmt.Errorf("want some of %s, each once", strings.Join(assignor.Names(), ","))
+				return "", fmt.Errorf("want one or more of %s, without duplicates",
+					strings.Join(assignor.Names(), ","))
 			}
 		}
 		return strings.Join(names, ","), nil
@@ -117,7 +118,7 @@ func assignorNames(target *string) *flagvalue.Value[string] {
 	return v
 }
 
-// Limits are the defaults and bounds of what is configured for single groups.
+// Limits returns the defaults and the allowed ranges of the per-group configs.
 func (c *Consumer) Limits() metadata.GroupLimits {
 	return metadata.GroupLimits{
 		SessionTimeoutMs:       c.SessionTimeout.Milliseconds(),
@@ -129,7 +130,7 @@ func (c *Consumer) Limits() metadata.GroupLimits {
 	}
 }
 
-// Options are those of groups that nothing is configured for.
+// Options returns the settings of a group without config overrides.
 func (c *Consumer) Options() consumer.Options {
 	return consumer.Options{
 		SessionTimeout: c.SessionTimeout, HeartbeatInterval: c.HeartbeatInterval,
@@ -137,7 +138,7 @@ func (c *Consumer) Options() consumer.Options {
 	}
 }
 
-// OptionsOf are those of a group that has configs of its own.
+// OptionsOf returns the settings of a group with config overrides.
 func (c *Consumer) OptionsOf(group metadata.GroupConfig) *consumer.Options {
 	o := c.Options()
 	o.SessionTimeout = milliseconds(group.SessionTimeoutMs)
@@ -146,20 +147,21 @@ func (c *Consumer) OptionsOf(group metadata.GroupConfig) *consumer.Options {
 	return &o
 }
 
-// MayMigrate says whether the policy lets groups with members change their protocol that way.
-func (c *Consumer) MayMigrate(way string) bool {
-	return c.MigrationPolicy == "bidirectional" || c.MigrationPolicy == way
+// MayMigrate reports whether the policy lets a non-empty group change its protocol in the given
+// direction, "upgrade" or "downgrade".
+func (c *Consumer) MayMigrate(direction string) bool {
+	return c.MigrationPolicy == "bidirectional" || c.MigrationPolicy == direction
 }
 
-// brokerConfigs are the settings under Kafka's names.
+// brokerConfigs returns the settings for DescribeConfigs, under Kafka's names.
 func (c *Consumer) brokerConfigs() []api.BrokerConfig {
 	d := defaultConsumer()
-	defaults := d.times()
+	defaults := d.durationFlags()
 	out := []api.BrokerConfig{
 		{
 			Name: "group.consumer.max.size", Type: metadata.ConfigInt,
 			Value: strconv.FormatInt(c.MaxSize, 10), Set: c.MaxSize != d.MaxSize,
-			Doc: "Most members of a consumer group (--group-consumer-max-size).",
+			Doc: "The maximum number of members in a consumer group (--group-consumer-max-size).",
 		},
 		{
 			Name: "group.consumer.assignors", Type: metadata.ConfigList, Value: c.Assignors,
@@ -169,11 +171,11 @@ func (c *Consumer) brokerConfigs() []api.BrokerConfig {
 		{
 			Name: "group.consumer.migration.policy", Type: metadata.ConfigString,
 			Value: c.MigrationPolicy, Set: c.MigrationPolicy != d.MigrationPolicy,
-			Doc: "Whether groups with members change between the classic and the consumer protocol " +
+			Doc: "Whether non-empty groups may migrate between the classic and the consumer protocol " +
 				"(--group-consumer-migration-policy).",
 		},
 	}
-	for i, t := range c.times() {
+	for i, t := range c.durationFlags() {
 		out = append(out, api.BrokerConfig{
 			Name: strings.ReplaceAll(t.flag, "-", ".") + ".ms", Type: metadata.ConfigInt,
 			Value: strconv.FormatInt(t.value.Milliseconds(), 10), Set: *t.value != *defaults[i].value,

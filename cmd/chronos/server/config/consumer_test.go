@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestConsumerFlags are seen by Kafka's tools, and refused where they do not go together.
+// TestConsumerFlags checks that the consumer group flags appear in DescribeConfigs, and that
+// inconsistent values are rejected.
 func TestConsumerFlags(t *testing.T) {
 	odd, err := configure(t, []string{"--group-consumer-session-timeout=30s"}, nil)
 	if err != nil {
@@ -31,7 +32,7 @@ func TestConsumerFlags(t *testing.T) {
 	if len(seen) != 3 || seen["group.consumer.assignors"] != "range" ||
 		seen["group.consumer.max.session.timeout.ms"] != "3600000" ||
 		seen["group.consumer.migration.policy"] != "upgrade" {
-		t.Errorf("seen as chosen: %v", seen)
+		t.Errorf("configs reported as set: %v", seen)
 	}
 	if !c.MayMigrate("upgrade") || c.MayMigrate("downgrade") {
 		t.Error("the migration policy is not followed")

@@ -1,9 +1,12 @@
-// Package config makes one Config of the flags, the environment and the configuration file of
-// chronos serve.
+// Package config builds a Config from the flags, the environment and the configuration file of
+// chronos serve. It opens and starts no part of the server.
 //
-// The way is Default, Register, the command line, ApplySources, Check. A new setting is a field of
-// Config with its default and its flag (config.go; groups.go and consumer.go for those of groups);
-// its environment variable and its key follow from the flag's name. broker_configs.go shows it to
-// Kafka's tools, package main hands it to the part that it is for, and tests want a row in
-// docs/configuration.md. Nothing is opened or started here.
+// Call Default and Register, parse the command line, and then call ApplySources and Check.
+//
+// To add a setting:
+//  1. Add a field, a default and a flag in config.go or in the file for its subject. The
+//     environment variable and the YAML key are derived from the flag's name.
+//  2. Expose it to DescribeConfigs in broker_configs.go.
+//  3. Pass it to its component in package server.
+//  4. Add a row to docs/configuration.md, which a test checks.
 package config

@@ -11,8 +11,8 @@ import (
 	"unicode/utf16"
 )
 
-// TestValuesAsPeopleHaveThem: what shells, editors and other systems leave around a value, or write
-// in its place, gives the same configuration.
+// TestValueSpellings checks that the quotes, white space and alternative spellings that shells,
+// editors and other systems produce do not change the configuration.
 func TestValuesAsPeopleHaveThem(t *testing.T) {
 	want := Default()
 	want.DataDir, want.KafkaAddr, want.AdvertisedAddr = "/srv/chronos data", "0.0.0.0:9093", "b1.test:9093"
@@ -37,7 +37,7 @@ func TestValuesAsPeopleHaveThem(t *testing.T) {
 		"byte order mark":    func(_, value string) string { return "\ufeff" + value },
 		"capitals": func(flag, value string) string {
 			if strings.HasPrefix(value, "/") || strings.Contains(flag, "addr") {
-				return value // they are not words of ours
+				return value // paths and addresses keep their case
 			}
 			return strings.ToUpper(value)
 		},
@@ -62,7 +62,8 @@ func TestValuesAsPeopleHaveThem(t *testing.T) {
 	}
 }
 
-// TestFilesAsPeopleHaveThem: the same for the whole file.
+// TestConfigFileFormats checks that different encodings and layouts of the file give the same
+// configuration.
 func TestFilesAsPeopleHaveThem(t *testing.T) {
 	utf16File := func(order binary.AppendByteOrder) string {
 		var out []byte
@@ -91,7 +92,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 	}
 }
 
-// TestMistakesInTextsAreNamed: what cannot be meant is refused with its cause.
+// TestMalformedInputErrors checks that the error for a malformed value or file names the cause.
 func TestMistakesInTextsAreNamed(t *testing.T) {
 	for value, want := range map[string]string{
 		"--data-dir=\"/srv/data":            "there is a quote \" at one end only",
@@ -113,11 +114,11 @@ func TestMistakesInTextsAreNamed(t *testing.T) {
 		"node-id: 4\n\ttick-ms: 4\n":          "line 2 begins with a tab",
 		"n\x00o\x00d\x00e\x00":                "save the file as UTF-8",
 		"node-id: 4\n# gr\xfc\xdfe\n":         "line 2 has a character that is not in UTF-8",
-		"```yaml\nnode-id: 4\n```\n":          "line 1 is a fence of Markdown",
+		"```yaml\nnode-id: 4\n```\n":          "line 1 is a Markdown code fence",
 		"node-id: 4\ntick-ms:\u00a04\n":       "line 2 has a no-break space",
 		"node-id: 4\n---\nnode-id: 5\n":       "c.yaml:3: key \"node-id\" was already given on line 1",
 		"node-id: 4\n---\n- tick-ms\n":        "want lines such as",
-		"group-consumer-assignors: [[range]]": "wants one value",
+		"group-consumer-assignors: [[range]]": "needs a single value",
 	} {
 		_, err := configure(t, []string{"--config", writeConfig(t, text)}, nil)
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -126,8 +127,9 @@ func TestMistakesInTextsAreNamed(t *testing.T) {
 	}
 }
 
-// TestADirectoryWithQuotesInItsName: 13abde0 made one, and what it holds is not left behind for an
-// empty one.
+// TestADirectoryWithQuotesInItsName covers a data directory whose name includes quotes, which
+// version 13abde0 could create. The server must not ignore that data and start with an empty
+// directory.
 func TestADirectoryWithQuotesInItsName(t *testing.T) {
 	t.Chdir(t.TempDir())
 	quoted := `"data"`

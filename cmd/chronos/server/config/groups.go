@@ -13,22 +13,23 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// The bounds of the flags.
+// Valid ranges of the flags.
 const (
 	groupMemoryMin = 1 << 20
 	groupMemoryMax = 1 << 40
-	// offsetTextMax is what always fits into the record of an offset.
-	offsetTextMax = 32767
-	firstDelayMax = 10 * time.Minute
+	// offsetMetadataMax is the longest metadata that always fits in an offset commit record.
+	offsetMetadataMax = 32767
+	firstDelayMax     = 10 * time.Minute
 )
 
-// Groups are the limits of what clients make the server remember of groups and transactional
-// ids. Flags with a Kafka name are those of its broker configs.
+// Groups holds the limits on the coordinator state that clients can create, and the settings of
+// classic groups. Flags are named after Kafka's broker configs where those exist.
 type Groups struct {
-	Memory     int64 // for all of it
-	MaxSize    int64 // members of a group that assigns its partitions itself
-	OffsetText int64 // bytes beside an offset
-	// FirstDelay is how long the first rebalance of a group waits for more members; 0: not at all.
+	Memory     int64 // bytes for all groups and transactional IDs
+	MaxSize    int64 // maximum members of a classic group
+	OffsetText int64 // maximum metadata size of a committed offset
+	// FirstDelay is how long the first rebalance of a group waits for more members. 0 disables the
+	// wait.
 	FirstDelay time.Duration
 }
 
@@ -39,7 +40,8 @@ func defaultGroups() Groups {
 	}
 }
 
-// InitialRebalanceDelay is for groups.Options, where 0 is the default.
+// InitialRebalanceDelay converts FirstDelay for groups.Options, where 0 selects the default and a
+// negative value disables the wait.
 func (c *Groups) InitialRebalanceDelay() time.Duration {
 	if c.FirstDelay == 0 {
 		return -1
@@ -49,29 +51,29 @@ func (c *Groups) InitialRebalanceDelay() time.Duration {
 
 func (c *Groups) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Size(&c.Memory, groupMemoryMin, groupMemoryMax), "coordinator-memory",
-		"memory for groups, their members and offsets, and transactional ids; new ones are\n"+
-			"refused at the limit")
+		"memory limit for groups, members, offsets and transactional IDs; new ones are\nrejected at "+
+			"the limit")
 	f.Var(flagvalue.Integer(&c.MaxSize, 1, groupSizeMax), "group-max-size",
-		"most members of a group whose members assign the partitions themselves")
+		"maximum number of members in a classic group")
 	f.Var(flagvalue.Duration(&c.FirstDelay, 0, firstDelayMax), "group-initial-rebalance-delay",
-		"how long a new group whose members assign the partitions themselves waits for more of them")
-	f.Var(flagvalue.Integer(&c.OffsetText, 1, offsetTextMax), "offset-metadata-max-bytes",
-		"longest text that a consumer may commit beside an offset")
+		"how long the first rebalance of a classic group waits for more members")
+	f.Var(flagvalue.Integer(&c.OffsetText, 1, offsetMetadataMax), "offset-metadata-max-bytes",
+		"maximum size of the metadata in an offset commit")
 }
 
-// brokerConfigs are the settings under Kafka's names, where it has such.
+// brokerConfigs returns the settings for DescribeConfigs, under Kafka's names where those exist.
 func (c *Groups) brokerConfigs() []api.BrokerConfig {
 	d := defaultGroups()
 	return []api.BrokerConfig{
 		{
 			Name: "chronos.coordinator.memory.bytes", Type: metadata.ConfigLong,
 			Value: strconv.FormatInt(c.Memory, 10), Set: c.Memory != d.Memory,
-			Doc: "Memory for groups, their offsets and transactional ids (--coordinator-memory).",
+			Doc: "The memory limit for groups, offsets and transactional IDs (--coordinator-memory).",
 		},
 		{
 			Name: "group.max.size", Type: metadata.ConfigInt,
 			Value: strconv.FormatInt(c.MaxSize, 10), Set: c.MaxSize != d.MaxSize,
-			Doc: "Most members of a classic group (--group-max-size).",
+			Doc: "The maximum number of members in a classic group (--group-max-size).",
 		},
 		{
 			Name: "group.initial.rebalance.delay.ms", Type: metadata.ConfigInt,
@@ -81,7 +83,7 @@ func (c *Groups) brokerConfigs() []api.BrokerConfig {
 		{
 			Name: "offset.metadata.max.bytes", Type: metadata.ConfigInt,
 			Value: strconv.FormatInt(c.OffsetText, 10), Set: c.OffsetText != d.OffsetText,
-			Doc: "Longest text beside an offset (--offset-metadata-max-bytes).",
+			Doc: "The maximum size of the metadata in an offset commit (--offset-metadata-max-bytes).",
 		},
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// configurationPage is the page of the manual that lists flags and topic configs.
+// configurationPage returns docs/configuration.md.
 func configurationPage(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "configuration.md"))
@@ -21,7 +21,7 @@ func configurationPage(t *testing.T) string {
 	return string(page)
 }
 
-// TestManualListsTheFlags holds the manual's table against the flags with their defaults.
+// TestManualListsTheFlags checks that the manual lists every flag with its default.
 func TestManualListsTheFlags(t *testing.T) {
 	page := configurationPage(t)
 	c := Default()
@@ -38,11 +38,11 @@ func TestManualListsTheFlags(t *testing.T) {
 	})
 }
 
-// TestManualTellsWhatConfigsDo: every topic config stands in one row of the manual's table, and what
-// has no effect, or cannot be changed, in the row that says so.
+// TestManualListsTopicConfigs checks that every topic config is in exactly one row of the manual's
+// table. Configs that have no effect or are read-only must be in the corresponding rows.
 func TestManualTellsWhatConfigsDo(t *testing.T) {
 	page := configurationPage(t)
-	rows := map[string]string{} // by config
+	rows := map[string]string{} // row title by config name
 	for line := range strings.Lines(page) {
 		cells := strings.Split(line, "|")
 		if len(cells) != 4 {
@@ -51,7 +51,7 @@ func TestManualTellsWhatConfigsDo(t *testing.T) {
 		for name := range strings.SplitSeq(cells[2], "`") {
 			if _, ok := metadata.LookupConfig(name); ok {
 				if rows[name] != "" {
-					t.Errorf("%s stands in two rows", name)
+					t.Errorf("%s is listed in two rows", name)
 				}
 				rows[name] = strings.TrimSpace(cells[1])
 			}
@@ -64,7 +64,7 @@ func TestManualTellsWhatConfigsDo(t *testing.T) {
 			t.Errorf("%s is not in the table", def.Name)
 		case strings.HasPrefix(row, "accepted without effect") != idle,
 			strings.HasPrefix(row, "read-only") != def.ReadOnly:
-			t.Errorf("%s stands under %q; read-only: %v, without effect: %v", def.Name, row, def.ReadOnly, idle)
+			t.Errorf("%s is listed under %q; read-only: %v, without effect: %v", def.Name, row, def.ReadOnly, idle)
 		}
 	}
 }

@@ -16,18 +16,17 @@ import (
 
 const shareSessionsMax = 1 << 20
 
-// Share are the settings of share groups. Flags are named as Kafka's broker configs, as those of
-// Consumer are.
+// Share holds the settings of share groups. The flags are named after Kafka's broker configs.
 type Share struct {
-	// Numbers are each one's default, minimum and maximum.
+	// Numbers holds the default, minimum and maximum of each numeric setting.
 	Numbers           [metadata.ShareNumbers][3]shareNumber
 	MaxSize           int64
 	MaxSessions       int64
 	DeadLetterPrefix  string
-	CreateDeadLetters bool // their topics
+	CreateDeadLetters bool // create missing dead-letter topics
 }
 
-// shareNumber is a time or a count.
+// shareNumber is either a duration or a count. The other field is zero.
 type shareNumber struct {
 	time  time.Duration
 	count int64
@@ -51,12 +50,13 @@ func defaultShare() Share {
 	return s
 }
 
-// eachNumber calls f with the Kafka name, the flag and the help of each.
+// eachNumber calls f for each Share.Numbers[i][j], with its Kafka config name, flag name and help
+// text.
 func eachNumber(f func(i, j int, name, flag, doc string)) {
 	for i, def := range metadata.ShareNumberDefs {
 		for j, doc := range []string{
-			def.Doc, "the least that share." + def.Stem + " of a group may be",
-			"the most that share." + def.Stem + " of a group may be",
+			def.Doc, "minimum allowed share." + def.Stem + " of a group",
+			"maximum allowed share." + def.Stem + " of a group",
 		} {
 			name := "group.share." + []string{"", "min.", "max."}[j] + def.Stem
 			f(i, j, name, strings.ReplaceAll(strings.TrimSuffix(name, ".ms"), ".", "-"), doc)
@@ -66,27 +66,27 @@ func eachNumber(f func(i, j int, name, flag, doc string)) {
 
 func (s *Share) register(f *pflag.FlagSet) {
 	eachNumber(func(i, j int, name, flag, doc string) {
-		n, most := &s.Numbers[i][j], metadata.ShareNumberDefs[i].Most
+		n, maximum := &s.Numbers[i][j], metadata.ShareNumberDefs[i].Most
 		if strings.HasSuffix(name, ".ms") {
-			f.Var(flagvalue.Duration(&n.time, time.Millisecond, milliseconds(most)), flag, doc)
+			f.Var(flagvalue.Duration(&n.time, time.Millisecond, milliseconds(maximum)), flag, doc)
 		} else {
-			f.Var(flagvalue.Integer(&n.count, 1, most), flag, doc)
+			f.Var(flagvalue.Integer(&n.count, 1, maximum), flag, doc)
 		}
 	})
 	f.Var(flagvalue.Integer(&s.MaxSize, 1, groupSizeMax), "group-share-max-size",
-		"most members of a share group")
+		"maximum number of members in a share group")
 	f.Var(flagvalue.Integer(&s.MaxSessions, 1, shareSessionsMax), "group-share-max-share-sessions",
-		"most members of all share groups that fetch from this server")
+		"maximum number of share sessions on this server; each fetching member uses one")
 	f.Var(flagvalue.Optional(flagvalue.Text(&s.DeadLetterPrefix, "text")),
 		"errors-deadletterqueue-topic-name-prefix",
-		"how the names of dead-letter topics have to begin; empty allows any")
+		"required prefix of dead-letter topic names; empty allows any name")
 	const create = "errors-deadletterqueue-auto-create-topics"
 	f.Var(flagvalue.Boolean(&s.CreateDeadLetters), create,
-		"create a share group's dead-letter topic when its first record dies")
+		"create a share group's dead-letter topic when the first dead letter is written")
 	f.Lookup(create).NoOptDefVal = "true"
 }
 
-// Limits are the defaults and bounds of what is configured for single groups.
+// Limits returns the defaults and the allowed ranges of the per-group configs.
 func (s *Share) Limits() metadata.ShareLimits {
 	l := metadata.ShareLimits{DeadLetterPrefix: s.DeadLetterPrefix}
 	for i, n := range s.Numbers {
@@ -95,28 +95,29 @@ func (s *Share) Limits() metadata.ShareLimits {
 	return l
 }
 
-// brokerConfigs are the settings under Kafka's names.
+// brokerConfigs returns the settings for DescribeConfigs, under Kafka's names.
 func (s *Share) brokerConfigs() []api.BrokerConfig {
 	d := defaultShare()
 	out := []api.BrokerConfig{
 		{
 			Name: "group.share.assignors", Type: metadata.ConfigList, Value: share.Assignor,
-			Doc: "The one assignor of share groups.",
+			Doc: "The only assignor of share groups.",
 		},
 		{
 			Name: "group.share.max.size", Type: metadata.ConfigInt,
 			Value: strconv.FormatInt(s.MaxSize, 10), Set: s.MaxSize != d.MaxSize,
-			Doc: "Most members of a share group (--group-share-max-size).",
+			Doc: "The maximum number of members in a share group (--group-share-max-size).",
 		},
 		{
 			Name: "group.share.max.share.sessions", Type: metadata.ConfigInt,
 			Value: strconv.FormatInt(s.MaxSessions, 10), Set: s.MaxSessions != d.MaxSessions,
-			Doc: "Most share sessions at this server (--group-share-max-share-sessions).",
+			Doc: "The maximum number of share sessions on this server (--group-share-max-share-sessions).",
 		},
 		{
 			Name: "errors.deadletterqueue.topic.name.prefix", Type: metadata.ConfigString,
 			Value: s.DeadLetterPrefix, Set: s.DeadLetterPrefix != d.DeadLetterPrefix,
-			Doc: "How the names of dead-letter topics begin (--errors-deadletterqueue-topic-name-prefix).",
+			Doc: "The required prefix of dead-letter topic names " +
+				"(--errors-deadletterqueue-topic-name-prefix).",
 		},
 		{
 			Name: "errors.deadletterqueue.auto.create.topics.enable", Type: metadata.ConfigBoolean,
@@ -127,7 +128,7 @@ func (s *Share) brokerConfigs() []api.BrokerConfig {
 	for bound, ms := range map[string]string{"": "1000", "min.": "0", "max.": "15000"} {
 		out = append(out, api.BrokerConfig{
 			Name: "group.share." + bound + "assignment.interval.ms", Type: metadata.ConfigInt, Value: ms,
-			Doc: "Without effect: the partitions of share groups are assigned at once.",
+			Doc: "Has no effect: the partitions of share groups are assigned immediately.",
 		})
 	}
 	eachNumber(func(i, j int, name, flag, doc string) {

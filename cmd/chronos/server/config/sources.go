@@ -19,21 +19,23 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// envPrefix begins the name of every environment variable that sets a flag: --tick-ms is
+// envPrefix is the prefix of the environment variables that set flags: --tick-ms is
 // CHRONOS_TICK_MS.
 const envPrefix = "CHRONOS_"
 
-// configFileMax bounds the configuration file: there are a few dozen keys.
+// configFileMax is the size limit of the configuration file in bytes. The file has only a few dozen
+// keys.
 const configFileMax = 1 << 20
 
-// envElsewhere matches variables that begin with CHRONOS_ and are not ours to judge: what the tests
-// read, what chronos share work tells a job, and what Kubernetes sets in every pod beside a service
-// whose name begins with chronos.
-var envElsewhere = regexp.MustCompile(`^CHRONOS_(REQUIRE_.*|TEST_.*|JOB_.*|BIN|MUTANT)$` +
+// envIgnored matches the CHRONOS_ variables that are not server settings. Tests read some of them,
+// chronos share work passes some to its jobs, and Kubernetes sets some in every pod if a service's
+// name starts with "chronos".
+var envIgnored = regexp.MustCompile(`^CHRONOS_(REQUIRE_.*|TEST_.*|JOB_.*|BIN|MUTANT)$` +
 	`|^CHRONOS_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT|PORT_\d+_(TCP|UDP)(_.*)?)$`)
 
-// ApplySources completes the flags that the command line left alone: first from the environment,
-// then from the file that --config or CHRONOS_CONFIG names. What neither says keeps its default.
+// ApplySources sets the flags that were not given on the command line, first from the environment
+// and then from the file that --config or CHRONOS_CONFIG names. The remaining flags keep their
+// defaults.
 func ApplySources(flags *pflag.FlagSet, environ []string) error {
 	if err := applyEnv(flags, environ); err != nil {
 		return err
@@ -45,14 +47,15 @@ func ApplySources(flags *pflag.FlagSet, environ []string) error {
 	return applyFile(flags, file)
 }
 
-// applyEnv sets every flag that has a CHRONOS_ variable and was not given on the command line. A
-// value is checked even where the command line goes first, so that a mistake does not lie in wait.
+// applyEnv sets every flag that has a CHRONOS_ variable and was not given on the command line. It
+// also validates overridden values, so that a mistake does not stay hidden until the flag is
+// removed.
 func applyEnv(flags *pflag.FlagSet, environ []string) error {
 	environ = slices.Clone(environ)
-	slices.Sort(environ) // so that of two mistakes it is always the same one that is named
+	slices.Sort(environ) // makes the first reported error deterministic
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")
-		if !strings.HasPrefix(name, envPrefix) || envElsewhere.MatchString(name) {
+		if !strings.HasPrefix(name, envPrefix) || envIgnored.MatchString(name) {
 			continue
 		}
 		flag := flags.Lookup(flagName(name))
@@ -89,7 +92,7 @@ func applyFile(flags *pflag.FlagSet, path string) error {
 		seen[key.Value] = key.Line
 		text, ok := valueOf(flag, value)
 		if !ok {
-			return usage.Errorf("%s: key %q wants one value", at, key.Value)
+			return usage.Errorf("%s: key %q needs a single value", at, key.Value)
 		}
 		if err := setUnlessChanged(flags, flag, text); err != nil {
 			return usage.Errorf("%s: %s: %q: %v", at, key.Value, text, err)
@@ -98,7 +101,7 @@ func applyFile(flags *pflag.FlagSet, path string) error {
 	return nil
 }
 
-// readMapping reads the file as one flat YAML mapping: key and value nodes in turn.
+// readMapping reads the file as one flat YAML mapping, and returns alternating key and value nodes.
 func readMapping(path string) ([]*yaml.Node, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -112,7 +115,7 @@ func readMapping(path string) ([]*yaml.Node, error) {
 	if err != nil {
 		return nil, usage.Errorf("config file: %v", err)
 	}
-	// All documents are one configuration: people join files, and --- is left between them.
+	// Merge all YAML documents, because concatenated files often have "---" between them.
 	var mapping []*yaml.Node
 	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var document yaml.Node
@@ -122,20 +125,20 @@ func readMapping(path string) ([]*yaml.Node, error) {
 		}
 		if err != nil {
 			return nil, usage.Errorf("config file %s: %v", path,
-				cmp.Or(unreadable(data), usage.OneLine(err)))
+				cmp.Or(diagnoseYAML(data), usage.OneLine(err)))
 		}
 		switch root := document.Content[0]; {
 		case root.Kind == yaml.MappingNode:
 			mapping = append(mapping, root.Content...)
-		case root.Tag != "!!null": // a document may be empty, or nothing but comments
+		case root.Tag != "!!null": // a document may be empty or contain only comments
 			return nil, usage.Errorf("config file %s: want lines such as \"data-dir: ./data\"", path)
 		}
 	}
 }
 
-// unreadable says why a file cannot be read, where a parser of YAML says only that; empty: it does
-// not know either.
-func unreadable(data []byte) string {
+// diagnoseYAML looks for common mistakes that the YAML parser reports poorly. It describes the
+// first one, or returns "" if it finds none.
+func diagnoseYAML(data []byte) string {
 	line := 0
 	for text := range bytes.Lines(data) {
 		line++
@@ -147,17 +150,17 @@ func unreadable(data []byte) string {
 		case isComment:
 			continue
 		case bytes.HasPrefix(key, []byte("```")):
-			return fmt.Sprintf("line %d is a fence of Markdown; leave it out", line)
+			return fmt.Sprintf("line %d is a Markdown code fence; remove it", line)
 		case bytes.ContainsRune(text, '\u00a0'):
-			return fmt.Sprintf("line %d has a no-break space, which is none here; write a space", line)
+			return fmt.Sprintf("line %d has a no-break space; replace it with a normal space", line)
 		case bytes.IndexByte(indent, '\t') >= 0:
-			return fmt.Sprintf("line %d begins with a tab; begin it with its key", line)
+			return fmt.Sprintf("line %d begins with a tab; remove the indentation", line)
 		}
 	}
 	return ""
 }
 
-// valueOf returns the text of a value. A flag that takes several may have them as a list.
+// valueOf returns a YAML value as flag text. A list flag also accepts a YAML sequence.
 func valueOf(flag *pflag.Flag, node *yaml.Node) (text string, ok bool) {
 	if node.Kind == yaml.SequenceNode && flag.Value.Type() == flagvalue.ListKind {
 		all := make([]string, len(node.Content))
@@ -172,8 +175,8 @@ func valueOf(flag *pflag.Flag, node *yaml.Node) (text string, ok bool) {
 	return node.Value, node.Kind == yaml.ScalarNode && node.Tag != "!!null"
 }
 
-// setUnlessChanged checks value against the flag and keeps it, unless a stronger source spoke
-// first.
+// setUnlessChanged validates value and assigns it to the flag, unless a source with higher
+// precedence has already set the flag.
 func setUnlessChanged(flags *pflag.FlagSet, flag *pflag.Flag, value string) error {
 	if !flag.Changed {
 		if err := flags.Set(flag.Name, value); err != nil {
@@ -181,7 +184,7 @@ func setUnlessChanged(flags *pflag.FlagSet, flag *pflag.Flag, value string) erro
 		}
 		return nil
 	}
-	// Set keeps what it accepts, so the stronger value is put back after the check.
+	// Set both validates and stores, so the previous value must be restored afterwards.
 	before := flag.Value.String()
 	if err := flag.Value.Set(value); err != nil {
 		return err
@@ -189,7 +192,8 @@ func setUnlessChanged(flags *pflag.FlagSet, flag *pflag.Flag, value string) erro
 	return flag.Value.Set(before)
 }
 
-// keyNames are the names that the configuration file may use: it cannot name another file.
+// keyNames returns the valid keys of the configuration file. "config" is excluded, because the file
+// cannot include another file.
 func keyNames(flags *pflag.FlagSet) []string {
 	isConfig := func(name string) bool { return name == "config" }
 	return slices.DeleteFunc(usage.FlagNames(flags), isConfig)

@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// configure runs the sources as the command does and returns what they made.
+// configure builds a Config from arguments and environment, as chronos serve does.
 func configure(t *testing.T, args, environ []string) (Config, error) {
 	t.Helper()
 	c := Default()
@@ -65,7 +65,7 @@ func TestBadSourcesAreRefusedInOneLine(t *testing.T) {
 	for name, test := range map[string]struct {
 		args, environ []string
 		file          string
-		want          []string // parts of the one line
+		want          []string // substrings of the error
 	}{
 		"flag":             {args: []string{"--tick=1"}, want: []string{"--tick;", "--tick-ms?"}},
 		"flag, one letter": {args: []string{"--data-dirs=x"}, want: []string{"--data-dirs", "--data-dir?"}},
@@ -104,8 +104,8 @@ func TestBadSourcesAreRefusedInOneLine(t *testing.T) {
 			file: "tick-ms: 1\ntick-ms: 2\n", want: []string{"c.yaml:2", "already given on line 1"},
 		},
 		"value":      {file: "tick-ms: soon\n", want: []string{"c.yaml:1", `"soon"`, "1 to 1000"}},
-		"list":       {file: "tick-ms: [1]\n", want: []string{"wants one value"}},
-		"no value":   {file: "tick-ms:\n", want: []string{"wants one value"}},
+		"list":       {file: "tick-ms: [1]\n", want: []string{"needs a single value"}},
+		"no value":   {file: "tick-ms:\n", want: []string{"needs a single value"}},
 		"no mapping": {file: "- tick-ms\n", want: []string{"data-dir: ./data"}},
 		"no YAML":    {file: "tick-ms: {\n", want: []string{"c.yaml", "yaml:"}},
 		"no file":    {args: []string{"--config=/nowhere.yaml"}, want: []string{"/nowhere.yaml"}},
@@ -132,7 +132,8 @@ func TestBadSourcesAreRefusedInOneLine(t *testing.T) {
 	}
 }
 
-// TestEveryNameFindsItself also shows that every default is a value that its flag accepts.
+// TestFlagNamesRoundTrip checks the mapping between flags and environment variables, and that every
+// flag accepts its default.
 func TestEveryNameFindsItself(t *testing.T) {
 	c := Default()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
@@ -171,8 +172,8 @@ func TestVariablesOfOthersAreLeftAlone(t *testing.T) {
 	}
 }
 
-// TestVariablesOfTestsAreKnown looks at every CHRONOS_ variable in the sources outside this folder:
-// one that the server does not know would stop its start whenever a test has set it.
+// TestVariablesOfTestsAreKnown checks every CHRONOS_ variable in the Go sources outside cmd. If a
+// test set a variable that the server does not know, the server would refuse to start.
 func TestVariablesOfTestsAreKnown(t *testing.T) {
 	quoted := regexp.MustCompile(`"(CHRONOS_[A-Z_]+)[="]`)
 	c := Default()
@@ -188,11 +189,11 @@ func TestVariablesOfTestsAreKnown(t *testing.T) {
 		for _, match := range quoted.FindAllSubmatch(text, -1) {
 			seen++
 			name := string(match[1])
-			if isHeader(name) { // as some programs spell a header
+			if isHeader(name) { // some programs spell record headers this way
 				continue
 			}
-			if !envElsewhere.MatchString(name) && flags.Lookup(flagName(name)) == nil {
-				t.Errorf("%s uses %s; begin it with CHRONOS_TEST_, or add it to envElsewhere", path, name)
+			if !envIgnored.MatchString(name) && flags.Lookup(flagName(name)) == nil {
+				t.Errorf("%s uses %s; prefix it with CHRONOS_TEST_, or add it to envIgnored", path, name)
 			}
 		}
 		return err
@@ -202,7 +203,7 @@ func TestVariablesOfTestsAreKnown(t *testing.T) {
 	}
 }
 
-// isHeader says whether a name is a record header in capitals.
+// isHeader reports whether name is the upper-case spelling of a record header.
 func isHeader(name string) bool {
 	header := []byte(name)
 	return batch.IsControlHeader(header) || batch.IsServerHeader(bytes.ReplaceAll(bytes.ToLower(header),

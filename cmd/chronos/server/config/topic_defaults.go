@@ -13,8 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// configPairs are configs as name=value with spaces or ; between them, by the names that topics or
-// brokers have for them.
+// configPairs returns a flag value for name=value pairs separated by spaces or semicolons. Each
+// name is a topic config or its broker-level synonym.
 func configPairs(target *string) *flagvalue.Value[string] {
 	return &flagvalue.Value[string]{
 		Target: target, Kind: "name=value ...",
@@ -29,7 +29,7 @@ func configPairs(target *string) *flagvalue.Value[string] {
 	}
 }
 
-// parsePairs returns the values by the names of topic configs.
+// parsePairs parses name=value pairs into a map keyed by topic config name.
 func parsePairs(text string) (map[string]string, error) {
 	set := map[string]string{}
 	separates := func(r rune) bool { return r == ';' || flagvalue.Invisible(r) }
@@ -40,11 +40,11 @@ func parsePairs(text string) (map[string]string, error) {
 		}
 		def, value, found := metadata.DefaultFor(strings.ToLower(name), value)
 		if !found {
-			return nil, fmt.Errorf("topics have no config %s; did you mean %s?", name,
+			return nil, fmt.Errorf("unknown topic config %s; did you mean %s?", name,
 				usage.Nearest(name, topicConfigNames()))
 		}
 		if _, twice := set[def.Name]; twice {
-			return nil, fmt.Errorf("%s stands there twice", def.Name)
+			return nil, fmt.Errorf("%s is given twice", def.Name)
 		}
 		set[def.Name] = value
 	}
@@ -61,8 +61,8 @@ func topicConfigNames() (names []string) {
 	return names
 }
 
-// TopicConfigs returns what --topic-defaults says, which has been judged, by the names of topic
-// configs.
+// TopicConfigs returns the values of --topic-defaults, keyed by topic config name. Flag parsing has
+// already validated them.
 func (c *Config) TopicConfigs() map[string]string {
 	set, err := parsePairs(c.TopicDefaults)
 	if err != nil {
@@ -71,7 +71,7 @@ func (c *Config) TopicConfigs() map[string]string {
 	return set
 }
 
-// topicBrokerConfigs shows the defaults of topics by the names that Kafka's brokers have for them.
+// topicBrokerConfigs returns the topic defaults under Kafka's broker-level names.
 func (c *Config) topicBrokerConfigs() (out []api.BrokerConfig) {
 	set := c.TopicConfigs()
 	for _, name := range slices.Sorted(maps.Keys(set)) {
