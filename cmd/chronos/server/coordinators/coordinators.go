@@ -20,7 +20,7 @@ type Coordinators struct {
 
 	replicas *replication.Manager
 	broker   *cluster.Broker // nil on a single node
-	mover    *mover          // nil until JoinCluster
+	loader   *shardLoader    // nil until JoinCluster
 	clock    clock.Clock
 	logger   *zap.Logger
 
@@ -40,7 +40,7 @@ func Open(
 	}
 	o.Partitions, o.Moves = offsets.partitions(), c.broker != nil
 	o.OpenLog = func(p int32) (coordinator.Log, error) { return offsetsLog{offsets.open(p)}, nil }
-	o.Topics, o.Clock, o.Logger = newConsumable(replicas).now, replicas.Clock(), logger
+	o.Topics, o.Clock, o.Logger = newTopicSource(replicas).current, replicas.Clock(), logger
 	if c.Groups, err = groups.Open(o); err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func Open(
 		writer = clusterMarkers{c}
 	}
 	c.Transactions, err = txn.Open(txn.Options{
-		Moves: c.broker != nil, EnterElsewhere: c.enterElsewhere,
+		Moves: c.broker != nil, EnterElsewhere: c.enterRemote,
 		Partitions:    transactions.partitions(),
 		OpenLog:       func(p int32) (coordinator.Log, error) { return transactions.open(p), nil },
 		Markers:       writer,
@@ -69,7 +69,7 @@ func Open(
 // coordinator shards as partition leadership changes. A single node must not call it.
 func (c *Coordinators) JoinCluster() {
 	c.serveTransactions()
-	c.mover = startMover(c)
+	c.loader = startShardLoader(c)
 }
 
 // CreateOffsetsTopic creates the offsets topic unless it exists.
@@ -78,8 +78,8 @@ func (c *Coordinators) CreateOffsetsTopic() error { return c.offsetsTopic.create
 // Close stops both coordinators. The transaction coordinator stops first, because it writes markers
 // through the group coordinator.
 func (c *Coordinators) Close() error {
-	if c.mover != nil {
-		c.mover.stop()
+	if c.loader != nil {
+		c.loader.stop()
 	}
 	return errors.Join(c.Transactions.Close(), c.Groups.Close())
 }

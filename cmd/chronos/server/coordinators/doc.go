@@ -3,9 +3,9 @@
 // other.
 //
 //   - state_topic.go and offsets_log.go store coordinator state in the internal topics.
-//   - consumable.go provides topic metadata for partition assignment.
+//   - topics.go provides topic metadata for partition assignment.
 //   - markers.go writes transaction markers to local partitions.
 //   - orphans.go aborts transactions that a power failure has left without a coordinator.
-//   - moves.go loads and unloads coordinator shards when partition leadership changes.
-//   - across.go has the transaction RPCs between brokers, and finds the coordinator of a key.
+//   - shard_loader.go loads and unloads coordinator shards when partition leadership changes.
+//   - rpc.go has the transaction RPCs between brokers, and finds the coordinator of a key.
 package coordinators

@@ -13,17 +13,17 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// markers ends transactions in the partitions of this node.
+// markers writes transaction markers to the partitions of this node.
 type markers struct {
 	replicas *replication.Manager
 	groups   *groups.Coordinator
 }
 
-// Write implements txn.Markers. A topic that was deleted and made again gets the marker too, as in
-// Kafka.
+// Write implements txn.Markers. As in Kafka, a topic that was deleted and recreated also gets the
+// marker.
 func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pending, error) {
 	if tp.Topic == OffsetsTopic {
-		return m.endOffsets(tp.Partition, forGroups(marker)), nil
+		return m.endOffsets(tp.Partition, toGroupMarker(marker)), nil
 	}
 	topic := m.replicas.Image().Topic(tp.Topic)
 	if topic == nil {
@@ -31,12 +31,12 @@ func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	}
 	p, err := m.replicas.Partition(topic.ID, tp.Partition)
 	if err != nil {
-		return nil, refusedForGood(err)
+		return nil, classifyMarkerError(err)
 	}
 	return m.writeTo(p, marker)
 }
 
-func forGroups(marker txn.Marker) groups.Marker {
+func toGroupMarker(marker txn.Marker) groups.Marker {
 	return groups.Marker{
 		ProducerID:       marker.Producer.ID,
 		ProducerEpoch:    marker.Producer.Epoch,
@@ -48,17 +48,18 @@ func forGroups(marker txn.Marker) groups.Marker {
 
 func (m markers) writeTo(p *partition.Partition, marker txn.Marker) (coordinator.Pending, error) {
 	if p.Topic() == OffsetsTopic {
-		return m.endOffsets(p.Index(), forGroups(marker)), nil
+		return m.endOffsets(p.Index(), toGroupMarker(marker)), nil
 	}
-	ack, err := p.EndTransaction(producers.TxnMarker(forGroups(marker)))
+	ack, err := p.EndTransaction(producers.TxnMarker(toGroupMarker(marker)))
 	if err != nil {
-		return nil, refusedForGood(err)
+		return nil, classifyMarkerError(err)
 	}
 	return pending{ack}, nil
 }
 
-// refusedForGood marks what repeating the marker cannot change.
-func refusedForGood(err error) error {
+// classifyMarkerError marks the errors that a retry cannot fix, so that the coordinator gives up on
+// the marker.
+func classifyMarkerError(err error) error {
 	if errors.Is(err, partition.ErrUnknownPartition) ||
 		errors.Is(err, producers.ErrInvalidProducerEpoch) ||
 		errors.Is(err, producers.ErrTransactionCoordinatorFenced) {
@@ -67,17 +68,18 @@ func refusedForGood(err error) error {
 	return err
 }
 
-// endOffsets ends a transaction in a partition of the offsets topic, whose groups have to know.
+// endOffsets ends a transaction in a partition of the offsets topic. It goes through the group
+// coordinator, which must apply or discard the transaction's offsets.
 func (m markers) endOffsets(index int32, end groups.Marker) coordinator.Pending {
 	o := &outcome{done: make(chan struct{})}
 	m.groups.EndTransaction(index, end, func(err error) {
-		o.err = refusedForGood(err)
+		o.err = classifyMarkerError(err)
 		close(o.done)
 	})
 	return o
 }
 
-// outcome is a coordinator.Pending that a callback decides.
+// outcome is a coordinator.Pending that a callback completes.
 type outcome struct {
 	done chan struct{}
 	err  error // set before done is closed

@@ -10,7 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// offsetsLog is a partition of the offsets topic, into which producers commit in transactions.
+// offsetsLog is a partition of the offsets topic. It extends stateLog with transactional offset
+// commits.
 type offsetsLog struct{ *stateLog }
 
 // AppendInTransaction writes the records as one batch of the producer's transaction.
@@ -28,7 +29,7 @@ func (l offsetsLog) AppendInTransaction(
 	if err != nil {
 		return nil, err
 	}
-	guard, _ := r.Guard.(producers.TxnGuard) // without one, nothing is checked
+	guard, _ := r.Guard.(producers.TxnGuard) // a missing guard skips the check
 	ack, err := p.In(l.leaderEpoch()).AppendLocalTxn(b, guard)
 	if err != nil {
 		return nil, staleProducer(err)
@@ -49,7 +50,8 @@ func (l offsetsLog) EndTransaction(m groups.Marker) (coordinator.Pending, error)
 	return pending{ack}, nil
 }
 
-// staleProducer marks a refusal that is not the server's fault.
+// staleProducer wraps fencing and transaction state errors in ErrStaleProducer, to show that they
+// are not server failures.
 func staleProducer(err error) error {
 	if errors.Is(err, producers.ErrInvalidProducerEpoch) ||
 		errors.Is(err, producers.ErrInvalidTxnState) ||
@@ -59,7 +61,8 @@ func staleProducer(err error) error {
 	return err
 }
 
-// ReplayEntries is Replay with markers, and with the producers of transactions.
+// ReplayEntries is like Replay, but also reports transaction markers and the producer ID of each
+// transactional record.
 func (l offsetsLog) ReplayEntries(fn func(e *groups.Entry) error) error {
 	p, err := l.partition()
 	if err != nil || p == nil {

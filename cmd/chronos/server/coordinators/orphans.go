@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// orphansWaitMax bounds how long a start waits for the coordinators to load before it looks for
-// orphans; one that cannot load must not keep all clients out.
+// orphansWaitMax limits how long startup waits for the coordinators to load before it checks for
+// orphaned transactions. A coordinator that cannot load must not block all clients.
 const orphansWaitMax = time.Minute
 
 // openTxn is a transaction that is open in a partition.
@@ -24,11 +24,15 @@ type openTxn struct {
 	producers.Info
 }
 
-// AbortOrphans aborts transactions that are open in a partition and that no coordinator would ever
-// end: readers of committed records would wait there for good. Only a power cut in --fsync-mode
-// periodic leaves any. It takes the last interval of each log by itself: from the coordinator's the
-// record that names the partition, or from the partition's the marker. This has to come before the
-// first client, which could begin a transaction meanwhile.
+// AbortOrphans aborts transactions that are open in a partition but that no coordinator would ever
+// end. They would block read_committed consumers forever.
+//
+// Only a power failure with --fsync-mode periodic causes such orphans. Each log then loses its
+// unsynced tail independently: the coordinator can lose the record that added the partition, or the
+// partition can lose the marker.
+//
+// AbortOrphans must run before the server accepts clients, which could start new transactions
+// during the check.
 func (c *Coordinators) AbortOrphans(ctx context.Context) {
 	open := openTxns(c.replicas)
 	if len(open) == 0 || !c.AwaitLoaded(ctx) {
@@ -36,19 +40,20 @@ func (c *Coordinators) AbortOrphans(ctx context.Context) {
 	}
 	known, err := c.knownTxns()
 	if err != nil {
-		c.logger.Warn("nobody looks for transactions without a coordinator", zap.Error(err))
+		c.logger.Warn("cannot list transactions; skipping the check for orphaned transactions",
+			zap.Error(err))
 		return
 	}
 	for _, o := range open {
 		d, ok := known[o.ID]
 		if ok && d.Producer.Epoch >= o.Epoch && slices.Contains(d.Partitions, o.at) {
-			continue // its coordinator ends it
+			continue // The coordinator will end this transaction.
 		}
 		err := c.abortOrphan(ctx, o)
 		if errors.Is(err, txn.ErrMarkerRefused) {
-			continue // its coordinator has ended it meanwhile
+			continue // The coordinator has ended the transaction in the meantime.
 		}
-		c.logger.Warn("a power cut has left a transaction without a coordinator; it is aborted",
+		c.logger.Warn("aborting a transaction that a power failure left without a coordinator",
 			zap.String("topic", o.at.Topic), zap.Int32("partition", o.at.Partition),
 			zap.Int64("producer_id", int64(o.ID)), zap.Error(err))
 	}
@@ -60,7 +65,7 @@ func openTxns(replicas *replication.Manager) (all []openTxn) {
 		for i := range topic.Partitions {
 			p, err := replicas.Partition(topic.ID, int32(i))
 			if err != nil {
-				continue // it is offline, and takes no marker
+				continue // An offline partition cannot accept a marker.
 			}
 			for _, producer := range p.Producers() {
 				if producer.TxnFirst != batch.NoOffset {
@@ -73,7 +78,8 @@ func openTxns(replicas *replication.Manager) (all []openTxn) {
 	return all
 }
 
-// AwaitLoaded reports false if they are not loaded in time.
+// AwaitLoaded waits up to orphansWaitMax for both coordinators to load their state, and reports
+// whether they did.
 func (c *Coordinators) AwaitLoaded(ctx context.Context) bool {
 	timer := c.clock.NewTimer(orphansWaitMax)
 	defer timer.Stop()
@@ -81,7 +87,8 @@ func (c *Coordinators) AwaitLoaded(ctx context.Context) bool {
 		select {
 		case <-ready:
 		case <-timer.C():
-			c.logger.Warn("groups or transactions do not load; transactions may stay open without them")
+			c.logger.Warn(
+				"timeout while loading groups and transactions; orphaned transactions may stay open")
 			return false
 		case <-ctx.Done():
 			return false
@@ -90,7 +97,7 @@ func (c *Coordinators) AwaitLoaded(ctx context.Context) bool {
 	return true
 }
 
-// knownTxns returns what the coordinator knows, by producer.
+// knownTxns returns the coordinator's unfinished transactions, by producer ID.
 func (c *Coordinators) knownTxns() (map[batch.ProducerID]txn.Description, error) {
 	all, _, err := c.Transactions.List(txn.ListFilter{
 		States: []string{txn.Ongoing.String(), txn.PrepareCommit.String(), txn.PrepareAbort.String()},

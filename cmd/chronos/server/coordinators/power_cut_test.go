@@ -26,24 +26,24 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-const cutPartitions = 3
+const numPartitions = 3
 
-// cutHistory is a disk that loses power while producers write in transactions, and what they were
-// told.
-type cutHistory struct {
+// crashHarness runs transactional producers on a simulated disk that loses power, and records the
+// outcomes that were acknowledged to them.
+type crashHarness struct {
 	t    *testing.T
 	disk *vfs.Crash
 	mode log.Mode
 	c    *Coordinators
 	mu   struct {
 		sync.Mutex
-		cut  bool
-		told map[string]bool // whether a transaction was committed, by the value of its records
+		cut   bool
+		acked map[string]bool // by record value: true for a commit, false for an abort
 	}
 	ended chan struct{}
 }
 
-func (h *cutHistory) open() {
+func (h *crashHarness) open() {
 	h.t.Helper()
 	replicas, err := replication.Open(replication.Options{
 		DataDir: "/data", NodeID: 1, FS: h.disk, FsyncMode: h.mode, FsyncInterval: time.Millisecond,
@@ -52,7 +52,7 @@ func (h *cutHistory) open() {
 		h.t.Fatal(err)
 	}
 	for name, partitions := range map[string]int32{
-		OffsetsTopic: 1, TransactionsTopic: 1, "orders": cutPartitions,
+		OffsetsTopic: 1, TransactionsTopic: 1, "orders": numPartitions,
 	} {
 		spec := replication.TopicSpec{
 			Name: name, Partitions: partitions, ReplicationFactor: -1, Internal: name != "orders",
@@ -75,7 +75,7 @@ func (h *cutHistory) open() {
 	}
 }
 
-func (h *cutHistory) close() {
+func (h *crashHarness) close() {
 	h.t.Helper()
 	err := errors.Join(h.c.Close(), h.c.replicas.Close())
 	if err != nil {
@@ -83,47 +83,47 @@ func (h *cutHistory) close() {
 	}
 }
 
-// tell notes what a producer was told, if that was before the power went.
-func (h *cutHistory) tell(value string, commit bool) {
+// recordAck records an acknowledged outcome, unless the power has already been cut.
+func (h *crashHarness) recordAck(value string, commit bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.mu.cut {
-		h.mu.told[value] = commit
+		h.mu.acked[value] = commit
 	}
 }
 
-// cutProducer is a client with a transactional id.
-type cutProducer struct {
-	h        *cutHistory
-	id       string // transactional; another may claim it, too
+// txnProducer simulates a transactional client.
+type txnProducer struct {
+	h        *crashHarness
+	id       string // transactional ID, which another producer may also use
 	name     string
 	rng      *rand.Rand
-	old      bool // it does not know that epochs rise
+	legacy   bool // uses the protocol without an epoch bump per transaction
 	producer txn.Producer
-	next     [cutPartitions]batch.Sequence
+	next     [numPartitions]batch.Sequence
 	count    int
 }
 
-func (p *cutProducer) become(next txn.Producer) {
+func (p *txnProducer) setProducer(next txn.Producer) {
 	if next != p.producer {
-		p.producer, p.next = next, [cutPartitions]batch.Sequence{}
+		p.producer, p.next = next, [numPartitions]batch.Sequence{}
 	}
 }
 
-func (p *cutProducer) init() error {
-	answer := make(chan txn.Response, 1)
+func (p *txnProducer) init() error {
+	response := make(chan txn.Response, 1)
 	p.h.c.Transactions.Init(txn.InitRequest{
 		TransactionalID: p.id, Timeout: txn.TimeoutMaxDefault, Expected: txn.NoProducer,
-	}, func(r txn.Response) { answer <- r })
-	r := <-answer
+	}, func(r txn.Response) { response <- r })
+	r := <-response
 	if r.Err == nil {
-		p.become(r.Producer)
+		p.setProducer(r.Producer)
 	}
 	return r.Err
 }
 
 // run writes transactions until it is stopped.
-func (p *cutProducer) run(ctx context.Context) {
+func (p *txnProducer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := p.init()
 		for err == nil && ctx.Err() == nil {
@@ -132,26 +132,26 @@ func (p *cutProducer) run(ctx context.Context) {
 	}
 }
 
-func (p *cutProducer) transaction(ctx context.Context) error {
+func (p *txnProducer) transaction(ctx context.Context) error {
 	p.count++
 	value := fmt.Sprint(p.name, "-", p.count)
 	request := txn.PartitionsRequest{TransactionalID: p.id, Producer: p.producer}
-	for i := range cutPartitions {
+	for i := range numPartitions {
 		at := txn.TopicPartition{Topic: "orders", Partition: int32(i)}
 		request.Partitions = append(request.Partitions, at)
 	}
 	offsets := p.h.c.Transactions.GroupPartition("g")
-	if p.old {
+	if p.legacy {
 		added := make(chan error, 1)
 		all := request
-		all.Partitions = append(all.Partitions[:cutPartitions:cutPartitions], offsets)
+		all.Partitions = append(all.Partitions[:numPartitions:numPartitions], offsets)
 		p.h.c.Transactions.AddPartitions(all, func(err error) { added <- err })
 		if err := <-added; err != nil {
 			return err
 		}
 	}
 	var acks []*progress.Ack
-	for i := range cutPartitions {
+	for i := range numPartitions {
 		ack, err := p.write(ctx, int32(i), value, request.Partitions[i:i+1])
 		if err != nil {
 			return err
@@ -168,16 +168,16 @@ func (p *cutProducer) transaction(ctx context.Context) error {
 		return err
 	}
 	commit := p.rng.IntN(4) > 0
-	answer := make(chan txn.Response, 1)
+	response := make(chan txn.Response, 1)
 	p.h.c.Transactions.End(txn.EndRequest{
-		TransactionalID: p.id, Producer: p.producer, Commit: commit, BumpEpoch: !p.old,
-	}, func(r txn.Response) { answer <- r })
-	r := <-answer
+		TransactionalID: p.id, Producer: p.producer, Commit: commit, BumpEpoch: !p.legacy,
+	}, func(r txn.Response) { response <- r })
+	r := <-response
 	if r.Err != nil {
 		return r.Err
 	}
-	p.h.tell(value, commit)
-	p.become(r.Producer)
+	p.h.recordAck(value, commit)
+	p.setProducer(r.Producer)
 	select {
 	case p.h.ended <- struct{}{}:
 	case <-ctx.Done():
@@ -185,21 +185,21 @@ func (p *cutProducer) transaction(ctx context.Context) error {
 	return nil
 }
 
-func (p *cutProducer) write(
+func (p *txnProducer) write(
 	ctx context.Context, index int32, value string, at []txn.TopicPartition,
 ) (*progress.Ack, error) {
 	to, err := p.h.c.replicas.Partition(p.h.c.replicas.Image().Topic("orders").ID, index)
 	if err != nil {
 		return nil, err
 	}
-	o := partition.AppendOptions{Transactional: true, EpochPerTxn: !p.old}
-	if p.old {
+	o := partition.AppendOptions{Transactional: true, EpochPerTxn: !p.legacy}
+	if p.legacy {
 		o.Guard = to.GuardTransaction()
 	}
 	if !to.InTransaction(p.producer.ID, p.producer.Epoch) {
 		if err := p.h.c.Transactions.Enter(ctx, txn.PartitionsRequest{
 			TransactionalID: p.id, Producer: p.producer, Partitions: at,
-		}, !p.old); err != nil {
+		}, !p.legacy); err != nil {
 			return nil, err
 		}
 	}
@@ -211,8 +211,9 @@ func (p *cutProducer) write(
 	return to.Append(ctx, b, o)
 }
 
-// batch makes a batch of a record for now and, mostly, one for later.
-func (p *cutProducer) batch(index int32, value string) (batch.Batch, error) {
+// batch builds a batch with one immediate record. Three of four batches also have a scheduled
+// record.
+func (p *txnProducer) batch(index int32, value string) (batch.Batch, error) {
 	o := batch.BuilderOptions{
 		Attributes: batch.AttrTransactional,
 		ProducerID: p.producer.ID, ProducerEpoch: p.producer.Epoch, BaseSequence: p.next[index],
@@ -223,7 +224,7 @@ func (p *cutProducer) batch(index int32, value string) (batch.Batch, error) {
 	return delayed(o, value, 0, 3)
 }
 
-// delayed makes a batch of records with the same value, each with its delay.
+// delayed builds a batch with one record for each delay, all with the same value.
 func delayed(o batch.BuilderOptions, value string, delaysMs ...int) (batch.Batch, error) {
 	o.BaseTimestamp = clock.ToMs(time.Now())
 	b := batch.NewBuilder(o)
@@ -239,24 +240,25 @@ func delayed(o batch.BuilderOptions, value string, delaysMs ...int) (batch.Batch
 	return b.Build(nil)
 }
 
-func (p *cutProducer) commitOffset(ctx context.Context, at txn.TopicPartition) error {
+func (p *txnProducer) commitOffset(ctx context.Context, at txn.TopicPartition) error {
 	if err := p.h.c.Transactions.Enter(ctx, txn.PartitionsRequest{
 		TransactionalID: p.id, Producer: p.producer, Partitions: []txn.TopicPartition{at},
-	}, !p.old); err != nil {
+	}, !p.legacy); err != nil {
 		return err
 	}
-	answer := make(chan groups.CommitResponse, 1)
+	response := make(chan groups.CommitResponse, 1)
 	p.h.c.Groups.CommitInTransaction(groups.TxnCommitRequest{
 		GroupID: "g", Generation: -1, ProducerID: p.producer.ID, ProducerEpoch: p.producer.Epoch,
 		Topics: []groups.CommitTopic{{
 			Topic: p.name, Partitions: []groups.CommitPartition{{Offset: int64(p.count)}},
 		}},
-	}, func(r groups.CommitResponse) { answer <- r })
-	return (<-answer).Err
+	}, func(r groups.CommitResponse) { response <- r })
+	return (<-response).Err
 }
 
-// life lets the producers write until so many transactions have ended, and cuts the power.
-func (h *cutHistory) life(producers []*cutProducer, ends int, keep float64, rng *rand.Rand) {
+// runUntilCrash runs the producers until the given number of transactions have ended, and then cuts
+// the power.
+func (h *crashHarness) runUntilCrash(producers []*txnProducer, ends int, keep float64, rng *rand.Rand) {
 	h.t.Helper()
 	h.open()
 	ctx, stop := context.WithCancel(h.t.Context())
@@ -277,28 +279,28 @@ func (h *cutHistory) life(producers []*cutProducer, ends int, keep float64, rng 
 	h.disk, h.mu.cut = next, false
 }
 
-// TestPowerCutsKeepTransactionsWhole: wherever the power goes, each transaction ends once, the same
-// way in every partition and as its producer was told, and none stays open.
+// TestPowerCutsKeepTransactionsAtomic checks that each transaction ends exactly once despite power
+// failures. Its outcome must be the same in every partition and match the acknowledgement.
 func TestPowerCutsKeepTransactionsWhole(t *testing.T) {
 	for seed := range seeds.First(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := &cutHistory{t: t, disk: vfs.NewCrash(seed)}
+			h := &crashHarness{t: t, disk: vfs.NewCrash(seed)}
 			producers := h.run(seed)
 			defer h.close()
 			ends := h.read()
 			h.checkEnds(ends)
-			h.checkLater(producers, ends)
+			h.checkScheduled(producers, ends)
 			h.checkOffsets(producers, ends)
 		})
 	}
 }
 
-// TestPowerCutsInPeriodicMode: there a transaction may be cut in two, but none stays open either,
-// and producers get on.
+// TestPowerCutsInPeriodicMode checks that no transaction stays open and that producers make
+// progress. Periodic mode does not guarantee atomicity.
 func TestPowerCutsInPeriodicMode(t *testing.T) {
 	for seed := range seeds.First(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := &cutHistory{t: t, disk: vfs.NewCrash(seed), mode: log.Periodic}
+			h := &crashHarness{t: t, disk: vfs.NewCrash(seed), mode: log.Periodic}
 			h.run(seed)
 			defer h.close()
 			h.read()
@@ -306,32 +308,33 @@ func TestPowerCutsInPeriodicMode(t *testing.T) {
 	}
 }
 
-// run has some lives pass, and leaves the server open with no transaction under way.
-func (h *cutHistory) run(seed uint64) (producers []*cutProducer) {
+// run crashes and restarts the server several times, and leaves it running with no open
+// transaction.
+func (h *crashHarness) run(seed uint64) (producers []*txnProducer) {
 	h.t.Helper()
 	rng := rand.New(rand.NewPCG(seed, 7))
-	h.ended, h.mu.told = make(chan struct{}), map[string]bool{}
-	for i := range 6 { // the last two fight with the first two
-		producers = append(producers, &cutProducer{
+	h.ended, h.mu.acked = make(chan struct{}), map[string]bool{}
+	for i := range 6 { // the last two share transactional IDs with the first two
+		producers = append(producers, &txnProducer{
 			h: h, id: fmt.Sprint("x", i%4), name: fmt.Sprint("p", i),
-			rng: rand.New(rand.NewPCG(seed, uint64(i))), old: i%2 == 0,
+			rng: rand.New(rand.NewPCG(seed, uint64(i))), legacy: i%2 == 0,
 		})
 	}
 	for range 4 {
-		h.life(producers, 1+rng.IntN(20), rng.Float64(), rng)
+		h.runUntilCrash(producers, 1+rng.IntN(20), rng.Float64(), rng)
 	}
 	h.open()
 	for _, p := range producers {
-		for p.init() != nil { // while the last transaction is being ended
+		for p.init() != nil { // retry until the previous transaction has ended
 		}
 	}
 	return producers
 }
 
-// cutEnds says how the transaction of a value ended in each partition.
-type cutEnds map[string][cutPartitions]string
+// txnOutcomes maps a record value to the outcome of its transaction in each partition.
+type txnOutcomes map[string][numPartitions]string
 
-var cutWhole = [cutPartitions]string{
+var allCommitted = [numPartitions]string{
 	txn.CompleteCommit.String(), txn.CompleteCommit.String(),
 	txn.CompleteCommit.String(),
 }
@@ -343,24 +346,25 @@ func endOf(commit bool) string {
 	return txn.CompleteAbort.String()
 }
 
-// read returns how all transactions ended. None may be open.
-func (h *cutHistory) read() cutEnds {
+// read returns the outcomes of all transactions. It fails the test if a transaction is still open.
+func (h *crashHarness) read() txnOutcomes {
 	h.t.Helper()
-	ends := cutEnds{}
-	for i := range cutPartitions {
+	ends := txnOutcomes{}
+	for i := range numPartitions {
 		p, err := h.c.replicas.Partition(h.c.replicas.Image().Topic("orders").ID, int32(i))
 		if err != nil {
 			h.t.Fatal(err)
 		}
-		// What is due is being delivered meanwhile: the log's end may be ahead of both, and they move.
+		// Scheduled deliveries keep advancing the log. Compare with a high watermark that was read first,
+		// not with the log end.
 		if seen := p.HighWatermark(); p.LastStable() < seen {
-			h.t.Errorf("partition %d is stable to %d of %d", i, p.LastStable(), seen)
+			h.t.Errorf("partition %d: last stable offset %d is below the high watermark %d", i, p.LastStable(), seen)
 		}
 		open := map[batch.ProducerID][]string{}
 		err = p.ReadAll(0, func(b batch.Batch) error {
 			id := b.ProducerID()
 			if b.IsMarked() {
-				return nil // It was for later.
+				return nil // Skip deliveries of scheduled records.
 			}
 			if !b.IsControl() {
 				return replayBatch(b, func(_, value []byte) error {
@@ -384,30 +388,31 @@ func (h *cutHistory) read() cutEnds {
 	return ends
 }
 
-func (h *cutHistory) checkEnds(ends cutEnds) {
+func (h *crashHarness) checkEnds(ends txnOutcomes) {
 	h.t.Helper()
 	for value, in := range ends {
 		for _, end := range in {
-			if in != cutWhole && end != "" && end != endOf(false) {
+			if in != allCommitted && end != "" && end != endOf(false) {
 				h.t.Errorf("%s ended with %q", value, in)
 				break
 			}
 		}
 	}
-	for value, commit := range h.mu.told {
-		if want := endOf(commit); ends[value] != [cutPartitions]string{want, want, want} {
-			h.t.Errorf("%s was told %s, it ended with %q", value, want, ends[value])
+	for value, commit := range h.mu.acked {
+		if want := endOf(commit); ends[value] != [numPartitions]string{want, want, want} {
+			h.t.Errorf("%s was acknowledged as %s, but ended with %q", value, want, ends[value])
 		}
 	}
 }
 
-// checkOffsets makes sure that the offsets of the last committed transactions count.
-func (h *cutHistory) checkOffsets(producers []*cutProducer, ends cutEnds) {
+// checkOffsets checks that each producer's committed offset comes from its last committed
+// transaction.
+func (h *crashHarness) checkOffsets(producers []*txnProducer, ends txnOutcomes) {
 	h.t.Helper()
 	for _, p := range producers {
 		want := int64(-1)
 		for n := range p.count + 1 {
-			if ends[fmt.Sprint(p.name, "-", n)] == cutWhole {
+			if ends[fmt.Sprint(p.name, "-", n)] == allCommitted {
 				want = int64(n)
 			}
 		}
@@ -421,31 +426,31 @@ func (h *cutHistory) checkOffsets(producers []*cutProducer, ends cutEnds) {
 	}
 }
 
-// checkLater makes sure that the records for later came once in each partition, if their
-// transaction was committed, and else never.
-func (h *cutHistory) checkLater(producers []*cutProducer, ends cutEnds) {
+// checkScheduled checks that a scheduled record was delivered once in each partition if its
+// transaction committed, and never otherwise.
+func (h *crashHarness) checkScheduled(producers []*txnProducer, ends txnOutcomes) {
 	h.t.Helper()
 	all := map[string]int{}
-	for i := range cutPartitions {
-		for _, value := range h.later(int32(i)) {
+	for i := range numPartitions {
+		for _, value := range h.delivered(int32(i)) {
 			all[value]++
 		}
 	}
 	for _, p := range producers {
 		for n := range p.count + 1 {
 			value, want := fmt.Sprint(p.name, "-", n), 0
-			if n%4 != 0 && ends[value] == cutWhole {
-				want = cutPartitions
+			if n%4 != 0 && ends[value] == allCommitted {
+				want = numPartitions
 			}
 			if all[value] != want {
-				h.t.Errorf("%s for later came %d times, want %d", value, all[value], want)
+				h.t.Errorf("scheduled record %s was delivered %d times, want %d", value, all[value], want)
 			}
 		}
 	}
 }
 
-// later returns what a partition has delivered, once all that was due has come.
-func (h *cutHistory) later(index int32) (values []string) {
+// delivered waits until a partition has delivered its scheduled records, and returns their values.
+func (h *crashHarness) delivered(index int32) (values []string) {
 	h.t.Helper()
 	p, err := h.c.replicas.Partition(h.c.replicas.Image().Topic("orders").ID, index)
 	if err != nil {
@@ -458,10 +463,10 @@ func (h *cutHistory) later(index int32) (values []string) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	came := progress.NewWatcher()
+	watcher := progress.NewWatcher()
 	for !slices.Contains(values, "last") {
 		values = nil
-		p.Watch(came, p.HighWatermark())
+		p.Watch(watcher, p.HighWatermark())
 		err := p.ReadAll(0, func(b batch.Batch) error {
 			if !b.IsMarked() {
 				return nil
@@ -475,7 +480,7 @@ func (h *cutHistory) later(index int32) (values []string) {
 			h.t.Fatal(err)
 		}
 		if !slices.Contains(values, "last") {
-			<-came.C()
+			<-watcher.C()
 		}
 	}
 	return values

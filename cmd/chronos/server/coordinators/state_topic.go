@@ -17,28 +17,30 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Kafka's names of the topics that hold groups with their offsets, and transactional ids.
+// Kafka's names for the internal topics that store group state and transaction state.
 const (
 	OffsetsTopic      = "__consumer_offsets"
 	TransactionsTopic = "__transaction_state"
 )
 
-// stateBatchMax bounds what one batch of such a topic may inflate to; ours are not compressed.
+// stateBatchMax limits the decompressed size of a batch in an internal topic. The batches that this
+// package writes are not compressed.
 const stateBatchMax = 64 << 20
 
-// stateTopic gives a coordinator its logs: the partitions of an internal topic. The topic is made
-// when it is first needed, so that a server without groups or transactions does not carry it.
+// stateTopic is an internal topic whose partitions are a coordinator's logs. The topic is created
+// on first use, so that a server without groups or transactions does not pay for it.
 type stateTopic struct {
 	replicas *replication.Manager
 	name     string
-	count    int32 // of partitions, when it is made
+	count    int32 // number of partitions to create
 	configs  map[string]string
 	logger   *zap.Logger
 }
 
-// compacted are Kafka's own settings of both topics. Nothing in them may age away: the newest
-// record of a key is what a group has committed, or where a transaction stands.
-func compacted(maxMessageBytes string) map[string]string {
+// compactedConfigs returns the configs of an internal topic, which follow Kafka's. Records must
+// never expire by age, because the latest record of each key is the current state of a group or
+// transaction.
+func compactedConfigs(maxMessageBytes string) map[string]string {
 	return map[string]string{
 		metadata.ConfigCleanupPolicy:   "compact",
 		metadata.ConfigSegmentBytes:    "104857600",
@@ -49,17 +51,17 @@ func compacted(maxMessageBytes string) map[string]string {
 }
 
 func newOffsetsTopic(replicas *replication.Manager, l *zap.Logger) *stateTopic {
-	configs := compacted("10485760")
+	configs := compactedConfigs("10485760")
 	return &stateTopic{replicas, OffsetsTopic, groups.PartitionsDefault, configs, l}
 }
 
 func newTransactionsTopic(replicas *replication.Manager, l *zap.Logger) *stateTopic {
-	configs := compacted("1048588")
+	configs := compactedConfigs("1048588")
 	return &stateTopic{replicas, TransactionsTopic, txn.PartitionsDefault, configs, l}
 }
 
-// partitions is how many there are, or will be: the number decides where a group or a transactional
-// id is kept, so it is never another one than the topic's.
+// partitions returns the topic's partition count, or the count that it will be created with. The
+// count maps IDs to partitions, so an existing topic's count always takes precedence.
 func (t *stateTopic) partitions() int32 {
 	if topic := t.replicas.Image().Topic(t.name); topic != nil {
 		return int32(len(topic.Partitions))
@@ -72,7 +74,7 @@ func (t *stateTopic) open(index int32) *stateLog {
 	return &stateLog{topic: t, index: index}
 }
 
-// find returns a partition of the topic, nil while the topic does not exist.
+// find returns a partition of the topic, or nil if the topic does not exist yet.
 func (t *stateTopic) find(index int32) (*partition.Partition, error) {
 	topic := t.replicas.Image().Topic(t.name)
 	if topic == nil {
@@ -81,12 +83,12 @@ func (t *stateTopic) find(index int32) (*partition.Partition, error) {
 	return t.replicas.Partition(topic.ID, index)
 }
 
-// stateLog is one partition of such a topic as its coordinator sees it.
+// stateLog adapts one partition of a stateTopic to coordinator.Log.
 type stateLog struct {
 	topic *stateTopic
 	index int32
 	found atomic.Pointer[partition.Partition] // set once the topic exists
-	epoch *batch.LeaderEpoch                  // of the leadership that it is for, in a cluster
+	epoch *batch.LeaderEpoch                  // leader epoch at load; nil on a single node
 }
 
 // partition returns the partition, or nil while the topic does not exist.
@@ -101,22 +103,22 @@ func (l *stateLog) partition() (*partition.Partition, error) {
 	return p, err
 }
 
-// existing is partition for what needs one.
+// existing is like partition, but returns an error if the topic does not exist.
 func (l *stateLog) existing() (*partition.Partition, error) {
 	p, err := l.partition()
 	if err == nil && p == nil {
-		err = fmt.Errorf("there is no topic %s", l.topic.name)
+		err = fmt.Errorf("topic %s does not exist", l.topic.name)
 	}
 	return p, err
 }
 
-// Exists implements coordinator.Log. A partition that cannot be opened is there.
+// Exists implements coordinator.Log. A partition that cannot be opened counts as existing.
 func (l *stateLog) Exists() bool {
 	p, err := l.partition()
 	return p != nil || err != nil
 }
 
-// Create makes the topic, unless another partition's log was first.
+// Create creates the topic unless it already exists.
 func (l *stateLog) Create() error { return l.topic.create() }
 
 func (t *stateTopic) create() error {
@@ -153,7 +155,7 @@ func (l *stateLog) Append(records []coordinator.Record) (coordinator.Pending, er
 	return pending{ack}, nil
 }
 
-// Epoch is the partition's leader epoch, 0 while it does not exist.
+// Epoch returns the partition's leader epoch, or 0 if the partition does not exist yet.
 func (l *stateLog) Epoch() int32 {
 	p, err := l.partition()
 	if err != nil || p == nil {
@@ -171,7 +173,8 @@ func (l *stateLog) Replay(fn func(key, value []byte) error) error {
 	return p.ReadAll(p.LogStart(), func(b batch.Batch) error { return replayBatch(b, fn) })
 }
 
-// stateBatch encodes records for the log. It is not compressed: most hold a single small record.
+// stateBatch encodes records as a batch. It does not compress, because most batches hold a single
+// small record.
 func stateBatch(records []coordinator.Record, o batch.BuilderOptions) (batch.Batch, error) {
 	if len(records) == 0 {
 		return nil, errors.New("a batch needs a record")
@@ -204,7 +207,7 @@ func replayBatch(b batch.Batch, fn func(key, value []byte) error) error {
 	}
 }
 
-// pending is a replication ack as package groups sees it.
+// pending adapts a progress.Ack to coordinator.Pending.
 type pending struct{ ack *progress.Ack }
 
 // Done is closed when the records are below the high watermark, or never will be.

@@ -12,27 +12,30 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// mover loads and unloads the coordinators' shards as this broker begins and ceases to lead their
-// partitions. One goroutine, which stop ends.
-type mover struct {
-	c     *Coordinators
-	sides [2]side
-	image *metadata.Image // of whose deleted topics the groups have heard
-	end   context.CancelFunc
-	done  sync.WaitGroup
+// shardLoader loads and unloads coordinator shards as this broker gains and loses leadership. A
+// shard is the coordinator state in one partition of an internal topic. The loader runs one
+// goroutine, until stop is called.
+type shardLoader struct {
+	c      *Coordinators
+	sets   [2]shardSet
+	image  *metadata.Image // the last image that forgetDeleted has processed
+	cancel context.CancelFunc
+	done   sync.WaitGroup
 }
 
-// side is one of the two coordinators.
-type side struct {
+// shardSet tracks the shards of one coordinator. In shardLoader.sets, index 0 is the group
+// coordinator and index 1 is the transaction coordinator.
+type shardSet struct {
 	topic  *stateTopic
 	lead   func(index int32, log *stateLog)
 	resign func(index int32)
-	// loaded has the logs that the coordinator was given, by shard. Only the mover writes it.
+	// loaded holds the logs that were passed to the coordinator, by shard. Only the loader's goroutine
+	// writes it.
 	loaded []atomic.Pointer[stateLog]
 }
 
-func startMover(c *Coordinators) *mover {
-	m := &mover{c: c, image: c.replicas.Image(), sides: [2]side{
+func startShardLoader(c *Coordinators) *shardLoader {
+	m := &shardLoader{c: c, image: c.replicas.Image(), sets: [2]shardSet{
 		{
 			topic:  c.offsetsTopic,
 			lead:   func(i int32, l *stateLog) { c.Groups.Lead(i, offsetsLog{l}) },
@@ -44,16 +47,16 @@ func startMover(c *Coordinators) *mover {
 			resign: c.Transactions.Resign,
 		},
 	}}
-	for i := range m.sides {
-		m.sides[i].loaded = make([]atomic.Pointer[stateLog], m.sides[i].topic.partitions())
+	for i := range m.sets {
+		m.sets[i].loaded = make([]atomic.Pointer[stateLog], m.sets[i].topic.partitions())
 	}
-	ctx, end := context.WithCancel(context.Background())
-	m.end = end
-	// Stopped and waited for by stop.
+	ctx, cancel := context.WithCancel(context.Background())
+	m.cancel = cancel
+	// stop ends this goroutine and waits for it.
 	m.done.Go(func() {
 		for ctx.Err() == nil {
 			changed := c.broker.Changed()
-			m.move(ctx)
+			m.reconcile(ctx)
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -63,29 +66,31 @@ func startMover(c *Coordinators) *mover {
 	return m
 }
 
-func (m *mover) stop() {
-	m.end()
+func (m *shardLoader) stop() {
+	m.cancel()
 	m.done.Wait()
 }
 
-func (m *mover) move(ctx context.Context) {
-	gained := [2][]*stateLog{m.sides[0].look(), m.sides[1].look()}
-	// Offsets of topics that are not there are dropped, and their markers given up. So a shard needs
-	// all that the leader before has known of.
+// reconcile brings the loaded shards in line with the partitions that this broker leads.
+func (m *shardLoader) reconcile(ctx context.Context) {
+	gained := [2][]*stateLog{m.sets[0].refresh(), m.sets[1].refresh()}
+	// A shard drops the offsets and abandons the markers of unknown topics. Before a shard loads, the
+	// local metadata must therefore include every topic that the previous leader knew.
 	if len(gained[0])+len(gained[1]) > 0 && m.c.broker.Sync(ctx) != nil {
 		return
 	}
-	for i := range m.sides {
+	for i := range m.sets {
 		for _, l := range gained[i] {
-			m.sides[i].lead(l.index, l)
-			m.sides[i].loaded[l.index].Store(l)
+			m.sets[i].lead(l.index, l)
+			m.sets[i].loaded[l.index].Store(l)
 		}
 	}
 	m.forgetDeleted()
 }
 
-// look unloads the shards whose leadership is over, and returns the logs of new ones.
-func (s *side) look() (gained []*stateLog) {
+// refresh unloads the shards whose leadership has ended, and returns the logs of the shards that
+// need loading.
+func (s *shardSet) refresh() (gained []*stateLog) {
 	topic := s.topic.replicas.Image().Topic(s.topic.name)
 	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
 		if l := s.loaded[i].Load(); l != nil && l.IsLed() {
@@ -106,15 +111,16 @@ func (s *side) look() (gained []*stateLog) {
 // AwaitsShards implements api.AwaitsShards.
 func (c *Coordinators) AwaitsShards(ofTransactions bool) bool {
 	if ofTransactions {
-		return c.mover.sides[1].awaits(c.broker.View())
+		return c.loader.sets[1].awaits(c.broker.View())
 	}
-	return c.mover.sides[0].awaits(c.broker.View())
+	return c.loader.sets[0].awaits(c.broker.View())
 }
 
-// awaits says that the coordinator lacks a shard which this broker leads, or may be about to. It
-// looks for itself, because the mover hears of a leadership later than clients may, and then waits
-// for the metadata. From then on the coordinator says that it loads.
-func (s *side) awaits(v *cluster.View) bool {
+// awaits reports whether the coordinator lacks a shard that this broker leads or may soon lead. It
+// checks leadership directly, because clients can learn of a new leader before the loader does, and
+// the loader then still has to sync the metadata. Once the coordinator has the shard, it reports
+// the loading state itself.
+func (s *shardSet) awaits(v *cluster.View) bool {
 	topic := s.topic.replicas.Image().Topic(s.topic.name)
 	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
 		if l := s.loaded[i].Load(); l != nil && l.IsLed() {
@@ -122,7 +128,7 @@ func (s *side) awaits(v *cluster.View) bool {
 		}
 		p, err := s.topic.replicas.Partition(topic.ID, i)
 		if err != nil {
-			continue // Without a copy it cannot lead.
+			continue // This broker has no replica, so it cannot lead.
 		}
 		group := topic.Partitions[i].Group
 		if p.Leads() || v.Leadership(group).Node == v.Self || v.IsElecting(group) {
@@ -132,9 +138,9 @@ func (s *side) awaits(v *cluster.View) bool {
 	return false
 }
 
-// forgetDeleted tells the groups of topics that were deleted, at whichever broker. A shard that
-// loads meanwhile finds out by itself.
-func (m *mover) forgetDeleted() {
+// forgetDeleted notifies the group coordinator of topics that were deleted through any broker. A
+// shard that is still loading detects deleted topics itself.
+func (m *shardLoader) forgetDeleted() {
 	image := m.c.replicas.Image()
 	if image == m.image {
 		return
@@ -147,13 +153,14 @@ func (m *mover) forgetDeleted() {
 	m.image = image
 }
 
-// leaderFor returns the broker that coordinates an id.
+// leaderFor returns the broker that coordinates a group ID or a transactional ID.
 func (t *stateTopic) leaderFor(id string) int32 {
 	index := coordinator.PartitionFor(id, t.partitions())
 	return t.replicas.Broker().View().LeaderOf(t.replicas.Image().Topic(t.name), index).Node
 }
 
-// leaderEpoch is that in which the log was loaded.
+// leaderEpoch returns the leader epoch in which the log was loaded. On a single node, it returns
+// the partition's current epoch.
 func (l *stateLog) leaderEpoch() batch.LeaderEpoch {
 	if l.epoch != nil {
 		return *l.epoch

@@ -14,36 +14,41 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// A transaction's coordinator and its partitions may be on different brokers.
+// These RPC requests connect a transaction's coordinator with partitions on other brokers.
 
 type (
-	// markerCall has a marker for a partition, whose leader must be in the epoch.
-	markerCall struct {
+	// markerRequest asks a partition's leader to write a transaction marker. The leader epoch must
+	// match Epoch.
+	markerRequest struct {
 		Topic  metadata.TopicID  `json:"Topic"`
 		Index  int32             `json:"Index"`
 		Epoch  batch.LeaderEpoch `json:"Epoch"`
 		Marker txn.Marker        `json:"Marker"`
 	}
-	// enterCall is txn.Coordinator.Enter. A transactional id may have any bytes.
-	enterCall struct {
+	// enterRequest carries the arguments of txn.Coordinator.Enter. ID is a byte slice, because a
+	// transactional ID need not be valid UTF-8.
+	enterRequest struct {
 		ID         []byte               `json:"ID"`
 		Producer   txn.Producer         `json:"Producer"`
 		Partitions []txn.TopicPartition `json:"Partitions"`
 		MayAdd     bool                 `json:"MayAdd"`
-		// Version is of the metadata in which the partitions were found. Markers go by names, so their
-		// coordinator must not know less.
+		// Version is the metadata version in which the sender found the partitions. The coordinator
+		// addresses markers by topic name, so it must first apply at least this version.
 		Version metadata.Version `json:"Version"`
 		Stages  bool             `json:"Stages,omitempty"`
 	}
 )
 
 var (
-	markerVerb = cluster.Verb[markerCall, struct{}]{Name: "write marker", Errors: []cluster.WireError{
-		{Name: "marker refused", Err: txn.ErrMarkerRefused},
-		{Name: "producer epoch is older than the current one", Err: producers.ErrInvalidProducerEpoch},
-		{Name: "transaction coordinator is fenced", Err: producers.ErrTransactionCoordinatorFenced},
-	}, CheckQuestion: (*markerCall).validate}
-	enterVerb = cluster.Verb[enterCall, struct{}]{
+	markerMethod = cluster.Verb[markerRequest, struct{}]{
+		Name: "write marker",
+		Errors: []cluster.WireError{
+			{Name: "marker refused", Err: txn.ErrMarkerRefused},
+			{Name: "producer epoch is older than the current one", Err: producers.ErrInvalidProducerEpoch},
+			{Name: "transaction coordinator is fenced", Err: producers.ErrTransactionCoordinatorFenced},
+		}, CheckQuestion: (*markerRequest).validate,
+	}
+	enterMethod = cluster.Verb[enterRequest, struct{}]{
 		Name: "enter transaction",
 		Errors: []cluster.WireError{
 			{Name: "invalid transactional id", Err: txn.ErrInvalidID},
@@ -54,32 +59,32 @@ var (
 			{Name: "partition is not in the transaction", Err: txn.ErrNotInTransaction},
 			{Name: "coordinator limit reached", Err: coordinator.ErrLimit},
 		},
-		CheckQuestion: (*enterCall).validate,
+		CheckQuestion: (*enterRequest).validate,
 	}
 )
 
-func (q *markerCall) validate() error {
+func (q *markerRequest) validate() error {
 	if p := q.Marker.Producer; p.ID < 0 || p.Epoch < 0 {
-		return fmt.Errorf("%w: there is no producer %d with epoch %d", txn.ErrMarkerRefused, p.ID,
+		return fmt.Errorf("%w: invalid producer ID %d or epoch %d", txn.ErrMarkerRefused, p.ID,
 			p.Epoch)
 	}
 	return nil
 }
 
 // validate checks the partitions, which the coordinator stores.
-func (q *enterCall) validate() error {
+func (q *enterRequest) validate() error {
 	for _, p := range q.Partitions {
 		if p.Partition < 0 || metadata.ValidTopicName(p.Topic) != nil {
-			return fmt.Errorf("there is no partition %d of a topic %.64q", p.Partition, p.Topic)
+			return fmt.Errorf("invalid partition %d or topic name %.64q", p.Partition, p.Topic)
 		}
 	}
 	return nil
 }
 
-// serveTransactions answers the coordinators and partitions of other brokers.
+// serveTransactions registers the handlers of the transaction RPCs.
 func (c *Coordinators) serveTransactions() {
-	markerVerb.Serve(c.broker, func(ctx context.Context, q *markerCall) (struct{}, error) {
-		pending, err := clusterMarkers{c}.writeHere(q)
+	markerMethod.Serve(c.broker, func(ctx context.Context, q *markerRequest) (struct{}, error) {
+		pending, err := clusterMarkers{c}.writeLocal(q)
 		if err != nil {
 			return struct{}{}, err
 		}
@@ -90,7 +95,7 @@ func (c *Coordinators) serveTransactions() {
 			return struct{}{}, ctx.Err()
 		}
 	})
-	enterVerb.Serve(c.broker, func(ctx context.Context, q *enterCall) (struct{}, error) {
+	enterMethod.Serve(c.broker, func(ctx context.Context, q *enterRequest) (struct{}, error) {
 		if err := c.broker.AwaitFollowed(ctx, q.Version); err != nil {
 			return struct{}{}, err
 		}
@@ -101,13 +106,13 @@ func (c *Coordinators) serveTransactions() {
 	})
 }
 
-// enterElsewhere is txn.Options.EnterElsewhere.
-func (c *Coordinators) enterElsewhere(
+// enterRemote forwards txn.Coordinator.Enter to the broker that coordinates the transactional ID.
+func (c *Coordinators) enterRemote(
 	ctx context.Context, r txn.PartitionsRequest, mayAdd bool,
 ) error {
 	leader := c.transactionsTopic.leaderFor(r.TransactionalID)
-	_, err := enterVerb.Ask(ctx, c.broker, leader,
-		&enterCall{
+	_, err := enterMethod.Ask(ctx, c.broker, leader,
+		&enterRequest{
 			[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd,
 			c.replicas.Image().Version(), r.Stages,
 		})
@@ -117,7 +122,7 @@ func (c *Coordinators) enterElsewhere(
 	return err
 }
 
-// clusterMarkers ends transactions in partitions, wherever they are led.
+// clusterMarkers writes transaction markers to partitions, whichever broker leads them.
 type clusterMarkers struct{ c *Coordinators }
 
 // Write implements txn.Markers.
@@ -129,15 +134,16 @@ func (m clusterMarkers) Write(
 		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
 	}
 	l := v.LeaderOf(topic, tp.Partition)
-	call := &markerCall{topic.ID, tp.Partition, batch.LeaderEpoch(l.Term), marker}
+	call := &markerRequest{topic.ID, tp.Partition, batch.LeaderEpoch(l.Term), marker}
 	if l.Node == v.Self {
-		return m.writeHere(call)
+		return m.writeLocal(call)
 	}
-	return markerVerb.Begin(m.c.broker, l.Node, call), nil
+	return markerMethod.Begin(m.c.broker, l.Node, call), nil
 }
 
-// writeHere writes a marker if this broker leads. That it does not know a topic is no refusal.
-func (m clusterMarkers) writeHere(q *markerCall) (coordinator.Pending, error) {
+// writeLocal writes a marker to a partition that this broker leads. An unknown topic is not a
+// permanent rejection, because this broker's metadata may be behind.
+func (m clusterMarkers) writeLocal(q *markerRequest) (coordinator.Pending, error) {
 	p, err := m.c.broker.Leading(q.Topic, q.Index)
 	if err == nil {
 		err = p.CheckEpoch(q.Epoch)
@@ -148,8 +154,8 @@ func (m clusterMarkers) writeHere(q *markerCall) (coordinator.Pending, error) {
 	return markers{m.c.replicas, m.c.Groups}.writeTo(p, q.Marker)
 }
 
-// Find is kafkaproto.Options.FindCoordinator. The first call makes the coordinators'
-// topic.
+// Find returns the broker that coordinates a group or a transactional ID, and creates the
+// coordinator's internal topic if necessary. It implements kafkaproto.Options.FindCoordinator.
 func (c *Coordinators) Find(key string, isTransaction bool) (int32, error) {
 	t := c.offsetsTopic
 	if isTransaction {
@@ -160,7 +166,7 @@ func (c *Coordinators) Find(key string, isTransaction bool) (int32, error) {
 	}
 	leader := t.leaderFor(key)
 	if leader == cluster.NoNode {
-		return leader, fmt.Errorf("%w: its partition of %s has no leader now; ask again",
+		return leader, fmt.Errorf("%w: the coordinator's partition of %s has no leader; try again",
 			groups.ErrCoordinatorNotAvailable, t.name)
 	}
 	return leader, nil
