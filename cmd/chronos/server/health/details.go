@@ -7,46 +7,47 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 )
 
-// What Details has for Status.
+// Values of Details.Status.
 const (
 	StatusOK       = "ok"
 	StatusDegraded = wordDegraded
 	StatusUnready  = "unready"
 )
 
-// Details is /health for programs, such as chronos doctor.
+// Details is the JSON response of /health/details, for programs such as chronos doctor.
 type Details struct {
 	Status     string      `json:"status"`
-	State      string      `json:"state"` // what the server does, such as "serving"
+	State      string      `json:"state"` // the server's current phase, such as "serving"
 	Conditions []Condition `json:"conditions"`
 }
 
-// DetailsOf describes a server in a state, of which these conditions hold.
-func DetailsOf(state string, holding []condition.Condition) Details {
+// DetailsOf returns the Details for a server with the given state and active conditions.
+func DetailsOf(state string, active []condition.Condition) Details {
 	d := Details{Status: StatusOK, State: state, Conditions: []Condition{}}
-	for _, c := range holding {
+	for _, c := range active {
 		d.Status = StatusDegraded
 		d.Conditions = append(d.Conditions, Condition{c, int64(c.Lasts.Seconds())})
 	}
 	return d
 }
 
-// Condition is a condition that holds.
+// Condition is an active health condition in Details.
 type Condition struct {
 	condition.Condition
-	Seconds int64 `json:"seconds"` // since it began
+	Seconds int64 `json:"seconds"` // how long the condition has been active
 }
 
-// serveDetails answers 200 with the status in the text: this is no probe.
+// serveDetails always responds with 200 and puts the status in the body, because the route is not a
+// probe.
 func (p *Probes) serveDetails(w http.ResponseWriter, _ *http.Request) {
 	details := DetailsOf(*p.state.Load(), nil)
 	details.Status = StatusUnready
 	if p.ready.Load() {
-		details = DetailsOf("serving", p.watcher.Load().Now().holding)
+		details = DetailsOf("serving", p.watcher.Load().Now().active)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(details) // who has gone away needs no answer
+	_ = encoder.Encode(details) // A write error means that the client has disconnected.
 }

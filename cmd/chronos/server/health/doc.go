@@ -1,8 +1,7 @@
-// Package health tells probes and people how a server is: /health and the routes below it, and the
-// lines of the log about what is wrong.
+// Package health serves /health and the routes below it, and logs changes in the server's health.
 //
-// A Watcher has Figures read every few seconds, lets package condition judge them, writes what is
-// due into the log and keeps the Outlook. Probes answers from that, and before and after with what
-// the server is busy with. Who starts the Watcher says what is read: nothing here knows the
-// server's parts.
+// A Watcher collects Stats every few seconds, evaluates them with package condition, logs the
+// changes and keeps the latest Result. Probes serves that result over HTTP. During startup and
+// shutdown, Probes reports the current phase instead. The caller of StartWatcher supplies the
+// function that collects the Stats, so this package does not depend on the server's components.
 package health

@@ -8,33 +8,34 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 )
 
-// Probes answers probes, and people who ask how a server is. It begins as "starting"; only who
-// starts and stops the server writes it.
+// Probes serves the health routes. Its initial state is "starting", and only the server's startup
+// and shutdown code changes the state.
 //
-// A probe restarts a server that answers 503 at /health or /health/live, and sends no clients to
-// one that does so at /health/ready. So 503 means there that a restart mends it, or that the server
-// is on its way; all else that is wrong comes with 200, as text.
+// An orchestrator restarts a server that responds with 503 on /health or /health/live, and routes
+// no clients to a server that does so on /health/ready. /health therefore responds with 503 only if
+// a restart would help, or if the server is starting or stopping. It reports all other problems in
+// the body of a 200 response.
 type Probes struct {
 	ready   atomic.Bool
-	state   atomic.Pointer[string]        // why it is not ready
-	watcher atomic.Pointer[Watcher]       // nil before it serves
+	state   atomic.Pointer[string]        // why the server is not ready
+	watcher atomic.Pointer[Watcher]       // nil until Ready is called
 	unready atomic.Pointer[func() string] // see UnreadyWhile
 }
 
-// NewProbes returns those of a server that is starting.
+// NewProbes returns Probes in the state "starting".
 func NewProbes() *Probes {
 	p := &Probes{}
 	p.NotReady("starting")
 	return p
 }
 
-// NotReady makes /health answer 503 with the state.
+// NotReady makes /health and /health/ready respond with 503 and the given state.
 func (p *Probes) NotReady(state string) {
 	p.state.Store(&state)
 	p.ready.Store(false)
 }
 
-// Serves makes /health answer by what the watcher sees.
+// Ready marks the server as serving. The routes then report the watcher's results.
 func (p *Probes) Serves(w *Watcher) {
 	p.watcher.Store(w)
 	p.ready.Store(true)
@@ -52,36 +53,37 @@ func (p *Probes) Register(mux *http.ServeMux) {
 	mux.HandleFunc("GET /health/details", p.serveDetails)
 }
 
-// The words of /health, once clients are served.
+// Keywords in the /health response of a server that is serving.
 const (
 	wordOK       = "OK"
 	wordDegraded = "degraded"
 )
 
-// ServeHTTP answers OK while all is well. Else "degraded" comes next, and a line for each condition
-// that holds, the worst first. The OK stays: who looks for it goes on sending clients, which are
-// served. It is not there where a restart helps, nor until the server serves.
+// ServeHTTP serves /health. A healthy server responds with "OK". If conditions are active,
+// "degraded" follows, and then one line for each condition, the most severe first. "OK" remains in
+// that case, so that a load balancer that matches it keeps routing clients here. "OK" is omitted
+// only if a condition is Stuck or the server is not serving.
 func (p *Probes) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	if !p.ready.Load() {
-		answerProbe(w, false, *p.state.Load())
+		writeProbe(w, false, *p.state.Load())
 		return
 	}
-	holding := p.watcher.Load().Now().holding
-	if len(holding) == 0 {
-		answerProbe(w, true, wordOK)
+	active := p.watcher.Load().Now().active
+	if len(active) == 0 {
+		writeProbe(w, true, wordOK)
 		return
 	}
-	text, serves := wordDegraded, holding[0].Level < condition.Stuck
+	text, serves := wordDegraded, active[0].Level < condition.Stuck
 	if serves {
 		text = wordOK + "\n" + wordDegraded
 	}
-	for _, c := range holding {
+	for _, c := range active {
 		text += "\n" + Line(c)
 	}
-	answerProbe(w, serves, text)
+	writeProbe(w, serves, text)
 }
 
-// Line says of a condition what is so and what to do.
+// Line formats a condition as its name, summary and remedy.
 func Line(c condition.Condition) string {
 	return fmt.Sprintf("%s: %s; %s", c.Name, c.What, c.Do)
 }
@@ -89,40 +91,40 @@ func Line(c condition.Condition) string {
 // serveReady reports whether clients should be sent here, and another broker may be stopped.
 func (p *Probes) serveReady(w http.ResponseWriter, _ *http.Request) {
 	if ready := p.ready.Load(); !ready {
-		answerProbe(w, false, *p.state.Load())
+		writeProbe(w, false, *p.state.Load())
 		return
 	}
 	if unready := p.unready.Load(); unready != nil {
 		if reason := (*unready)(); reason != "" {
-			answerProbe(w, false, reason)
+			writeProbe(w, false, reason)
 			return
 		}
 	}
-	answerProbe(w, true, wordOK)
+	writeProbe(w, true, wordOK)
 }
 
-// serveLive answers whether to leave the process alone. It waits for nothing, and a server that
-// recovers for long is alive.
+// serveLive serves the liveness probe, which fails only if the process should be restarted. It
+// never blocks, and it succeeds during a long recovery.
 func (p *Probes) serveLive(w http.ResponseWriter, _ *http.Request) {
 	watcher := p.watcher.Load()
 	if watcher == nil || !p.ready.Load() {
-		answerProbe(w, true, wordOK)
+		writeProbe(w, true, wordOK)
 		return
 	}
 	if watcher.isStuck() {
-		answerProbe(w, false, "stuck: the server cannot even look after itself; start it again")
+		writeProbe(w, false, "stuck: health checks no longer complete; restart the server")
 		return
 	}
-	for _, c := range watcher.last.Load().holding {
+	for _, c := range watcher.last.Load().active {
 		if c.Level == condition.Stuck {
-			answerProbe(w, false, Line(c))
+			writeProbe(w, false, Line(c))
 			return
 		}
 	}
-	answerProbe(w, true, wordOK)
+	writeProbe(w, true, wordOK)
 }
 
-func answerProbe(w http.ResponseWriter, ok bool, text string) {
+func writeProbe(w http.ResponseWriter, ok bool, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	if !ok {

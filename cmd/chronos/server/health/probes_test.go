@@ -15,8 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// ask asks one of the routes.
-func ask(t *testing.T, h *Probes, path string) (code int, body string) {
+// get requests a health route and returns the status code and the body.
+func get(t *testing.T, h *Probes, path string) (code int, body string) {
 	t.Helper()
 	mux := http.NewServeMux()
 	h.Register(mux)
@@ -35,28 +35,28 @@ func TestARecoveryIsAliveAndNotReady(t *testing.T) {
 	}{
 		"/health":       {503, state},
 		"/health/ready": {503, state},
-		"/health/live":  {200, "OK"}, // a probe would end the recovery, again and again
+		"/health/live":  {200, "OK"}, // otherwise a liveness probe would keep interrupting the recovery
 		"/health/details": {
 			200, `{"status":"unready","state":"` + state + `","conditions":[]}`,
 		},
 	} {
-		if code, body := ask(t, h, path); code != want.code || body != want.body {
+		if code, body := get(t, h, path); code != want.code || body != want.body {
 			t.Errorf("%s: %d %q, want %d %q", path, code, body, want.code, want.body)
 		}
 	}
 }
 
-// watched are probes whose readings a test gives.
-type watched struct {
+// testProbes is a Probes whose readings the test sets.
+type testProbes struct {
 	*Probes
 	clock    *clock.Manual
 	readings []condition.Reading
 	log      *observer.ObservedLogs
 }
 
-func newWatched(t *testing.T) *watched {
+func newTestProbes(t *testing.T) *testProbes {
 	core, log := observer.New(zap.InfoLevel)
-	h := &watched{Probes: NewProbes(), clock: clock.NewManual(time.Unix(1_700_000_000, 0)), log: log}
+	h := &testProbes{Probes: NewProbes(), clock: clock.NewManual(time.Unix(1_700_000_000, 0)), log: log}
 	w := StartWatcher(func() Figures { return Figures{Others: h.readings} }, h.clock, zap.New(core))
 	t.Cleanup(w.Close)
 	h.Serves(w)
@@ -64,16 +64,16 @@ func newWatched(t *testing.T) *watched {
 }
 
 func TestHealthSaysWhatIsWrong(t *testing.T) {
-	h := newWatched(t)
+	h := newTestProbes(t)
 	defer func() {
 		h.NotReady("draining")
-		if code, body := ask(t, h.Probes, "/health"); code != 503 || body != "draining" {
+		if code, body := get(t, h.Probes, "/health"); code != 503 || body != "draining" {
 			t.Errorf("/health at the end: %d %q", code, body)
 		}
 	}()
 	for _, path := range []string{"/health", "/health/ready", "/health/live"} {
-		if code, body := ask(t, h.Probes, path); code != 200 || body != "OK" {
-			t.Errorf("%s of a server that is well: %d %q", path, code, body)
+		if code, body := get(t, h.Probes, path); code != 200 || body != "OK" {
+			t.Errorf("%s of a healthy server: %d %q", path, code, body)
 		}
 	}
 	h.readings = []condition.Reading{
@@ -88,24 +88,24 @@ func TestHealthSaysWhatIsWrong(t *testing.T) {
 		{2 * time.Minute, 503, 200, 503, 3}, // only a restart helps
 	} {
 		h.clock.Advance(want.after)
-		code, body := ask(t, h.Probes, "/health")
+		code, body := get(t, h.Probes, "/health")
 		if code == 200 {
 			body = strings.TrimPrefix(body, "OK\n")
 		}
 		if code != want.health || body != "degraded\ntorn: it is torn; start it again\nslow: it is slow; wait" {
 			t.Errorf("after %v /health: %d %q", want.after, code, body)
 		}
-		if code, body := ask(t, h.Probes, "/health/ready"); code != want.ready {
+		if code, body := get(t, h.Probes, "/health/ready"); code != want.ready {
 			t.Errorf("after %v /health/ready: %d %q", want.after, code, body)
 		}
-		if code, body := ask(t, h.Probes, "/health/live"); code != want.live {
+		if code, body := get(t, h.Probes, "/health/live"); code != want.live {
 			t.Errorf("after %v /health/live: %d %q", want.after, code, body)
 		}
 		if n := h.log.Len(); n != want.log {
 			t.Errorf("after %v the log has %d lines: %v", want.after, n, h.log.All())
 		}
 	}
-	_, body := ask(t, h.Probes, "/health/details")
+	_, body := get(t, h.Probes, "/health/details")
 	var details Details
 	if err := json.Unmarshal([]byte(body), &details); err != nil {
 		t.Fatal(err)
@@ -116,18 +116,18 @@ func TestHealthSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// TestLiveSeesAServerThatIsStuck holds the lock that every look takes.
+// TestLiveSeesAServerThatIsStuck simulates a deadlock by holding the lock that every check takes.
 func TestLiveSeesAServerThatIsStuck(t *testing.T) {
-	h := newWatched(t)
+	h := newTestProbes(t)
 	w := h.watcher.Load()
-	w.look.Lock()
-	defer w.look.Unlock()
-	h.clock.Advance(watchStuck)
-	if code, body := ask(t, h.Probes, "/health/live"); code != 200 {
-		t.Errorf("at the bound: %d %q", code, body)
+	w.check.Lock()
+	defer w.check.Unlock()
+	h.clock.Advance(stuckTimeout)
+	if code, body := get(t, h.Probes, "/health/live"); code != 200 {
+		t.Errorf("at the timeout: %d %q", code, body)
 	}
 	h.clock.Advance(time.Second)
-	if code, body := ask(t, h.Probes, "/health/live"); code != 503 || !strings.HasPrefix(body, "stuck") {
-		t.Errorf("behind it: %d %q", code, body)
+	if code, body := get(t, h.Probes, "/health/live"); code != 503 || !strings.HasPrefix(body, "stuck") {
+		t.Errorf("after the timeout: %d %q", code, body)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// stalledPatience is how long a Sampler waits for a new read while the disk hangs.
-const stalledPatience = 500 * time.Millisecond
+// stalledTimeout is how long a Sampler waits for a new read while the disk hangs.
+const stalledTimeout = 500 * time.Millisecond
 
-// Sampler reads figures that may need a lock which is held across a disk operation. It keeps
-// /health and /metrics responding while the disk hangs, with the last figures that it could read.
+// Sampler wraps a function that reads statistics and may need a lock that is held during disk I/O.
+// While the disk hangs, it returns the last result, so that /health and /metrics keep responding.
 type Sampler[T any] struct {
 	read    func() T
 	clock   clock.Clock
@@ -30,15 +30,15 @@ func NewSampler[T any](read func() T, c clock.Clock, stalled func() <-chan struc
 	return &Sampler[T]{read: read, clock: c, stalled: stalled}
 }
 
-// Get returns new figures, or the previous ones if the disk hangs and the read does not return.
-// Callers share the result and must not change what it refers to.
+// Get returns a fresh result, or the previous result if the disk hangs and the read does not
+// return. Callers share the result and must not modify the data that it refers to.
 func (s *Sampler[T]) Get() T {
-	done, isNew := s.begin()
+	done, isNew := s.startRead()
 	select {
 	case <-done:
 	case <-s.stalled():
 		if isNew {
-			timer := s.clock.NewTimer(stalledPatience)
+			timer := s.clock.NewTimer(stalledTimeout)
 			defer timer.Stop()
 			select {
 			case <-done:
@@ -51,8 +51,8 @@ func (s *Sampler[T]) Get() T {
 	return s.mu.last
 }
 
-// begin starts a read unless one is in progress.
-func (s *Sampler[T]) begin() (done chan struct{}, isNew bool) {
+// startRead starts a read unless one is in progress.
+func (s *Sampler[T]) startRead() (done chan struct{}, isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.running != nil {
@@ -60,13 +60,13 @@ func (s *Sampler[T]) begin() (done chan struct{}, isNew bool) {
 	}
 	done = make(chan struct{})
 	s.mu.running = done
-	// It ends when read returns. Get waits for that, unless the disk hangs.
+	// The goroutine ends when read returns. Get waits for it unless the disk hangs.
 	go func() {
 		defer close(done)
-		figures := s.read()
+		result := s.read()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.mu.last, s.mu.running = figures, nil
+		s.mu.last, s.mu.running = result, nil
 	}()
 	return done, true
 }

@@ -9,38 +9,38 @@ import (
 
 func TestFiguresAreServedWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		figures, stalled := make(chan int, 1), make(chan struct{})
-		s := NewSampler(func() int { return <-figures }, clock.Real(), func() <-chan struct{} { return stalled })
-		if figures <- 1; s.Get() != 1 {
+		results, stalled := make(chan int, 1), make(chan struct{})
+		s := NewSampler(func() int { return <-results }, clock.Real(), func() <-chan struct{} { return stalled })
+		if results <- 1; s.Get() != 1 {
 			t.Fatal("the first read is not returned")
 		}
 		got := make(chan int)
 		go func() { got <- s.Get() }() // This read blocks before the stall is noticed.
 		synctest.Wait()
 		if close(stalled); <-got != 1 || s.Get() != 1 {
-			t.Fatal("the previous figures are not returned during the stall")
+			t.Fatal("the previous result is not returned during the stall")
 		}
-		figures <- 2
+		results <- 2
 		synctest.Wait()
-		if figures <- 3; s.Get() != 3 {
+		if results <- 3; s.Get() != 3 {
 			t.Fatal("a read that does not block is not returned")
 		}
 	})
 }
 
 func TestAServerThatServesCanBeUnready(t *testing.T) {
-	h, reason := newWatched(t), "the disk hangs"
+	h, reason := newTestProbes(t), "the disk hangs"
 	h.UnreadyWhile(func() string { return reason })
-	if code, body := ask(t, h.Probes, "/health/ready"); code != 503 || body != reason {
+	if code, body := get(t, h.Probes, "/health/ready"); code != 503 || body != reason {
 		t.Errorf("/health/ready: %d %q", code, body)
 	}
 	for _, path := range []string{"/health", "/health/live"} { // A restart would not help.
-		if code, _ := ask(t, h.Probes, path); code != 200 {
+		if code, _ := get(t, h.Probes, path); code != 200 {
 			t.Errorf("%s: %d", path, code)
 		}
 	}
 	reason = ""
-	if code, body := ask(t, h.Probes, "/health/ready"); code != 200 {
+	if code, body := get(t, h.Probes, "/health/ready"); code != 200 {
 		t.Errorf("/health/ready afterwards: %d %q", code, body)
 	}
 }

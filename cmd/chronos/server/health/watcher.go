@@ -14,24 +14,24 @@ import (
 )
 
 const (
-	// watchInterval is the time between looks at what can go wrong.
+	// watchInterval is the time between periodic health checks.
 	watchInterval = 5 * time.Second
-	// watchFresh is how old a look may be that answers somebody who asks: who has just mended
-	// something sees it, and who asks all the time does not make the server look all the time.
-	watchFresh = 250 * time.Millisecond
-	// watchStuck is after which time without a look the server is stuck: none takes any longer than
-	// a few locks that are held for moments.
-	watchStuck = 2 * time.Minute
+	// resultMaxAge is how long a result is reused for requests. It is short so that an operator sees a
+	// repair at once, and it keeps frequent polling from causing constant checks.
+	resultMaxAge = 250 * time.Millisecond
+	// stuckTimeout is the time without a completed check after which the server counts as stuck. A
+	// check waits only for a few locks that are held briefly.
+	stuckTimeout = 2 * time.Minute
 )
 
-// Figures are what is read at one look.
+// Stats holds the inputs of one health check.
 type Figures struct {
 	Limits []condition.Limit
 	Disk   condition.Space
 	Others []condition.Reading
 }
 
-// readings judges all of them.
+// readings converts all inputs to readings.
 func (f *Figures) readings() []condition.Reading {
 	all := append([]condition.Reading{f.Disk.Reading()}, f.Others...)
 	for _, l := range f.Limits {
@@ -40,16 +40,16 @@ func (f *Figures) readings() []condition.Reading {
 	return all
 }
 
-// Outlook is what a look has found.
+// Result is the outcome of one health check.
 type Outlook struct {
 	Figures
-	at      time.Duration // on the clock of the process, as clock.Clock.Read tells it
-	holding []condition.Condition
-	Levels  map[string]condition.Level // of every condition, those included that do not hold
+	at     time.Duration // monotonic time of the check, from clock.Clock.Read
+	active []condition.Condition
+	Levels map[string]condition.Level // includes inactive conditions
 }
 
-// Watcher looks every few seconds at what can go wrong, writes what is due into the log, and keeps
-// the outlook for /health and the metrics. One goroutine, and whoever asks for a fresh look.
+// Watcher checks the server's health every few seconds, logs the changes, and keeps the latest
+// Result for /health and the metrics. Checks run on the watcher's goroutine and in callers of Now.
 type Watcher struct {
 	read  func() Figures
 	clock clock.Clock
@@ -58,19 +58,20 @@ type Watcher struct {
 	done  chan struct{}
 	last  atomic.Pointer[Outlook]
 
-	look struct { // held for a whole look, which reads files and takes short locks of all floors
+	// The lock is held for a whole check, which reads files and briefly takes locks in every layer.
+	check struct {
 		lockorder.Mutex[lockorder.WatcherLook]
 		monitor condition.Monitor
 		closed  bool
 	}
 }
 
-// StartWatcher has looked once when it returns.
+// StartWatcher runs the first check and then starts the periodic checks.
 func StartWatcher(read func() Figures, c clock.Clock, log *zap.Logger) *Watcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Watcher{read: read, clock: c, log: log, stop: cancel, done: make(chan struct{})}
-	w.lookAgain(0)
-	// Stopped and waited for by Close.
+	w.refresh(0)
+	// Close stops this goroutine and waits for it.
 	go func() {
 		defer close(w.done)
 		w.run(ctx)
@@ -87,48 +88,49 @@ func (w *Watcher) run(ctx context.Context) {
 			return
 		case <-t.C():
 		}
-		w.lookAgain(watchInterval / 2)
+		w.refresh(watchInterval / 2)
 		t.Reset(watchInterval)
 	}
 }
 
-// Now returns an outlook that is fresh.
+// Now returns the latest result. It first runs a check if that result is older than resultMaxAge.
 func (w *Watcher) Now() *Outlook {
-	w.lookAgain(watchFresh)
+	w.refresh(resultMaxAge)
 	return w.last.Load()
 }
 
-// lookAgain looks, unless somebody else has within the time fresh.
-func (w *Watcher) lookAgain(fresh time.Duration) {
-	w.look.Lock()
-	defer w.look.Unlock()
+// refresh runs a check unless the last result is younger than maxAge.
+func (w *Watcher) refresh(maxAge time.Duration) {
+	w.check.Lock()
+	defer w.check.Unlock()
 	_, now := w.clock.Read()
-	if last := w.last.Load(); w.look.closed || last != nil && now-last.at < fresh {
+	if last := w.last.Load(); w.check.closed || last != nil && now-last.at < maxAge {
 		return
 	}
 	f := w.read()
-	for _, line := range w.look.monitor.Look(now, f.readings()) {
+	for _, line := range w.check.monitor.Look(now, f.readings()) {
 		w.write(line)
 	}
 	w.last.Store(&Outlook{
 		Figures: f, at: now,
-		holding: w.look.monitor.Holding(), Levels: w.look.monitor.Levels(),
+		active: w.check.monitor.Holding(), Levels: w.check.monitor.Levels(),
 	})
 }
 
-// isStuck says whether looks have stopped: somebody holds a lock for good.
+// isStuck reports whether checks have stopped completing, which means that some lock is never
+// released.
 func (w *Watcher) isStuck() bool {
 	_, now := w.clock.Read()
-	return now-w.last.Load().at > watchStuck
+	return now-w.last.Load().at > stuckTimeout
 }
 
-// write writes one line of the log.
+// write logs an entry at a log level that matches its event and severity.
 func (w *Watcher) write(line condition.Line) {
 	level, text := zapcore.WarnLevel, line.What
 	fields := []zap.Field{zap.String("condition", line.Name), zap.Stringer("level", line.Level)}
 	switch line.Event {
 	case condition.Ends:
-		level, text = zapcore.InfoLevel, "it is over: "+line.What
+		level, text = zapcore.InfoLevel, "resolved: "+line.What
 	case condition.Eases:
 		level = zapcore.InfoLevel
 	case condition.Begins, condition.Lasts:
@@ -145,11 +147,12 @@ func (w *Watcher) write(line condition.Line) {
 	}
 }
 
-// Close waits for a look in progress; afterwards nothing that was read is used any more.
+// Close stops the watcher and waits for a check in progress. The read function is not called
+// afterwards.
 func (w *Watcher) Close() {
 	w.stop()
 	<-w.done
-	w.look.Lock()
-	defer w.look.Unlock()
-	w.look.closed = true
+	w.check.Lock()
+	defer w.check.Unlock()
+	w.check.closed = true
 }
