@@ -16,38 +16,37 @@ import (
 )
 
 const (
-	// requestsMax bounds the requests in work: a list or a payload may take some MiB each.
+	// requestsMax limits the requests in flight, because each list or payload may use several MiB.
 	requestsMax = 16
-	// workMax is how long one request may wait for the disk. It is shorter than the HTTP server's
-	// own bound on writing an answer, so that there always is an answer.
-	workMax = 20 * time.Second
+	// requestTimeout limits how long a request may wait, for example for the disk. It is shorter than
+	// the HTTP server's write timeout, so that the client always gets a response.
+	requestTimeout = 20 * time.Second
 )
 
-// Options are what New needs.
+// Options configures an API.
 type Options struct {
-	// AllowRemoteWrites takes orders from other machines, too.
+	// AllowRemoteWrites also accepts commands from other machines.
 	AllowRemoteWrites bool
-	Logger            *zap.Logger // one line for each order
+	Logger            *zap.Logger // logs each command
 }
 
-// API is an http.Handler for /v1/. Until Open and from Close on it answers 503.
+// API is the http.Handler for /v1/. It responds with 503 before Open and after Close.
 type API struct {
 	o     Options
 	mux   *http.ServeMux
-	slots chan struct{} // one for each request in work
-	// scans has one for each of those that look at many records now. They take half of the
-	// processors: the others are for clients that send and read.
+	slots chan struct{} // semaphore for requests in flight
+	// scans is a semaphore for requests that scan many records. It limits them to half of the CPUs,
+	// which leaves the other half for producers and consumers.
 	scans chan struct{}
 
-	// serving is held for reading by each request for as long as it works, so that Close can wait
-	// for them.
+	// Each request holds the read lock while it runs, so that Close can wait for all requests.
 	serving struct {
 		lockorder.RWMutex[lockorder.HTTPServing]
-		schedules Schedules // nil while there are none to ask
+		schedules Schedules // nil before the API opens and after Close
 		shares    Shares
 		isEarly   bool // only the early routes are served
 	}
-	closing context.Context // ends when Close begins
+	closing context.Context // cancelled when Close begins
 	close   context.CancelFunc
 }
 
@@ -62,20 +61,20 @@ func New(o Options) *API {
 		methods[r.path] = append(methods[r.path], r.method)
 	}
 	for path, known := range methods {
-		a.mux.Handle(path, otherMethod(known))
+		a.mux.Handle(path, methodNotAllowed(known))
 	}
 	a.mux.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
-		writeProblem(w, problemf(kindUnknownPath, "there is no %s; see /v1/openapi.yaml", r.URL.Path))
+		writeProblem(w, problemf(kindUnknownPath, "unknown path %s; see /v1/openapi.yaml", r.URL.Path))
 	})
 	return a
 }
 
-// ServeHTTP answers a request for a path under /v1/.
+// ServeHTTP handles a request for a path under /v1/.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mux.ServeHTTP(w, keepGroupEscaped(r))
 }
 
-// Open begins to answer for the schedules and the share groups.
+// Open starts to serve all routes from the given backends.
 func (a *API) Open(s Schedules, groups Shares) {
 	a.serving.Lock()
 	defer a.serving.Unlock()
@@ -89,8 +88,8 @@ func (a *API) OpenEarly(s Schedules) {
 	a.serving.schedules, a.serving.isEarly = s, true
 }
 
-// Close answers 503 from now on. Requests in work are cancelled and waited for, so the schedules
-// may be closed afterwards.
+// Close makes further requests fail with 503. It cancels the requests in flight and waits for them,
+// so the caller may then close the backends.
 func (a *API) Close() {
 	a.close()
 	a.serving.Lock()
@@ -98,19 +97,19 @@ func (a *API) Close() {
 	a.serving.schedules, a.serving.shares = nil, nil
 }
 
-// otherMethod answers for a path that is served, but not in this way.
-func otherMethod(known []string) http.Handler {
+// methodNotAllowed returns the 405 handler for a path that supports only the given methods.
+func methodNotAllowed(known []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		allowed := strings.Join(known, ", ")
 		w.Header().Set("Allow", allowed)
-		writeProblem(w, problemf(kindMethod, "%s takes %s, not %s", r.URL.Path, allowed, r.Method))
+		writeProblem(w, problemf(kindMethod, "%s supports %s, not %s", r.URL.Path, allowed, r.Method))
 	})
 }
 
-// serve answers one route.
+// serve returns the handler for one route.
 func (a *API) serve(rt route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer, err := a.answer(w, r, rt)
+		response, err := a.handle(w, r, rt)
 		if err != nil {
 			p := problemOf(err)
 			if p.Status == http.StatusInternalServerError {
@@ -119,17 +118,17 @@ func (a *API) serve(rt route) http.Handler {
 			writeProblem(w, p)
 			return
 		}
-		if document, ok := answer.(document); ok {
+		if document, ok := response.(document); ok {
 			document.write(w)
 			return
 		}
-		writeJSON(w, http.StatusOK, "application/json", answer)
+		writeJSON(w, http.StatusOK, "application/json", response)
 	})
 }
 
-// answer checks a request and does what it asks for.
-func (a *API) answer(w http.ResponseWriter, r *http.Request, rt route) (any, error) {
-	if err := a.guard(r, rt.steers); err != nil {
+// handle validates a request, applies the concurrency limits and calls the route's handler.
+func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, error) {
+	if err := a.guard(r, rt.mutates); err != nil {
 		return nil, err
 	}
 	if rt.document != nil {
@@ -141,66 +140,70 @@ func (a *API) answer(w http.ResponseWriter, r *http.Request, rt route) (any, err
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
 	if !rt.body {
-		if err := noBody(r); err != nil {
+		if err := checkNoBody(r); err != nil {
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), workMax)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	defer context.AfterFunc(a.closing, cancel)()
-	if rt.scans { // Before it has a slot, which an order may need meanwhile.
+	if rt.scans { // Wait before taking a slot, so that queued scans do not block commands.
 		select {
 		case a.scans <- struct{}{}:
 			defer func() { <-a.scans }()
 		case <-ctx.Done():
-			return nil, a.waitedInVain()
+			return nil, a.scanWaitError()
 		}
 	}
 	select {
 	case a.slots <- struct{}{}:
 		defer func() { <-a.slots }()
 	default:
-		return nil, problemf(kindBusy, "%d requests are in work, and that is the bound", requestsMax)
+		return nil, problemf(kindBusy, "the limit of %d concurrent requests is reached; try again",
+			requestsMax)
 	}
 	a.serving.RLock()
 	defer a.serving.RUnlock()
 	if a.serving.schedules == nil || a.serving.isEarly && !rt.early {
-		return nil, problemf(kindUnavailable, "the server starts or stops; /health says how far it is")
+		return nil, problemf(kindUnavailable,
+			"the server is starting or shutting down; /health shows the progress")
 	}
-	answer, err := rt.handle(&call{
+	response, err := rt.handle(&call{
 		api: a, schedules: a.serving.schedules, shares: a.serving.shares, ctx: ctx, request: r,
 		query: query,
 	})
 	if errors.Is(err, context.Canceled) && a.closing.Err() != nil {
-		return nil, problemf(kindUnavailable, "the server stops, and %s", perhaps)
+		return nil, problemf(kindUnavailable, "the server is shutting down, and %s", outcomeUnknown)
 	}
-	return answer, err
+	return response, err
 }
 
-// waitedInVain answers one that could not look at many records, as others did.
-func (a *API) waitedInVain() error {
+// scanWaitError returns the error for a request whose context ended while it waited for the scan
+// semaphore.
+func (a *API) scanWaitError() error {
 	if a.closing.Err() != nil {
-		return problemf(kindUnavailable, "the server stops")
+		return problemf(kindUnavailable, "the server is shutting down")
 	}
-	return problemf(kindBusy, "others are looking at many records; ask again")
+	return problemf(kindBusy,
+		"timeout while waiting for other requests that scan many records; try again")
 }
 
-// call is one request in work.
+// call is the state of one request in flight.
 type call struct {
 	api       *API
 	schedules Schedules
 	shares    Shares
-	ctx       context.Context // ends with the client's patience, ours, or the server
+	ctx       context.Context // ends on client disconnect, requestTimeout or Close
 	request   *http.Request
 	query     query
 }
 
-// note writes down an order that was carried out.
-func (c *call) note(what string, fields ...zap.Field) {
-	c.api.o.Logger.Info(what, append(fields, zap.String("remote", c.request.RemoteAddr))...)
+// audit logs an executed command with the client's address.
+func (c *call) audit(message string, fields ...zap.Field) {
+	c.api.o.Logger.Info(message, append(fields, zap.String("remote", c.request.RemoteAddr))...)
 }
 
-// writeJSON answers with a value. Errors of the connection are the client's to notice.
+// writeJSON sends value as the response. It ignores write errors, which the client detects itself.
 func writeJSON(w http.ResponseWriter, status int, mediaType string, value any) {
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)
@@ -208,7 +211,7 @@ func writeJSON(w http.ResponseWriter, status int, mediaType string, value any) {
 	if err := encoder.Encode(value); err != nil {
 		status, mediaType = http.StatusInternalServerError, "text/plain"
 		body.Reset()
-		body.WriteString("the answer cannot be encoded\n")
+		body.WriteString("cannot encode the response\n")
 	}
 	h := w.Header()
 	h.Set("Content-Type", mediaType)

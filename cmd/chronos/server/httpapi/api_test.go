@@ -30,7 +30,7 @@ func TestListFiltersAndPages(t *testing.T) {
 		{"topic=orders&partition=7", 0},
 		{"topic=parcels", 0},
 		{"key=key-0", 5},
-		{"key=", 0}, // an empty key is one, too
+		{"key=", 0}, // the empty key is a valid filter
 		{"key_base64=a2V5LTA%3D", 5},
 		{"id=id-3", 1},
 		{"due_from=" + at(3), 8},
@@ -41,7 +41,7 @@ func TestListFiltersAndPages(t *testing.T) {
 			got, cursor := 0, ""
 			for page := 0; page <= 10; page++ {
 				var p httpapi.Page
-				x.ask("GET", fmt.Sprintf("/v1/schedules?limit=%d&%s&%s", limit, test.query, cursor), "", &p)
+				x.mustSucceed("GET", fmt.Sprintf("/v1/schedules?limit=%d&%s&%s", limit, test.query, cursor), "", &p)
 				got += len(p.Schedules)
 				if cursor = "cursor=" + url.QueryEscape(p.NextCursor); p.NextCursor == "" {
 					break
@@ -76,7 +76,7 @@ func TestGetShowsBytesAsTheyAre(t *testing.T) {
 func TestOrdersAreDoneOnce(t *testing.T) {
 	for _, test := range []struct {
 		method, path, body string
-		want               []int // due minutes afterwards
+		want               []int // due times afterwards, in minutes
 	}{
 		{"DELETE", "", "", []int{2}},
 		{"POST", "/now", "", []int{2}},
@@ -86,9 +86,9 @@ func TestOrdersAreDoneOnce(t *testing.T) {
 	} {
 		x := newNode(t, 2, false)
 		var first, again, unknown httpapi.OrderAnswer
-		x.ask(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &first)
-		x.ask(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &again)
-		x.ask(test.method, "/v1/schedules/orders/0/9.9.9"+test.path, test.body, &unknown)
+		x.mustSucceed(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &first)
+		x.mustSucceed(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &again)
+		x.mustSucceed(test.method, "/v1/schedules/orders/0/9.9.9"+test.path, test.body, &unknown)
 		moved := test.path == "/move"
 		if !first.Done || again.Done != moved || unknown.Done || unknown.Reason == "" {
 			t.Errorf("%s %s: %+v, then %+v, unknown %+v", test.method, test.path, first, again, unknown)
@@ -99,27 +99,27 @@ func TestOrdersAreDoneOnce(t *testing.T) {
 	}
 }
 
-// TestManyAreMovedOnce goes through the pages of a move into the middle of what is pending: what was
-// moved is met again there, and is left alone.
+// TestBulkMoveMovesOnce pages through a move whose target lies among the existing due times. Later
+// pages find the moved records again and must leave them unchanged.
 func TestManyAreMovedOnce(t *testing.T) {
 	x := newNode(t, 20, false)
 	var sum httpapi.ManyAnswer
 	body := `{"topic":"orders","in":"10m","limit":3}`
 	for page := 0; ; page++ {
 		var a httpapi.ManyAnswer
-		x.ask("POST", "/v1/schedules/move", body, &a)
+		x.mustSucceed("POST", "/v1/schedules/move", body, &a)
 		sum.Matched, sum.Done, sum.Unchanged = sum.Matched+a.Matched, sum.Done+a.Done, sum.Unchanged+a.Unchanged
 		if a.NextCursor == "" {
 			break
 		}
 		if page > 20 {
-			t.Fatal("it goes on for ever")
+			t.Fatal("paging does not end")
 		}
 		x.clock.Advance(1000)
 		body = fmt.Sprintf(`{"topic":"orders","due":%d,"limit":3,"cursor":%q}`, a.DueMs, a.NextCursor)
 	}
 	if sum.Done != 19 || sum.Matched != sum.Done+sum.Unchanged {
-		t.Errorf("%+v, want 19 done of 20 as one is due then already", sum)
+		t.Errorf("%+v, want 19 of 20 done, because one record already has the target time", sum)
 	}
 	for _, due := range x.due() {
 		if due != 10 {
@@ -129,18 +129,18 @@ func TestManyAreMovedOnce(t *testing.T) {
 	}
 }
 
-// TestManyOverdueAreMovedOnce is the same with times that have passed, which a move makes the moment
-// at which it is carried out.
+// TestBulkMoveToThePastMovesOnce checks that paging ends when the target is in the past, where a
+// move sets the due time to the current time.
 func TestManyOverdueAreMovedOnce(t *testing.T) {
 	x := newNode(t, 20, false)
 	x.clock.Advance(10*time.Minute + 30*time.Second)
 	cursor, done := "", 0
 	for page := 0; page == 0 || cursor != ""; page++ {
 		if page > 20 {
-			t.Fatal("it goes on for ever")
+			t.Fatal("paging does not end")
 		}
 		var a httpapi.ManyAnswer
-		x.ask("POST", "/v1/schedules/move",
+		x.mustSucceed("POST", "/v1/schedules/move",
 			fmt.Sprintf(`{"topic":"orders","due":%d,"limit":3,"cursor":%q}`, epoch.UnixMilli(), cursor), &a)
 		done, cursor = done+a.Done, a.NextCursor
 		x.clock.Advance(time.Millisecond)
@@ -155,7 +155,7 @@ func TestCancelManyByFilter(t *testing.T) {
 	cursor := ""
 	for {
 		var a httpapi.ManyAnswer
-		x.ask("POST", "/v1/schedules/cancel",
+		x.mustSucceed("POST", "/v1/schedules/cancel",
 			fmt.Sprintf(`{"topic":"orders","key":"key-1","limit":2,"cursor":%q}`, cursor), &a)
 		if a.Done != a.Matched {
 			t.Errorf("%+v", a)
@@ -169,20 +169,21 @@ func TestCancelManyByFilter(t *testing.T) {
 	}
 }
 
-// TestManyThatFailSayHowFar: whoever goes on from there misses nothing.
+// TestBulkFailureReportsProgress checks that a client that continues from the reported cursor
+// misses no record.
 func TestManyThatFailSayHowFar(t *testing.T) {
 	x := newNode(t, 10, false)
 	var first, a httpapi.ManyAnswer
-	x.ask("POST", "/v1/schedules/cancel", `{"topic":"orders","limit":2}`, &first)
+	x.mustSucceed("POST", "/v1/schedules/cancel", `{"topic":"orders","limit":2}`, &first)
 	x.schedules.FailAfter(2, fmt.Errorf("%w: no space", partition.ErrStorage))
-	p := x.refused(request("POST", "/v1/schedules/cancel",
+	p := x.mustFail(request("POST", "/v1/schedules/cancel",
 		fmt.Sprintf(`{"topic":"orders","limit":4,"cursor":%q}`, first.NextCursor)))
 	if p.Status != http.StatusServiceUnavailable || p.Progress == nil || p.Progress.Done != 2 ||
 		p.Progress.Matched != 4 || p.Progress.NextCursor != first.NextCursor {
 		t.Errorf("%+v, progress %+v", p, p.Progress)
 	}
 	x.schedules.FailAfter(0, nil)
-	x.ask("POST", "/v1/schedules/cancel",
+	x.mustSucceed("POST", "/v1/schedules/cancel",
 		fmt.Sprintf(`{"topic":"orders","cursor":%q}`, p.Progress.NextCursor), &a)
 	if a.Done != 6 || len(x.due()) != 0 {
 		t.Errorf("%+v, left %v", a, x.due())
@@ -192,18 +193,18 @@ func TestManyThatFailSayHowFar(t *testing.T) {
 func TestPauseShowsInTheCount(t *testing.T) {
 	x := newNode(t, 3, false)
 	for _, paused := range []bool{true, true, false, false} {
-		verb := map[bool]string{true: "pause", false: "resume"}[paused]
+		op := map[bool]string{true: "pause", false: "resume"}[paused]
 		var a httpapi.TopicAnswer
-		x.ask("POST", "/v1/topics/orders/"+verb, "", &a)
+		x.mustSucceed("POST", "/v1/topics/orders/"+op, "", &a)
 		var c httpapi.Counts
-		x.ask("GET", "/v1/schedules/count", "", &c)
+		x.mustSucceed("GET", "/v1/schedules/count", "", &c)
 		if a.Paused != paused || len(c.Partitions) != 1 || c.Partitions[0].Paused != paused ||
 			c.Pending != 3 || c.Partitions[0].NextDueMs != clock.ToMs(epoch)+60_000 {
-			t.Errorf("%s: %+v, then %+v", verb, a, c)
+			t.Errorf("%s: %+v, then %+v", op, a, c)
 		}
 	}
 	var h httpapi.Histogram
-	x.ask("GET", "/v1/schedules/histogram?topic=orders", "", &h)
+	x.mustSucceed("GET", "/v1/schedules/histogram?topic=orders", "", &h)
 	if len(h.Buckets) != 5 || *h.Buckets[0].WithinMs != 0 || *h.Buckets[2].WithinMs != 60_000 ||
 		h.Buckets[2].Pending != 1 || h.Buckets[3].Pending != 2 || h.Buckets[4].WithinMs != nil {
 		t.Errorf("%+v", h)
@@ -212,24 +213,24 @@ func TestPauseShowsInTheCount(t *testing.T) {
 
 func TestClockIsAccepted(t *testing.T) {
 	x := newNode(t, 0, false)
-	ask := func(method, path string) (a httpapi.ClockAnswer) {
+	send := func(method, path string) (a httpapi.ClockAnswer) {
 		t.Helper()
-		x.ask(method, path, "", &a)
+		x.mustSucceed(method, path, "", &a)
 		return a
 	}
-	if a := ask("GET", "/v1/clock"); a.Held || a.OffsetMs != 0 || a.MaxJumpMs != 60_000 ||
+	if a := send("GET", "/v1/clock"); a.Held || a.OffsetMs != 0 || a.MaxJumpMs != 60_000 ||
 		a.NowMs != clock.ToMs(epoch) || a.Now != "2026-11-24T17:00:00.000Z" {
 		t.Errorf("%+v", a)
 	}
 	x.schedules.Jump(time.Hour)
-	if a := ask("GET", "/v1/clock"); !a.Held || a.OffsetMs != 3_600_000 {
+	if a := send("GET", "/v1/clock"); !a.Held || a.OffsetMs != 3_600_000 {
 		t.Errorf("%+v", a)
 	}
-	if a := ask("POST", "/v1/clock/accept"); a.Held || a.OffsetMs != 0 || a.AcceptedMs != 3_600_000 {
+	if a := send("POST", "/v1/clock/accept"); a.Held || a.OffsetMs != 0 || a.AcceptedMs != 3_600_000 {
 		t.Errorf("%+v", a)
 	}
 	x.schedules.Jump(-time.Hour)
-	if a := ask("POST", "/v1/clock/accept"); a.Held || a.OffsetMs != -3_600_000 || a.AcceptedMs != 0 {
+	if a := send("POST", "/v1/clock/accept"); a.Held || a.OffsetMs != -3_600_000 || a.AcceptedMs != 0 {
 		t.Errorf("%+v", a)
 	}
 }
@@ -240,18 +241,18 @@ func TestNoMoveCountsFromAClockInDoubt(t *testing.T) {
 	before := x.schedules.Pending()[0].Due
 	move := `{"topic":"orders","in":"1d"}`
 	if w := x.do(request("POST", "/v1/schedules/move", move)); w.Code != 400 ||
-		!strings.Contains(w.Body.String(), "in doubt") || x.schedules.Pending()[0].Due != before {
+		!strings.Contains(w.Body.String(), "clock is untrusted") || x.schedules.Pending()[0].Due != before {
 		t.Errorf("%d: %s", w.Code, w.Body)
 	}
 	x.schedules.AcceptClock()
 	var a httpapi.ManyAnswer
-	if x.ask("POST", "/v1/schedules/move", move, &a); a.Done != 1 {
+	if x.mustSucceed("POST", "/v1/schedules/move", move, &a); a.Done != 1 {
 		t.Errorf("with the clock accepted: %+v", a)
 	}
 }
 
-// TestBadInputDoesNothing: each of these is refused with a sentence that has the words, and changes
-// nothing.
+// TestBadInputDoesNothing checks that each invalid request gets the expected status and message,
+// and has no effect.
 func TestBadInputDoesNothing(t *testing.T) {
 	const one, move = "/v1/schedules/orders/0/3.0.0", "/v1/schedules/orders/0/3.0.0/move"
 	for _, test := range []struct {
@@ -286,7 +287,7 @@ func TestBadInputDoesNothing(t *testing.T) {
 		{"GET", "/v1/schedules?cursor=x", "", 400, "cursor"},
 		{"GET", "/v1/schedules?a=%zz", "", 400, "query"},
 		{"GET", "/v1/schedules", "{}", 400, "no body"},
-		{"GET", "/v1/schedules/count?partition=1", "", 400, "there are topic"},
+		{"GET", "/v1/schedules/count?partition=1", "", 400, "valid parameters: topic"},
 		{"GET", one + "?value=no", "", 400, "no parameter"},
 		{"GET", "/v1/schedules/orders/x/3.0.0", "", 400, "count from 0"},
 		{"GET", "/v1/schedules/orders/-1/3.0.0", "", 400, "count from 0"},
@@ -311,30 +312,33 @@ func TestBadInputDoesNothing(t *testing.T) {
 		{"POST", move, `{"due":1795539600000,"in":"1s"}`, 400, "one of due"},
 		{"POST", move, `{"in":"1 month"}`, 400, "duration"},
 		{"POST", move, `{"in":"-1h"}`, 400, "negative"},
-		{"POST", move, `{"in":"1h"} x`, 400, "behind"},
-		{"POST", move, `{"in":"1h"}{}`, 400, "behind"},
+		{"POST", move, `{"in":"1h"} x`, 400, "trailing data"},
+		{"POST", move, `{"in":"1h"}{}`, 400, "trailing data"},
 		{"POST", move, `{"at":"1h"}`, 400, "at"},
 		{"POST", move, `{"in":"` + strings.Repeat("1", 70_000) + `"}`, 413, "65536 bytes"},
 		{"POST", move, `{"in":"1h"}` + strings.Repeat(" ", 70_000), 413, "65536 bytes"},
-		{"POST", "/v1/schedules/cancel", `{}`, 400, "which topic"},
+		{"POST", "/v1/schedules/cancel", `{}`, 400, "topic is required"},
 		{"POST", "/v1/schedules/cancel", `{"topic":"nowhere"}`, 404, "nowhere"},
 		{"POST", "/v1/schedules/cancel", `{"topic":"orders","in":"1h"}`, 400, "in"},
 		{"POST", "/v1/schedules/cancel", `{"topic":"orders","id":""}`, 400, "id"},
 		{"POST", "/v1/schedules/cancel", `{"topic":"orders","limit":0}`, 400, "1 to 1000"},
 		{"POST", "/v1/schedules/cancel?topic=orders", `{"topic":"orders"}`, 400, "no parameter"},
 		{"POST", "/v1/schedules/move", `{"topic":"orders"}`, 400, "one of due"},
-		{"POST", "/v1/schedules/move", `{"topic":"orders","in":"1h","cursor":"orders/1/3.0.0"}`, 400, "go on"},
+		{
+			"POST", "/v1/schedules/move", `{"topic":"orders","in":"1h","cursor":"orders/1/3.0.0"}`, 400,
+			"cannot be used with cursor",
+		},
 		{"POST", "/v1/topics/nowhere/pause", "", 404, "nowhere"},
 		{"POST", "/v1/topics/orders/stop", "", 404, "openapi"},
 	} {
 		x := newNode(t, 1, false)
-		p := x.refused(request(test.method, test.target, test.body))
+		p := x.mustFail(request(test.method, test.target, test.body))
 		if p.Status != test.status || !strings.Contains(p.Detail, test.want) {
 			t.Errorf("%s %s %.80s: %d %q, want %d and %q", test.method, test.target, test.body,
 				p.Status, p.Detail, test.status, test.want)
 		}
 		var c httpapi.Counts
-		x.ask("GET", "/v1/schedules/count", "", &c)
+		x.mustSucceed("GET", "/v1/schedules/count", "", &c)
 		if got := x.due(); !slices.Equal(got, []int{1}) || c.Partitions[0].Paused {
 			t.Errorf("%s %s %.80s has changed something: due %v, %+v", test.method, test.target, test.body, got, c)
 		}
@@ -346,13 +350,14 @@ func TestFormsAreNotTaken(t *testing.T) {
 	for _, media := range []string{"", "text/plain", "application/x-www-form-urlencoded", "application/jsonp"} {
 		r := request("POST", "/v1/schedules/cancel", `{"topic":"orders"}`)
 		r.Header.Set("Content-Type", media)
-		if p := x.refused(r); p.Status != http.StatusUnsupportedMediaType || len(x.due()) != 1 {
+		if p := x.mustFail(r); p.Status != http.StatusUnsupportedMediaType || len(x.due()) != 1 {
 			t.Errorf("%q: %+v", media, p)
 		}
 	}
 }
 
-// TestErrorsOfTheServerAreItsOwn: the text of an error that nobody expected does not leave it.
+// TestInternalErrorsAreHidden checks that the text of an unexpected error does not reach the
+// client.
 func TestErrorsOfTheServerAreItsOwn(t *testing.T) {
 	for _, test := range []struct {
 		err    error
@@ -364,7 +369,7 @@ func TestErrorsOfTheServerAreItsOwn(t *testing.T) {
 	} {
 		x := newNode(t, 1, false)
 		x.schedules.FailAfter(0, test.err)
-		p := x.refused(request("DELETE", "/v1/schedules/orders/0/3.0.0", ""))
+		p := x.mustFail(request("DELETE", "/v1/schedules/orders/0/3.0.0", ""))
 		if p.Status != test.status || strings.Contains(p.Detail, "secret") {
 			t.Errorf("%v: %+v", test.err, p)
 		}
@@ -380,6 +385,6 @@ func TestClosedServesNothing(t *testing.T) {
 	}
 	if w := x.do(request("GET", "/v1/openapi.yaml", "")); w.Code != 200 ||
 		!strings.HasPrefix(w.Body.String(), "openapi: 3.1") {
-		t.Errorf("the description: %d", w.Code)
+		t.Errorf("openapi.yaml: status %d", w.Code)
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// Schedules is what the API shows and steers: a *replication.Manager, whose methods say more.
+// Schedules is the backend for scheduled records, the clock and the cluster. *replication.Manager
+// implements it and documents the methods.
 type Schedules interface {
 	ListPending(
 		context.Context, pending.Filter,
@@ -32,7 +33,7 @@ type Schedules interface {
 	Broker() *cluster.Broker
 }
 
-// Shares are the share groups: a *shares.Node, whose methods say more.
+// Shares is the backend for share groups. *shares.Node implements it and documents the methods.
 type Shares interface {
 	List(ctx context.Context) ([]shares.Listed, error)
 	Describe(ctx context.Context, group string) (shares.Description, error)

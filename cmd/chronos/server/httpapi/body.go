@@ -13,11 +13,13 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// bodyBytesMax bounds a body. The largest that means something has a key of some KiB.
+// bodyBytesMax limits the size of a request body. The largest useful body contains a key of a few
+// KiB.
 const bodyBytesMax = 64 << 10
 
-// noBody refuses bytes where none are read: they would mean something to whoever sent them.
-func noBody(r *http.Request) error {
+// checkNoBody rejects a body on a route that takes none, because the sender would expect the body
+// to have an effect.
+func checkNoBody(r *http.Request) error {
 	var one [1]byte
 	n, err := io.ReadFull(r.Body, one[:])
 	switch {
@@ -30,8 +32,9 @@ func noBody(r *http.Request) error {
 	}
 }
 
-// readBody decodes the body, which is one JSON object of known fields. Asking for the media type
-// also keeps forms out, which a page of another site may send without asking.
+// readBody decodes the body, which must be a single JSON object without unknown fields. Requiring
+// the JSON media type also blocks HTML forms, which a cross-origin page can submit without a
+// preflight request.
 func readBody(r *http.Request, into any) error {
 	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || media != "application/json" {
@@ -49,40 +52,40 @@ func readBody(r *http.Request, into any) error {
 	case errors.Is(err, io.EOF):
 		return invalidf("the body is empty; send a JSON object")
 	case err != nil:
-		return invalidf("the body is not the JSON that is wanted here: %v", err)
+		return invalidf("invalid JSON body: %v", err)
 	}
 	switch err := decoder.Decode(new(json.RawMessage)); {
 	case errors.As(err, &large):
 		return err
 	case !errors.Is(err, io.EOF):
-		return invalidf("there is something behind the JSON object of the body")
+		return invalidf("the body has trailing data after the JSON object")
 	}
 	return checkFields(text.Bytes(), into)
 }
 
-// Bounds of one page.
+// Default and maximum number of records in a page.
 const (
 	limitDefault = 100
 	limitMax     = pending.LimitMax
 )
 
-// filterBody says which records are meant, in a query and in a body.
+// filterBody selects pending records. It is read from either the query string or the body.
 type filterBody struct {
-	Topic     string  `json:"topic"`
-	Partition *int32  `json:"partition"`
-	Key       *string `json:"key"`
-	KeyBase64 *string `json:"key_base64"`
-	ID        *string `json:"id"`
-	IDBase64  *string `json:"id_base64"`
-	Prefix    *string `json:"id_prefix"`
-	Prefix64  *string `json:"id_prefix_base64"`
-	DueFrom   *moment `json:"due_from"`
-	DueTo     *moment `json:"due_to"`
-	Limit     *int32  `json:"limit"`
-	Cursor    string  `json:"cursor"`
+	Topic     string     `json:"topic"`
+	Partition *int32     `json:"partition"`
+	Key       *string    `json:"key"`
+	KeyBase64 *string    `json:"key_base64"`
+	ID        *string    `json:"id"`
+	IDBase64  *string    `json:"id_base64"`
+	Prefix    *string    `json:"id_prefix"`
+	Prefix64  *string    `json:"id_prefix_base64"`
+	DueFrom   *timestamp `json:"due_from"`
+	DueTo     *timestamp `json:"due_to"`
+	Limit     *int32     `json:"limit"`
+	Cursor    string     `json:"cursor"`
 }
 
-// filter checks it.
+// filter validates b and converts it to a pending.Filter.
 func (b filterBody) filter() (f pending.Filter, err error) {
 	f = pending.Filter{Topic: b.Topic, Partition: -1, Limit: limitDefault, Cursor: b.Cursor}
 	if b.Partition != nil {
@@ -91,7 +94,7 @@ func (b filterBody) filter() (f pending.Filter, err error) {
 		case f.Partition < 0:
 			return f, invalidf("partition is %d; partitions count from 0", f.Partition)
 		case f.Topic == "":
-			return f, invalidf("a partition is of a topic; give both")
+			return f, invalidf("partition requires topic; give both")
 		}
 	}
 	if b.Limit != nil {
@@ -112,29 +115,29 @@ func (b filterBody) filter() (f pending.Filter, err error) {
 	if b.DueTo != nil {
 		f.DueTo = timer.UnixMs(*b.DueTo)
 		if f.DueTo <= f.DueFrom {
-			return f, invalidf("due_to is not after due_from, so nothing can be between them")
+			return f, invalidf("due_to is not after due_from, so the range is empty")
 		}
 	}
 	return f, nil
 }
 
-// ids reads which ids are meant.
+// ids validates the schedule ID or ID prefix and stores it in f.
 func (b filterBody) ids(f *pending.Filter) error {
 	id, err := Octets{b.ID, b.IDBase64}.Bytes("id")
 	if err != nil {
 		return err
 	}
-	id = batch.WithoutQuotes(id) // as in a header
+	id = batch.WithoutQuotes(id) // as for the schedule ID header
 	prefix, err := Octets{b.Prefix, b.Prefix64}.Bytes("id_prefix")
 	switch {
 	case err != nil:
 		return err
 	case id != nil && len(id) == 0:
-		return invalidf("an id has a byte or more")
+		return invalidf("id must not be empty")
 	case prefix != nil && len(prefix) == 0:
-		return invalidf("a prefix of ids has a byte or more; leave it out to mean all")
+		return invalidf("id_prefix must not be empty; leave it out to match all records")
 	case id != nil && prefix != nil:
-		return invalidf("give an id or a prefix of ids, not both")
+		return invalidf("give id or id_prefix, not both")
 	}
 	f.ID, f.IDPrefix = string(id), string(prefix)
 	return nil

@@ -8,36 +8,38 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// ClockAnswer says what the server thinks of its clock.
+// ClockResponse is the state of the server's clock guard, which pauses deliveries after a
+// suspicious clock jump.
 type ClockAnswer struct {
-	Now   string       `json:"now"` // the server's time of day, for a person
+	Now   string       `json:"now"` // the server's wall-clock time, in RFC 3339
 	NowMs timer.UnixMs `json:"now_ms"`
-	// OffsetMs is how far it is ahead of what it would be by the time that has passed; negative
-	// after it was set back.
+	// OffsetMs is how far the wall clock is ahead of the value expected from the elapsed time. It is
+	// negative if the clock was set back.
 	OffsetMs int64 `json:"offset_ms"`
-	// Held says that it has jumped ahead by more than MaxJumpMs, or was found far from the newest
-	// recorded time at a start: all deliveries wait, and nothing is deleted for its age, until it is
-	// set right or accepted.
+	// Held is set if the clock has jumped ahead by more than MaxJumpMs, or was far from the newest
+	// recorded time at startup. Deliveries and time-based retention are paused until the clock is
+	// corrected or accepted.
 	Held      bool  `json:"held"`
-	AtStart   bool  `json:"at_start,omitempty"` // the latter
-	MaxJumpMs int64 `json:"max_jump_ms"`        // 0: it is always trusted
-	// AcceptedMs is the jump that was accepted by this order, negative for a clock that was behind;
-	// absent when there was none.
+	AtStart   bool  `json:"at_start,omitempty"` // the jump was detected at startup
+	MaxJumpMs int64 `json:"max_jump_ms"`        // 0 means that the clock is always trusted
+	// AcceptedMs is the jump that this request has accepted. It is negative if the clock was behind,
+	// and omitted if there was no jump.
 	AcceptedMs int64 `json:"accepted_ms,omitempty"`
 }
 
-func showClock(c *call) (any, error) { return c.clockAnswer(), nil }
+func showClock(c *call) (any, error) { return c.clockResponse(), nil }
 
-// acceptClock trusts the clock as it is. Of a clock that is trusted already it changes nothing.
+// acceptClock makes the server trust its current clock. It has no effect if the clock is already
+// trusted.
 func acceptClock(c *call) (any, error) {
 	jump := c.schedules.AcceptClock()
-	answer := c.clockAnswer()
-	answer.AcceptedMs = jump.Milliseconds()
-	c.note("clock accepted", zap.Duration("jump", jump))
-	return answer, nil
+	response := c.clockResponse()
+	response.AcceptedMs = jump.Milliseconds()
+	c.audit("clock accepted", zap.Duration("jump", jump))
+	return response, nil
 }
 
-func (c *call) clockAnswer() ClockAnswer {
+func (c *call) clockResponse() ClockAnswer {
 	s := c.schedules.ClockState()
 	return ClockAnswer{
 		Now: FormatMoment(s.Now), NowMs: s.Now,

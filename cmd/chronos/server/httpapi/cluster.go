@@ -5,24 +5,24 @@ import (
 	"github.com/chronosdb/chronosdb/replication/group"
 )
 
-// ClusterAnswer says how the cluster stands, as far as the broker knows that was asked.
+// ClusterResponse is the state of the cluster as the responding broker sees it.
 type ClusterAnswer struct {
-	IsCluster bool `json:"cluster"` // false: a single node, and there is nothing more
+	IsCluster bool `json:"cluster"` // false on a single node, where Cluster is nil
 	*Cluster
 }
 
-// Cluster is the rest of that answer.
+// Cluster holds the fields of ClusterResponse that only a broker has.
 type Cluster struct {
 	ID           string            `json:"cluster_id"`
 	Asked        int32             `json:"asked"`
-	Controller   int32             `json:"controller"` // -1: none
+	Controller   int32             `json:"controller"` // -1 if there is none
 	FeatureLevel int               `json:"feature_level"`
 	Partitions   ClusterPartitions `json:"partitions"`
 	Brokers      []Broker          `json:"brokers"`
 	Groups       []ReplicaGroup    `json:"groups"`
 }
 
-// ClusterPartitions counts partitions by what is wrong with them.
+// ClusterPartitions counts partitions by health state. The categories overlap.
 type ClusterPartitions struct {
 	All             int `json:"all"`
 	UnderReplicated int `json:"under_replicated"`
@@ -35,27 +35,27 @@ type ClusterPartitions struct {
 // Broker is one broker of a cluster.
 type Broker struct {
 	Node      int32  `json:"node"`
-	State     string `json:"state"` // up, aside, disk_hangs or down
+	State     string `json:"state"` // up, aside (starting or stopping), disk_hangs or down
 	KafkaAddr string `json:"kafka_addr"`
 	PeerAddr  string `json:"peer_addr"`
 	Rack      string `json:"rack,omitempty"`
-	// ClockAheadMs and FeatureLevel are absent of one that is down.
+	// ClockAheadMs and FeatureLevel are omitted for a broker that is down.
 	ClockAheadMs *int64 `json:"clock_ahead_ms,omitempty"`
 	FeatureLevel int    `json:"feature_level,omitempty"`
 }
 
-// ReplicaGroup is some brokers that have the same partitions.
+// ReplicaGroup describes a Raft group, which replicates a set of partitions.
 type ReplicaGroup struct {
-	Group      uint32        `json:"group"` // 0: that of the metadata
+	Group      uint32        `json:"group"` // 0 is the metadata group
 	State      string        `json:"state"`
-	Leader     int32         `json:"leader"` // -1: none
+	Leader     int32         `json:"leader"` // -1 if there is none
 	Term       int64         `json:"term"`
 	Partitions int           `json:"partitions"`
 	Members    []Member      `json:"members"`
 	Problem    *GroupProblem `json:"problem,omitempty"`
 }
 
-// GroupProblem says why partitions of a group cannot take writes.
+// GroupProblem explains why partitions of a Raft group cannot accept writes.
 type GroupProblem struct {
 	Cause      string `json:"cause"`
 	Partitions int    `json:"partitions"`
@@ -63,7 +63,7 @@ type GroupProblem struct {
 	Do         string `json:"do"`
 }
 
-// Member is a broker in a group.
+// Member describes one broker's replica in a Raft group.
 type Member struct {
 	Node        int32  `json:"node"`
 	InSync      bool   `json:"in_sync"`
@@ -71,17 +71,17 @@ type Member struct {
 	BehindMarks int64  `json:"behind_marks"`
 }
 
-// The states that a client has to tell from the others.
+// States that API clients compare against.
 const (
 	StateOK   = "ok"
 	StateDown = "down"
 )
 
-// stateDiskHangs is the state of a broker whose disk hangs, and of its members.
+// stateDiskHangs is the state of a broker whose disk hangs, and of its replicas.
 const stateDiskHangs = "disk_hangs"
 
-// memberStates are the words for what a member says of itself.
-// These texts are part of the HTTP API and must not be reworded.
+// memberStates maps the condition that a Raft member reports to its name in the API. These texts
+// are part of the HTTP API and must not be reworded.
 var memberStates = map[group.Condition]string{
 	group.Fit: StateOK, group.Aside: "aside", group.Full: "disk_full", group.ClockOff: "clock_off",
 	group.Copying: "copying",
@@ -93,19 +93,19 @@ func showCluster(c *call) (any, error) {
 		return ClusterAnswer{}, nil
 	}
 	t := r.Tally()
-	answer := &Cluster{
+	response := &Cluster{
 		ID: r.ClusterID, Asked: r.Self, Controller: r.Controller, FeatureLevel: r.Level,
 		Partitions: ClusterPartitions{
 			t.All, t.UnderReplicated, t.UnderMinimum, t.AtRisk, t.Leaderless, t.Unwritable,
 		},
 	}
 	for _, s := range r.Brokers {
-		answer.Brokers = append(answer.Brokers, brokerOf(s))
+		response.Brokers = append(response.Brokers, brokerOf(s))
 	}
 	for i := range r.Groups {
-		answer.Groups = append(answer.Groups, replicaGroupOf(&r.Groups[i]))
+		response.Groups = append(response.Groups, replicaGroupOf(&r.Groups[i]))
 	}
-	return ClusterAnswer{true, answer}, nil
+	return ClusterAnswer{true, response}, nil
 }
 
 func brokerOf(s cluster.BrokerState) Broker {

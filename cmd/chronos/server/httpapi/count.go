@@ -4,43 +4,44 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// countedPartitionsMax bounds the partitions of one answer.
+// countedPartitionsMax limits the number of partitions in a Counts response.
 const countedPartitionsMax = 10_000
 
-// Counts says how much is pending.
+// Counts holds the numbers of pending records, which are scheduled but not yet delivered.
 type Counts struct {
-	Pending int64 `json:"pending"` // in all
-	// Partitions are those in which something is pending, or whose deliveries are paused.
+	Pending int64 `json:"pending"` // total over all partitions
+	// Partitions lists the partitions that have pending records or whose deliveries are paused.
 	Partitions []PartitionCount `json:"partitions"`
-	More       bool             `json:"more,omitempty"` // than an answer takes
+	More       bool             `json:"more,omitempty"` // Partitions is truncated
 }
 
-// PartitionCount says how much is pending in one partition.
+// PartitionCount is the number of pending records in one partition.
 type PartitionCount struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Pending   int64  `json:"pending"`
-	// NextDue and NextDueMs are when the first one is due whose delivery is not on its way.
+	// NextDue and NextDueMs are the earliest due time among the records that are not already being
+	// delivered.
 	NextDue   string       `json:"next_due,omitempty"`
 	NextDueMs timer.UnixMs `json:"next_due_ms,omitempty"`
 	Paused    bool         `json:"paused"`
 }
 
-// Histogram says how much is due how soon.
+// Histogram counts pending records by the time until they are due.
 type Histogram struct {
-	NowMs   timer.UnixMs `json:"now_ms"`  // from where the buckets count
-	Pending int64        `json:"pending"` // in all, which is exact, and the sum of the buckets
-	// Estimated are those of them that were not counted one by one, because there are too many: the
-	// soonest are counted, and how the others are spread over the buckets is estimated.
+	NowMs   timer.UnixMs `json:"now_ms"`  // reference time of the buckets
+	Pending int64        `json:"pending"` // exact total, equal to the sum of the buckets
+	// Estimated is the number of records whose bucket is an estimate. If there are very many records,
+	// only those with the earliest due times are counted individually.
 	Estimated int64    `json:"estimated"`
 	Buckets   []Bucket `json:"buckets"`
 }
 
-// Bucket is what is due within WithinMs, and not within that of the bucket before.
+// Bucket counts the records that are due within WithinMs and are not in an earlier bucket.
 type Bucket struct {
-	WithinMs  *int64 `json:"within_ms"` // null: the rest
+	WithinMs  *int64 `json:"within_ms"` // nil in the last bucket, which is unbounded
 	Pending   int64  `json:"pending"`
-	Estimated int64  `json:"estimated"` // of them
+	Estimated int64  `json:"estimated"` // the part of Pending that is estimated
 }
 
 func countSchedules(c *call) (any, error) {
@@ -52,14 +53,14 @@ func countSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer := Counts{Partitions: []PartitionCount{}}
+	response := Counts{Partitions: []PartitionCount{}}
 	for _, p := range all {
-		answer.Pending += p.Pending
+		response.Pending += p.Pending
 		if p.Pending == 0 && !p.Paused {
 			continue
 		}
-		if len(answer.Partitions) == countedPartitionsMax {
-			answer.More = true
+		if len(response.Partitions) == countedPartitionsMax {
+			response.More = true
 			continue
 		}
 		one := PartitionCount{
@@ -68,9 +69,9 @@ func countSchedules(c *call) (any, error) {
 		if p.Pending > 0 {
 			one.NextDue, one.NextDueMs = FormatMoment(p.NextDue), p.NextDue
 		}
-		answer.Partitions = append(answer.Partitions, one)
+		response.Partitions = append(response.Partitions, one)
 	}
-	return answer, nil
+	return response, nil
 }
 
 func histogramOfSchedules(c *call) (any, error) {
@@ -83,7 +84,7 @@ func histogramOfSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer := Histogram{
+	response := Histogram{
 		NowMs: now, Pending: h.Pending, Estimated: h.Estimated,
 		Buckets: make([]Bucket, 0, len(h.Buckets)),
 	}
@@ -93,12 +94,12 @@ func histogramOfSchedules(c *call) (any, error) {
 			ms := b.Within.Milliseconds()
 			one.WithinMs = &ms
 		}
-		answer.Buckets = append(answer.Buckets, one)
+		response.Buckets = append(response.Buckets, one)
 	}
-	return answer, nil
+	return response, nil
 }
 
-// topicQuery returns the topic that is asked for; empty: all.
+// topicQuery returns the topic parameter, or "" for all topics.
 func (c *call) topicQuery() (string, error) {
 	topic, err := c.query.text("topic", false)
 	if topic == nil {

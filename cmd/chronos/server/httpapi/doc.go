@@ -1,12 +1,12 @@
-// Package httpapi lets people and programs see what is scheduled and how share groups stand, and
-// steer both, as JSON over HTTP under /v1. The file openapi.yaml, which is served too, describes
-// every route; a test holds it against the table of routes and against what they answer.
+// Package httpapi implements the JSON admin API under /v1, which inspects and changes scheduled
+// records, share groups and the cluster. openapi.yaml describes every route and is served too.
+// Tests compare it with the route table and with actual responses.
 //
-// An order that fails with 4xx has done nothing. Every order can be repeated: what is not pending
-// any more is an answer, not an error. What takes many records at once is bounded and goes on by a
+// A command is a request that changes state. A command that fails with a 4xx status has had no
+// effect. Every command can be retried: a record that is no longer pending produces a normal
+// response, not an error. Requests that cover many records process one bounded page and return a
 // cursor.
 //
-// There is no authentication. So orders are taken from this machine only, unless the operator says
-// otherwise, and never from a page of another site that happens to be open in a browser here: see
-// guard.go.
+// There is no authentication. Commands are therefore accepted only from the local machine, unless
+// the operator allows remote writes, and never from a cross-origin web page. See guard.go.
 package httpapi

@@ -19,7 +19,7 @@ type restricted interface {
 
 func (b filterBody) restrictions() []string {
 	if b.ID != nil || b.IDBase64 != nil {
-		return nil // The request names its one record.
+		return nil // The ID already selects a single record.
 	}
 	fields := []string{"partition", "due_from", "due_to"}
 	if b.Key == nil && b.KeyBase64 == nil {
@@ -45,7 +45,7 @@ func (b *Redrive) restrictions() []string {
 	return []string{"limit", "until", "dry_run"}
 }
 
-// checkFields refuses ambiguous fields in text, which has been decoded into body.
+// checkFields rejects ambiguous fields in text, which has been decoded into body.
 func checkFields(text []byte, body any) error {
 	fields, err := fieldsOf(text)
 	r, isRestricted := body.(restricted)

@@ -12,7 +12,7 @@ func TestAmbiguousFieldsNeverWidenARequest(t *testing.T) {
 	refused := func(path, body, want string) {
 		t.Helper()
 		x := newNode(t, 1, false)
-		if p := x.refused(request("POST", path, body)); p.Status != 400 || !strings.Contains(p.Detail, want) {
+		if p := x.mustFail(request("POST", path, body)); p.Status != 400 || !strings.Contains(p.Detail, want) {
 			t.Errorf("%s %s: %d %q, want 400 and %q", path, body, p.Status, p.Detail, want)
 		}
 		if !slices.Equal(x.due(), []int{1}) || !x.untouched() {
@@ -54,7 +54,7 @@ func TestHarmlessNullsAreAccepted(t *testing.T) {
 		`"key":"other","key_base64":null`:          0,
 	} {
 		var response httpapi.ManyAnswer
-		newNode(t, 1, false).ask("POST", "/v1/schedules/move", `{"topic":"orders","in":"1h",`+fields+`}`, &response)
+		newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/move", `{"topic":"orders","in":"1h",`+fields+`}`, &response)
 		if response.Done != want {
 			t.Errorf("%s moved %d records, want %d", fields, response.Done, want)
 		}

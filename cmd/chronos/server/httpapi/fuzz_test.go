@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// FuzzOrders sends any query and body to every order: the answer is one of those that are described,
-// never that the server failed, and after a refusal nothing has changed.
+// FuzzOrders sends arbitrary queries and bodies to the command routes. No response may have a 5xx
+// status, and a rejected request must not change any pending record.
 func FuzzOrders(f *testing.F) {
 	for _, seed := range []struct{ query, body string }{
 		{"", ""},

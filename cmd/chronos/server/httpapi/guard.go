@@ -7,50 +7,52 @@ import (
 	"strings"
 )
 
-// proxyHeaders are what a proxy adds: a request with one comes from elsewhere, though the
-// connection is local.
+// proxyHeaders are headers that proxies add. A request with any of them counts as remote, even over
+// a local connection.
 var proxyHeaders = []string{
 	"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via",
 }
 
-// guard refuses a request that may come from someone whom this machine's user did not ask.
+// guard rejects requests that the user of this machine may not have authorized.
 //
-//   - An order from another machine is refused unless the operator allows them, and so is one that
-//     a proxy on this machine has passed on. A proxy shows in what it adds (proxyHeaders), in a
-//     Host that is not this machine's own, which it passes on, or in HTTP/1.0, which nothing else
-//     speaks any more and nginx did by default before 1.29.7. One that speaks HTTP/1.1, puts our
-//     address for Host and adds nothing looks like curl: docs/security.md warns of it.
-//   - A page of any site can make a browser send an order to 127.0.0.1. Browsers say so in
-//     Sec-Fetch-Site or Origin; such orders are refused. Other programs send neither.
-//   - Such a page can also have a name of its own point to 127.0.0.1, after which the browser takes
-//     our answers for its site's (DNS rebinding). The name shows in Host: over a local connection
-//     that has to be an address or localhost, and for a browser's order over any.
-func (a *API) guard(r *http.Request, steers bool) error {
+//   - Remote commands are rejected unless the operator allows them. This includes commands that a
+//     local proxy forwards. A proxy is recognized by proxyHeaders, by a non-loopback Host, or by
+//     HTTP/1.0, which other clients no longer use and nginx used by default before 1.29.7. A proxy
+//     that uses HTTP/1.1, rewrites Host and adds no headers looks like curl; docs/security.md warns
+//     about this.
+//   - Any web page can make a browser send a command to 127.0.0.1 (CSRF). Browsers identify such
+//     requests in Sec-Fetch-Site or Origin, and guard rejects them. Other clients send neither
+//     header.
+//   - A web page can also point its own host name at 127.0.0.1, so that the browser treats this
+//     server as the same origin (DNS rebinding). That name appears in Host. Host must therefore be
+//     an IP address or localhost in every request over a local connection, and in every command
+//     from a browser.
+func (a *API) guard(r *http.Request, mutates bool) error {
 	loopback := isLoopbackRemote(r.RemoteAddr)
 	if loopback && !isAddressOrLocal(r.Host) {
-		return problemf(kindForbidden, "host %.100q is not this machine's: over a local connection use "+
-			"127.0.0.1 or localhost", r.Host)
+		return problemf(kindForbidden,
+			"host %.100q is not allowed: over a local connection use 127.0.0.1 or localhost", r.Host)
 	}
-	if !steers {
+	if !mutates {
 		return nil
 	}
 	if http.NewCrossOriginProtection().Check(r) != nil {
-		return problemf(kindForbidden, "a page of another site may not give orders")
+		return problemf(kindForbidden, "cross-origin write requests are not allowed")
 	}
 	if r.Header.Get("Origin") != "" && !isAddressOrLocal(r.Host) {
-		return problemf(kindForbidden, "host %.100q may be a name of any site: in a browser use the "+
-			"server's IP address", r.Host)
+		return problemf(kindForbidden, "host %.100q is not allowed, to prevent DNS rebinding: in a "+
+			"browser use the server's IP address", r.Host)
 	}
 	if a.o.AllowRemoteWrites {
 		return nil
 	}
 	if !loopback || isProxied(r) {
-		return problemf(kindForbidden, "orders are taken from this machine only, and not through a "+
-			"proxy; start the server with --http-allow-remote-writes to take them from everyone who can "+
-			"connect")
+		return problemf(kindForbidden, "write requests are accepted from this machine only, and not "+
+			"through a proxy; start the server with --http-allow-remote-writes to accept them from anyone "+
+			"who can connect")
 	}
 	if !isLoopbackHost(r.Host) {
-		return problemf(kindForbidden, "host %.100q is not this machine's own: over a local connection "+
+		return problemf(kindForbidden, "host %.100q is not a loopback address: over a local connection "+
 			"use 127.0.0.1 or localhost, or start the server with --http-allow-remote-writes", r.Host)
 	}
 	return nil
@@ -70,7 +72,7 @@ func isProxied(r *http.Request) bool {
 	return !r.ProtoAtLeast(1, 1)
 }
 
-// hostName returns a Host without its port.
+// hostName returns a Host header in lower case, without port or brackets.
 func hostName(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -78,13 +80,14 @@ func hostName(host string) string {
 	return strings.ToLower(strings.TrimSuffix(strings.TrimPrefix(host, "["), "]"))
 }
 
-// isAddressOrLocal tells a host that no name server has a say in.
+// isAddressOrLocal reports whether host is an IP address or a localhost name. DNS cannot redirect
+// either.
 func isAddressOrLocal(host string) bool {
 	_, err := netip.ParseAddr(hostName(host))
 	return err == nil || isLocalName(host)
 }
 
-// isLoopbackHost tells a host that means the machine itself, wherever it is asked for.
+// isLoopbackHost reports whether host is a loopback address or a localhost name.
 func isLoopbackHost(host string) bool {
 	addr, err := netip.ParseAddr(hostName(host))
 	return err == nil && addr.Unmap().IsLoopback() || isLocalName(host)

@@ -9,12 +9,12 @@ func TestGuard(t *testing.T) {
 	const local, remote, v6 = "127.0.0.1:5000", "192.0.2.7:5000", "[::1]:5000"
 	type headers map[string]string
 	for _, test := range []struct {
-		name         string
-		remote, host string
-		headers      headers
-		read         bool // whether each is answered
-		order        bool
-		orderAllowed bool // with --http-allow-remote-writes
+		name          string
+		remote, host  string
+		headers       headers
+		read          bool // whether reads are allowed
+		write         bool
+		writeWithFlag bool // whether writes are allowed with --http-allow-remote-writes
 	}{
 		{"curl here", local, "127.0.0.1:8080", nil, true, true, true},
 		{"by name", local, "localhost:8080", nil, true, true, true},
@@ -50,19 +50,19 @@ func TestGuard(t *testing.T) {
 		{"odd remote", "pipe", "127.0.0.1:8080", nil, true, false, true},
 	} {
 		for _, allow := range []bool{false, true} {
-			order := test.order
+			write := test.write
 			if allow {
-				order = test.orderAllowed
+				write = test.writeWithFlag
 			}
 			for _, c := range []struct {
 				method, target string
 				want           bool
 			}{
 				{"GET", "/v1/schedules", test.read},
-				{"POST", "/v1/schedules/orders/0/3.0.0/now", order},
-				{"DELETE", "/v1/schedules/orders/0/3.0.0", order},
-				{"POST", "/v1/topics/orders/pause", order},
-				{"POST", "/v1/clock/accept", order},
+				{"POST", "/v1/schedules/orders/0/3.0.0/now", write},
+				{"DELETE", "/v1/schedules/orders/0/3.0.0", write},
+				{"POST", "/v1/topics/orders/pause", write},
+				{"POST", "/v1/clock/accept", write},
 			} {
 				x := newNode(t, 1, allow)
 				r := request(c.method, c.target, "")
@@ -80,7 +80,7 @@ func TestGuard(t *testing.T) {
 					want = http.StatusOK
 				}
 				if w.Code != want {
-					t.Errorf("%s, remote writes %v: %s %s is answered %d, want %d: %s",
+					t.Errorf("%s, remote writes %v: %s %s returned %d, want %d: %s",
 						test.name, allow, c.method, c.target, w.Code, want, w.Body)
 				}
 			}

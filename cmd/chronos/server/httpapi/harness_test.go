@@ -19,10 +19,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// epoch is the time of the tests.
+// epoch is the initial time of the test clock.
 var epoch = time.Date(2026, 11, 24, 17, 0, 0, 0, time.UTC)
 
-// node is an API over schedules in memory.
+// node is an API with in-memory backends.
 type node struct {
 	t         *testing.T
 	api       *httpapi.API
@@ -31,7 +31,8 @@ type node struct {
 	clock     *clock.Manual
 }
 
-// newNode has topics orders and parcels, and n records in orders, due a minute apart.
+// newNode returns a node with the topics "orders" and "parcels". "orders" has n pending records,
+// due a minute apart.
 func newNode(t *testing.T, n int, allowRemote bool) *node {
 	t.Helper()
 	c := clock.NewManual(epoch)
@@ -53,7 +54,7 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 	return x
 }
 
-// request is one from this machine, as curl sends it.
+// request builds a local request, as curl would send it.
 func request(method, target, body string) *http.Request {
 	r := httptest.NewRequest(method, target, strings.NewReader(body))
 	r.RemoteAddr, r.Host = "127.0.0.1:51234", "127.0.0.1:8080"
@@ -69,8 +70,8 @@ func (x *node) do(r *http.Request) *httptest.ResponseRecorder {
 	return w
 }
 
-// ask sends a request that must succeed and decodes the answer.
-func (x *node) ask(method, target, body string, into any) {
+// mustSucceed sends a request that must succeed, and decodes the response.
+func (x *node) mustSucceed(method, target, body string, into any) {
 	x.t.Helper()
 	w := x.do(request(method, target, body))
 	if w.Code != http.StatusOK {
@@ -81,8 +82,8 @@ func (x *node) ask(method, target, body string, into any) {
 	}
 }
 
-// refused returns the problem with which a request is answered.
-func (x *node) refused(r *http.Request) httpapi.Problem {
+// mustFail sends a request that must fail, and returns the Problem.
+func (x *node) mustFail(r *http.Request) httpapi.Problem {
 	x.t.Helper()
 	w := x.do(r)
 	var p httpapi.Problem
@@ -93,7 +94,7 @@ func (x *node) refused(r *http.Request) httpapi.Problem {
 	return p
 }
 
-// due returns when the records of orders are due, in minutes from epoch.
+// due returns the due times of the pending records, in minutes after epoch.
 func (x *node) due() (minutes []int) {
 	for _, r := range x.schedules.Pending() {
 		minutes = append(minutes, int(r.Due.Sub(clock.ToMs(epoch)).Minutes()))

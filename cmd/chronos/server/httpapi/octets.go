@@ -5,14 +5,14 @@ import (
 	"unicode/utf8"
 )
 
-// Octets are bytes that a client chose, in JSON: as text where they are UTF-8, else in base64. Both
-// are absent for null.
+// Octets represents arbitrary bytes in JSON, as Text if they are valid UTF-8 and as Base64
+// otherwise. Both fields are nil for a null value.
 type Octets struct {
 	Text   *string
 	Base64 *string
 }
 
-// octetsOf says bytes in the form that they have.
+// octetsOf encodes p as text or base64.
 func octetsOf(p []byte) Octets {
 	switch {
 	case p == nil:
@@ -26,11 +26,11 @@ func octetsOf(p []byte) Octets {
 	}
 }
 
-// Bytes reads what octetsOf wrote; nil for null. An error names what it is about.
+// Bytes decodes the value, and returns nil for null. name is the field name for error messages.
 func (o Octets) Bytes(name string) ([]byte, error) {
 	switch {
 	case o.Text != nil && o.Base64 != nil:
-		return nil, invalidf("%s and %s_base64 are two names for one thing; give one", name, name)
+		return nil, invalidf("%s and %s_base64 are mutually exclusive; give one", name, name)
 	case o.Text != nil:
 		return []byte(*o.Text), nil
 	case o.Base64 == nil:

@@ -4,14 +4,13 @@ info:
   version: "1"
   license: { name: Apache-2.0, identifier: Apache-2.0 }
   description: >-
-    See what is scheduled and how share groups stand, and steer both.
-    There is no authentication. What changes something is
-    taken from this machine only, unless the server was started with --http-allow-remote-writes,
-    and never from a page of another site in a browser. An answer of 4xx has done nothing. Every
-    order may be repeated. Times are Unix milliseconds, or RFC 3339 with a zone where they are sent.
-    Later versions may answer with more fields, and with more values where x-extensible-enum names
-    those of today; a client ignores fields that it does not know. A request with an unknown field is
-    refused.
+    Inspect and manage scheduled records, share groups and the cluster. There is no authentication.
+    Write requests are accepted only from the local machine, unless the server was started with
+    --http-allow-remote-writes, and never from a cross-origin web page. A request that fails with a
+    4xx status has had no effect. Every write request can be retried. Times are Unix milliseconds;
+    requests also accept RFC 3339 with a time zone. Later versions may add response fields, and
+    values beyond those that x-extensible-enum lists. Clients must ignore unknown fields. The server
+    rejects a request with an unknown field.
 servers:
   - url: http://127.0.0.1:8080
 
@@ -19,7 +18,7 @@ paths:
   /v1/openapi.yaml:
     get:
       operationId: getDescription
-      summary: This description
+      summary: Get this OpenAPI document
       responses:
         "200":
           description: OpenAPI 3.1
@@ -28,11 +27,11 @@ paths:
   /v1/schedules:
     get:
       operationId: listSchedules
-      summary: List what is pending
+      summary: List pending records
       description: >-
-        In an order of the server's own, which is that of the due time within a partition. To find
-        those with a key, the server has to read the records: a page looks at 10,000 records or
-        64 MiB at most, and its cursor goes on from there.
+        The server chooses the order, which is by due time within a partition. Filtering by key
+        requires reading the records, so one page scans at most 10,000 records or 64 MiB, and its
+        cursor continues from there.
       parameters:
         - { $ref: "#/components/parameters/topic" }
         - { $ref: "#/components/parameters/partition" }
@@ -49,7 +48,8 @@ paths:
       responses:
         "200":
           description: >-
-            One page. It may hold fewer records than asked for, or none, and yet have a cursor.
+            One page. A page with fewer records than the limit, or with none, may still have a
+            cursor.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Page" }
@@ -83,13 +83,13 @@ paths:
   /v1/schedules/count:
     get:
       operationId: countSchedules
-      summary: Count what is pending, by partition
-      description: From counters, however much is pending; next_due from a look at the index.
+      summary: Count pending records by partition
+      description: Reads counters instead of scanning records. next_due takes one index lookup.
       parameters:
         - { $ref: "#/components/parameters/topic" }
       responses:
         "200":
-          description: The partitions in which something is pending or whose deliveries are paused
+          description: The partitions that have pending records or whose deliveries are paused
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Counts" }
@@ -108,15 +108,15 @@ paths:
   /v1/schedules/histogram:
     get:
       operationId: histogramOfSchedules
-      summary: Count what is pending, by how soon it is due
+      summary: Count pending records by the time until they are due
       parameters:
         - { $ref: "#/components/parameters/topic" }
       responses:
         "200":
           description: >-
-            Buckets from now on. The first is what is overdue. The soonest million is counted one by
-            one; behind it, how the rest is spread over the buckets is estimated by the size of the
-            index, and each bucket says how much of it is so.
+            Buckets relative to the current time. The first bucket counts overdue records. The
+            earliest million records are counted exactly. The distribution of the rest is estimated
+            from the size of the index, and each bucket reports its estimated part.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Histogram" }
@@ -174,7 +174,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: moveSchedule
-      summary: Make one pending record due at another time
+      summary: Change the due time of one pending record
       requestBody:
         required: true
         content:
@@ -203,7 +203,7 @@ paths:
   /v1/schedules/cancel:
     post:
       operationId: cancelMany
-      summary: Cancel the pending records of a topic that match, a page at a time
+      summary: Cancel a topic's matching pending records, one page at a time
       requestBody:
         required: true
         content:
@@ -219,9 +219,9 @@ paths:
   /v1/schedules/move:
     post:
       operationId: moveMany
-      summary: Make the pending records of a topic that match due at another time, a page at a time
+      summary: Change the due time of a topic's matching pending records, one page at a time
       description: >-
-        With in, the answer to the first page says the time; go on with it as due.
+        If the first request uses `in`, pass the `due_ms` of its response as `due` for later pages.
       requestBody:
         required: true
         content:
@@ -239,7 +239,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: pauseTopic
-      summary: Hold the deliveries of a topic back until it is resumed
+      summary: Pause the scheduled deliveries of a topic
       responses:
         "200": { $ref: "#/components/responses/Topic" }
         default: { $ref: "#/components/responses/Problem" }
@@ -249,7 +249,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: resumeTopic
-      summary: Deliver again; what is overdue comes at once
+      summary: Resume the deliveries of a topic; overdue records are delivered immediately
       responses:
         "200": { $ref: "#/components/responses/Topic" }
         default: { $ref: "#/components/responses/Problem" }
@@ -257,7 +257,7 @@ paths:
   /v1/clock:
     get:
       operationId: showClock
-      summary: Show the server's clock, and whether deliveries wait because it has jumped ahead
+      summary: Show the server's clock, and whether a clock jump has paused deliveries
       responses:
         "200": { $ref: "#/components/responses/Clock" }
         default: { $ref: "#/components/responses/Problem" }
@@ -265,8 +265,8 @@ paths:
   /v1/clock/accept:
     post:
       operationId: acceptClock
-      summary: Trust the clock as it is, so that what is due by it is delivered
-      description: Of a clock that is trusted already nothing changes, and accepted_ms is absent.
+      summary: Trust the current clock, and deliver the records that are due according to it
+      description: If the clock is already trusted, nothing changes and accepted_ms is absent.
       responses:
         "200": { $ref: "#/components/responses/Clock" }
         default: { $ref: "#/components/responses/Problem" }
@@ -274,11 +274,11 @@ paths:
   /v1/cluster:
     get:
       operationId: showCluster
-      summary: Show the brokers and replica groups of the cluster, and what is at risk
-      description: As the broker sees it that is asked. It asks no other, so it answers when most are down.
+      summary: Show the brokers, replica groups and partition health of the cluster
+      description: Returns the responding broker's view. It contacts no other broker, so it works without a quorum.
       responses:
         "200":
-          description: How the cluster stands
+          description: The state of the cluster
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Cluster" }
@@ -312,10 +312,10 @@ paths:
       operationId: recoverCluster
       summary: Plan or carry out the recovery of replica groups that have lost their quorum
       description: >-
-        Without plan_id it returns the plan and changes nothing. With the id of that plan it carries
-        the plan out. It is refused if a lost broker can be reached, or if another broker cannot. After
-        a 503, ask for the plan again and carry that out. A broker serves this route also while it
-        waits for a quorum.
+        Without plan_id, the request returns the plan and changes nothing. With the plan's ID, it
+        executes the plan. The request is rejected if a lost broker is reachable, or if any other
+        broker is not. After a 503, request the plan again and execute the new plan. A broker also
+        serves this route while it waits for a quorum.
       requestBody:
         required: true
         content:
@@ -335,10 +335,10 @@ paths:
   /v1/shares:
     get:
       operationId: listShares
-      summary: List the share groups of all brokers that run
+      summary: List the share groups of all running brokers
       responses:
         "200":
-          description: The groups, by id
+          description: The groups, sorted by ID
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ShareList" }
@@ -350,10 +350,10 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     get:
       operationId: describeShare
-      summary: Show the members of a share group, and how far it is in each partition
+      summary: Show a share group's members and its progress in each partition
       responses:
         "200":
-          description: What is durable of the group
+          description: The group's durable state
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Share" }
@@ -381,10 +381,10 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: resetShare
-      summary: Change where a share group without members begins
+      summary: Reset the start offsets of a share group that has no members
       description: >-
-        All from there on is delivered as if for the first time. A group that does not exist is made,
-        if a topic is named.
+        All records from the new offsets on are delivered as if for the first time. If the request
+        names a topic, a missing group is created.
       requestBody:
         required: true
         content:
@@ -396,7 +396,7 @@ paths:
               time: { value: { to_time: "2026-11-24T18:00:00Z" } }
       responses:
         "200":
-          description: What was changed, which is durable, or what would be
+          description: The changes, which are durable unless this was a dry run
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ShareMoves" }
@@ -408,12 +408,13 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: redriveShare
-      summary: Send the records of a share group's dead letters back, a step at a time
+      summary: Redrive a share group's dead letters, one step at a time
       description: >-
-        They become new records of the partitions that they are from. The group remembers how far it
-        is, so each request goes on where the last one has ended. Ask until left is 0, with the until
-        of the first answer: without it, a record that dies again at once goes round for ever.
-        Other share groups skip the records, unless all_groups is true.
+        Appends the dead-lettered records to their source partitions as new records. The group
+        stores its progress, so each request continues where the previous one ended. Repeat the
+        request until `left` is 0, and pass the `until` of the first response. Otherwise a record
+        that immediately fails again is redriven forever. Other share groups skip the records,
+        unless all_groups is true.
       requestBody:
         required: true
         content:
@@ -424,7 +425,7 @@ paths:
               next: { value: { limit: 500, until: [1200, 34] } }
       responses:
         "200":
-          description: What this step has done. It is durable.
+          description: The durable result of this step
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Redriven" }
@@ -437,55 +438,55 @@ components:
       name: group
       in: path
       required: true
-      description: Percent-encoded, slashes too; the ids . and .. are %2E and %2E%2E
+      description: The group ID, percent-encoded including slashes; the IDs . and .. are %2E and %2E%2E
       schema: { type: string, minLength: 1 }
-    topic: { name: topic, in: query, description: Of this topic, schema: { type: string } }
+    topic: { name: topic, in: query, description: Filter by topic, schema: { type: string } }
     partition:
       name: partition
       in: query
-      description: Of this partition of the topic
+      description: Filter by partition; requires topic
       schema: { type: integer, minimum: 0 }
-    key: { name: key, in: query, description: With this key, schema: { type: string } }
+    key: { name: key, in: query, description: Filter by record key, schema: { type: string } }
     key_base64:
       name: key_base64
       in: query
-      description: With this key, which is not UTF-8
+      description: Filter by a record key that is not UTF-8
       schema: { type: string, contentEncoding: base64 }
-    id: { name: id, in: query, description: With this id, schema: { type: string, minLength: 1 } }
+    id: { name: id, in: query, description: Filter by schedule ID, schema: { type: string, minLength: 1 } }
     id_base64:
       name: id_base64
       in: query
-      description: With this id, which is not UTF-8
+      description: Filter by a schedule ID that is not UTF-8
       schema: { type: string, contentEncoding: base64 }
     id_prefix:
       name: id_prefix
       in: query
-      description: With an id that begins so; not with id. Within a partition in the order of ids
+      description: Filter by schedule ID prefix; cannot be combined with id. Each partition is then sorted by ID
       schema: { type: string, minLength: 1 }
     id_prefix_base64:
       name: id_prefix_base64
       in: query
-      description: With an id that begins so, which is not UTF-8
+      description: Filter by a schedule ID prefix that is not UTF-8
       schema: { type: string, contentEncoding: base64 }
     due_from:
       name: due_from
       in: query
-      description: Due then or later
+      description: Only records due at or after this time
       schema: { $ref: "#/components/schemas/Moment" }
     due_to:
       name: due_to
       in: query
-      description: Due earlier
+      description: Only records due before this time
       schema: { $ref: "#/components/schemas/Moment" }
     limit:
       name: limit
       in: query
-      description: Most records of a page
+      description: Maximum number of records in a page
       schema: { type: integer, minimum: 1, maximum: 1000, default: 100 }
     cursor:
       name: cursor
       in: query
-      description: What the page before said; the other parameters stay the same
+      description: The next_cursor of the previous page; the other parameters must stay the same
       schema: { type: string }
     topicInPath: { name: topic, in: path, required: true, schema: { type: string } }
     partitionInPath:
@@ -501,7 +502,7 @@ components:
 
   responses:
     Problem:
-      description: Nothing was done, unless progress or redriven says so
+      description: The request failed. The fields progress and redriven report any work that it completed
       content:
         application/problem+json:
           schema: { $ref: "#/components/schemas/Problem" }
@@ -512,7 +513,7 @@ components:
             detail: "\"1767225600\" is no plausible time in Unix milliseconds; seconds have ten digits,
               milliseconds thirteen"
     Order:
-      description: Whether it was done. It is durable.
+      description: Whether the record was changed. The change is durable.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Order" }
@@ -520,20 +521,20 @@ components:
             done: { value: { done: true, due_ms: 1795543200000 } }
             late: { value: { done: false, reason: no longer pending } }
     Many:
-      description: What was done on this page of the records that match. It is durable.
+      description: The result for this page of matching records. The changes are durable.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Many" }
           example: { matched: 500, done: 498, unchanged: 0, not_pending: 2, next_cursor: bzow }
     Topic:
-      description: What is in force now. It is durable.
+      description: Whether the topic's deliveries are paused. The setting is durable.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Topic" }
           example: { topic: orders, paused: true }
 
     Clock:
-      description: What the server thinks of its clock
+      description: The state of the server's clock
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Clock" }
@@ -556,8 +557,8 @@ components:
   schemas:
     Moment:
       description: >-
-        Unix milliseconds, or a date and time with its offset, as RFC 3339 or as the usual languages
-        print it
+        Unix milliseconds, or a date and time with a UTC offset, in RFC 3339 or the default format
+        of a common programming language
       oneOf:
         - { type: integer, minimum: 10000000000, maximum: 253402300799999 }
         - { type: string, minLength: 1 }
@@ -575,38 +576,38 @@ components:
         partition: { type: integer }
         position:
           type: string
-          description: The name of this delivery, with topic and partition; never used twice
+          description: Identifies this delivery within its partition; never reused
         state:
           type: string
           x-extensible-enum: [pending, delivering]
-          description: A record that is being delivered cannot be steered any more
+          description: A record that is being delivered can no longer be cancelled or moved
         due: { type: string, description: "RFC 3339 in UTC; absent beyond the year 9999" }
         due_ms: { type: integer }
-        appended_ms: { type: integer, description: When the server accepted it }
-        created_ms: { type: integer, description: The timestamp that its producer gave it }
-        expire_ms: { type: integer, description: What cannot be delivered by then is dropped }
+        appended_ms: { type: integer, description: When the server accepted the record }
+        created_ms: { type: integer, description: The producer's timestamp }
+        expire_ms: { type: integer, description: The record is dropped if not delivered by this time }
         id: { type: string }
-        id_base64: { type: string, description: Instead of id where that is not UTF-8 }
-        key: { type: string, description: Absent when it is null }
-        key_base64: { type: string, description: Instead of key where that is not UTF-8 }
+        id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
+        key: { type: string, description: Absent if the key is null }
+        key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
         recurrence:
           type: object
           properties:
             cron:
               type: string
               description: >-
-                A cron expression, or an interval of days by the calendar of tz, such as
+                A cron expression, or an interval of calendar days in the time zone tz, such as
                 "@every P1D from 2030-10-20T09:00:00"
             tz: { type: string }
             every_ms: { type: integer }
-            count: { type: integer, description: Most deliveries }
-            until_ms: { type: integer, description: No delivery after it }
-        bytes: { type: integer, description: Of key and value }
-        value: { type: string, description: "Absent in lists, and when it is null" }
-        value_base64: { type: string, description: Instead of value where that is not UTF-8 }
+            count: { type: integer, description: Maximum number of deliveries }
+            until_ms: { type: integer, description: No deliveries occur after this time }
+        bytes: { type: integer, description: Size of key and value }
+        value: { type: string, description: "Absent in lists, and if the value is null" }
+        value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
         headers:
           type: array
-          description: As sent; absent in lists
+          description: The headers as produced; absent in lists
           items:
             type: object
             required: [name]
@@ -618,7 +619,7 @@ components:
       type: object
       required: [pending, partitions]
       properties:
-        pending: { type: integer, description: In all partitions }
+        pending: { type: integer, description: Pending records in all partitions }
         partitions:
           type: array
           items:
@@ -631,16 +632,16 @@ components:
               next_due: { type: string, description: RFC 3339 in UTC }
               next_due_ms:
                 type: integer
-                description: When the first one is due whose delivery is not on its way
+                description: The earliest due time among the records that are not already being delivered
               paused: { type: boolean }
-        more: { type: boolean, description: There are more partitions than an answer takes }
+        more: { type: boolean, description: The list of partitions is truncated }
     Histogram:
       type: object
       required: [now_ms, pending, estimated, buckets]
       properties:
         now_ms: { type: integer, description: The server's time }
-        pending: { type: integer, description: "In all; exact, and the sum of the buckets" }
-        estimated: { type: integer, description: "Of them: not counted one by one" }
+        pending: { type: integer, description: "Exact total, equal to the sum of the buckets" }
+        estimated: { type: integer, description: Records whose bucket is an estimate }
         buckets:
           type: array
           items:
@@ -649,9 +650,9 @@ components:
             properties:
               within_ms:
                 type: [integer, "null"]
-                description: Due within this from now and not in a bucket before; null is the rest
+                description: Upper bound on the time until due; null in the last bucket. Buckets are not cumulative
               pending: { type: integer }
-              estimated: { type: integer, description: "Of them: not counted, but estimated" }
+              estimated: { type: integer, description: The part of pending that is estimated }
     Due:
       type: object
       additionalProperties: false
@@ -707,18 +708,18 @@ components:
       required: [done]
       properties:
         done: { type: boolean }
-        reason: { type: string, description: "Why not, such as: delivered already" }
-        due_ms: { type: integer, description: Of a move that was done }
+        reason: { type: string, description: "Why done is false, such as: delivered already" }
+        due_ms: { type: integer, description: The new due time after a successful move }
     Many:
       type: object
       required: [matched, done, unchanged, not_pending]
       properties:
-        matched: { type: integer, description: Records of this page }
-        done: { type: integer, description: "Of them: changed" }
-        unchanged: { type: integer, description: "Of them: already due at that time" }
-        not_pending: { type: integer, description: "Of them: no longer pending when it was their turn" }
-        due_ms: { type: integer, description: Of a move }
-        next_cursor: { type: string, description: Send it with the same filter; absent on the last page }
+        matched: { type: integer, description: Matching records in this page }
+        done: { type: integer, description: Records that were changed }
+        unchanged: { type: integer, description: Records that already had the target due time }
+        not_pending: { type: integer, description: Records that were no longer pending when processed }
+        due_ms: { type: integer, description: The target due time of a move }
+        next_cursor: { type: string, description: Continues with the same filter; absent on the last page }
     Topic:
       type: object
       required: [topic, paused]
@@ -730,41 +731,41 @@ components:
       required: [now, now_ms, offset_ms, held, max_jump_ms]
       properties:
         now: { type: string, description: RFC 3339 in UTC }
-        now_ms: { type: integer, description: The server's time of day }
+        now_ms: { type: integer, description: The server's wall-clock time }
         offset_ms:
           type: integer
           description: >-
-            How far it is ahead of what it would be by the time that has passed; negative after it
-            was set back
+            How far the clock is ahead of the value expected from elapsed time; negative if it was
+            set back
         held:
           type: boolean
           description: >-
-            It has jumped ahead by more than max_jump_ms, or was far from the newest recorded time at
-            a start; so all deliveries wait, and nothing is deleted for its age, until it is set right
-            or accepted
-        at_start: { type: boolean, description: It was found so at a start; absent if not }
-        max_jump_ms: { type: integer, description: "--max-clock-jump; 0: it is always trusted" }
-        accepted_ms: { type: integer, description: The jump that this order has accepted; negative for a clock that was behind }
+            The clock has jumped ahead by more than max_jump_ms, or was far from the newest recorded
+            time at startup. Deliveries and time-based retention are paused until the clock is
+            corrected or accepted
+        at_start: { type: boolean, description: The jump was detected at startup; absent otherwise }
+        max_jump_ms: { type: integer, description: The value of --max-clock-jump; 0 disables the check }
+        accepted_ms: { type: integer, description: The jump that this request accepted; negative if the clock was behind }
     Cluster:
       type: object
       required: [cluster]
       properties:
-        cluster: { type: boolean, description: "false: a single node, and the other fields are absent" }
+        cluster: { type: boolean, description: "False on a single node, where the other fields are absent" }
         cluster_id: { type: string }
-        asked: { type: integer, description: The broker whose view this is }
-        controller: { type: integer, description: "The broker that leads the metadata; -1: none" }
-        feature_level: { type: integer, description: What the cluster writes }
+        asked: { type: integer, description: The ID of the responding broker }
+        controller: { type: integer, description: The leader of the metadata group; -1 if there is none }
+        feature_level: { type: integer, description: "The feature level in effect, which determines the formats written" }
         partitions:
           type: object
-          description: Counts, of which a partition may be in several
+          description: Partition counts by health state. The categories overlap
           required: [all, under_replicated, under_minimum, at_risk, offline, unwritable]
           properties:
             all: { type: integer }
-            under_replicated: { type: integer, description: With a leader and a replica that is not in sync }
-            under_minimum: { type: integer, description: That refuse acks=all for their min.insync.replicas }
-            at_risk: { type: integer, description: That one more death stops }
-            offline: { type: integer, description: Without a leader that has committed an entry }
-            unwritable: { type: integer, description: That cannot take writes for any cause; see the groups' problems }
+            under_replicated: { type: integer, description: Partitions with a leader and a replica outside the ISR }
+            under_minimum: { type: integer, description: Partitions that reject acks=all because of min.insync.replicas }
+            at_risk: { type: integer, description: Partitions that one more broker failure would stop }
+            offline: { type: integer, description: Partitions without a leader that has committed an entry }
+            unwritable: { type: integer, description: Partitions that cannot accept writes; see each group's problem }
         brokers: { type: array, items: { $ref: "#/components/schemas/Broker" } }
         groups: { type: array, items: { $ref: "#/components/schemas/ReplicaGroup" } }
     Upgrade:
@@ -774,7 +775,7 @@ components:
         lost: { $ref: "#/components/schemas/LostBrokers" }
     LostBrokers:
       type: array
-      description: Brokers whose disks are gone for good. They are removed from the cluster
+      description: Brokers whose disks are permanently lost. They are removed from the cluster
       items: { type: integer, minimum: 0 }
     Upgraded:
       type: object
@@ -787,7 +788,7 @@ components:
       additionalProperties: false
       properties:
         lost: { $ref: "#/components/schemas/LostBrokers" }
-        plan_id: { type: string, description: Confirms the plan with this id }
+        plan_id: { type: string, description: Confirms the plan with this ID }
         accept_loss: { type: boolean, description: Required if the plan says may_lose }
         accept_empty: { type: boolean, description: Required if the plan says empties_partitions }
     RecoveryPlan:
@@ -800,19 +801,19 @@ components:
         lost: { $ref: "#/components/schemas/LostBrokers" }
         survivors: { type: array, items: { type: integer } }
         from_feature_level: { type: integer }
-        feature_level: { type: integer, description: After the recovery }
+        feature_level: { type: integer, description: The feature level after the recovery }
         may_lose: { type: boolean, description: Acknowledged records or metadata changes may be lost }
         empties_partitions: { type: boolean, description: Some partitions have no surviving replica }
         groups:
           type: array
-          description: The replica groups that cannot go on by themselves
+          description: The replica groups that cannot recover automatically
           items: { $ref: "#/components/schemas/GroupRecovery" }
     GroupRecovery:
       type: object
       required: [group, source, rebuilt, may_lose, partitions]
       properties:
-        group: { type: integer, description: "0: the metadata" }
-        source: { type: integer, description: "The broker whose replica it restarts from; -1: it restarts empty" }
+        group: { type: integer, description: 0 is the metadata group }
+        source: { type: integer, description: The broker whose replica the group restarts from; -1 if it restarts empty }
         rebuilt: { type: array, description: Survivors that drop their replicas, items: { type: integer } }
         may_lose: { type: boolean }
         partitions:
@@ -823,8 +824,8 @@ components:
             properties:
               topic: { type: string }
               partition: { type: integer }
-              end_offset: { type: integer, description: At the source }
-              staging_end_offset: { type: integer, description: Of the log of scheduled records at the source }
+              end_offset: { type: integer, description: The log end offset on the source broker }
+              staging_end_offset: { type: integer, description: The end offset of the source's log of scheduled records }
               offline: { type: boolean, description: The replica at the source is corrupt }
               discarded_on:
                 type: array
@@ -837,25 +838,25 @@ components:
         node: { type: integer }
         state:
           type: string
-          description: One that is aside starts or stops, and takes no clients
+          description: A broker in the state aside is starting or stopping, and accepts no clients
           x-extensible-enum: [up, aside, disk_hangs, down]
         kafka_addr: { type: string }
         peer_addr: { type: string }
         rack: { type: string }
         clock_ahead_ms:
           type: integer
-          description: Of the clock of the one that was asked, less the time that a message takes; absent if down
-        feature_level: { type: integer, description: The highest that its program knows; absent if down }
+          description: How far the clock is ahead of the responding broker's, minus the network delay; absent if down
+        feature_level: { type: integer, description: The highest level that the broker supports; absent if down }
     ReplicaGroup:
       type: object
       required: [group, state, leader, term, partitions, members]
       properties:
-        group: { type: integer, description: "0: that of the metadata" }
+        group: { type: integer, description: 0 is the metadata group }
         state:
           type: string
-          description: The worst that is so
+          description: The most severe state that applies
           x-extensible-enum: [ok, under_replicated, at_risk, unwritable, offline]
-        leader: { type: integer, description: "-1: none" }
+        leader: { type: integer, description: The leader's broker ID; -1 if there is none }
         term: { type: integer }
         partitions: { type: integer }
         problem:
@@ -868,7 +869,7 @@ components:
               x-extensible-enum: [awaits_voters, brokers_down, disk_hangs, replica_corrupt, replica_outdated,
                 disk_full, clock_off, replica_copying, no_leader, leader_unconfirmed, commits_nothing,
                 leader_starting, partition_offline, too_few_in_sync]
-            partitions: { type: integer, description: How many are affected }
+            partitions: { type: integer, description: Number of affected partitions }
             what: { type: string, description: The cause in words }
             do: { type: string, description: The remedy }
         members:
@@ -884,7 +885,7 @@ components:
                 x-extensible-enum: [ok, behind, aside, disk_full, clock_off, copying, damaged, disk_hangs, down]
               behind_marks:
                 type: integer
-                description: Entries of the group's log that it lacks; 0 if it is in sync, or that is not known
+                description: Replication lag in Raft entries; 0 if the member is in sync or the lag is unknown
     ShareList:
       type: object
       required: [groups]
@@ -896,17 +897,17 @@ components:
             required: [state]
             properties:
               group: { type: string }
-              group_base64: { type: string, description: Instead of group where that is not UTF-8 }
+              group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
               state: { type: string, x-extensible-enum: [Empty, Stable] }
     Share:
       type: object
       required: [state, lag, members, partitions]
       properties:
         group: { type: string }
-        group_base64: { type: string, description: Instead of group where that is not UTF-8 }
+        group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
         state: { type: string, x-extensible-enum: [Empty, Stable] }
-        dead_letter_topic: { type: string, description: Absent if it has none }
-        lag: { type: integer, description: The sum of the partitions that have one }
+        dead_letter_topic: { type: string, description: Absent if none is configured }
+        lag: { type: integer, description: The sum of the known partition lags }
         unknown_lag_partitions:
           type: integer
           description: Partitions whose leader has not responded. If this is above 0, lag is only a lower bound
@@ -919,11 +920,11 @@ components:
               member_id: { type: string }
               client_id: { type: string }
               client_host: { type: string }
-              topics: { type: array, items: { type: string }, description: That it subscribes to }
-              partitions: { type: integer, description: How many it is assigned }
+              topics: { type: array, items: { type: string }, description: The subscribed topics }
+              partitions: { type: integer, description: Number of assigned partitions }
         partitions:
           type: array
-          description: All partitions of the group's topics, by topic and number
+          description: All partitions of the group's topics, sorted by topic and partition
           items:
             type: object
             required: [topic, partition, start, in_flight, ready, waiting, dead]
@@ -933,18 +934,18 @@ components:
               start:
                 type: integer
                 description: >-
-                  The first offset that is not done. Where no member has fetched yet, it is the offset at which the
-                  group would start now, or -1 without a leader
+                  The first unfinished offset. If no member has fetched yet, it is the offset at
+                  which the group would start now, or -1 without a leader
               end: { type: integer, description: The offset of the next record; absent without a leader }
-              lag: { type: integer, description: Offsets still to be worked on; absent without a leader }
-              in_flight: { type: integer, description: Records that are with a member }
-              ready: { type: integer, description: That come again as soon as a member asks }
-              waiting: { type: integer, description: That wait for the time of their retry }
-              dead: { type: integer, description: That wait for their dead letter to be written }
-              undelivered: { type: integer, description: Offsets that no member has had yet; absent without a leader }
+              lag: { type: integer, description: Offsets that remain to be processed; absent without a leader }
+              in_flight: { type: integer, description: Records that members have acquired }
+              ready: { type: integer, description: Records available for immediate redelivery }
+              waiting: { type: integer, description: Records waiting for their retry backoff }
+              dead: { type: integer, description: Records whose dead letter has not been written yet }
+              undelivered: { type: integer, description: Offsets not yet delivered to any member; absent without a leader }
               accepted: { type: integer, description: Records that members have accepted }
               dead_lettered: { type: integer, description: Records whose dead letter was written }
-              dropped: { type: integer, description: Records that were given up or deleted without a dead letter }
+              dropped: { type: integer, description: "Records that failed permanently or were deleted, without a dead letter" }
               skipped: { type: integer, description: "Offsets without a job for the group, such as transaction markers" }
               last_drop:
                 type: object
@@ -962,10 +963,10 @@ components:
         - { required: [to_offset] }
         - { required: [to_time] }
       properties:
-        topic: { type: string, minLength: 1, description: "Without it: all partitions in which the group has begun" }
+        topic: { type: string, minLength: 1, description: Defaults to all partitions in which the group has state }
         partition: { type: integer, minimum: 0 }
         to: { type: string, enum: [earliest, latest] }
-        to_offset: { type: integer, minimum: 0, description: One that is not there becomes the nearest }
+        to_offset: { type: integer, minimum: 0, description: Clamped to the range of the log }
         to_time: { $ref: "#/components/schemas/Moment" }
         dry_run: { type: boolean, description: Change nothing }
     ShareMoves:
@@ -986,24 +987,24 @@ components:
       type: object
       additionalProperties: false
       properties:
-        limit: { type: integer, minimum: 1, maximum: 10000, default: 100, description: Most letters of this group }
+        limit: { type: integer, minimum: 1, maximum: 10000, default: 100, description: Maximum dead letters of this group to process }
         until:
           type: array
           minItems: 1
           items: { type: integer, minimum: 0 }
-          description: "Where to stop, by partition of the dead-letter topic; without it: at its end now"
-        dry_run: { type: boolean, description: Only say what is left }
+          description: The offset at which to stop in each partition of the dead-letter topic; defaults to the current end
+        dry_run: { type: boolean, description: Only count the remaining offsets }
         all_groups: { type: boolean, default: false, description: Deliver the records to every share group of their topic }
     Redriven:
       type: object
       required: [topic, sent, others, lost, left, until]
       properties:
-        topic: { type: string, description: That of the dead letters }
-        sent: { type: integer, description: Records that are back in their partitions }
-        others: { type: integer, description: Records that are no letters of this group }
-        lost: { type: integer, description: Letters whose record or topic is gone }
-        left: { type: integer, description: Offsets that are still to be looked at }
-        until: { type: array, items: { type: integer }, description: Send it with the next step }
+        topic: { type: string, description: The dead-letter topic }
+        sent: { type: integer, description: Records appended to their source partitions }
+        others: { type: integer, description: Skipped records that are not dead letters of this group }
+        lost: { type: integer, description: Dead letters whose original record or topic no longer exists }
+        left: { type: integer, description: Offsets that remain to be processed }
+        until: { type: array, items: { type: integer }, description: Pass this value in the next request }
     Problem:
       description: Problem details of RFC 9457
       type: object
@@ -1011,7 +1012,7 @@ components:
       properties:
         type:
           type: string
-          description: Constant for a kind of problem; of one that you do not know, go by the status
+          description: Identifies the kind of problem. Handle an unknown type according to the status
           x-extensible-enum:
             - urn:chronosdb:problem:invalid
             - urn:chronosdb:problem:forbidden
@@ -1030,10 +1031,10 @@ components:
             - urn:chronosdb:problem:refused
         title: { type: string }
         status: { type: integer }
-        detail: { type: string, description: "A sentence: what, which, and what to do" }
+        detail: { type: string, description: Human-readable cause and remedy }
         progress:
-          description: What an order about many records had done; its cursor leads to the same page
+          description: The work that a bulk request completed before it failed; the cursor repeats the failed page
           $ref: "#/components/schemas/Many"
         redriven:
-          description: What a redrive had done
+          description: The work that a redrive completed before it failed
           $ref: "#/components/schemas/Redriven"

@@ -5,30 +5,31 @@ import (
 	"testing"
 )
 
-// TestDescriptionLeavesRoomToGrow: clients that are generated from the description refuse what it
-// rules out, so an answer must rule out no new field and no new value. A request does: a misspelt
-// field would otherwise be ignored, and more cancelled than was meant.
+// TestSpecIsExtensible checks that response schemas allow new fields and values, because generated
+// clients reject anything that the schema forbids. Request schemas must forbid unknown fields,
+// because an ignored misspelled filter could cancel more records than intended.
 func TestDescriptionLeavesRoomToGrow(t *testing.T) {
-	d := describe(t)
+	d := loadSpec(t)
 	for _, op := range d.operations() {
 		name := op.method + " " + op.path
-		objects := d.objects(t, op.node["responses"], name+" answers", wantOpen)
-		if objects == 0 && op.path != "/v1/openapi.yaml" { // which is answered as text
-			t.Errorf("%s: no object found in its answers; the walk is broken", name)
+		objects := d.objects(t, op.node["responses"], name+" responses", wantOpen)
+		if objects == 0 && op.path != "/v1/openapi.yaml" { // this route returns text
+			t.Errorf("%s: no object found in its responses; the walk is broken", name)
 		}
 		if body := op.node["requestBody"]; body != nil {
-			if d.objects(t, body, name+" takes", wantStrict) == 0 {
+			if d.objects(t, body, name+" request", wantStrict) == 0 {
 				t.Errorf("%s: no object found in its request; the walk is broken", name)
 			}
 		}
 	}
 }
 
-// wantOpen says what of a schema would make a client refuse the answer of a later server.
+// wantOpen returns an error if the schema could make a client reject the response of a newer
+// server.
 func wantOpen(schema map[string]any) error {
 	for _, word := range []string{"enum", "const", "maxProperties", "oneOf", "not"} {
 		if schema[word] != nil {
-			return fmt.Errorf("%s is final; name the known values in %s", word, openEnum)
+			return fmt.Errorf("%s is not extensible; list the known values in %s", word, openEnum)
 		}
 	}
 	for _, word := range []string{"additionalProperties", "unevaluatedProperties"} {
@@ -39,27 +40,27 @@ func wantOpen(schema map[string]any) error {
 	return nil
 }
 
-// wantStrict refuses an object that takes fields which nobody knows.
+// wantStrict returns an error if an object schema allows unknown fields.
 func wantStrict(schema map[string]any) error {
 	if schema["type"] == "object" && schema["additionalProperties"] != false {
-		return fmt.Errorf("additionalProperties is not false, so that a misspelt field is taken")
+		return fmt.Errorf("additionalProperties is not false, so a misspelled field is accepted")
 	}
 	return nil
 }
 
-// objects judges every schema below a node, through references, and returns how many of them are
-// objects. Examples are no schemas.
-func (d *described) objects(
-	t *testing.T, node any, where string, judge func(map[string]any) error,
+// objects calls check for every schema below node, and returns the number of object schemas. It
+// follows references and skips examples.
+func (d *apiSpec) objects(
+	t *testing.T, node any, where string, check func(map[string]any) error,
 ) (found int) {
 	t.Helper()
 	switch node := d.resolve(t, node).(type) {
 	case []any:
 		for i, child := range node {
-			found += d.objects(t, child, fmt.Sprintf("%s[%d]", where, i), judge)
+			found += d.objects(t, child, fmt.Sprintf("%s[%d]", where, i), check)
 		}
 	case map[string]any:
-		if err := judge(node); err != nil {
+		if err := check(node); err != nil {
 			t.Errorf("%s: %v", where, err)
 		}
 		if node["type"] == "object" {
@@ -67,7 +68,7 @@ func (d *described) objects(
 		}
 		for key, child := range node {
 			if key != "example" && key != "examples" {
-				found += d.objects(t, child, where+" "+key, judge)
+				found += d.objects(t, child, where+" "+key, check)
 			}
 		}
 	}

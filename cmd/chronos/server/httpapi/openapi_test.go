@@ -12,32 +12,32 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// openEnum names the values that are known today, of a string that may have others later.
+// openEnum is the keyword that lists the known values of a string that may gain more values later.
 const openEnum = "x-extensible-enum"
 
-// described is openapi.yaml as the tests use it.
-type described struct {
+// apiSpec is the parsed openapi.yaml.
+type apiSpec struct {
 	root    map[string]any
-	schemas *jsonschema.Compiler // of the closed description
+	schemas *jsonschema.Compiler // compiles the strict schemas; see makeStrict
 }
 
-func describe(t *testing.T) *described {
+func loadSpec(t *testing.T) *apiSpec {
 	t.Helper()
-	d := &described{root: parseDescription(t), schemas: jsonschema.NewCompiler()}
+	d := &apiSpec{root: parseSpec(t), schemas: jsonschema.NewCompiler()}
 	d.schemas.DefaultDraft(jsonschema.Draft2020)
-	if err := d.schemas.AddResource("openapi.yaml", closed(parseDescription(t))); err != nil {
+	if err := d.schemas.AddResource("openapi.yaml", makeStrict(parseSpec(t))); err != nil {
 		t.Fatal(err)
 	}
 	return d
 }
 
-func parseDescription(t *testing.T) map[string]any {
+func parseSpec(t *testing.T) map[string]any {
 	t.Helper()
 	var tree any
-	if err := yaml.Unmarshal(description, &tree); err != nil {
+	if err := yaml.Unmarshal(openAPISpec, &tree); err != nil {
 		t.Fatal(err)
 	}
-	// Through JSON, so that numbers are what the validator expects.
+	// Convert through JSON, so that numbers have the type that the validator expects.
 	text, err := json.Marshal(tree)
 	if err != nil {
 		t.Fatal(err)
@@ -49,13 +49,13 @@ func parseDescription(t *testing.T) map[string]any {
 	return doc.(map[string]any)
 }
 
-// closed allows only the fields and values that are described. Clients must live with others, which
-// a later server may send; what this one sends has to stand in its description.
-func closed(node any) any {
+// makeStrict changes the schemas to allow only documented fields and values. Clients must tolerate
+// additions by newer servers, but everything that this server sends must be documented.
+func makeStrict(node any) any {
 	switch node := node.(type) {
 	case []any:
 		for _, child := range node {
-			closed(child)
+			makeStrict(child)
 		}
 	case map[string]any:
 		if node["type"] == "object" && node["properties"] != nil {
@@ -65,13 +65,13 @@ func closed(node any) any {
 			node["enum"] = known
 		}
 		for _, child := range node {
-			closed(child)
+			makeStrict(child)
 		}
 	}
 	return node
 }
 
-// at follows a path of keys; nil when there is nothing.
+// at follows a path of keys. It returns nil if the path does not exist.
 func at(node any, keys ...string) any {
 	for _, key := range keys {
 		m, _ := node.(map[string]any)
@@ -81,7 +81,7 @@ func at(node any, keys ...string) any {
 }
 
 // resolve follows a $ref.
-func (d *described) resolve(t *testing.T, node any) any {
+func (d *apiSpec) resolve(t *testing.T, node any) any {
 	t.Helper()
 	ref, ok := at(node, "$ref").(string)
 	if !ok {
@@ -89,13 +89,13 @@ func (d *described) resolve(t *testing.T, node any) any {
 	}
 	found := at(d.root, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
 	if found == nil {
-		t.Fatalf("%s leads nowhere", ref)
+		t.Fatalf("unresolved reference %s", ref)
 	}
 	return found
 }
 
-// schema compiles the schema at a place of the document.
-func (d *described) schema(t *testing.T, keys ...string) *jsonschema.Schema {
+// schema compiles the schema at a path of keys.
+func (d *apiSpec) schema(t *testing.T, keys ...string) *jsonschema.Schema {
 	t.Helper()
 	for i, key := range keys {
 		keys[i] = strings.NewReplacer("~", "~0", "/", "~1", "{", "%7B", "}", "%7D").Replace(key)
@@ -108,25 +108,25 @@ func (d *described) schema(t *testing.T, keys ...string) *jsonschema.Schema {
 }
 
 // check validates JSON against the schema of a component.
-func (d *described) check(t *testing.T, component string, text []byte) {
+func (d *apiSpec) check(t *testing.T, component string, text []byte) {
 	t.Helper()
 	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err == nil {
 		err = d.schema(t, "components", "schemas", component).Validate(value)
 	}
 	if err != nil {
-		t.Errorf("%s is no %s: %v", text, component, err)
+		t.Errorf("%s is not a valid %s: %v", text, component, err)
 	}
 }
 
-// operation is one method of one path in the description.
+// operation is one method of one path in openapi.yaml.
 type operation struct {
 	path, method string
 	node         map[string]any
 	shared       any // parameters of the path
 }
 
-func (d *described) operations() (all []operation) {
+func (d *apiSpec) operations() (all []operation) {
 	for path, item := range d.root["paths"].(map[string]any) {
 		for method, node := range item.(map[string]any) {
 			if method == "parameters" {
@@ -140,16 +140,16 @@ func (d *described) operations() (all []operation) {
 	return all
 }
 
-// TestDescriptionHasTheRoutes: what is described is served, and the other way round, with the same
+// TestSpecListsRoutes checks that openapi.yaml and the route table have the same routes and
 // parameters.
 func TestDescriptionHasTheRoutes(t *testing.T) {
-	d := describe(t)
+	d := loadSpec(t)
 	line := func(method, path string, query, inPath []string, body bool) string {
 		sort.Strings(query)
 		text, _ := json.Marshal([]any{method, path, append([]string{}, query...), inPath, body})
 		return string(text)
 	}
-	var served, told []string
+	var served, documented []string
 	for _, r := range routes {
 		var inPath []string
 		for part := range strings.SplitSeq(r.path, "/") {
@@ -172,29 +172,29 @@ func TestDescriptionHasTheRoutes(t *testing.T) {
 				}
 			}
 		}
-		told = append(told, line(op.method, op.path, query, inPath, op.node["requestBody"] != nil))
+		documented = append(documented, line(op.method, op.path, query, inPath, op.node["requestBody"] != nil))
 	}
 	for _, l := range served {
-		if !slices.Contains(told, l) {
+		if !slices.Contains(documented, l) {
 			t.Errorf("served, but not described: %s", l)
 		}
 	}
-	for _, l := range told {
+	for _, l := range documented {
 		if !slices.Contains(served, l) {
 			t.Errorf("described, but not served: %s", l)
 		}
 	}
 }
 
-// TestDescriptionExamplesAreValid validates each example against the schema beside it.
+// TestSpecExamplesAreValid validates each example against its schema.
 func TestDescriptionExamplesAreValid(t *testing.T) {
-	d := describe(t)
+	d := loadSpec(t)
 	checked := 0
 	var walk func(node any, keys []string)
 	walk = func(node any, keys []string) {
 		switch node := node.(type) {
 		case []any:
-			return // no schema lies in a list with an example
+			return // lists contain no schemas with examples
 		case map[string]any:
 			if node["schema"] != nil && len(keys) > 0 && keys[len(keys)-1] != "parameters" {
 				examples := []any{node["example"]}
@@ -228,27 +228,27 @@ func asMap(node any) map[string]any {
 	return m
 }
 
-// TestDescriptionHasTheProblems: the types of problems are those that the code has.
+// TestSpecListsProblems checks that openapi.yaml lists exactly the types in problemKinds.
 func TestDescriptionHasTheProblems(t *testing.T) {
-	d := describe(t)
-	var told, known []string
+	d := loadSpec(t)
+	var documented, known []string
 	for _, v := range at(d.root, "components", "schemas", "Problem", "properties", "type", openEnum).([]any) {
-		told = append(told, v.(string))
+		documented = append(documented, v.(string))
 	}
 	for _, k := range problemKinds {
 		known = append(known, problemTypePrefix+k.name)
 	}
-	if !slices.Equal(told, known) {
-		t.Errorf("described %v\nknown %v", told, known)
+	if !slices.Equal(documented, known) {
+		t.Errorf("described %v\nknown %v", documented, known)
 	}
 }
 
-// TestDescriptionHasNoDeadReference: each $ref leads somewhere and each schema is used.
+// TestSpecReferences checks that references resolve and that every component is used.
 func TestDescriptionHasNoDeadReference(t *testing.T) {
-	d := describe(t)
+	d := loadSpec(t)
 	for _, kind := range []string{"parameters", "responses", "schemas"} {
 		for name := range asMap(at(d.root, "components", kind)) {
-			if !bytes.Contains(description, []byte(`"#/components/`+kind+"/"+name+`"`)) {
+			if !bytes.Contains(openAPISpec, []byte(`"#/components/`+kind+"/"+name+`"`)) {
 				t.Errorf("nothing refers to %s %s", kind, name)
 			}
 		}
@@ -260,8 +260,8 @@ func TestDescriptionHasNoDeadReference(t *testing.T) {
 	}
 }
 
-// CheckDescribed validates JSON against a schema of the description.
+// CheckSchema validates JSON against a schema in openapi.yaml.
 func CheckDescribed(t *testing.T, component string, text []byte) {
 	t.Helper()
-	describe(t).check(t, component, text)
+	loadSpec(t).check(t, component, text)
 }

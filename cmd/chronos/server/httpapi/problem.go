@@ -16,19 +16,19 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// Problem is how the API says no: problem details of RFC 9457.
+// Problem is an error response in the problem details format of RFC 9457.
 type Problem struct {
-	Type   string `json:"type"` // constant for a kind of problem, for programs
+	Type   string `json:"type"` // stable identifier of the kind of problem
 	Title  string `json:"title"`
 	Status int    `json:"status"`
-	Detail string `json:"detail"` // a sentence for a person: what, which, and what to do
-	// Progress is what an order on many records had done before it met the problem.
+	Detail string `json:"detail"` // human-readable cause and remedy
+	// Progress is the work that a bulk command completed before it failed.
 	Progress *ManyAnswer `json:"progress,omitempty"`
-	// Redriven is the same of a redrive.
+	// Redriven is the work that a redrive completed before it failed.
 	Redriven *Redriven `json:"redriven,omitempty"`
 }
 
-// Error is the sentence.
+// Error returns Detail.
 func (p *Problem) Error() string { return p.Detail }
 
 // problemKind is one type of problem.
@@ -39,14 +39,14 @@ type problemKind struct {
 
 const problemTypePrefix = "urn:chronosdb:problem:"
 
-// The kinds of problems. The description names the same.
+// The kinds of problems. openapi.yaml must list the same kinds.
 var (
 	kindInvalid     = problemKind{"invalid", "The request is not valid", http.StatusBadRequest}
-	kindForbidden   = problemKind{"forbidden", "Not from there", http.StatusForbidden}
-	kindUnknownPath = problemKind{"unknown-path", "Nothing is served there", http.StatusNotFound}
+	kindForbidden   = problemKind{"forbidden", "Forbidden", http.StatusForbidden}
+	kindUnknownPath = problemKind{"unknown-path", "Unknown path", http.StatusNotFound}
 	kindNotPending  = problemKind{"not-pending", "No such record is pending", http.StatusNotFound}
 	kindUnknown     = problemKind{"unknown-topic", "No such topic or partition", http.StatusNotFound}
-	kindMethod      = problemKind{"method", "Not with that method", http.StatusMethodNotAllowed}
+	kindMethod      = problemKind{"method", "Method not allowed", http.StatusMethodNotAllowed}
 	kindTooLarge    = problemKind{
 		"too-large", "The body is too large", http.StatusRequestEntityTooLarge,
 	}
@@ -54,13 +54,13 @@ var (
 		"media-type", "The body is not JSON", http.StatusUnsupportedMediaType,
 	}
 	kindBusy        = problemKind{"busy", "Too many requests at once", http.StatusServiceUnavailable}
-	kindUnavailable = problemKind{"unavailable", "Not served now", http.StatusServiceUnavailable}
-	kindTimedOut    = problemKind{"timed-out", "Not durable in time", http.StatusServiceUnavailable}
-	kindInternal    = problemKind{"internal", "The server failed", http.StatusInternalServerError}
+	kindUnavailable = problemKind{"unavailable", "Service unavailable", http.StatusServiceUnavailable}
+	kindTimedOut    = problemKind{"timed-out", "Request timeout", http.StatusServiceUnavailable}
+	kindInternal    = problemKind{"internal", "Internal server error", http.StatusInternalServerError}
 
 	kindUnknownGroup = problemKind{"unknown-group", "No such share group", http.StatusNotFound}
 	kindHasMembers   = problemKind{"has-members", "The group has members", http.StatusConflict}
-	kindRefused      = problemKind{"refused", "Not as things are", http.StatusConflict}
+	kindRefused      = problemKind{"refused", "Conflict with the current state", http.StatusConflict}
 
 	problemKinds = []problemKind{
 		kindInvalid, kindForbidden, kindUnknownPath, kindNotPending, kindUnknown, kindMethod,
@@ -78,8 +78,8 @@ func problemf(k problemKind, format string, args ...any) *Problem {
 
 func invalidf(format string, args ...any) error { return problemf(kindInvalid, format, args...) }
 
-// problemOf says what an error is to a client. The text of one that is not expected, or that comes
-// from the disk, stays here: it may name what is no client's business, such as files.
+// problemOf converts an error to a Problem. It hides the text of unexpected errors and disk errors,
+// which may reveal internals such as file paths.
 func problemOf(err error) *Problem {
 	var p *Problem
 	var large *http.MaxBytesError
@@ -88,7 +88,7 @@ func problemOf(err error) *Problem {
 	case errors.As(err, &p):
 		return p
 	case errors.As(err, &large):
-		return problemf(kindTooLarge, "a body may have %d bytes", large.Limit)
+		return problemf(kindTooLarge, "the body exceeds the limit of %d bytes", large.Limit)
 	case errors.Is(err, pending.ErrNotPending):
 		return problemf(kindNotPending, "%v", err)
 	case errors.Is(err, metadata.ErrUnknownTopic), errors.Is(err, metadata.ErrUnknownTopicID),
@@ -105,30 +105,31 @@ func problemOf(err error) *Problem {
 		errors.Is(err, groups.ErrGroupMaxSizeReached):
 		return problemf(kindRefused, "%v", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return problemf(kindTimedOut, perhaps)
+		return problemf(kindTimedOut, outcomeUnknown)
 	case errors.As(err, &offline):
-		return problemf(kindUnavailable, "partition %s is offline; the server's log says why",
+		return problemf(kindUnavailable, "partition %s is offline; see the server log for the cause",
 			offline.Partition)
 	case log.IsReadError(err):
 		return problemf(kindUnavailable, "the server cannot read from its disk; /health names the file")
 	case errors.Is(err, partition.ErrStorage), log.IsTransient(err):
-		return problemf(kindUnavailable, "the server has run out of disk space or file handles; "+
-			"/health says which")
+		return problemf(kindUnavailable,
+			"the server has run out of disk space or file descriptors; see /health")
 	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed):
-		return problemf(kindUnavailable, "the topic is being deleted, or the server stops")
+		return problemf(kindUnavailable, "the topic is being deleted, or the server is shutting down")
 	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, pending.ErrUnavailable),
 		shares.IsPassing(err):
 		return problemf(kindUnavailable, "%v", err)
 	default:
-		return problemf(kindInternal, "the server's log says why")
+		return problemf(kindInternal, "internal error; see the server log for the cause")
 	}
 }
 
-// perhaps is all that is known of an order whose end was not waited for.
-const perhaps = "what was asked for may still happen or not; to be sure, ask again: it will not " +
-	"happen twice"
+// outcomeUnknown is the message for a request that timed out or was cancelled before it completed.
+const outcomeUnknown = "the request may or may not take effect; it is safe to retry and will not " +
+	"be " +
+	"applied twice"
 
-// retryAfter is what a client that cannot be served now is told to wait, in seconds.
+// retryAfter is the Retry-After header of a 503 response, in seconds.
 const retryAfter = "1"
 
 func writeProblem(w http.ResponseWriter, p *Problem) {

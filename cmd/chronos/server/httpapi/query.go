@@ -8,31 +8,32 @@ import (
 	"strings"
 )
 
-// query are the parameters of a request, each of which is known and there once.
+// query holds validated query parameters. Each is known to the route and appears once.
 type query url.Values
 
-// readQuery takes the named parameters. A slip in a name must not widen what an order is about.
+// readQuery parses the query string. It rejects unknown and repeated parameters, because a
+// misspelled filter must not widen a request.
 func readQuery(r *http.Request, known []string) (query, error) {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, invalidf("the query cannot be read: %v", err)
+		return nil, invalidf("invalid query string: %v", err)
 	}
 	for name, all := range values {
 		switch {
 		case len(known) == 0:
-			return nil, invalidf("there is no parameter %.40q here, nor any other", name)
+			return nil, invalidf("unknown parameter %.40q; this route takes no parameters", name)
 		case !slices.Contains(known, name):
-			return nil, invalidf("there is no parameter %.40q here; there are %s", name,
+			return nil, invalidf("unknown parameter %.40q; valid parameters: %s", name,
 				strings.Join(known, ", "))
 		case len(all) > 1:
-			return nil, invalidf("parameter %s is there %d times; give it once", name, len(all))
+			return nil, invalidf("parameter %s appears %d times; give it once", name, len(all))
 		}
 	}
 	return query(values), nil
 }
 
-// text returns a parameter, nil when it is absent. An empty one is refused but where it means
-// something, as for a key.
+// text returns a parameter, or nil if it is absent. It rejects an empty value unless mayBeEmpty is
+// set, as it is for record keys.
 func (q query) text(name string, mayBeEmpty bool) (*string, error) {
 	all := q[name]
 	if len(all) == 0 {
@@ -44,7 +45,7 @@ func (q query) text(name string, mayBeEmpty bool) (*string, error) {
 	return &all[0], nil
 }
 
-// filter reads filterQuery.
+// filter parses the parameters listed in filterQuery.
 func (q query) filter() (f filterBody, err error) {
 	text := func(name string) (p *string) {
 		if err == nil {
@@ -55,21 +56,21 @@ func (q query) filter() (f filterBody, err error) {
 	if t := text("topic"); t != nil {
 		f.Topic = *t
 	}
-	f.Partition = text32(text("partition"), "partition", &err)
+	f.Partition = int32Param(text("partition"), "partition", &err)
 	f.Key, f.KeyBase64 = text("key"), text("key_base64")
 	f.ID, f.IDBase64 = text("id"), text("id_base64")
 	f.Prefix, f.Prefix64 = text("id_prefix"), text("id_prefix_base64")
-	f.DueFrom = textMoment(text("due_from"), "due_from", &err)
-	f.DueTo = textMoment(text("due_to"), "due_to", &err)
-	f.Limit = text32(text("limit"), "limit", &err)
+	f.DueFrom = timeParam(text("due_from"), "due_from", &err)
+	f.DueTo = timeParam(text("due_to"), "due_to", &err)
+	f.Limit = int32Param(text("limit"), "limit", &err)
 	if t := text("cursor"); t != nil {
 		f.Cursor = *t
 	}
 	return f, err
 }
 
-// text32 reads a number, unless an earlier parameter is wrong.
-func text32(text *string, name string, err *error) *int32 {
+// int32Param parses an optional integer parameter. It does nothing if *err is already set.
+func int32Param(text *string, name string, err *error) *int32 {
 	if text == nil || *err != nil {
 		return nil
 	}
@@ -82,8 +83,8 @@ func text32(text *string, name string, err *error) *int32 {
 	return &n32
 }
 
-// textMoment reads a point in time, unless an earlier parameter is wrong.
-func textMoment(text *string, name string, err *error) *moment {
+// timeParam parses an optional time parameter. It does nothing if *err is already set.
+func timeParam(text *string, name string, err *error) *timestamp {
 	if text == nil || *err != nil {
 		return nil
 	}
@@ -92,6 +93,6 @@ func textMoment(text *string, name string, err *error) *moment {
 		*err = invalidf("%s: %v", name, parseErr)
 		return nil
 	}
-	m := moment(ms)
+	m := timestamp(ms)
 	return &m
 }

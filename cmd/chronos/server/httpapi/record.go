@@ -9,17 +9,18 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// Schedule is one pending record as JSON. Times are Unix milliseconds.
+// Schedule is the JSON form of a pending record, which is scheduled but not yet delivered. Times
+// are Unix milliseconds.
 type Schedule struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Position  string `json:"position"` // its name, with topic and partition
-	State     string `json:"state"`    // "pending", or "delivering" once it is too late to steer it
+	Position  string `json:"position"` // identifies the record within its partition
+	State     string `json:"state"`    // "pending", or "delivering" when it is too late to change
 
-	Due        string       `json:"due,omitempty"` // for a person; absent beyond the year 9999
+	Due        string       `json:"due,omitempty"` // RFC 3339; omitted after the year 9999
 	DueMs      timer.UnixMs `json:"due_ms"`
 	AppendedMs timer.UnixMs `json:"appended_ms"` // when the server accepted it
-	CreatedMs  timer.UnixMs `json:"created_ms"`  // its producer's timestamp
+	CreatedMs  timer.UnixMs `json:"created_ms"`  // the producer's timestamp
 	ExpireMs   timer.UnixMs `json:"expire_ms,omitempty"`
 
 	ID        *string `json:"id,omitempty"`
@@ -29,18 +30,18 @@ type Schedule struct {
 
 	Recurrence *Recurrence `json:"recurrence,omitempty"`
 
-	Bytes       int32    `json:"bytes"` // of key and value
+	Bytes       int32    `json:"bytes"` // size of key and value
 	Value       *string  `json:"value,omitempty"`
 	ValueBase64 *string  `json:"value_base64,omitempty"`
 	Headers     []Header `json:"headers,omitempty"`
 }
 
-// Recurrence says when a record comes again.
+// Recurrence is the repetition rule of a recurring record.
 type Recurrence struct {
 	Cron    string       `json:"cron,omitempty"`
 	Tz      string       `json:"tz,omitempty"`
 	EveryMs int64        `json:"every_ms,omitempty"`
-	Count   int32        `json:"count,omitempty"` // most deliveries
+	Count   int32        `json:"count,omitempty"` // maximum number of deliveries
 	UntilMs timer.UnixMs `json:"until_ms,omitempty"`
 }
 
@@ -51,7 +52,7 @@ type Header struct {
 	ValueBase64 *string `json:"value_base64,omitempty"`
 }
 
-// Page is a part of a list.
+// Page is one page of a list of pending records.
 type Page struct {
 	Schedules  []Schedule `json:"schedules"`
 	NextCursor string     `json:"next_cursor,omitempty"` // absent on the last page
@@ -85,7 +86,7 @@ func headersOf(all []batch.Header) []Header {
 	return headers
 }
 
-// listSchedules answers one page of what is pending.
+// listSchedules returns one page of pending records.
 func listSchedules(c *call) (any, error) {
 	body, err := c.query.filter()
 	if err != nil {
@@ -106,9 +107,9 @@ func listSchedules(c *call) (any, error) {
 	return page, nil
 }
 
-// getSchedule answers one record with its payload.
+// getSchedule returns one pending record with its value and headers.
 func getSchedule(c *call) (any, error) {
-	at, err := c.place()
+	at, err := c.recordRef()
 	if err != nil {
 		return nil, err
 	}
@@ -123,24 +124,25 @@ func getSchedule(c *call) (any, error) {
 	return s, nil
 }
 
-// place names one record.
-type place struct {
+// recordRef identifies one pending record.
+type recordRef struct {
 	topic     string
 	partition int32
 	position  entry.Position
 }
 
-// place reads it from the path.
-func (c *call) place() (place, error) {
+// recordRef parses the topic, partition and position in the request path.
+func (c *call) recordRef() (recordRef, error) {
 	r := c.request
 	partition, err := strconv.ParseInt(r.PathValue("partition"), 10, 32)
 	if err != nil || partition < 0 {
-		return place{}, invalidf("%.40q is no partition; they count from 0", r.PathValue("partition"))
+		return recordRef{}, invalidf("invalid partition %.40q; partitions count from 0",
+			r.PathValue("partition"))
 	}
 	position, err := entry.ParsePosition([]byte(r.PathValue("position")))
 	if err != nil {
-		return place{}, invalidf("%.60q is no position; one looks like 3.1042.0",
+		return recordRef{}, invalidf("invalid position %.60q; a position looks like 3.1042.0",
 			r.PathValue("position"))
 	}
-	return place{r.PathValue("topic"), int32(partition), position}, nil
+	return recordRef{r.PathValue("topic"), int32(partition), position}, nil
 }

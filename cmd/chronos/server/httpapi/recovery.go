@@ -14,7 +14,7 @@ type UpgradeRequest struct {
 	Lost []int32 `json:"lost,omitempty"`
 }
 
-// Upgraded is the response to it.
+// Upgraded is the response to an UpgradeRequest.
 type Upgraded struct {
 	From int `json:"from_feature_level"`
 	To   int `json:"feature_level"`
@@ -29,7 +29,7 @@ type RecoveryRequest struct {
 	AcceptEmpty bool    `json:"accept_empty,omitempty"`
 }
 
-// RecoveryPlan is the response to it.
+// RecoveryPlan is the response to a RecoveryRequest.
 type RecoveryPlan struct {
 	ID        string  `json:"plan_id"`
 	IsDone    bool    `json:"done"`
@@ -44,16 +44,16 @@ type RecoveryPlan struct {
 // IsEmpty reports whether there is nothing to recover.
 func (p *RecoveryPlan) IsEmpty() bool { return len(p.Lost)+len(p.Groups) == 0 }
 
-// GroupRecovery says how one replica group is restarted.
+// GroupRecovery describes how one Raft group is restarted.
 type GroupRecovery struct {
 	Group      uint32              `json:"group"`
-	Source     int32               `json:"source"` // -1: it restarts empty
+	Source     int32               `json:"source"` // -1 if the group restarts empty
 	Rebuilt    []int32             `json:"rebuilt"`
 	MayLose    bool                `json:"may_lose"`
 	Partitions []PartitionRecovery `json:"partitions"`
 }
 
-// PartitionRecovery says what remains of one partition.
+// PartitionRecovery describes the surviving data of one partition.
 type PartitionRecovery struct {
 	Topic       string  `json:"topic"`
 	Index       int32   `json:"partition"`
@@ -63,7 +63,7 @@ type PartitionRecovery struct {
 	DiscardedOn []int32 `json:"discarded_on,omitempty"`
 }
 
-// brokerFor returns this node's broker, once the ids of lost brokers have been checked.
+// brokerFor validates the IDs of the lost brokers and returns this node's broker.
 func (c *call) brokerFor(lost []int32) (*cluster.Broker, error) {
 	if len(lost) > cluster.BrokersMax {
 		return nil, invalidf("lost names %d brokers, and a cluster has at most %d", len(lost),
@@ -71,7 +71,7 @@ func (c *call) brokerFor(lost []int32) (*cluster.Broker, error) {
 	}
 	for _, node := range lost {
 		if node < 0 {
-			return nil, invalidf("lost names broker %d, and node ids count from 0", node)
+			return nil, invalidf("lost names broker %d, but node IDs must not be negative", node)
 		}
 	}
 	b := c.schedules.Broker()
@@ -94,7 +94,7 @@ func upgradeCluster(c *call) (any, error) {
 	if err != nil {
 		return nil, recoveryProblem(err)
 	}
-	c.note("cluster upgraded", zap.Int("feature_level", metadata.FeatureLevel),
+	c.audit("cluster upgraded", zap.Int("feature_level", metadata.FeatureLevel),
 		zap.Int32s("lost", r.Lost))
 	return Upgraded{from, metadata.FeatureLevel}, nil
 }
@@ -119,7 +119,7 @@ func recoverCluster(c *call) (any, error) {
 	}
 	response := recoveryPlanOf(plan)
 	if response.IsDone = r.PlanID != ""; response.IsDone && !plan.IsEmpty() {
-		c.note("cluster recovered", zap.Int32s("lost", plan.Lost), zap.String("plan_id", plan.ID))
+		c.audit("cluster recovered", zap.Int32s("lost", plan.Lost), zap.String("plan_id", plan.ID))
 	}
 	return response, nil
 }

@@ -15,13 +15,13 @@ func TestUpgradeAndRecoverRefuseBadRequests(t *testing.T) {
 			`{"brokers": [2]}`:  http.StatusBadRequest,
 			`{"lost": [2.5e9]}`: http.StatusBadRequest,
 		} {
-			if p := x.refused(request("POST", path, body)); p.Status != want {
+			if p := x.mustFail(request("POST", path, body)); p.Status != want {
 				t.Errorf("%s with %s: %+v", path, body, p)
 			}
 		}
 		remote := request("POST", path, `{}`)
 		remote.RemoteAddr = "192.0.2.7:5000"
-		if p := x.refused(remote); p.Status != http.StatusForbidden {
+		if p := x.mustFail(remote); p.Status != http.StatusForbidden {
 			t.Errorf("%s from another machine: %+v", path, p)
 		}
 	}
@@ -30,11 +30,11 @@ func TestUpgradeAndRecoverRefuseBadRequests(t *testing.T) {
 func TestABrokerWithoutAQuorumServesOnlyTheEarlyRoutes(t *testing.T) {
 	x := newNode(t, 0, false)
 	x.api.OpenEarly(x.schedules)
-	x.ask("GET", "/v1/cluster", "", &struct{}{})
-	if p := x.refused(request("POST", "/v1/cluster/recover", `{}`)); p.Status != http.StatusConflict {
+	x.mustSucceed("GET", "/v1/cluster", "", &struct{}{})
+	if p := x.mustFail(request("POST", "/v1/cluster/recover", `{}`)); p.Status != http.StatusConflict {
 		t.Errorf("recover: %+v", p)
 	}
-	if p := x.refused(request("GET", "/v1/shares", "")); p.Status != http.StatusServiceUnavailable {
+	if p := x.mustFail(request("GET", "/v1/shares", "")); p.Status != http.StatusServiceUnavailable {
 		t.Errorf("shares: %+v", p)
 	}
 }

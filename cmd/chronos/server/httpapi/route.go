@@ -5,16 +5,16 @@ import (
 	"net/http"
 )
 
-// route is one way to call the API. The description in openapi.yaml has the same routes with the
-// same parameters; a test compares them.
+// route is one endpoint of the API. A test checks that openapi.yaml has the same routes and
+// parameters.
 type route struct {
 	method, path string
-	query        []string // names of the parameters behind the question mark
-	body         bool     // takes JSON
-	steers       bool     // changes something; see guard
-	scans        bool     // looks at many records, which is work for a processor
+	query        []string // names of the allowed query parameters
+	body         bool     // takes a JSON body
+	mutates      bool     // changes state; see guard
+	scans        bool     // scans many records, which is CPU-intensive
 	early        bool     // is also served by a broker that still waits for a quorum
-	document     document // answered as it is, without asking anyone
+	document     document // static response that replaces handle
 	handle       func(*call) (any, error)
 }
 
@@ -24,14 +24,14 @@ const (
 	sharePath    = sharesPrefix + "{group}"
 )
 
-// filterQuery are the parameters that say which records are meant.
+// filterQuery lists the query parameters that select records.
 var filterQuery = []string{
 	"topic", "partition", "key", "key_base64", "id", "id_base64", "id_prefix", "id_prefix_base64",
 	"due_from", "due_to", "limit", "cursor",
 }
 
 var routes = []route{
-	{method: "GET", path: "/v1/openapi.yaml", document: description},
+	{method: "GET", path: "/v1/openapi.yaml", document: openAPISpec},
 	{method: "GET", path: "/v1/schedules", query: filterQuery, scans: true, handle: listSchedules},
 	{method: "GET", path: "/v1/schedules/count", query: []string{"topic"}, handle: countSchedules},
 	{
@@ -39,35 +39,35 @@ var routes = []route{
 		handle: histogramOfSchedules,
 	},
 	{method: "GET", path: schedulePath, handle: getSchedule},
-	{method: "DELETE", path: schedulePath, steers: true, handle: cancelSchedule},
-	{method: "POST", path: schedulePath + "/move", body: true, steers: true, handle: moveSchedule},
-	{method: "POST", path: schedulePath + "/now", steers: true, handle: deliverNow},
-	{method: "POST", path: "/v1/schedules/cancel", body: true, steers: true, handle: cancelMany},
-	{method: "POST", path: "/v1/schedules/move", body: true, steers: true, handle: moveMany},
-	{method: "POST", path: topicPath + "/pause", steers: true, handle: pauseTopic},
-	{method: "POST", path: topicPath + "/resume", steers: true, handle: resumeTopic},
+	{method: "DELETE", path: schedulePath, mutates: true, handle: cancelSchedule},
+	{method: "POST", path: schedulePath + "/move", body: true, mutates: true, handle: moveSchedule},
+	{method: "POST", path: schedulePath + "/now", mutates: true, handle: deliverNow},
+	{method: "POST", path: "/v1/schedules/cancel", body: true, mutates: true, handle: cancelMany},
+	{method: "POST", path: "/v1/schedules/move", body: true, mutates: true, handle: moveMany},
+	{method: "POST", path: topicPath + "/pause", mutates: true, handle: pauseTopic},
+	{method: "POST", path: topicPath + "/resume", mutates: true, handle: resumeTopic},
 	{method: "GET", path: "/v1/clock", handle: showClock},
-	{method: "POST", path: "/v1/clock/accept", steers: true, handle: acceptClock},
+	{method: "POST", path: "/v1/clock/accept", mutates: true, handle: acceptClock},
 	{method: "GET", path: "/v1/cluster", early: true, handle: showCluster},
-	{method: "POST", path: "/v1/cluster/upgrade", body: true, steers: true, handle: upgradeCluster},
+	{method: "POST", path: "/v1/cluster/upgrade", body: true, mutates: true, handle: upgradeCluster},
 	{
-		method: "POST", path: "/v1/cluster/recover", body: true, steers: true, early: true,
+		method: "POST", path: "/v1/cluster/recover", body: true, mutates: true, early: true,
 		handle: recoverCluster,
 	},
 	{method: "GET", path: "/v1/shares", handle: listShares},
 	{method: "GET", path: sharePath, handle: describeShare},
-	{method: "POST", path: sharePath + "/reset", body: true, steers: true, handle: resetShare},
-	{method: "POST", path: sharePath + "/redrive", body: true, steers: true, handle: redriveShare},
+	{method: "POST", path: sharePath + "/reset", body: true, mutates: true, handle: resetShare},
+	{method: "POST", path: sharePath + "/redrive", body: true, mutates: true, handle: redriveShare},
 }
 
-// document is an answer that never changes.
+// document is a static YAML response.
 type document []byte
 
 //go:embed openapi.yaml
-var description document
+var openAPISpec document
 
 func (d document) write(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "application/yaml")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	_, _ = w.Write(d) // a connection that breaks is the client's to notice
+	_, _ = w.Write(d) // The client detects a broken connection itself.
 }

@@ -15,16 +15,16 @@ import (
 
 const sharesPrefix = "/v1/shares/"
 
-// SharePath is where the API has a share group, whose id may have any bytes.
+// SharePath returns the URL path of a share group, whose ID may contain any bytes.
 func SharePath(group string) string {
-	if group == "." || group == ".." { // They would be steps in the path.
+	if group == "." || group == ".." { // Path cleaning would remove these.
 		return sharesPrefix + strings.Repeat("%2E", len(group))
 	}
 	return sharesPrefix + url.PathEscape(group)
 }
 
-// keepGroupEscaped has the id of a group routed as it was sent: a ServeMux takes one that is a
-// slash for the end of the path.
+// keepGroupEscaped makes the router see a share group's ID in its escaped form. ServeMux would
+// otherwise treat the ID "/" as a trailing slash.
 func keepGroupEscaped(r *http.Request) *http.Request {
 	if path := r.URL.EscapedPath(); strings.HasPrefix(path, sharesPrefix) {
 		r = r.Clone(r.Context())
@@ -33,13 +33,13 @@ func keepGroupEscaped(r *http.Request) *http.Request {
 	return r
 }
 
-// group returns the id in the path.
+// group returns the unescaped group ID in the request path.
 func (c *call) group() string {
-	id, _ := url.PathUnescape(c.request.PathValue("group")) // It is of EscapedPath.
+	id, _ := url.PathUnescape(c.request.PathValue("group")) // EscapedPath is always valid.
 	return id
 }
 
-// GroupID is the id of a group: one of the two is there.
+// GroupID is a group ID as text or, if it is not valid UTF-8, as base64. Exactly one field is set.
 type GroupID struct {
 	Group       *string `json:"group,omitempty"`
 	GroupBase64 *string `json:"group_base64,omitempty"`
@@ -50,12 +50,12 @@ func groupIDOf(id string) GroupID {
 	return GroupID{o.Text, o.Base64}
 }
 
-// ShareList is all share groups, by id.
+// ShareList lists all share groups, sorted by ID.
 type ShareList struct {
 	Groups []ShareListed `json:"groups"`
 }
 
-// ShareListed is one of them.
+// ShareListed is an entry of a ShareList.
 type ShareListed struct {
 	GroupID
 	State string `json:"state"`
@@ -74,14 +74,14 @@ func listShares(c *call) (any, error) {
 type Share struct {
 	ShareListed
 	DeadLetterTopic string           `json:"dead_letter_topic,omitempty"`
-	Lag             int64            `json:"lag"` // of the partitions that have one
+	Lag             int64            `json:"lag"` // sum of the known partition lags
 	Members         []ShareMember    `json:"members"`
 	Partitions      []SharePartition `json:"partitions"`
 	// UnknownLagPartitions counts the partitions that Lag leaves out.
 	UnknownLagPartitions int `json:"unknown_lag_partitions"`
 }
 
-// ShareMember is one of its members.
+// ShareMember is a member of a share group.
 type ShareMember struct {
 	MemberID   string   `json:"member_id"`
 	ClientID   string   `json:"client_id"`
@@ -90,7 +90,8 @@ type ShareMember struct {
 	Partitions int      `json:"partitions"`
 }
 
-// SharePartition is how far it is in a partition. End and Lag are absent while that has no leader.
+// SharePartition is a share group's progress in one partition. End and Lag are omitted while the
+// partition has no leader.
 type SharePartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -160,13 +161,14 @@ func ifKnown(n int64) *int64 {
 	return &n
 }
 
-// resetBody says where a group is to begin anew: by one of To, ToOffset and ToTime.
+// resetBody is a request to reset a share group's start offsets. Exactly one of To, ToOffset and
+// ToTime must be set.
 type resetBody struct {
 	Topic     *string       `json:"topic"`
 	Partition *int32        `json:"partition"`
 	To        *string       `json:"to"`
 	ToOffset  *batch.Offset `json:"to_offset"`
-	ToTime    *moment       `json:"to_time"`
+	ToTime    *timestamp    `json:"to_time"`
 	DryRun    bool          `json:"dry_run"`
 }
 
@@ -174,7 +176,8 @@ func (b *resetBody) reset() (shares.Reset, error) {
 	r := shares.Reset{Partition: -1, Offset: b.ToOffset, DryRun: b.DryRun}
 	if b.Topic != nil {
 		if r.Topic = *b.Topic; r.Topic == "" {
-			return r, invalidf("topic is empty; leave it out to mean all in which the group has begun")
+			return r, invalidf(
+				"topic is empty; leave it out to reset all partitions in which the group has state")
 		}
 	}
 	if b.Partition != nil {
@@ -182,7 +185,7 @@ func (b *resetBody) reset() (shares.Reset, error) {
 		case r.Partition < 0:
 			return r, invalidf("partition is %d; partitions count from 0", r.Partition)
 		case r.Topic == "":
-			return r, invalidf("a partition is of a topic; give both")
+			return r, invalidf("partition requires topic; give both")
 		}
 	}
 	switch {
@@ -194,7 +197,7 @@ func (b *resetBody) reset() (shares.Reset, error) {
 			return r, invalidf("to is %.40q; want earliest or latest", *b.To)
 		}
 	case b.To != nil || (b.ToOffset == nil) == (b.ToTime == nil):
-		return r, invalidf("say where to with one of to, to_offset and to_time")
+		return r, invalidf("give exactly one of to, to_offset and to_time")
 	case b.ToTime != nil:
 		r.Time = int64(*b.ToTime)
 	case *b.ToOffset < 0:
@@ -203,16 +206,16 @@ func (b *resetBody) reset() (shares.Reset, error) {
 	return r, nil
 }
 
-// ShareMoves is what a reset has changed, or would.
+// ShareMoves lists the changes that a reset has made or, in a dry run, would make.
 type ShareMoves struct {
 	Moves []ShareMove `json:"moves"`
 }
 
-// ShareMove is the start of one partition before and after it.
+// ShareMove is one partition's start offset before and after a reset.
 type ShareMove struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	From      *int64 `json:"from"` // nil where the group had not begun
+	From      *int64 `json:"from"` // nil if the group had no start offset
 	To        int64  `json:"to"`
 }
 
@@ -234,13 +237,14 @@ func resetShare(c *call) (any, error) {
 		a.Moves = append(a.Moves, ShareMove{m.Topic, m.Index, ifKnown(int64(m.From)), int64(m.To)})
 	}
 	if !r.DryRun {
-		c.note("share group reset", zap.String("group", c.group()), zap.String("topic", r.Topic),
+		c.audit("share group reset", zap.String("group", c.group()), zap.String("topic", r.Topic),
 			zap.Int("partitions", len(moves)))
 	}
 	return a, nil
 }
 
-// Redrive is one step of sending dead letters back.
+// Redrive is a request for one step of a redrive, which appends dead-lettered records to their
+// source partitions again.
 type Redrive struct {
 	Limit     *int           `json:"limit,omitempty"`
 	Until     []batch.Offset `json:"until,omitempty"`
@@ -248,7 +252,7 @@ type Redrive struct {
 	AllGroups bool           `json:"all_groups,omitempty"`
 }
 
-// Redriven is what has come of it; see shares.Redriven.
+// Redriven is the response to a Redrive. See shares.Redriven.
 type Redriven struct {
 	Topic  string         `json:"topic"`
 	Sent   int64          `json:"sent"`
@@ -258,7 +262,7 @@ type Redriven struct {
 	Until  []batch.Offset `json:"until"`
 }
 
-func (b *Redrive) order() (shares.Redrive, error) {
+func (b *Redrive) options() (shares.Redrive, error) {
 	o := shares.Redrive{Limit: limitDefault, Until: b.Until, AllGroups: b.AllGroups}
 	if b.Limit != nil {
 		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > shares.RedriveMax {
@@ -267,11 +271,12 @@ func (b *Redrive) order() (shares.Redrive, error) {
 	}
 	for _, offset := range b.Until {
 		if offset < 0 {
-			return o, invalidf("until has %d; pass it as the first answer had it", offset)
+			return o, invalidf(
+				"until contains the negative offset %d; pass the value from the first response", offset)
 		}
 	}
 	if b.Until != nil && len(b.Until) == 0 {
-		return o, invalidf("until is empty; leave it out, or pass it as the first answer had it")
+		return o, invalidf("until is empty; leave it out, or pass the value from the first response")
 	}
 	if b.DryRun {
 		o.Limit = 0
@@ -284,21 +289,21 @@ func redriveShare(c *call) (any, error) {
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
 	}
-	order, err := body.order()
+	options, err := body.options()
 	if err != nil {
 		return nil, err
 	}
-	r, err := c.shares.Redrive(c.ctx, c.group(), order)
+	r, err := c.shares.Redrive(c.ctx, c.group(), options)
 	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until}
 	if a.Sent+a.Others+a.Lost == 0 {
 		return a, err
 	}
-	c.note("dead letters sent back", zap.String("group", c.group()), zap.Int64("sent", a.Sent),
+	c.audit("dead letters redriven", zap.String("group", c.group()), zap.Int64("sent", a.Sent),
 		zap.Int64("lost", a.Lost), zap.Int64("left", a.Left), zap.Bool("all_groups", body.AllGroups))
 	if err != nil {
 		p := *problemOf(err)
 		p.Redriven = &a
-		return nil, errors.Join(&p, err) // The second is for the log.
+		return nil, errors.Join(&p, err) // The client gets p, and err is for the log.
 	}
 	return a, nil
 }

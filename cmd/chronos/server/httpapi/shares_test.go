@@ -21,20 +21,20 @@ func TestShareGroupsMayHaveAnyID(t *testing.T) {
 		x.shares.Add(id, shares.Description{State: "Empty", DeadLetterTopic: "dlq.x"}, "s")
 		var d httpapi.Share
 		var r httpapi.Redriven
-		x.ask("GET", httpapi.SharePath(id), "", &d)
-		x.ask("POST", httpapi.SharePath(id)+"/redrive", "{}", &r)
+		x.mustSucceed("GET", httpapi.SharePath(id), "", &d)
+		x.mustSucceed("POST", httpapi.SharePath(id)+"/redrive", "{}", &r)
 		if got, _ := (httpapi.Octets{Text: d.Group, Base64: d.GroupBase64}).Bytes("group"); string(got) != id || r.Sent != 1 {
-			t.Errorf("%q is answered as %q, and has sent %d", id, got, r.Sent)
+			t.Errorf("group %q is returned as %q, with %d records redriven", id, got, r.Sent)
 		}
 	}
 }
 
-// untouched says whether the group idle is as it was made.
+// untouched reports whether the group "idle" is still in its initial state.
 func (x *node) untouched() bool {
 	var d httpapi.Share
 	var r httpapi.Redriven
-	x.ask("GET", "/v1/shares/idle", "", &d)
-	x.ask("POST", "/v1/shares/idle/redrive", `{"dry_run":true}`, &r)
+	x.mustSucceed("GET", "/v1/shares/idle", "", &d)
+	x.mustSucceed("POST", "/v1/shares/idle/redrive", `{"dry_run":true}`, &r)
 	return d.Lag == 60 && r.Left == 10
 }
 
@@ -63,18 +63,18 @@ func TestShareOrdersThatAreRefused(t *testing.T) {
 		{"idle/redrive", ``, "media-type"},
 		{"idle", `{}`, "method"},
 	} {
-		if p := x.refused(request("POST", "/v1/shares/"+test.path, test.body)); !strings.HasSuffix(p.Type, ":"+test.kind) {
+		if p := x.mustFail(request("POST", "/v1/shares/"+test.path, test.body)); !strings.HasSuffix(p.Type, ":"+test.kind) {
 			t.Errorf("%s %s: %+v; want %s", test.path, test.body, p, test.kind)
 		}
 	}
 	for path, body := range map[string]string{"reset": `{"to":"latest"}`, "redrive": `{}`} {
 		r := request("POST", "/v1/shares/idle/"+path, body)
 		r.RemoteAddr = "192.0.2.7:5000"
-		if p := x.refused(r); p.Status != http.StatusForbidden {
+		if p := x.mustFail(r); p.Status != http.StatusForbidden {
 			t.Errorf("%s from another machine: %+v", path, p)
 		}
 	}
-	x.ask("POST", "/v1/shares/idle/reset", `{"to":"latest","dry_run":true}`, new(httpapi.ShareMoves))
+	x.mustSucceed("POST", "/v1/shares/idle/reset", `{"to":"latest","dry_run":true}`, new(httpapi.ShareMoves))
 	if !x.untouched() {
 		t.Error("a refusal or a dry run has changed something")
 	}
@@ -87,7 +87,7 @@ func TestShareErrorsThatPass(t *testing.T) {
 		context.DeadlineExceeded,
 	} {
 		x.shares.Fail(1, fmt.Errorf("wrapped: %w", err))
-		if p := x.refused(request("GET", "/v1/shares", "")); p.Status != http.StatusServiceUnavailable {
+		if p := x.mustFail(request("GET", "/v1/shares", "")); p.Status != http.StatusServiceUnavailable {
 			t.Errorf("%v: %+v", err, p)
 		}
 	}
@@ -99,7 +99,7 @@ func TestRedriveGoesOnAndSaysWhatItHadDone(t *testing.T) {
 	w := x.do(request("POST", "/v1/shares/idle/redrive", "{}"))
 	httpapi.CheckDescribed(t, "Problem", w.Body.Bytes())
 	if text := w.Body.String(); !strings.Contains(text, `"sent":1,`) || strings.Contains(text, errFailed.Error()) {
-		t.Errorf("a failure in the middle is answered %s", text)
+		t.Errorf("unexpected response after a partial redrive: %s", text)
 	}
 	for _, step := range []struct{ body, want string }{
 		{`{"limit":3}`, "{dlq.mails 2 1 0 6 [10]}"},
@@ -107,7 +107,7 @@ func TestRedriveGoesOnAndSaysWhatItHadDone(t *testing.T) {
 		{`{"until":[7]}`, "{dlq.mails 0 0 0 0 [7]}"},
 	} {
 		var r httpapi.Redriven
-		if x.ask("POST", "/v1/shares/idle/redrive", step.body, &r); fmt.Sprint(r) != step.want {
+		if x.mustSucceed("POST", "/v1/shares/idle/redrive", step.body, &r); fmt.Sprint(r) != step.want {
 			t.Errorf("%s: %v; want %s", step.body, r, step.want)
 		}
 	}

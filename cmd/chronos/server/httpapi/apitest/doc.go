@@ -1,4 +1,4 @@
-// Package apitest has schedules and share groups in memory, for tests of the HTTP API and of the
-// commands that call it. They are honest about order, filters, paging and repetition, and can be
-// told to fail.
+// Package apitest provides in-memory backends for tests of the HTTP API and of the commands that
+// call it. They implement ordering, filters, paging and repeated commands, and support fault
+// injection.
 package apitest

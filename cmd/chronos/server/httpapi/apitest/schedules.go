@@ -21,23 +21,23 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// Schedules are pending records of topics with one partition each.
+// Schedules is an in-memory httpapi.Schedules. Each topic has one partition.
 type Schedules struct {
-	Report *cluster.Report // nil: those of a single node
+	Report *cluster.Report // nil for a single node
 
 	clock clock.Clock
 	mu    struct {
 		sync.Mutex
-		records []pending.Record
-		topics  map[string]bool // whether it is paused
-		orders  int
-		failAt  int
-		failure error
-		jump    time.Duration // of the clock
+		records  []pending.Record
+		topics   map[string]bool // true if the topic is paused
+		commands int
+		failAt   int
+		failure  error
+		jump     time.Duration // simulated clock jump
 	}
 }
 
-// New returns schedules of some topics, in which nothing is pending.
+// New returns a backend with the given topics and no pending records.
 func New(c clock.Clock, topics ...string) *Schedules {
 	s := &Schedules{clock: c}
 	s.mu.topics = map[string]bool{}
@@ -47,21 +47,21 @@ func New(c clock.Clock, topics ...string) *Schedules {
 	return s
 }
 
-// Add makes a record pending.
+// Add adds a pending record.
 func (s *Schedules) Add(r pending.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.records = append(s.mu.records, r)
 }
 
-// FailAfter makes every order behind the next n fail.
+// FailAfter lets the next n commands succeed and makes all later commands fail with err.
 func (s *Schedules) FailAfter(n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.orders, s.mu.failAt, s.mu.failure = 0, n, err
+	s.mu.commands, s.mu.failAt, s.mu.failure = 0, n, err
 }
 
-// Jump makes the clock one that has jumped ahead.
+// Jump simulates a clock jump of d.
 func (s *Schedules) Jump(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +86,7 @@ func (s *Schedules) AcceptClock() (jump time.Duration) {
 	return jump
 }
 
-// Pending returns all records, in due order.
+// Pending returns all records, sorted by topic and due time.
 func (s *Schedules) Pending() []pending.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,8 +104,8 @@ func (s *Schedules) sortedLocked() []pending.Record {
 	return all
 }
 
-// knownLocked refuses a topic that does not exist.
-func (s *Schedules) knownLocked(topic string) error {
+// checkTopicLocked returns an error if topic is not empty and does not exist.
+func (s *Schedules) checkTopicLocked(topic string) error {
 	if _, ok := s.mu.topics[topic]; !ok && topic != "" {
 		return fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, topic)
 	}
@@ -118,7 +118,7 @@ func (s *Schedules) ListPending(
 ) ([]pending.Record, string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := cmp.Or(ctx.Err(), s.knownLocked(f.Topic)); err != nil {
+	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(f.Topic)); err != nil {
 		return nil, "", err
 	}
 	after, err := readCursor(f.Cursor)
@@ -169,7 +169,7 @@ func readCursor(text string) (r pending.Record, err error) {
 	return r, err
 }
 
-// findLocked returns the index of a record, -1 when it is not pending.
+// findLocked returns the index of a record, or -1 if it is not pending.
 func (s *Schedules) findLocked(topic string, partition int32, p entry.Position) int {
 	return slices.IndexFunc(s.mu.records, func(r pending.Record) bool {
 		return r.Topic == topic && r.Partition == partition && r.Position == p
@@ -182,7 +182,7 @@ func (s *Schedules) GetPending(
 ) (pending.Record, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.knownLocked(topic); err != nil {
+	if err := s.checkTopicLocked(topic); err != nil {
 		return pending.Record{}, err
 	}
 	if i := s.findLocked(topic, partition, p); i >= 0 {
@@ -198,7 +198,7 @@ func (s *Schedules) CountPending(
 ) ([]pending.Count, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := cmp.Or(ctx.Err(), s.knownLocked(topic)); err != nil {
+	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(topic)); err != nil {
 		return nil, err
 	}
 	counts := map[string]*pending.Count{}
@@ -231,7 +231,7 @@ func (s *Schedules) PendingHistogram(
 ) (pending.Histogram, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := cmp.Or(ctx.Err(), s.knownLocked(topic)); err != nil {
+	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(topic)); err != nil {
 		return pending.Histogram{}, err
 	}
 	h := pending.Histogram{Buckets: []pending.Bucket{
@@ -254,10 +254,10 @@ func (s *Schedules) PendingHistogram(
 func (s *Schedules) Steer(ctx context.Context, o pending.Order) (pending.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := cmp.Or(ctx.Err(), s.knownLocked(o.Topic)); err != nil {
+	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(o.Topic)); err != nil {
 		return pending.Result{}, err
 	}
-	if s.mu.orders++; s.mu.failure != nil && s.mu.orders > s.mu.failAt {
+	if s.mu.commands++; s.mu.failure != nil && s.mu.commands > s.mu.failAt {
 		return pending.Result{}, s.mu.failure
 	}
 	i := s.findLocked(o.Topic, o.Partition, o.Position)
@@ -276,7 +276,7 @@ func (s *Schedules) Steer(ctx context.Context, o pending.Order) (pending.Result,
 func (s *Schedules) PauseTopic(_ context.Context, topic string, pause bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.knownLocked(topic); err != nil {
+	if err := s.checkTopicLocked(topic); err != nil {
 		return err
 	}
 	s.mu.topics[topic] = pause

@@ -15,7 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Shares are share groups in memory. A record's time is its offset, in seconds from TimeZero.
+// Shares is an in-memory httpapi.Shares. The record at offset n has the timestamp TimeZero plus n
+// seconds.
 type Shares struct {
 	mu struct {
 		sync.Mutex
@@ -30,26 +31,26 @@ const TimeZero = 1_795_539_600_000
 
 type shareGroup struct {
 	shares.Description
-	letters string
-	next    batch.Offset
+	deadLetters string
+	next        batch.Offset
 }
 
-// NewShares returns those of a server that has none.
+// NewShares returns a backend without share groups.
 func NewShares() *Shares {
 	s := &Shares{}
 	s.mu.groups = map[string]*shareGroup{}
 	return s
 }
 
-// Add makes a group. letters has a byte for each record of its dead-letter topic: s can be sent
-// back, o is of another group, l is lost.
-func (s *Shares) Add(group string, d shares.Description, letters string) {
+// Add creates a group. deadLetters has one byte for each record in its dead-letter topic: 's' can
+// be redriven, 'o' belongs to another group, and 'l' has lost its original record.
+func (s *Shares) Add(group string, d shares.Description, deadLetters string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.groups[group] = &shareGroup{Description: d, letters: letters}
+	s.mu.groups[group] = &shareGroup{Description: d, deadLetters: deadLetters}
 }
 
-// Fill adds groups that have everything an answer can show: mailers has members, and idle has
+// Fill adds groups that cover every response field. "mailers" has members, and "idle" has dead
 // letters.
 func (s *Shares) Fill() {
 	s.Add("mailers", shares.Description{
@@ -82,7 +83,7 @@ func (s *Shares) Fill() {
 	s.Add("a/b \xff", shares.Description{State: "Empty"}, "")
 }
 
-// Fail makes the next n calls fail. A redrive that does has looked at one letter before.
+// Fail makes the next n calls fail. A failing redrive first processes one dead letter.
 func (s *Shares) Fail(n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +128,7 @@ func (s *Shares) Describe(_ context.Context, group string) (shares.Description, 
 	return d, nil
 }
 
-// Reset implements httpapi.Shares, for the partitions in which a group has begun.
+// Reset implements httpapi.Shares, but only for partitions in which the group has state.
 func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]shares.Move, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,7 +166,7 @@ func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]share
 
 // Redrive implements httpapi.Shares.
 func (s *Shares) Redrive(
-	_ context.Context, group string, order shares.Redrive,
+	_ context.Context, group string, options shares.Redrive,
 ) (shares.Redriven, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,17 +177,17 @@ func (s *Shares) Redrive(
 	case g.DeadLetterTopic == "":
 		return shares.Redriven{}, fmt.Errorf("%w: the group has no dead letters", shares.ErrRefused)
 	case err != nil:
-		order.Limit = min(order.Limit, 1)
+		options.Limit = min(options.Limit, 1)
 	}
-	end := batch.Offset(len(g.letters))
-	if order.Until != nil {
-		end = min(end, order.Until[0])
+	end := batch.Offset(len(g.deadLetters))
+	if options.Until != nil {
+		end = min(end, options.Until[0])
 	}
 	r := shares.Redriven{Topic: g.DeadLetterTopic, Until: []batch.Offset{end}}
 	counts := map[byte]*int64{'s': &r.Sent, 'o': &r.Others, 'l': &r.Lost}
-	for ; g.next < end && order.Limit > 0; g.next++ {
-		*counts[g.letters[g.next]]++
-		order.Limit--
+	for ; g.next < end && options.Limit > 0; g.next++ {
+		*counts[g.deadLetters[g.next]]++
+		options.Limit--
 	}
 	r.Left = int64(max(end-g.next, 0))
 	return r, err

@@ -17,7 +17,7 @@ import (
 
 var errFailed = errors.New("the disk is on fire")
 
-// TestAnswersAreAsDescribed holds what the routes answer against the description.
+// TestResponsesMatchSpec validates the responses of the routes against openapi.yaml.
 func TestAnswersAreAsDescribed(t *testing.T) {
 	x := newNode(t, 12, false)
 	for _, test := range []struct{ method, target, body, component string }{
@@ -56,18 +56,19 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	httpapi.CheckDescribed(t, "Problem", w.Body.Bytes())
 }
 
-// TestClusterIsAsDescribed has a member in each condition, and a group in each state.
+// TestClusterMatchesSpec validates a cluster response that has every member state and every group
+// state.
 func TestClusterIsAsDescribed(t *testing.T) {
 	x := newNode(t, 0, false)
 	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
-	whole, short, risky := led, led, led
-	whole.Members = []cluster.MemberReport{{Node: 1, IsHeard: true, IsInSync: true}}
+	healthy, short, risky := led, led, led
+	healthy.Members = []cluster.MemberReport{{Node: 1, IsHeard: true, IsInSync: true}}
 	for c := group.Fit; c <= group.Out; c++ {
 		short.Members = append(short.Members, cluster.MemberReport{IsHeard: true, Condition: c, Behind: 3})
 	}
 	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}
 	offline := cluster.GroupReport{Leadership: cluster.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
-	groups := []cluster.GroupReport{whole, short, risky, offline}
+	groups := []cluster.GroupReport{healthy, short, risky, offline}
 	for _, cause := range cluster.Causes {
 		groups = append(groups, cluster.GroupReport{
 			Problem: cluster.Problem{Cause: cause, Partitions: 1, What: "what", Remedy: "remedy"},
@@ -87,7 +88,7 @@ func TestClusterIsAsDescribed(t *testing.T) {
 	for _, state := range strings.Fields("up aside down ok under_replicated at_risk offline behind disk_full " +
 		"clock_off copying damaged disk_hangs unwritable") {
 		if !strings.Contains(body.String(), `"state":"`+state+`"`) {
-			t.Errorf("nothing is %s in %s", state, body)
+			t.Errorf("state %s is missing from %s", state, body)
 		}
 	}
 	want := `{"all":11,"under_replicated":4,"under_minimum":0,"at_risk":2,"offline":5,"unwritable":14}`
@@ -96,7 +97,7 @@ func TestClusterIsAsDescribed(t *testing.T) {
 	}
 }
 
-// TestNoPathIsTold has orders meet faults of the disk, whose texts name files.
+// TestErrorsHideFilePaths checks that the file paths in disk errors do not reach the client.
 func TestNoPathIsTold(t *testing.T) {
 	const path = "/var/lib/secret/topics/0-0/00000000000000000000.log"
 	for _, cause := range []error{syscall.ENOSPC, syscall.EIO, log.ErrCorrupt, log.ErrClosed} {
@@ -109,7 +110,7 @@ func TestNoPathIsTold(t *testing.T) {
 			x.schedules.FailAfter(0, err)
 			w := x.do(request("DELETE", "/v1/schedules/orders/0/3.1.0", ""))
 			if w.Code < 500 || strings.Contains(w.Body.String(), "secret") {
-				t.Errorf("%v is told as %d %s", err, w.Code, w.Body)
+				t.Errorf("%v is reported as %d %s", err, w.Code, w.Body)
 			}
 		}
 	}

@@ -12,35 +12,35 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
-// large are schedules whose list takes until it is cancelled.
-type large struct{ *apitest.Schedules }
+// blockingLists is a backend whose ListPending blocks until it is cancelled.
+type blockingLists struct{ *apitest.Schedules }
 
-func (l large) ListPending(
+func (l blockingLists) ListPending(
 	ctx context.Context, _ pending.Filter,
 ) ([]pending.Record, string, error) {
 	<-ctx.Done()
 	return nil, "", ctx.Err()
 }
 
-// TestListsLeaveRoomForOrders: however many wait for their turn, an order is carried out. Those that
-// still wait when the server stops are told that it does.
+// TestScansDoNotBlockCommands checks that a command runs however many list requests are queued, and
+// that the queued requests get a shutdown error on Close.
 func TestListsLeaveRoomForOrders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lists = 40
 		x := newNode(t, 1, false)
-		x.api.Open(large{x.schedules}, x.shares)
-		answers := make(chan *httptest.ResponseRecorder, lists)
+		x.api.Open(blockingLists{x.schedules}, x.shares)
+		responses := make(chan *httptest.ResponseRecorder, lists)
 		for range lists {
-			go func() { answers <- x.do(request("GET", "/v1/schedules", "")) }()
+			go func() { responses <- x.do(request("GET", "/v1/schedules", "")) }()
 		}
 		synctest.Wait()
 		if w := x.do(request("DELETE", "/v1/schedules/orders/0/3.0.0", "")); w.Code != http.StatusOK {
-			t.Errorf("an order beside %d lists: %d %s", lists, w.Code, w.Body)
+			t.Errorf("a command during %d list requests: %d %s", lists, w.Code, w.Body)
 		}
 		x.api.Close()
 		for range lists {
-			w := <-answers
-			if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "stops") {
+			w := <-responses
+			if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "shutting down") {
 				t.Errorf("a list when the server stops: %d %s", w.Code, w.Body)
 			}
 		}

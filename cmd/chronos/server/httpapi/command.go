@@ -1,0 +1,111 @@
+package httpapi
+
+import (
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+// CommandResponse is the result of a command on one pending record.
+type OrderAnswer struct {
+	Done   bool         `json:"done"`
+	Reason string       `json:"reason,omitempty"` // why Done is false, such as "delivered already"
+	DueMs  timer.UnixMs `json:"due_ms,omitempty"` // new due time after a successful move
+}
+
+// TopicResponse reports whether a topic's deliveries are paused.
+type TopicAnswer struct {
+	Topic  string `json:"topic"`
+	Paused bool   `json:"paused"`
+}
+
+// dueBody specifies a new due time, either absolute (Due) or relative to now (In).
+type dueBody struct {
+	Due *timestamp `json:"due"`
+	In  *string    `json:"in"`
+}
+
+// due validates b and returns the absolute due time.
+func (b dueBody) due(clock replication.ClockState) (timer.UnixMs, error) {
+	switch {
+	case (b.Due == nil) == (b.In == nil):
+		return 0, invalidf("give exactly one of due (a time) and in (a duration from now)")
+	case b.Due != nil:
+		return timer.UnixMs(*b.Due), nil
+	}
+	d, err := batch.ParseDelay(*b.In, clock.Server)
+	if err != nil {
+		return 0, invalidf("in: %v", err)
+	}
+	if clock.Jump != 0 && d > 0 {
+		// A move stores an absolute time. If the clock jump were accepted later, the record would be
+		// delivered early by the size of the jump.
+		return 0, invalidf("in: a relative time cannot be used while the server's clock is untrusted; " +
+			"give an absolute time, correct the clock, or run: chronos clock accept")
+	}
+	return clock.Server.Add(d), nil
+}
+
+func cancelSchedule(c *call) (any, error) { return c.runCommand(pending.Cancel, 0) }
+
+func deliverNow(c *call) (any, error) { return c.runCommand(pending.Now, 0) }
+
+func moveSchedule(c *call) (any, error) {
+	var body dueBody
+	if err := readBody(c.request, &body); err != nil {
+		return nil, err
+	}
+	due, err := body.due(c.schedules.ClockState())
+	if err != nil {
+		return nil, err
+	}
+	return c.runCommand(pending.Move, due)
+}
+
+// now returns the time that the server uses for scheduling.
+func (c *call) now() timer.UnixMs { return c.schedules.ClockState().Server }
+
+// opNames describes each command in log messages.
+var opNames = map[pending.Verb]string{
+	pending.Cancel: "cancelled",
+	pending.Move:   "moved",
+	pending.Now:    "to be delivered now",
+}
+
+// runCommand applies a command to the record that the request path identifies.
+func (c *call) runCommand(op pending.Verb, due timer.UnixMs) (any, error) {
+	at, err := c.recordRef()
+	if err != nil {
+		return nil, err
+	}
+	result, err := c.schedules.Steer(c.ctx, pending.Order{
+		Verb: op, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.audit("record "+opNames[op], zap.String("topic", at.topic),
+		zap.Int32("partition", at.partition), zap.Stringer("position", at.position),
+		zap.Bool("done", result.Done))
+	response := OrderAnswer{Done: result.Done, Reason: result.WhyNot}
+	if result.Done {
+		response.DueMs = due
+	}
+	return response, nil
+}
+
+func pauseTopic(c *call) (any, error) { return c.pause(true) }
+
+func resumeTopic(c *call) (any, error) { return c.pause(false) }
+
+func (c *call) pause(pause bool) (any, error) {
+	topic := c.request.PathValue("topic")
+	if err := c.schedules.PauseTopic(c.ctx, topic, pause); err != nil {
+		return nil, err
+	}
+	c.audit("deliveries paused or resumed", zap.String("topic", topic), zap.Bool("paused", pause))
+	return TopicAnswer{Topic: topic, Paused: pause}, nil
+}
