@@ -9,65 +9,69 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// connections bounds the open connections of the HTTP side, each of which holds a file handle
-// that the logs may need. When one more comes, the one that has been quiet longest makes room: it
-// is between two requests, or has not sent a whole one yet. If all of them are being answered, the
-// newcomer is closed, unless it comes from this machine, whose operator always gets in: then the
-// one that has been at work longest is.
+// connections limits the number of open HTTP connections, because each uses a file descriptor that
+// the logs may need.
+//
+// At the limit, a new connection evicts the connection that has been idle longest. A connection is
+// idle between requests and until it has sent its first request. If all connections are active, a
+// new remote connection is closed. A new loopback connection instead evicts the longest-active
+// connection, so that the local operator can always connect.
 type connections struct {
 	max     int
-	refused atomic.Int64 // how many were closed for want of room
+	refused atomic.Int64 // number of connections closed because of the limit
 
 	mu struct {
 		lockorder.Mutex[lockorder.HTTPConnections]
-		open map[net.Conn]connection // at most max
-		turn int64                   // grows with each change of a connection
+		open map[net.Conn]connection // at most max entries
+		seq  int64                   // incremented on each state change
 	}
 }
 
-// connection is what is known of one: since when it is quiet, or at work.
+// connection is the state of one open connection.
 type connection struct {
-	quiet bool
-	since int64 // in turns, which are in order and no time
+	idle  bool
+	since int64 // value of seq at the last state change
 }
 
-// ConnectionsMin is the lowest bound on connections, however few file handles there are.
+// ConnectionsMin is the smallest connection limit, however low the file descriptor limit is.
 const ConnectionsMin = 4
 
-// handlesShare is which part of the process's file handles the HTTP side may take.
-const handlesShare = 8
+// fdDivisor limits HTTP connections to 1/fdDivisor of the process's file descriptors.
+const fdDivisor = 8
 
-// ConnectionsFor is the number that was chosen, or less where there are few file handles.
-func ConnectionsFor(chosen int64) int {
+// ConnectionsFor returns the configured connection limit, reduced if the file descriptor limit is
+// low.
+func ConnectionsFor(configured int64) int {
 	if limit, ok := process.HandlesMax(); ok {
-		chosen = min(chosen, max(limit/handlesShare, ConnectionsMin))
+		configured = min(configured, max(limit/fdDivisor, ConnectionsMin))
 	}
-	return int(chosen)
+	return int(configured)
 }
 
-func newConnections(most int) *connections {
-	c := &connections{max: most}
+func newConnections(limit int) *connections {
+	c := &connections{max: limit}
 	c.mu.open = make(map[net.Conn]connection)
 	return c
 }
 
-// count is how many are open.
+// count returns the number of open connections.
 func (c *connections) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.mu.open)
 }
 
-// changed is called by the HTTP server, from the connection's goroutine or the one that accepts.
-func (c *connections) changed(conn net.Conn, state http.ConnState) {
+// onStateChange is the http.Server.ConnState hook. It runs on the connection's goroutine or on the
+// accepting goroutine.
+func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.mu.open[conn]; !known && state != http.StateNew {
-		return // It was closed to make room.
+		return // The connection has been evicted.
 	}
 	switch state {
 	case http.StateNew:
-		if !c.makeRoomLocked(conn) {
+		if !c.admitLocked(conn) {
 			return
 		}
 	case http.StateClosed, http.StateHijacked:
@@ -75,42 +79,43 @@ func (c *connections) changed(conn net.Conn, state http.ConnState) {
 		return
 	case http.StateActive, http.StateIdle:
 	}
-	c.mu.turn++
-	c.mu.open[conn] = connection{quiet: state != http.StateActive, since: c.mu.turn}
+	c.mu.seq++
+	c.mu.open[conn] = connection{idle: state != http.StateActive, since: c.mu.seq}
 }
 
-// makeRoomLocked closes one connection if there are too many, and says whether it was another one
-// than the newcomer.
-func (c *connections) makeRoomLocked(newcomer net.Conn) bool {
+// admitLocked closes one connection if the limit is reached, and reports whether the new connection
+// stays open.
+func (c *connections) admitLocked(incoming net.Conn) bool {
 	if len(c.mu.open) < c.max {
 		return true
 	}
 	c.refused.Add(1)
-	leaves := c.longestLocked(true)
-	if leaves == nil && IsLoopback(newcomer.RemoteAddr()) {
-		leaves = c.longestLocked(false)
+	victim := c.longestLocked(true)
+	if victim == nil && IsLoopback(incoming.RemoteAddr()) {
+		victim = c.longestLocked(false)
 	}
-	if leaves == nil {
-		leaves = newcomer
+	if victim == nil {
+		victim = incoming
 	}
-	delete(c.mu.open, leaves)
-	_ = leaves.Close() // its goroutine sees it, and ends
-	return leaves != newcomer
+	delete(c.mu.open, victim)
+	_ = victim.Close() // The connection's goroutine then exits.
+	return victim != incoming
 }
 
-// longestLocked finds the connection that has been quiet, or at work, for longest; nil if none is.
-func (c *connections) longestLocked(quiet bool) net.Conn {
+// longestLocked returns the connection that has been idle longest or, if idle is false, active
+// longest. It returns nil if no connection is in that state.
+func (c *connections) longestLocked(idle bool) net.Conn {
 	var longest net.Conn
 	var since int64
 	for conn, one := range c.mu.open {
-		if one.quiet == quiet && (longest == nil || one.since < since) {
+		if one.idle == idle && (longest == nil || one.since < since) {
 			longest, since = conn, one.since
 		}
 	}
 	return longest
 }
 
-// IsLoopback tells an address that only this machine reaches, or comes from.
+// IsLoopback reports whether addr is a TCP loopback address.
 func IsLoopback(addr net.Addr) bool {
 	tcp, ok := addr.(*net.TCPAddr)
 	return ok && tcp.IP.IsLoopback()

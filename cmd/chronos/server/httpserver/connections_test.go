@@ -15,16 +15,16 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 )
 
-// TestSilentConnectionsMakeRoom opens far more connections than there may be and says nothing on
-// them. Whoever asks is answered, and a probe that keeps its connection alive keeps it.
+// TestIdleConnectionsAreEvicted opens far more connections than the limit and sends nothing on
+// them. A probe must keep getting responses on its keep-alive connection.
 func TestSilentConnectionsMakeRoom(t *testing.T) {
-	const most, silent = 8, 400
+	const limit, silent = 8, 400
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	web := Start(listener, Options{
-		Health: health.NewProbes(), Metrics: prometheus.NewRegistry(), ConnectionsMax: most, Logger: zap.NewNop(),
+		Health: health.NewProbes(), Metrics: prometheus.NewRegistry(), ConnectionsMax: limit, Logger: zap.NewNop(),
 		API: http.NotFoundHandler(),
 	})
 	defer web.Close()
@@ -58,56 +58,57 @@ func TestSilentConnectionsMakeRoom(t *testing.T) {
 		for web.connections.refused.Load()+int64(web.connections.count()) < int64(i+2) {
 			runtime.Gosched() // the server has not accepted it yet
 		}
-		if i%(most/2) > 0 {
+		if i%(limit/2) > 0 {
 			continue
 		}
 		if probe(); !reused {
 			t.Fatalf("the probe had to connect again after %d silent connections", i+1)
 		}
-		if n := web.connections.count(); n > most {
-			t.Fatalf("%d connections are open, want %d at most", n, most)
+		if n := web.connections.count(); n > limit {
+			t.Fatalf("%d connections are open, want %d at most", n, limit)
 		}
 	}
-	if n := web.connections.refused.Load(); n < silent-2*most {
-		t.Errorf("%d connections made room, of %d", n, silent)
+	if n := web.connections.refused.Load(); n < silent-2*limit {
+		t.Errorf("only %d of %d connections were evicted", n, silent)
 	}
 }
 
-// strangeConn is a connection from an address.
-type strangeConn struct {
+// fakeConn is a connection with a given remote address.
+type fakeConn struct {
 	net.Conn
 	from   net.Addr
 	closed bool
 }
 
-func (c *strangeConn) RemoteAddr() net.Addr { return c.from }
+func (c *fakeConn) RemoteAddr() net.Addr { return c.from }
 
-func (c *strangeConn) Close() error {
+func (c *fakeConn) Close() error {
 	c.closed = true
 	return nil
 }
 
-// TestTheOperatorGetsIn: when all connections are being answered, only this machine's are let in.
+// TestLoopbackIsAlwaysAdmitted checks that only loopback connections are admitted while all
+// connections are active.
 func TestTheOperatorGetsIn(t *testing.T) {
-	from := func(ip string) *strangeConn { return &strangeConn{from: &net.TCPAddr{IP: net.ParseIP(ip), Port: 1}} }
+	from := func(ip string) *fakeConn { return &fakeConn{from: &net.TCPAddr{IP: net.ParseIP(ip), Port: 1}} }
 	c := newConnections(2)
 	first, second := from("192.0.2.1"), from("192.0.2.1")
-	for _, conn := range []*strangeConn{first, second} {
-		c.changed(conn, http.StateNew)
-		c.changed(conn, http.StateActive)
+	for _, conn := range []*fakeConn{first, second} {
+		c.onStateChange(conn, http.StateNew)
+		c.onStateChange(conn, http.StateActive)
 	}
 	stranger, operator, last := from("192.0.2.2"), from("127.0.0.1"), from("192.0.2.3")
-	c.changed(stranger, http.StateNew)
-	c.changed(operator, http.StateNew)
+	c.onStateChange(stranger, http.StateNew)
+	c.onStateChange(operator, http.StateNew)
 	if !stranger.closed || !first.closed || second.closed || operator.closed || c.count() != 2 {
 		t.Errorf("stranger %v, first %v, second %v, operator %v; %d are open",
 			stranger.closed, first.closed, second.closed, operator.closed, c.count())
 	}
-	c.changed(first, http.StateClosed) // as its goroutine says when it ends
-	c.changed(operator, http.StateActive)
-	c.changed(second, http.StateIdle)
-	c.changed(last, http.StateNew)
+	c.onStateChange(first, http.StateClosed) // net/http reports this for the evicted connection
+	c.onStateChange(operator, http.StateActive)
+	c.onStateChange(second, http.StateIdle)
+	c.onStateChange(last, http.StateNew)
 	if !second.closed || last.closed || c.count() != 2 {
-		t.Errorf("an idle connection did not make room: %v, %v; %d are open", second.closed, last.closed, c.count())
+		t.Errorf("the idle connection was not evicted: %v, %v; %d are open", second.closed, last.closed, c.count())
 	}
 }

@@ -1,7 +1,7 @@
-// Package httpserver is the HTTP listener of a server: its routes, its timeouts and the bound on
-// its connections.
+// Package httpserver runs the server's HTTP listener, with its routing, timeouts and connection
+// limit.
 //
-// It passes /health on to package health, /metrics to a registry and /v1 to the handler that it is
-// given. Its own promise is that the operator gets in: when others hold all connections
-// (connections.go), and when the process has run out of file handles (reserve.go).
+// It routes /health to package health, /metrics to a Prometheus registry, and /v1 to the given
+// handler. It also ensures that an operator can connect when other clients hold all connections
+// (connections.go) or the process has run out of file descriptors (reserve.go).
 package httpserver

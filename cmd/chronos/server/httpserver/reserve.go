@@ -9,33 +9,33 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// reserved is how many file handles are kept back for the HTTP side, so that somebody can still
-// ask a server what is wrong with it when all others are taken.
-const reserved = 8
+// reservedFDs is the number of file descriptors reserved for HTTP, so that an operator can still
+// diagnose a server that has run out of them.
+const reservedFDs = 8
 
-// reservedListener accepts connections also when the process has run out of file handles: it closes
-// one of those that it holds for that, and takes it again when a connection ends.
+// reservedListener accepts connections even when the process has run out of file descriptors. It
+// closes a spare descriptor to accept a connection, and reopens the spare when a connection ends.
 type reservedListener struct {
 	net.Listener
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		spare  []*os.File // reserved at most
+		spare  []*os.File // at most reservedFDs
 		closed bool
 	}
 }
 
-func reserveHandles(l net.Listener) *reservedListener {
+func reserveFDs(l net.Listener) *reservedListener {
 	r := &reservedListener{Listener: l}
 	r.refill()
 	return r
 }
 
-// refill takes handles back, as far as there are any.
+// refill opens spare descriptors until the reserve is full or none is available.
 func (l *reservedListener) refill() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for !l.mu.closed && len(l.mu.spare) < reserved {
+	for !l.mu.closed && len(l.mu.spare) < reservedFDs {
 		f, err := os.Open(os.DevNull)
 		if err != nil {
 			return // The next connection that ends tries again.
@@ -44,7 +44,7 @@ func (l *reservedListener) refill() {
 	}
 }
 
-// release gives up one handle; false means that there is none.
+// release closes one spare descriptor. It returns false if none is left.
 func (l *reservedListener) release() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,7 +80,7 @@ func (l *reservedListener) Close() error {
 	return l.Listener.Close()
 }
 
-// reservedConn is a connection whose handle may be one of the reserve.
+// reservedConn is a connection that refills the listener's reserve when it closes.
 type reservedConn struct {
 	net.Conn
 	listener *reservedListener

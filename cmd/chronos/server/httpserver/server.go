@@ -15,8 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 )
 
-// Bounds of the HTTP side. It serves probes, scrapes and operators: small requests and few at a
-// time. The write timeout is longer than the API takes for a request.
+// Limits of the HTTP server. Probes, scrapes and operators send few and small requests.
+// writeTimeout must be longer than the request timeout of package httpapi.
 const (
 	headerBytesMax = 16 << 10
 	headerTimeout  = 5 * time.Second
@@ -26,8 +26,8 @@ const (
 	scrapesMax     = 4
 )
 
-// Server serves /health, /metrics and /v1 from the first moment on, so that a probe can tell a
-// server that recovers from one that is gone.
+// Server serves /health, /metrics and /v1. It starts before recovery, so that a probe can
+// distinguish a recovering server from a dead one.
 type Server struct {
 	listener    net.Listener
 	server      *http.Server
@@ -35,16 +35,16 @@ type Server struct {
 	done        chan struct{} // closed when the serving goroutine has ended
 }
 
-// Options are what a Server serves, and to how many connections.
+// Options configures a Server.
 type Options struct {
 	Health         *health.Probes
 	Metrics        *prometheus.Registry
-	API            http.Handler // of /v1
+	API            http.Handler // serves /v1
 	ConnectionsMax int
 	Logger         *zap.Logger
 }
 
-// Start begins to serve on the listener, which it owns from then on.
+// Start serves on the listener in the background, and takes ownership of the listener.
 func Start(l net.Listener, o Options) *Server {
 	mux := http.NewServeMux()
 	o.Health.Register(mux)
@@ -57,7 +57,7 @@ func Start(l net.Listener, o Options) *Server {
 		fmt.Fprint(w, "ChronosDB: see /health, /metrics and /v1/openapi.yaml; "+
 			"Kafka clients connect to another port.\n")
 	})
-	l = reserveHandles(l)
+	l = reserveFDs(l)
 	open := newConnections(o.ConnectionsMax)
 	s := &Server{
 		listener: l, connections: open,
@@ -69,7 +69,7 @@ func Start(l net.Listener, o Options) *Server {
 			WriteTimeout:      writeTimeout,
 			IdleTimeout:       idleTimeout,
 			ErrorLog:          zap.NewStdLog(o.Logger),
-			ConnState:         open.changed,
+			ConnState:         open.onStateChange,
 		},
 		done: make(chan struct{}),
 	}
@@ -77,24 +77,24 @@ func Start(l net.Listener, o Options) *Server {
 	go func() {
 		defer close(s.done)
 		if err := s.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			o.Logger.Error("HTTP is no longer served", zap.Error(err))
+			o.Logger.Error("the HTTP server has failed", zap.Error(err))
 		}
 	}()
 	return s
 }
 
-// Addr is where it listens, with the port that was chosen where 0 was asked for.
+// Addr returns the bound address, including the assigned port if port 0 was requested.
 func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
-// Connections says how many are open, and how many may be.
-func (s *Server) Connections() (open, most int) { return s.connections.count(), s.connections.max }
+// Connections returns the number of open connections and the limit.
+func (s *Server) Connections() (open, limit int) { return s.connections.count(), s.connections.max }
 
-// Close lets scrapes in flight finish for a moment and stops.
+// Close waits up to drainMax for requests in flight, and then stops the server.
 func (s *Server) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), drainMax)
 	defer cancel()
 	if s.server.Shutdown(ctx) != nil {
-		_ = s.server.Close() // whoever still reads has had the time there is
+		_ = s.server.Close() // The grace period is over.
 	}
 	<-s.done
 }
