@@ -12,21 +12,22 @@ import (
 // clusterFamilies have no samples on a single node.
 var clusterFamilies = []family{
 	{
-		"chronos_cluster_brokers", "Brokers by whether this one hears them: up or down.",
-		prometheus.GaugeValue, "state", inCluster(func(r *cluster.Report) map[string]float64 {
+		"chronos_cluster_brokers",
+		"Brokers by state, up or down, according to the heartbeats that this broker receives.",
+		prometheus.GaugeValue, "state", clusterSamples(func(r *cluster.Report) map[string]float64 {
 			down := len(r.Down())
 			return map[string]float64{"up": float64(len(r.Brokers) - down), "down": float64(down)}
 		}),
 	},
 	{
-		"chronos_cluster_offline_partitions", "Partitions of the whole cluster of which this broker" +
-			" knows no leader.", prometheus.GaugeValue, "",
-		ofBroker(func(s Snapshot) int64 { return int64(s.Cluster.Tally().Leaderless) }),
+		"chronos_cluster_offline_partitions", "Partitions in the whole cluster that have no leader, as " +
+			"seen by this broker.", prometheus.GaugeValue, "",
+		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Tally().Leaderless) }),
 	},
 	{
-		"chronos_cluster_unwritable_partitions", "Partitions of the whole cluster that cannot take" +
-			" writes, by cause. Ordinary elections are not counted.", prometheus.GaugeValue, "cause",
-		inCluster(func(r *cluster.Report) map[string]float64 {
+		"chronos_cluster_unwritable_partitions", "Partitions in the whole cluster that cannot accept " +
+			"writes, by cause. Ordinary elections are not counted.", prometheus.GaugeValue, "cause",
+		clusterSamples(func(r *cluster.Report) map[string]float64 {
 			out := make(map[string]float64, len(cluster.Causes))
 			for _, cause := range cluster.Causes {
 				out[string(cause)] = 0
@@ -38,13 +39,13 @@ var clusterFamilies = []family{
 		}),
 	},
 	{
-		"chronos_cluster_hung_disks", "Brokers that report a disk that hangs.", prometheus.GaugeValue, "",
-		ofBroker(func(s Snapshot) int64 { return int64(len(s.Cluster.Hung())) }),
+		"chronos_cluster_hung_disks", "Brokers that report a hung disk.", prometheus.GaugeValue, "",
+		clusterValue(func(s Snapshot) int64 { return int64(len(s.Cluster.Hung())) }),
 	},
 	{
-		"chronos_cluster_clock_ahead_seconds", "By how much another broker's clock is ahead of this" +
-			" one's, less the time that a message takes.", prometheus.GaugeValue, "broker",
-		inCluster(func(r *cluster.Report) map[string]float64 {
+		"chronos_cluster_clock_ahead_seconds", "How far another broker's clock is ahead of this " +
+			"broker's clock, minus the network delay.", prometheus.GaugeValue, "broker",
+		clusterSamples(func(r *cluster.Report) map[string]float64 {
 			out := map[string]float64{}
 			for _, s := range r.Brokers {
 				if s.IsHeard && s.Node != r.Self {
@@ -55,28 +56,31 @@ var clusterFamilies = []family{
 		}),
 	},
 	{
-		"chronos_under_replicated_partitions", "Partitions led here of which a replica is not in sync.",
+		"chronos_under_replicated_partitions",
+		"Partitions led by this broker that have a replica outside the ISR.",
 		prometheus.GaugeValue, "",
-		ofBroker(func(s Snapshot) int64 { return int64(s.Cluster.Led().Tally().UnderReplicated) }),
+		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Led().Tally().UnderReplicated) }),
 	},
 	{
-		"chronos_under_min_insync_partitions", "Partitions led here that refuse acks=all for their" +
-			" min.insync.replicas.", prometheus.GaugeValue, "",
-		ofBroker(func(s Snapshot) int64 { return int64(s.Cluster.Led().Tally().UnderMinimum) }),
+		"chronos_under_min_insync_partitions", "Partitions led by this broker that reject acks=all " +
+			"because the ISR is smaller than min.insync.replicas.", prometheus.GaugeValue, "",
+		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Led().Tally().UnderMinimum) }),
 	},
 	{
-		"chronos_replica_groups_led", "Replica groups that this broker leads, the metadata's included.",
+		"chronos_replica_groups_led",
+		"Replica groups that this broker leads, including the metadata group.",
 		prometheus.GaugeValue, "",
-		ofBroker(func(s Snapshot) int64 { return int64(len(s.Cluster.Led().Groups)) }),
+		clusterValue(func(s Snapshot) int64 { return int64(len(s.Cluster.Led().Groups)) }),
 	},
 	{
-		"chronos_elections_won_total", "Times that this broker has begun to lead a replica group.",
-		prometheus.CounterValue, "", ofBroker(func(s Snapshot) int64 { return s.Cluster.Elections }),
+		"chronos_elections_won_total", "Leader elections that this broker has won in replica groups.",
+		prometheus.CounterValue, "", clusterValue(func(s Snapshot) int64 { return s.Cluster.Elections }),
 	},
 	{
-		"chronos_replica_lag_marks", "Entries of a group's log that another broker lacks: the most in" +
-			" any group led here, 0 while it is in sync.", prometheus.GaugeValue, "broker",
-		inCluster(func(r *cluster.Report) map[string]float64 {
+		"chronos_replica_lag_marks", "Replication lag of another broker in Raft entries: the maximum " +
+			"over the replica groups that this broker leads, or 0 if it is in sync.", prometheus.GaugeValue,
+		"broker",
+		clusterSamples(func(r *cluster.Report) map[string]float64 {
 			out := map[string]float64{}
 			for _, g := range r.Led().Groups {
 				for _, m := range g.Members {
@@ -89,39 +93,42 @@ var clusterFamilies = []family{
 		}),
 	},
 	{
-		"chronos_replica_groups_copying", "Replica groups of which this broker is fetching a copy.",
-		prometheus.GaugeValue, "", ofBroker(func(s Snapshot) (copies int64) {
+		"chronos_replica_groups_copying",
+		"Replica groups for which this broker is receiving a snapshot transfer.",
+		prometheus.GaugeValue, "", clusterValue(func(s Snapshot) (replicaCounts int64) {
 			for _, g := range s.Cluster.Groups {
 				for _, m := range g.Members {
 					if m.Node == s.Cluster.Self && m.Condition == group.Copying {
-						copies++
+						replicaCounts++
 					}
 				}
 			}
-			return copies
+			return replicaCounts
 		}),
 	},
 	{
 		"chronos_peer_sent_bytes_total", "Bytes sent to other brokers.", prometheus.CounterValue, "",
-		ofBroker(func(s Snapshot) int64 { return s.Peers.SentBytes }),
+		clusterValue(func(s Snapshot) int64 { return s.Peers.SentBytes }),
 	},
 	{
 		"chronos_peer_received_bytes_total", "Bytes received from other brokers.",
-		prometheus.CounterValue, "", ofBroker(func(s Snapshot) int64 { return s.Peers.ReceivedBytes }),
+		prometheus.CounterValue, "", clusterValue(func(s Snapshot) int64 {
+			return s.Peers.ReceivedBytes
+		}),
 	},
 	{
-		"chronos_peer_dropped_frames_total", "Messages for other brokers that were given up, as those" +
-			" were down or slow.", prometheus.CounterValue, "",
-		ofBroker(func(s Snapshot) int64 { return s.Peers.DroppedFrames }),
+		"chronos_peer_dropped_frames_total",
+		"Messages dropped because the destination broker was down or slow.", prometheus.CounterValue, "",
+		clusterValue(func(s Snapshot) int64 { return s.Peers.DroppedFrames }),
 	},
 	{
-		"chronos_peer_refused_connections_total", "Connections to --peer-addr that were closed before" +
-			" they had shown to be a broker's.", prometheus.CounterValue, "",
-		ofBroker(func(s Snapshot) int64 { return s.Peers.RefusedConnections }),
+		"chronos_peer_refused_connections_total", "Connections to --peer-addr that were closed before " +
+			"they completed the broker handshake.", prometheus.CounterValue, "",
+		clusterValue(func(s Snapshot) int64 { return s.Peers.RefusedConnections }),
 	},
 	{
-		"chronos_peer_certificate_expiry_timestamp_seconds", "When the first certificate in this" +
-			" broker's chain expires, the authority's included.", prometheus.GaugeValue, "",
+		"chronos_peer_certificate_expiry_timestamp_seconds", "Earliest expiry time in this broker's " +
+			"certificate chain, including the CA certificate.", prometheus.GaugeValue, "",
 		func(s Snapshot) map[string]float64 {
 			if s.Certificates == nil {
 				return nil
@@ -131,8 +138,10 @@ var clusterFamilies = []family{
 	},
 }
 
-// inCluster is the read function of such a family with a label.
-func inCluster(read func(r *cluster.Report) map[string]float64) func(Snapshot) map[string]float64 {
+// clusterSamples builds the read function of a labeled family that exists only in a cluster.
+func clusterSamples(
+	read func(r *cluster.Report) map[string]float64,
+) func(Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 {
 		if s.Cluster == nil {
 			return nil
@@ -141,8 +150,8 @@ func inCluster(read func(r *cluster.Report) map[string]float64) func(Snapshot) m
 	}
 }
 
-// ofBroker is that of one without.
-func ofBroker(read func(s Snapshot) int64) func(Snapshot) map[string]float64 {
+// clusterValue builds the read function of an unlabeled family that exists only in a cluster.
+func clusterValue(read func(s Snapshot) int64) func(Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 {
 		if s.Cluster == nil {
 			return nil

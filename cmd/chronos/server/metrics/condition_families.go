@@ -2,11 +2,11 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// conditionFamilies are what the watcher has seen last.
+// conditionFamilies export the result of the latest health check.
 var conditionFamilies = []family{
 	{
-		"chronos_condition", "How bad it is with what an operator should know of: 0 is fine, 1 near a" +
-			" limit, 2 failing, 3 failing until a restart.", prometheus.GaugeValue, "condition",
+		"chronos_condition", "Severity of each health condition: 0 is fine, 1 near a limit, 2 failing, " +
+			"3 failing until a restart.", prometheus.GaugeValue, "condition",
 		func(s Snapshot) map[string]float64 {
 			out := make(map[string]float64, len(s.Levels))
 			for name, level := range s.Levels {
@@ -16,16 +16,17 @@ var conditionFamilies = []family{
 		},
 	},
 	{
-		"chronos_disk_free_bytes", "Room on the disk of the data directory.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Disk.Free) }),
+		"chronos_disk_free_bytes", "Free space on the disk of the data directory.", prometheus.GaugeValue,
+		"",
+		scalar(func(s Snapshot) float64 { return float64(s.Disk.Free) }),
 	},
 	{
 		"chronos_disk_stall_seconds", "How long the disk of the data directory has been hanging, or 0.",
-		prometheus.GaugeValue, "", one(func(s Snapshot) float64 { return s.Stall.Seconds() }),
+		prometheus.GaugeValue, "", scalar(func(s Snapshot) float64 { return s.Stall.Seconds() }),
 	},
 	{
-		"chronos_limit_used_ratio", "How much of a limit is used; 1 is all of it. Limits that are not" +
-			" set have no sample.", prometheus.GaugeValue, "limit",
+		"chronos_limit_used_ratio", "Fraction of each resource limit in use; 1 means exhausted. Limits " +
+			"that are not set have no sample.", prometheus.GaugeValue, "limit",
 		func(s Snapshot) map[string]float64 {
 			out := make(map[string]float64, len(s.Limits))
 			for _, l := range s.Limits {

@@ -1,8 +1,7 @@
-// Package metrics turns what the server has counted into Prometheus families.
+// Package metrics exports the server's statistics as Prometheus metric families.
 //
-// A Snapshot is what all packages have counted, read once for a scrape, and New returns the
-// collector over it; so no other package needs to know of Prometheus. OffsetsOf and CountOffsets
-// are for the families that kafka_exporter has, whose labels clients make up. Who takes the
-// Snapshot is the server's business: the package imports condition, flagvalue and the packages
-// whose figures it names, and nothing here imports main.
+// For each scrape, package server collects the statistics of all components in a Snapshot. The
+// Exporter converts the Snapshot to metrics, so the components do not depend on Prometheus.
+// OffsetsOf and CountOffsets compute the families that are compatible with kafka_exporter. They
+// limit the number of series, because clients choose the topic and group names in the labels.
 package metrics

@@ -17,10 +17,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
-// Snapshot is what all packages have counted, read once for a scrape.
+// Snapshot holds the statistics of all components, read once per scrape.
 type Snapshot struct {
 	Node         int32
-	Address      string // that clients are told
+	Address      string // advertised Kafka address
 	Kafka        kafkaproto.Snapshot
 	Replicas     replication.Metrics
 	Groups       groups.Metrics
@@ -29,9 +29,9 @@ type Snapshot struct {
 	Memory       memory.Metrics
 	ShareTallies map[string]groups.ShareTally
 	Offsets      OffsetFigures
-	Levels       map[string]condition.Level // of every condition, as the last look has found them
+	Levels       map[string]condition.Level // from the latest health check
 	Limits       []condition.Limit
-	Disk         condition.Space // of the data directory
+	Disk         condition.Space // disk of the data directory
 	Stall        time.Duration   // how long that disk has been hanging
 	Now          clock.UnixMs
 	Cluster      *cluster.Report // nil on a single node
@@ -39,17 +39,17 @@ type Snapshot struct {
 	Certificates *peer.CertificateState // nil without TLS between brokers
 }
 
-// Exporter is a prometheus.Collector over the packages' Metrics. It keeps nothing of its own, so
-// that no package needs to know of Prometheus.
+// Exporter is a prometheus.Collector that converts a Snapshot to metrics. It stores no values: the
+// components keep their own counters and do not depend on Prometheus.
 type Exporter struct {
-	take       func() Snapshot
-	descs      []*prometheus.Desc // of families, in their order
-	histograms []*prometheus.Desc // likewise
+	snapshot   func() Snapshot
+	descs      []*prometheus.Desc // parallel to the package-level families
+	histograms []*prometheus.Desc // parallel to the package-level histograms
 }
 
-// New returns one that takes a Snapshot for each scrape.
-func New(take func() Snapshot) *Exporter {
-	e := &Exporter{take: take}
+// New returns an Exporter that calls snapshot for each scrape.
+func New(snapshot func() Snapshot) *Exporter {
+	e := &Exporter{snapshot: snapshot}
 	for _, f := range families {
 		e.descs = append(e.descs, prometheus.NewDesc(f.name, f.help, f.labels(f.label), nil))
 	}
@@ -59,7 +59,8 @@ func New(take func() Snapshot) *Exporter {
 	return e
 }
 
-// Describe names every metric once, so that a name used twice is noticed at the start.
+// Describe implements prometheus.Collector. It lists every metric, so that registration detects
+// conflicting names at startup.
 func (e *Exporter) Describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range e.descs {
 		ch <- desc
@@ -69,9 +70,9 @@ func (e *Exporter) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect reads all packages once and passes on what they counted.
+// Collect implements prometheus.Collector. It takes one Snapshot and emits all samples.
 func (e *Exporter) Collect(ch chan<- prometheus.Metric) {
-	s := e.take()
+	s := e.snapshot()
 	for i, f := range families {
 		for label, value := range f.read(s) {
 			ch <- prometheus.MustNewConstMetric(e.descs[i], f.kind, value, f.labels(label)...)

@@ -61,7 +61,7 @@ func TestExporter(t *testing.T) {
 	}
 }
 
-// scrape collects e as a scrape would, with Prometheus's own checks of names and labels on.
+// scrape returns the /metrics output of e, with Prometheus's pedantic checks enabled.
 func scrape(t *testing.T, e *Exporter) string {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
@@ -82,8 +82,8 @@ func TestExporterWithNothingPending(t *testing.T) {
 	if strings.Contains(text, "chronos_next_due_seconds") {
 		t.Errorf("there is a next due time while nothing is pending:\n%s", text)
 	}
-	// Families without a label are there from the start, so that an alert on them can be tried.
-	// Those of a cluster are never there on a single node.
+	// Unlabeled families have a sample from the start, so that alerts on them can be tested. Cluster
+	// families have no samples on a single node.
 	for _, f := range families {
 		if slices.ContainsFunc(clusterFamilies, func(c family) bool { return c.name == f.name }) {
 			if strings.Contains(text, f.name) {
@@ -97,16 +97,16 @@ func TestExporterWithNothingPending(t *testing.T) {
 	}
 }
 
-// TestFamilyNames holds the names to Prometheus's conventions, which dashboards rely on.
+// TestFamilyNames checks that the names follow Prometheus's conventions, which dashboards rely on.
 func TestFamilyNames(t *testing.T) {
 	valid := regexp.MustCompile(`^(chronos|kafka)_[a-z]+(_[a-z]+)*$`)
 	for _, f := range families {
 		total := strings.HasSuffix(f.name, "_total")
 		if !valid.MatchString(f.name) || total != (f.kind == prometheus.CounterValue) {
-			t.Errorf("%s: counters, and only they, end in _total", f.name)
+			t.Errorf("%s: want a valid name that ends in _total if and only if it is a counter", f.name)
 		}
 		if !strings.HasSuffix(f.help, ".") {
-			t.Errorf("%s: the help text is a sentence", f.name)
+			t.Errorf("%s: the help text must end with a period", f.name)
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 )
 
-// labelSeparator stands between the labels of a family that has several, and between their values.
-// Only the last value may have it: a group's id can, a topic's name cannot.
+// labelSeparator joins the label names of a family, and the label values of a sample. Only the last
+// value may contain it. A group ID can contain a comma, but a topic name cannot.
 const labelSeparator = ","
 
-// family is one metric: its name, what it means, and where its samples come from. read gives the
-// samples by the value of the family's label, under "" when it has none.
+// family defines a counter or a gauge. read returns the samples keyed by their joined label values,
+// or by "" if the family has no labels.
 type family struct {
 	name  string
 	help  string
@@ -24,7 +24,7 @@ type family struct {
 	read  func(s Snapshot) map[string]float64
 }
 
-// labels takes the family's labels, or a sample's values of them, apart.
+// labels splits joined label names or label values.
 func (f *family) labels(joined string) []string {
 	if f.label == "" {
 		return nil
@@ -32,16 +32,16 @@ func (f *family) labels(joined string) []string {
 	return strings.SplitN(joined, labelSeparator, 1+strings.Count(f.label, labelSeparator))
 }
 
-// one is the read function of a family without a label.
-func one(read func(s Snapshot) float64) func(s Snapshot) map[string]float64 {
+// scalar builds the read function of a family without labels.
+func scalar(read func(s Snapshot) float64) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 { return map[string]float64{"": read(s)} }
 }
 
-// families lists every metric but the histograms and those of the Go runtime and the process.
+// families lists all metrics except the histograms and the Go runtime and process metrics.
 var families = slices.Concat(chronosFamilies, clusterFamilies, conditionFamilies, shareFamilies,
 	kafkaFamilies)
 
-// chronosFamilies have names of their own.
+// chronosFamilies covers requests, storage, scheduling and the coordinators.
 var chronosFamilies = []family{
 	{
 		"chronos_requests_total", "Kafka requests by API.", prometheus.CounterValue, "api",
@@ -49,61 +49,66 @@ var chronosFamilies = []family{
 	},
 	{
 		"chronos_request_bytes_total", "Bytes of Kafka requests.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.BytesIn) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.BytesIn) }),
 	},
 	{
 		"chronos_response_bytes_total", "Bytes of Kafka responses.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.BytesOut) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.BytesOut) }),
 	},
 	{
-		"chronos_requests_refused_total", "Connections closed for a frame or request not served.",
+		"chronos_requests_refused_total",
+		"Kafka connections closed because of an invalid frame or an unsupported request.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.RequestsRefused) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.RequestsRefused) }),
 	},
 	{
 		"chronos_throttled_requests_total",
-		"Requests after which a client had to keep silent, being beyond a quota.",
+		"Requests after which the client was throttled for exceeding a quota.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.Throttled) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.Throttled) }),
 	},
 	{
-		"chronos_throttle_seconds_total", "How long clients had to.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return s.Kafka.ThrottledTime.Seconds() }),
+		"chronos_throttle_seconds_total", "Time for which clients were throttled for exceeding a quota.",
+		prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return s.Kafka.ThrottledTime.Seconds() }),
 	},
 	{
 		"chronos_handler_panics_total", "Connections closed because handling a request panicked.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.Panics) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.Panics) }),
 	},
 	{
 		"chronos_connections", "Open Kafka connections.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.Connections) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.Connections) }),
 	},
 	{
-		"chronos_connections_limit", "How many of them may be open.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsMax) }),
+		"chronos_connections_limit", "Maximum number of open Kafka connections.", prometheus.GaugeValue,
+		"",
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsMax) }),
 	},
 	{
-		"chronos_connections_evicted_total", "Idle Kafka connections closed for new ones at the limit.",
+		"chronos_connections_evicted_total",
+		"Idle Kafka connections evicted to admit new ones at the connection limit.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsEvicted) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsEvicted) }),
 	},
 	{
-		"chronos_slow_peers_closed_total", "Connections closed because others waited for the memory" +
-			" that a stalled request or unread answers held.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.PeersTooSlow) }),
+		"chronos_slow_peers_closed_total", "Slow Kafka connections closed because a stalled request or " +
+			"unread responses held memory that other clients were waiting for.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.PeersTooSlow) }),
 	},
 	{
 		"chronos_connections_total", "Kafka connections accepted.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsTotal) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsTotal) }),
 	},
 	{
 		"chronos_connections_refused_total", "Kafka connections closed because too many were open.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsRefused) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Kafka.ConnectionsRefused) }),
 	},
 	{
-		"chronos_inflight_bytes", "Memory of requests and of answers in work.",
+		"chronos_inflight_bytes",
+		"Memory held by Kafka requests (request) and responses (answer) in flight.",
 		prometheus.GaugeValue, "kind",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
@@ -113,7 +118,8 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_log_bytes", "Bytes of the logs on disk; staging logs hold what waits for its time.",
+		"chronos_log_bytes",
+		"Size of the logs on disk. Staging logs store scheduled records until they are due.",
 		prometheus.GaugeValue, "log",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
@@ -123,27 +129,27 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_commits_total", "Group commits; one covers every log that was written meanwhile.",
+		"chronos_commits_total", "Group commits. Each covers all logs written since the previous commit.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Commits) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Commits) }),
 	},
 	{
-		"chronos_commit_rate_limit", "Commits a second to which the server holds itself because the" +
-			" disk rations its operations; 0 if there is no need.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.CommitBound) }),
+		"chronos_commit_rate_limit", "Group commits per second to which the server limits itself " +
+			"because the disk's IOPS are throttled; 0 if there is no limit.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.CommitBound) }),
 	},
 	{
 		"chronos_fsyncs_total", "Calls of fdatasync on log segments.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Fsyncs) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Fsyncs) }),
 	},
 	{
 		"chronos_flushed_bytes_total", "Bytes of logs that were made durable.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.FlushedBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.FlushedBytes) }),
 	},
 	{
-		"chronos_commit_way_bytes_total", "Bytes made durable by way: inline in the commit journal, or" +
-			" direct to the segment.", prometheus.CounterValue, "way",
+		"chronos_commit_way_bytes_total", "Bytes made durable, by write path: inline in the commit " +
+			"journal, or direct to the segment.", prometheus.CounterValue, "way",
 		func(s Snapshot) map[string]float64 {
 			c := s.Replicas.Commits
 			return map[string]float64{
@@ -152,18 +158,20 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_drains_total", "Drains of logs: their bytes in the commit journal written to segments.",
+		"chronos_drains_total",
+		"Write-backs, which write data that is durable in the commit journal to its log segment.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Drains) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Drains) }),
 	},
 	{
-		"chronos_drained_bytes_total", "Bytes that drains wrote to segments.",
+		"chronos_drained_bytes_total",
+		"Bytes written back to log segments after becoming durable in the commit journal.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.DrainedBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.DrainedBytes) }),
 	},
 	{
-		"chronos_buffer_bytes", "Memory of the logs' write buffers: dirty bytes are durable in the" +
-			" commit journal and not in their segments yet, recent ones are kept for readers.",
+		"chronos_buffer_bytes", "Memory of the log write buffers. Dirty bytes are durable in the " +
+			"commit journal but not yet in their segments; recent bytes are cached for readers.",
 		prometheus.GaugeValue, "state",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
@@ -174,32 +182,32 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_buffer_waiting_appends", "Appends that wait for room in the write buffers.",
+		"chronos_buffer_waiting_appends", "Appends waiting for free space in the write buffers.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Buffers.Waiting) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Buffers.Waiting) }),
 	},
 	{
 		"chronos_journal_records_total", "Records written to the commit journal.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Commits) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Commits) }),
 	},
 	{
-		"chronos_journal_written_bytes_total", "Bytes written to the commit journal, with what fills" +
-			" blocks.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Journal.WrittenBytes) }),
+		"chronos_journal_written_bytes_total",
+		"Bytes written to the commit journal, including block padding.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Journal.WrittenBytes) }),
 	},
 	{
-		"chronos_journal_waits_total", "Commits that found no file of the commit journal ready.",
+		"chronos_journal_waits_total", "Commits that had to wait for a commit journal file.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Waits) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Waits) }),
 	},
 	{
-		"chronos_journal_recycled_files_total", "New uses of files of the commit journal.",
+		"chronos_journal_recycled_files_total", "Times that a commit journal file was reused.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Recycled) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Recycled) }),
 	},
 	{
-		"chronos_journal_files", "Files of the commit journal; full ones wait for drains.",
+		"chronos_journal_files", "Commit journal files by state. Full files are waiting for write-back.",
 		prometheus.GaugeValue, "state",
 		func(s Snapshot) map[string]float64 {
 			j := s.Replicas.Journal
@@ -209,80 +217,81 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_journal_bytes", "Size of the files of the commit journal.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Journal.FileBytes) }),
+		"chronos_journal_bytes", "Total size of the commit journal files.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Journal.FileBytes) }),
 	},
 	{
-		"chronos_journal_unreleased_records", "Records of the commit journal that a start would replay.",
+		"chronos_journal_unreleased_records", "Commit journal records that crash recovery would replay.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Unreleased) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Journal.Unreleased) }),
 	},
 	{
-		"chronos_compactions_total", "Compactions of logs.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.Passes) }),
+		"chronos_compactions_total", "Log compaction passes.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.Passes) }),
 	},
 	{
 		"chronos_compaction_read_bytes_total", "Bytes that compactions have read.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.ReadBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.ReadBytes) }),
 	},
 	{
 		"chronos_compaction_written_bytes_total", "Bytes that compactions have written.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.WrittenBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.WrittenBytes) }),
 	},
 	{
 		"chronos_compaction_removed_records_total", "Records that compactions have removed.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.RemovedRecords) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Compaction.RemovedRecords) }),
 	},
 	{
-		"chronos_compaction_seconds_total", "Time that compactions took, with waits for their speed" +
-			" limit.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return s.Replicas.Compaction.Took.Seconds() }),
+		"chronos_compaction_seconds_total", "Time spent on log compaction, including time throttled by " +
+			"the rate limit.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return s.Replicas.Compaction.Took.Seconds() }),
 	},
 	{
 		"chronos_partitions", "Partitions on this server.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Partitions) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Partitions) }),
 	},
 	{
-		"chronos_partitions_limit", "Partitions that this server takes (--max-partitions).",
+		"chronos_partitions_limit", "Maximum number of partitions (--max-partitions).",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.PartitionsMax) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.PartitionsMax) }),
 	},
 	{
-		"chronos_offline_partitions", "Partitions that are not served because of damaged data.",
+		"chronos_offline_partitions",
+		"Partitions that are offline on this server, for example because of corrupt data.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.OfflinePartitions) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.OfflinePartitions) }),
 	},
 	{
 		"chronos_disk_read_errors_total", "Reads for which the disk returned an error.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.ReadErrors) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.ReadErrors) }),
 	},
 	{
 		"chronos_scrub_bytes_total", "Bytes that the scrub has read and found intact.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.Bytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.Bytes) }),
 	},
 	{
-		"chronos_scrub_corrupt_segments", "Segments in which the scrub has found corruption that is" +
-			" still there.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(len(s.Replicas.Scrub.Corrupt)) }),
+		"chronos_scrub_corrupt_segments", "Segments with unrepaired corruption that the scrub has found.",
+		prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(len(s.Replicas.Scrub.Corrupt)) }),
 	},
 	{
 		"chronos_scrub_finished_timestamp_seconds", "When the scrub last finished reading all logs;" +
 			" 0 if it never has.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.Finished) / 1000 }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.Finished) / 1000 }),
 	},
 	{
 		"chronos_repairs_total", "Corrupt or unreadable ranges of segments that were repaired from" +
 			" another replica.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Repairs) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Repairs) }),
 	},
 	{
-		"chronos_partition_offline", "1 for each partition that is offline, of the first " +
-			"100 by name.", prometheus.GaugeValue, "partition",
+		"chronos_partition_offline", "1 for each offline partition, limited to the first 100 by name.",
+		prometheus.GaugeValue, "partition",
 		func(s Snapshot) map[string]float64 {
 			out := make(map[string]float64, len(s.Replicas.Offline))
 			for _, name := range s.Replicas.Offline {
@@ -292,7 +301,7 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_log_segments", "Segments of the logs.", prometheus.GaugeValue, "log",
+		"chronos_log_segments", "Log segments, by kind of log.", prometheus.GaugeValue, "log",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
 				"partition": float64(s.Replicas.LogSegments),
@@ -301,37 +310,37 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_index_rebuilds_total", "Segments whose index was missing or damaged and made anew.",
+		"chronos_index_rebuilds_total", "Segment indexes rebuilt because they were missing or corrupt.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.IndexRebuilds) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.IndexRebuilds) }),
 	},
 	{
-		"chronos_cut_bytes_total", "Torn tails, never acknowledged, that the start has cut.",
+		"chronos_cut_bytes_total", "Bytes of torn, unacknowledged writes truncated from logs at startup.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.CutBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.CutBytes) }),
 	},
 	{
-		"chronos_topic_in_bytes_total", "Batches accepted by topic. Of more than 100 topics the first" +
-			" have a series of their own, the rest is (other).", prometheus.CounterValue, "topic",
+		"chronos_topic_in_bytes_total", "Bytes of record batches accepted, by topic. Topics beyond the " +
+			"first 100 are summed as (other).", prometheus.CounterValue, "topic",
 		byTopic(func(t replication.TopicMetrics) int64 { return t.BytesIn }),
 	},
 	{
-		"chronos_topic_in_records_total", "Records accepted by topic.", prometheus.CounterValue, "topic",
+		"chronos_topic_in_records_total", "Records accepted, by topic.", prometheus.CounterValue, "topic",
 		byTopic(func(t replication.TopicMetrics) int64 { return t.RecordsIn }),
 	},
 	{
 		"chronos_topic_duplicate_records_total",
-		"Records by topic that were dropped, as their message id came before.",
+		"Records dropped because of a duplicate message ID, by topic.",
 		prometheus.CounterValue, "topic",
 		byTopic(func(t replication.TopicMetrics) int64 { return t.Duplicates }),
 	},
 	{
-		"chronos_topic_out_bytes_total", "Batches in answers to consumers by topic.",
+		"chronos_topic_out_bytes_total", "Bytes of record batches sent to consumers, by topic.",
 		prometheus.CounterValue, "topic",
 		byTopic(func(t replication.TopicMetrics) int64 { return t.BytesOut }),
 	},
 	{
-		"chronos_topic_out_records_total", "Records in answers to consumers by topic.",
+		"chronos_topic_out_records_total", "Records sent to consumers, by topic.",
 		prometheus.CounterValue, "topic",
 		byTopic(func(t replication.TopicMetrics) int64 { return t.RecordsOut }),
 	},
@@ -355,18 +364,18 @@ var chronosFamilies = []family{
 		byTopic(func(t replication.TopicMetrics) int64 { return t.DeletedSegments }),
 	},
 	{
-		"chronos_pending_records", "Scheduled records that wait for their time.",
+		"chronos_pending_records", "Scheduled records awaiting delivery.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Pending) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Pending) }),
 	},
 	{
-		"chronos_topic_pending_records", "Scheduled records that wait for their time, by topic.",
+		"chronos_topic_pending_records", "Scheduled records awaiting delivery, by topic.",
 		prometheus.GaugeValue, "topic",
 		byTopic(func(t replication.TopicMetrics) int64 { return t.Due.Pending }),
 	},
 	{
-		"chronos_next_due_seconds", "Time until the next record is due, negative when it is late; " +
-			"absent when nothing is pending.", prometheus.GaugeValue, "",
+		"chronos_next_due_seconds", "Time until the next scheduled record is due; negative if it is " +
+			"overdue, absent if no record is pending.", prometheus.GaugeValue, "",
 		func(s Snapshot) map[string]float64 {
 			if !s.Replicas.HasNextDue {
 				return nil
@@ -375,9 +384,9 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_overdue_seconds", "How long the record waits that was due first, its delivery not" +
-			" being on its way; 0 when none is overdue.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 {
+		"chronos_overdue_seconds", "Time since the due time of the oldest scheduled record whose " +
+			"delivery has not started; 0 if none is overdue.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 {
 			if !s.Replicas.HasNextDue {
 				return 0
 			}
@@ -385,37 +394,40 @@ var chronosFamilies = []family{
 		}),
 	},
 	{
-		"chronos_pending_due_records", "Scheduled records by topic and by how soon they are due, each" +
-			" in one bucket: 0s is overdue. The soonest 50,000 are counted, the others estimated.",
+		"chronos_pending_due_records", "Scheduled records by topic and time until due. Buckets are not " +
+			"cumulative, and 0s means overdue. The earliest 50,000 are counted and the rest estimated.",
 		prometheus.GaugeValue, "topic,within", pendingDue,
 	},
 	{
-		"chronos_pending_estimated_records", "Scheduled records whose bucket is an estimate, by topic.",
+		"chronos_pending_estimated_records",
+		"Scheduled records whose bucket in chronos_pending_due_records is an estimate, by topic.",
 		prometheus.GaugeValue, "topic",
 		byTopic(func(t replication.TopicMetrics) int64 { return t.Due.Estimated }),
 	},
 	{
-		"chronos_schedule_index_rebuilds_total", "Partitions whose index of scheduled records the start" +
-			" has made anew.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Rebuilds) }),
+		"chronos_schedule_index_rebuilds_total",
+		"Partitions whose schedule index was rebuilt at startup.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Rebuilds) }),
 	},
 	{
-		"chronos_schedule_index_rebuilt_records_total", "Records read for that.",
+		"chronos_schedule_index_rebuilt_records_total", "Records read to rebuild schedule indexes.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Rebuilt) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Rebuilt) }),
 	},
 	{
-		"chronos_schedule_index_rebuild_seconds_total", "Time that it took, summed over partitions.",
+		"chronos_schedule_index_rebuild_seconds_total",
+		"Time spent rebuilding schedule indexes, summed over partitions.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return s.Replicas.Schedules.RebuildTime.Seconds() }),
+		scalar(func(s Snapshot) float64 { return s.Replicas.Schedules.RebuildTime.Seconds() }),
 	},
 	{
 		"chronos_schedule_index_bytes", "Disk space of the index of all scheduled records.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.IndexBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.IndexBytes) }),
 	},
 	{
-		"chronos_scheduled_ended_total", "Scheduled records that went without a delivery.",
+		"chronos_scheduled_ended_total",
+		"Scheduled records that were cancelled, replaced or expired instead of delivered.",
 		prometheus.CounterValue, "by",
 		func(s Snapshot) map[string]float64 {
 			c := s.Replicas.Schedules
@@ -426,17 +438,18 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_scheduled_moved_total", "Scheduled records that an operator gave another time.",
+		"chronos_scheduled_moved_total", "Scheduled records whose due time an operator has changed.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Moved) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Moved) }),
 	},
 	{
-		"chronos_idle_cancels_total", "Cancels and moves of records that did not wait any more.",
+		"chronos_idle_cancels_total",
+		"Cancellations and moves that had no effect because the record was no longer pending.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.IdleCancel) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.IdleCancel) }),
 	},
 	{
-		"chronos_scheduled_refused_total", "Batches of scheduled records that were refused.",
+		"chronos_scheduled_refused_total", "Batches of scheduled records that were rejected, by reason.",
 		prometheus.CounterValue, "reason",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
@@ -447,35 +460,35 @@ var chronosFamilies = []family{
 	{
 		"chronos_paused_partitions", "Partitions whose deliveries an operator has paused.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.PausedPartitions) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.PausedPartitions) }),
 	},
 	{
-		"chronos_clock_jump_seconds", "By how much the clock has jumped ahead; while it is not 0 all" +
-			" deliveries wait.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return s.Replicas.Clock.Jump.Seconds() }),
+		"chronos_clock_jump_seconds", "Size of the clock jump that has paused all scheduled " +
+			"deliveries; 0 if the clock is trusted.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return s.Replicas.Clock.Jump.Seconds() }),
 	},
 	{
-		"chronos_clock_offset_seconds", "By how much the clock is ahead of what it would be by the time" +
-			" that has passed; negative after it was set back.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return s.Replicas.Clock.Offset.Seconds() }),
+		"chronos_clock_offset_seconds", "How far the system clock is ahead of the value expected from " +
+			"elapsed time; negative if it was set back.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return s.Replicas.Clock.Offset.Seconds() }),
 	},
 	{
 		"chronos_delivered_records_total", "Scheduled records delivered.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Delivered) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Delivered) }),
 	},
 	{
-		"chronos_settled_records_total", "Deliveries noted as done in a staging log.",
+		"chronos_settled_records_total", "Scheduled deliveries recorded as complete in a staging log.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Settled) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Settled) }),
 	},
 	{
-		"chronos_delivery_retries_total", "Deliveries put back because the disk was full.",
+		"chronos_delivery_retries_total", "Scheduled deliveries requeued because the disk was full.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Retries) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.Retries) }),
 	},
 	{
-		"chronos_message_ids", "Message ids that are remembered: on disk, exact after each removal of" +
-			" old ones, and in memory, on their way there.", prometheus.GaugeValue, "where",
+		"chronos_message_ids", "Message IDs kept for deduplication: on disk (exact after each expiry " +
+			"pass), or in memory and not yet flushed.", prometheus.GaugeValue, "where",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
 				"disk": float64(s.Replicas.MessageIDs.IDs), "memory": float64(s.Replicas.MessageIDs.Held),
@@ -483,17 +496,17 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_message_id_bytes", "What message ids take: on disk, before it is compressed, and in" +
-			" memory, to tell new ones.", prometheus.GaugeValue, "where",
+		"chronos_message_id_bytes", "Space used for message ID deduplication: uncompressed IDs on " +
+			"disk, and lookup filters in memory.", prometheus.GaugeValue, "where",
 		func(s Snapshot) map[string]float64 {
 			ids := s.Replicas.MessageIDs
 			return map[string]float64{"disk": float64(ids.Bytes), "memory": float64(ids.FilterBytes)}
 		},
 	},
 	{
-		"chronos_near_bytes", "Memory that holds the near future of the schedules.",
+		"chronos_near_bytes", "Memory used to track scheduled records that are due soon.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.WindowBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.WindowBytes) }),
 	},
 	{
 		"chronos_groups", "Consumer groups by state.", prometheus.GaugeValue, "state",
@@ -501,24 +514,25 @@ var chronosFamilies = []family{
 	},
 	{
 		"chronos_group_members", "Members of all consumer groups.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Groups.Members) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Groups.Members) }),
 	},
 	{
-		"chronos_group_rebalances_total", "Completed rebalances.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Groups.Rebalances) }),
+		"chronos_group_rebalances_total", "Completed group rebalances.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Groups.Rebalances) }),
 	},
 	{
 		"chronos_offset_commits_total", "Durable offset commits.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Groups.Commits) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Groups.Commits) }),
 	},
 	{
-		"chronos_offset_commit_failures_total", "Offset commits that the log refused or lost.",
+		"chronos_offset_commit_failures_total",
+		"Offset commits that were rejected by the log or did not become durable.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Groups.CommitFailures) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Groups.CommitFailures) }),
 	},
 	{
-		"chronos_coordinator_memory_bytes", "Memory for groups, their members and offsets, and for" +
-			" transactional ids.", prometheus.GaugeValue, "of",
+		"chronos_coordinator_memory_bytes", "Coordinator memory used by groups, including their " +
+			"members and offsets, and by transactional IDs.", prometheus.GaugeValue, "of",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
 				"groups":            float64(s.Groups.MemoryBytes),
@@ -527,16 +541,17 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_coordinator_memory_limit_bytes", "What that may be together.",
-		prometheus.GaugeValue, "", one(func(s Snapshot) float64 { return float64(s.Memory.Limit) }),
+		"chronos_coordinator_memory_limit_bytes",
+		"Combined memory limit of the group and transaction coordinators (--coordinator-memory).",
+		prometheus.GaugeValue, "", scalar(func(s Snapshot) float64 { return float64(s.Memory.Limit) }),
 	},
 	{
-		"chronos_coordinator_memory_refusals_total", "New groups, members, offsets and transactional" +
-			" ids that were refused at that limit.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Memory.Refused) }),
+		"chronos_coordinator_memory_refusals_total", "New groups, members, offsets and transactional " +
+			"IDs rejected at the coordinator memory limit.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Memory.Refused) }),
 	},
 	{
-		"chronos_transactional_ids", "Transactional ids by the state of their last transaction.",
+		"chronos_transactional_ids", "Transactional IDs by the state of their last transaction.",
 		prometheus.GaugeValue, "state",
 		func(s Snapshot) map[string]float64 { return toFloats(s.Transactions.Transactions) },
 	},
@@ -550,18 +565,18 @@ var chronosFamilies = []family{
 		},
 	},
 	{
-		"chronos_transaction_timeouts_total", "Transactions aborted because they took too long.",
+		"chronos_transaction_timeouts_total", "Transactions aborted because they exceeded their timeout.",
 		prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Transactions.Timeouts) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Transactions.Timeouts) }),
 	},
 	{
 		"chronos_transaction_marker_retries_total",
-		"Times that the markers of a transaction had to be repeated.", prometheus.CounterValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Transactions.MarkerRetries) }),
+		"Retries of writing a transaction's markers.", prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Transactions.MarkerRetries) }),
 	},
 }
 
-// pendingDue is the read function of the histogram of what is pending.
+// pendingDue returns the samples of chronos_pending_due_records.
 func pendingDue(s Snapshot) map[string]float64 {
 	out := map[string]float64{}
 	for _, t := range s.Replicas.Topics {
@@ -576,7 +591,7 @@ func pendingDue(s Snapshot) map[string]float64 {
 	return out
 }
 
-// byTopic is the read function of a family with a sample for each topic.
+// byTopic builds the read function of a family with one sample per topic.
 func byTopic(read func(t replication.TopicMetrics) int64) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 {
 		out := make(map[string]float64, len(s.Replicas.Topics))

@@ -6,8 +6,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// histogram is one metric that has buckets. read gives its figures by the value of its label, under
-// "" when it has none.
+// histogram defines a histogram metric. read returns the buckets keyed by label value, or by "" if
+// the metric has no label.
 type histogram struct {
 	name  string
 	help  string
@@ -22,14 +22,14 @@ func (h histogram) labels() []string {
 	return []string{h.label}
 }
 
-// buckets are a histogram's figures as Prometheus wants them: running sums by upper bound.
+// buckets holds a histogram in Prometheus form, as cumulative counts by upper bound.
 type buckets struct {
 	count  uint64
 	sum    float64
 	bounds map[float64]uint64
 }
 
-// histograms lists every metric that has buckets, but those of the Go runtime.
+// histograms lists all histogram metrics except those of the Go runtime.
 var histograms = []histogram{
 	{
 		"chronos_lateness_seconds", "Time from a record's due time until consumers could read it.", "",
@@ -39,7 +39,7 @@ var histograms = []histogram{
 	},
 	{
 		"chronos_share_acknowledgement_seconds",
-		"Time that a record was with the member of a share group that acknowledged it.", "",
+		"Time from a share group member's acquisition of a record to its acknowledgement.", "",
 		func(s Snapshot) map[string]buckets {
 			return map[string]buckets{"": acknowledgementBuckets(&s.Shares)}
 		},
@@ -51,24 +51,25 @@ var histograms = []histogram{
 		},
 	},
 	{
-		"chronos_commit_bytes", "Bytes that one commit made durable.", "",
+		"chronos_commit_bytes", "Bytes made durable per group commit.", "",
 		func(s Snapshot) map[string]buckets {
 			return map[string]buckets{"": sizeBuckets(s.Replicas.Commits.CommitBytes)}
 		},
 	},
 	{
-		"chronos_commit_logs", "Logs that waited for one commit.", "",
+		"chronos_commit_logs", "Logs per group commit.", "",
 		func(s Snapshot) map[string]buckets {
 			return map[string]buckets{"": sizeBuckets(s.Replicas.Commits.CommitLogs)}
 		},
 	},
 	{
-		"chronos_request_seconds", "Time from the last byte of a Kafka request to that of its answer.",
+		"chronos_request_seconds",
+		"Time from the last byte of a Kafka request to the last byte of its response.",
 		"api",
 		func(s Snapshot) map[string]buckets {
 			out := make(map[string]buckets, len(s.Kafka.RequestLatency))
 			for api, l := range s.Kafka.RequestLatency {
-				if l.Count > 0 { // not every API is asked for everywhere
+				if l.Count > 0 { // omit APIs that no client has used
 					out[api] = latencyBuckets(l)
 				}
 			}
@@ -87,8 +88,8 @@ var histograms = []histogram{
 		},
 	},
 	{
-		"chronos_fetch_seconds", "Time of a Fetch request by stage: queue (waiting for earlier" +
-			" answers), wait (parked for data), read, send.", "stage",
+		"chronos_fetch_seconds", "Time of a Fetch request by stage: queue (waiting for earlier " +
+			"responses), wait (waiting for data), read, send.", "stage",
 		func(s Snapshot) map[string]buckets {
 			out := map[string]buckets{}
 			for i, l := range s.Kafka.FetchLatency {
@@ -99,7 +100,8 @@ var histograms = []histogram{
 	},
 }
 
-// latenessBuckets turns counts per bucket in milliseconds into running sums in seconds.
+// latenessBuckets converts per-bucket counts with bounds in milliseconds to cumulative counts with
+// bounds in seconds.
 func latenessBuckets(s timer.Stats) buckets {
 	b := buckets{sum: s.LatenessSumMs / 1000, bounds: map[float64]uint64{}}
 	for i, n := range s.LatenessCount {
@@ -111,7 +113,8 @@ func latenessBuckets(s timer.Stats) buckets {
 	return b
 }
 
-// latencyBuckets does the same for durations; the bucket without a bound is the count itself.
+// latencyBuckets converts a latency histogram to cumulative counts. The unbounded bucket
+// contributes only to the total count.
 func latencyBuckets(l log.LatencySnapshot) buckets {
 	b := buckets{sum: l.Sum.Seconds(), bounds: map[float64]uint64{}}
 	for _, one := range l.Buckets {
@@ -123,7 +126,7 @@ func latencyBuckets(l log.LatencySnapshot) buckets {
 	return b
 }
 
-// sizeBuckets does the same for counts and bytes.
+// sizeBuckets converts a histogram of counts or sizes to cumulative counts.
 func sizeBuckets(l log.SizesSnapshot) buckets {
 	b := buckets{sum: float64(l.Sum), bounds: map[float64]uint64{}}
 	for _, one := range l.Buckets {

@@ -6,26 +6,28 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// kafkaFamilies have the names and labels of kafka_exporter, which dashboards for Kafka read.
+// kafkaFamilies use the names and labels of kafka_exporter, so that existing Kafka dashboards work.
 var kafkaFamilies = []family{
 	{
-		"kafka_topic_partitions", "Partitions by topic. Of more than 100 topics the first have a series" +
-			" of their own, the rest is (other).", prometheus.GaugeValue, "topic",
+		"kafka_topic_partitions", "Partitions by topic. Topics beyond the first 100 are summed as " +
+			"(other).", prometheus.GaugeValue, "topic",
 		func(s Snapshot) map[string]float64 { return s.Offsets.partitions },
 	},
 	{
-		"kafka_topic_partition_current_offset", "The offset that the next record gets. Beyond 5,000" +
-			" partitions those of a topic are summed up as (other).", prometheus.GaugeValue,
+		"kafka_topic_partition_current_offset", "High watermark of the partition. Beyond 5,000 series, " +
+			"a topic's partitions are summed as (other).", prometheus.GaugeValue,
 		"topic,partition", func(s Snapshot) map[string]float64 { return s.Offsets.newest },
 	},
 	{
-		"kafka_topic_partition_oldest_offset", "The first offset that still exists.",
+		"kafka_topic_partition_oldest_offset", "Log start offset of the partition.",
 		prometheus.GaugeValue, "topic,partition",
 		func(s Snapshot) map[string]float64 { return s.Offsets.oldest },
 	},
 	{
-		"kafka_topic_partition_leader", "The broker that serves the partition; -1 if it is offline.",
-		prometheus.GaugeValue, "topic,partition", eachPartition(func(s Snapshot, c copies) float64 {
+		"kafka_topic_partition_leader",
+		"Broker ID of the partition's leader; -1 if the partition is offline.",
+		prometheus.GaugeValue, "topic,partition",
+		eachPartition(func(s Snapshot, c replicaCounts) float64 {
 			if c.inSync == 0 {
 				return -1
 			}
@@ -33,27 +35,32 @@ var kafkaFamilies = []family{
 		}),
 	},
 	{
-		"kafka_topic_partition_leader_is_preferred", "1 if that is the first of its replicas.",
+		"kafka_topic_partition_leader_is_preferred",
+		"1 if the partition's leader is its preferred (first) replica.",
 		prometheus.GaugeValue, "topic,partition",
-		eachPartition(func(_ Snapshot, c copies) float64 { return oneIf(c.isPreferred) }),
+		eachPartition(func(_ Snapshot, c replicaCounts) float64 { return oneIf(c.isPreferred) }),
 	},
 	{
 		"kafka_topic_partition_replicas", "Replicas of the partition.", prometheus.GaugeValue,
-		"topic,partition", eachPartition(func(_ Snapshot, c copies) float64 { return float64(c.all) }),
+		"topic,partition", eachPartition(func(_ Snapshot, c replicaCounts) float64 {
+			return float64(c.all)
+		}),
 	},
 	{
-		"kafka_topic_partition_in_sync_replica", "Those that have all of it.", prometheus.GaugeValue,
+		"kafka_topic_partition_in_sync_replica", "In-sync replicas (ISR) of the partition.",
+		prometheus.GaugeValue,
 		"topic,partition",
-		eachPartition(func(_ Snapshot, c copies) float64 { return float64(c.inSync) }),
+		eachPartition(func(_ Snapshot, c replicaCounts) float64 { return float64(c.inSync) }),
 	},
 	{
-		"kafka_topic_partition_under_replicated_partition", "1 if those are not all.",
+		"kafka_topic_partition_under_replicated_partition",
+		"1 if a replica of the partition is outside the ISR.",
 		prometheus.GaugeValue, "topic,partition",
-		eachPartition(func(_ Snapshot, c copies) float64 { return oneIf(c.inSync < c.all) }),
+		eachPartition(func(_ Snapshot, c replicaCounts) float64 { return oneIf(c.inSync < c.all) }),
 	},
 	{
-		"kafka_brokers", "Brokers of the cluster.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 {
+		"kafka_brokers", "Brokers in the cluster that are up.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 {
 			if s.Cluster == nil {
 				return 1
 			}
@@ -61,51 +68,57 @@ var kafkaFamilies = []family{
 		}),
 	},
 	{
-		"kafka_broker_info", "1 for each broker.", prometheus.GaugeValue, "id,address",
+		"kafka_broker_info", "Always 1; the labels give this broker's ID and advertised address.",
+		prometheus.GaugeValue, "id,address",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{strconv.Itoa(int(s.Node)) + labelSeparator + s.Address: 1}
 		},
 	},
 	{
-		"kafka_consumergroup_members", "Members by group. The first 100 groups by name have a series of" +
-			" their own, the rest is (other).", prometheus.GaugeValue, "consumergroup",
+		"kafka_consumergroup_members", "Members by group. Groups beyond the first 100 by name are " +
+			"summed as (other).", prometheus.GaugeValue, "consumergroup",
 		func(s Snapshot) map[string]float64 { return s.Offsets.members },
 	},
 	{
-		"kafka_consumergroup_current_offset", "Committed offsets. Beyond 5,000 of them those of a group" +
-			" are summed up by topic as (other).", prometheus.GaugeValue, "topic,partition,consumergroup",
+		"kafka_consumergroup_current_offset", "Committed offset of a group in a partition. Beyond " +
+			"5,000 series, a group's partitions are summed per topic as (other).", prometheus.GaugeValue,
+		"topic,partition,consumergroup",
 		func(s Snapshot) map[string]float64 { return s.Offsets.committed },
 	},
 	{
-		"kafka_consumergroup_current_offset_sum", "Committed offsets, summed over partitions.",
+		"kafka_consumergroup_current_offset_sum",
+		"Committed offsets of a group, summed over a topic's partitions.",
 		prometheus.GaugeValue, "topic,consumergroup",
 		func(s Snapshot) map[string]float64 { return s.Offsets.committedSum },
 	},
 	{
-		"kafka_consumergroup_lag", "Records that the group has not committed yet; without those that" +
-			" wait for their time.", prometheus.GaugeValue, "topic,partition,consumergroup",
+		"kafka_consumergroup_lag", "Lag of a group in a partition, excluding scheduled records that " +
+			"are still pending.", prometheus.GaugeValue, "topic,partition,consumergroup",
 		func(s Snapshot) map[string]float64 { return s.Offsets.lag },
 	},
 	{
-		"kafka_consumergroup_lag_sum", "That lag, summed over partitions.", prometheus.GaugeValue,
+		"kafka_consumergroup_lag_sum", "Lag of a group, summed over a topic's partitions.",
+		prometheus.GaugeValue,
 		"topic,consumergroup", func(s Snapshot) map[string]float64 { return s.Offsets.lagSum },
 	},
 }
 
-// eachPartition is the read function of a family that says something of each partition that has
-// series of its own.
-func eachPartition(read func(s Snapshot, c copies) float64) func(s Snapshot) map[string]float64 {
+// eachPartition builds the read function of a family with one sample for each partition that has
+// its own series.
+func eachPartition(
+	read func(s Snapshot, c replicaCounts) float64,
+) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 {
-		out := make(map[string]float64, len(s.Offsets.copies))
-		for partition, c := range s.Offsets.copies {
+		out := make(map[string]float64, len(s.Offsets.replicas))
+		for partition, c := range s.Offsets.replicas {
 			out[partition] = read(s, c)
 		}
 		return out
 	}
 }
 
-func oneIf(isSo bool) float64 {
-	if isSo {
+func oneIf(ok bool) float64 {
+	if ok {
 		return 1
 	}
 	return 0

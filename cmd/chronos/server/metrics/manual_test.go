@@ -25,7 +25,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// metricsTable is the manual's table of metrics, made from the families.
+// metricsTable generates the table of metrics for docs/metrics.md.
 func metricsTable() string {
 	var rows []string
 	row := func(name, label, kind, help string) {
@@ -48,7 +48,7 @@ func metricsTable() string {
 	return "| metric | kind | meaning |\n|---|---|---|\n" + strings.Join(rows, "")
 }
 
-// TestManualListsTheMetrics holds the manual's table to what is exported.
+// TestManualListsTheMetrics checks that docs/metrics.md matches the exported metrics.
 func TestManualListsTheMetrics(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "metrics.md"))
 	if err != nil {
@@ -56,7 +56,7 @@ func TestManualListsTheMetrics(t *testing.T) {
 	}
 	page, table := string(data), metricsTable()
 	if !strings.Contains(page, table) {
-		t.Errorf("docs/metrics.md does not hold the table of metrics; it is now:\n%s", table)
+		t.Errorf("the table in docs/metrics.md is out of date; want:\n%s", table)
 	}
 	for _, name := range regexp.MustCompile("`((?:chronos|kafka)_[a-z_]+)").FindAllStringSubmatch(page, -1) {
 		if !strings.Contains(table, "`"+name[1]) {
@@ -65,8 +65,8 @@ func TestManualListsTheMetrics(t *testing.T) {
 	}
 }
 
-// everything is a snapshot in which every family has a sample.
-func everything() Snapshot {
+// fullSnapshot returns a snapshot in which every family has a sample.
+func fullSnapshot() Snapshot {
 	var l log.Latency
 	l.Observe(1)
 	var stats timer.Stats
@@ -105,10 +105,10 @@ func everything() Snapshot {
 	return s
 }
 
-// TestMetricsLint runs what `promtool check metrics` runs over an exporter with a sample of each.
+// TestMetricsLint runs the checks of `promtool check metrics` on every family.
 func TestMetricsLint(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
-	if err := registry.Register(New(everything)); err != nil {
+	if err := registry.Register(New(fullSnapshot)); err != nil {
 		t.Fatal(err)
 	}
 	got, err := registry.Gather()
@@ -124,7 +124,7 @@ func TestMetricsLint(t *testing.T) {
 	}
 	for _, p := range problems {
 		if strings.HasPrefix(p.Metric, "kafka_") && strings.HasSuffix(p.Metric, "_sum") {
-			continue // kafka_exporter calls them so, and alerts ask for them by that name
+			continue // These are kafka_exporter's names, which existing alerts use.
 		}
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}

@@ -11,28 +11,29 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
-// shareFamilies are about share groups, in the partitions that are led here. What waits or is dead
-// is counted by the coordinator, which knows it without members too.
+// shareFamilies cover share groups in the partitions that this broker leads. Records that await a
+// retry or dead-lettering are instead counted by the coordinator, which knows them even if the
+// group has no members.
 var shareFamilies = []family{
 	{
-		"chronos_share_in_flight_records", "Records that members of a share group hold. The first 100" +
-			" groups by name have a series of their own, the rest is (other). Of more than 100, those" +
-			" without members for 10 minutes are forgotten.", prometheus.GaugeValue,
+		"chronos_share_in_flight_records", "Records acquired by members of a share group. Groups " +
+			"beyond the first 100 by name are summed as (other). With more than 100 groups, a group " +
+			"without members is omitted after 10 minutes.", prometheus.GaugeValue,
 		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Held) }),
 	},
 	{
-		"chronos_share_waiting_records", "Records that have failed and come again, now or after their" +
-			" backoff.", prometheus.GaugeValue, "group",
-		eachTally(func(t *groups.ShareTally) int64 { return t.Waiting }),
+		"chronos_share_waiting_records", "Failed share group records awaiting redelivery, immediately " +
+			"or after a backoff.", prometheus.GaugeValue, "group",
+		eachCoordinated(func(t *groups.ShareTally) int64 { return t.Waiting }),
 	},
 	{
-		"chronos_share_dead_records", "Records that were given up, and whose dead letter is not written" +
-			" yet.", prometheus.GaugeValue, "group",
-		eachTally(func(t *groups.ShareTally) int64 { return t.Dead }),
+		"chronos_share_dead_records", "Permanently failed share group records whose dead letter has " +
+			"not been written yet.", prometheus.GaugeValue, "group",
+		eachCoordinated(func(t *groups.ShareTally) int64 { return t.Dead }),
 	},
 	{
-		"chronos_share_oldest_unacknowledged_seconds", "Time since this leader first handed out the" +
-			" oldest record that is not done; 0 if there is none, or no member.",
+		"chronos_share_oldest_unacknowledged_seconds", "Time since this leader first delivered a share " +
+			"group's oldest unfinished record; 0 if there is no such record or no member.",
 		prometheus.GaugeValue, "group",
 		func(s Snapshot) map[string]float64 {
 			out := map[string]float64{}
@@ -48,13 +49,13 @@ var shareFamilies = []family{
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Delivered }),
 	},
 	{
-		"chronos_share_redelivered_records_total", "Deliveries that were not a record's first.",
+		"chronos_share_redelivered_records_total", "Redeliveries of records to members of a share group.",
 		prometheus.CounterValue, "group",
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Redelivered }),
 	},
 	{
-		"chronos_share_acknowledged_records_total", "Records that members have acknowledged, by how:" +
-			" accepted, released or rejected.", prometheus.CounterValue, "how,group",
+		"chronos_share_acknowledged_records_total", "Records acknowledged by share group members, by " +
+			"type: accepted, released or rejected.", prometheus.CounterValue, "how,group",
 		func(s Snapshot) map[string]float64 {
 			out := map[string]float64{}
 			visitShares(s.Shares.Groups, func(label string, g *dispatch.GroupMetrics) {
@@ -66,22 +67,25 @@ var shareFamilies = []family{
 		},
 	},
 	{
-		"chronos_share_expired_locks_total", "Locks of records that ran out without an acknowledgement.",
+		"chronos_share_expired_locks_total",
+		"Share group record locks that expired without an acknowledgement.",
 		prometheus.CounterValue, "group",
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Expired }),
 	},
 	{
-		"chronos_share_archived_records_total", "Records that were given up: rejected, at their" +
-			" delivery limit, or gone from the log.", prometheus.CounterValue, "group",
+		"chronos_share_archived_records_total", "Share group records archived because they were " +
+			"rejected, reached the delivery limit, or were deleted from the log.", prometheus.CounterValue,
+		"group",
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Archived }),
 	},
 	{
-		"chronos_share_dead_letters_total", "Dead letters that were written.", prometheus.CounterValue,
+		"chronos_share_dead_letters_total", "Dead letters written for a share group.",
+		prometheus.CounterValue,
 		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Buried }),
 	},
 	{
-		"chronos_share_dropped_records_total", "Records that were neither accepted nor written as a" +
-			" dead letter, by reason.", prometheus.CounterValue, "reason,group",
+		"chronos_share_dropped_records_total", "Share group records that were neither accepted nor " +
+			"written as a dead letter, by reason.", prometheus.CounterValue, "reason,group",
 		func(s Snapshot) map[string]float64 {
 			out := samples{}
 			visitShares(s.Shares.Groups, func(label string, g *dispatch.GroupMetrics) {
@@ -93,13 +97,13 @@ var shareFamilies = []family{
 		},
 	},
 	{
-		"chronos_share_late_accepts_total", "Records that a member accepted after its lock had ended." +
-			" Their jobs may have run twice.", prometheus.CounterValue, "group",
+		"chronos_share_late_accepts_total", "Records that a share group member accepted after losing " +
+			"the lock. Their jobs may have run twice.", prometheus.CounterValue, "group",
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Late }),
 	},
 	{
-		"chronos_share_full_partitions", "Partitions in which a limit of unfinished records holds new" +
-			" records back.", prometheus.GaugeValue, "group",
+		"chronos_share_full_partitions", "Partitions in which a share group gets no new records " +
+			"because it has reached a limit on unfinished records.", prometheus.GaugeValue, "group",
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Full) }),
 	},
 	{
@@ -108,34 +112,36 @@ var shareFamilies = []family{
 		func(s Snapshot) map[string]float64 { return s.Offsets.unknownLags },
 	},
 	{
-		"chronos_share_sessions", "Open share sessions: one for each member that fetches here.",
-		prometheus.GaugeValue, "", one(func(s Snapshot) float64 { return float64(s.Shares.Sessions) }),
+		"chronos_share_sessions",
+		"Open share sessions, one for each member that fetches from this server.",
+		prometheus.GaugeValue, "", scalar(func(s Snapshot) float64 { return float64(s.Shares.Sessions) }),
 	},
 	{
-		"chronos_share_sessions_limit", "How many of them may be open.", prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Shares.SessionsMax) }),
+		"chronos_share_sessions_limit", "Maximum number of open share sessions.", prometheus.GaugeValue,
+		"",
+		scalar(func(s Snapshot) float64 { return float64(s.Shares.SessionsMax) }),
 	},
 }
 
-// visitShares calls f for each share group. Several may have the same label.
+// visitShares calls f for each share group. Several groups may have the same label.
 func visitShares[G any](all map[string]G, f func(label string, g *G)) {
-	left := seriesLeft(groupSeriesMax)
+	left := seriesBudget(groupSeriesMax)
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		label, g := others, all[id]
-		if id != "" && left.take(1) { // Under "" are those that were not counted by name.
+		if id != "" && left.take(1) { // The key "" sums the groups not tracked individually.
 			label = groupLabel(id)
 		}
 		f(label, &g)
 	}
 }
 
-// eachShare is the read function of a family that has a sum for each share group.
+// eachShare builds the read function of a per-group family from the partition leader's statistics.
 func eachShare(read func(g *dispatch.GroupMetrics) int64) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 { return sumShares(s.Shares.Groups, read) }
 }
 
-// eachTally is the same for what the coordinator counts.
-func eachTally(read func(t *groups.ShareTally) int64) func(s Snapshot) map[string]float64 {
+// eachCoordinated builds the read function of a per-group family from the coordinator's statistics.
+func eachCoordinated(read func(t *groups.ShareTally) int64) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 { return sumShares(s.ShareTallies, read) }
 }
 
@@ -145,7 +151,7 @@ func sumShares[G any](all map[string]G, read func(g *G) int64) map[string]float6
 	return out
 }
 
-// acknowledgementBuckets turns counts per bucket into running sums.
+// acknowledgementBuckets converts the acknowledgement latencies to cumulative counts.
 func acknowledgementBuckets(m *dispatch.Metrics) buckets {
 	b := buckets{sum: m.AckLatencySum.Seconds(), bounds: map[float64]uint64{}}
 	for i, n := range m.AckLatency {

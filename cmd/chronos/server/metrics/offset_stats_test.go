@@ -27,7 +27,7 @@ func groupWith(id string, members int, committed ...groups.CommittedOffset) grou
 	}
 }
 
-// at is an offset that was committed by name.
+// at returns an offset that was committed by topic name, without a topic ID.
 func at(topic string, partition int32, offset int64) groups.CommittedOffset {
 	return groups.CommittedOffset{Topic: topic, Partition: partition, Offset: offset}
 }
@@ -92,8 +92,8 @@ func TestOffsetFigures(t *testing.T) {
 	}
 }
 
-// TestOffsetFiguresAreBounded: whoever makes groups and topics does not make time series, and what
-// has none of its own is in the sums.
+// TestOffsetStatsAreBounded checks that clients cannot create unlimited series by creating groups
+// and topics, and that the sums include all values.
 func TestOffsetFiguresAreBounded(t *testing.T) {
 	const topicCount, partitionCount, groupCount, lag = 150, 60, 300, 3
 	topics := make([]TopicOffsets, topicCount)
@@ -115,7 +115,7 @@ func TestOffsetFiguresAreBounded(t *testing.T) {
 	for _, one := range []struct {
 		name  string
 		got   samples
-		most  int
+		limit int
 		total float64
 	}{
 		{"partitions", f.partitions, replication.TopicMetricsMax + 1, topicCount * partitionCount},
@@ -134,12 +134,12 @@ func TestOffsetFiguresAreBounded(t *testing.T) {
 		for value := range maps.Values(one.got) {
 			sum += value
 		}
-		if len(one.got) > one.most || sum != one.total {
+		if len(one.got) > one.limit || sum != one.total {
 			t.Errorf("%s: %d series, at most %d; their sum is %v, want %v",
-				one.name, len(one.got), one.most, sum, one.total)
+				one.name, len(one.got), one.limit, sum, one.total)
 		}
 	}
-	// The first groups by name, in whatever order they are visited.
+	// The first groups by name get their own series, regardless of the visiting order.
 	if f.members["g001"] != 1 || f.members["g100"] != 1 || f.members["g101"] != 0 || f.members[others] != 200 {
 		t.Errorf("the groups with series of their own are %v", slices.Sorted(maps.Keys(f.members)))
 	}
@@ -153,7 +153,7 @@ func TestLagBelowTheStart(t *testing.T) {
 	got := CountOffsets([]TopicOffsets{orders}, groupsOf(groupWith("billing", 0, at("orders", 0, 40))))
 	for _, lag := range []samples{got.lag, got.lagSum} {
 		if !slices.Equal(slices.Collect(maps.Values(lag)), []float64{30}) {
-			t.Errorf("the lag is %v, want the 30 records that are there", lag)
+			t.Errorf("the lag is %v, want the 30 records that are still in the log", lag)
 		}
 	}
 }
