@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// bootIDFile is where Linux names the start of the machine, from which on its clock counts the
-// elapsed time.
+// bootIDFile holds the Linux boot ID. The kernel's elapsed time counts from the boot that it
+// identifies.
 const bootIDFile = "/proc/sys/kernel/random/boot_id"
 
-// BootID returns the name of this start of the machine, or nothing where there is none. Then a
-// start cannot tell exactly whether the clock was set while the server was down.
+// BootID returns the machine's boot ID, or "" if there is none. Without a boot ID, the server
+// cannot determine exactly whether the clock was changed while it was down.
 func BootID() string {
 	id, err := os.ReadFile(bootIDFile)
 	if err != nil {

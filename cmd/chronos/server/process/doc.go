@@ -1,8 +1,8 @@
-// Package process knows what the machine gives the server: memory, file handles, processors, room
-// on the disk, and since when it runs.
+// Package process reads the resources available to the process (memory, file descriptors, CPUs and
+// disk space) and the machine's boot ID.
 //
-// Limits, DiskSpace and DiskInodes read how much of that is used, for package condition to judge.
-// StartCeiling and SpareProcessors set the Go runtime up for a server, unless the operator has, by
-// GOMEMLIMIT or GOMAXPROCS. What the system does not say is left out, and is no error. Nothing here
-// knows the server's parts.
+// Limits, DiskSpace and DiskInodes return resource usage for package condition to evaluate. A value
+// that the operating system does not provide is omitted without an error. StartMemoryLimiter and
+// SpareProcessors tune the Go runtime, unless the operator has set GOMEMLIMIT or GOMAXPROCS. The
+// package does not depend on the server's components.
 package process

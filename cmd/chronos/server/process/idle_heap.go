@@ -1,41 +1,41 @@
 package process
 
 const (
-	// idleBytes is what a server at rest allocates between two looks, at most.
+	// idleBytes is the maximum allocation between two samples for the server to count as idle.
 	idleBytes = 4 << 20
-	// idleLooks is after how many looks at rest its garbage is collected.
-	idleLooks = 2
-	// idleSpareBytes is the least memory for which that is worth it: what is neither live nor given
-	// back to the machine.
+	// idleSamples is the number of consecutive idle samples before memory is released.
+	idleSamples = 2
+	// idleSpareBytes is the minimum amount of spare memory that justifies a collection. Spare memory
+	// is neither live nor returned to the operating system.
 	idleSpareBytes = 8 << 20
 )
 
-// idleHeap says when a server that has come to rest should give memory back. Go's collector waits
-// for the heap to double, or for two minutes: until then a server that has just taken a million
-// records holds twice the memory that it needs. Little work, such as showing the metrics, is not
-// worth a collection.
+// idleHeap decides when an idle server should return memory to the operating system. Go's garbage
+// collector waits until the heap doubles or two minutes pass, so after a burst of a million records
+// the server would hold twice the memory that it needs. Light work, such as a metrics scrape, does
+// not trigger a collection.
 type idleHeap struct {
-	allocated int64 // since the process began, at the last look
-	rested    int64 // the same, at the last look at which it was at rest
-	looks     int   // in a row at which it was at rest
-	worked    bool  // for idleSpareBytes in one go, since memory was given back last
+	allocated       int64 // cumulative bytes allocated at the last sample
+	allocatedAtIdle int64 // cumulative bytes allocated at the last idle sample
+	idleCount       int   // number of consecutive idle samples
+	hadBurst        bool  // a burst has allocated idleSpareBytes since the last release
 }
 
-// look takes what has been allocated since the process began, and how much memory is to spare. It
-// says whether to give that back now: once for each time of work, so that what cannot be given back
-// is not tried for ever.
-func (h *idleHeap) look(allocated, spare int64) bool {
-	rests := allocated-h.allocated <= idleBytes
+// sample takes the cumulative bytes allocated and the spare memory, and reports whether to release
+// memory now. It returns true at most once per burst of work, so that memory that cannot be
+// released does not cause endless collections.
+func (h *idleHeap) sample(allocated, spare int64) bool {
+	isIdle := allocated-h.allocated <= idleBytes
 	h.allocated = allocated
-	if !rests {
-		h.looks, h.worked = 0, h.worked || allocated-h.rested >= idleSpareBytes
+	if !isIdle {
+		h.idleCount, h.hadBurst = 0, h.hadBurst || allocated-h.allocatedAtIdle >= idleSpareBytes
 		return false
 	}
-	h.looks++
-	h.rested = allocated
-	if !h.worked || h.looks < idleLooks || spare < idleSpareBytes {
+	h.idleCount++
+	h.allocatedAtIdle = allocated
+	if !h.hadBurst || h.idleCount < idleSamples || spare < idleSpareBytes {
 		return false
 	}
-	h.worked = false
+	h.hadBurst = false
 	return true
 }

@@ -7,30 +7,32 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Names of conditions that keep files from being opened.
+// Names of the health conditions for exhausted file descriptors and inodes.
 const (
-	FileHandles = "file_handles"
-	diskFiles   = "disk_files"
+	FileHandles    = "file_handles"
+	inodeCondition = "disk_files"
 )
 
-// Limits are those of the machine and of whoever has started the process.
+// Limits returns the usage of memory, file descriptors and inodes, whose limits are set outside the
+// server.
 func Limits(dataDir string) []condition.Limit {
 	memory := readMemory().needed()
 	all := []condition.Limit{
 		{
 			Name: "go_memory", Used: memory, Max: goMemoryLimit(), Bytes: true,
-			Of: "of GOMEMLIMIT are in use after a collection of garbage",
-			Do: "raise GOMEMLIMIT: near it, the collector takes up to half of the processors",
+			Of: "of GOMEMLIMIT are in use after garbage collection",
+			Do: "raise GOMEMLIMIT: near the limit, the garbage collector uses up to half of the CPU time",
 		},
 		{
 			Name: "container_memory", Used: memory, Max: containerMemory(), Bytes: true,
-			Of: "of the container's memory are in use after a collection of garbage",
-			Do: "give the container more memory: the kernel ends a process that outgrows it",
+			Of: "of the container's memory are in use after garbage collection",
+			Do: "give the container more memory: the kernel's OOM killer ends a process that exceeds the " +
+				"limit",
 		},
 	}
-	if handles, ok := readHandles(); ok {
+	if fds, ok := readFDs(); ok {
 		all = append(all, condition.Limit{
-			Name: FileHandles, Used: handles.open, Max: handles.limit, Of: "file handles are open",
+			Name: FileHandles, Used: fds.open, Max: fds.limit, Of: "file descriptors are open",
 			Do: "raise the limit with ulimit -n, or LimitNOFILE of the systemd unit",
 		})
 	}
@@ -40,20 +42,21 @@ func Limits(dataDir string) []condition.Limit {
 	return all
 }
 
-// DiskInodes is how many files there are on the disk, and for how many it has room.
+// DiskInodes returns the inode usage of the file system that holds dataDir.
 func DiskInodes(dataDir string) (l condition.Limit, ok bool) {
 	var volume unix.Statfs_t
 	if err := unix.Statfs(dataDir, &volume); err != nil {
 		return l, false
 	}
 	return condition.Limit{
-		Name: diskFiles, Used: int64(volume.Files - volume.Ffree), Max: int64(volume.Files),
-		Of: "files that the disk has room for exist",
-		Do: "delete files there, or make the file system anew with more inodes",
+		Name: inodeCondition, Used: int64(volume.Files - volume.Ffree), Max: int64(volume.Files),
+		Of: "inodes are in use",
+		Do: "delete files on the data directory's file system, or recreate it with more inodes",
 	}, true
 }
 
-// DiskSpace is unknown where the system does not say.
+// DiskSpace returns the space on the file system that holds dataDir, or the zero value if it is
+// unknown.
 func DiskSpace(dataDir string) condition.Space {
 	usage, err := vfs.OS().GetDiskUsage(dataDir)
 	if err != nil {

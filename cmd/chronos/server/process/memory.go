@@ -11,18 +11,18 @@ import (
 	"strings"
 )
 
-// memoryFigures are what the Go runtime says of the process's memory, in bytes.
-type memoryFigures struct {
-	live      int64 // on the heap at the end of the last collection
-	rest      int64 // stacks and the runtime's own, which count towards its limit, too
-	heap      int64 // taken from the machine for the heap: live, garbage, and what is free in it
-	allocated int64 // since the process began
+// memoryStats holds the Go runtime's memory statistics, in bytes.
+type memoryStats struct {
+	live      int64 // live heap after the last collection
+	nonHeap   int64 // stacks and runtime metadata, which also count toward the limit
+	heap      int64 // heap obtained from the OS: live objects, garbage and free space
+	allocated int64 // cumulative allocations since the process started
 }
 
-// needed is what no collection gives back.
-func (m memoryFigures) needed() int64 { return m.live + m.rest }
+// needed returns the memory that garbage collection cannot free.
+func (m memoryStats) needed() int64 { return m.live + m.nonHeap }
 
-func readMemory() memoryFigures {
+func readMemory() memoryStats {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
 		{Name: "/memory/classes/total:bytes"},
@@ -35,12 +35,12 @@ func readMemory() memoryFigures {
 	metrics.Read(samples)
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
 	heap := value(3) + value(4) + value(5)
-	return memoryFigures{
-		live: value(0), rest: value(1) - value(2) - heap, heap: heap, allocated: value(6),
+	return memoryStats{
+		live: value(0), nonHeap: value(1) - value(2) - heap, heap: heap, allocated: value(6),
 	}
 }
 
-// goMemoryLimit is what the operator has set by GOMEMLIMIT; 0 is no limit.
+// goMemoryLimit returns the value of GOMEMLIMIT in bytes, or 0 if there is no limit.
 func goMemoryLimit() int64 {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		return 0
@@ -51,19 +51,19 @@ func goMemoryLimit() int64 {
 	return 0
 }
 
-// containerMemory is how much memory the kernel lets the process have before it ends it: the least
-// of its control group and those above it. 0 is no limit.
+// containerMemory returns the lowest memory limit of the process's cgroup and its ancestors, or 0
+// if there is none. The kernel kills the process above this limit.
 func containerMemory() int64 { return cgroupMemory(os.DirFS("/")) }
 
-// noCgroupLimit is above every real limit: version 1 says "none" with a number near 2^63.
+// noCgroupLimit is above every real limit. Cgroup v1 represents "unlimited" as a number near 2^63.
 const noCgroupLimit = 1 << 60
 
-// cgroupMemory reads control groups of version 2 and of version 1. In a container the path of the
-// group may be that of the host, which does not exist there: then the limit stands at the top.
+// cgroupMemory reads the memory limit of cgroup v1 or v2. Inside a container, the cgroup path may
+// be the host's and not exist. The limit is then found at the root of the hierarchy.
 func cgroupMemory(root fs.FS) int64 {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
-		return 0 // no Linux
+		return 0 // not Linux
 	}
 	least := int64(noCgroupLimit)
 	for line := range strings.Lines(string(groups)) {
@@ -83,7 +83,7 @@ func cgroupMemory(root fs.FS) int64 {
 		for group := path.Clean("/" + fields[2]); ; group = path.Dir(group) {
 			text, err := fs.ReadFile(root, path.Join(top, group, file))
 			limit, notNumber := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-			if err == nil && notNumber == nil { // "max" is no limit
+			if err == nil && notNumber == nil { // "max" means unlimited
 				least = min(least, limit)
 			}
 			if group == "/" {

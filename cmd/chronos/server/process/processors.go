@@ -5,17 +5,17 @@ import (
 	"runtime"
 )
 
-// processorsSpare is how many more goroutines may run at a time than there are processors.
+// processorsSpare is the amount by which GOMAXPROCS exceeds the number of CPUs.
 //
-// Go lets a goroutine that computes go on for 10 ms, and looks at the network only when one of its
-// processors has nothing to run. With as many of them as the machine has, a burst of deliveries or
-// a compaction makes each step of an ordinary request wait that long. With two to spare the kernel
-// divides the machine, and it runs first who has just been woken.
+// The Go scheduler lets a CPU-bound goroutine run for 10 ms, and polls the network promptly only
+// when a processor (P) is idle. With one P per CPU, a burst of deliveries or a compaction adds that
+// delay to each step of an ordinary request. With two spare Ps, the kernel shares out the CPUs
+// instead, and it favors threads that have just woken up.
 const processorsSpare = 2
 
-// SpareProcessors sets how many goroutines run at a time, unless the operator has, by GOMAXPROCS.
-// It does nothing where a container has a share of the machine only, as far as Go tells: more
-// threads would use that up sooner, and the kernel would stop all of them until there is more.
+// SpareProcessors raises GOMAXPROCS by processorsSpare, unless the environment sets GOMAXPROCS. It
+// also does nothing if the runtime has detected a container CPU quota. More threads would exhaust
+// the quota sooner, and the kernel would then throttle all of them.
 func SpareProcessors() {
 	if n := runtime.GOMAXPROCS(0); os.Getenv("GOMAXPROCS") == "" && n >= runtime.NumCPU() {
 		runtime.GOMAXPROCS(n + processorsSpare)

@@ -9,30 +9,30 @@ import (
 )
 
 func TestCeiling(t *testing.T) {
-	for _, c := range []struct{ live, rest, container, want int64 }{
-		{0, 0, 0, ceilingBytes},
-		{100 << 20, 50 << 20, 0, ceilingBytes},
-		// Never near what is live: the collector would do nothing else.
+	for _, c := range []struct{ live, nonHeap, container, want int64 }{
+		{0, 0, 0, softLimitBytes},
+		{100 << 20, 50 << 20, 0, softLimitBytes},
+		// The limit stays well above the live heap, or the collector would run constantly.
 		{400 << 20, 50 << 20, 0, 550 << 20},
-		{100 << 20, 50 << 20, 4 << 30, ceilingBytes},
-		// The kernel would end the process before a collection was due.
+		{100 << 20, 50 << 20, 4 << 30, softLimitBytes},
+		// In a small container, the kernel would kill the process before it reached the default limit.
 		{100 << 20, 50 << 20, 256 << 20, 224 << 20},
 		{200 << 20, 50 << 20, 256 << 20, 300 << 20},
 	} {
-		if got := ceilingFor(memoryFigures{live: c.live, rest: c.rest}, c.container); got != c.want {
-			t.Errorf("%+v: the ceiling is %d", c, got)
+		if got := softLimitFor(memoryStats{live: c.live, nonHeap: c.nonHeap}, c.container); got != c.want {
+			t.Errorf("%+v: the limit is %d", c, got)
 		}
 	}
 	t.Setenv("GOMEMLIMIT", "")
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
 	running := StartCeiling(clock.Real())
-	if got := debug.SetMemoryLimit(-1); got != ceilingBytes {
+	if got := debug.SetMemoryLimit(-1); got != softLimitBytes {
 		t.Errorf("the limit is %d", got)
 	}
 	running.Close()
 	if got := debug.SetMemoryLimit(-1); got != math.MaxInt64 {
-		t.Errorf("after the end the limit is %d", got)
+		t.Errorf("after Close the limit is %d", got)
 	}
 	t.Setenv("GOMEMLIMIT", "1GiB")
 	debug.SetMemoryLimit(1 << 30)

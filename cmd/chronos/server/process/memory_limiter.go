@@ -1,0 +1,90 @@
+package process
+
+import (
+	"context"
+	"math"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const (
+	// softLimitBytes is the memory use above which the garbage collector runs before the heap has
+	// doubled. Under load, most of the heap is request buffers, which are bounded and expensive to
+	// double.
+	softLimitBytes = 320 << 20
+	// liveHeapFactor is the minimum ratio of the limit to the live heap. With a limit close to the
+	// live heap, the garbage collector would use half of the CPU time.
+	liveHeapFactor = 1.25
+	// containerSpare reserves 1/containerSpare of a container's memory for pages that the Go runtime
+	// does not count, such as those of the executable.
+	containerSpare = 8
+	// adjustInterval is the time between adjustments of the limit.
+	adjustInterval = time.Second
+)
+
+// MemoryLimiter keeps the Go runtime's soft memory limit at softLimitBytes, or higher if the live
+// heap requires it. It also returns memory to the operating system when the server becomes idle.
+type Ceiling struct {
+	stop context.CancelFunc
+	done chan struct{}
+}
+
+// StartMemoryLimiter starts to manage the soft memory limit. It does nothing if GOMEMLIMIT is set.
+func StartCeiling(clk clock.Clock) *Ceiling {
+	ctx, cancel := context.WithCancel(context.Background())
+	c := &Ceiling{stop: cancel, done: make(chan struct{})}
+	if os.Getenv("GOMEMLIMIT") != "" {
+		close(c.done)
+		return c
+	}
+	container := containerMemory()
+	debug.SetMemoryLimit(softLimitFor(memoryStats{}, container))
+	// Close stops this goroutine and waits for it.
+	go func() {
+		defer close(c.done)
+		defer debug.SetMemoryLimit(math.MaxInt64)
+		adjustLimitLoop(ctx, clk, container)
+	}()
+	return c
+}
+
+func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
+	var idle idleHeap
+	t := clk.NewTimer(adjustInterval)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C():
+		}
+		m := readMemory()
+		debug.SetMemoryLimit(softLimitFor(m, container))
+		if idle.sample(m.allocated, m.heap-m.live) {
+			runtime.GC() // Unused sync.Pool entries take two collections to free.
+			debug.FreeOSMemory()
+		}
+		t.Reset(adjustInterval)
+	}
+}
+
+// softLimitFor returns the soft memory limit for the current usage. The kernel kills a process that
+// exceeds its container's memory, so a small container lowers the limit to trigger a collection
+// first.
+func softLimitFor(m memoryStats, container int64) int64 {
+	least := int64(softLimitBytes)
+	if container > 0 {
+		least = min(least, container-container/containerSpare)
+	}
+	return max(least, int64(liveHeapFactor*float64(m.live))+m.nonHeap)
+}
+
+// Close stops the limiter and removes the limit that it has set.
+func (c *Ceiling) Close() {
+	c.stop()
+	<-c.done
+}
