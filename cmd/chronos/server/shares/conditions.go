@@ -11,12 +11,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// reportLifetime is how long a report counts if its broker sends no other.
+// reportLifetime is how long a report stays valid if its broker sends no newer one.
 const reportLifetime = 2 * monitorIntervalMax
 
-var reportCall = call[report, none]{"report on shares", (*Node).reportHere}
+var reportCall = call[report, none]{"report on shares", (*Node).handleReport}
 
-// report has the findings of one broker. All brokers get it, so chronos doctor can ask any of them.
+// report holds the share group problems that one broker has found. It is sent to all brokers, so
+// that chronos doctor can query any of them.
 type report struct {
 	Node      int32   `json:"Node"`
 	Drops     finding `json:"Drops"`
@@ -41,9 +42,9 @@ func (r *report) merge(other *report) {
 	r.Retention.merge(other.Retention)
 }
 
-func (n *Node) reportHere(_ context.Context, _ string, q *report) (none, error) {
+func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error) {
 	if q.Node != n.o.Replicas.NodeID() && n.o.Replicas.Image().Broker(q.Node) == nil {
-		return none{}, fmt.Errorf("%w: there is no broker %d", ErrRefused, q.Node)
+		return none{}, fmt.Errorf("%w: unknown broker %d", ErrRefused, q.Node)
 	}
 	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
 	received.merge(q)
@@ -61,7 +62,8 @@ func (n *Node) Readings() []condition.Reading {
 	return readingsOf(n.monitor.mu.reports, now)
 }
 
-// readingsOf never returns the level Stuck, because a restart ends none of these conditions.
+// readingsOf merges the unexpired reports into health readings. It never returns the level Stuck,
+// because a restart resolves none of these conditions.
 func readingsOf(reports map[int32]receivedReport, now time.Duration) []condition.Reading {
 	var all report
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
@@ -78,17 +80,19 @@ func readingsOf(reports map[int32]receivedReport, now time.Duration) []condition
 				" writes; the log of the broker that leads the jobs' partition has the error"),
 		all.Limits.reading("share_unfinished_jobs", condition.Failing,
 			"the limit of unfinished jobs is reached",
-			"fix what makes the jobs fail, or lower the group's retry backoff or delivery limit; chronos"+
-				" share describe shows what the jobs wait for"),
+			"fix the cause of the job failures, or lower the group's retry backoff or delivery limit; "+
+				"chronos share describe shows the states of the jobs"),
 		all.Retention.reading("share_retention", condition.Near, "retention is held back",
-			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group"+
-				" with chronos group delete; if a coordinator cannot be asked, start its broker"),
+			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group "+
+				"with chronos group delete; if a coordinator is unavailable, start its broker"),
 	}
 }
 
-func (f *finding) reading(name string, level condition.Level, what, do string) condition.Reading {
+func (f *finding) reading(
+	name string, level condition.Level, summary, remedy string,
+) condition.Reading {
 	if f.Count == 0 {
 		return condition.Reading{Name: name}
 	}
-	return condition.Reading{Name: name, Level: level, What: what + ": " + f.text(), Do: do}
+	return condition.Reading{Name: name, Level: level, What: summary + ": " + f.text(), Do: remedy}
 }

@@ -1,9 +1,11 @@
-// Package shares joins share groups to a server: it gives package dispatch its partitions, finds
-// coordinators and leaders at whichever broker, and does what an operator asks of a group.
+// Package shares connects share groups to a server. It gives package dispatch access to partitions,
+// routes requests to group coordinators and partition leaders, and implements the admin operations:
+// list, describe, reset and redrive.
 //
-// All that may be at another broker is a call (calls.go), which runs in place on a single node.
-// Each call bears being repeated.
+// Every operation that may run on another broker is an RPC (rpc.go), which becomes a direct call if
+// the target is this node. Every RPC is safe to retry.
 //
-// The monitor (monitor.go) does what no request triggers, and feeds metrics and health conditions.
-// Retention asks the coordinators before it deletes in a topic that waits for them (retention.go).
+// The monitor (monitor.go) does the background work, and supplies metrics and health conditions. If
+// a topic is configured to wait for share groups, retention asks the coordinators before it deletes
+// records (retention.go).
 package shares

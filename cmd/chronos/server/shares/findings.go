@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// examplesMax bounds the cases that a finding names, and exampleRunesMax the text of each.
+	// examplesMax limits the number of examples in a finding, and exampleRunesMax the length of each.
 	examplesMax     = 3
 	exampleRunesMax = 600
 	// dropsReportedFor is how long a dropped job is reported.
@@ -30,7 +30,8 @@ type finding struct {
 
 func (f *finding) add(example string) { f.merge(finding{1, []string{example}}) }
 
-// merge adds another finding. That may come from another broker, so its texts are cut and cleaned.
+// merge adds other to f. It truncates and sanitizes the examples, because they may come from
+// another broker.
 func (f *finding) merge(other finding) {
 	f.Count += other.Count
 	for _, text := range other.Examples[:min(len(other.Examples), examplesMax-len(f.Examples))] {
@@ -51,7 +52,7 @@ func (f *finding) text() string {
 	return text
 }
 
-// groupText names a group, whose id may be long and have any bytes.
+// groupText quotes and truncates a group ID, which may be long and contain any bytes.
 func groupText(id string) string { return fmt.Sprintf("group %.100q", id) }
 
 // drop is a partition in which a group has dropped a job.
@@ -70,7 +71,7 @@ func recentDrops(group string, partitions []measurement, now clock.UnixMs) (drop
 	return drops
 }
 
-// dropFinding names the latest drops.
+// dropFinding returns a finding with the most recent drops as examples.
 func dropFinding(drops []drop) (f finding) {
 	slices.SortStableFunc(drops,
 		func(a, b drop) int { return cmp.Compare(b.Totals.LastDrop.At, a.Totals.LastDrop.At) })
@@ -83,7 +84,7 @@ func dropFinding(drops []drop) (f finding) {
 	return f
 }
 
-func stuckLettersText(image *metadata.Image, group string, count int64) string {
+func stuckDeadLettersText(image *metadata.Image, group string, count int64) string {
 	name := image.ShareConfig(group).DeadLetterTopic
 	text := fmt.Sprintf("%s has %d waiting for topic %q", groupText(group), count, name)
 	if image.Topic(name) == nil {

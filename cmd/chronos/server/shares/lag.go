@@ -16,29 +16,29 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// peerTimeout bounds the wait for other brokers' figures. It is shorter than the timeout of a call,
-// so a coordinator can still respond when a partition's leader does not.
+// peerTimeout limits the wait for data from other brokers. It is shorter than the RPC timeout, so
+// that a coordinator can still respond when a partition's leader does not.
 const peerTimeout = 3 * time.Second
 
 // Partition is the progress of a group in one partition.
 type Partition struct {
 	Topic string `json:"Topic"`
 	Index int32  `json:"Index"`
-	// Start is the first offset that is not done. End, Lag and Undelivered are -1 while the leader
-	// does not respond. So is Start, if no member has fetched from the partition yet.
+	// Start is the first unfinished offset. End, Lag and Undelivered are -1 while the leader does not
+	// respond. Start is then also -1 if no member has fetched from the partition yet.
 	Start       batch.Offset `json:"Start"`
 	End         batch.Offset `json:"End"`
 	Lag         int64        `json:"Lag"`
-	Undelivered int64        `json:"Undelivered"` // offsets that no member has had yet
+	Undelivered int64        `json:"Undelivered"` // offsets not yet delivered to any member
 	share.Tally
 	Totals share.Totals `json:"Totals"`
 }
 
-// measurement is a Partition with what only this package needs.
+// measurement extends Partition with fields that only this package uses.
 type measurement struct {
 	Partition
 	key share.Partition
-	// hasDeleted says that the stored state has unfinished offsets below the start of the log.
+	// hasDeleted is set if the stored state has unfinished offsets below the log start offset.
 	hasDeleted bool
 }
 
@@ -54,8 +54,9 @@ func keysOf(t *metadata.Topic) (keys []share.Partition) {
 	return keys
 }
 
-// unfetched returns the partitions of a group's topics in which its reset policy has yet to decide
-// where it starts. Its topics are those that it has a state in, or that a member subscribes to.
+// unfetched returns the partitions of a group's topics in which the group has no state yet, so that
+// its reset policy will determine the start offset. A topic belongs to the group if the group has
+// state in it or a member subscribes to it.
 func unfetched(image *metadata.Image, g *groups.ShareOverview) (keys []share.Partition) {
 	topics, hasState := map[*metadata.Topic]bool{}, map[share.Partition]bool{}
 	for _, p := range g.Partitions {
@@ -82,7 +83,8 @@ func resetTime(c *metadata.ShareConfig, now clock.UnixMs) int64 {
 	}
 }
 
-// offsetTable has offsets by ListOffsets timestamp and partition. Unknown ones are batch.NoOffset.
+// offsetTable holds offsets by ListOffsets timestamp and partition. An unknown offset is
+// batch.NoOffset.
 type offsetTable map[int64]map[share.Partition]batch.Offset
 
 func (t offsetTable) want(p share.Partition, times ...int64) {
@@ -94,13 +96,13 @@ func (t offsetTable) want(p share.Partition, times ...int64) {
 	}
 }
 
-// fill asks each leader once for each timestamp.
+// fill looks up the offsets in t, with one request per leader and timestamp.
 func (n *Node) fill(ctx context.Context, t offsetTable) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
 	for time, offsets := range t {
-		// It ends with ctx, and is waited for below.
+		// The goroutine ends with ctx, and calls.Wait below waits for it.
 		calls.Go(func() { maps.Copy(offsets, n.Offsets(ctx, slices.Collect(maps.Keys(offsets)), time)) })
 	}
 	calls.Wait()
@@ -134,7 +136,8 @@ func unknownPartition(topic string, index int32) Partition {
 	return Partition{Topic: topic, Index: index, Start: -1, End: -1, Lag: -1, Undelivered: -1}
 }
 
-// measure returns all partitions of each group's topics, ordered by topic and index.
+// measure returns each group's progress in all partitions of its topics, sorted by topic and
+// partition.
 func (n *Node) measure(ctx context.Context, all ...groups.ShareOverview) [][]measurement {
 	image, now, table := n.o.Replicas.Image(), n.now(), offsetTable{}
 	others := make([][]share.Partition, len(all))

@@ -7,42 +7,43 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// ledLog is a partition in one leader epoch: a dispatch.Log.
-type ledLog struct {
+// leaderLog implements dispatch.Log for a partition during one leader epoch.
+type leaderLog struct {
 	n     *Node
 	p     *partition.Partition
 	epoch batch.LeaderEpoch
 }
 
-func (l *ledLog) Topic() string { return l.p.Topic() }
+func (l *leaderLog) Topic() string { return l.p.Topic() }
 
-func (l *ledLog) LeaderEpoch() batch.LeaderEpoch { return l.epoch }
+func (l *leaderLog) LeaderEpoch() batch.LeaderEpoch { return l.epoch }
 
-func (l *ledLog) EpochEnd(e batch.LeaderEpoch) batch.Offset {
+func (l *leaderLog) EpochEnd(e batch.LeaderEpoch) batch.Offset {
 	_, end := l.p.EpochEnd(e)
-	if l.Check() != nil { // A log that is not led may be cut, or not be whole.
+	if l.Check() != nil { // After leadership is lost, the log may be truncated or incomplete.
 		return batch.NoOffset
 	}
 	return end
 }
 
-func (l *ledLog) Check() error { return l.p.In(l.epoch).Check() }
+func (l *leaderLog) Check() error { return l.p.In(l.epoch).Check() }
 
-func (l *ledLog) Settings(group string) dispatch.Settings {
+func (l *leaderLog) Settings(group string) dispatch.Settings {
 	s := l.n.settings(group, l.p.Config().Retry)
-	// A letter about a letter would go round for ever.
+	// Dead-lettering a record of the dead-letter topic itself would loop forever.
 	s.Buries = s.Buries && s.DeadLetterTopic != l.p.Topic()
 	return s
 }
 
-func (l *ledLog) First(group string) (batch.Offset, error) {
+func (l *leaderLog) First(group string) (batch.Offset, error) {
 	c := l.n.config(group)
 	return offsetAt(l.p, resetTime(c, l.n.now()), c.ReadsCommitted)
 }
 
-// offsetAt is Partition.OffsetForTime with the end in the place of none.
+// offsetAt is like Partition.OffsetForTime, but returns the end offset if no record matches. It
+// reads the end offset first, so that records appended during the search are not skipped.
 func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offset, error) {
-	end, err := p.OffsetForTime(partition.LatestTimestamp, isCommitted) // before any more can come
+	end, err := p.OffsetForTime(partition.LatestTimestamp, isCommitted)
 	if err != nil || time == partition.LatestTimestamp {
 		return end.Offset, err
 	}
@@ -56,16 +57,16 @@ func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offse
 	return found.Offset, err
 }
 
-func (l *ledLog) Start() batch.Offset { return l.p.LogStart() }
+func (l *leaderLog) Start() batch.Offset { return l.p.LogStart() }
 
-func (l *ledLog) End(isCommitted bool) batch.Offset {
+func (l *leaderLog) End(isCommitted bool) batch.Offset {
 	if isCommitted {
 		return l.p.LastStable()
 	}
 	return l.p.HighWatermark()
 }
 
-func (l *ledLog) Read(
+func (l *leaderLog) Read(
 	dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
 ) (_ []byte, aborted []dispatch.Aborted, err error) {
 	dst, state, err := l.p.Read(dst, partition.FetchRead{
@@ -78,8 +79,8 @@ func (l *ledLog) Read(
 	return dst, aborted, err
 }
 
-func (l *ledLog) Served(bytes, records int) { l.p.Served(bytes, records) }
+func (l *leaderLog) Served(bytes, records int) { l.p.Served(bytes, records) }
 
-func (l *ledLog) Watch(w *progress.Watcher, above batch.Offset) { l.p.Watch(w, above) }
+func (l *leaderLog) Watch(w *progress.Watcher, above batch.Offset) { l.p.Watch(w, above) }
 
-func (l *ledLog) Unwatch(w *progress.Watcher) { l.p.Unwatch(w) }
+func (l *leaderLog) Unwatch(w *progress.Watcher) { l.p.Unwatch(w) }

@@ -15,15 +15,16 @@ import (
 const (
 	// monitorInterval is the shortest pause between two rounds of the monitor.
 	monitorInterval = time.Second
-	// The pause is monitorRestFactor times as long as it took to read the groups, up to
+	// The pause is monitorPauseFactor times as long as it took to read the groups, up to
 	// monitorIntervalMax. That keeps the monitor cheap on a broker with very many partitions.
-	monitorRestFactor  = 100
+	monitorPauseFactor = 100
 	monitorIntervalMax = 10 * time.Second
 )
 
-// monitor does for share groups what no request triggers. In each round it measures the groups that
-// this broker coordinates, assigns idle members to backlogs, has leaders visit partitions that need
-// it, and sends its findings to all brokers. It sleeps while the broker has no share groups.
+// monitor does the background work for share groups. Each round measures the groups that this
+// broker coordinates, assigns idle members to partitions with a backlog, asks leaders to process
+// partitions with outstanding work (see visit), and sends a health report to all brokers. The
+// monitor sleeps while the broker has no share groups.
 type monitor struct {
 	n      *Node
 	ctx    context.Context
@@ -31,15 +32,15 @@ type monitor struct {
 	done   sync.WaitGroup
 	wakeUp chan struct{}
 
-	// These belong to the monitor's goroutine.
+	// Only the monitor's goroutine uses these fields.
 	trends      map[string]trend // by group
 	hadFindings bool
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		lags      map[string][]groups.ShareLag // by group; each round replaces the map
-		retention finding                      // of the last round of retention
-		reports   map[int32]receivedReport     // one for each broker
+		retention finding                      // from the last retention pass
+		reports   map[int32]receivedReport     // latest report of each broker
 	}
 }
 
@@ -52,7 +53,7 @@ func newMonitor(n *Node) *monitor {
 
 func (m *monitor) start() {
 	m.n.o.Replicas.GuardRetention(m.guardRetention)
-	// Stopped and waited for by stop.
+	// stop ends this goroutine and waits for it.
 	m.done.Go(func() {
 		for m.ctx.Err() == nil {
 			select {
@@ -83,10 +84,10 @@ func (m *monitor) runWhileNeeded() {
 	for isNeeded := true; isNeeded && m.ctx.Err() == nil; {
 		began := clock.Elapsed()
 		overviews, led := m.n.o.Groups.ShareOverviews(), m.n.Metrics()
-		rest := monitorRestFactor * (clock.Elapsed() - began)
+		delay := monitorPauseFactor * (clock.Elapsed() - began)
 		m.round(overviews, report{Limits: limitFinding(led.Groups)})
 		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings
-		pause := clock.NewTimer(min(max(monitorInterval, rest), monitorIntervalMax))
+		pause := clock.NewTimer(min(max(monitorInterval, delay), monitorIntervalMax))
 		select {
 		case <-pause.C():
 		case <-m.ctx.Done():
@@ -112,8 +113,8 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		for leader, led := range n.byLeader(needVisits(partitions, g.Members)) {
 			visits[leader] = append(visits[leader], visit{g.ID, led})
 		}
-		if t.stuckLetters > 0 {
-			r.Letters.add(stuckLettersText(n.o.Replicas.Image(), g.ID, t.stuckLetters))
+		if t.stuckDeadLetters > 0 {
+			r.Letters.add(stuckDeadLettersText(n.o.Replicas.Image(), g.ID, t.stuckDeadLetters))
 		}
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}
@@ -124,19 +125,19 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 	m.send(visits, &r)
 }
 
-// send ignores errors, because the next round sends the same again. A broker of an older version
-// refuses both calls.
+// send sends the visit requests and the health report. It ignores errors, because the next round
+// sends them again. A broker of an older version rejects both RPCs.
 func (m *monitor) send(visits map[int32][]visit, r *report) {
 	ctx, cancel := context.WithTimeout(m.ctx, monitorInterval)
 	defer cancel()
 	var calls sync.WaitGroup
 	for leader, q := range visits {
-		// It ends with ctx, and is waited for below.
+		// The goroutine ends with ctx, and calls.Wait below waits for it.
 		calls.Go(func() { _, _ = visitCall.at(ctx, m.n, leader, "", &q) })
 	}
 	if m.hadFindings || r.hasFindings() {
 		for _, node := range m.n.runningNodes() {
-			// It ends with ctx, and is waited for below.
+			// The goroutine ends with ctx, and calls.Wait below waits for it.
 			calls.Go(func() { _, _ = reportCall.at(ctx, m.n, node, "", r) })
 		}
 	}
@@ -166,15 +167,16 @@ func (n *Node) EachGroup(visit func(groups.GroupFigures)) {
 	})
 }
 
-var visitCall = call[[]visit, none]{"visit for shares", (*Node).visitHere}
+var visitCall = call[[]visit, none]{"visit for shares", (*Node).handleVisit}
 
-// visit asks a leader to open partitions of a group although no member may fetch them.
+// visit asks a leader to open a group's partitions even if no member is fetching from them. See
+// needVisits.
 type visit struct {
 	Group      string            `json:"Group"`
 	Partitions []share.Partition `json:"Partitions"`
 }
 
-func (n *Node) visitHere(_ context.Context, _ string, q *[]visit) (none, error) {
+func (n *Node) handleVisit(_ context.Context, _ string, q *[]visit) (none, error) {
 	for _, v := range *q {
 		for _, p := range v.Partitions {
 			_ = n.Visit(v.Group, p) // If the leader has changed, the next round asks the new one.

@@ -19,25 +19,26 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Options are what a Node is made of. All must be set.
+// Options configures a Node. All fields are required.
 type Options struct {
 	Replicas *replication.Manager
 	Groups   *groups.Coordinator
-	// Coordinator returns the broker that has a group. It is not called on a single node.
+	// Coordinator returns the broker that coordinates a group. It is not called on a single node.
 	Coordinator func(group string) (int32, error)
-	// AwaitsShards says that groups may be on their way to this broker, likewise.
+	// AwaitsShards reports whether this broker may still have to load coordinator shards. It is not
+	// called on a single node.
 	AwaitsShards func() bool
 	// OffsetsTopic names the topic whose partitions are the shards of Groups.
 	OffsetsTopic string
 
 	Limits      metadata.ShareLimits
 	SessionsMax int
-	// CreatesTopics says that a dead-letter topic is made when it is missing.
+	// CreatesTopics enables automatic creation of missing dead-letter topics.
 	CreatesTopics bool
 	Logger        *zap.Logger
 }
 
-// Node is the share groups of one server. Any goroutine may call it.
+// Node serves the share groups of one server. It is safe for concurrent use.
 type Node struct {
 	*dispatch.Dispatcher
 	o         Options
@@ -45,8 +46,8 @@ type Node struct {
 	transfers *transfers
 }
 
-// Open returns one that answers the other brokers, if there are any. Close comes before that of the
-// groups and the replicas.
+// Open starts a Node and, in a cluster, registers its RPC handlers. The Node must be closed before
+// o.Groups and o.Replicas.
 func Open(o Options) *Node {
 	n := &Node{o: o, transfers: newTransfers()}
 	n.monitor = newMonitor(n)
@@ -85,7 +86,8 @@ func (n *Node) config(group string) *metadata.ShareConfig {
 
 func (n *Node) now() clock.UnixMs { return clock.ToMs(n.o.Replicas.Clock().Now()) }
 
-// settings returns those of a group in a topic that has these retries.
+// settings returns a group's dispatch settings. retry is the topic's retry policy, which the
+// group's config can override.
 func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 	c := n.config(group)
 	numbers, retry := n.o.Limits.Of(c), c.RetryOver(retry)
@@ -105,8 +107,9 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 	}
 }
 
-// waitingMax is small until the cluster is upgraded, because the first release cannot read large
-// states.
+// waitingMax returns the limit on records that await a retry in one partition. The limit is small
+// until the cluster is upgraded, because the first release cannot read large share states. It is
+// also small if the group ID is too long for a large state.
 func (n *Node) waitingMax(group string) int {
 	if len(group) > share.LargeStateIDBytesMax || n.mayHaveOldBrokers() {
 		return ledger.WaitingMaxSmall
@@ -126,7 +129,7 @@ func (n *Node) leading(p share.Partition) (*partition.Partition, error) {
 	return n.o.Replicas.Partition(metadata.TopicID(p.Topic), p.Index)
 }
 
-// host is a Node as package dispatch sees it.
+// host adapts a Node to dispatch.Host.
 type host struct{ *Node }
 
 // Open implements dispatch.Host.
@@ -138,8 +141,8 @@ func (h host) Open(key share.Partition) (dispatch.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	h.monitor.wake() // It reports the limits that are reached in led partitions.
-	l := &ledLog{n: h.Node, p: p, epoch: p.LeaderEpoch()}
+	h.monitor.wake() // The monitor reports limits reached in the partitions that this node leads.
+	l := &leaderLog{n: h.Node, p: p, epoch: p.LeaderEpoch()}
 	return l, l.Check()
 }
 
@@ -160,7 +163,7 @@ func (h host) Post(ctx context.Context, name string, about share.Partition, b ba
 		return err
 	}
 	to := keyOf(topic, about.Index%int32(len(topic.Partitions)))
-	_, err = appendCall.atLeader(ctx, h.Node, to, &appendQuestion{To: to, Batch: b, IsLetters: true})
+	_, err = appendCall.atLeader(ctx, h.Node, to, &appendRequest{To: to, Batch: b, IsLetters: true})
 	return err
 }
 
@@ -176,16 +179,16 @@ func (n *Node) deadLetterTopic(ctx context.Context, name string) (*metadata.Topi
 		return nil, fmt.Errorf("%w: %s; create it with %s=true", metadata.ErrUnknownTopic, name,
 			metadata.ConfigDeadLetterQueue)
 	}
-	made := n.o.Replicas.CreateTopicsContext(ctx, []replication.TopicSpec{{
+	created := n.o.Replicas.CreateTopicsContext(ctx, []replication.TopicSpec{{
 		Name: name, Partitions: -1, ReplicationFactor: -1,
 		Configs: map[string]string{metadata.ConfigDeadLetterQueue: "true"},
 	}}, false)[0]
-	if made.Err == nil {
+	if created.Err == nil {
 		n.o.Logger.Info("topic created", zap.String("topic", name))
 	}
-	if topic := n.o.Replicas.Image().Topic(name); errors.Is(made.Err, metadata.ErrTopicExists) &&
+	if topic := n.o.Replicas.Image().Topic(name); errors.Is(created.Err, metadata.ErrTopicExists) &&
 		topic != nil {
 		return topic, nil
 	}
-	return made.Topic, made.Err
+	return created.Topic, created.Err
 }

@@ -6,14 +6,15 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 )
 
-var progressCall = call[dispatch.Progress, none]{"share member progress", (*Node).progressHere}
+var progressCall = call[dispatch.Progress, none]{"share member progress", (*Node).handleProgress}
 
-func (n *Node) progressHere(_ context.Context, group string, p *dispatch.Progress) (none, error) {
+func (n *Node) handleProgress(_ context.Context, group string, p *dispatch.Progress) (none, error) {
 	n.NoteProgress(group, *p)
 	return none{}, nil
 }
 
-// Announce implements dispatch.Host. An older broker refuses the call, and lets its locks expire.
+// Announce implements dispatch.Host. An older broker rejects the RPC and lets the member's locks
+// expire.
 func (h host) Announce(group string, p dispatch.Progress) {
 	b := h.o.Replicas.Broker()
 	if b == nil {
@@ -21,7 +22,7 @@ func (h host) Announce(group string, p dispatch.Progress) {
 	}
 	for _, other := range h.o.Replicas.Image().Brokers() {
 		if other.Node != h.o.Replicas.NodeID() {
-			progressCall.verb().Begin(b, other.Node, &question[dispatch.Progress]{[]byte(group), &p})
+			progressCall.method().Begin(b, other.Node, &envelope[dispatch.Progress]{[]byte(group), &p})
 		}
 	}
 }

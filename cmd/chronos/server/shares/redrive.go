@@ -21,36 +21,38 @@ import (
 )
 
 const (
-	// RedriveMax bounds the letters of its group that one Redrive takes.
+	// RedriveMax is the maximum number of a group's dead letters that one Redrive call processes.
 	RedriveMax = 10_000
-	// redriveReadBytes is how much of the dead-letter topic is read at once, redriveBatchBytes about
-	// how large a batch of records is that are sent back, and redriveStepsMax how often that is done.
+	// redriveReadBytes is the amount that one step reads from the dead-letter topic. redriveBatchBytes
+	// is the target size of the appended batches. redriveStepsMax limits the steps of one Redrive
+	// call.
 	redriveReadBytes  = 1 << 20
 	redriveBatchBytes = 256 << 10
 	redriveStepsMax   = 64
-	// redriveHeldBytes bounds the records of one step. A read of letters may stand for far more than
-	// its size, if they are compressed or have no copies.
-	redriveHeldBytes = 8 << 20
+	// redriveBufferBytes limits the records that one step buffers. They can be far larger than the
+	// bytes read, if the dead letters are compressed or only refer to their original records.
+	redriveBufferBytes = 8 << 20
 )
 
 var (
-	readCall     = call[readQuestion, []byte]{"read for shares", (*Node).readHere}
-	redrivenCall = call[redrivenQuestion, none]{"share group has redriven", (*Node).redrivenHere}
+	readCall     = call[readRequest, []byte]{"read for shares", (*Node).handleRead}
+	redrivenCall = call[redrivenRequest, none]{"share group has redriven", (*Node).handleRedriven}
 )
 
-type readQuestion struct {
+type readRequest struct {
 	Partition share.Partition `json:"Partition"`
 	From      batch.Offset    `json:"From"`
 	MaxBytes  int             `json:"MaxBytes"`
 }
 
-// readHere gives nothing for an offset that is not there.
-func (n *Node) readHere(_ context.Context, _ string, q *readQuestion) ([]byte, error) {
+// handleRead reads batches from a partition that this node leads. It returns no data if the offset
+// is out of range.
+func (n *Node) handleRead(_ context.Context, _ string, q *readRequest) ([]byte, error) {
 	p, err := n.leading(q.Partition)
 	if err != nil {
 		return nil, err
 	}
-	batches, _, err := (&ledLog{n, p, p.LeaderEpoch()}).Read(nil, q.From,
+	batches, _, err := (&leaderLog{n, p, p.LeaderEpoch()}).Read(nil, q.From,
 		min(q.MaxBytes, redriveReadBytes), false)
 	if errors.Is(err, log.ErrOffsetOutOfRange) {
 		return nil, nil
@@ -58,13 +60,13 @@ func (n *Node) readHere(_ context.Context, _ string, q *readQuestion) ([]byte, e
 	return batches, err
 }
 
-type redrivenQuestion struct {
+type redrivenRequest struct {
 	Topic     string          `json:"Topic"`
 	Partition share.Partition `json:"Partition"`
 	Next      batch.Offset    `json:"Next"`
 }
 
-func (n *Node) redrivenHere(ctx context.Context, group string, q *redrivenQuestion) (none, error) {
+func (n *Node) handleRedriven(ctx context.Context, group string, q *redrivenRequest) (none, error) {
 	return await(ctx, func(reply func(none, error)) {
 		n.o.Groups.CommitRedriven(group, groups.CommittedOffset{
 			Topic: q.Topic, TopicID: groups.TopicID(q.Partition.Topic), Partition: q.Partition.Index,
@@ -73,30 +75,31 @@ func (n *Node) redrivenHere(ctx context.Context, group string, q *redrivenQuesti
 	})
 }
 
-// Redrive says which dead letters are to be sent back.
+// Redrive selects the dead letters to append to their source partitions again.
 type Redrive struct {
-	Limit int // of the group's own letters; 0 only counts
-	// Until has, by partition of the dead-letter topic, the offset at which to stop. Without it that
-	// is the end now. Who goes on passes what the first answer had, or a record that dies again at
-	// once would go round for ever.
+	Limit int // maximum dead letters of this group to process; 0 only computes Left
+	// Until holds the offset at which to stop in each partition of the dead-letter topic. The default
+	// is the current end offset. Follow-up calls must pass the Until of the first result. Otherwise a
+	// record that immediately fails again would be redriven forever.
 	Until []batch.Offset
 	// AllGroups delivers the records to every share group of their topic, not only to this one.
 	AllGroups bool
 }
 
-// Redriven is what has come of it.
+// Redriven is the result of a Redrive call.
 type Redriven struct {
 	Topic string
-	// Sent are back in their partitions. Others are no letters of this group. Lost are letters whose
-	// record is nowhere any more, or whose topic is not.
+	// Sent counts the records appended to their source partitions. Others counts skipped records that
+	// are not dead letters of this group. Lost counts dead letters whose original record or topic no
+	// longer exists.
 	Sent, Others, Lost int64
-	// Left is how many offsets are still to be looked at.
+	// Left is the number of offsets that remain to be processed.
 	Left  int64
 	Until []batch.Offset
 }
 
-// redriving is one Redrive.
-type redriving struct {
+// redriveRun is the state of one Redrive call.
+type redriveRun struct {
 	n     *Node
 	ctx   context.Context
 	group string
@@ -105,10 +108,10 @@ type redriving struct {
 	allGroups    bool
 }
 
-// Redrive appends the records of a group's dead letters to the partitions that they are from, as
-// new records, and notes with the group how far it is. A crash in between has them sent again, and
-// their message ids keep them out.
-func (n *Node) Redrive(ctx context.Context, group string, order Redrive) (Redriven, error) {
+// Redrive appends a group's dead-lettered records to their source partitions as new records, and
+// then commits its progress at the coordinator. After a crash between these steps, the records are
+// sent again and deduplicated by their message IDs.
+func (n *Node) Redrive(ctx context.Context, group string, options Redrive) (Redriven, error) {
 	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
 	if err != nil {
 		return Redriven{}, err
@@ -117,7 +120,7 @@ func (n *Node) Redrive(ctx context.Context, group string, order Redrive) (Redriv
 	topic := n.o.Replicas.Image().Topic(name)
 	switch {
 	case name == "":
-		return Redriven{}, fmt.Errorf("%w: group %s has no dead letters; %s names their topic",
+		return Redriven{}, fmt.Errorf("%w: group %s has no dead-letter topic; set %s to configure one",
 			ErrRefused, group, metadata.ConfigDeadLetterTopic)
 	case topic == nil:
 		return Redriven{}, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
@@ -131,13 +134,13 @@ func (n *Node) Redrive(ctx context.Context, group string, order Redrive) (Redriv
 	if len(firsts) < len(keys) || len(ends) < len(keys) {
 		return Redriven{}, fmt.Errorf("%w: not all partitions of %s have a leader", ErrUnavailable, name)
 	}
-	r := redriving{n: n, ctx: ctx, group: group, limit: min(order.Limit, RedriveMax)}
-	r.Topic, r.allGroups = name, order.AllGroups
+	r := redriveRun{n: n, ctx: ctx, group: group, limit: min(options.Limit, RedriveMax)}
+	r.Topic, r.allGroups = name, options.AllGroups
 	for i, key := range keys {
 		from, end := max(firsts[key], known.Redriven[key.Index]), ends[key]
-		if order.Until != nil {
-			if end = 0; i < len(order.Until) {
-				end = min(ends[key], order.Until[i])
+		if options.Until != nil {
+			if end = 0; i < len(options.Until) {
+				end = min(ends[key], options.Until[i])
 			}
 		}
 		for ; err == nil && from < end && r.limit > 0 && r.steps < redriveStepsMax; r.steps++ {
@@ -152,43 +155,44 @@ func (n *Node) Redrive(ctx context.Context, group string, order Redrive) (Redriv
 	return r.Redriven, err
 }
 
-// step does one read's worth, and returns where to go on.
-func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Offset, error) {
-	batches, err := readCall.atLeader(r.ctx, r.n, key, &readQuestion{key, from, redriveReadBytes})
+// step redrives the dead letters of one read, and returns the offset at which to continue.
+func (r *redriveRun) step(key share.Partition, from, end batch.Offset) (batch.Offset, error) {
+	batches, err := readCall.atLeader(r.ctx, r.n, key, &readRequest{key, from, redriveReadBytes})
 	if err != nil {
 		return from, err
 	}
 	if len(batches) == 0 {
-		// Retention may have passed from since it was asked for, and what follows is still there.
+		// Retention may have deleted the requested offset in the meantime. Continue at the new log start
+		// offset.
 		first, ok := r.n.Offsets(r.ctx, []share.Partition{key}, partition.EarliestTimestamp)[key]
 		if !ok {
-			return from, fmt.Errorf("%w: no leader answers for %s-%d", ErrUnavailable, r.Topic, key.Index)
+			return from, fmt.Errorf("%w: no leader responds for %s-%d", ErrUnavailable, r.Topic, key.Index)
 		}
 		if first > from {
 			return min(first, end), nil
 		}
 	}
-	s, next := sending{redriving: r, parcels: map[share.Partition][]parcel{}}, end
+	s, next := redriveStep{redriveRun: r, records: map[share.Partition][]redriveRecord{}}, end
 	for b := range dispatch.Batches(batches) {
 		if next = min(b.LastOffset()+1, end); b.IsControl() {
 			continue
 		}
-		isCut := false
+		isFull := false
 		err = errors.Join(err, dispatch.EachRecord(b, func(offset batch.Offset, record batch.Record) {
 			switch {
-			case offset < from || offset >= end || isCut || s.err != nil:
-			case r.limit == 0 || s.bytes >= redriveHeldBytes:
-				next, isCut = offset, true
+			case offset < from || offset >= end || isFull || s.err != nil:
+			case r.limit == 0 || s.bytes >= redriveBufferBytes:
+				next, isFull = offset, true
 			default:
 				s.add(record, deadletter.ID(r.group, key, offset))
 			}
 		}))
-		if isCut {
+		if isFull {
 			break
 		}
 	}
 	if err = errors.Join(err, s.err); err == nil {
-		err = s.sendAndNote(&redrivenQuestion{r.Topic, key, next})
+		err = s.sendAndCommit(&redrivenRequest{r.Topic, key, next})
 	}
 	if err != nil {
 		return from, err
@@ -197,24 +201,26 @@ func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Off
 	return next, nil
 }
 
-// sending is the records of one step.
-type sending struct {
-	*redriving
-	parcels            map[share.Partition][]parcel
+// redriveStep buffers the records of one step, by destination partition.
+type redriveStep struct {
+	*redriveRun
+	records            map[share.Partition][]redriveRecord
 	sent, others, lost int64
 	bytes              int
-	withoutIDs         string // a topic of the parcels that would take them twice
+	noDedupTopic       string // a destination topic with deduplication disabled, if any
 	err                error
 }
 
-// parcel is a record on its way back.
-type parcel struct {
+// redriveRecord is a record to redrive, with its original topic and offset.
+type redriveRecord struct {
 	batch.RecordFields
-	topic string
-	was   batch.Offset
+	topic  string
+	offset batch.Offset
 }
 
-func (s *sending) add(record batch.Record, id string) {
+// add buffers the original record of a dead letter under the message ID id, or counts the dead
+// letter in others or lost.
+func (s *redriveStep) add(record batch.Record, id string) {
 	l, ok := deadletter.Read(record)
 	if !ok || l.Group != s.group {
 		s.others++
@@ -222,16 +228,16 @@ func (s *sending) add(record batch.Record, id string) {
 	}
 	s.limit--
 	topic := s.n.o.Replicas.Image().Topic(l.Topic)
-	isThere := topic != nil && !topic.Internal && int(l.Partition) < len(topic.Partitions)
-	// In a topic that was made anew, another record has the offset.
-	isThere = isThere && (l.Omitted == "" || l.TopicID == deadletter.TopicID(topic.ID))
-	if isThere && l.Omitted != "" {
-		record, isThere = s.original(keyOf(topic, l.Partition), l.Offset)
+	exists := topic != nil && !topic.Internal && int(l.Partition) < len(topic.Partitions)
+	// If the topic was recreated, the offset refers to a different record.
+	exists = exists && (l.Omitted == "" || l.TopicID == deadletter.TopicID(topic.ID))
+	if exists && l.Omitted != "" {
+		record, exists = s.readOriginal(keyOf(topic, l.Partition), l.Offset)
 	}
-	if !isThere {
+	if !exists {
 		if s.err == nil {
 			s.lost++
-			s.n.o.Logger.Info("a dead letter cannot be sent back: its record or its topic is gone",
+			s.n.o.Logger.Info("cannot redrive a dead letter: its original record or topic no longer exists",
 				zap.String("group", s.group), zap.String("topic", l.Topic),
 				zap.Int32("partition", l.Partition), zap.Int64("offset", int64(l.Offset)))
 		}
@@ -239,73 +245,80 @@ func (s *sending) add(record batch.Record, id string) {
 	}
 	to := keyOf(topic, l.Partition)
 	s.bytes += len(record.Key) + len(record.Value) + len(record.Headers.Bytes)
-	fields := deadletter.Copy(owned(record), id, s.n.now())
+	fields := deadletter.Copy(cloneRecord(record), id, s.n.now())
 	if !s.allGroups {
-		fields.Headers = s.addressed(fields.Headers, topic)
+		fields.Headers = s.withGroupHeader(fields.Headers, topic)
 	}
-	s.parcels[to] = append(s.parcels[to], parcel{fields, l.Topic, l.Offset})
+	s.records[to] = append(s.records[to], redriveRecord{fields, l.Topic, l.Offset})
 	if !topic.Config.DedupEnable {
-		s.withoutIDs = l.Topic
+		s.noDedupTopic = l.Topic
 	}
 }
 
-// addressed adds the header that names the group. It removes the topic's own header for a due time,
-// because the scheduler would deliver the record in a new batch, which is for all groups.
-func (s *sending) addressed(headers []batch.Header, topic *metadata.Topic) []batch.Header {
+// withGroupHeader adds the header that restricts a record to this share group. It removes the
+// topic's custom due-time header, because the scheduler would deliver the record in a new batch
+// that all groups receive.
+func (s *redriveStep) withGroupHeader(
+	headers []batch.Header, topic *metadata.Topic,
+) []batch.Header {
 	if names := validator.ControlNames(&topic.Config); names.Ts != "" && !names.NoSchedules {
 		headers = slices.DeleteFunc(headers, func(h batch.Header) bool { return h.Key == names.Ts })
 	}
 	return append(headers, batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 }
 
-// owned returns a record that outlives its reader.
-func owned(r batch.Record) batch.Record {
+// cloneRecord returns a copy of r that does not refer to the reader's buffer.
+func cloneRecord(r batch.Record) batch.Record {
 	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
 	r.Headers.Bytes = bytes.Clone(r.Headers.Bytes)
 	return r
 }
 
-// original reads a record where it has always been.
-func (s *sending) original(p share.Partition, at batch.Offset) (found batch.Record, ok bool) {
+// readOriginal reads a dead letter's original record from its source partition.
+func (s *redriveStep) readOriginal(
+	p share.Partition, at batch.Offset,
+) (found batch.Record, ok bool) {
 	var batches []byte
-	batches, s.err = readCall.atLeader(s.ctx, s.n, p, &readQuestion{p, at, 1})
+	batches, s.err = readCall.atLeader(s.ctx, s.n, p, &readRequest{p, at, 1})
 	for b := range dispatch.Batches(batches) {
 		s.err = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 			if offset == at && !b.IsControl() {
-				found, ok = owned(r), true
+				found, ok = cloneRecord(r), true
 			}
 		})
 	}
 	return found, ok
 }
 
-// sendAndNote ends a step. If to repeat it could double records, its error is none that passes: a
-// person decides then.
-func (s *sending) sendAndNote(q *redrivenQuestion) error {
+// sendAndCommit appends the buffered records and commits the progress. If a retry could duplicate
+// records, it returns a non-transient error, so that the operator decides whether to retry.
+func (s *redriveStep) sendAndCommit(q *redrivenRequest) error {
 	err := s.send()
 	if err == nil {
 		_, err = redrivenCall.atCoordinator(s.ctx, s.n, s.group, q)
 	}
-	if err == nil || s.withoutIDs == "" {
+	if err == nil || s.noDedupTopic == "" {
 		return err
 	}
 	cause := err.Error()
-	if !IsPassing(err) && !errors.Is(err, ErrRefused) { // It may name files.
-		cause = "a step has failed, and the server's log says why"
+	if !IsPassing(err) && !errors.Is(err, ErrRefused) { // The error may contain file paths.
+		cause = "a redrive step failed (see the server log)"
 		s.n.o.Logger.Warn("a redrive has failed", zap.String("group", s.group),
-			zap.String("topic", s.withoutIDs), zap.Error(err))
+			zap.String("topic", s.noDedupTopic), zap.Error(err))
 	}
-	return fmt.Errorf("%w: %s; %s has no message ids, so another try may send some records twice",
-		ErrRefused, cause, s.withoutIDs)
+	return fmt.Errorf(
+		"%w: %s; deduplication is disabled for %s, so a retry may send some records twice",
+		ErrRefused, cause, s.noDedupTopic)
 }
 
-// send appends the parcels. One whose batch is refused goes on record by record.
-func (s *sending) send() error {
+// send appends the buffered records. If a partition rejects a batch, send retries with one record
+// per batch.
+func (s *redriveStep) send() error {
 	options := batch.BuilderOptions{BaseTimestamp: s.n.now()}.NoProducer()
 	if !s.allGroups {
 		options = options.ForOneShareGroup()
 	}
-	for to, records := range s.parcels {
+	for to, records := range s.records {
 		for bytesMax := redriveBatchBytes; len(records) > 0; {
 			builder := batch.NewBuilder(options)
 			for n := 0; n < len(records) && (n == 0 || builder.Len() < bytesMax); n++ {
@@ -315,14 +328,15 @@ func (s *sending) send() error {
 			}
 			b, err := builder.Build(nil)
 			if err == nil {
-				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendQuestion{To: to, Batch: b})
+				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendRequest{To: to, Batch: b})
 			}
 			switch isRefused := errors.Is(err, dispatch.ErrLetterRefused); {
 			case isRefused && builder.Count() > 1:
 				bytesMax = 0
 			case isRefused:
-				return fmt.Errorf("%w: the record that was at offset %d of %s-%d cannot go back; change its"+
-					" topic so that it can: %w", ErrRefused, records[0].was, records[0].topic, to.Index, err)
+				return fmt.Errorf("%w: cannot redrive the record from offset %d of %s-%d; change the topic's "+
+					"config so that it accepts the record: %w", ErrRefused, records[0].offset, records[0].topic,
+					to.Index, err)
 			case err != nil:
 				return err
 			default:

@@ -14,24 +14,25 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-var holdsCall = call[holdsRequest, []hold]{"retention holds of shares", (*Node).holdsHere}
+var holdsCall = call[holdsRequest, []hold]{"retention holds of shares", (*Node).handleHolds}
 
 // holdsRequest asks which records the share groups of some coordinator shards still need.
 type holdsRequest struct {
 	Shards     []int32           `json:"Shards"`
 	Partitions []share.Partition `json:"Partitions"`
-	// Version is that of the sender's metadata. A coordinator that is behind may miss a partition.
+	// Version is the sender's metadata version. The coordinator waits for it, because older metadata
+	// may lack a partition.
 	Version metadata.Version `json:"Version"`
 }
 
-// hold says that a group needs the records of a partition from an offset on.
+// hold records that a group still needs a partition's records, starting at offset From.
 type hold struct {
 	Partition share.Partition `json:"Partition"`
 	Group     string          `json:"Group"`
 	From      batch.Offset    `json:"From"`
 }
 
-// holds has the lowest hold of each partition.
+// holds keeps the hold with the lowest offset for each partition.
 type holds map[share.Partition]hold
 
 func (all holds) add(h hold) {
@@ -54,7 +55,7 @@ func (all holds) addGroup(image *metadata.Image, g *groups.ShareOverview) {
 	}
 }
 
-func (n *Node) holdsHere(ctx context.Context, _ string, q *holdsRequest) (found []hold, _ error) {
+func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (found []hold, _ error) {
 	if b := n.o.Replicas.Broker(); b != nil {
 		if err := b.AwaitFollowed(ctx, q.Version); err != nil {
 			return nil, err
@@ -79,8 +80,8 @@ func (n *Node) holdsHere(ctx context.Context, _ string, q *holdsRequest) (found 
 	return found, nil
 }
 
-// collectHolds fails unless every coordinator shard responds, because any of them may have a group
-// that reads the partitions.
+// collectHolds asks all coordinator shards for their holds on the partitions. It fails unless every
+// shard responds, because any shard may have a group that reads them.
 func (n *Node) collectHolds(ctx context.Context, partitions []share.Partition) (holds, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
@@ -106,8 +107,9 @@ func (n *Node) collectHolds(ctx context.Context, partitions []share.Partition) (
 	return all, nil
 }
 
-// guardRetention is a replication.RetentionGuard. It asks the coordinators in every round, so no
-// restart, leader change or reset can leave it with an outdated permission.
+// guardRetention is a replication.RetentionGuard. It lowers each partition's deletion limit to the
+// first offset that a share group still needs. It asks the coordinators in every retention pass, so
+// that no restart, leader change or reset can leave it with a stale limit.
 func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 	var held finding
 	defer func() { m.setRetentionFinding(held) }()
@@ -128,7 +130,7 @@ func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 		p := byKey[key]
 		if err != nil {
 			limits[p] = 0
-			held.add(fmt.Sprintf("%s waits because a group coordinator cannot be asked (%v)", p.Name(), err))
+			held.add(fmt.Sprintf("%s waits because a group coordinator is unavailable (%v)", p.Name(), err))
 		} else if h, ok := all[key]; ok && h.From < limits[p] {
 			limits[p] = h.From
 			held.add(fmt.Sprintf("%s waits for %s at offset %d", p.Name(), groupText(h.Group),

@@ -13,26 +13,28 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// A leader change ends all locks, and clients drop their acknowledgements for the old leader. So
-// before an orderly change, the leader stops handing out records and waits for those that are held.
+// A leader change releases all record locks, and clients drop their acknowledgements for the old
+// leader. Before a planned leadership transfer, the leader therefore stops delivering records and
+// waits until the acquired records are acknowledged.
 const (
-	// acknowledgementWaitMax bounds that wait.
+	// acknowledgementWaitMax limits the wait for acknowledgements.
 	acknowledgementWaitMax = 3 * time.Second
-	// transferPause is how long no records are handed out afterwards. Raft gives up a transfer sooner.
+	// transferPause is how long delivery stays paused after the wait. It is longer than Raft's timeout
+	// for a leadership transfer.
 	transferPause = 1500 * time.Millisecond
-	// transferCooldown is the least time between two pauses in one term. It keeps an unstable
+	// transferCooldown is the minimum time between two pauses in one term. It keeps an unstable
 	// preferred leader from stalling the queue.
 	transferCooldown = 8 * time.Second
 )
 
-// transfer is the planned end of one term of a replica group.
+// transfer identifies a planned leadership transfer by Raft group and term.
 type transfer struct {
 	group metadata.ReplicaGroupID
 	term  group.Term
 }
 
-// transfers are the leadership transfers that this broker prepares. Each is forgotten after
-// transferCooldown.
+// transfers tracks the leadership transfers that this broker is preparing. Each entry is removed
+// after transferCooldown.
 type transfers struct {
 	ctx     context.Context // Close cancels it.
 	cancel  context.CancelFunc
@@ -58,8 +60,8 @@ func (t *transfers) close() {
 	t.running.Wait()
 }
 
-// PrepareShutdown stops handing out records for good, and waits a bounded time for the outstanding
-// acknowledgements. The server must still serve its clients meanwhile.
+// PrepareShutdown permanently stops delivering records, and waits up to acknowledgementWaitMax for
+// outstanding acknowledgements. The server must keep serving clients during the call.
 func (n *Node) PrepareShutdown() {
 	n.awaitAcknowledgements(func(share.Partition) bool { return true })
 	n.Drain()
@@ -76,7 +78,8 @@ func (n *Node) awaitAcknowledgements(pick func(share.Partition) bool) (resume fu
 	return resume
 }
 
-// prepareTransfer is a cluster.TransferHook.
+// prepareTransfer is a cluster.TransferHook. The first call for a term starts the pause in the
+// background. It reports whether the transfer may proceed.
 func (n *Node) prepareTransfer(id metadata.ReplicaGroupID, term group.Term) bool {
 	t, key := n.transfers, transfer{id, term}
 	t.mu.Lock()

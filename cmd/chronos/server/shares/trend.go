@@ -7,23 +7,25 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// lettersStuckAfter is how long dead records may wait without progress before that is reported. A
-// leader election in the dead-letter topic takes less.
-const lettersStuckAfter = 5 * time.Second
+// deadLettersStuckAfter is how long dead-letter writes may make no progress before they are
+// reported as stuck. It is longer than a leader election in the dead-letter topic.
+const deadLettersStuckAfter = 5 * time.Second
 
-// trend is what successive measurements say about one group.
+// trend compares successive measurements of one share group.
 type trend struct {
 	last map[share.Partition]sample
-	// backlogs counts the records that wait for a member, in the partitions where some have waited
-	// since the previous measurement. It has 0 where a backlog may have just begun.
+	// backlogs counts the records that are available for delivery, in each partition where some have
+	// been available since the previous measurement. An entry of 0 means that a backlog may have just
+	// begun.
 	backlogs map[share.Partition]int64
-	// stuckLetters counts the dead records of partitions whose dead letters make no progress.
-	stuckLetters int64
+	// stuckDeadLetters counts the records that await dead-lettering in partitions where it makes no
+	// progress.
+	stuckDeadLetters int64
 }
 
 type sample struct {
 	*Partition
-	lettersMovedAt time.Duration
+	progressedAt time.Duration
 }
 
 // next returns the trend after another measurement.
@@ -38,19 +40,19 @@ func (t trend) next(partitions []measurement, now time.Duration) trend {
 			} else if p.Undelivered > 0 && p.nextOffset() == old.nextOffset() {
 				next.backlogs[p.key] = 0
 			}
-			if !haveLettersMoved(old.Partition, s.Partition) {
-				s.lettersMovedAt = old.lettersMovedAt
+			if !deadLettersProgressed(old.Partition, s.Partition) {
+				s.progressedAt = old.progressedAt
 			}
 		}
-		if now-s.lettersMovedAt >= lettersStuckAfter {
-			next.stuckLetters += p.Dead
+		if now-s.progressedAt >= deadLettersStuckAfter {
+			next.stuckDeadLetters += p.Dead
 		}
 		next.last[p.key] = s
 	}
 	return next
 }
 
-// nextOffset is the first offset that no member has had.
+// nextOffset returns the first offset that has not been delivered to any member.
 func (p *Partition) nextOffset() batch.Offset { return p.End - batch.Offset(p.Undelivered) }
 
 func hasBacklog(old, p *Partition) bool {
@@ -58,13 +60,16 @@ func hasBacklog(old, p *Partition) bool {
 		p.Undelivered >= 0 && p.Ready > 0 && old.Ready > 0
 }
 
-// haveLettersMoved does not rely on the totals alone, which a leader of an older version omits.
-func haveLettersMoved(old, p *Partition) bool {
+// deadLettersProgressed reports whether dead-lettering has advanced or had no work to do. It cannot
+// rely on the totals alone, because a leader of an older version omits them.
+func deadLettersProgressed(old, p *Partition) bool {
 	return old.Dead == 0 || p.Dead < old.Dead || p.Start != old.Start ||
 		p.Totals.DeadLettered != old.Totals.DeadLettered
 }
 
-// needVisits returns the partitions whose leaders have work to do even if no member fetches.
+// needVisits returns the partitions whose leaders have work to do even if no member fetches:
+// writing dead letters, dropping deleted offsets, or releasing the records of members that have
+// left.
 func needVisits(partitions []measurement, members int) (keys []share.Partition) {
 	for i := range partitions {
 		if p := &partitions[i]; p.Dead > 0 || p.hasDeleted || p.Held > 0 && members == 0 {

@@ -22,9 +22,9 @@ func TestTrend(t *testing.T) {
 		"letters flow":        {Partition{Tally: dead}, Partition{Tally: dead, Totals: share.Totals{DeadLettered: 2}}, 0, 0},
 	} {
 		got := trend{}.next([]measurement{{Partition: test.before}}, 0).
-			next([]measurement{{Partition: test.after}}, lettersStuckAfter)
-		if got.backlogs[share.Partition{}] != test.backlog || got.stuckLetters != test.stuck {
-			t.Errorf("%s: backlogs %v and %d stuck letters, want %d and %d", name, got.backlogs, got.stuckLetters,
+			next([]measurement{{Partition: test.after}}, deadLettersStuckAfter)
+		if got.backlogs[share.Partition{}] != test.backlog || got.stuckDeadLetters != test.stuck {
+			t.Errorf("%s: backlogs %v and %d stuck letters, want %d and %d", name, got.backlogs, got.stuckDeadLetters,
 				test.backlog, test.stuck)
 		}
 	}

@@ -11,9 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// validQuestion checks the requests of other brokers that a coordinator stores. A state with a
-// negative offset could be written, but not loaded again. A share.State checks itself when decoded.
-func validQuestion[Q any](q *question[Q]) (err error) {
+// validateRequest checks requests from other brokers whose contents a coordinator stores. A state
+// with a negative offset could be written but not loaded again. A share.State validates itself when
+// it is decoded.
+func validateRequest[Q any](q *envelope[Q]) (err error) {
 	if q.Q == nil {
 		return fmt.Errorf("%w: the request is empty", ErrRefused)
 	}
@@ -32,7 +33,7 @@ func validQuestion[Q any](q *question[Q]) (err error) {
 				return fmt.Errorf("%w: it has %d bytes", groups.ErrInvalidGroupID, len(v.Group))
 			}
 		}
-	case *redrivenQuestion:
+	case *redrivenRequest:
 		err = cmp.Or(metadata.ValidTopicName(q.Topic), validStart(q.Partition, q.Next))
 	}
 	return err
@@ -40,7 +41,7 @@ func validQuestion[Q any](q *question[Q]) (err error) {
 
 func validStart(p share.Partition, offset batch.Offset) error {
 	if p.Index < 0 || offset < 0 {
-		return fmt.Errorf("%w: there is no offset %d in partition %d", ErrRefused, offset, p.Index)
+		return fmt.Errorf("%w: invalid offset %d or partition %d", ErrRefused, offset, p.Index)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 func refuses[Q, A any](c call[Q, A], q *Q) bool {
-	return c.verb().CheckQuestion(&question[Q]{Q: q}) != nil
+	return c.method().CheckQuestion(&envelope[Q]{Q: q}) != nil
 }
 
 func TestRequestsThatCouldNotBeLoadedAgainAreRefused(t *testing.T) {
@@ -20,8 +20,8 @@ func TestRequestsThatCouldNotBeLoadedAgainAreRefused(t *testing.T) {
 		refuses(resetCall, &[]groups.ShareStart{{Partition: share.Partition{Index: -1}}}),
 		refuses(visitCall, &[]visit{{}}),
 		!refuses(visitCall, &[]visit{{Group: "g"}}),
-		refuses(redrivenCall, &redrivenQuestion{}),
-		!refuses(redrivenCall, &redrivenQuestion{Topic: "letters"}),
+		refuses(redrivenCall, &redrivenRequest{}),
+		!refuses(redrivenCall, &redrivenRequest{Topic: "letters"}),
 	} {
 		if !isRight {
 			t.Errorf("case %d", i)

@@ -20,21 +20,22 @@ import (
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
-// call is something that a node does for any broker. A question that is about a group has its id in
-// group.
+// call defines an RPC with request type Q and response type A. name identifies it on the wire. The
+// handler's group argument is empty unless the request concerns a share group.
 type call[Q, A any] struct {
-	name string
-	do   func(n *Node, ctx context.Context, group string, q *Q) (A, error)
+	name   string
+	handle func(n *Node, ctx context.Context, group string, q *Q) (A, error)
 }
 
-// question carries the id of a group, which may have any bytes.
-type question[Q any] struct {
+// envelope wraps a request with its group ID, which need not be valid UTF-8.
+type envelope[Q any] struct {
 	Group []byte `json:"Group"`
 	Q     *Q     `json:"Q"`
 }
 
-// crossing are the errors that are known again at the broker that has asked.
-var crossing = []cluster.WireError{
+// wireErrors lists the errors that keep their identity across an RPC, so that the caller can use
+// errors.Is.
+var wireErrors = []cluster.WireError{
 	{Name: "there is no such share group, and the id is taken", Err: share.ErrOtherType},
 	{Name: "there is no such share group", Err: share.ErrNotShareGroup},
 	{Name: "group is not empty", Err: groups.ErrNonEmptyGroup},
@@ -48,23 +49,24 @@ var crossing = []cluster.WireError{
 	{Name: "not enough in-sync replicas", Err: partition.ErrNotEnoughReplicas},
 }
 
-func (c call[Q, A]) verb() cluster.Verb[question[Q], A] {
-	return cluster.Verb[question[Q], A]{
-		Name: c.name, Errors: crossing, CheckQuestion: validQuestion[Q],
+func (c call[Q, A]) method() cluster.Verb[envelope[Q], A] {
+	return cluster.Verb[envelope[Q], A]{
+		Name: c.name, Errors: wireErrors, CheckQuestion: validateRequest[Q],
 	}
 }
 
 func (c call[Q, A]) serve(n *Node) {
-	c.verb().Serve(n.o.Replicas.Broker(), func(ctx context.Context, q *question[Q]) (A, error) {
-		return c.do(n, ctx, string(q.Group), q.Q)
+	c.method().Serve(n.o.Replicas.Broker(), func(ctx context.Context, q *envelope[Q]) (A, error) {
+		return c.handle(n, ctx, string(q.Group), q.Q)
 	})
 }
 
+// at runs the RPC on the given broker. It calls the handler directly if that broker is this node.
 func (c call[Q, A]) at(ctx context.Context, n *Node, node int32, group string, q *Q) (A, error) {
 	if node == n.o.Replicas.NodeID() {
-		return c.do(n, ctx, group, q)
+		return c.handle(n, ctx, group, q)
 	}
-	return c.verb().Ask(ctx, n.o.Replicas.Broker(), node, &question[Q]{[]byte(group), q})
+	return c.method().Ask(ctx, n.o.Replicas.Broker(), node, &envelope[Q]{[]byte(group), q})
 }
 
 func (c call[Q, A]) atCoordinator(
@@ -91,33 +93,33 @@ func (n *Node) leaderOf(p share.Partition) int32 {
 	return b.View().LeaderOf(n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)), p.Index).Node
 }
 
-// await returns what begin's callback is given, unless ctx ends first.
-func await[A any](ctx context.Context, begin func(reply func(A, error))) (A, error) {
+// await calls start and waits for the result that is passed to reply, or until ctx ends.
+func await[A any](ctx context.Context, start func(reply func(A, error))) (A, error) {
 	type outcome struct {
-		answer A
+		result A
 		err    error
 	}
 	done := make(chan outcome, 1)
-	begin(func(a A, err error) { done <- outcome{a, err} })
+	start(func(a A, err error) { done <- outcome{a, err} })
 	select {
 	case o := <-done:
-		return o.answer, o.err
+		return o.result, o.err
 	case <-ctx.Done():
-		return outcome{}.answer, ctx.Err()
+		return outcome{}.result, ctx.Err()
 	}
 }
 
-// none is a question or an answer that says nothing.
+// none is an empty request or response.
 type none struct{}
 
 var (
-	exchangeCall = call[share.Exchange, share.Answer]{"exchange shares", (*Node).exchangeHere}
-	appendCall   = call[appendQuestion, none]{"append for shares", (*Node).appendHere}
-	offsetsCall  = call[offsetsQuestion, []batch.Offset]{"offsets for shares", (*Node).offsetsHere}
-	endsCall     = call[[]share.Partition, []share.EpochEnd]{"ends for shares", (*Node).endsHere}
+	exchangeCall = call[share.Exchange, share.Answer]{"exchange shares", (*Node).handleExchange}
+	appendCall   = call[appendRequest, none]{"append for shares", (*Node).handleAppend}
+	offsetsCall  = call[offsetsRequest, []batch.Offset]{"offsets for shares", (*Node).handleOffsets}
+	endsCall     = call[[]share.Partition, []share.EpochEnd]{"ends for shares", (*Node).handleEnds}
 )
 
-// serve answers the other brokers.
+// serve registers the RPC handlers.
 func (n *Node) serve() {
 	for _, c := range []interface{ serve(*Node) }{
 		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
@@ -127,7 +129,7 @@ func (n *Node) serve() {
 	}
 }
 
-func (n *Node) exchangeHere(
+func (n *Node) handleExchange(
 	ctx context.Context, group string, q *share.Exchange,
 ) (share.Answer, error) {
 	return await(ctx, func(reply func(share.Answer, error)) {
@@ -135,32 +137,33 @@ func (n *Node) exchangeHere(
 	})
 }
 
-// appendQuestion has records with message ids.
-type appendQuestion struct {
+// appendRequest asks a leader to append dead letters or redriven records. The records carry message
+// IDs, so that a retry can be deduplicated.
+type appendRequest struct {
 	To        share.Partition `json:"To"`
 	Batch     batch.Batch     `json:"Batch"`
 	IsLetters bool            `json:"IsLetters"`
 }
 
-// forGood are the refusals of a batch for what is in it.
-var forGood = []error{
+// permanentErrors lists the append errors that a batch's content causes, which a retry cannot fix.
+var permanentErrors = []error{
 	batch.ErrTooLarge, batch.ErrInvalid, compression.ErrBomb, validator.ErrKeyless,
 	validator.ErrInvalidTimestamp,
 }
 
-func (n *Node) appendHere(ctx context.Context, _ string, q *appendQuestion) (none, error) {
+func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (none, error) {
 	p, err := n.leading(q.To)
 	if err != nil {
 		return none{}, err
 	}
 	if c := p.Config(); q.IsLetters && !c.TakesDeadLetters {
-		return none{}, fmt.Errorf("topic %s takes none; set %s=true on it", p.Topic(),
+		return none{}, fmt.Errorf("topic %s does not accept dead letters; set %s=true on it", p.Topic(),
 			metadata.ConfigDeadLetterQueue)
 	}
 	ack, err := p.Append(ctx, q.Batch,
 		partition.AppendOptions{Origin: partition.NewOrigin(), AllReplicas: true})
 	var control *batch.ControlError
-	for _, refusal := range forGood {
+	for _, refusal := range permanentErrors {
 		if errors.Is(err, refusal) || errors.As(err, &control) {
 			return none{}, fmt.Errorf("%w: %w", dispatch.ErrLetterRefused, err)
 		}
@@ -177,15 +180,15 @@ func (n *Node) appendHere(ctx context.Context, _ string, q *appendQuestion) (non
 	}
 }
 
-// offsetsQuestion asks for the offset of a time, as ListOffsets has them, in some partitions.
-type offsetsQuestion struct {
+// offsetsRequest asks for the offset of a ListOffsets timestamp in each of the partitions.
+type offsetsRequest struct {
 	Partitions []share.Partition `json:"Partitions"`
 	Time       int64             `json:"Time"`
 }
 
-// offsetsHere answers batch.NoOffset for a partition that it cannot tell of.
-func (n *Node) offsetsHere(
-	_ context.Context, _ string, q *offsetsQuestion,
+// handleOffsets returns one offset per partition, or batch.NoOffset if the lookup fails.
+func (n *Node) handleOffsets(
+	_ context.Context, _ string, q *offsetsRequest,
 ) ([]batch.Offset, error) {
 	offsets := make([]batch.Offset, len(q.Partitions))
 	for i, key := range q.Partitions {
@@ -200,8 +203,8 @@ func (n *Node) offsetsHere(
 	return offsets, nil
 }
 
-// Offsets asks the leaders of partitions for the offsets of a time. Those that do not answer are
-// left out.
+// Offsets asks the partitions' leaders for the offsets of a ListOffsets timestamp. It omits the
+// partitions whose leader does not respond.
 func (n *Node) Offsets(
 	ctx context.Context, partitions []share.Partition, time int64,
 ) map[share.Partition]batch.Offset {
@@ -210,9 +213,9 @@ func (n *Node) Offsets(
 	responses := make([][]batch.Offset, len(leaders))
 	var calls sync.WaitGroup
 	for i, leader := range leaders {
-		// It is waited for below. A leader that hangs must not use up the time of the others.
+		// Ask concurrently so that a hung leader does not delay the others, and wait below.
 		calls.Go(func() {
-			responses[i], _ = offsetsCall.at(ctx, n, leader, "", &offsetsQuestion{byLeader[leader], time})
+			responses[i], _ = offsetsCall.at(ctx, n, leader, "", &offsetsRequest{byLeader[leader], time})
 		})
 	}
 	calls.Wait()
@@ -237,8 +240,9 @@ func (n *Node) byLeader(partitions []share.Partition) map[int32][]share.Partitio
 	return led
 }
 
-// endsHere answers batch.NoLeaderEpoch for a partition that it does not lead.
-func (n *Node) endsHere(
+// handleEnds returns each partition's leader epoch and high watermark. The epoch is
+// batch.NoLeaderEpoch if this node is not the leader.
+func (n *Node) handleEnds(
 	_ context.Context, _ string, q *[]share.Partition,
 ) ([]share.EpochEnd, error) {
 	ends := make([]share.EpochEnd, len(*q))
@@ -253,55 +257,59 @@ func (n *Node) endsHere(
 	return ends, nil
 }
 
-// How long Date waits for a leader, as for an election or a new partition, and how often it asks.
+// The timeout and the retry interval for fetching leader epochs. A leader may be missing during an
+// election or just after a partition is created.
 const (
-	dateWaitMax = 3 * time.Second
-	datePause   = 50 * time.Millisecond
+	epochTimeout       = 3 * time.Second
+	epochRetryInterval = 50 * time.Millisecond
 )
 
-// Date gives starts the epochs of their leaders, where those have reached them. By that a later
-// leader finds out whether the log has lost records before a start. So each leader has to answer.
+// Date sets the LeaderEpoch of each start offset to the partition's current epoch, unless the
+// offset is beyond the high watermark. A later leader uses the epoch to detect that the log has
+// lost records before that offset. The call therefore fails unless every leader responds.
 func (n *Node) Date(ctx context.Context, starts []groups.ShareStart) error {
-	ctx, cancel := context.WithTimeout(ctx, dateWaitMax)
+	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
 	defer cancel()
-	open := map[share.Partition]*groups.ShareStart{}
+	remaining := map[share.Partition]*groups.ShareStart{}
 	for i := range starts {
-		starts[i].LeaderEpoch, open[starts[i].Partition] = batch.NoLeaderEpoch, &starts[i]
+		starts[i].LeaderEpoch, remaining[starts[i].Partition] = batch.NoLeaderEpoch, &starts[i]
 	}
-	for n.dateOnce(ctx, open); len(open) > 0; n.dateOnce(ctx, open) {
-		pause := n.o.Replicas.Clock().NewTimer(datePause)
+	for n.fetchEpochs(ctx, remaining); len(remaining) > 0; n.fetchEpochs(ctx, remaining) {
+		pause := n.o.Replicas.Clock().NewTimer(epochRetryInterval)
 		select {
 		case <-pause.C():
 		case <-ctx.Done():
 			pause.Stop()
-			return n.undated(slices.MinFunc(slices.Collect(maps.Keys(open)), share.Partition.Compare))
+			return n.noLeaderError(slices.MinFunc(slices.Collect(maps.Keys(remaining)),
+				share.Partition.Compare))
 		}
 	}
 	return nil
 }
 
-// dateOnce takes out of open those whose leaders answer.
-func (n *Node) dateOnce(ctx context.Context, open map[share.Partition]*groups.ShareStart) {
-	for leader, led := range n.byLeader(slices.Collect(maps.Keys(open))) {
+// fetchEpochs asks each leader once, and removes the partitions that got a response from remaining.
+func (n *Node) fetchEpochs(ctx context.Context, remaining map[share.Partition]*groups.ShareStart) {
+	for leader, led := range n.byLeader(slices.Collect(maps.Keys(remaining))) {
 		ends, _ := endsCall.at(ctx, n, leader, "", &led)
 		for i := range min(len(ends), len(led)) {
 			if ends[i].Epoch == batch.NoLeaderEpoch {
 				continue
 			}
-			if s := open[led[i]]; s.Offset <= ends[i].End {
+			if s := remaining[led[i]]; s.Offset <= ends[i].End {
 				s.LeaderEpoch = ends[i].Epoch
 			}
-			delete(open, led[i])
+			delete(remaining, led[i])
 		}
 	}
 }
 
-// undated has a retriable code that a coordinator may give. franz-go leaves the retry to its user.
-func (n *Node) undated(p share.Partition) error {
+// noLeaderError returns an error with a retriable code that a coordinator may send. The message
+// asks for a retry, because franz-go leaves the retry to the application.
+func (n *Node) noLeaderError(p share.Partition) error {
 	name := "a deleted topic"
 	if topic := n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)); topic != nil {
 		name = fmt.Sprintf("%s-%d", topic.Name, p.Index)
 	}
-	return fmt.Errorf("%w: no leader answers for %s; nothing was reset, so ask again",
+	return fmt.Errorf("%w: no leader responds for %s; nothing was reset, so try again",
 		groups.ErrCoordinatorLoading, name)
 }

@@ -16,29 +16,32 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// What an operator is refused with, beside the errors of package groups.
+// Errors of the admin operations, in addition to the errors of package groups.
 var (
-	// ErrRefused means that the order makes no sense as things are. Its text says what to do.
-	ErrRefused = errors.New("cannot be done")
-	// ErrUnavailable means that a leader or a coordinator is missing now.
-	ErrUnavailable = errors.New("not available now")
+	// ErrRefused means that the operation is not possible in the current state. The wrapping error
+	// explains what to do.
+	ErrRefused = errors.New("operation rejected")
+	// ErrUnavailable means that a leader or a coordinator is currently unavailable.
+	ErrUnavailable = errors.New("temporarily unavailable")
 )
 
-// IsPassing says that the same may succeed in a moment.
+// IsTransient reports whether a retry of the failed operation may succeed.
 func IsPassing(err error) bool {
 	return slices.ContainsFunc([]error{
 		ErrUnavailable, cluster.ErrUnanswered, cluster.ErrNoMajority, partition.ErrNotLeader,
 		groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading,
-	}, func(passing error) bool { return errors.Is(err, passing) })
+	}, func(transient error) bool { return errors.Is(err, transient) })
 }
 
 var (
-	listCall     = call[none, []listedGroup]{"list share groups", (*Node).listHere}
-	describeCall = call[describeRequest, described]{"describe share group", (*Node).describeHere}
-	resetCall    = call[[]groups.ShareStart, none]{"reset share group", (*Node).resetHere}
+	listCall     = call[none, []listedGroup]{"list share groups", (*Node).handleList}
+	describeCall = call[describeRequest, describeResponse]{
+		"describe share group", (*Node).handleDescribe,
+	}
+	resetCall = call[[]groups.ShareStart, none]{"reset share group", (*Node).handleReset}
 )
 
-// Listed is one share group of a list.
+// Listed is an entry in the result of List.
 type Listed struct{ Group, State string }
 
 type listedGroup struct {
@@ -46,9 +49,9 @@ type listedGroup struct {
 	State string `json:"State"`
 }
 
-func (n *Node) listHere(context.Context, string, *none) (all []listedGroup, err error) {
+func (n *Node) handleList(context.Context, string, *none) (all []listedGroup, err error) {
 	if n.o.Replicas.Broker() != nil && n.o.AwaitsShards() {
-		return nil, fmt.Errorf("%w: partitions are changing their leader", groups.ErrCoordinatorLoading)
+		return nil, fmt.Errorf("%w: a leader change is in progress", groups.ErrCoordinatorLoading)
 	}
 	listings, err := n.o.Groups.List(groups.ListFilter{Types: []string{"share"}})
 	for _, l := range listings {
@@ -57,7 +60,7 @@ func (n *Node) listHere(context.Context, string, *none) (all []listedGroup, err 
 	return all, err
 }
 
-// runningNodes returns this node and the other brokers that serve.
+// runningNodes returns this node and the other brokers that are alive and serving.
 func (n *Node) runningNodes() []int32 {
 	nodes := []int32{n.o.Replicas.NodeID()}
 	if b := n.o.Replicas.Broker(); b != nil {
@@ -70,7 +73,7 @@ func (n *Node) runningNodes() []int32 {
 	return nodes
 }
 
-// List returns the share groups of all brokers that run, by id.
+// List returns the share groups of all running brokers, sorted by ID.
 func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
 	for _, node := range n.runningNodes() {
 		some, err := listCall.at(ctx, n, node, "", &none{})
@@ -82,40 +85,42 @@ func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
 		}
 	}
 	slices.SortFunc(all, func(a, b Listed) int { return strings.Compare(a.Group, b.Group) })
-	// Two brokers name a group that is moving between them.
+	// A group whose coordinator is moving can be listed by two brokers.
 	return slices.CompactFunc(all, func(a, b Listed) bool { return a.Group == b.Group }), nil
 }
 
-// describeRequest avoids the transfer of states, which may be large. An older version neither sends
-// nor reads its fields.
+// describeRequest has options that avoid transferring the share states, which may be large. An
+// older broker neither sends nor reads them.
 type describeRequest struct {
 	StartsOnly bool `json:"StartsOnly"` // reduces each state to its start offset
-	Figures    bool `json:"Figures"`    // asks for described.Figures in the place of the states
+	Figures    bool `json:"Figures"`    // returns describeResponse.Stats instead of the states
 }
 
-// described is what a coordinator knows of a group.
-type described struct {
+// describeResponse is the coordinator's view of a share group.
+type describeResponse struct {
 	share.Description
-	// Redriven is, by partition of the dead-letter topic, from where on nothing was sent back.
+	// Redriven holds the next offset to redrive in each partition of the dead-letter topic.
 	Redriven map[int32]batch.Offset `json:"Redriven"`
 	Figures  []Partition            `json:"Figures,omitempty"`
 }
 
-func (n *Node) figures(ctx context.Context, group string, d *share.Description) (all []Partition) {
+func (n *Node) partitionStats(
+	ctx context.Context, group string, d *share.Description,
+) (all []Partition) {
 	for _, m := range n.measureOne(ctx, group, d) {
 		all = append(all, m.Partition)
 	}
 	return all
 }
 
-func (n *Node) describeHere(
+func (n *Node) handleDescribe(
 	ctx context.Context, group string, q *describeRequest,
-) (d described, err error) {
+) (d describeResponse, err error) {
 	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
 		return d, err
 	}
 	if q.Figures {
-		d.Figures = n.figures(ctx, group, &d.Description)
+		d.Figures = n.partitionStats(ctx, group, &d.Description)
 		d.Partitions = nil
 	}
 	if q.StartsOnly {
@@ -124,36 +129,36 @@ func (n *Node) describeHere(
 			d.Partitions[i].State = share.State{Next: p.State.Start()}
 		}
 	}
-	letters := n.o.Replicas.Image().Topic(n.config(group).DeadLetterTopic)
-	if letters == nil {
+	deadLetterTopic := n.o.Replicas.Image().Topic(n.config(group).DeadLetterTopic)
+	if deadLetterTopic == nil {
 		return d, nil
 	}
 	d.Redriven = map[int32]batch.Offset{}
 	offsets, err := n.o.Groups.Redriven(group)
 	for _, offset := range offsets {
-		if offset.TopicID == groups.TopicID(letters.ID) {
+		if offset.TopicID == groups.TopicID(deadLetterTopic.ID) {
 			d.Redriven[offset.Partition] = batch.Offset(offset.Offset)
 		}
 	}
 	return d, err
 }
 
-// Description is a share group for an operator.
+// Description is the result of Describe.
 type Description struct {
 	State           string
 	Members         []Member
-	Partitions      []Partition // by topic and index
-	DeadLetterTopic string      // empty if it has none
+	Partitions      []Partition // sorted by topic and partition
+	DeadLetterTopic string      // empty if none is configured
 }
 
-// Member is one of a Description.
+// Member describes a member of a share group.
 type Member struct {
 	ID, ClientID, Host string
 	Topics             []string
-	Partitions         int // how many it is assigned
+	Partitions         int // number of assigned partitions
 }
 
-// Describe returns what is durable of a group.
+// Describe returns a share group's members and its durable progress.
 func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
 	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{Figures: true})
 	if err != nil {
@@ -165,37 +170,43 @@ func (n *Node) Describe(ctx context.Context, group string) (Description, error) 
 			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count()})
 	}
 	if d.Partitions = known.Figures; d.Partitions == nil { // An older coordinator sends states.
-		d.Partitions = n.figures(ctx, group, &known.Description)
+		d.Partitions = n.partitionStats(ctx, group, &known.Description)
 	}
 	return d, nil
 }
 
-// Reset says where a group is to begin anew.
+// Reset specifies new start offsets for a share group.
 type Reset struct {
-	// Topic is empty for all partitions in which the group has a state. Partition is -1 for all of it.
+	// An empty Topic selects all partitions in which the group has state. A Partition of -1 selects
+	// all partitions of Topic.
 	Topic     string
 	Partition int32
-	// Time is as in ListOffsets, unless there is an Offset. One that is not there becomes the nearest.
+	// Time is a ListOffsets timestamp, and is ignored if Offset is set. Offset is clamped to the range
+	// of the log.
 	Time   int64
 	Offset *batch.Offset
 	DryRun bool
 }
 
-// Move is the start of one partition before a reset, -1 if there was none, and after it.
+// Move is one partition's start offset before and after a reset. From is -1 if the group had no
+// start offset.
 type Move struct {
 	Topic    string
 	Index    int32
 	From, To batch.Offset
 }
 
-func (n *Node) resetHere(ctx context.Context, group string, q *[]groups.ShareStart) (none, error) {
+func (n *Node) handleReset(
+	ctx context.Context, group string, q *[]groups.ShareStart,
+) (none, error) {
 	return await(ctx, func(reply func(none, error)) {
 		n.o.Groups.ResetShares(group, *q, func(err error) { reply(none{}, err) })
 	})
 }
 
-// Reset moves a group without members, which is made if there is none and a topic is named. It
-// forgets counts and retries there.
+// Reset sets the start offsets of a share group that has no members, and discards delivery counts
+// and retries in the affected partitions. It creates the group if it does not exist and r names a
+// topic.
 func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error) {
 	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
 	isNew := errors.Is(err, share.ErrNotShareGroup) && !errors.Is(err, share.ErrOtherType)
@@ -221,7 +232,7 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		first, hasFirst := firsts[key]
 		target, hasTarget := targets[key]
 		if !hasFirst || !hasTarget {
-			return nil, fmt.Errorf("%w: no leader answers for %s-%d", ErrUnavailable, m.Topic, m.Index)
+			return nil, fmt.Errorf("%w: no leader responds for %s-%d", ErrUnavailable, m.Topic, m.Index)
 		}
 		if m.To = target; r.Offset != nil {
 			m.To = max(first, min(*r.Offset, target))
@@ -243,7 +254,7 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 	return moves, err
 }
 
-// partitions returns those that are meant, all of topics that the image has.
+// partitions returns the partitions that r selects. All of their topics exist in image.
 func (r *Reset) partitions(
 	image *metadata.Image, known []share.Progress,
 ) (keys []share.Partition, _ error) {
@@ -254,7 +265,7 @@ func (r *Reset) partitions(
 			}
 		}
 		if len(keys) == 0 {
-			return nil, fmt.Errorf("%w: the group has begun in no partition; name a topic", ErrRefused)
+			return nil, fmt.Errorf("%w: the group has no state in any partition; name a topic", ErrRefused)
 		}
 		return keys, nil
 	}
