@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 )
 
-// banner is what a person sees first: where the server listens, where its data is, and a command to
-// try. What is dangerous about the way it was started goes to the log, as warnings.
+// banner is the start-up text on the terminal. It shows the listen addresses, the data directory
+// and a command to try. Warnings about unsafe settings go to the log instead.
 type banner struct {
 	kafka      net.Addr
 	web        net.Addr
@@ -17,7 +17,7 @@ type banner struct {
 	dataDir    string
 	version    string
 
-	remoteWrites bool // the HTTP API takes orders from other machines
+	remoteWrites bool // the HTTP API accepts writes from other machines
 }
 
 func (b banner) print(w io.Writer) {
@@ -30,35 +30,36 @@ func (b banner) print(w io.Writer) {
 		"kcat -b %s -C -t demo -u\n", b.advertised, b.advertised)
 }
 
-// warnings names what a server that others can reach does not protect, and where its address would
-// lead them to themselves.
+// warnings returns a warning for each unauthenticated listener that other machines can reach, and
+// for a loopback address that is advertised to remote clients.
 func (b banner) warnings() []string {
 	var all []string
 	if !httpserver.IsLoopback(b.kafka) {
-		all = append(all, fmt.Sprintf("%s is open to other machines and there is no authentication yet: "+
-			"whoever reaches it can read and write every topic", b.kafka))
+		all = append(all, fmt.Sprintf("%s is open to other machines and there is no authentication "+
+			"yet: anyone who can connect can read and write every topic", b.kafka))
 		if host, _, err := net.SplitHostPort(b.advertised); err == nil && isLocalHost(host) {
-			all = append(all, fmt.Sprintf("clients on other machines are told to connect to %s, which is "+
-				"themselves; set --advertised-addr to an address of this machine", b.advertised))
+			all = append(all, fmt.Sprintf("the advertised address %s is a loopback address, which clients "+
+				"on other machines cannot use; set --advertised-addr to an address of this machine",
+				b.advertised))
 		}
 	}
 	if !httpserver.IsLoopback(b.web) {
-		may := "read metrics and what is scheduled"
+		may := "read metrics and scheduled records"
 		if b.remoteWrites {
-			may += ", cancel and move it, and pause deliveries"
+			may += ", cancel and move records, and pause deliveries"
 		}
-		all = append(all, fmt.Sprintf("%s is open to other machines and there is no authentication yet: "+
-			"whoever reaches it can %s", b.web, may))
+		all = append(all, fmt.Sprintf("%s is open to other machines and there is no authentication "+
+			"yet: anyone who can connect can %s", b.web, may))
 	}
 	return all
 }
 
-// advertisedFor is the address that clients are told: the chosen one, or what they can most likely
-// reach. Listening on every interface names none, so this machine's own clients are served first;
-// the banner warns the others.
-func advertisedFor(chosen, listen string, bound net.Addr) string {
-	if chosen != "" {
-		return chosen
+// advertisedFor returns the address to advertise to clients. Unless an address is configured, it
+// combines the listen host with the bound port. A wildcard host becomes 127.0.0.1, which works only
+// for local clients; banner.warnings reports that case.
+func advertisedFor(configured, listen string, bound net.Addr) string {
+	if configured != "" {
+		return configured
 	}
 	host, _, err := net.SplitHostPort(listen)
 	_, port, err2 := net.SplitHostPort(bound.String())
@@ -71,7 +72,7 @@ func advertisedFor(chosen, listen string, bound net.Addr) string {
 	return net.JoinHostPort(host, port)
 }
 
-// isLocalHost tells a host name or address that means the caller's own machine.
+// isLocalHost reports whether host is "localhost" or a loopback address.
 func isLocalHost(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()

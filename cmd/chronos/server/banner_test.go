@@ -17,10 +17,10 @@ func tcp(t *testing.T, text string) net.Addr {
 
 func TestBannerWarns(t *testing.T) {
 	for name, test := range map[string]struct {
-		listen, chosen, bound, web string
-		advertised                 string
-		warnings                   []string
-		remoteWrites               bool
+		listen, configured, bound, web string
+		advertised                     string
+		warnings                       []string
+		remoteWrites                   bool
 	}{
 		"loopback": {
 			listen: "127.0.0.1:9092", bound: "127.0.0.1:9092", web: "127.0.0.1:8080",
@@ -39,16 +39,16 @@ func TestBannerWarns(t *testing.T) {
 			advertised: "127.0.0.1:9092", warnings: []string{"no authentication", "--advertised-addr"},
 		},
 		"every interface, advertised": {
-			listen: "0.0.0.0:9092", chosen: "broker.example.com:9092", bound: "0.0.0.0:9092",
+			listen: "0.0.0.0:9092", configured: "broker.example.com:9092", bound: "0.0.0.0:9092",
 			web: "0.0.0.0:8080", advertised: "broker.example.com:9092",
 			warnings: []string{"no authentication", "0.0.0.0:8080 is open"},
 		},
-		"HTTP orders from everyone": {
+		"remote HTTP writes": {
 			listen: "127.0.0.1:9092", bound: "127.0.0.1:9092", web: "192.0.2.7:8080", remoteWrites: true,
-			advertised: "127.0.0.1:9092", warnings: []string{"can read metrics and what is scheduled, cancel"},
+			advertised: "127.0.0.1:9092", warnings: []string{"can read metrics and scheduled records, cancel"},
 		},
 		"every interface, advertised as localhost": {
-			listen: "0.0.0.0:9092", chosen: "localhost:9092", bound: "0.0.0.0:9092",
+			listen: "0.0.0.0:9092", configured: "localhost:9092", bound: "0.0.0.0:9092",
 			web: "127.0.0.1:8080", advertised: "localhost:9092",
 			warnings: []string{"no authentication", "--advertised-addr"},
 		},
@@ -60,7 +60,7 @@ func TestBannerWarns(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := banner{kafka: tcp(t, test.bound), web: tcp(t, test.web), dataDir: "./data"}
 			b.remoteWrites = test.remoteWrites
-			b.advertised = advertisedFor(test.chosen, test.listen, b.kafka)
+			b.advertised = advertisedFor(test.configured, test.listen, b.kafka)
 			if b.advertised != test.advertised {
 				t.Errorf("advertised %s, want %s", b.advertised, test.advertised)
 			}
@@ -76,7 +76,7 @@ func TestBannerWarns(t *testing.T) {
 			var out strings.Builder
 			b.print(&out)
 			if strings.Contains(out.String(), "http://[::]") || strings.Contains(out.String(), "http://0.0.0.0") {
-				t.Errorf("a link leads nowhere:\n%s", out.String())
+				t.Errorf("a link has a wildcard address:\n%s", out.String())
 			}
 			for _, part := range []string{test.bound, "./data", "/health", "kcat -b " + b.advertised} {
 				if !strings.Contains(out.String(), part) {

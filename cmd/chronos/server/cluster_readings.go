@@ -11,8 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// clusterReadings turns a report into conditions. serving is how long the broker has accepted
-// clients. No reading of a cluster is ever Stuck: a restart of this broker repairs no other one.
+// clusterReadings turns a cluster report into health readings. serving is how long this broker has
+// been accepting clients. No reading has the level Stuck, because restarting this broker does not
+// repair another broker.
 func clusterReadings(r *cluster.Report, serving time.Duration) []condition.Reading {
 	byName := map[string][]cluster.GroupReport{}
 	for _, g := range r.Problems() {
@@ -26,7 +27,7 @@ func clusterReadings(r *cluster.Report, serving time.Duration) []condition.Readi
 		catchingUpReading(r.CatchingUp, serving))
 }
 
-// The conditions that report a cluster.Problem.
+// Names of the health conditions that report a cluster.Problem.
 const (
 	leaderlessCondition = "leaderless_partitions"
 	unwritableCondition = "unwritable_partitions"
@@ -34,15 +35,16 @@ const (
 	metadataCondition   = "metadata_quorum"
 )
 
-// problemConditions has their summaries, in which COUNT stands for the number of partitions.
+// problemConditions holds the summary of each condition that reports a cluster.Problem. COUNT is a
+// placeholder for the number of affected partitions.
 var problemConditions = []struct{ name, summary string }{
 	{leaderlessCondition, "no leader serves COUNT"},
 	{unwritableCondition, "writes fail in COUNT"},
-	{inSyncCondition, "too few replicas are in sync for acks=all in COUNT"},
+	{inSyncCondition, "too few replicas are in sync (ISR) for acks=all in COUNT"},
 	{metadataCondition, "topics and configs cannot be changed"},
 }
 
-// conditionOf returns the condition that reports a group's problem.
+// conditionOf returns the name of the health condition that reports a Raft group's problem.
 func conditionOf(g *cluster.GroupReport) string {
 	switch {
 	case g.ID == metadata.MetadataGroup:
@@ -55,7 +57,9 @@ func conditionOf(g *cluster.GroupReport) string {
 	return unwritableCondition
 }
 
-// problemReading describes the first group of each cause. chronos cluster status lists all groups.
+// problemReading returns one reading for the affected Raft groups, with the first group of each
+// cause as an example. chronos cluster status lists every group. all is the number of partitions in
+// the cluster.
 func problemReading(name, summary string, groups []cluster.GroupReport, all int) condition.Reading {
 	var causes []cluster.Cause
 	var examples, steps []string
@@ -83,7 +87,8 @@ func problemReading(name, summary string, groups []cluster.GroupReport, all int)
 	}
 }
 
-// brokersReading says which brokers are down. Writes go on while a majority is up.
+// brokersReading reports the brokers that are down. The level is only Near while a majority is up,
+// because writes continue.
 func brokersReading(c *cluster.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "brokers",
@@ -106,11 +111,12 @@ func brokersReading(c *cluster.Report) condition.Reading {
 	return r
 }
 
-// brokerDisksReading says which other brokers have a disk that hangs.
+// brokerDisksReading reports the other brokers whose disks hang.
 func brokerDisksReading(c *cluster.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "broker_disks",
-		Do:   "check the disk there; a broker leads nothing until its disk responds again",
+		Do: "check the disks of these brokers; a broker leads no partitions until its disk responds " +
+			"again",
 	}
 	hung := slices.DeleteFunc(c.Hung(), func(node int32) bool { return node == c.Self })
 	if len(hung) > 0 {
@@ -119,15 +125,16 @@ func brokerDisksReading(c *cluster.Report) condition.Reading {
 	return r
 }
 
-// catchUpUsual is how long a broker may catch up after its start before that is a condition.
-const catchUpUsual = 10 * time.Second
+// catchUpGrace is how long a broker may spend catching up after it starts before the catching_up
+// condition is raised.
+const catchUpGrace = 10 * time.Second
 
 func catchingUpReading(groups []metadata.ReplicaGroupID, serving time.Duration) condition.Reading {
 	r := condition.Reading{
 		Name: "catching_up", What: catchingUpText(groups),
-		Do: "wait before you stop another broker; chronos cluster status shows how far behind it is",
+		Do: "wait before you stop another broker; chronos cluster status shows the replication lag",
 	}
-	if len(groups) > 0 && serving >= catchUpUsual {
+	if len(groups) > 0 && serving >= catchUpGrace {
 		r.Level = condition.Near
 	}
 	return r

@@ -10,14 +10,14 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-func holdingOf(r *cluster.Report, serving time.Duration) map[string]condition.Reading {
-	holding := map[string]condition.Reading{}
+func activeReadings(r *cluster.Report, serving time.Duration) map[string]condition.Reading {
+	active := map[string]condition.Reading{}
 	for _, reading := range clusterReadings(r, serving) {
 		if reading.Level > condition.Fine {
-			holding[reading.Name] = reading
+			active[reading.Name] = reading
 		}
 	}
-	return holding
+	return active
 }
 
 func TestEveryLastingProblemIsACondition(t *testing.T) {
@@ -32,12 +32,12 @@ func TestEveryLastingProblemIsACondition(t *testing.T) {
 			g.Problem.Cause = cluster.CauseTooFewInSync
 		}
 		r := &cluster.Report{Groups: []cluster.GroupReport{g}}
-		holding := holdingOf(r, 0)
-		if got := holding[want]; len(holding) != 1 || got.Level != condition.Failing ||
+		active := activeReadings(r, 0)
+		if got := active[want]; len(active) != 1 || got.Level != condition.Failing ||
 			!strings.Contains(got.What, "CAUSE") || !strings.Contains(got.Do, "REMEDY") {
-			t.Errorf("%s: %+v", want, holding)
+			t.Errorf("%s: %+v", want, active)
 		}
-		if r.Groups[0].Problem.IsBrief = true; len(holdingOf(r, 0)) > 0 {
+		if r.Groups[0].Problem.IsBrief = true; len(activeReadings(r, 0)) > 0 {
 			t.Errorf("%s: an election is reported", want)
 		}
 	}
@@ -48,10 +48,10 @@ func TestHungBrokersAndCatchingUpAreConditions(t *testing.T) {
 		Self: 1, CatchingUp: []metadata.ReplicaGroupID{3},
 		Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsHeard: true, DiskHangs: true}},
 	}
-	if holding := holdingOf(r, 0); len(holding) != 1 || !strings.Contains(holding["broker_disks"].What, "broker 2") {
-		t.Errorf("at the start: %+v", holding)
+	if active := activeReadings(r, 0); len(active) != 1 || !strings.Contains(active["broker_disks"].What, "broker 2") {
+		t.Errorf("at the start: %+v", active)
 	}
-	if holding := holdingOf(r, catchUpUsual); !strings.Contains(holding["catching_up"].What, "group 3") {
-		t.Errorf("later: %+v", holding)
+	if active := activeReadings(r, catchUpGrace); !strings.Contains(active["catching_up"].What, "group 3") {
+		t.Errorf("later: %+v", active)
 	}
 }

@@ -7,12 +7,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
-// readErrorsReading names a file that the disk does not read. A restart would not help.
+// readErrorsReading reports the first file for which the disk returns read errors. The level is
+// never Stuck, because a restart would not help.
 func readErrorsReading(report scrub.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "disk_reads",
-		Do: "check the disk and the kernel's log; the reads are tried again, and service resumes when " +
-			"they succeed",
+		Do: "check the disk and the kernel log; the server retries the reads and resumes service " +
+			"when they succeed",
 	}
 	if len(report.Unreadable) == 0 {
 		return r
@@ -24,12 +25,13 @@ func readErrorsReading(report scrub.Report) condition.Reading {
 	return r
 }
 
-// corruptionReading names what the scrub has found. Nothing is refused until a read meets it.
+// corruptionReading reports corruption that the background scrub has found. The level is only Near,
+// because no request fails until a read reaches the corrupt range.
 func corruptionReading(report scrub.Report, isBroker bool) condition.Reading {
 	r := condition.Reading{
 		Name: "corruption",
-		Do: "check the disk; chronos log verify lists all that is corrupt, and the manual says how to " +
-			"restore it",
+		Do: "check the disk; chronos log verify lists all corrupt files, and the manual explains how " +
+			"to restore them",
 	}
 	if isBroker {
 		r.Do = "check the disk; the broker repairs the file from another replica, so start the brokers " +
@@ -49,5 +51,5 @@ func andMoreFiles(n int) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; other files with that fault: %d", n)
+	return fmt.Sprintf("; other affected files: %d", n)
 }

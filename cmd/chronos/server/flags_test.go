@@ -20,17 +20,17 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// oddFlag is a flag with a value that nobody has by default, and where that must be seen.
-type oddFlag struct {
+// flagCase describes a flag with a non-default value and where that value must appear.
+type flagCase struct {
 	name, value string
-	used        string // fields of a running server, by their paths from type Server
-	want        any    // what each of them is
-	shown       string // by DescribeConfigs; empty: it says nothing of the flag
+	used        string // space-separated field paths, starting at Server
+	want        any    // expected value of each field
+	shown       string // expected value in DescribeConfigs; empty if the flag is not listed
 }
 
-// oddFlags has a line for each flag of a single node's `chronos serve`.
-func oddFlags(dir string) []oddFlag {
-	return append([]oddFlag{
+// flagCases returns a case for each flag of `chronos serve` on a single node.
+func flagCases(dir string) []flagCase {
+	return append([]flagCase{
 		{"data-dir", dir, "replicas.o.DataDir", dir, dir},
 		{"kafka-addr", "localhost:0", "config.KafkaAddr", "localhost:0", "PLAINTEXT://localhost:0"},
 		{"http-addr", "localhost:0", "config.HTTPAddr", "localhost:0", ""},
@@ -77,16 +77,16 @@ func oddFlags(dir string) []oddFlag {
 		{"coordinator-memory", "5MiB", "memory.limit", 5 << 20, "5242880"},
 		{"group-max-size", "55", "groups.o.GroupMaxSize", 55, "55"},
 		{"offset-metadata-max-bytes", "99", "groups.o.OffsetMetadataMaxBytes", 99, "99"},
-		{"log-level", "warn", "config.LogLevel", "warn", ""}, // TestLogFlags sees more of these two
+		{"log-level", "warn", "config.LogLevel", "warn", ""}, // TestLogFlags covers the effect of both log flags
 		{"log-format", "console", "config.LogFormat", "console", ""},
-	}, oddShareFlags()...)
+	}, shareFlagCases()...)
 }
 
-// oddShareFlags are those of share groups.
-func oddShareFlags() []oddFlag {
+// shareFlagCases returns the cases for the share group flags.
+func shareFlagCases() []flagCase {
 	const prefixes = "replicas.o.ShareLimits.DeadLetterPrefix shares.o.Limits.DeadLetterPrefix"
-	all := []oddFlag{
-		{"group-share-max-size", "33", "config.Share.MaxSize", 33, "33"}, // integration.TestShareLimits sees more
+	all := []flagCase{
+		{"group-share-max-size", "33", "config.Share.MaxSize", 33, "33"}, // see also integration.TestShareLimits
 		{"group-share-max-share-sessions", "44", "shares.o.SessionsMax", 44, "44"},
 		{"errors-deadletterqueue-topic-name-prefix", "dead-", prefixes, "dead-", "dead-"},
 		{"errors-deadletterqueue-auto-create-topics", "true", "shares.o.CreatesTopics", true, "true"},
@@ -104,7 +104,7 @@ func oddShareFlags() []oddFlag {
 	} {
 		for i, value := range n.values {
 			field := fmt.Sprintf("Limits.Numbers.%d.%s", n.number, []string{"Default", "Min", "Max"}[i])
-			all = append(all, oddFlag{
+			all = append(all, flagCase{
 				"group-share-" + []string{"", "min-", "max-"}[i] + n.stem, fmt.Sprint(value, n.unit),
 				"replicas.o.Share" + field + " shares.o." + field, value, fmt.Sprint(value),
 			})
@@ -113,8 +113,8 @@ func oddShareFlags() []oddFlag {
 	return all
 }
 
-// oddBrokerFlags are those of a broker.
-var oddBrokerFlags = []oddFlag{
+// brokerFlagCases holds the cases for the cluster flags.
+var brokerFlagCases = []flagCase{
 	{"peer-addr", "localhost:0", "config.Cluster.PeerAddr", "localhost:0", ""},
 	{"advertised-peer-addr", "b.test:2", "broker.o.PeerAddr", "b.test:2", ""},
 	{"peers", "7@b.test:2", "broker.o.Peers", map[int32]string{7: "b.test:2"}, ""},
@@ -125,12 +125,13 @@ var oddBrokerFlags = []oddFlag{
 	{"accept-loss", "true", "broker.o.AcceptLoss", true, ""},
 }
 
-// TestEveryFlagOfABrokerIsUsed opens no storage, so the broker knocks nowhere.
+// TestEveryFlagOfABrokerIsUsed checks that the cluster flags reach the broker. It opens no storage,
+// so the broker sends no join requests.
 func TestEveryFlagOfABrokerIsUsed(t *testing.T) {
 	c, flags := config.Default(), pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	c.Register(flags)
-	for _, odd := range oddBrokerFlags {
-		if err := flags.Set(odd.name, odd.value); err != nil {
+	for _, tc := range brokerFlagCases {
+		if err := flags.Set(tc.name, tc.value); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -139,32 +140,32 @@ func TestEveryFlagOfABrokerIsUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.peers.Close()
-	for _, odd := range oddBrokerFlags {
-		if got := fieldOf(s, odd.used); !isValue(got, odd.want) {
-			t.Errorf("--%s=%s: %s is %v, want %v", odd.name, odd.value, odd.used, got, odd.want)
+	for _, tc := range brokerFlagCases {
+		if got := fieldOf(s, tc.used); !isValue(got, tc.want) {
+			t.Errorf("--%s=%s: %s is %v, want %v", tc.name, tc.value, tc.used, got, tc.want)
 		}
 	}
 }
 
-// TestEveryFlagIsUsed: what is chosen reaches the part of the server that it is for, and Kafka's
-// tools see it. The values come from a configuration file, so --config is used as well.
+// TestEveryFlagIsUsed checks that each flag's value reaches its component and appears in
+// DescribeConfigs. The values come from a configuration file, which also covers --config.
 func TestEveryFlagIsUsed(t *testing.T) {
-	all, file := oddFlags(t.TempDir()), ""
+	all, file := flagCases(t.TempDir()), ""
 	const ofTLS = "see TestBrokersWithCertificatesTalkTLS"
 	rows := map[string]string{"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS}
-	for _, odd := range oddBrokerFlags {
-		rows[odd.name] = odd.value
+	for _, tc := range brokerFlagCases {
+		rows[tc.name] = tc.value
 	}
-	for _, odd := range all {
-		rows[odd.name] = odd.value
-		file += fmt.Sprintf("%s: %q\n", odd.name, odd.value)
+	for _, tc := range all {
+		rows[tc.name] = tc.value
+		file += fmt.Sprintf("%s: %q\n", tc.name, tc.value)
 	}
 	c := config.Default()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	c.Register(flags)
 	flags.VisitAll(func(f *pflag.Flag) {
 		if value, ok := rows[f.Name]; !ok || value == f.DefValue {
-			t.Errorf("--%s needs a line in oddFlags, with a value other than its default %q", f.Name, f.DefValue)
+			t.Errorf("--%s needs an entry in flagCases, with a value other than its default %q", f.Name, f.DefValue)
 		}
 	})
 	path := filepath.Join(t.TempDir(), "c.yaml")
@@ -183,32 +184,33 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	if err := s.open(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for _, odd := range all {
-		for path := range strings.FieldsSeq(odd.used) {
-			if got := fieldOf(s, path); !isValue(got, odd.want) {
-				t.Errorf("--%s=%s: %s is %v, want %v", odd.name, odd.value, path, got, odd.want)
+	for _, tc := range all {
+		for path := range strings.FieldsSeq(tc.used) {
+			if got := fieldOf(s, path); !isValue(got, tc.want) {
+				t.Errorf("--%s=%s: %s is %v, want %v", tc.name, tc.value, path, got, tc.want)
 			}
 		}
 	}
 	shown := brokerConfigsOf(t, s)
-	for _, odd := range all {
+	for _, tc := range all {
 		found := false
 		for _, one := range shown {
-			if !strings.Contains(*one.Documentation, "(--"+odd.name+")") {
+			if !strings.Contains(*one.Documentation, "(--"+tc.name+")") {
 				continue
 			}
 			found = true
-			if one.Value == nil || *one.Value != odd.shown || one.Source != kmsg.ConfigSourceStaticBrokerConfig {
-				t.Errorf("--%s=%s is shown as %+v, want %q that somebody has set", odd.name, odd.value, one, odd.shown)
+			if one.Value == nil || *one.Value != tc.shown || one.Source != kmsg.ConfigSourceStaticBrokerConfig {
+				t.Errorf("--%s=%s is shown as %+v, want the static broker config %q", tc.name, tc.value, one, tc.shown)
 			}
 		}
-		if found != (odd.shown != "") {
-			t.Errorf("DescribeConfigs shows --%s: %v", odd.name, found)
+		if found != (tc.shown != "") {
+			t.Errorf("DescribeConfigs shows --%s: %v", tc.name, found)
 		}
 	}
 }
 
-// fieldOf follows a path of fields and indexes, through pointers. They may be those of other packages.
+// fieldOf follows a path of field names and indexes, through pointers and into unexported fields of
+// other packages.
 func fieldOf(s *Server, path string) reflect.Value {
 	v := reflect.ValueOf(s)
 	path = strings.Replace(path, "groups.", "coordinators.Groups.", 1)
@@ -225,7 +227,7 @@ func fieldOf(s *Server, path string) reflect.Value {
 	return v
 }
 
-// isValue compares a field with a value, whose type may be another kind of integer.
+// isValue reports whether a field equals want, which may have a different integer type.
 func isValue(field reflect.Value, want any) bool {
 	if w := reflect.ValueOf(want); field.IsValid() && field.CanInt() && w.CanInt() {
 		return field.Int() == w.Int()
@@ -233,7 +235,8 @@ func isValue(field reflect.Value, want any) bool {
 	return fmt.Sprint(field) == fmt.Sprint(want)
 }
 
-// brokerConfigsOf asks a server for its own configs, at the address where it listens.
+// brokerConfigsOf returns the server's broker configs. It connects to the listen address, not the
+// advertised address.
 func brokerConfigsOf(t *testing.T, s *Server) []kmsg.DescribeConfigsResponseResourceConfig {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.kafka.Addr().String()))

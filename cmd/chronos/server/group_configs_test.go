@@ -10,10 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestGroupConfigsReachMembers: a member is told another interval with its next heartbeat.
+// TestGroupConfigsReachMembers checks that a changed heartbeat interval reaches a member in its
+// next heartbeat response.
 func TestGroupConfigsReachMembers(t *testing.T) {
 	s := newStorage(t)
-	s.asked(t)
+	s.openAdmin(t)
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.kafka.Addr().String()))
 	if err != nil {
 		t.Fatal(err)

@@ -21,8 +21,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// asked opens the server's front end, and returns a client of it.
-func (s *Server) asked(t *testing.T) *kadm.Client {
+// openAdmin opens the server's listeners and returns an admin client.
+func (s *Server) openAdmin(t *testing.T) *kadm.Client {
 	t.Helper()
 	s.config.HTTPAddr = "127.0.0.1:0"
 	if err := s.openWeb(); err != nil {
@@ -40,14 +40,14 @@ func (s *Server) asked(t *testing.T) *kadm.Client {
 	return kadm.NewClient(client)
 }
 
-// TestProducersAreDescribed: who has a transaction open, and since which offset, is known to Kafka's
-// clients.
+// TestProducersAreDescribed checks that DescribeProducers reports each open transaction with its
+// start offset.
 func TestProducersAreDescribed(t *testing.T) {
 	s := newStorage(t)
 	began := clock.ToMs(s.clock.Now())
 	s.writeOpen(t, 1, txn.Producer{ID: 8})
 	s.writeOpen(t, 1, txn.Producer{ID: 9, Epoch: 2})
-	all, err := s.asked(t).DescribeProducers(t.Context(), kadm.TopicsSet{"orders": {0: {}, 1: {}}})
+	all, err := s.openAdmin(t).DescribeProducers(t.Context(), kadm.TopicsSet{"orders": {0: {}, 1: {}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,17 +64,18 @@ func TestProducersAreDescribed(t *testing.T) {
 	}
 }
 
-// TestHangingTransactionsAreAborted finds what no coordinator would end, and ends it, one by one.
+// TestHangingTransactionsAreAborted uses chronos txn to find the transactions that no coordinator
+// would end, and aborts them one by one.
 func TestHangingTransactionsAreAborted(t *testing.T) {
 	s := newStorage(t)
-	named := s.writeOpen(t, 1, s.begin(t))
+	tracked := s.writeOpen(t, 1, s.beginTxn(t))
 	lost := txn.Producer{ID: 8, Epoch: 2}
-	unnamed := s.writeOpen(t, 0, lost)
+	orphaned := s.writeOpen(t, 0, lost)
 	s.commitOpen(t, lost)
-	s.asked(t)
-	told := &commandtest.Story{T: t, Clock: clock.Real(), Addr: s.kafka.Addr().String()}
+	s.openAdmin(t)
+	transcript := &commandtest.Story{T: t, Clock: clock.Real(), Addr: s.kafka.Addr().String()}
 	for _, line := range []string{
-		"find-hanging", // nobody was idle for as long as a transaction may take
+		"find-hanging", // no producer has been idle for the maximum transaction timeout
 		"find-hanging --max-transaction-timeout 0s",
 		"find-hanging --max-transaction-timeout 0s --topic orders -o json",
 		"find-hanging --topic none",
@@ -86,26 +87,26 @@ func TestHangingTransactionsAreAborted(t *testing.T) {
 		"abort --topic __consumer_offsets --partition 0 --start-offset 0 -o json",
 		"find-hanging --max-transaction-timeout 0s",
 	} {
-		_ = told.Run(commands.NewTxn(told.Clock), strings.Fields(line)...) // its error is in the text
+		_ = transcript.Run(commands.NewTxn(transcript.Clock), strings.Fields(line)...) // the transcript includes the error
 	}
 	times := regexp.MustCompile(`20\d\d-[0-9T:.-]+Z|"(started|active)_ms":\d+`)
-	text := times.ReplaceAllString(told.Text.String(), "TIME")
-	told.Text.Reset()
-	told.Text.WriteString(text)
-	told.Golden("txn_hanging.txt")
-	if at, end := unnamed.LastStable(), unnamed.HighWatermark(); at != end || end != 2 {
-		t.Errorf("committed records are read to %d of %d, want both of 2", at, end)
+	text := times.ReplaceAllString(transcript.Text.String(), "TIME")
+	transcript.Text.Reset()
+	transcript.Text.WriteString(text)
+	transcript.Golden("txn_hanging.txt")
+	if at, end := orphaned.LastStable(), orphaned.HighWatermark(); at != end || end != 2 {
+		t.Errorf("last stable offset %d, high watermark %d, want 2 for both", at, end)
 	}
-	if at := named.LastStable(); at != 0 {
-		t.Errorf("another transaction was ended: committed records are read to %d", at)
+	if at := tracked.LastStable(); at != 0 {
+		t.Errorf("another transaction was ended: the last stable offset is %d", at)
 	}
 	if offset := s.committed(); offset.Err != nil || offset.Offset != -1 {
 		t.Errorf("the offset of an aborted transaction is %+v", offset)
 	}
 }
 
-// TestMarkersReachGroups: an offset that was committed in a transaction counts when somebody commits
-// that with a marker.
+// TestMarkersReachGroups checks that a transactional offset commit takes effect when a
+// WriteTxnMarkers request commits the transaction.
 func TestMarkersReachGroups(t *testing.T) {
 	s := newStorage(t)
 	lost := txn.Producer{ID: 8, Epoch: 2}
@@ -114,17 +115,17 @@ func TestMarkersReachGroups(t *testing.T) {
 		ProducerID: 8, ProducerEpoch: 1, Commit: true, CoordinatorEpoch: -1,
 		Topics: kadm.TopicsSet{coordinators.OffsetsTopic: {0: {}}},
 	}
-	client := s.asked(t)
+	client := s.openAdmin(t)
 	for _, c := range []struct {
 		epoch int16
 		want  error
 	}{{1, kerr.InvalidProducerEpoch}, {2, nil}} {
 		marker.ProducerEpoch = c.epoch
-		answer, err := client.WriteTxnMarkers(t.Context(), marker)
+		response, err := client.WriteTxnMarkers(t.Context(), marker)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := answer.SortedPartitions(); len(got) != 1 || !errors.Is(got[0].Err, c.want) {
+		if got := response.SortedPartitions(); len(got) != 1 || !errors.Is(got[0].Err, c.want) {
 			t.Errorf("a marker of epoch %d gave %+v, want %v", c.epoch, got, c.want)
 		}
 	}
@@ -133,13 +134,13 @@ func TestMarkersReachGroups(t *testing.T) {
 	}
 }
 
-// TestStaleProducersAreNotTheOperatorsConcern: one that was replaced and goes on sending leaves no
-// warnings. A client is told.
+// TestFencedProducersLogNoWarnings checks that a producer with an old epoch gets an error, and that
+// the server logs no warning about it.
 func TestStaleProducersAreNotTheOperatorsConcern(t *testing.T) {
-	core, told := observer.New(zap.InfoLevel)
-	s := newStorageTelling(t, zap.New(core))
+	core, logs := observer.New(zap.InfoLevel)
+	s := newStorageWithLogger(t, zap.New(core))
 	s.commitOpen(t, txn.Producer{ID: 8, Epoch: 2})
-	before := told.FilterLevelExact(zap.WarnLevel).Len()
+	before := logs.FilterLevelExact(zap.WarnLevel).Len()
 	committed := make(chan groups.CommitResponse, 1)
 	s.coordinators.Groups.CommitInTransaction(groups.TxnCommitRequest{
 		GroupID: "g", Generation: -1, ProducerID: 8, ProducerEpoch: 1,
@@ -153,7 +154,7 @@ func TestStaleProducersAreNotTheOperatorsConcern(t *testing.T) {
 	if err := <-ended; !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 		t.Errorf("a marker of an old epoch gave %v", err)
 	}
-	if all := told.FilterLevelExact(zap.WarnLevel).All(); len(all) != before {
-		t.Errorf("the operator is warned: %+v", all[before:])
+	if all := logs.FilterLevelExact(zap.WarnLevel).All(); len(all) != before {
+		t.Errorf("unexpected warnings: %+v", all[before:])
 	}
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// newStorage opens a server without its front end. The topics of the coordinators have one
-// partition, which saves a slow disk a hundred.
+// newStorage opens a server without listeners. Each internal topic has only one partition, because
+// creating the default total of 100 takes long on a slow disk.
 func newStorage(t *testing.T) *Server {
 	t.Helper()
-	return newStorageTelling(t, zap.NewNop())
+	return newStorageWithLogger(t, zap.NewNop())
 }
 
-func newStorageTelling(t *testing.T, logger *zap.Logger) *Server {
+func newStorageWithLogger(t *testing.T, logger *zap.Logger) *Server {
 	t.Helper()
 	c := config.Default()
 	c.DataDir, c.FsyncMode, c.KafkaAddr = t.TempDir(), "periodic", "127.0.0.1:0"
@@ -56,8 +56,8 @@ func newStorageTelling(t *testing.T, logger *zap.Logger) *Server {
 	return s
 }
 
-// writeOpen writes a record to a partition of "orders" in a transaction of the producer, without
-// asking the coordinator.
+// writeOpen appends a transactional record to a partition of "orders", bypassing the transaction
+// coordinator.
 func (s *Server) writeOpen(t *testing.T, index int32, p txn.Producer) *partition.Partition {
 	t.Helper()
 	orders, err := s.replicas.Partition(s.replicas.Image().Topic("orders").ID, index)
@@ -82,8 +82,8 @@ func (s *Server) writeOpen(t *testing.T, index int32, p txn.Producer) *partition
 	return orders
 }
 
-// begin begins a transaction with partition 1 of "orders" in it, as its coordinator knows.
-func (s *Server) begin(t *testing.T) txn.Producer {
+// beginTxn starts a transaction at the coordinator and adds partition 1 of "orders" to it.
+func (s *Server) beginTxn(t *testing.T) txn.Producer {
 	t.Helper()
 	claimed := make(chan txn.Response, 1)
 	s.coordinators.Transactions.Init(txn.InitRequest{
@@ -99,7 +99,7 @@ func (s *Server) begin(t *testing.T) txn.Producer {
 	return known
 }
 
-// commitOpen commits offset 7 for the group "g" in a transaction of the producer, without asking the
+// commitOpen commits offset 7 for the group "g" in a transaction, bypassing the transaction
 // coordinator.
 func (s *Server) commitOpen(t *testing.T, p txn.Producer) {
 	t.Helper()
@@ -113,7 +113,7 @@ func (s *Server) commitOpen(t *testing.T, p txn.Producer) {
 	}
 }
 
-// committed is the offset of the group "g" that no open transaction may change.
+// committed fetches the offset of the group "g" with RequireStable set.
 func (s *Server) committed() groups.FetchedOffset {
 	return s.coordinators.Groups.Fetch(groups.FetchRequest{
 		GroupID: "g", RequireStable: true,
@@ -121,23 +121,23 @@ func (s *Server) committed() groups.FetchedOffset {
 	}).Topics[0].Partitions[0]
 }
 
-// TestOrphansAreEnded: a transaction that only its partition knows of is aborted at the start, one
-// with a coordinator is left to that.
+// TestOrphansAreEnded checks that AbortOrphans aborts the transactions that the coordinator does
+// not know, and leaves the others open.
 func TestOrphansAreEnded(t *testing.T) {
 	s := newStorage(t)
-	known := s.begin(t)
-	unnamed, named := s.writeOpen(t, 0, known), s.writeOpen(t, 1, known)
+	known := s.beginTxn(t)
+	orphaned, tracked := s.writeOpen(t, 0, known), s.writeOpen(t, 1, known)
 	lost := txn.Producer{ID: known.ID + 1}
 	s.writeOpen(t, 0, lost)
 	s.commitOpen(t, lost)
 
 	s.coordinators.AbortOrphans(t.Context())
 
-	if at, end := unnamed.LastStable(), unnamed.HighWatermark(); at != end || end != 4 {
-		t.Errorf("committed records are read to %d of %d, want all of 4", at, end)
+	if at, end := orphaned.LastStable(), orphaned.HighWatermark(); at != end || end != 4 {
+		t.Errorf("last stable offset %d, high watermark %d, want 4 for both", at, end)
 	}
-	if at := named.LastStable(); at != 0 {
-		t.Errorf("a transaction with a coordinator was ended: committed records are read to %d", at)
+	if at := tracked.LastStable(); at != 0 {
+		t.Errorf("a transaction with a coordinator was ended: the last stable offset is %d", at)
 	}
 	offset := s.committed()
 	if offset.Err != nil || offset.Offset != -1 {

@@ -10,10 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
-// certificateWarnsFor is how long before its end a certificate is reported.
-const certificateWarnsFor = 14 * 24 * time.Hour
+// certificateWarnPeriod is how long before its expiry a certificate is reported.
+const certificateWarnPeriod = 14 * 24 * time.Hour
 
-// peerReadings are the conditions about a broker's addresses and certificates.
+// peerReadings returns the health readings for a broker's addresses and certificates.
 func (s *Server) peerReadings() []condition.Reading {
 	return []condition.Reading{
 		addressesReading(s.broker.Clashes(), s.broker.View().Brokers),
@@ -22,8 +22,9 @@ func (s *Server) peerReadings() []condition.Reading {
 	}
 }
 
-// addressesReading reports an address that two brokers share, and a loopback address beside others.
-// Loopback addresses on all brokers are usual for containers on one machine.
+// addressesReading reports two brokers that advertise the same address, or a mix of loopback and
+// other client addresses. It accepts loopback addresses on all brokers, which is usual for
+// containers on one machine.
 func addressesReading(clashes []cluster.Clash, brokers []cluster.BrokerState) condition.Reading {
 	r := condition.Reading{Name: "addresses"}
 	if len(clashes) > 0 {
@@ -58,8 +59,9 @@ func isLocalAddr(addr string) bool {
 	return isLocalHost(host)
 }
 
-// otherClusterReading fails only on the broker that seems to be the second cluster: a misconfigured
-// broker elsewhere must not make a healthy cluster fail its checks.
+// otherClusterReading reports contact with a broker of another cluster. The level is Failing only
+// on the broker that appears to have bootstrapped a second cluster, because a misconfigured broker
+// must not make a healthy cluster fail its checks.
 func otherClusterReading(f *cluster.Foreign) condition.Reading {
 	r := condition.Reading{Name: "other_cluster"}
 	if f != nil {
@@ -71,7 +73,8 @@ func otherClusterReading(f *cluster.Foreign) condition.Reading {
 	return r
 }
 
-// certificateReading takes nil for a broker without TLS.
+// certificateReading reports a peer certificate that has expired, expires soon or cannot be
+// reloaded. c is nil for a broker without TLS.
 func certificateReading(c *peer.CertificateState, now time.Time) condition.Reading {
 	r := condition.Reading{
 		Name: "peer_certificate",
@@ -85,7 +88,7 @@ func certificateReading(c *peer.CertificateState, now time.Time) condition.Readi
 	case left < 0:
 		r.Level = condition.Failing
 		r.What = fmt.Sprintf("%s expired at %s, so new connections between brokers fail", which, end)
-	case left < certificateWarnsFor || c.ReloadErr != nil:
+	case left < certificateWarnPeriod || c.ReloadErr != nil:
 		r.Level, r.What = condition.Near, fmt.Sprintf("%s expires at %s", which, end)
 	}
 	if c.ReloadErr != nil {

@@ -33,10 +33,10 @@ func TestPeerReadings(t *testing.T) {
 		what  string
 	}{
 		{certificateReading(nil, now), condition.Fine, ""},
-		{certificate(2*certificateWarnsFor, nil), condition.Fine, ""},
+		{certificate(2*certificateWarnPeriod, nil), condition.Fine, ""},
 		{certificate(time.Hour, nil), condition.Near, "--peer-ca expires at 2001-09-09T02:46:40Z"},
 		{certificate(-time.Second, nil), condition.Failing, "expired"},
-		{certificate(2*certificateWarnsFor, errors.New("cut short")), condition.Near, "cannot be used: cut short"},
+		{certificate(2*certificateWarnPeriod, errors.New("cut short")), condition.Near, "cannot be used: cut short"},
 		{advertising("127.0.0.1:1", "localhost:2"), condition.Fine, ""},
 		{advertising("10.0.0.1:1", "b:1"), condition.Fine, ""},
 		{advertising("127.0.0.1:1", "b:1"), condition.Near, "broker 1 advertises the address 127.0.0.1:1"},
@@ -54,6 +54,6 @@ func TestPeerReadings(t *testing.T) {
 func TestTheServiceStartsAfterTheClockIsSet(t *testing.T) {
 	unit, err := os.ReadFile("../../../packaging/chronosdb.service")
 	if err != nil || len(regexp.MustCompile(`(?m)^(After|Wants)=.*time-sync\.target`).FindAll(unit, -1)) != 2 {
-		t.Errorf("the unit does not want time-sync.target and come after it: %v", err)
+		t.Errorf("the unit must list time-sync.target in Wants and After: %v", err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
-// openPeers listens for other brokers, if this is to be one.
+// openPeers starts the peer network and creates the broker. It does nothing on a single node.
 func (s *Server) openPeers() error {
 	c := &s.config.Cluster
 	if !c.IsOn() {
@@ -21,7 +21,7 @@ func (s *Server) openPeers() error {
 	}
 	listener, err := listen(s.o.PeerListener, c.PeerAddr)
 	if err != nil {
-		if held := s.heldBy(); held != nil {
+		if held := s.checkDataDirLock(); held != nil {
 			return held
 		}
 		return fmt.Errorf("%w; choose another address with --peer-addr", err)
@@ -53,7 +53,7 @@ func (s *Server) openPeers() error {
 	return nil
 }
 
-// address is one that nobody listens on yet.
+// address is a net.Addr for a TCP address that has no listener yet.
 type address string
 
 // Network implements net.Addr.
@@ -62,13 +62,13 @@ func (a address) Network() string { return "tcp" }
 // String implements net.Addr.
 func (a address) String() string { return string(a) }
 
-// awaitCluster waits until a broker may take clients, and lets its coordinators follow its
-// leaderships.
+// awaitCluster lets the coordinators track partition leadership, and then waits until the broker is
+// ready for clients. It does nothing on a single node.
 func (s *Server) awaitCluster(ctx context.Context) {
 	if s.broker == nil {
 		return
 	}
 	s.coordinators.JoinCluster()
-	s.health.NotReady("waiting for most brokers of the cluster")
-	_ = s.broker.AwaitReady(ctx) // It fails only when ctx ends, which the caller sees.
+	s.health.NotReady("waiting for a quorum of brokers")
+	_ = s.broker.AwaitReady(ctx) // This fails only when ctx ends, which the caller checks.
 }

@@ -12,31 +12,33 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 )
 
-// refusedFor is how long a refusal for want of something counts as one of now: clients that are
-// refused ask again sooner.
-const refusedFor = 10 * time.Second
+// rejectionWindow is how long a rejection for lack of disk space or file descriptors keeps its
+// health condition active. Clients retry within this time, so a lasting shortage stays visible.
+const rejectionWindow = 10 * time.Second
 
-// recent says whether a counter has grown a short time ago.
-type recent struct {
+// growthTracker detects whether a counter has increased within rejectionWindow.
+type growthTracker struct {
 	count int64
-	at    time.Duration // when it had grown last
+	at    time.Duration // time of the last increase
 }
 
-// grows takes the counter. explained says that something else tells why it grows, and will say when
-// that is over.
-func (r *recent) grows(count int64, now time.Duration, explained bool) bool {
+// update records the counter's value and reports whether it has increased recently. If explained is
+// set, the increase is ignored, because another measurement already shows both the cause and its
+// end.
+func (r *growthTracker) update(count int64, now time.Duration, explained bool) bool {
 	if count > r.count && !explained {
 		r.at = now
 	}
 	r.count = count
-	return r.at > 0 && now-r.at < refusedFor
+	return r.at > 0 && now-r.at < rejectionWindow
 }
 
-// startWatcher starts to read everything that the operator is told about. The stall timer and the
-// cluster's report are read apart from the rest, which a hung disk can block.
+// startWatcher starts the periodic health check. A hung disk can block collectHealth, so that call
+// goes through a Sampler. The stall timer and the cluster report are read directly and stay
+// current.
 func (s *Server) startWatcher() *health.Watcher {
 	stalls := s.replicas.StallTimer()
-	sampler := health.NewSampler(s.figures, s.clock, stalls.Stalled)
+	sampler := health.NewSampler(s.collectHealth, s.clock, stalls.Stalled)
 	_, began := s.clock.Read()
 	return health.StartWatcher(func() health.Figures {
 		f := sampler.Get()
@@ -51,8 +53,8 @@ func (s *Server) startWatcher() *health.Watcher {
 	}, s.clock, s.logger.Named("health"))
 }
 
-// figures reads the state of this server's parts. It is called one call at a time.
-func (s *Server) figures() health.Figures {
+// collectHealth reads the state of the server's components. It must not be called concurrently.
+func (s *Server) collectHealth() health.Figures {
 	f := health.Figures{
 		Disk:   process.DiskSpace(s.config.DataDir),
 		Limits: append(s.limits(), process.Limits(s.config.DataDir)...),
@@ -60,10 +62,10 @@ func (s *Server) figures() health.Figures {
 	_, now := s.clock.Read()
 	refused := s.kafka.Shortages()
 	full := f.Disk.Reading().Level > condition.Near
-	f.Disk.Refused = s.refused.space.grows(refused.Space, now, full)
-	handles := s.refused.handles.grows(refused.Handles, now, false)
+	f.Disk.Refused = s.refused.space.update(refused.Space, now, full)
+	fds := s.refused.fds.update(refused.Handles, now, false)
 	for i := range f.Limits {
-		f.Limits[i].Refused = handles && f.Limits[i].Name == process.FileHandles
+		f.Limits[i].Refused = fds && f.Limits[i].Name == process.FileHandles
 	}
 	scrubbed := s.replicas.ScrubReport()
 	f.Others = []condition.Reading{
@@ -74,12 +76,12 @@ func (s *Server) figures() health.Figures {
 	return f
 }
 
-// limits are what clients can use up. Each line is a condition, with all that goes with it: a line
-// in the log, a metric, /health and chronos doctor.
+// limits returns the usage of the resources that clients can exhaust. Each entry becomes a health
+// condition, which appears in the log, the metrics, /health and chronos doctor.
 func (s *Server) limits() []condition.Limit {
 	coordinators, clients := s.memory.Metrics(), s.kafka.Metrics()
 	webOpen, webMax := s.web.Connections()
-	sharers := s.shares.Metrics()
+	shareStats := s.shares.Metrics()
 	return []condition.Limit{
 		{
 			Name: "connections", Used: clients.Connections, Max: clients.ConnectionsMax,
@@ -89,33 +91,35 @@ func (s *Server) limits() []condition.Limit {
 		{
 			Name: "http_connections", Used: int64(webOpen), Max: int64(webMax),
 			Of: "HTTP connections are open",
-			Do: "look for who opens them and does not close them, or raise --http-max-connections",
+			Do: "look for clients that leave HTTP connections open, or raise --http-max-connections",
 		},
 		{
 			Name: "partitions", Used: int64(s.replicas.Image().Partitions()), Max: s.config.MaxPartitions,
 			Of: "partitions exist",
-			Do: "delete topics that nobody uses any more, or raise --max-partitions",
+			Do: "delete unused topics, or raise --max-partitions",
 		},
 		{
 			Name: "coordinator_memory", Used: coordinators.Used.Total(), Max: coordinators.Limit,
-			Bytes: true, Of: "for consumer groups, their offsets and transactional ids are in use",
-			Do: "delete groups that nobody uses any more, or raise --coordinator-memory",
+			Bytes: true, Of: "of memory for groups, offsets and transactional IDs are in use",
+			Do: "delete unused groups, or raise --coordinator-memory",
 		},
 		{
-			Name: "share_sessions", Used: sharers.Sessions, Max: sharers.SessionsMax,
-			Of: "sessions of share groups' members are open",
-			Do: "run fewer members, or raise --group-share-max-share-sessions",
+			Name: "share_sessions", Used: shareStats.Sessions, Max: shareStats.SessionsMax,
+			Of: "share sessions are open",
+			Do: "run fewer share group members, or raise --group-share-max-share-sessions",
 		},
 	}
 }
 
+// clockReading reports that the clock guard has paused scheduled deliveries because it does not
+// trust the system clock.
 func clockReading(c replication.ClockState) condition.Reading {
 	r := condition.Reading{
-		Name: "clock", What: "deliveries wait: the clock has jumped ahead",
-		Do: "set the clock right, or, if it is right, type: chronos clock accept",
+		Name: "clock", What: "deliveries are paused: the clock has jumped ahead",
+		Do: "correct the system clock or, if it is already correct, run: chronos clock accept",
 	}
 	if c.AtStart {
-		r.What = "deliveries wait: the clock is far from the newest recorded time"
+		r.What = "deliveries are paused: the clock is far from the newest recorded time"
 	}
 	if c.Jump != 0 {
 		r.What += fmt.Sprintf(", by %s", flagvalue.ShortDuration(c.Jump.Abs().Round(time.Second)))
@@ -124,21 +128,22 @@ func clockReading(c replication.ClockState) condition.Reading {
 	return r
 }
 
-// offlineReading says which partitions are not served. Those that could not be opened for want of
-// space or file handles are tried again all the time: a restart, which meets the same want, is no
-// help, not even where no figure shows it, as with a quota.
+// offlineReading reports offline partitions. The server keeps trying to open a partition that
+// failed for lack of disk space or file descriptors. A restart would hit the same shortage, even
+// one that usage statistics do not show, such as a disk quota. The level is therefore never Stuck.
 func offlineReading(p replication.OfflinePartitions) condition.Reading {
 	r := condition.Reading{
 		Name: "offline_partitions",
-		Do:   "chronos log verify says what is damaged; the log says which file, the manual what to do",
+		Do: "run chronos log verify to find the corrupt data; the server log names the file, and the " +
+			"manual explains the repair",
 	}
 	if p.Count == 0 {
 		return r
 	}
 	r.Level = condition.Failing
 	if p.ForWant == p.Count {
-		r.Do = "make room on the disk, also in quotas, or raise the limit of file handles: their files " +
-			"are whole, and are opened as soon as there is what they lack"
+		r.Do = "free disk space (check quotas too) or raise the file descriptor limit; the data is " +
+			"intact, and the partitions open as soon as the shortage ends"
 	}
 	if p.Unreadable == p.Count {
 		r.Do = "check the disk: reads fail, and the partitions are opened as soon as reads succeed"

@@ -15,7 +15,7 @@ func TestOfflineReading(t *testing.T) {
 	for _, c := range []struct {
 		partitions replication.OfflinePartitions
 		level      condition.Level
-		says       string
+		text       string
 	}{
 		{replication.OfflinePartitions{}, condition.Fine, ""},
 		{
@@ -28,10 +28,11 @@ func TestOfflineReading(t *testing.T) {
 			condition.Failing,
 			"7 partitions are offline: a-0, b-1 and 5 more",
 		},
-		// A restart would meet the same want, and a probe restart the server for ever.
+		// The level is not Stuck: the shortage survives a restart, so a liveness probe would restart the
+		// server forever.
 		{replication.OfflinePartitions{Count: 1, Names: []string{"a-0"}, ForWant: 1}, condition.Failing, "a-0"},
 	} {
-		if r := offlineReading(c.partitions); r.Level != c.level || !strings.Contains(r.What, c.says) {
+		if r := offlineReading(c.partitions); r.Level != c.level || !strings.Contains(r.What, c.text) {
 			t.Errorf("%+v: %+v", c.partitions, r)
 		}
 	}
@@ -41,21 +42,22 @@ func TestClockReading(t *testing.T) {
 	for _, c := range []struct {
 		state replication.ClockState
 		level condition.Level
-		says  string
+		text  string
 	}{
 		{replication.ClockState{Offset: time.Second}, condition.Fine, ""},
 		{replication.ClockState{Jump: 2 * time.Hour}, condition.Failing, "jumped ahead, by 2h"},
 		{replication.ClockState{Jump: -time.Hour, AtStart: true}, condition.Failing, "recorded time, by 1h"},
 	} {
-		if r := clockReading(c.state); r.Level != c.level || !strings.HasSuffix(r.What, c.says) {
+		if r := clockReading(c.state); r.Level != c.level || !strings.HasSuffix(r.What, c.text) {
 			t.Errorf("%+v: %+v", c.state, r)
 		}
 	}
 }
 
-// TestRefusalsCountForAWhile: the figures of a disk do not show that a quota is full.
+// TestRecentRejectionsAreReported covers the only sign of an exhausted disk quota, which the free
+// space does not show.
 func TestRefusalsCountForAWhile(t *testing.T) {
-	var r recent
+	var r growthTracker
 	for _, step := range []struct {
 		at        time.Duration
 		count     int64
@@ -66,10 +68,10 @@ func TestRefusalsCountForAWhile(t *testing.T) {
 		{6 * time.Second, 2, false, true},
 		{15 * time.Second, 2, false, true},
 		{16 * time.Second, 2, false, false},
-		{20 * time.Second, 9, true, false}, // the disk is full by its figures, which say when that is over
+		{20 * time.Second, 9, true, false}, // the free space already shows that the disk is full
 		{25 * time.Second, 9, false, false},
 	} {
-		if got := r.grows(step.count, step.at, step.explained); got != step.want {
+		if got := r.update(step.count, step.at, step.explained); got != step.want {
 			t.Errorf("at %v with %d: %v", step.at, step.count, got)
 		}
 	}

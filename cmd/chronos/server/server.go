@@ -92,10 +92,10 @@ type Server struct {
 	shares       *shares.Node
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
-	refused      struct{ space, handles recent } // for want of them; the watcher's
-	stopTicking  func()                          // of the stall timer; nil on a broker
-	served       chan struct{}                   // closed when kafka.Serve has returned
-	serveErr     error                           // set before served is closed
+	refused      struct{ space, fds growthTracker } // used only by collectHealth
+	stopTicking  func()                             // stops the stall timer; nil on a broker
+	served       chan struct{}                      // closed when kafka.Serve has returned
+	serveErr     error                              // set before served is closed
 }
 
 // newServer applies the defaults and returns a server that has nothing open yet.
@@ -193,7 +193,7 @@ func (s *Server) open(ctx context.Context) error {
 	if s.config.FsyncMode == log.Periodic.String() {
 		s.coordinators.AbortOrphans(ctx)
 	}
-	if ctx.Err() != nil { // told to stop during a long recovery
+	if ctx.Err() != nil { // cancelled during a long recovery
 		return ctx.Err()
 	}
 	if err := s.openFrontend(); err != nil {
@@ -203,15 +203,16 @@ func (s *Server) open(ctx context.Context) error {
 	return nil
 }
 
-// openWeb comes first, so that /health can say that the server is recovering.
+// openWeb starts the HTTP server. It runs first, so that /health can report the progress of
+// recovery.
 func (s *Server) openWeb() error {
 	s.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	listener, err := listen(s.o.HTTPListener, s.config.HTTPAddr)
 	if err != nil {
-		// A second start on the same data directory meets the first one's port before its lock; the
-		// lock is the better answer.
-		if held := s.heldBy(); held != nil {
+		// A second server on the same data directory fails on the port before it reaches the directory
+		// lock. Report the lock, which is the more useful error.
+		if held := s.checkDataDirLock(); held != nil {
 			return held
 		}
 		return fmt.Errorf("%w; choose another address with --http-addr", err)
@@ -223,11 +224,12 @@ func (s *Server) openWeb() error {
 	return nil
 }
 
-// heldBy says which process has locked the data directory; nil when none has or none can be named.
-func (s *Server) heldBy() error {
+// checkDataDirLock returns an error that names the process that has locked the data directory. It
+// returns nil if the directory is not locked or the process cannot be identified.
+func (s *Server) checkDataDirLock() error {
 	dir := s.config.DataDir
 	if _, err := s.o.FS.Stat(filepath.Join(dir, "LOCK")); err != nil {
-		return nil // nothing to ask, and nothing to create either
+		return nil // There is no lock file, and this check must not create one.
 	}
 	lock, err := vfs.LockDir(s.o.FS, dir, vfs.Holder{Pid: os.Getpid(), Started: s.clock.Now()})
 	var held *vfs.HeldError
@@ -244,7 +246,7 @@ func (s *Server) dataDirError(err error) error {
 	return fmt.Errorf("data directory %s: %w", s.config.DataDir, err)
 }
 
-// openStorage recovers the data directory and the groups in it.
+// openStorage recovers the data directory and opens the coordinators.
 func (s *Server) openStorage(ctx context.Context) error {
 	if s.health.NotReady("recovering"); s.broker != nil {
 		s.health.NotReady("recovering, or looking for the cluster")
@@ -292,8 +294,8 @@ func (s *Server) openStorage(ctx context.Context) error {
 	return s.openCoordinators()
 }
 
-// openCoordinators begins to load groups and transactions; until that is done, clients are told to
-// come back.
+// openCoordinators starts to load groups and transactions. Clients get a retriable error until
+// loading has finished.
 func (s *Server) openCoordinators() (err error) {
 	s.health.NotReady("recovering: consumer groups and transactions")
 	s.memory = memory.NewAccount(s.config.Groups.Memory, s.logger.Named("groups"))
@@ -313,7 +315,8 @@ func (s *Server) openCoordinators() (err error) {
 	return err
 }
 
-// consumerOptions are the settings of a group that something is configured for, else nil.
+// consumerOptions returns the settings of a consumer group, or nil if the group has no config
+// overrides.
 func (s *Server) consumerOptions(groupID string) *consumer.Options {
 	if s.replicas.Image().Group(groupID) == nil {
 		return nil
@@ -321,14 +324,15 @@ func (s *Server) consumerOptions(groupID string) *consumer.Options {
 	return s.config.Consumer.OptionsOf(s.replicas.GroupConfig(groupID))
 }
 
-// shareOptions are the settings of a share group's membership.
+// shareOptions returns the membership settings of a share group.
 func (s *Server) shareOptions(groupID string) share.Options {
 	limits := s.config.Share.Limits()
 	return shares.OptionsOf(s.replicas.Image().ShareConfig(groupID), &limits,
 		int(s.config.Share.MaxSize))
 }
 
-// openShares comes after the mover, which it asks what is on its way.
+// openShares starts to serve share groups. On a broker it must run after Coordinators.JoinCluster,
+// which AwaitsShards depends on.
 func (s *Server) openShares() {
 	s.shares = shares.Open(shares.Options{
 		Replicas: s.replicas, Groups: s.coordinators.Groups, OffsetsTopic: coordinators.OffsetsTopic,
@@ -339,7 +343,7 @@ func (s *Server) openShares() {
 	})
 }
 
-// recovering lets /health say how far a long recovery is.
+// recovering publishes the progress of recovery on /health.
 func (s *Server) recovering(p replication.OpenProgress) {
 	s.health.NotReady("recovering: " + p.String())
 }
@@ -347,15 +351,16 @@ func (s *Server) recovering(p replication.OpenProgress) {
 // storageFailed adds the data directory and the remedy to a fatal error, and reports it.
 func (s *Server) storageFailed(err error) {
 	if !errors.Is(err, cluster.ErrRefused) {
-		err = fmt.Errorf("%w; check the disk, then start again: what was acknowledged is recovered", err)
+		err = fmt.Errorf("%w; check the disk, then start again: acknowledged writes will be recovered",
+			err)
 	}
 	if s.o.OnFailure != nil {
 		s.o.OnFailure(s.dataDirError(err))
 	}
 }
 
-// openFrontend listens last: until then a client is refused and tries again, which beats waiting
-// for an answer that may take a recovery.
+// openFrontend starts the Kafka listener. It runs last, so that during a long recovery clients get
+// a refused connection and retry instead of waiting for a response.
 func (s *Server) openFrontend() error {
 	listener, err := listen(s.o.KafkaListener, s.config.KafkaAddr)
 	if err != nil {
@@ -388,7 +393,7 @@ func (s *Server) openFrontend() error {
 	s.watcher = s.startWatcher()
 	s.registry.MustRegister(newExporter(s))
 	s.served = make(chan struct{})
-	// close stops it through Drain and waits for it.
+	// close stops this goroutine through Drain and waits for it.
 	go func() {
 		defer close(s.served)
 		if err := s.kafka.Serve(); err != nil {
@@ -404,7 +409,7 @@ func (s *Server) openFrontend() error {
 	return nil
 }
 
-// announce tells the person at the terminal, and the log, that the server serves.
+// announce prints the banner and logs that the server is serving.
 func (s *Server) announce(took time.Duration) {
 	b := banner{
 		kafka: s.kafka.Addr(), web: s.web.Addr(), dataDir: s.config.DataDir,
@@ -422,7 +427,8 @@ func (s *Server) announce(took time.Duration) {
 	}
 }
 
-// close closes what is open, from the top down, so that nothing is used after it has gone.
+// close closes the open components in reverse dependency order, so that none is used after it has
+// been closed.
 func (s *Server) close() error {
 	s.health.NotReady("draining")
 	s.api.Close()
@@ -442,7 +448,7 @@ func (s *Server) close() error {
 	if s.kafka != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
 		if err := s.kafka.Drain(ctx); err != nil {
-			s.logger.Warn("not every request could be answered", zap.Error(err))
+			s.logger.Warn("drain timeout: some requests got no response before shutdown", zap.Error(err))
 		}
 		cancel()
 		<-s.served

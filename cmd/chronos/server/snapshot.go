@@ -5,7 +5,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/metrics"
 )
 
-// newExporter returns one over what the server has open.
+// newExporter returns the Prometheus exporter for the server's components, which must be open.
 func newExporter(s *Server) *metrics.Exporter {
 	stalls := s.replicas.StallTimer()
 	sampler := health.NewSampler(func() metrics.Snapshot {

@@ -9,7 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 )
 
-// stallTick is how often a single node checks whether its disk hangs. A broker does so in its tick.
+// stallTick is how often a single node checks whether its disk hangs. A broker checks as part of
+// its cluster tick.
 const stallTick = time.Second
 
 // tickStallTimer ticks the stall timer of a single node until stop is called.
@@ -40,7 +41,8 @@ func (s *Server) tickStallTimer() (stop func()) {
 func stallReading(stall time.Duration) condition.Reading {
 	r := condition.Reading{
 		Name: "disk_stall",
-		What: fmt.Sprintf("the disk hangs: an operation has not returned for %s, and no writes are taken",
+		What: fmt.Sprintf(
+			"the disk hangs: an operation has not returned for %s, and no writes are accepted",
 			flagvalue.ShortDuration(stall.Round(time.Second))),
 		Do: "check the device and the file system of the data directory, and the kernel's log; the" +
 			" server resumes when the disk responds",
@@ -51,8 +53,8 @@ func stallReading(stall time.Duration) condition.Reading {
 	return r
 }
 
-// unready returns why a server that accepts clients is not ready, or nothing. It takes no lock that
-// a hung disk could block.
+// unready returns the reason why a server that accepts clients is not ready, or "" if it is ready.
+// It takes no lock that a hung disk could block.
 func (s *Server) unready() string {
 	if stall := s.replicas.StallTimer().Stall(); stall > 0 {
 		return stallReading(stall).What
