@@ -13,16 +13,18 @@ import (
 )
 
 const (
-	// keyBytesMax is well below what Linux takes for one variable, 128 KiB.
+	// keyBytesMax limits CHRONOS_JOB_KEY. It is well below Linux's limit of 128 KiB per environment
+	// variable.
 	keyBytesMax = 64 << 10
-	// headBytes is what Linux reads of a program to tell its kind.
+	// headBytes is the number of bytes that Linux reads to detect the format of an executable.
 	headBytes = 256
-	// pipesMax is how long the children of a command that has ended may keep its pipes open.
+	// pipesMax is how long the worker waits for the children of an exited command to close its pipes.
 	pipesMax = time.Second
 )
 
-// CheckCommand says why a program cannot be started, as far as that shows without starting it. To
-// find out with a record in hand costs that one of its deliveries.
+// CheckCommand returns an error if it can determine, without running the program, that the program
+// cannot be started. Finding that out after acquiring a record would cost the record a delivery
+// attempt.
 func CheckCommand(name string) error {
 	path, err := exec.LookPath(name)
 	if err != nil {
@@ -43,13 +45,14 @@ func CheckCommand(name string) error {
 	return nil
 }
 
-// headOf is nil for a program that may be run, but not read.
+// headOf returns the first headBytes of a file. It returns nil if the file cannot be read, as with
+// an execute-only program.
 func headOf(path string) []byte {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
-	defer func() { _ = f.Close() }() // only read
+	defer func() { _ = f.Close() }() // The file was only read.
 	head, err := io.ReadAll(io.LimitReader(f, headBytes))
 	if err != nil {
 		return nil
@@ -73,14 +76,14 @@ func (r gatedReader) Read(p []byte) (int, error) {
 func (w *worker) commandFor(j *job, guarded <-chan struct{}) *exec.Cmd {
 	key := j.Key
 	if len(key) > keyBytesMax || bytes.IndexByte(key, 0) >= 0 {
-		// Or the command could not be started, and one record would stop every worker.
-		w.sayf("%s: CHRONOS_JOB_KEY is empty: no variable holds a zero byte, or more than %d", j,
+		// Such a key would keep the command from starting, so one record would stop every worker.
+		w.logf("%s: CHRONOS_JOB_KEY is empty: the key contains a zero byte or exceeds %d bytes", j,
 			keyBytesMax)
 		key = nil
 	}
 	cmd := exec.Command(w.Command[0], w.Command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = gatedReader{bytes.NewReader(j.Value), guarded}, w.Out, w.Err
-	cmd.WaitDelay, cmd.SysProcAttr = pipesMax, apart()
+	cmd.WaitDelay, cmd.SysProcAttr = pipesMax, jobProcAttr()
 	cmd.Env = append(os.Environ(),
 		"CHRONOS_JOB_TOPIC="+j.Topic,
 		"CHRONOS_JOB_PARTITION="+strconv.Itoa(int(j.Partition)),
@@ -90,7 +93,7 @@ func (w *worker) commandFor(j *job, guarded <-chan struct{}) *exec.Cmd {
 	return cmd
 }
 
-// hasNoReader says that w is a pipe whose other end is closed.
+// hasNoReader reports whether w is a pipe whose read end is closed.
 func hasNoReader(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {

@@ -1,10 +1,11 @@
-// Package worker runs a program for each record that a share group hands it: chronos share work.
+// Package worker implements chronos share work, which runs a command for each record that it
+// acquires from a share group.
 //
-// It holds one record at a time, and none ahead. A record that is fetched ahead has a lock that
-// runs and a delivery that is counted while nobody works on it, and kgo's share consumer decides
-// for itself when it fetches. So member.go speaks the protocol through kgo's brokers, and fetches
-// only when run.go asks for it.
+// The worker acquires one record at a time and never prefetches. A prefetched record would use up
+// its lock duration and a delivery attempt without being processed. kgo's share consumer decides
+// for itself when to fetch, so member.go implements the share group protocol with raw kgo requests,
+// and fetches only when the main loop in run.go needs a record.
 //
 // A command runs only while its record is locked. lock.go renews the lock, and kills the command's
-// process group when the lock is lost. watchdog.go does that if the worker is dead or suspended.
+// process group when the lock is lost. watchdog.go kills it if the worker is dead or suspended.
 package worker

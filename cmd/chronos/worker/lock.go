@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// renewInterval is far shorter than a lock, because a renewal is also how the worker learns that
-	// its connection or the partition's leader is gone.
+	// renewInterval is much shorter than the lock duration, because renewals are also how the worker
+	// detects a lost connection or a leader change.
 	renewInterval = 500 * time.Millisecond
-	// lockMargin is how long before the end of its lock a command is killed.
+	// lockMargin is how long before its lock expires a command is killed.
 	lockMargin = 50 * time.Millisecond
-	// renewalConfig is named in the refusal of a group that does not allow renewals. The error code is
-	// the same as for a lost lock.
+	// renewalConfig appears in the error message for a group that does not allow renewals. The error
+	// code is the same as for a lost lock.
+	//
 	// The text is part of the protocol and must not be reworded.
 	renewalConfig = "share.renew.acknowledge.enable"
 )
@@ -41,20 +42,22 @@ func (l lease) renewalPause() time.Duration {
 	return min(max(l.length/3, time.Millisecond), renewInterval)
 }
 
-// losesLock says whether the error of a renewal means that the record is no longer held.
+// losesLock reports whether a renewal error means that the worker no longer holds the record's
+// lock.
 func losesLock(err error) bool {
 	return err != nil && !hasCode(err, kerr.RequestTimedOut) &&
 		!strings.Contains(err.Error(), renewalConfig)
 }
 
-// confirmLock returns why a job must not be started. The response that brought the job may be old,
-// for example if the worker was suspended.
+// confirmLock returns an error if the job must not start because its lock is lost. The fetch
+// response may be stale, for example if the worker was suspended.
 func (w *worker) confirmLock(ctx context.Context, j *job) error {
 	if j.from.epoch != 0 && w.Clock.Elapsed() < j.lease.from+j.lease.length/2 {
 		return nil
 	}
 	if w.Clock.Elapsed() >= j.lease.end() {
-		// A renewal proves nothing now: it also succeeds if another worker has finished the job.
+		// After expiry, a successful renewal does not show that the lock is held. A renewal also succeeds
+		// if another worker has finished the job.
 		_ = w.m.acknowledge(ctx, j, kgo.AckRelease)
 		return errLockExpired
 	}
@@ -105,7 +108,7 @@ func (w *worker) supervise(
 				w.guard(group, held)
 			case !hasWarned:
 				hasWarned = true
-				w.sayf("%s: the lock was not renewed, and the command is killed if it expires: %v", j, r.err)
+				w.logf("%s: the lock was not renewed, and the command is killed if it expires: %v", j, r.err)
 			}
 		}
 		timer.Stop()
@@ -118,10 +121,10 @@ func (w *worker) supervise(
 	return lost
 }
 
-// guard tells the watchdog until when a command may run.
+// guard arms the watchdog to kill the process group when the lease ends.
 func (w *worker) guard(group processGroup, l lease) {
 	if err := w.watchdog.watch(group, l.end()-w.Clock.Elapsed()); err != nil {
-		w.sayf("the command may go on if this worker is killed: %v", err)
+		w.logf("the command may keep running if this worker is killed: %v", err)
 	}
 }
 
@@ -129,13 +132,14 @@ func (w *worker) handleSignal(j *job, group processGroup) {
 	if w.isStopping {
 		group.kill()
 	} else {
-		w.sayf("%s: stopping after this job; another signal kills it", j)
+		w.logf("%s: stopping after this job; another signal kills it", j)
 	}
 	w.isStopping = true
 }
 
-// keepRenewing closes results once the command has ended and no renewal is in flight. Until then it
-// owns the job's lease and session.
+// keepRenewing renews the lock periodically and sends each outcome to results. It closes results
+// once the command has ended and no renewal is in flight. Until then it owns the job's lease and
+// session.
 func (w *worker) keepRenewing(
 	ctx context.Context, j *job, ended <-chan struct{}, results chan<- renewal,
 ) {
@@ -151,13 +155,13 @@ func (w *worker) keepRenewing(
 // so the other brokers are asked while its response is overdue.
 func (m *member) renew(ctx context.Context, j *job) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var asking sync.WaitGroup
-	defer asking.Wait()
+	var checker sync.WaitGroup
+	defer checker.Wait()
 	defer cancel(nil)
 	others := slices.DeleteFunc(slices.Clone(m.brokers),
 		func(n int32) bool { return n == j.from.node })
-	asking.Go(func() {
-		for i := 0; len(others) > 0 && m.pause(troublePause, ctx.Done()); i++ {
+	checker.Go(func() {
+		for i := 0; len(others) > 0 && m.pause(retryBackoff, ctx.Done()); i++ {
 			if err := m.checkLeader(ctx, j, others[i%len(others)]); err != nil {
 				cancel(err)
 			}

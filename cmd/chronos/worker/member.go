@@ -19,18 +19,20 @@ import (
 )
 
 const (
-	// askMax bounds a request.
-	askMax = 5 * time.Second
-	// durableMax bounds a request whose answer waits for disks, and that would be lost with it.
-	durableMax = 30 * time.Second
-	// idleRound is how long a worker without work waits at all its brokers together. A fetch is never
-	// given up, which could cost a record a delivery: so this is also how late a signal is heeded.
+	// requestTimeout limits a request that does not wait for a durable write.
+	requestTimeout = 5 * time.Second
+	// durableTimeout limits fetches and acknowledgements. It is longer because their responses wait
+	// for a durable write, and a timeout loses the result.
+	durableTimeout = 30 * time.Second
+	// idleRound is the total fetch wait of an idle worker, divided among its brokers. The worker never
+	// cancels a fetch, because that could cost a record a delivery attempt. idleRound therefore also
+	// bounds how long an idle worker takes to react to a signal.
 	idleRound = 300 * time.Millisecond
-	// troublePause is the time between two tries of what has failed.
-	troublePause = 200 * time.Millisecond
-	// leaveTriesMin is how often a leave is tried even if no coordinator answers at all.
+	// retryBackoff is the time between retries after an error.
+	retryBackoff = 200 * time.Millisecond
+	// leaveTriesMin is the number of attempts to leave the group when no coordinator responds.
 	leaveTriesMin = 3
-	// fetchBytes is what a fetch asks for. A larger batch comes all the same.
+	// fetchBytes is the MaxBytes of a fetch. The server still returns a batch that is larger.
 	fetchBytes = 1 << 20
 	// lastEpoch ends a membership or a session; acquireExactly makes max_records a strict limit.
 	lastEpoch, acquireExactly = -1, 1
@@ -38,36 +40,37 @@ const (
 	ackGap kgo.AckStatus = 0
 )
 
-// member is a worker's place in its group.
+// member is the client side of the share group protocol. It holds the worker's group membership,
+// and a share session with each leader of an assigned partition.
 type member struct {
 	client           *kgo.Client
 	clock            clock.Clock
 	group, topic, id string
 
-	coordinator *kgo.Broker // nil before the first heartbeat, and after one that has failed
-	epoch       int32
-	nextBeat    time.Duration // by the time elapsed
-	assigned    []kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition
+	coordinator   *kgo.Broker // nil before the first heartbeat, and after one that has failed
+	epoch         int32
+	nextHeartbeat time.Duration // when the next heartbeat is due, on the Clock.Elapsed scale
+	assigned      []kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition
 
 	topicID  [16]byte
-	isRouted bool // whether the sessions are by the newest assignment and leaders
+	isRouted bool // whether sessions reflects the latest assignment and leaders
 	sessions []*session
-	turn     int // the session that was asked last
-	empty    int // fetches in a row that brought nothing
+	turn     int // index of the session that fetched last
+	empty    int // number of consecutive empty fetches
 
-	// lookUp sets these.
+	// refreshMetadata sets these fields.
 	brokers      []int32
 	leaderEpochs map[int32]int32 // by partition
 }
 
-// session is that with one broker.
+// session is a share session with one broker.
 type session struct {
 	node       int32
-	epoch      int32 // of the next request; 0 opens it
+	epoch      int32 // epoch of the next request; 0 opens the session
 	partitions []int32
 }
 
-// job is a record that is held.
+// job is an acquired record.
 type job struct {
 	*kgo.Record
 	from     *session
@@ -79,30 +82,32 @@ func newMember(o *Options) *member {
 	return &member{client: o.Client, clock: o.Clock, group: o.Group, topic: o.Topic, id: rand.Text()}
 }
 
-// refusal is an error code with the server's sentence, if it has sent one.
-func refusal(code int16, said *string) error {
-	known := kerr.TypedErrorForCode(code)
+// errorForCode converts a Kafka error code to an error. If the server sent a message, the result is
+// a copy of the kerr error with that message as its description.
+func errorForCode(code int16, message *string) error {
+	kafkaErr := kerr.TypedErrorForCode(code)
 	switch {
-	case known == nil:
+	case kafkaErr == nil:
 		return nil
-	case said == nil || *said == "":
-		return known
+	case message == nil || *message == "":
+		return kafkaErr
 	}
-	own := *known
-	own.Description = *said
+	own := *kafkaErr
+	own.Description = *message
 	return &own
 }
 
-// hasCode tells the errors of refusal, which are copies.
+// hasCode reports whether err has the code of one of the given errors. errors.Is would not match
+// the copies that errorForCode returns.
 func hasCode(err error, of ...*kerr.Error) bool {
-	var known *kerr.Error
-	return errors.As(err, &known) &&
-		slices.ContainsFunc(of, func(e *kerr.Error) bool { return e.Code == known.Code })
+	var kafkaErr *kerr.Error
+	return errors.As(err, &kafkaErr) &&
+		slices.ContainsFunc(of, func(e *kerr.Error) bool { return e.Code == kafkaErr.Code })
 }
 
-// beat sends a heartbeat if one is due. The first one joins.
-func (m *member) beat(ctx context.Context) error {
-	if m.clock.Elapsed() < m.nextBeat {
+// maybeHeartbeat sends a heartbeat if one is due. The first heartbeat joins the group.
+func (m *member) maybeHeartbeat(ctx context.Context) error {
+	if m.clock.Elapsed() < m.nextHeartbeat {
 		return nil
 	}
 	a, err := m.heartbeat(ctx, m.epoch)
@@ -111,11 +116,11 @@ func (m *member) beat(ctx context.Context) error {
 		a, err = m.heartbeat(ctx, m.epoch)
 	}
 	if err != nil {
-		m.nextBeat = m.clock.Elapsed() + troublePause
+		m.nextHeartbeat = m.clock.Elapsed() + retryBackoff
 		return err
 	}
 	m.epoch = a.MemberEpoch
-	m.nextBeat = m.clock.Elapsed() + time.Duration(a.HeartbeatIntervalMillis)*time.Millisecond
+	m.nextHeartbeat = m.clock.Elapsed() + time.Duration(a.HeartbeatIntervalMillis)*time.Millisecond
 	if a.Assignment != nil {
 		m.assigned, m.isRouted = a.Assignment.TopicPartitions, false
 	}
@@ -125,7 +130,7 @@ func (m *member) beat(ctx context.Context) error {
 func (m *member) heartbeat(
 	ctx context.Context, epoch int32,
 ) (*kmsg.ShareGroupHeartbeatResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, askMax)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	r := kmsg.NewPtrShareGroupHeartbeatRequest()
 	r.GroupID, r.MemberID, r.MemberEpoch = m.group, m.id, epoch
@@ -137,7 +142,7 @@ func (m *member) heartbeat(
 	}
 	a, err := r.RequestWith(ctx, m.coordinator)
 	if err == nil {
-		err = refusal(a.ErrorCode, a.ErrorMessage)
+		err = errorForCode(a.ErrorCode, a.ErrorMessage)
 	}
 	if err != nil {
 		m.coordinator = nil
@@ -145,8 +150,9 @@ func (m *member) heartbeat(
 	return a, err
 }
 
-// findCoordinator asks unless it is known. kgo would go on sending heartbeats to a broker that has
-// handed the group over, for as long as that lives.
+// findCoordinator looks up the group coordinator unless it is already known. The member tracks the
+// coordinator itself, because kgo would keep sending heartbeats to the previous coordinator for as
+// long as that broker is up.
 func (m *member) findCoordinator(ctx context.Context) error {
 	if m.coordinator != nil {
 		return nil
@@ -158,9 +164,9 @@ func (m *member) findCoordinator(ctx context.Context) error {
 	return found.Err
 }
 
-// lookUp asks who leads the partitions of the topic.
-func (m *member) lookUp(ctx context.Context) (*kmsg.MetadataResponseTopic, error) {
-	ctx, cancel := context.WithTimeout(ctx, askMax)
+// refreshMetadata fetches the topic's metadata, and records the brokers and the leader epochs.
+func (m *member) refreshMetadata(ctx context.Context) (*kmsg.MetadataResponseTopic, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	a, err := m.metadata(ctx, m.client)
 	if err != nil {
@@ -187,47 +193,49 @@ func (m *member) metadata(ctx context.Context, at kmsg.Requestor) (*kmsg.Metadat
 	if len(a.Topics) != 1 {
 		return nil, kerr.UnknownTopicOrPartition
 	}
-	return a, refusal(a.Topics[0].ErrorCode, nil)
+	return a, errorForCode(a.Topics[0].ErrorCode, nil)
 }
 
-// route gives each assigned partition to the session with its leader. Nothing may be held.
+// route places each assigned partition in the session with its leader. It may close sessions, so
+// the member must not hold an acquired record.
 func (m *member) route(ctx context.Context) error {
-	topic, err := m.lookUp(ctx)
+	topic, err := m.refreshMetadata(ctx)
 	if err != nil {
 		return err
 	}
-	// The broker that has answered may not know yet of all that the coordinator has assigned.
-	led, unled := map[int32][]int32{}, 0
+	// The responding broker may not yet know all partitions that the coordinator has assigned.
+	byLeader, leaderless := map[int32][]int32{}, 0
 	for _, t := range m.assigned {
-		unled += len(t.Partitions)
+		leaderless += len(t.Partitions)
 		for _, p := range topic.Partitions {
 			if t.TopicID == topic.TopicID && slices.Contains(t.Partitions, p.Partition) && p.Leader >= 0 {
-				led[p.Leader] = append(led[p.Leader], p.Partition)
-				unled--
+				byLeader[p.Leader] = append(byLeader[p.Leader], p.Partition)
+				leaderless--
 			}
 		}
 	}
 	m.sessions = slices.DeleteFunc(m.sessions, func(s *session) bool {
-		if m.topicID == topic.TopicID && slices.Equal(s.partitions, led[s.node]) {
-			delete(led, s.node)
+		if m.topicID == topic.TopicID && slices.Equal(s.partitions, byLeader[s.node]) {
+			delete(byLeader, s.node)
 			return false
 		}
 		m.close(ctx, s)
 		return true
 	})
-	for _, node := range slices.Sorted(maps.Keys(led)) {
-		m.sessions = append(m.sessions, &session{node: node, partitions: led[node]})
+	for _, node := range slices.Sorted(maps.Keys(byLeader)) {
+		m.sessions = append(m.sessions, &session{node: node, partitions: byLeader[node]})
 	}
-	m.topicID, m.isRouted = topic.TopicID, unled == 0
+	m.topicID, m.isRouted = topic.TopicID, leaderless == 0
 	return nil
 }
 
-// errUnassigned means that there is no broker to ask now.
+// errUnassigned means that there is currently no broker to fetch from.
 var errUnassigned = errors.New("no partition with a leader is assigned")
 
-// take asks the next broker for one record; nil if it has none. It waits there only when all have
-// had none.
-func (m *member) take(ctx context.Context) (*job, error) {
+// acquire fetches one record from the next broker in round-robin order. It returns nil if that
+// broker has none. The fetch waits for records only after all brokers have returned empty
+// responses.
+func (m *member) acquire(ctx context.Context) (*job, error) {
 	if !m.isRouted {
 		if err := m.route(ctx); err != nil {
 			return nil, err
@@ -251,7 +259,8 @@ func (m *member) take(ctx context.Context) (*job, error) {
 	return j, err
 }
 
-// fetch may return a job together with the error of another partition.
+// fetch sends one ShareFetch request. It may return a job together with the error of another
+// partition.
 func (m *member) fetch(ctx context.Context, s *session, wait time.Duration) (j *job, err error) {
 	r := kmsg.NewPtrShareFetchRequest()
 	r.GroupID, r.MemberID, r.ShareSessionEpoch = &m.group, &m.id, s.epoch
@@ -265,30 +274,30 @@ func (m *member) fetch(ctx context.Context, s *session, wait time.Duration) (j *
 			r.Topics[0].Partitions = append(r.Topics[0].Partitions, p)
 		}
 	}
-	bounded, cancel := context.WithTimeout(ctx, durableMax)
+	bounded, cancel := context.WithTimeout(ctx, durableTimeout)
 	defer cancel()
 	sentAt := m.clock.Elapsed()
 	a, err := r.RequestWith(bounded, m.client.Broker(int(s.node)))
 	if err == nil {
-		err = refusal(a.ErrorCode, a.ErrorMessage)
+		err = errorForCode(a.ErrorCode, a.ErrorMessage)
 	}
-	if s.count(err); err != nil {
+	if s.advanceEpoch(err); err != nil {
 		return nil, err
 	}
 	lock := time.Duration(a.AcquisitionLockTimeoutMillis) * time.Millisecond
 	for _, t := range a.Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			err = cmp.Or(err, refusal(p.ErrorCode, p.ErrorMessage))
+			err = cmp.Or(err, errorForCode(p.ErrorCode, p.ErrorMessage))
 			for _, acquired := range p.AcquiredRecords {
 				for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
-					record, unread := m.recordAt(p, offset)
+					record, readErr := m.recordAt(p, offset)
 					one := &job{record, s, acquired.DeliveryCount, lease{sentAt, lock}}
 					switch {
-					case errors.Is(unread, errGap):
+					case errors.Is(readErr, errGap):
 						err = cmp.Or(err, m.acknowledge(ctx, one, ackGap))
-					case unread != nil || j != nil: // A server that is not strict gives more.
-						err = cmp.Or(err, unread, m.acknowledge(ctx, one, kgo.AckRelease))
+					case readErr != nil || j != nil: // A server that ignores the strict limit returns more.
+						err = cmp.Or(err, readErr, m.acknowledge(ctx, one, kgo.AckRelease))
 					default:
 						j = one
 					}
@@ -299,8 +308,9 @@ func (m *member) fetch(ctx context.Context, s *session, wait time.Duration) (j *
 	return j, err
 }
 
-// count notes a request. After an error nobody knows whether the server has counted it.
-func (s *session) count(err error) {
+// advanceEpoch updates the session epoch after a request. An error resets the session, because it
+// is unknown whether the server advanced its epoch.
+func (s *session) advanceEpoch(err error) {
 	if s.epoch = max(s.epoch+1, 1); err != nil {
 		s.epoch = 0
 	}
@@ -308,7 +318,8 @@ func (s *session) count(err error) {
 
 var errGap = errors.New("the offset has no record")
 
-// recordAt finds a record in the batches of an answer. With an error it has only its place.
+// recordAt finds the record at offset in a fetch response. On error, the returned record has only
+// its topic, partition and offset set.
 func (m *member) recordAt(
 	p *kmsg.ShareFetchResponseTopicPartition, offset int64,
 ) (*kgo.Record, error) {
@@ -319,63 +330,65 @@ func (m *member) recordAt(
 	if len(read.Records) > 0 && read.Records[0].Offset == offset {
 		return read.Records[0], nil
 	}
-	place := &kgo.Record{Topic: m.topic, Partition: p.Partition, Offset: offset}
+	stub := &kgo.Record{Topic: m.topic, Partition: p.Partition, Offset: offset}
 	if read.Err != nil {
-		return place, fmt.Errorf("%s-%d offset %d cannot be read: %w", m.topic, p.Partition, offset,
+		return stub, fmt.Errorf("%s-%d offset %d cannot be read: %w", m.topic, p.Partition, offset,
 			read.Err)
 	}
-	return place, errGap
+	return stub, errGap
 }
 
-// acknowledge returns once the server has made it durable.
-func (m *member) acknowledge(ctx context.Context, j *job, how kgo.AckStatus) error {
+// acknowledge sends an acknowledgement for j, and returns once the server has made it durable. A
+// successful renewal extends j.lease.
+func (m *member) acknowledge(ctx context.Context, j *job, status kgo.AckStatus) error {
 	if j.from.epoch == 0 {
 		return kerr.ShareSessionNotFound
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(durableMax, j.lease.length))
+	ctx, cancel := context.WithTimeout(ctx, max(durableTimeout, j.lease.length))
 	defer cancel()
 	r := kmsg.NewPtrShareAcknowledgeRequest()
 	r.GroupID, r.MemberID, r.ShareSessionEpoch = &m.group, &m.id, j.from.epoch
-	r.IsRenewAck = how == kgo.AckRenew
+	r.IsRenewAck = status == kgo.AckRenew
 	r.Topics = []kmsg.ShareAcknowledgeRequestTopic{{
 		TopicID: m.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{
 			Partition: j.Partition,
 			AcknowledgementBatches: []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
-				{FirstOffset: j.Offset, LastOffset: j.Offset, AcknowledgeTypes: []int8{int8(how)}},
+				{FirstOffset: j.Offset, LastOffset: j.Offset, AcknowledgeTypes: []int8{int8(status)}},
 			},
 		}},
 	}}
 	sentAt := m.clock.Elapsed()
 	a, err := r.RequestWith(ctx, m.client.Broker(int(j.from.node)))
 	if err == nil {
-		err = refusal(a.ErrorCode, a.ErrorMessage)
+		err = errorForCode(a.ErrorCode, a.ErrorMessage)
 	}
-	if j.from.count(err); err != nil {
+	if j.from.advanceEpoch(err); err != nil {
 		return err
 	}
 	for _, t := range a.Topics {
 		for _, p := range t.Partitions {
-			err = cmp.Or(err, refusal(p.ErrorCode, p.ErrorMessage))
+			err = cmp.Or(err, errorForCode(p.ErrorCode, p.ErrorMessage))
 		}
 	}
-	if err == nil && how == kgo.AckRenew {
+	if err == nil && status == kgo.AckRenew {
 		length := time.Duration(a.AcquisitionLockTimeoutMillis) * time.Millisecond
 		j.lease = lease{sentAt, cmp.Or(length, j.lease.length)}
 	}
 	return err
 }
 
-// close ends a session that holds nothing. It carries no acknowledgement, because the server does
-// not take a release in a closing request for a failure of the job.
+// close closes a session that has no acquired records. The request carries no acknowledgement,
+// because the server does not count a release in a closing request as a failure of the job.
 func (m *member) close(ctx context.Context, s *session) {
 	if s.epoch == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askMax)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	r := kmsg.NewPtrShareAcknowledgeRequest()
 	r.GroupID, r.MemberID, r.ShareSessionEpoch = &m.group, &m.id, lastEpoch
-	_, _ = r.RequestWith(ctx, m.client.Broker(int(s.node))) // Else it ends with its connection.
+	// If the request fails, the session ends when its connection closes.
+	_, _ = r.RequestWith(ctx, m.client.Broker(int(s.node)))
 }
 
 // leave ends the sessions and the membership.
@@ -386,7 +399,7 @@ func (m *member) leave(ctx context.Context) error {
 	if m.epoch == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, askMax)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for tries := 1; ; tries++ {
 		_, err := m.heartbeat(ctx, lastEpoch)
@@ -398,7 +411,7 @@ func (m *member) leave(ctx context.Context) error {
 		if !isMoving && tries >= leaveTriesMin {
 			return err
 		}
-		if !m.pause(troublePause, ctx.Done()) {
+		if !m.pause(retryBackoff, ctx.Done()) {
 			return err
 		}
 	}

@@ -30,10 +30,12 @@ func memberAtMock(t *testing.T) (*member, *kfake.Cluster) {
 	return newMember(&Options{Client: client, Clock: clock.Real(), Group: "workers", Topic: "jobs"}), cluster
 }
 
-// TestRouteAwaitsABrokerThatIsBehind its coordinator, which names an assignment only once.
+// TestRouteWithStaleMetadata checks that routing stays incomplete while the broker's metadata lacks
+// an assigned partition. The member must retry, because the coordinator sends an assignment only
+// once.
 func TestRouteAwaitsABrokerThatIsBehind(t *testing.T) {
 	m, _ := memberAtMock(t)
-	topic, err := m.lookUp(t.Context())
+	topic, err := m.refreshMetadata(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +43,7 @@ func TestRouteAwaitsABrokerThatIsBehind(t *testing.T) {
 	for name, one := range map[string]assigned{
 		"known":             {TopicID: topic.TopicID, Partitions: []int32{0}},
 		"a new partition":   {TopicID: topic.TopicID, Partitions: []int32{0, 1}},
-		"a topic made anew": {TopicID: [16]byte{1}, Partitions: []int32{0}},
+		"a recreated topic": {TopicID: [16]byte{1}, Partitions: []int32{0}},
 	} {
 		m.assigned = []assigned{one}
 		if err := m.route(t.Context()); err != nil || m.isRouted != (name == "known") {
@@ -51,31 +53,31 @@ func TestRouteAwaitsABrokerThatIsBehind(t *testing.T) {
 }
 
 func TestLeaveOutlastsAHandOver(t *testing.T) {
-	const refusals = leaveTriesMin + 1
+	const failures = leaveTriesMin + 1
 	m, cluster := memberAtMock(t)
-	var asked atomic.Int32
+	var requests atomic.Int32
 	cluster.ControlKey(kmsg.ShareGroupHeartbeat.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		a := &kmsg.ShareGroupHeartbeatResponse{Version: r.GetVersion()}
-		if asked.Add(1) <= refusals {
+		if requests.Add(1) <= failures {
 			a.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		}
 		return a, nil, true
 	})
 	m.epoch = 1
-	if err := m.leave(t.Context()); err != nil || asked.Load() != refusals+1 {
-		t.Errorf("after %d tries: %v", asked.Load(), err)
+	if err := m.leave(t.Context()); err != nil || requests.Load() != failures+1 {
+		t.Errorf("after %d tries: %v", requests.Load(), err)
 	}
 }
 
 func TestAUsualErrorIsSaidOnceItLasts(t *testing.T) {
-	var said strings.Builder
+	var logged strings.Builder
 	now := clock.NewManual(time.Unix(0, 0))
-	w := &worker{Options: Options{Clock: now, Err: &said}, isStopping: true} // so that it makes no pause
+	w := &worker{Options: Options{Clock: now, Err: &logged}, isStopping: true} // A stopping worker does not wait.
 	for _, want := range []int{0, 0, 1, 1} {
-		if w.bear(errUnassigned); strings.Count(said.String(), errUnassigned.Error()) != want {
-			t.Fatalf("after %v it has said %q", now.Elapsed(), &said)
+		if w.backOff(errUnassigned); strings.Count(logged.String(), errUnassigned.Error()) != want {
+			t.Fatalf("after %v the worker logged %q", now.Elapsed(), &logged)
 		}
-		now.Advance(usualMax / 2)
+		now.Advance(transientGrace / 2)
 	}
 }

@@ -6,15 +6,20 @@ import (
 	"syscall"
 )
 
-// apart gives a job a session of its own. The terminal's Ctrl-C spares it there, it cannot wait for
-// an answer from the terminal, and its children can be killed with it. It dies with the worker,
-// whose record another one gets then. Linux means the thread by that, and the worker ends none.
-func apart() *syscall.SysProcAttr {
+// jobProcAttr returns the attributes that run a job in its own process session. The job then does
+// not receive the terminal's Ctrl-C, cannot block on terminal input, and can be killed together
+// with its children.
+//
+// Pdeathsig kills the job when the worker dies, because another worker then gets the record. Linux
+// sends that signal when the parent thread exits, which is safe because the worker never ends a
+// thread.
+func jobProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// ownProgram returns a path that stays valid when an upgrade replaces the program's file.
-func ownProgram() (string, error) {
+// executablePath returns a path to this program that stays valid when an upgrade replaces the
+// binary.
+func executablePath() (string, error) {
 	const path = "/proc/self/exe"
 	if _, err := os.Stat(path); err != nil { // A chroot may lack /proc.
 		return exec.LookPath(os.Args[0])

@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// apart is as on Linux, but here only the watchdog ends the job of a worker that is killed.
-func apart() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+// jobProcAttr returns the attributes that run a job in its own process session. Unlike on Linux,
+// only the watchdog kills the job when the worker dies.
+func jobProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
-func ownProgram() (string, error) { return os.Executable() }
+func executablePath() (string, error) { return os.Executable() }

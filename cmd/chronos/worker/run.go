@@ -20,22 +20,25 @@ import (
 const (
 	// exitReject is the exit code that rejects a record: EX_DATAERR of sysexits.h.
 	exitReject = 65
-	// exitCannotRun and exitNotFound are what a shell says of a command that it could not start.
+	// exitCannotRun and exitNotFound are a shell's exit codes for a command that it could not start.
 	exitCannotRun, exitNotFound = 126, 127
-	// usualMax is how long the errors of a change of leader may last before they are told.
-	usualMax = 10 * time.Second
+	// transientGrace is how long the errors of a leader change may persist before the worker logs
+	// them.
+	transientGrace = 10 * time.Second
 )
 
-// Options say what a worker does. All but Count must be set.
+// Options configures a worker. All fields except Count are required.
 type Options struct {
 	Client       *kgo.Client
 	Clock        clock.Clock
 	Group, Topic string
-	Command      []string // has passed CheckCommand
-	Count        int64    // of deliveries after which it ends; 0: never
-	// Signals end the work: the first after the job that runs, another one at once.
+	Command      []string // the program, validated by CheckCommand, and its arguments
+	Count        int64    // number of deliveries after which the worker stops, or 0 for no limit
+	// Signals stops the worker. The first signal lets the running job finish, and a second one kills
+	// it.
 	Signals <-chan os.Signal
-	// Out and Err are those of the command. The worker writes to Err too, also meanwhile.
+	// Out and Err receive the command's output. The worker also logs to Err, concurrently with the
+	// command.
 	Out, Err io.Writer
 }
 
@@ -43,27 +46,29 @@ type Options struct {
 var ErrCannotStart = errors.New("the command cannot be started")
 
 // ErrNoReader means that a command has failed, and that its output goes into a closed pipe.
-var ErrNoReader = errors.New("nobody reads the output of the command any more")
+var ErrNoReader = errors.New("the output pipe of the command is closed")
 
 type worker struct {
 	Options
 	m          *member
 	watchdog   watchdog
 	isStopping bool
-	trouble    string // that was said last, and is not over
-	// tellAt is when usual errors have lasted too long, by the time elapsed; 0 while all is well.
-	tellAt time.Duration
-	// hasRun says that some job's program could be started, and unstarted is the last job if its
-	// program could not.
+	lastLogged string // the last logged error while it persists, to avoid repeating it
+	// logAt is the time, on the Clock.Elapsed scale, from which transient errors are logged. It is 0
+	// while there are no errors.
+	logAt time.Duration
+	// hasRun is true once the program of any job has started successfully. unstarted is the previous
+	// job if a shell could not start its program, and nil otherwise.
 	hasRun    bool
 	unstarted *job
 }
 
-// Run works until it is told to end, and leaves the group. Once it has reached a server it outlasts
-// whatever may pass. ctx is for the requests; Signals end it in order.
+// Run processes jobs until it is signaled or reaches o.Count, and then leaves the group. Once it
+// has reached a server, it retries all transient errors. The context applies to the requests; use
+// o.Signals for a graceful stop.
 func Run(ctx context.Context, o Options) error {
 	w := &worker{Options: o, m: newMember(&o)}
-	if _, err := w.m.lookUp(ctx); err != nil {
+	if _, err := w.m.refreshMetadata(ctx); err != nil {
 		return err
 	}
 	defer w.watchdog.stop()
@@ -71,62 +76,64 @@ func Run(ctx context.Context, o Options) error {
 		return fmt.Errorf("%w: %w", ErrCannotStart, err)
 	}
 	err := w.work(ctx)
-	if unleft := w.m.leave(ctx); unleft != nil {
-		w.sayf("the group was not left, and keeps this member until its session is over: %v", unleft)
+	if leaveErr := w.m.leave(ctx); leaveErr != nil {
+		w.logf("cannot leave the group, which keeps this member until its session timeout: %v", leaveErr)
 	}
 	return err
 }
 
-func (w *worker) sayf(format string, args ...any) {
+func (w *worker) logf(format string, args ...any) {
 	fmt.Fprintf(w.Err, "chronos: %s\n", output.Graphic(fmt.Sprintf(format, args...)))
 }
 
 func (w *worker) work(ctx context.Context) error {
 	for done := int64(0); (w.Count == 0 || done < w.Count) && !w.stopsWithin(0); {
-		var known *kerr.Error
-		unheard := w.m.beat(ctx)
-		if errors.As(unheard, &known) && !known.Retriable {
-			return unheard
+		var kafkaErr *kerr.Error
+		heartbeatErr := w.m.maybeHeartbeat(ctx)
+		if errors.As(heartbeatErr, &kafkaErr) && !kafkaErr.Retriable {
+			return heartbeatErr
 		}
-		j, err := w.m.take(ctx)
+		j, err := w.m.acquire(ctx)
 		if err == nil && w.m.coordinator != nil {
-			w.tellAt = 0
+			w.logAt = 0
 		}
 		switch {
 		case j != nil:
-			if err := w.do(ctx, j); err != nil {
+			if err := w.runJob(ctx, j); err != nil {
 				return err
 			}
 			done++
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case unheard != nil:
-			w.bear(unheard)
+		case heartbeatErr != nil:
+			w.backOff(heartbeatErr)
 		case err != nil:
-			w.bear(err)
+			w.backOff(err)
 		case w.m.empty > len(w.m.sessions):
-			w.trouble = ""
+			w.lastLogged = ""
 		}
 	}
 	return nil
 }
 
-// bear pauses after an error, and says it once unless it is everyday business and passes.
-func (w *worker) bear(err error) {
+// backOff logs an error once and waits before the next attempt. The errors that are expected during
+// a leader change are logged only if they persist for transientGrace.
+func (w *worker) backOff(err error) {
 	if hasCode(err, kerr.ShareSessionNotFound, kerr.InvalidShareSessionEpoch) {
-		return // It was closed as idle during a job from another broker, and is opened anew.
+		// The session was closed as idle during a job from another broker. The next fetch reopens it.
+		return
 	}
-	isUsual := errors.Is(err, errUnassigned) || hasCode(err, kerr.NotLeaderForPartition,
+	isTransient := errors.Is(err, errUnassigned) || hasCode(err, kerr.NotLeaderForPartition,
 		kerr.NotCoordinator, kerr.CoordinatorLoadInProgress)
-	w.tellAt = cmp.Or(w.tellAt, w.Clock.Elapsed()+usualMax)
-	if (!isUsual || w.Clock.Elapsed() >= w.tellAt) && err.Error() != w.trouble {
-		w.trouble = err.Error()
-		w.sayf("%v; trying again", err)
+	w.logAt = cmp.Or(w.logAt, w.Clock.Elapsed()+transientGrace)
+	if (!isTransient || w.Clock.Elapsed() >= w.logAt) && err.Error() != w.lastLogged {
+		w.lastLogged = err.Error()
+		w.logf("%v; trying again", err)
 	}
-	w.stopsWithin(troublePause)
+	w.stopsWithin(retryBackoff)
 }
 
-// stopsWithin waits so long for a signal, unless one has come.
+// stopsWithin waits up to d for a signal, and reports whether the worker is stopping.
 func (w *worker) stopsWithin(d time.Duration) bool {
 	if w.isStopping = w.isStopping || len(w.Signals) > 0; w.isStopping || d == 0 {
 		return w.isStopping
@@ -145,47 +152,47 @@ func (j *job) String() string {
 	return fmt.Sprintf("%s-%d offset %d, delivery %d", j.Topic, j.Partition, j.Offset, j.delivery)
 }
 
-// do runs the command for a record, and acknowledges it.
-func (w *worker) do(ctx context.Context, j *job) error {
+// runJob runs the command for a record, and acknowledges the record.
+func (w *worker) runJob(ctx context.Context, j *job) error {
 	if lost := w.confirmLock(ctx, j); lost != nil {
-		w.sayf("%s: not started, because the lock is lost: %v", j, lost)
+		w.logf("%s: not started, because the lock is lost: %v", j, lost)
 		return nil
 	}
 	guarded := make(chan struct{})
 	cmd := w.commandFor(j, guarded)
 	if err := cmd.Start(); err != nil {
-		w.settle(ctx, j, kgo.AckRelease, "released", "nothing has run")
+		w.ackAndLog(ctx, j, kgo.AckRelease, "released", "the command did not start")
 		return fmt.Errorf("%w: %w", ErrCannotStart, err)
 	}
 	group := processGroup(cmd.Process.Pid)
 	w.guard(group, j.lease)
 	close(guarded)
 	ended := make(chan struct{})
-	// It ends with the process, and supervise waits for that.
+	// The goroutine ends when the process exits, and supervise waits for that.
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait() // The exit code decides, not whether the value was read.
+		_ = cmd.Wait() // Only the exit code matters, not whether the command read its input.
 	}()
 	var heartbeats sync.WaitGroup
 	heartbeats.Go(func() {
-		for w.m.pause(w.m.nextBeat-w.Clock.Elapsed(), ended) {
-			_ = w.m.beat(ctx) // work reports an error that lasts.
+		for w.m.pause(w.m.nextHeartbeat-w.Clock.Elapsed(), ended) {
+			_ = w.m.maybeHeartbeat(ctx) // The main loop reports persistent errors.
 		}
 	})
 	lost := w.supervise(ctx, j, group, ended)
 	wasKilled := !cmd.ProcessState.Exited()
 	if wasKilled {
-		group.kill() // Its children must not run beside the next attempt.
+		group.kill() // Its children must not run concurrently with the next attempt.
 	}
 	_ = w.watchdog.idle() // The next job tries again, and reports a failure.
 	if wasKilled && lost != nil {
-		w.sayf("%s: killed and not accepted, because the lock is lost: %v", j, lost)
+		w.logf("%s: killed and not accepted, because the lock is lost: %v", j, lost)
 	} else {
 		w.report(ctx, j, cmd.ProcessState, lost)
 	}
 	heartbeats.Wait()
 	w.m.isRouted = w.m.isRouted && lost == nil
-	return w.check(j, cmd.ProcessState.ExitCode())
+	return w.checkFatal(j, cmd.ProcessState.ExitCode())
 }
 
 // report acknowledges a job according to the exit code of its command.
@@ -193,24 +200,26 @@ func (w *worker) report(ctx context.Context, j *job, state *os.ProcessState, los
 	switch state.ExitCode() {
 	case 0:
 		if lost == nil {
-			w.settle(ctx, j, kgo.AckAccept, "accepted", "")
+			w.ackAndLog(ctx, j, kgo.AckAccept, "accepted", "")
 			return
 		}
-		// The server may still take it. But it also reports no error for a record that is archived.
+		// The server may still accept the record. Success does not confirm that, because the server also
+		// reports no error for an archived record.
 		_ = w.m.acknowledge(ctx, j, kgo.AckAccept)
-		w.sayf("%s: finished, but probably not accepted, so the record may come again or be a dead"+
-			" letter; the lock is lost: %v", j, lost)
+		w.logf("%s: finished, but probably not accepted, so the record may be redelivered or become a "+
+			"dead letter; the lock is lost: %v", j, lost)
 	case exitReject:
-		w.settle(ctx, j, kgo.AckReject, "rejected", state.String())
+		w.ackAndLog(ctx, j, kgo.AckReject, "rejected", state.String())
 	default:
-		w.settle(ctx, j, kgo.AckRelease, "released", state.String())
+		w.ackAndLog(ctx, j, kgo.AckRelease, "released", state.String())
 	}
 }
 
-// check returns an error if a job has failed, and not for its record. To go on would use up the
-// deliveries of the whole queue. But one record that names a missing program is not to end all
-// workers.
-func (w *worker) check(j *job, exitCode int) error {
+// checkFatal returns an error if a job failed for a reason unrelated to its record. Continuing
+// would use up the delivery attempts of the whole queue. A single record that names a missing
+// program must not stop all workers, so exit codes 126 and 127 are fatal only for the first job, or
+// for two different records in a row.
+func (w *worker) checkFatal(j *job, exitCode int) error {
 	last := w.unstarted
 	switch w.unstarted = nil; {
 	case exitCode != 0 && (hasNoReader(w.Out) || hasNoReader(w.Err)):
@@ -218,7 +227,8 @@ func (w *worker) check(j *job, exitCode int) error {
 	case exitCode != exitCannotRun && exitCode != exitNotFound:
 		w.hasRun = true
 	case !w.hasRun || last != nil && (last.Partition != j.Partition || last.Offset != j.Offset):
-		return fmt.Errorf("%w: it ends with %d, as a shell does that cannot find or run a program",
+		return fmt.Errorf(
+			"%w: it exited with %d, which a shell returns when it cannot find or run a program",
 			ErrCannotStart, exitCode)
 	default:
 		w.unstarted = j
@@ -226,16 +236,19 @@ func (w *worker) check(j *job, exitCode int) error {
 	return nil
 }
 
-// settle acknowledges, and says so if there is a why, or if it does not count.
-func (w *worker) settle(ctx context.Context, j *job, how kgo.AckStatus, what, why string) {
-	var known *kerr.Error
-	switch err := w.m.acknowledge(ctx, j, how); {
-	case errors.As(err, &known) && !hasCode(err, kerr.RequestTimedOut):
-		w.sayf("%s: not %s: the acknowledgement was refused, and the record may come again: %v", j,
-			what, err)
+// ackAndLog acknowledges a job. It logs the outcome if reason is not empty or the acknowledgement
+// fails.
+func (w *worker) ackAndLog(
+	ctx context.Context, j *job, status kgo.AckStatus, outcome, reason string,
+) {
+	var kafkaErr *kerr.Error
+	switch err := w.m.acknowledge(ctx, j, status); {
+	case errors.As(err, &kafkaErr) && !hasCode(err, kerr.RequestTimedOut):
+		w.logf("%s: not %s: the acknowledgement was refused, and the record may be redelivered: %v", j,
+			outcome, err)
 	case err != nil:
-		w.sayf("%s: perhaps not %s, and the record may come again: %v", j, what, err)
-	case why != "":
-		w.sayf("%s: %s (%s)", j, what, why)
+		w.logf("%s: perhaps not %s, and the record may be redelivered: %v", j, outcome, err)
+	case reason != "":
+		w.logf("%s: %s (%s)", j, outcome, reason)
 	}
 }

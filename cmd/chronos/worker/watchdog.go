@@ -24,23 +24,23 @@ type watchdog struct {
 	pipe io.WriteCloser
 }
 
-// watchOrder is one line on the watchdog's standard input. It replaces the previous order.
-type watchOrder struct {
+// watchRequest is one line on the watchdog's standard input. It replaces the previous request.
+type watchRequest struct {
 	group   processGroup
 	timeout time.Duration
 }
 
-// processGroup is the id of a command's process group, or 0 for none.
+// processGroup is the ID of a command's process group, or 0 for none.
 type processGroup int
 
 func (g processGroup) kill() {
-	if g > 1 { // To kill, 0 and -1 mean other processes.
+	if g > 1 { // kill(2) treats 0 and -1 as the caller's group and as all processes.
 		_ = syscall.Kill(-int(g), syscall.SIGKILL) // The group may just have ended.
 	}
 }
 
-// watch has a process group killed after a timeout, or when the worker dies. It replaces a watchdog
-// process that has died.
+// watch makes the watchdog kill a process group after the timeout, or when the worker dies. It
+// restarts the watchdog process if that has died.
 func (d *watchdog) watch(group processGroup, timeout time.Duration) error {
 	line := fmt.Appendf(nil, "%d %d\n", group, timeout)
 	if d.cmd != nil {
@@ -63,7 +63,7 @@ func (d *watchdog) watch(group processGroup, timeout time.Duration) error {
 func (d *watchdog) idle() error { return d.watch(0, 0) }
 
 func (d *watchdog) start() error {
-	path, err := ownProgram()
+	path, err := executablePath()
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (d *watchdog) start() error {
 	return err
 }
 
-// stop ends the process, which then kills nothing.
+// stop ends the watchdog process without killing the watched process group.
 func (d *watchdog) stop() {
 	if d.cmd != nil {
 		_ = d.cmd.Process.Kill() // It may have died already.
@@ -94,36 +94,37 @@ func (d *watchdog) stop() {
 func RunWatchdog() {
 	// A service manager signals all processes, and the worker then still finishes its job.
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
-	orders := make(chan watchOrder)
+	requests := make(chan watchRequest)
 	// The end of standard input stops this goroutine.
 	go func() {
-		defer close(orders)
+		defer close(requests)
 		for in := bufio.NewReader(os.Stdin); ; {
-			var o watchOrder
+			var o watchRequest
 			if _, err := fmt.Fscanln(in, &o.group, &o.timeout); err != nil {
 				return
 			}
-			orders <- o
+			requests <- o
 		}
 	}()
-	for o := range orders {
+	for o := range requests {
 		for o.group != 0 {
-			o = o.enforce(orders)
+			o = o.enforce(requests)
 		}
 	}
 }
 
-// enforce returns the next order if that comes in time. Otherwise it kills the process group.
-func (o watchOrder) enforce(orders <-chan watchOrder) watchOrder {
+// enforce returns the next request if it arrives before the timeout. Otherwise it kills the process
+// group.
+func (o watchRequest) enforce(requests <-chan watchRequest) watchRequest {
 	timer := clock.Real().NewTimer(o.timeout)
 	defer timer.Stop()
 	select {
-	case next, ok := <-orders:
+	case next, ok := <-requests:
 		if ok {
 			return next
 		}
 	case <-timer.C():
 	}
 	o.group.kill()
-	return watchOrder{}
+	return watchRequest{}
 }
