@@ -2,8 +2,8 @@ package usage
 
 import "github.com/spf13/cobra"
 
-// HelpOrNearest runs a command that only holds others: alone it prints its help, and behind an
-// unknown name it says which known one is nearest.
+// HelpOrNearest is the RunE function of a command that only has subcommands. Without arguments it
+// prints the help. For an unknown subcommand it returns an error that suggests the closest name.
 func HelpOrNearest(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
@@ -12,7 +12,7 @@ func HelpOrNearest(cmd *cobra.Command, args []string) error {
 		args[0], Nearest(args[0], CommandNames(cmd)))
 }
 
-// CommandNames are the names of the commands that another one holds.
+// CommandNames returns the names of a command's subcommands.
 func CommandNames(of *cobra.Command) []string {
 	var names []string
 	for _, command := range of.Commands() {
@@ -21,7 +21,7 @@ func CommandNames(of *cobra.Command) []string {
 	return names
 }
 
-// NoArguments refuses words after a command that takes none.
+// NoArguments rejects any positional argument.
 func NoArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

@@ -1,6 +1,6 @@
-// Package usage says in one line what is wrong with a command line, and which known name is nearest
-// to one that is not.
+// Package usage reports command-line errors in one line, and suggests the closest known name for an
+// unknown command or flag.
 //
-// An Error is the operator's to correct: main ends with another exit code for it, because trying
-// again cannot help. The package imports nothing of this project.
+// An Error must be corrected by the operator. The main function exits with a separate code for it,
+// because a retry cannot succeed. The package imports no other package of this project.
 package usage

@@ -8,18 +8,19 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// CommandFlagError says what is wrong with the flags of a command. It is for SetFlagErrorFunc.
+// CommandFlagError converts a flag parsing error to a usage error. Pass it to cobra's
+// SetFlagErrorFunc.
 func CommandFlagError(cmd *cobra.Command, err error) error {
-	// The flags of an unknown command are unknown as well, and not what is wrong.
+	// The flags of an unknown subcommand are also unknown. Report the subcommand, which is the cause.
 	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
 		return HelpOrNearest(cmd, words)
 	}
 	return FlagError(cmd.Flags(), err)
 }
 
-// elsewhere are flags of other tools that are as far from ours in letters as any word, and what may
-// stand for them here.
-var elsewhere = map[string][]string{
+// foreignFlags maps the flags of other tools to their possible equivalents in chronos. The
+// spellings are too different for Nearest to find.
+var foreignFlags = map[string][]string{
 	"bootstrap-server": {"bootstrap", "kafka"},
 	"broker":           {"bootstrap", "kafka"},
 	"broker-list":      {"bootstrap", "kafka"},
@@ -43,9 +44,9 @@ func FlagError(flags *pflag.FlagSet, err error) error {
 	case errors.As(err, &unknown) && unknown.GetSpecifiedShortnames() == "":
 		name := unknown.GetSpecifiedName()
 		names := append(FlagNames(flags), "help")
-		for _, ours := range elsewhere[name] {
+		for _, ours := range foreignFlags[name] {
 			if slices.Contains(names, ours) {
-				return Errorf("unknown flag --%s; it is --%s here", name, ours)
+				return Errorf("unknown flag --%s; use --%s instead", name, ours)
 			}
 		}
 		return Errorf("unknown flag --%s; did you mean --%s?", name, Nearest(name, names))
@@ -56,7 +57,7 @@ func FlagError(flags *pflag.FlagSet, err error) error {
 	}
 }
 
-// PlainCause is the sentence of a flag's value without what pflag wraps around it.
+// PlainCause returns the error of a flag value's Set method without pflag's wrapper.
 func PlainCause(err error) error {
 	var invalid *pflag.InvalidValueError
 	if errors.As(err, &invalid) {
@@ -65,10 +66,11 @@ func PlainCause(err error) error {
 	return err
 }
 
-// isSetting tells a server setting from cobra's own flags, such as --help.
+// isSetting reports whether flag is a setting, as opposed to one of cobra's own flags, such as
+// --help.
 func isSetting(flag *pflag.Flag) bool { return flag.Name != "help" && flag.Name != "version" }
 
-// FlagNames are the names of all flags but those that cobra adds.
+// FlagNames returns the names of all flags except the ones that cobra adds.
 func FlagNames(flags *pflag.FlagSet) []string {
 	var names []string
 	flags.VisitAll(func(flag *pflag.Flag) {

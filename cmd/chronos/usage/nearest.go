@@ -6,8 +6,8 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// Nearest returns the name that is most like got. A name that contains got whole counts as one slip
-// away, so that --fsync finds --fsync-mode; the earlier of two equally near names wins.
+// Nearest returns the name with the smallest edit distance to got. A name that contains got has a
+// distance of at most 1, so that --fsync finds --fsync-mode. On a tie, the earlier name wins.
 func Nearest(got string, names []string) string {
 	best, bestDistance := "", 0
 	for _, name := range names {
@@ -29,7 +29,7 @@ func editDistance(a, b string) int {
 	return levenshtein.ComputeDistance(FoldName(a), FoldName(b))
 }
 
-// FoldName returns the form of a name in which names are compared.
+// FoldName normalizes the case and the word separators of a name for comparison.
 func FoldName(name string) string {
 	return strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name))
 }
