@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestDistance reads two partitions of which one has offsets without records.
+// TestDistance checks the progress through partitions that have offsets without records.
 func TestDistance(t *testing.T) {
 	a, b, backwards := Place{"t", 0}, Place{"t", 1}, Place{"t", 2}
 	from := map[Place]int64{a: 10, b: 0, backwards: 9}
@@ -17,24 +17,24 @@ func TestDistance(t *testing.T) {
 		{Topic: "t", Partition: 0, Offset: 19},
 	}
 	for _, c := range []struct {
-		most, total int64
-		steps       []int64
+		limit, total int64
+		steps        []int64
 	}{
 		{0, 12, []int64{1, 2, 9}},
 		{12, 12, []int64{1, 2, 9}},
 		{3, 3, []int64{1, 1, 1}},
 	} {
-		d := NewDistance(from, until, c.most)
+		d := NewDistance(from, until, c.limit)
 		if d.Left() != c.total {
-			t.Errorf("most %d: %d are to come, want %d", c.most, d.Left(), c.total)
+			t.Errorf("limit %d: Left() = %d, want %d", c.limit, d.Left(), c.total)
 		}
 		for i, r := range passed {
 			if got := d.Pass(r); got != c.steps[i] {
-				t.Errorf("most %d: record %d is a step of %d, want %d", c.most, i, got, c.steps[i])
+				t.Errorf("limit %d: record %d advanced by %d, want %d", c.limit, i, got, c.steps[i])
 			}
 		}
 		if d.Left() != 0 {
-			t.Errorf("most %d: %d are left at the end", c.most, d.Left())
+			t.Errorf("limit %d: Left() = %d at the end, want 0", c.limit, d.Left())
 		}
 	}
 }

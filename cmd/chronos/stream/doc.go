@@ -1,4 +1,4 @@
-// Package stream has what the commands consume and produce do with records, whatever broker they
-// come from or go to: the formats in which they are written, and the order in which those of
-// several partitions come. It does no I/O.
+// Package stream processes records for the consume and produce commands, independently of any
+// broker. It formats records, merges partitions by timestamp, tracks read progress and splits input
+// into lines. It opens no files or connections.
 package stream

@@ -8,18 +8,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Format says how a record is written, as the -f of kcat does.
+// Format is a parsed format string for records, in the syntax of kcat's -f flag.
 type Format []part
 
 // part appends a part of a record to a line.
 type part func(line []byte, r *kgo.Record) []byte
 
-// FormatHelp says what a format may have.
+// FormatHelp lists the placeholders and escape sequences of a format string.
 const FormatHelp = `%s value, %k key, %h headers, %t topic, %p partition, %o offset,
 %T timestamp in ms, %S and %K length of value and key (-1: null), %R length of the value in 4 bytes,
 %%; \n \r \t \\ \xNN`
 
-// parts are what follows a percent sign.
+// parts maps the character after a percent sign to the function that formats it.
 var parts = map[byte]part{
 	'%': func(line []byte, _ *kgo.Record) []byte { return append(line, '%') },
 	's': func(line []byte, r *kgo.Record) []byte { return append(line, r.Value...) },
@@ -59,10 +59,10 @@ func appendLength(line, field []byte) []byte {
 	return strconv.AppendInt(line, int64(len(field)), 10)
 }
 
-// escapes are what follows a backslash.
+// escapes maps the character after a backslash to the byte that it represents.
 var escapes = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '\\': '\\', '0': 0}
 
-// ParseFormat reads a format.
+// ParseFormat parses a format string.
 func ParseFormat(text string) (Format, error) {
 	var f Format
 	var literal []byte
@@ -79,12 +79,14 @@ func ParseFormat(text string) (Format, error) {
 			continue
 		}
 		if i++; i == len(text) {
-			return nil, fmt.Errorf("the format ends with %q; write it twice to mean itself", text[i-1:])
+			return nil, fmt.Errorf("the format ends with %q; double the character to print it literally",
+				text[i-1:])
 		}
 		if text[i-1] == '%' {
 			p := parts[text[i]]
 			if p == nil {
-				return nil, fmt.Errorf("%q is no part of a record; there are\n%s", text[i-1:i+1], FormatHelp)
+				return nil, fmt.Errorf("unknown placeholder %q in the format; valid placeholders are\n%s",
+					text[i-1:i+1], FormatHelp)
 			}
 			flush()
 			f = append(f, p)
@@ -101,7 +103,8 @@ func ParseFormat(text string) (Format, error) {
 	return f, nil
 }
 
-// unescape reads what follows a backslash, and how many bytes of the text that is.
+// unescape decodes the text after a backslash. It returns the decoded byte and the number of bytes
+// consumed.
 func unescape(text string) (c byte, n int, err error) {
 	if c, ok := escapes[text[0]]; ok {
 		return c, 1, nil
@@ -111,7 +114,7 @@ func unescape(text string) (c byte, n int, err error) {
 			return byte(c), 3, nil
 		}
 	}
-	return 0, 0, fmt.Errorf("%q stands for no character; there are %s",
+	return 0, 0, fmt.Errorf("unknown escape sequence %q in the format; valid sequences are %s",
 		`\`+text[:1], `\n \r \t \\ \xNN`)
 }
 

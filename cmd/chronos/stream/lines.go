@@ -6,22 +6,23 @@ import (
 	"io"
 )
 
-// linesBytes is how much is read at a time.
+// linesBytes is the minimum size of a read buffer.
 const linesBytes = 256 << 10
 
-// Lines cuts what it reads into lines. They are not copied, and stay as they are: who gets one may
-// keep it.
+// Lines splits its input into lines. A returned line points into the read buffer, which is never
+// overwritten, so the caller may keep the line without copying it.
 type Lines struct {
 	in   io.Reader
-	left []byte // read, and in no line yet
-	seen int    // bytes of left without an end of line
+	left []byte // bytes that were read but not yet returned
+	seen int    // length of the prefix of left that is known to have no newline
 	err  error
 }
 
-// NewLines reads lines.
+// NewLines returns a Lines that reads from in.
 func NewLines(in io.Reader) *Lines { return &Lines{in: in} }
 
-// Next returns a line with its end; the last one may have none. The error is io.EOF behind it.
+// Next returns the next line including its newline, which the last line may lack. After the last
+// line it returns io.EOF.
 func (l *Lines) Next() ([]byte, error) {
 	for {
 		if i := bytes.IndexByte(l.left[l.seen:], '\n'); i >= 0 {
@@ -43,7 +44,8 @@ func (l *Lines) Next() ([]byte, error) {
 	}
 }
 
-// cut takes the first bytes off, as a line that nothing is written behind.
+// cut removes and returns the first n buffered bytes. It limits their capacity, so that appending
+// to the line cannot overwrite the buffer.
 func (l *Lines) cut(n int) []byte {
 	line := l.left[:n:n]
 	l.left, l.seen = l.left[n:], 0

@@ -13,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// TestLines come whole and stay as they are, however they are read.
+// TestLines checks that lines are returned complete and are not overwritten later, however the
+// reader splits the input.
 func TestLines(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 5))
 	var want []string

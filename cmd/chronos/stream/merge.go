@@ -7,120 +7,129 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Place is a partition of a topic.
+// TopicPartition identifies a partition of a topic.
 type Place struct {
 	Topic     string
 	Partition int32
 }
 
-// Merge puts the records of several partitions in the order of their times, as far as they were
-// there when it began. For that it waits until it has one of each partition, so it keeps some in
-// memory: Full says which partitions need not be read on for now. What comes later is passed on as
-// it comes, since nobody knows what is still to come elsewhere.
+// Merge orders the records of several partitions by timestamp.
+//
+// The order applies to the records below the initial end offsets, which are the end offsets when
+// the merge started. Merge releases a record only when every partition has a buffered record or has
+// reached its initial end offset. It therefore buffers records, and Full reports which partitions
+// the caller should pause.
+//
+// Newer records are released as they arrive, because the future records of other partitions are
+// unknown.
 type Merge struct {
-	flows map[Place]*flow
-	heads heads // of the flows that have records
-	wait  int   // flows that have none, and may still get one of before the beginning
+	queues      map[Place]*queue
+	heads       heads // the non-empty queues
+	numBlocking int   // the number of queues that block the merge
 }
 
-// flow is one partition.
-type flow struct {
-	records []*kgo.Record // from next on not passed on yet
+// queue buffers the records of one partition.
+type queue struct {
+	records []*kgo.Record // records[next:] have not been released yet.
 	next    int
-	end     int64 // where the partition ended when the merge began
-	reached bool  // everything below end has come
-	at      int   // in heads; -1: not there
+	end     int64 // the initial end offset
+	reached bool  // whether all records below end have arrived
+	at      int   // index in heads, or -1 if the queue is not in the heap
 }
 
-// flowMax is how many records of a partition are kept before it is full.
-const flowMax = 5000
+// queueMax is the number of buffered records at which a partition counts as full.
+const queueMax = 5000
 
-// NewMerge begins with the partitions' offsets: where each is read from, and where it ends now.
+// NewMerge returns a Merge for partitions that are read from starts and have the initial end
+// offsets in ends.
 func NewMerge(starts, ends map[Place]int64) *Merge {
-	m := &Merge{flows: map[Place]*flow{}}
-	for place, end := range ends {
-		f := &flow{end: end, reached: starts[place] >= end, at: -1}
-		m.flows[place] = f
+	m := &Merge{queues: map[Place]*queue{}}
+	for tp, end := range ends {
+		f := &queue{end: end, reached: starts[tp] >= end, at: -1}
+		m.queues[tp] = f
 		if !f.reached {
-			m.wait++
+			m.numBlocking++
 		}
 	}
 	return m
 }
 
-// Include adds a partition that was made after the beginning, so nothing of it is waited for.
-func (m *Merge) Include(place Place) { m.flows[place] = &flow{reached: true, at: -1} }
+// Include adds a partition that was created after the merge started. The merge never waits for it.
+func (m *Merge) Include(tp Place) { m.queues[tp] = &queue{reached: true, at: -1} }
 
-// Add takes a record. Those of one partition come in the order of their offsets; markers of
-// transactions only tell how far the partition has come.
+// Add buffers a record. The records of a partition must be added in offset order. Transaction
+// markers are not buffered, but count toward reaching the end offset.
 func (m *Merge) Add(r *kgo.Record) {
-	f := m.flows[Place{r.Topic, r.Partition}]
+	f := m.queues[Place{r.Topic, r.Partition}]
 	if f == nil {
 		return
 	}
-	waited := f.isWaited()
+	wasBlocking := f.isBlocking()
 	if !r.Attrs.IsControl() {
 		f.records = append(f.records, r)
 	}
 	f.reached = f.reached || r.Offset+1 >= f.end
-	m.follow(f, waited)
+	m.update(f, wasBlocking)
 }
 
-// Reach says that nothing more comes of a partition below where it ended at the beginning: the last
-// offsets may have no records.
-func (m *Merge) Reach(place Place) {
-	if f := m.flows[place]; f != nil {
-		waited := f.isWaited()
+// MarkReached declares that a partition has no more records below its initial end offset. Add
+// cannot detect that if the last offsets have no records.
+func (m *Merge) Reach(tp Place) {
+	if f := m.queues[tp]; f != nil {
+		wasBlocking := f.isBlocking()
 		f.reached = true
-		m.follow(f, waited)
+		m.update(f, wasBlocking)
 	}
 }
 
-// Waits lists the partitions that others wait for.
+// Blocking returns the partitions that the merge is waiting for.
 func (m *Merge) Waits() (all []Place) {
-	for place, f := range m.flows {
-		if f.isWaited() {
-			all = append(all, place)
+	for tp, f := range m.queues {
+		if f.isBlocking() {
+			all = append(all, tp)
 		}
 	}
 	return all
 }
 
-// Full says whether a partition has enough records here.
-func (m *Merge) Full(place Place) bool {
-	f := m.flows[place]
-	return f != nil && len(f.records)-f.next >= flowMax
+// Full reports whether a partition has at least queueMax buffered records.
+func (m *Merge) Full(tp Place) bool {
+	f := m.queues[tp]
+	return f != nil && len(f.records)-f.next >= queueMax
 }
 
-// Next returns the record that comes next, or nil while it is not known.
+// Next returns the next record in timestamp order, or nil if more input is needed.
 func (m *Merge) Next() *kgo.Record {
-	if m.wait > 0 || len(m.heads) == 0 {
+	if m.numBlocking > 0 || len(m.heads) == 0 {
 		return nil
 	}
 	f := m.heads[0]
-	waited := f.isWaited()
+	wasBlocking := f.isBlocking()
 	r := f.records[f.next]
 	f.records[f.next] = nil
 	f.next++
 	if f.next == len(f.records) {
 		f.records, f.next = f.records[:0], 0
 	}
-	m.follow(f, waited)
+	m.update(f, wasBlocking)
 	return r
 }
 
-// IsDone says whether all that was there at the beginning was passed on.
-func (m *Merge) IsDone() bool { return m.wait == 0 && len(m.heads) == 0 }
+// IsDone reports whether all partitions have reached their initial end offsets and all buffered
+// records were released.
+func (m *Merge) IsDone() bool { return m.numBlocking == 0 && len(m.heads) == 0 }
 
-func (f *flow) isWaited() bool { return f.next == len(f.records) && !f.reached }
+// isBlocking reports whether the queue is empty and may still receive a record below its initial
+// end offset.
+func (f *queue) isBlocking() bool { return f.next == len(f.records) && !f.reached }
 
-// follow keeps the heap and the count in step with a flow that has changed.
-func (m *Merge) follow(f *flow, waited bool) {
-	switch now := f.isWaited(); {
-	case now && !waited:
-		m.wait++
-	case waited && !now:
-		m.wait--
+// update adjusts the heap and the count of blocking queues after f has changed.
+func (m *Merge) update(f *queue, wasBlocking bool) {
+	switch now := f.isBlocking(); {
+	case now && !wasBlocking:
+		m.numBlocking++
+	case wasBlocking && !now:
+		m.numBlocking--
 	}
 	switch has := f.next < len(f.records); {
 	case has && f.at < 0:
@@ -132,10 +141,10 @@ func (m *Merge) follow(f *flow, waited bool) {
 	}
 }
 
-func (f *flow) time() time.Time { return f.records[f.next].Timestamp }
+func (f *queue) time() time.Time { return f.records[f.next].Timestamp }
 
-// heads is a heap of the flows that have records, by the time of the first.
-type heads []*flow
+// heads is a min-heap of the non-empty queues, ordered by the timestamp of their first record.
+type heads []*queue
 
 func (h heads) Len() int { return len(h) }
 
@@ -148,7 +157,7 @@ func (h heads) Swap(i, j int) {
 
 // Push implements heap.Interface.
 func (h *heads) Push(x any) {
-	f := x.(*flow) //nolint:errcheck // the heap has nothing else
+	f := x.(*queue) //nolint:errcheck // the heap has nothing else
 	f.at = len(*h)
 	*h = append(*h, f)
 }

@@ -30,7 +30,7 @@ func TestFormat(t *testing.T) {
 	}
 	for _, text := range []string{"%", `\`, "%y", `\q`, `\x4`, `\xzz`} {
 		if _, err := ParseFormat(text); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("ParseFormat(%q) succeeded, want an error", text)
 		}
 	}
 	f, _ := ParseFormat("%S %K %R")
@@ -39,30 +39,30 @@ func TestFormat(t *testing.T) {
 	}
 }
 
-// TestMerge feeds random partitions in random pieces: everything that was there at the beginning comes
-// in the order of time, what came later behind it in the order of its partition.
+// TestMerge feeds random partitions in random chunks. The records below the initial end offsets
+// must be released in timestamp order, and the records of each partition in offset order.
 func TestMerge(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	for range 200 {
 		starts, ends := map[Place]int64{}, map[Place]int64{}
-		var flows [][]*kgo.Record
+		var queues [][]*kgo.Record
 		var old []time.Time
 		for i := range 1 + rng.IntN(4) {
-			place, at := Place{"t", int32(i)}, time.UnixMilli(0)
-			starts[place] = int64(rng.IntN(3))
-			ends[place] = starts[place] + int64(rng.IntN(20))
+			tp, at := Place{"t", int32(i)}, time.UnixMilli(0)
+			starts[tp] = int64(rng.IntN(3))
+			ends[tp] = starts[tp] + int64(rng.IntN(20))
 			var all []*kgo.Record
-			for offset := starts[place]; offset < ends[place]+int64(rng.IntN(3)); offset++ {
-				if rng.IntN(5) == 0 && offset != ends[place]-1 {
-					continue // compacted
+			for offset := starts[tp]; offset < ends[tp]+int64(rng.IntN(3)); offset++ {
+				if rng.IntN(5) == 0 && offset != ends[tp]-1 {
+					continue // Simulate a record removed by compaction.
 				}
 				at = at.Add(time.Duration(rng.IntN(3)) * time.Millisecond)
 				all = append(all, &kgo.Record{Topic: "t", Partition: int32(i), Offset: offset, Timestamp: at})
-				if offset < ends[place] {
+				if offset < ends[tp] {
 					old = append(old, at)
 				}
 			}
-			flows = append(flows, all)
+			queues = append(queues, all)
 		}
 		slices.SortFunc(old, time.Time.Compare)
 		m, seen := NewMerge(starts, ends), []time.Time(nil)
@@ -78,16 +78,16 @@ func TestMerge(t *testing.T) {
 				}
 			}
 		}
-		for slices.ContainsFunc(flows, func(f []*kgo.Record) bool { return len(f) > 0 }) {
-			i := rng.IntN(len(flows))
-			for range min(rng.IntN(6), len(flows[i])) {
-				m.Add(flows[i][0])
-				flows[i] = flows[i][1:]
+		for slices.ContainsFunc(queues, func(f []*kgo.Record) bool { return len(f) > 0 }) {
+			i := rng.IntN(len(queues))
+			for range min(rng.IntN(6), len(queues[i])) {
+				m.Add(queues[i][0])
+				queues[i] = queues[i][1:]
 			}
 			take()
 		}
-		for _, place := range m.Waits() {
-			m.Reach(place)
+		for _, tp := range m.Waits() {
+			m.Reach(tp)
 		}
 		take()
 		if !m.IsDone() || !slices.EqualFunc(seen, old, time.Time.Equal) {
