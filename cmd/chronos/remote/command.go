@@ -13,9 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Command is what all commands share that ask a server. One of them runs, once.
+// Command holds the state shared by commands that talk to a server. Subcommands can share one
+// value, because a process runs only one command.
 type Command struct {
-	clock    clock.Clock // to say how far away a time is
+	clock    clock.Clock // used to print relative times
 	httpAddr string
 	Output   output.Format
 }
@@ -25,7 +26,8 @@ func New(c clock.Clock) Command {
 	return Command{clock: c, httpAddr: defaults.HTTPAddr, Output: "text"}
 }
 
-// NewCommand builds one of the commands, which ends at a signal.
+// NewCommand adds the --output flag to cmd, and makes SIGTERM and SIGINT cancel its context. It
+// returns cmd.
 func (c *Command) NewCommand(cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -39,13 +41,13 @@ func (c *Command) NewCommand(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// NewHTTPCommand builds one of the commands that ask the HTTP API.
+// NewHTTPCommand is like NewCommand, and also adds the --http flag.
 func (c *Command) NewHTTPCommand(cmd *cobra.Command) *cobra.Command {
 	c.NewCommand(cmd).Flags().Var(flagvalue.Address(&c.httpAddr), "http", "the server's --http-addr")
 	return cmd
 }
 
-// Printer prints what the command has to say, in the format that -o names.
+// Printer returns a printer for the standard output of cmd, in the format that -o selects.
 func (c *Command) Printer(cmd *cobra.Command) *output.Printer {
 	return &output.Printer{
 		Out: cmd.OutOrStdout(), JSON: c.Output == "json", Now: clock.ToMs(c.clock.Now()),

@@ -1,7 +1,9 @@
-// Package remote is how a command asks a running server: through its HTTP API or through Kafka.
+// Package remote connects commands to a running server, over the HTTP API or the Kafka protocol.
 //
-// A Command has the flags and the end at a signal that all of them share, an HTTPClient asks the
-// API and passes its refusals on, and Produce sends one record with the server's own words for what
-// is refused. Which commands there are is not known here. The package imports output, flagvalue,
-// defaults, httpapi for the form of its answers, and log/batch.
+// Command provides the flags and the signal handling that these commands share. HTTPClient calls
+// the HTTP API and returns its errors. Produce sends a single record, and returns the server's
+// error message if the record is rejected.
+//
+// The package defines no commands itself. It imports output, flagvalue, defaults, log/batch, and
+// httpapi for the response types.
 package remote

@@ -16,31 +16,35 @@ import (
 )
 
 const (
-	// askMax bounds one request. It is longer than the server takes for an order.
-	askMax = time.Minute
-	// answerBytesMax bounds one answer: the payload of one record, perhaps in base64.
-	answerBytesMax = 256 << 20
+	// requestTimeout limits one request. It is longer than the server may take for an admin operation.
+	requestTimeout = time.Minute
+	// responseBytesMax limits the size of a response. It leaves room for the payload of one record in
+	// base64.
+	responseBytesMax = 256 << 20
 )
 
-// HTTPClient asks the HTTP API of a server.
+// HTTPClient calls the HTTP API of a server.
 type HTTPClient struct {
 	addr string
 	http *http.Client
 }
 
-// Client returns what asks the server that --http names.
+// Client returns a client for the server at --http.
 func (c *Command) Client() *HTTPClient {
 	return &HTTPClient{
 		addr: c.httpAddr,
-		// An answer that leads elsewhere is not ours.
-		http: &http.Client{Timeout: askMax, CheckRedirect: func(*http.Request, []*http.Request) error {
-			return http.ErrUseLastResponse
-		}},
+		// Do not follow redirects. A redirect does not come from the ChronosDB API.
+		http: &http.Client{
+			Timeout: requestTimeout,
+			CheckRedirect: func(*http.Request, []*http.Request) error {
+				return http.ErrUseLastResponse
+			},
+		},
 	}
 }
 
-// Ask sends one request, with body as JSON unless it is nil, and decodes the answer. A problem that
-// the server states comes back as *httpapi.Problem.
+// Call sends one request and decodes the JSON response. It encodes body as JSON unless body is nil.
+// An error response of the API is returned as *httpapi.Problem.
 func (c *HTTPClient) Ask(ctx context.Context, method, path string, body, into any) error {
 	var sent io.Reader = http.NoBody
 	if body != nil {
@@ -59,23 +63,24 @@ func (c *HTTPClient) Ask(ctx context.Context, method, path string, body, into an
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		return fmt.Errorf("%w; is a server there? --http names its --http-addr", cause(err))
+		return fmt.Errorf("%w; is the server running? --http must match its --http-addr", cause(err))
 	}
-	defer func() { _ = response.Body.Close() }() // read to its end already, or failed
-	text, err := io.ReadAll(io.LimitReader(response.Body, answerBytesMax))
+	defer func() { _ = response.Body.Close() }() // Read errors are handled below.
+	text, err := io.ReadAll(io.LimitReader(response.Body, responseBytesMax))
 	if err != nil {
-		return fmt.Errorf("the answer of %s: %w", c.addr, err)
+		return fmt.Errorf("read the response of %s: %w", c.addr, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		return refusalOf(c.addr, response, text)
+		return responseError(c.addr, response, text)
 	}
 	if err := json.Unmarshal(text, into); err != nil {
-		return fmt.Errorf("%s does not answer as a server of this version does: %w", c.addr, err)
+		return fmt.Errorf(
+			"cannot decode the response of %s, which may not be a server of this version: %w", c.addr, err)
 	}
 	return nil
 }
 
-// cause drops the method and the URL that package http puts before an error.
+// cause strips the method and URL that package http adds to an error.
 func cause(err error) error {
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
@@ -84,13 +89,13 @@ func cause(err error) error {
 	return err
 }
 
-// refusalOf reads an answer that says no.
-func refusalOf(addr string, response *http.Response, text []byte) error {
+// responseError converts a response with a status other than 200 to an error.
+func responseError(addr string, response *http.Response, text []byte) error {
 	var p httpapi.Problem
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "application/problem+json") &&
 		json.Unmarshal(text, &p) == nil && p.Detail != "" {
 		return &p
 	}
-	return fmt.Errorf("%s answers %s; is that the --http-addr of a server of this version?",
+	return fmt.Errorf("%s responded with %s; is that the --http-addr of a server of this version?",
 		addr, response.Status)
 }

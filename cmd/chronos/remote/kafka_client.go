@@ -6,13 +6,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// metadataRetry is the pause before asking again for a topic that is just being created.
+// metadataRetry is the backoff between retries, for example of a metadata request for a topic that
+// is being created.
 const metadataRetry = 50 * time.Millisecond
 
-// RequestRetries is how often a request is sent again when its connection breaks or is refused.
+// RequestRetries is the number of times that a request is retried when its connection breaks or is
+// refused.
 const RequestRetries = 3
 
-// NewKafkaClient returns a client for a command, which does not try for long.
+// NewKafkaClient returns a client with few retries and a short backoff, so that a command fails
+// quickly.
 func NewKafkaClient(addr, id string, more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.ClientID(id), kgo.RequestRetries(RequestRetries),

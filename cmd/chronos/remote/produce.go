@@ -14,17 +14,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// PutMax is how long put tries to reach the server.
+// ProduceTimeout is the timeout that callers apply to Produce.
 const PutMax = 30 * time.Second
 
-// Accepted is how put answers.
+// Accepted identifies the partition that accepted a record. It is the JSON output of chronos
+// schedule put.
 type Accepted struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 }
 
-// Produce sends one record. The client's own producer is not used: it drops the sentence with which
-// a server refuses a record. A producer id makes a request that is sent again the same request.
+// Produce sends one record. It builds the request itself, because kgo's producer drops the server's
+// error message for a rejected record. It obtains a producer ID, so that retries are idempotent.
 func Produce(ctx context.Context, addr string, m Message) (Accepted, error) {
 	client, err := NewKafkaClient(addr, "chronos-schedule-put")
 	if err != nil {
@@ -33,54 +34,56 @@ func Produce(ctx context.Context, addr string, m Message) (Accepted, error) {
 	defer client.Close()
 	p := producer{client: client, message: m}
 	if err := p.locate(ctx); err != nil {
-		return Accepted{}, p.unreached(ctx, addr, err)
+		return Accepted{}, p.withConnectHint(ctx, addr, err)
 	}
-	if err := p.begin(ctx); err != nil {
-		return Accepted{}, p.unreached(ctx, addr, err)
+	if err := p.initProducerID(ctx); err != nil {
+		return Accepted{}, p.withConnectHint(ctx, addr, err)
 	}
-	if err := p.deliver(ctx); err != nil {
-		return Accepted{}, p.unreached(ctx, addr, err)
+	if err := p.sendToLeader(ctx); err != nil {
+		return Accepted{}, p.withConnectHint(ctx, addr, err)
 	}
 	return Accepted{Topic: m.Topic, Partition: p.partition}, nil
 }
 
-// producer sends one record.
+// producer holds the state of one call to Produce.
 type producer struct {
 	client  *kgo.Client
 	message Message
 
-	topicID   [16]byte
-	partition int32
-	leader    int32
-	hasOthers bool // replicas, one of which may take over
-	id        batch.ProducerID
-	epoch     batch.ProducerEpoch
+	topicID      [16]byte
+	partition    int32
+	leader       int32
+	isReplicated bool // whether another replica can take over as leader
+	id           batch.ProducerID
+	epoch        batch.ProducerEpoch
 }
 
-// unreached says more about an error that is not the server's.
-func (p *producer) unreached(ctx context.Context, addr string, err error) error {
-	var known *kerr.Error
-	var refused *RefusedError
+// withConnectHint adds a hint to check the server's address, unless the error came from the server.
+func (p *producer) withConnectHint(ctx context.Context, addr string, err error) error {
+	var kafkaErr *kerr.Error
+	var rejected *RefusedError
 	switch {
-	case errors.As(err, &refused), errors.As(err, &known):
+	case errors.As(err, &rejected), errors.As(err, &kafkaErr):
 		return err
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("no answer of %s within %s; is a server there? --kafka names its --kafka-addr",
+		return fmt.Errorf("timeout: no response from %s within %s; is the server running? --kafka must "+
+			"match its --kafka-addr",
 			addr, PutMax)
 	default:
-		return fmt.Errorf("%w; is a server there? --kafka names its --kafka-addr", err)
+		return fmt.Errorf("%w; is the server running? --kafka must match its --kafka-addr", err)
 	}
 }
 
-// locate finds the partition, and creates the topic where the server does that.
+// locate finds the partition and its leader. The metadata request creates the topic if the server
+// allows automatic creation.
 func (p *producer) locate(ctx context.Context) error {
 	for {
 		topic, err := p.metadata(ctx)
 		if err == nil {
 			return p.choose(topic)
 		}
-		var known *kerr.Error
-		if !errors.As(err, &known) || !known.Retriable {
+		var kafkaErr *kerr.Error
+		if !errors.As(err, &kafkaErr) || !kafkaErr.Retriable {
 			return err
 		}
 		if !pause(ctx) {
@@ -89,7 +92,7 @@ func (p *producer) locate(ctx context.Context) error {
 	}
 }
 
-// pause waits before another try, and reports false if the time is up.
+// pause waits before a retry. It returns false if ctx ends first.
 func pause(ctx context.Context) bool {
 	timer := clock.Real().NewTimer(metadataRetry)
 	defer timer.Stop()
@@ -112,12 +115,14 @@ func (p *producer) metadata(ctx context.Context) (kmsg.MetadataResponseTopic, er
 		return kmsg.MetadataResponseTopic{}, err
 	}
 	if len(response.Topics) != 1 {
-		return kmsg.MetadataResponseTopic{}, errors.New("the server does not say where the topic is")
+		return kmsg.MetadataResponseTopic{}, errors.New(
+			"the metadata response does not contain the topic")
 	}
-	return response.Topics[0], refusalFor(response.Topics[0].ErrorCode, nil)
+	return response.Topics[0], errorForCode(response.Topics[0].ErrorCode, nil)
 }
 
-// choose takes the partition that every Kafka client takes for the key.
+// choose selects the partition and records its leader. Unless the message names a partition, it
+// uses Kafka's default partitioner.
 func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 	p.topicID = topic.TopicID
 	p.partition = p.message.Partition
@@ -128,16 +133,18 @@ func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 	}
 	for _, one := range topic.Partitions {
 		if one.Partition == p.partition {
-			p.leader, p.hasOthers = one.Leader, len(one.Replicas) > 1
-			return refusalFor(one.ErrorCode, nil)
+			p.leader, p.isReplicated = one.Leader, len(one.Replicas) > 1
+			return errorForCode(one.ErrorCode, nil)
 		}
 	}
-	return &RefusedError{text: fmt.Sprintf("there is no partition %d of %s; it has %d, which count "+
-		"from 0", p.partition, p.message.Topic, len(topic.Partitions))}
+	return &RefusedError{
+		text: fmt.Sprintf("there is no partition %d of %s; the topic has %d, numbered from 0",
+			p.partition, p.message.Topic, len(topic.Partitions)),
+	}
 }
 
-// begin gets a producer id.
-func (p *producer) begin(ctx context.Context) error {
+// initProducerID obtains a producer ID and epoch.
+func (p *producer) initProducerID(ctx context.Context) error {
 	request := kmsg.NewPtrInitProducerIDRequest()
 	request.ProducerID, request.ProducerEpoch = -1, -1
 	response, err := request.RequestWith(ctx, p.client)
@@ -145,18 +152,18 @@ func (p *producer) begin(ctx context.Context) error {
 		return err
 	}
 	p.id, p.epoch = batch.ProducerID(response.ProducerID), batch.ProducerEpoch(response.ProducerEpoch)
-	return refusalFor(response.ErrorCode, nil)
+	return errorForCode(response.ErrorCode, nil)
 }
 
-// deliver sends the record, and follows a leader that has died or handed over, until ctx ends. By
-// the producer id the next one knows a record that it has already.
-func (p *producer) deliver(ctx context.Context) error {
+// sendToLeader sends the record, and retries after a leader failure or a leadership transfer until
+// ctx ends. The producer ID lets the new leader detect a duplicate.
+func (p *producer) sendToLeader(ctx context.Context) error {
 	for {
 		err := p.send(ctx)
-		var known *kerr.Error
-		var refused *RefusedError
-		isFinal := errors.As(err, &refused) || errors.As(err, &known)
-		if err == nil || !p.hasOthers || isFinal && !errors.Is(err, kerr.NotLeaderForPartition) ||
+		var kafkaErr *kerr.Error
+		var rejected *RefusedError
+		isFinal := errors.As(err, &rejected) || errors.As(err, &kafkaErr)
+		if err == nil || !p.isReplicated || isFinal && !errors.Is(err, kerr.NotLeaderForPartition) ||
 			!pause(ctx) {
 			return err
 		}
@@ -194,27 +201,27 @@ func (p *producer) send(ctx context.Context) error {
 	}
 	topics := response.(*kmsg.ProduceResponse).Topics
 	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
-		return errors.New("the server does not say what became of the record")
+		return errors.New("the produce response does not contain the partition")
 	}
-	answer := topics[0].Partitions[0]
-	if answer.ErrorCode == kerr.NotLeaderForPartition.Code && p.hasOthers {
+	result := topics[0].Partitions[0]
+	if result.ErrorCode == kerr.NotLeaderForPartition.Code && p.isReplicated {
 		return kerr.NotLeaderForPartition
 	}
-	message := answer.ErrorMessage
-	if len(answer.ErrorRecords) > 0 {
-		message = answer.ErrorRecords[0].ErrorMessage
+	message := result.ErrorMessage
+	if len(result.ErrorRecords) > 0 {
+		message = result.ErrorRecords[0].ErrorMessage
 	}
-	return refusalFor(answer.ErrorCode, message)
+	return errorForCode(result.ErrorCode, message)
 }
 
-// RefusedError is a refusal in the server's words.
+// RejectedError reports a rejected record with a readable message, usually the server's.
 type RefusedError struct{ text string }
 
-// Error returns them.
+// Error returns the message.
 func (e *RefusedError) Error() string { return e.text }
 
-// refusalFor is the error of a code, in the server's words where it has some.
-func refusalFor(code int16, message *string) error {
+// errorForCode converts a Kafka error code to an error, using the server's message if there is one.
+func errorForCode(code int16, message *string) error {
 	err := kerr.ErrorForCode(code)
 	if err == nil || message == nil || *message == "" {
 		return err
@@ -222,13 +229,13 @@ func refusalFor(code int16, message *string) error {
 	return &RefusedError{text: fmt.Sprintf("%s (%s)", *message, kerr.TypedErrorForCode(code).Message)}
 }
 
-// PartitionAny is the default of --partition, which no partition has.
+// PartitionAny is the default of --partition, and means that no partition was specified.
 const PartitionAny = -1
 
-// Message is one record and where it goes.
+// Message is a record and its destination.
 type Message struct {
 	Topic     string
-	Partition int32 // PartitionAny: follows from the key
+	Partition int32 // PartitionAny selects the partition by key.
 	Record    batch.RecordFields
 	Created   batch.UnixMs
 }

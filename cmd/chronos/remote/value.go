@@ -10,11 +10,12 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 )
 
-// valueBytesMax bounds what put reads for a value: no server takes a larger request.
+// valueBytesMax limits the size of a value that ReadValue reads. No server accepts a larger
+// request.
 const valueBytesMax = defaults.RequestBytesMax
 
-// ReadValue reads the value of a record to its end. A person at a terminal is told on screen how to
-// end it.
+// ReadValue reads all of in as a record value. If in is a terminal, it first prints to screen how
+// to end the input.
 func ReadValue(in io.Reader, screen io.Writer) ([]byte, error) {
 	if f, ok := in.(*os.File); ok && output.IsTerminal(f) {
 		fmt.Fprintln(screen, "type the value, and end it with Ctrl-D on a line of its own")
@@ -24,7 +25,7 @@ func ReadValue(in io.Reader, screen io.Writer) ([]byte, error) {
 		return nil, fmt.Errorf("read the value: %w", err)
 	}
 	if len(value) > valueBytesMax {
-		return nil, fmt.Errorf("the value is larger than %s, which no request may be",
+		return nil, fmt.Errorf("the value exceeds the maximum request size of %s",
 			flagvalue.FormatSize(valueBytesMax))
 	}
 	return value, nil
