@@ -10,42 +10,43 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// Options say what a bar is about.
+// Options configures a Bar.
 type Options struct {
 	Screen io.Writer
 	Clock  clock.Clock
-	What   string // is being done, such as "sending"
-	Total  int64  // bytes or records; a bar without a total would say nothing about the end
+	What   string // describes the work, such as "sending"
+	Total  int64  // the amount of work in bytes or records; no bar is shown if it is 0
 	Bytes  bool   // Total counts bytes, not records
 }
 
-// quickMax is how long a command may take without a bar: one that is gone at once only flickers.
-const quickMax = time.Second
+// showAfter is the delay before the bar first appears. For a shorter command, the bar would only
+// flicker.
+const showAfter = time.Second
 
-// drawEvery is the time between two looks of a bar.
+// drawEvery is the minimum time between redraws.
 const drawEvery = 100 * time.Millisecond
 
-// Bar shows how much is done. Its methods may be called by any goroutine, and do nothing on nil.
+// Bar is a progress bar. Its methods are safe for concurrent use, and do nothing on a nil Bar.
 type Bar struct {
 	clock clock.Clock
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		bar     *progressbar.ProgressBar // nil once it is cleared
-		next    time.Duration            // when it is drawn next, by the time elapsed
-		waiting int64                    // not drawn yet
+		bar     *progressbar.ProgressBar // nil after Clear
+		next    time.Duration            // earliest next redraw, on the Clock.Elapsed scale
+		waiting int64                    // progress since the last redraw
 		drawn   bool
 	}
 }
 
-// New begins to count; the bar comes when the work turns out to be long. It returns nil if there is
-// no total.
+// New returns a bar that appears once the work has taken showAfter. It returns nil if the total is
+// unknown.
 func New(o Options) *Bar {
 	if o.Total <= 0 {
 		return nil
 	}
 	b := &Bar{clock: o.Clock}
-	b.mu.next = o.Clock.Elapsed() + quickMax
+	b.mu.next = o.Clock.Elapsed() + showAfter
 	b.mu.bar = progressbar.NewOptions64(o.Total,
 		progressbar.OptionSetWriter(o.Screen), progressbar.OptionSetDescription(o.What),
 		progressbar.OptionShowCount(), progressbar.OptionShowBytes(o.Bytes),
@@ -55,7 +56,8 @@ func New(o Options) *Bar {
 	return b
 }
 
-// showRate adds the rate of records. That of bytes comes with them.
+// showRate returns the option that shows the record rate. A bar that counts bytes already shows its
+// rate.
 func showRate(records bool) progressbar.Option {
 	if records {
 		return progressbar.OptionShowIts()
@@ -63,7 +65,7 @@ func showRate(records bool) progressbar.Option {
 	return func(*progressbar.ProgressBar) {}
 }
 
-// Add says that so much more is done.
+// Add records n more completed bytes or records.
 func (b *Bar) Add(n int64) {
 	if b == nil {
 		return
@@ -75,11 +77,11 @@ func (b *Bar) Add(n int64) {
 	if b.mu.bar == nil || now < b.mu.next {
 		return
 	}
-	_ = b.mu.bar.Add64(b.mu.waiting) // a bar that cannot be drawn is no reason to stop
+	_ = b.mu.bar.Add64(b.mu.waiting) // A failure to draw the bar is harmless.
 	b.mu.waiting, b.mu.next, b.mu.drawn = 0, now+drawEvery, true
 }
 
-// Clear takes the bar off the screen for good, so that a line can be printed there.
+// Clear erases the bar permanently, so that a line can be printed in its place.
 func (b *Bar) Clear() {
 	if b == nil {
 		return
@@ -87,7 +89,7 @@ func (b *Bar) Clear() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.mu.drawn && b.mu.bar != nil {
-		_ = b.mu.bar.Clear() // as above
+		_ = b.mu.bar.Clear() // A failure to erase the bar is harmless.
 	}
 	b.mu.bar = nil
 }

@@ -61,12 +61,12 @@ func TestKindOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := KindOf(f); got != Pipe {
-		t.Errorf("a closed file is of kind %d; want that of what cannot be asked", got)
+		t.Errorf("a closed file is of kind %d, want Pipe", got)
 	}
 }
 
-// TestBar: short work shows nothing, long work what is done, the rate and the time left, and nothing
-// comes after the bar was cleared.
+// TestBar checks that the bar stays hidden for short work, shows the amount, rate and remaining
+// time for long work, and draws nothing after Clear.
 func TestBar(t *testing.T) {
 	for _, c := range []struct {
 		bytes bool
@@ -79,10 +79,10 @@ func TestBar(t *testing.T) {
 		now := clock.NewManual(time.UnixMilli(1_700_000_000_000))
 		b := New(Options{Screen: &screen, Clock: now, What: "sending", Total: 4000, Bytes: c.bytes})
 		b.Add(400)
-		now.Advance(quickMax - time.Millisecond)
+		now.Advance(showAfter - time.Millisecond)
 		b.Add(400)
 		if screen.Len() > 0 {
-			t.Errorf("a short work shows %q", screen.String())
+			t.Errorf("the bar drew %q before its initial delay", screen.String())
 		}
 		now.Advance(time.Millisecond)
 		b.Add(200)
@@ -98,7 +98,7 @@ func TestBar(t *testing.T) {
 		b.Add(1)
 		b.Clear()
 		if screen.String() != cleared {
-			t.Errorf("after its end a bar draws %q", strings.TrimPrefix(screen.String(), cleared))
+			t.Errorf("the bar drew %q after Clear", strings.TrimPrefix(screen.String(), cleared))
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestBar(t *testing.T) {
 func TestNoBarWithoutATotal(t *testing.T) {
 	b := New(Options{Clock: clock.Real()})
 	if b != nil {
-		t.Error("there is a bar")
+		t.Error("New returned a bar, want nil")
 	}
 	b.Add(1)
 	b.Clear()

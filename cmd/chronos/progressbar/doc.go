@@ -1,3 +1,3 @@
-// Package progressbar shows at a terminal how far a long command has come: how much is done, how
-// fast it goes and how long it will still take.
+// Package progressbar shows the progress of a long-running command on a terminal: the completed
+// amount, the rate and the estimated remaining time.
 package progressbar

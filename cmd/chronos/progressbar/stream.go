@@ -6,17 +6,17 @@ import (
 	"golang.org/x/term"
 )
 
-// Kind is what a standard stream leads to.
+// Kind classifies the destination of a standard stream.
 type Kind int
 
 // The kinds of streams.
 const (
 	Terminal Kind = iota + 1
-	Pipe          // another program, or what cannot be asked
+	Pipe          // a pipe, a socket, or a stream for which Stat fails
 	File          // a file, or a device such as /dev/null
 )
 
-// KindOf asks the system.
+// KindOf returns the kind of f.
 func KindOf(f *os.File) Kind {
 	if term.IsTerminal(int(f.Fd())) {
 		return Terminal
@@ -28,17 +28,18 @@ func KindOf(f *os.File) Kind {
 	return File
 }
 
-// Output is when a command prints.
+// Output specifies when a command writes to standard output.
 type Output int
 
 // The times at which a command prints.
 const (
-	AtEnd     Output = iota + 1 // once the bar is gone
-	Meanwhile                   // while the bar is there
+	AtEnd     Output = iota + 1 // after the bar is cleared
+	Meanwhile                   // while the bar is shown
 )
 
-// Fits says whether a bar on standard error disturbs no output. The program at the other end of a
-// pipe may print to the same terminal at any time, so there is none beside a pipe.
+// Fits reports whether a bar can be drawn on standard error without mixing with other output. It
+// returns false if standard output is a pipe, because the program that reads the pipe may print to
+// the same terminal at any time.
 func Fits(stdout, stderr Kind, prints Output) bool {
 	return stderr == Terminal && stdout != Pipe && (stdout != Terminal || prints == AtEnd)
 }
