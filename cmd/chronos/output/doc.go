@@ -1,7 +1,6 @@
-// Package output is what commands print: a table or a sentence for a person, or one JSON object a
-// line for a program, as -o says.
+// Package output prints the results of commands. Depending on -o, a Printer writes tables and text
+// lines, or one JSON object per line.
 //
-// A Printer writes them. Visible, Cell and NameCell show what clients have sent, which may hold
-// anything, so that it does nothing to a terminal. What is printed is the caller's. The package
-// imports flagvalue and the clock.
+// Visible, Cell and NameCell escape data from clients, which may contain any bytes, so that it
+// cannot control the terminal. The package imports flagvalue and clock.
 package output

@@ -2,13 +2,13 @@ package output
 
 import "errors"
 
-// Format is what -o names.
+// Format is the value of the -o flag: "text" or "json".
 type Format string
 
-// String returns the name.
+// String returns the name of the format.
 func (f *Format) String() string { return string(*f) }
 
-// Set takes one of the names.
+// Set accepts "text" or "json".
 func (f *Format) Set(text string) error {
 	if text != "text" && text != "json" {
 		return errors.New("want text or json")
@@ -17,5 +17,5 @@ func (f *Format) Set(text string) error {
 	return nil
 }
 
-// Type is what --help calls the value.
+// Type returns the placeholder that --help shows.
 func (f *Format) Type() string { return "text|json" }

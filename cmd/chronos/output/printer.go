@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// cellRunesMax bounds what a table shows of one key or id.
+	// cellRunesMax limits the length of a key or ID in a table cell.
 	cellRunesMax = 32
-	// nameRunesMax bounds it for what a row is about, which people copy. One that is longer is whole
-	// with -o json.
+	// nameRunesMax limits the length of the name that identifies a row. It is larger because users
+	// copy these names. JSON output is never truncated.
 	nameRunesMax = 120
 )
 
-// Printer prints answers: tables for a person, or one JSON object a line.
+// Printer prints results as text or, if JSON is set, as one JSON object per line.
 type Printer struct {
 	Out  io.Writer
 	JSON bool
@@ -37,7 +37,7 @@ func (p *Printer) Object(value any) error {
 	return encoder.Encode(value)
 }
 
-// Sentence prints an answer as JSON, or as a sentence for a person.
+// Result prints value if the output format is JSON, and the formatted line otherwise.
 func (p *Printer) Sentence(value any, format string, args ...any) error {
 	if p.JSON {
 		return p.Object(value)
@@ -46,7 +46,7 @@ func (p *Printer) Sentence(value any, format string, args ...any) error {
 	return err
 }
 
-// Table prints rows in columns of equal width.
+// Table prints rows with aligned columns.
 func (p *Printer) Table(rows [][]string) error {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
@@ -64,10 +64,10 @@ func (p *Printer) Table(rows [][]string) error {
 	return nil
 }
 
-// Overdue is what stands for how far away a time is when that has passed.
+// Overdue is shown instead of the remaining time when a due time has passed.
 const Overdue = "overdue"
 
-// Distance says how far away a time is, coarser the farther.
+// TimeUntil formats the time from p.Now until at. Longer durations are less precise.
 func (p *Printer) Distance(at clock.UnixMs) string {
 	d := at.Sub(p.Now)
 	switch {
@@ -82,27 +82,28 @@ func (p *Printer) Distance(at clock.UnixMs) string {
 	}
 }
 
-// Cell shows bytes of a client in a table: briefly.
+// Cell formats client data like Visible, and truncates it for a table cell.
 func Cell(text, base64 *string) string { return shortened(Visible(text, base64), cellRunesMax) }
 
-// NameCell shows the name of a group or transaction in a table.
+// NameCell formats the name of a topic, group or transaction for a table cell.
 func NameCell(name string) string { return shortened(Visible(&name, nil), nameRunesMax) }
 
-// Visible shows bytes of a client so that they do nothing to a terminal.
+// Visible formats client data so that it cannot control the terminal, quoting it if necessary. The
+// data is given either as text or in base64. The result is empty if both are nil.
 func Visible(text, base64 *string) string {
 	switch {
 	case base64 != nil:
 		return "base64:" + *base64
 	case text == nil:
 		return ""
-	case *text == "" || !utf8.ValidString(*text) || strings.ContainsFunc(*text, oddRune):
+	case *text == "" || !utf8.ValidString(*text) || strings.ContainsFunc(*text, needsQuoting):
 		return strconv.Quote(*text)
 	default:
 		return *text
 	}
 }
 
-// Graphic leaves out of a sentence what would do something to a terminal.
+// Graphic removes the non-graphic characters from text, so that it cannot control the terminal.
 func Graphic(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsGraphic(r) {
@@ -112,8 +113,8 @@ func Graphic(text string) string {
 	}, text)
 }
 
-// oddRune tells what cannot stand in a table as it is.
-func oddRune(r rune) bool { return !unicode.IsGraphic(r) || r == '"' }
+// needsQuoting reports whether a table cell that contains r must be quoted.
+func needsQuoting(r rune) bool { return !unicode.IsGraphic(r) || r == '"' }
 
 func shortened(text string, runesMax int) string {
 	runes := []rune(text)
@@ -123,7 +124,8 @@ func shortened(text string, runesMax int) string {
 	return string(runes[:runesMax-1]) + "…"
 }
 
-// Moment is a time in milliseconds as text; one that was not set is "-".
+// Timestamp formats Unix milliseconds as an RFC 3339 time in UTC. A negative value means unset and
+// is shown as "-".
 func Moment(ms clock.UnixMs) string {
 	if ms < 0 {
 		return "-"

@@ -6,7 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// TestNamesInTables: what clients name their groups does nothing to a terminal or a table.
+// TestNamesInTables checks that a name chosen by a client cannot control the terminal or break a
+// table.
 func TestNamesInTables(t *testing.T) {
 	long := strings.Repeat("ä", 32_767/2)
 	for _, c := range []struct{ name, want string }{
@@ -14,7 +15,7 @@ func TestNamesInTables(t *testing.T) {
 		{"Rechnung für Jürgen", "Rechnung für Jürgen"},
 		{"", `""`},
 		{"a\x1b[2Jb", `"a\x1b[2Jb"`},
-		{"a\x9bb", `"a\x9bb"`}, // An escape on terminals of 8 bits.
+		{"a\x9bb", `"a\x9bb"`}, // 0x9b starts an escape sequence on 8-bit terminals.
 		{strings.Repeat("n", nameRunesMax), strings.Repeat("n", nameRunesMax)},
 		{long, strings.Repeat("ä", nameRunesMax-1) + "…"},
 	} {

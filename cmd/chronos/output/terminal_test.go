@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestNoScreen: a device that nobody looks at is no terminal, so what is printed for a person there
-// is not left out elsewhere.
+// TestDevNullIsNotATerminal checks that the null device does not count as a terminal. Otherwise a
+// command could omit output in favor of a progress bar that is never seen.
 func TestNoScreen(t *testing.T) {
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
