@@ -17,51 +17,52 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-const logHelp = `Look into the files of a data directory.
+const logHelp = `Inspect the files of a data directory.
 
-Both commands only read: they need no lock, so a server may use the directory meanwhile. What it is
-just writing is not taken for damage.`
+Both commands are read-only and take no lock, so they can run while a server uses the directory.
+Writes in progress are not reported as corruption.`
 
-// New builds the commands that look into files.
+// New returns the chronos log command.
 func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
-		Short: "Look into the files of a data directory: dump, verify",
+		Short: "Inspect the files of a data directory: dump, verify",
 		Long:  logHelp,
-		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	cmd.AddCommand(newLogDump(), newLogVerify())
 	return cmd
 }
 
-// errDamage is how a command ends that has found damage.
-var errDamage = errors.New("damage was found")
+// errCorrupt is wrapped by the error of a command that has found corruption.
+var errCorrupt = errors.New("corruption was found")
 
-// damageError counts what was found; nil when there is nothing.
-func damageError(n int) error {
+// corruptionError returns an error that reports n corrupt places, or nil if n is 0.
+func corruptionError(n int) error {
 	switch n {
 	case 0:
 		return nil
 	case 1:
-		return fmt.Errorf("%w in one place", errDamage)
+		return fmt.Errorf("%w in one place", errCorrupt)
 	default:
-		return fmt.Errorf("%w in %d places", errDamage, n)
+		return fmt.Errorf("%w in %d places", errCorrupt, n)
 	}
 }
 
-// foldersAboveMax is how far above a file its data directory may be.
-const foldersAboveMax = 5
+// parentDirsMax is the number of path levels that WarnIfInUse searches upward for the data
+// directory.
+const parentDirsMax = 5
 
-// NoteHolder says who uses the data directory that a path is in, if a process does.
+// WarnIfInUse prints a note to out if a process has locked the data directory that contains path.
 func NoteHolder(fs vfs.FS, path string, out io.Writer) {
 	dir := path
-	for range foldersAboveMax {
+	for range parentDirsMax {
 		h := vfs.HolderOf(fs, dir)
 		if h.Pid != 0 {
 			if isHeld(fs.PathJoin(dir, "LOCK"), h.Pid) {
-				fmt.Fprintf(out, "note: process %d uses %s since %s; what it is just writing may be shown"+
-					" half\n", h.Pid, dir, h.Started.Format(time.RFC3339))
+				fmt.Fprintf(out, "note: process %d has been using %s since %s; writes in progress may appear "+
+					"incomplete\n", h.Pid, dir, h.Started.Format(time.RFC3339))
 			}
 			return
 		}
@@ -69,9 +70,10 @@ func NoteHolder(fs vfs.FS, path string, out io.Writer) {
 	}
 }
 
-// isHeld says whether a file that names a process is locked: a copy of it names that process, too.
-// It reads the kernel's list, since trying the lock, however briefly, could make a start fail.
-// Without such a list, as on macOS, it goes by the process.
+// isHeld reports whether the LOCK file at path is locked. The process ID in the file is not enough,
+// because a copy of the file contains the same ID. isHeld reads /proc/locks, since taking the lock
+// even briefly could make a starting server fail. Without /proc/locks, as on macOS, it checks
+// whether the process exists.
 func isHeld(path string, pid int) bool {
 	var file unix.Stat_t
 	locks, err := os.ReadFile("/proc/locks")
@@ -82,12 +84,13 @@ func isHeld(path string, pid int) bool {
 	device := fmt.Sprintf("%02x:%02x", unix.Major(dev), unix.Minor(dev))
 	inode := fmt.Sprintf(":%d", file.Ino)
 	for line := range strings.Lines(string(locks)) {
-		// 1: FLOCK ADVISORY WRITE 4711 fe:00:1234 0 EOF
+		// A line looks like "1: FLOCK ADVISORY WRITE 4711 fe:00:1234 0 EOF".
 		words := strings.Fields(line)
 		if len(words) < 6 || words[1] != "FLOCK" {
 			continue
 		}
-		// Either will do: btrfs tells stat another device, and a container has its own process ids.
+		// Accept a match of either the device or the process ID: btrfs reports a different device to
+		// stat, and a container has its own process IDs.
 		on, same := strings.CutSuffix(words[5], inode)
 		if same && (on == device || words[4] == strconv.Itoa(pid)) {
 			return true
@@ -96,7 +99,8 @@ func isHeld(path string, pid int) bool {
 	return false
 }
 
-// alive says whether there is a process of that id. One that a kill left in the LOCK file is not.
+// alive reports whether a process with this ID exists. A killed server leaves a stale ID in the
+// LOCK file.
 func alive(pid int) bool {
 	p, err := os.FindProcess(pid)
 	if err != nil {

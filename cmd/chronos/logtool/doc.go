@@ -1,8 +1,9 @@
-// Package logtool has the commands that read a data directory without a server: log verify and log
-// dump.
+// Package logtool implements chronos log verify and chronos log dump, which read a data directory
+// without a server. Neither command writes to the directory or takes its lock.
 //
-// New returns the command that holds them. NoteHolder and Progress are for doctor, which looks at
-// the same files: the one says who uses them, the other shows how much of them was read. Nothing
-// here writes to a data directory or needs its lock. The package imports output, usage and
-// defaults, and the packages whose files it reads.
+// New returns the parent command. WarnIfInUse and Progress are exported for package doctor, which
+// checks the same files. The package imports output, usage, defaults and the packages whose file
+// formats it reads.
+//
+// Scripts parse the line kinds and field names in the output, so these must not change.
 package logtool

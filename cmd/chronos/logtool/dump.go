@@ -21,14 +21,17 @@ import (
 
 const logDumpHelp = `Print files of a data directory as text.
 
-PATH is a segment (*.log, *.swap), an index (*.index, *.timeindex), a recovery-point note, a
-leader-epochs file, the state of a compaction, a producer snapshot (producers), a metadata snapshot,
-a file of the commit journal or what was put aside of it (unreplayed), or a folder with such files:
-a partition, its staging log, metadata, the journal, or a whole data directory. Of a broker also
-the files broker and metadata/applied, and the logs in groups, with their votes and marks.
+PATH is one of:
+  - a segment (*.log, *.swap) or an index (*.index, *.timeindex)
+  - a recovery-point, leader-epochs or compaction file
+  - a producer snapshot (producers) or a metadata snapshot
+  - a commit journal file, or journal entries saved for a later replay (unreplayed)
+  - in a cluster, the files broker and metadata/applied, or a Raft log in groups
+  - a directory with such files: a partition, its staging log, metadata, the journal, or a whole
+    data directory
 
-Every batch is checked while it is read. What is damaged is printed with file and byte, what follows
-it is printed all the same, and the exit code is 1.`
+Every batch is checked as it is read. Corruption is reported with its file and byte position. The
+dump then continues, and the exit code is 1.`
 
 // dumpOptions are the flags of log dump.
 type dumpOptions struct {
@@ -44,7 +47,7 @@ func newLogDump() *cobra.Command {
 	o := dumpOptions{output: "text"}
 	cmd := &cobra.Command{
 		Use:   "dump PATH",
-		Short: "Print segments, indexes, notes and snapshots as text",
+		Short: "Print segments, indexes, recovery-point files and snapshots as text",
 		Long:  logDumpHelp,
 		Example: "  chronos log dump data/topics/0b5e...-0\n" +
 			"  chronos log dump --records --from 100 --limit 5 data/topics/0b5e...-0",
@@ -63,39 +66,42 @@ func newLogDump() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.VarP(&o.output, "output", "o", "format of the output")
-	flags.BoolVar(&o.records, "records", false, "print keys, values and headers, too")
-	flags.BoolVar(&o.verify, "verify", false, "check the files against each other, too")
-	flags.Int64Var(&o.from, "from", 0, "first offset of batches to print")
-	flags.IntVar(&o.limit, "limit", 0, "most batches or entries to print of a file; 0 means all")
-	flags.IntVar(&o.valueBytes, "value-bytes", 64, "most bytes of a key or value to print")
+	flags.BoolVar(&o.records, "records", false, "also print keys, values and headers")
+	flags.BoolVar(&o.verify, "verify", false,
+		"also check that the files are consistent with each other")
+	flags.Int64Var(&o.from, "from", 0, "skip the batches before this offset")
+	flags.IntVar(&o.limit, "limit", 0,
+		"maximum number of batches or entries to print per file; 0 means all")
+	flags.IntVar(&o.valueBytes, "value-bytes", 64,
+		"maximum number of bytes to print of a key or value")
 	return cmd
 }
 
-// dumper is one log dump.
+// dumper holds the state of one run of chronos log dump.
 type dumper struct {
 	o     dumpOptions
 	fs    vfs.FS
 	out   *dumpWriter
-	notes io.Writer // of what is not printed
+	notes io.Writer // receives notes about skipped directories
 
-	damages int
-	shown   map[string]bool // findings, by file and byte
+	corruptions int
+	shown       map[string]bool // findings already printed, keyed by file and byte position
 }
 
-// errDumpLimit ends the reading of one file, and is no error.
+// errDumpLimit stops reading a file when --limit is reached. It is not reported to the user.
 var errDumpLimit = errors.New("limit reached")
 
-// removedError says that a server has removed what was to be printed.
+// removedError reports that a running server removed a path while it was being dumped.
 type removedError struct{ path string }
 
-// Error says so.
+// Error returns a message that names the path.
 func (e *removedError) Error() string { return e.path + " was removed while it was read" }
 
 // Unwrap returns fs.ErrNotExist.
 func (e *removedError) Unwrap() error { return fs.ErrNotExist }
 
-// isRemoved says whether a folder is gone, or half gone because its topic was deleted. A file that
-// is missing from one that stays is damage.
+// isRemoved reports whether a directory no longer exists, or is being removed because its topic was
+// deleted. In any other directory, a missing file counts as corruption.
 func (d *dumper) isRemoved(dir string) bool {
 	_, err := d.fs.Stat(dir)
 	return errors.Is(err, fs.ErrNotExist) || inspect.IsDeleted(d.fs, dir)
@@ -107,7 +113,7 @@ func (d *dumper) dump(path string) error {
 		return err
 	}
 	if info.IsDir() {
-		err = d.folder(path)
+		err = d.directory(path)
 	} else {
 		err = d.file(path)
 	}
@@ -115,7 +121,7 @@ func (d *dumper) dump(path string) error {
 		err = d.verify(path, info.IsDir())
 	}
 	if err == nil {
-		err = damageError(d.damages)
+		err = corruptionError(d.corruptions)
 	}
 	if err != nil && d.isRemoved(path) {
 		return &removedError{path}
@@ -123,7 +129,7 @@ func (d *dumper) dump(path string) error {
 	return err
 }
 
-// finding prints what is wrong, once.
+// finding prints and counts a finding, unless one was already printed for the same position.
 func (d *dumper) finding(found log.Finding) error {
 	at := fmt.Sprintf("%s:%d", found.File, found.Position)
 	if d.shown[at] {
@@ -131,7 +137,7 @@ func (d *dumper) finding(found log.Finding) error {
 	}
 	d.shown[at] = true
 	if found.Grade != log.GradeRemark {
-		d.damages++
+		d.corruptions++
 	}
 	return d.out.finding(found)
 }
@@ -140,14 +146,15 @@ func (d *dumper) header(kind, path string, fields ...dumpField) error {
 	return d.out.line(dumpLine{kind: kind, fields: append([]dumpField{kv("file", path)}, fields...)})
 }
 
-// exists says whether a folder holds something of that name.
+// exists reports whether dir has an entry with this name.
 func (d *dumper) exists(dir, name string) bool {
 	_, err := d.fs.Stat(d.fs.PathJoin(dir, name))
 	return err == nil
 }
 
-// folder dumps what a folder holds: a data directory, the metadata, or a log with what lies in it.
-func (d *dumper) folder(dir string) error {
+// directory dumps the known files and subdirectories of a data directory, the metadata directory or
+// a log directory.
+func (d *dumper) directory(dir string) error {
 	names, err := d.fs.List(dir)
 	if err != nil {
 		return err
@@ -156,56 +163,58 @@ func (d *dumper) folder(dir string) error {
 	if d.fs.PathBase(dir) == datadir.Journal {
 		return d.journal(dir, "")
 	}
-	known, gone := 0, 0
+	known, removed := 0, 0
 	for _, name := range names {
 		path := d.fs.PathJoin(dir, name)
 		info, err := d.fs.Stat(path)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // A server has just deleted it.
-			gone++
+		case errors.Is(err, fs.ErrNotExist): // A running server has just deleted the entry.
+			removed++
 			continue
 		case err != nil:
 			return err
 		case info.IsDir() && d.isPartOfDataDir(dir, name):
-			err = d.partOf(path)
+			err = d.subdirectory(path)
 		case !info.IsDir() && dumperOf(d.fs, path) != nil && !log.IsIndexName(name):
 			err = d.file(path)
 		default:
 			continue
 		}
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // as above
-			gone++
+		case errors.Is(err, fs.ErrNotExist): // A running server deleted the entry during the dump.
+			removed++
 		case err != nil:
 			return err
 		default:
 			known++
 		}
 	}
-	if known == 0 && gone > 0 {
+	if known == 0 && removed > 0 {
 		return &removedError{dir}
 	}
 	if known == 0 && len(names) > 0 {
-		return fmt.Errorf("%s holds no file that can be printed", dir)
+		return fmt.Errorf("%s contains no file of a known type", dir)
 	}
 	return nil
 }
 
-// partOf dumps a folder in a folder. One that is removed meanwhile is left out.
-func (d *dumper) partOf(dir string) error {
-	before := d.damages
-	err := d.folder(dir)
-	if err == nil && d.damages == before || !d.isRemoved(dir) {
+// subdirectory dumps a nested directory. If the directory is removed concurrently, it prints a note
+// and does not count the resulting errors.
+func (d *dumper) subdirectory(dir string) error {
+	before := d.corruptions
+	err := d.directory(dir)
+	if err == nil && d.corruptions == before || !d.isRemoved(dir) {
 		return err
 	}
-	d.damages = before
+	d.corruptions = before
 	if _, err := fmt.Fprintf(d.notes, "note: %v\n", &removedError{dir}); err != nil {
 		return fmt.Errorf("%w: %w", errDumpWrite, err)
 	}
 	return nil
 }
 
-// isPartOfDataDir leaves out what is no folder of logs, such as the index.
+// isPartOfDataDir reports whether the dump descends into the subdirectory name of dir. It excludes
+// directories without logs, such as the schedule index.
 func (d *dumper) isPartOfDataDir(dir, name string) bool {
 	if d.exists(dir, "FORMAT") {
 		return name != "index"
@@ -214,11 +223,11 @@ func (d *dumper) isPartOfDataDir(dir, name string) bool {
 		d.fs.PathBase(dir) == datadir.Topics || d.fs.PathBase(dir) == datadir.Groups
 }
 
-// file dumps one file by what its name says it is.
+// file dumps one file. The file's name determines its format.
 func (d *dumper) file(path string) error {
 	dump := dumperOf(d.fs, path)
 	if dump == nil {
-		return fmt.Errorf("%s is of no kind that can be printed; see --help", path)
+		return fmt.Errorf("%s is not a known type of file; see --help", path)
 	}
 	err := dump(d, path)
 	if errors.Is(err, errDumpLimit) {
@@ -227,7 +236,7 @@ func (d *dumper) file(path string) error {
 	return err
 }
 
-// dumperOf returns how a file is dumped; nil if its name is not known.
+// dumperOf returns the function that dumps a file, or nil if the file name is not recognized.
 func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 	name := fsys.PathBase(path)
 	switch {
@@ -236,13 +245,13 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 	case log.IsIndexName(name):
 		return (*dumper).index
 	case name == log.NoteName:
-		return (*dumper).note
+		return (*dumper).recoveryPoint
 	case name == log.EpochsName:
 		return (*dumper).epochs
 	case name == log.CompactionName:
 		return (*dumper).compaction
 	case name == log.AsideName:
-		return (*dumper).aside
+		return (*dumper).unreplayed
 	case name == datadir.ProducerSnapshot:
 		return (*dumper).producers
 	case name == txnindex.Name:
@@ -260,8 +269,8 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 	}
 }
 
-// limited counts one more item of a file and ends the file at the limit.
-func (d *dumper) limited(n *int) error {
+// countItem increments the item count n of a file, and returns errDumpLimit if it exceeds --limit.
+func (d *dumper) countItem(n *int) error {
 	*n++
 	if d.o.limit > 0 && *n > d.o.limit {
 		return errDumpLimit
@@ -269,8 +278,9 @@ func (d *dumper) limited(n *int) error {
 	return nil
 }
 
-// damaged reports a file that cannot be decoded at all.
-func (d *dumper) damaged(path string, err error) error {
+// reportCorrupt prints a finding for a file that cannot be decoded. It returns err instead if the
+// file is missing or access is denied.
+func (d *dumper) reportCorrupt(path string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return err
 	}
@@ -283,7 +293,7 @@ func (d *dumper) index(path string) error {
 	}
 	n := 0
 	return log.InspectIndex(d.fs, path, func(e log.IndexEntry) error {
-		if err := d.limited(&n); err != nil {
+		if err := d.countItem(&n); err != nil {
 			return err
 		}
 		if e.Err != nil {
@@ -297,10 +307,10 @@ func (d *dumper) index(path string) error {
 	})
 }
 
-func (d *dumper) note(path string) error {
+func (d *dumper) recoveryPoint(path string) error {
 	slots, err := log.InspectNote(d.fs, path)
 	if err != nil {
-		return d.damaged(path, err)
+		return d.reportCorrupt(path, err)
 	}
 	if err := d.header("note", path); err != nil {
 		return err
@@ -336,14 +346,14 @@ func (d *dumper) note(path string) error {
 func (d *dumper) epochs(path string) error {
 	epochs, err := log.InspectEpochs(d.fs, path)
 	if err != nil {
-		return d.damaged(path, err)
+		return d.reportCorrupt(path, err)
 	}
 	if err := d.header("leader-epochs", path); err != nil {
 		return err
 	}
 	n := 0
 	for _, e := range epochs {
-		if err := d.limited(&n); err != nil {
+		if err := d.countItem(&n); err != nil {
 			return err
 		}
 		err := d.out.line(dumpLine{kind: "epoch", depth: 1, fields: []dumpField{

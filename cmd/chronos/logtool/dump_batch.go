@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// dumpInflateMax bounds what one batch may inflate to when its records are printed.
+// dumpInflateMax limits the decompressed size of a batch whose records are printed.
 const dumpInflateMax = 256 << 20
 
 // segment dumps the batches of a segment file.
@@ -23,7 +23,7 @@ func (d *dumper) segment(path string) error {
 	dir := d.fs.PathDir(path)
 	commands := d.fs.PathBase(dir) == metadata.LogName &&
 		d.fs.PathBase(d.fs.PathDir(dir)) == "metadata"
-	flushed, noted := d.flushedEnd(dir)
+	flushed, hasFlushed := d.flushedEnd(dir)
 	if err := d.header("segment", path); err != nil {
 		return err
 	}
@@ -34,14 +34,14 @@ func (d *dumper) segment(path string) error {
 			if int64(b.Batch.LastOffset()) < d.o.from {
 				return nil
 			}
-			if err := d.limited(&n); err != nil {
+			if err := d.countItem(&n); err != nil {
 				return err
 			}
 			return d.batch(b, commands)
 		},
 		OnDamage: func(s log.SegmentDamage) error {
 			found := s.Finding(log.GradeDamage)
-			if noted && s.Offset >= flushed {
+			if hasFlushed && s.Offset >= flushed {
 				found = s.Finding(log.GradeRemark)
 			}
 			return d.finding(found)
@@ -58,7 +58,8 @@ func (d *dumper) segment(path string) error {
 	}})
 }
 
-// flushedEnd is the one in a folder's note: what is broken behind it was never acknowledged.
+// flushedEnd returns the flushed end offset from the recovery-point file in dir. The dump treats
+// invalid data beyond that offset as an unacknowledged tail, not as corruption.
 func (d *dumper) flushedEnd(dir string) (end batch.Offset, known bool) {
 	slots, err := log.InspectNote(d.fs, d.fs.PathJoin(dir, log.NoteName))
 	if err != nil {
@@ -72,11 +73,12 @@ func (d *dumper) flushedEnd(dir string) (end batch.Offset, known bool) {
 	return 0, false
 }
 
-// batch dumps one batch: its header, and what the server itself has put into it.
+// batch dumps the header of a batch, any content that the server itself wrote into it and, with
+// --records, the client's records. The parameter commands is true for a batch of the metadata log.
 func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	h := b.Batch
 	first := kv("first_time", output.Moment(h.BaseTimestamp()))
-	if at, ok := h.DeleteHorizon(); ok { // which compaction has put where that time was
+	if at, ok := h.DeleteHorizon(); ok { // Compaction stores it in the base timestamp field.
 		first = kv("delete_horizon", output.Moment(at))
 	}
 	line := dumpLine{kind: "batch", depth: 1, fields: []dumpField{
@@ -114,7 +116,7 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	case commands:
 		err = d.metadataCommands(b)
 	case filepath.Base(filepath.Dir(filepath.Dir(b.File))) == datadir.Groups:
-		err = d.groupRecord(h)
+		err = d.raftRecord(h)
 	case d.o.records:
 		err = d.recordsOf(h)
 	}
@@ -147,7 +149,8 @@ func (d *dumper) recordsOf(b batch.Batch) error {
 	}
 }
 
-// staged dumps a staged record with what was decided about it.
+// staged dumps a record of the staging log with its decision: the action and due time that the
+// leader determined when it appended the record.
 func (d *dumper) staged(r staging.Record) error {
 	dec := r.Decision
 	fields := []dumpField{
@@ -156,15 +159,16 @@ func (d *dumper) staged(r staging.Record) error {
 		kv("appended", output.Moment(dec.Appended)), kv("time", output.Moment(dec.Timestamp)),
 		kv("codec", dec.Codec.String()), kv("flags", dec.Flags.String()),
 	}
-	fields = append(fields, d.terms(dec)...)
+	fields = append(fields, d.scheduleOptions(dec)...)
 	if d.o.records {
 		fields = append(fields, d.content(r.Record, r.Record.Headers.Count-1)...)
 	}
 	return d.out.line(dumpLine{kind: "staged", depth: 2, fields: fields})
 }
 
-// terms shows what most records do not have.
-func (d *dumper) terms(dec staging.Decision) (fields []dumpField) {
+// scheduleOptions returns the fields for the optional IDs, expiry and recurrence of a staged
+// record.
+func (d *dumper) scheduleOptions(dec staging.Decision) (fields []dumpField) {
 	t, err := dec.Terms()
 	if err != nil {
 		return []dumpField{kv("terms", err.Error())}
@@ -194,7 +198,8 @@ func (d *dumper) terms(dec staging.Decision) (fields []dumpField) {
 	return fields
 }
 
-// stagingCommands dumps what the leader or an operator decided about staged records later on.
+// stagingCommands dumps the commands with which the leader or an operator changed records after
+// they were staged.
 func (d *dumper) stagingCommands(b batch.Batch) error {
 	commands, err := staging.ReadCommands(b)
 	if err != nil {
@@ -220,14 +225,14 @@ func (d *dumper) stagingCommands(b batch.Batch) error {
 	return nil
 }
 
-// messageID dumps the id of a record that is not in the logs any more.
+// messageID dumps the message ID of a record that is no longer in the logs.
 func (d *dumper) messageID(id []byte, appended batch.UnixMs) error {
 	return d.out.line(dumpLine{kind: "message-id", depth: 2, fields: []dumpField{
 		kv("id", d.text(id)), kv("appended", output.Moment(appended)),
 	}})
 }
 
-// settlement dumps what became of staged records.
+// settlement dumps a settlement batch, which records the outcomes of staged records.
 func (d *dumper) settlement(b batch.Batch) error {
 	settledTo, ranges, err := staging.InspectSettlement(b)
 	if err != nil {
@@ -245,11 +250,11 @@ func (d *dumper) settlement(b batch.Batch) error {
 			kv("fate", r.Fate.String()),
 		}})
 	}
-	return errors.Join(err, d.standings(b))
+	return errors.Join(err, d.pendingStates(b))
 }
 
-// standings prints what a settlement says of records that still wait.
-func (d *dumper) standings(b batch.Batch) error {
+// pendingStates dumps the states that a settlement stores for records that are still pending.
+func (d *dumper) pendingStates(b batch.Batch) error {
 	s, err := staging.InspectStates(b)
 	if err != nil || s.AsOf == 0 {
 		return err
@@ -269,7 +274,8 @@ func (d *dumper) standings(b batch.Batch) error {
 	return err
 }
 
-// content is a record's key, value and first headers.
+// content returns the fields for a record's key, value and leading headers. The parameter headers
+// is the number of headers to include.
 func (d *dumper) content(rec batch.Record, headers int) []dumpField {
 	fields := []dumpField{kv("key", d.text(rec.Key)), kv("value", d.text(rec.Value))}
 	var shown dumpPairs
@@ -289,7 +295,8 @@ func (d *dumper) content(rec batch.Record, headers int) []dumpField {
 	return fields
 }
 
-// text is the beginning of a key or value: as it is if it is text, else in hexadecimal digits.
+// text formats a key or value, truncated to --value-bytes. Data that is not valid UTF-8 is shown in
+// hexadecimal.
 func (d *dumper) text(p []byte) any {
 	if p == nil {
 		return nil
@@ -299,7 +306,7 @@ func (d *dumper) text(p []byte) any {
 	if len(cut) < len(p) {
 		more = fmt.Sprintf("... %d bytes", len(p))
 	}
-	// A character that the limit has cut is no reason to show digits.
+	// Drop a character that the truncation has split, so that it does not force hexadecimal output.
 	whole := cut
 	for i := 0; i < utf8.UTFMax && len(cut) < len(p) && !utf8.Valid(whole) && len(whole) > 0; i++ {
 		whole = whole[:len(whole)-1]

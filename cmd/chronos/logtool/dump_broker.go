@@ -11,7 +11,7 @@ import (
 func (d *dumper) identity(path string) error {
 	id, err := datadir.ReadIdentity(d.fs, path)
 	if err != nil {
-		return d.damaged(path, err)
+		return d.reportCorrupt(path, err)
 	}
 	return d.header("broker", path, kv("cluster", id.ClusterID), kv("node", id.Node),
 		kv("life", id.Life))
@@ -20,13 +20,14 @@ func (d *dumper) identity(path string) error {
 func (d *dumper) applied(path string) error {
 	end, err := metadata.InspectApplied(d.fs, path)
 	if err != nil {
-		return d.damaged(path, err)
+		return d.reportCorrupt(path, err)
 	}
 	return d.header("applied", path, kv("end", end))
 }
 
-// groupRecord dumps a batch of a group's own log.
-func (d *dumper) groupRecord(b batch.Batch) error {
+// raftRecord dumps a batch of a Raft log: the member's hard state, a Raft snapshot if there is one,
+// and the marks (Raft entries that carry log end offsets).
+func (d *dumper) raftRecord(b batch.Batch) error {
 	w, err := group.InspectRecord(b)
 	if err != nil {
 		return err

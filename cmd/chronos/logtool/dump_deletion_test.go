@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestDumpBesideADeletion: a server may delete a folder, or a part of it, at any moment. The rest is
-// printed, and what is left out is named.
+// TestDumpDuringDeletion deletes a directory at several points of a dump, as a running server may.
+// The dump must print the other directories and name the one that it skipped.
 func TestDumpBesideADeletion(t *testing.T) {
 	for _, at := range []vfs.Fault{
 		{Op: vfs.OpList, Glob: "a-0"},
@@ -29,9 +29,9 @@ func TestDumpBesideADeletion(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			folder := filepath.Join(topics, "a-0")
+			dir := filepath.Join(topics, "a-0")
 			at.Times, at.Before = 1, func(string) {
-				if err := os.RemoveAll(folder); err != nil {
+				if err := os.RemoveAll(dir); err != nil {
 					t.Error(err)
 				}
 			}
@@ -40,15 +40,15 @@ func TestDumpBesideADeletion(t *testing.T) {
 				fs: vfs.NewFaulty(vfs.OS(), at), out: &dumpWriter{out: &out}, notes: &notes,
 				shown: map[string]bool{},
 			}
-			told := folder + " was removed while it was read"
+			want := dir + " was removed while it was read"
 			if whole {
-				err := d.folder(topics)
-				if err != nil || !strings.Contains(out.String(), "b-0") || notes.String() != "note: "+told+"\n" {
-					t.Errorf("%v: %v, told %q\n%s", at.Op, err, notes.String(), out.String())
+				err := d.directory(topics)
+				if err != nil || !strings.Contains(out.String(), "b-0") || notes.String() != "note: "+want+"\n" {
+					t.Errorf("%v: %v, notes %q\n%s", at.Op, err, notes.String(), out.String())
 				}
 				continue
 			}
-			if err := d.dump(folder); err == nil || err.Error() != told {
+			if err := d.dump(dir); err == nil || err.Error() != want {
 				t.Errorf("%v: %v", at.Op, err)
 			}
 		}

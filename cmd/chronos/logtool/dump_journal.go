@@ -9,7 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// journal dumps the commit records of a journal, of all its files or of one.
+// journal dumps the records of the commit journal in dir. If only is not empty, it dumps just the
+// records in that file.
 func (d *dumper) journal(dir, only string) error {
 	if err := d.header("journal", dir); err != nil {
 		return err
@@ -19,16 +20,17 @@ func (d *dumper) journal(dir, only string) error {
 		if only != "" && r.File != only {
 			return nil
 		}
-		if err := d.limited(&n); err != nil {
+		if err := d.countItem(&n); err != nil {
 			return err
 		}
 		return d.journalRecord(r)
 	})
-	return d.journalDamage(err)
+	return d.handleJournalError(err)
 }
 
-// journalDamage prints what ended the reading of a journal, if that is damage.
-func (d *dumper) journalDamage(err error) error {
+// handleJournalError handles the error that ended the reading of a journal. It prints corruption as
+// a finding, ignores errDumpLimit and returns any other error.
+func (d *dumper) handleJournalError(err error) error {
 	var corrupt *journal.CorruptError
 	if errors.As(err, &corrupt) {
 		return d.finding(log.Finding{
@@ -55,25 +57,25 @@ func (d *dumper) journalRecord(r journal.Record) error {
 	return err
 }
 
-// aside dumps what was put aside of the journal in a log's folder.
-func (d *dumper) aside(path string) error {
+// unreplayed dumps the journal entries that recovery saved in a log's directory for a later replay.
+func (d *dumper) unreplayed(path string) error {
 	if err := d.header("unreplayed", path); err != nil {
 		return err
 	}
 	n := 0
 	_, err := journal.ReplayKept(d.fs, path, 0, func(s journal.Sequence, e journal.Entry) error {
-		if err := d.limited(&n); err != nil {
+		if err := d.countItem(&n); err != nil {
 			return err
 		}
 		return d.journalEntry(path, 0, s, e)
 	})
-	return d.journalDamage(err)
+	return d.handleJournalError(err)
 }
 
-// journalEntry dumps an entry that lies at or behind a byte of a file.
+// journalEntry dumps an entry that is stored in file at or after the byte position at.
 func (d *dumper) journalEntry(file string, at int64, s journal.Sequence, e journal.Entry) error {
 	err := d.out.line(dumpLine{kind: "commit-entry", depth: 2, fields: []dumpField{
-		kv("sequence", s), kv("way", journalWay(e.Kind)), kv("log", e.Log), kv("segment", e.Segment),
+		kv("sequence", s), kv("way", journalKindName(e.Kind)), kv("log", e.Log), kv("segment", e.Segment),
 		kv("position", e.Position), kv("first", e.First), kv("end", e.End),
 		kv("bytes", e.Length), kv("digest", fmt.Sprintf("%08x", e.Digest)),
 	}})
@@ -83,8 +85,9 @@ func (d *dumper) journalEntry(file string, at int64, s journal.Sequence, e journ
 	return err
 }
 
-// journalWay says how the bytes of an entry came to the disk.
-func journalWay(k journal.Kind) string {
+// journalKindName names how an entry's data was written: inline in the journal, or directly to the
+// segment.
+func journalKindName(k journal.Kind) string {
 	switch k {
 	case journal.Inline:
 		return "inline"
@@ -98,8 +101,8 @@ func journalWay(k journal.Kind) string {
 // journalBatches dumps the batches that an entry holds.
 func (d *dumper) journalBatches(at log.BatchAt, e journal.Entry) error {
 	var rest []byte
-	for _, piece := range e.Payload {
-		rest = append(rest, piece...)
+	for _, chunk := range e.Payload {
+		rest = append(rest, chunk...)
 	}
 	for len(rest) > 0 {
 		b, after, err := batch.Next(rest)

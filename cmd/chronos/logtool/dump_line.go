@@ -11,28 +11,28 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 )
 
-// dumpField is one figure of a line.
+// dumpField is one name and value in an output line.
 type dumpField struct {
 	name  string
 	value any // a number, a string, a bool, json.RawMessage or dumpPairs
 }
 
-// dumpPairs are a record's headers. Their names are the client's: they hold anything, and one may
-// stand twice.
+// dumpPairs holds a record's headers. Clients choose the names, so a name may contain any bytes and
+// may be repeated.
 type dumpPairs []dumpField
 
-// dumpLine is one thing that a dump shows: in text a line of its kind and name=value, in JSON an
-// object with the kind under "kind".
+// dumpLine is one line of output. The text format is the kind followed by name=value pairs. The
+// JSON format is an object with the kind under "kind".
 type dumpLine struct {
 	kind   string
-	depth  int // how far a line of text is indented
+	depth  int // indentation level in the text format
 	fields []dumpField
 }
 
-// kv is a field.
+// kv returns a field with the given name and value.
 func kv(name string, value any) dumpField { return dumpField{name, value} }
 
-// dumpWriter prints lines in one of the two formats.
+// dumpWriter prints lines as text or JSON.
 type dumpWriter struct {
 	out  io.Writer
 	json bool
@@ -54,10 +54,10 @@ func (w *dumpWriter) line(l dumpLine) error {
 	return nil
 }
 
-// errDumpWrite is wrapped by what the output refuses, which is no damage of a file.
-var errDumpWrite = errors.New("cannot print")
+// errDumpWrite marks a failure to write the output, so that it is not mistaken for file corruption.
+var errDumpWrite = errors.New("cannot write the output")
 
-// finding prints what is wrong somewhere.
+// finding prints a finding, with its severity as the line kind.
 func (w *dumpWriter) finding(found log.Finding) error {
 	return w.line(dumpLine{kind: found.Grade.String(), fields: []dumpField{
 		kv("file", found.File), kv("byte", found.Position), kv("what", found.Err.Error()),
@@ -95,13 +95,14 @@ func appendPairs(p []byte, pairs dumpPairs) []byte {
 
 func appendJSON(p []byte, value any) []byte {
 	text, err := json.Marshal(value)
-	if err != nil { // a value that JSON cannot hold is shown all the same
+	if err != nil { // Fall back to a string for a value that JSON cannot represent.
 		text, _ = json.Marshal(fmt.Sprint(value))
 	}
 	return append(p, text...)
 }
 
-// appendText appends " name=value". A true is its name alone, a false nothing.
+// appendText appends " name=value". A boolean field is printed as its name if true, and omitted if
+// false.
 func appendText(p []byte, field dumpField) []byte {
 	switch value := field.value.(type) {
 	case bool:
@@ -127,7 +128,7 @@ func appendText(p []byte, field dumpField) []byte {
 	}
 }
 
-// quoteIfNeeded quotes what could not be told from the fields around it.
+// quoteIfNeeded quotes s if it is empty or could be confused with the surrounding fields.
 func quoteIfNeeded(s string) string {
 	plain := s != "" && !strings.ContainsFunc(s, func(r rune) bool {
 		return unicode.IsSpace(r) || !unicode.IsPrint(r) || strings.ContainsRune(`"={}`, r)

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TestDumpOfHeaders: a client chooses their names, so they must not look like other lines or
-// fields, and none may hide another one of its name.
+// TestDumpOfHeaders checks that header names, which clients choose, cannot imitate other lines or
+// fields, and that headers with the same name are all printed.
 func TestDumpOfHeaders(t *testing.T) {
 	l := dumpLine{kind: "record", fields: []dumpField{kv("offset", 7), kv("headers", dumpPairs{
 		kv("a", "1"), kv("a", "2"), kv("x=1} \ndamage file", nil), kv("", "empty"),
@@ -31,7 +31,8 @@ func TestDumpOfHeaders(t *testing.T) {
 	}
 }
 
-// TestDumpOfADeleteHorizon: compaction keeps it in the place of the first record's time.
+// TestDumpOfADeleteHorizon checks the dump of a batch whose base timestamp was replaced with a
+// delete horizon by compaction.
 func TestDumpOfADeleteHorizon(t *testing.T) {
 	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: 1000}.NoProducer())
 	if err := builder.Append(batch.RecordFields{TimestampMs: 1000, Key: []byte("k")}); err != nil {

@@ -20,7 +20,7 @@ import (
 func (d *dumper) producers(path string) error {
 	s, err := inspect.Producers(d.fs, path)
 	if err != nil {
-		return d.damaged(path, err)
+		return d.reportCorrupt(path, err)
 	}
 	fields := []dumpField{
 		kv("log_end", s.LogEnd), kv("staging_end", s.StagingEnd),
@@ -38,7 +38,7 @@ func (d *dumper) producers(path string) error {
 		if err != nil {
 			return err
 		}
-		if err = d.limited(&n); err == nil {
+		if err = d.countItem(&n); err == nil {
 			err = d.producer(p)
 		}
 	}
@@ -72,17 +72,17 @@ func (d *dumper) producer(p producers.SnapshotProducer) error {
 	return err
 }
 
-// compaction dumps how far a log is compacted.
+// compaction dumps the compaction state file of a log.
 func (d *dumper) compaction(path string) error {
-	note, err := log.InspectCompaction(d.fs, path)
+	state, err := log.InspectCompaction(d.fs, path)
 	if errors.Is(err, log.ErrCorrupt) {
 		return d.finding(log.Finding{Grade: log.GradeDerived, File: path, Err: err})
 	}
 	if err != nil {
-		return d.damaged(path, err)
+		return d.reportCorrupt(path, err)
 	}
-	return d.header("compaction", path, kv("gaps_below", note.GapsBelow),
-		kv("clean_to", note.CleanTo))
+	return d.header("compaction", path, kv("gaps_below", state.GapsBelow),
+		kv("clean_to", state.CleanTo))
 }
 
 // txnIndex dumps the aborted transactions of a log.
@@ -93,7 +93,7 @@ func (d *dumper) txnIndex(path string) error {
 	}
 	n := 0
 	err = txnindex.Inspect(d.fs, path, 0, func(t txnindex.Txn) error {
-		if err := d.limited(&n); err != nil {
+		if err := d.countItem(&n); err != nil {
 			return err
 		}
 		return d.out.line(dumpLine{kind: "aborted-transaction", depth: 1, fields: []dumpField{
@@ -111,7 +111,7 @@ func (d *dumper) txnIndex(path string) error {
 func (d *dumper) snapshot(path string) error {
 	text, applied, err := metadata.InspectSnapshot(d.fs, path)
 	if err != nil {
-		return d.damaged(path, err)
+		return d.reportCorrupt(path, err)
 	}
 	return d.header("metadata-snapshot", path, kv("applied", applied),
 		kv("state", json.RawMessage(text)))
@@ -126,28 +126,28 @@ func (d *dumper) metadataCommands(b log.BatchAt) error {
 	})
 }
 
-// verify checks the files against each other. Of a single file, its folder is read and what
-// concerns the file is printed.
-func (d *dumper) verify(path string, folder bool) error {
+// verify checks that the files are consistent with each other. If path is a single file, it
+// verifies the file's directory and prints only the findings for that file.
+func (d *dumper) verify(path string, isDir bool) error {
 	dir := path
-	if !folder {
+	if !isDir {
 		dir = d.fs.PathDir(path)
 	}
 	var failed error
 	report := func(found log.Finding) {
-		if failed == nil && (folder || found.File == path) {
+		if failed == nil && (isDir || found.File == path) {
 			failed = d.finding(found)
 		}
 	}
-	err := d.verifyFolder(dir, report)
+	err := d.verifyDir(dir, report)
 	if err == nil {
 		err = failed
 	}
 	return err
 }
 
-// verifyFolder reads a folder by what it is.
-func (d *dumper) verifyFolder(dir string, report func(log.Finding)) error {
+// verifyDir detects the kind of a directory from its contents, and runs the matching verification.
+func (d *dumper) verifyDir(dir string, report func(log.Finding)) error {
 	switch {
 	case d.exists(dir, "FORMAT"):
 		_, err := inspect.Verify(context.Background(), inspect.VerifyOptions{
@@ -163,7 +163,7 @@ func (d *dumper) verifyFolder(dir string, report func(log.Finding)) error {
 		_, err := log.Verify(dir, log.VerifyOptions{FS: d.fs, OnFinding: report})
 		return err
 	case d.exists(dir, metadata.LogName):
-		return d.verifyFolder(d.fs.PathJoin(dir, metadata.LogName), report)
+		return d.verifyDir(d.fs.PathJoin(dir, metadata.LogName), report)
 	default:
 		return fmt.Errorf("%s has no %s: there is nothing to check its files against", dir, log.NoteName)
 	}

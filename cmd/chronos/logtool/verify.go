@@ -25,20 +25,20 @@ import (
 
 const logVerifyHelp = `Read a whole data directory and check every file in it.
 
-Of each log: the checksum and place of every batch, and both indexes, leader epochs and the
-recovery-point note against the batches. Of each partition also: the decisions in the staging log,
-the deliveries and the producer snapshot against both logs. And the metadata, the commit journal
-with what it says of the segments, and the checksums of the schedule index. Of a broker also the
-logs of its groups.
+For each log, the command checks the checksum and position of every batch, and compares both
+indexes, the leader epochs and the recovery-point file with the batches. For each partition, it
+compares the scheduling decisions in the staging log, the deliveries and the producer snapshot with
+both logs. It also checks the metadata, the commit journal and its references to segments, the
+checksums of the schedule index and, in a cluster, the Raft logs.
 
-What is wrong is printed with file and byte, and the exit code is 1. Nothing is changed:
+The command changes nothing. It prints each finding with its file, byte position and severity, and
+exits with code 1 if it finds corruption. The severities are:
+  remark   no data is lost, as with a torn write that was never acknowledged
+  derived  a file is corrupt, but the server rebuilds it from other files
+  damage   data that was synced to disk is corrupt`
 
-  remark   nothing is lost, such as a tail that a crash tore before it was acknowledged
-  derived  a damaged file that the server makes anew from others
-  damage   bytes that were once synced are not what they were`
-
-// errInterrupted is how a verify ends that a signal has stopped.
-var errInterrupted = errors.New("interrupted: not everything was read")
+// errInterrupted is returned when a signal stops the verification.
+var errInterrupted = errors.New("interrupted: not all files were verified")
 
 func newLogVerify() *cobra.Command {
 	format := output.Format("text")
@@ -67,24 +67,25 @@ func newLogVerify() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&dataDir, "data-dir", dataDir, "the data directory")
 	flags.VarP(&format, "output", "o", "format of the output")
-	flags.IntVar(&parallel, "parallel", parallel, "most folders to read at once")
+	flags.IntVar(&parallel, "parallel", parallel, "maximum number of directories to read concurrently")
 	return cmd
 }
 
-// verifier prints what a Verify finds. Its functions are called by one goroutine at a time.
+// verifier prints the findings of inspect.Verify. Its callbacks are called by one goroutine at a
+// time.
 type verifier struct {
 	out *dumpWriter
 	Progress
 
 	found  map[log.Grade]int
-	failed error // the first error of printing
+	failed error // the first error from writing the output
 }
 
 func (v *verifier) run(ctx context.Context, o inspect.VerifyOptions) error {
 	v.found = map[log.Grade]int{}
-	o.OnTotal, o.OnBytes, o.OnFinding, o.OnFolder = v.Total, v.Read, v.finding, v.folder
+	o.OnTotal, o.OnBytes, o.OnFinding, o.OnFolder = v.Total, v.Read, v.finding, v.directory
 	began := clock.Real().Now()
-	folders, err := inspect.Verify(ctx, o)
+	dirs, err := inspect.Verify(ctx, o)
 	v.Clear()
 	if err != nil && ctx.Err() != nil {
 		return errInterrupted
@@ -95,19 +96,19 @@ func (v *verifier) run(ctx context.Context, o inspect.VerifyOptions) error {
 	if v.failed != nil {
 		return v.failed
 	}
-	if err := v.summary(folders, clock.Real().Now().Sub(began)); err != nil {
+	if err := v.summary(dirs, clock.Real().Now().Sub(began)); err != nil {
 		return err
 	}
-	return damageError(v.found[log.GradeDamage] + v.found[log.GradeDerived])
+	return corruptionError(v.found[log.GradeDamage] + v.found[log.GradeDerived])
 }
 
-// Progress is a bar that shows how much of all files was read.
+// Progress is a progress bar for the bytes that a verification has read.
 type Progress struct {
-	Screen io.Writer // where the bar goes; nil when nobody watches
+	Screen io.Writer // where the bar is drawn; nil disables it
 	bar    *progressbar.ProgressBar
 }
 
-// Total begins the bar.
+// Total starts the bar with the total number of bytes to read.
 func (p *Progress) Total(bytes int64) {
 	if p.Screen == nil {
 		return
@@ -118,17 +119,17 @@ func (p *Progress) Total(bytes int64) {
 		progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish())
 }
 
-// Read moves the bar by what was read.
+// Read advances the bar by n bytes.
 func (p *Progress) Read(n int64) {
 	if p.bar != nil {
-		_ = p.bar.Add64(n) // a bar that cannot be drawn is no reason to stop
+		_ = p.bar.Add64(n) // A failure to draw the bar is harmless.
 	}
 }
 
-// Clear takes the bar off the screen, so that a line can be printed there.
+// Clear erases the bar, so that a line can be printed in its place.
 func (p *Progress) Clear() {
 	if p.bar != nil {
-		_ = p.bar.Clear() // as above
+		_ = p.bar.Clear() // A failure to erase the bar is harmless.
 	}
 }
 
@@ -140,8 +141,9 @@ func (v *verifier) finding(found log.Finding) {
 	}
 }
 
-// folder prints a line for each folder, unless a bar says it better.
-func (v *verifier) folder(f inspect.VerifiedFolder) {
+// directory prints a line for a verified directory. Text output omits the line while a progress bar
+// is shown.
+func (v *verifier) directory(f inspect.VerifiedFolder) {
 	if v.bar != nil && !v.out.json {
 		return
 	}
@@ -160,11 +162,11 @@ func (v *verifier) folder(f inspect.VerifiedFolder) {
 	}
 }
 
-// summary is the last line.
-func (v *verifier) summary(folders []inspect.VerifiedFolder, took time.Duration) error {
+// summary prints the final line with the totals.
+func (v *verifier) summary(dirs []inspect.VerifiedFolder, took time.Duration) error {
 	var logs, segments int
 	var batches, records, bytes int64
-	for _, f := range folders {
+	for _, f := range dirs {
 		for _, sum := range f.Logs {
 			logs++
 			segments += sum.Segments
@@ -174,7 +176,7 @@ func (v *verifier) summary(folders []inspect.VerifiedFolder, took time.Duration)
 		}
 	}
 	return v.out.line(dumpLine{kind: "summary", fields: []dumpField{
-		kv("folders", len(folders)), kv("logs", logs), kv("segments", segments),
+		kv("folders", len(dirs)), kv("logs", logs), kv("segments", segments),
 		kv("batches", batches), kv("records", records), kv("bytes", bytes),
 		kv("damage", v.found[log.GradeDamage]), kv("derived", v.found[log.GradeDerived]),
 		kv("remarks", v.found[log.GradeRemark]), kv("seconds", math.Round(10*took.Seconds())/10),
