@@ -1,6 +1,7 @@
-// Package flagvalue reads and prints the values of flags: addresses, sizes, durations, words.
+// Package flagvalue parses and formats flag values, such as addresses, sizes, durations and
+// enumerations.
 //
-// A Value is a pflag.Value, and the environment and the configuration file set it as the command
-// line does, so a value is refused with the same sentence wherever it comes from. What the flags
-// are is not known here. The package imports usage and, for durations, log/batch.
+// Value implements pflag.Value. The command line, the environment and the configuration file all
+// set values through it, so an invalid value gets the same error from every source. The package
+// defines no flags itself. It imports usage and, for durations, log/batch.
 package flagvalue

@@ -9,14 +9,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// parseDuration reads the duration of a flag as it is read everywhere else. A number without a unit
-// is milliseconds there, and could be seconds here.
+// parseDuration parses a Go duration, or a delay in the syntax of the schedule headers. It rejects
+// a number without a unit: in a header that means milliseconds, but in a flag the user could mean
+// seconds.
 func parseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
-		return d, nil // It may be finer than a millisecond.
+		return d, nil // A Go duration may be finer than a millisecond.
 	}
 	if strings.Trim(text, "0123456789") == "" {
-		return 0, errors.New("a duration has a unit")
+		return 0, errors.New("a duration requires a unit")
 	}
 	return batch.ParseDelay(text, math.MinInt32)
 }

@@ -16,7 +16,7 @@ func TestSizes(t *testing.T) {
 	}
 	for _, text := range []string{"", "MB", "-1", "1e3", "inf", "1XB", "1 2", "0x10", "9999999999TB", "1..2"} {
 		if got, ok := parseSize(text); ok {
-			t.Errorf("parseSize(%q) = %d, want a refusal", text, got)
+			t.Errorf("parseSize(%q) = %d, want a failure", text, got)
 		}
 	}
 }

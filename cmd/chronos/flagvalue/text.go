@@ -10,18 +10,19 @@ import (
 	"unicode/utf8"
 )
 
-// quotePairs are the quotes that people put around a value, as they open and close. A shell takes
-// them off; `docker run --env-file` and a word processor do not.
+// quotePairs lists the opening and closing quotes that users put around a value. A shell removes
+// quotes, but `docker run --env-file` keeps them, and a word processor turns them into typographic
+// ones.
 var quotePairs = []string{`""`, `''`, "``", "“”", "‘’", "„“", "‚‘", "«»"}
 
-// Invisible are characters at the ends of a value that nobody sees: spaces of any kind, the
-// carriage return of a file from Windows, a byte order mark.
+// Invisible reports whether r is an invisible character that is trimmed from the ends of a value:
+// any kind of space, the carriage return of a Windows file, or a byte order mark.
 func Invisible(r rune) bool {
 	return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b'
 }
 
-// bareText returns a value without what files and shells leave around it. No flag has a value for
-// which that would mean something.
+// bareText strips surrounding quotes and invisible characters from a value. They are not
+// significant for any flag.
 func bareText(text string) (string, error) {
 	text = strings.TrimFunc(text, Invisible)
 	for _, pair := range quotePairs {
@@ -34,30 +35,30 @@ func bareText(text string) (string, error) {
 		}
 		odd := strings.Count(text, pair[:size])%2 == 1
 		if odd && open == closing && (first == open || last == open) {
-			return "", fmt.Errorf("there is a quote %c at one end only; leave it out", open)
+			return "", fmt.Errorf("there is a quote %c at one end only; remove it", open)
 		}
 	}
 	return text, nil
 }
 
-// noControls refuses what nobody means to have within a name: the rest of a line that was torn, or
-// of two lines that were joined.
+// noControls rejects control characters, which usually come from a line that was split or joined by
+// accident.
 func noControls(text string) error {
 	if i := strings.IndexFunc(text, unicode.IsControl); i >= 0 {
-		return fmt.Errorf("there is a character %q within it; leave it out", text[i])
+		return fmt.Errorf("the value has a character %q within it; remove it", text[i])
 	}
 	return nil
 }
 
-// directoryValue is a Value for a path at which something is made when nothing is there. A
-// mistake in it would give a new, empty directory elsewhere, so it is looked at more closely.
+// directoryValue is a Value for a directory that is created if it does not exist. It is validated
+// strictly, because a mistake in the path would silently create a new, empty directory.
 type directoryValue struct{ *Value[string] }
 
-// Directory is a path at which something is made when nothing is there.
+// Directory returns a value for the path of a directory that is created if it does not exist.
 func Directory(target *string) directoryValue { return directoryValue{Text(target, "directory")} }
 
-// Set keeps a path, or says what in it is not part of one. What exists under the very name that was
-// given is one all the same.
+// Set stores a path. It rejects a trailing comment, a leading ~ and shell variables, unless a path
+// with exactly that name exists.
 func (v directoryValue) Set(text string) error {
 	bare, err := bareText(text)
 	if err != nil {
@@ -67,23 +68,24 @@ func (v directoryValue) Set(text string) error {
 		if bare == text {
 			return v.Value.Set(text)
 		}
-		// An earlier release has made it. What it holds must not be hidden by an empty directory.
-		return fmt.Errorf("there is a directory with that very name, quotes and spaces included; "+
-			"move it to %s and try again, or name it as %s", bare, exactPath(text))
+		// An earlier release created the directory with the quotes or spaces in its name. Stripping them
+		// would hide its data behind a new, empty directory.
+		return fmt.Errorf("a directory with exactly this name exists, quotes and spaces included; move "+
+			"it to %s and try again, or name it as %s", bare, exactPath(text))
 	}
 	switch _, comment, _ := strings.Cut(bare, " #"); {
 	case comment != "":
 		return fmt.Errorf("%q would be part of the name; put the comment on a line of its own",
 			"#"+comment)
 	case bare == "~" || strings.HasPrefix(bare, "~/"):
-		return errors.New("~ means the home directory to a shell only; write the path in full")
+		return errors.New("only a shell expands ~ to the home directory; write the path in full")
 	case strings.HasPrefix(bare, "$") || strings.Contains(bare, "${"):
-		return errors.New("variables are replaced by a shell only; write the path in full")
+		return errors.New("only a shell expands variables; write the path in full")
 	}
 	return v.Value.Set(text)
 }
 
-// exactPath is a name of the same directory from which bareText takes nothing away.
+// exactPath returns an equivalent path that bareText leaves unchanged.
 func exactPath(text string) string {
 	if !filepath.IsAbs(text) {
 		text = "./" + text

@@ -13,9 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// Value is one setting: where it is kept and how its text is read and printed. It is a
-// pflag.Value, and the environment and the configuration file set it through the same Set, so that
-// a value is refused with the same sentence wherever it comes from.
+// Value is a pflag.Value that parses a setting into Target. The environment and the configuration
+// file also go through Set, so an invalid value gets the same error from every source.
 type Value[T any] struct {
 	Target *T
 	Kind   string // the placeholder in --help
@@ -23,8 +22,8 @@ type Value[T any] struct {
 	Format func(value T) string
 }
 
-// Set parses text and keeps it, or returns a sentence that says what would be accepted. Quotes and
-// spaces around it do not count.
+// Set parses text and stores the result, or returns an error that describes the valid values. It
+// ignores surrounding quotes and spaces.
 func (v *Value[T]) Set(text string) error {
 	text, err := bareText(text)
 	if err != nil {
@@ -32,7 +31,7 @@ func (v *Value[T]) Set(text string) error {
 	}
 	value, err := v.Parse(text)
 	if err != nil {
-		// Units are written in capitals, too: 5S, 100MS.
+		// Retry in lower case to accept units such as 5S and 100MS.
 		small, err2 := v.Parse(strings.ToLower(text))
 		if err2 != nil {
 			return err
@@ -43,9 +42,9 @@ func (v *Value[T]) Set(text string) error {
 	return nil
 }
 
-// String prints the value as Set would accept it.
+// String formats the value in a form that Set accepts.
 func (v *Value[T]) String() string {
-	if v.Target == nil { // pflag makes a zero value to learn what a default looks like
+	if v.Target == nil { // pflag calls String on a zero Value to detect default values.
 		return ""
 	}
 	return v.Format(*v.Target)
@@ -54,7 +53,7 @@ func (v *Value[T]) String() string {
 // Type is the placeholder that --help shows for the value.
 func (v *Value[T]) Type() string { return v.Kind }
 
-// Integer is a whole number within [lo, hi].
+// Integer returns a value for an integer in [lo, hi].
 func Integer(target *int64, lo, hi int64) *Value[int64] {
 	return &Value[int64]{
 		Target: target, Kind: "n",
@@ -69,10 +68,10 @@ func Integer(target *int64, lo, hi int64) *Value[int64] {
 	}
 }
 
-// ListKind is the placeholder of a flag that takes several values, by comma.
+// ListKind is the --help placeholder of a flag that takes a comma-separated list.
 const ListKind = "names"
 
-// Text is a string that must not be empty.
+// Text returns a value for a non-empty string without control characters.
 func Text(target *string, kind string) *Value[string] {
 	return &Value[string]{
 		Target: target, Kind: kind,
@@ -86,8 +85,8 @@ func Text(target *string, kind string) *Value[string] {
 	}
 }
 
-// Optional lets a text be empty, which means what it means by default: service files often set a
-// variable to nothing.
+// Optional makes v accept the empty string, which selects the default behavior. Service files often
+// set a variable to an empty value.
 func Optional(v *Value[string]) *Value[string] {
 	parse := v.Parse
 	v.Parse = func(text string) (string, error) {
@@ -99,7 +98,8 @@ func Optional(v *Value[string]) *Value[string] {
 	return v
 }
 
-// Boolean is true or false. It is registered with NoOptDefVal, so that a bare --flag means true.
+// Boolean returns a value for true or false. Register it with NoOptDefVal, so that a bare --flag
+// means true.
 func Boolean(target *bool) *Value[bool] {
 	return &Value[bool]{
 		Target: target, Kind: "bool",
@@ -117,7 +117,8 @@ func Boolean(target *bool) *Value[bool] {
 	}
 }
 
-// OneOf is one of a few words, in any letter case; any other is told which word it is nearest to.
+// OneOf returns a value that accepts one of words, ignoring case. The error for any other input
+// suggests the closest word.
 func OneOf(target *string, words ...string) *Value[string] {
 	return &Value[string]{
 		Target: target, Kind: strings.Join(words, "|"),
@@ -134,7 +135,7 @@ func OneOf(target *string, words ...string) *Value[string] {
 	}
 }
 
-// Duration is a Go duration within [lo, hi].
+// Duration returns a value for a duration in [lo, hi].
 func Duration(target *time.Duration, lo, hi time.Duration) *Value[time.Duration] {
 	return &Value[time.Duration]{
 		Target: target, Kind: "duration",
@@ -150,7 +151,7 @@ func Duration(target *time.Duration, lo, hi time.Duration) *Value[time.Duration]
 	}
 }
 
-// ShortDuration prints 168h instead of 168h0m0s.
+// ShortDuration formats d without trailing zero units, such as 168h instead of 168h0m0s.
 func ShortDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -162,7 +163,7 @@ func ShortDuration(d time.Duration) string {
 	return s
 }
 
-// SpanText is ShortDuration that counts whole days.
+// SpanText is like ShortDuration, but formats a whole number of days as days, such as 7d.
 func SpanText(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d >= day && d%day == 0 {
@@ -188,7 +189,8 @@ var byteUnits = []struct {
 	{"", 1},
 }
 
-// Size is a number of bytes within [lo, hi], written with a decimal (MB) or binary (MiB) unit.
+// Size returns a value for a number of bytes in [lo, hi], written with a decimal (MB) or binary
+// (MiB) unit.
 func Size(target *int64, lo, hi int64) *Value[int64] {
 	return &Value[int64]{
 		Target: target, Kind: "size",
@@ -249,7 +251,8 @@ func FormatSize(n int64) string {
 	return strconv.FormatInt(n, 10) + "B"
 }
 
-// Address is host:port. An empty host means every interface; port 0 means any free port.
+// Address returns a value for host:port. An empty host means every interface, and port 0 means any
+// free port.
 func Address(target *string) *Value[string] {
 	return &Value[string]{
 		Target: target, Kind: "host:port",
@@ -264,8 +267,8 @@ func Address(target *string) *Value[string] {
 	}
 }
 
-// Advertised is an address that clients can dial: it needs a host and a real port. Empty means
-// that it follows from where the server listens.
+// Advertised returns a value for an address that clients can dial, which needs a host and a nonzero
+// port. An empty value means that the address is derived from the listen address.
 func Advertised(target *string) *Value[string] {
 	v := Address(target)
 	v.Parse = func(text string) (string, error) {
@@ -277,7 +280,7 @@ func Advertised(target *string) *Value[string] {
 			return "", err
 		}
 		if host == "" || port == 0 {
-			return "", errors.New("want what clients can reach, such as broker1.example.com:9092")
+			return "", errors.New("want an address that clients can reach, such as broker1.example.com:9092")
 		}
 		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 			return "", fmt.Errorf("clients cannot connect to %s; want an address of this machine", host)
@@ -298,14 +301,15 @@ func splitAddress(text string) (host string, port int, err error) {
 		return "", 0, fmt.Errorf("want a port from 0 to %d after the colon", math.MaxUint16)
 	}
 	if i := strings.IndexFunc(host, notInHost); i >= 0 {
-		return "", 0, fmt.Errorf("%q cannot be in the name of a host; want host:port, such as "+
-			"127.0.0.1:9092", []rune(host[i:])[0])
+		return "", 0, fmt.Errorf(
+			"%q cannot be in the name of a host; want host:port, such as 127.0.0.1:9092",
+			[]rune(host[i:])[0])
 	}
 	return host, port, nil
 }
 
-// notInHost tells characters that neither names nor addresses of machines have; :% are those of
-// IPv6.
+// notInHost reports whether r is invalid in a host name or IP address. IPv6 addresses use ':' and
+// '%'.
 func notInHost(r rune) bool {
 	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-._:%", r)
 }
