@@ -14,27 +14,27 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-const help = `Say what is wrong with a server, or soon will be, and what to do.
+const help = `Report a server's current and imminent problems, and how to fix them.
 
-It asks a running server, which knows best. With --data-dir it looks at the files instead, for a
-server that does not start: at the room on the disk, and at every file as "chronos log verify" does,
-which reads all of them. Nothing is changed.
+By default the command queries a running server, which gives the most complete report. For a server
+that does not start, --data-dir checks the free disk space and reads every file, as
+"chronos log verify" does. The command changes nothing.
 
-One line for each thing, the worst first. Exit codes: 0 when all is well, 1 when something is not or
-the server cannot be reached, 2 when the command line is wrong.`
+It prints one line per problem, most severe first. Exit codes: 0 if there are no problems, 1 if
+there are problems or the server is unreachable, 2 if the command line is invalid.`
 
-// command is one run of chronos doctor.
+// command holds the flags of chronos doctor.
 type command struct {
-	remote.Command // the flags of commands that ask the HTTP API
+	remote.Command // provides --http and --output
 	dataDir        string
 }
 
-// New returns chronos doctor, for the root command to hold.
+// New returns the chronos doctor command.
 func New(c clock.Clock) *cobra.Command {
 	d := &command{Command: remote.New(c)}
 	cmd := d.NewHTTPCommand(&cobra.Command{
 		Use:     "doctor",
-		Short:   "Say what is wrong with a server, and what to do",
+		Short:   "Diagnose a server's problems and suggest remedies",
 		Long:    help,
 		Example: "  chronos doctor\n  chronos doctor --data-dir /var/lib/chronosdb",
 		Args:    usage.NoArguments,
@@ -43,34 +43,34 @@ func New(c clock.Clock) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return d.tell(cmd, found)
+			return d.report(cmd, found)
 		},
 	})
 	cmd.Flags().StringVar(&d.dataDir, "data-dir", "",
-		"look at the files of a server that does not run")
+		"check the data directory of a stopped server")
 	return cmd
 }
 
 func (d *command) examine(cmd *cobra.Command) (found health.Details, err error) {
 	if d.dataDir != "" {
 		if cmd.Flags().Changed("http") {
-			return found, usage.Errorf("--http asks a server and --data-dir looks at files; choose one")
+			return found, usage.Errorf("--http and --data-dir cannot be used together")
 		}
 		logtool.NoteHolder(vfs.OS(), d.dataDir, cmd.ErrOrStderr())
 		return examineFiles(cmd.Context(), d.dataDir)
 	}
 	err = d.Client().Ask(cmd.Context(), "GET", "/health/details", nil, &found)
 	if err != nil {
-		err = fmt.Errorf("%w; for the files of a server that does not run: chronos doctor --data-dir",
+		err = fmt.Errorf("%w; to check the files of a stopped server, run chronos doctor --data-dir",
 			err)
 	}
 	return found, err
 }
 
-// errUnwell is how the command ends that has found something.
-var errUnwell = errors.New("not all is well")
+// errUnhealthy makes the command exit with code 1 after it has printed problems.
+var errUnhealthy = errors.New("problems were found")
 
-func (d *command) tell(cmd *cobra.Command, found health.Details) error {
+func (d *command) report(cmd *cobra.Command, found health.Details) error {
 	p := d.Printer(cmd)
 	err := error(nil)
 	switch {
@@ -92,5 +92,5 @@ func (d *command) tell(cmd *cobra.Command, found health.Details) error {
 			return err
 		}
 	}
-	return errUnwell
+	return errUnhealthy
 }

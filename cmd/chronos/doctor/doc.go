@@ -1,6 +1,5 @@
-// Package doctor is the command chronos doctor, which says what is wrong with a server and what to
-// do.
+// Package doctor implements chronos doctor, which reports a server's problems and their remedies.
 //
-// It asks /health/details of a server that runs (command.go), or makes the same answer from the
-// files of one that does not (files.go), and prints both alike.
+// The command requests /health/details from a running server (command.go), or builds the same
+// report from the data directory of a stopped server (files.go). It prints both in the same format.
 package doctor

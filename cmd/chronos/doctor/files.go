@@ -18,10 +18,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/inspect"
 )
 
-// foundFilesMax bounds the damaged files that are named. chronos log verify names all.
+// foundFilesMax limits the number of findings that are listed. chronos log verify lists all of
+// them.
 const foundFilesMax = 100
 
-// examineFiles looks at a data directory that no server uses.
+// examineFiles checks the disk space and the files of a stopped server's data directory.
 func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	var m condition.Monitor
 	readings := []condition.Reading{process.DiskSpace(dataDir).Reading()}
@@ -41,8 +42,8 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 		OnFinding: func(f log.Finding) {
 			c, ok := fileCondition(f)
 			if notBroker == nil && f.Grade == log.GradeDamage {
-				c.Do = "see \"A lost or damaged disk\" in the manual; if other brokers have copies, this" +
-					" one gets them"
+				c.Do = "see \"A lost or damaged disk\" in the manual; if other brokers have replicas, this " +
+					"broker is rebuilt from them"
 			}
 			switch {
 			case ok && len(found) < foundFilesMax:
@@ -58,7 +59,7 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	}
 	if more > 0 {
 		found = append(found, condition.Condition{
-			Name: "damage", Level: condition.Failing, What: fmt.Sprintf("%d more places are damaged", more),
+			Name: "damage", Level: condition.Failing, What: fmt.Sprintf("%d more places are corrupt", more),
 			Do: "see all of them with: chronos log verify",
 		})
 	}
@@ -66,12 +67,12 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	return health.DetailsOf("stopped", found), nil
 }
 
-// fileCondition says what a finding means to an operator. What is lost nobody misses is no
-// condition, such as a tail that a crash tore before it was acknowledged.
+// fileCondition converts a finding to a health condition. It returns false for an informational
+// finding, such as a torn write at the end of a log that was never acknowledged.
 func fileCondition(f log.Finding) (c condition.Condition, ok bool) {
 	c = condition.Condition{
 		Name: "damage", Level: condition.Failing,
-		What: fmt.Sprintf("%s is damaged at byte %d: %v", f.File, f.Position, f.Err),
+		What: fmt.Sprintf("%s is corrupt at byte %d: %v", f.File, f.Position, f.Err),
 		Do: "leave the file as it is, and see \"A partition that is offline\" in the manual; its " +
 			"partition is offline, the others are served",
 	}
@@ -79,7 +80,7 @@ func fileCondition(f log.Finding) (c condition.Condition, ok bool) {
 	case log.GradeDamage:
 	case log.GradeDerived:
 		c.Name, c.Level = "derived_file", condition.Near
-		c.Do = "nothing: a start makes it anew from others"
+		c.Do = "nothing: the server rebuilds this file from other files at startup"
 	case log.GradeRemark:
 		return c, false
 	}
