@@ -9,6 +9,6 @@ const (
 	HTTPAddr = "127.0.0.1:8080"
 )
 
-// RequestBytesMax is the largest request that a server can be told to take: Kafka's own default
-// bound of any request.
+// RequestBytesMax is the largest request that a server can be configured to accept. It equals
+// Kafka's default request size limit.
 const RequestBytesMax = 100 << 20

@@ -1,3 +1,3 @@
-// Package defaults has what a server and the commands beside it must agree on unless told
-// otherwise: where it listens, where its data is, and the largest request. It imports nothing.
+// Package defaults holds the default values that the server and the other commands share: the
+// listen addresses, the data directory and the maximum request size. It imports nothing.
 package defaults
