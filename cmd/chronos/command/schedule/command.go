@@ -14,73 +14,78 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const scheduleHelp = `See what is scheduled on a running server, and steer it.
+const scheduleHelp = `Inspect and change the scheduled records of a running server.
 
-put sends a record through Kafka (--kafka); all others ask the server's HTTP API (--http), which
-takes orders from its own machine only, unless it was started with --http-allow-remote-writes.
+put uses the Kafka protocol (--kafka). The other commands use the server's HTTP API (--http), which
+accepts changes only from the server's own machine, unless the server was started with
+--http-allow-remote-writes.
 
-A pending record is named by topic, partition and position, as list shows them. cancel, move and now
-also take a whole selection: --topic, narrowed by --partition, --key, --id, --id-prefix, --due-from
-and --due-to; unless that is a single --id, they ask before they begin, or want --yes where nobody
-can be asked. Every order may be repeated: what is no longer pending is left alone.
+A pending record is identified by its topic, partition and position, as shown by list. cancel, move
+and now also accept a selection: --topic, narrowed by --partition, --key, --id, --id-prefix,
+--due-from and --due-to. Unless the selection is a single --id, they ask for confirmation, or
+require --yes if there is no terminal. These operations are safe to repeat, because they skip
+records that are no longer pending.
 
-Exit codes: 0 when it is done or nothing was left to do, 1 when the server refuses or cannot be
-reached, 2 when the command line is wrong.`
+Exit codes: 0 on success or if there was nothing to do, 1 if the server rejects the request or is
+unreachable, 2 if the command line is invalid.`
 
-// New builds the commands that see and steer what is scheduled.
-func New(c clock.Clock) *cobra.Command { return newFor(c, isAttended) }
+// New returns the chronos schedule command.
+func New(c clock.Clock) *cobra.Command { return newFor(c, isInteractive) }
 
-// newFor builds them for someone who can be asked before a selection is changed, or not.
-func newFor(c clock.Clock, attended func() bool) *cobra.Command {
+// newFor builds the command. The function interactive reports whether the user can be prompted
+// before a selection is changed.
+func newFor(c clock.Clock, interactive func() bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "schedule",
-		Short: "See and steer what is scheduled: put, list, get, count, cancel, move, now, pause, resume",
+		Short: "Manage scheduled records: put, list, get, count, cancel, move, now, pause, resume",
 		Long:  scheduleHelp,
-		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	s := &scheduleCommand{Command: remote.New(c), attended: attended}
+	s := &scheduleCommand{Command: remote.New(c), interactive: interactive}
 	cmd.AddCommand(s.newPut(), s.newList(), s.newGet(), s.newCount(), s.newCancel(), s.newMove(),
 		s.newNow(), s.newPause(), s.newResume())
 	return cmd
 }
 
-// scheduleCommand is what the commands share. One of them runs, once.
+// scheduleCommand holds the state that the subcommands share. A process runs only one of them.
 type scheduleCommand struct {
 	remote.Command
-	attended func() bool // whether a person is there to answer
+	interactive func() bool // reports whether the user can be prompted
 }
 
-// isAttended says whether a person sees what is asked, and can answer.
-func isAttended() bool { return output.IsTerminal(os.Stdin) && output.IsTerminal(os.Stderr) }
+// isInteractive reports whether a user at a terminal can see and answer a prompt.
+func isInteractive() bool { return output.IsTerminal(os.Stdin) && output.IsTerminal(os.Stderr) }
 
-// selection is a set of pending records, as flags say it.
+// selection holds the flags that select a set of pending records.
 type selection struct {
 	topic, key, id, idPrefix, dueFrom, dueTo string
 	partition                                int32
 	flags                                    *pflag.FlagSet
 }
 
-// selectionFlags are the names of those flags.
+// selectionFlags are the names of the flags of a selection.
 var selectionFlags = []string{
 	"topic", "partition", "key", "id", "id-prefix", "due-from", "due-to",
 }
 
 func (f *selection) register(flags *pflag.FlagSet) {
 	f.flags = flags
-	flags.StringVar(&f.topic, "topic", "", "of this topic")
-	flags.Int32Var(&f.partition, "partition", remote.PartitionAny, "of this partition of the topic")
-	flags.StringVar(&f.key, "key", "", "with this key")
-	flags.StringVar(&f.id, "id", "", "with this id")
-	flags.StringVar(&f.idPrefix, "id-prefix", "", "with an id that begins so")
-	flags.StringVar(&f.dueFrom, "due-from", "", "due then or later: RFC 3339 or Unix milliseconds")
-	flags.StringVar(&f.dueTo, "due-to", "", "due earlier than that")
-	flags.Lookup("partition").DefValue = "0" // which --help takes for none; -1 is not for a person
+	flags.StringVar(&f.topic, "topic", "", "select records of this topic")
+	flags.Int32Var(&f.partition, "partition", remote.PartitionAny,
+		"select records of this partition of --topic")
+	flags.StringVar(&f.key, "key", "", "select records with this key")
+	flags.StringVar(&f.id, "id", "", "select records with this schedule ID")
+	flags.StringVar(&f.idPrefix, "id-prefix", "", "select records whose schedule ID has this prefix")
+	flags.StringVar(&f.dueFrom, "due-from", "",
+		"select records due at or after this time: RFC 3339 or Unix milliseconds")
+	flags.StringVar(&f.dueTo, "due-to", "", "select records due before this time")
+	flags.Lookup("partition").DefValue = "0" // Hide the internal -1: --help omits a zero default.
 }
 
-// chosen returns what was set, by the names of the API. --key "" is a key, and bytes that are not
-// UTF-8 go in base64.
-func (f *selection) chosen() map[string]any {
+// params returns the flags that were set, keyed by their HTTP API parameter names. --key "" selects
+// the empty key. Values that are not valid UTF-8 are sent in base64.
+func (f *selection) params() map[string]any {
 	all := map[string]any{}
 	values := []any{f.topic, f.partition, f.key, f.id, f.idPrefix, f.dueFrom, f.dueTo}
 	for i, flag := range selectionFlags {

@@ -15,32 +15,33 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// confirm asks before an order about a selection is carried out.
-func (s *scheduleCommand) confirm(cmd *cobra.Command, o scheduleOrder, chosen *selection) error {
-	if !s.attended() {
-		return usage.Errorf("that may be many records: add --yes, or see them first with " +
-			"chronos schedule list")
+// confirm prompts the user before an operation is applied to a selection. It returns nil if the
+// user agrees.
+func (s *scheduleCommand) confirm(cmd *cobra.Command, o operation, sel *selection) error {
+	if !s.interactive() {
+		return usage.Errorf("the selection may match many records: add --yes, or review them first " +
+			"with chronos schedule list")
 	}
 	var c httpapi.Counts
-	path := query("/v1/schedules/count", map[string]any{"topic": chosen.topic})
+	path := query("/v1/schedules/count", map[string]any{"topic": sel.topic})
 	if err := s.Client().Ask(cmd.Context(), "GET", path, nil, &c); err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s what matches %s, of %d pending in the topic? [y/N] ",
-		o.doing, chosen.text(), c.Pending)
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s the records that match %s, of %d pending in the topic? [y/N] ",
+		o.doing, sel.text(), c.Pending)
 	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if err != nil {
-		fmt.Fprintln(cmd.ErrOrStderr()) // the question still stands alone in its line
+		fmt.Fprintln(cmd.ErrOrStderr()) // End the prompt's line, because the input had no newline.
 	}
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "y", "yes":
 		return nil
 	default:
-		return errors.New("nothing was done: it was not confirmed")
+		return errors.New("nothing was done: the operation was not confirmed")
 	}
 }
 
-// text writes the selection as flags.
+// text formats the selection as command-line flags.
 func (f *selection) text() string {
 	var words []string
 	f.flags.VisitAll(func(flag *pflag.Flag) {

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
-// printCounts prints how much is pending in each partition, and in all.
+// printCounts prints the number of pending records in each partition, and the total.
 func printCounts(p *output.Printer, c httpapi.Counts) error {
 	if p.JSON {
 		return p.Object(c)
@@ -35,7 +35,7 @@ func printCounts(p *output.Printer, c httpapi.Counts) error {
 	return p.Table(append(rows, []string{"all", "", strconv.FormatInt(c.Pending, 10)}))
 }
 
-// printHistogram prints how much is due how soon.
+// printHistogram prints the number of pending records by the time until they are due.
 func printHistogram(p *output.Printer, h httpapi.Histogram) error {
 	if p.JSON {
 		return p.Object(h)
@@ -66,7 +66,8 @@ func printHistogram(p *output.Printer, h httpapi.Histogram) error {
 	return p.Table(rows)
 }
 
-// safeLines shows a text with what a terminal would obey made visible.
+// safeLines replaces unprintable characters other than newlines and tabs, so that text cannot
+// control the terminal.
 func safeLines(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '\n' || r == '\t' || unicode.IsPrint(r) {

@@ -1,8 +1,9 @@
-// Package schedule has the commands that see and steer what is scheduled on a running server: put,
-// list, get, count, cancel, move, now, pause and resume.
+// Package schedule implements chronos schedule, which manages the pending records (scheduled but
+// not yet delivered) of a running server. Its subcommands are put, list, get, count, cancel, move,
+// now, pause and resume.
 //
-// New returns the command that holds them. put sends a record through Kafka; all others ask the
-// HTTP API, and cancel, move and now do so page by page when they are given a selection. The
-// package imports remote, output, flagvalue, usage and defaults, and the forms of the API's answers
-// from httpapi.
+// The put command sends a record over the Kafka protocol, and all others use the HTTP API. The
+// cancel, move and now commands apply to a single record or, page by page, to a selection of
+// records. The package imports remote, output, flagvalue, usage and defaults, and the response
+// types from httpapi.
 package schedule

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// listDefault is how many records list shows unless it is told.
+	// listDefault is the default of --limit.
 	listDefault = 100
-	// pageMax is the most that the API gives at once.
+	// pageMax is the largest page size that the HTTP API supports.
 	pageMax = 1000
 )
 
@@ -29,7 +29,7 @@ func (s *scheduleCommand) newList() *cobra.Command {
 	limit, cursor := listDefault, ""
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:   "list",
-		Short: "List what is pending",
+		Short: "List pending records",
 		Example: "  chronos schedule list --topic orders --due-to 2030-12-24T18:00:00Z\n" +
 			"  chronos schedule list --limit 100000 -o json | jq .position",
 		Args: usage.NoArguments,
@@ -37,43 +37,45 @@ func (s *scheduleCommand) newList() *cobra.Command {
 			if limit < 1 {
 				return usage.Errorf("--limit is %d; want 1 or more", limit)
 			}
-			l := &lister{client: s.Client(), printer: s.Printer(cmd), chosen: f.chosen(), limit: limit}
+			l := &lister{client: s.Client(), printer: s.Printer(cmd), params: f.params(), limit: limit}
 			next, err := l.run(cmd.Context(), cursor)
 			if err == nil && next != "" {
 				fmt.Fprintf(cmd.ErrOrStderr(),
-					"there are more: raise --limit, or go on with --cursor %s\n", next)
+					"there are more records: raise --limit, or continue with --cursor %s\n", next)
 			}
 			return err
 		},
 	})
 	f.register(cmd.Flags())
-	cmd.Flags().IntVar(&limit, "limit", limit, "most records to list")
-	cmd.Flags().StringVar(&cursor, "cursor", "", "go on where a list ended")
+	cmd.Flags().IntVar(&limit, "limit", limit, "maximum number of records to list")
+	cmd.Flags().StringVar(&cursor, "cursor", "",
+		"continue from the cursor that a previous list printed")
 	return cmd
 }
 
-// lister prints pages of what is pending.
+// lister fetches and prints pages of pending records.
 type lister struct {
 	client  *remote.HTTPClient
 	printer *output.Printer
-	chosen  map[string]any
-	limit   int // how many are left to print
+	params  map[string]any
+	limit   int // the number of records left to print
 }
 
 var listTitles = []string{
 	"TOPIC", "PARTITION", "POSITION", "DUE", "IN", "STATE", "ID", "KEY", "BYTES", "RECURS",
 }
 
-// run prints page by page and returns the cursor behind the last one, if there is more.
+// run lists records from cursor up to the limit. It returns the cursor of the next page, or "" if
+// there are no more records.
 func (l *lister) run(ctx context.Context, cursor string) (next string, err error) {
 	rows := [][]string{listTitles}
 	for {
-		l.chosen["limit"] = min(l.limit, pageMax)
+		l.params["limit"] = min(l.limit, pageMax)
 		if cursor != "" {
-			l.chosen["cursor"] = cursor
+			l.params["cursor"] = cursor
 		}
 		var page httpapi.Page
-		if err := l.client.Ask(ctx, "GET", query("/v1/schedules", l.chosen), nil, &page); err != nil {
+		if err := l.client.Ask(ctx, "GET", query("/v1/schedules", l.params), nil, &page); err != nil {
 			return "", err
 		}
 		l.limit -= len(page.Schedules)
@@ -133,16 +135,16 @@ func (s *scheduleCommand) newGet() *cobra.Command {
 			}
 		},
 	})
-	cmd.Flags().BoolVar(&raw, "raw", false, "print the value alone, byte by byte")
+	cmd.Flags().BoolVar(&raw, "raw", false, "print only the raw bytes of the value")
 	return cmd
 }
 
-// oneRecord wants the name of a record.
+// oneRecord requires the three arguments that identify a pending record.
 func oneRecord(cmd *cobra.Command, args []string) error {
 	if len(args) == 3 {
 		return nil
 	}
-	return usage.Errorf("%s wants TOPIC PARTITION POSITION, such as: orders 0 3.1042.0",
+	return usage.Errorf("%s requires TOPIC PARTITION POSITION, such as: orders 0 3.1042.0",
 		cmd.CommandPath())
 }
 
@@ -155,7 +157,7 @@ func writeValue(out io.Writer, one httpapi.Schedule) error {
 	return err
 }
 
-// printRecord prints everything about one record.
+// printRecord prints the metadata, headers and value of a pending record.
 func printRecord(p *output.Printer, one httpapi.Schedule) error {
 	due, expires := "in "+p.Distance(one.DueMs), ""
 	if one.DueMs < p.Now {
@@ -205,37 +207,37 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 	topic, byDue := "", false
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     "count",
-		Short:   "Count what is pending, by partition or by how soon it is due",
+		Short:   "Count pending records by partition or by due time",
 		Example: "  chronos schedule count\n  chronos schedule count --topic orders --by-due",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			chosen := map[string]any{}
+			params := map[string]any{}
 			if topic != "" {
-				chosen["topic"] = topic
+				params["topic"] = topic
 			}
 			p := s.Printer(cmd)
 			if byDue {
 				var h httpapi.Histogram
-				path := query("/v1/schedules/histogram", chosen)
+				path := query("/v1/schedules/histogram", params)
 				if err := s.Client().Ask(cmd.Context(), "GET", path, nil, &h); err != nil {
 					return err
 				}
 				return printHistogram(p, h)
 			}
 			var c httpapi.Counts
-			path := query("/v1/schedules/count", chosen)
+			path := query("/v1/schedules/count", params)
 			if err := s.Client().Ask(cmd.Context(), "GET", path, nil, &c); err != nil {
 				return err
 			}
 			return printCounts(p, c)
 		},
 	})
-	cmd.Flags().StringVar(&topic, "topic", "", "of this topic")
-	cmd.Flags().BoolVar(&byDue, "by-due", false, "by how soon it is due")
+	cmd.Flags().StringVar(&topic, "topic", "", "count only this topic")
+	cmd.Flags().BoolVar(&byDue, "by-due", false, "group the records by how soon they are due")
 	return cmd
 }
 
-// recurs says in one cell when a record comes again.
+// recurs formats a recurrence rule as a table cell.
 func recurs(r *httpapi.Recurrence) string {
 	if r == nil {
 		return ""

@@ -15,37 +15,38 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-const putHelp = `Send one record that is to be delivered later, through Kafka.
+const putHelp = `Send one record for later delivery, over the Kafka protocol.
 
-When: --in, --at, --cron or --every, of which --every may come with the first time. With a --tz,
---every 1d keeps its time of day when the clocks change. The server judges the values, and what it
-refuses is not kept. The value is that of --value, or else what
-comes in on standard input.
+Set the due time with --in, --at, --cron or --every. Combine --every with --in or --at to set the
+first delivery. With --tz, --every 1d keeps its time of day across daylight saving changes. The
+server validates these flags, and does not store a record that it rejects. The record's value is
+--value, or standard input if that flag is not given.
 
-A record with an --id takes the place of the one that is pending under that id in the topic.`
+A record with --id replaces the topic's pending record with the same schedule ID.`
 
-// putHeaders are the flags of put that are control headers, in the order of --help.
+// putHeaders lists the flags of put that map to control headers, in the order that --help shows
+// them.
 var putHeaders = []struct{ flag, header, usage string }{
-	{"in", batch.HeaderScheduleDelay, "so long from now: 90s, 1h30m, PT15M or milliseconds"},
-	{"at", batch.HeaderScheduleTs, "at that time: RFC 3339 with a zone or Unix milliseconds"},
-	{"cron", batch.HeaderScheduleCron, "again and again: a cron expression of 5 or 6 fields"},
+	{"in", batch.HeaderScheduleDelay, "deliver after this delay: 90s, 1h30m, PT15M or milliseconds"},
+	{"at", batch.HeaderScheduleTs, "deliver at this time: RFC 3339 with a zone or Unix milliseconds"},
+	{"cron", batch.HeaderScheduleCron, "repeat on a cron expression of 5 or 6 fields"},
 	{
 		"tz", batch.HeaderScheduleTz,
-		"zone of --cron, or of days in --every, such as Europe/Berlin (default: UTC)",
+		"time zone of --cron, or of days in --every, such as Europe/Berlin (default: UTC)",
 	},
-	{"every", batch.HeaderScheduleEvery, "again and again, so far apart: a duration as in --in"},
-	{"count", batch.HeaderScheduleCount, "most deliveries of a recurring record"},
-	{"until", batch.HeaderScheduleUntil, "no delivery of a recurring record after that time"},
-	{"id", batch.HeaderScheduleID, "name by which it can be replaced and cancelled"},
-	{"expire", batch.HeaderScheduleExpireTs, "drop it if it cannot be delivered by that time"},
-	{"message-id", batch.HeaderMessageID, "name by which a repetition of this command is known"},
+	{"every", batch.HeaderScheduleEvery, "repeat at this interval: a duration as in --in"},
+	{"count", batch.HeaderScheduleCount, "maximum number of deliveries of a recurring record"},
+	{"until", batch.HeaderScheduleUntil, "stop delivering a recurring record after this time"},
+	{"id", batch.HeaderScheduleID, "schedule ID, used to replace or cancel the record"},
+	{"expire", batch.HeaderScheduleExpireTs, "drop the record if it is not delivered by this time"},
+	{"message-id", batch.HeaderMessageID, "message ID, used to deduplicate retries of this command"},
 }
 
 func (s *scheduleCommand) newPut() *cobra.Command {
 	var p put
 	cmd := s.NewCommand(&cobra.Command{
 		Use:   "put",
-		Short: "Schedule a record, through Kafka",
+		Short: "Schedule a record over the Kafka protocol",
 		Long:  putHelp,
 		Example: "  chronos schedule put --topic orders --key customer-7 --value hello --in 10m\n" +
 			"  chronos schedule put --topic orders --at 2030-12-24T18:00:00+01:00 < letter.json\n" +
@@ -62,22 +63,22 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), remote.PutMax)
 			defer cancel()
 			m.Created = s.Printer(cmd).Now
-			answer, err := remote.Produce(ctx, p.kafkaAddr, m)
+			resp, err := remote.Produce(ctx, p.kafkaAddr, m)
 			if err != nil {
 				return err
 			}
-			return s.Printer(cmd).Sentence(answer, "accepted in %s-%d", answer.Topic, answer.Partition)
+			return s.Printer(cmd).Sentence(resp, "accepted in %s-%d", resp.Topic, resp.Partition)
 		},
 	})
 	p.register(cmd.Flags())
 	return cmd
 }
 
-// put is what the flags of the command say.
+// put holds the flags of chronos schedule put.
 type put struct {
 	kafkaAddr, topic, key, value string
 	partition                    int32
-	headers                      []string // name=value, of the record itself
+	headers                      []string // the record's own headers, as name=value
 }
 
 func (p *put) register(flags *pflag.FlagSet) {
@@ -85,28 +86,28 @@ func (p *put) register(flags *pflag.FlagSet) {
 	flags.Var(flagvalue.Address(&p.kafkaAddr), "kafka", "the server's --kafka-addr")
 	flags.StringVar(&p.topic, "topic", "", "the topic")
 	flags.StringVar(&p.key, "key", "", "the key (default: none)")
-	flags.StringVar(&p.value, "value", "", "the value (default: what is on standard input)")
+	flags.StringVar(&p.value, "value", "", "the value (default: read from standard input)")
 	for _, h := range putHeaders {
 		flags.String(h.flag, "", h.usage)
 	}
 	flags.Int32Var(&p.partition, "partition", remote.PartitionAny,
-		"the partition (default: follows from the key, as in any Kafka client)")
-	flags.Lookup("partition").DefValue = "0" // as in selection
+		"the partition (default: chosen by the key, as in any Kafka client)")
+	flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
 	flags.StringArrayVar(&p.headers, "header", nil,
 		"a header name=value of the record; may be repeated")
 }
 
-// message puts the record together.
+// message validates the flags and builds the record.
 func (p *put) message(cmd *cobra.Command) (remote.Message, error) {
 	m := remote.Message{Topic: p.topic, Partition: p.partition}
 	flags := cmd.Flags()
 	switch {
 	case p.topic == "":
-		return m, usage.Errorf("say where to, with --topic")
+		return m, usage.Errorf("--topic is required")
 	case flags.Changed("partition") && p.partition < 0:
-		return m, usage.Errorf("--partition is %d; partitions count from 0", p.partition)
+		return m, usage.Errorf("--partition is %d; partitions are numbered from 0", p.partition)
 	case !slices.ContainsFunc([]string{"in", "at", "cron", "every"}, flags.Changed):
-		return m, usage.Errorf("say when, with --in, --at, --cron or --every")
+		return m, usage.Errorf("one of --in, --at, --cron and --every is required")
 	}
 	if flags.Changed("key") {
 		m.Record.Key = []byte(p.key)
@@ -117,7 +118,8 @@ func (p *put) message(cmd *cobra.Command) (remote.Message, error) {
 			return m, usage.Errorf("--header %q: want name=value", h)
 		}
 		if batch.IsControlHeader([]byte(name)) {
-			return m, usage.Errorf("--header %s: there is a flag for it, see --help", name)
+			return m, usage.Errorf("--header %s: set this control header with its own flag, see --help",
+				name)
 		}
 		m.Record.Headers = append(m.Record.Headers, batch.Header{Key: name, Value: []byte(value)})
 	}

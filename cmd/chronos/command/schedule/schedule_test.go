@@ -16,21 +16,21 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// scheduleStory is one in which all lines are of "chronos schedule".
-type scheduleStory struct{ *commandtest.Story }
+// scheduleTranscript is a transcript of "chronos schedule" commands.
+type scheduleTranscript struct{ *commandtest.Story }
 
-func newScheduleStory(t *testing.T) scheduleStory {
+func newScheduleTranscript(t *testing.T) scheduleTranscript {
 	t.Helper()
-	return scheduleStory{commandtest.New(t)}
+	return scheduleTranscript{commandtest.New(t)}
 }
 
-func (s scheduleStory) run(line ...string) error {
+func (s scheduleTranscript) run(line ...string) error {
 	s.T.Helper()
 	return s.Run(New(s.Clock), line...)
 }
 
 func TestScheduleSeen(t *testing.T) {
-	s := newScheduleStory(t)
+	s := newScheduleTranscript(t)
 	for _, line := range []string{
 		"list", "count", "count -o json",
 	} {
@@ -60,11 +60,11 @@ func TestScheduleSeen(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	s.Golden("seen.txt")
+	s.Golden("queries.txt")
 }
 
 func TestScheduleSteered(t *testing.T) {
-	s := newScheduleStory(t)
+	s := newScheduleTranscript(t)
 	s.Fill()
 	for _, line := range []string{
 		"cancel orders 0 3.1040.0",
@@ -89,12 +89,13 @@ func TestScheduleSteered(t *testing.T) {
 			t.Errorf("%s: %v", line, err)
 		}
 	}
-	s.Golden("steered.txt")
+	s.Golden("operations.txt")
 }
 
-// TestSelectionsAreConfirmed: someone at a terminal is asked before a selection is changed.
+// TestSelectionsAreConfirmed checks that an interactive user is prompted before a selection is
+// changed.
 func TestSelectionsAreConfirmed(t *testing.T) {
-	s := newScheduleStory(t)
+	s := newScheduleTranscript(t)
 	s.Fill()
 	for _, test := range []struct {
 		line, typed string
@@ -107,7 +108,7 @@ func TestSelectionsAreConfirmed(t *testing.T) {
 		{"move --topic orders --due-to 2026-11-24T18:00:00Z --in 1h", "y\n", true},
 		{"cancel --topic orders --id-prefix rem", " Yes\n", true},
 		{"now --topic parcels --partition 0", "y", true},
-		{"cancel --topic orders --id reminder-7", "", true}, // one is not asked about
+		{"cancel --topic orders --id reminder-7", "", true}, // A single ID needs no confirmation.
 	} {
 		cmd := newFor(s.Clock, func() bool { return true })
 		cmd.SetIn(strings.NewReader(test.typed))
@@ -115,15 +116,16 @@ func TestSelectionsAreConfirmed(t *testing.T) {
 		err := s.Run(cmd, strings.Fields(test.line)...)
 		changed := fmt.Sprint(s.Schedules.Pending()) != before
 		if (err == nil) != test.done || !test.done && changed {
-			t.Errorf("%s, and %q: %v, changed %v", test.line, test.typed, err, changed)
+			t.Errorf("%s with input %q: %v, changed %v", test.line, test.typed, err, changed)
 		}
 	}
 	s.Golden("confirmed.txt")
 }
 
-// TestScheduleMistakes: each is refused in one line, and nothing is changed.
+// TestScheduleInvalidInput checks that each invalid command line fails with a one-line error and
+// changes nothing.
 func TestScheduleMistakes(t *testing.T) {
-	s := newScheduleStory(t)
+	s := newScheduleTranscript(t)
 	s.Fill()
 	before := fmt.Sprint(s.Schedules.Pending())
 	for _, line := range []string{
@@ -163,19 +165,19 @@ func TestScheduleMistakes(t *testing.T) {
 		"put --topic orders --in 1h --header chronos-schedule-ts=1",
 	} {
 		if err := s.run(strings.Fields(line)...); err == nil {
-			t.Errorf("%q is taken", line)
+			t.Errorf("%q succeeded, want an error", line)
 		}
 	}
 	if after := fmt.Sprint(s.Schedules.Pending()); after != before {
-		t.Errorf("something has changed:\n%s\n%s", before, after)
+		t.Errorf("the pending records changed:\n%s\n%s", before, after)
 	}
 	s.Golden("mistakes.txt")
 }
 
-// TestScheduleManyGoesOn: a selection of more than one page, of which a part is refused, is carried
-// out by giving the command again.
+// TestScheduleBulkResumes checks that running the command again completes a multi-page operation
+// that failed partway.
 func TestScheduleManyGoesOn(t *testing.T) {
-	s := newScheduleStory(t)
+	s := newScheduleTranscript(t)
 	const records = 1234
 	for i := range records {
 		s.Schedules.Add(pending.Record{
@@ -198,24 +200,25 @@ func TestScheduleManyGoesOn(t *testing.T) {
 	}
 }
 
-// TestScheduleElsewhere: what is no server of ours is told from one.
+// TestScheduleWrongServer checks the errors for an address with a different HTTP server, and with
+// no server.
 func TestScheduleElsewhere(t *testing.T) {
-	s := newScheduleStory(t)
-	other := httptest.NewServer(nil) // answers 404 in plain text
+	s := newScheduleTranscript(t)
+	other := httptest.NewServer(nil) // It responds with 404 in plain text.
 	s.Addr = strings.TrimPrefix(other.URL, "http://")
 	if err := s.run("list"); err == nil || !strings.Contains(err.Error(), "404") ||
 		!strings.Contains(err.Error(), "--http-addr") {
 		t.Error(err)
 	}
 	other.Close()
-	if err := s.run("list"); err == nil || !strings.Contains(err.Error(), "refused; is a server there?") {
+	if err := s.run("list"); err == nil || !strings.Contains(err.Error(), "refused; is the server running?") {
 		t.Error(err)
 	}
 }
 
-// TestScheduleRaw: the value comes out byte by byte.
+// TestScheduleRaw checks that --raw prints the bytes of the value unchanged.
 func TestScheduleRaw(t *testing.T) {
-	s := newScheduleStory(t)
+	s := newScheduleTranscript(t)
 	s.Fill()
 	if err := s.run("get", "parcels", "0", "1.7.2", "--raw"); err != nil ||
 		!strings.HasSuffix(s.Text.String(), "--raw\n\xff\xfe\n") {

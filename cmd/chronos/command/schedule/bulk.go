@@ -18,21 +18,22 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// manyPage is how many records one request is about: few enough that the bar moves.
-const manyPage = 500
+// bulkPage is the number of records per request. It is small enough to keep the progress bar
+// moving.
+const bulkPage = 500
 
-// manyOrder carries an order out for a selection, page by page.
-type manyOrder struct {
+// bulkOperation applies an operation to a selection of pending records, page by page.
+type bulkOperation struct {
 	client *remote.HTTPClient
 	path   string
-	body   map[string]any // the selection, and what goes with the order
-	screen io.Writer      // where the bar goes; nil when nobody watches
+	body   map[string]any // the selection and the operation's parameters
+	screen io.Writer      // where the progress bar is drawn; nil without a terminal
 	bar    *progressbar.ProgressBar
-	sum    manySum
+	sum    bulkTotals
 }
 
-// manySum is what was done in all.
-type manySum struct {
+// bulkTotals holds the results of a bulk operation, summed over all pages.
+type bulkTotals struct {
 	Matched    int          `json:"matched"`
 	Done       int          `json:"done"`
 	Unchanged  int          `json:"unchanged"`
@@ -40,7 +41,7 @@ type manySum struct {
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 }
 
-func (s *manySum) add(a httpapi.ManyAnswer) {
+func (s *bulkTotals) add(a httpapi.ManyAnswer) {
 	s.Matched += a.Matched
 	s.Done += a.Done
 	s.Unchanged += a.Unchanged
@@ -48,11 +49,11 @@ func (s *manySum) add(a httpapi.ManyAnswer) {
 	s.DueMs = a.DueMs
 }
 
-// orderMany carries an order out for a selection and says how much it did.
-func (s *scheduleCommand) orderMany(
-	cmd *cobra.Command, o scheduleOrder, selected, body map[string]any,
+// applyBulk applies an operation to a selection and prints the totals.
+func (s *scheduleCommand) applyBulk(
+	cmd *cobra.Command, o operation, selected, body map[string]any,
 ) error {
-	m := &manyOrder{client: s.Client(), path: o.manyPath, body: maps.Clone(selected)}
+	m := &bulkOperation{client: s.Client(), path: o.bulkPath, body: maps.Clone(selected)}
 	maps.Copy(m.body, body)
 	if o.use == "now" {
 		m.body["in"] = "0"
@@ -60,12 +61,13 @@ func (s *scheduleCommand) orderMany(
 	if output.IsTerminal(os.Stderr) {
 		m.screen = cmd.ErrOrStderr()
 	}
-	m.begin(cmd.Context(), o.done, selected)
+	m.startBar(cmd.Context(), o.done, selected)
 	err := m.run(cmd.Context())
 	m.clear()
 	if err != nil {
 		if m.sum.Done > 0 {
-			err = fmt.Errorf("%w; %d were %s before, give the command again for the rest",
+			err = fmt.Errorf(
+				"%w; %d were %s before the error, run the command again for the remaining records",
 				err, m.sum.Done, o.done)
 		}
 		return err
@@ -81,9 +83,9 @@ func (s *scheduleCommand) orderMany(
 	return p.Sentence(m.sum, "%s", text)
 }
 
-// run goes from page to page.
-func (m *manyOrder) run(ctx context.Context) error {
-	m.body["limit"] = manyPage
+// run sends one request per page until the selection is exhausted.
+func (m *bulkOperation) run(ctx context.Context) error {
+	m.body["limit"] = bulkPage
 	for {
 		var a httpapi.ManyAnswer
 		err := m.client.Ask(ctx, "POST", m.path, m.body, &a)
@@ -99,23 +101,24 @@ func (m *manyOrder) run(ctx context.Context) error {
 		}
 		m.sum.add(a)
 		if m.bar != nil {
-			_ = m.bar.Add(a.Matched) // a bar that cannot be drawn is no reason to stop
+			_ = m.bar.Add(a.Matched) // A failure to draw the bar is harmless.
 		}
 		if a.NextCursor == "" {
 			return nil
 		}
 		m.body["cursor"] = a.NextCursor
 		if _, ok := m.body["in"]; ok {
-			// The time that the first page was moved to, or each page would have another one.
+			// Use the first page's absolute due time, because a relative delay would give each page a
+			// different one.
 			delete(m.body, "in")
 			m.body["due"] = a.DueMs
 		}
 	}
 }
 
-// begin draws the bar. Its length is known when whole partitions are selected; otherwise it only
-// moves.
-func (m *manyOrder) begin(ctx context.Context, what string, selected map[string]any) {
+// startBar creates the progress bar. The total is known only if whole partitions are selected.
+// Otherwise the bar is a spinner.
+func (m *bulkOperation) startBar(ctx context.Context, what string, selected map[string]any) {
 	if m.screen == nil {
 		return
 	}
@@ -126,10 +129,10 @@ func (m *manyOrder) begin(ctx context.Context, what string, selected map[string]
 		progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish())
 }
 
-// unknownTotal makes a bar that only moves.
+// unknownTotal makes the progress bar a spinner.
 const unknownTotal = -1
 
-func (m *manyOrder) total(ctx context.Context, selected map[string]any) int64 {
+func (m *bulkOperation) total(ctx context.Context, selected map[string]any) int64 {
 	for name := range selected {
 		if name != "topic" && name != "partition" {
 			return unknownTotal
@@ -138,7 +141,7 @@ func (m *manyOrder) total(ctx context.Context, selected map[string]any) int64 {
 	var c httpapi.Counts
 	path := query("/v1/schedules/count", map[string]any{"topic": selected["topic"]})
 	if m.client.Ask(ctx, "GET", path, nil, &c) != nil || c.More {
-		return unknownTotal // the order itself will say what is wrong
+		return unknownTotal // The operation itself will report any error.
 	}
 	total := int64(0)
 	for _, one := range c.Partitions {
@@ -149,9 +152,9 @@ func (m *manyOrder) total(ctx context.Context, selected map[string]any) int64 {
 	return total
 }
 
-// clear takes the bar off the screen.
-func (m *manyOrder) clear() {
+// clear erases the progress bar.
+func (m *bulkOperation) clear() {
 	if m.bar != nil {
-		_ = m.bar.Clear() // as above
+		_ = m.bar.Clear() // A failure to erase the bar is harmless.
 	}
 }

@@ -1,0 +1,167 @@
+package schedule
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+// operation describes a command that changes pending records: cancel, move or now. It applies to a
+// single record or to a selection.
+type operation struct {
+	use, short, example string
+
+	method, path string // the HTTP method and path suffix for a single record
+	bulkPath     string // the HTTP path for a selection
+	done         string // the verb in the result line, such as "moved"
+	doing        string // the verb in the confirmation prompt, such as "move"
+	// body builds the request body from the flags that register adds. Both are nil if the operation
+	// has no parameters.
+	body     func() (map[string]any, error)
+	register func(*cobra.Command)
+}
+
+func (s *scheduleCommand) newCancel() *cobra.Command {
+	return s.newOperation(operation{
+		use: "cancel", short: "Cancel pending records, so that they are never delivered",
+		example: "  chronos schedule cancel orders 0 3.1042.0\n" +
+			"  chronos schedule cancel --topic orders --id reminder-7\n" +
+			"  chronos schedule cancel --topic orders --id-prefix reminder-\n" +
+			"  chronos schedule cancel --topic orders --due-from 2030-12-24T00:00:00Z --yes",
+		method: "DELETE", bulkPath: "/v1/schedules/cancel", done: "cancelled",
+		doing: "cancel",
+	})
+}
+
+func (s *scheduleCommand) newNow() *cobra.Command {
+	return s.newOperation(operation{
+		use: "now", short: "Deliver pending records now",
+		example: "  chronos schedule now orders 0 3.1042.0",
+		method:  "POST", path: "/now", bulkPath: "/v1/schedules/move", done: "made due now",
+		doing: "deliver now",
+	})
+}
+
+func (s *scheduleCommand) newMove() *cobra.Command {
+	var in, at string
+	return s.newOperation(operation{
+		use: "move", short: "Change the due time of pending records",
+		example: "  chronos schedule move orders 0 3.1042.0 --in 10m\n" +
+			"  chronos schedule move --topic orders --key customer-7 --at 2030-12-24T18:00:00+01:00 --yes",
+		method: "POST", path: "/move", bulkPath: "/v1/schedules/move", done: "moved",
+		doing: "move",
+		register: func(cmd *cobra.Command) {
+			cmd.Flags().StringVar(&in, "in", "", "new delay from now: 90s, 1h30m, PT15M or milliseconds")
+			cmd.Flags().StringVar(&at, "at", "", "new due time: RFC 3339 or Unix milliseconds")
+		},
+		body: func() (map[string]any, error) {
+			switch {
+			case (in == "") == (at == ""):
+				return nil, usage.Errorf("move requires exactly one of --in and --at")
+			case in != "":
+				return map[string]any{"in": in}, nil
+			default:
+				return map[string]any{"due": at}, nil
+			}
+		},
+	})
+}
+
+func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
+	var sel selection
+	yes := false
+	cmd := s.NewHTTPCommand(&cobra.Command{
+		Use:     o.use + " (TOPIC PARTITION POSITION | --topic TOPIC ...)",
+		Short:   o.short,
+		Example: o.example,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var body map[string]any
+			if o.body != nil {
+				var err error
+				if body, err = o.body(); err != nil {
+					return err
+				}
+			}
+			selected := sel.params()
+			if len(selected) == 0 {
+				if err := oneRecord(cmd, args); err != nil {
+					return usage.Errorf("%v; or select records with --topic", err)
+				}
+				return s.applyOne(cmd, o, [3]string(args), body)
+			}
+			switch {
+			case len(args) > 0:
+				return usage.Errorf("give either TOPIC PARTITION POSITION or selection flags, not both")
+			case sel.topic == "":
+				return usage.Errorf("a selection requires --topic")
+			case sel.id == "" && !yes:
+				if err := s.confirm(cmd, o, &sel); err != nil {
+					return err
+				}
+			}
+			return s.applyBulk(cmd, o, selected, body)
+		},
+	})
+	if o.register != nil {
+		o.register(cmd)
+	}
+	sel.register(cmd.Flags())
+	cmd.Flags().BoolVar(&yes, "yes", false, "change a selection without asking for confirmation")
+	return cmd
+}
+
+// applyOne applies an operation to a single record. The parameter name holds its topic, partition
+// and position.
+func (s *scheduleCommand) applyOne(
+	cmd *cobra.Command, o operation, name [3]string, body map[string]any,
+) error {
+	var resp httpapi.OrderAnswer
+	var sent any
+	if body != nil {
+		sent = body
+	}
+	err := s.Client().Ask(cmd.Context(), o.method, schedulePath(name, o.path), sent, &resp)
+	if err != nil {
+		return err
+	}
+	p := s.Printer(cmd)
+	switch {
+	case !resp.Done:
+		return p.Sentence(resp, "nothing was done: %s", resp.Reason)
+	case resp.DueMs != 0:
+		return p.Sentence(resp, "%s: due %s", o.done, output.Moment(resp.DueMs))
+	default:
+		return p.Sentence(resp, "%s", o.done)
+	}
+}
+
+func (s *scheduleCommand) newPause() *cobra.Command {
+	return s.newTopicOperation("pause", "Pause the deliveries of a topic until it is resumed",
+		"deliveries of %s are paused: what falls due waits for resume")
+}
+
+func (s *scheduleCommand) newResume() *cobra.Command {
+	return s.newTopicOperation("resume", "Resume the deliveries of a paused topic",
+		"deliveries of %s go on; what is overdue comes at once")
+}
+
+func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Command {
+	return s.NewHTTPCommand(&cobra.Command{
+		Use:     verb + " TOPIC",
+		Short:   short,
+		Example: "  chronos schedule " + verb + " orders",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return usage.Errorf("%s requires exactly one TOPIC", cmd.CommandPath())
+			}
+			var resp httpapi.TopicAnswer
+			err := s.Client().Ask(cmd.Context(), "POST", topicPath(args[0], verb), nil, &resp)
+			if err != nil {
+				return err
+			}
+			return s.Printer(cmd).Sentence(resp, done, resp.Topic)
+		},
+	})
+}
