@@ -1,5 +1,6 @@
-// Package commandtest runs commands for tests as a person would type them, and compares all that is
-// seen with a golden file. It is for the tests of the packages above it and beside it only.
+// Package commandtest runs command lines in tests and compares their output with golden files. Only
+// the tests under cmd/chronos use it.
 //
-// A Story has an HTTP API over schedules in memory; one with another Addr asks the server there.
+// New returns a Transcript whose commands use an HTTP API backed by in-memory fakes. Set
+// Transcript.Addr to use another server.
 package commandtest

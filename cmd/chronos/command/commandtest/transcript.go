@@ -28,9 +28,10 @@ import (
 )
 
 var updateGolden = flag.Bool("golden.update", false,
-	"write the golden files anew; then read what changed")
+	"rewrite the golden files; review the diff afterwards")
 
-// Story runs commands against an API over schedules in memory and keeps what a person would see.
+// Transcript runs commands against the server at Addr, and records each command line and its output
+// in Text.
 type Story struct {
 	T         *testing.T
 	Clock     clock.Clock
@@ -40,7 +41,8 @@ type Story struct {
 	Text      bytes.Buffer
 }
 
-// New begins a story on a fixed day, with two topics and nothing scheduled.
+// New returns a Transcript with a manual clock at a fixed date, and an in-memory HTTP API that has
+// two topics and no pending records.
 func New(t *testing.T) *Story {
 	t.Helper()
 	s := &Story{
@@ -55,10 +57,10 @@ func New(t *testing.T) *Story {
 	return s
 }
 
-// Due is a time so far from the story's beginning.
+// Due returns the time d after the current time of s.Clock.
 func (s *Story) Due(d time.Duration) timer.UnixMs { return clock.ToMs(s.Clock.Now()).Add(d) }
 
-// Run runs one command line: what follows the name of root.
+// Run executes root with the arguments in line. It adds the flag that points the command at s.Addr.
 func (s *Story) Run(root *cobra.Command, line ...string) error {
 	s.T.Helper()
 	root.SilenceUsage, root.SilenceErrors = true, true
@@ -87,7 +89,7 @@ func (s *Story) Run(root *cobra.Command, line ...string) error {
 	shown := make([]string, 0, len(line))
 	for _, word := range line {
 		if word == "" || !utf8.ValidString(word) {
-			word = strconv.QuoteToASCII(word) // golden files are text
+			word = strconv.QuoteToASCII(word) // Golden files must be valid text.
 		}
 		shown = append(shown, word)
 	}
@@ -100,7 +102,7 @@ func (s *Story) Run(root *cobra.Command, line ...string) error {
 	return err
 }
 
-// Golden compares what was seen with a file of testdata.
+// Golden compares the transcript with the named file in testdata.
 func (s *Story) Golden(name string) {
 	s.T.Helper()
 	path := filepath.Join("testdata", name)
@@ -117,12 +119,12 @@ func (s *Story) Golden(name string) {
 		s.T.Fatal(err)
 	}
 	if got := s.Text.String(); got != string(want) {
-		s.T.Errorf("%s is not what was seen; write it anew with -golden.update and read the change:\n%s",
+		s.T.Errorf("the output differs from %s; run with -golden.update and review the diff:\n%s",
 			path, got)
 	}
 }
 
-// Fill makes records pending that have everything a table can show.
+// Fill adds pending records that cover every kind of table cell.
 func (s *Story) Fill() {
 	long := strings.Repeat("long", 20)
 	for i, r := range []pending.Record{
