@@ -14,54 +14,57 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const clockHelp = `Show what a running server thinks of its clock, and accept it.
+const clockHelp = `Show whether a running server trusts its clock, or accept a clock jump.
 
-Deliveries follow the time of day. When it jumps ahead by more than --max-clock-jump against the
-time that has passed, all of them wait, as everything that is due until then would come at once. So
-they do if a start of the machine finds the clock behind the newest time in the data directory, or
-ahead of it by more than --max-downtime. Nothing is deleted for its age meanwhile. They go on by
-themselves when the clock is set right. If it is right as it is, accept it.`
+Deliveries follow the wall clock. If it jumps ahead of the elapsed time by more than
+--max-clock-jump, the server pauses all deliveries, because the records due in the skipped period
+would otherwise be delivered at once. The server also pauses them if, after a reboot, the clock is
+behind the newest time in the data directory, or ahead of it by more than --max-downtime.
 
-// clockCommand are the commands about a server's clock.
+No data is deleted by age during the pause. Deliveries resume automatically when the clock is
+corrected. If the clock is already correct, run chronos clock accept.`
+
+// clockCommand holds the state of chronos clock and its subcommand.
 type clockCommand struct{ remote.Command }
 
-// NewClock builds the commands about a server's clock.
+// NewClock returns the chronos clock command.
 func NewClock(c clock.Clock) *cobra.Command {
 	s := &clockCommand{remote.New(c)}
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     "clock",
-		Short:   "Show a server's clock, and whether deliveries wait because it has jumped",
+		Short:   "Show a server's clock, and whether a clock jump has paused deliveries",
 		Long:    clockHelp,
 		Example: "  chronos clock\n  chronos clock accept",
-		Args:    cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:    cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usage.HelpOrNearest(cmd, args)
 			}
-			return s.ask(cmd, "GET", "/v1/clock")
+			return s.request(cmd, "GET", "/v1/clock")
 		},
 	})
 	cmd.AddCommand(s.NewHTTPCommand(&cobra.Command{
 		Use:     "accept",
-		Short:   "Trust the clock as it is: what is due by it is delivered",
+		Short:   "Trust the clock as it is, and deliver the records that are due",
 		Example: "  chronos clock accept",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return s.ask(cmd, "POST", "/v1/clock/accept")
+			return s.request(cmd, "POST", "/v1/clock/accept")
 		},
 	}))
 	return cmd
 }
 
-func (s *clockCommand) ask(cmd *cobra.Command, method, path string) error {
-	var answer httpapi.ClockAnswer
-	if err := s.Client().Ask(cmd.Context(), method, path, nil, &answer); err != nil {
+func (s *clockCommand) request(cmd *cobra.Command, method, path string) error {
+	var resp httpapi.ClockAnswer
+	if err := s.Client().Ask(cmd.Context(), method, path, nil, &resp); err != nil {
 		return err
 	}
-	return printClock(s.Printer(cmd), answer, method == "POST")
+	return printClock(s.Printer(cmd), resp, method == "POST")
 }
 
-// printClock prints what a server thinks of its clock, and what accepting it has done.
+// printClock prints the status of the server's clock or, if accepted is set, the result of
+// accepting the clock.
 func printClock(p *output.Printer, a httpapi.ClockAnswer, accepted bool) error {
 	if p.JSON {
 		return p.Object(a)
@@ -99,7 +102,7 @@ func printClock(p *output.Printer, a httpapi.ClockAnswer, accepted bool) error {
 	})
 }
 
-// clockOffset says by how much a clock is wrong.
+// clockOffset describes how far the clock is ahead or behind.
 func clockOffset(ms int64) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {

@@ -21,7 +21,7 @@ func TestClockCommand(t *testing.T) {
 	}
 	for _, line := range []string{"accpt", "accept now", "accept --yes"} {
 		if err := run(strings.Fields(line)...); err == nil {
-			t.Errorf("%s is taken", line)
+			t.Errorf("%s succeeded, want an error", line)
 		}
 	}
 	s.Golden("clock.txt")

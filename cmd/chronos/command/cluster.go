@@ -15,36 +15,36 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const clusterStatusHelp = `Show the brokers and replica groups of a cluster, as the one sees them
-that --http names. It asks no other, so it answers also when most are down.
+const clusterStatusHelp = `Show the brokers and replica groups of a cluster, as seen by the broker
+at --http. That broker contacts no other broker, so it responds even without a quorum.
 
-A group is at risk if one more death stops it, and offline if it has no leader. A member that is
-behind lacks so many marks, which are the entries of its group's log. For each group that cannot
-take writes, the last lines give the cause and the remedy.
+A replica group is at risk if one more broker failure would cost it its quorum, and offline if it
+has no leader. The lag of a member is counted in marks, which are the entries of the group's Raft
+log. For each group that cannot accept writes, the last lines give the cause and the remedy.
 
-Exit codes: 0 when the broker has answered, whatever it says; chronos doctor judges.`
+The exit code is 0 whenever the broker responds. Use chronos doctor for a health check.`
 
-// NewCluster builds the commands about a cluster.
+// NewCluster returns the chronos cluster command.
 func NewCluster(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "See and operate the brokers of a cluster: status, upgrade, recover",
-		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Short: "Inspect and operate a cluster: status, upgrade, recover",
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	s := remote.New(c)
 	cmd.AddCommand(s.NewHTTPCommand(&cobra.Command{
 		Use:     "status",
-		Short:   "Show which brokers are up, who leads, and who is behind",
+		Short:   "Show the state of the brokers, the leaders and the replica lag",
 		Long:    clusterStatusHelp,
 		Example: "  chronos cluster status\n  chronos cluster status -o json | jq .partitions",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var answer httpapi.ClusterAnswer
-			if err := s.Client().Ask(cmd.Context(), "GET", "/v1/cluster", nil, &answer); err != nil {
+			var resp httpapi.ClusterAnswer
+			if err := s.Client().Ask(cmd.Context(), "GET", "/v1/cluster", nil, &resp); err != nil {
 				return err
 			}
-			return printCluster(s.Printer(cmd), answer)
+			return printCluster(s.Printer(cmd), resp)
 		},
 	}), newClusterUpgrade(&s), newClusterRecover(&s))
 	return cmd
@@ -93,7 +93,7 @@ func printCluster(p *output.Printer, a httpapi.ClusterAnswer) error {
 	return err
 }
 
-// problemRows gives the cause and the remedy for each group that cannot take writes.
+// problemRows returns the cause and the remedy for each Raft group that cannot accept writes.
 func problemRows(groups []httpapi.ReplicaGroup) (rows [][]string) {
 	for _, g := range groups {
 		if g.Problem == nil {
@@ -135,7 +135,8 @@ func membersCell(members []httpapi.Member) string {
 	return strings.Join(cells, ", ")
 }
 
-// partitionsCell names what is wrong, the worst first.
+// partitionsCell formats the partition count, followed by the counts of unhealthy partitions, most
+// severe first.
 func partitionsCell(n httpapi.ClusterPartitions) string {
 	var wrong []string
 	note := func(count int, what string) {

@@ -23,13 +23,13 @@ const clusterUpgradeHelp = `Raise the cluster to the feature level of this versi
 Run it after every broker has been restarted with the new version. Until then a broker can go back
 to the previous version. Afterwards the previous version refuses to start.
 
-Every broker must be running. Name brokers that are gone for good in --lost: they are removed from
+Every broker must be running. List permanently lost brokers in --lost. They are removed from
 the cluster, and cannot return with their data directories.`
 
-const clusterRecoverHelp = `Restart the replica groups that have lost their quorum for good.
+const clusterRecoverHelp = `Restart the replica groups that have permanently lost their quorum.
 
-Name the brokers whose disks are gone in --lost, and start all other brokers. After a restore of all
-brokers from backups, leave --lost out. The broker that --http names does not have to be ready.
+List the brokers whose disks are lost in --lost, and start all other brokers. After a restore of all
+brokers from backups, leave --lost out. The broker at --http does not have to be ready.
 
 The command shows a plan first. Each group restarts from its best surviving replica, so records that
 only the lost brokers had are lost. The lost brokers are removed, and stop if they return. If the
@@ -46,13 +46,13 @@ func lostFlag(cmd *cobra.Command, lost *[]int32) {
 			for word := range strings.SplitSeq(text, ",") {
 				node, err := strconv.ParseUint(strings.TrimSpace(word), 10, 31)
 				if err != nil {
-					return nil, errors.New("want node ids separated by commas, such as 2,3")
+					return nil, errors.New("want node IDs separated by commas, such as 2,3")
 				}
 				nodes = append(nodes, int32(node))
 			}
 			return nodes, nil
 		},
-	}, "lost", "node ids of the brokers that are gone for good, such as 2,3")
+	}, "lost", "node IDs of the permanently lost brokers, such as 2,3")
 }
 
 func nodeList(nodes []int32) string {
@@ -91,7 +91,7 @@ func newClusterRecover(s *remote.Command) *cobra.Command {
 	yes := false
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Bring back a cluster that has lost a majority of its disks",
+		Short: "Recover a cluster that has lost a majority of its disks",
 		Long:  clusterRecoverHelp,
 		Example: "  chronos cluster recover --lost 2,3\n" +
 			"  chronos cluster recover --lost 2,3 --accept-loss",
@@ -135,16 +135,16 @@ func confirmRecovery(
 	cmd *cobra.Command, plan *httpapi.RecoveryPlan, r *httpapi.RecoveryRequest, yes bool,
 ) error {
 	in, isFile := cmd.InOrStdin().(*os.File)
-	asks := !yes && isFile && output.IsTerminal(in)
+	interactive := !yes && isFile && output.IsTerminal(in)
 	switch {
 	case plan.EmptiesPartitions && !r.AcceptEmpty:
 		return errors.New("nothing was changed: some partitions have no surviving replica; add" +
 			" --accept-loss and --accept-empty to restart them without their records")
-	case !asks && plan.MayLose && !r.AcceptLoss:
+	case !interactive && plan.MayLose && !r.AcceptLoss:
 		return errors.New("nothing was changed: add --accept-loss to carry out this plan")
-	case !asks && !yes && !r.AcceptLoss:
+	case !interactive && !yes && !r.AcceptLoss:
 		return errors.New("nothing was changed: add --yes to carry out this plan")
-	case !asks:
+	case !interactive:
 		return nil
 	}
 	question := "Carry out this plan?"
@@ -152,9 +152,9 @@ func confirmRecovery(
 		question = "Accept the loss and carry out this plan?"
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "\n%s [y/N] ", question)
-	// The signals of the command are caught, so the read must not keep it from ending.
+	// The command catches signals, so read in a goroutine to keep the prompt interruptible.
 	typed := make(chan string, 1)
-	// It ends with the line, or with the process. Nobody waits for it after a signal.
+	// The goroutine ends when it has read a line. After a signal it ends with the process.
 	go func() {
 		line, _ := bufio.NewReader(in).ReadString('\n') // Without a line, nothing is confirmed.
 		typed <- strings.ToLower(strings.TrimSpace(line))
@@ -170,7 +170,8 @@ func confirmRecovery(
 	return errors.New("nothing was changed: the plan was not confirmed")
 }
 
-// internalTopics have many partitions, whose offsets tell an operator nothing.
+// internalTopics are omitted from the printed plan, except for partitions with a note. They have
+// many partitions, and their offsets are of no use to an operator.
 var internalTopics = []string{"__consumer_offsets", "__transaction_state"}
 
 func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {

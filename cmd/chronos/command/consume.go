@@ -27,57 +27,58 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const consumeHelp = `Read records of topics and print them, the oldest first.
+const consumeHelp = `Read records from topics and print them, oldest first.
 
-It begins with --from and goes on with what comes, until --until, -n or Ctrl-C ends it. Both take
-start, end, an offset, -N for the last N of each partition, or a time (RFC 3339 or Unix
-milliseconds). What is there already comes in the order of its times, also from several partitions.
-An offset or a time that is still to come is refused.
+The command starts at --from and follows new records until --until, -n or Ctrl-C stops it. --from
+and --until accept start, end, an offset, -N for the last N records of each partition, or a time
+(RFC 3339 or Unix milliseconds). Existing records are merged across partitions by timestamp.
+An offset beyond the end or a time in the future is rejected.
 
-A format (-f) is as in kcat: ` + stream.FormatHelp + `
+The format (-f) is as in kcat: ` + stream.FormatHelp + `
 
-It asks through Kafka (--bootstrap), so it works with any Kafka broker.`
+The command uses the Kafka protocol (--bootstrap), so it works with any Kafka broker.`
 
-// consumeCommand is what the flags of consume say.
+// consumeCommand holds the flags of chronos consume.
 type consumeCommand struct {
 	kafkaCommand
 	format      string
 	from, until string
 	partitions  []int32
-	most        int64
+	limit       int64
 	committed   bool
 }
 
-// NewConsume builds the command that prints records.
+// NewConsume returns the chronos consume command.
 func NewConsume(c clock.Clock) *cobra.Command {
 	o := &consumeCommand{kafkaCommand: newKafkaCommand(c)}
 	cmd := o.NewCommand(&cobra.Command{
 		Use:   "consume TOPIC...",
-		Short: "Read records and print them, from any offset or time on",
+		Short: "Read and print records, starting at any offset or time",
 		Long:  consumeHelp,
 		Example: "  chronos consume orders --until end\n" +
 			"  chronos consume orders --from -10 -f '%T %k %s\\n'\n" +
 			"  chronos consume orders --from 2026-01-01T00:00:00Z -o json | jq .value",
 		Args: someTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.unreached(o.run(cmd.Context(), cmd, args))
+			return o.withConnectHint(o.run(cmd.Context(), cmd, args))
 		},
 	})
 	flags := cmd.Flags()
 	flags.Var(flagvalue.Address(&o.bootstrap), "bootstrap", "the server's --kafka-addr")
-	flags.StringVar(&o.from, "from", "start", "where to begin")
-	flags.StringVar(&o.until, "until", "", "where to end (default: go on for ever)")
-	flags.Int64VarP(&o.most, "number", "n", 0, "end after so many records (default: no limit)")
-	flags.StringVarP(&o.format, "format", "f", `%s\n`, "how to print a record")
-	flags.Int32SliceVarP(&o.partitions, "partition", "p", nil, "only these partitions (default: all)")
+	flags.StringVar(&o.from, "from", "start", "where to start: start, end, an offset, -N or a time")
+	flags.StringVar(&o.until, "until", "",
+		"where to stop, in the same forms as --from (default: never stop)")
+	flags.Int64VarP(&o.limit, "number", "n", 0, "stop after this many records (default: no limit)")
+	flags.StringVarP(&o.format, "format", "f", `%s\n`, "format string for each record")
+	flags.Int32SliceVarP(&o.partitions, "partition", "p", nil,
+		"read only these partitions (default: all)")
 	flags.BoolVar(&o.committed, "committed", false,
-		"leave out records of transactions that were aborted,"+
-			" and wait for the end of those that are open")
+		"use read_committed isolation: skip aborted records and wait for open transactions")
 	return cmd
 }
 
 func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []string) error {
-	print, err := o.printing()
+	print, err := o.formatter()
 	if err != nil {
 		return err
 	}
@@ -99,13 +100,13 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	defer client.Close()
 	out := bufio.NewWriterSize(cmd.OutOrStdout(), outputBytes)
 	reader := recordReader{
-		client: client, span: span, most: o.most, out: out, print: print, committed: o.committed,
+		client: client, span: span, limit: o.limit, out: out, print: print, committed: o.committed,
 	}
 	if span.until == nil && len(o.partitions) == 0 {
 		reader.growing = topics
 	}
 	if span.until != nil {
-		reader.distance = stream.NewDistance(span.from, span.until, o.most)
+		reader.distance = stream.NewDistance(span.from, span.until, o.limit)
 		reader.bar = o.progress(cmd, progressbar.Meanwhile, progressbar.Options{
 			What: "reading", Total: reader.distance.Left(),
 		})
@@ -116,21 +117,23 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 		err = flushErr
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		return nil // Ctrl-C is how one ends it.
+		return nil // Ctrl-C is the normal way to stop consuming.
 	}
 	return err
 }
 
-// outputBytes is how much is printed at a time while more comes.
+// outputBytes is the size of the output buffer.
 const outputBytes = 64 << 10
 
-// chosen are partitions that are to be read; none: all.
-type chosen []int32
+// partitionFilter lists the partitions to read. An empty filter selects all partitions.
+type partitionFilter []int32
 
-func (c chosen) has(partition int32) bool { return len(c) == 0 || slices.Contains(c, partition) }
+func (c partitionFilter) has(partition int32) bool {
+	return len(c) == 0 || slices.Contains(c, partition)
+}
 
-// printing returns what appends a record to the output.
-func (o *consumeCommand) printing() (func(line []byte, r *kgo.Record) []byte, error) {
+// formatter returns the function that appends a record to a line in the requested format.
+func (o *consumeCommand) formatter() (func(line []byte, r *kgo.Record) []byte, error) {
 	if o.Output == "json" {
 		return appendRecordJSON, nil
 	}
@@ -141,7 +144,8 @@ func (o *consumeCommand) printing() (func(line []byte, r *kgo.Record) []byte, er
 	return f.Append, nil
 }
 
-// consumed is a record as JSON. What is no text stands in base64.
+// consumed is the JSON form of a record. Keys and values that are not valid UTF-8 are encoded in
+// base64.
 type consumed struct {
 	Topic       string           `json:"topic"`
 	Partition   int32            `json:"partition"`
@@ -160,7 +164,8 @@ type consumedHeader struct {
 	ValueBase64 *string `json:"value_base64,omitempty"`
 }
 
-// textOrBase64 returns the one or the other; neither for null.
+// textOrBase64 returns p as text if it is valid UTF-8, and in base64 otherwise. Both results are
+// nil if p is nil.
 func textOrBase64(p []byte) (text, coded *string) {
 	if p == nil {
 		return nil, nil
@@ -186,45 +191,48 @@ func appendRecordJSON(line []byte, r *kgo.Record) []byte {
 	}
 	text, err := json.Marshal(c)
 	if err != nil {
-		return fmt.Appendf(line, `{"error":%q}`+"\n", err) // It has only strings and numbers.
+		// This is not expected, because c contains only strings and numbers.
+		return fmt.Appendf(line, `{"error":%q}`+"\n", err)
 	}
 	return append(append(line, text...), '\n')
 }
 
-// recordReader prints what a client reads.
+// recordReader fetches the records of a span and prints them.
 type recordReader struct {
 	client *kgo.Client
 	span   *span
-	most   int64 // 0: no limit
-	// committed says that open transactions are waited for.
+	limit  int64 // maximum number of records to print, or 0 for no limit
+	// committed selects read_committed isolation, which waits for open transactions.
 	committed bool
 	out       *bufio.Writer
 	print     func(line []byte, r *kgo.Record) []byte
 	line      []byte
 	done      int64
 
-	growing []string  // topics whose new partitions are wanted
-	looked  time.Time // for those, last
+	growing         []string  // topics whose new partitions are also read
+	lastGrowthCheck time.Time // time of the last check for new partitions
 
-	bar      *progressbar.Bar // nil without an end or a terminal
-	distance *stream.Distance // nil without an end
+	bar      *progressbar.Bar // nil without --until or without a terminal
+	distance *stream.Distance // nil without --until
 }
 
 const (
-	// quietMax is how long partitions may send nothing before the ends that they had. Then the server
-	// is asked whether it is there, and whether a transaction is open that is waited for.
+	// quietMax is how long the reader waits for records from partitions that have not reached their
+	// initial end offsets. It then checks whether the server is still reachable, and whether an open
+	// transaction is holding the records back.
 	quietMax = time.Second
-	// emptyMax is how long after its answer the last offsets count as having no records, as after a
-	// compaction. A client that had lost its server is back by then.
+	// emptyMax is how long the reader waits after that check before it assumes that the remaining
+	// offsets have no records, for example because of compaction. A client that lost its connection
+	// has reconnected by then.
 	emptyMax = 3 * time.Second
-	// fetchWaitMax is how long the server keeps a request for which it has nothing: a partition that
-	// goes on is asked for behind it.
+	// fetchWaitMax is how long the server may hold a fetch that has no data. It is short because a
+	// resumed partition is not fetched until the current fetch returns.
 	fetchWaitMax = 250 * time.Millisecond
 )
 
 func (c *recordReader) run(ctx context.Context) error {
-	merge := stream.NewMerge(c.span.from, c.span.there)
-	quiet, asked := clock.Real().Now(), time.Time{}
+	merge := stream.NewMerge(c.span.from, c.span.initialEnds)
+	quiet, checkedAt := clock.Real().Now(), time.Time{}
 	for !c.span.isOver(merge) {
 		wait, cancel := context.WithTimeout(ctx, quietMax/4)
 		fetches := c.client.PollFetches(wait)
@@ -237,72 +245,73 @@ func (c *recordReader) run(ctx context.Context) error {
 		}
 		now := clock.Real().Now()
 		if !fetches.Empty() {
-			quiet, asked = now, time.Time{}
+			quiet, checkedAt = now, time.Time{}
 		}
 		fetches.EachRecord(merge.Add)
 		switch waits := merge.Waits(); {
 		case len(waits) == 0 || now.Sub(quiet) < quietMax:
-		case asked.IsZero():
+		case checkedAt.IsZero():
 			complete, err := c.isComplete(ctx, waits)
 			if err != nil {
 				return err
 			}
 			if quiet = clock.Real().Now(); complete {
-				asked, quiet = quiet, now
+				checkedAt, quiet = quiet, now
 			}
-		case now.Sub(asked) >= emptyMax:
-			for _, place := range waits {
-				merge.Reach(place)
+		case now.Sub(checkedAt) >= emptyMax:
+			for _, tp := range waits {
+				merge.Reach(tp)
 			}
-			quiet, asked = now, time.Time{} // Others may go on only now.
+			quiet, checkedAt = now, time.Time{} // Paused partitions may only resume at this point.
 		}
-		ended, err := c.pass(merge)
+		ended, err := c.printReady(merge)
 		if ended || err != nil {
 			return err
 		}
-		c.hold(merge)
+		c.applyBackpressure(merge)
 		if fetches.Empty() || c.client.BufferedFetchRecords() == 0 {
 			if err := c.out.Flush(); err != nil {
 				return fmt.Errorf("print records: %w", err)
 			}
 		}
-		c.followGrowth(ctx, merge)
+		c.addNewPartitions(ctx, merge)
 	}
 	return nil
 }
 
-// isComplete says whether partitions show all that they had at the beginning: not while a
-// transaction is open that is waited for. The error is that of a server that is gone.
-func (c *recordReader) isComplete(ctx context.Context, places []stream.Place) (bool, error) {
-	ask := kadm.NewClient(c.client).ListEndOffsets
+// isComplete reports whether the partitions are readable up to their initial end offsets. With
+// read_committed, an open transaction can prevent that. It returns an error if the server or a
+// partition is unavailable.
+func (c *recordReader) isComplete(ctx context.Context, partitions []stream.Place) (bool, error) {
+	listOffsets := kadm.NewClient(c.client).ListEndOffsets
 	if c.committed {
-		ask = kadm.NewClient(c.client).ListCommittedOffsets
+		listOffsets = kadm.NewClient(c.client).ListCommittedOffsets
 	}
-	topics := make([]string, 0, len(places))
-	for _, place := range places {
-		topics = append(topics, place.Topic)
+	topics := make([]string, 0, len(partitions))
+	for _, tp := range partitions {
+		topics = append(topics, tp.Topic)
 	}
 	slices.Sort(topics)
-	ends, err := ask(ctx, slices.Compact(topics)...)
-	if err = withoutLeaderless(err); err != nil {
-		return false, fmt.Errorf("ask whether there is more: %w", err)
+	ends, err := listOffsets(ctx, slices.Compact(topics)...)
+	if err = ignoreLeaderless(err); err != nil {
+		return false, fmt.Errorf("list end offsets: %w", err)
 	}
-	for _, place := range places {
-		end, found := ends.Lookup(place.Topic, place.Partition)
+	for _, tp := range partitions {
+		end, found := ends.Lookup(tp.Topic, tp.Partition)
 		if !found {
 			end.Err = kerr.LeaderNotAvailable
 		}
 		if end.Err != nil {
-			return false, fmt.Errorf("read %s-%d: %w", place.Topic, place.Partition, end.Err)
+			return false, fmt.Errorf("read %s-%d: %w", tp.Topic, tp.Partition, end.Err)
 		}
-		if end.Offset < c.span.there[place] {
+		if end.Offset < c.span.initialEnds[tp] {
 			return false, nil
 		}
 	}
 	return true, nil
 }
 
-// fetchError returns what is wrong beyond that nothing has come.
+// fetchError returns the first error in fetches other than a poll timeout.
 func fetchError(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
@@ -312,8 +321,9 @@ func fetchError(fetches kgo.Fetches) error {
 	return nil
 }
 
-// pass prints what comes next. ended says that enough was printed.
-func (c *recordReader) pass(merge *stream.Merge) (ended bool, err error) {
+// printReady prints the records that merge can release. The result ended is true if the record
+// limit was reached or printing failed.
+func (c *recordReader) printReady(merge *stream.Merge) (ended bool, err error) {
 	for r := merge.Next(); r != nil; r = merge.Next() {
 		if !c.span.has(r) {
 			continue
@@ -325,41 +335,42 @@ func (c *recordReader) pass(merge *stream.Merge) (ended bool, err error) {
 		if c.bar != nil {
 			c.bar.Add(c.distance.Pass(r))
 		}
-		if c.done++; c.done == c.most {
+		if c.done++; c.done == c.limit {
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// hold keeps the client from reading more of a partition than others can follow.
-func (c *recordReader) hold(merge *stream.Merge) {
+// applyBackpressure pauses fetching for the partitions whose merge queue is full, and resumes it
+// for the others.
+func (c *recordReader) applyBackpressure(merge *stream.Merge) {
 	full, ready := map[string][]int32{}, map[string][]int32{}
-	for place := range c.span.from {
-		if merge.Full(place) {
-			full[place.Topic] = append(full[place.Topic], place.Partition)
+	for tp := range c.span.from {
+		if merge.Full(tp) {
+			full[tp.Topic] = append(full[tp.Topic], tp.Partition)
 		} else {
-			ready[place.Topic] = append(ready[place.Topic], place.Partition)
+			ready[tp.Topic] = append(ready[tp.Topic], tp.Partition)
 		}
 	}
 	c.client.PauseFetchPartitions(full)
 	c.client.ResumeFetchPartitions(ready)
 }
 
-// span is which offsets of which partitions are wanted.
+// span is the range of offsets to read in each partition.
 type span struct {
-	from  map[stream.Place]int64
-	there map[stream.Place]int64 // where the partitions ended when it was asked
-	until map[stream.Place]int64 // nil: no end
+	from        map[stream.Place]int64
+	initialEnds map[stream.Place]int64 // end offsets when the command started, or until if that is set
+	until       map[stream.Place]int64 // nil without --until
 }
 
 func (s *span) offsets() map[string]map[int32]kgo.Offset {
 	all := map[string]map[int32]kgo.Offset{}
-	for place, offset := range s.from {
-		if all[place.Topic] == nil {
-			all[place.Topic] = map[int32]kgo.Offset{}
+	for tp, offset := range s.from {
+		if all[tp.Topic] == nil {
+			all[tp.Topic] = map[int32]kgo.Offset{}
 		}
-		all[place.Topic][place.Partition] = kgo.NewOffset().At(offset)
+		all[tp.Topic][tp.Partition] = kgo.NewOffset().At(offset)
 	}
 	return all
 }
@@ -368,12 +379,12 @@ func (s *span) has(r *kgo.Record) bool {
 	return s.until == nil || r.Offset < s.until[stream.Place{Topic: r.Topic, Partition: r.Partition}]
 }
 
-// isOver says that nothing that is wanted is still to come.
+// isOver reports whether the span has an end and all records up to that end were read.
 func (s *span) isOver(merge *stream.Merge) bool { return s.until != nil && merge.IsDone() }
 
-// span finds out where each partition is read from, and until where.
+// span resolves --from and --until to offsets for each selected partition.
 func (o *consumeCommand) span(ctx context.Context, topics []string) (*span, error) {
-	ctx, cancel := context.WithTimeout(ctx, kafkaCommandMax)
+	ctx, cancel := context.WithTimeout(ctx, kafkaTimeout)
 	defer cancel()
 	client, err := remote.NewKafkaClient(o.bootstrap, "chronos-consume")
 	if err != nil {
@@ -387,48 +398,48 @@ func (o *consumeCommand) span(ctx context.Context, topics []string) (*span, erro
 	}
 	for _, one := range found.Sorted() {
 		if one.Err != nil {
-			return nil, topicRefusal(one.Topic, one.Err, "")
+			return nil, topicError(one.Topic, one.Err, "")
 		}
 		for _, p := range one.Partitions.Sorted() {
-			if p.Err != nil && chosen(o.partitions).has(p.Partition) {
-				return nil, fmt.Errorf("%s-%d: %w; -p reads the other partitions",
+			if p.Err != nil && partitionFilter(o.partitions).has(p.Partition) {
+				return nil, fmt.Errorf("%s-%d: %w; use -p to read the other partitions",
 					one.Topic, p.Partition, p.Err)
 			}
 		}
 	}
 	bounds := &offsetBounds{admin: admin, topics: topics, partitions: o.partitions, now: o.clock.Now()}
-	if err := bounds.ask(ctx); err != nil {
+	if err := bounds.load(ctx); err != nil {
 		return nil, err
 	}
-	s := &span{there: maps.Clone(bounds.ends)}
-	if s.from, err = bounds.at(ctx, "--from", o.from); err != nil || o.until == "" {
+	s := &span{initialEnds: maps.Clone(bounds.ends)}
+	if s.from, err = bounds.resolve(ctx, "--from", o.from); err != nil || o.until == "" {
 		return s, err
 	}
-	if s.until, err = bounds.at(ctx, "--until", o.until); err != nil {
+	if s.until, err = bounds.resolve(ctx, "--until", o.until); err != nil {
 		return nil, err
 	}
-	s.there = s.until // Nothing behind is waited for.
+	s.initialEnds = s.until // The merge must not wait for records beyond --until.
 	return s, nil
 }
 
-// offsetsMax is from where on a number is no offset but a time in Unix milliseconds, of 2001 or
-// later: no partition has that many records.
+// offsetsMax is the smallest number that is treated as a time in Unix milliseconds (2001 or later)
+// instead of an offset. No partition has that many records.
 const offsetsMax = 1_000_000_000_000
 
-// offsetBounds are the first and last offsets of the partitions that are wanted.
+// offsetBounds holds the start and end offsets of the selected partitions.
 type offsetBounds struct {
 	admin        *kadm.Client
 	topics       []string
-	partitions   chosen
+	partitions   partitionFilter
 	now          time.Time
 	starts, ends map[stream.Place]int64
 }
 
-// wanted returns the offsets of an answer that are of those partitions.
-func (b *offsetBounds) wanted(
+// selected extracts the offsets of the selected partitions from a ListOffsets response.
+func (b *offsetBounds) selected(
 	listed kadm.ListedOffsets, err error,
 ) (map[stream.Place]int64, error) {
-	err = withoutLeaderless(err)
+	err = ignoreLeaderless(err)
 	all := map[stream.Place]int64{}
 	listed.Each(func(l kadm.ListedOffset) {
 		if !b.partitions.has(l.Partition) {
@@ -442,44 +453,47 @@ func (b *offsetBounds) wanted(
 	return all, err
 }
 
-func (b *offsetBounds) ask(ctx context.Context) (err error) {
-	if b.starts, err = b.wanted(b.admin.ListStartOffsets(ctx, b.topics...)); err != nil {
+func (b *offsetBounds) load(ctx context.Context) (err error) {
+	if b.starts, err = b.selected(b.admin.ListStartOffsets(ctx, b.topics...)); err != nil {
 		return err
 	}
-	if b.ends, err = b.wanted(b.admin.ListEndOffsets(ctx, b.topics...)); err != nil {
+	if b.ends, err = b.selected(b.admin.ListEndOffsets(ctx, b.topics...)); err != nil {
 		return err
 	}
 	missing := slices.Clone(b.partitions)
-	for place := range b.ends {
-		missing = slices.DeleteFunc(missing, func(p int32) bool { return p == place.Partition })
+	for tp := range b.ends {
+		missing = slices.DeleteFunc(missing, func(p int32) bool { return p == tp.Partition })
 	}
 	if len(missing) > 0 || len(b.ends) == 0 {
-		return foundErrorf("there is no partition %v; chronos topic describe shows those that are there",
+		return commandErrorf(
+			"there is no partition %v; run chronos topic describe to list the partitions",
 			missing)
 	}
 	return nil
 }
 
-// secondsMin is from where on a number looks like Unix seconds, of 2001 or later.
+// secondsMin is the smallest number that looks like a time in Unix seconds (2001 or later).
 const secondsMin = offsetsMax / 1000
 
-// checkOffset refuses an offset that no partition has reached: it would be taken for the end.
+// checkOffset rejects an offset that no partition has reached. Such an offset would otherwise be
+// silently clamped to the end.
 func (b *offsetBounds) checkOffset(flag string, offset int64) error {
 	last := slices.Max(slices.Collect(maps.Values(b.ends)))
 	switch {
 	case offset <= last:
 		return nil
 	case offset >= secondsMin:
-		return foundErrorf("%s %d is beyond the end, offset %d; a time is in milliseconds: %[2]d000",
+		return commandErrorf("%s %d is beyond the end, offset %d; a time is in milliseconds: %[2]d000",
 			flag, offset, last)
 	default:
-		return foundErrorf("%s %d is beyond the end, offset %d; write %[1]s end for that",
+		return commandErrorf("%s %d is beyond the end, offset %d; use %[1]s end for the end offset",
 			flag, offset, last)
 	}
 }
 
-// at turns what a flag says into an offset of each partition, between its first and its last one.
-func (b *offsetBounds) at(
+// resolve converts the value of --from or --until to an offset in each partition, clamped to the
+// partition's start and end offsets.
+func (b *offsetBounds) resolve(
 	ctx context.Context, flag, text string,
 ) (map[stream.Place]int64, error) {
 	number, notNumber := strconv.ParseInt(text, 10, 64)
@@ -493,29 +507,30 @@ func (b *offsetBounds) at(
 			return nil, err
 		}
 		all := map[stream.Place]int64{}
-		for place, end := range b.ends {
+		for tp, end := range b.ends {
 			offset := number
 			if number < 0 {
 				offset += end
 			}
-			all[place] = min(max(offset, b.starts[place]), end)
+			all[tp] = min(max(offset, b.starts[tp]), end)
 		}
 		return all, nil
 	}
 	ms, err := httpapi.ParseMoment(text)
 	if err != nil {
-		return nil, usage.Errorf("%s wants start, end, an offset, -N or a time: %s",
+		return nil, usage.Errorf("%s must be start, end, an offset, -N or a time: %s",
 			flag, usage.OneLine(err))
 	}
-	all, err := b.wanted(b.admin.ListOffsetsAfterMilli(ctx, int64(ms), b.topics...))
+	all, err := b.selected(b.admin.ListOffsetsAfterMilli(ctx, int64(ms), b.topics...))
 	if err != nil || !ms.Time().After(b.now) {
 		return all, err
 	}
-	for place, offset := range all {
-		if offset < b.ends[place] {
-			return all, nil // Producers may stamp records with a time that is still to come.
+	for tp, offset := range all {
+		if offset < b.ends[tp] {
+			return all, nil // Producers may set record timestamps in the future.
 		}
 	}
-	return nil, foundErrorf("%s %s is in the future, which is not waited for; write %[1]s end for now",
+	return nil, commandErrorf(
+		"%s %s is in the future, which is not supported; use %[1]s end for the current time",
 		flag, text)
 }

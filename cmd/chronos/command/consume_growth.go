@@ -12,28 +12,28 @@ import (
 )
 
 const (
-	// growthPause is the time between two looks for new partitions.
-	growthPause = 2 * time.Second
-	// growthAskMax bounds one look, during which nothing is printed.
-	growthAskMax = 5 * time.Second
+	// growthInterval is the time between checks for new partitions.
+	growthInterval = 2 * time.Second
+	// growthTimeout limits one check. No records are printed during a check.
+	growthTimeout = 5 * time.Second
 )
 
-// followGrowth has partitions read that were added meanwhile. All their records are younger than
-// the command, so they are read from their start whatever --from says.
-func (c *recordReader) followGrowth(ctx context.Context, merge *stream.Merge) {
-	if len(c.growing) == 0 || clock.Real().Now().Sub(c.looked) < growthPause {
+// addNewPartitions starts reading the partitions that were created while the command runs. All
+// their records are newer than the command, so they are read from the start regardless of --from.
+func (c *recordReader) addNewPartitions(ctx context.Context, merge *stream.Merge) {
+	if len(c.growing) == 0 || clock.Real().Now().Sub(c.lastGrowthCheck) < growthInterval {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, growthAskMax)
+	ctx, cancel := context.WithTimeout(ctx, growthTimeout)
 	defer cancel()
-	request := kmsg.NewPtrMetadataRequest() // kadm would answer from the client's cache
+	request := kmsg.NewPtrMetadataRequest() // kadm would use the client's cached metadata.
 	for _, topic := range c.growing {
 		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
 	}
 	response, err := request.RequestWith(ctx, c.client)
-	c.looked = clock.Real().Now()
+	c.lastGrowthCheck = clock.Real().Now()
 	if err != nil {
-		return // The command outlasts a restart of the server, and the next look makes up for it.
+		return // The server may be restarting. The next check tries again.
 	}
 	for _, topic := range response.Topics {
 		if topic.Topic == nil {
@@ -41,10 +41,10 @@ func (c *recordReader) followGrowth(ctx context.Context, merge *stream.Merge) {
 		}
 		added := map[int32]kgo.Offset{}
 		for _, p := range topic.Partitions {
-			place := stream.Place{Topic: *topic.Topic, Partition: p.Partition}
-			if _, known := c.span.from[place]; !known {
-				c.span.from[place] = 0
-				merge.Include(place)
+			tp := stream.Place{Topic: *topic.Topic, Partition: p.Partition}
+			if _, exists := c.span.from[tp]; !exists {
+				c.span.from[tp] = 0
+				merge.Include(tp)
 				added[p.Partition] = kgo.NewOffset().AtStart()
 			}
 		}

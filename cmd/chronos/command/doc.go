@@ -1,12 +1,13 @@
-// Package command has the commands that talk to a running server through Kafka: topic, produce,
-// consume, group and txn; clock and cluster, which ask the HTTP API; and share, which does both.
+// Package command implements the commands that talk to a running server. The topic, produce,
+// consume, group and txn commands use the Kafka protocol, clock and cluster use the HTTP API, and
+// share uses both.
 //
-// Each New function returns one of them, for the root command to hold, and nothing else is
-// exported. A command is one run of the program: it asks a few times, prints what a person or a
-// program reads, and ends. What it has in common with the others through Kafka is in kafka.go.
+// Each New function returns a subcommand for the root command, and nothing else is exported. A
+// process runs a single command, which sends its requests, prints the result as text or JSON, and
+// exits. kafka.go has the code that the Kafka commands share.
 //
-// Imports go down: from here to remote, which asks a server, output, which prints, stream, which
-// orders and formats records, worker, which runs jobs, and flagvalue, usage and defaults below
-// them. The commands about what is scheduled are in package schedule beside these; neither imports
-// the other, and nothing here knows the server that main runs.
+// The commands build on the packages remote (requests), output (printing), stream (ordering and
+// formatting of records), worker (share group jobs), flagvalue, usage and defaults. The commands
+// for scheduled records are in the subpackage schedule, and neither package imports the other. From
+// the server, the commands use only the definitions of its HTTP API.
 package command

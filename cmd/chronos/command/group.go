@@ -16,25 +16,25 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const groupHelp = `See consumer groups and their lag, and change where they go on.
+const groupHelp = `Inspect consumer groups and their lag, and change their committed offsets.
 
-It asks through Kafka (--bootstrap), as any Kafka client could. Lag counts what consumers can read,
-so never a record that waits for its time. Share groups are listed and deleted here; for the rest,
-see chronos share.
+The command uses the standard Kafka protocol (--bootstrap). Lag counts only the records that
+consumers can read, so it excludes scheduled records that are still pending. list and delete also
+cover share groups; use chronos share for other operations on them.
 
-Exit codes: 0 when it is done, 1 when the server refuses or cannot be reached, 2 when the command
-line is wrong.`
+Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
+line is invalid.`
 
-// groupCommand are the commands about groups.
+// groupCommand holds the state that the subcommands of chronos group share.
 type groupCommand struct{ kafkaCommand }
 
-// NewGroup builds the commands that see and change consumer groups.
+// NewGroup returns the chronos group command.
 func NewGroup(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "group",
-		Short: "See and change consumer groups: list, describe, reset, delete",
+		Short: "Manage consumer groups: list, describe, reset, delete",
 		Long:  groupHelp,
-		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	g := &groupCommand{newKafkaCommand(c)}
@@ -42,14 +42,15 @@ func NewGroup(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-// groupRefusal says what a server's refusal means for a group, where its code alone does not.
-func groupRefusal(group string, err error) error {
+// groupError adds the group ID to a server error, and explains the error codes that are unclear on
+// their own. It returns nil if err is nil.
+func groupError(group string, err error) error {
 	name := output.Visible(&group, nil)
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
-		return foundErrorf("there is no group %s; chronos group list shows those that are there", name)
+		return commandErrorf("there is no group %s; run chronos group list to see the groups", name)
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
-		return foundErrorf("group %s has members; stop them first", name)
+		return commandErrorf("group %s has members; stop them first", name)
 	case err != nil:
 		return fmt.Errorf("group %s: %w", name, err)
 	default:
@@ -57,22 +58,22 @@ func groupRefusal(group string, err error) error {
 	}
 }
 
-// oneGroup and someGroups want names of groups.
+// oneGroup requires exactly one group ID as an argument.
 func oneGroup(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return nil
 	}
-	return usage.Errorf("%s wants one GROUP", cmd.CommandPath())
+	return usage.Errorf("%s requires exactly one GROUP", cmd.CommandPath())
 }
 
 func someGroups(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return nil
 	}
-	return usage.Errorf("%s wants a GROUP, or several", cmd.CommandPath())
+	return usage.Errorf("%s requires at least one GROUP", cmd.CommandPath())
 }
 
-// groupListed is one group of a list.
+// groupListed is one entry in the output of chronos group list.
 type groupListed struct {
 	Group        string `json:"group"`
 	Type         string `json:"type"` // classic, consumer or share
@@ -80,30 +81,30 @@ type groupListed struct {
 	ProtocolType string `json:"protocol_type"`
 }
 
-// groups lists the groups that pass the filters, by id; no filter lets all pass. (kadm does not
-// tell their types.)
+// groups lists the groups that match the filters, sorted by ID. An empty filter matches all groups.
+// It sends the request itself, because kadm does not return group types.
 func (c kafkaClient) groups(ctx context.Context, types, states []string) ([]groupListed, error) {
 	r := kmsg.NewPtrListGroupsRequest()
 	r.TypesFilter, r.StatesFilter = types, states
-	answer, err := r.RequestWith(ctx, c.kgo)
+	resp, err := r.RequestWith(ctx, c.kgo)
 	if err == nil {
-		err = kerr.ErrorForCode(answer.ErrorCode)
+		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
 		return nil, err
 	}
-	all := make([]groupListed, len(answer.Groups))
-	for i, g := range answer.Groups {
+	all := make([]groupListed, len(resp.Groups))
+	for i, g := range resp.Groups {
 		all[i] = groupListed{g.Group, g.GroupType, g.GroupState, g.ProtocolType}
 	}
 	slices.SortFunc(all, func(a, b groupListed) int { return strings.Compare(a.Group, b.Group) })
-	// All brokers were asked, and two name a group that is moving between them.
+	// The request goes to all brokers, and two of them may list a group whose coordinator is moving.
 	return slices.CompactFunc(all, func(a, b groupListed) bool { return a.Group == b.Group }), nil
 }
 
 func (g *groupCommand) newList() *cobra.Command {
 	var types, states []string
-	cmd := g.newAsking(&cobra.Command{
+	cmd := g.newAdminCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List the groups",
 		Example: "  chronos group list --type consumer\n" +
@@ -123,7 +124,7 @@ func (g *groupCommand) newList() *cobra.Command {
 				continue
 			}
 			row := []string{output.NameCell(one.Group), one.Type, one.State}
-			if one.ProtocolType != "" { // it never had members
+			if one.ProtocolType != "" { // It is empty if the group never had members.
 				row = append(row, output.Cell(&one.ProtocolType, nil))
 			}
 			rows = append(rows, row)
@@ -138,33 +139,33 @@ func (g *groupCommand) newList() *cobra.Command {
 		}
 	})
 	cmd.Flags().StringSliceVar(&types, "type", nil,
-		"only of this type: classic, consumer (the server assigns the partitions) or share")
+		"only groups of this type: classic, consumer (server-side assignment) or share")
 	cmd.Flags().StringSliceVar(&states, "state", nil,
-		"only in this state: Empty, Stable, "+
-			"PreparingRebalance, CompletingRebalance, Assigning or Reconciling")
+		"only groups in this state: Empty, Stable, PreparingRebalance, CompletingRebalance, Assigning "+
+			"or Reconciling")
 	return cmd
 }
 
-// groupDeleted is how delete answers for one group.
+// groupDeleted is the JSON output of chronos group delete for one group.
 type groupDeleted struct {
 	Deleted string `json:"deleted"`
 }
 
 func (g *groupCommand) newDelete() *cobra.Command {
-	return g.newAsking(&cobra.Command{
+	return g.newAdminCommand(&cobra.Command{
 		Use:     "delete GROUP...",
-		Short:   "Delete groups without members, and the offsets that they have committed",
+		Short:   "Delete groups that have no members, including their committed offsets",
 		Example: "  chronos group delete billing",
 		Args:    someGroups,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		answers, err := admin.DeleteGroups(ctx, args...)
+		responses, err := admin.DeleteGroups(ctx, args...)
 		if err != nil {
 			return err
 		}
-		var refused []error
-		for _, one := range answers.Sorted() {
+		var rejected []error
+		for _, one := range responses.Sorted() {
 			if one.Err != nil {
-				refused = append(refused, groupRefusal(one.Group, one.Err))
+				rejected = append(rejected, groupError(one.Group, one.Err))
 				continue
 			}
 			err := p.Sentence(groupDeleted{one.Group}, "deleted: %s", output.Visible(&one.Group, nil))
@@ -172,6 +173,6 @@ func (g *groupCommand) newDelete() *cobra.Command {
 				return err
 			}
 		}
-		return errors.Join(refused...)
+		return errors.Join(rejected...)
 	})
 }

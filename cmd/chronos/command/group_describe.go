@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// groupDescribed is what describe shows of one group.
+// groupDescribed is the output of chronos group describe for one group.
 type groupDescribed struct {
 	Group        string           `json:"group"`
 	State        string           `json:"state"`
@@ -25,7 +25,7 @@ type groupDescribed struct {
 	Partitions   []groupPartition `json:"partitions"`
 }
 
-// groupMember is one member, with how many partitions it has and their lag.
+// groupMember describes a member, with the number of its assigned partitions and their total lag.
 type groupMember struct {
 	MemberID   string  `json:"member_id"`
 	InstanceID *string `json:"instance_id,omitempty"`
@@ -35,7 +35,8 @@ type groupMember struct {
 	Lag        int64   `json:"lag"`
 }
 
-// name is what people call it: by its instance id if it has one.
+// name returns the member's display name: its instance ID if it has one, and otherwise its member
+// ID.
 func (m *groupMember) name() string {
 	if m.InstanceID != nil {
 		return output.Cell(m.InstanceID, nil)
@@ -43,7 +44,7 @@ func (m *groupMember) name() string {
 	return output.Cell(&m.MemberID, nil)
 }
 
-// groupPartition is where the group stands in one partition.
+// groupPartition holds the group's committed offset and lag in one partition.
 type groupPartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -56,7 +57,7 @@ type groupPartition struct {
 }
 
 func (g *groupCommand) newDescribe() *cobra.Command {
-	return g.newAsking(&cobra.Command{
+	return g.newAdminCommand(&cobra.Command{
 		Use:     "describe GROUP...",
 		Short:   "Show the members of groups, and their lag by partition",
 		Example: "  chronos group describe billing\n  chronos group describe billing -o json | jq .lag",
@@ -66,14 +67,14 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		var refused []error
+		var rejected []error
 		for i, one := range lags.Sorted() {
 			if err := one.Error(); err != nil {
-				refused = append(refused,
-					cmp.Or(admin.ifShareGroup(ctx, one.Group, err, "describe"), groupRefusal(one.Group, err)))
+				rejected = append(rejected,
+					cmp.Or(admin.shareGroupHint(ctx, one.Group, err, "describe"), groupError(one.Group, err)))
 				continue
 			}
-			if i > len(refused) && !p.JSON {
+			if i > len(rejected) && !p.JSON {
 				if err := p.Sentence(nil, ""); err != nil {
 					return err
 				}
@@ -82,17 +83,17 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 				return err
 			}
 		}
-		return errors.Join(refused...)
+		return errors.Join(rejected...)
 	})
 }
 
-// describedGroup brings an answer into the form that is shown.
+// describedGroup converts kadm's description of a group to the output form.
 func describedGroup(l *kadm.DescribedGroupLag) *groupDescribed {
 	d := &groupDescribed{
 		Group: l.Group, State: l.State, ProtocolType: l.ProtocolType, Protocol: l.Protocol,
-		Members: []groupMember{}, Partitions: []groupPartition{}, // no null in JSON
+		Members: []groupMember{}, Partitions: []groupPartition{}, // [] instead of null in JSON
 	}
-	at := map[string]int{} // in d.Members, by member id
+	at := map[string]int{} // index into d.Members, by member ID
 	for _, m := range l.Members {
 		at[m.MemberID] = len(d.Members)
 		d.Members = append(d.Members, groupMember{
@@ -122,7 +123,8 @@ func describedGroup(l *kadm.DescribedGroupLag) *groupDescribed {
 	return d
 }
 
-// readableLag leaves out what was deleted before the group came to it, which kadm counts.
+// readableLag returns the lag without the records that were deleted before the group read them.
+// kadm includes those records.
 func readableLag(l *kadm.GroupMemberLag) int64 {
 	lag := l.Lag
 	if l.Start.Err == nil {
@@ -131,7 +133,7 @@ func readableLag(l *kadm.GroupMemberLag) int64 {
 	return max(lag, 0)
 }
 
-// printGroup prints everything about one group.
+// printGroup prints the summary, members and partitions of a group.
 func printGroup(p *output.Printer, d *groupDescribed) error {
 	if p.JSON {
 		return p.Object(d)
@@ -177,7 +179,8 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 	return printSection(p, rows)
 }
 
-// printSection prints a table behind an empty line, unless it has nothing but titles.
+// printSection prints an empty line and a table. It prints nothing if the table has only a header
+// row.
 func printSection(p *output.Printer, rows [][]string) error {
 	if len(rows) == 1 {
 		return nil
@@ -188,7 +191,7 @@ func printSection(p *output.Printer, rows [][]string) error {
 	return p.Table(rows)
 }
 
-// offsetCell shows an offset that there may not be.
+// offsetCell formats an optional offset, using a dash for nil.
 func offsetCell(offset *int64) string {
 	if offset == nil {
 		return "-"

@@ -11,8 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 )
 
-// Kafka has one request to describe groups whose members assign the partitions themselves, and
-// another for those where the server does. Each says of the other's groups that they do not exist.
+// Kafka describes classic groups with DescribeGroups, and groups that use the consumer protocol
+// with ConsumerGroupDescribe. Each request returns GROUP_ID_NOT_FOUND for the other kind of group,
+// so the functions in this file try both.
 
 // groupMembers counts the members of a group of either kind.
 func (c kafkaClient) groupMembers(ctx context.Context, group string) (int, error) {
@@ -30,17 +31,20 @@ func (c kafkaClient) groupMembers(ctx context.Context, group string) (int, error
 	return len(consumers[group].Members), consumers[group].Err
 }
 
-// ifShareGroup names the command for a group that was not found because it is a share group; nil
-// for any other error.
-func (c kafkaClient) ifShareGroup(ctx context.Context, group string, err error, verb string) error {
+// shareGroupHint returns an error that suggests "chronos share <verb>" if the group was not found
+// because it is a share group. Otherwise it returns nil.
+func (c kafkaClient) shareGroupHint(
+	ctx context.Context, group string, err error, verb string,
+) error {
 	if !errors.Is(err, kerr.GroupIDNotFound) {
 		return nil
 	}
-	all, _ := c.groups(ctx, []string{"share"}, nil) // Without them the first error stands.
+	all, _ := c.groups(ctx, []string{"share"}, nil) // On failure, the caller reports err.
 	if !slices.ContainsFunc(all, func(g groupListed) bool { return g.Group == group }) {
 		return nil
 	}
-	return foundErrorf("%s is a share group; use chronos share %s", output.Visible(&group, nil), verb)
+	return commandErrorf("%s is a share group; use chronos share %s", output.Visible(&group, nil),
+		verb)
 }
 
 // groupLags describes groups of either kind, with their lag.
@@ -66,7 +70,7 @@ func (c kafkaClient) groupLags(
 	}
 	for group, d := range described {
 		if d.Err != nil {
-			continue // there is no such group of any kind
+			continue // The group does not exist under either protocol.
 		}
 		if lags[group], err = c.consumerLag(ctx, &d); err != nil {
 			return nil, err
@@ -75,7 +79,8 @@ func (c kafkaClient) groupLags(
 	return lags, nil
 }
 
-// consumerLag brings a group to which the server assigns partitions into the form of the others.
+// consumerLag computes the lag of a group that uses the consumer protocol, in the form that kadm
+// returns for classic groups.
 func (c kafkaClient) consumerLag(
 	ctx context.Context, d *kadm.DescribedConsumerGroup,
 ) (kadm.DescribedGroupLag, error) {
@@ -96,7 +101,7 @@ func (c kafkaClient) consumerLag(
 		}
 	}
 	if len(offsets) == 0 {
-		return l, nil // without names of topics, all would be asked for
+		return l, nil // An empty topic list would request the offsets of all topics.
 	}
 	topics := offsets.Partitions().Topics()
 	start, err := c.ListStartOffsets(ctx, topics...)

@@ -19,19 +19,19 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const resetHelp = `Change where a group goes on: in all partitions that it has committed offsets
-for, or in those of --topic.
+const resetHelp = `Reset the committed offsets of a group, in all partitions for which it has
+committed offsets, or in the partitions of --topic.
 
-The group must have no members: they would go on from where they are, and commit that. An offset
-that is not there becomes the nearest one that is. --dry-run shows what would change, and changes
-nothing. A group that does not exist is made, if --topic says for what.`
+The group must have no members, because they would overwrite the new offsets with their own
+positions. An offset that is out of range is clamped to the start or end of the partition. --dry-run
+shows the changes without applying them. With --topic, a group that does not exist is created.`
 
-// resetTargets are the flags of reset that say where to, of which one is given.
+// resetTargets are the flags that select the new offset. Exactly one must be given.
 var resetTargets = []string{
 	"to-earliest", "to-latest", "to-offset", "to-datetime", "shift-by",
 }
 
-// groupReset is what the flags of the command say.
+// groupReset holds the flags of chronos group reset and chronos share reset.
 type groupReset struct {
 	topic     string
 	partition int32
@@ -47,14 +47,14 @@ type groupMove struct {
 	Group     string `json:"group"`
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// From is nil where nothing was committed.
+	// From is nil if the partition has no committed offset.
 	From *int64 `json:"from"`
 	To   int64  `json:"to"`
 }
 
 func (g *groupCommand) newReset() *cobra.Command {
 	var r groupReset
-	cmd := g.newAsking(&cobra.Command{
+	cmd := g.newAdminCommand(&cobra.Command{
 		Use:   "reset GROUP",
 		Short: "Change the committed offsets of a group without members",
 		Long:  resetHelp,
@@ -86,60 +86,63 @@ func (g *groupCommand) newReset() *cobra.Command {
 
 func (r *groupReset) register(flags *pflag.FlagSet, canShift bool) {
 	r.flags = flags
-	flags.Bool("to-earliest", false, "to the first record that still exists")
-	flags.Bool("to-latest", false, "to the end: only what is still to come")
-	flags.Int64Var(&r.offset, "to-offset", 0, "to this offset")
+	flags.Bool("to-earliest", false, "reset to the earliest retained record")
+	flags.Bool("to-latest", false, "reset to the end offset, so that only new records are read")
+	flags.Int64Var(&r.offset, "to-offset", 0, "reset to this offset")
 	flags.StringVar(&r.datetime, "to-datetime", "",
-		"to the first record of that time or later: RFC 3339 or Unix milliseconds")
+		"reset to the first record at or after this time: RFC 3339 or Unix milliseconds")
 	if canShift {
-		flags.Int64Var(&r.shift, "shift-by", 0, "by so many records, back if it is negative")
+		flags.Int64Var(&r.shift, "shift-by", 0,
+			"shift the offset by this many records; negative moves back")
 	}
-	flags.StringVar(&r.topic, "topic", "", "in this topic")
-	flags.Int32Var(&r.partition, "partition", remote.PartitionAny, "in this partition of the topic")
-	flags.Lookup("partition").DefValue = "0" // which --help takes for none
-	flags.BoolVar(&r.dryRun, "dry-run", false, "show what would change, and change nothing")
+	flags.StringVar(&r.topic, "topic", "", "reset only this topic")
+	flags.Int32Var(&r.partition, "partition", remote.PartitionAny,
+		"reset only this partition of --topic")
+	flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
+	flags.BoolVar(&r.dryRun, "dry-run", false, "show the changes without applying them")
 }
 
-// targets returns those of resetTargets that are given.
+// targets returns the flags of resetTargets that are set.
 func (r *groupReset) targets() []string {
 	return slices.DeleteFunc(slices.Clone(resetTargets), func(name string) bool {
 		return !r.flags.Changed(name) || r.flags.Lookup(name).Value.String() == "false"
 	})
 }
 
-// check judges the flags.
+// check validates the flags.
 func (r *groupReset) check() error {
 	switch given := r.targets(); {
 	case len(given) == 0 && r.flags.Lookup("shift-by") == nil:
-		return usage.Errorf("say where to: --to-earliest, --to-latest, --to-offset or --to-datetime")
+		return usage.Errorf(
+			"a target is required: --to-earliest, --to-latest, --to-offset or --to-datetime")
 	case len(given) == 0:
-		return usage.Errorf("say where to: --to-earliest, --to-latest, --to-offset, --to-datetime or " +
-			"--shift-by")
+		return usage.Errorf(
+			"a target is required: --to-earliest, --to-latest, --to-offset, --to-datetime or --shift-by")
 	case len(given) > 1:
-		return usage.Errorf("--%s and --%s are both given; want one of them", given[0], given[1])
+		return usage.Errorf("--%s and --%s cannot be used together", given[0], given[1])
 	case r.flags.Changed("partition") && r.topic == "":
-		return usage.Errorf("a partition is of a topic; give both")
+		return usage.Errorf("--partition requires --topic")
 	case r.flags.Changed("partition") && r.partition < 0:
-		return usage.Errorf("--partition is %d; partitions count from 0", r.partition)
+		return usage.Errorf("--partition is %d; partitions are numbered from 0", r.partition)
 	default:
 		return nil
 	}
 }
 
-// plan says what changes. It refuses a group with members.
+// plan computes the offset changes without applying them. It fails if the group has members.
 func (r *groupReset) plan(
 	ctx context.Context, admin kafkaClient, group string,
 ) ([]groupMove, error) {
 	members, err := admin.groupMembers(ctx, group)
-	if instead := admin.ifShareGroup(ctx, group, err, "reset"); instead != nil {
+	if instead := admin.shareGroupHint(ctx, group, err, "reset"); instead != nil {
 		return nil, instead
 	}
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound) && r.topic != "":
 	case err != nil:
-		return nil, groupRefusal(group, err)
+		return nil, groupError(group, err)
 	case members > 0:
-		return nil, groupRefusal(group, kerr.NonEmptyGroup)
+		return nil, groupError(group, kerr.NonEmptyGroup)
 	}
 	committed, err := admin.FetchOffsets(ctx, group)
 	if err != nil {
@@ -150,7 +153,8 @@ func (r *groupReset) plan(
 		topics = committed.Offsets().TopicsSet().Topics()
 	}
 	if len(topics) == 0 {
-		return nil, foundErrorf("group %s has committed nothing; say with --topic what to reset",
+		return nil, commandErrorf(
+			"group %s has no committed offsets; use --topic to choose the topic to reset",
 			output.Visible(&group, nil))
 	}
 	ends, err := r.list(ctx, admin, topics)
@@ -160,12 +164,13 @@ func (r *groupReset) plan(
 	return r.moves(group, committed, ends)
 }
 
-// listedEnds is what a reset has to know of the partitions.
-type listedEnds struct{ start, end, target kadm.ListedOffsets }
+// resetOffsets holds the start, end and target offsets of the partitions. The target is nil for
+// --to-offset and --shift-by.
+type resetOffsets struct{ start, end, target kadm.ListedOffsets }
 
 func (r *groupReset) list(
 	ctx context.Context, admin kafkaClient, topics []string,
-) (l listedEnds, err error) {
+) (l resetOffsets, err error) {
 	if l.start, err = admin.ListStartOffsets(ctx, topics...); err != nil {
 		return l, err
 	}
@@ -189,9 +194,9 @@ func (r *groupReset) list(
 	return l, nil
 }
 
-// moves decides for each partition.
+// moves computes the new offset of each selected partition, clamped to its start and end offsets.
 func (r *groupReset) moves(
-	group string, committed kadm.OffsetResponses, l listedEnds,
+	group string, committed kadm.OffsetResponses, l resetOffsets,
 ) ([]groupMove, error) {
 	var all []groupMove
 	for _, end := range l.end.Offsets().Sorted() {
@@ -205,7 +210,7 @@ func (r *groupReset) moves(
 		listed, _ := l.end.Lookup(end.Topic, end.Partition)
 		switch err := cmp.Or(listed.Err, start.Err, target.Err); {
 		case errors.Is(err, kerr.UnknownTopicOrPartition):
-			return nil, foundErrorf("there is no topic %s", end.Topic)
+			return nil, commandErrorf("there is no topic %s", end.Topic)
 		case err != nil:
 			return nil, fmt.Errorf("%s-%d: %w", end.Topic, end.Partition, err)
 		}
@@ -217,7 +222,8 @@ func (r *groupReset) moves(
 		case hasTarget:
 			m.To = target.Offset
 		case r.flags.Changed("shift-by") && m.From == nil:
-			return nil, foundErrorf("group %s has no offset to shift in %s-%d; say where to",
+			return nil, commandErrorf(
+				"group %s has no committed offset to shift in %s-%d; use one of the --to flags",
 				output.Visible(&group, nil), end.Topic, end.Partition)
 		case r.flags.Changed("shift-by"):
 			m.To = *m.From + r.shift
@@ -226,7 +232,7 @@ func (r *groupReset) moves(
 		all = append(all, m)
 	}
 	if len(all) == 0 {
-		return nil, foundErrorf("there is no partition %d of %s", r.partition, r.topic)
+		return nil, commandErrorf("there is no partition %d of %s", r.partition, r.topic)
 	}
 	return all, nil
 }
@@ -238,10 +244,10 @@ func commitMoves(
 	for _, m := range moves {
 		offsets.AddOffset(m.Topic, m.Partition, m.To, -1)
 	}
-	return groupRefusal(group, admin.CommitAllOffsets(ctx, group, offsets))
+	return groupError(group, admin.CommitAllOffsets(ctx, group, offsets))
 }
 
-// printMoves prints what has changed, or would.
+// printMoves prints the offset changes that were applied or, in a dry run, planned.
 func printMoves(p *output.Printer, all []groupMove, dryRun bool) error {
 	rows := [][]string{{"TOPIC", "PARTITION", "FROM", "TO"}}
 	for _, m := range all {

@@ -19,14 +19,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// kafkaCommandMax bounds one command, which asks a few times.
-const kafkaCommandMax = 30 * time.Second
+// kafkaTimeout limits the total time of all requests of one admin command.
+const kafkaTimeout = 30 * time.Second
 
-// kafkaCommand is what the commands share that ask a server through Kafka. One of them runs, once.
+// kafkaCommand holds the state shared by commands that use the Kafka protocol. Subcommands can
+// share one value, because a process runs only one command.
 type kafkaCommand struct {
-	remote.Command // for its output
+	remote.Command // provides the output format and signal handling
 	bootstrap      string
-	clock          clock.Clock // of its bars
+	clock          clock.Clock // times progress bars and retries
 }
 
 func newKafkaCommand(c clock.Clock) kafkaCommand {
@@ -37,57 +38,60 @@ func newKafkaCommand(c clock.Clock) kafkaCommand {
 	}
 }
 
-// kafkaClient asks. What kadm has no method for goes through kgo.
+// kafkaClient is an admin client. Requests for which kadm has no method are sent through kgo.
 type kafkaClient struct {
 	*kadm.Client
 	kgo *kgo.Client
 }
 
-// kafkaRun is what one of the commands does, within a bounded time.
+// kafkaRun is the body of an admin command. Its context expires after kafkaTimeout.
 type kafkaRun func(ctx context.Context, client kafkaClient, p *output.Printer, args []string) error
 
-// newAsking builds one of the commands.
-func (k *kafkaCommand) newAsking(cmd *cobra.Command, run kafkaRun) *cobra.Command {
+// newAdminCommand adds the common flags to cmd, and makes cmd call run with a new Kafka client.
+func (k *kafkaCommand) newAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, cancel := context.WithTimeout(cmd.Context(), kafkaCommandMax)
+		ctx, cancel := context.WithTimeout(cmd.Context(), kafkaTimeout)
 		defer cancel()
 		client, err := remote.NewKafkaClient(k.bootstrap, "chronos-"+cmd.Parent().Name())
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		return k.unreached(run(ctx, kafkaClient{kadm.NewClient(client), client}, k.Printer(cmd), args))
+		return k.withConnectHint(run(ctx, kafkaClient{kadm.NewClient(client), client}, k.Printer(cmd),
+			args))
 	}
 	k.NewCommand(cmd).Flags().Var(flagvalue.Address(&k.bootstrap),
 		"bootstrap", "the server's --kafka-addr")
 	return cmd
 }
 
-// foundError is what a command itself finds to be wrong.
-type foundError struct{ text string }
+// commandError is an error whose message the command wrote itself. withConnectHint leaves it
+// unchanged.
+type commandError struct{ text string }
 
-// Error returns the sentence.
-func (e *foundError) Error() string { return e.text }
+// Error returns the message.
+func (e *commandError) Error() string { return e.text }
 
-func foundErrorf(format string, args ...any) error {
-	return &foundError{text: fmt.Sprintf(format, args...)}
+func commandErrorf(format string, args ...any) error {
+	return &commandError{text: fmt.Sprintf(format, args...)}
 }
 
-// unreached says more about an error that is neither the server's nor ours.
-func (k *kafkaCommand) unreached(err error) error {
-	var known *kerr.Error
-	var own *foundError
-	var mistake *usage.Error
-	if err == nil || errors.As(err, &known) || errors.As(err, &own) || errors.As(err, &mistake) {
+// withConnectHint adds a hint to check the server's address. It returns Kafka error codes, command
+// errors and usage errors unchanged, because they are not connection failures.
+func (k *kafkaCommand) withConnectHint(err error) error {
+	var kafkaErr *kerr.Error
+	var own *commandError
+	var usageErr *usage.Error
+	if err == nil || errors.As(err, &kafkaErr) || errors.As(err, &own) || errors.As(err, &usageErr) {
 		return err
 	}
-	return fmt.Errorf("%s: %w; is a server there? --bootstrap names its --kafka-addr",
+	return fmt.Errorf("%s: %w; is the server running? --bootstrap must match its --kafka-addr",
 		k.bootstrap, err)
 }
 
-// withoutLeaderless forgives an answer that lacks partitions which are offline: the others are in
-// it.
-func withoutLeaderless(err error) error {
+// ignoreLeaderless returns nil if err reports only partitions without a leader. The response still
+// contains the other partitions in that case.
+func ignoreLeaderless(err error) error {
 	var shards *kadm.ShardErrors
 	if !errors.As(err, &shards) {
 		return err

@@ -28,15 +28,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-const produceHelp = `Send records to a topic: each line of standard input, or each FILE, is the
-value of one.
+const produceHelp = `Send records to a topic. Each line of standard input, or each FILE, becomes the
+value of one record.
 
-With --in or --at they are delivered later, by a ChronosDB; chronos schedule put can do more. All
-that was sent is durable when the command ends with 0.
+With --in or --at, a ChronosDB server delivers the records later; chronos schedule put has more
+scheduling options. If the command exits with code 0, all records are durable.
 
-It asks through Kafka (--bootstrap), so it works with any Kafka broker.`
+The command uses the Kafka protocol (--bootstrap), so it works with any Kafka broker.`
 
-// produceCommand is what the flags of produce say.
+// produceCommand holds the flags of chronos produce.
 type produceCommand struct {
 	kafkaCommand
 	key, delimiter, in, at, codec string
@@ -47,12 +47,12 @@ type produceCommand struct {
 	flags                         *pflag.FlagSet
 }
 
-// NewProduce builds the command that sends records.
+// NewProduce returns the chronos produce command.
 func NewProduce(c clock.Clock) *cobra.Command {
 	o := &produceCommand{kafkaCommand: newKafkaCommand(c)}
 	cmd := o.NewCommand(&cobra.Command{
 		Use:   "produce TOPIC [FILE...]",
-		Short: "Send lines or files as records, now or for later",
+		Short: "Send lines or files as records, for immediate or scheduled delivery",
 		Long:  produceHelp,
 		Example: "  echo hello | chronos produce orders -k customer-7\n" +
 			"  echo 'customer-7:remember the milk' | chronos produce reminders -K : --in 10m\n" +
@@ -61,42 +61,44 @@ func NewProduce(c clock.Clock) *cobra.Command {
 			if len(args) > 0 {
 				return nil
 			}
-			return usage.Errorf("%s wants a TOPIC", cmd.CommandPath())
+			return usage.Errorf("%s requires a TOPIC", cmd.CommandPath())
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := o.run(cmd.Context(), cmd, args[0], args[1:])
 			if err != nil && cmd.Context().Err() != nil {
-				return foundErrorf("interrupted; the last records may not be stored")
+				return commandErrorf("interrupted; the last records may not be stored")
 			}
-			return o.unreached(err)
+			return o.withConnectHint(err)
 		},
 	})
 	o.flags = cmd.Flags()
 	o.flags.Var(flagvalue.Address(&o.bootstrap), "bootstrap", "the server's --kafka-addr")
 	o.flags.StringVarP(&o.key, "key", "k", "", "the key of all records (default: none)")
 	o.flags.StringVarP(&o.delimiter, "key-delimiter", "K", "",
-		"what stands between key and value in a line")
+		"the separator between key and value in each line")
 	o.flags.StringArrayVarP(&o.headers, "header", "H", nil, "a header name=value; may be repeated")
 	o.flags.StringVar(&o.in, "in", "",
-		"deliver them so long from now: 90s, 1h30m, PT15M or milliseconds")
+		"deliver the records after this delay: 90s, 1h30m, PT15M or milliseconds")
 	o.flags.StringVar(&o.at, "at", "",
-		"deliver them at that time: RFC 3339 with a zone or Unix milliseconds")
+		"deliver the records at this time: RFC 3339 with a zone or Unix milliseconds")
 	o.flags.Int32VarP(&o.partition, "partition", "p", remote.PartitionAny,
-		"the partition (default: follows from the key, as in any Kafka client)")
-	o.flags.Lookup("partition").DefValue = "0" // which --help takes for none
+		"the partition (default: chosen by the key, as in any Kafka client)")
+	o.flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
 	o.flags.StringVarP(&o.codec, "compression", "z", "none", "none, gzip, snappy, lz4 or zstd")
-	o.flags.BoolVarP(&o.lines, "lines", "l", false, "each line of a FILE is a record")
+	o.flags.BoolVarP(&o.lines, "lines", "l", false, "send each line of a FILE as a record")
 	o.flags.BoolVarP(&o.null, "null", "Z", false,
-		"an empty value is null: a tombstone in a compacted topic")
+		"send empty values as null, which is a tombstone in a compacted topic")
 	o.flags.Uint16Var(&o.retries, "retries", retriesDefault,
-		"how often to try again, a second apart, while the server refuses for now")
+		"number of retries, one second apart, after a retriable error")
 	return cmd
 }
 
 const (
-	// retriesDefault outlasts a restart. Only when it gives up does the client tell why it tried.
+	// retriesDefault is enough to survive a server restart. Retries are limited because the client
+	// reports the error only when it gives up.
 	retriesDefault = 30
-	// retryPause is the time between two tries, before each of which the client wants new metadata.
+	// retryPause is the time between retries. It is set as the minimum metadata age, because the
+	// client refreshes its metadata before each retry.
 	retryPause = time.Second
 )
 
@@ -106,22 +108,21 @@ var codecs = map[string]kgo.CompressionCodec{
 	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
-// options judges the flags.
+// options validates the flags and returns the client options.
 func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 	codec, ok := codecs[strings.ToLower(o.codec)]
 	switch {
 	case !ok:
 		return nil, usage.Errorf("--compression %s: want none, gzip, snappy, lz4 or zstd", o.codec)
 	case o.flags.Changed("key") && o.delimiter != "":
-		return nil, usage.Errorf("--key is that of all records, --key-delimiter finds one in each;" +
-			" give one of them")
+		return nil, usage.Errorf("--key and --key-delimiter cannot be used together")
 	case o.delimiter != "" && len(files) > 0 && !o.lines:
-		return nil, usage.Errorf("--key-delimiter cuts lines, and a FILE is one record;" +
-			" add --lines, or give --key")
+		return nil, usage.Errorf(
+			"--key-delimiter splits lines, but a FILE is sent as one record; add --lines, or use --key")
 	case o.in != "" && o.at != "":
-		return nil, usage.Errorf("--in and --at are both given; want one of them")
+		return nil, usage.Errorf("--in and --at cannot be used together")
 	case o.flags.Changed("partition") && o.partition < 0:
-		return nil, usage.Errorf("--partition is %d; partitions count from 0", o.partition)
+		return nil, usage.Errorf("--partition is %d; partitions are numbered from 0", o.partition)
 	}
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(o.bootstrap), kgo.ClientID("chronos-produce"), kgo.AllowAutoTopicCreation(),
@@ -134,7 +135,7 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// recordHeaders returns those of all records.
+// recordHeaders returns the headers that are added to every record.
 func (o *produceCommand) recordHeaders() (all []kgo.RecordHeader, err error) {
 	for _, h := range o.headers {
 		name, value, ok := strings.Cut(h, "=")
@@ -152,7 +153,7 @@ func (o *produceCommand) recordHeaders() (all []kgo.RecordHeader, err error) {
 	return all, nil
 }
 
-// producedRecords is how the command answers.
+// producedRecords is the JSON output of chronos produce.
 type producedRecords struct {
 	Topic   string `json:"topic"`
 	Records int64  `json:"records"`
@@ -169,19 +170,20 @@ func (o *produceCommand) run(
 	if err != nil {
 		return err
 	}
-	alone, err := kgo.NewClient(append(opts, kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
+	largeClient, err := kgo.NewClient(append(opts,
+		kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
 	if err != nil {
 		return err
 	}
-	defer alone.Close()
-	if err := alone.Ping(ctx); err != nil {
-		return err // Records would wait for a server for long.
+	defer largeClient.Close()
+	if err := largeClient.Ping(ctx); err != nil {
+		return err // Fail early, because the producer would wait a long time for an unreachable server.
 	}
-	if err := o.checkPartition(ctx, alone, topic); err != nil {
+	if err := o.checkPartition(ctx, largeClient, topic); err != nil {
 		return err
 	}
-	most := batchBytesOf(ctx, kadm.NewClient(alone), topic)
-	client, err := kgo.NewClient(append(opts, kgo.ProducerBatchMaxBytes(max(most, batchBytesMin)))...)
+	limit := batchBytesOf(ctx, kadm.NewClient(largeClient), topic)
+	client, err := kgo.NewClient(append(opts, kgo.ProducerBatchMaxBytes(max(limit, batchBytesMin)))...)
 	if err != nil {
 		return err
 	}
@@ -189,7 +191,7 @@ func (o *produceCommand) run(
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s := &sender{
-		command: o, client: client, alone: alone, batchBytes: most,
+		command: o, client: client, largeClient: largeClient, batchBytes: limit,
 		topic: topic, headers: headers, cancel: cancel,
 	}
 	s.bar = o.progress(cmd, progressbar.AtEnd, progressbar.Options{
@@ -216,7 +218,7 @@ func (o *produceCommand) run(
 		countOf(s.sent, "record"))
 }
 
-// checkPartition says which partitions there are, if the one that is named is not.
+// checkPartition returns an error with the topic's partition count if --partition is out of range.
 func (o *produceCommand) checkPartition(
 	ctx context.Context, client *kgo.Client, topic string,
 ) error {
@@ -228,46 +230,46 @@ func (o *produceCommand) checkPartition(
 		return err
 	}
 	if one := found[topic]; one.Err == nil && int(o.partition) >= len(one.Partitions) {
-		return foundErrorf("there is no partition %d of %s; it has %d, which count from 0",
+		return commandErrorf("there is no partition %d of %s; the topic has %d, numbered from 0",
 			o.partition, output.Visible(&topic, nil), len(one.Partitions))
 	}
 	return nil
 }
 
-// sender sends what is read.
+// sender turns the input into records and produces them.
 type sender struct {
 	command *produceCommand
 	client  *kgo.Client
 	topic   string
 	headers []kgo.RecordHeader
 	cancel  context.CancelCauseFunc
-	bar     *progressbar.Bar // of the bytes that are durable
+	bar     *progressbar.Bar // counts the input bytes of acknowledged records
 	sent    int64
 
-	batchBytes int32       // bounds the batches of client
-	alone      *kgo.Client // for records beyond that, one at a time
+	batchBytes  int32       // the batch size limit of client
+	largeClient *kgo.Client // sends records larger than batchBytes, one at a time
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		failed *sendError // the first
+		failed *sendError // the first failure
 	}
 }
 
-// sendError is what has become of a record.
+// sendError describes a record that could not be produced.
 type sendError struct {
-	where  place
+	where  origin
 	record *kgo.Record
 	err    error
 }
 
-// place is where a record comes from: a line, or a whole file.
-type place struct {
+// origin identifies the input of a record: a line or a whole file.
+type origin struct {
 	file string
 	line int
 }
 
-// String names it.
-func (p place) String() string {
+// String returns the line number or the file name.
+func (p origin) String() string {
 	if p.line > 0 {
 		return fmt.Sprintf("line %d", p.line)
 	}
@@ -280,20 +282,22 @@ func (s *sender) failure() *sendError {
 	return s.mu.failed
 }
 
-// explain returns the error of a record. The client does not pass on the sentence with which a
-// server refuses one, so the record is sent again alone, to be refused again.
+// explain returns the error to report for a failed record. kgo drops the server's error message, so
+// explain resends an invalid record on its own to obtain the message from the second rejection.
 func (s *sender) explain(ctx context.Context, failed *sendError) error {
 	err := failed.err
 	if kerr.IsRetriable(err) {
-		return fmt.Errorf("%s: the server keeps refusing it: %w", failed.where, err)
+		return fmt.Errorf("%s: retries exhausted: %w", failed.where, err)
 	}
 	if errors.Is(err, kerr.MessageTooLarge) {
 		return fmt.Errorf("%s: %w; see the topic's max.message.bytes", failed.where, err)
 	}
 	if errors.Is(err, kerr.InvalidRecord) {
 		if !strings.EqualFold(s.command.codec, "none") {
-			// It would go uncompressed, and be stored in spite of max.decompressed.message.bytes.
-			return fmt.Errorf("%s, or one in its batch: %w (the server's log says why)", failed.where, err)
+			// Do not resend the record. It would be sent uncompressed, bypass max.decompressed.message.bytes
+			// and be stored.
+			return fmt.Errorf("%s, or another record in its batch: %w (see the server's log for the reason)",
+				failed.where, err)
 		}
 		ctx, cancel := context.WithTimeout(ctx, remote.PutMax)
 		defer cancel()
@@ -303,17 +307,17 @@ func (s *sender) explain(ctx context.Context, failed *sendError) error {
 		for _, h := range r.Headers {
 			m.Record.Headers = append(m.Record.Headers, batch.Header{Key: h.Key, Value: h.Value})
 		}
-		var refused *remote.RefusedError
-		if _, again := remote.Produce(ctx, s.command.bootstrap, m); errors.As(again, &refused) {
-			return foundErrorf("%s: %s", failed.where, refused)
+		var rejected *remote.RefusedError
+		if _, again := remote.Produce(ctx, s.command.bootstrap, m); errors.As(again, &rejected) {
+			return commandErrorf("%s: %s", failed.where, rejected)
 		}
 	}
 	return fmt.Errorf("%s: %w", failed.where, err)
 }
 
-// send hands one record to the client, which waits while much is on its way. It was read from so
-// many bytes.
-func (s *sender) send(ctx context.Context, r *kgo.Record, where place, read int) error {
+// send passes one record to the client, and blocks while the client's buffer is full. The parameter
+// read is the record's size in the input, for the progress bar.
+func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int) error {
 	if s.command.null && len(r.Value) == 0 {
 		r.Value = nil
 	}
@@ -337,7 +341,8 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where place, read int)
 	return context.Cause(ctx)
 }
 
-// interruptible is an input that ends with a context, also while nobody types anything.
+// interruptible is a reader that returns when its context ends, even if the underlying read is
+// blocked.
 type interruptible struct {
 	ctx context.Context
 	in  io.Reader
@@ -350,7 +355,7 @@ func (i *interruptible) Read(p []byte) (int, error) {
 		err error
 	}
 	own, got := make([]byte, len(p)), make(chan reading, 1)
-	// What is still being read when the context ends goes with the process.
+	// If the context ends first, the goroutine may stay blocked until the process exits.
 	go func() {
 		n, err := i.in.Read(own)
 		got <- reading{n, err}
@@ -363,7 +368,7 @@ func (i *interruptible) Read(p []byte) (int, error) {
 	}
 }
 
-// isRegular says that reading never waits for anybody.
+// isRegular reports whether f is a regular file, whose reads never wait for input.
 func isRegular(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && info.Mode().IsRegular()
@@ -392,21 +397,21 @@ func (s *sender) sendLines(ctx context.Context, in io.Reader) error {
 		if d := s.command.delimiter; d != "" {
 			key, value, ok := bytes.Cut(line, []byte(d))
 			if !ok {
-				return foundErrorf("line %d has no %q between key and value", number, d)
+				return commandErrorf("line %d has no %q between key and value", number, d)
 			}
 			r.Key, r.Value = key, value
 		}
-		if err := s.send(ctx, r, place{line: number}, read); err != nil {
+		if err := s.send(ctx, r, origin{line: number}, read); err != nil {
 			return err
 		}
 	}
 }
 
-// sendFile sends a file as one record, or its lines.
+// sendFile sends a file as one record or, with --lines, as one record per line.
 func (s *sender) sendFile(ctx context.Context, name string) error {
 	f, err := os.Open(name)
 	if err != nil {
-		return foundErrorf("%s", err)
+		return commandErrorf("%s", err)
 	}
 	defer f.Close()
 	if s.command.lines {
@@ -414,11 +419,11 @@ func (s *sender) sendFile(ctx context.Context, name string) error {
 	}
 	value, err := remote.ReadValue(f, io.Discard)
 	if err != nil {
-		return foundErrorf("%s: %s", name, err)
+		return commandErrorf("%s: %s", name, err)
 	}
 	r := &kgo.Record{Value: value}
 	if s.command.flags.Changed("key") {
 		r.Key = []byte(s.command.key)
 	}
-	return s.send(ctx, r, place{file: name}, len(value))
+	return s.send(ctx, r, origin{file: name}, len(value))
 }

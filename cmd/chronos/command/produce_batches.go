@@ -9,22 +9,25 @@ import (
 )
 
 const (
-	// batchBytesMax is a batch that every topic takes, unless its max.message.bytes was lowered.
+	// batchBytesMax is a batch size that every topic accepts, unless its max.message.bytes was
+	// lowered.
 	batchBytesMax = 1_000_000
-	// batchBytesMin is the lowest bound that the client can be given.
+	// batchBytesMin is the lowest batch size limit that kgo supports.
 	batchBytesMin = 512
-	// batchSpareBytes is at least what a batch of one record has beside key, value and headers.
-	batchSpareBytes = 128
-	// headerSpareBytes is at least what a header has beside its name and value.
-	headerSpareBytes = 10
+	// batchOverheadBytes is an upper bound on the size of a single-record batch, excluding the key,
+	// value and headers.
+	batchOverheadBytes = 128
+	// headerOverheadBytes is an upper bound on the size of a header, excluding its name and value.
+	headerOverheadBytes = 10
 )
 
-// batchBytesOf bounds the batches for a topic. One that is not there yet gets the server's default.
-// A server that does not tell is no error: one may be allowed to write and not to see configs.
+// batchBytesOf returns the batch size limit for a topic, or the broker's default if the topic does
+// not exist yet. It falls back to batchBytesMax on errors, because a user may be authorized to
+// produce but not to describe configs.
 func batchBytesOf(ctx context.Context, admin *kadm.Client, topic string) int32 {
 	if configs, err := admin.DescribeTopicConfigs(ctx, topic); err == nil {
-		if most, ok := batchBytesIn(configs, "max.message.bytes"); ok {
-			return most
+		if limit, ok := batchBytesIn(configs, "max.message.bytes"); ok {
+			return limit
 		}
 	}
 	brokers, err := admin.ListBrokers(ctx)
@@ -32,14 +35,14 @@ func batchBytesOf(ctx context.Context, admin *kadm.Client, topic string) int32 {
 		return batchBytesMax
 	}
 	if configs, err := admin.DescribeBrokerConfigs(ctx, brokers[0].NodeID); err == nil {
-		if most, ok := batchBytesIn(configs, "message.max.bytes"); ok {
-			return most
+		if limit, ok := batchBytesIn(configs, "message.max.bytes"); ok {
+			return limit
 		}
 	}
 	return batchBytesMax
 }
 
-func batchBytesIn(resources kadm.ResourceConfigs, name string) (most int32, found bool) {
+func batchBytesIn(resources kadm.ResourceConfigs, name string) (limit int32, found bool) {
 	for _, resource := range resources {
 		for _, config := range resource.Configs {
 			if config.Key == name {
@@ -51,21 +54,22 @@ func batchBytesIn(resources kadm.ResourceConfigs, name string) (most int32, foun
 	return 0, false
 }
 
-// produce sends a record that fits into no batch alone, for the server to judge: the topic may take
-// more than a batch has, and it counts after compression, where the client counts before.
+// produce sends a record. A record that exceeds the batch size limit is sent on its own, and the
+// server decides whether it is too large. The topic's limit may be above batchBytesMax, and the
+// server measures the size after compression, while the client measures it before.
 func (s *sender) produce(ctx context.Context, r *kgo.Record, done func(*kgo.Record, error)) {
-	size := batchSpareBytes + len(r.Key) + len(r.Value)
+	size := batchOverheadBytes + len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
-		size += headerSpareBytes + len(h.Key) + len(h.Value)
+		size += headerOverheadBytes + len(h.Key) + len(h.Value)
 	}
 	if s.batchBytes >= batchBytesMin && size <= int(s.batchBytes) {
 		s.client.Produce(ctx, r, done)
 		return
 	}
-	// Two clients keep the order only if each waits for the other.
+	// To preserve the record order, flush each client before using the other.
 	if s.client.Flush(ctx) != nil || ctx.Err() != nil {
 		return
 	}
-	s.alone.Produce(ctx, r, done)
-	_ = s.alone.Flush(ctx) // It fails only with the context, which the caller looks at.
+	s.largeClient.Produce(ctx, r, done)
+	_ = s.largeClient.Flush(ctx) // Flush fails only if ctx has ended, which the caller checks.
 }

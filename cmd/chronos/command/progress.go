@@ -9,7 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 )
 
-// progress returns a bar on standard error, or nil where it would stand in the way of the output.
+// progress returns a progress bar on standard error, or nil if a bar would interfere with the
+// output.
 func (k *kafkaCommand) progress(
 	cmd *cobra.Command, prints progressbar.Output, o progressbar.Options,
 ) *progressbar.Bar {
@@ -20,8 +21,8 @@ func (k *kafkaCommand) progress(
 	return progressbar.New(o)
 }
 
-// bytesOf returns the size of the files, or that of standard input if there are none. It is 0 when
-// one of them is no regular file, since only reading it tells how long it is.
+// bytesOf returns the total size of the files, or the size of standard input if there are no files.
+// It returns 0 if any input is not a regular file, because the size is then unknown.
 func bytesOf(in io.Reader, files []string) (total int64) {
 	if len(files) == 0 {
 		f, ok := in.(*os.File)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestBytesOf: the size of what is sent is known for regular files only.
+// TestBytesOf checks that the input size is known only for regular files.
 func TestBytesOf(t *testing.T) {
 	dir := t.TempDir()
 	ten, empty := filepath.Join(dir, "ten"), filepath.Join(dir, "empty")

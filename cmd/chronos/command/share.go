@@ -15,32 +15,33 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const shareHelp = `See and steer share groups: work queues, whose members take records one by one
-and acknowledge each.
+const shareHelp = `Manage share groups. A share group is a work queue whose members acquire and
+acknowledge records individually.
 
-config and work go through Kafka (--bootstrap). All others ask the server's HTTP API (--http), which
-takes orders from its own machine only, unless it was started with --http-allow-remote-writes. Any
-broker of a cluster answers for all. chronos group delete deletes a share group, too.
+config and work use the Kafka protocol (--bootstrap). The other commands use the server's HTTP API
+(--http), which accepts changes only from the server's own machine, unless the server was started
+with --http-allow-remote-writes. In a cluster, any broker can serve the requests. To delete a share
+group, use chronos group delete.
 
-Exit codes: 0 when it is done, 1 when the server refuses or cannot be reached, 2 when the command
-line is wrong.`
+Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
+line is invalid.`
 
-// unavailableMax is how long a server is asked that answers 503: longer than leaders take to
-// change. unavailablePause is the time between two tries.
+// unavailableMax is how long a request is retried while the server responds with 503. It is longer
+// than a leader change takes. unavailablePause is the time between retries.
 const unavailableMax, unavailablePause = 30 * time.Second, 250 * time.Millisecond
 
 var errInterrupted = errors.New("interrupted")
 
-// shareCommand are the commands about share groups.
+// shareCommand holds the state that the subcommands of chronos share have in common.
 type shareCommand struct{ kafkaCommand }
 
-// NewShare builds the commands that see and steer share groups, and the one that works in one.
+// NewShare returns the chronos share command.
 func NewShare(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "share",
-		Short: "See and steer share groups: list, describe, config, reset, redrive, work",
+		Short: "Manage share groups: list, describe, config, reset, redrive, work",
 		Long:  shareHelp,
-		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	s := &shareCommand{newKafkaCommand(c)}
@@ -49,21 +50,22 @@ func NewShare(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-// namedGroups refuses the id that a variable of the shell has when it is not set.
+// namedGroups rejects an empty group ID, which usually comes from an unset shell variable.
 func namedGroups(_ *cobra.Command, args []string) error {
 	if slices.Contains(args, "") {
-		return usage.Errorf("GROUP is empty; chronos share list shows those that are there")
+		return usage.Errorf("GROUP is empty; run chronos share list to see the groups")
 	}
 	return nil
 }
 
-// ask sends a request to the HTTP API, patiently. All of them may be repeated.
-func (s *shareCommand) ask(ctx context.Context, method, path string, body, into any) error {
-	return s.patiently(ctx, func() error { return s.Client().Ask(ctx, method, path, body, into) })
+// request sends a request to the HTTP API, with retries. All share group requests are safe to
+// repeat.
+func (s *shareCommand) request(ctx context.Context, method, path string, body, into any) error {
+	return s.withRetries(ctx, func() error { return s.Client().Ask(ctx, method, path, body, into) })
 }
 
-// patiently tries again, for a bounded time, while the server says that it cannot now.
-func (s *shareCommand) patiently(ctx context.Context, try func() error) error {
+// withRetries calls try again while the server responds with 503, for at most unavailableMax.
+func (s *shareCommand) withRetries(ctx context.Context, try func() error) error {
 	for end := s.clock.Elapsed() + unavailableMax; ; {
 		var problem *httpapi.Problem
 		err := try()
@@ -74,7 +76,7 @@ func (s *shareCommand) patiently(ctx context.Context, try func() error) error {
 			return err
 		}
 		if problem.Status != http.StatusServiceUnavailable || s.clock.Elapsed() >= end {
-			problem.Detail = output.Graphic(problem.Detail) // It may have the id of a group.
+			problem.Detail = output.Graphic(problem.Detail) // The detail may contain a group ID.
 			return problem
 		}
 		if err := s.pause(ctx, unavailablePause); err != nil {
@@ -83,7 +85,7 @@ func (s *shareCommand) patiently(ctx context.Context, try func() error) error {
 	}
 }
 
-// pause waits, unless a signal has come or comes.
+// pause waits for d. It returns errInterrupted if a signal cancels ctx before or during the wait.
 func (s *shareCommand) pause(ctx context.Context, d time.Duration) error {
 	if d > 0 {
 		timer := s.clock.NewTimer(d)

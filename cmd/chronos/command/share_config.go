@@ -12,30 +12,30 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 )
 
-const shareConfigHelp = `Set the configs of a share group, or show them if no flag sets any.
+const shareConfigHelp = `Set the configs of a share group, or show them if no change is given.
 
-The group need not exist: set share.auto.offset.reset before its first member joins. All changes of
-one command count together, or none does. A config of retries that has no value is that of each
-topic.`
+The group does not have to exist, so you can set share.auto.offset.reset before its first member
+joins. The changes of one command are applied atomically. A retry config that has no value is
+inherited from each topic.`
 
-// shareConfigPrefixes tell the configs of share groups from those of other groups.
+// shareConfigPrefixes distinguish share group configs from the configs of other group types.
 var shareConfigPrefixes = []string{"share.", "chronos.share.", "errors.deadletterqueue."}
 
 // shareConfig is one config of a group.
 type shareConfig struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
-	IsSet bool   `json:"set"` // for this group; else it is the default
+	IsSet bool   `json:"set"` // false if Value is the default
 }
 
-// shareChanged is how config answers a change.
+// shareChanged is the JSON output of chronos share config after a change.
 type shareChanged struct {
 	Changed string `json:"changed"`
 }
 
 func (s *shareCommand) newConfig() *cobra.Command {
 	var configs, defaults []string
-	cmd := s.newAsking(&cobra.Command{
+	cmd := s.newAdminCommand(&cobra.Command{
 		Use:   "config GROUP",
 		Short: "Set or show the configs of a share group",
 		Long:  shareConfigHelp,
@@ -63,21 +63,21 @@ func (s *shareCommand) newConfig() *cobra.Command {
 	cmd.Flags().StringArrayVar(&configs, "config", nil,
 		"a config to set, as name=value; may be repeated")
 	cmd.Flags().StringArrayVar(&defaults, "default", nil,
-		"a config to return to its default; may be repeated")
+		"a config to reset to its default; may be repeated")
 	return cmd
 }
 
-// configRefusal says a server's refusal in its own sentence, if it has sent one.
-func configRefusal(group string, code int16, said *string) error {
-	known := kerr.TypedErrorForCode(code)
+// configError converts an error code to an error, using the server's message if there is one.
+func configError(group string, code int16, message *string) error {
+	kafkaErr := kerr.TypedErrorForCode(code)
 	switch {
-	case known == nil:
+	case kafkaErr == nil:
 		return nil
-	case said == nil || *said == "":
-		return groupRefusal(group, known)
+	case message == nil || *message == "":
+		return groupError(group, kafkaErr)
 	default:
-		return foundErrorf("group %s: %s (%s)", output.Visible(&group, nil), output.Graphic(*said),
-			known.Message)
+		return commandErrorf("group %s: %s (%s)", output.Visible(&group, nil), output.Graphic(*message),
+			kafkaErr.Message)
 	}
 }
 
@@ -99,30 +99,30 @@ func (c kafkaClient) alterGroup(
 	r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, Configs: changes},
 	}
-	answer, err := r.RequestWith(ctx, c.kgo)
+	resp, err := r.RequestWith(ctx, c.kgo)
 	if err != nil {
 		return err
 	}
-	for _, one := range answer.Resources {
-		if err := configRefusal(group, one.ErrorCode, one.ErrorMessage); err != nil {
+	for _, one := range resp.Resources {
+		if err := configError(group, one.ErrorCode, one.ErrorMessage); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// shareConfigs returns those of a group, by name.
+// shareConfigs returns the share group configs of a group, sorted by name.
 func (c kafkaClient) shareConfigs(ctx context.Context, group string) (all []shareConfig, _ error) {
 	r := kmsg.NewPtrDescribeConfigsRequest()
 	r.Resources = []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group},
 	}
-	answer, err := r.RequestWith(ctx, c.kgo)
+	resp, err := r.RequestWith(ctx, c.kgo)
 	if err != nil {
 		return nil, err
 	}
-	for _, resource := range answer.Resources {
-		if err := configRefusal(group, resource.ErrorCode, resource.ErrorMessage); err != nil {
+	for _, resource := range resp.Resources {
+		if err := configError(group, resource.ErrorCode, resource.ErrorMessage); err != nil {
 			return nil, err
 		}
 		for _, one := range resource.Configs {

@@ -13,26 +13,26 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const shareDescribeHelp = `Show the members of share groups, and how far they are in each partition:
+const shareDescribeHelp = `Show the members of share groups, and their progress in each partition:
 
-  START          the first offset that is not done
-  END            the offset that the next record gets
-  LAG            still to be worked on: UNDELIVERED + IN FLIGHT + READY + WAITING
+  START          the first offset that is not finished
+  END            the offset of the next new record
+  LAG            records left to process: UNDELIVERED + IN FLIGHT + READY + WAITING
 
-Each offset since the group began in the partition is counted in one of these columns:
+Each offset since the group started in the partition is counted in one of these columns:
 
-  IN FLIGHT      with a member now
-  READY          have failed, and come again as soon as a member asks
-  WAITING        have failed, and wait for the time of their retry
-  DEAD           given up, and their dead letter is not written yet: if this stays above 0, run
+  IN FLIGHT      currently acquired by a member
+  READY          failed, and available for redelivery on the next fetch
+  WAITING        failed, and waiting for the retry backoff to end
+  DEAD           failed permanently, dead letter not yet written; if this stays above 0, run
                  chronos doctor
-  UNDELIVERED    no member has had them yet
-  ACCEPTED       done
-  DEAD-LETTERED  given up, and their dead letter is written
-  DROPPED        given up or deleted without a dead letter
+  UNDELIVERED    not yet delivered to any member
+  ACCEPTED       processed successfully
+  DEAD-LETTERED  failed permanently, dead letter written
+  DROPPED        failed permanently or deleted, without a dead letter
   SKIPPED        offsets without a job for the group, such as transaction markers
 
-A dash stands for a figure that is unknown because the partition's leader does not respond.`
+A dash means that the value is unknown because the partition's leader does not respond.`
 
 func (s *shareCommand) newList() *cobra.Command {
 	return s.NewHTTPCommand(&cobra.Command{
@@ -42,7 +42,7 @@ func (s *shareCommand) newList() *cobra.Command {
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list httpapi.ShareList
-			if err := s.ask(cmd.Context(), "GET", "/v1/shares", nil, &list); err != nil {
+			if err := s.request(cmd.Context(), "GET", "/v1/shares", nil, &list); err != nil {
 				return err
 			}
 			p := s.Printer(cmd)
@@ -61,22 +61,22 @@ func (s *shareCommand) newList() *cobra.Command {
 func (s *shareCommand) newDescribe() *cobra.Command {
 	return s.NewHTTPCommand(&cobra.Command{
 		Use:     "describe GROUP...",
-		Short:   "Show the members of share groups, and what is to do by partition",
+		Short:   "Show the members of share groups, and their progress by partition",
 		Long:    shareDescribeHelp,
 		Example: "  chronos share describe mailers\n  chronos share describe mailers -o json | jq .lag",
 		Args:    cobra.MatchAll(someGroups, namedGroups),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p := s.Printer(cmd)
-			var refused []error
+			var rejected []error
 			for i, group := range args {
 				var d httpapi.Share
 				var problem *httpapi.Problem
-				err := s.ask(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d)
+				err := s.request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d)
 				if errors.As(err, &problem) {
-					refused = append(refused, err)
+					rejected = append(rejected, err)
 					continue
 				}
-				if err == nil && i > len(refused) && !p.JSON {
+				if err == nil && i > len(rejected) && !p.JSON {
 					err = p.Sentence(nil, "")
 				}
 				if err == nil {
@@ -86,22 +86,22 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 					return err
 				}
 			}
-			return errors.Join(refused...)
+			return errors.Join(rejected...)
 		},
 	})
 }
 
 func printShare(p *output.Printer, group string, d *httpapi.Share) error {
-	letters := "no dead-letter topic"
+	deadLetters := "no dead-letter topic"
 	if d.DeadLetterTopic != "" {
-		letters = "dead letters go to " + output.Graphic(d.DeadLetterTopic)
+		deadLetters = "dead letters go to " + output.Graphic(d.DeadLetterTopic)
 	}
 	lag := fmt.Sprint(d.Lag)
 	if n := d.UnknownLagPartitions; n > 0 {
 		lag = fmt.Sprintf("%d or more (unknown in %s)", d.Lag, countOf(int64(n), "partition"))
 	}
 	err := p.Sentence(d, "%s: %s, %s, lag %s; %s", output.Visible(&group, nil), d.State,
-		countOf(int64(len(d.Members)), "member"), lag, letters)
+		countOf(int64(len(d.Members)), "member"), lag, deadLetters)
 	if err != nil || p.JSON {
 		return err
 	}

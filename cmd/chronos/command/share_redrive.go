@@ -14,27 +14,29 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const redriveHelp = `Send the records of a share group's dead letters back to the partitions that
-they are from. They are new records there, with a delivery count that begins anew. Other share
-groups skip them, unless --all-groups is given. Consumers outside share groups always see them.
+const redriveHelp = `Send the records of a share group's dead letters back to their original
+partitions. They are appended as new records, with a fresh delivery count. Other share groups skip
+them, unless --all-groups is given. Consumers outside share groups always see them.
 
-The group remembers how far it is. So the command may be interrupted and given again, and sends
-nothing twice, unless a step fails in a topic whose message ids are off. It ends at the letters that
-are there when it begins: a record that dies again waits for the next time. The letters stay in
-their topic.
+The group stores the progress of the redrive, so you can interrupt the command and run it again. No
+record is sent twice, unless a request fails for a topic that has message IDs disabled. The command
+handles only the dead letters that exist when it starts, so a record that fails again is left for
+the next run. The dead letters remain in the dead-letter topic.
 
-Letters of other groups are passed over. A letter is lost if its topic is gone, or if it has no copy
-of its record and that is gone; the server's log names each.`
+Dead letters of other groups are skipped. A dead letter counts as lost if its original topic was
+deleted, or if it has no copy of the record and the original was deleted. The server logs each one.`
 
 const (
-	// redriveRate is slow enough for a queue's other records to get through meanwhile.
+	// redriveRate is the default rate in records per second. It is low enough that the queue's other
+	// records are still processed during a redrive.
 	redriveRate = 1000
-	// redriveSteps is how many requests a second's records are spread over, and redriveStepMax what
-	// one of them sends, at most: few enough that the bar moves, and that a signal is heeded soon.
+	// redriveSteps is the number of requests per second, and redriveStepMax is the maximum number of
+	// records per request. Small requests keep the progress bar moving and let the command react
+	// quickly to a signal.
 	redriveSteps, redriveStepMax = 10, 1000
 )
 
-// redrive is one run of the command.
+// redrive holds the flags and the running totals of chronos share redrive.
 type redrive struct {
 	*shareCommand
 	path        string
@@ -49,7 +51,7 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 	r := &redrive{shareCommand: s}
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:   "redrive GROUP",
-		Short: "Send a share group's dead letters back to be worked on",
+		Short: "Send a share group's dead letters back to their original partitions",
 		Long:  redriveHelp,
 		Example: "  chronos share redrive mailers --dry-run\n" +
 			"  chronos share redrive mailers --limit 1\n" +
@@ -57,9 +59,9 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 		Args: cobra.MatchAll(oneGroup, namedGroups),
 		RunE: r.run,
 	})
-	cmd.Flags().Int64Var(&r.rate, "rate", redriveRate, "most records a second; 0: as fast as it goes")
-	cmd.Flags().Int64Var(&r.limit, "limit", 0, "end when so many are sent")
-	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "count the letters, and send nothing")
+	cmd.Flags().Int64Var(&r.rate, "rate", redriveRate, "maximum records per second; 0 means no limit")
+	cmd.Flags().Int64Var(&r.limit, "limit", 0, "stop after sending this many records")
+	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "count the dead letters without sending them")
 	cmd.Flags().BoolVar(&r.allGroups, "all-groups", false,
 		"deliver the records to every share group of their topic")
 	return cmd
@@ -68,13 +70,13 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	switch {
 	case r.rate < 0:
-		return usage.Errorf("--rate is %d; want records a second, or 0 for no bound", r.rate)
+		return usage.Errorf("--rate is %d; want records per second, or 0 for no limit", r.rate)
 	case cmd.Flags().Changed("limit") && r.limit < 1:
 		return usage.Errorf("--limit is %d; want 1 or more, or leave it out", r.limit)
 	}
 	ctx, p := cmd.Context(), r.Printer(cmd)
 	r.path = httpapi.SharePath(args[0]) + "/redrive"
-	if err := r.ask(ctx, "POST", r.path, httpapi.Redrive{DryRun: true}, &r.sum); err != nil {
+	if err := r.request(ctx, "POST", r.path, httpapi.Redrive{DryRun: true}, &r.sum); err != nil {
 		return err
 	}
 	if r.dryRun {
@@ -89,21 +91,22 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	err := r.send(ctx)
 	r.bar.Clear()
 	if err != nil {
-		err = fmt.Errorf("%w; give the command again for the rest", err)
+		err = fmt.Errorf("%w; run the command again to send the remaining records", err)
 	}
 	return errors.Join(err, p.Sentence(r.sum,
 		"sent back: %s from %s; of other groups: %d; lost: %d; left: %d", countOf(r.sum.Sent, "record"),
 		output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost, r.sum.Left))
 }
 
-// send goes from step to step. One that was slow does not make the next ones come sooner.
+// send repeats step at the configured rate until no dead letters are left or the limit is reached.
+// It does not speed up to compensate for a slow step.
 func (r *redrive) send(ctx context.Context) error {
 	for due := time.Duration(0); r.sum.Left > 0 && (r.limit == 0 || r.sum.Sent < r.limit); {
 		if err := r.pause(ctx, due-r.clock.Elapsed()); err != nil {
 			return err
 		}
 		began, before := r.clock.Elapsed(), r.sum.Sent
-		if err := r.patiently(ctx, func() error { return r.step(ctx) }); err != nil {
+		if err := r.withRetries(ctx, func() error { return r.step(ctx) }); err != nil {
 			return err
 		}
 		if r.rate > 0 {
@@ -113,19 +116,20 @@ func (r *redrive) send(ctx context.Context) error {
 	return nil
 }
 
-// step asks once. A signal waits for the answer, so that the sum is what has happened.
+// step sends one redrive request. A signal does not cancel the request, so that the printed totals
+// include all records that the server sent.
 func (r *redrive) step(ctx context.Context) error {
-	most := int64(redriveStepMax)
+	count := int64(redriveStepMax)
 	if r.rate > 0 {
-		most = min(most, max(r.rate/redriveSteps, 1))
+		count = min(count, max(r.rate/redriveSteps, 1))
 	}
 	if r.limit > 0 {
-		most = min(most, r.limit-r.sum.Sent)
+		count = min(count, r.limit-r.sum.Sent)
 	}
-	if most == 0 {
-		return nil // A try that failed has sent the last ones.
+	if count == 0 {
+		return nil // A failed attempt has already reached the limit.
 	}
-	limit, a := int(most), &httpapi.Redriven{}
+	limit, a := int(count), &httpapi.Redriven{}
 	err := r.Client().Ask(context.WithoutCancel(ctx), "POST", r.path,
 		httpapi.Redrive{Limit: &limit, Until: r.sum.Until, AllGroups: r.allGroups}, a)
 	var problem *httpapi.Problem

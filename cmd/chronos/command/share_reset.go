@@ -7,19 +7,20 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const shareResetHelp = `Change where a share group begins: in all partitions in which it has begun,
-or in those of --topic. All from there on is delivered as if for the first time, also what was
-accepted; counts, retries and dead letters that are not written yet are forgotten there.
+const shareResetHelp = `Reset the start offsets of a share group, in all partitions that it has
+started to consume, or in the partitions of --topic. All records from the new offset on are
+delivered as if for the first time, including accepted ones. The counts, pending retries and
+unwritten dead letters of these partitions are discarded.
 
-The group must have no members. An offset that is not there becomes the nearest one that is.
---dry-run shows what would change, and changes nothing. A group that does not exist is made, if
---topic says for what.`
+The group must have no members. An offset that is out of range is clamped to the start or end of the
+partition. --dry-run shows the changes without applying them. With --topic, a group that does not
+exist is created.`
 
 func (s *shareCommand) newReset() *cobra.Command {
 	var r groupReset
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:   "reset GROUP",
-		Short: "Change where a share group without members begins",
+		Short: "Reset the start offsets of a share group that has no members",
 		Long:  shareResetHelp,
 		Example: "  chronos share reset mailers --to-earliest --dry-run\n" +
 			"  chronos share reset mailers --topic mails --to-datetime 2026-12-24T18:00:00Z\n" +
@@ -31,7 +32,7 @@ func (s *shareCommand) newReset() *cobra.Command {
 				return err
 			}
 			var a httpapi.ShareMoves
-			err = s.ask(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/reset", body, &a)
+			err = s.request(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/reset", body, &a)
 			if err != nil {
 				return err
 			}
@@ -46,7 +47,7 @@ func (s *shareCommand) newReset() *cobra.Command {
 	return cmd
 }
 
-// shareBody says the flags as the API wants them.
+// shareBody validates the flags and converts them to the body of the HTTP reset request.
 func (r *groupReset) shareBody() (map[string]any, error) {
 	if err := r.check(); err != nil {
 		return nil, err
@@ -64,7 +65,7 @@ func (r *groupReset) shareBody() (map[string]any, error) {
 	case "to-latest":
 		body["to"] = "latest"
 	case "to-offset":
-		if r.offset < 0 { // In Kafka -1 is the end, and the nearest offset is the beginning.
+		if r.offset < 0 { // In Kafka -1 means the end, but it would be clamped to the start here.
 			return nil, usage.Errorf("--to-offset is %d; want 0 or more, or --to-latest", r.offset)
 		}
 		body["to_offset"] = r.offset

@@ -12,29 +12,30 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// hurried is a clock on which every wait is over at once.
-type hurried struct {
+// instantClock is a manual clock that advances whenever a timer is created, so that every wait ends
+// immediately.
+type instantClock struct {
 	*clock.Manual
-	waits func() // is told of each, if set
+	onTimer func() // called for each new timer, if set
 }
 
-func (h *hurried) NewTimer(d time.Duration) clock.Timer {
-	if h.waits != nil {
-		h.waits()
+func (h *instantClock) NewTimer(d time.Duration) clock.Timer {
+	if h.onTimer != nil {
+		h.onTimer()
 	}
 	defer h.Advance(d)
 	return h.Manual.NewTimer(d)
 }
 
-func shareStory(t *testing.T) (s *commandtest.Story, c *hurried, run func(line string) error) {
+func shareTranscript(t *testing.T) (s *commandtest.Story, c *instantClock, run func(line string) error) {
 	t.Helper()
 	s = commandtest.New(t)
-	c = &hurried{Manual: clock.NewManual(s.Clock.Now())}
+	c = &instantClock{Manual: clock.NewManual(s.Clock.Now())}
 	return s, c, func(line string) error { return s.Run(NewShare(c), strings.Split(line, " ")...) }
 }
 
 func TestShareCommand(t *testing.T) {
-	s, _, run := shareStory(t)
+	s, _, run := shareTranscript(t)
 	for i, line := range []string{
 		"list", "list", "list -o json", "describe mailers idle", "describe mailers -o json",
 		"reset idle --to-earliest --dry-run", "reset idle --to-latest -o json",
@@ -56,13 +57,13 @@ func TestShareCommand(t *testing.T) {
 		"work idle mails --count 0 -- cat", "work idle mails -- ./no-such-program",
 	} {
 		if err := run(line); err == nil {
-			t.Errorf("%s is taken", line)
+			t.Errorf("%s succeeded, want an error", line)
 		}
 	}
 	s.Golden("share.txt")
 }
 
-func addLetters(s *commandtest.Story, n int) {
+func addDeadLetters(s *commandtest.Story, n int) {
 	s.Shares.Add("g", shares.Description{DeadLetterTopic: "dlq.g"}, strings.Repeat("s", n))
 }
 
@@ -71,8 +72,8 @@ func TestRedriveKeepsItsRate(t *testing.T) {
 		"": 900 * time.Millisecond, " --rate 100": 9900 * time.Millisecond, " --rate 0": 0,
 		" --rate 2 --limit 5": 2 * time.Second,
 	} {
-		s, c, run := shareStory(t)
-		addLetters(s, 1000)
+		s, c, run := shareTranscript(t)
+		addDeadLetters(s, 1000)
 		began := c.Elapsed()
 		if err := run("redrive g" + flags); err != nil || c.Elapsed()-began != want {
 			t.Errorf("redrive%s: %v after %v; want %v", flags, err, c.Elapsed()-began, want)
@@ -81,12 +82,12 @@ func TestRedriveKeepsItsRate(t *testing.T) {
 }
 
 func TestRedriveOutlastsWhatPasses(t *testing.T) {
-	for failures, want := range map[int]string{5: "sent back: 1000 records", 1000: "give the command again"} {
-		s, c, run := shareStory(t)
-		addLetters(s, 1000)
-		c.waits = func() {
+	for failures, want := range map[int]string{5: "sent back: 1000 records", 1000: "run the command again"} {
+		s, c, run := shareTranscript(t)
+		addDeadLetters(s, 1000)
+		c.onTimer = func() {
 			s.Shares.Fail(failures, shares.ErrUnavailable)
-			c.waits = nil
+			c.onTimer = nil
 		}
 		if err := run("redrive g"); (err == nil) != (failures == 5) || !strings.Contains(s.Text.String(), want) {
 			t.Errorf("with %d failures: %v, and\n%s", failures, err, &s.Text)
@@ -95,16 +96,16 @@ func TestRedriveOutlastsWhatPasses(t *testing.T) {
 }
 
 func TestRedriveIsInterrupted(t *testing.T) {
-	s, c, run := shareStory(t)
-	addLetters(s, 1000)
+	s, c, run := shareTranscript(t)
+	addDeadLetters(s, 1000)
 	ctx, interrupt := context.WithCancel(t.Context())
-	c.waits = interrupt
+	c.onTimer = interrupt
 	cmd := NewShare(c)
 	cmd.SetArgs([]string{"redrive", "g", "--http", s.Addr})
 	cmd.SetOut(&s.Text)
 	cmd.SetErr(&s.Text)
 	if err := cmd.ExecuteContext(ctx); !errors.Is(err, errInterrupted) {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("got %v, want errInterrupted", err)
 	}
 	err := run("redrive g")
 	text := s.Text.String()

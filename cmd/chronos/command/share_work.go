@@ -18,37 +18,38 @@ import (
 )
 
 const workHelp = `Join a share group, and run a command for each record of a topic, one at a time.
-Start it several times to have several run.
+Start several workers to run jobs in parallel.
 
-The command has the record's value on standard input, and in its environment CHRONOS_JOB_TOPIC,
+The command receives the record's value on standard input. Its environment has CHRONOS_JOB_TOPIC,
 CHRONOS_JOB_PARTITION, CHRONOS_JOB_OFFSET, CHRONOS_JOB_KEY and CHRONOS_JOB_DELIVERY, which counts
-from 1. Its exit code says what becomes of the record:
+from 1. Its exit code determines how the record is acknowledged:
 
-  0      accepted: it is done
-  65     rejected: it does not come again, and goes to the dead-letter topic if there is one
-  other  released: it comes again after the group's backoff, up to its delivery limit
+  0      accepted: the job is finished
+  65     rejected: the record is not redelivered, and goes to the dead-letter topic if there is one
+  other  released: the record is redelivered after the group's backoff, up to its delivery limit
 
-The record's lock is renewed for as long as the command runs, and no record is fetched ahead. The
-next one is taken when the acknowledgement is durable; one that is refused is told on standard
-error. At a signal the worker lets the command finish and leaves the group; a second signal kills
-the command with its children. The command has no terminal.
+The worker renews the record's lock while the command runs, and does not prefetch. It fetches the
+next record once the acknowledgement is durable, and reports a failed acknowledgement on standard
+error. On a signal, the worker lets the command finish and leaves the group. A second signal kills
+the command and its children. The command has no terminal.
 
 The command's process group is killed when the lock is lost, because another worker then gets the
 record. That happens when the worker dies, when its connection breaks, when the partition's leader
 changes, and when the lock expires without a renewal.
 
-The worker ends rather than fail the whole queue: when its first job, or two records in a row, end
-with a shell's 126 or 127, and when a job fails whose output nobody reads any more.
+To avoid failing every record in the queue, the worker exits if its first job, or two records in a
+row, end with a shell's exit code 126 or 127, or if a job fails while its output pipe is closed.
 
-A new group begins at the end of the topic, unless chronos share config has given it
-share.auto.offset.reset=earliest.`
+A new group starts at the end of the topic, unless you set share.auto.offset.reset=earliest with
+chronos share config.`
 
-// workArguments wants the dashes, or the command's flags would be taken for ours.
+// workArguments requires "--" before the job's command. Without it, the job's flags would be parsed
+// as flags of chronos.
 func workArguments(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() == 2 && len(args) > 2 {
 		return namedGroups(cmd, args[:1])
 	}
-	return usage.Errorf("%s wants GROUP TOPIC -- COMMAND", cmd.CommandPath())
+	return usage.Errorf("%s requires GROUP TOPIC -- COMMAND", cmd.CommandPath())
 }
 
 func (s *shareCommand) newWork() *cobra.Command {
@@ -74,16 +75,17 @@ func (s *shareCommand) newWork() *cobra.Command {
 			defer client.Close()
 			signals := make(chan os.Signal, 2)
 			signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
-			if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+			if !signal.Ignored(syscall.SIGHUP) { // Under nohup, SIGHUP stays ignored.
 				signal.Notify(signals, syscall.SIGHUP)
 			}
 			defer signal.Stop(signals)
-			// Ctrl-C also ends a tee behind the worker, which still has a job to acknowledge. Ignored, the
-			// signal would be so in the jobs too.
+			// Ctrl-C also ends a program that reads the worker's output, such as tee, while the worker still
+			// has a job to acknowledge. Catch SIGPIPE instead of ignoring it, because jobs would inherit an
+			// ignored signal.
 			pipes := make(chan os.Signal, 1)
 			signal.Notify(pipes, syscall.SIGPIPE)
 			defer signal.Stop(pipes)
-			return s.workRefusal(args[0], args[1], worker.Run(cmd.Context(), worker.Options{
+			return s.workError(args[0], args[1], worker.Run(cmd.Context(), worker.Options{
 				Client: client, Clock: s.clock, Group: args[0], Topic: args[1], Command: args[2:],
 				Count: count, Signals: signals, Out: cmd.OutOrStdout(), Err: cmd.ErrOrStderr(),
 			}))
@@ -91,22 +93,22 @@ func (s *shareCommand) newWork() *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().Var(flagvalue.Address(&s.bootstrap), "bootstrap", "the server's --kafka-addr")
-	cmd.Flags().Int64Var(&count, "count", 0, "end after so many deliveries, whatever became of them")
+	cmd.Flags().Int64Var(&count, "count", 0, "stop after this many deliveries, whatever their outcome")
 	return cmd
 }
 
-// workRefusal says why a worker has ended.
-func (s *shareCommand) workRefusal(group, topic string, err error) error {
-	var known *kerr.Error
+// workError adds context to the error that stopped a worker.
+func (s *shareCommand) workError(group, topic string, err error) error {
+	var kafkaErr *kerr.Error
 	switch {
 	case errors.Is(err, worker.ErrCannotStart), errors.Is(err, worker.ErrNoReader):
 		return err
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
-		return topicRefusal(topic, err, "")
-	case errors.As(err, &known):
+		return topicError(topic, err, "")
+	case errors.As(err, &kafkaErr):
 		return fmt.Errorf("group %s: %s (%s)", output.Visible(&group, nil),
-			output.Graphic(known.Description), known.Message)
+			output.Graphic(kafkaErr.Description), kafkaErr.Message)
 	default:
-		return s.unreached(err)
+		return s.withConnectHint(err)
 	}
 }

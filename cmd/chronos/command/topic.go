@@ -18,23 +18,23 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const topicHelp = `Create topics, see them, and change their partitions and configs.
+const topicHelp = `Create, inspect and delete topics, and change their partitions and configs.
 
-It asks through Kafka (--bootstrap), so it works with any Kafka broker.
+The command uses the Kafka protocol (--bootstrap), so it works with any Kafka broker.
 
-Exit codes: 0 when it is done, 1 when the server refuses or cannot be reached, 2 when the command
-line is wrong.`
+Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
+line is invalid.`
 
-// topicCommand are the commands about topics.
+// topicCommand holds the state that the subcommands of chronos topic share.
 type topicCommand struct{ kafkaCommand }
 
-// NewTopic builds the commands that see and change topics.
+// NewTopic returns the chronos topic command.
 func NewTopic(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "topic",
-		Short: "See and change topics: create, list, describe, alter, delete",
+		Short: "Manage topics: create, list, describe, alter, delete",
 		Long:  topicHelp,
-		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	t := &topicCommand{newKafkaCommand(c)}
@@ -42,34 +42,34 @@ func NewTopic(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-// someTopics wants names of topics.
+// someTopics requires at least one topic name as an argument.
 func someTopics(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return nil
 	}
-	return usage.Errorf("%s wants a TOPIC, or several", cmd.CommandPath())
+	return usage.Errorf("%s requires at least one TOPIC", cmd.CommandPath())
 }
 
-// topicRefusal says what a server's refusal means for a topic. said is its own sentence, if it has
-// sent one.
-func topicRefusal(topic string, err error, said string) error {
+// topicError adds the topic name to a server error, and explains common error codes. The parameter
+// message is the server's error message, or empty. It returns nil if err is nil.
+func topicError(topic string, err error, message string) error {
 	name := output.Visible(&topic, nil)
-	var known *kerr.Error
+	var kafkaErr *kerr.Error
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		return foundErrorf("there is no topic %s; chronos topic list shows those that are there", name)
+		return commandErrorf("there is no topic %s; run chronos topic list to see the topics", name)
 	case errors.Is(err, kerr.TopicAlreadyExists):
-		return foundErrorf("topic %s is there already; chronos topic alter changes it", name)
-	case said != "" && errors.As(err, &known):
-		return foundErrorf("topic %s: %s (%s)", name, output.Graphic(said), known.Message)
+		return commandErrorf("topic %s already exists; use chronos topic alter to change it", name)
+	case message != "" && errors.As(err, &kafkaErr):
+		return commandErrorf("topic %s: %s (%s)", name, output.Graphic(message), kafkaErr.Message)
 	default:
 		return fmt.Errorf("topic %s: %w", name, err)
 	}
 }
 
-// topicDone is how create and alter answer for one topic.
+// topicDone is the JSON output of chronos topic create and alter for one topic.
 type topicDone struct {
 	Topic      string `json:"topic"`
 	Partitions int32  `json:"partitions,omitempty"`
@@ -77,7 +77,7 @@ type topicDone struct {
 
 func (t *topicCommand) newCreate() *cobra.Command {
 	partitions, replicas, configs := int32(-1), int16(-1), []string(nil)
-	cmd := t.newAsking(&cobra.Command{
+	cmd := t.newAdminCommand(&cobra.Command{
 		Use:   "create TOPIC...",
 		Short: "Create topics",
 		Example: "  chronos topic create orders --partitions 4\n" +
@@ -88,14 +88,14 @@ func (t *topicCommand) newCreate() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		answers, err := admin.CreateTopics(ctx, partitions, replicas, set, args...)
+		responses, err := admin.CreateTopics(ctx, partitions, replicas, set, args...)
 		if err != nil {
 			return err
 		}
-		var refused []error
-		for _, one := range byName(answers) {
+		var rejected []error
+		for _, one := range byName(responses) {
 			if one.Err != nil {
-				refused = append(refused, topicRefusal(one.Topic, one.Err, one.ErrMessage))
+				rejected = append(rejected, topicError(one.Topic, one.Err, one.ErrMessage))
 				continue
 			}
 			if err := p.Sentence(topicDone{one.Topic, one.NumPartitions}, "created: %s, %s",
@@ -103,16 +103,17 @@ func (t *topicCommand) newCreate() *cobra.Command {
 				return err
 			}
 		}
-		return errors.Join(refused...)
+		return errors.Join(rejected...)
 	})
-	cmd.Flags().Int32Var(&partitions, "partitions", partitions, "how many; -1 is the server's default")
+	cmd.Flags().Int32Var(&partitions, "partitions", partitions,
+		"number of partitions; -1 is the server's default")
 	cmd.Flags().Int16Var(&replicas, "replicas", replicas,
-		"of each partition; -1 is the server's default")
+		"replication factor; -1 is the server's default")
 	cmd.Flags().StringArrayVar(&configs, "config", nil, "a config, as name=value; may be repeated")
 	return cmd
 }
 
-// countOf says how many there are of something.
+// countOf formats a count with a singular or plural noun.
 func countOf(n int64, what string) string {
 	if n == 1 {
 		return "1 " + what
@@ -120,20 +121,20 @@ func countOf(n int64, what string) string {
 	return strconv.FormatInt(n, 10) + " " + what + "s"
 }
 
-// parseConfigs reads values of --config.
+// parseConfigs parses the name=value pairs of --config.
 func parseConfigs(words []string) (map[string]*string, error) {
 	set := map[string]*string{}
 	for _, word := range words {
 		name, value, ok := strings.Cut(word, "=")
 		if name = strings.TrimSpace(name); !ok || name == "" {
-			return nil, usage.Errorf("--config wants name=value, not %q", word)
+			return nil, usage.Errorf("--config must be name=value, not %q", word)
 		}
 		set[name] = &value
 	}
 	return set, nil
 }
 
-// topicListed is one topic of a list.
+// topicListed is one entry in the output of chronos topic list.
 type topicListed struct {
 	Topic      string `json:"topic"`
 	Partitions int    `json:"partitions"`
@@ -143,7 +144,7 @@ type topicListed struct {
 
 func (t *topicCommand) newList() *cobra.Command {
 	internal := false
-	cmd := t.newAsking(&cobra.Command{
+	cmd := t.newAdminCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List the topics",
 		Example: "  chronos topic list\n  chronos topic list -o json | jq -r .topic",
@@ -180,15 +181,15 @@ func (t *topicCommand) newList() *cobra.Command {
 			return p.Table(rows)
 		}
 	})
-	cmd.Flags().BoolVar(&internal, "internal", false, "also those that only the server writes to")
+	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	return cmd
 }
 
 func (t *topicCommand) newAlter() *cobra.Command {
 	partitions, configs, defaults := int32(0), []string(nil), []string(nil)
-	cmd := t.newAsking(&cobra.Command{
+	cmd := t.newAdminCommand(&cobra.Command{
 		Use:   "alter TOPIC...",
-		Short: "Give topics more partitions, or other configs",
+		Short: "Add partitions to topics or change their configs",
 		Example: "  chronos topic alter orders --partitions 8\n" +
 			"  chronos topic alter orders --config retention.ms=-1 --default segment.ms",
 		Args: someTopics,
@@ -205,14 +206,14 @@ func (t *topicCommand) newAlter() *cobra.Command {
 			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
 		}
 		if len(changes) == 0 && partitions == 0 {
-			return usage.Errorf("topic alter wants --partitions, --config or --default")
+			return usage.Errorf("topic alter requires --partitions, --config or --default")
 		}
-		refused, err := admin.alterTopics(ctx, changes, int(partitions), args)
+		rejected, err := admin.alterTopics(ctx, changes, int(partitions), args)
 		if err != nil {
 			return err
 		}
 		for _, topic := range args {
-			if refused[topic] != nil {
+			if rejected[topic] != nil {
 				continue
 			}
 			err := p.Sentence(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
@@ -222,37 +223,38 @@ func (t *topicCommand) newAlter() *cobra.Command {
 		}
 		var all []error
 		for _, topic := range args {
-			all = append(all, refused[topic])
+			all = append(all, rejected[topic])
 		}
 		return errors.Join(all...)
 	})
 	cmd.Flags().Int32Var(&partitions, "partitions", 0,
-		"how many there are to be in all: more than now. Keys may go to other partitions from then on")
+		"new total number of partitions, which can only grow; keys may then map to other partitions")
 	cmd.Flags().StringArrayVar(&configs, "config", nil,
 		"a config to set, as name=value; may be repeated")
 	cmd.Flags().StringArrayVar(&defaults, "default", nil,
-		"a config to return to its default; may be repeated")
+		"a config to reset to its default; may be repeated")
 	return cmd
 }
 
-// alterTopics returns what was refused, by topic. Growth cannot be undone, so it comes last; it is
-// tried out first, so that a topic that may not grow keeps its configs, too.
+// alterTopics changes configs and adds partitions, and returns the rejections by topic. Adding
+// partitions cannot be undone, so it is applied last. It is validated first, so that a topic whose
+// partition count is rejected also keeps its configs.
 func (c kafkaClient) alterTopics(
 	ctx context.Context, changes []kadm.AlterConfig, partitions int, topics []string,
-) (refused map[string]error, err error) {
-	refused = map[string]error{}
+) (rejected map[string]error, err error) {
+	rejected = map[string]error{}
 	left := func() []string {
-		return slices.DeleteFunc(slices.Clone(topics), func(t string) bool { return refused[t] != nil })
+		return slices.DeleteFunc(slices.Clone(topics), func(t string) bool { return rejected[t] != nil })
 	}
 	type growth func(context.Context, int, ...string) (kadm.CreatePartitionsResponses, error)
-	grow := func(ask growth) error {
+	grow := func(send growth) error {
 		if partitions == 0 || len(left()) == 0 {
 			return nil
 		}
-		answers, err := ask(ctx, partitions, left()...)
-		for _, one := range answers {
+		responses, err := send(ctx, partitions, left()...)
+		for _, one := range responses {
 			if one.Err != nil {
-				refused[one.Topic] = topicRefusal(one.Topic, one.Err, one.ErrMessage)
+				rejected[one.Topic] = topicError(one.Topic, one.Err, one.ErrMessage)
 			}
 		}
 		return err
@@ -261,39 +263,39 @@ func (c kafkaClient) alterTopics(
 		return nil, err
 	}
 	if len(changes) > 0 && len(left()) > 0 {
-		answers, err := c.AlterTopicConfigs(ctx, changes, left()...)
+		responses, err := c.AlterTopicConfigs(ctx, changes, left()...)
 		if err != nil {
 			return nil, err
 		}
-		for _, one := range answers {
+		for _, one := range responses {
 			if one.Err != nil {
-				refused[one.Name] = topicRefusal(one.Name, one.Err, one.ErrMessage)
+				rejected[one.Name] = topicError(one.Name, one.Err, one.ErrMessage)
 			}
 		}
 	}
-	return refused, grow(c.UpdatePartitions)
+	return rejected, grow(c.UpdatePartitions)
 }
 
-// topicDeleted is how delete answers for one topic.
+// topicDeleted is the JSON output of chronos topic delete for one topic.
 type topicDeleted struct {
 	Deleted string `json:"deleted"`
 }
 
 func (t *topicCommand) newDelete() *cobra.Command {
-	return t.newAsking(&cobra.Command{
+	return t.newAdminCommand(&cobra.Command{
 		Use:     "delete TOPIC...",
-		Short:   "Delete topics with all their records, those that wait for their time included",
+		Short:   "Delete topics and all their records, including pending records",
 		Example: "  chronos topic delete orders",
 		Args:    someTopics,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		answers, err := admin.DeleteTopics(ctx, args...)
+		responses, err := admin.DeleteTopics(ctx, args...)
 		if err != nil {
 			return err
 		}
-		var refused []error
-		for _, one := range byName(answers) {
+		var rejected []error
+		for _, one := range byName(responses) {
 			if one.Err != nil {
-				refused = append(refused, topicRefusal(one.Topic, one.Err, one.ErrMessage))
+				rejected = append(rejected, topicError(one.Topic, one.Err, one.ErrMessage))
 				continue
 			}
 			err := p.Sentence(topicDeleted{one.Topic}, "deleted: %s", output.Visible(&one.Topic, nil))
@@ -301,14 +303,14 @@ func (t *topicCommand) newDelete() *cobra.Command {
 				return err
 			}
 		}
-		return errors.Join(refused...)
+		return errors.Join(rejected...)
 	})
 }
 
-// byName returns answers in the order of the topics' names; kadm has that of their random ids.
-func byName[M ~map[string]V, V any](answers M) (all []V) {
-	for _, name := range slices.Sorted(maps.Keys(answers)) {
-		all = append(all, answers[name])
+// byName returns the responses sorted by topic name. kadm would sort them by the random topic IDs.
+func byName[M ~map[string]V, V any](responses M) (all []V) {
+	for _, name := range slices.Sorted(maps.Keys(responses)) {
+		all = append(all, responses[name])
 	}
 	return all
 }

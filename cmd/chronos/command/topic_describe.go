@@ -17,34 +17,34 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// topicDescribed is what describe shows of one topic.
+// topicDescribed is the output of chronos topic describe for one topic.
 type topicDescribed struct {
 	Topic      string            `json:"topic"`
 	Internal   bool              `json:"internal,omitempty"`
-	Configs    map[string]string `json:"configs"` // that are not the defaults
+	Configs    map[string]string `json:"configs"` // only explicitly set configs
 	Partitions []topicPartition  `json:"partitions"`
 }
 
-// topicPartition is one partition of it.
+// topicPartition describes one partition of a topic.
 type topicPartition struct {
 	Partition int32   `json:"partition"`
 	Leader    int32   `json:"leader"`
 	Replicas  []int32 `json:"replicas"`
-	// InSync is absent where there is one broker.
+	// InSync is the ISR. It is omitted for an unreplicated topic on a single broker.
 	InSync *[]int32 `json:"in_sync,omitempty"`
-	Start  int64    `json:"start"` // offset of its first record; -1 with an error
-	End    int64    `json:"end"`   // one past that of its last one; -1 with an error
+	Start  int64    `json:"start"` // log start offset, or -1 if Error is set
+	End    int64    `json:"end"`   // end offset (exclusive), or -1 if Error is set
 	Error  string   `json:"error,omitempty"`
 }
 
 func (t *topicCommand) newDescribe() *cobra.Command {
-	return t.newAsking(&cobra.Command{
+	return t.newAdminCommand(&cobra.Command{
 		Use:     "describe TOPIC...",
 		Short:   "Show the partitions of topics, and the configs that were set",
 		Example: "  chronos topic describe orders\n  chronos topic describe orders -o json | jq .configs",
 		Args:    someTopics,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		all, refused, err := admin.describeTopics(ctx, args)
+		all, rejected, err := admin.describeTopics(ctx, args)
 		if err != nil {
 			return err
 		}
@@ -58,59 +58,60 @@ func (t *topicCommand) newDescribe() *cobra.Command {
 				return err
 			}
 		}
-		return errors.Join(refused...)
+		return errors.Join(rejected...)
 	})
 }
 
-// describeTopics asks for all that is shown.
+// describeTopics fetches the metadata, offsets and configs of the named topics. The result rejected
+// has an error for each topic that cannot be described.
 func (c kafkaClient) describeTopics(
 	ctx context.Context, names []string,
-) (all []topicDescribed, refused []error, err error) {
+) (all []topicDescribed, rejected []error, err error) {
 	found, err := c.Metadata(ctx, names...)
 	if err != nil {
 		return nil, nil, err
 	}
 	topics := found.Topics
-	var there []string
+	var existing []string
 	for _, one := range topics.Sorted() {
 		if one.Err != nil {
-			refused = append(refused, topicRefusal(one.Topic, one.Err, ""))
+			rejected = append(rejected, topicError(one.Topic, one.Err, ""))
 			continue
 		}
-		there = append(there, one.Topic)
+		existing = append(existing, one.Topic)
 	}
-	if len(there) == 0 {
-		return nil, refused, nil
+	if len(existing) == 0 {
+		return nil, rejected, nil
 	}
-	starts, err := c.ListStartOffsets(ctx, there...)
-	if err = withoutLeaderless(err); err != nil {
+	starts, err := c.ListStartOffsets(ctx, existing...)
+	if err = ignoreLeaderless(err); err != nil {
 		return nil, nil, err
 	}
-	ends, err := c.ListEndOffsets(ctx, there...)
-	if err = withoutLeaderless(err); err != nil {
+	ends, err := c.ListEndOffsets(ctx, existing...)
+	if err = ignoreLeaderless(err); err != nil {
 		return nil, nil, err
 	}
-	configs, err := c.DescribeTopicConfigs(ctx, there...)
+	configs, err := c.DescribeTopicConfigs(ctx, existing...)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, name := range there {
+	for _, name := range existing {
 		one := topics[name]
 		d := topicDescribed{
 			Topic: name, Internal: one.IsInternal, Configs: changedConfigs(configs, name),
-			Partitions: []topicPartition{}, // no null in JSON
+			Partitions: []topicPartition{}, // [] instead of null in JSON
 		}
 		for _, p := range one.Partitions.Sorted() {
 			described := describedPartition(p, starts, ends)
 			if len(found.Brokers) > 1 || one.Partitions.NumReplicas() > 1 {
-				inSync := append([]int32{}, p.ISR...) // no null in JSON
+				inSync := append([]int32{}, p.ISR...) // [] instead of null in JSON
 				described.InSync = &inSync
 			}
 			d.Partitions = append(d.Partitions, described)
 		}
 		all = append(all, d)
 	}
-	return all, refused, nil
+	return all, rejected, nil
 }
 
 func describedPartition(p kadm.PartitionDetail, starts, ends kadm.ListedOffsets) topicPartition {
@@ -118,7 +119,7 @@ func describedPartition(p kadm.PartitionDetail, starts, ends kadm.ListedOffsets)
 	start, isStart := starts.Lookup(p.Topic, p.Partition)
 	end, isEnd := ends.Lookup(p.Topic, p.Partition)
 	if p.Err == nil && !(isStart && isEnd) {
-		p.Err = kerr.LeaderNotAvailable // It went offline after the topic was asked for.
+		p.Err = kerr.LeaderNotAvailable // The partition went offline after the metadata request.
 	}
 	d.Start, d.End = start.Offset, end.Offset
 	if err := cmp.Or(p.Err, start.Err, end.Err); err != nil {
@@ -127,7 +128,7 @@ func describedPartition(p kadm.PartitionDetail, starts, ends kadm.ListedOffsets)
 	return d
 }
 
-// changedConfigs returns what was set for a topic.
+// changedConfigs returns the configs that were set explicitly for a topic.
 func changedConfigs(all kadm.ResourceConfigs, topic string) map[string]string {
 	set := map[string]string{}
 	for _, one := range all {
@@ -143,7 +144,7 @@ func changedConfigs(all kadm.ResourceConfigs, topic string) map[string]string {
 	return set
 }
 
-// printTopic prints everything about one topic.
+// printTopic prints the configs and partitions of a topic.
 func printTopic(p *output.Printer, d *topicDescribed) error {
 	if p.JSON {
 		return p.Object(d)

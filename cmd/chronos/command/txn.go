@@ -18,21 +18,21 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const txnHelp = `See transactional ids, and abort what a producer has left open.
+const txnHelp = `Inspect transactional IDs, and abort transactions that a producer has left open.
 
-It asks through Kafka (--bootstrap), as any Kafka client could. A transaction that is open holds up
-those who read committed records only; the server aborts it when its timeout is over.`
+The command uses the standard Kafka protocol (--bootstrap). An open transaction blocks
+read_committed consumers. The server aborts it when its timeout expires.`
 
-// txnCommand are the commands about transactions.
+// txnCommand holds the state that the subcommands of chronos txn share.
 type txnCommand struct{ kafkaCommand }
 
-// NewTxn builds the commands that see and abort transactions.
+// NewTxn returns the chronos txn command.
 func NewTxn(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "txn",
-		Short: "See and abort transactions: list, describe, abort, find-hanging",
+		Short: "Inspect and abort transactions: list, describe, abort, find-hanging",
 		Long:  txnHelp,
-		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	t := &txnCommand{newKafkaCommand(c)}
@@ -40,15 +40,15 @@ func NewTxn(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-// someTxns wants transactional ids.
+// someTxns requires at least one transactional ID as an argument.
 func someTxns(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return nil
 	}
-	return usage.Errorf("%s wants a TRANSACTIONAL-ID, or several", cmd.CommandPath())
+	return usage.Errorf("%s requires at least one TRANSACTIONAL-ID", cmd.CommandPath())
 }
 
-// txnListed is one transactional id of a list.
+// txnListed is one entry in the output of chronos txn list.
 type txnListed struct {
 	TransactionalID string `json:"transactional_id"`
 	State           string `json:"state"`
@@ -57,9 +57,9 @@ type txnListed struct {
 
 func (t *txnCommand) newList() *cobra.Command {
 	var states []string
-	cmd := t.newAsking(&cobra.Command{
+	cmd := t.newAdminCommand(&cobra.Command{
 		Use:     "list",
-		Short:   "List the transactional ids",
+		Short:   "List the transactional IDs",
 		Example: "  chronos txn list --state Ongoing",
 		Args:    usage.NoArguments,
 	}, func(ctx context.Context, client kafkaClient, p *output.Printer, _ []string) error {
@@ -91,7 +91,7 @@ func (t *txnCommand) newList() *cobra.Command {
 	return cmd
 }
 
-// txnDescribed is what describe shows of one transactional id.
+// txnDescribed is the JSON output of chronos txn describe for one transactional ID.
 type txnDescribed struct {
 	txnListed
 	ProducerEpoch int16              `json:"producer_epoch"`
@@ -101,9 +101,9 @@ type txnDescribed struct {
 }
 
 func (t *txnCommand) newDescribe() *cobra.Command {
-	return t.newAsking(&cobra.Command{
+	return t.newAdminCommand(&cobra.Command{
 		Use:     "describe TRANSACTIONAL-ID...",
-		Short:   "Show the last transaction of transactional ids",
+		Short:   "Show the latest transaction of each transactional ID",
 		Example: "  chronos txn describe billing-1",
 		Args:    someTxns,
 	}, func(ctx context.Context, client kafkaClient, p *output.Printer, ids []string) error {
@@ -111,13 +111,13 @@ func (t *txnCommand) newDescribe() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		var refused []error
+		var rejected []error
 		for i, one := range all.Sorted() {
 			if one.Err != nil {
-				refused = append(refused, txnRefusal(one.TxnID, one.Err))
+				rejected = append(rejected, txnError(one.TxnID, one.Err))
 				continue
 			}
-			if i > len(refused) && !p.JSON {
+			if i > len(rejected) && !p.JSON {
 				if err := p.Sentence(nil, ""); err != nil {
 					return err
 				}
@@ -126,14 +126,14 @@ func (t *txnCommand) newDescribe() *cobra.Command {
 				return err
 			}
 		}
-		return errors.Join(refused...)
+		return errors.Join(rejected...)
 	})
 }
 
-// printTransaction prints everything about one transactional id.
+// printTransaction prints the state of one transactional ID.
 func printTransaction(p *output.Printer, d *kadm.DescribedTransaction) error {
 	if p.JSON {
-		partitions := map[string][]int32{} // no null in JSON
+		partitions := map[string][]int32{} // {} instead of null in JSON
 		for _, topic := range d.Topics.Sorted() {
 			partitions[topic.Topic] = topic.Partitions
 		}
@@ -156,20 +156,21 @@ func printTransaction(p *output.Printer, d *kadm.DescribedTransaction) error {
 	return p.Table(rows)
 }
 
-// txnAborted is how abort answers for one transactional id.
+// txnAborted is the JSON output of chronos txn abort for one transactional ID.
 type txnAborted struct {
 	Aborted string `json:"aborted"`
 }
 
 func (t *txnCommand) newAbort() *cobra.Command {
-	var hanging txnPlace
-	cmd := t.newAsking(&cobra.Command{
+	var hanging txnLocation
+	cmd := t.newAdminCommand(&cobra.Command{
 		Use:   "abort TRANSACTIONAL-ID...",
-		Short: "Abort open transactions; their producers can do nothing more",
-		Long: `Abort open transactions. Their producers are fenced: they get errors until they are started
-again. Where no transaction is open nothing happens.
+		Short: "Abort open transactions and fence their producers",
+		Long: `Abort open transactions. Their producers are fenced, and get errors until they are
+restarted. A transactional ID without an open transaction is left unchanged.
 
-What find-hanging finds has no transactional id: name it by topic, partition and start offset.`,
+A transaction reported by find-hanging has no transactional ID. Identify it by its topic, partition
+and start offset.`,
 		Example: "  chronos txn abort billing-1\n" +
 			"  chronos txn abort --topic orders --partition 0 --start-offset 17",
 		Args: hanging.check,
@@ -181,45 +182,46 @@ What find-hanging finds has no transactional id: name it by topic, partition and
 		if err != nil {
 			return err
 		}
-		var refused []error
+		var rejected []error
 		for _, one := range all.Sorted() {
 			name := output.Visible(&one.TxnID, nil)
 			if one.Err != nil {
-				err = txnRefusal(one.TxnID, one.Err)
+				err = txnError(one.TxnID, one.Err)
 			} else if one.State != "Ongoing" {
 				err = p.Sentence(nil, "nothing is open: %s", name)
 			} else if err = abortTxn(ctx, client, &one); err == nil {
 				err = p.Sentence(txnAborted{one.TxnID}, "aborted: %s", name)
 			}
 			if err != nil {
-				refused = append(refused, err)
+				rejected = append(rejected, err)
 			}
 		}
-		return errors.Join(refused...)
+		return errors.Join(rejected...)
 	})
 	hanging.register(cmd.Flags())
 	return cmd
 }
 
-// abortTxn claims the transactional id, as the producer's next start would.
+// abortTxn sends InitProducerId for the transactional ID, as a restarted producer would. That
+// aborts the open transaction and fences its producer.
 func abortTxn(ctx context.Context, client kafkaClient, d *kadm.DescribedTransaction) error {
 	r := kmsg.NewPtrInitProducerIDRequest()
 	r.TransactionalID, r.TransactionTimeoutMillis = &d.TxnID, d.TimeoutMillis
-	answer, err := r.RequestWith(ctx, client.kgo)
+	resp, err := r.RequestWith(ctx, client.kgo)
 	if err != nil {
 		return err
 	}
-	// The decision is durable, and only its markers are on their way.
-	if answer.ErrorCode == kerr.ConcurrentTransactions.Code {
+	// This code means that the outcome is durable and the markers are still being written.
+	if resp.ErrorCode == kerr.ConcurrentTransactions.Code {
 		return nil
 	}
-	return txnRefusal(d.TxnID, kerr.ErrorForCode(answer.ErrorCode))
+	return txnError(d.TxnID, kerr.ErrorForCode(resp.ErrorCode))
 }
 
-// txnRefusal says which transactional id a server's refusal is about.
-func txnRefusal(id string, err error) error {
+// txnError adds the transactional ID to a server error. It returns nil if err is nil.
+func txnError(id string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("transactional id %s: %w", output.Visible(&id, nil), err)
+	return fmt.Errorf("transactional ID %s: %w", output.Visible(&id, nil), err)
 }

@@ -25,12 +25,12 @@ type txnOpen struct {
 	StartOffset   int64  `json:"start_offset"`
 	ProducerID    int64  `json:"producer_id"`
 	ProducerEpoch int16  `json:"producer_epoch"`
-	ActiveMs      int64  `json:"active_ms"` // when the producer was active last, in Unix milliseconds
+	ActiveMs      int64  `json:"active_ms"` // the producer's last activity, in Unix milliseconds
 
 	coordinatorEpoch int32
 }
 
-// partitionsOf returns the partitions of a topic that exists.
+// partitionsOf returns the partitions of a topic. It fails if the topic does not exist.
 func partitionsOf(ctx context.Context, client kafkaClient, topic string) (kadm.TopicsSet, error) {
 	found, err := client.Metadata(ctx, topic)
 	if err != nil {
@@ -42,17 +42,18 @@ func partitionsOf(ctx context.Context, client kafkaClient, topic string) (kadm.T
 	return found.Topics.TopicsSet(), nil
 }
 
-// openTxnsOf returns the transactions that are open in partitions; all of them if none are named.
+// openTxnsOf returns the open transactions in the given partitions, or in all partitions if the set
+// is empty.
 func openTxnsOf(ctx context.Context, client kafkaClient, of kadm.TopicsSet) ([]txnOpen, error) {
 	all, err := client.DescribeProducers(ctx, of)
 	if err != nil {
 		return nil, err
 	}
 	var open []txnOpen
-	var refused []error
+	var rejected []error
 	for _, partition := range all.SortedPartitions() {
 		if partition.Err != nil {
-			refused = append(refused, fmt.Errorf("%s-%d: %w",
+			rejected = append(rejected, fmt.Errorf("%s-%d: %w",
 				output.Visible(&partition.Topic, nil), partition.Partition, partition.Err))
 		}
 	}
@@ -66,21 +67,21 @@ func openTxnsOf(ctx context.Context, client kafkaClient, of kadm.TopicsSet) ([]t
 			coordinatorEpoch: p.CoordinatorEpoch,
 		})
 	}
-	return open, errors.Join(refused...)
+	return open, errors.Join(rejected...)
 }
 
 func (t *txnCommand) newFindHanging() *cobra.Command {
 	var topic string
 	timeout := txn.TimeoutMaxDefault
-	cmd := t.newAsking(&cobra.Command{
+	cmd := t.newAdminCommand(&cobra.Command{
 		Use:   "find-hanging",
 		Short: "Find open transactions that no coordinator will end",
-		Long: `Find transactions that are open in a partition and not known to their coordinator: nobody
-ends them, and those who read committed records only wait for ever. chronos txn abort does.`,
+		Long: `Find transactions that are open in a partition but unknown to their coordinator. They
+block read_committed consumers until you end them with chronos txn abort.`,
 		Example: "  chronos txn find-hanging\n  chronos txn find-hanging --topic orders -o json",
 		Args:    usage.NoArguments,
 	}, func(ctx context.Context, client kafkaClient, p *output.Printer, _ []string) error {
-		var of kadm.TopicsSet // all
+		var of kadm.TopicsSet // nil selects all topics.
 		if topic != "" {
 			var err error
 			if of, err = partitionsOf(ctx, client, topic); err != nil {
@@ -91,7 +92,8 @@ ends them, and those who read committed records only wait for ever. chronos txn 
 		if err != nil {
 			return err
 		}
-		// Who was active within the longest timeout may only just have begun.
+		// Skip producers that were active within the maximum transaction timeout, because their
+		// transactions may have just started.
 		open = slices.DeleteFunc(open, func(o txnOpen) bool {
 			return clock.UnixMs(o.ActiveMs).Add(timeout) > p.Now
 		})
@@ -100,13 +102,13 @@ ends them, and those who read committed records only wait for ever. chronos txn 
 		}
 		return printHanging(p, open)
 	})
-	cmd.Flags().StringVar(&topic, "topic", "", "only in this topic")
+	cmd.Flags().StringVar(&topic, "topic", "", "search only this topic")
 	cmd.Flags().Var(flagvalue.Duration(&timeout, 0, 365*24*time.Hour), "max-transaction-timeout",
-		"leave out whose producer was active within this time")
+		"skip transactions whose producer was active within this time")
 	return cmd
 }
 
-// withoutCoordinator returns those transactions that their coordinator does not know of.
+// withoutCoordinator returns the open transactions that are unknown to their coordinator.
 func withoutCoordinator(
 	ctx context.Context, client kafkaClient, open []txnOpen,
 ) ([]txnOpen, error) {
@@ -126,12 +128,12 @@ func withoutCoordinator(
 	if err != nil {
 		return nil, err
 	}
-	known := make(map[int64]kadm.TopicsSet, len(described))
+	topicsByProducer := make(map[int64]kadm.TopicsSet, len(described))
 	for _, d := range described {
-		known[d.ProducerID] = d.Topics
+		topicsByProducer[d.ProducerID] = d.Topics
 	}
 	return slices.DeleteFunc(open, func(o txnOpen) bool {
-		return known[o.ProducerID].Lookup(o.Topic, o.Partition)
+		return topicsByProducer[o.ProducerID].Lookup(o.Topic, o.Partition)
 	}), nil
 }
 
@@ -160,23 +162,25 @@ func printHanging(p *output.Printer, open []txnOpen) error {
 	}
 }
 
-// txnPlace names an open transaction by where it begins, for want of a transactional id.
-type txnPlace struct {
+// txnLocation identifies a hanging transaction by its partition and start offset, because it has no
+// transactional ID.
+type txnLocation struct {
 	topic       string
 	partition   int32
 	startOffset int64
 	flags       *pflag.FlagSet
 }
 
-func (a *txnPlace) register(flags *pflag.FlagSet) {
+func (a *txnLocation) register(flags *pflag.FlagSet) {
 	a.flags = flags
-	flags.StringVar(&a.topic, "topic", "", "abort what hangs in this topic, in place of an id")
-	flags.Int32Var(&a.partition, "partition", 0, "in this partition of the topic")
-	flags.Int64Var(&a.startOffset, "start-offset", 0, "and begins at this offset")
+	flags.StringVar(&a.topic, "topic", "",
+		"topic of a hanging transaction to abort, instead of a transactional ID")
+	flags.Int32Var(&a.partition, "partition", 0, "partition of the hanging transaction")
+	flags.Int64Var(&a.startOffset, "start-offset", 0, "start offset of the hanging transaction")
 }
 
-// check wants all of the place, or transactional ids.
-func (a *txnPlace) check(cmd *cobra.Command, args []string) error {
+// check requires either all three location flags or transactional IDs, but not both.
+func (a *txnLocation) check(cmd *cobra.Command, args []string) error {
 	given := 0
 	for _, name := range []string{"topic", "partition", "start-offset"} {
 		if a.flags.Changed(name) {
@@ -186,19 +190,19 @@ func (a *txnPlace) check(cmd *cobra.Command, args []string) error {
 	if given == 3 && len(args) == 0 || given == 0 && len(args) > 0 {
 		return nil
 	}
-	return usage.Errorf("%s wants a TRANSACTIONAL-ID, or several, or --topic, --partition and "+
-		"--start-offset", cmd.CommandPath())
+	return usage.Errorf("%s requires either at least one TRANSACTIONAL-ID, or --topic, --partition "+
+		"and --start-offset", cmd.CommandPath())
 }
 
-// abort writes the marker that no coordinator writes, as kafka-transactions.sh does.
-func (a *txnPlace) abort(ctx context.Context, client kafkaClient, p *output.Printer) error {
+// abort writes the abort marker on behalf of the coordinator, as kafka-transactions.sh does.
+func (a *txnLocation) abort(ctx context.Context, client kafkaClient, p *output.Printer) error {
 	name := fmt.Sprintf("%s-%d", output.Visible(&a.topic, nil), a.partition)
 	all, err := partitionsOf(ctx, client, a.topic)
 	if err != nil {
 		return err
 	}
 	if !all.Lookup(a.topic, a.partition) {
-		return foundErrorf("there is no partition %s", name)
+		return commandErrorf("there is no partition %s", name)
 	}
 	of := kadm.TopicsSet{a.topic: {a.partition: {}}}
 	open, err := openTxnsOf(ctx, client, of)
@@ -207,18 +211,18 @@ func (a *txnPlace) abort(ctx context.Context, client kafkaClient, p *output.Prin
 	}
 	at := slices.IndexFunc(open, func(o txnOpen) bool { return o.StartOffset == a.startOffset })
 	if at < 0 {
-		return foundErrorf("%s: no transaction is open that begins at offset %d", name, a.startOffset)
+		return commandErrorf("%s: no open transaction starts at offset %d", name, a.startOffset)
 	}
 	o := open[at]
-	answer, err := client.WriteTxnMarkers(ctx, kadm.TxnMarkers{
+	resp, err := client.WriteTxnMarkers(ctx, kadm.TxnMarkers{
 		ProducerID: o.ProducerID, ProducerEpoch: o.ProducerEpoch, Topics: of,
-		// Without an earlier marker none is known, and no coordinator is older than 0.
+		// The coordinator epoch is unknown without an earlier marker. Use 0, the lowest valid epoch.
 		CoordinatorEpoch: max(o.coordinatorEpoch, 0),
 	})
 	if err != nil {
 		return err
 	}
-	for _, written := range answer.SortedPartitions() {
+	for _, written := range resp.SortedPartitions() {
 		if written.Err != nil {
 			return fmt.Errorf("%s: %w", name, written.Err)
 		}
