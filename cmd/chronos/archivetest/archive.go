@@ -13,11 +13,11 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// holeBytes is the size of the blocks that Unpack leaves out when they hold nothing but zeros. The
-// commit journal is 64 MiB of them.
+// holeBytes is the size of the all-zero blocks that Unpack leaves as holes in a sparse file. The 64
+// MiB commit journal consists mostly of such blocks.
 const holeBytes = 64 << 10
 
-// Pack writes a folder as one compressed file.
+// Pack writes dir to file as a zstd-compressed tar archive.
 func Pack(t *testing.T, file, dir string) {
 	t.Helper()
 	var out bytes.Buffer
@@ -35,7 +35,8 @@ func Pack(t *testing.T, file, dir string) {
 	t.Logf("%s has %d bytes", file, out.Len())
 }
 
-// Unpack returns a temporary folder with what Pack has packed.
+// Unpack extracts an archive written by Pack into a temporary directory, and returns that
+// directory.
 func Unpack(t *testing.T, file string) string {
 	t.Helper()
 	dir := t.TempDir()
