@@ -21,8 +21,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 )
 
-// asCommand makes the test binary be the command, so that its exit codes and signals can be tested
-// without building it a second time.
+// asCommand is the environment variable that makes the test binary run as the chronos command.
+// Tests can then check exit codes and signal handling without building a second binary.
 const asCommand = "CHRONOS_TEST_AS_COMMAND"
 
 func TestMain(m *testing.M) {
@@ -39,13 +39,14 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// commandMax bounds every wait for a command. Only a hung one comes near it.
-const commandMax = 30 * time.Second
+// commandTimeout limits every wait for a command. Only a hung command should reach it.
+const commandTimeout = 30 * time.Second
 
-// command prepares a run in its own empty directory, in an environment without CHRONOS_ variables.
+// command prepares a chronos process that runs in its own empty directory and inherits no CHRONOS_
+// variables.
 func command(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), commandMax)
+	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
 	cmd.Dir = t.TempDir()
@@ -53,7 +54,7 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a command to its end and returns its exit code and what it printed.
+// run runs cmd to completion and returns its exit code and output.
 func run(t *testing.T, cmd *exec.Cmd) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errOut bytes.Buffer
@@ -72,7 +73,7 @@ func TestMistakesStopTheStartWithOneLine(t *testing.T) {
 		env  string
 		want string
 	}{
-		"other tool":  {args: []string{"serve", "--port=x"}, want: "it is --kafka-addr here"},
+		"other tool":  {args: []string{"serve", "--port=x"}, want: "use --kafka-addr instead"},
 		"flag":        {args: []string{"serve", "--datadir=x"}, want: "did you mean --data-dir?"},
 		"value":       {args: []string{"serve", "--tick-ms=no"}, want: "want a whole number"},
 		"environment": {args: []string{"serve"}, env: "CHRONOS_TICK=1", want: "did you mean CHRONOS_TICK_MS?"},
@@ -126,24 +127,24 @@ func TestStorageFailureExitsAtOnceWithOneLine(t *testing.T) {
 	}
 }
 
-// running is a server of a test, and what its banner said.
-type running struct {
+// serverProcess is a server started by a test, with the addresses from its banner.
+type serverProcess struct {
 	cmd         *exec.Cmd
 	kafka, http string
 	stdout      *bufio.Reader
 	stderr      bytes.Buffer
-	rest        chan string // what it printed after the banner's addresses, once it has ended
+	rest        chan string // receives the output after the banner's addresses when the server exits
 }
 
 var bannerAddresses = regexp.MustCompile(`Kafka clients: (\S+) [\s\S]*http://(\S+)/health`)
 
 // start starts a server and waits for its banner.
-func start(t *testing.T, dir string, args ...string) *running {
+func start(t *testing.T, dir string, args ...string) *serverProcess {
 	t.Helper()
 	return startCommand(t, command(t, serveArgs(dir, args...)...))
 }
 
-// serveArgs is the command line of a server at free ports.
+// serveArgs returns the arguments for a server that listens on free ports.
 func serveArgs(dir string, args ...string) []string {
 	args = append([]string{"serve", "--data-dir", dir, "--kafka-addr", "127.0.0.1:0"}, args...)
 	if !strings.Contains(strings.Join(args, " "), "--http-addr") {
@@ -152,18 +153,18 @@ func serveArgs(dir string, args ...string) []string {
 	return args
 }
 
-// startCommand is start for a prepared command.
-func startCommand(t *testing.T, cmd *exec.Cmd) *running {
+// startCommand starts a prepared server command and waits for its banner.
+func startCommand(t *testing.T, cmd *exec.Cmd) *serverProcess {
 	t.Helper()
-	r := beginCommand(t, cmd)
+	r := spawnCommand(t, cmd)
 	r.awaitBanner(t)
 	return r
 }
 
-// beginCommand does not wait for the server.
-func beginCommand(t *testing.T, cmd *exec.Cmd) *running {
+// spawnCommand starts a prepared server command without waiting for its banner.
+func spawnCommand(t *testing.T, cmd *exec.Cmd) *serverProcess {
 	t.Helper()
-	r := &running{cmd: cmd, rest: make(chan string, 1)}
+	r := &serverProcess{cmd: cmd, rest: make(chan string, 1)}
 	r.cmd.Stderr = &r.stderr
 	stdout, err := r.cmd.StdoutPipe()
 	if err != nil {
@@ -176,7 +177,7 @@ func beginCommand(t *testing.T, cmd *exec.Cmd) *running {
 	return r
 }
 
-func (r *running) awaitBanner(t *testing.T) {
+func (r *serverProcess) awaitBanner(t *testing.T) {
 	t.Helper()
 	var text strings.Builder
 	for {
@@ -191,28 +192,28 @@ func (r *running) awaitBanner(t *testing.T) {
 			t.Fatalf("no banner: %v\n%s%s", err, text.String(), r.stderr.String())
 		}
 	}
-	// The server's exit ends it; stop waits for it.
+	// The goroutine ends when the server exits, and stop waits for it.
 	go func() {
 		rest, _ := io.ReadAll(r.stdout)
 		r.rest <- string(rest)
 	}()
 }
 
-// stop sends a signal and returns the exit code and how long it took.
-func (r *running) stop(t *testing.T, signal os.Signal) (code int, took time.Duration) {
+// stop sends a signal and returns the exit code and the time that the server took to exit.
+func (r *serverProcess) stop(t *testing.T, signal os.Signal) (code int, took time.Duration) {
 	t.Helper()
 	began := time.Now()
 	if err := r.cmd.Process.Signal(signal); err != nil {
 		t.Fatal(err)
 	}
 	<-r.rest
-	_ = r.cmd.Wait() // the exit code says it
+	_ = r.cmd.Wait() // The caller checks the exit code.
 	return r.cmd.ProcessState.ExitCode(), time.Since(began)
 }
 
 func get(t *testing.T, url string) (code int, body string) {
 	t.Helper()
-	client := http.Client{Timeout: commandMax}
+	client := http.Client{Timeout: commandTimeout}
 	response, err := client.Get(url)
 	if err != nil {
 		t.Fatal(err)
@@ -227,7 +228,7 @@ func get(t *testing.T, url string) (code int, body string) {
 
 func TestServeAnswersAndStops(t *testing.T) {
 	dir := t.TempDir() + "/made/by/serve"
-	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} { // twice on the same data
+	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} { // Both runs use the same data directory.
 		r := start(t, dir)
 		if code, body := get(t, "http://"+r.http+"/health"); code != 200 || strings.TrimSpace(body) != "OK" {
 			t.Errorf("/health: %d %q", code, body)
@@ -252,7 +253,7 @@ func TestServeAnswersAndStops(t *testing.T) {
 			t.Errorf("%v: exit %d after %v\n%s", signal, code, took, r.stderr.String())
 		}
 		if !strings.Contains(r.stderr.String(), `"msg":"stopped"`) {
-			t.Errorf("no line says that it stopped, in JSON as nobody watches:\n%s", r.stderr.String())
+			t.Errorf("no JSON log line reports that the server stopped:\n%s", r.stderr.String())
 		}
 	}
 }
@@ -262,7 +263,7 @@ func TestSecondStartSaysWhoHoldsTheData(t *testing.T) {
 	r := start(t, dir)
 	for name, httpAddr := range map[string]string{
 		"other addresses": "127.0.0.1:0",
-		"same addresses":  r.http, // the holder is the better answer than the address in use
+		"same addresses":  r.http, // The lock holder is more useful to report than the address in use.
 	} {
 		code, _, stderr := run(t, command(t, "serve", "--data-dir", dir,
 			"--kafka-addr", r.kafka, "--http-addr", httpAddr))
@@ -274,7 +275,7 @@ func TestSecondStartSaysWhoHoldsTheData(t *testing.T) {
 		}
 	}
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
-		t.Errorf("exit %d of the first start after the second\n%s", code, r.stderr.String())
+		t.Errorf("the first server exited with %d after the second start attempt\n%s", code, r.stderr.String())
 	}
 }
 
@@ -294,7 +295,8 @@ func TestAddressInUse(t *testing.T) {
 	}
 }
 
-// TestLogFlags: the level leaves lines out, and the format is for a person or for a program.
+// TestLogFlags checks that --log-level filters log lines and that --log-format selects their
+// encoding.
 func TestLogFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"--log-level=info --log-format=console": "\tINFO\t",
@@ -304,7 +306,7 @@ func TestLogFlags(t *testing.T) {
 		r := start(t, filepath.Join(t.TempDir(), "data"), strings.Fields(args)...)
 		code, _ := r.stop(t, syscall.SIGTERM)
 		if got := r.stderr.String(); code != 0 || !strings.Contains(got, want) || (want == "") != (got == "") {
-			t.Errorf("%s: exit %d, the log has no %q or too much:\n%s", args, code, want, got)
+			t.Errorf("%s: exit %d, want a log with %q (no log if that is empty), got:\n%s", args, code, want, got)
 		}
 	}
 }

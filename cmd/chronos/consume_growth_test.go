@@ -37,6 +37,6 @@ func TestConsumeReadsAddedPartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	if rest, err := io.ReadAll(lines); err != nil || string(rest) != "one\ntwo\n" {
-		t.Errorf("of the new partition came %q (%v)", rest, err)
+		t.Errorf("read %q from the new partition (%v)", rest, err)
 	}
 }

@@ -55,7 +55,7 @@ func TestProduceAndConsume(t *testing.T) {
 		{}, {"nothing"}, {"orders", "--from", "tomorrow"}, {"orders", "-f", "%y"}, {"orders", "-p", "7"},
 	} {
 		if err := consume(line...); err == nil {
-			t.Errorf("consume %v is taken", line)
+			t.Errorf("consume %v succeeded, want an error", line)
 		}
 	}
 	for _, line := range [][]string{
@@ -70,7 +70,7 @@ func TestProduceAndConsume(t *testing.T) {
 		{"orders", "-p", "9"},
 	} {
 		if err := produce("x\n", line...); err == nil {
-			t.Errorf("produce %v is taken", line)
+			t.Errorf("produce %v succeeded, want an error", line)
 		}
 	}
 	s.Golden("consume.txt")
@@ -79,8 +79,8 @@ func TestProduceAndConsume(t *testing.T) {
 	}
 }
 
-// TestProduceMoreThanABatch: lines that come faster than they are sent are sent in batches that every topic
-// takes, and a large file to a topic that takes it.
+// TestProduceMoreThanABatch checks that a backlog of lines is split into batches that fit the
+// default size limit, and that a large file can be sent to a topic with a higher limit.
 func TestProduceMoreThanABatch(t *testing.T) {
 	r := start(t, t.TempDir())
 	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
@@ -103,14 +103,15 @@ func TestProduceMoreThanABatch(t *testing.T) {
 	}
 }
 
-// TestRefusedLineIsNotStored: asking why a record was refused must not store it.
+// TestRejectedLineIsNotStored checks that produce does not store a rejected record while it tries
+// to obtain the server's error message.
 func TestRefusedLineIsNotStored(t *testing.T) {
 	r := start(t, t.TempDir(), "--topic-defaults", "max.decompressed.message.bytes=1000")
 	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
 	cmd := commands.NewProduce(s.Clock)
 	cmd.SetIn(strings.NewReader(strings.Repeat("x", 5000)))
 	if s.Run(cmd, "orders", "-z", "zstd") == nil {
-		t.Fatal("the line is taken")
+		t.Fatal("the line was accepted, want an error")
 	}
 	ends, err := kadm.NewClient(groupClient(t, r.kafka)).ListEndOffsets(t.Context(), "orders")
 	if end, found := ends.Lookup("orders", 0); err != nil || !found || end.Offset != 0 {
@@ -118,14 +119,15 @@ func TestRefusedLineIsNotStored(t *testing.T) {
 	}
 }
 
-// produceText runs chronos produce with a text as its input.
+// produceText runs chronos produce with in as its standard input.
 func produceText(s *commandtest.Story, in string, line ...string) error {
 	cmd := commands.NewProduce(s.Clock)
 	cmd.SetIn(strings.NewReader(in))
 	return s.Run(cmd, line...)
 }
 
-// TestInputIsNotIgnored: what cannot be done as it was asked for is refused with its cause.
+// TestInputIsNotIgnored checks that a flag that cannot be honored causes an error that gives the
+// reason.
 func TestInputIsNotIgnored(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}

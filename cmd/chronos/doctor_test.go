@@ -11,16 +11,15 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 )
 
-// TestDoctor asks the command about servers and data directories that are well, and about some that
-// are not.
+// TestDoctor runs chronos doctor against healthy and unhealthy servers and data directories.
 func TestDoctor(t *testing.T) {
-	dir, r := dumped(t)
+	dir, r := startWithRecords(t)
 	doctor := func(args ...string) (code int, stdout, stderr string) {
 		t.Helper()
 		return run(t, command(t, append([]string{"doctor"}, args...)...))
 	}
 	if code, out, errs := doctor("--http", r.http); code != 0 || out != "all is well\n" || errs != "" {
-		t.Errorf("a server that is well: exit %d\n%s%s", code, out, errs)
+		t.Errorf("healthy server: exit %d\n%s%s", code, out, errs)
 	}
 	if code, out, errs := doctor("--data-dir", dir); code != 0 || !strings.Contains(errs, "note: process ") {
 		t.Errorf("files in use: exit %d\n%s%s", code, out, errs)
@@ -32,7 +31,7 @@ func TestDoctor(t *testing.T) {
 		t.Errorf("no server: exit %d\n%s", code, errs)
 	}
 	if code, out, errs := doctor("--data-dir", dir); code != 0 || out != "all is well\n" || errs != "" {
-		t.Errorf("files that are well: exit %d\n%s%s", code, out, errs)
+		t.Errorf("intact files: exit %d\n%s%s", code, out, errs)
 	}
 	segments, err := filepath.Glob(filepath.Join(dir, "topics", "*", "*.log"))
 	if err != nil || len(segments) == 0 {
@@ -48,19 +47,20 @@ func TestDoctor(t *testing.T) {
 	}
 	code, out, errs := doctor("--data-dir", dir)
 	if code != exitFailed || !strings.HasPrefix(out, "failing: damage: "+segments[0]) ||
-		errs != "chronos: not all is well\n" {
-		t.Errorf("a damaged file: exit %d\n%s%s", code, out, errs)
+		errs != "chronos: problems were found\n" {
+		t.Errorf("corrupt file: exit %d\n%s%s", code, out, errs)
 	}
 	code, _, errs = doctor("--data-dir", dir, "--http", r.http)
 	if code != exitUsage {
-		t.Errorf("both: exit %d\n%s", code, errs)
+		t.Errorf("--data-dir with --http: exit %d\n%s", code, errs)
 	}
 	if code, _, errs := doctor("--data-dir", filepath.Join(dir, "nowhere")); code != exitFailed {
 		t.Errorf("no such directory: exit %d\n%s", code, errs)
 	}
 }
 
-// TestDoctorTellsWhatAServerTells asks about one that has too little memory.
+// TestDoctorReportsServerConditions runs chronos doctor against a server that has too little
+// memory.
 func TestDoctorTellsWhatAServerTells(t *testing.T) {
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
@@ -79,8 +79,8 @@ func TestDoctorTellsWhatAServerTells(t *testing.T) {
 	}
 }
 
-// TestATightGOMEMLIMITIsTold gives a server less memory than it needs at rest: it runs, the collector
-// takes much of the processors, and the log says why.
+// TestLowGOMEMLIMITIsReported gives a server less memory than it needs when idle. The server runs,
+// but garbage collection uses much of the CPU, so the log and /health must give the reason.
 func TestATightGOMEMLIMITIsTold(t *testing.T) {
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")

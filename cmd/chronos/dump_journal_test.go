@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestDumpOfTheCommitJournal prints a journal with both kinds of entries, then a damaged one.
+// TestDumpOfTheCommitJournal dumps a journal with inline and reference entries, and then a corrupt
+// journal.
 func TestDumpOfTheCommitJournal(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "journal")
 	b := oneBatch(t, "inline value")
@@ -58,6 +59,6 @@ func TestDumpOfTheCommitJournal(t *testing.T) {
 	code, stdout, _ := run(t, command(t, "log", "dump", dir))
 	want := fmt.Sprintf("damage file=%s byte=%d ", files[0], at/vfs.DirectAlign*vfs.DirectAlign)
 	if code != exitFailed || !strings.Contains(stdout, want) {
-		t.Errorf("dump with the first record damaged: exit %d\n%s", code, stdout)
+		t.Errorf("dump with a corrupt first record: exit %d\n%s", code, stdout)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// oneBatch is a stored batch of one record.
+// oneBatch returns an encoded batch with one record.
 func oneBatch(t *testing.T, value string) batch.Batch {
 	t.Helper()
 	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
@@ -29,8 +29,9 @@ func oneBatch(t *testing.T, value string) batch.Batch {
 	return b
 }
 
-// keepAside writes what a journal has of a log to a file, as a start does that cannot read the log.
-func keepAside(t *testing.T, b batch.Batch, path string) {
+// writeUnreplayed commits b to a journal and saves the journal's entries to path, as recovery does
+// for a log that it cannot read.
+func writeUnreplayed(t *testing.T, b batch.Batch, path string) {
 	t.Helper()
 	o := journal.Options{FS: vfs.OS(), Dir: filepath.Join(t.TempDir(), "journal"), FileBytes: 1 << 20}
 	j, err := journal.Open(o)
@@ -58,8 +59,8 @@ func keepAside(t *testing.T, b batch.Batch, path string) {
 	}
 }
 
-// TestDumpOfWhatALogMayHold prints a compaction's state and an unfinished swap, and what was put
-// aside of the journal, sound and damaged.
+// TestDumpOfAuxiliaryLogFiles dumps a compaction state file, an unfinished swap file and a file of
+// unreplayed journal entries, first intact and then corrupt.
 func TestDumpOfWhatALogMayHold(t *testing.T) {
 	dir := t.TempDir()
 	text := "chronosdb compaction 1\ngaps-below 12\nclean-to 34\n"
@@ -72,13 +73,13 @@ func TestDumpOfWhatALogMayHold(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	keepAside(t, oneBatch(t, "put aside"), filepath.Join(dir, "unreplayed"))
+	writeUnreplayed(t, oneBatch(t, "put aside"), filepath.Join(dir, "unreplayed"))
 	want := map[string]string{
 		"compaction": "gaps_below=12 clean_to=34", swap: `value="in a swap"`, "unreplayed": `value="put aside"`,
 	}
 	code, all, stderr := run(t, command(t, "log", "dump", "--records", dir))
 	if code != 0 {
-		t.Errorf("dump of the folder: exit %d\n%s%s", code, all, stderr)
+		t.Errorf("dump of the directory: exit %d\n%s%s", code, all, stderr)
 	}
 	for name, piece := range want {
 		path := filepath.Join(dir, name)
@@ -96,13 +97,13 @@ func TestDumpOfWhatALogMayHold(t *testing.T) {
 		}
 		if code, stdout, _ := run(t, command(t, "log", "dump", path)); code != exitFailed ||
 			!strings.Contains(stdout, "file="+path) || !strings.Contains(stdout, "what=") {
-			t.Errorf("dump of damaged %s: exit %d\n%s", name, code, stdout)
+			t.Errorf("dump of corrupt %s: exit %d\n%s", name, code, stdout)
 		}
 	}
 }
 
-// TestDumpOfADeletedTopic: what is missing in a folder that is being removed is no damage, and a path
-// that never was there was not removed.
+// TestDumpOfADeletedTopic checks that files missing from a directory that is being removed are not
+// reported as corruption, and that a path that never existed is not reported as removed.
 func TestDumpOfADeletedTopic(t *testing.T) {
 	dir := t.TempDir()
 	disk := vfs.NewFaulty(vfs.OS())
@@ -124,30 +125,30 @@ func TestDumpOfADeletedTopic(t *testing.T) {
 	if err := m.RunUntilIdle(); err != nil {
 		t.Fatal(err)
 	}
-	folder := filepath.Join(dir, "topics", fmt.Sprintf("%s-0", topic.ID))
-	disk.Add(vfs.Fault{Op: vfs.OpRemove, Glob: folder, Err: vfs.ErrIO, Before: func(string) {
-		if err := os.Remove(filepath.Join(folder, "recovery-point")); err != nil {
+	partitionDir := filepath.Join(dir, "topics", fmt.Sprintf("%s-0", topic.ID))
+	disk.Add(vfs.Fault{Op: vfs.OpRemove, Glob: partitionDir, Err: vfs.ErrIO, Before: func(string) {
+		if err := os.Remove(filepath.Join(partitionDir, "recovery-point")); err != nil {
 			t.Error(err)
 		}
 	}})
 	if err := m.DeleteTopic(topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	code, _, stderr := run(t, command(t, "log", "dump", "--verify", folder))
-	if code != exitFailed || !strings.Contains(stderr, folder+" was removed while it was read") {
+	code, _, stderr := run(t, command(t, "log", "dump", "--verify", partitionDir))
+	if code != exitFailed || !strings.Contains(stderr, partitionDir+" was removed while it was read") {
 		t.Errorf("dump: exit %d, %s", code, stderr)
 	}
 	code, stdout, stderr := run(t, command(t, "log", "dump", "--verify", dir))
 	if code != 0 || strings.Contains(stdout, "damage") {
-		t.Errorf("dump of all: exit %d\n%s%s", code, stdout, stderr)
+		t.Errorf("dump of the data directory: exit %d\n%s%s", code, stdout, stderr)
 	}
 	code, stdout, stderr = run(t, command(t, "log", "verify", "--data-dir", dir))
 	if code != 0 || !strings.Contains(stdout, "remarks=1") {
 		t.Errorf("verify: exit %d\n%s%s", code, stdout, stderr)
 	}
-	code, _, stderr = run(t, command(t, "log", "dump", folder+"7"))
+	code, _, stderr = run(t, command(t, "log", "dump", partitionDir+"7"))
 	if code != exitFailed || !strings.Contains(stderr, "no such file") {
-		t.Errorf("dump of what never was: exit %d, %s", code, stderr)
+		t.Errorf("dump of a nonexistent path: exit %d, %s", code, stderr)
 	}
 	if err := m.Close(); err != nil {
 		t.Error(err)

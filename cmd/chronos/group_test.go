@@ -18,8 +18,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// groupStory runs "chronos group" against a Kafka address.
-func groupStory(t *testing.T, addr string) (s *commandtest.Story, run func(line string) error) {
+// groupTranscript returns a transcript and a function that runs "chronos group" against a Kafka
+// address.
+func groupTranscript(t *testing.T, addr string) (s *commandtest.Story, run func(line string) error) {
 	s = &commandtest.Story{T: t, Clock: clock.Real(), Addr: addr}
 	return s, func(line string) error { return s.Run(commands.NewGroup(s.Clock), strings.Fields(line)...) }
 }
@@ -34,8 +35,8 @@ func groupClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// TestGroupCommand shows and changes groups of a real server. They have no members: the next test
-// sees to those.
+// TestGroupCommand inspects and changes empty groups on a real server. The following tests cover
+// groups with members.
 func TestGroupCommand(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	client := groupClient(t, r.kafka, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.AllowAutoTopicCreation())
@@ -56,7 +57,7 @@ func TestGroupCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s, run := groupStory(t, r.kafka)
+	s, run := groupTranscript(t, r.kafka)
 	for _, line := range []string{
 		"list", "list --state Empty -o json", "list --state Stable",
 		"describe billing", "describe billing -o json",
@@ -83,20 +84,21 @@ func TestGroupCommand(t *testing.T) {
 		"reset billing --to-datetime tomorrow --topic orders", "reset billing --to-ofset 1",
 	} {
 		if err := run(line); err == nil {
-			t.Errorf("%s is taken", line)
+			t.Errorf("%s succeeded, want an error", line)
 		}
 	}
 	s.Golden("group.txt")
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("the server exits with %d", code)
 	}
-	if err := run("list"); err == nil || !strings.Contains(err.Error(), "--bootstrap names its --kafka-addr") {
+	if err := run("list"); err == nil || !strings.Contains(err.Error(), "--bootstrap must match its --kafka-addr") {
 		t.Errorf("without a server: %v", err)
 	}
 }
 
-// TestGroupCommandKnowsBothProtocols: a member whose partitions the server assigns is seen and spared
-// like any other, and its group is deleted when it has left.
+// TestGroupCommandKnowsBothProtocols uses a group with the consumer protocol (server-side
+// assignment). The command must show the member, and reject reset and delete until the member has
+// left.
 func TestGroupCommandKnowsBothProtocols(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	client := groupClient(t, r.kafka, kgo.ClientID("worker"), kgo.ConsumerGroup("billing"),
@@ -116,7 +118,7 @@ func TestGroupCommandKnowsBothProtocols(t *testing.T) {
 	if err := client.CommitRecords(t.Context(), read[0]); err != nil {
 		t.Fatal(err)
 	}
-	s, run := groupStory(t, r.kafka)
+	s, run := groupTranscript(t, r.kafka)
 	for _, line := range []string{
 		"list", "list --type consumer -o json", "list --type classic",
 		"describe billing", "describe billing -o json",
@@ -125,17 +127,17 @@ func TestGroupCommandKnowsBothProtocols(t *testing.T) {
 			t.Errorf("%s: %v", line, err)
 		}
 	}
-	if err := run("describe another billing"); err == nil { // it shows the one that is there
-		t.Error("a group that is not there is described")
+	if err := run("describe another billing"); err == nil { // The existing group is still printed.
+		t.Error("describing a nonexistent group succeeded")
 	}
 	for _, line := range []string{
 		"reset billing --to-latest", "reset billing --topic orders --to-latest --dry-run", "delete billing",
 	} {
 		if err := run(line); err == nil {
-			t.Errorf("%s is done to a member", line)
+			t.Errorf("%s succeeded although the group has a member", line)
 		}
 	}
-	client.Close() // leaves
+	client.Close() // The member leaves the group.
 	for _, line := range []string{"reset billing --to-latest", "describe billing", "delete billing", "list"} {
 		if err := run(line); err != nil {
 			t.Errorf("%s: %v", line, err)
@@ -150,16 +152,17 @@ func TestGroupCommandKnowsBothProtocols(t *testing.T) {
 	}
 }
 
-// The server makes up a member's id, and the client its port, which has five digits.
+// These patterns match output that varies between runs: generated member IDs and the client's
+// five-digit port.
 var (
 	memberIDs = regexp.MustCompile(`(worker|one)-[0-9a-f-]+`)
-	// A member whose partitions the server assigns makes up its own.
+	// With the consumer protocol, the client generates its own member ID.
 	consumerIDs = regexp.MustCompile(`[\w-]{22}==`)
 	ports       = regexp.MustCompile(`127\.0\.0\.1:\d{5}`)
 )
 
-// TestGroupCommandSparesMembers: what they consume can be seen, and cannot be changed. A stand-in is
-// asked because a member joins it at once.
+// TestGroupCommandProtectsActiveGroups checks that a group with members can be described, but not
+// reset or deleted. It uses kfake, where a member joins without delay.
 func TestGroupCommandSparesMembers(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "orders"))
 	if err != nil {
@@ -176,7 +179,7 @@ func TestGroupCommandSparesMembers(t *testing.T) {
 	if err := fetches.Err(); err != nil {
 		t.Fatal(err)
 	}
-	s, run := groupStory(t, addr)
+	s, run := groupTranscript(t, addr)
 	for _, test := range []struct {
 		line string
 		done bool

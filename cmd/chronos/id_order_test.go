@@ -28,9 +28,10 @@ const (
 	orderSteps      = 150
 )
 
-// TestOperationsOnOneIDKeepTheirOrder uses a few ids inside and outside of transactions, in any
-// partition and without pauses, and compares what is pending with the order of the acknowledgements.
-// Brokers restart in the middle of transactions.
+// TestOperationsOnOneIDKeepTheirOrder operates on a few schedule IDs inside and outside of
+// transactions, in random partitions and without pauses. The pending records must match a model
+// that applies the operations in acknowledgement order. Brokers restart in the middle of
+// transactions.
 func TestOperationsOnOneIDKeepTheirOrder(t *testing.T) {
 	for name, brokers := range map[string]int{"single node": 1, "cluster": 3} {
 		t.Run(name, func(t *testing.T) {
@@ -43,15 +44,15 @@ func TestOperationsOnOneIDKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// orderHistory is the brokers, their clients, and what must be pending.
+// orderHistory holds the brokers, their clients and the model of the expected pending records.
 type orderHistory struct {
 	*dataClient
 	rng           *rand.Rand
 	brokers       []*innerBroker
 	transactional []*kgo.Client // one for each version of the transaction protocol
 
-	pending    map[string]string // the key of the pending record, by schedule id
-	messageIDs []string          // those that have taken effect
+	pending    map[string]string // the key of the pending record, by schedule ID
+	messageIDs []string          // the message IDs that have taken effect
 	records    int
 }
 
@@ -59,7 +60,7 @@ func newOrderHistory(t *testing.T, brokers int, seed uint64) *orderHistory {
 	h := &orderHistory{rng: rand.New(rand.NewPCG(seed, 0)), pending: map[string]string{}}
 	h.brokers = startInnerBrokers(t, brokers)
 	h.dataClient = newDataClient(t, h.brokers[0].config.KafkaAddr, h.brokers[0].config.HTTPAddr)
-	if _, err := h.admin.CreateTopic(h.within(), orderPartitions, -1, nil, orderTopic); err != nil {
+	if _, err := h.admin.CreateTopic(h.timeoutCtx(), orderPartitions, -1, nil, orderTopic); err != nil {
 		t.Fatal(err)
 	}
 	quick := []kgo.Opt{
@@ -84,7 +85,7 @@ func (h *orderHistory) step(restart bool) {
 	case n < 8:
 		h.produce(h.client)()
 	default:
-		h.steer(h.anyID())
+		h.cancelOrMove(h.anyID())
 	}
 	switch h.rng.IntN(4) {
 	case 0:
@@ -94,7 +95,8 @@ func (h *orderHistory) step(restart bool) {
 	}
 }
 
-// produce schedules or cancels an id, and returns the effect of that on the model.
+// produce schedules or cancels an ID, and returns a function that applies the operation to the
+// model.
 func (h *orderHistory) produce(client *kgo.Client) (takeEffect func()) {
 	h.records++
 	id, value := h.anyID(), fmt.Sprint("record-", h.records)
@@ -111,7 +113,7 @@ func (h *orderHistory) produce(client *kgo.Client) (takeEffect func()) {
 		takeEffect = func() {}
 	}
 	r := dataRecord(orderTopic, h.rng.Int32N(orderPartitions), value, headers...)
-	if err := client.ProduceSync(h.within(), r).FirstErr(); err != nil {
+	if err := client.ProduceSync(h.timeoutCtx(), r).FirstErr(); err != nil {
 		h.t.Fatalf("produce %s: %v", value, err)
 	}
 	h.t.Logf("%s in partition %d, transactional %v: %v", value, r.Partition, client != h.client, headers)
@@ -138,7 +140,7 @@ func (h *orderHistory) transact(restart bool) {
 		b.awaitServing()
 	}
 	commit := restart || h.rng.IntN(6) > 0
-	if err := client.EndTransaction(h.within(), kgo.TransactionEndTry(commit)); err != nil {
+	if err := client.EndTransaction(h.timeoutCtx(), kgo.TransactionEndTry(commit)); err != nil {
 		h.t.Fatalf("end the transaction: %v", err)
 	}
 	h.t.Logf("the transaction ends, commit %v", commit)
@@ -149,14 +151,14 @@ func (h *orderHistory) transact(restart bool) {
 	}
 }
 
-// steer cancels or moves an id through the HTTP API of any broker.
-func (h *orderHistory) steer(id string) {
+// cancelOrMove cancels or moves an ID through the HTTP API of a random broker.
+func (h *orderHistory) cancelOrMove(id string) {
 	verb, more := "cancel", ""
 	if h.rng.IntN(2) == 0 {
 		verb, more = "move", `, "in": "2h"`
 	}
 	h.t.Logf("%s %s over HTTP", verb, id)
-	got := h.askAny("POST", "/v1/schedules/"+verb, fmt.Sprintf(`{"topic": %q, "id": %q%s}`, orderTopic, id, more))
+	got := h.requestAny("POST", "/v1/schedules/"+verb, fmt.Sprintf(`{"topic": %q, "id": %q%s}`, orderTopic, id, more))
 	_, isPending := h.pending[id]
 	if found := got["done"].(float64) + got["unchanged"].(float64); (found == 1) != isPending || found > 1 {
 		h.t.Fatalf("%s %s returns %v, but these are pending: %v", verb, id, got, h.pending)
@@ -166,19 +168,19 @@ func (h *orderHistory) steer(id string) {
 	}
 }
 
-func (h *orderHistory) askAny(method, path, body string) map[string]any {
+func (h *orderHistory) requestAny(method, path, body string) map[string]any {
 	h.http = h.brokers[h.rng.IntN(len(h.brokers))].config.HTTPAddr
-	return h.ask(method, path, body)
+	return h.request(method, path, body)
 }
 
-// checkList compares the pending records of an id, or all of them, with the model.
+// checkList compares the pending records of an ID with the model. An empty id compares all records.
 func (h *orderHistory) checkList(id string) {
 	path := "/v1/schedules?topic=" + orderTopic
 	if id != "" {
 		path += "&id=" + id
 	}
 	var got, want []string
-	for _, one := range h.askAny("GET", path, "")["schedules"].([]any) {
+	for _, one := range h.requestAny("GET", path, "")["schedules"].([]any) {
 		got = append(got, fmt.Sprint(one.(map[string]any)["id"], ": ", one.(map[string]any)["key"]))
 	}
 	for name, key := range h.pending {
@@ -236,7 +238,7 @@ func startInnerBrokers(t *testing.T, count int) (all []*innerBroker) {
 		t.Cleanup(b.stop)
 		all = append(all, b)
 	}
-	t.Cleanup(func() { // They stop together, or each would try to hand its leaderships over.
+	t.Cleanup(func() { // Stop the brokers together, or each would try to transfer its leaderships.
 		for _, b := range all {
 			b.cancel()
 		}
@@ -262,8 +264,8 @@ func (b *innerBroker) awaitServing() {
 	case <-b.serving.printed:
 	case <-b.exited:
 		b.t.Fatalf("broker %d does not start: %v", b.config.NodeID, b.err)
-	case <-time.After(commandMax):
-		b.t.Fatalf("broker %d does not serve after %v", b.config.NodeID, commandMax)
+	case <-time.After(commandTimeout):
+		b.t.Fatalf("broker %d does not serve after %v", b.config.NodeID, commandTimeout)
 	}
 }
 

@@ -19,8 +19,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 )
 
-// dumped is a data directory with plain, waiting and delivered records, and a server that uses it.
-func dumped(t *testing.T) (dir string, r *running) {
+// startWithRecords starts a server and fills its data directory with plain, pending and delivered
+// records.
+func startWithRecords(t *testing.T) (dir string, r *serverProcess) {
 	t.Helper()
 	dir = t.TempDir()
 	r = start(t, dir)
@@ -41,7 +42,7 @@ func dumped(t *testing.T) (dir string, r *running) {
 			t.Fatal(err)
 		}
 	}
-	// The third one is visible once it was delivered.
+	// Wait for the third record, which becomes visible when it is delivered.
 	client.AddConsumeTopics("demo")
 	for n := 0; n < 3; {
 		fetches := client.PollFetches(t.Context())
@@ -74,7 +75,8 @@ func countKinds(lines []map[string]any) map[string]int {
 	return kinds
 }
 
-// contents returns what is in a directory, to see that a command has changed nothing.
+// contents returns the contents of all files below dir by relative path, so that a test can detect
+// changes.
 func contents(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -93,15 +95,15 @@ func contents(t *testing.T, dir string) map[string]string {
 }
 
 func TestLogCommands(t *testing.T) {
-	dir, r := dumped(t)
+	dir, r := startWithRecords(t)
 	partitions, err := filepath.Glob(filepath.Join(dir, "topics", "*-0"))
 	if err != nil || len(partitions) != 1 {
 		t.Fatalf("partitions %v, %v", partitions, err)
 	}
-	// A server is using the directory: nothing is damaged, and the commands say so.
+	// While a server uses the directory, verify finds no corruption and names the server's process.
 	code, stdout, stderr := run(t, command(t, "log", "verify", "--data-dir", dir))
 	if code != 0 || !strings.Contains(stdout, "damage=0") || !strings.Contains(stderr, "note: process") {
-		t.Errorf("verify beside a server: exit %d\n%s%s", code, stdout, stderr)
+		t.Errorf("verify while a server runs: exit %d\n%s%s", code, stdout, stderr)
 	}
 	if code, took := r.stop(t, syscall.SIGTERM); code != 0 || took > server.DrainTimeout {
 		t.Fatalf("exit %d", code)
@@ -127,12 +129,12 @@ func TestLogCommands(t *testing.T) {
 		"where they begin": `"message_ids_from":0`,
 	} {
 		if !strings.Contains(stdout, want) {
-			t.Errorf("the dump holds nothing like %s for %s", want, what)
+			t.Errorf("the dump lacks %s (%s)", want, what)
 		}
 	}
 	_, text, _ := run(t, command(t, "log", "dump", "--from", "1", "--limit", "1", partitions[0]))
 	if n := strings.Count(text, "\n  batch "); n != 2 || strings.Contains(text, "\n  batch byte=0 ") {
-		t.Errorf("%d batches with a limit of one of each segment:\n%s", n, text)
+		t.Errorf("got %d batches with a limit of one per segment:\n%s", n, text)
 	}
 	if after := contents(t, dir); !mapsEqual(before, after) {
 		t.Error("the commands have changed the data directory")
@@ -151,9 +153,10 @@ func mapsEqual(a, b map[string]string) bool {
 	return true
 }
 
-// TestVerifyAfterAKill: what a killed server leaves is no damage, nor is it before it is recovered.
+// TestVerifyAfterAKill checks that the files of a killed server are not reported as corrupt, even
+// before recovery.
 func TestVerifyAfterAKill(t *testing.T) {
-	dir, r := dumped(t)
+	dir, r := startWithRecords(t)
 	r.stop(t, syscall.SIGKILL)
 	code, stdout, stderr := run(t, command(t, "log", "verify", "--data-dir", dir))
 	if code != 0 || !strings.Contains(stdout, "damage=0 derived=0") || stderr != "" {
@@ -161,9 +164,9 @@ func TestVerifyAfterAKill(t *testing.T) {
 	}
 }
 
-// TestVerifyIsInterrupted: who stops it is not told that all is well.
+// TestVerifyIsInterrupted checks that an interrupted verification does not report success.
 func TestVerifyIsInterrupted(t *testing.T) {
-	dir, r := dumped(t)
+	dir, r := startWithRecords(t)
 	r.stop(t, syscall.SIGTERM)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -176,9 +179,10 @@ func TestVerifyIsInterrupted(t *testing.T) {
 	}
 }
 
-// TestLogCommandsNameDamage flips a bit in files of each kind.
+// TestLogCommandsReportCorruption flips a bit in each kind of file, and expects verify and dump to
+// name the file.
 func TestLogCommandsNameDamage(t *testing.T) {
-	dir, r := dumped(t)
+	dir, r := startWithRecords(t)
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Fatalf("exit %d", code)
 	}
@@ -203,7 +207,7 @@ func TestLogCommandsNameDamage(t *testing.T) {
 				return (line["kind"] == "damage" || line["kind"] == "derived") && line["file"] == path &&
 					line["byte"] == 0.0
 			})
-			if code != exitFailed || !named || !strings.HasPrefix(stderr, "chronos: damage was found in ") {
+			if code != exitFailed || !named || !strings.HasPrefix(stderr, "chronos: corruption was found in ") {
 				t.Errorf("%v: exit %d, %s is not named\n%s%s", args, code, path, stdout, stderr)
 			}
 		}

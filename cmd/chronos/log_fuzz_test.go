@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// mangleRounds is how many mangled files the tools are shown.
+	// mangleRounds is the number of mangled files that the test dumps.
 	mangleRounds = 100
-	// mangledAllocMax bounds what the tools may allocate for one small file, whatever it claims.
+	// mangledAllocMax limits the bytes allocated to dump one small file, whatever its length fields
+	// claim.
 	mangledAllocMax = 400 << 20
 )
 
@@ -35,7 +36,8 @@ func inProcess(args ...string) (string, error) {
 	return out.String(), err
 }
 
-// mangle makes of a file's bytes what a disk or a fool could.
+// mangle returns a copy of p with a random corruption, such as a disk fault or an operator error
+// could cause.
 func mangle(rng *rand.Rand, p []byte) []byte {
 	p = slices.Clone(p)
 	if len(p) == 0 {
@@ -49,7 +51,7 @@ func mangle(rng *rand.Rand, p []byte) []byte {
 		return nil
 	case 2:
 		p[at] ^= 1 << rng.IntN(8)
-	case 3: // a length or a count that is huge, or negative
+	case 3: // Write a huge or negative length or count.
 		extreme := []uint32{0x7fffffff, 0x80000000, 0xffffffff, 0x40000000}[rng.IntN(4)]
 		at = min(at, 80) &^ rng.IntN(4)
 		if at+4 <= len(p) {
@@ -61,14 +63,14 @@ func mangle(rng *rand.Rand, p []byte) []byte {
 		for i := at; i < min(len(p), at+64); i++ {
 			p[i] = byte(rng.Uint32())
 		}
-	default: // a piece of it stands twice
+	default: // Duplicate a range of bytes.
 		p = slices.Insert(p, at, p[at:min(len(p), at+1+rng.IntN(200))]...)
 	}
 	return p
 }
 
-// mangleBatch changes a segment's batch behind its checksum, which is made to fit again: only what
-// decodes its records can notice.
+// mangleBatch corrupts one batch of a segment and recomputes its checksum, so that only decoding
+// the records can detect the change.
 func mangleBatch(rng *rand.Rand, p []byte) []byte {
 	p = slices.Clone(p)
 	rest := p
@@ -79,7 +81,7 @@ func mangleBatch(rng *rand.Rand, p []byte) []byte {
 		}
 		if skip <= 0 || len(after) == 0 {
 			for range 1 + rng.IntN(3) {
-				from := 21 + rng.IntN(len(b)-21) // from the attributes on
+				from := 21 + rng.IntN(len(b)-21) // The attributes start at byte 21.
 				b[from] = byte(rng.Uint32())
 			}
 			b.SealCRC()
@@ -89,14 +91,14 @@ func mangleBatch(rng *rand.Rand, p []byte) []byte {
 	}
 }
 
-// TestLogCommandsOnMangledFiles: whatever is in a file, the tools end, in bounded memory, and what
-// they print is what -o says.
+// TestLogCommandsOnMangledFiles checks that log dump terminates, uses bounded memory and prints
+// valid JSON with -o json, whatever a file contains.
 func TestLogCommandsOnMangledFiles(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	dir, r := dumped(t)
-	r.stop(t, syscall.SIGKILL) // the journal holds something
+	dir, r := startWithRecords(t)
+	r.stop(t, syscall.SIGKILL) // A kill leaves entries in the commit journal.
 	files := contents(t, dir)
 	var names []string
 	for name := range files {
@@ -127,7 +129,7 @@ func TestLogCommandsOnMangledFiles(t *testing.T) {
 	}
 }
 
-// dumpMangled shows a file or folder to the dump in both formats.
+// dumpMangled dumps a file or directory in both output formats.
 func dumpMangled(t *testing.T, path string) {
 	t.Helper()
 	var before, after runtime.MemStats
@@ -136,7 +138,7 @@ func dumpMangled(t *testing.T, path string) {
 		out, _ := inProcess("log", "dump", "--records", "--verify", "-o", format, path)
 		for line := range strings.Lines(out) {
 			if format == "json" && !json.Valid([]byte(line)) {
-				t.Errorf("dump of %s: no JSON: %.200q", path, line)
+				t.Errorf("dump of %s: invalid JSON: %.200q", path, line)
 			}
 		}
 	}

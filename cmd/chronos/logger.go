@@ -9,15 +9,16 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 )
 
-// Of lines with the same text in one second the first logSampleFirst are printed, then every
-// logSampleEvery-th: a client that repeats a refused request must not fill the disk.
+// Log lines are sampled, so that a client that repeats a rejected request cannot fill the disk.
+// Each second, the logger prints the first logSampleFirst lines with the same message, and then one
+// in every logSampleEvery.
 const (
 	logSampleFirst = 100
 	logSampleEvery = 100
 )
 
-// newLogger builds the server's logger. It writes to standard error, so that standard output keeps
-// the few lines of the banner.
+// newLogger builds the server's logger. It writes to standard error, so that standard output
+// contains only the startup banner.
 func newLogger(level, format string) (*zap.Logger, error) {
 	lowest, err := zapcore.ParseLevel(level)
 	if err != nil {

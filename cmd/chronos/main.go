@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 )
 
-// Exit codes of the command. A supervisor may restart after exitFailed; after exitUsage a restart
-// cannot help, because the command line, the environment or the file is wrong.
+// Exit codes of the command. A supervisor may restart the process after exitFailed. After exitUsage
+// a restart cannot help, because the command line, the environment or the config file is invalid.
 const (
 	exitFailed = 1
 	exitUsage  = 2
@@ -29,8 +29,8 @@ func main() {
 // exitWithError prints err on one line and ends the process.
 func exitWithError(err error) {
 	fmt.Fprintf(os.Stderr, "chronos: %s\n", usage.OneLine(err))
-	var mistake *usage.Error
-	if errors.As(err, &mistake) {
+	var usageErr *usage.Error
+	if errors.As(err, &usageErr) {
 		os.Exit(exitUsage)
 	}
 	os.Exit(exitFailed)

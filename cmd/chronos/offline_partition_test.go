@@ -16,7 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestCommandsBesideAnOfflinePartition show and read the others, and say which one is not there.
+// TestCommandsWithAnOfflinePartition checks that the commands name the offline partition, and can
+// still describe and read the other partition.
 func TestCommandsBesideAnOfflinePartition(t *testing.T) {
 	dir := t.TempDir()
 	r := start(t, dir, "--num-partitions", "2")
@@ -31,7 +32,7 @@ func TestCommandsBesideAnOfflinePartition(t *testing.T) {
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Fatalf("the server exits with %d", code)
 	}
-	damage(t, dir, "one of 1")
+	corruptSegment(t, dir, "one of 1")
 	r = start(t, dir)
 	s.Addr = r.kafka
 	run := func(cmd *cobra.Command, line ...string) (string, error) {
@@ -41,7 +42,7 @@ func TestCommandsBesideAnOfflinePartition(t *testing.T) {
 		err := cmd.ExecuteContext(t.Context())
 		return out.String(), err
 	}
-	// Reading is what finds the damage.
+	// The server detects the corruption only when the partition is read.
 	if _, err := run(commands.NewConsume(s.Clock), "orders", "--until", "end"); err == nil ||
 		!strings.Contains(err.Error(), "orders-1") {
 		t.Errorf("consume: %v", err)
@@ -59,8 +60,8 @@ func TestCommandsBesideAnOfflinePartition(t *testing.T) {
 	r.stop(t, syscall.SIGTERM)
 }
 
-// damage changes a byte of the segment that has a text.
-func damage(t *testing.T, dir, text string) {
+// corruptSegment flips a bit in the segment that contains text.
+func corruptSegment(t *testing.T, dir, text string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "topics", "*", "*.log"))
 	if err != nil {

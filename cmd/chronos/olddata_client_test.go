@@ -17,8 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// dataClient writes and reads a data directory through the server that has it open. It asks an old
-// server and today's in the same way, so that their answers can be compared.
+// dataClient writes and reads a data directory through the server that has it open. It sends the
+// same requests to a released server and to the current one, so that their responses can be
+// compared.
 type dataClient struct {
 	t      *testing.T
 	kafka  string
@@ -35,7 +36,7 @@ func newDataClient(t *testing.T, kafka, http string) *dataClient {
 	return c
 }
 
-// connect makes one more client, which the test closes at its end.
+// connect creates another client, which is closed when the test ends.
 func (c *dataClient) connect(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -49,9 +50,10 @@ func (c *dataClient) connect(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// within is a context for one question. Only a server that hangs comes near its end.
-func (c *dataClient) within() context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), commandMax)
+// timeoutCtx returns a context for one request or wait. Only a hung server should reach its
+// deadline.
+func (c *dataClient) timeoutCtx() context.Context {
+	ctx, cancel := context.WithTimeout(c.t.Context(), commandTimeout)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -70,25 +72,25 @@ func dataRecord(topic string, partition int32, value string, headers ...string) 
 
 func (c *dataClient) send(records ...*kgo.Record) {
 	c.t.Helper()
-	if err := c.client.ProduceSync(c.within(), records...).FirstErr(); err != nil {
+	if err := c.client.ProduceSync(c.timeoutCtx(), records...).FirstErr(); err != nil {
 		c.t.Fatalf("send %q to %s: %v", records[0].Value, records[0].Topic, err)
 	}
 }
 
-// topicID is what newer versions of requests name a topic by.
+// topicID returns the ID by which newer request versions identify a topic.
 func (c *dataClient) topicID(topic string) kadm.TopicID {
 	c.t.Helper()
-	topics, err := c.admin.ListTopics(c.within(), topic)
+	topics, err := c.admin.ListTopics(c.timeoutCtx(), topic)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	return topics[topic].ID
 }
 
-// ask sends an HTTP request and returns the JSON of its answer.
-func (c *dataClient) ask(method, path, body string) map[string]any {
+// request sends an HTTP request and returns the decoded JSON response.
+func (c *dataClient) request(method, path, body string) map[string]any {
 	c.t.Helper()
-	r, err := http.NewRequestWithContext(c.within(), method, "http://"+c.http+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(c.timeoutCtx(), method, "http://"+c.http+path, strings.NewReader(body))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -101,32 +103,33 @@ func (c *dataClient) ask(method, path, body string) map[string]any {
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
-	answer := map[string]any{}
+	result := map[string]any{}
 	if err == nil {
-		err = json.Unmarshal(text, &answer)
+		err = json.Unmarshal(text, &result)
 	}
 	if err != nil || response.StatusCode != http.StatusOK {
 		c.t.Fatalf("%s %s: %s, %v\n%s", method, path, response.Status, err, text)
 	}
-	return answer
+	return result
 }
 
-// list returns all that waits.
+// list returns all pending records.
 func (c *dataClient) list() (all []map[string]any) {
 	c.t.Helper()
-	for _, one := range c.ask("GET", "/v1/schedules?limit=1000", "")["schedules"].([]any) {
+	for _, one := range c.request("GET", "/v1/schedules?limit=1000", "")["schedules"].([]any) {
 		all = append(all, one.(map[string]any))
 	}
 	return all
 }
 
-// pending returns it with its payload, by its place. It must not be on its way.
+// pending returns all pending records with their payloads, keyed by topic/partition/position. No
+// delivery may be in progress.
 func (c *dataClient) pending() map[string]map[string]any {
 	c.t.Helper()
 	all := map[string]map[string]any{}
 	for _, s := range c.list() {
-		place := fmt.Sprintf("%v/%v/%v", s["topic"], s["partition"], s["position"])
-		all[place] = c.ask("GET", "/v1/schedules/"+place, "")
+		key := fmt.Sprintf("%v/%v/%v", s["topic"], s["partition"], s["position"])
+		all[key] = c.request("GET", "/v1/schedules/"+key, "")
 	}
 	return all
 }
@@ -138,11 +141,11 @@ func (c *dataClient) records(topic string, level kgo.IsolationLevel) (records []
 	if level == kgo.ReadCommitted() {
 		list = c.admin.ListCommittedOffsets
 	}
-	ends, err := list(c.within(), topic)
+	ends, err := list(c.timeoutCtx(), topic)
 	if err != nil || ends.Error() != nil {
 		c.t.Fatal(err, ends.Error())
 	}
-	starts, err := c.admin.ListStartOffsets(c.within(), topic)
+	starts, err := c.admin.ListStartOffsets(c.timeoutCtx(), topic)
 	if err != nil || starts.Error() != nil {
 		c.t.Fatal(err, starts.Error())
 	}
@@ -156,14 +159,14 @@ func (c *dataClient) records(topic string, level kgo.IsolationLevel) (records []
 	if len(left) == 0 {
 		return nil
 	}
-	// The markers of transactions show that a partition is read to its end.
+	// Keep transaction markers, because the last offset of a partition may be a marker.
 	cl := c.connect(kgo.FetchIsolationLevel(level), kgo.KeepControlRecords(),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))
 	defer cl.Close()
-	for ctx := c.within(); len(left) > 0; {
+	for ctx := c.timeoutCtx(); len(left) > 0; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			c.t.Fatalf("read %s, of which %v is left: %v", topic, left, err)
+			c.t.Fatalf("read %s, with end offsets %v not reached: %v", topic, left, err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if !r.Attrs.IsControl() {
@@ -177,7 +180,7 @@ func (c *dataClient) records(topic string, level kgo.IsolationLevel) (records []
 	return records
 }
 
-// lines are the records of a topic as text, with all that a reader sees of them.
+// lines returns the records of a topic as text, with all fields that a consumer sees.
 func (c *dataClient) lines(topic string, level kgo.IsolationLevel) []string {
 	c.t.Helper()
 	lines := []string{}
@@ -192,7 +195,7 @@ func (c *dataClient) lines(topic string, level kgo.IsolationLevel) []string {
 	return lines
 }
 
-// latest is what is left of a topic whose newest record of each key counts.
+// latest returns the newest value of each key in a topic, omitting deleted keys.
 func (c *dataClient) latest(topic string) map[string]string {
 	c.t.Helper()
 	values := map[string]string{}
@@ -206,14 +209,14 @@ func (c *dataClient) latest(topic string) map[string]string {
 	return values
 }
 
-// topics describes every topic with the configs that somebody gave it.
+// topics describes every topic, including its explicitly set configs.
 func (c *dataClient) topics() map[string]string {
 	c.t.Helper()
-	all, err := c.admin.ListTopicsWithInternal(c.within())
+	all, err := c.admin.ListTopicsWithInternal(c.timeoutCtx())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	configs, err := c.admin.DescribeTopicConfigs(c.within(), all.Names()...)
+	configs, err := c.admin.DescribeTopicConfigs(c.timeoutCtx(), all.Names()...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -230,12 +233,12 @@ func (c *dataClient) topics() map[string]string {
 	return texts
 }
 
-// groups describes what groups have committed, and how they are configured.
+// groups describes the committed offsets and the configs of the named groups.
 func (c *dataClient) groups(names ...string) map[string]string {
 	c.t.Helper()
 	texts := map[string]string{}
 	for _, group := range names {
-		all, err := c.admin.FetchOffsets(c.within(), group)
+		all, err := c.admin.FetchOffsets(c.timeoutCtx(), group)
 		if err != nil || all.Error() != nil {
 			c.t.Fatal(group, err, all.Error())
 		}
@@ -246,7 +249,7 @@ func (c *dataClient) groups(names ...string) map[string]string {
 		r.Resources = []kmsg.DescribeConfigsRequestResource{
 			{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group},
 		}
-		configs, err := r.RequestWith(c.within(), c.client)
+		configs, err := r.RequestWith(c.timeoutCtx(), c.client)
 		if err != nil {
 			c.t.Fatal(group, err)
 		}
@@ -259,14 +262,14 @@ func (c *dataClient) groups(names ...string) map[string]string {
 	return texts
 }
 
-// same compares what is found under each name with what was there.
-func same[T any](t *testing.T, what string, was, is map[string]T, equal func(a, b T) bool) {
+// checkUnchanged reports each entry of want that is missing or different in got.
+func checkUnchanged[T any](t *testing.T, what string, want, got map[string]T, equal func(a, b T) bool) {
 	t.Helper()
-	for _, name := range slices.Sorted(maps.Keys(was)) {
-		if now, ok := is[name]; !ok {
-			t.Errorf("%s %s is gone; it was %v", what, name, was[name])
-		} else if !equal(was[name], now) {
-			t.Errorf("%s %s is\n%v, was\n%v", what, name, now, was[name])
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		if now, ok := got[name]; !ok {
+			t.Errorf("%s %s is missing; it was %v", what, name, want[name])
+		} else if !equal(want[name], now) {
+			t.Errorf("%s %s is\n%v, was\n%v", what, name, now, want[name])
 		}
 	}
 }

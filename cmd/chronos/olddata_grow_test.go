@@ -21,12 +21,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// lastSingle was written by the last commit before there were clusters.
+// lastSingle is a data directory written by the last commit without cluster support.
 const lastSingle = "testdata/data-65959b8.tar.zst"
 
-// TestOldDataGrows: a single node's directory becomes three brokers, which have all that it has promised, with the
-// first one and after that is killed. Their clocks go on from the single node's end: by the real one its open
-// transactions and its message ids have long expired.
+// TestOldDataGrows expands the data directory of a single node into a cluster of three brokers. The
+// cluster must serve all acknowledged data, both with the first broker and after that broker is
+// killed. The brokers' clocks continue from the time when the single node stopped, because its open
+// transactions and message IDs have long expired in real time.
 func TestOldDataGrows(t *testing.T) {
 	for name, isKilled := range map[string]bool{"three brokers": false, "the first is killed": true} {
 		t.Run(name, func(t *testing.T) {
@@ -34,30 +35,31 @@ func TestOldDataGrows(t *testing.T) {
 			g := growOld(t)
 			if isKilled {
 				g.kill(0)
-				g.meet(1, 2)
+				g.awaitISR(1, 2)
 			}
 			g.compare()
-			g.repeat()
+			g.sendDuplicates()
 			clear(g.want)
-			g.compare() // Nothing of that was stored.
-			g.end()
+			g.compare() // None of the duplicates was stored.
+			g.endTxnsAndResume()
 			g.awaitValues(nil)
-			g.passDays()
+			g.advanceDays()
 		})
 	}
 }
 
-// grown is brokers, each a process, of which the first has an old data directory.
-type grown struct {
-	*oldWorld
-	behind  time.Duration // their clocks, after the real one
+// grownCluster is a cluster of broker processes in which the first broker uses an old data
+// directory.
+type grownCluster struct {
+	*oldFixture
+	behind  time.Duration // how far the brokers' clocks are behind real time
 	args    [3][]string
-	brokers [3]*running // nil: it is down
+	brokers [3]*serverProcess // nil while the broker is down
 }
 
-func growOld(t *testing.T) *grown {
+func growOld(t *testing.T) *grownCluster {
 	t.Helper()
-	g := &grown{oldWorld: newOldWorld(t, lastSingle)}
+	g := &grownCluster{oldFixture: newOldFixture(t, lastSingle)}
 	g.behind = time.Since(g.Stopped.Time())
 	addrs := freeAddrs(t, 2*len(g.args))
 	for i, dir := range []string{g.dir, t.TempDir(), t.TempDir()} {
@@ -70,14 +72,15 @@ func growOld(t *testing.T) *grown {
 		}
 		g.start(i)
 	}
-	g.meet(0, 1, 2)
+	g.awaitISR(0, 1, 2)
 	return g
 }
 
-// portsTried keeps tests that run side by side from the same ports.
+// portsTried keeps parallel tests from choosing the same ports.
 var portsTried atomic.Int32
 
-// freeAddrs are below the ports of outgoing connections, which could take one while its broker is down.
+// freeAddrs returns n unused addresses below the ephemeral port range. An outgoing connection could
+// take an ephemeral port while its broker is down.
 func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
 	for len(addrs) < n {
@@ -92,17 +95,17 @@ func freeAddrs(t *testing.T, n int) (addrs []string) {
 	return addrs
 }
 
-// start starts some brokers together: none is ready without most others.
-func (g *grown) start(some ...int) {
+// start starts the given brokers concurrently, because a broker is not ready until a quorum is up.
+func (g *grownCluster) start(some ...int) {
 	g.t.Helper()
 	for _, i := range some {
 		cmd := command(g.t, append([]string{g.behind.String()}, g.args[i]...)...)
 		cmd.Env = append(cmd.Env, asCommand+"=in-the-past")
-		cmd.Cancel = nil // It lives through many waits, and ends with the test.
-		r := beginCommand(g.t, cmd)
+		cmd.Cancel = nil // The broker may outlive commandTimeout. The cleanup kills it.
+		r := spawnCommand(g.t, cmd)
 		g.brokers[i] = r
 		g.t.Cleanup(func() {
-			_, _ = cmd.Process.Kill(), cmd.Wait() // It may have ended.
+			_, _ = cmd.Process.Kill(), cmd.Wait() // The process may already have exited.
 			if g.t.Failed() {
 				g.t.Logf("broker %d has logged:\n%s", i+1, r.stderr.String())
 			}
@@ -113,13 +116,14 @@ func (g *grown) start(some ...int) {
 	}
 }
 
-func (g *grown) kill(i int) {
+func (g *grownCluster) kill(i int) {
 	g.brokers[i].stop(g.t, syscall.SIGKILL)
 	g.brokers[i] = nil
 }
 
-// meet waits until each of some brokers says that just they are in sync, and then asks the last one.
-func (g *grown) meet(some ...int) {
+// awaitISR waits until each of the given brokers reports exactly these brokers as in sync. It
+// leaves the client connected to the last one.
+func (g *grownCluster) awaitISR(some ...int) {
 	g.t.Helper()
 	var want []int32
 	for _, i := range some {
@@ -131,10 +135,11 @@ func (g *grown) meet(some ...int) {
 	}
 }
 
-// inSync looks at all partitions, the internal ones included, and at the metadata.
-func (g *grown) inSync(want []int32) error {
-	asked := g.client.SeedBrokers()[0]
-	all, err := kmsg.NewPtrMetadataRequest().RequestWith(g.within(), asked)
+// inSync checks the ISR and leader of every partition, including internal ones, and the voters of
+// the metadata quorum.
+func (g *grownCluster) inSync(want []int32) error {
+	broker := g.client.SeedBrokers()[0]
+	all, err := kmsg.NewPtrMetadataRequest().RequestWith(g.timeoutCtx(), broker)
 	if err != nil {
 		return err
 	}
@@ -151,32 +156,33 @@ func (g *grown) inSync(want []int32) error {
 	r := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
 		{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
 	}}
-	quorum, err := r.RequestWith(g.within(), asked)
+	quorum, err := r.RequestWith(g.timeoutCtx(), broker)
 	if err != nil || len(quorum.Topics) != 1 || len(quorum.Topics[0].Partitions[0].CurrentVoters) != len(g.brokers) {
-		return errors.Join(err, fmt.Errorf("the metadata has not all for its voters: %+v", quorum))
+		return errors.Join(err, fmt.Errorf("not all brokers are voters of the metadata quorum: %+v", quorum))
 	}
 	return nil
 }
 
-// await looks until nothing is amiss. Nothing tells a client when to look again.
-func (g *grown) await(what string, look func() error) {
+// await polls check until it returns nil. There is no notification that a client could wait for.
+func (g *grownCluster) await(what string, check func() error) {
 	g.t.Helper()
-	ctx, next := g.within(), clock.Real().NewTimer(0)
-	for err := look(); err != nil; err = look() {
+	ctx, next := g.timeoutCtx(), clock.Real().NewTimer(0)
+	for err := check(); err != nil; err = check() {
 		next.Reset(20 * time.Millisecond)
 		select {
 		case <-next.C():
 		case <-ctx.Done():
-			g.t.Fatalf("waited in vain until %s: %v", what, err)
+			g.t.Fatalf("timed out waiting until %s: %v", what, err)
 		}
 	}
 }
 
-// awaitValues waits until readers of committed records see each value as often as they should. Values that recur
-// come once at least, and runs that fell into an outage may be left out.
-func (g *grown) awaitValues(recurring map[string]int) {
+// awaitValues waits until read_committed consumers see each value the expected number of times. A
+// recurring value must appear at least once, and up to recurring[value] more times, because
+// occurrences during an outage may be skipped.
+func (g *grownCluster) awaitValues(recurring map[string]int) {
 	g.t.Helper()
-	g.await("readers see all, once", func() (err error) {
+	g.await("consumers see every record exactly once", func() (err error) {
 		got := map[string]int{}
 		for _, topic := range []string{topicPlain, topicWaiting, topicPaused, topicIDs, topicForgotten, topicTransactions} {
 			for _, r := range g.records(topic, kgo.ReadCommitted()) {
@@ -186,7 +192,7 @@ func (g *grown) awaitValues(recurring map[string]int) {
 		for _, values := range []map[string]int{g.want, got} {
 			for value := range values {
 				if got[value] < g.want[value] || got[value] > g.want[value]+recurring[value] {
-					err = errors.Join(err, fmt.Errorf("%q has come %d times, want %d", value, got[value], g.want[value]))
+					err = errors.Join(err, fmt.Errorf("%q was delivered %d times, want %d", value, got[value], g.want[value]))
 				}
 			}
 		}
@@ -194,8 +200,9 @@ func (g *grown) awaitValues(recurring map[string]int) {
 	})
 }
 
-// passDays starts the brokers that are up again, when what was cancelled or replaced would have been due.
-func (g *grown) passDays() {
+// advanceDays restarts the running brokers with their clocks past the due times of the cancelled
+// and replaced records, and checks the deliveries.
+func (g *grownCluster) advanceDays() {
 	const days = 4*24*time.Hour + time.Hour
 	var up []int
 	for i, r := range g.brokers {
@@ -206,13 +213,13 @@ func (g *grown) passDays() {
 	}
 	g.behind -= days
 	g.start(up...)
-	g.meet(up...)
+	g.awaitISR(up...)
 	further := map[string]int{}
 	for _, next := range g.due() {
 		if next.at.Sub(g.Stopped) > days {
 			break
 		}
-		if _, hasCome := further[next.value]; hasCome {
+		if _, seen := further[next.value]; seen {
 			further[next.value]++
 		} else {
 			further[next.value] = 0
@@ -222,7 +229,7 @@ func (g *grown) passDays() {
 	g.awaitValues(further)
 }
 
-// pastClock runs like the real one, and shows an earlier time.
+// pastClock runs at the speed of the real clock but shows an earlier time.
 type pastClock struct {
 	clock.Clock
 	behind time.Duration
@@ -237,8 +244,9 @@ func (c pastClock) Read() (now time.Time, running time.Duration) {
 	return now.Add(-c.behind), running
 }
 
-// serveInThePast is serve for a process that gets killed. Its data has a clock that is so far behind; its
-// connections have the real one, whose times their deadlines are.
+// serveInThePast runs a server until the process is killed. The clock of its data layers lags by
+// the duration behind. Its connections use the real clock, because socket deadlines are in real
+// time.
 func serveInThePast(behind string, args []string) error {
 	c, flags := config.Default(), pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	c.Register(flags)

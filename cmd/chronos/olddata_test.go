@@ -27,11 +27,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestOldData opens what released servers have left when they were killed, each file of testdata
-// named after the commit that wrote it, and lets the years pass in which its records are due. All
-// that was acknowledged is there, and comes once, at its time.
+// TestOldData opens data directories that released servers left when they were killed, and advances
+// the clock through the years in which their records are due. Every acknowledged record must be
+// present and must be delivered once, at its due time.
 //
-// A change of a format gets a file of its own, from TestWriteOldData; those that are there stay.
+// Each archive in testdata is named after the commit that wrote it. After a format change, add an
+// archive with TestWriteOldData and keep the existing ones.
 func TestOldData(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join("testdata", "data-*.tar.zst"))
 	if err != nil || len(files) == 0 {
@@ -41,7 +42,7 @@ func TestOldData(t *testing.T) {
 		commit := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(file), "data-"), ".tar.zst")
 		for name, lost := range map[string]string{"whole": "", "without its index": "index"} {
 			t.Run(commit+" "+name, func(t *testing.T) {
-				w := newOldWorld(t, file)
+				w := newOldFixture(t, file)
 				if lost != "" {
 					if err := os.RemoveAll(filepath.Join(w.dir, lost)); err != nil {
 						t.Fatal(err)
@@ -49,29 +50,30 @@ func TestOldData(t *testing.T) {
 				}
 				w.open()
 				w.compare()
-				w.repeat()
-				w.end()
-				w.pass()
+				w.sendDuplicates()
+				w.endTxnsAndResume()
+				w.deliverAll()
 			})
 		}
 	}
 }
 
-// oldWorld is a server of today on an old data directory. Its clock begins when the old server
-// ended, so that nothing depends on when the test runs; the connections have the real one.
-type oldWorld struct {
+// oldFixture runs the current server on an old data directory. Its clock starts at the time when
+// the old server stopped, so the result does not depend on when the test runs. The connections use
+// the real clock.
+type oldFixture struct {
 	*dataClient
 	oldData
 	dir   string
 	clock *clock.Manual
 	s     *server.Server
-	want  map[string]int // how often readers of committed records see each value at the end
+	want  map[string]int // how many times a read_committed consumer must see each value at the end
 }
 
-func newOldWorld(t *testing.T, file string) *oldWorld {
+func newOldFixture(t *testing.T, file string) *oldFixture {
 	t.Helper()
 	dir := archivetest.Unpack(t, file)
-	w := &oldWorld{dataClient: &dataClient{t: t}, dir: filepath.Join(dir, "data"), want: map[string]int{}}
+	w := &oldFixture{dataClient: &dataClient{t: t}, dir: filepath.Join(dir, "data"), want: map[string]int{}}
 	text, err := os.ReadFile(filepath.Join(dir, "written.json"))
 	if err == nil {
 		err = json.Unmarshal(text, &w.oldData)
@@ -87,11 +89,11 @@ func newOldWorld(t *testing.T, file string) *oldWorld {
 	return w
 }
 
-func (w *oldWorld) open() {
+func (w *oldFixture) open() {
 	w.t.Helper()
 	c := config.Default()
 	c.DataDir, c.KafkaAddr, c.HTTPAddr = w.dir, "127.0.0.1:0", "127.0.0.1:0"
-	c.JournalBytes = 64 << 20 // the least that the flag takes
+	c.JournalBytes = 64 << 20 // the minimum of --journal-size
 	var err error
 	w.s, err = server.Start(w.t.Context(), server.Options{Config: c, Clock: w.clock, BootID: "that of the test"})
 	if err != nil || !w.s.AwaitCoordinators(w.t.Context()) {
@@ -100,7 +102,7 @@ func (w *oldWorld) open() {
 	w.dataClient = newDataClient(w.t, w.s.KafkaAddr().String(), w.s.HTTPAddr().String())
 }
 
-func (w *oldWorld) close() {
+func (w *oldFixture) close() {
 	if w.s == nil {
 		return
 	}
@@ -111,11 +113,11 @@ func (w *oldWorld) close() {
 	w.s = nil
 }
 
-// compare holds what the server shows against what the old one did.
-func (w *oldWorld) compare() {
+// compare checks that the server reports the same state as the old server did.
+func (w *oldFixture) compare() {
 	t := w.t
 	text := func(a, b string) bool { return a == b }
-	same(t, "topic", w.Topics, w.topics(), text)
+	checkUnchanged(t, "topic", w.Topics, w.topics(), text)
 	records, settled, latest := map[string][]string{}, map[string][]string{}, map[string]map[string]string{}
 	for topic := range w.Records {
 		records[topic], settled[topic] = w.lines(topic, kgo.ReadUncommitted()), w.lines(topic, kgo.ReadCommitted())
@@ -123,7 +125,7 @@ func (w *oldWorld) compare() {
 			w.want[string(r.Value)]++
 		}
 	}
-	if w.Records[topicPaused] == nil { // An older version shows nothing there before the end of the pause.
+	if w.Records[topicPaused] == nil { // An older version exposes no records there until the topic is resumed.
 		for _, r := range w.records(topicPaused, kgo.ReadCommitted()) {
 			w.want[string(r.Value)]++
 		}
@@ -131,36 +133,37 @@ func (w *oldWorld) compare() {
 	for topic := range w.Latest {
 		latest[topic] = w.latest(topic)
 	}
-	same(t, "topic's records", w.Records, records, slices.Equal)
-	same(t, "topic's committed records", w.Settled, settled, slices.Equal)
-	same(t, "compacted topic", w.Latest, latest, maps.Equal)
-	same(t, "group", w.Groups, w.groups(slices.Collect(maps.Keys(w.Groups))...), text)
+	checkUnchanged(t, "topic's records", w.Records, records, slices.Equal)
+	checkUnchanged(t, "topic's committed records", w.Settled, settled, slices.Equal)
+	checkUnchanged(t, "compacted topic", w.Latest, latest, maps.Equal)
+	checkUnchanged(t, "group", w.Groups, w.groups(slices.Collect(maps.Keys(w.Groups))...), text)
 
 	was, is := maps.Clone(w.Pending), w.pending()
 	maps.DeleteFunc(was, func(_ string, one map[string]any) bool { return w.isHeld(one) })
-	same(t, "pending record", was, is, func(was, is map[string]any) bool {
-		for field := range was { // there may be more of them today
+	checkUnchanged(t, "pending record", was, is, func(was, is map[string]any) bool {
+		for field := range was { // The current server may return additional fields.
 			if !reflect.DeepEqual(was[field], is[field]) {
 				return false
 			}
 		}
 		return true
 	})
-	for place, one := range is {
-		if was[place] == nil && !w.isHeld(one) {
-			t.Errorf("a record is pending that was not: %v", one)
+	for key, one := range is {
+		if was[key] == nil && !w.isHeld(one) {
+			t.Errorf("unexpected pending record: %v", one)
 		}
 	}
 }
 
-// isHeld tells the plain records that a pause holds back, or has held back in an older version.
-func (w *oldWorld) isHeld(pending map[string]any) bool {
+// isHeld reports whether pending is a plain record that a pause holds back, or held back in an
+// older version.
+func (w *oldFixture) isHeld(pending map[string]any) bool {
 	value, _ := pending["value"].(string)
 	return slices.Contains(w.Held, value)
 }
 
-// send sends records as of the server's time, however long ago that is.
-func (w *oldWorld) send(records ...*kgo.Record) {
+// send produces records with timestamps from the server's clock, which may be far in the past.
+func (w *oldFixture) send(records ...*kgo.Record) {
 	w.t.Helper()
 	for _, r := range records {
 		r.Timestamp = w.clock.Now()
@@ -168,8 +171,9 @@ func (w *oldWorld) send(records ...*kgo.Record) {
 	w.dataClient.send(records...)
 }
 
-// repeat sends what the old server has acknowledged. Nothing of it may be stored again.
-func (w *oldWorld) repeat() {
+// sendDuplicates resends message IDs and a batch that the old server acknowledged. The server must
+// deduplicate all of them.
+func (w *oldFixture) sendDuplicates() {
 	for _, id := range w.IDs {
 		w.send(dataRecord(id.Topic, 0, "again", batch.HeaderMessageID, id.ID))
 	}
@@ -178,17 +182,17 @@ func (w *oldWorld) repeat() {
 	}
 }
 
-// end ends what was open: transactions and a pause.
-func (w *oldWorld) end() {
+// endTxnsAndResume ends the open transactions and resumes the paused topic.
+func (w *oldFixture) endTxnsAndResume() {
 	for _, open := range w.Open {
 		if was := w.groups(open.Name)[open.Name]; was != "" {
-			w.t.Errorf("%s has committed %s before its end", open.Name, was)
+			w.t.Errorf("%s has committed offsets %s before its transaction ended", open.Name, was)
 		}
 		r := kmsg.NewPtrEndTxnRequest()
 		r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Commit = open.Name, open.ID, open.Epoch, open.Commit
-		answer, err := r.RequestWith(w.within(), w.client)
+		result, err := r.RequestWith(w.timeoutCtx(), w.client)
 		if err == nil {
-			err = kerr.ErrorForCode(answer.ErrorCode)
+			err = kerr.ErrorForCode(result.ErrorCode)
 		}
 		if err != nil {
 			w.t.Fatalf("end the transaction %s: %v", open.Name, err)
@@ -200,13 +204,13 @@ func (w *oldWorld) end() {
 		if open.Commit {
 			want = open.Offsets
 		}
-		for ctx := w.within(); w.groups(open.Name)[open.Name] != want; w.clock.Advance(time.Millisecond) {
-			if ctx.Err() != nil { // its markers were on their way
+		for ctx := w.timeoutCtx(); w.groups(open.Name)[open.Name] != want; w.clock.Advance(time.Millisecond) {
+			if ctx.Err() != nil { // The loop waits for the transaction markers.
 				w.t.Fatalf("%s has committed %q, want %q", open.Name, w.groups(open.Name)[open.Name], want)
 			}
 		}
 	}
-	w.ask("POST", "/v1/topics/"+topicPaused+"/resume", "")
+	w.request("POST", "/v1/topics/"+topicPaused+"/resume", "")
 	for _, one := range w.Pending {
 		if one["topic"] == topicPaused {
 			w.want[one["value"].(string)]++
@@ -214,14 +218,14 @@ func (w *oldWorld) end() {
 	}
 }
 
-// dueRecord is a delivery that is to come.
+// dueRecord is an expected delivery.
 type dueRecord struct {
 	value string
 	at    clock.UnixMs
 }
 
-// due returns the deliveries that are to come, in their order.
-func (w *oldWorld) due() []dueRecord {
+// due returns the expected deliveries, sorted by due time.
+func (w *oldFixture) due() []dueRecord {
 	w.t.Helper()
 	var all []dueRecord
 	for _, open := range w.Open {
@@ -238,9 +242,9 @@ func (w *oldWorld) due() []dueRecord {
 	return all
 }
 
-// occurrences are the deliveries of one record, by the rules of the manual. A daily one is the only
-// cron.
-func (w *oldWorld) occurrences(pending map[string]any) []dueRecord {
+// occurrences computes the deliveries of one record from the documented rules. The only cron
+// expression that it supports is the daily one in the test data.
+func (w *oldFixture) occurrences(pending map[string]any) []dueRecord {
 	w.t.Helper()
 	number := func(of map[string]any, field string) int64 {
 		n, _ := of[field].(float64)
@@ -248,14 +252,14 @@ func (w *oldWorld) occurrences(pending map[string]any) []dueRecord {
 	}
 	rule, _ := pending["recurrence"].(map[string]any)
 	position := strings.Split(pending["position"].(string), ".")
-	came, err := strconv.ParseInt(position[2], 10, 64)
+	delivered, err := strconv.ParseInt(position[2], 10, 64)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	next := dueRecord{pending["value"].(string), clock.UnixMs(number(pending, "due_ms"))}
 	all := []dueRecord{next}
 	for rule != nil {
-		came++
+		delivered++
 		if rule["cron"] == "0 9 * * *" {
 			zone, err := time.LoadLocation(rule["tz"].(string))
 			if err != nil {
@@ -266,7 +270,7 @@ func (w *oldWorld) occurrences(pending map[string]any) []dueRecord {
 			next.at += clock.UnixMs(number(rule, "every_ms"))
 		}
 		count, until := number(rule, "count"), clock.UnixMs(number(rule, "until_ms"))
-		if count > 0 && came >= count || until > 0 && next.at > until {
+		if count > 0 && delivered >= count || until > 0 && next.at > until {
 			break
 		}
 		all = append(all, next)
@@ -274,11 +278,11 @@ func (w *oldWorld) occurrences(pending map[string]any) []dueRecord {
 	return all
 }
 
-// pass lets the time pass until nothing is pending, with a restart in between.
-func (w *oldWorld) pass() {
+// deliverAll advances the clock until no record is pending, and restarts the server halfway.
+func (w *oldFixture) deliverAll() {
 	all := w.due()
 	if len(all) < 20 {
-		w.t.Fatalf("only %d deliveries are to come", len(all))
+		w.t.Fatalf("only %d deliveries are expected", len(all))
 	}
 	r := w.reader()
 	for i, next := range all {
@@ -294,7 +298,7 @@ func (w *oldWorld) pass() {
 		w.want[next.value]++
 		r.await(next)
 	}
-	// What is due last in each partition comes behind everything else.
+	// Schedule a final record in each partition. It is delivered after all other records there.
 	for topic, partitions := range map[string]int32{topicPaused: 1, topicIDs: 1, topicWaiting: 2, topicTransactions: 2} {
 		for p := range partitions {
 			last := dueRecord{fmt.Sprint("last of ", topic, p), clock.ToMs(w.clock.Now()) + 1}
@@ -316,18 +320,19 @@ func (w *oldWorld) pass() {
 	if !maps.Equal(got, w.want) {
 		w.t.Errorf("readers have seen, by value,\n%v, want\n%v", got, w.want)
 	}
-	for ctx := w.within(); len(w.list()) > 0; { // what was delivered last may still be on its way
+	for ctx := w.timeoutCtx(); len(w.list()) > 0; { // The last delivery may still be listed as in progress.
 		if ctx.Err() != nil {
-			w.t.Fatalf("%v still wait", w.list())
+			w.t.Fatalf("records are still pending: %v", w.list())
 		}
 	}
 }
 
-// awaitPending waits until a delivery is planned: that of a recurring record is when the one before
-// has come. A clock that moves in between makes an outage of it, after which some runs are left out.
-func (w *oldWorld) awaitPending(next dueRecord) {
+// awaitPending waits until a delivery is scheduled. An occurrence of a recurring record is
+// scheduled only after the previous one is delivered. Advancing the clock before that looks like an
+// outage, after which the server skips occurrences.
+func (w *oldFixture) awaitPending(next dueRecord) {
 	w.t.Helper()
-	for ctx := w.within(); ctx.Err() == nil; {
+	for ctx := w.timeoutCtx(); ctx.Err() == nil; {
 		for _, one := range w.list() {
 			if one["key"] == "key of "+next.value && one["due_ms"] == float64(next.at) {
 				return
@@ -337,21 +342,22 @@ func (w *oldWorld) awaitPending(next dueRecord) {
 	w.t.Fatalf("%q is not pending for %v", next.value, next.at.Time())
 }
 
-// oldReader reads what comes.
+// oldReader consumes the delivered records.
 type oldReader struct {
-	w    *oldWorld
+	w    *oldFixture
 	cl   *kgo.Client
-	seen map[dueRecord]clock.UnixMs // when each delivery came, by what it was due for
+	seen map[dueRecord]clock.UnixMs // the actual time of each delivery
 }
 
-func (w *oldWorld) reader() *oldReader {
+func (w *oldFixture) reader() *oldReader {
 	cl := w.connect(kgo.ConsumeTopics(topicPaused, topicIDs, topicWaiting, topicTransactions),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	return &oldReader{w, cl, map[dueRecord]clock.UnixMs{}}
 }
 
-// poll waits for the next records. A schedule that was about to sleep while the clock was moved
-// sleeps for a second more, as when a machine was suspended; so time goes on for who waits.
+// poll waits for the next records, and advances the clock while none arrive. That is necessary
+// because a schedule that was about to sleep when the clock moved sleeps for another second, as it
+// does after a machine is suspended.
 func (r *oldReader) poll(ctx context.Context) kgo.Fetches {
 	for {
 		moment, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
@@ -364,14 +370,14 @@ func (r *oldReader) poll(ctx context.Context) kgo.Fetches {
 	}
 }
 
-// await waits until the record is delivered, which must not be before its time.
+// await waits until the record is delivered, and checks that the delivery was not early.
 func (r *oldReader) await(next dueRecord) {
 	t := r.w.t
 	t.Helper()
-	for ctx := r.w.within(); r.seen[next] == 0; {
+	for ctx := r.w.timeoutCtx(); r.seen[next] == 0; {
 		fetches := r.poll(ctx)
 		if err := fetches.Err(); err != nil {
-			t.Fatalf("%q, due at %v, does not come: %v", next.value, next.at.Time(), err)
+			t.Fatalf("%q, due at %v, was not delivered: %v", next.value, next.at.Time(), err)
 		}
 		fetches.EachRecord(func(one *kgo.Record) {
 			for _, h := range one.Headers {
@@ -386,7 +392,8 @@ func (r *oldReader) await(next dueRecord) {
 			}
 		})
 	}
-	if came := r.seen[next]; came < next.at || came > clock.ToMs(r.w.clock.Now()) {
-		t.Errorf("%q, due at %v, came at %v, and it is %v", next.value, next.at.Time(), came.Time(), r.w.clock.Now())
+	if delivered := r.seen[next]; delivered < next.at || delivered > clock.ToMs(r.w.clock.Now()) {
+		t.Errorf("%q, due at %v, was delivered at %v; the current time is %v", next.value, next.at.Time(), delivered.Time(),
+			r.w.clock.Now())
 	}
 }

@@ -24,70 +24,73 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-var oldServer = flag.String("olddata.server", "", "a released binary that is to write a data directory "+
-	"for TestOldData; the file is named after its commit, which -olddata.commit gives")
+var oldServer = flag.String("olddata.server", "",
+	"released binary that writes a data directory for TestOldData; the archive is named after -olddata.commit")
 
 var oldCommit = flag.String("olddata.commit", "", "commit of -olddata.server")
 
-// oldData is what a released server has left, and what it has promised. It lies beside the data
-// directory, as JSON.
+// oldData describes the state that a released server had acknowledged when it was killed. It is
+// archived as JSON next to the data directory, so its field names must not change.
 type oldData struct {
 	Stopped clock.UnixMs // when the server was killed; nothing was written later
 
-	Topics  map[string]string            // each with its id, partitions and configs
+	Topics  map[string]string            // the ID, partition count and configs of each topic
 	Records map[string][]string          // by topic
-	Settled map[string][]string          // the same for who reads committed records only
-	Latest  map[string]map[string]string // of compacted topics: values by key
-	Pending map[string]map[string]any    // what waits, by its place, as the HTTP API showed it
-	Groups  map[string]string            // what they have committed, and their configs
+	Settled map[string][]string          // like Records, but read with read_committed
+	Latest  map[string]map[string]string // the values of each compacted topic, by key
+	Pending map[string]map[string]any    // pending records from the HTTP API, by topic/partition/position
+	Groups  map[string]string            // the committed offsets and configs of each group
 
-	Held []string // values of plain records that a pause holds back; they come at the resume at the latest
+	Held []string // values of plain records held back by a pause, delivered at the latest on resume
 	IDs  []oldID
 	Open []oldTransaction
 	Sent oldBatch
 }
 
-// oldID is a message id that counts: a record that has it is dropped.
+// oldID is a message ID that the server still remembers. A new record with this ID is dropped as a
+// duplicate.
 type oldID struct {
 	Topic string
 	ID    string
 }
 
-// oldTransaction was open when the server was killed. Its records are in "transactions".
+// oldTransaction is a transaction that was open when the server was killed. Its records are in
+// topicTransactions.
 type oldTransaction struct {
 	Name    string // also the value of its plain records, and the group that it commits for
 	ID      int64
 	Epoch   int16
-	DueMs   int64  // of the record that it schedules, whose value is Name and " later"
-	Offsets string // what the group has if it is committed
-	Commit  bool   // how the test ends it
+	DueMs   int64  // the due time of its scheduled record, whose value is Name + " later"
+	Offsets string // the group's offsets if the transaction commits
+	Commit  bool   // whether the test commits or aborts the transaction
 }
 
-// oldBatch was acknowledged. An idempotent producer may send it again, and it is stored once.
+// oldBatch is an acknowledged batch of an idempotent producer. Resending it must not store it
+// again.
 type oldBatch struct {
 	Topic  string
 	Offset int64
 	Bytes  []byte
 }
 
-// The topics that a data directory has.
+// The topics in an archived data directory.
 const (
 	topicPlain        = "plain"     // three partitions
-	topicWaiting      = "waiting"   // two, in which records wait for their time
-	topicPaused       = "paused"    // its deliveries are held back
-	topicIDs          = "ids"       // its records have message ids
-	topicForgotten    = "forgotten" // so had these, which were deleted
+	topicWaiting      = "waiting"   // two partitions with pending records
+	topicPaused       = "paused"    // deliveries are paused
+	topicIDs          = "ids"       // records with message IDs
+	topicForgotten    = "forgotten" // deleted records with message IDs
 	topicCompacted    = "compacted"
 	topicTransactions = "transactions"
 )
 
-// TestWriteOldData lets a released server write a data directory with all that one can hold, for
-// TestOldData. Each format gets one:
+// TestWriteOldData uses a released server to write a data directory with every kind of state, and
+// archives it for TestOldData. Run it once for each format version:
 //
 //	go test ./cmd/chronos -run TestWriteOldData -olddata.server ./chronos -olddata.commit 13abde0
 func TestWriteOldData(t *testing.T) {
 	if *oldServer == "" || *oldCommit == "" {
-		t.Skip("it is run for each release whose data is to be kept, with -olddata.server and -olddata.commit")
+		t.Skip("set -olddata.server and -olddata.commit to archive the data of a release")
 	}
 	dir := t.TempDir()
 	cmd := command(t, serveArgs(filepath.Join(dir, "data"), "--journal-size=64MiB", "--compaction-check-interval=20ms")...)
@@ -101,10 +104,10 @@ func TestWriteOldData(t *testing.T) {
 	w.paused()
 	w.transactions()
 	w.offsets()
-	w.remember()
+	w.captureState()
 	_, metrics := get(t, "http://"+r.http+"/metrics")
 	if !regexp.MustCompile(`\nchronos_journal_unreleased_records [1-9]`).MatchString(metrics) {
-		t.Error("the commit journal has nothing that a start would replay")
+		t.Error("the commit journal has no records to replay at startup")
 	}
 	r.stop(t, syscall.SIGKILL)
 	w.Stopped = clock.ToMs(time.Now()) + 1
@@ -129,25 +132,25 @@ type dataWriter struct {
 
 func (w *dataWriter) create(topic string, partitions int32, configs ...string) {
 	w.t.Helper()
-	set := map[string]*string{"retention.ms": new("-1")} // TestOldData lets years pass
+	set := map[string]*string{"retention.ms": new("-1")} // TestOldData advances the clock by years.
 	for i := 0; i+1 < len(configs); i += 2 {
 		set[configs[i]] = &configs[i+1]
 	}
-	if _, err := w.admin.CreateTopic(w.within(), partitions, 1, set, topic); err != nil {
+	if _, err := w.admin.CreateTopic(w.timeoutCtx(), partitions, 1, set, topic); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// at is a time so far from the beginning, as a control header has it.
+// at formats the time d after the start of the test as the value of a control header.
 func (w *dataWriter) at(d time.Duration) string {
 	return strconv.FormatInt(w.now.Add(d).UnixMilli(), 10)
 }
 
-// plain has batches of every codec over three partitions, and one of a producer that may repeat it.
-// The topic is the second of its name.
+// plain writes batches with every codec to three partitions, and one idempotent batch to resend
+// later. It deletes and recreates the topic first.
 func (w *dataWriter) plain() {
 	w.create(topicPlain, 1)
-	if _, err := w.admin.DeleteTopics(w.within(), topicPlain); err != nil {
+	if _, err := w.admin.DeleteTopics(w.timeoutCtx(), topicPlain); err != nil {
 		w.t.Fatal(err)
 	}
 	w.create(topicPlain, 3, "max.message.bytes", "54321")
@@ -157,12 +160,12 @@ func (w *dataWriter) plain() {
 		cl := w.connect(kgo.ProducerBatchCompression(codec))
 		for i := range int32(9) {
 			r := dataRecord(topicPlain, i%3, strings.Repeat(fmt.Sprint("plain ", i, " "), 10), "name", "value", "empty", "")
-			if err := cl.ProduceSync(w.within(), r).FirstErr(); err != nil {
+			if err := cl.ProduceSync(w.timeoutCtx(), r).FirstErr(); err != nil {
 				w.t.Fatal(err)
 			}
 		}
 	}
-	id, epoch, err := w.connect().ProducerID(w.within())
+	id, epoch, err := w.connect().ProducerID(w.timeoutCtx())
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -184,7 +187,7 @@ func (w *dataWriter) plain() {
 // produce sends a batch as it is to partition 0 and returns its offset.
 func (c *dataClient) produce(b oldBatch) int64 {
 	c.t.Helper()
-	topics, err := c.admin.ListTopics(c.within(), b.Topic)
+	topics, err := c.admin.ListTopics(c.timeoutCtx(), b.Topic)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -194,18 +197,18 @@ func (c *dataClient) produce(b oldBatch) int64 {
 		Topic: b.Topic, TopicID: topics[b.Topic].ID,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Bytes}},
 	}}
-	answer, err := r.RequestWith(c.within(), c.client.Broker(int(topics[b.Topic].Partitions[0].Leader)))
+	result, err := r.RequestWith(c.timeoutCtx(), c.client.Broker(int(topics[b.Topic].Partitions[0].Leader)))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	out := answer.Topics[0].Partitions[0]
+	out := result.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(out.ErrorCode); err != nil {
 		c.t.Fatal(err)
 	}
 	return out.BaseOffset
 }
 
-// compacted has been compacted once at least.
+// compacted fills a compacted topic and waits until compaction has run at least once.
 func (w *dataWriter) compacted() {
 	const rounds, keys = 20, 20
 	w.create(topicCompacted, 1, "cleanup.policy", "compact", "internal.segment.bytes", "16384",
@@ -222,15 +225,15 @@ func (w *dataWriter) compacted() {
 		}
 		w.send(records...)
 	}
-	for ctx := w.within(); len(w.records(topicCompacted, kgo.ReadUncommitted())) > rounds*keys/2; {
+	for ctx := w.timeoutCtx(); len(w.records(topicCompacted, kgo.ReadUncommitted())) > rounds*keys/2; {
 		if err := ctx.Err(); err != nil {
 			w.t.Fatal("nothing is compacted: ", err)
 		}
 	}
 }
 
-// ids has message ids in three places: beside their records, with a schedule, and left behind by
-// records that were deleted.
+// ids writes message IDs in three forms: on plain records, on a scheduled record, and on records
+// that are then deleted.
 func (w *dataWriter) ids() {
 	w.create(topicIDs, 1)
 	w.create(topicForgotten, 1)
@@ -245,13 +248,13 @@ func (w *dataWriter) ids() {
 	w.send(dataRecord(topicIDs, 0, "scheduled", batch.HeaderMessageID, "scheduled", batch.HeaderScheduleDelay, "P1D"))
 	all := kadm.Offsets{}
 	all.AddOffset(topicForgotten, 0, 5, -1)
-	deleted, err := w.admin.DeleteRecords(w.within(), all)
+	deleted, err := w.admin.DeleteRecords(w.timeoutCtx(), all)
 	if err != nil || deleted.Error() != nil {
 		w.t.Fatal(err, deleted.Error())
 	}
 }
 
-// waiting has schedules of each kind. Those with names are in partition 0.
+// waiting writes every kind of scheduled record. The records with schedule IDs go to partition 0.
 func (w *dataWriter) waiting() {
 	const day = 24 * time.Hour
 	w.create(topicWaiting, 2, "chronos.schedule.max.pending", "77")
@@ -276,29 +279,29 @@ func (w *dataWriter) waiting() {
 	} {
 		w.send(r)
 	}
-	for place, one := range w.pending() {
+	for key, one := range w.pending() {
 		if one["value"] == "moved" {
-			w.ask("POST", "/v1/schedules/"+place+"/move", `{"in": "P4D"}`)
+			w.request("POST", "/v1/schedules/"+key+"/move", `{"in": "P4D"}`)
 		}
 	}
-	for ctx := w.within(); len(w.records(topicWaiting, kgo.ReadUncommitted())) == 0; { // until the hourly one has come
+	for ctx := w.timeoutCtx(); len(w.records(topicWaiting, kgo.ReadUncommitted())) == 0; { // Wait for "hourly".
 		if err := ctx.Err(); err != nil {
 			w.t.Fatal("nothing is delivered: ", err)
 		}
 	}
 }
 
-// paused has records that are overdue, and a plain one that came with them.
+// paused writes overdue records to a paused topic, and a plain record together with one of them.
 func (w *dataWriter) paused() {
 	w.create(topicPaused, 1)
-	w.ask("POST", "/v1/topics/"+topicPaused+"/pause", "")
+	w.request("POST", "/v1/topics/"+topicPaused+"/pause", "")
 	w.send(dataRecord(topicPaused, 0, "overdue", batch.HeaderScheduleDelay, "1ms"))
 	w.send(dataRecord(topicPaused, 0, "beside a schedule"),
 		dataRecord(topicPaused, 0, "overdue as well", batch.HeaderScheduleDelay, "1ms"))
 	w.Held = []string{"beside a schedule"}
 }
 
-// transactions has one that was committed, one that was aborted, and two that are open.
+// transactions writes one committed, one aborted and two open transactions.
 func (w *dataWriter) transactions() {
 	w.create(topicTransactions, 2)
 	for _, one := range []struct {
@@ -314,7 +317,7 @@ func (w *dataWriter) transactions() {
 		later := w.now.Add(4 * time.Hour)
 		err := cl.BeginTransaction()
 		if err == nil {
-			err = cl.ProduceSync(w.within(), dataRecord(topicTransactions, 0, one.name),
+			err = cl.ProduceSync(w.timeoutCtx(), dataRecord(topicTransactions, 0, one.name),
 				dataRecord(topicTransactions, 1, one.name),
 				dataRecord(topicTransactions, 1, one.name+" later", batch.HeaderScheduleTs, w.at(4*time.Hour))).FirstErr()
 		}
@@ -322,12 +325,12 @@ func (w *dataWriter) transactions() {
 			w.t.Fatal(one.name, err)
 		}
 		if len(one.end) > 0 {
-			if err := cl.EndTransaction(w.within(), one.end[0]); err != nil {
+			if err := cl.EndTransaction(w.timeoutCtx(), one.end[0]); err != nil {
 				w.t.Fatal(one.name, err)
 			}
 			continue
 		}
-		id, epoch, err := cl.ProducerID(w.within())
+		id, epoch, err := cl.ProducerID(w.timeoutCtx())
 		if err != nil {
 			w.t.Fatal(one.name, err)
 		}
@@ -340,7 +343,7 @@ func (w *dataWriter) transactions() {
 	}
 }
 
-// commitIn commits an offset for the group of the transaction's name.
+// commitIn commits an offset inside the transaction, for the group that is named after it.
 func (w *dataWriter) commitIn(open oldTransaction) {
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
 	r.TransactionalID, r.Group, r.ProducerID, r.ProducerEpoch = open.Name, open.Name, open.ID, open.Epoch
@@ -350,24 +353,24 @@ func (w *dataWriter) commitIn(open oldTransaction) {
 		Topic: topicPlain, TopicID: w.topicID(topicPlain),
 		Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p},
 	}}
-	answer, err := r.RequestWith(w.within(), w.client)
+	result, err := r.RequestWith(w.timeoutCtx(), w.client)
 	if err == nil {
-		err = kerr.ErrorForCode(answer.Topics[0].Partitions[0].ErrorCode)
+		err = kerr.ErrorForCode(result.Topics[0].Partitions[0].ErrorCode)
 	}
 	if err != nil {
 		w.t.Fatal(open.Name, err)
 	}
 }
 
-// offsets has a group of each kind: one that only commits, and one to which the server has assigned
-// partitions, with a config of its own.
+// offsets creates two groups: one that only commits offsets, and one that uses server-side
+// assignment and has a group config.
 func (w *dataWriter) offsets() {
 	cl := w.connect(kgo.ConsumerGroup("assigned"), kgo.ServerSideBalancer(), kgo.ConsumeTopics(topicPlain),
 		kgo.DisableAutoCommit(), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	read := cl.PollRecords(w.within(), 20)
-	err := errors.Join(read.Err(), cl.CommitRecords(w.within(), read.Records()...))
+	read := cl.PollRecords(w.timeoutCtx(), 20)
+	err := errors.Join(read.Err(), cl.CommitRecords(w.timeoutCtx(), read.Records()...))
 	if err == nil {
-		err = cl.LeaveGroupContext(w.within())
+		err = cl.LeaveGroupContext(w.timeoutCtx())
 	}
 	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
@@ -376,7 +379,7 @@ func (w *dataWriter) offsets() {
 			{Name: "consumer.session.timeout.ms", Value: new("50000")},
 		},
 	}}
-	altered, err2 := r.RequestWith(w.within(), w.client)
+	altered, err2 := r.RequestWith(w.timeoutCtx(), w.client)
 	if err = errors.Join(err, err2); err == nil {
 		err = kerr.ErrorForCode(altered.Resources[0].ErrorCode)
 	}
@@ -387,14 +390,14 @@ func (w *dataWriter) offsets() {
 	for p := range int32(3) {
 		offsets.Add(kadm.Offset{Topic: topicPlain, Partition: p, At: int64(p) + 1, LeaderEpoch: -1, Metadata: "so far"})
 	}
-	done, err := w.admin.CommitOffsets(w.within(), "billing", offsets)
+	done, err := w.admin.CommitOffsets(w.timeoutCtx(), "billing", offsets)
 	if err = errors.Join(err, done.Error()); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// remember notes what the server shows.
-func (w *dataWriter) remember() {
+// captureState saves the state that the server reports in w.oldData.
+func (w *dataWriter) captureState() {
 	w.Topics, w.Pending = w.topics(), w.pending()
 	w.Records, w.Settled = map[string][]string{}, map[string][]string{}
 	for _, topic := range []string{topicPlain, topicWaiting, topicIDs, topicForgotten, topicTransactions} {

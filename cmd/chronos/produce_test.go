@@ -18,7 +18,7 @@ import (
 
 func TestProduceGoesByTheTopicsLimit(t *testing.T) {
 	r := start(t, t.TempDir(), "--topic-defaults", "max.message.bytes=20000")
-	var varied strings.Builder // The server refuses what compresses as well as one letter does.
+	var varied strings.Builder // The server rejects data that compresses as well as one repeated letter.
 	for i := range 500 {
 		varied.WriteString(strconv.Itoa(i * i))
 	}
@@ -43,7 +43,7 @@ func TestProduceGoesByTheTopicsLimit(t *testing.T) {
 			}
 			err := s.Run(commands.NewConsume(s.Clock), c.topic, "--until", "end")
 			if err != nil || !strings.HasSuffix(s.Text.String(), "end\n"+c.in+"\n") {
-				t.Errorf("the lines do not come back as they were sent (%v)", err)
+				t.Errorf("the consumed lines differ from the produced ones (%v)", err)
 			}
 		})
 	}
@@ -51,11 +51,11 @@ func TestProduceGoesByTheTopicsLimit(t *testing.T) {
 	wantWords(t, produceText(s, long, "new"), "line 2", "max.message.bytes")
 }
 
-// wantWords wants an error that has them all, and does not doubt that there is a server.
+// wantWords checks that err contains all of words, and lacks the hint about an unreachable server.
 func wantWords(t *testing.T, err error, words ...string) {
 	t.Helper()
 	for _, want := range words {
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "is a server there") {
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "is the server running") {
 			t.Errorf("the error is %v, want one about %q", err, want)
 		}
 	}
@@ -70,10 +70,10 @@ func TestProduceNamesALastingRefusal(t *testing.T) {
 	cluster.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		topic := r.(*kmsg.ProduceRequest).Topics[0]
-		refusal := kmsg.NewProduceResponseTopicPartition()
-		refusal.ErrorCode = kerr.KafkaStorageError.Code
+		rejection := kmsg.NewProduceResponseTopicPartition()
+		rejection.ErrorCode = kerr.KafkaStorageError.Code
 		return &kmsg.ProduceResponse{Version: r.GetVersion(), Topics: []kmsg.ProduceResponseTopic{{
-			Topic: topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{refusal},
+			Topic: topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{rejection},
 		}}}, nil, true
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -85,7 +85,7 @@ func TestProduceNamesALastingRefusal(t *testing.T) {
 		cmd.SetArgs([]string{"orders", "--retries", "2", "--bootstrap", cluster.ListenAddrs()[0]})
 		return cmd.ExecuteContext(ctx)
 	}
-	wantWords(t, produce(), "line 1", "keeps refusing", "KAFKA_STORAGE_ERROR")
+	wantWords(t, produce(), "line 1", "retries exhausted", "KAFKA_STORAGE_ERROR")
 	cancel()
 	wantWords(t, produce(), "interrupted")
 }

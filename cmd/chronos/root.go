@@ -19,8 +19,8 @@ Start it with "chronos serve", point any Kafka client at 127.0.0.1:9092, and giv
 header chronos-schedule-delay=10s: consumers see it ten seconds later, not before.`
 )
 
-// newRoot builds the command tree. Errors come back from Execute as one line each; main prints
-// them.
+// newRoot builds the command tree. Execute returns errors without printing them, and main prints
+// them on one line.
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "chronos",
@@ -28,7 +28,7 @@ func newRoot() *cobra.Command {
 		Long:          rootHelp,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Args:          cobra.ArbitraryArgs, // an unknown command is answered below, in one line
+		Args:          cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 	}
 	root.RunE = usage.HelpOrNearest
 	root.SetFlagErrorFunc(usage.CommandFlagError)

@@ -14,15 +14,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// changingMs are the times in a server's sentence that are those of the test.
+// changingMs matches the timestamps in a server's error message that depend on when the test runs.
 var changingMs = regexp.MustCompile(`(asks for |from now \()\d+`)
 
-// TestSchedulePut sends records to a real server: what they are to a consumer is in the golden file,
-// and so is what a server says that refuses one.
+// TestSchedulePut sends records to a real server. The golden file has the records as a consumer
+// sees them, and the server's error messages for the rejected ones.
 func TestSchedulePut(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "3")
 	s := commandtest.New(t)
-	s.Clock = clock.Real() // it stamps the records, and the server compares with its own
+	s.Clock = clock.Real() // The server compares record timestamps with its own, real clock.
 	put := func(line ...string) error {
 		return s.Run(schedule.New(s.Clock), append(append([]string{"put"}, line...), "--kafka", r.kafka)...)
 	}
@@ -75,7 +75,7 @@ func TestSchedulePut(t *testing.T) {
 	s.Golden("schedule_put.txt")
 	if err := s.Run(schedule.New(s.Clock), "put", "--topic", "orders", "--value", "x", "--in", "1h",
 		"--kafka", "127.0.0.1:1"); err == nil ||
-		!strings.Contains(err.Error(), "is a server there?") {
+		!strings.Contains(err.Error(), "is the server running?") {
 		t.Error(err)
 	}
 }

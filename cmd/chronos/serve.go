@@ -19,14 +19,13 @@ import (
 
 const serveHelp = `Start the server.
 
-Every flag has a default: without any, only this machine can connect, and the data is in ./data.
+Every flag has a default. Without flags, only this machine can connect, and the data is in ./data.
+A flag can also be set by an environment variable (--tick-ms as CHRONOS_TICK_MS) or by a key in the
+YAML file given by --config (tick-ms: 1). The command line overrides the environment, and the
+environment overrides the file. An unknown name is an error.
 
-A flag can also be set by an environment variable (--tick-ms as CHRONOS_TICK_MS) and by a key of
-the YAML file that --config names (tick-ms: 1). The command line goes before the environment, the
-environment before the file, and an unknown name is an error.
-
-SIGTERM and SIGINT let requests in work finish and exit with code 0; a second one ends at once,
-which is safe too: what was acknowledged is on disk.`
+On SIGTERM or SIGINT, the server finishes the requests in progress and exits with code 0. A second
+signal stops it immediately. That is also safe, because acknowledged records are on disk.`
 
 func newServe() *cobra.Command {
 	c := config.Default()
@@ -47,10 +46,10 @@ func newServe() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer func() { _ = logger.Sync() }() // a terminal cannot be synced; nothing is lost
+			defer func() { _ = logger.Sync() }() // Sync fails harmlessly on a terminal.
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()
-			// From the first signal on, the next one has its default effect: it ends the process.
+			// Restore default handling after the first signal, so that a second one ends the process.
 			context.AfterFunc(ctx, stop)
 			process.SpareProcessors()
 			vfs.GrowHandleTable()
@@ -75,7 +74,7 @@ func serve(ctx context.Context, o server.Options) error {
 	}
 	select {
 	case <-ctx.Done():
-		o.Logger.Info("stopping: told by a signal")
+		o.Logger.Info("stopping: received a signal")
 	case <-s.Done():
 	}
 	return s.Close()

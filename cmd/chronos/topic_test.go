@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestTopicCommand makes, shows and changes topics of a real server.
+// TestTopicCommand creates, describes, alters and deletes topics on a real server.
 func TestTopicCommand(t *testing.T) {
 	r := start(t, t.TempDir())
 	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
@@ -51,7 +51,7 @@ func TestTopicCommand(t *testing.T) {
 		"alter orders --config retention.ms=soon", "alter nothing --partitions 2",
 	} {
 		if err := run(line); err == nil {
-			t.Errorf("%s is taken", line)
+			t.Errorf("%s succeeded, want an error", line)
 		}
 	}
 	s.Golden("topic.txt")
@@ -60,7 +60,8 @@ func TestTopicCommand(t *testing.T) {
 	}
 }
 
-// TestRefusedAlterChangesNothing: a topic that may not have those partitions keeps its configs.
+// TestRejectedAlterChangesNothing checks that alter leaves the configs unchanged if the partition
+// count is rejected.
 func TestRefusedAlterChangesNothing(t *testing.T) {
 	r := start(t, t.TempDir())
 	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
@@ -69,7 +70,7 @@ func TestRefusedAlterChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if run("alter orders --partitions 2 --config retention.ms=1000") == nil {
-		t.Fatal("fewer partitions are taken")
+		t.Fatal("reducing the partition count succeeded")
 	}
 	found, err := kadm.NewClient(groupClient(t, r.kafka)).DescribeTopicConfigs(t.Context(), "orders")
 	if err != nil {
@@ -77,7 +78,7 @@ func TestRefusedAlterChangesNothing(t *testing.T) {
 	}
 	for _, c := range found[0].Configs {
 		if c.Key == "retention.ms" && c.MaybeValue() == "1000" {
-			t.Error("the refused command has changed retention.ms")
+			t.Error("the rejected command changed retention.ms")
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 var times = regexp.MustCompile(`20\d\d-[0-9T:.-]+Z|"(started|active)_ms":\d+`)
 
-// TestTxnCommand sees a transaction that is open, and aborts it: its producer can do nothing more.
+// TestTxnCommand describes and aborts an open transaction, and checks that its producer is fenced.
 func TestTxnCommand(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.kafka), kgo.TransactionalID("billing-1"),
@@ -47,7 +47,7 @@ func TestTxnCommand(t *testing.T) {
 	} {
 		run(line, true)
 	}
-	// One that is not there is no reason to leave the others alone.
+	// An unknown transactional ID does not keep the command from handling the other IDs.
 	run("describe billing-0 billing-1", false)
 	run("abort billing-0 billing-1", false)
 	run("abort billing-1", true)
@@ -55,7 +55,7 @@ func TestTxnCommand(t *testing.T) {
 		run(line, false)
 	}
 	if err := client.EndTransaction(t.Context(), kgo.TryCommit); err == nil {
-		t.Error("an aborted transaction is committed")
+		t.Error("committing the aborted transaction succeeded")
 	}
 	text := times.ReplaceAllString(s.Text.String(), "TIME")
 	s.Text.Reset()

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// versionText says which source this binary was built from: what the Go toolchain recorded of the
-// module and of the version control checkout, if there was one.
+// versionText describes the build of this binary. It uses the module version and the version
+// control information that the Go toolchain recorded, if any.
 func versionText() string {
 	version, commit, changed := "development build", "", ""
 	info, ok := debug.ReadBuildInfo()
@@ -37,7 +37,7 @@ func versionText() string {
 func newVersion() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "Print which source this binary was built from",
+		Short: "Print the version and build information",
 		Args:  usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), versionText())
