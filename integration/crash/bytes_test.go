@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// The places in a stored batch that this package reads and writes by itself, from FORMAT.md.
+// Byte positions in a stored batch, from log/FORMAT.md. The oracle parses batches without the
+// product's code.
 const (
 	headerBytes = 61
 	lengthAt    = 8
@@ -25,22 +26,22 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// stored is one batch as it must lie in its log.
+// stored is a batch with the exact bytes that its log must contain.
 type stored struct {
 	base, end int64 // offsets [base, end)
 	maxTime   int64
 	raw       []byte
 }
 
-// newBatch encodes a batch of n records, whose values nobody else writes.
-func newBatch(mark uint64, n, valueBytes int, firstMs int64) []byte {
+// newBatch encodes a batch of n records. batchID makes their values unique.
+func newBatch(batchID uint64, n, valueBytes int, firstMs int64) []byte {
 	records := make([]kmsg.Record, n)
 	for i := range records {
-		value := fmt.Appendf(nil, "%d/%d ", mark, i)
+		value := fmt.Appendf(nil, "%d/%d ", batchID, i)
 		for k := len(value); k < valueBytes; k++ {
-			value = append(value, byte(mark*31+uint64(k)*7))
+			value = append(value, byte(batchID*31+uint64(k)*7))
 		}
-		records[i] = kmsg.Record{Key: keyOf(mark + uint64(i)), Value: value}
+		records[i] = kmsg.Record{Key: keyOf(batchID + uint64(i)), Value: value}
 	}
 	raw, err := harness.PlainBatch(firstMs, records...).Encode()
 	if err != nil {
@@ -49,8 +50,9 @@ func newBatch(mark uint64, n, valueBytes int, firstMs int64) []byte {
 	return raw
 }
 
-// place returns what a batch must be once it lies at an offset, by this package's own hands.
-func place(raw []byte, base int64, epoch int32) stored {
+// storedAt returns the expected form of raw once it is stored at offset base in the given leader
+// epoch.
+func storedAt(raw []byte, base int64, epoch int32) stored {
 	p := bytes.Clone(raw)
 	be := binary.BigEndian
 	be.PutUint64(p, uint64(base))
@@ -61,14 +63,14 @@ func place(raw []byte, base int64, epoch int32) stored {
 	}
 }
 
-// parse cuts the first batch off p and checks its bytes. It returns nil without an error when p
-// holds only zeros.
+// parse decodes and verifies the first batch in p. It returns nil without an error if p contains
+// only zeros.
 func parse(p []byte) (*stored, error) {
 	if len(bytes.Trim(p, "\x00")) == 0 {
 		return nil, nil
 	}
 	if len(p) < headerBytes {
-		return nil, fmt.Errorf("%d bytes are no header", len(p))
+		return nil, fmt.Errorf("%d bytes are too few for a batch header", len(p))
 	}
 	be := binary.BigEndian
 	n := int64(be.Uint32(p[lengthAt:])) + lengthAt + 4
@@ -80,7 +82,7 @@ func parse(p []byte) (*stored, error) {
 	case be.Uint32(p[crcAt:]) != crc32.Checksum(p[crcFrom:n], castagnoli):
 		return nil, fmt.Errorf("bad checksum")
 	}
-	s := place(p[:n], int64(be.Uint64(p)), int32(be.Uint32(p[epochAt:])))
+	s := storedAt(p[:n], int64(be.Uint64(p)), int32(be.Uint32(p[epochAt:])))
 	return &s, nil
 }
 

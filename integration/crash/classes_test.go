@@ -9,21 +9,23 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// class is a kind of operation that a power cut can come into.
+// class is a kind of operation in a history.
 type class struct {
 	name   string
-	weight int // how often a random history takes it
-	// What there must be of it per thousand seeds of a random run: about half of what is usual. A
-	// change that makes the histories tame would otherwise pass for ever.
+	weight int // relative frequency in a random history
+	// opsMin and pointsMin are the minimum numbers of operations and crash points per thousand seeds,
+	// about half of the usual counts. They detect a change that silently reduces the coverage.
 	opsMin, pointsMin int64
 	do                func(w *world) error
-	fewer             float64 // the share of its points that count, 0 for all: it has too many
+	// pointScale reduces the fraction of crash points tried, for a class that has very many. 0 means
+	// no reduction.
+	pointScale float64
 }
 
 const (
-	// recoveryClass counts the power cuts within and behind recoveries.
+	// recoveryClass is the name under which power cuts during and after recoveries are counted.
 	recoveryClass = "recovery"
-	// restartClass and killClass end the process, so that histories treat them apart.
+	// restartClass and killClass end the simulated process, so histories treat them specially.
 	restartClass = "close and open"
 	killClass    = "kill and open"
 )
@@ -61,7 +63,7 @@ func classNamed(name string) *class {
 	panic("no class " + name)
 }
 
-// random chooses a class.
+// random picks a class at random, by weight.
 func (w *world) random() *class {
 	sum := 0
 	for _, c := range classes {
@@ -73,20 +75,20 @@ func (w *world) random() *class {
 			return &classes[i]
 		}
 	}
-	panic("the weights add up to their sum")
+	panic("unreachable: no class was picked")
 }
 
-// log chooses a log.
+// log returns the index of a random log.
 func (w *world) log() int { return w.rng.IntN(logCount) }
 
-// append writes one batch. While it runs, and when it fails for anything but space, the batch may be
-// there or not.
+// append writes one batch to log i. The batch may or may not be stored while the append runs, and
+// after any error other than ErrNoSpace.
 func (w *world) append(i, records, valueBytes int) error {
-	w.mark++
+	w.batchID++
 	w.nowMs += int64(w.rng.IntN(20))
-	raw := newBatch(w.mark, records, valueBytes/records, w.nowMs)
+	raw := newBatch(w.batchID, records, valueBytes/records, w.nowMs)
 	l, m := w.node.logs[i], w.models[i]
-	b := place(raw, int64(l.End()), w.epoch)
+	b := storedAt(raw, int64(l.End()), w.epoch)
 	before := m.snapshot()
 	m.update(func(p *promise) { p.batches = append(p.batches[:len(p.batches):len(p.batches)], b) })
 	first, end, err := l.Append(raw, log.LeaderEpoch(w.epoch))
@@ -100,7 +102,7 @@ func (w *world) append(i, records, valueBytes int) error {
 		return fmt.Errorf("appended at %d to %d, expected %d to %d", first, end, b.base, b.end)
 	}
 	m.update(func(p *promise) { p.epoch = max(p.epoch, w.epoch) })
-	w.node.members[i].Dirty()
+	w.node.participants[i].Dirty()
 	return nil
 }
 
@@ -132,13 +134,13 @@ func (w *world) commit(logs int) error {
 	for k := range logs {
 		i := (first + k) % logCount
 		if p := w.models[i].snapshot(); p.flushed < p.end() {
-			return fmt.Errorf("log %d ends at %d and the commit told of %d", i, p.end(), p.flushed)
+			return fmt.Errorf("log %d ends at %d, but the commit reported %d", i, p.end(), p.flushed)
 		}
 	}
 	return nil
 }
 
-// commitDirectly has one commit with much of one log, which goes to its segment, and little of others.
+// commitDirectly commits enough data of one log to bypass the journal, together with small appends.
 func (w *world) commitDirectly() error {
 	i := w.log()
 	for range 3 {
@@ -149,16 +151,16 @@ func (w *world) commitDirectly() error {
 	return w.commit(1 + w.rng.IntN(2))
 }
 
-// commitOften commits until the journal has used a file again, which takes draining and noting; and a
-// few times where there is no journal.
+// commitOften commits until the journal recycles a file, which requires a write-back and new
+// recovery points. Without a journal it commits four times.
 func (w *world) commitOften() error {
-	const most = 40
+	const commitsMax = 40
 	recycled := func() int64 { return 0 }
 	if w.node.journal != nil {
 		recycled = func() int64 { return w.node.journal.Stats().Recycled }
 	}
 	before := recycled()
-	for n := range most {
+	for n := range commitsMax {
 		if err := w.commit(1); err != nil {
 			return err
 		}
@@ -167,10 +169,10 @@ func (w *world) commitOften() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("after %d commits the journal has recycled nothing: %+v", most, w.node.journal.Stats())
+	return fmt.Errorf("after %d commits the journal has recycled nothing: %+v", commitsMax, w.node.journal.Stats())
 }
 
-// checkpoint runs a checkpoint of some log; it promises nothing that a flush does not.
+// checkpoint calls do, which checkpoints a log. The model treats a checkpoint as a flush.
 func (w *world) checkpoint(do func() error) error {
 	if err := do(); err != nil {
 		return err
@@ -187,7 +189,7 @@ func (w *world) checkpointBelow() error {
 	return w.checkpoint(func() error { return l.CheckpointTo(to) })
 }
 
-// retain deletes what is beyond a size or an age.
+// retain applies a random size or time retention limit to a log.
 func (w *world) retain() error {
 	i := w.log()
 	l := w.node.logs[i]
@@ -198,7 +200,7 @@ func (w *world) retain() error {
 	return w.advance(i, l.RetentionPoint(policy, log.UnixMs(w.nowMs), l.End()))
 }
 
-// deleteRecords moves the start to any offset, the end included.
+// deleteRecords advances a log's start to a random offset, which may be its end.
 func (w *world) deleteRecords() error {
 	i := w.log()
 	l := w.node.logs[i]
@@ -250,7 +252,7 @@ func (w *world) truncate() error {
 	return nil
 }
 
-// newEpoch begins a leadership, on all logs.
+// newEpoch starts a new leader epoch on all logs.
 func (w *world) newEpoch() error {
 	w.epoch++
 	for i, l := range w.node.logs {
@@ -274,8 +276,8 @@ func (w *world) restart() error {
 	return w.reopen()
 }
 
-// kill ends the process at one of its next file operations, or now, and starts it again. What it wrote
-// is there still, and what of that was not synced can be lost by a later power cut.
+// kill simulates a process crash, at once or at one of the next file operations, and restarts the
+// node. Written data survives, but a later power cut can still lose the unsynced part.
 func (w *world) kill() error {
 	if nth := w.rng.IntN(12); nth > 0 {
 		w.disk.Add(vfs.Fault{Nth: nth, Err: errKilled})

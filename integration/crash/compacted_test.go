@@ -13,10 +13,10 @@ import (
 // keyCount is how many keys the records of a history have.
 const keyCount = 4
 
-func keyOf(mark uint64) []byte { return fmt.Appendf(nil, "key %d", mark%keyCount) }
+func keyOf(batchID uint64) []byte { return fmt.Appendf(nil, "key %d", batchID%keyCount) }
 
-// compact keeps the last record of each key in the sealed segments of one log. From then on, records
-// below may be gone that have a later one, and only those.
+// compact keeps the last record of each key in the sealed segments of one log. Afterwards the model
+// allows a record in that range to be missing only if a later record has the same key.
 func (w *world) compact() error {
 	const i = logCount - 1 // always the same log, so that the others stay as they were written
 	l, m := w.node.logs[i], w.models[i]
@@ -39,7 +39,7 @@ type keyedRecord struct {
 	key, value string
 }
 
-// recordsOf returns the records of batches that lie back to back.
+// recordsOf decodes the records of consecutive batches.
 func recordsOf(p []byte) ([]keyedRecord, error) {
 	var all []keyedRecord
 	for len(p) > 0 {
@@ -65,8 +65,8 @@ func recordsOf(p []byte) ([]keyedRecord, error) {
 	return all, nil
 }
 
-// judgeCompacted checks what is left of a log that was compacted up to an offset, perhaps.
-func (p *promise) judgeCompacted(got []byte, start, end int64) error {
+// checkCompacted checks the contents of a log that may have been compacted up to p.compacted.
+func (p *promise) checkCompacted(got []byte, start, end int64) error {
 	left, err := recordsOf(got)
 	if err != nil {
 		return err
@@ -76,24 +76,24 @@ func (p *promise) judgeCompacted(got []byte, start, end int64) error {
 		return err
 	}
 	at := map[int64]keyedRecord{}
-	last := map[string]int64{} // of the compacted part
+	last := map[string]int64{} // last offset of each key in the compacted range
 	for _, r := range written {
 		at[r.offset] = r
 		if r.offset < p.compacted {
 			last[r.key] = r.offset
 		}
 	}
-	there := map[int64]bool{}
+	present := map[int64]bool{}
 	before := int64(-1)
 	for _, r := range left {
 		if at[r.offset] != r || r.offset <= before {
-			return fmt.Errorf("offset %d, behind %d, has a record that was not written there", r.offset, before)
+			return fmt.Errorf("offset %d, after %d, has a record that was not written there", r.offset, before)
 		}
-		there[r.offset], before = true, r.offset
+		present[r.offset], before = true, r.offset
 	}
 	for _, r := range written {
-		if r.offset >= start && !there[r.offset] && (r.offset >= p.compacted || last[r.key] == r.offset) {
-			return fmt.Errorf("offset %d is gone, the last of %q; compacted below %d", r.offset, r.key, p.compacted)
+		if r.offset >= start && !present[r.offset] && (r.offset >= p.compacted || last[r.key] == r.offset) {
+			return fmt.Errorf("offset %d with key %q is missing; compacted below %d", r.offset, r.key, p.compacted)
 		}
 	}
 	return nil

@@ -19,12 +19,12 @@ var (
 const (
 	// historyOps is how many operations a history has.
 	historyOps = 30
-	// pointShare is the share of points that a history of many tries.
-	pointShare = 0.2
+	// pointFraction is the fraction of crash points that are tried in runs with many histories.
+	pointFraction = 0.2
 )
 
-// defaultSeeds is as many histories as take some seconds on two idle processors; make explore does the
-// long runs. The race detector makes them ten times slower.
+// defaultSeeds returns a number of histories that takes a few seconds on two idle CPUs; make
+// explore does the long runs. The race detector makes histories ten times slower.
 func defaultSeeds() int {
 	if invariant.Enabled {
 		return 100
@@ -33,41 +33,41 @@ func defaultSeeds() int {
 }
 
 // history runs one random history.
-func (w *world) history(share float64) error {
+func (w *world) history(fraction float64) error {
 	w.totals.seeds = 1
 	if err := w.open(); err != nil {
 		return err
 	}
-	w.hook.share = share
+	w.hook.fraction = fraction
 	for n := range historyOps {
 		if err := w.do(w.random()); err != nil {
 			return err
 		}
 		if n%8 == 7 {
-			if err := w.liveLogs(); err != nil {
+			if err := w.checkLive(); err != nil {
 				return err
 			}
 		}
 	}
-	for i := range w.models { // every history ends at rest
+	for i := range w.models { // Every history ends with a clean restart.
 		w.models[i].update(func(p *promise) {})
 	}
 	return w.do(classNamed(restartClass))
 }
 
 // runSeeds runs histories on all processors.
-func runSeeds(t *testing.T, seeds []uint64, share float64) totals {
+func runSeeds(t *testing.T, seeds []uint64, fraction float64) totals {
 	t.Helper()
 	var mu sync.Mutex
 	sum := newTotals()
 	next := make(chan uint64)
 	var wg sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
-		// Each ends when the seeds are used up; Wait below waits for it.
+		// Each goroutine ends when the seeds run out; Wait below waits for it.
 		wg.Go(func() {
 			for seed := range next {
 				w := newWorld(seed)
-				err := w.run(func() error { return w.history(share) })
+				err := w.run(func() error { return w.history(fraction) })
 				mu.Lock()
 				sum.add(&w.totals)
 				if err != nil {
@@ -101,7 +101,7 @@ func TestPoints(t *testing.T) {
 		return
 	}
 	began := time.Now()
-	sum := runSeeds(t, randomSeeds(*seedsFlag), pointShare)
+	sum := runSeeds(t, randomSeeds(*seedsFlag), pointFraction)
 	t.Logf("%v: %s", time.Since(began), sum.String())
 	if !t.Failed() {
 		checkMinima(t, &sum)
@@ -119,24 +119,24 @@ func TestEveryPoint(t *testing.T) {
 	sum := runSeeds(t, seeds, 1)
 	t.Log(sum.String())
 	if least := everyPointMin * sum.seeds; !t.Failed() && sum.allPoints() < least {
-		t.Errorf("%d power cuts in %d seeds, at least %d must be", sum.allPoints(), sum.seeds, least)
+		t.Errorf("%d power cuts in %d seeds, want at least %d", sum.allPoints(), sum.seeds, least)
 	}
 }
 
 const (
-	// everyPointOf is how many seeds there are for each whose points are all tried.
+	// TestEveryPoint runs one history per everyPointOf seeds of TestPoints, and at least two.
 	everyPointOf = 400
-	// everyPointMin is the least number of power cuts in such a seed.
+	// everyPointMin is the minimum average number of power cuts per history in TestEveryPoint.
 	everyPointMin = 1000
 )
 
-// TestFewPoints runs the same few histories every time: a first look that takes seconds. Each fault
-// of log/mutant that is the log's makes it fail.
+// TestFewPoints is a quick check that runs the same histories every time. It must fail for each
+// mutant in log/mutant that affects the log's durability.
 func TestFewPoints(t *testing.T) {
 	seeds := make([]uint64, 60)
 	for i := range seeds {
 		seeds[i] = uint64(i + 1)
 	}
-	sum := runSeeds(t, seeds, pointShare)
+	sum := runSeeds(t, seeds, pointFraction)
 	t.Log(sum.String())
 }

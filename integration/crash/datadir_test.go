@@ -26,12 +26,12 @@ const (
 	nodePath       = "/data"
 	nodePartitions = 3
 	nodeRounds     = 3
-	nodeBatches    = 8 // of each partition in a round; every third record is scheduled
+	nodeBatches    = 8 // per partition and round; every third record is scheduled
 	// flipsPerFile bounds the bits that are flipped in one file.
 	flipsPerFile = 16
 )
 
-// dataNode is a whole node's data directory at rest, and what it served.
+// dataNode is the data directory of a stopped node, with the data that the node served.
 type dataNode struct {
 	fs      *vfs.Crash
 	topic   metadata.TopicID
@@ -45,7 +45,8 @@ func openManager(fs vfs.FS) (*replication.Manager, error) {
 	})
 }
 
-// newDataNode makes a node with plain and pending records of producers with ids, and stops it.
+// newDataNode fills a node with plain and scheduled records from an idempotent producer, and stops
+// it.
 func newDataNode(t *testing.T) *dataNode {
 	t.Helper()
 	d := &dataNode{fs: vfs.NewCrash(1)}
@@ -64,7 +65,9 @@ func newDataNode(t *testing.T) *dataNode {
 			must(t, err)
 			for n := range nodeBatches {
 				must(t, appendNumbered(p, id, int32(round*nodeBatches+n)))
-				must(t, m.RunUntilIdle()) // a producer that changes logs waits for what went before
+				// A producer that switches between the partition log and the staging log waits for its earlier
+				// appends.
+				must(t, m.RunUntilIdle())
 			}
 		}
 		must(t, m.CheckpointAll())
@@ -150,51 +153,51 @@ func kindOf(name string) string {
 	}
 }
 
-// TestDataDirDamage zeroes blocks and flips bits in each file of a whole data directory, but those that
-// only a log reads. The node refuses to start and names the file, or takes one partition offline, or
-// serves all that it served, with the same records pending. Nothing else is ever served.
+// TestDataDirCorruption zeroes blocks and flips bits in the files of a whole data directory, except
+// for the journal. The node must refuse to start and name the file, or take one partition offline,
+// or serve the same data with the same number of pending records. It must never serve other data.
 func TestDataDirDamage(t *testing.T) {
 	d := newDataNode(t)
-	kinds := map[string]*damages{}
+	kinds := map[string]*outcomes{}
 	for _, name := range filesBelow(t, d.fs, nodePath) {
 		kind := kindOf(name)
 		if strings.HasPrefix(kind, "journal") || path.Base(name) == "LOCK" {
-			continue // TestJournalDamage; a lock holds nothing
+			continue // TestJournalCorruption covers the journal, and lock files have no data.
 		}
 		if kinds[kind] == nil {
-			kinds[kind] = &damages{}
+			kinds[kind] = &outcomes{}
 		}
-		d.damageFile(t, name, kinds[kind])
+		d.corruptFile(t, name, kinds[kind])
 	}
 	for kind, n := range kinds {
-		t.Logf("%s: %d unharmed, %d refused", kind, n.unharmed, n.refused)
-		if n.refused > 0 && strings.HasPrefix(kind, "index") {
-			t.Errorf("%s: %d refused; the index is derived", kind, n.refused)
+		t.Logf("%s: %d harmless, %d detected", kind, n.harmless, n.detected)
+		if n.detected > 0 && strings.HasPrefix(kind, "index") {
+			t.Errorf("%s: %d corruptions caused an outage, but the index can be rebuilt", kind, n.detected)
 		}
 	}
 	if len(kinds) < kindsMin {
-		t.Errorf("%d kinds of file, at least %d must be", len(kinds), kindsMin)
+		t.Errorf("%d kinds of file, want at least %d", len(kinds), kindsMin)
 	}
 }
 
 // kindsMin is how many kinds of file a data directory has, at least.
 const kindsMin = 8
 
-func (d *dataNode) damageFile(t *testing.T, name string, n *damages) {
+func (d *dataNode) corruptFile(t *testing.T, name string, n *outcomes) {
 	t.Helper()
 	p, err := readFile(d.fs, name)
 	must(t, err)
 	try := func(what string, do func(fs vfs.FS) error) {
 		fs := d.fs.CrashClone(1, nil)
 		must(t, do(fs))
-		refused, err := d.judge(fs, name)
+		detected, err := d.check(fs, name)
 		if err != nil {
 			t.Errorf("%s in %s: %v", what, name, err)
 		}
-		if refused {
-			n.refused++
+		if detected {
+			n.detected++
 		} else {
-			n.unharmed++
+			n.harmless++
 		}
 	}
 	for at := 0; at < len(p) && at < 4*blockBytes; at += blockBytes {
@@ -211,9 +214,9 @@ func (d *dataNode) damageFile(t *testing.T, name string, n *damages) {
 	}
 }
 
-// judge opens a node of which a file is damaged, and reads all of it. Where the start finds damage in
-// the index, which is derived, the next one must have made it anew.
-func (d *dataNode) judge(fs *vfs.Crash, name string) (refused bool, err error) {
+// check opens a node in which the named file is corrupt, and reads all partitions. If startup fails
+// on the schedule index, the next startup must rebuild it.
+func (d *dataNode) check(fs *vfs.Crash, name string) (detected bool, err error) {
 	m, err := openManager(fs)
 	if errors.Is(err, index.ErrFailed) && strings.Contains(err.Error(), path.Base(name)) {
 		m, err = openManager(fs.CrashClone(1, nil))
@@ -224,7 +227,7 @@ func (d *dataNode) judge(fs *vfs.Crash, name string) (refused bool, err error) {
 		}
 		return true, nil
 	}
-	defer func() { _ = m.Close() }() // it is looked at no more
+	defer func() { _ = m.Close() }() // The checks are done.
 	offline := 0
 	for i := range d.served {
 		got, err := readPartition(m, d.topic, int32(i))

@@ -1,21 +1,22 @@
-// Package crash breaks the logs of a node at every file operation and in every byte, and asks an
-// oracle that shares no code with package log whether something that was acknowledged is gone or
-// something is served that nobody wrote.
+// Package crash tests the recovery of logs from a power cut at any file operation, and from
+// corruption of any byte. An oracle that shares no code with package log checks that no
+// acknowledged record is lost and that only written records are served.
 //
-// A history is a few dozen operations of every class (see classes) on a few logs with one
-// committer, over a file system in memory. Before each operation that changes a file, and between
-// any two operations of the history, the power is cut on a copy of the file system that keeps 0,
-// 50 or 100 % of what was not synced, and the logs are opened on what is left; before each change
-// of a file by that recovery the power is cut again. TestEveryPoint tries every point of some
-// histories, TestPoints some points of many, TestFewPoints the same few every time.
+// A history is a few dozen random operations (see classes) on a few logs that share one committer
+// and an in-memory file system. There is a crash point before each file operation that changes
+// something, and between any two operations of the history. At a crash point, the test simulates a
+// power cut: it clones the file system with 0%, 50% or 100% of the unsynced data, and opens the
+// logs on the clone. Some of these recoveries have crash points of their own. TestEveryPoint tries
+// every point of a few histories, TestPoints tries some points of many histories, and TestFewPoints
+// uses fixed seeds.
 //
-// TestEveryFault lets each write, sync and name operation of a history fail in turn, with EIO and
-// for want of space. The tests of torn writes and of damage leave every prefix of the last batch,
-// and zero each block and flip bits of each kind of file.
+// TestEveryFault makes each write, sync and directory operation of a history fail in turn, with EIO
+// or ENOSPC. The torn-write tests try every prefix of the last batch. The corruption tests zero
+// blocks and flip bits in each kind of file.
 //
-// A failure prints its seed. Run one seed alone, with every point, by
+// A failure prints its seed. To run one seed with every crash point:
 //
 //	go test ./integration/crash -run 'TestPoints$' -crash.seed=N
 //
-// A commit of several logs runs in several goroutines, so a seed may need a few repetitions.
+// A commit of several logs uses several goroutines, so a seed may need a few runs to fail again.
 package crash

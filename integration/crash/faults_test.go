@@ -9,16 +9,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// breakage is a way in which the disk fails once, or a few times.
-type breakage struct {
+// diskFault is an error that one kind of file operation returns one or more times.
+type diskFault struct {
 	op    vfs.Op
 	err   error
 	times int
-	final bool // whether whoever sees it must take no more writes
+	fatal bool // whether a log that gets the error must reject further writes
 }
 
-// breakages are tried at every operation of their kind in a history.
-var breakages = []breakage{
+// diskFaults are injected at every matching file operation of a history, one at a time.
+var diskFaults = []diskFault{
 	{vfs.OpWrite, vfs.ErrIO, 1, true},
 	{vfs.OpWrite, vfs.ErrNoSpace, 1, false},
 	{vfs.OpWrite, vfs.ErrNoSpace, 3, false},
@@ -34,16 +34,16 @@ var breakages = []breakage{
 	{vfs.OpAllocate, vfs.ErrIO, 1, true},
 }
 
-func (b breakage) String() string { return fmt.Sprintf("%v of %v, %d times", b.err, b.op, b.times) }
+func (b diskFault) String() string { return fmt.Sprintf("%v of %v, %d times", b.err, b.op, b.times) }
 
 const (
-	// faultHistories is how many histories are broken at each of their operations.
+	// faultHistories is the number of histories that TestEveryFault runs.
 	faultHistories = 8
-	// faultsMin is how many operations a history had broken, on average over some.
+	// faultsMin is the minimum average number of injected faults per history.
 	faultsMin = 200
 )
 
-// TestEveryFault breaks, in the same history again and again, each operation of a kind in turn.
+// TestEveryFault replays each history many times, and fails a different file operation each time.
 func TestEveryFault(t *testing.T) {
 	seeds := randomSeeds(faultHistories)
 	if *seedFlag != 0 {
@@ -52,13 +52,13 @@ func TestEveryFault(t *testing.T) {
 	sum := 0
 	for _, seed := range seeds {
 		broken := 0
-		for _, b := range breakages {
+		for _, b := range diskFaults {
 			for nth := 1; ; nth++ {
 				w := newWorld(seed)
 				w.test = t.Name()
 				hit := false
 				err := w.run(func() (err error) {
-					hit, err = w.breaking(b, nth)
+					hit, err = w.runWithFault(b, nth)
 					return err
 				})
 				if err != nil {
@@ -70,16 +70,17 @@ func TestEveryFault(t *testing.T) {
 				broken++
 			}
 		}
-		t.Logf("seed %d: %d operations broken", seed, broken)
+		t.Logf("seed %d: %d faults injected", seed, broken)
 		sum += broken
 	}
 	if *seedFlag == 0 && sum < faultHistories*faultsMin {
-		t.Errorf("%d operations broken in %d histories, %d in each must be", sum, faultHistories, faultsMin)
+		t.Errorf("%d faults injected in %d histories, want at least %d per history", sum, faultHistories, faultsMin)
 	}
 }
 
-// breaking runs a history until the disk has failed, and on if it may go on, and then cuts the power.
-func (w *world) breaking(b breakage, nth int) (hit bool, err error) {
+// runWithFault runs a history in which the nth matching file operation fails. It continues after a
+// transient error and ends with a power cut. hit reports whether the fault was injected.
+func (w *world) runWithFault(b diskFault, nth int) (hit bool, err error) {
 	if err := w.open(); err != nil {
 		return false, err
 	}
@@ -87,7 +88,7 @@ func (w *world) breaking(b breakage, nth int) (hit bool, err error) {
 	for range historyOps {
 		c := w.random()
 		if c.name == killClass {
-			continue // it has faults of its own
+			continue // A kill injects its own faults.
 		}
 		w.done = append(w.done, c.name)
 		err := c.do(w)
@@ -97,43 +98,44 @@ func (w *world) breaking(b breakage, nth int) (hit bool, err error) {
 		case !hit:
 			return false, fmt.Errorf("%s, before the disk failed: %w", c.name, err)
 		case errors.Is(err, log.ErrNoSpace) && !errors.Is(err, log.ErrFailed) && c.name != restartClass:
-			if err := w.liveOverFaults(); err != nil {
+			if err := w.checkLiveWithFaults(); err != nil {
 				return true, fmt.Errorf("after %s met a full disk: %w", c.name, err)
 			}
 		default:
-			return true, w.dies(b, err)
+			return true, w.exitAfterFault(b, err)
 		}
 	}
-	err = w.liveOverFaults()
+	err = w.checkLiveWithFaults()
 	hit = w.disk.Stats().Injected > 0
-	return hit, firstOf(err, w.cutOff())
+	return hit, firstOf(err, w.cutPower())
 }
 
-// liveOverFaults is liveLogs where lookups may meet the fault themselves, when they make an index anew;
-// it passes then.
-func (w *world) liveOverFaults() error {
+// checkLiveWithFaults is like checkLive, but retries if the check itself triggered the fault, which
+// happens when a lookup rebuilds an index.
+func (w *world) checkLiveWithFaults() error {
 	for {
 		before := w.disk.Stats().Injected
-		if err := w.liveLogs(); err == nil || w.disk.Stats().Injected == before {
+		if err := w.checkLive(); err == nil || w.disk.Stats().Injected == before {
 			return err
 		}
 	}
 }
 
-// dies is the end of a process that met an error of its disk: it must not have promised anything since,
-// nor do so now, and what it had promised is there after a power cut.
-func (w *world) dies(b breakage, cause error) error {
-	if b.final && errors.Is(cause, log.ErrFailed) {
-		if err := w.takesNothing(); err != nil {
+// exitAfterFault simulates a process that exits on a disk error. A failed log must report no
+// further flush, and all data reported as flushed must survive a power cut.
+func (w *world) exitAfterFault(b diskFault, cause error) error {
+	if b.fatal && errors.Is(cause, log.ErrFailed) {
+		if err := w.checkFailed(); err != nil {
 			return err
 		}
 	}
 	w.node.abandon()
-	return w.cutOff()
+	return w.cutPower()
 }
 
-// takesNothing makes sure that some log takes no more writes and calls nothing flushed.
-func (w *world) takesNothing() error {
+// checkFailed checks that at least one log rejects writes, and that such a log's flushed offset
+// does not advance.
+func (w *world) checkFailed() error {
 	failed := 0
 	for i, l := range w.node.logs {
 		if l == nil {
@@ -151,18 +153,18 @@ func (w *world) takesNothing() error {
 		}
 	}
 	if failed == 0 {
-		return errors.New("the disk failed and every log goes on")
+		return errors.New("the disk failed, but every log still accepts writes")
 	}
 	return nil
 }
 
-// cutOff cuts the power in each way and judges what is left.
-func (w *world) cutOff() error {
+// cutPower simulates a power cut with each of keepFractions and checks the recovery.
+func (w *world) cutPower() error {
 	w.hook.Lock()
 	defer w.hook.Unlock()
 	promises := w.promises()
-	for _, keep := range keeps {
-		if err := w.judge(w.fs.CrashClone(keep, w.hook.rng), promises, false); err != nil {
+	for _, keep := range keepFractions {
+		if err := w.checkRecovery(w.fs.CrashClone(keep, w.hook.rng), promises, false); err != nil {
 			return fmt.Errorf("power cut at the end that keeps %v: %w", keep, err)
 		}
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// journaledWorld has a node with a journal, which has committed a few times.
+// journaledWorld returns a world whose node has a journal and has committed a few times.
 func journaledWorld(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(3)
-	w.o.way, w.o.mode = journaled, log.Batch
+	w.o.writePath, w.o.mode = journaled, log.Batch
 	must(t, w.open())
 	for range 6 {
 		must(t, w.commit(2))
@@ -23,13 +23,13 @@ func journaledWorld(t *testing.T) *world {
 	return w
 }
 
-// lastCommit is the state of the disk before and behind a commit whose bytes are in the journal only.
+// lastCommit has the disk states before and after a commit whose data is only in the journal.
 type lastCommit struct {
 	w             *world
 	before, after *vfs.Crash
-	promises      [logCount]promise // before it, with what it wrote as not flushed
-	file          string            // of the journal, that the commit was written to
-	from, to      int64             // where it differs
+	promises      [logCount]promise // with the commit's batch counted as not flushed
+	file          string            // the journal file that the commit wrote to
+	from, to      int64             // the byte range that the commit changed
 }
 
 func newLastCommit(t *testing.T) *lastCommit {
@@ -76,8 +76,8 @@ func (c *lastCommit) files(t *testing.T) (paths []string) {
 	return paths
 }
 
-// TestJournalTornAtEveryByte leaves every prefix of the last commit in the journal: it was not
-// acknowledged, and all before it is there.
+// TestJournalTornAtEveryByte recovers from every prefix of the last journal commit. That commit was
+// not acknowledged, and all earlier commits must survive.
 func TestJournalTornAtEveryByte(t *testing.T) {
 	c := newLastCommit(t)
 	old, err := readFile(c.before, c.file)
@@ -85,7 +85,7 @@ func TestJournalTornAtEveryByte(t *testing.T) {
 	for k := c.from; k < c.to; k++ {
 		fs := c.after.CrashClone(1, nil)
 		must(t, overwrite(fs, c.file, old[k:c.to], k))
-		if err := c.w.judge(fs, c.promises, false); err != nil {
+		if err := c.w.checkRecovery(fs, c.promises, false); err != nil {
 			t.Fatalf("the last commit is torn at byte %d of %d: %v", k-c.from, c.to-c.from, err)
 		}
 	}
@@ -94,9 +94,10 @@ func TestJournalTornAtEveryByte(t *testing.T) {
 	}
 }
 
-// TestJournalDamage zeroes each block and flips bits all over the journal's files, after the process
-// was killed: all that was acknowledged is there, or the damage is named by file and byte. Of the very
-// last commit nobody can tell that it was whole once, as package journal says, until it is confirmed.
+// TestJournalCorruption zeroes each block and flips bits throughout the journal of a killed
+// process. Recovery must keep all acknowledged data or report the corrupt file and byte. The
+// exception is the last commit: until it is confirmed, corruption in it looks like a torn write.
+// See package journal.
 func TestJournalDamage(t *testing.T) {
 	for _, confirmed := range []bool{false, true} {
 		t.Run(map[bool]string{true: "confirmed", false: "not confirmed"}[confirmed], func(t *testing.T) {
@@ -105,15 +106,15 @@ func TestJournalDamage(t *testing.T) {
 				must(t, c.w.node.committer.Confirm())
 				c.after, c.promises = c.w.fs.CrashClone(1, nil), c.w.promises()
 			}
-			c.damage(t)
+			c.corrupt(t)
 		})
 	}
 }
 
-// damage damages the journal's files everywhere.
-func (c *lastCommit) damage(t *testing.T) {
+// corrupt tries each corruption on a separate copy of the journal.
+func (c *lastCommit) corrupt(t *testing.T) {
 	t.Helper()
-	unharmed, refused := 0, 0
+	harmless, detected := 0, 0
 	for _, name := range c.files(t) {
 		p, err := readFile(c.after, name)
 		must(t, err)
@@ -124,13 +125,13 @@ func (c *lastCommit) damage(t *testing.T) {
 			}
 			fs := c.after.CrashClone(1, nil)
 			must(t, do(fs))
-			err := c.w.judge(fs, promises, false)
-			var corrupt *journal.CorruptError
+			err := c.w.checkRecovery(fs, promises, false)
+			var corruptErr *journal.CorruptError
 			switch {
 			case err == nil:
-				unharmed++
-			case errors.As(err, &corrupt):
-				refused++
+				harmless++
+			case errors.As(err, &corruptErr):
+				detected++
 			default:
 				t.Errorf("%s in %s at byte %d: %v", what, name, at, err)
 			}
@@ -140,26 +141,26 @@ func (c *lastCommit) damage(t *testing.T) {
 		}
 		for at := int64(0); at < int64(len(p)); at++ {
 			if p[at] == 0 && at%64 != 0 {
-				continue // most of a block is filling
+				continue // Most of a block is padding.
 			}
 			bit := int(at % 8)
 			hit(fmt.Sprintf("bit %d flipped", bit), at, 1, func(fs vfs.FS) error { return flip(fs, name, at, bit) })
 		}
 	}
-	t.Logf("%d unharmed, %d refused", unharmed, refused)
-	if unharmed < 100 || refused < 100 {
-		t.Errorf("%d unharmed, %d refused: hardly damaged", unharmed, refused)
+	t.Logf("%d harmless, %d detected", harmless, detected)
+	if harmless < 100 || detected < 100 {
+		t.Errorf("%d harmless, %d detected: too few corruptions were tried", harmless, detected)
 	}
 }
 
-// TestPoisonedBlock puts a valid batch of another topic behind a log's end, at the offset and in the
-// epoch that come next: what a file system shows when it gives a file blocks that another one had. It
-// was never written to this log, so it is not served, after a clean stop nor after a kill.
+// TestPoisonedBlock puts a valid foreign batch after a log's end, with the next offset and the
+// current epoch. A file system can expose such stale data when it reuses the blocks of another
+// file. The log must not serve the batch, after either a clean stop or a kill.
 func TestPoisonedBlock(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		w := journaledWorld(t)
 		for i, l := range w.node.logs {
-			end, err := l.Flush() // so that all of it is in the segment
+			end, err := l.Flush() // so that all data is in the segment
 			must(t, err)
 			w.flushedTo(i, end)
 		}
@@ -176,9 +177,9 @@ func TestPoisonedBlock(t *testing.T) {
 					size += int64(len(b.raw))
 				}
 			}
-			poison := place(newBatch(1_000_000, 2, 80, startMs), p[i].end(), w.epoch)
+			poison := storedAt(newBatch(1_000_000, 2, 80, startMs), p[i].end(), w.epoch)
 			must(t, overwrite(fs, segmentName(fs, logDir(i), base, segmentSuffix), poison.raw, size))
-			if err := w.judge(fs, p, true); err != nil {
+			if err := w.checkRecovery(fs, p, true); err != nil {
 				t.Errorf("closed %v, log %d: %v", closed, i, err)
 			}
 		}

@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// gcPercent makes collections rare: what lives is a few MiB, and without it a collection would come
-// every ten milliseconds.
+// gcPercent makes garbage collections rare. The live heap is only a few MiB, so the default would
+// collect every ten milliseconds.
 const gcPercent = 1000
 
-// TestMain turns the sampling of allocations off. A history allocates little at a time on ever new
-// stacks, each collection visits every stack that was ever sampled, and so a run of thousands of seeds
-// would become slower with each of them. With -memprofile, give a -memprofilerate as well.
+// TestMain disables allocation sampling. Histories make small allocations from many distinct
+// stacks, and each collection visits every sampled stack, so a run of thousands of seeds would keep
+// slowing down. With -memprofile, also pass -memprofilerate.
 func TestMain(m *testing.M) {
 	runtime.MemProfileRate = 0
 	debug.SetGCPercent(gcPercent)

@@ -10,20 +10,22 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// model is what the history knows of one log: what it wrote there, and what it was promised.
+// model is the oracle's view of one log: the batches written to it and the guarantees that the log
+// has given.
 type model struct {
-	mu sync.Mutex // a committer tells of flushes from its own goroutines
+	mu sync.Mutex // The committer reports flushes from its own goroutines.
 	promise
 }
 
-// promise is a state of a model. Its slices are never changed in place.
+// promise is a snapshot of a model, which a recovered log must satisfy. Its slices are never
+// changed in place.
 type promise struct {
-	batches []stored // in order, with the one that is being written
-	flushed int64    // below it nothing may be lost
-	start   int64    // below it nothing is served
-	startTo int64    // the start that is being set, or may have been; else start
-	epoch   int32    // an epoch that must not be forgotten
-	// compacted is up to where records may be gone that have a later one with their key.
+	batches []stored // in offset order, including an append in progress
+	flushed int64    // No offset below flushed may be lost.
+	start   int64    // No offset below start may be served.
+	startTo int64    // the target of an unfinished AdvanceStart; otherwise start
+	epoch   int32    // the minimum leader epoch after recovery
+	// compacted is the offset below which a record may be missing if a later record has the same key.
 	compacted int64
 }
 
@@ -39,7 +41,7 @@ func (m *model) update(f func(p *promise)) {
 	f(&m.promise)
 }
 
-// end returns the offset behind all that was written.
+// end returns the offset after the last written batch.
 func (p *promise) end() int64 {
 	if len(p.batches) == 0 {
 		return 0
@@ -58,41 +60,41 @@ func (p *promise) between(from, to int64) []byte {
 	return all
 }
 
-// endsWhole reports whether a batch ends there.
-func (p *promise) endsWhole(end int64) bool {
+// isBatchEnd reports whether end is 0 or the end offset of a batch.
+func (p *promise) isBatchEnd(end int64) bool {
 	return end == 0 || slices.ContainsFunc(p.batches, func(b stored) bool { return b.end == end })
 }
 
-// judgeOpened checks a log that was opened after a crash against what was promised before it.
-func (p promise) judgeOpened(l *log.Log) error {
+// checkOpened checks a recovered log against the guarantees given before the crash.
+func (p promise) checkOpened(l *log.Log) error {
 	start, end := int64(l.Start()), int64(l.End())
 	switch {
 	case start != p.start && start != p.startTo:
-		return fmt.Errorf("the start is %d; it was %d, or %d", start, p.start, p.startTo)
+		return fmt.Errorf("the start is %d, want %d or %d", start, p.start, p.startTo)
 	case end < p.flushed:
 		return fmt.Errorf("the log ends at %d, all below %d was flushed", end, p.flushed)
-	case end > p.end() || !p.endsWhole(end) && end != start:
+	case end > p.end() || !p.isBatchEnd(end) && end != start:
 		return fmt.Errorf("the log ends at %d, where no batch ends; %d was the end", end, p.end())
 	case int64(l.FlushedEnd()) != end:
-		return fmt.Errorf("the log ends at %d and calls %d flushed", end, l.FlushedEnd())
+		return fmt.Errorf("the log ends at %d, but its flushed end is %d", end, l.FlushedEnd())
 	case int32(l.LastEpoch()) < p.epoch:
 		return fmt.Errorf("the epoch is %d, it was %d", l.LastEpoch(), p.epoch)
 	}
-	return p.judgeReads(l)
+	return p.checkReads(l)
 }
 
-// lookupsOf is how many offsets there are for each at which single lookups are tried.
-const lookupsOf = 3
+// Offset and time lookups are checked for about one in lookupStride batches.
+const lookupStride = 3
 
-// judgeReads reads all of a log and looks times up in it.
-func (p *promise) judgeReads(l *log.Log) error {
+// checkReads compares the whole log with the model, and checks some offset and time lookups.
+func (p *promise) checkReads(l *log.Log) error {
 	start, end := int64(l.Start()), int64(l.End())
 	got, err := readAll(l)
 	if err != nil {
 		return err
 	}
 	if p.compacted > 0 {
-		return p.judgeCompacted(got, start, end)
+		return p.checkCompacted(got, start, end)
 	}
 	want := p.between(start, end)
 	if !bytes.Equal(got, want) {
@@ -100,20 +102,20 @@ func (p *promise) judgeReads(l *log.Log) error {
 			start, end, len(got), len(want), firstDifference(got, want))
 	}
 	for _, b := range p.batches {
-		if b.base < start || b.end > end || (b.base+end)%lookupsOf != 0 {
+		if b.base < start || b.end > end || (b.base+end)%lookupStride != 0 {
 			continue
 		}
-		if err := judgeOne(l, b); err != nil {
+		if err := checkOffsetLookup(l, b); err != nil {
 			return err
 		}
-		if err := p.judgeTime(l, b.maxTime); err != nil {
+		if err := p.checkTimeLookup(l, b.maxTime); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// readAll reads from the start to the end, as a consumer does: on from where the last batch ended.
+// readAll reads the whole log as a consumer does, continuing from the end of each last batch.
 func readAll(l *log.Log) (all []byte, err error) {
 	for next := l.Start(); next < l.End(); {
 		n := len(all)
@@ -127,7 +129,7 @@ func readAll(l *log.Log) (all []byte, err error) {
 		for n < len(all) {
 			b, err := parse(all[n:])
 			if err != nil || b == nil {
-				return all, fmt.Errorf("behind %d no batch was read: %w", next, err)
+				return all, fmt.Errorf("no valid batch at offset %d: %w", next, err)
 			}
 			next, n = log.Offset(b.end), n+len(b.raw)
 		}
@@ -135,8 +137,8 @@ func readAll(l *log.Log) (all []byte, err error) {
 	return all, nil
 }
 
-// judgeOne reads one batch by the offset of its last record, through the index.
-func judgeOne(l *log.Log, b stored) error {
+// checkOffsetLookup reads one batch through the index, by the offset of its last record.
+func checkOffsetLookup(l *log.Log, b stored) error {
 	got, err := l.Read(nil, log.ReadRequest{
 		From: log.Offset(b.end - 1), Bound: log.Offset(b.end), MinOne: true,
 	})
@@ -146,9 +148,9 @@ func judgeOne(l *log.Log, b stored) error {
 	return nil
 }
 
-// judgeTime compares a lookup by time with a walk over all batches. The records of a batch here all
-// have the same timestamp.
-func (p *promise) judgeTime(l *log.Log, ms int64) error {
+// checkTimeLookup compares a lookup by time with a scan of all batches. In these tests, all records
+// of a batch have the same timestamp.
+func (p *promise) checkTimeLookup(l *log.Log, ms int64) error {
 	o, t, ok, err := l.OffsetForTime(log.UnixMs(ms), l.End())
 	if err != nil {
 		return fmt.Errorf("offset for time %d: %w", ms, err)
@@ -166,10 +168,11 @@ func (p *promise) judgeTime(l *log.Log, ms int64) error {
 	return fmt.Errorf("no record at or after %d, found %d", ms, o)
 }
 
-// judgeFiles reads the files of a log that was opened and not written since, without its help.
-func (p promise) judgeFiles(fs vfs.FS, dir string, l *log.Log) error {
+// checkFiles parses the segment files directly and compares them with the model. The log must not
+// have been written since it was opened.
+func (p promise) checkFiles(fs vfs.FS, dir string, l *log.Log) error {
 	if p.compacted > 0 {
-		return nil // offsets are not dense, and lookups find what was left
+		return nil // Compaction leaves offset gaps; checkCompacted covers such logs.
 	}
 	all, err := readSegments(fs, dir)
 	if err != nil {

@@ -12,41 +12,42 @@ const (
 	journalDir       = "/data/journal"
 	journalFileBytes = 16 << 10
 	journalFilesMax  = 3
-	undrainedBytes   = 64 << 10 // of memory, before logs are drained for it
-	directBytes      = 900      // of a log in one commit, to go to its segment directly
+	dirtyBytes       = 64 << 10 // buffered bytes that trigger a write-back
+	directBytes      = 900      // bytes of one log in a commit that bypass the journal
 )
 
-// way is how what is appended comes to the disk.
-type way int
+// writePath is how appended data reaches the disk.
+type writePath int
 
 const (
-	plain     way = iota // through the page cache
-	buffered             // held in memory until a flush
-	journaled            // the same, and committed to the journal
+	plain     writePath = iota // through the page cache
+	buffered                   // held in memory until a flush
+	journaled                  // buffered, and committed to the journal
 )
 
-func (w way) String() string { return [...]string{"plain", "buffered", "journaled"}[w] }
+func (w writePath) String() string { return [...]string{"plain", "buffered", "journaled"}[w] }
 
 // nodeOptions are what all nodes of a history have in common.
 type nodeOptions struct {
-	way  way
-	mode log.Mode
-	// replays says that a start replays every log before it opens the first, and then has the journal
-	// used again, as package replication does; else it opens them over the journal.
+	writePath writePath
+	mode      log.Mode
+	// replays makes startup replay the journal into all logs and release the journal before it opens
+	// any log, as package replication does. Otherwise each log replays its entries when it is opened.
 	replays bool
 	salt    func() uint64
 }
 
-// node is the logs of one process and what joins them.
+// node is one simulated process: its logs and their shared journal, buffers and committer.
 type node struct {
-	journal   *journal.Journal // nil, unless journaled
-	buffers   *log.Buffers     // nil if plain
-	logs      [logCount]*log.Log
-	members   [logCount]*log.Member
-	committer *log.Committer
+	journal      *journal.Journal // nil, unless journaled
+	buffers      *log.Buffers     // nil if plain
+	logs         [logCount]*log.Log
+	participants [logCount]*log.Member
+	committer    *log.Committer
 }
 
-// openNode opens the logs on what there is. Whoever wants to hear of flushes gives flushed.
+// openNode opens or recovers the logs on fs. If flushed is not nil, the committer reports each
+// flush to it.
 func openNode(fs vfs.FS, o nodeOptions, flushed func(i int, end log.Offset)) (*node, error) {
 	n := &node{}
 	if err := n.open(fs, o); err != nil {
@@ -57,7 +58,7 @@ func openNode(fs vfs.FS, o nodeOptions, flushed func(i int, end log.Offset)) (*n
 		Mode: o.mode, Manual: true, Journal: n.journal, Buffers: n.buffers, DirectBytes: directBytes,
 	})
 	for i, l := range n.logs {
-		n.members[i] = n.committer.Join(l, func(end log.Offset) {
+		n.participants[i] = n.committer.Join(l, func(end log.Offset) {
 			if flushed != nil {
 				flushed(i, end)
 			}
@@ -67,8 +68,8 @@ func openNode(fs vfs.FS, o nodeOptions, flushed func(i int, end log.Offset)) (*n
 }
 
 func (n *node) open(fs vfs.FS, o nodeOptions) (err error) {
-	if o.way == journaled {
-		// The data directory's own name is its owner's to make durable.
+	if o.writePath == journaled {
+		// The journal leaves it to its caller to make the data directory's entry durable.
 		if err := firstOf(fs.MkdirAll("/data", 0o750), fs.SyncDir("/")); err != nil {
 			return err
 		}
@@ -80,8 +81,8 @@ func (n *node) open(fs vfs.FS, o nodeOptions) (err error) {
 			return err
 		}
 	}
-	if o.way != plain {
-		n.buffers, err = log.NewBuffers(log.BuffersOptions{UndrainedBytesMax: undrainedBytes, RecentBytesMax: 8 << 10})
+	if o.writePath != plain {
+		n.buffers, err = log.NewBuffers(log.BuffersOptions{UndrainedBytesMax: dirtyBytes, RecentBytesMax: 8 << 10})
 		if err != nil {
 			return err
 		}
@@ -106,27 +107,27 @@ func (n *node) open(fs vfs.FS, o nodeOptions) (err error) {
 		}
 	}
 	if n.journal != nil {
-		return n.journal.Recovered() // a second time it does nothing
+		return n.journal.Recovered() // A second call has no effect.
 	}
 	return nil
 }
 
-// abandon lets go of the files of a node whose process is dead.
+// abandon releases the files of a node after a simulated crash.
 func (n *node) abandon() {
 	for _, l := range n.logs {
 		if l != nil {
-			_ = l.Close() // its file system fails, or nobody looks at it any more
+			_ = l.Close() // The file system is failing or no longer used.
 		}
 	}
 	if n.journal != nil {
-		_ = n.journal.Close() // the same
+		_ = n.journal.Close() // as above
 	}
 }
 
-// close stops the node as an operator does.
+// close shuts the node down cleanly.
 func (n *node) close() (err error) {
 	for i, l := range n.logs {
-		n.members[i].Leave()
+		n.participants[i].Leave()
 		err = errors.Join(err, l.Close())
 	}
 	err = errors.Join(err, n.committer.Close())

@@ -40,7 +40,7 @@ func readFile(fs vfs.FS, name string) ([]byte, error) {
 	return p, nil
 }
 
-// segmentBases returns the base offsets of the segments in a folder, in order.
+// segmentBases returns the sorted base offsets of the segments in dir.
 func segmentBases(fs vfs.FS, dir string) ([]int64, error) {
 	names, err := fs.List(dir)
 	if err != nil {
@@ -61,8 +61,8 @@ func segmentName(fs vfs.FS, dir string, base int64, suffix string) string {
 	return fs.PathJoin(dir, fmt.Sprintf("%020d%s", base, suffix))
 }
 
-// readSegments reads the files of an idle log: all batches that lie in them, which must be dense, and
-// their time indexes, whose entries must be true.
+// readSegments returns all batches in the segment files of an idle log. It checks that their
+// offsets are consecutive and that the time indexes are correct.
 func readSegments(fs vfs.FS, dir string) ([]stored, error) {
 	bases, err := segmentBases(fs, dir)
 	if err != nil {
@@ -84,7 +84,7 @@ func readSegments(fs vfs.FS, dir string) ([]stored, error) {
 		}
 		all = append(all, batches...)
 		if i == len(bases)-1 || len(batches) == 0 {
-			continue // its time index may hold more than the log knows of, and be overwritten
+			continue // This time index may have stale entries that the log will overwrite.
 		}
 		if err := checkTimes(fs, dir, base, batches); err != nil {
 			return nil, err
@@ -93,8 +93,8 @@ func readSegments(fs vfs.FS, dir string) ([]stored, error) {
 	return all, nil
 }
 
-// parseSegment returns a segment's batches. A direct write fills its last block with zeros, and a
-// crash can keep them also where the next segment has been begun.
+// parseSegment returns a segment's batches. A direct write pads its last block with zeros, and a
+// crash can leave that padding even in a sealed segment.
 func parseSegment(p []byte, base int64, active bool) ([]stored, error) {
 	var batches []stored
 	next := base
@@ -118,13 +118,13 @@ func parseSegment(p []byte, base int64, active bool) ([]stored, error) {
 	return batches, nil
 }
 
-// checkTimes makes sure that the time index says nothing false: a lookup by time believes it. An entry
-// of the offset index is compared with the batch that it names before it is believed, so one that a
-// truncation left behind does no harm.
+// checkTimes verifies a time index, because lookups by time trust its entries. The offset index
+// needs no such check: the log compares each entry with its batch before use, so a stale entry from
+// a truncation is harmless.
 func checkTimes(fs vfs.FS, dir string, base int64, batches []stored) error {
 	name := segmentName(fs, dir, base, timesSuffix)
 	if _, err := fs.Stat(name); err != nil {
-		return nil // it is a hint, and can be missing
+		return nil // The index is derived data and may be missing.
 	}
 	p, err := readFile(fs, name)
 	if err != nil {
@@ -132,7 +132,7 @@ func checkTimes(fs vfs.FS, dir string, base int64, batches []stored) error {
 	}
 	count := len(p) / tableEntryBytes
 	if count == 0 || endOfEntry(p[(count-1)*tableEntryBytes:], base) != batches[len(batches)-1].end {
-		return nil // it does not end with its segment, so it is made anew before it is believed
+		return nil // The log rebuilds an index that does not end with its segment.
 	}
 	for n := range count {
 		e := p[n*tableEntryBytes : (n+1)*tableEntryBytes]
@@ -143,7 +143,7 @@ func checkTimes(fs vfs.FS, dir string, base int64, batches []stored) error {
 	return nil
 }
 
-// endOfEntry returns the offset that an entry of a time index speaks of.
+// endOfEntry returns the offset in a time index entry.
 func endOfEntry(e []byte, base int64) int64 { return base + int64(binary.BigEndian.Uint32(e[8:])) }
 
 func checkTimeEntry(e []byte, base int64, n int, batches []stored) error {
@@ -153,7 +153,7 @@ func checkTimeEntry(e []byte, base int64, n int, batches []stored) error {
 	sum = be.AppendUint32(sum, uint32(n))
 	sum = append(sum, e[:12]...)
 	if be.Uint32(e[12:]) != crc32.Checksum(sum, castagnoli) {
-		return nil // torn: whoever meets it rebuilds the table
+		return nil // The log rebuilds the index when it reads a torn entry.
 	}
 	key, at := int64(be.Uint64(e)), endOfEntry(e, base)
 	greatest, next := int64(-1), base
@@ -164,7 +164,8 @@ func checkTimeEntry(e []byte, base int64, n int, batches []stored) error {
 		greatest, next = max(greatest, b.maxTime), b.end
 	}
 	if next != at || key != greatest {
-		return fmt.Errorf("greatest time below offset %d is %d; it is %d, and a batch ends at %d", at, key,
+		return fmt.Errorf("the entry says that the greatest time below offset %d is %d; it is %d, and a batch ends at %d", at,
+			key,
 			greatest, next)
 	}
 	return nil

@@ -9,18 +9,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// tornLog is a log at rest whose last batch was written and not flushed.
+// tornLog is a logImage whose last batch was written but not flushed.
 type tornLog struct {
-	*atRest
-	segment string // that holds the last batch
-	at      int64  // where it begins
+	*logImage
+	segment string // path of the segment with the last batch
+	at      int64  // byte position of the last batch
 	last    stored
 }
 
 func newTornLog(t *testing.T, records, valueBytes int) *tornLog {
 	t.Helper()
 	w := newWorld(2)
-	w.o.way = plain
+	w.o.writePath = plain
 	must(t, w.open())
 	for n := range 6 {
 		must(t, w.append(0, 1+n%2, 60))
@@ -30,7 +30,7 @@ func newTornLog(t *testing.T, records, valueBytes int) *tornLog {
 	w.flushedTo(0, end)
 	must(t, w.append(0, records, valueBytes))
 	p := w.models[0].snapshot()
-	r := &tornLog{atRest: &atRest{w.fs.CrashClone(1, nil), logDir(0), p}, last: p.batches[len(p.batches)-1]}
+	r := &tornLog{logImage: &logImage{w.fs.CrashClone(1, nil), logDir(0), p}, last: p.batches[len(p.batches)-1]}
 	bases, err := segmentBases(r.fs, r.dir)
 	must(t, err)
 	r.segment = segmentName(r.fs, r.dir, bases[len(bases)-1], segmentSuffix)
@@ -41,7 +41,7 @@ func newTornLog(t *testing.T, records, valueBytes int) *tornLog {
 	return r
 }
 
-// tears are what a power cut can leave of a write from byte k of the last batch on.
+// tears are the states in which a power cut can leave the last batch, from its byte k on.
 var tears = []struct {
 	name string
 	do   func(fs vfs.FS, r *tornLog, k int64) error
@@ -50,7 +50,7 @@ var tears = []struct {
 	{"zeros", func(fs vfs.FS, r *tornLog, k int64) error {
 		return overwrite(fs, r.segment, make([]byte, int64(len(r.last.raw))-k), r.at+k)
 	}},
-	{"what lay there before", func(fs vfs.FS, r *tornLog, k int64) error {
+	{"stale bytes", func(fs vfs.FS, r *tornLog, k int64) error {
 		old := make([]byte, int64(len(r.last.raw))-k)
 		for i := range old {
 			old[i] = byte(0x5a + i)
@@ -59,8 +59,8 @@ var tears = []struct {
 	}},
 }
 
-// TestTornAtEveryByte leaves every prefix of the last batch, which nobody was told of: the log ends
-// before it, and works.
+// TestTornAtEveryByte recovers from every prefix of an unacknowledged last batch. The log must end
+// before that batch and accept new writes.
 func TestTornAtEveryByte(t *testing.T) {
 	for _, shape := range []struct{ records, valueBytes int }{{1, 30}, {3, 700}} {
 		r := newTornLog(t, shape.records, shape.valueBytes)
@@ -68,10 +68,10 @@ func TestTornAtEveryByte(t *testing.T) {
 			for k := range int64(len(r.last.raw)) {
 				fs := r.copy()
 				must(t, tear.do(fs, r, k))
-				if r.segmentsAlike(r.fs, fs) == nil {
-					continue // the bytes were zeros
+				if r.sameSegments(r.fs, fs) == nil {
+					continue // The tear changed no byte.
 				}
-				if err := r.judgeTorn(fs); err != nil {
+				if err := r.checkTorn(fs); err != nil {
 					t.Fatalf("%s from byte %d of %d of the last batch: %v", tear.name, k, len(r.last.raw), err)
 				}
 			}
@@ -79,20 +79,21 @@ func TestTornAtEveryByte(t *testing.T) {
 	}
 }
 
-// judgeTorn opens the log, whose last batch must be gone, and writes one in its place.
-func (r *tornLog) judgeTorn(fs *vfs.Crash) error {
+// checkTorn opens the log, checks that the torn batch was dropped, and writes another batch at its
+// offset.
+func (r *tornLog) checkTorn(fs *vfs.Crash) error {
 	l, err := log.Open(r.dir, r.options(fs))
 	if err != nil {
 		return err
 	}
-	defer func() { _ = l.Close() }() // it is looked at no more
-	if err := r.promise.judgeOpened(l); err != nil {
+	defer func() { _ = l.Close() }() // The checks are done.
+	if err := r.promise.checkOpened(l); err != nil {
 		return err
 	}
 	if int64(l.End()) != r.last.base {
 		return fmt.Errorf("the log ends at %d, the torn batch began at %d", l.End(), r.last.base)
 	}
-	b := place(newBatch(99, 2, 50, startMs), r.last.base, 1)
+	b := storedAt(newBatch(99, 2, 50, startMs), r.last.base, 1)
 	if _, _, err := l.Append(append([]byte(nil), b.raw...), 1); err != nil {
 		return err
 	}
@@ -106,13 +107,13 @@ func (r *tornLog) judgeTorn(fs *vfs.Crash) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(p.judgeOpened(again), again.Close())
+	return errors.Join(p.checkOpened(again), again.Close())
 }
 
-// TestTornFlushedBatchIsRefused leaves every prefix of a last batch that was flushed: no crash does
-// that, so it is damage, which is named, and nothing is cut.
+// TestTornFlushedBatchIsRefused tears a flushed last batch at every byte. No crash can cause that,
+// so Open must report corruption and must not truncate the segment.
 func TestTornFlushedBatchIsRefused(t *testing.T) {
-	r := restedLog(t, false)
+	r := newLogImage(t, false)
 	last := r.promise.batches[len(r.promise.batches)-1]
 	bases, err := segmentBases(r.fs, r.dir)
 	must(t, err)
@@ -120,21 +121,21 @@ func TestTornFlushedBatchIsRefused(t *testing.T) {
 	all, err := readFile(r.fs, name)
 	must(t, err)
 	at := int64(len(all) - len(last.raw))
-	torn := &tornLog{atRest: r, segment: name, at: at, last: last}
+	torn := &tornLog{logImage: r, segment: name, at: at, last: last}
 	for _, tear := range tears {
 		for k := range int64(len(last.raw)) {
 			fs := r.copy()
 			must(t, tear.do(fs, torn, k))
-			if r.segmentsAlike(r.fs, fs) == nil {
-				continue // the bytes were zeros
+			if r.sameSegments(r.fs, fs) == nil {
+				continue // The tear changed no byte.
 			}
 			before := fs.CrashClone(1, nil)
 			_, err := log.Open(r.dir, r.options(fs))
 			var corrupt *log.CorruptError
 			if !errors.As(err, &corrupt) || corrupt.File != name || corrupt.Position != at {
-				t.Fatalf("%s from byte %d: %v, not damage of %s at byte %d", tear.name, k, err, name, at)
+				t.Fatalf("%s from byte %d: %v, want corruption of %s at byte %d", tear.name, k, err, name, at)
 			}
-			if err := r.segmentsAlike(before, fs); err != nil {
+			if err := r.sameSegments(before, fs); err != nil {
 				t.Fatalf("%s from byte %d: %v", tear.name, k, err)
 			}
 		}

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// totals are what histories had in them: figures that show whether a run means anything.
+// totals counts the events in a set of histories, to show that a run had enough coverage.
 type totals struct {
 	seeds    int64
-	dropped  int64            // bytes that power cuts took
-	recycled int64            // new uses of a file of the journal
+	dropped  int64            // unsynced bytes lost in power cuts
+	recycled int64            // journal files reused
 	replaced int64            // segments that compaction replaced
 	ops      map[string]int64 // by class
 	points   map[string]int64 // power cuts, by class
@@ -57,10 +57,10 @@ func (t *totals) String() string {
 	return b.String()
 }
 
-// minimaSeeds is how many seeds it takes for the figures to be steady.
+// minimaSeeds is the number of seeds from which the totals are stable enough to check.
 const minimaSeeds = 20
 
-// checkMinima fails the test when a run was tamer than runs of this length are.
+// checkMinima fails the test if a run covered much less than is usual for its number of seeds.
 func checkMinima(t *testing.T, sum *totals) {
 	t.Helper()
 	if sum.seeds < minimaSeeds {
@@ -68,11 +68,11 @@ func checkMinima(t *testing.T, sum *totals) {
 	}
 	for _, c := range classes {
 		ops, points := c.opsMin*sum.seeds/1000, c.pointsMin*sum.seeds/1000
-		if sum.seeds < 1000 { // A few histories have most power cuts of a rare class.
+		if sum.seeds < 1000 { // Short runs vary more: a few histories have most cuts of a rare class.
 			points = (points + 1) / 2
 		}
 		if sum.ops[c.name] < ops || sum.points[c.name] < points || points == 0 {
-			t.Errorf("%s: %d operations and %d power cuts in %d seeds, at least %d and %d must be", c.name,
+			t.Errorf("%s: %d operations and %d power cuts in %d seeds, want at least %d and %d", c.name,
 				sum.ops[c.name], sum.points[c.name], sum.seeds, ops, points)
 		}
 	}
@@ -87,7 +87,7 @@ func checkMinima(t *testing.T, sum *totals) {
 	}
 }
 
-// Of a thousand seeds.
+// Minimum totals per thousand seeds.
 const (
 	recoveryPointsMin = 40_000
 	droppedMin        = 20_000_000

@@ -22,28 +22,31 @@ func logName(i int) string { return fmt.Sprintf("topics/t/%d", i) }
 
 func logDir(i int) string { return "/data/" + logName(i) }
 
-// world is one node, what it was told and what it promised. One goroutine owns it, but for the hook.
+// world is the state of one history: a node, its file system, and a model of each log. One
+// goroutine owns all fields except hook.
 type world struct {
-	seed   uint64
-	test   string // that repeats the history from its seed
-	rng    *rand.Rand
-	o      nodeOptions
-	fs     *vfs.Crash
-	disk   *vfs.Faulty // fs, with the hook and the faults of this life
-	node   *node
-	models [logCount]*model
-	mark   uint64
-	nowMs  int64
-	epoch  int32
+	seed    uint64
+	test    string // name of the test that reproduces the history
+	rng     *rand.Rand
+	o       nodeOptions
+	fs      *vfs.Crash
+	disk    *vfs.Faulty // fs with the crash points and faults of the current process
+	node    *node
+	models  [logCount]*model
+	batchID uint64
+	nowMs   int64
+	epoch   int32
 
-	hook struct { // operations of files come from several goroutines
+	// hook is the state of the crash points. It has a mutex because several goroutines perform file
+	// operations.
+	hook struct {
 		sync.Mutex
-		class string  // the class of the operation under way
-		share float64 // of the points that are tried; 0: none
+		class    string  // the class of the operation under way
+		fraction float64 // fraction of the crash points that are tried
 
-		shareHere float64 // share, but for a class with too many points
-		rng       *rand.Rand
-		err       error // the first broken promise
+		classFraction float64 // fraction, scaled for the current class
+		rng           *rand.Rand
+		err           error // the first violation
 	}
 	totals totals
 	done   []string // the operations so far
@@ -55,10 +58,10 @@ func newWorld(seed uint64) *world {
 	w.test = "TestPoints"
 	w.hook.rng = rand.New(rand.NewPCG(seed, 2))
 	w.o.mode = []log.Mode{log.Batch, log.Batch, log.EveryEvent}[w.rng.IntN(3)]
-	w.o.way = []way{plain, buffered, journaled, journaled, journaled, journaled}[w.rng.IntN(6)]
+	w.o.writePath = []writePath{plain, buffered, journaled, journaled, journaled, journaled}[w.rng.IntN(6)]
 	w.o.replays = w.rng.IntN(2) == 0
 	salts := uint64(0)
-	var mu sync.Mutex // a point within an operation opens nodes, too
+	var mu sync.Mutex // Crash points open nodes from other goroutines.
 	w.o.salt = func() uint64 {
 		mu.Lock()
 		defer mu.Unlock()
@@ -72,19 +75,19 @@ func newWorld(seed uint64) *world {
 	return w
 }
 
-// flushedTo hears of a commit.
+// flushedTo records that log i is durable up to end.
 func (w *world) flushedTo(i int, end log.Offset) {
 	w.models[i].update(func(p *promise) { p.flushed = max(p.flushed, int64(end)) })
 }
 
-// open begins a process on the file system as it is.
+// open starts a new simulated process on the current file system, without injected faults.
 func (w *world) open() error {
 	w.disk = vfs.NewFaulty(w.fs)
 	w.watch(w.disk, func(what string) { w.point(what) })
 	return w.reopen()
 }
 
-// reopen opens the node in the process that there is.
+// reopen opens the node within the current simulated process, so injected faults stay active.
 func (w *world) reopen() error {
 	n, err := openNode(w.disk, w.o, w.flushedTo)
 	if err != nil {
@@ -92,16 +95,17 @@ func (w *world) reopen() error {
 	}
 	w.node = n
 	for i, m := range w.models {
-		if err := m.snapshot().judgeOpened(n.logs[i]); err != nil {
+		if err := m.snapshot().checkOpened(n.logs[i]); err != nil {
 			return fmt.Errorf("log %d: %w", i, err)
 		}
-		w.settle(i)
+		w.syncModel(i)
 	}
 	return nil
 }
 
-// settle takes what an opened log has as what there is: all of it is durable now, and may be seen.
-func (w *world) settle(i int) {
+// syncModel resets the model of log i to the contents of the opened log, all of which are durable
+// and visible.
+func (w *world) syncModel(i int) {
 	l := w.node.logs[i]
 	w.models[i].update(func(p *promise) {
 		for len(p.batches) > 0 && p.end() > int64(l.End()) {
@@ -112,33 +116,33 @@ func (w *world) settle(i int) {
 	})
 }
 
-// run runs a history and turns what goes wrong into one error with its seed.
+// run runs a history and returns any failure or panic as one error that includes the seed.
 func (w *world) run(history func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("panic: %v\n%s", r, debug.Stack())
 		}
 		if w.node != nil {
-			w.hook.share = 0
+			w.hook.fraction = 0
 			w.node.abandon()
 		}
 		if err != nil {
 			err = fmt.Errorf("seed %d, %v, mode %v: %w\nthe operations: %s\nagain: go test ./integration/crash"+
 				" -run '%s$' -crash.seed=%d",
-				w.seed, w.o.way, w.o.mode, err, strings.Join(w.done, ", "), w.test, w.seed)
+				w.seed, w.o.writePath, w.o.mode, err, strings.Join(w.done, ", "), w.test, w.seed)
 		}
 	}()
 	return history()
 }
 
-// broken keeps the first broken promise.
-func (w *world) broken(err error) {
+// recordViolation keeps the first violation. The caller must hold w.hook.
+func (w *world) recordViolation(err error) {
 	if err != nil && w.hook.err == nil {
 		w.hook.err = err
 	}
 }
 
-func (w *world) brokenPromise() error {
+func (w *world) violation() error {
 	w.hook.Lock()
 	defer w.hook.Unlock()
 	return w.hook.err
@@ -147,9 +151,9 @@ func (w *world) brokenPromise() error {
 // do runs one operation of a class, and cuts the power after it.
 func (w *world) do(c *class) error {
 	w.hook.Lock()
-	w.hook.class, w.hook.shareHere = c.name, w.hook.share
-	if c.fewer > 0 && w.hook.share < 1 {
-		w.hook.shareHere *= c.fewer
+	w.hook.class, w.hook.classFraction = c.name, w.hook.fraction
+	if c.pointScale > 0 && w.hook.fraction < 1 {
+		w.hook.classFraction *= c.pointScale
 	}
 	w.hook.Unlock()
 	w.done = append(w.done, c.name)
@@ -158,7 +162,7 @@ func (w *world) do(c *class) error {
 		w.totals.ops[c.name]++
 		w.point("at rest")
 	}
-	if broken := w.brokenPromise(); broken != nil {
+	if broken := w.violation(); broken != nil {
 		return broken
 	}
 	if err != nil {
@@ -167,14 +171,14 @@ func (w *world) do(c *class) error {
 	return nil
 }
 
-// liveLogs checks what the running node serves.
-func (w *world) liveLogs() error {
+// checkLive compares the logs of the running node with their models.
+func (w *world) checkLive() error {
 	for i, m := range w.models {
 		p := m.snapshot()
 		if end := int64(w.node.logs[i].End()); end != p.end() && len(p.batches) > 0 {
 			return fmt.Errorf("log %d ends at %d, %d was written", i, end, p.end())
 		}
-		if err := p.judgeReads(w.node.logs[i]); err != nil {
+		if err := p.checkReads(w.node.logs[i]); err != nil {
 			return fmt.Errorf("log %d: %w", i, err)
 		}
 	}

@@ -9,19 +9,20 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// atRest is a log that nobody has open, and what it promised.
-type atRest struct {
+// logImage is the files of a log that is not open, with the guarantees that the log gave.
+type logImage struct {
 	fs      *vfs.Crash
 	dir     string
 	promise promise
 }
 
-// restedLog writes a log with several segments, two epochs, a start within a segment and a recovery
-// point before the end. Closed, it is as a clean stop leaves it; else as the death of the process does.
-func restedLog(t *testing.T, closed bool) *atRest {
+// newLogImage writes a log with several segments, two epochs, a start offset inside a segment, and
+// a recovery point before the end. The files are as after a clean stop if closed is set, and as
+// after a process crash otherwise.
+func newLogImage(t *testing.T, closed bool) *logImage {
 	t.Helper()
 	w := newWorld(1)
-	w.o.mode, w.o.way = log.Batch, plain
+	w.o.mode, w.o.writePath = log.Batch, plain
 	must(t, w.open())
 	for n := range 40 {
 		must(t, w.append(0, 1+n%3, 40+n*7))
@@ -39,9 +40,9 @@ func restedLog(t *testing.T, closed bool) *atRest {
 	w.flushedTo(0, end)
 	if closed {
 		must(t, w.node.close())
-		return &atRest{w.fs, logDir(0), w.models[0].snapshot()}
+		return &logImage{w.fs, logDir(0), w.models[0].snapshot()}
 	}
-	r := &atRest{w.fs.CrashClone(1, nil), logDir(0), w.models[0].snapshot()}
+	r := &logImage{w.fs.CrashClone(1, nil), logDir(0), w.models[0].snapshot()}
 	w.node.abandon()
 	return r
 }
@@ -53,16 +54,16 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// copy returns a copy of the file system, to be damaged.
-func (r *atRest) copy() *vfs.Crash { return r.fs.CrashClone(1, nil) }
+// copy returns a clone of the file system for the caller to corrupt.
+func (r *logImage) copy() *vfs.Crash { return r.fs.CrashClone(1, nil) }
 
-// options are those that the log was written with.
-func (r *atRest) options(fs vfs.FS) log.Options {
+// options returns the options that the log was written with.
+func (r *logImage) options(fs vfs.FS) log.Options {
 	return log.Options{FS: fs, SegmentBytes: segmentBytes, IndexIntervalBytes: indexBytes}
 }
 
 // files returns the paths of the log's files.
-func (r *atRest) files(t *testing.T) []string {
+func (r *logImage) files(t *testing.T) []string {
 	t.Helper()
 	names, err := r.fs.List(r.dir)
 	must(t, err)
@@ -72,7 +73,7 @@ func (r *atRest) files(t *testing.T) []string {
 	return names
 }
 
-// overwrite changes bytes of a file in place, behind everybody's back.
+// overwrite changes bytes of a file in place and syncs it.
 func overwrite(fs vfs.FS, name string, p []byte, at int64) error {
 	f, err := fs.OpenLog(name)
 	if err != nil {
@@ -111,8 +112,8 @@ func resize(fs vfs.FS, name string, size int64) error {
 	return f.Close()
 }
 
-// segmentsAlike makes sure that the segments of a log hold the same bytes on both file systems.
-func (r *atRest) segmentsAlike(a, b vfs.FS) error {
+// sameSegments returns an error unless each segment in a has the same bytes in b.
+func (r *logImage) sameSegments(a, b vfs.FS) error {
 	bases, err := segmentBases(a, r.dir)
 	if err != nil {
 		return err
