@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestCompactedTopic reads a compacted topic to its end, with every client: over gaps between and
-// within batches, and over batches without records.
+// TestCompactedTopic reads a compacted topic to its end with every client. The topic has empty
+// batches, and offset gaps between and within batches.
 func TestCompactedTopic(t *testing.T) {
 	t.Parallel()
 	const keys, rounds = 10, 15
@@ -22,7 +22,8 @@ func TestCompactedTopic(t *testing.T) {
 					key: fmt.Sprint("k", k), value: fmt.Sprint(round, strings.Repeat("-", 1000)),
 				})
 			}
-			// Most of these producers are done: compaction keeps their last batches, empty.
+			// Each round uses a new producer. Compaction keeps an idempotent producer's last batch, even if
+			// it is empty.
 			o := produceOptions{codec: codecNames[round%2], idempotent: c.idempotent}
 			c.produce(t, topic, o, sent)
 			if round == rounds/2 {
@@ -49,9 +50,9 @@ func TestCompactedTopic(t *testing.T) {
 	})
 }
 
-// awaitCompacted waits until at most that many records are left, and nothing changes any more, and
-// returns their offsets.
-func awaitCompacted(t *testing.T, topic string, most int) []int64 {
+// awaitCompacted waits until at most limit records remain and two reads agree, and returns their
+// offsets.
+func awaitCompacted(t *testing.T, topic string, limit int) []int64 {
 	t.Helper()
 	var before []int64
 	for ctx := testContext(t); ; {
@@ -61,12 +62,12 @@ func awaitCompacted(t *testing.T, topic string, most int) []int64 {
 				left = append(left, b.FirstOffset+r.OffsetDelta)
 			}
 		}
-		if len(left) <= most && fmt.Sprint(left) == fmt.Sprint(before) {
+		if len(left) <= limit && fmt.Sprint(left) == fmt.Sprint(before) {
 			return left
 		}
 		before = left
 		select {
-		case <-time.After(200 * time.Millisecond): // four looks of the cleaner
+		case <-time.After(200 * time.Millisecond): // four compaction check intervals
 		case <-ctx.Done():
 			t.Fatalf("%d records are left", len(left))
 		}

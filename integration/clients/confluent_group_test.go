@@ -9,7 +9,7 @@ import (
 )
 
 // TestConfluentStaticMembers restarts a static member that subscribes by a regular expression, in
-// both protocols: it goes on at once where it has committed.
+// both group protocols. The member must resume at once at its committed offset.
 func TestConfluentStaticMembers(t *testing.T) {
 	t.Parallel()
 	for _, protocol := range []string{"classic", "consumer"} {

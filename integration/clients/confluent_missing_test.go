@@ -2,5 +2,5 @@
 
 package clients
 
-// confluentClient is absent: librdkafka is C.
+// confluentClient is a stub without cgo, because librdkafka is a C library.
 var confluentClient = client{name: "confluent-kafka-go"}

@@ -20,7 +20,7 @@ var confluentClient = client{
 	scheduled:  []int64{-1, 0, 1},
 }
 
-// pollMs is how long one poll waits; a test polls until it has what it wants or its time is up.
+// pollMs is the timeout of one poll. Tests poll repeatedly until their own timeout.
 const pollMs = 250
 
 func confluentProduce(t *testing.T, topic string, o produceOptions, messages []message) []int64 {

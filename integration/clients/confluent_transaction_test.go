@@ -9,7 +9,7 @@ import (
 	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// confluentTxnProducer claims a transactional id.
+// confluentTxnProducer returns a producer that has initialized the transactional ID.
 func confluentTxnProducer(t *testing.T, id string) *kafka.Producer {
 	t.Helper()
 	p, err := kafka.NewProducer(&kafka.ConfigMap{
@@ -25,8 +25,9 @@ func confluentTxnProducer(t *testing.T, id string) *kafka.Producer {
 	return p
 }
 
-// confluentTransact writes one transaction to partition 0 of a topic, and does some things before it ends that.
-func confluentTransact(t *testing.T, p *kafka.Producer, topic string, commit bool, meanwhile ...func()) error {
+// confluentTransact writes one transaction to partition 0 of a topic, and calls beforeEnd while it
+// is open.
+func confluentTransact(t *testing.T, p *kafka.Producer, topic string, commit bool, beforeEnd ...func()) error {
 	if err := p.BeginTransaction(); err != nil {
 		return err
 	}
@@ -40,7 +41,7 @@ func confluentTransact(t *testing.T, p *kafka.Producer, topic string, commit boo
 	if err := (<-delivered).(*kafka.Message).TopicPartition.Error; err != nil {
 		return err
 	}
-	for _, do := range meanwhile {
+	for _, do := range beforeEnd {
 		do()
 	}
 	if !commit {
@@ -49,7 +50,8 @@ func confluentTransact(t *testing.T, p *kafka.Producer, topic string, commit boo
 	return p.CommitTransaction(testContext(t))
 }
 
-// TestConfluentTransactions commits and aborts, until another producer takes the id over.
+// TestConfluentTransactions commits and aborts transactions, and then checks that a second producer
+// fences the first.
 func TestConfluentTransactions(t *testing.T) {
 	t.Parallel()
 	topic := createTopic(t)
@@ -70,7 +72,7 @@ func TestConfluentTransactions(t *testing.T) {
 	err = confluentTransact(t, first, topic, true)
 	var fatal kafka.Error
 	if err == nil || !errors.As(first.GetFatalError(), &fatal) || fatal.Code() != kafka.ErrFenced {
-		t.Errorf("a producer that was fenced is told: %v, and ends with: %v", err, fatal)
+		t.Errorf("the fenced producer got %v, with the fatal error %v", err, fatal)
 	}
 	checkCommitted(t, topic, 5)
 }

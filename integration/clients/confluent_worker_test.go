@@ -10,7 +10,8 @@ import (
 	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// confluentWorker has the group protocol of KIP-848; kcat has the classic one of the same library.
+// confluentWorker uses the KIP-848 group protocol. The kcat worker covers librdkafka's classic
+// protocol.
 func confluentWorker(name string, addrs []string) steps {
 	config := func(own kafka.ConfigMap) *kafka.ConfigMap {
 		own["bootstrap.servers"], own["reconnect.backoff.max.ms"], own["log_level"] = strings.Join(addrs, ","), 500, 2
@@ -47,7 +48,7 @@ func confluentWorker(name string, addrs []string) steps {
 		},
 		consume: func() error {
 			for {
-				// Its errors only tell of connections that were lost.
+				// Error events only report lost connections, so they are ignored.
 				if m, ok := consumer.Poll(pollMs).(*kafka.Message); ok {
 					fmt.Println("read", string(m.Value))
 				}

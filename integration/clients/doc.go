@@ -1,9 +1,10 @@
-// Package clients tests the built server with the Kafka clients that are not franz-go: sarama,
+// Package clients tests the server binary with the Go clients other than franz-go: sarama,
 // segmentio/kafka-go, and confluent-kafka-go over librdkafka.
 //
-// It is a module of its own, so that these clients are no dependencies of the product, and it
-// imports nothing of the server: it builds ./cmd/chronos from the folder above, or runs the binary
-// that CHRONOS_BIN names. Every client goes through the same tests, behind one small adapter each.
-// make clients points them at three brokers, and kills one wherever a test calls kill; then it
-// kills them at any moment under a worker of each library.
+// It is a separate module, so that the product does not depend on these clients. It imports no
+// server code: it builds cmd/chronos from the repository, or runs the binary in CHRONOS_BIN. Each
+// client runs the same tests through a small adapter.
+//
+// make clients runs the tests against three brokers, and kills a broker wherever a test calls kill.
+// It then kills brokers at arbitrary moments while a worker program of each library runs.
 package clients

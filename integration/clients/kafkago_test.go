@@ -28,7 +28,7 @@ func kafkaGoProduce(t *testing.T, topic string, o produceOptions, messages []mes
 		sync.Mutex
 		offsets []int64
 	}
-	// The default transport caches metadata for seconds: it would not know a topic just made.
+	// The default transport caches metadata for seconds, so it would miss a new topic.
 	transport := &kafka.Transport{}
 	defer transport.CloseIdleConnections()
 	w := &kafka.Writer{

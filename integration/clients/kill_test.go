@@ -7,9 +7,9 @@ import (
 )
 
 var mayKill = flag.Bool("clients.kills", false,
-	"ask on standard output for the death of brokers; standard input answers with the address of one that lives")
+	"request broker kills on standard output, and read the address of a live broker from standard input")
 
-// role is what a broker is killed for.
+// role selects the broker to kill.
 type role string
 
 const (
@@ -19,28 +19,31 @@ const (
 	transactionCoordinator role = "transaction"
 )
 
-// kill has the broker killed that holds a role, and returns when the others have taken over. It stays dead until the
-// next one dies. The topic names group and transactional id, too. Without -clients.kills nothing happens.
+// kill asks the driver in integration/faults to kill the broker that has the role, and returns
+// after the failover. The broker stays down until the next request. topic also serves as the group
+// ID and the transactional ID. Without -clients.kills, kill does nothing.
 //
-// With kills one test runs at a time, so each meets only those that it asks for, and may still fail on any error.
+// With -clients.kills the tests run one at a time. Each test sees only its own kills, and can still
+// treat any error as a failure.
 func kill(t *testing.T, r role, topic string) {
 	t.Helper()
-	askFor(t, "kill "+string(r)+" "+topic)
+	askDriver(t, "kill "+string(r)+" "+topic)
 }
 
-// mend brings the dead broker back now. That takes seconds, which the next kill then does not.
-func mend(t *testing.T) {
+// reviveBroker restarts the dead broker. That takes seconds, so calling it early makes the next
+// kill faster.
+func reviveBroker(t *testing.T) {
 	t.Helper()
-	askFor(t, "mend")
+	askDriver(t, "revive")
 }
 
-func askFor(t *testing.T, wish string) {
+func askDriver(t *testing.T, request string) {
 	t.Helper()
 	if !*mayKill {
 		return
 	}
-	fmt.Println("please", wish)
+	fmt.Println("please", request)
 	if _, err := fmt.Scanln(bootstrap); err != nil {
-		t.Fatalf("%s: %v", wish, err)
+		t.Fatalf("%s: %v", request, err)
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/IBM/sarama"
 )
 
-// TestSaramaAdministersGroups does what kaf and kafka_exporter do, which are made with sarama.
+// TestSaramaAdministersGroups makes the group admin calls of kaf and kafka_exporter, which both use
+// sarama.
 func TestSaramaAdministersGroups(t *testing.T) {
 	t.Parallel()
 	topic := createTopic(t)
@@ -17,7 +18,7 @@ func TestSaramaAdministersGroups(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = admin.Close() }() // nothing is left to lose
+	defer func() { _ = admin.Close() }() // No request is pending.
 	listed, err := admin.ListConsumerGroups()
 	if err != nil || listed[topic] != "consumer" {
 		t.Errorf("listed as %q, %v", listed[topic], err)

@@ -29,7 +29,7 @@ func saramaConfig() *sarama.Config {
 	c.Metadata.Retry.Backoff = 50 * time.Millisecond
 	c.Producer.Return.Successes = true
 	c.Producer.RequiredAcks = sarama.WaitForAll
-	c.Producer.Retry.Max = 0 // what it would retry, a test wants to see
+	c.Producer.Retry.Max = 0 // Retries would hide errors from the test.
 	c.Consumer.MaxWaitTime = 250 * time.Millisecond
 	c.Consumer.Offsets.Initial = sarama.OffsetOldest
 	c.Consumer.Offsets.AutoCommit.Enable = false
@@ -60,7 +60,7 @@ func saramaProduce(t *testing.T, topic string, o produceOptions, messages []mess
 	if err != nil {
 		t.Fatalf("make a producer: %v", err)
 	}
-	defer func() { _ = producer.Close() }() // everything is answered by then
+	defer func() { _ = producer.Close() }() // All records are acknowledged by then.
 	var all []*sarama.ProducerMessage
 	for _, m := range messages {
 		pm := &sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(m.value)}
@@ -130,7 +130,7 @@ type saramaReader struct {
 // Setup is called when the member has its partitions.
 func (r *saramaReader) Setup(sarama.ConsumerGroupSession) error { return nil }
 
-// Cleanup is called when it gives them up.
+// Cleanup is called when the member gives up its partitions.
 func (r *saramaReader) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 // ConsumeClaim reads one partition; the tests have only one.

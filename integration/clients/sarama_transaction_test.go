@@ -7,7 +7,7 @@ import (
 	"github.com/IBM/sarama"
 )
 
-// saramaTxnProducer claims a transactional id.
+// saramaTxnProducer returns a producer that has initialized the transactional ID.
 func saramaTxnProducer(t *testing.T, id string) sarama.SyncProducer {
 	t.Helper()
 	config := saramaConfig()
@@ -17,12 +17,12 @@ func saramaTxnProducer(t *testing.T, id string) sarama.SyncProducer {
 	if err != nil {
 		t.Fatalf("make a transactional producer: %v", err)
 	}
-	t.Cleanup(func() { _ = producer.Close() }) // one of them is fenced by then
+	t.Cleanup(func() { _ = producer.Close() }) // The producer may be fenced by then.
 	return producer
 }
 
-// saramaTransact writes one transaction to a topic, and does some things before it ends that.
-func saramaTransact(p sarama.SyncProducer, topic, value string, commit bool, meanwhile ...func()) error {
+// saramaTransact writes one transaction to a topic, and calls beforeEnd while it is open.
+func saramaTransact(p sarama.SyncProducer, topic, value string, commit bool, beforeEnd ...func()) error {
 	if err := p.BeginTxn(); err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func saramaTransact(p sarama.SyncProducer, topic, value string, commit bool, mea
 	if _, _, err := p.SendMessage(m); err != nil {
 		return err
 	}
-	for _, do := range meanwhile {
+	for _, do := range beforeEnd {
 		do()
 	}
 	if !commit {
@@ -39,7 +39,8 @@ func saramaTransact(p sarama.SyncProducer, topic, value string, commit bool, mea
 	return p.CommitTxn()
 }
 
-// TestSaramaTransactions commits and aborts, until another producer takes the id over.
+// TestSaramaTransactions commits and aborts transactions, and then checks that a second producer
+// fences the first.
 func TestSaramaTransactions(t *testing.T) {
 	t.Parallel()
 	topic := createTopic(t)
@@ -59,7 +60,7 @@ func TestSaramaTransactions(t *testing.T) {
 	}
 	err = saramaTransact(first, topic, "v", true)
 	if !errors.Is(err, sarama.ErrProducerFenced) && !errors.Is(err, sarama.ErrInvalidProducerEpoch) {
-		t.Errorf("a producer that was fenced is told: %v", err)
+		t.Errorf("the fenced producer got %v", err)
 	}
 	checkCommitted(t, topic, 5)
 }

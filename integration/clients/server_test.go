@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// Bounds of waiting for the server.
+// Timeouts and the polling interval for the server, and the default test parallelism.
 const (
 	readyMax    = 30 * time.Second
 	stopMax     = 30 * time.Second
@@ -29,7 +29,7 @@ const (
 	parallelTests = 8
 )
 
-// server is the one server of all tests.
+// server is the server process that all tests share.
 type server struct {
 	addr   string
 	web    string
@@ -39,7 +39,8 @@ type server struct {
 	exited chan struct{}
 }
 
-var bootstrap = flag.String("clients.bootstrap", "", "address of a broker to test, in the place of a server of our own")
+var bootstrap = flag.String("clients.bootstrap", "",
+	"address of a running broker to test, instead of starting a server")
 
 var theServer = sync.OnceValues(startServer)
 
@@ -54,10 +55,10 @@ func TestMain(m *testing.M) {
 	// Most tests wait for a due time or a rebalance, not for a CPU, so more of them run at once than
 	// there are CPUs, unless the command line says otherwise.
 	if flag.Lookup("test.parallel").Value.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
-		_ = flag.Set("test.parallel", strconv.Itoa(parallelTests)) // a number, so it is taken
+		_ = flag.Set("test.parallel", strconv.Itoa(parallelTests)) // A number is always valid.
 	}
 	if *mayKill {
-		_ = flag.Set("test.parallel", "1") // a number, so it is taken
+		_ = flag.Set("test.parallel", "1") // A number is always valid.
 	}
 	code := m.Run()
 	if started {
@@ -90,7 +91,7 @@ func serverAddr(t *testing.T) string {
 func startServer() (*server, error) {
 	dir, err := os.MkdirTemp("", "chronos-clients-")
 	if err != nil {
-		return nil, fmt.Errorf("make a folder: %w", err)
+		return nil, fmt.Errorf("create a directory: %w", err)
 	}
 	binary := os.Getenv("CHRONOS_BIN")
 	if binary == "" {
@@ -149,18 +150,18 @@ func (s *server) askHealth() error {
 		return fmt.Errorf("read the health: %w", err)
 	}
 	if resp.StatusCode != http.StatusOK || strings.TrimSpace(string(body)) != "OK" {
-		return fmt.Errorf("/health/ready answered %d %q", resp.StatusCode, body)
+		return fmt.Errorf("/health/ready returned %d %q", resp.StatusCode, body)
 	}
 	return nil
 }
 
-// stopServer ends the server as an operator would and deletes what it wrote.
+// stopServer stops the server with SIGTERM, checks its exit code and deletes its directory.
 func stopServer() error {
 	s, err := theServer()
 	if s == nil {
 		return err
 	}
-	_ = s.cmd.Process.Signal(syscall.SIGTERM) // exited already is judged below
+	_ = s.cmd.Process.Signal(syscall.SIGTERM) // An earlier exit is checked below.
 	select {
 	case <-s.exited:
 	case <-time.After(stopMax):
@@ -179,6 +180,6 @@ func freeAddr() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("find a free port: %w", err)
 	}
-	defer func() { _ = l.Close() }() // it only had to be free
+	defer func() { _ = l.Close() }() // Only the address is needed.
 	return l.Addr().String(), nil
 }

@@ -13,13 +13,14 @@ import (
 	"github.com/IBM/sarama"
 )
 
-// testMax bounds one test: each waits for events, and the bound only ends one that would hang.
+// testMax is the timeout of one test. Tests wait for events, so it only ends a test that would
+// hang.
 const testMax = 60 * time.Second
 
-// markersEvery is the time between two looks for a transaction's marker.
+// markersEvery is the polling interval for transaction markers.
 const markersEvery = 100 * time.Millisecond
 
-// The names that producers send and that deliveries carry.
+// Headers that producers set, and headers that the server adds on delivery.
 const (
 	headerTs           = "chronos-schedule-ts"
 	headerDelay        = "chronos-schedule-delay"
@@ -37,7 +38,7 @@ type message struct {
 	headers    [][2]string
 	offset     int64
 	timestamp  time.Time
-	at         time.Time // when the consumer had it
+	at         time.Time // when the consumer received the message
 }
 
 // values returns the values of all headers of one name.
@@ -51,14 +52,14 @@ func (m message) values(name string) []string {
 	return all
 }
 
-// produceOptions say how to write.
+// produceOptions configures a producer.
 type produceOptions struct {
 	codec      string
 	idempotent bool
 }
 
-// client is one client library. Its functions write and read partition 0 of a topic and fail the
-// test on any error, a retry that the library reports included.
+// client is the adapter for one client library. Its functions use partition 0 of a topic and fail
+// the test on any error, including a retry that the library reports.
 type client struct {
 	name string
 	// produce writes the messages in one batch where the library can, and returns the offsets that
@@ -66,18 +67,18 @@ type client struct {
 	produce func(t *testing.T, topic string, o produceOptions, messages []message) []int64
 	// consume reads n messages from the start.
 	consume func(t *testing.T, topic string, n int) []message
-	// groupRead reads n messages as a member of a group named like the topic, commits, leaves.
+	// groupRead reads n messages in a group that has the topic's name, and then commits and leaves.
 	groupRead func(t *testing.T, topic string, n int) []message
-	// worker is the library as an application has it, which goes on through the death of brokers.
+	// worker sets up the library as an application would, with retries that survive broker failures.
 	worker func(name string, addrs []string) steps
 	// idempotent says that the library has an idempotent producer.
 	idempotent bool
-	// scheduled are the offsets that it reports for three scheduled records of one batch. The
-	// server answers -1 for the batch; most libraries count up from there.
+	// scheduled are the offsets that the library reports for three scheduled records in one batch. The
+	// server returns the base offset -1, and most libraries count up from it.
 	scheduled []int64
 }
 
-// libraries are all clients; each file adds its own.
+// libraries returns the adapters of all client libraries.
 func libraries() []client { return []client{saramaClient, kafkaGoClient, confluentClient} }
 
 // each runs a test for every client, in parallel.
@@ -94,7 +95,8 @@ func each(t *testing.T, test func(t *testing.T, c client)) {
 	}
 }
 
-// TestCodecs writes with every codec, looks at the codec bits of the stored batches, reads back.
+// TestCodecs produces with every codec, checks the codec bits of the stored batches, and reads the
+// records back.
 func TestCodecs(t *testing.T) {
 	t.Parallel()
 	const count = 20
@@ -117,7 +119,7 @@ func TestCodecs(t *testing.T) {
 						t.Fatalf("message %d is reported at offset %d", i, at)
 					}
 				}
-				if number == len(codecNames)-1 { // A death takes seconds, and knows no codecs.
+				if number == len(codecNames)-1 { // A failover takes seconds and is independent of the codec.
 					kill(t, partitionLeader, topic)
 				}
 				for _, b := range storedBatches(t, topic) {
@@ -156,7 +158,8 @@ func TestIdempotent(t *testing.T) {
 	})
 }
 
-// TestGroupResumes reads a part as one member, which commits and leaves, and the rest as the next.
+// TestGroupResumes has one member read part of a topic, commit and leave. The next member must read
+// the rest.
 func TestGroupResumes(t *testing.T) {
 	t.Parallel()
 	const count, first = 30, 11
@@ -179,7 +182,7 @@ func TestSchedules(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, c client) {
 		topic := createTopic(t)
-		mend(t) // so that the leader dies before anything is due
+		reviveBroker(t) // so that the leader dies before anything is due
 		before := time.Now()
 		ts := before.Add(2 * time.Second).UnixMilli()
 		own := [2]string{"mine", "kept"}
@@ -209,7 +212,7 @@ func TestSchedules(t *testing.T) {
 			t.Errorf("due %d, want %d", due, ts)
 		}
 		if end := endOffset(t, topic); end != int64(len(sent)) {
-			t.Errorf("the partition ends at %d: the client wrote again what it was answered -1 for", end)
+			t.Errorf("the partition ends at %d: the client resent records that were acknowledged with offset -1", end)
 		}
 	})
 }
@@ -274,7 +277,7 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// The rest sees the server through sarama, whichever client a test is about.
+// The remaining helpers always use sarama, whichever client is under test.
 
 var unsafeTopicByte = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
 
@@ -310,7 +313,8 @@ func endOffset(t *testing.T, topic string) int64 {
 	return end
 }
 
-// checkCommitted waits until partition 0 has so many committed transactions and an aborted one, of a record each.
+// checkCommitted waits until partition 0 has want committed transactions and one aborted
+// transaction, each with one record.
 func checkCommitted(t *testing.T, topic string, want int) {
 	t.Helper()
 	for ctx := testContext(t); ; {
@@ -319,7 +323,7 @@ func checkCommitted(t *testing.T, topic string, want int) {
 			switch {
 			case !b.Control:
 				records += len(b.Records)
-			case b.Records[0].Key[3] == byte(sarama.ControlRecordCommit): // after a version, a type of two bytes
+			case b.Records[0].Key[3] == byte(sarama.ControlRecordCommit): // The key is an int16 version and an int16 type.
 				commits++
 			default:
 				aborts++
@@ -329,7 +333,7 @@ func checkCommitted(t *testing.T, topic string, want int) {
 			return
 		}
 		select {
-		case <-time.After(markersEvery): // A marker may be written after the answer.
+		case <-time.After(markersEvery): // A marker may be written after the response.
 		case <-ctx.Done():
 			t.Fatalf("%d records, %d commits and %d aborts; want %d commits and one abort", records, commits, aborts, want)
 		}

@@ -13,19 +13,21 @@ import (
 	"github.com/segmentio/kafka-go"
 )
 
-// A worker is a program of one library, which ../faults runs while it kills brokers. workers_test.go there says what
-// it does and prints.
-var worker = flag.String("clients.worker", "", "be the worker of this library, until killed")
+// A worker is a long-running program that uses one library. integration/faults runs it while
+// killing brokers; workers_test.go in that package describes its behavior and output.
+var worker = flag.String("clients.worker", "", "run the worker of this library until killed")
 
 const (
-	workerRest    = 100 * time.Millisecond
-	workerRetries = 600 // with a rest before each
+	workerPause   = 100 * time.Millisecond
+	workerRetries = 600 // with a backoff before each
 	workerSession = 6 * time.Second
-	// transactionMax is when the worker gives up a producer of sarama, whose calls take no deadline.
+	// transactionMax is how long the worker waits before it abandons a sarama producer, whose calls
+	// take no deadline.
 	transactionMax = 10 * time.Second
 )
 
-// steps are what a worker does again and again. transact is nil for a library that has no transactions.
+// steps are the operations that a worker repeats. transact is nil for a library without
+// transactions.
 type steps struct {
 	produce  func(value string) error
 	transact func(value string, commit bool) error
@@ -39,15 +41,15 @@ func work(name string, addrs []string) {
 		orExit(fmt.Errorf("%s is not built in", name))
 	}
 	s := all[i].worker(name, addrs)
-	// Stopped by the end of the process, for which nobody here waits.
-	go repeat(func(n int) error { return tell(s.produce(strconv.Itoa(n)), "acked", n) })
+	// The goroutine runs until the process exits.
+	go repeat(func(n int) error { return report(s.produce(strconv.Itoa(n)), "acked", n) })
 	if s.transact != nil {
-		// Stopped by the end of the process, for which nobody here waits.
+		// The goroutine runs until the process exits.
 		go repeat(func(n int) error {
 			if n%3 == 2 {
-				return tell(s.transact(strconv.Itoa(n), false), "aborted", n)
+				return report(s.transact(strconv.Itoa(n), false), "aborted", n)
 			}
-			return tell(s.transact(strconv.Itoa(n), true), "committed", n)
+			return report(s.transact(strconv.Itoa(n), true), "committed", n)
 		})
 	}
 	repeat(func(int) error { return s.consume() })
@@ -58,11 +60,11 @@ func repeat(step func(n int) error) {
 		if err := step(n); err != nil {
 			fmt.Println("failed:", err)
 		}
-		time.Sleep(workerRest)
+		time.Sleep(workerPause)
 	}
 }
 
-func tell(err error, word string, n int) error {
+func report(err error, word string, n int) error {
 	if err != nil {
 		return fmt.Errorf("not %s %d: %w", word, n, err)
 	}
@@ -80,11 +82,11 @@ func orExit(err error) {
 func kafkaGoWorker(name string, addrs []string) steps {
 	w := &kafka.Writer{
 		Addr: kafka.TCP(addrs...), Topic: name, RequiredAcks: kafka.RequireAll, BatchSize: 1,
-		MaxAttempts: workerRetries, WriteBackoffMax: workerRest, Transport: &kafka.Transport{MetadataTTL: time.Second},
+		MaxAttempts: workerRetries, WriteBackoffMax: workerPause, Transport: &kafka.Transport{MetadataTTL: time.Second},
 	}
 	r := kafka.NewReader(kafka.ReaderConfig{
 		Brokers: addrs, GroupID: name, Topic: name, MaxWait: 250 * time.Millisecond, SessionTimeout: workerSession,
-		RebalanceTimeout: workerSession, HeartbeatInterval: time.Second, JoinGroupBackoff: workerRest,
+		RebalanceTimeout: workerSession, HeartbeatInterval: time.Second, JoinGroupBackoff: workerPause,
 	})
 	ctx := context.Background()
 	return steps{
@@ -109,7 +111,7 @@ func saramaWorker(name string, addrs []string) steps {
 		c := saramaConfig()
 		c.Producer.Idempotent, c.Net.MaxOpenRequests, c.Producer.Transaction.ID = true, 1, transactionalID
 		c.Producer.Retry.Max, c.Producer.Transaction.Retry.Max, c.Metadata.Retry.Max = workerRetries, workerRetries, 100
-		c.Consumer.Retry.Backoff, c.Consumer.Group.Rebalance.Retry.Backoff = workerRest, workerRest
+		c.Consumer.Retry.Backoff, c.Consumer.Group.Rebalance.Retry.Backoff = workerPause, workerPause
 		c.Consumer.Group.Session.Timeout, c.Consumer.Group.Rebalance.Timeout = workerSession, workerSession
 		c.Consumer.Group.Heartbeat.Interval, c.Consumer.Offsets.AutoCommit.Enable = time.Second, true
 		return c
@@ -131,7 +133,8 @@ func saramaWorker(name string, addrs []string) steps {
 				}
 			}
 			ended, p := make(chan error, 1), transactor
-			// It ends with its transaction, or is stopped with the process; nobody waits beyond transactionMax.
+			// The goroutine ends with its transaction or the process. The caller waits at most
+			// transactionMax.
 			go func() { ended <- saramaTransact(p, name+"-txn", value, commit) }()
 			select {
 			case err = <-ended:
@@ -139,7 +142,7 @@ func saramaWorker(name string, addrs []string) steps {
 				err = fmt.Errorf("sarama has not returned after %s", transactionMax)
 			}
 			if err != nil {
-				transactor = nil // its successor fences it, and ends what it has begun
+				transactor = nil // The next producer fences this one and ends its transaction.
 			}
 			return err
 		},
@@ -147,7 +150,7 @@ func saramaWorker(name string, addrs []string) steps {
 	}
 }
 
-// saramaPrinter is a group member that reads for good.
+// saramaPrinter is a group member that prints every record and never leaves.
 type saramaPrinter struct{ saramaReader }
 
 // ConsumeClaim reads one partition.

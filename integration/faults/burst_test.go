@@ -10,13 +10,15 @@ import (
 )
 
 const (
-	// The burst is due when this has passed, and burstEach for each record: time to send it on a busy machine.
+	// The burst is due after burstLead plus burstEach per record, which is enough to produce it on a
+	// busy machine.
 	burstLead, burstEach = 2 * time.Second, 25 * time.Microsecond
 	burstChunk           = 30_000
 	peakBytesMax         = 1 << 30
 )
 
-// killInBurst kills the leader of a partition as soon as the first of many records that are due together show.
+// killInBurst schedules many records for the same instant, and kills a partition's leader as soon
+// as the first are delivered.
 func killInBurst(w *world) {
 	const topic = "burst"
 	w.create(topic)
@@ -24,7 +26,8 @@ func killInBurst(w *world) {
 	var writes []history.Write
 	var records []*kgo.Record
 	for n := range *timers {
-		// Three of eight come to the partition that is watched, so that it takes its time.
+		// Partition 0 gets three of every eight records, so that its deliveries last long enough to
+		// interrupt.
 		write := history.Write{Key: history.Key{Number: n}, Partition: max(0, int32(n%8)-2), DueMs: due.UnixMilli()}
 		writes, records = append(writes, write), append(records, recordOf(topic, write.Partition, write.Key, write.DueMs))
 		if len(records) == burstChunk || n == *timers-1 {
@@ -33,35 +36,35 @@ func killInBurst(w *world) {
 		}
 	}
 	node := w.Leader(topic, 0)
-	w.say("%d records are due in %s", *timers, time.Until(due).Round(time.Millisecond))
+	w.logStep("%d records are due in %s", *timers, time.Until(due).Round(time.Millisecond))
 	time.Sleep(time.Until(due))
 	var shown int64
-	for shown == 0 && time.Since(due) < *patience {
-		shown = endsOf(w.Broker(node).Addr(), topic, reign{0, -1})[0]
+	for shown == 0 && time.Since(due) < *timeout {
+		shown = endsOf(w.Broker(node).Addr(), topic, partitionEpoch{0, -1})[0]
 	}
-	w.judgePeak(node)
-	w.say("broker %d is killed, with %d of %d delivered in partition 0", node, shown, *timers*3/8)
+	w.checkPeakMemory(node)
+	w.logStep("broker %d is killed, with %d of %d delivered in partition 0", node, shown, *timers*3/8)
 	w.Broker(node).Kill()
-	w.goesOn()
+	w.awaitProgress()
 	w.Broker(node).Up()
-	w.calm()
+	w.awaitHealthy()
 	_, reads := w.awaitWritten(topic, writes)
-	w.check(lettered("D", history.Duplicate(reads)), lettered("P", history.Phantom(writes, reads)),
-		lettered("S", history.Early(reads)), lettered("O", history.OutOfOrder(reads)))
+	w.check(oracleError("D", history.Duplicate(reads)), oracleError("P", history.Phantom(writes, reads)),
+		oracleError("S", history.Early(reads)), oracleError("O", history.OutOfOrder(reads)))
 	w.Logf("the burst, %s", lateness(reads))
 	for _, node := range nodes {
-		w.judgePeak(node)
+		w.checkPeakMemory(node)
 	}
 }
 
-func (w *world) judgePeak(node int32) {
+func (w *world) checkPeakMemory(node int32) {
 	peak, err := harness.Peak(w.Broker(node).Process().Pid())
 	if err != nil {
 		w.Logf("the memory of broker %d is not known: %v", node, err)
 		return
 	}
-	w.Logf("broker %d has taken %d MiB at most", node, peak>>20)
+	w.Logf("the peak memory of broker %d is %d MiB", node, peak>>20)
 	if peak > peakBytesMax {
-		w.Errorf("V: that is more than %d MiB", peakBytesMax>>20)
+		w.Errorf("V: the peak memory exceeds %d MiB", peakBytesMax>>20)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// certificates makes an authority and a certificate for each broker, and returns the flags that name them.
+// certificates creates a CA and a certificate for each broker, and returns the peer TLS flags.
 func (w *world) certificates() []string {
 	dir := w.TempDir()
 	write := func(name, kind string, der []byte, err error) {

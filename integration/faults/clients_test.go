@@ -16,8 +16,8 @@ import (
 
 var withClients = flag.Bool("faults.clients", false, "run TestClients, as make clients does")
 
-// TestClients kills brokers in the middle of the suites of the other Go libraries, and then under a program of each
-// library. The load is that of kgo.
+// TestClients kills brokers during the test suites in integration/clients, and then under a worker
+// program of each library. The standard kgo workload runs beside the workers.
 func TestClients(t *testing.T) {
 	if !*withClients {
 		t.Skip("make clients runs this")
@@ -47,17 +47,18 @@ func TestClients(t *testing.T) {
 		w.must(err)
 		t.Cleanup(k.Kill)
 	}
-	w.workersGoOn(workers)
-	w.suffer(func(w *world) {
+	w.awaitWorkers(workers)
+	w.runScenario(func(w *world) {
 		w.killUnderWorkers(workers)
-		w.workersGoOn(workers)
+		w.awaitWorkers(workers)
 		for _, k := range workers {
-			w.judgeWorker(k)
+			w.verifyWorker(k)
 		}
 	})
 }
 
-// buildClients returns a folder with the tests of ../clients and the programs of ../java.
+// buildClients builds the test binary of ../clients and the programs of ../java, and returns their
+// directory.
 func buildClients(t *testing.T) string {
 	for _, tool := range []string{"kcat", "java", "javac", "mvn", "cc"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -66,7 +67,7 @@ func buildClients(t *testing.T) string {
 	}
 	dir := t.TempDir()
 	var builds errgroup.Group
-	// Each ends by itself, and is waited for below.
+	// Both builds end by themselves; Wait below waits for them.
 	builds.Go(func() error { return runIn(t, "../clients", "go", "test", "-c", "-o", dir+"/clients.test") })
 	builds.Go(func() error { return runIn(t, "../java", "mvn", "-q", "-B", "-Doutput="+dir, "process-classes") })
 	_, err := harness.Binary()

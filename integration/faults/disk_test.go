@@ -16,17 +16,18 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Rows in which the files of a broker are damaged while it is down.
+// This file has the scenarios that corrupt a broker's files while it is down.
 
 const (
 	blockBytes = 4096
-	// A batch begins with its offset and its length; its checksum covers what is behind headBytes.
+	// A batch starts with its base offset and its length. Its checksum covers the bytes after
+	// headBytes.
 	lengthAt, framingBytes, headBytes = 8, 12, 21
-	// renewing is what a broker logs when it replaces a damaged member.
-	renewing = "drops its copy"
+	// rebuildLog is part of the line that a broker logs when it rebuilds a corrupt replica.
+	rebuildLog = "drops its copy"
 )
 
-// files returns those of a broker that match and have something in them.
+// files returns the non-empty files in a broker's data directory that match the patterns.
 func (w *world) files(node int32, patterns ...string) (paths []string) {
 	w.Helper()
 	for _, pattern := range patterns {
@@ -43,7 +44,7 @@ func (w *world) files(node int32, patterns ...string) (paths []string) {
 	return paths
 }
 
-// segments is the pattern of the partition logs of events.
+// segments returns a glob pattern for the partition log segments of the events topic.
 func (w *world) segments(partition string) string {
 	w.Helper()
 	m, err := harness.Metadata(w.Broker(w.Controller()).Addr(), events)
@@ -58,7 +59,8 @@ func (w *world) edit(path string, change func(data []byte) []byte) {
 	w.must(os.WriteFile(path, change(data), 0o600))
 }
 
-// batchesIn cuts a segment, which may end in space that is only reserved, and says where its batches end.
+// batchesIn splits a segment into batches and returns the position after the last one. Preallocated
+// space may follow it.
 func batchesIn(data []byte) (batches [][]byte, end int) {
 	for end+framingBytes <= len(data) {
 		size := framingBytes + int(binary.BigEndian.Uint32(data[end+lengthAt:]))
@@ -70,13 +72,14 @@ func batchesIn(data []byte) (batches [][]byte, end int) {
 	return batches, end
 }
 
-// tearTail cuts the last batch of each partition at a byte of its own. The journal or the others have it whole.
+// tearTail truncates the last batch of each partition at a random byte. The journal or the other
+// replicas have the complete batch.
 func tearTail(w *world) {
 	pattern := w.segments("*")
-	// Until a start, little but the journal has the records.
+	// Restart first, because until then most records are only in the journal.
 	node := w.Leader(events, 0)
 	w.Broker(node).Restart()
-	w.calm()
+	w.awaitHealthy()
 	for range *rounds {
 		w.Broker(node).Kill()
 		var kept []int
@@ -91,14 +94,15 @@ func tearTail(w *world) {
 				return data[:end-size+kept[len(kept)-1]]
 			})
 		}
-		w.say("broker %d is killed, and keeps of its last batches %v bytes", node, kept)
+		w.logStep("broker %d is killed, and its last batches are truncated to %v bytes", node, kept)
 		w.Broker(node).Up()
-		w.calm()
+		w.awaitHealthy()
 	}
 }
 
-// rot stops a broker, so that no journal mends it, damages the segment of partition 0 and starts it again.
-func (w *world) rot(node int32, damage func(data []byte)) {
+// corruptSegment corrupts a broker's segment of partition 0 during a restart. The stop is clean, so
+// that the journal cannot repair the segment.
+func (w *world) corruptSegment(node int32, corrupt func(data []byte)) {
 	w.Helper()
 	pattern := w.segments("0*")
 	w.await(func() error {
@@ -109,10 +113,10 @@ func (w *world) rot(node int32, damage func(data []byte)) {
 	})
 	w.Broker(node).Stop()
 	w.edit(w.files(node, pattern)[0], func(data []byte) []byte {
-		damage(data)
+		corrupt(data)
 		return data
 	})
-	w.say("partition 0 is damaged at broker %d", node)
+	w.logStep("partition 0 is corrupt at broker %d", node)
 	w.Broker(node).Up()
 }
 
@@ -122,67 +126,71 @@ func (w *world) flipInBatch(data []byte) {
 	b[headBytes+upTo(w, len(b)-headBytes)] ^= 1 << upTo(w, 8)
 }
 
-// awaitRenewal reads the damaged copy, as nobody may have, until it is a new one.
-func (w *world) awaitRenewal(node int32) {
+// awaitRebuild reads the corrupt replica until it has been rebuilt. Without a read, the broker
+// might not detect the corruption.
+func (w *world) awaitRebuild(node int32) {
 	w.Helper()
-	begun := time.Now()
+	started := time.Now()
 	w.await(func() error {
 		_, err := w.readReplica(node, events, 0)
 		return err
 	})
 	w.await(func() error {
-		if !strings.Contains(w.Broker(node).Logs(), renewing) {
-			return fmt.Errorf("broker %d serves the partition, and has not said that it %s", node, renewing)
+		if !strings.Contains(w.Broker(node).Logs(), rebuildLog) {
+			return fmt.Errorf("broker %d serves the partition, but its log lacks: %s", node, rebuildLog)
 		}
 		return nil
 	})
-	w.say("broker %d has a new copy after %s", node, time.Since(begun).Round(time.Millisecond))
+	w.logStep("broker %d has rebuilt its replica after %s", node, time.Since(started).Round(time.Millisecond))
 }
 
 func zeroBlock(w *world) {
 	node := w.Leader(events, 0)
-	w.rot(node, func(data []byte) { clear(data[blockBytes : 2*blockBytes]) })
-	w.awaitRenewal(node)
-	w.calm()
-	w.outlive(othersThan(node)[0])
+	w.corruptSegment(node, func(data []byte) { clear(data[blockBytes : 2*blockBytes]) })
+	w.awaitRebuild(node)
+	w.awaitHealthy()
+	w.killAndRestart(othersThan(node)[0])
 }
 
-// flipThenLead damages the broker that a partition goes back to after a restart. A consumer gets all the same.
+// flipThenLead corrupts the replica that regains the leadership after its restart. A consumer must
+// still get all records.
 func flipThenLead(w *world) {
 	node := w.Leader(events, 0)
-	w.rot(node, w.flipInBatch)
+	w.corruptSegment(node, w.flipInBatch)
 	w.await(func() error {
-		if leader := w.Leader(events, 0); leader != node && !strings.Contains(w.Broker(node).Logs(), renewing) {
+		if leader := w.Leader(events, 0); leader != node && !strings.Contains(w.Broker(node).Logs(), rebuildLog) {
 			return fmt.Errorf("broker %d leads, not %d", leader, node)
 		}
 		return nil
 	})
-	w.must(lettered("V", w.reread(*patience)))
-	w.awaitRenewal(node)
+	w.must(oracleError("V", w.reread(*timeout)))
+	w.awaitRebuild(node)
 }
 
-// flipAndKill leaves one sound copy. That may serve or wait, and has to be what all have in the end.
+// flipAndKill corrupts one replica and kills another, which leaves one intact replica running. The
+// partition may be unavailable meanwhile, but all replicas must end up with the intact data.
 func flipAndKill(w *world) {
 	killed := w.Leader(events, 0)
-	damaged := othersThan(killed)[0]
-	w.rot(damaged, w.flipInBatch)
+	corrupted := othersThan(killed)[0]
+	w.corruptSegment(corrupted, w.flipInBatch)
 	w.AwaitInSync()
 	w.Broker(killed).Kill()
-	_, err := w.readReplica(damaged, events, 0)
-	w.say("broker %d is killed; %d answers a reader: %v", killed, damaged, err)
-	w.say("a consumer from the start: %v", w.reread(*hold))
-	if strings.Contains(w.Broker(damaged).Logs(), renewing) {
-		w.Errorf("L: broker %d %s while only one other has it", damaged, renewing)
+	_, err := w.readReplica(corrupted, events, 0)
+	w.logStep("broker %d is killed; a fetch from broker %d returns: %v", killed, corrupted, err)
+	w.logStep("a consumer from the start: %v", w.reread(*hold))
+	if strings.Contains(w.Broker(corrupted).Logs(), rebuildLog) {
+		w.Errorf("L: broker %d logged '%s' while only one other replica was running", corrupted, rebuildLog)
 	}
 	w.Broker(killed).Up()
-	w.awaitRenewal(damaged)
+	w.awaitRebuild(corrupted)
 }
 
-// reread reads partition 0 of events as far as the readers have come. The book judges what it gets.
+// reread consumes partition 0 of events up to the committed offset of the readers group. The
+// tracker checks each record.
 func (w *world) reread(within time.Duration) error {
-	w.book.Lock()
-	end := w.book.committed[0]
-	w.book.Unlock()
+	w.tracker.Lock()
+	end := w.tracker.committed[0]
+	w.tracker.Unlock()
 	cl := w.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{events: {0: kgo.NewOffset().AtStart()}}))
 	defer cl.Close()
 	defer time.AfterFunc(within, cl.Close).Stop()
@@ -193,17 +201,17 @@ func (w *world) reread(within time.Duration) error {
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if r.Offset != next {
-				w.book.breach("L: a consumer has got offset %d in the place of %d", r.Offset, next)
+				w.tracker.violation("L: a consumer got offset %d, want %d", r.Offset, next)
 			}
-			w.book.see(r)
+			w.tracker.recordRead(r)
 			next = r.Offset + 1
 		})
 	}
 	return nil
 }
 
-// flipInOtherFiles flips a bit in all files of a class, one class after the other. What is derived is made anew.
-// For the rest a broker may refuse to start, and then gets an empty disk.
+// flipInOtherFiles flips a bit in all files of one class at a time. The broker must rebuild derived
+// files. For the other classes it may refuse to start, and the test then wipes its disk.
 func flipInOtherFiles(w *world) {
 	node := w.Leader(events, 0)
 	for _, class := range []struct {
@@ -222,42 +230,43 @@ func flipInOtherFiles(w *world) {
 		for _, path := range w.files(node, class.patterns...) {
 			w.edit(path, flipInMiddle)
 		}
-		w.say("flipped in %q at broker %d", class.patterns, node)
-		// Who finds the index damaged ends, and makes it anew at the next start.
+		w.logStep("flipped in %q at broker %d", class.patterns, node)
+		// A broker that finds its schedule index corrupt exits, and rebuilds the index at the next start.
 		if starts := w.staysUp(s); !starts && !w.staysUp(s) {
 			if class.isDerived {
-				w.Fatal("V: it does not start, though these files are derived")
+				w.Fatal("V: the broker does not start, although these files can be rebuilt")
 			}
 			s.Wipe()
 			s.Up()
 		}
-		w.calm()
+		w.awaitHealthy()
 	}
 }
 
-// staysUp starts a broker that may end over what it finds, though not by a panic.
+// staysUp starts a broker and reports whether it keeps running. The broker may exit because of
+// corruption, but must not panic.
 func (w *world) staysUp(s *harness.Server) bool {
 	w.Helper()
 	err := s.TryUp()
 	if err == nil {
 		select {
 		case <-s.Process().Exited():
-			s.AwaitExit(*patience)
-		case <-time.After(silenceMax):
+			s.AwaitExit(*timeout)
+		case <-time.After(requestTimeout):
 			return true
 		}
 	} else if !errors.Is(err, harness.ErrExited) {
 		w.Fatal(err)
 	}
 	if strings.Contains(s.Logs(), "\ngoroutine ") {
-		w.Fatalf("it panics:\n%s", s.Logs())
+		w.Fatalf("the broker panicked:\n%s", s.Logs())
 	}
 	lines := strings.Split(strings.TrimSpace(s.Logs()), "\n")
-	w.Logf("it ends with: %s", strings.ReplaceAll(lines[len(lines)-1], s.DataDir(), "DIR"))
+	w.Logf("the broker exited with: %s", strings.ReplaceAll(lines[len(lines)-1], s.DataDir(), "DIR"))
 	return false
 }
 
-// flipInMiddle does so among the bytes that were written, not in reserved space.
+// flipInMiddle flips a bit in the middle of the written bytes, ignoring preallocated space.
 func flipInMiddle(data []byte) []byte {
 	data[len(strings.TrimRight(string(data), "\x00"))/2] ^= 0x10
 	return data

@@ -18,20 +18,21 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// Rows about groups.
+// This file has the scenarios for consumer groups and coordinators.
 
-// loseCoordinators kills that of the readers during commits and during a rebalance, and then the copier's.
+// loseCoordinators kills the coordinator of the readers group during commits and during a
+// rebalance. It then kills the copier's transaction coordinator.
 func loseCoordinators(w *world) {
 	coordinator := func() int32 { return w.Coordinator(harness.OfGroup, readers) }
 	member, generation := w.reader.GroupMetadata()
-	w.outlive(coordinator())
+	w.killAndRestart(coordinator())
 	if now, _ := w.reader.GroupMetadata(); now != member {
 		w.Errorf("G: the member %s has not survived its coordinator, and is %s now", member, now)
 	}
 	node := coordinator()
 	joiner := w.addReader()
 	time.Sleep(upTo(w, 2*commitEvery))
-	w.say("broker %d is killed while a member joins", node)
+	w.logStep("broker %d is killed while a member joins", node)
 	w.Broker(node).Kill()
 	w.await(func() error {
 		if _, now := joiner.GroupMetadata(); now <= generation {
@@ -44,33 +45,35 @@ func loseCoordinators(w *world) {
 			{Topic: events, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
 		},
 	}
-	if _, err := w.insist(coordinator, stale); !errors.Is(err, kerr.IllegalGeneration) &&
+	if _, err := w.sendWithRetries(coordinator, stale); !errors.Is(err, kerr.IllegalGeneration) &&
 		!errors.Is(err, kerr.UnknownMemberID) {
-		w.Errorf("G: a commit of an old generation is answered with %v", err)
+		w.Errorf("G: a commit with a stale generation returned %v", err)
 	}
 	w.Broker(node).Up()
-	w.calm()
-	w.outlive(w.Coordinator(harness.OfTransaction, copier))
+	w.awaitHealthy()
+	w.killAndRestart(w.Coordinator(harness.OfTransaction, copier))
 }
 
 const (
-	// consumerEnv makes the test binary a member of the group stormed, with the brokers that it names.
+	// consumerEnv makes the test binary run as a member of churnGroup. Its value is the brokers'
+	// addresses.
 	consumerEnv = "FAULTS_CONSUMER_OF"
-	stormed     = "stormed"
+	churnGroup  = "stormed"
 )
 
-// consume appends the place of each record to a file before it commits it, until it is killed.
+// consume runs until the process is killed. It appends each record's partition and offset to a file
+// before it commits the offset.
 func consume(addrs []string, path string) {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	var cl *kgo.Client
 	if err == nil {
-		cl, err = kgo.NewClient(clientOptions(addrs, memberOptions(stormed, kgo.BlockRebalanceOnPoll())...)...)
+		cl, err = kgo.NewClient(clientOptions(addrs, memberOptions(churnGroup, kgo.BlockRebalanceOnPoll())...)...)
 	}
 	for ctx := context.Background(); err == nil; time.Sleep(commitEvery) {
 		var lines []byte
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) { lines = fmt.Appendln(lines, r.Partition, r.Offset) })
 		if _, err = file.Write(lines); err == nil {
-			_ = cl.CommitUncommittedOffsets(ctx) // refused after it was frozen
+			_ = cl.CommitUncommittedOffsets(ctx) // The commit is rejected after a freeze.
 		}
 		cl.AllowRebalance()
 	}
@@ -78,7 +81,8 @@ func consume(addrs []string, path string) {
 	os.Exit(1)
 }
 
-// loseConsumers kills members that are processes, and lets one wake up when its partitions are another's.
+// loseConsumers kills consumer processes. It also freezes one, and resumes it after its partitions
+// were reassigned.
 func loseConsumers(w *world) {
 	path := filepath.Join(w.TempDir(), "read")
 	w.must(os.WriteFile(path, nil, 0o600))
@@ -96,33 +100,34 @@ func loseConsumers(w *world) {
 	defer func() { frozen.Kill(); killed.Kill() }()
 	floors := map[int32]int64{}
 	catchUp := func() {
-		w.book.Lock()
-		goals := maps.Clone(w.book.committed)
-		w.book.Unlock()
-		w.await(func() error { return w.judgeStormed(path, floors, goals) })
+		w.tracker.Lock()
+		goals := maps.Clone(w.tracker.committed)
+		w.tracker.Unlock()
+		w.await(func() error { return w.checkChurnGroup(path, floors, goals) })
 	}
-	w.goesOn()
+	w.awaitProgress()
 	catchUp()
-	begun := time.Now()
+	started := time.Now()
 	w.must(syscall.Kill(frozen.Pid(), syscall.SIGSTOP))
 	for range *rounds {
 		killed.Kill()
 		killed = start()
 		time.Sleep(upTo(w, ahead))
 	}
-	w.goesOn()
+	w.awaitProgress()
 	catchUp()
-	w.say("the group has caught up after %s", time.Since(begun).Round(time.Millisecond))
+	w.logStep("the group has caught up after %s", time.Since(started).Round(time.Millisecond))
 	w.must(syscall.Kill(frozen.Pid(), syscall.SIGCONT))
 	for range 2 {
-		w.goesOn()
+		w.awaitProgress()
 		catchUp()
 	}
 }
 
-// judgeStormed fails the test for an offset that skips or goes back, and returns an error while one is below its goal.
-func (w *world) judgeStormed(path string, floors, goals map[int32]int64) error {
-	told, err := w.offsetsOf(stormed)
+// checkChurnGroup fails the test if a committed offset decreased or skipped a record. It returns an
+// error while any offset is below its goal.
+func (w *world) checkChurnGroup(path string, floors, goals map[int32]int64) error {
+	reported, err := w.offsetsOf(churnGroup)
 	if err != nil {
 		return err
 	}
@@ -133,16 +138,16 @@ func (w *world) judgeStormed(path string, floors, goals map[int32]int64) error {
 		read[line] = true
 	}
 	for partition := range int32(partitions) {
-		if told[partition] < floors[partition] {
-			w.Fatalf("G: the offsets are %v, after %v", told, floors)
+		if reported[partition] < floors[partition] {
+			w.Fatalf("G: the offsets are %v, after %v", reported, floors)
 		}
-		for ; floors[partition] < told[partition]; floors[partition]++ {
+		for ; floors[partition] < reported[partition]; floors[partition]++ {
 			if !read[fmt.Sprintln(partition, floors[partition])] {
-				w.Fatalf("G: nobody has read offset %d of partition %d; committed: %v", floors[partition], partition, told)
+				w.Fatalf("G: no consumer has read offset %d of partition %d; committed: %v", floors[partition], partition, reported)
 			}
 		}
-		if told[partition] < goals[partition] {
-			err = fmt.Errorf("V: the offsets are %v, and not yet %v", told, goals)
+		if reported[partition] < goals[partition] {
+			err = fmt.Errorf("V: the offsets are %v, and not yet %v", reported, goals)
 		}
 	}
 	return err

@@ -13,42 +13,44 @@ import (
 	"github.com/chronosdb/chronosdb/integration/history"
 )
 
-// Rows in which links between brokers are cut. Clients reach all.
+// This file has the scenarios with network partitions between brokers. Clients can always reach all
+// brokers.
 
-// electionsMax is how often a partition may change its leader while links stay as they are.
+// electionsMax limits the leader changes of a partition while the network does not change.
 const electionsMax = 3
 
-// holdCut wants the load to go on while links are cut, without elections for ever, and heals them.
+// holdCut checks that the workload makes progress and the leaders stabilize during a network
+// partition. It then heals the network.
 func (w *world) holdCut() {
 	w.Helper()
-	begun := time.Now()
-	w.succeeds()
-	before := w.reigns.newest()
+	started := time.Now()
+	w.awaitSuccess()
+	before := w.epochs.newest()
 	time.Sleep(*hold)
-	w.goesOn()
-	after := w.reigns.newest()
+	w.awaitProgress()
+	after := w.epochs.newest()
 	for partition := range after {
 		if after[partition] > before[partition]+electionsMax {
 			w.Errorf("V: elections do not end: the epochs have gone from %v to %v", before, after)
 			break
 		}
 	}
-	w.say("healed after %s, at the epochs %v", time.Since(begun).Round(time.Millisecond), after)
+	w.logStep("healed after %s, at the epochs %v", time.Since(started).Round(time.Millisecond), after)
 	w.network.Heal()
-	w.calm()
+	w.awaitHealthy()
 }
 
 func cutOffLeader(w *world) {
 	node := w.Leader(events, 0)
 	conn := w.dial(node)
-	w.say("broker %d is cut off", node)
+	w.logStep("broker %d is cut off", node)
 	w.network.Cut(node, othersThan(node)...)
 	if err := w.sendStray(conn)(); err == nil {
-		w.Errorf("L: broker %d acknowledges alone", node)
+		w.Errorf("L: broker %d acknowledged a record without a quorum", node)
 	}
 	w.await(func() error {
-		if ends := endsOf(w.Broker(node).Addr(), events, reign{0, -1}); len(ends) > 0 {
-			return fmt.Errorf("broker %d still answers as the leader", node)
+		if ends := endsOf(w.Broker(node).Addr(), events, partitionEpoch{0, -1}); len(ends) > 0 {
+			return fmt.Errorf("broker %d still responds as the leader", node)
 		}
 		return nil
 	})
@@ -57,36 +59,39 @@ func cutOffLeader(w *world) {
 
 func muteOneWay(w *world) {
 	leader := w.Leader(events, 0)
-	w.say("the leader %d does not reach %d", leader, othersThan(leader)[0])
+	w.logStep("the leader %d does not reach %d", leader, othersThan(leader)[0])
 	w.network.Mute(leader, othersThan(leader)[0])
 	w.holdCut()
 
 	controller := w.Controller()
-	w.say("nobody reaches %d, which leads the metadata", controller)
+	w.logStep("no broker can reach %d, the metadata leader", controller)
 	for _, node := range othersThan(controller) {
 		w.network.Mute(node, controller)
 	}
-	// Not by kgo, which would stay with the broker that hears nobody and names itself as the controller.
+	// Send a raw request. kgo would keep using the isolated broker, which still names itself as the
+	// controller.
 	create := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{
 		{Topic: "made-meanwhile", NumPartitions: 1, ReplicationFactor: -1},
 	}}
-	_, err := w.insist(func() int32 { return othersThan(controller)[0] }, create)
+	_, err := w.sendWithRetries(func() int32 { return othersThan(controller)[0] }, create)
 	if !errors.Is(err, kerr.TopicAlreadyExists) {
 		w.must(err)
 	}
 	w.holdCut()
 }
 
-// bridge parts two brokers, both of which the third reaches.
+// bridge cuts the link between two brokers, while the third can reach both.
 func bridge(w *world) {
 	leader := w.Leader(events, 0)
-	w.say("brokers %d and %d are parted", leader, othersThan(leader)[0])
+	w.logStep("the link between brokers %d and %d is cut", leader, othersThan(leader)[0])
 	w.network.Cut(leader, othersThan(leader)[0])
 	w.holdCut()
 }
 
-// remakeTopic: a broker that has missed both still has the old topic, with records and schedules, under the name.
-func remakeTopic(w *world) {
+// recreateTopic deletes and recreates a topic while one broker is cut off. That broker still has
+// the old topic under the same name. Its plain and scheduled records must not appear in the new
+// topic.
+func recreateTopic(w *world) {
 	const topic, old, fresh = "remade", 0, 1
 	fill := func(producer int, dueMs int64) (writes []history.Write) {
 		var records []*kgo.Record
@@ -101,7 +106,7 @@ func remakeTopic(w *world) {
 	w.create(topic)
 	node := w.Leader(topic, 0)
 	fill(old, dueIn(*hold))
-	w.say("broker %d is cut off", node)
+	w.logStep("broker %d is cut off", node)
 	w.network.Cut(node, othersThan(node)...)
 	w.delete(topic)
 	w.create(topic)
@@ -111,17 +116,17 @@ func remakeTopic(w *world) {
 	if resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0 {
 		w.Errorf("L: broker %d acknowledges a record of a topic that is deleted", node)
 	}
-	w.say("the topic is made again")
+	w.logStep("the topic is recreated")
 	w.network.Heal()
-	w.calm()
+	w.awaitHealthy()
 	writes := fill(fresh, dueIn(ahead))
 	_, reads := w.awaitWritten(topic, writes)
-	w.check(lettered("P", history.Phantom(writes, reads)), lettered("D", history.Duplicate(reads)))
+	w.check(oracleError("P", history.Phantom(writes, reads)), oracleError("D", history.Duplicate(reads)))
 }
 
-// produceAll wants all records acknowledged.
+// produceAll produces the records and fails the test unless all are acknowledged.
 func (w *world) produceAll(cl *kgo.Client, records []*kgo.Record) {
 	w.Helper()
-	defer time.AfterFunc(*patience, cl.Close).Stop()
-	w.must(lettered("V", cl.ProduceSync(w.others.ctx, records...).FirstErr()))
+	defer time.AfterFunc(*timeout, cl.Close).Stop()
+	w.must(oracleError("V", cl.ProduceSync(w.others.ctx, records...).FirstErr()))
 }

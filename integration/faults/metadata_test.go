@@ -18,11 +18,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Rows about the metadata.
+// This file has the scenarios for the cluster metadata.
 
-const creations = "creations" // a kind of work
+const creations = "creations" // a kind of operation whose progress is tracked
 
-// topicsAt returns the ids of the topics that a broker knows, by name.
+// topicsAt returns the topic IDs in a broker's metadata, by topic name.
 func (w *world) topicsAt(node int32) (map[string][16]byte, error) {
 	m, err := harness.Metadata(w.Broker(node).Addr())
 	if err != nil {
@@ -35,17 +35,18 @@ func (w *world) topicsAt(node int32) (map[string][16]byte, error) {
 	return ids, nil
 }
 
-// loseController makes topics all the while, each twice. None that a broker has shown ever goes, or gets another id.
+// loseController kills and then freezes the metadata leader while topics are being created, each
+// twice. A topic that a broker has listed must never disappear or change its ID.
 func loseController(w *world) {
-	makers, made, shown := newCrew(), 0, map[int32]map[string][16]byte{}
+	makers, made, shown := newLoopGroup(), 0, map[int32]map[string][16]byte{}
 	defer makers.stop()
 	makers.repeat(commitEvery, func(n int) {
-		begun, topic := time.Now(), fmt.Sprint("made-", n)
+		started, topic := time.Now(), fmt.Sprint("made-", n)
 		if err := errors.Join(w.tryCreate(topic, 1), w.tryCreate(topic, 1)); err != nil {
-			w.book.breach("V: %s is not made: %v", topic, err)
+			w.tracker.violation("V: cannot create %s: %v", topic, err)
 		}
 		made++
-		w.book.succeed(creations, begun)
+		w.tracker.succeed(creations, started)
 	})
 	for _, node := range nodes {
 		before := map[string][16]byte{}
@@ -54,25 +55,25 @@ func loseController(w *world) {
 			now, err := w.topicsAt(node)
 			for topic, id := range before {
 				if err == nil && now[topic] != id {
-					w.book.breach("H: broker %d had %s as %x, and has it as %x", node, topic, id, now[topic])
+					w.tracker.violation("H: broker %d had %s as %x, and has it as %x", node, topic, id, now[topic])
 				}
 			}
 			maps.Copy(before, now)
 		})
 	}
-	w.succeeds(creations)
+	w.awaitSuccess(creations)
 	s := w.Broker(w.Controller())
-	w.say("broker %d is killed", w.Controller())
+	w.logStep("broker %d is killed", w.Controller())
 	s.Kill()
-	w.succeeds(creations)
+	w.awaitSuccess(creations)
 	s.Up()
-	w.calm()
+	w.awaitHealthy()
 	s = w.Broker(w.Controller())
-	w.say("broker %d is frozen", w.Controller())
+	w.logStep("broker %d is frozen", w.Controller())
 	s.Pause()
-	w.succeeds(creations)
+	w.awaitSuccess(creations)
 	s.Resume()
-	w.succeeds(creations)
+	w.awaitSuccess(creations)
 	makers.stop()
 	all := w.awaitSameTopics()
 	for n := range made {
@@ -83,7 +84,7 @@ func loseController(w *world) {
 			}
 		}
 	}
-	w.Logf("%d topics; longest wait: %s", made, w.book.paceOf(creations).longest.Round(time.Millisecond))
+	w.Logf("%d topics; longest wait: %s", made, w.tracker.progressOf(creations).longest.Round(time.Millisecond))
 }
 
 func (w *world) awaitSameTopics() (first map[string][16]byte) {
@@ -100,21 +101,23 @@ func (w *world) awaitSameTopics() (first map[string][16]byte) {
 	return first
 }
 
-// counters are two configs that each change sets to its number: a state in which they differ is a mix.
+// counters are two topic configs that every change sets to the same number. If they differ, a
+// change was applied partially.
 var counters = []string{"retention.bytes", "chronos.schedule.max.pending"}
 
-// killInSnapshot lets a broker miss more commands than the others keep, and kills it at various points of its starts.
+// killInSnapshot makes a broker miss more metadata commands than the others retain, so that it
+// needs a snapshot. It then kills the broker at various points during startup.
 func killInSnapshot(w *world) {
-	const kept, gone, born, killWithin = "counted", "gone", "born", 400 * time.Millisecond
+	const kept, deleted, created, killWithin = "counted", "gone", "born", 400 * time.Millisecond
 	w.create(kept)
-	w.create(gone)
+	w.create(deleted)
 	w.count(kept, 1)
 	node := othersThan(w.Controller())[0]
 	s := w.Broker(node)
 	w.awaitCount(node, kept, 1)
 	s.Kill()
-	w.delete(gone)
-	w.create(born)
+	w.delete(deleted)
+	w.create(created)
 	last := metadata.SnapshotEvery + 10
 	for n := 2; n <= last; n++ {
 		w.count(kept, n)
@@ -128,7 +131,7 @@ func killInSnapshot(w *world) {
 			return nil
 		})
 	}
-	w.say("broker %d has missed %d commands", node, last)
+	w.logStep("broker %d has missed %d commands", node, last)
 	w.killAtSnapshot(s)
 	for range *rounds {
 		s.Begin()
@@ -137,7 +140,7 @@ func killInSnapshot(w *world) {
 	}
 	s.Up()
 	w.awaitCount(node, kept, last)
-	if all := w.awaitSameTopics(); all[gone] != [16]byte{} || all[born] == [16]byte{} {
+	if all := w.awaitSameTopics(); all[deleted] != [16]byte{} || all[created] == [16]byte{} {
 		w.Errorf("H: the topics are %x", all)
 	}
 }
@@ -145,29 +148,29 @@ func killInSnapshot(w *world) {
 // killAtSnapshot starts a broker, and kills it as soon as it is seen to write a snapshot.
 func (w *world) killAtSnapshot(s *harness.Server) {
 	path := filepath.Join(s.DataDir(), "metadata/snapshot")
-	old, _ := os.ReadFile(path) // it may have none
+	old, _ := os.ReadFile(path) // The broker may have no snapshot yet.
 	s.Begin()
-	for deadline := time.Now().Add(*patience); time.Now().Before(deadline); time.Sleep(100 * time.Microsecond) {
+	for deadline := time.Now().Add(*timeout); time.Now().Before(deadline); time.Sleep(100 * time.Microsecond) {
 		_, noDraft := os.Stat(path + ".tmp")
 		if now, _ := os.ReadFile(path); noDraft == nil || string(now) != string(old) {
 			s.Kill()
-			w.say("killed; the snapshot had its name: %t", noDraft != nil)
+			w.logStep("killed; the snapshot was already renamed: %t", noDraft != nil)
 			return
 		}
 	}
-	w.Fatal("V: no snapshot has come")
+	w.Fatal("V: the broker received no snapshot")
 }
 
 func (w *world) count(topic string, n int) {
 	w.Helper()
 	value := strconv.Itoa(n)
-	w.must(w.order(nil, func(ctx context.Context) error {
-		answers, err := w.admin.AlterTopicConfigs(ctx,
+	w.must(w.retryAdmin(nil, func(ctx context.Context) error {
+		results, err := w.admin.AlterTopicConfigs(ctx,
 			[]kadm.AlterConfig{{Name: counters[0], Value: &value}, {Name: counters[1], Value: &value}}, topic)
 		if err != nil {
 			return err
 		}
-		return answers[0].Err
+		return results[0].Err
 	}))
 }
 
@@ -178,7 +181,7 @@ func (w *world) awaitCount(node int32, topic string, n int) {
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: counters},
 	}
 	w.await(func() error {
-		resp, err := harness.Ask[*kmsg.DescribeConfigsResponse](w.Broker(node).Addr(), req, silenceMax)
+		resp, err := harness.Ask[*kmsg.DescribeConfigsResponse](w.Broker(node).Addr(), req, requestTimeout)
 		if err != nil {
 			return err
 		}

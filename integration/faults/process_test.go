@@ -11,57 +11,60 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// Rows in which a broker's process ends or stands still.
+// This file has the scenarios that kill, stop or freeze a broker process.
 
 func killAny(w *world) {
 	for range *rounds {
 		time.Sleep(upTo(w, 2*commitEvery))
-		w.outlive(w.Leader(events, upTo[int32](w, partitions)))
+		w.killAndRestart(w.Leader(events, upTo[int32](w, partitions)))
 	}
 }
 
-// killAll brings back two first, which have to have all that the third had acknowledged.
+// killAll kills all brokers and restarts two of them first. These must have every record that the
+// third acknowledged.
 func killAll(w *world) {
 	last := w.Leader(events, 0)
 	for _, s := range w.Brokers {
 		w.must(syscall.Kill(s.Process().Pid(), syscall.SIGKILL))
 	}
 	for _, s := range w.Brokers {
-		s.AwaitExit(*patience)
+		s.AwaitExit(*timeout)
 	}
-	w.say("all are killed, and all but broker %d start", last)
+	w.logStep("all are killed, and all but broker %d start", last)
 	for _, node := range othersThan(last) {
 		w.Broker(node).Begin()
 	}
 	for _, node := range othersThan(last) {
 		w.Broker(node).AwaitUp()
 	}
-	w.goesOn()
+	w.awaitProgress()
 	w.Broker(last).Up()
 }
 
-// freezeLeader lets a leader wake up with a record in its socket, when another has long taken its place.
+// freezeLeader freezes a leader until well after the failover, and resumes it with a produce
+// request waiting in its socket.
 func freezeLeader(w *world) {
 	node := w.Leader(events, 0)
 	conn := w.dial(node)
-	w.say("broker %d is frozen", node)
+	w.logStep("broker %d is frozen", node)
 	w.Broker(node).Pause()
 	until := time.Now().Add(*hold)
-	w.goesOn()
+	w.awaitProgress()
 	time.Sleep(time.Until(until))
-	answer := w.sendStray(conn)
+	result := w.sendStray(conn)
 	w.Broker(node).Resume()
-	// If it leads again by then it may take the record, and the oracles hold it to its answer.
-	w.say("it goes on, and answers: %v", answer())
+	// The broker may accept the record if it is the leader again. The oracles then require that
+	// record.
+	w.logStep("the broker resumed and responded: %v", result())
 }
 
 func restartInTurn(w *world) {
 	for round := range *rounds {
 		node := nodes[round%len(nodes)]
-		w.say("broker %d is stopped", node)
+		w.logStep("broker %d is stopped", node)
 		w.Broker(node).Stop()
 		w.Broker(node).Up()
-		w.calm()
+		w.awaitHealthy()
 	}
 	w.await(func() error {
 		leads := map[int32]int{}
@@ -75,23 +78,24 @@ func restartInTurn(w *world) {
 	})
 }
 
-// wipeDisk kills another broker afterwards, so that the new copy is needed.
+// wipeDisk wipes one broker's disk. It then kills another broker, so that the quorum depends on the
+// rebuilt replicas.
 func wipeDisk(w *world) {
 	node := w.Controller()
-	w.say("broker %d loses its disk", node)
+	w.logStep("broker %d loses its disk", node)
 	w.Broker(node).Kill()
 	w.Broker(node).Wipe()
 	w.Broker(node).Up()
-	w.calm()
-	w.outlive(othersThan(node)[0])
+	w.awaitHealthy()
+	w.killAndRestart(othersThan(node)[0])
 }
 
 func (w *world) dial(node int32) *harness.Conn {
 	w.Helper()
-	conn, err := harness.DialWithin(w.Broker(node).Addr(), *patience)
+	conn, err := harness.DialWithin(w.Broker(node).Addr(), *timeout)
 	w.must(err)
 	w.Cleanup(func() { _ = conn.Close() })
-	_, err = conn.Do(kmsg.NewPtrApiVersionsRequest()) // so it is accepted
+	_, err = conn.Do(kmsg.NewPtrApiVersionsRequest()) // Make sure that the broker has accepted the connection.
 	w.must(err)
 	return conn
 }
@@ -100,19 +104,20 @@ func (w *world) produceRequest(topic string, b harness.Batch) *kmsg.ProduceReque
 	w.Helper()
 	raw, err := b.Encode()
 	w.must(err)
-	return harness.ProduceRequest(topic, raw, silenceMax)
+	return harness.ProduceRequest(topic, raw, requestTimeout)
 }
 
-// sendStray sends a record to partition 0 of events, whoever leads that. The function waits for the answer.
+// sendStray sends a record for partition 0 of events over conn, whether or not that broker is the
+// leader. The returned function waits for the response.
 func (w *world) sendStray(conn *harness.Conn) func() error {
-	key := w.book.open(stray, 0, 0)
+	key := w.tracker.add(stray, 0, 0)
 	w.must(conn.Send(w.produceRequest(events, harness.PlainBatch(dueIn(0), harness.Record(valueOf(key, 0))))))
 	return func() error {
 		resp, err := conn.Receive()
 		w.must(err)
 		p := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if p.ErrorCode == 0 {
-			w.book.change(key, func(e *entry) { e.isAcked, e.offset = true, p.BaseOffset })
+			w.tracker.change(key, func(e *entry) { e.isAcked, e.offset = true, p.BaseOffset })
 		}
 		return kerr.ErrorForCode(p.ErrorCode)
 	}

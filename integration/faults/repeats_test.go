@@ -11,27 +11,29 @@ import (
 	"github.com/chronosdb/chronosdb/integration/history"
 )
 
-// Rows in which requests come again, late and out of order, as a network brings them. They are sent by hand.
+// This file has the scenarios with duplicate, late and reordered requests. They use raw protocol
+// requests.
 
 const (
-	byHand           = "by-hand" // the topic, and the transactional id
+	rawName          = "by-hand" // both the topic and the transactional ID
 	transactionalBit = 1 << 4
 )
 
-// insist sends a request to whom find names, until the answer is one that no client would try again after.
-func (w *world) insist(find func() int32, req kmsg.Request) (resp kmsg.Response, refusal error) {
+// sendWithRetries sends req to the broker that find returns, until the response has no retriable
+// error.
+func (w *world) sendWithRetries(find func() int32, req kmsg.Request) (resp kmsg.Response, codeErr error) {
 	w.Helper()
 	w.await(func() (err error) {
-		if resp, err = harness.Ask[kmsg.Response](w.Broker(find()).Addr(), req, *patience); err != nil {
+		if resp, err = harness.Ask[kmsg.Response](w.Broker(find()).Addr(), req, *timeout); err != nil {
 			return err
 		}
-		refusal = kerr.ErrorForCode(codeOf(resp))
-		if kerr.IsRetriable(refusal) || errors.Is(refusal, kerr.ConcurrentTransactions) {
-			return refusal
+		codeErr = kerr.ErrorForCode(codeOf(resp))
+		if kerr.IsRetriable(codeErr) || errors.Is(codeErr, kerr.ConcurrentTransactions) {
+			return codeErr
 		}
 		return nil
 	})
-	return resp, refusal
+	return resp, codeErr
 }
 
 func codeOf(resp kmsg.Response) int16 {
@@ -53,22 +55,23 @@ func codeOf(resp kmsg.Response) int16 {
 	}
 }
 
-func (w *world) handLeader() int32 { return w.Leader(byHand, 0) }
+func (w *world) rawLeader() int32 { return w.Leader(rawName, 0) }
 
 func (w *world) initProducer(find func() int32, id *string) *kmsg.InitProducerIDResponse {
 	w.Helper()
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 4, id, 600_000
-	resp, err := w.insist(find, req)
+	resp, err := w.sendWithRetries(find, req)
 	w.must(err)
 	return resp.(*kmsg.InitProducerIDResponse)
 }
 
-// repeatBatches sends five batches, the last two to a leader that freezes or dies over them, and then all again to
-// its successor. Every other one is scheduled, and so in another log.
+// repeatBatches sends five batches, the last two to a leader that is frozen or being killed. It
+// then resends all five to the new leader. Every other batch is scheduled, and so goes to the
+// staging log.
 func repeatBatches(w *world) {
-	const window, answered = 5, 3
-	w.create(byHand)
+	const window, acked = 5, 3
+	w.create(rawName)
 	producer := w.initProducer(w.Controller, nil)
 	var writes []history.Write
 	for _, isKill := range []bool{true, false} {
@@ -82,21 +85,21 @@ func repeatBatches(w *world) {
 			}
 			b := harness.PlainBatch(dueIn(0), r)
 			b.ProducerID, b.Epoch, b.Sequence = producer.ProducerID, producer.ProducerEpoch, int32(write.Number)
-			writes, requests = append(writes, write), append(requests, w.produceRequest(byHand, b))
+			writes, requests = append(writes, write), append(requests, w.produceRequest(rawName, b))
 		}
-		for _, req := range requests[:answered] {
-			_, err := w.insist(w.handLeader, req)
+		for _, req := range requests[:acked] {
+			_, err := w.sendWithRetries(w.rawLeader, req)
 			w.must(err)
 		}
-		if _, err := w.insist(w.handLeader, requests[window-1]); !errors.Is(err, kerr.OutOfOrderSequenceNumber) {
-			w.Errorf("O: a batch that overtakes another is answered with %v", err)
+		if _, err := w.sendWithRetries(w.rawLeader, requests[window-1]); !errors.Is(err, kerr.OutOfOrderSequenceNumber) {
+			w.Errorf("O: an out-of-order batch returned %v", err)
 		}
-		node := w.handLeader()
+		node := w.rawLeader()
 		s, conn := w.Broker(node), w.dial(node)
 		if !isKill {
 			s.Pause()
 		}
-		for _, req := range requests[answered:] {
+		for _, req := range requests[acked:] {
 			w.must(conn.Send(req))
 		}
 		back := s.Resume
@@ -105,70 +108,71 @@ func repeatBatches(w *world) {
 			back = s.Up
 		}
 		for _, i := range []int{2, 0, 3, 1, 4, 4, 3, 0} {
-			_, err := w.insist(w.handLeader, requests[i])
-			w.must(lettered("D", err))
+			_, err := w.sendWithRetries(w.rawLeader, requests[i])
+			w.must(oracleError("D", err))
 		}
 		back()
-		w.calm()
+		w.awaitHealthy()
 	}
-	_, reads := w.awaitWritten(byHand, writes)
+	_, reads := w.awaitWritten(rawName, writes)
 	for i := range reads {
-		w.check(lettered("P", history.Phantom(writes, reads[i:i+1])))
-		reads[i].Producer = reads[i].Number % 2 // plain records overtake those that wait
+		w.check(oracleError("P", history.Phantom(writes, reads[i:i+1])))
+		reads[i].Producer = reads[i].Number % 2 // Plain records overtake scheduled ones.
 	}
-	w.check(lettered("D", history.Duplicate(reads)), lettered("O", history.OutOfOrder(reads)))
+	w.check(oracleError("D", history.Duplicate(reads)), oracleError("O", history.OutOfOrder(reads)))
 }
 
-// repeatTransaction: the requests of a committed transaction come again in the middle of the next, to a coordinator
-// and a leader that have only read of the first. The next is aborted, and nothing of it may show (KIP-890).
+// repeatTransaction resends the requests of a committed transaction during the next transaction.
+// After a failover, the coordinator and the leader know the first transaction only from their logs.
+// The second transaction aborts, and none of its records may be visible (KIP-890).
 func repeatTransaction(w *world) {
-	w.create(byHand)
-	coordinator := func() int32 { return w.Coordinator(harness.OfTransaction, byHand) }
-	producer := w.initProducer(coordinator, new(byHand))
+	w.create(rawName)
+	coordinator := func() int32 { return w.Coordinator(harness.OfTransaction, rawName) }
+	producer := w.initProducer(coordinator, new(rawName))
 	produce := func(number int, epoch int16, sequence int32) kmsg.Request {
 		b := harness.PlainBatch(dueIn(0), harness.Record(valueOf(history.Key{Number: number}, 0)))
 		b.ProducerID, b.Epoch, b.Sequence, b.Attributes = producer.ProducerID, epoch, sequence, transactionalBit
-		req := w.produceRequest(byHand, b)
-		req.Version, req.TransactionID = 12, new(byHand)
+		req := w.produceRequest(rawName, b)
+		req.Version, req.TransactionID = 12, new(rawName)
 		return req
 	}
 	end := func(epoch int16, commit bool) kmsg.Request {
 		return &kmsg.EndTxnRequest{
-			Version: 5, TransactionalID: byHand, ProducerID: producer.ProducerID, ProducerEpoch: epoch, Commit: commit,
+			Version: 5, TransactionalID: rawName, ProducerID: producer.ProducerID, ProducerEpoch: epoch, Commit: commit,
 		}
 	}
-	taken := func(find func() int32, req kmsg.Request) kmsg.Response {
+	mustSend := func(find func() int32, req kmsg.Request) kmsg.Response {
 		w.Helper()
-		resp, err := w.insist(find, req)
+		resp, err := w.sendWithRetries(find, req)
 		w.must(err)
 		return resp
 	}
 	first := producer.ProducerEpoch
-	taken(w.handLeader, produce(0, first, 0))
-	second := taken(coordinator, end(first, true)).(*kmsg.EndTxnResponse).ProducerEpoch
-	taken(w.handLeader, produce(1, second, 0))
+	mustSend(w.rawLeader, produce(0, first, 0))
+	second := mustSend(coordinator, end(first, true)).(*kmsg.EndTxnResponse).ProducerEpoch
+	mustSend(w.rawLeader, produce(1, second, 0))
 	add := &kmsg.AddPartitionsToTxnRequest{
-		Version: 3, TransactionalID: byHand, ProducerID: producer.ProducerID, ProducerEpoch: first,
-		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: byHand, Partitions: []int32{1}}},
+		Version: 3, TransactionalID: rawName, ProducerID: producer.ProducerID, ProducerEpoch: first,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: rawName, Partitions: []int32{1}}},
 	}
-	for _, victim := range []func() int32{coordinator, w.handLeader} {
+	for _, victim := range []func() int32{coordinator, w.rawLeader} {
 		s := w.Broker(victim())
 		s.Kill()
 		for _, late := range []struct {
 			to  func() int32
 			req kmsg.Request
-		}{{coordinator, end(first, true)}, {coordinator, add}, {w.handLeader, produce(2, first, 1)}} {
-			if _, err := w.insist(late.to, late.req); err == nil {
-				w.Errorf("P: a late %s is taken", kmsg.NameForKey(late.req.Key()))
+		}{{coordinator, end(first, true)}, {coordinator, add}, {w.rawLeader, produce(2, first, 1)}} {
+			if _, err := w.sendWithRetries(late.to, late.req); err == nil {
+				w.Errorf("P: a late %s was accepted", kmsg.NameForKey(late.req.Key()))
 			}
 		}
 		s.Up()
-		w.calm()
+		w.awaitHealthy()
 	}
-	third := taken(coordinator, end(second, false)).(*kmsg.EndTxnResponse).ProducerEpoch
-	taken(w.handLeader, produce(3, third, 0))
-	taken(coordinator, end(third, true))
+	third := mustSend(coordinator, end(second, false)).(*kmsg.EndTxnResponse).ProducerEpoch
+	mustSend(w.rawLeader, produce(3, third, 0))
+	mustSend(coordinator, end(third, true))
 	writes := []history.Write{{Key: history.Key{Number: 0}}, {Key: history.Key{Number: 3}}}
-	_, reads := w.awaitWritten(byHand, writes)
-	w.check(lettered("P", history.Phantom(writes, reads)), lettered("D", history.Duplicate(reads)))
+	_, reads := w.awaitWritten(rawName, writes)
+	w.check(oracleError("P", history.Phantom(writes, reads)), oracleError("D", history.Duplicate(reads)))
 }

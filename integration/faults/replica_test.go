@@ -15,19 +15,19 @@ import (
 
 const fetchBytes = 8 << 20
 
-// replica is one broker's copy of a partition, as a consumer of committed records gets it.
+// replica is the contents of a partition at one broker, as a read_committed consumer sees them.
 type replica struct {
 	raw     []byte
 	records []*kgo.Record
 }
 
-// readReplica reads as a client in the broker's rack. What is served and is not sound is a breach at once; an error
-// may pass.
+// readReplica reads a partition from one broker, as a client in that broker's rack. Corrupt data in
+// a response is recorded as a violation at once. Other errors may be transient.
 func (w *world) readReplica(node int32, topic string, partition int32) (r replica, err error) {
 	for next, epoch := int64(0), int32(0); ; {
 		req := harness.FetchRequest(topic, next, fetchBytes, 0)
 		req.Rack, req.IsolationLevel, req.Topics[0].Partitions[0].Partition = fmt.Sprint("r", node), 1, partition
-		resp, err := harness.Ask[*kmsg.FetchResponse](w.Broker(node).Addr(), req, *patience)
+		resp, err := harness.Ask[*kmsg.FetchResponse](w.Broker(node).Addr(), req, *timeout)
 		if err != nil {
 			return r, err
 		}
@@ -35,17 +35,17 @@ func (w *world) readReplica(node int32, topic string, partition int32) (r replic
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 			return r, err
 		}
-		batches, unsound := harness.SplitBatches(p.RecordBatches)
+		batches, splitErr := harness.SplitBatches(p.RecordBatches)
 		got, after := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 			Offset: next, IsolationLevel: kgo.ReadCommitted(), Topic: topic, Partition: partition,
 		}, p, kgo.DefaultDecompressor(), nil)
-		if err := cmp.Or(unsound, got.Err); err != nil {
-			w.book.breach("P: broker %d serves damage in partition %d of %s: %v", node, partition, topic, err)
+		if err := cmp.Or(splitErr, got.Err); err != nil {
+			w.tracker.violation("P: broker %d serves corrupt data in partition %d of %s: %v", node, partition, topic, err)
 			return r, err
 		}
 		for _, b := range batches {
 			if b.PartitionLeaderEpoch < epoch {
-				w.book.breach("H: broker %d has the epoch %d after %d, at offset %d of partition %d of %s",
+				w.tracker.violation("H: broker %d has the epoch %d after %d, at offset %d of partition %d of %s",
 					node, b.PartitionLeaderEpoch, epoch, b.FirstOffset, partition, topic)
 			}
 			epoch, r.raw = b.PartitionLeaderEpoch, b.AppendTo(r.raw)
@@ -55,14 +55,14 @@ func (w *world) readReplica(node int32, topic string, partition int32) (r replic
 			return r, nil
 		}
 		if after == next {
-			return r, fmt.Errorf("nothing comes at %d: the last stable offset is %d, and the end %d",
+			return r, fmt.Errorf("no records at offset %d: the last stable offset is %d, and the high watermark %d",
 				next, p.LastStableOffset, p.HighWatermark)
 		}
 		next = after
 	}
 }
 
-// readAll is oracle C: it returns the records of a topic if all brokers have the same.
+// readAll returns the records of a topic, or an error if its replicas differ (oracle C).
 func (w *world) readAll(topic string) (records []*kgo.Record, err error) {
 	for partition := range int32(partitions) {
 		var first replica
@@ -83,7 +83,8 @@ func (w *world) readAll(topic string) (records []*kgo.Record, err error) {
 	return records, nil
 }
 
-// awaitWritten returns the records of a topic once all brokers have the same, and none that was written is missing.
+// awaitWritten waits until all replicas of a topic are equal and contain all writes, and returns
+// the records.
 func (w *world) awaitWritten(topic string, writes []history.Write) (records []*kgo.Record, reads []history.Read) {
 	w.Helper()
 	w.await(func() (err error) {
@@ -91,7 +92,7 @@ func (w *world) awaitWritten(topic string, writes []history.Write) (records []*k
 			return err
 		}
 		reads = readsOf(records)
-		return lettered("L", history.Lost(writes, reads))
+		return oracleError("L", history.Lost(writes, reads))
 	})
 	return records, reads
 }

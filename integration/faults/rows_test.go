@@ -13,16 +13,17 @@ import (
 )
 
 var (
-	all      = flag.Bool("faults.all", false, "run all rows, not only the quick ones, in network namespaces")
-	rounds   = flag.Int("faults.rounds", 3, "how often a row repeats its kill or restart")
-	hold     = flag.Duration("faults.hold", 3*time.Second, "how long a broker stays frozen or cut off, at least")
-	timers   = flag.Int("faults.timers", 60_000, "how many records are due at one instant in row 35")
-	patience = flag.Duration("faults.patience", 30*time.Second, "how long anything may take to go on, or to arrive")
+	all     = flag.Bool("faults.all", false, "run all rows, not only the quick ones, in network namespaces")
+	rounds  = flag.Int("faults.rounds", 3, "how often a row repeats its kill or restart")
+	hold    = flag.Duration("faults.hold", 3*time.Second, "how long a broker stays frozen or cut off, at least")
+	timers  = flag.Int("faults.timers", 60_000, "how many records are due at one instant in row 35")
+	timeout = flag.Duration("faults.patience", 30*time.Second, "timeout for recovery, progress and deliveries")
 
 	onLoopback = flag.Bool("faults.loopback", false, "only rows that cut links get namespaces; the others need no root")
 )
 
-// rows have the numbers of the fault matrix. Each finds the load running, and leaves all brokers up.
+// rows are the fault scenarios, numbered as in the fault matrix. Each starts with the workload
+// running, and must leave all brokers up.
 var rows = []struct {
 	name    string
 	fault   func(*world)
@@ -43,7 +44,7 @@ var rows = []struct {
 	{name: "23 bridge with TLS", fault: bridge, wired: namespacesWithTLS},
 	{name: "25 rolling restart", fault: restartInTurn},
 	{name: "27 wiped disk", fault: wipeDisk},
-	{name: "30 topic made again during a cut", fault: remakeTopic, wired: namespaces},
+	{name: "30 topic made again during a cut", fault: recreateTopic, wired: namespaces},
 	{name: "31 repeated and late batches", fault: repeatBatches},
 	{name: "32 late requests of a transaction", fault: repeatTransaction},
 	{name: "33 coordinators killed", fault: loseCoordinators},
@@ -59,7 +60,7 @@ func TestMain(m *testing.M) {
 	harness.Main(m)
 }
 
-// TestRows runs one row after the other: their figures are times.
+// TestRows runs the scenarios sequentially, because they measure latencies.
 func TestRows(t *testing.T) {
 	for _, row := range rows {
 		if !row.isQuick && !*all {
@@ -69,15 +70,18 @@ func TestRows(t *testing.T) {
 		if wired == loopback && *all && !*onLoopback {
 			wired = namespaces
 		}
-		t.Run(row.name, func(t *testing.T) { newWorld(t, wired).suffer(row.fault) })
+		t.Run(row.name, func(t *testing.T) { newWorld(t, wired).runScenario(row.fault) })
 	}
 }
 
-// TestCopierEndsWhatWasLeftOpen starts from what a kill leaves now and then: a transaction with offsets, and no client.
+// TestCopierAbortsOpenTransaction starts the workload from a state that a kill sometimes leaves: an
+// open transaction with offsets and no client.
 func TestCopierEndsWhatWasLeftOpen(t *testing.T) {
 	w := newWorld(t, loopback)
 	former := w.initProducer(func() int32 { return w.Coordinator(harness.OfTransaction, copier) }, new(copier))
-	_, err := w.insist(func() int32 { return w.Coordinator(harness.OfGroup, copier) }, &kmsg.TxnOffsetCommitRequest{
+	_, err := w.sendWithRetries(func() int32 {
+		return w.Coordinator(harness.OfGroup, copier)
+	}, &kmsg.TxnOffsetCommitRequest{
 		Version: 5, TransactionalID: copier, Group: copier, Generation: -1,
 		ProducerID: former.ProducerID, ProducerEpoch: former.ProducerEpoch,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{
@@ -87,15 +91,15 @@ func TestCopierEndsWhatWasLeftOpen(t *testing.T) {
 	w.must(err)
 	defer w.end()
 	w.startLoad()
-	w.goesOn()
+	w.awaitProgress()
 }
 
-// suffer runs the load through a fault, and judges it.
-func (w *world) suffer(fault func(*world)) {
+// runScenario starts the workload, injects a fault and verifies the result.
+func (w *world) runScenario(fault func(*world)) {
 	defer w.end()
 	w.startLoad()
-	w.goesOn()
-	w.book.forgetWaits()
+	w.awaitProgress()
+	w.tracker.resetLatencies()
 	fault(w)
-	w.judge()
+	w.verify()
 }

@@ -14,15 +14,16 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// suitesMax ends suites that hang, with their stacks.
+// suitesMax is the test timeout of the client suites, after which they print their stacks.
 const suitesMax = 6 * time.Minute
 
-// runSuites runs all tests of ../clients, and kills the brokers that they ask for: see kill_test.go there.
+// runSuites runs all tests of ../clients and kills the brokers that they request. See kill_test.go
+// in that package.
 func (w *world) runSuites(binary string) {
-	w.awaitSettled()
+	w.awaitStable()
 	cmd := exec.CommandContext(w.Context(), binary, "-test.timeout", suitesMax.String(), "-clients.kills",
 		"-clients.bootstrap", w.Addrs()[1])
-	answers, err := cmd.StdinPipe()
+	results, err := cmd.StdinPipe()
 	w.must(err)
 	out, err := cmd.StdoutPipe()
 	w.must(err)
@@ -36,28 +37,28 @@ func (w *world) runSuites(binary string) {
 	}
 	kills, lines := map[string]int{}, bufio.NewScanner(out)
 	for lines.Scan() {
-		wish, isWish := strings.CutPrefix(lines.Text(), "please ")
-		if !isWish {
+		request, isRequest := strings.CutPrefix(lines.Text(), "please ")
+		if !isRequest {
 			w.Log(lines.Text())
 			continue
 		}
 		w.reviveAll()
 		var role, topic string
-		if wish != "mend" {
-			_, err := fmt.Sscanf(wish, "kill %s %s", &role, &topic)
+		if request != "revive" {
+			_, err := fmt.Sscanf(request, "kill %s %s", &role, &topic)
 			w.must(err)
 			node := roles[role](topic)
-			w.say("broker %d is killed, with the %s of %s", node, role, topic)
+			w.logStep("broker %d is killed, with the %s of %s", node, role, topic)
 			w.Broker(node).Kill()
 			kills[role]++
-			w.awaitSettled()
+			w.awaitStable()
 		}
-		_, err := fmt.Fprintln(answers, w.Broker(w.living()[0]).Addr())
+		_, err := fmt.Fprintln(results, w.Broker(w.living()[0]).Addr())
 		w.must(err)
 	}
 	w.must(lines.Err())
 	w.check(cmd.Wait())
-	if w.say("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
+	if w.logStep("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
 		w.Error("not each kind of leader was killed")
 	}
 	w.reviveAll()
@@ -74,16 +75,17 @@ func (w *world) reviveAll() {
 		}
 	}
 	w.AwaitInSync()
-	w.awaitSettled()
+	w.awaitStable()
 }
 
-// awaitSettled waits until no partition's lead will move by itself: the suites fail on any error.
-func (w *world) awaitSettled() {
+// awaitStable waits until no automatic leader change is outstanding, because the suites fail on any
+// error.
+func (w *world) awaitStable() {
 	w.Helper()
 	living := w.living()
 	w.await(func() error {
 		for _, node := range living {
-			if err := settledAt(w.Broker(node).Addr(), living); err != nil {
+			if err := checkStable(w.Broker(node).Addr(), living); err != nil {
 				return fmt.Errorf("V: broker %d: %w", node, err)
 			}
 		}
@@ -91,10 +93,10 @@ func (w *world) awaitSettled() {
 	})
 }
 
-// settledAt demands that a broker has loaded its groups, names the living ones only, and the preferred leaders as far
-// as those live.
-func settledAt(addr string, living []int32) error {
-	groups, err := harness.Ask[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(), silenceMax)
+// checkStable checks that a broker has loaded its groups, lists only live brokers, and reports each
+// live preferred replica as the leader.
+func checkStable(addr string, living []int32) error {
+	groups, err := harness.Ask[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(), requestTimeout)
 	if err != nil {
 		return err
 	}
@@ -106,7 +108,8 @@ func settledAt(addr string, living []int32) error {
 		return err
 	}
 	if len(m.Brokers) != len(living) || !slices.Contains(living, m.ControllerID) {
-		return fmt.Errorf("it names %d brokers and the controller %d, and %v live", len(m.Brokers), m.ControllerID, living)
+		return fmt.Errorf("metadata has %d brokers and the controller %d, but the live brokers are %v", len(m.Brokers),
+			m.ControllerID, living)
 	}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {

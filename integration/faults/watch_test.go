@@ -16,17 +16,18 @@ import (
 
 const watchEvery = 100 * time.Millisecond
 
-type reign struct{ partition, epoch int32 }
+type partitionEpoch struct{ partition, epoch int32 }
 
-// reigns is what the brokers have said of the partitions of events.
-type reigns struct {
+// epochHistory has the leader and the highest high watermark that brokers reported for each leader
+// epoch of the events partitions.
+type epochHistory struct {
 	sync.Mutex
-	leaders map[reign]int32
-	ends    map[reign]int64
+	leaders map[partitionEpoch]int32
+	ends    map[partitionEpoch]int64
 }
 
 // newest returns the highest epoch of each partition.
-func (r *reigns) newest() (epochs [partitions]int32) {
+func (r *epochHistory) newest() (epochs [partitions]int32) {
 	r.Lock()
 	defer r.Unlock()
 	for at := range r.leaders {
@@ -35,64 +36,66 @@ func (r *reigns) newest() (epochs [partitions]int32) {
 	return epochs
 }
 
-// floor returns the highest end that a leader has told up to an epoch. One that was deposed may not know it yet, and
-// is not held to what its successors say.
-func (r *reigns) floor(at reign) (end int64) {
+// floor returns the highest high watermark reported in the given epoch or an earlier one. Later
+// epochs do not count, because a deposed leader may not yet know that it was replaced.
+func (r *epochHistory) floor(at partitionEpoch) (end int64) {
 	r.Lock()
 	defer r.Unlock()
-	for was, told := range r.ends {
+	for was, reported := range r.ends {
 		if was.partition == at.partition && was.epoch <= at.epoch {
-			end = max(end, told)
+			end = max(end, reported)
 		}
 	}
 	return end
 }
 
 func (w *world) startWatchers() {
-	w.reigns.leaders, w.reigns.ends = map[reign]int32{}, map[reign]int64{}
+	w.epochs.leaders, w.epochs.ends = map[partitionEpoch]int32{}, map[partitionEpoch]int64{}
 	for i, addr := range w.Addrs() {
 		w.others.repeat(watchEvery, func(int) { w.watchBroker(int32(i+1), addr) })
 	}
 	w.others.repeat(watchEvery, func(int) { w.watchOffsets() })
 }
 
-// watchBroker is oracle H while the load runs. A broker that does not answer has said nothing wrong.
+// watchBroker checks a broker's leaders and high watermarks during the workload (oracle H). A
+// missing response is not a violation.
 func (w *world) watchBroker(node int32, addr string) {
 	m, err := harness.Metadata(addr, events)
 	if err != nil {
 		return
 	}
-	var led []reign
+	var led []partitionEpoch
 	floors := map[int32]int64{}
 	for _, p := range m.Topics[0].Partitions {
 		if p.Leader < 0 {
 			continue
 		}
-		at := reign{p.Partition, p.LeaderEpoch}
-		w.reigns.Lock()
-		if was, ok := w.reigns.leaders[at]; ok && was != p.Leader {
-			w.book.breach("H: %+v has had the leader %d, and broker %d names %d", at, was, node, p.Leader)
+		at := partitionEpoch{p.Partition, p.LeaderEpoch}
+		w.epochs.Lock()
+		if was, ok := w.epochs.leaders[at]; ok && was != p.Leader {
+			w.tracker.violation("H: %+v has had the leader %d, and broker %d names %d", at, was, node, p.Leader)
 		}
-		w.reigns.leaders[at] = p.Leader
-		w.reigns.Unlock()
+		w.epochs.leaders[at] = p.Leader
+		w.epochs.Unlock()
 		if p.Leader == node {
-			led, floors[p.Partition] = append(led, at), w.reigns.floor(at)
+			led, floors[p.Partition] = append(led, at), w.epochs.floor(at)
 		}
 	}
 	ends := endsOf(addr, events, led...)
 	for _, at := range led {
 		end, ok := ends[at.partition]
 		if ok && end < floors[at.partition] {
-			w.book.breach("H: broker %d says that %+v ends at %d, after %d", node, at, end, floors[at.partition])
+			w.tracker.violation("H: broker %d says that %+v ends at %d, after %d", node, at, end, floors[at.partition])
 		}
-		w.reigns.Lock()
-		w.reigns.ends[at] = max(w.reigns.ends[at], end)
-		w.reigns.Unlock()
+		w.epochs.Lock()
+		w.epochs.ends[at] = max(w.epochs.ends[at], end)
+		w.epochs.Unlock()
 	}
 }
 
-// endsOf returns the high watermarks that a broker tells, by partition. The epoch -1 is any.
-func endsOf(addr, topic string, of ...reign) map[int32]int64 {
+// endsOf returns the high watermarks that a broker reports, by partition. The epoch -1 matches any
+// leader epoch.
+func endsOf(addr, topic string, of ...partitionEpoch) map[int32]int64 {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.Topics = 7, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
 	for _, at := range of {
@@ -101,7 +104,7 @@ func endsOf(addr, topic string, of ...reign) map[int32]int64 {
 		})
 	}
 	ends := map[int32]int64{}
-	if resp, err := harness.Ask[*kmsg.ListOffsetsResponse](addr, req, silenceMax); err == nil && len(resp.Topics) > 0 {
+	if resp, err := harness.Ask[*kmsg.ListOffsetsResponse](addr, req, requestTimeout); err == nil && len(resp.Topics) > 0 {
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode == 0 {
 				ends[p.Partition] = p.Offset
@@ -111,29 +114,30 @@ func endsOf(addr, topic string, of ...reign) map[int32]int64 {
 	return ends
 }
 
-// watchOffsets is oracle G while the load runs.
+// watchOffsets checks the committed offsets of the readers group during the workload (oracle G).
 func (w *world) watchOffsets() {
-	w.book.Lock()
-	floors := maps.Clone(w.book.committed)
-	w.book.Unlock()
-	told, err := w.offsetsOf(readers)
+	w.tracker.Lock()
+	floors := maps.Clone(w.tracker.committed)
+	w.tracker.Unlock()
+	reported, err := w.offsetsOf(readers)
 	for partition := int32(0); err == nil && partition < partitions; partition++ {
-		if told[partition] < floors[partition] {
-			w.book.breach("G: the offset of partition %d is %d, after %d", partition, told[partition], floors[partition])
+		if reported[partition] < floors[partition] {
+			w.tracker.violation("G: the offset of partition %d is %d, after %d", partition, reported[partition],
+				floors[partition])
 		}
-		w.book.commit(partition, told[partition])
+		w.tracker.commit(partition, reported[partition])
 	}
 }
 
-// offsetsOf returns what a group has committed in events, by partition.
+// offsetsOf returns a group's committed offsets in the events topic, by partition.
 func (w *world) offsetsOf(group string) (map[int32]int64, error) {
-	ctx, cancel := context.WithTimeout(w.others.ctx, 3*silenceMax)
+	ctx, cancel := context.WithTimeout(w.others.ctx, 3*requestTimeout)
 	defer cancel()
-	told, err := w.admin.FetchOffsets(ctx, group)
+	reported, err := w.admin.FetchOffsets(ctx, group)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, nil
 	}
 	offsets := map[int32]int64{}
-	told.Each(func(o kadm.OffsetResponse) { offsets[o.Partition] = o.At })
-	return offsets, errors.Join(err, told.Error())
+	reported.Each(func(o kadm.OffsetResponse) { offsets[o.Partition] = o.At })
+	return offsets, errors.Join(err, reported.Error())
 }

@@ -14,19 +14,23 @@ import (
 	"github.com/chronosdb/chronosdb/integration/history"
 )
 
-// worker is a program of one client library that runs until it is killed. Its name is that of its topic, its group
-// and its transactional id. It writes rising numbers to the topic, reads them in the group, and writes others to the
-// topic NAME-txn, one to a transaction. Each success is a line: acked N, read N, committed N or aborted N. A line that
-// begins with "failed" has an error that the library has not hidden.
+// worker is a program that uses one client library and runs until it is killed. Its name is also
+// its topic, group ID and transactional ID. It produces increasing numbers to the topic and
+// consumes them in the group. It also writes numbers to the topic NAME-txn, one per transaction.
+//
+// It prints a line for each success: "acked N", "read N", "committed N" or "aborted N". A line that
+// starts with "failed" has an error that the library passed to the application.
 type worker struct {
 	name   string
 	launch harness.Launch
-	// mayRepeat says that the library can write a record twice; lacksTransactions, that it has none.
+	// mayRepeat is set if the library can write duplicates. lacksTransactions is set if it does not
+	// support transactions.
 	mayRepeat, lacksTransactions bool
 	*harness.Process
 }
 
-// kcatWorker is a script whose arguments are the addresses and the name. kcat cannot be told to abort.
+// kcatWorker is a shell script that takes the broker addresses and the worker's name. kcat has no
+// option to abort a transaction.
 const kcatWorker = `
 k="kcat -q -E -b $1 -X reconnect.backoff.max.ms=500"
 $k -u -X auto.offset.reset=earliest -X auto.commit.interval.ms=500 -f 'read %s\n' -G $2 $2 &
@@ -37,58 +41,59 @@ while sleep 0.2; do
 	n=$((n + 1))
 done`
 
-// told returns the numbers that it has printed, by word.
-func (k *worker) told() map[string][]int {
-	told := map[string][]int{}
+// reported returns the numbers that the worker has printed, by the first word of the line.
+func (k *worker) reported() map[string][]int {
+	reported := map[string][]int{}
 	for line := range strings.Lines(k.Logs()) {
 		word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if n, err := strconv.Atoi(rest); err == nil {
-			told[word] = append(told[word], n)
+			reported[word] = append(reported[word], n)
 		}
 	}
-	return told
+	return reported
 }
 
-const complaintsMax = 4
+const errorLinesMax = 4
 
-// complaints returns the last of its other lines.
-func (k *worker) complaints() []string {
+// errorLines returns the worker's last output lines that do not report a success.
+func (k *worker) errorLines() []string {
 	lines := slices.DeleteFunc(slices.Collect(strings.Lines(k.Logs())), func(line string) bool {
 		word, _, _ := strings.Cut(line, " ")
-		// With % begin librdkafka's notes on connections.
+		// Lines that start with % are librdkafka's connection logs.
 		return slices.Contains([]string{"acked", "read", "committed", "aborted"}, word) || line[0] == '%'
 	})
-	return lines[max(0, len(lines)-complaintsMax):]
+	return lines[max(0, len(lines)-errorLinesMax):]
 }
 
-// workersGoOn waits until each has done more of everything, and has read all that was acknowledged until now.
-func (w *world) workersGoOn(workers []*worker) {
+// awaitWorkers waits until each worker has made progress in every operation, and has read all
+// records acknowledged before the call.
+func (w *world) awaitWorkers(workers []*worker) {
 	w.Helper()
-	const more = 2 // the first may have been done before
+	const more = 2 // The first operation may have completed before this call.
 	before := map[*worker]map[string][]int{}
 	for _, k := range workers {
-		before[k] = k.told()
+		before[k] = k.reported()
 	}
 	for _, k := range workers {
 		w.await(func() error {
 			select {
 			case <-k.Exited():
-				w.Fatalf("V: %s has ended: %q", k.name, k.complaints())
+				w.Fatalf("V: %s has ended: %q", k.name, k.errorLines())
 			default:
 			}
-			now := k.told()
+			now := k.reported()
 			for _, word := range []string{"acked", "read", "committed"} {
 				if len(now[word]) < len(before[k][word])+more && (word != "committed" || !k.lacksTransactions) {
-					return fmt.Errorf("V: %s has %s no more: %q", k.name, word, k.complaints())
+					return fmt.Errorf("V: %s prints no new '%s' lines: %q", k.name, word, k.errorLines())
 				}
 			}
-			return lettered("G: "+k.name, history.Lost(numbered(before[k]["acked"]), readsNumbered(now["read"])))
+			return oracleError("G: "+k.name, history.Lost(numbered(before[k]["acked"]), readsNumbered(now["read"])))
 		})
 	}
 }
 
-// killUnderWorkers goes on until the metadata's leader was killed, and each worker's coordinators, and the leader of a
-// partition of its.
+// killUnderWorkers kills brokers until it has hit the metadata leader, each worker's coordinators,
+// and the leader of each worker's partition 0.
 func (w *world) killUnderWorkers(workers []*worker) {
 	roles := map[string]func() int32{"the metadata": w.Controller}
 	for _, k := range workers {
@@ -106,45 +111,46 @@ func (w *world) killUnderWorkers(workers []*worker) {
 				node = holder
 			}
 		}
-		w.say("broker %d is killed, with %s", node, strings.Join(held[node], ", "))
+		w.logStep("broker %d is killed, with %s", node, strings.Join(held[node], ", "))
 		w.Broker(node).Kill()
 		maps.DeleteFunc(roles, func(role string, _ func() int32) bool { return slices.Contains(held[node], role) })
-		w.workersGoOn(workers)
+		w.awaitWorkers(workers)
 		w.Broker(node).Up()
-		w.calm()
+		w.awaitHealthy()
 	}
 }
 
-// judgeWorker ends one, and holds its topics against what it has printed.
-func (w *world) judgeWorker(k *worker) {
+// verifyWorker kills a worker and compares its topics with its output.
+func (w *world) verifyWorker(k *worker) {
 	w.Helper()
 	w.await(func() error {
-		told, err := w.admin.FetchOffsets(w.others.ctx, k.name)
-		if err != nil || len(told[k.name]) == 0 {
+		reported, err := w.admin.FetchOffsets(w.others.ctx, k.name)
+		if err != nil || len(reported[k.name]) == 0 {
 			return errors.Join(fmt.Errorf("G: %s has committed nothing", k.name), err)
 		}
 		return nil
 	})
 	k.Kill()
-	told := k.told()
-	if !k.lacksTransactions { // what it has left open is aborted
+	reported := k.reported()
+	if !k.lacksTransactions { // Abort any transaction that the worker left open.
 		w.initProducer(func() int32 { return w.Coordinator(harness.OfTransaction, k.name) }, &k.name)
 	}
-	plain, committed := w.awaitNumbers(k.name, told["acked"]), w.awaitNumbers(k.name+"-txn", told["committed"])
+	plain, committed := w.awaitNumbers(k.name, reported["acked"]), w.awaitNumbers(k.name+"-txn", reported["committed"])
 	if !k.mayRepeat {
-		w.check(lettered("D: "+k.name, history.Duplicate(plain)))
+		w.check(oracleError("D: "+k.name, history.Duplicate(plain)))
 	}
-	w.check(lettered("D: transactions of "+k.name, history.Duplicate(committed)))
+	w.check(oracleError("D: transactions of "+k.name, history.Duplicate(committed)))
 	for _, r := range committed {
-		if slices.Contains(told["aborted"], r.Number) {
+		if slices.Contains(reported["aborted"], r.Number) {
 			w.Errorf("P: %s has aborted transaction %d, which is read", k.name, r.Number)
 		}
 	}
-	w.Logf("%s: %d acked, %d read, %d committed, %d aborted; it said: %q", k.name, len(told["acked"]),
-		len(told["read"]), len(told["committed"]), len(told["aborted"]), k.complaints())
+	w.Logf("%s: %d acked, %d read, %d committed, %d aborted; errors: %q", k.name, len(reported["acked"]),
+		len(reported["read"]), len(reported["committed"]), len(reported["aborted"]), k.errorLines())
 }
 
-// awaitNumbers returns a worker's records once some numbers are among them, in whichever partition.
+// awaitNumbers waits until a topic has all numbers in want, in any partition, and returns its
+// records.
 func (w *world) awaitNumbers(topic string, want []int) (reads []history.Read) {
 	w.Helper()
 	w.await(func() error {
@@ -153,7 +159,7 @@ func (w *world) awaitNumbers(topic string, want []int) (reads []history.Read) {
 			return err
 		}
 		reads = readsNumbered(w.numbersOf(records))
-		return lettered("L: "+topic, history.Lost(numbered(want), reads))
+		return oracleError("L: "+topic, history.Lost(numbered(want), reads))
 	})
 	return reads
 }
@@ -161,7 +167,7 @@ func (w *world) awaitNumbers(topic string, want []int) (reads []history.Read) {
 func (w *world) numbersOf(records []*kgo.Record) (numbers []int) {
 	for _, r := range records {
 		n, err := strconv.Atoi(string(r.Value))
-		w.must(lettered("P", err))
+		w.must(oracleError("P", err))
 		numbers = append(numbers, n)
 	}
 	return numbers

@@ -24,30 +24,31 @@ func othersThan(node int32) []int32 {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n int32) bool { return n == node })
 }
 
-// world is three brokers under the load.
+// world is the state of one scenario: three brokers, the workload and its results.
 type world struct {
 	*testing.T
 	*harness.Cluster
 	network *harness.Network // nil on loopback
 
-	book             *book
-	reigns           reigns
+	tracker          *tracker
+	epochs           epochHistory
 	admin            *kadm.Client
 	producer, reader *kgo.Client
-	// senders make new events; the others go on until those have arrived.
-	senders, others *crew
+	// senders produce new events. others are the consumers and watchers, which keep running until all
+	// events are consumed.
+	senders, others *loopGroup
 
-	dice struct {
+	rng struct {
 		sync.Mutex
 		*rand.Rand
 	}
 }
 
-// upTo returns a random number below n. The seed gives the same ones again, but not the same timing.
+// upTo returns a random number below n. A seed reproduces the numbers, but not the timing.
 func upTo[N ~int | ~int32 | ~int64](w *world, n N) N {
-	w.dice.Lock()
-	defer w.dice.Unlock()
-	return N(w.dice.Int64N(int64(n)))
+	w.rng.Lock()
+	defer w.rng.Unlock()
+	return N(w.rng.Int64N(int64(n)))
 }
 
 // wiring says how brokers reach each other.
@@ -60,8 +61,8 @@ const (
 )
 
 func newWorld(t *testing.T, wired wiring, flags ...string) *world {
-	w := &world{T: t, book: newBook(), senders: newCrew(), others: newCrew()}
-	w.dice.Rand = rand.New(rand.NewPCG(seeds.New(t), 0))
+	w := &world{T: t, tracker: newTracker(), senders: newLoopGroup(), others: newLoopGroup()}
+	w.rng.Rand = rand.New(rand.NewPCG(seeds.New(t), 0))
 	args := []string{"--rack", "r{n}", "--group-initial-rebalance-delay", "0", "--auto-create-topics=false"}
 	args = append(args, flags...)
 	if wired != loopback {
@@ -76,22 +77,23 @@ func newWorld(t *testing.T, wired wiring, flags ...string) *world {
 		w.Cluster = w.network.StartCluster(append(args, w.certificates()...)...)
 	}
 	w.admin = kadm.NewClient(w.client())
-	w.admin.SetTimeoutMillis(int32(2 * silenceMax.Milliseconds()))
+	w.admin.SetTimeoutMillis(int32(2 * requestTimeout.Milliseconds()))
 	w.create(events)
 	w.create(copies)
 	w.AwaitInSync()
 	return w
 }
 
-// end comes before the clients and brokers go, also after a failure.
+// end stops the workload and reports the violations. It must run before the clients and brokers
+// close, also after a failure.
 func (w *world) end() {
 	w.others.cancel()
 	w.senders.stop()
 	w.others.stop()
-	w.book.Lock()
-	defer w.book.Unlock()
-	for _, breach := range w.book.breaches {
-		w.Error(breach)
+	w.tracker.Lock()
+	defer w.tracker.Unlock()
+	for _, violation := range w.tracker.violations {
+		w.Error(violation)
 	}
 }
 
@@ -111,28 +113,30 @@ func (w *world) check(errs ...error) {
 
 func (w *world) await(try func() error) {
 	w.Helper()
-	if err := harness.Eventually(*patience, try); err != nil {
-		w.Fatalf("after %s: %v", *patience, err)
+	if err := harness.Eventually(*timeout, try); err != nil {
+		w.Fatalf("after %s: %v", *timeout, err)
 	}
 }
 
-// say logs a step with the time of day, to be laid beside the brokers' logs.
-func (w *world) say(format string, args ...any) {
+// logStep logs a step with the time of day, for comparison with the brokers' logs.
+func (w *world) logStep(format string, args ...any) {
 	w.Helper()
 	w.Log(time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
-// order repeats a request to the cluster until it succeeds, or fails in a way that says an earlier try has.
-func (w *world) order(done error, request func(ctx context.Context) error) error {
-	return harness.Eventually(*patience, func() error {
-		ctx, cancel := context.WithTimeout(w.others.ctx, 5*silenceMax)
+// retryAdmin repeats an admin request until it succeeds or returns done, the error that shows that
+// an earlier attempt succeeded.
+func (w *world) retryAdmin(done error, request func(ctx context.Context) error) error {
+	return harness.Eventually(*timeout, func() error {
+		ctx, cancel := context.WithTimeout(w.others.ctx, 5*requestTimeout)
 		defer cancel()
 		err := request(ctx)
 		if err == nil || errors.Is(err, done) {
 			return nil
 		}
-		// kgo stays with a controller that is cut off until it reads the metadata, which it asks of the brokers in turn.
-		ctx, cancel = context.WithTimeout(w.others.ctx, 5*silenceMax)
+		// kgo keeps using an isolated controller until it refreshes its metadata, which it requests from
+		// the brokers in turn.
+		ctx, cancel = context.WithTimeout(w.others.ctx, 5*requestTimeout)
 		defer cancel()
 		_, unread := w.admin.ListTopics(ctx)
 		return errors.Join(err, unread)
@@ -140,7 +144,7 @@ func (w *world) order(done error, request func(ctx context.Context) error) error
 }
 
 func (w *world) tryCreate(topic string, partitions int32) error {
-	return w.order(kerr.TopicAlreadyExists, func(ctx context.Context) error {
+	return w.retryAdmin(kerr.TopicAlreadyExists, func(ctx context.Context) error {
 		_, err := w.admin.CreateTopic(ctx, partitions, int16(len(nodes)), nil, topic)
 		return err
 	})
@@ -153,20 +157,22 @@ func (w *world) create(topic string) {
 
 func (w *world) delete(topic string) {
 	w.Helper()
-	w.must(w.order(kerr.UnknownTopicOrPartition, func(ctx context.Context) error {
+	w.must(w.retryAdmin(kerr.UnknownTopicOrPartition, func(ctx context.Context) error {
 		_, err := w.admin.DeleteTopic(ctx, topic)
 		return err
 	}))
 }
 
-// goesOn is oracle V: it waits until work of each kind that begins from now on has succeeded.
-func (w *world) goesOn() {
+// awaitProgress waits until an operation of each kind has started and succeeded since the call
+// (oracle V).
+func (w *world) awaitProgress() {
 	w.Helper()
-	w.succeeds(names, transactions, commits)
+	w.awaitSuccess(idOps, transactions, commits)
 }
 
-// succeeds waits so for each partition's acknowledgements, and for some other work.
-func (w *world) succeeds(works ...string) {
+// awaitSuccess is like awaitProgress, but only for produces to each partition and for the given
+// kinds.
+func (w *world) awaitSuccess(works ...string) {
 	w.Helper()
 	for partition := range int32(partitions) {
 		works = append(works, acksOf(partition))
@@ -174,7 +180,7 @@ func (w *world) succeeds(works ...string) {
 	now := time.Now()
 	w.await(func() error {
 		stuck := slices.DeleteFunc(slices.Clone(works), func(work string) bool {
-			return w.book.paceOf(work).newest.After(now)
+			return w.tracker.progressOf(work).newest.After(now)
 		})
 		if len(stuck) > 0 {
 			return fmt.Errorf("V: no success since %s: %q", now.Format("15:04:05.000"), stuck)
@@ -183,19 +189,20 @@ func (w *world) succeeds(works ...string) {
 	})
 }
 
-// calm waits until all is as before a fault.
-func (w *world) calm() {
+// awaitHealthy waits until all replicas are in sync and the workload makes progress.
+func (w *world) awaitHealthy() {
 	w.Helper()
 	w.AwaitInSync()
-	w.goesOn()
+	w.awaitProgress()
 }
 
-// outlive kills a broker, wants the others to do without it, and brings it back.
-func (w *world) outlive(node int32) {
+// killAndRestart kills a broker, checks that the workload makes progress without it, and restarts
+// it.
+func (w *world) killAndRestart(node int32) {
 	w.Helper()
-	w.say("broker %d is killed", node)
+	w.logStep("broker %d is killed", node)
 	w.Broker(node).Kill()
-	w.goesOn()
+	w.awaitProgress()
 	w.Broker(node).Up()
 	w.AwaitInSync()
 }
