@@ -17,17 +17,18 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// noticeMax bounds the wait until all brokers tell of a death, or a return.
+// noticeMax bounds the wait until all brokers report that a broker went down or came back.
 const noticeMax = 30 * time.Second
 
-// toolbox is three brokers, and one JVM that runs Kafka's tools against the first.
+// toolbox is a cluster and one JVM that runs Kafka's tools against broker 1.
 type toolbox struct {
 	*harness.Cluster
 	in  io.Writer
 	out *bufio.Scanner
 }
 
-// TestKafkaToolsOnACluster: Kafka's tools see what docs/cluster.md says that they do. Each step builds on those before.
+// TestKafkaToolsOnACluster checks that Kafka's tools behave as docs/cluster.md describes. Each step
+// depends on the earlier steps.
 func TestKafkaToolsOnACluster(t *testing.T) {
 	t.Parallel()
 	needPrograms(t)
@@ -59,7 +60,7 @@ func startTools(t *testing.T) *toolbox {
 	out, outErr := cmd.StdoutPipe()
 	t.Cleanup(func() {
 		cancel()
-		_ = cmd.Wait() // It is killed.
+		_ = cmd.Wait() // cancel has killed the JVM.
 	})
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
 		t.Fatal(err)
@@ -67,13 +68,13 @@ func startTools(t *testing.T) *toolbox {
 	return &toolbox{in: in, out: bufio.NewScanner(out)}
 }
 
-// try runs a tool, and wants its status and each pattern in what it prints, with one blank for any white space. A
-// pattern that begins with ! must not be there.
+// try runs a tool and returns an error unless it exits with status and its output matches every
+// pattern. Runs of white space count as one space. A pattern with the prefix "!" must not match.
 func (b *toolbox) try(t *testing.T, status, command string, patterns ...string) error {
 	t.Helper()
 	class, args, _ := strings.Cut(command, " ")
 	line := fmt.Sprintln(class, "--bootstrap-server", b.Broker(1).Addr(), args)
-	if class == "ClusterTool" { // It wants its command first.
+	if class == "ClusterTool" { // This tool takes its subcommand first.
 		line = fmt.Sprintln(command, "--bootstrap-server", b.Broker(1).Addr())
 	}
 	if _, err := io.WriteString(b.in, line); err != nil {
@@ -92,7 +93,7 @@ func (b *toolbox) try(t *testing.T, status, command string, patterns ...string) 
 		text := strings.Join(strings.Fields(printed.String()), " ")
 		for _, pattern := range patterns {
 			if bare, isNot := strings.CutPrefix(pattern, "!"); regexp.MustCompile(bare).MatchString(text) == isNot {
-				return fmt.Errorf("%s does not print as %q says:\n%s", command, pattern, &printed)
+				return fmt.Errorf("the output of %s does not satisfy %q:\n%s", command, pattern, &printed)
 			}
 		}
 		return nil
@@ -101,22 +102,22 @@ func (b *toolbox) try(t *testing.T, status, command string, patterns ...string) 
 	return nil
 }
 
-func (b *toolbox) says(t *testing.T, command string, patterns ...string) {
+func (b *toolbox) wantOutput(t *testing.T, command string, patterns ...string) {
 	t.Helper()
 	if err := b.try(t, "0", command, patterns...); err != nil {
 		t.Error(err)
 	}
 }
 
-func (b *toolbox) refuses(t *testing.T, command string, patterns ...string) {
+func (b *toolbox) wantFailure(t *testing.T, command string, patterns ...string) {
 	t.Helper()
 	if err := b.try(t, "1", command, patterns...); err != nil {
 		t.Error(err)
 	}
 }
 
-// comesToSay is says for what a broker hears from the others a moment later.
-func (b *toolbox) comesToSay(t *testing.T, command string, patterns ...string) {
+// awaitOutput is like wantOutput, but retries while a change propagates between the brokers.
+func (b *toolbox) awaitOutput(t *testing.T, command string, patterns ...string) {
 	t.Helper()
 	if err := harness.Eventually(noticeMax, func() error { return b.try(t, "0", command, patterns...) }); err != nil {
 		t.Error(err)
@@ -124,53 +125,56 @@ func (b *toolbox) comesToSay(t *testing.T, command string, patterns ...string) {
 }
 
 func (b *toolbox) brokers(t *testing.T) {
-	b.comesToSay(t, "ClusterTool list-endpoints", `1 \S+ \d+ r1 unfenced`, `2 \S+ \d+ r2 unfenced`,
+	b.awaitOutput(t, "ClusterTool list-endpoints", `1 \S+ \d+ r1 unfenced`, `2 \S+ \d+ r2 unfenced`,
 		`3 \S+ \d+ r3 unfenced`)
-	b.says(t, "ClusterTool cluster-id", `Cluster ID: \S+`)
-	b.refuses(t, "ClusterTool unregister --id 2", "cannot be removed")
-	b.comesToSay(t, "MetadataQuorumCommand describe --status", `LeaderId: [123] `,
+	b.wantOutput(t, "ClusterTool cluster-id", `Cluster ID: \S+`)
+	b.wantFailure(t, "ClusterTool unregister --id 2", "cannot be removed")
+	b.awaitOutput(t, "MetadataQuorumCommand describe --status", `LeaderId: [123] `,
 		`CurrentVoters: \[.*"id": 1.*"id": 2.*"id": 3.*CurrentObservers: \[\]`)
-	b.says(t, "MetadataQuorumCommand describe --replication", "Leader .*Follower .*Follower")
+	b.wantOutput(t, "MetadataQuorumCommand describe --replication", "Leader .*Follower .*Follower")
 }
 
 func (b *toolbox) topics(t *testing.T) {
 	const create, describe = "TopicCommand --create --topic ", "TopicCommand --describe --topic "
-	b.says(t, create+"plain --partitions 1", "Created topic plain.")
-	b.says(t, create+"two --partitions 1 --replication-factor 2", "Created topic two.")
-	b.says(t, create+"pair --replica-assignment 2:1", "Created topic pair.")
-	b.says(t, create+"lone --replica-assignment 1", "Created topic lone.")
-	b.says(t, create+"away --replica-assignment 3", "Created topic away.")
-	b.says(t, create+"strict --replica-assignment 3:1:2 --config min.insync.replicas=3", "Created topic strict.")
-	b.refuses(t, create+"four --replication-factor 4", "InvalidReplicationFactorException", "3 brokers")
-	b.refuses(t, create+"stranger --replica-assignment 1:2:7", "InvalidReplicaAssignmentException")
-	b.says(t, "TopicCommand --alter --topic two --partitions 3")
-	b.says(t, "TopicCommand --alter --topic pair --partitions 2 --replica-assignment 2:1:3,1:3:2")
+	b.wantOutput(t, create+"plain --partitions 1", "Created topic plain.")
+	b.wantOutput(t, create+"two --partitions 1 --replication-factor 2", "Created topic two.")
+	b.wantOutput(t, create+"pair --replica-assignment 2:1", "Created topic pair.")
+	b.wantOutput(t, create+"lone --replica-assignment 1", "Created topic lone.")
+	b.wantOutput(t, create+"away --replica-assignment 3", "Created topic away.")
+	b.wantOutput(t, create+"strict --replica-assignment 3:1:2 --config min.insync.replicas=3", "Created topic strict.")
+	b.wantFailure(t, create+"four --replication-factor 4", "InvalidReplicationFactorException", "3 brokers")
+	b.wantFailure(t, create+"stranger --replica-assignment 1:2:7", "InvalidReplicaAssignmentException")
+	b.wantOutput(t, "TopicCommand --alter --topic two --partitions 3")
+	b.wantOutput(t, "TopicCommand --alter --topic pair --partitions 2 --replica-assignment 2:1:3,1:3:2")
 	b.AwaitInSync()
-	b.says(t, describe+"plain", "ReplicationFactor: 3 ")
-	b.says(t, describe+"two", "PartitionCount: 3 ReplicationFactor: 3 ", `Partition: 2 Leader: \d Replicas: \d,\d,\d `)
-	b.says(t, describe+"lone", "ReplicationFactor: 1 ", "Leader: 1 Replicas: 1 Isr: 1 ")
-	b.comesToSay(t, describe+"pair", "Leader: 2 Replicas: 2,1,3 Isr: 2,1,3 ", "Leader: 1 Replicas: 1,3,2 Isr: 1,3,2 ")
-	b.comesToSay(t, describe+"strict", "min.insync.replicas=3", "Leader: 3 Replicas: 3,1,2 Isr: 3,1,2 ")
-	b.comesToSay(t, "TopicCommand --describe --under-replicated-partitions", "!Topic:")
-	b.comesToSay(t, "TopicCommand --describe --under-min-isr-partitions", "!Topic:")
-	b.comesToSay(t, "TopicCommand --describe --at-min-isr-partitions", "Topic: strict", "Topic: lone", "!Topic: plain")
-	b.says(t, "LogDirsCommand --describe --topic-list lone,plain", `("plain-0".*){3}`, `"lone-0"`, `!("lone-0".*){2}`)
+	b.wantOutput(t, describe+"plain", "ReplicationFactor: 3 ")
+	b.wantOutput(t, describe+"two", "PartitionCount: 3 ReplicationFactor: 3 ",
+		`Partition: 2 Leader: \d Replicas: \d,\d,\d `)
+	b.wantOutput(t, describe+"lone", "ReplicationFactor: 1 ", "Leader: 1 Replicas: 1 Isr: 1 ")
+	b.awaitOutput(t, describe+"pair", "Leader: 2 Replicas: 2,1,3 Isr: 2,1,3 ", "Leader: 1 Replicas: 1,3,2 Isr: 1,3,2 ")
+	b.awaitOutput(t, describe+"strict", "min.insync.replicas=3", "Leader: 3 Replicas: 3,1,2 Isr: 3,1,2 ")
+	b.awaitOutput(t, "TopicCommand --describe --under-replicated-partitions", "!Topic:")
+	b.awaitOutput(t, "TopicCommand --describe --under-min-isr-partitions", "!Topic:")
+	b.awaitOutput(t, "TopicCommand --describe --at-min-isr-partitions", "Topic: strict", "Topic: lone", "!Topic: plain")
+	b.wantOutput(t, "LogDirsCommand --describe --topic-list lone,plain", `("plain-0".*){3}`, `"lone-0"`,
+		`!("lone-0".*){2}`)
 }
 
 func (b *toolbox) configs(t *testing.T) {
 	const describe, alter = "ConfigCommand --describe --all ", "ConfigCommand --alter "
-	b.says(t, describe+"--topic plain", " min.insync.replicas=2 ", "DEFAULT_CONFIG:min.insync.replicas=2")
-	b.says(t, describe+"--topic lone", " min.insync.replicas=1 ")
-	b.says(t, describe+"--broker 2", " min.insync.replicas=2 ", " broker.rack=r2 ", " default.replication.factor=3 ",
+	b.wantOutput(t, describe+"--topic plain", " min.insync.replicas=2 ", "DEFAULT_CONFIG:min.insync.replicas=2")
+	b.wantOutput(t, describe+"--topic lone", " min.insync.replicas=1 ")
+	b.wantOutput(t, describe+"--broker 2", " min.insync.replicas=2 ", " broker.rack=r2 ", " default.replication.factor=3 ",
 		" replica.lag.time.max.ms=30000 ")
-	b.refuses(t, alter+"--broker 2 --add-config log.retention.ms=9000", "--entity-default")
-	b.says(t, alter+"--broker-defaults --add-config min.insync.replicas=1", "Completed updating")
-	b.says(t, describe+"--topic plain", " min.insync.replicas=1 ")
-	b.says(t, alter+"--broker-defaults --delete-config min.insync.replicas", "Completed updating")
-	b.says(t, alter+"--topic away --add-config unclean.leader.election.enable=true", "Completed updating")
+	b.wantFailure(t, alter+"--broker 2 --add-config log.retention.ms=9000", "--entity-default")
+	b.wantOutput(t, alter+"--broker-defaults --add-config min.insync.replicas=1", "Completed updating")
+	b.wantOutput(t, describe+"--topic plain", " min.insync.replicas=1 ")
+	b.wantOutput(t, alter+"--broker-defaults --delete-config min.insync.replicas", "Completed updating")
+	b.wantOutput(t, alter+"--topic away --add-config unclean.leader.election.enable=true", "Completed updating")
 }
 
-// planOf returns the option that names a file with the replicas that the topic strict is to have.
+// planOf writes a reassignment plan for the topic "strict" and returns the option that passes it to
+// the tool.
 func planOf(t *testing.T, replicas string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "plan.json")
@@ -187,53 +191,54 @@ const (
 )
 
 func (b *toolbox) moves(t *testing.T) {
-	b.says(t, electPreferred, "Valid replica already elected")
-	b.says(t, reassign+"--execute"+planOf(t, "3,1,2"), "Successfully started")
-	b.says(t, reassign+"--verify"+planOf(t, "3,1,2"), "is completed")
-	b.refuses(t, reassign+"--execute"+planOf(t, "1,2,3"), "cannot move by itself")
-	b.refuses(t, reassign+"--execute --throttle 1000000"+planOf(t, "3,1,2"), "cannot be held to a rate")
-	b.says(t, reassign+"--list", "No partition reassignments found")
+	b.wantOutput(t, electPreferred, "Valid replica already elected")
+	b.wantOutput(t, reassign+"--execute"+planOf(t, "3,1,2"), "Successfully started")
+	b.wantOutput(t, reassign+"--verify"+planOf(t, "3,1,2"), "is completed")
+	b.wantFailure(t, reassign+"--execute"+planOf(t, "1,2,3"), "cannot move by itself")
+	b.wantFailure(t, reassign+"--execute --throttle 1000000"+planOf(t, "3,1,2"), "cannot be held to a rate")
+	b.wantOutput(t, reassign+"--list", "No partition reassignments found")
 }
 
 func (b *toolbox) groups(t *testing.T) {
 	const groups = "consumer.group.ConsumerGroupCommand "
-	b.says(t, "ProducerPerformance --topic strict --num-records 5 --record-size 10 --throughput -1", "5 records sent")
-	b.says(t, "GetOffsetShell --topic strict", "strict:0:5")
+	b.wantOutput(t, "ProducerPerformance --topic strict --num-records 5 --record-size 10 --throughput -1",
+		"5 records sent")
+	b.wantOutput(t, "GetOffsetShell --topic strict", "strict:0:5")
 	for _, group := range []string{"a", "b", "c", "d"} {
-		b.says(t, groups+"--reset-offsets --to-offset 2 --execute --topic strict --group "+group, "strict 0 2")
+		b.wantOutput(t, groups+"--reset-offsets --to-offset 2 --execute --topic strict --group "+group, "strict 0 2")
 	}
-	b.says(t, groups+"--describe --group a", "a strict 0 2 5 3 ")
-	b.says(t, "TransactionsCommand list", "TransactionalId")
+	b.wantOutput(t, groups+"--describe --group a", "a strict 0 2 5 3 ")
+	b.wantOutput(t, "TransactionsCommand list", "TransactionalId")
 }
 
 func (b *toolbox) brokerDown(t *testing.T) {
 	const describe = "TopicCommand --describe "
 	b.AwaitInSync()
 	b.Broker(3).Kill()
-	b.comesToSay(t, describe+"--topic strict", "Leader: [12] Replicas: 3,1,2 Isr: 1,2 ")
-	b.comesToSay(t, describe+"--under-replicated-partitions", "Topic: plain", "Topic: strict", "!Topic: lone",
+	b.awaitOutput(t, describe+"--topic strict", "Leader: [12] Replicas: 3,1,2 Isr: 1,2 ")
+	b.awaitOutput(t, describe+"--under-replicated-partitions", "Topic: plain", "Topic: strict", "!Topic: lone",
 		`!Isr: [\d,]*3`)
-	b.comesToSay(t, describe+"--under-min-isr-partitions", "Topic: strict", "Topic: away", "!Topic: (plain|lone|__)")
-	b.comesToSay(t, describe+"--at-min-isr-partitions", "Topic: plain", "!Topic: strict")
-	b.comesToSay(t, describe+"--unavailable-partitions", "Topic: away Partition: 0 Leader: none", "!Topic: [^a]")
-	b.comesToSay(t, "ClusterTool list-endpoints --include-fenced-brokers", "r2 unfenced", "r3 fenced")
-	b.says(t, "consumer.group.ConsumerGroupCommand --list", `^([abcd] ?){4}$`)
-	b.says(t, "consumer.group.ConsumerGroupCommand --describe --all-groups", "([abcd] strict 0 2 5 3 .*){4}")
-	b.refuses(t, electPreferred, "PreferredLeaderNotAvailableException", "not in sync")
-	b.refuses(t, "LeaderElectionCommand --election-type unclean --topic away --partition 0",
+	b.awaitOutput(t, describe+"--under-min-isr-partitions", "Topic: strict", "Topic: away", "!Topic: (plain|lone|__)")
+	b.awaitOutput(t, describe+"--at-min-isr-partitions", "Topic: plain", "!Topic: strict")
+	b.awaitOutput(t, describe+"--unavailable-partitions", "Topic: away Partition: 0 Leader: none", "!Topic: [^a]")
+	b.awaitOutput(t, "ClusterTool list-endpoints --include-fenced-brokers", "r2 unfenced", "r3 fenced")
+	b.wantOutput(t, "consumer.group.ConsumerGroupCommand --list", `^([abcd] ?){4}$`)
+	b.wantOutput(t, "consumer.group.ConsumerGroupCommand --describe --all-groups", "([abcd] strict 0 2 5 3 .*){4}")
+	b.wantFailure(t, electPreferred, "PreferredLeaderNotAvailableException", "not in sync")
+	b.wantFailure(t, "LeaderElectionCommand --election-type unclean --topic away --partition 0",
 		"unclean elections are not made")
 	const produce = "ProducerPerformance --num-records 1 --record-size 10 --throughput -1 --topic "
-	b.says(t, produce+"strict --command-property acks=all retries=0 enable.idempotence=false", "NotEnoughReplicas")
-	b.says(t, produce+"strict --command-property acks=1", "1 records sent", "!Exception")
-	b.says(t, produce+"plain --command-property acks=all", "1 records sent", "!Exception")
-	b.says(t, produce+"lone --command-property acks=all", "1 records sent", "!Exception")
+	b.wantOutput(t, produce+"strict --command-property acks=all retries=0 enable.idempotence=false", "NotEnoughReplicas")
+	b.wantOutput(t, produce+"strict --command-property acks=1", "1 records sent", "!Exception")
+	b.wantOutput(t, produce+"plain --command-property acks=all", "1 records sent", "!Exception")
+	b.wantOutput(t, produce+"lone --command-property acks=all", "1 records sent", "!Exception")
 }
 
 func (b *toolbox) brokerBack(t *testing.T) {
 	b.UpAll()
 	b.AwaitInSync()
-	// The lead may have returned by itself.
-	b.says(t, electPreferred, "Successfully completed leader election|Valid replica already elected")
-	b.comesToSay(t, "TopicCommand --describe --topic strict", "Leader: 3 Replicas: 3,1,2 Isr: 3,1,2 ")
-	b.comesToSay(t, "TopicCommand --describe --under-replicated-partitions", "!Topic:")
+	// The leadership may have moved back automatically.
+	b.wantOutput(t, electPreferred, "Successfully completed leader election|Valid replica already elected")
+	b.awaitOutput(t, "TopicCommand --describe --topic strict", "Leader: 3 Replicas: 3,1,2 Isr: 3,1,2 ")
+	b.awaitOutput(t, "TopicCommand --describe --under-replicated-partitions", "!Topic:")
 }

@@ -1,6 +1,6 @@
-// Package java builds and runs programs of Kafka Streams and Spring for Kafka against a server, in
-// the way their users have them. Both pass on the headers of what they read. It also runs Kafka's
-// tools, and its share consumer.
+// Package java builds typical Kafka Streams and Spring for Kafka applications and runs them against
+// a server. Both frameworks copy the headers of consumed records to their output. The package also
+// runs Kafka's command-line tools and its share consumer.
 //
-// They need a JDK from 17 on and Maven, which gets the libraries at the first run.
+// The tests need JDK 17 or later and Maven, which downloads the libraries on the first run.
 package java

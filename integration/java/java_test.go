@@ -18,10 +18,10 @@ import (
 // itself well before.
 const programMax = 4 * time.Minute
 
-// shortLived is the option of a JVM that ends before its best compiler would have paid.
+// shortLived disables the JVM's optimizing compiler, which does not pay off in short runs.
 const shortLived = "-XX:TieredStopAtLevel=1"
 
-// programs are the built ones. They are built at the first use.
+// programs is the result of the Maven build, which runs on first use.
 var programs struct {
 	sync.Once
 	dir string
@@ -50,7 +50,7 @@ func buildPrograms() {
 	}
 }
 
-// run runs a program against a server of its own and wants it to end with 0.
+// run runs a program against a new server and expects exit code 0.
 func run(t *testing.T, program string, args ...string) {
 	t.Helper()
 	t.Parallel()
@@ -61,10 +61,10 @@ func run(t *testing.T, program string, args ...string) {
 	t.Logf("%s", runClass(t, []string{"-cp", classes}, "com.chronosdb.clients."+program, args...))
 }
 
-// libraries returns the class path of all that Maven has fetched.
+// libraries returns the class path of the libraries that Maven downloaded.
 func libraries() string { return filepath.Join(programs.dir, "lib", "*") }
 
-// needPrograms builds the programs, unless that is done.
+// needPrograms builds the programs on the first call.
 func needPrograms(t *testing.T) {
 	t.Helper()
 	for _, tool := range []string{"java", "javac", "mvn"} {
@@ -79,7 +79,7 @@ func needPrograms(t *testing.T) {
 	}
 }
 
-// runClass runs the main method of a class, wants it to end with 0, and returns what it has printed.
+// runClass runs the main method of a class, expects exit code 0, and returns the output.
 func runClass(t *testing.T, options []string, class string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), programMax)
@@ -94,14 +94,14 @@ func runClass(t *testing.T, options []string, class string, args ...string) stri
 	return string(out)
 }
 
-// TestWordCount: every word of lines with message ids is counted, though each becomes a record with
-// the headers of its line.
+// TestWordCount checks that Kafka Streams counts every word, although each word's record inherits
+// the message ID header of its line.
 func TestWordCount(t *testing.T) {
 	for _, guarantee := range []string{"at_least_once", "exactly_once_v2"} {
 		t.Run(guarantee, func(t *testing.T) { run(t, "WordCount", guarantee) })
 	}
 }
 
-// TestRetryTopics: a record that fails each time passes through each retry topic and ends in the
-// dead-letter topic, once.
+// TestRetryTopics checks that a record that always fails passes through each retry topic and
+// reaches the dead-letter topic exactly once.
 func TestRetryTopics(t *testing.T) { run(t, "RetryTopics") }

@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestKafkaTools runs the command line tools that come with Kafka, as their shell scripts do: each
-// ends with 0 and says what it says to users of Kafka.
+// TestKafkaTools runs Kafka's command-line tools as their shell scripts do. Each must exit with 0
+// and print the output that Kafka users expect.
 func TestKafkaTools(t *testing.T) {
 	t.Parallel()
 	needPrograms(t)
@@ -20,7 +20,8 @@ func TestKafkaTools(t *testing.T) {
 	if err := os.WriteFile(plan, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// Most of a tool's time goes into loading classes: the first leaves them for the others.
+	// Class loading dominates a tool's run time, so the first tool saves a class archive for the
+	// others.
 	archive := filepath.Join(t.TempDir(), "classes.jsa")
 	sharing := "-XX:ArchiveClassesAtExit=" + archive
 	for _, c := range []struct{ class, args, want string }{
@@ -49,7 +50,7 @@ func TestKafkaTools(t *testing.T) {
 		{"ConfigCommand", "--alter --broker-defaults --add-config log.retention.ms=9000", "Completed updating"},
 		{"GroupsCommand", "--list", ""},
 	} {
-		// Some tools want the server before their command.
+		// Some tools need --bootstrap-server before their subcommand.
 		args := append([]string{"--bootstrap-server", server.Addr()}, strings.Fields(c.args)...)
 		if c.class == "ClusterTool" {
 			args = append(strings.Fields(c.args), args[:2]...)

@@ -35,7 +35,7 @@ import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 public class RetryTopics {
     private static final List<String> ORDERS = List.of("one", "two", "three", "four");
     private static final CountDownLatch DEAD = new CountDownLatch(2 * ORDERS.size());
-    private static final long PATIENCE_SECONDS = 90;
+    private static final long TIMEOUT_SECONDS = 90;
 
     private static String address;
 
@@ -47,7 +47,7 @@ public class RetryTopics {
         topics.sendTwice("fixed", ORDERS);
         boolean done;
         try (var context = new AnnotationConfigApplicationContext(RetryTopics.class)) {
-            done = DEAD.await(PATIENCE_SECONDS, TimeUnit.SECONDS);
+            done = DEAD.await(TIMEOUT_SECONDS, TimeUnit.SECONDS);
         }
         // How often each order is in each topic.
         Map<String, Integer> want = Map.of(

@@ -15,7 +15,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
  * Three members of a share group that work until they are killed, while integration/sharers kills
- * brokers; book_test.go there says what they print. The client hides the death of a broker, so any
+ * brokers; tracker_test.go there says what they print. The client hides broker failures, so any
  * exception ends the program. Arguments: addresses, the name of both topic and group.
  */
 public final class Sharer {
@@ -36,7 +36,7 @@ public final class Sharer {
         Map<String, Object> config = Map.of(
                 "bootstrap.servers", args[0], "group.id", args[1], "max.poll.records", POLL_RECORDS,
                 "share.acknowledgement.mode", mode, "share.acquire.mode", acquire,
-                // With a record limit it asks its brokers in turn, and waits at each that has nothing.
+                // With a record limit, the client polls brokers in turn and waits at each empty one.
                 "fetch.max.wait.ms", acquire.equals("record_limit") ? 50 : 500);
         consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(args[1]));
@@ -48,7 +48,7 @@ public final class Sharer {
         start(args, "leaver", "explicit", "record_limit", Sharer::leaveInTheMiddle);
     }
 
-    /** Has a new member take the place of each that has closed. */
+    /** Starts a new member whenever the previous one has closed. */
     private static void start(String[] args, String name, String mode, String acquire, Life life) {
         new Thread(() -> {
             try {
@@ -75,7 +75,7 @@ public final class Sharer {
         }
     }
 
-    /** Acknowledges each record of so many polls that bring any. */
+    /** Acknowledges all records of the given number of non-empty polls. */
     private void judge(long polls) throws InterruptedException {
         while (polls > 0) {
             var records = consumer.poll(POLL);
@@ -116,7 +116,7 @@ public final class Sharer {
         return AcknowledgeType.ACCEPT;
     }
 
-    /** Closes with records in hand. It drops none that came before, or they might reach their limit. */
+    /** Closes while holding records, but no redelivered ones: they might reach the limit. */
     private void leaveInTheMiddle() throws InterruptedException {
         judge(POLLS_BEFORE_CLOSE);
         for (var record : consumer.poll(POLL)) {

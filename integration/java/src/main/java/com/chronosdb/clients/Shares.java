@@ -32,14 +32,14 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Holds KafkaShareConsumer to what its documentation promises. Each case has a group and a topic of
+ * Checks the documented behavior of KafkaShareConsumer. Each case has a group and a topic of
  * one partition under its own name. The server has to allow locks of two seconds. Arguments:
  * addresses, and the version of the client that is meant to be on the class path.
  */
 public final class Shares {
     private static final Duration POLL = Duration.ofMillis(50);
-    /** Shorter than the default lock: what comes back in this time was given back. */
-    private static final Duration PATIENCE = Duration.ofSeconds(25);
+    /** Shorter than the default lock, so a record redelivered in this time was released. */
+    private static final Duration TIMEOUT = Duration.ofSeconds(25);
     private static final int SHORT_LOCK_MS = 2000;
     private static final Map<String, Object> EXPLICIT = Map.of("share.acknowledgement.mode", "explicit");
 
@@ -95,7 +95,7 @@ public final class Shares {
         System.exit(status);
     }
 
-    /** The next poll accepts what the last has brought, and the callback hears of each offset. */
+    /** A poll accepts the records of the previous poll, and the callback gets each offset. */
     private void implicit() throws Exception {
         send(10);
         try (var member = join(Map.of())) {
@@ -118,7 +118,7 @@ public final class Shares {
         awaitStart(12);
     }
 
-    /** Only what is released comes again. */
+    /** Only released records are redelivered. */
     private void verdicts() throws Exception {
         send(6);
         var verdicts = List.of(AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.REJECT);
@@ -169,7 +169,7 @@ public final class Shares {
         awaitStart(1);
     }
 
-    /** A lock runs out and another member gets the record. Result and callback tell the first so. */
+    /** A lock expires and another member gets the record. The result and callback report that. */
     private void late() throws Exception {
         configure("share.record.lock.duration.ms", "" + SHORT_LOCK_MS);
         send(1);
@@ -177,9 +177,9 @@ public final class Shares {
         try (var slow = join(EXPLICIT); var other = join(EXPLICIT)) {
             slow.setAcknowledgementCommitCallback((offsets, error) -> heard.add(error));
             same("the record", take(slow, 1, slow::acknowledge), List.of("0#1"));
-            // The other's lock has to outlast two commits, each behind a fetch.
+            // The other member's lock must outlast two commits, each queued behind a fetch.
             configure("share.record.lock.duration.ms", "" + 4 * SHORT_LOCK_MS);
-            // The slow one's client may fetch ahead, once, and so have the second delivery too.
+            // The slow member may prefetch once, and so also get the second delivery.
             String again = take(other, 1, other::acknowledge).get(0);
             same("the other has " + again, List.of("0#2", "0#3").contains(again), true);
             same("the late result", slow.commitSync().values().stream().map(e -> e.map(Object::getClass)).toList(),
@@ -190,7 +190,7 @@ public final class Shares {
         awaitStart(1);
     }
 
-    /** Neither aborted records nor markers come, and nothing behind an open transaction. */
+    /** Aborted records, markers and records after an open transaction are not delivered. */
     private void readCommitted() throws Exception {
         configure("share.isolation.level", "read_committed");
         try (var transactor = transactor(); var member = join(Map.of())) {
@@ -216,7 +216,7 @@ public final class Shares {
         }
     }
 
-    /** By default, aborted records and those of open transactions come too. */
+    /** By default, aborted records and those of open transactions are delivered too. */
     private void readUncommitted() throws Exception {
         try (var transactor = transactor(); var member = join(Map.of())) {
             transact(transactor);
@@ -227,7 +227,7 @@ public final class Shares {
         }
     }
 
-    /** Of one batch, a member holds no more than max.poll.records; another gets the next. */
+    /** A member acquires at most max.poll.records of a batch. Another gets the next records. */
     private void recordLimit() throws Exception {
         send(30);
         Map<String, Object> config = new HashMap<>(EXPLICIT);
@@ -235,7 +235,7 @@ public final class Shares {
         try (var first = join(config); var second = join(config)) {
             List<String> all = take(first, 1, first::acknowledge);
             same("the first poll", all, range(0, 7, 1));
-            // The first may have fetched ahead, once.
+            // The first member may have prefetched once.
             List<String> next = take(second, 1, second::acknowledge);
             same("the size of the other's poll", next.size(), 7);
             all.addAll(next);
@@ -252,7 +252,7 @@ public final class Shares {
         }
     }
 
-    /** Closing sends what is acknowledged and gives back the rest, in implicit mode all of a poll. */
+    /** Closing sends the acknowledgements and releases the rest: in implicit mode, a whole poll. */
     private void closeInTheMiddle() throws Exception {
         send(10);
         try (var member = join(EXPLICIT)) {
@@ -266,7 +266,7 @@ public final class Shares {
             same("after an explicit member", take(member, 6, r -> {}), range(4, 10, 2));
         }
         try (var member = join(Map.of())) {
-            // Kafka says 3. Here a delivery that a close has interrupted is no attempt.
+            // Kafka reports 3. ChronosDB does not count a delivery that a close interrupted.
             same("after an implicit member", take(member, 6, r -> {}), range(4, 10, 2));
             commit(member);
         }
@@ -323,7 +323,7 @@ public final class Shares {
         return member;
     }
 
-    /** Polls until so many records or more have come, and returns each as offset#deliveries. */
+    /** Polls for at least the given number of records, and returns each as offset#deliveries. */
     private static List<String> take(
             KafkaShareConsumer<String, String> member, int least, Consumer<ConsumerRecord<String, String>> each)
             throws Exception {
@@ -363,7 +363,7 @@ public final class Shares {
     }
 
     private static void await(String what, Condition condition) throws Exception {
-        Instant end = Instant.now().plus(PATIENCE);
+        Instant end = Instant.now().plus(TIMEOUT);
         while (!condition.holds()) {
             if (Instant.now().isAfter(end)) {
                 throw new AssertionError("waited in vain for " + what);

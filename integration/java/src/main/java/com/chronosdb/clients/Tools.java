@@ -13,10 +13,10 @@ import org.apache.kafka.common.utils.internals.Exit;
  * line of the input has a class and its arguments. What the tool prints is followed by its status.
  */
 public final class Tools {
-  /** The status with which the tool has first asked to end; null while it has not. */
+  /** The first exit status that the tool requested, or null if it has requested none. */
   private static Integer status;
 
-  /** Unwinds a tool in the place of ending the JVM. Some catch and print it, so it has no trace. */
+  /** Thrown instead of exiting the JVM. Some tools print it, so it has no stack trace. */
   private static final class Exited extends Error {
     Exited() {
       super("the tool has ended", null, false, false);

@@ -42,8 +42,8 @@ final class Topics {
     }
 
     /**
-     * Sends each value with a message id of its own, and sends all of them again, as a producer does
-     * that has heard no answer.
+     * Sends each value with a unique message ID, and sends all of them again, as a producer does
+     * after a lost response.
      */
     void sendTwice(String topic, List<String> values) throws Exception {
         for (int attempt = 0; attempt < 2; attempt++) {
@@ -58,7 +58,7 @@ final class Topics {
         }
     }
 
-    /** Reads what is committed in a topic, from its beginning to its present end. */
+    /** Reads the committed records of a topic, from its start to its current end. */
     <V> List<ConsumerRecord<String, V>> read(String topic, Deserializer<V> values) {
         try (KafkaConsumer<String, V> consumer = fromBeginning(topic, values)) {
             Map<TopicPartition, Long> ends = consumer.endOffsets(consumer.assignment());
@@ -70,11 +70,11 @@ final class Topics {
         }
     }
 
-    /** Reads on as records are committed, until one of them is the last or patience ends. */
+    /** Reads committed records until the last expected one arrives or the timeout expires. */
     <V> void follow(
-            String topic, Deserializer<V> values, Duration patience,
+            String topic, Deserializer<V> values, Duration timeout,
             Predicate<ConsumerRecord<String, V>> isLast) {
-        Instant end = Instant.now().plus(patience);
+        Instant end = Instant.now().plus(timeout);
         try (KafkaConsumer<String, V> consumer = fromBeginning(topic, values)) {
             while (Instant.now().isBefore(end)) {
                 for (ConsumerRecord<String, V> record : consumer.poll(POLL)) {

@@ -16,14 +16,14 @@ import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Produced;
 
 /**
- * Counts words with Kafka Streams. The lines have message ids; each of them becomes several records,
+ * Counts words with Kafka Streams. The lines have message IDs; each of them becomes several records,
  * which Streams writes with the headers of their line. Arguments: address, processing guarantee.
  */
 public final class WordCount {
     private static final List<String> LINES = List.of(
             "to be or not to be", "that is the question", "whether tis nobler in the mind to suffer",
             "or to take arms against a sea of troubles", "and by opposing end them", "to die to sleep");
-    private static final Duration PATIENCE = Duration.ofSeconds(90);
+    private static final Duration TIMEOUT = Duration.ofSeconds(90);
 
     private WordCount() {}
 
@@ -57,12 +57,12 @@ public final class WordCount {
         Map<String, Long> got = new TreeMap<>();
         try (KafkaStreams streams = new KafkaStreams(builder.build(), config)) {
             streams.start();
-            topics.follow(counts, new LongDeserializer(), PATIENCE, count -> {
+            topics.follow(counts, new LongDeserializer(), TIMEOUT, count -> {
                 got.put(count.key(), count.value());
                 return got.equals(want);
             });
         }
-        // With what Streams has written since.
+        // Include the records that Streams has written since.
         topics.read(counts, new LongDeserializer()).forEach(count -> got.put(count.key(), count.value()));
         if (!got.equals(want)) {
             System.err.printf("counted %s%nwant    %s%n", got, want);

@@ -12,7 +12,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * Produces, consumes and runs transactions until it is killed, while integration/faults kills
- * brokers; workers_test.go there says what it prints. The client hides the death of a broker, so any
+ * brokers; workers_test.go there says what it prints. The client hides broker failures, so any
  * exception ends the program. Arguments: addresses, name.
  */
 public final class Worker {
