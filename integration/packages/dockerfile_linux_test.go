@@ -13,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// inFile returns the group of a pattern that a line of one of the project's files has to match.
+// inFile returns the first submatch of pattern, which must match at the start of a line in the
+// named repository file.
 func inFile(t *testing.T, name, pattern string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", name))
@@ -27,7 +28,8 @@ func inFile(t *testing.T, name, pattern string) string {
 	return string(found[1])
 }
 
-// TestDockerfile holds the file against the project, since building the image needs Docker.
+// TestDockerfile checks that the Dockerfile is consistent with the repository. It does not build
+// the image, because that needs Docker.
 func TestDockerfile(t *testing.T) {
 	docker := func(pattern string) string { return inFile(t, "Dockerfile", pattern) }
 	const build = `CGO_ENABLED=0 go build .*-o ` // static: the image has no C library

@@ -10,11 +10,11 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestGoInstall installs the server by its module's path, as the manual says for a clone of one's own,
-// and starts it: Go takes a module only if no other one is replaced in it and all its files have
-// portable names.
+// TestGoInstall installs the server by its module path from a private clone, as the manual
+// describes, and starts it. Go accepts the module only if it has no replace directives and all its
+// file names are portable.
 func TestGoInstall(t *testing.T) {
-	t.Parallel() // while TestPackages waits, and after the others have compiled the dependencies
+	t.Parallel() // Run beside TestPackages, after the serial tests have compiled the dependencies.
 	root, err := harness.ModuleRoot()
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func TestGoInstall(t *testing.T) {
 	cmd.Env = append(os.Environ(),
 		"GIT_CONFIG_GLOBAL="+filepath.Join(settings, "git"), "GOENV="+filepath.Join(settings, "go"),
 		"GOPRIVATE=", "GONOPROXY=",
-		// The module goes into a cache that the test deletes; what it needs is in the user's already.
+		// Use a temporary module cache, and take the dependencies from the user's cache.
 		"GOMODCACHE="+t.TempDir(), "GOSUMDB=off",
 		"GOPROXY=file://"+filepath.Join(strings.TrimSpace(string(cache)), "cache", "download"),
 		"GOFLAGS="+buildFlags+" -modcacherw", "CGO_ENABLED=0", "GOBIN="+bin)
@@ -55,7 +55,7 @@ func TestGoInstallInAClone(t *testing.T) {
 	checkStarts(t, bin)
 }
 
-// checkStarts starts and stops the server that was installed in a folder.
+// checkStarts starts and stops the server that is installed in the directory bin.
 func checkStarts(t *testing.T, bin string) {
 	t.Helper()
 	addr, err := harness.FreeAddr()

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// manualLine returns the command of the page about installing that begins with start.
+// manualLine returns the first line of docs/install.md that begins with start.
 func manualLine(t *testing.T, start string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/install.md")
@@ -27,7 +27,7 @@ func manualLine(t *testing.T, start string) string {
 	return ""
 }
 
-// TestManualInstalls types what the manual has root do.
+// TestManualInstalls runs the sudo commands of docs/install.md.
 func TestManualInstalls(t *testing.T) {
 	s := newSystem(t)
 	if err := build(); err != nil {
@@ -42,7 +42,7 @@ func TestManualInstalls(t *testing.T) {
 	sudo("systemctl enable")
 	s.chronos("echo remind | chronos produce reminders --in 1s")
 	if got := s.consume(); got != "remind" {
-		t.Errorf("read %q, want the record that waited", got)
+		t.Errorf("read %q, want the scheduled record", got)
 	}
 	s.checkRemoved(s.command("dpkg", "--purge", "chronosdb"))
 	sudo("rm -r")
@@ -51,9 +51,9 @@ func TestManualInstalls(t *testing.T) {
 	s.command("/usr/local/bin/chronos", "version")
 }
 
-// TestMakeRun types the first command of README, with ports and a folder of its own.
+// TestMakeRun runs the README's first command, with free ports and a temporary data directory.
 func TestMakeRun(t *testing.T) {
-	// Before the start, which has less time.
+	// Build first, because the startup timeout is too short for a build.
 	if err := run(exec.Command("make", "-C", "../..", "build", "GOFLAGS="+buildFlags), buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -72,8 +72,8 @@ func TestMakeRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stopped := process.Stop() // make passes the signal on, and then dies of it
+	stopped := process.Stop() // make forwards the signal and is then killed by it.
 	if _, err := os.Stat(filepath.Join(dir, "clean-stop")); err != nil {
-		t.Errorf("the server has not stopped in order: %v; %v", err, stopped)
+		t.Errorf("the server did not stop cleanly: %v; %v", err, stopped)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// Bounds of what is waited for; the builds compile the server for another setting than the tests'.
+// Timeouts. Builds are slow, because they compile the server with other settings than the tests do.
 const (
 	buildMax   = 8 * time.Minute
 	commandMax = time.Minute
@@ -30,20 +30,21 @@ const (
 	newer      = "99.0.0"
 )
 
-// buildFlags have -trimpath as packaging/build has, so that little is compiled twice, and link for no debugger.
+// buildFlags has -trimpath to share the build cache with packaging/build, and omits debug
+// information.
 const buildFlags = "-trimpath -ldflags=-w"
 
-var debian = flag.String("packages.system", "/", "the root folder of the Debian to install in")
+var debian = flag.String("packages.system", "/", "root directory of the Debian system to install in")
 
-// built is the folder of what was built; one a process, as tests may run twice at a time. In it are
-// the packages of this version, and those of a newer one.
+// built is the output directory. It is unique to the process, because test runs may overlap. dist
+// has the packages of the current version, and distNewer has those of a newer version.
 var (
 	built     = filepath.Join(os.TempDir(), fmt.Sprintf("chronos-dist-%d", os.Getpid()))
 	dist      = filepath.Join(built, "dist")
 	distNewer = filepath.Join(built, "newer")
 )
 
-// build makes what packaging/build makes for this processor, once.
+// build runs packaging/build once, for this machine's architecture.
 var build = sync.OnceValue(func() error {
 	root, err := harness.ModuleRoot()
 	if err != nil {
@@ -69,7 +70,7 @@ func TestMain(m *testing.M) {
 	harness.Main(m, func() error { return os.RemoveAll(built) })
 }
 
-// run ends a command that takes too long, and puts what it printed into its error.
+// run runs cmd and kills it after the given time. An error includes the command's output.
 func run(cmd *exec.Cmd, within time.Duration, out *bytes.Buffer) error {
 	if out == nil {
 		out = new(bytes.Buffer)
@@ -87,12 +88,12 @@ func run(cmd *exec.Cmd, within time.Duration, out *bytes.Buffer) error {
 	return nil
 }
 
-// system is this machine's Debian with changes of its own, which the test throws away: an overlay
-// over the root folder, entered by chroot. It sees no sockets of the machine's systemd.
+// system is a disposable copy of this machine's Debian: an overlay on the root directory, entered
+// with chroot. It cannot see the sockets of the host's systemd.
 type system struct {
 	t    *testing.T
 	root string
-	addr string // of the server for Kafka clients
+	addr string // the server's Kafka address
 }
 
 func newSystem(t *testing.T) *system {
@@ -124,7 +125,7 @@ func newSystem(t *testing.T) *system {
 	return s
 }
 
-// mount mounts until the test ends.
+// mount mounts a file system and unmounts it when the test ends.
 func mount(t *testing.T, source, target, kind string, flags uintptr, data string) {
 	t.Helper()
 	if err := syscall.Mount(source, target, kind, flags, data); err != nil {
@@ -137,7 +138,7 @@ func mount(t *testing.T, source, target, kind string, flags uintptr, data string
 	})
 }
 
-// write replaces a file of the system with one that may be run.
+// write replaces a file in the system with an executable file.
 func (s *system) write(path, text string) {
 	s.t.Helper()
 	path = filepath.Join(s.root, path)
@@ -163,13 +164,13 @@ func (s *system) command(name string, args ...string) string {
 	return out.String()
 }
 
-// shell is command for what needs a pipe or a condition.
+// shell runs a shell script in the system and returns its trimmed output.
 func (s *system) shell(text string) string {
 	s.t.Helper()
 	return strings.TrimSpace(s.command("sh", "-ec", text))
 }
 
-// configure gives the service free ports, as an operator would: in its file.
+// configure writes a configuration file with free ports for the service.
 func (s *system) configure() {
 	s.t.Helper()
 	web, err := harness.FreeAddr()
@@ -182,8 +183,8 @@ func (s *system) configure() {
 	s.write(configFile, fmt.Sprintf("data-dir: %s\nkafka-addr: %s\nhttp-addr: %s\n", dataDir, s.addr, web))
 }
 
-// chronos runs a command of the server's own, as soon as that answers: a service counts as started
-// before it listens.
+// chronos waits until the server responds and then runs a chronos command line. A service counts as
+// started before it listens.
 func (s *system) chronos(text string) string {
 	s.t.Helper()
 	const ready = "until chronos topic list --bootstrap %s >/run/ready 2>&1; do sleep 0.1; done; "
@@ -196,12 +197,12 @@ func (s *system) consume() string {
 	return s.chronos("chronos consume reminders -n 1")
 }
 
-// manager is a package manager: its commands, but for the name of the file or package.
+// manager has the commands of a package manager, without the file or package argument.
 type manager struct {
 	name, pattern string
 	install       []string
 	remove        []string
-	purge         []string // empty: it knows no such thing
+	purge         []string // nil if the package manager cannot purge
 }
 
 var managers = []manager{
@@ -212,19 +213,19 @@ var managers = []manager{
 		purge:   []string{"dpkg", "--purge"},
 	},
 	{
-		name: "rpm", pattern: "*.rpm", // Debian's packages are unknown to rpm, and so what the package depends on
+		name: "rpm", pattern: "*.rpm", // --nodeps, because rpm does not know the installed Debian packages
 		install: []string{"rpm", "--upgrade", "--nodeps"},
 		remove:  []string{"rpm", "--erase", "--nodeps"},
 	},
 }
 
-// TestPackages takes a server through its life: installed, started, upgraded while a record waits,
-// removed, and installed again over its data.
+// TestPackages installs and starts the server, upgrades it while a record is pending, removes it,
+// and reinstalls it over its data.
 func TestPackages(t *testing.T) {
 	t.Parallel()
 	for _, m := range managers {
 		t.Run(m.name, func(t *testing.T) {
-			t.Parallel() // each waits for its record
+			t.Parallel() // Each subtest waits for a scheduled record.
 			if _, err := exec.LookPath(m.install[0]); err != nil {
 				harness.Missing(t, "%v; install it with apt-get install %s", err, m.install[0])
 			}
@@ -248,7 +249,7 @@ func TestPackages(t *testing.T) {
 				t.Error("the upgrade has replaced the configuration")
 			}
 			if got := s.consume(); got != "remind" {
-				t.Errorf("read %q after the upgrade, want the record that waited", got)
+				t.Errorf("read %q after the upgrade, want the scheduled record", got)
 			}
 
 			s.checkRemoved(remove(m.remove))
@@ -278,8 +279,8 @@ func (s *system) packages(m manager) (first, second string) {
 	return s.shell("ls /run/packages/dist/" + m.pattern), s.shell("ls /run/packages/newer/" + m.pattern)
 }
 
-// checkInstalled holds a fresh installation to what it promises: everything is there, and nothing
-// runs or will run by itself.
+// checkInstalled checks a fresh installation: all files are in place, and the service is neither
+// running nor enabled.
 func (s *system) checkInstalled(out string) {
 	s.t.Helper()
 	const want = `755 root root /usr/bin/chronos
@@ -296,11 +297,12 @@ func (s *system) checkInstalled(out string) {
 	}
 	s.shell("! systemctl is-active chronosdb && ! systemctl is-enabled chronosdb")
 	if login := s.shell("getent passwd chronosdb"); !strings.HasSuffix(login, "/nologin") {
-		s.t.Errorf("one can log in as the service's user: %s", login)
+		s.t.Errorf("the service user has a login shell: %s", login)
 	}
 }
 
-// checkRemoved wants the program gone, its data there, and a word on how to delete it.
+// checkRemoved checks that the binary is removed, that the data remains, and that out explains how
+// to delete the data.
 func (s *system) checkRemoved(out string) {
 	s.t.Helper()
 	s.shell("[ ! -e /usr/bin/chronos ] && [ ! -e /run/chronosdb.enabled ] && [ -e " + dataDir + "/clean-stop ]")
