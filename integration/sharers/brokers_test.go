@@ -19,17 +19,19 @@ var withAll = flag.Bool("sharers.all", false, "also run older clients, and kill 
 // programMax bounds a build, with its downloads, and one run of a program.
 const programMax = 5 * time.Minute
 
-// The topic probe has partitions enough for each order of replicas, so it shows all leaders before a test has topics.
+// The probe topic has enough partitions for every order of replicas, so it shows all leaders before
+// a test creates its own topics.
 const (
 	probe           = "probe"
 	probePartitions = 12
 )
 
-// serverFlags shorten waits. The limit of deliveries is high, so that kills alone bring no record to it.
+// serverFlags shorten the timeouts. The delivery limit is high, so that broker kills alone never
+// exhaust it.
 var serverFlags = []string{
 	"--group-share-min-record-lock-duration", "1s",
 	"--group-share-min-heartbeat-interval", "200ms", "--group-share-heartbeat-interval", "200ms",
-	// A member that closes while its coordinator dies stays in the group, with its partitions, for so long.
+	// A member that closes while its coordinator is down keeps its partitions until this timeout.
 	"--group-share-min-session-timeout", "6s", "--group-share-session-timeout", "6s",
 	"--group-share-delivery-count-limit", "10",
 }
@@ -72,14 +74,14 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// command returns one that ends with the test at the latest.
+// command returns a command that is killed after programMax or at the end of the test.
 func command(t *testing.T, program string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(t.Context(), programMax)
 	t.Cleanup(cancel)
 	return exec.CommandContext(ctx, program, args...)
 }
 
-// run wants a program to end with 0, and returns what it has printed.
+// run runs a program, expects exit code 0, and returns its output.
 func run(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	cmd := command(t, program, args...)

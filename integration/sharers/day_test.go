@@ -21,17 +21,18 @@ import (
 )
 
 var dayLength = flag.Duration("sharers.day", 10*time.Second,
-	"least length of TestADayOfAQueue; its events repeat once for each full minute")
+	"minimum length of TestADayOfAQueue; its events repeat once for each full minute")
 
 const (
 	deadLetterTopic = "dlq." + queueName
 	deliveryLimit   = 5
-	// These make 200 jobs a second, half of what the four workers can do.
+	// These values give 200 jobs per second, half the capacity of the four workers.
 	jobsPerBurst, burstInterval = 10, 50 * time.Millisecond
 	jobsPerFailingJob           = 100
 )
 
-// day is a queue in everyday operation.
+// day simulates the routine operation of a job queue: deployments, restarts and scaling under
+// steady traffic.
 type day struct {
 	t        *testing.T
 	cluster  *harness.Cluster
@@ -231,7 +232,8 @@ func (d *day) awaitLag(want int) {
 	}))
 }
 
-// checkDeadLetters wants one dead letter for each failing job, and no others.
+// checkDeadLetters checks that each failing job has exactly one dead letter, and that no other job
+// has one.
 func (d *day) checkDeadLetters() {
 	want := slices.DeleteFunc(slices.Clone(d.jobs), func(job string) bool { return !isFailing(job) })
 	ctx, cancel := context.WithTimeout(d.t.Context(), workMax)
@@ -269,7 +271,7 @@ func (d *day) report(took time.Duration) {
 	for _, attempts := range slices.Sorted(maps.Keys(byAttempts)) {
 		d.t.Logf("%6d failing jobs ran %d times; the limit is %d", byAttempts[attempts], attempts, deliveryLimit)
 	}
-	d.t.Logf("%d sound jobs ran more than once", repeated)
+	d.t.Logf("%d successful jobs ran more than once", repeated)
 	for _, cause := range slices.Sorted(maps.Keys(d.log.repeats)) {
 		d.t.Logf("%6d %s", d.log.repeats[cause], cause)
 	}

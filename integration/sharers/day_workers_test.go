@@ -56,11 +56,11 @@ func runFranzWorker(addrs string) error {
 
 // dayWorker is the process of one worker.
 type dayWorker struct {
-	library string
-	cmd     *exec.Cmd
-	working chan struct{} // closed after its first job
-	exited  chan struct{}
-	fate    string // how the test has ended it; guarded by runLog.mu
+	library    string
+	cmd        *exec.Cmd
+	working    chan struct{} // closed after its first job
+	exited     chan struct{}
+	stopReason string // how the test stopped the worker; guarded by runLog.mu
 }
 
 // runLog records which worker has run which job.
@@ -68,15 +68,16 @@ type runLog struct {
 	mu      sync.Mutex
 	event   string // the newest event of the day
 	runs    map[string][]*dayWorker
-	repeats map[string]int // sound jobs that ran more than once, by cause
+	repeats map[string]int // successful jobs that ran more than once, by cause
 }
 
-// add blames a second run on the end of the first run's worker, or else on the newest event.
+// add records a run of a job. It attributes a second run to the stop of the first run's worker or,
+// if that worker still runs, to the newest event.
 func (l *runLog) add(job string, w *dayWorker) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if earlier := l.runs[job]; len(earlier) == 1 && !isFailing(job) {
-		l.repeats[fmt.Sprintf("%s (%s)", cmp.Or(earlier[0].fate, "during "+l.event), earlier[0].library)]++
+		l.repeats[fmt.Sprintf("%s (%s)", cmp.Or(earlier[0].stopReason, "during "+l.event), earlier[0].library)]++
 	}
 	l.runs[job] = append(l.runs[job], w)
 }
@@ -110,7 +111,7 @@ func (d *day) startWorker(library string) *dayWorker {
 		}
 		err := w.cmd.Wait()
 		d.log.locked(func() {
-			if w.fate == "" && t.Context().Err() == nil {
+			if w.stopReason == "" && t.Context().Err() == nil {
 				t.Errorf("a %s worker has exited by itself: %v\n%s", library, err, &stderr)
 			}
 		})
@@ -120,9 +121,9 @@ func (d *day) startWorker(library string) *dayWorker {
 }
 
 func (d *day) stopWorkers(workers []*dayWorker, how syscall.Signal) {
-	fates := map[syscall.Signal]string{syscall.SIGTERM: "worker stopped in order", syscall.SIGKILL: "worker killed"}
+	reasons := map[syscall.Signal]string{syscall.SIGTERM: "worker stopped gracefully", syscall.SIGKILL: "worker killed"}
 	for _, w := range workers {
-		d.log.locked(func() { w.fate = fates[how] })
+		d.log.locked(func() { w.stopReason = reasons[how] })
 		must(d.t, w.cmd.Process.Signal(how))
 	}
 	for _, w := range workers {

@@ -1,10 +1,11 @@
-// Package sharers tests share groups with real clients: franz-go by its own tests, Java's
-// KafkaShareConsumer from 4.2 on, and librdkafka's preview through Confluent's package for Python.
+// Package sharers tests share groups with real clients: franz-go through its own test suite, Java's
+// KafkaShareConsumer from 4.2 on, and librdkafka's preview through Confluent's Python package.
 //
-// By itself it runs franz-go and librdkafka against one broker; ../java has the newest Java client
-// and Kafka's tools. With -sharers.all, as `make clients` passes it, it adds the older Java
-// clients, and runs each library against three brokers that are killed in the middle of the work.
-// It also runs TestADayOfAQueue, whose length -sharers.day sets.
+// By default it runs franz-go and librdkafka against one broker. integration/java covers the newest
+// Java client and Kafka's tools. With -sharers.all, which `make clients` passes, it adds the older
+// Java clients and runs each library against three brokers that are killed under load. That flag
+// also enables TestADayOfAQueue, whose length -sharers.day sets.
 //
-// It needs Python 3 with pip, and for Java a JDK and Maven. The tests fetch the libraries.
+// The tests need Python 3 with pip, and a JDK and Maven for Java. They download the client
+// libraries.
 package sharers

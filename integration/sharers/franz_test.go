@@ -17,7 +17,8 @@ var franzTests = []string{
 	"TestShareGroupETL", "TestShareGroup", "TestShareGroupAckOnClose", "TestShareGroupOffsetsAdmin",
 }
 
-// What TestShareGroupETL prints when a fifth of its records has been read, and when two thirds have passed both groups.
+// TestShareGroupETL prints franzEarly when a fifth of its records have been read, and franzLate
+// when two thirds have passed both groups.
 const (
 	franzEarly = "level 1 phase 2"
 	franzLate  = "level 2 rebalance 2"
@@ -42,13 +43,14 @@ func TestFranz(t *testing.T) {
 			})
 			c.AwaitPreferred()
 		}
-		// The others take any error for a failure, also the NOT_COORDINATOR of an election. So they begin after that.
+		// The other tests fail on any error, even NOT_COORDINATOR during an election, so they start after
+		// the failover.
 		dead := c.Broker(c.Controller())
 		dead.Kill()
 		for partition := range int32(probePartitions) {
 			c.Leader(probe, partition)
 		}
-		// With a dead seed they would fail as dialPatiently tells.
+		// A dead seed broker would make them fail. See dialRetriable.
 		living := slices.DeleteFunc(c.Addrs(), func(addr string) bool { return addr == dead.Addr() })
 		runFranz(t, binary, living, franzTests[1:], nil)
 	})
@@ -65,7 +67,7 @@ func busiestCoordinator(t *testing.T, admin *kadm.Client) int32 {
 	return heaviest(t, weights)
 }
 
-// busiestLeader returns the broker that leads the most records.
+// busiestLeader returns the broker whose led partitions have the most records.
 func busiestLeader(t *testing.T, admin *kadm.Client) int32 {
 	topics, err := admin.ListTopics(t.Context())
 	must(t, err)
@@ -89,15 +91,16 @@ func heaviest(t *testing.T, weights map[int32]int64) (node int32) {
 	return node
 }
 
-// runFranz wants each test to pass, not to skip. It does each act when its text is printed.
-func runFranz(t *testing.T, binary string, addrs, tests []string, acts map[string]func()) {
+// runFranz runs franz-go tests, each of which must pass and not skip. It calls each function in
+// triggers when its key appears in the output.
+func runFranz(t *testing.T, binary string, addrs, tests []string, triggers map[string]func()) {
 	t.Helper()
-	copies := "1"
+	replicas := "1"
 	if len(addrs) > 1 {
-		copies = "3" // also when only two brokers are left
+		replicas = "3" // also when only two brokers are left
 	}
 	cmd := command(t, binary, "-test.v", "-test.parallel=4", "-test.run=^("+strings.Join(tests, "|")+")$")
-	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(addrs, ","), "KGO_TEST_RF="+copies,
+	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(addrs, ","), "KGO_TEST_RF="+replicas,
 		"KGO_TEST_RECORDS=50000", "KGO_LOG_LEVEL=none")
 	out, err := cmd.StdoutPipe()
 	must(t, err)
@@ -106,10 +109,10 @@ func runFranz(t *testing.T, binary string, addrs, tests []string, acts map[strin
 	var printed strings.Builder
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		fmt.Fprintln(&printed, lines.Text())
-		for text, act := range acts {
+		for text, trigger := range triggers {
 			if strings.Contains(lines.Text(), text) {
-				delete(acts, text)
-				act()
+				delete(triggers, text)
+				trigger()
 			}
 		}
 	}
@@ -120,7 +123,7 @@ func runFranz(t *testing.T, binary string, addrs, tests []string, acts map[strin
 			t.Errorf("%s has not passed", name)
 		}
 	}
-	for text := range acts {
+	for text := range triggers {
 		t.Errorf("%q was never printed", text)
 	}
 }

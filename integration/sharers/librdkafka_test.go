@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// librdkafka is its version, and that of the package for Python which has it inside.
+// librdkafka is the version of librdkafka and of the Python package that bundles it.
 const librdkafka = "2.15.1"
 
 // TestLibrdkafka has the members of sharer.py work on a queue.

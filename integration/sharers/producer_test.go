@@ -16,22 +16,24 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// newProducer returns a client that no death of a broker makes give up: a test has to know what became of its records.
+// newProducer returns a client that retries through broker failures, because the tests must know
+// the outcome of every record.
 func newProducer(t *testing.T, addrs []string, more ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(queueName),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(1024),
-		kgo.MetadataMinAge(100 * time.Millisecond), kgo.Dialer(dialPatiently), kgo.AlwaysRetryEOF(),
+		kgo.MetadataMinAge(100 * time.Millisecond), kgo.Dialer(dialRetriable), kgo.AlwaysRetryEOF(),
 	}, more...)...)
 	must(t, err)
 	t.Cleanup(client.Close)
 	return client
 }
 
-// dialPatiently reports a refusal as a closed connection, which kgo tries again. Of refusals it bears only one when it
-// looks for a coordinator, and it may ask a dead broker twice in a row: by its node id, and as a seed. The error
-// stays one of dialing, since only that makes kgo forget a dead coordinator.
-func dialPatiently(ctx context.Context, network, addr string) (net.Conn, error) {
+// dialRetriable reports a refused or reset connection as a closed one, which kgo retries. kgo
+// tolerates only one refused connection in a coordinator lookup, but may dial a dead broker twice
+// in a row: by its node ID and as a seed. The error remains a dial error, because only that makes
+// kgo forget a dead coordinator.
+func dialRetriable(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%s is down: %w", addr, net.ErrClosed)}
@@ -39,8 +41,8 @@ func dialPatiently(ctx context.Context, network, addr string) (net.Conn, error) 
 	return conn, err
 }
 
-// TestProducerOutlastsABroker asks coordinators after a kill, known ones and new ones. With kgo's own dialer, one
-// lookup in fifteen fails.
+// TestProducerOutlastsABroker sends requests to cached and uncached coordinators after a broker
+// kill. With kgo's default dialer, one lookup in fifteen fails.
 func TestProducerOutlastsABroker(t *testing.T) {
 	const known, all, retries, backoff = 20, 120, 1000, 10 * time.Millisecond
 	c := startThree(t)

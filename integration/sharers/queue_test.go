@@ -18,59 +18,61 @@ import (
 )
 
 const (
-	queueName       = "jobs" // of the topic and of the group
+	queueName       = "jobs" // both the topic and the group
 	queuePartitions = 3
-	// roundRecords take the members a second, at a millisecond for each.
+	// The members process roundRecords in about a second, at a millisecond per record.
 	roundRecords, transactionRecords = 2400, 30
 	workMax                          = time.Minute
 )
 
-// queue is a topic, a program whose members work on it, and what they have said.
+// queue is a job topic, a client program whose members consume it, and the events that they
+// reported.
 type queue struct {
 	t                    *testing.T
 	producer, transactor *kgo.Client
-	jobs                 map[place]string // what is committed
+	jobs                 map[recordKey]string // values of the committed records
 	sent                 int
-	book                 *book
+	tracker              *tracker
 	ended                chan struct{} // closed when the program's output ends
 }
 
-// program returns the command of members, Sharer.java or sharer.py.
+// program returns the command that runs the members: Sharer.java or sharer.py.
 type program func(t *testing.T, addrs string) *exec.Cmd
 
-// workOnOne has the members work on one broker, where none of them may hear of an error.
+// workOnOne runs the members against one broker, where no acknowledgement may fail.
 func workOnOne(t *testing.T, p program) {
 	q := startQueue(t, startOne(t), p)
 	q.feed()
 	q.finish()
-	q.book.mu.Lock()
-	defer q.book.mu.Unlock()
-	for event := range q.book.tally {
+	q.tracker.mu.Lock()
+	defer q.tracker.mu.Unlock()
+	for event := range q.tracker.counts {
 		if !strings.Contains("accept release reject renew drop confirmed", event) {
 			t.Errorf("an acknowledgement was refused with %s", event)
 		}
 	}
 }
 
-// workUnderKills kills the coordinator and then two leaders, each while records are held, more wait, and a transaction
-// is open. The work has to end without the dead broker, and goes on while that one comes back.
+// workUnderKills kills the coordinator and then two partition leaders. At each kill, some records
+// are acquired, more are available, and a transaction is open. The members must finish these
+// records without the dead broker, and keep working while it restarts.
 func workUnderKills(t *testing.T, p program) {
 	c := startThree(t)
 	q := startQueue(t, c.Addrs(), p)
 	for round := range int32(3) {
 		c.AwaitInSync()
-		confirmed := q.book.count("confirmed")
+		confirmed := q.tracker.count("confirmed")
 		q.feed()
 		commits := round != 1
 		must(t, q.transactor.BeginTransaction())
 		q.send(q.transactor, transactionRecords, commits)
-		q.await("confirmations", func() bool { return q.book.count("confirmed") >= confirmed+roundRecords/4 })
+		q.await("confirmations", func() bool { return q.tracker.count("confirmed") >= confirmed+roundRecords/4 })
 		victim := victimOf(c, round)
 		c.Broker(victim).Kill()
-		killed, open := time.Now(), len(q.book.open(q.jobs))
+		killed, open := time.Now(), len(q.tracker.unfinished(q.jobs))
 		q.send(q.producer, roundRecords/8, true)
 		must(t, q.transactor.EndTransaction(t.Context(), kgo.TransactionEndTry(commits)))
-		q.await("the round's end", func() bool { return len(q.book.open(q.jobs)) == 0 })
+		q.await("the round's end", func() bool { return len(q.tracker.unfinished(q.jobs)) == 0 })
 		t.Logf("broker %d was killed with %d records open; they took %s", victim, open, time.Since(killed))
 		q.send(q.producer, roundRecords/2, true)
 		c.UpAll()
@@ -93,7 +95,7 @@ func victimOf(c *harness.Cluster, round int32) int32 {
 }
 
 func startQueue(t *testing.T, addrs []string, p program) *queue {
-	q := &queue{t: t, jobs: map[place]string{}, book: newBook(), ended: make(chan struct{})}
+	q := &queue{t: t, jobs: map[recordKey]string{}, tracker: newTracker(), ended: make(chan struct{})}
 	q.producer = newProducer(t, addrs)
 	q.transactor = newProducer(t, addrs, kgo.TransactionalID(queueName), kgo.TransactionTimeout(programMax))
 	_, err := kadm.NewClient(q.producer).CreateTopic(t.Context(), queuePartitions, -1, nil, queueName)
@@ -110,10 +112,10 @@ func startQueue(t *testing.T, addrs []string, p program) *queue {
 	go func() {
 		defer close(q.ended)
 		for lines := bufio.NewScanner(out); lines.Scan(); {
-			q.book.note(lines.Text())
+			q.tracker.addLine(lines.Text())
 		}
 	}()
-	t.Cleanup(func() { // The end of the test's context has killed it.
+	t.Cleanup(func() { // The test's context has already killed the program.
 		<-q.ended
 		if err := cmd.Wait(); t.Failed() {
 			t.Logf("%s: %v\n%s", cmd, err, &logs)
@@ -133,14 +135,15 @@ func (q *queue) configure(name, value string) {
 	must(q.t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 }
 
-// feed appends a round: transactions that are committed and aborted by turns, with plain records in and behind them.
+// feed produces one round of jobs: alternately committed and aborted transactions, with plain
+// records during and after the last one.
 func (q *queue) feed() {
 	const transactions, records = 4, transactionRecords
 	for i := range transactions {
 		commits := i%2 == 0
 		must(q.t, q.transactor.BeginTransaction())
 		q.send(q.transactor, records, commits)
-		if i == transactions-1 { // These wait behind the open transaction, and so come all at once.
+		if i == transactions-1 { // The open transaction blocks these, so they become available at once.
 			q.send(q.producer, roundRecords, true)
 			q.send(q.transactor, records, commits)
 		}
@@ -160,7 +163,7 @@ func (q *queue) send(client *kgo.Client, count int, isJob bool) {
 	must(q.t, client.ProduceSync(ctx, records...).FirstErr())
 	for _, r := range records {
 		if isJob {
-			q.jobs[place{r.Partition, r.Offset}] = string(r.Value)
+			q.jobs[recordKey{r.Partition, r.Offset}] = string(r.Value)
 		}
 	}
 }
@@ -176,24 +179,25 @@ func (q *queue) await(what string, holds func() bool) {
 		if holds() {
 			return nil
 		}
-		return fmt.Errorf("waited in vain for %s", what)
+		return fmt.Errorf("timed out waiting for %s", what)
 	})
 	if err != nil {
-		q.t.Fatalf("%v\n%v", err, q.book.judge(q.jobs))
+		q.t.Fatalf("%v\n%v", err, q.tracker.verify(q.jobs))
 	}
 }
 
-// finish waits until the server says too that all is done, so that nothing more can come, and judges.
+// finish waits until both the members and the server report all jobs as done, so that no redelivery
+// can follow. It then verifies the history.
 func (q *queue) finish() {
-	q.await("all records", func() bool { return len(q.book.open(q.jobs)) == 0 })
+	q.await("all records", func() bool { return len(q.tracker.unfinished(q.jobs)) == 0 })
 	q.await("the start offsets to pass all records", q.isDrained)
-	q.book.mu.Lock()
-	q.t.Logf("%d records: %v", len(q.jobs), q.book.tally)
-	q.book.mu.Unlock()
-	must(q.t, q.book.judge(q.jobs))
+	q.tracker.mu.Lock()
+	q.t.Logf("%d records: %v", len(q.jobs), q.tracker.counts)
+	q.tracker.mu.Unlock()
+	must(q.t, q.tracker.verify(q.jobs))
 	for _, event := range []string{"accept", "release", "reject", "confirmed"} {
-		if q.book.count(event) == 0 {
-			q.t.Errorf("no member has said %q", event)
+		if q.tracker.count(event) == 0 {
+			q.t.Errorf("no member reported %q", event)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 """Three members of a share group, on librdkafka, that work until they are killed.
 
-book_test.go says what they print. The client hides the death of a broker, so any exception ends
+tracker_test.go says what they print. The client hides broker failures, so any exception ends
 the program. Arguments: addresses, the name of both topic and group, the version of librdkafka.
 """
 
@@ -52,7 +52,7 @@ class Member:
                 self.work(record, "accept")
 
     def judge(self, polls=float("inf")):
-        """Acknowledges each record of so many polls that bring any."""
+        """Acknowledges all records of the given number of non-empty polls."""
         while polls > 0:
             records = self.poll()
             if not records:
@@ -70,7 +70,7 @@ class Member:
                     self.tell(error, partition.partition, offset)
 
     def leave_in_the_middle(self):
-        """Closes with records in hand; none that came before, or they might reach their limit."""
+        """Closes while holding records, but no redelivered ones: they might reach the limit."""
         self.judge(POLLS_BEFORE_CLOSE)
         for record in self.poll():
             drops = record.delivery_count() == 1
@@ -98,7 +98,7 @@ def verdict_of(record):
 
 
 def keep_alive(name, mode, life):
-    """Has a new member take the place of each that has closed."""
+    """Starts a new member whenever the previous one has closed."""
     try:
         for n in itertools.count():
             life(Member(f"{name}-{n}", mode))
