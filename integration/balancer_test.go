@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// balancers are those of kgo, by the names that Kafka gives them.
+// balancers maps Kafka's assignor names to the kgo balancers.
 var balancers = map[string]kgo.GroupBalancer{
 	"range":              kgo.RangeBalancer(),
 	"roundrobin":         kgo.RoundRobinBalancer(),
@@ -18,7 +18,7 @@ var balancers = map[string]kgo.GroupBalancer{
 	"cooperative-sticky": kgo.CooperativeStickyBalancer(),
 }
 
-// balancerPartitions are shared by two members in halves.
+// balancerPartitions is even, so that two members own half of the partitions each.
 const balancerPartitions = 4
 
 func ownsAll(n int) bool  { return n == balancerPartitions }
@@ -39,15 +39,15 @@ func TestBalancers(t *testing.T) {
 			two, ownedByTwo := joinGroup(ctx, t, addr, topic, opts...)
 			awaitOwned(ctx, t, ownedByTwo, ownsHalf)
 			awaitOwned(ctx, t, ownedByOne, ownsHalf)
-			checkShared(ctx, t, one, topic, name)
+			checkAssignment(ctx, t, one, topic, name)
 			two.Close()
 			awaitOwned(ctx, t, ownedByOne, ownsAll)
 		})
 	}
 }
 
-// TestStaticMembers restarts a static member, with each of the balancers: it gets its partitions
-// back, and the other member is left alone. Then an admin removes it.
+// TestStaticMembers restarts a static member under each balancer. The member must get its
+// partitions back without a rebalance of the other member. An admin client then removes it.
 func TestStaticMembers(t *testing.T) {
 	t.Parallel()
 	for name, balancer := range balancers {
@@ -63,19 +63,19 @@ func TestStaticMembers(t *testing.T) {
 			two, ownedByTwo := joinGroup(ctx, t, addr, topic, optsOfTwo...)
 			awaitOwned(ctx, t, ownedByTwo, ownsHalf)
 			awaitOwned(ctx, t, ownedByOne, ownsHalf)
-			before := checkShared(ctx, t, one, topic, name)
+			before := checkAssignment(ctx, t, one, topic, name)
 
 			two.Close()
 			again, ownedAgain := joinGroup(ctx, t, addr, topic, optsOfTwo...)
 			awaitOwned(ctx, t, ownedAgain, ownsHalf)
-			if after := checkShared(ctx, t, one, topic, name); after["two"] != before["two"] {
-				t.Errorf("it had the partitions %s, now %s", before["two"], after["two"])
+			if after := checkAssignment(ctx, t, one, topic, name); after["two"] != before["two"] {
+				t.Errorf("the restarted member had partitions %s and has %s", before["two"], after["two"])
 			}
 			if len(ownedByOne) > 0 {
 				t.Error("the other member was rebalanced")
 			}
 
-			again.Close() // which does not leave the group
+			again.Close() // A static member does not leave the group when it closes.
 			left, err := kadm.NewClient(one).LeaveGroup(ctx, kadm.LeaveGroup(topic).InstanceIDs("two"))
 			if err != nil || left.Error() != nil {
 				t.Fatalf("remove the member: %v, %v", err, left.Error())
@@ -89,9 +89,9 @@ func balancerOpts(b kgo.GroupBalancer) []kgo.Opt {
 	return []kgo.Opt{kgo.Balancers(b), kgo.HeartbeatInterval(200 * time.Millisecond)}
 }
 
-// checkShared describes a group, in which each partition must have one owner. It returns the
-// partitions of the static members by instance id, as text.
-func checkShared(
+// checkAssignment checks that the group is stable and that each partition has exactly one owner. It
+// returns the partitions of the static members as text, by instance ID.
+func checkAssignment(
 	ctx context.Context, t *testing.T, cl *kgo.Client, group, protocol string,
 ) map[string]string {
 	t.Helper()

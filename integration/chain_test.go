@@ -15,28 +15,29 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// How much goes through the chain. The default is for every run of the tests; `make chain` is the
-// promise.
+// These flags size TestChainIsExactlyOnce. The defaults suit an ordinary test run; `make chain`
+// runs the full size.
 var (
 	chainRecords = flag.Int("chain.records", 1500, "records that go through the chain of topics")
 	chainKills   = flag.Int("chain.kills", 2, "how often the server is killed on their way")
-	chainMost    = flag.Int("chain.most", 100, "records that a transaction copies at most")
+	chainTxnMax  = flag.Int("chain.most", 100, "records that a transaction copies at most")
 )
 
 const (
 	chainLinks      = 3
 	chainPartitions = 3
-	// chainKeys is how many rows of records there are, each in the order of its numbers.
+	// chainKeys is the number of distinct keys. The records of each key are numbered in order.
 	chainKeys = 10
 )
 
-// TestChainIsExactlyOnce copies records from topic to topic, three times in all, in transactions
-// that hold the offsets as well. Some are aborted, and the server is killed on the way. Who reads
-// committed records at the end of the chain sees each of them once, and those of a key in order.
+// TestChainIsExactlyOnce copies records through three consume-transform-produce stages, whose
+// transactions include the consumer offsets. Some transactions abort, and the server is killed
+// during the run. A read_committed consumer of the last topic must see each record once, in order
+// per key.
 func TestChainIsExactlyOnce(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
-	// Each stretch between two kills may take as long as another test.
+	// Each interval between two kills gets the timeout of an ordinary test.
 	ctx, cancel := context.WithTimeout(t.Context(), testMax*time.Duration(*chainKills+1))
 	stopped, stop := context.WithCancel(ctx)
 	defer stop()
@@ -48,9 +49,10 @@ func TestChainIsExactlyOnce(t *testing.T) {
 	fillChain(ctx, t, s.Addr(), topic)
 	for i := range chainLinks {
 		c := &copier{
-			addr: s.Addr(), from: topic, to: fmt.Sprint(topicName(t), "-", i+1), most: *chainMost,
+			addr: s.Addr(), from: topic, to: fmt.Sprint(topicName(t), "-", i+1), recordsMax: *chainTxnMax,
 		}
-		// As a static member it takes over from itself at once, though it could not leave.
+		// Static membership lets a new session replace the old one at once, even if the old one could not
+		// leave the group.
 		c.opts = []kgo.Opt{kgo.InstanceID(c.to)}
 		createNamedTopic(t, s.Addr(), c.to, chainPartitions)
 		running.Go(func() { c.run(ctx, stopped, t) })
@@ -64,7 +66,7 @@ func TestChainIsExactlyOnce(t *testing.T) {
 	pollData := func() []arrival {
 		return slices.DeleteFunc(poll(ctx, t, out, 1), func(r arrival) bool { return r.Attrs.IsControl() })
 	}
-	next := map[string]int{} // by key
+	next := map[string]int{} // next expected number, by key
 	for read, kills := 0, 0; read < *chainRecords; {
 		if kills < *chainKills && read >= *chainRecords*(kills+1)/(*chainKills+1) {
 			s.Restart()
@@ -77,7 +79,7 @@ func TestChainIsExactlyOnce(t *testing.T) {
 	}
 	stop()
 	running.Wait()
-	// What a copier has written twice would come before these.
+	// Any duplicate that a copier wrote would be read before these sentinel records.
 	ends := newClient(t, s.Addr(), kgo.DefaultProduceTopic(topic),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for i := range int32(chainPartitions) {
@@ -94,7 +96,7 @@ func TestChainIsExactlyOnce(t *testing.T) {
 	}
 }
 
-// fillChain writes the records, whose values are their numbers among those of their key.
+// fillChain produces the input records. Each value is the record's sequence number within its key.
 func fillChain(ctx context.Context, t *testing.T, addr, topic string) {
 	t.Helper()
 	records := make([]*kgo.Record, *chainRecords)
@@ -109,7 +111,7 @@ func fillChain(ctx context.Context, t *testing.T, addr, topic string) {
 	}
 }
 
-// checkNext wants a record to be the next one of its key.
+// checkNext checks that r is the next record of its key.
 func checkNext(t *testing.T, next map[string]int, r arrival) {
 	t.Helper()
 	key := string(r.Key)
@@ -120,19 +122,19 @@ func checkNext(t *testing.T, next map[string]int, r arrival) {
 	next[key]++
 }
 
-// run copies until it is stopped, and then on until a transaction has ended well: an open one would
-// hold back who reads committed records.
+// run copies until stopped is done, and then continues until one round succeeds. A transaction that
+// was left open would block read_committed consumers.
 func (c *copier) run(ctx, stopped context.Context, t *testing.T) {
 	defer c.close()
 	var last error
-	defer func() { t.Logf("%d turns of the copier to %s, last error: %v", c.turns, c.to, last) }()
+	defer func() { t.Logf("%d rounds of the copier to %s, last error: %v", c.rounds, c.to, last) }()
 	for ctx.Err() == nil {
 		isLast := stopped.Err() != nil
-		_, err := c.turn(ctx)
+		_, err := c.round(ctx)
 		if err == nil && isLast {
 			return
 		}
-		if err != nil { // It takes its transactional id over from itself.
+		if err != nil { // The next session fences this one.
 			last = err
 			c.close()
 		}

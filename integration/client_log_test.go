@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestRefusalsStandInTheLog: most clients show their users only a code, so the log of a server with
-// default flags has the topic, the record, and the sentence.
+// TestRejectedRecordsAreLogged checks that a server with default flags logs the topic, the error
+// code and the reason when it rejects a record. Most clients show their users only the code.
 func TestRefusalsStandInTheLog(t *testing.T) {
 	t.Parallel()
 	server := harness.Start(t, harness.Options{})
@@ -25,5 +25,5 @@ func TestRefusalsStandInTheLog(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("the log says nothing of it:\n%s", server.Logs())
+	t.Errorf("the rejection is not in the log:\n%s", server.Logs())
 }

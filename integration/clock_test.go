@@ -15,9 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestClockFarFromTheNewestTime starts a server over data that is a month older than the clock
-// says, as after a start of the machine: it serves, and delivers nothing before somebody has
-// accepted that.
+// TestClockFarFromTheNewestTime simulates a reboot after which the clock is a month ahead of the
+// last recorded time. The server must serve requests, but deliver no scheduled record until an
+// operator accepts the clock.
 func TestClockFarFromTheNewestTime(t *testing.T) {
 	t.Parallel()
 	launch, addr, err := harness.ServeLaunch(t.TempDir())
@@ -49,14 +49,14 @@ func TestClockFarFromTheNewestTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer, err := http.DefaultClient.Do(request)
+		resp, err := http.DefaultClient.Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer answer.Body.Close()
-		body, err := io.ReadAll(answer.Body)
-		if err != nil || answer.StatusCode != http.StatusOK {
-			t.Fatalf("%s %s: %s %s, %v", method, path, answer.Status, body, err)
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("%s %s: %s %s, %v", method, path, resp.Status, body, err)
 		}
 		return string(body)
 	}
@@ -79,14 +79,14 @@ func TestClockFarFromTheNewestTime(t *testing.T) {
 			t.Errorf("record %d is %q, want %q", i, record.Value, want)
 		}
 	}
-	await(t, "/health to be well again", func() (string, bool) {
+	await(t, "/health to report OK again", func() (string, bool) {
 		body := ask("GET", "/health")
 		return body, body == "OK\n"
 	})
 }
 
-// ageClock makes what a server has written down of its clock older, and of an earlier start of the
-// machine.
+// ageClock rewrites the server's clock state file so that its times are older and belong to an
+// earlier boot of the machine.
 func ageClock(t *testing.T, path string, by time.Duration) {
 	t.Helper()
 	data, err := os.ReadFile(path)

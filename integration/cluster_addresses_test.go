@@ -13,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// A client that is sent to the frozen controller waits for its own timeout of ten seconds.
+// Metadata must not name the frozen broker as the controller, because a client would then wait for
+// its own timeout of ten seconds.
 func TestATopicIsCreatedWhileTheControllerIsFrozen(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
@@ -31,7 +32,7 @@ func TestATopicIsCreatedWhileTheControllerIsFrozen(t *testing.T) {
 
 func TestCertificatesAreReportedAndReloaded(t *testing.T) {
 	t.Parallel()
-	args, renewed := certificateArgs(t), certificateArgs(t) // They expire in an hour.
+	args, renewed := certificateArgs(t), certificateArgs(t) // Both expire in an hour.
 	s := harness.StartCluster(t, 2, args...).Broker(1)
 	await := func(what func() string, text string) {
 		t.Helper()
@@ -62,7 +63,8 @@ func TestCertificatesAreReportedAndReloaded(t *testing.T) {
 	await(s.Logs, "certificates were reloaded")
 }
 
-// All responses to such a broker go to the other one, so it has to find out by itself.
+// All responses for the new broker go to the broker that owns the address, so the new broker must
+// detect the conflict itself.
 func TestANewBrokerWithTheAdvertisedPeerAddressOfAnotherIsRefused(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 2)

@@ -20,20 +20,22 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// The topics of TestClusterAdmin: one on brokers 3, 1 and 2 that wants all in sync, and one on broker 1 alone.
+// TestClusterAdmin uses two topics. listedTopic has the replicas 3, 1 and 2 and requires all of
+// them in the ISR. loneTopic has a single replica on broker 1.
 const listedTopic, loneTopic = "listed", "lone"
 
-// administered is three brokers, and who asks them.
-type administered struct {
+// adminCluster is a cluster of three brokers with an admin client.
+type adminCluster struct {
 	*harness.Cluster
 	admin *kadm.Client
 }
 
-// TestClusterAdmin: what Kafka's tools see of three brokers, and ours of their files. Each step builds on those before.
+// TestClusterAdmin checks Kafka's admin APIs on three brokers, and the offline commands on their
+// data directories. Each step depends on the earlier steps.
 func TestClusterAdmin(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--rack", "r{n}")
-	a := &administered{c, kadm.NewClient(newClient(t, c.Broker(1).Addr()))}
+	a := &adminCluster{c, kadm.NewClient(newClient(t, c.Broker(1).Addr()))}
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T)
@@ -47,7 +49,7 @@ func TestClusterAdmin(t *testing.T) {
 		{"coordinators", a.coordinators},
 		{"broker down", a.brokerDown},
 		{"files", a.files},
-		{"no majority", a.noMajority},
+		{"no quorum", a.noQuorum},
 		{"timeouts", a.timeouts},
 	} {
 		if !t.Run(step.name, step.run) {
@@ -56,41 +58,41 @@ func TestClusterAdmin(t *testing.T) {
 	}
 }
 
-// askBroker sends a request, in the version that it has, to one broker.
-func askBroker[R kmsg.Response](t *testing.T, s *harness.Server, r kmsg.Request) R {
+// requestAt sends r to one broker without version negotiation, and returns the response.
+func requestAt[R kmsg.Response](t *testing.T, s *harness.Server, r kmsg.Request) R {
 	t.Helper()
 	c := dial(t, s.Addr())
-	answer, err := c.Do(r)
+	resp, err := c.Do(r)
 	if err := errors.Join(err, c.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return answer.(R)
+	return resp.(R)
 }
 
-func wantAnswer(t *testing.T, what string, code int16, want error) {
+func wantCode(t *testing.T, what string, code int16, want error) {
 	t.Helper()
 	if got := kerr.ErrorForCode(code); !errors.Is(got, want) {
 		t.Errorf("%s: %v, want %v", what, got, want)
 	}
 }
 
-func (a *administered) await(t *testing.T, what string, isSo func() bool) {
+func (a *adminCluster) await(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for ctx := testContext(t); !isSo(); time.Sleep(10 * time.Millisecond) {
+	for ctx := testContext(t); !cond(); time.Sleep(10 * time.Millisecond) {
 		if ctx.Err() != nil {
-			t.Fatalf("waited in vain until %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// place returns partition 0 of a topic as broker 1 tells of it.
-func (a *administered) place(t *testing.T, topic string) kmsg.MetadataResponseTopicPartition {
+// partitionInfo returns broker 1's metadata for partition 0 of a topic.
+func (a *adminCluster) partitionInfo(t *testing.T, topic string) kmsg.MetadataResponseTopicPartition {
 	t.Helper()
 	r := &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
-	return askBroker[*kmsg.MetadataResponse](t, a.Broker(1), r).Topics[0].Partitions[0]
+	return requestAt[*kmsg.MetadataResponse](t, a.Broker(1), r).Topics[0].Partitions[0]
 }
 
-func (a *administered) create(
+func (a *adminCluster) create(
 	t *testing.T, name string, factor int16, list []int32, validateOnly bool,
 ) kmsg.CreateTopicsResponseTopic {
 	t.Helper()
@@ -100,10 +102,10 @@ func (a *administered) create(
 		topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: list}}
 	}
 	r := &kmsg.CreateTopicsRequest{Version: 7, ValidateOnly: validateOnly, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
-	return askBroker[*kmsg.CreateTopicsResponse](t, a.Broker(2), r).Topics[0]
+	return requestAt[*kmsg.CreateTopicsResponse](t, a.Broker(2), r).Topics[0]
 }
 
-func (a *administered) factors(t *testing.T) {
+func (a *adminCluster) factors(t *testing.T) {
 	for _, factor := range [][2]int16{{2, 3}, {1, 1}, {-1, 3}} {
 		name, want := fmt.Sprint("factor", factor[0]), factor[1]
 		for _, validateOnly := range []bool{true, false} {
@@ -112,27 +114,28 @@ func (a *administered) factors(t *testing.T) {
 					got.ReplicationFactor, want)
 			}
 		}
-		if got := a.place(t, name).Replicas; len(got) != int(want) {
+		if got := a.partitionInfo(t, name).Replicas; len(got) != int(want) {
 			t.Errorf("%s is on %v", name, got)
 		}
 	}
-	wantAnswer(t, "4 replicas", a.create(t, "four", 4, nil, false).ErrorCode, kerr.InvalidReplicationFactor)
+	wantCode(t, "4 replicas", a.create(t, "four", 4, nil, false).ErrorCode, kerr.InvalidReplicationFactor)
 	grow := &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "factor2", Count: 4}}}
-	wantAnswer(t, "grow", askBroker[*kmsg.CreatePartitionsResponse](t, a.Broker(3), grow).Topics[0].ErrorCode, nil)
+	wantCode(t, "grow", requestAt[*kmsg.CreatePartitionsResponse](t, a.Broker(3), grow).Topics[0].ErrorCode, nil)
 	drop := &kmsg.DeleteTopicsRequest{Version: 4, TopicNames: []string{"factor-1", "four"}}
-	dropped := askBroker[*kmsg.DeleteTopicsResponse](t, a.Broker(1), drop).Topics
-	wantAnswer(t, "delete", dropped[0].ErrorCode, nil)
-	wantAnswer(t, "delete what is not there", dropped[1].ErrorCode, kerr.UnknownTopicOrPartition)
+	dropped := requestAt[*kmsg.DeleteTopicsResponse](t, a.Broker(1), drop).Topics
+	wantCode(t, "delete", dropped[0].ErrorCode, nil)
+	wantCode(t, "delete a missing topic", dropped[1].ErrorCode, kerr.UnknownTopicOrPartition)
 }
 
-func (a *administered) lists(t *testing.T) {
-	wantAnswer(t, "a stranger", a.create(t, "x", -1, []int32{1, 2, 7}, false).ErrorCode, kerr.InvalidReplicaAssignment)
+func (a *adminCluster) lists(t *testing.T) {
+	wantCode(t, "an unknown broker", a.create(t, "x", -1, []int32{1, 2, 7}, false).ErrorCode,
+		kerr.InvalidReplicaAssignment)
 	if got := a.create(t, "pair", -1, []int32{2, 3}, true); got.ReplicationFactor != 3 {
 		t.Errorf("a list of two makes %d replicas", got.ReplicationFactor)
 	}
 	for name, list := range map[string][]int32{listedTopic: {3, 1, 2}, loneTopic: {1}} {
-		wantAnswer(t, name, a.create(t, name, -1, list, false).ErrorCode, nil)
-		if got := a.place(t, name).Replicas; !slices.Equal(got, list) {
+		wantCode(t, name, a.create(t, name, -1, list, false).ErrorCode, nil)
+		if got := a.partitionInfo(t, name).Replicas; !slices.Equal(got, list) {
 			t.Fatalf("%s is on %v, want %v", name, got, list)
 		}
 	}
@@ -151,24 +154,24 @@ func (a *administered) lists(t *testing.T) {
 	}
 }
 
-func (a *administered) quorum(t *testing.T) {
+func (a *adminCluster) quorum(t *testing.T) {
 	r := &kmsg.DescribeQuorumRequest{Version: 2, Topics: []kmsg.DescribeQuorumRequestTopic{{
 		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 	}}}
 	for _, s := range a.Brokers {
-		got := askBroker[*kmsg.DescribeQuorumResponse](t, s, r)
+		got := requestAt[*kmsg.DescribeQuorumResponse](t, s, r)
 		p := got.Topics[0].Partitions[0]
 		if len(got.Nodes) != 3 || len(p.CurrentVoters) != 3 || p.LeaderID < 1 || p.HighWatermark < 1 {
 			t.Errorf("quorum: %+v", got)
 		}
 	}
 	for node, want := range map[int32]error{2: kerr.InvalidRequest, 9: kerr.BrokerIDNotRegistered} {
-		got := askBroker[*kmsg.UnregisterBrokerResponse](t, a.Broker(1), &kmsg.UnregisterBrokerRequest{BrokerID: node})
-		wantAnswer(t, fmt.Sprint("unregister ", node), got.ErrorCode, want)
+		got := requestAt[*kmsg.UnregisterBrokerResponse](t, a.Broker(1), &kmsg.UnregisterBrokerRequest{BrokerID: node})
+		wantCode(t, fmt.Sprint("unregister ", node), got.ErrorCode, want)
 	}
 }
 
-func (a *administered) configs(t *testing.T) {
+func (a *adminCluster) configs(t *testing.T) {
 	ctx := testContext(t)
 	all, err := a.admin.DescribeBrokerConfigs(ctx, 2)
 	if err != nil {
@@ -186,7 +189,7 @@ func (a *administered) configs(t *testing.T) {
 	a.wantMinimum(t, loneTopic, "1")
 	produceSync(t, newClient(t, a.Broker(1).Addr()), &kgo.Record{Topic: loneTopic})
 	list := &kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
-	if got := askBroker[*kmsg.ListConfigResourcesResponse](t, a.Broker(1), list).ConfigResources; len(got) != 3 {
+	if got := requestAt[*kmsg.ListConfigResourcesResponse](t, a.Broker(1), list).ConfigResources; len(got) != 3 {
 		t.Errorf("brokers that have configs: %+v", got)
 	}
 	alone, err := a.admin.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "log.retention.ms", Value: new("1")}}, 2)
@@ -201,9 +204,9 @@ func (a *administered) configs(t *testing.T) {
 	a.wantMinimum(t, listedTopic, "3")
 }
 
-func (a *administered) wantMinimum(t *testing.T, topic, want string) {
+func (a *adminCluster) wantMinimum(t *testing.T, topic, want string) {
 	t.Helper()
-	got := askBroker[*kmsg.DescribeConfigsResponse](t, a.Broker(2), &kmsg.DescribeConfigsRequest{
+	got := requestAt[*kmsg.DescribeConfigsResponse](t, a.Broker(2), &kmsg.DescribeConfigsRequest{
 		Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"min.insync.replicas"},
 		}},
@@ -213,70 +216,70 @@ func (a *administered) wantMinimum(t *testing.T, topic, want string) {
 	}
 }
 
-// fetchNear reads at a broker as a client of broker 2's rack.
-func (a *administered) fetchNear(t *testing.T, node int32, from int64) kmsg.FetchResponseTopicPartition {
+// fetchInRack fetches from a broker as a client in broker 2's rack.
+func (a *adminCluster) fetchInRack(t *testing.T, node int32, from int64) kmsg.FetchResponseTopicPartition {
 	t.Helper()
 	r := harness.FetchRequest(listedTopic, from, 1<<20, 0)
 	r.Rack = "r2"
-	return askBroker[*kmsg.FetchResponse](t, a.Broker(node), r).Topics[0].Partitions[0]
+	return requestAt[*kmsg.FetchResponse](t, a.Broker(node), r).Topics[0].Partitions[0]
 }
 
-func (a *administered) follower(t *testing.T) {
+func (a *adminCluster) follower(t *testing.T) {
 	a.await(t, "broker 3 leads, with all in sync", func() bool {
-		p := a.place(t, listedTopic)
+		p := a.partitionInfo(t, listedTopic)
 		return p.Leader == 3 && len(p.ISR) == 3
 	})
-	if p := a.fetchNear(t, 3, 0); p.PreferredReadReplica != 2 {
+	if p := a.fetchInRack(t, 3, 0); p.PreferredReadReplica != 2 {
 		t.Errorf("the leader sends a client of rack r2 to broker %d", p.PreferredReadReplica)
 	}
-	// A follower that woke nobody would let each fetch wait to its end.
-	const patience = 20 * time.Second
+	// If the follower did not wake parked fetches, each fetch would wait for this long.
+	const timeout = 20 * time.Second
 	producer := newClient(t, a.Broker(1).Addr(), kgo.DefaultProduceTopic(listedTopic))
 	consumer := newClient(t, a.Broker(1).Addr(), kgo.ConsumeTopics(listedTopic), kgo.Rack("r2"),
-		kgo.FetchMaxWait(patience))
+		kgo.FetchMaxWait(timeout))
 	began := time.Now()
 	for range 5 {
 		produceSync(t, producer, &kgo.Record{Value: []byte("near")})
 		poll(testContext(t), t, consumer, 1)
 	}
-	if took := time.Since(began); took >= patience {
+	if took := time.Since(began); took >= timeout {
 		t.Errorf("five records took %v", took)
 	}
-	if p := a.fetchNear(t, 2, 4); len(p.RecordBatches) == 0 {
-		t.Error("the follower does not serve what was read in its rack")
+	if p := a.fetchInRack(t, 2, 4); len(p.RecordBatches) == 0 {
+		t.Error("the follower returned no records to a client in its rack")
 	}
-	wantAnswer(t, "beyond a follower's end", a.fetchNear(t, 2, 99).ErrorCode, kerr.OffsetNotAvailable)
-	wantAnswer(t, "beyond the leader's end", fetchAnswer(t, dial(t, a.Broker(3).Addr()), listedTopic, 99).ErrorCode,
+	wantCode(t, "beyond a follower's end", a.fetchInRack(t, 2, 99).ErrorCode, kerr.OffsetNotAvailable)
+	wantCode(t, "beyond the leader's end", tryFetch(t, dial(t, a.Broker(3).Addr()), listedTopic, 99).ErrorCode,
 		kerr.OffsetOutOfRange)
 }
 
-func (a *administered) leadersOnly(t *testing.T) {
+func (a *adminCluster) leadersOnly(t *testing.T) {
 	for node, want := range map[int32]error{1: kerr.NotLeaderForPartition, 3: nil} {
 		s := a.Broker(node)
-		offsets := askBroker[*kmsg.ListOffsetsResponse](t, s, &kmsg.ListOffsetsRequest{
+		offsets := requestAt[*kmsg.ListOffsetsResponse](t, s, &kmsg.ListOffsetsRequest{
 			Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
 				Topic: listedTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}},
 			}},
 		})
-		wantAnswer(t, "list offsets", offsets.Topics[0].Partitions[0].ErrorCode, want)
-		producers := askBroker[*kmsg.DescribeProducersResponse](t, s, &kmsg.DescribeProducersRequest{
+		wantCode(t, "list offsets", offsets.Topics[0].Partitions[0].ErrorCode, want)
+		producers := requestAt[*kmsg.DescribeProducersResponse](t, s, &kmsg.DescribeProducersRequest{
 			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: listedTopic, Partitions: []int32{0}}},
 		})
-		wantAnswer(t, "describe producers", producers.Topics[0].Partitions[0].ErrorCode, want)
-		deleted := askBroker[*kmsg.DeleteRecordsResponse](t, s, &kmsg.DeleteRecordsRequest{
+		wantCode(t, "describe producers", producers.Topics[0].Partitions[0].ErrorCode, want)
+		deleted := requestAt[*kmsg.DeleteRecordsResponse](t, s, &kmsg.DeleteRecordsRequest{
 			Topics: []kmsg.DeleteRecordsRequestTopic{{
 				Topic: listedTopic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 2}},
 			}},
 		})
-		wantAnswer(t, "delete records", deleted.Topics[0].Partitions[0].ErrorCode, want)
-		marked := askBroker[*kmsg.WriteTxnMarkersResponse](t, s, &kmsg.WriteTxnMarkersRequest{
+		wantCode(t, "delete records", deleted.Topics[0].Partitions[0].ErrorCode, want)
+		marked := requestAt[*kmsg.WriteTxnMarkersResponse](t, s, &kmsg.WriteTxnMarkersRequest{
 			Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
 				ProducerID: 777, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: listedTopic, Partitions: []int32{0}}},
 			}},
 		})
-		wantAnswer(t, "write a marker", marked.Markers[0].Topics[0].Partitions[0].ErrorCode, want)
+		wantCode(t, "write a marker", marked.Markers[0].Topics[0].Partitions[0].ErrorCode, want)
 	}
-	a.await(t, "a follower's log begins at 2", func() bool { return a.fetchNear(t, 2, 4).LogStartOffset == 2 })
+	a.await(t, "a follower's log begins at 2", func() bool { return a.fetchInRack(t, 2, 4).LogStartOffset == 2 })
 }
 
 func commitOf(topic string) *kmsg.OffsetCommitRequest {
@@ -296,7 +299,7 @@ func additionOf(topic string) *kmsg.AddPartitionsToTxnRequest {
 	}
 }
 
-// forGroupCoordinator are requests about the group g.
+// forGroupCoordinator returns requests that only the coordinator of group "g" may handle.
 func forGroupCoordinator(topicID [16]byte) []kmsg.Request {
 	commit := commitOf(listedTopic)
 	commit.Topics[0].TopicID = topicID
@@ -320,7 +323,7 @@ func forGroupCoordinator(topicID [16]byte) []kmsg.Request {
 	}
 }
 
-// forTxnCoordinator are requests about the transactional id g.
+// forTxnCoordinator returns requests that only the coordinator of transactional ID "g" may handle.
 func forTxnCoordinator() []kmsg.Request {
 	return []kmsg.Request{
 		&kmsg.InitProducerIDRequest{
@@ -333,13 +336,13 @@ func forTxnCoordinator() []kmsg.Request {
 	}
 }
 
-func (a *administered) coordinators(t *testing.T) {
+func (a *adminCluster) coordinators(t *testing.T) {
 	ctx := testContext(t)
-	a.Coordinator(harness.OfGroup, "g") // These two make the topics.
+	a.Coordinator(harness.OfGroup, "g") // These two lookups create the internal topics.
 	a.Coordinator(harness.OfTransaction, "g")
 	a.AwaitPreferred()
 	topics, err := a.admin.ListTopics(ctx, listedTopic)
-	served := askBroker[*kmsg.ApiVersionsResponse](t, a.Broker(1), &kmsg.ApiVersionsRequest{}).ApiKeys
+	served := requestAt[*kmsg.ApiVersionsResponse](t, a.Broker(1), &kmsg.ApiVersionsRequest{}).ApiKeys
 	group, txn := a.admin.FindGroupCoordinators(ctx, "g")["g"], a.admin.FindTxnCoordinators(ctx, "g")["g"]
 	if err := errors.Join(err, group.Err, txn.Err); err != nil {
 		t.Fatal(err)
@@ -350,59 +353,61 @@ func (a *administered) coordinators(t *testing.T) {
 			k := served[slices.IndexFunc(served, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == r.Key() })]
 			for version := k.MinVersion; version <= k.MaxVersion; version++ {
 				r.SetVersion(version)
-				got := fmt.Sprintf("%+v", askBroker[kmsg.Response](t, other, r))
+				got := fmt.Sprintf("%+v", requestAt[kmsg.Response](t, other, r))
 				if !strings.Contains(got, fmt.Sprintf("ErrorCode:%d ", kerr.NotCoordinator.Code)) {
 					t.Errorf("%s version %d at another broker: %s", kmsg.NameForKey(r.Key()), version, got)
 				}
 			}
 		}
 	}
-	got := askBroker[*kmsg.OffsetCommitResponse](t, a.Broker(group.NodeID), commitOf("none"))
-	wantAnswer(t, "commit for no topic", got.Topics[0].Partitions[0].ErrorCode, kerr.UnknownTopicOrPartition)
+	got := requestAt[*kmsg.OffsetCommitResponse](t, a.Broker(group.NodeID), commitOf("none"))
+	wantCode(t, "commit for no topic", got.Topics[0].Partitions[0].ErrorCode, kerr.UnknownTopicOrPartition)
 	a.await(t, "the group has an offset, and is listed once", func() bool {
-		askBroker[*kmsg.OffsetCommitResponse](t, a.Broker(group.NodeID), commitOf(listedTopic))
+		requestAt[*kmsg.OffsetCommitResponse](t, a.Broker(group.NodeID), commitOf(listedTopic))
 		all, err := a.admin.ListGroups(ctx)
 		return err == nil && len(all) == 1
 	})
 }
 
-func (a *administered) elect(t *testing.T, kind int8) int16 {
+func (a *adminCluster) elect(t *testing.T, kind int8) int16 {
 	t.Helper()
-	return askBroker[*kmsg.ElectLeadersResponse](t, a.Broker(1), &kmsg.ElectLeadersRequest{
+	return requestAt[*kmsg.ElectLeadersResponse](t, a.Broker(1), &kmsg.ElectLeadersRequest{
 		Version: 2, ElectionType: kind, TimeoutMillis: 30000,
 		Topics: []kmsg.ElectLeadersRequestTopic{{Topic: listedTopic, Partitions: []int32{0}}},
 	}).Topics[0].Partitions[0].ErrorCode
 }
 
-func (a *administered) brokerDown(t *testing.T) {
+func (a *adminCluster) brokerDown(t *testing.T) {
 	const preferred, unclean = 0, 1
-	wantAnswer(t, "preferred, which leads", a.elect(t, preferred), kerr.ElectionNotNeeded)
+	wantCode(t, "preferred, which leads", a.elect(t, preferred), kerr.ElectionNotNeeded)
 	a.Broker(3).Kill()
 	var leader int32
 	a.await(t, "the other two are in sync", func() bool {
-		p := a.place(t, listedTopic)
+		p := a.partitionInfo(t, listedTopic)
 		leader = p.Leader
 		return slices.Equal(p.ISR, []int32{1, 2}) && slices.Equal(p.OfflineReplicas, []int32{3})
 	})
-	wantAnswer(t, "preferred, which is down", a.elect(t, preferred), kerr.PreferredLeaderNotAvailable)
-	wantAnswer(t, "unclean", a.elect(t, unclean), kerr.PolicyViolation)
+	wantCode(t, "preferred, which is down", a.elect(t, preferred), kerr.PreferredLeaderNotAvailable)
+	wantCode(t, "unclean", a.elect(t, unclean), kerr.PolicyViolation)
 	at := dial(t, a.Broker(leader).Addr())
 	raw := encode(t, harness.PlainBatch(time.Now().UnixMilli(), harness.Record("v", "chronos-schedule-delay", "1ms")))
 	produce := harness.ProduceRequest(listedTopic, raw, testMax)
-	wantAnswer(t, "acks=all with two of three", produceDo(t, at, produce).ErrorCode, kerr.NotEnoughReplicas)
+	wantCode(t, "acks=all with two of three", produceDo(t, at, produce).ErrorCode, kerr.NotEnoughReplicas)
 	produce.Acks = 1
-	wantAnswer(t, "acks=1 with two of three", produceDo(t, at, produce).ErrorCode, nil)
+	wantCode(t, "acks=1 with two of three", produceDo(t, at, produce).ErrorCode, nil)
 	a.UpAll()
-	a.await(t, "all are in sync", func() bool { return len(a.place(t, listedTopic).ISR) == 3 })
-	if code := a.elect(t, preferred); code != kerr.ElectionNotNeeded.Code { // It may have returned already.
-		wantAnswer(t, "preferred, which is back", code, nil)
+	a.await(t, "all are in sync", func() bool { return len(a.partitionInfo(t, listedTopic).ISR) == 3 })
+	if code := a.elect(t, preferred); code != kerr.ElectionNotNeeded.Code {
+		// The leadership may have moved back automatically already.
+		wantCode(t, "preferred, which is back", code, nil)
 	}
-	if got := a.place(t, listedTopic).Leader; got != 3 {
+	if got := a.partitionInfo(t, listedTopic).Leader; got != 3 {
 		t.Errorf("broker %d leads after the election", got)
 	}
 }
 
-// inspectFiles runs a command that reads files, and returns what it prints.
+// inspectFiles runs an offline chronos command and returns its output. The command must succeed if
+// isClean is set, and fail otherwise.
 func inspectFiles(t *testing.T, isClean bool, args ...string) string {
 	t.Helper()
 	bin, err := harness.Binary()
@@ -416,12 +421,12 @@ func inspectFiles(t *testing.T, isClean bool, args ...string) string {
 	return string(out)
 }
 
-func (a *administered) files(t *testing.T) {
+func (a *adminCluster) files(t *testing.T) {
 	a.Broker(3).Kill()
 	a.Broker(2).Stop()
-	for _, s := range a.Brokers { // One runs, one has stopped, and one was killed.
+	for _, s := range a.Brokers { // One broker is running, one was stopped, and one was killed.
 		if out := inspectFiles(t, true, "log", "verify", "--data-dir", s.DataDir()); strings.Contains(out, "no topic") {
-			t.Errorf("a folder is not known:\n%s", out)
+			t.Errorf("log verify does not recognize a directory:\n%s", out)
 		}
 	}
 	dir := a.Broker(2).DataDir()
@@ -439,14 +444,14 @@ func (a *administered) files(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	data[70] ^= 1 // In the first batch.
+	data[70] ^= 1 // This byte is in the first batch.
 	staged, _ := filepath.Glob(filepath.Join(dir, "topics", "*", "staging"))
 	if err := errors.Join(os.WriteFile(segments[0], data, 0o600), os.RemoveAll(filepath.Dir(staged[0]))); err != nil {
 		t.Fatal(err)
 	}
 	out = inspectFiles(t, false, "log", "verify", "--data-dir", dir)
 	if !strings.Contains(out, segments[0]+" byte=0") || !strings.Contains(out, "folder of a partition is missing") {
-		t.Errorf("the damage is not named:\n%s", out)
+		t.Errorf("log verify does not report the corruption:\n%s", out)
 	}
 	out = inspectFiles(t, false, "doctor", "--data-dir", dir)
 	if !strings.Contains(out, segments[0]+" is damaged at byte 0") || !strings.Contains(out, "A lost or damaged disk") {
@@ -454,24 +459,26 @@ func (a *administered) files(t *testing.T) {
 	}
 }
 
-// noMajority: a broker that is alone cannot know that a topic is missing, and says what clients repeat.
-func (a *administered) noMajority(t *testing.T) {
+// noQuorum checks that a broker without a quorum responds with retriable errors, because it cannot
+// know whether a topic exists.
+func (a *adminCluster) noQuorum(t *testing.T) {
 	s := a.Broker(1)
-	a.await(t, "nobody leads the metadata", func() bool {
-		return askBroker[*kmsg.DescribeQuorumResponse](t, s, &kmsg.DescribeQuorumRequest{
+	a.await(t, "the metadata group has no leader", func() bool {
+		return requestAt[*kmsg.DescribeQuorumResponse](t, s, &kmsg.DescribeQuorumRequest{
 			Topics: []kmsg.DescribeQuorumRequestTopic{{
 				Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 			}},
 		}).Topics[0].Partitions[0].ErrorCode == kerr.NotLeaderForPartition.Code
 	})
-	commit := askBroker[*kmsg.OffsetCommitResponse](t, s, commitOf("new"))
-	wantAnswer(t, "commit", commit.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
-	added := askBroker[*kmsg.AddPartitionsToTxnResponse](t, s, additionOf("new"))
-	wantAnswer(t, "add to a transaction", added.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
+	commit := requestAt[*kmsg.OffsetCommitResponse](t, s, commitOf("new"))
+	wantCode(t, "commit", commit.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
+	added := requestAt[*kmsg.AddPartitionsToTxnResponse](t, s, additionOf("new"))
+	wantCode(t, "add to a transaction", added.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
 }
 
-// timeouts: a broker that is alone gives up when the request says, and not after its own ten seconds.
-func (a *administered) timeouts(t *testing.T) {
+// timeouts checks that a broker without a quorum uses the timeout of the request and not its
+// default of ten seconds.
+func (a *adminCluster) timeouts(t *testing.T) {
 	const ms = 100
 	for _, r := range []kmsg.Request{
 		&kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: ms, Topics: []kmsg.CreateTopicsRequestTopic{{
@@ -489,7 +496,7 @@ func (a *administered) timeouts(t *testing.T) {
 		}}},
 	} {
 		began := time.Now()
-		got, err := json.Marshal(askBroker[kmsg.Response](t, a.Broker(1), r))
+		got, err := json.Marshal(requestAt[kmsg.Response](t, a.Broker(1), r))
 		want := fmt.Sprintf(`"ErrorCode":%d,"ErrorMessage":"the brokers have not answered`, kerr.RequestTimedOut.Code)
 		if took := time.Since(began); err != nil || took > 5*time.Second || !strings.Contains(string(got), want) {
 			t.Errorf("%s after %v: %s, %v", kmsg.NameForKey(r.Key()), took, got, err)

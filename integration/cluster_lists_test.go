@@ -13,8 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestListsAfterADeath: as soon as clients are not told of a dead broker any more, the others together list all groups
-// and transactional ids, or one says that it loads.
+// TestListsAfterBrokerFailure kills a coordinator. As soon as Metadata omits the dead broker, the
+// other brokers together must list all groups and transactional IDs, or one of them must report
+// that it is loading.
 func TestListsAfterADeath(t *testing.T) {
 	t.Parallel()
 	const ids = 12
@@ -43,12 +44,13 @@ func TestListsAfterADeath(t *testing.T) {
 	dead := c.Coordinator(harness.OfGroup, "id0")
 	one, other := c.Broker(dead%3+1), c.Broker((dead+1)%3+1)
 	c.Broker(dead).Kill()
-	// No pause: the gap lasts some milliseconds.
+	// The loop does not sleep, because an incomplete list would be visible for only a few
+	// milliseconds.
 	for began := time.Now(); time.Since(began) < testMax; {
-		if namesBroker(t, one, dead) || namesBroker(t, other, dead) {
+		if listsBroker(t, one, dead) || listsBroker(t, other, dead) {
 			continue
 		}
-		// The first is asked again, in case a lead has gone to it meanwhile.
+		// Query the first broker twice, in case it has become a coordinator in between.
 		if names, isLoading := listedBy(t, one, other, one); !isLoading {
 			if len(names) != 2*ids {
 				t.Errorf("%d of %d are listed, without an error: %v", len(names), 2*ids, names)
@@ -59,22 +61,23 @@ func TestListsAfterADeath(t *testing.T) {
 	t.Error("the brokers do not stop loading")
 }
 
-func namesBroker(t *testing.T, s *harness.Server, node int32) bool {
+func listsBroker(t *testing.T, s *harness.Server, node int32) bool {
 	t.Helper()
-	return slices.ContainsFunc(askBroker[*kmsg.MetadataResponse](t, s, &kmsg.MetadataRequest{Version: 9}).Brokers,
+	return slices.ContainsFunc(requestAt[*kmsg.MetadataResponse](t, s, &kmsg.MetadataRequest{Version: 9}).Brokers,
 		func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == node })
 }
 
-// listedBy returns the groups and transactional ids of some brokers.
+// listedBy returns the groups and transactional IDs that the brokers list, and whether any broker
+// is still loading.
 func listedBy(t *testing.T, brokers ...*harness.Server) (names map[string]bool, isLoading bool) {
 	t.Helper()
 	names = map[string]bool{}
 	for _, s := range brokers {
-		groups := askBroker[*kmsg.ListGroupsResponse](t, s, &kmsg.ListGroupsRequest{})
-		txns := askBroker[*kmsg.ListTransactionsResponse](t, s, &kmsg.ListTransactionsRequest{})
+		groups := requestAt[*kmsg.ListGroupsResponse](t, s, &kmsg.ListGroupsRequest{})
+		txns := requestAt[*kmsg.ListTransactionsResponse](t, s, &kmsg.ListTransactionsRequest{})
 		for _, code := range []int16{groups.ErrorCode, txns.ErrorCode} {
 			if code != 0 {
-				wantAnswer(t, "list", code, kerr.CoordinatorLoadInProgress)
+				wantCode(t, "list", code, kerr.CoordinatorLoadInProgress)
 				isLoading = true
 			}
 		}

@@ -19,28 +19,30 @@ import (
 )
 
 const (
-	deskPartitions = 6
-	deskRecords    = 4 * deskPartitions
+	ordersPartitions = 6
+	ordersRecords    = 4 * ordersPartitions
 )
 
-// desk is an operator at a broker that does not lead partition 0 of topic orders.
-type desk struct {
+// clusterOperator sends commands and HTTP requests to the broker in the field at.
+// TestOperatorAtAnyBroker picks a broker that does not lead partition 0 of the topic "orders".
+type clusterOperator struct {
 	t       *testing.T
 	cluster *harness.Cluster
 	at      *harness.Server
-	leader  int32 // of that partition
+	leader  int32 // leader of partition 0 of "orders"
 }
 
-// TestOperatorAtAnyBroker uses every route and command at one of three brokers, and goes on while the others die.
+// TestOperatorAtAnyBroker uses every route and command at one of three brokers, and continues while
+// the other two are killed.
 func TestOperatorAtAnyBroker(t *testing.T) {
 	t.Parallel()
-	d := &desk{t: t, cluster: harness.StartCluster(t, 3, "--rack", "rack-{n}")}
+	d := &clusterOperator{t: t, cluster: harness.StartCluster(t, 3, "--rack", "rack-{n}")}
 	d.at = d.cluster.Broker(1)
-	d.says("6 partitions", "topic create orders --partitions 6 --replicas 3 --config min.insync.replicas=3")
-	d.awaitSays("all replicas are in sync", "cluster status")
+	d.wantOutput("6 partitions", "topic create orders --partitions 6 --replicas 3 --config min.insync.replicas=3")
+	d.awaitOutput("all replicas are in sync", "cluster status")
 	await(t, "the partitions to have several leaders", func() (string, bool) {
 		var topic struct{ Partitions []struct{ Leader int32 } }
-		out := d.says("", "topic describe orders -o json")
+		out := d.wantOutput("", "topic describe orders -o json")
 		d.decode(out, &topic)
 		d.leader = topic.Partitions[0].Leader
 		return out, d.leader > 0 && slices.ContainsFunc(topic.Partitions, func(p struct{ Leader int32 }) bool {
@@ -49,101 +51,103 @@ func TestOperatorAtAnyBroker(t *testing.T) {
 	})
 	d.at = d.cluster.Broker(d.leader%3 + 1)
 	all := d.fill()
-	d.looks(all)
-	d.steers(all)
-	d.pauses()
-	d.usesKafka()
-	d.losesOne()
-	d.losesMost()
+	d.checkQueries(all)
+	d.checkAdminOps(all)
+	d.checkPause()
+	d.checkKafkaCommands()
+	d.loseOneBroker()
+	d.loseQuorum()
 }
 
-// fill schedules records whose keys and ids are no UTF-8, and returns the list.
-func (d *desk) fill() []httpapi.Schedule {
+// fill schedules records whose keys and IDs are not valid UTF-8, and returns the list of pending
+// records.
+func (d *clusterOperator) fill() []httpapi.Schedule {
 	var records []*kgo.Record
-	for i := range deskRecords {
+	for i := range ordersRecords {
 		records = append(records, &kgo.Record{
-			Topic: "orders", Partition: int32(i % deskPartitions), Key: []byte{0xff, byte(i % 4)}, Value: []byte{0xfe},
+			Topic: "orders", Partition: int32(i % ordersPartitions), Key: []byte{0xff, byte(i % 4)}, Value: []byte{0xfe},
 			Headers: []kgo.RecordHeader{
-				{Key: "chronos-schedule-delay", Value: fmt.Appendf(nil, "%dh", 2+deskRecords-i)},
+				{Key: "chronos-schedule-delay", Value: fmt.Appendf(nil, "%dh", 2+ordersRecords-i)},
 				{Key: "chronos-schedule-id", Value: fmt.Appendf(nil, "\xff%02d", i)},
 				{Key: "h", Value: []byte{0xfd}},
 			},
 		})
 	}
 	produceSync(d.t, newClient(d.t, d.at.Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner())), records...)
-	d.awaitSum("chronos_pending_records", deskRecords)
-	d.awaitSum("chronos_pending_due_records", deskRecords)
-	d.awaitSum("kafka_topic_partitions", deskPartitions)
-	d.awaitSum("kafka_topic_partition_in_sync_replica", 3*deskPartitions)
-	return d.list("limit=1000", deskRecords)
+	d.awaitSum("chronos_pending_records", ordersRecords)
+	d.awaitSum("chronos_pending_due_records", ordersRecords)
+	d.awaitSum("kafka_topic_partitions", ordersPartitions)
+	d.awaitSum("kafka_topic_partition_in_sync_replica", 3*ordersPartitions)
+	return d.list("limit=1000", ordersRecords)
 }
 
-func (d *desk) looks(all []httpapi.Schedule) {
+func (d *clusterOperator) checkQueries(all []httpapi.Schedule) {
 	for i, one := range all {
 		if int(one.Partition) != i/4 || i%4 > 0 && one.DueMs < all[i-1].DueMs {
 			d.t.Fatalf("record %d is out of order: %+v", i, all)
 		}
 	}
-	if paged := d.list("topic=orders&limit=5", deskRecords); !reflect.DeepEqual(paged, all) {
+	if paged := d.list("topic=orders&limit=5", ordersRecords); !reflect.DeepEqual(paged, all) {
 		d.t.Errorf("in pages the list is %+v, at once %+v", paged, all)
 	}
-	d.list("key_base64=%2FwE%3D&limit=2", deskRecords/4)
+	d.list("key_base64=%2FwE%3D&limit=2", ordersRecords/4)
 	d.list("id_prefix_base64=%2FzE%3D&limit=3", 10)
 	d.list("id_base64=%2FzA2", 1)
 	d.list("topic=orders&partition=0", 4)
-	d.answers(200, `"value_base64":"/g==","headers":[`, "GET", pathOf(all[0]), "")
-	d.answers(200, `{"pending":24,"partitions":[{"topic":"orders","partition":0,`, "GET", "/v1/schedules/count", "")
-	d.answers(200, `"pending":24,"estimated":0`, "GET", "/v1/schedules/histogram?topic=orders", "")
-	d.answers(404, "not-pending", "GET", "/v1/schedules/orders/0/1.999.0", "")
-	d.answers(404, "unknown-topic", "GET", "/v1/schedules/orders/6/1.0.0", "")
-	d.answers(404, "unknown-topic", "POST", "/v1/topics/none/pause", "")
-	d.answers(400, "not a cursor", "GET", "/v1/schedules?cursor=x", "")
-	d.answers(400, "problem:invalid", "POST", pathOf(all[0])+"/move", `{"due":"9000-01-01T00:00:00Z"}`)
-	d.says(all[0].Position, "schedule list --topic orders")
-	d.says("base64:/Q==", "schedule get orders 0 "+all[0].Position)
-	d.says("24", "schedule count --by-due")
-	d.says("go on", "clock")
-	d.says("trusted already", "clock accept")
-	d.says("all is well", "doctor")
-	d.says("rack-3", "cluster status")
+	d.wantResponse(200, `"value_base64":"/g==","headers":[`, "GET", pathOf(all[0]), "")
+	d.wantResponse(200, `{"pending":24,"partitions":[{"topic":"orders","partition":0,`, "GET", "/v1/schedules/count", "")
+	d.wantResponse(200, `"pending":24,"estimated":0`, "GET", "/v1/schedules/histogram?topic=orders", "")
+	d.wantResponse(404, "not-pending", "GET", "/v1/schedules/orders/0/1.999.0", "")
+	d.wantResponse(404, "unknown-topic", "GET", "/v1/schedules/orders/6/1.0.0", "")
+	d.wantResponse(404, "unknown-topic", "POST", "/v1/topics/none/pause", "")
+	d.wantResponse(400, "not a cursor", "GET", "/v1/schedules?cursor=x", "")
+	d.wantResponse(400, "problem:invalid", "POST", pathOf(all[0])+"/move", `{"due":"9000-01-01T00:00:00Z"}`)
+	d.wantOutput(all[0].Position, "schedule list --topic orders")
+	d.wantOutput("base64:/Q==", "schedule get orders 0 "+all[0].Position)
+	d.wantOutput("24", "schedule count --by-due")
+	d.wantOutput("go on", "clock")
+	d.wantOutput("trusted already", "clock accept")
+	d.wantOutput("all is well", "doctor")
+	d.wantOutput("rack-3", "cluster status")
 }
 
-func (d *desk) steers(all []httpapi.Schedule) {
-	d.says(`"done":true`, "schedule move orders 0 "+all[0].Position+" --in 90h -o json")
-	d.says(`"done":true`, "schedule now orders 0 "+all[1].Position+" -o json")
-	d.answers(200, `"done":true`, "DELETE", pathOf(all[2]), "")
-	d.answers(200, `"done":false`, "DELETE", pathOf(all[2]), "")
-	d.says("\xfe", "consume orders -n 1")
-	d.answers(200, `"matched":22,"done":22`, "POST", "/v1/schedules/move", `{"topic":"orders","in":"100h"}`)
-	d.says(`"done":4`, "schedule cancel --topic orders --partition 5 --yes -o json")
-	d.says("orders", "schedule put --topic orders --partition 0 --value v --in 1h")
+func (d *clusterOperator) checkAdminOps(all []httpapi.Schedule) {
+	d.wantOutput(`"done":true`, "schedule move orders 0 "+all[0].Position+" --in 90h -o json")
+	d.wantOutput(`"done":true`, "schedule now orders 0 "+all[1].Position+" -o json")
+	d.wantResponse(200, `"done":true`, "DELETE", pathOf(all[2]), "")
+	d.wantResponse(200, `"done":false`, "DELETE", pathOf(all[2]), "")
+	d.wantOutput("\xfe", "consume orders -n 1")
+	d.wantResponse(200, `"matched":22,"done":22`, "POST", "/v1/schedules/move", `{"topic":"orders","in":"100h"}`)
+	d.wantOutput(`"done":4`, "schedule cancel --topic orders --partition 5 --yes -o json")
+	d.wantOutput("orders", "schedule put --topic orders --partition 0 --value v --in 1h")
 	d.list("", 19)
 	d.awaitSum("chronos_pending_records", 19)
 }
 
-// pauses has a paused topic grow, and one that is not.
-func (d *desk) pauses() {
+// checkPause adds partitions to a topic while it is paused and again after it is resumed.
+func (d *clusterOperator) checkPause() {
 	wantPaused := func(want int) {
 		d.t.Helper()
-		if out := d.answers(200, "", "GET", "/v1/schedules/count", ""); strings.Count(out, `"paused":true`) != want {
+		if out := d.wantResponse(200, "", "GET", "/v1/schedules/count", ""); strings.Count(out, `"paused":true`) != want {
 			d.t.Errorf("want %d paused partitions: %s", want, out)
 		}
 	}
-	d.says("paused", "schedule pause orders")
-	d.says("changed", "topic alter orders --partitions 9")
+	d.wantOutput("paused", "schedule pause orders")
+	d.wantOutput("changed", "topic alter orders --partitions 9")
 	wantPaused(9)
 	d.awaitSum("chronos_paused_partitions", 9)
-	d.says("orders", "schedule resume orders")
-	d.says("changed", "topic alter orders --partitions 10")
+	d.wantOutput("orders", "schedule resume orders")
+	d.wantOutput("changed", "topic alter orders --partitions 10")
 	wantPaused(0)
 }
 
-// usesKafka has groups and transactional ids, enough for every broker to coordinate some.
-func (d *desk) usesKafka() {
+// checkKafkaCommands runs the commands that use the Kafka protocol. It creates enough groups and
+// transactional IDs for every broker to coordinate some.
+func (d *clusterOperator) checkKafkaCommands() {
 	const each = 9
-	d.says("IN SYNC", "topic describe orders")
-	d.says("orders  10          3", "topic list")
-	d.says("sent: 1 record", "produce orders --partition 1 doc.go")
+	d.wantOutput("IN SYNC", "topic describe orders")
+	d.wantOutput("orders  10          3", "topic list")
+	d.wantOutput("sent: 1 record", "produce orders --partition 1 doc.go")
 	admin, offsets := kadm.NewClient(newClient(d.t, d.at.Addr())), kadm.Offsets{}
 	offsets.AddOffset("orders", 0, 0, -1)
 	for i := range each {
@@ -162,24 +166,24 @@ func (d *desk) usesKafka() {
 		})
 	}
 	d.awaitSum("kafka_consumergroup_lag", each)
-	d.says(`"lag":1`, "group describe name-0 name-1 name-2 -o json")
-	d.says("orders", "group reset name-0 --topic orders --to-latest")
-	d.says("deleted: name-1", "group delete name-1")
-	d.says("Empty", "txn describe name-0 name-1 name-2")
-	d.says("nothing is open", "txn abort name-0")
-	d.says("no transaction hangs", "txn find-hanging")
+	d.wantOutput(`"lag":1`, "group describe name-0 name-1 name-2 -o json")
+	d.wantOutput("orders", "group reset name-0 --topic orders --to-latest")
+	d.wantOutput("deleted: name-1", "group delete name-1")
+	d.wantOutput("Empty", "txn describe name-0 name-1 name-2")
+	d.wantOutput("nothing is open", "txn abort name-0")
+	d.wantOutput("no transaction hangs", "txn find-hanging")
 }
 
-func (d *desk) losesOne() {
-	d.says("created", "topic create lenient")
-	d.says("created", fmt.Sprintf("topic create lone --partitions %d --replicas 1", deskPartitions))
+func (d *clusterOperator) loseOneBroker() {
+	d.wantOutput("created", "topic create lenient")
+	d.wantOutput("created", fmt.Sprintf("topic create lone --partitions %d --replicas 1", ordersPartitions))
 	d.cluster.Broker(d.leader).Kill()
-	d.list("topic=orders", 19) // It waits for the elections.
-	d.says("lenient", "schedule put --topic lenient --value v --in 1h")
-	d.answers(503, "partition lone-", "GET", "/v1/schedules", "")
-	d.awaitSays("10 below min.insync.replicas", "cluster status")
-	d.says(fmt.Sprintf("%d (down", d.leader), "cluster status")
-	d.says("LEADER_NOT_AVAILABLE", "topic describe lone")
+	d.list("topic=orders", 19) // This call retries until the elections are over.
+	d.wantOutput("lenient", "schedule put --topic lenient --value v --in 1h")
+	d.wantResponse(503, "partition lone-", "GET", "/v1/schedules", "")
+	d.awaitOutput("10 below min.insync.replicas", "cluster status")
+	d.wantOutput(fmt.Sprintf("%d (down", d.leader), "cluster status")
+	d.wantOutput("LEADER_NOT_AVAILABLE", "topic describe lone")
 	d.awaitSum("chronos_under_min_insync_partitions", 10)
 	for _, line := range []string{
 		"OK\ndegraded\n", fmt.Sprintf("broker %d is down, of 3", d.leader), "leaderless_partitions: no leader serves",
@@ -195,12 +199,12 @@ func (d *desk) losesOne() {
 	}
 }
 
-func (d *desk) losesMost() {
+func (d *clusterOperator) loseQuorum() {
 	d.cluster.Broker((d.leader+1)%3 + 1).Kill()
-	d.awaitSays("metadata  offline", "cluster status")
-	d.answers(503, "has no leader", "GET", "/v1/schedules/count?topic=orders", "")
-	d.answers(503, "has no leader", "POST", "/v1/topics/orders/pause", "")
-	d.answers(503, "most brokers do not answer", "GET", "/v1/schedules?topic=none", "")
+	d.awaitOutput("metadata  offline", "cluster status")
+	d.wantResponse(503, "has no leader", "GET", "/v1/schedules/count?topic=orders", "")
+	d.wantResponse(503, "has no leader", "POST", "/v1/topics/orders/pause", "")
+	d.wantResponse(503, "most brokers do not answer", "GET", "/v1/schedules?topic=none", "")
 	awaitHealth(d.t, d.at, "are down, of 3")
 }
 
@@ -208,12 +212,12 @@ func pathOf(s httpapi.Schedule) string {
 	return fmt.Sprintf("/v1/schedules/%s/%d/%s", s.Topic, s.Partition, s.Position)
 }
 
-// list follows the cursors, and wants so many records.
-func (d *desk) list(query string, want int) (all []httpapi.Schedule) {
+// list reads all pages of pending records that match query, and checks their number.
+func (d *clusterOperator) list(query string, want int) (all []httpapi.Schedule) {
 	d.t.Helper()
 	for cursor := ""; len(all) <= want; {
 		var page httpapi.Page
-		d.decode(d.answers(200, "", "GET", "/v1/schedules?"+query+cursor, ""), &page)
+		d.decode(d.wantResponse(200, "", "GET", "/v1/schedules?"+query+cursor, ""), &page)
 		if all, cursor = append(all, page.Schedules...), "&cursor="+page.NextCursor; page.NextCursor == "" {
 			break
 		}
@@ -224,16 +228,16 @@ func (d *desk) list(query string, want int) (all []httpapi.Schedule) {
 	return all
 }
 
-func (d *desk) decode(text string, into any) {
+func (d *clusterOperator) decode(text string, into any) {
 	d.t.Helper()
 	if err := json.Unmarshal([]byte(text), into); err != nil {
 		d.t.Fatalf("%v in %s", err, text)
 	}
 }
 
-// answers sends a request and wants a status and a text. It asks again after a 503 that it does not want, as the
-// answer tells it to.
-func (d *desk) answers(status int, want, method, path, body string) (got string) {
+// wantResponse sends an HTTP request and checks the status and a substring of the body. It retries
+// after an unexpected 503, as clients are told to.
+func (d *clusterOperator) wantResponse(status int, want, method, path, body string) (got string) {
 	d.t.Helper()
 	code := 0
 	await(d.t, method+" "+path, func() (string, bool) {
@@ -261,8 +265,8 @@ func (d *desk) answers(status int, want, method, path, body string) (got string)
 	return got
 }
 
-// run runs chronos with the address that the command wants.
-func (d *desk) run(words string) (out string, ok bool) {
+// run runs a chronos command with the address flag that this command takes.
+func (d *clusterOperator) run(words string) (out string, ok bool) {
 	d.t.Helper()
 	binary, err := harness.Binary()
 	if err != nil {
@@ -278,7 +282,7 @@ func (d *desk) run(words string) (out string, ok bool) {
 	return string(text), err == nil
 }
 
-func (d *desk) says(want, words string) string {
+func (d *clusterOperator) wantOutput(want, words string) string {
 	d.t.Helper()
 	out, ok := d.run(words)
 	if d.t.Logf("chronos %s\n%s", words, out); !ok || !strings.Contains(out, want) {
@@ -287,7 +291,7 @@ func (d *desk) says(want, words string) string {
 	return out
 }
 
-func (d *desk) awaitSays(want, words string) {
+func (d *clusterOperator) awaitOutput(want, words string) {
 	d.t.Helper()
 	await(d.t, "chronos "+words+" to say "+want, func() (string, bool) {
 		out, ok := d.run(words)
@@ -295,18 +299,18 @@ func (d *desk) awaitSays(want, words string) {
 	})
 }
 
-// sum adds a metric up over the brokers that run.
-func (d *desk) sum(name string) (sum float64) {
+// sum adds up a metric over the running brokers.
+func (d *clusterOperator) sum(name string) (sum float64) {
 	for _, s := range d.cluster.Brokers {
 		if s.Process() != nil {
-			one, _ := s.Metrics().Sum(name) // One that leads nothing has no sample.
+			one, _ := s.Metrics().Sum(name) // A broker that leads no partition has no sample.
 			sum += one
 		}
 	}
 	return sum
 }
 
-func (d *desk) awaitSum(name string, want float64) {
+func (d *clusterOperator) awaitSum(name string, want float64) {
 	d.t.Helper()
 	await(d.t, fmt.Sprintf("%s to sum up to %v", name, want), func() (string, bool) {
 		sum := d.sum(name)

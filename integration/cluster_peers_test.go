@@ -22,7 +22,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// certificateArgs makes a certificate for 127.0.0.1 that is its own authority, and returns the flags for it.
+// certificateArgs creates a self-signed certificate for 127.0.0.1 and returns the peer TLS flags
+// that use it.
 func certificateArgs(t *testing.T) []string {
 	t.Helper()
 	public, private, keyErr := ed25519.GenerateKey(nil)
@@ -60,7 +61,8 @@ func TestBrokersWithCertificatesTalkTLS(t *testing.T) {
 	}
 }
 
-// An attempt to take producer ids fails after ten seconds. Those who wait meanwhile make none of their own.
+// An attempt to allocate producer IDs times out after ten seconds. Requests that wait behind the
+// attempt must fail with it instead of each making another one.
 func TestProducersThatWaitForIDsFailTogether(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
@@ -72,15 +74,15 @@ func TestProducersThatWaitForIDsFailTogether(t *testing.T) {
 	for range producers {
 		conn := dial(t, c.Broker(1).Addr())
 		all.Go(func() {
-			answer, err := conn.Do(&kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1})
+			resp, err := conn.Do(&kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1})
 			if err != nil {
 				t.Error(err)
-			} else if err := kerr.ErrorForCode(answer.(*kmsg.InitProducerIDResponse).ErrorCode); !kerr.IsRetriable(err) {
-				t.Errorf("the answer is %v, which no client repeats", err)
+			} else if err := kerr.ErrorForCode(resp.(*kmsg.InitProducerIDResponse).ErrorCode); !kerr.IsRetriable(err) {
+				t.Errorf("the response is %v, which is not retriable", err)
 			}
 		})
 	}
 	if all.Wait(); time.Since(begin) > producers*5*time.Second {
-		t.Errorf("the last one has waited for %v", time.Since(begin))
+		t.Errorf("the last request waited for %v", time.Since(begin))
 	}
 }

@@ -17,13 +17,13 @@ import (
 const (
 	compactedKeys   = 10
 	compactedRounds = 20
-	// compactedMost is how many records are left at most: the last of each key, those of the active
-	// segment, and one at the end of each pass.
-	compactedMost = 40
+	// compactedMax bounds the records that remain after compaction: the last record of each key, the
+	// records of the active segment, and one at the end of each pass.
+	compactedMax = 40
 )
 
-// TestKcatReadsACompactedTopic reads a topic to its end while and after it is compacted, and again
-// after a kill. kcat -e ends at the high watermark only.
+// TestKcatReadsACompactedTopic reads a topic to its end during and after compaction, and again
+// after a kill. kcat -e exits only when it reaches the high watermark.
 func TestKcatReadsACompactedTopic(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{Args: []string{"--compaction-check-interval", "20ms"}})
@@ -32,14 +32,15 @@ func TestKcatReadsACompactedTopic(t *testing.T) {
 		"delete.retention.ms", "0")
 	last := map[string]string{}
 	for round := range compactedRounds {
-		// Each round is another idempotent producer, whose last batch compaction keeps, empty.
+		// Each round uses a new idempotent producer. Compaction keeps each producer's last batch, even if
+		// it is empty.
 		cl := newClient(t, s.Addr(), kgo.ProducerBatchCompression(codecs[round%len(codecs)].kgo),
 			kgo.DefaultProduceTopic(topic))
 		for k := range compactedKeys {
 			key, value := fmt.Sprint("k", k), fmt.Sprintf("%d-%s", round, noise(2000))
 			r := &kgo.Record{Key: []byte(key), Value: []byte(value)}
 			if round == compactedRounds-2 && k%2 == 0 {
-				r.Value = nil // the last of these keys is a tombstone
+				r.Value = nil // The last record of each even key is a tombstone.
 				value = ""
 			} else if round == compactedRounds-1 && k%2 == 0 {
 				continue
@@ -61,7 +62,7 @@ func TestKcatReadsACompactedTopic(t *testing.T) {
 	checkCompacted(t, awaitCompacted(t, s, topic), last, end)
 }
 
-// noise returns text that does not compress to nothing.
+// noise returns n bytes of text that compresses poorly.
 func noise(n int) string {
 	var b strings.Builder
 	for x := uint64(n); b.Len() < n; {
@@ -95,12 +96,12 @@ func readCompacted(t *testing.T, s *harness.Server, topic string) (all []compact
 	return all
 }
 
-// awaitCompacted reads until little is left.
+// awaitCompacted rereads the topic until at most compactedMax records remain.
 func awaitCompacted(t *testing.T, s *harness.Server, topic string) []compactedLine {
 	t.Helper()
 	for ctx := testContext(t); ; {
 		all := readCompacted(t, s, topic)
-		if len(all) <= compactedMost {
+		if len(all) <= compactedMax {
 			return all
 		}
 		select {
@@ -111,7 +112,7 @@ func awaitCompacted(t *testing.T, s *harness.Server, topic string) []compactedLi
 	}
 }
 
-// checkCompacted compares the last value of each key, and the end.
+// checkCompacted checks the last value of each key and the last offset.
 func checkCompacted(t *testing.T, all []compactedLine, last map[string]string, end int) {
 	t.Helper()
 	got := map[string]string{}
@@ -119,7 +120,7 @@ func checkCompacted(t *testing.T, all []compactedLine, last map[string]string, e
 		got[line.key] = line.value
 	}
 	for key, value := range last {
-		if got[key] != value { // a tombstone that is gone reads as none
+		if got[key] != value { // A removed tombstone also yields the empty string.
 			t.Errorf("the last value of %s is %.20q, want %.20q", key, got[key], value)
 		}
 	}
@@ -128,8 +129,8 @@ func checkCompacted(t *testing.T, all []compactedLine, last map[string]string, e
 	}
 }
 
-// TestCommittedOffsetsAreCompacted commits one partition's offset once and another's many times, and
-// lets compaction have __consumer_offsets. Both are there after a kill.
+// TestCommittedOffsetsAreCompacted commits one partition's offset once and another's many times,
+// and waits for compaction of __consumer_offsets. Both offsets must survive a kill.
 func TestCommittedOffsetsAreCompacted(t *testing.T) {
 	t.Parallel()
 	const commits, most = 100, 30

@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// topicConfig returns what kadm is told of one config of a topic.
+// topicConfig returns one topic config from DescribeConfigs.
 func topicConfig(t *testing.T, admin *kadm.Client, topic, name string) kadm.Config {
 	t.Helper()
 	all, err := admin.DescribeTopicConfigs(testContext(t), topic)
@@ -41,8 +41,8 @@ func setConfigs(t *testing.T, admin *kadm.Client, topic string, changes ...kadm.
 	return out[0].Err
 }
 
-// TestConfigsAreChanged changes configs of a live topic with both APIs, sees them take effect at
-// the next append, and finds them after a kill.
+// TestConfigsAreChanged alters the configs of a live topic with both APIs. The changes must apply
+// to the next append and survive a kill.
 func TestConfigsAreChanged(t *testing.T) {
 	t.Parallel()
 	server := harness.Start(t, harness.Options{})
@@ -96,7 +96,7 @@ func TestConfigsAreChanged(t *testing.T) {
 	}
 }
 
-// TestAppendsFollowConfigs: what a producer is told under min.insync.replicas and
+// TestAppendsFollowConfigs checks the produce responses under min.insync.replicas and
 // cleanup.policy=compact.
 func TestAppendsFollowConfigs(t *testing.T) {
 	t.Parallel()
@@ -107,7 +107,7 @@ func TestAppendsFollowConfigs(t *testing.T) {
 	keyed := harness.Record("v")
 	keyed.Key = []byte("k")
 	raw := encode(t, harness.PlainBatch(now, keyed))
-	mustProduceRaw(t, c, topic, raw) // One replica is all there are, and so enough.
+	mustProduceRaw(t, c, topic, raw) // The topic has only one replica, so one in-sync replica is enough.
 	out := produceRaw(t, c, topic, encode(t, harness.PlainBatch(now, keyed, harness.Record("no key"), keyed,
 		harness.Record("none either"))))
 	if out.ErrorCode != kerr.InvalidRecord.Code || len(out.ErrorRecords) != 2 ||
@@ -120,8 +120,8 @@ func TestAppendsFollowConfigs(t *testing.T) {
 	}
 }
 
-// TestRecordsAreDeleted deletes up to an offset and up to the high watermark, over a kill; what is
-// scheduled is delivered all the same.
+// TestRecordsAreDeleted deletes records up to an offset and, after a kill, up to the high
+// watermark. A scheduled record must still be delivered.
 func TestRecordsAreDeleted(t *testing.T) {
 	t.Parallel()
 	server := harness.Start(t, harness.Options{})
@@ -174,7 +174,7 @@ func TestRecordsAreDeleted(t *testing.T) {
 	}
 }
 
-// TestLogDirsAreDescribed: sizes, the volume, and the path.
+// TestLogDirsAreDescribed checks the partition sizes and the path in a DescribeLogDirs response.
 func TestLogDirsAreDescribed(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)

@@ -18,8 +18,8 @@ import (
 // serverSide makes a member let the server assign its partitions (KIP-848).
 func serverSide(opts ...kgo.Opt) []kgo.Opt { return append(opts, kgo.ServerSideBalancer()) }
 
-// TestConsumerGroupRebalances lets a second member join a group that the server assigns partitions
-// to, kills the server, and lets the member leave. What the members have outlives the kill.
+// TestConsumerGroupRebalances adds a second member to a KIP-848 group, kills the server, and lets
+// the member leave. The assignment must survive the kill.
 func TestConsumerGroupRebalances(t *testing.T) {
 	t.Parallel()
 	const partitions = 4
@@ -44,7 +44,8 @@ func TestConsumerGroupRebalances(t *testing.T) {
 	awaitOwned(ctx, t, owned, func(n int) bool { return n == partitions })
 }
 
-// TestStaticConsumerComesBack restarts a static member of such a group: nothing changes but its id.
+// TestStaticConsumerComesBack restarts a static member of a KIP-848 group. Only its member ID may
+// change.
 func TestStaticConsumerComesBack(t *testing.T) {
 	t.Parallel()
 	const partitions = 4
@@ -80,8 +81,8 @@ func describeConsumers(
 	return all[group]
 }
 
-// TestConsumerGroupResumes reads half as one member, commits and leaves; the next member, which
-// subscribes by a regular expression, goes on exactly where the commit stands.
+// TestConsumerGroupResumes has one member read part of a topic, commit and leave. The next member
+// subscribes by a regular expression and must resume exactly at the committed offset.
 func TestConsumerGroupResumes(t *testing.T) {
 	t.Parallel()
 	addr, ctx := sharedAddr(t), testContext(t)
@@ -98,9 +99,8 @@ func TestConsumerGroupResumes(t *testing.T) {
 	}
 }
 
-// TestConsumerGroupMigrates restarts the consumers of a group one by one, first to let the server
-// assign the partitions and then to do so themselves again. All partitions have an owner after each
-// step.
+// TestConsumerGroupMigrates replaces the members of a group one by one, from the classic protocol
+// to KIP-848 and back. Every partition must have an owner after each step.
 func TestConsumerGroupMigrates(t *testing.T) {
 	t.Parallel()
 	const partitions = 4

@@ -10,16 +10,17 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestKcatPassesHeadersOn splits a line into words, each of which gets the headers that the consumer
-// saw, as text. All words are there, in every codec, and the line's repetition is not.
+// TestKcatPassesHeadersOn produces a line twice with one message ID, consumes it, and produces each
+// of its words with the consumed headers. With every codec, the second line must be dropped as a
+// duplicate and no word may be.
 func TestKcatPassesHeadersOn(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.name, func(t *testing.T) {
+		t.Run(codec.placeholderPattern, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			words := createTopic(t, addr, 1)
-			lines := words + "-lines" // made at the first use
+			lines := words + "-lines" // auto-created on first use
 			for range 2 {
 				harness.Kcat(t, addr, "to be or not to\n", "-P", "-t", lines, "-H", headerMessageID+"=upload-7")
 			}
@@ -27,7 +28,7 @@ func TestKcatPassesHeadersOn(t *testing.T) {
 				return harness.Kcat(t, addr, "", "-C", "-t", topic, "-e", "-q", "-f", format).Stdout
 			}
 			line, headers, _ := strings.Cut(strings.TrimSpace(read(lines, "%s\t%h\n")), "\t")
-			args := []string{"-P", "-t", words, "-z", codec.name}
+			args := []string{"-P", "-t", words, "-z", codec.placeholderPattern}
 			for _, h := range strings.Split(headers, ",") {
 				args = append(args, "-H", h)
 			}
@@ -39,13 +40,13 @@ func TestKcatPassesHeadersOn(t *testing.T) {
 	}
 }
 
-// TestAnotherMessageIDIsAnOrder reads a record and sends it on with an id of its own, in the place of
-// the old one or behind it. What is repeated then is dropped.
+// TestNewMessageIDOnACopyIsDeduplicated consumes a record and produces it again with a new message
+// ID, which either replaces the old header or follows it. A repeat with the new ID must be dropped.
 func TestAnotherMessageIDIsAnOrder(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
 	to := createTopic(t, addr, 1)
-	from := to + "-from" // made at the first use
+	from := to + "-from" // auto-created on first use
 	harness.Kcat(t, addr, "v\n", "-P", "-t", from, "-H", headerMessageID+"=first")
 	cl := newClient(t, addr)
 	send := func(want int64, headers []kgo.RecordHeader) {

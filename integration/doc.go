@@ -1,8 +1,10 @@
-// Package integration tests the built server as its users meet it: real Kafka clients and kcat
-// over TCP, SIGKILL in the middle of work, restarts on the same data.
+// Package integration tests the server binary from the outside, with real Kafka clients and kcat
+// over TCP, SIGKILL under load, and restarts on the same data directory.
 //
-// It reads nothing of the server but what the wire, /health, /metrics and the exit code say. The
-// server that most tests share is started once; tests that kill a server start their own. The
-// clients other than franz-go live in the nested module integration/clients, so that the product
-// does not depend on them.
+// The tests observe the server as users do: through the Kafka protocol, the HTTP endpoints, the
+// commands, the log output and the exit code. Most tests share one server. A test that kills a
+// server starts its own. Go clients other than franz-go are in the nested module
+// integration/clients, so that the product does not depend on them.
+//
+// TestTidy enforces the project rules on all Go files of the repository.
 package integration

@@ -10,7 +10,7 @@ import (
 func TestEmptyFlagsNeverWidenACommand(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
-	d := newShareDesk(t, []*harness.Server{s})
+	d := newShareOperator(t, []*harness.Server{s})
 	for _, flag := range []string{"--partition=0", "--in=1h"} {
 		produce := d.command("produce", d.topic, flag)
 		produce.Stdin = strings.NewReader("job\n")
@@ -19,12 +19,12 @@ func TestEmptyFlagsNeverWidenACommand(t *testing.T) {
 		}
 	}
 	d.want(d.topic+" 0 - 1", "group", "reset", "plain", "--topic", d.topic, "--to-earliest=false", "--to-latest")
-	d.refuses("topic is empty", "group", "reset", "plain", "--topic=", "--to-earliest")
-	d.refuses("topic is empty", "share", "reset", d.group, "--topic=", "--to-earliest")
+	d.wantFailure("topic is empty", "group", "reset", "plain", "--topic=", "--to-earliest")
+	d.wantFailure("topic is empty", "share", "reset", d.group, "--topic=", "--to-earliest")
 	cancel := func(flags ...string) string {
 		cmd := d.command("schedule", "cancel")
 		cmd.Args = append(append(cmd.Args[:3], "--http", s.HTTPAddr(), "-o=json", "--yes", "--topic", d.topic), flags...)
-		out, _ := cmd.CombinedOutput() // All but the empty key are refused.
+		out, _ := cmd.CombinedOutput() // Every empty flag except --key is rejected.
 		return string(out)
 	}
 	for _, flag := range []string{"topic", "partition", "key", "id", "id-prefix", "due-from", "due-to"} {

@@ -11,15 +11,16 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestEpochRisesAtEveryStart looks at the leader epoch that positions begin with. If it stayed the
-// same over a start, a staged batch that a crash took back and the one that got its offset
-// afterwards would share a name, and the first one's delivery would count for the second.
+// TestEpochRisesAtEveryStart checks the leader epoch, which is the first part of a scheduled
+// record's position. If a restart kept the epoch, a staged batch lost in a crash and the next batch
+// at the same offset would have the same position. The delivery of the first would then count for
+// the second.
 func TestEpochRisesAtEveryStart(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 1)
 	starts := []func(){
-		func() {}, // as it was started above
+		func() {}, // the initial start
 		s.Restart, // after SIGKILL
 		func() { s.Stop(); s.Up() },
 	}

@@ -14,16 +14,16 @@ import (
 
 const (
 	smallDiskBytes = 512 << 20
-	smallDiskLeft  = 6 << 20 // when the disk begins to be filled
-	fullTries      = 200     // batches that are sent to fill it
-	fullRefusals   = 5       // of which so many in a row are refused
+	smallDiskLeft  = 6 << 20 // free bytes when the producer starts to fill the disk
+	fullTries      = 200     // maximum number of batches sent to fill the disk
+	fullRefusals   = 5       // consecutive rejections that mean the disk is full
 	fullValueBytes = 256 << 10
 	resumeMax      = 10 * time.Second
 )
 
-// TestFullDisk fills the disk under a server: produce requests, plain and scheduled, are refused with
-// an error that clients retry, reads go on, writes resume once there is room, and all of what was
-// acknowledged is there, also after the next start.
+// TestFullDisk fills the disk of a running server. Plain and scheduled produce requests must fail
+// with a retriable error while reads continue. Writes must resume once space is free, and every
+// acknowledged record must be readable, also after a restart.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := harness.NewSmallDisk(t, smallDiskBytes)
@@ -31,13 +31,13 @@ func TestFullDisk(t *testing.T) {
 	f := &filler{t: t, conn: dial(t, s.Addr()), topic: createTopic(t, s.Addr(), 1)}
 	for range 10 {
 		if code := f.send(); code != 0 {
-			t.Fatalf("produce with room: %v", kerr.ErrorForCode(code))
+			t.Fatalf("produce with free space: %v", kerr.ErrorForCode(code))
 		}
 	}
 	disk.Leave(smallDiskLeft)
 	f.fill()
 	if free := disk.Free(); free > smallDiskLeft {
-		t.Fatalf("the disk refuses with %d bytes free", free)
+		t.Fatalf("writes are rejected with %d bytes free", free)
 	}
 	f.readBack(s.Addr())
 	disk.DropBallast()
@@ -49,7 +49,7 @@ func TestFullDisk(t *testing.T) {
 	f.resume()
 	f.readBack(s.Addr())
 
-	// A kill in the middle of it. A start needs a little room, so some is made first.
+	// Kill the server while the disk is full. Startup needs a little space, so free some first.
 	disk.Leave(smallDiskLeft)
 	f.fill()
 	s.Kill()
@@ -61,7 +61,7 @@ func TestFullDisk(t *testing.T) {
 	f.readBack(s.Addr())
 }
 
-// filler is one producer that keeps what was acknowledged.
+// filler is a producer that tracks its acknowledged writes.
 type filler struct {
 	t     *testing.T
 	conn  *harness.Conn
@@ -70,7 +70,7 @@ type filler struct {
 	acked []history.Write
 }
 
-// send writes one batch, every other one scheduled and due, and returns the answer's code.
+// send produces one batch and returns the error code. Every other batch has a due time in the past.
 func (f *filler) send() int16 {
 	f.t.Helper()
 	w := history.Write{Key: history.Key{Number: f.sent}}
@@ -87,7 +87,7 @@ func (f *filler) send() int16 {
 	return p.ErrorCode
 }
 
-// fill sends until several in a row are refused; each refusal must be one that clients retry.
+// fill produces until several batches in a row are rejected. Each error must be retriable.
 func (f *filler) fill() {
 	f.t.Helper()
 	refused := 0
@@ -98,7 +98,7 @@ func (f *filler) fill() {
 			continue
 		}
 		if err := kerr.ErrorForCode(code); !kerr.IsRetriable(err) {
-			f.t.Fatalf("a full disk answers with %v, which clients do not retry", err)
+			f.t.Fatalf("produce to a full disk returned %v, which is not retriable", err)
 		}
 		if refused++; refused == fullRefusals {
 			return
@@ -107,7 +107,7 @@ func (f *filler) fill() {
 	f.t.Fatalf("the disk is not full after %d batches", fullTries)
 }
 
-// resume sends until both kinds of record are taken again.
+// resume produces until both plain and scheduled records are accepted again.
 func (f *filler) resume() {
 	f.t.Helper()
 	deadline := time.Now().Add(resumeMax)
@@ -115,18 +115,18 @@ func (f *filler) resume() {
 		if code := f.send(); code == 0 {
 			taken++
 		} else if taken = 0; time.Now().After(deadline) {
-			f.t.Fatalf("with room again, produce still fails: %v", kerr.ErrorForCode(code))
+			f.t.Fatalf("produce still fails after space was freed: %v", kerr.ErrorForCode(code))
 		}
 	}
 }
 
-// readBack reads all that was acknowledged, no more than once. A refused one must not be there.
+// readBack checks that the topic has each acknowledged record exactly once, and no rejected record.
 func (f *filler) readBack(addr string) {
 	f.t.Helper()
 	var reads []history.Read
 	for _, r := range consume(f.t, addr, f.topic, len(f.acked)) {
 		reads = append(reads, readOf(f.t, r))
 	}
-	judge(f.t, history.Lost(f.acked, reads), history.Duplicate(reads), history.Phantom(f.acked, reads),
+	reportErrors(f.t, history.Lost(f.acked, reads), history.Duplicate(reads), history.Phantom(f.acked, reads),
 		history.Dense(reads))
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestStartOnReadOnlyDisk ends with a line that says where and why, and does no harm.
+// TestStartOnReadOnlyDisk checks that startup on a read-only disk fails with the path and the
+// cause, and leaves the data intact.
 func TestStartOnReadOnlyDisk(t *testing.T) {
 	t.Parallel()
 	disk := harness.NewSmallDisk(t, smallDiskBytes)
@@ -24,11 +25,11 @@ func TestStartOnReadOnlyDisk(t *testing.T) {
 	}
 	cmd := exec.CommandContext(testContext(t), launch.Binary, launch.Args...)
 	out, err := cmd.CombinedOutput()
-	said := strings.TrimSpace(string(out))
-	last := said[strings.LastIndexByte(said, '\n')+1:]
+	output := strings.TrimSpace(string(out))
+	last := output[strings.LastIndexByte(output, '\n')+1:]
 	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(last, "read-only file system") ||
 		!strings.Contains(last, s.DataDir()) {
-		t.Errorf("the start ends with %v and says:\n%s", err, said)
+		t.Errorf("the start ends with %v and says:\n%s", err, output)
 	}
 	disk.ReadOnly(false)
 	s.Up()

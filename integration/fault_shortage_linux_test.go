@@ -19,17 +19,17 @@ import (
 )
 
 const (
-	steadyProducers = 4                     // two to a partition
-	steadyRecords   = 20                    // in a round, every other one scheduled
+	steadyProducers = 4                     // two per partition
+	steadyRecords   = 20                    // per round; every other record is scheduled
 	steadyPause     = 10 * time.Millisecond // between rounds, so that the load fits the disk
 	steadyDelay     = 200 * time.Millisecond
-	// steadyStall is how long a producer is without an acknowledgement before it counts as held up.
+	// steadyStall is how long a producer must go without an acknowledgement to count as stalled.
 	steadyStall = 2 * time.Second
 )
 
-// TestShortageUnderLoad takes the disk's room, and then all file handles, from a server at work and
-// gives them back: the log says what was missing, all goes on by itself, no producer's user sees an
-// error, and each record is there once.
+// TestShortageUnderLoad temporarily takes away first the disk space and then all file descriptors
+// of a server under load. The server must log each shortage and recover by itself. No produce call
+// may fail, and each record must be stored exactly once.
 func TestShortageUnderLoad(t *testing.T) {
 	t.Parallel()
 	disk := harness.NewSmallDisk(t, smallDiskBytes)
@@ -43,13 +43,13 @@ func TestShortageUnderLoad(t *testing.T) {
 	awaitLog(t, s, "the disk is full")
 	load.awaitStall(t)
 	disk.DropBallast()
-	t.Logf("all producers go on %v after the room is back", load.awaitRounds(t))
+	t.Logf("all producers resumed %v after disk space was freed", load.awaitRounds(t))
 
-	before := limitHandles(t, s, 0)
+	before := limitFDs(t, s, 0)
 	awaitLog(t, s, "too many open files")
 	load.awaitStall(t)
-	limitHandles(t, s, before)
-	t.Logf("all producers go on %v after the handles are back", load.awaitRounds(t))
+	limitFDs(t, s, before)
+	t.Logf("all producers resumed %v after the file descriptor limit was restored", load.awaitRounds(t))
 
 	load.stop()
 	acked := slices.Concat(load.acked[:]...)
@@ -58,7 +58,7 @@ func TestShortageUnderLoad(t *testing.T) {
 		for _, r := range consume(t, s.Addr(), topic, len(acked)) {
 			reads = append(reads, readOf(t, r))
 		}
-		judge(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
+		reportErrors(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
 			history.Early(reads), history.Dense(reads))
 	}
 	began := time.Now()
@@ -69,8 +69,8 @@ func TestShortageUnderLoad(t *testing.T) {
 	check()
 }
 
-// limitHandles sets how many files a running server may have open, and returns what it was.
-func limitHandles(t *testing.T, s *harness.Server, n uint64) uint64 {
+// limitFDs sets the file descriptor limit of a running server and returns the previous limit.
+func limitFDs(t *testing.T, s *harness.Server, n uint64) uint64 {
 	t.Helper()
 	var old unix.Rlimit
 	pid := s.Process().Pid()
@@ -84,19 +84,19 @@ func limitHandles(t *testing.T, s *harness.Server, n uint64) uint64 {
 	return old.Cur
 }
 
-// steadyLoad is idempotent producers that write until stop.
+// steadyLoad is a set of idempotent producers that write until stop is called.
 type steadyLoad struct {
 	stop  func()
-	acked [steadyProducers][]history.Write // to be read after stop
-	// begun is when the last round that was acknowledged had begun, in Unix ms.
-	begun [steadyProducers]atomic.Int64
+	acked [steadyProducers][]history.Write // read only after stop
+	// roundStart is the start time of each producer's last acknowledged round, in Unix ms.
+	roundStart [steadyProducers]atomic.Int64
 }
 
 func startSteadyLoad(t *testing.T, addr, topic string) *steadyLoad {
 	running, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	l := &steadyLoad{stop: func() { cancel(); all.Wait() }}
-	t.Cleanup(l.stop) // After the clients are closed, which ends a round that hangs.
+	t.Cleanup(l.stop) // This runs after the clients close, which unblocks a hung round.
 	ctx := testContext(t)
 	for i := range steadyProducers {
 		c := newClient(t, addr, kgo.DefaultProduceTopic(topic),
@@ -130,25 +130,26 @@ func (l *steadyLoad) round(ctx context.Context, c *kgo.Client, producer int) err
 		return err
 	}
 	l.acked[producer] = writes
-	l.begun[producer].Store(now.UnixMilli())
+	l.roundStart[producer].Store(now.UnixMilli())
 	return nil
 }
 
-// slowest is when the producer that is furthest behind began its last whole round.
+// slowest returns the start time of the last completed round of the producer that is furthest
+// behind.
 func (l *steadyLoad) slowest() time.Time {
-	at := l.begun[0].Load()
-	for i := range l.begun {
-		at = min(at, l.begun[i].Load())
+	at := l.roundStart[0].Load()
+	for i := range l.roundStart {
+		at = min(at, l.roundStart[i].Load())
 	}
 	return time.UnixMilli(at)
 }
 
-// awaitRounds returns how long it takes until each producer has had a new round acknowledged. It
-// waits on until schedules fall due again, so that what comes next meets deliveries, too.
+// awaitRounds returns how long it takes until each producer has a new round acknowledged. It then
+// waits until scheduled records are due again, so that the next fault also hits deliveries.
 func (l *steadyLoad) awaitRounds(t *testing.T) time.Duration {
 	t.Helper()
 	beyond := func(at time.Time) {
-		await(t, "all producers to go on", func() (string, bool) {
+		await(t, "all producers to make progress", func() (string, bool) {
 			return l.slowest().String(), l.slowest().After(at)
 		})
 	}
@@ -159,10 +160,10 @@ func (l *steadyLoad) awaitRounds(t *testing.T) time.Duration {
 	return took
 }
 
-// awaitStall makes sure that the shortage is felt.
+// awaitStall waits until the shortage has stalled a producer.
 func (l *steadyLoad) awaitStall(t *testing.T) {
 	t.Helper()
-	await(t, "a producer to be held up", func() (string, bool) {
+	await(t, "a producer to stall", func() (string, bool) {
 		return l.slowest().String(), time.Since(l.slowest()) > steadyStall
 	})
 }

@@ -18,14 +18,15 @@ const (
 	failPartitions = 4
 	failAcksMin    = 300 // acknowledgements before the disk fails, and again after the next start
 	exitMax        = time.Second
-	// straceSlack is what strace, which stops the process at every system call, may add to its end.
+	// straceSlack is extra time for the exit, because strace stops the process at every system call.
 	straceSlack = time.Second
 	failLoopMax = 2 * time.Minute
 )
 
-// TestDiskErrorEndsTheServer spoils system calls of a server under writers, each kind in a test of its
-// own. The server exits with an error within a second of the first one, acknowledges nothing that it
-// was sent after it, and its next start serves every record that was acknowledged.
+// TestDiskErrorEndsTheServer injects errors into the system calls of a server under write load, one
+// kind per subtest. The server must exit with an error within a second of the first failure, and
+// must not acknowledge a record sent after that failure. After a restart it must serve every
+// acknowledged record.
 func TestDiskErrorEndsTheServer(t *testing.T) {
 	t.Parallel()
 	harness.NeedStrace(t)
@@ -46,7 +47,7 @@ func diskErrorEndsTheServer(t *testing.T, calls string) {
 	topic := createTopic(t, s.Addr(), failPartitions)
 	ctx, cancel := context.WithTimeout(context.Background(), failLoopMax)
 	defer cancel()
-	to := &failing{stop: make(chan struct{})}
+	to := &faultLoad{stop: make(chan struct{})}
 	var writers sync.WaitGroup
 	for id := range 3 {
 		cl := newClient(t, s.Addr(), kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(500),
@@ -55,25 +56,25 @@ func diskErrorEndsTheServer(t *testing.T, calls string) {
 		writers.Go(func() { to.write(ctx, cl, id) })
 	}
 	to.await(ctx, t, failAcksMin)
-	spoiled := harness.Inject(t, s.Process().Pid(), "", calls)
-	code, gone := s.AwaitExit(failLoopMax)
-	spoiled.End()
-	first, ok, err := spoiled.First()
+	injection := harness.Inject(t, s.Process().Pid(), "", calls)
+	code, exitedAt := s.AwaitExit(failLoopMax)
+	injection.End()
+	first, ok, err := injection.First()
 	if err != nil || !ok {
-		t.Fatalf("no call was spoiled: %v", err)
+		t.Fatalf("no error was injected: %v", err)
 	}
-	if took := gone.Sub(first); took > exitMax+straceSlack {
+	if took := exitedAt.Sub(first); took > exitMax+straceSlack {
 		t.Errorf("the server ended %s after its disk had failed, %s at most", took, exitMax)
 	}
 	if code <= 0 {
-		t.Errorf("exit code %d, want an error's", code)
+		t.Errorf("exit code %d, want a positive code", code)
 	}
 	restarted := time.Now()
 	s.Up()
 	to.await(ctx, t, failAcksMin)
 	close(to.stop)
 	writers.Wait()
-	acked, err := to.book.result()
+	acked, err := to.acks.result()
 	if err != nil {
 		t.Fatalf("a producer gave up: %v", err)
 	}
@@ -81,14 +82,14 @@ func diskErrorEndsTheServer(t *testing.T, calls string) {
 		t.Errorf("%d records were sent after the disk had failed and acknowledged before the next start", late)
 	}
 	reads := readAll(t, s.Addr(), topic)
-	t.Logf("%d acknowledged, %d read; ended %s after the first error", len(acked), len(reads), gone.Sub(first))
-	judge(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
+	t.Logf("%d acknowledged, %d read; ended %s after the first error", len(acked), len(reads), exitedAt.Sub(first))
+	reportErrors(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
 		history.OutOfOrder(reads), history.Dense(reads))
 }
 
-// failing is what the producers of one test share.
-type failing struct {
-	book ledger
+// faultLoad is the state that the producers of one test share.
+type faultLoad struct {
+	acks ackTracker
 	stop chan struct{}
 
 	times struct {
@@ -100,22 +101,22 @@ type failing struct {
 // span is when a record was sent and when it was acknowledged.
 type span struct{ sent, acked time.Time }
 
-// await waits for so many more acknowledgements.
-func (to *failing) await(ctx context.Context, t *testing.T, n int) {
+// await waits for n more acknowledgements.
+func (to *faultLoad) await(ctx context.Context, t *testing.T, n int) {
 	t.Helper()
 	select {
-	case <-to.book.after(n):
+	case <-to.acks.after(n):
 	case <-ctx.Done():
 		t.Fatalf("waiting for %d acknowledgements: %v", n, ctx.Err())
 	}
 }
 
 // write produces numbers until it is told to stop, then flushes.
-func (to *failing) write(ctx context.Context, cl *kgo.Client, id int) {
+func (to *faultLoad) write(ctx context.Context, cl *kgo.Client, id int) {
 	for number := 0; ctx.Err() == nil; number++ {
 		select {
 		case <-to.stop:
-			_ = cl.Flush(ctx) // what it could not flush, its promise reports
+			_ = cl.Flush(ctx) // The produce callbacks report any failure.
 			return
 		default:
 		}
@@ -123,7 +124,7 @@ func (to *failing) write(ctx context.Context, cl *kgo.Client, id int) {
 			Key:       history.Key{Producer: id, Number: number},
 			Partition: int32(number % failPartitions),
 		}
-		sent, promise := time.Now(), to.book.promise(w)
+		sent, promise := time.Now(), to.acks.promise(w)
 		r := &kgo.Record{Partition: w.Partition, Value: valueOf(w, "padding")}
 		cl.Produce(ctx, r, func(r *kgo.Record, err error) {
 			if err == nil {
@@ -137,7 +138,7 @@ func (to *failing) write(ctx context.Context, cl *kgo.Client, id int) {
 }
 
 // ackedBetween counts records that were sent after one time and acknowledged before another.
-func (to *failing) ackedBetween(after, before time.Time) (n int) {
+func (to *faultLoad) ackedBetween(after, before time.Time) (n int) {
 	to.times.Lock()
 	defer to.times.Unlock()
 	for _, s := range to.times.spans {
@@ -148,17 +149,17 @@ func (to *failing) ackedBetween(after, before time.Time) (n int) {
 	return n
 }
 
-// The slow disk.
+// Parameters of TestSlowSyncs.
 const (
 	slowSync       = 100 * time.Millisecond
 	slowProducers  = 8
-	slowRecords    = 60 // of each producer
+	slowRecords    = 60 // per producer
 	slowValueBytes = 512 << 10
 	slowGrowthMax  = 128 << 20 // resident memory
 )
 
-// TestSlowSyncs makes every fdatasync take a while, under producers that send as fast as they are
-// answered: they wait, and the server's memory does not grow with what waits.
+// TestSlowSyncs delays every fdatasync while producers send at full rate. The producers must be
+// slowed down, and the server's memory must not grow with the backlog.
 func TestSlowSyncs(t *testing.T) {
 	t.Parallel()
 	harness.NeedStrace(t)
@@ -175,8 +176,8 @@ func TestSlowSyncs(t *testing.T) {
 	for id := range slowProducers {
 		cl := newClient(t, s.Addr(), kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-		// Each ends when its records are sent; the wait group waits for them.
-		writers.Go(func() { latencies[id] = sendSlowly(t, cl, int32(id%failPartitions)) })
+		// Each goroutine ends when its records are sent; the wait group waits for them.
+		writers.Go(func() { latencies[id] = sendAndTime(t, cl, int32(id%failPartitions)) })
 	}
 	writers.Wait()
 	peak, err := harness.Peak(s.Process().Pid())
@@ -185,19 +186,19 @@ func TestSlowSyncs(t *testing.T) {
 	}
 	all := slices.Sorted(slices.Values(slices.Concat(latencies...)))
 	if len(all) != slowProducers*slowRecords {
-		t.Fatalf("%d records answered, %d sent", len(all), slowProducers*slowRecords)
+		t.Fatalf("%d records acknowledged, %d sent", len(all), slowProducers*slowRecords)
 	}
 	t.Logf("latency %s to %s; resident %d MiB, at most %d MiB", all[0], all[len(all)-1], before>>20, peak>>20)
 	if all[0] < slowSync {
-		t.Errorf("an answer after %s, an fdatasync takes %s", all[0], slowSync)
+		t.Errorf("a response arrived after %s, but an fdatasync takes %s", all[0], slowSync)
 	}
 	if peak-before > slowGrowthMax {
 		t.Errorf("resident memory grew from %d to %d MiB", before>>20, peak>>20)
 	}
 }
 
-// sendSlowly sends records with no wait between them and returns how long each answer took.
-func sendSlowly(t *testing.T, cl *kgo.Client, partition int32) []time.Duration {
+// sendAndTime produces records without pauses and returns the latency of each.
+func sendAndTime(t *testing.T, cl *kgo.Client, partition int32) []time.Duration {
 	var mu sync.Mutex
 	var took []time.Duration
 	for range slowRecords {

@@ -14,20 +14,21 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// fetchRaw asks once for partition 0 from an offset, waiting fetchWaitMs for data.
+// fetchRaw sends one fetch for partition 0 that waits up to fetchWaitMs for data. An error code
+// fails the test.
 func fetchRaw(
 	t *testing.T, c *harness.Conn, topic string, from int64,
 ) kmsg.FetchResponseTopicPartition {
 	t.Helper()
-	p := fetchAnswer(t, c, topic, from)
+	p := tryFetch(t, c, topic, from)
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 		t.Fatalf("fetch %s from %d: %v", topic, from, err)
 	}
 	return p
 }
 
-// fetchAnswer is fetchRaw for who can do with an error.
-func fetchAnswer(
+// tryFetch is like fetchRaw, but leaves the partition's error code to the caller.
+func tryFetch(
 	t *testing.T, c *harness.Conn, topic string, from int64,
 ) kmsg.FetchResponseTopicPartition {
 	t.Helper()
@@ -37,7 +38,7 @@ func fetchAnswer(
 	}
 	topics := resp.(*kmsg.FetchResponse).Topics
 	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
-		t.Fatalf("fetch answered %d topics, want one partition of one topic", len(topics))
+		t.Fatalf("the fetch response has %d topics, want one partition of one topic", len(topics))
 	}
 	return topics[0].Partitions[0]
 }
@@ -72,12 +73,12 @@ func storedBatches(t *testing.T, addr, topic string, n int) []kmsg.RecordBatch {
 	return all
 }
 
-// stored is one record as it lies in a partition.
+// stored is a record as the partition log stores it.
 type stored struct {
 	kmsg.Record
 	offset      int64
 	timestampMs int64
-	marked      bool // its batch carries the server's mark
+	marked      bool // The batch has the attribute bit of a delivery from the staging log.
 }
 
 // storedRecords reads n records of partition 0 as they are stored.
@@ -112,13 +113,14 @@ func (s stored) headers(name string) []string {
 	return values
 }
 
-// highWatermark asks for the high watermark of partition 0.
+// highWatermark returns the high watermark of partition 0.
 func highWatermark(t *testing.T, c *harness.Conn, topic string) int64 {
 	t.Helper()
 	return listOffset(t, c, topic, -1)
 }
 
-// listOffset asks partition 0 for the offset of a timestamp, or of one of Kafka's special ones.
+// listOffset returns the offset in partition 0 for a timestamp, which may be one of Kafka's
+// negative sentinels.
 func listOffset(t *testing.T, c *harness.Conn, topic string, timestamp int64) int64 {
 	t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
@@ -141,7 +143,7 @@ func listOffset(t *testing.T, c *harness.Conn, topic string, timestamp int64) in
 	return p.Offset
 }
 
-// arrival is a consumed record and when the consumer had it.
+// arrival is a consumed record with the time at which the consumer received it.
 type arrival struct {
 	*kgo.Record
 	at time.Time
@@ -163,7 +165,7 @@ func poll(ctx context.Context, t *testing.T, cl *kgo.Client, n int) []arrival {
 	for len(all) < n {
 		fetches := cl.PollRecords(ctx, n-len(all))
 		at := time.Now()
-		if err := fetches.Err0(); isUnreached(err) {
+		if err := fetches.Err0(); isCoordinatorUnreachable(err) {
 			continue
 		} else if err != nil {
 			t.Fatalf("poll after %d of %d records: %v", len(all), n, err)
@@ -176,12 +178,13 @@ func poll(ctx context.Context, t *testing.T, cl *kgo.Client, n int) []arrival {
 	return all
 }
 
-// isUnreached says that a client has not reached its group's coordinator, whose server is being
-// started again. It goes on by itself. What a server has answered is not that.
-func isUnreached(err error) bool {
+// isCoordinatorUnreachable reports whether err means that the client could not reach its group
+// coordinator, as during a restart. The client recovers from that by itself. An error code from the
+// server does not count.
+func isCoordinatorUnreachable(err error) bool {
 	var session *kgo.ErrGroupSession
-	var answered *kerr.Error
-	return errors.As(err, &session) && !errors.As(err, &answered)
+	var serverErr *kerr.Error
+	return errors.As(err, &session) && !errors.As(err, &serverErr)
 }
 
 // header returns the only value of a header, and fails when there is none or more than one.

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestFsyncModes writes and schedules in every mode and kills the server: a process that dies
-// takes nothing with it that was acknowledged, in none of them.
+// TestFsyncModes produces plain and scheduled records in every fsync mode and kills the server. A
+// process crash must not lose an acknowledged record in any mode.
 func TestFsyncModes(t *testing.T) {
 	t.Parallel()
 	const count = 100
@@ -26,7 +26,8 @@ func TestFsyncModes(t *testing.T) {
 			for i := range count - 1 {
 				produceSync(t, cl, &kgo.Record{Value: []byte(numberedValue(i))})
 			}
-			// The last one is pending at the kill, however long the others took.
+			// Schedule the last record from the current time, so that it is pending at the kill however long
+			// the others took.
 			due := time.Now().Add(ahead).UnixMilli()
 			produceSync(t, cl, &kgo.Record{
 				Value:   []byte(numberedValue(count - 1)),

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// groupAdmin asks about one group and one topic as an administrator does.
+// groupAdmin sends admin requests about one group and one topic.
 type groupAdmin struct {
 	t            *testing.T
 	ctx          context.Context
@@ -21,7 +21,7 @@ type groupAdmin struct {
 	group, topic string
 }
 
-// wantLag holds kadm's lag, and that of /metrics, against what it should be, and likewise the state.
+// wantLag checks the group's state, and its lag in both kadm and /metrics.
 func (g *groupAdmin) wantLag(state string, want int64) {
 	g.t.Helper()
 	lags, err := g.admin.Lag(g.ctx, g.group)
@@ -51,9 +51,9 @@ func (g *groupAdmin) deleteOffset() error {
 	return out[g.topic][0]
 }
 
-// TestGroupIsAdministered does with kadm what an administrator does with a group: alters its
-// offsets, sees its members and its lag, and deletes first an offset and then the group. Records
-// that wait for their time are in no lag.
+// TestGroupIsAdministered uses kadm to alter a group's offsets, describe its members and lag,
+// delete an offset and delete the group. Scheduled records that are not yet due must not count as
+// lag.
 func TestGroupIsAdministered(t *testing.T) {
 	t.Parallel()
 	const count = 20

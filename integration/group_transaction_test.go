@@ -16,15 +16,15 @@ import (
 // copier reads a topic and writes it to another one, with its offsets in the same transactions.
 type copier struct {
 	addr, from, to string
-	most           int // records of one transaction
+	recordsMax     int // maximum records per transaction
 	opts           []kgo.Opt
 	session        *kgo.GroupTransactSession
-	turns          int
+	rounds         int
 }
 
-// turn copies what there is, up to a limit, and aborts every third transaction. It reports
-// how many records it has read.
-func (c *copier) turn(ctx context.Context) (int, error) {
+// round copies the available records, up to recordsMax, in one transaction and returns how many it
+// read. Every third round aborts.
+func (c *copier) round(ctx context.Context) (int, error) {
 	if c.session == nil {
 		session, err := kgo.NewGroupTransactSession(append([]kgo.Opt{
 			kgo.SeedBrokers(c.addr), kgo.TransactionalID(c.to), kgo.DefaultProduceTopic(c.to),
@@ -38,16 +38,16 @@ func (c *copier) turn(ctx context.Context) (int, error) {
 			return 0, err
 		}
 		c.session = session
-		// A transaction that was left open holds back the offsets to start from. This ends it; franz-go
-		// would do so at the first record.
+		// A transaction that an earlier session left open blocks the offset fetch. Initializing the
+		// producer ID aborts it. franz-go by itself would do that only at the first record.
 		if _, _, err := session.Client().ProducerID(ctx); err != nil {
 			return 0, err
 		}
 	}
-	c.turns++
+	c.rounds++
 	wait, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	records := c.session.PollRecords(wait, c.most).Records()
+	records := c.session.PollRecords(wait, c.recordsMax).Records()
 	if len(records) == 0 {
 		return 0, nil
 	}
@@ -58,9 +58,9 @@ func (c *copier) turn(ctx context.Context) (int, error) {
 	for i, r := range records {
 		copies[i] = &kgo.Record{Key: r.Key, Value: r.Value}
 	}
-	// What is aborted has to be in the log by then.
+	// Produce synchronously, so that the records of an aborted transaction also reach the log.
 	sent := c.session.ProduceSync(ctx, copies...).FirstErr()
-	_, err := c.session.End(ctx, kgo.TransactionEndTry(sent == nil && c.turns%3 != 0))
+	_, err := c.session.End(ctx, kgo.TransactionEndTry(sent == nil && c.rounds%3 != 0))
 	return len(records), errors.Join(sent, err)
 }
 
@@ -71,9 +71,9 @@ func (c *copier) close() {
 	}
 }
 
-// TestGroupCopiesExactlyOnce copies a topic in transactions that hold the offsets as well. Some are
-// aborted and the server is killed in between: each record arrives once. Clients up to 3.9 add the
-// group to the transaction with a request of its own, and keep their epoch.
+// TestGroupCopiesExactlyOnce copies a topic in transactions that include the consumer offsets. Some
+// abort, and the server is killed in between. Each record must arrive exactly once. Clients up to
+// 3.9 add the group to the transaction with a separate request, and keep their producer epoch.
 func TestGroupCopiesExactlyOnce(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]kgo.Opt{
@@ -91,8 +91,9 @@ func copyOnce(t *testing.T, opts []kgo.Opt) {
 	const count, kills = 500, 2
 	s, ctx := harness.Start(t, harness.Options{}), testContext(t)
 	c := &copier{
-		addr: s.Addr(), from: createTopic(t, s.Addr(), 2), to: topicName(t) + "-copy", most: 25,
-		// One that cannot leave, because the server is down, is in the way of the next for so long.
+		addr: s.Addr(), from: createTopic(t, s.Addr(), 2), to: topicName(t) + "-copy", recordsMax: 25,
+		// A member that cannot leave while the server is down blocks its successor for one session
+		// timeout.
 		opts: append(opts, kgo.SessionTimeout(6*time.Second)),
 	}
 	defer c.close()
@@ -101,11 +102,11 @@ func copyOnce(t *testing.T, opts []kgo.Opt) {
 	produceSync(t, cl, numbered(count)...)
 	admin, read := kadm.NewClient(cl), 0
 	for killed := 0; ; {
-		n, err := c.turn(ctx)
+		n, err := c.round(ctx)
 		if ctx.Err() != nil {
 			t.Fatalf("after %d records: %v", read, err)
 		}
-		if err != nil { // It takes its transactional id over from itself.
+		if err != nil { // The next session fences this one.
 			c.close()
 		}
 		if read += n; killed < kills && read > (killed+1)*count/(kills+1) {
@@ -116,7 +117,7 @@ func copyOnce(t *testing.T, opts []kgo.Opt) {
 			continue
 		}
 		committed, err := admin.FetchOffsets(kadm.RequireStable(ctx), c.to)
-		if err != nil { // its connection may be one to the server that was killed
+		if err != nil { // The connection may date from before the kill.
 			continue
 		}
 		done := int64(0)

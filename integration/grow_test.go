@@ -19,24 +19,24 @@ const (
 	stepTransactions = 5
 )
 
-// growing is a topic that gets more partitions while everybody uses it.
-type growing struct {
+// growingTopic is a topic that gains partitions while producers and consumers use it.
+type growingTopic struct {
 	t     *testing.T
 	addr  string
 	topic string
 	admin *kadm.Client
 
-	ended chan struct{} // a transaction; of the writer that is waited for
+	ended chan struct{} // receives a value after each transaction
 
 	mu struct {
 		sync.Mutex
-		want map[string]bool           // values that were acknowledged and not aborted
-		seen map[string]map[string]int // by group: how often each value came
-		news chan struct{}             // closed at the next arrival
+		want    map[string]bool           // values that were acknowledged and not aborted
+		seen    map[string]map[string]int // times that each value was read, by group
+		changed chan struct{}             // closed at the next arrival
 	}
 }
 
-func (g *growing) expect(values ...string) {
+func (g *growingTopic) expect(values ...string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, value := range values {
@@ -44,15 +44,16 @@ func (g *growing) expect(values ...string) {
 	}
 }
 
-// producer returns one that takes all partitions in turn, those that it has just heard of too.
-func (g *growing) producer(opts ...kgo.Opt) *kgo.Client {
+// producer returns a client that writes round-robin to all partitions and discovers new ones
+// quickly.
+func (g *growingTopic) producer(opts ...kgo.Opt) *kgo.Client {
 	g.t.Helper()
 	return newClient(g.t, g.addr, append(opts, kgo.DefaultProduceTopic(g.topic),
 		kgo.MetadataMaxAge(clientRetry), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))...)
 }
 
-// write sends records until it is stopped: some for now, some for soon.
-func (g *growing) write(ctx context.Context) {
+// write produces plain records and records with a short delay until ctx is done.
+func (g *growingTopic) write(ctx context.Context) {
 	cl := g.producer()
 	for i := 0; ctx.Err() == nil; i++ {
 		now := &kgo.Record{Value: fmt.Appendf(nil, "now %d", i)}
@@ -69,7 +70,7 @@ func (g *growing) write(ctx context.Context) {
 }
 
 // writeTransactions writes transactions, of which every third is aborted.
-func (g *growing) writeTransactions(ctx context.Context) {
+func (g *growingTopic) writeTransactions(ctx context.Context) {
 	cl := g.producer(kgo.TransactionalID(g.topic))
 	for i := 0; ctx.Err() == nil; i++ {
 		var records []*kgo.Record
@@ -95,8 +96,9 @@ func (g *growing) writeTransactions(ctx context.Context) {
 	}
 }
 
-// read is a member of a group: it counts what comes and commits it before it lets go of a partition.
-func (g *growing) read(ctx context.Context, group string, opts ...kgo.Opt) {
+// read consumes as a member of group. It counts the records and commits them before it allows a
+// rebalance.
+func (g *growingTopic) read(ctx context.Context, group string, opts ...kgo.Opt) {
 	cl := newClient(g.t, g.addr, append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(g.topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.MetadataMaxAge(clientRetry),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())...)
@@ -110,34 +112,35 @@ func (g *growing) read(ctx context.Context, group string, opts ...kgo.Opt) {
 	}
 }
 
-func (g *growing) arrived(group string, records []*kgo.Record) {
+func (g *growingTopic) arrived(group string, records []*kgo.Record) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, r := range records {
 		g.mu.seen[group][string(r.Value)]++
 	}
-	close(g.mu.news)
-	g.mu.news = make(chan struct{})
+	close(g.mu.changed)
+	g.mu.changed = make(chan struct{})
 }
 
-// missing returns one of the expected values that has not come to each group, and what is closed when
-// more has come.
-func (g *growing) missing() (value string, news chan struct{}) {
+// missing returns an expected value that some group has not read yet, or "" if there is none. The
+// channel is closed when more records arrive.
+func (g *growingTopic) missing() (value string, changed chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for value := range g.mu.want {
 		for group, seen := range g.mu.seen {
 			if seen[value] == 0 {
-				return group + ": " + value, g.mu.news
+				return group + ": " + value, g.mu.changed
 			}
 		}
 	}
 	return "", nil
 }
 
-// grow doubles the partitions until there are enough. Names hold through all of it: one reminder takes
-// the place of the other, and what is sent again under its message id is dropped.
-func (g *growing) grow(ctx context.Context) {
+// grow doubles the partition count until it reaches grownPartitions. IDs must stay unique in the
+// topic throughout: each reminder replaces the previous one by its schedule ID, and a repeated
+// message ID is dropped.
+func (g *growingTopic) grow(ctx context.Context) {
 	cl := g.producer()
 	named := func(value, delay string) {
 		produceSync(g.t, cl, &kgo.Record{Value: []byte(value), Headers: []kgo.RecordHeader{
@@ -160,8 +163,8 @@ func (g *growing) grow(ctx context.Context) {
 	named("last reminder", "1ms")
 }
 
-// awaitAllUsed lets the writers go on until they have found every partition.
-func (g *growing) awaitAllUsed(ctx context.Context) {
+// awaitAllUsed waits until every partition has records.
+func (g *growingTopic) awaitAllUsed(ctx context.Context) {
 	for {
 		ends, err := g.admin.ListEndOffsets(ctx, g.topic)
 		if err != nil {
@@ -180,7 +183,7 @@ func (g *growing) awaitAllUsed(ctx context.Context) {
 	}
 }
 
-func (g *growing) awaitTransaction(ctx context.Context) {
+func (g *growingTopic) awaitTransaction(ctx context.Context) {
 	g.t.Helper()
 	select {
 	case <-g.ended:
@@ -189,15 +192,15 @@ func (g *growing) awaitTransaction(ctx context.Context) {
 	}
 }
 
-// TestTopicsGrowUnderLoad: a topic grows from 1 to 64 partitions while it is written to, also in
-// transactions, and read by groups of both protocols. Nothing is missed, and nothing comes twice.
+// TestTopicsGrowUnderLoad grows a topic from 1 to 64 partitions under plain and transactional
+// writes, while groups of both protocols read it. Each group must read each record exactly once.
 func TestTopicsGrowUnderLoad(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	g := &growing{t: t, addr: sharedAddr(t), topic: createTopic(t, sharedAddr(t), 1), ended: make(chan struct{})}
+	g := &growingTopic{t: t, addr: sharedAddr(t), topic: createTopic(t, sharedAddr(t), 1), ended: make(chan struct{})}
 	g.admin = kadm.NewClient(newClient(t, g.addr))
 	classic, served := g.topic+"-classic", g.topic+"-served"
-	g.mu.want, g.mu.news = map[string]bool{}, make(chan struct{})
+	g.mu.want, g.mu.changed = map[string]bool{}, make(chan struct{})
 	g.mu.seen = map[string]map[string]int{classic: {}, served: {}}
 	writing, stopWriting := context.WithCancel(ctx)
 	reading, stopReading := context.WithCancel(ctx)
@@ -217,12 +220,12 @@ func TestTopicsGrowUnderLoad(t *testing.T) {
 	stopWriting()
 	writers.Wait()
 	for {
-		value, news := g.missing()
+		value, changed := g.missing()
 		if value == "" {
 			break
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			t.Fatalf("%s did not come", value)
 		}

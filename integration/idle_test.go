@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestIdleCostsNothing parks a thousand fetches and one record due in an hour: over some seconds
-// the server must use next to no CPU, and a record for now must still wake a parked fetch.
+// TestIdleCostsNothing parks a thousand fetches and schedules one record an hour ahead. The server
+// must use almost no CPU, and a plain record must still wake the fetches.
 func TestIdleCostsNothing(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
@@ -34,8 +34,9 @@ func TestIdleCostsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// A round trip on the last connection cannot come back before its fetch does, so nothing says when all
-	// are parked. A server that still does that is quiet in a later window; one that polls never is.
+	// The test cannot tell when all fetches are parked, because a later request on the same connection
+	// would wait behind the fetch. It therefore tries several windows. A server that is still parking
+	// fetches is idle in a later window, but a server that polls never is.
 	used := cpuOver(t, s, window)
 	for tries := 1; used > allowed && tries < 4; tries++ {
 		used = cpuOver(t, s, window)

@@ -54,8 +54,8 @@ var kafkaTopicConfigs = map[string]string{
 	"unclean.leader.election.enable":          "true",
 }
 
-// TestKafkasTopicConfigsAreAccepted sets each config in each way that there is: tools that carry the
-// configs of a topic from one cluster to another stop at the first one that is refused.
+// TestKafkasTopicConfigsAreAccepted sets each config through each API. Tools that copy topic
+// configs between clusters stop at the first rejected config.
 func TestKafkasTopicConfigsAreAccepted(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
@@ -95,8 +95,8 @@ func TestKafkasTopicConfigsAreAccepted(t *testing.T) {
 	}
 }
 
-// TestFirstRebalanceWaits: group.initial.rebalance.delay.ms is how long the first member of a new
-// classic group waits for others, and what DescribeConfigs shows of it.
+// TestFirstRebalanceWaits checks that the first member of a new classic group waits for
+// group.initial.rebalance.delay.ms, and that DescribeConfigs reports the value.
 func TestFirstRebalanceWaits(t *testing.T) {
 	t.Parallel()
 	const delay = 1500 * time.Millisecond

@@ -25,21 +25,21 @@ func TestKcatLists(t *testing.T) {
 	}
 }
 
-// TestKcatCodecs writes with every codec. With -d msg, librdkafka says "not compressing" where a
-// broker's version ranges make it believe that the broker cannot read the codec; it then writes
-// plain batches with exit code 0, so the stored codec bits are looked at as well.
+// TestKcatCodecs produces with every codec. If a broker's API versions suggest that it lacks a
+// codec, librdkafka logs "not compressing" (with -d msg), sends uncompressed batches and exits with
+// 0. The test therefore also checks the stored codec bits.
 func TestKcatCodecs(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.name, func(t *testing.T) {
+		t.Run(codec.placeholderPattern, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			line := "key:" + compressible + "\n"
 			wrote := harness.Kcat(t, addr, strings.Repeat(line, 5),
-				"-P", "-t", topic, "-K:", "-z", codec.name, "-d", "msg", "-H", "mine=kept")
+				"-P", "-t", topic, "-K:", "-z", codec.placeholderPattern, "-d", "msg", "-H", "mine=kept")
 			if strings.Contains(wrote.Stderr, "not compressing") {
-				t.Errorf("kcat did not compress with %s:\n%s", codec.name, wrote.Stderr)
+				t.Errorf("kcat did not compress with %s:\n%s", codec.placeholderPattern, wrote.Stderr)
 			}
 			for _, b := range storedBatches(t, addr, topic, 5) {
 				if got := kgo.CompressionCodecType(b.Attributes & harness.CodecBits); got != codec.code {
@@ -74,7 +74,8 @@ func TestKcatIdempotent(t *testing.T) {
 	}
 }
 
-// TestKcatGroup reads as a member of a group, which commits as it leaves, and goes on there.
+// TestKcatGroup consumes in a group twice. The second run must resume at the offset that the first
+// run committed on exit.
 func TestKcatGroup(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
@@ -88,7 +89,7 @@ func TestKcatGroup(t *testing.T) {
 		t.Errorf("the first member read %q", got)
 	}
 	if got := read(3); got != "2=c 3=d 4=e " {
-		t.Errorf("the second member read %q, want it to go on behind the commit", got)
+		t.Errorf("the second member read %q, want it to resume at the committed offset", got)
 	}
 }
 
@@ -120,8 +121,8 @@ func TestKcatQueries(t *testing.T) {
 	}
 }
 
-// TestKcatSchedules is the demo of the README: a header on the command line, and the record
-// arrives when it is due.
+// TestKcatSchedules runs the README's demo: kcat sets a delay header, and the record arrives when
+// it is due.
 func TestKcatSchedules(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)

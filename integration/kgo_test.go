@@ -12,17 +12,17 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// compressible is long and repeats itself, so that every codec makes it smaller: clients send a
-// batch plain when a codec does not help.
+// compressible is long and repetitive, so that every codec shrinks it. Clients send a batch
+// uncompressed when compression does not help.
 var compressible = strings.Repeat("the same words again and again; ", 40)
 
-// TestKgoCodecs writes with every codec, reads back, and looks at the codec bits of the batches
-// that the server stored.
+// TestKgoCodecs produces with every codec, checks the codec bits of the stored batches, and reads
+// the records back.
 func TestKgoCodecs(t *testing.T) {
 	t.Parallel()
 	const count = 50
 	for _, codec := range codecs {
-		t.Run(codec.name, func(t *testing.T) {
+		t.Run(codec.placeholderPattern, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
@@ -47,7 +47,7 @@ func TestKgoCodecs(t *testing.T) {
 	}
 }
 
-// TestKgoWithoutIdempotence writes with acks of the leader alone and with none.
+// TestKgoWithoutIdempotence produces without idempotence under each acks setting.
 func TestKgoWithoutIdempotence(t *testing.T) {
 	t.Parallel()
 	for _, acks := range []struct {
@@ -85,8 +85,8 @@ func TestKgoAutoCreate(t *testing.T) {
 // resumedRecords is how many records resumeGroup reads.
 const resumedRecords = 100
 
-// resumeGroup reads a part of a new topic as one member, commits and leaves; the next member, which it
-// returns, must go on exactly where the commit stands.
+// resumeGroup fills a topic and has one member read part of it, commit and leave. A second member
+// must resume exactly at the committed offset. resumeGroup returns the second member.
 func resumeGroup(ctx context.Context, t *testing.T, addr, topic string, ofOne, ofTwo []kgo.Opt) *kgo.Client {
 	t.Helper()
 	const first = 37
@@ -111,7 +111,8 @@ func resumeGroup(ctx context.Context, t *testing.T, addr, topic string, ofOne, o
 	return two
 }
 
-// TestKgoGroupResumes lets one member go on where another has left; the group stands at the end then.
+// TestKgoGroupResumes has one member resume where another left, and checks the final committed
+// offset.
 func TestKgoGroupResumes(t *testing.T) {
 	t.Parallel()
 	addr, ctx := sharedAddr(t), testContext(t)
@@ -123,7 +124,7 @@ func TestKgoGroupResumes(t *testing.T) {
 		t.Fatalf("fetch offsets: %v", err)
 	}
 	if got, ok := offsets.Lookup(topic, 0); !ok || got.At != resumedRecords {
-		t.Fatalf("the group stands at %v, want %d", got, resumedRecords)
+		t.Fatalf("the committed offset is %v, want %d", got, resumedRecords)
 	}
 }
 
@@ -155,7 +156,7 @@ func joinGroup(
 	owned := 0                    // kgo calls the two hooks one at a time
 	change := func(by int) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, parts map[string][]int32) {
-			if len(parts[topic]) > 0 { // it also calls when nothing has changed
+			if len(parts[topic]) > 0 { // kgo also calls the hooks when nothing has changed.
 				owned += by * len(parts[topic])
 				changes <- owned
 			}
@@ -192,7 +193,7 @@ func groupOpts(topic string) []kgo.Opt {
 	}
 }
 
-// numbered returns records whose values tell their number.
+// numbered returns n records whose values start with their index.
 func numbered(n int) []*kgo.Record {
 	records := make([]*kgo.Record, n)
 	for i := range records {

@@ -16,17 +16,20 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// The shape of the loop that kills a server while records fall due.
+// Parameters of TestKillWhileDue.
 const (
 	dueRecords    = 20_000
 	duePartitions = 4
 	dueLead       = 4 * time.Second // from the first write to the first due time
 	dueWindow     = 8 * time.Second // from the first due time to the last
 	dueKills      = 5
-	dueReadMin    = 600 // records read between two kills: at least, and at random up to
-	dueReadMax    = 3000
-	dueKillMin    = 500 // pending, and delivered since the last kill, at each kill
-	dueLoopMax    = 2 * time.Minute
+	// The number of records read between two kills is random, from dueReadMin to dueReadMax.
+	dueReadMin = 600
+	dueReadMax = 3000
+	// Each kill needs at least dueKillMin pending records, and as many deliveries since the previous
+	// kill.
+	dueKillMin = 500
+	dueLoopMax = 2 * time.Minute
 )
 
 // TestKillWhileDue kills the server five times while 20,000 records fall due. Each is delivered
@@ -52,7 +55,7 @@ func killWhileDue(t *testing.T, stretch time.Duration) (tooLate error) {
 		return err
 	}
 	reads, tooLate := readUnderKills(ctx, t, s, rng, topic)
-	judge(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
+	reportErrors(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
 		history.Early(reads), history.DueOrder(reads), history.Dense(reads))
 
 	s.Restart()
@@ -60,12 +63,12 @@ func killWhileDue(t *testing.T, stretch time.Duration) (tooLate error) {
 	fences := writer.fence(ctx, t)
 	again := readAll(t, s.Addr(), topic)
 	all := append(acked, fences...)
-	judge(t, history.Lost(all, again), history.Duplicate(again), history.Phantom(all, again),
+	reportErrors(t, history.Lost(all, again), history.Duplicate(again), history.Phantom(all, again),
 		history.DueOrder(again), history.Dense(again))
 	return tooLate
 }
 
-// dueTimes draws the due times, in no order.
+// dueTimes returns unsorted random due times within window after first, in Unix ms.
 func dueTimes(rng *rand.Rand, first time.Time, window time.Duration) []int64 {
 	dues := make([]int64, dueRecords)
 	for i := range dues {
@@ -86,7 +89,7 @@ func (d dueWriter) schedule(ctx context.Context, t *testing.T, dues []int64) []h
 	cl := newClient(t, d.addr, kgo.DefaultProduceTopic(d.topic),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchMaxBytes(32<<10))
-	var book ledger
+	var acks ackTracker
 	for i, due := range dues {
 		w := history.Write{
 			Key:       history.Key{Producer: d.producer, Number: i},
@@ -95,20 +98,20 @@ func (d dueWriter) schedule(ctx context.Context, t *testing.T, dues []int64) []h
 		cl.Produce(ctx, &kgo.Record{
 			Partition: w.Partition, Value: valueOf(w, "due"),
 			Headers: []kgo.RecordHeader{{Key: headerTs, Value: strconv.AppendInt(nil, due, 10)}},
-		}, book.promise(w))
+		}, acks.promise(w))
 	}
 	if err := cl.Flush(ctx); err != nil {
 		t.Fatalf("flush: %v", err)
 	}
-	acked, err := book.result()
+	acked, err := acks.result()
 	if err != nil || len(acked) != len(dues) {
 		t.Fatalf("%d of %d accepted: %v", len(acked), len(dues), err)
 	}
 	return acked
 }
 
-// readUnderKills reads everything with one consumer, killing the server in between; each kill must
-// find enough records pending and enough delivered since the last one, or it came too late.
+// readUnderKills reads all records with one consumer and kills the server in between. It returns
+// tooLate if a kill found too few pending or newly delivered records.
 func readUnderKills(
 	ctx context.Context, t *testing.T, s *harness.Server, rng *rand.Rand, topic string,
 ) (reads []history.Read, tooLate error) {
@@ -141,8 +144,9 @@ func readUnderKills(
 	return reads, tooLate
 }
 
-// checkKillCounts asks the server itself what is pending: what is in the log and not yet read
-// counts as delivered. The bound on unread records holds whatever the server says.
+// checkKillCounts returns tooLate if too few records were read or are pending for a meaningful
+// kill. It takes the pending count from the server, because unread records may already be
+// delivered. That count must never exceed unread.
 func checkKillCounts(t *testing.T, s *harness.Server, read, unread int) (tooLate error) {
 	t.Helper()
 	pending, err := s.Metrics().Sum("chronos_pending_records")
@@ -159,8 +163,8 @@ func checkKillCounts(t *testing.T, s *harness.Server, read, unread int) (tooLate
 	return nil
 }
 
-// fence schedules one more record on each partition and waits for all of them: anything that a
-// restart delivers again is in the log before they are.
+// fence schedules one more record on each partition and waits for all of them. A record that a
+// restart wrongly delivered again would be in the log before them.
 func (d dueWriter) fence(ctx context.Context, t *testing.T) []history.Write {
 	t.Helper()
 	dues := make([]int64, duePartitions)

@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestKillKeepsCommits kills the server after a group committed: the next member goes on at the
-// commit, and a member that lived through the kill can commit again.
+// TestKillKeepsCommits kills the server after an offset commit. The surviving member must be able
+// to commit again, and the next member must resume at the committed offset.
 func TestKillKeepsCommits(t *testing.T) {
 	t.Parallel()
 	const count, first, second = 60, 20, 15

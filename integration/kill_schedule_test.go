@@ -19,34 +19,35 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// The names of the rules that only these loops send.
+// Control headers for schedule IDs and recurrence.
 const (
 	headerID    = "chronos-schedule-id"
 	headerEvery = "chronos-schedule-every"
 	headerCount = "chronos-schedule-count"
 )
 
-// The shape of the loops that kill a server under bursts, replacements and recurring records.
+// Parameters of the tests that kill the server during bursts, replacements and recurrences.
 const (
-	burstKills   = 3 // each in a burst of its own, for what is left of it is delivered by the start
+	// Each kill needs its own burst, because the restart delivers the rest of a burst.
+	burstKills   = 3
 	burstApart   = 1500 * time.Millisecond
-	burstWatch   = 50 * time.Millisecond // from when on the log is watched, before the due time
+	burstWatch   = 50 * time.Millisecond // how long before the due time the polling starts
 	burstRecords = 20_000
 
 	replacedIDs      = 120
-	replacedVersions = 20 // of each id, all acknowledged
+	replacedVersions = 20 // per ID, all acknowledged
 	replaceWriters   = 8
-	// unheardBatchBytes has room for a few records, so that a kill can come between them.
-	unheardBatchBytes = 512
+	// noAckBatchBytes fits only a few records, so that a kill can fall between batches.
+	noAckBatchBytes = 512
 
 	recurringRecords  = 150
 	recurringCount    = 25
-	recurringEveryMin = 100 // ms, which is the shortest that is allowed
+	recurringEveryMin = 100 // ms; the shortest allowed interval
 	recurringEveryMax = 200
 )
 
-// killLoop is what every loop begins with.
-func killLoop(t *testing.T) (context.Context, *rand.Rand, *harness.Server) {
+// startKillTest returns the context, the seeded random source and a new server for a kill test.
+func startKillTest(t *testing.T) (context.Context, *rand.Rand, *harness.Server) {
 	t.Helper()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -61,7 +62,7 @@ func TestKillDuringBursts(t *testing.T) {
 }
 
 func killDuringBursts(t *testing.T, stretch time.Duration) (tooLate error) {
-	ctx, _, s := killLoop(t)
+	ctx, _, s := startKillTest(t)
 	topic := createTopic(t, s.Addr(), duePartitions)
 	first := time.Now().Add(stretch * dueLead)
 	var dues []int64
@@ -73,7 +74,7 @@ func killDuringBursts(t *testing.T, stretch time.Duration) (tooLate error) {
 	if err := acceptedBefore(first); err != nil {
 		return err
 	}
-	var kills [burstKills]int64 // when, Unix ms
+	var kills [burstKills]int64 // time of each kill, in Unix ms
 	for i := range kills {
 		awaitBurst(ctx, t, s, topic, i*burstRecords, time.UnixMilli(dues[i*burstRecords]))
 		kills[i] = time.Now().UnixMilli()
@@ -82,10 +83,11 @@ func killDuringBursts(t *testing.T, stretch time.Duration) (tooLate error) {
 	awaitEnd(ctx, t, s, topic, len(dues))
 	s.Restart()
 	reads := readAll(t, s.Addr(), topic)
-	judge(t, history.Early(reads), history.Lost(acked, reads), history.Duplicate(reads),
+	reportErrors(t, history.Early(reads), history.Lost(acked, reads), history.Duplicate(reads),
 		history.Phantom(acked, reads), history.DueOrder(reads), history.Dense(reads))
 
-	// A fast server may have delivered a whole burst before the kill: then it is one between bursts.
+	// A fast server may deliver a whole burst before the kill, so the progress at each kill is only
+	// logged.
 	for i, at := range kills {
 		due, before := dues[i*burstRecords], 0
 		for _, r := range reads {
@@ -98,7 +100,8 @@ func killDuringBursts(t *testing.T, stretch time.Duration) (tooLate error) {
 	return nil
 }
 
-// awaitBurst returns as soon as something of a burst is in the log, behind the records before it.
+// awaitBurst returns as soon as the first record of a burst is in the log. The argument before is
+// the number of records from earlier bursts.
 func awaitBurst(ctx context.Context, t *testing.T, s *harness.Server, topic string, before int, due time.Time) {
 	t.Helper()
 	awaitEnd(ctx, t, s, topic, before)
@@ -120,7 +123,7 @@ func awaitBurst(ctx context.Context, t *testing.T, s *harness.Server, topic stri
 	}
 }
 
-// awaitEnd waits until so many records are in the log.
+// awaitEnd waits until the topic has at least the given number of records.
 func awaitEnd(ctx context.Context, t *testing.T, s *harness.Server, topic string, records int) {
 	t.Helper()
 	admin := kadm.NewClient(newClient(t, s.Addr()))
@@ -144,37 +147,37 @@ func endOf(ctx context.Context, t *testing.T, admin *kadm.Client, topic string) 
 	return records
 }
 
-// replaced is one id and what its writer knows of it.
+// replaced tracks the versions that a producer has written under one schedule ID.
 type replaced struct {
-	id           string
-	partition    int32
-	acked, asked int // the newest version that was acknowledged, and that was sent
+	id          string
+	partition   int32
+	acked, sent int // newest acknowledged version and newest sent version
 }
 
-// record returns the next version of an id.
+// record returns a record with the next version.
 func (r *replaced) record() *kgo.Record {
-	r.asked++
+	r.sent++
 	return &kgo.Record{
-		Partition: r.partition, Value: fmt.Appendf(nil, "%s %d", r.id, r.asked), Headers: []kgo.RecordHeader{
+		Partition: r.partition, Value: fmt.Appendf(nil, "%s %d", r.id, r.sent), Headers: []kgo.RecordHeader{
 			{Key: headerID, Value: []byte(r.id)}, {Key: headerDelay, Value: []byte("1h")},
 		},
 	}
 }
 
-// TestKillWhileReplacing kills the server while pending records are replaced again and again, at
-// last by a writer that hears no answers. One version of each id is delivered, and none that is older than
-// the last acknowledged one.
+// TestKillWhileReplacing kills the server while producers repeatedly replace pending records,
+// finally with acks=0. Exactly one version of each ID must be delivered, and it must not be older
+// than the last acknowledged version.
 func TestKillWhileReplacing(t *testing.T) {
 	t.Parallel()
-	ctx, rng, s := killLoop(t)
-	topic := createTopic(t, s.Addr(), steeredPartitions)
+	ctx, rng, s := startKillTest(t)
+	topic := createTopic(t, s.Addr(), adminPartitions)
 	options := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner())}
 	all := make([]*replaced, replacedIDs)
 	for i := range all {
-		all[i] = &replaced{id: "id" + strconv.Itoa(i), partition: int32(i % steeredPartitions)}
+		all[i] = &replaced{id: "id" + strconv.Itoa(i), partition: int32(i % adminPartitions)}
 	}
 	cl := newClient(t, s.Addr(), options...)
-	killsDuring(t, s, rng, replacedIDs*replacedVersions, func(answered func()) error {
+	killsDuring(t, s, rng, replacedIDs*replacedVersions, func(responded func()) error {
 		group, ctx := errgroup.WithContext(ctx)
 		for w := range replaceWriters {
 			group.Go(func() error {
@@ -183,8 +186,8 @@ func TestKillWhileReplacing(t *testing.T) {
 						if err := cl.ProduceSync(ctx, all[i].record()).FirstErr(); err != nil {
 							return err
 						}
-						all[i].acked = all[i].asked
-						answered()
+						all[i].acked = all[i].sent
+						responded()
 					}
 				}
 				return nil
@@ -192,9 +195,9 @@ func TestKillWhileReplacing(t *testing.T) {
 		}
 		return group.Wait()
 	})
-	options = append(options, kgo.ProducerBatchMaxBytes(unheardBatchBytes), kgo.DisableIdempotentWrite(),
+	options = append(options, kgo.ProducerBatchMaxBytes(noAckBatchBytes), kgo.DisableIdempotentWrite(),
 		kgo.RequiredAcks(kgo.NoAck()))
-	replaceUnheard(ctx, t, s, newClient(t, s.Addr(), options...), topic, all)
+	replaceWithoutAcks(ctx, t, s, newClient(t, s.Addr(), options...), topic, all)
 
 	o := &operators{t: t, addr: s.HTTPAddr(), topic: topic}
 	if n := len(o.list(ctx)); n != replacedIDs {
@@ -209,9 +212,9 @@ func TestKillWhileReplacing(t *testing.T) {
 	checkReplaced(t, all, readAllValues(t, s.Addr(), topic, replacedIDs))
 }
 
-// replaceUnheard sends one more version of each id with a client that wants no answers, and kills the
-// server while it takes them.
-func replaceUnheard(
+// replaceWithoutAcks sends one more version of each ID with acks=0, and kills the server while it
+// appends them.
+func replaceWithoutAcks(
 	ctx context.Context, t *testing.T, s *harness.Server, cl *kgo.Client, topic string, all []*replaced,
 ) {
 	t.Helper()
@@ -221,11 +224,11 @@ func replaceUnheard(
 	if err := cl.Flush(ctx); err != nil {
 		t.Fatalf("flush: %v", err)
 	}
-	endOf(ctx, t, kadm.NewClient(cl), topic) // meanwhile the server has taken some of them, or all
+	endOf(ctx, t, kadm.NewClient(cl), topic) // The server appends some or all during this round trip.
 	s.Restart()
 }
 
-// checkReplaced compares deliveries with what the writers know.
+// checkReplaced compares the delivered versions with the sent and acknowledged ones.
 func checkReplaced(t *testing.T, all []*replaced, delivered map[string]int) {
 	t.Helper()
 	versions := map[string][]int{}
@@ -233,7 +236,7 @@ func checkReplaced(t *testing.T, all []*replaced, delivered map[string]int) {
 		id, version, _ := strings.Cut(value, " ")
 		v, err := strconv.Atoi(version)
 		if err != nil {
-			t.Fatalf("delivered out of nothing: %q", value)
+			t.Fatalf("delivered but never produced: %q", value)
 		}
 		versions[id] = append(versions[id], slices.Repeat([]int{v}, n)...)
 	}
@@ -242,27 +245,28 @@ func checkReplaced(t *testing.T, all []*replaced, delivered map[string]int) {
 		if v := versions[r.id]; len(v) == 1 && v[0] > r.acked {
 			newer++
 		}
-		if v := versions[r.id]; len(v) != 1 || v[0] < r.acked || v[0] > r.asked {
-			t.Errorf("%s was delivered in versions %v, want one from %d to %d", r.id, v, r.acked, r.asked)
+		if v := versions[r.id]; len(v) != 1 || v[0] < r.acked || v[0] > r.sent {
+			t.Errorf("%s was delivered in versions %v, want one from %d to %d", r.id, v, r.acked, r.sent)
 		}
 	}
 	if len(versions) != len(all) {
 		t.Errorf("%d ids were delivered, want %d", len(versions), len(all))
 	}
-	t.Logf("%d of %d versions without an answer were delivered", newer, len(all))
+	t.Logf("%d of %d unacknowledged versions were delivered", newer, len(all))
 }
 
-// TestKillWhileRecurring kills the server while records recur every 100 to 200 ms. Each comes as
-// often as it should, its occurrences in order without gap or repetition, none before its time.
+// TestKillWhileRecurring kills the server while records recur every 100 to 200 ms. Each record must
+// be delivered the requested number of times, in order, without gaps or duplicates, and never
+// early.
 func TestKillWhileRecurring(t *testing.T) {
 	t.Parallel()
-	ctx, rng, s := killLoop(t)
-	topic := createTopic(t, s.Addr(), steeredPartitions)
+	ctx, rng, s := startKillTest(t)
+	topic := createTopic(t, s.Addr(), adminPartitions)
 	records, everyMs := make([]*kgo.Record, recurringRecords), make([]int64, recurringRecords)
 	for i := range records {
 		everyMs[i] = recurringEveryMin + rng.Int64N(recurringEveryMax-recurringEveryMin+1)
 		records[i] = &kgo.Record{
-			Partition: int32(i % steeredPartitions), Value: strconv.AppendInt(nil, int64(i), 10),
+			Partition: int32(i % adminPartitions), Value: strconv.AppendInt(nil, int64(i), 10),
 			Headers: []kgo.RecordHeader{
 				{Key: headerEvery, Value: strconv.AppendInt(nil, everyMs[i], 10)},
 				{Key: headerCount, Value: strconv.AppendInt(nil, recurringCount, 10)},
@@ -276,7 +280,7 @@ func TestKillWhileRecurring(t *testing.T) {
 	cl := newClient(t, s.Addr(), kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	var arrived []arrival
-	killsDuring(t, s, rng, total, func(answered func()) error {
+	killsDuring(t, s, rng, total, func(responded func()) error {
 		for len(arrived) < total {
 			fetches := cl.PollRecords(ctx, 1)
 			at := time.Now()
@@ -285,7 +289,7 @@ func TestKillWhileRecurring(t *testing.T) {
 			}
 			for _, r := range fetches.Records() {
 				arrived = append(arrived, arrival{r, at})
-				answered()
+				responded()
 			}
 		}
 		return nil
@@ -296,7 +300,8 @@ func TestKillWhileRecurring(t *testing.T) {
 	checkRecurring(t, consumeAll(t, s.Addr(), topic), everyMs)
 }
 
-// checkRecurring judges a whole log of recurring records, whose values are their numbers.
+// checkRecurring checks all deliveries of the recurring records. A record's value is its index in
+// everyMs.
 func checkRecurring(t *testing.T, all []arrival, everyMs []int64) {
 	t.Helper()
 	positions := map[string]bool{}
@@ -304,7 +309,7 @@ func checkRecurring(t *testing.T, all []arrival, everyMs []int64) {
 	for _, r := range all {
 		i, err := strconv.Atoi(string(r.Value))
 		if err != nil || i >= len(everyMs) {
-			t.Fatalf("delivered out of nothing: %q", r.Value)
+			t.Fatalf("delivered but never produced: %q", r.Value)
 		}
 		position, due := header(t, r.Record, headerPosition), headerMs(t, r.Record, headerScheduledFor)
 		if positions[strconv.Itoa(int(r.Partition))+" "+position] {
@@ -318,7 +323,7 @@ func checkRecurring(t *testing.T, all []arrival, everyMs []int64) {
 			t.Errorf("record %d, due %d, is stamped %d and arrived %d: early",
 				i, due, r.Timestamp.UnixMilli(), r.at.UnixMilli())
 		}
-		// Times that passed while the server was down are left out; the others stay where they were.
+		// Due times that passed while the server was down are skipped. Later due times do not shift.
 		if apart := due - last[i]; shown[i] > 0 && (apart <= 0 || apart%everyMs[i] != 0) {
 			t.Errorf("record %d recurs after %d ms, want a multiple of %d", i, apart, everyMs[i])
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/history"
 )
 
-// valueOf is the content of a record in the kill loops: it names itself, so that what is read can
-// be judged without the server's help.
+// valueOf returns the record value for a write in the kill tests. The value identifies the write,
+// so that consumed records can be checked without trusting the server.
 func valueOf(w history.Write, padding string) []byte {
 	return fmt.Appendf(nil, "%d %d %d %s", w.Producer, w.Number, w.DueMs, padding)
 }
@@ -42,7 +42,7 @@ func readAll(t *testing.T, addr, topic string) []history.Read {
 	return reads
 }
 
-// consumeAll is readAll for records that have other content than valueOf gives them.
+// consumeAll is like readAll, but does not decode the values.
 func consumeAll(t *testing.T, addr, topic string) []arrival {
 	t.Helper()
 	ends, err := kadm.NewClient(newClient(t, addr)).ListEndOffsets(testContext(t), topic)
@@ -54,9 +54,9 @@ func consumeAll(t *testing.T, addr, topic string) []arrival {
 	return consume(t, addr, topic, total)
 }
 
-// ledger collects what producers were told. Its goal channel lets a test act after so many
+// ackTracker collects the results of produce calls, and lets a test wait for a number of
 // acknowledgements.
-type ledger struct {
+type ackTracker struct {
 	mu struct {
 		sync.Mutex
 		acked  []history.Write
@@ -66,8 +66,8 @@ type ledger struct {
 	}
 }
 
-// promise returns a kgo promise that books a write.
-func (l *ledger) promise(w history.Write) func(*kgo.Record, error) {
+// promise returns a kgo callback that records the result of w.
+func (l *ackTracker) promise(w history.Write) func(*kgo.Record, error) {
 	return func(_ *kgo.Record, err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -84,7 +84,7 @@ func (l *ledger) promise(w history.Write) func(*kgo.Record, error) {
 }
 
 // after returns a channel that is closed once n more writes are acknowledged, or one failed.
-func (l *ledger) after(n int) <-chan struct{} {
+func (l *ackTracker) after(n int) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	met := make(chan struct{})
@@ -93,14 +93,14 @@ func (l *ledger) after(n int) <-chan struct{} {
 }
 
 // result returns all acknowledged writes and the last failure.
-func (l *ledger) result() ([]history.Write, error) {
+func (l *ackTracker) result() ([]history.Write, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append([]history.Write(nil), l.mu.acked...), l.mu.failed
 }
 
-// judge fails the test with each check's error.
-func judge(t *testing.T, errs ...error) {
+// reportErrors fails the test with each non-nil error.
+func reportErrors(t *testing.T, errs ...error) {
 	t.Helper()
 	for _, err := range errs {
 		if err != nil {

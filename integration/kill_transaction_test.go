@@ -16,19 +16,20 @@ import (
 
 const txnPartitions = 3
 
-// txnWriter writes transactions of a record for each partition, aborts some, and notes what it was
-// told about their ends.
+// txnWriter writes transactions with one record per partition, aborts some, and records the
+// acknowledged outcomes.
 type txnWriter struct {
-	id     string
-	addr   string
-	topic  string
-	delay  string            // of a second record for each partition; empty: there is none
-	told   map[string]string // by the value of its records; absent if it does not know
-	ended  chan<- struct{}   // gets one for each end that it was told
-	client *kgo.Client
+	id       string
+	addr     string
+	topic    string
+	delay    string            // if set, the delay of a second record per partition
+	outcomes map[string]string // "commit" or "abort" by record value; absent if unknown
+	ended    chan<- struct{}   // receives a value for each acknowledged outcome
+	client   *kgo.Client
 }
 
-// run writes until it is stopped, and then one transaction more, which leaves nothing open.
+// run writes until stopped is done, and then completes one more transaction so that none stays
+// open.
 func (w *txnWriter) run(ctx, stopped context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
 		isLast := stopped.Err() != nil
@@ -36,7 +37,7 @@ func (w *txnWriter) run(ctx, stopped context.Context) {
 		if err == nil && isLast {
 			return
 		}
-		if err != nil { // It takes its transactional id over from itself.
+		if err != nil { // The next client fences this one.
 			w.client.Close()
 			w.client = nil
 		}
@@ -69,7 +70,7 @@ func (w *txnWriter) write(ctx context.Context, value string, commit bool) (err e
 	if err := w.client.EndTransaction(ctx, kgo.TransactionEndTry(commit)); err != nil {
 		return err
 	}
-	w.told[value] = txnEnd(commit)
+	w.outcomes[value] = txnEnd(commit)
 	select {
 	case w.ended <- struct{}{}:
 	case <-ctx.Done():
@@ -84,11 +85,12 @@ func txnEnd(commit bool) string {
 	return "abort"
 }
 
-// txnEnds reads a topic with its markers: how each transaction ended in each partition.
+// txnEnds reads a topic with its markers and returns the outcome of each transaction in each
+// partition, by record value.
 func txnEnds(t *testing.T, addr, topic string) map[string][txnPartitions]string {
 	t.Helper()
 	admin, total := kadm.NewClient(newClient(t, addr)), 0
-	for stable := -1; stable != total; { // The last markers may be on their way.
+	for stable := -1; stable != total; { // The last markers may not be written yet.
 		total, stable = 0, 0
 		ends, err := admin.ListEndOffsets(testContext(t), topic)
 		lasts, err2 := admin.ListCommittedOffsets(testContext(t), topic)
@@ -123,8 +125,8 @@ func txnEnds(t *testing.T, addr, topic string) map[string][txnPartitions]string 
 	return all
 }
 
-// checkCommitted reads committed records only: those of the transactions that were committed, each
-// once, and nothing else.
+// checkCommitted checks that a read_committed consumer sees each record of the committed
+// transactions once, and no other record.
 func checkCommitted(t *testing.T, addr, topic string, ends map[string][txnPartitions]string) {
 	t.Helper()
 	missing := 0
@@ -145,17 +147,17 @@ func checkCommitted(t *testing.T, addr, topic string, ends map[string][txnPartit
 	}
 }
 
-// TestKillKeepsTransactionsWhole kills the server while producers write in transactions. Each ends
-// once, the same way in every partition, and as its producer was told; who reads committed records
-// sees those of the committed ones.
+// TestKillKeepsTransactionsAtomic kills the server under transactional producers. Each transaction
+// must end once, with the same outcome in every partition as in the response to its producer. A
+// read_committed consumer must see only the committed transactions.
 func TestKillKeepsTransactionsWhole(t *testing.T) {
 	t.Parallel()
 	s, topic, all := killWriters(t, "")
 	ends := txnEnds(t, s.Addr(), topic)
 	for _, w := range all {
-		for value, told := range w.told {
-			if want := [txnPartitions]string{told, told, told}; ends[value] != want {
-				t.Errorf("%s was told %s, it ended with %q", value, told, ends[value])
+		for value, outcome := range w.outcomes {
+			if want := [txnPartitions]string{outcome, outcome, outcome}; ends[value] != want {
+				t.Errorf("%s was acknowledged as %s, but ended with %q", value, outcome, ends[value])
 			}
 		}
 	}
@@ -169,20 +171,21 @@ func TestKillKeepsTransactionsWhole(t *testing.T) {
 	}
 }
 
-// TestKillKeepsWhatTransactionsSchedule does the same where each transaction has a record for now
-// and one for later in each partition. The latter come once if it was committed, and else never.
+// TestKillKeepsTransactionalSchedules kills the server under transactions that have a plain and a
+// scheduled record in each partition. A scheduled record must be delivered once if its transaction
+// committed, and never otherwise.
 func TestKillKeepsWhatTransactionsSchedule(t *testing.T) {
 	t.Parallel()
 	s, topic, all := killWriters(t, "20ms")
 	cl := newClient(t, s.Addr(), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	for i := range txnPartitions { // Behind all that was scheduled.
+	for i := range txnPartitions { // These sentinels are due after all other records.
 		produceSync(t, cl, &kgo.Record{
 			Partition: int32(i), Value: []byte("last"),
 			Headers: []kgo.RecordHeader{{Key: headerDelay, Value: []byte("100ms")}},
 		})
 	}
-	came := map[string][2][txnPartitions]int{} // by value: how often for now, and for later
+	came := map[string][2][txnPartitions]int{} // counts of plain and of scheduled records, by value
 	for last := 0; last < txnPartitions; {
 		r := poll(testContext(t), t, cl, 1)[0]
 		if string(r.Value) == "last" {
@@ -203,16 +206,16 @@ func TestKillKeepsWhatTransactionsSchedule(t *testing.T) {
 		}
 	}
 	for _, w := range all {
-		for value, told := range w.told {
-			if _, ok := came[value]; ok != (told == txnEnd(true)) {
-				t.Errorf("%s was told %s, and came: %v", value, told, ok)
+		for value, outcome := range w.outcomes {
+			if _, ok := came[value]; ok != (outcome == txnEnd(true)) {
+				t.Errorf("%s was acknowledged as %s; consumed: %v", value, outcome, ok)
 			}
 		}
 	}
 }
 
-// killWriters has producers write in transactions, and kills the server again and again meanwhile.
-// In the end all transactions have ended.
+// killWriters kills the server repeatedly under transactional producers. No transaction is open
+// when it returns.
 func killWriters(t *testing.T, delay string) (*harness.Server, string, []*txnWriter) {
 	t.Helper()
 	const writers, kills, between = 4, 3, 40
@@ -221,13 +224,13 @@ func killWriters(t *testing.T, delay string) (*harness.Server, string, []*txnWri
 	ctx := testContext(t)
 	stopped, stop := context.WithCancel(ctx)
 	defer stop()
-	ended := make(chan struct{}, 1<<16) // so that nobody waits while the server is down
+	ended := make(chan struct{}, 1<<16) // large enough that the writers never block
 	var running sync.WaitGroup
 	all := make([]*txnWriter, writers)
 	for i := range all {
 		all[i] = &txnWriter{
 			id: fmt.Sprint(topic, i), addr: s.Addr(), topic: topic, delay: delay,
-			told: map[string]string{}, ended: ended,
+			outcomes: map[string]string{}, ended: ended,
 		}
 		running.Go(func() { all[i].run(ctx, stopped) })
 	}
@@ -236,7 +239,7 @@ func killWriters(t *testing.T, delay string) (*harness.Server, string, []*txnWri
 			select {
 			case <-ended:
 			case <-ctx.Done():
-				t.Fatal("the producers get nowhere")
+				t.Fatal("the producers make no progress")
 			}
 		}
 		s.Restart()

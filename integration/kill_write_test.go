@@ -16,13 +16,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// The shape of the loop that kills a server under writers.
+// Parameters of TestKillUnderWriters.
 const (
 	writeKills      = 5
 	writePartitions = 4
-	writeAcksMin    = 1500 // acknowledgements between two kills: at least, and at random up to
-	writeAcksMax    = 4000
-	writeLoopMax    = 3 * time.Minute
+	// The number of acknowledgements between two kills is random, from writeAcksMin to writeAcksMax.
+	writeAcksMin = 1500
+	writeAcksMax = 4000
+	writeLoopMax = 3 * time.Minute
 )
 
 // writeStyle is how one producer's records fall into batches. The batches of a producer alternate
@@ -34,8 +35,9 @@ type writeStyle struct {
 	control   kgo.RecordHeader // stages a record and makes it due at once
 }
 
-// writeStyles has one producer each: single-record batches, where every batch changes the log, and
-// runs, where batches of several records do and the borders of runs make mixed batches.
+// writeStyles has one entry per producer. With a run of 1, single-record batches alternate between
+// the partition log and the staging log. Longer runs give larger batches, and mixed batches at the
+// boundaries of runs.
 var writeStyles = []writeStyle{
 	{run: 1, valueSize: 700, batchMax: 1024, control: controlHeader(headerTs, "1600000000000")},
 	{run: 1, valueSize: 600, batchMax: 1024, control: controlHeader(headerDelay, "0")},
@@ -47,9 +49,9 @@ func controlHeader(name, value string) kgo.RecordHeader {
 	return kgo.RecordHeader{Key: name, Value: []byte(value)}
 }
 
-// TestKillUnderWriters kills the server five times under idempotent producers at full rate, whose
-// batches alternate between the two logs with five requests in flight. Afterwards every number
-// that was acknowledged is there once, in its producer's order, and nothing else is.
+// TestKillUnderWriters kills the server five times under idempotent producers at full rate. Their
+// batches alternate between the partition log and the staging log, with five requests in flight.
+// The topic must end up with exactly the acknowledged records, in each producer's order.
 func TestKillUnderWriters(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
@@ -60,7 +62,7 @@ func TestKillUnderWriters(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), writeLoopMax)
 	defer cancel()
 
-	var to writing
+	var to writeLoad
 	var writers sync.WaitGroup
 	for id, style := range writeStyles {
 		cl := newClient(t, s.Addr(), kgo.DefaultProduceTopic(topic),
@@ -74,11 +76,11 @@ func TestKillUnderWriters(t *testing.T) {
 	for kill := range writeKills + 1 {
 		n := writeAcksMin + rng.IntN(writeAcksMax-writeAcksMin)
 		select {
-		case <-to.book.after(n):
+		case <-to.acks.after(n):
 		case <-ctx.Done():
 			t.Fatalf("waiting for %d acknowledgements before kill %d: %v", n, kill, ctx.Err())
 		}
-		if _, err := to.book.result(); err != nil {
+		if _, err := to.acks.result(); err != nil {
 			t.Fatalf("a producer gave up: %v", err)
 		}
 		if kill < writeKills {
@@ -87,25 +89,25 @@ func TestKillUnderWriters(t *testing.T) {
 	}
 	to.stop.Store(true)
 	writers.Wait()
-	acked, err := to.book.result()
+	acked, err := to.acks.result()
 	if err != nil {
 		t.Fatalf("a producer gave up: %v", err)
 	}
 	reads := readAll(t, s.Addr(), topic)
 	t.Logf("%d acknowledged over %d kills, %d read", len(acked), writeKills, len(reads))
-	judge(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
+	reportErrors(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
 		history.OutOfOrder(reads), history.Dense(reads))
 	checkBothLogs(t, s.Addr(), topic)
 }
 
-// writing is what the producers of one loop share.
-type writing struct {
-	book ledger
+// writeLoad is the state that the producers of one test share.
+type writeLoad struct {
+	acks ackTracker
 	stop atomic.Bool
 }
 
 // write produces numbers over all partitions until it is told to stop, then flushes.
-func (to *writing) write(ctx context.Context, cl *kgo.Client, id int) {
+func (to *writeLoad) write(ctx context.Context, cl *kgo.Client, id int) {
 	style := writeStyles[id]
 	padding := strings.Repeat("x", style.valueSize)
 	for number := 0; !to.stop.Load() && ctx.Err() == nil; number++ {
@@ -117,13 +119,13 @@ func (to *writing) write(ctx context.Context, cl *kgo.Client, id int) {
 		if number/writePartitions/style.run%2 == 1 {
 			r.Headers = []kgo.RecordHeader{style.control}
 		}
-		cl.Produce(ctx, r, to.book.promise(w))
+		cl.Produce(ctx, r, to.acks.promise(w))
 	}
-	_ = cl.Flush(ctx) // what it could not flush, its promise reports
+	_ = cl.Flush(ctx) // The produce callbacks report any failure.
 }
 
-// checkBothLogs proves that the run went through both logs: partition 0 must hold batches with
-// the server's mark and batches without, many of each, or the loop tested something else.
+// checkBothLogs checks that the run used both logs. Partition 0 must have many batches that were
+// delivered from the staging log and many that were appended directly.
 func checkBothLogs(t *testing.T, addr, topic string) {
 	t.Helper()
 	const batchesMin = 50

@@ -19,8 +19,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestManyHotPartitions: a client that writes to many partitions fills its requests up to its
-// default of 100 MiB, and repeats for ever what is refused. Everything is acknowledged.
+// TestManyHotPartitions checks that very large produce requests succeed. A client that writes to
+// many partitions fills its requests up to its default of 100 MiB, and retries a rejected request
+// forever.
 func TestManyHotPartitions(t *testing.T) {
 	t.Parallel()
 	const partitions, each = 200, 600
@@ -58,8 +59,8 @@ func TestManyHotPartitions(t *testing.T) {
 // largeMemoryMax is the bound of resident memory under load.
 const largeMemoryMax = 400_000_000
 
-// TestLargeRequestsTakeBoundedMemory sends requests of 60 MB over many connections at once: they
-// take turns, and the server stays small.
+// TestLargeRequestsTakeBoundedMemory sends requests of 60 MB over many connections at once. The
+// server must queue them and stay below largeMemoryMax.
 func TestLargeRequestsTakeBoundedMemory(t *testing.T) {
 	const partitions, connections = 60, 24
 	server := harness.Start(t, harness.Options{})
@@ -98,7 +99,7 @@ func largeFrame(t *testing.T, topic string, partitions, size int) []byte {
 	return kmsg.NewRequestFormatter().AppendRequest(nil, r, 1)
 }
 
-// sendFrame sends one request and reads its answer, which it does not look at.
+// sendFrame sends one request and waits for the start of the response.
 func sendFrame(addr string, frame []byte, deadline time.Time) error {
 	c, err := (&net.Dialer{}).DialContext(context.Background(), "tcp", addr)
 	if err != nil {

@@ -18,9 +18,10 @@ import (
 // seconds.
 const manualPageMax = 2 * time.Minute
 
-// manualPrelude makes the commands of the manual ask the test's server, has what reads for ever end
-// after its first record, notes the flags of servers for startServers, and leaves out what builds,
-// installs and tests: integration/packages does some of that.
+// manualPrelude defines shell functions that adapt the manual's commands to the test. They use the
+// test's server, make consumers exit after one record, and save "chronos serve" lines for
+// startServers. Commands that build, install or test do nothing; integration/packages covers some
+// of them.
 const manualPrelude = `
 make() { :; }
 go() { :; }
@@ -51,26 +52,26 @@ kcat() {
 }
 `
 
-// imagined is what the examples name and the test's server does not have, and what is said of it:
-// that is about the thing, and not about the command line or the connection.
-var imagined = map[string]string{
+// placeholders maps words in the examples that refer to objects missing from the test's server to
+// the expected error. That error shows that the command line and the connection are correct.
+var placeholders = map[string]string{
 	"3.1042.0":       "not pending: position 3.1042.0",
 	"billing":        "there is no group billing",
 	"billing-1":      "billing-1: TRANSACTIONAL_ID_NOT_FOUND",
 	"--start-offset": "topic orders: UNKNOWN_TOPIC_OR_PARTITION",
 }
 
-// lacksImagined says that a line has failed for want of something imagined.
-func lacksImagined(line, answer string) bool {
+// failsOnPlaceholder reports whether a line failed only because it names one of the placeholders.
+func failsOnPlaceholder(line, output string) bool {
 	for word := range strings.FieldsSeq(line) {
-		if want, ok := imagined[word]; ok && strings.Contains(answer, want) {
+		if want, ok := placeholders[word]; ok && strings.Contains(output, want) {
 			return true
 		}
 	}
 	return false
 }
 
-// demoLine is what README's demo prints.
+// demoLine matches the output of the README's demo.
 var demoLine = regexp.MustCompile(`sent (\d\d:\d\d:\d\d), read (\d\d:\d\d:\d\d)`)
 
 // manualPages are README and the pages under docs/.
@@ -103,7 +104,8 @@ func shellExamples(page string) []string {
 	return lines
 }
 
-// TestManualExamples runs the shell blocks of README and docs, but for what manualPrelude leaves out.
+// TestManualExamples runs the shell blocks of the README and the docs, except for the commands that
+// manualPrelude disables.
 func TestManualExamples(t *testing.T) {
 	t.Parallel()
 	for _, path := range manualPages(t) {
@@ -129,8 +131,8 @@ func TestManualExamples(t *testing.T) {
 	}
 }
 
-// runExamples runs lines in one shell, fails for each that the server or the command line refuses,
-// and returns what they printed.
+// runExamples runs lines in one shell and returns their output. Each line that fails unexpectedly
+// fails the test.
 func runExamples(t *testing.T, server *harness.Server, lines []string) string {
 	t.Helper()
 	bin, err := harness.Binary()
@@ -156,24 +158,24 @@ func runExamples(t *testing.T, server *harness.Server, lines []string) string {
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
-	answers := regexp.MustCompile(`exit code (\d+)\n`).Split(out.String(), -1)
+	outputs := regexp.MustCompile(`exit code (\d+)\n`).Split(out.String(), -1)
 	codes := regexp.MustCompile(`exit code (\d+)\n`).FindAllStringSubmatch(out.String(), -1)
 	if len(codes) != len(lines) {
 		t.Fatalf("%d of %d lines were run:\n%s", len(codes), len(lines), out.String())
 	}
 	for i, line := range lines {
 		switch code := codes[i][1]; {
-		case code == "0", code == "1" && lacksImagined(line, answers[i]):
+		case code == "0", code == "1" && failsOnPlaceholder(line, outputs[i]):
 		default:
-			t.Errorf("%s\nends with %s:\n%s", line, code, answers[i])
+			t.Errorf("%s\nends with %s:\n%s", line, code, outputs[i])
 		}
 	}
 	startServers(t, filepath.Join(cmd.Dir, "served"))
 	return out.String()
 }
 
-// startServers starts and stops a server for each command line in a file, on ports and in a directory
-// of its own: of a flag that is given twice, the last counts.
+// startServers starts and stops a server for each command line in file. It appends flags for free
+// ports and a temporary directory, which override the earlier ones.
 func startServers(t *testing.T, file string) {
 	t.Helper()
 	lines, err := os.ReadFile(file)
@@ -196,12 +198,12 @@ func startServers(t *testing.T, file string) {
 	}
 }
 
-// checkDemo holds the examples to what README says of them: a record is read ten seconds after it was
-// sent, and what is cancelled does not wait any more.
+// checkDemo checks the output of the README's examples: a record is read ten seconds after it was
+// sent, a cancelled record is no longer pending, and a recurring record arrives three times.
 func checkDemo(t *testing.T, out string) {
 	t.Helper()
 	if strings.Contains(out, "invoice-7") || !strings.Contains(out, "report") {
-		t.Errorf("the list of what waits is not as the examples leave it:\n%s", out)
+		t.Errorf("the list of pending records does not match the examples:\n%s", out)
 	}
 	if !strings.Contains(out, "tick\ntick\ntick\n") {
 		t.Errorf("the recurring record did not come three times:\n%s", out)
@@ -218,7 +220,7 @@ func checkDemo(t *testing.T, out string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Both are cut to seconds, and midnight may lie between them.
+	// Both times are truncated to seconds, and midnight may lie between them.
 	took := (read.Sub(sent) + 24*time.Hour) % (24 * time.Hour)
 	if took < 10*time.Second || took > manualPageMax {
 		t.Errorf("the demo's record came %v after it was sent, want ten seconds", took)

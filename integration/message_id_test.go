@@ -20,8 +20,8 @@ const (
 	headerMessageAccepted = "chronos-message-accepted"
 )
 
-// TestMessageIDKeepsOffsets: a record with a new message id has its offset in the answer, as any
-// other; one that came before is acknowledged, and is nowhere.
+// TestMessageIDKeepsOffsets checks that a record with a new message ID gets its offset in the
+// response. A duplicate must be acknowledged with offset -1 and not be stored.
 func TestMessageIDKeepsOffsets(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
@@ -48,7 +48,7 @@ func TestMessageIDKeepsOffsets(t *testing.T) {
 	}
 }
 
-// The shape of the loop that kills a server under producers that only know their message ids.
+// Parameters of TestKillUnderMessageIDs.
 const (
 	idKills      = 5
 	idProducers  = 4
@@ -57,9 +57,9 @@ const (
 	idGroupMax   = 60   // records that a producer sends at once
 )
 
-// TestKillUnderMessageIDs has producers that give up now and then, and begin again with another
-// connection and no producer id, while what they sent before may still be on its way; and it kills
-// the server under them. Every number must be there once.
+// TestKillUnderMessageIDs kills the server under producers that rely on message IDs and have no
+// producer ID. They time out at random and retry on a new connection while the earlier request may
+// still be in flight. Every record must be stored exactly once.
 func TestKillUnderMessageIDs(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
@@ -68,16 +68,16 @@ func TestKillUnderMessageIDs(t *testing.T) {
 	topic := createTopic(t, s.Addr(), idPartitions)
 	ctx, cancel := context.WithTimeout(context.Background(), writeLoopMax)
 	defer cancel()
-	var to writing
+	var to writeLoad
 	var producers sync.WaitGroup
 	for id := range idProducers {
-		p := forgetful{addr: s.Addr(), topic: topic, id: id, rng: rand.New(rand.NewPCG(seed, uint64(id)))}
+		p := retryingProducer{addr: s.Addr(), topic: topic, id: id, rng: rand.New(rand.NewPCG(seed, uint64(id)))}
 		// Setting stop ends these goroutines; the wait group waits for them.
 		producers.Go(func() { p.run(ctx, &to) })
 	}
 	for kill := range idKills + 1 {
 		select {
-		case <-to.book.after(idAcks):
+		case <-to.acks.after(idAcks):
 		case <-ctx.Done():
 			t.Fatalf("waiting for acknowledgements before kill %d: %v", kill, ctx.Err())
 		}
@@ -87,12 +87,13 @@ func TestKillUnderMessageIDs(t *testing.T) {
 	}
 	to.stop.Store(true)
 	producers.Wait()
-	acked, err := to.book.result()
+	acked, err := to.acks.result()
 	if err != nil || ctx.Err() != nil {
 		t.Fatalf("a producer gave up: %v, %v", err, ctx.Err())
 	}
-	consume(t, s.Addr(), topic, len(acked)) // until the last of those that had a delay is there
-	// What was acknowledged first is sent once more: else it may be that nothing was.
+	consume(t, s.Addr(), topic, len(acked)) // Wait for the delayed records.
+	// Send the first record again, so that the server drops at least one duplicate after the last
+	// restart.
 	again := newClient(t, s.Addr(), kgo.DefaultProduceTopic(topic),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	first := history.Write{}
@@ -105,20 +106,22 @@ func TestKillUnderMessageIDs(t *testing.T) {
 		t.Errorf("%.0f records were dropped (%v): nothing was sent twice", dropped, err)
 	}
 	t.Logf("%d acknowledged over %d kills, %d read, %.0f dropped since the last", len(acked), idKills, len(reads), dropped)
-	judge(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
+	reportErrors(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
 		history.Dense(reads))
 }
 
-// forgetful is a producer without a producer id that never knows what became of a try that failed.
-type forgetful struct {
+// retryingProducer is a non-idempotent producer that retries without knowing the outcome of a
+// failed attempt.
+type retryingProducer struct {
 	addr, topic string
 	id          int
 	rng         *rand.Rand
 	next        int // number of the next record
 }
 
-// run sends group after group until it is told to stop, each until all of it is acknowledged.
-func (p *forgetful) run(ctx context.Context, to *writing) {
+// run sends sets of records until it is stopped, and retries each set until all its records are
+// acknowledged.
+func (p *retryingProducer) run(ctx context.Context, to *writeLoad) {
 	for !to.stop.Load() && ctx.Err() == nil {
 		var group []history.Write
 		for range 1 + p.rng.IntN(idGroupMax) {
@@ -133,10 +136,10 @@ func (p *forgetful) run(ctx context.Context, to *writing) {
 	}
 }
 
-// try sends a group over a connection of its own, and returns what was not acknowledged.
-func (p *forgetful) try(ctx context.Context, to *writing, group []history.Write) (left []history.Write) {
-	patience := []time.Duration{time.Millisecond, 5 * time.Millisecond, time.Second}[p.rng.IntN(3)]
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// try sends the records over a new connection and returns the unacknowledged ones.
+func (p *retryingProducer) try(ctx context.Context, to *writeLoad, group []history.Write) (left []history.Write) {
+	timeout := []time.Duration{time.Millisecond, 5 * time.Millisecond, time.Second}[p.rng.IntN(3)]
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(p.addr), kgo.DefaultProduceTopic(p.topic),
 		kgo.DisableIdempotentWrite(), kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -158,7 +161,7 @@ func (p *forgetful) try(ctx context.Context, to *writing, group []history.Write)
 		cl.Produce(ctx, r, func(r *kgo.Record, err error) {
 			defer promised.Done()
 			if err == nil {
-				to.book.promise(w)(r, nil)
+				to.acks.promise(w)(r, nil)
 				return
 			}
 			mu.Lock()
@@ -166,7 +169,7 @@ func (p *forgetful) try(ctx context.Context, to *writing, group []history.Write)
 			left = append(left, w)
 		})
 	}
-	_ = cl.Flush(ctx) // what it could not flush, its promise reports
+	_ = cl.Flush(ctx) // The produce callbacks report any failure.
 	cl.Close()
 	promised.Wait()
 	return left

@@ -15,17 +15,17 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// fence is a delay that a test schedules after something that must not be delivered: what waited
-// before the fence would be read before it.
+// fence is the delay, in ms, of a sentinel record that a test schedules last. A record that is
+// wrongly pending would be delivered before the sentinel.
 const fence = "300"
 
-// TestMixedBatches writes batches that hold records for now, for the past and for later, in every
-// codec: what is due is in the log with the answer, in the order of the batch, for a time in the past
-// is due now; the rest follows in due order, and only what had control headers carries a due time.
+// TestMixedBatches produces batches with plain, past-due and future records in every codec. The
+// plain and past-due records must be in the log, in batch order, when the response arrives. The
+// others must follow in due order. Only records that had control headers may carry a due time.
 func TestMixedBatches(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.name, func(t *testing.T) {
+		t.Run(codec.placeholderPattern, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
@@ -51,7 +51,7 @@ func TestMixedBatches(t *testing.T) {
 			}
 			hw := highWatermark(t, c, topic)
 			if time.Now().UnixMilli() < dueMs && hw != 4 {
-				t.Errorf("the high watermark is %d at the answer, want the 4 records for now", hw)
+				t.Errorf("the high watermark is %d after the response, want 4 for the plain and past-due records", hw)
 			}
 			all := storedRecords(t, addr, topic, 7)
 			checkMixed(t, all, sentMs)
@@ -93,8 +93,8 @@ func checkMixed(t *testing.T, all []stored, sentMs int64) {
 	}
 }
 
-// TestRetryAfterDelivery repeats a staged batch, with its sequence, once its records have been
-// delivered: it is a duplicate, answered as the first time, and delivered no second time.
+// TestRetryAfterDelivery resends a staged batch with the same sequence number after its records
+// were delivered. The duplicate must get the original response and must not be delivered again.
 func TestRetryAfterDelivery(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
@@ -110,12 +110,12 @@ func TestRetryAfterDelivery(t *testing.T) {
 	staged := batch(0, harness.Record("once", headerDelay, fence), harness.Record("now"))
 	for range 2 {
 		if at := mustProduceRaw(t, c, topic, slices.Clone(staged)); at != -1 {
-			t.Fatalf("a staged batch is answered with offset %d, want -1", at)
+			t.Fatalf("a staged batch returned offset %d, want -1", at)
 		}
 	}
 	storedRecords(t, addr, topic, 2)
 	if at := mustProduceRaw(t, c, topic, slices.Clone(staged)); at != -1 {
-		t.Fatalf("the retry after the delivery is answered with offset %d, want -1", at)
+		t.Fatalf("the retry after the delivery returned offset %d, want -1", at)
 	}
 	mustProduceRaw(t, c, topic, batch(2, harness.Record("fence", headerDelay, fence)))
 	var values []string
@@ -127,9 +127,10 @@ func TestRetryAfterDelivery(t *testing.T) {
 	}
 }
 
-// TestForgedPositions sends server-made headers as a client: on a plain record they are plain
-// headers, on a scheduled one they are replaced, and a pending record whose position is forged is
-// still delivered, also through a kill and a rebuild from the logs.
+// TestForgedPositions has a client send the headers that the server adds on delivery. A plain
+// record must keep them unchanged, and a scheduled record must have them replaced. A pending record
+// whose position another record forges must still be delivered after a kill and recovery from the
+// logs.
 func TestForgedPositions(t *testing.T) {
 	t.Parallel()
 	const guesses = 20
@@ -172,8 +173,8 @@ func TestForgedPositions(t *testing.T) {
 	}
 }
 
-// TestMirror copies delivered records, headers and all, to a second topic, as mirrors do: there
-// they are plain records, and nothing is scheduled again.
+// TestMirror copies delivered records with their headers to a second topic, as mirroring tools do.
+// The copies must be plain records and must not be scheduled again.
 func TestMirror(t *testing.T) {
 	t.Parallel()
 	const count = 10
@@ -206,7 +207,8 @@ func TestMirror(t *testing.T) {
 	}
 }
 
-// TestNamesInsideContent puts the names of control headers where they mean nothing.
+// TestNamesInsideContent puts the names of control headers in keys, values and similar header
+// names, where they must have no effect.
 func TestNamesInsideContent(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)

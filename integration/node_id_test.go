@@ -12,8 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestNodeIDZero starts a server as broker 0, which many take for their first one. Clients must be
-// led to it for every role that a broker has, and its data directory belongs to 0 from then on.
+// TestNodeIDZero starts a server with node ID 0, a common choice for the first broker. Clients must
+// find it in every role, and its data directory must stay bound to that ID.
 func TestNodeIDZero(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{Args: []string{"--node-id", "0"}})
@@ -43,7 +43,8 @@ func TestNodeIDZero(t *testing.T) {
 	consume(t, s.Addr(), topic, 3)
 }
 
-// wantRolesOfNodeZero asks who leads, coordinates and controls, and for the configs of broker 0.
+// wantRolesOfNodeZero checks that broker 0 is the leader, the coordinator and the controller, and
+// that its configs can be described and altered.
 func wantRolesOfNodeZero(t *testing.T, addr, topic string) {
 	t.Helper()
 	ctx := testContext(t)
@@ -90,7 +91,8 @@ func wantRolesOfNodeZero(t *testing.T, addr, topic string) {
 	}
 }
 
-// TestDefaultNodeID: a data directory made without the flag opens without it, and not as broker 0.
+// TestDefaultNodeID checks that a data directory created without --node-id opens without the flag,
+// but not with --node-id 0.
 func TestDefaultNodeID(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
@@ -99,8 +101,8 @@ func TestDefaultNodeID(t *testing.T) {
 	s.Up()
 }
 
-// wantOtherNode starts a server on a data directory of another node: it must refuse, and say with
-// which flag it would start.
+// wantOtherNode starts a server on the data directory of another node. Startup must fail and
+// suggest the flag in want.
 func wantOtherNode(t *testing.T, dataDir, want string, args ...string) {
 	t.Helper()
 	launch, _, err := harness.ServeLaunch(dataDir, args...)

@@ -17,55 +17,57 @@ var oldBrokersCommit = flag.String("oldbrokers.commit", "",
 	"commit of the binary in CHRONOS_BIN, which is to write data directories for TestOldBrokers")
 
 const (
-	// lastSingle was written by the last commit before there were clusters.
+	// lastSingle is a data directory written by the last commit without cluster support.
 	lastSingle = "../cmd/chronos/testdata/data-65959b8.tar.zst"
-	// firstBrokers are three of the first format of a cluster.
+	// firstBrokers has the data directories of three brokers in the first cluster format.
 	firstBrokers = "testdata/brokers-75c7acc.tar.zst"
 )
 
-// oldArgs let a server believe any time that has passed since its directory was written.
+// oldArgs returns flags that make a server trust the clock, however old its data directory is.
 func oldArgs() []string {
 	return []string{"--max-downtime=0", "--max-clock-jump=0", "--journal-size=64MiB"}
 }
 
-// TestOldNodeGrows: what a released single node has left when it was killed becomes a cluster of three, which then
-// does without the first broker.
+// TestOldNodeGrows starts from the data directory of a released single node that was killed. It
+// grows the node into a cluster of three, which must then survive the loss of the first broker.
 func TestOldNodeGrows(t *testing.T) {
 	t.Parallel()
 	k := growOld(t)
-	k.await("the first broker has all", k.whole)
+	k.await("the first broker has all data", k.verify)
 	k.joinTwo()
-	k.await("three brokers have all", k.whole)
+	k.await("three brokers have all data", k.verify)
 	k.Broker(1).Kill()
-	k.meet(2, 3)
-	k.await("the two that have joined have all", k.whole)
+	k.connect(2, 3)
+	k.await("the two new brokers have all data", k.verify)
 	k.resume()
-	k.await("they deliver what the single node has held back", k.whole)
+	k.await("the records of the paused topic are delivered", k.verify)
 }
 
 // growOld starts the directory of a single node as a cluster of one.
-func growOld(t *testing.T) *kept {
+func growOld(t *testing.T) *oldCluster {
 	t.Helper()
-	k := readKept(t, archivetest.Unpack(t, lastSingle))
+	k := readOldCluster(t, archivetest.Unpack(t, lastSingle))
 	single := harness.Prepare(t, harness.Options{DataDir: filepath.Join(k.dir, "data"), Args: oldArgs()})
 	k.Cluster = harness.Grow(t, single)
-	k.meet(1)
+	k.connect(1)
 	return k
 }
 
-// joinTwo returns when both have their copies, and the three have written something of their own.
-func (k *kept) joinTwo() {
+// joinTwo adds two brokers, waits until their replicas are in sync, and writes new data through the
+// cluster.
+func (k *oldCluster) joinTwo() {
 	k.t.Helper()
 	k.Join(oldArgs()...)
 	k.Join(oldArgs()...)
-	k.meet(1, 2, 3)
-	k.await("all have their copies", k.inSync)
-	k.writeSince()
+	k.connect(1, 2, 3)
+	k.await("all brokers have their replicas", k.inSync)
+	k.addData()
 	k.await("all are in sync", k.inSync)
 }
 
-// TestOldBrokers opens what three released brokers have left when they were killed, each file named after the commit
-// that wrote it. A change of a format gets a file of its own, from TestWriteOldBrokers; those that are there stay.
+// TestOldBrokers opens the data directories of three released brokers that were killed. Each
+// archive is named after the commit that wrote it. When a format changes, add an archive with
+// TestWriteOldBrokers and keep the existing ones.
 func TestOldBrokers(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/brokers-*.tar.zst")
@@ -79,33 +81,35 @@ func TestOldBrokers(t *testing.T) {
 				inspectFiles(t, true, "log", "verify", "--data-dir", s.DataDir())
 			}
 			k.UpAll()
-			k.meet(1, 2, 3)
-			k.await("all is there", k.whole)
+			k.connect(1, 2, 3)
+			k.await("all data is readable", k.verify)
 			k.await("all are in sync", k.inSync)
 			k.resume()
-			k.await("what was held back is delivered", k.whole)
+			k.await("the records of the paused topic are delivered", k.verify)
 			for i, s := range k.Brokers {
 				if strings.Contains(s.Logs(), "drops its copy") {
-					t.Errorf("broker %d could not use its own copy", i+1)
+					t.Errorf("broker %d could not use its own replica", i+1)
 				}
 			}
 		})
 	}
 }
 
-// prepareOldBrokers gives them new addresses. Those of --peers count before those in the kept metadata.
-func prepareOldBrokers(t *testing.T, file string) *kept {
+// prepareOldBrokers unpacks the brokers and gives them new addresses. The addresses in --peers
+// override those in the stored metadata.
+func prepareOldBrokers(t *testing.T, file string) *oldCluster {
 	t.Helper()
-	k := readKept(t, archivetest.Unpack(t, file))
-	k.hasSince = true
+	k := readOldCluster(t, archivetest.Unpack(t, file))
+	k.hasAddedData = true
 	k.Cluster = harness.PrepareCluster(t, []string{k.dirOf(1), k.dirOf(2), k.dirOf(3)}, oldArgs()...)
 	return k
 }
 
-func (k *kept) dirOf(node int) string { return filepath.Join(k.dir, fmt.Sprint("broker-", node)) }
+func (k *oldCluster) dirOf(node int) string { return filepath.Join(k.dir, fmt.Sprint("broker-", node)) }
 
-// TestWriteOldBrokers lets released brokers write directories for TestOldBrokers. They have grown from a single node,
-// so that they have all that one can hold, and groups of both origins.
+// TestWriteOldBrokers has released brokers write an archive for TestOldBrokers. The cluster grows
+// from a single node, so it has all kinds of single-node data, and groups from both before and
+// after the growth.
 func TestWriteOldBrokers(t *testing.T) {
 	if *oldBrokersCommit == "" {
 		t.Skip("it is run for each format that is to be kept, with CHRONOS_BIN and -oldbrokers.commit")
@@ -123,7 +127,9 @@ func TestWriteOldBrokers(t *testing.T) {
 	archivetest.Pack(t, "testdata/brokers-"+*oldBrokersCommit+".tar.zst", k.dir)
 }
 
-// TestDamagedBrokerIsToldToStartEmpty: a copy of its directory would be older than what the others know of it.
+// TestCorruptBrokerIsToldToStartEmpty checks the advice to start a corrupt broker with an empty
+// data directory. A backup of the directory would be older than the state that the other brokers
+// expect of it.
 func TestDamagedBrokerIsToldToStartEmpty(t *testing.T) {
 	t.Parallel()
 	k := prepareOldBrokers(t, firstBrokers)
@@ -133,7 +139,7 @@ func TestDamagedBrokerIsToldToStartEmpty(t *testing.T) {
 		if err != nil || len(files) == 0 {
 			t.Fatalf("there is no %s: %v", pattern, err)
 		}
-		if i > 0 { // After a kill the journal would mend a log.
+		if i > 0 { // Stop cleanly first, because after a kill the journal would repair the log.
 			k.UpAll()
 			for _, s := range k.Brokers {
 				s.Stop()
@@ -144,7 +150,7 @@ func TestDamagedBrokerIsToldToStartEmpty(t *testing.T) {
 			t.Fatal(err)
 		}
 		write := func() {
-			for i := range 32 { // One byte might be of a batch's leader epoch, which means nothing there.
+			for i := range 32 { // A single byte could be in a batch's leader epoch, which is unused here.
 				data[len(data)/2+i] ^= 1
 			}
 			if err := os.WriteFile(files[0], data, 0o644); err != nil {
@@ -154,7 +160,7 @@ func TestDamagedBrokerIsToldToStartEmpty(t *testing.T) {
 		write()
 		if err := s.TryUp(); !errors.Is(err, harness.ErrExited) ||
 			!strings.Contains(s.Logs(), "start it with an empty data directory") {
-			t.Fatalf("with damage in %s: %v", pattern, err)
+			t.Fatalf("with corruption in %s: %v", pattern, err)
 		}
 		write()
 	}

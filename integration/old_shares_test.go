@@ -16,7 +16,8 @@ var oldSharesCommit = flag.String("oldshares.commit", "", "the commit whose serv
 
 const oldQueue = "old-queue"
 
-// TestWriteOldShares leaves records that are accepted, released, dead without a letter, held and new.
+// TestWriteOldShares writes an archive for TestOldShares. It has one record in each state:
+// released, accepted, rejected but not yet dead-lettered, acquired, and never delivered.
 func TestWriteOldShares(t *testing.T) {
 	if *oldSharesCommit == "" {
 		t.Skip("it is run for each format that is to be kept, with CHRONOS_BIN and -oldshares.commit")
@@ -24,11 +25,11 @@ func TestWriteOldShares(t *testing.T) {
 	s := harness.Start(t, harness.Options{Args: []string{"--journal-size", "64MiB"}})
 	q := &rawQueue{t: t, addr: s.Addr(), name: oldQueue, c: dial(t, s.Addr())}
 	q.id = q.create(q.name, "retention.ms", "-1", "chronos.share.retry.backoff.ms", "1")
-	q.configure("share.auto.offset.reset", "earliest", lettersGoTo, "dlq."+q.name)
+	q.configure("share.auto.offset.reset", "earliest", dlqTopicConfig, "dlq."+q.name)
 	q.put(5)
 	m := q.join("m")
-	q.is("the fetch", m.take(4), "0-3#1")
-	q.is("the answers", m.says(ofOffsets(0, 2, saysRelease, saysAccept, saysReject)), "ok")
+	q.expect("the fetch", m.acquire(4), "0-3#1")
+	q.expect("the acknowledgements", m.ack(ackRange(0, 2, ackRelease, ackAccept, ackReject)), "ok")
 	s.Kill()
 	dir := t.TempDir()
 	if err := os.Rename(s.DataDir(), filepath.Join(dir, "data")); err != nil {
@@ -37,7 +38,7 @@ func TestWriteOldShares(t *testing.T) {
 	archivetest.Pack(t, "testdata/shares-"+*oldSharesCommit+".tar.zst", dir)
 }
 
-// TestOldShares opens what released servers have left of a share group when they were killed.
+// TestOldShares opens the share group state of released servers that were killed.
 func TestOldShares(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/shares-*.tar.zst")
@@ -50,10 +51,10 @@ func TestOldShares(t *testing.T) {
 		})
 		q := &rawQueue{t: t, addr: s.Addr(), name: oldQueue, c: dial(t, s.Addr())}
 		known := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &q.name}}}
-		q.id = rawAnswer[*kmsg.MetadataResponse](t, q.c, known).Topics[0].TopicID
-		q.create("dlq."+q.name, takesLetters, "true")
+		q.id = rawRequest[*kmsg.MetadataResponse](t, q.c, known).Topics[0].TopicID
+		q.create("dlq."+q.name, dlqEnableConfig, "true")
 		q.awaitOffsets("start 0 lag 3")
-		q.is("what is left", q.stranger("m").take(9), "0-0#2 3-3#2 4-4#1")
-		q.wantLetters("2:" + rejectedAt(2))
+		q.expect("the remaining records", q.newMember("m").acquire(9), "0-0#2 3-3#2 4-4#1")
+		q.wantDeadLetters("2:" + rejectedAt(2))
 	}
 }

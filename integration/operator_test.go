@@ -16,12 +16,12 @@ import (
 
 const (
 	operatorDiskBytes = 300 << 20
-	operatorDiskLeft  = 12 << 20 // less than a tenth, and enough for what a test writes
-	toldMax           = 40 * time.Second
+	operatorDiskLeft  = 12 << 20 // under 10% of the disk, but enough for the test's writes
+	awaitTimeout      = 40 * time.Second
 )
 
-// TestTheOperatorIsToldOfTheDisk fills the disk under an idle server and frees it again. /health, the
-// metrics and the log say that it is nearly full, that it is full, and that it is over.
+// TestTheOperatorIsToldOfTheDisk fills the disk of an idle server and frees it again. /health, the
+// metrics and the log must report the nearly full disk, the full disk and the recovery.
 func TestTheOperatorIsToldOfTheDisk(t *testing.T) {
 	t.Parallel()
 	disk := harness.NewSmallDisk(t, operatorDiskBytes)
@@ -36,19 +36,20 @@ func TestTheOperatorIsToldOfTheDisk(t *testing.T) {
 	if level := s.Metrics()[`chronos_condition{condition="disk_space"}`]; level != 2 {
 		t.Errorf("the metric says %v of a full disk, want 2", level)
 	}
-	value := strings.Repeat("x", 900<<10) // more than the first room of a segment
+	value := strings.Repeat("x", 900<<10) // more than the space that a new segment reserves
 	p := produceRaw(t, conn, topic, encode(t, harness.PlainBatch(time.Now().UnixMilli(), harness.Record(value))))
 	if p.ErrorCode != kerr.KafkaStorageError.Code || strings.Contains(text(p.ErrorMessage), disk.Dir) ||
 		!strings.Contains(text(p.ErrorMessage), "disk of the server is full") {
-		t.Errorf("a full disk answers with %v, %s", kerr.ErrorForCode(p.ErrorCode), text(p.ErrorMessage))
+		t.Errorf("produce to a full disk returned %v, %s", kerr.ErrorForCode(p.ErrorCode), text(p.ErrorMessage))
 	}
-	awaitLog(t, s, "no space left for the log: ") // with the file
+	awaitLog(t, s, "no space left for the log: ") // The file name follows.
 	disk.DropBallast()
 	awaitHealth(t, s, "OK")
 	awaitLog(t, s, "it is over: ")
 }
 
-// TestTheOperatorIsToldOfFileHandles leaves a server no file handle: it can still be asked why.
+// TestTheOperatorIsToldOfFileDescriptors exhausts the server's file descriptors. /health must still
+// respond and report the cause.
 func TestTheOperatorIsToldOfFileHandles(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
@@ -56,8 +57,8 @@ func TestTheOperatorIsToldOfFileHandles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	few := uint64(open) - 1                  // which counts the connection of the scrape
-	limit := unix.Rlimit{Cur: few, Max: few} // to lower both needs no privilege
+	few := uint64(open) - 1                  // The count includes the connection of the scrape.
+	limit := unix.Rlimit{Cur: few, Max: few} // Lowering both limits needs no privilege.
 	if err := unix.Prlimit(s.Process().Pid(), unix.RLIMIT_NOFILE, &limit, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -65,8 +66,8 @@ func TestTheOperatorIsToldOfFileHandles(t *testing.T) {
 	awaitLog(t, s, "file handles are open")
 }
 
-// TestTopicsAreLinesInTheLog: those that are made and deleted are, the server's own included, and an
-// empty index of schedules is none.
+// TestTopicChangesAreLogged checks that each topic creation and deletion is logged once, also for
+// internal topics, and that empty schedule indexes are not logged.
 func TestTopicsAreLinesInTheLog(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
@@ -95,19 +96,20 @@ func TestTopicsAreLinesInTheLog(t *testing.T) {
 	}
 }
 
-// awaitHealth waits until /health holds a text, and wants 200 all the while: no restart helps.
+// awaitHealth waits until the body of /health contains want. The status must stay 200, because a
+// restart would not fix these conditions.
 func awaitHealth(t *testing.T, s *harness.Server, want string) {
 	t.Helper()
 	await(t, "/health to say "+want, func() (string, bool) {
 		code, body := s.Health()
 		if code != 200 {
-			t.Fatalf("/health answers %d %q", code, body)
+			t.Fatalf("/health returned %d %q", code, body)
 		}
 		return body, strings.Contains(body, want)
 	})
 }
 
-// awaitLog waits until the server's log holds a text.
+// awaitLog waits until the server's log contains want.
 func awaitLog(t *testing.T, s *harness.Server, want string) {
 	t.Helper()
 	await(t, "the log to say "+want, func() (string, bool) {
@@ -116,19 +118,20 @@ func awaitLog(t *testing.T, s *harness.Server, want string) {
 	})
 }
 
-// await asks again and again until it is told that something is so.
-func await(t *testing.T, what string, isSo func() (last string, so bool)) {
+// await polls cond until it returns true. On timeout, the test fails with the last text that cond
+// returned.
+func await(t *testing.T, what string, cond func() (last string, ok bool)) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), toldMax)
+	ctx, cancel := context.WithTimeout(t.Context(), awaitTimeout)
 	defer cancel()
 	for {
-		last, so := isSo()
-		if so {
+		last, ok := cond()
+		if ok {
 			return
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("waited %s for %s; it is %q", toldMax, what, last)
+			t.Fatalf("waited %s for %s; it is %q", awaitTimeout, what, last)
 		case <-time.After(clientRetry):
 		}
 	}

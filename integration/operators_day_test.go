@@ -19,16 +19,17 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-var updateGolden = flag.Bool("golden.update", false, "write the golden files anew; then read what changed")
+var updateGolden = flag.Bool("golden.update", false, "rewrite the golden files; review the changes afterwards")
 
-// operator is a person at the server's machine: what is seen of commands and requests is kept.
+// operator runs commands and HTTP requests against a server, and keeps a transcript of their
+// output.
 type operator struct {
 	t      *testing.T
 	server *harness.Server
 	text   strings.Builder
 }
 
-// run runs `chronos schedule` with a command line, whose words are quoted where they need it.
+// run runs `chronos schedule` and adds the command line and its output to the transcript.
 func (o *operator) run(words ...string) {
 	o.t.Helper()
 	fmt.Fprintf(&o.text, "$ chronos schedule %s\n", strings.Join(words, " "))
@@ -79,19 +80,20 @@ func (o *operator) request(method, path, body string, headers ...string) {
 		o.t.Fatal(err)
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
+	resp, err := io.ReadAll(response.Body)
 	if err != nil {
 		o.t.Fatal(err)
 	}
 	fmt.Fprintf(&o.text, "%s %s %s %s\n%d %s\n", method, path, body, strings.Join(headers, " "),
-		response.StatusCode, answer)
+		response.StatusCode, resp)
 }
 
-// note writes a line between commands.
+// note adds a comment line to the transcript.
 func (o *operator) note(text string) { o.text.WriteString("# " + text + "\n\n") }
 
-// What differs between two runs, and what stands for it, of the same width so that tables stay.
-var changing = []struct {
+// volatileText replaces output that differs between runs. Each replacement has the same width as
+// the original, so that tables stay aligned.
+var volatileText = []struct {
 	find *regexp.Regexp
 	put  string
 }{
@@ -99,11 +101,11 @@ var changing = []struct {
 	{regexp.MustCompile(`\b1[789]\d{11}\b`), "UNIX-MILLISEC"},
 }
 
-// golden compares what was seen with a file of testdata.
+// golden compares the transcript with a file in testdata.
 func (o *operator) golden(name string) {
 	o.t.Helper()
 	got := o.text.String()
-	for _, c := range changing {
+	for _, c := range volatileText {
 		got = c.find.ReplaceAllString(got, c.put)
 	}
 	path := filepath.Join("testdata", name)
@@ -117,12 +119,12 @@ func (o *operator) golden(name string) {
 		o.t.Fatal(err)
 	}
 	if !bytes.Equal([]byte(got), want) {
-		o.t.Errorf("%s is not what was seen; write it anew with -golden.update and read the change:\n%s", path, got)
+		o.t.Errorf("the output differs from %s; rerun with -golden.update and review the change:\n%s", path, got)
 	}
 }
 
-// TestOperatorsDay goes through everything that an operator can see and do, and kills the server in
-// between: what was cancelled, moved and paused stays so.
+// TestOperatorsDay uses every operation on pending records and kills the server in between.
+// Cancellations, moves and pauses must survive the kills.
 func TestOperatorsDay(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
@@ -141,7 +143,7 @@ func TestOperatorsDay(t *testing.T) {
 		o.run(append([]string{"put", "--topic", "orders"}, put...)...)
 	}
 	o.run("put", "--topic", "orders", "--value", "never", "--in", "soon")
-	o.see()
+	o.showPending()
 	o.run("count")
 	positions := o.positions()
 	if len(positions) != 5 {
@@ -159,7 +161,7 @@ func TestOperatorsDay(t *testing.T) {
 	o.read("orders", 1)
 	o.run("now", "orders", "0", first)
 	s.Restart()
-	o.see()
+	o.showPending()
 	o.run("cancel", "orders", "0", fifth)
 
 	o.note("A paused topic accepts records and delivers none, also after a kill.")
@@ -187,8 +189,8 @@ func TestOperatorsDay(t *testing.T) {
 	o.golden("operators_day.txt")
 }
 
-// see prints everything that is pending, in every way.
-func (o *operator) see() {
+// showPending prints the pending records with the variants of list and get.
+func (o *operator) showPending() {
 	o.t.Helper()
 	o.run("list")
 	o.run("list", "--topic", "orders", "--key", "customer-2")
@@ -198,7 +200,7 @@ func (o *operator) see() {
 	}
 }
 
-// positions returns those of all pending records of orders, in due order.
+// positions returns the positions of all pending records of "orders", in due order.
 func (o *operator) positions() (all []string) {
 	o.t.Helper()
 	for line := range strings.Lines(o.output("list", "--topic", "orders", "-o", "json")) {
@@ -211,7 +213,7 @@ func (o *operator) positions() (all []string) {
 	return all
 }
 
-// read reads the topic, in which so many records have to be, and no more.
+// read adds the records of the topic to the transcript. The topic must have exactly count records.
 func (o *operator) read(topic string, count int) {
 	o.t.Helper()
 	for _, r := range consume(o.t, o.server.Addr(), topic, count) {

@@ -16,7 +16,7 @@ import (
 func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
-	d := newShareDesk(t, c.Brokers)
+	d := newShareOperator(t, c.Brokers)
 	binary, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)

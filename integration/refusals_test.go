@@ -17,16 +17,16 @@ import (
 // yearMs is a year of 365 days.
 const yearMs = 365 * 24 * 3600 * 1000
 
-// TestControlHeaderRefusals sends a batch whose middle record has a bad control header: the
-// answer is INVALID_RECORD, names that record, and says in a sentence what is wrong.
+// TestControlHeaderRefusals sends a batch whose middle record has an invalid control header. The
+// response must be INVALID_RECORD, with that record's index and an explanation.
 func TestControlHeaderRefusals(t *testing.T) {
 	t.Parallel()
 	late := strconv.FormatInt(time.Now().UnixMilli()+11*yearMs, 10)
 	soon := strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10)
 	for _, test := range []struct {
-		name    string
-		headers []string
-		says    string // a word of the sentence
+		name      string
+		headers   []string
+		substring string // expected substring of the error message
 	}{
 		{"no time", []string{headerTs, "soon"}, headerTs},
 		{"empty", []string{headerTs, ""}, headerTs},
@@ -88,7 +88,7 @@ func TestControlHeaderRefusals(t *testing.T) {
 				harness.Record("bad", test.headers...),
 				harness.Record("good later", headerDelay, "0"),
 			)))
-			checkRecordError(t, p, 1, test.says)
+			checkRecordError(t, p, 1, test.substring)
 			if hw := highWatermark(t, c, topic); hw != 0 {
 				t.Errorf("the high watermark is %d: a refused batch left something", hw)
 			}
@@ -96,9 +96,10 @@ func TestControlHeaderRefusals(t *testing.T) {
 	}
 }
 
-// checkRecordError wants INVALID_RECORD with one sentence about one record.
+// checkRecordError expects INVALID_RECORD with one record error, for the record at index, whose
+// message contains substring.
 func checkRecordError(
-	t *testing.T, p kmsg.ProduceResponseTopicPartition, index int32, says string,
+	t *testing.T, p kmsg.ProduceResponseTopicPartition, index int32, substring string,
 ) {
 	t.Helper()
 	if p.ErrorCode != kerr.InvalidRecord.Code {
@@ -112,21 +113,21 @@ func checkRecordError(
 		t.Fatalf("record errors %s, want one for record %d", recordErrors(p), index)
 	}
 	sentence := p.ErrorRecords[0].ErrorMessage
-	if sentence == nil || !strings.Contains(*sentence, says) || !strings.Contains(*sentence, " ") {
-		t.Errorf("record error %s, want a sentence with %q", text(sentence), says)
+	if sentence == nil || !strings.Contains(*sentence, substring) || !strings.Contains(*sentence, " ") {
+		t.Errorf("record error %s, want a sentence with %q", text(sentence), substring)
 	}
 	t.Logf("refused: %s", text(sentence))
 }
 
-// rawRefusal is a batch that a broken or hostile client could send, and the code it gets.
-type rawRefusal struct {
-	name  string
-	batch harness.Batch
-	spoil func(raw []byte) []byte // after encoding; nil: nothing more
-	want  *kerr.Error
+// invalidBatch is a batch that a broken or hostile client could send, with the expected error.
+type invalidBatch struct {
+	name    string
+	batch   harness.Batch
+	corrupt func(raw []byte) []byte // if not nil, modifies the encoded batch
+	want    *kerr.Error
 }
 
-func rawRefusals(nowMs int64) []rawRefusal {
+func invalidBatches(nowMs int64) []invalidBatch {
 	plain := harness.PlainBatch(nowMs, harness.Record("a"), harness.Record("b"))
 	with := func(change func(*harness.Batch)) harness.Batch {
 		b := plain
@@ -140,7 +141,7 @@ func rawRefusals(nowMs int64) []rawRefusal {
 			return raw
 		}
 	}
-	return []rawRefusal{
+	return []invalidBatch{
 		{"wrong checksum", plain, func(raw []byte) []byte {
 			raw[len(raw)-1] ^= 1
 			return raw
@@ -194,17 +195,17 @@ func rawRefusals(nowMs int64) []rawRefusal {
 	}
 }
 
-// TestBatchRefusals sends batches that no client should: each gets Kafka's code, nothing is
-// written, and the connection stays open for the next one.
+// TestBatchRefusals sends invalid batches. Each must get Kafka's error code and write nothing, and
+// the connection must stay open.
 func TestBatchRefusals(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	c := dial(t, addr)
-	for _, test := range rawRefusals(time.Now().UnixMilli()) {
+	for _, test := range invalidBatches(time.Now().UnixMilli()) {
 		raw := encode(t, test.batch)
-		if test.spoil != nil {
-			raw = test.spoil(raw)
+		if test.corrupt != nil {
+			raw = test.corrupt(raw)
 		}
 		p := produceRaw(t, c, topic, raw)
 		if p.ErrorCode != test.want.Code {
@@ -221,7 +222,7 @@ func TestBatchRefusals(t *testing.T) {
 	}
 }
 
-// TestRequestRefusals sends requests whose batch is good and whose frame is not.
+// TestRequestRefusals sends produce requests that are invalid in fields outside the batch.
 func TestRequestRefusals(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
@@ -264,7 +265,7 @@ func TestRequestRefusals(t *testing.T) {
 	}
 }
 
-// TestSequenceRefusals walks one producer's window: a gap, an old epoch, a duplicate.
+// TestSequenceRefusals checks one producer's duplicates, sequence gaps and epoch changes.
 func TestSequenceRefusals(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)

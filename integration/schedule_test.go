@@ -10,18 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ahead is how far the schedule tests look: longer than a slow machine takes to produce and to
-// look at the empty partition.
+// ahead is the usual delay in the scheduling tests. It exceeds the time that a slow machine needs
+// to produce a record and check that the partition is still empty.
 const ahead = 2 * time.Second
 
 var positionForm = regexp.MustCompile(`^\d+\.\d+\.\d+$`)
 
-// scheduleForms are the ways to say when, each with the latest and earliest due time that it may
-// mean when it was sent between two instants.
+// scheduleForms lists the header formats for a due time or a delay.
 var scheduleForms = []struct {
-	name   string
-	header func(due time.Time) kgo.RecordHeader
-	delay  time.Duration // 0: the header names the due time itself
+	placeholderPattern string
+	header             func(due time.Time) kgo.RecordHeader
+	delay              time.Duration // 0 if the header has an absolute due time
 }{
 	{"ts in ms", tsHeader(func(due time.Time) []byte {
 		return strconv.AppendInt(nil, due.UnixMilli(), 10)
@@ -54,11 +53,11 @@ func delayHeader(value string) func(time.Time) kgo.RecordHeader {
 	}
 }
 
-// TestKgoSchedules writes a record for later in every form and reads it when it is due.
+// TestKgoSchedules schedules a record in every header format and reads it when it is due.
 func TestKgoSchedules(t *testing.T) {
 	t.Parallel()
 	for _, form := range scheduleForms {
-		t.Run(form.name, func(t *testing.T) {
+		t.Run(form.placeholderPattern, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
@@ -94,7 +93,7 @@ func TestKgoSchedules(t *testing.T) {
 	}
 }
 
-// checkDelivered checks everything that design and README promise of a delivered record.
+// checkDelivered checks the documented contents, headers and timing of a delivered record.
 func checkDelivered(t *testing.T, got arrival, sent *kgo.Record) {
 	t.Helper()
 	if string(got.Key) != string(sent.Key) || string(got.Value) != string(sent.Value) {
@@ -129,7 +128,8 @@ func checkDelivered(t *testing.T, got arrival, sent *kgo.Record) {
 	t.Logf("delivered %d ms after it was due", got.at.UnixMilli()-due)
 }
 
-// TestPastIsDueNow writes records whose time has passed: they are in the log when the answer is.
+// TestPastIsDueNow produces records whose due time has passed. They must be in the partition log
+// when the response arrives.
 func TestPastIsDueNow(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
@@ -149,7 +149,8 @@ func TestPastIsDueNow(t *testing.T) {
 	}
 }
 
-// TestDueOrder writes due times in reverse: they are read in due order, with dense offsets.
+// TestDueOrder produces records in reverse due order. They must be read in due order, with
+// consecutive offsets.
 func TestDueOrder(t *testing.T) {
 	t.Parallel()
 	stretched(t, readInDueOrder)

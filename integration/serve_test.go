@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestServeStartsQuickly wants the server ready within a second of its start. Other tests share
-// the machine, so the best of a few starts counts.
+// TestServeStartsQuickly checks that the server is ready within a second. Other tests share the
+// machine, so the fastest of a few starts counts.
 func TestServeStartsQuickly(t *testing.T) {
 	t.Parallel()
 	const tries, limit = 5, time.Second
@@ -31,13 +31,13 @@ func TestServeStartsQuickly(t *testing.T) {
 	t.Logf("ready after %s", best)
 }
 
-// TestStopAndStart stops cleanly with records delivered and pending, and finds all of them again:
-// topics with their ids, offsets, the producer window, what is due later.
+// TestStopAndStart checks that a clean restart preserves topic IDs, offsets, producer state and
+// pending records.
 func TestStopAndStart(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	if code, body := s.Health(); code != 200 || strings.TrimSpace(body) != "OK" {
-		t.Errorf("/health answers %d %q", code, body)
+		t.Errorf("/health returned %d %q", code, body)
 	}
 	topic := createTopic(t, s.Addr(), 1)
 	cl := newClient(t, s.Addr(), kgo.DefaultProduceTopic(topic))
@@ -60,8 +60,8 @@ func TestStopAndStart(t *testing.T) {
 	}
 }
 
-// TestRebuiltIndex deletes the schedule index of a killed server: it is derived, so the rebuilt
-// one delivers every pending record once, at its own time, and none again.
+// TestRebuiltIndex deletes the schedule index of a killed server. The server must rebuild it,
+// deliver every pending record once and not early, and repeat no earlier delivery.
 func TestRebuiltIndex(t *testing.T) {
 	t.Parallel()
 	const count = 50
@@ -125,7 +125,8 @@ func TestSecondServerIsRefused(t *testing.T) {
 	}
 }
 
-// TestBadFlag misspells a flag: the start fails with a line that names it and the nearest one.
+// TestBadFlag misspells a flag. Startup must fail with a message that names the flag and the
+// closest valid one.
 func TestBadFlag(t *testing.T) {
 	t.Parallel()
 	launch, _, err := harness.ServeLaunch(t.TempDir(), "--fsync-mod", "batch")

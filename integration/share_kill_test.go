@@ -21,7 +21,7 @@ import (
 
 var shareKills = flag.Int("share.kills", 4, "how often TestKillUnderRetriesAndLetters kills")
 
-// What becomes of a job goes by its number.
+// A job's number modulo jobKinds determines its outcome.
 const (
 	jobSucceeds = iota
 	jobSucceedsLate
@@ -35,17 +35,17 @@ const (
 	jobDeadTopic = "dlq.jobs"
 )
 
-// jobBooks are what the workers have seen.
-type jobBooks struct {
+// jobTracker records the deliveries and dead letters of the jobs, by job number.
+type jobTracker struct {
 	sync.Mutex
-	counts   map[int]int32 // the highest
-	accepted map[int]bool  // or tried to
-	lettered map[int]int
-	faults   []string
+	counts      map[int]int32 // highest delivery count
+	accepted    map[int]bool  // A worker sent an accept, which may have been lost.
+	deadLetters map[int]int
+	faults      []string
 }
 
-// TestKillUnderRetriesAndLetters: whatever is killed when, every job that works is accepted, and every
-// other one has exactly one letter.
+// TestKillUnderRetriesAndLetters kills random brokers under a share group. Every job that can
+// succeed must be accepted, and every other job must have exactly one dead letter.
 func TestKillUnderRetriesAndLetters(t *testing.T) {
 	t.Run("one node", func(t *testing.T) { killUnderJobs(t, []*harness.Server{harness.Start(t, harness.Options{})}) })
 	t.Run("three brokers", func(t *testing.T) { killUnderJobs(t, harness.StartCluster(t, 3).Brokers) })
@@ -68,17 +68,18 @@ func killUnderJobs(t *testing.T, servers []*harness.Server) {
 	}
 	producer := connect(kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.UnknownTopicRetries(-1))
 	prepareJobs(t, servers[0], kadm.NewClient(producer))
-	b := &jobBooks{counts: map[int]int32{}, accepted: map[int]bool{}, lettered: map[int]int{}}
+	b := &jobTracker{counts: map[int]int32{}, accepted: map[int]bool{}, deadLetters: map[int]int{}}
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer func() { stop(); running.Wait() }()
 	for range 3 {
 		client := connect(kgo.ShareGroup(jobTopic), kgo.ConsumeTopics(jobTopic), kgo.ShareMaxRecords(50),
-			kgo.ShareMaxRecordsStrict(), kgo.FetchMaxWait(20*time.Millisecond)) // It asks the brokers in turn.
+			// In this mode the client polls the brokers in turn, so the wait is short.
+			kgo.ShareMaxRecordsStrict(), kgo.FetchMaxWait(20*time.Millisecond))
 		running.Go(func() { b.each(ctx, client, b.work) })
 	}
 	reader := connect(kgo.ConsumeTopics(jobDeadTopic))
-	running.Go(func() { b.each(ctx, reader, func(job int, _ *kgo.Record) { b.lettered[job]++ }) })
+	running.Go(func() { b.each(ctx, reader, func(job int, _ *kgo.Record) { b.deadLetters[job]++ }) })
 	jobs := 0
 	for range *shareKills {
 		var records []*kgo.Record
@@ -88,18 +89,20 @@ func killUnderJobs(t *testing.T, servers []*harness.Server) {
 		if err := producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
-		letters := (jobs - jobsPerKill + rng.IntN(jobsPerKill*3/4)) / 2 // in the middle of the work
-		b.await(t, func() error { return wantAtLeast("letters", len(b.lettered), letters) })
+		letters := (jobs - jobsPerKill + rng.IntN(jobsPerKill*3/4)) / 2 // Kill in the middle of the round.
+		b.await(t, func() error { return wantAtLeast("letters", len(b.deadLetters), letters) })
 		s := servers[rng.IntN(len(servers))]
 		s.Kill()
 		s.Up()
 	}
-	if err := harness.Eventually(90*time.Second, func() error { return b.isFinished(ctx, producer, jobs) }); err != nil {
+	if err := harness.Eventually(90*time.Second, func() error {
+		return b.checkFinished(ctx, producer, jobs)
+	}); err != nil {
 		t.Error(err)
 	}
 	stop()
 	running.Wait()
-	if err := b.account(jobs); err != nil || len(b.faults) > 0 {
+	if err := b.verify(jobs); err != nil || len(b.faults) > 0 {
 		t.Errorf("%v %q", err, b.faults)
 	}
 }
@@ -124,8 +127,8 @@ func wantAtLeast(what string, got, want int) error {
 	return nil
 }
 
-// each calls f for the records of a client, with the books locked.
-func (b *jobBooks) each(ctx context.Context, client *kgo.Client, f func(job int, r *kgo.Record)) {
+// each calls f for every record that client polls, with the tracker locked.
+func (b *jobTracker) each(ctx context.Context, client *kgo.Client, f func(job int, r *kgo.Record)) {
 	for ctx.Err() == nil {
 		for r := range client.PollFetches(ctx).RecordsAll() {
 			job, err := strconv.Atoi(string(r.Value))
@@ -138,7 +141,7 @@ func (b *jobBooks) each(ctx context.Context, client *kgo.Client, f func(job int,
 	}
 }
 
-func (b *jobBooks) work(job int, r *kgo.Record) {
+func (b *jobTracker) work(job int, r *kgo.Record) {
 	count := r.DeliveryCount()
 	if b.counts[job] = max(b.counts[job], count); count > jobLimit {
 		b.faults = append(b.faults, fmt.Sprintf("job %d has come with count %d", job, count))
@@ -154,20 +157,21 @@ func (b *jobBooks) work(job int, r *kgo.Record) {
 	}
 }
 
-// account allows a letter for a job that works, if its last acceptance was lost with a session.
-func (b *jobBooks) account(jobs int) error {
+// verify checks the outcome of every job. A job that succeeds may still have a dead letter if the
+// accept of its last delivery was lost with the share session.
+func (b *jobTracker) verify(jobs int) error {
 	for job := range jobs {
-		kind, letters, isSpent := job%jobKinds, b.lettered[job], b.counts[job] == jobLimit
+		kind, letters, isSpent := job%jobKinds, b.deadLetters[job], b.counts[job] == jobLimit
 		works := kind == jobSucceeds || kind == jobSucceedsLate
 		if letters > 1 || works && !b.accepted[job] || !works && letters == 0 ||
 			letters == 1 && kind != jobIsRejected && !isSpent {
-			return fmt.Errorf("job %d has come %d times, and has %d letters", job, b.counts[job], letters)
+			return fmt.Errorf("job %d was delivered %d times and has %d dead letters", job, b.counts[job], letters)
 		}
 	}
 	return nil
 }
 
-func (b *jobBooks) await(t *testing.T, check func() error) {
+func (b *jobTracker) await(t *testing.T, check func() error) {
 	t.Helper()
 	if err := harness.Eventually(90*time.Second, func() error {
 		b.Lock()
@@ -178,18 +182,18 @@ func (b *jobBooks) await(t *testing.T, check func() error) {
 	}
 }
 
-// isFinished says whether the group starts at the ends, so that no more letters come, and all of them
-// are read.
-func (b *jobBooks) isFinished(ctx context.Context, client *kgo.Client, jobs int) error {
+// checkFinished returns nil once the group's start offsets have passed all jobs, so that no more
+// dead letters can be written, and all dead letters have been read.
+func (b *jobTracker) checkFinished(ctx context.Context, client *kgo.Client, jobs int) error {
 	r := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	r.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: jobTopic}}
-	answer, err := r.RequestWith(ctx, client)
+	resp, err := r.RequestWith(ctx, client)
 	if err != nil {
 		return err
 	}
 	ends, err := kadm.NewClient(client).ListEndOffsets(ctx, jobDeadTopic)
 	done, written, read := 0, 0, 0
-	for _, topic := range answer.Groups[0].Topics {
+	for _, topic := range resp.Groups[0].Topics {
 		for _, p := range topic.Partitions {
 			done += int(p.StartOffset)
 		}
@@ -197,7 +201,7 @@ func (b *jobBooks) isFinished(ctx context.Context, client *kgo.Client, jobs int)
 	ends.Each(func(end kadm.ListedOffset) { written += int(end.Offset) })
 	b.Lock()
 	defer b.Unlock()
-	for _, n := range b.lettered {
+	for _, n := range b.deadLetters {
 		read += n
 	}
 	return errors.Join(err, ends.Error(), wantAtLeast("jobs are done", done, jobs),

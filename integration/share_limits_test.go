@@ -16,27 +16,28 @@ func TestShareLimits(t *testing.T) {
 	s := harness.Start(t, harness.Options{
 		Args: []string{"--group-share-max-size", "3", "--group-share-max-share-sessions", "2"},
 	})
-	a, b := twoHolders(t, s.Addr())
-	c, d := a.join("c"), a.stranger("d")
-	a.is("a fourth member", codeWord(d.beat(d.heartbeat(0)).ErrorCode), "GROUP_MAX_SIZE_REACHED")
-	a.is("a third session", c.take(5), "request SHARE_SESSION_LIMIT_REACHED")
+	a, b := twoOwners(t, s.Addr())
+	c, d := a.join("c"), a.newMember("d")
+	a.expect("a fourth member", codeName(d.beat(d.heartbeat(0)).ErrorCode), "GROUP_MAX_SIZE_REACHED")
+	a.expect("a third session", c.acquire(5), "request SHARE_SESSION_LIMIT_REACHED")
 	awaitLog(t, s, "--group-share-max-size")
 	awaitLog(t, s, "--group-share-max-share-sessions")
 	wantUntouched(a, b)
 	a.leave()
-	a.is("a member in its place", codeWord(d.beat(d.heartbeat(0)).ErrorCode), "ok")
-	a.is("a session in its place", c.take(5), "0-4#2")
+	a.expect("a member in its place", codeName(d.beat(d.heartbeat(0)).ErrorCode), "ok")
+	a.expect("a session in its place", c.acquire(5), "0-4#2")
 }
 
-// TestShareLocksAreLimited by what is held: one slow record does not stop those behind it.
+// TestShareLocksAreLimited checks that the lock limit counts only acquired records, so that one
+// slow record does not block later ones.
 func TestShareLocksAreLimited(t *testing.T) {
 	t.Parallel()
 	q := newRawQueue(t, sharedAddr(t), "share.partition.max.record.locks", "100")
 	q.put(300)
 	a := q.join("a")
-	q.is("all locks", a.take(500), "0-99#1")
-	q.is("no more", a.do(a.fetch(500)), "ok")
-	q.is("as many as were accepted", a.do(a.fetch(500, ofOffsets(1, 30, saysAccept))), "100-129#1")
+	q.expect("all locks", a.acquire(500), "0-99#1")
+	q.expect("no more", a.do(a.fetch(500)), "ok")
+	q.expect("as many as were accepted", a.do(a.fetch(500, ackRange(1, 30, ackAccept))), "100-129#1")
 }
 
 func TestShareConfigsAreBounded(t *testing.T) {
@@ -56,26 +57,27 @@ func TestShareConfigsAreBounded(t *testing.T) {
 		{"errors.deadletterqueue.topic.name", "__dead"},
 		{"errors.deadletterqueue.topic.name", "dead"},
 	} {
-		q.is(c[0]+"="+c[1], q.set(kmsg.ConfigResourceTypeGroupConfig, q.name, c[:]...), "INVALID_CONFIG")
+		q.expect(c[0]+"="+c[1], q.set(kmsg.ConfigResourceTypeGroupConfig, q.name, c[:]...), "INVALID_CONFIG")
 	}
 	q.configure("share.heartbeat.interval.ms", "7000", "share.record.lock.duration.ms", "20000")
 	a := q.join("a")
-	q.is("the interval", fmt.Sprint(a.beat(a.heartbeat(a.epoch)).HeartbeatIntervalMillis), "7000")
-	out := rawAnswer[*kmsg.ShareFetchResponse](t, a.conn, a.fetch(1))
-	q.is("the lock", fmt.Sprint(out.AcquisitionLockTimeoutMillis), "20000")
+	q.expect("the interval", fmt.Sprint(a.beat(a.heartbeat(a.epoch)).HeartbeatIntervalMillis), "7000")
+	out := rawRequest[*kmsg.ShareFetchResponse](t, a.conn, a.fetch(1))
+	q.expect("the lock", fmt.Sprint(out.AcquisitionLockTimeoutMillis), "20000")
 }
 
-// renew does so by a ShareAcknowledge, or by a ShareFetch.
-func (m *rawSharer) renew(byFetch bool, first, last int64) string {
+// renew renews the locks of an offset range with ShareAcknowledge, or with ShareFetch if byFetch is
+// set.
+func (m *rawMember) renew(byFetch bool, first, last int64) string {
 	m.t.Helper()
-	r, f := m.acknowledge(ofOffsets(first, last, saysRenew)), m.fetch(0, ofOffsets(first, last, saysRenew))
+	r, f := m.acknowledge(ackRange(first, last, ackRenew)), m.fetch(0, ackRange(first, last, ackRenew))
 	if r.IsRenewAck, f.IsRenewAck, f.MaxBytes = true, true, 0; byFetch {
 		return m.do(f)
 	}
 	return m.do(r)
 }
 
-// TestShareLocksRunOut but for those that are renewed.
+// TestShareLocksExpire checks that locks expire unless they are renewed.
 func TestShareLocksRunOut(t *testing.T) {
 	t.Parallel()
 	stretched(t, renewSomeLocks)
@@ -87,46 +89,46 @@ func renewSomeLocks(t *testing.T, stretch time.Duration) (tooLate error) {
 	q := newRawQueue(t, s.Addr(), "share.record.lock.duration.ms", fmt.Sprint(lock.Milliseconds()))
 	q.put(6)
 	a, b := q.join("a"), q.join("b")
-	// The locks that are to hold were given or renewed in this round, or in the one before.
+	// The locks that must still hold were acquired or renewed in this round or the previous one.
 	round, before := time.Now(), time.Now()
-	is := func(what, got, want string) {
+	expect := func(what, got, want string) {
 		t.Helper()
 		if took := time.Since(before); got != want && took >= lock {
 			tooLate = fmt.Errorf("%s: %s, after two rounds of %v", what, got, took)
 		} else if tooLate == nil {
-			q.is(what, got, want)
+			q.expect(what, got, want)
 		}
 	}
-	q.is("a takes", a.take(6), "0-5#1")
+	q.expect("a takes", a.acquire(6), "0-5#1")
 	got := "ok"
 	for deadline := time.Now().Add(testMax); got == "ok" && time.Now().Before(deadline); {
 		round, before = time.Now(), round
-		is("renewing", a.renew(false, 0, 1)+a.renew(true, 2, 3), "okok")
-		r := b.waiting(6)
+		expect("renewing", a.renew(false, 0, 1)+a.renew(true, 2, 3), "okok")
+		r := b.waitingFetch(6)
 		r.MaxWaitMillis = 200
 		got = b.do(r)
 	}
-	is("b gets", got, "4-5#2")
-	is("accepting too late", a.says(ofOffsets(4, 5, saysAccept)), notHeld)
-	is("renewing too late", a.renew(false, 4, 5), notHeld)
-	is("accepting in time", a.says(ofOffsets(0, 3, saysAccept))+b.says(ofOffsets(4, 5, saysAccept)), "okok")
+	expect("b gets", got, "4-5#2")
+	expect("accepting too late", a.ack(ackRange(4, 5, ackAccept)), notOwned)
+	expect("renewing too late", a.renew(false, 4, 5), notOwned)
+	expect("accepting in time", a.ack(ackRange(0, 3, ackAccept))+b.ack(ackRange(4, 5, ackAccept)), "okok")
 	return tooLate
 }
 
 func TestShareRenewalIsSwitchedOff(t *testing.T) {
 	t.Parallel()
-	a, b := twoHolders(t, sharedAddr(t), "share.renew.acknowledge.enable", "false")
-	a.is("ShareAcknowledge", a.renew(false, 0, 4), notHeld)
-	a.is("ShareFetch", a.renew(true, 0, 4), notHeld)
+	a, b := twoOwners(t, sharedAddr(t), "share.renew.acknowledge.enable", "false")
+	a.expect("ShareAcknowledge", a.renew(false, 0, 4), notOwned)
+	a.expect("ShareFetch", a.renew(true, 0, 4), notOwned)
 	wantUntouched(a, b)
 }
 
-// sent returns an answer in words, and the offsets in its batches. It checks their checksums, and
-// that each record is at its own offset.
-func (m *rawSharer) sent(r *kmsg.ShareFetchRequest) (words string, offsets []int64) {
+// fetchOffsets sends r and returns the summary of the response and the offsets in its batches. It
+// verifies the checksums, and that each record has its original offset.
+func (m *rawMember) fetchOffsets(r *kmsg.ShareFetchRequest) (words string, offsets []int64) {
 	m.t.Helper()
-	out := rawAnswer[*kmsg.ShareFetchResponse](m.t, m.conn, r)
-	if words = m.heard(out); len(out.Topics) == 0 {
+	out := rawRequest[*kmsg.ShareFetchResponse](m.t, m.conn, r)
+	if words = m.summarize(out); len(out.Topics) == 0 {
 		return words, nil
 	}
 	batches, err := harness.SplitBatches(out.Topics[0].Partitions[0].Records)
@@ -151,7 +153,7 @@ func (m *rawSharer) sent(r *kmsg.ShareFetchRequest) (words string, offsets []int
 func TestShareLargeBatchesAreCutDown(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.name, func(t *testing.T) {
+		t.Run(codec.placeholderPattern, func(t *testing.T) {
 			q := newRawQueue(t, sharedAddr(t))
 			for range 2 {
 				b := q.batchOf(200, 500)
@@ -159,14 +161,15 @@ func TestShareLargeBatchesAreCutDown(t *testing.T) {
 				q.append(b)
 			}
 			a := q.join("a")
-			q.is("the first", fmt.Sprint(a.sent(a.waiting(2))), "0-1#1[0 1]")
-			q.is("in the middle", fmt.Sprint(a.sent(a.waiting(3))), "2-4#1[2 3 4]")
-			q.is("most of it", a.take(193), "5-197#1")
-			q.is("releasing", a.says(ofOffsets(1, 1, saysRelease), ofOffsets(77, 77, saysRelease)), "ok")
-			q.is("here and there", fmt.Sprint(a.sent(a.waiting(5))), "1-1#2 77-77#2 198-200#1[1 77 198 199 200]")
-			r := a.waiting(1)
+			q.expect("the first", fmt.Sprint(a.fetchOffsets(a.waitingFetch(2))), "0-1#1[0 1]")
+			q.expect("in the middle", fmt.Sprint(a.fetchOffsets(a.waitingFetch(3))), "2-4#1[2 3 4]")
+			q.expect("most of it", a.acquire(193), "5-197#1")
+			q.expect("releasing", a.ack(ackRange(1, 1, ackRelease), ackRange(77, 77, ackRelease)), "ok")
+			q.expect("here and there", fmt.Sprint(a.fetchOffsets(a.waitingFetch(5))),
+				"1-1#2 77-77#2 198-200#1[1 77 198 199 200]")
+			r := a.waitingFetch(1)
 			r.Version = 1
-			q.is("the rest of a batch", a.do(r), "201-399#1")
+			q.expect("the rest of a batch", a.do(r), "201-399#1")
 		})
 	}
 }
@@ -182,24 +185,24 @@ func TestShareFetchBytes(t *testing.T) {
 		maxBytes int32
 		want     string
 	}{{1, "0-0#1[0]"}, {0, "1-1#1[1]"}, {-1, "2-2#1[2]"}, {2*size + size/2, "3-4#1[3 4]"}, {2 * size, "5-6#1[5 6]"}} {
-		r := a.waiting(100)
+		r := a.waitingFetch(100)
 		r.MaxBytes = c.maxBytes
-		q.is(fmt.Sprint("at most ", c.maxBytes), fmt.Sprint(a.sent(r)), c.want)
+		q.expect(fmt.Sprint("at most ", c.maxBytes), fmt.Sprint(a.fetchOffsets(r)), c.want)
 	}
-	q.is("only who holds nothing is parked for long", a.says(ofOffsets(0, 6, saysAccept)), "ok")
-	r, began := a.waiting(100), time.Now()
+	q.expect("accept all, so that the next fetch may wait long", a.ack(ackRange(0, 6, ackAccept)), "ok")
+	r, began := a.waitingFetch(100), time.Now()
 	r.MinBytes, r.MaxWaitMillis = 2*size, 200
-	if q.is("too little", a.do(r), "7-7#1"); time.Since(began) < 200*time.Millisecond {
-		t.Errorf("too little has come after %v already", time.Since(began))
+	if q.expect("too little", a.do(r), "7-7#1"); time.Since(began) < 200*time.Millisecond {
+		t.Errorf("a fetch below MinBytes returned after only %v", time.Since(began))
 	}
-	q.is("accepting it", a.says(ofOffsets(7, 7, saysAccept)), "ok")
-	r, began = a.waiting(100), time.Now()
+	q.expect("accepting it", a.ack(ackRange(7, 7, ackAccept)), "ok")
+	r, began = a.waitingFetch(100), time.Now()
 	r.MinBytes = 2*size + size/2
 	a.send(r)
 	for range 3 {
 		q.append(q.batchOf(1, 1000))
 	}
-	if q.is("enough", a.receive(), "8-10#1"); time.Since(began) >= 10*time.Second {
-		t.Error("enough has come only at the end of the wait")
+	if q.expect("enough", a.receive(), "8-10#1"); time.Since(began) >= 10*time.Second {
+		t.Error("a fetch that reached MinBytes returned only at its timeout")
 	}
 }

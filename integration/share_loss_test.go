@@ -12,10 +12,11 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-const sharesGoBack = "rewinding the group"
+const shareRewindLog = "rewinding the group"
 
-// putPatiently appends records from an offset on through a client, which waits for a leader.
-func (q *rawQueue) putPatiently(first, records int) {
+// putWithRetries produces records numbered from first through a kgo client, which retries until the
+// partition has a leader.
+func (q *rawQueue) putWithRetries(first, records int) {
 	q.t.Helper()
 	client := newClient(q.t, q.addr, kgo.MetadataMinAge(50*time.Millisecond))
 	for i := range records {
@@ -23,15 +24,16 @@ func (q *rawQueue) putPatiently(first, records int) {
 	}
 }
 
-// TestShareGroupStaysWhereItIs through leader epochs with records and without, and when its node becomes a cluster.
+// TestShareGroupKeepsItsProgress checks that a share group keeps its progress across leader epochs
+// with and without records, and when its node becomes a cluster.
 func TestShareGroupStaysWhereItIs(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	q := newRawQueue(t, s.Addr())
 	q.put(3)
 	m := q.join("m")
-	q.is("the first fetch", m.take(1), "0-0#1")
-	q.is("the answer", m.says(ofOffsets(0, 0, saysAccept)), "ok")
+	q.expect("the first fetch", m.acquire(1), "0-0#1")
+	q.expect("the acknowledgement", m.ack(ackRange(0, 0, ackAccept)), "ok")
 	for i, want := range []string{"1-1#1", "2-2#1", "3-3#1", "4-4#1"} {
 		if s.Kill(); i == 2 {
 			harness.Grow(t, s)
@@ -39,45 +41,48 @@ func TestShareGroupStaysWhereItIs(t *testing.T) {
 			s.Up()
 		}
 		if i >= 2 {
-			q.putPatiently(i+1, 1)
+			q.putWithRetries(i+1, 1)
 		}
-		m = q.stranger("m")
-		q.is("the next record", m.take(1), want)
-		q.is("the answer", m.says(ofOffsets(int64(i+1), int64(i+1), saysAccept)), "ok")
-		if strings.Contains(s.Logs(), sharesGoBack) {
-			t.Error("the log speaks of a loss")
+		m = q.newMember("m")
+		q.expect("the next record", m.acquire(1), want)
+		q.expect("the acknowledgement", m.ack(ackRange(int64(i+1), int64(i+1), ackAccept)), "ok")
+		if strings.Contains(s.Logs(), shareRewindLog) {
+			t.Error("the log reports data loss")
 		}
 	}
 }
 
-// TestShareGroupGoesBackWithItsPartition, which has lost its only disk, and has more records than before by then.
-// So does a group that was only reset.
+// TestShareGroupRewindsAfterDataLoss wipes the only replica of a partition and then writes more
+// records than it had before. The share group must rewind and deliver all of them. So must a group
+// that was only reset and never fetched.
 func TestShareGroupGoesBackWithItsPartition(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--accept-loss")
 	q := newRawQueue(t, c.Broker(1).Addr())
 	leader := c.Broker(c.Leader(q.name, 0))
 	q.addr = leader.Addr()
-	q.putPatiently(0, 3)
-	// With a reset the group needs no member, and no config of which the leader may not have heard yet.
-	d, reset := &shareDesk{t: t, brokers: c.Brokers}, *q
+	q.putWithRetries(0, 3)
+	// A reset initializes the group without a member, and without a config that the leader may not
+	// have applied yet.
+	d, reset := &shareOperator{t: t, brokers: c.Brokers}, *q
 	reset.name += "-reset"
 	d.await(q.name+" 0 ", "share", "reset", q.name, "--topic", q.name, "--to-earliest")
 	d.await(q.name+" 0 ", "share", "reset", reset.name, "--topic", q.name, "--to-latest")
-	m := q.stranger("m")
-	q.is("the fetch", m.take(9), "0-2#1")
-	q.is("the answer", m.says(ofOffsets(0, 2, saysAccept)), "ok")
+	m := q.newMember("m")
+	q.expect("the fetch", m.acquire(9), "0-2#1")
+	q.expect("the acknowledgement", m.ack(ackRange(0, 2, ackAccept)), "ok")
 	c.AwaitInSync()
 	leader.Kill()
 	leader.Wipe()
 	leader.Up()
-	q.putPatiently(0, 5)
-	q.is("the records of the new disk", q.stranger("m").take(9), "0-4#1")
-	q.is("the same for the other group", reset.stranger("m").take(9), "0-4#1")
-	await(t, "a line about the loss", func() (string, bool) { return "", strings.Contains(leader.Logs(), sharesGoBack) })
+	q.putWithRetries(0, 5)
+	q.expect("the records of the new disk", q.newMember("m").acquire(9), "0-4#1")
+	q.expect("the same for the other group", reset.newMember("m").acquire(9), "0-4#1")
+	await(t, "a line about the loss", func() (string, bool) { return "", strings.Contains(leader.Logs(), shareRewindLog) })
 }
 
-// TestShareResetNeedsTheLeader: without its epoch, a loss before the new start would not be seen.
+// TestShareResetNeedsTheLeader checks that a reset fails while the partition has no leader. Without
+// the leader epoch, the group could not detect data loss below its new start offset.
 func TestShareResetNeedsTheLeader(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
@@ -98,7 +103,7 @@ func TestShareResetNeedsTheLeader(t *testing.T) {
 		if out.ErrorCode == 0 {
 			t.Fatal("a reset was done without the only replica")
 		}
-		got := codeWord(out.ErrorCode) + ": " + *cmp.Or(out.ErrorMessage, new(""))
+		got := codeName(out.ErrorCode) + ": " + *cmp.Or(out.ErrorMessage, new(""))
 		isNamed := strings.Contains(got, "no leader answers for "+q.name+"-0")
 		if took := time.Since(began); isNamed && took < 3*time.Second {
 			t.Fatalf("the leader was given %v", took)

@@ -14,9 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// watchedQueue is a share group on brokers of its own, whose health conditions are about it alone.
+// watchedQueue is a share group on dedicated brokers, so that their health conditions concern only
+// this group.
 type watchedQueue struct {
-	*shareDesk
+	*shareOperator
 	cluster *harness.Cluster // nil on a single node
 }
 
@@ -24,12 +25,12 @@ func newWatchedQueue(t *testing.T, size int) watchedQueue {
 	t.Helper()
 	args := []string{"--retention-check-interval", "100ms"}
 	if size == 1 {
-		return watchedQueue{newShareDesk(t, []*harness.Server{harness.Start(t, harness.Options{Args: args})}), nil}
+		return watchedQueue{newShareOperator(t, []*harness.Server{harness.Start(t, harness.Options{Args: args})}), nil}
 	}
 	c := harness.StartCluster(t, size, args...)
 	c.Coordinator(harness.OfGroup, "any")
 	c.AwaitPreferred()
-	return watchedQueue{newShareDesk(t, c.Brokers), c}
+	return watchedQueue{newShareOperator(t, c.Brokers), c}
 }
 
 func onNodeAndCluster(t *testing.T, test func(q watchedQueue)) {
@@ -57,18 +58,19 @@ func (q watchedQueue) startAll() {
 	q.cluster.AwaitPreferred()
 }
 
-func (q watchedQueue) patiently(try func() error) {
+func (q watchedQueue) retry(try func() error) {
 	q.t.Helper()
 	if err := harness.Eventually(time.Minute, try); err != nil {
 		q.t.Fatal(err)
 	}
 }
 
-// awaitDoctor waits until chronos doctor prints a text at every broker, or until it does at none.
+// awaitDoctor waits until /health and chronos doctor report text at every broker or, if isWanted is
+// false, at none.
 func (q watchedQueue) awaitDoctor(isWanted bool, text string) {
 	q.t.Helper()
 	for _, b := range q.brokers {
-		q.patiently(func() error {
+		q.retry(func() error {
 			if status, body := b.Health(); status != http.StatusOK || strings.Contains(body, text) != isWanted {
 				return fmt.Errorf("/health: %d %s\nwant %q: %t", status, body, text, isWanted)
 			}
@@ -81,15 +83,16 @@ func (q watchedQueue) awaitDoctor(isWanted bool, text string) {
 	}
 }
 
-// awaitRow waits for a row of chronos share describe, from the partition on.
+// awaitRow waits for a row in the output of chronos share describe. row starts at the partition
+// column.
 func (q watchedQueue) awaitRow(row string) {
 	q.t.Helper()
-	q.patiently(func() error { return q.says(false, q.topic+" "+row, "share", "describe", q.group) })
+	q.retry(func() error { return q.checkOutput(false, q.topic+" "+row, "share", "describe", q.group) })
 }
 
 func (q watchedQueue) awaitLogStarts(want ...int64) {
 	q.t.Helper()
-	q.patiently(func() error {
+	q.retry(func() error {
 		starts, err := kadm.NewClient(q.client).ListStartOffsets(q.t.Context(), q.topic)
 		for i, offset := range want {
 			if got, ok := starts.Lookup(q.topic, int32(i)); err == nil && (!ok || got.Offset != offset) {
@@ -161,11 +164,11 @@ func TestShareLagAndDropsWithoutWorkers(t *testing.T) {
 		q.must("share", "reset", q.group, "--topic", q.topic, "--partition", "0", "--to-earliest")
 		raw := q.atCoordinator()
 		q.awaitLag(4)
-		raw.is("an unfetched partition", raw.offsetsOf(q.group, q.topic, 1), "start 0 lag 1")
+		raw.expect("an unfetched partition", raw.offsetsOf(q.group, q.topic, 1), "start 0 lag 1")
 		q.addPartition() // The reset policy is "latest" now, which skips partitions 1 and 2.
 		q.awaitLag(3)
-		raw.is("a skipped partition", raw.offsetsOf(q.group, q.topic, 1), "start -1 lag 0")
-		raw.is("an added partition", raw.offsetsOf(q.group, q.topic, 3), "start 0 lag 1")
+		raw.expect("a skipped partition", raw.offsetsOf(q.group, q.topic, 1), "start -1 lag 0")
+		raw.expect("an added partition", raw.offsetsOf(q.group, q.topic, 3), "start 0 lag 1")
 		q.configure("share.auto.offset.reset=by_duration:PT1H")
 		q.awaitLag(5)
 
@@ -198,10 +201,10 @@ func TestShareLagIsUnknownWithoutALeader(t *testing.T) {
 	q.brokers = []*harness.Server{q.cluster.Broker(coordinator)}
 	q.await("lag 2 or more (unknown in 1 partition)", "share", "describe", q.group)
 	q.metric("unknown_lag_partitions{group=%q}", 1)
-	raw.is("Kafka's lag", raw.offsetsOf(q.group, q.topic, lost), "start 0 lag -1")
+	raw.expect("Kafka's lag", raw.offsetsOf(q.group, q.topic, lost), "start 0 lag -1")
 }
 
-// A partition with one replica keeps its leader when the coordinators lose their majority.
+// A partition with one replica keeps its leader when the coordinators lose their quorum.
 func TestRetentionWaitsForAMissingCoordinator(t *testing.T) {
 	t.Parallel()
 	q := newWatchedQueue(t, 3)
@@ -227,9 +230,9 @@ func TestRetentionWaitsForAMissingCoordinator(t *testing.T) {
 func TestIdleShareMembersGetTheHotPartition(t *testing.T) {
 	onNodeAndCluster(t, func(q watchedQueue) {
 		raw := q.atCoordinator()
-		var members []*rawSharer
+		var members []*rawMember
 		for i := range 8 {
-			members = append(members, raw.stranger(fmt.Sprint(i)))
+			members = append(members, raw.newMember(fmt.Sprint(i)))
 		}
 		allHaveIt := func() (err error) {
 			for _, m := range members {
@@ -246,7 +249,7 @@ func TestIdleShareMembersGetTheHotPartition(t *testing.T) {
 			q.t.Fatal("all members have partition 0 before it has a backlog")
 		}
 		q.put("a")
-		q.patiently(allHaveIt)
+		q.retry(allHaveIt)
 	})
 }
 
@@ -259,7 +262,7 @@ func TestRetentionBySizeWaitsForTheSlowestShareGroup(t *testing.T) {
 	for range 6 {
 		raw.append(raw.batchOf(1, 10_000)) // Each record has its own segment.
 	}
-	raw.is("resets", raw.reset("slow", q.topic, 0, 2)+raw.reset("fast", q.topic, 0, 4), "okok")
+	raw.expect("resets", raw.reset("slow", q.topic, 0, 2)+raw.reset("fast", q.topic, 0, 4), "okok")
 	q.must("topic", "alter", q.topic, "--config", "chronos.share.retention.wait=true", "--config", "retention.bytes=1")
 	q.awaitDoctor(true, q.topic+`-0 waits for group "slow" at offset 2`)
 	q.awaitLogStarts(2)

@@ -12,7 +12,7 @@ import (
 
 func (q *rawQueue) alter(group, topic string, partition int32, offset int64) *kmsg.AlterShareGroupOffsetsResponse {
 	q.t.Helper()
-	return rawAnswer[*kmsg.AlterShareGroupOffsetsResponse](q.t, q.c, &kmsg.AlterShareGroupOffsetsRequest{
+	return rawRequest[*kmsg.AlterShareGroupOffsetsResponse](q.t, q.c, &kmsg.AlterShareGroupOffsetsRequest{
 		GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 			Topic:      topic,
 			Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition, StartOffset: offset}},
@@ -24,30 +24,30 @@ func (q *rawQueue) reset(group, topic string, partition int32, offset int64) str
 	q.t.Helper()
 	out := q.alter(group, topic, partition, offset)
 	if out.ErrorCode != 0 {
-		return "group " + codeWord(out.ErrorCode)
+		return "group " + codeName(out.ErrorCode)
 	}
-	return codeWord(out.Topics[0].Partitions[0].ErrorCode)
+	return codeName(out.Topics[0].Partitions[0].ErrorCode)
 }
 
-func (q *rawQueue) forget(group, topic string) string {
+func (q *rawQueue) deleteOffsets(group, topic string) string {
 	q.t.Helper()
-	out := rawAnswer[*kmsg.DeleteShareGroupOffsetsResponse](q.t, q.c, &kmsg.DeleteShareGroupOffsetsRequest{
+	out := rawRequest[*kmsg.DeleteShareGroupOffsetsResponse](q.t, q.c, &kmsg.DeleteShareGroupOffsetsRequest{
 		GroupID: group, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}},
 	})
 	if out.ErrorCode != 0 {
-		return "group " + codeWord(out.ErrorCode)
+		return "group " + codeName(out.ErrorCode)
 	}
-	return codeWord(out.Topics[0].ErrorCode)
+	return codeName(out.Topics[0].ErrorCode)
 }
 
 func (q *rawQueue) deleteBelow(offset int64) {
 	q.t.Helper()
-	out := rawAnswer[*kmsg.DeleteRecordsResponse](q.t, q.c, &kmsg.DeleteRecordsRequest{
+	out := rawRequest[*kmsg.DeleteRecordsResponse](q.t, q.c, &kmsg.DeleteRecordsRequest{
 		Version: 2, TimeoutMillis: 10_000, Topics: []kmsg.DeleteRecordsRequestTopic{
 			{Topic: q.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}}},
 		},
 	})
-	q.is("deleting records", codeWord(out.Topics[0].Partitions[0].ErrorCode), "ok")
+	q.expect("deleting records", codeName(out.Topics[0].Partitions[0].ErrorCode), "ok")
 }
 
 func TestShareGroupBegins(t *testing.T) {
@@ -67,57 +67,58 @@ func TestShareGroupBegins(t *testing.T) {
 			q.deleteBelow(1)
 			a := q.join("a")
 			if want == "6-6#1" {
-				q.is("nothing yet", a.do(a.fetch(100)), "ok")
+				q.expect("nothing yet", a.do(a.fetch(100)), "ok")
 				q.awaitOffsets("start 6 lag 0")
 			}
 			q.put(1)
-			q.is("the first records", a.take(100), want)
+			q.expect("the first records", a.acquire(100), want)
 		})
 	}
 }
 
 func TestShareOffsetsAreSteered(t *testing.T) {
 	t.Parallel()
-	a, b := twoHolders(t, sharedAddr(t))
+	a, b := twoOwners(t, sharedAddr(t))
 	q, name := a.rawQueue, a.name
-	q.is("a reset with members", q.reset(name, name, 0, 12), "group NON_EMPTY_GROUP")
-	q.is("a deletion with members", q.forget(name, name), "group NON_EMPTY_GROUP")
-	q.is("accepting", a.says(ofOffsets(0, 1, saysAccept))+b.says(ofOffsets(5, 9, saysAccept)), "okok")
-	q.is("what is done is no lag", q.offsets(), "start 2 lag 8")
+	q.expect("a reset with members", q.reset(name, name, 0, 12), "group NON_EMPTY_GROUP")
+	q.expect("a deletion with members", q.deleteOffsets(name, name), "group NON_EMPTY_GROUP")
+	q.expect("accepting", a.ack(ackRange(0, 1, ackAccept))+b.ack(ackRange(5, 9, ackAccept)), "okok")
+	q.expect("acknowledged records are not lag", q.offsets(), "start 2 lag 8")
 	a.leave()
 	b.leave()
 	for offset, want := range map[int64]string{1: "1-15#1", 12: "12-15#1"} {
-		q.is("a reset", q.reset(name, name, 0, offset), "ok")
-		q.is("after it", q.offsets(), fmt.Sprintf("start %d lag %d", offset, int64(q.next)-offset))
+		q.expect("a reset", q.reset(name, name, 0, offset), "ok")
+		q.expect("after it", q.offsets(), fmt.Sprintf("start %d lag %d", offset, int64(q.next)-offset))
 		if q.next == 15 {
 			q.put(1)
 		}
 		a = q.join("a")
-		q.is("counts begin anew", a.take(100), want)
+		q.expect("delivery counts restart", a.acquire(100), want)
 		a.leave()
 	}
-	q.is("a deletion", q.forget(name, name), "ok")
-	q.is("after it", q.offsets(), "start -1 lag -1")
-	q.is("a second deletion", q.forget(name, name), "UNKNOWN_TOPIC_OR_PARTITION")
-	q.is("it begins by its config", q.join("a").take(100), "0-15#1")
+	q.expect("a deletion", q.deleteOffsets(name, name), "ok")
+	q.expect("after it", q.offsets(), "start -1 lag -1")
+	q.expect("a second deletion", q.deleteOffsets(name, name), "UNKNOWN_TOPIC_OR_PARTITION")
+	q.expect("the group starts at its reset policy", q.join("a").acquire(100), "0-15#1")
 }
 
-// TestShareStartIsNotThere: the nearest offset that is stands for it.
+// TestShareStartOutOfRange checks that a start offset outside the log is clamped to the nearest
+// valid offset.
 func TestShareStartIsNotThere(t *testing.T) {
 	t.Parallel()
 	q := newRawQueue(t, sharedAddr(t))
 	q.put(5)
 	q.deleteBelow(3)
-	q.is("a new group", q.reset(q.name, q.name, 0, 1), "ok")
+	q.expect("a new group", q.reset(q.name, q.name, 0, 1), "ok")
 	a := q.join("a")
-	q.is("below the log", a.take(100), "3-4#1")
+	q.expect("below the log", a.acquire(100), "3-4#1")
 	a.leave()
-	q.is("a reset", q.reset(q.name, q.name, 0, 1000), "ok")
+	q.expect("a reset", q.reset(q.name, q.name, 0, 1000), "ok")
 	a = q.join("a")
-	q.is("beyond the log", a.do(a.fetch(100)), "ok")
+	q.expect("beyond the log", a.do(a.fetch(100)), "ok")
 	q.awaitOffsets("start 5 lag 0")
 	q.put(1)
-	q.is("the next record", a.take(100), "5-5#1")
+	q.expect("the next record", a.acquire(100), "5-5#1")
 }
 
 func TestShareOffsetsAreRefused(t *testing.T) {
@@ -126,14 +127,14 @@ func TestShareOffsetsAreRefused(t *testing.T) {
 	q := newRawQueue(t, sharedAddr(t))
 	name, none, classic := q.name, q.name+"-none", q.name+"-classic"
 	q.put(5)
-	q.is("a new group", q.reset(name, name, 0, 2), "ok")
+	q.expect("a new group", q.reset(name, name, 0, 2), "ok")
 	commit := &kmsg.OffsetCommitRequest{Version: 8, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
 		{Topic: name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}},
 	}}
 	for group, want := range map[string]string{classic: "ok", name: "GROUP_ID_NOT_FOUND"} {
 		commit.Group, commit.Version = group, 9
-		out := rawAnswer[*kmsg.OffsetCommitResponse](t, q.c, commit)
-		q.is("a commit for "+group, codeWord(out.Topics[0].Partitions[0].ErrorCode), want)
+		out := rawRequest[*kmsg.OffsetCommitResponse](t, q.c, commit)
+		q.expect("a commit for "+group, codeName(out.Topics[0].Partitions[0].ErrorCode), want)
 	}
 	for _, c := range [][3]string{
 		{"describe no group", q.offsetsOf(none, name, 0), "start -1 lag -1"},
@@ -146,28 +147,28 @@ func TestShareOffsetsAreRefused(t *testing.T) {
 		{"reset to a negative offset", q.reset(name, name, 0, -2), invalidRequest},
 		{"reset a classic group", q.reset(classic, name, 0, 0), notFound},
 		{"reset without an id", q.reset("", name, 0, 0), "group INVALID_GROUP_ID"},
-		{"delete no topic", q.forget(name, none), unknown},
-		{"delete no group", q.forget(none, name), notFound},
-		{"delete a classic group", q.forget(classic, name), notFound},
-		{"delete without an id", q.forget("", name), "group INVALID_GROUP_ID"},
+		{"delete no topic", q.deleteOffsets(name, none), unknown},
+		{"delete no group", q.deleteOffsets(none, name), notFound},
+		{"delete a classic group", q.deleteOffsets(classic, name), notFound},
+		{"delete without an id", q.deleteOffsets("", name), "group INVALID_GROUP_ID"},
 		{"the state of a classic group", q.stateOf(classic), "GROUP_ID_NOT_FOUND"},
 		{"the state without an id", q.stateOf(""), "INVALID_GROUP_ID"},
 		{"after all that", q.offsets(), "start 2 lag 3"},
 	} {
-		q.is(c[0], c[1], c[2])
+		q.expect(c[0], c[1], c[2])
 	}
 }
 
 func TestShareRecordsAreDeleted(t *testing.T) {
 	t.Parallel()
-	a, b := twoHolders(t, sharedAddr(t))
-	a.is("releasing", b.says(ofOffsets(5, 9, saysRelease)), "ok")
+	a, b := twoOwners(t, sharedAddr(t))
+	a.expect("releasing", b.ack(ackRange(5, 9, ackRelease)), "ok")
 	a.deleteBelow(8)
-	a.is("what is left", b.take(100), "8-9#2 10-14#1")
-	a.is("accepting what is gone", a.says(ofOffsets(0, 2, saysAccept)), "ok")
-	a.is("releasing what is gone", a.says(ofOffsets(3, 4, saysRelease)), "ok")
-	a.is("it does not come", a.do(a.fetch(100)), "ok")
-	a.is("accepting the rest", b.says(ofOffsets(8, 14, saysAccept)), "ok")
+	a.expect("the remaining records", b.acquire(100), "8-9#2 10-14#1")
+	a.expect("accepting deleted records", a.ack(ackRange(0, 2, ackAccept)), "ok")
+	a.expect("releasing deleted records", a.ack(ackRange(3, 4, ackRelease)), "ok")
+	a.expect("no redelivery", a.do(a.fetch(100)), "ok")
+	a.expect("accepting the rest", b.ack(ackRange(8, 14, ackAccept)), "ok")
 	a.awaitOffsets("start 15 lag 0")
 }
 
@@ -175,7 +176,7 @@ func TestShareRecordsAreCompacted(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{Args: []string{"--compaction-check-interval", "20ms"}})
 	q := newRawQueue(t, s.Addr())
-	q.is("compacting", q.set(kmsg.ConfigResourceTypeTopic, q.name, "cleanup.policy", "compact",
+	q.expect("compacting", q.set(kmsg.ConfigResourceTypeTopic, q.name, "cleanup.policy", "compact",
 		"internal.segment.bytes", "16384", "min.cleanable.dirty.ratio", "0.01"), "ok")
 	put := func(keys string, padding int) {
 		b := q.batchOf(len(keys), padding)
@@ -186,19 +187,19 @@ func TestShareRecordsAreCompacted(t *testing.T) {
 	}
 	put("abcdef", 10)
 	a, b := q.join("a"), q.join("b")
-	q.is("a takes", a.take(4), "0-3#1")
-	q.is("releasing", a.says(ofOffsets(2, 3, saysRelease)), "ok")
-	put("ace", 10) // One that is held, one that is released, and one that nobody has had.
+	q.expect("a takes", a.acquire(4), "0-3#1")
+	q.expect("releasing", a.ack(ackRange(2, 3, ackRelease)), "ok")
+	put("ace", 10) // Supersede an acquired, a released and a never delivered record.
 	put("x", 12_000)
 	put("y", 12_000)
 	await(t, "compaction", func() (string, bool) {
 		batches, err := harness.SplitBatches(fetchRaw(t, q.c, q.name, 0).RecordBatches)
 		return fmt.Sprint(len(batches), " batches, ", err), len(batches) > 0 && batches[0].NumRecords == 3
 	})
-	q.is("what is left", b.take(100), "3-3#2 5-10#1")
-	q.is("what a holds", a.says(ofOffsets(0, 1, saysRelease, saysAccept)), "ok")
-	q.is("it does not come", a.do(a.fetch(100)), "ok")
-	q.is("with gaps", b.says(ofOffsets(2, 5, saysGap, saysAccept, saysGap, saysAccept)), "ok")
-	q.is("the rest", b.says(ofOffsets(6, 10, saysAccept)), "ok")
+	q.expect("the remaining records", b.acquire(100), "3-3#2 5-10#1")
+	q.expect("the records that a acquired", a.ack(ackRange(0, 1, ackRelease, ackAccept)), "ok")
+	q.expect("no redelivery", a.do(a.fetch(100)), "ok")
+	q.expect("with gaps", b.ack(ackRange(2, 5, ackGap, ackAccept, ackGap, ackAccept)), "ok")
+	q.expect("the rest", b.ack(ackRange(6, 10, ackAccept)), "ok")
 	q.awaitOffsets("start 11 lag 0")
 }

@@ -20,8 +20,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// shareDesk is an operator at one share group, which has a topic of jobs and one of dead letters.
-type shareDesk struct {
+// shareOperator runs chronos commands for one share group, which has a job topic and a dead-letter
+// topic.
+type shareOperator struct {
 	t            *testing.T
 	brokers      []*harness.Server
 	turn         int // each command goes to the next broker
@@ -29,9 +30,9 @@ type shareDesk struct {
 	group, topic string
 }
 
-func newShareDesk(t *testing.T, brokers []*harness.Server, configs ...string) *shareDesk {
+func newShareOperator(t *testing.T, brokers []*harness.Server, configs ...string) *shareOperator {
 	t.Helper()
-	d := &shareDesk{t: t, brokers: brokers, group: t.Name(), topic: topicName(t)}
+	d := &shareOperator{t: t, brokers: brokers, group: t.Name(), topic: topicName(t)}
 	d.client = newClient(t, brokers[0].Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	d.must("topic", "create", d.topic, "--partitions", "3")
 	d.must("topic", "create", "dlq."+d.topic, "--partitions", "2", "--config", "errors.deadletterqueue.group.enable=true")
@@ -39,8 +40,9 @@ func newShareDesk(t *testing.T, brokers []*harness.Server, configs ...string) *s
 	return d
 }
 
-// configure returns when all brokers know of it, and so of all that was done before.
-func (d *shareDesk) configure(configs ...string) {
+// configure sets group configs and waits until all brokers have applied them, and therefore all
+// earlier metadata changes.
+func (d *shareOperator) configure(configs ...string) {
 	d.t.Helper()
 	line := []string{"share", "config", d.group}
 	for _, config := range configs {
@@ -53,7 +55,7 @@ func (d *shareDesk) configure(configs ...string) {
 	}
 }
 
-func (d *shareDesk) command(line ...string) *exec.Cmd {
+func (d *shareOperator) command(line ...string) *exec.Cmd {
 	d.t.Helper()
 	binary, err := harness.Binary()
 	if err != nil {
@@ -68,20 +70,21 @@ func (d *shareDesk) command(line ...string) *exec.Cmd {
 	return exec.CommandContext(testContext(d.t), binary, slices.Concat(line[:2], address, line[2:])...)
 }
 
-// must returns standard output.
-func (d *shareDesk) must(line ...string) string {
+// must runs a command that must succeed and returns its standard output.
+func (d *shareOperator) must(line ...string) string {
 	d.t.Helper()
-	cmd, said := d.command(line...), new(strings.Builder)
-	cmd.Stderr = said
+	cmd, output := d.command(line...), new(strings.Builder)
+	cmd.Stderr = output
 	out, err := cmd.Output()
-	if err != nil || strings.Contains(said.String(), "may come again") {
-		d.t.Fatalf("%q: %v: %s%s", line, err, out, said)
+	if err != nil || strings.Contains(output.String(), "may come again") {
+		d.t.Fatalf("%q: %v: %s%s", line, err, out, output)
 	}
 	return string(out)
 }
 
-// says compares what a command prints, with a space for each run of them, and whether it fails.
-func (d *shareDesk) says(fails bool, want string, line ...string) error {
+// checkOutput runs a command and returns an error unless its exit status matches fails and its
+// output contains want. Runs of white space in the output count as one space.
+func (d *shareOperator) checkOutput(fails bool, want string, line ...string) error {
 	out, err := d.command(line...).CombinedOutput()
 	if (err != nil) != fails || !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
 		return fmt.Errorf("%q: want %q in (exit: %v)\n%s", line, want, fmt.Sprint(err), out)
@@ -89,34 +92,35 @@ func (d *shareDesk) says(fails bool, want string, line ...string) error {
 	return nil
 }
 
-func (d *shareDesk) want(want string, line ...string) {
+func (d *shareOperator) want(want string, line ...string) {
 	d.t.Helper()
-	if err := d.says(false, want, line...); err != nil {
+	if err := d.checkOutput(false, want, line...); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-func (d *shareDesk) refuses(want string, line ...string) {
+func (d *shareOperator) wantFailure(want string, line ...string) {
 	d.t.Helper()
-	if err := d.says(true, want, line...); err != nil {
+	if err := d.checkOutput(true, want, line...); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-func (d *shareDesk) eventually(try func() error) {
+func (d *shareOperator) eventually(try func() error) {
 	d.t.Helper()
 	if err := harness.Eventually(10*time.Second, try); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-func (d *shareDesk) await(want string, line ...string) {
+func (d *shareOperator) await(want string, line ...string) {
 	d.t.Helper()
-	d.eventually(func() error { return d.says(false, want, line...) })
+	d.eventually(func() error { return d.checkOutput(false, want, line...) })
 }
 
-// put sends jobs, each to the next partition. Their values are their keys and message ids, too.
-func (d *shareDesk) put(values ...string) {
+// put produces jobs round-robin to the partitions. Each job's key and message ID derive from its
+// value.
+func (d *shareOperator) put(values ...string) {
 	d.t.Helper()
 	var records []*kgo.Record
 	for i, value := range values {
@@ -128,8 +132,8 @@ func (d *shareDesk) put(values ...string) {
 	produceSync(d.t, d.client, records...)
 }
 
-// work has a script run for as many deliveries as lines are wanted of it, in any order.
-func (d *shareDesk) work(script string, want ...string) {
+// work runs script in a worker for len(want) deliveries. The sorted output lines must equal want.
+func (d *shareOperator) work(script string, want ...string) {
 	d.t.Helper()
 	out := d.must("share", "work", d.group, d.topic, "--count", fmt.Sprint(len(want)), "--", "sh", "-c", script)
 	if got := slices.Sorted(strings.SplitSeq(strings.TrimSpace(out), "\n")); !slices.Equal(got, want) {
@@ -137,18 +141,19 @@ func (d *shareDesk) work(script string, want ...string) {
 	}
 }
 
-// metric waits for the sum of a series over all brokers. %q stands for the group.
-func (d *shareDesk) metric(series string, want float64) {
+// metric waits until a chronos_share_ series, summed over all brokers, equals want. In series, %q
+// stands for the group.
+func (d *shareOperator) metric(series string, want float64) {
 	d.t.Helper()
 	d.sum("chronos_share_"+fmt.Sprintf(series, d.group), want)
 }
 
-func (d *shareDesk) sum(series string, want float64) {
+func (d *shareOperator) sum(series string, want float64) {
 	d.t.Helper()
 	d.within(series, want, want)
 }
 
-func (d *shareDesk) within(series string, least, most float64) {
+func (d *shareOperator) within(series string, least, most float64) {
 	d.t.Helper()
 	d.eventually(func() error {
 		sum := 0.0
@@ -162,7 +167,7 @@ func (d *shareDesk) within(series string, least, most float64) {
 	})
 }
 
-func (d *shareDesk) awaitLetters(n int) {
+func (d *shareOperator) awaitDeadLetters(n int) {
 	d.t.Helper()
 	d.metric("dead_letters_total{group=%q}", float64(n))
 }
@@ -178,38 +183,40 @@ func TestShareOperator(t *testing.T) {
 				brokers = append(brokers, harness.Start(t, harness.Options{Args: args}))
 			} else {
 				c := harness.StartCluster(t, size, args...)
-				c.Coordinator(harness.OfGroup, "any") // Its topic is the first, and makes the groups of replicas.
-				c.AwaitPreferred()                    // A lead that moves ends its locks.
+				// This lookup creates the first topic, and with it the Raft groups.
+				c.Coordinator(harness.OfGroup, "any")
+				c.AwaitPreferred() // A later leadership transfer would drop the record locks.
 				brokers = c.Brokers
 			}
 			for name, test := range map[string]func(*testing.T, []*harness.Server){
-				"day": shareDeskDay, "long": shareDeskLongJob, "lost": shareDeskLostLetters, "large": shareDeskLargeLetters,
-				"lock":      shareDeskLostLock,
-				"broken":    shareDeskBrokenWorker,
-				"killed":    shareDeskKilledWorker,
-				"refused":   shareDeskRefusedLetter,
-				"one-group": shareDeskRedriveForOneGroup,
-				"retention": shareDeskRetention,
-				"copies":    func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, true) },
-				"no-copies": func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, false) },
+				"day": testShareBasics, "long": testShareLongJob, "lost": testShareLostRecords, "large": testShareLargeRedrive,
+				"lock":      testShareLostLock,
+				"broken":    testShareBrokenWorker,
+				"killed":    testShareKilledWorker,
+				"refused":   testShareRejectedRedrive,
+				"one-group": testShareRedriveForOneGroup,
+				"retention": testShareRetention,
+				"copies":    func(t *testing.T, all []*harness.Server) { testShareRedrive(t, all, true) },
+				"no-copies": func(t *testing.T, all []*harness.Server) { testShareRedrive(t, all, false) },
 			} {
 				t.Run(name, func(t *testing.T) { test(t, brokers) })
 			}
-			t.Run("crash", func(t *testing.T) { shareDeskCrash(t, brokers) }) // Last: a broker stays down.
+			// This subtest runs last, because it leaves a broker down.
+			t.Run("crash", func(t *testing.T) { testShareCrash(t, brokers) })
 		})
 	}
 }
 
-// shareDeskDay works, looks and resets.
-func shareDeskDay(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "share.delivery.count.limit=2")
-	d.refuses("there is no such share group", "share", "describe", d.group)
+// testShareBasics processes jobs, describes the group and resets its offsets.
+func testShareBasics(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers, "share.delivery.count.limit=2")
+	d.wantFailure("there is no such share group", "share", "describe", d.group)
 	d.put("0", "1", "65")
 	const job = `v=$(cat); echo $CHRONOS_JOB_PARTITION $CHRONOS_JOB_OFFSET $CHRONOS_JOB_KEY $CHRONOS_JOB_DELIVERY; `
-	d.refuses("cannot be started", "share", "work", d.group, d.topic, "--", "no-such-program")
-	d.refuses("there is no topic", "share", "work", d.group, "no-such-topic", "--", "cat")
+	d.wantFailure("cannot be started", "share", "work", d.group, d.topic, "--", "no-such-program")
+	d.wantFailure("there is no topic", "share", "work", d.group, "no-such-topic", "--", "cat")
 	d.work(job+`test $CHRONOS_JOB_TOPIC = `+d.topic+` && exit $v`, "0 0 0 1", "1 0 1 1", "1 0 1 2", "2 0 65 1")
-	d.awaitLetters(2)
+	d.awaitDeadLetters(2)
 	for series, want := range map[string]float64{
 		"delivered_records_total{group=%q}": 4, "redelivered_records_total{group=%q}": 1,
 		"archived_records_total{group=%q}": 2, `acknowledged_records_total{group=%q,how="accepted"}`: 1,
@@ -221,39 +228,43 @@ func shareDeskDay(t *testing.T, brokers []*harness.Server) {
 	for range brokers {
 		d.want(d.group+" Empty", "share", "list")
 	}
-	d.refuses("use chronos share describe", "group", "describe", d.group)
-	d.refuses("use chronos share reset", "group", "reset", d.group, "--topic", d.topic, "--to-latest")
+	d.wantFailure("use chronos share describe", "group", "describe", d.group)
+	d.wantFailure("use chronos share reset", "group", "reset", d.group, "--topic", d.topic, "--to-latest")
 
 	d.want(d.topic+" 2 1 0 nothing was changed", "share", "reset", d.group, "--to-earliest", "--dry-run")
 	d.want("lag 0", "share", "describe", d.group)
 	d.want(d.topic+" 2 1 0", "share", "reset", d.group, "--to-datetime", "2020-01-01T00:00:00Z")
 	d.want(d.topic+" 2 0 1", "share", "reset", d.group, "--topic", d.topic, "--partition", "2", "--to-offset", "99")
-	d.refuses("has no partition 3", "share", "reset", d.group, "--topic", d.topic, "--partition", "3", "--to-latest")
+	d.wantFailure("has no partition 3", "share", "reset", d.group, "--topic", d.topic, "--partition", "3", "--to-latest")
 	d.configure("chronos.share.retry.backoff.ms=600000")
 	d.work(job+"exit $v", "0 0 0 1", "1 0 1 1")
 	d.want(d.topic+" 1 0 1 1 0 0 1 0", "share", "describe", d.group)
-	d.metric("waiting_records{group=%q}", 1) // without a member
+	d.metric("waiting_records{group=%q}", 1) // The group has no members here.
 	d.sum(fmt.Sprintf("kafka_consumergroup_lag_sum{consumergroup=%q,topic=%q}", d.group, d.topic), 1)
 	d.want(d.topic+" 1 0 1", "share", "reset", d.group, "--to-latest")
 	d.put("no\x00variable")
 	d.work(`echo "[$CHRONOS_JOB_KEY]" $(wc -c)`, "[] 11")
 
 	d.must("share", "config", d.group, "--default", "errors.deadletterqueue.topic.name")
-	d.eventually(func() error { return d.says(true, "has no dead letters", "share", "redrive", d.group, "--dry-run") })
+	d.eventually(func() error {
+		return d.checkOutput(true, "has no dead letters", "share", "redrive", d.group, "--dry-run")
+	})
 	d.want(d.topic+" 0 - 0", "share", "reset", d.group+"-new", "--topic", d.topic, "--to-earliest")
-	d.refuses("want 0 or more", "share", "reset", d.group, "--to-offset", "-1")
+	d.wantFailure("want 0 or more", "share", "reset", d.group, "--to-offset", "-1")
 	d.must("group", "reset", d.group+"-plain", "--topic", d.topic, "--to-earliest")
 	for range brokers {
-		d.refuses("is a classic group", "share", "reset", d.group+"-plain", "--topic", d.topic, "--to-latest", "--dry-run")
+		d.wantFailure("is a classic group", "share", "reset", d.group+"-plain", "--topic", d.topic, "--to-latest",
+			"--dry-run")
 	}
 }
 
-// shareDeskLongJob: a job that outlasts its lock keeps it, nothing is taken ahead, and a signal lets it finish.
-func shareDeskLongJob(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=3000")
+// testShareLongJob checks that a worker renews the lock of a long job, does not prefetch, and
+// finishes the job after a signal.
+func testShareLongJob(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers, "share.record.lock.duration.ms=3000")
 	d.put("a", "b", "c", "d")
-	cmd, lines, gate := d.beginJob(nil)
-	d.refuses("has 1 members", "share", "reset", d.group, "--to-latest")
+	cmd, lines, gate := d.startJob(nil)
+	d.wantFailure("has 1 members", "share", "reset", d.group, "--to-latest")
 	d.within(fmt.Sprintf("chronos_share_oldest_unacknowledged_seconds{group=%q}", d.group), 5, 60)
 	d.metric("in_flight_records{group=%q}", 1)
 	var described struct {
@@ -276,9 +287,12 @@ func shareDeskLongJob(t *testing.T, brokers []*harness.Server) {
 	d.want("lag 0", "share", "describe", d.group)
 }
 
-// beginJob returns a worker whose first job runs until gate is closed, and its standard error behind
-// some lines that it has to say.
-func (d *shareDesk) beginJob(flags []string, says ...string) (cmd *exec.Cmd, lines *bufio.Scanner, gate io.Closer) {
+// startJob starts a worker whose first job runs until gate is closed. It reads the worker's
+// standard error until the job has started and all texts in wantLines have appeared, and returns a
+// scanner for the rest.
+func (d *shareOperator) startJob(
+	flags []string, wantLines ...string,
+) (cmd *exec.Cmd, lines *bufio.Scanner, gate io.Closer) {
 	d.t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -288,20 +302,20 @@ func (d *shareDesk) beginJob(flags []string, says ...string) (cmd *exec.Cmd, lin
 	cmd = d.command(slices.Concat([]string{"share", "work", d.group, d.topic}, flags,
 		[]string{"--", "sh", "-c", "cat <&3 & echo begun >&2; wait $!"})...)
 	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{r}, &syscall.SysProcAttr{Setpgid: true}
-	said, err := cmd.StderrPipe()
+	output, err := cmd.StderrPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	lines = bufio.NewScanner(said)
-	d.awaitLine(lines, append(says, "begun")...)
+	lines = bufio.NewScanner(output)
+	d.awaitLine(lines, append(wantLines, "begun")...)
 	return cmd, lines, w
 }
 
-// awaitLine reads until each text has stood in a line, in any order.
-func (d *shareDesk) awaitLine(lines *bufio.Scanner, want ...string) {
+// awaitLine reads lines until each text in want has appeared, in any order.
+func (d *shareOperator) awaitLine(lines *bufio.Scanner, want ...string) {
 	d.t.Helper()
 	for lines.Scan() {
 		d.t.Log(lines.Text())
@@ -313,21 +327,22 @@ func (d *shareDesk) awaitLine(lines *bufio.Scanner, want ...string) {
 	d.t.Fatalf("the worker has not said %q", want)
 }
 
-// signal does what Ctrl-C does.
-func (d *shareDesk) signal(worker *exec.Cmd) {
+// signal sends SIGINT to the worker's process group, as Ctrl-C does.
+func (d *shareOperator) signal(worker *exec.Cmd) {
 	d.t.Helper()
 	if err := syscall.Kill(-worker.Process.Pid, syscall.SIGINT); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-// shareDeskLostLock: a worker that may not renew its lock kills the job when the lock expires.
-func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=3000", "share.renew.acknowledge.enable=false")
+// testShareLostLock checks that a worker that cannot renew its lock kills the job when the lock
+// expires.
+func testShareLostLock(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers, "share.record.lock.duration.ms=3000", "share.renew.acknowledge.enable=false")
 	d.put("a")
-	cmd, lines, _ := d.beginJob([]string{"--count", "1"}, "the lock was not renewed")
+	cmd, lines, _ := d.startJob([]string{"--count", "1"}, "the lock was not renewed")
 	d.awaitLine(lines, "killed and not accepted, because the lock is lost: it was not renewed in time")
-	// The job's child would keep standard error open.
+	// A surviving child process of the job would keep standard error open.
 	if lines.Scan() || cmd.Wait() != nil {
 		t.Fatalf("the worker says %q, and ends with %v", lines.Text(), cmd.ProcessState)
 	}
@@ -335,9 +350,10 @@ func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
 	d.work("echo $CHRONOS_JOB_DELIVERY", "2")
 }
 
-// shareDeskKilledWorker: its job would else go on beside the one that gets the record next.
-func shareDeskKilledWorker(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers)
+// testShareKilledWorker checks that a job dies with its worker. Otherwise it would run concurrently
+// with the redelivery.
+func testShareKilledWorker(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers)
 	d.put("a")
 	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", "cat; tail -f /dev/null & echo begun; wait")
 	out, err := cmd.StdoutPipe()
@@ -355,25 +371,26 @@ func shareDeskKilledWorker(t *testing.T, brokers []*harness.Server) {
 	d.work("echo $CHRONOS_JOB_DELIVERY", "2")
 }
 
-// shareDeskBrokenWorker: one in which no job can succeed ends at the first.
-func shareDeskBrokenWorker(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers)
+// testShareBrokenWorker checks that a worker in which no job can succeed exits after its first job.
+func testShareBrokenWorker(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers)
 	d.put("a")
-	d.refuses("it ends with 127", "share", "work", d.group, d.topic, "--", "sh", "-c", "./no-such-program")
+	d.wantFailure("it ends with 127", "share", "work", d.group, d.topic, "--", "sh", "-c", "./no-such-program")
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = r.Close()
 	defer w.Close()
-	cmd, said := d.command("share", "work", d.group, d.topic, "--", "cat"), new(strings.Builder)
-	cmd.Stdout, cmd.Stderr = w, said
-	if _ = cmd.Run(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(said.String(), "nobody reads") {
-		t.Fatalf("the worker says %q, and ends with %v", said, cmd.ProcessState)
+	cmd, output := d.command("share", "work", d.group, d.topic, "--", "cat"), new(strings.Builder)
+	cmd.Stdout, cmd.Stderr = w, output
+	if _ = cmd.Run(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(output.String(), "nobody reads") {
+		t.Fatalf("the worker says %q, and ends with %v", output, cmd.ProcessState)
 	}
 	d.work("echo $CHRONOS_JOB_DELIVERY", "3")
 
-	// One record that names a missing program ends no worker that has done others. Two do.
+	// After a successful job, a worker tolerates one job that names a missing program, but exits after
+	// two.
 	for _, programs := range [][]string{{"true", "./none", "true"}, {"true", "./none", "./none"}} {
 		d.configure("chronos.share.retry.backoff.ms=600000")
 		for _, program := range programs {
@@ -386,11 +403,12 @@ func shareDeskBrokenWorker(t *testing.T, brokers []*harness.Server) {
 	}
 }
 
-// shareDeskCrash: a worker outlasts the leader whose record it holds, and gets that again.
-func shareDeskCrash(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers)
+// testShareCrash kills the partition leader while a worker holds a record. The worker must survive
+// and receive the record again.
+func testShareCrash(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers)
 	d.put("a")
-	cmd, lines, gate := d.beginJob([]string{"--count", "2"})
+	cmd, lines, gate := d.startJob([]string{"--count", "2"})
 	leader := slices.IndexFunc(brokers, func(b *harness.Server) bool {
 		return b.Metrics()[fmt.Sprintf("chronos_share_in_flight_records{group=%q}", d.group)] == 1
 	})
@@ -412,27 +430,28 @@ func shareDeskCrash(t *testing.T, brokers []*harness.Server) {
 	}
 }
 
-// shareDeskRedrive: records with message ids of their own die twice, and are sent back twice.
-func shareDeskRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
-	d := newShareDesk(t, brokers, fmt.Sprint("errors.deadletterqueue.copy.record.enable=", copies))
+// testShareRedrive dead-letters and redrives records twice. Their message IDs must not make them
+// duplicates.
+func testShareRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
+	d := newShareOperator(t, brokers, fmt.Sprint("errors.deadletterqueue.copy.record.enable=", copies))
 	d.put("a", "b", "c", "d")
 	produceSync(t, d.client, &kgo.Record{Topic: "dlq." + d.topic, Value: []byte("no letter")})
 	const job = "echo $(cat) $CHRONOS_JOB_KEY $CHRONOS_JOB_PARTITION $CHRONOS_JOB_DELIVERY"
 	all := []string{"a a 0 1", "b b 1 1", "c c 2 1", "d d 0 1"}
 	d.work(job+"; exit 65", all...)
-	d.awaitLetters(4)
+	d.awaitDeadLetters(4)
 	d.want("5 letters to look at", "share", "redrive", d.group, "--dry-run")
 	d.want("sent back: 1 record from dlq."+d.topic+"; of other groups: 1; lost: 0; left: 3",
 		"share", "redrive", d.group, "--limit", "1")
 	d.want("sent back: 3 records", "share", "redrive", d.group)
 	d.want("sent back: 0 records", "share", "redrive", d.group)
 	d.work(job+"; exit 65", all...)
-	d.awaitLetters(8)
+	d.awaitDeadLetters(8)
 	d.want(`"sent":4,"others":0,"lost":0,"left":0`, "share", "redrive", d.group, "-o", "json")
 	d.work(job, all...)
 	d.want("sent back: 0 records", "share", "redrive", d.group)
 
-	// A group that has forgotten how far it is stands for a crash before that was noted.
+	// Deleting the group simulates a crash before the redrive saved its progress.
 	d.await("lag 0", "share", "describe", d.group)
 	d.must("group", "delete", d.group)
 	d.must("share", "reset", d.group, "--topic", d.topic, "--to-latest")
@@ -441,17 +460,18 @@ func shareDeskRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
 	d.want("lag 0", "share", "describe", d.group)
 }
 
-// shareDeskRefusedLetter: a record that its topic takes no more is named, and nothing is sent twice for it.
-func shareDeskRefusedLetter(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers)
+// testShareRejectedRedrive checks that a redrive names a record that the topic rejects, and that a
+// retry sends no record twice.
+func testShareRejectedRedrive(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers)
 	for _, size := range []int{1, 2000, 3} {
 		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: make([]byte, size)})
 	}
 	d.work("echo $(wc -c); exit 65", "1", "2000", "3")
-	d.awaitLetters(3)
+	d.awaitDeadLetters(3)
 	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000")
 	d.configure("share.delivery.count.limit=3")
-	d.refuses("the record that was at offset 1 of "+d.topic+"-0 cannot go back", "share", "redrive", d.group)
+	d.wantFailure("the record that was at offset 1 of "+d.topic+"-0 cannot go back", "share", "redrive", d.group)
 	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=100000")
 	d.configure("share.delivery.count.limit=4")
 	d.want("left: 0", "share", "redrive", d.group)
@@ -459,25 +479,27 @@ func shareDeskRefusedLetter(t *testing.T, brokers []*harness.Server) {
 	d.want("lag 0", "share", "describe", d.group)
 }
 
-// shareDeskLostLetters: a letter without a copy is lost with its record.
-func shareDeskLostLetters(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "errors.deadletterqueue.copy.record.enable=false")
+// testShareLostRecords checks that a dead letter without a copy of its record counts as lost once
+// the original is deleted.
+func testShareLostRecords(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers, "errors.deadletterqueue.copy.record.enable=false")
 	d.put("a", "b")
 	d.work("echo $(cat); exit 65", "a", "b")
-	d.awaitLetters(2)
+	d.awaitDeadLetters(2)
 	d.deleteBelow(d.topic, 1)
 	d.want(`"sent":1,"others":0,"lost":1,"left":0`, "share", "redrive", d.group, "-o", "json")
 	d.work("echo $(cat)", "b")
 }
 
-// shareDeskRetention: what the topics have lost is neither lag nor a letter to send back.
-func shareDeskRetention(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "chronos.share.retry.backoff.ms=600000")
+// testShareRetention checks that deleted records do not count as lag, and that deleted dead letters
+// are not redriven.
+func testShareRetention(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers, "chronos.share.retry.backoff.ms=600000")
 	for _, value := range []string{"65", "65", "1"} {
-		d.put(value + strings.Repeat(" ", d.turn)) // Each has another message id.
+		d.put(value + strings.Repeat(" ", d.turn)) // The padding makes each message ID unique.
 		d.work("v=$(cat); echo $v; exit $v", value)
 	}
-	d.awaitLetters(2)
+	d.awaitDeadLetters(2)
 	d.put("a", "b")
 	d.deleteBelow(d.topic, 4)
 	d.deleteBelow("dlq."+d.topic, 1)
@@ -485,38 +507,40 @@ func shareDeskRetention(t *testing.T, brokers []*harness.Server) {
 	d.want(`"sent":1,"others":0,"lost":0,"left":0`, "share", "redrive", d.group, "-o", "json")
 }
 
-// deleteBelow cuts partition 0 of a topic.
-func (d *shareDesk) deleteBelow(topic string, offset int64) {
+// deleteBelow deletes the records below offset in partition 0 of a topic.
+func (d *shareOperator) deleteBelow(topic string, offset int64) {
 	d.t.Helper()
 	var gone kadm.Offsets
 	gone.AddOffset(topic, 0, offset, -1)
-	answers, err := kadm.NewClient(d.client).DeleteRecords(testContext(d.t), gone)
-	if err != nil || answers.Error() != nil {
-		d.t.Fatal(err, answers.Error())
+	responses, err := kadm.NewClient(d.client).DeleteRecords(testContext(d.t), gone)
+	if err != nil || responses.Error() != nil {
+		d.t.Fatal(err, responses.Error())
 	}
 }
 
-// redriveWithoutIDs needs a dead broker. A step that fails where it could double records is not tried again.
-func (d *shareDesk) redriveWithoutIDs() {
+// redriveWithoutIDs checks that a failed redrive step is not retried when deduplication is off,
+// because a retry could duplicate records. One broker must be down.
+func (d *shareOperator) redriveWithoutIDs() {
 	d.client = newClient(d.t, d.brokers[0].Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	d.put("b")
 	d.work("echo $(cat); exit 65", "b")
-	d.awaitLetters(1)
+	d.awaitDeadLetters(1)
 	d.must("topic", "alter", d.topic, "--config", "chronos.dedup.enable=false", "--config", "min.insync.replicas=3")
 	d.configure("share.delivery.count.limit=3")
-	d.refuses("has no message ids", "share", "redrive", d.group)
+	d.wantFailure("has no message ids", "share", "redrive", d.group)
 }
 
-// shareDeskLargeLetters: a few small letters stand for more than the server holds in one step.
-func shareDeskLargeLetters(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "errors.deadletterqueue.copy.record.enable=false")
+// testShareLargeRedrive redrives a few small dead letters whose original records exceed the size
+// limit of one redrive step.
+func testShareLargeRedrive(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers, "errors.deadletterqueue.copy.record.enable=false")
 	const n, size = 12, 900_000
 	for range n {
 		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: make([]byte, size)})
 	}
 	all := slices.Repeat([]string{fmt.Sprint(size)}, n)
 	d.work("echo $(wc -c); exit 65", all...)
-	d.awaitLetters(n)
+	d.awaitDeadLetters(n)
 	d.want("sent back: 12 records", "share", "redrive", d.group)
 	d.work("echo $(wc -c)", all...)
 	d.want("lag 0", "share", "describe", d.group)

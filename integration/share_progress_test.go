@@ -9,13 +9,14 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestASteadyWorkerLosesNoLock: a client with default settings fetches all jobs at once, from three brokers. It gets
-// to the last broker's jobs only after their lock duration.
+// TestASteadyWorkerLosesNoLock uses a client with default settings, which fetches all jobs at once
+// from three brokers. It reaches the last broker's jobs only after the lock duration, yet no lock
+// may expire.
 func TestASteadyWorkerLosesNoLock(t *testing.T) {
 	t.Parallel()
 	const jobs, jobTime = 90, 300 * time.Millisecond
 	c := harness.StartCluster(t, 3)
-	d, ctx := newShareDesk(t, c.Brokers, "share.record.lock.duration.ms=15000"), testContext(t)
+	d, ctx := newShareOperator(t, c.Brokers, "share.record.lock.duration.ms=15000"), testContext(t)
 	c.AwaitPreferred()
 	var all []*kgo.Record
 	for i := range int32(jobs) {

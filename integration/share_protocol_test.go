@@ -12,67 +12,70 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// Answers that several tests expect.
+// Response summaries that several tests expect.
 const (
-	notHeld        = "INVALID_RECORD_STATE"
+	notOwned       = "INVALID_RECORD_STATE"
 	invalidRequest = "INVALID_REQUEST"
 	noSession      = "request SHARE_SESSION_NOT_FOUND"
 	badSession     = "request INVALID_SHARE_SESSION_EPOCH"
 )
 
-// twoHolders returns a member that holds 0 to 4, and one that holds 5 to 9. Nobody has had 10 to 14.
-func twoHolders(t *testing.T, addr string, configs ...string) (a, b *rawSharer) {
+// twoOwners returns a member that has acquired offsets 0 to 4 and one that has acquired 5 to 9.
+// Offsets 10 to 14 have never been delivered.
+func twoOwners(t *testing.T, addr string, configs ...string) (a, b *rawMember) {
 	t.Helper()
 	q := newRawQueue(t, addr, configs...)
 	for range 3 {
 		q.put(5)
 	}
 	a, b = q.join("a"), q.join("b")
-	q.is("a takes", a.take(5), "0-4#1")
-	q.is("b takes", b.take(5), "5-9#1")
+	q.expect("a takes", a.acquire(5), "0-4#1")
+	q.expect("b takes", b.acquire(5), "5-9#1")
 	return a, b
 }
 
-// wantUntouched shows that the two of twoHolders have all that they had, and no more.
-func wantUntouched(a, b *rawSharer) {
+// wantUntouched checks that the members from twoOwners still own exactly their original records.
+// Afterwards, a owns all records.
+func wantUntouched(a, b *rawMember) {
 	a.t.Helper()
-	a.is("a has its records", a.says(ofOffsets(0, 4, saysRelease)), "ok")
-	a.is("b has its records", b.says(ofOffsets(5, 9, saysRelease)), "ok")
-	a.is("all come", a.take(100), "0-9#2 10-14#1")
+	a.expect("a has its records", a.ack(ackRange(0, 4, ackRelease)), "ok")
+	a.expect("b has its records", b.ack(ackRange(5, 9, ackRelease)), "ok")
+	a.expect("all come", a.acquire(100), "0-9#2 10-14#1")
 }
 
-// TestShareAcknowledgementsAreRefused as a whole, in either kind of request.
+// TestShareAcknowledgementsAreRefused checks that ShareAcknowledge and ShareFetch reject invalid
+// acknowledgements without applying any part of them.
 func TestShareAcknowledgementsAreRefused(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		acks []rawAck
 		want string
 	}{
-		"of another":       {[]rawAck{ofOffsets(5, 9, saysAccept)}, notHeld},
-		"into another":     {[]rawAck{ofOffsets(0, 5, saysReject)}, notHeld},
-		"own then another": {[]rawAck{ofOffsets(0, 4, saysAccept), ofOffsets(7, 7, saysRelease)}, notHeld},
-		"gap of another":   {[]rawAck{ofOffsets(5, 9, saysGap)}, notHeld},
-		"not handed out":   {[]rawAck{ofOffsets(10, 14, saysAccept)}, invalidRequest},
-		"beyond the log":   {[]rawAck{ofOffsets(100, 100, saysAccept)}, invalidRequest},
-		"huge":             {[]rawAck{ofOffsets(0, math.MaxInt64, saysAccept)}, invalidRequest},
-		"huge gap":         {[]rawAck{ofOffsets(0, math.MaxInt64, saysGap)}, invalidRequest},
-		"all numbers":      {[]rawAck{ofOffsets(math.MinInt64, math.MaxInt64)}, invalidRequest},
-		"negative":         {[]rawAck{ofOffsets(-1, 4, saysAccept)}, invalidRequest},
-		"backwards":        {[]rawAck{ofOffsets(4, 0, saysAccept)}, invalidRequest},
-		"out of order":     {[]rawAck{ofOffsets(3, 4, saysAccept), ofOffsets(0, 2, saysAccept)}, invalidRequest},
-		"overlapping":      {[]rawAck{ofOffsets(0, 3, saysAccept), ofOffsets(2, 4, saysAccept)}, invalidRequest},
-		"touching":         {[]rawAck{ofOffsets(0, 2, saysAccept), ofOffsets(2, 4, saysAccept)}, invalidRequest},
-		"no type":          {[]rawAck{ofOffsets(0, 4)}, invalidRequest},
-		"too few types":    {[]rawAck{ofOffsets(0, 4, saysAccept, saysAccept)}, invalidRequest},
-		"too many types":   {[]rawAck{ofOffsets(0, 0, saysAccept, saysAccept)}, invalidRequest},
-		"unknown type":     {[]rawAck{ofOffsets(0, 1, saysAccept, 5)}, invalidRequest},
-		"negative type":    {[]rawAck{ofOffsets(0, 4, -1)}, invalidRequest},
-		"renewal unsaid":   {[]rawAck{ofOffsets(0, 4, saysRenew)}, invalidRequest},
+		"of another":               {[]rawAck{ackRange(5, 9, ackAccept)}, notOwned},
+		"into another":             {[]rawAck{ackRange(0, 5, ackReject)}, notOwned},
+		"own then another":         {[]rawAck{ackRange(0, 4, ackAccept), ackRange(7, 7, ackRelease)}, notOwned},
+		"gap of another":           {[]rawAck{ackRange(5, 9, ackGap)}, notOwned},
+		"not handed out":           {[]rawAck{ackRange(10, 14, ackAccept)}, invalidRequest},
+		"beyond the log":           {[]rawAck{ackRange(100, 100, ackAccept)}, invalidRequest},
+		"huge":                     {[]rawAck{ackRange(0, math.MaxInt64, ackAccept)}, invalidRequest},
+		"huge gap":                 {[]rawAck{ackRange(0, math.MaxInt64, ackGap)}, invalidRequest},
+		"all numbers":              {[]rawAck{ackRange(math.MinInt64, math.MaxInt64)}, invalidRequest},
+		"negative":                 {[]rawAck{ackRange(-1, 4, ackAccept)}, invalidRequest},
+		"backwards":                {[]rawAck{ackRange(4, 0, ackAccept)}, invalidRequest},
+		"out of order":             {[]rawAck{ackRange(3, 4, ackAccept), ackRange(0, 2, ackAccept)}, invalidRequest},
+		"overlapping":              {[]rawAck{ackRange(0, 3, ackAccept), ackRange(2, 4, ackAccept)}, invalidRequest},
+		"touching":                 {[]rawAck{ackRange(0, 2, ackAccept), ackRange(2, 4, ackAccept)}, invalidRequest},
+		"no type":                  {[]rawAck{ackRange(0, 4)}, invalidRequest},
+		"too few types":            {[]rawAck{ackRange(0, 4, ackAccept, ackAccept)}, invalidRequest},
+		"too many types":           {[]rawAck{ackRange(0, 0, ackAccept, ackAccept)}, invalidRequest},
+		"unknown type":             {[]rawAck{ackRange(0, 1, ackAccept, 5)}, invalidRequest},
+		"negative type":            {[]rawAck{ackRange(0, 4, -1)}, invalidRequest},
+		"renewal without the flag": {[]rawAck{ackRange(0, 4, ackRenew)}, invalidRequest},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := twoHolders(t, sharedAddr(t))
-			a.is("ShareAcknowledge", a.says(c.acks...), c.want)
-			a.is("ShareFetch", a.do(a.fetch(0, c.acks...)), c.want)
+			a, b := twoOwners(t, sharedAddr(t))
+			a.expect("ShareAcknowledge", a.ack(c.acks...), c.want)
+			a.expect("ShareFetch", a.do(a.fetch(0, c.acks...)), c.want)
 			wantUntouched(a, b)
 		})
 	}
@@ -80,19 +83,19 @@ func TestShareAcknowledgementsAreRefused(t *testing.T) {
 
 func TestShareAcknowledgedTwice(t *testing.T) {
 	t.Parallel()
-	a, b := twoHolders(t, sharedAddr(t))
-	a.is("each its own", a.says(ofOffsets(1, 4, saysAccept, saysRelease, saysReject, saysGap)), "ok")
+	a, b := twoOwners(t, sharedAddr(t))
+	a.expect("one type per record", a.ack(ackRange(1, 4, ackAccept, ackRelease, ackReject, ackGap)), "ok")
 	for offset := range int64(4) {
-		for _, says := range []int8{saysAccept, saysRelease, saysReject} {
-			a.is(fmt.Sprint("again ", offset+1, " as ", says), a.says(ofOffsets(offset+1, offset+1, says)), notHeld)
+		for _, kind := range []int8{ackAccept, ackRelease, ackReject} {
+			a.expect(fmt.Sprint("again ", offset+1, " as ", kind), a.ack(ackRange(offset+1, offset+1, kind)), notOwned)
 		}
 	}
-	a.is("the first", a.says(ofOffsets(0, 0, saysAccept)), "ok")
-	a.is("below the start", a.says(ofOffsets(0, 1, saysRelease)), "ok")
-	a.is("what comes", b.take(100), "2-2#2 10-14#1")
-	a.is("what has gone to another", a.says(ofOffsets(2, 2, saysAccept)), notHeld)
-	a.is("the rest", b.says(ofOffsets(2, 2, saysAccept), ofOffsets(5, 14, saysAccept)), "ok")
-	a.is("offsets", a.offsets(), "start 15 lag 0")
+	a.expect("the first", a.ack(ackRange(0, 0, ackAccept)), "ok")
+	a.expect("below the start", a.ack(ackRange(0, 1, ackRelease)), "ok")
+	a.expect("the next fetch", b.acquire(100), "2-2#2 10-14#1")
+	a.expect("a record that another member acquired", a.ack(ackRange(2, 2, ackAccept)), notOwned)
+	a.expect("the rest", b.ack(ackRange(2, 2, ackAccept), ackRange(5, 14, ackAccept)), "ok")
+	a.expect("offsets", a.offsets(), "start 15 lag 0")
 }
 
 func TestShareRequestsAreRefused(t *testing.T) {
@@ -126,70 +129,71 @@ func TestShareRequestsAreRefused(t *testing.T) {
 		"renew and fetch": {func(r *fetch) { r.IsRenewAck = true }, nil, invalid},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := twoHolders(t, sharedAddr(t))
-			a.is("a second request", a.do(a.fetch(0)), "ok")
-			if r := a.acknowledge(ofOffsets(0, 4, saysAccept)); c.ack != nil {
+			a, b := twoOwners(t, sharedAddr(t))
+			a.expect("a second request", a.do(a.fetch(0)), "ok")
+			if r := a.acknowledge(ackRange(0, 4, ackAccept)); c.ack != nil {
 				c.ack(r)
-				a.is("ShareAcknowledge", a.do(r), c.want)
+				a.expect("ShareAcknowledge", a.do(r), c.want)
 			}
-			if r := a.fetch(5, ofOffsets(0, 4, saysAccept)); c.fetch != nil {
+			if r := a.fetch(5, ackRange(0, 4, ackAccept)); c.fetch != nil {
 				c.fetch(r)
-				a.is("ShareFetch", a.do(r), c.want)
+				a.expect("ShareFetch", a.do(r), c.want)
 			}
 			wantUntouched(a, b)
 		})
 	}
 }
 
-// TestShareSessionEnds: what the member held comes at once, long before its locks have run out.
+// TestShareSessionEnds checks that the end of a share session releases the member's records at
+// once, long before their locks expire.
 func TestShareSessionEnds(t *testing.T) {
 	t.Parallel()
-	accept := ofOffsets(0, 1, saysAccept)
-	for name, end := range map[string]func(a *rawSharer){
-		"by an acknowledgement": func(a *rawSharer) {
+	accept := ackRange(0, 1, ackAccept)
+	for name, end := range map[string]func(a *rawMember){
+		"by an acknowledgement": func(a *rawMember) {
 			a.session = -1
-			a.is("closing", a.says(accept), "ok")
+			a.expect("closing", a.ack(accept), "ok")
 		},
-		"by a fetch": func(a *rawSharer) {
+		"by a fetch": func(a *rawMember) {
 			a.session = -1
-			a.is("closing", a.do(a.fetch(5, accept)), "ok")
+			a.expect("closing", a.do(a.fetch(5, accept)), "ok")
 		},
-		"by a disconnect": func(a *rawSharer) {
-			a.is("accepting", a.says(accept), "ok")
+		"by a disconnect": func(a *rawMember) {
+			a.expect("accepting", a.ack(accept), "ok")
 			_ = a.conn.Close()
 			a.conn = dial(a.t, a.addr)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := twoHolders(t, sharedAddr(t))
-			a.is("the rest", b.take(5), "10-14#1")
-			a.is("only who holds nothing is parked for long", b.says(ofOffsets(5, 14, saysAccept)), "ok")
-			b.send(b.waiting(100))
+			a, b := twoOwners(t, sharedAddr(t))
+			a.expect("the rest", b.acquire(5), "10-14#1")
+			a.expect("accept all, so that the next fetch may wait long", b.ack(ackRange(5, 14, ackAccept)), "ok")
+			b.send(b.waitingFetch(100))
 			next := a.session
 			end(a)
-			a.is("the parked fetch", b.receive(), "2-4#2")
+			a.expect("the parked fetch", b.receive(), "2-4#2")
 			a.session = next + 1
-			a.is("too late", a.says(ofOffsets(2, 4, saysAccept)), noSession)
-			a.is("b has all", b.says(ofOffsets(2, 4, saysAccept)), "ok")
+			a.expect("too late", a.ack(ackRange(2, 4, ackAccept)), noSession)
+			a.expect("b has all", b.ack(ackRange(2, 4, ackAccept)), "ok")
 		})
 	}
 }
 
 func TestShareSessionIsOpenedAgain(t *testing.T) {
 	t.Parallel()
-	a, b := twoHolders(t, sharedAddr(t))
+	a, b := twoOwners(t, sharedAddr(t))
 	a.session = 0
-	a.is("on its connection", a.do(a.fetch(0)), "ok")
-	a.is("it has kept its records", a.says(ofOffsets(0, 0, saysAccept)), "ok")
-	again := a.stranger("a")
-	a.is("on another one", again.take(100), "1-4#2 10-14#1")
-	a.is("the old one", a.says(ofOffsets(1, 4, saysAccept)), badSession)
-	a.is("b has its records", b.says(ofOffsets(5, 9, saysAccept)), "ok")
+	a.expect("on its connection", a.do(a.fetch(0)), "ok")
+	a.expect("it has kept its records", a.ack(ackRange(0, 0, ackAccept)), "ok")
+	again := a.newMember("a")
+	a.expect("on another one", again.acquire(100), "1-4#2 10-14#1")
+	a.expect("the old one", a.ack(ackRange(1, 4, ackAccept)), badSession)
+	a.expect("b has its records", b.ack(ackRange(5, 9, ackAccept)), "ok")
 }
 
 func TestShareRequestsForWhatIsNotThere(t *testing.T) {
 	t.Parallel()
-	a, b := twoHolders(t, sharedAddr(t))
+	a, b := twoOwners(t, sharedAddr(t))
 	other := a.create(a.name + "-other")
 	for i, c := range []struct {
 		name       string
@@ -200,30 +204,30 @@ func TestShareRequestsForWhatIsNotThere(t *testing.T) {
 		{"topic", [16]byte{1, 2, 3}, 0, "fetch UNKNOWN_TOPIC_ID", "UNKNOWN_TOPIC_ID"},
 		{"partition", a.id, 1, "fetch UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_OR_PARTITION"},
 		{"negative partition", a.id, -1, "fetch UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_OR_PARTITION"},
-		{"subscription", other, 0, "fetch UNKNOWN_TOPIC_OR_PARTITION", notHeld},
+		{"subscription", other, 0, "fetch UNKNOWN_TOPIC_OR_PARTITION", notOwned},
 	} {
 		m := a.join(fmt.Sprint("m", i))
-		f := m.waiting(5)
+		f := m.waitingFetch(5)
 		f.Topics[0].TopicID, f.Topics[0].Partitions[0].Partition = c.topic, c.partition
-		a.is("a fetch without "+c.name, m.do(f), c.fetch)
-		r := m.acknowledge(ofOffsets(0, 4, saysAccept))
+		a.expect("a fetch without "+c.name, m.do(f), c.fetch)
+		r := m.acknowledge(ackRange(0, 4, ackAccept))
 		r.Topics[0].TopicID, r.Topics[0].Partitions[0].Partition = c.topic, c.partition
-		a.is("an acknowledgement without "+c.name, m.do(r), c.ack)
+		a.expect("an acknowledgement without "+c.name, m.do(r), c.ack)
 	}
-	m := a.stranger("a")
-	f := m.waiting(5)
+	m := a.newMember("a")
+	f := m.waitingFetch(5)
 	*f.GroupID += "-none"
-	a.is("a fetch without a group", m.do(f), "fetch UNKNOWN_TOPIC_OR_PARTITION")
-	a.is("it has made none", a.stateOf(*f.GroupID), "GROUP_ID_NOT_FOUND")
+	a.expect("a fetch without a group", m.do(f), "fetch UNKNOWN_TOPIC_OR_PARTITION")
+	a.expect("the fetch created no group", a.stateOf(*f.GroupID), "GROUP_ID_NOT_FOUND")
 	wantUntouched(a, b)
 }
 
 func (q *rawQueue) stateOf(group string) string {
 	q.t.Helper()
 	r := &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{group}}
-	g := rawAnswer[*kmsg.ShareGroupDescribeResponse](q.t, q.c, r).Groups[0]
+	g := rawRequest[*kmsg.ShareGroupDescribeResponse](q.t, q.c, r).Groups[0]
 	if g.ErrorCode != 0 {
-		return codeWord(g.ErrorCode)
+		return codeName(g.ErrorCode)
 	}
 	return fmt.Sprint(g.GroupState, " with ", len(g.Members))
 }
@@ -231,7 +235,7 @@ func (q *rawQueue) stateOf(group string) string {
 func TestShareHeartbeatsAreRefused(t *testing.T) {
 	t.Parallel()
 	type beat = kmsg.ShareGroupHeartbeatRequest
-	a, b := twoHolders(t, sharedAddr(t))
+	a, b := twoOwners(t, sharedAddr(t))
 	stale := a.epoch
 	for _, id := range []string{"c", "d"} {
 		a.join(id)
@@ -241,23 +245,23 @@ func TestShareHeartbeatsAreRefused(t *testing.T) {
 		change func(r *beat)
 		want   string
 	}{
-		"a stale epoch":     {func(r *beat) { r.MemberEpoch = stale }, "FENCED_MEMBER_EPOCH"},
-		"a later epoch":     {func(r *beat) { r.MemberEpoch += 100 }, "FENCED_MEMBER_EPOCH"},
-		"epoch -2":          {func(r *beat) { r.MemberEpoch = -2 }, invalidRequest},
-		"a stranger":        {func(r *beat) { r.MemberID = "x" }, "UNKNOWN_MEMBER_ID"},
-		"a stranger goes":   {func(r *beat) { r.MemberID, r.MemberEpoch = "x", -1 }, "UNKNOWN_MEMBER_ID"},
-		"a missing group":   {func(r *beat) { r.GroupID += "-none" }, "UNKNOWN_MEMBER_ID"},
-		"a blank group":     {func(r *beat) { r.GroupID = " " }, invalidRequest},
-		"no member":         {func(r *beat) { r.MemberID = "" }, invalidRequest},
-		"a long member":     {func(r *beat) { r.MemberID = strings.Repeat("m", 37) }, invalidRequest},
-		"an empty rack":     {func(r *beat) { r.RackID = new("") }, invalidRequest},
-		"a join to nothing": {func(r *beat) { r.MemberID, r.MemberEpoch = "x", 0 }, invalidRequest},
+		"a stale epoch":            {func(r *beat) { r.MemberEpoch = stale }, "FENCED_MEMBER_EPOCH"},
+		"a later epoch":            {func(r *beat) { r.MemberEpoch += 100 }, "FENCED_MEMBER_EPOCH"},
+		"epoch -2":                 {func(r *beat) { r.MemberEpoch = -2 }, invalidRequest},
+		"an unknown member":        {func(r *beat) { r.MemberID = "x" }, "UNKNOWN_MEMBER_ID"},
+		"an unknown member leaves": {func(r *beat) { r.MemberID, r.MemberEpoch = "x", -1 }, "UNKNOWN_MEMBER_ID"},
+		"a missing group":          {func(r *beat) { r.GroupID += "-none" }, "UNKNOWN_MEMBER_ID"},
+		"a blank group":            {func(r *beat) { r.GroupID = " " }, invalidRequest},
+		"no member":                {func(r *beat) { r.MemberID = "" }, invalidRequest},
+		"a long member":            {func(r *beat) { r.MemberID = strings.Repeat("m", 37) }, invalidRequest},
+		"an empty rack":            {func(r *beat) { r.RackID = new("") }, invalidRequest},
+		"a join without topics":    {func(r *beat) { r.MemberID, r.MemberEpoch = "x", 0 }, invalidRequest},
 	} {
 		r := a.heartbeat(a.epoch)
 		c.change(r)
-		a.is(name, codeWord(a.beat(r).ErrorCode), c.want)
+		a.expect(name, codeName(a.beat(r).ErrorCode), c.want)
 	}
-	a.is("the group", a.stateOf(a.name), "Stable with 4")
+	a.expect("the group", a.stateOf(a.name), "Stable with 4")
 	wantUntouched(a, b)
 }
 
@@ -267,33 +271,33 @@ func TestShareCoordinatorIsFound(t *testing.T) {
 	id := base64.RawURLEncoding.EncodeToString(q.id[:])
 	find := func(version int16, key string) string {
 		r := &kmsg.FindCoordinatorRequest{Version: version, CoordinatorType: 2, CoordinatorKeys: []string{key}}
-		c := rawAnswer[*kmsg.FindCoordinatorResponse](t, q.c, r).Coordinators[0]
+		c := rawRequest[*kmsg.FindCoordinatorResponse](t, q.c, r).Coordinators[0]
 		if c.ErrorCode != 0 || c.Key != key {
-			return codeWord(c.ErrorCode)
+			return codeName(c.ErrorCode)
 		}
 		return fmt.Sprint(c.Host, ":", c.Port)
 	}
 	for _, group := range []string{"g", "with:colons"} {
-		q.is(group, find(6, group+":"+id+":0"), q.addr)
+		q.expect(group, find(6, group+":"+id+":0"), q.addr)
 	}
 	for _, key := range []string{"", "g", "g:" + id, ":" + id + ":0", "g:topic:0", "g:" + id + ":x"} {
-		q.is(key, find(6, key), invalidRequest)
+		q.expect(key, find(6, key), invalidRequest)
 	}
-	q.is("version 5", find(5, "g:"+id+":0"), invalidRequest)
+	q.expect("version 5", find(5, "g:"+id+":0"), invalidRequest)
 }
 
 func TestShareRefusalsStandInTheLog(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
-	a, _ := twoHolders(t, s.Addr())
-	a.is("of another", a.says(ofOffsets(7, 7, saysAccept)), notHeld)
-	a.is("backwards", a.do(a.fetch(0, ofOffsets(4, 0, saysAccept))), invalidRequest)
+	a, _ := twoOwners(t, s.Addr())
+	a.expect("of another", a.ack(ackRange(7, 7, ackAccept)), notOwned)
+	a.expect("backwards", a.do(a.fetch(0, ackRange(4, 0, ackAccept))), invalidRequest)
 	a.session = 77
-	a.is("a later epoch", a.says(), badSession)
-	a.is("a reset", a.reset(a.name, a.name, 0, 0), "group NON_EMPTY_GROUP")
+	a.expect("a later epoch", a.ack(), badSession)
+	a.expect("a reset", a.reset(a.name, a.name, 0, 0), "group NON_EMPTY_GROUP")
 	s.Stop()
 	for _, parts := range [][]string{
-		{"ShareAcknowledge", notHeld, "at offset 7"},
+		{"ShareAcknowledge", notOwned, "at offset 7"},
 		{"ShareFetch", invalidRequest, "4 to 0"},
 		{"ShareAcknowledge", "INVALID_SHARE_SESSION_EPOCH", "77"},
 		{"AlterShareGroupOffsets", "NON_EMPTY_GROUP", "2 members"},

@@ -13,17 +13,17 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// What a member says of a record.
+// The acknowledgement types of the share protocol.
 const (
-	saysGap int8 = iota
-	saysAccept
-	saysRelease
-	saysReject
-	saysRenew
+	ackGap int8 = iota
+	ackAccept
+	ackRelease
+	ackReject
+	ackRenew
 )
 
-// rawQueue is a topic of one partition and a share group of the same name, which begins at the
-// earliest record. Both are used by raw requests.
+// rawQueue is a topic with one partition and a share group of the same name, which starts at the
+// earliest offset. Tests drive both with raw protocol requests.
 type rawQueue struct {
 	t          *testing.T
 	addr, name string
@@ -41,7 +41,7 @@ func newRawQueue(t *testing.T, addr string, configs ...string) *rawQueue {
 	return q
 }
 
-func rawAnswer[R kmsg.Response](t *testing.T, c *harness.Conn, r kmsg.Request) R {
+func rawRequest[R kmsg.Response](t *testing.T, c *harness.Conn, r kmsg.Request) R {
 	t.Helper()
 	out, err := c.Do(r)
 	if err != nil {
@@ -50,16 +50,16 @@ func rawAnswer[R kmsg.Response](t *testing.T, c *harness.Conn, r kmsg.Request) R
 	return out.(R)
 }
 
-// is compares what was answered, in the words of this file.
-func (q *rawQueue) is(what, got, want string) {
+// expect fails the test if a response summary differs from want. See summarize for the format.
+func (q *rawQueue) expect(what, got, want string) {
 	q.t.Helper()
 	if got != want {
 		q.t.Errorf("%s: got %q, want %q", what, got, want)
 	}
 }
 
-// codeWord is the name of an error code, or "ok".
-func codeWord(code int16) string {
+// codeName returns the name of an error code, or "ok" for 0.
+func codeName(code int16) string {
 	if code == 0 {
 		return "ok"
 	}
@@ -75,8 +75,8 @@ func (q *rawQueue) create(topic string, configs ...string) [16]byte {
 		r.Topics[0].Configs = append(r.Topics[0].Configs,
 			kmsg.CreateTopicsRequestTopicConfig{Name: configs[i], Value: &configs[i+1]})
 	}
-	made := rawAnswer[*kmsg.CreateTopicsResponse](q.t, q.c, r).Topics[0]
-	q.is("a new topic", codeWord(made.ErrorCode), "ok")
+	made := rawRequest[*kmsg.CreateTopicsResponse](q.t, q.c, r).Topics[0]
+	q.expect("a new topic", codeName(made.ErrorCode), "ok")
 	return made.TopicID
 }
 
@@ -88,12 +88,12 @@ func (q *rawQueue) set(kind kmsg.ConfigResourceType, name string, configs ...str
 			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: configs[i], Value: &configs[i+1]})
 	}
 	r := &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{of}}
-	return codeWord(rawAnswer[*kmsg.IncrementalAlterConfigsResponse](q.t, q.c, r).Resources[0].ErrorCode)
+	return codeName(rawRequest[*kmsg.IncrementalAlterConfigsResponse](q.t, q.c, r).Resources[0].ErrorCode)
 }
 
 func (q *rawQueue) configure(configs ...string) {
 	q.t.Helper()
-	q.is(fmt.Sprint(configs), q.set(kmsg.ConfigResourceTypeGroupConfig, q.name, configs...), "ok")
+	q.expect(fmt.Sprint(configs), q.set(kmsg.ConfigResourceTypeGroupConfig, q.name, configs...), "ok")
 }
 
 // batchOf returns the next records, whose values begin with their offsets and a colon.
@@ -121,7 +121,7 @@ func (q *rawQueue) put(records int) {
 	q.append(q.batchOf(records, 0))
 }
 
-// offsets returns the group's start and lag.
+// offsets returns the group's start offset and lag as "start N lag M".
 func (q *rawQueue) offsets() string {
 	q.t.Helper()
 	return q.offsetsOf(q.name, q.name, 0)
@@ -129,18 +129,18 @@ func (q *rawQueue) offsets() string {
 
 func (q *rawQueue) offsetsOf(group, topic string, partition int32) string {
 	q.t.Helper()
-	g := rawAnswer[*kmsg.DescribeShareGroupOffsetsResponse](q.t, q.c, &kmsg.DescribeShareGroupOffsetsRequest{
+	g := rawRequest[*kmsg.DescribeShareGroupOffsetsResponse](q.t, q.c, &kmsg.DescribeShareGroupOffsetsRequest{
 		Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
 			GroupID: group,
 			Topics:  []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: topic, Partitions: []int32{partition}}},
 		}},
 	}).Groups[0]
 	if g.ErrorCode != 0 {
-		return "group " + codeWord(g.ErrorCode)
+		return "group " + codeName(g.ErrorCode)
 	}
 	p := g.Topics[0].Partitions[0]
 	if p.ErrorCode != 0 {
-		return codeWord(p.ErrorCode)
+		return codeName(p.ErrorCode)
 	}
 	return fmt.Sprintf("start %d lag %d", p.StartOffset, p.Lag)
 }
@@ -153,33 +153,33 @@ func (q *rawQueue) awaitOffsets(want string) {
 	})
 }
 
-// rawSharer is a member with a connection of its own.
-type rawSharer struct {
+// rawMember is a share group member with its own connection.
+type rawMember struct {
 	*rawQueue
 	conn           *harness.Conn
 	member         string
-	epoch, session int32 // of the member, and of its next request in the session
+	epoch, session int32 // member epoch, and session epoch of the next request
 }
 
-// stranger has not joined.
-func (q *rawQueue) stranger(member string) *rawSharer {
+// newMember returns a member that has not joined the group.
+func (q *rawQueue) newMember(member string) *rawMember {
 	q.t.Helper()
-	return &rawSharer{rawQueue: q, conn: dial(q.t, q.addr), member: member}
+	return &rawMember{rawQueue: q, conn: dial(q.t, q.addr), member: member}
 }
 
-// join returns a member that has the partition, and no session yet.
-func (q *rawQueue) join(member string) *rawSharer {
+// join returns a member that has been assigned the partition and has no share session yet.
+func (q *rawQueue) join(member string) *rawMember {
 	q.t.Helper()
-	m := q.stranger(member)
+	m := q.newMember(member)
 	await(q.t, "an assignment", func() (string, bool) {
 		out := m.beat(m.heartbeat(m.epoch))
 		m.epoch = out.MemberEpoch
-		return codeWord(out.ErrorCode), out.Assignment != nil && len(out.Assignment.TopicPartitions) > 0
+		return codeName(out.ErrorCode), out.Assignment != nil && len(out.Assignment.TopicPartitions) > 0
 	})
 	return m
 }
 
-func (m *rawSharer) heartbeat(epoch int32) *kmsg.ShareGroupHeartbeatRequest {
+func (m *rawMember) heartbeat(epoch int32) *kmsg.ShareGroupHeartbeatRequest {
 	r := &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: m.name, MemberID: m.member, MemberEpoch: epoch}
 	if epoch == 0 {
 		r.SubscribedTopicNames = []string{m.name}
@@ -187,29 +187,29 @@ func (m *rawSharer) heartbeat(epoch int32) *kmsg.ShareGroupHeartbeatRequest {
 	return r
 }
 
-func (m *rawSharer) beat(r *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+func (m *rawMember) beat(r *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
 	m.t.Helper()
-	return rawAnswer[*kmsg.ShareGroupHeartbeatResponse](m.t, m.conn, r)
+	return rawRequest[*kmsg.ShareGroupHeartbeatResponse](m.t, m.conn, r)
 }
 
 // leave closes the session, and leaves the group.
-func (m *rawSharer) leave() {
+func (m *rawMember) leave() {
 	m.t.Helper()
 	m.session = -1
-	m.is("closing", m.says(), "ok")
-	m.is("leaving", codeWord(m.beat(m.heartbeat(-1)).ErrorCode), "ok")
+	m.expect("closing", m.ack(), "ok")
+	m.expect("leaving", codeName(m.beat(m.heartbeat(-1)).ErrorCode), "ok")
 }
 
-// rawAck is what is said of some offsets.
+// rawAck is an acknowledgement of an inclusive offset range.
 type rawAck struct {
 	first, last int64
 	types       []int8
 }
 
-func ofOffsets(first, last int64, types ...int8) rawAck { return rawAck{first, last, types} }
+func ackRange(first, last int64, types ...int8) rawAck { return rawAck{first, last, types} }
 
-// fetch asks for exactly so many records at most, and does not wait.
-func (m *rawSharer) fetch(records int32, acks ...rawAck) *kmsg.ShareFetchRequest {
+// fetch builds a ShareFetch with a strict record limit that does not wait.
+func (m *rawMember) fetch(records int32, acks ...rawAck) *kmsg.ShareFetchRequest {
 	var p kmsg.ShareFetchRequestTopicPartition
 	for _, a := range acks {
 		p.AcknowledgementBatches = append(p.AcknowledgementBatches,
@@ -224,19 +224,19 @@ func (m *rawSharer) fetch(records int32, acks ...rawAck) *kmsg.ShareFetchRequest
 	}
 }
 
-// waiting is a fetch that waits for a first record.
-func (m *rawSharer) waiting(records int32) *kmsg.ShareFetchRequest {
+// waitingFetch builds a ShareFetch that waits up to ten seconds for a record.
+func (m *rawMember) waitingFetch(records int32) *kmsg.ShareFetchRequest {
 	r := m.fetch(records)
 	r.MinBytes, r.MaxWaitMillis = 1, 10_000
 	return r
 }
 
-func (m *rawSharer) take(records int32) string {
+func (m *rawMember) acquire(records int32) string {
 	m.t.Helper()
-	return m.do(m.waiting(records))
+	return m.do(m.waitingFetch(records))
 }
 
-func (m *rawSharer) acknowledge(acks ...rawAck) *kmsg.ShareAcknowledgeRequest {
+func (m *rawMember) acknowledge(acks ...rawAck) *kmsg.ShareAcknowledgeRequest {
 	var p kmsg.ShareAcknowledgeRequestTopicPartition
 	for _, a := range acks {
 		p.AcknowledgementBatches = append(p.AcknowledgementBatches,
@@ -255,47 +255,48 @@ func (m *rawSharer) acknowledge(acks ...rawAck) *kmsg.ShareAcknowledgeRequest {
 	return r
 }
 
-func (m *rawSharer) says(acks ...rawAck) string {
+func (m *rawMember) ack(acks ...rawAck) string {
 	m.t.Helper()
 	return m.do(m.acknowledge(acks...))
 }
 
-// do sends a request of the session, and returns its answer in words.
-func (m *rawSharer) do(r kmsg.Request) string {
+// do sends a request in the share session and returns the summary of its response.
+func (m *rawMember) do(r kmsg.Request) string {
 	m.t.Helper()
-	return m.heard(rawAnswer[kmsg.Response](m.t, m.conn, r))
+	return m.summarize(rawRequest[kmsg.Response](m.t, m.conn, r))
 }
 
-// heard counts an answer. It returns "request CODE" if all was refused; else the partitions' errors
-// and what is acquired, as in "0-4#1" for the first delivery of five records; or "ok".
-func (m *rawSharer) heard(answer kmsg.Response) string {
+// summarize returns a response as text. A top-level error gives "request CODE". Otherwise summarize
+// advances the session epoch and lists the partition errors and the acquired ranges, such as
+// "0-4#1" for the first delivery of offsets 0 to 4. It returns "ok" if there is nothing to list.
+func (m *rawMember) summarize(resp kmsg.Response) string {
 	var words []string
-	var whole int16
+	var topLevelCode int16
 	note := func(of string, code int16) {
 		if code != 0 {
-			words = append(words, of+codeWord(code))
+			words = append(words, of+codeName(code))
 		}
 	}
-	switch out := answer.(type) {
+	switch out := resp.(type) {
 	case *kmsg.ShareAcknowledgeResponse:
-		whole = out.ErrorCode
+		topLevelCode = out.ErrorCode
 		for _, t := range out.Topics {
 			for _, p := range t.Partitions {
 				note("", p.ErrorCode)
 			}
 		}
 	case *kmsg.ShareFetchResponse:
-		whole = out.ErrorCode
+		topLevelCode = out.ErrorCode
 		for _, t := range out.Topics {
 			for _, p := range t.Partitions {
 				note("", p.AcknowledgeErrorCode)
 				note("fetch ", p.ErrorCode)
-				words = append(words, acquiredWords(p.AcquiredRecords)...)
+				words = append(words, formatAcquired(p.AcquiredRecords)...)
 			}
 		}
 	}
-	if whole != 0 {
-		return "request " + codeWord(whole)
+	if topLevelCode != 0 {
+		return "request " + codeName(topLevelCode)
 	}
 	if m.session++; len(words) == 0 {
 		return "ok"
@@ -303,8 +304,8 @@ func (m *rawSharer) heard(answer kmsg.Response) string {
 	return strings.Join(words, " ")
 }
 
-// acquiredWords joins ranges that follow each other with the same count.
-func acquiredWords(all []kmsg.ShareFetchResponseTopicPartitionAcquiredRecord) (words []string) {
+// formatAcquired formats acquired ranges, and merges adjacent ones with the same delivery count.
+func formatAcquired(all []kmsg.ShareFetchResponseTopicPartitionAcquiredRecord) (words []string) {
 	for len(all) > 0 {
 		r := all[0]
 		for all = all[1:]; len(all) > 0 && all[0].FirstOffset == r.LastOffset+1 &&
@@ -316,19 +317,19 @@ func acquiredWords(all []kmsg.ShareFetchResponseTopicPartitionAcquiredRecord) (w
 	return words
 }
 
-// send leaves the answer to receive.
-func (m *rawSharer) send(r kmsg.Request) {
+// send sends a request without waiting. Call receive for the response.
+func (m *rawMember) send(r kmsg.Request) {
 	m.t.Helper()
 	if err := m.conn.Send(r); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *rawSharer) receive() string {
+func (m *rawMember) receive() string {
 	m.t.Helper()
 	out, err := m.conn.Receive()
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	return m.heard(out)
+	return m.summarize(out)
 }

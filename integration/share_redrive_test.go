@@ -10,10 +10,11 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// shareDeskRedriveForOneGroup uses one partition, so a group would get a redriven record before any later one.
-func shareDeskRedriveForOneGroup(t *testing.T, brokers []*harness.Server) {
+// testShareRedriveForOneGroup checks that other share groups skip redriven records. It uses one
+// partition, so a group would get a redriven record before any later one.
+func testShareRedriveForOneGroup(t *testing.T, brokers []*harness.Server) {
 	const accept, reject = "echo $(cat)", "echo $(cat); exit 65"
-	d := newShareDesk(t, brokers)
+	d := newShareOperator(t, brokers)
 	billing := *d
 	billing.group += "-billing"
 	d.put("a")
@@ -25,7 +26,7 @@ func shareDeskRedriveForOneGroup(t *testing.T, brokers []*harness.Server) {
 	billing.configure("share.auto.offset.reset=earliest")
 	billing.work(accept, "a", "b")
 	d.work(reject, "a", "b")
-	d.awaitLetters(2)
+	d.awaitDeadLetters(2)
 
 	// The group forgets its progress, so the second batch has a duplicate that the broker removes.
 	d.want("sent back: 1 record", "share", "redrive", d.group, "--limit", "1")
@@ -36,7 +37,8 @@ func shareDeskRedriveForOneGroup(t *testing.T, brokers []*harness.Server) {
 	d.want("sent back: 2 records", "share", "redrive", d.group)
 	d.work(reject, "a", "b")
 
-	// A plain consumer sees the record, and its copy with all headers is for every group.
+	// A plain consumer sees the redriven record. If it produces a copy with all headers, every group
+	// receives that copy.
 	reader := newClient(t, brokers[0].Addr(),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{d.topic: {0: kgo.NewOffset().At(2)}}))
 	read := reader.PollRecords(testContext(t), 1).Records()

@@ -31,39 +31,41 @@ func queueOfJobs(t *testing.T, addr string, jobs int, backoff time.Duration) *ra
 	return q
 }
 
-// workOff gives so many deliveries the same acknowledgement, and calls got with each.
-func (m *rawSharer) workOff(deliveries int, ack int8, got func(offset int64, count int16)) {
+// process fetches the given number of deliveries, calls got for each, and acknowledges all with the
+// type ack.
+func (m *rawMember) process(deliveries int, ack int8, got func(offset int64, count int16)) {
 	var acks []rawAck
 	for last := time.Now(); deliveries > 0; {
 		r := m.fetch(1000, acks...)
 		r.MinBytes, r.MaxWaitMillis, acks = 1, 1000, nil
-		out := rawAnswer[*kmsg.ShareFetchResponse](m.t, m.conn, r)
-		if words := m.heard(out); out.ErrorCode != 0 || time.Since(last) > time.Minute+*retriesBackoff {
+		out := rawRequest[*kmsg.ShareFetchResponse](m.t, m.conn, r)
+		if words := m.summarize(out); out.ErrorCode != 0 || time.Since(last) > time.Minute+*retriesBackoff {
 			m.t.Fatalf("%d deliveries are missing, and the response is %q", deliveries, words)
 		}
 		for _, a := range out.Topics[0].Partitions[0].AcquiredRecords {
-			acks, last = append(acks, ofOffsets(a.FirstOffset, a.LastOffset, ack)), time.Now()
+			acks, last = append(acks, ackRange(a.FirstOffset, a.LastOffset, ack)), time.Now()
 			for offset := a.FirstOffset; offset <= a.LastOffset; offset++ {
 				got(offset, a.DeliveryCount)
 				deliveries--
 			}
 		}
 	}
-	m.is("the last acknowledgement", m.says(acks...), "ok")
+	m.expect("the last acknowledgement", m.ack(acks...), "ok")
 }
 
-// TestManyRetriesBlockNoFreshJob, also after a crash. They are too many for one snapshot record.
+// TestManyRetriesBlockNoFreshJob checks that a new job is delivered after a crash while 150,000
+// jobs wait for a retry. Their state is too large for one snapshot record.
 func TestManyRetriesBlockNoFreshJob(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	q := queueOfJobs(t, s.Addr(), 150_000, time.Hour)
-	q.join("a").workOff(150_000, saysRelease, func(int64, int16) {})
+	q.join("a").process(150_000, ackRelease, func(int64, int16) {})
 	s.Kill()
 	s.Up()
 	q.c = dial(t, s.Addr())
 	q.awaitOffsets("start 0 lag 150000")
 	q.put(1)
-	q.is("a fresh job", q.join("b").take(10), "150000-150000#1")
+	q.expect("a fresh job", q.join("b").acquire(10), "150000-150000#1")
 }
 
 // TestAMillionRetries measures the memory of jobs that wait in one partition, and how late they are redelivered.
@@ -83,7 +85,7 @@ func TestAMillionRetries(t *testing.T) {
 		return bytes / 1e6
 	}
 	m, before := q.join("a"), megabytes(harness.Resident)
-	m.workOff(jobs, saysRelease, func(int64, int16) {})
+	m.process(jobs, ackRelease, func(int64, int16) {})
 	waiting, dues := megabytes(harness.Resident), make([]time.Time, jobs)
 	for span := range storedShares(t, s.Addr(), q.name).All() {
 		for offset := span.First; offset <= span.Last; offset++ {
@@ -91,7 +93,7 @@ func TestAMillionRetries(t *testing.T) {
 		}
 	}
 	late := make([]time.Duration, 0, jobs)
-	m.workOff(jobs, saysAccept, func(offset int64, count int16) {
+	m.process(jobs, ackAccept, func(offset int64, count int16) {
 		if late = append(late, time.Since(dues[offset])); count != 2 || late[len(late)-1] < 0 {
 			t.Fatalf("offset %d comes with count %d, %v after its time", offset, count, late[len(late)-1])
 		}
@@ -105,7 +107,8 @@ func TestAMillionRetries(t *testing.T) {
 		late[jobs*999/1000], late[jobs-1], jobs-inTime)
 }
 
-// storedShares replays the offsets topic, which alone has the due times. The server has one group and one topic.
+// storedShares rebuilds the share state from the offsets topic, which is the only source of the
+// retry due times. The server must have one group and one topic.
 func storedShares(t *testing.T, addr, group string) share.State {
 	const topic = "__consumer_offsets"
 	ctx, client := testContext(t), newClient(t, addr, kgo.ConsumeTopics(topic))

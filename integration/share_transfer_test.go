@@ -16,7 +16,7 @@ import (
 func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
-	d := newShareDesk(t, c.Brokers)
+	d := newShareOperator(t, c.Brokers)
 	c.Coordinator(harness.OfGroup, d.group)
 	c.AwaitPreferred()
 	backlog := make([]*kgo.Record, 1000)
@@ -53,11 +53,12 @@ func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
 	}
 }
 
-// TestALongJobDoesNotHoldUpThePreferredLeader, and its worker notices the change on a connection that stays open.
+// TestALongJobDoesNotHoldUpThePreferredLeader checks that leadership moves back while a job runs.
+// The worker must notice the change although its connection stays open.
 func TestALongJobDoesNotHoldUpThePreferredLeader(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
-	d := newShareDesk(t, c.Brokers)
+	d := newShareOperator(t, c.Brokers)
 	c.Coordinator(harness.OfGroup, d.group)
 	c.AwaitPreferred()
 	node := c.Leader(d.topic, 0)

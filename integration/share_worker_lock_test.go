@@ -15,13 +15,13 @@ import (
 
 // runningJob is a worker whose only job has started a child process that never ends by itself.
 type runningJob struct {
-	*shareDesk
+	*shareOperator
 	worker *exec.Cmd
 	stderr *bufio.Scanner
 	fifo   *os.File // Only the child has it open for writing.
 }
 
-func startEndlessJob(d *shareDesk) *runningJob {
+func startEndlessJob(d *shareOperator) *runningJob {
 	d.t.Helper()
 	path := d.t.TempDir() + "/fifo"
 	err := syscall.Mkfifo(path, 0o600)
@@ -39,7 +39,7 @@ func startEndlessJob(d *shareDesk) *runningJob {
 		d.t.Fatal(err)
 	}
 	d.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	j := &runningJob{shareDesk: d, worker: cmd, stderr: bufio.NewScanner(stderr), fifo: fifo}
+	j := &runningJob{shareOperator: d, worker: cmd, stderr: bufio.NewScanner(stderr), fifo: fifo}
 	d.awaitLine(j.stderr, "begun")
 	return j
 }
@@ -61,7 +61,8 @@ func (j *runningJob) suspend() {
 	})
 }
 
-// awaitKilled waits much less long than the default lock lasts.
+// awaitKilled waits until the job's child process has exited. Its timeout is much shorter than the
+// default lock duration.
 func (j *runningJob) awaitKilled() {
 	j.t.Helper()
 	j.eventually(func() error {
@@ -74,13 +75,13 @@ func (j *runningJob) awaitKilled() {
 func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 	t.Parallel()
 	const shortLock, killed = "share.record.lock.duration.ms=3000", "killed and not accepted"
-	for name, test := range map[string]func(*shareDesk){
-		"killed-worker": func(d *shareDesk) {
+	for name, test := range map[string]func(*shareOperator){
+		"killed-worker": func(d *shareOperator) {
 			j := startEndlessJob(d)
 			j.send(syscall.SIGKILL)
 			j.awaitKilled()
 		},
-		"suspended-worker": func(d *shareDesk) {
+		"suspended-worker": func(d *shareOperator) {
 			d.configure(shortLock)
 			j := startEndlessJob(d)
 			j.suspend()
@@ -90,7 +91,7 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 			j.send(syscall.SIGCONT)
 			d.awaitLine(j.stderr, killed)
 		},
-		"second-signal": func(d *shareDesk) {
+		"second-signal": func(d *shareOperator) {
 			j := startEndlessJob(d)
 			j.send(syscall.SIGINT)
 			d.awaitLine(j.stderr, "stopping")
@@ -98,14 +99,14 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 			j.awaitKilled()
 			d.metric(`acknowledged_records_total{group=%q,how="released"}`, 1)
 		},
-		"restarted-server": func(d *shareDesk) {
+		"restarted-server": func(d *shareOperator) {
 			j := startEndlessJob(d)
 			d.brokers[0].Stop()
 			d.brokers[0].Up()
 			j.awaitKilled()
 			d.awaitLine(j.stderr, killed)
 		},
-		"frozen-server": func(d *shareDesk) {
+		"frozen-server": func(d *shareOperator) {
 			d.configure(shortLock)
 			j := startEndlessJob(d)
 			d.brokers[0].Pause()
@@ -113,12 +114,12 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 			j.awaitKilled()
 			d.awaitLine(j.stderr, killed)
 		},
-		"late-finish": func(d *shareDesk) {
+		"late-finish": func(d *shareOperator) {
 			d.configure(shortLock)
 			d.put("a")
-			cmd, stderr, gate := d.beginJob([]string{"--count", "1"})
+			cmd, stderr, gate := d.startJob([]string{"--count", "1"})
 			defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
-			j := &runningJob{shareDesk: d, worker: cmd, stderr: stderr}
+			j := &runningJob{shareOperator: d, worker: cmd, stderr: stderr}
 			j.suspend()
 			_ = gate.Close()
 			d.work("echo $CHRONOS_JOB_DELIVERY", "2")
@@ -129,7 +130,7 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := harness.Start(t, harness.Options{Args: []string{"--group-share-min-record-lock-duration", "1s"}})
-			test(newShareDesk(t, []*harness.Server{s}))
+			test(newShareOperator(t, []*harness.Server{s}))
 		})
 	}
 }
@@ -138,9 +139,9 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 func TestShareWorkerOutlastsASlowServer(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
-	d := newShareDesk(t, []*harness.Server{s})
+	d := newShareOperator(t, []*harness.Server{s})
 	d.put("a")
-	cmd, _, gate := d.beginJob([]string{"--count", "1"})
+	cmd, _, gate := d.startJob([]string{"--count", "1"})
 	s.Pause()
 	<-time.After(12 * time.Second)
 	s.Resume()
@@ -154,7 +155,7 @@ func TestShareWorkerOutlastsASlowServer(t *testing.T) {
 func TestShareWorkerNoticesThatAFrozenLeaderWasReplaced(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
-	d := newShareDesk(t, c.Brokers)
+	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()
 	j := startEndlessJob(d)
 	leader := c.Broker(c.Leader(d.topic, 0))

@@ -14,23 +14,24 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestShareWorkerFollowsItsCoordinator when that dies, and when the next one hands the group back. Only a heartbeat
-// tells a worker of a new partition.
+// TestShareWorkerFollowsItsCoordinator checks that a worker keeps sending heartbeats after its
+// coordinator is killed, and after the group moves back. Each step adds a partition, which the
+// worker can discover only through a heartbeat.
 func TestShareWorkerFollowsItsCoordinator(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--group-share-min-heartbeat-interval", "200ms",
 		"--group-share-heartbeat-interval", "200ms")
-	d := newShareDesk(t, c.Brokers)
+	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()
 	node := c.Coordinator(harness.OfGroup, d.group)
 	const job = "echo job of partition $CHRONOS_JOB_PARTITION >&2"
 	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", job)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	said, err := cmd.StderrPipe()
+	output, err := cmd.StderrPipe()
 	if err := errors.Join(err, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
-	lines, partition := bufio.NewScanner(said), int32(3)
+	lines, partition := bufio.NewScanner(output), int32(3)
 	for _, move := range []func(){func() {}, c.Broker(node).Kill, func() { c.Broker(node).Up(); c.AwaitPreferred() }} {
 		move()
 		d.putInNewPartition(c.Broker(node%3+1), partition)
@@ -44,7 +45,7 @@ func TestShareWorkerFollowsItsCoordinator(t *testing.T) {
 	d.await("Empty, 0 members", "share", "describe", d.group)
 }
 
-func (d *shareDesk) putInNewPartition(at *harness.Server, partition int32) {
+func (d *shareOperator) putInNewPartition(at *harness.Server, partition int32) {
 	d.t.Helper()
 	ctx, client := testContext(d.t), newClient(d.t, at.Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	err := harness.Eventually(testMax, func() error {

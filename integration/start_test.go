@@ -15,17 +15,18 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// How much a start finds. The default is for every run of the tests; `make start` is the promise.
+// These flags size the data directory for the startup test. The defaults suit an ordinary test run;
+// `make start` runs the full size.
 var (
-	startMiB        = flag.Int("start.mib", 64, "MiB of log that a start finds in all partitions")
-	startPartitions = flag.Int("start.partitions", 200, "partitions that a start finds")
-	startDir        = flag.String("start.dir", "", "where the data goes; default: the temporary folder")
+	startMiB        = flag.Int("start.mib", 64, "total MiB of log data at startup")
+	startPartitions = flag.Int("start.partitions", 200, "number of partitions at startup")
+	startDir        = flag.String("start.dir", "", "data directory; default: a temporary directory")
 )
 
 const (
 	// startMax is how long a start may take until every partition is served.
 	startMax = 5 * time.Second
-	// startFillMax bounds the filling, which is as fast as the disk.
+	// startFillMax bounds the time to write the data, which depends on the disk's speed.
 	startFillMax = 10 * time.Minute
 	startTopic   = "many"
 	// startRecordBytes is the size of a record that fills the logs.
@@ -34,8 +35,8 @@ const (
 	startRequestBytes = 16 << 20
 )
 
-// TestStartServesManyPartitionsSoon fills many partitions and times two starts: after a kill in the
-// middle of the load, and after a clean stop.
+// TestStartServesManyPartitionsSoon fills many partitions and times the startup after a kill under
+// load, a kill without load, and a clean stop.
 func TestStartServesManyPartitionsSoon(t *testing.T) {
 	dir := *startDir
 	if dir == "" {
@@ -66,8 +67,8 @@ func TestStartServesManyPartitionsSoon(t *testing.T) {
 	}
 }
 
-// fillUntilKilled writes so many bytes to all partitions in turn, and kills the server while more
-// are on their way.
+// fillUntilKilled writes the given number of bytes round-robin to all partitions, and kills the
+// server while more records are in flight.
 func fillUntilKilled(t *testing.T, s *harness.Server, bytes int64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startFillMax)
@@ -76,7 +77,8 @@ func fillUntilKilled(t *testing.T, s *harness.Server, bytes int64) {
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(1_000_000),
 		kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(20_000),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
-		// The client would fill a request with a batch for each partition, beyond what a server takes.
+		// Without this limit, a request with a batch for each partition would exceed the server's maximum
+		// size.
 		kgo.BrokerMaxWriteBytes(startRequestBytes))
 	if err != nil {
 		t.Fatal(err)
@@ -116,8 +118,8 @@ func fillUntilKilled(t *testing.T, s *harness.Server, bytes int64) {
 	client.PurgeTopicsFromClient(startTopic)
 }
 
-// timedStart starts the server and returns how long it took until it had told the end of every
-// partition and shown the last record of one.
+// timedStart starts the server and returns the time until it has served the end offset of every
+// partition.
 func timedStart(t *testing.T, s *harness.Server) time.Duration {
 	t.Helper()
 	began := time.Now()

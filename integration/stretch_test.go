@@ -6,16 +6,17 @@ import (
 	"time"
 )
 
-// stretchMax bounds how many times as long a test's due times are made for a busy machine.
+// stretchMax is the largest factor by which stretched scales a test's delays on a busy machine.
 const stretchMax = 4
 
-// stretched runs a test that has to act before, or between, due times. A run that came too late says why, and the next
-// has all of them twice as far away. A run that finds a fault fails the test, and is the last.
+// stretched runs a test that must act before or between due times. If the machine was too slow, run
+// returns tooLate and is repeated with twice the stretch factor. A run that fails the test is never
+// repeated.
 func stretched(t *testing.T, run func(t *testing.T, stretch time.Duration) (tooLate error)) {
 	t.Helper()
 	var tooLate error
 	for stretch := time.Duration(1); stretch <= stretchMax; stretch *= 2 {
-		hasRun := false // The flag -run may name another one.
+		hasRun := false // The -run flag may exclude this subtest.
 		hasPassed := t.Run(fmt.Sprintf("x%d", stretch), func(t *testing.T) {
 			hasRun = true
 			if tooLate = run(t, stretch); tooLate != nil {
@@ -31,7 +32,8 @@ func stretched(t *testing.T, run func(t *testing.T, stretch time.Duration) (tooL
 	}
 }
 
-// acceptedBefore tells whether the records that were just acknowledged can all have waited.
+// acceptedBefore returns an error if firstDue has passed, because the records that were just
+// acknowledged may then not all have been pending.
 func acceptedBefore(firstDue time.Time) (tooLate error) {
 	if late := time.Since(firstDue); late >= 0 {
 		return fmt.Errorf("the records were accepted %s after the first due time", late)

@@ -19,15 +19,14 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// Bounds of one test's waiting, and the pace of its clients' retries. Tests wait for events; the
-// bounds only end a test that would hang.
+// Timeouts and retry intervals. Tests wait for events, so testMax only ends a test that would hang.
 const (
 	testMax     = 60 * time.Second
 	clientRetry = 20 * time.Millisecond
 	fetchWaitMs = 250
 )
 
-// The names that producers send and that deliveries carry.
+// Headers that producers set, and headers that the server adds on delivery.
 const (
 	headerTs           = "chronos-schedule-ts"
 	headerDelay        = "chronos-schedule-delay"
@@ -38,9 +37,9 @@ const (
 
 // codecs are the five codecs of Kafka, by the names that kcat uses.
 var codecs = []struct {
-	name string
-	code kgo.CompressionCodecType
-	kgo  kgo.CompressionCodec
+	placeholderPattern string
+	code               kgo.CompressionCodecType
+	kgo                kgo.CompressionCodec
 }{
 	{"none", kgo.CodecNone, kgo.NoCompression()},
 	{"gzip", kgo.CodecGzip, kgo.GzipCompression()},
@@ -49,8 +48,8 @@ var codecs = []struct {
 	{"zstd", kgo.CodecZstd, kgo.ZstdCompression()},
 }
 
-// shared is the server of all tests that neither kill it nor count its totals. It starts at the
-// first use, so that a run of checks without a server needs no binary.
+// shared is the server for all tests that neither kill it nor check server-wide counters. It starts
+// on first use, so that tests without a server need no binary.
 var shared struct {
 	sync.Mutex
 	process *harness.Process
@@ -119,7 +118,7 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// newClient returns a kgo client that retries quickly, so that a restarted server is met at once.
+// newClient returns a kgo client that retries quickly, so that it reconnects right after a restart.
 func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	all := []kgo.Opt{
@@ -128,7 +127,9 @@ func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 		kgo.RetryBackoffFn(func(int) time.Duration { return clientRetry }),
 		kgo.FetchMaxWait(fetchWaitMs * time.Millisecond),
 		kgo.UnknownTopicRetries(-1),
-		kgo.AlwaysRetryEOF(), // Else it takes a server that is killed over a first request for one that wants SASL.
+		// Without this option, kgo assumes that SASL is required if the server is killed during a
+		// connection's first request.
+		kgo.AlwaysRetryEOF(),
 	}
 	cl, err := kgo.NewClient(append(all, opts...)...)
 	if err != nil {
@@ -140,7 +141,7 @@ func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 
 var unsafeTopicByte = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
 
-// topicName returns a topic name of this test alone.
+// topicName returns a topic name that is unique to the test.
 func topicName(t *testing.T) string {
 	return unsafeTopicByte.ReplaceAllString(t.Name(), "-")
 }
@@ -189,7 +190,7 @@ func encode(t *testing.T, b harness.Batch) []byte {
 	return raw
 }
 
-// produceRaw sends one batch to partition 0 and returns the partition's answer.
+// produceRaw sends one batch to partition 0 and returns that partition's response.
 func produceRaw(
 	t *testing.T, c *harness.Conn, topic string, raw []byte,
 ) kmsg.ProduceResponseTopicPartition {
@@ -207,7 +208,7 @@ func produceDo(
 	}
 	topics := resp.(*kmsg.ProduceResponse).Topics
 	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
-		t.Fatalf("answer for %d topics, want one partition of one topic", len(topics))
+		t.Fatalf("the response has %d topics, want one partition of one topic", len(topics))
 	}
 	return topics[0].Partitions[0]
 }
@@ -238,7 +239,7 @@ func recordErrors(p kmsg.ProduceResponseTopicPartition) string {
 	return "[" + strings.Join(all, ", ") + "]"
 }
 
-// initProducer returns a producer id and epoch.
+// initProducer returns a new producer ID and epoch.
 func initProducer(t *testing.T, c *harness.Conn) (int64, int16) {
 	t.Helper()
 	req := kmsg.NewPtrInitProducerIDRequest()

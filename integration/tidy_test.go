@@ -17,14 +17,11 @@ import (
 	"unicode/utf8"
 )
 
-// The house rules as a test. A rule that only a reviewer knows is kept until the first busy day;
-// these are kept always. Each finding says what to do instead.
-//
-// tolerated is the ratchet: findings that are known and stay for now, each with its reason. An
-// entry that no longer matches a finding fails the test, so that the list only shrinks.
+// tolerated maps the location of each accepted rule violation to the reason. An entry that no
+// longer matches a violation fails TestTidy, so that stale entries are removed.
 var tolerated = map[string]string{}
 
-// The sizes at which a file or a function holds more than one thought.
+// Size limits for files, functions and lines.
 const (
 	fileLinesMax     = 600
 	functionLinesMax = 70
@@ -35,8 +32,8 @@ const (
 
 const modulePath = "github.com/chronosdb/chronosdb"
 
-// topLevel is what may lie beside the dot files: the plan, and what the Makefile and a server
-// started here leave behind.
+// topLevel lists the names allowed in the repository root besides dot files. It includes the
+// directories that the Makefile and a locally started server create.
 var topLevel = []string{
 	"cmd", "kafkaproto", "log", "timer", "groups", "replication", "integration", "docs",
 	"packaging", "Dockerfile", "go.mod", "go.sum", "Makefile", "README.md", "LICENSE",
@@ -51,15 +48,15 @@ type ban struct {
 	pkg     string
 	name    *regexp.Regexp
 	instead string
-	allowed []string // folders in which the call is at home
-	tests   bool     // holds in test files too
+	allowed []string // directories in which the call is allowed
+	tests   bool     // whether the ban also applies to test files
 }
 
 var bans = []ban{
 	{
 		pkg:     "time",
 		name:    regexp.MustCompile(`^(Now|Since|Until|After|AfterFunc|NewTimer|NewTicker|Tick)$`),
-		instead: "take a clock.Clock, so that tests own the time",
+		instead: "take a clock.Clock, so that tests control the time",
 		allowed: []string{"log/clock", "integration"},
 	},
 	{
@@ -79,8 +76,8 @@ var bans = []ban{
 	},
 	{
 		pkg: "sync", name: regexp.MustCompile(`^(RW)?Mutex$`),
-		instead: "take a lockorder.Mutex, whose rank says where it stands in the one order",
-		allowed: []string{ // The others have doubles for tests.
+		instead: "use a lockorder.Mutex, whose rank gives its position in the global lock order",
+		allowed: []string{ // Most of these packages contain test doubles.
 			"log/lockorder", "integration", "log/clock", "log/vfs", "groups/coordinatortest",
 			"kafkaproto/apitest", "cmd/chronos/server/httpapi/apitest",
 		},
@@ -97,15 +94,15 @@ var bans = []ban{
 	},
 }
 
-// imports that nobody may have, with what to use instead.
+// bannedImports maps each import that no file may use to its replacement.
 var bannedImports = map[string]string{
 	"log":       "zap",
 	"math/rand": "math/rand/v2",
 	"io/ioutil": "os and io",
 }
 
-// stopper matches a comment that says how a goroutine ends or who waits for it.
-var stopper = regexp.MustCompile(`(?i)\b(stop|close|end|exit|wait|return|until|cancel|done|drain)`)
+// goroutineEnd matches a comment that says how a goroutine ends or which code waits for it.
+var goroutineEnd = regexp.MustCompile(`(?i)\b(stop|close|end|exit|wait|return|until|cancel|done|drain)`)
 
 // source is one Go file of the repository.
 type source struct {
@@ -135,9 +132,11 @@ func countWithoutComments(text []byte) (n int) {
 	return n
 }
 
-// report is a finding: where, and what to do.
+// report records a rule violation with its location and the advice for fixing it.
 type report func(where, format string, args ...any)
 
+// TestTidy enforces the project rules on every Go file, so that they do not depend on a reviewer's
+// attention. Each finding says how to fix it.
 func TestTidy(t *testing.T) {
 	sources := readSources(t)
 	if len(sources) < 50 {
@@ -152,7 +151,7 @@ func TestTidy(t *testing.T) {
 	}
 	checkTopLevel(t, report)
 	checkPackageDocs(sources, report)
-	checkPlan(sources, report)
+	checkArchitecture(sources, report)
 	for _, s := range sources {
 		checkName(s, report)
 		checkLines(s, report)
@@ -212,12 +211,12 @@ func checkTopLevel(t *testing.T, report report) {
 	for _, entry := range entries {
 		name := entry.Name()
 		if !strings.HasPrefix(name, ".") && !slices.Contains(topLevel, name) {
-			report(name, "is outside the plan; top-level names are %s", strings.Join(topLevel, " "))
+			report(name, "is not allowed in the repository root; the allowed names are %s", strings.Join(topLevel, " "))
 		}
 	}
 }
 
-// checkPackageDocs wants one attached package comment in each folder, in doc.go.
+// checkPackageDocs requires exactly one package comment in each directory, in doc.go.
 func checkPackageDocs(sources []*source, report report) {
 	docs := make(map[string]int)
 	for _, s := range sources {
@@ -251,14 +250,14 @@ func checkPackageDocs(sources []*source, report report) {
 func checkName(s *source, report report) {
 	base := strings.TrimSuffix(strings.TrimSuffix(path.Base(s.name), ".go"), "_test")
 	if slices.Contains(vagueNames, base) {
-		report(s.name, "name the file for the noun that it holds")
+		report(s.name, "name the file after its subject")
 	}
 }
 
 func checkLines(s *source, report report) {
 	lines := bytes.Split(bytes.TrimSuffix(s.bytes, []byte("\n")), []byte("\n"))
 	if n := countWithoutComments(s.bytes); n > fileLinesMax && !ast.IsGenerated(s.file) {
-		report(s.name, "has %d lines; split it by noun at %d", n, fileLinesMax)
+		report(s.name, "has %d lines; the limit is %d, so split it by subject", n, fileLinesMax)
 	}
 	limit := lineColumnsMax
 	if s.test {
@@ -279,21 +278,20 @@ func checkFunctions(s *source, report report) {
 			continue
 		}
 		if n := s.linesOf(f) - s.tableLines(f); n > functionLinesMax {
-			report(s.name+" "+f.Name.Name, "has %d lines; one function decides, small ones compute: "+
-				"%d at most", n, functionLinesMax)
+			report(s.name+" "+f.Name.Name, "has %d lines; the limit is %d, so extract smaller functions", n, functionLinesMax)
 		}
 	}
 }
 
-// tableLines counts the lines of the literals in a function: a table is data that one reads down,
-// not steps that one follows.
+// tableLines counts the lines of the composite literals in a function. They are data and not logic,
+// so the function size limit ignores them.
 func (s *source) tableLines(f *ast.FuncDecl) (lines int) {
 	ast.Inspect(f, func(n ast.Node) bool {
 		table, ok := n.(*ast.CompositeLit)
 		if ok {
 			lines += s.linesOf(table) - 1
 		}
-		return !ok // what is inside is counted already
+		return !ok // Nested literals are already counted.
 	})
 	return lines
 }
@@ -312,21 +310,21 @@ func checkImports(s *source, report report) {
 		if !ours {
 			continue
 		}
-		from, to := floorOf(s.dir), floorOf(dir)
-		sameFolder := topFolder(s.dir) == topFolder(dir)
-		if to > from || to == from && !sameFolder {
-			report(where, "that is floor %d from floor %d; import downwards only", to, from)
+		from, to := layerOf(s.dir), layerOf(dir)
+		sameTopDir := topDir(s.dir) == topDir(dir)
+		if to > from || to == from && !sameTopDir {
+			report(where, "imports layer %d from layer %d; import downwards only", to, from)
 		}
 	}
 }
 
-func within(dir string, folders []string) bool {
-	return slices.ContainsFunc(folders, func(folder string) bool {
-		return dir == folder || strings.HasPrefix(dir, folder+"/")
+func within(dir string, roots []string) bool {
+	return slices.ContainsFunc(roots, func(root string) bool {
+		return dir == root || strings.HasPrefix(dir, root+"/")
 	})
 }
 
-// checkCalls finds banned calls: those of bans, and the builtins that end or print.
+// checkCalls reports the calls in bans, and the builtins panic, print and println.
 func checkCalls(s *source, report report) {
 	packages := importNames(s.file)
 	ast.Inspect(s.file, func(n ast.Node) bool {
@@ -350,7 +348,7 @@ func checkCalls(s *source, report report) {
 			}
 			where := fmt.Sprintf("%s:%d", s.name, s.line(n.Pos()))
 			if f.Name == "panic" && !within(s.dir, []string{"log/invariant"}) {
-				report(where, "panic: invariant.Check for our bugs, an error for the world's faults")
+				report(where, "panic: use invariant.Check for bugs, and return an error for external failures")
 			}
 			if f.Name == "print" || f.Name == "println" {
 				report(where, "%s: log with zap", f.Name)
@@ -360,7 +358,7 @@ func checkCalls(s *source, report report) {
 	})
 }
 
-// importNames maps the name under which a file knows a package to its path.
+// importNames maps the local name of each import of f to its path.
 func importNames(f *ast.File) map[string]string {
 	names := make(map[string]string)
 	for _, spec := range f.Imports {
@@ -393,8 +391,8 @@ func checkExportedDocs(s *source, report report) {
 	}
 }
 
-// checkSpecDoc wants a comment on an exported type, constant or variable: its own, one at its end,
-// or that of its group.
+// checkSpecDoc requires a comment on an exported type, constant or variable. A doc comment, a
+// trailing comment or a comment on the enclosing group counts.
 func checkSpecDoc(spec ast.Spec, grouped bool, missing func(*ast.Ident)) {
 	switch spec := spec.(type) {
 	case *ast.TypeSpec:
@@ -433,8 +431,9 @@ func exportedReceiver(f *ast.FuncDecl) bool {
 	}
 }
 
-// checkGoroutines wants, on the line before each go statement, a comment that names who ends the
-// goroutine. The same holds for the Go method of a sync.WaitGroup or an errgroup.
+// checkGoroutines requires a comment on the line before each go statement that says how the
+// goroutine ends. The same rule applies to the Go method of a sync.WaitGroup or an errgroup, but is
+// not checked.
 func checkGoroutines(s *source, report report) {
 	ends := make(map[int]string)
 	for _, group := range s.file.Comments {
@@ -446,16 +445,16 @@ func checkGoroutines(s *source, report report) {
 			return true
 		}
 		line := s.line(statement.Pos())
-		if !stopper.MatchString(ends[line-1]) {
-			report(fmt.Sprintf("%s:%d", s.name, line), "say in a comment on the line before the go "+
-				"statement who stops the goroutine and who waits for it")
+		if !goroutineEnd.MatchString(ends[line-1]) {
+			report(fmt.Sprintf("%s:%d", s.name, line),
+				"add a comment on the line before the go statement that says how the goroutine ends and which code waits for it")
 		}
 		return true
 	})
 }
 
-// TestTidyFindsFaults gives the rules a file that breaks each of them, so that a rule that has
-// stopped looking is noticed.
+// TestTidyFindsFaults checks a file that breaks every rule, to detect a check that has stopped
+// working.
 func TestTidyFindsFaults(t *testing.T) {
 	text := `package util
 
@@ -478,7 +477,7 @@ func Bare() {
 	panic(1)
 	os.Exit(1)
 ` + strings.Repeat("\n", fileLinesMax) + "}\n"
-	s := parsed(t, "log/util.go", text)
+	s := parseSource(t, "log/util.go", text)
 	var found []string
 	report := func(where, format string, args ...any) {
 		found = append(found, where+": "+fmt.Sprintf(format, args...))
@@ -493,10 +492,10 @@ func Bare() {
 	checkGoroutines(s, report)
 	all := strings.Join(found, "\n")
 	for _, want := range []string{
-		"attached package comments", "name the file for the noun", "split it by noun",
-		"columns wide", "one function decides", "imports log: use zap", "import downwards only",
+		"attached package comments", "name the file after its subject", "split it by subject",
+		"columns wide", "extract smaller functions", "imports log: use zap", "import downwards only",
 		"time.Sleep", "time.Now", "os.Remove", "fmt.Println", "panic:", "os.Exit", "Bare is exported",
-		"who stops the goroutine", "sync.Mutex",
+		"how the goroutine ends", "sync.Mutex",
 	} {
 		if !strings.Contains(all, want) {
 			t.Errorf("a file that breaks the rule did not yield %q; found:\n%s", want, all)

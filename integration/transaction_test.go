@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestReadersWaitForTheCommit: records of an open transaction are there for who reads all, and for
-// who reads committed ones as soon as they are, long before its fetch is over.
+// TestReadersWaitForTheCommit checks that only read_uncommitted consumers see the records of an
+// open transaction. The commit must wake a read_committed fetch long before its timeout.
 func TestReadersWaitForTheCommit(t *testing.T) {
 	t.Parallel()
 	const wait = 30 * time.Second
@@ -18,7 +18,7 @@ func TestReadersWaitForTheCommit(t *testing.T) {
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	ctx := testContext(t)
 	read := make(chan kgo.Fetches, 1)
-	// It ends with what the test waits for, or with the context.
+	// The goroutine ends when records arrive or the context is done.
 	go func() { read <- committed.PollFetches(ctx) }()
 	producer := newClient(t, addr, kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic))
 	if err := producer.BeginTransaction(); err != nil {

@@ -22,27 +22,29 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// A transcript is a file of requests and the answers that Kafka gave to them. The same requests are
-// sent to ChronosDB, whose answers must be the same, field by field. Its lines:
+// A transcript is a file of requests and Kafka's responses to them. The test sends the same
+// requests to ChronosDB, whose responses must match field by field. A transcript has these kinds of
+// line:
 //
-//	# what comes next, or why an answer differs
-//	topic orders 2                  makes a topic with so many partitions
-//	a> Heartbeat 4 {"Group":"g"}    sends a request in a version, on connection a
-//	a< {"ErrorCode":"..."}          what Kafka answered
-//	! {"ErrorCode":"..."}           what ChronosDB answers instead
-//	until TEXT Heartbeat 4 {...}    repeats a request until its answer has the text
-//	batch $b1 $p1 $e1 7 3           makes a batch of producer $p1 in epoch $e1, from sequence 7 on, of 3
-//	                                records; with "in a transaction" at its end, a transactional one
+//	# a comment on the next lines, or on why a response differs
+//	topic orders 2                  creates a topic with 2 partitions
+//	a> Heartbeat 4 {"Group":"g"}    sends a request in version 4 on connection a
+//	a< {"ErrorCode":"..."}          Kafka's response
+//	! {"ErrorCode":"..."}           ChronosDB's response, where it differs
+//	until TEXT Heartbeat 4 {...}    repeats a request until its response contains TEXT
+//	batch $b1 $p1 $e1 7 3           defines a batch of 3 records from producer $p1, epoch $e1,
+//	                                sequence 7; append "in a transaction" to make it transactional
 //
-// What a server makes up has a name by the order in which it appears: $id1 is a member id, $p1 a
-// producer id, $e1 an epoch. Times and sentences are left out.
+// Server-generated values get placeholders that are numbered in order of appearance: $id1 is a
+// member ID, $p1 a producer ID and $e1 an epoch. Times and error messages are omitted.
 const transcripts = "testdata/kafka-4.4/*.txt"
 
-// With it, the answers are written down anew.
+// If kafkaAddr is set, TestTranscripts records the responses from that broker instead of comparing
+// them.
 var kafkaAddr = flag.String("kafka.addr", "", "address of a new Kafka to record the transcripts from; "+
 	"its group.initial.rebalance.delay.ms and group.consumer.assignment.interval.ms are 0")
 
-// TestTranscripts holds the answers to requests about groups and transactions against Kafka's.
+// TestTranscripts compares the responses to group and transaction requests with Kafka's.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob(transcripts)
@@ -56,12 +58,12 @@ func TestTranscripts(t *testing.T) {
 				t.Fatal(err)
 			}
 			lines := strings.Split(string(text), "\n")
-			if *kafkaAddr != "" { // one after the other: they see each other's groups
+			if *kafkaAddr != "" { // Record sequentially, because the transcripts share one broker.
 				record(t, file, lines)
 				return
 			}
 			t.Parallel()
-			p := newPlay(t, harness.Start(t, harness.Options{}).Addr())
+			p := newReplay(t, harness.Start(t, harness.Options{}).Addr())
 			for i, line := range lines {
 				got := p.line(i+1, line)
 				if i+1 < len(lines) && strings.HasPrefix(lines[i+1], "! ") {
@@ -78,7 +80,7 @@ func TestTranscripts(t *testing.T) {
 
 func record(t *testing.T, file string, lines []string) {
 	t.Helper()
-	p := newPlay(t, *kafkaAddr)
+	p := newReplay(t, *kafkaAddr)
 	for i := range lines {
 		lines[i] = p.line(i+1, lines[i])
 	}
@@ -87,25 +89,26 @@ func record(t *testing.T, file string, lines []string) {
 	}
 }
 
-// play is one transcript on its way.
-type play struct {
-	t      *testing.T
-	addr   string
-	conns  map[string]*harness.Conn
-	asked  map[string]kmsg.Request // the last request by connection
-	values map[string]string       // what names stand for, as JSON
-	made   map[string]int          // how many names there are of a kind
+// replay is the state of one running transcript.
+type replay struct {
+	t           *testing.T
+	addr        string
+	conns       map[string]*harness.Conn
+	lastRequest map[string]kmsg.Request // the last request by connection
+	values      map[string]string       // JSON value of each placeholder
+	counts      map[string]int          // number of placeholders of each kind
 }
 
-func newPlay(t *testing.T, addr string) *play {
-	return &play{
-		t: t, addr: addr, conns: map[string]*harness.Conn{}, asked: map[string]kmsg.Request{},
-		values: map[string]string{}, made: map[string]int{},
+func newReplay(t *testing.T, addr string) *replay {
+	return &replay{
+		t: t, addr: addr, conns: map[string]*harness.Conn{}, lastRequest: map[string]kmsg.Request{},
+		values: map[string]string{}, counts: map[string]int{},
 	}
 }
 
-// line does what a line says, and returns it with the answer that came.
-func (p *play) line(number int, line string) string {
+// line executes one transcript line and returns it. In a response line, it substitutes the actual
+// response.
+func (p *replay) line(number int, line string) string {
 	p.t.Helper()
 	head, rest, _ := strings.Cut(line, " ")
 	conn, isRequest := strings.CutSuffix(head, ">")
@@ -118,24 +121,24 @@ func (p *play) line(number int, line string) string {
 	case head == "until":
 		p.until(number, rest)
 	case isRequest:
-		if err := p.ask(conn, rest); err != nil {
+		if err := p.send(conn, rest); err != nil {
 			p.t.Fatalf("line %d: %v", number, err)
 		}
 	case strings.HasSuffix(head, "<"):
-		answer, err := p.answer(strings.TrimSuffix(head, "<"))
+		resp, err := p.receive(strings.TrimSuffix(head, "<"))
 		if err != nil {
 			p.t.Fatalf("line %d: %v", number, err)
 		}
-		return head + " " + answer
+		return head + " " + resp
 	default:
-		p.t.Fatalf("line %d is no line of a transcript", number)
+		p.t.Fatalf("line %d is not a valid transcript line", number)
 	}
 	return line
 }
 
-// topic makes a topic. Its id, a subscription to it and the assignment of all its partitions have
-// names from then on.
-func (p *play) topic(fields []string) {
+// topic creates a topic. It defines placeholders for the topic's ID, a subscription to it and an
+// assignment of all its partitions.
+func (p *replay) topic(fields []string) {
 	p.t.Helper()
 	partitions, err := strconv.Atoi(fields[1])
 	if err != nil {
@@ -170,13 +173,13 @@ func (p *play) topic(fields []string) {
 	p.values["$"+fields[0]+".assignment"] = quoted(a.AppendTo(nil))
 }
 
-// quoted is how JSON has bytes.
+// quoted encodes bytes as a JSON string in base64.
 func quoted(raw []byte) string {
 	return strconv.Quote(base64.StdEncoding.EncodeToString(raw))
 }
 
-// batch makes a batch for a request, which has a name from then on.
-func (p *play) batch(fields []string) {
+// batch encodes a record batch and defines its placeholder.
+func (p *replay) batch(fields []string) {
 	p.t.Helper()
 	numbers := make([]int64, 4)
 	for i, field := range fields[1:5] {
@@ -198,10 +201,10 @@ func (p *play) batch(fields []string) {
 // transactionalBit marks the batches of transactions.
 const transactionalBit = 1 << 4
 
-// name stands for a value in a request.
-var name = regexp.MustCompile(`"\$[^"]+"`)
+// placeholderPattern matches a quoted placeholder in a request.
+var placeholderPattern = regexp.MustCompile(`"\$[^"]+"`)
 
-func (p *play) ask(conn, text string) error {
+func (p *replay) send(conn, text string) error {
 	fields := strings.SplitN(text, " ", 3)
 	version, err := strconv.Atoi(fields[1])
 	if err != nil {
@@ -215,7 +218,7 @@ func (p *play) ask(conn, text string) error {
 	}
 	r := kmsg.RequestForKey(key)
 	r.(interface{ Default() }).Default()
-	body := name.ReplaceAllStringFunc(fields[2], func(name string) string {
+	body := placeholderPattern.ReplaceAllStringFunc(fields[2], func(name string) string {
 		return cmp.Or(p.values[strings.Trim(name, `"`)], name)
 	})
 	decoder := json.NewDecoder(strings.NewReader(body))
@@ -227,20 +230,21 @@ func (p *play) ask(conn, text string) error {
 	if p.conns[conn] == nil {
 		p.conns[conn] = dial(p.t, p.addr)
 	}
-	p.asked[conn] = r
+	p.lastRequest[conn] = r
 	return p.conns[conn].Send(r)
 }
 
-// until repeats a request until its answer has a text: what others have asked for has been done.
-func (p *play) until(number int, text string) {
+// until repeats a request until its response contains a text. Transcripts use it to wait for the
+// effect of requests on other connections.
+func (p *replay) until(number int, text string) {
 	p.t.Helper()
 	want, request, _ := strings.Cut(text, " ")
-	values, made := maps.Clone(p.values), maps.Clone(p.made)
-	defer func() { p.values, p.made = values, made }() // what has come on the way has no names
+	values, made := maps.Clone(p.values), maps.Clone(p.counts)
+	defer func() { p.values, p.counts = values, made }() // Discard placeholders assigned while polling.
 	for ctx, got := testContext(p.t), ""; !strings.Contains(got, want); {
-		err := errors.Join(ctx.Err(), p.ask("", request))
+		err := errors.Join(ctx.Err(), p.send("", request))
 		if err == nil {
-			got, err = p.answer("")
+			got, err = p.receive("")
 		}
 		if err != nil {
 			p.t.Fatalf("line %d: %v", number, err)
@@ -248,21 +252,21 @@ func (p *play) until(number int, text string) {
 	}
 }
 
-// notYet finds answers after which a client asks again.
-var notYet = regexp.MustCompile(`COORDINATOR_LOAD_IN_PROGRESS|COORDINATOR_NOT_AVAILABLE|` +
+// retriableCodes matches the responses after which a client retries.
+var retriableCodes = regexp.MustCompile(`COORDINATOR_LOAD_IN_PROGRESS|COORDINATOR_NOT_AVAILABLE|` +
 	`NOT_COORDINATOR|CONCURRENT_TRANSACTIONS|NOT_LEADER_FOR_PARTITION`)
 
-func (p *play) answer(conn string) (string, error) {
+func (p *replay) receive(conn string) (string, error) {
 	for ctx := testContext(p.t); ; {
 		r, err := p.conns[conn].Receive()
 		if err != nil {
 			return "", err
 		}
-		text, err := p.tell(r)
-		if err != nil || !notYet.MatchString(text) || ctx.Err() != nil {
+		text, err := p.format(r)
+		if err != nil || !retriableCodes.MatchString(text) || ctx.Err() != nil {
 			return text, err
 		}
-		if err := p.conns[conn].Send(p.asked[conn]); err != nil {
+		if err := p.conns[conn].Send(p.lastRequest[conn]); err != nil {
 			return "", err
 		}
 	}

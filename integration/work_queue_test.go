@@ -41,17 +41,18 @@ func work(ctx context.Context, addr string, send func(to []byte) error) error {
 	return nil
 }
 
-// shellTries is what the example prints, in its order.
+// shellTries matches the output of the manual's shell example.
 var shellTries = regexp.MustCompile(`(?s)try 1\n.*try 1\n.*try 2\n.*try 3\n.*try 4\n.*\nnobody\n.*sent back: 1 `)
 
-// retryWaits are those of the manual's queue of jobs.
+// retryWaits are the retry backoffs of the manual's job queue.
 var retryWaits = []time.Duration{time.Second, 10 * time.Second, time.Minute}
 
-// retrySlack is by how much a retry may be late on a busy machine.
+// retrySlack is how late a retry may be on a busy machine.
 const retrySlack = 3 * time.Second
 
-// checkWorkQueue runs the manual's queue of jobs in the shell, and meanwhile, at another server, with the
-// worker above, which has to be the page's.
+// checkWorkQueue runs the manual's job queue example in the shell. At the same time it runs the
+// example on a second server with the function work, which must be identical to the code on the
+// page.
 func checkWorkQueue(t *testing.T, page string, lines []string) {
 	source, err := os.ReadFile("work_queue_test.go")
 	_, code, _ := strings.Cut(page, "```go\n")
@@ -84,7 +85,7 @@ func checkWorkQueue(t *testing.T, page string, lines []string) {
 	stop()
 	if err = errors.Join(err, <-ended); err != nil || string(letter) != "nobody\n" ||
 		len(tries["ann@example.org"]) != 1 || len(tries["nobody"]) != 1+len(retryWaits) {
-		t.Fatalf("the worker has tried %v, and the letter is %q: %v", tries, letter, err)
+		t.Fatalf("the worker's attempts are %v, and the dead letter is %q: %v", tries, letter, err)
 	}
 	for i, want := range retryWaits {
 		waited := tries["nobody"][i+1].Sub(tries["nobody"][i])

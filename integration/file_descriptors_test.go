@@ -11,8 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestFewHandles gives a server far fewer file handles than its partitions have files, with a schedule in
-// each: it takes records, delivers them, and starts again with all of them.
+// TestFewFileDescriptors gives a server far fewer file descriptors than its partitions have files,
+// with a scheduled record in each partition. The server must accept and deliver the records, and
+// keep all of them across a restart.
 func TestFewHandles(t *testing.T) {
 	t.Parallel()
 	const (

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// tell writes an answer down.
-func (p *play) tell(r kmsg.Response) (string, error) {
+// format returns a response as the normalized JSON of a transcript line.
+func (p *replay) format(r kmsg.Response) (string, error) {
 	raw, err := json.Marshal(r)
 	if err != nil {
 		return "", err
@@ -30,53 +30,54 @@ func (p *play) tell(r kmsg.Response) (string, error) {
 	out := &strings.Builder{}
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	err = encoder.Encode(p.shorten("", all))
+	err = encoder.Encode(p.normalize("", all))
 	return strings.TrimSpace(out.String()), err
 }
 
-// untold are the fields that differ each time, or say nothing.
-var untold = []string{
+// ignoredFields are the response fields that vary between runs or are irrelevant to the comparison.
+var ignoredFields = []string{
 	"Version", "ThrottleMillis", "UnknownTags", "ErrorMessage", "Host", "Port", "NodeID", "ClientHost",
 	"StartTimestamp", "LogAppendTime", "AuthorizedOperations", "RecordBatches", "ErrorRecords",
 }
 
-// madeID finds member ids that a server has made.
-var madeID = regexp.MustCompile(`^(.*-)?[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$|^[\w-]{22}$`)
+// generatedID matches member IDs that a server generated.
+var generatedID = regexp.MustCompile(`^(.*-)?[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$|^[\w-]{22}$`)
 
-// shorten leaves out what is zero and gives names to what the server has made up.
-func (p *play) shorten(field string, value any) any {
+// normalize drops zero values and ignored fields, and replaces server-generated values with
+// placeholders.
+func (p *replay) normalize(field string, value any) any {
 	switch v := value.(type) {
 	case map[string]any:
 		if code, has := v["ErrorCode"]; has && code != json.Number("0") {
-			delete(v, "ProducerID") // they say nothing beside an error
+			delete(v, "ProducerID") // These fields are meaningless in an error response.
 			delete(v, "LogStartOffset")
 		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			if v[name] = p.shorten(name, v[name]); v[name] == nil || slices.Contains(untold, name) {
+			if v[name] = p.normalize(name, v[name]); v[name] == nil || slices.Contains(ignoredFields, name) {
 				delete(v, name)
 			}
 		}
 		return v
 	case []any:
-		return p.shortenList(v)
+		return p.normalizeList(v)
 	case json.Number:
 		n, _ := v.Int64()
 		switch {
 		case n >= 0 && strings.HasSuffix(field, "ProducerID"):
-			return p.nameOf("p", v.String())
+			return p.placeholderOf("p", v.String())
 		case n == 0:
 			return nil
 		case strings.HasSuffix(field, "ErrorCode"):
 			return kerr.TypedErrorForCode(int16(n)).Message
-		case n > 0 && isEpoch(field): // others are said by -1 and -2
-			return p.nameOf("e", v.String())
+		case n > 0 && isEpoch(field): // Negative epochs are sentinels and are kept.
+			return p.placeholderOf("e", v.String())
 		}
 	case string:
 		switch {
 		case v == "":
 			return nil
-		case (field == "MemberID" || field == "LeaderID") && madeID.MatchString(v):
-			return p.nameOf("id", strconv.Quote(v))
+		case (field == "MemberID" || field == "LeaderID") && generatedID.MatchString(v):
+			return p.placeholderOf("id", strconv.Quote(v))
 		}
 	case bool:
 		if !v {
@@ -86,16 +87,18 @@ func (p *play) shorten(field string, value any) any {
 	return value
 }
 
-// isEpoch finds epochs of members, groups and producers. Where they begin is the server's choice.
+// isEpoch reports whether a field is a member, group or producer epoch. The server chooses their
+// initial values.
 func isEpoch(field string) bool {
 	return field == "Generation" || strings.HasSuffix(field, "Epoch") && field != "LeaderEpoch"
 }
 
-// noTopic is the id of no topic.
+// noTopic is the zero topic ID as JSON.
 var noTopic = "[" + strings.Repeat("0,", 15) + "0]"
 
-// shortenList also puts the list into an order: some of Kafka's have none.
-func (p *play) shortenList(all []any) any {
+// normalizeList normalizes a list and sorts it, because some of Kafka's lists have no defined
+// order.
+func (p *replay) normalizeList(all []any) any {
 	if len(all) == 0 {
 		return nil
 	}
@@ -114,21 +117,22 @@ func (p *play) shortenList(all []any) any {
 		}
 	}
 	for i := range all {
-		all[i] = cmp.Or(p.shorten("", all[i]), all[i])
+		all[i] = cmp.Or(p.normalize("", all[i]), all[i])
 	}
 	slices.SortFunc(all, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 	return all
 }
 
-// nameOf returns the name of a value, given as JSON, that a server has made up.
-func (p *play) nameOf(kind, value string) string {
+// placeholderOf returns the placeholder for a server-generated JSON value, and assigns one on first
+// use.
+func (p *replay) placeholderOf(kind, value string) string {
 	for name, known := range p.values {
 		if value == known && strings.HasPrefix(name, "$"+kind) {
 			return name
 		}
 	}
-	p.made[kind]++
-	name := fmt.Sprint("$", kind, p.made[kind])
+	p.counts[kind]++
+	name := fmt.Sprint("$", kind, p.counts[kind])
 	p.values[name] = value
 	return name
 }

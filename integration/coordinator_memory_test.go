@@ -13,9 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestGreedyGroupsAreHeld: a client that makes the server remember more and more is told at the
-// limit, and the memory of the process stays near it, also after a restart. Another client's group
-// goes on.
+// TestCoordinatorMemoryIsLimited has a client create ever more group state. The client must get
+// errors at the memory limit, and the process must stay near that limit, also after a restart.
+// Another client's group must keep working.
 func TestGreedyGroupsAreHeld(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("reads the resident memory from /proc, which only Linux has")
@@ -24,8 +24,8 @@ func TestGreedyGroupsAreHeld(t *testing.T) {
 		limit      = 16 << 20
 		partitions = 200
 		metadata   = 4096
-		requests   = 150 // of 0.8 MB each, and as many of 0.9 MB
-		// allowed is the limit and what the process takes for its work on such requests.
+		requests   = 150 // commits of 0.8 MB each, and as many joins of 0.9 MB
+		// allowed is the limit plus the working memory that such requests need.
 		allowed = limit + 160<<20
 	)
 	s := harness.Start(t, harness.Options{Args: []string{fmt.Sprint("--coordinator-memory=", limit)}})
@@ -38,19 +38,19 @@ func TestGreedyGroupsAreHeld(t *testing.T) {
 		code := commitOffsets(t, greedy, fmt.Sprint("greedy-", i), topic, partitions,
 			strings.Repeat("m", metadata))
 		if code != 0 && code != kerr.InvalidCommitOffsetSize.Code {
-			t.Fatalf("commit %d is answered with %v", i, kerr.ErrorForCode(code))
+			t.Fatalf("commit %d returned %v", i, kerr.ErrorForCode(code))
 		}
 		if code != 0 {
 			refused++
 		}
 	}
 	for i := range requests {
-		joinAndGo(t, s.Addr(), fmt.Sprint("joined-", i))
+		joinAndDisconnect(t, s.Addr(), fmt.Sprint("joined-", i))
 	}
 	if refused < requests/2 {
 		t.Errorf("%d of %d commits are refused", refused, requests)
 	}
-	look := func(when string) {
+	check := func(when string) {
 		t.Helper()
 		mustCommitOffsets(t, victim, "victim", topic, 1, "again")
 		used, err := harness.Resident(s.Process().Pid())
@@ -67,9 +67,9 @@ func TestGreedyGroupsAreHeld(t *testing.T) {
 				when, used, kept, allowed, limit)
 		}
 	}
-	look("after the greedy clients")
+	check("after the greedy clients")
 	if logs := s.Logs(); !strings.Contains(logs, "limit reached") {
-		t.Errorf("the log does not tell of the limit:\n%s", logs)
+		t.Errorf("the log does not mention the limit:\n%s", logs)
 	}
 	s.Restart()
 	victim = dial(t, s.Addr())
@@ -77,10 +77,11 @@ func TestGreedyGroupsAreHeld(t *testing.T) {
 	for commitOffsets(t, victim, "victim", topic, 1, "") == loading {
 		<-time.After(10 * time.Millisecond)
 	}
-	look("after a restart")
+	check("after a restart")
 }
 
-// commitOffsets commits an offset with a text for so many partitions, and returns the last code.
+// commitOffsets commits an offset with metadata for the given number of partitions, and returns the
+// last partition's error code.
 func commitOffsets(
 	t *testing.T, c *harness.Conn, group, topic string, partitions int, metadata string,
 ) (code int16) {
@@ -111,13 +112,13 @@ func mustCommitOffsets(
 ) {
 	t.Helper()
 	if code := commitOffsets(t, c, group, topic, partitions, metadata); code != 0 {
-		t.Fatalf("commit of group %s is answered with %v", group, kerr.ErrorForCode(code))
+		t.Fatalf("commit of group %s returned %v", group, kerr.ErrorForCode(code))
 	}
 }
 
-// joinAndGo asks to join a group with a large subscription, and goes without waiting for the
-// answer.
-func joinAndGo(t *testing.T, addr, group string) {
+// joinAndDisconnect sends a JoinGroup with a large subscription and disconnects without reading the
+// response.
+func joinAndDisconnect(t *testing.T, addr, group string) {
 	t.Helper()
 	c := dial(t, addr)
 	req := kmsg.NewPtrJoinGroupRequest()

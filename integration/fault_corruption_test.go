@@ -18,20 +18,20 @@ import (
 )
 
 const (
-	damagePartitions = 3
-	damageHit        = 1 // the partition that is damaged
-	damageRecords    = 20
+	corruptionPartitions = 3
+	corruptPartition     = 1 // the partition that the tests corrupt
+	corruptionRecords    = 20
 )
 
-// TestDamagedPartition flips a bit of one partition's segment, below what was flushed, while the server
-// is down after a clean stop or a kill. Only that partition is offline, the log, the metric and a
-// client's answer say so, the others are served and written, and the file is left as it is.
+// TestCorruptPartition flips a bit in the flushed part of one segment while the server is down,
+// after a clean stop or a kill. Only that partition may go offline. The log, the metric and the
+// fetch response must report it, and the file must stay unchanged.
 func TestDamagedPartition(t *testing.T) {
 	t.Parallel()
 	for _, end := range []string{"stopped", "killed"} {
 		t.Run(end, func(t *testing.T) {
 			t.Parallel()
-			d := newDamaged(t)
+			d := newCorruptionFixture(t)
 			if end == "stopped" {
 				d.s.Stop()
 			} else {
@@ -40,10 +40,10 @@ func TestDamagedPartition(t *testing.T) {
 			before := d.flip(300)
 			d.s.Up()
 			d.readOthers()
-			if code := d.fetchHit(); code != kerr.KafkaStorageError.Code {
-				t.Errorf("fetch from the damaged partition: %v", kerr.ErrorForCode(code))
+			if code := d.fetchCorrupt(); code != kerr.KafkaStorageError.Code {
+				t.Errorf("fetch from the corrupt partition: %v", kerr.ErrorForCode(code))
 			}
-			d.isOffline()
+			d.checkOffline()
 			after, err := os.ReadFile(d.segment)
 			if err != nil || string(after) != string(before) {
 				t.Errorf("%s was changed from %d to %d bytes: %v", d.segment, len(before), len(after), err)
@@ -52,52 +52,53 @@ func TestDamagedPartition(t *testing.T) {
 	}
 }
 
-// TestReadError makes every read of one partition's segment fail. A client hears of it and gets
-// nothing in place of what cannot be read; the others are served.
+// TestReadError makes every read of one partition's segment fail. A fetch must return a storage
+// error and no data. The other partitions must stay available.
 func TestReadError(t *testing.T) {
 	t.Parallel()
 	harness.NeedStrace(t)
-	d := newDamaged(t)
-	d.s.Restart() // so that nothing of it is in memory
-	spoiled := harness.Inject(t, d.s.Process().Pid(), d.segment, "pread64,preadv:error=EIO")
-	if code := d.fetchHit(); code != kerr.KafkaStorageError.Code {
+	d := newCorruptionFixture(t)
+	d.s.Restart() // The restart drops the records cached in memory.
+	injection := harness.Inject(t, d.s.Process().Pid(), d.segment, "pread64,preadv:error=EIO")
+	if code := d.fetchCorrupt(); code != kerr.KafkaStorageError.Code {
 		t.Errorf("fetch from the unreadable partition: %v", kerr.ErrorForCode(code))
 	}
-	if _, ok, err := spoiled.First(); err != nil || !ok {
-		t.Fatalf("no read was spoiled: %v", err)
+	if _, ok, err := injection.First(); err != nil || !ok {
+		t.Fatalf("no read error was injected: %v", err)
 	}
 	d.readOthers()
 	awaitHealth(t, d.s, "disk_reads: "+d.segment+" cannot be read at byte")
 }
 
-// TestScrubFindsCorruption flips a bit that no client reads. The server names it, and serves on.
+// TestScrubFindsCorruption flips a bit that no client reads. The server must report the corruption
+// and keep serving.
 func TestScrubFindsCorruption(t *testing.T) {
 	t.Parallel()
-	d := newDamaged(t, "--scrub-interval", "1s")
+	d := newCorruptionFixture(t, "--scrub-interval", "1s")
 	d.flip(70)
 	awaitHealth(t, d.s, "corruption: "+d.segment+" is corrupt at byte 0")
 	if found, err := d.s.Metrics().Sum("chronos_scrub_corrupt_segments"); err != nil || found != 1 {
 		t.Errorf("%v segments are corrupt, want 1: %v", found, err)
 	}
-	d.write(damagePartitions)
+	d.write(corruptionPartitions)
 }
 
-// damaged is a server with one topic of which a partition is to be damaged.
-type damaged struct {
+// corruptionFixture is a server with one topic, of which a test corrupts one partition.
+type corruptionFixture struct {
 	t       *testing.T
 	s       *harness.Server
 	topic   string
-	segment string // of the partition that is hit
+	segment string // path of the segment of corruptPartition
 }
 
-func newDamaged(t *testing.T, flags ...string) *damaged {
+func newCorruptionFixture(t *testing.T, flags ...string) *corruptionFixture {
 	t.Helper()
-	d := &damaged{t: t, s: harness.Start(t, harness.Options{Args: flags})}
-	d.topic = createTopic(t, d.s.Addr(), damagePartitions)
-	d.write(damagePartitions)
-	d.s.Stop() // until then the records may be in the commit journal only
+	d := &corruptionFixture{t: t, s: harness.Start(t, harness.Options{Args: flags})}
+	d.topic = createTopic(t, d.s.Addr(), corruptionPartitions)
+	d.write(corruptionPartitions)
+	d.s.Stop() // Before a stop, the records may be only in the commit journal.
 	d.s.Up()
-	marker := fmt.Appendf(nil, "partition %d record 0 ", damageHit)
+	marker := fmt.Appendf(nil, "partition %d record 0 ", corruptPartition)
 	err := filepath.WalkDir(d.s.DataDir(), func(path string, _ os.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) != ".log" || d.segment != "" {
 			return err
@@ -115,11 +116,11 @@ func newDamaged(t *testing.T, flags ...string) *damaged {
 }
 
 // write produces to the first n partitions, each record in a batch of its own.
-func (d *damaged) write(partitions int) {
+func (d *corruptionFixture) write(partitions int) {
 	d.t.Helper()
 	cl := newClient(d.t, d.s.Addr(), kgo.DefaultProduceTopic(d.topic), kgo.ProducerLinger(0),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	for i := range damageRecords {
+	for i := range corruptionRecords {
 		for p := range partitions {
 			r := &kgo.Record{Partition: int32(p), Value: fmt.Appendf(nil, "partition %d record %d ", p, i)}
 			produceSync(d.t, cl, r)
@@ -128,7 +129,7 @@ func (d *damaged) write(partitions int) {
 }
 
 // flip flips a bit of the segment and returns its bytes.
-func (d *damaged) flip(at int) []byte {
+func (d *corruptionFixture) flip(at int) []byte {
 	d.t.Helper()
 	raw, err := os.ReadFile(d.segment)
 	if err != nil {
@@ -141,9 +142,9 @@ func (d *damaged) flip(at int) []byte {
 	return raw
 }
 
-// fetchHit fetches from the start of the partition that is hit and returns the answer's code. It must
-// hold no bytes.
-func (d *damaged) fetchHit() int16 {
+// fetchCorrupt fetches from the start of the corrupt partition and returns the error code. The
+// response must contain no records.
+func (d *corruptionFixture) fetchCorrupt() int16 {
 	d.t.Helper()
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(11)
@@ -151,7 +152,7 @@ func (d *damaged) fetchHit() int16 {
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic = d.topic
 	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.Partition, rp.PartitionMaxBytes = damageHit, 1<<20
+	rp.Partition, rp.PartitionMaxBytes = corruptPartition, 1<<20
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp, err := dial(d.t, d.s.Addr()).Do(req)
@@ -160,22 +161,22 @@ func (d *damaged) fetchHit() int16 {
 	}
 	p := resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]
 	if len(p.RecordBatches) > 0 {
-		d.t.Errorf("%d bytes are served of a partition that is damaged there", len(p.RecordBatches))
+		d.t.Errorf("the fetch returned %d bytes from the corrupt partition", len(p.RecordBatches))
 	}
 	return p.ErrorCode
 }
 
-// readOthers reads all of the partitions that are whole, and writes to them.
-func (d *damaged) readOthers() {
+// readOthers reads all records of the intact partitions, and writes to one of them.
+func (d *corruptionFixture) readOthers() {
 	d.t.Helper()
 	offsets := map[int32]kgo.Offset{}
-	for p := range int32(damagePartitions) {
-		if p != damageHit {
+	for p := range int32(corruptionPartitions) {
+		if p != corruptPartition {
 			offsets[p] = kgo.NewOffset().AtStart()
 		}
 	}
 	cl := newClient(d.t, d.s.Addr(), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{d.topic: offsets}))
-	got := poll(testContext(d.t), d.t, cl, damageRecords*(damagePartitions-1))
+	got := poll(testContext(d.t), d.t, cl, corruptionRecords*(corruptionPartitions-1))
 	next := map[int32]int{}
 	for _, r := range got {
 		if want := fmt.Sprintf("partition %d record %d ", r.Partition, next[r.Partition]); string(r.Value) != want {
@@ -184,11 +185,12 @@ func (d *damaged) readOthers() {
 		next[r.Partition]++
 	}
 	to := newClient(d.t, d.s.Addr(), kgo.DefaultProduceTopic(d.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	produceSync(d.t, to, &kgo.Record{Partition: damageHit - 1, Value: []byte("after")})
+	produceSync(d.t, to, &kgo.Record{Partition: corruptPartition - 1, Value: []byte("after")})
 }
 
-// isOffline demands that one partition is offline and named, in /health too, and that nothing can be written to it.
-func (d *damaged) isOffline() {
+// checkOffline checks that exactly one partition is offline, that the log and /health name it, and
+// that writes to it fail.
+func (d *corruptionFixture) checkOffline() {
 	d.t.Helper()
 	offline, err := d.s.Metrics().Sum("chronos_offline_partitions")
 	if err != nil || offline != 1 {
@@ -197,20 +199,21 @@ func (d *damaged) isOffline() {
 	if logs := d.s.Logs(); !strings.Contains(logs, d.segment) || !strings.Contains(logs, d.topic) {
 		d.t.Errorf("the log does not name the partition and the file")
 	}
-	named := fmt.Sprintf("offline_partitions: a partition is offline: %s-%d", d.topic, damageHit)
+	named := fmt.Sprintf("offline_partitions: a partition is offline: %s-%d", d.topic, corruptPartition)
 	awaitHealth(d.t, d.s, named)
-	d.isNamedInLogDirs()
+	d.checkLogDirs()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	cl := newClient(d.t, d.s.Addr(), kgo.DefaultProduceTopic(d.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	err = cl.ProduceSync(ctx, &kgo.Record{Partition: damageHit, Value: []byte("lost?")}).FirstErr()
+	err = cl.ProduceSync(ctx, &kgo.Record{Partition: corruptPartition, Value: []byte("lost?")}).FirstErr()
 	if err == nil {
 		d.t.Error("a write to an offline partition is acknowledged")
 	}
 }
 
-// isNamedInLogDirs demands that DescribeLogDirs lists the partition, alone, in a log dir with an error.
-func (d *damaged) isNamedInLogDirs() {
+// checkLogDirs checks that DescribeLogDirs lists only the corrupt partition under a log dir with an
+// error.
+func (d *corruptionFixture) checkLogDirs() {
 	d.t.Helper()
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.SetVersion(2)
@@ -228,7 +231,7 @@ func (d *damaged) isNamedInLogDirs() {
 			}
 		}
 	}
-	if want := fmt.Sprintf("%s-%d", d.topic, damageHit); len(named) != 1 || named[0] != want {
+	if want := fmt.Sprintf("%s-%d", d.topic, corruptPartition); len(named) != 1 || named[0] != want {
 		d.t.Errorf("DescribeLogDirs names %q as offline, want %s", named, want)
 	}
 }

@@ -18,35 +18,37 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// The shape of the test that takes away every trace of what was delivered.
+// Parameters of TestNoRedeliveryAfterCleanup.
 const (
-	goneRecords = 10_000
-	goneKeys    = 50
-	goneWindow  = 3 * time.Second // over which the records fall due
-	goneFillers = 200             // of goneFill bytes: they close the segments that deliveries are in
-	goneFill    = 1000
-	// goneStagingMax is a few segments; the records took over a megabyte.
-	goneStagingMax = 300_000
-	// goneDue is 2099-12-31T23:59:59Z, and goneMaxDelay more than the time until then.
-	goneDue      = 4_102_444_799_000
-	goneMaxDelay = "3153600000000"
+	cleanupRecords = 10_000
+	cleanupKeys    = 50
+	cleanupWindow  = 3 * time.Second // over which the records fall due
+	// cleanupFillers records of cleanupFillBytes each roll the segments that contain deliveries.
+	cleanupFillers   = 200
+	cleanupFillBytes = 1000
+	// cleanupStagingMax is the size of a few segments. The staged records take over a megabyte.
+	cleanupStagingMax = 300_000
+	// farDueMs is 2099-12-31T23:59:59Z. farMaxDelay is a maximum delay that allows this due time.
+	farDueMs    = 4_102_444_799_000
+	farMaxDelay = "3153600000000"
 )
 
-// goneBy are the ways in which what was delivered goes from the partition log.
-var goneBy = []struct {
-	name    string
-	configs []string // of the topic, from its creation on
-	begin   []kadm.AlterConfig
-	end     []kadm.AlterConfig
+// cleanupMethods are the ways to remove delivered records from the partition log. The configs in
+// begin turn the cleanup on, and those in end turn it off.
+var cleanupMethods = []struct {
+	placeholderPattern string
+	configs            []string // initial topic configs
+	begin              []kadm.AlterConfig
+	end                []kadm.AlterConfig
 }{
 	{
-		name:    "retention",
-		configs: []string{"retention.ms", "-1"},
-		begin:   []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("1")}},
-		end:     []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("-1")}},
+		placeholderPattern: "retention",
+		configs:            []string{"retention.ms", "-1"},
+		begin:              []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("1")}},
+		end:                []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("-1")}},
 	},
 	{
-		name: "compaction",
+		placeholderPattern: "compaction",
 		configs: []string{
 			"cleanup.policy", "compact", "min.cleanable.dirty.ratio", "0.001",
 			"min.compaction.lag.ms", "9000000000000000",
@@ -58,23 +60,24 @@ var goneBy = []struct {
 	},
 }
 
-// TestWhatIsGoneStaysDelivered delivers 10,000 records while one more waits for the year 2099, lets
-// retention or compaction take every delivery, deletes the index, and kills the server. Nothing
-// but the staging log knows then that they were delivered: none comes again, and one is pending.
+// TestNoRedeliveryAfterCleanup delivers 10,000 records while one more stays pending until 2099.
+// Retention or compaction then removes every delivered record, and the test deletes the index and
+// kills the server. Only the staging log still shows which records were delivered. None may be
+// delivered again, and one must still be pending.
 func TestWhatIsGoneStaysDelivered(t *testing.T) {
-	for _, by := range goneBy {
-		t.Run(by.name, func(t *testing.T) {
+	for _, by := range cleanupMethods {
+		t.Run(by.placeholderPattern, func(t *testing.T) {
 			t.Parallel()
 			s := harness.Start(t, harness.Options{Args: []string{
 				"--retention-check-interval", "100ms", "--compaction-check-interval", "100ms",
 			}})
 			topic := createTopic(t, s.Addr(), 1, append(by.configs, "internal.segment.bytes", "65536",
-				"chronos.schedule.max.delay.ms", goneMaxDelay)...)
-			produceGone(t, s.Addr(), topic)
-			consume(t, s.Addr(), topic, goneRecords)
+				"chronos.schedule.max.delay.ms", farMaxDelay)...)
+			produceScheduled(t, s.Addr(), topic)
+			consume(t, s.Addr(), topic, cleanupRecords)
 			produceFillers(t, s.Addr(), topic)
 			alterTopic(t, s.Addr(), topic, by.begin)
-			awaitGone(t, s.Addr(), topic)
+			awaitCleanup(t, s.Addr(), topic)
 			alterTopic(t, s.Addr(), topic, by.end)
 			awaitStagingFreed(t, s)
 			checkOnePending(t, s)
@@ -82,46 +85,46 @@ func TestWhatIsGoneStaysDelivered(t *testing.T) {
 
 			loseIndexAndKill(t, s)
 			checkOnePending(t, s)
-			checkNothingAgain(t, s, topic, end)
-			s.Restart() // and once more with the index that was made
+			checkNoRedelivery(t, s, topic, end)
+			s.Restart() // Check again with the rebuilt index.
 			checkOnePending(t, s)
-			checkNothingAgain(t, s, topic, end+1)
+			checkNoRedelivery(t, s, topic, end+1)
 		})
 	}
 }
 
-// produceGone schedules the records in random order: those that are due soon, with keys that come
-// again, and the one of 2099 among them.
-func produceGone(t *testing.T, addr, topic string) {
+// produceScheduled schedules records with repeating keys and random short delays, and among them
+// the record for 2099.
+func produceScheduled(t *testing.T, addr, topic string) {
 	t.Helper()
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic), kgo.ProducerBatchMaxBytes(32<<10))
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
-	records := make([]*kgo.Record, goneRecords+1)
+	records := make([]*kgo.Record, cleanupRecords+1)
 	for i := range records {
-		due := rng.Int64N(goneWindow.Milliseconds())
+		due := rng.Int64N(cleanupWindow.Milliseconds())
 		headers := []kgo.RecordHeader{{Key: headerDelay, Value: fmt.Appendf(nil, "%dms", due)}}
-		if i == goneRecords/2 {
-			headers = []kgo.RecordHeader{{Key: headerTs, Value: fmt.Append(nil, int64(goneDue))}}
+		if i == cleanupRecords/2 {
+			headers = []kgo.RecordHeader{{Key: headerTs, Value: fmt.Append(nil, int64(farDueMs))}}
 		}
 		records[i] = &kgo.Record{
-			Key: fmt.Append(nil, "key-", i%goneKeys), Value: fmt.Append(nil, "value-", i), Headers: headers,
+			Key: fmt.Append(nil, "key-", i%cleanupKeys), Value: fmt.Append(nil, "value-", i), Headers: headers,
 		}
 	}
 	produceSync(t, cl, records...)
 }
 
-// produceFillers writes a plain record for each key, so that compaction has no use for what was
-// delivered, and then as much as closes the segments up to here.
+// produceFillers writes a plain record for each key, so that compaction can remove the delivered
+// records. It then writes enough data to roll the segments.
 func produceFillers(t *testing.T, addr, topic string) {
 	t.Helper()
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic), kgo.ProducerBatchMaxBytes(16<<10),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	var records []*kgo.Record
-	for i := range goneKeys {
+	for i := range cleanupKeys {
 		records = append(records, &kgo.Record{Key: fmt.Append(nil, "key-", i), Value: []byte("last")})
 	}
-	for i := range goneFillers {
-		records = append(records, &kgo.Record{Key: fmt.Append(nil, "fill-", i), Value: []byte(noise(goneFill))})
+	for i := range cleanupFillers {
+		records = append(records, &kgo.Record{Key: fmt.Append(nil, "fill-", i), Value: []byte(noise(cleanupFillBytes))})
 	}
 	produceSync(t, cl, records...)
 }
@@ -135,8 +138,8 @@ func alterTopic(t *testing.T, addr, topic string, configs []kadm.AlterConfig) {
 	}
 }
 
-// awaitGone waits until the partition has no delivery any more.
-func awaitGone(t *testing.T, addr, topic string) {
+// awaitCleanup waits until the partition log contains no delivered record.
+func awaitCleanup(t *testing.T, addr, topic string) {
 	t.Helper()
 	c := dial(t, addr)
 	ctx := testContext(t)
@@ -145,9 +148,9 @@ func awaitGone(t *testing.T, addr, topic string) {
 		end := highWatermark(t, c, topic)
 		left := 0
 		for next < end {
-			p := fetchAnswer(t, c, topic, next)
+			p := tryFetch(t, c, topic, next)
 			if p.ErrorCode == kerr.OffsetOutOfRange.Code {
-				left++ // The start has moved on beyond it: there may be more.
+				left++ // The log start offset has passed next, so scan again.
 				break
 			}
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -158,7 +161,7 @@ func awaitGone(t *testing.T, addr, topic string) {
 				t.Fatal(err)
 			}
 			if len(batches) == 0 {
-				break // what was left of it is compacted, or below the start by now
+				break // The remaining records were compacted or deleted.
 			}
 			for _, b := range batches {
 				next = b.FirstOffset + int64(b.LastOffsetDelta) + 1
@@ -178,8 +181,8 @@ func awaitGone(t *testing.T, addr, topic string) {
 	}
 }
 
-// awaitStagingFreed waits until the staging log has let go of most of what was delivered, though one
-// record of it waits.
+// awaitStagingFreed waits until the staging log has freed most of its space, although one record is
+// still pending.
 func awaitStagingFreed(t *testing.T, s *harness.Server) {
 	t.Helper()
 	ctx := testContext(t)
@@ -188,7 +191,7 @@ func awaitStagingFreed(t *testing.T, s *harness.Server) {
 		if !ok {
 			t.Fatal(harness.ErrNoMetric)
 		}
-		if bytes < goneStagingMax {
+		if bytes < cleanupStagingMax {
 			return
 		}
 		select {
@@ -199,15 +202,15 @@ func awaitStagingFreed(t *testing.T, s *harness.Server) {
 	}
 }
 
-// loseIndexAndKill deletes the index under the running server, kills it, and starts it again
-// without what it may have written in between.
+// loseIndexAndKill deletes the index of the running server and kills the server. Before the
+// restart, it deletes any index files written in between.
 func loseIndexAndKill(t *testing.T, s *harness.Server) {
 	t.Helper()
 	index := filepath.Join(s.DataDir(), "index")
 	if found, err := filepath.Glob(filepath.Join(index, "*")); err != nil || len(found) == 0 {
 		t.Fatalf("there is no index in %s: %v", index, err)
 	}
-	first := os.RemoveAll(index) // the server may be making a file in it
+	first := os.RemoveAll(index) // This can fail if the server is creating a file there.
 	s.Kill()
 	if err := os.RemoveAll(index); err != nil {
 		t.Fatal(errors.Join(first, err))
@@ -215,7 +218,7 @@ func loseIndexAndKill(t *testing.T, s *harness.Server) {
 	s.Up()
 }
 
-// checkOnePending: the record of 2099 is pending, and no other.
+// checkOnePending checks that only the record for 2099 is pending.
 func checkOnePending(t *testing.T, s *harness.Server) {
 	t.Helper()
 	pending, err := s.Metrics().Sum("chronos_pending_records")
@@ -230,18 +233,18 @@ func checkOnePending(t *testing.T, s *harness.Server) {
 	}
 	o := &operators{t: t, addr: s.HTTPAddr()}
 	ctx := testContext(t)
-	if _, err := o.until(ctx, "GET", "/v1/schedules?limit=1000", "", &page); err != nil {
+	if _, err := o.retry(ctx, "GET", "/v1/schedules?limit=1000", "", &page); err != nil {
 		t.Fatal(err)
 	}
-	want := fmt.Sprint("key-", goneRecords/2%goneKeys)
-	if n := len(page.Schedules); n != 1 || page.Schedules[0].DueMs != goneDue || page.Schedules[0].Key != want {
+	want := fmt.Sprint("key-", cleanupRecords/2%cleanupKeys)
+	if n := len(page.Schedules); n != 1 || page.Schedules[0].DueMs != farDueMs || page.Schedules[0].Key != want {
 		t.Errorf("%d records are listed, such as %v; want that of 2099", n, page.Schedules[:min(n, 1)])
 	}
 }
 
-// checkNothingAgain schedules a record that is due soon: it is the next one in the log, so nothing
-// that was due before has come between.
-func checkNothingAgain(t *testing.T, s *harness.Server, topic string, end int64) {
+// checkNoRedelivery schedules a record with a short delay and checks that it gets offset end. A
+// redelivered record would be due earlier and would take that offset.
+func checkNoRedelivery(t *testing.T, s *harness.Server, topic string, end int64) {
 	t.Helper()
 	if got := highWatermark(t, dial(t, s.Addr()), topic); got != end {
 		t.Errorf("the partition ends at %d after the start, at %d before", got, end)

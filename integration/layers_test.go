@@ -12,11 +12,11 @@ import (
 	"testing"
 )
 
-// The plan of the house, as TestTidy holds the code against it. docs/development.md draws it.
+// This file defines the architecture that TestTidy enforces. docs/development.md has the diagram.
 
-// floors says how high each folder stands. A folder that is not named stands where its parent
-// does. Imports go down, or sideways within one top-level folder.
-var floors = map[string]int{
+// layers gives the layer of each directory. An unlisted directory is in the layer of its parent. A
+// package may import from a lower layer, or from its own layer within the same top-level directory.
+var layers = map[string]int{
 	"log/seeds": -1,
 
 	"log/clock": 0, "log/vfs": 0, "log/invariant": 0, "log/lockorder": 0, "log/mutant": 0,
@@ -43,9 +43,9 @@ var floors = map[string]int{
 	"integration": 13,
 }
 
-// never says what a package must not import although the floors would let it, neither itself nor
-// through others of ours. Tests may.
-var never = map[string][]string{
+// forbiddenDeps lists the packages that a package must not depend on, directly or through other
+// packages of this module, even though the layers allow it. Test files are exempt.
+var forbiddenDeps = map[string][]string{
 	"timer/entry":   {"log", "log/vfs", pebble},
 	"timer/staging": {"log", "log/vfs", "timer/index", "timer/window", pebble},
 	"timer/window":  {"log", "log/vfs", "timer/index", "timer/staging", pebble},
@@ -70,20 +70,20 @@ var never = map[string][]string{
 
 const pebble = "github.com/cockroachdb/pebble"
 
-// pure packages decide, and do nothing else: they start no goroutine, and are told the time. What
-// keeps them from files is in never and bans.
-var pure = []string{
+// purePackages contain only decision logic: they start no goroutines and take the time as an
+// argument. forbiddenDeps and bans restrict their file access.
+var purePackages = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/group",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter",
 }
 
-// packageFilesMax is how many files a package may have, tests not counted: more cannot be held in
+// packageFilesMax limits the non-test files of a package, so that a reader can keep the package in
 // mind.
 const packageFilesMax = 30
 
-// flatPackages have more, each for its reason.
-var flatPackages = map[string]string{
+// largePackages maps each package that is exempt from packageFilesMax to the reason.
+var largePackages = map[string]string{
 	"log":                   "its parts share the locks and reference counts of one Log",
 	"kafkaproto/api":        "one file for each API",
 	"integration/bench":     "one file for each kind of load",
@@ -92,8 +92,8 @@ var flatPackages = map[string]string{
 	"replication/partition": "its parts share the mutex of one Partition",
 }
 
-// checkPlan holds the packages against never, pure and packageFilesMax.
-func checkPlan(sources []*source, report report) {
+// checkArchitecture enforces forbiddenDeps, purePackages and packageFilesMax.
+func checkArchitecture(sources []*source, report report) {
 	imports, files := map[string][]string{}, map[string]int{}
 	for _, s := range sources {
 		if s.test {
@@ -103,24 +103,24 @@ func checkPlan(sources []*source, report report) {
 		for _, name := range importNames(s.file) {
 			imports[s.dir] = append(imports[s.dir], strings.TrimPrefix(name, modulePath+"/"))
 		}
-		if slices.Contains(pure, s.dir) {
+		if slices.Contains(purePackages, s.dir) {
 			checkPure(s, report)
 		}
 	}
 	for dir, n := range files {
-		if n > packageFilesMax && flatPackages[dir] == "" {
-			report(dir, "has %d files; cut a subject out of it at %d", n, packageFilesMax)
+		if n > packageFilesMax && largePackages[dir] == "" {
+			report(dir, "has %d files; the limit is %d, so move a subject to its own package", n, packageFilesMax)
 		}
-		for _, banned := range never[dir] {
-			if way := wayTo(imports, dir, banned, map[string]bool{}); way != nil {
-				report(dir+" knows "+banned, "by %s; it must never", strings.Join(way, " -> "))
+		for _, banned := range forbiddenDeps[dir] {
+			if chain := importChain(imports, dir, banned, map[string]bool{}); chain != nil {
+				report(dir+" depends on "+banned, "through %s; this dependency is forbidden", strings.Join(chain, " -> "))
 			}
 		}
 	}
 }
 
-// wayTo returns a chain of imports from one package to another, nil if there is none.
-func wayTo(imports map[string][]string, from, to string, seen map[string]bool) []string {
+// importChain returns a chain of imports from one package to another, or nil if there is none.
+func importChain(imports map[string][]string, from, to string, seen map[string]bool) []string {
 	if from == to || to == pebble && strings.HasPrefix(from, pebble) {
 		return []string{from}
 	}
@@ -129,19 +129,19 @@ func wayTo(imports map[string][]string, from, to string, seen map[string]bool) [
 	}
 	seen[from] = true
 	for _, next := range imports[from] {
-		if way := wayTo(imports, next, to, seen); way != nil {
-			return append([]string{from}, way...)
+		if chain := importChain(imports, next, to, seen); chain != nil {
+			return append([]string{from}, chain...)
 		}
 	}
 	return nil
 }
 
-// checkPure finds goroutines and running clocks.
+// checkPure reports go statements and uses of a clock.
 func checkPure(s *source, report report) {
 	ast.Inspect(s.file, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.GoStmt:
-			report(s.name, "starts a goroutine in a pure package; leave that to who calls it")
+			report(s.name, "starts a goroutine in a pure package; leave that to the caller")
 		case *ast.SelectorExpr:
 			x, ok := n.X.(*ast.Ident)
 			if ok && x.Name == "clock" && slices.Contains([]string{"Clock", "Guard", "Real"}, n.Sel.Name) {
@@ -152,47 +152,48 @@ func checkPure(s *source, report report) {
 	})
 }
 
-// TestPlanNamesWhatIsThere: a rule about a package that was renamed would hold nothing.
+// TestArchitectureNamesExistingPackages checks that every package in the rules exists. A rule about
+// a renamed package would silently check nothing.
 func TestPlanNamesWhatIsThere(t *testing.T) {
-	there := map[string]bool{pebble: true}
+	exists := map[string]bool{pebble: true}
 	for _, s := range readSources(t) {
-		there[s.dir], there[path.Dir(s.dir)] = true, true
+		exists[s.dir], exists[path.Dir(s.dir)] = true, true
 	}
-	named := slices.Concat(pure, slices.Collect(maps.Keys(floors)), slices.Collect(maps.Keys(flatPackages)))
-	for dir, banned := range never {
+	named := slices.Concat(purePackages, slices.Collect(maps.Keys(layers)), slices.Collect(maps.Keys(largePackages)))
+	for dir, banned := range forbiddenDeps {
 		named = append(append(named, dir), banned...)
 	}
 	for _, dir := range named {
-		if !there[dir] {
-			t.Errorf("the plan names %s, which is not there", dir)
+		if !exists[dir] {
+			t.Errorf("a rule names %s, which does not exist", dir)
 		}
 	}
 }
 
-// TestPlanFindsFaults gives the plan a house that breaks each of its rules.
+// TestArchitectureFindsViolations gives checkArchitecture sources that break each of its rules.
 func TestPlanFindsFaults(t *testing.T) {
-	house := []*source{
-		parsed(t, "timer/staging/a.go", `package staging; import "`+modulePath+`/timer/varint"; var c clock.Clock`),
-		parsed(t, "timer/varint/a.go", `package varint; import "`+pebble+`/v2"; func f() { go f() }`),
+	sources := []*source{
+		parseSource(t, "timer/staging/a.go", `package staging; import "`+modulePath+`/timer/varint"; var c clock.Clock`),
+		parseSource(t, "timer/varint/a.go", `package varint; import "`+pebble+`/v2"; func f() { go f() }`),
 	}
 	for range packageFilesMax + 1 {
-		house = append(house, parsed(t, "groups/a.go", "package groups"))
+		sources = append(sources, parseSource(t, "groups/a.go", "package groups"))
 	}
 	var found string
-	checkPlan(house, func(where, format string, args ...any) {
+	checkArchitecture(sources, func(where, format string, args ...any) {
 		found += where + ": " + fmt.Sprintf(format, args...) + "\n"
 	})
 	for _, want := range []string{
 		"timer/staging -> timer/varint -> " + pebble, "has a clock.Clock", "starts a goroutine", "groups: has 31 files",
 	} {
 		if !strings.Contains(found, want) {
-			t.Errorf("a house that breaks the rule did not yield %q; found:\n%s", want, found)
+			t.Errorf("sources that break the rule did not yield %q; found:\n%s", want, found)
 		}
 	}
 }
 
-// parsed is a source file of a test's own.
-func parsed(t *testing.T, name, text string) *source {
+// parseSource parses text as a Go file with the given name.
+func parseSource(t *testing.T, name, text string) *source {
 	t.Helper()
 	s := &source{name: name, dir: path.Dir(name), bytes: []byte(text), set: token.NewFileSet()}
 	var err error
@@ -202,17 +203,17 @@ func parsed(t *testing.T, name, text string) *source {
 	return s
 }
 
-// floorOf returns the floor of the nearest named folder.
-func floorOf(dir string) int {
+// layerOf returns the layer of dir or of its nearest listed ancestor, or -1 if there is none.
+func layerOf(dir string) int {
 	for ; dir != "."; dir = path.Dir(dir) {
-		if floor, ok := floors[dir]; ok {
-			return floor
+		if layer, ok := layers[dir]; ok {
+			return layer
 		}
 	}
 	return -1
 }
 
-func topFolder(dir string) string {
+func topDir(dir string) string {
 	top, _, _ := strings.Cut(dir, "/")
 	return top
 }

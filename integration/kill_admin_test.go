@@ -20,67 +20,67 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// The shape of the loop that kills a server while operators steer it.
+// Parameters of TestKillDuringAdminOps.
 const (
-	steeredRecords    = 3000
-	steeredPartitions = 3
-	steerOperators    = 8
-	steerKills        = 4 // while records are cancelled, and as many while they are moved
-	steerLoopMax      = 2 * time.Minute
+	adminRecords     = 3000
+	adminPartitions  = 3
+	adminConcurrency = 8
+	adminKills       = 4 // while records are cancelled, and as many while they are moved
+	adminTimeout     = 2 * time.Minute
 )
 
-// steered is one record and what operators know of it.
-type steered struct {
+// adminRecord is a pending record and the known outcome of cancelling it.
+type adminRecord struct {
 	value, path string
-	asked       bool // to be cancelled
-	cancelled   bool // and that was confirmed
-	unclear     bool // an answer got lost, so it may be cancelled
+	requested   bool // A cancellation was sent.
+	cancelled   bool // The server confirmed the cancellation.
+	unclear     bool // A response was lost, so the record may be cancelled.
 }
 
-// TestKillWhileSteering kills the server again and again while operators cancel every other record,
-// and then while all that is left is made due now. What was confirmed as cancelled is never
-// delivered; what nobody cancelled is delivered once.
+// TestKillDuringAdminOps kills the server repeatedly while operators cancel every other record, and
+// then while they make the remaining records due now. A record with a confirmed cancellation must
+// never be delivered. A record that was not cancelled must be delivered exactly once.
 func TestKillWhileSteering(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	ctx, cancel := context.WithTimeout(context.Background(), steerLoopMax)
+	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
 	defer cancel()
 	s := harness.Start(t, harness.Options{})
-	topic := createTopic(t, s.Addr(), steeredPartitions)
-	writeSteered(t, s.Addr(), topic)
+	topic := createTopic(t, s.Addr(), adminPartitions)
+	scheduleAdminRecords(t, s.Addr(), topic)
 	o := &operators{t: t, addr: s.HTTPAddr(), topic: topic}
 	all := o.list(ctx)
-	for len(all) != steeredRecords { // The lists follow the acknowledgements within moments.
+	for len(all) != adminRecords { // The list can lag briefly behind the acknowledgements.
 		if ctx.Err() != nil {
-			t.Fatalf("%d records are pending, want %d", len(all), steeredRecords)
+			t.Fatalf("%d records are pending, want %d", len(all), adminRecords)
 		}
 		all = o.list(ctx)
 	}
 
-	killsDuring(t, s, rng, len(all)/2, func(answered func()) error {
-		return o.cancelEveryOther(ctx, all, answered)
+	killsDuring(t, s, rng, len(all)/2, func(responded func()) error {
+		return o.cancelEveryOther(ctx, all, responded)
 	})
-	pages := 2 * steerKills // it takes as many with a page of this size, and more where one is lost
-	killsDuring(t, s, rng, pages, func(answered func()) error {
-		return o.moveAll(ctx, steeredRecords/2/pages, answered)
+	pages := 2 * adminKills // The move takes this many requests, or more if a response is lost.
+	killsDuring(t, s, rng, pages, func(responded func()) error {
+		return o.moveAll(ctx, adminRecords/2/pages, responded)
 	})
-	checkSteered(t, all, readAllValues(t, s.Addr(), topic, expectedAtLeast(all)))
+	checkAdminRecords(t, all, readAllValues(t, s.Addr(), topic, expectedAtLeast(all)))
 	s.Restart()
 	o.mustBeEmpty(ctx)
-	checkSteered(t, all, readAllValues(t, s.Addr(), topic, expectedAtLeast(all)))
+	checkAdminRecords(t, all, readAllValues(t, s.Addr(), topic, expectedAtLeast(all)))
 }
 
-// writeSteered schedules the records for a time that does not come.
-func writeSteered(t *testing.T, addr, topic string) {
+// scheduleAdminRecords schedules records an hour ahead, so that none falls due by itself.
+func scheduleAdminRecords(t *testing.T, addr, topic string) {
 	t.Helper()
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	records := make([]*kgo.Record, steeredRecords)
+	records := make([]*kgo.Record, adminRecords)
 	for i := range records {
 		records[i] = &kgo.Record{
-			Partition: int32(i % steeredPartitions), Value: strconv.AppendInt(nil, int64(i), 10),
+			Partition: int32(i % adminPartitions), Value: strconv.AppendInt(nil, int64(i), 10),
 			Key:     strconv.AppendInt(nil, int64(i), 10),
 			Headers: []kgo.RecordHeader{{Key: headerDelay, Value: fmt.Appendf(nil, "%dms", 3_600_000+i)}},
 		}
@@ -88,55 +88,55 @@ func writeSteered(t *testing.T, addr, topic string) {
 	produceSync(t, cl, records...)
 }
 
-// killsDuring runs work, which says when an order was answered, and kills the server after random
-// numbers of answers, steerKills times in all of so many that are expected.
+// killsDuring runs work and kills the server adminKills times, each after a random number of
+// responses. work must call responded for each response, about expected times in total.
 func killsDuring(
-	t *testing.T, s *harness.Server, rng *rand.Rand, expected int, work func(answered func()) error,
+	t *testing.T, s *harness.Server, rng *rand.Rand, expected int, work func(responded func()) error,
 ) {
 	t.Helper()
-	answers := make(chan struct{}) // so that the work waits while the server is killed
+	responses := make(chan struct{}) // unbuffered, so that work blocks during a restart
 	over := make(chan struct{})
 	defer close(over)
 	done := make(chan error, 1)
-	// The loop below waits for it.
+	// The loop below waits for this goroutine.
 	go func() {
 		done <- work(func() {
 			select {
-			case answers <- struct{}{}:
-			case <-over: // nobody counts any more
+			case responses <- struct{}{}:
+			case <-over: // killsDuring has returned.
 			}
 		})
 	}()
 	kills := 0
-	next := 1 + rng.IntN(max(expected/steerKills, 1))
+	next := 1 + rng.IntN(max(expected/adminKills, 1))
 	for {
 		select {
 		case err := <-done:
 			if err != nil {
 				t.Fatal(err)
 			}
-			if kills < steerKills {
+			if kills < adminKills {
 				t.Fatalf("invalid run: it was over after %d kills", kills)
 			}
 			return
-		case <-answers:
-			if next--; next == 0 && kills < steerKills {
+		case <-responses:
+			if next--; next == 0 && kills < adminKills {
 				s.Restart()
 				kills++
-				next = 1 + rng.IntN(max(expected/steerKills/2, 1))
+				next = 1 + rng.IntN(max(expected/adminKills/2, 1))
 			}
 		}
 	}
 }
 
-// operators send orders to a server that goes away now and then, and repeat those without an answer.
+// operators is an HTTP API client that retries requests across server restarts.
 type operators struct {
 	t           *testing.T
 	addr, topic string
 	client      http.Client
 }
 
-// once sends one request. ok is false when the answer got lost.
+// once sends one request. ok is false if the response was lost or the server is unavailable.
 func (o *operators) once(
 	ctx context.Context, method, path, body string, into any,
 ) (ok bool, err error) {
@@ -156,7 +156,7 @@ func (o *operators) once(
 	switch {
 	case err != nil:
 		return false, ctx.Err()
-	case response.StatusCode == http.StatusServiceUnavailable: // it starts
+	case response.StatusCode == http.StatusServiceUnavailable: // The server is starting.
 		return false, ctx.Err()
 	case response.StatusCode != http.StatusOK:
 		return false, fmt.Errorf("%s %s: %d %s", method, path, response.StatusCode, text)
@@ -164,8 +164,8 @@ func (o *operators) once(
 	return true, json.Unmarshal(text, into)
 }
 
-// until sends a request until there is an answer; lost says whether one got lost.
-func (o *operators) until(
+// retry repeats a request until it gets a response. lost reports whether an earlier attempt failed.
+func (o *operators) retry(
 	ctx context.Context, method, path, body string, into any,
 ) (lost bool, err error) {
 	for {
@@ -181,8 +181,8 @@ func (o *operators) until(
 	}
 }
 
-// list returns what is pending.
-func (o *operators) list(ctx context.Context) (all []*steered) {
+// list returns all pending records of the topic.
+func (o *operators) list(ctx context.Context) (all []*adminRecord) {
 	o.t.Helper()
 	cursor := ""
 	for {
@@ -199,11 +199,11 @@ func (o *operators) list(ctx context.Context) (all []*steered) {
 		if cursor != "" {
 			path += "&cursor=" + cursor
 		}
-		if _, err := o.until(ctx, "GET", path, "", &page); err != nil {
+		if _, err := o.retry(ctx, "GET", path, "", &page); err != nil {
 			o.t.Fatal(err)
 		}
 		for _, one := range page.Schedules {
-			all = append(all, &steered{
+			all = append(all, &adminRecord{
 				value: one.Key,
 				path:  fmt.Sprintf("/v1/schedules/%s/%d/%s", one.Topic, one.Partition, one.Position),
 			})
@@ -222,53 +222,53 @@ func (o *operators) mustBeEmpty(ctx context.Context) {
 }
 
 // cancelEveryOther cancels every other record, several at a time.
-func (o *operators) cancelEveryOther(ctx context.Context, all []*steered, answered func()) error {
+func (o *operators) cancelEveryOther(ctx context.Context, all []*adminRecord, responded func()) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(steerOperators)
+	group.SetLimit(adminConcurrency)
 	for i, one := range all {
 		if i%2 == 0 {
 			continue
 		}
 		group.Go(func() error {
-			var answer struct{ Done bool }
-			lost, err := o.until(ctx, "DELETE", one.path, "", &answer)
+			var resp struct{ Done bool }
+			lost, err := o.retry(ctx, "DELETE", one.path, "", &resp)
 			if err != nil {
 				return err
 			}
-			one.asked, one.cancelled, one.unclear = true, answer.Done, lost && !answer.Done
-			answered()
+			one.requested, one.cancelled, one.unclear = true, resp.Done, lost && !resp.Done
+			responded()
 			return nil
 		})
 	}
 	return group.Wait()
 }
 
-// moveAll makes all that is pending due now, page by page.
-func (o *operators) moveAll(ctx context.Context, limit int, answered func()) error {
+// moveAll makes all pending records due now, page by page.
+func (o *operators) moveAll(ctx context.Context, limit int, responded func()) error {
 	body := map[string]any{"topic": o.topic, "in": "0", "limit": limit}
 	for {
 		text, err := json.Marshal(body)
 		if err != nil {
 			return err
 		}
-		var answer struct {
+		var resp struct {
 			DueMs      int64  `json:"due_ms"`
 			NextCursor string `json:"next_cursor"`
 		}
-		if _, err := o.until(ctx, "POST", "/v1/schedules/move", string(text), &answer); err != nil {
+		if _, err := o.retry(ctx, "POST", "/v1/schedules/move", string(text), &resp); err != nil {
 			return err
 		}
-		answered()
-		if answer.NextCursor == "" {
+		responded()
+		if resp.NextCursor == "" {
 			return nil
 		}
 		delete(body, "in")
-		body["due"], body["cursor"] = answer.DueMs, answer.NextCursor
+		body["due"], body["cursor"] = resp.DueMs, resp.NextCursor
 	}
 }
 
 // expectedAtLeast is how many records must be delivered.
-func expectedAtLeast(all []*steered) (n int) {
+func expectedAtLeast(all []*adminRecord) (n int) {
 	for _, one := range all {
 		if !one.cancelled && !one.unclear {
 			n++
@@ -277,7 +277,8 @@ func expectedAtLeast(all []*steered) (n int) {
 	return n
 }
 
-// readAllValues waits for so many records, and returns how often each value is there then.
+// readAllValues waits until the topic has the given minimum of records, and returns the count of
+// each value.
 func readAllValues(t *testing.T, addr, topic string, least int) map[string]int {
 	t.Helper()
 	admin := kadm.NewClient(newClient(t, addr))
@@ -305,8 +306,8 @@ func readAllValues(t *testing.T, addr, topic string, least int) map[string]int {
 	}
 }
 
-// checkSteered compares deliveries with what operators know.
-func checkSteered(t *testing.T, all []*steered, delivered map[string]int) {
+// checkAdminRecords compares the deliveries with the outcomes of the cancellations.
+func checkAdminRecords(t *testing.T, all []*adminRecord, delivered map[string]int) {
 	t.Helper()
 	unclear := 0
 	for _, one := range all {
@@ -318,11 +319,11 @@ func checkSteered(t *testing.T, all []*steered, delivered map[string]int) {
 		case one.cancelled && n != 0:
 			t.Errorf("record %s was cancelled, and delivered %d times", one.value, n)
 		case !one.cancelled && n != 1:
-			t.Errorf("record %s was delivered %d times; asked to cancel it: %v", one.value, n, one.asked)
+			t.Errorf("record %s was delivered %d times; asked to cancel it: %v", one.value, n, one.requested)
 		}
 	}
 	if len(delivered) > 0 {
-		t.Errorf("delivered out of nothing: %v", delivered)
+		t.Errorf("delivered but never produced: %v", delivered)
 	}
-	t.Logf("%d orders whose answer got lost", unclear)
+	t.Logf("%d cancellations lost their response", unclear)
 }
