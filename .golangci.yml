@@ -1,4 +1,4 @@
-# House rules that a linter can check; integration/tidy_test.go checks the rest.
+# Project rules that a linter can check; integration/tidy_test.go checks the rest.
 version: "2"
 
 run:

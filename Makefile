@@ -34,7 +34,7 @@ locks: ## run the server's own tests in a build that checks the order of locks
 	go test -tags locks -short -count=1 -timeout 10m $(ARGS) \
 		./log ./log/lockorder ./timer/... ./replication/... ./groups/... ./kafkaproto/... ./cmd/...
 
-lint: ## check formatting and house rules
+lint: ## check formatting and run the linters
 	.ci/lint
 
 fuzz: ## run each fuzz target for FUZZTIME (default 10s)
@@ -66,16 +66,16 @@ clients: ## run six client libraries against three brokers, which are killed in 
 	go test ./integration/faults -count=1 -timeout 15m -v -run TestClients -faults.clients $(ARGS)
 	go test ./integration/sharers -count=1 -timeout 15m -v -sharers.all $(ARGS)
 
-faults: ## kill, freeze, damage and part three brokers in network namespaces; needs root
+faults: ## kill, freeze, corrupt and partition three brokers in network namespaces; needs root
 	go test ./integration/faults -count=1 -timeout 60m -v -run TestRows -faults.all $(ARGS)
 
-mutants: ## break the server in known ways; for each, a named test must fail
+mutants: ## inject known bugs; a specific test must fail for each
 	go run ./integration/mutants $(ARGS)
 
-soak: ## run the server under mixed load for ten minutes; nothing may grow or be lost
+soak: ## run the server under mixed load for ten minutes, checking for leaks and losses
 	go run ./integration/soak $(ARGS)
 
-guard: ## run clumsy and greedy clients beside an ordinary one, which must not notice
+guard: ## run misbehaving clients beside an ordinary one, which must not be affected
 	go run ./integration/guard $(ARGS)
 
 explore: ## run every test that takes a seed with fresh ones, for FOR (default 10m), as FOR=1h
