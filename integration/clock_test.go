@@ -60,7 +60,7 @@ func TestClockFarFromTheNewestTime(t *testing.T) {
 		}
 		return string(body)
 	}
-	if body := ask("GET", "/health"); !strings.HasPrefix(body, "OK\ndegraded\nclock: deliveries wait") {
+	if body := ask("GET", "/health"); !strings.HasPrefix(body, "OK\ndegraded\nclock: deliveries are paused") {
 		t.Errorf("/health says %q", body)
 	}
 	if body := ask("GET", "/v1/clock"); !strings.Contains(body, `"at_start":true`) {

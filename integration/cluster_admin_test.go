@@ -142,7 +142,8 @@ func (a *adminCluster) lists(t *testing.T) {
 	moved, err := a.admin.AlterPartitionAssignments(testContext(t),
 		kadm.AlterPartitionAssignmentsReq{listedTopic: {0: {3, 1, 2}}, loneTopic: {0: {2}}})
 	if lone := moved[loneTopic][0]; err != nil || moved[listedTopic][0].Err != nil ||
-		!errors.Is(lone.Err, kerr.InvalidReplicaAssignment) || !strings.Contains(lone.ErrMessage, "cannot move by itself") {
+		!errors.Is(lone.Err, kerr.InvalidReplicaAssignment) ||
+		!strings.Contains(lone.ErrMessage, "cannot be reassigned individually") {
 		t.Errorf("reassignments: %+v, %v", moved, err)
 	}
 	dirs, err := a.admin.DescribeAllLogDirs(testContext(t), nil)
@@ -450,11 +451,11 @@ func (a *adminCluster) files(t *testing.T) {
 		t.Fatal(err)
 	}
 	out = inspectFiles(t, false, "log", "verify", "--data-dir", dir)
-	if !strings.Contains(out, segments[0]+" byte=0") || !strings.Contains(out, "folder of a partition is missing") {
+	if !strings.Contains(out, segments[0]+" byte=0") || !strings.Contains(out, "directory of a partition is missing") {
 		t.Errorf("log verify does not report the corruption:\n%s", out)
 	}
 	out = inspectFiles(t, false, "doctor", "--data-dir", dir)
-	if !strings.Contains(out, segments[0]+" is damaged at byte 0") || !strings.Contains(out, "A lost or damaged disk") {
+	if !strings.Contains(out, segments[0]+" is corrupt at byte 0") || !strings.Contains(out, "A lost or damaged disk") {
 		t.Errorf("the doctor says:\n%s", out)
 	}
 }
@@ -497,7 +498,7 @@ func (a *adminCluster) timeouts(t *testing.T) {
 	} {
 		began := time.Now()
 		got, err := json.Marshal(requestAt[kmsg.Response](t, a.Broker(1), r))
-		want := fmt.Sprintf(`"ErrorCode":%d,"ErrorMessage":"the brokers have not answered`, kerr.RequestTimedOut.Code)
+		want := fmt.Sprintf(`"ErrorCode":%d,"ErrorMessage":"other brokers did not respond`, kerr.RequestTimedOut.Code)
 		if took := time.Since(began); err != nil || took > 5*time.Second || !strings.Contains(string(got), want) {
 			t.Errorf("%s after %v: %s, %v", kmsg.NameForKey(r.Key()), took, got, err)
 		}

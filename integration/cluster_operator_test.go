@@ -100,7 +100,7 @@ func (d *clusterOperator) checkQueries(all []httpapi.Schedule) {
 	d.wantResponse(404, "not-pending", "GET", "/v1/schedules/orders/0/1.999.0", "")
 	d.wantResponse(404, "unknown-topic", "GET", "/v1/schedules/orders/6/1.0.0", "")
 	d.wantResponse(404, "unknown-topic", "POST", "/v1/topics/none/pause", "")
-	d.wantResponse(400, "not a cursor", "GET", "/v1/schedules?cursor=x", "")
+	d.wantResponse(400, "invalid cursor", "GET", "/v1/schedules?cursor=x", "")
 	d.wantResponse(400, "problem:invalid", "POST", pathOf(all[0])+"/move", `{"due":"9000-01-01T00:00:00Z"}`)
 	d.wantOutput(all[0].Position, "schedule list --topic orders")
 	d.wantOutput("base64:/Q==", "schedule get orders 0 "+all[0].Position)
@@ -202,9 +202,9 @@ func (d *clusterOperator) loseOneBroker() {
 func (d *clusterOperator) loseQuorum() {
 	d.cluster.Broker((d.leader+1)%3 + 1).Kill()
 	d.awaitOutput("metadata  offline", "cluster status")
-	d.wantResponse(503, "has no leader", "GET", "/v1/schedules/count?topic=orders", "")
-	d.wantResponse(503, "has no leader", "POST", "/v1/topics/orders/pause", "")
-	d.wantResponse(503, "most brokers do not answer", "GET", "/v1/schedules?topic=none", "")
+	d.wantResponse(503, "has no reachable leader", "GET", "/v1/schedules/count?topic=orders", "")
+	d.wantResponse(503, "has no reachable leader", "POST", "/v1/topics/orders/pause", "")
+	d.wantResponse(503, "the metadata has no quorum", "GET", "/v1/schedules?topic=none", "")
 	awaitHealth(d.t, d.at, "are down, of 3")
 }
 

@@ -87,7 +87,7 @@ func TestOldBrokers(t *testing.T) {
 			k.resume()
 			k.await("the records of the paused topic are delivered", k.verify)
 			for i, s := range k.Brokers {
-				if strings.Contains(s.Logs(), "drops its copy") {
+				if strings.Contains(s.Logs(), "rebuilding it from the leader") {
 					t.Errorf("broker %d could not use its own replica", i+1)
 				}
 			}

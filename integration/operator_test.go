@@ -45,7 +45,7 @@ func TestTheOperatorIsToldOfTheDisk(t *testing.T) {
 	awaitLog(t, s, "no space left for the log: ") // The file name follows.
 	disk.DropBallast()
 	awaitHealth(t, s, "OK")
-	awaitLog(t, s, "it is over: ")
+	awaitLog(t, s, "resolved: ")
 }
 
 // TestTheOperatorIsToldOfFileDescriptors exhausts the server's file descriptors. /health must still
@@ -62,8 +62,8 @@ func TestTheOperatorIsToldOfFileHandles(t *testing.T) {
 	if err := unix.Prlimit(s.Process().Pid(), unix.RLIMIT_NOFILE, &limit, nil); err != nil {
 		t.Fatal(err)
 	}
-	awaitHealth(t, s, "file handles are open; raise the limit")
-	awaitLog(t, s, "file handles are open")
+	awaitHealth(t, s, "file descriptors are open; raise the limit")
+	awaitLog(t, s, "file descriptors are open")
 }
 
 // TestTopicChangesAreLogged checks that each topic creation and deletion is logged once, also for

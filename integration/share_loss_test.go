@@ -104,7 +104,7 @@ func TestShareResetNeedsTheLeader(t *testing.T) {
 			t.Fatal("a reset was done without the only replica")
 		}
 		got := codeName(out.ErrorCode) + ": " + *cmp.Or(out.ErrorMessage, new(""))
-		isNamed := strings.Contains(got, "no leader answers for "+q.name+"-0")
+		isNamed := strings.Contains(got, "no leader responds for "+q.name+"-0")
 		if took := time.Since(began); isNamed && took < 3*time.Second {
 			t.Fatalf("the leader was given %v", took)
 		}

@@ -221,7 +221,7 @@ func TestRetentionWaitsForAMissingCoordinator(t *testing.T) {
 		}
 	}
 	q.brokers = []*harness.Server{leader}
-	q.awaitDoctor(true, q.topic+"-0 waits because a group coordinator cannot be asked")
+	q.awaitDoctor(true, q.topic+"-0 waits because a group coordinator is unavailable")
 	q.killAll()
 	q.startAll()
 	q.awaitLogStarts(0)

@@ -76,7 +76,7 @@ func (d *shareOperator) must(line ...string) string {
 	cmd, output := d.command(line...), new(strings.Builder)
 	cmd.Stderr = output
 	out, err := cmd.Output()
-	if err != nil || strings.Contains(output.String(), "may come again") {
+	if err != nil || strings.Contains(output.String(), "may be redelivered") {
 		d.t.Fatalf("%q: %v: %s%s", line, err, out, output)
 	}
 	return string(out)
@@ -247,7 +247,7 @@ func testShareBasics(t *testing.T, brokers []*harness.Server) {
 
 	d.must("share", "config", d.group, "--default", "errors.deadletterqueue.topic.name")
 	d.eventually(func() error {
-		return d.checkOutput(true, "has no dead letters", "share", "redrive", d.group, "--dry-run")
+		return d.checkOutput(true, "has no dead-letter topic", "share", "redrive", d.group, "--dry-run")
 	})
 	d.want(d.topic+" 0 - 0", "share", "reset", d.group+"-new", "--topic", d.topic, "--to-earliest")
 	d.wantFailure("want 0 or more", "share", "reset", d.group, "--to-offset", "-1")
@@ -375,7 +375,7 @@ func testShareKilledWorker(t *testing.T, brokers []*harness.Server) {
 func testShareBrokenWorker(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
 	d.put("a")
-	d.wantFailure("it ends with 127", "share", "work", d.group, d.topic, "--", "sh", "-c", "./no-such-program")
+	d.wantFailure("it exited with 127", "share", "work", d.group, d.topic, "--", "sh", "-c", "./no-such-program")
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -384,7 +384,8 @@ func testShareBrokenWorker(t *testing.T, brokers []*harness.Server) {
 	defer w.Close()
 	cmd, output := d.command("share", "work", d.group, d.topic, "--", "cat"), new(strings.Builder)
 	cmd.Stdout, cmd.Stderr = w, output
-	if _ = cmd.Run(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(output.String(), "nobody reads") {
+	if _ = cmd.Run(); cmd.ProcessState.ExitCode() != 1 ||
+		!strings.Contains(output.String(), "output pipe of the command is closed") {
 		t.Fatalf("the worker says %q, and ends with %v", output, cmd.ProcessState)
 	}
 	d.work("echo $CHRONOS_JOB_DELIVERY", "3")
@@ -471,7 +472,7 @@ func testShareRejectedRedrive(t *testing.T, brokers []*harness.Server) {
 	d.awaitDeadLetters(3)
 	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000")
 	d.configure("share.delivery.count.limit=3")
-	d.wantFailure("the record that was at offset 1 of "+d.topic+"-0 cannot go back", "share", "redrive", d.group)
+	d.wantFailure("cannot redrive the record from offset 1 of "+d.topic+"-0;", "share", "redrive", d.group)
 	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=100000")
 	d.configure("share.delivery.count.limit=4")
 	d.want("left: 0", "share", "redrive", d.group)
@@ -527,7 +528,7 @@ func (d *shareOperator) redriveWithoutIDs() {
 	d.awaitDeadLetters(1)
 	d.must("topic", "alter", d.topic, "--config", "chronos.dedup.enable=false", "--config", "min.insync.replicas=3")
 	d.configure("share.delivery.count.limit=3")
-	d.wantFailure("has no message ids", "share", "redrive", d.group)
+	d.wantFailure("deduplication is disabled", "share", "redrive", d.group)
 }
 
 // testShareLargeRedrive redrives a few small dead letters whose original records exceed the size

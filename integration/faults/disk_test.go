@@ -24,7 +24,7 @@ const (
 	// headBytes.
 	lengthAt, framingBytes, headBytes = 8, 12, 21
 	// rebuildLog is part of the line that a broker logs when it rebuilds a corrupt replica.
-	rebuildLog = "drops its copy"
+	rebuildLog = "rebuilding it from the leader"
 )
 
 // files returns the non-empty files in a broker's data directory that match the patterns.

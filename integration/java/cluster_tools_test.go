@@ -194,8 +194,8 @@ func (b *toolbox) moves(t *testing.T) {
 	b.wantOutput(t, electPreferred, "Valid replica already elected")
 	b.wantOutput(t, reassign+"--execute"+planOf(t, "3,1,2"), "Successfully started")
 	b.wantOutput(t, reassign+"--verify"+planOf(t, "3,1,2"), "is completed")
-	b.wantFailure(t, reassign+"--execute"+planOf(t, "1,2,3"), "cannot move by itself")
-	b.wantFailure(t, reassign+"--execute --throttle 1000000"+planOf(t, "3,1,2"), "cannot be held to a rate")
+	b.wantFailure(t, reassign+"--execute"+planOf(t, "1,2,3"), "cannot be reassigned individually")
+	b.wantFailure(t, reassign+"--execute --throttle 1000000"+planOf(t, "3,1,2"), "cannot be throttled")
 	b.wantOutput(t, reassign+"--list", "No partition reassignments found")
 }
 
@@ -224,9 +224,9 @@ func (b *toolbox) brokerDown(t *testing.T) {
 	b.awaitOutput(t, "ClusterTool list-endpoints --include-fenced-brokers", "r2 unfenced", "r3 fenced")
 	b.wantOutput(t, "consumer.group.ConsumerGroupCommand --list", `^([abcd] ?){4}$`)
 	b.wantOutput(t, "consumer.group.ConsumerGroupCommand --describe --all-groups", "([abcd] strict 0 2 5 3 .*){4}")
-	b.wantFailure(t, electPreferred, "PreferredLeaderNotAvailableException", "not in sync")
+	b.wantFailure(t, electPreferred, "PreferredLeaderNotAvailableException", "not in the ISR")
 	b.wantFailure(t, "LeaderElectionCommand --election-type unclean --topic away --partition 0",
-		"unclean elections are not made")
+		"unclean elections are not supported")
 	const produce = "ProducerPerformance --num-records 1 --record-size 10 --throughput -1 --topic "
 	b.wantOutput(t, produce+"strict --command-property acks=all retries=0 enable.idempotence=false", "NotEnoughReplicas")
 	b.wantOutput(t, produce+"strict --command-property acks=1", "1 records sent", "!Exception")
