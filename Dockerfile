@@ -1,4 +1,4 @@
-# The server alone: one static file, which brings its time zones. docs/install.md has the commands.
+# The image has one static binary, with embedded time zones. docs/install.md has the commands.
 FROM golang:1.26 AS build
 WORKDIR /source
 COPY . .
