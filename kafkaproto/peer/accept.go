@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	acceptedMax   = lanesMax
-	greetingMax   = 128
-	prefaceWithin = 5 * time.Second
-	acceptPause   = 50 * time.Millisecond
-	lingerBytes   = 64 << 10 // what is read from a refused connection
+	acceptedMax    = queuesMax
+	handshakesMax  = 128
+	prefaceTimeout = 5 * time.Second
+	acceptPause    = 50 * time.Millisecond
+	lingerBytes    = 64 << 10 // the most that is read and discarded from a rejected connection
 )
 
 func (n *Network) accept(receive func([]byte) error) {
@@ -29,26 +29,26 @@ func (n *Network) accept(receive func([]byte) error) {
 			if n.isClosing() || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if n.complaints.due("", "accept") {
-				n.o.Logger.Warn("cannot accept on the peer port, and keeps trying; check the limit "+
-					"of open files", zap.Error(err))
+			if n.logLimiter.allow("", "accept") {
+				n.o.Logger.Warn("accept failed on the peer port, retrying; check the file descriptor limit",
+					zap.Error(err))
 			}
 			n.pause(n.ctx, acceptPause)
 			continue
 		}
 		if err := n.admit(raw); err != nil {
 			n.refused.Add(1)
-			n.complainOfCaller(raw.RemoteAddr(), err)
+			n.logInboundError(raw.RemoteAddr(), err)
 			_ = raw.Close()
 			continue
 		}
-		// It ends with its connection, which Close closes before it waits.
-		n.receivers.Go(func() { n.serveCaller(raw, receive) })
+		// The goroutine ends with its connection. Close closes the connection and waits.
+		n.receivers.Go(func() { n.serveInbound(raw, receive) })
 	}
 }
 
-// admit finds a place for a connection. Among those in their preface the oldest gives way, so that
-// silent strangers cannot keep brokers out.
+// admit registers an accepted connection, or returns why it is rejected. If too many handshakes are
+// in progress, it closes the oldest, so that silent connections cannot lock brokers out.
 func (n *Network) admit(raw net.Conn) error {
 	if err := n.checkPlaintext(raw.RemoteAddr().String()); err != nil {
 		return err
@@ -60,47 +60,49 @@ func (n *Network) admit(raw net.Conn) error {
 	}
 	n.accepted++
 	var oldest net.Conn
-	if len(n.greeting) >= greetingMax {
-		oldest = n.greeting[0]
-		n.greeting = slices.Delete(n.greeting, 0, 1)
+	if len(n.handshaking) >= handshakesMax {
+		oldest = n.handshaking[0]
+		n.handshaking = slices.Delete(n.handshaking, 0, 1)
 	}
-	n.greeting = append(n.greeting, raw)
+	n.handshaking = append(n.handshaking, raw)
 	n.mu.Unlock()
 	if oldest != nil {
-		n.complainOfCaller(oldest.RemoteAddr(), faultf("crowded", "it is the oldest of %d "+
-			"connections that have not sent a preface; %s", greetingMax, onlyPeers))
+		n.logInboundError(oldest.RemoteAddr(), faultf("crowded",
+			"evicted the oldest of %d connections that have not sent a preface; %s", handshakesMax,
+			onlyPeers))
 		_ = oldest.Close()
 	}
 	return nil
 }
 
-func (n *Network) serveCaller(raw net.Conn, receive func([]byte) error) {
+func (n *Network) serveInbound(raw net.Conn, receive func([]byte) error) {
 	hangUp := func() { _ = raw.Close() }
 	defer hangUp()
 	defer context.AfterFunc(n.ctx, hangUp)()
 	if tcp, ok := raw.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(keepAlive)
 	}
-	conn, t := n.welcome(raw)
+	conn, t := n.acceptHandshake(raw)
 	n.mu.Lock()
-	n.greeting = slices.DeleteFunc(n.greeting, func(c net.Conn) bool { return c == raw })
+	n.handshaking = slices.DeleteFunc(n.handshaking, func(c net.Conn) bool { return c == raw })
 	n.mu.Unlock()
 	if conn != nil {
-		n.inTurn(t, raw, func() { n.complainOfCaller(raw.RemoteAddr(), n.readFrames(conn, receive)) })
+		n.readInOrder(t, raw, func() { n.logInboundError(raw.RemoteAddr(), n.readFrames(conn, receive)) })
 	}
 	n.mu.Lock()
 	n.accepted--
 	n.mu.Unlock()
 }
 
-// welcome returns the connection to read frames from, or nil after it has logged why not.
-func (n *Network) welcome(raw net.Conn) (net.Conn, ticket) {
-	deadline := n.o.Clock.AfterFunc(prefaceWithin, func() { _ = raw.Close() })
+// acceptHandshake runs the acceptor's side of the handshake and returns the connection to read
+// frames from. On failure it logs the cause and returns nil.
+func (n *Network) acceptHandshake(raw net.Conn) (net.Conn, connID) {
+	deadline := n.o.Clock.AfterFunc(prefaceTimeout, func() { _ = raw.Close() })
 	defer deadline.Stop()
-	conn, err := n.answer(raw)
+	conn, err := n.exchangePreface(raw)
 	if err == nil {
-		var t ticket
-		if t, err = readTicket(conn); err == nil {
+		var t connID
+		if t, err = readConnID(conn); err == nil {
 			err = n.introduce(conn, t)
 		}
 		if err == nil {
@@ -108,20 +110,20 @@ func (n *Network) welcome(raw net.Conn) (net.Conn, ticket) {
 		}
 	}
 	n.refused.Add(1)
-	// A health check connects and hangs up. That is no fault, and is not logged.
+	// A health check connects and disconnects before the timeout. That is not logged.
 	if hungUp(err) && !deadline.Stop() {
-		err = faultf("silent", "it has sent no preface within %v; %s", prefaceWithin, onlyPeers)
+		err = faultf("silent", "handshake timeout: no preface within %v; %s", prefaceTimeout, onlyPeers)
 	}
-	n.complainOfCaller(raw.RemoteAddr(), err)
-	// To close with bytes unread would reset the connection, and the answer might be lost.
+	n.logInboundError(raw.RemoteAddr(), err)
+	// Closing with unread bytes would reset the connection, and our response could be lost.
 	if tcp, ok := raw.(*net.TCPConn); ok && !hungUp(err) && tcp.CloseWrite() == nil {
 		_, _ = io.CopyN(io.Discard, raw, lingerBytes)
 	}
-	return nil, ticket{}
+	return nil, connID{}
 }
 
-// answer is the accepting side of the handshake and the preface.
-func (n *Network) answer(raw net.Conn) (net.Conn, error) {
+// exchangePreface runs the acceptor's side of the TLS handshake and the preface exchange.
+func (n *Network) exchangePreface(raw net.Conn) (net.Conn, error) {
 	conn := raw
 	got, err := readPreface(raw)
 	if err != nil {
@@ -131,11 +133,11 @@ func (n *Network) answer(raw net.Conn) (net.Conn, error) {
 		if got[0] != tlsHandshake {
 			_, _ = io.WriteString(raw, tlsRefusal)
 			if strings.HasPrefix(got, magic) {
-				return nil, faultf("no TLS", "it speaks plain text, and this broker TLS; %s", sameTLS)
+				return nil, faultf("no TLS", "the peer uses plaintext, but this broker uses TLS; %s", sameTLS)
 			}
-			return nil, judgePreface(got)
+			return nil, checkPreface(got)
 		}
-		conn = tls.Server(&replayed{raw, io.MultiReader(strings.NewReader(got), raw)},
+		conn = tls.Server(&replayConn{raw, io.MultiReader(strings.NewReader(got), raw)},
 			n.Certificates().config)
 		if got, err = readPreface(conn); hungUp(err) {
 			return nil, err
@@ -143,23 +145,23 @@ func (n *Network) answer(raw net.Conn) (net.Conn, error) {
 			return nil, tlsFault(err)
 		}
 	}
-	// Also a preface that is refused is answered, so that the other side can tell why.
+	// Respond even to an invalid preface, so that the dialer can diagnose the mismatch.
 	_, err = io.WriteString(conn, preface)
-	if wrong := judgePreface(got); wrong != nil {
+	if wrong := checkPreface(got); wrong != nil {
 		return nil, wrong
 	}
 	return conn, err
 }
 
-// replayed is a connection whose first bytes were looked at and are read again.
-type replayed struct {
+// replayConn is a connection that first returns the bytes that were already read from it.
+type replayConn struct {
 	net.Conn
 	all io.Reader
 }
 
-func (r *replayed) Read(b []byte) (int, error) { return r.all.Read(b) }
+func (r *replayConn) Read(b []byte) (int, error) { return r.all.Read(b) }
 
-// readFrames returns why the connection is over.
+// readFrames passes frames to receive, and returns the error that ended the connection.
 func (n *Network) readFrames(conn net.Conn, receive func([]byte) error) error {
 	r := bufio.NewReaderSize(conn, readBufferBytes)
 	for {
@@ -168,12 +170,12 @@ func (n *Network) readFrames(conn net.Conn, receive func([]byte) error) error {
 			return err
 		}
 		if err != nil {
-			return faultf("corrupt", "%v; if this comes again, check the network between the two "+
-				"machines and their memory", err)
+			return faultf("corrupt", "%v; if this recurs, check the network and the memory of both machines",
+				err)
 		}
 		n.received.Add(int64(len(frame)))
 		if err := receive(frame); err != nil {
-			return faultf("frame", "its frame was refused: %v", err)
+			return faultf("frame", "the peer's frame was rejected: %v", err)
 		}
 	}
 }

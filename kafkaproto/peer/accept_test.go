@@ -10,14 +10,14 @@ import (
 
 func TestCallersThatAreClosed(t *testing.T) {
 	for want, text := range map[string]string{
-		"speaks HTTP":       "GET / HTTP/1.1\r\n\r\n",
-		"Kafka's protocol":  "\x00\x00\x00\x0a\x00\x12\x00\x00\x00\x00\x00\x01\xff\xff",
-		"speaks TLS":        "\x16\x03\x01",
-		"version 2":         magic + "\x02\r\n",
-		"no broker does":    "hi\n",
-		"checksum":          hello(1, 1) + strings.Replace(encode("good", "next"), "good", "evil", 1),
-		"claims":            hello(1, 1) + "\x80\x00\x00\x00\x00\x00\x00\x00",
-		"frame was refused": hello(1, 1) + encode("refuse", "next"),
+		"speaks HTTP":        "GET / HTTP/1.1\r\n\r\n",
+		"Kafka's protocol":   "\x00\x00\x00\x0a\x00\x12\x00\x00\x00\x00\x00\x01\xff\xff",
+		"peer uses TLS":      "\x16\x03\x01",
+		"version 2":          magic + "\x02\r\n",
+		"invalid preface":    "hi\n",
+		"checksum":           hello(1, 1) + strings.Replace(encode("good", "next"), "good", "evil", 1),
+		"claims":             hello(1, 1) + "\x80\x00\x00\x00\x00\x00\x00\x00",
+		"frame was rejected": hello(1, 1) + encode("refuse", "next"),
 	} {
 		t.Run(want, func(t *testing.T) {
 			c := manual()
@@ -25,9 +25,9 @@ func TestCallersThatAreClosed(t *testing.T) {
 			for range 3 {
 				awaitHangUp(t, connect(t, b.addr, text))
 			}
-			c.Advance(complaintEvery)
+			c.Advance(logInterval)
 			last := connect(t, b.addr, text)
-			b.logsLine(t, "warn", want, last.LocalAddr().String())
+			b.awaitLog(t, "warn", want, last.LocalAddr().String())
 			b.Close()
 			refused := int64(4)
 			if strings.HasPrefix(text, preface) {
@@ -41,20 +41,20 @@ func TestCallersThatAreClosed(t *testing.T) {
 }
 
 func TestDialToStrangers(t *testing.T) {
-	for want, answer := range map[string]string{
+	for want, response := range map[string]string{
 		"Kafka clients' port": "", "speaks HTTP": "HTTP/1.1 400 Bad Request\r\n", "version 9": magic + "\x09\r\n",
 	} {
 		a, l := start(t, Options{}), listen(t)
-		a.say(l.Addr().String(), "lost")
+		a.sendText(l.Addr().String(), "lost")
 		c := acceptOne(t, l)
 		_, err := readPreface(c)
 		check(t, err)
-		_, err = io.WriteString(c, answer)
+		_, err = io.WriteString(c, response)
 		check(t, err)
 		check(t, c.Close())
-		a.logsLine(t, "warn", want, l.Addr().String())
-		if a.Stats().DroppedFrames != 1 || len(a.gone) > 0 {
-			t.Errorf("%s: %+v, %d gone", want, a.Stats(), len(a.gone))
+		a.awaitLog(t, "warn", want, l.Addr().String())
+		if a.Stats().DroppedFrames != 1 || len(a.down) > 0 {
+			t.Errorf("%s: %+v, %d peers reported down", want, a.Stats(), len(a.down))
 		}
 	}
 }
@@ -63,47 +63,47 @@ func TestSilentCallersGiveWay(t *testing.T) {
 	c := manual()
 	a, b := start(t, Options{}), start(t, Options{Clock: c})
 	var silent []net.Conn
-	for range greetingMax {
+	for range handshakesMax {
 		silent = append(silent, connect(t, b.addr, ""))
 	}
-	c.WaitArmed(greetingMax)
-	a.say(b.addr, "through")
-	b.hears(t, "through")
+	c.WaitArmed(handshakesMax)
+	a.sendText(b.addr, "through")
+	b.expectFrame(t, "through")
 	awaitHangUp(t, silent[0])
-	c.Advance(prefaceWithin)
+	c.Advance(prefaceTimeout)
 	awaitHangUp(t, silent[1])
-	b.logsLine(t, "warn", "no preface within")
+	b.awaitLog(t, "warn", "no preface within")
 }
 
 func TestAcceptedConnectionsAreBounded(t *testing.T) {
 	b := start(t, Options{})
 	for i := range uint64(acceptedMax) {
 		connect(t, b.addr, hello(i, 1)+encode("in"))
-		b.hears(t, "in")
+		b.expectFrame(t, "in")
 	}
 	awaitHangUp(t, connect(t, b.addr, ""))
-	b.logsLine(t, "warn", "connections already")
+	b.awaitLog(t, "warn", "connections already")
 }
 
-// farListener says that its callers are on another machine.
-type farListener struct{ net.Listener }
+// remoteListener makes its connections report a non-loopback remote address.
+type remoteListener struct{ net.Listener }
 
-type farConn struct{ net.Conn }
+type remoteConn struct{ net.Conn }
 
-func (l farListener) Accept() (net.Conn, error) {
+func (l remoteListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return farConn{c}, err
+	return remoteConn{c}, err
 }
 
-func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7} }
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7} }
 
 func TestPlaintextStaysOnLoopback(t *testing.T) {
-	strict := start(t, Options{Listener: farListener{listen(t)}})
+	strict := start(t, Options{Listener: remoteListener{listen(t)}})
 	awaitHangUp(t, connect(t, strict.addr, ""))
-	strict.logsLine(t, "192.0.2.1:7", "--peer-allow-plaintext", "--peer-cert", "--peer-key", "--peer-ca")
-	open := start(t, Options{Listener: farListener{listen(t)}, AllowPlaintext: true})
-	strict.say(open.addr, "allowed")
-	open.hears(t, "allowed")
+	strict.awaitLog(t, "192.0.2.1:7", "--peer-allow-plaintext", "--peer-cert", "--peer-key", "--peer-ca")
+	open := start(t, Options{Listener: remoteListener{listen(t)}, AllowPlaintext: true})
+	strict.sendText(open.addr, "allowed")
+	open.expectFrame(t, "allowed")
 	if strict.beforeConnect("192.0.2.1:7", nil) == nil {
 		t.Error("a dial to another machine is allowed")
 	}
@@ -118,13 +118,13 @@ func TestPlaintextStaysOnLoopback(t *testing.T) {
 
 func TestComplaintsAreBounded(t *testing.T) {
 	clock := manual()
-	c := complaints{clock: clock}
-	for i := range 2 * complaintsMax {
-		if c.due(strconv.Itoa(i), "cause") != (i < complaintsMax) {
-			t.Fatalf("complaint %d", i)
+	c := logLimiter{clock: clock}
+	for i := range 2 * logKeysMax {
+		if c.allow(strconv.Itoa(i), "cause") != (i < logKeysMax) {
+			t.Fatalf("wrong result of allow for key %d", i)
 		}
 	}
-	if clock.Advance(complaintEvery); !c.due("new", "cause") || len(c.made) != 1 {
-		t.Errorf("%d are remembered", len(c.made))
+	if clock.Advance(logInterval); !c.allow("new", "cause") || len(c.lastLogged) != 1 {
+		t.Errorf("the limiter tracks %d keys, want 1", len(c.lastLogged))
 	}
 }

@@ -22,14 +22,14 @@ type Files [3][]byte
 // the last valid set for new connections.
 type Certificates struct {
 	read  func() (Files, error)
-	files Files // that are in use; owned by the caller of reload
+	files Files // the contents in use; owned by the caller of reload
 	state atomic.Pointer[CertificateState]
 }
 
 // CertificateState describes the certificates in use. It is immutable.
 type CertificateState struct {
-	// Expires is when the chain stops being valid, from the broker's certificate to its authority.
-	// Subject is that of the certificate which expires then, and Flag names its file.
+	// Expires is the earliest expiry time in the chain from the broker's certificate to its CA.
+	// Subject identifies the certificate that expires then, and Flag is the flag that names its file.
 	Expires       time.Time
 	Subject, Flag string
 	// ReloadErr says why the files on disk are not in use; nil if they are.
@@ -47,7 +47,7 @@ func LoadCertificates(read func() (Files, error), now time.Time) (*Certificates,
 	return c, nil
 }
 
-// State returns nil if c is nil.
+// State returns the certificates in use, or nil if c is nil.
 func (c *Certificates) State() *CertificateState {
 	if c == nil {
 		return nil
@@ -55,16 +55,17 @@ func (c *Certificates) State() *CertificateState {
 	return c.state.Load()
 }
 
-// load takes the files into use if they have changed and are valid.
+// load reads the files and activates them if they have changed and are valid.
 func (c *Certificates) load(now time.Time) (isNew bool, err error) {
 	files, err := c.read()
 	if err != nil || c.State() != nil && slices.EqualFunc(files[:], c.files[:], bytes.Equal) {
 		return false, err
 	}
 	for i, flag := range []string{"--peer-cert", "--peer-key", "--peer-ca"} {
-		// The whole blocks of a half-written file could be valid, and lack an authority.
-		isCut := bytes.Count(files[i], []byte("-----BEGIN")) > bytes.Count(files[i], []byte("-----END"))
-		if isCut && c.State() != nil {
+		// The complete blocks of a partly written file could be valid but lack a CA.
+		isTruncated := bytes.Count(files[i], []byte("-----BEGIN")) > bytes.Count(files[i],
+			[]byte("-----END"))
+		if isTruncated && c.State() != nil {
 			return false, fmt.Errorf("%s ends within a PEM block; write the whole file", flag)
 		}
 	}
@@ -76,7 +77,7 @@ func (c *Certificates) load(now time.Time) (isNew bool, err error) {
 	return err == nil, err
 }
 
-// reload is load that records and logs the outcome.
+// reload calls load, and records and logs the result.
 func (c *Certificates) reload(now time.Time, logger *zap.Logger) {
 	isNew, err := c.load(now)
 	state := *c.State()
@@ -97,7 +98,7 @@ func (n *Network) reloadCertificates() {
 	}
 }
 
-// expiryOf finds the certificate that ends the longest-lived of some verified chains.
+// expiryOf returns the first certificate to expire in the longest-lived of the verified chains.
 func expiryOf(chains [][]*x509.Certificate) (state CertificateState) {
 	for _, chain := range chains {
 		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int {

@@ -44,7 +44,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	before, stale := certificates.State().config, oldCA.issue(t, expired)
 	for want, bad := range map[string]Files{
 		"not the key":        {renewed.cert, old.key, newCA.cert},
-		"no whole PEM":       {nil, renewed.key, newCA.cert},
+		"no complete PEM":    {nil, renewed.key, newCA.cert},
 		"within a PEM block": {renewed.cert, renewed.key, slices.Concat(newCA.cert, oldCA.cert[:100])},
 		"expired":            {stale.cert, stale.key, oldCA.cert},
 	} {
@@ -62,10 +62,10 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	for a.Certificates().config == before {
 		advanceUntil(t, c, a.logged)
 	}
-	a.say(b.addr, "dialled")
-	b.hears(t, "dialled")
-	b.say(a.addr, "accepted")
-	a.hears(t, "accepted")
+	a.sendText(b.addr, "dialled")
+	b.expectFrame(t, "dialled")
+	b.sendText(a.addr, "accepted")
+	a.expectFrame(t, "accepted")
 	if err := a.Certificates().ReloadErr; err != nil {
 		t.Error(err)
 	}

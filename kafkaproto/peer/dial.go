@@ -14,31 +14,33 @@ import (
 )
 
 const (
-	// resolveWithin bounds resolving a name. The resolver waits 5 s for a dead name server before it
-	// asks the next one, and does so for each search domain.
-	resolveWithin = 30 * time.Second
-	// dialWithin bounds connecting, TLS and the preface together. It is short because a new dial finds
-	// a healed network sooner than the retransmissions of an old one.
-	dialWithin = 2 * time.Second
+	// resolveTimeout limits name resolution. The resolver waits 5 s for a dead name server before it
+	// tries the next one, and does so for each search domain.
+	resolveTimeout = 30 * time.Second
+	// dialTimeout limits connecting, TLS and the preface together. It is short because, after a
+	// network outage, a new dial succeeds sooner than the retransmissions of an old one.
+	dialTimeout = 2 * time.Second
 )
 
-var errUnresolved = fmt.Errorf("its name was not resolved within %v; check the name servers",
-	resolveWithin)
+var errUnresolved = fmt.Errorf(
+	"DNS timeout: the peer's name was not resolved within %v; check the name servers",
+	resolveTimeout)
 
-var errNoAnswer = fmt.Errorf("no answer within %v: it is down, stopped or cut off, or the address "+
-	"is not a peer port", dialWithin)
+var errDialTimeout = fmt.Errorf(
+	"dial timeout after %v: the peer is down, paused or unreachable, or "+
+		"the address is not a peer port", dialTimeout)
 
-// dial returns a link that lasts no longer than ctx.
-func (n *Network) dial(ctx context.Context, addr string, t ticket) (*link, error) {
+// dial connects to addr and completes the handshake. The link is closed when ctx ends.
+func (n *Network) dial(ctx context.Context, addr string, t connID) (*link, error) {
 	attempt, cancel := context.WithCancel(ctx)
 	defer cancel()
-	deadline := n.o.Clock.AfterFunc(resolveWithin, cancel)
+	deadline := n.o.Clock.AfterFunc(resolveTimeout, cancel)
 	defer deadline.Stop()
 	var isResolved atomic.Bool
 	dialer := net.Dialer{KeepAliveConfig: keepAlive, Resolver: n.o.Resolver}
 	dialer.Control = func(_, resolved string, socket syscall.RawConn) error {
 		if !isResolved.Swap(true) {
-			deadline.Reset(dialWithin)
+			deadline.Reset(dialTimeout)
 		}
 		return n.beforeConnect(resolved, socket)
 	}
@@ -48,14 +50,14 @@ func (n *Network) dial(ctx context.Context, addr string, t ticket) (*link, error
 	case attempt.Err() == nil:
 		return nil, err
 	case isResolved.Load():
-		return nil, errNoAnswer
+		return nil, errDialTimeout
 	default:
 		return nil, errUnresolved
 	}
 	keep := context.AfterFunc(attempt, func() { _ = raw.Close() })
-	conn, err := n.greet(raw, addr, t)
+	conn, err := n.dialHandshake(raw, addr, t)
 	if !keep() {
-		err = errNoAnswer
+		err = errDialTimeout
 	}
 	if err != nil {
 		_ = raw.Close()
@@ -64,16 +66,16 @@ func (n *Network) dial(ctx context.Context, addr string, t ticket) (*link, error
 	return n.newLink(ctx, addr, raw, conn), nil
 }
 
-// beforeConnect sees the address that a host name was resolved to.
+// beforeConnect checks the resolved address against the plaintext policy and sets socket options.
 func (n *Network) beforeConnect(resolved string, socket syscall.RawConn) error {
 	if err := n.checkPlaintext(resolved); err != nil {
 		return err
 	}
-	return socket.Control(giveUpSoon)
+	return socket.Control(setUserTimeout)
 }
 
-// greet is the dialler's side of the handshake and the preface.
-func (n *Network) greet(raw net.Conn, addr string, t ticket) (net.Conn, error) {
+// dialHandshake runs the dialer's side of the handshake.
+func (n *Network) dialHandshake(raw net.Conn, addr string, t connID) (net.Conn, error) {
 	conn := raw
 	if n.o.TLS != nil {
 		config := n.Certificates().config.Clone()
@@ -81,33 +83,34 @@ func (n *Network) greet(raw net.Conn, addr string, t ticket) (net.Conn, error) {
 		conn = tls.Client(raw, config)
 	}
 	if _, err := io.WriteString(conn, preface); err != nil {
-		return nil, explainGreeting(err)
+		return nil, explainHandshakeError(err)
 	}
 	got, err := readPreface(conn)
 	if err != nil {
-		return nil, explainGreeting(err)
+		return nil, explainHandshakeError(err)
 	}
-	if err := judgePreface(got); err != nil {
+	if err := checkPreface(got); err != nil {
 		return nil, err
 	}
 	if _, err := conn.Write(t.bytes()); err != nil {
-		return nil, explainGreeting(err)
+		return nil, explainHandshakeError(err)
 	}
 	return conn, nil
 }
 
-// explainGreeting turns the error of a read or write in greet into advice.
-func explainGreeting(err error) error {
+// explainHandshakeError converts an I/O error in dialHandshake to a fault with advice.
+func explainHandshakeError(err error) error {
 	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		if strings.HasPrefix(magic, string(header.RecordHeader[:])) {
-			return faultf("no TLS", "it speaks plain text, and this broker TLS; %s", sameTLS)
+			return faultf("no TLS", "the peer uses plaintext, but this broker uses TLS; %s", sameTLS)
 		}
-		return faultf("stranger", "it answers TLS with %q, so it is not a peer port; %s",
+		return faultf("stranger",
+			"the response to the TLS handshake was %q, so the address is not a peer port; %s",
 			header.RecordHeader[:], onlyPeers)
 	}
 	if hungUp(err) {
-		return faultf("hung up", "it hung up without a preface. If it is not just stopping, check "+
-			"that the address is its peer port and not the Kafka clients' port, and see its log")
+		return faultf("hung up", "the peer disconnected without a preface; unless it is shutting down, "+
+			"check that the address is its peer port and not the Kafka clients' port, and see its log")
 	}
 	return tlsFault(err)
 }
@@ -117,7 +120,7 @@ func tlsFault(err error) error {
 		"--peer-ca of the others and names the host or IP address at which they dial it", err)
 }
 
-// hungUp tells the end of a connection from what TLS has to say.
+// hungUp reports whether err is a disconnect or a socket error, rather than a TLS or framing error.
 func hungUp(err error) bool {
 	_, system := errors.AsType[syscall.Errno](err)
 	return system || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||

@@ -1,42 +1,44 @@
-// Package peer is the network between brokers: a bounded, best-effort datagram service over TCP.
-// A frame may be lost, but it is never corrupted or doubled. What frames mean, and who has sent
-// them, is known only above.
+// Package peer is the transport between brokers: a bounded, best-effort datagram service over TCP.
+// A frame may be lost, but it is never corrupted or duplicated. The package does not interpret
+// frames or identify their senders; its caller does.
 //
-// # Owners
+// # Goroutines
 //
-// A broker writes frames only on connections that it has dialled. A lane is the way to one address
-// for urgent frames or for the others: a queue, a goroutine that dials and writes, and at most one
-// connection. That connection has two more goroutines: one waits for its end, one for a write that
-// is stuck. An accepted connection has one goroutine, which reads. Close waits for them all.
-// With TLS, one more goroutine reloads the certificates.
+// A broker writes frames only on connections that it has dialed. Each remote address has two send
+// queues, one for urgent frames and one for bulk frames. A sendQueue has a goroutine that dials and
+// writes, and at most one connection. That connection has two more goroutines, which detect a
+// disconnect and a stalled write. An accepted connection has one goroutine, which reads. Close
+// waits for all of these. With TLS, one more goroutine reloads the certificates.
 //
-// # Bounds
+// # Limits
 //
-// A lane queues bulkBytesMax or urgentBytesMax in laneFramesMax frames, beside the one queueful
-// that it is writing, and there are lanesMax lanes (lane.go). acceptedMax connections are read,
-// greetingMax of them before the end of their preface (accept.go). A length that is merely claimed
-// costs trustedBytesMax (frame.go). The log remembers complaintsMax causes (complaints.go). The
-// time for a name, a dial, a preface and a write is bounded by resolveWithin, dialWithin,
-// prefaceWithin and stallMax.
+//   - A send queue holds up to queueFramesMax frames and bulkBytesMax or urgentBytesMax bytes, plus
+//     as much again that is being written. There are at most queuesMax queues (send_queue.go).
+//   - At most acceptedMax inbound connections are open, and at most handshakesMax of them are in
+//     their handshake (accept.go).
+//   - A frame header alone allocates at most preallocBytesMax (frame.go).
+//   - The log rate limiter tracks at most logKeysMax causes (log_limiter.go).
+//   - Name resolution, dialing, the preface and writes time out after resolveTimeout, dialTimeout,
+//     prefaceTimeout and stallMax.
 //
-// # Bytes on the wire
+// # Wire format
 //
-// After the TLS handshake, if there is one, the dialler sends a preface and the other side answers
-// with its own:
+// After the optional TLS handshake, the dialer sends a preface and the acceptor responds with its
+// own:
 //
-//	"CHRPEER"  version (1 byte, now 1)  "\r\n"
+//	"CHRPEER"  version (1 byte, currently 1)  "\r\n"
 //
-// From here on numbers are big-endian. The dialler ends its preface with a ticket,
-// which keeps the frames of a lane in order from one connection to the next:
+// All later numbers are big-endian. The dialer then sends a connection ID, which keeps the frames
+// of a send queue in order across reconnects:
 //
-//	lane (8 random bytes)  number of the dial (8 bytes)
+//	queue ID (8 random bytes)  dial number (8 bytes)
 //
-// If the top bit of that number is set, the other side may introduce itself, and then writes no
-// more. The dialler does not wait for that:
+// If the top bit of the dial number is set, the acceptor may send an introduction that identifies
+// it. It writes nothing after that. The dialer does not wait for the introduction:
 //
 //	length (2 bytes)  bytes of Identity.Introduction
 //
-// Then come the dialler's frames:
+// The dialer's frames follow:
 //
-//	length (4 bytes, below 2 GiB)  CRC-32C of the bytes (4 bytes)  bytes
+//	length (4 bytes, below 2 GiB)  CRC-32C of the payload (4 bytes)  payload
 package peer

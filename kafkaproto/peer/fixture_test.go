@@ -16,14 +16,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const patience = 10 * time.Second
+const testTimeout = 10 * time.Second
 
 // node is a started Network whose events arrive on channels.
 type node struct {
 	*Network
 	addr   string
 	frames chan []byte
-	gone   chan string
+	down   chan string
 	logged chan struct{}
 	logs   *observer.ObservedLogs
 }
@@ -53,7 +53,7 @@ func start(t testing.TB, o Options) *node {
 	core, logs := observer.New(zap.InfoLevel)
 	n := &node{
 		addr: o.Listener.Addr().String(), logs: logs,
-		frames: make(chan []byte, laneFramesMax), gone: make(chan string, 64), logged: make(chan struct{}, 1024),
+		frames: make(chan []byte, queueFramesMax), down: make(chan string, 64), logged: make(chan struct{}, 1024),
 	}
 	o.Logger = zap.New(core, zap.Hooks(func(zapcore.Entry) error { n.logged <- struct{}{}; return nil }))
 	n.Network = New(o)
@@ -63,7 +63,7 @@ func start(t testing.TB, o Options) *node {
 		}
 		n.frames <- frame
 		return nil
-	}, func(addr string) { n.gone <- addr })
+	}, func(addr string) { n.down <- addr })
 	t.Cleanup(n.Close)
 	return n
 }
@@ -72,23 +72,23 @@ func next[T any](t testing.TB, c <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
-	case <-time.After(patience):
-		t.Fatal("nothing came")
+	case <-time.After(testTimeout):
+		t.Fatal("timed out waiting for an event")
 	}
 	return v
 }
 
-func (n *node) say(addr, text string) { n.Send(addr, false, [][]byte{[]byte(text)}, nil) }
+func (n *node) sendText(addr, text string) { n.Send(addr, false, [][]byte{[]byte(text)}, nil) }
 
-func (n *node) hears(t testing.TB, want string) {
+func (n *node) expectFrame(t testing.TB, want string) {
 	t.Helper()
 	if got := next(t, n.frames); string(got) != want {
 		t.Fatalf("got the frame %q, want %q", got, want)
 	}
 }
 
-// logsLine waits for a line that has all the words.
-func (n *node) logsLine(t testing.TB, words ...string) {
+// awaitLog waits for a log line that contains all the words.
+func (n *node) awaitLog(t testing.TB, words ...string) {
 	t.Helper()
 	for {
 		all := ""
@@ -107,7 +107,7 @@ func (n *node) logsLine(t testing.TB, words ...string) {
 		}
 		select {
 		case <-n.logged:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("no line with %q in:\n%s", words, all)
 		}
 	}
@@ -118,13 +118,13 @@ func connect(t testing.TB, addr, text string) net.Conn {
 	c, err := net.Dial("tcp", addr)
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	check(t, c.SetDeadline(time.Now().Add(patience)))
+	check(t, c.SetDeadline(time.Now().Add(testTimeout)))
 	_, err = io.WriteString(c, text)
 	check(t, err)
 	return c
 }
 
-func hello(lane, number uint64) string { return preface + string(ticket{lane, number}.bytes()) }
+func hello(queueID, number uint64) string { return preface + string(connID{queueID, number}.bytes()) }
 
 func awaitHangUp(t testing.TB, c net.Conn) {
 	t.Helper()
@@ -135,21 +135,21 @@ func awaitHangUp(t testing.TB, c net.Conn) {
 
 func acceptOne(t testing.TB, l net.Listener) net.Conn {
 	t.Helper()
-	check(t, l.(*net.TCPListener).SetDeadline(time.Now().Add(patience)))
+	check(t, l.(*net.TCPListener).SetDeadline(time.Now().Add(testTimeout)))
 	c, err := l.Accept()
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	check(t, c.SetDeadline(time.Now().Add(patience)))
+	check(t, c.SetDeadline(time.Now().Add(testTimeout)))
 	return c
 }
 
-// greeted plays the accepting side up to the first frame.
-func greeted(t testing.TB, c net.Conn) *bufio.Reader {
+// fakeAccept performs the acceptor's handshake and returns a reader positioned at the first frame.
+func fakeAccept(t testing.TB, c net.Conn) *bufio.Reader {
 	t.Helper()
 	_, err := io.WriteString(c, preface)
 	check(t, err)
 	r := bufio.NewReader(c)
-	_, err = r.Discard(len(preface) + ticketBytes)
+	_, err = r.Discard(len(preface) + connIDBytes)
 	check(t, err)
 	return r
 }

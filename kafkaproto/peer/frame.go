@@ -16,13 +16,13 @@ const (
 	headerBytes   = 8
 	frameBytesMax = 1<<31 - 1
 
-	// trustedBytesMax is allocated on the word of a header. Beyond it, a frame's memory is at most
-	// growth times what has arrived.
-	trustedBytesMax = 8 << 20
-	growth          = 4
-	readBufferBytes = 32 << 10
+	// preallocBytesMax is the most that is allocated based on a frame header alone. Beyond it, the
+	// buffer is at most growthFactor times the bytes received.
+	preallocBytesMax = 8 << 20
+	growthFactor     = 4
+	readBufferBytes  = 32 << 10
 
-	copiedPartMax = 4 << 10 // a larger part is written from where it is
+	copiedPartMax = 4 << 10 // larger parts are written without copying
 	copiedMax     = 64 << 10
 	writeBytesMax = 512 << 10 // so that a slow peer shows progress within stallMax
 )
@@ -32,8 +32,8 @@ var (
 	errCorrupt = errors.New("corrupt frame")
 )
 
-// readFrame returns the next frame in memory of its own, which its receiver may give back to
-// package lent.
+// readFrame returns the next frame in its own buffer, which the receiver may return to package
+// bufpool.
 func readFrame(r *bufio.Reader) ([]byte, error) {
 	header, err := r.Peek(headerBytes)
 	if err != nil {
@@ -41,55 +41,55 @@ func readFrame(r *bufio.Reader) ([]byte, error) {
 	}
 	claimed, want := binary.BigEndian.Uint32(header), binary.BigEndian.Uint32(header[4:])
 	if claimed > frameBytesMax {
-		return nil, fmt.Errorf("%w: it claims %d bytes, and the limit is %d",
+		return nil, fmt.Errorf("%w: the header claims %d bytes, but the limit is %d",
 			errCorrupt, claimed, frameBytesMax)
 	}
 	_, _ = r.Discard(headerBytes)
-	frame, have := lent.Take(int(min(claimed, trustedBytesMax))), 0
+	frame, have := lent.Take(int(min(claimed, preallocBytesMax))), 0
 	for {
-		// A bufio.Reader passes by its buffer for what is larger than that.
+		// bufio.Reader bypasses its buffer for large reads.
 		if _, err := io.ReadFull(r, frame[have:]); err != nil {
 			return nil, err
 		}
 		if have = len(frame); have == int(claimed) {
 			break
 		}
-		larger := make([]byte, min(int64(claimed), growth*int64(have)))
+		larger := make([]byte, min(int64(claimed), growthFactor*int64(have)))
 		copy(larger, frame)
 		frame = larger
 	}
 	if got := crc32.Checksum(frame, castagnoli); got != want {
-		return nil, fmt.Errorf("%w: its %d bytes have the checksum %08x, and its header says %08x",
+		return nil, fmt.Errorf("%w: the %d bytes have checksum %08x, but the header says %08x",
 			errCorrupt, claimed, got, want)
 	}
 	return frame, nil
 }
 
-// frameWriter gathers frames into few writes: headers and small parts are copied together, and
-// large parts stand between them in the same vector.
+// frameWriter coalesces frames into vectored writes. It copies headers and small parts into one
+// buffer, and references large parts in place.
 type frameWriter struct {
 	out func(*net.Buffers) error
 	err error
 
 	vector  [][]byte
 	copied  []byte
-	listed  int         // how much of copied is in vector
+	listed  int         // the length of the prefix of copied that is in vector
 	pending int         // bytes that the next flush writes
-	buffers net.Buffers // what out consumes; a local one would be allocated for each write
+	buffers net.Buffers // consumed by out; a field, to avoid an allocation per write
 
-	added, written tally
+	added, written frameCount
 }
 
-// tally counts whole frames.
-type tally struct {
+// frameCount counts complete frames and their bytes.
+type frameCount struct {
 	frames int
 	bytes  int64
 }
 
-// write returns how many of the frames went out, and their bytes. If those are not all, the
-// connection is broken.
+// write sends frames and returns the number of frames and bytes written. A short count means that
+// the connection is broken.
 func (w *frameWriter) write(frames []outgoing) (written int, bytes int64) {
-	w.added, w.written = tally{}, tally{}
+	w.added, w.written = frameCount{}, frameCount{}
 	for _, f := range frames {
 		if w.err != nil {
 			break
@@ -106,7 +106,7 @@ func (w *frameWriter) write(frames []outgoing) (written int, bytes int64) {
 			if len(part) <= copiedPartMax {
 				w.copyIn(part)
 			} else {
-				w.refer(part)
+				w.addNoCopy(part)
 			}
 		}
 		w.added.frames++
@@ -124,7 +124,7 @@ func (w *frameWriter) copyIn(b []byte) {
 	w.pending += len(b)
 }
 
-func (w *frameWriter) refer(b []byte) {
+func (w *frameWriter) addNoCopy(b []byte) {
 	for len(b) > 0 {
 		if w.pending == writeBytesMax {
 			w.flush()

@@ -28,7 +28,7 @@ func TestClaimedLengthCostsLittle(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	_, err := readFrame(bufio.NewReader(strings.NewReader("\x7f\xff\xff\xff\x00\x00\x00\x00x")))
 	runtime.ReadMemStats(&after)
-	if cost := after.TotalAlloc - before.TotalAlloc; err == nil || cost > trustedBytesMax+1<<20 {
+	if cost := after.TotalAlloc - before.TotalAlloc; err == nil || cost > preallocBytesMax+1<<20 {
 		t.Errorf("%d bytes allocated, %v", cost, err)
 	}
 }

@@ -10,31 +10,34 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// A name may lead to the wrong broker for a while, and a connection would outlast its correction.
-// So the accepting side introduces itself, and the dialler does not keep a wrong connection.
+// A host name may temporarily resolve to the wrong broker, and the connection would stay open after
+// DNS is corrected. The acceptor therefore identifies itself with an introduction, and the dialer
+// closes a connection to the wrong broker.
 
 const (
-	// wantsIntroduction is a bit in the number of a ticket. A dialler that does not set it takes any
-	// byte for the end of the connection. An acceptor that does not know it only compares numbers.
+	// wantsIntroduction is the bit of connID.number that requests an introduction. An older dialer
+	// does not set it, and treats any byte after the preface as a disconnect. An older acceptor only
+	// compares the numbers, so the bit does not affect it.
 	wantsIntroduction = 1 << 63
 	// introductionBytesMax bounds Identity.Introduction.
 	introductionBytesMax = 4 << 10
 )
 
-// Identity tells brokers apart for a Network. Its methods must not block.
+// Identity lets a Network verify which broker it has reached. Its methods must not block.
 type Identity interface {
-	// Introduction returns what this broker says about itself to those that dial it.
+	// Introduction returns the bytes that identify this broker to a dialer.
 	Introduction() []byte
-	// Reached is called once a second for each dialled connection whose other side has introduced
-	// itself. Unless isMeant, the connection is closed, and the next frame dials again. err is logged.
-	Reached(addr string, introduction []byte) (isMeant bool, err error)
+	// Reached is called once a second for each dialed connection that has received an introduction. If
+	// isExpected is false, the connection is closed and the next frame causes a new dial. A non-nil
+	// err is logged.
+	Reached(addr string, introduction []byte) (isExpected bool, err error)
 }
 
-// Identify makes the network use id. It comes before Start and the first Send.
+// Identify sets the network's Identity. It must be called before Start and the first Send.
 func (n *Network) Identify(id Identity) { n.identity = id }
 
-// introduce is the accepting side.
-func (n *Network) introduce(conn net.Conn, t ticket) error {
+// introduce sends this broker's introduction if the dialer has requested it.
+func (n *Network) introduce(conn net.Conn, t connID) error {
 	if n.identity == nil || t.number&wantsIntroduction == 0 {
 		return nil
 	}
@@ -43,7 +46,8 @@ func (n *Network) introduce(conn net.Conn, t ticket) error {
 	return err
 }
 
-// readIntroduction blocks until the end of the connection if the other side sends none.
+// readIntroduction reads the acceptor's introduction. If there is none, it blocks until the
+// connection ends.
 func readIntroduction(r io.Reader) (text []byte, ok bool) {
 	var size uint16
 	if binary.Read(r, binary.BigEndian, &size) != nil || size > introductionBytesMax {
@@ -54,16 +58,16 @@ func readIntroduction(r io.Reader) (text []byte, ok bool) {
 	return text, err == nil
 }
 
-// isAstray says that a connection should not be kept.
-func (n *Network) isAstray(addr string, k *link) bool {
+// isWrongBroker reports whether k is connected to a broker other than the one expected at addr.
+func (n *Network) isWrongBroker(addr string, k *link) bool {
 	text := k.introduction.Load()
 	if text == nil || n.identity == nil || mutant.On(mutant.WrongBrokerKept) {
 		return false
 	}
-	isMeant, err := n.identity.Reached(addr, *text)
-	if err != nil && n.complaints.due(addr, "wrong broker") {
+	isExpected, err := n.identity.Reached(addr, *text)
+	if err != nil && n.logLimiter.allow(addr, "wrong broker") {
 		n.o.Logger.Warn("a peer address leads to the wrong broker, and is resolved again",
 			zap.String("peer", addr), zap.Error(err))
 	}
-	return !isMeant
+	return !isExpected
 }

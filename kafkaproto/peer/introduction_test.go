@@ -14,29 +14,29 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// named is an Identity that expects the broker "right" everywhere.
-type named struct {
+// fakeIdentity expects the broker named "right" at every address.
+type fakeIdentity struct {
 	name    string
 	reached chan string
 }
 
-func (n named) Introduction() []byte { return []byte(n.name) }
+func (n fakeIdentity) Introduction() []byte { return []byte(n.name) }
 
-func (n named) Reached(_ string, introduction []byte) (bool, error) {
+func (n fakeIdentity) Reached(_ string, introduction []byte) (bool, error) {
 	select {
 	case n.reached <- string(introduction):
 	default:
 	}
 	if string(introduction) != "right" {
-		return false, errors.New("it is another one")
+		return false, errors.New("unexpected broker")
 	}
 	return true, nil
 }
 
-// advanceUntil moves a clock until a channel has something.
+// advanceUntil advances c until it receives a value from events.
 func advanceUntil[T any](t *testing.T, c *clock.Manual, events <-chan T) T {
 	t.Helper()
-	for began := time.Now(); time.Since(began) < patience; runtime.Gosched() {
+	for began := time.Now(); time.Since(began) < testTimeout; runtime.Gosched() {
 		select {
 		case event := <-events:
 			return event
@@ -44,12 +44,12 @@ func advanceUntil[T any](t *testing.T, c *clock.Manual, events <-chan T) T {
 			c.Advance(10 * time.Millisecond)
 		}
 	}
-	t.Fatal("nothing came")
+	t.Fatal("timed out waiting for an event")
 	panic("unreachable")
 }
 
 func TestAConnectionToTheWrongBrokerIsDialledAgain(t *testing.T) {
-	c, l, id := manual(), listen(t), named{reached: make(chan string)}
+	c, l, id := manual(), listen(t), fakeIdentity{reached: make(chan string)}
 	a := New(Options{Listener: listen(t), Clock: c})
 	a.Identify(id)
 	t.Cleanup(a.Close)
@@ -57,7 +57,7 @@ func TestAConnectionToTheWrongBrokerIsDialledAgain(t *testing.T) {
 		a.Send(l.Addr().String(), true, [][]byte{[]byte(name)}, nil)
 		conn, ended := acceptOne(t, l), make(chan struct{})
 		check(t, conn.SetDeadline(time.Time{}))
-		r := greeted(t, conn)
+		r := fakeAccept(t, conn)
 		_, err := conn.Write(append([]byte{0, byte(len(name))}, name...))
 		check(t, err)
 		if frame, err := readFrame(r); err != nil || string(frame) != name {
@@ -72,7 +72,7 @@ func TestAConnectionToTheWrongBrokerIsDialledAgain(t *testing.T) {
 	_, ended := connectAs("wrong")
 	advanceUntil(t, c, ended)
 	conn, _ := connectAs("right")
-	for range 3 { // A closed connection would be checked no more.
+	for range 3 { // Repeated checks show that the connection stays open.
 		advanceUntil(t, c, waitFor(id.reached))
 	}
 	check(t, conn.Close())
@@ -85,22 +85,22 @@ func waitFor[T any](c <-chan T) <-chan T {
 	return out
 }
 
-// An older dialler takes any byte after the preface for the end of the connection.
+// An older dialer treats any byte after the preface as a disconnect.
 func TestOnlyADiallerThatAsksGetsAnIntroduction(t *testing.T) {
 	l := listen(t)
 	b := New(Options{Listener: l})
-	b.Identify(named{name: "b"})
+	b.Identify(fakeIdentity{name: "b"})
 	b.Start(func([]byte) error { return io.ErrNoProgress }, nil)
 	t.Cleanup(b.Close)
 	for number, want := range map[uint64]string{1: preface, 1 | wantsIntroduction: preface + "\x00\x01b"} {
 		got, err := io.ReadAll(connect(t, l.Addr().String(), hello(number, number)+encode("last")))
 		if err != nil || string(got) != want {
-			t.Errorf("ticket %x: got %q, %v", number, got, err)
+			t.Errorf("dial number %x: got %q, %v", number, got, err)
 		}
 	}
 }
 
-// serveLoopbackName is a name server on one connection, which gives every name the address 127.0.0.1.
+// serveLoopbackName serves one DNS query on conn, and resolves any name to 127.0.0.1.
 func serveLoopbackName(conn net.Conn) {
 	defer conn.Close()
 	var size uint16
@@ -131,9 +131,9 @@ func TestANameMayTakeAsLongAsASecondNameServer(t *testing.T) {
 	}}
 	a, b := start(t, Options{Clock: c, Resolver: resolver}), start(t, Options{})
 	_, port, _ := net.SplitHostPort(b.addr)
-	a.say("broker.test.:"+port, "late")
+	a.sendText("broker.test.:"+port, "late")
 	next(t, asked)
 	c.Advance(11 * time.Second)
 	close(respond)
-	b.hears(t, "late")
+	b.expectFrame(t, "late")
 }

@@ -15,31 +15,32 @@ const (
 	stallCheck = time.Second
 )
 
-// link is a connection that was dialled and has passed its preface.
+// link is a dialed connection that has completed its handshake.
 type link struct {
-	raw    net.Conn // closed in place of conn, because the goodbye of TLS can block
+	raw    net.Conn // closed instead of conn, because TLS close_notify can block
 	conn   net.Conn
 	frames frameWriter
-	// steps is odd during a write. It is looked at now and then, so that a write needs no timer.
-	steps    atomic.Uint64
+	// writeSeq is incremented before and after each write, so it is odd during one. awaitStall samples
+	// it, which avoids a timer per write.
+	writeSeq atomic.Uint64
 	ended    chan struct{}
 	watchers sync.WaitGroup
 
 	introduction atomic.Pointer[[]byte]
-	astray       chan struct{} // gets a token when the lane should close it after its next write
+	wrongBroker  chan struct{} // tells the queue to close the link between writes
 }
 
-// newLink watches the connection until it is closed, which the end of ctx also does.
+// newLink starts the goroutines that watch the connection. They close it when ctx ends.
 func (n *Network) newLink(ctx context.Context, addr string, raw, conn net.Conn) *link {
-	k := &link{raw: raw, conn: conn, ended: make(chan struct{}), astray: make(chan struct{}, 1)}
+	k := &link{raw: raw, conn: conn, ended: make(chan struct{}), wrongBroker: make(chan struct{}, 1)}
 	k.frames.out = k.write
-	// Both end with the connection, and close waits for them.
+	// Both goroutines end with the connection, and close waits for them.
 	k.watchers.Go(k.awaitEnd)
 	k.watchers.Go(func() {
 		stalled := n.awaitStall(ctx, addr, k)
 		_ = raw.Close()
-		if stalled && n.complaints.due(addr, "stall") {
-			n.o.Logger.Info("a peer has stopped reading; its connection is closed",
+		if stalled && n.logLimiter.allow(addr, "stall") {
+			n.o.Logger.Info("write timeout: a peer has stopped reading; closing its connection",
 				zap.String("peer", addr), zap.Duration("after", stallMax))
 		}
 	})
@@ -47,14 +48,14 @@ func (n *Network) newLink(ctx context.Context, addr string, raw, conn net.Conn) 
 }
 
 func (k *link) write(buffers *net.Buffers) error {
-	k.steps.Add(1)
+	k.writeSeq.Add(1)
 	_, err := buffers.WriteTo(k.conn)
-	k.steps.Add(1)
+	k.writeSeq.Add(1)
 	return err
 }
 
-// awaitEnd takes a byte for the end too: the other side has nothing to say after its
-// introduction.
+// awaitEnd reads the introduction and then waits for the connection to end. The acceptor sends
+// nothing more, so any further byte also counts as the end.
 func (k *link) awaitEnd() {
 	if text, ok := readIntroduction(k.conn); ok {
 		k.introduction.Store(&text)
@@ -63,8 +64,8 @@ func (k *link) awaitEnd() {
 	close(k.ended)
 }
 
-// awaitStall returns true when a write is stuck, and false when the link is over otherwise.
-// Meanwhile it checks that the link leads to the right broker.
+// awaitStall returns true when a write has been blocked for stallMax, and false when the link ends
+// for another reason. It also checks periodically that the link reaches the expected broker.
 func (n *Network) awaitStall(ctx context.Context, addr string, k *link) bool {
 	t := n.o.Clock.NewTimer(stallCheck)
 	defer t.Stop()
@@ -77,13 +78,13 @@ func (n *Network) awaitStall(ctx context.Context, addr string, k *link) bool {
 		case <-ctx.Done():
 			return false
 		}
-		if len(k.astray) == 0 && n.isAstray(addr, k) {
-			k.astray <- struct{}{}
+		if len(k.wrongBroker) == 0 && n.isWrongBroker(addr, k) {
+			k.wrongBroker <- struct{}{}
 		}
-		if steps := k.steps.Load(); steps == seen && steps%2 == 1 {
+		if writeSeq := k.writeSeq.Load(); writeSeq == seen && writeSeq%2 == 1 {
 			stuck += stallCheck
 		} else {
-			seen, stuck = steps, 0
+			seen, stuck = writeSeq, 0
 		}
 	}
 	return true

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// closeGrace is how long Close lets queued frames go out.
+// closeGrace is how long Close waits for queued frames to be sent.
 const closeGrace = 200 * time.Millisecond
 
 // Options configures a Network.
@@ -29,16 +29,16 @@ type Options struct {
 	Resolver *net.Resolver
 	// Clock times dials, pauses and writes. The default is clock.Real().
 	Clock clock.Clock
-	// Logger is told about peers that cannot be reached and about strangers. Nil logs nothing.
+	// Logger records unreachable peers and rejected connections. Nil disables logging.
 	Logger *zap.Logger
 }
 
-// Stats counts since New. Bytes are those of whole frames, without headers.
+// Stats holds counters since New. Byte counts cover complete frames, without headers.
 type Stats struct {
 	SentBytes          int64 // handed to the operating system
 	ReceivedBytes      int64 // handed to receive
 	DroppedFrames      int64 // known to be lost; a connection that breaks may lose more
-	RefusedConnections int64 // accepted, and closed before the end of their preface
+	RefusedConnections int64 // accepted, but closed before the handshake completed
 }
 
 // Network sends frames to other brokers and receives theirs. Its methods may be called from any
@@ -46,25 +46,25 @@ type Stats struct {
 type Network struct {
 	o          Options
 	identity   Identity // may be nil
-	complaints complaints
-	gone       atomic.Pointer[func(addr string)] // lanes may run before Start
+	logLimiter logLimiter
+	onDown     atomic.Pointer[func(addr string)] // atomic because queues may run before Start
 
 	sent, received, dropped, refused atomic.Int64
 
 	closing   chan struct{}   // closed when Close begins
-	ctx       context.Context // ends when the grace of Close is over
+	ctx       context.Context // cancelled when Close's grace period ends
 	cancel    context.CancelFunc
 	closeOnce sync.Once
 	senders   sync.WaitGroup
 	receivers sync.WaitGroup
 
-	mu       lockorder.Mutex[lockorder.Leaf] // also owns the queues of the lanes
-	closed   bool
-	lanes    map[laneKey]*lane
-	sends    uint64              // counts calls of Send, to tell which lane was used last
-	accepted int                 // connections that are read
-	greeting []net.Conn          // those of them that are in their preface, oldest first
-	readings map[uint64]*reading // those that are past it, by ticket.lane
+	mu          lockorder.Mutex[lockorder.Leaf] // also guards the frames of each sendQueue
+	closed      bool
+	queues      map[queueKey]*sendQueue
+	sends       uint64                  // counts calls of Send, for LRU eviction of queues
+	accepted    int                     // number of open inbound connections
+	handshaking []net.Conn              // inbound connections in their handshake, oldest first
+	inbound     map[uint64]*inboundConn // established inbound connections, by connID.queueID
 }
 
 // New returns a Network that can send at once, and receives after Start.
@@ -75,50 +75,52 @@ func New(o Options) *Network {
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
-	n := &Network{o: o, closing: make(chan struct{}), lanes: make(map[laneKey]*lane)}
-	n.readings = make(map[uint64]*reading)
-	n.complaints.clock = o.Clock
+	n := &Network{o: o, closing: make(chan struct{}), queues: make(map[queueKey]*sendQueue)}
+	n.inbound = make(map[uint64]*inboundConn)
+	n.logLimiter.clock = o.Clock
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
 
-// Start begins to accept. It is called once.
+// Start begins accepting connections. It must be called only once.
 //
-// receive owns each frame. It is called from the goroutine of the connection and must not block;
-// an error from it is logged and closes that connection.
+// receive takes ownership of each frame. It runs on the connection's goroutine and must not block.
+// If it returns an error, the error is logged and the connection is closed.
 //
-// gone is called when an established connection to addr has ended and a new dial fails at once,
-// also while nothing is sent. Each of the two lanes to an address tells it for itself. A peer that
-// is merely silent is not gone.
+// onDown is called when an established connection to addr has ended and a new dial fails quickly,
+// even if no frames are being sent. The two queues of an address report this independently. An
+// unresponsive peer is not reported.
 //
-// Neither is called under a lock or after Close has returned. Both may call Send, but not Close.
-func (n *Network) Start(receive func(frame []byte) error, gone func(addr string)) {
-	if gone != nil {
-		n.gone.Store(&gone)
+// Neither callback runs under a lock or after Close has returned. Both may call Send, but not
+// Close.
+func (n *Network) Start(receive func(frame []byte) error, onDown func(addr string)) {
+	if onDown != nil {
+		n.onDown.Store(&onDown)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.closed {
-		// Close stops it by closing the listener, and waits for it.
+		// Close stops this goroutine by closing the listener, and waits for it.
 		n.receivers.Go(func() { n.accept(receive) })
 	}
 	if !n.closed && n.o.TLS != nil {
-		// Close stops it, and does not wait for it: a read of the files may hang.
+		// Close stops this goroutine but does not wait for it, because reading the files may hang.
 		go n.reloadCertificates()
 	}
 }
 
-// Send queues the concatenation of parts as one frame, or drops it. It never blocks. Nobody may
-// change parts or their bytes afterwards. Frames with the same addr and urgent arrive in order;
-// urgent ones have a queue and a connection of their own.
+// Send queues the concatenation of parts as one frame, or drops it. It never blocks. The caller
+// must not modify parts or their bytes afterwards. Frames with the same addr and urgent arrive in
+// order. Urgent frames have their own queue and connection.
 //
-// written, if not nil, is called when the parts are needed no more; for a lost frame perhaps never.
+// written, if not nil, is called when the parts are no longer needed. It may never be called for a
+// lost frame.
 func (n *Network) Send(addr string, urgent bool, parts [][]byte, written func()) {
 	f := outgoing{parts: parts, written: written}
 	for _, part := range parts {
 		f.size += int64(len(part))
 	}
-	if f.size > frameBytesMax || !n.enqueue(laneKey{addr, urgent}, f) {
+	if f.size > frameBytesMax || !n.enqueue(queueKey{addr, urgent}, f) {
 		n.dropped.Add(1)
 	}
 }
@@ -136,17 +138,17 @@ func (n *Network) Stats() Stats {
 	}
 }
 
-// Close gives queued frames up to 200 ms to go out, then ends all goroutines and waits for them.
-// It may be called again.
+// Close waits up to 200 ms for queued frames to be sent, then stops the goroutines and waits for
+// them. It is idempotent.
 func (n *Network) Close() {
 	n.closeOnce.Do(func() {
 		n.mu.Lock()
 		n.closed = true
 		n.mu.Unlock()
 		close(n.closing)
-		// The listener goes first: a peer whose connection ends must find the port closed.
+		// Close the listener first, so that a peer that redials after a disconnect finds the port closed.
 		_ = n.o.Listener.Close()
-		// Real time, because nobody advances a manual clock while waiting for Close.
+		// Use real time, because a test does not advance its manual clock while it waits for Close.
 		grace := clock.Real().AfterFunc(closeGrace, n.cancel)
 		n.senders.Wait()
 		grace.Stop()

@@ -16,7 +16,7 @@ func TestFramesArriveWholeAndInOrder(t *testing.T) {
 	for name, o := range map[string]Options{"plain": {}, "TLS": {TLS: newAuthority(t).config(t, nil)}} {
 		t.Run(name, func(t *testing.T) {
 			a, b := start(t, o), start(t, o)
-			noise := make([]byte, trustedBytesMax+1)
+			noise := make([]byte, preallocBytesMax+1)
 			_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 			random := rand.New(rand.NewPCG(1, 2))
 			frames := [][][]byte{nil, {noise[:5], noise}}
@@ -45,7 +45,7 @@ func TestFramesArriveWholeAndInOrder(t *testing.T) {
 	}
 }
 
-// repeated is a frame of so many MiB that costs one.
+// repeated returns the parts of a frame of mib MiB. All parts share one 1 MiB buffer.
 func repeated(mib int) (parts [][]byte) {
 	one := make([]byte, 1<<20)
 	for range mib {
@@ -58,10 +58,10 @@ func TestStuckBulkLaneLetsUrgentFramesPassAndIsClosed(t *testing.T) {
 	c, l := manual(), listen(t)
 	a, addr := start(t, Options{Clock: c}), l.Addr().String()
 	a.Send(addr, false, repeated(100), nil)
-	_, err := greeted(t, acceptOne(t, l)).Peek(1)
+	_, err := fakeAccept(t, acceptOne(t, l)).Peek(1)
 	check(t, err)
 	a.Send(addr, true, [][]byte{[]byte("vote")}, nil)
-	if got, err := readFrame(greeted(t, acceptOne(t, l))); string(got) != "vote" {
+	if got, err := readFrame(fakeAccept(t, acceptOne(t, l))); string(got) != "vote" {
 		t.Fatalf("got %q, %v", got, err)
 	}
 	for a.logs.FilterMessageSnippet("stopped reading").Len() == 0 {
@@ -85,7 +85,7 @@ func TestQueuesAreBounded(t *testing.T) {
 		urgent    bool
 		mib, fits int
 	}{
-		"bulk": {false, 1, 64}, "urgent": {true, 1, 8}, "frames": {false, 0, laneFramesMax},
+		"bulk": {false, 1, 64}, "urgent": {true, 1, 8}, "frames": {false, 0, queueFramesMax},
 		"one of any size": {true, 2047, 1}, "too large": {false, 2048, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -109,23 +109,23 @@ func TestQueuesAreBounded(t *testing.T) {
 func TestLanesAreBoundedAndForgotten(t *testing.T) {
 	c := manual()
 	a, b := start(t, Options{Clock: c}), start(t, Options{})
-	for i := range lanesMax { // without a port, so that the dial fails before it touches a socket
-		a.say("no port "+strconv.Itoa(i), "lost")
+	for i := range queuesMax { // without a port, so that the dial fails before it touches a socket
+		a.sendText("no port "+strconv.Itoa(i), "lost")
 		next(t, a.logged)
 	}
-	a.say(b.addr, "evicts")
-	b.hears(t, "evicts")
-	lanes := func() int {
+	a.sendText(b.addr, "evicts")
+	b.expectFrame(t, "evicts")
+	queues := func() int {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return len(a.lanes)
+		return len(a.queues)
 	}
-	if lanes() != lanesMax {
-		t.Fatalf("%d lanes", lanes())
+	if queues() != queuesMax {
+		t.Fatalf("%d queues", queues())
 	}
-	for began := time.Now(); lanes() != 1; runtime.Gosched() {
-		if c.Advance(idleMax); time.Since(began) > patience {
-			t.Fatalf("%d lanes are left, want the connected one", lanes())
+	for began := time.Now(); queues() != 1; runtime.Gosched() {
+		if c.Advance(idleMax); time.Since(began) > testTimeout {
+			t.Fatalf("%d queues are left, want the connected one", queues())
 		}
 	}
 }
@@ -133,73 +133,73 @@ func TestLanesAreBoundedAndForgotten(t *testing.T) {
 func TestGoneAndBack(t *testing.T) {
 	l := listen(t)
 	a, addr := start(t, Options{}), l.Addr().String()
-	a.say(addr, "one")
+	a.sendText(addr, "one")
 	first := acceptOne(t, l)
-	_, err := readFrame(greeted(t, first))
+	_, err := readFrame(fakeAccept(t, first))
 	check(t, err)
 	check(t, first.Close())
-	second := acceptOne(t, l) // dialled although nothing is sent
-	greeted(t, second)
-	if len(a.gone) > 0 {
-		t.Fatal("a peer that can be dialled is gone")
+	second := acceptOne(t, l) // the queue redials even with nothing to send
+	fakeAccept(t, second)
+	if len(a.down) > 0 {
+		t.Fatal("a reachable peer was reported down")
 	}
 	check(t, l.Close())
 	check(t, second.Close())
-	if got := next(t, a.gone); got != addr {
-		t.Fatalf("%s is gone, want %s", got, addr)
+	if got := next(t, a.down); got != addr {
+		t.Fatalf("%s was reported down, want %s", got, addr)
 	}
-	a.logsLine(t, "info", "unreachable", addr)
+	a.awaitLog(t, "info", "unreachable", addr)
 	l, err = net.Listen("tcp", addr)
 	check(t, err)
 	b := start(t, Options{Listener: l})
-	a.say(addr, "in the pause")
-	b.hears(t, "in the pause")
-	a.logsLine(t, "info", "reachable again", addr)
+	a.sendText(addr, "in the pause")
+	b.expectFrame(t, "in the pause")
+	a.awaitLog(t, "info", "reachable again", addr)
 	b.Close()
-	next(t, a.gone)
+	next(t, a.down)
 }
 
 func TestSilentPeerIsNotGone(t *testing.T) {
 	c, l := manual(), listen(t)
 	a := start(t, Options{Clock: c})
-	a.say(l.Addr().String(), "one")
+	a.sendText(l.Addr().String(), "one")
 	first := acceptOne(t, l)
-	_, err := readFrame(greeted(t, first))
+	_, err := readFrame(fakeAccept(t, first))
 	check(t, err)
 	check(t, first.Close())
 	acceptOne(t, l)
-	c.Advance(dialWithin)
-	if a.logsLine(t, "info", "no answer"); len(a.gone) > 0 {
-		t.Error("it is gone")
+	c.Advance(dialTimeout)
+	if a.awaitLog(t, "info", "dial timeout"); len(a.down) > 0 {
+		t.Error("an unresponsive peer was reported down")
 	}
 }
 
 func TestLaterConnectionEndsEarlierOne(t *testing.T) {
 	b := start(t, Options{})
 	earlier := connect(t, b.addr, hello(7, 1)+encode("one"))
-	b.hears(t, "one")
+	b.expectFrame(t, "one")
 	later := connect(t, b.addr, hello(7, 3)+encode("three"))
-	b.hears(t, "three")
+	b.expectFrame(t, "three")
 	awaitHangUp(t, earlier)
 	awaitHangUp(t, connect(t, b.addr, hello(7, 2)+encode("two")))
 	_, err := io.WriteString(later, encode("four"))
 	check(t, err)
-	b.hears(t, "four")
+	b.expectFrame(t, "four")
 }
 
 func TestCloseSendsWhatIsQueuedAndLeaksNothing(t *testing.T) {
 	a, b := start(t, Options{Clock: manual()}), start(t, Options{})
 	connect(t, a.addr, "CHR")
-	b.say(a.addr, "first")
-	a.hears(t, "first")
-	a.say(listen(t).Addr().String(), "never answered")
-	a.say(b.addr, "last")
+	b.sendText(a.addr, "first")
+	a.expectFrame(t, "first")
+	a.sendText(listen(t).Addr().String(), "never answered")
+	a.sendText(b.addr, "last")
 	a.Close()
-	b.hears(t, "last")
+	b.expectFrame(t, "last")
 	b.Close()
-	a.say(b.addr, "too late")
-	if got := a.Stats().DroppedFrames; got != 2 || len(a.gone) > 0 {
-		t.Errorf("%d frames dropped, %d peers gone", got, len(a.gone))
+	a.sendText(b.addr, "too late")
+	if got := a.Stats().DroppedFrames; got != 2 || len(a.down) > 0 {
+		t.Errorf("%d frames dropped, %d peers reported down", got, len(a.down))
 	}
 	buffer := make([]byte, 1<<20)
 	for began := time.Now(); ; runtime.Gosched() {

@@ -6,22 +6,23 @@ import (
 )
 
 const (
-	// Read as the size of a Kafka request, the magic is too large; and the line end makes an HTTP
-	// server answer. So a dial to the wrong port fails at once.
+	// The preface makes a dial to the wrong port fail immediately. A Kafka server reads the magic as
+	// an oversized request length, and the line ending makes an HTTP server respond.
 	magic   = "CHRPEER"
 	preface = magic + "\x01\r\n"
 
-	tlsHandshake = 0x16 // the first bytes of TLS records
+	tlsHandshake = 0x16 // TLS record types (the first byte of a record)
 	tlsAlert     = 0x15
-	// tlsRefusal is the alert "handshake failure". It tells a dialler in plain text what is wrong.
+	// tlsRefusal is the TLS alert "handshake failure". It shows a plaintext dialer that TLS is
+	// required.
 	tlsRefusal = "\x15\x03\x03\x00\x02\x02\x28"
 
 	tlsFlags = "--peer-cert, --peer-key and --peer-ca"
 	sameTLS  = "give " + tlsFlags + " to all brokers or to none"
 )
 
-// readPreface reads no further than a preface reaches, and stops early at what cannot be one. It
-// returns an error only if the bytes ended while they still could.
+// readPreface reads at most the length of a preface, and stops early if the bytes do not match the
+// magic. It returns an error only if the read fails while they still match.
 func readPreface(r io.Reader) (string, error) {
 	b := make([]byte, len(preface))
 	for have := 0; ; {
@@ -37,28 +38,28 @@ func readPreface(r io.Reader) (string, error) {
 	}
 }
 
-// judgePreface says what is wrong with what readPreface has returned, on either side, or nil.
-func judgePreface(got string) error {
+// checkPreface returns nil for a valid preface, and otherwise a fault that explains the mismatch.
+func checkPreface(got string) error {
 	switch {
 	case got == preface:
 		return nil
 	case strings.HasPrefix(got, magic):
-		return faultf("version", "it speaks version %d of the framing between brokers, and this "+
-			"broker version %d; upgrade the older of the two", got[len(magic)], preface[len(magic)])
+		return faultf("version", "the peer uses version %d of the inter-broker framing, but this "+
+			"broker uses version %d; upgrade the older of the two", got[len(magic)], preface[len(magic)])
 	case got[0] == tlsHandshake || got[0] == tlsAlert:
-		return faultf("wants TLS", "it speaks TLS where this broker expects plain text; %s, and "+
-			"keep clients off the peer port", sameTLS)
+		return faultf("wants TLS", "the peer uses TLS, but this broker expects plaintext; %s, and keep "+
+			"clients off the peer port", sameTLS)
 	case isHTTP(got):
-		return faultf("HTTP", "it speaks HTTP, which peers do not; %s", onlyPeers)
-	case got[0] == 0: // the top byte of a size
-		return faultf("Kafka", "it seems to speak Kafka's protocol, which belongs on the clients' "+
-			"port; %s", onlyPeers)
+		return faultf("HTTP", "the remote end speaks HTTP, not the inter-broker protocol; %s", onlyPeers)
+	case got[0] == 0: // the high byte of a Kafka length prefix
+		return faultf("Kafka", "the remote end seems to speak Kafka's protocol, which belongs on the "+
+			"client port; %s", onlyPeers)
 	default:
-		return faultf("stranger", "it begins with %q, which no broker does; %s", got, onlyPeers)
+		return faultf("stranger", "invalid preface %q; %s", got, onlyPeers)
 	}
 }
 
-const onlyPeers = "use peer ports between brokers and for nothing else"
+const onlyPeers = "use peer ports only for traffic between brokers"
 
 func isHTTP(got string) bool {
 	word, _, _ := strings.Cut(got, " ")

@@ -6,14 +6,13 @@ import (
 	"time"
 )
 
-// keepAlive ends connections whose other side has vanished without a word. TCP_NODELAY needs no
-// setting: package net turns it on for every connection.
+// keepAlive detects peers that disappear without closing the connection. TCP_NODELAY needs no
+// setting, because package net enables it by default.
 var keepAlive = net.KeepAliveConfig{
 	Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5,
 }
 
-// checkPlaintext refuses an IP address with port if frames would cross a network unprotected and
-// nobody has asked for that.
+// checkPlaintext rejects a non-loopback "ip:port" address unless TLS or AllowPlaintext is set.
 func (n *Network) checkPlaintext(addr string) error {
 	if n.o.TLS != nil || n.o.AllowPlaintext {
 		return nil

@@ -6,9 +6,9 @@ import "golang.org/x/sys/unix"
 
 const unacknowledgedMaxMs = 3000
 
-// giveUpSoon ends a connection whose bytes are not acknowledged. After a partition has healed, TCP
-// would else sit out a backoff that is about as long as the partition was. A kernel without the
-// option only makes that slower, so an error is ignored.
-func giveUpSoon(fd uintptr) {
+// setUserTimeout makes the kernel close a connection whose bytes stay unacknowledged. Otherwise,
+// after a network partition heals, TCP would wait out a backoff about as long as the partition
+// itself. An error is ignored, because a kernel without the option only recovers more slowly.
+func setUserTimeout(fd uintptr) {
 	_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, unacknowledgedMaxMs)
 }

@@ -2,5 +2,5 @@
 
 package peer
 
-// giveUpSoon does nothing where there is no TCP_USER_TIMEOUT: stallMax and keepAlive remain.
-func giveUpSoon(uintptr) {}
+// setUserTimeout does nothing without TCP_USER_TIMEOUT. stallMax and keepAlive still apply.
+func setUserTimeout(uintptr) {}

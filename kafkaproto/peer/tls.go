@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// loadTLS makes the configuration for mutual TLS 1.3 from the contents of three PEM files: this
-// broker's certificate, followed by any intermediate ones, its key, and one or more authorities.
-// A peer is whoever has a certificate that leads to one of those; the dialler also verifies the
-// host that it has dialled. An error names the flag of the file that is wrong.
+// loadTLS builds a mutual TLS 1.3 configuration from three PEM files: this broker's certificate
+// followed by any intermediates, its key, and one or more CA certificates. Any certificate that
+// chains to one of the CAs is accepted as a peer. The dialer also verifies the host name. An error
+// names the flag of the invalid file.
 func loadTLS(cert, key, ca []byte, now time.Time) (*CertificateState, error) {
 	cert, key, ca = withoutBOM(cert), withoutBOM(key), withoutBOM(ca)
 	chain, err := parseCertificates(cert)
@@ -44,7 +44,7 @@ func loadTLS(cert, key, ca []byte, now time.Time) (*CertificateState, error) {
 		RootCAs:      pool,
 		ClientCAs:    pool,
 		ClientAuth:   tls.RequireAndVerifyClientCert,
-		// Connections last long, and each shows its certificate anew.
+		// Connections are long-lived, and each one must present its certificate.
 		SessionTicketsDisabled: true,
 		// Small first records help browsers; here they would only cost system calls.
 		DynamicRecordSizingDisabled: true,
@@ -52,13 +52,15 @@ func loadTLS(cert, key, ca []byte, now time.Time) (*CertificateState, error) {
 	return &state, nil
 }
 
-// withoutBOM removes them all: files that were put together may have several.
+// withoutBOM removes the byte order mark before each PEM block. Concatenated files may have
+// several.
 func withoutBOM(text []byte) []byte {
 	return bytes.ReplaceAll(text, []byte("\xef\xbb\xbf-----"), []byte("-----"))
 }
 
-// pemBlocks returns the blocks whose type ends in kind. tool is what openssl converts them with.
-// Its error, like those of the next two functions, continues the name of a flag.
+// pemBlocks returns the blocks whose type ends in kind. tool is the openssl subcommand to suggest
+// for converting DER. Errors from pemBlocks, parseCertificates and checkKey are worded to follow a
+// flag name.
 func pemBlocks(text []byte, kind, tool string) ([]*pem.Block, error) {
 	var blocks []*pem.Block
 	other := ""
@@ -79,8 +81,8 @@ func pemBlocks(text []byte, kind, tool string) ([]*pem.Block, error) {
 		return nil, fmt.Errorf("seems to be DER, not PEM; convert it with: "+
 			"openssl %s -inform DER -in FILE -out FILE.pem", tool)
 	default:
-		return nil, fmt.Errorf("holds no whole PEM block; give a file with the lines "+
-			"-----BEGIN %s----- and -----END %[1]s-----", kind)
+		return nil, fmt.Errorf("holds no complete PEM block; give a file with the lines -----BEGIN "+
+			"%s----- and -----END %[1]s-----", kind)
 	}
 }
 
@@ -111,8 +113,8 @@ func checkKey(text []byte) error {
 	return nil
 }
 
-// checkChain finds what the other brokers would refuse at each connection, and returns the chains
-// that they would accept.
+// checkChain detects problems for which other brokers would reject this broker's certificate. It
+// returns the verified chains.
 func checkChain(
 	chain, authorities []*x509.Certificate, now time.Time,
 ) ([][]*x509.Certificate, error) {
@@ -141,8 +143,8 @@ func checkChain(
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		o.KeyUsages = []x509.ExtKeyUsage{usage}
 		if _, err := leaf.Verify(o); err != nil {
-			return nil, fmt.Errorf("--peer-cert must serve both to accept and to dial (%w); issue it "+
-				"with extendedKeyUsage=serverAuth,clientAuth", err)
+			return nil, fmt.Errorf("--peer-cert must be valid for both server and client authentication "+
+				"(%w); issue it with extendedKeyUsage=serverAuth,clientAuth", err)
 		}
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {

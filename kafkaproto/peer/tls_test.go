@@ -78,7 +78,7 @@ func TestLoadTLS(t *testing.T) {
 		{append(below.cert, middle.cert...), below.key, ca.cert, "", ""},
 		{good.parsed.Raw, good.key, ca.cert, "--peer-cert", "DER"},
 		{good.cert, der.Bytes, ca.cert, "--peer-key", "DER"},
-		{good.cert, good.key, nil, "--peer-ca", "no whole PEM"},
+		{good.cert, good.key, nil, "--peer-ca", "no complete PEM"},
 		{good.key, good.cert, ca.cert, "--peer-cert", "holds a PRIVATE KEY"},
 		{good.cert, block("ENCRYPTED PRIVATE KEY", der.Bytes), ca.cert, "--peer-key", "encrypted"},
 		{good.cert, old.key, ca.cert, "--peer-key", "not the key"},
@@ -101,22 +101,22 @@ func TestTLSRefusals(t *testing.T) {
 	ca := newAuthority(t)
 	good, foreign, outsider := ca.config(t, nil), newAuthority(t).config(t, nil), newAuthority(t).config(t, nil)
 	outsider.State().config.RootCAs = good.State().config.RootCAs
-	elsewhere := ca.config(t, func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"b.invalid"} })
+	otherHost := ca.config(t, func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"b.invalid"} })
 	for name, c := range map[string]struct {
-		from, to          *Certificates
-		dialler, acceptor string
+		from, to         *Certificates
+		dialer, acceptor string
 	}{
 		"other authority": {good, foreign, "unknown authority", "TLS failed"},
 		"outsider":        {outsider, good, "TLS failed", "TLS failed"},
-		"other host":      {good, elsewhere, "127.0.0.1 because", "TLS failed"},
-		"plain to TLS":    {nil, good, "it speaks TLS", "it speaks plain text"},
-		"TLS to plain":    {good, nil, "it speaks plain text", "it speaks TLS"},
+		"other host":      {good, otherHost, "127.0.0.1 because", "TLS failed"},
+		"plain to TLS":    {nil, good, "peer uses TLS", "peer uses plaintext"},
+		"TLS to plain":    {good, nil, "peer uses plaintext", "peer uses TLS"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := start(t, Options{TLS: c.from}), start(t, Options{TLS: c.to})
-			a.say(b.addr, "secret")
-			a.logsLine(t, "warn", b.addr, c.dialler)
-			b.logsLine(t, "warn", c.acceptor)
+			a.sendText(b.addr, "secret")
+			a.awaitLog(t, "warn", b.addr, c.dialer)
+			b.awaitLog(t, "warn", c.acceptor)
 			if len(b.frames) > 0 || b.Stats().RefusedConnections != 1 {
 				t.Errorf("%d frames, %+v", len(b.frames), b.Stats())
 			}
