@@ -1,10 +1,11 @@
-// Package quota holds clients to the rates that an operator has set for them.
+// Package quota enforces Kafka client quotas.
 //
-// An account says how much its payer has taken lately: what it takes is added, and the allowed rate
-// works it off. It may stand at what the rate allows in ten seconds, as in Kafka, which counts over
-// eleven windows of one second. Beyond that the payer waits until it is back there. Whoever has
-// taken too much is served first and waits then: a request that has come is not refused for it.
+// Each quota entity (a client ID, a user or an IP address) has a leaky bucket per quota. Usage
+// fills the bucket, and the bucket drains at the allowed rate. It may hold ten seconds of that
+// rate, which matches Kafka's eleven one-second sample windows. Above that level, the entity is
+// throttled until the excess has drained. The request that exceeds the quota is still served, and
+// the throttle time applies afterwards.
 //
-// Which quota holds for a client, and who shares it, goes by Kafka's order: the more is said by
-// name, the earlier it counts, and what is said of a user before what is said of a client id.
+// Kafka's precedence rules decide which quota applies to a client and which clients share it. User
+// quotas take precedence over client ID quotas, and an explicit name over a default.
 package quota

@@ -1,0 +1,143 @@
+package quota
+
+import (
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+const (
+	// burst is the capacity of a bucket, expressed as time at the allowed rate.
+	burst = 10 * time.Second
+	// workWaitMax caps the throttle time of the request time quota, because a client does not control
+	// how long its request takes.
+	workWaitMax = time.Second
+	// waitMax caps every throttle time.
+	waitMax = time.Hour
+	// bucketsMax limits the number of buckets. At the limit, empty buckets are removed. If there are
+	// none, new entities are not throttled.
+	bucketsMax = 20_000
+	// sweepInterval is the minimum time between two scans of a full registry for empty buckets.
+	sweepInterval = time.Second
+)
+
+// Limits holds the configured quotas. It may be nil.
+type Limits = map[metadata.QuotaOwner]metadata.Quotas
+
+// Registry tracks the quota usage of all clients. Times are durations since the server's start. It
+// is safe for concurrent use.
+type Book struct {
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		buckets   map[bucketKey]*bucket
+		lastSweep time.Duration // time of the last scan for empty buckets
+	}
+}
+
+// bucketKey identifies the bucket of one entity for one quota.
+type bucketKey struct {
+	quota  string
+	entity entity
+}
+
+// bucket is a leaky bucket. level is the usage that had not drained by the time at, and rate is the
+// drain per second.
+type bucket struct {
+	level float64
+	at    time.Duration
+	rate  float64
+}
+
+// NewRegistry returns an empty Registry.
+func NewBook() *Book {
+	b := &Book{}
+	b.mu.buckets = map[bucketKey]*bucket{}
+	return b
+}
+
+// Record adds amount to a client's usage of a quota, and returns the throttle time.
+func (b *Book) Take(
+	limits Limits, quota, client string, amount float64, now time.Duration,
+) time.Duration {
+	owner, rate := resolveClient(limits, quota, client)
+	wait := b.record(bucketKey{quota, owner}, rate, amount, now)
+	if quota == metadata.QuotaWork {
+		return min(wait, workWaitMax)
+	}
+	return wait
+}
+
+// Connect records a new connection from address. A positive result means that the connection
+// exceeds the quota, and is the time until the next one is allowed.
+func (b *Book) Connect(limits Limits, address string, now time.Duration) time.Duration {
+	owner, rate := resolveAddress(limits, metadata.QuotaConnections, address)
+	key := bucketKey{metadata.QuotaConnections, owner}
+	wait := b.record(key, rate, 1, now)
+	if wait > 0 {
+		b.refund(key, 1)
+	}
+	return wait
+}
+
+// refund removes the usage of a rejected attempt. Otherwise a client that keeps retrying would be
+// throttled forever.
+func (b *Book) refund(key bucketKey, amount float64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if a := b.mu.buckets[key]; a != nil {
+		a.level = max(0, a.level-amount)
+	}
+}
+
+// Burst returns how much of a quota a client with an empty bucket may use without being throttled.
+// found is false if no quota applies.
+func Most(limits Limits, quota, client string) (amount float64, found bool) {
+	_, rate := resolveClient(limits, quota, client)
+	return rate * burst.Seconds(), rate > 0
+}
+
+func (b *Book) record(key bucketKey, rate, amount float64, now time.Duration) time.Duration {
+	if rate <= 0 {
+		return 0
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	a := b.mu.buckets[key]
+	if a == nil {
+		if len(b.mu.buckets) >= bucketsMax && !b.sweepLocked(now) {
+			return 0
+		}
+		a = &bucket{at: now}
+		b.mu.buckets[key] = a
+	}
+	a.rate = rate
+	a.drain(now)
+	a.level += amount
+	over := a.level - rate*burst.Seconds()
+	if over <= 0 {
+		return 0
+	}
+	return time.Duration(min(over/rate, waitMax.Seconds()) * float64(time.Second))
+}
+
+// drain lowers the level by the amount allowed since the last update.
+func (a *bucket) drain(now time.Duration) {
+	a.level = max(0, a.level-a.rate*max(0, now-a.at).Seconds())
+	a.at = max(a.at, now)
+}
+
+// sweepLocked removes empty buckets, at most once per sweepInterval, and reports whether it made
+// room.
+func (b *Book) sweepLocked(now time.Duration) bool {
+	if now-b.mu.lastSweep < sweepInterval {
+		return false
+	}
+	b.mu.lastSweep = now
+	for key, a := range b.mu.buckets {
+		if a.drain(now); a.level == 0 {
+			delete(b.mu.buckets, key)
+		}
+	}
+	return len(b.mu.buckets) < bucketsMax
+}
