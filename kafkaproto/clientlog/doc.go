@@ -1,10 +1,10 @@
-// Package clientlog writes what clients should know into the server's log: what was refused to
-// whom and why, and what was accepted and has done nothing. Most clients show their users only a
-// code, so this is where the sentence is found.
+// Package clientlog is a rate-limited log of client errors. It records rejected requests, and
+// requests that were accepted but had no effect. Most Kafka clients show only an error code, so the
+// server's log is where users find the explanation.
 //
-// The first event of a kind, which is a client, a topic and a cause, has its line at once. Those
-// that follow are counted, and told later in one line with their number. Nobody who has something
-// to tell waits: one goroutine owns all that is remembered, and what it cannot take is counted
-// too. Bounds are the lines of a minute, for one client and in all, the kinds that are
-// remembered, and the length of what clients have written.
+// Events with the same client, resource and cause are of one kind. The first event of a kind is
+// logged immediately. Repetitions are counted and summarized later in one line. Callers never
+// block: one goroutine owns the state, and events that do not fit in its queue are only counted.
+// The package limits the lines per minute (per client and in total), the number of tracked kinds,
+// and the length of client-supplied text.
 package clientlog

@@ -11,62 +11,63 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// The longest texts that a line has: names as Kafka allows them, and sentences with what they
-// quote.
+// Length limits for logged text. nameBytesMax is the longest topic name that Kafka allows.
 const (
 	nameBytesMax  = 249
 	causeBytesMax = 1000
 )
 
-// None is the partition or record of an event that is about none.
+// None is the Partition or Record of an event that does not concern a specific one.
 const None = -1
 
-// Client is who asked.
+// Client identifies the sender of a request.
 type Client struct {
-	ID      string // what it calls itself; may be empty
-	Address string // its host
+	ID      string // the client ID; may be empty
+	Address string // the client's host
 }
 
-// Place is what an event is about. The zero value is partition 0 and its first record: see Nowhere.
+// Resource identifies the subject of an event. The zero value means record 0 of partition 0; use
+// NoResource for no subject.
 type Place struct {
-	// Kind says what Name is the name of, such as "group"; empty means a topic.
+	// Kind is the resource type, such as "group". Empty means a topic.
 	Kind string
 	Name string
-	// Partition and Record, its index in the batch, may be None.
+	// Partition and Record may be None. Record is an index within the batch.
 	Partition int32
 	Record    int
 }
 
-// Nowhere is the place of an event that is about a whole request.
+// NoResource is the Resource of an event about an entire request or connection.
 var Nowhere = Place{Partition: None, Record: None}
 
-// Event is one thing to be told.
+// Event is an entry for the client log.
 type Event struct {
 	Level zapcore.Level
-	What  string // the same words for all events alike
+	What  string // the log message; constant for similar events
 	Client
 	API string
 	Place
 	Code  string // Kafka's name of the error
-	Cause string // a sentence
+	Cause string // a human-readable explanation
 }
 
-// cut returns the event with texts that may be kept: short ones, which hold no request in memory.
-func (e Event) cut() Event {
-	e.ID, e.Address = legible(e.ID, nameBytesMax), legible(e.Address, nameBytesMax)
-	e.Name, e.Cause = legible(e.Name, nameBytesMax), legible(e.Cause, causeBytesMax)
+// sanitized returns e with truncated and escaped copies of its client-supplied strings, so that it
+// does not keep a request's memory alive.
+func (e Event) sanitized() Event {
+	e.ID, e.Address = sanitize(e.ID, nameBytesMax), sanitize(e.Address, nameBytesMax)
+	e.Name, e.Cause = sanitize(e.Name, nameBytesMax), sanitize(e.Cause, causeBytesMax)
 	return e
 }
 
 var seed = maphash.MakeSeed()
 
-// kind is equal for events that are told together. Numbers in the cause do not count: the next
-// record that is refused for the same reason has another index or time.
+// kind returns a hash that is equal for events that are summarized together. It ignores digits in
+// the cause, because records rejected for the same reason differ in their index or timestamp.
 func (e *Event) kind() uint64 {
 	var h maphash.Hash
 	h.SetSeed(seed)
 	for _, part := range [...]string{e.What, e.ID, e.Address, e.API, e.Kind, e.Name, e.Code} {
-		_, _ = h.WriteString(part) // It cannot fail.
+		_, _ = h.WriteString(part) // Writing to a hash cannot fail.
 		_ = h.WriteByte(0)
 	}
 	for i := range len(e.Cause) {
@@ -77,7 +78,7 @@ func (e *Event) kind() uint64 {
 	return h.Sum64()
 }
 
-// fields are what a line has beside its message: only what is known.
+// fields returns the log fields of e, omitting unset values.
 func (e *Event) fields(times int64) []zap.Field {
 	var fields []zap.Field
 	text := func(key, value string) {
@@ -107,9 +108,9 @@ func (e *Event) fields(times int64) []zap.Field {
 	return fields
 }
 
-// legible returns a client's text fit for a log line: of at most so many bytes, and with everything
-// escaped that a terminal would not show as it is. The encoder of the log adds the quotes.
-func legible(s string, bytesMax int) string {
+// sanitize truncates client-supplied text to bytesMax bytes and escapes unprintable characters. The
+// log encoder adds the quotes.
+func sanitize(s string, bytesMax int) string {
 	rest := ""
 	if len(s) > bytesMax {
 		cut := bytesMax
@@ -118,14 +119,14 @@ func legible(s string, bytesMax int) string {
 		}
 		s, rest = s[:cut], "..."
 	}
-	if plain(s) {
+	if isPrintable(s) {
 		return strings.Clone(s) + rest
 	}
 	quoted := strconv.Quote(s)
 	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`) + rest
 }
 
-func plain(s string) bool {
+func isPrintable(s string) bool {
 	for _, r := range s {
 		if r == utf8.RuneError || !unicode.IsPrint(r) {
 			return false

@@ -12,23 +12,24 @@ import (
 )
 
 const (
-	// queueMax bounds the events that wait for their line.
+	// queueMax is the capacity of the event queue.
 	queueMax = 256
-	// period is how often repetitions are told, and for how long linesMax holds.
+	// period is the window of the line limits and the shortest interval between summaries.
 	period = time.Minute
 )
 
-// Log is where events are told. It may be used by any goroutine, and nil is one that drops all.
+// Log is a rate-limited log of client events. It is safe for concurrent use. A nil Log discards all
+// events.
 type Log struct {
 	log   *zap.Logger
 	clock clock.Clock
 
-	queue   chan Event
-	dropped atomic.Int64 // events for which the queue had no room
-	begin   sync.Once    // starts the goroutine with the first event, or says that there is none
-	end     sync.Once
-	stop    chan struct{}
-	ended   chan struct{}
+	queue     chan Event
+	dropped   atomic.Int64 // events dropped because the queue was full
+	startOnce sync.Once    // the first event starts the goroutine, unless Close ran first
+	stopOnce  sync.Once
+	stop      chan struct{}
+	ended     chan struct{}
 }
 
 // New returns a Log that writes to a logger. The caller closes it.
@@ -39,66 +40,65 @@ func New(log *zap.Logger, c clock.Clock) *Log {
 	}
 }
 
-// Enabled reports whether events of a level are told, for those that are dear to make.
+// Enabled reports whether events of the level are logged. Callers use it to skip building expensive
+// events.
 func (l *Log) Enabled(level zapcore.Level) bool { return l != nil && l.log.Core().Enabled(level) }
 
-// Tell has a line written about an event, at once or counted with others of its kind. It never
-// waits.
+// Report logs e, either immediately or as part of a later summary. It never blocks.
 func (l *Log) Tell(e Event) {
 	if !l.Enabled(e.Level) {
 		return
 	}
-	if len(l.queue) == cap(l.queue) { // A flood is not worth cutting texts for.
+	if len(l.queue) == cap(l.queue) { // Avoid the cost of sanitizing during a flood.
 		l.dropped.Add(1)
 		return
 	}
-	l.begin.Do(func() {
-		// It ends with Close, which waits for it.
+	l.startOnce.Do(func() {
+		// Close stops the goroutine and waits for it.
 		go l.run()
 	})
 	select {
-	case l.queue <- e.cut():
+	case l.queue <- e.sanitized():
 	default:
 		l.dropped.Add(1)
 	}
 }
 
-// Notice tells a client's users about something that was accepted and did not do what they may
-// expect, such as a cancel of a name under which nothing waits.
-func (l *Log) Notice(c Client, at Place, sentence string) {
+// Notice logs a request that was accepted but had no effect, such as cancelling a schedule ID that
+// has no pending record.
+func (l *Log) Notice(c Client, at Place, cause string) {
 	l.Tell(Event{
 		Level: zapcore.InfoLevel, What: "client request without effect", Client: c, Place: at,
-		Cause: sentence,
+		Cause: cause,
 	})
 }
 
-// Close tells what is counted and not told yet, as far as the lines of a minute go. What is told
-// later is dropped.
+// Close writes the outstanding summaries, within the line limit. Later events are dropped.
 func (l *Log) Close() {
 	if l == nil {
 		return
 	}
-	l.begin.Do(func() { close(l.ended) })
-	l.end.Do(func() { close(l.stop) })
+	l.startOnce.Do(func() { close(l.ended) })
+	l.stopOnce.Do(func() { close(l.stop) })
 	<-l.ended
 }
 
 func (l *Log) run() {
 	defer close(l.ended)
-	b := newBook(func(e Event, times int64) { l.write(e, times) })
+	b := newLimiter(func(e Event, times int64) { l.write(e, times) })
 	t := l.clock.NewTimer(period)
 	defer t.Stop()
 	for {
 		select {
 		case e := <-l.queue:
-			b.enter(e)
+			b.add(e)
 		case <-t.C():
 			b.lost += l.dropped.Swap(0)
-			b.turnPage()
+			b.nextPeriod()
 			t.Reset(period)
 		case <-l.stop:
 			for range len(l.queue) {
-				b.enter(<-l.queue)
+				b.add(<-l.queue)
 			}
 			b.lost += l.dropped.Swap(0)
 			b.close()
@@ -107,7 +107,7 @@ func (l *Log) run() {
 	}
 }
 
-// write writes one line. times is how many events it stands for.
+// write logs one line that represents the given number of events.
 func (l *Log) write(e Event, times int64) {
 	if checked := l.log.Check(e.Level, e.What); checked != nil {
 		checked.Write(e.fields(times)...)

@@ -12,8 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestLogTellsRepetitionsWithTime goes through a log's life: a line at once, one with the count
-// after a period, and the rest with Close.
+// The first event is logged immediately, a summary follows after one period, and Close flushes the
+// remainder.
 func TestLogTellsRepetitionsWithTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, seen := observer.New(zap.InfoLevel)
@@ -38,32 +38,31 @@ func TestLogTellsRepetitionsWithTime(t *testing.T) {
 		l.Close()
 		l.Close()
 		if lines := seen.TakeAll(); len(lines) != 1 {
-			t.Errorf("Close has told %v", lines)
+			t.Errorf("Close logged %v", lines)
 		}
-		l.Tell(refused("shop", "orders", "worse")) // Nobody listens any more, and nobody waits.
+		l.Tell(refused("shop", "orders", "worse")) // Must not block after Close.
 	})
 }
 
-// stuck is a destination that takes nothing until it is let go, as a pipe that nobody reads.
-type stuck struct {
+// blockedCore blocks writes until free is closed, like a full pipe.
+type blockedCore struct {
 	zapcore.Core
 	free chan struct{}
 }
 
-func (s stuck) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.CheckedEntry {
+func (s blockedCore) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.CheckedEntry {
 	return c.AddCore(e, s)
 }
 
-func (s stuck) Write(e zapcore.Entry, fields []zapcore.Field) error {
+func (s blockedCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	<-s.free
 	return s.Core.Write(e, fields)
 }
 
-// TestTellNeverWaits floods a log that cannot write: everybody goes on, and what found no room is
-// counted.
+// While the logger is blocked, callers continue and dropped events are counted.
 func TestTellNeverWaits(t *testing.T) {
 	core, seen := observer.New(zap.InfoLevel)
-	s := stuck{Core: core, free: make(chan struct{})}
+	s := blockedCore{Core: core, free: make(chan struct{})}
 	l := New(zap.New(s), clock.Real())
 	const events = 10 * queueMax
 	for range events {
@@ -84,13 +83,13 @@ func TestTellNeverWaits(t *testing.T) {
 	}
 }
 
-// TestNilLog: who has no log need not ask.
+// A nil Log is safe to use.
 func TestNilLog(t *testing.T) {
 	var l *Log
 	l.Notice(Client{}, Nowhere, "nothing waits under this name")
 	l.Close()
 	if l.Enabled(zapcore.ErrorLevel) {
-		t.Error("nobody would read it")
+		t.Error("a nil Log reports that it is enabled")
 	}
-	New(zap.NewNop(), clock.Real()).Close() // It has no goroutine to wait for.
+	New(zap.NewNop(), clock.Real()).Close() // An unused Log has no goroutine to wait for.
 }

@@ -6,21 +6,21 @@ import (
 	"testing"
 )
 
-// page is a book whose lines a test reads.
-type page struct {
-	*book
+// recorder is a limiter that captures its lines.
+type recorder struct {
+	*limiter
 	lines []string
 }
 
-func newPage() *page {
-	p := &page{}
-	p.book = newBook(func(e Event, times int64) {
+func newRecorder() *recorder {
+	p := &recorder{}
+	p.limiter = newLimiter(func(e Event, times int64) {
 		p.lines = append(p.lines, fmt.Sprintf("%s %s %s x%d", e.ID, e.Name, e.Cause, times))
 	})
 	return p
 }
 
-func (p *page) take() string {
+func (p *recorder) take() string {
 	defer func() { p.lines = nil }()
 	return strings.Join(p.lines, "\n")
 }
@@ -32,10 +32,10 @@ func refused(client, topic, cause string) Event {
 	}
 }
 
-// TestFirstAtOnceThenCounted follows one kind of refusal through its pages.
+// TestFirstAtOnceThenCounted follows one kind of event through several periods.
 func TestFirstAtOnceThenCounted(t *testing.T) {
-	p := newPage()
-	p.enter(refused("shop", "orders", "record 0: bad"))
+	p := newRecorder()
+	p.add(refused("shop", "orders", "record 0: bad"))
 	if got, want := p.take(), "shop orders record 0: bad x1"; got != want {
 		t.Fatalf("the first: %q, want %q", got, want)
 	}
@@ -44,48 +44,48 @@ func TestFirstAtOnceThenCounted(t *testing.T) {
 		refused("shop", "payments", "record 0: bad"),
 		refused("shop", "orders", "record 0: worse"),
 	} {
-		if p.enter(other); !strings.HasSuffix(p.take(), "x1") {
-			t.Errorf("%v has no line, though it is another kind", other)
+		if p.add(other); !strings.HasSuffix(p.take(), "x1") {
+			t.Errorf("%v was not logged although it is a new kind", other)
 		}
 	}
 	for range 5 {
-		p.enter(refused("shop", "orders", "record 0: bad"))
+		p.add(refused("shop", "orders", "record 0: bad"))
 	}
 	if got := p.take(); got != "" {
-		t.Fatalf("repetitions are told at once: %q", got)
+		t.Fatalf("repetitions were logged immediately: %q", got)
 	}
-	for i := range 10 { // Other numbers are told at once, but not all.
-		p.enter(refused("shop", "orders", fmt.Sprintf("record %d: bad", i+1)))
+	for i := range 10 { // Only the first few numeric variants are logged immediately.
+		p.add(refused("shop", "orders", fmt.Sprintf("record %d: bad", i+1)))
 	}
 	if got, want := p.take(), "shop orders record 1: bad x1\nshop orders record 2: bad x1"; got != want {
 		t.Fatalf("variants: %q, want %q", got, want)
 	}
-	p.turnPage()
+	p.nextPeriod()
 	if got, want := p.take(), "shop orders record 10: bad x13"; got != want {
 		t.Fatalf("after a period: %q, want %q", got, want)
 	}
-	p.turnPage()
-	p.turnPage()
+	p.nextPeriod()
+	p.nextPeriod()
 	if got := p.take(); got != "" || len(p.kinds) != 0 {
 		t.Fatalf("after silence: %q, %d kinds remembered", got, len(p.kinds))
 	}
-	p.enter(refused("shop", "orders", "record 0: bad"))
+	p.add(refused("shop", "orders", "record 0: bad"))
 	if got := p.take(); got == "" {
-		t.Error("after silence the next one is the first again, and has no line")
+		t.Error("an event was not logged after its kind had expired")
 	}
 }
 
-// TestStubbornClientIsToldLessAndLess: one that repeats for ever has a line in waitMax periods.
+// Summaries of an endlessly repeated event back off to one per waitMax periods.
 func TestStubbornClientIsToldLessAndLess(t *testing.T) {
-	p := newPage()
+	p := newRecorder()
 	lines, events := 0, 0
 	const periods = 15 + 4*waitMax
 	for range periods {
 		for range 100 {
-			p.enter(refused("shop", "orders", "bad"))
+			p.add(refused("shop", "orders", "bad"))
 			events++
 		}
-		p.turnPage()
+		p.nextPeriod()
 		if p.take() != "" {
 			lines++
 		}
@@ -95,10 +95,10 @@ func TestStubbornClientIsToldLessAndLess(t *testing.T) {
 	}
 }
 
-// TestBookIsBounded floods it with kinds of many clients: lines and memory have their bounds, and
-// no event is lost from the count.
+// Under a flood of kinds from many clients, lines and memory stay bounded and every event is
+// counted.
 func TestBookIsBounded(t *testing.T) {
-	p := newPage()
+	p := newRecorder()
 	total := int64(0)
 	p.write = func(_ Event, times int64) {
 		p.lines = append(p.lines, "")
@@ -107,39 +107,38 @@ func TestBookIsBounded(t *testing.T) {
 	const events = 5 * kindsMax
 	for i := range events {
 		client := fmt.Sprint("client-", i%10)
-		p.enter(refused(client, "t-"+strings.Repeat("x", i%211)+strings.Repeat("y", i/211), "bad"))
+		p.add(refused(client, "t-"+strings.Repeat("x", i%211)+strings.Repeat("y", i/211), "bad"))
 	}
 	if len(p.lines) != linesMax || len(p.kinds) != kindsMax || len(p.byClient) > linesMax {
 		t.Errorf("%d lines at once, %d kinds, %d clients", len(p.lines), len(p.kinds), len(p.byClient))
 	}
-	for pages := 0; len(p.kinds) > 0; pages++ {
+	for periods := 0; len(p.kinds) > 0; periods++ {
 		p.lines = nil
-		p.turnPage()
+		p.nextPeriod()
 		if len(p.lines) > linesMax {
-			t.Fatalf("%d lines on one page", len(p.lines))
+			t.Fatalf("%d lines in one period", len(p.lines))
 		}
-		if pages > events {
-			t.Fatal("the book never ends")
+		if periods > events {
+			t.Fatal("the limiter never becomes empty")
 		}
 	}
 	if total != events {
-		t.Errorf("%d events told, of %d", total, events)
+		t.Errorf("%d of %d events were reported", total, events)
 	}
 }
 
-// TestOneClientLeavesRoom: who is refused for many reasons at once does not keep others from their
-// first line.
+// A client with many different errors does not use up the lines of other clients.
 func TestOneClientLeavesRoom(t *testing.T) {
-	p := newPage()
+	p := newRecorder()
 	for i := range 2 * linesMax {
-		p.enter(refused("noisy", strings.Repeat("t", i+1), "bad"))
+		p.add(refused("noisy", strings.Repeat("t", i+1), "bad"))
 	}
 	if len(p.lines) != clientLinesMax {
 		t.Errorf("%d lines of one client", len(p.lines))
 	}
 	p.lines = nil
-	if p.enter(refused("shop", "orders", "bad")); len(p.lines) != 1 {
-		t.Error("another client has no line")
+	if p.add(refused("shop", "orders", "bad")); len(p.lines) != 1 {
+		t.Error("another client's event was not logged")
 	}
 }
 
@@ -157,8 +156,8 @@ func TestLegible(t *testing.T) {
 		{"\xff", 1000, `\xff`},
 		{strings.Repeat("ä", 20), 21, strings.Repeat("ä", 10) + "..."},
 	} {
-		if got := legible(c.in, c.bytesMax); got != c.want {
-			t.Errorf("legible(%q, %d) = %q, want %q", c.in, c.bytesMax, got, c.want)
+		if got := sanitize(c.in, c.bytesMax); got != c.want {
+			t.Errorf("sanitize(%q, %d) = %q, want %q", c.in, c.bytesMax, got, c.want)
 		}
 	}
 }
