@@ -15,45 +15,45 @@ import (
 )
 
 const (
-	// loopbackSpare is how many connections from this machine get in above the limit when none of the
-	// others is idle, so that who runs the server can always look at it.
+	// loopbackSpare is the number of loopback connections that are accepted above the limit when no
+	// connection is idle, so that an operator can still inspect the server.
 	loopbackSpare = 16
-	// idleKnownMax is how many idle connections are remembered after a look at all of them.
+	// idleKnownMax is the number of eviction candidates cached from one scan of all connections.
 	idleKnownMax = 128
-	// handleParts is the part of the process' file handles that connections may have: a half. Logs
-	// and the HTTP listener need some, too.
-	handleParts = 2
+	// fdDivisor limits connections to half of the process's file descriptors. The logs and the HTTP
+	// listener need descriptors too.
+	fdDivisor = 2
 )
 
-// fitHandles lowers the limit of connections to what the process' limit of file handles allows, and
-// says so to whoever has chosen it. The runtime has raised that as far as it may.
-func fitHandles(o *Options) {
-	var handles unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &handles); err != nil {
-		return // A connection that gets no handle has an idle one closed: see freeHandle.
+// fitFDLimit lowers ConnectionsMax to fit the process's file descriptor limit, which the Go runtime
+// has already raised as far as it can. It logs the change unless ConnectionsMax was the default.
+func fitFDLimit(o *Options) {
+	var fds unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &fds); err != nil {
+		return // If descriptors run out later, freeFD closes an idle connection.
 	}
-	if most := max(handles.Cur/handleParts, 1); uint64(o.ConnectionsMax) > most {
+	if limit := max(fds.Cur/fdDivisor, 1); uint64(o.ConnectionsMax) > limit {
 		chosen := o.ConnectionsMax != ConnectionsMaxDefault
-		o.ConnectionsMax = int(most)
+		o.ConnectionsMax = int(limit)
 		if !chosen {
 			return
 		}
-		o.Logger.Info("fewer connections fit than --max-connections allows; raise ulimit -n for more",
-			zap.Uint64("file_handles", handles.Cur), zap.Int("connections_max", o.ConnectionsMax))
+		o.Logger.Info("the file descriptor limit is too low for --max-connections; raise ulimit -n",
+			zap.Uint64("file_handles", fds.Cur), zap.Int("connections_max", o.ConnectionsMax))
 	}
 }
 
-// connections are the open ones. They belong to Server.mu.
+// connections is the set of open connections. It is guarded by Server.mu.
 type connections struct {
-	most, fromOneMost int // fromOneMost is 0 for any number
+	limit, perHostLimit int // a perHostLimit of 0 means unlimited
 
-	open map[*conn]struct{} // at most most, and loopbackSpare
-	from map[string]int     // how many of each address, if that is bounded
-	// idle are those that had been idle for longest at the last look, the longest last.
+	open    map[*conn]struct{} // at most limit + loopbackSpare
+	perHost map[string]int     // connections per host, if perHostLimit is set
+	// idle holds the eviction candidates from the last scan. The longest idle one is last.
 	idle []idleConn
 }
 
-// idleConn is a connection that was idle at a look, since a time.
+// idleConn is an idle connection and its last activity time as of the scan.
 type idleConn struct {
 	c      *conn
 	active int64
@@ -61,50 +61,50 @@ type idleConn struct {
 
 func newConnections(o *Options) connections {
 	return connections{
-		most: o.ConnectionsMax, fromOneMost: o.PerAddressMax,
-		open: map[*conn]struct{}{}, from: map[string]int{},
+		limit: o.ConnectionsMax, perHostLimit: o.PerAddressMax,
+		open: map[*conn]struct{}{}, perHost: map[string]int{},
 	}
 }
 
-// add takes a connection in. At the limit it returns the one that must go for it.
-func (cs *connections) add(c *conn) (goes *conn, err error) {
-	if cs.fromOneMost > 0 && !c.loopback && cs.from[c.host] >= cs.fromOneMost {
-		return nil, fmt.Errorf("%d are open from this address, which is the limit "+
-			"(--max-connections-per-ip)", cs.fromOneMost)
+// add registers c. At the limit, it returns an idle connection that the caller must close.
+func (cs *connections) add(c *conn) (victim *conn, err error) {
+	if cs.perHostLimit > 0 && !c.loopback && cs.perHost[c.host] >= cs.perHostLimit {
+		return nil, fmt.Errorf("this address has reached the limit of %d connections "+
+			"(--max-connections-per-ip)", cs.perHostLimit)
 	}
-	if n := len(cs.open); n >= cs.most {
-		if c.loopback || n == cs.most {
-			goes = cs.longestIdle()
+	if n := len(cs.open); n >= cs.limit {
+		if c.loopback || n == cs.limit {
+			victim = cs.longestIdle()
 		}
-		if goes == nil && (!c.loopback || n >= cs.most+loopbackSpare) {
-			return nil, fmt.Errorf("%d are open, all in use, and the limit is %d (--max-connections)",
-				n, cs.most)
+		if victim == nil && (!c.loopback || n >= cs.limit+loopbackSpare) {
+			return nil, fmt.Errorf("%d connections are open and in use; the limit is %d (--max-connections)",
+				n, cs.limit)
 		}
-		cs.remove(goes)
+		cs.remove(victim)
 	}
 	cs.open[c] = struct{}{}
-	if cs.fromOneMost > 0 {
-		cs.from[c.host]++
+	if cs.perHostLimit > 0 {
+		cs.perHost[c.host]++
 	}
-	return goes, nil
+	return victim, nil
 }
 
-// remove forgets a connection; again, or none, is harmless.
+// remove unregisters c. It does nothing if c is nil or not registered.
 func (cs *connections) remove(c *conn) {
 	if _, ok := cs.open[c]; !ok {
 		return
 	}
 	delete(cs.open, c)
-	if cs.fromOneMost == 0 {
+	if cs.perHostLimit == 0 {
 		return
 	}
-	if cs.from[c.host]--; cs.from[c.host] == 0 {
-		delete(cs.from, c.host)
+	if cs.perHost[c.host]--; cs.perHost[c.host] == 0 {
+		delete(cs.perHost, c.host)
 	}
 }
 
-// longestIdle finds the connection that has been idle for longest, or nil. It looks at all of them
-// only when none is left of those that the last look has found.
+// longestIdle returns the longest idle connection, or nil. It scans all connections only when the
+// cached candidates are exhausted.
 func (cs *connections) longestIdle() *conn {
 	if c := cs.nextIdle(); c != nil {
 		return c
@@ -119,7 +119,7 @@ func (cs *connections) longestIdle() *conn {
 	return cs.nextIdle()
 }
 
-// nextIdle takes the first of those remembered that have been idle ever since.
+// nextIdle pops cached candidates until it finds one that has stayed idle since the scan.
 func (cs *connections) nextIdle() *conn {
 	for n := len(cs.idle); n > 0; n = len(cs.idle) {
 		i := cs.idle[n-1]
@@ -131,22 +131,22 @@ func (cs *connections) nextIdle() *conn {
 	return nil
 }
 
-// isIdle reports whether nothing is in work, and nothing is arriving.
+// isIdle reports whether no request is in flight and no frame is being received.
 func (c *conn) isIdle() bool {
-	return c.pending.Load() == 0 && c.working.Load() == 0 && c.sending.even.Load() == atRest
+	return c.pending.Load() == 0 && c.working.Load() == 0 && c.inbound.onPaceAt.Load() == noTransfer
 }
 
-// admit starts serving a connection, or closes it if it is one too many.
+// admit starts serving a connection, or closes it if it exceeds a limit.
 func (s *Server) admit(nc net.Conn) {
 	c := newConn(s, nc)
-	c.active.Store(int64(s.running(s.o.Clock.Now())))
+	c.active.Store(int64(s.uptime(s.o.Clock.Now())))
 	s.mu.Lock()
 	if s.mu.draining {
 		s.mu.Unlock()
 		c.abort()
 		return
 	}
-	goes, err := s.mu.add(c)
+	victim, err := s.mu.add(c)
 	if err == nil {
 		s.done.Add(1)
 	}
@@ -160,16 +160,16 @@ func (s *Server) admit(nc net.Conn) {
 		})
 		return
 	}
-	if goes != nil {
-		s.evict(goes, fmt.Sprintf("%d connections are open, which is the limit (--max-connections)",
+	if victim != nil {
+		s.evict(victim, fmt.Sprintf("the limit of %d connections is reached (--max-connections)",
 			s.o.ConnectionsMax))
 	}
 	s.metrics.connectionsTotal.Add(1)
-	// Drain or Close end it through the connection's deadline or context, and wait for it.
+	// Drain and Close end this goroutine through the read deadline or the context, and wait for it.
 	go func() {
 		defer s.done.Done()
 		defer s.forget(c)
-		if c.tooManyNew() {
+		if c.exceedsConnectionRate() {
 			c.abort()
 			return
 		}
@@ -177,23 +177,22 @@ func (s *Server) admit(nc net.Conn) {
 	}()
 }
 
-// evict closes an idle connection, which its client opens again when it needs one.
-func (s *Server) evict(c *conn, because string) {
+// evict closes an idle connection. Its client reconnects when it needs to.
+func (s *Server) evict(c *conn, reason string) {
 	s.metrics.evictedConnections.Add(1)
-	idle := s.running(s.o.Clock.Now()) - time.Duration(c.active.Load())
-	c.cutOff(fmt.Errorf("it was idle for %v, longer than any other, and %s",
-		idle.Round(time.Millisecond), because))
+	idle := s.uptime(s.o.Clock.Now()) - time.Duration(c.active.Load())
+	c.forceClose(fmt.Errorf("evicted the longest idle connection (idle for %v) because %s",
+		idle.Round(time.Millisecond), reason))
 }
 
-// freeHandle closes the connection that has been idle for longest, because the system refuses
-// another file handle.
-func (s *Server) freeHandle(refusal error) {
+// freeFD closes the longest idle connection after Accept has run out of file descriptors.
+func (s *Server) freeFD(acceptErr error) {
 	s.mu.Lock()
 	c := s.mu.longestIdle()
 	s.mu.remove(c)
 	s.mu.Unlock()
 	if c != nil {
-		s.evict(c, fmt.Sprintf("no other can be accepted: %v; raise the limit (ulimit -n)", refusal))
+		s.evict(c, fmt.Sprintf("the server is out of file descriptors: %v; raise ulimit -n", acceptErr))
 	}
 }
 
@@ -203,31 +202,32 @@ func (s *Server) forget(c *conn) {
 	s.mu.Unlock()
 }
 
-// relieve cuts off the peers that are furthest behind their least rate while memory of a lane is
-// held for them, at most so many. It is called while others wait for that memory.
-func (s *Server) relieve(l *lane, most int) {
-	type late struct {
-		c      *conn
-		behind time.Duration
+// evictSlow closes up to limit connections that hold memory of pool l, starting with the one that
+// lags furthest behind the minimum transfer rate. It is called while the pool is exhausted.
+func (s *Server) evictSlow(l *memoryPool, limit int) {
+	type slowConn struct {
+		c   *conn
+		lag time.Duration
 	}
-	now := s.running(s.o.Clock.Now())
-	var all []late
+	now := s.uptime(s.o.Clock.Now())
+	var all []slowConn
 	s.mu.Lock()
 	for c := range s.mu.open {
-		if c.taking.behind(now) >= shortBehindMax && c.taking.memory.Load() == l {
-			askSystem(c.nc, func(fd uintptr) { c.taking.left(unsent(fd), now) })
+		if c.outbound.lag(now) >= contendedLagMax && c.outbound.memory.Load() == l {
+			withFD(c.nc, func(fd uintptr) { c.outbound.observeQueue(unsent(fd), now) })
 		}
-		for _, t := range [...]*transfer{&c.sending, &c.taking} {
-			if behind := t.behind(now); behind >= shortBehindMax && t.memory.Load() == l {
-				all = append(all, late{c, behind})
+		for _, t := range [...]*transfer{&c.inbound, &c.outbound} {
+			if lag := t.lag(now); lag >= contendedLagMax && t.memory.Load() == l {
+				all = append(all, slowConn{c, lag})
 			}
 		}
 	}
 	s.mu.Unlock()
-	slices.SortFunc(all, func(a, b late) int { return cmp.Compare(b.behind, a.behind) })
-	for _, p := range all[:min(most, len(all))] {
+	slices.SortFunc(all, func(a, b slowConn) int { return cmp.Compare(b.lag, a.lag) })
+	for _, p := range all[:min(limit, len(all))] {
 		s.metrics.tooSlow.Add(1)
-		p.c.cutOff(fmt.Errorf("others wait for the memory that its unfinished transfer holds, and it is "+
-			"the slowest: %v behind %d KiB/s", p.behind.Round(time.Millisecond), peerBytesPerSecondMin>>10))
+		p.c.forceClose(fmt.Errorf("evicted a slow client because other clients need the memory that its "+
+			"transfer holds: %v behind %d KiB/s", p.lag.Round(time.Millisecond),
+			peerBytesPerSecondMin>>10))
 	}
 }

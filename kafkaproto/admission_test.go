@@ -20,8 +20,8 @@ var (
 	desktop  = net.IPv4(10, 0, 0, 8)
 )
 
-// used connects and asks something, which makes the connection one that was active now.
-func (h *harness) used(ip net.IP) *peer {
+// dialAndPing connects from ip, completes one request, and lets a second pass.
+func (h *harness) dialAndPing(ip net.IP) *peer {
 	h.t.Helper()
 	p := h.dialFrom(ip)
 	p.send(1, apiVersions())
@@ -31,36 +31,36 @@ func (h *harness) used(ip net.IP) *peer {
 	return p
 }
 
-// TestLongestIdleGoes: at the limit a new client gets in, for the one that has been idle for
-// longest, which the log names. Who waits for something is not idle.
+// At the limit, a new connection evicts the longest idle one, and the log identifies it. A
+// connection with a parked fetch is not idle.
 func TestLongestIdleGoes(t *testing.T) {
 	core, seen := observer.New(zap.InfoLevel)
 	inBubble(t, Options{ConnectionsMax: 4, Logger: zap.New(core)}, func(t *testing.T, h *harness) {
 		waits := h.dialFrom(laptop)
 		waits.send(1, fetchFrom(h.topic("t"), 0, 250_000))
 		<-time.After(time.Second)
-		first, second, third := h.used(laptop), h.used(laptop), h.used(desktop)
+		first, second, third := h.dialAndPing(laptop), h.dialAndPing(laptop), h.dialAndPing(desktop)
 		first.send(2, apiVersions())
 		first.expect(2)
 		<-time.After(time.Second)
 
-		h.used(desktop)
-		second.expectClosed("idle for longest")
-		h.used(desktop)
-		third.expectClosed("idle for longest then")
-		h.used(desktop)
-		first.expectClosed("active later, and the next")
+		h.dialAndPing(desktop)
+		second.expectClosed("longest idle")
+		h.dialAndPing(desktop)
+		third.expectClosed("second longest idle")
+		h.dialAndPing(desktop)
+		first.expectClosed("third longest idle")
 		synctest.Wait()
 		m := h.server.Metrics()
 		if m.Connections != 4 || m.ConnectionsMax != 4 || m.ConnectionsEvicted != 3 || m.ConnectionsRefused != 0 {
-			t.Errorf("%d of %d are open, %d were closed for others, %d refused",
+			t.Errorf("%d of %d connections open, %d evicted, %d refused",
 				m.Connections, m.ConnectionsMax, m.ConnectionsEvicted, m.ConnectionsRefused)
 		}
 		waits.expect(1)
 	})
 	closed := seen.FilterMessage("connection closed").AllUntimed()
 	if len(closed) == 0 {
-		t.Fatal("the log says nothing")
+		t.Fatal("the eviction was not logged")
 	}
 	f := closed[0].ContextMap()
 	cause, _ := f["cause"].(string)
@@ -69,8 +69,8 @@ func TestLongestIdleGoes(t *testing.T) {
 	}
 }
 
-// TestSlowAppendIsNotIdle: who waits for a disk that is slow is not closed for a new client, which
-// would have it send its records again, over one more new connection.
+// A producer that waits for a slow disk is not evicted. Eviction would make it reconnect and resend
+// its records.
 func TestSlowAppendIsNotIdle(t *testing.T) {
 	inBubble(t, Options{ConnectionsMax: 2}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
@@ -78,14 +78,14 @@ func TestSlowAppendIsNotIdle(t *testing.T) {
 		producer := h.dialFrom(laptop)
 		producer.send(1, produceTo(id, -1, oneBatch(t, 100)))
 		<-time.After(time.Second)
-		idle := h.used(laptop)
-		h.used(desktop)
-		idle.expectClosed("idle for less long than the producer waits")
+		idle := h.dialAndPing(laptop)
+		h.dialAndPing(desktop)
+		idle.expectClosed("the only idle connection")
 		producer.expect(1)
 	})
 }
 
-// TestLoopbackAlwaysGetsIn: where nobody is idle, others are refused, and who is at the machine is not.
+// When no connection is idle, remote clients are rejected but loopback clients are accepted.
 func TestLoopbackAlwaysGetsIn(t *testing.T) {
 	inBubble(t, Options{ConnectionsMax: 3}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
@@ -93,14 +93,14 @@ func TestLoopbackAlwaysGetsIn(t *testing.T) {
 			h.dialFrom(laptop).send(1, fetchFrom(id, 0, 250_000))
 		}
 		synctest.Wait()
-		h.dialFrom(desktop).expectClosed("nobody is idle")
-		for range 2 * loopbackSpare { // more than fit, one after the other: each is idle in the end
-			h.used(loopback)
+		h.dialFrom(desktop).expectClosed("no idle connection to evict")
+		for range 2 * loopbackSpare { // more than fit, but each becomes idle before the next connects
+			h.dialAndPing(loopback)
 		}
 		began := time.Now()
-		h.dialFrom(laptop).expectClosed("a place that is kept for loopback")
+		h.dialFrom(laptop).expectClosed("the spare slots are reserved for loopback")
 		if waited := time.Since(began); waited != 0 {
-			t.Errorf("it is closed after %v", waited)
+			t.Errorf("closed after %v, want immediately", waited)
 		}
 		if m := h.server.Metrics(); m.Connections > 3+loopbackSpare || m.ConnectionsRefused == 0 {
 			t.Errorf("%d are open, %d were refused", m.Connections, m.ConnectionsRefused)
@@ -108,56 +108,56 @@ func TestLoopbackAlwaysGetsIn(t *testing.T) {
 	})
 }
 
-// TestConnectionsOfOneAddress: the limit is for each address, and not for loopback.
+// PerAddressMax applies to each address separately, and not to loopback.
 func TestConnectionsOfOneAddress(t *testing.T) {
 	inBubble(t, Options{PerAddressMax: 2}, func(t *testing.T, h *harness) {
-		first := h.used(laptop)
-		h.used(laptop)
-		h.dialFrom(laptop).expectClosed("the third")
+		first := h.dialAndPing(laptop)
+		h.dialAndPing(laptop)
+		h.dialFrom(laptop).expectClosed("third connection from one address")
 		for range 5 {
-			h.used(loopback)
+			h.dialAndPing(loopback)
 		}
-		h.used(desktop)
+		h.dialAndPing(desktop)
 		_ = first.Close()
 		synctest.Wait()
-		h.used(laptop)
+		h.dialAndPing(laptop)
 		if m := h.server.Metrics(); m.ConnectionsRefused != 1 || m.Connections != 8 {
 			t.Errorf("%d are open, %d were refused", m.Connections, m.ConnectionsRefused)
 		}
 	})
 }
 
-// TestNoFileHandles: when the system refuses another one, an idle connection makes room.
+// When Accept runs out of file descriptors, an idle connection is closed.
 func TestNoFileHandles(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
-		idle := h.used(laptop)
-		active := h.used(laptop)
+		idle := h.dialAndPing(laptop)
+		active := h.dialAndPing(laptop)
 		h.listener.fail <- &net.OpError{Op: "accept", Err: syscall.EMFILE}
-		idle.expectClosed("for its file handle")
+		idle.expectClosed("evicted to free a file descriptor")
 		active.send(2, apiVersions())
 		active.expect(2)
-		h.works("after that")
+		h.expectServing("after EMFILE")
 	})
 }
 
-// TestManyIdle: who gets in at a limit of thousands does not have all of them looked at each time.
+// Eviction uses the cached candidates instead of scanning all connections each time.
 func TestManyIdle(t *testing.T) {
-	const most = 2000
-	inBubble(t, Options{ConnectionsMax: most, IdleTimeout: time.Hour}, func(t *testing.T, h *harness) {
-		for range most {
+	const limit = 2000
+	inBubble(t, Options{ConnectionsMax: limit, IdleTimeout: time.Hour}, func(t *testing.T, h *harness) {
+		for range limit {
 			p := h.dialFrom(laptop)
 			p.send(1, apiVersions())
 			p.expect(1)
 		}
 		<-time.After(time.Second)
 		for i := range 3 * idleKnownMax {
-			h.used(desktop)
+			h.dialAndPing(desktop)
 			if known := len(h.server.mu.idle); known != idleKnownMax-1-i%idleKnownMax {
-				t.Fatalf("%d are known to be idle after %d new ones", known, i+1)
+				t.Fatalf("%d cached candidates after %d new connections", known, i+1)
 			}
 		}
-		if m := h.server.Metrics(); m.Connections != most || m.ConnectionsEvicted != 3*idleKnownMax {
-			t.Errorf("%d are open, %d were closed for others", m.Connections, m.ConnectionsEvicted)
+		if m := h.server.Metrics(); m.Connections != limit || m.ConnectionsEvicted != 3*idleKnownMax {
+			t.Errorf("%d connections open, %d evicted", m.Connections, m.ConnectionsEvicted)
 		}
 	})
 }

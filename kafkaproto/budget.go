@@ -7,46 +7,50 @@ import (
 )
 
 const (
-	// frameBytesSmall and frameBytesMedium are the largest frames of their lanes; the second has
-	// room for a batch of the default max.message.bytes.
+	// frameBytesSmall and frameBytesMedium are the largest frames in the small and medium pools. A
+	// batch of the default max.message.bytes fits in a medium frame.
 	frameBytesSmall  = 64 << 10
 	frameBytesMedium = 1<<20 + 64<<10
-	// ownBytes is what each connection has for itself, whatever others do: enough for a heartbeat
-	// or any other frame that its read buffer holds whole, and for a parked fetch of some partitions.
-	ownBytes = 8 << 10
+	// privateBytes is the request memory that each connection has outside the shared pools. It is
+	// enough for a heartbeat or another frame that fits in the read buffer, and for a parked fetch of
+	// a few partitions.
+	privateBytes = 8 << 10
 )
 
 const (
-	// shareParts is how many connections it takes at least to fill a lane: one that has requests in
-	// work is not read while the next one would take it beyond its part of the lane. Of produce
-	// requests only what stays after their first stage counts, which is over before the next request
-	// is read: batches of a megabyte must not wait for each other's fsync.
-	shareParts = 16
-	// firstParts is the part of a lane that is kept for connections with nothing in work: many
-	// that queue requests behind one that waits cannot take it from those with a single request.
-	firstParts = 4
+	// connShareDivisor limits a connection with requests in flight to 1/16 of a pool. Reading pauses
+	// while the next request would exceed that share. A produce request counts only with the memory
+	// that it keeps after its append, which completes before the next request is read. Otherwise
+	// pipelined 1 MiB batches would wait for each other's fsync.
+	connShareDivisor = 16
+	// headroomDivisor keeps 1/4 of a pool for connections with no request in flight. Clients that
+	// pipeline requests behind a parked one thus cannot starve clients that send one request at a
+	// time.
+	headroomDivisor = 4
 )
 
-// budget bounds the memory of all requests. Frames are charged as they arrive; what they take
-// decoded is charged when they are whole, so that it never waits for a peer. Frames of very
-// different sizes have lanes of their own, so that a heartbeat waits for no upload.
-type budget struct {
-	small, medium, large        *lane // buffers of frames
-	decodedSmall, decodedLarger *lane
+// requestBudget limits the total memory of requests. A frame's buffer is charged as the bytes
+// arrive. The decoded form is charged only when the frame is complete, so a slow sender cannot hold
+// that memory. Each size class has its own pool, so that a heartbeat never waits for a large
+// upload.
+type requestBudget struct {
+	small, medium, large        *memoryPool // frame buffers
+	decodedSmall, decodedLarger *memoryPool
 }
 
-// newBudget divides the bytes. One request of each lane may pass beside them.
-func newBudget(bytes int64, c clock.Clock, relieve func(*lane, int)) *budget {
-	part := func(sixteenths int64) *lane {
-		return &lane{bytes: bytes * sixteenths / 16, clock: c, relieve: relieve}
+// newRequestBudget divides bytes among the pools. In each pool, one request at a time may exceed
+// the limit (see memoryPool).
+func newRequestBudget(bytes int64, c clock.Clock, evictSlow func(*memoryPool, int)) *requestBudget {
+	part := func(sixteenths int64) *memoryPool {
+		return &memoryPool{bytes: bytes * sixteenths / 16, clock: c, evictSlow: evictSlow}
 	}
-	return &budget{
+	return &requestBudget{
 		small: part(2), medium: part(4), large: part(4), decodedSmall: part(3), decodedLarger: part(3),
 	}
 }
 
-// lanes are where a frame of n bytes and its decoded form belong.
-func (b *budget) lanes(n int) (frames, decoded *lane) {
+// pools returns the pools for a frame of n bytes and for its decoded form.
+func (b *requestBudget) pools(n int) (frames, decoded *memoryPool) {
 	switch {
 	case n <= frameBytesSmall:
 		return b.small, b.decodedSmall
@@ -57,72 +61,74 @@ func (b *budget) lanes(n int) (frames, decoded *lane) {
 	}
 }
 
-func (b *budget) inUse() (bytes int64) {
-	for _, l := range [...]*lane{b.small, b.medium, b.large, b.decodedSmall, b.decodedLarger} {
+func (b *requestBudget) inUse() (bytes int64) {
+	for _, l := range [...]*memoryPool{b.small, b.medium, b.large, b.decodedSmall, b.decodedLarger} {
 		bytes += l.inUse()
 	}
 	return bytes
 }
 
-// share is what one connection has in work. Its reader takes, its writer gives back.
-type share struct {
-	own   atomic.Int64  // in use of ownBytes
-	held  atomic.Int64  // by requests whose first stage is over, own bytes included
-	freed chan struct{} // holds one sign that something was given back
+// connUsage tracks the request memory of one connection. The reader acquires the memory and the
+// writer releases it.
+type connUsage struct {
+	private atomic.Int64  // the used part of privateBytes
+	held    atomic.Int64  // bytes of requests past their first stage, including private bytes
+	freed   chan struct{} // signals that memory was released; capacity 1
 }
 
-// takeOwn takes bytes that the connection has for itself, if there are enough.
-func (s *share) takeOwn(n int64) bool {
-	if s.own.Load()+n > ownBytes {
+// tryPrivate acquires n of the connection's private bytes, and reports whether they were available.
+func (s *connUsage) tryPrivate(n int64) bool {
+	if s.private.Load()+n > privateBytes {
 		return false
 	}
-	s.own.Add(n) // Only the reader takes, so there is no less than a moment ago.
+	s.private.Add(n) // Only the reader acquires, so the check above still holds.
 	return true
 }
 
-// claim is the memory of one request.
-type claim struct {
-	share   *share
-	frame   charge // its buffer, if that is more than the smallest
-	decoded charge
-	own     int64 // in place of decoded
-	counted int64 // in share.held
+// requestMemory is the memory charged to one request.
+type requestMemory struct {
+	usage   *connUsage
+	frame   reservation // the frame buffer, unless it has the smallest size
+	decoded reservation
+	private int64 // private bytes used instead of decoded
+	counted int64 // bytes added to usage.held
 }
 
-// keep gives back all but what the answer needs: the frame has been freed.
-func (c *claim) keep(bytes int64) {
+// keep releases all memory except the bytes that the response needs. The caller has already freed
+// the frame.
+func (c *requestMemory) keep(bytes int64) {
 	c.frame.release()
-	if c.own > 0 {
-		bytes = min(bytes, c.own)
-		c.share.own.Add(bytes - c.own)
-		c.own = bytes
+	if c.private > 0 {
+		bytes = min(bytes, c.private)
+		c.usage.private.Add(bytes - c.private)
+		c.private = bytes
 		return
 	}
 	bytes = min(bytes, c.decoded.bytes)
-	if c.share.takeOwn(bytes) {
-		c.own, bytes = bytes, 0
+	if c.usage.tryPrivate(bytes) {
+		c.private, bytes = bytes, 0
 	}
-	c.decoded.lane.give(&c.decoded, c.decoded.bytes-bytes)
+	c.decoded.pool.release(&c.decoded, c.decoded.bytes-bytes)
 }
 
-// queue counts what is left as in work, until release.
-func (c *claim) queue() {
-	c.counted = c.own + c.frame.bytes + c.decoded.bytes
-	c.share.held.Add(c.counted)
+// markQueued counts the remaining memory against the connection's share until release.
+func (c *requestMemory) markQueued() {
+	c.counted = c.private + c.frame.bytes + c.decoded.bytes
+	c.usage.held.Add(c.counted)
 }
 
-// release gives everything back; again is harmless.
-func (c *claim) release() {
+// release frees all memory of the request. It is idempotent.
+func (c *requestMemory) release() {
 	c.frame.release()
 	c.decoded.release()
-	if c.share == nil {
+	if c.usage == nil {
 		return
 	}
-	c.share.own.Add(-c.own)
-	c.share.held.Add(-c.counted)
-	c.own, c.counted = 0, 0
+	c.usage.private.Add(-c.private)
+	c.usage.held.Add(-c.counted)
+	c.private, c.counted = 0, 0
 	select {
-	case c.share.freed <- struct{}{}:
+	case c.usage.freed <- struct{}{}:
 	default:
 	}
 }

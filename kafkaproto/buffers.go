@@ -8,17 +8,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// bufferClasses are the sizes of pooled buffers. The 1 MiB class has room for a batch of the
-// default max.message.bytes with its request around it, or for a fetched partition's default
-// megabyte with its answer. Requests for many partitions are as large as a client makes them, and
-// fresh memory for each would be cleared, and collected, more often than it is used.
+// bufferClasses are the sizes of pooled buffers. The 1 MiB class fits a produce request with a
+// batch of the default max.message.bytes, or a fetch response with the default 1 MiB of one
+// partition. The larger classes serve requests for many partitions, where zeroing and collecting a
+// new buffer for each request would be expensive.
 var bufferClasses = [...]int{
 	4 << 10, 16 << 10, 64 << 10, 256 << 10, 1<<20 + 64<<10, 4<<20 + 64<<10,
 	8<<20 + 64<<10, 12<<20 + 64<<10, 16<<20 + 64<<10, 24<<20 + 64<<10, 32<<20 + 64<<10,
 	48<<20 + 64<<10, 64<<20 + 64<<10, 80<<20 + 64<<10, maxRequestBytesMax,
 }
 
-// bufferBytes is what a buffer for n bytes takes.
+// bufferBytes returns the capacity of the buffer that the pool uses for n bytes.
 func bufferBytes(n int) int {
 	for _, size := range bufferClasses {
 		if n <= size {
@@ -28,26 +28,25 @@ func bufferBytes(n int) int {
 	return n
 }
 
-// growBytesMax bounds how far a buffer that grows runs ahead of what is needed.
+// growBytesMax limits the extra capacity that Grow requests when it doubles a buffer.
 const growBytesMax = 4 << 20
 
 const (
-	// largeBytes is from where on buffers that are not used are counted.
+	// largeBytes is the size from which idle buffers go to a bounded list instead of a sync.Pool.
 	largeBytes = 8 << 20
-	// largeIdleBytesMax bounds those: one of the largest.
+	// largeIdleBytesMax limits that list to the size of one buffer of the largest class.
 	largeIdleBytesMax = maxRequestBytesMax
-	// largeStaleBytesMax bounds them once another size is asked for.
+	// largeStaleBytesMax is the size to which the list is trimmed when it lacks a requested class.
 	largeStaleBytesMax = 32 << 20
 )
 
-// bufferPool hands out byte buffers by size class. Small ones that are not used stay in it until
-// the garbage collector empties it; of large ones it keeps few. Anything larger than the last class
-// is not kept.
+// bufferPool recycles byte buffers by size class. Idle small buffers stay until the garbage
+// collector clears them. Only a few large buffers are kept, and none above the largest class.
 type bufferPool struct {
-	classes [len(bufferClasses)]sync.Pool // of *[]byte with exactly the class's capacity
+	classes [len(bufferClasses)]sync.Pool // holds *[]byte with exactly the class's capacity
 	large   struct {
 		lockorder.Mutex[lockorder.Leaf]
-		idle  [][]byte // at least largeBytes each, the last used last
+		idle  [][]byte // at least largeBytes each; most recently used last
 		bytes int
 	}
 }
@@ -66,7 +65,7 @@ func (p *bufferPool) get(n int) []byte {
 		}
 		return make([]byte, 0, size)
 	}
-	return make([]byte, 0, n) // Not reached: such a size is large.
+	return make([]byte, 0, n) // Unreachable: getLarge handles these sizes.
 }
 
 func (p *bufferPool) getLarge(size int) []byte {
@@ -84,8 +83,7 @@ func (p *bufferPool) getLarge(size int) []byte {
 	return make([]byte, 0, size)
 }
 
-// dropLargeLocked leaves the oldest of the unused large buffers to the garbage collector, until the
-// others take no more than so much.
+// dropLargeLocked drops the oldest idle large buffers until at most keep bytes remain.
 func (p *bufferPool) dropLargeLocked(keep int) {
 	n := 0
 	for p.large.bytes > keep {
@@ -95,8 +93,8 @@ func (p *bufferPool) dropLargeLocked(keep int) {
 	p.large.idle = slices.Delete(p.large.idle, 0, n)
 }
 
-// put takes a buffer back. The caller must have no slice of it left; where invariants are checked
-// its content is destroyed, so that a test sees who has.
+// put returns b to the pool. The caller must not retain any slice of it. When invariant checks are
+// enabled, put overwrites the buffer so that tests detect a use after free.
 func (p *bufferPool) put(b []byte) {
 	if invariant.Enabled {
 		poison(b[:cap(b)])
@@ -117,8 +115,8 @@ func (p *bufferPool) put(b []byte) {
 	p.dropLargeLocked(largeIdleBytesMax)
 }
 
-// Grow returns a buffer with the content of b and room for n more bytes, at least doubling, and
-// takes b back if it was replaced.
+// Grow returns a buffer with the content of b and room for n more bytes. If b is too small, Grow
+// frees it and at least doubles the capacity, within growBytesMax.
 func (p *bufferPool) Grow(b []byte, n int) []byte {
 	if cap(b)-len(b) >= n {
 		return b
@@ -126,14 +124,15 @@ func (p *bufferPool) Grow(b []byte, n int) []byte {
 	return p.move(b, max(len(b)+n, min(2*cap(b), len(b)+n+growBytesMax)))
 }
 
-// move returns a buffer with the content of b and room for n bytes in all, and takes b back.
+// move copies b into a buffer with a capacity of at least n bytes, and frees b.
 func (p *bufferPool) move(b []byte, n int) []byte {
 	bigger := append(p.get(n), b...)
 	p.put(b)
 	return bigger
 }
 
-// Shrink returns a small buffer with the content of b, and takes b back, unless b is small.
+// Shrink copies b into the smallest class that fits, and frees b. A buffer of the smallest class is
+// returned unchanged.
 func (p *bufferPool) Shrink(b []byte) []byte {
 	if cap(b) <= bufferClasses[0] {
 		return b
@@ -143,8 +142,8 @@ func (p *bufferPool) Shrink(b []byte) []byte {
 	return smaller
 }
 
-// Clip returns a buffer with the content of b and no more room, and takes b back. It is not pooled:
-// a class would be up to four times as large.
+// Clip is like Shrink, but leaves no spare capacity. The result does not come from the pool,
+// because a pooled buffer could be up to four times as large.
 func (p *bufferPool) Clip(b []byte) []byte {
 	if cap(b) <= bufferClasses[0] {
 		return b
@@ -155,10 +154,11 @@ func (p *bufferPool) Clip(b []byte) []byte {
 	return clipped
 }
 
-// Free takes b back.
+// Free returns b to the pool.
 func (p *bufferPool) Free(b []byte) { p.put(b) }
 
-// poison copies, because the race detector looks at every single write.
+// poison fills b with a marker byte. It uses copy because the race detector makes a byte-by-byte
+// loop slow.
 func poison(b []byte) {
 	for n := copy(b, []byte{0xDB}); n > 0 && n < len(b); n *= 2 {
 		copy(b[n:], b[:n])

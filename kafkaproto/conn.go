@@ -20,55 +20,54 @@ import (
 )
 
 const (
-	// pendingMax bounds the requests of one connection that are in work. Beyond it the connection
-	// is not read: clients have at most five produce requests in flight, and wait for the rest.
+	// pendingMax limits the queued requests of one connection. Reading pauses while the queue is full.
+	// Typical clients have at most five produce requests in flight.
 	pendingMax = 64
-	// coalesceBytes is how much answer the writer collects before it writes.
+	// coalesceBytes is the amount of buffered responses at which the writer flushes.
 	coalesceBytes = 64 << 10
 )
 
-// conn is one connection.
+// conn is a client connection. The package comment describes its reader and writer goroutines.
 type conn struct {
 	s        *Server
 	nc       net.Conn
-	host     string          // of the peer
-	loopback bool            // whether that is this machine
-	ctx      context.Context // ends when the connection is given up
+	host     string          // the client's address, without the port
+	loopback bool            // whether host is a loopback address
+	ctx      context.Context // cancelled when the connection is aborted
 	cancel   context.CancelFunc
-	session  *api.Session // the reader's
+	session  *api.Session // owned by the reader
 
-	// queue is from reader to writer, in the order of the requests. It is the reader's, who makes it
-	// for the first answer that it does not write itself, and closes it: most connections never need
-	// a second goroutine.
-	queue   chan *pending
-	written chan struct{} // closed when the writer has come to the end of the queue
-	pending atomic.Int64  // requests read and not yet answered
-	writer  writer        // the writer goroutine's while requests are pending, else the reader's
-	// changing is closed when the last request that changes topics has; nil before the first. It
-	// is the reader's.
-	changing chan struct{}
+	// queue passes requests from the reader to the writer, in order. The reader creates it on first
+	// use and closes it. Most connections never need the queue or the writer goroutine.
+	queue   chan *pendingRequest
+	written chan struct{} // closed when the writer goroutine exits
+	pending atomic.Int64  // requests whose responses have not been sent
+	writer  writer        // owned by the writer goroutine if pending > 0, else by the reader
+	// topicChange is closed when the latest request that creates or deletes topics completes. It is
+	// nil if there is no such request to wait for. The reader owns this field.
+	topicChange chan struct{}
 
-	// sending and taking are how the peer keeps up with frames and with answers.
-	sending, taking transfer
-	share           share // of memory
-	// active is when something was read or written last, since the server's start.
+	// inbound and outbound track how fast the client sends frames and reads responses.
+	inbound, outbound transfer
+	usage             connUsage // request memory
+	// active is the server uptime at the last request or response.
 	active atomic.Int64
-	// working is not 0 while a request is in its first stage, or the server keeps the peer waiting.
+	// working is nonzero while a request is in its first stage or the reader is blocked on the server.
 	working atomic.Int64
-	// silent is until when the peer is to keep silent for what it has taken, since the server's start.
-	silent    atomic.Int64
-	clientID  atomic.Pointer[string] // of the first request
-	cut       atomic.Bool            // off, for the good of others
-	closeOnce sync.Once
+	// throttledUntil is the server uptime at which quota throttling ends.
+	throttledUntil atomic.Int64
+	clientID       atomic.Pointer[string] // from the first request
+	forceClosed    atomic.Bool            // set by forceClose
+	closeOnce      sync.Once
 }
 
-// pending is a request in work.
-type pending struct {
-	answer api.Answer
-	frame  []byte // given back once the answer is encoded; nil if that is done
-	memory claim
-	times  requestTimes
-	// changed is closed once the answer is made, if that changes topics.
+// pendingRequest is a request whose first stage is complete and whose response is not yet encoded.
+type pendingRequest struct {
+	response api.Answer
+	frame    []byte // freed after the response is encoded; nil if already freed
+	memory   requestMemory
+	times    requestTimes
+	// changed is set if the request changes topics. It is closed when the response is encoded.
 	changed chan struct{}
 }
 
@@ -87,22 +86,22 @@ func newConn(s *Server, nc net.Conn) *conn {
 		ctx:      ctx,
 		cancel:   cancel,
 		session:  api.NewSession(host),
-		share:    share{freed: make(chan struct{}, 1)},
+		usage:    connUsage{freed: make(chan struct{}, 1)},
 	}
-	c.sending.rest()
-	c.taking.rest()
-	c.writer.begin(c)
+	c.inbound.pause()
+	c.outbound.pause()
+	c.writer.init(c)
 	return c
 }
 
-// serve reads and answers until the connection ends.
+// serve handles requests until the connection ends.
 func (c *conn) serve() {
 	err := c.readLoop()
-	if keepsAnswers(err) {
-		stop := c.watchPeer() // The reader would have noticed if it goes.
+	if finishesPending(err) {
+		stop := c.watchPeer() // The reader has stopped and cannot detect a disconnect.
 		defer stop()
 	} else {
-		// The peer is gone or not to be trusted: what it waits for is not waited for any more.
+		// The client has disconnected or broken the framing, so cancel its pending requests.
 		c.abort()
 	}
 	if c.queue != nil {
@@ -114,39 +113,41 @@ func (c *conn) serve() {
 	c.report(err)
 }
 
-// abort ends the connection now. It may be called by any goroutine, any number of times.
+// abort closes the connection immediately. It is idempotent and safe for concurrent use.
 func (c *conn) abort() {
 	c.closeOnce.Do(func() {
 		c.cancel()
-		_ = c.nc.Close() // Nothing is to be done about a socket that cannot be closed.
+		_ = c.nc.Close() // A failed close cannot be handled.
 	})
 }
 
-// cutOff ends the connection for the good of others, and has the log say so. It never blocks.
-func (c *conn) cutOff(cause error) {
-	if !c.cut.Swap(true) {
-		c.tellClosed(zapcore.WarnLevel, cause)
+// forceClose closes the connection to free resources for other clients, and logs the cause. It
+// never blocks.
+func (c *conn) forceClose(cause error) {
+	if !c.forceClosed.Swap(true) {
+		c.logClosed(zapcore.WarnLevel, cause)
 		c.abort()
 	}
 }
 
-// keepsAnswers reports whether the requests read before are still answered.
-func keepsAnswers(err error) bool {
+// finishesPending reports whether earlier requests still get their responses after the reader has
+// stopped with err.
+func finishesPending(err error) bool {
 	return errors.Is(err, api.ErrRefused) || errors.Is(err, api.ErrMalformed) ||
 		errors.Is(err, errStopping)
 }
 
-// errUnread means that the peer does not read its answers.
-var errUnread = errors.New("answers are not read")
+// errUnread means that the client reads its responses too slowly or not at all.
+var errUnread = errors.New("write timeout: client is not reading responses")
 
 // errStopping ends the reader when the server drains.
-var errStopping = errors.New("server is going down")
+var errStopping = errors.New("server is shutting down")
 
-// report logs why a connection ended, if somebody should know.
+// report logs why a connection ended. Routine causes are logged at debug level.
 func (c *conn) report(err error) {
 	peer := zap.Stringer("peer", c.nc.RemoteAddr())
 	switch {
-	case err == nil, c.cut.Load(), c.s.stopping(), errors.Is(err, io.EOF),
+	case err == nil, c.forceClosed.Load(), c.s.stopping(), errors.Is(err, io.EOF),
 		errors.Is(err, errStopping), errors.Is(err, errIdle), errors.Is(err, net.ErrClosed):
 		c.s.log.Debug("connection closed", peer, zap.Error(err))
 	case errors.Is(err, errPanic):
@@ -155,16 +156,17 @@ func (c *conn) report(err error) {
 	case errors.Is(err, errFrame), errors.Is(err, errUnread), errors.Is(err, api.ErrMalformed),
 		errors.Is(err, api.ErrRefused):
 		c.s.metrics.refusedRequests.Add(1)
-		c.tellClosed(zapcore.InfoLevel, err)
+		c.logClosed(zapcore.InfoLevel, err)
 	case errors.Is(err, api.ErrUnfinished):
-		c.tellClosed(zapcore.WarnLevel, err)
+		c.logClosed(zapcore.WarnLevel, err)
 	default:
 		c.s.log.Debug("connection lost", peer, zap.Error(err))
 	}
 }
 
-// tellClosed says that the connection was closed in place of an answer, and on whose request.
-func (c *conn) tellClosed(level zapcore.Level, err error) {
+// logClosed records in the client log that the server closed the connection. It includes the client
+// ID and the API if they are known.
+func (c *conn) logClosed(level zapcore.Level, err error) {
 	e := clientlog.Event{
 		Level: level, What: "connection closed", Place: clientlog.Nowhere,
 		Client: clientlog.Client{Address: c.host}, Cause: err.Error(),
@@ -172,23 +174,23 @@ func (c *conn) tellClosed(level zapcore.Level, err error) {
 	if id := c.clientID.Load(); id != nil {
 		e.ID = *id
 	}
-	var of *requestError
-	if errors.As(err, &of) {
-		e.ID, e.API = of.ClientID, c.s.metrics.names[of.Key]
+	var reqErr *requestError
+	if errors.As(err, &reqErr) {
+		e.ID, e.API = reqErr.ClientID, c.s.metrics.names[reqErr.Key]
 	}
 	c.s.clients.Tell(e)
 }
 
-// requestError is an error with the header of the request that it came from.
+// requestError wraps an error with the header of the request that caused it.
 type requestError struct {
 	api.Header
 	err error
 }
 
-// Error says what went wrong.
+// Error implements error.
 func (e *requestError) Error() string { return e.err.Error() }
 
-// Unwrap returns what went wrong.
+// Unwrap returns the underlying error.
 func (e *requestError) Unwrap() error { return e.err }
 
 // readLoop reads requests and runs their first stage, in order.
@@ -196,7 +198,7 @@ func (c *conn) readLoop() error {
 	in := newFrameReader(c)
 	defer in.close()
 	c.session.Decode = func(frameBytes int, bytes int64) error {
-		return in.decode(c.ctx, frameBytes, bytes)
+		return in.reserveDecoded(c.ctx, frameBytes, bytes)
 	}
 	idle := c.s.firstByteTimeout()
 	for {
@@ -221,8 +223,8 @@ func (c *conn) readLoop() error {
 	}
 }
 
-// awaitRequest waits for the next request. An idle connection is closed only if no request is in
-// work: a consumer may wait for its data longer than that.
+// awaitRequest waits for the next request. The idle timeout applies only if no request is in
+// flight, because a fetch may wait for longer than that timeout.
 func (c *conn) awaitRequest(in *frameReader, idle time.Duration) error {
 	for {
 		err := in.awaitByte(idle)
@@ -235,82 +237,84 @@ func (c *conn) awaitRequest(in *frameReader, idle time.Duration) error {
 	}
 }
 
-// start runs the first stage of a request that was read at a time, and queues its answer.
+// start runs the first stage of a request and queues or writes its response. read is the time at
+// which the frame was complete.
 func (c *conn) start(in *frameReader, frame []byte, read time.Time) error {
-	c.active.Store(int64(c.s.running(read)))
+	c.active.Store(int64(c.s.uptime(read)))
 	c.working.Add(1)
 	defer c.working.Add(-1)
 	times := requestTimes{read: read, began: read}
-	if c.changing != nil {
+	if c.topicChange != nil {
 		if err := c.awaitTopics(); err != nil {
 			in.request.release()
 			return err
 		}
 		times.began = c.s.o.Clock.Now()
 	}
-	var answer api.Answer
+	var response api.Answer
 	err := guard(func() (err error) {
-		answer, err = c.s.api.Start(c.ctx, c.session, frame)
+		response, err = c.s.api.Start(c.ctx, c.session, frame)
 		return err
 	})
 	if err != nil {
 		in.request.release()
-		// The buffer is not reused: whoever failed may still have a part of it.
-		return &requestError{answer.Header, err}
+		// Do not recycle the frame: the failed handler may still reference it.
+		return &requestError{response.Header, err}
 	}
 	times.appended = c.s.o.Clock.Now()
-	c.silence(c.s.api.Charge(&answer, len(frame), times.appended.Sub(times.began)))
+	c.throttle(c.s.api.Charge(&response, len(frame), times.appended.Sub(times.began)))
 	if c.clientID.Load() == nil {
-		id := answer.ClientID
+		id := response.ClientID
 		c.clientID.Store(&id)
 	}
-	c.s.metrics.request(answer.Key)
-	c.s.metrics.stages.begun(answer.Key, times)
-	p := pending{answer: answer, frame: frame, memory: in.request, times: times}
-	if held := answer.Held(); held >= 0 {
+	c.s.metrics.request(response.Key)
+	c.s.metrics.stages.observeStarted(response.Key, times)
+	p := pendingRequest{response: response, frame: frame, memory: in.request, times: times}
+	if held := response.Held(); held >= 0 {
 		in.free(frame)
 		p.frame = nil
 		p.memory.keep(held)
 	}
-	if answer.Silent() {
+	if response.Silent() {
 		p.memory.release()
 		return nil
 	}
-	p.memory.queue()
-	if answer.ChangesTopics() {
-		c.changing = make(chan struct{})
-		p.changed = c.changing
+	p.memory.markQueued()
+	if response.ChangesTopics() {
+		c.topicChange = make(chan struct{})
+		p.changed = c.topicChange
 	}
-	if c.pending.Add(1) == 1 && answer.Ready() && !in.ahead() {
-		// Nothing else is to be written, and to wake another goroutine costs more than the answer.
-		return c.writer.take(&p, true)
+	if c.pending.Add(1) == 1 && response.Ready() && !in.hasBuffered() {
+		// No other response is pending, and waking the writer would cost more than writing here.
+		return c.writer.respond(&p, true)
 	}
 	return c.enqueue(p)
 }
 
-// awaitTopics waits until the topics are as the connection's earlier requests make them: a batch
-// is judged in its first stage, and may be for a topic that the request before it creates.
+// awaitTopics waits until the connection's earlier requests have finished creating or deleting
+// topics. A batch is validated in the first stage, and may target a topic that the previous request
+// creates.
 func (c *conn) awaitTopics() error {
 	select {
-	case <-c.changing:
+	case <-c.topicChange:
 	default:
 		stop := c.watchPeer()
 		defer stop()
 		select {
-		case <-c.changing:
+		case <-c.topicChange:
 		case <-c.ctx.Done():
 			return c.ctx.Err()
 		}
 	}
-	c.changing = nil
+	c.topicChange = nil
 	return nil
 }
 
-// enqueue hands a request over to the writer.
-func (c *conn) enqueue(p pending) error {
+// enqueue passes a request to the writer goroutine, and starts that goroutine on first use.
+func (c *conn) enqueue(p pendingRequest) error {
 	if c.queue == nil {
-		c.queue, c.written = make(chan *pending, pendingMax), make(chan struct{})
-		// It stops when the queue is closed and empty; serve waits for it.
+		c.queue, c.written = make(chan *pendingRequest, pendingMax), make(chan struct{})
+		// The writer exits when the queue is closed and empty; serve waits for it.
 		go c.writeLoop()
 	}
 	select {
@@ -329,38 +333,39 @@ func (c *conn) enqueue(p pending) error {
 	}
 }
 
-// writeLoop writes the answers in order.
+// writeLoop writes the responses in request order.
 func (c *conn) writeLoop() {
 	defer close(c.written)
 	w := &c.writer
 	for p := range c.queue {
-		if err := w.take(p, len(c.queue) == 0); err != nil {
-			// The queue is still emptied, so that the reader never blocks on it.
+		if err := w.respond(p, len(c.queue) == 0); err != nil {
+			// Keep draining the queue so that the reader never blocks on it.
 			w.fail(err)
 		}
 	}
 }
 
-// writer collects answers and writes them. It is used by one goroutine at a time: see conn.writer.
+// writer buffers responses and writes them. One goroutine uses it at a time; see conn.writer.
 type writer struct {
-	c       *conn
-	wait    api.Waiter
-	memory  answerMemory
-	out     []byte
-	answers []made // in out
-	failed  bool
+	c         *conn
+	wait      api.Waiter
+	memory    responseMemory
+	out       []byte
+	responses []unsentResponse // the responses buffered in out
+	failed    bool
 }
 
-func (w *writer) begin(c *conn) {
+func (w *writer) init(c *conn) {
 	w.c = c
-	w.memory = answerMemory{budget: c.s.answers, taking: &c.taking}
+	w.memory = responseMemory{budget: c.s.responses, outbound: &c.outbound}
 	w.wait = api.Waiter{
 		Ctx: c.ctx, Drain: c.s.drain, Clock: c.s.o.Clock, Memory: &w.memory, Buffers: &c.s.buffers,
 	}
 }
 
-// take makes one answer, and sends what is collected if no other answer follows.
-func (w *writer) take(p *pending, last bool) error {
+// respond encodes the response to p. It flushes if the buffer is full or if last is set, which
+// means that no other response is queued.
+func (w *writer) respond(p *pendingRequest, last bool) error {
 	err := w.c.ctx.Err()
 	if err == nil {
 		err = w.add(p)
@@ -375,9 +380,10 @@ func (w *writer) take(p *pending, last bool) error {
 	return err
 }
 
-// add appends one answer. It sends what was collected before it waits for one that is not ready.
-func (w *writer) add(p *pending) error {
-	if !p.answer.Ready() && len(w.out) > 0 {
+// add appends the response to p to the buffer. If the response is not ready, add flushes the
+// earlier ones before it waits.
+func (w *writer) add(p *pendingRequest) error {
+	if !p.response.Ready() && len(w.out) > 0 {
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -386,10 +392,10 @@ func (w *writer) add(p *pending) error {
 	if out == nil {
 		out = w.c.s.buffers.get(0)
 	}
-	w.out = nil // After a panic nobody knows who has the buffer, so it is not used again.
+	w.out = nil // After a panic the buffer's owner is unknown, so it must not be reused.
 	at, began := len(out), w.c.s.o.Clock.Now()
 	err := guard(func() (err error) {
-		out, err = p.answer.AppendTo(&w.wait, append(out, 0, 0, 0, 0))
+		out, err = p.response.AppendTo(&w.wait, append(out, 0, 0, 0, 0))
 		w.out = out
 		return err
 	})
@@ -398,22 +404,22 @@ func (w *writer) add(p *pending) error {
 	}
 	if err != nil {
 		if w.out != nil {
-			w.out = w.out[:at] // What was collected before is whole, and still due.
+			w.out = w.out[:at] // The earlier responses are complete and must still be sent.
 		}
-		return errors.Join(&requestError{p.answer.Header, err}, w.flush())
+		return errors.Join(&requestError{p.response.Header, err}, w.flush())
 	}
 	binary.BigEndian.PutUint32(w.out[at:], uint32(len(w.out)-at-lengthBytes+w.wait.UnreadBytes()))
-	w.c.silence(w.wait.TakeThrottle())
+	w.c.throttle(w.wait.TakeThrottle())
 	now := w.c.s.o.Clock.Now()
-	key := p.answer.Key
-	w.c.s.metrics.stages.answered(key, p.times, turn{began, now, w.wait.TakeParked()})
-	w.answers = append(w.answers, made{key: key, read: p.times.read, at: now})
+	key := p.response.Key
+	w.c.s.metrics.stages.observeEncoded(key, p.times, responseTimes{began, now, w.wait.TakeParked()})
+	w.responses = append(w.responses, unsentResponse{key: key, read: p.times.read, at: now})
 	return nil
 }
 
 func (w *writer) full() bool { return len(w.out) >= coalesceBytes || w.wait.UnreadBytes() > 0 }
 
-// flush writes what is collected.
+// flush writes the buffered responses and releases their memory.
 func (w *writer) flush() error {
 	if len(w.out) > 0 {
 		unread, send := w.wait.UnreadBytes(), w.send
@@ -425,26 +431,26 @@ func (w *writer) flush() error {
 		}
 		w.wait.Taken(len(w.out) + unread)
 		now := w.c.s.o.Clock.Now()
-		w.c.active.Store(int64(w.c.s.running(now)))
-		w.c.s.metrics.stages.sent(w.answers, now)
+		w.c.active.Store(int64(w.c.s.uptime(now)))
+		w.c.s.metrics.stages.observeSent(w.responses, now)
 	}
 	if w.out != nil {
 		w.c.s.buffers.put(w.out)
 		w.out = nil
 	}
 	w.wait.ReleaseReserved()
-	sent := int64(len(w.answers))
-	w.answers = w.answers[:0]
-	w.c.pending.Add(-sent) // Last, as the reader may use the writer from here on.
+	sent := int64(len(w.responses))
+	w.responses = w.responses[:0]
+	w.c.pending.Add(-sent) // This must come last: from here on, the reader may use the writer.
 	return nil
 }
 
-// send writes answers. A peer that reads slowly is served; one that reads next to nothing does not
-// hold their memory for long.
+// send writes encoded responses. It tolerates a slow client, but fails once the client lags
+// responseLagMax behind the minimum rate, so that the memory is released.
 func (w *writer) send(out []byte) error {
 	c := w.c
-	defer c.taking.rest()
-	now, err := w.expect(0)
+	defer c.outbound.pause()
+	now, err := w.startWrite(0)
 	if err != nil {
 		return err
 	}
@@ -457,58 +463,60 @@ func (w *writer) send(out []byte) error {
 	return unreadError(err, len(out)-n)
 }
 
-// stream is send for answers whose records are read on the way. What the peer is behind with one
-// part it still is with the next; the time of reading is not held against it.
+// stream is like send, for responses whose records are read from the log while they are sent. The
+// client's lag carries over from one part to the next. Time spent reading the log does not count as
+// lag.
 func (w *writer) stream(out []byte) error {
 	c := w.c
-	left, behind := len(out)+w.wait.UnreadBytes(), time.Duration(0)
+	left, lag := len(out)+w.wait.UnreadBytes(), time.Duration(0)
 	return w.wait.Stream(out, func(part []byte) error {
-		defer c.taking.rest()
-		now, err := w.expect(behind)
+		defer c.outbound.pause()
+		now, err := w.startWrite(lag)
 		if err != nil {
 			return err
 		}
 		n, err := w.sendLong(part, now)
-		left, behind = left-n, c.taking.behind(c.now())
+		left, lag = left-n, c.outbound.lag(c.now())
 		return unreadError(err, left)
 	})
 }
 
-// expect says that the peer, which is so far behind, has bytes to take from now on.
-func (w *writer) expect(behind time.Duration) (now time.Time, err error) {
+// startWrite starts tracking an outbound transfer with an initial lag, and sets the write deadline.
+func (w *writer) startWrite(lag time.Duration) (now time.Time, err error) {
 	c := w.c
 	now = c.s.o.Clock.Now()
-	c.taking.begin(c.s.running(now) - behind)
-	return now, c.nc.SetWriteDeadline(now.Add(answerBehindMax - behind))
+	c.outbound.begin(c.s.uptime(now) - lag)
+	return now, c.nc.SetWriteDeadline(now.Add(responseLagMax - lag))
 }
 
-// unreadError tells a write that has run out of time from others.
+// unreadError converts a write timeout to errUnread. It returns other errors unchanged.
 func unreadError(err error, left int) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("%w: %d bytes are left, %v behind %d KiB/s", errUnread, left,
-			answerBehindMax, peerBytesPerSecondMin>>10)
+			responseLagMax, peerBytesPerSecondMin>>10)
 	}
 	return err
 }
 
-// sendLong judges the peer by its rate while it reads. It returns how many bytes have gone.
-func (w *writer) sendLong(out []byte, judged time.Time) (sent int, err error) {
+// sendLong writes out and extends the deadline according to the client's read rate. checked is when
+// the deadline was last set. It returns the number of bytes written.
+func (w *writer) sendLong(out []byte, checked time.Time) (sent int, err error) {
 	c := w.c
-	err = writeWatched(c.nc, out, func(n int) {
+	err = writeWithProgress(c.nc, out, func(n int) {
 		sent += n
 		c.s.metrics.bytesOut.Add(int64(n))
 		now := c.s.o.Clock.Now()
-		c.taking.moved(n, c.s.running(now))
-		if now.Sub(judged) >= judgePause {
-			judged = now
-			// It fails only on a connection that is closed, which the next write reports.
-			_ = c.nc.SetWriteDeadline(now.Add(answerBehindMax - c.taking.behind(c.s.running(now))))
+		c.outbound.advance(n, c.s.uptime(now))
+		if now.Sub(checked) >= rateCheckInterval {
+			checked = now
+			// This fails only on a closed connection, which the next write reports.
+			_ = c.nc.SetWriteDeadline(now.Add(responseLagMax - c.outbound.lag(c.s.uptime(now))))
 		}
-	}, c.taking.queued.Store)
+	}, c.outbound.queued.Store)
 	return sent, err
 }
 
-// fail gives the connection up.
+// fail aborts the connection and reports the first error.
 func (w *writer) fail(err error) {
 	if w.failed {
 		return
@@ -518,7 +526,7 @@ func (w *writer) fail(err error) {
 	w.c.report(err)
 }
 
-// finish gives back what a failed connection left.
+// finish releases the buffer and memory that a failed connection still holds.
 func (w *writer) finish() {
 	if w.out != nil {
 		w.c.s.buffers.put(w.out)

@@ -33,20 +33,20 @@ import (
 )
 
 const (
-	// A node gets so many streams, or bytes, and has so many partitions: what is left in it is bounded.
+	// These limits bound the state of a node. It is replaced after this many streams or bytes.
 	fuzzStreamsMax, fuzzBytesMax, fuzzPartitionsMax = 500, 16 << 20, 50
-	// fuzzPatience is how long a client waits for its next answer: a request may be parked for days.
-	// It decides how far a stream gets, and never whether it passes.
-	fuzzPatience = 20 * time.Millisecond
+	// fuzzTimeout limits the wait for the next response, because a request may be parked for days. It
+	// affects how much of a stream is processed, but never whether the test passes.
+	fuzzTimeout  = 20 * time.Millisecond
 	fuzzDrainMax = 8 * time.Second
 )
 
-// corpusTopicID stands in the corpus for the id of topic "t".
+// corpusTopicID is the corpus's placeholder for the ID of topic "t".
 var corpusTopicID = [16]byte([]byte("the id of topic "))
 
-// FuzzConnection sends any bytes, in pieces of any size, to a server with a small node behind it; then
-// the client hangs up or the server drains. Answers are whole and in order, nothing panics, and all
-// memory is given back.
+// FuzzConnection sends arbitrary bytes, in chunks of any size, to a server backed by a small node.
+// Then the client disconnects or the server drains. Responses must be complete and in order,
+// nothing may panic, and all memory must be released.
 func FuzzConnection(f *testing.F) {
 	for i, frame := range corpusFrames(f) {
 		f.Add(slices.Concat(frame, encode(2, apiVersions())), uint16(i*i), i%4 == 0)
@@ -62,13 +62,13 @@ func FuzzConnection(f *testing.F) {
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"), uint16(100), false)
 	var n fuzzNode
 	f.Cleanup(func() { n.close(f) })
-	f.Fuzz(func(t *testing.T, stream []byte, piece uint16, hangUp bool) {
+	f.Fuzz(func(t *testing.T, stream []byte, chunk uint16, hangUp bool) {
 		stream = n.prepare(t, stream)
-		fuzzConnection(t, n.o, stream, int(piece)+1, hangUp)
+		fuzzConnection(t, n.o, stream, int(chunk)+1, hangUp)
 	})
 }
 
-// corpusFrames are the requests that FuzzRequest begins with, each behind its length.
+// corpusFrames returns the seed corpus of api.FuzzRequest as length-prefixed frames.
 func corpusFrames(f *testing.F) (frames [][]byte) {
 	files, err := filepath.Glob("api/testdata/fuzz/FuzzRequest/*")
 	if err != nil || len(files) == 0 {
@@ -86,8 +86,8 @@ func corpusFrames(f *testing.F) (frames [][]byte) {
 	return frames
 }
 
-func fuzzConnection(t *testing.T, o Options, stream []byte, piece int, hangUp bool) {
-	// A panic that is recovered while the server drains is in no metric, only in the log.
+func fuzzConnection(t *testing.T, o Options, stream []byte, chunk int, hangUp bool) {
+	// A panic that is recovered during a drain appears only in the log, not in a metric.
 	var logged bytes.Buffer
 	o.Logger = zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zapcore.EncoderConfig{}),
 		zapcore.Lock(zapcore.AddSync(&logged)), zap.DebugLevel))
@@ -99,22 +99,22 @@ func fuzzConnection(t *testing.T, o Options, stream []byte, piece int, hangUp bo
 	client, end := net.Pipe()
 	server := &breakable{Conn: end}
 	s.admit(server)
-	requests := wholeFrames(stream)
-	answered := make(chan struct{}, len(requests))
+	requests := completeFrames(stream)
+	responded := make(chan struct{}, len(requests))
 	var both sync.WaitGroup
 	both.Go(func() {
-		for p := range slices.Chunk(stream, piece) {
+		for p := range slices.Chunk(stream, chunk) {
 			if _, err := client.Write(p); err != nil {
 				return
 			}
 		}
 	})
 	var readErr error
-	both.Go(func() { readErr = checkAnswers(t, client, requests, answered) })
+	both.Go(func() { readErr = checkResponses(t, client, requests, responded) })
 	for i, more := 0, true; more && i < max(len(requests), 1); i++ {
 		select {
-		case _, more = <-answered:
-		case <-time.After(fuzzPatience):
+		case _, more = <-responded:
+		case <-time.After(fuzzTimeout):
 			more = false
 		}
 	}
@@ -128,16 +128,16 @@ func fuzzConnection(t *testing.T, o Options, stream []byte, piece int, hangUp bo
 	}
 	both.Wait()
 	if readErr != nil && !hangUp && !server.broken.Load() {
-		t.Errorf("all was written, and an answer is not whole: %v", readErr)
+		t.Errorf("a response is truncated although no write failed: %v", readErr)
 	}
 	m := s.Metrics()
 	if m.RequestMemoryBytes != 0 || m.AnswerMemoryBytes != 0 || m.Connections != 0 || m.Panics != 0 ||
 		strings.Contains(logged.String(), errPanic.Error()) {
-		t.Errorf("after the end: %+v\n%s", m, &logged)
+		t.Errorf("leak or panic after shutdown: %+v\n%s", m, &logged)
 	}
 }
 
-// breakable knows whether a connection has ended in the middle of a write.
+// breakable records whether a write to the connection has failed.
 type breakable struct {
 	net.Conn
 	broken atomic.Bool
@@ -151,8 +151,8 @@ func (b *breakable) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// wholeFrames returns the requests that a stream begins with.
-func wholeFrames(stream []byte) (frames [][]byte) {
+// completeFrames returns the complete frames at the start of stream.
+func completeFrames(stream []byte) (frames [][]byte) {
 	for len(stream) >= lengthBytes {
 		n, rest := int(binary.BigEndian.Uint32(stream)), stream[lengthBytes:]
 		if n < api.HeaderBytesMin || n > len(rest) {
@@ -163,9 +163,10 @@ func wholeFrames(stream []byte) (frames [][]byte) {
 	return frames
 }
 
-// checkAnswers reads to the end of a connection, and returns an error if that is within an answer.
-func checkAnswers(t *testing.T, c net.Conn, requests [][]byte, answered chan<- struct{}) error {
-	defer close(answered)
+// checkResponses reads until the connection ends, and checks the order of the responses. It returns
+// an error if the last one is truncated.
+func checkResponses(t *testing.T, c net.Conn, requests [][]byte, responded chan<- struct{}) error {
+	defer close(responded)
 	defer func() { _ = c.Close() }()
 	for {
 		var head [8]byte
@@ -175,30 +176,30 @@ func checkAnswers(t *testing.T, c net.Conn, requests [][]byte, answered chan<- s
 			return err
 		}
 		size, number := int64(int32(binary.BigEndian.Uint32(head[:]))), head[4:]
-		// Only Produce may go without an answer.
+		// Only a Produce request may have no response.
 		at := slices.IndexFunc(requests, func(r []byte) bool {
 			return bytes.Equal(r[4:8], number) || kmsg.Key(binary.BigEndian.Uint16(r)) != kmsg.Produce
 		})
 		if size < 4 || at < 0 || !bytes.Equal(requests[at][4:8], number) {
-			t.Errorf("an answer of %d bytes with the number %x is not the next one", size, number)
+			t.Errorf("response of %d bytes with correlation ID %x is out of order", size, number)
 			return nil
 		}
 		requests = requests[at+1:]
 		if _, err := io.CopyN(io.Discard, c, size-4); err != nil {
 			return err
 		}
-		answered <- struct{}{}
+		responded <- struct{}{}
 	}
 }
 
-// fuzzNode has partitions on a disk in memory, and coordinators that store nothing.
+// fuzzNode has partitions on an in-memory disk, and coordinators that store nothing.
 type fuzzNode struct {
 	o              Options
 	streams, bytes int
 }
 
-// prepare renews the node when that is due, and gives a stream what no fuzzer finds: the id of the
-// topic, and the checksums of its batches.
+// prepare replaces the node if necessary, and fills in the values that a fuzzer cannot guess: the
+// topic ID and the batch checksums.
 func (n *fuzzNode) prepare(t *testing.T, stream []byte) []byte {
 	if n.o.Replicas == nil || n.streams >= fuzzStreamsMax || n.bytes >= fuzzBytesMax ||
 		n.o.Replicas.Image().Topic("t") == nil {
@@ -229,10 +230,10 @@ func (n *fuzzNode) open(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	openLog := func(int32) (coordinator.Log, error) { return forgetful{}, nil }
+	openLog := func(int32) (coordinator.Log, error) { return discardLog{}, nil }
 	g, groupsErr := groups.Open(groups.Options{OpenLog: openLog, Clock: clock.Real(), InitialRebalanceDelay: -1})
 	x, txnErr := txn.Open(txn.Options{
-		OpenLog: openLog, Markers: forgetful{}, NewProducerID: m.NextProducerID,
+		OpenLog: openLog, Markers: discardLog{}, NewProducerID: m.NextProducerID,
 		GroupPartition: func(id string) txn.TopicPartition {
 			return txn.TopicPartition{Topic: "__consumer_offsets", Partition: g.PartitionFor(id)}
 		},
@@ -243,7 +244,7 @@ func (n *fuzzNode) open(t *testing.T) {
 	}
 	<-g.Ready()
 	<-x.Ready()
-	// So little memory that one connection comes to the end of its share.
+	// The budget is small, so that one connection can exhaust its share.
 	n.o = Options{Replicas: m, Groups: g, Transactions: x, Shares: apitest.Shares{}, RequestMemoryBytes: 4 << 20}
 }
 
@@ -258,21 +259,22 @@ func (n *fuzzNode) close(tb testing.TB) {
 	}
 }
 
-// forgetful takes the records and markers of coordinators at once, and keeps none.
-type forgetful struct{}
+// discardLog acknowledges coordinator records and transaction markers immediately and discards
+// them.
+type discardLog struct{}
 
-func (f forgetful) Append([]coordinator.Record) (coordinator.Pending, error) { return f, nil }
-func (forgetful) Replay(func(key, value []byte) error) error                 { return nil }
-func (forgetful) Epoch() int32                                               { return 0 }
-func (forgetful) Exists() bool                                               { return true }
-func (forgetful) Create() error                                              { return nil }
-func (forgetful) Err() error                                                 { return nil }
+func (f discardLog) Append([]coordinator.Record) (coordinator.Pending, error) { return f, nil }
+func (discardLog) Replay(func(key, value []byte) error) error                 { return nil }
+func (discardLog) Epoch() int32                                               { return 0 }
+func (discardLog) Exists() bool                                               { return true }
+func (discardLog) Create() error                                              { return nil }
+func (discardLog) Err() error                                                 { return nil }
 
-func (f forgetful) Write(txn.TopicPartition, txn.Marker) (coordinator.Pending, error) {
+func (f discardLog) Write(txn.TopicPartition, txn.Marker) (coordinator.Pending, error) {
 	return f, nil
 }
 
-func (forgetful) Done() <-chan struct{} {
+func (discardLog) Done() <-chan struct{} {
 	done := make(chan struct{})
 	close(done)
 	return done

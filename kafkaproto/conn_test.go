@@ -16,8 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TestAnswersInOrder has several requests in work on one connection: each batch is appended as it
-// is read, the answers come in the order of the requests, however they become ready.
+// With pipelined requests, each batch is appended as soon as it is read. Responses are sent in
+// request order, regardless of when they become ready.
 func TestAnswersInOrder(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
@@ -38,7 +38,7 @@ func TestAnswersInOrder(t *testing.T) {
 		h.replicas.Of("quick", 0).Commit()
 		synctest.Wait()
 		if n := p.server.writes.Load(); n != 0 {
-			t.Errorf("%d answers overtake the first", n)
+			t.Errorf("%d responses overtook the first", n)
 		}
 		h.replicas.Of("slow", 0).Commit()
 		for number := int32(1); number <= 5; number++ {
@@ -71,17 +71,17 @@ func deleteTopic(name string) *kmsg.DeleteTopicsRequest {
 	return r
 }
 
-// TestTopicsOfEarlierRequests: a batch is judged by the topics as the requests before it on the
-// connection leave them, also when those wait for their turn.
+// A produce request sees the topic changes of earlier requests on its connection, even if those are
+// queued behind a parked fetch.
 func TestTopicsOfEarlierRequests(t *testing.T) {
 	for name, c := range map[string]struct {
 		changes []kmsg.Request
 		want    int16
 	}{
-		"created":           {[]kmsg.Request{createTopic("new")}, 0},
-		"created by asking": {[]kmsg.Request{metadataOf("new")}, 0},
-		"deleted":           {[]kmsg.Request{deleteTopic("old")}, kerr.UnknownTopicOrPartition.Code},
-		"made anew":         {[]kmsg.Request{deleteTopic("old"), createTopic("old")}, 0},
+		"created":      {[]kmsg.Request{createTopic("new")}, 0},
+		"auto-created": {[]kmsg.Request{metadataOf("new")}, 0},
+		"deleted":      {[]kmsg.Request{deleteTopic("old")}, kerr.UnknownTopicOrPartition.Code},
+		"replaced":     {[]kmsg.Request{deleteTopic("old"), createTopic("old")}, 0},
 	} {
 		inBubble(t, Options{}, func(t *testing.T, h *harness) {
 			id := h.topic("t")
@@ -94,7 +94,7 @@ func TestTopicsOfEarlierRequests(t *testing.T) {
 			p := h.dial()
 			requests := append([]kmsg.Request{fetchFrom(id, 0, 1000)}, c.changes...)
 			requests = append(requests, batchTo)
-			p.sendAside(encode(1, requests...))
+			p.sendAsync(encode(1, requests...))
 			for number := range len(requests) - 1 {
 				p.expect(int32(number + 1))
 			}
@@ -110,7 +110,7 @@ func TestTopicsOfEarlierRequests(t *testing.T) {
 	}
 }
 
-// TestAnswersAreCollected: several answers that are ready together leave with one write.
+// Responses that are ready at the same time are sent with one write.
 func TestAnswersAreCollected(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
@@ -127,13 +127,13 @@ func TestAnswersAreCollected(t *testing.T) {
 			p.expect(number)
 		}
 		if n := p.server.writes.Load(); n > 3 {
-			t.Errorf("40 answers took %d writes", n)
+			t.Errorf("40 responses took %d writes", n)
 		}
 	})
 }
 
-// TestReaderAndWriterTakeTurns: the reader answers what is known at once, but never before an
-// earlier request. The race detector sees whether one has finished before the other begins.
+// The reader writes a ready response itself, but never ahead of an earlier one. The race detector
+// checks the handoff between the two goroutines.
 func TestReaderAndWriterTakeTurns(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
@@ -153,7 +153,7 @@ func TestReaderAndWriterTakeTurns(t *testing.T) {
 	})
 }
 
-// TestSlowAnswerHoldsNoReadyOne: what is ready is sent before what is not is waited for.
+// Ready responses are flushed before the writer waits for a later one.
 func TestSlowAnswerHoldsNoReadyOne(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
@@ -164,23 +164,23 @@ func TestSlowAnswerHoldsNoReadyOne(t *testing.T) {
 		began := time.Now()
 		p.expect(3)
 		if waited := time.Since(began); waited != time.Minute {
-			t.Errorf("the fetch was answered after %v", waited)
+			t.Errorf("the fetch returned after %v", waited)
 		}
 	})
 }
 
-// TestQueueIsBounded: a client that sends and sends is not read beyond its queue.
+// The server stops reading from a client whose request queue is full.
 func TestQueueIsBounded(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
 		p := h.dial()
 		one := encode(1, apiVersions())
 		raw := append(encode(0, fetchFrom(id, 0, 60_000)), bytes.Repeat(one, 1000)...)
-		sent := p.sendAside(raw)
+		sent := p.sendAsync(raw)
 		synctest.Wait()
-		if most := int64((pendingMax+2)*len(one) + readBufferBytes + 1024); sent.Load() > most {
-			t.Errorf("%d bytes of %d are taken from a client whose first request waits; at most %d should be",
-				sent.Load(), len(raw), most)
+		if limit := int64((pendingMax+2)*len(one) + readBufferBytes + 1024); sent.Load() > limit {
+			t.Errorf("the server read %d of %d bytes behind a parked fetch, want at most %d",
+				sent.Load(), len(raw), limit)
 		}
 		p.expect(0)
 		for range 1000 {
@@ -204,7 +204,7 @@ func TestAcks0(t *testing.T) {
 	})
 }
 
-// TestRefusalsLetEarlierAnswersOut: the connection closes in the place of the refused request.
+// A rejected request closes the connection only after the earlier responses are sent.
 func TestRefusalsLetEarlierAnswersOut(t *testing.T) {
 	old := produceTo([16]byte{}, -1, nil)
 	old.Version = 2
@@ -232,7 +232,7 @@ func TestRefusalsLetEarlierAnswersOut(t *testing.T) {
 			if m := h.server.Metrics(); m.RequestsRefused != 1 || m.Requests["ApiVersions"] != 1 {
 				t.Errorf("%s: %+v", name, m)
 			}
-			h.works(name)
+			h.expectServing(name)
 		})
 	}
 }
@@ -262,22 +262,22 @@ func TestFramingAttacks(t *testing.T) {
 	} {
 		inBubble(t, Options{}, func(t *testing.T, h *harness) {
 			p := h.dial()
-			p.sendAside(raw)
+			p.sendAsync(raw)
 			began := time.Now()
 			p.expectClosed(name)
 			if waited := time.Since(began); waited != 0 {
-				t.Errorf("%s: closed after %v only", name, waited)
+				t.Errorf("%s: closed after %v, want immediately", name, waited)
 			}
 			synctest.Wait()
 			if m := h.server.Metrics(); m.RequestsRefused != 1 || m.Connections != 0 {
 				t.Errorf("%s: %+v", name, m)
 			}
-			h.works(name)
+			h.expectServing(name)
 		})
 	}
 }
 
-// TestTruncated: a frame that its sender does not finish is dropped with the connection.
+// A disconnect in the middle of a frame releases the connection and its memory.
 func TestTruncated(t *testing.T) {
 	whole := encode(1, apiVersions())
 	for cut := 1; cut < len(whole); cut++ {
@@ -303,7 +303,7 @@ func TestOneByteAtATime(t *testing.T) {
 		for number, r := range requests {
 			for _, b := range encode(int32(number), r) {
 				if synctest.Wait(); int(p.server.writes.Load()) > number {
-					t.Fatal("answered before the request was whole")
+					t.Fatal("the server responded before the request was complete")
 				}
 				if _, err := p.Write([]byte{b}); err != nil {
 					t.Fatal(err)
@@ -314,7 +314,7 @@ func TestOneByteAtATime(t *testing.T) {
 	})
 }
 
-// TestDeadlines closes what is not used, each at its own time.
+// Each kind of stalled or idle connection is closed after its own timeout.
 func TestDeadlines(t *testing.T) {
 	whole := encode(1, apiVersions())
 	slowFrame := binary.BigEndian.AppendUint32(nil, 1<<20)
@@ -325,10 +325,10 @@ func TestDeadlines(t *testing.T) {
 		want  time.Duration
 	}{
 		{"silent", nil, firstByteTimeout},
-		{"half a length", whole[:2], frameBehindMax},
-		{"half a header", whole[:8], frameBehindMax},
-		{"half a body", whole[:20], frameBehindMax},
-		{"the beginning of a large body", slowFrame, frameBehindMax},
+		{"half a length", whole[:2], frameLagMax},
+		{"half a header", whole[:8], frameLagMax},
+		{"half a body", whole[:20], frameLagMax},
+		{"the beginning of a large body", slowFrame, frameLagMax},
 		{"idle after a request", whole, idleTimeoutDefault},
 	} {
 		inBubble(t, Options{}, func(t *testing.T, h *harness) {
@@ -348,7 +348,7 @@ func TestDeadlines(t *testing.T) {
 	}
 }
 
-// TestWaitingIsNotIdle: a consumer may wait for data longer than an idle connection may live.
+// A fetch may stay parked for longer than the idle timeout.
 func TestWaitingIsNotIdle(t *testing.T) {
 	inBubble(t, Options{IdleTimeout: time.Minute}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
@@ -357,7 +357,7 @@ func TestWaitingIsNotIdle(t *testing.T) {
 		began := time.Now()
 		p.expect(1)
 		if waited := time.Since(began); waited != 200*time.Second {
-			t.Errorf("answered after %v", waited)
+			t.Errorf("the fetch returned after %v", waited)
 		}
 		p.expectClosed("idle")
 		if waited := time.Since(began); waited > 200*time.Second+time.Minute {
@@ -366,21 +366,21 @@ func TestWaitingIsNotIdle(t *testing.T) {
 	})
 }
 
-// TestPeerThatDoesNotRead is not waited for longer than answerBehindMax.
+// A client that does not read is disconnected after responseLagMax.
 func TestPeerThatDoesNotRead(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		p := h.dial()
 		began := time.Now()
 		p.send(1, apiVersions())
-		<-time.After(answerBehindMax + time.Second)
+		<-time.After(responseLagMax + time.Second)
 		synctest.Wait()
 		if m := h.server.Metrics(); m.Connections != 0 {
-			t.Errorf("%v after the answer the connection is still there", time.Since(began))
+			t.Errorf("the connection is still open %v after the response", time.Since(began))
 		}
 	})
 }
 
-// TestPeerThatReadsALittle: each byte that is read buys no new time for the rest.
+// Reading below the minimum rate does not keep resetting the write deadline.
 func TestPeerThatReadsALittle(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
@@ -392,13 +392,13 @@ func TestPeerThatReadsALittle(t *testing.T) {
 			<-time.After(time.Second)
 			_, err = p.Read(make([]byte, 64<<10))
 		}
-		if took := time.Since(began); took < answerBehindMax || took > answerBehindMax*3/2 {
-			t.Errorf("an answer of 4 MiB is given up after %v", took)
+		if took := time.Since(began); took < responseLagMax || took > responseLagMax*3/2 {
+			t.Errorf("a response of 4 MiB was aborted after %v", took)
 		}
 	})
 }
 
-// TestNobodyWaitsForThoseWhoDoNotRead: answers that are not read take no memory from a small one.
+// Large unread responses do not delay another client's small response.
 func TestNobodyWaitsForThoseWhoDoNotRead(t *testing.T) {
 	inBubble(t, Options{AnswerMemoryBytes: 64 << 20}, func(t *testing.T, h *harness) {
 		small, large := h.topic("small"), h.topic("large")
@@ -417,15 +417,15 @@ func TestNobodyWaitsForThoseWhoDoNotRead(t *testing.T) {
 		p := h.dial()
 		p.send(1, fetchFrom(small, 0, 0))
 		if body := p.expect(1); len(body) < batch.HeaderBytes {
-			t.Errorf("answered with %d bytes", len(body))
+			t.Errorf("the response has only %d bytes", len(body))
 		}
 		if waited := time.Since(began); waited != 0 {
-			t.Errorf("a small answer waits %v", waited)
+			t.Errorf("the small response waited %v", waited)
 		}
 	})
 }
 
-// TestLostPeerFreesItsFetch: nobody waits for data on behalf of a client that is gone.
+// A disconnect cancels the client's parked fetch.
 func TestLostPeerFreesItsFetch(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
@@ -443,13 +443,13 @@ func TestLostPeerFreesItsFetch(t *testing.T) {
 	})
 }
 
-// TestPanic closes the connection of the request that panics, and no other.
+// A panic closes only the connection whose request caused it.
 func TestPanic(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
 		other := h.dial()
 		other.send(7, fetchFrom(id, 0, 100_000))
-		h.replicas.Of("t", 0).OnAppend(func(batch.Batch) { panic("a test's own") })
+		h.replicas.Of("t", 0).OnAppend(func(batch.Batch) { panic("injected failure") })
 		p := h.dial()
 		p.send(1, produceTo(id, -1, oneBatch(t, 10)))
 		p.expectClosed("panic")
@@ -462,4 +462,4 @@ func TestPanic(t *testing.T) {
 	})
 }
 
-var errTest = errors.New("a test's own")
+var errTest = errors.New("injected failure")

@@ -4,29 +4,29 @@ import (
 	"time"
 )
 
-// How long a peer is waited for. Deadlines of connections are times of the real clock, because the
-// runtime's poller knows no other.
+// Timeouts for clients. Socket deadlines use real time, because the runtime's network poller has no
+// other clock.
 const (
-	// firstByteTimeout is for a new connection that says nothing.
+	// firstByteTimeout limits the wait for the first byte on a new connection.
 	firstByteTimeout = 10 * time.Second
-	// peerBytesPerSecondMin is the least rate at which a frame that has begun must come, and answers
-	// must be taken. See transfer.
+	// peerBytesPerSecondMin is the minimum rate at which a client must send a frame that it has
+	// started, and read responses. See transfer.
 	peerBytesPerSecondMin = 256 << 10
-	// frameBehindMax is how far a frame may be behind that rate: a megabyte over a phone takes half a
-	// minute, after which clients give up themselves.
-	frameBehindMax = 30 * time.Second
-	// answerBehindMax is how far the taking of answers may be.
-	answerBehindMax = 30 * time.Second
-	// shortBehindMax is how far either may be while others wait for the memory that it holds.
-	shortBehindMax = time.Second
-	// judgePause is how often a peer that sends or takes much is judged by its rate.
-	judgePause = time.Second
-	// idleTimeoutDefault is for a connection without any request in work, as in Kafka
-	// (connections.max.idle.ms).
+	// frameLagMax is how far a frame may lag behind the minimum rate. A megabyte can take half a
+	// minute on a mobile link, and after that clients time out anyway.
+	frameLagMax = 30 * time.Second
+	// responseLagMax is how far the reading of responses may lag behind the minimum rate.
+	responseLagMax = 30 * time.Second
+	// contendedLagMax replaces both limits while other clients wait for the transfer's memory.
+	contendedLagMax = time.Second
+	// rateCheckInterval is how often the deadline of a long transfer is recomputed.
+	rateCheckInterval = time.Second
+	// idleTimeoutDefault applies to a connection with no request in flight. It matches Kafka's
+	// connections.max.idle.ms.
 	idleTimeoutDefault = 10 * time.Minute
-	// peerCheckPause is how often a peer that is not read is looked after.
-	peerCheckPause = time.Second
+	// peerCheckInterval is how often the server checks for a disconnect while it is not reading.
+	peerCheckInterval = time.Second
 )
 
-// longAgo is a deadline that ends a read at once.
+// longAgo is a deadline in the past, which interrupts a read immediately.
 var longAgo = time.Unix(1, 0)

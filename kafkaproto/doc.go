@@ -1,19 +1,23 @@
-// Package kafkaproto is the front end that speaks Kafka's wire protocol: it accepts connections,
-// cuts frames, hands requests to package api and writes the answers in the order of the requests.
+// Package kafkaproto is the network front end for the Kafka wire protocol. It accepts connections,
+// reads length-prefixed frames, passes each request to package api, and writes the responses in
+// request order. In this package, "peer" means the client at the other end of a connection.
 //
-// A connection has two goroutines. The reader cuts one frame at a time, runs its first stage and
-// puts the reply, which may not be known yet, into a bounded queue. The writer takes replies from
-// the queue in order, waits for each, and sends several with one write when they are ready
-// together. If nothing else is due, the reader writes an answer that is known at once. So requests
-// of one connection are answered in order while several are in work, and a client that does not
-// read its answers stops being read.
+// A connection has up to two goroutines. The reader reads one frame at a time and runs the
+// request's first stage: the work that must happen in request order, such as appending a batch. It
+// then puts the reply, which may be incomplete, into a bounded queue. The writer waits for each
+// queued reply in order, and coalesces ready responses into one write. If a response is ready and
+// no other request is in flight, the reader writes it directly. Requests can thus be pipelined, and
+// the server stops reading from a client that does not read its responses.
 //
-// What a client can make the server hold is bounded by names: MaxRequestBytes and
-// OtherRequestBytesMax for one frame, the budgets in budget.go for all requests and all answers
-// together, ConnectionsMax, the queue of a connection, and a deadline for each thing a peer can be
-// waited for (deadline.go). A buffer never grows further ahead of what has arrived than the peer
-// has earned by sending frames of that size before (frame.go).
+// Every resource that a client can hold has a limit:
+//   - MaxRequestBytes and OtherRequestBytesMax limit the size of one frame.
+//   - The budgets in budget.go and responses.go limit the total memory of requests and responses.
+//   - ConnectionsMax limits the open connections, and pendingMax the queue of each.
+//   - Every wait for a client has a deadline (deadline.go).
+//   - A frame's buffer grows as bytes arrive. The server preallocates only as much as the largest
+//     frame that the connection has already sent (frame.go).
 //
-// A panic while a request is decoded or handled closes its connection only. A panic in the floors
-// below ends the process: recovery is tested, a half-changed state is not (panics.go).
+// A panic while decoding or handling a request closes only that connection. A panic in a lower
+// layer ends the process, because crash recovery is tested and running on with partly updated state
+// is not (panics.go).
 package kafkaproto

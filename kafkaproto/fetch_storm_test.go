@@ -34,9 +34,9 @@ const (
 	stormSteps      = 200
 )
 
-var stormSeed = flag.Uint64("storm.seed", 0, "what is random in TestFetchStorm comes of this")
+var stormSeed = flag.Uint64("storm.seed", 0, "random seed for TestFetchStorm")
 
-// pace counts what the fetchers have done, for those who do something for every so much of it.
+// pace counts the fetchers' steps, so that other goroutines can pace their work by them.
 type pace struct {
 	sync.Mutex
 	changed *sync.Cond
@@ -50,7 +50,7 @@ func newPace() *pace {
 	return p
 }
 
-// step notes one step, and end that the rest is not waited for.
+// step counts one step and wakes the waiters.
 func (p *pace) step() {
 	p.Lock()
 	defer p.Unlock()
@@ -65,7 +65,7 @@ func (p *pace) end() {
 	p.changed.Broadcast()
 }
 
-// await waits for so many steps more, or for the end.
+// await waits for n more steps, or until end is called.
 func (p *pace) await(n int) {
 	p.Lock()
 	defer p.Unlock()
@@ -74,7 +74,7 @@ func (p *pace) await(n int) {
 	}
 }
 
-// storm is a server over real partitions, to which things happen.
+// storm is a server with real partitions under concurrent load.
 type storm struct {
 	t      *testing.T
 	seed   uint64
@@ -83,12 +83,12 @@ type storm struct {
 	over   atomic.Bool
 	pace   *pace
 
-	batches, incremental, restarts atomic.Int64 // what has been seen
+	batches, incremental, restarts atomic.Int64 // coverage counters
 }
 
-// TestFetchStorm has consumers of every version fetch with and without sessions, and vanish in the
-// middle, while records are produced and a topic is deleted and made anew: what comes is whole and
-// in order, everyone reads to the end, and nothing stays behind.
+// TestFetchStorm runs consumers of every Fetch version, with and without sessions, that disconnect
+// at random. Meanwhile records are produced and a topic is deleted and recreated. Batches must
+// arrive intact and in order, every consumer must reach the end, and nothing may leak.
 func TestFetchStorm(t *testing.T) {
 	before := runtime.NumGoroutine()
 	m, err := replication.Open(replication.Options{
@@ -118,13 +118,13 @@ func TestFetchStorm(t *testing.T) {
 	}
 	t.Logf("rerun with -run TestFetchStorm -storm.seed=%d", s.seed)
 	served := make(chan error, 1)
-	// It ends with Drain below, and is waited for there.
+	// Serve returns after Drain below, and the test waits for it.
 	go func() { served <- server.Serve() }()
 	s.create("steady")
 	s.create("fleeting")
 	s.run()
 	if s.batches.Load() < 300 || s.incremental.Load() < 20 || s.restarts.Load() < 10 {
-		t.Errorf("%d batches, %d incremental fetches, %d begun anew: the test has lost its teeth",
+		t.Errorf("too little coverage: %d batches, %d incremental fetches, %d restarts",
 			s.batches.Load(), s.incremental.Load(), s.restarts.Load())
 	}
 	if err := server.Drain(context.Background()); err != nil {
@@ -135,7 +135,7 @@ func TestFetchStorm(t *testing.T) {
 	}
 	n := server.Metrics()
 	if n.RequestMemoryBytes != 0 || n.AnswerMemoryBytes != 0 || n.Connections != 0 || n.Panics != 0 {
-		t.Errorf("after the end: %+v", n)
+		t.Errorf("leak or panic after shutdown: %+v", n)
 	}
 	if err := m.Close(); err != nil {
 		t.Error(err)
@@ -148,7 +148,7 @@ func TestFetchStorm(t *testing.T) {
 	}
 }
 
-// run has everyone at work until the fetchers have done their steps and read to the end.
+// run generates load until the fetchers have completed their steps and read to the end.
 func (s *storm) run() {
 	var producers, fetchers, readers sync.WaitGroup
 	for index := range int32(stormPartitions) {
@@ -159,7 +159,7 @@ func (s *storm) run() {
 	for i := range uint64(stormFetchers) {
 		f := &stormFetcher{storm: s, rng: rand.New(rand.NewPCG(s.seed, i))}
 		fetchers.Add(1)
-		// It ends when it has read what the producers, which end before, have left.
+		// The goroutine exits when the producers have stopped and it has read all their records.
 		readers.Go(func() {
 			for step := 0; step < stormSteps && !s.t.Failed(); step++ {
 				f.step()
@@ -186,7 +186,7 @@ func (s *storm) create(name string) {
 	}
 }
 
-// replace deletes a topic and makes it anew, again and again.
+// replace repeatedly deletes and recreates a topic.
 func (s *storm) replace() {
 	for !s.over.Load() {
 		if err := s.m.DeleteTopic(s.m.Image().Topic("fleeting").ID); err != nil {
@@ -197,7 +197,7 @@ func (s *storm) replace() {
 	}
 }
 
-// produce appends batches whose records say where they are.
+// produce appends batches whose record keys name their topic and partition.
 func (s *storm) produce(name string, index int32) {
 	rng := rand.New(rand.NewPCG(s.seed, 100+uint64(index)))
 	for !s.over.Load() {
@@ -232,8 +232,8 @@ func (s *storm) batch(name string, index int32, n, size int) batch.Batch {
 	return raw
 }
 
-// stormPlace is a partition as a fetcher knows it.
-type stormPlace struct {
+// stormPartition identifies a partition.
+type stormPartition struct {
 	name  string
 	index int32
 }
@@ -241,19 +241,20 @@ type stormPlace struct {
 // stormFetcher is one consumer.
 type stormFetcher struct {
 	*storm
-	rng     *rand.Rand
-	nc      net.Conn
-	in      *bufio.Reader
-	version int16
-	id      int32 // of the session
-	epoch   int32
-	ids     map[string][16]byte
-	next    map[stormPlace]int64
-	told    map[stormPlace]int64 // the offset that the session knows
+	rng       *rand.Rand
+	nc        net.Conn
+	in        *bufio.Reader
+	version   int16
+	id        int32 // fetch session ID
+	epoch     int32
+	ids       map[string][16]byte
+	next      map[stormPartition]int64
+	inSession map[stormPartition]int64 // the fetch offsets that the session holds
 }
 
-// begin starts anew, with a version of its own. It is false if that cannot be.
-func (f *stormFetcher) begin() bool {
+// restart resets the session, and reconnects with a random version if needed. It returns false if
+// the dial fails.
+func (f *stormFetcher) restart() bool {
 	if f.nc == nil {
 		nc, err := net.Dial("tcp", f.server.Addr().String())
 		if err != nil {
@@ -263,13 +264,13 @@ func (f *stormFetcher) begin() bool {
 		f.nc, f.in = nc, bufio.NewReader(nc)
 		f.version = int16(4 + f.rng.IntN(15))
 		if f.rng.IntN(4) == 0 {
-			f.id = 0 // its session stays behind
+			f.id = 0 // abandon the session without closing it
 		}
 	}
 	f.restarts.Add(1)
-	f.epoch, f.ids, f.told = int32(-f.rng.IntN(2)), map[string][16]byte{}, nil
+	f.epoch, f.ids, f.inSession = int32(-f.rng.IntN(2)), map[string][16]byte{}, nil
 	if f.next == nil {
-		f.next = map[stormPlace]int64{}
+		f.next = map[stormPartition]int64{}
 	}
 	for _, name := range stormTopics {
 		topic := f.m.Image().Topic(name)
@@ -278,22 +279,22 @@ func (f *stormFetcher) begin() bool {
 		}
 		f.ids[name] = topic.ID
 		for index := range int32(stormPartitions) {
-			place := stormPlace{name, index}
+			tp := stormPartition{name, index}
 			if name == "fleeting" {
-				f.next[place] = 0
+				f.next[tp] = 0
 			}
 		}
 	}
 	return true
 }
 
-// request asks for what has changed, or for everything.
+// request builds the next incremental or full fetch request.
 func (f *stormFetcher) request() *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
 	r.Version, r.ReplicaID, r.SessionID, r.SessionEpoch = f.version, -1, f.id, f.epoch
 	r.MaxWaitMillis, r.MinBytes = int32(f.rng.IntN(20)), int32([]int{0, 1, 20_000}[f.rng.IntN(3)])
 	r.MaxBytes = int32([]int{1, 10_000, 1 << 20, 1<<31 - 1}[f.rng.IntN(4)])
-	most := int32([]int{1, 5000, 1 << 20, 1<<31 - 1}[f.rng.IntN(4)])
+	limit := int32([]int{1, 5000, 1 << 20, 1<<31 - 1}[f.rng.IntN(4)])
 	for _, name := range stormTopics {
 		id, ok := f.ids[name]
 		if !ok {
@@ -302,12 +303,12 @@ func (f *stormFetcher) request() *kmsg.FetchRequest {
 		t := kmsg.NewFetchRequestTopic()
 		t.Topic, t.TopicID = name, id
 		for index := range int32(stormPartitions) {
-			place := stormPlace{name, index}
-			if told, ok := f.told[place]; ok && f.epoch > 0 && told == f.next[place] {
+			tp := stormPartition{name, index}
+			if inSession, ok := f.inSession[tp]; ok && f.epoch > 0 && inSession == f.next[tp] {
 				continue
 			}
 			p := kmsg.NewFetchRequestTopicPartition()
-			p.Partition, p.FetchOffset, p.PartitionMaxBytes = index, f.next[place], most
+			p.Partition, p.FetchOffset, p.PartitionMaxBytes = index, f.next[tp], limit
 			p.CurrentLeaderEpoch, p.LastFetchedEpoch = -1, -1
 			t.Partitions = append(t.Partitions, p)
 		}
@@ -318,9 +319,9 @@ func (f *stormFetcher) request() *kmsg.FetchRequest {
 	return r
 }
 
-// step is one fetch, which may end in the middle.
+// step performs one fetch, and sometimes disconnects in the middle of it.
 func (f *stormFetcher) step() {
-	if (f.nc == nil || f.ids == nil) && !f.begin() {
+	if (f.nc == nil || f.ids == nil) && !f.restart() {
 		return
 	}
 	r := f.request()
@@ -329,12 +330,12 @@ func (f *stormFetcher) step() {
 		return
 	}
 	if f.rng.IntN(15) == 0 {
-		// At once, when nobody knows whether the request was read, or in the middle of the answer,
-		// which has at least this much.
+		// Disconnect either immediately, when the server may not have read the request, or after up to 8
+		// bytes, which every response has.
 		if _, err := io.CopyN(io.Discard, f.in, int64(f.rng.IntN(2)*(1+f.rng.IntN(8)))); err != nil {
 			f.t.Errorf("read: %v", err)
 		}
-		_ = f.nc.Close() // The server sees it go, and that is all there is to it.
+		_ = f.nc.Close() // Only the disconnect matters.
 		f.nc = nil
 		return
 	}
@@ -357,11 +358,11 @@ func (f *stormFetcher) step() {
 		f.t.Errorf("v%d: %v", f.version, err)
 		return
 	}
-	f.take(r, out)
+	f.handleResponse(r, out)
 }
 
-// take judges an answer and moves on.
-func (f *stormFetcher) take(r *kmsg.FetchRequest, out *kmsg.FetchResponse) {
+// handleResponse checks a response and advances the session and the offsets.
+func (f *stormFetcher) handleResponse(r *kmsg.FetchRequest, out *kmsg.FetchResponse) {
 	if out.ErrorCode != 0 {
 		if r.SessionEpoch <= 0 || out.ErrorCode != kerr.FetchSessionIDNotFound.Code {
 			f.t.Errorf("v%d, session %d, epoch %d: code %d", f.version, r.SessionID, r.SessionEpoch, out.ErrorCode)
@@ -369,9 +370,9 @@ func (f *stormFetcher) take(r *kmsg.FetchRequest, out *kmsg.FetchResponse) {
 		f.ids, f.id = nil, 0
 		return
 	}
-	f.told = map[stormPlace]int64{}
-	for place, next := range f.next {
-		f.told[place] = next
+	f.inSession = map[stormPartition]int64{}
+	for tp, next := range f.next {
+		f.inSession[tp] = next
 	}
 	switch f.id = out.SessionID; {
 	case f.id == 0 || f.version < 7:
@@ -392,9 +393,9 @@ func (f *stormFetcher) take(r *kmsg.FetchRequest, out *kmsg.FetchResponse) {
 		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			n, ok := f.read(stormPlace{name, p.Partition}, p)
+			n, ok := f.read(stormPartition{name, p.Partition}, p)
 			if !ok {
-				f.ids = nil // begins anew, and ends the session
+				f.ids = nil // forces a restart, which ends the session
 				return
 			}
 			batches, bytes = batches+n, bytes+len(p.RecordBatches)
@@ -405,16 +406,16 @@ func (f *stormFetcher) take(r *kmsg.FetchRequest, out *kmsg.FetchResponse) {
 	}
 }
 
-// read judges what came of one partition. It is not ok if the topic has gone.
-func (f *stormFetcher) read(place stormPlace, p *kmsg.FetchResponseTopicPartition) (batches int, ok bool) {
+// read checks the batches of one partition. ok is false after an error, such as a deleted topic.
+func (f *stormFetcher) read(tp stormPartition, p *kmsg.FetchResponseTopicPartition) (batches int, ok bool) {
 	if p.ErrorCode != 0 {
-		if place.name == "steady" {
-			f.t.Errorf("%v: code %d", place, p.ErrorCode)
+		if tp.name == "steady" {
+			f.t.Errorf("%v: code %d", tp, p.ErrorCode)
 		}
 		return 0, false
 	}
 	if p.LastStableOffset > p.HighWatermark || p.LogStartOffset > p.HighWatermark {
-		f.t.Errorf("%v: %+v", place, p)
+		f.t.Errorf("%v: %+v", tp, p)
 	}
 	for raw := p.RecordBatches; len(raw) > 0; batches++ {
 		b, rest, err := batch.Next(raw)
@@ -422,25 +423,25 @@ func (f *stormFetcher) read(place stormPlace, p *kmsg.FetchResponseTopicPartitio
 			err = batch.CheckStored(b)
 		}
 		if err != nil {
-			f.t.Errorf("%v: %v", place, err)
+			f.t.Errorf("%v: %v", tp, err)
 			return batches, false
 		}
 		raw = rest
 		reader, err := batch.NewReader(b, 1<<20)
 		if err != nil {
-			f.t.Errorf("%v: %v", place, err)
+			f.t.Errorf("%v: %v", tp, err)
 			return batches, false
 		}
 		r, _, err := reader.Next()
 		reader.Close()
-		next := f.next[place]
+		next := f.next[tp]
 		inOrder := int64(b.BaseOffset()) <= next && int64(b.LastOffset()) >= next
-		if want := fmt.Sprintf("%s-%d", place.name, place.index); err != nil || string(r.Key) != want || !inOrder {
-			f.t.Errorf("v%d, %v: offsets %d to %d, key %q, %v; want %d", f.version, place, b.BaseOffset(),
+		if want := fmt.Sprintf("%s-%d", tp.name, tp.index); err != nil || string(r.Key) != want || !inOrder {
+			f.t.Errorf("v%d, %v: offsets %d to %d, key %q, %v; want %d", f.version, tp, b.BaseOffset(),
 				b.LastOffset(), r.Key, err, next)
 			return batches, false
 		}
-		f.next[place] = int64(b.LastOffset()) + 1
+		f.next[tp] = int64(b.LastOffset()) + 1
 		f.batches.Add(1)
 	}
 	return batches, true
@@ -456,7 +457,7 @@ func (f *stormFetcher) finish() {
 				f.t.Error(err)
 				return
 			}
-			if int64(p.HighWatermark()) > f.next[stormPlace{"steady", index}] {
+			if int64(p.HighWatermark()) > f.next[stormPartition{"steady", index}] {
 				left++
 			}
 		}
@@ -469,6 +470,6 @@ func (f *stormFetcher) finish() {
 		f.step()
 	}
 	if f.nc != nil {
-		_ = f.nc.Close() // The server sees the end, and that is all there is to it.
+		_ = f.nc.Close() // Only the disconnect matters.
 	}
 }

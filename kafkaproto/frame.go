@@ -14,113 +14,113 @@ import (
 )
 
 const (
-	// produceKey is the one API whose frames may be large.
+	// produceKey is the API key of Produce, the only API whose frames may be large.
 	produceKey = 0
 	// OtherRequestBytesMax bounds a frame of every API but Produce.
 	OtherRequestBytesMax = 1 << 20
-	// lengthBytes is the size field before each frame.
+	// lengthBytes is the size of a frame's length prefix.
 	lengthBytes = 4
-	// readBufferBytes holds most small requests whole, so that they cost one system call.
+	// readBufferBytes is large enough to read most small requests with one system call.
 	readBufferBytes = 4 << 10
-	// grantBytesMin is how far a buffer may run ahead of what has arrived on a new connection. It
-	// earns more by sending frames.
-	grantBytesMin = 16 << 10
+	// preallocBytesMin is the initial value of frameReader.prealloc.
+	preallocBytesMin = 16 << 10
 )
 
-// errFrame means that the bytes are no frame this server would read. The connection is closed.
-var errFrame = errors.New("not an acceptable frame")
+// errFrame means that a frame is malformed, too large or incomplete. The connection is closed.
+var errFrame = errors.New("invalid request frame")
 
-// errIdle means that nothing came in the time that is allowed.
-var errIdle = errors.New("nothing was sent in time")
+// errIdle means that no request started before the deadline.
+var errIdle = errors.New("idle timeout")
 
-// frameReader cuts frames from a connection. It belongs to the connection's reader goroutine.
+// frameReader reads frames from a connection. The connection's reader goroutine owns it.
 type frameReader struct {
-	in       *bufio.Reader // nil while the peer rests
-	rest     *rest         // nil if it never does, as what is read is no socket
+	in       *bufio.Reader // nil while the connection is idle
+	idle     *idleWaiter   // nil if the connection is not a socket
 	peer     framePeer
 	limits   frameLimits
-	budget   *budget
-	share    *share    // of the connection in the budget
-	transfer *transfer // of the frame
+	budget   *requestBudget
+	usage    *connUsage // the connection's use of the budget
+	transfer *transfer  // progress of the current frame
 	buffers  *bufferPool
-	// grant is how large a buffer may be before its bytes have arrived: the largest frame that
-	// came whole on this connection. A peer that only claims a size gets no memory for it.
-	grant int
-	// request is the memory of the one that is read, or in its first stage; key is its API.
-	request claim
+	// prealloc is the buffer size that may be allocated before the bytes arrive. It grows to the
+	// largest complete frame on this connection, so a length prefix alone cannot force a large
+	// allocation.
+	prealloc int
+	// request and key are the memory and the API key of the request that is being read or is in its
+	// first stage.
+	request requestMemory
 	key     int16
 }
 
-// framePeer is who sends the frames.
+// framePeer is the part of a connection that a frameReader needs.
 type framePeer interface {
-	// expect moves the deadline of what is read.
-	expect(within time.Duration)
-	// now is the time since the server's start.
+	// setReadTimeout sets the read deadline relative to the current time.
+	setReadTimeout(within time.Duration)
+	// now returns the server's uptime.
 	now() time.Duration
-	// watchPeer notices one that goes while nothing is read from it, until stop.
+	// watchPeer detects a disconnect while the connection is not being read, until stop is called.
 	watchPeer() (stop func())
 }
 
-// frameLimits are the largest frames.
+// frameLimits holds the maximum frame sizes.
 type frameLimits struct{ produceBytes, otherBytes int }
 
-// newFrameReader reads from a connection.
 func newFrameReader(c *conn) *frameReader {
 	s := c.s
 	return &frameReader{
 		in:       s.readers.get(c.nc),
-		rest:     s.readers.restOf(c.nc),
+		idle:     s.readers.newIdleWaiter(c.nc),
 		peer:     c,
 		limits:   frameLimits{s.o.MaxRequestBytes, OtherRequestBytesMax},
 		budget:   s.budget,
-		share:    &c.share,
-		transfer: &c.sending,
+		usage:    &c.usage,
+		transfer: &c.inbound,
 		buffers:  &s.buffers,
-		grant:    grantBytesMin,
+		prealloc: preallocBytesMin,
 	}
 }
 
-func (c *conn) expect(within time.Duration) {
-	// It fails only on a closed connection, which the next read reports.
+func (c *conn) setReadTimeout(within time.Duration) {
+	// This fails only on a closed connection, which the next read reports.
 	_ = c.nc.SetReadDeadline(c.s.o.Clock.Now().Add(within))
 	if c.s.stopping() {
-		// Drain has set a deadline in the past, which this one has replaced.
+		// The call above may have overwritten the expired deadline that Drain set. Restore it.
 		_ = c.nc.SetReadDeadline(longAgo)
 	}
 }
 
-func (c *conn) now() time.Duration { return c.s.running(c.s.o.Clock.Now()) }
+func (c *conn) now() time.Duration { return c.s.uptime(c.s.o.Clock.Now()) }
 
-// ahead reports whether the peer has sent more than what was read.
-func (r *frameReader) ahead() bool { return r.in != nil && r.in.Buffered() > 0 }
+// hasBuffered reports whether the read buffer holds unconsumed bytes.
+func (r *frameReader) hasBuffered() bool { return r.in != nil && r.in.Buffered() > 0 }
 
-// awaitByte waits for the first byte of a frame. errIdle leaves the connection usable, io.EOF is a
-// peer that closed it.
+// awaitByte waits up to d for the first byte of a frame, and releases the read buffer during a long
+// wait. After errIdle the connection is still usable. io.EOF means that the client closed it.
 func (r *frameReader) awaitByte(d time.Duration) error {
-	if r.ahead() {
+	if r.hasBuffered() {
 		return nil
 	}
-	if r.rest != nil && d > restsAfter {
+	if r.idle != nil && d > releaseBufferAfter {
 		if r.in != nil {
-			if err := r.peek(restsAfter); !errors.Is(err, errIdle) {
+			if err := r.peek(releaseBufferAfter); !errors.Is(err, errIdle) {
 				return err
 			}
-			d -= restsAfter
-			r.rest.begin(r.in)
+			d -= releaseBufferAfter
+			r.idle.putReader(r.in)
 			r.in = nil
 		}
-		r.peer.expect(d)
-		if err := r.rest.wait(); err != nil {
+		r.peer.setReadTimeout(d)
+		if err := r.idle.wait(); err != nil {
 			return idleError(err)
 		}
-		r.in = r.rest.end()
+		r.in = r.idle.getReader()
 	}
 	return r.peek(d)
 }
 
 // peek waits for a byte in the buffer.
 func (r *frameReader) peek(d time.Duration) error {
-	r.peer.expect(d)
+	r.peer.setReadTimeout(d)
 	_, err := r.in.Peek(1)
 	return idleError(err)
 }
@@ -132,33 +132,33 @@ func idleError(err error) error {
 	return err
 }
 
-// close gives the buffer back.
+// close returns the read buffer to its pool.
 func (r *frameReader) close() {
-	if r.rest != nil && r.in != nil {
-		r.rest.begin(r.in)
+	if r.idle != nil && r.in != nil {
+		r.idle.putReader(r.in)
 		r.in = nil
 	}
 }
 
-// read reads one frame whose first byte is there. Its memory is the reader's request.
+// read reads one frame after awaitByte has succeeded. It charges the memory to r.request.
 func (r *frameReader) read(ctx context.Context) ([]byte, error) {
 	need := lengthBytes + api.HeaderBytesMin
 	if r.in.Buffered() < need {
-		r.peer.expect(frameBehindMax)
+		r.peer.setReadTimeout(frameLagMax)
 	}
-	// The length is judged before the header is waited for, so that a stray "GET /" is refused
-	// though it is shorter than the frame that its first bytes would announce.
+	// Check the length before waiting for the header, so that a few stray bytes such as "GET /" are
+	// rejected immediately.
 	head, err := r.in.Peek(lengthBytes)
 	if err != nil {
-		return nil, cut(err, "frame length")
+		return nil, truncatedError(err, "frame length")
 	}
 	n := int(int32(binary.BigEndian.Uint32(head)))
 	if n < api.HeaderBytesMin || n > max(r.limits.produceBytes, r.limits.otherBytes) {
 		return nil, fmt.Errorf("%w: length %d (%s); a request has %d to %d bytes", errFrame,
-			n, looksLike(head), api.HeaderBytesMin, r.limits.produceBytes)
+			n, guessProtocol(head), api.HeaderBytesMin, r.limits.produceBytes)
 	}
 	if head, err = r.in.Peek(need); err != nil {
-		return nil, cut(err, "request header")
+		return nil, truncatedError(err, "request header")
 	}
 	r.key = int16(binary.BigEndian.Uint16(head[lengthBytes:]))
 	if limit := r.limits.of(r.key); n > limit {
@@ -167,13 +167,13 @@ func (r *frameReader) read(ctx context.Context) ([]byte, error) {
 	}
 	// Peeked bytes are buffered, so discarding them cannot fail.
 	_, _ = r.in.Discard(lengthBytes)
-	r.request = claim{share: r.share}
+	r.request = requestMemory{usage: r.usage}
 	body, err := r.readBody(ctx, n)
 	if err != nil {
 		r.request.release()
 		return nil, err
 	}
-	r.grant = max(r.grant, n)
+	r.prealloc = max(r.prealloc, n)
 	return body, nil
 }
 
@@ -185,31 +185,31 @@ func (l frameLimits) of(key int16) int {
 	return l.otherBytes
 }
 
-// readBody reads n bytes. What fits into the connection's own buffer takes no other memory before
-// it is whole.
+// readBody reads n bytes. A frame that fits in the read buffer uses no other memory until it is
+// complete.
 func (r *frameReader) readBody(ctx context.Context, n int) ([]byte, error) {
 	first := min(n, readBufferBytes)
 	if r.in.Buffered() < n {
-		r.peer.expect(frameBehindMax)
+		r.peer.setReadTimeout(frameLagMax)
 	}
 	if _, err := r.in.Peek(first); err != nil {
-		return nil, cut(err, fmt.Sprintf("byte %d of a frame of %d", r.in.Buffered(), n))
+		return nil, truncatedError(err, fmt.Sprintf("byte %d of a frame of %d", r.in.Buffered(), n))
 	}
 	if first < n {
 		return r.readLong(ctx, n)
 	}
 	b := r.buffers.get(n)[:n]
-	_, err := io.ReadFull(r.in, b) // All of it is there.
+	_, err := io.ReadFull(r.in, b) // The bytes are already buffered.
 	return b, err
 }
 
 // readLong reads a frame into a buffer that grows, and is charged, only as the bytes arrive.
 func (r *frameReader) readLong(ctx context.Context, n int) (b []byte, err error) {
-	frames, _ := r.budget.lanes(n)
+	frames, _ := r.budget.pools(n)
 	r.transfer.memory.Store(frames)
-	judged := r.peer.now()
-	r.transfer.begin(judged)
-	defer r.transfer.rest()
+	checked := r.peer.now()
+	r.transfer.begin(checked)
+	defer r.transfer.pause()
 	for len(b) < n {
 		if len(b) == cap(b) {
 			if b, err = r.grow(ctx, frames, b, n); err != nil {
@@ -221,104 +221,109 @@ func (r *frameReader) readLong(ctx context.Context, n int) (b []byte, err error)
 		if err != nil {
 			have := len(b)
 			r.buffers.put(b)
-			return nil, cut(err, fmt.Sprintf("byte %d of a frame of %d", have, n))
+			return nil, truncatedError(err, fmt.Sprintf("byte %d of a frame of %d", have, n))
 		}
 		now := r.peer.now()
-		r.transfer.moved(got, now)
-		if now-judged >= judgePause && len(b) < n {
-			r.peer.expect(frameBehindMax - r.transfer.behind(now))
-			judged = now
+		r.transfer.advance(got, now)
+		if now-checked >= rateCheckInterval && len(b) < n {
+			r.peer.setReadTimeout(frameLagMax - r.transfer.lag(now))
+			checked = now
 		}
 	}
 	return b, nil
 }
 
-// grow gives a frame of n bytes a larger buffer: as large as the peer has sent one whole before, or
-// twice what has arrived. Who has to wait for it gets all that the frame needs, and does not wait
-// again.
-func (r *frameReader) grow(ctx context.Context, frames *lane, b []byte, n int) ([]byte, error) {
+// grow returns a larger buffer for a frame of n bytes. The new size is r.prealloc or twice the
+// bytes received, whichever is larger. If grow has to wait for memory, it reserves the full frame
+// size so that it waits only once.
+func (r *frameReader) grow(
+	ctx context.Context, frames *memoryPool, b []byte, n int,
+) ([]byte, error) {
 	c := &r.request.frame
-	size := bufferBytes(min(n, max(r.grant, 2*len(b))))
-	if !r.try(frames, c, int64(size)) {
+	size := bufferBytes(min(n, max(r.prealloc, 2*len(b))))
+	if !r.tryAcquire(frames, c, int64(size)) {
 		size = bufferBytes(n)
-		r.transfer.rest() // It is not the peer that is waited for.
-		if err := r.take(ctx, frames, c, int64(size)); err != nil {
+		r.transfer.pause() // The wait for memory does not count as client lag.
+		if err := r.acquire(ctx, frames, c, int64(size)); err != nil {
 			r.buffers.put(b)
 			return nil, err
 		}
 		r.transfer.begin(r.peer.now())
-		r.peer.expect(frameBehindMax)
+		r.peer.setReadTimeout(frameLagMax)
 	}
 	bigger := append(r.buffers.get(size), b...)
 	if outgrown := cap(b); outgrown > 0 {
 		r.buffers.put(b)
-		frames.give(c, int64(outgrown))
+		frames.release(c, int64(outgrown))
 	}
 	return bigger, nil
 }
 
-// decode takes the memory for the decoded form of a frame of n bytes.
-func (r *frameReader) decode(ctx context.Context, n int, bytes int64) error {
+// reserveDecoded acquires the memory for the decoded form of a frame of n bytes.
+func (r *frameReader) reserveDecoded(ctx context.Context, n int, bytes int64) error {
 	c := &r.request
 	if c.frame.bytes == 0 {
 		bytes += int64(bufferClasses[0])
 	}
-	if c.share.takeOwn(bytes) {
-		c.own = bytes
+	if c.usage.tryPrivate(bytes) {
+		c.private = bytes
 		return nil
 	}
-	_, decoded := r.budget.lanes(n)
-	if r.try(decoded, &c.decoded, bytes) {
+	_, decoded := r.budget.pools(n)
+	if r.tryAcquire(decoded, &c.decoded, bytes) {
 		return nil
 	}
-	return r.take(ctx, decoded, &c.decoded, bytes)
+	return r.acquire(ctx, decoded, &c.decoded, bytes)
 }
 
-// try takes memory if there is some now, and if the connection may have it beside what it has in
-// work.
-func (r *frameReader) try(l *lane, c *charge, bytes int64) bool {
-	held := r.share.held.Load()
+// tryAcquire acquires memory without waiting. A connection with requests in flight must stay within
+// its share of the pool, except for Produce, and may not use the pool's headroom.
+func (r *frameReader) tryAcquire(l *memoryPool, c *reservation, bytes int64) bool {
+	held := r.usage.held.Load()
 	if held == 0 {
-		return l.try(c, bytes, 0)
+		return l.tryAcquire(c, bytes, 0)
 	}
-	within := r.key == produceKey || held+c.bytes+bytes <= l.bytes/shareParts
-	return within && l.try(c, bytes, l.bytes/firstParts)
+	within := r.key == produceKey || held+c.bytes+bytes <= l.bytes/connShareDivisor
+	return within && l.tryAcquire(c, bytes, l.bytes/headroomDivisor)
 }
 
-// take waits for memory. A connection with requests in work does not stand in line: the next one is
-// answered after them anyway.
-func (r *frameReader) take(ctx context.Context, l *lane, c *charge, bytes int64) error {
+// acquire waits for memory. The connection joins the pool's wait queue only when it has no request
+// in flight, because the new request would have to wait for the earlier responses anyway.
+func (r *frameReader) acquire(
+	ctx context.Context, l *memoryPool, c *reservation, bytes int64,
+) error {
 	defer r.peer.watchPeer()()
-	for r.share.held.Load() > 0 {
+	for r.usage.held.Load() > 0 {
 		select {
-		case <-r.share.freed:
+		case <-r.usage.freed:
 		case <-ctx.Done():
 			return fmt.Errorf("wait for the connection's earlier requests: %w", ctx.Err())
 		}
-		if r.try(l, c, bytes) {
+		if r.tryAcquire(l, c, bytes) {
 			return nil
 		}
 	}
-	return l.take(ctx, c, bytes)
+	return l.acquire(ctx, c, bytes)
 }
 
-// free gives a frame's buffer back. Nothing may use its bytes afterwards.
+// free returns a frame's buffer to the pool. The caller must not use it afterwards.
 func (r *frameReader) free(b []byte) { r.buffers.put(b) }
 
-// cut says where a frame ended too early.
-func cut(err error, where string) error {
+// truncatedError returns an errFrame that says where reading a frame stopped, and why.
+func truncatedError(err error, where string) error {
 	switch {
 	case errors.Is(err, io.EOF):
 		err = io.ErrUnexpectedEOF
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("%w: stopped at %s: %v behind %d KiB/s", errFrame, where, frameBehindMax,
+		return fmt.Errorf("%w: read timeout at %s: %v behind %d KiB/s", errFrame, where, frameLagMax,
 			peerBytesPerSecondMin>>10)
 	}
-	return fmt.Errorf("%w: stopped at %s: %w", errFrame, where, err)
+	return fmt.Errorf("%w: truncated at %s: %w", errFrame, where, err)
 }
 
-// looksLike guesses what a peer speaks whose first bytes are no frame length.
-func looksLike(head []byte) string {
+// guessProtocol describes the likely protocol of a client whose first bytes are not a valid frame
+// length.
+func guessProtocol(head []byte) string {
 	switch {
 	case string(head) == "GET " || string(head) == "POST" || string(head) == "HEAD":
 		return "an HTTP request"

@@ -17,28 +17,28 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// patient is a peer that is never late.
-type patient struct{}
+// nopPeer is a framePeer without deadlines.
+type nopPeer struct{}
 
-func (patient) expect(time.Duration)     {}
-func (patient) now() time.Duration       { return 0 }
-func (patient) watchPeer() (stop func()) { return func() {} }
+func (nopPeer) setReadTimeout(time.Duration) {}
+func (nopPeer) now() time.Duration           { return 0 }
+func (nopPeer) watchPeer() (stop func())     { return func() {} }
 
-// readerOf cuts frames from a stream.
+// readerOf returns a frameReader for a stream.
 func readerOf(in io.Reader) *frameReader {
 	return &frameReader{
 		in:       bufio.NewReaderSize(in, readBufferBytes),
-		peer:     patient{},
+		peer:     nopPeer{},
 		limits:   frameLimits{produceBytes: 8 << 20, otherBytes: OtherRequestBytesMax},
-		budget:   newBudget(1<<30, clock.Real(), func(*lane, int) {}),
-		share:    &share{freed: make(chan struct{}, 1)},
+		budget:   newRequestBudget(1<<30, clock.Real(), func(*memoryPool, int) {}),
+		usage:    &connUsage{freed: make(chan struct{}, 1)},
 		transfer: new(transfer),
 		buffers:  new(bufferPool),
-		grant:    grantBytesMin,
+		prealloc: preallocBytesMin,
 	}
 }
 
-// frameWith makes a frame of one API with so many bytes after its header.
+// frameWith returns a frame with the given API key and size bytes after its header.
 func frameWith(key int16, size int) []byte {
 	out := binary.BigEndian.AppendUint32(nil, uint32(api.HeaderBytesMin+size))
 	out = binary.BigEndian.AppendUint16(out, uint16(key))
@@ -49,17 +49,17 @@ func frameWith(key int16, size int) []byte {
 	return out
 }
 
-// pieces reads as a network does: some bytes at a time.
-type pieces struct {
+// chunkedReader returns short reads of random size, as a network does.
+type chunkedReader struct {
 	in  io.Reader
 	rng *rand.Rand
 }
 
-func (p pieces) Read(b []byte) (int, error) {
+func (p chunkedReader) Read(b []byte) (int, error) {
 	return p.in.Read(b[:min(len(b), 1+p.rng.IntN(1+p.rng.IntN(9000)))])
 }
 
-// TestFramesComeWhole reads frames of all sizes, back to back, in pieces of all sizes.
+// Consecutive frames of all sizes are reassembled from reads of random size.
 func TestFramesComeWhole(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 3))
@@ -69,17 +69,17 @@ func TestFramesComeWhole(t *testing.T) {
 		f := frameWith(produceKey, size)
 		stream, want = append(stream, f...), append(want, f[4:])
 	}
-	r := readerOf(pieces{bytes.NewReader(stream), rng})
+	r := readerOf(chunkedReader{bytes.NewReader(stream), rng})
 	for i, w := range want {
 		if err := r.awaitByte(time.Second); err != nil {
 			t.Fatalf("seed %d: frame %d: %v", seed, i, err)
 		}
 		f, err := r.read(t.Context())
 		if err != nil || !bytes.Equal(f, w) {
-			t.Fatalf("seed %d: frame %d of %d bytes comes as %d bytes, %v", seed, i, len(w), len(f), err)
+			t.Fatalf("seed %d: frame %d of %d bytes was read as %d bytes, %v", seed, i, len(w), len(f), err)
 		}
 		r.request.release()
-		r.request.release() // again is harmless
+		r.request.release() // release is idempotent
 		r.free(f)
 	}
 	if err := r.awaitByte(time.Second); !errors.Is(err, io.EOF) {
@@ -90,8 +90,7 @@ func TestFramesComeWhole(t *testing.T) {
 	}
 }
 
-// TestClaimsGetNoMemory: a length allocates nothing until its bytes come, and not at once even to a
-// peer that has sent small frames.
+// A length prefix alone causes no large allocation, even after the client has sent a small frame.
 func TestClaimsGetNoMemory(t *testing.T) {
 	stream := frameWith(produceKey, 1000)
 	claim := binary.BigEndian.AppendUint32(nil, 8<<20)
@@ -105,17 +104,17 @@ func TestClaimsGetNoMemory(t *testing.T) {
 	_, err := r.read(t.Context())
 	runtime.ReadMemStats(&after)
 	if !errors.Is(err, errFrame) || !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("a frame that is not there: %v", err)
+		t.Errorf("truncated frame: got %v", err)
 	}
-	if got := after.TotalAlloc - before.TotalAlloc; got > 4*grantBytesMin {
-		t.Errorf("a claim of 8 MiB allocated %d bytes", got)
+	if got := after.TotalAlloc - before.TotalAlloc; got > 4*preallocBytesMin {
+		t.Errorf("a length prefix of 8 MiB allocated %d bytes", got)
 	}
 	if n := r.budget.inUse(); n != 0 {
-		t.Errorf("%d bytes are charged for a frame that did not come", n)
+		t.Errorf("%d bytes are charged for a truncated frame", n)
 	}
 }
 
-// TestGrantIsEarned: who sends large frames gets a buffer of that size at once.
+// After a large frame, the next buffer may be preallocated at that size.
 func TestGrantIsEarned(t *testing.T) {
 	r := readerOf(bytes.NewReader(bytes.Repeat(frameWith(produceKey, 1<<20), 2)))
 	for range 2 {
@@ -125,13 +124,12 @@ func TestGrantIsEarned(t *testing.T) {
 		}
 		r.free(f)
 	}
-	if r.grant != 1<<20+api.HeaderBytesMin {
-		t.Errorf("grant is %d", r.grant)
+	if r.prealloc != 1<<20+api.HeaderBytesMin {
+		t.Errorf("prealloc is %d", r.prealloc)
 	}
 }
 
-// TestLargeFramesShareABuffer: requests for many partitions are large, and fresh memory for each
-// would be cleared before it is read into.
+// Large frames reuse pooled buffers, because a new buffer would have to be zeroed each time.
 func TestLargeFramesShareABuffer(t *testing.T) {
 	const frames, size = 20, 7 << 20
 	r := readerOf(bytes.NewReader(bytes.Repeat(frameWith(produceKey, size), frames)))
@@ -146,20 +144,20 @@ func TestLargeFramesShareABuffer(t *testing.T) {
 		r.free(f)
 	}
 	runtime.ReadMemStats(&after)
-	// The first one grows its buffer; the race detector makes the pool forget one in four.
+	// The first frame grows its buffer, and under the race detector sync.Pool drops one item in four.
 	if got := after.TotalAlloc - before.TotalAlloc; got > frames*size*6/10 {
 		t.Errorf("%d frames of 7 MiB allocated %d MiB", frames, got>>20)
 	}
 }
 
-// TestBudgetWaits: a frame is not read on before there is memory for it, nor for ever after its peer.
+// Reading a frame waits for memory, and cancelling the context ends the wait.
 func TestBudgetWaits(t *testing.T) {
 	r := readerOf(bytes.NewReader(frameWith(3, 10_000)))
-	var others, passing charge
-	if !r.budget.small.try(&others, r.budget.small.bytes, 0) {
+	var others, overdrawn reservation
+	if !r.budget.small.tryAcquire(&others, r.budget.small.bytes, 0) {
 		t.Fatal("there is no memory")
 	}
-	if err := r.budget.small.take(t.Context(), &passing, 1); err != nil {
+	if err := r.budget.small.acquire(t.Context(), &overdrawn, 1); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -193,7 +191,8 @@ func TestBuffers(t *testing.T) {
 	}
 }
 
-// FuzzFrames cuts any stream in any pieces: what comes is what was sent, within the limits.
+// FuzzFrames reads an arbitrary stream in random chunks. Each frame must match the input and
+// respect the size limits.
 func FuzzFrames(f *testing.F) {
 	f.Add(frameWith(3, 10), uint64(1))
 	f.Add(append(frameWith(0, 5000), frameWith(18, 3)...), uint64(2))
@@ -201,19 +200,19 @@ func FuzzFrames(f *testing.F) {
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0}, uint64(4))
 	f.Add([]byte{0, 0x7f, 0xff, 0xff, 0, 0, 0, 9, 0, 0, 0, 1, 1, 2, 3}, uint64(5))
 	f.Fuzz(func(t *testing.T, stream []byte, seed uint64) {
-		r := readerOf(pieces{bytes.NewReader(stream), rand.New(rand.NewPCG(seed, 4))})
+		r := readerOf(chunkedReader{bytes.NewReader(stream), rand.New(rand.NewPCG(seed, 4))})
 		rest := stream
 		for {
 			got, err := r.read(t.Context())
 			if err != nil {
 				if !errors.Is(err, errFrame) {
-					t.Fatalf("an error of another kind: %v", err)
+					t.Fatalf("got %v, want errFrame", err)
 				}
 				break
 			}
 			n := int(int32(binary.BigEndian.Uint32(rest)))
 			if n != len(got) || !bytes.Equal(got, rest[4:4+n]) {
-				t.Fatalf("%d bytes come of a frame of %d", len(got), n)
+				t.Fatalf("read %d bytes of a frame of %d", len(got), n)
 			}
 			if n > r.limits.of(int16(binary.BigEndian.Uint16(got))) {
 				t.Fatalf("a frame of %d bytes is too large", n)

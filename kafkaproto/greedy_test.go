@@ -17,25 +17,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// stall announces a frame of n bytes, sends so many of them, and then nothing.
+// stall announces a frame of n bytes, but sends only its first sent bytes.
 func (h *harness) stall(key int16, n, sent int) {
 	raw := binary.BigEndian.AppendUint32(nil, uint32(n))
 	raw = binary.BigEndian.AppendUint16(raw, uint16(key))
 	raw = append(raw, 0, 9, 0, 0, 0, 1)
 	raw = append(raw, make([]byte, max(sent-8, 0))...)
 	p := h.dial()
-	// It ends when all is sent, or the server closes the connection.
+	// The goroutine exits when the write completes or the server closes the connection.
 	go func() { _, _ = p.Write(raw) }()
 }
 
-// victim is a client beside greedy ones: new, with requests and answers of all sizes.
+// victim acts as a well-behaved new client with requests and responses of all sizes. It returns the
+// total time taken.
 func (h *harness) victim(id [16]byte) (waited time.Duration) {
 	h.t.Helper()
 	began := time.Now()
-	h.works("beside greedy clients")
+	h.expectServing("beside greedy clients")
 	for _, size := range []int{100, 50_000, 1_000_000, 3_000_000} {
 		p := h.dial()
-		p.sendAside(encode(1, produceTo(id, -1, oneBatch(h.t, size))))
+		p.sendAsync(encode(1, produceTo(id, -1, oneBatch(h.t, size))))
 		p.expect(1)
 		_ = p.Close()
 	}
@@ -46,7 +47,7 @@ func (h *harness) victim(id [16]byte) (waited time.Duration) {
 	}
 	p.send(2, describeGroup("large"))
 	if body := p.expect(2); len(body) < 1<<20 {
-		h.t.Errorf("the victim is told of a large group in %d bytes", len(body))
+		h.t.Errorf("the description of the large group has only %d bytes", len(body))
 	}
 	_ = p.Close()
 	return time.Since(began)
@@ -58,23 +59,23 @@ func describeGroup(name string) kmsg.Request {
 	return r
 }
 
-// TestStalledSenders: whoever begins a frame and goes silent holds what it has sent, and nobody
-// waits for it. Where those hold all there is, the one that is furthest behind goes.
+// A client that stalls within a frame is charged only for the bytes it has sent, and delays no
+// other client. If stalled clients exhaust a pool, those with the greatest lag are evicted.
 func TestStalledSenders(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		key     int16
 		n, sent int
 		clients int
-		waits   time.Duration // the victim, at most
+		waits   time.Duration // the victim's maximum wait
 	}{
 		{"announced fetches of 65,000 bytes", 1, 65_000, 20, 500, 0},
 		{"announced produce requests of 100 MiB", produceKey, 100 << 20, 20, 500, 0},
 		{"one in the middle of a request of 1 MB", 3, 1_000_000, 500_000, 1, 0},
 		{"producers in the middle of 1 MB", produceKey, 1_000_000, 500_000, 14, 0},
-		{"most of small requests", 1, 65_000, 64_000, 500, 3 * (shortBehindMax + reliefPause)},
-		{"most of 1 MB", produceKey, 1_000_000, 990_000, 60, shortBehindMax + reliefPause},
-		{"most of 30 MB", produceKey, 30_000_000, 29_000_000, 4, 2 * (shortBehindMax + reliefPause)},
+		{"most of small requests", 1, 65_000, 64_000, 500, 3 * (contendedLagMax + evictInterval)},
+		{"most of 1 MB", produceKey, 1_000_000, 990_000, 60, contendedLagMax + evictInterval},
+		{"most of 30 MB", produceKey, 30_000_000, 29_000_000, 4, 2 * (contendedLagMax + evictInterval)},
 	} {
 		core, seen := observer.New(zap.InfoLevel)
 		inBubble(t, Options{Logger: zap.New(core)}, func(t *testing.T, h *harness) {
@@ -89,7 +90,7 @@ func TestStalledSenders(t *testing.T) {
 			if waited := h.victim(id); waited > c.waits {
 				t.Errorf("%s: the victim waits %v", c.name, waited)
 			}
-			<-time.After(frameBehindMax)
+			<-time.After(frameLagMax)
 			synctest.Wait()
 			if m := h.server.Metrics(); m.Connections != 0 || m.RequestMemoryBytes != 0 {
 				t.Errorf("%s: %d connections hold %d bytes", c.name, m.Connections, m.RequestMemoryBytes)
@@ -97,7 +98,7 @@ func TestStalledSenders(t *testing.T) {
 		})
 		closed := seen.FilterMessage("connection closed").AllUntimed()
 		if len(closed) == 0 {
-			t.Errorf("%s: the log says nothing", c.name)
+			t.Errorf("%s: no closed connection was logged", c.name)
 			continue
 		}
 		if cause, _ := closed[0].ContextMap()["cause"].(string); !strings.Contains(cause, "behind 256 KiB/s") {
@@ -106,9 +107,9 @@ func TestStalledSenders(t *testing.T) {
 	}
 }
 
-// TestSlowSender: a frame that comes at less than the least rate is given up while it comes if it is
-// long, and one that comes a little faster is served, however long it takes. A producer's ordinary
-// megabyte is served at the rate of a phone, within the time that clients wait.
+// A large frame is aborted if it arrives below the minimum rate, and is served if it arrives
+// slightly faster, however long that takes. An ordinary 1 MB request is served even at the rate of
+// a mobile link.
 func TestSlowSender(t *testing.T) {
 	for _, c := range []struct {
 		bytesPerSecond, bytes int
@@ -133,11 +134,11 @@ func TestSlowSender(t *testing.T) {
 	}
 }
 
-// TestUnreadAnswers: clients that ask for much of any API and read nothing hold no more than the
-// memory for answers, and nobody waits long for them.
+// Clients that request large responses and never read them stay within the response budget, and do
+// not delay other clients for long.
 func TestUnreadAnswers(t *testing.T) {
 	const memory = 64 << 20
-	for name, ask := range map[string]func(large [16]byte) kmsg.Request{
+	for name, request := range map[string]func(large [16]byte) kmsg.Request{
 		"groups": func([16]byte) kmsg.Request { return describeGroup("large") },
 		"records": func(large [16]byte) kmsg.Request {
 			r := fetchFrom(large, 0, 0)
@@ -152,11 +153,11 @@ func TestUnreadAnswers(t *testing.T) {
 				h.replicas.Of("large", 0).Put(megabyte)
 			}
 			for range 100 {
-				h.dial().send(1, ask(large))
+				h.dial().send(1, request(large))
 			}
 			synctest.Wait()
 			if held := h.server.Metrics().AnswerMemoryBytes; held < memory/8 || held > memory {
-				t.Errorf("%s: %d bytes are charged for unread answers", name, held)
+				t.Errorf("%s: %d bytes are charged for unread responses", name, held)
 			}
 			waited := h.victim(id)
 			if waited > 15*time.Second {
@@ -164,14 +165,14 @@ func TestUnreadAnswers(t *testing.T) {
 			}
 			m := h.server.Metrics()
 			if waited > 0 && m.PeersTooSlow == 0 || m.AnswerMemoryBytes > memory {
-				t.Errorf("%s: %d peers were cut off; %d bytes are charged", name, m.PeersTooSlow, m.AnswerMemoryBytes)
+				t.Errorf("%s: %d clients were evicted; %d bytes are charged", name, m.PeersTooSlow, m.AnswerMemoryBytes)
 			}
 		})
 	}
 }
 
-// takeAnswer asks, reads the answer and returns how long it is.
-func takeAnswer(t *testing.T, client net.Conn, request []byte) (bytes int) {
+// roundTrip sends a request, discards the response and returns its size.
+func roundTrip(t *testing.T, client net.Conn, request []byte) (bytes int) {
 	t.Helper()
 	if _, err := client.Write(request); err != nil {
 		t.Fatal(err)
@@ -187,9 +188,10 @@ func takeAnswer(t *testing.T, client net.Conn, request []byte) (bytes int) {
 	return int(n)
 }
 
-// dialNarrow connects with a receive buffer that does not grow. Linux lets that of a fast reader
-// grow to 32 MiB, which takes a whole answer: the server then holds nothing for who stops reading.
-func dialNarrow(t *testing.T, addr net.Addr) net.Conn {
+// dialSmallBuffer connects with a fixed receive buffer. Linux would grow a fast reader's buffer to
+// 32 MiB, which holds an entire response, so the server would not notice that the client stopped
+// reading.
+func dialSmallBuffer(t *testing.T, addr net.Addr) net.Conn {
 	t.Helper()
 	client, err := net.DialTCP("tcp", nil, addr.(*net.TCPAddr))
 	if err != nil {
@@ -202,10 +204,9 @@ func dialNarrow(t *testing.T, addr net.Addr) net.Conn {
 	return client
 }
 
-// TestSteadyReader: answers become larger as the peer takes them, and the system takes the rest of a long one
-// in lumps of megabytes, seconds apart.
-// Who reads at four times the least rate is not cut off for that while others wait for memory, and
-// who stops reading is.
+// Responses grow as the client reads them, and the kernel accepts a large one in bursts of
+// megabytes, seconds apart. Under memory pressure, a client that reads at four times the minimum
+// rate must not be evicted for those pauses. A client that stops reading must be.
 func TestSteadyReader(t *testing.T) {
 	h := newHarness(t, Options{})
 	defer func() { _ = h.server.Close() }()
@@ -218,7 +219,7 @@ func TestSteadyReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = listener.Close() }()
-	client := dialNarrow(t, listener.Addr())
+	client := dialSmallBuffer(t, listener.Addr())
 	served, err := listener.Accept()
 	if err != nil {
 		t.Fatal(err)
@@ -232,10 +233,10 @@ func TestSteadyReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	request := encode(1, r)
-	for whole, before := 0, 1<<20; whole < 10<<20; before = whole {
-		whole = takeAnswer(t, client, request)
-		if whole <= before/2 || whole > 2*before+1024 {
-			t.Fatalf("an answer of %d bytes follows one of %d", whole, before)
+	for size, before := 0, 1<<20; size < 10<<20; before = size {
+		size = roundTrip(t, client, request)
+		if size <= before/2 || size > 2*before+1024 {
+			t.Fatalf("a response of %d bytes follows one of %d", size, before)
 		}
 	}
 	if _, err := client.Write(request); err != nil {
@@ -249,35 +250,35 @@ func TestSteadyReader(t *testing.T) {
 		if _, err := io.ReadFull(client, buf); err != nil {
 			t.Fatal(err)
 		}
-		h.server.relieve(h.server.answers.shared, 1)
+		h.server.evictSlow(h.server.responses.shared, 1)
 		if h.server.Metrics().PeersTooSlow > 0 {
-			t.Fatalf("cut off after %v", time.Since(began))
+			t.Fatalf("evicted after %v", time.Since(began))
 		}
 	}
 	for began := time.Now(); h.server.Metrics().PeersTooSlow == 0; <-tick.C {
-		if time.Since(began) > 10*shortBehindMax {
-			t.Fatal("it has stopped to read and holds its memory")
+		if time.Since(began) > 10*contendedLagMax {
+			t.Fatal("the client stopped reading but was not evicted")
 		}
-		h.server.relieve(h.server.answers.shared, 1)
+		h.server.evictSlow(h.server.responses.shared, 1)
 	}
 }
 
-// TestShortAnswersWaitForNoRecords: many consumers that catch up over a busy link, each fast enough,
-// hold all memory for fetched data and stand in line for more. Who asks for anything else is answered.
+// Many consumers, each above the minimum rate, hold all fetch memory and wait for more. A request
+// of another API must still be served immediately.
 func TestShortAnswersWaitForNoRecords(t *testing.T) {
 	inBubble(t, Options{AnswerMemoryBytes: 64 << 20}, func(t *testing.T, h *harness) {
 		large := h.topic("large")
 		for range 12 {
 			h.replicas.Of("large", 0).Put(oneBatch(t, 1_000_000))
 		}
-		ask := kmsg.NewPtrMetadataRequest()
-		ask.Version = 12
+		request := kmsg.NewPtrMetadataRequest()
+		request.Version = 12
 		for i := range 200 {
 			name := fmt.Sprint("topic-", i)
 			h.topic(name)
 			topic := kmsg.NewMetadataRequestTopic()
 			topic.Topic = &name
-			ask.Topics = append(ask.Topics, topic)
+			request.Topics = append(request.Topics, topic)
 		}
 		r := fetchFrom(large, 0, 0)
 		r.MaxBytes, r.Topics[0].Partitions[0].PartitionMaxBytes = 50<<20, 50<<20
@@ -285,10 +286,10 @@ func TestShortAnswersWaitForNoRecords(t *testing.T) {
 			p := h.dial()
 			defer func() {
 				_ = p.Close()
-				<-time.After(100 * time.Millisecond) // for who reads
+				<-time.After(100 * time.Millisecond) // let the reading goroutine exit
 			}()
 			p.send(1, r)
-			// It ends when the test closes the connection.
+			// The goroutine exits when the test closes the connection.
 			go func() {
 				buf := make([]byte, 2*peerBytesPerSecondMin/10)
 				for {
@@ -302,12 +303,12 @@ func TestShortAnswersWaitForNoRecords(t *testing.T) {
 		<-time.After(time.Second)
 		began := time.Now()
 		p := h.dial()
-		p.send(1, ask)
+		p.send(1, request)
 		if body := p.expect(1); len(body) < 8<<10 {
-			t.Errorf("an answer of %d bytes", len(body))
+			t.Errorf("the response has only %d bytes", len(body))
 		}
 		if waited := time.Since(began); waited > 0 {
-			t.Errorf("it waits %v for consumers; %d of them were cut off", waited, h.server.Metrics().PeersTooSlow)
+			t.Errorf("Metadata waited %v for the consumers; %d of them were evicted", waited, h.server.Metrics().PeersTooSlow)
 		}
 	})
 }

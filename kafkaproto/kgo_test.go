@@ -19,7 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 )
 
-// noMarkers has no transactions to end.
+// noMarkers rejects all transaction markers. The test uses no transactions.
 type noMarkers struct{}
 
 func (noMarkers) Write(txn.TopicPartition, txn.Marker) (coordinator.Pending, error) {
@@ -61,7 +61,7 @@ func startServer(t *testing.T) string {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
-	// It ends when the cleanup below drains the server, and is waited for there.
+	// Serve returns when the cleanup below drains the server and waits for it.
 	go func() { served <- s.Serve() }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -86,8 +86,8 @@ func client(t *testing.T, seed string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// TestWithFranz is the whole path under a real client: idempotent batches in every codec, a group
-// that reads them in order, and a record for later that comes later.
+// TestWithFranz is an end-to-end test with franz-go. It produces idempotent batches in every codec
+// and one delayed record, and a consumer group reads them in order.
 func TestWithFranz(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -141,7 +141,7 @@ func TestWithFranz(t *testing.T) {
 		})
 	}
 	if early := time.Since(began); early < 500*time.Millisecond {
-		t.Errorf("the record for later came after %v", early)
+		t.Errorf("the delayed record arrived early, after %v", early)
 	}
 	if err := consumer.CommitUncommittedOffsets(ctx); err != nil {
 		t.Error(err)

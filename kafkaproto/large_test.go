@@ -7,23 +7,22 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestBuffersAreCharged: what is charged for a frame is its buffer, whatever its size, also beside
-// the bound of its lane, and nothing once that is given back.
+// A frame is charged the capacity of its buffer, even as an overdraft, until it is released.
 func TestBuffersAreCharged(t *testing.T) {
 	for _, n := range []int{100, 20_000, 300_000, 3 << 20, 7 << 20} {
 		frame := frameWith(produceKey, n)
 		r := readerOf(bytes.NewReader(frame))
-		r.budget = newBudget(4<<20, clock.Real(), func(*lane, int) {})
+		r.budget = newRequestBudget(4<<20, clock.Real(), func(*memoryPool, int) {})
 		b, err := r.read(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		want := bufferBytes(len(frame) - lengthBytes)
 		if cap(b) != want {
-			t.Errorf("a frame of %d bytes lies in %d", n, cap(b))
+			t.Errorf("a frame of %d bytes has a buffer of %d", n, cap(b))
 		}
 		if want == bufferClasses[0] {
-			want = 0 // the connection's own
+			want = 0 // the smallest buffer is not charged to a frame pool
 		}
 		if got := r.budget.inUse(); got != int64(want) {
 			t.Errorf("%d bytes are charged for a buffer of %d", got, want)
@@ -35,7 +34,7 @@ func TestBuffersAreCharged(t *testing.T) {
 	}
 }
 
-// TestIdleBuffersAreBounded: whatever sizes come, the pool keeps little of what is not used.
+// The pool keeps a bounded amount of idle large buffers, whatever their sizes.
 func TestIdleBuffersAreBounded(t *testing.T) {
 	var p bufferPool
 	var used [][]byte
@@ -65,7 +64,6 @@ func TestIdleBuffersAreBounded(t *testing.T) {
 	}
 }
 
-// TestPoisonReachesEveryByte, whatever the size of the buffer.
 func TestPoisonReachesEveryByte(t *testing.T) {
 	for _, n := range []int{0, 1, 2, 3, 1000, 4 << 10} {
 		b := make([]byte, n)

@@ -8,37 +8,37 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 )
 
-// Snapshot is what the front end counts. Counters start at zero with each process.
+// Snapshot holds the front end's statistics. Counters start at zero in each process.
 type Snapshot struct {
 	// Requests counts requests by the name of their API.
 	Requests map[string]int64
-	// BytesIn and BytesOut count frames with their lengths.
+	// BytesIn and BytesOut count frame bytes, including the length prefixes.
 	BytesIn, BytesOut int64
-	// Connections is how many are open; ConnectionsTotal how many were accepted,
-	// ConnectionsRefused how many were closed because too many were open.
+	// Connections is the number of open connections. ConnectionsTotal counts accepted connections, and
+	// ConnectionsRefused those rejected by a limit or a quota.
 	Connections, ConnectionsTotal, ConnectionsRefused int64
-	// ConnectionsMax is how many may be open; ConnectionsEvicted counts idle ones that were closed
-	// for new ones.
+	// ConnectionsMax is the connection limit. ConnectionsEvicted counts idle connections that were
+	// closed to make room for new ones.
 	ConnectionsMax, ConnectionsEvicted int64
-	// PeersTooSlow counts connections closed because others waited for the memory that they held.
+	// PeersTooSlow counts slow connections that were closed because other clients needed their memory.
 	PeersTooSlow int64
-	// RequestsRefused counts connections closed for a frame or request that is not served.
+	// RequestsRefused counts connections closed for an invalid frame, a rejected request or a write
+	// timeout.
 	RequestsRefused int64
-	// Throttled counts how often a client had to keep silent for what it had taken beyond a quota,
-	// and ThrottledTime is how long.
+	// Throttled counts how often a quota throttled a client. ThrottledTime is the total duration.
 	Throttled     int64
 	ThrottledTime time.Duration
-	// Panics counts connections closed because handling a request failed.
+	// Panics counts connections closed because a request handler panicked.
 	Panics int64
-	// RequestLatency is the time from a request's last byte to its answer's, by the name of its API.
+	// RequestLatency is the time from a request's last byte to its response's last byte, by API name.
 	RequestLatency map[string]log.LatencySnapshot
-	// ProduceLatency and FetchLatency are the times of their stages.
+	// ProduceLatency and FetchLatency are indexed by ProduceStage and FetchStage.
 	ProduceLatency [produceStages]log.LatencySnapshot
 	FetchLatency   [fetchStages]log.LatencySnapshot
-	// RequestMemoryBytes and AnswerMemoryBytes are what is charged for requests and for fetched
-	// data in flight now.
+	// RequestMemoryBytes and ResponseMemoryBytes are the memory currently charged to requests and to
+	// responses.
 	RequestMemoryBytes, AnswerMemoryBytes int64
-	// FetchSessions are the fetch sessions there are.
+	// FetchSessions describes the fetch session cache.
 	FetchSessions api.FetchSessionStats
 }
 
@@ -70,7 +70,7 @@ func newMetrics(s *api.Service) *metrics {
 	return m
 }
 
-// request counts one that has begun. Only served ones have: the others are counted as refused.
+// request counts a request whose first stage succeeded, so key is a supported API.
 func (m *metrics) request(key int16) { m.requests[key].Add(1) }
 
 // Metrics returns a snapshot of the counters.
@@ -90,7 +90,7 @@ func (s *Server) Metrics() Snapshot {
 		Throttled:          m.throttled.Load(),
 		ThrottledTime:      time.Duration(m.throttledNs.Load()),
 		RequestMemoryBytes: s.budget.inUse(),
-		AnswerMemoryBytes:  s.answers.inUse(),
+		AnswerMemoryBytes:  s.responses.inUse(),
 		FetchSessions:      s.api.FetchSessions(),
 	}
 	for key, name := range m.names {

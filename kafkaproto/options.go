@@ -17,22 +17,22 @@ import (
 
 // Defaults of Options.
 const (
-	// MaxRequestBytesDefault is Kafka's socket.request.max.bytes. Clients count on it: one that
-	// writes to many partitions fills its requests up to here, and repeats for ever what is refused.
+	// MaxRequestBytesDefault is Kafka's default socket.request.max.bytes. Clients rely on it: a
+	// producer for many partitions fills requests up to this size, and retries a rejected one forever.
 	MaxRequestBytesDefault = maxRequestBytesMax
-	// ConnectionsMaxDefault is above what clients of a machine of two cores open.
+	// ConnectionsMaxDefault is more than the clients of a two-core server are expected to open.
 	ConnectionsMaxDefault = 20_000
-	// RequestMemoryDefault has room for the largest request, as its buffer grows, in the lane of
-	// large ones, which is three quarters of it.
+	// RequestMemoryDefault is divided among the pools of requestBudget. A request that is larger than
+	// its pool is still served, as an overdraft.
 	RequestMemoryDefault = 208 << 20
 	AnswerMemoryDefault  = 256 << 20
 )
 
 // Options configure a Server. Zero values mean the defaults.
 type Options struct {
-	// Listener is where connections come from. The server closes it.
+	// Listener accepts client connections. The server closes it.
 	Listener net.Listener
-	// Replicas, Groups, Transactions and Shares are what is served.
+	// Replicas, Groups, Transactions and Shares are the lower layers that serve the requests.
 	Replicas     *replication.Manager
 	Groups       *groups.Coordinator
 	Transactions *txn.Coordinator
@@ -47,24 +47,24 @@ type Options struct {
 	Advertised string
 	// MaxRequestBytes bounds a Produce request; all others are bounded by OtherRequestBytesMax.
 	MaxRequestBytes int
-	// NoAutoCreate leaves topics uncreated that a client asks for and that do not exist.
+	// NoAutoCreate disables automatic topic creation.
 	NoAutoCreate bool
-	// BrokerConfigs are shown by DescribeConfigs of this broker beside what this package knows.
+	// BrokerConfigs are additional entries for this broker's DescribeConfigs response.
 	BrokerConfigs []api.BrokerConfig
-	// ConnectionsMax bounds the open connections: for one more, the one that has been idle for
-	// longest is closed. PerAddressMax bounds those of one other machine; 0 is any number.
+	// ConnectionsMax limits the open connections. At the limit, a new connection evicts the longest
+	// idle one. PerAddressMax limits the connections from one non-loopback address; 0 means unlimited.
 	ConnectionsMax, PerAddressMax int
-	// RequestMemoryBytes and AnswerMemoryBytes bound the memory of all requests, and of all
-	// fetched data, in flight together.
+	// RequestMemoryBytes and ResponseMemoryBytes limit the total memory of the requests and of the
+	// responses in flight.
 	RequestMemoryBytes, AnswerMemoryBytes int64
-	// IdleTimeout closes connections on which nothing happens.
+	// IdleTimeout is the time after which an idle connection is closed.
 	IdleTimeout time.Duration
 	// Clock is the time source.
 	Clock clock.Clock
-	// Logger is told about refused connections and failures.
+	// Logger records rejected connections and failures.
 	Logger *zap.Logger
 
-	// backend replaces what is served in tests.
+	// backend replaces the lower layers in tests.
 	backend *api.Options
 }
 
@@ -86,7 +86,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate refuses what cannot work, and says what would.
+// Validate returns an error that names an invalid option and its allowed values.
 func (o *Options) Validate() error {
 	if o.Listener == nil {
 		return fmt.Errorf("kafkaproto: Listener is nil; it must be open")
@@ -100,7 +100,7 @@ func (o *Options) Validate() error {
 			o.MaxRequestBytes, MaxRequestBytesDefault, maxRequestBytesMax)
 	}
 	if o.AnswerMemoryBytes < api.FetchBytesMax {
-		return fmt.Errorf("kafkaproto: AnswerMemoryBytes is %d; one answer alone may need %d",
+		return fmt.Errorf("kafkaproto: ResponseMemoryBytes is %d; a single response may need %d",
 			o.AnswerMemoryBytes, api.FetchBytesMax)
 	}
 	for _, f := range []struct {
@@ -121,8 +121,8 @@ func (o *Options) Validate() error {
 	return err
 }
 
-// maxRequestBytesMax is Kafka's own default limit (socket.request.max.bytes); more than that in one
-// frame is no use to anyone.
+// maxRequestBytesMax is the upper limit of MaxRequestBytes. It equals Kafka's default
+// socket.request.max.bytes.
 const maxRequestBytesMax = 100 << 20
 
 // advertised splits the advertised address.
@@ -140,7 +140,7 @@ func (o *Options) advertised() (host string, port int32, err error) {
 	return host, int32(n), nil
 }
 
-// apiOptions are what the APIs are built from.
+// apiOptions returns the options for api.NewService.
 func (o *Options) apiOptions() (api.Options, error) {
 	host, port, err := o.advertised()
 	if err != nil {

@@ -11,22 +11,22 @@ import (
 // errPanic means that decoding or handling a request panicked.
 var errPanic = errors.New("panic while handling a request")
 
-// module is the import path under which the floors lie.
+// module is the import path prefix of the server's packages.
 const module = "github.com/chronosdb/chronosdb/"
 
-// stackFramesMax bounds how deep a panic is searched for a floor below.
+// stackFramesMax limits the stack frames that lowerLayerOnStack examines.
 const stackFramesMax = 512
 
-// guard runs f and turns a panic into an error, unless one of the floors below had been entered:
-// that panic goes on and ends the process, because their state may be half changed, and starting
-// again from disk is what is tested.
+// guard runs f and converts a panic to an error. If the panic passed through a lower layer, guard
+// lets it end the process: that layer's state may be partly updated, and recovery from disk is the
+// tested way to repair it.
 //
-// floorOnStack finds this function by its name, so the two must be changed together.
+// lowerLayerOnStack finds this function by its name, so the two must be changed together.
 func guard(f func() error) (err error) {
 	returned := false
 	defer func() {
-		if returned || floorOnStack() != "" {
-			return // Without recover the panic goes on, with its own stack.
+		if returned || lowerLayerOnStack() != "" {
+			return // Without recover, a panic continues with its original stack.
 		}
 		err = fmt.Errorf("%w: %v\n%s", errPanic, recover(), debug.Stack())
 	}()
@@ -35,9 +35,9 @@ func guard(f func() error) (err error) {
 	return err
 }
 
-// floorOnStack returns the name of a function of a lower floor that the panic came through. It is
-// called by a deferred function, so the panicking frames are still on the stack.
-func floorOnStack() string {
+// lowerLayerOnStack returns the name of a lower-layer function that the panic passed through, or
+// "". A deferred function calls it, so the panicking frames are still on the stack.
+func lowerLayerOnStack() string {
 	pcs := make([]uintptr, stackFramesMax)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])
 	for {
@@ -45,7 +45,7 @@ func floorOnStack() string {
 		if f.Function == module+"kafkaproto.guard" {
 			return ""
 		}
-		if isFloor(f.Function) {
+		if isLowerLayer(f.Function) {
 			return f.Function
 		}
 		if !more {
@@ -54,15 +54,15 @@ func floorOnStack() string {
 	}
 }
 
-// isFloor reports whether a function holds state that a panic could leave half changed. Package
-// batch is pure and log/invariant only speaks for its caller.
-func isFloor(function string) bool {
+// isLowerLayer reports whether function belongs to a package whose state a panic could leave partly
+// updated. log/batch is stateless, and log/invariant panics only on behalf of its caller.
+func isLowerLayer(function string) bool {
 	path, ok := strings.CutPrefix(function, module)
 	if !ok || strings.HasPrefix(path, "log/batch.") || strings.HasPrefix(path, "log/invariant.") {
 		return false
 	}
-	for _, floor := range [...]string{"log", "timer", "groups", "replication"} {
-		if rest, ok := strings.CutPrefix(path, floor); ok && (rest[0] == '.' || rest[0] == '/') {
+	for _, layer := range [...]string{"log", "timer", "groups", "replication"} {
+		if rest, ok := strings.CutPrefix(path, layer); ok && (rest[0] == '.' || rest[0] == '/') {
 			return true
 		}
 	}

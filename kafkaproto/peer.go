@@ -5,17 +5,19 @@ import (
 	"syscall"
 )
 
-// watchPeer gives the connection up if its peer goes while nothing is read from it and it has
-// answers to come: what it left unread hides its end from everything but a question to the system,
-// and the answers hold memory that others wait for. What the peer's system could not send for want
-// of room here hides the end for longer, about a minute, until that system gives up and resets the
-// connection. The caller ends the watch with stop.
+// watchPeer aborts the connection if the client disconnects while the server is not reading and
+// responses are pending. Those requests hold memory that other clients may need. The caller ends
+// the watch with stop.
+//
+// The EOF is queued behind unread bytes, so watchPeer polls the kernel for it. If the client's
+// kernel still has bytes that did not fit in our receive buffer, the disconnect shows only when
+// that kernel resets the connection, after about a minute.
 func (c *conn) watchPeer() (stop func()) {
 	c.working.Add(1)
 	stopped := make(chan struct{})
-	// It ends with stop, which the reader calls when its wait is over, or with the connection.
+	// The goroutine exits when stop is called or the connection ends.
 	go func() {
-		t := c.s.o.Clock.NewTimer(peerCheckPause)
+		t := c.s.o.Clock.NewTimer(peerCheckInterval)
 		defer t.Stop()
 		for {
 			select {
@@ -25,11 +27,11 @@ func (c *conn) watchPeer() (stop func()) {
 				return
 			case <-t.C():
 			}
-			if c.pending.Load() > 0 && peerGone(c.nc) {
+			if c.pending.Load() > 0 && peerClosed(c.nc) {
 				c.abort()
 				return
 			}
-			t.Reset(peerCheckPause)
+			t.Reset(peerCheckInterval)
 		}
 	}()
 	return func() {
@@ -38,21 +40,21 @@ func (c *conn) watchPeer() (stop func()) {
 	}
 }
 
-// peerGone reports whether the peer has closed its side, even if there is something left to read.
-// A connection that is none of the system's says no: its end is seen when it is read.
-func peerGone(nc net.Conn) (gone bool) {
-	askSystem(nc, func(fd uintptr) { gone = hungUp(fd) })
-	return gone
+// peerClosed reports whether the client has closed its side, even if unread bytes remain. It
+// returns false for a connection that is not a socket.
+func peerClosed(nc net.Conn) (closed bool) {
+	withFD(nc, func(fd uintptr) { closed = hungUp(fd) })
+	return closed
 }
 
-// askSystem does nothing for a connection that is none of the system's, or closed on our side:
-// nobody waits on its behalf any more.
-func askSystem(nc net.Conn, ask func(fd uintptr)) {
+// withFD calls f with the socket's file descriptor. It does nothing if nc is not a socket or is
+// already closed.
+func withFD(nc net.Conn, f func(fd uintptr)) {
 	s, ok := nc.(syscall.Conn)
 	if !ok {
 		return
 	}
 	if raw, err := s.SyscallConn(); err == nil {
-		_ = raw.Control(ask) // It fails if the connection is closed.
+		_ = raw.Control(f) // This fails if the connection is closed.
 	}
 }

@@ -2,9 +2,10 @@
 
 package kafkaproto
 
-// hungUp has no portable question to ask. The share of a connection in the budget bounds what one
-// that is gone can hold, and the bounds on waits for how long.
+// hungUp returns false because there is no portable check. The per-connection share of the budget
+// limits the memory that a disconnected client holds, and request timeouts limit for how long.
 func hungUp(uintptr) bool { return false }
 
-// unsent is not known: a peer that reads slowly may seem to stall.
+// unsent returns 0 because the size of the send queue is unknown. A slow reader may therefore
+// appear stalled.
 func unsent(uintptr) int64 { return 0 }

@@ -23,7 +23,7 @@ type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
-	fail   chan error // what Accept returns next
+	fail   chan error // the next error for Accept to return
 }
 
 func newPipeListener() *pipeListener {
@@ -50,26 +50,26 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9092} }
 
-// counted counts the writes of the server.
-type counted struct {
+// countingConn counts the server's writes.
+type countingConn struct {
 	net.Conn
 	writes atomic.Int64
-	from   net.Addr // nil: an address of its own kind
+	from   net.Addr // overrides RemoteAddr if not nil
 }
 
-func (c *counted) RemoteAddr() net.Addr {
+func (c *countingConn) RemoteAddr() net.Addr {
 	if c.from != nil {
 		return c.from
 	}
 	return c.Conn.RemoteAddr()
 }
 
-func (c *counted) Write(p []byte) (int, error) {
+func (c *countingConn) Write(p []byte) (int, error) {
 	c.writes.Add(1)
 	return c.Conn.Write(p)
 }
 
-// harness is a server over stand-ins.
+// harness is a server with fake lower layers.
 type harness struct {
 	t        *testing.T
 	replicas *apitest.Replicas
@@ -79,7 +79,7 @@ type harness struct {
 	served   chan error
 }
 
-// inBubble runs a test with a server in a bubble where time is the test's, and nothing may remain.
+// inBubble runs test against a server in a synctest bubble, and then checks for leaks.
 func inBubble(t *testing.T, o Options, test func(t *testing.T, h *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -89,7 +89,7 @@ func inBubble(t *testing.T, o Options, test func(t *testing.T, h *harness)) {
 	})
 }
 
-// end closes a server in a bubble, of which nothing may remain.
+// end closes a server in a synctest bubble and checks for leaks.
 func (h *harness) end() {
 	if err := h.server.Close(); err != nil {
 		h.t.Error(err)
@@ -100,7 +100,7 @@ func (h *harness) end() {
 	synctest.Wait()
 	m := h.server.Metrics()
 	if m.RequestMemoryBytes != 0 || m.AnswerMemoryBytes != 0 || m.Connections != 0 {
-		h.t.Errorf("after the end: %+v", m)
+		h.t.Errorf("leak after shutdown: %+v", m)
 	}
 }
 
@@ -119,7 +119,7 @@ func newHarness(t *testing.T, o Options) *harness {
 	if h.server, err = NewServer(o); err != nil {
 		t.Fatal(err)
 	}
-	// It ends when the test closes the server, and the test waits for it.
+	// Serve returns when the test closes the server.
 	go func() { h.served <- h.server.Serve() }()
 	return h
 }
@@ -138,7 +138,7 @@ func (h *harness) topic(name string) [16]byte {
 type peer struct {
 	t *testing.T
 	net.Conn
-	server *counted
+	server *countingConn
 }
 
 func (h *harness) dial() *peer { return h.dialFrom(nil) }
@@ -147,7 +147,7 @@ func (h *harness) dial() *peer { return h.dialFrom(nil) }
 func (h *harness) dialFrom(ip net.IP) *peer {
 	h.t.Helper()
 	client, server := net.Pipe()
-	p := &peer{t: h.t, Conn: client, server: &counted{Conn: server}}
+	p := &peer{t: h.t, Conn: client, server: &countingConn{Conn: server}}
 	if ip != nil {
 		p.server.from = &net.TCPAddr{IP: ip, Port: 40_000}
 	}
@@ -157,7 +157,7 @@ func (h *harness) dialFrom(ip net.IP) *peer {
 
 var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("test"))
 
-// send writes requests, numbered from first on, with one write.
+// send writes the requests with one write. Their correlation IDs start at first.
 func (p *peer) send(first int32, requests ...kmsg.Request) {
 	p.t.Helper()
 	if _, err := p.Write(encode(first, requests...)); err != nil {
@@ -172,8 +172,9 @@ func encode(first int32, requests ...kmsg.Request) (out []byte) {
 	return out
 }
 
-// sendAside writes without waiting for the server to read. It ends with the connection.
-func (p *peer) sendAside(raw []byte) *atomic.Int64 {
+// sendAsync writes raw in the background and returns a counter of the bytes sent. It stops when the
+// connection ends.
+func (p *peer) sendAsync(raw []byte) *atomic.Int64 {
 	var sent atomic.Int64
 	go func() {
 		for len(raw) > 0 {
@@ -188,7 +189,7 @@ func (p *peer) sendAside(raw []byte) *atomic.Int64 {
 	return &sent
 }
 
-// receive reads one answer and returns its number and what follows.
+// receive reads one response and returns its correlation ID and the remaining bytes.
 func (p *peer) receive() (int32, []byte) {
 	p.t.Helper()
 	n, body, err := p.tryReceive()
@@ -210,21 +211,21 @@ func (p *peer) tryReceive() (int32, []byte, error) {
 	return int32(binary.BigEndian.Uint32(body)), body[4:], nil
 }
 
-// expect reads an answer with that number.
+// expect reads one response and checks its correlation ID.
 func (p *peer) expect(number int32) []byte {
 	p.t.Helper()
 	got, body := p.receive()
 	if got != number {
-		p.t.Fatalf("answer %d comes, not %d", got, number)
+		p.t.Fatalf("got correlation ID %d, want %d", got, number)
 	}
 	return body
 }
 
-// expectClosed reads to the end of the connection, at which nothing more may come.
+// expectClosed checks that the connection ends without another response.
 func (p *peer) expectClosed(why string) {
 	p.t.Helper()
 	if n, body, err := p.tryReceive(); !errors.Is(err, io.EOF) {
-		p.t.Errorf("%s: answer %d (% x), %v; want the end of the connection", why, n, body, err)
+		p.t.Errorf("%s: got response %d (% x), %v; want EOF", why, n, body, err)
 	}
 }
 
@@ -234,13 +235,13 @@ func apiVersions() kmsg.Request {
 	return r
 }
 
-// works proves that the server still serves.
-func (h *harness) works(why string) {
+// expectServing checks that the server still responds on a new connection.
+func (h *harness) expectServing(why string) {
 	h.t.Helper()
 	p := h.dial()
 	p.send(1, apiVersions())
 	if body := p.expect(1); len(body) < 20 {
-		h.t.Errorf("%s: answer of %d bytes", why, len(body))
+		h.t.Errorf("%s: the response has only %d bytes", why, len(body))
 	}
 	_ = p.Close()
 	synctest.Wait()

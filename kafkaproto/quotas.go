@@ -9,19 +9,19 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 )
 
-// silence has the connection not read for that long from now on: its client has taken more than its
-// quotas allow. Its answers say so; who sends all the same waits here.
-func (c *conn) silence(d time.Duration) {
+// throttle pauses reading for d because the client has exceeded a quota. The response carries the
+// throttle time, and awaitQuota enforces it for clients that ignore it.
+func (c *conn) throttle(d time.Duration) {
 	if d <= 0 {
 		return
 	}
-	until := int64(c.s.running(c.s.o.Clock.Now()) + d)
+	until := int64(c.s.uptime(c.s.o.Clock.Now()) + d)
 	for {
-		before := c.silent.Load()
+		before := c.throttledUntil.Load()
 		if until <= before {
 			return
 		}
-		if c.silent.CompareAndSwap(before, until) {
+		if c.throttledUntil.CompareAndSwap(before, until) {
 			c.s.metrics.throttledNs.Add(until - max(before, until-int64(d)))
 			c.s.metrics.throttled.Add(1)
 			return
@@ -29,22 +29,22 @@ func (c *conn) silence(d time.Duration) {
 	}
 }
 
-// awaitQuota waits until the peer need not keep silent any more.
+// awaitQuota waits until the throttle time has passed.
 func (c *conn) awaitQuota() error {
-	until := time.Duration(c.silent.Load())
+	until := time.Duration(c.throttledUntil.Load())
 	if until == 0 {
 		return nil
 	}
-	wait := until - c.s.running(c.s.o.Clock.Now())
+	wait := until - c.s.uptime(c.s.o.Clock.Now())
 	if wait <= 0 {
 		return nil
 	}
 	defer c.watchPeer()()
-	return c.rest(wait)
+	return c.sleep(wait)
 }
 
-// rest waits, unless the connection or the server ends first.
-func (c *conn) rest(d time.Duration) error {
+// sleep waits for d. It returns an error if the connection ends or the server stops first.
+func (c *conn) sleep(d time.Duration) error {
 	t := c.s.o.Clock.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -57,9 +57,10 @@ func (c *conn) rest(d time.Duration) error {
 	}
 }
 
-// tooManyNew reports whether more connections have come from the peer's address than its quota
-// allows. Such a one is closed, but not before another may come: its client would try at once.
-func (c *conn) tooManyNew() bool {
+// exceedsConnectionRate reports whether the client's address has exceeded its connection rate
+// quota, in which case the caller closes the connection. It first waits until the quota allows
+// another connection, because the client will reconnect immediately.
+func (c *conn) exceedsConnectionRate() bool {
 	wait := c.s.api.Connected(c.host)
 	if wait == 0 {
 		return false
@@ -68,14 +69,14 @@ func (c *conn) tooManyNew() bool {
 	c.s.clients.Tell(clientlog.Event{
 		Level: zapcore.InfoLevel, What: "connection refused", Place: clientlog.Nowhere,
 		Client: clientlog.Client{Address: c.host},
-		Cause: fmt.Sprintf("more have come from this address than its quota allows; the next may come "+
-			"in %v", wait.Round(time.Millisecond)),
+		Cause: fmt.Sprintf("throttled: this address exceeded its connection rate quota; retry in %v",
+			wait.Round(time.Millisecond)),
 	})
-	for wait > 0 && !peerGone(c.nc) {
-		if c.rest(min(wait, peerCheckPause)) != nil {
+	for wait > 0 && !peerClosed(c.nc) {
+		if c.sleep(min(wait, peerCheckInterval)) != nil {
 			break
 		}
-		wait -= peerCheckPause
+		wait -= peerCheckInterval
 	}
 	return true
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// hold sets a quota for all clients, or all addresses.
-func (h *harness) hold(kind, quota string, value float64) {
+// setDefaultQuota sets a quota for all client IDs or all addresses.
+func (h *harness) setDefaultQuota(kind, quota string, value float64) {
 	h.t.Helper()
 	change := metadata.SetQuotas{Owner: map[string]*string{kind: nil}, Set: map[string]*float64{quota: &value}}
 	if err := h.replicas.ChangeQuotas(change, false); err != nil {
@@ -20,8 +20,8 @@ func (h *harness) hold(kind, quota string, value float64) {
 	}
 }
 
-// readAnswer decodes an answer whose header ends with tags.
-func readAnswer[R kmsg.Response](t *testing.T, body []byte, r R) R {
+// decodeResponse decodes a version 13 response, whose header ends with tagged fields.
+func decodeResponse[R kmsg.Response](t *testing.T, body []byte, r R) R {
 	t.Helper()
 	r.SetVersion(13)
 	if err := r.ReadFrom(body[1:]); err != nil {
@@ -30,29 +30,29 @@ func readAnswer[R kmsg.Response](t *testing.T, body []byte, r R) R {
 	return r
 }
 
-// TestProducersAreHeldToTheirRate: a producer that is beyond its quota is told so with its answer,
-// and not read for that long. What it has sent is stored all the same.
+// A producer that exceeds its quota gets a throttle time in its response, and is not read for that
+// long. Its batch is still stored.
 func TestProducersAreHeldToTheirRate(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
-		h.hold(metadata.QuotaClientID, metadata.QuotaProduced, 1000)
+		h.setDefaultQuota(metadata.QuotaClientID, metadata.QuotaProduced, 1000)
 		p := h.dial()
 		began := time.Now()
 		request := produceTo(id, -1, oneBatch(t, 20_000))
 		size := len(encode(1, request)) - lengthBytes
 		p.send(1, request)
-		told := readAnswer(t, p.expect(1), kmsg.NewPtrProduceResponse()).ThrottleMillis
+		throttle := decodeResponse(t, p.expect(1), kmsg.NewPtrProduceResponse()).ThrottleMillis
 		want := time.Duration(size-10_000) * time.Millisecond
-		if got := time.Duration(told) * time.Millisecond; got != want {
-			t.Errorf("told to keep silent for %v, want %v", got, want)
+		if got := time.Duration(throttle) * time.Millisecond; got != want {
+			t.Errorf("throttle time is %v, want %v", got, want)
 		}
 		if took := time.Since(began); took != 0 {
-			t.Errorf("the answer took %v", took)
+			t.Errorf("the response took %v", took)
 		}
 		p.send(2, apiVersions())
 		p.expect(2)
 		if took := time.Since(began); took != want {
-			t.Errorf("the next request was answered after %v, want %v", took, want)
+			t.Errorf("the next request completed after %v, want %v", took, want)
 		}
 		if m := h.server.Metrics(); m.Throttled != 1 || m.ThrottledTime != want {
 			t.Errorf("throttled %d times for %v", m.Throttled, m.ThrottledTime)
@@ -63,39 +63,38 @@ func TestProducersAreHeldToTheirRate(t *testing.T) {
 	})
 }
 
-// TestConsumersAreHeldToTheirRate: an answer has no more than ten seconds' worth, and one batch.
+// A fetch response holds at most ten seconds of quota, but at least one batch.
 func TestConsumersAreHeldToTheirRate(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
 		for range 10 {
 			h.replicas.Of("t", 0).Put(oneBatch(t, 4000))
 		}
-		h.hold(metadata.QuotaClientID, metadata.QuotaFetched, 1000)
+		h.setDefaultQuota(metadata.QuotaClientID, metadata.QuotaFetched, 1000)
 		p := h.dial()
 		began, offset := time.Now(), int64(0)
 		for number := int32(1); offset < 10; number++ {
 			p.send(number, fetchFrom(id, offset, 1000))
-			r := readAnswer(t, p.expect(number), kmsg.NewPtrFetchResponse())
+			r := decodeResponse(t, p.expect(number), kmsg.NewPtrFetchResponse())
 			records := len(r.Topics[0].Partitions[0].RecordBatches)
 			if records > 10_000 {
-				t.Errorf("an answer has %d bytes of records", records)
+				t.Errorf("a response has %d bytes of records", records)
 			}
 			offset += int64(records / 4000)
 		}
 		p.send(100, apiVersions())
 		p.expect(100)
 		if took := time.Since(began); took < 30*time.Second || took > 32*time.Second {
-			t.Errorf("40 kB came in %v, want 30 s beyond what comes at once", took)
+			t.Errorf("40 kB took %v, want 30 s after the initial burst", took)
 		}
 	})
 }
 
-// TestStreamedAnswersCountInFull: records that are read while they are sent are booked like those
-// that were in the answer from the start.
+// Streamed records count against the quota just as buffered records do.
 func TestStreamedAnswersCountInFull(t *testing.T) {
-	const rate, atOnce = 200_000, 2_000_000 // ten seconds' worth: one answer, and not two
+	const rate, burst = 200_000, 2_000_000 // the burst of ten seconds covers one response, but not two
 	whileStreaming(t, [][]int{repeated(5, 300_000)}, func(t *testing.T, s *streaming) {
-		p, limit := s.eager(), float64(rate)
+		p, limit := s.warmPeer(), float64(rate)
 		if err := s.m.ChangeQuotas(metadata.SetQuotas{
 			Owner: map[string]*string{metadata.QuotaClientID: nil},
 			Set:   map[string]*float64{metadata.QuotaFetched: &limit},
@@ -105,27 +104,27 @@ func TestStreamedAnswersCountInFull(t *testing.T) {
 		first, second := p.fetch(s.request(13, 0)), p.fetch(s.request(13, 0))
 		taken := len(first.AppendTo(nil)) + len(second.AppendTo(nil))
 		if taken < 2*len(s.stored[0]) {
-			t.Fatalf("two answers have %d bytes, the partition %d", taken, len(s.stored[0]))
+			t.Fatalf("two responses have %d bytes, the partition %d", taken, len(s.stored[0]))
 		}
-		want := time.Duration(taken-atOnce) * time.Second / rate
-		told := time.Duration(second.ThrottleMillis) * time.Millisecond
-		if first.ThrottleMillis != 0 || (told-want).Abs() > time.Millisecond {
-			t.Errorf("told to keep silent for %d ms, then %v; want 0, then %v", first.ThrottleMillis, told, want)
+		want := time.Duration(taken-burst) * time.Second / rate
+		throttle := time.Duration(second.ThrottleMillis) * time.Millisecond
+		if first.ThrottleMillis != 0 || (throttle-want).Abs() > time.Millisecond {
+			t.Errorf("throttle times are %d ms, then %v; want 0, then %v", first.ThrottleMillis, throttle, want)
 		}
 		began := time.Now()
 		p.send(2, apiVersions())
 		p.expect(2)
 		if took := time.Since(began); (took - want).Abs() > time.Millisecond {
-			t.Errorf("the next request was answered after %v, want %v", took, want)
+			t.Errorf("the next request completed after %v, want %v", took, want)
 		}
 	})
 }
 
-// TestTopicsAreMadeAtTheirRate: who is beyond it gets THROTTLING_QUOTA_EXCEEDED, or only waits if it
-// is too old to know that.
+// A client that exceeds the mutation quota gets THROTTLING_QUOTA_EXCEEDED. Request versions that
+// predate this code are only throttled.
 func TestTopicsAreMadeAtTheirRate(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
-		h.hold(metadata.QuotaClientID, metadata.QuotaMutations, 1)
+		h.setDefaultQuota(metadata.QuotaClientID, metadata.QuotaMutations, 1)
 		create := func(version int16, name string, partitions int32) *kmsg.CreateTopicsResponse {
 			t.Helper()
 			p := h.dial()
@@ -151,7 +150,7 @@ func TestTopicsAreMadeAtTheirRate(t *testing.T) {
 			throttle   int32
 		}{
 			{7, "a", 15, 0, 5000},
-			{7, "a", 15, 36, 0}, // What is there already costs nothing.
+			{7, "a", 15, 36, 0}, // An existing topic uses no quota.
 			{7, "b", 1, 89, 5000},
 			{4, "b", 1, 0, 6000},
 		} {
@@ -164,10 +163,10 @@ func TestTopicsAreMadeAtTheirRate(t *testing.T) {
 	})
 }
 
-// TestConnectionsComeAtTheirRate: one too many is closed, once the next may come.
+// A connection over the rate quota is closed, but only once the quota allows the next one.
 func TestConnectionsComeAtTheirRate(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
-		h.hold(metadata.QuotaIP, metadata.QuotaConnections, 1)
+		h.setDefaultQuota(metadata.QuotaIP, metadata.QuotaConnections, 1)
 		one, other := net.IPv4(10, 0, 0, 1), net.IPv4(10, 0, 0, 2)
 		for range 10 {
 			p := h.dialFrom(one)
@@ -185,15 +184,15 @@ func TestConnectionsComeAtTheirRate(t *testing.T) {
 	})
 }
 
-// TestStopDoesNotWaitForTheThrottled: a server goes down while clients keep silent.
+// Drain does not wait for throttle times to expire.
 func TestStopDoesNotWaitForTheThrottled(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
-		h.hold(metadata.QuotaClientID, metadata.QuotaProduced, 1)
+		h.setDefaultQuota(metadata.QuotaClientID, metadata.QuotaProduced, 1)
 		p := h.dial()
 		p.send(1, produceTo(id, -1, oneBatch(t, 1000)))
 		p.expect(1)
-		p.sendAside(encode(2, apiVersions()))
+		p.sendAsync(encode(2, apiVersions()))
 		synctest.Wait()
 		began := time.Now()
 		if err := h.server.Drain(t.Context()); err != nil || time.Since(began) != 0 {

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// TestClosedConnectionsLeaveALine: a client that gets no answer finds out why in the log.
+// When the server closes a connection instead of responding, it logs the cause.
 func TestClosedConnectionsLeaveALine(t *testing.T) {
 	unserved := kmsg.NewPtrMetadataRequest()
 	unserved.Version = 99
@@ -27,7 +27,7 @@ func TestClosedConnectionsLeaveALine(t *testing.T) {
 		client any
 		cause  string
 	}{
-		{"no frame", []byte("GET / HTTP/1.1\r\n\r\n"), nil, "not an acceptable frame"},
+		{"no frame", []byte("GET / HTTP/1.1\r\n\r\n"), nil, "invalid request frame"},
 		{"version", format.AppendRequest(nil, unserved, 1), "shop", "Metadata version 99"},
 		{"acks 0", format.AppendRequest(nil, silent, 1), "shop", "acks is 0"},
 		{"API", unknownAPI("shop"), "shop", "API key 4000"},
@@ -35,7 +35,7 @@ func TestClosedConnectionsLeaveALine(t *testing.T) {
 		core, seen := observer.New(zap.InfoLevel)
 		inBubble(t, Options{Logger: zap.New(core)}, func(t *testing.T, h *harness) {
 			p := h.dial()
-			// It ends when the server has read all, or closes the connection.
+			// The goroutine exits when the write completes or the server closes the connection.
 			go func() { _, _ = p.Write(c.bytes) }()
 			p.expectClosed(c.name)
 			synctest.Wait()
@@ -52,7 +52,7 @@ func TestClosedConnectionsLeaveALine(t *testing.T) {
 	}
 }
 
-// unknownAPI is a request that nobody knows.
+// unknownAPI returns a request frame with an unknown API key.
 func unknownAPI(client string) []byte {
 	body := []byte{0x0f, 0xa0, 0, 0, 0, 0, 0, 1}
 	body = binary.BigEndian.AppendUint16(body, uint16(len(client)))

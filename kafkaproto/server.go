@@ -16,8 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// acceptRetryMin and acceptRetryMax bound the pause after a failed accept, such as one for lack of
-// file handles: the next try is of no use before one has been closed.
+// acceptRetryMin and acceptRetryMax bound the backoff after a failed accept. If file descriptors
+// have run out, an immediate retry would fail too.
 const (
 	acceptRetryMin = 5 * time.Millisecond
 	acceptRetryMax = time.Second
@@ -25,20 +25,20 @@ const (
 
 // Server accepts connections and serves them.
 type Server struct {
-	o       Options
-	api     *api.Service
-	log     *zap.Logger
-	budget  *budget
-	answers *answerBudget
-	buffers bufferPool
-	readers readerPool
-	metrics *metrics
-	clients *clientlog.Log // of what they are refused; closed with the last connection
+	o         Options
+	api       *api.Service
+	log       *zap.Logger
+	budget    *requestBudget
+	responses *responseBudget
+	buffers   bufferPool
+	readers   readerPool
+	metrics   *metrics
+	clients   *clientlog.Log // logs rejected requests; closed after the last connection
 
 	began  time.Time
-	ctx    context.Context // ends with Close: every connection is given up
+	ctx    context.Context // cancelled by Close, which aborts every connection
 	cancel context.CancelFunc
-	drain  chan struct{} // closed by Drain: no new requests, and nobody waits for data
+	drain  chan struct{} // closed by Drain: stops reading and wakes parked fetches
 	done   sync.WaitGroup
 
 	mu struct {
@@ -48,13 +48,13 @@ type Server struct {
 	}
 }
 
-// NewServer validates the options. Serve starts the work.
+// NewServer validates the options and returns a Server. Call Serve to start it.
 func NewServer(o Options) (*Server, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	fitHandles(&o)
+	fitFDLimit(&o)
 	options, err := o.apiOptions()
 	if err != nil {
 		return nil, err
@@ -74,17 +74,17 @@ func NewServer(o Options) (*Server, error) {
 		drain:   make(chan struct{}),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.budget = newBudget(o.RequestMemoryBytes, o.Clock, s.relieve)
-	s.answers = newAnswerBudget(o.AnswerMemoryBytes, o.Clock, s.relieve)
+	s.budget = newRequestBudget(o.RequestMemoryBytes, o.Clock, s.evictSlow)
+	s.responses = newResponseBudget(o.AnswerMemoryBytes, o.Clock, s.evictSlow)
 	s.mu.connections = newConnections(&s.o)
 	return s, nil
 }
 
-// Addr is where the server listens.
+// Addr returns the listener's address.
 func (s *Server) Addr() net.Addr { return s.o.Listener.Addr() }
 
-// Serve accepts connections until Drain or Close, and returns nil then. Another error means that
-// the listener is broken.
+// Serve accepts connections until Drain or Close, and then returns nil. An error means that the
+// listener was closed unexpectedly.
 func (s *Server) Serve() error {
 	retry := acceptRetryMin
 	for {
@@ -102,7 +102,7 @@ func (s *Server) Serve() error {
 		}
 		s.log.Warn("accept failed", zap.Error(err), zap.Duration("retry_in", retry))
 		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
-			s.freeHandle(err)
+			s.freeFD(err)
 		}
 		if !s.pause(retry) {
 			return nil
@@ -123,8 +123,8 @@ func (s *Server) pause(d time.Duration) bool {
 	}
 }
 
-// running is how long the server has run at a time, as its timers count it.
-func (s *Server) running(now time.Time) time.Duration { return now.Sub(s.began) }
+// uptime returns the time from the server's start to now.
+func (s *Server) uptime(now time.Time) time.Duration { return now.Sub(s.began) }
 
 // stopping reports whether Drain or Close was called.
 func (s *Server) stopping() bool {
@@ -138,14 +138,14 @@ func (s *Server) stopping() bool {
 
 func (s *Server) firstByteTimeout() time.Duration { return min(firstByteTimeout, s.o.IdleTimeout) }
 
-// Drain stops accepting and reading, answers what is in work, and closes the connections. Fetches
-// that wait for data are answered with what there is; group members that wait for others are told
-// that there is no coordinator, so that they look for it again. When ctx ends first, Drain gives
-// the remaining connections up and returns its error.
+// Drain stops accepting and reading, completes the requests in flight, and closes the connections.
+// Parked fetches return the data that is available. Group members that wait for a rebalance get
+// COORDINATOR_NOT_AVAILABLE, so that they rediscover the coordinator. If ctx ends first, Drain
+// aborts the remaining connections and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	err := s.stop()
 	idle := make(chan struct{})
-	// It ends when the last connection has; Drain waits for it, after giving them up if need be.
+	// The goroutine exits after the last connection; Drain always waits for it.
 	go func() {
 		s.done.Wait()
 		close(idle)
@@ -153,8 +153,8 @@ func (s *Server) Drain(ctx context.Context) error {
 	select {
 	case <-idle:
 	case <-ctx.Done():
-		err = errors.Join(err, fmt.Errorf("kafkaproto: requests were given up: %w", ctx.Err()))
-		s.giveUp()
+		err = errors.Join(err, fmt.Errorf("kafkaproto: in-flight requests were aborted: %w", ctx.Err()))
+		s.abortAll()
 		<-idle
 	}
 	s.clients.Close()
@@ -162,16 +162,16 @@ func (s *Server) Drain(ctx context.Context) error {
 	return err
 }
 
-// Close gives all connections up at once and waits until they have ended.
+// Close aborts all connections and waits until they have ended.
 func (s *Server) Close() error {
 	err := s.stop()
-	s.giveUp()
+	s.abortAll()
 	s.done.Wait()
 	s.clients.Close()
 	return err
 }
 
-// stop makes the listener and the readers stop. It may be called again.
+// stop closes the listener and stops the readers. It is idempotent.
 func (s *Server) stop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,8 +182,8 @@ func (s *Server) stop() error {
 	close(s.drain)
 	err := s.o.Listener.Close()
 	for c := range s.mu.open {
-		// The reader wakes, sees that drain is closed, and ends. It fails only on a connection
-		// that has ended already.
+		// Wake the reader, which sees that drain is closed and exits. The call fails only on a connection
+		// that is already closed.
 		_ = c.nc.SetReadDeadline(longAgo)
 	}
 	if errors.Is(err, net.ErrClosed) {
@@ -192,8 +192,8 @@ func (s *Server) stop() error {
 	return err
 }
 
-// giveUp ends every connection without waiting.
-func (s *Server) giveUp() {
+// abortAll aborts every connection without waiting.
+func (s *Server) abortAll() {
 	s.cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -26,7 +26,7 @@ func joinOf(group string) kmsg.Request {
 	return r
 }
 
-// TestDrain answers what is in work and closes; nobody waits for data any more.
+// Drain completes the requests in flight, wakes parked requests, and closes the connections.
 func TestDrain(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
@@ -41,7 +41,7 @@ func TestDrain(t *testing.T) {
 		synctest.Wait()
 
 		drained := make(chan error, 1)
-		// It ends when the producer is answered, which the test waits for.
+		// Drain returns once the producer has its response; the test waits for it.
 		go func() { drained <- h.server.Drain(t.Context()) }()
 		consumer.expect(2)
 		consumer.expectClosed("consumer")
@@ -52,7 +52,7 @@ func TestDrain(t *testing.T) {
 		synctest.Wait()
 		select {
 		case err := <-drained:
-			t.Fatalf("drained before the producer was answered: %v", err)
+			t.Fatalf("Drain returned before the producer got its response: %v", err)
 		default:
 		}
 		h.replicas.Of("t", 0).Commit()
@@ -67,7 +67,7 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// TestDrainEnds: an answer that does not come is given up when the caller's time is over.
+// Drain aborts unfinished requests when its context expires.
 func TestDrainEnds(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
@@ -84,16 +84,16 @@ func TestDrainEnds(t *testing.T) {
 		if took := time.Since(began); took != 5*time.Second {
 			t.Errorf("drain took %v", took)
 		}
-		p.expectClosed("given up")
+		p.expectClosed("aborted")
 	})
 }
 
-// TestAcceptFailure: running out of descriptors is waited for, not died of.
+// The server retries after a failed Accept.
 func TestAcceptFailure(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.listener.fail <- errTest
 		synctest.Wait()
-		h.works("after a failed accept")
+		h.expectServing("after a failed accept")
 	})
 }
 
@@ -121,7 +121,7 @@ func TestMetrics(t *testing.T) {
 	})
 }
 
-// TestParkedFetchesCostNothing: a thousand consumers that wait are not looked at in an hour.
+// A thousand parked fetches cause no partition reads and hold little memory.
 func TestParkedFetchesCostNothing(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		const consumers = 1000
@@ -137,8 +137,8 @@ func TestParkedFetchesCostNothing(t *testing.T) {
 		before := part.Reads()
 		<-time.After(4 * time.Minute)
 		synctest.Wait()
-		if looked := part.Reads() - before; looked != 0 || part.Watchers() != consumers {
-			t.Errorf("%d looks while parked, %d watchers", looked, part.Watchers())
+		if reads := part.Reads() - before; reads != 0 || part.Watchers() != consumers {
+			t.Errorf("%d reads while parked, %d watchers", reads, part.Watchers())
 		}
 		if held := h.server.Metrics().RequestMemoryBytes; held > consumers*1024 {
 			t.Errorf("%d parked fetches hold %d bytes of the budget", consumers, held)
@@ -158,16 +158,16 @@ func TestOptions(t *testing.T) {
 		want string
 	}{
 		"no listener":   {Options{}, "Listener is nil"},
-		"no floors":     {Options{Listener: listener}, "Replicas, Groups, Transactions and Shares"},
+		"no backend":    {Options{Listener: listener}, "Replicas, Groups, Transactions and Shares"},
 		"no port":       {Options{Listener: listener, Advertised: "host"}, "not host:port"},
 		"port 0":        {Options{Listener: listener, Advertised: "host:0"}, "no port"},
 		"port name":     {Options{Listener: listener, Advertised: "host:kafka"}, "no port"},
 		"too small":     {Options{Listener: listener, MaxRequestBytes: 3}, "max-request-bytes"},
 		"too large":     {Options{Listener: listener, MaxRequestBytes: 1 << 30}, "max-request-bytes"},
 		"negative":      {Options{Listener: listener, ConnectionsMax: -1}, "ConnectionsMax"},
-		"little memory": {Options{Listener: listener, AnswerMemoryBytes: 5}, "AnswerMemoryBytes"},
+		"little memory": {Options{Listener: listener, AnswerMemoryBytes: 5}, "ResponseMemoryBytes"},
 	} {
-		if !strings.Contains(name, "floors") {
+		if !strings.Contains(name, "backend") {
 			c.o.Replicas, c.o.Groups = new(replication.Manager), new(groups.Coordinator)
 			c.o.Transactions, c.o.Shares = new(txn.Coordinator), apitest.Shares{}
 		}
@@ -177,20 +177,20 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// TestGuard: a panic in a floor below goes on, one of this package's own becomes an error.
+// guard converts a panic in this package to an error, and propagates one from a lower layer.
 func TestGuard(t *testing.T) {
 	if err := guard(func() error { return io.EOF }); !errors.Is(err, io.EOF) {
 		t.Errorf("an error became %v", err)
 	}
 	err := guard(func() error { panic(errTest) })
-	if !errors.Is(err, errPanic) || !strings.Contains(err.Error(), "test's own") {
+	if !errors.Is(err, errPanic) || !strings.Contains(err.Error(), "injected failure") {
 		t.Errorf("a panic became %v", err)
 	}
 	err = guard(func() error { _ = batch.Batch(nil).Magic(); return nil })
 	if !errors.Is(err, errPanic) {
 		t.Errorf("a panic in a pure decoder became %v", err)
 	}
-	// There is no partition behind the pointer, so package replication panics.
+	// The nil receiver causes a panic inside replication/partition.
 	var broken *partition.Partition
 	recovered := func() (r any) {
 		defer func() { r = recover() }()
@@ -202,7 +202,7 @@ func TestGuard(t *testing.T) {
 	}
 }
 
-// TestRealListener serves over the loopback, where deadlines and addresses are the system's.
+// TestRealListener serves on a loopback socket, with real deadlines and addresses.
 func TestRealListener(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -219,7 +219,7 @@ func TestRealListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
-	// It ends when the server is drained below.
+	// Serve returns when the server is drained below.
 	go func() { served <- server.Serve() }()
 	nc, err := net.Dial("tcp", server.Addr().String())
 	if err != nil {

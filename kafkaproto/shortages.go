@@ -2,5 +2,5 @@ package kafkaproto
 
 import "github.com/chronosdb/chronosdb/kafkaproto/api"
 
-// Shortages counts what clients were refused because disk space or file handles had run out.
+// Shortages counts the rejections caused by a lack of disk space or file descriptors.
 func (s *Server) Shortages() api.Shortages { return s.api.Shortages() }

@@ -6,21 +6,21 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 )
 
-// The API keys whose time is split into stages.
+// fetchKey is the API key of Fetch. Only Fetch and Produce have per-stage latencies.
 const fetchKey = 1
 
-// ProduceStage is a part of the time that a Produce request takes.
+// ProduceStage identifies one component of a Produce request's latency.
 type ProduceStage int
 
-// The stages of a Produce request, one after the other.
+// The stages of a Produce request, in order.
 const (
-	// ProduceQueue: read, and waiting for what earlier requests of the connection change.
+	// ProduceQueue is the wait for earlier requests on the connection to create or delete topics.
 	ProduceQueue ProduceStage = iota
-	// ProduceAppend: decoded, checked, and appended to the logs.
+	// ProduceAppend covers decoding, validating and appending the batches.
 	ProduceAppend
-	// ProduceCommit: appended, and waiting to be durable and for its turn to be answered.
+	// ProduceCommit is the wait for durability and for the earlier responses on the connection.
 	ProduceCommit
-	// ProduceSend: answered, and waiting for the socket.
+	// ProduceSend is the time until the encoded response is written to the socket.
 	ProduceSend
 	produceStages
 )
@@ -31,18 +31,18 @@ func (s ProduceStage) String() string {
 	return [...]string{"queue", "append", "commit", "send"}[s]
 }
 
-// FetchStage is a part of the time that a Fetch request takes.
+// FetchStage identifies one component of a Fetch request's latency.
 type FetchStage int
 
-// The stages of a Fetch request. It is parked and read for by turns.
+// The stages of a Fetch request. Waiting and reading may alternate.
 const (
-	// FetchQueue: read, and waiting for the answers before it.
+	// FetchQueue is the wait for the earlier responses on the connection.
 	FetchQueue FetchStage = iota
-	// FetchWait: parked until there is something to answer.
+	// FetchWait is the time spent parked, waiting for records.
 	FetchWait
-	// FetchRead: reading records into the answer.
+	// FetchRead is the time spent reading records into the response.
 	FetchRead
-	// FetchSend: answered, and waiting for the socket.
+	// FetchSend is the time until the encoded response is written to the socket.
 	FetchSend
 	fetchStages
 )
@@ -53,57 +53,57 @@ func (s FetchStage) String() string {
 	return [...]string{"queue", "wait", "read", "send"}[s]
 }
 
-// stages are the live histograms.
+// stages holds the latency histograms.
 type stages struct {
 	produce [produceStages]log.Latency
 	fetch   [fetchStages]log.Latency
-	all     []log.Latency // by API key: from a request's last byte to its answer's
+	all     []log.Latency // total latency by API key
 }
 
-// requestTimes are when the steps of one request were reached.
+// requestTimes holds the timestamps that the reader records for a request.
 type requestTimes struct {
-	read     time.Time // its last byte was there
-	began    time.Time // its first stage began
-	appended time.Time // its first stage was over
+	read     time.Time // the frame was complete
+	began    time.Time // the first stage started
+	appended time.Time // the first stage ended
 }
 
-// begun counts what a Produce request took up to the end of its first stage.
-func (s *stages) begun(key int16, t requestTimes) {
+// observeStarted records the stages of a Produce request up to its append.
+func (s *stages) observeStarted(key int16, t requestTimes) {
 	if key == produceKey {
 		s.produce[ProduceQueue].Observe(t.began.Sub(t.read))
 		s.produce[ProduceAppend].Observe(t.appended.Sub(t.began))
 	}
 }
 
-// turn is when the answer to a request was made, by the connection's writer.
-type turn struct {
-	began  time.Time
-	made   time.Time
-	parked time.Duration // between the two
+// responseTimes holds the times at which the writer started and finished building a response.
+type responseTimes struct {
+	began   time.Time
+	encoded time.Time
+	parked  time.Duration // the part of that interval spent parked
 }
 
-// answered counts what a request took until its answer was made.
-func (s *stages) answered(key int16, t requestTimes, at turn) {
+// observeEncoded records the stages that are complete once the response is encoded.
+func (s *stages) observeEncoded(key int16, t requestTimes, at responseTimes) {
 	switch key {
 	case produceKey:
-		s.produce[ProduceCommit].Observe(at.made.Sub(t.appended))
+		s.produce[ProduceCommit].Observe(at.encoded.Sub(t.appended))
 	case fetchKey:
 		s.fetch[FetchQueue].Observe(at.began.Sub(t.read))
 		s.fetch[FetchWait].Observe(at.parked)
-		s.fetch[FetchRead].Observe(at.made.Sub(at.began) - at.parked)
+		s.fetch[FetchRead].Observe(at.encoded.Sub(at.began) - at.parked)
 	}
 }
 
-// made is an answer that waits for the socket.
-type made struct {
+// unsentResponse describes a response that is encoded but not yet written.
+type unsentResponse struct {
 	key  int16
-	read time.Time // when its request was
-	at   time.Time // when it was made
+	read time.Time // when the request was read
+	at   time.Time // when the response was encoded
 }
 
-// sent counts answers that have been written.
-func (s *stages) sent(answers []made, now time.Time) {
-	for _, a := range answers {
+// observeSent records the send stage and the total latency of written responses.
+func (s *stages) observeSent(responses []unsentResponse, now time.Time) {
+	for _, a := range responses {
 		switch a.key {
 		case produceKey:
 			s.produce[ProduceSend].Observe(now.Sub(a.at))

@@ -8,8 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 )
 
-// TestStagesOfAProduce lets a batch wait for its commit, and its answer for a client that is slow to
-// read.
+// The batch waits for its commit, and then the response waits for a slow client.
 func TestStagesOfAProduce(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
@@ -32,7 +31,7 @@ func TestStagesOfAProduce(t *testing.T) {
 	})
 }
 
-// TestStagesOfAFetch lets a fetch wait for an answer before it, and then for data.
+// The second fetch waits for the first response, and then for data.
 func TestStagesOfAFetch(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("empty")
@@ -65,22 +64,22 @@ func wantLatency(t *testing.T, what string, got log.LatencySnapshot, want time.D
 	}
 }
 
-// BenchmarkStages is what the figures of one Produce request cost, whatever is in it: the looks at
-// the clock and all that is counted.
+// BenchmarkStages measures the latency accounting of one Produce request: the clock readings and
+// the histogram updates.
 func BenchmarkStages(b *testing.B) {
 	o := Options{}
 	o.EnsureDefaults()
 	s := stages{all: make([]log.Latency, 2)}
-	answers := make([]made, 0, pendingMax)
+	responses := make([]unsentResponse, 0, pendingMax)
 	b.ReportAllocs()
 	for b.Loop() {
 		read := o.Clock.Now()
 		times := requestTimes{read: read, began: read, appended: o.Clock.Now()}
-		s.begun(produceKey, times)
+		s.observeStarted(produceKey, times)
 		began := o.Clock.Now()
 		now := o.Clock.Now()
-		s.answered(produceKey, times, turn{began, now, 0})
-		answers = append(answers[:0], made{produceKey, read, now})
-		s.sent(answers, o.Clock.Now())
+		s.observeEncoded(produceKey, times, responseTimes{began, now, 0})
+		responses = append(responses[:0], unsentResponse{produceKey, read, now})
+		s.observeSent(responses, o.Clock.Now())
 	}
 }

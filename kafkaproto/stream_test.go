@@ -26,17 +26,18 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// streaming is a server over real partitions of one topic, "t", whose records are in their segments.
+// streaming is a server with real partitions of topic "t", whose records are in segment files.
 type streaming struct {
 	*harness
 	fs     *vfs.Faulty
 	m      *replication.Manager
 	id     [16]byte
-	stored [][]byte // by partition: all its batches, of one record each
+	stored [][]byte // all batches of each partition; one record per batch
 	lines  *observer.ObservedLogs
 }
 
-// whileStreaming runs a test over partitions with values of these sizes. No segment may stay pinned.
+// whileStreaming runs test against partitions with the given value sizes. It then checks that no
+// segment is still pinned.
 func whileStreaming(t *testing.T, sizes [][]int, test func(t *testing.T, s *streaming)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -101,7 +102,7 @@ func (s *streaming) fill(t *testing.T, sizes [][]int) {
 	}
 }
 
-// request asks for all that there is from these offsets on.
+// request returns a fetch for all records from the given offsets, one per partition.
 func (s *streaming) request(version int16, from ...int64) *kmsg.FetchRequest {
 	r := fetchFrom(s.id, 0, 0)
 	r.Version, r.MaxBytes, r.Topics[0].Topic = version, api.FetchBytesMax, "t"
@@ -114,31 +115,32 @@ func (s *streaming) request(version int16, from ...int64) *kmsg.FetchRequest {
 	return r
 }
 
-// fetch has a request answered.
+// fetch sends r and returns the decoded response.
 func (p *peer) fetch(r *kmsg.FetchRequest) *kmsg.FetchResponse {
 	p.t.Helper()
 	p.send(1, r)
-	body, answer := p.expect(1), kmsg.NewPtrFetchResponse()
-	if answer.Version = r.Version; r.IsFlexible() {
+	body, response := p.expect(1), kmsg.NewPtrFetchResponse()
+	if response.Version = r.Version; r.IsFlexible() {
 		body = body[1:]
 	}
-	if err := answer.ReadFrom(body); err != nil || !bytes.Equal(answer.AppendTo(nil), body) {
-		p.t.Fatalf("version %d: an answer of %d bytes is not as kmsg writes it: %v", r.Version, len(body), err)
+	if err := response.ReadFrom(body); err != nil || !bytes.Equal(response.AppendTo(nil), body) {
+		p.t.Fatalf("version %d: a response of %d bytes differs from kmsg's encoding: %v", r.Version, len(body), err)
 	}
-	return answer
+	return response
 }
 
-// eager returns a peer that has taken so much that it gets all of partition 0 at once.
-func (s *streaming) eager() *peer {
+// warmPeer returns a client that is past fetch slow start, so it gets all of partition 0 in one
+// response.
+func (s *streaming) warmPeer() *peer {
 	p := s.dial()
 	for !bytes.Equal(p.fetch(s.request(13, 0)).Topics[0].Partitions[0].RecordBatches, s.stored[0]) {
 	}
 	return p
 }
 
-// begun asks for all of partition 0, and reads the length of the answer.
-func (s *streaming) begun() (p *peer, length int) {
-	p = s.eager()
+// startFetch requests all of partition 0 and reads only the response's length prefix.
+func (s *streaming) startFetch() (p *peer, length int) {
+	p = s.warmPeer()
 	p.send(1, s.request(13, 0))
 	var head [lengthBytes]byte
 	if _, err := io.ReadFull(p, head[:]); err != nil {
@@ -148,8 +150,8 @@ func (s *streaming) begun() (p *peer, length int) {
 	return p, int(binary.BigEndian.Uint32(head[:]))
 }
 
-// closedFor demands a line about the end of a connection.
-func (s *streaming) closedFor(cause string) {
+// expectCloseLogged checks that exactly one closed connection was logged, with the given cause.
+func (s *streaming) expectCloseLogged(cause string) {
 	s.t.Helper()
 	synctest.Wait()
 	closed := s.lines.FilterMessage("connection closed").AllUntimed()
@@ -160,8 +162,8 @@ func (s *streaming) closedFor(cause string) {
 
 func repeated(n, size int) []int { return slices.Repeat([]int{size}, n) }
 
-// Partitions with much, little and nothing lie mixed in one answer. There are so many that the length
-// of their list shrinks when a session leaves some out, which moves all behind it.
+// One response mixes large, small and empty partitions. There are so many that the varint length of
+// their array shrinks when a session omits some, which shifts all later bytes.
 func TestStreamedAnswersAreWhole(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -174,20 +176,20 @@ func TestStreamedAnswersAreWhole(t *testing.T) {
 	}
 	sizes[0], sizes[11] = []int{2 << 20, 100, 1 << 20}, repeated(3, 400_000)
 	whileStreaming(t, sizes, func(t *testing.T, s *streaming) {
-		p := s.eager()
+		p := s.warmPeer()
 		for _, version := range []int16{9, 10, 11, 12, 13, 17} {
 			from, got := make([]int64, len(sizes)), make([][]byte, len(sizes))
 			for round, session := int32(0), int32(0); round < 6; round++ {
 				r := s.request(version, from...)
 				r.SessionID, r.SessionEpoch, r.IsolationLevel = session, round, int8(rng.IntN(2))
 				if round == 0 {
-					r.MaxBytes = 1 // so that most comes in an answer that does not name all
+					r.MaxBytes = 1 // so that most records arrive in an incremental response
 				}
-				// It is looked at, found too little, and looked at again.
+				// A large MinBytes makes the server read, wait, and read again.
 				r.MinBytes, r.MaxWaitMillis = int32(rng.IntN(2))*api.FetchBytesMax, 100
-				answer := p.fetch(r)
-				session = answer.SessionID
-				for _, topic := range answer.Topics {
+				response := p.fetch(r)
+				session = response.SessionID
+				for _, topic := range response.Topics {
 					for _, part := range topic.Partitions {
 						got[part.Partition] = append(got[part.Partition], part.RecordBatches...)
 						for rest := part.RecordBatches; len(rest) > 0; from[part.Partition]++ {
@@ -205,12 +207,13 @@ func TestStreamedAnswersAreWhole(t *testing.T) {
 	})
 }
 
-// Damage that is met in the middle of an answer ends the connection before it, and the next answer names it.
+// Corruption found while streaming closes the connection before the corrupt batch. The next fetch
+// returns an error code.
 func TestStreamedAnswerMeetsDamage(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(8, 600_000)}, func(t *testing.T, s *streaming) {
 		var segment string
 		s.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Before: func(path string) { segment = path }})
-		p, length := s.begun()
+		p, length := s.startFetch()
 		f, err := s.fs.OpenLog(segment)
 		if err != nil {
 			t.Fatal(err)
@@ -222,21 +225,21 @@ func TestStreamedAnswerMeetsDamage(t *testing.T) {
 		}
 		got, _ := io.ReadAll(p)
 		if len(got) >= length || !bytes.HasSuffix(got, s.stored[0][:whole]) {
-			t.Errorf("%d of %d bytes came, want the batches before the damaged one", len(got), length)
+			t.Errorf("got %d of %d bytes, want the batches before the corrupt one", len(got), length)
 		}
-		s.closedFor("is damaged at byte")
+		s.expectCloseLogged("is corrupt at byte")
 		again := s.dial().fetch(s.request(13, 0)).Topics[0].Partitions[0]
 		if again.ErrorCode != kerr.KafkaStorageError.Code {
-			t.Errorf("the next answer says %v", kerr.ErrorForCode(again.ErrorCode))
+			t.Errorf("the next fetch returned %v", kerr.ErrorForCode(again.ErrorCode))
 		}
 	})
 }
 
-// Records that are deleted on the way still come; a topic that is, ends the connection.
+// A streamed response survives DeleteRecords. Deleting the topic closes the connection.
 func TestStreamedAnswerBesideDeletions(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(8, 600_000)}, func(t *testing.T, s *streaming) {
-		first, length := s.begun()
-		second, _ := s.begun()
+		first, length := s.startFetch()
+		second, _ := s.startFetch()
 		part, err := s.m.Partition(s.id, 0)
 		if err == nil {
 			_, err = part.DeleteRecords(context.Background(), part.HighWatermark())
@@ -246,7 +249,7 @@ func TestStreamedAnswerBesideDeletions(t *testing.T) {
 		}
 		body := make([]byte, length)
 		if _, err := io.ReadFull(first, body); err != nil || !bytes.Contains(body, s.stored[0]) {
-			t.Errorf("the answer is not whole after DeleteRecords: %v", err)
+			t.Errorf("the response is incomplete after DeleteRecords: %v", err)
 		}
 		if err := s.m.DeleteTopic(s.id); err != nil {
 			t.Fatal(err)
@@ -254,31 +257,31 @@ func TestStreamedAnswerBesideDeletions(t *testing.T) {
 		if got, _ := io.ReadAll(second); len(got) >= length {
 			t.Errorf("%d bytes of a deleted topic", len(got))
 		}
-		s.closedFor("cannot be finished")
+		s.expectCloseLogged("cannot complete the Fetch response")
 	})
 }
 
-// The next part buys a slow peer no new time, and a slow disk costs a peer none.
+// A slow client's lag carries over between parts, and a slow disk does not count as client lag.
 func TestStreamedAnswerAndSlowness(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(16, 600_000)}, func(t *testing.T, s *streaming) {
-		p := s.eager()
-		s.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Before: func(string) { <-time.After(answerBehindMax / 4) }})
+		p := s.warmPeer()
+		s.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Before: func(string) { <-time.After(responseLagMax / 4) }})
 		if got := p.fetch(s.request(13, 0)).Topics[0].Partitions[0]; !bytes.Equal(got.RecordBatches, s.stored[0]) {
 			t.Errorf("%d bytes from a slow disk", len(got.RecordBatches))
 		}
 		s.fs.Clear()
-		p, _ = s.begun()
+		p, _ = s.startFetch()
 		if held := s.server.Metrics().AnswerMemoryBytes; held < int64(len(s.stored[0])) {
-			t.Errorf("%d bytes are charged for an answer of %d", held, len(s.stored[0]))
+			t.Errorf("%d bytes are charged for a response of %d", held, len(s.stored[0]))
 		}
 		began, err := time.Now(), error(nil)
 		for err == nil {
 			<-time.After(time.Second)
 			_, err = io.ReadFull(p, make([]byte, 64<<10))
 		}
-		if took := time.Since(began); took < answerBehindMax || took > answerBehindMax*3/2 {
-			t.Errorf("the answer is given up after %v", took)
+		if took := time.Since(began); took < responseLagMax || took > responseLagMax*3/2 {
+			t.Errorf("the response was aborted after %v", took)
 		}
-		s.closedFor("answers are not read")
+		s.expectCloseLogged("client is not reading responses")
 	})
 }

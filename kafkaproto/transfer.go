@@ -6,54 +6,57 @@ import (
 	"time"
 )
 
-// atRest says that nothing is due from a peer.
-const atRest = math.MaxInt64
+// noTransfer is the value of transfer.onPaceAt while the server is not waiting for the client.
+const noTransfer = math.MaxInt64
 
-// transfer is a frame that a peer sends, or answers that it takes, and how it keeps up with the
-// least rate. One that was fast has no credit: what counts is how far it is behind now. It belongs
-// to the goroutine that reads or writes; others look when memory is short.
+// transfer tracks how far a client lags behind the minimum rate (peerBytesPerSecondMin) while it
+// sends a frame or reads responses. The lag grows with time and shrinks with each byte transferred.
+// It never drops below zero, so a fast start earns no credit for a later stall.
+//
+// The reading or writing goroutine updates the transfer. Other goroutines inspect it when memory is
+// short.
 type transfer struct {
-	// even is when the peer would have been neither ahead nor behind, since the server's start.
-	even atomic.Int64
-	// memory is the lane in which something is held for the peer meanwhile, or nil.
-	memory atomic.Pointer[lane]
-	// queued is how much the system had for the peer when it took no more, or at the last look after
-	// that. It takes the next bytes only when a good part of them has gone, up to some megabytes: a
-	// peer that reads slowly and steadily seems to stall for seconds.
+	// onPaceAt is the server uptime at which the bytes transferred so far would mean zero lag.
+	onPaceAt atomic.Int64
+	// memory is the pool from which the transfer holds memory, or nil.
+	memory atomic.Pointer[memoryPool]
+	// queued is the size of the socket's send queue when a write last blocked, or at a later check.
+	// The kernel accepts more bytes only after much of the queue has drained, which can be megabytes.
+	// Measured by writes alone, a slow but steady reader would appear to stall for seconds.
 	queued atomic.Int64
 }
 
-// begin says that bytes are due from now on.
+// begin starts measuring lag at now.
 func (t *transfer) begin(now time.Duration) {
 	t.queued.Store(0)
-	t.even.Store(int64(now))
+	t.onPaceAt.Store(int64(now))
 }
 
-// rest says that nothing is due: all is there, or the server is what keeps the peer waiting.
-func (t *transfer) rest() { t.even.Store(atRest) }
+// pause stops measuring lag, because the transfer is complete or the server is causing the delay.
+func (t *transfer) pause() { t.onPaceAt.Store(noTransfer) }
 
-// moved counts bytes that have come or gone.
-func (t *transfer) moved(n int, now time.Duration) {
-	t.even.Store(min(int64(now), t.even.Load()+earned(int64(n))))
+// advance credits the client with n transferred bytes.
+func (t *transfer) advance(n int, now time.Duration) {
+	t.onPaceAt.Store(min(int64(now), t.onPaceAt.Load()+nanosAtMinRate(int64(n))))
 }
 
-// left counts what the peer has taken of the bytes that the system had for it, of which so many are
-// left. Anybody may call it.
-func (t *transfer) left(queued int64, now time.Duration) {
-	even, before := t.even.Load(), t.queued.Swap(queued)
-	if even != atRest && queued < before {
-		t.even.CompareAndSwap(even, min(int64(now), even+earned(before-queued)))
+// observeQueue credits the client with the bytes that have left the socket's send queue, whose
+// current size is queued. Any goroutine may call it.
+func (t *transfer) observeQueue(queued int64, now time.Duration) {
+	onPaceAt, before := t.onPaceAt.Load(), t.queued.Swap(queued)
+	if onPaceAt != noTransfer && queued < before {
+		t.onPaceAt.CompareAndSwap(onPaceAt, min(int64(now), onPaceAt+nanosAtMinRate(before-queued)))
 	}
 }
 
-// earned is the time that bytes take at the least rate.
-func earned(bytes int64) int64 { return bytes * int64(time.Second) / peerBytesPerSecondMin }
+// nanosAtMinRate returns the time needed to transfer bytes at the minimum rate.
+func nanosAtMinRate(bytes int64) int64 { return bytes * int64(time.Second) / peerBytesPerSecondMin }
 
-// behind is how long ago the peer would have been on time; not positive for one that is at rest.
-func (t *transfer) behind(now time.Duration) time.Duration {
-	even := t.even.Load()
-	if even == atRest {
+// lag returns how far the client is behind the minimum rate, or 0 if the transfer is paused.
+func (t *transfer) lag(now time.Duration) time.Duration {
+	onPaceAt := t.onPaceAt.Load()
+	if onPaceAt == noTransfer {
 		return 0
 	}
-	return now - time.Duration(even)
+	return now - time.Duration(onPaceAt)
 }

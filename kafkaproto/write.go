@@ -8,25 +8,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writePartBytes is up to where a write is left to the connection: the system takes so much in few
-// parts. One that is none of the system's gets more in parts of that size.
+// writePartBytes is the largest write that is made without progress tracking. On a connection that
+// is not a socket, larger writes are split into parts of this size.
 const writePartBytes = 256 << 10
 
-// writeWatched writes all of out, and says after each part how many bytes have gone, and how many
-// the system has for the peer whenever it takes no more. A large write is cut where the system cuts
-// it: smaller parts cost up to a sixth more CPU for fetched data.
-func writeWatched(nc net.Conn, out []byte, moved func(n int), full func(queued int64)) error {
+// writeWithProgress writes all of out. It calls progress after each partial write, and calls full
+// with the size of the send queue whenever the socket would block. On a socket, the kernel decides
+// the size of each part, because smaller parts cost up to a sixth more CPU for fetched data.
+func writeWithProgress(
+	nc net.Conn, out []byte, progress func(n int), full func(queued int64),
+) error {
 	if s, ok := nc.(syscall.Conn); ok {
 		raw, err := s.SyscallConn()
 		if err != nil {
 			return err
 		}
-		return writeRaw(raw, out, moved, full)
+		return writeRaw(raw, out, progress, full)
 	}
 	for len(out) > 0 {
 		n, err := nc.Write(out[:min(len(out), writePartBytes)])
 		out = out[n:]
-		moved(n)
+		progress(n)
 		if err != nil {
 			return err
 		}
@@ -34,8 +36,10 @@ func writeWatched(nc net.Conn, out []byte, moved func(n int), full func(queued i
 	return nil
 }
 
-// writeRaw does what the connection's own Write does, which tells nobody before the end.
-func writeRaw(raw syscall.RawConn, out []byte, moved func(n int), full func(queued int64)) error {
+// writeRaw is like net.Conn.Write, but reports progress after each system call.
+func writeRaw(
+	raw syscall.RawConn, out []byte, progress func(n int), full func(queued int64),
+) error {
 	var failed error
 	err := raw.Write(func(fd uintptr) (done bool) {
 		for len(out) > 0 {
@@ -45,13 +49,13 @@ func writeRaw(raw syscall.RawConn, out []byte, moved func(n int), full func(queu
 				continue
 			case errors.Is(err, unix.EAGAIN):
 				full(unsent(fd))
-				return false // It is called again when there is room, or the deadline is over.
+				return false // The poller retries when the socket is writable, until the deadline.
 			case err != nil:
 				failed = err
 				return true
 			}
 			out = out[n:]
-			moved(n)
+			progress(n)
 		}
 		return true
 	})

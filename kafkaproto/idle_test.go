@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// punctual is a peer whose deadlines hold.
-type punctual struct {
-	patient
+// deadlinePeer is a framePeer that sets real read deadlines.
+type deadlinePeer struct {
+	nopPeer
 	nc net.Conn
 }
 
-func (p punctual) expect(d time.Duration) { _ = p.nc.SetReadDeadline(time.Now().Add(d)) }
+func (p deadlinePeer) setReadTimeout(d time.Duration) { _ = p.nc.SetReadDeadline(time.Now().Add(d)) }
 
-// TestAPeerRests: who says nothing for a while holds no buffer, and is heard as soon as it speaks.
+// An idle connection releases its read buffer, and is read again as soon as data arrives.
 func TestAPeerRests(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -35,16 +35,16 @@ func TestAPeerRests(t *testing.T) {
 	defer func() { _ = served.Close() }()
 	var pool readerPool
 	r := readerOf(nil)
-	r.in, r.rest, r.peer = pool.get(served), pool.restOf(served), punctual{nc: served}
+	r.in, r.idle, r.peer = pool.get(served), pool.newIdleWaiter(served), deadlinePeer{nc: served}
 	frames := [][]byte{frameWith(3, 0), frameWith(3, 20), frameWith(produceKey, 100_000)}
 	for _, frame := range frames {
-		if err := r.awaitByte(restsAfter + time.Millisecond); !errors.Is(err, errIdle) || r.in != nil {
-			t.Fatalf("a peer that says nothing: %v, buffer %v", err, r.in)
+		if err := r.awaitByte(releaseBufferAfter + time.Millisecond); !errors.Is(err, errIdle) || r.in != nil {
+			t.Fatalf("idle connection: %v, buffer %v", err, r.in)
 		}
-		spoken := make(chan error, 1)
+		written := make(chan error, 1)
 		go func() {
 			_, err := client.Write(slices.Concat(frame, frame))
-			spoken <- err
+			written <- err
 		}()
 		for range 2 {
 			if err := r.awaitByte(time.Minute); err != nil {
@@ -55,16 +55,16 @@ func TestAPeerRests(t *testing.T) {
 			}
 			r.request.release()
 		}
-		if err := <-spoken; err != nil {
+		if err := <-written; err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := r.awaitByte(restsAfter + time.Millisecond); !errors.Is(err, errIdle) {
+	if err := r.awaitByte(releaseBufferAfter + time.Millisecond); !errors.Is(err, errIdle) {
 		t.Fatal(err)
 	}
 	_ = client.Close()
 	if err := r.awaitByte(time.Minute); !errors.Is(err, io.EOF) {
-		t.Errorf("the end of a peer that rests: %v", err)
+		t.Errorf("closing an idle connection: got %v, want EOF", err)
 	}
 	r.close()
 }

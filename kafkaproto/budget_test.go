@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// bulky is a small frame that may take many times its size decoded.
+// bulky returns a request with a small frame whose decoded form may be many times larger.
 func bulky() kmsg.Request {
 	r := kmsg.NewPtrMetadataRequest()
 	r.Version = 9
@@ -25,7 +25,7 @@ func bulky() kmsg.Request {
 	return r
 }
 
-// hog parks a fetch and queues requests behind it, for which it asks more memory than there is.
+// hog returns a fetch that parks, followed by n bulky requests that queue behind it.
 func hog(id [16]byte, n int) []byte {
 	requests := []kmsg.Request{fetchFrom(id, 0, 300_000)}
 	for range n {
@@ -34,17 +34,17 @@ func hog(id [16]byte, n int) []byte {
 	return encode(1, requests...)
 }
 
-// TestOneConnectionCannotTakeTheBudget: what it queues behind a parked fetch is its own affair.
+// Requests that are queued behind parked fetches do not delay other connections.
 func TestOneConnectionCannotTakeTheBudget(t *testing.T) {
 	for _, hogs := range []int{1, 40} {
 		inBubble(t, Options{}, func(t *testing.T, h *harness) {
 			id := h.topic("t")
 			for range hogs {
-				h.dial().sendAside(hog(id, 20))
+				h.dial().sendAsync(hog(id, 20))
 			}
 			synctest.Wait()
 			began := time.Now()
-			h.works("while requests are queued behind parked fetches")
+			h.expectServing("while requests are queued behind parked fetches")
 			if waited := time.Since(began); waited != 0 {
 				t.Errorf("%d hogs: another client waits %v", hogs, waited)
 			}
@@ -52,19 +52,19 @@ func TestOneConnectionCannotTakeTheBudget(t *testing.T) {
 	}
 }
 
-// TestQueuedRequestsAreAnswered: a connection beyond its share is read on as it is answered.
+// A connection that exceeds its share of memory is read again as its responses are sent.
 func TestQueuedRequestsAreAnswered(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		p := h.dial()
-		p.sendAside(hog(h.topic("t"), 20))
+		p.sendAsync(hog(h.topic("t"), 20))
 		for number := int32(1); number <= 21; number++ {
 			p.expect(number)
 		}
 	})
 }
 
-// TestLargeBatchesDoNotWaitForEachOther: a batch of the largest size is appended while those before
-// it on the connection wait for the disk, so that one fsync may be for all of them.
+// A 1 MB batch is appended while earlier batches on the connection wait for the disk, so that one
+// fsync can cover them all.
 func TestLargeBatchesDoNotWaitForEachOther(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
@@ -77,7 +77,7 @@ func TestLargeBatchesDoNotWaitForEachOther(t *testing.T) {
 			requests = append(requests, produceTo(id, -1, oneBatch(t, 1_000_000)))
 		}
 		p := h.dial()
-		p.sendAside(encode(1, requests...))
+		p.sendAsync(encode(1, requests...))
 		synctest.Wait()
 		if appended != inFlight {
 			t.Errorf("%d of %d batches are appended before the first is durable", appended, inFlight)
@@ -89,11 +89,11 @@ func TestLargeBatchesDoNotWaitForEachOther(t *testing.T) {
 	})
 }
 
-// TestGoneWhileNotRead: the end of a peer is seen behind what it left unread, and after what it was
-// not to send.
+// The server detects a disconnect while it is not reading: behind unread requests, and after a
+// malformed one.
 func TestGoneWhileNotRead(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("only Linux is asked")
+		t.Skip("disconnect detection needs Linux")
 	}
 	for name, sent := range map[string]func(id [16]byte) []byte{
 		"behind a full queue": func(id [16]byte) []byte { return hog(id, 2) },
@@ -101,12 +101,12 @@ func TestGoneWhileNotRead(t *testing.T) {
 			return append(encode(1, fetchFrom(id, 0, 300_000)), 0, 0, 0, 10, 0, 3, 0, 9, 0, 0, 0, 2, 0, 9)
 		},
 	} {
-		t.Run(name, func(t *testing.T) { seesItsEnd(t, sent) })
+		t.Run(name, func(t *testing.T) { checkDisconnect(t, sent) })
 	}
 }
 
-// seesItsEnd has a peer send and go, and waits until its connection has.
-func seesItsEnd(t *testing.T, sent func(id [16]byte) []byte) {
+// checkDisconnect sends bytes, disconnects, and waits until the server has closed the connection.
+func checkDisconnect(t *testing.T, sent func(id [16]byte) []byte) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +123,7 @@ func seesItsEnd(t *testing.T, sent func(id [16]byte) []byte) {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
-	// It ends when the server is closed below.
+	// Serve returns when the server is closed below.
 	go func() { served <- server.Serve() }()
 	nc, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
@@ -137,12 +137,12 @@ func seesItsEnd(t *testing.T, sent func(id [16]byte) []byte) {
 	}
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	late := time.After(20 * peerCheckPause)
+	late := time.After(20 * peerCheckInterval)
 	for m := server.Metrics(); m.ConnectionsTotal == 0 || m.Connections > 0; m = server.Metrics() {
 		select {
 		case <-tick.C:
 		case <-late:
-			t.Fatalf("%d of %d connections are held for a peer that is gone", m.Connections, m.ConnectionsTotal)
+			t.Fatalf("%d of %d connections are still open after the client disconnected", m.Connections, m.ConnectionsTotal)
 		}
 	}
 	if err := server.Close(); err != nil {
@@ -153,19 +153,19 @@ func seesItsEnd(t *testing.T, sent func(id [16]byte) []byte) {
 	}
 }
 
-// TestLargeRequestBehindAnother: one that takes more than is left to connections which hold memory
-// already waits for its own connection's answers, and is read then.
+// A request that is too large to be pipelined is read after the connection's earlier responses are
+// sent.
 func TestLargeRequestBehindAnother(t *testing.T) {
 	inBubble(t, Options{RequestMemoryBytes: 8 << 20}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
 		id := h.topic("t")
 		p := h.dial()
 		large := produceTo(id, -1, oneBatch(t, 1_000_000))
-		for range 4 { // to partitions that there are not, which is answered all the same
+		for range 4 { // the partition does not exist, but the request still gets a response
 			more := kmsg.ProduceRequestTopicPartition{Partition: 9, Records: oneBatch(t, 1_000_000)}
 			large.Topics[0].Partitions = append(large.Topics[0].Partitions, more)
 		}
-		p.sendAside(encode(1, produceTo(id, -1, oneBatch(t, 10)), large))
+		p.sendAsync(encode(1, produceTo(id, -1, oneBatch(t, 10)), large))
 		synctest.Wait()
 		h.replicas.Of("t", 0).Commit()
 		if err := p.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestASignalEndsNoRest: the runtime sends one to each goroutine that it preempts.
+// A signal must not end an idle wait. The Go runtime sends signals to preempt goroutines.
 func TestASignalEndsNoRest(t *testing.T) {
 	silent, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -22,7 +22,7 @@ func TestASignalEndsNoRest(t *testing.T) {
 	defer func() { _ = silent.Close() }()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	thread, r := unix.Gettid(), new(readerPool).restOf(silent)
+	thread, r := unix.Gettid(), new(readerPool).newIdleWaiter(silent)
 	var isOver atomic.Bool
 	var signals sync.WaitGroup
 	defer signals.Wait()
@@ -35,7 +35,7 @@ func TestASignalEndsNoRest(t *testing.T) {
 	for began := time.Now(); time.Since(began) < time.Second; {
 		_ = silent.SetReadDeadline(time.Now().Add(100 * time.Microsecond))
 		if err := r.wait(); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("a rest ends with %v, and nothing was sent", err)
+			t.Fatalf("wait returned %v although nothing was sent", err)
 		}
 	}
 }
