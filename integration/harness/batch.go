@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Byte positions in a v2 batch, and the bits of its attributes that tests look at.
+// Byte positions in a v2 batch, and the attribute bits that tests inspect.
 const (
 	batchHeaderBytes = 61
 	batchLengthAt    = 8
@@ -19,12 +19,12 @@ const (
 	batchCRCFrom     = 21
 
 	CodecBits = int16(0x7)     // which codec the records are compressed with
-	MarkBit   = int16(1 << 14) // set by the server alone, on what it delivered
+	MarkBit   = int16(1 << 14) // set only by the server, on batches of scheduled deliveries
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Batch is a v2 record batch that a test builds by hand: every field goes to the wire as it is.
+// Batch is a v2 record batch built by a test. Its fields are encoded without validation.
 type Batch struct {
 	ProducerID int64 // -1: none
 	Epoch      int16
@@ -35,7 +35,7 @@ type Batch struct {
 	Records    []kmsg.Record
 }
 
-// PlainBatch returns a batch without a producer id.
+// PlainBatch returns a batch without a producer ID.
 func PlainBatch(nowMs int64, records ...kmsg.Record) Batch {
 	return Batch{ProducerID: -1, Epoch: -1, Sequence: -1, Timestamp: nowMs, Records: records}
 }
@@ -86,7 +86,8 @@ func Seal(raw []byte) {
 	binary.BigEndian.PutUint32(raw[batchCRCAt:], sum)
 }
 
-// appendRecord encodes one record: its length counts what follows it, so the body comes first.
+// appendRecord encodes one record. It encodes the body once beforehand to determine the length
+// prefix.
 func appendRecord(dst []byte, r kmsg.Record) []byte {
 	r.Length = 0
 	body := r.AppendTo(nil)[1:] // a zero length takes one byte
@@ -121,8 +122,8 @@ func compress(codec kgo.CompressionCodecType, src []byte) ([]byte, error) {
 	return bytes.Clone(out), nil
 }
 
-// SplitBatches cuts the records of one fetched partition into batches and checks the checksum of
-// each. A cut last batch is left out, as clients do.
+// SplitBatches splits the fetched bytes of one partition into batches and verifies their checksums.
+// Like a Kafka client, it ignores a truncated last batch.
 func SplitBatches(raw []byte) ([]kmsg.RecordBatch, error) {
 	var batches []kmsg.RecordBatch
 	for len(raw) >= batchHeaderBytes {
@@ -147,15 +148,15 @@ func SplitBatches(raw []byte) ([]kmsg.RecordBatch, error) {
 	return batches, nil
 }
 
-// decompressor keeps its decoders, each of which costs more to make than a batch to inflate.
+// decompressor is shared because creating a decoder costs more than decompressing a batch.
 var decompressor = kgo.DefaultDecompressor()
 
-// Records inflates and decodes the records of a stored batch.
+// Records decompresses and decodes the records of a stored batch.
 func Records(b kmsg.RecordBatch) ([]kmsg.Record, error) {
 	codec := kgo.CompressionCodecType(b.Attributes & CodecBits)
 	raw, err := decompressor.Decompress(b.Records, codec)
 	if err != nil {
-		return nil, fmt.Errorf("inflate the batch at %d: %w", b.FirstOffset, err)
+		return nil, fmt.Errorf("decompress the batch at %d: %w", b.FirstOffset, err)
 	}
 	records := make([]kmsg.Record, 0, b.NumRecords)
 	for len(raw) > 0 {
@@ -172,7 +173,7 @@ func Records(b kmsg.RecordBatch) ([]kmsg.Record, error) {
 		raw = raw[used+int(n):]
 	}
 	if len(records) != int(b.NumRecords) {
-		return nil, fmt.Errorf("the batch at %d holds %d records, says %d",
+		return nil, fmt.Errorf("the batch at %d holds %d records, but its header says %d",
 			b.FirstOffset, len(records), b.NumRecords)
 	}
 	return records, nil

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestBatchRoundTrip encodes batches in every codec and reads them back: what the tests send by
-// hand must be what a server can read.
+// TestBatchRoundTrip encodes and decodes batches in every codec, to show that the harness builds
+// valid batches.
 func TestBatchRoundTrip(t *testing.T) {
 	var all []byte
 	codecs := []kgo.CompressionCodecType{
@@ -22,7 +22,7 @@ func TestBatchRoundTrip(t *testing.T) {
 		}
 		all = append(all, raw...)
 	}
-	batches, err := SplitBatches(append(all, all[:70]...)) // with a cut one at the end
+	batches, err := SplitBatches(append(all, all[:70]...)) // ends with a truncated batch
 	if err != nil || len(batches) != len(codecs) {
 		t.Fatalf("%d batches, %v; want %d", len(batches), err, len(codecs))
 	}

@@ -15,8 +15,8 @@ const BinaryEnv = "CHRONOS_BIN"
 
 var build = sync.OnceValues(buildBinary)
 
-// Binary returns the path of the server binary, building it at the first call. The build lives in
-// a temporary folder that RemoveBinary deletes.
+// Binary returns the path of the server binary. The first call builds it in a temporary directory,
+// which RemoveBinary deletes.
 func Binary() (string, error) {
 	if path := os.Getenv(BinaryEnv); path != "" {
 		return filepath.Abs(path)
@@ -24,12 +24,12 @@ func Binary() (string, error) {
 	return build()
 }
 
-// RemoveBinary deletes what Binary built, if it built anything. Call it last; Main does.
+// RemoveBinary deletes the binary that Binary built, if any. Main calls it after all tests.
 func RemoveBinary() error {
 	return os.RemoveAll(buildDir())
 }
 
-// buildDir is one folder a process, so that two test binaries never run each other's build.
+// buildDir is unique to the process, so that two test binaries never run each other's build.
 func buildDir() string {
 	return filepath.Join(os.TempDir(), fmt.Sprintf("chronos-build-%d", os.Getpid()))
 }
@@ -40,7 +40,7 @@ func buildBinary() (string, error) {
 		return "", err
 	}
 	path := filepath.Join(buildDir(), "chronos")
-	// Without what only a debugger reads, as go test links: that is much of the linker's work.
+	// Omit debug information, as go test does. It accounts for much of the link time.
 	cmd := exec.Command("go", "build", "-ldflags=-w", "-o", path, "./cmd/chronos")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -49,8 +49,8 @@ func buildBinary() (string, error) {
 	return path, nil
 }
 
-// ModuleRoot walks up from the working directory to the folder whose go.mod is the server's: the
-// tests run in their own folders, at different depths.
+// ModuleRoot returns the directory of the server's go.mod. It searches upward from the working
+// directory, because each test runs in its own package directory.
 func ModuleRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {

@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-// Cluster is the brokers of one test, with node ids from 1.
+// Cluster holds the brokers of one test. Node IDs start at 1.
 type Cluster struct {
 	tb        testing.TB
 	Brokers   []*Server
 	PeerAddrs []string
 }
 
-// StartCluster starts brokers that begin a cluster together, and stops them when the test ends. In
-// args, {n} stands for the node id.
+// StartCluster bootstraps a cluster of size brokers, and stops them when the test ends. In args,
+// {n} is replaced by the node ID.
 func StartCluster(tb testing.TB, size int, args ...string) *Cluster {
 	tb.Helper()
 	c := PrepareCluster(tb, make([]string, size), args...)
@@ -23,8 +23,8 @@ func StartCluster(tb testing.TB, size int, args ...string) *Cluster {
 	return c
 }
 
-// PrepareCluster is StartCluster for brokers that stay down, one for each data directory. An empty
-// name stands for a temporary one.
+// PrepareCluster configures one broker per data directory without starting them. An empty name
+// selects a temporary directory.
 func PrepareCluster(tb testing.TB, dirs []string, args ...string) *Cluster {
 	tb.Helper()
 	c := &Cluster{tb: tb}
@@ -32,12 +32,13 @@ func PrepareCluster(tb testing.TB, dirs []string, args ...string) *Cluster {
 		c.PeerAddrs = append(c.PeerAddrs, mustFreeAddr(tb))
 	}
 	for i, dir := range dirs {
-		c.Brokers = append(c.Brokers, Prepare(tb, Options{DataDir: dir, Args: c.founderArgs(i+1, args)}))
+		c.Brokers = append(c.Brokers,
+			Prepare(tb, Options{DataDir: dir, Args: c.bootstrapArgs(i+1, args)}))
 	}
 	return c
 }
 
-func (c *Cluster) founderArgs(node int, args []string) []string {
+func (c *Cluster) bootstrapArgs(node int, args []string) []string {
 	var peers []string
 	for i, addr := range c.PeerAddrs {
 		peers = append(peers, fmt.Sprintf("%d@%s", i+1, addr))
@@ -54,7 +55,7 @@ func BrokerArgs(node int, peerAddr string, more ...string) []string {
 	return append([]string{"--node-id", fmt.Sprint(node), "--peer-addr", peerAddr}, more...)
 }
 
-// Grow starts a single node, which is down, as the first broker of a cluster.
+// Grow starts a stopped single-node server as the first broker of a cluster.
 func Grow(tb testing.TB, single *Server) *Cluster {
 	tb.Helper()
 	c := &Cluster{tb: tb, Brokers: []*Server{single}, PeerAddrs: []string{mustFreeAddr(tb)}}
@@ -73,7 +74,7 @@ func (c *Cluster) Join(args ...string) *Server {
 	return s
 }
 
-// UpAll starts the brokers that are down, together: none is ready without most others.
+// UpAll starts all stopped brokers concurrently, because none becomes ready without a quorum.
 func (c *Cluster) UpAll() {
 	c.tb.Helper()
 	down := slices.DeleteFunc(slices.Clone(c.Brokers), func(s *Server) bool {
@@ -87,10 +88,10 @@ func (c *Cluster) UpAll() {
 	}
 }
 
-// Broker returns the one of a node id.
+// Broker returns the broker with the given node ID.
 func (c *Cluster) Broker(node int32) *Server { return c.Brokers[node-1] }
 
-// Addrs returns the Kafka addresses of all.
+// Addrs returns the Kafka addresses of all brokers.
 func (c *Cluster) Addrs() (addrs []string) {
 	for _, s := range c.Brokers {
 		addrs = append(addrs, s.addr)

@@ -18,21 +18,21 @@ const (
 	apiVersionsKey   = 18
 )
 
-// Conn is one Kafka connection that sends exactly what it is told to, in any version, and reads
-// the answers in order. It is for one goroutine.
+// Conn is a raw Kafka connection. It sends requests unchanged, in any version, and reads the
+// responses in order. It is not safe for concurrent use.
 type Conn struct {
 	net     net.Conn
 	in      *bufio.Reader
 	format  *kmsg.RequestFormatter
-	next    int32          // correlation id of the next request
-	pending []kmsg.Request // sent and not answered, oldest first
+	next    int32          // correlation ID of the next request
+	pending []kmsg.Request // requests that await a response, oldest first
 	timeout time.Duration
 }
 
 // Dial connects to a server.
 func Dial(addr string) (*Conn, error) { return DialWithin(addr, connTimeout) }
 
-// DialWithin is Dial with another bound on each wait, for a server that may be silent.
+// DialTimeout is like Dial, with a custom timeout for the dial and for each read and write.
 func DialWithin(addr string, timeout time.Duration) (*Conn, error) {
 	c, err := net.DialTimeout("tcp", addr, timeout)
 	if err != nil {
@@ -46,14 +46,14 @@ func DialWithin(addr string, timeout time.Duration) (*Conn, error) {
 	}, nil
 }
 
-// Ask sends one request on a connection of its own. R is the type of its answer.
+// RoundTrip sends one request on a new connection and returns the response, of type R.
 func Ask[R kmsg.Response](addr string, req kmsg.Request, timeout time.Duration) (R, error) {
 	var none R
 	c, err := DialWithin(addr, timeout)
 	if err != nil {
 		return none, err
 	}
-	defer func() { _ = c.Close() }() // answered, or failed
+	defer func() { _ = c.Close() }() // the result is already known
 	resp, err := c.Do(req)
 	if err != nil {
 		return none, err
@@ -64,7 +64,7 @@ func Ask[R kmsg.Response](addr string, req kmsg.Request, timeout time.Duration) 
 // Close closes the connection.
 func (c *Conn) Close() error { return c.net.Close() }
 
-// Send writes one request at its version, without waiting for the answer.
+// Send writes one request in its own version, without waiting for the response.
 func (c *Conn) Send(req kmsg.Request) error {
 	frame := c.format.AppendRequest(nil, req, c.next)
 	if err := c.SendFrame(frame); err != nil {
@@ -75,7 +75,7 @@ func (c *Conn) Send(req kmsg.Request) error {
 	return nil
 }
 
-// SendFrame writes bytes as they are; nothing expects an answer to them.
+// SendFrame writes raw bytes. Receive does not expect a response to them.
 func (c *Conn) SendFrame(frame []byte) error {
 	if err := c.net.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return fmt.Errorf("set the write deadline: %w", err)
@@ -86,41 +86,41 @@ func (c *Conn) SendFrame(frame []byte) error {
 	return nil
 }
 
-// Receive reads the answer to the oldest unanswered request.
+// Receive reads the response to the oldest pending request.
 func (c *Conn) Receive() (kmsg.Response, error) {
 	if len(c.pending) == 0 {
-		return nil, fmt.Errorf("receive: no request is waiting for an answer")
+		return nil, fmt.Errorf("receive: no request is pending")
 	}
 	req := c.pending[0]
 	want := c.next - int32(len(c.pending))
 	c.pending = c.pending[1:]
 	body, err := c.readFrame()
 	if err != nil {
-		return nil, fmt.Errorf("answer to %s: %w", kmsg.NameForKey(req.Key()), err)
+		return nil, fmt.Errorf("response to %s: %w", kmsg.NameForKey(req.Key()), err)
 	}
 	if len(body) < 4 || int32(binary.BigEndian.Uint32(body)) != want {
-		return nil, fmt.Errorf("answer to %s: wrong correlation id, want %d: %x",
+		return nil, fmt.Errorf("response to %s: wrong correlation ID, want %d: %x",
 			kmsg.NameForKey(req.Key()), want, body[:min(len(body), 16)])
 	}
 	body = body[4:]
 	resp := req.ResponseKind()
 	resp.SetVersion(req.GetVersion())
 	if resp.IsFlexible() && req.Key() != apiVersionsKey {
-		// The header's tag section: a server has no tag to send, so it is one zero byte.
+		// The server sends no tagged fields in the header, so their count is a single zero byte.
 		if len(body) == 0 || body[0] != 0 {
-			return nil, fmt.Errorf("answer to %s: header tags %x, want none",
+			return nil, fmt.Errorf("response to %s: header tags %x, want none",
 				kmsg.NameForKey(req.Key()), body[:min(len(body), 16)])
 		}
 		body = body[1:]
 	}
 	if err := resp.ReadFrom(body); err != nil {
-		return nil, fmt.Errorf("decode the answer to %s v%d: %w",
+		return nil, fmt.Errorf("decode the response to %s v%d: %w",
 			kmsg.NameForKey(req.Key()), req.GetVersion(), err)
 	}
 	return resp, nil
 }
 
-// Do sends one request and reads its answer.
+// Do sends one request and reads its response.
 func (c *Conn) Do(req kmsg.Request) (kmsg.Response, error) {
 	if err := c.Send(req); err != nil {
 		return nil, err

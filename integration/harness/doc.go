@@ -1,10 +1,10 @@
-// Package harness runs the built chronos binary as its users do and talks to it from outside.
+// Package harness runs the built chronos binary for black-box tests.
 //
 // It starts servers in their own process groups, kills them with SIGKILL, stops them with SIGTERM,
-// starts them again on the same data and ports, scrapes their metrics, and speaks raw Kafka frames
-// where a client library would hide what the wire carries. It imports nothing of the server, so
-// that a test built on it can only be right about what a client sees.
+// restarts them with the same data and ports, and scrapes their metrics. It also sends raw Kafka
+// frames for tests in which a client library would hide the wire format. It imports no server code,
+// so tests can depend only on behavior that a client can observe.
 //
-// Two environment variables steer it: CHRONOS_BIN names a binary to test instead of building
-// ./cmd/chronos, and CHRONOS_REQUIRE_CLIENTS=1 turns each skip for a missing tool into a failure.
+// CHRONOS_BIN names a binary to test instead of building ./cmd/chronos. CHRONOS_REQUIRE_CLIENTS=1
+// turns each skip for a missing tool into a failure.
 package harness

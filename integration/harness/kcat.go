@@ -12,7 +12,7 @@ import (
 // kcatMax bounds one run of kcat.
 const kcatMax = 60 * time.Second
 
-// KcatResult is what one run of kcat printed.
+// KcatResult is the output of one run of kcat.
 type KcatResult struct {
 	Stdout, Stderr string
 }

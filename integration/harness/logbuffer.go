@@ -2,7 +2,8 @@ package harness
 
 import "sync"
 
-// logBytesMax bounds the output that is kept of one server: the end of it explains a failure.
+// logBytesMax limits the retained output of a server. The tail is kept because it explains a
+// failure.
 const logBytesMax = 256 << 10
 
 // logBuffer keeps the last logBytesMax bytes that a process wrote.
@@ -13,7 +14,7 @@ type logBuffer struct {
 	}
 }
 
-// Write never fails: a full buffer forgets its oldest half.
+// Write never fails. When the buffer is full, it drops the older half.
 func (b *logBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -25,7 +26,7 @@ func (b *logBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String returns what is kept.
+// String returns the retained output.
 func (b *logBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

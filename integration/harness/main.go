@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-// parallelTests is how many tests run at once. Most wait for a due time or a rebalance, not for a
-// CPU, so they are more than there are CPUs.
+// parallelTests is the default number of concurrent tests. It may exceed the CPU count because most
+// tests wait for a due time or a rebalance.
 const parallelTests = 8
 
-// Main is the TestMain of tests that start servers. After them it calls cleanups and deletes the
-// binary that was built; an error of that fails the run.
+// Main is the TestMain for tests that start servers. After the tests, it runs cleanups and deletes
+// the built binary. An error in those steps fails the run.
 func Main(m *testing.M, cleanups ...func() error) {
 	flag.Parse()
 	if flag.Lookup("test.parallel").Value.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
-		_ = flag.Set("test.parallel", strconv.Itoa(parallelTests)) // a number, so it is taken
+		_ = flag.Set("test.parallel", strconv.Itoa(parallelTests)) // cannot fail for a number
 	}
 	code := m.Run()
 	for _, cleanup := range append(cleanups, RemoveBinary) {

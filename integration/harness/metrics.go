@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// ErrNoMetric says that a scrape does not hold a metric that was asked for.
+// ErrNoMetric means that a scrape lacks the requested metric.
 var ErrNoMetric = errors.New("no such metric")
 
-// Metrics is one scrape of /metrics: each sample under its name with labels as it was printed.
+// Metrics is one scrape of /metrics. Each key is a sample's name and labels, as printed.
 type Metrics map[string]float64
 
 // Scrape reads /metrics of the server at addr, which is host:port.
@@ -23,7 +23,7 @@ func Scrape(addr string) (Metrics, error) {
 		return nil, err
 	}
 	if code != http.StatusOK {
-		return nil, fmt.Errorf("/metrics answered %d: %s", code, body)
+		return nil, fmt.Errorf("/metrics returned %d: %s", code, body)
 	}
 	return ParseMetrics(body)
 }

@@ -20,6 +20,6 @@ func TestMetrics(t *testing.T) {
 		t.Errorf("an absent metric reads as %v", err)
 	}
 	if _, err := ParseMetrics("a three"); err == nil {
-		t.Error("a value that is no number was accepted")
+		t.Error("a non-numeric value was accepted")
 	}
 }

@@ -11,26 +11,27 @@ import (
 )
 
 const (
-	// The ports of each broker in a Network, which has an address to itself.
+	// All brokers in a Network use the same ports, because each has its own IP address.
 	kafkaPort, peerPort, httpPort = "9092", "9093", "8080"
-	// testHost is the test's number in the subnet. Nobody has voidHost: what is routed through it is
-	// lost without an error, as on a cable that is cut.
-	testHost, voidHost = 254, 253
-	voidTable          = "7"
-	subnetTries        = 100
+	// testHost is the test's host number in the subnet. blackholeHost is unassigned, so packets routed
+	// through it are dropped silently.
+	testHost, blackholeHost = 254, 253
+	blackholeTable          = "7"
+	subnetTries             = 100
 )
 
-// Network is a network namespace for each broker, and a bridge between them and the test. Links
-// between brokers can be cut; the test, and so its clients, always reach all.
+// Network puts each broker in its own network namespace, and connects the brokers and the test with
+// a bridge. Links between brokers can be cut. The test and its clients always reach every broker.
 type Network struct {
 	tb     testing.TB
-	name   string // of the bridge's namespace, and of the test's interface
-	subnet string // the first three numbers
+	name   string // names both the bridge's namespace and the test's interface
+	subnet string // the first three octets
 	size   int
 	cuts   [][2]int32
 }
 
-// NewNetwork makes one, and removes it when the test ends. Without the right to, it skips.
+// NewNetwork creates a Network and removes it when the test ends. It skips the test if it cannot
+// create namespaces.
 func NewNetwork(tb testing.TB, size int) *Network {
 	tb.Helper()
 	n := &Network{tb: tb, name: fmt.Sprintf("chronos%08x", rand.Uint32()), size: size}
@@ -47,23 +48,22 @@ func NewNetwork(tb testing.TB, size int) *Network {
 	n.ip("addr add %s/24 dev %s", n.Host(testHost), n.name)
 	n.ip("link set dev %s up", n.name)
 	for node := int32(1); int(node) <= size; node++ {
-		space := n.space(node)
-		n.ip("netns add %s", space)
-		tb.Cleanup(func() { n.ip("netns del %s", space) })
-		n.ip("-n %s link add name port%d type veth peer name eth0 netns %s", n.name, node, space)
+		namespace := n.namespace(node)
+		n.ip("netns add %s", namespace)
+		tb.Cleanup(func() { n.ip("netns del %s", namespace) })
+		n.ip("-n %s link add name port%d type veth peer name eth0 netns %s", n.name, node, namespace)
 		n.ip("-n %s link set dev port%d master hub up", n.name, node)
-		n.ip("-n %s addr add %s/24 dev eth0", space, n.Host(node))
-		n.ip("-n %s link set dev eth0 up", space)
-		n.ip("-n %s link set dev lo up", space)
-		n.ip("-n %s neigh add %s lladdr 02:00:00:00:00:fd dev eth0 nud permanent", space,
-			n.Host(voidHost))
-		n.ip("-n %s route add default via %s table %s", space, n.Host(voidHost), voidTable)
+		n.ip("-n %s addr add %s/24 dev eth0", namespace, n.Host(node))
+		n.ip("-n %s link set dev eth0 up", namespace)
+		n.ip("-n %s link set dev lo up", namespace)
+		n.ip("-n %s neigh add %s lladdr 02:00:00:00:00:fd dev eth0 nud permanent", namespace,
+			n.Host(blackholeHost))
+		n.ip("-n %s route add default via %s table %s", namespace, n.Host(blackholeHost), blackholeTable)
 	}
 	return n
 }
 
-// freeSubnet returns one of the range for tests of networks (RFC 2544) in which the machine has no
-// address.
+// freeSubnet returns a /24 in the benchmarking range (RFC 2544) that this machine does not use.
 func freeSubnet(tb testing.TB) string {
 	tb.Helper()
 	own, err := net.InterfaceAddrs()
@@ -79,17 +79,17 @@ func freeSubnet(tb testing.TB) string {
 			return subnet
 		}
 	}
-	tb.Skip("this test needs a /24 of 198.18.0.0/15, and the machine is in all that it has tried")
+	tb.Skip("this test needs an unused /24 in 198.18.0.0/15, and found none")
 	return ""
 }
 
 // Host returns the address of a node.
 func (n *Network) Host(node int32) string { return fmt.Sprintf("%s.%d", n.subnet, node) }
 
-func (n *Network) space(node int32) string { return fmt.Sprintf("%s-%d", n.name, node) }
+func (n *Network) namespace(node int32) string { return fmt.Sprintf("%s-%d", n.name, node) }
 
-// StartCluster is the function of that name, with each broker in its namespace. args have to give
-// certificates, or --peer-allow-plaintext.
+// StartCluster is like the package-level StartCluster, but runs each broker in its namespace. args
+// must include certificates or --peer-allow-plaintext.
 func (n *Network) StartCluster(args ...string) *Cluster {
 	n.tb.Helper()
 	c := &Cluster{tb: n.tb}
@@ -99,11 +99,11 @@ func (n *Network) StartCluster(args ...string) *Cluster {
 	for i := range n.size {
 		host, s := n.Host(int32(i+1)), Prepare(n.tb, Options{})
 		s.addr, s.launch.HTTPAddr = net.JoinHostPort(host, kafkaPort), net.JoinHostPort(host, httpPort)
-		// ip becomes the server, which so has the process id that is signalled.
+		// ip execs the server, so signals to this process ID reach the server.
 		s.launch.Args = append([]string{
-			"netns", "exec", n.space(int32(i + 1)), s.launch.Binary, "serve", "--data-dir", s.dataDir,
+			"netns", "exec", n.namespace(int32(i + 1)), s.launch.Binary, "serve", "--data-dir", s.dataDir,
 			"--kafka-addr", s.addr, "--http-addr", s.launch.HTTPAddr,
-		}, c.founderArgs(i+1, args)...)
+		}, c.bootstrapArgs(i+1, args)...)
 		s.launch.Binary = "ip"
 		c.Brokers = append(c.Brokers, s)
 	}
@@ -111,14 +111,15 @@ func (n *Network) StartCluster(args ...string) *Cluster {
 	return c
 }
 
-// Mute loses all that one broker sends to another's peer port. The other's connections to it live.
+// Mute drops all packets from one broker to another's peer port. Connections in the opposite
+// direction keep working.
 func (n *Network) Mute(from, to int32) {
 	n.tb.Helper()
 	n.cuts = append(n.cuts, [2]int32{from, to})
 	n.rule("add", from, to)
 }
 
-// Cut is Mute in both directions, between one broker and each of some others.
+// Cut applies Mute in both directions between node and each of others.
 func (n *Network) Cut(node int32, others ...int32) {
 	n.tb.Helper()
 	for _, other := range others {
@@ -127,7 +128,7 @@ func (n *Network) Cut(node int32, others ...int32) {
 	}
 }
 
-// Heal undoes all of that.
+// Heal undoes every Mute and Cut.
 func (n *Network) Heal() {
 	n.tb.Helper()
 	for _, cut := range n.cuts {
@@ -138,8 +139,8 @@ func (n *Network) Heal() {
 
 func (n *Network) rule(verb string, from, to int32) {
 	n.tb.Helper()
-	n.ip("-n %s rule %s to %s ipproto tcp dport %s table %s", n.space(from), verb, n.Host(to),
-		peerPort, voidTable)
+	n.ip("-n %s rule %s to %s ipproto tcp dport %s table %s", n.namespace(from), verb, n.Host(to),
+		peerPort, blackholeTable)
 }
 
 func (n *Network) ip(format string, args ...any) {

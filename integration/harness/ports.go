@@ -7,24 +7,23 @@ import (
 	"sync"
 )
 
-// Ports come from below Linux's ephemeral range (32768 on): an outgoing connection of another test
-// can then never take a port while its server is between a kill and its restart.
+// Ports are chosen below Linux's ephemeral range, which starts at 32768. An outgoing connection
+// therefore cannot take a server's port during a restart.
 const (
 	portMin   = 20000
 	portMax   = 32000
 	portTries = 1000
 )
 
-// ports holds the UDP port of each number that this process gave out, until it ends. The TCP port
-// is free to the kernel while its server is down, and no other test must get it then, not even one
-// of another package's process.
+// ports reserves each allocated port number by binding its UDP port until the process exits. The
+// TCP port is unbound while its server is down, and no other test may take it then, even from
+// another process.
 var ports struct {
 	sync.Mutex
 	held []net.PacketConn // at most portMax - portMin
 }
 
-// FreeAddr returns a loopback address that nothing listens on and that no running process has got
-// from it before.
+// FreeAddr returns an unused loopback address that no running test process has reserved.
 func FreeAddr() (string, error) {
 	ports.Lock()
 	defer ports.Unlock()

@@ -6,17 +6,17 @@ import (
 	"testing"
 )
 
-// TestFreeAddrStaysReserved: the kernel keeps the reservation, so that it holds among processes.
+// The kernel holds the reservation, so it also applies to other processes.
 func TestFreeAddrStaysReserved(t *testing.T) {
 	addr := mustFreeAddr(t)
-	runtime.GC() // It closes a socket that nobody refers to.
+	runtime.GC() // A collection would close an unreferenced socket.
 	if second, err := net.ListenPacket("udp", addr); err == nil {
 		_ = second.Close()
 		t.Errorf("%s can be reserved again", addr)
 	}
 	server, err := net.Listen("tcp", addr)
 	if err != nil {
-		t.Fatalf("a server cannot have it: %v", err)
+		t.Fatalf("cannot listen on the reserved address: %v", err)
 	}
 	_ = server.Close()
 }

@@ -23,7 +23,7 @@ func CPU(pid int) (time.Duration, error) {
 	fields := strings.Fields(rest)
 	const userAt, systemAt = 11, 12
 	if len(fields) <= systemAt {
-		return 0, fmt.Errorf("/proc/%d/stat has %d fields behind the name", pid, len(fields))
+		return 0, fmt.Errorf("/proc/%d/stat has %d fields after the name", pid, len(fields))
 	}
 	var ticks int64
 	for _, at := range []int{userAt, systemAt} {
@@ -41,7 +41,7 @@ func CPU(pid int) (time.Duration, error) {
 func checkStopped(pid int) error {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	for _, path := range threads {
-		raw, _ := os.ReadFile(path) // A thread that has ended is gone at the next try.
+		raw, _ := os.ReadFile(path) // A thread that has exited is not listed on the next try.
 		_, state, _ := strings.Cut(string(raw), ") ")
 		if !strings.HasPrefix(strings.ToUpper(state), "T") {
 			return fmt.Errorf("%s has the state %.1q", path, state)
@@ -50,20 +50,19 @@ func checkStopped(pid int) error {
 	return err
 }
 
-// MachineCPU returns for how long all processors together have worked, and have had nothing to do,
-// be it while somebody waited for the disk.
+// MachineCPU returns the total busy and idle time of all CPUs. Idle time includes I/O wait.
 func MachineCPU() (busy, idle time.Duration, err error) {
 	raw, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the machine's CPU time: %w", err)
 	}
-	var user, nice, system, rest, disk time.Duration
-	_, err = fmt.Sscanf(string(raw), "cpu %d %d %d %d %d", &user, &nice, &system, &rest, &disk)
+	var user, nice, system, idleTicks, iowait time.Duration
+	_, err = fmt.Sscanf(string(raw), "cpu %d %d %d %d %d", &user, &nice, &system, &idleTicks, &iowait)
 	if err != nil {
 		return 0, 0, fmt.Errorf("/proc/stat: %w", err)
 	}
 	const tick = time.Second / ticksPerSecond
-	return (user + nice + system) * tick, (rest + disk) * tick, nil
+	return (user + nice + system) * tick, (idleTicks + iowait) * tick, nil
 }
 
 // Written returns the bytes that a process caused to be sent to the disk.

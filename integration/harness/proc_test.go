@@ -17,6 +17,6 @@ func TestProc(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := CPU(-1); err == nil {
-		t.Error("a process that is none has CPU time")
+		t.Error("CPU succeeded for a nonexistent process")
 	}
 }

@@ -12,42 +12,42 @@ import (
 	"time"
 )
 
-// Bounds of waiting for a server. They are generous: a machine under test is busy, and only a
-// broken server comes near them.
+// Timeouts for a server. They are generous because test machines are busy; only a broken server
+// should reach them.
 const (
 	readyMax      = 30 * time.Second
 	stopMax       = 30 * time.Second
 	healthEvery   = 5 * time.Millisecond
 	healthTimeout = 2 * time.Second
-	scrapeTimeout = 20 * time.Second // of a server under full load
+	scrapeTimeout = 20 * time.Second // allows for a server under full load
 )
 
-// ErrExited says that a server ended by itself while it was expected to run.
+// ErrExited means that a server exited unexpectedly.
 var ErrExited = errors.New("the server exited")
 
-// Launch says how to start one process that answers /health.
+// Launch describes how to start a process that serves /health.
 type Launch struct {
 	Binary    string   // path of the program
-	Args      []string // whole command line after the program's name
+	Args      []string // all arguments after the program name
 	HTTPAddr  string   // host:port that serves /health
 	Env       []string // added to the environment of the caller
 	AnyHealth bool     // accept any 200, for programs other than chronos
-	// Ready is asked in place of /health, for a program that has none.
+	// Ready, if set, replaces the /health probe.
 	Ready    func() error
-	StopCode int // with which it exits after SIGTERM
+	StopCode int // expected exit code after SIGTERM
 }
 
-// Process is one started program in its own process group. Its methods are for one goroutine.
+// Process is a running program in its own process group. It is not safe for concurrent use.
 type Process struct {
-	launch Launch
-	cmd    *exec.Cmd
-	logs   *logBuffer
-	exited chan struct{} // closed once the process is reaped
-	begun  time.Time
-	ready  time.Duration
+	launch  Launch
+	cmd     *exec.Cmd
+	logs    *logBuffer
+	exited  chan struct{} // closed once the process is reaped
+	started time.Time
+	ready   time.Duration
 }
 
-// Start runs the program and waits until /health says so. On an error nothing keeps running.
+// Start runs the program and waits until it is ready. On an error the program is killed.
 func (l Launch) Start() (*Process, error) {
 	p, err := l.Begin()
 	if err == nil {
@@ -59,14 +59,14 @@ func (l Launch) Start() (*Process, error) {
 	return p, nil
 }
 
-// Begin runs the program.
+// Spawn starts the program without waiting for it to become ready.
 func (l Launch) Begin() (*Process, error) {
 	p := &Process{launch: l, logs: &logBuffer{}, exited: make(chan struct{})}
 	p.cmd = exec.Command(l.Binary, l.Args...)
 	p.cmd.SysProcAttr = newGroup()
 	p.cmd.Env = append(os.Environ(), l.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = p.logs, p.logs
-	p.begun = time.Now()
+	p.started = time.Now()
 	if err := p.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", l.Binary, err)
 	}
@@ -78,23 +78,23 @@ func (l Launch) Begin() (*Process, error) {
 	return p, nil
 }
 
-// AwaitReady waits until /health says so. On an error the program is killed.
+// AwaitReady waits until the health probe succeeds. On an error the program is killed.
 func (p *Process) AwaitReady() error {
-	if err := p.awaitHealth(p.begun.Add(readyMax)); err != nil {
+	if err := p.awaitHealth(p.started.Add(readyMax)); err != nil {
 		p.Kill()
 		return fmt.Errorf("%s %s: %w\n%s", p.launch.Binary, strings.Join(p.launch.Args, " "), err, p.logs)
 	}
-	p.ready = time.Since(p.begun)
+	p.ready = time.Since(p.started)
 	return nil
 }
 
-// Pid returns the process id.
+// Pid returns the process ID.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// ReadyAfter returns how long the program took from its start until /health answered OK.
+// ReadyAfter returns the time from the program's start until the health probe succeeded.
 func (p *Process) ReadyAfter() time.Duration { return p.ready }
 
-// Logs returns the end of what the program wrote.
+// Logs returns the tail of the program's output.
 func (p *Process) Logs() string { return p.logs.String() }
 
 // Exited returns a channel that is closed once the program has ended.
@@ -103,9 +103,9 @@ func (p *Process) Exited() <-chan struct{} { return p.exited }
 // ExitCode returns the code with which the program has ended; -1 when a signal ended it.
 func (p *Process) ExitCode() int { return p.cmd.ProcessState.ExitCode() }
 
-// Kill ends the whole process group with SIGKILL and waits until the program is gone.
+// Kill sends SIGKILL to the process group and waits until the program has exited.
 func (p *Process) Kill() {
-	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // gone already is what is wanted
+	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // it may have exited already
 	<-p.exited
 }
 
@@ -132,25 +132,25 @@ func (p *Process) Stop() error {
 	return nil
 }
 
-// awaitHealth asks until the program answers, ends, or the deadline passes.
+// awaitHealth polls until the program is healthy or exits, or the deadline passes.
 func (p *Process) awaitHealth(deadline time.Time) error {
 	client := directClient(healthTimeout)
 	defer client.CloseIdleConnections()
-	last := errors.New("never asked")
+	last := errors.New("no health probe was sent")
 	for time.Now().Before(deadline) {
 		select {
 		case <-p.exited:
 			return fmt.Errorf("%w before it was ready: %s", ErrExited, p.cmd.ProcessState)
 		case <-time.After(healthEvery):
 		}
-		if last = p.askHealth(client); last == nil {
+		if last = p.probeHealth(client); last == nil {
 			return nil
 		}
 	}
 	return fmt.Errorf("not ready after %s: %w", readyMax, last)
 }
 
-func (p *Process) askHealth(client *http.Client) error {
+func (p *Process) probeHealth(client *http.Client) error {
 	if p.launch.Ready != nil {
 		return p.launch.Ready()
 	}
@@ -159,17 +159,19 @@ func (p *Process) askHealth(client *http.Client) error {
 		return err
 	}
 	if code != http.StatusOK {
-		return fmt.Errorf("/health answered %d %q", code, body)
+		return fmt.Errorf("/health returned %d %q", code, body)
 	}
-	// A test may be about a server that is not well, and a disk of the machine nearly full.
+	// Check only the first line. The server may be degraded on purpose, or by a nearly full disk on
+	// the test machine.
 	word, _, _ := strings.Cut(body, "\n")
 	if !p.launch.AnyHealth && word != "OK" {
-		return fmt.Errorf("/health answered 200 with %q, want OK", body)
+		return fmt.Errorf("/health returned 200 with %q, want OK", body)
 	}
 	return nil
 }
 
-// directClient knows no proxy: one of the environment would be asked for the brokers of a Network.
+// directClient ignores the environment's proxy, which would otherwise be used for the brokers of a
+// Network.
 func directClient(timeout time.Duration) *http.Client {
 	return &http.Client{Timeout: timeout, Transport: &http.Transport{}}
 }
@@ -181,7 +183,7 @@ func get(client *http.Client, url string) (int, string, error) {
 	if err != nil {
 		return 0, "", fmt.Errorf("get %s: %w", url, err)
 	}
-	defer func() { _ = resp.Body.Close() }() // read to its end already, or failed
+	defer func() { _ = resp.Body.Close() }() // a close error does not affect the result
 	body, err := io.ReadAll(io.LimitReader(resp.Body, pageBytesMax))
 	if err != nil {
 		return 0, "", fmt.Errorf("read %s: %w", url, err)

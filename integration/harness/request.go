@@ -6,14 +6,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The newest versions that name topics.
+// The latest versions that identify topics by name.
 const (
 	produceVersion = 9
 	fetchVersion   = 12
 )
 
-// ProduceRequest returns a request with one batch for a topic's partition 0, to be answered when it
-// is durable.
+// ProduceRequest returns an acks=-1 request with one batch for partition 0 of a topic.
 func ProduceRequest(topic string, raw []byte, timeout time.Duration) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis = produceVersion, -1, int32(timeout.Milliseconds())
@@ -24,8 +23,7 @@ func ProduceRequest(topic string, raw []byte, timeout time.Duration) *kmsg.Produ
 	return req
 }
 
-// FetchRequest returns a request without a session for a topic's partition 0, which waits for a
-// first byte.
+// FetchRequest returns a sessionless request for partition 0 of a topic, with min_bytes 1.
 func FetchRequest(topic string, from int64, maxBytes int32, wait time.Duration) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.SessionEpoch = fetchVersion, -1

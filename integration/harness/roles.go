@@ -10,46 +10,46 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Bounds of asking brokers who does what.
+// Settings for querying brokers about leaders and coordinators.
 const (
-	askTimeout  = 2 * time.Second
-	askEvery    = 50 * time.Millisecond
-	agreeMax    = 30 * time.Second
-	metadataAsk = 12 // the version
+	queryTimeout    = 2 * time.Second
+	retryInterval   = 50 * time.Millisecond
+	agreeMax        = 30 * time.Second
+	metadataVersion = 12
 )
 
-// CoordinatorKind says what a coordinator is of.
+// CoordinatorKind is the key type of a FindCoordinator request.
 type CoordinatorKind int8
 
-// The kinds, by Kafka's numbers.
+// The values match Kafka's.
 const (
 	OfGroup CoordinatorKind = iota
 	OfTransaction
 )
 
-// Eventually tries until there is no error, and returns the last one when the time is over.
+// Eventually calls try until it succeeds. After the timeout it returns the last error.
 func Eventually(within time.Duration, try func() error) error {
-	for deadline := time.Now().Add(within); ; time.Sleep(askEvery) {
+	for deadline := time.Now().Add(within); ; time.Sleep(retryInterval) {
 		if err := try(); err == nil || time.Now().After(deadline) {
 			return err
 		}
 	}
 }
 
-// Metadata asks one broker about topics; about all without any.
+// Metadata requests the metadata of topics from one broker. No topics means all topics.
 func Metadata(addr string, topics ...string) (*kmsg.MetadataResponse, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.Version = metadataAsk
+	req.Version = metadataVersion
 	for _, topic := range topics {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
 	}
-	return Ask[*kmsg.MetadataResponse](addr, req, askTimeout)
+	return Ask[*kmsg.MetadataResponse](addr, req, queryTimeout)
 }
 
 // Leader returns the node that leads a partition.
 func (c *Cluster) Leader(topic string, partition int32) int32 {
 	c.tb.Helper()
-	return c.agreed("the leader of "+topic, func(addr string) (int32, error) {
+	return c.awaitMajority("the leader of "+topic, func(addr string) (int32, error) {
 		m, err := Metadata(addr, topic)
 		if err != nil {
 			return 0, err
@@ -63,10 +63,10 @@ func (c *Cluster) Leader(topic string, partition int32) int32 {
 	})
 }
 
-// Controller returns the node that leads the metadata.
+// Controller returns the leader of the metadata Raft group.
 func (c *Cluster) Controller() int32 {
 	c.tb.Helper()
-	return c.agreed("the metadata's leader", func(addr string) (int32, error) {
+	return c.awaitMajority("the controller", func(addr string) (int32, error) {
 		m, err := Metadata(addr)
 		if err != nil {
 			return 0, err
@@ -75,13 +75,13 @@ func (c *Cluster) Controller() int32 {
 	})
 }
 
-// Coordinator returns the node that has a group, or a transactional id.
+// Coordinator returns the node that coordinates a group or a transactional ID.
 func (c *Cluster) Coordinator(kind CoordinatorKind, key string) int32 {
 	c.tb.Helper()
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.Version, req.CoordinatorType, req.CoordinatorKey = 3, int8(kind), key
-	return c.agreed("the coordinator of "+key, func(addr string) (int32, error) {
-		found, err := Ask[*kmsg.FindCoordinatorResponse](addr, req, askTimeout)
+	return c.awaitMajority("the coordinator of "+key, func(addr string) (int32, error) {
+		found, err := Ask[*kmsg.FindCoordinatorResponse](addr, req, queryTimeout)
 		if err != nil {
 			return 0, err
 		}
@@ -89,19 +89,19 @@ func (c *Cluster) Coordinator(kind CoordinatorKind, key string) int32 {
 	})
 }
 
-// agreed returns the node that most brokers name, once that is one which runs.
-func (c *Cluster) agreed(what string, ask func(addr string) (int32, error)) (node int32) {
+// awaitMajority waits until a majority of the brokers name the same running node, and returns it.
+func (c *Cluster) awaitMajority(what string, query func(addr string) (int32, error)) (node int32) {
 	c.tb.Helper()
 	err := Eventually(agreeMax, func() (failed error) {
 		votes := map[int32]int{}
 		for _, s := range c.running() {
-			named, err := ask(s.addr)
+			named, err := query(s.addr)
 			if err != nil {
 				failed = errors.Join(failed, err)
 				continue
 			}
 			votes[named]++
-			if 2*votes[named] > len(c.Brokers) && named > 0 && c.Broker(named).runs() {
+			if 2*votes[named] > len(c.Brokers) && named > 0 && c.Broker(named).isRunning() {
 				node = named
 				return nil
 			}
@@ -114,14 +114,15 @@ func (c *Cluster) agreed(what string, ask func(addr string) (int32, error)) (nod
 	return node
 }
 
-// AwaitInSync waits until each broker says of each partition that all its replicas are in sync.
+// AwaitInSync waits until every broker reports a leader and a full ISR for every partition.
 func (c *Cluster) AwaitInSync() {
 	c.tb.Helper()
 	c.awaitInSync(func(p *kmsg.MetadataResponseTopicPartition) bool { return p.Leader >= 0 })
 }
 
-// AwaitPreferred also waits until the preferred replicas lead. Then no lead moves but by a fault.
-// Before that one may, in a new cluster too: the first election of a group can go to any member.
+// AwaitPreferred is like AwaitInSync, but also waits until the preferred replicas lead. After that,
+// only a fault moves leadership. Until then it may move even in a new cluster, because any member
+// can win a Raft group's first election.
 func (c *Cluster) AwaitPreferred() {
 	c.tb.Helper()
 	c.awaitInSync(func(p *kmsg.MetadataResponseTopicPartition) bool {
@@ -129,12 +130,12 @@ func (c *Cluster) AwaitPreferred() {
 	})
 }
 
-func (c *Cluster) awaitInSync(isLedWell func(*kmsg.MetadataResponseTopicPartition) bool) {
+func (c *Cluster) awaitInSync(leaderOK func(*kmsg.MetadataResponseTopicPartition) bool) {
 	c.tb.Helper()
 	err := Eventually(agreeMax, func() error {
 		for _, s := range c.Brokers {
 			s.mustBeUp()
-			if err := allInSync(s.addr, isLedWell); err != nil {
+			if err := allInSync(s.addr, leaderOK); err != nil {
 				return err
 			}
 		}
@@ -145,15 +146,15 @@ func (c *Cluster) awaitInSync(isLedWell func(*kmsg.MetadataResponseTopicPartitio
 	}
 }
 
-func allInSync(addr string, isLedWell func(*kmsg.MetadataResponseTopicPartition) bool) error {
+func allInSync(addr string, leaderOK func(*kmsg.MetadataResponseTopicPartition) bool) error {
 	m, err := Metadata(addr)
 	if err != nil {
 		return err
 	}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			if !isLedWell(&p) || len(p.ISR) < len(p.Replicas) {
-				return fmt.Errorf("%s says that partition %d of %s has the leader %d, and %v of %v in sync",
+			if !leaderOK(&p) || len(p.ISR) < len(p.Replicas) {
+				return fmt.Errorf("%s reports partition %d of %s with leader %d, ISR %v and replicas %v",
 					addr, p.Partition, *t.Topic, p.Leader, p.ISR, p.Replicas)
 			}
 		}
@@ -163,11 +164,11 @@ func allInSync(addr string, isLedWell func(*kmsg.MetadataResponseTopicPartition)
 
 func (c *Cluster) running() (all []*Server) {
 	for _, s := range c.Brokers {
-		if s.runs() {
+		if s.isRunning() {
 			all = append(all, s)
 		}
 	}
 	return all
 }
 
-func (s *Server) runs() bool { return s.process != nil && !s.isPaused }
+func (s *Server) isRunning() bool { return s.process != nil && !s.isPaused }

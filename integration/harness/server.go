@@ -8,20 +8,19 @@ import (
 	"time"
 )
 
-// logTail bounds what a failing test prints of its server's output.
+// logTail is the number of bytes of server output that a failed test prints for each run.
 const logTail = 8 << 10
 
-// Options says what server a test wants. The zero value is one with a data directory of its own.
+// Options configures a test server. The zero value is valid.
 type Options struct {
 	DataDir string   // default: a temporary directory of the test
 	Args    []string // more flags of `chronos serve`
-	// FilesMax is how many file handles the server may have. Default: as many as the test.
+	// FilesMax is the server's file descriptor limit. By default it inherits the test's limit.
 	FilesMax int
 }
 
-// Server is a chronos server of one test: it survives kills and restarts, always with the same
-// data directory and addresses. Its methods are for the test's own goroutine, but Addr and
-// HTTPAddr, which never change.
+// Server is a chronos server that belongs to one test. It keeps its data directory and addresses
+// across restarts. Only the test's goroutine may call its methods, except for Addr and HTTPAddr.
 type Server struct {
 	tb       testing.TB
 	launch   Launch
@@ -41,7 +40,7 @@ func Start(tb testing.TB, o Options) *Server {
 	return s
 }
 
-// Prepare is Start for a server that stays down.
+// Prepare is like Start, but does not start the process.
 func Prepare(tb testing.TB, o Options) *Server {
 	tb.Helper()
 	if o.DataDir == "" {
@@ -99,7 +98,7 @@ func (s *Server) Up() {
 	s.AwaitUp()
 }
 
-// AwaitUp is the second half of Up.
+// AwaitUp waits until a server started by Spawn is ready.
 func (s *Server) AwaitUp() {
 	s.tb.Helper()
 	if err := s.process.AwaitReady(); err != nil {
@@ -107,7 +106,8 @@ func (s *Server) AwaitUp() {
 	}
 }
 
-// TryUp is Up for a server that may refuse to start. It is down after an error, which has its logs.
+// TryUp is like Up, but returns an error with the server's logs if it fails to start. The server is
+// then down.
 func (s *Server) TryUp() error {
 	s.tb.Helper()
 	s.Begin()
@@ -118,7 +118,7 @@ func (s *Server) TryUp() error {
 	return err
 }
 
-// Begin is the first half of Up: it starts the process.
+// Spawn starts the server's process without waiting for it to become ready.
 func (s *Server) Begin() {
 	s.tb.Helper()
 	if s.process != nil {
@@ -150,9 +150,9 @@ func (s *Server) Stop() {
 	}
 }
 
-// Pause freezes the server with SIGSTOP. Its connections stay open, and take bytes. Pause returns
-// when all threads have stopped: on a busy machine they go on responding for some milliseconds
-// after the signal was sent.
+// Pause freezes the server with SIGSTOP. Its connections stay open, and the kernel still accepts
+// bytes. Pause waits until all threads have stopped, because on a busy machine they keep responding
+// for some milliseconds after the signal.
 func (s *Server) Pause() {
 	s.tb.Helper()
 	s.signal(syscall.SIGSTOP)
@@ -163,7 +163,7 @@ func (s *Server) Pause() {
 	}
 }
 
-// Resume lets it go on.
+// Resume continues a paused server.
 func (s *Server) Resume() {
 	s.tb.Helper()
 	s.signal(syscall.SIGCONT)
@@ -178,7 +178,7 @@ func (s *Server) signal(signal syscall.Signal) {
 	}
 }
 
-// Wipe takes the data directory from a server that is down.
+// Wipe deletes the data directory of a stopped server.
 func (s *Server) Wipe() {
 	s.tb.Helper()
 	if s.process != nil {
@@ -189,8 +189,8 @@ func (s *Server) Wipe() {
 	}
 }
 
-// AwaitExit waits until the server has ended by itself, and returns its exit code and when that was
-// seen. One that goes on is a failure.
+// AwaitExit waits for the server to exit on its own, and returns the exit code and the time at
+// which the exit was observed. It fails the test on a timeout.
 func (s *Server) AwaitExit(within time.Duration) (code int, at time.Time) {
 	s.tb.Helper()
 	if s.process == nil {
@@ -224,14 +224,14 @@ func (s *Server) Metrics() Metrics {
 	return m
 }
 
-// Health asks /health once and returns its status code and body.
+// Health requests /health once and returns the status code and body.
 func (s *Server) Health() (int, string) {
 	s.tb.Helper()
 	client := directClient(healthTimeout)
 	defer client.CloseIdleConnections()
 	code, body, err := get(client, "http://"+s.launch.HTTPAddr+"/health")
 	if err != nil {
-		s.tb.Fatalf("ask for health: %v", err)
+		s.tb.Fatalf("request /health: %v", err)
 	}
 	return code, body
 }

@@ -9,15 +9,16 @@ import (
 	"testing"
 )
 
-// SmallDisk is a file system of its own, with little room. It is in memory.
+// SmallDisk is a tmpfs with a small size limit.
 type SmallDisk struct {
 	Dir     string
 	tb      testing.TB
 	ballast string
 }
 
-// NewSmallDisk mounts a file system of a size and unmounts it when the test ends, so ask for it
-// before a server that uses it. Only root may mount: without it, the test is skipped.
+// NewSmallDisk mounts a tmpfs of the given size and unmounts it when the test ends. Call it before
+// starting the server that uses it, so that the server is stopped first. It skips the test unless
+// it runs as root.
 func NewSmallDisk(tb testing.TB, bytes int64) *SmallDisk {
 	tb.Helper()
 	if os.Geteuid() != 0 {
@@ -37,7 +38,7 @@ func NewSmallDisk(tb testing.TB, bytes int64) *SmallDisk {
 	return d
 }
 
-// Free returns how many bytes there is room for.
+// Free returns the free space in bytes.
 func (d *SmallDisk) Free() int64 {
 	d.tb.Helper()
 	var stat syscall.Statfs_t
@@ -47,7 +48,7 @@ func (d *SmallDisk) Free() int64 {
 	return int64(stat.Bavail) * stat.Bsize
 }
 
-// Leave fills the disk with ballast but for so many bytes.
+// Leave grows a filler file until only the given number of bytes is free.
 func (d *SmallDisk) Leave(bytes int64) {
 	d.tb.Helper()
 	f, err := os.OpenFile(d.ballast, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -55,11 +56,11 @@ func (d *SmallDisk) Leave(bytes int64) {
 		d.tb.Fatalf("make ballast: %v", err)
 	}
 	chunk := make([]byte, 64<<10)
-	for room := d.Free() - bytes; room > 0 && err == nil; room = d.Free() - bytes {
-		_, err = f.Write(chunk[:min(room, int64(len(chunk)))])
+	for excess := d.Free() - bytes; excess > 0 && err == nil; excess = d.Free() - bytes {
+		_, err = f.Write(chunk[:min(excess, int64(len(chunk)))])
 	}
 	if errors.Is(err, syscall.ENOSPC) {
-		err = nil // A server at work has taken the rest.
+		err = nil // A running server has used the remaining space.
 	}
 	if closeErr := f.Close(); err == nil {
 		err = closeErr
@@ -69,7 +70,7 @@ func (d *SmallDisk) Leave(bytes int64) {
 	}
 }
 
-// DropBallast gives back the room that Leave took.
+// DropBallast deletes the filler file that Leave wrote.
 func (d *SmallDisk) DropBallast() {
 	d.tb.Helper()
 	if err := os.Remove(d.ballast); err != nil {
@@ -77,7 +78,7 @@ func (d *SmallDisk) DropBallast() {
 	}
 }
 
-// ReadOnly makes the disk refuse all writes, or take them again. No file may be open for writing.
+// ReadOnly remounts the disk read-only or writable. No file may be open for writing.
 func (d *SmallDisk) ReadOnly(on bool) {
 	d.tb.Helper()
 	flags := uintptr(syscall.MS_REMOUNT)

@@ -4,10 +4,10 @@ package harness
 
 import "testing"
 
-// SmallDisk is a file system of its own, with little room.
+// SmallDisk is a stub for the Linux-only tmpfs with a small size limit.
 type SmallDisk struct{ Dir string }
 
-// NewSmallDisk skips the test: only Linux has what it mounts.
+// NewSmallDisk skips the test, because it needs Linux.
 func NewSmallDisk(tb testing.TB, _ int64) *SmallDisk {
 	tb.Helper()
 	tb.Skip("a small disk is mounted on Linux only")

@@ -16,13 +16,13 @@ import (
 	"time"
 )
 
-// straceAttachMax bounds the wait until strace holds all threads of a process.
+// straceAttachMax limits the wait for strace to attach to all threads of a process.
 const straceAttachMax = 20 * time.Second
 
-// Injection is strace attached to a running process, some of whose system calls it spoils.
+// Injection is an strace process that injects faults into another process's system calls.
 type Injection struct {
 	cmd   *exec.Cmd
-	trace string        // file of what the process called
+	trace string        // path of strace's output file
 	ended chan struct{} // closed once strace is reaped
 }
 
@@ -34,9 +34,10 @@ func NeedStrace(tb testing.TB) {
 	}
 }
 
-// Inject attaches strace to a process, with an expression of its option -e inject, such as
-// "fdatasync:error=EIO", for calls on one file only unless the path is empty. It returns once the
-// process is held. The injection ends with the process, with End, or with the test.
+// Inject attaches strace to a process and returns once it is attached. expression is an argument
+// for strace's -e inject option, such as "fdatasync:error=EIO". A non-empty path restricts the
+// faults to that file. The injection lasts until the process exits, End is called, or the test
+// ends.
 func Inject(tb testing.TB, pid int, path, expression string) *Injection {
 	tb.Helper()
 	calls, _, _ := strings.Cut(expression, ":")
@@ -52,7 +53,7 @@ func Inject(tb testing.TB, pid int, path, expression string) *Injection {
 	}
 	in.cmd = exec.Command("strace", args...)
 	in.cmd.SysProcAttr = newGroup()
-	said, err := in.cmd.StderrPipe()
+	stderr, err := in.cmd.StderrPipe()
 	if err == nil {
 		err = in.cmd.Start()
 	}
@@ -61,7 +62,7 @@ func Inject(tb testing.TB, pid int, path, expression string) *Injection {
 	}
 	attached := make(chan string, 1)
 	// The end of strace ends this goroutine; End waits for it through ended.
-	go in.follow(said, attached)
+	go in.monitor(stderr, attached)
 	tb.Cleanup(in.End)
 	select {
 	case line := <-attached:
@@ -74,29 +75,29 @@ func Inject(tb testing.TB, pid int, path, expression string) *Injection {
 	return in
 }
 
-// follow reads what strace says about itself, tells the first line, and reaps it.
-func (in *Injection) follow(said io.Reader, attached chan<- string) {
-	lines := bufio.NewScanner(said)
+// monitor drains strace's stderr, sends the first line to attached, and reaps the process.
+func (in *Injection) monitor(stderr io.Reader, attached chan<- string) {
+	lines := bufio.NewScanner(stderr)
 	for first := true; lines.Scan(); first = false {
 		if first {
 			attached <- lines.Text()
 		}
 	}
-	_ = in.cmd.Wait() // how strace ended says nothing
+	_ = in.cmd.Wait() // strace's exit status is irrelevant
 	close(in.ended)
 }
 
-// End detaches strace, if it is still there, and waits until it is gone.
+// End detaches strace and waits until it has exited.
 func (in *Injection) End() {
-	_ = in.cmd.Process.Signal(syscall.SIGINT) // gone already is what is wanted
+	_ = in.cmd.Process.Signal(syscall.SIGINT) // it may have exited already
 	<-in.ended
 }
 
-// injectedMark is how strace marks a call that it has spoiled.
+// injectedMark is how strace marks a call with an injected fault.
 const injectedMark = "(INJECTED)"
 
-// First returns when the first call was spoiled, as far as strace has written it. A call is written
-// when it returns.
+// First returns the time of the first injected fault, and whether the trace has one yet. strace
+// records a call when the call returns.
 func (in *Injection) First() (time.Time, bool, error) {
 	raw, err := os.ReadFile(in.trace)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
