@@ -16,30 +16,31 @@ import (
 
 const batchTopic = "batches"
 
-// bombs are the rows of small batches that hold a large record of zeros.
-func bombs() (all []row) {
+// bombs returns the scenarios with small batches that decompress to a large record of zeros.
+func bombs() (all []scenario) {
 	for _, b := range []struct {
 		codec kgo.CompressionCodecType
 		name  string
-		mb    int // as much as a codec packs into the largest batch that a topic takes
+		mb    int // uncompressed size that still fits the topic's batch limit with this codec
 	}{
 		{kgo.CodecGzip, "gzip", 60},
 		{kgo.CodecSnappy, "snappy", 16},
 		{kgo.CodecLz4, "lz4", 60},
 		{kgo.CodecZstd, "zstd", 60},
 	} {
-		all = append(all, row{
+		all = append(all, scenario{
 			name: "bomb-" + b.name, clients: 8, strict: b.mb == 60,
-			does: fmt.Sprintf("eight clients write batches of %d MB of zeros, packed by %s, over and over",
+			about: fmt.Sprintf(
+				"eight clients repeatedly write batches of %d MB of zeros, compressed with %s",
 				b.mb, b.name),
-			client: func(ctx context.Context, c *crowd) (each, error) {
+			setup: func(ctx context.Context, c *noisyClients) (clientFunc, error) {
 				bomb := harness.PlainBatch(time.Now().UnixMilli(), kmsg.Record{Value: make([]byte, b.mb<<20)})
 				bomb.Codec = b.codec
 				raw, err := bomb.Encode()
 				if err != nil {
 					return nil, err
 				}
-				s, err := c.talk(ctx)
+				s, err := c.dialKafka(ctx)
 				if err != nil {
 					return nil, err
 				}
@@ -50,11 +51,11 @@ func bombs() (all []row) {
 	return all
 }
 
-// write writes the same batch to a topic over and over. The batch is within the limits of size.
-func (c *crowd) write(topic string, raw []byte) each {
+// write returns a client that repeatedly produces raw, which must be within the size limits.
+func (c *noisyClients) write(topic string, raw []byte) clientFunc {
 	return func(ctx context.Context, _ int) error {
-		for ; ctx.Err() == nil; pause(ctx, againAfter) {
-			s, err := c.talk(ctx)
+		for ; ctx.Err() == nil; pause(ctx, reconnectBackoff) {
+			s, err := c.dialKafka(ctx)
 			for err == nil {
 				var code int16
 				if code, err = produce(s, topic, raw); err != nil {
@@ -74,13 +75,13 @@ func (c *crowd) write(topic string, raw []byte) each {
 	}
 }
 
-// brokenBatches is the row of batches that are false in themselves.
-func brokenBatches() row {
-	return row{
+// brokenBatches returns the scenario with malformed batches.
+func brokenBatches() scenario {
+	return scenario{
 		name: "broken-batches", clients: 2,
-		does: "two clients write batches with false counts, lengths, checksums, codecs and headers",
-		client: func(ctx context.Context, c *crowd) (each, error) {
-			s, err := c.talk(ctx)
+		about: "two clients write batches with invalid counts, lengths, checksums, codecs and headers",
+		setup: func(ctx context.Context, c *noisyClients) (clientFunc, error) {
+			s, err := c.dialKafka(ctx)
 			if err != nil {
 				return nil, err
 			}
@@ -88,7 +89,7 @@ func brokenBatches() row {
 			if err != nil {
 				return nil, err
 			}
-			bad, err := spoil(good)
+			bad, err := invalidBatches(good)
 			if err != nil {
 				return nil, err
 			}
@@ -99,11 +100,11 @@ func brokenBatches() row {
 	}
 }
 
-// writeBroken wants each bad batch refused, and nothing of them in the topic.
-func (c *crowd) writeBroken(
+// writeBroken checks that every bad batch is rejected and uses no offset.
+func (c *noisyClients) writeBroken(
 	ctx context.Context, topic string, good []byte, bad map[string][]byte,
 ) error {
-	s, err := c.talk(ctx)
+	s, err := c.dialKafka(ctx)
 	if err != nil {
 		return err
 	}
@@ -121,11 +122,11 @@ func (c *crowd) writeBroken(
 			}
 			c.count("batches refused")
 		}
-		answer, err := s.Do(produceRequest(topic, good))
+		resp, err := s.Do(produceRequest(topic, good))
 		if err != nil {
 			return err
 		}
-		p := answer.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		p := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if p.ErrorCode != 0 || p.BaseOffset != offset {
 			return fmt.Errorf("a good batch between bad ones got code %d and offset %d, want 0 and %d",
 				p.ErrorCode, p.BaseOffset, offset)
@@ -134,7 +135,7 @@ func (c *crowd) writeBroken(
 	return nil
 }
 
-// Places in a batch.
+// Byte positions in a batch.
 const (
 	lengthAt     = 8
 	magicAt      = 16
@@ -145,35 +146,35 @@ const (
 	recordsAt    = 61
 )
 
-// spoil returns batches that must be refused, by what is wrong with them.
-func spoil(good []byte) (map[string][]byte, error) {
+// invalidBatches returns batches that the server must reject, keyed by their defect.
+func invalidBatches(good []byte) (map[string][]byte, error) {
 	bad := map[string][]byte{}
-	spoilt := func(what string, change func(raw []byte)) {
+	mutate := func(what string, change func(raw []byte)) {
 		raw := append([]byte(nil), good...)
 		change(raw)
 		harness.Seal(raw)
 		bad[what] = raw
 	}
 	put := binary.BigEndian.PutUint32
-	spoilt("a length beyond its end", func(b []byte) { put(b[lengthAt:], 1<<30) })
-	spoilt("a negative length", func(b []byte) { put(b[lengthAt:], 1<<31) })
-	spoilt("magic 9", func(b []byte) { b[magicAt] = 9 })
-	spoilt("codec 7", func(b []byte) { b[attributesAt+1] |= 7 })
-	spoilt("2^31-1 records", func(b []byte) { put(b[countAt:], 1<<31-1) })
-	spoilt("no records", func(b []byte) { put(b[countAt:], 0) })
-	spoilt("headers that are not there", func(b []byte) { b[len(b)-1] = 0x7e })
-	spoilt("a false last offset", func(b []byte) { put(b[lastDeltaAt:], 1<<31-1) })
-	spoilt("a record of false length", func(b []byte) { b[recordsAt] = 0x7f })
-	spoilt("gzip that is none", func(b []byte) { b[attributesAt+1] |= byte(kgo.CodecGzip) })
-	spoilt("zstd that is none", func(b []byte) { b[attributesAt+1] |= byte(kgo.CodecZstd) })
+	mutate("a length beyond its end", func(b []byte) { put(b[lengthAt:], 1<<30) })
+	mutate("a negative length", func(b []byte) { put(b[lengthAt:], 1<<31) })
+	mutate("magic 9", func(b []byte) { b[magicAt] = 9 })
+	mutate("codec 7", func(b []byte) { b[attributesAt+1] |= 7 })
+	mutate("2^31-1 records", func(b []byte) { put(b[countAt:], 1<<31-1) })
+	mutate("no records", func(b []byte) { put(b[countAt:], 0) })
+	mutate("headers that are not there", func(b []byte) { b[len(b)-1] = 0x7e })
+	mutate("a wrong last offset", func(b []byte) { put(b[lastDeltaAt:], 1<<31-1) })
+	mutate("a wrong record length", func(b []byte) { b[recordsAt] = 0x7f })
+	mutate("invalid gzip data", func(b []byte) { b[attributesAt+1] |= byte(kgo.CodecGzip) })
+	mutate("invalid zstd data", func(b []byte) { b[attributesAt+1] |= byte(kgo.CodecZstd) })
 	sum := append([]byte(nil), good...)
 	sum[checksumAt]++
-	bad["a false checksum"] = sum
-	bad["another batch behind it"] = append(append([]byte(nil), good...), good...)
+	bad["a wrong checksum"] = sum
+	bad["a second batch appended"] = append(append([]byte(nil), good...), good...)
 	cron := strings.Repeat("1,", 30_000) + "1 * * * *"
 	for what, headers := range map[string][]string{
 		"a cron expression of 60 kB": {"chronos-schedule-cron", cron},
-		"a delay that is none":       {"chronos-schedule-delay", "\x1b[2J\x00"},
+		"an invalid delay":           {"chronos-schedule-delay", "\x1b[2J\x00"},
 	} {
 		b := harness.PlainBatch(time.Now().UnixMilli(), harness.Record("odd", headers...))
 		raw, err := b.Encode()
@@ -196,16 +197,16 @@ func produceRequest(topic string, raw []byte) *kmsg.ProduceRequest {
 	return r
 }
 
-// produce writes a batch to a topic's first partition and returns the code of the answer.
+// produce writes a batch to partition 0 and returns the error code of the response.
 func produce(s *harness.Conn, topic string, raw []byte) (int16, error) {
-	answer, err := s.Do(produceRequest(topic, raw))
+	resp, err := s.Do(produceRequest(topic, raw))
 	if err != nil {
 		return 0, err
 	}
-	return answer.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode, nil
+	return resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode, nil
 }
 
-// createRequest asks for topics of so many partitions.
+// createRequest returns a request that creates topics with the given partition count.
 func createRequest(partitions int32, topics ...string) *kmsg.CreateTopicsRequest {
 	r := kmsg.NewPtrCreateTopicsRequest()
 	r.Version, r.TimeoutMillis = 2, 60_000
@@ -217,13 +218,13 @@ func createRequest(partitions int32, topics ...string) *kmsg.CreateTopicsRequest
 	return r
 }
 
-// create makes one topic.
+// create creates one topic.
 func create(s *harness.Conn, topic string, partitions int32) error {
-	answer, err := s.Do(createRequest(partitions, topic))
+	resp, err := s.Do(createRequest(partitions, topic))
 	if err != nil {
 		return err
 	}
-	err = kerr.ErrorForCode(answer.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
+	err = kerr.ErrorForCode(resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	if err != nil {
 		return fmt.Errorf("create topic %s: %w", topic, err)
 	}

@@ -7,41 +7,41 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// connections are the rows of clients that only connect.
-func connections() []row {
+// connections returns the scenarios in which clients open many connections.
+func connections() []scenario {
 	const floodEach = 1400
-	return []row{
+	return []scenario{
 		{
 			name: "idle-flood", clients: 8,
-			does: "11,200 connections ask for ApiVersions and then say nothing",
-			client: func(_ context.Context, c *crowd) (each, error) {
+			about: "11,200 connections send ApiVersions and then stay idle",
+			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
 				hello := frame(kmsg.NewPtrApiVersionsRequest())
 				return func(ctx context.Context, _ int) error {
 					for range floodEach {
-						s := c.reach(ctx, c.addr)
+						s := c.connect(ctx, c.addr)
 						if s == nil {
 							continue
 						}
-						if s.ask(hello) != nil {
+						if s.roundTrip(hello) != nil {
 							c.count("connections closed")
 							_ = s.Close()
 							continue
 						}
 						c.count("connections served")
 					}
-					return nil // What is open stays open.
+					return nil // The connections stay open until ctx ends.
 				}, nil
 			},
 		},
 		{
 			name: "connection-churn", clients: 2,
-			does: "two clients open and close connections as fast as they can",
-			client: func(_ context.Context, c *crowd) (each, error) {
+			about: "two clients open and close connections as fast as they can",
+			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
 				return func(ctx context.Context, _ int) error {
 					for ctx.Err() == nil {
-						s := c.reach(ctx, c.addr)
+						s := c.connect(ctx, c.addr)
 						if s == nil {
-							pause(ctx, againAfter)
+							pause(ctx, reconnectBackoff)
 							continue
 						}
 						c.count("connections opened")
@@ -53,16 +53,16 @@ func connections() []row {
 		},
 		{
 			name: "silent-http", clients: 400, files: 300,
-			does: "400 connections to the HTTP port say nothing, and the server has 300 file handles",
-			client: func(_ context.Context, c *crowd) (each, error) {
+			about: "400 connections to the HTTP port stay idle, and the server has 300 file descriptors",
+			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
 				return func(ctx context.Context, _ int) error {
-					for ; ctx.Err() == nil; pause(ctx, againAfter) {
-						s := c.reach(ctx, c.web)
+					for ; ctx.Err() == nil; pause(ctx, reconnectBackoff) {
+						s := c.connect(ctx, c.web)
 						if s == nil {
 							continue
 						}
 						c.count("connections opened")
-						_, _ = io.Copy(io.Discard, s) // until the server has had enough
+						_, _ = io.Copy(io.Discard, s) // until the server closes the connection
 						_ = s.Close()
 					}
 					return nil

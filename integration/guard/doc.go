@@ -1,12 +1,13 @@
-// Command guard checks that one client's trouble is nobody else's.
+// Command guard checks that misbehaving clients do not affect well-behaved ones.
 //
-// Each row of its table starts a server of its own on loopback, in a temporary folder, and puts a
-// victim beside it: a producer of 1,000 records a second that waits for every acknowledgement, a
-// consumer that reads them, and a new client that connects now and then. They are measured in
-// peace first, and then while the row's clumsy or greedy clients are at work. A row falls short
-// when the victim is slowed down too much, when a new client waits too long, when a record is lost,
-// doubled or out of order, when the server ends, or when its memory passes the row's bound, at
-// which the row is ended.
+// Each scenario starts its own server on loopback, in a temporary directory. The "victim" is a
+// producer of 1,000 records per second, whose acknowledgements are timed, and a consumer that reads
+// them. A probe also connects periodically as a new client. Their latency is measured first as a
+// baseline, and then while the scenario's misbehaving ("noisy") clients run.
 //
 //	make guard ARGS='-run stalled -for 10s'
+//
+// A scenario fails if the victim or the probe slows down too much, if a record is lost, duplicated
+// or reordered, or if the server exits. It is aborted and fails if the server exceeds its memory
+// limit.
 package main

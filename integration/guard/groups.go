@@ -13,80 +13,82 @@ import (
 )
 
 const (
-	// refusalsMax is how often a client is told to try again before it takes that for a refusal.
-	refusalsMax = 50
-	retryAfter  = 100 * time.Millisecond
+	// retriesMax is the number of consecutive retriable errors after which a client gives up.
+	retriesMax = 50
+	retryAfter = 100 * time.Millisecond
 
 	offsetsTopic  = "offsets"
 	offsetsEach   = 200
 	metadataBytes = 4096
-	sessionMaxMs  = 30 * 60 * 1000 // the longest session that Kafka grants
+	sessionMaxMs  = 30 * 60 * 1000 // Kafka's maximum session timeout
 )
 
-// state are the rows of clients that leave more and more behind for the server to remember.
-func state() []row {
-	return []row{
+// state returns the scenarios in which clients make the server accumulate state.
+func state() []scenario {
+	return []scenario{
 		{
 			name: "offset-metadata", clients: 4, finish: true,
-			does:   "1,600 new groups commit 200 offsets each, with 4,096 bytes of metadata at each",
-			client: withOffsets(400, metadataBytes, offsetsEach),
+			about: "1,600 new groups commit 200 offsets each, with 4,096 bytes of metadata at each",
+			setup: withOffsets(400, metadataBytes, offsetsEach),
 		},
 		{
 			name: "many-groups", clients: 16, finish: true, memoryMB: 400,
-			does:   "400,000 new groups commit one offset each",
-			client: withOffsets(25_000, 0, 1),
+			about: "400,000 new groups commit one offset each",
+			setup: withOffsets(25_000, 0, 1),
 		},
 		{
 			name: "large-joins", clients: 100, finish: true,
-			does:   "1,600 clients join a group each with 900 kB of subscription, for 30 minutes, and go",
-			client: joinAndGo,
+			about: "1,600 clients each join a group with a 900 kB subscription and a 30-minute session, " +
+				"then disconnect",
+			setup: joinAndDisconnect,
 		},
 		{
 			name: "half-joins", clients: 16,
-			does:   "clients get ids as members of ever new groups, and never join",
-			client: filling(100_000, halfJoin),
+			about: "clients get member IDs in more and more groups, and never join",
+			setup: filling(100_000, halfJoin),
 		},
 		{
 			name: "transactional-ids", clients: 8,
-			does:   "clients take ever new transactional ids",
-			client: filling(100_000, newTransactionalID),
+			about: "clients register more and more transactional IDs",
+			setup: filling(100_000, newTransactionalID),
 		},
 		{
 			name: "producer-ids", clients: 8,
-			does:   "clients take ever new producer ids and write one record with each",
-			client: newProducers,
+			about: "clients allocate more and more producer IDs and write one record with each",
+			setup: newProducers,
 		},
 		{
 			name: "transaction-timeouts", clients: 2,
-			does:   "clients ask for transactions of 900,001 ms, 2^31-1 ms, 0 ms and -5 ms",
-			client: wrongTimeouts,
+			about: "clients ask for transactions of 900,001 ms, 2^31-1 ms, 0 ms and -5 ms",
+			setup: wrongTimeouts,
 		},
 		{
 			name: "topic-patterns", clients: 4,
-			does:   "members subscribe to regular expressions of up to 500 kB",
-			client: patterns,
+			about: "members subscribe to regular expressions of up to 500 kB",
+			setup: patterns,
 		},
 	}
 }
 
-// step is the n-th thing that a client leaves behind; it returns the code of the answer.
+// step creates one named piece of server state and returns the error code of the response.
 type step func(s *harness.Conn, name string) (int16, error)
 
-// filling takes so many steps in each client, each with a new name, until the server refuses one.
-func filling(steps int, do step) func(context.Context, *crowd) (each, error) {
-	return func(_ context.Context, c *crowd) (each, error) {
+// filling returns the setup for clients that call do up to steps times, each time with a new name,
+// until the server rejects a call.
+func filling(steps int, do step) func(context.Context, *noisyClients) (clientFunc, error) {
+	return func(_ context.Context, c *noisyClients) (clientFunc, error) {
 		return func(ctx context.Context, i int) error { return c.fillUp(ctx, i, steps, do) }, nil
 	}
 }
 
-func (c *crowd) fillUp(ctx context.Context, i, steps int, do step) error {
-	s, err := c.talk(ctx)
+func (c *noisyClients) fillUp(ctx context.Context, i, steps int, do step) error {
+	s, err := c.dialKafka(ctx)
 	if err != nil {
 		c.count("connections refused")
 		return nil
 	}
-	defer func() { _ = s.Close() }() // nothing is on its way
-	for n, refusals := 0, 0; n < steps; {
+	defer func() { _ = s.Close() }() // the connection is no longer needed
+	for n, retries := 0, 0; n < steps; {
 		code, err := do(s, fmt.Sprintf("guard-%d-%d", i, n))
 		switch {
 		case ctx.Err() != nil:
@@ -96,9 +98,9 @@ func (c *crowd) fillUp(ctx context.Context, i, steps int, do step) error {
 			return nil
 		case code == 0:
 			c.count("accepted")
-			n, refusals = n+1, 0
-		case kerr.IsRetriable(kerr.ErrorForCode(code)) && refusals < refusalsMax:
-			refusals++
+			n, retries = n+1, 0
+		case kerr.IsRetriable(kerr.ErrorForCode(code)) && retries < retriesMax:
+			retries++
 			pause(ctx, retryAfter)
 		default:
 			c.count("refused: " + kerr.TypedErrorForCode(code).Message)
@@ -108,11 +110,13 @@ func (c *crowd) fillUp(ctx context.Context, i, steps int, do step) error {
 	return nil
 }
 
-// withOffsets has each client commit so many offsets for one new group after the other.
-func withOffsets(groups, metadata, offsets int) func(context.Context, *crowd) (each, error) {
+// withOffsets returns the setup for clients that commit offsets for a series of new groups.
+func withOffsets(
+	groups, metadata, offsets int,
+) func(context.Context, *noisyClients) (clientFunc, error) {
 	text := strings.Repeat("m", metadata)
-	return func(ctx context.Context, c *crowd) (each, error) {
-		s, err := c.talk(ctx)
+	return func(ctx context.Context, c *noisyClients) (clientFunc, error) {
+		s, err := c.dialKafka(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -120,11 +124,11 @@ func withOffsets(groups, metadata, offsets int) func(context.Context, *crowd) (e
 			return nil, err
 		}
 		return filling(groups, func(s *harness.Conn, name string) (int16, error) {
-			answer, err := s.Do(commitRequest(name, offsetsTopic, offsets, text))
+			resp, err := s.Do(commitRequest(name, offsetsTopic, offsets, text))
 			if err != nil {
 				return 0, err
 			}
-			return answer.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode, nil
+			return resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode, nil
 		})(ctx, c)
 	}
 }
@@ -144,7 +148,7 @@ func commitRequest(group, topic string, partitions int, metadata string) *kmsg.O
 	return r
 }
 
-// joinRequest is that of a new member.
+// joinRequest returns the JoinGroup request of a new member, with a subscription of the given size.
 func joinRequest(group string, subscription int) *kmsg.JoinGroupRequest {
 	r := kmsg.NewPtrJoinGroupRequest()
 	r.Group, r.SessionTimeoutMillis, r.ProtocolType = group, sessionMaxMs, "consumer"
@@ -154,51 +158,51 @@ func joinRequest(group string, subscription int) *kmsg.JoinGroupRequest {
 	return r
 }
 
-// joinAndGo makes members of clients that hang up as soon as they are in.
-func joinAndGo(_ context.Context, c *crowd) (each, error) {
+// joinAndDisconnect sets up clients that join a group and disconnect without leaving it.
+func joinAndDisconnect(_ context.Context, c *noisyClients) (clientFunc, error) {
 	const joinsEach = 16
 	return func(ctx context.Context, i int) error {
 		return c.fillUp(ctx, i, joinsEach, func(_ *harness.Conn, name string) (int16, error) {
-			s, err := c.talk(ctx)
+			s, err := c.dialKafka(ctx)
 			if err != nil {
 				return 0, err
 			}
-			defer func() { _ = s.Close() }() // nothing is on its way
-			answer, err := s.Do(joinRequest(name, memberBytes))
+			defer func() { _ = s.Close() }() // the connection is no longer needed
+			resp, err := s.Do(joinRequest(name, memberBytes))
 			if err != nil {
 				return 0, err
 			}
-			return answer.(*kmsg.JoinGroupResponse).ErrorCode, nil
+			return resp.(*kmsg.JoinGroupResponse).ErrorCode, nil
 		})
 	}, nil
 }
 
-// halfJoin takes the first of the two steps to a membership.
+// halfJoin gets a member ID but never sends the second JoinGroup request.
 func halfJoin(s *harness.Conn, name string) (int16, error) {
 	r := joinRequest(name, 0)
 	r.Version = 4
-	answer, err := s.Do(r)
+	resp, err := s.Do(r)
 	if err != nil {
 		return 0, err
 	}
-	code := answer.(*kmsg.JoinGroupResponse).ErrorCode
+	code := resp.(*kmsg.JoinGroupResponse).ErrorCode
 	if code == kerr.MemberIDRequired.Code {
 		code = 0
 	}
 	return code, nil
 }
 
-// initProducer asks for a producer id, with a transactional id unless that is nil.
+// initProducer requests a producer ID. id is the transactional ID, or nil.
 func initProducer(
 	s *harness.Conn, id *string, timeoutMs int32,
 ) (*kmsg.InitProducerIDResponse, error) {
 	r := kmsg.NewPtrInitProducerIDRequest()
 	r.TransactionalID, r.TransactionTimeoutMillis = id, timeoutMs
-	answer, err := s.Do(r)
+	resp, err := s.Do(r)
 	if err != nil {
 		return nil, err
 	}
-	return answer.(*kmsg.InitProducerIDResponse), nil
+	return resp.(*kmsg.InitProducerIDResponse), nil
 }
 
 const transactionMs = 60_000
@@ -211,9 +215,9 @@ func newTransactionalID(s *harness.Conn, name string) (int16, error) {
 	return p.ErrorCode, nil
 }
 
-// newProducers takes a producer id for each record.
-func newProducers(ctx context.Context, c *crowd) (each, error) {
-	s, err := c.talk(ctx)
+// newProducers sets up clients that allocate a new producer ID for each record.
+func newProducers(ctx context.Context, c *noisyClients) (clientFunc, error) {
+	s, err := c.dialKafka(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -238,10 +242,10 @@ func newProducers(ctx context.Context, c *crowd) (each, error) {
 	})(ctx, c)
 }
 
-// wrongTimeouts wants them refused.
-func wrongTimeouts(_ context.Context, c *crowd) (each, error) {
+// wrongTimeouts sets up clients that check that invalid transaction timeouts are rejected.
+func wrongTimeouts(_ context.Context, c *noisyClients) (clientFunc, error) {
 	return func(ctx context.Context, _ int) error {
-		s, err := c.talk(ctx)
+		s, err := c.dialKafka(ctx)
 		if err != nil {
 			return err
 		}
@@ -262,8 +266,9 @@ func wrongTimeouts(_ context.Context, c *crowd) (each, error) {
 	}, nil
 }
 
-// patterns subscribes by expressions that are dear to compile or to match.
-func patterns(_ context.Context, c *crowd) (each, error) {
+// patterns sets up clients that subscribe with regular expressions that are expensive to compile or
+// match.
+func patterns(_ context.Context, c *noisyClients) (clientFunc, error) {
 	var requests [][]byte
 	for i, pattern := range []string{
 		strings.Repeat(`\pL{1000}`, 5000), strings.Repeat("x", 500_000), strings.Repeat("(", 100_000),
@@ -278,6 +283,6 @@ func patterns(_ context.Context, c *crowd) (each, error) {
 		requests = append(requests, frame(r))
 	}
 	return func(ctx context.Context, i int) error {
-		return c.insist(ctx, func(n int) []byte { return requests[(i+n)%len(requests)] })
+		return c.sendLoop(ctx, func(n int) []byte { return requests[(i+n)%len(requests)] })
 	}, nil
 }

@@ -11,8 +11,8 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// TestRows runs some rows for a moment each. It wants service and every record, but looks at no
-// clock: other tests run beside it.
+// TestScenarios runs a few scenarios briefly. It checks availability and the records, but not
+// latency, because other tests run concurrently.
 func TestRows(t *testing.T) {
 	for _, name := range []string{"unread-fetches", "odd-names", "false-counts", "broken-batches"} {
 		t.Run(name, func(t *testing.T) {
@@ -25,42 +25,42 @@ func TestRows(t *testing.T) {
 			if o.broken != nil {
 				t.Error(o.broken)
 			}
-			if len(o.victim.hurt) == 0 || len(o.newcomer.hurt) == 0 {
-				t.Error("nobody was measured beside the clumsy clients")
+			if len(o.victim.loaded) == 0 || len(o.probe.loaded) == 0 {
+				t.Error("no latency was measured while the noisy clients ran")
 			}
 		})
 	}
 }
 
-// TestMemoryBound gives a server less memory than it needs: the row must end, and say why.
+// With a memory limit that is too low, the scenario must abort and report the cause.
 func TestMemoryBound(t *testing.T) {
 	r := oddNames()
 	r.memoryMB = 1
 	o := r.run(t.Context(), time.Minute)
-	if o.broken == nil || !strings.Contains(o.broken.Error(), "resident memory passed 1 MB") {
+	if o.broken == nil || !strings.Contains(o.broken.Error(), "resident memory exceeded 1 MB") {
 		t.Errorf("a server with a bound of 1 MB: %v", o.broken)
 	}
 }
 
-// TestDoubledNames sends the requests of those rows with two names: a server that did not
-// understand them would make the rows look good.
+// The server must accept each list request with two entries. If it rejected them as malformed,
+// their scenarios would pass without testing anything.
 func TestDoubledNames(t *testing.T) {
 	s := harness.Start(t, harness.Options{})
-	c := newCrowd(s.Addr(), s.HTTPAddr())
-	for _, l := range slices.Concat(dearLists(), otherLists()) {
+	c := newNoisyClients(s.Addr(), s.HTTPAddr())
+	for _, l := range slices.Concat(costlyLists(), otherLists()) {
 		connection, err := dial(t.Context(), c.addr)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := connection.ask(frame(l.times(2))); err != nil {
+		if err := connection.roundTrip(frame(l.times(2))); err != nil {
 			t.Errorf("%s: %v", l.api, err)
 		}
 	}
 }
 
-// TestPartitions takes the steps of the row of 20,000 partitions with a few.
+// TestPartitions runs the 20,000-partition scenario at a small scale.
 func TestPartitions(t *testing.T) {
-	e := estate{topics: 2, partitions: 10, files: 300, soon: time.Second}
+	e := scaleTest{topics: 2, partitions: 10, files: 300, soon: time.Second}
 	if err := e.run(t.Context(), t.Output()); err != nil {
 		t.Error(err)
 	}
@@ -68,33 +68,33 @@ func TestPartitions(t *testing.T) {
 
 func TestOutcome(t *testing.T) {
 	began := time.Now()
-	quiet := span{began, began.Add(time.Second)}
-	hurt := span{quiet.to, quiet.to.Add(time.Second)}
-	waits := func(inQuiet, inHurt time.Duration) compared {
+	baseline := span{began, began.Add(time.Second)}
+	loaded := span{baseline.to, baseline.to.Add(time.Second)}
+	waits := func(inBaseline, inLoaded time.Duration) latencies {
 		var all []wait
 		for i := range 100 {
 			at := time.Duration(i) * time.Millisecond
-			all = append(all, wait{quiet.from.Add(at), inQuiet}, wait{hurt.from.Add(at), inHurt})
+			all = append(all, wait{baseline.from.Add(at), inBaseline}, wait{loaded.from.Add(at), inLoaded})
 		}
-		return compare(all, quiet, hurt)
+		return compare(all, baseline, loaded)
 	}
 	const ms = time.Millisecond
 	for _, test := range []struct {
-		name             string
-		victim, newcomer compared
-		says             string // empty for a row that is ok
+		name          string
+		victim, probe latencies
+		want          string // empty if the scenario passes
 	}{
-		{"as in peace", waits(2*ms, 2*ms), waits(ms, ms), ""},
+		{"same as the baseline", waits(2*ms, 2*ms), waits(ms, ms), ""},
 		{"slower, below the floor", waits(2*ms, 90*ms), waits(ms, 90*ms), ""},
 		{"five times as slow on a slow machine", waits(60*ms, 300*ms), waits(30*ms, 150*ms), ""},
 		{"victim too slow", waits(60*ms, 301*ms), waits(ms, ms), "p99 is 301 ms, at most 300 ms"},
 		{"new client too late", waits(2*ms, 2*ms), waits(ms, 101*ms), "waited 101 ms, at most 100 ms"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			o := outcome{victim: test.victim, newcomer: test.newcomer}
+			o := outcome{victim: test.victim, probe: test.probe}
 			err := o.err()
-			if (err == nil) != (test.says == "") || err != nil && !strings.Contains(err.Error(), test.says) {
-				t.Errorf("said %v, want %q", err, test.says)
+			if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+				t.Errorf("got %v, want %q", err, test.want)
 			}
 		})
 	}

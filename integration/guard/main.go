@@ -15,18 +15,20 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// errShort says that a row fell short; its line has said why.
-var errShort = errors.New("not every row is ok")
+// errFailed means that a scenario failed. Its line of output has the reason.
+var errFailed = errors.New("not all scenarios passed")
 
 func main() {
-	pattern := flag.String("run", "", "only rows whose names match this `regexp`")
-	binary := flag.String("binary", "", "`path` of the server to check; built from here unless set")
-	lasts := flag.Duration("for", 8*time.Second, "how long the clumsy clients of a row are at work")
-	list := flag.Bool("list", false, "print the rows, and run none")
+	pattern := flag.String("run", "", "run only scenarios whose names match this `regexp`")
+	binary := flag.String("binary", "",
+		"`path` of the server binary; by default it is built from this repository")
+	duration := flag.Duration("for", 8*time.Second,
+		"how long the misbehaving clients of a scenario run")
+	list := flag.Bool("list", false, "list the scenarios without running them")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := guard(ctx, *pattern, *binary, *lasts, *list)
+	err := guard(ctx, *pattern, *binary, *duration, *list)
 	if cleanErr := harness.RemoveBinary(); err == nil {
 		err = cleanErr
 	}
@@ -36,9 +38,9 @@ func main() {
 	}
 }
 
-// guard runs or lists the rows that the pattern chooses.
+// guard runs or lists the scenarios that match pattern.
 func guard(
-	ctx context.Context, pattern, binary string, lasts time.Duration, list bool,
+	ctx context.Context, pattern, binary string, duration time.Duration, list bool,
 ) error {
 	chosen, err := choose(pattern)
 	if err != nil {
@@ -46,41 +48,41 @@ func guard(
 	}
 	if list {
 		for _, r := range chosen {
-			fmt.Printf("%-*s %s\n", nameColumns, r.name, r.does)
+			fmt.Printf("%-*s %s\n", nameColumns, r.name, r.about)
 		}
 		return nil
 	}
 	if binary != "" {
 		if err := os.Setenv(harness.BinaryEnv, binary); err != nil {
-			return fmt.Errorf("name the binary: %w", err)
+			return fmt.Errorf("set the binary path: %w", err)
 		}
 	}
 	if _, err := harness.Binary(); err != nil {
 		return err
 	}
-	vfs.GrowHandleTable() // Else clients here wait for their own process.
+	vfs.GrowHandleTable() // Growing the table later would stall this process's clients.
 	fmt.Println(heading)
-	short := 0
+	failed := 0
 	for _, r := range chosen {
-		line, err := r.result(ctx, lasts)
+		line, err := r.result(ctx, duration)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		fmt.Println(line)
 		if err != nil {
-			short++
+			failed++
 		}
 	}
-	if short > 0 {
-		return fmt.Errorf("%w: %d of %d fell short", errShort, short, len(chosen))
+	if failed > 0 {
+		return fmt.Errorf("%w: %d of %d failed", errFailed, failed, len(chosen))
 	}
 	return nil
 }
 
-// result runs the row and returns its last line, and why it fell short.
-func (r row) result(ctx context.Context, lasts time.Duration) (string, error) {
+// result runs the scenario and returns its summary line and its failure, if any.
+func (r scenario) result(ctx context.Context, duration time.Duration) (string, error) {
 	if r.steps == nil {
-		o := r.run(ctx, lasts)
+		o := r.run(ctx, duration)
 		return o.line(r.name), o.err()
 	}
 	fmt.Println(r.name)
@@ -88,19 +90,19 @@ func (r row) result(ctx context.Context, lasts time.Duration) (string, error) {
 	return fmt.Sprintf("%-*s %s", nameColumns, r.name, verdict(err)), err
 }
 
-// choose returns the rows whose names match.
-func choose(pattern string) (chosen []row, err error) {
+// choose returns the scenarios whose names match pattern.
+func choose(pattern string) (chosen []scenario, err error) {
 	re, err := regexp.Compile(pattern)
 	if err != nil {
 		return nil, fmt.Errorf("-run: %w", err)
 	}
-	for _, r := range rows() {
+	for _, r := range scenarios() {
 		if re.MatchString(r.name) {
 			chosen = append(chosen, r)
 		}
 	}
 	if len(chosen) == 0 {
-		return nil, fmt.Errorf("-run %q matches no row; -list prints them", pattern)
+		return nil, fmt.Errorf("-run %q matches no scenario; -list prints them", pattern)
 	}
 	return chosen, nil
 }

@@ -10,20 +10,20 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// oddNames is the row of names that upset terminals, pages and tables.
-func oddNames() row {
+// oddNames returns the scenario with names that could break terminals, web pages and tables.
+func oddNames() scenario {
 	names := []string{
 		"two\nlines", "\x1b[2J\x1b[31mred", `"quoted" 'twice'`, "nothing\x00behind",
 		"<script>alert(1)</script>",
 		"\x9b31m", "\xff\xfe", strings.Repeat("n", 32_767), strings.Repeat("n", 3000) + "1",
 		strings.Repeat("n", 3000) + "2", "",
 	}
-	return row{
+	return scenario{
 		name: "odd-names", clients: 2,
-		does: "groups, transactions and clients have names with control characters or of 32,767 bytes",
-		client: func(_ context.Context, c *crowd) (each, error) {
+		about: "groups, transactions and clients have names with control characters or of 32,767 bytes",
+		setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
 			return func(ctx context.Context, i int) error {
-				return c.insist(ctx, func(n int) []byte {
+				return c.sendLoop(ctx, func(n int) []byte {
 					name := names[n/2%len(names)]
 					if n%2 == 0 {
 						return frameFrom(name, commitRequest(name, victimTopic, 1, "odd \x1b[1m"))
@@ -34,7 +34,7 @@ func oddNames() row {
 				})
 			}, nil
 		},
-		after: func(_ context.Context, c *crowd) error {
+		after: func(_ context.Context, c *noisyClients) error {
 			if _, err := harness.Scrape(c.web); err != nil {
 				return fmt.Errorf("metrics after odd names: %w", err)
 			}

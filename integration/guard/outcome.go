@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// What the victim and new clients may suffer. A server on a machine of its own stays far below the
-// floors. They are there for one that shares two cores with its clients and with other work: there
-// the slowest hundredth of a quiet producer's records takes 5 ms in one second and 50 ms in the
-// next, and five times a lucky second would be no measure.
+// Latency under load may rise to slowerMax times the baseline or to a fixed floor, whichever is
+// higher. A server on a dedicated machine stays far below the floors. They are needed when the
+// server shares two cores with its clients and other work. There, the baseline p99 varies between 5
+// ms and 50 ms from one second to the next, so a multiple of it is not a reliable limit.
 const (
-	slowerMax     = 5
-	victimFloor   = 100 * time.Millisecond
-	newcomerFloor = 100 * time.Millisecond
+	slowerMax   = 5
+	victimFloor = 100 * time.Millisecond
+	probeFloor  = 100 * time.Millisecond
 )
 
 // Columns of the printed table.
@@ -25,10 +25,10 @@ const nameColumns = 29
 var heading = fmt.Sprintf("%-*s %19s %19s %8s %6s %6s", nameColumns, "", "victim's p99",
 	"new client waits", "memory", "cores", "others")
 
-// span is a stretch of time.
+// span is a time interval.
 type span struct{ from, to time.Time }
 
-// in returns the waits that began within the span, as far as they lie in it, shortest first.
+// in returns the sorted durations of the waits that began in s, cut off at the end of s.
 func (s span) in(waits []wait) (took []time.Duration) {
 	for _, w := range waits {
 		if !w.since.Before(s.from) && w.since.Before(s.to) {
@@ -39,14 +39,14 @@ func (s span) in(waits []wait) (took []time.Duration) {
 	return took
 }
 
-// compared is how long somebody waited in peace and beside the clumsy clients.
-type compared struct{ quiet, hurt []time.Duration }
+// latencies holds the sorted waits without and with the noisy clients.
+type latencies struct{ baseline, loaded []time.Duration }
 
-func compare(waits []wait, quiet, hurt span) compared {
-	return compared{quiet.in(waits), hurt.in(waits)}
+func compare(waits []wait, baseline, loaded span) latencies {
+	return latencies{baseline.in(waits), loaded.in(waits)}
 }
 
-// p99 returns the wait that one of a hundred exceeds.
+// p99 returns the 99th percentile.
 func p99(sorted []time.Duration) time.Duration {
 	if len(sorted) == 0 {
 		return 0
@@ -61,58 +61,60 @@ func longest(sorted []time.Duration) time.Duration {
 	return sorted[len(sorted)-1]
 }
 
-// outcome is what a run of a row has shown.
+// outcome is the result of running a scenario.
 type outcome struct {
-	victim, newcomer compared
-	peakBytes        atomic.Int64 // resident memory of the server
-	cores, others    float64      // kept busy meanwhile, by the server and by other programs
-	did              string       // by the clumsy clients
-	strict           bool         // victimFloor does not apply
-	broken           error        // service or data: the server ended, a record is lost
+	victim, probe latencies
+	peakBytes     atomic.Int64 // resident memory of the server
+	cores, others float64      // CPU cores used by the server and by other programs
+	summary       string       // event counts of the noisy clients
+	strict        bool         // victimFloor does not apply
+	broken        error        // a failure other than latency, such as a crash or a lost record
 }
 
-// slow names waits that are too long.
-func (o *outcome) slow() error {
+// checkLatency returns an error for each latency above its limit.
+func (o *outcome) checkLatency() error {
 	var errs []error
-	was, is := p99(o.victim.quiet), p99(o.victim.hurt)
-	most := slowerMax * was
+	was, is := p99(o.victim.baseline), p99(o.victim.loaded)
+	limit := slowerMax * was
 	if !o.strict {
-		most = max(most, victimFloor)
+		limit = max(limit, victimFloor)
 	}
-	if is > most {
-		errs = append(errs, fmt.Errorf("the victim's p99 is %s, at most %s is right", ms(is), ms(most)))
+	if is > limit {
+		errs = append(errs,
+			fmt.Errorf("the victim's p99 is %s, at most %s is allowed", ms(is), ms(limit)))
 	}
-	was, is = longest(o.newcomer.quiet), longest(o.newcomer.hurt)
-	if most := max(slowerMax*was, newcomerFloor); is > most {
-		errs = append(errs, fmt.Errorf("a new client waited %s, at most %s is right", ms(is), ms(most)))
+	was, is = longest(o.probe.baseline), longest(o.probe.loaded)
+	if limit := max(slowerMax*was, probeFloor); is > limit {
+		errs = append(errs,
+			fmt.Errorf("a new client waited %s, at most %s is allowed", ms(is), ms(limit)))
 	}
 	return errors.Join(errs...)
 }
 
-// err is nil for a row that is ok.
+// err returns nil if the scenario passed.
 func (o *outcome) err() error {
 	if o.broken != nil {
-		return o.broken // Its waits say nothing, or nothing more.
+		return o.broken // After such a failure, the latencies add no information.
 	}
-	return o.slow()
+	return o.checkLatency()
 }
 
-// line is the row's line of the table.
+// line formats the outcome as a row of the printed table.
 func (o *outcome) line(name string) string {
 	end := verdict(o.err())
-	if o.did != "" {
-		end += " (" + o.did + ")"
+	if o.summary != "" {
+		end += " (" + o.summary + ")"
 	}
 	return fmt.Sprintf("%-*s %8s > %8s %8s > %8s %5d MB %6.2f %6.2f  %s", nameColumns, name,
-		ms(p99(o.victim.quiet)), ms(p99(o.victim.hurt)), ms(longest(o.newcomer.quiet)),
-		ms(longest(o.newcomer.hurt)), o.peakBytes.Load()>>20, o.cores, o.others, end)
+		ms(p99(o.victim.baseline)), ms(p99(o.victim.loaded)), ms(longest(o.probe.baseline)),
+		ms(longest(o.probe.loaded)), o.peakBytes.Load()>>20, o.cores, o.others, end)
 }
 
 func verdict(err error) string {
 	if err == nil {
 		return "ok"
 	}
-	return "SHORT: " + strings.ReplaceAll(err.Error(), "\n", "; ")
+	return "FAIL: " + strings.ReplaceAll(err.Error(), "\n", "; ")
 }
 
 func ms(d time.Duration) string { return fmt.Sprintf("%.0f ms", d.Seconds()*1e3) }

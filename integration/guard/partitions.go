@@ -21,41 +21,43 @@ import (
 
 const (
 	stepMax = 5 * time.Minute
-	// Each partition gets a plain record, one that is due soon, and one that waits in the index all
-	// the while.
+	// Each partition gets a plain record, a record that is due soon, and a record that stays pending
+	// for the entire run.
 	recordsEach = 3
 	late        = time.Hour
 )
 
-// estate is a server with many partitions, all of them with schedules, and few file handles.
-type estate struct {
-	topics, partitions int32 // of each topic
+// scaleTest runs a server with many partitions, all with pending records, under a low file
+// descriptor limit.
+type scaleTest struct {
+	topics, partitions int32 // partitions is per topic
 	files              int
-	soon               time.Duration // until what is due soon is due
+	soon               time.Duration // delay of the records that are due soon
 
 	launch  harness.Launch
 	addr    string
 	process *harness.Process
-	client  *kgo.Client     // makes topics and writes
-	rounds  int             // of writing, so far
-	written []history.Write // but for what is late
+	client  *kgo.Client     // creates topics and produces
+	rounds  int             // calls of write so far
+	written []history.Write // excludes the records that stay pending
 }
 
-// partitionsRow is the row of ten times the usual size.
-func partitionsRow() row {
-	e := estate{topics: 20, partitions: 1000, files: 4096, soon: 10 * time.Second}
-	return row{
-		name:  "partitions",
-		does:  "20,000 partitions with schedules on 4,096 file handles: create, write, read, restart",
+// partitionsScenario returns the scenario with ten times the usual number of partitions.
+func partitionsScenario() scenario {
+	e := scaleTest{topics: 20, partitions: 1000, files: 4096, soon: 10 * time.Second}
+	return scenario{
+		name: "partitions",
+		about: "20,000 partitions with schedules and 4,096 file descriptors: create, write, read, " +
+			"restart",
 		steps: e.run,
 	}
 }
 
-// run takes one step after the other and prints what each has cost.
-func (e *estate) run(ctx context.Context, out io.Writer) (err error) {
+// run executes the steps in order and prints the duration and peak memory of each.
+func (e *scaleTest) run(ctx context.Context, out io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "chronos-guard-")
 	if err != nil {
-		return fmt.Errorf("make a folder for the data: %w", err)
+		return fmt.Errorf("create the data directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	data := filepath.Join(dir, "data")
@@ -63,7 +65,7 @@ func (e *estate) run(ctx context.Context, out io.Writer) (err error) {
 		"--log-format", "console"); err != nil {
 		return err
 	}
-	e.launch = limited(e.launch, e.files)
+	e.launch = withFDLimit(e.launch, e.files)
 	if err := e.start(ctx); err != nil {
 		return err
 	}
@@ -82,7 +84,7 @@ func (e *estate) run(ctx context.Context, out io.Writer) (err error) {
 		{"read and deliver", e.read},
 		{"stop", func(context.Context) error { return e.process.Stop() }},
 		{"start", e.start},
-		{"count what waits", e.count},
+		{"count pending", e.count},
 		{"write again", e.write},
 		{"read again", e.read},
 	} {
@@ -90,7 +92,7 @@ func (e *estate) run(ctx context.Context, out io.Writer) (err error) {
 		began := time.Now()
 		err := step.do(stepping)
 		cancel()
-		resident, _ := harness.Peak(e.process.Pid()) // 0 of a process that has ended
+		resident, _ := harness.Peak(e.process.Pid()) // 0 if the process has exited
 		fmt.Fprintf(out, "  %-18s %7.1f s %5d MB\n", step.name, time.Since(began).Seconds(), resident>>20)
 		if err != nil {
 			return fmt.Errorf("%s: %w; the server's last line: %s", step.name, err,
@@ -100,10 +102,10 @@ func (e *estate) run(ctx context.Context, out io.Writer) (err error) {
 	return nil
 }
 
-func (e *estate) start(context.Context) error {
+func (e *scaleTest) start(context.Context) error {
 	p, err := e.launch.Start()
 	if err == nil {
-		e.process = p // The old one's output still tells something if there is no new one.
+		e.process = p // After a failed start, keep the old process for its logs.
 	}
 	return err
 }
@@ -112,7 +114,7 @@ const topicPrefix = "estate-"
 
 func topicName(i int32) string { return topicPrefix + strconv.Itoa(int(i)) }
 
-func (e *estate) create(ctx context.Context) error {
+func (e *scaleTest) create(ctx context.Context) error {
 	for i := range e.topics {
 		_, err := kadm.NewClient(e.client).CreateTopic(ctx, e.partitions, 1, nil, topicName(i))
 		if err != nil {
@@ -123,7 +125,7 @@ func (e *estate) create(ctx context.Context) error {
 }
 
 // write fills every partition. Partitions are numbered over all topics.
-func (e *estate) write(ctx context.Context) error {
+func (e *scaleTest) write(ctx context.Context) error {
 	now := time.Now()
 	dues := [recordsEach]int64{0, now.Add(e.soon).UnixMilli(), now.Add(late).UnixMilli()}
 	var mu sync.Mutex
@@ -147,7 +149,7 @@ func (e *estate) write(ctx context.Context) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				errs = append(errs[:min(len(errs), 1)], err) // one or two tell enough
+				errs = append(errs[:min(len(errs), 1)], err) // keep only the first and last error
 				return
 			}
 			if w.DueMs != dues[recordsEach-1] {
@@ -159,21 +161,22 @@ func (e *estate) write(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// count wants one schedule in each partition that is not due yet.
-func (e *estate) count(context.Context) error {
+// count checks that the number of pending records equals the number of partitions.
+func (e *scaleTest) count(context.Context) error {
 	metrics, err := harness.Scrape(e.launch.HTTPAddr)
 	if err != nil {
 		return err
 	}
 	pending, err := metrics.Sum("chronos_pending_records")
 	if err == nil && pending != float64(e.topics*e.partitions) {
-		err = fmt.Errorf("%.0f schedules wait, want %d", pending, e.topics*e.partitions)
+		err = fmt.Errorf("%.0f records are pending, want %d", pending, e.topics*e.partitions)
 	}
 	return err
 }
 
-// read reads from the start what is there or comes due soon, and wants all of it, once, in time.
-func (e *estate) read(ctx context.Context) error {
+// read consumes all topics from the start. It checks that each record in e.written arrives exactly
+// once and not early.
+func (e *scaleTest) read(ctx context.Context) error {
 	names := make([]string, e.topics)
 	for i := range names {
 		names[i] = topicName(int32(i))
@@ -199,7 +202,7 @@ func (e *estate) read(ctx context.Context) error {
 			}
 			_, err = fmt.Sscan(string(r.Value), &read.Producer, &read.Number, &read.DueMs)
 			if err != nil {
-				return fmt.Errorf("a record that nobody wrote, %.40q: %w", r.Value, err)
+				return fmt.Errorf("unexpected record %.40q: %w", r.Value, err)
 			}
 			reads = append(reads, read)
 		}

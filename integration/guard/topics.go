@@ -8,15 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// topics are the rows of clients that make topics without measure.
-func topics() []row {
-	return []row{
+// topics returns the scenarios in which clients create too many topics or partitions.
+func topics() []scenario {
+	return []scenario{
 		{
 			name: "metadata-topics", clients: 1,
-			does: "each Metadata request of one client has 100 topics made",
-			client: func(_ context.Context, c *crowd) (each, error) {
+			about: "one client auto-creates 100 topics with each Metadata request",
+			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
 				return func(ctx context.Context, _ int) error {
-					return c.insist(ctx, func(n int) []byte {
+					return c.sendLoop(ctx, func(n int) []byte {
 						r := kmsg.NewPtrMetadataRequest()
 						r.Version, r.AllowAutoTopicCreation = 4, true
 						for i := range 100 {
@@ -31,15 +31,15 @@ func topics() []row {
 		},
 		{
 			name: "many-topics", clients: 1,
-			does:   "one client creates topics of two partitions, 100 in each request",
-			client: creating(100, 2),
+			about: "one client creates topics of two partitions, 100 in each request",
+			setup: creating(100, 2),
 		},
 		{
 			name: "wide-topic", clients: 2, finish: true,
-			does:   "one client creates a topic of 10,000 partitions; another wants one of one meanwhile",
-			client: func(_ context.Context, c *crowd) (each, error) { return c.createWide, nil },
-			after: func(ctx context.Context, c *crowd) error {
-				s, err := c.talk(ctx)
+			about: "one client creates a topic of 10,000 partitions while another creates a small topic",
+			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) { return c.createWide, nil },
+			after: func(ctx context.Context, c *noisyClients) error {
+				s, err := c.dialKafka(ctx)
 				if err != nil {
 					return err
 				}
@@ -48,17 +48,19 @@ func topics() []row {
 		},
 		{
 			name: "topics-without-handles", clients: 1, files: 300,
-			does:   "one client creates topics, and the server has 300 file handles",
-			client: creating(1, 1),
+			about: "one client creates topics, and the server has 300 file descriptors",
+			setup: creating(1, 1),
 		},
 	}
 }
 
-// creating is a client that creates so many topics in each request.
-func creating(topics int, partitions int32) func(context.Context, *crowd) (each, error) {
-	return func(_ context.Context, c *crowd) (each, error) {
+// creating returns the setup for clients that create the given number of topics per request.
+func creating(
+	topics int, partitions int32,
+) func(context.Context, *noisyClients) (clientFunc, error) {
+	return func(_ context.Context, c *noisyClients) (clientFunc, error) {
 		return func(ctx context.Context, _ int) error {
-			return c.insist(ctx, func(n int) []byte {
+			return c.sendLoop(ctx, func(n int) []byte {
 				names := make([]string, topics)
 				for i := range names {
 					names[i] = fmt.Sprintf("many-%d-%d", n, i)
@@ -69,38 +71,39 @@ func creating(topics int, partitions int32) func(context.Context, *crowd) (each,
 	}
 }
 
-// createWide has the first client create a topic of many partitions, and the second one, which
-// comes a moment later, one of a single partition that must not wait until the other is there.
-func (c *crowd) createWide(ctx context.Context, i int) error {
+// createWide makes client 0 create a topic with many partitions. Shortly afterwards, client 1
+// creates a single-partition topic, which must not wait for the large one.
+func (c *noisyClients) createWide(ctx context.Context, i int) error {
 	const partitions = 10_000
 	if i > 0 {
 		return c.createNarrow(ctx)
 	}
-	s := c.reach(ctx, c.addr)
+	s := c.connect(ctx, c.addr)
 	if s == nil {
 		return nil
 	}
 	c.count("requests")
-	if s.ask(frame(createRequest(partitions, "wide"))) == nil {
-		c.count("answered")
+	if s.roundTrip(frame(createRequest(partitions, "wide"))) == nil {
+		c.count("responses")
 	}
 	return nil
 }
 
-// createNarrow wants its topic made: a quick refusal is no better than a long wait.
-func (c *crowd) createNarrow(ctx context.Context) error {
+// createNarrow checks that a single-partition topic is created quickly. A quick rejection also
+// fails.
+func (c *noisyClients) createNarrow(ctx context.Context) error {
 	const later, narrowMax = 200 * time.Millisecond, 2 * time.Second
 	pause(ctx, later)
 	ctx, cancel := context.WithTimeout(ctx, narrowMax)
 	defer cancel()
-	s, err := c.talk(ctx)
+	s, err := c.dialKafka(ctx)
 	if err != nil {
 		return err
 	}
 	c.count("requests")
 	if err := create(s, "narrow", 1); err != nil {
-		return fmt.Errorf("a topic of one partition was not made within %s: %w", narrowMax, err)
+		return fmt.Errorf("a single-partition topic was not created within %s: %w", narrowMax, err)
 	}
-	c.count("answered")
+	c.count("responses")
 	return nil
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// usage is CPU time that has been taken so far.
+// usage holds cumulative CPU times.
 type usage struct{ server, guard, machine time.Duration }
 
-// usageOf looks at a server, at this program and at the machine.
+// usageOf samples the CPU time of the server, of this process and of the machine.
 func usageOf(pid int) (u usage, err error) {
 	if u.server, err = harness.CPU(pid); err != nil {
 		return u, err
@@ -25,7 +25,8 @@ func usageOf(pid int) (u usage, err error) {
 	return u, err
 }
 
-// cores returns how many cores the server and other programs have kept busy since an earlier look.
+// cores returns the average number of cores that the server and other programs have used since
+// before.
 func (u usage) cores(before usage, passed time.Duration) (server, others float64) {
 	took := u.server - before.server
 	rest := u.machine - before.machine - took - (u.guard - before.guard)

@@ -18,33 +18,32 @@ const (
 	victimTopic     = "victim"
 	victimPerSecond = 1000
 	smallBytes      = 100
-	// Every hundredth record is so large that its request counts as a large one to the server, which
-	// keeps room for the two kinds apart: a victim of small records alone would not notice that large
-	// ones stand still.
+	// Every hundredth record is large. The server has separate memory pools for small and larger
+	// requests, so small records alone would not detect that larger requests are blocked.
 	largeBytes = 100_000
 	largeEvery = 100
-	// bufferedMax bounds what the producer holds while nothing is acknowledged.
+	// bufferedMax limits the producer's unacknowledged records.
 	bufferedMax = 1_000_000
 )
 
-// wait is how long somebody waited, and since when.
+// wait is one latency sample with its start time.
 type wait struct {
 	since time.Time
 	took  time.Duration
 }
 
-// victim is an ordinary producer and an ordinary consumer that have done nothing wrong.
+// victim is a well-behaved producer and consumer.
 type victim struct {
 	producer, consumer *kgo.Client
-	read               chan struct{} // cap 1: holds a value when the consumer has read more
+	read               chan struct{} // signals consumer progress; capacity 1
 
 	mu struct {
 		sync.Mutex
 		waits   []wait // one for each acknowledged record
 		written []history.Write
 		reads   []history.Read
-		refused error // the last record that was given up
-		failed  error // the last trouble of the consumer, which goes on
+		refused error // the last produce error
+		failed  error // the last consumer error; the consumer continues
 	}
 }
 
@@ -75,7 +74,7 @@ func (v *victim) close() {
 	v.consumer.Close()
 }
 
-// produce sends numbered records at the victim's rate until the end.
+// produce sends numbered records at victimPerSecond until ctx ends.
 func (v *victim) produce(ctx context.Context) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -112,11 +111,11 @@ func (v *victim) acknowledged(n int, sent time.Time, err error) {
 	v.mu.written = append(v.mu.written, history.Write{Key: history.Key{Number: n}})
 }
 
-// consume reads until the end.
+// consume reads records until ctx ends.
 func (v *victim) consume(ctx context.Context) {
 	for ctx.Err() == nil {
 		fetches := v.consumer.PollFetches(ctx)
-		v.note(ctx, fetches)
+		v.recordReads(ctx, fetches)
 		select {
 		case v.read <- struct{}{}:
 		default:
@@ -124,7 +123,7 @@ func (v *victim) consume(ctx context.Context) {
 	}
 }
 
-func (v *victim) note(ctx context.Context, fetches kgo.Fetches) {
+func (v *victim) recordReads(ctx context.Context, fetches kgo.Fetches) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if err := fetches.Err(); err != nil && ctx.Err() == nil {
@@ -133,16 +132,17 @@ func (v *victim) note(ctx context.Context, fetches kgo.Fetches) {
 	for _, r := range fetches.Records() {
 		n, err := strconv.Atoi(string(r.Key))
 		if err != nil {
-			v.mu.failed = fmt.Errorf("offset %d holds a record that nobody wrote: %.40q", r.Offset, r.Key)
+			v.mu.failed = fmt.Errorf("offset %d holds an unexpected record: %.40q", r.Offset, r.Key)
 			continue
 		}
 		v.mu.reads = append(v.mu.reads, history.Read{Key: history.Key{Number: n}, Offset: r.Offset})
 	}
 }
 
-// settle waits until everything is acknowledged and read. What is missing then is judge's to name.
-func (v *victim) settle(ctx context.Context) {
-	_ = v.producer.Flush(ctx) // ends with an error only when ctx does
+// drain waits until all records are acknowledged and read, or ctx ends. check reports any that are
+// missing.
+func (v *victim) drain(ctx context.Context) {
+	_ = v.producer.Flush(ctx) // fails only when ctx ends
 	for !v.allRead() {
 		select {
 		case <-ctx.Done():
@@ -158,21 +158,21 @@ func (v *victim) allRead() bool {
 	return len(v.mu.reads) >= len(v.mu.written)
 }
 
-// judge wants every record acknowledged, and read once, in order.
-func (v *victim) judge() error {
-	unanswered := v.producer.BufferedProduceRecords()
+// check verifies that every record was acknowledged and read exactly once, in order.
+func (v *victim) check() error {
+	unacked := v.producer.BufferedProduceRecords()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	errs := []error{v.mu.refused}
-	if unanswered > 0 {
-		errs = append(errs, fmt.Errorf("%d records were never acknowledged", unanswered))
+	if unacked > 0 {
+		errs = append(errs, fmt.Errorf("%d records were never acknowledged", unacked))
 	}
 	lost := history.Lost(v.mu.written, v.mu.reads)
 	if lost != nil && v.mu.failed != nil {
-		lost = fmt.Errorf("%w; the consumer had: %w", lost, v.mu.failed)
+		lost = fmt.Errorf("%w; last consumer error: %w", lost, v.mu.failed)
 	}
 	errs = append(errs, lost, history.Duplicate(v.mu.reads), history.OutOfOrder(v.mu.reads))
-	if unanswered == 0 {
+	if unacked == 0 {
 		errs = append(errs, history.Phantom(v.mu.written, v.mu.reads))
 	}
 	return errors.Join(errs...)

@@ -17,13 +17,13 @@ import (
 
 const scheduledTopic = "scheduled"
 
-// web are the rows of clients of the HTTP port.
-func web() []row {
-	return []row{
+// web returns the scenarios for the HTTP port.
+func web() []scenario {
+	return []scenario{
 		{
 			name: "http-list-storm", clients: 60,
-			does: "60 clients list schedules by key, over and over, of 20,000 that there are",
-			client: func(ctx context.Context, c *crowd) (each, error) {
+			about: "60 clients repeatedly search 20,000 schedules by key",
+			setup: func(ctx context.Context, c *noisyClients) (clientFunc, error) {
 				_, err := c.schedule(ctx, 20)
 				return func(ctx context.Context, _ int) error {
 					return c.browse(ctx, "?topic="+scheduledTopic+"&key=key-7")
@@ -32,8 +32,8 @@ func web() []row {
 		},
 		{
 			name: "many-schedules", clients: 4,
-			does: "two clients write schedules, 1,000 in a request, and two others list and count them",
-			client: func(ctx context.Context, c *crowd) (each, error) {
+			about: "two clients write schedules, 1,000 in a request, and two others list and count them",
+			setup: func(ctx context.Context, c *noisyClients) (clientFunc, error) {
 				raw, err := c.schedule(ctx, 1)
 				return func(ctx context.Context, i int) error {
 					if i%2 == 0 {
@@ -45,13 +45,13 @@ func web() []row {
 		},
 		{
 			name: "http-nonsense", clients: 4,
-			does: "clients send orders that are none: false methods, names, bodies and hosts",
-			client: func(_ context.Context, c *crowd) (each, error) {
-				const orderEvery = 10 * time.Millisecond
-				orders := nonsense()
+			about: "clients send requests with invalid methods, names, bodies and hosts",
+			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
+				const interval = 10 * time.Millisecond
+				requests := invalidRequests()
 				return func(ctx context.Context, i int) error {
-					for n := i; pause(ctx, orderEvery); n++ {
-						if err := c.refused(ctx, orders[n%len(orders)]); err != nil {
+					for n := i; pause(ctx, interval); n++ {
+						if err := c.expectRejected(ctx, requests[n%len(requests)]); err != nil {
 							return err
 						}
 					}
@@ -62,10 +62,11 @@ func web() []row {
 	}
 }
 
-// schedule makes a topic, writes batches of schedules to it and returns the last of them.
-func (c *crowd) schedule(ctx context.Context, batches int) (raw []byte, err error) {
+// schedule creates a topic, writes the same batch of scheduled records several times, and returns
+// that batch.
+func (c *noisyClients) schedule(ctx context.Context, batches int) (raw []byte, err error) {
 	const recordsEach = 1000
-	s, err := c.talk(ctx)
+	s, err := c.dialKafka(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -90,48 +91,48 @@ func (c *crowd) schedule(ctx context.Context, batches int) (raw []byte, err erro
 	return raw, nil
 }
 
-// browse asks for the pages of schedules in turn, over and over.
-func (c *crowd) browse(ctx context.Context, pages ...string) error {
+// browse cycles through the given paths under /v1/schedules until ctx ends.
+func (c *noisyClients) browse(ctx context.Context, pages ...string) error {
 	for n := 0; ctx.Err() == nil; n++ {
-		o := order{method: http.MethodGet, path: "/v1/schedules" + pages[n%len(pages)]}
+		o := httpRequest{method: http.MethodGet, path: "/v1/schedules" + pages[n%len(pages)]}
 		if status, err := c.send(ctx, o); err == nil {
-			c.count(fmt.Sprintf("pages answered %d", status))
-		} else if pause(ctx, againAfter) {
+			c.count(fmt.Sprintf("responses with status %d", status))
+		} else if pause(ctx, reconnectBackoff) {
 			c.count("connections closed")
 		}
 	}
 	return nil
 }
 
-// order is a request to the HTTP port.
-type order struct {
+// httpRequest is a request to the HTTP port.
+type httpRequest struct {
 	method, path string
 	body         []byte
-	host         string // what the Host header says in place of the server's address
+	host         string // overrides the Host header
 }
 
-// send gives an order and returns the status, having read the answer.
-func (c *crowd) send(ctx context.Context, o order) (int, error) {
+// send sends the request, discards the response body and returns the status code.
+func (c *noisyClients) send(ctx context.Context, o httpRequest) (int, error) {
 	r, err := http.NewRequestWithContext(ctx, o.method, "http://"+c.web+o.path,
 		bytes.NewReader(o.body))
 	if err != nil {
 		return 0, fmt.Errorf("make a request: %w", err)
 	}
 	r.Host = o.host
-	answer, err := c.browser.Do(r)
+	resp, err := c.httpClient.Do(r)
 	if err != nil {
 		return 0, fmt.Errorf("%s %s: %w", o.method, o.path, err)
 	}
-	defer func() { _ = answer.Body.Close() }() // read to its end, or broken
-	if _, err := io.Copy(io.Discard, answer.Body); err != nil {
-		return 0, fmt.Errorf("read the answer to %s %s: %w", o.method, o.path, err)
+	defer func() { _ = resp.Body.Close() }() // a close error does not affect the result
+	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
+		return 0, fmt.Errorf("read the response to %s %s: %w", o.method, o.path, err)
 	}
-	return answer.StatusCode, nil
+	return resp.StatusCode, nil
 }
 
-// nonsense returns orders that must be refused.
-func nonsense() []order {
-	return []order{
+// invalidRequests returns requests that the server must reject.
+func invalidRequests() []httpRequest {
+	return []httpRequest{
 		{method: http.MethodTrace, path: "/v1/schedules"},
 		{method: "FOO", path: "/v1/schedules"},
 		{method: http.MethodGet, path: "/v1/schedules/%2e%2e/0/0"},
@@ -145,16 +146,16 @@ func nonsense() []order {
 	}
 }
 
-// refused gives an order and wants it refused as the client's fault.
-func (c *crowd) refused(ctx context.Context, o order) error {
+// expectRejected sends the request and checks for a 4xx status.
+func (c *noisyClients) expectRejected(ctx context.Context, o httpRequest) error {
 	status, err := c.send(ctx, o)
 	if err != nil {
-		c.count("connections closed") // as it may be on who sends more than is read
+		c.count("connections closed") // allowed if the server does not read the entire body
 		return nil
 	}
 	if status < http.StatusBadRequest || status >= http.StatusInternalServerError {
-		return fmt.Errorf("%s %.40s was answered %d", o.method, o.path, status)
+		return fmt.Errorf("%s %.40s returned %d, want 4xx", o.method, o.path, status)
 	}
-	c.count("orders refused")
+	c.count("requests refused")
 	return nil
 }

@@ -11,31 +11,32 @@ import (
 )
 
 const (
-	memberBytes  = 900_000 // what the members of these groups subscribe with
+	memberBytes  = 900_000 // size of a large subscription
 	fetchedBytes = 50 << 20
-	// unreadBuffer is the receive buffer of who does not read, so that the answer stays the server's.
+	// unreadBuffer is the receive buffer of a client that does not read. It is small so that the
+	// response stays in the server's memory.
 	unreadBuffer = 4096
 )
 
-// unread are the rows of clients that ask for much and do not read the answers.
-func unread() []row {
-	return []row{
+// unread returns the scenarios in which clients request large responses and do not read them.
+func unread() []scenario {
+	return []scenario{
 		{
 			name: "unread-doubled-groups", clients: 90,
-			does: "90 clients ask 60 times in one DescribeGroups for a group with 900 kB of metadata, " +
+			about: "90 clients ask 60 times in one DescribeGroups for a group with 900 kB of metadata, " +
 				"and do not read",
-			client: func(ctx context.Context, c *crowd) (each, error) {
+			setup: func(ctx context.Context, c *noisyClients) (clientFunc, error) {
 				r := kmsg.NewPtrDescribeGroupsRequest()
 				for range 60 {
 					r.Groups = append(r.Groups, "large")
 				}
-				return c.neglect(frame(r)), c.join(ctx, "large")
+				return c.sendUnread(frame(r)), c.join(ctx, "large")
 			},
 		},
 		{
 			name: "unread-groups", clients: 90,
-			does: "90 clients ask for 20 such groups, and do not read",
-			client: func(ctx context.Context, c *crowd) (each, error) {
+			about: "90 clients describe 20 groups with 900 kB of metadata each, and do not read",
+			setup: func(ctx context.Context, c *noisyClients) (clientFunc, error) {
 				r := kmsg.NewPtrDescribeGroupsRequest()
 				var joining errgroup.Group
 				for i := range 20 {
@@ -43,23 +44,23 @@ func unread() []row {
 					r.Groups = append(r.Groups, group)
 					joining.Go(func() error { return c.join(ctx, group) })
 				}
-				return c.neglect(frame(r)), joining.Wait()
+				return c.sendUnread(frame(r)), joining.Wait()
 			},
 		},
 		{
 			name: "unread-fetches", clients: 300,
-			does: "300 clients fetch 50 MiB each, and do not read",
-			client: func(ctx context.Context, c *crowd) (each, error) {
-				return c.neglect(frame(fetch("large", fetchedBytes))), c.fill(ctx, "large", fetchedBytes)
+			about: "300 clients fetch 50 MiB each, and do not read",
+			setup: func(ctx context.Context, c *noisyClients) (clientFunc, error) {
+				return c.sendUnread(frame(fetch("large", fetchedBytes))), c.fill(ctx, "large", fetchedBytes)
 			},
 		},
 	}
 }
 
-// neglect sends a request and lets the answer lie.
-func (c *crowd) neglect(request []byte) each {
+// sendUnread returns a client that sends request and never reads the response.
+func (c *noisyClients) sendUnread(request []byte) clientFunc {
 	return func(ctx context.Context, _ int) error {
-		s := c.reach(ctx, c.addr)
+		s := c.connect(ctx, c.addr)
 		if s == nil {
 			return nil
 		}
@@ -67,37 +68,37 @@ func (c *crowd) neglect(request []byte) each {
 			return err
 		}
 		if _, err := s.Write(request); err == nil {
-			c.count("answers left unread")
+			c.count("responses left unread")
 		}
 		<-ctx.Done()
 		return nil
 	}
 }
 
-// join makes a group whose only member has a large subscription, and stays.
-func (c *crowd) join(ctx context.Context, group string) error {
-	s, err := c.talk(ctx)
+// join creates a group with one member that has a large subscription and stays connected.
+func (c *noisyClients) join(ctx context.Context, group string) error {
+	s, err := c.dialKafka(ctx)
 	if err != nil {
 		return err
 	}
-	answer, err := s.Do(joinRequest(group, memberBytes))
+	resp, err := s.Do(joinRequest(group, memberBytes))
 	if err != nil {
 		return err
 	}
-	joined := answer.(*kmsg.JoinGroupResponse)
+	joined := resp.(*kmsg.JoinGroupResponse)
 	if err := kerr.ErrorForCode(joined.ErrorCode); err != nil {
 		return fmt.Errorf("join group %s: %w", group, err)
 	}
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Group, sync.Generation, sync.MemberID = group, joined.Generation, joined.MemberID
-	answer, err = s.Do(sync)
+	resp, err = s.Do(sync)
 	if err != nil {
 		return err
 	}
-	return kerr.ErrorForCode(answer.(*kmsg.SyncGroupResponse).ErrorCode)
+	return kerr.ErrorForCode(resp.(*kmsg.SyncGroupResponse).ErrorCode)
 }
 
-// fetch asks for so many bytes from the start of a topic's only partition.
+// fetch returns a request for the given number of bytes from the start of partition 0.
 func fetch(topic string, bytes int32) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
 	r.Version, r.MaxBytes = 11, bytes
@@ -108,14 +109,14 @@ func fetch(topic string, bytes int32) *kmsg.FetchRequest {
 	return r
 }
 
-// fill makes a topic and writes so many bytes to it.
-func (c *crowd) fill(ctx context.Context, topic string, bytes int) error {
+// fill creates a topic and writes at least the given number of bytes to it.
+func (c *noisyClients) fill(ctx context.Context, topic string, bytes int) error {
 	const valueBytes = 1_000_000
 	raw, err := plain(make([]byte, valueBytes))
 	if err != nil {
 		return err
 	}
-	s, err := c.talk(ctx)
+	s, err := c.dialKafka(ctx)
 	if err != nil {
 		return err
 	}

@@ -9,62 +9,64 @@ import (
 )
 
 const (
-	requestBytesMax = 1 << 20 // the largest request that is no Produce
-	doubledClients  = 2
-	doubledTopic    = "x" // exists, and is what furnish calls everything
+	requestBytesMax  = 1 << 20 // the size limit of every API except Produce
+	duplicateClients = 2
+	duplicateTopic   = "x" // an existing topic; populate uses this name for every string
 )
 
-// list is an API whose requests name things. Its request names n times the same one.
-type list struct {
+// listAPI is an API whose request contains a list. times builds a request with n copies of one
+// entry.
+type listAPI struct {
 	api   string
 	times func(n int) kmsg.Request
 }
 
-// doubled are the rows of requests that name one thing as often as there is room for: those APIs
-// that cost most for a name have a row each, all others take turns in one.
-func doubled() (all []row) {
-	dear := dearLists()
-	for _, l := range dear {
-		all = append(all, row{
-			name: "doubled-" + l.api, clients: doubledClients,
-			does:   "two clients name one thing in 1 MB of " + l.api + ", over and over",
-			client: naming(l),
+// duplicates returns the scenarios whose requests repeat one entry up to the size limit. Each API
+// with a high cost per entry has its own scenario, and the other APIs share one.
+func duplicates() (all []scenario) {
+	costly := costlyLists()
+	for _, l := range costly {
+		all = append(all, scenario{
+			name: "doubled-" + l.api, clients: duplicateClients,
+			about: "two clients repeat one entry to fill 1 MB of " + l.api + ", over and over",
+			setup: sendingLists(l),
 		})
 	}
-	return append(all, row{
-		name: "doubled-others", clients: doubledClients,
-		does:   "two clients do so with all other APIs in turn",
-		client: naming(otherLists()...),
+	return append(all, scenario{
+		name: "doubled-others", clients: duplicateClients,
+		about: "two clients repeat one entry to fill 1 MB of each other API in turn",
+		setup: sendingLists(otherLists()...),
 	})
 }
 
-// naming is a client that sends the longest lists, one after the other.
-func naming(lists ...list) func(context.Context, *crowd) (each, error) {
-	return func(ctx context.Context, c *crowd) (each, error) {
+// sendingLists returns the setup for clients that cycle through maximum-size requests of the given
+// APIs.
+func sendingLists(lists ...listAPI) func(context.Context, *noisyClients) (clientFunc, error) {
+	return func(ctx context.Context, c *noisyClients) (clientFunc, error) {
 		requests := make([][]byte, len(lists))
 		for i, l := range lists {
-			requests[i] = frame(l.times(l.room()))
+			requests[i] = frame(l.times(l.capacity()))
 		}
-		s, err := c.talk(ctx)
+		s, err := c.dialKafka(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return func(ctx context.Context, i int) error {
-			from := i * len(requests) / doubledClients
-			return c.insist(ctx, func(n int) []byte { return requests[(from+n)%len(requests)] })
-		}, create(s, doubledTopic, 2)
+			from := i * len(requests) / duplicateClients
+			return c.sendLoop(ctx, func(n int) []byte { return requests[(from+n)%len(requests)] })
+		}, create(s, duplicateTopic, 2)
 	}
 }
 
-// room returns how many names a request has room for.
-func (l list) room() int {
+// capacity returns the number of entries that fit in a request.
+func (l listAPI) capacity() int {
 	one, two := len(frame(l.times(1))), len(frame(l.times(2)))
-	const countBytes = 8 // more than the list's own count may grow by
+	const countBytes = 8 // allows for a longer encoding of the list's length
 	return (requestBytesMax - one - countBytes) / (two - one)
 }
 
-func dearLists() []list {
-	return []list{
+func costlyLists() []listAPI {
+	return []listAPI{
 		{"DescribeGroups", func(n int) kmsg.Request {
 			r := kmsg.NewPtrDescribeGroupsRequest()
 			r.Groups = slices.Repeat([]string{""}, n)
@@ -88,14 +90,14 @@ func dearLists() []list {
 		{"DescribeProducers", func(n int) kmsg.Request {
 			r := kmsg.NewPtrDescribeProducersRequest()
 			t := kmsg.NewDescribeProducersRequestTopic()
-			t.Topic, t.Partitions = doubledTopic, make([]int32, n)
+			t.Topic, t.Partitions = duplicateTopic, make([]int32, n)
 			r.Topics = append(r.Topics, t)
 			return r
 		}},
 		{"DescribeConfigs", func(n int) kmsg.Request {
 			r := kmsg.NewPtrDescribeConfigsRequest()
 			t := kmsg.NewDescribeConfigsRequestResource()
-			t.ResourceType, t.ResourceName = kmsg.ConfigResourceTypeTopic, doubledTopic
+			t.ResourceType, t.ResourceName = kmsg.ConfigResourceTypeTopic, duplicateTopic
 			r.Version, r.Resources = 1, slices.Repeat([]kmsg.DescribeConfigsRequestResource{t}, n)
 			return r
 		}},
@@ -107,8 +109,8 @@ func dearLists() []list {
 	}
 }
 
-// otherLists are the rest of the APIs that take lists, each in a version that names things by name.
-func otherLists() (all []list) {
+// otherLists returns the remaining APIs with lists, in versions that use names rather than IDs.
+func otherLists() (all []listAPI) {
 	for _, r := range []struct {
 		key     kmsg.Key
 		version int16
@@ -135,10 +137,10 @@ func otherLists() (all []list) {
 		{kmsg.ListTransactions, 0},
 		{kmsg.ConsumerGroupHeartbeat, 0},
 	} {
-		all = append(all, list{r.key.Name(), func(n int) kmsg.Request {
+		all = append(all, listAPI{r.key.Name(), func(n int) kmsg.Request {
 			request := r.key.Request()
 			v := reflect.ValueOf(request).Elem()
-			furnish(v)
+			populate(v)
 			for i := range v.NumField() {
 				if f := v.Field(i); f.Kind() == reflect.Slice {
 					f.Set(repeated(f.Index(0), n))
@@ -151,7 +153,7 @@ func otherLists() (all []list) {
 	return all
 }
 
-// repeated returns a list of n times the same element.
+// repeated returns a slice with n copies of element.
 func repeated(element reflect.Value, n int) reflect.Value {
 	all := reflect.MakeSlice(reflect.SliceOf(element.Type()), n, n)
 	for i := range n {
