@@ -1,13 +1,14 @@
-// Command soak runs a built server under mixed load for minutes and demands that nothing grows and
-// nothing is lost.
-//
-// The load: producers of plain and scheduled records to several topics whose segments roll and are
-// deleted by size, keyed records to a compacted topic, a consumer group for each topic whose
-// members come and go, and topics that are made, used and deleted. Every few seconds the server's
-// resident memory, goroutines, file descriptors and bytes on disk are looked at; after a warm-up
-// they must stay within named bounds of what they were. At the end every acknowledged record was
-// read by its group, in order, never twice under different offsets, never before it was due, and
-// the compacted topic holds the last value of each key.
+// Command soak runs a server under mixed load for several minutes, and checks for resource leaks
+// and data loss.
 //
 //	make soak ARGS=-minutes=2
+//
+// Producers write plain and scheduled records to several topics with size-based retention. Each of
+// these topics has a consumer group whose membership keeps changing. Other clients write keyed
+// records to a compacted topic, and create, use and delete temporary topics.
+//
+// The server's resident memory, goroutines, file descriptors and disk usage are sampled every few
+// seconds. After a warm-up they must stay close to their baseline. At the end, each group must have
+// read every acknowledged record, in order, at only one offset and not before its due time. The
+// compacted topic must hold the last value of each key.
 package main

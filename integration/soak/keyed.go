@@ -20,7 +20,7 @@ type keyed struct {
 	mu struct {
 		sync.Mutex
 		last map[string]int64 // offset of the last acknowledged record, by key
-		at   map[int64]string // value's beginning, by offset of those
+		at   map[int64]string // value prefix of each of those records, by offset
 		err  error
 	}
 }
@@ -60,8 +60,9 @@ func (k *keyed) produce(ctx context.Context, perSecond int) error {
 	return cl.Flush(context.WithoutCancel(ctx))
 }
 
-// judge reads the topic from its start: the last value of each key must be there, at its offset.
-func (k *keyed) judge(ctx context.Context) error {
+// check reads the topic from the start and verifies that the last value of each key is at its
+// offset.
+func (k *keyed) check(ctx context.Context) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.err != nil {
@@ -77,7 +78,7 @@ func (k *keyed) judge(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(ctx, settleMax)
+	ctx, cancel := context.WithTimeout(ctx, drainMax)
 	defer cancel()
 	found, read, next := 0, 0, int64(0)
 	for next <= end {

@@ -12,23 +12,23 @@ import (
 )
 
 const (
-	plainTopics   = 4
-	partitions    = 3
-	valueBytes    = 700
-	retainedBytes = "2097152" // of each partition, besides its newest segment
-	segmentBytes  = "1048576"
-	memberLife    = 15 * time.Second // after which a group's second member goes, and comes again
-	settleMax     = time.Minute      // for what is still on its way when the load ends
+	plainTopics    = 4
+	partitions     = 3
+	valueBytes     = 700
+	retainedBytes  = "2097152" // per partition, not counting the active segment
+	segmentBytes   = "1048576"
+	memberLifetime = 15 * time.Second // how long a group's second member stays
+	drainMax       = time.Minute      // timeout for reading the remaining records
 )
 
-// load is all that clients do.
+// load is the complete client workload.
 type load struct {
-	addr  string
-	rate  int
-	admin *kadm.Client
-	lanes []*lane
-	keyed *keyed
-	read  chan struct{} // cap 1: holds a value when a consumer has read more
+	addr   string
+	rate   int
+	admin  *kadm.Client
+	topics []*topicLoad
+	keyed  *keyed
+	read   chan struct{} // signals consumer progress; capacity 1
 
 	failed struct {
 		sync.Mutex
@@ -36,7 +36,7 @@ type load struct {
 	}
 }
 
-// newLoad makes the topics.
+// newLoad creates the topics.
 func newLoad(ctx context.Context, addr string, rate int) (*load, error) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	if err != nil {
@@ -53,7 +53,7 @@ func newLoad(ctx context.Context, addr string, rate int) (*load, error) {
 			return nil, err
 		}
 		// Every other topic gets scheduled records among the plain ones.
-		l.lanes = append(l.lanes, newLane(l, i, name, i%2 == 1))
+		l.topics = append(l.topics, newTopicLoad(l, i, name, i%2 == 1))
 	}
 	l.keyed = newKeyed(l, "soak-keyed")
 	return l, l.create(ctx, l.keyed.topic, 1, map[string]string{
@@ -101,38 +101,38 @@ func (l *load) failure() error {
 	return l.failed.err
 }
 
-// during runs the load for a while and calls look now and then. Then producers stop, and consumers
-// go on until they have read everything, or for settleMax.
-func (l *load) during(ctx context.Context, lasts time.Duration, look func() error) error {
-	producing, stopProducing := context.WithTimeout(ctx, lasts)
+// run generates load for the given duration and calls poll periodically. Then the producers stop,
+// and the consumers get up to drainMax to read the remaining records.
+func (l *load) run(ctx context.Context, duration time.Duration, poll func() error) error {
+	producing, stopProducing := context.WithTimeout(ctx, duration)
 	defer stopProducing()
 	consuming, stopConsuming := context.WithCancel(ctx)
 	defer stopConsuming()
 	var producers, consumers sync.WaitGroup
-	perLane := max(1, l.rate/(len(l.lanes)+1))
-	// The end of producing and consuming ends these goroutines; the wait groups wait for them.
-	for _, lane := range l.lanes {
-		producers.Go(func() { l.fail(lane.produce(producing, perLane)) })
-		consumers.Go(func() { l.fail(lane.consume(consuming)) })
-		consumers.Go(func() { l.fail(lane.comeAndGo(consuming)) })
+	perTopic := max(1, l.rate/(len(l.topics)+1))
+	// These goroutines exit when their contexts end; the wait groups wait for them.
+	for _, t := range l.topics {
+		producers.Go(func() { l.fail(t.produce(producing, perTopic)) })
+		consumers.Go(func() { l.fail(t.consume(consuming)) })
+		consumers.Go(func() { l.fail(t.churnMember(consuming)) })
 	}
-	producers.Go(func() { l.fail(l.keyed.produce(producing, perLane)) })
+	producers.Go(func() { l.fail(l.keyed.produce(producing, perTopic)) })
 	producers.Go(func() { l.fail(l.churn(producing)) })
-	err := l.lookUntil(producing, look)
+	err := l.pollUntil(producing, poll)
 	stopProducing()
 	producers.Wait()
 	if err == nil {
-		l.settle(ctx)
+		l.drain(ctx)
 	}
 	stopConsuming()
 	consumers.Wait()
 	return errors.Join(err, l.failure())
 }
 
-// settle waits until consumers have read everything, for settleMax at most: what is missing then is
-// the judge's to name.
-func (l *load) settle(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, settleMax)
+// drain waits up to drainMax until the consumers have read all records. check reports any that are
+// missing.
+func (l *load) drain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, drainMax)
 	defer cancel()
 	for !l.allRead() {
 		select {
@@ -143,8 +143,8 @@ func (l *load) settle(ctx context.Context) {
 	}
 }
 
-// lookUntil looks until the time is up, a look fails or a client does.
-func (l *load) lookUntil(ctx context.Context, look func() error) error {
+// pollUntil calls poll periodically until ctx ends, poll fails or a client fails.
+func (l *load) pollUntil(ctx context.Context, poll func() error) error {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	for {
@@ -153,22 +153,22 @@ func (l *load) lookUntil(ctx context.Context, look func() error) error {
 			return nil
 		case <-tick.C:
 		}
-		if err := errors.Join(look(), l.failure()); err != nil {
+		if err := errors.Join(poll(), l.failure()); err != nil {
 			return err
 		}
 	}
 }
 
 func (l *load) allRead() bool {
-	for _, lane := range l.lanes {
-		if !lane.allRead() {
+	for _, t := range l.topics {
+		if !t.allRead() {
 			return false
 		}
 	}
 	return true
 }
 
-// churn makes, uses and deletes topics.
+// churn creates, uses and deletes topics.
 func (l *load) churn(ctx context.Context) error {
 	for n := 0; ctx.Err() == nil; n++ {
 		topic := fmt.Sprintf("soak-passing-%d", n)
@@ -186,7 +186,7 @@ func (l *load) churn(ctx context.Context) error {
 			_, err = l.admin.DeleteTopic(ctx, topic)
 		}
 		if err != nil {
-			return ignoreEnd(ctx, fmt.Errorf("passing topic: %w", err))
+			return ignoreEnd(ctx, fmt.Errorf("temporary topic: %w", err))
 		}
 		select {
 		case <-ctx.Done():
@@ -196,7 +196,7 @@ func (l *load) churn(ctx context.Context) error {
 	return nil
 }
 
-// ignoreEnd is no error for one that came of the end of the load.
+// ignoreEnd returns nil if ctx has ended, and err otherwise.
 func ignoreEnd(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
@@ -204,30 +204,30 @@ func ignoreEnd(ctx context.Context, err error) error {
 	return err
 }
 
-// judge checks all histories.
-func (l *load) judge(ctx context.Context) error {
+// check verifies the records of all topics.
+func (l *load) check(ctx context.Context) error {
 	var errs []error
-	for _, lane := range l.lanes {
-		errs = append(errs, lane.judge())
+	for _, t := range l.topics {
+		errs = append(errs, t.check())
 	}
-	errs = append(errs, l.judgeRetention(ctx))
-	return errors.Join(append(errs, l.keyed.judge(ctx))...)
+	errs = append(errs, l.checkRetention(ctx))
+	return errors.Join(append(errs, l.keyed.check(ctx))...)
 }
 
-// judgeRetention demands that segments have rolled and were deleted, or the soak had no retention.
-func (l *load) judgeRetention(ctx context.Context) error {
-	for _, lane := range l.lanes {
-		starts, err := l.admin.ListStartOffsets(ctx, lane.topic)
+// checkRetention verifies that segments were deleted, so that the run has exercised retention.
+func (l *load) checkRetention(ctx context.Context) error {
+	for _, t := range l.topics {
+		starts, err := l.admin.ListStartOffsets(ctx, t.topic)
 		if err == nil {
 			err = starts.Error()
 		}
 		if err != nil {
-			return fmt.Errorf("start offsets of %s: %w", lane.topic, err)
+			return fmt.Errorf("start offsets of %s: %w", t.topic, err)
 		}
 		deleted := int64(0)
 		starts.Each(func(o kadm.ListedOffset) { deleted += o.Offset })
 		if deleted == 0 {
-			return fmt.Errorf("%s: nothing was deleted; the soak is too short or too slow", lane.topic)
+			return fmt.Errorf("%s: nothing was deleted; the soak is too short or too slow", t.topic)
 		}
 	}
 	return nil

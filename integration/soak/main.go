@@ -14,18 +14,18 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// serverArgs make what takes hours in production happen within a soak.
+// serverArgs make retention run often enough to take effect during a soak test.
 var serverArgs = []string{"--retention-check-interval", "1s", "--log-level", "warn"}
 
 func main() {
 	minutes := flag.Float64("minutes", 10, "how long the load lasts")
-	dir := flag.String("dir", "", "where the server's data goes; a temporary folder unless set")
-	rate := flag.Int("rate", 1500, "records a second, of all producers together")
+	dir := flag.String("dir", "", "directory for the server's data; temporary by default")
+	rate := flag.Int("rate", 1500, "total records per second of all producers")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	lasts := time.Duration(*minutes * float64(time.Minute))
-	err := run(ctx, *dir, lasts, *rate)
+	duration := time.Duration(*minutes * float64(time.Minute))
+	err := run(ctx, *dir, duration, *rate)
 	if cleanErr := harness.RemoveBinary(); err == nil {
 		err = cleanErr
 	}
@@ -33,11 +33,11 @@ func main() {
 		fmt.Fprintln(os.Stderr, "soak:", err)
 		os.Exit(1)
 	}
-	fmt.Println("soak: nothing grew, nothing was lost")
+	fmt.Println("soak: no leaks and no data loss")
 }
 
-// run soaks a server of its own.
-func run(ctx context.Context, dir string, lasts time.Duration, rate int) (err error) {
+// run starts a server, runs the load and checks the results.
+func run(ctx context.Context, dir string, duration time.Duration, rate int) (err error) {
 	if dir == "" {
 		if dir, err = os.MkdirTemp("", "chronos-soak-"); err != nil {
 			return err
@@ -64,10 +64,10 @@ func run(ctx context.Context, dir string, lasts time.Duration, rate int) (err er
 		return err
 	}
 	defer l.close()
-	w := &watch{
-		pid: p.Pid(), httpAddr: launch.HTTPAddr, dataDir: data, began: time.Now(), lasts: lasts,
+	w := &monitor{
+		pid: p.Pid(), httpAddr: launch.HTTPAddr, dataDir: data, began: time.Now(), duration: duration,
 	}
-	loadErr := l.during(ctx, lasts, func() error {
+	loadErr := l.run(ctx, duration, func() error {
 		select {
 		case <-p.Exited():
 			return harness.ErrExited
@@ -78,7 +78,7 @@ func run(ctx context.Context, dir string, lasts time.Duration, rate int) (err er
 	if err := errors.Join(loadErr, ctx.Err()); err != nil {
 		return err
 	}
-	if err := errors.Join(w.judge(os.Stdout), l.judge(ctx)); err != nil {
+	if err := errors.Join(w.check(os.Stdout), l.check(ctx)); err != nil {
 		return err
 	}
 	return p.Stop()

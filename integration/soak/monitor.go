@@ -15,36 +15,36 @@ import (
 
 const (
 	sampleEvery = 2 * time.Second
-	// warmUpShare is the share of a soak after which nothing may grow any more. What was most between
-	// it and baseShare is the base that the end is compared with.
+	// warmUpShare and baseShare are fractions of the run's duration. The maximum between them is the
+	// baseline with which the end of the run is compared.
 	warmUpShare = 0.3
 	baseShare   = 0.55
 )
 
-// figure is something of the server that must not grow.
-type figure struct {
+// resource describes a server resource whose usage must not grow.
+type resource struct {
 	name string
-	// The end may be that much above the base: a share of it, and a constant.
+	// The final usage may be at most baseline*(1+share) + constant.
 	share    float64
 	constant float64
 	unit     float64 // for printing
 }
 
-// figures are in the order of sample.values.
-var figures = []figure{
+// resources has the same order as sample.values.
+var resources = []resource{
 	{"resident MiB", 0.25, 24 << 20, 1 << 20},
 	{"goroutines", 0.10, 40, 1},
 	{"descriptors", 0.10, 40, 1},
 	{"disk MiB", 0.25, 24 << 20, 1 << 20},
 }
 
-// watch looks at the server now and then.
-type watch struct {
+// monitor samples the server's resource usage.
+type monitor struct {
 	pid      int
 	httpAddr string
 	dataDir  string
 	began    time.Time
-	lasts    time.Duration
+	duration time.Duration
 	samples  []sample
 }
 
@@ -53,8 +53,8 @@ type sample struct {
 	values [4]float64
 }
 
-// sample takes one look and prints it.
-func (w *watch) sample(out io.Writer) error {
+// sample records and prints the current usage.
+func (w *monitor) sample(out io.Writer) error {
 	s := sample{at: time.Since(w.began)}
 	resident, err := harness.Resident(w.pid)
 	if err != nil {
@@ -72,22 +72,23 @@ func (w *watch) sample(out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	disk, err := bytesBelow(w.dataDir)
+	disk, err := diskUsage(w.dataDir)
 	if err != nil {
 		return err
 	}
 	s.values = [4]float64{float64(resident), goroutines, float64(len(open)), float64(disk)}
 	w.samples = append(w.samples, s)
 	fmt.Fprintf(out, "%6.0fs", s.at.Seconds())
-	for i, f := range figures {
+	for i, f := range resources {
 		fmt.Fprintf(out, "  %s %.0f", f.name, s.values[i]/f.unit)
 	}
 	fmt.Fprintln(out)
 	return nil
 }
 
-// bytesBelow adds up the lengths of files. One that goes away meanwhile counts nothing.
-func bytesBelow(dir string) (sum int64, err error) {
+// diskUsage returns the total size of the files under dir. It ignores files deleted during the
+// walk.
+func diskUsage(dir string) (sum int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			var info fs.FileInfo
@@ -103,11 +104,11 @@ func bytesBelow(dir string) (sum int64, err error) {
 	return sum, err
 }
 
-// judge compares the end with the base.
-func (w *watch) judge(out io.Writer) error {
+// check compares the final usage with the baseline.
+func (w *monitor) check(out io.Writer) error {
 	var base, end []sample
 	for _, s := range w.samples {
-		switch share := float64(s.at) / float64(w.lasts); {
+		switch share := float64(s.at) / float64(w.duration); {
 		case share >= baseShare:
 			end = append(end, s)
 		case share >= warmUpShare:
@@ -115,14 +116,15 @@ func (w *watch) judge(out io.Writer) error {
 		}
 	}
 	if len(base) < 3 || len(end) < 3 {
-		return fmt.Errorf("%d looks before and %d behind %.0f %%: the soak is too short", len(base),
+		return fmt.Errorf("%d samples before and %d after %.0f%% of the run: the soak is too short",
+			len(base),
 			len(end), 100*baseShare)
 	}
 	var errs []error
-	for i, f := range figures {
-		was, is := most(base, i), median(end[len(end)/2:], i)
+	for i, f := range resources {
+		was, is := peak(base, i), median(end[len(end)/2:], i)
 		bound := was*(1+f.share) + f.constant
-		fmt.Fprintf(out, "%s: at most %.0f, at the end %.0f, bound %.0f\n", f.name, was/f.unit,
+		fmt.Fprintf(out, "%s: baseline %.0f, final %.0f, limit %.0f\n", f.name, was/f.unit,
 			is/f.unit, bound/f.unit)
 		if is > bound {
 			errs = append(errs, fmt.Errorf("%s grew from %.0f to %.0f, beyond %.0f", f.name, was/f.unit,
@@ -132,7 +134,7 @@ func (w *watch) judge(out io.Writer) error {
 	return errors.Join(errs...)
 }
 
-func most(samples []sample, i int) (m float64) {
+func peak(samples []sample, i int) (m float64) {
 	for _, s := range samples {
 		m = max(m, s.values[i])
 	}

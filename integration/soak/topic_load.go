@@ -13,15 +13,14 @@ import (
 	"github.com/chronosdb/chronosdb/integration/history"
 )
 
-// scheduledOf is how many records there are for each scheduled one, in topics that have such, and
-// delayMax bounds the delay.
+// In topics with scheduled records, one record in scheduledEvery has a delay of up to delayMax.
 const (
-	scheduledOf = 5
-	delayMax    = 5 * time.Second
+	scheduledEvery = 5
+	delayMax       = 5 * time.Second
 )
 
-// lane is one topic with its producer and its group of consumers.
-type lane struct {
+// topicLoad is one topic with its producer and its consumer group.
+type topicLoad struct {
 	l        *load
 	id       int
 	topic    string
@@ -30,20 +29,20 @@ type lane struct {
 	mu struct {
 		sync.Mutex
 		acked []history.Write
-		reads map[place]history.Read // a group reads some twice when its members change
+		reads map[location]history.Read // a map, because a rebalance can cause a record to be read twice
 		err   error
 	}
 }
 
-// place is where a record lies.
-type place struct {
+// location identifies a record within a topic.
+type location struct {
 	partition int32
 	offset    int64
 }
 
-func newLane(l *load, id int, topic string, schedule bool) *lane {
-	n := &lane{l: l, id: id, topic: topic, schedule: schedule}
-	n.mu.reads = make(map[place]history.Read)
+func newTopicLoad(l *load, id int, topic string, schedule bool) *topicLoad {
+	n := &topicLoad{l: l, id: id, topic: topic, schedule: schedule}
+	n.mu.reads = make(map[location]history.Read)
 	return n
 }
 
@@ -51,7 +50,7 @@ func delayHeader(delay string) kgo.RecordHeader {
 	return kgo.RecordHeader{Key: "chronos-schedule-delay", Value: []byte(delay)}
 }
 
-// pace calls do so many times a second until the end.
+// pace calls do perSecond times per second until ctx ends.
 func pace(ctx context.Context, perSecond int, do func(n int)) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -68,8 +67,8 @@ func pace(ctx context.Context, perSecond int, do func(n int)) {
 	}
 }
 
-// produce writes numbered records until the end, and then flushes.
-func (n *lane) produce(ctx context.Context, perSecond int) error {
+// produce writes numbered records until ctx ends, and then flushes.
+func (n *topicLoad) produce(ctx context.Context, perSecond int) error {
 	cl, err := n.l.client(kgo.DefaultProduceTopic(n.topic),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -84,7 +83,7 @@ func (n *lane) produce(ctx context.Context, perSecond int) error {
 			Partition: int32(number % partitions),
 		}
 		r := &kgo.Record{Partition: w.Partition}
-		if n.schedule && number%scheduledOf == 0 {
+		if n.schedule && number%scheduledEvery == 0 {
 			w.DueMs = time.Now().Add(time.Duration(number) * 37 * time.Millisecond % delayMax).UnixMilli()
 			r.Headers = []kgo.RecordHeader{{Key: "chronos-schedule-ts", Value: fmt.Append(nil, w.DueMs)}}
 		}
@@ -102,8 +101,8 @@ func (n *lane) produce(ctx context.Context, perSecond int) error {
 	return cl.Flush(context.WithoutCancel(ctx))
 }
 
-// consume is the group's member that stays.
-func (n *lane) consume(ctx context.Context) error {
+// consume runs a member of the topic's consumer group until ctx ends.
+func (n *topicLoad) consume(ctx context.Context) error {
 	cl, err := n.l.client(kgo.ConsumeTopics(n.topic), kgo.ConsumerGroup(n.topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.AutoCommitInterval(time.Second))
 	if err != nil {
@@ -118,34 +117,34 @@ func (n *lane) consume(ctx context.Context) error {
 				return fmt.Errorf("consume %s: %w", n.topic, e.Err)
 			}
 		}
-		n.note(fetches.Records(), at)
+		n.recordReads(fetches.Records(), at)
 	}
 	return nil
 }
 
-// comeAndGo is the group's member that does not.
-func (n *lane) comeAndGo(ctx context.Context) error {
+// churnMember runs a second member that repeatedly joins and leaves the group.
+func (n *topicLoad) churnMember(ctx context.Context) error {
 	for ctx.Err() == nil {
-		life, cancel := context.WithTimeout(ctx, memberLife)
-		err := n.consume(life)
+		memberCtx, cancel := context.WithTimeout(ctx, memberLifetime)
+		err := n.consume(memberCtx)
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(memberLife / 3):
+		case <-time.After(memberLifetime / 3):
 		}
 	}
 	return nil
 }
 
-// note keeps what was read. The same place must always hold the same record.
-func (n *lane) note(records []*kgo.Record, at int64) {
+// recordReads stores consumed records, and checks that an offset always holds the same record.
+func (n *topicLoad) recordReads(records []*kgo.Record, at int64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	select {
-	case n.l.read <- struct{}{}: // Who waits for it looks when the lock is free.
+	case n.l.read <- struct{}{}: // The waiter sees the new reads once the lock is released.
 	default:
 	}
 	for _, r := range records {
@@ -154,10 +153,10 @@ func (n *lane) note(records []*kgo.Record, at int64) {
 		}
 		_, err := fmt.Sscanf(string(r.Value), "%d %d %d", &read.Producer, &read.Number, &read.DueMs)
 		if err != nil {
-			n.mu.err = fmt.Errorf("%s has a record that is not ours: %.40q", n.topic, r.Value)
+			n.mu.err = fmt.Errorf("%s has an unexpected record: %.40q", n.topic, r.Value)
 			continue
 		}
-		p := place{r.Partition, r.Offset}
+		p := location{r.Partition, r.Offset}
 		if was, ok := n.mu.reads[p]; ok && was.Key != read.Key {
 			n.mu.err = fmt.Errorf("offset %d of %s-%d was %v, is %v", r.Offset, n.topic, r.Partition,
 				was.Key, read.Key)
@@ -166,13 +165,13 @@ func (n *lane) note(records []*kgo.Record, at int64) {
 	}
 }
 
-func (n *lane) allRead() bool {
+func (n *topicLoad) allRead() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.mu.reads) >= len(n.mu.acked)
 }
 
-func (n *lane) judge() error {
+func (n *topicLoad) check() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	reads := make([]history.Read, 0, len(n.mu.reads))
