@@ -13,7 +13,7 @@ const secondsMax = 370 * 86_400
 // field is the set of values of one field of a cron.
 type field map[int]bool
 
-// parseField reads "*", "*/n", and lists of values and ranges. Tests write no others.
+// parseField parses "*", "*/n", and lists of values and ranges. The tests use no other syntax.
 func parseField(text string, from, to int) (field, error) {
 	f := field{}
 	for part := range strings.SplitSeq(text, ",") {
@@ -44,10 +44,11 @@ func parseField(text string, from, to int) (field, error) {
 	return f, nil
 }
 
-// cron is a cron as a test writes it, with a day of the month or of the week, not both.
+// cron is a parsed cron expression. It may restrict the day of the month or of the week, but not
+// both.
 type cron struct {
 	second, minute, hour, day, month, weekday field
-	rhythm                                    bool // the hours are a wildcard
+	wildcardHour                              bool // the hour field starts with "*"
 	zone                                      *time.Location
 }
 
@@ -59,19 +60,19 @@ func parseCron(text, zone string) (c cron, err error) {
 	if len(fields) != 6 {
 		return c, fmt.Errorf("cron %q has %d fields", text, len(fields))
 	}
-	c.rhythm = strings.HasPrefix(fields[2], "*")
+	c.wildcardHour = strings.HasPrefix(fields[2], "*")
 	bounds := [6][2]int{{0, 59}, {0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 6}}
 	for i, into := range []*field{&c.second, &c.minute, &c.hour, &c.day, &c.month, &c.weekday} {
 		if *into, err = parseField(fields[i], bounds[i][0], bounds[i][1]); err != nil {
 			return c, err
 		}
 	}
-	c.zone, err = time.LoadLocation(zone) // no name is UTC
+	c.zone, err = time.LoadLocation(zone) // an empty name means UTC
 	return c, err
 }
 
-// shows says whether the cron's fields have a time that a clock shows.
-func (c *cron) shows(t time.Time) bool {
+// matches reports whether the local time t matches all fields.
+func (c *cron) matches(t time.Time) bool {
 	return c.second[t.Second()] && c.minute[t.Minute()] && c.hour[t.Hour()] && c.onDate(t)
 }
 
@@ -79,59 +80,59 @@ func (c *cron) onDate(t time.Time) bool {
 	return c.day[t.Day()] && c.month[int(t.Month())] && c.weekday[int(t.Weekday())]
 }
 
-// wall is what a clock in a zone shows, as seconds since 1970 of a clock that never changed.
+// wall returns the local time in zone as seconds: Unix time plus the zone's offset.
 func wall(unix int64, zone *time.Location) int64 {
 	_, offset := time.Unix(unix, 0).In(zone).Zone()
 	return unix + int64(offset)
 }
 
-// NextCron returns the first time of a cron after an instant, both in Unix milliseconds.
+// NextCron returns the first time of a cron expression after afterMs, in Unix milliseconds.
 //
-// Hours that are a wildcard are a rhythm: whenever the clock shows a time that matches. Others are
-// a promise about the clock on the wall: each local time once for each date, at the first instant
-// at which the clock shows it or, if it skips it, a later one.
+// The hour field determines the behavior at daylight saving transitions. With a wildcard, the
+// expression fires whenever the local time matches. With fixed hours, each matching local time
+// fires once per date: at its first occurrence, or right after the gap if the clock skips it.
 func NextCron(text, zone string, afterMs int64) (int64, error) {
 	c, err := parseCron(text, zone)
 	if err != nil {
 		return 0, err
 	}
 	unix := floorDiv(afterMs, 1000)
-	if c.rhythm {
+	if c.wildcardHour {
 		for at := unix + 1; at < unix+secondsMax; at++ {
-			if c.shows(time.Unix(at, 0).In(c.zone)) {
+			if c.matches(time.Unix(at, 0).In(c.zone)) {
 				return at * 1000, nil
 			}
 		}
 		return 0, fmt.Errorf("cron %q has no time within %d seconds", text, secondsMax)
 	}
-	// Only local times behind the furthest that the clock has shown are to come.
-	reached := furthest(unix, c.zone)
+	// Skip the local times that have already occurred.
+	reached := latestWall(unix, c.zone)
 	for w := reached + 1; w < reached+secondsMax; w++ {
-		shown := time.Unix(w, 0).UTC()
-		if !c.onDate(shown) {
-			w += 86_400 - floorMod(w, 86_400) - 1 // on to midnight
+		local := time.Unix(w, 0).UTC()
+		if !c.onDate(local) {
+			w += 86_400 - floorMod(w, 86_400) - 1 // skip to midnight
 			continue
 		}
-		if c.shows(shown) {
-			return first(w, c.zone) * 1000, nil
+		if c.matches(local) {
+			return firstInstant(w, c.zone) * 1000, nil
 		}
 	}
 	return 0, fmt.Errorf("cron %q has no time within %d seconds", text, secondsMax)
 }
 
-// furthest returns the furthest that the clock has shown in the three hours up to an instant: no
-// zone's clock goes back by more.
-func furthest(unix int64, zone *time.Location) int64 {
-	most := wall(unix, zone)
+// latestWall returns the latest local time in the three hours up to unix. No zone sets its clock
+// back by more than that.
+func latestWall(unix int64, zone *time.Location) int64 {
+	latest := wall(unix, zone)
 	for at := unix - 3*3600; at < unix; at++ {
-		most = max(most, wall(at, zone))
+		latest = max(latest, wall(at, zone))
 	}
-	return most
+	return latest
 }
 
-// first returns the first instant at which the clock shows w or later. The instants before it that
-// are tried are early enough for every zone, and its clock has not shown w by then.
-func first(w int64, zone *time.Location) int64 {
+// firstInstant returns the first Unix time at which the local time is w or later. The search starts
+// 15 hours before w, which is early enough for every zone.
+func firstInstant(w int64, zone *time.Location) int64 {
 	const spread = 15 * 3600
 	low := w - spread
 	for at := low; ; at += 900 {
@@ -144,7 +145,7 @@ func first(w int64, zone *time.Location) int64 {
 	}
 }
 
-// NextEvery returns the first time of a grid after an instant.
+// NextEvery returns the first time first + n*every, with n >= 0, that is after afterMs.
 func NextEvery(first, every, afterMs int64) int64 {
 	if afterMs < first {
 		return first

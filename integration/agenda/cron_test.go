@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestNextCron holds the oracle against times that were looked up in a calendar.
+// TestNextCron compares NextCron with known times, including daylight saving transitions.
 func TestNextCron(t *testing.T) {
 	for _, c := range []struct{ text, zone, after, want string }{
 		{"30 9 * * *", "", "2026-01-01T09:30:00Z", "2026-01-02T09:30:00Z"},
@@ -26,8 +26,8 @@ func TestNextCron(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := NextCron(c.text, c.zone, after.UnixMilli())
-		if shown := time.UnixMilli(got).UTC().Format(time.RFC3339); err != nil || shown != c.want {
-			t.Errorf("%q in %q after %s: %s (%v), want %s", c.text, c.zone, c.after, shown, err, c.want)
+		if local := time.UnixMilli(got).UTC().Format(time.RFC3339); err != nil || local != c.want {
+			t.Errorf("%q in %q after %s: %s (%v), want %s", c.text, c.zone, c.after, local, err, c.want)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestNextCron(t *testing.T) {
 func TestNextEvery(t *testing.T) {
 	for _, c := range [][3]int64{{5, 5, 105}, {105, 5, 205}, {104, 5, 105}, {4, 5, 5}, {-10, 5, 5}} {
 		if got := NextEvery(c[1], 100, c[0]); got != c[2] {
-			t.Errorf("after %d comes %d, want %d", c[0], got, c[2])
+			t.Errorf("next time after %d is %d, want %d", c[0], got, c[2])
 		}
 	}
 }

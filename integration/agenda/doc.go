@@ -1,9 +1,11 @@
-// Package agenda is a small model of what scheduled records are owed, for the tests that break a
-// server in random ways.
+// Package agenda is a reference model of scheduled delivery, for randomized fault-injection tests.
+// It uses plain maps and brute force, and shares no code with the server.
 //
-// It is plain maps and brute force, and knows nothing of the server: a [Book] hears what producers
-// and operators were told about one partition, in the order of the calls, and judges each delivery
-// that a consumer reads: once for each occurrence, never early, in due order, nothing after its
-// cancel, nothing after its expiry, at the times that the rule says. [NextCron] computes those
-// times by looking at each second.
+// A test reports to a [Model], in order, what producers and operators did to one partition. The
+// model then checks each delivery that a consumer reads. Each occurrence must be delivered exactly
+// once, at a time that its schedule allows, in due order, and not after its cancellation or expiry.
+// Where a crash or a lost response leaves several outcomes possible, the model accepts all of them.
+//
+// [OneShots] is a simpler model of non-recurring records across all partitions of a topic.
+// [NextCron] computes cron times by testing every second.
 package agenda

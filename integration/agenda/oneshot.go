@@ -6,56 +6,56 @@ import (
 	"slices"
 )
 
-// ErrLost is said of what was acknowledged and is nowhere.
+// ErrLost means that an acknowledged record was never delivered.
 var ErrLost = errors.New("acknowledged and lost")
 
-// OneShot is a record that comes once, in whatever partition of a topic it was put.
+// OneShot is a non-recurring scheduled record in any partition of a topic.
 type OneShot struct {
 	Value     string
 	Partition int32
-	DelayMs   int64  // after the server accepted it, by the time that has passed
-	DueMs     int64  // 0: by the delay; else the time of day
-	Name      string // of all that wait under a name in the topic the one accepted last comes
-	Cancels   bool   // it is the end of whatever waits under the name, and comes never
+	DelayMs   int64  // elapsed time after the server accepts the record
+	DueMs     int64  // absolute due time; 0 means that DelayMs applies
+	Name      string // schedule ID; replaces any pending record with this ID in the topic
+	Cancels   bool   // only cancels the pending record with this ID, and is never delivered
 
-	offered Moment // first
-	acked   Moment // Step 0: not yet
-	stampMs int64  // what the server's clock said then: what was due before is due from there on
-	shown   bool
-	mayGo   bool  // another one of its name, or a cancel, was offered
-	gone    bool  // and acknowledged
-	grace   int64 // gone: only deliveries at offsets below were on their way
+	offered         Moment // the first produce attempt
+	acked           Moment // Step is 0 until the record is acknowledged
+	stampMs         int64  // server time at the acknowledgement; an earlier due time counts as this
+	delivered       bool
+	maybeSuperseded bool  // a replacement or cancellation was sent
+	superseded      bool  // a replacement or cancellation was acknowledged
+	inFlightEnd     int64 // if superseded, only a delivery below this offset was already in flight
 }
 
-// OneShots is what a topic owes of them. Where a [Book] goes by the server's clock, and by one
-// partition's log, this goes by the time that has passed and by what producers were told, in
-// whatever partition.
+// OneShots tracks the expected deliveries of a topic's one-shot records. A [Model] uses the
+// server's clock and one partition's log. OneShots uses true elapsed time and the acknowledgements
+// of all partitions.
 type OneShots struct {
 	all     []*OneShot // in the order in which they were offered
 	byValue map[string]*OneShot
 }
 
-// NewOneShots returns what an empty topic owes: nothing.
+// NewOneShots returns the model of an empty topic.
 func NewOneShots() *OneShots { return &OneShots{byValue: map[string]*OneShot{}} }
 
-// Has says whether a value is that of a one-shot.
+// Has reports whether value belongs to a one-shot record.
 func (k *OneShots) Has(value string) bool { return k.byValue[value] != nil }
 
-// Offer notes that the server is about to get a record, for the first time or again.
+// Offer records that o is about to be sent to the server. A retry has no effect.
 func (k *OneShots) Offer(o *OneShot, m Moment) {
 	if k.Has(o.Value) {
 		return
 	}
 	o.offered = m
-	for _, older := range k.named(o) {
-		older.mayGo = true
+	for _, older := range k.predecessors(o) {
+		older.maybeSuperseded = true
 	}
 	k.all = append(k.all, o)
 	k.byValue[o.Value] = o
 }
 
-// named returns what came before a record under its name.
-func (k *OneShots) named(o *OneShot) (older []*OneShot) {
+// predecessors returns the earlier records with the same schedule ID as o.
+func (k *OneShots) predecessors(o *OneShot) (older []*OneShot) {
 	for _, other := range k.all {
 		if other == o {
 			break
@@ -67,51 +67,51 @@ func (k *OneShots) named(o *OneShot) (older []*OneShot) {
 	return older
 }
 
-// Acked notes that the server has acknowledged a record; ends are those of the partitions' logs.
-// Nothing that was accepted before it under its name may come from there on.
+// Acked records that the server acknowledged o. ends holds the end offset of each partition log. No
+// earlier record with the same schedule ID may be delivered at or after those offsets.
 func (k *OneShots) Acked(o *OneShot, m Moment, ends []int64) {
 	o.acked, o.stampMs = m, m.NowMs
-	for _, older := range k.named(o) {
-		if !older.gone {
-			older.gone, older.grace = true, ends[older.Partition]
+	for _, older := range k.predecessors(o) {
+		if !older.superseded {
+			older.superseded, older.inFlightEnd = true, ends[older.Partition]
 		}
 	}
 }
 
-// Crashed tells where the log of a partition ends after a crash.
+// Crashed records the end offset of a partition's log after a crash.
 func (k *OneShots) Crashed(partition int32, end int64) {
 	for _, o := range k.all {
 		if o.Partition == partition {
-			o.grace = min(o.grace, end)
+			o.inFlightEnd = min(o.inFlightEnd, end)
 		}
 	}
 }
 
-// See judges a delivery at an offset that was written at a moment.
+// Observe checks a delivery. written is when its offset was written.
 func (k *OneShots) See(partition int32, d Delivery, written Moment) error {
 	o := k.byValue[d.Value]
 	switch {
 	case o == nil || o.Cancels || o.Partition != partition:
 		return fmt.Errorf("%w: %q", ErrPhantom, d.Value)
-	case o.shown:
+	case o.delivered:
 		return fmt.Errorf("%w: %q", ErrTwice, d.Value)
-	case o.gone && d.Offset >= o.grace:
-		return fmt.Errorf("%w: %q, under the name %q", ErrKilled, d.Value, o.Name)
+	case o.superseded && d.Offset >= o.inFlightEnd:
+		return fmt.Errorf("%w: %q, schedule ID %q", ErrKilled, d.Value, o.Name)
 	case written.Paused || written.Held:
 		return fmt.Errorf("%w: %q, paused %v, clock distrusted %v", ErrHeldBack, d.Value,
 			written.Paused, written.Held)
 	case o.DueMs > 0 && written.NowMs < o.DueMs:
 		return fmt.Errorf("%w: %q by %d ms", ErrEarly, d.Value, o.DueMs-written.NowMs)
 	case o.DueMs == 0 && o.waited(written) < o.DelayMs:
-		return fmt.Errorf("%w: %q was to come %d ms after it was accepted, and came after %d", ErrEarly,
+		return fmt.Errorf("%w: %q has a delay of %d ms, but was delivered after %d ms", ErrEarly,
 			d.Value, o.DelayMs, o.waited(written))
 	}
-	o.shown = true
+	o.delivered = true
 	return nil
 }
 
-// Right notes that the clock is right, or accepted: what was counted while it was wrong means a
-// time of day from now on, as if it had been right then.
+// ClockTrusted records that the clock has been corrected or accepted. Times recorded under the
+// wrong clock are recomputed as if the clock had been right.
 func (k *OneShots) Right(m Moment) {
 	for _, o := range k.all {
 		for _, then := range []*Moment{&o.offered, &o.acked} {
@@ -122,25 +122,27 @@ func (k *OneShots) Right(m Moment) {
 	}
 }
 
-// waited returns how long a record has waited, from its first offer on. A clock that was right then
-// may jump ahead later, and be accepted: what is due until then comes at once. What a wrong clock
-// says is worth nothing.
+// waited returns the time since the record was first sent. If the clock was wrong at that point,
+// only true elapsed time counts. Otherwise a forward jump counts too, because accepting the jump
+// makes the skipped records due immediately.
 func (o *OneShot) waited(m Moment) int64 {
-	passed, seems := m.PassedMs-o.offered.PassedMs, m.NowMs-o.offered.NowMs
+	passed, byClock := m.PassedMs-o.offered.PassedMs, m.NowMs-o.offered.NowMs
 	switch {
 	case o.offered.Wrong:
 		return passed
 	case m.Wrong:
-		return max(passed, seems)
+		return max(passed, byClock)
 	}
-	return seems
+	return byClock
 }
 
-// isOwed says whether a record must still come.
-func (o *OneShot) isOwed() bool { return o.acked.Step > 0 && !o.Cancels && !o.shown && !o.mayGo }
+// isExpected reports whether the record must still be delivered.
+func (o *OneShot) isExpected() bool {
+	return o.acked.Step > 0 && !o.Cancels && !o.delivered && !o.maybeSuperseded
+}
 
-// Idle notes that the server had nothing left to do: what is due must have come. A clock that was
-// set back since a record was accepted has to get there again.
+// Idle checks, when the server has no work left, that every due record has been delivered. A
+// backward clock step after a record was accepted delays it accordingly.
 func (k *OneShots) Idle(m Moment) error {
 	if m.Paused || m.Held {
 		return nil
@@ -151,8 +153,9 @@ func (k *OneShots) Idle(m Moment) error {
 			due = m.PassedMs-m.BackMs >= o.acked.PassedMs-o.acked.BackMs+o.DelayMs &&
 				m.NowMs >= o.acked.NowMs+o.DelayMs
 		}
-		if o.isOwed() && due {
-			return fmt.Errorf("%w: %q was accepted %d ms ago, its delay is %d ms, its time %d; it is %d",
+		if o.isExpected() && due {
+			return fmt.Errorf(
+				"%w: %q was accepted %d ms ago with delay %d ms and due time %d; the time is %d",
 				ErrLate,
 				o.Value, m.PassedMs-o.acked.PassedMs, o.DelayMs, o.DueMs, m.NowMs)
 		}
@@ -160,24 +163,25 @@ func (k *OneShots) Idle(m Moment) error {
 	return nil
 }
 
-// Pending returns how many of them wait in a partition, at least and at most.
-func (k *OneShots) Pending(partition int32) (least, most int64) {
+// Pending returns lower and upper bounds for the number of pending records in a partition.
+func (k *OneShots) Pending(partition int32) (lower, upper int64) {
 	for _, o := range k.all {
-		if o.Partition != partition || o.Cancels || o.shown || o.gone {
+		if o.Partition != partition || o.Cancels || o.delivered || o.superseded {
 			continue
 		}
-		most++
-		if o.isOwed() {
-			least++
+		upper++
+		if o.isExpected() {
+			lower++
 		}
 	}
-	return least, most
+	return lower, upper
 }
 
-// Finish demands that nothing is owed any more.
+// Finish checks that no expected delivery is missing.
 func (k *OneShots) Finish() error {
-	if i := slices.IndexFunc(k.all, (*OneShot).isOwed); i >= 0 {
-		return fmt.Errorf("%w: %q of partition %d, name %q", ErrLost, k.all[i].Value, k.all[i].Partition,
+	if i := slices.IndexFunc(k.all, (*OneShot).isExpected); i >= 0 {
+		return fmt.Errorf("%w: %q of partition %d, schedule ID %q", ErrLost, k.all[i].Value,
+			k.all[i].Partition,
 			k.all[i].Name)
 	}
 	return nil

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// sender is one whose plain records have an order.
+// sender tracks the order of one producer's plain records.
 type sender struct {
 	batches int
-	place   int // of the batch of the last plain record that was seen
-	index   int // of that record in its batch
+	seq     int // batch number of the last observed plain record
+	index   int // that record's index in its batch
 }
 
 func (k *Book) senderOf(b *Batch) *sender {
@@ -21,63 +21,64 @@ func (k *Book) senderOf(b *Batch) *sender {
 	return s
 }
 
-func (s *sender) enter() int {
+func (s *sender) nextSeq() int {
 	s.batches++
 	return s.batches
 }
 
-// isShowable says whether a record may come in its place among the plain ones of its batch: it asks
-// for a time and nothing else.
-func (r *Record) isShowable() bool {
+// mayBeInline reports whether a scheduled record may be written among the plain records of its
+// batch. It must have only a due time: no recurrence, schedule ID or expiry.
+func (r *Record) mayBeInline() bool {
 	return !r.Plain && !r.recurs() && r.ID == "" && r.ExpireMs == 0 &&
 		slices.ContainsFunc(r.batch.Records, func(o *Record) bool { return o.Plain })
 }
 
-// Has says whether a value is that of a record that is scheduled.
+// Has reports whether value belongs to a scheduled record.
 func (k *Book) Has(value string) bool {
 	r := k.byValue[value]
 	return r != nil && !r.Plain
 }
 
-// HasPlain says whether a value is that of a plain record that shared a batch with others.
+// HasPlain reports whether value belongs to a plain record of a mixed batch.
 func (k *Book) HasPlain(value string) bool {
 	r := k.byValue[value]
 	return r != nil && r.Plain
 }
 
-// Halve notes that a batch was cut off whose producer will never know: its plain part may be there
-// or not.
-func (k *Book) Halve(b *Batch) { b.halved = true }
+// MarkPartial records that the append of b was interrupted and will not be retried. Its plain
+// records may or may not have been written.
+func (k *Book) Halve(b *Batch) { b.partial = true }
 
-// SeePlain judges a record that went to the partition log as it was sent.
+// ObservePlain checks a record that was written directly to the partition log.
 func (k *Book) SeePlain(d Delivery) error {
 	r := k.byValue[d.Value]
 	if !k.Parts {
-		return fmt.Errorf("%w: %.20q shared a batch with scheduled records, and is no delivery",
+		return fmt.Errorf(
+			"%w: %.20q shared a batch with scheduled records, but did not arrive as a delivery",
 			ErrContent, d.Value)
 	}
-	if r.shown > 0 || r.dropped {
+	if r.delivered > 0 || r.dropped {
 		return fmt.Errorf("%w: %.20q", ErrTwice, d.Value)
 	}
-	if r.batch.lost && !r.batch.halved {
+	if r.batch.lost && !r.batch.partial {
 		return fmt.Errorf("%w: %.20q", ErrPhantom, d.Value)
 	}
-	r.shown++
+	r.delivered++
 	if d.Key != r.Key || d.StampMs != r.CreatedMs || !slices.Equal(d.Headers, r.Headers) {
 		return fmt.Errorf("%w: %.20q has key %q, headers %v and the timestamp %d, want %q, %v and %d",
 			ErrContent,
 			d.Value, d.Key, d.Headers, d.StampMs, r.Key, r.Headers, r.CreatedMs)
 	}
-	return k.inPlace(r)
+	return k.checkProducerOrder(r)
 }
 
-// inPlace judges the order of what went to the partition log as it was sent.
-func (k *Book) inPlace(r *Record) error {
+// checkProducerOrder verifies that directly written records keep their producer's order.
+func (k *Book) checkProducerOrder(r *Record) error {
 	s, index := k.senderOf(r.batch), slices.Index(r.batch.Records, r)
-	if r.batch.place < s.place || r.batch.place == s.place && index < s.index {
+	if r.batch.seq < s.seq || r.batch.seq == s.seq && index < s.index {
 		return fmt.Errorf("%w: %.20q of batch %d of its producer comes after batch %d",
-			ErrOrder, r.Value, r.batch.place, s.place)
+			ErrOrder, r.Value, r.batch.seq, s.seq)
 	}
-	s.place, s.index = r.batch.place, index
+	s.seq, s.index = r.batch.seq, index
 	return nil
 }

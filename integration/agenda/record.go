@@ -11,78 +11,80 @@ type Header struct {
 	Value string
 }
 
-// Record is what a producer sent for later, and what became of it.
+// Record is a record as it was produced, together with its state in the model.
 type Record struct {
 	Value, Key string
-	Headers    []Header // the producer's own
-	CreatedMs  int64    // its timestamp
-	Plain      bool     // no schedule: it only shares a batch with others
-	MessageID  string   // of several records with the same one the first counts
-	Copied     bool     // the message id came with its accepted header: it is no order
+	Headers    []Header // application headers
+	CreatedMs  int64    // the producer's timestamp
+	Plain      bool     // has no schedule, but shares a batch with scheduled records
+	MessageID  string   // only the first record with a given message ID is kept
+	Copied     bool     // already has the Accepted header, so it is not deduplicated
 
-	// When: at DueMs; or, if HasDelay, DelayMs after the append; or by the rule.
+	// The record is first due DelayMs after its append if HasDelay is set. Otherwise DueMs or the
+	// recurrence rule determines the time.
 	DueMs, DelayMs int64
 	HasDelay       bool
-	EveryMs        int64 // 0: by the cron, if there is one
+	EveryMs        int64 // repeat interval; 0 for none or for Cron
 	Cron, Zone     string
 	Count          int32 // 0: no limit
 	UntilMs        int64 // 0: no end
 	ExpireMs       int64 // 0: never
 	ID, Cancel     string
 
-	batch   *Batch
-	shown   int32 // deliveries that were read
-	dropped bool  // its message id came before
-	killed  bool  // a cancel or replacement behind it in the log
-	grace   int64 // killed: only deliveries at offsets below were on their way
-	expired bool
-	late    bool // it may have expired: the clock was beyond it
-	ended   bool // a recurring one has had its last time
-	mayEnd  bool // it has, if its next time was computed at the one moment and not the other
-	loose   bool // an operator's move came too late
-	// stalled: a crash came between a delivery and the command for the next time. That is made when
-	// the delivery's time, or where it was moved to, is near again: a clock may have stepped back.
-	stalled bool
-	asked   bool // an operator's cancel came too late; a crash may have taken the delivery back
+	batch       *Batch
+	delivered   int32 // number of deliveries observed
+	dropped     bool  // its message ID is a duplicate
+	cancelled   bool  // cancelled or replaced by a later log entry
+	inFlightEnd int64 // if cancelled, only deliveries below this offset were already in flight
+	expired     bool
+	mayExpire   bool // the clock has passed ExpireMs, so it may have expired
+	ended       bool // the recurrence has had its last occurrence
+	mayEnd      bool // it may have ended, depending on when the next occurrence was computed
+	lateMove    bool // an operator's move arrived too late
+	// stalled means that a crash came between a delivery and the command that schedules the next
+	// occurrence. The server writes that command only when the delivery's due time, or the time it was
+	// moved to, is near again. That can take a while if the clock has stepped back.
+	stalled    bool
+	lateCancel bool // a cancellation arrived too late, but a crash may undo the delivery
 
-	times    []int64 // when the occurrence that is to come can be scheduled for, by the rule
-	moves    []int64 // where operators have moved it to
-	moved    bool    // and one of them it is
-	waiting  bool    // its next time is computed about now
-	bases    []int64 // what from
-	origin   int64   // the first time, where the grid of EveryMs begins
-	armedAt  int64   // step by whose end the server knew of the occurrence; 0: not said
-	isCancel bool
+	times        []int64 // possible scheduled times of the next occurrence
+	moves        []int64 // times to which operators may have moved it
+	moved        bool    // one of moves has definitely taken effect
+	rescheduling bool    // the server is about to compute the next occurrence
+	bases        []int64 // possible base times for that computation
+	origin       int64   // the first due time, from which EveryMs counts
+	armedAt      int64   // step by whose end the scheduler knew of the occurrence; 0 if unknown
+	isCancel     bool
 
-	continues []*Record // earlier declarations of the job, whose runs it may have taken over
+	continues []*Record // earlier declarations whose occurrences it may have inherited
 }
 
-// recurs says whether the record has more than one delivery.
+// recurs reports whether the record has a recurrence rule.
 func (r *Record) recurs() bool { return r.EveryMs > 0 || r.Cron != "" }
 
-// Batch is what was sent together.
+// Batch is a produced batch, or the log entry of an operator's cancellation.
 type Batch struct {
 	Records []*Record
-	Sender  any // whose batches have an order; nil: nobody's
+	Sender  any // batches of the same Sender are ordered; nil means no order
 
-	appended []int64 // when it was given to the server; more than once after a crash
-	// The same as delays are counted from it: while the clock was right, and while it was wrong.
-	counted, doubted []int64
-	lost             bool // it was given up, and was not there after a crash
-	grace            int64
-	cancels          *Record // not a batch, but an operator's cancel
-	place            int     // among what its producer sent
-	halved           bool    // a crash may have left a part of it, and nobody sends the rest
-	// showable: it was taken while nothing was held back. What was due then is among its plain records
-	// for good, also if a crash has kept these for later.
-	showable bool
+	appended []int64 // times of the append attempts; several after a crash
+	// The append times from which delays count, split by whether the clock was right or wrong.
+	trustedAt, untrustedAt []int64
+	lost                   bool // lost in a crash and not retried
+	inFlightEnd            int64
+	cancels                *Record // the target, if this entry is an operator's cancellation
+	seq                    int     // its number among the sender's batches
+	partial                bool    // a crash may have left only a part, and it is not retried
+	// acceptedUnpaused means that the batch was accepted while deliveries were running. Records that
+	// were already due then stay among its plain records, even if a crash delays their write.
+	acceptedUnpaused bool
 }
 
-// firstTimes returns when a record is due first, for each time at which it may have been appended.
+// firstTimes returns the record's first due time for each possible append time.
 func (r *Record) firstTimes() ([]int64, error) {
 	var all []int64
 	if r.HasDelay {
-		for _, at := range slices.Concat(r.batch.counted, r.batch.doubted) {
+		for _, at := range slices.Concat(r.batch.trustedAt, r.batch.untrustedAt) {
 			all = with(all, at+r.DelayMs)
 		}
 		return all, nil
@@ -97,7 +99,7 @@ func (r *Record) firstTimes() ([]int64, error) {
 			}
 			at = next
 		case r.DueMs == 0:
-			at += r.EveryMs // 0 for a record that only has an id
+			at += r.EveryMs // 0 for a record that has only a schedule ID
 		default:
 			at = r.DueMs
 		}
@@ -106,13 +108,13 @@ func (r *Record) firstTimes() ([]int64, error) {
 	return all, nil
 }
 
-// next adds the times at which the next occurrence can be scheduled, if it is computed now.
+// next adds the times that the next occurrence can have if the server computes it at nowMs.
 func (r *Record) next(nowMs int64) error {
-	if r.Count > 0 && r.shown >= r.Count {
+	if r.Count > 0 && r.delivered >= r.Count {
 		r.mayEnd = true
 		return nil
 	}
-	if r.Count > 0 && r.shown+r.earlierRuns() >= r.Count {
+	if r.Count > 0 && r.delivered+r.earlierRuns() >= r.Count {
 		r.mayEnd = true
 	}
 	for _, base := range r.bases {
@@ -129,7 +131,7 @@ func (r *Record) next(nowMs int64) error {
 	return nil
 }
 
-// dues returns when the occurrence that is to come can be due.
+// dues returns the possible due times of the next occurrence.
 func (r *Record) dues() []int64 {
 	if r.moved {
 		return r.moves
@@ -137,20 +139,20 @@ func (r *Record) dues() []int64 {
 	return append(slices.Clone(r.times), r.moves...)
 }
 
-// latestDue returns from when the occurrence that is to come must be delivered. A time in the past
-// was due at the append, however the clock was set back since.
+// latestDue returns the time from which the next occurrence must be delivered. A due time in the
+// past counts as the append time, even if the clock has since been set back.
 func (r *Record) latestDue() int64 {
 	latest := int64(math.MinInt64)
 	for _, due := range r.dues() {
 		latest = max(latest, due)
 	}
-	if r.shown == 0 && !r.moved {
+	if r.delivered == 0 && !r.moved {
 		latest = max(latest, slices.Max(r.batch.appended))
 	}
 	return latest
 }
 
-// EarliestDue returns the earliest time at which the occurrence that is to come can be due.
+// EarliestDue returns the earliest possible due time of the next occurrence.
 func (r *Record) EarliestDue() int64 {
 	earliest := int64(math.MaxInt64)
 	for _, due := range r.dues() {
@@ -159,10 +161,10 @@ func (r *Record) EarliestDue() int64 {
 	return earliest
 }
 
-// isSettled says that nothing is to come of the record.
+// isSettled reports whether the record has no further deliveries.
 func (r *Record) isSettled() bool {
-	return r.isCancel || r.dropped || r.killed || r.expired || r.ended || r.batch.lost ||
-		!r.recurs() && r.shown > 0
+	return r.isCancel || r.dropped || r.cancelled || r.expired || r.ended || r.batch.lost ||
+		!r.recurs() && r.delivered > 0
 }
 
 // with adds a number to a set.
@@ -173,48 +175,49 @@ func with(set []int64, n int64) []int64 {
 	return append(set, n)
 }
 
-// CancelTooLate notes that the record was on its way: it comes, unless a crash takes it back.
-func (r *Record) CancelTooLate() { r.asked = true }
+// CancelTooLate records that a cancellation found the delivery in flight. The record is delivered
+// unless a crash undoes the delivery.
+func (r *Record) CancelTooLate() { r.lateCancel = true }
 
-// MoveTooLate notes that the occurrence was delivered, or on its way, when it was moved. The next
-// one of a recurring record may then be computed as late as the time that it was moved to.
-func (r *Record) MoveTooLate() { r.loose = true }
+// MoveTooLate records that a move found the occurrence delivered or in flight. The server may then
+// compute the next occurrence as late as the move's target time.
+func (r *Record) MoveTooLate() { r.lateMove = true }
 
-// MoveAsked notes that an operator is about to move an occurrence.
+// MoveRequested records that an operator is about to move an occurrence.
 func (r *Record) MoveAsked(occurrence int32, due int64) {
-	if occurrence == r.shown {
+	if occurrence == r.delivered {
 		r.moves = with(r.moves, due)
 	}
 }
 
-// Moved notes that the move was done.
+// Moved records that the move succeeded.
 func (r *Record) Moved(occurrence int32, due int64, m Moment) {
-	if occurrence == r.shown {
+	if occurrence == r.delivered {
 		r.moves, r.moved, r.armedAt = []int64{due}, true, m.Step
 	}
 }
 
-// MovedBefore notes that the move was done, now or when it was asked for earlier.
+// MovedBefore records that either this attempt at a move or an earlier one succeeded.
 func (r *Record) MovedBefore(occurrence int32, m Moment) {
-	if occurrence == r.shown {
+	if occurrence == r.delivered {
 		r.moved, r.armedAt = true, m.Step
 	}
 }
 
-// PerhapsMoved notes that an order whose answer was lost may have moved it: its place among the
-// others counts from now.
+// PerhapsMoved records a move whose response was lost. Due order is checked for the record only
+// from this step on.
 func (r *Record) PerhapsMoved(occurrence int32, m Moment) {
-	if occurrence == r.shown {
+	if occurrence == r.delivered {
 		r.armedAt = m.Step
 	}
 }
 
-// advance turns to the next occurrence.
+// advance records a delivery and proceeds to the next occurrence.
 func (r *Record) advance(due, deliveredMs int64) error {
 	if r.isInherited(due) {
 		r.times = with(r.times, due)
 	}
-	if r.shown == 0 {
+	if r.delivered == 0 {
 		r.origin = due
 		if r.moved || len(r.moves) > 0 {
 			r.origin = r.times[0]
@@ -225,19 +228,19 @@ func (r *Record) advance(due, deliveredMs int64) error {
 	if unmoved {
 		r.bases = []int64{due}
 	}
-	r.shown++
-	r.times, r.moves, r.moved, r.armedAt, r.asked = nil, nil, false, 0, false
+	r.delivered++
+	r.times, r.moves, r.moved, r.armedAt, r.lateCancel = nil, nil, false, 0, false
 	r.stalled = false
 	if r.recurs() {
-		r.waiting = true
+		r.rescheduling = true
 		return r.next(deliveredMs)
 	}
 	return nil
 }
 
-// isBetween says whether a time lies between those at which the next occurrence can be scheduled.
+// isBetween reports whether due lies within the range of possible times of the next occurrence.
 func (r *Record) isBetween(due int64) bool {
-	if !r.recurs() || r.shown == 0 || len(r.times) == 0 {
+	if !r.recurs() || r.delivered == 0 || len(r.times) == 0 {
 		return false
 	}
 	last := slices.Max(r.times)

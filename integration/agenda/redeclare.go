@@ -2,10 +2,12 @@ package agenda
 
 import "slices"
 
-// A record that declares a pending job again takes over its next run and its remaining count. The
-// book cannot know which deliveries were on their way then, so it allows each possible outcome.
+// A record that redeclares a pending recurring job inherits its next occurrence and its remaining
+// count. The model cannot know which deliveries were in flight at that time, so it allows each
+// possible outcome.
 
-// mayContinue notes that r replaces an earlier record.
+// mayContinue is called when r replaces earlier. If their schedules match, it records that r may
+// inherit from earlier.
 func (r *Record) mayContinue(earlier *Record) {
 	if r.recurs() && !r.HasDelay && (r.DueMs == 0 || r.DueMs == earlier.DueMs) && !earlier.ended &&
 		r.EveryMs == earlier.EveryMs && r.Cron == earlier.Cron && r.Zone == earlier.Zone &&
@@ -15,9 +17,9 @@ func (r *Record) mayContinue(earlier *Record) {
 	}
 }
 
-// inherit adds the times of the run that r may take over: the pending one, or the one after it.
+// inherit adds the times that r may inherit: the pending occurrence, or the one after it.
 func (r *Record) inherit() error {
-	if r.shown > 0 {
+	if r.delivered > 0 {
 		return nil
 	}
 	for _, earlier := range r.continues {
@@ -35,7 +37,7 @@ func (r *Record) inherit() error {
 	return nil
 }
 
-// after returns the first time of the rule after another one; origin is where an interval begins.
+// after returns the rule's first time after at. origin is the start of an interval rule.
 func (r *Record) after(origin, at int64) (int64, error) {
 	if r.Cron != "" {
 		return NextCron(r.Cron, r.Zone, at)
@@ -43,18 +45,19 @@ func (r *Record) after(origin, at int64) (int64, error) {
 	return NextEvery(origin, max(r.EveryMs, 1), at), nil
 }
 
-// isInherited says whether r's first run may be one that an earlier declaration still owed.
+// isInherited reports whether r's first delivery may be an outstanding occurrence of an earlier
+// declaration.
 func (r *Record) isInherited(due int64) bool {
-	return r.shown == 0 && slices.ContainsFunc(r.continues, func(earlier *Record) bool {
+	return r.delivered == 0 && slices.ContainsFunc(r.continues, func(earlier *Record) bool {
 		return slices.Contains(earlier.dues(), due) || earlier.isBetween(due) || earlier.isInherited(due)
 	})
 }
 
-// earlierRuns returns how many runs the earlier declarations have had at most. A crash may have
-// taken back one delivery of each.
+// earlierRuns returns an upper bound for the deliveries of the earlier declarations. It counts one
+// extra for each, which a crash may have undone.
 func (r *Record) earlierRuns() (runs int32) {
 	for _, earlier := range r.continues {
-		runs = max(runs, earlier.shown+1+earlier.earlierRuns())
+		runs = max(runs, earlier.delivered+1+earlier.earlierRuns())
 	}
 	return runs
 }
