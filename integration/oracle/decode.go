@@ -11,23 +11,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Inflate turns the records of a compressed batch into plain ones; codec is the number in the
-// batch's attributes.
+// Inflate decompresses the records of a batch. codec is the number from the batch's attributes.
 type Inflate func(codec int8, p []byte) ([]byte, error)
 
 const (
-	headBytes  = 61      // of a batch, up to its records
-	lengthAt   = 8       // where the length is, which counts what follows it
-	crcAt      = 17      // where the CRC is
-	crcFrom    = 21      // what the CRC covers
-	attrMark   = 1 << 14 // a batch that the server delivered
-	attrStamp  = 1 << 3  // timestamps are the server's
-	inflateMax = 64 << 20
+	headBytes      = 61      // size of the batch header
+	lengthAt       = 8       // position of the length, which counts the bytes after it
+	crcAt          = 17      // position of the CRC
+	crcFrom        = 21      // first byte that the CRC covers
+	attrDelivery   = 1 << 14 // set on a batch of deliveries
+	attrAppendTime = 1 << 3  // the timestamp type is LogAppendTime
+	inflateMax     = 64 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// inflateGzip is Inflate with nothing but the standard library.
+// inflateGzip is the default Inflate. It supports only gzip.
 func inflateGzip(codec int8, p []byte) ([]byte, error) {
 	if codec != 1 {
 		return nil, fmt.Errorf("%w: codec %d, and no Inflate was given for it", ErrBadBatch, codec)
@@ -39,16 +38,16 @@ func inflateGzip(codec int8, p []byte) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(r, inflateMax))
 }
 
-// shownBatch is a decoded batch.
-type shownBatch struct {
-	base    int64
-	epoch   int32
-	marked  bool
-	records []shownRecord
+// fetchedBatch is a decoded batch.
+type fetchedBatch struct {
+	base       int64
+	epoch      int32
+	isDelivery bool
+	records    []fetchedRecord
 }
 
-// shownRecord is a record as a consumer reads it.
-type shownRecord struct {
+// fetchedRecord is a record as a consumer reads it.
+type fetchedRecord struct {
 	offset      int64
 	timestampMs int64
 	key, value  []byte
@@ -56,24 +55,25 @@ type shownRecord struct {
 }
 
 // nextBatch decodes the batch at the start of p.
-func nextBatch(p []byte, inflate Inflate) (b shownBatch, rest []byte, err error) {
+func nextBatch(p []byte, inflate Inflate) (b fetchedBatch, rest []byte, err error) {
 	if len(p) < headBytes {
 		return b, nil, fmt.Errorf("%w: %d bytes", ErrBadBatch, len(p))
 	}
 	n := int(int32(binary.BigEndian.Uint32(p[lengthAt:]))) + lengthAt + 4
 	if n < headBytes || n > len(p) {
-		return b, nil, fmt.Errorf("%w: it says %d bytes, there are %d", ErrBadBatch, n, len(p))
+		return b, nil, fmt.Errorf("%w: the header says %d bytes, but only %d are present", ErrBadBatch, n,
+			len(p))
 	}
-	whole := p[:n]
+	raw := p[:n]
 	var k kmsg.RecordBatch
-	if err := k.ReadFrom(whole); err != nil {
+	if err := k.ReadFrom(raw); err != nil {
 		return b, nil, fmt.Errorf("%w: %w", ErrBadBatch, err)
 	}
-	told := binary.BigEndian.Uint32(whole[crcAt:])
-	if crc32.Checksum(whole[crcFrom:], castagnoli) != told {
+	wantCRC := binary.BigEndian.Uint32(raw[crcAt:])
+	if crc32.Checksum(raw[crcFrom:], castagnoli) != wantCRC {
 		return b, nil, fmt.Errorf("%w: the CRC at offset %d is wrong", ErrBadBatch, k.FirstOffset)
 	}
-	if k.Magic != 2 || k.Attributes&attrStamp != 0 {
+	if k.Magic != 2 || k.Attributes&attrAppendTime != 0 {
 		return b, nil, fmt.Errorf("%w: magic %d, attributes %#x at offset %d", ErrBadBatch, k.Magic,
 			k.Attributes, k.FirstOffset)
 	}
@@ -83,21 +83,21 @@ func nextBatch(p []byte, inflate Inflate) (b shownBatch, rest []byte, err error)
 			return b, nil, fmt.Errorf("%w: offset %d, codec %d: %w", ErrBadBatch, k.FirstOffset, codec, err)
 		}
 	}
-	b = shownBatch{
-		base: k.FirstOffset, epoch: k.PartitionLeaderEpoch, marked: k.Attributes&attrMark != 0,
+	b = fetchedBatch{
+		base: k.FirstOffset, epoch: k.PartitionLeaderEpoch, isDelivery: k.Attributes&attrDelivery != 0,
 	}
 	b.records, err = decodeRecords(k, records)
 	return b, p[n:], err
 }
 
 // decodeRecords decodes the records of a batch and checks them against its header.
-func decodeRecords(k kmsg.RecordBatch, p []byte) ([]shownRecord, error) {
-	out := make([]shownRecord, 0, max(0, min(int(k.NumRecords), len(p))))
+func decodeRecords(k kmsg.RecordBatch, p []byte) ([]fetchedRecord, error) {
+	out := make([]fetchedRecord, 0, max(0, min(int(k.NumRecords), len(p))))
 	latest := int64(-1)
 	for len(p) > 0 {
 		n, width := binary.Varint(p)
 		if width <= 0 || n < 0 || n > int64(len(p)-width) {
-			return nil, fmt.Errorf("%w: record %d at offset %d is cut short", ErrBadBatch, len(out),
+			return nil, fmt.Errorf("%w: record %d at offset %d is truncated", ErrBadBatch, len(out),
 				k.FirstOffset)
 		}
 		size := width + int(n)
@@ -110,7 +110,7 @@ func decodeRecords(k kmsg.RecordBatch, p []byte) ([]shownRecord, error) {
 			return nil, fmt.Errorf("%w: record %d at offset %d has delta %d", ErrNotDense, len(out),
 				k.FirstOffset, r.OffsetDelta)
 		}
-		s := shownRecord{
+		s := fetchedRecord{
 			offset: k.FirstOffset + int64(r.OffsetDelta), timestampMs: k.FirstTimestamp + r.TimestampDelta64,
 			key: r.Key, value: r.Value,
 		}

@@ -1,13 +1,17 @@
-// Package oracle judges what a log server did from what its clients saw.
+// Package oracle checks a log server's behavior against the history that its clients observed.
 //
-// It keeps a history of its own: every batch that a producer sent, at which times it was offered to
-// the server, what was answered, and every record that a consumer read. It decodes batches with
-// kmsg and the standard library and imports nothing of the server, so that a mistake in the
-// server's codecs or records cannot hide itself by being made on both sides.
+// The history has every batch that a producer sent, the time of each attempt (an "offer"), the
+// responses, and every record that a consumer read. The package decodes batches with kmsg and the
+// standard library. It imports no server code, so a codec bug cannot cancel itself out.
 //
-// The rules: an acknowledged record is shown once and never lost; none is shown early; an offset
-// holds the same record for ever and offsets have no gap; what a consumer saw or a producer was
-// told outlives every crash; a producer's batches survive as a prefix and are shown in their order;
-// what is due is shown in due order among what was armed; a retry is answered like the first time.
-// Every rule has a sentinel in errors.go and a test that breaks it.
+// A plain record goes directly to the partition log. A scheduled record is "staged" until its due
+// time, and then appended to the partition log as a "delivery". The oracle checks these rules:
+//   - An acknowledged record appears exactly once, and never before its due time.
+//   - An offset always holds the same record, and offsets have no gaps.
+//   - Records that were read or acknowledged survive every crash.
+//   - A producer's surviving batches are a prefix of those it sent, and appear in order.
+//   - Records that the scheduler already knows are delivered in due order.
+//   - A retry gets the same response as the first attempt.
+//
+// Each rule has an error in errors.go and a test that violates it.
 package oracle

@@ -5,38 +5,38 @@ import (
 	"math"
 )
 
-// Oracle is the history of one topic. It belongs to one goroutine.
+// Oracle holds the history of one topic. It is not safe for concurrent use.
 type Oracle struct {
-	inflate  Inflate
-	sessions []*Session
-	values   map[string]*Record
-	parts    map[int32]*partition
-	pending  map[*Record]struct{} // staged and acknowledged, not shown
-	step     int64
-	shown    int64 // deliveries
+	inflate   Inflate
+	sessions  []*Session
+	values    map[string]*Record
+	parts     map[int32]*partition
+	pending   map[*Record]struct{} // staged and acknowledged, but not yet read
+	step      int64
+	delivered int64 // number of deliveries read
 }
 
-// partition is what is known of one partition.
+// partition is the observed state of one partition.
 type partition struct {
 	start     int64
 	hw        int64
 	epoch     int32
 	cells     []cell // by offset, up to the log's end
-	protected int64  // offsets below it were seen or acknowledged: no crash may take them
+	protected int64  // offsets below this were read or acknowledged and must survive a crash
 	lastMs    int64  // the latest timestamp of a delivery
 	positions map[string]int64
-	due       []delivered // for due order: by offset, keys falling; see judgeDueOrder
+	due       []dueEntry // stack of deliveries with decreasing due times; see checkDueOrder
 }
 
-// cell is one offset.
+// cell is the history of one offset.
 type cell struct {
-	step   int64 // at which the log's end passed it
+	step   int64 // the step in which the offset was appended
 	nowMs  int64 // the server's clock in that step
 	record *Record
-	digest uint64 // of the record as it was shown; valid when record is set
+	digest uint64 // hash of the record as first read; valid if record is set
 }
 
-// New returns an empty history. A nil inflate knows gzip only.
+// New returns an empty history. If inflate is nil, only gzip is supported.
 func New(inflate Inflate) *Oracle {
 	if inflate == nil {
 		inflate = inflateGzip
@@ -56,20 +56,20 @@ func (o *Oracle) partition(id int32) *partition {
 	return p
 }
 
-// Step begins a step: one operation on the server, during which its clock stands still. The number
-// goes into Answers.
+// Step starts a step, which is one server operation during which the clock does not advance. It
+// returns the step's number, for Response.Step.
 func (o *Oracle) Step() int64 {
 	o.step++
 	return o.step
 }
 
-// Marks are a partition's offsets after a step.
+// Watermarks holds a partition's offsets after a step.
 type Marks struct {
 	Start, HighWatermark, End int64
 	NowMs                     int64 // the server's clock during the step
 }
 
-// Observe tells where a partition stands after a step. While the server runs, no mark goes back.
+// Observe records a partition's offsets after a step. None may decrease while the server runs.
 func (o *Oracle) Observe(id int32, m Marks) error {
 	p := o.partition(id)
 	switch {
@@ -95,15 +95,15 @@ func (p *partition) grow(end int64, c cell) {
 	}
 }
 
-// advanceStart takes note of a new log start. The driver reads everything before it lets retention
-// run, so what goes unseen was lost.
+// advanceStart records a new log start offset. The test reads all records before it lets retention
+// run, so a deleted record that was never read counts as lost.
 func (p *partition) advanceStart(id int32, start int64) error {
 	if start < p.start {
 		return fmt.Errorf("%w: the start of partition %d, from %d to %d", ErrWentBack, id, p.start, start)
 	}
 	for at := p.start; at < start; at++ {
 		if p.cells[at].record == nil {
-			return fmt.Errorf("%w: offset %d of partition %d went by retention before it was ever readable",
+			return fmt.Errorf("%w: retention deleted offset %d of partition %d before it was readable",
 				ErrLost, at, id)
 		}
 	}
@@ -111,30 +111,31 @@ func (p *partition) advanceStart(id int32, start int64) error {
 	return nil
 }
 
-// Opened tells where a partition stands when the server has started again, after a crash or not.
+// Opened records a partition's leader epoch and offsets after a start, whether or not the server
+// had crashed.
 func (o *Oracle) Opened(id int32, epoch int32, m Marks) error {
 	p := o.partition(id)
 	if epoch <= p.epoch {
-		return fmt.Errorf("%w: the leader epoch of partition %d is %d, in its last life it was %d",
+		return fmt.Errorf("%w: the leader epoch of partition %d is %d, and was %d in the previous run",
 			ErrWentBack, id, epoch, p.epoch)
 	}
 	p.epoch = epoch
 	if m.End < p.protected || m.HighWatermark < p.protected {
-		return fmt.Errorf("%w: partition %d came back with high watermark %d and end %d; up to %d was"+
-			" seen or acknowledged", ErrLost, id, m.HighWatermark, m.End, p.protected)
+		return fmt.Errorf("%w: partition %d restarted with high watermark %d and end %d; offsets below "+
+			"%d were read or acknowledged", ErrLost, id, m.HighWatermark, m.End, p.protected)
 	}
 	p.cells = p.cells[:min(int64(len(p.cells)), m.End)]
 	p.hw = 0
 	return o.Observe(id, m)
 }
 
-// Shown returns how many deliveries of scheduled records were shown.
-func (o *Oracle) Shown() int64 { return o.shown }
+// Delivered returns the number of scheduled records that consumers have read.
+func (o *Oracle) Shown() int64 { return o.delivered }
 
 // Pending returns how many acknowledged records wait for their due time.
 func (o *Oracle) Pending() int { return len(o.pending) }
 
-// LatestDue returns the latest due time that a record may have that was sent and not shown.
+// LatestDue returns the latest possible due time of the records that were sent but not yet read.
 func (o *Oracle) LatestDue() int64 {
 	latest := int64(math.MinInt64)
 	for _, s := range o.sessions {
@@ -151,18 +152,18 @@ func (o *Oracle) LatestDue() int64 {
 	return latest
 }
 
-// Idle tells that the server has nothing left to do at nowMs, and that everything readable was
-// read: what is due must have been shown.
+// Idle checks that every record due by nowMs has been delivered. Call it when the server has no
+// work left and all readable records have been read.
 func (o *Oracle) Idle(nowMs int64) error {
 	for r := range o.pending {
 		if due := r.dueMax(); due <= nowMs {
-			return fmt.Errorf("%w: %s was due at %d, it is %d", ErrLate, r, due, nowMs)
+			return fmt.Errorf("%w: %s was due at %d, and the time is %d", ErrLate, r, due, nowMs)
 		}
 	}
 	return nil
 }
 
-// Finish is called when everything is due, delivered and read.
+// Finish runs the final checks. Call it after all records are due, delivered and read.
 func (o *Oracle) Finish() error {
 	for _, s := range o.sessions {
 		for _, q := range s.partitions {
@@ -174,31 +175,32 @@ func (o *Oracle) Finish() error {
 	return nil
 }
 
-// finish demands that all of every acknowledged batch was shown, that of any other each part was
-// shown as a whole or not at all, and that those that were shown are a prefix of what was sent.
+// finish checks that every acknowledged batch was read completely. In other batches, the plain part
+// and the staged part must each be complete or absent. The batches that were read must be a prefix
+// of those sent.
 func (q *sequence) finish() error {
 	var missing *Batch
 	for _, b := range q.batches {
 		if b.refused {
 			continue
 		}
-		shown := 0
+		seen := 0
 		for _, r := range b.Records {
 			if r.offset >= 0 {
-				shown++
+				seen++
 			} else if b.acked {
 				return fmt.Errorf("%w: %s, due %d", ErrLost, r, r.dueMax())
 			}
 		}
 		switch {
-		case shown == 0:
+		case seen == 0:
 			missing = b
 		case missing != nil:
-			return fmt.Errorf("%w: %s is there, %s is not", ErrHole, b, missing)
-		case shown < len(b.Records) && !b.isHalf():
-			return fmt.Errorf("%w: %d of %d records of %s", ErrHole, shown, len(b.Records), b)
-		case shown < len(b.Records):
-			missing = b // Its producer has not sent it again.
+			return fmt.Errorf("%w: %s is present, but %s is missing", ErrHole, b, missing)
+		case seen < len(b.Records) && !b.hasAtomicParts():
+			return fmt.Errorf("%w: %d of %d records of %s", ErrHole, seen, len(b.Records), b)
+		case seen < len(b.Records):
+			missing = b // The producer did not retry the missing part.
 		}
 	}
 	return nil

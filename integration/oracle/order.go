@@ -6,47 +6,50 @@ import (
 	"strings"
 )
 
-// judgeOrder checks the order of a producer's own records, when the record is shown for the first
-// time. First sights come in the order of offsets.
-//
-// Records that go to the partition log directly keep their order. A delivery never comes before a
-// direct record of an earlier batch: staging waited for it. A direct record never comes before a
-// record of an earlier batch that was due when it was accepted. Between two staged batches only the
-// due times count. Of one batch, what was due at once keeps its place among the plain records.
-func (r *Record) judgeOrder(marked bool) error {
+// checkOrder checks producer order when r is first read. First reads occur in offset order. The
+// rules for one producer are:
+//   - Records written directly to the partition log keep their order.
+//   - A delivery never precedes a direct record of an earlier batch, because staging waits for it.
+//   - A direct record never precedes a record of an earlier batch that was already due when
+//     accepted.
+//   - Staged batches are ordered only by their due times.
+//   - In a mixed batch, an already due record keeps its place among the plain records.
+func (r *Record) checkOrder(isDelivery bool) error {
 	b := r.batch
 	q := b.session.partitions[b.Partition]
-	if marked {
-		if b.HasParts() && r.dueAtOnce() {
-			return fmt.Errorf("%w: %s was due at once, and is not where it was sent", ErrOrder, r)
+	if isDelivery {
+		if b.HasParts() && r.dueNow() {
+			return fmt.Errorf("%w: %s was due immediately, but is not among the plain records of its batch",
+				ErrOrder, r)
 		}
 		q.deliveredMax = max(q.deliveredMax, b.number)
-		if q.plainMax > b.number && r.dueAtOnce() {
-			return fmt.Errorf("%w: %s was due at once and comes after batch %d", ErrOrder, r, q.plainMax)
+		if q.plainMax > b.number && r.dueNow() {
+			return fmt.Errorf("%w: %s was due immediately, but comes after batch %d", ErrOrder, r,
+				q.plainMax)
 		}
 		return nil
 	}
-	if last := q.plainTo; last != nil &&
+	if last := q.lastPlain; last != nil &&
 		(last.batch.number > b.number || last.batch == b && last.index > r.index) {
 		return fmt.Errorf("%w: %s comes after %s", ErrOrder, r, last)
 	}
 	if q.deliveredMax > b.number {
 		return fmt.Errorf("%w: %s comes after a delivery of batch %d", ErrOrder, r, q.deliveredMax)
 	}
-	q.plainTo, q.plainMax = r, b.number
+	q.lastPlain, q.plainMax = r, b.number
 	return nil
 }
 
-// delivered is a delivery on the stack of judgeDueOrder.
-type delivered struct {
+// dueEntry is a delivery on the stack of checkDueOrder.
+type dueEntry struct {
 	record   *Record
 	due      int64
 	position string
-	step     int64 // in which it was appended
+	step     int64 // the step in which it was appended
 }
 
-// before says whether d comes before e in due order.
-func (d *delivered) before(e *delivered) bool {
+// before reports whether d precedes e in due order.
+func (d *dueEntry) before(e *dueEntry) bool {
 	if d.due != e.due {
 		return d.due < e.due
 	}
@@ -63,14 +66,14 @@ func (d *delivered) before(e *delivered) bool {
 	return false
 }
 
-// judgeDueOrder checks that d was not overtaken: no delivery before it in the log that is due later
-// was appended after d was armed. A record is armed for certain after the step that acknowledged
-// it.
+// checkDueOrder checks that d was not overtaken. Once d is armed (known to the scheduler), no
+// record with a later due time may be delivered before it. A record is certain to be armed after
+// the step that acknowledged it.
 //
-// Of the earlier deliveries that are due later, the last one was appended last, so it alone needs a
-// look: a stack with falling keys from the bottom up has it on top, once what is due before d is
-// gone. What is gone can never be the last one for a later delivery: d is.
-func (p *partition) judgeDueOrder(d delivered) error {
+// Among the earlier deliveries with a later due time, only the most recent needs checking. p.due is
+// a monotonic stack, so that delivery is on top once the entries due before d are popped. The
+// popped entries are never needed again, because d is both more recent and due later.
+func (p *partition) checkDueOrder(d dueEntry) error {
 	if _, err := parsePosition(d.position); err != nil {
 		return err
 	}

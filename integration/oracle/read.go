@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The headers that the server knows, spelled here for themselves.
+// The server's header names, duplicated here so that the oracle stays independent.
 const (
 	headerScheduledFor = "chronos-scheduled-for"
 	headerCreatedAt    = "chronos-created-at"
@@ -16,8 +16,8 @@ const (
 	prefixControl      = "chronos-schedule-"
 )
 
-// Read hands over what a fetch from an offset of a partition returned. It returns the offset behind
-// the last record; that is from itself when nothing was returned.
+// Read checks the bytes that a fetch of partition id at offset from returned. It returns the offset
+// after the last record, or from if there were no records.
 func (o *Oracle) Read(id int32, from int64, raw []byte) (next int64, err error) {
 	p := o.partition(id)
 	next = -1
@@ -35,7 +35,7 @@ func (o *Oracle) Read(id int32, from int64, raw []byte) (next int64, err error) 
 				ErrContent, b.base, id, b.epoch, p.epoch)
 		}
 		for i := range b.records {
-			if err := o.see(p, id, &b, &b.records[i]); err != nil {
+			if err := o.checkRecord(p, id, &b, &b.records[i]); err != nil {
 				return from, fmt.Errorf("partition %d, offset %d: %w", id, b.records[i].offset, err)
 			}
 		}
@@ -44,29 +44,31 @@ func (o *Oracle) Read(id int32, from int64, raw []byte) (next int64, err error) 
 	}
 	if next == -1 {
 		if from < p.hw {
-			return from, fmt.Errorf("%w: partition %d gave nothing at %d below its high watermark %d",
+			return from, fmt.Errorf(
+				"%w: partition %d returned no records at %d, below its high watermark %d",
 				ErrLost, id, from, p.hw)
 		}
 		return from, nil
 	}
 	if next > p.hw {
-		return from, fmt.Errorf("%w: partition %d shows offset %d, its high watermark is %d", ErrAnswer,
+		return from, fmt.Errorf("%w: partition %d returned offset %d, but its high watermark is %d",
+			ErrAnswer,
 			id, next-1, p.hw)
 	}
 	p.protected = max(p.protected, next)
 	return next, nil
 }
 
-// see judges one record at one offset.
-func (o *Oracle) see(p *partition, id int32, b *shownBatch, s *shownRecord) error {
+// checkRecord checks one fetched record and adds it to the history.
+func (o *Oracle) checkRecord(p *partition, id int32, b *fetchedBatch, s *fetchedRecord) error {
 	if s.offset >= int64(len(p.cells)) {
-		return fmt.Errorf("%w: it is shown beyond the log's end %d", ErrAnswer, len(p.cells))
+		return fmt.Errorf("%w: the record is beyond the log end offset %d", ErrAnswer, len(p.cells))
 	}
 	c := &p.cells[s.offset]
-	digest := s.digest(b.marked)
+	digest := s.digest(b.isDelivery)
 	if c.record != nil {
 		if digest != c.digest {
-			return fmt.Errorf("%w: it was %s, it is %.40q", ErrChanged, c.record, s.value)
+			return fmt.Errorf("%w: from %s to %.40q", ErrChanged, c.record, s.value)
 		}
 		return nil
 	}
@@ -82,61 +84,61 @@ func (o *Oracle) see(p *partition, id int32, b *shownBatch, s *shownRecord) erro
 		return fmt.Errorf("%w: %s was not accepted", ErrPhantom, r)
 	}
 	var err error
-	if b.marked || r.Wait != Plain && !s.hasControl() {
-		err = o.seeDelivery(p, r, s, b.marked)
+	if b.isDelivery || r.Wait != Plain && !s.hasControl() {
+		err = o.checkDelivery(p, r, s, b.isDelivery)
 	} else {
-		err = seeAsSent(r, s)
+		err = checkDirect(r, s)
 	}
 	if err != nil {
 		return err
 	}
 	c.record, c.digest, r.offset = r, digest, s.offset
 	delete(o.pending, r)
-	return r.judgeOrder(b.marked)
+	return r.checkOrder(b.isDelivery)
 }
 
-// hasControl says whether the record still has the header that asked for its time.
-func (s *shownRecord) hasControl() bool {
+// hasControl reports whether the record still has a chronos-schedule-* header.
+func (s *fetchedRecord) hasControl() bool {
 	return slices.ContainsFunc(s.headers, func(h Header) bool {
 		return strings.HasPrefix(h.Key, prefixControl)
 	})
 }
 
-// seeAsSent judges a record that went to the partition log as it was sent.
-func seeAsSent(r *Record, s *shownRecord) error {
+// checkDirect checks a record that was written unchanged to the partition log.
+func checkDirect(r *Record, s *fetchedRecord) error {
 	if r.Wait != Plain && !r.batch.mayBePlain() {
-		return fmt.Errorf("%w: %s is to be staged, and is shown without a mark", ErrContent, r)
+		return fmt.Errorf("%w: %s should have been staged, but was written directly", ErrContent, r)
 	}
 	return r.compare(s, func(string) bool { return true }, 0)
 }
 
-// seeDelivery judges the delivery of a scheduled record. One without a mark was due at once, and
-// stands among the plain records of its batch, where it was sent.
-func (o *Oracle) seeDelivery(p *partition, r *Record, s *shownRecord, marked bool) error {
+// checkDelivery checks the delivery of a scheduled record. If it is not in a delivery batch, it
+// must have been due immediately and written among the plain records of its batch.
+func (o *Oracle) checkDelivery(p *partition, r *Record, s *fetchedRecord, isDelivery bool) error {
 	b, c := r.batch, &p.cells[s.offset]
 	switch {
 	case r.Wait == Plain || !b.mayBeStaged():
-		return fmt.Errorf("%w: %s is not to be staged, and is shown as a delivery", ErrContent, r)
-	case !marked && !b.HasParts():
-		return fmt.Errorf("%w: %s has no plain records beside it, and is shown without a mark",
+		return fmt.Errorf("%w: %s should not have been staged, but was read as a delivery", ErrContent, r)
+	case !isDelivery && !b.HasParts():
+		return fmt.Errorf("%w: %s is not from a mixed batch, but lacks the delivery attribute",
 			ErrContent, r)
 	}
 	position, ok := header(s.headers, headerPosition)
 	if !ok || s.headers[len(s.headers)-1].Key != headerPosition {
-		return fmt.Errorf("%w: %s does not end in one", ErrPosition, r)
+		return fmt.Errorf("%w: the last header of %s is not a position", ErrPosition, r)
 	}
 	if first, known := p.positions[string(position)]; known {
-		return fmt.Errorf("%w: %s is that of offset %d, too", ErrPosition, position, first)
+		return fmt.Errorf("%w: %s is also the position of offset %d", ErrPosition, position, first)
 	}
 	p.positions[string(position)] = s.offset
-	due, err := r.judgeDue(s)
+	due, err := r.checkDue(s)
 	if err != nil {
 		return err
 	}
-	o.shown++
-	if !marked {
-		if !r.mayBeDueAtOnce() { // The clock may have stepped back since.
-			return fmt.Errorf("%w: %s, due at %d, is shown at once", ErrEarly, r, due)
+	o.delivered++
+	if !isDelivery {
+		if !r.mayBeDueNow() { // The clock may have stepped back since.
+			return fmt.Errorf("%w: %s is due at %d, but was written immediately", ErrEarly, r, due)
 		}
 		return nil
 	}
@@ -148,11 +150,11 @@ func (o *Oracle) seeDelivery(p *partition, r *Record, s *shownRecord, marked boo
 			s.timestampMs, p.lastMs)
 	}
 	p.lastMs = s.timestampMs
-	return p.judgeDueOrder(delivered{record: r, due: due, position: string(position), step: c.step})
+	return p.checkDueOrder(dueEntry{record: r, due: due, position: string(position), step: c.step})
 }
 
-// judgeDue checks what a delivery says of times, and returns when it was due.
-func (r *Record) judgeDue(s *shownRecord) (due int64, err error) {
+// checkDue checks a delivery's content and time headers, and returns its due time.
+func (r *Record) checkDue(s *fetchedRecord) (due int64, err error) {
 	kept := func(key string) bool {
 		return !strings.HasPrefix(key, prefixControl) &&
 			key != headerScheduledFor && key != headerCreatedAt && key != headerPosition
@@ -163,12 +165,13 @@ func (r *Record) judgeDue(s *shownRecord) (due int64, err error) {
 	text, _ := header(s.headers, headerScheduledFor)
 	due, err = strconv.ParseInt(string(text), 10, 64)
 	if err != nil || !r.canBeDue(due) {
-		return 0, fmt.Errorf("%w: %s says that it was due at %q, its offers were %v", ErrContent, r, text,
+		return 0, fmt.Errorf("%w: %s has due time %q, which matches none of its offers %v", ErrContent, r,
+			text,
 			r.batch.attempts)
 	}
 	created, _ := header(s.headers, headerCreatedAt)
 	if string(created) != strconv.FormatInt(r.TimestampMs, 10) {
-		return 0, fmt.Errorf("%w: %s says it was created at %q, not %d", ErrContent, r, created,
+		return 0, fmt.Errorf("%w: %s has creation time %q, want %d", ErrContent, r, created,
 			r.TimestampMs)
 	}
 	if s.timestampMs < due {
@@ -177,14 +180,15 @@ func (r *Record) judgeDue(s *shownRecord) (due int64, err error) {
 	return due, nil
 }
 
-// compare checks what a consumer gets of a record: everything, but for the headers that kept leaves
-// out, and with so many added at the end. It has a timestamp of the server if headers are added.
-func (r *Record) compare(s *shownRecord, kept func(key string) bool, added int) error {
+// compare checks that the fetched record s matches r. s must have the headers of r for which kept
+// is true, followed by added headers from the server. If the server added headers it also set the
+// timestamp, which is then not compared.
+func (r *Record) compare(s *fetchedRecord, kept func(key string) bool, added int) error {
 	if !sameBytes(r.Key, s.key) || !sameBytes(r.Value, s.value) {
 		return fmt.Errorf("%w: %s has key %.40q and value %.40q", ErrContent, r, s.key, s.value)
 	}
 	if added == 0 && s.timestampMs != r.TimestampMs {
-		return fmt.Errorf("%w: %s has timestamp %d, sent was %d", ErrContent, r, s.timestampMs,
+		return fmt.Errorf("%w: %s has timestamp %d, want %d", ErrContent, r, s.timestampMs,
 			r.TimestampMs)
 	}
 	want := slices.DeleteFunc(slices.Clone(r.Headers), func(h Header) bool { return !kept(h.Key) })
@@ -192,14 +196,15 @@ func (r *Record) compare(s *shownRecord, kept func(key string) bool, added int) 
 	if !slices.EqualFunc(want, got, func(a, b Header) bool {
 		return a.Key == b.Key && sameBytes(a.Value, b.Value)
 	}) {
-		return fmt.Errorf("%w: %s has headers %q, %d of them the server's; sent were %q", ErrContent, r,
+		return fmt.Errorf("%w: %s has headers %q, of which the server added %d; the producer sent %q",
+			ErrContent, r,
 			s.headers, added, r.Headers)
 	}
 	return nil
 }
 
-// digest sums up everything that a consumer gets of a record.
-func (s *shownRecord) digest(marked bool) uint64 {
+// digest hashes all fields of the record that a consumer sees.
+func (s *fetchedRecord) digest(isDelivery bool) uint64 {
 	h := fnv.New64a()
 	var n [8]byte
 	put := func(p []byte) {
@@ -214,7 +219,7 @@ func (s *shownRecord) digest(marked bool) uint64 {
 		n[i] = byte(s.timestampMs >> (8 * i))
 	}
 	h.Write(n[:])
-	if marked {
+	if isDelivery {
 		h.Write([]byte{1})
 	}
 	put(s.key)

@@ -7,11 +7,11 @@ import (
 	"slices"
 )
 
-// Wait says when a sent record is to be shown.
+// Wait is the kind of schedule that a record has.
 type Wait uint8
 
 const (
-	// Plain is a record without a control header: at once.
+	// Plain is a record without a control header (chronos-schedule-*). It is visible immediately.
 	Plain Wait = iota
 	// Until is a record with a due time.
 	Until
@@ -25,25 +25,25 @@ type Header struct {
 	Value []byte
 }
 
-// Record is a record as its producer sent it. Its value names it: no other record of the history
-// may have the same.
+// Record is a record as its producer sent it. Its value identifies it and must be unique in the
+// history.
 type Record struct {
 	Key, Value  []byte
-	Headers     []Header // all of them, control headers too
+	Headers     []Header // includes the control headers
 	TimestampMs int64
 	Wait        Wait
 	WaitMs      int64 // Until: the due time in Unix ms; After: the delay in ms
 
 	batch  *Batch
 	index  int   // within the batch
-	offset int64 // where it was shown; -1: not yet
+	offset int64 // the offset at which it was read, or -1
 }
 
-// attempt is one time at which a batch was offered to the server. Which of several the server
-// accepted is not known to the producer when it crashed in between.
+// attempt is one offer of a batch to the server. If the server crashed between attempts, the
+// producer cannot know which one was accepted.
 type attempt struct {
 	nowMs     int64
-	schedules bool // control headers were acted on
+	schedules bool // scheduling was enabled for the topic
 }
 
 // Batch is a batch as its producer sent it, the first time and in every retry.
@@ -56,26 +56,26 @@ type Batch struct {
 	attempts []attempt
 	refused  bool
 	acked    bool
-	base     int64 // the offset that was answered
+	base     int64 // the base offset in the response
 	ackStep  int64
 }
 
-// Session is one producer, or one connection of producers without an id: what it sends to a
-// partition has an order.
+// Session is an idempotent producer, or one connection of a producer without an ID. Its batches to
+// each partition are ordered.
 type Session struct {
 	name       string
 	partitions map[int32]*sequence
 }
 
-// sequence is what one session sent to one partition.
+// sequence holds the batches that one session sent to one partition.
 type sequence struct {
 	batches      []*Batch
-	plainTo      *Record // the last record shown that went to the partition log directly
-	deliveredMax int     // the highest number of a batch of which a delivery was shown; -1: none
+	lastPlain    *Record // the last directly written record that was read
+	deliveredMax int     // the highest batch number with a delivery that was read, or -1
 	plainMax     int     // the highest number of a batch that went to the partition log directly
 }
 
-// Name returns what the session was called, for messages.
+// Name returns the session's name, for messages.
 func (s *Session) Name() string { return s.name }
 
 // String names the batch for messages.
@@ -89,14 +89,14 @@ func (r *Record) String() string {
 	return fmt.Sprintf("record %d of %s", r.index, r.batch)
 }
 
-// NewSession begins a producer.
+// NewSession registers a producer.
 func (o *Oracle) NewSession(name string) *Session {
 	s := &Session{name: name, partitions: make(map[int32]*sequence)}
 	o.sessions = append(o.sessions, s)
 	return s
 }
 
-// Send tells of a new batch of a session, after all its earlier ones.
+// Send registers the session's next batch.
 func (o *Oracle) Send(s *Session, partition int32, records []*Record) (*Batch, error) {
 	q := s.partitions[partition]
 	if q == nil {
@@ -118,11 +118,11 @@ func (o *Oracle) Send(s *Session, partition int32, records []*Record) (*Batch, e
 	return b, nil
 }
 
-// Offer tells that the batch is offered to the server at a time of the server's clock, with the
-// topic's schedules enabled or not. It must be told before the server has the batch.
+// Offer records an attempt to produce b at server time nowMs. schedules says whether the topic has
+// scheduling enabled. Call Offer before the server receives the batch.
 func (o *Oracle) Offer(b *Batch, nowMs int64, schedules bool) {
 	if b.acked {
-		return // whatever comes is a duplicate
+		return // any further attempt is a duplicate
 	}
 	a := attempt{nowMs, schedules}
 	for _, known := range b.attempts {
@@ -133,47 +133,47 @@ func (o *Oracle) Offer(b *Batch, nowMs int64, schedules bool) {
 	b.attempts = append(b.attempts, a)
 }
 
-// Withdraw takes back the last Offer: the server said that it did not take the batch, for now.
+// Withdraw undoes an Offer after a retriable rejection. before is the earlier result of Offers.
 func (o *Oracle) Withdraw(b *Batch, before int) {
 	if !b.acked && len(b.attempts) > before {
 		b.attempts = b.attempts[:before]
 	}
 }
 
-// Offers returns how many different offers of a batch the server may have taken.
+// Offers returns the number of distinct attempts that the server may have accepted.
 func (b *Batch) Offers() int { return len(b.attempts) }
 
-// Refuse tells that the server refused the batch for good. Nothing of it may ever be shown, and as
-// its session's next batch takes its sequence, it leaves no hole.
+// Refuse records that the server rejected b permanently. None of its records may ever be read. It
+// leaves no hole, because the session's next batch reuses its sequence number.
 func (o *Oracle) Refuse(b *Batch) error {
 	if b.acked {
 		return fmt.Errorf("%w: %s was acknowledged and is refused now", ErrAnswer, b)
 	}
 	for _, r := range b.Records {
 		if r.offset >= 0 {
-			return fmt.Errorf("%w: %s is refused, and %s was shown", ErrAnswer, b, r)
+			return fmt.Errorf("%w: %s is refused, but %s was read", ErrAnswer, b, r)
 		}
 	}
 	b.refused = true
 	return nil
 }
 
-// Answer is what the producer was told when its batch was done.
+// Response describes a successful produce response.
 type Answer struct {
 	Base          int64 // -1 for a batch that was staged
-	HighWatermark int64 // of the partition when the answer came
+	HighWatermark int64 // the partition's high watermark at the time of the response
 	Step          int64 // see Oracle.Step
 }
 
-// Ack tells that the server answered a batch, the first time or again. The partition must have been
-// read up to the high watermark before.
+// Ack checks the acknowledgement of a batch or of its retry. The caller must first read the
+// partition up to the high watermark.
 func (o *Oracle) Ack(b *Batch, a Answer) error {
 	if b.refused {
 		return fmt.Errorf("%w: %s was refused and is acknowledged now", ErrAnswer, b)
 	}
 	if b.acked {
 		if a.Base != b.base {
-			return fmt.Errorf("%w: %s was answered with offset %d first and with %d now", ErrAnswer, b,
+			return fmt.Errorf("%w: %s got base offset %d, but its retry got %d", ErrAnswer, b,
 				b.base, a.Base)
 		}
 		return nil
@@ -185,15 +185,15 @@ func (o *Oracle) Ack(b *Batch, a Answer) error {
 	return o.ackedPlain(b, a)
 }
 
-// ackedStaged checks what must be true of a staged batch once it is acknowledged.
+// ackedStaged checks an acknowledgement with base offset -1.
 func (o *Oracle) ackedStaged(b *Batch) error {
 	if !b.mayBeStaged() {
-		return fmt.Errorf("%w: %s has nothing to stage and was answered with offset -1", ErrAnswer, b)
+		return fmt.Errorf("%w: %s has nothing to stage, but got base offset -1", ErrAnswer, b)
 	}
 	for _, r := range b.Records {
-		if r.offset < 0 && (r.Wait == Plain || r.dueAtOnce()) {
-			return fmt.Errorf("%w: %s was due when it was accepted, and its batch is acknowledged"+
-				" before it is shown", ErrAnswer, r)
+		if r.offset < 0 && (r.Wait == Plain || r.dueNow()) {
+			return fmt.Errorf("%w: %s was due immediately, but was acknowledged before it was readable",
+				ErrAnswer, r)
 		}
 		if r.offset < 0 {
 			o.pending[r] = struct{}{}
@@ -202,10 +202,10 @@ func (o *Oracle) ackedStaged(b *Batch) error {
 	return nil
 }
 
-// ackedPlain checks what must be true of a batch in the partition log once it is acknowledged.
+// ackedPlain checks an acknowledgement with a base offset in the partition log.
 func (o *Oracle) ackedPlain(b *Batch, a Answer) error {
 	if !b.mayHaveOffset() {
-		return fmt.Errorf("%w: %s is to be staged and was answered with offset %d", ErrAnswer, b, a.Base)
+		return fmt.Errorf("%w: %s should have been staged, but got base offset %d", ErrAnswer, b, a.Base)
 	}
 	end := a.Base + int64(len(b.Records))
 	if a.HighWatermark < end {
@@ -215,14 +215,14 @@ func (o *Oracle) ackedPlain(b *Batch, a Answer) error {
 	for i, r := range b.Records {
 		at := a.Base + int64(i)
 		if r.offset != at {
-			return fmt.Errorf("%w: %s was acknowledged at offset %d and is shown at %d (-1: nowhere)",
+			return fmt.Errorf("%w: %s was acknowledged at offset %d, but read at %d (-1: never)",
 				ErrAnswer, r, at, r.offset)
 		}
 	}
 	return nil
 }
 
-// mayBeStaged says whether an offer of the batch lets the server stage it.
+// mayBeStaged reports whether any attempt allowed the server to stage the batch.
 func (b *Batch) mayBeStaged() bool {
 	if !b.hasControl() {
 		return false
@@ -235,7 +235,7 @@ func (b *Batch) mayBeStaged() bool {
 	return false
 }
 
-// mayBePlain says whether an offer of the batch lets it go to the partition log as it is.
+// mayBePlain reports whether any attempt allowed the server to write the batch unchanged.
 func (b *Batch) mayBePlain() bool {
 	if !b.hasControl() {
 		return true
@@ -248,33 +248,33 @@ func (b *Batch) mayBePlain() bool {
 	return false
 }
 
-// mayHaveOffset says whether all of the batch may be in the partition log, in its order.
+// mayHaveOffset reports whether the entire batch may have gone directly to the partition log.
 func (b *Batch) mayHaveOffset() bool {
-	isLater := func(r *Record) bool { return !r.mayBeDueAtOnce() }
+	isLater := func(r *Record) bool { return !r.mayBeDueNow() }
 	return b.mayBePlain() || b.HasParts() && !slices.ContainsFunc(b.Records, isLater)
 }
 
-// HasParts says whether the server may have parted the batch: the plain records and those that are
-// due at once go to the partition log, the others are staged. An offer that was not answered may
-// then have left one of the two.
+// MayBeSplit reports whether the server may have split the batch. Plain and already due records
+// then go to the partition log, and the others are staged. An unacknowledged attempt may leave only
+// one of the two parts.
 func (b *Batch) HasParts() bool {
 	isPlain := func(r *Record) bool { return r.Wait == Plain }
 	return b.mayBeStaged() && slices.ContainsFunc(b.Records, isPlain)
 }
 
-// isHalf says whether one part of the batch was shown, and nothing of the other. What is due at
-// once at some offers belongs to either.
-func (b *Batch) isHalf() bool {
-	var shown, missing struct{ plain, staged bool }
+// hasAtomicParts reports whether the batch may be split and each part was read either completely or
+// not at all. A record that was already due in some attempt may belong to either part.
+func (b *Batch) hasAtomicParts() bool {
+	var seen, missing struct{ plain, staged bool }
 	for _, r := range b.Records {
-		at := &shown
+		at := &seen
 		if r.offset < 0 {
 			at = &missing
 		}
 		at.plain = at.plain || r.Wait == Plain
-		at.staged = at.staged || r.Wait != Plain && !r.mayBeDueAtOnce()
+		at.staged = at.staged || r.Wait != Plain && !r.mayBeDueNow()
 	}
-	return b.HasParts() && !(shown.plain && missing.plain) && !(shown.staged && missing.staged)
+	return b.HasParts() && !(seen.plain && missing.plain) && !(seen.staged && missing.staged)
 }
 
 func (b *Batch) hasControl() bool {
@@ -298,8 +298,8 @@ func (r *Record) due(nowMs int64) int64 {
 	return nowMs
 }
 
-// dueAtOnce says whether the record was due at every offer of its batch, if it was staged.
-func (r *Record) dueAtOnce() bool {
+// dueNow reports whether, in every attempt, scheduling was enabled and the record was already due.
+func (r *Record) dueNow() bool {
 	for _, a := range r.batch.attempts {
 		if !a.schedules || r.due(a.nowMs) > a.nowMs {
 			return false
@@ -308,8 +308,8 @@ func (r *Record) dueAtOnce() bool {
 	return true
 }
 
-// mayBeDueAtOnce says whether the record was due at some offer that may have staged it.
-func (r *Record) mayBeDueAtOnce() bool {
+// mayBeDueNow is like dueNow, but one such attempt is enough.
+func (r *Record) mayBeDueNow() bool {
 	return slices.ContainsFunc(r.batch.attempts, func(a attempt) bool {
 		return a.schedules && r.due(a.nowMs) <= a.nowMs
 	})
@@ -324,7 +324,7 @@ func (r *Record) dueMax() int64 {
 	return latest
 }
 
-// canBeDue says whether the record can have a due time.
+// canBeDue reports whether any attempt gives the record the due time ms.
 func (r *Record) canBeDue(ms int64) bool {
 	for _, a := range r.batch.attempts {
 		if a.schedules && r.due(a.nowMs) == ms {
@@ -334,7 +334,7 @@ func (r *Record) canBeDue(ms int64) bool {
 	return false
 }
 
-// header returns the value of a header, the last one of that name.
+// header returns the value of the last header with the given key.
 func header(headers []Header, key string) (value []byte, ok bool) {
 	for _, h := range headers {
 		if h.Key == key {

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// play is a made-up history of one partition and one producer. It stops at the first error, which
-// must come from the history's last event: what is before it is no offence.
-type play struct {
+// scenario builds a synthetic history with one partition and one producer. Only its last event may
+// cause an error.
+type scenario struct {
 	t     *testing.T
 	o     *Oracle
 	s     *Session
@@ -24,52 +24,52 @@ type play struct {
 	err   error
 }
 
-func newPlay(t *testing.T) *play {
-	p := &play{t: t, o: New(nil), now: 1000}
+func newScenario(t *testing.T) *scenario {
+	p := &scenario{t: t, o: New(nil), now: 1000}
 	p.s = p.o.NewSession("producer")
 	p.open(0, 0)
 	return p
 }
 
-// event takes the verdict on an event.
-func (p *play) event(err error) {
+// event records the oracle's result for one event.
+func (p *scenario) event(err error) {
 	p.t.Helper()
 	if p.err != nil {
-		p.t.Errorf("the history goes on behind %v", p.err)
+		p.t.Errorf("the history continues after the error %v", p.err)
 	}
 	p.err = err
 }
 
-func (p *play) marks() Marks {
+func (p *scenario) watermarks() Marks {
 	return Marks{Start: p.start, HighWatermark: p.hw, End: p.end, NowMs: p.now}
 }
 
 // open starts the server with a leader epoch one higher.
-func (p *play) open(hw, end int64) {
+func (p *scenario) open(hw, end int64) {
 	p.t.Helper()
 	p.epoch++
 	p.step = p.o.Step()
 	p.hw, p.end = hw, end
-	p.event(p.o.Opened(0, p.epoch, p.marks()))
+	p.event(p.o.Opened(0, p.epoch, p.watermarks()))
 }
 
-// grow makes a step after which the log's end and high watermark are at end.
-func (p *play) grow(end int64) {
+// grow runs a step that moves the log end offset and the high watermark to end.
+func (p *scenario) grow(end int64) {
 	p.t.Helper()
 	p.step = p.o.Step()
 	p.hw, p.end = end, end
-	p.event(p.o.Observe(0, p.marks()))
+	p.event(p.o.Observe(0, p.watermarks()))
 }
 
 // retain moves the log's start.
-func (p *play) retain(start int64) {
+func (p *scenario) retain(start int64) {
 	p.t.Helper()
 	p.start = start
-	p.event(p.o.Observe(0, p.marks()))
+	p.event(p.o.Observe(0, p.watermarks()))
 }
 
 // send sends a batch and offers it to the server.
-func (p *play) send(records ...*Record) *Batch {
+func (p *scenario) send(records ...*Record) *Batch {
 	p.t.Helper()
 	b, err := p.o.Send(p.s, 0, records)
 	p.event(err)
@@ -79,13 +79,13 @@ func (p *play) send(records ...*Record) *Batch {
 	return b
 }
 
-func (p *play) ack(b *Batch, base int64) {
+func (p *scenario) ack(b *Batch, base int64) {
 	p.t.Helper()
 	p.event(p.o.Ack(b, Answer{Base: base, HighWatermark: p.hw, Step: p.step}))
 }
 
-// read makes a fetch that returns the batches.
-func (p *play) read(from int64, batches ...[]byte) {
+// read simulates a fetch that returns the batches.
+func (p *scenario) read(from int64, batches ...[]byte) {
 	p.t.Helper()
 	var raw []byte
 	for _, b := range batches {
@@ -96,7 +96,7 @@ func (p *play) read(from int64, batches ...[]byte) {
 }
 
 // store appends batches to the log, one step for all, and reads them.
-func (p *play) store(records int64, batches ...[]byte) {
+func (p *scenario) store(records int64, batches ...[]byte) {
 	p.t.Helper()
 	from := p.end
 	p.grow(from + records)
@@ -124,14 +124,14 @@ func after(value string, delay int64) *Record {
 	return r
 }
 
-// shown is a record as a consumer gets it, for a history to falsify.
-func shown(r *Record) shownRecord {
-	return shownRecord{timestampMs: r.TimestampMs, key: r.Key, value: r.Value, headers: r.Headers}
+// fetched returns r as a consumer would read it. A test may then modify the result.
+func fetched(r *Record) fetchedRecord {
+	return fetchedRecord{timestampMs: r.TimestampMs, key: r.Key, value: r.Value, headers: r.Headers}
 }
 
 // due is the delivery of a scheduled record, on time.
-func due(r *Record, ms int64, position string) shownRecord {
-	s := shown(r)
+func due(r *Record, ms int64, position string) fetchedRecord {
+	s := fetched(r)
 	s.timestampMs = ms
 	s.headers = []Header{
 		r.Headers[0],
@@ -143,12 +143,14 @@ func due(r *Record, ms int64, position string) shownRecord {
 }
 
 // direct encodes a batch of the partition log that a producer sent.
-func direct(base int64, records ...shownRecord) []byte { return encode(base, 0, records) }
+func direct(base int64, records ...fetchedRecord) []byte { return encode(base, 0, records) }
 
-// delivery encodes a batch that the server made.
-func delivery(base int64, records ...shownRecord) []byte { return encode(base, attrMark, records) }
+// delivery encodes a batch of deliveries.
+func delivery(base int64, records ...fetchedRecord) []byte {
+	return encode(base, attrDelivery, records)
+}
 
-func encode(base int64, attributes int16, records []shownRecord) []byte {
+func encode(base int64, attributes int16, records []fetchedRecord) []byte {
 	k := kmsg.NewRecordBatch()
 	k.FirstOffset, k.PartitionLeaderEpoch, k.Magic, k.Attributes = base, 1, 2, attributes
 	k.ProducerID, k.ProducerEpoch, k.FirstSequence = -1, -1, -1
