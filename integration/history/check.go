@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// One sentinel for each way to be wrong.
+// Each error identifies one anomaly.
 var (
 	ErrLost       = errors.New("acknowledged and never read")
 	ErrDuplicate  = errors.New("read more than once")
@@ -19,10 +19,10 @@ var (
 	ErrNotDense   = errors.New("offsets are not dense")
 )
 
-// examplesMax bounds the cases that one error spells out.
+// examplesMax limits the examples listed in one error.
 const examplesMax = 5
 
-// findings collects what one check found wrong.
+// findings collects the violations that one check finds.
 type findings struct {
 	kind     error
 	count    int
@@ -45,24 +45,24 @@ func (f *findings) err() error {
 
 // Lost fails when an acknowledged record was not read on its partition.
 func Lost(writes []Write, reads []Read) error {
-	type place struct {
+	type location struct {
 		Key
 		partition int32
 	}
-	seen := make(map[place]bool, len(reads))
+	seen := make(map[location]bool, len(reads))
 	for _, r := range reads {
-		seen[place{r.Key, r.Partition}] = true
+		seen[location{r.Key, r.Partition}] = true
 	}
 	f := findings{kind: ErrLost}
 	for _, w := range writes {
-		if !seen[place{w.Key, w.Partition}] {
+		if !seen[location{w.Key, w.Partition}] {
 			f.add("producer %d number %d of partition %d", w.Producer, w.Number, w.Partition)
 		}
 	}
 	return f.err()
 }
 
-// Duplicate fails when a record was read more than once, on whatever partitions.
+// Duplicate fails when a record was read more than once, in the same or in different partitions.
 func Duplicate(reads []Read) error {
 	first := make(map[Key]Read, len(reads))
 	f := findings{kind: ErrDuplicate}
@@ -77,7 +77,7 @@ func Duplicate(reads []Read) error {
 	return f.err()
 }
 
-// Phantom fails when a record was read that nobody wrote to that partition with that due time.
+// Phantom fails when a record was read but never written to that partition with that due time.
 func Phantom(writes []Write, reads []Read) error {
 	written := make(map[Write]bool, len(writes))
 	for _, w := range writes {
@@ -95,14 +95,14 @@ func Phantom(writes []Write, reads []Read) error {
 
 // OutOfOrder fails when, within a partition, a producer's numbers do not rise with the offsets.
 func OutOfOrder(reads []Read) error {
-	type lane struct {
+	type stream struct {
 		producer  int
 		partition int32
 	}
-	last := map[lane]Read{}
+	last := map[stream]Read{}
 	f := findings{kind: ErrOutOfOrder}
 	for _, r := range byOffset(reads) {
-		l := lane{r.Producer, r.Partition}
+		l := stream{r.Producer, r.Partition}
 		if was, ok := last[l]; ok && r.Number < was.Number {
 			f.add("producer %d number %d at offset %d after number %d at offset %d of partition %d",
 				r.Producer, r.Number, r.Offset, was.Number, was.Offset, r.Partition)
@@ -149,8 +149,8 @@ func DueOrder(reads []Read) error {
 	return f.err()
 }
 
-// Dense fails when the offsets of a partition do not run from 0 without a gap. It wants every
-// record of the partition, each once.
+// Dense fails unless each partition's offsets are contiguous from 0. reads must contain every
+// record of the partition exactly once.
 func Dense(reads []Read) error {
 	next := map[int32]int64{}
 	f := findings{kind: ErrNotDense}
@@ -164,7 +164,7 @@ func Dense(reads []Read) error {
 	return f.err()
 }
 
-// byOffset returns the reads sorted by partition and offset; the argument keeps its order.
+// byOffset returns a copy of reads, sorted by partition and offset.
 func byOffset(reads []Read) []Read {
 	sorted := slices.Clone(reads)
 	slices.SortStableFunc(sorted, func(a, b Read) int {

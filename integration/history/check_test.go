@@ -27,7 +27,7 @@ func good() ([]Write, []Read) {
 	return writes, reads
 }
 
-// all runs every check, each under its sentinel.
+// all runs every check and returns the results by sentinel error.
 func all(writes []Write, reads []Read) map[error]error {
 	return map[error]error{
 		ErrLost:       Lost(writes, reads),
@@ -48,10 +48,10 @@ func TestGoodHistoryPasses(t *testing.T) {
 	}
 }
 
-// damages are ways to break the good history, each with the checks that must notice.
-var damages = []struct {
+// anomalies lists ways to break the good history, with the errors that each must cause.
+var anomalies = []struct {
 	name  string
-	spoil func(w []Write, r []Read) ([]Write, []Read)
+	apply func(w []Write, r []Read) ([]Write, []Read)
 	want  []error
 }{
 	{"lost in the middle", func(w []Write, r []Read) ([]Write, []Read) {
@@ -113,16 +113,15 @@ var damages = []struct {
 	}, []error{ErrNotDense}},
 }
 
-// TestEachCheckFails breaks the good history in one way at a time: the named check must fail with
-// its own sentinel, and checks that the damage does not concern must stay silent.
+// TestEachCheckFails applies one anomaly at a time. Exactly the expected checks must fail.
 func TestEachCheckFails(t *testing.T) {
-	for _, test := range damages {
+	for _, test := range anomalies {
 		t.Run(test.name, func(t *testing.T) {
 			wanted := map[error]bool{}
 			for _, kind := range test.want {
 				wanted[kind] = true
 			}
-			for kind, err := range all(test.spoil(good())) {
+			for kind, err := range all(test.apply(good())) {
 				if got := errors.Is(err, kind); got != wanted[kind] {
 					t.Errorf("%v: got %v, want failure %v", kind, err, wanted[kind])
 				}

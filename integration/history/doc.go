@@ -1,7 +1,7 @@
-// Package history judges what consumers read against what producers were told.
+// Package history checks the records that consumers read against those that the server
+// acknowledged.
 //
-// Each check is one small function that knows one way to be wrong: lost, duplicate, phantom,
-// out of order, early, not in due order, not dense. They know nothing of the server and share no
-// code with it, and their own tests show each of them failing on a history made up for it: a
-// checker that cannot fail proves nothing.
+// Each check is a small function that detects one anomaly: a lost, duplicate, phantom, reordered or
+// early record, a violation of due order, or a gap in the offsets. The checks share no code with
+// the server. Their tests use synthetic histories to show that each check can fail.
 package history

@@ -1,6 +1,6 @@
 package history
 
-// Key names one record: a producer and its number.
+// Key identifies a record by its producer and its sequence number within that producer.
 type Key struct {
 	Producer int
 	Number   int
@@ -20,5 +20,5 @@ type Read struct {
 	Offset    int64
 	DueMs     int64 // Unix ms, from the record's own content; 0 without a schedule
 	StampMs   int64 // the record's timestamp, Unix ms
-	ArrivedMs int64 // when the consumer had it, Unix ms; 0 where nobody watched
+	ArrivedMs int64 // when the consumer received it, Unix ms; 0 if not measured
 }
