@@ -13,8 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// limited returns a node whose topic has configs.
-func limited(t *testing.T, configs ...string) *node {
+// startWithConfigs starts a node whose topic has the given configs, as name and value pairs.
+func startWithConfigs(t *testing.T, configs ...string) *node {
 	t.Helper()
 	n := startNode(t)
 	set := map[string]*string{}
@@ -27,7 +27,7 @@ func limited(t *testing.T, configs ...string) *node {
 	return n
 }
 
-// stage stages one batch of records that wait for a minute.
+// stage appends one batch of records that are due in a minute.
 func (n *node) stage(values ...string) error {
 	var recs []rec
 	for _, v := range values {
@@ -38,7 +38,7 @@ func (n *node) stage(values ...string) error {
 }
 
 func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
-	n := limited(t, metadata.ConfigScheduleMaxPending, "5")
+	n := startWithConfigs(t, metadata.ConfigScheduleMaxPending, "5")
 	want := func(err, want error) {
 		t.Helper()
 		if !errors.Is(err, want) {
@@ -46,14 +46,15 @@ func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
 		}
 	}
 	want(n.stage("1", "2"), nil)
-	want(n.stage("3", "4"), nil) // the first is not followed yet
+	want(n.stage("3", "4"), nil) // The schedule has not applied the first batch yet.
 	want(n.stage("5", "6"), partition.ErrTooManyPending)
 	n.idle()
 	want(n.stage("5", "6"), partition.ErrTooManyPending)
 	n.send(n.part(), "k", "named", batch.HeaderScheduleDelay, "60000", batch.HeaderScheduleID, "x")
 	n.idle()
 	want(n.stage("7"), partition.ErrTooManyPending)
-	// What makes no more is taken: a replacement, a cancel, what is due at once, and plain records.
+	// Records that do not raise the pending count are accepted: replacements, cancellations, due-now
+	// and plain records.
 	n.send(n.part(), "k", "again", batch.HeaderScheduleDelay, "60000", batch.HeaderScheduleID, "x")
 	n.send(n.part(), "k", "now", batch.HeaderScheduleTs, "1000000000000")
 	n.append(n.batch(-1, -1, rec{value: "plain"}))
@@ -72,7 +73,7 @@ func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := n.try(n.batch(-1, -1, rec{"due", at(0)}), nil)
-	want(err, partition.ErrTooManyPending) // nothing is delivered now
+	want(err, partition.ErrTooManyPending) // During a pause, a due-now record stays pending.
 	most := strconv.FormatInt(math.MaxInt64, 10)
 	if err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigScheduleMaxPending: &most}); err != nil {
 		t.Fatal(err)
@@ -81,7 +82,7 @@ func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
 }
 
 func TestATopicsOwnHeaderForTheTime(t *testing.T) {
-	n := limited(t, metadata.ConfigScheduleHeaderTs, "deliver-at")
+	n := startWithConfigs(t, metadata.ConfigScheduleHeaderTs, "deliver-at")
 	ms := strconv.FormatInt(n.clock.Now().UnixMilli()+1000, 10)
 	n.send(n.part(), "k", "v", "deliver-at", ms, "mine", "x")
 	n.idle()
@@ -108,7 +109,7 @@ func TestATopicsOwnHeaderForTheTime(t *testing.T) {
 	if err != nil || len(names) != 4 || names[0] != "mine" {
 		t.Fatalf("headers %v, %v", names, err)
 	}
-	// A time that cannot be read is refused, as in the header of ours.
+	// An invalid time is rejected, as it is in the standard header.
 	now := n.clock.Now().UnixMilli()
 	b := batch.NewBuilder(batch.BuilderOptions{
 		BaseTimestamp: batch.UnixMs(now), ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,

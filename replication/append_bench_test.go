@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	benchRecords = 100 // in a batch
-	ahead        = 500 // batches that are made at once, while the clock stands
+	benchRecords = 100 // records per batch
+	ahead        = 500 // batches built at a time, while the timer is stopped
 )
 
-// newBatches makes the batches that BenchmarkAppend sends after so many others.
+// newBatches builds the next batches for BenchmarkAppend, which has already sent the given number.
 func newBatches(b *testing.B, made []batch.Batch, codec compression.Codec, ids bool, sent int) []batch.Batch {
 	b.Helper()
 	now := clock.ToMs(clock.Real().Now())
@@ -43,8 +43,8 @@ func newBatches(b *testing.B, made []batch.Batch, codec compression.Codec, ids b
 	return made
 }
 
-// BenchmarkAppend appends batches of 100 records of 100 bytes, whose message ids are all new, or that
-// have none.
+// BenchmarkAppend appends batches of 100 records of 100 bytes, with unique message IDs and without
+// IDs.
 func BenchmarkAppend(b *testing.B) {
 	for _, codec := range []compression.Codec{compression.None, compression.Lz4, compression.Zstd} {
 		for _, ids := range []bool{false, true} {

@@ -7,8 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// TestAppendAllocatesNothingPerRecord: a batch that goes to the partition log is checked and walked
-// where it lies, however many records are in it.
+// TestAppendAllocatesNothingPerRecord checks that a plain batch is validated in place.
 func TestAppendAllocatesNothingPerRecord(t *testing.T) {
 	const many = 2000
 	allocs := func(records int) float64 {
@@ -19,13 +18,13 @@ func TestAppendAllocatesNothingPerRecord(t *testing.T) {
 		}
 		b, p := n.batch(-1, -1, recs...), n.part()
 		return testing.AllocsPerRun(10, func() {
-			b.SetBaseOffset(0) // as its producer wrote it
+			b.SetBaseOffset(0) // Undo the offset that the last append assigned.
 			if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		})
 	}
-	// The file system of the test, and segments that roll, take some per batch and per byte.
+	// The in-memory file system and segment rolls allocate per batch and per byte.
 	if one, all := allocs(1), allocs(many); all-one > many/10 {
 		t.Errorf("a batch of one record takes %v allocations, one of %d takes %v", one, many, all)
 	} else {

@@ -30,11 +30,12 @@ func (n *node) sameHeaders(c compression.Codec, records int, headers []batch.Hea
 	return b
 }
 
-// TestManyHeadersInFewBytesAreAccepted, as in Kafka.
+// TestManyHeadersInFewBytesAreAccepted checks that a highly compressed record with very many
+// headers is accepted, as in Kafka.
 func TestManyHeadersInFewBytesAreAccepted(t *testing.T) {
 	for name, count := range map[string]int{
 		"": 520_000, "chronos-x": 90_000,
-		"chronos-something": 4000, // Beyond the allowance only because each is searched for a slip.
+		"chronos-something": 4000, // Over the allowance only because each key is checked for typos.
 	} {
 		n := startNode(t)
 		b := n.sameHeaders(compression.Zstd, 1, slices.Repeat([]batch.Header{{Key: name}}, count))
@@ -60,7 +61,7 @@ func TestManyHeadersInFewBytesAreAccepted(t *testing.T) {
 	}
 }
 
-// TestRepeatedHeadersAreTaken, even where the records shrink as far as records can.
+// TestRepeatedHeadersAreAccepted uses identical records, which compress as well as records can.
 func TestRepeatedHeadersAreTaken(t *testing.T) {
 	headers := []batch.Header{{Key: "Chronos_Schedule_Delay", Value: []byte("1h")}}
 	for i := range 30 {

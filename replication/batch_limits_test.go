@@ -19,10 +19,10 @@ import (
 
 var compressing = []compression.Codec{compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
 
-// highest is a level that every codec takes for its highest.
+// highest is a level that every codec treats as its maximum.
 const highest = 22
 
-// packed builds a batch with a record for each value.
+// packed builds a compressed batch with one record for each value.
 func (n *node) packed(c compression.Codec, level compression.Level, values ...[]byte) batch.Batch {
 	n.t.Helper()
 	now := batch.UnixMs(n.clock.Now().UnixMilli())
@@ -47,17 +47,18 @@ func (n *node) produce(b batch.Batch) error {
 	return err
 }
 
-// lookInside says whether the topic has a use for what is in the records that it gets.
-func (n *node) lookInside(value string) {
+// setHeaderScan enables or disables the features that make the topic scan record headers.
+func (n *node) setHeaderScan(value string) {
 	n.t.Helper()
 	n.set(metadata.ConfigScheduleEnable, value)
 	n.set(metadata.ConfigDedupEnable, value)
 }
 
-// TestBombIsRefusedWithItsCause, also where nothing but the topic's codec has it inflated.
+// TestBombIsRejectedWithItsCause also covers a batch that is decompressed only to convert it to the
+// topic's codec.
 func TestBombIsRefusedWithItsCause(t *testing.T) {
 	zeros := make([]byte, validator.InflatedBytesMax)
-	// Snappy saves too little.
+	// Snappy does not compress well enough to build a bomb.
 	for _, codec := range []compression.Codec{compression.Gzip, compression.Lz4, compression.Zstd} {
 		b := startNode(t).packed(codec, 0, zeros)
 		for _, set := range [][2]string{
@@ -68,13 +69,13 @@ func TestBombIsRefusedWithItsCause(t *testing.T) {
 			n := startNode(t)
 			n.set(set[0], set[1])
 			if set[0] == metadata.ConfigCompressionType {
-				n.lookInside("false")
+				n.setHeaderScan("false")
 			}
 			err := n.produce(b)
 			if !errors.Is(err, compression.ErrBomb) {
 				t.Fatalf("%s with %s=%s: %v", codec, set[0], set[1], err)
 			}
-			for _, part := range []string{"inflate beyond", fmt.Sprint(len(b)), codec.String(), "uncompressed"} {
+			for _, part := range []string{"exceed the limit", fmt.Sprint(len(b)), codec.String(), "uncompressed"} {
 				if !strings.Contains(err.Error(), part) {
 					t.Errorf("%q does not say %q", err, part)
 				}
@@ -83,23 +84,23 @@ func TestBombIsRefusedWithItsCause(t *testing.T) {
 	}
 }
 
-// TestStoredBombStaysReadable: a log may have batches from before there was a limit, or from when
-// nothing looked into them.
+// TestStoredBombStaysReadable covers batches that were stored without the decompression limit being
+// checked.
 func TestStoredBombStaysReadable(t *testing.T) {
 	n := startNode(t)
 	b := n.packed(compression.Zstd, 0, make([]byte, validator.InflatedBytesMax), []byte("last"))
-	n.lookInside("false")
+	n.setHeaderScan("false")
 	if err := n.produce(b); err != nil {
 		t.Fatal(err)
 	}
-	n.lookInside("true")
+	n.setHeaderScan("true")
 	if err := n.produce(b); !errors.Is(err, compression.ErrBomb) {
 		t.Fatalf("sent again: %v", err)
 	}
 	n.idle()
 	n.restart()
 	if found, err := n.part().OffsetForTime(int64(b.BaseTimestamp()), false); err != nil || found.Offset != 0 {
-		t.Errorf("by its time it is found at %d, %v", found.Offset, err)
+		t.Errorf("the lookup by timestamp returned offset %d, %v", found.Offset, err)
 	}
 	stored := 0
 	err := n.part().ReadAll(0, func(b batch.Batch) error { stored += b.Count(); return nil })
@@ -108,7 +109,7 @@ func TestStoredBombStaysReadable(t *testing.T) {
 	}
 }
 
-// logLines are n bytes of a program's log in JSON, as repetitive as such text gets.
+// logLines returns about n bytes of highly repetitive JSON log lines.
 func logLines(rng *rand.Rand, n int) (lines [][]byte) {
 	services := []string{"checkout", "inventory", "gateway", "mailer"}
 	ms := int64(1_700_000_000_000)
@@ -123,7 +124,8 @@ func logLines(rng *rand.Rand, n int) (lines [][]byte) {
 	return lines
 }
 
-// TestLogsAreNoBombs: the text that compresses best among what people send, at the highest levels.
+// TestLogTextIsNotABomb checks that the most compressible realistic data is accepted at the highest
+// compression levels.
 func TestLogsAreNoBombs(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	beats := make([][]byte, 50_000)
@@ -148,12 +150,13 @@ func TestLogsAreNoBombs(t *testing.T) {
 	}
 }
 
-// TestLargestRecordOfACompressedBatch: the limit is that of Kafka 4.4, on each record as it is inflated.
+// TestLargestRecordOfACompressedBatch checks that the limit applies to each decompressed record, as
+// in Kafka 4.4.
 func TestLargestRecordOfACompressedBatch(t *testing.T) {
 	small, large := make([]byte, 100), make([]byte, 5000)
-	for _, looks := range []string{"true", "false"} {
+	for _, scan := range []string{"true", "false"} {
 		n := startNode(t)
-		n.lookInside(looks)
+		n.setHeaderScan(scan)
 		n.set(metadata.ConfigMaxDecompressedBytes, "5000")
 		for _, c := range []struct {
 			codec  compression.Codec
@@ -167,7 +170,7 @@ func TestLargestRecordOfACompressedBatch(t *testing.T) {
 			err := n.produce(n.packed(c.codec, 0, c.values...))
 			if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, batch.ErrInvalid) ||
 				!strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "is 5000")) {
-				t.Errorf("looking %s, %s: %v, want %q", looks, c.codec, err, c.want)
+				t.Errorf("header scan %s, %s: %v, want %q", scan, c.codec, err, c.want)
 			}
 		}
 	}
@@ -183,14 +186,14 @@ func TestWellCompressedBatchIsAccepted(t *testing.T) {
 	}{
 		"gzip":       {codec: compression.Gzip, size: 3 << 20},
 		"lz4":        {codec: compression.Lz4, size: 5 << 20},
-		"largest":    {codec: compression.Zstd, size: validator.InflatedBytesMax - 64, headers: []string{known}},
-		"scheduled":  {codec: compression.Zstd, size: 5 << 20, headers: []string{inAMinute, known}},
+		"largest":    {codec: compression.Zstd, size: validator.InflatedBytesMax - 64, headers: []string{messageID}},
+		"scheduled":  {codec: compression.Zstd, size: 5 << 20, headers: []string{inAMinute, messageID}},
 		"not walked": {codec: compression.Gzip, size: 5 << 20, recode: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t)
 			if c.recode {
-				n.lookInside("false")
+				n.setHeaderScan("false")
 				n.set(metadata.ConfigCompressionType, "zstd")
 			}
 			b, err := batch.Recompress(n.record(strings.Repeat("x", c.size), c.headers...), c.codec, 0, 0)
@@ -202,7 +205,7 @@ func TestWellCompressedBatchIsAccepted(t *testing.T) {
 			}
 			n.idle()
 			n.restart()
-			n.pass(time.Minute)
+			n.advance(time.Minute)
 			stored := 0
 			err = n.part().ReadAll(0, func(b batch.Batch) error {
 				r, err := batch.NewReader(b, validator.StoredBytesMax)

@@ -20,26 +20,27 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// In a cluster nobody opens or closes a partition on a request. A change is decided by the
-// metadata's group, and every broker then follows the image, the one that was asked like the
-// others.
+// In a cluster, a request never opens or closes a partition directly. The metadata Raft group
+// commits the change, and every broker then applies the new image, including the broker that
+// received the request.
 
-// Broker returns the node's part in its cluster; nil on a single node.
+// Broker returns the node's cluster component, or nil on a single node.
 func (m *Manager) Broker() *cluster.Broker { return m.broker }
 
-// knowsConfigs is false for a broker that may not have heard of changes while it was down: it must
-// drop nothing by the old ones.
+// knowsConfigs reports whether the topic configs are current. A restarted broker may have missed
+// config changes, so it must not delete any data until it has caught up.
 func (m *Manager) knowsConfigs() bool { return m.broker == nil || m.broker.Serves() }
 
-// enter finds the cluster, or makes one of what a single node has left.
-func (m *Manager) enter(ctx context.Context) error {
+// joinCluster joins an existing cluster or bootstraps a new one. A bootstrap keeps any data that
+// the node has written as a single node.
+func (m *Manager) joinCluster(ctx context.Context) error {
 	has := func(name string) bool {
 		_, err := m.o.FS.Stat(m.o.FS.PathJoin(m.o.DataDir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 	entry, err := m.broker.Enter(ctx, m.disk(), has(datadir.Metadata))
 	if err == nil && entry == cluster.Founds && has(datadir.Metadata) {
-		err = m.settleSingle()
+		err = m.checkpointAsSingleNode()
 	}
 	if err != nil ||
 		entry != cluster.Founds && !m.broker.IsFounding(has(datadir.Groups)) {
@@ -52,20 +53,21 @@ func (m *Manager) enter(ctx context.Context) error {
 	return errors.Join(m.broker.Found(store), store.Close())
 }
 
-// adviseBroker adds to damage that stops a start what a broker does about it. The texts below are
-// for a single node, whose directory it still is if it has not got as far as to found a cluster.
+// adviseBroker adds the remedy for a broker to a corruption error that prevents startup. The errors
+// of the lower layers give the remedy for a single node. That remedy still applies if the directory
+// has no broker identity file yet.
 func (m *Manager) adviseBroker(err error) error {
 	const advice = "empty data directory"
-	isDamage := errors.Is(err, log.ErrCorrupt) || errors.Is(err, journal.ErrCorrupt) ||
+	isCorrupt := errors.Is(err, log.ErrCorrupt) || errors.Is(err, journal.ErrCorrupt) ||
 		errors.Is(err, metadata.ErrCorruptSnapshot)
-	if m.broker == nil || !isDamage || strings.Contains(err.Error(), advice) {
+	if m.broker == nil || !isCorrupt || strings.Contains(err.Error(), advice) {
 		return err
 	}
-	if _, none := m.o.FS.Stat(m.o.FS.PathJoin(m.o.DataDir, datadir.Broker)); none != nil {
+	if _, statErr := m.o.FS.Stat(m.o.FS.PathJoin(m.o.DataDir, datadir.Broker)); statErr != nil {
 		return err
 	}
-	return fmt.Errorf("%w; but this is a broker: if others have copies, restore nothing, move the"+
-		" directory away and start it with an %s, which they fill again", err, advice)
+	return fmt.Errorf("%w; but this is a broker: if other brokers have replicas, do not restore a "+
+		"backup; move the directory away and start with an %s, which is rebuilt from them", err, advice)
 }
 
 // adviseFormat adds the remedy to an error about the file FORMAT of a broker. That file has no
@@ -75,35 +77,37 @@ func adviseFormat(o *Options, err error) error {
 	if o.Broker == nil || !isOfFormat {
 		return err
 	}
-	if _, none := datadir.ReadIdentity(o.FS, o.FS.PathJoin(o.DataDir, datadir.Broker)); none == nil {
+	if _, statErr := datadir.ReadIdentity(o.FS,
+		o.FS.PathJoin(o.DataDir, datadir.Broker)); statErr == nil {
 		return fmt.Errorf("%w; if no newer chronos has used this broker's directory, FORMAT is corrupt:"+
 			" replace its content with the line %q", err, log.BrokerFormat)
 	}
-	_, none := o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Metadata))
-	if errors.Is(none, fs.ErrNotExist) {
+	_, statErr := o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Metadata))
+	if errors.Is(statErr, fs.ErrNotExist) {
 		return fmt.Errorf("%w; it has no metadata, so start this broker with an empty directory", err)
 	}
 	return err
 }
 
-// settleSingle starts and stops the node as the single one that it was. Then all that its logs have
-// is durable, and each partition has a producer snapshot of all of it, as a replica needs.
-func (m *Manager) settleSingle() error {
+// checkpointAsSingleNode opens and closes the directory as a single node. Afterwards all logs are
+// durable, and each partition has a producer snapshot that covers them, as a replica requires.
+func (m *Manager) checkpointAsSingleNode() error {
 	single := &Manager{o: m.o, reads: m.reads}
 	single.o.Broker, single.o.ScrubInterval = nil, 0
 	err := single.open(context.Background())
 	if offline := single.OfflinePartitions(); err == nil && offline.Count > 0 {
-		err = fmt.Errorf("%w: %d partitions are offline (%s); restore them or delete their topics before"+
-			" this node begins a cluster", cluster.ErrRefused, offline.Count, strings.Join(offline.Names,
-			", "))
+		err = fmt.Errorf("%w: %d partitions are offline (%s); restore them or delete their topics "+
+			"before this node bootstraps a cluster", cluster.ErrRefused, offline.Count,
+			strings.Join(offline.Names,
+				", "))
 	}
 	return errors.Join(err, single.Close())
 }
 
-// host is a Manager as its broker sees it.
+// host adapts a Manager to the cluster.Host interface.
 type host struct {
 	*Manager
-	purged map[metadata.TopicID]bool // of the image's deleted topics
+	purged map[metadata.TopicID]bool // deleted topics whose files have been removed
 }
 
 // Siblings implements cluster.Host.
@@ -118,7 +122,7 @@ func (h *host) Siblings(id metadata.TopicID, g metadata.ReplicaGroupID) (*partit
 	return nil, len(slots)
 }
 
-// Follow implements cluster.Host.
+// ApplyImage implements cluster.Host.
 func (h *host) Follow(image *metadata.Image, isAll bool) error {
 	old := h.Image()
 	isAll = isAll || !maps.Equal(old.Defaults(), image.Defaults())
@@ -129,21 +133,21 @@ func (h *host) Follow(image *metadata.Image, isAll bool) error {
 		}
 	}
 	slices.SortFunc(topics, byAge)
-	slots, todo := make([][]slot, len(topics)), []opening(nil)
+	slots, todo := make([][]slot, len(topics)), []openTask(nil)
 	for i, t := range topics {
 		slots[i], todo = h.planSlots(t, todo)
 	}
-	err := h.makeReplicaFolders(todo)
+	err := h.makeReplicaDirs(todo)
 	if err != nil {
 		for _, o := range todo {
-			h.lack(o, fmt.Errorf("%w: %v", partition.ErrStorage, err.Error()))
+			h.markOpenFailed(o, fmt.Errorf("%w: %v", partition.ErrStorage, err.Error()))
 		}
 	} else {
 		h.openSlots(todo)
 	}
 	for _, o := range todo {
-		if s := o.slot; s.offline != nil && (s.isMissing() || damageOf(s.offline) == nil) {
-			if err == nil || partition.IsTransient(err) { // The worst one counts.
+		if s := o.slot; s.offline != nil && (s.needsReopen() || corruptionOf(s.offline) == nil) {
+			if err == nil || partition.IsTransient(err) { // A permanent error takes precedence.
 				err = s.offline
 			}
 		} else if s.offline == nil && h.opened {
@@ -151,18 +155,18 @@ func (h *host) Follow(image *metadata.Image, isAll bool) error {
 		}
 	}
 	for i, t := range topics {
-		h.introduceInGroups(t, slots[i])
+		h.linkSiblingsByGroup(t, slots[i])
 	}
-	gone := h.show(image, topics, slots)
+	removed := h.publish(image, topics, slots)
 	for _, t := range topics {
 		h.configure(t)
 	}
-	return errors.Join(err, h.removeDeleted(image, old, gone))
+	return errors.Join(err, h.removeDeleted(image, old, removed))
 }
 
-// planSlots returns the slots of a topic, and adds those to todo that are to be opened. A partition
-// whose member was replaced is closed.
-func (h *host) planSlots(t *metadata.Topic, todo []opening) ([]slot, []opening) {
+// planSlots returns the new slots of a topic, and appends the partitions that must be opened to
+// todo. It closes each partition whose Raft group member was replaced.
+func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask) {
 	slots := make([]slot, len(t.Partitions))
 	h.mu.RLock()
 	copy(slots, h.mu.slots[t.ID])
@@ -173,7 +177,7 @@ func (h *host) planSlots(t *metadata.Topic, todo []opening) ([]slot, []opening) 
 		if s.member == member {
 			siblings[member] = s.siblings
 		}
-		if s.member == member && !s.isMissing() {
+		if s.member == member && !s.needsReopen() {
 			continue
 		}
 		if s.partition != nil {
@@ -184,13 +188,14 @@ func (h *host) planSlots(t *metadata.Topic, todo []opening) ([]slot, []opening) 
 			siblings[member] = partition.NewGroupSiblings()
 		}
 		*s = slot{member: member, siblings: siblings[member]}
-		todo = append(todo, opening{t, int32(i), s})
+		todo = append(todo, openTask{t, int32(i), s})
 	}
 	return slots, todo
 }
 
-// closeReplaced closes a partition whose member another one replaces. A later life drops the files.
-// The same life opens them again, so they must have all that the commit journal has.
+// closeReplaced closes a partition whose Raft group member is replaced by next. If the replica is
+// removed or rebuilt, its files are discarded. Otherwise next reopens the same files, so all data
+// in the commit journal must be written back to them first.
 func (h *host) closeReplaced(s slot, next *cluster.Member) {
 	if next == nil || next.Renewal() != s.member.Renewal() {
 		h.closeDeleted([]slot{s})
@@ -200,7 +205,7 @@ func (h *host) closeReplaced(s slot, next *cluster.Member) {
 	}
 }
 
-// retire takes a partition out of service that is to be closed.
+// retire takes a partition out of service before it is closed.
 func (h *host) retire(id metadata.TopicID, index int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -210,22 +215,23 @@ func (h *host) retire(id metadata.TopicID, index int32) {
 	}
 }
 
-// makeReplicaFolders makes those that are not there, durably. One that somebody has taken away is
-// made, too: its group finds out what is missing.
-func (h *host) makeReplicaFolders(todo []opening) error {
+// makeReplicaDirs durably creates the missing partition directories. It also recreates a directory
+// that was removed externally, because the Raft group detects the missing data.
+func (h *host) makeReplicaDirs(todo []openTask) error {
 	if len(todo) == 0 {
 		return nil
 	}
-	var renewed []opening
+	var rebuilt []openTask
 	for _, o := range todo {
 		if o.slot.member.Renewal() != 0 {
 			if _, err := h.o.FS.Stat(h.dirOf(o)); errors.Is(err, fs.ErrNotExist) {
-				renewed = append(renewed, o)
+				rebuilt = append(rebuilt, o)
 			}
 		}
 	}
-	// Before the new folder: a crash must not leave it beside what the index has of the old one.
-	if err := h.removeFiles(renewed); err != nil {
+	// Remove the old replica's data first. Otherwise a crash could leave the new directory together
+	// with index entries of the old replica.
+	if err := h.removeFiles(rebuilt); err != nil {
 		return err
 	}
 	for _, o := range todo {
@@ -236,28 +242,30 @@ func (h *host) makeReplicaFolders(todo []opening) error {
 	return h.o.FS.SyncDir(h.o.FS.PathJoin(h.o.DataDir, datadir.Topics))
 }
 
-// removeFiles removes all that any life has left of some partitions, which are closed.
-func (h *host) removeFiles(all []opening) error {
+// removeFiles removes the index entries of the given partitions, and their directories from all
+// disk incarnations. The partitions must be closed.
+func (h *host) removeFiles(all []openTask) error {
 	if len(all) == 0 {
 		return nil
 	}
 	dir := h.o.FS.PathJoin(h.o.DataDir, datadir.Topics)
 	names, err := h.o.FS.List(dir)
-	errs, doomed := []error{err}, map[string]bool{}
+	errs, toRemove := []error{err}, map[string]bool{}
 	for _, o := range all {
-		doomed[datadir.PartitionFolder(o.topic.ID, o.index)] = true
+		toRemove[datadir.PartitionFolder(o.topic.ID, o.index)] = true
 		errs = append(errs, h.index.Purge(index.PartitionNumber(o.topic.Partitions[o.index].Number)))
 	}
 	for _, name := range names {
-		if doomed[datadir.WithoutLife(name)] {
+		if toRemove[datadir.WithoutLife(name)] {
 			errs = append(errs, h.o.FS.RemoveAll(h.o.FS.PathJoin(dir, name)))
 		}
 	}
 	return errors.Join(append(errs, h.index.Flush(), h.o.FS.SyncDir(dir))...)
 }
 
-// introduceInGroups tells the partitions of a topic in each group of each other, and of the rest.
-func (h *host) introduceInGroups(t *metadata.Topic, slots []slot) {
+// linkSiblingsByGroup links the partitions of a topic that share a Raft group, and gives them
+// access to the topic's partitions in other Raft groups.
+func (h *host) linkSiblingsByGroup(t *metadata.Topic, slots []slot) {
 	done := map[*cluster.Member]bool{nil: true}
 	for i, s := range slots {
 		if done[s.member] {
@@ -271,43 +279,45 @@ func (h *host) introduceInGroups(t *metadata.Topic, slots []slot) {
 			}
 		}
 		s.siblings.SetAbroad(h.broker.Abroad(t, t.Partitions[i].Group))
-		introduceTo(s.siblings, own)
+		linkSiblingsTo(s.siblings, own)
 	}
 }
 
-// show puts an image into service with the slots of some topics, and returns those of topics that
-// it has no more.
-func (h *host) show(
+// publish installs a metadata image together with the new slots of the given topics. It returns the
+// slots of the topics that the image no longer contains.
+func (h *host) publish(
 	image *metadata.Image, topics []*metadata.Topic, slots [][]slot,
 ) map[metadata.TopicID][]slot {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	gone := map[metadata.TopicID][]slot{}
+	removed := map[metadata.TopicID][]slot{}
 	for id := range h.mu.slots {
 		if image.TopicByID(id) == nil {
-			gone[id] = h.forgetLocked(id)
+			removed[id] = h.forgetLocked(id)
 		}
 	}
 	for i, t := range topics {
 		was := h.mu.slots[t.ID]
 		if was == nil {
-			h.mu.retired.admit(t)
+			h.mu.retired.register(t)
 		}
 		for k := range was {
 			if was[k].partition != nil && was[k].partition == slots[i][k].partition {
-				slots[i][k] = was[k] // It may have gone offline meanwhile.
+				slots[i][k] = was[k] // The partition may have gone offline meanwhile.
 			}
 		}
 		h.mu.slots[t.ID] = slots[i]
 	}
 	h.image.Store(image)
-	return gone
+	return removed
 }
 
-// removeDeleted closes the partitions of topics that are gone, and removes the files of those that
-// a command has deleted, also while this broker was down.
-func (h *host) removeDeleted(image, old *metadata.Image, gone map[metadata.TopicID][]slot) error {
-	for id, slots := range gone {
+// removeDeleted closes the partitions of the topics that have left the image. It then removes the
+// files of all deleted topics, including topics that were deleted while this broker was down.
+func (h *host) removeDeleted(
+	image, old *metadata.Image, removed map[metadata.TopicID][]slot,
+) error {
+	for id, slots := range removed {
 		done := map[*cluster.Member]bool{nil: true}
 		for _, s := range slots {
 			if !done[s.member] {
@@ -321,21 +331,22 @@ func (h *host) removeDeleted(image, old *metadata.Image, gone map[metadata.Topic
 	deleted := slices.DeleteFunc(image.Deleted(), func(t *metadata.Topic) bool {
 		return h.purged[t.ID]
 	})
-	// A restored disk may skip from an image with a topic to one that has forgotten its deletion.
-	for id := range gone {
+	// A broker with a restored disk may skip from an image that has the topic to an image that no
+	// longer lists it as deleted.
+	for id := range removed {
 		if !image.IsDeleted(id) {
 			deleted = append(deleted, old.TopicByID(id))
 		}
 	}
 	slices.SortFunc(deleted, byAge)
-	var all []opening
+	var all []openTask
 	for _, t := range deleted {
 		for i := range t.Partitions {
-			all = append(all, opening{topic: t, index: int32(i)})
+			all = append(all, openTask{topic: t, index: int32(i)})
 		}
 	}
 	if err := h.removeFiles(all); err != nil {
-		h.o.Logger.Warn("files of deleted topics remain", zap.Error(err))
+		h.o.Logger.Warn("cannot remove the files of deleted topics", zap.Error(err))
 		return fmt.Errorf("%w: remove the files of deleted topics: %v", partition.ErrStorage, err.Error())
 	}
 	for _, t := range deleted {
@@ -344,7 +355,8 @@ func (h *host) removeDeleted(image, old *metadata.Image, gone map[metadata.Topic
 	return nil
 }
 
-// changeCluster has the cluster make the commands of a plan, and waits until they are in force.
+// changeCluster commits the metadata commands that plan returns, and waits until the brokers have
+// applied them.
 func (m *Manager) changeCluster(
 	ctx context.Context, validateOnly bool, plan func(*metadata.Image) ([]metadata.Command, error),
 ) error {

@@ -10,43 +10,47 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// cleanStopFile says that every log was closed, and after how many metadata commands. The first
-// thing that a start does is a command, also that of a version that knows nothing of the file. So
-// it counts for the next start only, whatever becomes of that one, and nobody has to remove it.
+// cleanStopFile records that all logs were closed cleanly, and the number of metadata commands at
+// that time. Every start of a single node begins with a metadata command, even in a version that
+// ignores this file. The file is therefore valid for the next start only, and need not be removed.
 const cleanStopFile = "clean-stop"
 
+// cleanStopText returns the content of cleanStopFile. It is part of the on-disk format and must not
+// be reworded.
 func cleanStopText(end batch.Offset) string {
 	return fmt.Sprintf("closed cleanly after %d metadata commands\n", end)
 }
 
-// wasStoppedCleanly says that what lies in the logs is as their last owner has closed it, and
-// durable. It is asked before the first command of this life.
+// wasStoppedCleanly reports whether the previous run closed all logs, which means that they are
+// durable. It must be called before the first metadata command of this run.
 func (m *Manager) wasStoppedCleanly() bool {
 	text, err := m.o.FS.ReadFile(m.o.FS.PathJoin(m.o.DataDir, cleanStopFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.o.Logger.Warn("it is not known whether the last stop was clean; the start syncs every log",
+		m.o.Logger.Warn("cannot read the clean-stop file; syncing every log, as after a crash",
 			zap.Error(err))
 	}
 	return err == nil && string(text) == cleanStopText(m.store.End())
 }
 
-// forgetCleanStop is for a broker, whose start is no command.
-func (m *Manager) forgetCleanStop() error {
+// removeCleanStop durably removes cleanStopFile. A broker must do so, because its start writes no
+// metadata command that would invalidate the file.
+func (m *Manager) removeCleanStop() error {
 	err := m.o.FS.Remove(m.o.FS.PathJoin(m.o.DataDir, cleanStopFile))
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		err = m.o.FS.SyncDir(m.o.DataDir)
 	}
 	if err != nil {
-		return fmt.Errorf("forget the last clean stop: %w", err)
+		return fmt.Errorf("remove the clean-stop file: %w", err)
 	}
 	return nil
 }
 
-// noteCleanStop writes the file, after everything was closed. Without it the next start takes
-// longer.
-func (m *Manager) noteCleanStop(end batch.Offset) {
+// writeCleanStop writes cleanStopFile after all logs are closed. A failure only makes the next
+// start slower.
+func (m *Manager) writeCleanStop(end batch.Offset) {
 	path := m.o.FS.PathJoin(m.o.DataDir, cleanStopFile)
 	if err := m.o.FS.WriteFileAtomic(path, []byte(cleanStopText(end))); err != nil {
-		m.o.Logger.Warn("the clean stop was not noted; the next start syncs every log", zap.Error(err))
+		m.o.Logger.Warn("cannot write the clean-stop file; the next start will sync every log",
+			zap.Error(err))
 	}
 }

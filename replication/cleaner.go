@@ -11,21 +11,21 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// cleaner removes message ids that have expired, frees staging logs of what has been settled, and
-// compacts partition logs, the dirtiest first. It does one at a time, as Kafka's LogCleaner does
-// with its one thread. One goroutine, owned by Manager.
+// cleaner removes expired message IDs, removes finished records from staging logs, and compacts
+// partition logs, the dirtiest first. Like Kafka's LogCleaner with one thread, it works on one
+// partition at a time. It runs one goroutine, which the Manager owns.
 type cleaner struct {
-	m    *Manager
-	pace *pacer
-	quit chan struct{}
-	done sync.WaitGroup
+	m        *Manager
+	throttle *throttler
+	quit     chan struct{}
+	done     sync.WaitGroup
 }
 
 func newCleaner(m *Manager) *cleaner {
 	quit := make(chan struct{})
 	return &cleaner{
 		m: m, quit: quit,
-		pace: &pacer{clock: m.o.Clock, bytesPerSecond: m.o.CompactionBytesPerSecond, quit: quit},
+		throttle: &throttler{clock: m.o.Clock, bytesPerSecond: m.o.CompactionBytesPerSecond, quit: quit},
 	}
 }
 
@@ -33,7 +33,7 @@ func (c *cleaner) start() {
 	if c.m.o.Manual {
 		return
 	}
-	// Stopped and waited for by stop.
+	// stop ends this goroutine and waits for it.
 	c.done.Go(c.run)
 }
 
@@ -46,44 +46,44 @@ func (c *cleaner) run() {
 	if c.m.knowsConfigs() {
 		c.sweepIDs()
 	}
-	look := c.m.o.Clock.NewTimer(c.m.o.CompactionInterval)
-	defer look.Stop()
+	check := c.m.o.Clock.NewTimer(c.m.o.CompactionInterval)
+	defer check.Stop()
 	for {
 		select {
 		case <-c.quit:
 			return
-		case <-look.C():
+		case <-check.C():
 			if c.m.knowsConfigs() {
 				c.sweepIDs()
 				c.cleanStaging()
-				c.cleanAll()
+				c.compactAll()
 			}
-			look.Reset(c.m.o.CompactionInterval)
+			check.Reset(c.m.o.CompactionInterval)
 		}
 	}
 }
 
-// sweepIDs forgets message ids that do not count any more, in the partitions where it is time.
+// sweepIDs removes expired message IDs in each partition whose sweep is due.
 func (c *cleaner) sweepIDs() {
 	for _, p := range c.m.partitions() {
 		if err := p.SweepIDs(c.quit); err != nil {
-			p.JobFailed("removal of old message ids", err)
+			p.JobFailed("removal of expired message IDs", err)
 		}
 	}
 }
 
-// cleanStaging frees the staging logs of which too much is settled.
+// cleanStaging cleans each staging log that has enough finished records.
 func (c *cleaner) cleanStaging() {
 	for _, p := range c.m.partitions() {
-		if err := p.CleanStaging(c.pace.wait, c.quit); err != nil {
+		if err := p.CleanStaging(c.throttle.wait, c.quit); err != nil {
 			p.JobFailed("cleaning of the staging log", err)
 		}
 	}
 }
 
-// cleanAll compacts until there is nothing left that is due. A partition with which it does not get
-// on is left for the next look; so the number of turns is bounded by what there is to compact.
-func (c *cleaner) cleanAll() {
+// compactAll compacts partitions until none is eligible. A partition that makes no progress is
+// skipped until the next check, so the amount of dirty data bounds the loop.
+func (c *cleaner) compactAll() {
 	stuck := map[*partition.Partition]bool{}
 	for {
 		select {
@@ -91,11 +91,11 @@ func (c *cleaner) cleanAll() {
 			return
 		default:
 		}
-		p, order, to := c.dirtiest(stuck)
+		p, request, to := c.dirtiest(stuck)
 		if p == nil {
 			return
 		}
-		progress, err := p.Compact(to, order)
+		progress, err := p.Compact(to, request)
 		if err != nil {
 			p.JobFailed("compaction", err)
 		}
@@ -103,13 +103,13 @@ func (c *cleaner) cleanAll() {
 	}
 }
 
-// dirtiest chooses the partition of which the greatest share was not compacted yet, among those
-// that are due.
+// dirtiest returns the eligible partition with the highest dirty ratio, or nil. It also returns the
+// request and the end offset for its compaction.
 func (c *cleaner) dirtiest(
 	stuck map[*partition.Partition]bool,
 ) (*partition.Partition, partition.CompactionRequest, batch.Offset) {
-	order := partition.CompactionRequest{
-		MapBytes: c.m.o.CompactionMapBytes, Pace: c.pace.wait, Quit: c.quit,
+	request := partition.CompactionRequest{
+		MapBytes: c.m.o.CompactionMapBytes, Pace: c.throttle.wait, Quit: c.quit,
 	}
 	var found *partition.Partition
 	var to batch.Offset
@@ -126,24 +126,27 @@ func (c *cleaner) dirtiest(
 	if found != nil {
 		found.Logger().Debug("compacting", zap.Float64("dirty_ratio", best))
 	}
-	return found, order, to
+	return found, request, to
 }
 
-// pacer bounds how many bytes are read and written in a second, on average. Its zero rate bounds
-// nothing.
-type pacer struct {
+// throttler limits the average number of bytes read and written per second. A rate of zero means no
+// limit.
+type throttler struct {
 	clock          clock.Clock
 	bytesPerSecond int64
 	quit           <-chan struct{}
-	free           time.Duration // when the bytes so far are paid for, as Clock.Read counts
+	// paidUntil is the time, on the scale of Clock.Read, at which the rate limit allows all bytes
+	// counted so far.
+	paidUntil time.Duration
 }
 
-// paceStep is how much is saved up before it waits: short sleeps are long ones.
-const paceStep = 20 * time.Millisecond
+// throttleSleepMin is the delay that must accumulate before the throttler sleeps, because short
+// sleeps overshoot.
+const throttleSleepMin = 20 * time.Millisecond
 
-// wait pays for some bytes. It gives up when the node is closed, or who pays has ended: what a pass
-// owes for one large batch may take hours.
-func (p *pacer) wait(bytes int, ended <-chan struct{}) (goOn bool) {
+// wait counts bytes against the rate limit, and sleeps if necessary. It returns false early if the
+// node closes or the channel ended is closed, because the delay for one large batch can be hours.
+func (p *throttler) wait(bytes int, ended <-chan struct{}) (ok bool) {
 	select {
 	case <-p.quit:
 		return false
@@ -154,12 +157,12 @@ func (p *pacer) wait(bytes int, ended <-chan struct{}) (goOn bool) {
 	}
 	_, now := p.clock.Read()
 	cost := float64(bytes) / float64(p.bytesPerSecond) * float64(time.Second)
-	p.free = max(p.free, now) + time.Duration(cost)
-	owed := p.free - now
-	if owed < paceStep {
+	p.paidUntil = max(p.paidUntil, now) + time.Duration(cost)
+	delay := p.paidUntil - now
+	if delay < throttleSleepMin {
 		return true
 	}
-	t := p.clock.NewTimer(owed)
+	t := p.clock.NewTimer(delay)
 	defer t.Stop()
 	select {
 	case <-t.C():

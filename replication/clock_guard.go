@@ -11,12 +11,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// clockName is the file in a data directory that says what the node knew of its clock.
+// clockName is the name of the clock state file in the data directory.
 const clockName = "clock"
 
-// guardClock puts the node's guard between it and the clock of its options: from here on everything
-// below the Manager, and whoever asks it for its Clock, goes by one time. A file that is damaged is
-// as good as none: then the clock is trusted as it is, as in a new directory.
+// guardClock wraps Options.Clock in the clock guard, which detects jumps of the wall clock. From
+// then on, all components of the Manager and all callers of Clock use the guarded time. A corrupt
+// state file is treated as missing, so the system clock is trusted as in a new directory.
 func (m *Manager) guardClock() error {
 	o := clock.GuardOptions{
 		Limits: clock.Limits{Jump: m.o.MaxClockJump, Downtime: m.o.MaxDowntime},
@@ -27,11 +27,12 @@ func (m *Manager) guardClock() error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		return fmt.Errorf("read what was known of the clock: %w", err)
+		return fmt.Errorf("read the clock state file: %w", err)
 	default:
 		last, err := clock.DecodeRecord(data)
 		if err != nil {
-			m.o.Logger.Warn("nobody knows any more whether the clock is where it was; it is trusted",
+			m.o.Logger.Warn(
+				"the clock state file is corrupt; trusting the system clock without checking for a jump",
 				zap.String("file", path), zap.Error(err))
 			break
 		}
@@ -41,58 +42,60 @@ func (m *Manager) guardClock() error {
 	m.guard = clock.NewGuard(m.o.Clock, o)
 	m.o.Clock = m.guard
 	if s := m.guard.State(); s.Doubt != clock.NoDoubt {
-		m.o.Logger.Error("the clock is far from the newest time in the data directory; deliveries wait,"+
-			" and nothing is deleted for its age, until it is set right, or you type: chronos clock accept",
+		m.o.Logger.Error("the clock is far from the newest time in the data directory; deliveries and "+
+			"time-based deletion are paused until the clock is corrected or you run: chronos clock accept",
 			zap.Time("clock", s.Day), zap.Time("newest", s.Server), zap.Duration("ahead", s.Jump),
 			zap.Duration("maxDowntime", m.o.MaxDowntime))
 	}
-	m.clocks.saveOrWarn() // on a full disk, too, a start can make room
+	m.clocks.saveOrWarn() // Start even on a full disk, so that space can be freed.
 	return nil
 }
 
 func (m *Manager) clockPath() string { return m.o.FS.PathJoin(m.o.DataDir, clockName) }
 
-// Clock returns the time by which the node goes. Whoever decides anything about its data by a time
-// has to ask it.
+// Clock returns the node's guarded clock. Every time-based decision about the node's data must use
+// it.
 func (m *Manager) Clock() clock.Clock { return m.o.Clock }
 
-// clockChanged is called by whoever has read the clock, perhaps with locks held.
+// clockChanged is the guard's callback. It runs on the goroutine that read the clock, which may
+// hold locks.
 func (m *Manager) clockChanged(c clock.Change, jump time.Duration) {
 	switch c {
 	case clock.Jumped:
-		m.o.Logger.Error("the clock has jumped ahead; deliveries wait, and nothing is deleted for its"+
-			" age, until it agrees with the time that has passed, or you type: chronos clock accept",
+		m.o.Logger.Error("the clock has jumped ahead; deliveries and time-based deletion are paused "+
+			"until the clock agrees with the elapsed time or you run: chronos clock accept",
 			zap.Duration("jump", jump), zap.Duration("maxClockJump", m.o.MaxClockJump))
 	case clock.Agreed:
-		m.o.Logger.Info("the clock agrees with the time that has passed again; deliveries go on")
+		m.o.Logger.Info("the clock agrees with the elapsed time again; deliveries resume")
 	case clock.SetBack:
-		m.o.Logger.Warn("the clock was set back; what was scheduled before comes when it gets there")
+		m.o.Logger.Warn(
+			"the clock was set back; pending records are delivered when it reaches their due times")
 	case clock.Returned:
-		m.o.Logger.Info("the clock that was set back has come ahead again; what was scheduled with a" +
-			" delay meanwhile is put off by that")
-	case clock.Unchanged, clock.Adjusted: // to be written down, and nothing to tell
+		m.o.Logger.Info("the clock moved forward again after being set back; records scheduled with a " +
+			"delay in between are postponed by that step")
+	case clock.Unchanged, clock.Adjusted: // saved, but not logged
 	}
-	m.clocks.nudge()
+	m.clocks.notify()
 }
 
-// ClockState is what the node thinks of its clock.
+// ClockState describes whether the node trusts its clock.
 type ClockState struct {
-	Now clock.UnixMs // the time of day
-	// Server is the time by which the node goes: the time of day, or, while that is not trusted, what
-	// it would be by the time that has passed.
+	Now clock.UnixMs // wall-clock time
+	// Server is the time that the node uses. It is the wall-clock time while that is trusted, and is
+	// otherwise extrapolated from the elapsed time.
 	Server clock.UnixMs
-	// Offset is how far the time of day is ahead of what it would be by the time that has passed;
-	// negative after the clock was set back.
+	// Offset is how far the wall clock is ahead of the extrapolated time. It is negative after the
+	// clock was set back.
 	Offset time.Duration
-	// Jump is by how much it is not trusted, so that deliveries wait; 0: it is. It is negative if the
-	// clock is behind the newest recorded time since the start.
+	// Jump is the size of the untrusted jump that pauses deliveries, or 0 if the clock is trusted. It
+	// is negative if the clock has been behind the newest recorded time since startup.
 	Jump    time.Duration
-	MaxJump time.Duration // how far ahead it is trusted; 0: always
-	// AtStart says that it is not trusted because a start has found it so.
+	MaxJump time.Duration // largest trusted forward jump; 0 means no limit
+	// AtStart is true if the jump was detected at startup.
 	AtStart bool
 }
 
-// ClockState looks at the clock.
+// ClockState reads the clock and returns its state.
 func (m *Manager) ClockState() ClockState {
 	s := m.guard.State()
 	return ClockState{
@@ -101,16 +104,18 @@ func (m *Manager) ClockState() ClockState {
 	}
 }
 
-// AcceptClock trusts the clock as it is: what is due by it is delivered. It returns by how much the
-// clock had jumped, which is 0 if it was trusted already: then nothing is done.
+// AcceptClock trusts the current wall-clock time, so that records due by that time are delivered.
+// It returns the size of the accepted jump. If the clock is already trusted, it does nothing and
+// returns 0.
 func (m *Manager) AcceptClock() (jump time.Duration) {
 	if jump = m.guard.Accept(); jump == 0 {
 		return 0
 	}
-	m.o.Logger.Warn("an operator has accepted the clock; deliveries go on", zap.Duration("jump", jump))
-	m.clocks.nudge()
+	m.o.Logger.Warn("an operator has accepted the clock; deliveries resume",
+		zap.Duration("jump", jump))
+	m.clocks.notify()
 	if m.o.Manual {
-		m.clocks.tendIfWoken()
+		m.clocks.reconcileIfWoken()
 	} else {
 		m.clocks.saveOrWarn()
 	}
@@ -118,7 +123,7 @@ func (m *Manager) AcceptClock() (jump time.Duration) {
 	return jump
 }
 
-// wakeSchedules makes them look at the clock again.
+// wakeSchedules makes every schedule read the clock again.
 func (m *Manager) wakeSchedules() {
 	for _, p := range m.partitions() {
 		if s := p.Schedule(); s != nil {

@@ -14,12 +14,12 @@ import (
 
 const year = 365 * day
 
-// startGuarded starts a node that does not trust a clock which jumps ahead by more than a minute,
-// on a machine whose starts can be told apart.
+// startGuarded starts a node that has a boot ID and distrusts forward clock jumps of more than a
+// minute.
 func startGuarded(t *testing.T) *guardedNode {
 	t.Helper()
 	n := &guardedNode{node: startNode(t), boot: 1}
-	n.again()
+	n.reopen()
 	return n
 }
 
@@ -28,8 +28,8 @@ type guardedNode struct {
 	boot int
 }
 
-// again stops the node and starts it anew.
-func (n *guardedNode) again() {
+// reopen stops the node cleanly and starts it again.
+func (n *guardedNode) reopen() {
 	n.t.Helper()
 	if err := n.Manager.Close(); err != nil {
 		n.t.Fatal(err)
@@ -49,18 +49,18 @@ func (n *guardedNode) openGuarded() {
 	n.Manager = m
 }
 
-// dies loses what was not synced, and starts anew.
-func (n *guardedNode) dies() {
+// crash discards unsynced writes and starts the node again.
+func (n *guardedNode) crash() {
 	n.t.Helper()
 	n.fs = n.fs.Crash(0, rand.New(rand.NewPCG(1, 2)))
 	n.openGuarded()
 }
 
-// set moves the time of day.
-func (n *guardedNode) set(by time.Duration) { n.clock.Set(n.clock.Now().Add(by)) }
+// stepClock moves the wall clock without any time elapsing.
+func (n *guardedNode) stepClock(by time.Duration) { n.clock.Set(n.clock.Now().Add(by)) }
 
-// pass lets time pass in steps, as it does.
-func (n *guardedNode) pass(d time.Duration) {
+// advance advances the clock by d in four steps, and runs the node until idle after each.
+func (n *guardedNode) advance(d time.Duration) {
 	n.t.Helper()
 	for range 4 {
 		n.clock.Advance(d / 4)
@@ -68,8 +68,8 @@ func (n *guardedNode) pass(d time.Duration) {
 	}
 }
 
-// put sends one record with a control header; without one if that is empty. The producer has the
-// right time, whatever the server's clock says.
+// put sends one record with a control header, or a plain record if header is empty. The record's
+// timestamp is the server's guarded time.
 func (n *guardedNode) put(value, header, text string) *progress.Ack {
 	n.t.Helper()
 	now := n.ClockState().Server
@@ -90,7 +90,7 @@ func (n *guardedNode) put(value, header, text string) *progress.Ack {
 	ack := n.append(b)
 	n.idle()
 	if !ack.IsDone() {
-		n.t.Fatalf("the producer of %s waits", value)
+		n.t.Fatalf("%s is not acknowledged", value)
 	}
 	return ack
 }
@@ -104,10 +104,10 @@ func TestAClockThatJumpsAheadDeliversNothing(t *testing.T) {
 	n := startGuarded(t)
 	n.append(n.batch(-1, -1, rec{"soon", at(30_000)}, rec{"hour", at(3_600_000)}, rec{"day", at(86_400_000)}))
 	n.idle()
-	n.pass(30 * time.Second)
+	n.advance(30 * time.Second)
 	n.wantValues("soon")
 	right := n.clock.Now()
-	n.set(year)
+	n.stepClock(year)
 	n.idle()
 	n.wantValues("soon")
 	jumped := ClockState{
@@ -117,16 +117,16 @@ func TestAClockThatJumpsAheadDeliversNothing(t *testing.T) {
 	if seen := n.Metrics().Clock; seen != jumped || n.ClockState() != jumped {
 		t.Fatalf("seen %+v, want %+v", seen, jumped)
 	}
-	n.delay("now", 0) // It is kept, and its producer is not made to wait.
+	n.delay("now", 0) // The record is acknowledged, but not delivered yet.
 	n.clock.Set(right)
 	n.idle()
 	n.wantValues("soon", "now")
 	if s := n.Metrics().Clock; s.Jump != 0 || s.Offset != 0 {
 		t.Fatalf("%+v after the clock came back", s)
 	}
-	n.pass(time.Hour)
+	n.advance(time.Hour)
 	n.wantValues("soon", "now", "hour")
-	n.set(year)
+	n.stepClock(year)
 	n.idle()
 	n.wantValues("soon", "now", "hour")
 	for _, want := range []time.Duration{year, 0} {
@@ -136,38 +136,39 @@ func TestAClockThatJumpsAheadDeliversNothing(t *testing.T) {
 	}
 	n.idle()
 	n.wantValues("soon", "now", "hour", "day")
-	// An order to accept what was not noticed yet, and one about a clock that was set back.
-	n.set(2 * time.Hour)
+	// Accept a jump that has not been detected yet, and then a backward step.
+	n.stepClock(2 * time.Hour)
 	if jump := n.AcceptClock(); jump != 2*time.Hour || n.ClockState().Jump != 0 {
 		t.Fatalf("accepted a jump of %v", jump)
 	}
-	n.set(-time.Hour)
+	n.stepClock(-time.Hour)
 	if jump := n.AcceptClock(); jump != 0 || n.ClockState().Offset != -time.Hour {
 		t.Fatalf("accepted a jump of %v; %+v", jump, n.ClockState())
 	}
-	n.set(time.Hour)
+	n.stepClock(time.Hour)
 	if s := n.ClockState(); s.Jump != 0 || s.Offset != 0 {
-		t.Fatalf("%+v: it came again to where it was trusted", s)
+		t.Fatalf("%+v after the clock returned to the trusted time", s)
 	}
 }
 
-// TestNoProducerWaitsForAClockThatWasSetBack: what was due at once comes when the clock gets there, which
-// may take months.
+// TestNoProducerWaitsForAClockThatWasSetBack checks that a due-now record is acknowledged although
+// its delivery may be months away.
 func TestNoProducerWaitsForAClockThatWasSetBack(t *testing.T) {
 	n := startGuarded(t)
 	ack := n.append(n.record("at once", "chronos-schedule-delay=0"))
-	n.set(-40 * day)
+	n.stepClock(-40 * day)
 	n.idle()
 	if !ack.IsDone() {
-		t.Fatal("its producer waits")
+		t.Fatal("the record is not acknowledged")
 	}
 	n.wantValues()
-	n.set(40 * day)
+	n.stepClock(40 * day)
 	n.idle()
 	n.wantValues("at once")
 }
 
-// TestNothingGoesByADoubtedClock looks at what is old while the clock is wrong.
+// TestUntrustedClockExpiresNothing checks that neither records nor producer state expire while the
+// clock is wrong.
 func TestNothingGoesByADoubtedClock(t *testing.T) {
 	for _, by := range []time.Duration{30 * day, 2 * day, -30 * day} {
 		t.Run(by.String(), func(t *testing.T) {
@@ -178,22 +179,22 @@ func TestNothingGoesByADoubtedClock(t *testing.T) {
 			once := n.batch(5, 0, rec{value: "once"})
 			n.append(once)
 			n.idle()
-			n.set(by)
+			n.stepClock(by)
 			n.idle()
 			if err := n.Retain(); err != nil {
 				t.Fatal(err)
 			}
-			// One producer has the right time, and one that of the server's machine.
+			// One producer has the correct time, and the other has the server's wrong time.
 			back := stamped(t, n.clock.Now().Add(-by), 6, 0, rec{value: "meanwhile"})
 			n.append(back)
 			n.append(n.batch(7, 0, rec{value: "beside it"}))
 			n.idle()
-			n.set(-by)
+			n.stepClock(-by)
 			n.idle()
 			if err := n.Retain(); err != nil {
 				t.Fatal(err)
 			}
-			n.append(once) // The answers to the first were lost.
+			n.append(once) // Both producers retry.
 			n.append(back)
 			n.idle()
 			if got := len(n.values()); got != 43 {
@@ -203,48 +204,48 @@ func TestNothingGoesByADoubtedClock(t *testing.T) {
 	}
 }
 
-// TestWhatIsAcceptedInDoubtComesInTime: what was accepted with a delay comes after it, whether the
-// clock comes back or was right.
+// TestDelaysUnderUntrustedClock checks that a record that is accepted while the clock is untrusted
+// is delivered after its delay, whether the jump is later reverted or accepted.
 func TestWhatIsAcceptedInDoubtComesInTime(t *testing.T) {
 	for _, c := range []struct {
 		name     string
-		by       time.Duration // the clock is set ahead, or back
-		accepted bool          // and accepted, or it comes back
+		by       time.Duration // size of the clock step
+		accepted bool          // the step is accepted instead of reverted
 		again    func(n *guardedNode)
 	}{
 		{"ahead and back", year, false, func(*guardedNode) {}},
 		{"ahead and accepted", year, true, func(*guardedNode) {}},
 		{"back and ahead", -year, false, func(*guardedNode) {}},
-		{"ahead and accepted, with a start", year, true, (*guardedNode).again},
-		{"ahead and back, with a crash", year, false, (*guardedNode).dies},
-		{"ahead and accepted, with a crash", year, true, (*guardedNode).dies},
-		{"back and ahead, with a crash", -year, false, (*guardedNode).dies},
+		{"ahead and accepted, with a start", year, true, (*guardedNode).reopen},
+		{"ahead and back, with a crash", year, false, (*guardedNode).crash},
+		{"ahead and accepted, with a crash", year, true, (*guardedNode).crash},
+		{"back and ahead, with a crash", -year, false, (*guardedNode).crash},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := startGuarded(t)
-			n.set(c.by)
+			n.stepClock(c.by)
 			n.idle()
 			n.delay("hour", time.Hour)
 			n.put("plain", "", "")
 			n.put("every two hours", batch.HeaderScheduleEvery, "2h")
 			n.delay("three hours", 3*time.Hour)
 			c.again(n)
-			n.pass(30 * time.Minute)
+			n.advance(30 * time.Minute)
 			if c.accepted {
 				n.AcceptClock()
 			} else {
-				n.set(-c.by)
+				n.stepClock(-c.by)
 			}
 			n.idle()
 			n.wantValues("plain")
-			n.pass(29 * time.Minute)
+			n.advance(29 * time.Minute)
 			n.wantValues("plain")
 			c.again(n)
-			n.pass(time.Minute)
+			n.advance(time.Minute)
 			n.wantValues("plain", "hour")
-			n.pass(59 * time.Minute)
+			n.advance(59 * time.Minute)
 			n.wantValues("plain", "hour")
-			n.pass(62 * time.Minute) // in one step beyond three hours
+			n.advance(62 * time.Minute) // in one step beyond three hours
 			got := n.values()
 			if len(got) != 4 || got[2] != "every two hours" && got[3] != "every two hours" {
 				t.Errorf("after three hours consumers see %v", got)
@@ -253,12 +254,12 @@ func TestWhatIsAcceptedInDoubtComesInTime(t *testing.T) {
 	}
 }
 
-// TestAStartFarFromTheNewestTime: what a machine's clock says after a start is compared with the
-// newest time in the data directory.
+// TestAStartFarFromTheNewestTime checks that the clock after a reboot is compared with the newest
+// time in the data directory.
 func TestAStartFarFromTheNewestTime(t *testing.T) {
 	for _, c := range []struct {
-		rest   time.Duration // how long the machine was off, by its clock
-		trusts bool
+		downtime time.Duration // downtime according to the wall clock
+		trusts   bool
 	}{
 		{time.Hour, true},
 		{6 * day, true},
@@ -267,7 +268,7 @@ func TestAStartFarFromTheNewestTime(t *testing.T) {
 		{-time.Hour, false},
 		{-year, false},
 	} {
-		t.Run(c.rest.String(), func(t *testing.T) {
+		t.Run(c.downtime.String(), func(t *testing.T) {
 			n := startGuarded(t)
 			n.put("old", "", "")
 			n.append(n.batch(-1, -1, rec{"tomorrow", at(int(day / time.Millisecond))}))
@@ -277,7 +278,7 @@ func TestAStartFarFromTheNewestTime(t *testing.T) {
 			}
 			n.boot++
 			right := n.clock.Now()
-			n.set(c.rest)
+			n.stepClock(c.downtime)
 			n.openGuarded()
 			n.idle()
 			s := n.ClockState()
@@ -288,26 +289,27 @@ func TestAStartFarFromTheNewestTime(t *testing.T) {
 				return
 			}
 			n.wantValues("old")
-			n.again() // The doubt outlives a start of the process, and of the machine.
+			n.reopen() // The clock stays untrusted across a restart and a reboot.
 			n.boot++
-			n.again()
+			n.reopen()
 			n.delay("second", time.Second)
-			n.pass(time.Minute)
+			n.advance(time.Minute)
 			n.wantValues("old")
-			n.clock.Set(right.Add(time.Hour)) // The clock is set right.
+			n.clock.Set(right.Add(time.Hour)) // Correct the clock.
 			n.idle()
 			if s := n.ClockState(); s.Jump != 0 {
 				t.Fatalf("%+v after the clock was set right", s)
 			}
 			n.idle()
 			n.wantValues("old", "second")
-			n.pass(day)
+			n.advance(day)
 			n.wantValues("old", "second", "tomorrow")
 		})
 	}
 }
 
-// TestAcceptingAClockThatIsBehind: the operator says that the newest recorded time was wrong.
+// TestAcceptingAClockThatIsBehind covers an operator who confirms that the newest recorded time was
+// wrong.
 func TestAcceptingAClockThatIsBehind(t *testing.T) {
 	n := startGuarded(t)
 	n.put("old", "", "")
@@ -315,23 +317,22 @@ func TestAcceptingAClockThatIsBehind(t *testing.T) {
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n.set(-year)
+	n.stepClock(-year)
 	n.openGuarded()
 	n.delay("minute", time.Minute)
-	n.pass(30 * time.Second)
+	n.advance(30 * time.Second)
 	n.wantValues("old")
 	if jump := n.AcceptClock(); jump != -year {
 		t.Fatalf("accepted %v", jump)
 	}
 	n.delay("five seconds", 5*time.Second)
-	n.pass(5 * time.Second)
+	n.advance(5 * time.Second)
 	n.wantValues("old", "five seconds")
-	n.pass(25 * time.Second)
+	n.advance(25 * time.Second)
 	n.wantValues("old", "five seconds", "minute")
 }
 
-// TestADirectoryWithoutAClock is as one of an earlier version: nothing is known, so the clock is
-// trusted. So it is after damage.
+// TestMissingOrCorruptClockFile checks that the clock is trusted if no usable clock state exists.
 func TestADirectoryWithoutAClock(t *testing.T) {
 	n := startGuarded(t)
 	for _, spoil := range []func(path string) error{
@@ -344,7 +345,7 @@ func TestADirectoryWithoutAClock(t *testing.T) {
 		if err := spoil("/data/" + clockName); err != nil {
 			t.Fatal(err)
 		}
-		n.set(year)
+		n.stepClock(year)
 		n.openGuarded()
 		if s := n.ClockState(); s.Jump != 0 {
 			t.Fatalf("%+v", s)
@@ -352,8 +353,8 @@ func TestADirectoryWithoutAClock(t *testing.T) {
 	}
 }
 
-// TestAStepEndsNoMessageIDOfAnotherPartition: what was sent a moment ago is no older for a clock that
-// has stepped since, whichever partition it comes again in.
+// TestClockStepExpiresNoMessageID checks that a recent message ID is still deduplicated in every
+// partition after a clock step.
 func TestAStepEndsNoMessageIDOfAnotherPartition(t *testing.T) {
 	n := startGuarded(t)
 	topic, err := n.CreateTopic(TopicSpec{Name: "wide", Partitions: 2, ReplicationFactor: -1}, false)
@@ -361,20 +362,20 @@ func TestAStepEndsNoMessageIDOfAnotherPartition(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.topic = topic
-	n.sentTo(0, "once", known)
-	n.set(year)
+	n.sendAcked(0, "once", messageID)
+	n.stepClock(year)
 	n.idle()
 	if n.AcceptClock() == 0 {
 		t.Fatal("the clock has not jumped")
 	}
 	n.idle()
-	n.sentTo(0, "again", known)
-	n.sentTo(1, "again in another partition", known)
+	n.sendAcked(0, "again", messageID)
+	n.sendAcked(1, "again in another partition", messageID)
 	n.wantAll("once")
 }
 
-// TestAPartitionThatComesBackPutsOff: one is out of service while the clock steps. What it has taken in
-// before comes after its delay all the same, and nothing is put off twice elsewhere.
+// TestOfflinePartitionPostponesAfterRestart steps the clock while a partition is offline. Its
+// records must keep their delays, and the other partition must not postpone twice.
 func TestAPartitionThatComesBackPutsOff(t *testing.T) {
 	n := startGuarded(t)
 	topic, err := n.CreateTopic(TopicSpec{Name: "wide", Partitions: 2, ReplicationFactor: -1}, false)
@@ -382,10 +383,10 @@ func TestAPartitionThatComesBackPutsOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.topic = topic
-	n.set(year)
+	n.stepClock(year)
 	n.idle()
 	for i := range int32(2) {
-		b := n.headed(5, 0, headers(batch.HeaderScheduleDelay, "1h"))
+		b := n.txnWithHeaders(5, 0, headers(batch.HeaderScheduleDelay, "1h"))
 		b = reissued(b, 0, b.Attributes()&^batch.AttrTransactional)
 		if _, err := n.at(i).Append(t.Context(), b, partition.AppendOptions{}); err != nil {
 			t.Fatal(err)
@@ -398,12 +399,12 @@ func TestAPartitionThatComesBackPutsOff(t *testing.T) {
 	}
 	n.idle()
 	for range 2 {
-		n.again()
+		n.reopen()
 		n.idle()
 		n.wantAll()
 	}
-	n.pass(59 * time.Minute)
+	n.advance(59 * time.Minute)
 	n.wantAll()
-	n.pass(time.Minute)
+	n.advance(time.Minute)
 	n.wantAll("5.0", "5.0")
 }

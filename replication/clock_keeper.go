@@ -12,11 +12,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// clockKeeper keeps on disk what the node knows of its clock, and sees to what a step of it would
-// have brought forward. One goroutine, owned by Manager.
+// clockKeeper saves the state of the clock guard. After a clock step, it also postpones the pending
+// records that the step would make due too early. It runs one goroutine, which the Manager owns.
 type clockKeeper struct {
 	m    *Manager
-	wake chan struct{} // cap 1: the guard has seen a change
+	wake chan struct{} // capacity 1; signals a change of the guard's state
 	quit chan struct{}
 	done sync.WaitGroup
 
@@ -27,11 +27,12 @@ func newClockKeeper(m *Manager) *clockKeeper {
 	return &clockKeeper{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
 }
 
-// clockRetry is the pause after something could not be put off: its partition waits for it.
+// clockRetry is the retry interval after postponing has failed. The affected partition delivers
+// nothing until postponing succeeds.
 const clockRetry = time.Second
 
-// nudge never blocks.
-func (k *clockKeeper) nudge() {
+// notify wakes the goroutine. It never blocks.
+func (k *clockKeeper) notify() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
@@ -39,11 +40,11 @@ func (k *clockKeeper) nudge() {
 }
 
 func (k *clockKeeper) start() {
-	k.nudge() // an earlier life may have left something to put off
+	k.notify() // The previous run may have left a clock step unfinished.
 	if k.m.o.Manual {
 		return
 	}
-	// Stopped and waited for by stop.
+	// stop ends this goroutine and waits for it.
 	k.done.Go(k.run)
 }
 
@@ -53,37 +54,37 @@ func (k *clockKeeper) stop() {
 }
 
 func (k *clockKeeper) run() {
-	again := k.m.o.Clock.NewTimer(k.m.o.RetentionInterval)
-	defer again.Stop()
+	next := k.m.o.Clock.NewTimer(k.m.o.RetentionInterval)
+	defer next.Stop()
 	for {
 		select {
 		case <-k.quit:
 			return
 		case <-k.wake:
-		case <-again.C():
+		case <-next.C():
 		}
 		pause := k.m.o.RetentionInterval
-		if !k.tend() {
+		if !k.reconcile() {
 			pause = min(pause, clockRetry)
 		}
-		again.Reset(pause)
+		next.Reset(pause)
 	}
 }
 
-// tendIfWoken does in a Manual manager what the goroutine does elsewhere.
-func (k *clockKeeper) tendIfWoken() {
+// reconcileIfWoken does the goroutine's work in a Manual manager.
+func (k *clockKeeper) reconcileIfWoken() {
 	select {
 	case <-k.wake:
-		if !k.tend() {
-			k.nudge()
+		if !k.reconcile() {
+			k.notify()
 		}
 	default:
 	}
 }
 
-// tend writes down what is known of the clock, and puts off what would come too early by it. It
-// reports false if that must be tried again, as on a full disk.
-func (k *clockKeeper) tend() bool {
+// reconcile saves the clock state, and postpones the records that a clock step would make due too
+// early. It returns false if it must be retried, for example on a full disk.
+func (k *clockKeeper) reconcile() bool {
 	mark := k.m.guard.Unsettled()
 	saved := k.saveOrWarn()
 	if mark == 0 {
@@ -92,8 +93,8 @@ func (k *clockKeeper) tend() bool {
 	if !saved {
 		return false
 	}
-	// The crash that comes here leaves a step in the file that is not settled: the next start begins
-	// with it. Without that in the file, it would not know what was put off already.
+	// The file lists the step as unsettled at this point, so the next start resumes it after a crash.
+	// Without that entry, recovery could not tell which records were already postponed.
 	everywhere, isDone := true, true
 	for _, p := range k.m.partitions() {
 		err := p.PutOff(mark, k.quit)
@@ -101,7 +102,7 @@ func (k *clockKeeper) tend() bool {
 			return false
 		}
 		if err != nil {
-			p.JobFailed("putting off what was scheduled while the clock was in doubt", err)
+			p.JobFailed("postponing records that were scheduled while the clock was untrusted", err)
 		}
 		isDone = isDone && (err == nil || p.IsClosed())
 		everywhere = everywhere && err == nil
@@ -109,15 +110,15 @@ func (k *clockKeeper) tend() bool {
 	if !isDone { // The step stays unsettled, which holds back only the partitions that have failed.
 		return false
 	}
-	// A partition that is out of service comes back with the next start, and has put off nothing.
+	// An offline partition has postponed nothing, so the guard must keep the step for the next start.
 	k.m.guard.Settle(mark, everywhere && !k.m.hasOffline())
 	k.saveOrWarn()
 	k.m.wakeSchedules()
 	return true
 }
 
-// save makes durable what the guard knows. Without a bound there is nothing to know: a file of an
-// earlier start would only be wrong one day.
+// save makes the guard's state durable. If the guard is disabled, save removes any file from an
+// earlier run, because that file would become stale.
 func (k *clockKeeper) save() error {
 	k.file.Lock()
 	defer k.file.Unlock()
@@ -130,7 +131,7 @@ func (k *clockKeeper) save() error {
 		return errors.Join(k.m.o.FS.Remove(path), k.m.o.FS.SyncDir(k.m.o.DataDir))
 	}
 	if err := k.m.o.FS.WriteFileAtomic(path, r.Encode()); err != nil {
-		return fmt.Errorf("write down what is known of the clock: %w", err)
+		return fmt.Errorf("write the clock state file: %w", err)
 	}
 	return nil
 }
@@ -138,7 +139,8 @@ func (k *clockKeeper) save() error {
 func (k *clockKeeper) saveOrWarn() (saved bool) {
 	err := k.save()
 	if err != nil {
-		k.m.o.Logger.Warn("the next start compares the clock with an older time", zap.Error(err))
+		k.m.o.Logger.Warn("cannot save the clock state; the next start will compare the clock with an "+
+			"older time", zap.Error(err))
 	}
 	return err == nil
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// wrongClock is the machine's clock, set ahead or back.
+// wrongClock is the real clock plus an adjustable offset.
 type wrongClock struct {
 	clock.Clock
 	by atomic.Int64
@@ -55,9 +55,10 @@ func (n *node) delayed(value string, wait time.Duration) batch.Batch {
 	return b
 }
 
-// TestDelaysWhileTheClockIsSet has a producer send records with a delay while the clock of a running
-// node jumps ahead, is accepted, set back, and comes ahead again. Each record comes once, and not
-// before its delay is over: what was sent before a jump is awaited first, as it means the time of day.
+// TestDelaysWhileTheClockIsSet produces delayed records while the clock of a running node jumps
+// ahead, is accepted, steps back and returns. Each record must be delivered once, and not before
+// its delay has elapsed. Records from before the first jump are awaited first, because accepting
+// the jump would correctly make them due.
 func TestDelaysWhileTheClockIsSet(t *testing.T) {
 	const wait, count = 50 * time.Millisecond, 120
 	c := &wrongClock{Clock: clock.Real()}
@@ -71,9 +72,9 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 	if n.topic, err = m.CreateTopic(TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: -1}, false); err != nil {
 		t.Fatal(err)
 	}
-	var sent [count]time.Time // A due time has whole milliseconds.
+	var sent [count]time.Time // Due times are rounded to milliseconds.
 	seen := map[string]bool{}
-	look := func() {
+	check := func() {
 		t.Helper()
 		all, now := n.values(), time.Now()
 		for _, value := range all {
@@ -82,22 +83,22 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d := now.Sub(sent[i]); !seen[value] && d < wait-time.Millisecond {
-				t.Errorf("record %d came after %v", i, d)
+				t.Errorf("record %d was delivered after %v", i, d)
 			}
 			seen[value] = true
 		}
 		if len(seen) != len(all) {
-			t.Fatalf("%d of %d records came twice", len(all)-len(seen), len(all))
+			t.Fatalf("%d of %d records were delivered twice", len(all)-len(seen), len(all))
 		}
 	}
 	await := func(records int) {
 		t.Helper()
 		for began := time.Now(); len(seen) < records && time.Since(began) < time.Minute; {
 			runtime.Gosched()
-			look()
+			check()
 		}
 		if len(seen) != records {
-			t.Fatalf("%d records came, want %d; %+v", len(seen), records, m.ClockState())
+			t.Fatalf("%d records were delivered, want %d; %+v", len(seen), records, m.ClockState())
 		}
 	}
 	for i := range count {
@@ -121,7 +122,7 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-ack.Done()
-		look()
+		check()
 	}
 	await(count)
 	if err := m.Close(); err != nil {
@@ -129,8 +130,8 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 	}
 }
 
-// TestAReleaseThatWaitsOverAStepPutsOff: a transaction that commits while the clock is in doubt waits
-// for a name, and the clock is accepted meanwhile. Its delay goes on from there.
+// TestCommitBlockedAcrossClockStepIsPostponed commits a transaction while the clock is untrusted,
+// and accepts the clock while the commit waits for an ID lock. The record must keep its full delay.
 func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 	n := startGuarded(t)
 	topic, err := n.CreateTopic(TopicSpec{Name: "wide", Partitions: 2, ReplicationFactor: -1}, false)
@@ -138,14 +139,14 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.topic = topic
-	n.set(year)
+	n.stepClock(year)
 	n.idle()
-	n.inTxn(n.headed(5, 0, headers(
+	n.inTxn(n.txnWithHeaders(5, 0, headers(
 		batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1h")))
 	n.idle()
 	locks, names := partition.NewProbe(n.at(0)).NameLocks(), []names.Name{{Kind: names.ScheduleID, ID: "reminder-7"}}
 	if !locks.Lock(t.Context(), 1, names, nil) {
-		t.Fatal("the name is not free")
+		t.Fatal("the ID is already locked")
 	}
 	ended := make(chan *progress.Ack)
 	go func() {
@@ -155,10 +156,10 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 		}
 		ended <- ack
 	}()
-	// A name is shared within its partition until another one waits for it.
-	impatient, giveUp := context.WithCancel(t.Context())
+	// A partition can share its ID lock until another partition waits for it.
+	cancelled, giveUp := context.WithCancel(t.Context())
 	giveUp()
-	for locks.Lock(impatient, 1, names, nil) {
+	for locks.Lock(cancelled, 1, names, nil) {
 		locks.Unlock(names)
 		runtime.Gosched()
 	}
@@ -172,19 +173,19 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 		t.Fatal("the transaction has not ended")
 	}
 	for _, c := range []struct {
-		after time.Duration
-		came  bool
+		after     time.Duration
+		delivered bool
 	}{{0, false}, {59 * time.Minute, false}, {time.Minute, true}} {
-		n.pass(c.after)
-		if came := slices.Contains(n.all(), "5.0"); came != c.came {
-			t.Fatalf("after %v more, the record has come: %v", c.after, came)
+		n.advance(c.after)
+		if delivered := slices.Contains(n.all(), "5.0"); delivered != c.delivered {
+			t.Fatalf("after another %v, delivered = %v", c.after, delivered)
 		}
 	}
 }
 
-// TestAStepWhileDelaysArePutOff accepts a clock that has jumped, sets it back, and has it come ahead again
-// at each operation on the disk by which delays are put off for the first step: those that were given in
-// between are put off, too.
+// TestClockStepDuringPostponement accepts a jump and sets the clock back. It then steps the clock
+// forward at each disk operation of the first postponement. Records scheduled between the steps
+// must be postponed too.
 func TestAStepWhileDelaysArePutOff(t *testing.T) {
 	for nth, stepped := 1, true; stepped; nth++ {
 		n := startGuarded(t)
@@ -199,33 +200,34 @@ func TestAStepWhileDelaysArePutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.Manager = m
-		n.set(year)
+		n.stepClock(year)
 		n.delay("first", time.Hour)
 		n.guard.Accept()
-		n.set(-day)
+		n.stepClock(-day)
 		n.append(n.delayed("second", time.Hour))
 		stepped = false
 		disk.Add(vfs.Fault{Nth: nth, Times: 1, Before: func(string) {
 			stepped = true
-			n.set(day)
+			n.stepClock(day)
 			n.ClockState()
 		}})
 		n.idle()
 		disk.Clear()
 		if !stepped {
-			n.set(day)
+			n.stepClock(day)
 			n.idle()
 		}
-		n.pass(59 * time.Minute)
+		n.advance(59 * time.Minute)
 		if got := n.values(); len(got) > 0 {
-			t.Errorf("the clock stepped at operation %d: %q came early", nth, got)
+			t.Errorf("the clock stepped at operation %d: %q was delivered early", nth, got)
 		}
-		n.pass(time.Minute)
+		n.advance(time.Minute)
 		n.wantValues("first", "second")
 	}
 }
 
-// The commands of the first topic are not committed while the journal hangs. The second topic needs none.
+// The first topic's postpone commands cannot commit while the journal hangs. The second topic needs
+// none.
 func TestAStalledPartitionHoldsBackOnlyItsOwnDeliveries(t *testing.T) {
 	c, disk := clock.NewManual(time.UnixMilli(1_800_000_000_000)), vfs.NewFaulty(vfs.NewCrash(1))
 	core, logs := observer.New(zap.WarnLevel)
@@ -242,9 +244,9 @@ func TestAStalledPartitionHoldsBackOnlyItsOwnDeliveries(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	await := func(what string, isSo func() bool) {
+	await := func(what string, cond func() bool) {
 		t.Helper()
-		for began := time.Now(); !isSo(); runtime.Gosched() {
+		for began := time.Now(); !cond(); runtime.Gosched() {
 			if time.Since(began) > 20*time.Second {
 				t.Fatalf("timed out waiting until %s", what)
 			}
@@ -275,14 +277,14 @@ func TestAStalledPartitionHoldsBackOnlyItsOwnDeliveries(t *testing.T) {
 	await("the commands are appended", func() bool { return staged.End() > end })
 	end = staged.End()
 	c.Advance(5 * time.Second)
-	await("the wait ends", func() bool { return logs.FilterMessageSnippet("was put off").Len() > 0 })
+	await("the wait ends", func() bool { return logs.FilterMessageSnippet("failed and will be retried").Len() > 0 })
 	await("the other topic delivers", func() bool { return other.part().LogEnd() == 1 })
-	if m.clocks.tend() || staged.End() != end || stalled.part().LogEnd() != 0 {
+	if m.clocks.reconcile() || staged.End() != end || stalled.part().LogEnd() != 0 {
 		t.Fatal("the stalled partition counts as done, has repeated its commands, or has delivered")
 	}
 	resume()
 	await("the stalled partition delivers", func() bool {
-		m.clocks.nudge()
+		m.clocks.notify()
 		return stalled.part().HighWatermark() > 0
 	})
 	stalled.wantValues("before")

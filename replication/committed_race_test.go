@@ -17,9 +17,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// TestCommittedReadsBesideCompaction reads while transactions are aborted and committed, and what
-// they leave is compacted and forgotten: no look may show an aborted record, nor leave out the last
-// committed one.
+// TestCommittedReadsDuringCompaction reads while transactions abort and commit and the log is
+// compacted. No read may return an aborted record or miss the last committed one.
 func TestCommittedReadsBesideCompaction(t *testing.T) {
 	m, err := Open(Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), CompactionInterval: time.Millisecond,
@@ -41,29 +40,29 @@ func TestCommittedReadsBesideCompaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var committed atomic.Int64 // the number of the last transaction that is
+	var committed atomic.Int64 // number of the last committed transaction
 	writing, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { // ends by itself, and is waited for
 		defer stop()
-		done <- transactTurns(p, 1500, &committed)
+		done <- alternateTransactions(p, 1500, &committed)
 	}()
-	looks := 0
-	for ; writing.Err() == nil; looks++ {
-		if err := lookForLast(p, committed.Load()); err != nil {
+	reads := 0
+	for ; writing.Err() == nil; reads++ {
+		if err := checkLastCommitted(p, committed.Load()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	if m.Metrics().Compaction.Passes == 0 || looks == 0 {
-		t.Errorf("%d passes of compaction, %d looks", m.Metrics().Compaction.Passes, looks)
+	if m.Metrics().Compaction.Passes == 0 || reads == 0 {
+		t.Errorf("%d compaction passes, %d reads", m.Metrics().Compaction.Passes, reads)
 	}
 }
 
-// transactTurns has a producer abort and commit by turns.
-func transactTurns(p *partition.Partition, turns int, committed *atomic.Int64) error {
+// alternateTransactions runs transactions that alternately abort and commit.
+func alternateTransactions(p *partition.Partition, turns int, committed *atomic.Int64) error {
 	filler := strings.Repeat("x", 500)
 	for i := range turns {
 		commit := i%2 == 1
@@ -97,11 +96,12 @@ func transactTurns(p *partition.Partition, turns int, committed *atomic.Int64) e
 	return nil
 }
 
-// lookForLast reads all that is committed, and expects the last value to be at least that.
-func lookForLast(p *partition.Partition, least int64) error {
+// checkLastCommitted reads all committed records, and checks that the last value is not below
+// least.
+func checkLastCommitted(p *partition.Partition, least int64) error {
 	c := committedReader{p: p, next: p.LogStart()}
 	last := int64(0)
-	// What is replaced meanwhile may be gone, and what has replaced it lies behind.
+	// Compaction may remove a record during the read, so keep reading until its successor is reached.
 	for {
 		at, stable := c.next, p.LastStable()
 		if at >= stable {
@@ -112,7 +112,7 @@ func lookForLast(p *partition.Partition, least int64) error {
 			return err
 		}
 		if c.next == at && stable == p.LastStable() {
-			break // only what compaction has emptied is left
+			break // Only batches emptied by compaction remain.
 		}
 		for _, v := range values {
 			number, _, _ := strings.Cut(v, "/")

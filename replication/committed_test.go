@@ -19,14 +19,15 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// committedReader reads committed records as Kafka's clients do (CompletedFetch): each answer names
-// the aborted transactions in it, and their records are left out.
+// committedReader reads like a Kafka read_committed consumer (CompletedFetch). It skips the records
+// of the aborted transactions that each response lists.
 type committedReader struct {
 	p    *partition.Partition
 	next batch.Offset
 }
 
-// read takes one answer of about that size; from every other offset as an extent, if there is one.
+// read performs one fetch of about maxBytes. At even offsets it asks for a file extent, to cover
+// both read paths.
 func (c *committedReader) read(maxBytes int) (values []string, err error) {
 	out, state, err := c.p.Read(nil, partition.FetchRead{
 		From: c.next, MaxBytes: maxBytes, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1,
@@ -84,7 +85,7 @@ func valuesFrom(b batch.Batch, from batch.Offset) (values []string) {
 	}
 }
 
-// committed reads all that is committed.
+// committed returns all values that a read_committed consumer sees.
 func (n *node) committed() (all []string) {
 	n.t.Helper()
 	c := committedReader{p: n.part(), next: n.part().LogStart()}
@@ -95,7 +96,7 @@ func (n *node) committed() (all []string) {
 			n.t.Fatal(err)
 		}
 		if c.next == at {
-			break // only what compaction has emptied is left
+			break // Only batches emptied by compaction remain.
 		}
 		all = append(all, values...)
 	}
@@ -120,7 +121,7 @@ func TestAbortedRecordsAreLeftOut(t *testing.T) {
 	n.end(5, 0, false)
 	n.appendTxn(n.txn(5, 0, 2, rec{value: "c"}))
 	n.idle()
-	n.wantCommitted() // 6 is open
+	n.wantCommitted() // The transaction of producer 6 is still open.
 	n.end(6, 0, true)
 	n.idle()
 	n.wantCommitted("a", "b")
@@ -132,7 +133,7 @@ func TestAbortedRecordsAreLeftOut(t *testing.T) {
 	n.idle()
 	n.wantCommitted("a", "b", "c")
 	n.wantValues("no", "a", "b", "no", "c")
-	// A look at the latest offset, and by time, ends at the last stable offset, too.
+	// Offset lookups also stop at the last stable offset.
 	n.appendTxn(n.txn(5, 0, 3, rec{value: "d"}))
 	n.idle()
 	for ts, want := range map[int64]batch.Offset{partition.LatestTimestamp: 8, 0: 0} {
@@ -145,12 +146,12 @@ func TestAbortedRecordsAreLeftOut(t *testing.T) {
 	}
 }
 
-// TestDamagedTransactionIndex: nobody is given an aborted record for a committed one, and after a
-// checkpoint, or a start, all is as it was.
+// TestCorruptTransactionIndex checks that a corrupt index never exposes an aborted record, and that
+// a checkpoint or restart rebuilds it.
 func TestDamagedTransactionIndex(t *testing.T) {
 	for _, c := range []struct {
-		name string
-		harm func(n *node, path string) error
+		name    string
+		corrupt func(n *node, path string) error
 	}{
 		{"removed", func(n *node, path string) error { return n.fs.Remove(path) }},
 		{"broken", func(n *node, path string) error {
@@ -167,13 +168,13 @@ func TestDamagedTransactionIndex(t *testing.T) {
 		if err := n.CheckpointAll(); err != nil {
 			t.Fatal(err)
 		}
-		harm := func() {
+		corrupt := func() {
 			t.Helper()
-			if err := c.harm(n, n.fs.PathJoin(n.folder(), txnindex.Name)); err != nil {
+			if err := c.corrupt(n, n.fs.PathJoin(n.partDir(), txnindex.Name)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		harm()
+		corrupt()
 		reader := committedReader{p: n.part()}
 		if values, err := reader.read(1 << 20); !errors.Is(err, partition.ErrStorage) {
 			t.Fatalf("%s: read %v, %v", c.name, values, err)
@@ -182,13 +183,14 @@ func TestDamagedTransactionIndex(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.wantCommitted("a", "a")
-		harm()
+		corrupt()
 		n.restart()
 		n.wantCommitted("a", "a")
 	}
 }
 
-// TestDamageThatACheckpointFinds is no fault of the data directory: the index is made anew.
+// TestCheckpointFindsCorruptTransactionIndex checks that the index is rebuilt without failing the
+// data directory.
 func TestDamageThatACheckpointFinds(t *testing.T) {
 	n := startNode(t)
 	for seq := range batch.Sequence(1500) {
@@ -200,7 +202,7 @@ func TestDamageThatACheckpointFinds(t *testing.T) {
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
 	}
-	path := n.fs.PathJoin(n.folder(), txnindex.Name)
+	path := n.fs.PathJoin(n.partDir(), txnindex.Name)
 	data, err := n.fs.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -208,7 +210,7 @@ func TestDamageThatACheckpointFinds(t *testing.T) {
 	if err := n.fs.WriteFileAtomic(path, append(data[:100], make([]byte, len(data)-100)...)); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the first one finds it
+	for range 2 { // The first checkpoint detects the corruption.
 		n.append(n.batch(-1, -1, rec{value: "b"}))
 		n.idle()
 		if err := n.CheckpointAll(); err != nil {
@@ -218,8 +220,8 @@ func TestDamageThatACheckpointFinds(t *testing.T) {
 	n.wantCommitted("a", "b", "b")
 }
 
-// TestTransactionsAreInspected: the files tell what is open and what was aborted, and whether they
-// agree.
+// TestTransactionsAreInspected checks that package inspect reports open and aborted transactions,
+// and detects an inconsistent index.
 func TestTransactionsAreInspected(t *testing.T) {
 	n := startNode(t)
 	for seq := range batch.Sequence(3) {
@@ -231,7 +233,7 @@ func TestTransactionsAreInspected(t *testing.T) {
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
 	}
-	dir := n.folder()
+	dir := n.partDir()
 	s, err := inspect.Producers(n.fs, n.fs.PathJoin(dir, datadir.ProducerSnapshot))
 	if err != nil || s.AbortedEnd != 6 || len(s.Producers) != 1 || s.Producers[0].TxnFirst != 6 {
 		t.Fatalf("the snapshot says %+v, %v", s, err)
@@ -256,11 +258,11 @@ func TestTransactionsAreInspected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, harmed := range map[string][]byte{
+	for what, corrupted := range map[string][]byte{
 		"shorter": data[:len(data)-36], "torn": data[:len(data)-1],
 		"broken": append(slices.Clone(data[:40]), make([]byte, len(data)-40)...),
 	} {
-		if err := n.fs.WriteFileAtomic(path, harmed); err != nil {
+		if err := n.fs.WriteFileAtomic(path, corrupted); err != nil {
 			t.Fatal(err)
 		}
 		if verify(); len(found) != 1 || found[0].Grade != log.GradeDerived || found[0].File != path {
@@ -269,8 +271,8 @@ func TestTransactionsAreInspected(t *testing.T) {
 	}
 }
 
-// TestCommittedWatcher: who reads committed records is woken by the marker that lets them see
-// enough, however small that is itself.
+// TestCommittedWatcher checks that a read_committed fetch is woken by a marker that makes enough
+// bytes readable, although the marker itself is small.
 func TestCommittedWatcher(t *testing.T) {
 	n := startNode(t)
 	p := n.part()
@@ -285,7 +287,7 @@ func TestCommittedWatcher(t *testing.T) {
 	n.appendTxn(n.txn(5, 0, 0, rec{value: "a"}))
 	n.idle()
 	if woken(w) {
-		t.Fatal("woken by what it may not read")
+		t.Fatal("woken by an open transaction")
 	}
 	bytes := int64(0)
 	for seq := range batch.Sequence(20) {
@@ -316,8 +318,8 @@ func TestCommittedWatcher(t *testing.T) {
 	}
 }
 
-// TestTransactionsInPeriodicMode: there the high watermark does not wait for the disk, and so a
-// marker lets its transaction go at once.
+// TestTransactionsInPeriodicMode checks that a marker advances the last stable offset at once,
+// because the high watermark does not wait for a sync.
 func TestTransactionsInPeriodicMode(t *testing.T) {
 	n := startNode(t)
 	if err := n.Manager.Close(); err != nil {
@@ -347,8 +349,8 @@ func TestTransactionsInPeriodicMode(t *testing.T) {
 	n.wantCommitted("a")
 }
 
-// TestDeletionWithinATransaction: as in Kafka, an open transaction keeps neither retention nor
-// DeleteRecords from its records. The last stable offset follows the log's start.
+// TestDeletionWithinATransaction checks that retention and DeleteRecords can delete records of an
+// open transaction, as in Kafka. The last stable offset follows the log start offset.
 func TestDeletionWithinATransaction(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigRetentionMs, "1000")
@@ -388,8 +390,8 @@ func TestDeletionWithinATransaction(t *testing.T) {
 	}
 }
 
-// TestCompactedTransactionsStayEnded: long after compaction has removed what was aborted, and the
-// marker, a window that is rebuilt from the log alone lets nobody go on with them.
+// TestCompactedTransactionsStayEnded rebuilds the producer state from a log in which compaction has
+// removed aborted records and their markers. The transactions must stay ended.
 func TestCompactedTransactionsStayEnded(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
@@ -400,8 +402,8 @@ func TestCompactedTransactionsStayEnded(t *testing.T) {
 		n.appendTxn(reissued(b, 0, b.Attributes()|0x10))
 		n.end(id, marked, false)
 	}
-	transact(5, 0) // its last batch is kept for the sequence
-	transact(6, 1) // and here the marker for the epoch
+	transact(5, 0) // Its last batch is kept for the sequence number.
+	transact(6, 1) // Its marker batch is kept for the epoch.
 	for range 4 {
 		n.fill(5)
 		n.CompactAll()
@@ -416,7 +418,7 @@ func TestCompactedTransactionsStayEnded(t *testing.T) {
 	if err != nil || markers > 0 {
 		t.Fatalf("%d markers are left, %v; the test has no point", markers, err)
 	}
-	dir := n.folder()
+	dir := n.partDir()
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}

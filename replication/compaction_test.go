@@ -56,8 +56,7 @@ func (n *node) keyedFrom(
 
 var filler = strings.Repeat("x", 4000)
 
-// fill appends records of few keys, several segments long, and returns what is left of them when
-// only the last of each key is.
+// fill appends a large record for each of three keys in every round, which fills several segments.
 func (n *node) fill(rounds int) {
 	n.t.Helper()
 	for i := range rounds {
@@ -69,7 +68,7 @@ func (n *node) fill(rounds int) {
 	n.idle()
 }
 
-// short is what consumers see, without the filler.
+// short returns the values that consumers see, without the filler.
 func (n *node) short() string {
 	n.t.Helper()
 	var out []string
@@ -84,7 +83,7 @@ func TestCompactionKeepsTheLastOfEachKey(t *testing.T) {
 	n.fill(10)
 	n.CompactAll()
 	if n.Metrics().Compaction.Passes != 0 {
-		t.Fatal("a topic that is only deleted from was compacted")
+		t.Fatal("a topic with cleanup.policy=delete was compacted")
 	}
 	n.compacted()
 	n.append(n.keyedFrom(-1, -1, "k0", "", nil)) // a tombstone, in the active segment
@@ -94,7 +93,7 @@ func TestCompactionKeepsTheLastOfEachKey(t *testing.T) {
 	if m.Compaction.Passes != 1 || m.Compaction.RemovedRecords == 0 || m.Compaction.ReadBytes == 0 {
 		t.Fatalf("%+v", m.Compaction)
 	}
-	// The last of each key, and what the active segment holds.
+	// The last record of each key remains, and so does the active segment.
 	if got := n.short(); got != "8/1 8/2 9/0 9/1 9/2 " {
 		t.Fatalf("consumers see %q", got)
 	}
@@ -120,7 +119,7 @@ func TestCompactionObeysTheRatio(t *testing.T) {
 	n.compacted()
 	n.set(metadata.ConfigMinCleanableRatio, "0.9")
 	n.fill(10)
-	n.CompactAll() // all is dirty
+	n.CompactAll() // The entire log is dirty.
 	if got := n.Metrics().Compaction.Passes; got != 1 {
 		t.Fatalf("%d passes", got)
 	}
@@ -137,7 +136,7 @@ func TestCompactionObeysTheRatio(t *testing.T) {
 	if got := n.Metrics().Compaction.Passes; got != before {
 		t.Errorf("%d passes, before %d, although little is dirty", got, before)
 	}
-	// But not for longer than that.
+	// max.compaction.lag.ms overrides the ratio.
 	n.set(metadata.ConfigMaxCompactionLag, "1000")
 	n.clock.Advance(time.Hour)
 	n.CompactAll()
@@ -146,8 +145,8 @@ func TestCompactionObeysTheRatio(t *testing.T) {
 	}
 }
 
-// TestCompactionKeepsWhatTheProducerWindowNeeds loses the snapshot of the window after a compaction
-// that has removed all records of a producer's last batch.
+// TestCompactionKeepsProducerState removes the producer snapshot after compaction has emptied a
+// producer's last batch.
 func TestCompactionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
@@ -158,7 +157,7 @@ func TestCompactionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	if got := n.short(); strings.Contains(got, "from a producer") {
 		t.Fatalf("consumers see %q", got)
 	}
-	path := n.fs.PathJoin(n.folder(), datadir.ProducerSnapshot)
+	path := n.fs.PathJoin(n.partDir(), datadir.ProducerSnapshot)
 	n.restart()
 	n.wantAck(n.append(b), 0)
 	for _, wipe := range []bool{false, true} {
@@ -182,8 +181,8 @@ func TestCompactionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	}
 }
 
-// TestDeleteRecordsOfACompactedTopic deletes up to every offset in turn, most of which compaction has
-// taken, and compacts again between, until nothing is left.
+// TestDeleteRecordsOfACompactedTopic deletes up to every offset in turn until the log is empty.
+// Compaction has removed most of those offsets, and runs again partway through.
 func TestDeleteRecordsOfACompactedTopic(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigCleanupPolicy, "compact,delete")
@@ -246,7 +245,8 @@ func TestDeleteRecordsOfACompactedTopic(t *testing.T) {
 	}
 }
 
-// TestCompactedDeliveriesStayDelivered compacts deliveries away and makes the schedule index anew.
+// TestCompactedDeliveriesStayDelivered compacts deliveries away and then rebuilds the schedule
+// index.
 func TestCompactedDeliveriesStayDelivered(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
@@ -286,8 +286,8 @@ func TestCompactedDeliveriesStayDelivered(t *testing.T) {
 	}
 }
 
-// TestCompactionWithoutFileHandles lacks what it must open, at one file after the other. It is put
-// off each time, and the partition is served.
+// TestCompactionWithoutFDs fails each file open of a compaction in turn. The compaction must
+// succeed later, and the partition must stay online.
 func TestCompactionWithoutFileHandles(t *testing.T) {
 	for nth := 1; ; nth++ {
 		n := startNode(t)
@@ -300,7 +300,7 @@ func TestCompactionWithoutFileHandles(t *testing.T) {
 		var err error
 		n.Manager, err = Open(Options{
 			DataDir: "/data", FS: disk, Clock: n.clock, Manual: true,
-			OnFailure: func(err error) { t.Errorf("without a handle for open %d: %v", nth, err) },
+			OnFailure: func(err error) { t.Errorf("EMFILE at open %d: %v", nth, err) },
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -329,7 +329,7 @@ func TestCompactionWithoutFileHandles(t *testing.T) {
 	}
 }
 
-// TestCleanerLooksAgain runs the cleaner's goroutine.
+// TestCleanerRunsPeriodically runs the cleaner's goroutine.
 func TestCleanerLooksAgain(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
@@ -339,15 +339,15 @@ func TestCleanerLooksAgain(t *testing.T) {
 		n.fill(10)
 		n.clock.WaitArmed(1)
 		n.clock.Advance(n.o.CompactionInterval)
-		n.clock.WaitArmed(1) // it waits again, so it is through
+		n.clock.WaitArmed(1) // The timer is armed again, so the pass has finished.
 		if got := n.Metrics().Compaction.Passes; got < int64(i)+1 {
-			t.Fatalf("%d passes after look %d", got, i+1)
+			t.Fatalf("%d passes after check %d", got, i+1)
 		}
 	}
 	n.restart()
 }
 
-// TestCloseEndsACompaction closes the partition, and the node, while it is compacted.
+// TestCloseEndsACompaction closes a partition during its compaction.
 func TestCloseEndsACompaction(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
@@ -379,18 +379,18 @@ func TestCloseEndsACompaction(t *testing.T) {
 	}
 }
 
-// TestCloseEndsAWait closes the partition while its compaction waits for its bytes to be paid for,
-// at a rate at which that takes hours. Nobody moves the clock.
+// TestCloseInterruptsThrottling closes a partition while its compaction is throttled. The clock
+// never advances.
 func TestCloseEndsAWait(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	n.fill(10)
-	n.cleaner.pace.bytesPerSecond = 1
+	n.cleaner.throttle.bytesPerSecond = 1
 	p := n.part()
 	plan, _ := p.PlanCompaction()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := p.Compact(plan.To, partition.CompactionRequest{Pace: n.cleaner.pace.wait})
+		_, err := p.Compact(plan.To, partition.CompactionRequest{Pace: n.cleaner.throttle.wait})
 		ended <- err
 	}()
 	n.clock.WaitArmed(1)
@@ -405,9 +405,9 @@ func TestCloseEndsAWait(t *testing.T) {
 func TestPacer(t *testing.T) {
 	manual := clock.NewManual(time.UnixMilli(1_000_000))
 	quit := make(chan struct{})
-	p := &pacer{clock: manual, bytesPerSecond: 1000, quit: quit}
+	p := &throttler{clock: manual, bytesPerSecond: 1000, quit: quit}
 	if !p.wait(10, nil) { // 10 ms: too short to wait for
-		t.Fatal("it is not to go on")
+		t.Fatal("wait returned false")
 	}
 	done := make(chan bool)
 	go func() { done <- p.wait(990, nil) }()
@@ -420,16 +420,16 @@ func TestPacer(t *testing.T) {
 	}
 	manual.Advance(time.Millisecond)
 	if !<-done {
-		t.Fatal("it is not to go on after its wait")
+		t.Fatal("wait returned false after sleeping")
 	}
 	go func() { done <- p.wait(1<<30, nil) }()
 	manual.WaitArmed(1)
 	close(quit)
 	if <-done {
-		t.Fatal("it is to go on after quit")
+		t.Fatal("wait returned true after quit")
 	}
-	free := &pacer{clock: manual, quit: make(chan struct{})}
+	free := &throttler{clock: manual, quit: make(chan struct{})}
 	if !free.wait(1<<40, nil) {
-		t.Fatal("it is not to go on without a bound")
+		t.Fatal("wait returned false without a limit")
 	}
 }

@@ -35,7 +35,7 @@ func (n *node) set(name, value string) {
 	}
 }
 
-// keyed builds a batch of records with those keys; "" is none.
+// keyed builds a batch with one record for each key. An empty string means no key.
 func (n *node) keyed(keys ...string) batch.Batch {
 	n.t.Helper()
 	now := batch.UnixMs(n.clock.Now().UnixMilli())
@@ -56,7 +56,7 @@ func (n *node) keyed(keys ...string) batch.Batch {
 	return out
 }
 
-// TestMinInsyncReplicas: a partition needs no more replicas in sync than it has.
+// TestMinInsyncReplicas checks that min.insync.replicas is capped at the number of replicas.
 func TestMinInsyncReplicas(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigMinInsyncReplicas, "2")
@@ -70,8 +70,8 @@ func TestMinInsyncReplicas(t *testing.T) {
 	n.wantValues("a", "a")
 }
 
-// TestCompactedTopicWantsKeys refuses a whole batch for its records without key, plain and
-// compressed and with schedules switched off, from the next append after the change on.
+// TestCompactedTopicRequiresKeys checks that a keyless record rejects its entire batch, with or
+// without compression and scheduling.
 func TestCompactedTopicWantsKeys(t *testing.T) {
 	for _, enable := range []string{"true", "false"} {
 		n := startNode(t)
@@ -96,7 +96,7 @@ func TestCompactedTopicWantsKeys(t *testing.T) {
 				t.Fatalf("got %+v: %s", keyless, keyless.Sentence())
 			}
 		}
-		// A scheduled record would be delivered without a key: it is judged at acceptance.
+		// A scheduled record is checked when it is produced, not when it is delivered.
 		if _, err := n.try(n.batch(5, 0, rec{"later", at(1000)}), nil); !errors.Is(err, validator.ErrKeyless) {
 			t.Fatalf("a scheduled record without a key gave %v", err)
 		}
@@ -122,8 +122,8 @@ func TestKeylessRecordsAreBounded(t *testing.T) {
 	}
 }
 
-// TestPendingOutlivesCompaction: what was accepted without a key before the topic became compacted
-// is delivered all the same.
+// TestPendingOutlivesCompaction checks that a keyless pending record is still delivered after its
+// topic becomes compacted.
 func TestPendingOutlivesCompaction(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(5, 0, rec{"later", at(1000)}))
@@ -164,7 +164,7 @@ func TestCompressionLevels(t *testing.T) {
 	}
 }
 
-// aged builds a batch of records whose timestamps lie so far from now.
+// aged builds a batch whose timestamps have the given offsets from now.
 func (n *node) aged(offsets ...time.Duration) batch.Batch {
 	n.t.Helper()
 	stamp := func(d time.Duration) batch.UnixMs { return batch.UnixMs(n.clock.Now().Add(d).UnixMilli()) }
@@ -181,8 +181,8 @@ func (n *node) aged(offsets ...time.Duration) batch.Batch {
 	return out
 }
 
-// TestTimestampLimits: each record's timestamp is compared with now, plain and compressed, from the
-// next append on, and not at all where the server's time replaces it.
+// TestTimestampLimits checks that the limits apply to every record, compressed or not, except under
+// LogAppendTime.
 func TestTimestampLimits(t *testing.T) {
 	const hour = time.Hour
 	n := startNode(t)
@@ -213,8 +213,8 @@ func TestTimestampLimits(t *testing.T) {
 	send(false, hour)
 }
 
-// TestLogAppendTime: the server's time stands in the answer and in the batch, compressed or not, and
-// producers' times are kept again once the config is back.
+// TestLogAppendTime checks that the response and the stored batch have the server's time, until the
+// topic returns to CreateTime.
 func TestLogAppendTime(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigTimestampType, "LogAppendTime")
@@ -232,7 +232,7 @@ func TestLogAppendTime(t *testing.T) {
 		ack := n.append(b)
 		n.idle()
 		if r, err := ack.Result(); err != nil || r.LogAppendTime != want {
-			t.Errorf("batch %d: the answer says %d, %v; want %d", i, r.LogAppendTime, err, want)
+			t.Errorf("batch %d: the response has %d, %v; want %d", i, r.LogAppendTime, err, want)
 		}
 	}
 	var stamps []batch.UnixMs
@@ -256,7 +256,7 @@ func TestLogAppendTime(t *testing.T) {
 	}
 }
 
-// TestIndexInterval: entries lie as far apart as index.interval.bytes says, from the next append on.
+// TestIndexInterval checks that a change of index.interval.bytes applies from the next append.
 func TestIndexInterval(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "1000000")
@@ -272,13 +272,13 @@ func TestIndexInterval(t *testing.T) {
 		if err := n.part().Checkpoint(nil); err != nil {
 			t.Fatal(err)
 		}
-		names, err := n.fs.List(n.folder())
+		names, err := n.fs.List(n.partDir())
 		if err != nil {
 			t.Fatal(err)
 		}
 		names = slices.DeleteFunc(names, func(s string) bool { return !strings.HasSuffix(s, ".index") })
 		slices.Sort(names)
-		info, err := n.fs.Stat(n.fs.PathJoin(n.folder(), names[before-1]))
+		info, err := n.fs.Stat(n.fs.PathJoin(n.partDir(), names[before-1]))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -321,8 +321,8 @@ func TestSegmentConfigs(t *testing.T) {
 	}
 }
 
-// TestConfigsReachAStageThatIsBeingMade changes a config while the first scheduled record makes the
-// staging log: the change holds for that log, too.
+// TestConfigChangeDuringStagingLogCreation checks that the change also applies to the new staging
+// log.
 func TestConfigsReachAStageThatIsBeingMade(t *testing.T) {
 	n := startNode(t)
 	if err := n.Close(); err != nil {
@@ -374,7 +374,7 @@ func TestSegmentJitter(t *testing.T) {
 	}
 }
 
-// TestConfigsSurviveARestart: what was changed is in force after a restart, before any request.
+// TestConfigsSurviveARestart checks that changed configs are in effect immediately after a restart.
 func TestConfigsSurviveARestart(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigCleanupPolicy, "compact")
@@ -427,7 +427,8 @@ func TestValidateOnlyChangesNothing(t *testing.T) {
 	}
 }
 
-// TestMinCompactionLag: what is younger is left alone, by the config of the moment.
+// TestMinCompactionLag checks that compaction skips records younger than the current
+// min.compaction.lag.ms.
 func TestMinCompactionLag(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
@@ -455,14 +456,15 @@ func TestMinCompactionLag(t *testing.T) {
 	}
 }
 
-// TestDeleteRetention: a tombstone stays so long after a compaction has met it.
+// TestDeleteRetention checks that a tombstone is kept for delete.retention.ms after its first
+// compaction.
 func TestDeleteRetention(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	n.set(metadata.ConfigMinCleanableRatio, "0")
 	n.set(metadata.ConfigDeleteRetention, "10000000")
 	tombstones := func() (count int) {
-		n.fill(4) // so that a segment with it is closed
+		n.fill(4) // Roll the tombstone's segment.
 		n.CompactAll()
 		for _, v := range n.values() {
 			if v == "" {
@@ -485,7 +487,7 @@ func TestDeleteRetention(t *testing.T) {
 	}
 }
 
-// TestRetentionBytes: at least so much stays, by the config of the moment.
+// TestRetentionBytes checks that retention keeps at least the current retention.bytes.
 func TestRetentionBytes(t *testing.T) {
 	n := startNode(t)
 	n.fill(10)
@@ -510,7 +512,7 @@ func TestRetentionBytes(t *testing.T) {
 	}
 }
 
-// TestSegmentBytes: from the next append on, no segment grows beyond it.
+// TestSegmentBytes checks that a change of segment.bytes applies from the next append.
 func TestSegmentBytes(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "")

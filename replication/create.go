@@ -19,66 +19,69 @@ import (
 
 // TopicSpec is a topic to create.
 type TopicSpec struct {
-	ID                metadata.TopicID // zero for a new one
+	ID                metadata.TopicID // zero to generate an ID
 	Name              string
 	Partitions        int32 // -1 for the server's default
-	ReplicationFactor int16 // -1 for the default: 3 in a cluster; one node has only 1
+	ReplicationFactor int16 // -1 for the default: 3 in a cluster, else 1
 	Assignment        map[int32][]int32
 	Configs           map[string]string
 	Internal          bool
 }
 
-// CreatedTopic is what became of a topic that was to be made: Err says why there is none.
+// CreatedTopic is the result of creating one topic.
 type CreatedTopic struct {
 	Topic *metadata.Topic
-	// Copies is how many replicas its partitions have in a cluster.
+	// ReplicationFactor is the number of replicas of each partition. It is set only in a cluster.
 	Copies int
 	Err    error
 }
 
-// CreateTopic is CreateTopics for one topic.
+// CreateTopic creates one topic. See CreateTopics.
 func (m *Manager) CreateTopic(spec TopicSpec, validateOnly bool) (*metadata.Topic, error) {
-	made := m.CreateTopics([]TopicSpec{spec}, validateOnly)[0]
-	return made.Topic, made.Err
+	created := m.CreateTopics([]TopicSpec{spec}, validateOnly)[0]
+	return created.Topic, created.Err
 }
 
-// CreateTopics makes topics, durable and open when it returns, at the cost of one: their folders
-// are made durable together, and so are their commands. With validateOnly it says what would
-// happen and changes nothing. What one of them is refused for does not touch the others; a want of
-// space or of file handles leaves nothing of any of them, so that they can be made again.
+// CreateTopics creates topics, which are durable and open when it returns. All topics share one
+// directory sync and one metadata commit. With validateOnly, it returns the results without
+// changing anything.
+//
+// The rejection of one topic does not affect the others. If disk space or file descriptors run out,
+// no topic is created, and the call can be retried.
 func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTopic {
 	return m.CreateTopicsContext(context.Background(), specs, validateOnly)
 }
 
-// CreateTopicsContext is CreateTopics whose wait for other brokers ends with ctx. The topics may be
-// made all the same.
+// CreateTopicsContext is like CreateTopics, but stops waiting for other brokers when ctx ends. The
+// topics may still be created.
 func (m *Manager) CreateTopicsContext(
 	ctx context.Context, specs []TopicSpec, validateOnly bool,
 ) []CreatedTopic {
-	made := make([]CreatedTopic, len(specs))
+	created := make([]CreatedTopic, len(specs))
 	if m.broker != nil {
-		m.createInCluster(ctx, specs, validateOnly, made)
-		return made
+		m.createInCluster(ctx, specs, validateOnly, created)
+		return created
 	}
-	plans := m.planTopics(m.store.Image(), specs, made)
-	m.awaitExisting(specs, made)
+	plans := m.planTopics(m.store.Image(), specs, created)
+	m.awaitExisting(specs, created)
 	if validateOnly || len(plans) == 0 {
-		return made
+		return created
 	}
-	refuse := func(err error) {
+	reject := func(err error) {
 		for _, p := range plans {
-			made[p.at] = CreatedTopic{Err: err}
-			if !errors.Is(err, metadata.ErrClosed) { // else a start may find the command, and need them
-				m.removeFolders(p)
+			created[p.specIndex] = CreatedTopic{Err: err}
+			// After ErrClosed the command may be on disk, and the next start would need the directories.
+			if !errors.Is(err, metadata.ErrClosed) {
+				m.removeDirs(p)
 			}
 		}
 	}
-	// The folders come first, durable: a topic whose folder is missing at a later start has been
-	// tampered with, and is not quietly begun anew. A crash before the command leaves empty
-	// folders. They have names that nobody else knows, so others may make topics meanwhile.
-	if err := m.makeFolders(plans); err != nil {
-		refuse(err)
-		return made
+	// Make the directories durable first. A later start can then treat a missing directory as data
+	// loss, instead of silently creating an empty partition. A crash before the command leaves only
+	// empty directories. Their names contain the new topic ID, so this step needs no lock.
+	if err := m.makeDirs(plans); err != nil {
+		reject(err)
+		return created
 	}
 	m.admin.Lock()
 	defer m.admin.Unlock()
@@ -86,121 +89,121 @@ func (m *Manager) CreateTopicsContext(
 	for i := range plans {
 		commands[i].CreateTopic = &plans[i].create
 	}
-	err := m.checkLimit(m.store.Image(), plans...) // Others may have made topics meanwhile.
+	err := m.checkLimit(m.store.Image(), plans...) // Topics may have been created meanwhile.
 	var results []metadata.Result
 	if err == nil {
 		results, err = m.proposeAll(commands)
 	}
 	if err != nil {
-		refuse(err)
-		return made
+		reject(err)
+		return created
 	}
 	for i, r := range results {
-		made[plans[i].at] = CreatedTopic{Topic: r.Topic, Err: r.Refused}
-		if r.Refused != nil { // by what came since it was planned
-			m.removeFolders(plans[i])
+		created[plans[i].specIndex] = CreatedTopic{Topic: r.Topic, Err: r.Refused}
+		if r.Refused != nil { // A concurrent change has invalidated the plan.
+			m.removeDirs(plans[i])
 			continue
 		}
 		warnIgnored(m, r.Topic.Name, r.Topic.Configs)
-		made[plans[i].at].Err = m.openCreated(r.Topic)
+		created[plans[i].specIndex].Err = m.openCreated(r.Topic)
 	}
 	m.image.Store(m.store.Image())
-	return made
+	return created
 }
 
-// createInCluster is CreateTopics for a broker.
+// createInCluster implements CreateTopics on a broker.
 func (m *Manager) createInCluster(
-	ctx context.Context, specs []TopicSpec, validateOnly bool, made []CreatedTopic,
+	ctx context.Context, specs []TopicSpec, validateOnly bool, created []CreatedTopic,
 ) {
 	err := m.changeCluster(ctx, validateOnly,
 		func(image *metadata.Image) (commands []metadata.Command, _ error) {
-			clear(made)
-			for _, p := range m.planTopics(image, specs, made) {
+			clear(created)
+			for _, p := range m.planTopics(image, specs, created) {
 				commands = append(append(commands, p.before...), metadata.Command{CreateTopic: &p.create})
 			}
 			return commands, nil
 		})
-	for i, one := range made {
+	for i, one := range created {
 		switch {
 		case one.Err != nil:
 		case err != nil:
-			made[i] = CreatedTopic{Err: err}
+			created[i] = CreatedTopic{Err: err}
 		case !validateOnly:
 			warnIgnored(m, one.Topic.Name, one.Topic.Configs)
 		}
 	}
 }
 
-// awaitExisting waits for topics that were refused because they exist, and that somebody else is
-// still opening: who is told that a topic exists goes on to use it.
-func (m *Manager) awaitExisting(specs []TopicSpec, made []CreatedTopic) {
+// awaitExisting waits for topics that were rejected as existing, but that another request is still
+// opening. A client that is told that a topic exists expects to be able to use it.
+func (m *Manager) awaitExisting(specs []TopicSpec, created []CreatedTopic) {
 	for i, spec := range specs {
-		if errors.Is(made[i].Err, metadata.ErrTopicExists) && m.Image().Topic(spec.Name) == nil {
+		if errors.Is(created[i].Err, metadata.ErrTopicExists) && m.Image().Topic(spec.Name) == nil {
 			m.admin.Lock()
-			m.admin.Unlock() //nolint:staticcheck // Its holder shows what it has made before it lets go.
+			m.admin.Unlock() //nolint:staticcheck // The holder publishes its topics before it unlocks.
 			return
 		}
 	}
 }
 
-// topicPlan is a topic that nothing speaks against.
+// topicPlan is a validated plan to create or grow a topic.
 type topicPlan struct {
-	at      int // index of its spec
-	create  metadata.CreateTopic
-	before  []metadata.Command // make the replica groups that it needs
-	first   int                // index of its first partition, if it is there already and grows
-	folders int                // made of it so far
+	specIndex int // index of its spec
+	create    metadata.CreateTopic
+	before    []metadata.Command // commands that create the topic's Raft groups
+	first     int                // index of the first new partition
+	dirs      int                // number of directories created so far
 }
 
-// planTopics checks topics, one as if those before it were there, and says in made what is wrong
-// with each, or what it would be.
+// planTopics validates each topic as if the preceding ones already existed. It stores each topic's
+// error or expected result in created.
 func (m *Manager) planTopics(
-	image *metadata.Image, specs []TopicSpec, made []CreatedTopic,
+	image *metadata.Image, specs []TopicSpec, created []CreatedTopic,
 ) []topicPlan {
 	plans := make([]topicPlan, 0, len(specs))
 	for i, spec := range specs {
-		next, plan, err := m.planTopic(image, spec, &made[i])
+		next, plan, err := m.planTopic(image, spec, &created[i])
 		if err != nil {
-			made[i].Err = err
+			created[i].Err = err
 			continue
 		}
-		plan.at, image = i, next
+		plan.specIndex, image = i, next
 		plans = append(plans, plan)
 	}
 	return plans
 }
 
 func (m *Manager) planTopic(
-	image *metadata.Image, spec TopicSpec, made *CreatedTopic,
+	image *metadata.Image, spec TopicSpec, created *CreatedTopic,
 ) (next *metadata.Image, plan topicPlan, err error) {
 	plan.create = metadata.CreateTopic{Name: spec.Name, Internal: spec.Internal, Configs: spec.Configs}
 	if plan.create.ID = spec.ID; spec.ID == (metadata.TopicID{}) {
 		if _, err := rand.Read(plan.create.ID[:]); err != nil {
-			return nil, plan, fmt.Errorf("choose a topic id: %w", err)
+			return nil, plan, fmt.Errorf("generate a topic ID: %w", err)
 		}
 	}
 	if err := m.assign(image, spec, &plan); err != nil {
 		return nil, plan, err
 	}
-	next, would, err := metadata.Apply(withGroups(image, plan.before),
+	next, result, err := metadata.Apply(withGroups(image, plan.before),
 		metadata.Command{CreateTopic: &plan.create})
 	if err == nil {
 		err = m.checkLimit(image, plan)
 	}
 	if err == nil {
-		_, err = would.Topic.ConfigUnder(image.Defaults(), m.o.TopicDefaults)
+		_, err = result.Topic.ConfigUnder(image.Defaults(), m.o.TopicDefaults)
 	}
 	if err == nil {
-		made.Topic = would.Topic
+		created.Topic = result.Topic
 	}
 	if err == nil && m.broker != nil {
-		made.Copies = len(next.ReplicaGroup(would.Topic.Partitions[0].Group).Members)
+		created.Copies = len(next.ReplicaGroup(result.Topic.Partitions[0].Group).Members)
 	}
 	return next, plan, err
 }
 
-// checkLimit refuses topics that would bring the partitions of all topics above the limit. The
-// server's own are not refused: there are few, and no consumer group works without them.
+// checkLimit rejects plans that would raise the total number of partitions above the limit.
+// Internal topics are exempt, because they are few and consumer groups depend on them.
 func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 	more := 0
 	for _, p := range plans {
@@ -209,8 +212,8 @@ func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 		}
 	}
 	if has := image.Partitions(); more > 0 && has+more > m.o.PartitionsMax {
-		return fmt.Errorf("%w: there are %d, and %d more are asked for; %d is the most that this server"+
-			" takes: delete topics, or start it with a higher --max-partitions",
+		return fmt.Errorf("%w: %d exist and %d more were requested, but the limit is %d; delete "+
+			"topics, or start the server with a higher --max-partitions",
 			ErrTooManyPartitions, has, more, m.o.PartitionsMax)
 	}
 	return nil
@@ -220,28 +223,28 @@ func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 func (m *Manager) openCreated(t *metadata.Topic) error {
 	siblings := partition.NewSiblings()
 	slots, offline := m.openEmpty(t, 0, siblings)
-	introduce(slots)
+	linkSiblings(slots)
 	m.mu.Lock()
-	m.mu.retired.admit(t)
+	m.mu.retired.register(t)
 	m.mu.slots[t.ID] = slots
 	m.mu.Unlock()
 	return offline
 }
 
-// openEmpty opens the partitions of a topic from an index on, which were never used. One that lacks
-// a moment's room is opened later, which is no error: the partition is there.
+// openEmpty opens the new partitions of a topic, starting at index first. A transient failure is
+// not returned as an error, because the partition exists and the reopener opens it later.
 func (m *Manager) openEmpty(
 	t *metadata.Topic, first int, siblings *partition.Siblings,
 ) (slots []slot, offline error) {
-	// A leader's first epoch is the one it would have had if the topic had been there at its
-	// start.
+	// A new partition starts in the leader epoch that it would have if it had existed when the node
+	// started.
 	slots = make([]slot, len(t.Partitions)-first)
 	for i := range slots {
 		slots[i] = m.openSlot(t, int32(first+i), partition.Spec{Siblings: siblings, Empty: true})
 		switch reason := slots[i].offline; {
 		case reason == nil:
 		case partition.IsTransient(reason):
-			defer m.reopener.want()
+			defer m.reopener.request()
 		case offline == nil:
 			offline = reason
 		}
@@ -249,15 +252,15 @@ func (m *Manager) openEmpty(
 	return slots, offline
 }
 
-// withGroups returns an image with the replica groups that a placement has asked for.
+// withGroups returns image with the Raft groups that the commands in before create.
 func withGroups(image *metadata.Image, before []metadata.Command) *metadata.Image {
 	for _, c := range before {
-		image, _, _ = metadata.Apply(image, c) // If that fails, so does the topic.
+		image, _, _ = metadata.Apply(image, c) // On failure, the topic's own command fails too.
 	}
 	return image
 }
 
-// assign chooses where each partition is.
+// assign chooses the replicas of each partition.
 func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan) (err error) {
 	w := cluster.Wish{
 		Topic: plan.create.ID, Count: int(spec.Partitions),
@@ -268,7 +271,7 @@ func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan)
 	}
 	switch {
 	case len(spec.Assignment) > 0:
-		if w.Lists, err = listsOf(spec); err != nil {
+		if w.Lists, err = assignmentOf(spec); err != nil {
 			return err
 		}
 	case w.Count < 1 || w.Count > metadata.MaxPartitionsPerTopic:
@@ -293,35 +296,36 @@ func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan)
 	return nil
 }
 
-// listsOf returns the nodes that a spec names, by partition.
-func listsOf(spec TopicSpec) ([][]int32, error) {
-	refuse := func(format string, args ...any) ([][]int32, error) {
+// assignmentOf validates the manual assignment of spec, and returns the node IDs for each
+// partition.
+func assignmentOf(spec TopicSpec) ([][]int32, error) {
+	reject := func(format string, args ...any) ([][]int32, error) {
 		return nil, fmt.Errorf("%w: %s",
 			metadata.ErrInvalidReplicaAssignment, fmt.Sprintf(format, args...))
 	}
 	if spec.Partitions != -1 || spec.ReplicationFactor != -1 {
-		return refuse("with an assignment, partitions and replication factor must both be -1")
+		return reject("with an assignment, partitions and replication factor must both be -1")
 	}
 	out := make([][]int32, len(spec.Assignment))
 	for _, index := range slices.Sorted(maps.Keys(spec.Assignment)) {
 		if index < 0 || int(index) >= len(out) {
-			return refuse("partitions must be numbered from 0 without a gap, found %d", index)
+			return reject("partitions must be numbered from 0 without a gap, found %d", index)
 		}
 		out[index] = spec.Assignment[index]
 	}
 	return out, nil
 }
 
-// makeFolders makes the folders of all partitions, durably.
-func (m *Manager) makeFolders(plans []topicPlan) error {
+// makeDirs durably creates the directories of all planned partitions.
+func (m *Manager) makeDirs(plans []topicPlan) error {
 	for i := range plans {
 		p := &plans[i]
-		for p.folders < len(p.create.Assignment) {
-			dir := m.partitionDir(p.create.ID, int32(p.first+p.folders))
+		for p.dirs < len(p.create.Assignment) {
+			dir := m.partitionDir(p.create.ID, int32(p.first+p.dirs))
 			if err := m.o.FS.MkdirAll(dir, 0o755); err != nil {
 				return fmt.Errorf("%w: make %s: %w", partition.ErrStorage, dir, err)
 			}
-			p.folders++
+			p.dirs++
 		}
 	}
 	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)
@@ -336,13 +340,14 @@ func (m *Manager) makeFolders(plans []topicPlan) error {
 	return nil
 }
 
-// removeFolders removes the empty folders of a topic that is not made. Those that stay do no harm:
-// the next start removes them.
-func (m *Manager) removeFolders(p topicPlan) {
-	for i := range p.folders {
+// removeDirs removes the empty directories of a failed plan. Leftovers are harmless, because the
+// next start removes them.
+func (m *Manager) removeDirs(p topicPlan) {
+	for i := range p.dirs {
 		dir := m.partitionDir(p.create.ID, int32(p.first+i))
 		if err := m.o.FS.Remove(dir); err != nil {
-			m.o.Logger.Warn("the folder of a topic that was not made remains until the next start",
+			m.o.Logger.Warn(
+				"cannot remove the directory of a topic that was not created; the next start removes it",
 				zap.String("folder", dir), zap.Error(err))
 			return
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// specsOf are so many topics with so many partitions each.
+// specsOf returns specs for the given number of topics.
 func specsOf(topics int, partitions int32) (all []TopicSpec) {
 	for i := range topics {
 		all = append(all, TopicSpec{
@@ -25,7 +25,7 @@ func specsOf(topics int, partitions int32) (all []TopicSpec) {
 	return all
 }
 
-// syncsOf returns how many files and folders are synced meanwhile.
+// syncsOf returns the number of file and directory syncs during do.
 func syncsOf(disk *vfs.Faulty, do func()) int64 {
 	count := func() int64 { return disk.Ops(vfs.OpSync) + disk.Ops(vfs.OpSyncDir) }
 	before := count()
@@ -33,9 +33,9 @@ func syncsOf(disk *vfs.Faulty, do func()) int64 {
 	return count() - before
 }
 
-// TestManyTopicsCostTheSyncsOfOne makes a hundred topics of ten partitions in one go, and stops and
-// starts the node cleanly while they are empty, and when all have records: what is synced does not
-// depend on how many there are.
+// TestManyTopicsCostTheSyncsOfOne checks that the number of syncs does not depend on the number of
+// partitions. It covers creating 100 topics, and clean restarts with empty and with idle
+// partitions.
 func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	const fewMax = 30
@@ -62,7 +62,7 @@ func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
 	}
 	n.idle()
 	n.restartOver(disk, failures)
-	restart("a stop and a start with partitions that nobody uses")
+	restart("a restart with idle partitions")
 	n.powerCut()
 	for _, p := range n.partitions() {
 		if p.LogEnd() != 1 {
@@ -74,15 +74,15 @@ func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
 	}
 }
 
-// TestAMomentWithoutRoomPassesForNewTopics has the disk run full, or the handles run out, at each step
-// of a creation: the topic is refused whole, and can be made again as soon as there is room, or it is
-// there. A restart finds the same, and nothing of what was refused.
+// TestCreateTopicsDuringShortage runs out of disk space or file descriptors at each step of a
+// creation. Each topic must either exist or be rejected with a transient error, and a restart must
+// find no leftovers.
 func TestAMomentWithoutRoomPassesForNewTopics(t *testing.T) {
 	for _, fault := range []vfs.Fault{
 		{Op: vfs.OpMkdir, Err: unix.ENOSPC},
 		{Op: vfs.OpSyncDir, Err: unix.ENOSPC},
 		{Op: vfs.OpCreate, Err: unix.ENOSPC},
-		{Op: vfs.OpWrite, Glob: "*.log", Err: unix.ENOSPC}, // A note has its space.
+		{Op: vfs.OpWrite, Glob: "*.log", Err: unix.ENOSPC}, // The recovery-point file is preallocated.
 		{Op: vfs.OpCreate, Err: unix.EMFILE},
 		{Op: vfs.OpOpen, Err: unix.EMFILE},
 		{Op: vfs.OpList, Err: unix.EMFILE},
@@ -96,7 +96,7 @@ func TestAMomentWithoutRoomPassesForNewTopics(t *testing.T) {
 	}
 }
 
-// createWith makes a topic in spite of a fault, and says whether that was met.
+// createWith creates topics under a fault, and reports whether the fault was triggered.
 func createWith(t *testing.T, fault vfs.Fault) (met bool) {
 	t.Helper()
 	n, disk, failures := startFaulty(t)
@@ -120,9 +120,9 @@ func createWith(t *testing.T, fault vfs.Fault) (met bool) {
 		t.Errorf("%+v: an append gave %v", fault, err)
 	}
 	n.restartOver(disk, failures)
-	folders, err := n.fs.List("/data/topics")
-	if s := n.Metrics(); len(folders) != 7 || s.Partitions != 7 || s.OfflinePartitions != 0 || err != nil {
-		t.Errorf("%+v: %d folders, %d partitions, %d offline, %v", fault, len(folders), s.Partitions,
+	dirs, err := n.fs.List("/data/topics")
+	if s := n.Metrics(); len(dirs) != 7 || s.Partitions != 7 || s.OfflinePartitions != 0 || err != nil {
+		t.Errorf("%+v: %d directories, %d partitions, %d offline, %v", fault, len(dirs), s.Partitions,
 			s.OfflinePartitions, err)
 	}
 	if err := n.Close(); err != nil || len(*failures) > 0 {
@@ -131,14 +131,14 @@ func createWith(t *testing.T, fault vfs.Fault) (met bool) {
 	return met
 }
 
-// TestPartitionsComeBack starts without file handles for the partitions: they are offline, and open
-// as soon as there are handles, with their records and what is due. A damaged one stays offline. The
-// log has a line for the beginning and one for the end.
+// TestPartitionsAreReopened starts a node without file descriptors for a partition, which must
+// reopen with all its records later. A corrupt partition must stay offline. The start and the end
+// of the outage are each logged once.
 func TestPartitionsComeBack(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: "kept"}))
 	n.append(n.batch(6, 0, rec{value: "due", delay: at(1000)}))
-	damaged, err := n.CreateTopic(specsOf(1, 1)[0], false)
+	corrupt, err := n.CreateTopic(specsOf(1, 1)[0], false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +146,7 @@ func TestPartitionsComeBack(t *testing.T) {
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.fs.RemoveAll(n.partitionDir(damaged.ID, 0)); err != nil {
+	if err := n.fs.RemoveAll(n.partitionDir(corrupt.ID, 0)); err != nil {
 		t.Fatal(err)
 	}
 	core, lines := observer.New(zap.InfoLevel)
@@ -161,7 +161,7 @@ func TestPartitionsComeBack(t *testing.T) {
 	}
 	for range 3 {
 		if done := n.reopener.reopen(); done || n.Metrics().OfflinePartitions != 2 {
-			t.Fatalf("without handles %d partitions are offline", n.Metrics().OfflinePartitions)
+			t.Fatalf("without file descriptors, %d partitions are offline", n.Metrics().OfflinePartitions)
 		}
 	}
 	disk.Clear()
@@ -173,8 +173,8 @@ func TestPartitionsComeBack(t *testing.T) {
 	n.clock.Advance(2_000_000_000)
 	n.idle()
 	n.wantValues("kept", "due")
-	if _, err := n.Partition(damaged.ID, 0); !errors.Is(err, partition.ErrOffline) {
-		t.Errorf("a partition without its folder is served: %v", err)
+	if _, err := n.Partition(corrupt.ID, 0); !errors.Is(err, partition.ErrOffline) {
+		t.Errorf("a partition without its directory is served: %v", err)
 	}
 	for _, line := range []string{"partitions are offline because", "are open again"} {
 		if got := lines.FilterMessageSnippet(line).Len(); got != 1 {
@@ -186,8 +186,8 @@ func TestPartitionsComeBack(t *testing.T) {
 	}
 }
 
-// TestOthersMakeTopicsMeanwhile makes a topic while the folders of another one are made, and deletes
-// one while the files of another one are removed: nobody waits.
+// TestDirectoryWorkDoesNotBlockAdmin creates and deletes a topic while the directories of another
+// topic are being created or removed.
 func TestOthersMakeTopicsMeanwhile(t *testing.T) {
 	n, disk, _ := startFaulty(t)
 	large, others := specsOf(1, 50)[0], 0
@@ -219,8 +219,8 @@ func TestOthersMakeTopicsMeanwhile(t *testing.T) {
 	}
 }
 
-// TestNoTopicIsMadeOfANodeThatStops closes the node while the folders of a topic are made. That is no
-// failure of the disk, and the next start finds nothing of it.
+// TestCreateTopicDuringClose closes the node while a topic's directories are being created. That
+// must not count as a disk failure, and the topic must not exist afterwards.
 func TestNoTopicIsMadeOfANodeThatStops(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	disk.Add(vfs.Fault{Op: vfs.OpMkdir, Times: 1, Before: func(string) {
@@ -237,15 +237,15 @@ func TestNoTopicIsMadeOfANodeThatStops(t *testing.T) {
 	}
 	n.restartOver(disk, failures)
 	if n.Image().Topic("topic-0") != nil {
-		t.Error("it was made all the same")
+		t.Error("the topic was created")
 	}
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestPartitionsHaveALimit refuses the topic that would go beyond it, and says what to do; the
-// server's own topics and what is there already are not refused.
+// TestPartitionsHaveALimit checks that a topic beyond PartitionsMax is rejected, unless it is
+// internal.
 func TestPartitionsHaveALimit(t *testing.T) {
 	n := startNode(t)
 	if err := n.Manager.Close(); err != nil {
@@ -256,7 +256,7 @@ func TestPartitionsHaveALimit(t *testing.T) {
 	if n.Manager, err = Open(o); err != nil {
 		t.Fatal(err)
 	}
-	made := n.CreateTopics(specsOf(4, 3), false) // There is one already.
+	made := n.CreateTopics(specsOf(4, 3), false) // One partition exists already.
 	for i, one := range made {
 		if want := i == 3; errors.Is(one.Err, ErrTooManyPartitions) != want || !want && one.Err != nil {
 			t.Errorf("topic %d: %v", i, one.Err)
@@ -264,7 +264,7 @@ func TestPartitionsHaveALimit(t *testing.T) {
 	}
 	if _, err := n.CreateTopic(TopicSpec{Name: "own", Partitions: 5, ReplicationFactor: -1, Internal: true},
 		false); err != nil {
-		t.Errorf("a topic of the server's own: %v", err)
+		t.Errorf("an internal topic: %v", err)
 	}
 	for _, validate := range []bool{true, false} {
 		one := TopicSpec{Name: "one", Partitions: 1, ReplicationFactor: -1}
@@ -289,7 +289,8 @@ func TestPartitionsHaveALimit(t *testing.T) {
 	}
 }
 
-// TestTopicsOfOneRequestAreJudgedInOrder: one that is refused does not touch the others.
+// TestTopicsOfOneRequestAreValidatedInOrder checks that a rejected topic does not affect the
+// others.
 func TestTopicsOfOneRequestAreJudgedInOrder(t *testing.T) {
 	n := startNode(t)
 	specs := append(specsOf(2, 1), specsOf(1, 1)[0], TopicSpec{Name: "none", ReplicationFactor: -1})
@@ -306,12 +307,12 @@ func TestTopicsOfOneRequestAreJudgedInOrder(t *testing.T) {
 	}
 }
 
-// TestATopicThatExistsCanBeUsed: of two who make one topic, as the shards of a coordinator do, the second
-// is not told that it exists while the first is still opening it.
+// TestATopicThatExistsCanBeUsed creates one topic from two requests, as coordinator shards do. The
+// second must not get ErrTopicExists while the first is still opening the topic.
 func TestATopicThatExistsCanBeUsed(t *testing.T) {
 	n := startNode(t)
 	spec := TopicSpec{Name: "twice", Partitions: 1, ReplicationFactor: -1}
-	n.admin.Lock() // as the first one has it, between its command and the opening
+	n.admin.Lock() // Act as the first request, between its command and opening the topic.
 	_, err := n.propose(metadata.Command{CreateTopic: &metadata.CreateTopic{
 		Name: spec.Name, ID: metadata.TopicID{7, 7}, Assignment: [][]int32{{0}},
 	}})
@@ -325,12 +326,12 @@ func TestATopicThatExistsCanBeUsed(t *testing.T) {
 	}()
 	select {
 	case <-found:
-		t.Fatal("the second one has its answer before the topic is shown")
+		t.Fatal("the second request returned before the topic was published")
 	case <-time.After(100 * time.Millisecond):
 	}
 	n.image.Store(n.store.Image())
 	n.admin.Unlock()
 	if !<-found {
-		t.Error("the second one does not find the topic that exists")
+		t.Error("the second request does not find the existing topic")
 	}
 }

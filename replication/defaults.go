@@ -10,25 +10,25 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// MinInSyncDefault is min.insync.replicas in a cluster where nobody has set it. A partition needs
-// no more replicas than it has, so one with a single copy is not held up by it.
+// MinInSyncDefault is the default of min.insync.replicas in a cluster. The effective value is
+// capped at the number of replicas, so it does not block a partition with a single replica.
 const MinInSyncDefault = 2
 
-// configOf returns the configs that are in force for a topic.
+// configOf returns the effective config of a topic.
 func (m *Manager) configOf(t *metadata.Topic) metadata.TopicConfig {
 	const name = metadata.ConfigMinInsyncReplicas
 	changed := m.store.Image().Defaults()
-	c := m.chosenConfig(t, changed)
+	c := m.mergeConfig(t, changed)
 	if m.broker != nil && cmp.Or(t.Configs[name], changed[name], m.o.TopicDefaults[name]) == "" {
 		c.MinInsyncReplicas = MinInSyncDefault
 	}
 	return c
 }
 
-// chosenConfig returns a topic's own configs, what was changed for all topics, and what the server
-// was started with, in this order. Where the server was started with something that does not go
-// with the others, that is left out.
-func (m *Manager) chosenConfig(t *metadata.Topic, changed map[string]string) metadata.TopicConfig {
+// mergeConfig merges the topic's own configs, the dynamic defaults in changed, and the startup
+// defaults, in that order of precedence. If the result is inconsistent, it omits the interdependent
+// startup defaults.
+func (m *Manager) mergeConfig(t *metadata.Topic, changed map[string]string) metadata.TopicConfig {
 	if len(changed)+len(m.o.TopicDefaults) == 0 {
 		return t.Config
 	}
@@ -36,17 +36,17 @@ func (m *Manager) chosenConfig(t *metadata.Topic, changed map[string]string) met
 	if err == nil {
 		return c
 	}
-	m.o.Logger.Warn("defaults that the server was started with do not go with what a topic has; it"+
-		" does without them", zap.String("topic", t.Name), zap.Error(err),
+	m.o.Logger.Warn("the server's startup defaults conflict with a topic's config; ignoring them "+
+		"for this topic", zap.String("topic", t.Name), zap.Error(err),
 		zap.Strings("defaults", metadata.MatchedConfigs))
-	if c, err = t.ConfigUnder(changed, m.startedWithoutMatched()); err != nil {
-		return t.Config // Nothing else is left that could be wrong.
+	if c, err = t.ConfigUnder(changed, m.independentDefaults()); err != nil {
+		return t.Config // The topic's own config is always valid.
 	}
 	return c
 }
 
-// startedWithoutMatched are the defaults that go with whatever a topic has.
-func (m *Manager) startedWithoutMatched() map[string]string {
+// independentDefaults returns the startup defaults that cannot conflict with another config.
+func (m *Manager) independentDefaults() map[string]string {
 	started := maps.Clone(m.o.TopicDefaults)
 	for _, name := range metadata.MatchedConfigs {
 		delete(started, name)
@@ -54,8 +54,8 @@ func (m *Manager) startedWithoutMatched() map[string]string {
 	return started
 }
 
-// checkChange refuses configs that do not go together, unless the topic's did not before: it does
-// without those that the server was started with then.
+// checkChange rejects a change that makes a topic's effective config inconsistent. If the topic
+// already conflicted with the startup defaults, the check omits them, as mergeConfig does.
 func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID) error {
 	t := next.TopicByID(id)
 	_, err := t.ConfigUnder(next.Defaults(), m.o.TopicDefaults)
@@ -63,14 +63,14 @@ func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID)
 		return nil
 	}
 	if _, was := before.TopicByID(id).ConfigUnder(before.Defaults(), m.o.TopicDefaults); was != nil {
-		_, err = t.ConfigUnder(next.Defaults(), m.startedWithoutMatched())
+		_, err = t.ConfigUnder(next.Defaults(), m.independentDefaults())
 	}
 	return err
 }
 
-// ChangeDefaults changes configs that topics have which do not set them, durably, and from the next
-// append or check on. A change that would not go with what a topic sets is refused. With
-// validateOnly it says what would happen and changes nothing.
+// ChangeDefaults durably changes the default configs of all topics. The change applies from the
+// next append or background check. It is rejected if it conflicts with a topic's own configs. With
+// validateOnly, the change is only validated.
 func (m *Manager) ChangeDefaults(change ConfigChange, validateOnly bool) error {
 	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
 		set, err := change(image.Defaults())
@@ -95,7 +95,7 @@ func (m *Manager) ChangeDefaults(change ConfigChange, validateOnly bool) error {
 	})
 }
 
-// configure brings the configs of a topic into force.
+// configure applies a topic's effective config to its partitions.
 func (m *Manager) configure(t *metadata.Topic) {
 	c := m.configOf(t)
 	for i := range t.Partitions {

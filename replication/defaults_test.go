@@ -7,7 +7,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// TestDefaultsOfTopics are in force at once, where a topic sets nothing itself, and after a restart.
+// TestDefaultsOfTopics checks that dynamic defaults apply at once, survive a restart, and yield to
+// a topic's own configs.
 func TestDefaultsOfTopics(t *testing.T) {
 	n := startWide(t, 2)
 	set := func(name string, value *string) error {
@@ -28,7 +29,7 @@ func TestDefaultsOfTopics(t *testing.T) {
 	seven := "7000"
 	err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigRetentionMs: &seven})
 	if err != nil || retention() != 7000 {
-		t.Errorf("%v, what the topic sets is %d", err, retention())
+		t.Errorf("%v, the topic's own retention is %d", err, retention())
 	}
 	lag := "10"
 	err = n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigMaxCompactionLag: &lag})
@@ -36,7 +37,7 @@ func TestDefaultsOfTopics(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := set(metadata.ConfigMinCompactionLag, &five); !errors.Is(err, metadata.ErrInvalidConfig) {
-		t.Errorf("a default that does not go with what a topic sets: %v", err)
+		t.Errorf("a default that conflicts with a topic's config: %v", err)
 	}
 	if err := set(metadata.ConfigRetentionMs, nil); err != nil || retention() != 7000 {
 		t.Errorf("%v, retention %d", err, retention())
@@ -47,7 +48,8 @@ func TestDefaultsOfTopics(t *testing.T) {
 	}
 }
 
-// TestADefaultThatDoesNotGoWithATopic is left out there, and the others hold.
+// TestConflictingStartupDefault checks that a topic ignores a conflicting startup default, and
+// still uses the others.
 func TestADefaultThatDoesNotGoWithATopic(t *testing.T) {
 	n := startWide(t, 1)
 	err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigMaxCompactionLag: new("10")})
@@ -72,6 +74,6 @@ func TestADefaultThatDoesNotGoWithATopic(t *testing.T) {
 	}
 	wrong := map[string]*string{metadata.ConfigMinCompactionLag: new("30")}
 	if err := n.SetConfigs(n.topic.ID, wrong); !errors.Is(err, metadata.ErrInvalidConfig) {
-		t.Errorf("a config that does not go with the topic's others: %v", err)
+		t.Errorf("a config that conflicts with the topic's other configs: %v", err)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// deleteBelow wants a deletion to leave that start.
+// deleteBelow calls DeleteRecords and checks the resulting log start offset.
 func (n *node) deleteBelow(before, want batch.Offset) {
 	n.t.Helper()
 	low, err := n.part().DeleteRecords(context.Background(), before)
@@ -26,7 +26,7 @@ func (n *node) deleteBelow(before, want batch.Offset) {
 	}
 }
 
-// TestDeleteRecordsSurvivesPowerLoss: the start that was answered is the start for ever.
+// TestDeleteRecordsSurvivesPowerLoss checks that an acknowledged log start offset is durable.
 func TestDeleteRecordsSurvivesPowerLoss(t *testing.T) {
 	n := startNode(t)
 	large := strings.Repeat("x", 7000)
@@ -48,7 +48,7 @@ func TestDeleteRecordsSurvivesPowerLoss(t *testing.T) {
 	if !errors.Is(err, log.ErrOffsetOutOfRange) {
 		t.Fatalf("a read below the start gave %v", err)
 	}
-	n.deleteBelow(3, 9) // less is gone already
+	n.deleteBelow(3, 9) // already below the log start offset
 	n.deleteBelow(partition.BeforeHighWatermark, 20)
 	n.restart()
 	if p := n.part(); p.LogStart() != 20 || p.LogEnd() != 20 {
@@ -92,8 +92,8 @@ func TestDeleteRecordsRefuses(t *testing.T) {
 	}
 }
 
-// TestDeleteRecordsSettles deletes deliveries, also half a batch of them, and then the index: what
-// was delivered does not come again, and what is pending still comes.
+// TestDeleteRecordsSettles deletes deliveries, including half a batch, and then removes the index.
+// No record may be delivered again, and pending records must still be delivered.
 func TestDeleteRecordsSettles(t *testing.T) {
 	n := startNode(t)
 	for i := range 6 {
@@ -125,8 +125,8 @@ func TestDeleteRecordsSettles(t *testing.T) {
 	n.wantValues("later0", "later1", "later2", "later3", "later4", "later5")
 }
 
-// TestDeleteRecordsCutShort has the disk fail at each operation of a deletion, and cuts the power
-// then: the start is the old or the new one, and no delivery comes twice or is lost.
+// TestDeleteRecordsInterrupted crashes at each disk operation of a deletion. The log start offset
+// must be the old or the new one, and no delivery may be repeated or lost.
 func TestDeleteRecordsCutShort(t *testing.T) {
 	for cut := range 200 {
 		n := startNode(t)
@@ -154,7 +154,7 @@ func TestDeleteRecordsCutShort(t *testing.T) {
 		n.open()
 		n.idle()
 		if start := n.part().LogStart(); start != 0 && start != 2 || done && start != 2 {
-			t.Fatalf("cut %d: answered %v, the log starts at %d", cut, done, start)
+			t.Fatalf("cut %d: acknowledged %v, the log starts at %d", cut, done, start)
 		}
 		n.clock.Advance(5 * time.Second)
 		n.idle()
@@ -173,12 +173,12 @@ func TestDeleteRecordsCutShort(t *testing.T) {
 	t.Fatal("the deletion never came to its end")
 }
 
-// TestDeleteRecordsInPeriodicMode: the high watermark is ahead of the disk, so the deletion waits
-// for it, and retention does too, without anybody else appending.
+// TestDeleteRecordsInPeriodicMode checks that a deletion completes without further appends,
+// although the high watermark is ahead of the synced end.
 func TestDeleteRecordsInPeriodicMode(t *testing.T) {
 	m, err := Open(Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), FsyncMode: log.Periodic, FsyncInterval: 5 * time.Millisecond,
-		OnFailure: func(err error) { t.Errorf("the data directory was given up: %v", err) },
+		OnFailure: func(err error) { t.Errorf("the data directory failed: %v", err) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -196,7 +196,7 @@ func TestDeleteRecordsInPeriodicMode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A staged record makes the deletion settle, too.
+	// With a staged record, the deletion also needs a settlement.
 	b := stamped(t, time.Now(), -1, -1, rec{"due", at(0)}, rec{value: "plain"})
 	if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
 		t.Fatal(err)
@@ -219,7 +219,7 @@ func TestDeleteRecordsInPeriodicMode(t *testing.T) {
 	}
 }
 
-// TestLogDirNamesWhatIsOffline: sizes count both logs, and a damaged partition is named.
+// TestLogDirReportsOfflinePartitions also checks that sizes include both logs.
 func TestLogDirNamesWhatIsOffline(t *testing.T) {
 	n := startNode(t)
 	if _, err := n.CreateTopic(TopicSpec{Name: "u", Partitions: 2, ReplicationFactor: -1}, false); err != nil {
@@ -247,8 +247,8 @@ func TestLogDirNamesWhatIsOffline(t *testing.T) {
 	}
 }
 
-// TestRetentionRollsWhatIsIdle: an idle partition's active segment goes when all of it has expired,
-// and what is pending stays.
+// TestRetentionRollsIdleSegment checks that a fully expired active segment is deleted, and that
+// pending records are kept.
 func TestRetentionRollsWhatIsIdle(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigRetentionMs, "1000")

@@ -13,13 +13,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// TestDeletionIsNoFault deletes topics while their first scheduled records, checkpoints, commits and
-// looks at retention are under way: the node must not take it for a failing disk, and must end.
+// TestDeleteTopicUnderLoad deletes topics during appends, checkpoints, commits and retention. The
+// node must not report a disk failure, and must close cleanly.
 func TestDeletionIsNoFault(t *testing.T) {
 	n := &node{t: t}
 	m, err := Open(Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), RetentionInterval: time.Millisecond,
-		OnFailure: func(err error) { t.Errorf("the data directory was given up: %v", err) },
+		OnFailure: func(err error) { t.Errorf("the data directory failed: %v", err) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -37,8 +37,8 @@ func TestDeletionIsNoFault(t *testing.T) {
 		}
 		var producers sync.WaitGroup
 		for i := range int32(2) {
-			producers.Go(func() { n.produceUntilGone(topic.ID, i) })
-			producers.Go(func() { n.transactUntilGone(topic.ID, i) })
+			producers.Go(func() { n.produceUntilDeleted(topic.ID, i) })
+			producers.Go(func() { n.transactUntilDeleted(topic.ID, i) })
 		}
 		if err := m.DeleteTopic(topic.ID); err != nil {
 			t.Error(err)
@@ -50,8 +50,8 @@ func TestDeletionIsNoFault(t *testing.T) {
 	}
 }
 
-// produceUntilGone sends plain and scheduled records until the topic is deleted.
-func (n *node) produceUntilGone(id metadata.TopicID, index int32) {
+// produceUntilDeleted sends plain and scheduled records until the topic is deleted.
+func (n *node) produceUntilDeleted(id metadata.TopicID, index int32) {
 	value := string(make([]byte, 2000))
 	for seq := batch.Sequence(0); ; seq++ {
 		p, err := n.Partition(id, index)
@@ -70,8 +70,8 @@ func (n *node) produceUntilGone(id metadata.TopicID, index int32) {
 	}
 }
 
-// transactUntilGone commits transactions with plain and scheduled records until the topic is deleted.
-func (n *node) transactUntilGone(id metadata.TopicID, index int32) {
+// transactUntilDeleted commits transactions with plain and scheduled records until the topic is deleted.
+func (n *node) transactUntilDeleted(id metadata.TopicID, index int32) {
 	for seq := batch.Sequence(0); ; seq += 3 {
 		p, err := n.Partition(id, index)
 		if err != nil {

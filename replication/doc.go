@@ -1,14 +1,19 @@
-// Package replication is a node: it owns a data directory, and the topics and partitions in it.
+// Package replication implements a node, which owns a data directory and the topics and partitions
+// in it.
 //
-// A Manager opens the directory, holds the cluster metadata (package metadata) and one
-// partition.Partition for each partition of each topic. It makes, changes and deletes topics, and
-// owns the goroutines that keep partitions in order: checkpoints and retention, compaction, the
-// clock. A batch does not pass through it: a client's request finds its partition here, and goes on
-// in package partition.
+// A Manager opens the directory, and holds the metadata (package metadata) and one
+// partition.Partition for each partition. It creates, changes and deletes topics. It also owns the
+// background jobs: checkpoints, retention, compaction, the scrub and the clock state. Batches do
+// not pass through the Manager. A request only looks up its partition here, and continues in
+// package partition.
 //
-// In a cluster the Manager is the host of a cluster.Broker: it has the partitions of that broker's
-// groups only, and opens and closes them as the shared metadata says (broker.go).
+// A partition has two logs. Consumers read the partition log. The hidden staging log stores
+// scheduled records, which are pending until the partition's schedule delivers them to the
+// partition log. All schedules of a node share one index, which can be rebuilt from the logs.
 //
-// DESIGN.md has the packages below, the order of steps and what a crash after each leaves;
-// FORMAT.md has the bytes of the files that are no logs.
+// In a cluster, the Manager is the host of a cluster.Broker. It has only the partitions of that
+// broker's Raft groups, and opens and closes them to match the replicated metadata (broker.go).
+//
+// DESIGN.md describes the subpackages, the order of writes and crash recovery. FORMAT.md describes
+// the files other than logs.
 package replication

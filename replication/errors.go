@@ -5,27 +5,28 @@ import (
 	"fmt"
 )
 
-// Refusals of this package. Those of the packages below pass through wrapped.
+// Errors of this package. Errors of the subpackages are wrapped and passed through.
 var (
-	// ErrTooManyPartitions means that the server has as many partitions as it takes.
+	// ErrTooManyPartitions means that a request would exceed Options.PartitionsMax.
 	ErrTooManyPartitions = errors.New("too many partitions")
-	// ErrOtherNode means that the data directory was made for another node id: its partitions are
-	// led by that node, and would be nobody's under a new name.
+	// ErrOtherNode means that the data directory belongs to another node ID, or that a single node was
+	// started on a broker's directory. Under a new ID, the partitions would have no leader.
 	ErrOtherNode = errors.New("data directory of another node")
 )
 
-// wordedError is an error of a kind in Kafka's own words, which tools show and tests look for.
-type wordedError struct {
+// kafkaError wraps a sentinel error with Kafka's exact message, which tools display and tests
+// match.
+type kafkaError struct {
 	kind error
 	text string
 }
 
-// Error returns the sentence.
-func (e *wordedError) Error() string { return e.text }
+// Error returns Kafka's message.
+func (e *kafkaError) Error() string { return e.text }
 
-// Unwrap returns the kind.
-func (e *wordedError) Unwrap() error { return e.kind }
+// Unwrap returns the sentinel error.
+func (e *kafkaError) Unwrap() error { return e.kind }
 
-func worded(kind error, format string, args ...any) error {
-	return &wordedError{kind, fmt.Sprintf(format, args...)}
+func kafkaErrorf(kind error, format string, args ...any) error {
+	return &kafkaError{kind, fmt.Sprintf(format, args...)}
 }

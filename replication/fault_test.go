@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// startFaulty is startNode over a disk that can be told to fail.
+// startFaulty is like startNode, but uses a disk with fault injection.
 func startFaulty(t *testing.T) (n *node, disk *vfs.Faulty, failures *[]error) {
 	t.Helper()
 	n = &node{t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
@@ -31,7 +31,7 @@ func startFaulty(t *testing.T) (n *node, disk *vfs.Faulty, failures *[]error) {
 	return n, disk, failures
 }
 
-// openOver opens the node over a disk and notes what ends the process.
+// openOver opens the node on disk, and appends fatal errors to failures.
 func (n *node) openOver(disk vfs.FS, failures *[]error) {
 	n.t.Helper()
 	m, err := Open(Options{
@@ -53,8 +53,8 @@ func (n *node) restartOver(disk vfs.FS, failures *[]error) {
 	n.openOver(disk, failures)
 }
 
-// TestCleaningKeepsWhatTheProducerWindowNeeds: a stop has moved the recovery points, and found no room for the
-// producer snapshot.
+// TestCleaningKeepsProducerState cleans the staging log after a shutdown that advanced the recovery
+// points, but had no space for the producer snapshot.
 func TestCleaningKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	if err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}); err != nil {
@@ -67,12 +67,12 @@ func TestCleaningKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	}
 	first := n.batch(5, 0, rec{"first", at(1)})
 	deliver(first)
-	for i := range 60 { // They fill some segments.
+	for i := range 60 { // Fill several segments.
 		deliver(n.batch(6, batch.Sequence(i), rec{strings.Repeat("x", 1000), at(1)}))
 	}
 	deliver(n.batch(5, 1, rec{"second", at(1)}))
-	disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: n.folder() + "/" + datadir.ProducerSnapshot + "*", Err: vfs.ErrNoSpace})
-	_ = n.Close() // It may tell of the snapshot.
+	disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: n.partDir() + "/" + datadir.ProducerSnapshot + "*", Err: vfs.ErrNoSpace})
+	_ = n.Close() // Close may report the failed snapshot.
 	disk.Clear()
 	n.openOver(disk, failures)
 	n.idle()
@@ -83,7 +83,7 @@ func TestCleaningKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	}
 	n.powerCut()
 	if _, err := n.try(first, nil); err != nil {
-		t.Fatalf("the last batch but one is not known any more: %v", err)
+		t.Fatalf("the retry of the second-to-last batch is not recognized: %v", err)
 	}
 }
 
@@ -120,11 +120,11 @@ func TestFailedFsyncIsFinal(t *testing.T) {
 	n.wantValues("kept")
 }
 
-// filling is a value that uses up what a new log reserves of its segment, 64 KiB, but for less than
-// another batch.
+// filling is a value that almost fills the 64 KiB that a new log preallocates, so that no other
+// batch fits.
 var filling = strings.Repeat("k", 65_400)
 
-// TestFullDiskPasses: a full disk refuses the batch and nothing else; deliveries stay armed.
+// TestFullDiskIsTransient checks that a full disk only rejects batches and delays deliveries.
 func TestFullDiskPasses(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: filling}))
@@ -138,12 +138,12 @@ func TestFullDiskPasses(t *testing.T) {
 	}
 	n.clock.Advance(200 * time.Millisecond)
 	if _, err := n.DeliverOnce(); err != nil {
-		t.Fatalf("a delivery onto a full disk gave %v; it must stay armed", err)
+		t.Fatalf("a delivery on a full disk returned %v, want it to be retried", err)
 	}
 	n.wantValues(filling)
 	disk.SetFree(1 << 30)
 	ack := n.append(n.batch(5, 1, rec{value: "again"}))
-	n.clock.Advance(10 * time.Second) // Past any wait between tries.
+	n.clock.Advance(10 * time.Second) // longer than any retry backoff
 	n.idle()
 	n.wantAck(ack, 1)
 	n.wantValues(filling, "again", "due")
@@ -157,7 +157,8 @@ func TestFullDiskPasses(t *testing.T) {
 	}
 }
 
-// TestWindowIgnoresWhatWasNotAppended: a refused batch may come again with the same sequence.
+// TestProducerStateIgnoresFailedAppend checks that a rejected batch can be retried with the same
+// sequence number.
 func TestWindowIgnoresWhatWasNotAppended(t *testing.T) {
 	n, disk, _ := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: filling}))
@@ -174,7 +175,8 @@ func TestWindowIgnoresWhatWasNotAppended(t *testing.T) {
 	n.wantValues(filling, "1")
 }
 
-// TestWantOfHandlesPasses: too many open files at a roll refuse the batch, not the data directory.
+// TestFDShortageIsTransient checks that EMFILE during a segment roll rejects the batch without
+// failing the data directory.
 func TestWantOfHandlesPasses(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	set := map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}
@@ -194,12 +196,12 @@ func TestWantOfHandlesPasses(t *testing.T) {
 	n.idle()
 	n.wantAck(ack, 1)
 	if len(*failures) != 0 {
-		t.Fatalf("the data directory was given up: %v", *failures)
+		t.Fatalf("the data directory failed: %v", *failures)
 	}
 }
 
-// TestReadWithoutFileHandles reads segments that are not open while no file can be opened: the
-// client is told to come again, and the partition stays in service.
+// TestReadWithoutFDs reads closed segments while no file can be opened. The error must be
+// retriable, and the partition must stay online.
 func TestReadWithoutFileHandles(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	set := map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}
@@ -219,15 +221,15 @@ func TestReadWithoutFileHandles(t *testing.T) {
 	}
 	disk.Clear()
 	if _, _, err := part.Read(nil, read); err != nil {
-		t.Errorf("with handles again: %v", err)
+		t.Errorf("with file descriptors available again: %v", err)
 	}
 	if len(*failures) != 0 {
-		t.Errorf("the data directory was given up: %v", *failures)
+		t.Errorf("the data directory failed: %v", *failures)
 	}
 }
 
-// TestAWriteErrorOfADeletionIsFinal: the disk refuses what the log of a deleted topic writes when it is
-// closed. That ends the process at once, and not when the commit journal is full because of it.
+// TestAWriteErrorOfADeletionIsFinal fails a write while the log of a deleted topic is closed. The
+// node must fail at once, not later when the commit journal fills up.
 func TestAWriteErrorOfADeletionIsFinal(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: "in the journal only"}))
@@ -237,13 +239,12 @@ func TestAWriteErrorOfADeletionIsFinal(t *testing.T) {
 	disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: n.partitionDir(n.topic.ID, 0) + "/*.log", Err: vfs.ErrIO})
 	_ = n.DeleteTopic(n.topic.ID) // the topic is gone for clients either way
 	if len(*failures) != 1 || !errors.Is((*failures)[0], vfs.ErrIO) {
-		t.Fatalf("the process was told %v", *failures)
+		t.Fatalf("OnFailure was called with %v", *failures)
 	}
 }
 
-// TestAnAppendThatCannotReadIsRefusedForNow: the first append after a start carries on the last
-// block of the segment. While the disk refuses to read it, appends to that partition are refused with
-// an error that passes.
+// TestReadErrorDuringAppendIsTransient covers the first append after a start, which reads the last
+// block of the segment. While that read fails, appends to the partition must get a transient error.
 func TestAnAppendThatCannotReadIsRefusedForNow(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	other, err := n.CreateTopic(TopicSpec{Name: "other", Partitions: 1, ReplicationFactor: -1}, false)
@@ -255,7 +256,7 @@ func TestAnAppendThatCannotReadIsRefusedForNow(t *testing.T) {
 	n.restartOver(disk, failures)
 	disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: n.partitionDir(n.topic.ID, 0) + "/*.log", Err: vfs.ErrIO})
 	if _, err := n.try(n.batch(5, 1, rec{value: "refused"}), nil); !errors.Is(err, partition.ErrStorage) {
-		t.Fatalf("the append gave %v, want an error that passes", err)
+		t.Fatalf("the append returned %v, want a transient error", err)
 	}
 	p, err := n.Partition(other.ID, 0)
 	if err != nil {
@@ -271,15 +272,16 @@ func TestAnAppendThatCannotReadIsRefusedForNow(t *testing.T) {
 	n.append(n.batch(5, 1, rec{value: "later"}))
 	n.idle()
 	if len(*failures) != 0 {
-		t.Fatalf("the process was told to end: %v", *failures)
+		t.Fatalf("OnFailure was called: %v", *failures)
 	}
 	n.powerCut()
 	n.wantValues("kept", "later")
 }
 
-// TestAnOfflineTopicCanBeDeleted: that, and making it anew, is what is left without a copy.
+// TestAnOfflineTopicCanBeDeleted deletes and recreates an offline topic, which is the only remedy
+// without a backup.
 func TestAnOfflineTopicCanBeDeleted(t *testing.T) {
-	for _, early := range []bool{true, false} { // offline since the start, or by a read
+	for _, early := range []bool{true, false} { // The partition goes offline at startup, or during a read.
 		n, disk, failures := startFaulty(t)
 		n.append(n.batch(5, 0, rec{value: "lost"}))
 		n.append(n.batch(6, 0, rec{value: "staged", delay: at(1 << 20)}))
@@ -320,8 +322,8 @@ func TestAnOfflineTopicCanBeDeleted(t *testing.T) {
 	}
 }
 
-// TestDeliveryWithoutFileHandles: a record falls due while the staging log's segment cannot be
-// opened. It waits, and so do the checkpoints that read staged batches; the partition is served.
+// TestDeliveryWithoutFDs makes records due while the staging log's files cannot be opened. The
+// partition must stay online and deliver them later.
 func TestDeliveryWithoutFileHandles(t *testing.T) {
 	for _, files := range []string{"*.log", "*.index", "*"} {
 		n, disk, failures := startFaulty(t)
@@ -340,13 +342,13 @@ func TestDeliveryWithoutFileHandles(t *testing.T) {
 		n.clock.Advance(10 * time.Second)
 		n.idle()
 		if _, err := n.Partition(n.topic.ID, 0); err != nil || len(*failures) != 0 {
-			t.Fatalf("without handles for %s: %v, %v", files, err, *failures)
+			t.Fatalf("without file descriptors for %s: %v, %v", files, err, *failures)
 		}
 		disk.Clear()
 		n.clock.Advance(10 * time.Second)
 		n.idle()
 		if got := len(n.values()); got != 6 {
-			t.Errorf("with handles again, after none for %s: %d records were delivered, want 6", files, got)
+			t.Errorf("after the file descriptor shortage for %s: %d records were delivered, want 6", files, got)
 		}
 	}
 }

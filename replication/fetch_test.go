@@ -15,8 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// whileDeleting calls look as long as records are appended and deleted all the time.
-func whileDeleting(t *testing.T, look func(p *partition.Partition) error) {
+// whileDeleting calls check repeatedly while other goroutines append and delete records.
+func whileDeleting(t *testing.T, check func(p *partition.Partition) error) {
 	t.Helper()
 	m, err := Open(Options{DataDir: "/data", FS: vfs.NewCrash(1), FsyncMode: log.Periodic})
 	if err != nil {
@@ -49,7 +49,7 @@ func whileDeleting(t *testing.T, look func(p *partition.Partition) error) {
 		}
 	})
 	for p.HighWatermark() < 100_000 && !t.Failed() {
-		if err := look(p); err != nil {
+		if err := check(p); err != nil {
 			t.Error(err)
 		}
 	}
@@ -60,8 +60,8 @@ func whileDeleting(t *testing.T, look func(p *partition.Partition) error) {
 	}
 }
 
-// TestFetchStateIsOfOneMoment: what an answer says of a partition holds together, whatever is
-// appended and deleted while it is made: log start <= last stable offset <= high watermark.
+// TestFetchStateIsConsistent checks that log start <= last stable offset <= high watermark holds in
+// every response, despite concurrent appends and deletions.
 func TestFetchStateIsOfOneMoment(t *testing.T) {
 	whileDeleting(t, func(p *partition.Partition) error {
 		_, s, err := p.Read(nil, partition.FetchRead{From: p.LogEnd(), CurrentEpoch: -1, LastFetchedEpoch: -1})
@@ -75,7 +75,8 @@ func TestFetchStateIsOfOneMoment(t *testing.T) {
 	})
 }
 
-// TestOffsetsWhileRecordsAreDeleted: a deletion in the midst of a look-up is no error of it.
+// TestOffsetsWhileRecordsAreDeleted checks that a concurrent deletion does not fail an offset
+// lookup.
 func TestOffsetsWhileRecordsAreDeleted(t *testing.T) {
 	whileDeleting(t, func(p *partition.Partition) error {
 		for _, ts := range []int64{partition.EarliestTimestamp, partition.MaxTimestamp, 0} {

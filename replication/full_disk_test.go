@@ -11,10 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// TestFullDiskWithoutReservation fills a disk whose file system reserves nothing, or takes the call and
-// forgets it (NFS, btrfs, ZFS). What cannot be written is refused, the process lives, starts while the
-// disk is full, also after a power cut, and goes on when there is room. All that was acknowledged is
-// there.
+// TestFullDiskWithoutReservation fills a file system on which preallocation reserves no space (NFS,
+// btrfs, ZFS). The node must reject writes without failing, restart on the full disk, even after a
+// power cut, and resume when space is freed. No acknowledged record may be lost.
 func TestFullDiskWithoutReservation(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		n := startNode(t)
@@ -67,7 +66,7 @@ func TestFullDiskWithoutReservation(t *testing.T) {
 			n.restartOver(disk, &failures)
 		}
 		n.checkKept(acked)
-		for i := 0; put() == nil; i++ { // the start has made some room
+		for i := 0; put() == nil; i++ { // The restart has freed some space.
 			if i > 10_000 {
 				t.Fatal("nothing is refused on a full disk")
 			}
@@ -75,7 +74,7 @@ func TestFullDiskWithoutReservation(t *testing.T) {
 		disk.SetFree(1 << 30)
 		for i := 0; put() != nil; i++ {
 			if i > 10 {
-				t.Fatal("there is room again, and every batch is refused")
+				t.Fatal("every batch is still rejected after space was freed")
 			}
 		}
 		n.checkKept(acked)
@@ -85,8 +84,8 @@ func TestFullDiskWithoutReservation(t *testing.T) {
 	}
 }
 
-// checkKept makes sure that all that was acknowledged can be read, in order; what was refused after it
-// was taken may be in between.
+// checkKept checks that all acknowledged values can be read in order. Unacknowledged values may
+// appear between them.
 func (n *node) checkKept(acked []string) {
 	n.t.Helper()
 	found := 0
@@ -111,8 +110,8 @@ func (n *node) checkKept(acked []string) {
 	}
 }
 
-// TestADeletedTopicHoldsUpNoCommit: the disk had no room for what a commit had to write to a topic's
-// segment. Then the topic is deleted, and its files cannot be removed. The others go on.
+// TestDeletedTopicDoesNotBlockCommits deletes a topic whose segment write failed on a full disk,
+// and whose files cannot be removed. Other topics must still commit.
 func TestADeletedTopicHoldsUpNoCommit(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	gone, err := n.CreateTopic(specsOf(1, 1)[0], false)
@@ -143,6 +142,6 @@ func TestADeletedTopicHoldsUpNoCommit(t *testing.T) {
 	disk.Clear()
 	n.restartOver(disk, failures)
 	if _, err := n.fs.Stat(dir); !errors.Is(err, fs.ErrNotExist) || len(*failures) > 0 {
-		t.Errorf("the folder after a restart: %v; failures: %v", err, *failures)
+		t.Errorf("the directory after a restart: %v; failures: %v", err, *failures)
 	}
 }

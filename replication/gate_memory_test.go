@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// TestADeliveryNeedsNoReservation: who waits at the gate holds memory, and a delivery opens the gate.
+// TestADeliveryNeedsNoReservation guards against a deadlock. A batch that waits at the gate for its
+// producer's due-now record holds buffer memory, so the delivery must not need any.
 func TestADeliveryNeedsNoReservation(t *testing.T) {
 	n := startNode(t)
 	p := n.part()
@@ -20,7 +21,7 @@ func TestADeliveryNeedsNoReservation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.node.Buffers = small // nothing undrained in it: only reservations count
+	n.node.Buffers = small // It has no dirty bytes, so only reservations count.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	appended := make(chan error, 1)

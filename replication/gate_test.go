@@ -9,23 +9,23 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// append appends a batch. If that waits at the gate, or for the staged part of the batch, it brings
-// the node to rest meanwhile.
+// append appends a batch. If the append blocks on an earlier write to the other log, it runs the
+// node until idle.
 func (n *node) append(b batch.Batch) *progress.Ack {
 	n.t.Helper()
-	type answer struct {
+	type response struct {
 		ack *progress.Ack
 		err error
 	}
-	p, answered := n.part(), make(chan answer, 1)
-	// It ends when the node has come to rest, at the latest.
+	p, acked := n.part(), make(chan response, 1)
+	// This goroutine ends at the latest when the node is idle.
 	go func() {
 		ack, err := p.Append(context.Background(), append(batch.Batch(nil), b...), partition.AppendOptions{})
-		answered <- answer{ack, err}
+		acked <- response{ack, err}
 	}()
 	for {
 		select {
-		case a := <-answered:
+		case a := <-acked:
 			if a.err != nil {
 				n.t.Fatalf("append: %v", a.err)
 			}

@@ -14,19 +14,19 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// GrowSpec says how many partitions a topic is to have.
+// GrowSpec describes an increase of a topic's partition count.
 type GrowSpec struct {
 	ID         metadata.TopicID
-	Partitions int32     // in all
-	Assignment [][]int32 // of the new ones, in their order; nil: as the server likes
+	Partitions int32     // the new total
+	Assignment [][]int32 // replicas of each new partition; nil lets the server choose
 }
 
-// AddPartitions gives a topic more partitions, durable and open when it returns. With validateOnly
-// it says what would happen and changes nothing. It waits for batches that are on their way to a
-// topic's only partition, until ctx ends.
+// AddPartitions adds partitions to a topic. They are durable and open when it returns. With
+// validateOnly, it returns the result without changing anything. If the topic has one partition, it
+// first waits for appends in progress, until ctx ends.
 //
-// Names and message ids hold in the topic whatever partitions it has. Records stay where they are,
-// and clients send a key to another partition from then on, as with Kafka.
+// Schedule IDs and message IDs remain unique across the topic. As in Kafka, existing records do not
+// move, and clients may map a key to a different partition afterwards.
 func (m *Manager) AddPartitions(
 	ctx context.Context, spec GrowSpec, validateOnly bool,
 ) (*metadata.Topic, error) {
@@ -36,8 +36,8 @@ func (m *Manager) AddPartitions(
 	if validateOnly {
 		m.admin.Lock()
 		defer m.admin.Unlock()
-		_, would, err := m.planGrowth(m.store.Image(), spec)
-		return would, err
+		_, result, err := m.planGrowth(m.store.Image(), spec)
+		return result, err
 	}
 	siblings := m.siblingsOf(spec.ID)
 	if siblings == nil {
@@ -49,7 +49,7 @@ func (m *Manager) AddPartitions(
 	}
 	defer release()
 	if err := siblings.EndSolo(ctx); err != nil {
-		return nil, fmt.Errorf("wait for what is on its way to the topic: %w", err)
+		return nil, fmt.Errorf("wait for the topic's appends in progress: %w", err)
 	}
 	m.admin.Lock()
 	defer m.admin.Unlock()
@@ -63,31 +63,31 @@ func (m *Manager) AddPartitions(
 		create: metadata.CreateTopic{ID: spec.ID, Assignment: command.Assignment}, first: first,
 	}
 	plans := []topicPlan{plan}
-	// As with a new topic, a crash before the command leaves empty folders, which the next start
+	// As with a new topic, a crash before the command leaves empty directories, which the next start
 	// removes.
-	err = m.makeFolders(plans)
+	err = m.makeDirs(plans)
 	var r metadata.Result
 	if err == nil {
 		r, err = m.propose(metadata.Command{AddPartitions: command})
 	}
 	if err != nil {
 		if !errors.Is(err, metadata.ErrClosed) {
-			m.removeFolders(plans[0])
+			m.removeDirs(plans[0])
 		}
 		return nil, err
 	}
 	offline := m.openMore(r.Topic, first)
 	all := m.partitionsOf(r.Topic)
-	m.pauseNewcomers(all, all)
+	m.pauseNewPartitions(all, all)
 	m.image.Store(m.store.Image())
 	return r.Topic, offline
 }
 
-// growInCluster is AddPartitions for a broker.
+// growInCluster implements AddPartitions on a broker.
 func (m *Manager) growInCluster(
 	ctx context.Context, spec GrowSpec, validateOnly bool,
 ) (grown *metadata.Topic, err error) {
-	var from int32 // 0 unless the last plan was made
+	var from int32 // index of the first new partition; 0 if planning failed
 	err = m.changeCluster(ctx, validateOnly,
 		func(image *metadata.Image) (commands []metadata.Command, err error) {
 			commands, grown, err = m.planGrowth(image, spec)
@@ -101,13 +101,13 @@ func (m *Manager) growInCluster(
 			zap.String("topic", grown.Name), zap.Error(err))
 	}
 	if err != nil && from > 0 && !validateOnly {
-		warn(err) // It was planned, and may be made all the same.
+		warn(err) // The change may still be committed.
 	}
 	if err != nil || validateOnly {
 		return grown, err
 	}
-	// The partitions are there, whether the client still waits or not.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), newcomersMax)
+	// The partitions exist, so pause them even if the client has stopped waiting.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pauseNewTimeout)
 	defer cancel()
 	if err := m.leaders.PauseNewcomers(ctx, grown.Name, from); err != nil {
 		warn(err)
@@ -115,7 +115,8 @@ func (m *Manager) growInCluster(
 	return grown, nil
 }
 
-// planGrowth refuses what Kafka refuses, in its words (ReplicationControlManager.createPartitions).
+// planGrowth validates spec, and returns the commands and the resulting topic. Its checks and
+// messages follow Kafka's ReplicationControlManager.createPartitions.
 func (m *Manager) planGrowth(
 	image *metadata.Image, spec GrowSpec,
 ) ([]metadata.Command, *metadata.Topic, error) {
@@ -126,13 +127,14 @@ func (m *Manager) planGrowth(
 	has := int32(len(t.Partitions))
 	switch {
 	case spec.Partitions == has:
-		return nil, nil, worded(metadata.ErrInvalidPartitions, "Topic already has %d partition(s).", has)
+		return nil, nil, kafkaErrorf(metadata.ErrInvalidPartitions, "Topic already has %d partition(s).",
+			has)
 	case spec.Partitions < has:
-		return nil, nil, worded(metadata.ErrInvalidPartitions,
+		return nil, nil, kafkaErrorf(metadata.ErrInvalidPartitions,
 			"The topic %s currently has %d partition(s); %d would not be an increase.",
 			t.Name, has, spec.Partitions)
 	case spec.Partitions > metadata.MaxPartitionsPerTopic:
-		return nil, nil, fmt.Errorf("%w: %d; the most is %d", metadata.ErrInvalidPartitions,
+		return nil, nil, fmt.Errorf("%w: %d; the maximum is %d", metadata.ErrInvalidPartitions,
 			spec.Partitions, metadata.MaxPartitionsPerTopic)
 	}
 	command := &metadata.AddPartitions{ID: t.ID, From: has}
@@ -140,22 +142,23 @@ func (m *Manager) planGrowth(
 	if err != nil {
 		return nil, nil, err
 	}
-	_, would, err := metadata.Apply(withGroups(image, before),
+	_, result, err := metadata.Apply(withGroups(image, before),
 		metadata.Command{AddPartitions: command})
 	if err == nil && !t.Internal {
 		more := metadata.CreateTopic{Assignment: command.Assignment, Groups: command.Groups}
 		err = m.checkLimit(image, topicPlan{create: more})
 	}
-	return append(before, metadata.Command{AddPartitions: command}), would.Topic, err
+	return append(before, metadata.Command{AddPartitions: command}), result.Topic, err
 }
 
-// assignMore chooses where new partitions are, and returns the commands that must come before.
+// assignMore chooses the replicas of the new partitions. It returns the commands that must precede
+// c.
 func (m *Manager) assignMore(
 	image *metadata.Image, spec GrowSpec, c *metadata.AddPartitions,
 ) (before []metadata.Command, err error) {
 	more := int(spec.Partitions - c.From)
 	if spec.Assignment != nil && len(spec.Assignment) != more {
-		return nil, worded(metadata.ErrInvalidReplicaAssignment, "Attempted to add %d additional"+
+		return nil, kafkaErrorf(metadata.ErrInvalidReplicaAssignment, "Attempted to add %d additional"+
 			" partition(s), but only %d assignment(s) were specified.", more, len(spec.Assignment))
 	}
 	if m.broker != nil {
@@ -173,7 +176,8 @@ func (m *Manager) assignMore(
 	return nil, nil
 }
 
-// openMore puts the partitions of a topic from an index on into service. The caller holds admin.
+// openMore puts a topic's new partitions into service, starting at index first. The caller holds
+// admin.
 func (m *Manager) openMore(t *metadata.Topic, first int) error {
 	m.mu.RLock()
 	slots := slices.Clone(m.mu.slots[t.ID])
@@ -183,26 +187,27 @@ func (m *Manager) openMore(t *metadata.Topic, first int) error {
 	slots = append(slots, more...)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	copy(slots, m.mu.slots[t.ID]) // One may have gone offline meanwhile.
-	introduce(slots)
+	copy(slots, m.mu.slots[t.ID]) // A partition may have gone offline meanwhile.
+	linkSiblings(slots)
 	m.mu.slots[t.ID] = slots
 	return offline
 }
 
-// newcomersMax bounds how long a topic's new partitions are waited for to be paused: the caller
-// holds admin, by which others make room on a full disk.
-const newcomersMax = 5 * time.Second
+// pauseNewTimeout bounds the wait for pausing a topic's new partitions. The caller may hold admin,
+// which other requests need in order to free space on a full disk.
+const pauseNewTimeout = 5 * time.Second
 
-// pauseNewcomers pauses those partitions of a paused topic that never staged anything: they came
-// later. The next start or leader does it if a crash or a full disk keeps it from that.
-func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
-	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) || len(newcomers) > 0 &&
-		!newcomers[0].Leads() {
+// pauseNewPartitions extends a topic's pause to partitions that were added later. If any partition
+// in all is paused, it pauses each candidate whose staging log is empty. If a crash or a full disk
+// prevents that, the next start or the next leader does it.
+func (m *Manager) pauseNewPartitions(all, candidates []*partition.Partition) {
+	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) || len(candidates) > 0 &&
+		!candidates[0].Leads() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), newcomersMax)
+	ctx, cancel := context.WithTimeout(context.Background(), pauseNewTimeout)
 	defer cancel()
-	for _, p := range newcomers {
+	for _, p := range candidates {
 		if p.IsNewcomer() {
 			p.FailsToPause(p.Pause(ctx, true))
 		}

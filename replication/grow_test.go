@@ -22,21 +22,21 @@ func (n *node) grow(to int32) {
 	n.topic = topic
 }
 
-// TestNamesHoldInATopicThatGrows replaces, cancels and repeats in new partitions what was accepted when
-// there was one, also behind a power cut.
+// TestIDsSurviveTopicGrowth uses new partitions to replace, cancel and repeat records that were
+// accepted when the topic had one partition, also after a power cut.
 func TestNamesHoldInATopicThatGrows(t *testing.T) {
 	n := startWide(t, 1)
-	n.sentTo(0, "old", inAMinute, named)
-	n.sentTo(0, "gone", inAMinute, "chronos-schedule-id=gone")
-	n.sentTo(0, "once", known)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	n.sendAcked(0, "gone", inAMinute, "chronos-schedule-id=gone")
+	n.sendAcked(0, "once", messageID)
 	n.grow(3)
-	n.sentTo(2, "new", inAMinute, named)
-	n.sentTo(1, "again", known)
+	n.sendAcked(2, "new", inAMinute, scheduleID)
+	n.sendAcked(1, "again", messageID)
 	n.powerCut()
 	n.idle()
-	n.sentTo(1, "", "chronos-schedule-cancel=gone")
+	n.sendAcked(1, "", "chronos-schedule-cancel=gone")
 	n.grow(5)
-	n.sentTo(4, "last", inAMinute, named)
+	n.sendAcked(4, "last", inAMinute, scheduleID)
 	n.clock.Advance(time.Minute)
 	n.idle()
 	n.wantAll("last", "once")
@@ -45,7 +45,8 @@ func TestNamesHoldInATopicThatGrows(t *testing.T) {
 	}
 }
 
-// TestNewPartitionsOfAPausedTopicArePaused also behind a power cut that comes right after the growth.
+// TestNewPartitionsOfAPausedTopicArePaused also covers a power cut right after the partitions are
+// added.
 func TestNewPartitionsOfAPausedTopicArePaused(t *testing.T) {
 	n := startWide(t, 1)
 	pause := func(to bool) {
@@ -70,20 +71,21 @@ func TestNewPartitionsOfAPausedTopicArePaused(t *testing.T) {
 	n.wantAll("later", "later", "later")
 }
 
-// TestACrashBeforeANewcomersPause leaves its staging log, without anything in it.
+// TestCrashBeforeNewPartitionIsPaused covers a crash that leaves the new partition with an empty
+// staging log.
 func TestACrashBeforeANewcomersPause(t *testing.T) {
 	n := startWide(t, 2)
 	if err := errors.Join(n.at(0).Pause(t.Context(), true), n.at(1).MakeSchedule()); err != nil {
 		t.Fatal(err)
 	}
 	n.powerCut()
-	n.sentTo(1, "held", inAMinute)
-	n.pass(time.Hour)
+	n.sendAcked(1, "held", inAMinute)
+	n.advance(time.Hour)
 	n.wantAll()
 }
 
-// TestAGrowthWaitsForNamesThatAreNotLocked: a batch on its way to the only partition has looked for
-// nobody else.
+// TestAddPartitionsWaitsForFastPath checks that AddPartitions waits for a batch that skipped the ID
+// locks because the topic had one partition.
 func TestAGrowthWaitsForNamesThatAreNotLocked(t *testing.T) {
 	n := startWide(t, 1)
 	onItsWay := partition.NewProbe(n.at(0)).BeginBatch()
@@ -93,7 +95,7 @@ func TestAGrowthWaitsForNamesThatAreNotLocked(t *testing.T) {
 	if _, err := n.AddPartitions(ctx, spec, false); !errors.Is(err, context.Canceled) {
 		t.Fatalf("AddPartitions = %v", err)
 	}
-	partition.NewProbe(n.at(0)).BeginBatch()() // It locks its names, and is not waited for.
+	partition.NewProbe(n.at(0)).BeginBatch()() // This batch locks its IDs, so AddPartitions need not wait.
 	onItsWay()
 	n.grow(2)
 }
@@ -111,7 +113,7 @@ func TestAGrowthIsRefusedInKafkasWords(t *testing.T) {
 			metadata.ErrInvalidPartitions,
 			"currently has 2 partition(s); 1 would not be an increase.",
 		},
-		{GrowSpec{Partitions: 20_000}, metadata.ErrInvalidPartitions, "the most is 10000"},
+		{GrowSpec{Partitions: 20_000}, metadata.ErrInvalidPartitions, "the maximum is 10000"},
 		{
 			GrowSpec{Partitions: 4, Assignment: [][]int32{{1}}},
 			metadata.ErrInvalidReplicaAssignment,
@@ -134,19 +136,19 @@ func TestAGrowthIsRefusedInKafkasWords(t *testing.T) {
 			}
 		}
 	}
-	would, err := n.AddPartitions(t.Context(), GrowSpec{ID: n.topic.ID, Partitions: 3}, true)
-	if err != nil || len(would.Partitions) != 3 || len(n.Image().Topic(n.topic.Name).Partitions) != 2 {
-		t.Errorf("validate only: %v, %v", would, err)
+	result, err := n.AddPartitions(t.Context(), GrowSpec{ID: n.topic.ID, Partitions: 3}, true)
+	if err != nil || len(result.Partitions) != 3 || len(n.Image().Topic(n.topic.Name).Partitions) != 2 {
+		t.Errorf("validate only: %v, %v", result, err)
 	}
 }
 
-// TestAGrowthKilledAtEachStep ends the process at each file operation of a growth. The topic has its
-// partitions or has them not, all of them work, and it can grow on.
+// TestAddPartitionsCrashAtEachStep crashes at each file operation. The topic must have all of the
+// new partitions or none, and must remain usable and able to grow.
 func TestAGrowthKilledAtEachStep(t *testing.T) {
 	const stepsMax = 200
 	for step := 1; ; step++ {
 		n, disk, failures := startFaulty(t)
-		n.sentTo(0, "first")
+		n.sendAcked(0, "first")
 		disk.Add(vfs.Fault{Nth: step, Err: vfs.ErrCrashed})
 		_, err := n.AddPartitions(t.Context(), GrowSpec{ID: n.topic.ID, Partitions: 3}, false)
 		if disk.Stats().Injected == 0 {
@@ -173,7 +175,7 @@ func TestAGrowthKilledAtEachStep(t *testing.T) {
 		}
 		n.grow(4)
 		for i := range int32(4) {
-			n.sentTo(i, "more")
+			n.sendAcked(i, "more")
 		}
 		n.wantAll("first", "more", "more", "more", "more")
 		if err := n.Close(); err != nil || len(*failures) > 0 {

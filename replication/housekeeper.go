@@ -14,46 +14,46 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// housekeeper does what must happen now and then and must not hold up a request: checkpoints that
-// move recovery points, retention, and forgetting idle producers. One goroutine, owned by Manager,
-// and one while the index is flushed.
+// housekeeper runs the periodic jobs that must not delay requests: checkpoints, retention and the
+// expiry of idle producers. The Manager owns its goroutine. A second goroutine runs while the
+// schedule index is being flushed.
 type housekeeper struct {
 	m       *Manager
-	wake    chan struct{} // cap 1: checkpoints are wanted
+	wake    chan struct{} // capacity 1; signals that checkpoints may be needed
 	quit    chan struct{}
 	done    sync.WaitGroup
 	tail    atomic.Int64 // bytes appended to all logs since their checkpoints
-	flushes atomic.Int64 // of the index that were asked for since one began; 0: none is under way
+	flushes atomic.Int64 // index flush requests since flushing began; 0 if idle
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		wanted  map[*partition.Partition]struct{} // bounded by the number of partitions
-		touched map[*partition.Partition]struct{} // likewise: written to since their last checkpoint
+		requested map[*partition.Partition]struct{} // partitions that need a checkpoint
+		dirty     map[*partition.Partition]struct{} // partitions written since their checkpoint
 	}
 }
 
 func newHousekeeper(m *Manager) *housekeeper {
 	k := &housekeeper{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
-	k.mu.wanted = map[*partition.Partition]struct{}{}
-	k.mu.touched = map[*partition.Partition]struct{}{}
+	k.mu.requested = map[*partition.Partition]struct{}{}
+	k.mu.dirty = map[*partition.Partition]struct{}{}
 	return k
 }
 
-// checkpointAge is how long after its first append a partition gets a checkpoint at the latest:
-// with many partitions, what a start reads of all of them adds up.
+// checkpointAge is the longest time between an append and the partition's next checkpoint. With
+// many partitions, even short tails add up to a long recovery.
 const checkpointAge = time.Minute
 
-// noteTail counts what a start after a crash would read more, or less after a checkpoint. It never
-// blocks.
-func (k *housekeeper) noteTail(bytes int64) {
+// addTail adjusts the number of bytes that crash recovery would have to read. The argument is
+// negative after a checkpoint. It never blocks.
+func (k *housekeeper) addTail(bytes int64) {
 	if n := k.tail.Add(bytes); bytes > 0 && n >= k.m.o.TailBytesMax {
-		k.nudge()
+		k.notify()
 	}
 }
 
-// wantLongest asks for checkpoints of the partitions with the longest tails when all tails together
-// are too long: until half of what they may be is left.
-func (k *housekeeper) wantLongest() {
+// requestLongest requests checkpoints once the total tail has reached TailBytesMax. It picks the
+// partitions with the longest tails, until half of the limit remains.
+func (k *housekeeper) requestLongest() {
 	if k.tail.Load() < k.m.o.TailBytesMax {
 		return
 	}
@@ -63,7 +63,7 @@ func (k *housekeeper) wantLongest() {
 	}
 	var all []tail
 	sum := int64(0)
-	for _, p := range k.m.partitions() { // whose locks are taken before k.mu elsewhere
+	for _, p := range k.m.partitions() { // Partition locks precede k.mu in the lock order.
 		t := tail{p, p.TailBytes()}
 		sum += t.bytes
 		all = append(all, t)
@@ -76,55 +76,56 @@ func (k *housekeeper) wantLongest() {
 			return
 		}
 		sum -= t.bytes
-		k.mu.wanted[t.p] = struct{}{}
+		k.mu.requested[t.p] = struct{}{}
 	}
 }
 
-// noteTouched notes the first append after a checkpoint; it never blocks.
-func (k *housekeeper) noteTouched(p *partition.Partition) {
+// markDirty records a partition's first append after a checkpoint. It never blocks.
+func (k *housekeeper) markDirty(p *partition.Partition) {
 	k.mu.Lock()
-	first := len(k.mu.touched) == 0
-	k.mu.touched[p] = struct{}{}
+	first := len(k.mu.dirty) == 0
+	k.mu.dirty[p] = struct{}{}
 	k.mu.Unlock()
 	if first {
-		k.nudge()
+		k.notify()
 	}
 }
 
-func (k *housekeeper) nudge() {
+func (k *housekeeper) notify() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
 	}
 }
 
-// wantCheckpoint notes that a partition has written enough; it never blocks.
-func (k *housekeeper) wantCheckpoint(p *partition.Partition) {
+// requestCheckpoint queues a checkpoint of p. It never blocks.
+func (k *housekeeper) requestCheckpoint(p *partition.Partition) {
 	k.mu.Lock()
-	k.mu.wanted[p] = struct{}{}
+	k.mu.requested[p] = struct{}{}
 	k.mu.Unlock()
-	k.nudge()
+	k.notify()
 }
 
 func (k *housekeeper) start() {
 	if k.m.o.Manual {
 		return
 	}
-	// Stopped and waited for by stop.
+	// stop ends this goroutine and waits for it.
 	k.done.Go(k.run)
 }
 
-// stop may be called only when the index waits for space no more.
+// stop ends the goroutines. The caller must interrupt the index first, because a flush may be
+// waiting for disk space.
 func (k *housekeeper) stop() {
 	close(k.quit)
 	k.done.Wait()
 }
 
 func (k *housekeeper) run() {
-	look := k.m.o.Clock.NewTimer(k.m.o.RetentionInterval)
-	defer look.Stop()
+	check := k.m.o.Clock.NewTimer(k.m.o.RetentionInterval)
+	defer check.Stop()
 	age := k.m.o.Clock.NewTimer(checkpointAge)
-	age.Stop() // It runs only while a partition has something to check point.
+	age.Stop() // The timer runs only while a partition is dirty.
 	defer age.Stop()
 	armed := false
 	for {
@@ -132,78 +133,80 @@ func (k *housekeeper) run() {
 		case <-k.quit:
 			return
 		case <-k.wake:
-			k.wantLongest()
+			k.requestLongest()
 			k.checkpoints()
 		case <-age.C():
 			armed = false
-			k.wantTouched()
+			k.requestDirty()
 			k.checkpoints()
-		case <-look.C():
+		case <-check.C():
 			k.retention()
-			look.Reset(k.m.o.RetentionInterval)
+			check.Reset(k.m.o.RetentionInterval)
 		}
-		if !armed && k.hasTouched() {
+		if !armed && k.hasDirty() {
 			age.Reset(checkpointAge)
 			armed = true
 		}
 	}
 }
 
-func (k *housekeeper) hasTouched() bool {
+func (k *housekeeper) hasDirty() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return len(k.mu.touched) > 0
+	return len(k.mu.dirty) > 0
 }
 
-// wantTouched asks for a checkpoint of every partition that was written to.
-func (k *housekeeper) wantTouched() {
+// requestDirty requests a checkpoint of every dirty partition.
+func (k *housekeeper) requestDirty() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for p := range k.mu.touched {
-		k.mu.wanted[p] = struct{}{}
+	for p := range k.mu.dirty {
+		k.mu.requested[p] = struct{}{}
 	}
 }
 
-// checkpoints serves every partition that asked. The index is flushed once for all: without it the
-// next start would follow the logs from where the index last wrote itself out.
+// checkpoints performs all requested checkpoints, and then flushes the schedule index once. Without
+// that flush, the next start would replay the logs from the index's last automatic flush.
 func (k *housekeeper) checkpoints() {
 	k.mu.Lock()
-	wanted := k.mu.wanted
-	k.mu.wanted = map[*partition.Partition]struct{}{}
-	for p := range wanted {
-		delete(k.mu.touched, p)
+	requested := k.mu.requested
+	k.mu.requested = map[*partition.Partition]struct{}{}
+	for p := range requested {
+		delete(k.mu.dirty, p)
 	}
 	k.mu.Unlock()
-	for p := range wanted {
+	for p := range requested {
 		if err := p.Checkpoint(k.quit); err != nil {
 			p.JobFailed("checkpoint", err)
 		}
 	}
-	if len(wanted) == 0 {
+	if len(requested) == 0 {
 		return
 	}
 	k.flushIndex()
 }
 
-// flushIndex makes the index durable, in a goroutine of its own: on a full disk it waits for space,
-// which retention may make. What is asked for meanwhile is one flush more. stop waits for the end.
+// flushIndex makes the index durable on a separate goroutine. On a full disk the flush waits for
+// space, so it must not block retention. Requests that arrive during a flush are merged into one
+// more flush. stop waits for the goroutine.
 func (k *housekeeper) flushIndex() {
 	if k.flushes.Add(1) > 1 {
 		return
 	}
 	k.done.Go(func() {
-		for asked := int64(0); !k.flushes.CompareAndSwap(asked, 0); {
-			asked = k.flushes.Load()
+		for requests := int64(0); !k.flushes.CompareAndSwap(requests, 0); {
+			requests = k.flushes.Load()
 			if err := k.m.flushIndex(); err != nil {
-				k.m.o.Logger.Warn("schedule index was not flushed; the next start reads more", zap.Error(err))
+				k.m.o.Logger.Warn(
+					"cannot flush the schedule index; the next start will replay more of the logs", zap.Error(err))
 			}
 		}
 	})
 }
 
-// retention looks at every partition once.
+// retention enforces retention once in every partition.
 func (k *housekeeper) retention() {
-	// What is deleted now, the next start must not take for young.
+	// Save the clock state first, so that the next start knows the time by which records were deleted.
 	k.m.clocks.saveOrWarn()
 	if !k.m.knowsConfigs() {
 		return
@@ -221,7 +224,8 @@ func (k *housekeeper) retention() {
 	}
 }
 
-// flushIndex makes the index durable, and notes which message ids are in it.
+// flushIndex makes the index durable, and tells each partition up to which offset its message IDs
+// are flushed.
 func (m *Manager) flushIndex() error {
 	known := map[*partition.Partition]batch.Offset{}
 	for _, p := range m.partitions() {

@@ -16,8 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// TestTailsOfAllPartitionsAreBounded appends to several partitions more than a start may read, and
-// wants checkpoints of the longest ones only.
+// TestTailsOfAllPartitionsAreBounded exceeds TailBytesMax across several partitions. Only the
+// partitions with the longest tails may be checkpointed.
 func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 	n := startNode(t)
 	n.Manager.o.TailBytesMax = 1 << 20
@@ -44,11 +44,11 @@ func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 	select {
 	case <-k.wake:
 	default:
-		t.Error("nobody woke the housekeeper")
+		t.Error("the housekeeper was not woken")
 	}
-	k.wantLongest()
+	k.requestLongest()
 	var wanted []int32
-	for p := range k.mu.wanted {
+	for p := range k.mu.requested {
 		wanted = append(wanted, p.Index())
 	}
 	slices.Sort(wanted)
@@ -63,8 +63,8 @@ func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 	if k.tail.Load() != left || left > 1<<19+1<<18 || left == 0 {
 		t.Errorf("%d bytes are counted, the partitions have %d", k.tail.Load(), left)
 	}
-	if k.mu.wanted = nil; k.tail.Load() < 1<<20 {
-		if k.wantLongest(); len(k.mu.wanted) != 0 {
+	if k.mu.requested = nil; k.tail.Load() < 1<<20 {
+		if k.requestLongest(); len(k.mu.requested) != 0 {
 			t.Error("checkpoints of tails that are short enough")
 		}
 	}
@@ -76,37 +76,37 @@ func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 	}
 }
 
-// handleFS counts the open files of partition logs.
-type handleFS struct {
+// countingFS counts the open segment files of partitions.
+type countingFS struct {
 	vfs.FS
-	open *int // only one goroutine of the test's
+	open *int // used by one goroutine only
 }
 
-func (f handleFS) OpenLog(name string) (vfs.LogFile, error) {
+func (f countingFS) OpenLog(name string) (vfs.LogFile, error) {
 	file, err := f.FS.OpenLog(name)
 	if err != nil || !strings.HasPrefix(name, "/data/topics/") || !strings.HasSuffix(name, ".log") {
 		return file, err
 	}
 	*f.open++
-	return handleFile{file, f.open}, nil
+	return countingFile{file, f.open}, nil
 }
 
-type handleFile struct {
+type countingFile struct {
 	vfs.LogFile
 	open *int
 }
 
-func (f handleFile) Close() error {
+func (f countingFile) Close() error {
 	*f.open--
 	return f.LogFile.Close()
 }
 
-// TestHousekeepingClosesHandles fills many segments of a partition's two logs and reads them: two
-// looks later the active ones are open.
+// TestHousekeepingClosesIdleFiles writes and reads many segments of both logs. After two retention
+// checks, only the active segments may be open.
 func TestHousekeepingClosesHandles(t *testing.T) {
 	n := &node{t: t, clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
 	open := 0
-	n.openOver(handleFS{vfs.NewCrash(1), &open}, new([]error))
+	n.openOver(countingFS{vfs.NewCrash(1), &open}, new([]error))
 	topic, err := n.CreateTopic(TopicSpec{
 		Name: "t", Partitions: 1, ReplicationFactor: -1,
 		Configs: map[string]string{metadata.ConfigInternalSegmentBytes: "16384"},
@@ -148,23 +148,23 @@ func TestHousekeepingClosesHandles(t *testing.T) {
 	}
 }
 
-// TestHousekeepingOnAFullDisk: the index waits for space; retention, which may make some, does not
-// wait for the index, and neither does the end.
+// TestHousekeepingOnAFullDisk checks that neither retention nor Close blocks on an index flush that
+// is waiting for disk space.
 func TestHousekeepingOnAFullDisk(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "16384")
 	n.set(metadata.ConfigRetentionBytes, "20000")
 	for i := range 60 {
-		n.sendKnown(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
+		n.sendIDs(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
 	}
 	for _, op := range []vfs.Op{vfs.OpCreate, vfs.OpWrite} {
 		disk.Add(vfs.Fault{Op: op, Glob: "/data/index/*", Err: vfs.ErrNoSpace})
 	}
 	k := n.Manager.keeper
 	for range 2 {
-		k.wantTouched()
+		k.requestDirty()
 		k.checkpoints()
-		n.sendKnown(n.part().LogEnd(), fmt.Sprint("id", n.part().LogEnd()))
+		n.sendIDs(n.part().LogEnd(), fmt.Sprint("id", n.part().LogEnd()))
 	}
 	if k.flushes.Load() == 0 {
 		t.Fatal("the index did not wait, the test shows nothing")
@@ -173,11 +173,11 @@ func TestHousekeepingOnAFullDisk(t *testing.T) {
 	if n.part().LogStart() == 0 {
 		t.Error("nothing was deleted")
 	}
-	_ = n.Manager.Close() // what the index had not written is learned again
+	_ = n.Manager.Close() // The next start replays the IDs that the index has not written.
 	if len(*failures) != 0 {
 		t.Errorf("a full disk ended the process: %v", *failures)
 	}
 	disk.Clear()
 	n.openOver(disk, failures)
-	n.sendKnown(-1, "0", "59", "id60")
+	n.sendIDs(-1, "0", "59", "id60")
 }

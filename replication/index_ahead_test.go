@@ -9,12 +9,12 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// loseTails starts the node with logs from before something happened, and the index from after it.
-func (n *node) loseTails(happen func()) {
+// loseTails restarts the node with the logs from before action and the index from after it.
+func (n *node) loseTails(action func()) {
 	n.t.Helper()
 	const index = "/data/index"
 	before := n.fs.CrashClone(0, rand.New(rand.NewPCG(1, 2)))
-	happen()
+	action()
 	if err := errors.Join(n.Manager.Close(), before.RemoveAll(index)); err != nil {
 		n.t.Fatal(err)
 	}
@@ -26,8 +26,9 @@ func (n *node) loseTails(happen func()) {
 	n.open()
 }
 
-// TestAnIndexThatWasAheadDoesNotComeBack cuts the power when the logs have grown past what the old
-// index knew, so that nothing would tell it from a true one.
+// TestDiscardedIndexStaysDiscarded starts with an index that is ahead of the logs. It cuts the
+// power after the logs have grown past that index, when recovery could no longer detect it as
+// stale.
 func TestAnIndexThatWasAheadDoesNotComeBack(t *testing.T) {
 	t.Run("schedules", func(t *testing.T) {
 		n := startNode(t)
@@ -48,12 +49,12 @@ func TestAnIndexThatWasAheadDoesNotComeBack(t *testing.T) {
 	})
 	t.Run("message ids", func(t *testing.T) {
 		n := startNode(t)
-		n.sendKnown(0, "kept")
-		n.loseTails(func() { n.sendKnown(1, "lost") })
-		n.sendKnown(1, "new")
+		n.sendIDs(0, "kept")
+		n.loseTails(func() { n.sendIDs(1, "lost") })
+		n.sendIDs(1, "new")
 		n.powerCut()
-		n.sendKnown(-1, "new")
-		n.sendKnown(2, "lost")
+		n.sendIDs(-1, "new")
+		n.sendIDs(2, "lost")
 		n.wantValues("kept", "new", "lost")
 	})
 }

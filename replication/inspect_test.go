@@ -21,17 +21,17 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// verified is a closed data directory with something of everything in it.
-type verified struct {
+// verifyFixture is a closed data directory that contains every kind of file.
+type verifyFixture struct {
 	t     *testing.T
 	fs    *vfs.Crash
 	files map[string][]byte // by path
 }
 
-func newVerified(t *testing.T) *verified {
+func newVerifyFixture(t *testing.T) *verifyFixture {
 	t.Helper()
 	n := startNode(t)
-	n.sendKnown(0, "a", "b")
+	n.sendIDs(0, "a", "b")
 	seq := int32(0)
 	for i := range 40 {
 		n.append(n.batch(-1, -1, rec{value: fmt.Sprintf("plain %d %0500d", i, 0)}))
@@ -42,20 +42,20 @@ func newVerified(t *testing.T) *verified {
 	}
 	n.clock.Advance(time.Second)
 	n.idle()
-	if _, err := n.part().DeleteRecords(t.Context(), 2); err != nil { // their ids are left
+	if _, err := n.part().DeleteRecords(t.Context(), 2); err != nil { // copies their IDs to the staging log
 		t.Fatal(err)
 	}
-	n.sendKnown(-1, "a", "c")
+	n.sendIDs(-1, "a", "c")
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}
-	v := &verified{t: t, fs: n.fs, files: map[string][]byte{}}
+	v := &verifyFixture{t: t, fs: n.fs, files: map[string][]byte{}}
 	v.collect("/data")
 	return v
 }
 
-// collect reads all files below a folder.
-func (v *verified) collect(dir string) {
+// collect reads all files below dir.
+func (v *verifyFixture) collect(dir string) {
 	v.t.Helper()
 	names, err := v.fs.List(dir)
 	if err != nil {
@@ -77,7 +77,7 @@ func (v *verified) collect(dir string) {
 	}
 }
 
-func (v *verified) put(path string, p []byte) {
+func (v *verifyFixture) put(path string, p []byte) {
 	v.t.Helper()
 	if err := v.fs.WriteFileAtomic(path, p); err != nil {
 		v.t.Fatal(err)
@@ -85,11 +85,11 @@ func (v *verified) put(path string, p []byte) {
 }
 
 // verify returns all findings, and makes sure that nothing was written.
-func (v *verified) verify(parallel int) (found []log.Finding, folders []inspect.VerifiedFolder) {
+func (v *verifyFixture) verify(parallel int) (found []log.Finding, dirs []inspect.VerifiedFolder) {
 	v.t.Helper()
 	before := v.fs.Stats()
 	var total, read int64
-	folders, err := inspect.Verify(context.Background(), inspect.VerifyOptions{
+	dirs, err := inspect.Verify(context.Background(), inspect.VerifyOptions{
 		FS: v.fs, DataDir: "/data", Parallel: parallel,
 		OnTotal:   func(n int64) { total = n },
 		OnBytes:   func(n int64) { read += n },
@@ -104,18 +104,18 @@ func (v *verified) verify(parallel int) (found []log.Finding, folders []inspect.
 	if len(found) == 0 && total != read {
 		v.t.Errorf("%d bytes were announced, %d read", total, read)
 	}
-	return found, folders
+	return found, dirs
 }
 
 func TestVerifyOfAWholeDataDirectory(t *testing.T) {
-	v := newVerified(t)
+	v := newVerifyFixture(t)
 	for _, parallel := range []int{0, 1, 4} {
-		found, folders := v.verify(parallel)
+		found, dirs := v.verify(parallel)
 		if len(found) > 0 {
 			t.Errorf("found %v in a directory without a fault", found)
 		}
 		var names []string
-		for _, f := range folders {
+		for _, f := range dirs {
 			names = append(names, f.Name)
 		}
 		slices.Sort(names)
@@ -131,12 +131,13 @@ func TestVerifyOfAWholeDataDirectory(t *testing.T) {
 	}
 	_, err := inspect.Verify(context.Background(), inspect.VerifyOptions{FS: v.fs, DataDir: "/data/topics"})
 	if !errors.Is(err, log.ErrFormatUnknown) {
-		t.Errorf("a folder that is no data directory: %v", err)
+		t.Errorf("a directory that is not a data directory: %v", err)
 	}
 }
 
-// TestVerifyComparesTheJournalWithTheSegments: what went straight to a segment after the log's note
-// is known to the commit journal alone. A batch there that is sound, and another one, is damage.
+// TestVerifyComparesTheJournalWithTheSegments covers direct segment writes beyond the recovery
+// point, which only the commit journal records. A different batch there is corruption, even with a
+// valid CRC.
 func TestVerifyComparesTheJournalWithTheSegments(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "10000000")
@@ -144,9 +145,9 @@ func TestVerifyComparesTheJournalWithTheSegments(t *testing.T) {
 		n.append(n.batch(-1, -1, rec{value: strings.Repeat("x", 300<<10)}))
 		n.idle()
 	}
-	// A power cut takes the note, which was not synced.
-	v := &verified{t: t, fs: n.fs.Crash(0, rand.New(rand.NewPCG(1, 1))), files: map[string][]byte{}}
-	_ = n.Close() // it is dead: this ends its goroutines
+	// The power cut loses the unsynced recovery-point file.
+	v := &verifyFixture{t: t, fs: n.fs.Crash(0, rand.New(rand.NewPCG(1, 1))), files: map[string][]byte{}}
+	_ = n.Close() // Stop the crashed node's goroutines.
 	v.collect("/data")
 	if found, _ := v.verify(1); len(found) > 0 {
 		t.Fatalf("found %v in a directory without a fault", found)
@@ -161,7 +162,7 @@ func TestVerifyComparesTheJournalWithTheSegments(t *testing.T) {
 		t.Fatal("no segment holds the three batches")
 	}
 	segment := v.files[path]
-	for at, want := range []bool{true, true, false} { // the newest was not acknowledged for certain
+	for at, want := range []bool{true, true, false} { // The newest batch may be unacknowledged.
 		changed := slices.Clone(segment)
 		var b batch.Batch
 		for rest := changed; len(b) == 0 || at > int(b.BaseOffset()); {
@@ -182,8 +183,8 @@ func TestVerifyComparesTheJournalWithTheSegments(t *testing.T) {
 	}
 }
 
-// TestVerifyAfterAnInterruptedDeletion: the commit journal still names the segments of a topic whose
-// files were half removed when the power went.
+// TestVerifyAfterAnInterruptedDeletion covers a commit journal that still refers to the segments of
+// a partly removed topic.
 func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "10000000")
@@ -191,12 +192,12 @@ func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 		n.append(n.batch(-1, -1, rec{value: strings.Repeat("x", 300<<10)}))
 		n.idle()
 	}
-	v := &verified{t: t, fs: n.fs.Crash(0, rand.New(rand.NewPCG(1, 1)))}
+	v := &verifyFixture{t: t, fs: n.fs.Crash(0, rand.New(rand.NewPCG(1, 1)))}
 	dir := n.partitionDir(n.topic.ID, 0)
-	_ = n.Close() // it is dead: this ends its goroutines
+	_ = n.Close() // Stop the crashed node's goroutines.
 	removeNamed(t, v.fs, dir, ".log")
 	if found, _ := v.verify(1); !slices.ContainsFunc(found, func(f log.Finding) bool {
-		return f.Grade == log.GradeDamage && strings.Contains(f.Err.Error(), "the commit journal, record")
+		return f.Grade == log.GradeDamage && strings.Contains(f.Err.Error(), "of the commit journal")
 	}) {
 		t.Fatalf("found %v without the segments of a topic that is there", found)
 	}
@@ -213,18 +214,19 @@ func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 	if err := store.Close(); err != nil {
 		t.Fatal(err)
 	}
-	found, folders := v.verify(1)
+	found, dirs := v.verify(1)
 	if len(found) != 1 || found[0].Grade != log.GradeRemark || found[0].File != dir {
 		t.Errorf("found %v", found)
 	}
-	if slices.ContainsFunc(folders, func(f inspect.VerifiedFolder) bool { return f.Dir == dir }) {
-		t.Errorf("what is being removed was verified: %+v", folders)
+	if slices.ContainsFunc(dirs, func(f inspect.VerifiedFolder) bool { return f.Dir == dir }) {
+		t.Errorf("a deleted topic's directory was verified: %+v", dirs)
 	}
 }
 
-// TestVerifyMissesTheMetadata: without it nothing says which folders there should be.
+// TestVerifyReportsMissingMetadata checks that missing metadata is corruption, because it lists the
+// expected directories.
 func TestVerifyMissesTheMetadata(t *testing.T) {
-	v := newVerified(t)
+	v := newVerifyFixture(t)
 	if err := v.fs.RemoveAll("/data/metadata"); err != nil {
 		t.Fatal(err)
 	}
@@ -235,8 +237,8 @@ func TestVerifyMissesTheMetadata(t *testing.T) {
 	}
 }
 
-// TestVerifyBesideChanges makes or deletes a topic whenever a Verify reads the metadata or lists the
-// folders: whatever it sees first, no folder is missing.
+// TestVerifyDuringTopicChanges creates and deletes topics while Verify reads the metadata or lists
+// the directories. Verify must not report a missing directory.
 func TestVerifyBesideChanges(t *testing.T) {
 	for _, op := range []vfs.Fault{{Op: vfs.OpOpen, Glob: "*.log"}, {Op: vfs.OpList, Glob: "topics"}} {
 		n := startNode(t)
@@ -263,32 +265,32 @@ func TestVerifyBesideChanges(t *testing.T) {
 			FS: vfs.NewFaulty(n.fs, op), DataDir: "/data",
 			OnFinding: func(f log.Finding) { found = append(found, f) },
 		})
-		damaged := slices.ContainsFunc(found, func(f log.Finding) bool { return f.Grade == log.GradeDamage })
-		if err != nil || changes == 0 || damaged {
+		corrupt := slices.ContainsFunc(found, func(f log.Finding) bool { return f.Grade == log.GradeDamage })
+		if err != nil || changes == 0 || corrupt {
 			t.Errorf("%v: %d changes, found %v, %v", op.Op, changes, found, err)
 		}
 	}
 }
 
-// TestVerifyBesideASlowDeletion deletes a topic at each file operation of a Verify in turn. The disk
-// takes long to remove the folder: some of its files are gone, the others are still there.
+// TestVerifyDuringSlowDeletion deletes a topic at each file operation of Verify in turn, and
+// removes only some of its files.
 func TestVerifyBesideASlowDeletion(t *testing.T) {
 	for _, gone := range []string{".log", log.NoteName} {
 		for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpList, vfs.OpStat} {
 			hits := 0
-			for verifyBesideDeletion(t, gone, vfs.Fault{Op: op, Nth: hits + 1, Times: 1}) {
+			for verifyDuringDeletion(t, gone, vfs.Fault{Op: op, Nth: hits + 1, Times: 1}) {
 				hits++
 			}
 			if t.Logf("without %s, %v: %d operations", gone, op, hits); hits < 3 {
-				t.Error("those are few")
+				t.Error("too few operations were covered")
 			}
 		}
 	}
 }
 
-// verifyBesideDeletion has a Verify meet the deletion at one of its operations, and reports whether
-// there was such a one.
-func verifyBesideDeletion(t *testing.T, gone string, op vfs.Fault) bool {
+// verifyDuringDeletion deletes the topic at the given operation of Verify, and reports whether
+// Verify reached that operation.
+func verifyDuringDeletion(t *testing.T, gone string, op vfs.Fault) bool {
 	t.Helper()
 	fs := vfs.NewCrash(1)
 	disk := vfs.NewFaulty(fs)
@@ -316,7 +318,7 @@ func verifyBesideDeletion(t *testing.T, gone string, op vfs.Fault) bool {
 	}
 	var found []log.Finding
 	_, err = inspect.Verify(t.Context(), inspect.VerifyOptions{
-		FS: vfs.NewFaulty(fs, op), DataDir: "/data", Clock: impatient{clock.Real()},
+		FS: vfs.NewFaulty(fs, op), DataDir: "/data", Clock: instantClock{clock.Real()},
 		OnFinding: func(f log.Finding) {
 			if f.Grade != log.GradeRemark {
 				found = append(found, f)
@@ -332,13 +334,13 @@ func verifyBesideDeletion(t *testing.T, gone string, op vfs.Fault) bool {
 	return hit
 }
 
-// impatient is a clock on which no wait takes time.
-type impatient struct{ clock.Clock }
+// instantClock is a clock whose timers fire immediately.
+type instantClock struct{ clock.Clock }
 
-func (c impatient) NewTimer(time.Duration) clock.Timer { return c.Clock.NewTimer(0) }
+func (c instantClock) NewTimer(time.Duration) clock.Timer { return c.Clock.NewTimer(0) }
 
-// removeNamed removes the files below a folder whose names end so.
-func removeNamed(t *testing.T, fs vfs.FS, dir, end string) {
+// removeNamed removes the files below dir whose names have the given suffix.
+func removeNamed(t *testing.T, fs vfs.FS, dir, suffix string) {
 	t.Helper()
 	names, err := fs.List(dir)
 	if err != nil {
@@ -351,8 +353,8 @@ func removeNamed(t *testing.T, fs vfs.FS, dir, end string) {
 		case err != nil:
 			t.Error(err)
 		case info.IsDir():
-			removeNamed(t, fs, path, end)
-		case strings.HasSuffix(name, end):
+			removeNamed(t, fs, path, suffix)
+		case strings.HasSuffix(name, suffix):
 			if err := fs.Remove(path); err != nil {
 				t.Error(err)
 			}
@@ -360,10 +362,11 @@ func removeNamed(t *testing.T, fs vfs.FS, dir, end string) {
 	}
 }
 
-// TestVerifyComparesFilesWithEachOther removes whole folders: each file that is left is sound.
+// TestVerifyComparesFilesWithEachOther removes entire directories, so that each remaining file is
+// valid on its own.
 func TestVerifyComparesFilesWithEachOther(t *testing.T) {
-	v := newVerified(t)
-	// The journal remembers how far the logs were, although nothing of it is needed after a clean stop.
+	v := newVerifyFixture(t)
+	// Remove the journal, which would also reveal the missing logs.
 	if err := v.fs.RemoveAll("/data/journal"); err != nil {
 		t.Fatal(err)
 	}
@@ -398,9 +401,9 @@ func TestVerifyComparesFilesWithEachOther(t *testing.T) {
 	}
 }
 
-// TestVerifyNamesEveryDamagedFile flips bits and cuts in every file of a data directory.
+// TestVerifyReportsEveryCorruptFile flips bits in every checked file of a data directory.
 func TestVerifyNamesEveryDamagedFile(t *testing.T) {
-	v := newVerified(t)
+	v := newVerifyFixture(t)
 	flips := map[string]int{} // by kind of file
 	for path, whole := range v.files {
 		name := v.fs.PathBase(path)
@@ -411,7 +414,7 @@ func TestVerifyNamesEveryDamagedFile(t *testing.T) {
 		case kind == ".log", kind == ".sst":
 			step = 61
 		case kind == "recovery-point":
-			step = 2 * 512 // the magic of two slots: log tests the rest
+			step = 2 * 512 // only the magic of both slots; package log tests the other bytes
 		}
 		for i := 0; i < len(whole); i += step {
 			changed := slices.Clone(whole)
@@ -432,7 +435,7 @@ func TestVerifyNamesEveryDamagedFile(t *testing.T) {
 	}
 }
 
-// kindOfFile is what a file of a data directory holds, "" if nothing checks it.
+// kindOfFile returns the kind of a file, or "" if Verify does not check it.
 func kindOfFile(name string) string {
 	for _, kind := range []string{".index", ".timeindex", ".sst"} {
 		if strings.HasSuffix(name, kind) {

@@ -16,18 +16,19 @@ import (
 )
 
 const (
-	// journalFiles is how many files the commit journal has at most: enough that one is always
-	// free while the segments get what the others hold.
+	// journalFiles is the maximum number of commit journal files. It is large enough that one file
+	// stays free while the data in the others is written back to the segments.
 	journalFiles    = 8
 	journalBytesMin = journalFiles * 64 << 10
 	journalBytesMax = journalFiles * 1 << 30
 	journalAlign    = 4096
 )
 
-// openJournal opens the commit journal and brings every log up to what it holds, whether or not its
-// partition can be opened later: from then on the journal is free for new commits.
+// openJournal opens the commit journal, the write-ahead log that all logs share, and replays it. It
+// replays every log, even if the log's partition later fails to open, so that the journal is free
+// for new commits.
 //
-// In periodic mode there is no journal, but an earlier start in another mode may have left one.
+// Periodic fsync mode uses no journal, but an earlier run in another mode may have left one.
 func (m *Manager) openJournal() error {
 	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Journal)
 	if m.o.FsyncMode == log.Periodic {
@@ -36,7 +37,7 @@ func (m *Manager) openJournal() error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("look for the commit journal: %w", err)
+			return fmt.Errorf("stat the commit journal: %w", err)
 		}
 	}
 	j, err := journal.Open(journal.Options{
@@ -63,7 +64,7 @@ func (m *Manager) openJournal() error {
 	return err
 }
 
-// replay brings the logs up to what the journal has of them.
+// replay restores each log from its entries in the journal.
 func (m *Manager) replay(j *journal.Journal) error {
 	names := j.Logs()
 	if len(names) == 0 {
@@ -88,7 +89,7 @@ func (m *Manager) replay(j *journal.Journal) error {
 	return err
 }
 
-// replayLog is replay for one log. A log whose folder is gone is of a deleted topic.
+// replayLog replays one log. It skips a log without a directory, which belongs to a deleted topic.
 func (m *Manager) replayLog(j *journal.Journal, name string) error {
 	dir := m.o.FS.PathJoin(append([]string{m.o.DataDir}, strings.Split(name, "/")...)...)
 	if _, err := m.o.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {

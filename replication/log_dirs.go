@@ -8,24 +8,24 @@ import (
 // LogDir is the data directory with the partitions in it.
 type LogDir struct {
 	Path string
-	// TotalBytes and UsableBytes are those of the volume; -1 if the system does not say.
+	// TotalBytes and UsableBytes describe the volume. They are -1 if unknown.
 	TotalBytes, UsableBytes int64
 	Partitions              []PartitionFiles
 }
 
-// PartitionFiles is what one partition takes on disk.
+// PartitionFiles describes the disk usage of one partition.
 type PartitionFiles struct {
 	Topic string
 	Index int32
-	Path  string // its folder
-	// Bytes is the size of both its logs; -1 if it is offline.
+	Path  string // the partition's directory
+	// Bytes is the size of both logs, or -1 if the partition is offline.
 	Bytes int64
-	// Offline says why it is not served, nil if it is.
+	// Offline is the reason why the partition is offline, or nil.
 	Offline *partition.OfflineError
 }
 
-// LogDir describes the data directory. Of the topics, those that wanted accepts are listed, in the
-// order of their names.
+// LogDir describes the data directory. It lists the local partitions for which wanted returns true,
+// sorted by topic name.
 func (m *Manager) LogDir(wanted func(topic string, index int32) bool) LogDir {
 	d := LogDir{Path: m.o.DataDir, TotalBytes: -1, UsableBytes: -1}
 	if usage, err := m.o.FS.GetDiskUsage(m.o.DataDir); err == nil {
@@ -55,7 +55,7 @@ func (m *Manager) partitionFiles(t *metadata.Topic, index int32) PartitionFiles 
 		return f
 	}
 	s := slots[index]
-	f.Path, f.Offline = m.dirOf(opening{t, index, &s}), s.offline
+	f.Path, f.Offline = m.dirOf(openTask{t, index, &s}), s.offline
 	if s.isServed() {
 		f.Bytes = s.partition.DiskBytes()
 	}

@@ -22,82 +22,82 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// producerIDBlock is how many producer ids are taken from the metadata at a time, as in Kafka. Ids
-// of a block that were not handed out before a crash are skipped; there are 2^63 of them.
+// producerIDBlock is the number of producer IDs that one metadata command allocates, as in Kafka. A
+// restart skips the unused IDs of a block, which is harmless because there are 2^63.
 const producerIDBlock = 1000
 
-// Manager owns a data directory: its lock, its metadata, its partitions, the group commit over
-// their logs and the schedule index under them.
+// Manager owns a data directory: its lock, metadata and partitions, and the group commit and
+// schedule index that the partitions share.
 type Manager struct {
-	o         Options
-	dir       *log.Dir
-	reads     *scrub.ReadWatch // o.FS
-	store     *metadata.Store
-	index     *index.Pebble
-	journal   *journal.Journal // nil in periodic mode
-	buffers   *log.Buffers     // nil in periodic mode
-	committer *log.Committer
-	node      *partition.Node
-	failOnce  sync.Once
-	image     atomic.Pointer[metadata.Image] // what is open and may be shown
-	guard     *clock.Guard                   // o.Clock from Open on
-	clocks    *clockKeeper
-	keeper    *housekeeper
-	cleaner   *cleaner
-	saver     *worker // of message ids, into the index
-	teller    *worker // of names, to other partitions
-	reopener  *reopener
-	scrubber  *scrub.Scrubber
-	broker    *cluster.Broker  // nil on a single node
-	leaders   *pending.Cluster // likewise
-	settled   bool             // the last life has closed every log; set by Open, then constant
-	opened    bool             // Open has come to its end; likewise
+	o             Options
+	dir           *log.Dir
+	reads         *scrub.ReadWatch // tracks the failed reads of o.FS
+	store         *metadata.Store
+	index         *index.Pebble
+	journal       *journal.Journal // nil in periodic mode
+	buffers       *log.Buffers     // nil in periodic mode
+	committer     *log.Committer
+	node          *partition.Node
+	failOnce      sync.Once
+	image         atomic.Pointer[metadata.Image] // published once its topics are open
+	guard         *clock.Guard                   // Open installs it as o.Clock
+	clocks        *clockKeeper
+	keeper        *housekeeper
+	cleaner       *cleaner
+	saver         *worker // saves message IDs to the index
+	propagator    *worker // propagates cancellations and replacements
+	reopener      *reopener
+	scrubber      *scrub.Scrubber
+	broker        *cluster.Broker  // nil on a single node
+	leaders       *pending.Cluster // routes admin operations; nil on a single node
+	cleanShutdown bool             // the previous run closed every log; constant after Open
+	opened        bool             // Open has succeeded; constant after Open
 
 	retentionGuard atomic.Pointer[RetentionGuard]
 
-	// admin is held by whoever creates, deletes or changes topics: one change at a time, each of
-	// them several fsyncs long. A cluster has an order of its own for them.
+	// admin serializes the creation, deletion and modification of topics on a single node. It is held
+	// across several fsyncs. In a cluster, the metadata Raft group orders these changes.
 	admin lockorder.Mutex[lockorder.ManagerAdmin]
 
-	mu struct { // short
+	mu struct { // held only briefly
 		lockorder.RWMutex[lockorder.Manager]
 		slots   map[metadata.TopicID][]slot
 		retired retiredMetrics
 		closed  bool
 	}
-	ids struct { // producer ids left of the block that was taken last
+	ids struct { // the unused producer IDs of the current block
 		lockorder.Mutex[lockorder.ProducerIDs]
 		next, end batch.ProducerID
-		failure   error        // of the last attempt to take a block
-		failures  atomic.Int64 // read without the lock
+		failure   error        // error of the last failed allocation
+		failures  atomic.Int64 // number of failed allocations; read without the lock
 	}
 }
 
-// Image returns the metadata whose topics are open.
+// Image returns the published metadata image, whose topics are open.
 func (m *Manager) Image() *metadata.Image { return m.image.Load() }
 
-// ClusterID returns the id that was chosen at the first start.
+// ClusterID returns the cluster ID, which was generated at the first start.
 func (m *Manager) ClusterID() string { return m.Image().ClusterID() }
 
-// MetadataEnd returns the offset that the next command of the metadata gets.
+// MetadataEnd returns the end offset of the metadata log.
 func (m *Manager) MetadataEnd() batch.Offset { return m.store.End() }
 
-// NodeID returns this node's id.
+// NodeID returns this node's ID.
 func (m *Manager) NodeID() int32 { return m.o.NodeID }
 
-// NextProducerID hands out an id that was never handed out before, in this life or an earlier one.
+// NextProducerID returns a producer ID that has never been returned before, even across restarts.
 func (m *Manager) NextProducerID() (batch.ProducerID, error) {
 	failures := m.ids.failures.Load()
 	m.ids.Lock()
 	defer m.ids.Unlock()
 	if m.ids.next == m.ids.end {
-		// Without a majority an attempt takes seconds. If each who has waited made its own, the queue
-		// would grow for as long as clients come back.
+		// Without a quorum, an allocation takes seconds to fail. Callers that waited during a failed
+		// attempt share its error. Otherwise the queue would grow for as long as clients retry.
 		if m.broker != nil && m.ids.failures.Load() != failures {
 			return 0, m.ids.failure
 		}
 		c := metadata.Command{TakeIDs: &metadata.TakeIDs{Count: producerIDBlock}}
-		r, err := m.takeIDs(c)
+		r, err := m.allocateIDs(c)
 		if err != nil {
 			m.ids.failure = err
 			m.ids.failures.Add(1)
@@ -110,8 +110,8 @@ func (m *Manager) NextProducerID() (batch.ProducerID, error) {
 	return id, nil
 }
 
-// takeIDs makes the command that takes a block of producer ids.
-func (m *Manager) takeIDs(c metadata.Command) (r metadata.Result, err error) {
+// allocateIDs commits the command that allocates a block of producer IDs.
+func (m *Manager) allocateIDs(c metadata.Command) (r metadata.Result, err error) {
 	if m.broker == nil {
 		return m.propose(c)
 	}
@@ -123,11 +123,12 @@ func (m *Manager) takeIDs(c metadata.Command) (r metadata.Result, err error) {
 	return r, err
 }
 
-// change makes the one command that plan returns for the newest image, which nobody changes in
-// between. On a single node, then brings it into force.
+// change commits the command that plan returns for the latest image. No other change can come
+// between the plan and the commit. On a single node, it calls onCommit, if not nil, before it
+// publishes the new image.
 func (m *Manager) change(
 	validateOnly bool, plan func(*metadata.Image) (metadata.Command,
-		error), then func(metadata.Result),
+		error), onCommit func(metadata.Result),
 ) error {
 	if m.broker != nil {
 		return m.changeCluster(context.Background(), validateOnly,
@@ -146,14 +147,14 @@ func (m *Manager) change(
 	if err != nil {
 		return err
 	}
-	if then != nil {
-		then(r)
+	if onCommit != nil {
+		onCommit(r)
 	}
 	m.image.Store(m.store.Image())
 	return nil
 }
 
-// propose makes a command durable; a failing disk ends the process like everywhere else.
+// propose makes a metadata command durable. A write or fsync error is fatal, as for any log.
 func (m *Manager) propose(c metadata.Command) (metadata.Result, error) {
 	results, err := m.proposeAll([]metadata.Command{c})
 	if err != nil {
@@ -162,15 +163,15 @@ func (m *Manager) propose(c metadata.Command) (metadata.Result, error) {
 	return results[0], results[0].Refused
 }
 
-// proposeAll is propose for several commands, which are made durable together. With ErrStorage
-// nothing of them is on the disk. Who comes while the manager closes is refused: what a change
-// would open, nobody would close.
+// proposeAll makes several commands durable together. After ErrStorage, none of them is on disk. It
+// rejects commands once Close has begun, because partitions opened after that would never be
+// closed.
 func (m *Manager) proposeAll(commands []metadata.Command) ([]metadata.Result, error) {
 	m.mu.RLock()
 	closed := m.mu.closed
 	m.mu.RUnlock()
 	if closed {
-		return nil, fmt.Errorf("%w: the server stops", metadata.ErrClosed)
+		return nil, fmt.Errorf("%w: the server is shutting down", metadata.ErrClosed)
 	}
 	results, err := m.store.ProposeAll(commands)
 	switch {
@@ -183,11 +184,11 @@ func (m *Manager) proposeAll(commands []metadata.Command) ([]metadata.Result, er
 	return results, err
 }
 
-// fail is where every write and fsync error ends: nothing is acknowledged from now on, since every
-// log that failed refuses, and the owner is told to exit.
+// fail handles every fatal write or fsync error. It tells the Manager's owner, once, to exit. A
+// failed log rejects all appends, so no further write to it is acknowledged.
 func (m *Manager) fail(err error) {
 	m.failOnce.Do(func() {
-		m.o.Logger.Error("data directory failed; nothing more is acknowledged", zap.Error(err))
+		m.o.Logger.Error("data directory failed; no further writes are acknowledged", zap.Error(err))
 		m.o.OnFailure(err)
 	})
 }

@@ -10,8 +10,8 @@ import (
 // stepsMax bounds RunUntilIdle: a schedule that never becomes idle is a bug, not a long test.
 const stepsMax = 50_000
 
-// CommitOnce runs one group commit; on a broker, what its Await does. Only for a Manual
-// manager.
+// CommitOnce runs one group commit. On a broker it calls Broker.Await instead. It requires
+// Options.Manual.
 func (m *Manager) CommitOnce() error {
 	if m.broker != nil {
 		return m.broker.Await()
@@ -20,11 +20,11 @@ func (m *Manager) CommitOnce() error {
 	return err
 }
 
-// DeliverOnce runs one step of every schedule, tells partitions of names that others have taken,
-// and reports whether any did something. It also lets the scrub do what is due by the clock. Only
-// for a Manual manager.
+// DeliverOnce runs one step of every schedule, propagates cancellations and replacements, and
+// reports whether any of that did work. It also runs any scrub work that is due. It requires
+// Options.Manual.
 func (m *Manager) DeliverOnce() (worked bool, err error) {
-	m.clocks.tendIfWoken()
+	m.clocks.reconcileIfWoken()
 	m.scrubber.Step()
 	for _, p := range m.partitions() {
 		s := p.Schedule()
@@ -37,14 +37,14 @@ func (m *Manager) DeliverOnce() (worked bool, err error) {
 		}
 		worked = worked || w
 	}
-	if m.teller.isWanted() && m.teller.serveWanted() {
+	if m.propagator.hasRequests() && m.propagator.serveRequests() {
 		worked = true
 	}
 	return worked, nil
 }
 
-// RunUntilIdle commits and delivers until there is nothing left to do at the clock's present time.
-// Only for a Manual manager.
+// RunUntilIdle commits and delivers until no work is left at the current time. It requires
+// Options.Manual.
 func (m *Manager) RunUntilIdle() error {
 	for range stepsMax {
 		if err := m.CommitOnce(); err != nil {
@@ -61,8 +61,8 @@ func (m *Manager) RunUntilIdle() error {
 	return nil
 }
 
-// Retain runs retention once over all partitions, with their settlements. Only for a Manual
-// manager.
+// Retain enforces retention once in all partitions, including the settlements that it needs. It
+// requires Options.Manual.
 func (m *Manager) Retain() error {
 	m.clocks.saveOrWarn()
 	limits := m.retentionLimits()
@@ -74,17 +74,18 @@ func (m *Manager) Retain() error {
 	return nil
 }
 
-// CompactAll compacts every partition that is due. Only for a Manual manager.
-func (m *Manager) CompactAll() { m.cleaner.cleanAll() }
+// CompactAll compacts every eligible partition. It requires Options.Manual.
+func (m *Manager) CompactAll() { m.cleaner.compactAll() }
 
-// CleanStaging frees every staging log of which too much is settled. Only for a Manual manager.
+// CleanStaging cleans each staging log that has enough finished records. It requires
+// Options.Manual.
 func (m *Manager) CleanStaging() { m.cleaner.cleanStaging() }
 
-// SweepIDs forgets message ids that do not count any more, where it is time. Only for a Manual
-// manager.
+// SweepIDs removes expired message IDs in each partition whose sweep is due. It requires
+// Options.Manual.
 func (m *Manager) SweepIDs() { m.cleaner.sweepIDs() }
 
-// CheckpointAll moves every partition's recovery points. Only for a Manual manager.
+// CheckpointAll advances the recovery points of every partition. It requires Options.Manual.
 func (m *Manager) CheckpointAll() error {
 	for _, p := range m.partitions() {
 		if err := p.Checkpoint(nil); err != nil {
@@ -94,13 +95,13 @@ func (m *Manager) CheckpointAll() error {
 	return m.flushIndex()
 }
 
-// FlushIndex makes the schedule index durable as it is. Only for a Manual manager: otherwise the
-// index does so by itself.
+// FlushIndex makes the schedule index durable. It requires Options.Manual; otherwise the index is
+// flushed in the background.
 func (m *Manager) FlushIndex() error { return m.flushIndex() }
 
-// CheckIndex rebuilds every partition's schedule index from its two logs, in a scratch folder, and
-// compares it with the one that was kept step by step. The manager must be idle. Only for a Manual
-// manager: an index that is being changed cannot be compared.
+// CheckIndex rebuilds every partition's schedule index from its two logs in the directory scratch,
+// and compares it with the live index. It requires an idle Manager with Options.Manual, because the
+// index must not change during the comparison.
 func (m *Manager) CheckIndex(scratch string) (err error) {
 	rebuilt, err := index.Open(m.o.FS, scratch, m.o.Logger)
 	if err != nil {

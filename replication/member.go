@@ -10,35 +10,37 @@ import (
 	"github.com/chronosdb/chronosdb/replication/datadir"
 )
 
-// checkMembership refuses to serve a replica's data directory alone: the ends of its logs may not
-// be committed, and the others may have gone on.
+// checkMembership rejects periodic fsync mode on a broker. It also refuses to open a broker's data
+// directory as a single node, because the tails of its logs may be uncommitted, and the other
+// replicas may have advanced.
 func (m *Manager) checkMembership() error {
 	if m.broker != nil {
 		if m.o.FsyncMode == log.Periodic {
-			return errors.New("a member of a group must sync what it acknowledges; use another fsync mode" +
-				" than periodic")
+			return errors.New("a broker in a cluster must sync writes before it acknowledges them; use an " +
+				"fsync mode other than periodic")
 		}
 		return nil
 	}
 	path := m.o.FS.PathJoin(m.o.DataDir, datadir.Broker)
 	_, err := m.o.FS.Stat(path)
 	if err == nil {
-		return fmt.Errorf("%w: %s is that of a broker of a cluster; start it with its --peer-addr",
+		return fmt.Errorf("%w: %s belongs to a broker of a cluster; start it with its --peer-addr",
 			ErrOtherNode, m.o.DataDir)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look for %s: %w", path, err)
+		return fmt.Errorf("stat %s: %w", path, err)
 	}
 	return nil
 }
 
 func (m *Manager) disk() cluster.Disk {
-	return cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir, Settled: m.settled, Scrub: m.scrubber}
+	return cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir, Settled: m.cleanShutdown, Scrub: m.scrubber}
 }
 
-// damageOf returns why a replica is offline for good, or nil. What else keeps one from being opened
-// must end a start: the group would take it for lost, and the member would have to be replaced.
-func damageOf(offline error) error {
+// corruptionOf returns an ErrCorrupt error if offline means that the replica's data is corrupt or
+// missing, and otherwise nil. Other errors must not be reported to the Raft group, which would
+// consider the replica lost and have the member replaced.
+func corruptionOf(offline error) error {
 	is := func(target error) bool { return errors.Is(offline, target) }
 	if is(log.ErrCorrupt) || is(datadir.ErrDisagree) || is(fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", log.ErrCorrupt, offline)

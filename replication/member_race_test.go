@@ -19,14 +19,14 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// runningTrio is three brokers with their own goroutines, by the real clock.
+// runningTrio is a cluster of three brokers that run their goroutines on the real clock.
 type runningTrio struct {
 	t        *testing.T
 	ctx      context.Context
 	disks    [3]*vfs.Crash
 	brokers  [3]atomic.Pointer[cluster.Broker]
 	managers [3]atomic.Pointer[Manager]
-	answered chan struct{} // a batch was
+	acked    chan struct{} // signals that a batch was acknowledged
 }
 
 var runningTopic = TopicSpec{
@@ -64,7 +64,8 @@ func (c *runningTrio) close(i int) {
 	}
 }
 
-// leader returns the index of a member that leads, and its manager; nil when the test is over.
+// leader waits for a leader, and returns its index and Manager. The Manager is nil after the test's
+// timeout.
 func (c *runningTrio) leader() (int, *Manager) {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
@@ -82,7 +83,7 @@ func (c *runningTrio) leader() (int, *Manager) {
 	}
 }
 
-// send sends a batch to whoever leads, until it is acknowledged.
+// send retries a batch on the current leader until it is acknowledged.
 func (c *runningTrio) send(index int32, b batch.Batch) error {
 	for {
 		_, m := c.leader()
@@ -127,19 +128,19 @@ func (c *runningTrio) produce(id batch.ProducerID, ended *atomic.Bool) (values [
 			values = append(values, r.value)
 		}
 		select {
-		case c.answered <- struct{}{}:
+		case c.acked <- struct{}{}:
 		default:
 		}
 	}
 	return values
 }
 
-// disturb changes the leader again and again, and lets members stop and start.
+// disturb repeatedly transfers the leadership and restarts brokers.
 func (c *runningTrio) disturb() {
 	for round := range 12 {
 		for range 100 {
 			select {
-			case <-c.answered:
+			case <-c.acked:
 			case <-c.ctx.Done():
 				c.t.Error("nothing is acknowledged any more")
 				return
@@ -160,11 +161,12 @@ func (c *runningTrio) disturb() {
 	}
 }
 
-// TestRunningMembers: every record that producers send until it is acknowledged comes once.
+// TestRunningMembers checks that every acknowledged record appears exactly once, despite leader
+// changes and retries.
 func TestRunningMembers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	c := &runningTrio{t: t, ctx: ctx, answered: make(chan struct{}, 1)}
+	c := &runningTrio{t: t, ctx: ctx, acked: make(chan struct{}, 1)}
 	for i := range c.disks {
 		c.disks[i] = vfs.NewCrash(1)
 		defer c.close(i)
@@ -197,7 +199,7 @@ func TestRunningMembers(t *testing.T) {
 		got = (&node{Manager: m, t: t, topic: m.Image().TopicByID(runningTopic.ID)}).all()
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("%d records came, of which %d differ; %d were acknowledged", len(got), len(slices.Compact(got)),
+		t.Errorf("read %d records, %d of them distinct; %d were acknowledged", len(got), len(slices.Compact(got)),
 			len(want))
 	}
 }

@@ -24,7 +24,7 @@ import (
 
 const oneDay = 24 * time.Hour
 
-// put appends records without a producer, and lets the node come to rest.
+// put appends records without a producer ID, and expects them to be acknowledged.
 func (n *node) put(recs ...rec) {
 	n.t.Helper()
 	ack, err := n.try(n.batch(-1, -1, recs...), nil)
@@ -37,18 +37,18 @@ func (n *node) put(recs ...rec) {
 	}
 }
 
-// pass lets time go by, and the node come to rest.
-func (n *node) pass(d time.Duration) {
+// advance advances the clock and runs the node until idle.
+func (n *node) advance(d time.Duration) {
 	n.t.Helper()
 	n.clock.Advance(d)
 	n.idle()
 }
 
-// putUnheard appends a batch to a leader that nobody hears any more, and returns the next leader.
-func (c *trio) putUnheard(b batch.Batch, meanwhile func()) *node {
+// putIsolated isolates the leader, appends a batch to it, and returns the next leader.
+func (c *trio) putIsolated(b batch.Batch, meanwhile func()) *node {
 	c.t.Helper()
 	old := c.leader
-	c.away = old
+	c.isolated = old
 	ack, err := old.try(b, nil)
 	c.must(err)
 	old.idle()
@@ -56,10 +56,10 @@ func (c *trio) putUnheard(b batch.Batch, meanwhile func()) *node {
 	c.elect()
 	c.catchUp()
 	if !ack.IsDone() {
-		c.t.Fatal("a producer still waits for a member that leads no more")
+		c.t.Fatal("a producer is still waiting for a deposed leader")
 	}
 	if _, err := ack.Result(); !errors.Is(err, partition.ErrNotLeader) {
-		c.t.Fatalf("what was never committed is answered with %v", err)
+		c.t.Fatalf("the uncommitted batch completed with %v, want ErrNotLeader", err)
 	}
 	return c.leader
 }
@@ -79,66 +79,70 @@ func TestAFollowerTakesAndShowsNothing(t *testing.T) {
 		t.Errorf("a read from a follower gives %v", err)
 	}
 	epoch := c.leader.part().LeaderEpoch()
-	c.handTo(f)
+	c.transferTo(f)
 	f.wantValues("a")
 	if got := f.part().LeaderEpoch(); got <= epoch {
 		t.Errorf("the leader epoch goes from %d to %d", epoch, got)
 	}
 }
 
-// TestAFollowerTakesARecordBeforeItsDelivery: one step of its schedule finds both.
+// TestFollowerAppliesRecordBeforeDelivery covers one schedule step that finds both a staged record
+// and its delivery.
 func TestAFollowerTakesARecordBeforeItsDelivery(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	n.put(rec{"far", at(60_000)})
-	c.follow(f)
+	c.stepFollower(f)
 	n.put(rec{"soon", at(1000)})
-	n.pass(time.Second)
-	c.follow(f)
-	c.handTo(f)
-	f.pass(time.Minute)
+	n.advance(time.Second)
+	c.stepFollower(f)
+	c.transferTo(f)
+	f.advance(time.Minute)
 	f.wantValues("soon", "far")
 }
 
-// TestANewLeaderFollowsBeforeItDelivers: its schedule has heard of a record, and not of its end.
+// TestNewLeaderCatchesUpBeforeDelivering covers a schedule that has applied records, but not their
+// delivery or cancellation.
 func TestANewLeaderFollowsBeforeItDelivers(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	n.put(rec{"delivered", at(1000)})
-	n.sentTo(0, "cancelled", "chronos-schedule-delay=2s", "chronos-schedule-id=x")
-	c.follow(f)
-	n.pass(time.Second)
-	n.sentTo(0, "", "chronos-schedule-cancel=x")
+	n.sendAcked(0, "cancelled", "chronos-schedule-delay=2s", "chronos-schedule-id=x")
+	c.stepFollower(f)
+	n.advance(time.Second)
+	n.sendAcked(0, "", "chronos-schedule-cancel=x")
 	n.put(rec{"unheard", at(500)})
-	c.handTo(f)
-	f.pass(time.Second)
+	c.transferTo(f)
+	f.advance(time.Second)
 	f.wantValues("delivered", "unheard")
 }
 
-// TestANewLeaderKnowsWhatWasDueAtOnce: a producer's next batch must not pass it.
+// TestNewLeaderOrdersDueNowRecords checks that a producer's next batch does not overtake its
+// due-now record after a leader change.
 func TestANewLeaderKnowsWhatWasDueAtOnce(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	n.put(rec{"far", at(60_000)})
-	c.follow(f)
+	c.stepFollower(f)
 	_, err := n.try(n.batch(5, 0, rec{"first", at(0)}, rec{"later", at(1000)}), nil)
 	c.must(err)
 	c.must(n.CommitOnce())
-	c.follow(f)
-	c.handTo(f)
+	c.stepFollower(f)
+	c.transferTo(f)
 	f.append(f.batch(5, 2, rec{value: "second"}))
-	f.pass(time.Second)
+	f.advance(time.Second)
 	f.wantValues("first", "second", "later")
 }
 
-// TestABatchThatIsSentAgainToANewLeader is stored once, and answered with its first offset.
+// TestRetryOnNewLeader checks that the batch is stored once, and acknowledged with its original
+// offset.
 func TestABatchThatIsSentAgainToANewLeader(t *testing.T) {
 	c := startTrio(t)
 	old, b := c.leader, c.leader.batch(5, 0, rec{value: "a"})
 	_, err := old.try(b, nil)
 	c.must(err)
-	c.carry() // The followers get it, and never hear that it is committed.
-	c.away = old
+	c.exchange() // The followers receive the batch, but not its commit.
+	c.isolated = old
 	n := c.elect()
 	if p := n.part(); p.HighWatermark() != 1 || p.LogEnd() != 1 {
 		t.Fatalf("it leads at high watermark %d, log end %d", p.HighWatermark(), p.LogEnd())
@@ -147,23 +151,23 @@ func TestABatchThatIsSentAgainToANewLeader(t *testing.T) {
 	n.wantValues("a")
 }
 
-// recognizable builds a batch "x" for each way to know one again.
-var recognizable = map[string]func(n *node) batch.Batch{
+// dedupCases builds a batch with the value "x" for each way of detecting duplicates.
+var dedupCases = map[string]func(n *node) batch.Batch{
 	"sequence":   func(n *node) batch.Batch { return n.batch(5, 1, rec{value: "x"}) },
-	"message id": func(n *node) batch.Batch { return n.known("x") },
+	"message id": func(n *node) batch.Batch { return n.withIDs("x") },
 }
 
-// TestWhoLosesTheLeadForgetsWhatWasCut: neither sequence nor message id makes a duplicate of a batch
-// that is sent again.
+// TestDeposedLeaderForgetsTruncatedBatch checks that the retry of a truncated batch is not a
+// duplicate, by sequence number or by message ID.
 func TestWhoLosesTheLeadForgetsWhatWasCut(t *testing.T) {
-	for name, build := range recognizable {
+	for name, build := range dedupCases {
 		t.Run(name, func(t *testing.T) {
 			c := startTrio(t)
 			old := c.leader
 			old.append(old.batch(5, 0, rec{value: "committed"}))
 			old.idle()
-			c.putUnheard(build(old), func() {}).put(rec{value: "other 1"}, rec{value: "other 2"})
-			c.handTo(old)
+			c.putIsolated(build(old), func() {}).put(rec{value: "other 1"}, rec{value: "other 2"})
+			c.transferTo(old)
 			ack := old.append(build(old))
 			old.idle()
 			old.wantAck(ack, 3)
@@ -172,7 +176,8 @@ func TestWhoLosesTheLeadForgetsWhatWasCut(t *testing.T) {
 	}
 }
 
-// TestAFollowerForgetsWhatWasCut: it has taken a batch that was never committed, and then another in its place.
+// TestFollowerForgetsTruncatedBatch replaces an uncommitted batch on a follower, which must later
+// accept its retry.
 func TestAFollowerForgetsWhatWasCut(t *testing.T) {
 	c := startTrio(t)
 	f, b := c.followers()[0], c.leader.batch(5, 0, rec{value: "cut"})
@@ -182,24 +187,25 @@ func TestAFollowerForgetsWhatWasCut(t *testing.T) {
 	r := f.part().Replica()
 	c.must(errors.Join(r.Append(progress.Visible, raw, 0), r.Cut(group.Ends{})))
 	c.leader.put(rec{value: "other"})
-	c.handTo(f)
+	c.transferTo(f)
 	f.append(b)
 	f.idle()
 	f.wantValues("other", "cut")
 }
 
-// TestNoSnapshotOfWhatMayBeCut: a start would take it for proof of a commit, and the batch for a duplicate.
+// TestNoSnapshotOfUncommittedBatch checks that a checkpoint excludes uncommitted batches. Recovery
+// would treat them as committed, and drop their retries.
 func TestNoSnapshotOfWhatMayBeCut(t *testing.T) {
-	for name, build := range recognizable {
+	for name, build := range dedupCases {
 		t.Run(name, func(t *testing.T) {
 			c := startTrio(t)
 			old := c.leader
 			old.append(old.batch(5, 0, rec{value: "committed"}))
 			old.idle()
-			c.putUnheard(build(old), func() { c.must(old.CheckpointAll()) }).put(rec{value: "other"})
+			c.putIsolated(build(old), func() { c.must(old.CheckpointAll()) }).put(rec{value: "other"})
 			c.catchUp()
 			c.powerCut(old)
-			c.handTo(old)
+			c.transferTo(old)
 			old.append(build(old))
 			old.idle()
 			old.wantValues("committed", "other", "x")
@@ -207,34 +213,36 @@ func TestNoSnapshotOfWhatMayBeCut(t *testing.T) {
 	}
 }
 
-// TestWhoLosesTheLeadEndsWaitsAtTheGate: no mark of a leader that is cut off moves any more.
+// TestDeposedLeaderReleasesGateWaiters checks that a blocked append fails when its leader steps
+// down, because the watermarks that it waits for never advance.
 func TestWhoLosesTheLeadEndsWaitsAtTheGate(t *testing.T) {
 	c := startTrio(t)
 	old := c.leader
 	old.put(rec{"makes the staging log", at(60_000)})
-	c.away = old
+	c.isolated = old
 	_, err := old.try(old.batch(5, 0, rec{"staged", at(1000)}), nil)
 	c.must(err)
-	p, behind, answered := old.part(), old.batch(5, 1, rec{value: "plain"}), make(chan error, 1)
+	p, behind, acked := old.part(), old.batch(5, 1, rec{value: "plain"}), make(chan error, 1)
 	go func() {
 		_, err := p.Append(t.Context(), behind, partition.AppendOptions{})
-		answered <- err
+		acked <- err
 	}()
 	for probe := partition.NewProbe(p); !probe.IsWaitedFor(); runtime.Gosched() {
-		if len(answered) > 0 {
-			t.Fatalf("the gate is open: %v", <-answered)
+		if len(acked) > 0 {
+			t.Fatalf("the gate is open: %v", <-acked)
 		}
 	}
-	c.until("it leads no more", func() bool { return !old.status().Leads })
+	c.until("the leader has stepped down", func() bool { return !old.status().Leads })
 	if partition.NewProbe(p).IsWaitedFor() {
-		t.Fatal("a producer still waits at the gate of a member that leads no more")
+		t.Fatal("a producer is still waiting at the gate of a deposed leader")
 	}
-	if err := <-answered; !errors.Is(err, partition.ErrNotLeader) {
-		t.Fatalf("who waited at the gate is answered with %v", err)
+	if err := <-acked; !errors.Is(err, partition.ErrNotLeader) {
+		t.Fatalf("the blocked append returned %v, want ErrNotLeader", err)
 	}
 }
 
-// TestProducersWaitForABacklog: until it is committed, or the leadership ends.
+// TestProducersWaitForABacklog checks that appends block until the backlog is committed or the
+// leadership ends.
 func TestProducersWaitForABacklog(t *testing.T) {
 	const backlogBytes = 1 << 10
 	c := startTrioBy(t, 1, TopicSpec{Partitions: 1}, func(_ *Options, l *cluster.Limits) {
@@ -252,61 +260,62 @@ func TestProducersWaitForABacklog(t *testing.T) {
 	}
 	fill()
 	n.idle()
-	c.away = n
+	c.isolated = n
 	fill()
-	c.until("it leads no more", func() bool { return !n.status().Leads })
+	c.until("the leader has stepped down", func() bool { return !n.status().Leads })
 	if _, err := n.try(small, nil); !errors.Is(err, partition.ErrNotLeader) {
 		t.Fatalf("when the leadership has ended, a batch gives %v", err)
 	}
 }
 
-// TestADeliveryThatAgedOutIsNotRepeatedByAFollower: whether it has heard of the delivery, or was away
-// until only the settlement was left, and whatever a power cut leaves.
+// TestADeliveryThatAgedOutIsNotRepeatedByAFollower covers a follower that has applied the delivery,
+// and a follower that was isolated until only the settlement remained. Both then lose power.
 func TestADeliveryThatAgedOutIsNotRepeatedByAFollower(t *testing.T) {
-	for _, isAway := range []bool{false, true} {
+	for _, isIsolated := range []bool{false, true} {
 		c := startTrio(t)
 		n, f := c.leader, c.followers()[0]
 		n.put(rec{"far", at(int(100 * oneDay / time.Millisecond))})
 		n.put(rec{"soon", at(1000)})
-		c.follow(f)
-		if isAway {
-			c.away = f
+		c.stepFollower(f)
+		if isIsolated {
+			c.isolated = f
 		}
-		n.pass(time.Second)
-		n.pass(8 * oneDay)
+		n.advance(time.Second)
+		n.advance(8 * oneDay)
 		c.must(n.Retain())
 		n.idle()
 		c.catchUp()
 		c.must(f.CheckpointAll())
 		if start := partition.NewProbe(f.part()).Log(progress.Visible).Start(); start != 1 {
-			t.Fatalf("away: %v: the follower's log begins at %d", isAway, start)
+			t.Fatalf("isolated %v: the follower's log starts at %d", isIsolated, start)
 		}
 		c.powerCut(f)
-		c.handTo(f)
-		f.pass(100 * oneDay)
+		c.transferTo(f)
+		f.advance(100 * oneDay)
 		f.wantValues("far")
 	}
 }
 
-// TestMessageIDsAgeOnEveryReplica: one that gets a record late does not take its id for new.
+// TestMessageIDsAgeOnEveryReplica checks that a replica that receives a record late uses the
+// original append time for its ID.
 func TestMessageIDsAgeOnEveryReplica(t *testing.T) {
 	c := startTrioWith(t, 1, TopicSpec{Partitions: 1, Configs: map[string]string{"retention.ms": "-1"}})
 	n, f := c.leader, c.followers()[0]
-	c.away = f
-	n.sendKnown(0, "a")
+	c.isolated = f
+	n.sendIDs(0, "a")
 	for range 9 {
-		n.pass(oneDay)
+		n.advance(oneDay)
 		c.must(n.Retain())
 		n.idle()
 	}
-	c.handTo(f)
-	f.sendKnown(1, "a")
-	c.handTo(n)
-	n.sendKnown(-1, "a")
+	c.transferTo(f)
+	f.sendIDs(1, "a")
+	c.transferTo(n)
+	n.sendIDs(-1, "a")
 	n.wantValues("a", "a")
 }
 
-// TestAMarkerThatComesAgainToANewLeader: the coordinator has not heard the answer of the old one.
+// TestMarkerRetryOnNewLeader covers a coordinator that did not receive the old leader's response.
 func TestAMarkerThatComesAgainToANewLeader(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		c := startTrio(t)
@@ -317,14 +326,14 @@ func TestAMarkerThatComesAgainToANewLeader(t *testing.T) {
 		marker := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 1, Commit: commit, RaisesEpoch: true}
 		_, err := n.part().EndTransaction(marker)
 		c.must(errors.Join(err, n.CommitOnce()))
-		c.handTo(f)
+		c.transferTo(f)
 		if _, err := f.part().EndTransaction(marker); err != nil {
 			t.Fatalf("commit: %v: the repeated marker gives %v", commit, err)
 		}
 		f.inTxn(f.txn(5, 1, 0, rec{value: "second"}))
 		f.idle()
 		f.end(5, 2, true)
-		f.pass(time.Second)
+		f.advance(time.Second)
 		if commit {
 			f.wantCommitted("plain", "second", "soon")
 		} else {
@@ -333,13 +342,13 @@ func TestAMarkerThatComesAgainToANewLeader(t *testing.T) {
 	}
 }
 
-// TestAReplicaWithALostLogNeverLeads: the others go on.
+// TestAReplicaWithALostLogNeverLeads also checks that the other replicas keep working.
 func TestAReplicaWithALostLogNeverLeads(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	n.put(rec{value: "a"})
 	c.catchUp()
-	folder := f.folder()
+	folder := f.partDir()
 	c.must(f.Manager.Close())
 	c.must(f.fs.RemoveAll(folder))
 	c.stale = f // Without the metadata leader, the broker cannot begin to rebuild the replica.
@@ -369,7 +378,7 @@ func TestABrokerDoesNotStartAsASingleNode(t *testing.T) {
 	c.catchUp()
 }
 
-// slowDisk lets the next producer snapshot wait, once it is armed.
+// slowDisk blocks the next write of a producer snapshot, once it is armed.
 type slowDisk struct {
 	vfs.FS
 	isArmed *atomic.Bool
@@ -383,8 +392,9 @@ func (d slowDisk) WriteFileAtomic(name string, data []byte) error {
 	return d.FS.WriteFileAtomic(name, data)
 }
 
-// TestNoPartitionLeadsBeforeAllCan: a cancel for the first would not find its record in the second, which a
-// checkpoint holds up.
+// TestNoPartitionLeadsBeforeAllCan blocks the second partition's leader transition with a
+// checkpoint. The first partition must reject a cancellation meanwhile, because it would miss the
+// record in the second.
 func TestNoPartitionLeadsBeforeAllCan(t *testing.T) {
 	began, goOn := make(chan struct{}), make(chan struct{})
 	disk := slowDisk{isArmed: new(atomic.Bool), wait: func() { close(began); <-goOn }}
@@ -393,7 +403,7 @@ func TestNoPartitionLeadsBeforeAllCan(t *testing.T) {
 		o.FS = disk
 	})
 	f := c.followers()[0]
-	c.leader.sentTo(1, "cancelled", inAMinute, named)
+	c.leader.sendAcked(1, "cancelled", inAMinute, scheduleID)
 	c.catchUp()
 	first, second, errs := f.at(0), f.at(1), make(chan error, 2)
 	disk.isArmed.Store(true)
@@ -408,13 +418,13 @@ func TestNoPartitionLeadsBeforeAllCan(t *testing.T) {
 		_, err := first.Append(t.Context(), b, partition.AppendOptions{})
 		errs <- err
 	}()
-	c.handTo(f)
+	c.transferTo(f)
 	if err := <-errs; !errors.Is(err, partition.ErrNotLeader) {
 		t.Fatalf("a cancel during the take-over gives %v", err)
 	}
 	c.must(<-errs)
-	f.sentTo(0, "", cancel)
-	f.pass(2 * time.Minute)
+	f.sendAcked(0, "", cancel)
+	f.advance(2 * time.Minute)
 	f.wantAll()
 }
 
@@ -431,28 +441,30 @@ func (c *trio) addUnpausedPartition() {
 	}))
 }
 
-// TestANewLeaderPausesNewcomers: the previous leader did not pause the new partition of a paused topic.
+// TestNewLeaderPausesNewPartitions covers a previous leader that did not pause the new partition of
+// a paused topic.
 func TestANewLeaderPausesNewcomers(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	if err := f.part().Pause(t.Context(), false); !errors.Is(err, partition.ErrNotLeader) {
-		t.Errorf("an order to a follower gives %v", err)
+		t.Errorf("a command to a follower returned %v", err)
 	}
 	c.must(n.part().Pause(t.Context(), true))
 	c.addUnpausedPartition()
 	c.catchUp()
-	c.away = n
+	c.isolated = n
 	f = c.elect()
 	c.catchUp()
-	f.sentTo(1, "held", inAMinute)
-	f.pass(2 * time.Minute)
+	f.sendAcked(1, "held", inAMinute)
+	f.advance(2 * time.Minute)
 	f.wantAll()
 	c.must(f.at(1).Pause(t.Context(), false))
 	f.idle()
 	f.wantAll("held")
 }
 
-// TestANewcomersPauseThatWasCut: its schedule has stayed, and is empty.
+// TestTruncatedPauseOfNewPartition covers a truncation that leaves the new partition with an empty,
+// unpaused schedule.
 func TestANewcomersPauseThatWasCut(t *testing.T) {
 	c := startTrio(t)
 	n := c.leader
@@ -460,63 +472,65 @@ func TestANewcomersPauseThatWasCut(t *testing.T) {
 	c.stale = c.followers()[0] // It leads next, and cannot pause a partition that it does not know.
 	raftGroupOf(c.followers()[1].Manager).StandAside(true)
 	c.addUnpausedPartition()
-	c.away = n
+	c.isolated = n
 	c.must(errors.Join(n.at(1).MakeSchedule(), n.at(1).BeginPause(), n.CommitOnce()))
 	c.elect()
 	raftGroupOf(c.followers()[1].Manager).StandAside(false)
 	if c.catchUp(); n.at(1).Schedule() == nil || n.at(1).IsPaused() {
 		t.Fatal("the truncation should leave an empty schedule that is not paused")
 	}
-	c.handTo(n)
+	c.transferTo(n)
 	c.syncMetadata()
-	n.sentTo(1, "held", inAMinute)
-	n.pass(2 * time.Minute)
+	n.sendAcked(1, "held", inAMinute)
+	n.advance(2 * time.Minute)
 	n.wantAll()
 }
 
-// TestALeaderThatGoesOfflineMarksNothingMore: the partition forgets whom it had to tell of a name. With its batch
-// and without that knowledge, the next leader would deliver the record that was replaced, too.
+// TestOfflineLeaderReplicatesNothingMore takes a partition offline before it has propagated a
+// replacement. If the batch were replicated without the pending propagation, the next leader would
+// deliver both records.
 func TestALeaderThatGoesOfflineMarksNothingMore(t *testing.T) {
 	c := startTrioWith(t, 1, TopicSpec{Partitions: 2})
 	n := c.leader
-	n.sentTo(0, "old", inAMinute, named)
-	broken, ack := n.at(1), n.sendTo(1, "new", inAMinute, named)
-	n.node.OnOffline = func(*partition.Partition) { c.carry() } // The group has a turn meanwhile.
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	broken, ack := n.at(1), n.sendTo(1, "new", inAMinute, scheduleID)
+	n.node.OnOffline = func(*partition.Partition) { c.exchange() } // The Raft group runs during the transition.
 	takeOffline(broken)
 	if _, err := ack.Result(); err == nil {
 		t.Fatal("the batch is acknowledged")
 	}
-	c.away = n
-	heir := c.elect()
-	heir.pass(2 * time.Minute)
-	heir.wantAll("old")
+	c.isolated = n
+	target := c.elect()
+	target.advance(2 * time.Minute)
+	target.wantAll("old")
 }
 
-// TestIDsThatOnlyTheIndexKnowsOf: after a start, the producer snapshot of a follower says that its log has none.
-// When it deletes that log, it must keep them for the others.
+// TestIDsKnownOnlyToIndex restarts a follower whose producer snapshot says that its log has no
+// message IDs. When it later deletes the records as leader, it must still preserve their IDs for
+// the other replicas.
 func TestIDsThatOnlyTheIndexKnowsOf(t *testing.T) {
 	c := startTrioWith(t, 1, TopicSpec{Partitions: 1})
 	n, f, late := c.leader, c.followers()[0], c.followers()[1]
-	c.away = late
-	for base := 0; base < 1<<14; base += 1 << 12 { // as many as are saved together
+	c.isolated = late
+	for base := 0; base < 1<<14; base += 1 << 12 { // enough IDs to trigger a save
 		ids := make([]string, 1<<12)
 		for i := range ids {
 			ids[i] = fmt.Sprint("m", base+i)
 		}
-		n.sendKnown(batch.Offset(base), ids...)
+		n.sendIDs(batch.Offset(base), ids...)
 	}
 	hasAll := func() bool { return f.status().Applied == n.status().Last }
-	c.until("it has all", hasAll)
+	c.until("the follower has caught up", hasAll)
 	c.must(f.FlushIndex())
 	c.powerCut(f)
 	n.put(rec{value: "plain"})
-	c.until("it has all again", hasAll)
+	c.until("the restarted follower has caught up", hasAll)
 	c.beginTransfer(f)
-	c.until("it leads", func() bool { return f.status().Leads })
+	c.until("the follower is the leader", func() bool { return f.status().Leads })
 	c.leader = f
 	_, err := f.part().DeleteRecords(t.Context(), partition.BeforeHighWatermark)
 	c.must(err)
-	c.handTo(late)
-	late.sendKnown(-1, "m7")
+	c.transferTo(late)
+	late.sendIDs(-1, "m7")
 	late.wantValues()
 }

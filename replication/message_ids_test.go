@@ -20,9 +20,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// known builds a batch of which each record has its value as its message id; one that ends with !
-// waits for a minute, and what follows a = is the value alone.
-func (n *node) known(values ...string) batch.Batch {
+// withIDs builds a batch with one record for each value. The part of the value before any "=" is
+// the message ID. A trailing "!" is not part of the ID, and delays the record by a minute.
+func (n *node) withIDs(values ...string) batch.Batch {
 	n.t.Helper()
 	now := clock.ToMs(n.clock.Now())
 	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
@@ -48,25 +48,26 @@ func (n *node) known(values ...string) batch.Batch {
 	return b
 }
 
-// send appends a batch and wants it acknowledged with a base offset.
-func (n *node) sendKnown(base batch.Offset, values ...string) {
+// sendIDs appends the batch that withIDs builds, and expects it to be acknowledged with the given
+// base offset.
+func (n *node) sendIDs(base batch.Offset, values ...string) {
 	n.t.Helper()
-	ack := n.append(n.known(values...))
+	ack := n.append(n.withIDs(values...))
 	n.idle()
 	n.wantAck(ack, base)
 }
 
 func TestMessageIDs(t *testing.T) {
 	n := startNode(t)
-	n.sendKnown(0, "a", "b")
-	n.sendKnown(2, "c")       // new and due now: its real offset
-	n.sendKnown(-1, "a")      // it came before
-	n.sendKnown(-1, "d", "d") // also in one batch
-	n.sendKnown(-1, "e!", "=plain", "e", "b")
-	n.sendKnown(-1, "e")
+	n.sendIDs(0, "a", "b")
+	n.sendIDs(2, "c")       // A new plain record gets a real offset.
+	n.sendIDs(-1, "a")      // a duplicate
+	n.sendIDs(-1, "d", "d") // a duplicate within one batch
+	n.sendIDs(-1, "e!", "=plain", "e", "b")
+	n.sendIDs(-1, "e")
 	n.wantValues("a", "b", "c", "d", "=plain")
 	if got := n.Metrics().Pending; got != 1 {
-		t.Errorf("%d records wait, want e", got)
+		t.Errorf("%d records are pending, want only e", got)
 	}
 	n.clock.Advance(time.Minute)
 	n.idle()
@@ -75,40 +76,40 @@ func TestMessageIDs(t *testing.T) {
 		t.Errorf("%d duplicates are counted, not 5", got)
 	}
 	n.clock.Advance(7*24*time.Hour - time.Minute - 1)
-	n.sendKnown(-1, "a")
+	n.sendIDs(-1, "a")
 	n.clock.Advance(1)
-	n.sendKnown(6, "a")
-	n.sendKnown(-1, "a")
+	n.sendIDs(6, "a")
+	n.sendIDs(-1, "a")
 }
 
 func TestMessageIDsCanBeSwitchedOff(t *testing.T) {
-	n := limited(t, metadata.ConfigDedupEnable, "false")
-	n.sendKnown(0, "a")
-	n.sendKnown(1, "a")
+	n := startWithConfigs(t, metadata.ConfigDedupEnable, "false")
+	n.sendIDs(0, "a")
+	n.sendIDs(1, "a")
 	n.set(metadata.ConfigDedupEnable, "true")
-	n.sendKnown(2, "a")
+	n.sendIDs(2, "a")
 	n.set(metadata.ConfigScheduleEnable, "false")
-	n.sendKnown(-1, "a")
-	n.sendKnown(3, "b!") // a plain header now
+	n.sendIDs(-1, "a")
+	n.sendIDs(3, "b!") // The delay header is ignored.
 	n.set(metadata.ConfigDedupTTL, "1000")
 	n.clock.Advance(time.Second)
-	n.sendKnown(4, "a")
+	n.sendIDs(4, "a")
 	n.wantValues("a", "a", "a", "b!", "a")
 }
 
-// TestADuplicateWaitsForItsOriginal: the staging log could survive a crash that takes the original
-// from the partition log.
+// TestADuplicateWaitsForItsOriginal checks that a duplicate is not dropped before its original is
+// durable. A crash could otherwise keep the drop and lose the original.
 func TestADuplicateWaitsForItsOriginal(t *testing.T) {
 	n := startNode(t)
-	first := n.append(n.known("a"))
-	if _, err := n.try(n.known("a"), nil); !errors.Is(err, errGate) {
-		t.Fatalf("a duplicate of what is not durable: %v", err)
+	first := n.append(n.withIDs("a"))
+	if _, err := n.try(n.withIDs("a"), nil); !errors.Is(err, errGate) {
+		t.Fatalf("a duplicate of an unsynced record: %v", err)
 	}
 	n.powerCut()
 	if first.IsDone() {
 		t.Fatal("it was acknowledged")
 	}
-	n.sendKnown(0, "a")
+	n.sendIDs(0, "a")
 	n.wantValues("a")
 }
 
@@ -119,7 +120,7 @@ func TestMessageIDsSurvive(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		end  func(n *node)
-		late time.Duration // an id that was learned from the partition log counts so much longer
+		late time.Duration // extra lifetime of an ID that is replayed from the partition log
 	}{
 		{"clean stop", func(n *node) { _ = n.Manager.Close() }, 0},
 		{"kill", func(n *node) { n.fs = n.fs.Crash(1, rand.New(rand.NewPCG(1, 2))) }, time.Hour},
@@ -136,37 +137,37 @@ func TestMessageIDsSurvive(t *testing.T) {
 		for _, checkpoint := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, checkpoint %v", tc.name, checkpoint), func(t *testing.T) {
 				n := startNode(t)
-				n.sendKnown(0, "a", "b")
-				n.sendKnown(-1, "c!", "a")
+				n.sendIDs(0, "a", "b")
+				n.sendIDs(-1, "c!", "a")
 				if checkpoint {
 					if err := n.CheckpointAll(); err != nil {
 						t.Fatal(err)
 					}
 				}
-				n.sendKnown(2, "d")
+				n.sendIDs(2, "d")
 				n.clock.Advance(time.Hour)
 				tc.end(n)
 				n.open()
 				for _, id := range []string{"a", "b", "c", "d"} {
-					n.sendKnown(-1, id)
+					n.sendIDs(-1, id)
 				}
 				n.wantValues("a", "b", "d", "c!")
 				n.clock.Advance(7*24*time.Hour - time.Hour - 1)
-				n.sendKnown(-1, "a", "b", "c", "d")
+				n.sendIDs(-1, "a", "b", "c", "d")
 				n.clock.Advance(1 + tc.late)
-				n.sendKnown(4, "a", "b", "c", "d")
+				n.sendIDs(4, "a", "b", "c", "d")
 			})
 		}
 	}
 }
 
-// TestMessageIDsOutliveTheirRecords lets retention, a deletion and a compaction take the records, and
-// then the index be lost.
+// TestMessageIDsOutliveTheirRecords removes records by retention, DeleteRecords or compaction, and
+// then removes the index.
 func TestMessageIDsOutliveTheirRecords(t *testing.T) {
 	fill := func(n *node) (ids []string) {
 		for i := range 60 {
 			id := fmt.Sprintf("%d=%01000d", i, 0)
-			n.sendKnown(batch.Offset(i), id)
+			n.sendIDs(batch.Offset(i), id)
 			ids = append(ids, id)
 		}
 		return ids
@@ -186,9 +187,9 @@ func TestMessageIDsOutliveTheirRecords(t *testing.T) {
 		{"compaction", func(n *node) error {
 			n.set(metadata.ConfigCleanupPolicy, "compact")
 			n.set("min.cleanable.dirty.ratio", "0.01")
-			n.set(metadata.ConfigDedupEnable, "false") // The same keys again, so that the old ones go.
+			n.set(metadata.ConfigDedupEnable, "false") // Rewrite the keys, so that the old records are removed.
 			for i := range 60 {
-				n.sendKnown(batch.Offset(60+i), fmt.Sprintf("%d=%01000d", i, 1))
+				n.sendIDs(batch.Offset(60+i), fmt.Sprintf("%d=%01000d", i, 1))
 			}
 			n.set(metadata.ConfigDedupEnable, "true")
 			n.CompactAll()
@@ -212,7 +213,7 @@ func TestMessageIDsOutliveTheirRecords(t *testing.T) {
 			n.open()
 			end := n.part().LogEnd()
 			for _, id := range ids {
-				n.sendKnown(-1, id)
+				n.sendIDs(-1, id)
 			}
 			if got := n.part().LogEnd(); got != end {
 				t.Errorf("the log grew from %d to %d", end, got)
@@ -221,33 +222,34 @@ func TestMessageIDsOutliveTheirRecords(t *testing.T) {
 	}
 }
 
-// TestAFullDiskForgetsTheIDs: a batch that is refused for want of space is new when it comes again.
+// TestAFullDiskForgetsTheIDs checks that the retry of a batch that a full disk rejected is not a
+// duplicate.
 func TestAFullDiskForgetsTheIDs(t *testing.T) {
 	n, disk, _ := startFaulty(t)
-	n.sendKnown(0, "a")
+	n.sendIDs(0, "a")
 	disk.Add(vfs.Fault{Op: vfs.OpAllocate, Glob: "*.log", Times: 1, Err: vfs.ErrNoSpace})
 	large := "b=" + strings.Repeat("x", 900_000)
-	if _, err := n.try(n.known(large, "c"), nil); !errors.Is(err, partition.ErrStorage) {
-		t.Fatalf("the disk was to be full: %v", err)
+	if _, err := n.try(n.withIDs(large, "c"), nil); !errors.Is(err, partition.ErrStorage) {
+		t.Fatalf("got %v, want ErrStorage", err)
 	}
 	disk.Clear()
-	n.sendKnown(1, "c", large)
+	n.sendIDs(1, "c", large)
 }
 
-// TestAFullDiskLetsRecordsWithIDsGo: their ids cannot be copied, which matters only if the index does
-// not have them durably.
+// TestDeleteRecordsWithIDsOnFullDisk covers message IDs that cannot be copied to the staging log.
+// Their records may be deleted only if the index has the IDs durably.
 func TestAFullDiskLetsRecordsWithIDsGo(t *testing.T) {
 	n, disk, _ := startFaulty(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "16384")
 	for i := range 60 {
-		n.sendKnown(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
+		n.sendIDs(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
 	}
 	if err := n.part().Checkpoint(nil); err != nil {
 		t.Fatal(err)
 	}
 	disk.SetFree(0)
 	if _, err := n.part().DeleteRecords(context.Background(), 50); !errors.Is(err, partition.ErrStorage) {
-		t.Fatalf("the ids are nowhere else, and the answer is %v", err)
+		t.Fatalf("deleting the only durable copy of the IDs returned %v", err)
 	}
 	disk.SetFree(-1)
 	if err := n.CheckpointAll(); err != nil {
@@ -262,14 +264,14 @@ func TestAFullDiskLetsRecordsWithIDsGo(t *testing.T) {
 	disk.SetFree(-1)
 	n.powerCut()
 	for i := range 60 {
-		n.sendKnown(-1, fmt.Sprint(i))
+		n.sendIDs(-1, fmt.Sprint(i))
 	}
 }
 
 func TestMessageIDsExpire(t *testing.T) {
-	n := limited(t, metadata.ConfigDedupTTL, "600000")
+	n := startWithConfigs(t, metadata.ConfigDedupTTL, "600000")
 	for i := range 100 {
-		n.sendKnown(batch.Offset(i), fmt.Sprint(i))
+		n.sendIDs(batch.Offset(i), fmt.Sprint(i))
 		n.clock.Advance(time.Minute)
 		if i%10 == 0 {
 			if err := n.CheckpointAll(); err != nil {
@@ -279,7 +281,7 @@ func TestMessageIDsExpire(t *testing.T) {
 		}
 	}
 	if s := n.part().Stats().MessageIDs; s.IDs > 12 || s.IDs == 0 {
-		t.Errorf("%d ids are remembered, of which 10 count", s.IDs)
+		t.Errorf("%d IDs are stored, of which 10 are unexpired", s.IDs)
 	}
 }
 
@@ -310,7 +312,8 @@ func TestMalformedMessageIDs(t *testing.T) {
 	}
 }
 
-// TestABatchOfVeryManyMessageIDs: one more than may be refuses it, and names that record.
+// TestABatchOfVeryManyMessageIDs checks that one ID over the limit rejects the batch, with an error
+// that names the record.
 func TestABatchOfVeryManyMessageIDs(t *testing.T) {
 	n := startNode(t)
 	b := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
@@ -321,7 +324,7 @@ func TestABatchOfVeryManyMessageIDs(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		add() // one without an id does not count
+		add() // A record without an ID does not count.
 		for i := range count {
 			add(batch.Header{Key: batch.HeaderMessageID, Value: fmt.Append(nil, count, i)})
 		}

@@ -33,8 +33,8 @@ func (n *node) loseIndex() {
 	}
 }
 
-// TestMessageIDsAndAClockThatJumps: while the clock is wrong, ids neither expire nor are remembered
-// for longer than they count.
+// TestMessageIDsAndAClockThatJumps checks that a wrong clock neither shortens nor extends the
+// lifetime of message IDs.
 func TestMessageIDsAndAClockThatJumps(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		t.Run(fmt.Sprintf("index lost %v", lost), func(t *testing.T) {
@@ -44,15 +44,15 @@ func TestMessageIDsAndAClockThatJumps(t *testing.T) {
 			}
 			n.openGuarded()
 			start := n.clock.Now()
-			n.sendKnown(0, "before")
+			n.sendIDs(0, "before")
 			if err := n.CheckpointAll(); err != nil {
 				t.Fatal(err)
 			}
 			n.clock.Set(start.Add(365 * day))
-			n.sendKnown(-1, "before")
-			n.sendKnown(1, "meanwhile")
-			n.sendKnown(-1, "staged!")
-			// The id of what is deleted now has to last.
+			n.sendIDs(-1, "before")
+			n.sendIDs(1, "meanwhile")
+			n.sendIDs(-1, "staged!")
+			// The deleted record's ID must survive.
 			if _, err := n.part().DeleteRecords(context.Background(), 1); err != nil {
 				t.Fatal(err)
 			}
@@ -61,38 +61,38 @@ func TestMessageIDsAndAClockThatJumps(t *testing.T) {
 				n.loseIndex()
 				n.openGuarded()
 			}
-			n.sendKnown(-1, "before", "meanwhile", "staged")
+			n.sendIDs(-1, "before", "meanwhile", "staged")
 			n.clock.Advance(30 * day)
-			n.sendKnown(2, "before", "meanwhile", "staged")
+			n.sendIDs(2, "before", "meanwhile", "staged")
 		})
 	}
 }
 
-// TestMessageIDsElsewhereAndAClockThatIsAccepted: an id counts for its whole time behind a step of the
-// clock, also in a partition that did not append it.
+// TestMessageIDsAcrossPartitionsAfterAcceptedJump checks that an ID keeps its lifetime in all
+// partitions after a clock step.
 func TestMessageIDsElsewhereAndAClockThatIsAccepted(t *testing.T) {
 	n := startWide(t, 2)
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}
 	n.openGuarded()
-	n.sentTo(0, "first", "chronos-message-id=a")
+	n.sendAcked(0, "first", "chronos-message-id=a")
 	n.clock.Set(n.clock.Now().Add(30 * day))
 	if n.AcceptClock() != 30*day {
 		t.Fatal("the clock was trusted")
 	}
 	for i := range int32(2) {
-		n.sentTo(i, "again", "chronos-message-id=a")
+		n.sendAcked(i, "again", "chronos-message-id=a")
 	}
 	n.wantAll("first")
 }
 
-// TestMessageIDsAroundAnIdleTime: an id that was learned from the log is not taken for as young as
-// what came days later.
+// TestMessageIDsAroundAnIdleTime checks that an ID replayed from the log does not get the append
+// time of a record from days later.
 func TestMessageIDsAroundAnIdleTime(t *testing.T) {
 	n := startNode(t)
 	for i, pause := range []time.Duration{time.Minute, 6 * day, 0} {
-		n.sendKnown(batch.Offset(i), fmt.Sprint(i))
+		n.sendIDs(batch.Offset(i), fmt.Sprint(i))
 		if err := n.CheckpointAll(); err != nil {
 			t.Fatal(err)
 		}
@@ -100,13 +100,14 @@ func TestMessageIDsAroundAnIdleTime(t *testing.T) {
 	}
 	n.loseIndex()
 	n.open()
-	n.sendKnown(-1, "0", "1", "2")
+	n.sendIDs(-1, "0", "1", "2")
 	n.clock.Advance(2 * day)
-	n.sendKnown(3, "0", "1")
-	n.sendKnown(-1, "2")
+	n.sendIDs(3, "0", "1")
+	n.sendIDs(-1, "2")
 }
 
-// TestExpiredMessageIDsAreNotRead loses the index after the ids of a first segment have expired.
+// TestExpiredMessageIDsAreNotRead removes the index after the IDs in the first segment have
+// expired.
 func TestExpiredMessageIDsAreNotRead(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "16384")
@@ -127,17 +128,17 @@ func TestExpiredMessageIDsAreNotRead(t *testing.T) {
 		return reads
 	}
 	for i := range 60 {
-		n.sendKnown(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
+		n.sendIDs(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
 	}
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
 	}
 	live := readsOfFirst()
 	n.clock.Advance(30 * day)
-	n.sendKnown(60, "new")
+	n.sendIDs(60, "new")
 	if expired := readsOfFirst(); live < 10 || expired > 3 {
 		t.Errorf("%d reads of the first segment, %d after its ids had expired", live, expired)
 	}
-	n.sendKnown(-1, "new")
-	n.sendKnown(61, "0")
+	n.sendIDs(-1, "new")
+	n.sendIDs(61, "0")
 }

@@ -16,55 +16,55 @@ import (
 )
 
 const (
-	// TopicMetricsMax bounds the topics that have figures of their own: those that were there first.
-	// The others are summed up as OtherTopics, so that whoever makes topics does not make time series.
+	// TopicMetricsMax is the number of topics that get their own metrics, oldest first. All other
+	// topics are summed as OtherTopics, so that creating topics cannot create unbounded time series.
 	TopicMetricsMax = 100
-	// OtherTopics is what the sum of the topics beyond TopicMetricsMax is called. No topic is: a
-	// name begins with no parenthesis.
+	// OtherTopics is the name for the sum of the topics beyond TopicMetricsMax. It is not a valid
+	// topic name.
 	OtherTopics = "(other)"
-	// OfflineMetricsMax bounds the partitions that are named as offline.
+	// OfflineMetricsMax bounds the length of Metrics.Offline.
 	OfflineMetricsMax = 100
-	// metricsScanMax bounds the entries of the index that a snapshot counts one by one.
+	// metricsScanMax bounds the index entries that one call of Metrics scans.
 	metricsScanMax = 50_000
 )
 
-// Metrics is a snapshot of what a node's partitions hold and have done.
+// Metrics is a snapshot of a node's gauges and counters.
 type Metrics struct {
 	Partitions        int
 	PartitionsMax     int // Options.PartitionsMax
 	OfflinePartitions int
-	Offline           []string // names of the first OfflineMetricsMax of them, sorted
+	Offline           []string // sorted names; at most OfflineMetricsMax
 	Scrub             scrub.Report
-	Repairs           int64 // of corrupt batches, from other replicas
-	LogBytes          int64 // of all partition logs
-	StagingBytes      int64 // of all staging logs
+	Repairs           int64 // corrupt batches repaired from other replicas
+	LogBytes          int64 // size of all partition logs
+	StagingBytes      int64 // size of all staging logs
 	LogSegments       int
 	StagingSegments   int
-	Topics            []TopicMetrics // at most TopicMetricsMax, and one of the others
+	Topics            []TopicMetrics // at most TopicMetricsMax, plus OtherTopics
 	Counts
 	Pending          int64
 	Clock            ClockState
-	PausedPartitions int   // whose deliveries an operator has paused
-	RefusedInvalid   int64 // batches of scheduled records with control headers that make no sense
-	RefusedLimit     int64 // batches beyond chronos.schedule.max.pending
-	IndexBytes       int64 // of the schedule index on disk
+	PausedPartitions int   // partitions whose deliveries an operator has paused
+	RefusedInvalid   int64 // batches rejected for invalid control headers
+	RefusedLimit     int64 // batches rejected by chronos.schedule.max.pending
+	IndexBytes       int64 // size of the schedule index on disk
 	MessageIDs       dedup.Stats
 	HasNextDue       bool
-	NextDue          clock.UnixMs // of what is not on its way yet
+	NextDue          clock.UnixMs // earliest due time, excluding deliveries in flight
 	Schedules        timer.Stats  // summed over all partitions
 	Commits          log.CommitterStats
 	Buffers          log.BuffersStats // zero in periodic mode
 	Journal          journal.Stats    // zero in periodic mode
 }
 
-// Counts is what logs have counted since the start, those included that are gone.
+// Counts holds the counters of all logs since startup, including logs that have been closed.
 type Counts struct {
-	IndexRebuilds int64 // of segments whose index was damaged or missing
-	CutBytes      int64 // torn tails that the start has cut
+	IndexRebuilds int64 // corrupt or missing segment indexes that were rebuilt
+	CutBytes      int64 // bytes of torn tails that recovery truncated
 	Compaction    CompactionMetrics
 }
 
-// CompactionMetrics is what compaction has done to all logs since the start.
+// CompactionMetrics holds the compaction counters of all logs since startup.
 type CompactionMetrics struct {
 	Passes                  int64
 	ReadBytes, WrittenBytes int64
@@ -72,26 +72,28 @@ type CompactionMetrics struct {
 	Took                    time.Duration
 }
 
-// TopicMetrics are one topic's figures.
+// TopicMetrics holds the metrics of one topic.
 type TopicMetrics struct {
 	Topic string
 	partition.Traffic
-	LogBytes int64 // of the partition logs
+	LogBytes int64 // size of the partition logs
 	Segments int
-	// Due says how soon what is pending is due. Of all topics, metricsScanMax entries are counted, the
-	// rest is estimated. It has no buckets where no record was ever scheduled.
+	// Due is a histogram of the pending records by time until due. At most metricsScanMax entries are
+	// counted across all topics, and the remainder is estimated. Due has no buckets if the topic never
+	// had a scheduled record.
 	Due pending.Histogram
 }
 
 // topicParts are the partitions of one topic that are in service.
 type topicParts struct {
-	topic *metadata.Topic
-	own   bool              // whether it has figures of its own
-	gone  partition.Traffic // of its partitions that are offline; of such a topic only
-	parts []*partition.Partition
+	topic     *metadata.Topic
+	hasSeries bool              // the topic has its own time series
+	past      partition.Traffic // traffic of its retired partitions, if hasSeries
+	parts     []*partition.Partition
 }
 
-// Metrics sums up the node. It takes short locks only, and reads some of the schedule index.
+// Metrics returns the node's metrics. It holds locks only briefly, and reads part of the schedule
+// index.
 func (m *Manager) Metrics() Metrics {
 	s := Metrics{
 		PartitionsMax: m.o.PartitionsMax, Commits: m.committer.Stats(), Clock: m.ClockState(),
@@ -114,14 +116,14 @@ func (m *Manager) Metrics() Metrics {
 		}
 	}
 	for _, t := range topics {
-		one := TopicMetrics{Topic: t.topic.Name, Traffic: t.gone}
+		one := TopicMetrics{Topic: t.topic.Name, Traffic: t.past}
 		for _, p := range t.parts {
 			schedule := m.countedSchedule(p)
 			addMetrics(&s, &one, p, schedule != nil)
-			// Without an index there is nothing to count; what is wrong with it is said elsewhere.
+			// A failed index leaves nothing to count, and its error is reported elsewhere.
 			_ = c.Take(schedule, &one.Due)
 		}
-		if t.own {
+		if t.hasSeries {
 			s.Topics = append(s.Topics, one)
 		} else {
 			others.add(one)
@@ -136,8 +138,8 @@ func (m *Manager) Metrics() Metrics {
 	return s
 }
 
-// countedSchedule returns a partition's schedule, or nil. In a cluster what is pending counts where
-// it is led, so that a sum over the brokers has it once.
+// countedSchedule returns a partition's schedule, or nil. In a cluster only the leader counts
+// pending records, so that a sum over all brokers counts each record once.
 func (m *Manager) countedSchedule(p *partition.Partition) *timer.Schedule {
 	if m.broker != nil && !p.Leads() {
 		return nil
@@ -145,20 +147,20 @@ func (m *Manager) countedSchedule(p *partition.Partition) *timer.Schedule {
 	return p.Schedule()
 }
 
-// topicParts collects the partitions by topic, the oldest topic first, counts them in s, and adds
-// what is gone to s and to the others.
+// topicParts groups the partitions by topic, oldest topic first, and counts them in s. It
+// initializes s and others with the counters of retired partitions.
 func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics) {
 	m.mu.RLock()
-	image := m.Image() // under the lock, as a deletion changes both
-	gone := &m.mu.retired
+	image := m.Image() // Read under the lock: a deletion changes both image and slots.
+	past := &m.mu.retired
 	for id, slots := range m.mu.slots {
 		t := topicParts{topic: image.TopicByID(id)}
-		if retired := gone.topics[id]; retired != nil {
-			t.own, t.gone = true, *retired
+		if retired := past.topics[id]; retired != nil {
+			t.hasSeries, t.past = true, *retired
 		}
 		for _, one := range slots {
 			if one.partition == nil && one.offline == nil {
-				continue // Other brokers have it.
+				continue // This broker has no replica.
 			}
 			s.Partitions++
 			if one.offline == nil {
@@ -172,8 +174,8 @@ func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics)
 			all = append(all, t)
 		}
 	}
-	s.Counts, s.Schedules = gone.counts, gone.schedules
-	others = TopicMetrics{Topic: OtherTopics, Traffic: gone.others}
+	s.Counts, s.Schedules = past.counts, past.schedules
+	others = TopicMetrics{Topic: OtherTopics, Traffic: past.others}
 	m.mu.RUnlock()
 	slices.Sort(s.Offline)
 	s.Offline = s.Offline[:min(len(s.Offline), OfflineMetricsMax)]
@@ -181,7 +183,7 @@ func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics)
 	return all, others
 }
 
-// addMetrics adds one partition to the node's figures and to those of its topic.
+// addMetrics adds one partition to the metrics of the node and of its topic.
 func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition, countsPending bool) {
 	one := p.Stats()
 	if !countsPending {
@@ -203,7 +205,7 @@ func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition, countsPendi
 	}
 }
 
-// addLog adds what either kind of log counts.
+// addLog adds the counters of a partition log or a staging log.
 func (s *Metrics) addLog(stats log.Stats) {
 	s.Counts.add(Counts{
 		IndexRebuilds: stats.IndexRebuilds, CutBytes: stats.CutBytes,
@@ -215,7 +217,6 @@ func (s *Metrics) addLog(stats log.Stats) {
 	})
 }
 
-// add adds what other logs have counted.
 func (c *Counts) add(o Counts) {
 	c.IndexRebuilds += o.IndexRebuilds
 	c.CutBytes += o.CutBytes
@@ -226,7 +227,6 @@ func (c *Counts) add(o Counts) {
 	c.Compaction.Took += o.Compaction.Took
 }
 
-// add adds another topic's figures.
 func (t *TopicMetrics) add(o TopicMetrics) {
 	t.Traffic.Add(o.Traffic)
 	t.LogBytes += o.LogBytes
@@ -246,7 +246,7 @@ func addStats(sum *timer.Stats, one timer.Stats) {
 	addCounters(sum, one)
 }
 
-// addCounters adds what only grows.
+// addCounters adds one partition's counters to a sum, without its gauges.
 func addCounters(sum *timer.Stats, one timer.Stats) {
 	sum.Delivered += one.Delivered
 	sum.Settled += one.Settled

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// TestMetricsCountWhatGoesThrough compares the counts with what was appended and served.
+// TestMetricsCountTraffic compares the counters with the appended and fetched data.
 func TestMetricsCountWhatGoesThrough(t *testing.T) {
 	n := startNode(t)
 	plain := n.batch(-1, -1, rec{value: "a"}, rec{value: "b"})
@@ -32,19 +32,19 @@ func TestMetricsCountWhatGoesThrough(t *testing.T) {
 		BytesIn: int64(len(plain) + len(first) + len(staged)), RecordsIn: 4, BytesOut: 520, RecordsOut: 4,
 	}
 	if got.Traffic != want || got.LogBytes != int64(len(plain)+len(first)) || got.Segments != 1 {
-		t.Errorf("figures %+v, want %+v and %d bytes of log", got, want, len(plain)+len(first))
+		t.Errorf("metrics %+v, want %+v and %d bytes of log", got, want, len(plain)+len(first))
 	}
 	if m.LogBytes != got.LogBytes || m.StagingBytes == 0 || m.LogSegments != 1 || m.StagingSegments != 1 {
 		t.Errorf("sums %+v", m)
 	}
 }
 
-// TestMetricsBoundTheTopics makes more topics than may have figures of their own.
+// TestMetricsBoundTheTopics creates more than TopicMetricsMax topics.
 func TestMetricsBoundTheTopics(t *testing.T) {
 	n := startNode(t)
 	var names []string
 	for i := range TopicMetricsMax + 20 {
-		// Names whose order is not that of creation.
+		// The names do not sort in creation order.
 		name := fmt.Sprintf("topic-%d", (i*37)%1000)
 		names = append(names, name)
 		topic, err := n.CreateTopic(TopicSpec{Name: name, Partitions: 1, ReplicationFactor: -1}, false)
@@ -80,13 +80,13 @@ func TestMetricsNameOfflinePartitions(t *testing.T) {
 	takeOffline(n.part())
 	m := n.Metrics()
 	if m.Partitions != 1 || m.OfflinePartitions != 1 || !slices.Equal(m.Offline, []string{"t-0"}) {
-		t.Errorf("figures %+v", m)
+		t.Errorf("metrics %+v", m)
 	}
 }
 
-// figures are the counters of a snapshot, none of which may ever fall: a scraper takes that for a
-// restart, and what is left for a sudden growth.
-func figures(m Metrics) map[string]int64 {
+// countersOf returns the counters in m. None may ever decrease, because Prometheus would see a
+// reset followed by a spike.
+func countersOf(m Metrics) map[string]int64 {
 	out := map[string]int64{
 		"delivered": m.Schedules.Delivered, "settled": m.Schedules.Settled,
 		"compactions": m.Compaction.Passes, "compacted": m.Compaction.ReadBytes,
@@ -100,18 +100,18 @@ func figures(m Metrics) map[string]int64 {
 	return out
 }
 
-// wantNoneFell compares two snapshots; a topic that is gone has no figures.
-func wantNoneFell(t *testing.T, what string, before, after Metrics) {
+// wantNoDecrease checks that no counter has decreased. It skips the series of deleted topics.
+func wantNoDecrease(t *testing.T, what string, before, after Metrics) {
 	t.Helper()
-	now := figures(after)
-	for name, n := range figures(before) {
+	now := countersOf(after)
+	for name, n := range countersOf(before) {
 		if left, ok := now[name]; ok && left < n {
 			t.Errorf("%s: %s fell from %d to %d", what, name, n, left)
 		}
 	}
 }
 
-// compactAndDeliver makes the node's topic count something of everything.
+// compactAndDeliver makes the compaction and delivery counters nonzero.
 func (n *node) compactAndDeliver() {
 	n.t.Helper()
 	n.set("cleanup.policy", "compact")
@@ -119,10 +119,10 @@ func (n *node) compactAndDeliver() {
 		if _, err := n.try(n.keyed("k"), nil); err != nil {
 			n.t.Fatal(err)
 		}
-		n.clock.Advance(8 * 24 * time.Hour) // so that each has a segment
+		n.clock.Advance(8 * 24 * time.Hour) // Roll a segment for each record.
 		n.idle()
 	}
-	n.cleaner.cleanAll()
+	n.cleaner.compactAll()
 	n.set("cleanup.policy", "delete")
 	n.append(n.batch(-1, -1, rec{value: "later", delay: at(5)}))
 	n.clock.Advance(time.Second)
@@ -132,8 +132,8 @@ func (n *node) compactAndDeliver() {
 	}
 }
 
-// TestCountersOutliveTheirTopics deletes topics and takes a partition offline. No counter falls, and
-// no topic that was counted with the others gets figures of its own.
+// TestCountersOutliveTheirTopics deletes topics and takes a partition offline. No counter may
+// decrease, and no topic may move from OtherTopics to its own series.
 func TestCountersOutliveTheirTopics(t *testing.T) {
 	n := startNode(t)
 	n.compactAndDeliver()
@@ -155,12 +155,12 @@ func TestCountersOutliveTheirTopics(t *testing.T) {
 		}
 	}
 	before := n.Metrics()
-	look := func(what string) {
+	check := func(what string) {
 		t.Helper()
 		after := n.Metrics()
-		wantNoneFell(t, what, before, after)
-		known := figures(before)
-		for name := range figures(after) {
+		wantNoDecrease(t, what, before, after)
+		known := countersOf(before)
+		for name := range countersOf(after) {
 			if _, ok := known[name]; !ok {
 				t.Errorf("%s: %s is new", what, name)
 			}
@@ -172,7 +172,7 @@ func TestCountersOutliveTheirTopics(t *testing.T) {
 		if err := n.DeleteTopic(id); err != nil {
 			t.Fatal(err)
 		}
-		look(what)
+		check(what)
 	}
 	gone("one of the others was deleted", topics[len(topics)-1])
 	p, err := n.Partition(topics[3], 1)
@@ -180,15 +180,15 @@ func TestCountersOutliveTheirTopics(t *testing.T) {
 		t.Fatal(err)
 	}
 	takeOffline(p)
-	look("one of two partitions is offline")
+	check("one of two partitions is offline")
 	gone("a topic with an offline partition was deleted", topics[3])
 	gone("the oldest topic was deleted", n.topic.ID)
 	topic, err := n.CreateTopic(TopicSpec{Name: "new", Partitions: 1, ReplicationFactor: -1}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, own := figures(n.Metrics())["new in"]; !own {
-		t.Error("a new topic has no figures of its own though there is room")
+	if _, own := countersOf(n.Metrics())["new in"]; !own {
+		t.Error("a new topic did not get the free series")
 	}
 	if err := n.DeleteTopic(topic.ID); err != nil {
 		t.Fatal(err)

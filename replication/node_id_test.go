@@ -22,8 +22,8 @@ func TestDataOfAnotherNodeIsRefused(t *testing.T) {
 	n.open()
 }
 
-// TestNodeZeroIsANodeLikeAnyOther: data of node 0 is not taken for data that names no node, and a
-// start as node 0 not for one that accepts any.
+// TestNodeZeroIsANodeLikeAnyOther checks that node ID 0 never means unset, on disk or in the
+// options.
 func TestNodeZeroIsANodeLikeAnyOther(t *testing.T) {
 	for _, made := range []int32{0, 1} {
 		o := Options{DataDir: "/data", FS: vfs.NewCrash(1), Manual: true, NodeID: made}

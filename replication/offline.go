@@ -11,22 +11,23 @@ import (
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
-// OfflinePartitions is what is not served while the rest of the node is.
+// OfflinePartitions summarizes the partitions that are offline on a running node.
 type OfflinePartitions struct {
 	Count int
-	// Names are the first offlineNamesMax of them, sorted.
+	// Names holds the first offlineNamesMax partition names, sorted.
 	Names []string
-	// ForWant says how many of them could not be opened because space or file handles had run out for
-	// a while: their files are whole.
+	// Shortage counts the partitions that failed to open because disk space or file descriptors ran
+	// out. Their files are intact.
 	ForWant int
-	// Unreadable says how many could not be opened because of a read error. They are tried again.
+	// Unreadable counts the partitions that failed to open because of a read error. They are retried.
 	Unreadable int
 }
 
-// offlineNamesMax bounds the names that are kept of many.
+// offlineNamesMax bounds the length of OfflinePartitions.Names.
 const offlineNamesMax = 10
 
-// OfflinePartitions counts them. It is cheap, and may be called every few seconds.
+// OfflinePartitions summarizes the offline partitions. It is cheap enough to call every few
+// seconds.
 func (m *Manager) OfflinePartitions() OfflinePartitions {
 	var all OfflinePartitions
 	m.mu.RLock()
@@ -54,7 +55,7 @@ func (m *Manager) OfflinePartitions() OfflinePartitions {
 // the owner of the Manager does.
 func (m *Manager) StallTimer() *vfs.StallTimer { return vfs.TimerOf(m.o.FS) }
 
-// hasOffline says whether a partition is out of service.
+// hasOffline reports whether any partition is offline.
 func (m *Manager) hasOffline() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -66,11 +67,11 @@ func (m *Manager) hasOffline() bool {
 	return false
 }
 
-// takeOffline takes a partition out of service after damage was found in it.
+// takeOffline takes a partition out of service after corruption was found in it.
 func (m *Manager) takeOffline(p *partition.Partition) {
 	reason := p.Offline()
 	if reason == nil {
-		return // It was closed before.
+		return // The partition is healthy, or was closed before it failed.
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -84,7 +85,7 @@ func (m *Manager) takeOffline(p *partition.Partition) {
 	}
 }
 
-// ScrubReport says which files are corrupt or cannot be read. It is cheap.
+// ScrubReport lists the files that are corrupt or unreadable. It is cheap.
 func (m *Manager) ScrubReport() scrub.Report { return m.scrubber.Report() }
 
 func (m *Manager) newScrubber() *scrub.Scrubber {
@@ -106,7 +107,7 @@ func (m *Manager) openLogs() []*log.Log {
 	return slices.DeleteFunc(all, func(l *log.Log) bool { return l == nil })
 }
 
-// hasBadSector reports whether reads of a file in a folder, or below it, have failed for long.
+// hasBadSector reports whether any file below dir has a permanent read failure.
 func (m *Manager) hasBadSector(dir string) bool {
 	return slices.ContainsFunc(m.reads.Failures(), func(f scrub.ReadFailure) bool {
 		return f.IsLasting() && strings.HasPrefix(f.Path, dir+"/")

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// openReportEvery is how long an opening takes before it says how far it is, and how often it
-	// does so from then on at most.
+	// openReportEvery is the delay before Open first reports its progress, and the minimum interval
+	// between reports.
 	openReportEvery = time.Second
-	// openLookBytes is how much of a log is read between two looks at the clock.
-	openLookBytes = 1 << 20
+	// openCheckBytes is the number of bytes read between two checks of whether a report is due.
+	openCheckBytes = 1 << 20
 )
 
-// OpenStage is what an opening is at.
+// OpenStage is a stage of Open.
 type OpenStage uint8
 
 const (
-	// OpenReplay brings the logs up to what the commit journal has of them.
+	// OpenReplay replays the commit journal into the logs.
 	OpenReplay OpenStage = iota
 	// OpenPartitions opens the partitions.
 	OpenPartitions
 )
 
-// String returns what is counted in the stage.
+// String names the items that the stage counts.
 func (s OpenStage) String() string {
 	switch s {
 	case OpenReplay:
@@ -42,18 +42,18 @@ func (s OpenStage) String() string {
 	}
 }
 
-// OpenProgress is how far a stage of the opening of a data directory has come.
+// OpenProgress is the progress of one stage of Open.
 type OpenProgress struct {
 	Stage      OpenStage
-	Done       int   // Done is how many logs or partitions are done.
-	All        int   // All is how many there are.
-	BytesRead  int64 // BytesRead is what was read of the partitions' logs so far.
-	BytesTotal int64 // BytesTotal is what must be read of them, as their notes say.
+	Done       int   // number of finished logs or partitions
+	All        int   // total number of logs or partitions
+	BytesRead  int64 // bytes read from the partitions' logs so far
+	BytesTotal int64 // total bytes to read, according to the recovery points
 	Elapsed    time.Duration
-	Left       time.Duration // Left is an estimate; negative while nothing tells.
+	Left       time.Duration // estimated time left; negative if unknown
 }
 
-// String is for a person who waits.
+// String formats the progress for an operator.
 func (p OpenProgress) String() string {
 	const megabyte = 1 << 20
 	text := fmt.Sprintf("%v %d of %d", p.Stage, min(p.Done+1, p.All), p.All)
@@ -66,26 +66,26 @@ func (p OpenProgress) String() string {
 	return fmt.Sprintf("%s, about %v left", text, p.Left.Round(time.Second))
 }
 
-// openProgress watches a stage of an opening. Several goroutines may be at it.
+// openProgress tracks one stage of Open. It is safe for concurrent use.
 type openProgress struct {
 	o     *Options
 	stage OpenStage
 	all   int
 	began time.Time
-	// tails returns what the folders that are not done yet must read, which costs a look at each: only
-	// an opening that takes long pays for it. Nil means nothing.
+	// tails returns the bytes to read in the directories that are not done yet. It inspects each
+	// directory, so it is called only when a report is due. It is nil if there is nothing to read.
 	tails func(done map[string]bool) int64
 
-	read    atomic.Int64 // bytes
-	extra   atomic.Int64 // bytes that must be read beside tails: of logs whose index is made anew
-	pending atomic.Int64 // bytes since the last look at the clock
+	read    atomic.Int64 // bytes read so far
+	extra   atomic.Int64 // additional bytes to read for rebuilding an index
+	pending atomic.Int64 // bytes read since the last check
 
-	mu struct { // held while a report is given
+	mu struct { // held during a report
 		lockorder.Mutex[lockorder.Files]
-		reported time.Time       // when the last report was given, or began
-		done     map[string]bool // logs or folders, by name
-		finished int64           // bytes read of those
-		total    int64           // 0 until the first report
+		reported time.Time       // time of the last report, or of the start
+		done     map[string]bool // names of the finished logs or directories
+		finished int64           // bytes read from the entries in done
+		total    int64           // bytes to read; 0 until the first report
 	}
 }
 
@@ -96,36 +96,36 @@ func newOpenProgress(o *Options, stage OpenStage, all int) *openProgress {
 	return p
 }
 
-// add counts what was read of a log.
+// add counts n bytes that were read from a log.
 func (p *openProgress) add(n int) {
 	p.read.Add(int64(n))
-	if p.pending.Add(int64(n)) < openLookBytes {
+	if p.pending.Add(int64(n)) < openCheckBytes {
 		return
 	}
 	p.pending.Store(0)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lookLocked()
+	p.maybeReportLocked()
 }
 
-// done counts one log or partition, of which so many bytes were read.
+// done records a finished log or partition, and the bytes that were read from it.
 func (p *openProgress) done(name string, bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.done[name] = true
 	p.mu.finished += bytes
-	p.lookLocked()
+	p.maybeReportLocked()
 }
 
-// lookLocked reports if it is time.
-func (p *openProgress) lookLocked() {
+// maybeReportLocked reports the progress if a report is due.
+func (p *openProgress) maybeReportLocked() {
 	now := p.o.Clock.Now()
 	if now.Sub(p.mu.reported) < openReportEvery {
 		return
 	}
 	if p.mu.total == 0 && p.tails != nil {
 		p.mu.total = p.mu.finished + p.tails(p.mu.done)
-		now = p.o.Clock.Now() // The looks took time, too.
+		now = p.o.Clock.Now() // Inspecting the directories took time.
 	}
 	p.mu.reported = now
 	r := OpenProgress{
@@ -141,11 +141,11 @@ func (p *openProgress) lookLocked() {
 	p.o.OnOpenProgress(r)
 }
 
-// estimate says how long the rest takes if it goes on as it did: by bytes when there are some to
-// read, else by how many are done.
+// estimate extrapolates the time left. It uses the byte counts if there is enough to read, and
+// otherwise the number of finished items.
 func estimate(r OpenProgress) time.Duration {
 	done, all := float64(r.BytesRead), float64(r.BytesTotal)
-	if r.BytesTotal < openLookBytes {
+	if r.BytesTotal < openCheckBytes {
 		done, all = float64(r.Done), float64(r.All)
 	}
 	if done == 0 {
@@ -154,15 +154,15 @@ func estimate(r OpenProgress) time.Duration {
 	return time.Duration(float64(r.Elapsed) * (all - done) / done)
 }
 
-// tailsOf sums up what the partitions in these folders must read. What cannot be looked at counts
-// nothing; opening it says what is wrong.
+// tailsOf sums the bytes that recovery must read in the unfinished partition directories. It
+// ignores errors, because opening the partition reports them.
 func tailsOf(o *Options, dirs []string, done map[string]bool) (sum int64) {
 	for _, dir := range dirs {
 		if done[dir] {
 			continue
 		}
-		for _, folder := range []string{dir, o.FS.PathJoin(dir, datadir.Staging)} {
-			if n, err := log.InspectTail(o.FS, folder); err == nil {
+		for _, logDir := range []string{dir, o.FS.PathJoin(dir, datadir.Staging)} {
+			if n, err := log.InspectTail(o.FS, logDir); err == nil {
 				sum += n
 			}
 		}
@@ -170,14 +170,14 @@ func tailsOf(o *Options, dirs []string, done map[string]bool) (sum int64) {
 	return sum
 }
 
-// partitionRead counts what is read of one partition.
+// partitionRead counts the bytes that are read from one partition.
 type partitionRead struct {
 	all   *openProgress
-	bytes int64 // by the goroutine that opens the partition
+	bytes int64 // owned by the goroutine that opens the partition
 }
 
-// note is partition.Spec.OnRead.
-func (r *partitionRead) note(ahead, done int) {
+// onRead implements partition.Spec.OnRead.
+func (r *partitionRead) onRead(ahead, done int) {
 	r.all.extra.Add(int64(ahead))
 	r.bytes += int64(done)
 	r.all.add(done)

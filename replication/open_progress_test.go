@@ -16,8 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// slowOpen opens the node's directory on a disk that takes so long for each operation of a kind on
-// files of a name, and returns the reports and the lines of the log.
+// slowOpen opens the node on a disk where each operation that matches fault takes the given time.
+// It returns the progress reports and their log lines.
 func (n *node) slowOpen(fault vfs.Fault, takes time.Duration) ([]OpenProgress, *observer.ObservedLogs) {
 	n.t.Helper()
 	fault.Before = func(string) { n.clock.Advance(takes) }
@@ -48,7 +48,7 @@ func (n *node) slowOpen(fault vfs.Fault, takes time.Duration) ([]OpenProgress, *
 	return reports, lines.FilterMessage("recovering")
 }
 
-// manyPartitions makes a second topic with so many partitions.
+// manyPartitions creates a second topic with count partitions.
 func (n *node) manyPartitions(count int32) {
 	n.t.Helper()
 	_, err := n.CreateTopic(TopicSpec{Name: "many", Partitions: count, ReplicationFactor: -1}, false)
@@ -82,8 +82,7 @@ func TestALongOpeningReportsEverySecond(t *testing.T) {
 	}
 }
 
-// TestALongReplayReportsEverySecond: what the commit journal holds of many logs is brought to them
-// on a slow disk.
+// TestALongReplayReportsEverySecond replays the commit journal into many logs on a slow disk.
 func TestALongReplayReportsEverySecond(t *testing.T) {
 	n := startNode(t)
 	n.manyPartitions(40)
@@ -99,7 +98,7 @@ func TestALongReplayReportsEverySecond(t *testing.T) {
 	n.idle()
 	dead := n.Manager
 	n.fs = n.fs.Crash(0, rand.New(rand.NewPCG(1, 1)))
-	_ = dead.Close() // it is dead: this ends its goroutines
+	_ = dead.Close() // Stop the crashed node's goroutines.
 	reports, _ := n.slowOpen(vfs.Fault{Op: vfs.OpOpen, Glob: "recovery-point"}, 150*time.Millisecond)
 	for n, p := range map[OpenStage]int{OpenReplay: 40, OpenPartitions: 41} {
 		var of []OpenProgress
@@ -130,7 +129,8 @@ func TestAShortOpeningReportsNothing(t *testing.T) {
 	}
 }
 
-// TestAnOpeningReportsWithinOnePartition lets one log with much to read take long.
+// TestAnOpeningReportsWithinOnePartition checks that progress is reported during the recovery of
+// one large log.
 func TestAnOpeningReportsWithinOnePartition(t *testing.T) {
 	n := startNode(t)
 	n.manyPartitions(3)
@@ -140,7 +140,7 @@ func TestAnOpeningReportsWithinOnePartition(t *testing.T) {
 	n.idle()
 	dead := n.Manager
 	n.fs = n.fs.Crash(1, rand.New(rand.NewPCG(1, 1)))
-	_ = dead.Close() // it is dead: this ends its goroutines
+	_ = dead.Close() // Stop the crashed node's goroutines.
 	reports, _ := n.slowOpen(vfs.Fault{Op: vfs.OpRead, Glob: "*.log"}, 400*time.Millisecond)
 	if len(reports) < 3 {
 		t.Fatalf("only %d reports", len(reports))
@@ -162,8 +162,8 @@ func TestAnOpeningReportsWithinOnePartition(t *testing.T) {
 	}
 }
 
-// TestPartitionsAreOpenedSideBySide opens many partitions, of which one is damaged, with the
-// goroutines of a real node.
+// TestPartitionsAreOpenedConcurrently opens many partitions without Options.Manual. One of them is
+// corrupt.
 func TestPartitionsAreOpenedSideBySide(t *testing.T) {
 	n := startNode(t)
 	n.manyPartitions(20)
@@ -181,11 +181,11 @@ func TestPartitionsAreOpenedSideBySide(t *testing.T) {
 		}
 	}
 	n.idle()
-	damaged := n.partitionDir(topic.ID, 7)
+	corrupt := n.partitionDir(topic.ID, 7)
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.fs.Remove(n.fs.PathJoin(damaged, "00000000000000000000.log")); err != nil {
+	if err := n.fs.Remove(n.fs.PathJoin(corrupt, "00000000000000000000.log")); err != nil {
 		t.Fatal(err)
 	}
 	m, err := Open(Options{
@@ -211,8 +211,8 @@ func TestPartitionsAreOpenedSideBySide(t *testing.T) {
 	}
 }
 
-// TestARebuildOfTheIndexShows: what it reads counts as part of the opening, and how long it took is
-// in the log and in the metrics.
+// TestIndexRebuildIsReported checks that a rebuild appears in the progress reports and in the
+// metrics.
 func TestARebuildOfTheIndexShows(t *testing.T) {
 	n := startNode(t)
 	const records = 30_000

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// ListPending returns one page of what is pending: see pending.List.
+// ListPending returns one page of pending records. See pending.List.
 func (m *Manager) ListPending(
 	ctx context.Context, f pending.Filter,
 ) (records []pending.Record, next string, err error) {
@@ -29,7 +29,7 @@ func (m *Manager) GetPending(topic string, index int32, p entry.Position) (pendi
 	return pending.Get(m, topic, index, p)
 }
 
-// CountPending counts what is pending by partition: see pending.CountByPartition.
+// CountPending counts the pending records of each partition. See pending.CountByPartition.
 func (m *Manager) CountPending(ctx context.Context, topic string) ([]pending.Count, error) {
 	if m.leaders != nil {
 		return m.leaders.CountByPartition(ctx, topic)
@@ -37,7 +37,7 @@ func (m *Manager) CountPending(ctx context.Context, topic string) ([]pending.Cou
 	return pending.CountByPartition(ctx, m, topic)
 }
 
-// PendingHistogram counts what is pending by how soon it is due: see pending.CountByDue.
+// PendingHistogram counts the pending records by time until due. See pending.CountByDue.
 func (m *Manager) PendingHistogram(
 	ctx context.Context, topic string, now timer.UnixMs,
 ) (pending.Histogram, error) {
@@ -47,7 +47,7 @@ func (m *Manager) PendingHistogram(
 	return pending.CountByDue(ctx, m, topic, now, pending.ScanMax)
 }
 
-// Steer gives an order about one pending record: see pending.Steer.
+// Execute runs an operator's command on one pending record. See pending.Execute.
 func (m *Manager) Steer(ctx context.Context, o pending.Order) (pending.Result, error) {
 	if m.leaders != nil {
 		return m.leaders.Steer(ctx, o)
@@ -55,12 +55,12 @@ func (m *Manager) Steer(ctx context.Context, o pending.Order) (pending.Result, e
 	return pending.Steer(ctx, m, o)
 }
 
-// pausesAtOnceMax bounds the partitions of a topic that are paused at the same time.
+// pausesAtOnceMax bounds the number of concurrent Pause calls for one topic.
 const pausesAtOnceMax = 16
 
-// PauseTopic stops the deliveries of a topic, or lets them go on, and waits until that is durable
-// and in force. What is on its way already still comes. It survives restarts. A partition that is
-// offline, or cannot take the command, is an error; the others have it then.
+// PauseTopic pauses or resumes the deliveries of a topic, and waits until the change is durable and
+// in effect. Deliveries in flight still complete. If a partition is offline or cannot append the
+// command, PauseTopic returns an error, but still changes the other partitions.
 func (m *Manager) PauseTopic(ctx context.Context, topic string, pause bool) error {
 	if m.leaders != nil {
 		return m.leaders.Pause(ctx, topic, pause)
@@ -76,7 +76,7 @@ func (m *Manager) PauseTopic(ctx context.Context, topic string, pause bool) erro
 		}
 		defer release()
 	}
-	if t = m.Image().TopicByID(t.ID); t == nil { // It was deleted meanwhile, or has more partitions.
+	if t = m.Image().TopicByID(t.ID); t == nil { // The topic may have been deleted or grown.
 		return fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
 	}
 	return pending.InParallel(len(t.Partitions), m.pausesAtOnce(), func(i int) error {
@@ -95,7 +95,7 @@ func (m *Manager) pausesAtOnce() int {
 	return pausesAtOnceMax
 }
 
-// ClusterReport says how the cluster stands; nil on a single node.
+// ClusterReport returns the state of the cluster, or nil on a single node.
 func (m *Manager) ClusterReport() *cluster.Report {
 	if m.broker == nil {
 		return nil

@@ -24,7 +24,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
-// threeBrokers are in memory, by node id from 1.
+// threeBrokers is an in-memory cluster. Index i holds node ID i+1.
 type threeBrokers [3]*peerBroker
 
 type peerBroker struct {
@@ -32,8 +32,9 @@ type peerBroker struct {
 	all  *threeBrokers
 	m    *replication.Manager
 	disk *vfs.Faulty
-	// diesAtAnswer cuts it off for good when it tells another broker that an order is done.
-	diesAtAnswer, isDead atomic.Bool
+	// diesAtResponse permanently isolates the broker when it sends the response that a command is
+	// done.
+	diesAtResponse, isDead atomic.Bool
 }
 
 func addrOf(node int32) string { return fmt.Sprintf("broker-%d.test:9093", node) }
@@ -44,12 +45,12 @@ func (b *peerBroker) Send(addr string, _ bool, parts [][]byte, written func()) {
 	if written != nil {
 		written()
 	}
-	if b.diesAtAnswer.Load() && bytes.Contains(frame, []byte(`"Done":true`)) {
+	if b.diesAtResponse.Load() && bytes.Contains(frame, []byte(`"Done":true`)) {
 		b.isDead.Store(true)
 	}
 	for _, to := range b.all {
 		if addrOf(to.Node()) == addr && !b.isDead.Load() && !to.isDead.Load() {
-			_ = to.Receive(frame) // A refusal is a frame that is lost.
+			_ = to.Receive(frame) // A rejected frame counts as lost.
 		}
 	}
 }
@@ -85,7 +86,7 @@ func startThreeBrokers(ctx context.Context, t *testing.T) *threeBrokers {
 	return all
 }
 
-// schedule makes a record wait in a new topic, and returns who leads that.
+// schedule creates a topic with one pending record, and returns its leader.
 func (all *threeBrokers) schedule(ctx context.Context, t *testing.T, name string) *peerBroker {
 	t.Helper()
 	topic, err := all[0].m.CreateTopic(replication.TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 3}, false)
@@ -108,7 +109,7 @@ func (all *threeBrokers) schedule(ctx context.Context, t *testing.T, name string
 	return leader
 }
 
-// awaitLeader waits until all brokers name the same one, so that an order goes to no other first.
+// awaitLeader waits until all brokers agree on the leader, so that a command goes directly to it.
 func (all *threeBrokers) awaitLeader(
 	ctx context.Context, t *testing.T, topic *metadata.Topic,
 ) (*peerBroker, *partition.Partition) {
@@ -129,15 +130,16 @@ func (all *threeBrokers) awaitLeader(
 	return leader, p
 }
 
-func awaitView(ctx context.Context, t *testing.T, b *peerBroker, isSo func() bool) {
+func awaitView(ctx context.Context, t *testing.T, b *peerBroker, cond func() bool) {
 	t.Helper()
-	if err := b.Retry(ctx, time.Hour, isSo); err != nil {
+	if err := b.Retry(ctx, time.Hour, cond); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestAnOrderToTwoLeadersMayHaveBeenDone: the first cancels a record, and dies with its answer. That the second finds
-// none is no reason to tell the operator that nothing was done.
+// TestCommandOutcomeUnknownAfterFailover lets the leader cancel a record and die before it
+// responds. The next leader finds no record, but the operator must not be told that nothing was
+// done.
 func TestAnOrderToTwoLeadersMayHaveBeenDone(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -151,22 +153,22 @@ func TestAnOrderToTwoLeadersMayHaveBeenDone(t *testing.T) {
 	})
 	order := pending.Order{Verb: pending.Cancel, Topic: "t", Position: records[0].Position}
 
-	first.diesAtAnswer.Store(true)
+	first.diesAtResponse.Store(true)
 	result, err := asked.m.Steer(ctx, order)
 	if !first.isDead.Load() {
-		t.Fatalf("the first leader has not done it: %+v, %v", result, err)
+		t.Fatalf("the first leader did not execute the command: %+v, %v", result, err)
 	}
 	if !errors.Is(err, pending.ErrUnavailable) {
-		t.Fatalf("the order ends with %+v, %v", result, err)
+		t.Fatalf("the command returned %+v, %v", result, err)
 	}
-	if !strings.Contains(err.Error(), "may have done it") {
-		t.Logf("the election has outlasted the order: %v", err)
+	if !strings.Contains(err.Error(), "may have executed it") {
+		t.Logf("the command timed out before the election ended: %v", err)
 	}
 	awaitView(ctx, t, asked, func() bool {
 		result, err = asked.m.Steer(ctx, order)
 		return !errors.Is(err, pending.ErrUnavailable)
 	})
 	if err != nil || result.Done || result.WhyNot == "" {
-		t.Errorf("given to one leader, it ends with %+v, %v", result, err)
+		t.Errorf("with a stable leader, the command returned %+v, %v", result, err)
 	}
 }

@@ -42,7 +42,7 @@ func (n *node) send(p *partition.Partition, key, value string, headers ...string
 	}
 }
 
-// list returns all of a filter in pages of a size.
+// list returns all records that match f, reading pages of the given size.
 func (n *node) list(f pending.Filter, limit int) (all []pending.Record) {
 	n.t.Helper()
 	f.Limit = limit
@@ -71,7 +71,7 @@ func positions(all []pending.Record) (out []string) {
 	return out
 }
 
-func (n *node) steer(verb pending.Verb, r pending.Record, due timer.UnixMs) pending.Result {
+func (n *node) execute(verb pending.Verb, r pending.Record, due timer.UnixMs) pending.Result {
 	n.t.Helper()
 	res, err := n.Steer(context.Background(), pending.Order{
 		Verb: verb, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: due,
@@ -164,7 +164,7 @@ func TestPendingIsCounted(t *testing.T) {
 		for _, b := range h.Buckets {
 			sum, estimated = sum+b.Pending, estimated+b.Estimated
 		}
-		counted := min(2*scans, 31) // nothing is in files of the index yet
+		counted := min(2*scans, 31) // The index has not been flushed yet.
 		if sum != 31 || h.Pending != 31 || estimated != h.Estimated || h.Estimated != int64(31-counted) {
 			t.Fatalf("histogram %+v of %d", h, scans)
 		}
@@ -235,19 +235,19 @@ func TestSteeringSurvivesACrash(t *testing.T) {
 		{pending.Cancel, 0, 0, false},
 		{pending.Move, 0, now + 1, false},
 		{pending.Move, 1, now + 60_000, true},
-		{pending.Move, 1, now + 60_000, true}, // it is so already
+		{pending.Move, 1, now + 60_000, true}, // idempotent
 		{pending.Now, 2, 0, true},
 		{pending.Move, 5, now + 22_000, true},
 	} {
-		if got := n.steer(c.verb, all[c.r], c.due); got.Done != c.done || got.Done == (got.WhyNot != "") {
+		if got := n.execute(c.verb, all[c.r], c.due); got.Done != c.done || got.Done == (got.WhyNot != "") {
 			t.Fatalf("%+v: %+v", c, got)
 		}
 	}
 	n.powerCut()
 	n.idle()
 	n.wantValues("v2")
-	if got := n.steer(pending.Now, all[2], 0); got.Done {
-		t.Fatal("what was delivered is delivered again")
+	if got := n.execute(pending.Now, all[2], 0); got.Done {
+		t.Fatal("a delivered record was delivered again")
 	}
 	n.clock.Advance(22 * time.Second)
 	n.idle()
@@ -257,10 +257,10 @@ func TestSteeringSurvivesACrash(t *testing.T) {
 		t.Fatalf("left: %+v", left)
 	}
 	// A recurring record is cancelled by any of its positions.
-	if got := n.steer(pending.Move, all[5], now+30_000); got.Done {
+	if got := n.execute(pending.Move, all[5], now+30_000); got.Done {
 		t.Fatal("an occurrence that was delivered is moved")
 	}
-	if got := n.steer(pending.Cancel, all[5], 0); !got.Done {
+	if got := n.execute(pending.Cancel, all[5], 0); !got.Done {
 		t.Fatalf("%+v", got)
 	}
 	n.powerCut()
@@ -294,7 +294,7 @@ func TestPauseOfATopicSurvivesACrash(t *testing.T) {
 	n.wantValues("now", "soon")
 }
 
-// With goroutines: orders come from many sides while records are delivered.
+// Several goroutines send commands while records are being delivered.
 func TestSteeringWhileDeliveriesRun(t *testing.T) {
 	dir := t.TempDir()
 	m, err := Open(Options{DataDir: dir, OnFailure: func(err error) { t.Error(err) }})
@@ -342,8 +342,8 @@ func TestSteeringWhileDeliveriesRun(t *testing.T) {
 	}
 }
 
-// cancelAll tries to cancel each of the first records three times, from four sides at once, and
-// returns those for which it was done.
+// cancelAll tries to cancel each record three times, using four goroutines. It returns the values
+// of the cancelled records.
 func (n *node) cancelAll(ctx context.Context, records int) map[string]bool {
 	t, epoch := n.t, n.part().LeaderEpoch()
 	cancelled := make(chan string, 3*records)

@@ -17,96 +17,98 @@ import (
 
 // Options configure a Manager. A zero field means its default.
 type Options struct {
-	// DataDir is the data directory; it is made if it does not exist. Required.
+	// DataDir is the data directory, which is created if it does not exist. It is required.
 	DataDir string
-	// NodeID names this node in the metadata. It has no default: 0 is a node id like any other.
+	// NodeID identifies this node in the metadata. It has no default, because 0 is a valid ID.
 	NodeID int32
-	// FS is the file system; default the operating system's.
+	// FS is the file system; default vfs.OS().
 	FS vfs.FS
-	// Clock is the source of time; default the real one.
+	// Clock is the source of time; default clock.Real().
 	Clock clock.Clock
-	// FsyncMode says when an acknowledgement may be given; default log.Batch.
+	// FsyncMode determines when a write may be acknowledged; default log.Batch.
 	FsyncMode log.Mode
-	// FsyncInterval is the pause between fsyncs in periodic mode; default 100 ms.
+	// FsyncInterval is the interval between fsyncs in periodic mode; default 100 ms.
 	FsyncInterval time.Duration
-	// SegmentBytes is the size at which segments roll, unless a topic says otherwise; default 512
-	// MiB.
+	// SegmentBytes is the size at which segments roll, unless a topic overrides it; default 512 MiB.
 	SegmentBytes int64
-	// JournalBytes is the size of all files of the commit journal together; default 256 MiB. In
-	// periodic mode there is none.
+	// JournalBytes is the total size of the commit journal's files; default 256 MiB. Periodic mode
+	// uses no journal.
 	JournalBytes int64
 	// TickMs is the resolution of deliveries in milliseconds; default 1.
 	TickMs int
 	// WheelSize is how many ticks ahead pending records are held in memory; default 65,536.
 	WheelSize int
-	// MaxClockJump is by how much the time of day may jump ahead of the time that has passed. A longer
-	// jump pauses the node's deliveries until the clock agrees again, or AcceptClock is called; 0, the
-	// default, trusts the clock always.
+	// MaxClockJump is how far the wall clock may jump ahead of the elapsed time. A larger jump pauses
+	// the node's deliveries until the clock is corrected or AcceptClock is called. The default, 0,
+	// always trusts the clock.
 	MaxClockJump time.Duration
-	// MaxDowntime is how much time may seem to have passed since the newest recorded time when the
-	// machine was started anew; more is a jump of the clock. 0, the default, is any. It means nothing
+	// MaxDowntime is the longest plausible gap between the newest recorded time and the clock after a
+	// reboot. A longer gap counts as a clock jump. The default, 0, allows any gap. It has no effect
 	// without MaxClockJump.
 	MaxDowntime time.Duration
-	// BootID names this start of the machine, from which on the clock counts Elapsed: so a start of
-	// the process can tell exactly whether the clock was set meanwhile. Default: nobody knows it.
+	// BootID identifies the current boot of the machine, from which Clock.Elapsed counts. Within one
+	// boot, a restarted process can tell exactly whether the clock was changed. The default, "", means
+	// unknown.
 	BootID string
-	// DedupTTL is how long message ids count, unless a topic says otherwise; default 7 days.
+	// DedupTTL is how long message IDs are deduplicated, unless a topic overrides it; default 7 days.
 	DedupTTL time.Duration
-	// NumPartitions is what a topic gets that does not say how many; default 1.
+	// NumPartitions is the default partition count of a new topic; default 1.
 	NumPartitions int32
-	// TopicDefaults are configs that topics have which do not set them, by the names of topic configs,
-	// unless ChangeDefaults says otherwise.
+	// TopicDefaults holds the startup defaults of topic configs, by config name. ChangeDefaults and a
+	// topic's own configs override them.
 	TopicDefaults map[string]string
-	// PartitionsMax bounds the partitions of all topics together, and so the topics as well; default
-	// PartitionsMaxDefault. What a data directory has beyond it is served.
+	// PartitionsMax limits the total number of partitions, and thus of topics; default
+	// PartitionsMaxDefault. Existing partitions beyond the limit are still served.
 	PartitionsMax int
-	// GroupLimits bound the configs of groups; default metadata.DefaultGroupLimits.
+	// GroupLimits bound the configs of consumer groups; default metadata.DefaultGroupLimits.
 	GroupLimits metadata.GroupLimits
-	// ShareLimits do so for share groups; default metadata.DefaultShareLimits.
+	// ShareLimits bound the configs of share groups; default metadata.DefaultShareLimits.
 	ShareLimits metadata.ShareLimits
-	// RetentionInterval is the pause between looks for segments to delete; default 5 minutes, as
-	// Kafka's log.retention.check.interval.ms.
+	// RetentionInterval is the interval between retention checks; default 5 minutes, like Kafka's
+	// log.retention.check.interval.ms.
 	RetentionInterval time.Duration
-	// TailBytesMax is how much may be appended to all logs together before the longest get a
-	// checkpoint. It bounds what a start after a crash reads; default 1 GiB.
+	// TailBytesMax limits the total bytes that all logs have beyond their checkpoints, which crash
+	// recovery must read. At the limit, the logs with the longest tails are checkpointed. The default
+	// is 1 GiB.
 	TailBytesMax int64
-	// CompactionInterval is the pause after a look at which there was nothing to compact; default 15
-	// seconds, as Kafka's log.cleaner.backoff.ms.
+	// CompactionInterval is how long the cleaner sleeps when there is nothing to compact; default 15
+	// seconds, like Kafka's log.cleaner.backoff.ms.
 	CompactionInterval time.Duration
-	// CompactionMapBytes bounds the memory for the keys of a compaction, which takes several passes
-	// if they do not fit; default 128 MiB, as log.cleaner.dedupe.buffer.size. It is only taken while
-	// one runs.
+	// CompactionMapBytes limits the key map of a compaction; default 128 MiB, like
+	// log.cleaner.dedupe.buffer.size. A compaction takes several passes if its keys do not fit. The
+	// map is allocated only during a compaction.
 	CompactionMapBytes int64
-	// CompactionBytesPerSecond bounds what compactions read and write, on average; 0 for no bound, the
-	// default, as that of log.cleaner.io.max.bytes.per.second.
+	// CompactionBytesPerSecond throttles the average I/O rate of compaction, like
+	// log.cleaner.io.max.bytes.per.second. The default, 0, means no limit.
 	CompactionBytesPerSecond int64
 	// ScrubInterval is the time from the start of one scrub of all logs to that of the next. It has no
 	// default: 0 turns the scrub off.
 	ScrubInterval time.Duration
-	// ScrubBytesPerSecond bounds what the scrub reads; default ScrubRateDefault.
+	// ScrubBytesPerSecond limits the read rate of the scrub; default ScrubRateDefault.
 	ScrubBytesPerSecond int64
-	// Broker makes the node one of a cluster; nil: it is single. Open enters, opens and starts it, and
-	// Close closes it.
+	// Broker makes the node part of a cluster, and is nil for a single node. Open joins the cluster
+	// and starts the Broker, and Close closes it.
 	Broker *cluster.Broker
-	// Logger is where events go; default nowhere.
+	// Logger receives the log output, which is discarded by default.
 	Logger *zap.Logger
-	// OnFailure is called once, when a write or fsync error has made the data directory unusable to
-	// this process. The owner must exit: nothing is acknowledged any more. Required unless Manual.
+	// OnFailure is called once, when a write or fsync error has made the data directory unusable. The
+	// process must then exit, because no further write is acknowledged. It is required unless Manual
+	// is set.
 	OnFailure func(error)
 	// OnOpenProgress is called during an Open that takes longer than a second, at most once a second.
 	OnOpenProgress func(OpenProgress)
-	// Manual starts no goroutine: commits, deliveries and housekeeping happen in Step. For tests
-	// that own every interleaving.
+	// Manual disables the background goroutines, for tests that control every interleaving. The test
+	// runs commits, deliveries and housekeeping through the methods in manual.go.
 	Manual bool
 }
 
-// PartitionsMaxDefault is Options.PartitionsMax when it is 0.
+// PartitionsMaxDefault is the default of Options.PartitionsMax.
 const PartitionsMaxDefault = 50_000
 
-// ScrubRateDefault is Options.ScrubBytesPerSecond when it is 0. It covers 5 TB in a week.
+// ScrubRateDefault is the default of Options.ScrubBytesPerSecond. It covers 5 TB in a week.
 const ScrubRateDefault = 8 << 20
 
-// EnsureDefaults fills every zero field that stands for a default.
+// EnsureDefaults replaces zero fields with their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.FS == nil {
 		o.FS = vfs.OS()
@@ -170,7 +172,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate refuses what cannot work, with the rule in the text.
+// Validate checks the options. Its error states the allowed values.
 func (o *Options) Validate() error {
 	switch {
 	case o.DataDir == "":
@@ -192,7 +194,7 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("replication: CompactionMapBytes is %d; use at least %d",
 			o.CompactionMapBytes, compaction.SlotBytes)
 	case o.CompactionBytesPerSecond < 0:
-		return fmt.Errorf("replication: CompactionBytesPerSecond is %d; use 0 for no bound",
+		return fmt.Errorf("replication: CompactionBytesPerSecond is %d; use 0 for no limit",
 			o.CompactionBytesPerSecond)
 	case o.ScrubInterval < 0 || o.ScrubBytesPerSecond < 0:
 		return fmt.Errorf("replication: ScrubInterval is %s and ScrubBytesPerSecond %d; use no negative"+
@@ -200,7 +202,7 @@ func (o *Options) Validate() error {
 	case o.MaxClockJump < 0:
 		return fmt.Errorf("replication: MaxClockJump is %s; use 0 to trust the clock", o.MaxClockJump)
 	case o.MaxDowntime < 0:
-		return fmt.Errorf("replication: MaxDowntime is %s; use 0 for any", o.MaxDowntime)
+		return fmt.Errorf("replication: MaxDowntime is %s; use 0 for no limit", o.MaxDowntime)
 	case o.DedupTTL < time.Millisecond:
 		return fmt.Errorf("replication: DedupTTL is %s; use at least 1ms", o.DedupTTL)
 	case o.NumPartitions < 1:

@@ -20,7 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// node is a manager without goroutines over a file system whose power can be cut.
+// node is a Manual Manager with one topic, on a file system that can simulate a power cut.
 type node struct {
 	*Manager
 	t     *testing.T
@@ -77,10 +77,10 @@ func (n *node) part() *partition.Partition {
 	return p
 }
 
-// folder is where the files of the first partition are.
-func (n *node) folder() string { return n.partitionDir(n.topic.ID, 0) }
+// partDir returns the directory of the first partition.
+func (n *node) partDir() string { return n.partitionDir(n.topic.ID, 0) }
 
-// takeOffline has a partition meet bytes that its disk refuses to read.
+// takeOffline reports corruption to a partition, which takes it offline.
 func takeOffline(p *partition.Partition) { p.JobFailed("a test", log.ErrCorrupt) }
 
 func (n *node) idle() {
@@ -103,7 +103,7 @@ func (n *node) batch(id batch.ProducerID, seq batch.Sequence, recs ...rec) batch
 	return stamped(n.t, n.clock.Now(), id, seq, recs...)
 }
 
-// stamped builds a batch as of a time.
+// stamped builds a batch with the given timestamp.
 func stamped(
 	t *testing.T, at time.Time, id batch.ProducerID, seq batch.Sequence, recs ...rec,
 ) batch.Batch {
@@ -135,7 +135,8 @@ func stamped(
 
 var errGate = context.Canceled
 
-// try appends without waiting at the gate: a closed one is errGate.
+// try appends without blocking. It returns errGate if the batch would wait at the gate, which
+// orders a producer's writes across the two logs.
 func (n *node) try(b batch.Batch, o *partition.Origin) (*progress.Ack, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -160,7 +161,8 @@ func (n *node) values() []string {
 	return out
 }
 
-// eachRecord calls do with each record that a consumer of p can see. It is good until do returns.
+// eachRecord calls do with each record that a consumer of p can see. The record is valid until do
+// returns.
 func (n *node) eachRecord(p *partition.Partition, do func(batch.Record)) {
 	n.t.Helper()
 	err := p.ReadAll(p.LogStart(), func(b batch.Batch) error {
@@ -204,11 +206,11 @@ func TestAckWaitsForTheFlush(t *testing.T) {
 	n.idle()
 	n.wantAck(first, 0)
 	n.wantAck(again, 0)
-	n.wantAck(n.append(b), 0) // And so is a duplicate of what is done.
+	n.wantAck(n.append(b), 0) // A retry of a durable batch is acknowledged at once.
 	n.wantValues("a", "b")
 	n.powerCut()
 	n.wantValues("a", "b")
-	n.wantAck(n.append(b), 0) // The window survives.
+	n.wantAck(n.append(b), 0) // The producer state survives.
 	n.wantAck(n.append(b), 0)
 	if _, err := n.try(n.batch(5, 7, rec{value: "gap"}), nil); !errors.Is(err, producers.ErrOutOfOrderSequence) {
 		t.Fatalf("a gap after a restart gave %v", err)
@@ -267,13 +269,13 @@ func TestDueNowIsAnsweredWhenReadable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ack.IsDone() {
-		t.Fatal("answered before the due-now records were delivered")
+		t.Fatal("acknowledged before the due-now records were delivered")
 	}
 	if _, err := n.DeliverOnce(); err != nil {
 		t.Fatal(err)
 	}
 	if ack.IsDone() {
-		t.Fatal("answered before the due-now records were durable in the partition log")
+		t.Fatal("acknowledged before the due-now records were durable in the partition log")
 	}
 	n.idle()
 	n.wantAck(ack, -1)
@@ -301,7 +303,7 @@ func TestGateHoldsAProducerThatChangesLogs(t *testing.T) {
 			closed(n.batch(id, 1, rec{"1", at(0)}))
 			n.idle()
 			must(n.batch(id, 1, rec{"1", at(0)}))
-			must(n.batch(id, 2, rec{"2", at(10)})) // The same log does not wait.
+			must(n.batch(id, 2, rec{"2", at(10)})) // A batch for the same log does not wait.
 			closed(n.batch(id, 3, rec{value: "3"}))
 			if err := n.CommitOnce(); err != nil {
 				t.Fatal(err)
@@ -431,7 +433,7 @@ func TestDamageTakesOnePartitionOffline(t *testing.T) {
 	var offline *partition.OfflineError
 	var corrupt *log.CorruptError
 	if !errors.As(err, &offline) || !errors.As(err, &corrupt) || corrupt.File != file || corrupt.Position != 0 {
-		t.Fatalf("damage gave %v, want an offline partition that names %s and byte 0", err, file)
+		t.Fatalf("corruption gave %v, want an offline partition that names %s and byte 0", err, file)
 	}
 	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) {
 		t.Fatalf("the partition is still in service: %v", err)
@@ -450,11 +452,12 @@ func TestStrayFoldersOfACrashAreRemoved(t *testing.T) {
 	n.restart()
 	names, err := n.fs.List("/data/topics")
 	if err != nil || len(names) != 1 {
-		t.Fatalf("folders are %v, %v; want only the topic's", names, err)
+		t.Fatalf("directories are %v, %v; want only the topic's", names, err)
 	}
 }
 
-// TestAFolderThatNobodyNamesIsKept: only a topic's deletion removes records.
+// TestNonEmptyStrayDirectoryIsKept checks that startup never removes a directory with data unless
+// its topic was deleted.
 func TestAFolderThatNobodyNamesIsKept(t *testing.T) {
 	n := startNode(t)
 	stray := n.partitionDir(metadata.TopicID{1}, 0)
@@ -490,7 +493,7 @@ func TestRetryAfterARestartWaitsForItsDueNowRecords(t *testing.T) {
 	n.powerCut()
 	ack := n.append(b)
 	if ack.IsDone() {
-		t.Fatal("the retry was answered before its due-now record can be read")
+		t.Fatal("the retry was acknowledged before its due-now record was readable")
 	}
 	n.idle()
 	n.wantAck(ack, -1)
@@ -520,7 +523,7 @@ func TestRetentionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	n.wantAck(n.append(b), 0)
 	gap := n.batch(5, 7, rec{value: "gap"})
 	if _, err := n.try(gap, nil); !errors.Is(err, producers.ErrOutOfOrderSequence) {
-		t.Fatalf("a gap after the window's records aged out gave %v", err)
+		t.Fatalf("a gap after the producer's records expired gave %v", err)
 	}
 	n.append(n.batch(5, 1, rec{value: "b"}))
 	n.idle()
@@ -547,8 +550,8 @@ func TestFenceCoversDueNowRecordsOfAClockThatSteppedBack(t *testing.T) {
 	n.wantValues("now", "plain")
 }
 
-// TestNothingChangesADueTime changes every config that a due time was judged by, and rebuilds the
-// index: what was accepted keeps the time that it was accepted with.
+// TestNothingChangesADueTime changes every config that affects the acceptance of a scheduled
+// record, and rebuilds the index. Pending records must keep their due times.
 func TestNothingChangesADueTime(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(5, 0, rec{"a", at(5000)}, rec{"b", at(10_000)}))

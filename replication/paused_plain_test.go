@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// whole appends a batch and wants it acknowledged.
-func (n *node) whole(b batch.Batch) *progress.Ack {
+// appendAcked appends a batch and expects it to be acknowledged.
+func (n *node) appendAcked(b batch.Batch) *progress.Ack {
 	n.t.Helper()
 	ack := n.append(b)
 	n.idle()
@@ -20,13 +20,12 @@ func (n *node) whole(b batch.Batch) *progress.Ack {
 	return ack
 }
 
-// TestAPauseHoldsBackWhatIsScheduled: a plain record beside a scheduled one, in a topic that is
-// paused for longer than its retention, is as any other plain record: there at once, before the next
-// one, and gone with those of its age.
+// TestPauseHoldsOnlyScheduledRecords pauses a topic for longer than its retention. The plain
+// records of a mixed batch must be readable at once, stay in order, and expire normally.
 func TestAPauseHoldsBackWhatIsScheduled(t *testing.T) {
 	for _, producer := range []batch.ProducerID{5, -1} {
 		n := startNode(t)
-		n.whole(n.batch(producer, 0, rec{"first", at(1_000)}))
+		n.appendAcked(n.batch(producer, 0, rec{"first", at(1_000)}))
 		n.clock.Advance(2 * time.Second)
 		n.idle()
 		pause := func(on bool) {
@@ -39,8 +38,8 @@ func TestAPauseHoldsBackWhatIsScheduled(t *testing.T) {
 		pause(true)
 		mixed := n.batch(producer, 1,
 			rec{"overdue", at(-5)}, rec{value: "plain 1"}, rec{"in 30 days", at(30 * 86_400_000)}, rec{value: "plain 2"})
-		n.wantAck(n.whole(mixed), -1)
-		n.wantAck(n.whole(n.batch(producer, 5, rec{value: "plain 3"})), 3)
+		n.wantAck(n.appendAcked(mixed), -1)
+		n.wantAck(n.appendAcked(n.batch(producer, 5, rec{value: "plain 3"})), 3)
 		n.wantValues("first", "plain 1", "plain 2", "plain 3")
 		retain := func() {
 			t.Helper()
@@ -53,7 +52,7 @@ func TestAPauseHoldsBackWhatIsScheduled(t *testing.T) {
 		n.wantValues("first", "plain 1", "plain 2", "plain 3")
 		n.clock.Advance(2 * 24 * time.Hour)
 		retain()
-		n.wantValues() // They had their week.
+		n.wantValues() // The retention of seven days has passed.
 		pause(false)
 		retain()
 		n.wantValues("overdue")

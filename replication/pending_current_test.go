@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// acknowledge makes a batch durable, and does not let the schedule make a step.
+// acknowledge commits a batch without running a step of the schedule.
 func (n *node) acknowledge(ack *progress.Ack) {
 	n.t.Helper()
 	if err := n.CommitOnce(); err != nil || !ack.IsDone() {

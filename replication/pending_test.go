@@ -23,8 +23,8 @@ func ids(all []pending.Record) (out []string) {
 	return out
 }
 
-// TestPendingIsListedByPrefix: records are found by the beginning of their ids whatever became of
-// them since, in pages of any size, and nothing else is.
+// TestPendingIsListedByPrefix lists by ID prefix with various page sizes, after records were
+// replaced, cancelled and moved.
 func TestPendingIsListedByPrefix(t *testing.T) {
 	n := startNode(t)
 	delays := map[string]int{
@@ -40,7 +40,7 @@ func TestPendingIsListedByPrefix(t *testing.T) {
 	n.idle()
 	now := clock.ToMs(n.clock.Now())
 	moved := n.list(pending.Filter{Partition: -1, ID: "ab\x00"}, 1)
-	n.steer(pending.Move, moved[0], now.Add(30*time.Hour))
+	n.execute(pending.Move, moved[0], now.Add(30*time.Hour))
 	n.powerCut()
 	for _, c := range []struct {
 		prefix string
@@ -82,7 +82,7 @@ func TestPendingIsListedByPrefix(t *testing.T) {
 	}
 }
 
-// stageSpread stages records that are due so far apart, in batches.
+// stageSpread stages records whose due times are evenly spaced.
 func (n *node) stageSpread(records int, apart time.Duration) {
 	n.t.Helper()
 	for i := 0; i < records; {
@@ -95,8 +95,8 @@ func (n *node) stageSpread(records int, apart time.Duration) {
 	}
 }
 
-// TestAPageReadsABoundedNumber: who asks for a key that none of many has gets an empty page soon,
-// and finds what is behind them by its cursor.
+// TestAPageReadsABoundedNumber checks that a search for a rare key returns an empty page with a
+// cursor, and that the next page has the match.
 func TestAPageReadsABoundedNumber(t *testing.T) {
 	n := startNode(t)
 	n.stageSpread(10_500, time.Millisecond)
@@ -119,12 +119,12 @@ func TestAPageReadsABoundedNumber(t *testing.T) {
 	_, err3 := n.PendingHistogram(ended, "", 0)
 	for i, err := range []error{err1, err2, err3} {
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("%d goes on when nobody waits: %v", i+1, err)
+			t.Errorf("call %d ignores the cancelled context: %v", i+1, err)
 		}
 	}
 }
 
-// TestAPageReadsBoundedBytes: large records end it sooner.
+// TestAPageReadsBoundedBytes checks that large records end a page early.
 func TestAPageReadsBoundedBytes(t *testing.T) {
 	const records, bytes = 80, 1_000_000
 	n := startNode(t)
@@ -139,7 +139,7 @@ func TestAPageReadsBoundedBytes(t *testing.T) {
 	}
 }
 
-// TestNextDueIsExact: where the schedule knows a bound only, the index is asked.
+// TestNextDueIsExact checks that the index is consulted when the schedule has only a lower bound.
 func TestNextDueIsExact(t *testing.T) {
 	n := startNode(t)
 	now := clock.ToMs(n.clock.Now())
@@ -168,12 +168,12 @@ func TestNextDueIsExact(t *testing.T) {
 	check(2 * time.Hour)
 	n.powerCut()
 	check(2 * time.Hour)
-	n.steer(pending.Cancel, n.list(pending.Filter{Partition: -1}, 10)[0], 0)
+	n.execute(pending.Cancel, n.list(pending.Filter{Partition: -1}, 10)[0], 0)
 	check(3 * time.Hour)
 }
 
-// TestHistogramEstimatesTheRest: of many, the soonest are counted and the others are where the
-// index says, roughly.
+// TestHistogramEstimatesTheRest checks that the earliest records are counted exactly, and the
+// others are estimated from the index.
 func TestHistogramEstimatesTheRest(t *testing.T) {
 	n := startNode(t)
 	const records = 40_000
@@ -204,7 +204,7 @@ func TestHistogramEstimatesTheRest(t *testing.T) {
 	if sum != records {
 		t.Errorf("the buckets have %d: %+v", sum, got)
 	}
-	// What one partition needs is not kept for another that has little.
+	// A small partition must not reserve scan budget that a large partition needs.
 	if _, err := n.CreateTopic(TopicSpec{Name: "a", Partitions: 1, ReplicationFactor: -1}, false); err != nil {
 		t.Fatal(err)
 	}

@@ -41,10 +41,10 @@ func TestFetchAndDeliveryResumeAfterReadErrors(t *testing.T) {
 		n.append(n.batch(6, 0, rec{value: "staged", delay: at(60_000)}))
 		n.idle()
 		n.restartOver(disk, failures)
-		disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: n.folder() + glob, Err: vfs.ErrIO})
+		disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: n.partDir() + glob, Err: vfs.ErrIO})
 		read := partition.FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1}
 		if _, _, err := n.part().Read(nil, read); glob == "/*.log" && !errors.Is(err, partition.ErrStorage) {
-			t.Fatalf("the fetch returned %v, want an error that passes", err)
+			t.Fatalf("the fetch returned %v, want a transient error", err)
 		}
 		n.clock.Advance(time.Hour)
 		if n.idle(); n.part().HighWatermark() != 1 {
@@ -59,7 +59,7 @@ func TestFetchAndDeliveryResumeAfterReadErrors(t *testing.T) {
 	}
 }
 
-// The records are in the journal only, so the start has to put them aside.
+// The newest records are only in the journal, so startup must save them for a later replay.
 func TestAPartitionThatAStartCannotReadComesBack(t *testing.T) {
 	for _, file := range []string{"/recovery-point", "/producer*", "/*.log", "/staging/*.log"} {
 		n, _, failures := startFaulty(t)
@@ -72,7 +72,7 @@ func TestAPartitionThatAStartCannotReadComesBack(t *testing.T) {
 		n.append(n.batch(6, 0, rec{value: "staged", delay: at(60_000)}))
 		n.idle()
 		n.fs = n.fs.Crash(1, nil)
-		disk := vfs.NewFaulty(n.fs, vfs.Fault{Op: vfs.OpRead, Glob: n.folder() + file, Err: vfs.ErrIO})
+		disk := vfs.NewFaulty(n.fs, vfs.Fault{Op: vfs.OpRead, Glob: n.partDir() + file, Err: vfs.ErrIO})
 		if n.openOver(disk, failures); n.reopener.reopen() || n.OfflinePartitions().Unreadable != 1 {
 			t.Fatalf("%s: offline are %+v", file, n.OfflinePartitions())
 		}

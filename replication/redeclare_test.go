@@ -34,22 +34,22 @@ func TestRedeclaredJobKeepsItsTimesAndItsCount(t *testing.T) {
 	} {
 		for _, partitions := range []int32{1, 3} {
 			t.Run(fmt.Sprint(rule, " ", partitions), func(t *testing.T) {
-				headers := append(strings.Split(rule, ";"), named, "chronos-schedule-count=4")
+				headers := append(strings.Split(rule, ";"), scheduleID, "chronos-schedule-count=4")
 				once, n := startWide(t, 1), startWide(t, partitions)
-				once.sentTo(0, "once", headers...)
+				once.sendAcked(0, "once", headers...)
 				for i := int32(0); len(once.all()) < 4; i++ {
-					n.sentTo(i%partitions, fmt.Sprint("version ", i), headers...)
+					n.sendAcked(i%partitions, fmt.Sprint("version ", i), headers...)
 					before := n.job()
-					n.sentTo((i+1)%partitions, fmt.Sprint("version ", i), headers...)
+					n.sendAcked((i+1)%partitions, fmt.Sprint("version ", i), headers...)
 					n.restart()
 					n.idle()
 					if job := n.job(); job.Position != before.Position || job.Due != once.job().Due {
 						t.Fatalf("deployment %d: %+v, want position %v and due time %d", i, job, before.Position, once.job().Due)
 					}
-					once.pass(period * 2 / 5)
-					n.pass(period * 2 / 5)
+					once.advance(period * 2 / 5)
+					n.advance(period * 2 / 5)
 				}
-				if n.pass(period); len(n.all()) != 4 || n.Metrics().Pending != 0 {
+				if n.advance(period); len(n.all()) != 4 || n.Metrics().Pending != 0 {
 					t.Errorf("the runs are %q, and %d records are pending", n.all(), n.Metrics().Pending)
 				}
 			})
@@ -60,10 +60,10 @@ func TestRedeclaredJobKeepsItsTimesAndItsCount(t *testing.T) {
 func TestChangedRecurrenceStartsAfresh(t *testing.T) {
 	for _, header := range []string{inAMinute, "chronos-schedule-count=9", "chronos-schedule-until=2100-01-01T00:00:00Z"} {
 		n := startWide(t, 2)
-		n.sentTo(0, "job", everyMinute, named)
+		n.sendAcked(0, "job", everyMinute, scheduleID)
 		want := n.job().Due.Add(time.Second)
-		n.pass(time.Second)
-		if n.sentTo(1, "job", everyMinute, named, header); n.job().Due != want {
+		n.advance(time.Second)
+		if n.sendAcked(1, "job", everyMinute, scheduleID, header); n.job().Due != want {
 			t.Errorf("with %s the job is due at %d, want %d", header, n.job().Due, want)
 		}
 	}
@@ -72,10 +72,10 @@ func TestChangedRecurrenceStartsAfresh(t *testing.T) {
 func TestDeclarationAfterAnUnacknowledgedCancelIsKept(t *testing.T) {
 	for i := range int32(9) {
 		n := startWide(t, 3)
-		n.sentTo(0, "job", everyMinute, named)
+		n.sendAcked(0, "job", everyMinute, scheduleID)
 		n.sendTo(i/3, "", cancel)
-		n.sentTo(i%3, "job", everyMinute, named)
-		n.pass(time.Minute)
+		n.sendAcked(i%3, "job", everyMinute, scheduleID)
+		n.advance(time.Minute)
 		n.wantAll("job")
 	}
 }
@@ -83,10 +83,10 @@ func TestDeclarationAfterAnUnacknowledgedCancelIsKept(t *testing.T) {
 func TestOverdueRunIsTakenOverOnce(t *testing.T) {
 	for index := range int32(2) {
 		n := startWide(t, 2)
-		n.sentTo(0, "old", everyMinute, named)
+		n.sendAcked(0, "old", everyMinute, scheduleID)
 		want := n.job().Due.Add(time.Minute)
 		n.clock.Advance(70 * time.Second)
-		n.sentTo(index, "new", everyMinute, named)
+		n.sendAcked(index, "new", everyMinute, scheduleID)
 		n.restart()
 		n.idle()
 		if n.wantAll("new"); n.job().Due != want {
@@ -97,12 +97,12 @@ func TestOverdueRunIsTakenOverOnce(t *testing.T) {
 
 func TestHeldRunIsDeliveredIfNothingTakesItOver(t *testing.T) {
 	n := startWide(t, 1)
-	n.sentTo(0, "old", everyMinute, named, known)
-	n.pass(59 * time.Second)
-	n.sentTo(0, "duplicate", everyMinute, named, known)
-	n.pass(time.Second)
+	n.sendAcked(0, "old", everyMinute, scheduleID, messageID)
+	n.advance(59 * time.Second)
+	n.sendAcked(0, "duplicate", everyMinute, scheduleID, messageID)
+	n.advance(time.Second)
 	n.wantAll()
-	n.pass(5 * time.Second)
+	n.advance(5 * time.Second)
 	n.wantAll("old")
 }
 
@@ -112,8 +112,8 @@ func TestTransactionDeclaresAtItsCommit(t *testing.T) {
 		n := startWide(t, partitions)
 		sequences := map[int32]batch.Sequence{}
 		commit := func(index int32, records ...[]batch.Header) pending.Record {
-			n.pass(time.Second)
-			n.sendInTxn(index, n.headed(5, sequences[index], records...))
+			n.advance(time.Second)
+			n.sendInTxn(index, n.txnWithHeaders(5, sequences[index], records...))
 			sequences[index] += batch.Sequence(len(records))
 			n.commitIn(int(index))
 			n.idle()
@@ -155,17 +155,17 @@ func TestScheduledRecordKeepsItsMessageID(t *testing.T) {
 		})
 		return all
 	}
-	n.sentTo(0, "run", everyMinute, known)
-	n.pass(time.Minute)
+	n.sendAcked(0, "run", everyMinute, messageID)
+	n.advance(time.Minute)
 	n.restart()
 	first := delivered()[0]
-	n.sentTo(0, "forwarded", first...)
-	n.sentTo(0, "forwarded for later", append(slices.Clone(first), inAMinute)...)
-	n.sentTo(0, "duplicate", known)
-	n.pass(time.Minute)
+	n.sendAcked(0, "forwarded", first...)
+	n.sendAcked(0, "forwarded for later", append(slices.Clone(first), inAMinute)...)
+	n.sendAcked(0, "duplicate", messageID)
+	n.advance(time.Minute)
 	n.wantAll("forwarded", "forwarded for later", "run", "run")
 	for _, ids := range delivered() {
-		if len(ids) != 2 || ids[0] != known || !slices.Equal(ids, first) {
+		if len(ids) != 2 || ids[0] != messageID || !slices.Equal(ids, first) {
 			t.Errorf("a record has %q, want the id and its accepted header", ids)
 		}
 	}

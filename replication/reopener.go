@@ -12,26 +12,27 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// reopenPause is the pause between two tries to open what is offline. One partition is tried first:
-// what it lacks, the others lack as well.
-const reopenPause = time.Second
+// reopenInterval is the interval between attempts to open offline partitions. An attempt stops at
+// the first resource shortage, which would affect the other partitions too.
+const reopenInterval = time.Second
 
-// reopener opens partitions that a full disk, a lack of file descriptors or a read error has kept
-// from being opened. A corrupt one stays offline until a start. One goroutine, owned by Manager.
+// reopener retries partitions that failed to open because of a full disk, too few file descriptors
+// or a read error. A corrupt partition stays offline until the next start. The reopener runs one
+// goroutine, which the Manager owns.
 type reopener struct {
-	m    *Manager
-	wake chan struct{} // capacity 1
-	quit chan struct{}
-	done sync.WaitGroup
-	told int // how many partitions it has said are offline; by its goroutine
+	m        *Manager
+	wake     chan struct{} // capacity 1
+	quit     chan struct{}
+	done     sync.WaitGroup
+	reported int // number of partitions logged as offline; owned by the goroutine
 }
 
 func newReopener(m *Manager) *reopener {
 	return &reopener{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
 }
 
-// want says that there may be something to open. It never blocks.
-func (r *reopener) want() {
+// request asks for an attempt to open the offline partitions. It never blocks.
+func (r *reopener) request() {
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -42,8 +43,8 @@ func (r *reopener) start() {
 	if r.m.o.Manual {
 		return
 	}
-	r.want() // for what Open has left
-	// Stopped and waited for by stop.
+	r.request() // Open may have left partitions offline.
+	// stop ends this goroutine and waits for it.
 	r.done.Go(r.run)
 }
 
@@ -53,39 +54,39 @@ func (r *reopener) stop() {
 }
 
 func (r *reopener) run() {
-	again := r.m.o.Clock.NewTimer(reopenPause)
-	again.Stop()
-	defer again.Stop()
+	retry := r.m.o.Clock.NewTimer(reopenInterval)
+	retry.Stop()
+	defer retry.Stop()
 	for {
 		select {
 		case <-r.quit:
 			return
 		case <-r.wake:
-		case <-again.C():
+		case <-retry.C():
 		}
 		if !r.reopen() {
-			again.Reset(reopenPause)
+			retry.Reset(reopenInterval)
 		}
 	}
 }
 
-// place is where a partition is missing.
-type place struct {
+// slotRef identifies a partition that has to be reopened.
+type slotRef struct {
 	topic metadata.TopicID
 	index int32
-	// isUnreadable says that a read error is the cause.
+	// isUnreadable is true if a read error is the cause.
 	isUnreadable bool
 }
 
-// reopen opens what it can, and reports whether nothing is left to be opened. It says once that
-// partitions are offline, and once that all are back.
+// reopen tries to open the offline partitions, and reports whether none is left to retry. It logs
+// once that partitions are offline, and once that all are back.
 func (r *reopener) reopen() (done bool) {
-	missing, why := r.missing()
-	if len(missing) > 0 && r.told == 0 {
+	missing, cause := r.missing()
+	if len(missing) > 0 && r.reported == 0 {
 		r.m.o.Logger.Warn("partitions are offline because disk space or file descriptors have run out,"+
 			" or reads fail; they are opened as soon as possible",
-			zap.Int("partitions", len(missing)), zap.Error(why))
-		r.told = len(missing)
+			zap.Int("partitions", len(missing)), zap.Error(cause))
+		r.reported = len(missing)
 	}
 	done = true
 	for _, at := range missing {
@@ -95,7 +96,7 @@ func (r *reopener) reopen() (done bool) {
 		default:
 		}
 		if !r.m.reopenSlot(at) {
-			if done = false; !at.isUnreadable { // A read error may be of that one partition.
+			if done = false; !at.isUnreadable { // A read error may affect only this partition.
 				return false
 			}
 		}
@@ -103,32 +104,34 @@ func (r *reopener) reopen() (done bool) {
 	if !done {
 		return false
 	}
-	if r.told > 0 {
-		r.m.o.Logger.Info("partitions that were offline for want of space or file handles are open again",
-			zap.Int("partitions", r.told))
-		r.told = 0
+	if r.reported > 0 {
+		r.m.o.Logger.Info("partitions that were offline because of a full disk, too few file "+
+			"descriptors or read errors are open again",
+			zap.Int("partitions", r.reported))
+		r.reported = 0
 	}
 	return true
 }
 
-// missing lists the partitions that were not opened for a reason that may have passed.
-func (r *reopener) missing() (all []place, why error) {
+// missing lists the partitions that failed to open with a transient error, and returns one of those
+// errors.
+func (r *reopener) missing() (all []slotRef, cause error) {
 	r.m.mu.RLock()
 	defer r.m.mu.RUnlock()
 	for id, slots := range r.m.mu.slots {
 		for i, s := range slots {
-			if s.isMissing() {
-				all, why = append(all, place{id, int32(i), log.IsReadError(s.offline)}), s.offline
+			if s.needsReopen() {
+				all, cause = append(all, slotRef{id, int32(i), log.IsReadError(s.offline)}), s.offline
 			}
 		}
 	}
-	return all, why
+	return all, cause
 }
 
-// reopenSlot opens a partition that is offline. It is false if that is to be tried again. One that
-// turns out to be damaged stays offline for that.
-func (m *Manager) reopenSlot(at place) bool {
-	m.admin.Lock() // The topic may be deleted meanwhile.
+// reopenSlot opens an offline partition. It returns false if it must be retried. A partition that
+// turns out to be corrupt stays offline.
+func (m *Manager) reopenSlot(at slotRef) bool {
+	m.admin.Lock() // Prevent a concurrent deletion of the topic.
 	defer m.admin.Unlock()
 	t := m.store.Image().TopicByID(at.topic)
 	if t == nil {
@@ -144,7 +147,7 @@ func (m *Manager) reopenSlot(at place) bool {
 		}
 		release, ok := s.partition.TryHoldTelling()
 		if !ok {
-			return false // That may wait for a full disk, and admin is what makes room on it.
+			return false // Propagation may be waiting for disk space, and freeing space needs admin.
 		}
 		defer release()
 		others = append(others, s.partition)
@@ -152,26 +155,27 @@ func (m *Manager) reopenSlot(at place) bool {
 	siblings := slots[at.index].siblings
 	release, ok := siblings.TryHold()
 	if !ok {
-		return false // Whoever holds it may wait for admin.
+		return false // The holder may be waiting for admin.
 	}
 	defer release()
 	s := m.openSlot(t, at.index, partition.Spec{Siblings: siblings})
 	slots[at.index] = s
-	introduce(slots)
+	linkSiblings(slots)
 	if p := s.partition; p != nil {
-		// Before it delivers anything, as at a start: what it has may have ended in another one.
-		m.tellAgain(append(others, p)...)
+		// As at startup, propagate before the first delivery. Another partition may have cancelled or
+		// replaced records that are pending here.
+		m.propagateAtStart(append(others, p)...)
 		p.Start()
-		// It may have been made while the topic was paused.
-		m.pauseNewcomers(others, []*partition.Partition{p})
+		// The partition may have been created while the topic was paused.
+		m.pauseNewPartitions(others, []*partition.Partition{p})
 	}
 	m.putIntoService(at, s)
-	return !s.isMissing()
+	return !s.needsReopen()
 }
 
-// putIntoService shows a partition that has come back. It may have failed before anybody could find
-// it.
-func (m *Manager) putIntoService(at place, s slot) {
+// putIntoService publishes the slot of a reopened partition. It then checks whether the partition
+// has already failed, because takeOffline could not find the slot before.
+func (m *Manager) putIntoService(at slotRef, s slot) {
 	m.mu.Lock()
 	m.mu.slots[at.topic][at.index] = s
 	m.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// startMissing starts a node again, of whose topic the first partitions find no file handle. Of what was
-// sent before, all that is durable has survived a power cut.
+// startMissing calls send, cuts the power, and restarts the node. The first missing partitions fail
+// to open with EMFILE.
 func startMissing(t *testing.T, partitions, missing int32, send func(n *node)) (*node, *vfs.Faulty) {
 	t.Helper()
 	n := &node{t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
@@ -42,32 +42,32 @@ func startMissing(t *testing.T, partitions, missing int32, send func(n *node)) (
 	return n, disk
 }
 
-// TestNamesWaitForAMissingPartition: what has replaced a record would be delivered beside it, once the
-// partition comes back that has it. So it is refused until then.
+// TestIDsAreRejectedUntilPartitionReopens checks that a record with an ID is rejected while a
+// partition awaits reopening. Otherwise a record and its replacement could both be delivered.
 func TestNamesWaitForAMissingPartition(t *testing.T) {
-	n, disk := startMissing(t, 2, 1, func(n *node) { n.sentTo(0, "old", inAMinute, named) })
-	_, err := n.at(1).Append(t.Context(), n.record("new", inAMinute, named), partition.AppendOptions{})
+	n, disk := startMissing(t, 2, 1, func(n *node) { n.sendAcked(0, "old", inAMinute, scheduleID) })
+	_, err := n.at(1).Append(t.Context(), n.record("new", inAMinute, scheduleID), partition.AppendOptions{})
 	if !errors.Is(err, partition.ErrStorage) {
-		t.Fatalf("a name that a missing partition may have gave %v", err)
+		t.Fatalf("an ID that the unopened partition may have gave %v", err)
 	}
-	n.sentTo(1, "plain")
+	n.sendAcked(1, "plain")
 	disk.Clear()
 	if !n.reopener.reopen() {
-		t.Fatal("the partition does not come back")
+		t.Fatal("the partition was not reopened")
 	}
-	n.sentTo(1, "new", inAMinute, named)
+	n.sendAcked(1, "new", inAMinute, scheduleID)
 	n.clock.Advance(time.Minute)
 	n.idle()
 	n.wantAll("new", "plain")
 }
 
-// TestAPartitionIsToldBeforeItComesBack: a crash came before a partition had heard that its record was
-// replaced, and it could not be opened then. It hears of it before it delivers what is long due, though
-// another one is still missing.
+// TestPropagationPrecedesReopening crashes before a replacement is propagated to a partition, which
+// then fails to open. When it reopens, it must not deliver the replaced record, even if another
+// partition is still offline.
 func TestAPartitionIsToldBeforeItComesBack(t *testing.T) {
 	n, disk := startMissing(t, 3, 2, func(n *node) {
-		n.sentTo(0, "old", inAMinute, named)
-		n.sendTo(2, "new", inAMinute, named)
+		n.sendAcked(0, "old", inAMinute, scheduleID)
+		n.sendTo(2, "new", inAMinute, scheduleID)
 		if err := n.CommitOnce(); err != nil {
 			t.Fatal(err)
 		}
@@ -76,32 +76,33 @@ func TestAPartitionIsToldBeforeItComesBack(t *testing.T) {
 	n.idle()
 	disk.Clear()
 	disk.Add(vfs.Fault{Op: vfs.OpList, Glob: n.partitionDir(n.topic.ID, 1), Err: unix.EMFILE})
-	if !n.reopenSlot(place{topic: n.topic.ID}) {
-		t.Fatal("the partition does not come back")
+	if !n.reopenSlot(slotRef{topic: n.topic.ID}) {
+		t.Fatal("the partition was not reopened")
 	}
 	n.idle()
 	disk.Clear()
 	if !n.reopener.reopen() {
-		t.Fatal("the other partition does not come back")
+		t.Fatal("the other partition was not reopened")
 	}
 	n.idle()
 	n.wantAll("new")
 }
 
-// TestAPartitionFailsWhileItComesBack: nobody could find it to take it out of service. It is offline all
-// the same, and stays so.
+// TestPartitionFailsWhileReopening checks that a partition that fails before its slot is published
+// stays offline.
 func TestAPartitionFailsWhileItComesBack(t *testing.T) {
 	n, disk := startMissing(t, 1, 1, func(*node) {})
 	disk.Clear()
 	s := n.openSlot(n.topic, 0, partition.Spec{Siblings: partition.NewSiblings()})
 	takeOffline(s.partition)
-	n.putIntoService(place{topic: n.topic.ID}, s)
+	n.putIntoService(slotRef{topic: n.topic.ID}, s)
 	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) || !n.reopener.reopen() {
 		t.Errorf("a partition that has failed is served: %v", err)
 	}
 }
 
-// TestANewcomerThatComesBackIsPaused: its topic was, when a full disk kept it from being opened.
+// TestReopenedNewPartitionIsPaused covers a new partition of a paused topic that initially failed
+// to open.
 func TestANewcomerThatComesBackIsPaused(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) {
 		if err := n.at(1).Pause(t.Context(), true); err != nil {
@@ -111,11 +112,11 @@ func TestANewcomerThatComesBackIsPaused(t *testing.T) {
 	disk.Clear()
 	release, err := n.siblingsOf(n.topic.ID).Hold(t.Context())
 	if err != nil || n.reopener.reopen() {
-		t.Fatalf("it comes back while its topic is paused or resumed: %v", err)
+		t.Fatalf("the partition was reopened during a pause or resume of its topic: %v", err)
 	}
 	release()
 	if !n.reopener.reopen() {
-		t.Fatal("the partition does not come back")
+		t.Fatal("the partition was not reopened")
 	}
 	n.sendTo(0, "later", inAMinute)
 	n.clock.Advance(time.Hour)
@@ -128,7 +129,8 @@ func TestANewcomerThatComesBackIsPaused(t *testing.T) {
 	n.wantAll("later")
 }
 
-// TestAPartitionThatComesBackPausesNoOther: the topic was resumed meanwhile.
+// TestReopenedPartitionPausesNoOther covers a topic that was resumed while a paused partition was
+// offline.
 func TestAPartitionThatComesBackPausesNoOther(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) {
 		if err := n.at(0).Pause(t.Context(), true); err != nil {
@@ -137,7 +139,7 @@ func TestAPartitionThatComesBackPausesNoOther(t *testing.T) {
 	})
 	disk.Clear()
 	if !n.reopener.reopen() {
-		t.Fatal("the partition does not come back")
+		t.Fatal("the partition was not reopened")
 	}
 	n.sendTo(1, "later", inAMinute)
 	n.clock.Advance(time.Hour)

@@ -9,20 +9,20 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// retiredMetrics keeps what partitions have counted when they leave service: a counter never falls,
-// or who scrapes it would take that for a restart. It also says which topics have figures of their
-// own, once and for as long as they exist. Manager.mu guards it.
+// retiredMetrics keeps the counters of partitions that have left service. A counter must never
+// decrease, because Prometheus would interpret that as a restart. It also records which topics have
+// their own time series, a choice that lasts for the lifetime of the topic. Manager.mu guards it.
 type retiredMetrics struct {
-	// topics has, for each topic with figures of its own, what its offline partitions have counted.
-	// At most TopicMetricsMax.
+	// topics holds the traffic of the retired partitions of each topic that has its own series. It has
+	// at most TopicMetricsMax entries.
 	topics    map[metadata.TopicID]*partition.Traffic
-	others    partition.Traffic // of partitions that are gone of all other topics
+	others    partition.Traffic // traffic of the retired partitions of all other topics
 	counts    Counts
-	schedules timer.Stats // without its gauges
+	schedules timer.Stats // counters only, no gauges
 }
 
-// admit gives topics figures of their own, the oldest first, as long as there is room.
-func (t *retiredMetrics) admit(topics ...*metadata.Topic) {
+// register gives topics their own series, oldest first, up to TopicMetricsMax.
+func (t *retiredMetrics) register(topics ...*metadata.Topic) {
 	topics = slices.Clone(topics)
 	slices.SortFunc(topics, byAge)
 	if t.topics == nil {
@@ -35,12 +35,12 @@ func (t *retiredMetrics) admit(topics ...*metadata.Topic) {
 	}
 }
 
-// byAge compares topics by when they were made.
+// byAge orders topics by creation, oldest first.
 func byAge(a, b *metadata.Topic) int {
 	return cmp.Compare(a.Partitions[0].Number, b.Partitions[0].Number)
 }
 
-// retire notes what a partition has counted. It is called once, when the partition leaves service.
+// retire saves the counters of a partition. It is called once, when the partition leaves service.
 func (t *retiredMetrics) retire(id metadata.TopicID, p *partition.Partition) {
 	var node Metrics
 	var topic TopicMetrics
@@ -54,6 +54,6 @@ func (t *retiredMetrics) retire(id metadata.TopicID, p *partition.Partition) {
 	}
 }
 
-// forget makes room for the figures of another topic. One that was counted with the others stays
-// with them.
+// forget frees a deleted topic's series for a new topic. Existing topics that are summed as
+// OtherTopics stay there.
 func (t *retiredMetrics) forget(id metadata.TopicID) { delete(t.topics, id) }

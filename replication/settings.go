@@ -6,9 +6,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// ChangeGroupConfigs changes the configs of a group, whether there is such a group or not, durable
-// when it returns. With validateOnly it says what would happen and changes nothing. What is refused
-// is a *metadata.ConfigError.
+// ChangeGroupConfigs durably changes the configs of a group, which need not exist. With
+// validateOnly, the change is only validated. An invalid change returns a *metadata.ConfigError.
 func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnly bool) error {
 	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
 		var now map[string]string
@@ -28,8 +27,8 @@ func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnl
 	}, nil)
 }
 
-// GroupConfig returns what holds for a group: what is configured for it, within the server's
-// bounds, and the server's own settings for the rest.
+// GroupConfig returns the effective config of a group. Configured values are clamped to the
+// server's limits, and unset values take the server's defaults.
 func (m *Manager) GroupConfig(id string) metadata.GroupConfig {
 	var c metadata.GroupConfig
 	if g := m.Image().Group(id); g != nil {
@@ -38,8 +37,8 @@ func (m *Manager) GroupConfig(id string) metadata.GroupConfig {
 	return m.o.GroupLimits.Of(c)
 }
 
-// ChangeQuotas changes single quotas, durably, and from the next request on. With validateOnly it
-// says what would happen and changes nothing. What is refused is a *metadata.QuotaError.
+// ChangeQuotas durably changes individual quotas, effective from the next request. With
+// validateOnly, the change is only validated. An invalid change returns a *metadata.QuotaError.
 func (m *Manager) ChangeQuotas(change metadata.SetQuotas, validateOnly bool) error {
 	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
 		c := metadata.Command{SetQuotas: &change}

@@ -14,47 +14,48 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// slot is a place for a partition. offline is the reason why it is not served; then partition is
-// nil if it could not be opened, and else waits to be closed.
+// slot holds the local state of one partition. If offline is set, the partition is not served. The
+// partition field is then nil if opening failed, and otherwise still has to be closed.
 type slot struct {
 	partition *partition.Partition
 	offline   *partition.OfflineError
-	siblings  *partition.Siblings // of the topic, for a partition that comes back
-	// member replicates it. In a cluster, a slot that has nothing is that of another broker's
-	// partition.
+	siblings  *partition.Siblings // shared state of the topic, kept for reopening
+	// member is the Raft group member that replicates the partition. In a cluster, an empty slot means
+	// that this broker has no replica.
 	member *cluster.Member
 }
 
 func (s slot) isServed() bool { return s.partition != nil && s.offline == nil }
 
-// isMissing says that the partition was not opened for a reason that may have passed.
-func (s slot) isMissing() bool {
+// needsReopen reports whether the partition failed to open with a transient error.
+func (s slot) needsReopen() bool {
 	return s.partition == nil && s.offline != nil && partition.IsTransient(s.offline)
 }
 
-// introduce tells the partitions of a topic, which are in these slots, of each other.
-func introduce(slots []slot) { introduceTo(slots[0].siblings, slots) }
+// linkSiblings registers all partitions of a topic in their shared Siblings, so that they can look
+// up record IDs in each other.
+func linkSiblings(slots []slot) { linkSiblingsTo(slots[0].siblings, slots) }
 
-func introduceTo(siblings *partition.Siblings, slots []slot) {
+func linkSiblingsTo(siblings *partition.Siblings, slots []slot) {
 	parts := make([]*partition.Partition, len(slots))
 	var missing *partition.OfflineError
 	for i, s := range slots {
 		parts[i] = s.partition
-		if s.isMissing() {
+		if s.needsReopen() {
 			missing = s.offline
 		}
 	}
 	siblings.Set(parts, missing)
 }
 
-// opening is a partition that is to be opened, into a slot that has its siblings and its member.
-type opening struct {
+// openTask identifies a partition to open. The siblings and member of its slot are already set.
+type openTask struct {
 	topic *metadata.Topic
 	index int32
 	slot  *slot
 }
 
-func (m *Manager) dirOf(o opening) string {
+func (m *Manager) dirOf(o openTask) string {
 	dir := m.partitionDir(o.topic.ID, o.index)
 	if o.slot.member == nil {
 		return dir
@@ -62,15 +63,15 @@ func (m *Manager) dirOf(o opening) string {
 	return datadir.Renewed(dir, o.slot.member.Renewal())
 }
 
-// openSlot is openInto for a single node.
+// openSlot opens a partition on a single node, and returns its slot.
 func (m *Manager) openSlot(t *metadata.Topic, index int32, spec partition.Spec) slot {
 	s := slot{siblings: spec.Siblings}
-	m.openInto(opening{t, index, &s}, spec)
+	m.openInto(openTask{t, index, &s}, spec)
 	return s
 }
 
-// openInto opens a partition of a topic. Of spec it fills in what the metadata and the slot say.
-func (m *Manager) openInto(o opening, spec partition.Spec) {
+// openInto opens a partition into its slot. It completes spec from the metadata and the slot.
+func (m *Manager) openInto(o openTask, spec partition.Spec) {
 	t, s := o.topic, o.slot
 	spec.Topic, spec.Index, spec.Meta = t.Name, o.index, t.Partitions[o.index]
 	if spec.Dir, spec.Siblings = m.dirOf(o), s.siblings; s.member != nil {
@@ -78,41 +79,41 @@ func (m *Manager) openInto(o opening, spec partition.Spec) {
 	}
 	var err error
 	if !spec.Empty {
-		spec.Empty, err = m.lookIntoFolder(spec.Dir)
+		spec.Empty, err = m.isDirEmpty(spec.Dir)
 	}
 	if err == nil {
 		spec.Config = m.configOf(t)
 		s.partition, err = partition.Open(m.node, spec)
 	}
 	if err != nil {
-		m.lack(o, err)
+		m.markOpenFailed(o, err)
 	} else if s.member != nil {
 		s.member.Add(s.partition)
 	}
 }
 
-// lack notes why a partition could not be opened.
-func (m *Manager) lack(o opening, err error) {
+// markOpenFailed marks a partition as offline because it failed to open.
+func (m *Manager) markOpenFailed(o openTask, err error) {
 	name := fmt.Sprintf("%s-%d", o.topic.Name, o.index)
 	if o.slot.member != nil && log.IsReadError(err) && m.hasBadSector(m.dirOf(o)) {
-		// Its group must not wait any longer. It repairs or rebuilds the replica.
+		// Report corruption, so that the Raft group stops waiting and repairs or rebuilds the replica.
 		err = fmt.Errorf("%w: reads keep failing: %w", log.ErrCorrupt, err)
 	}
-	if !partition.IsTransient(err) { // of the others whoever tries them again tells, once for all
+	if !partition.IsTransient(err) { // The retry loop logs transient errors, once for all partitions.
 		m.o.Logger.Error("partition is offline", zap.String("partition", name), zap.Error(err))
 	}
 	o.slot.offline = &partition.OfflineError{Partition: name, Err: err}
 	if o.slot.member != nil {
-		o.slot.member.Lack(o.topic.Partitions[o.index].Number, m.dirOf(o), damageOf(o.slot.offline))
+		o.slot.member.Lack(o.topic.Partitions[o.index].Number, m.dirOf(o), corruptionOf(o.slot.offline))
 	}
 }
 
-// lookIntoFolder says whether a partition's folder is empty: then it was never used. Folders are
-// made before the topic is, so a missing one was taken away by somebody.
-func (m *Manager) lookIntoFolder(dir string) (empty bool, err error) {
+// isDirEmpty reports whether a partition's directory is empty, which means that it was never used.
+// Directories are created before their topic, so a missing directory was removed externally.
+func (m *Manager) isDirEmpty(dir string) (empty bool, err error) {
 	names, err := m.o.FS.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("its folder %s is missing; restore it, or delete the topic: %w", dir, err)
+		err = fmt.Errorf("its directory %s is missing; restore it, or delete the topic: %w", dir, err)
 	}
 	return err == nil && len(names) == 0, err
 }
@@ -121,8 +122,8 @@ func (m *Manager) partitionDir(id metadata.TopicID, index int32) string {
 	return m.o.FS.PathJoin(m.o.DataDir, datadir.Topics, datadir.PartitionFolder(id, index))
 }
 
-// Partition finds a partition of a topic: ErrUnknownPartition, *OfflineError, or ErrNotLeader
-// for one of other brokers.
+// Partition returns a partition of a topic. The error is ErrUnknownPartition, an *OfflineError, or
+// ErrNotLeader if this broker has no replica.
 func (m *Manager) Partition(id metadata.TopicID, index int32) (*partition.Partition, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -135,13 +136,14 @@ func (m *Manager) Partition(id metadata.TopicID, index int32) (*partition.Partit
 		return nil, slots[index].offline
 	}
 	if slots[index].partition == nil {
-		return nil, fmt.Errorf("%w: other brokers have partition %d of topic %s; ask for its leader",
+		return nil, fmt.Errorf("%w: this broker has no replica of partition %d of topic %s; refresh "+
+			"the metadata to find its leader",
 			partition.ErrNotLeader, index, id)
 	}
 	return slots[index].partition, nil
 }
 
-// partitions returns all that are in service.
+// partitions returns all partitions that are in service.
 func (m *Manager) partitions() []*partition.Partition {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -167,7 +169,7 @@ func (m *Manager) partitionsOf(t *metadata.Topic) []*partition.Partition {
 	return all
 }
 
-// siblingsOf returns what a topic's partitions share; nil for one that is not there.
+// siblingsOf returns the state that a topic's partitions share, or nil for an unknown topic.
 func (m *Manager) siblingsOf(id metadata.TopicID) *partition.Siblings {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

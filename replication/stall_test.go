@@ -15,7 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// TestAControllerThatIsBlockedInItsDisk holds every operation, so the goroutines of the groups block too.
+// TestControllerWithHungDisk blocks every disk operation, so the goroutines of the Raft groups
+// block too.
 func TestAControllerThatIsBlockedInItsDisk(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

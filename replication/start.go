@@ -21,13 +21,13 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// Open locks and recovers a data directory and starts to serve what is in it. A partition with
-// damage below its flushed end is left offline with an error that names file and position; the
-// others are served. Damage of the schedule index, which all share, is index.ErrFailed: the next
-// Open makes the index anew from the logs.
+// Open locks and recovers a data directory, and starts to serve its partitions. A partition with
+// corruption below its flushed end stays offline, with an error that names the file and position.
+// The other partitions are served. If the shared schedule index is corrupt, Open returns
+// index.ErrFailed, and the next Open rebuilds the index from the logs.
 func Open(o Options) (*Manager, error) { return OpenContext(context.Background(), o) }
 
-// OpenContext is Open for a broker, which waits for its cluster until ctx ends.
+// OpenContext is like Open, but a broker stops waiting for its cluster when ctx ends.
 func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -43,7 +43,7 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	m := &Manager{o: o, dir: dir, broker: o.Broker, reads: scrub.WatchReads(o.FS)}
 	m.o.FS = vfs.WithStallTimer(m.reads)
 	if err := m.open(ctx); err != nil {
-		return nil, errors.Join(m.adviseBroker(err), m.closeParts())
+		return nil, errors.Join(m.adviseBroker(err), m.closeComponents())
 	}
 	return m, nil
 }
@@ -59,10 +59,11 @@ func (m *Manager) storeOptions(isReplicated bool) metadata.StoreOptions {
 	return o
 }
 
-// openMetadata finds out whose the directory is and what it has, and notes that a life begins.
+// openMetadata checks which node owns the directory, loads the metadata, and records that a new run
+// has begun.
 func (m *Manager) openMetadata(ctx context.Context) (err error) {
 	if err = m.checkMembership(); err == nil && m.broker != nil {
-		err = m.enter(ctx)
+		err = m.joinCluster(ctx)
 	}
 	if err == nil {
 		err = m.guardClock()
@@ -74,9 +75,9 @@ func (m *Manager) openMetadata(ctx context.Context) (err error) {
 		return err
 	}
 	m.image.Store(m.store.Image())
-	m.settled = m.wasStoppedCleanly() // before the first command of this life
+	m.cleanShutdown = m.wasStoppedCleanly() // before this run's first metadata command
 	if m.broker != nil {
-		return m.forgetCleanStop()
+		return m.removeCleanStop()
 	}
 	return m.beginEpoch()
 }
@@ -101,18 +102,19 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	})
 	m.keeper = newHousekeeper(m)
 	m.cleaner = newCleaner(m)
-	m.saver = newWorker(m, "saving message ids", (*partition.Partition).SaveIDs)
-	m.teller = newWorker(m, "telling other partitions of an id", (*partition.Partition).Tell)
-	m.teller.isApart = m.broker != nil
+	m.saver = newWorker(m, "saving message IDs", (*partition.Partition).SaveIDs)
+	m.propagator = newWorker(m, "propagating cancellations and replacements to other partitions",
+		(*partition.Partition).Tell)
+	m.propagator.isConcurrent = m.broker != nil
 	m.reopener = newReopener(m)
-	m.node = m.forPartitions()
+	m.node = m.newPartitionNode()
 	if err := m.makeTopicsDir(); err != nil {
 		return err
 	}
 	if m.broker != nil {
-		err = m.broker.Open(m.node, m.store, &host{m, map[metadata.TopicID]bool{}}, m.settled)
+		err = m.broker.Open(m.node, m.store, &host{m, map[metadata.TopicID]bool{}}, m.cleanShutdown)
 	} else {
-		err = m.openAlone()
+		err = m.openSingleNode()
 	}
 	if err != nil {
 		return err
@@ -121,12 +123,12 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// openAlone opens the partitions of a node whose metadata is its own.
-func (m *Manager) openAlone() error {
+// openSingleNode opens the partitions of a node that is not part of a cluster.
+func (m *Manager) openSingleNode() error {
 	if err := m.purgeDeleted(); err != nil {
 		return err
 	}
-	if err := m.sweepStrays(); err != nil {
+	if err := m.removeStrayDirs(); err != nil {
 		return err
 	}
 	m.openTopics()
@@ -137,15 +139,15 @@ func (m *Manager) openAlone() error {
 	return nil
 }
 
-// serve starts all that runs, over partitions that are recovered.
+// serve starts the schedules and the background jobs, after the partitions have been recovered.
 func (m *Manager) serve() {
-	m.tellAgain(m.partitions()...)
+	m.propagateAtStart(m.partitions()...)
 	m.saver.start()
-	m.teller.start()
+	m.propagator.start()
 	m.startSchedules()
 	for _, t := range m.Image().Topics() {
 		all := m.partitionsOf(t)
-		m.pauseNewcomers(all, all)
+		m.pauseNewPartitions(all, all)
 	}
 	m.clocks.start()
 	m.keeper.start()
@@ -161,9 +163,9 @@ func (m *Manager) serve() {
 	m.reopener.start()
 }
 
-// forPartitions returns what the partitions share. The journal, the index and the goroutines that
-// serve partitions are there by now.
-func (m *Manager) forPartitions() *partition.Node {
+// newPartitionNode returns the resources that all partitions share. The journal, the index and the
+// background jobs must already exist.
+func (m *Manager) newPartitionNode() *partition.Node {
 	return &partition.Node{
 		FS: m.o.FS, Clock: m.guard, Logger: m.o.Logger,
 		FsyncMode: m.o.FsyncMode, SegmentBytes: m.o.SegmentBytes, DedupTTL: m.o.DedupTTL,
@@ -171,16 +173,16 @@ func (m *Manager) forPartitions() *partition.Node {
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
 		Validator: validator.New(m.o.Clock),
 		OnFailure: m.fail, OnOffline: m.takeOffline,
-		OnTouched: m.keeper.noteTouched, OnTail: m.keeper.noteTail,
-		WantCheckpoint: m.keeper.wantCheckpoint,
-		WantIDsSaved:   m.saver.want, WantTelling: m.teller.want,
+		OnTouched: m.keeper.markDirty, OnTail: m.keeper.addTail,
+		WantCheckpoint: m.keeper.requestCheckpoint,
+		WantIDsSaved:   m.saver.request, WantTelling: m.propagator.request,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 	}
 }
 
-// beginEpoch gives the cluster an id at the very first start, and raises the leader epoch of every
-// partition at each: a position names the epoch, so nothing that a crash undid can share a name
-// with what comes after it.
+// beginEpoch generates the cluster ID at the first start, and raises the leader epoch of every
+// partition at each start. The position that identifies a pending record includes the epoch, so a
+// new record never reuses the position of a record that a crash lost.
 func (m *Manager) beginEpoch() error {
 	if m.store.Image().ClusterID() == "" {
 		c := metadata.Command{FormatCluster: &metadata.FormatCluster{
@@ -191,7 +193,8 @@ func (m *Manager) beginEpoch() error {
 		}
 	}
 	if node := m.store.Image().Node(); node != m.o.NodeID {
-		return fmt.Errorf("%w: %s was made for node id %d, this is %d; start with --node-id %d",
+		return fmt.Errorf(
+			"%w: %s was created for node ID %d, but this node has ID %d; start with --node-id %d",
 			ErrOtherNode, m.o.DataDir, node, m.o.NodeID, node)
 	}
 	if mutant.On(mutant.EpochNotRaised) {
@@ -213,39 +216,40 @@ func (m *Manager) makeTopicsDir() error {
 	return nil
 }
 
-// openParallelMax bounds how many partitions are opened at once. What a start reads after a crash
-// is checked while more is read, for which a few would do; but each is synced as well, and a file
-// system makes many files durable in one go.
+// openParallelMax bounds how many partitions are opened concurrently. A few would suffice to
+// overlap reading with verification. The limit is higher because each partition is also synced, and
+// file systems batch concurrent syncs.
 const openParallelMax = 16
 
-// openTopics opens every partition that the metadata knows. One that cannot be opened is offline.
+// openTopics opens every partition in the metadata. A partition that fails to open is marked
+// offline.
 func (m *Manager) openTopics() {
 	topics := m.store.Image().Topics()
-	all, todo := make([][]slot, len(topics)), []opening(nil)
+	all, todo := make([][]slot, len(topics)), []openTask(nil)
 	for i, t := range topics {
 		all[i] = slices.Repeat([]slot{{siblings: partition.NewSiblings()}}, len(t.Partitions))
 		for k := range all[i] {
-			todo = append(todo, opening{t, int32(k), &all[i][k]})
+			todo = append(todo, openTask{t, int32(k), &all[i][k]})
 		}
 	}
 	m.openSlots(todo)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mu.retired.admit(topics...)
+	m.mu.retired.register(topics...)
 	for i, t := range topics {
-		introduce(all[i])
+		linkSiblings(all[i])
 		m.mu.slots[t.ID] = all[i]
 	}
 }
 
-// openSlots opens partitions, several at a time, into slots that nobody else has yet.
-func (m *Manager) openSlots(todo []opening) {
+// openSlots opens partitions concurrently. Their slots must not be published yet.
+func (m *Manager) openSlots(todo []openTask) {
 	dirs := make([]string, len(todo))
 	for i, o := range todo {
 		dirs[i] = m.dirOf(o)
 	}
 	progress := newOpenProgress(&m.o, OpenPartitions, len(dirs))
-	if !m.settled { // else there is nothing to read
+	if !m.cleanShutdown { // There is nothing to read after a clean shutdown.
 		progress.tails = func(done map[string]bool) int64 { return tailsOf(&m.o, dirs, done) }
 	}
 	var group errgroup.Group
@@ -256,35 +260,36 @@ func (m *Manager) openSlots(todo []opening) {
 	for i, o := range todo {
 		group.Go(func() error {
 			read := &partitionRead{all: progress}
-			m.openInto(o, partition.Spec{Settled: m.settled && !m.opened, OnRead: read.note})
+			m.openInto(o, partition.Spec{Settled: m.cleanShutdown && !m.opened, OnRead: read.onRead})
 			if !m.opened {
 				progress.done(dirs[i], read.bytes)
 			}
 			return nil
 		})
 	}
-	_ = group.Wait() // a partition that cannot be opened is offline, which is no error here
+	_ = group.Wait() // Failures are stored in the slots.
 	for _, o := range todo {
-		if p := o.slot.partition; p != nil { // It may have gone offline before anybody could find it.
+		if p := o.slot.partition; p != nil {
+			// The partition may have failed already, while takeOffline could not find its slot.
 			o.slot.offline = p.Offline()
 		}
 	}
 }
 
-// tellAgain tells partitions what a crash may have kept from them: an id that waits there was
-// replaced or cancelled in another one. It comes before any delivery. What a full disk holds up
-// goes on behind the start.
-func (m *Manager) tellAgain(partitions ...*partition.Partition) {
+// propagateAtStart repeats any propagation of cancellations and replacements that a crash may have
+// interrupted. It must run before any delivery. If it fails, for example on a full disk, the
+// propagator continues in the background.
+func (m *Manager) propagateAtStart(partitions ...*partition.Partition) {
 	for _, p := range partitions {
 		if err := p.TellAtStart(); err != nil {
-			p.JobFailed(m.teller.what, err)
-			m.teller.want(p)
+			p.JobFailed(m.propagator.name, err)
+			m.propagator.request(p)
 		}
 	}
 }
 
-// indexFailure returns why a partition is offline for the index alone. All share it, so that none
-// would be served until the next start, which rebuilds it: the sooner that comes, the better.
+// indexFailure returns the error of a partition that is offline because the schedule index failed,
+// or nil. All partitions share the index, and only a restart rebuilds it, so Open fails at once.
 func (m *Manager) indexFailure() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,13 +11,13 @@ import (
 // Close stops deliveries, flushes and checkpoints every partition, and releases the directory.
 func (m *Manager) Close() error {
 	if m.beginClose() {
-		return m.closeParts()
+		return m.closeComponents()
 	}
 	return nil
 }
 
-// beginClose waits for the change that is under way and lets no other begin. It reports false if
-// somebody else has begun to close.
+// beginClose waits for a metadata change in progress, and prevents further changes. It returns
+// false if Close has already been called.
 func (m *Manager) beginClose() bool {
 	m.admin.Lock()
 	defer m.admin.Unlock()
@@ -28,16 +28,16 @@ func (m *Manager) beginClose() bool {
 	return !was
 }
 
-// closeParts closes whatever open has opened, in the reverse order.
-func (m *Manager) closeParts() error {
+// closeComponents closes the components that open has created, in reverse order.
+func (m *Manager) closeComponents() error {
 	var errs []error
 	if m.index != nil {
-		m.index.Interrupt() // first: on a full disk, who is to stop may wait for the index
+		m.index.Interrupt() // This comes first: on a full disk, the jobs may be blocked on the index.
 	}
 	if m.scrubber != nil {
 		m.scrubber.Stop()
 	}
-	// Groups before the jobs: those may wait for a commit.
+	// Close the Raft groups before the jobs, because a job may be waiting for a commit.
 	if m.broker != nil {
 		errs = append(errs, m.broker.Close())
 	}
@@ -56,8 +56,8 @@ func (m *Manager) closeParts() error {
 	if m.saver != nil {
 		m.saver.stop()
 	}
-	if m.teller != nil {
-		m.teller.stop()
+	if m.propagator != nil {
+		m.propagator.stop()
 	}
 	errs = append(errs, m.closePartitions())
 	if m.committer != nil {
@@ -78,20 +78,20 @@ func (m *Manager) closeParts() error {
 		m.clocks.saveOrWarn()
 	}
 	if m.opened && errors.Join(errs...) == nil && !m.hasOffline() {
-		m.noteCleanStop(end)
+		m.writeCleanStop(end)
 	}
-	if m.dir != nil { // Else the lock is another manager's.
+	if m.dir != nil { // nil in checkpointAsSingleNode, whose caller holds the lock
 		errs = append(errs, m.dir.Close())
 	}
 	return errors.Join(errs...)
 }
 
-// closeParallelMax bounds how many partitions are closed at once: each waits for the disk a few
-// times, and what many wait for together costs a file system little more than what one waits for.
+// closeParallelMax bounds how many partitions are closed concurrently. Each close needs a few
+// syncs, and concurrent syncs cost a file system little more than one.
 const closeParallelMax = 32
 
-// closePartitions closes every partition that was opened. One that is offline has failed already:
-// what its closing meets is no news.
+// closePartitions closes every partition that was opened. It ignores the errors of offline
+// partitions, whose failure has already been reported.
 func (m *Manager) closePartitions() error {
 	m.mu.RLock()
 	var all []slot

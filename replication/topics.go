@@ -13,20 +13,20 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// SetConfigs changes configs of a topic, from the next append or check on. A nil value returns a
-// config to its default. What is pending already keeps the due time that it was accepted with.
+// SetConfigs changes configs of a topic, effective from the next append or background check. A nil
+// value resets a config to its default. Pending records keep their due times.
 func (m *Manager) SetConfigs(id metadata.TopicID, set map[string]*string) error {
 	return m.ChangeConfigs(id, func(map[string]string) (map[string]*string, error) {
 		return set, nil
 	}, false)
 }
 
-// ConfigChange says, from the configs that a topic sets, which of them to set to what; a nil value
-// returns one to its default. It must not keep or change the map.
+// ConfigChange receives the configs that are currently set, and returns the configs to change. A
+// nil value resets a config to its default. The function must not keep or modify its argument.
 type ConfigChange func(now map[string]string) (map[string]*string, error)
 
-// ChangeConfigs is SetConfigs with a change that depends on what is set, which nobody else changes
-// meanwhile. With validateOnly it says what would happen and changes nothing.
+// ChangeConfigs is like SetConfigs, but computes the change from the current configs atomically.
+// With validateOnly, the change is only validated.
 func (m *Manager) ChangeConfigs(
 	id metadata.TopicID, change ConfigChange, validateOnly bool,
 ) error {
@@ -52,8 +52,8 @@ func (m *Manager) ChangeConfigs(
 	return err
 }
 
-// warnIgnored tells the operator of configs that have no meaning any more. They are accepted, so
-// that tools which still send them go on working.
+// warnIgnored logs a warning for each obsolete config. Such configs are accepted so that tools that
+// still send them keep working.
 func warnIgnored[V any](m *Manager, topic string, set map[string]V) {
 	for _, name := range metadata.IgnoredConfigs(set) {
 		m.o.Logger.Warn("this topic config was removed in Kafka 4.0 and is ignored",
@@ -66,8 +66,8 @@ func (m *Manager) DeleteTopic(id metadata.TopicID) error {
 	return m.DeleteTopicContext(context.Background(), id)
 }
 
-// DeleteTopicContext is DeleteTopic whose wait for other brokers ends with ctx. The topic may be
-// deleted all the same.
+// DeleteTopicContext is like DeleteTopic, but stops waiting for other brokers when ctx ends. The
+// topic may still be deleted.
 func (m *Manager) DeleteTopicContext(ctx context.Context, id metadata.TopicID) error {
 	if m.broker != nil {
 		return m.changeCluster(ctx, false, func(image *metadata.Image) ([]metadata.Command, error) {
@@ -84,23 +84,23 @@ func (m *Manager) DeleteTopicContext(ctx context.Context, id metadata.TopicID) e
 	return m.purge(t)
 }
 
-// closeDeleted closes partitions whose files are about to go.
+// closeDeleted closes partitions whose files are about to be removed.
 func (m *Manager) closeDeleted(slots []slot) {
 	for _, err := range m.eachSlot(slots, func(s slot) error { return s.partition.CloseDeleted() }) {
 		if err == nil {
 			continue
 		}
-		m.o.Logger.Warn("close partition of a deleted topic", zap.Error(err))
+		m.o.Logger.Warn("cannot close a partition of a deleted topic", zap.Error(err))
 		if errors.Is(err, log.ErrFailed) {
-			// A write error like any other. Also, nobody would drain the log any more, and the commit
-			// journal would wait for it.
+			// A write error is fatal here too. The log's dirty bytes would never be written back, and the
+			// commit journal would wait for them forever.
 			m.fail(err)
 		}
 	}
 }
 
-// forgetTopic takes a topic out of the metadata and out of service. What remains on disk is the
-// caller's: others may create and delete topics meanwhile.
+// forgetTopic deletes a topic from the metadata and takes it out of service. The caller removes its
+// files without holding admin, so that other topics can be created and deleted meanwhile.
 func (m *Manager) forgetTopic(id metadata.TopicID) ([]slot, *metadata.Topic, error) {
 	m.admin.Lock()
 	defer m.admin.Unlock()
@@ -110,7 +110,8 @@ func (m *Manager) forgetTopic(id metadata.TopicID) ([]slot, *metadata.Topic, err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// Together, so that no scrape in between misses what the topic has counted.
+	// Change the image and the slots under one lock, so that no metrics scrape misses the topic's
+	// counters.
 	m.image.Store(m.store.Image())
 	return m.forgetLocked(id), r.Topic, nil
 }
@@ -128,8 +129,7 @@ func (m *Manager) forgetLocked(id metadata.TopicID) []slot {
 	return slots
 }
 
-// purgeDeleted removes what deleted topics have left on disk when a crash came before a purge was
-// done.
+// purgeDeleted finishes the purges of deleted topics that a crash interrupted.
 func (m *Manager) purgeDeleted() error {
 	for _, t := range m.store.Image().Deleted() {
 		if err := m.purge(t); err != nil {
@@ -139,7 +139,8 @@ func (m *Manager) purgeDeleted() error {
 	return nil
 }
 
-// purge removes what a deleted topic has left on disk, and then forgets it.
+// purge removes the files and index entries of a deleted topic, and then drops it from the
+// metadata's list of deleted topics.
 func (m *Manager) purge(t *metadata.Topic) error {
 	var errs []error
 	for i, meta := range t.Partitions {
@@ -149,8 +150,8 @@ func (m *Manager) purge(t *metadata.Topic) error {
 	}
 	errs = append(errs, m.index.Flush(), m.o.FS.SyncDir(m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)))
 	if err := errors.Join(errs...); err != nil {
-		// The topic is gone for clients all the same; the next start tries again.
-		m.o.Logger.Warn("files of a deleted topic remain",
+		// Clients already see the topic as deleted. The next start retries the purge.
+		m.o.Logger.Warn("cannot remove the files of a deleted topic; the next start retries",
 			zap.String("topic", t.Name), zap.Error(err))
 		return nil
 	}
@@ -158,9 +159,9 @@ func (m *Manager) purge(t *metadata.Topic) error {
 	return err
 }
 
-// sweepStrays removes the empty folders that a crash left between making them and the command that
-// creates their topic. A folder with something in it is never removed unless a topic was deleted.
-func (m *Manager) sweepStrays() error {
+// removeStrayDirs removes the empty directories that remain if the node crashed before it committed
+// their topic. It never removes a directory that has content.
+func (m *Manager) removeStrayDirs() error {
 	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)
 	names, err := m.o.FS.List(dir)
 	if err != nil {
@@ -178,7 +179,7 @@ func (m *Manager) sweepStrays() error {
 			continue
 		}
 		if err := m.o.FS.Remove(path); err != nil {
-			m.o.Logger.Warn("this folder belongs to no topic and is left alone",
+			m.o.Logger.Warn("this directory belongs to no topic and is left in place",
 				zap.String("folder", path), zap.Error(err))
 		}
 	}

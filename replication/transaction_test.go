@@ -27,7 +27,7 @@ func reissued(b batch.Batch, epoch batch.ProducerEpoch, attributes int16) batch.
 	return b
 }
 
-// tryTxn appends as a producer with a transactional id does.
+// tryTxn appends like a producer with a transactional ID.
 func (n *node) tryTxn(b batch.Batch) (*progress.Ack, error) {
 	return n.part().Append(n.t.Context(), append(batch.Batch(nil), b...), partition.AppendOptions{
 		Transactional: true,
@@ -59,20 +59,20 @@ func (n *node) wantStable(want batch.Offset) {
 	}
 }
 
-// TestLastStableOffset: it is where the oldest transaction begins that has no marker below the high
-// watermark, whatever is lost and read again.
+// TestLastStableOffset checks that the last stable offset is the start of the oldest transaction
+// without a committed marker, also after recovery.
 func TestLastStableOffset(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(-1, -1, rec{value: "plain"}))
-	n.appendTxn(n.txn(5, 0, 0, rec{value: "a"}, rec{value: "b"})) // 1, 2
-	n.appendTxn(n.txn(6, 0, 0, rec{value: "c"}))                  // 3
+	n.appendTxn(n.txn(5, 0, 0, rec{value: "a"}, rec{value: "b"})) // offsets 1 and 2
+	n.appendTxn(n.txn(6, 0, 0, rec{value: "c"}))                  // offset 3
 	n.wantStable(0)
 	n.idle()
 	n.wantStable(1)
 	if p := n.part(); !p.InTransaction(5, 0) || p.InTransaction(5, 1) || p.InTransaction(7, 0) {
-		t.Error("InTransaction does not know who has a transaction open")
+		t.Error("InTransaction reports the wrong producers")
 	}
-	ack := n.end(5, 0, true) // 4
+	ack := n.end(5, 0, true) // offset 4
 	n.wantStable(1)
 	n.idle()
 	n.wantAck(ack, 4)
@@ -96,8 +96,8 @@ func TestLastStableOffset(t *testing.T) {
 	n.wantStable(n.part().LogEnd())
 }
 
-// TestMarkerFences: after a marker with a higher epoch nothing of the older one can begin a
-// transaction that nobody would end, also when the window is rebuilt from the log.
+// TestMarkerFences checks that a marker with a higher epoch prevents a hanging transaction in the
+// old epoch, even after the producer state is rebuilt.
 func TestMarkerFences(t *testing.T) {
 	for _, began := range []bool{true, false} {
 		n := startNode(t)
@@ -152,7 +152,7 @@ func TestCoordinatorIsFenced(t *testing.T) {
 	}
 }
 
-// TestTransactionalBatchesAreJudged has the refusals that are not of epoch or sequence.
+// TestTransactionalBatchesAreValidated covers the rejections that are specific to transactions.
 func TestTransactionalBatchesAreJudged(t *testing.T) {
 	n := startNode(t)
 	if _, err := n.try(n.txn(5, 0, 0, rec{value: "a"}), nil); !errors.Is(err, partition.ErrNoTransactionalID) {
@@ -167,7 +167,7 @@ func TestTransactionalBatchesAreJudged(t *testing.T) {
 	n.idle()
 	n.wantAck(again, 1)
 
-	// A producer with an epoch for each transaction has no other beginning than 0.
+	// A producer that gets a new epoch for each transaction must start at sequence 0.
 	late := n.txn(9, 0, 4, rec{value: "b"})
 	_, err := n.part().Append(t.Context(), late, partition.AppendOptions{Transactional: true, EpochPerTxn: true})
 	if !errors.Is(err, producers.ErrOutOfOrderSequence) {
@@ -175,8 +175,8 @@ func TestTransactionalBatchesAreJudged(t *testing.T) {
 	}
 }
 
-// TestGuardOfATransaction: a marker that comes between the coordinator's answer and the append has
-// ended the transaction that the batch belongs to.
+// TestGuardOfATransaction checks that a batch is rejected if a marker arrives between the
+// coordinator's verification and the append.
 func TestGuardOfATransaction(t *testing.T) {
 	n := startNode(t)
 	n.appendTxn(n.txn(5, 0, 0, rec{value: "a"}))

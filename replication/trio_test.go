@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// trioTicksMax is after how long a group counts as standing still.
+// trioTicksMax is the number of ticks after which a wait times out.
 const trioTicksMax = 500
 
 // trioGroup is the Raft group that replicates the topic of a trio.
@@ -26,14 +26,14 @@ const trioGroup = 1
 // trio is a cluster of three brokers without goroutines. One Raft group replicates all partitions of its topic.
 // Only the leader's schedules make steps, unless a test steps those of a follower.
 type trio struct {
-	t       *testing.T
-	nodes   []*node
-	brokers [3]*cluster.Broker // set before the manager opens, because a joining broker needs responses
-	leader  *node
-	network []trioFrame
-	away    *node                           // neither sends nor receives
-	stale   *node                           // receives only messages of trioGroup, so it misses metadata changes
-	adjust  func(*Options, *cluster.Limits) // changes the options of each start
+	t        *testing.T
+	nodes    []*node
+	brokers  [3]*cluster.Broker // set before the manager opens, because a joining broker needs responses
+	leader   *node
+	network  []trioFrame
+	isolated *node                           // the broker that neither sends nor receives
+	stale    *node                           // receives only messages of trioGroup, so it misses metadata changes
+	adjust   func(*Options, *cluster.Limits) // changes the options of each start
 }
 
 type trioFrame struct {
@@ -78,7 +78,7 @@ func inTrioGroup(spec TopicSpec) TopicSpec {
 	return spec
 }
 
-// startTrio has a topic of one partition, and a leader.
+// startTrio starts a trio with a single-partition topic, and waits for a leader.
 func startTrio(t *testing.T) *trio {
 	t.Helper()
 	return startTrioWith(t, 1, TopicSpec{
@@ -93,7 +93,7 @@ func startTrioWith(t *testing.T, seed uint64, spec TopicSpec) *trio {
 
 func startTrioBy(t *testing.T, seed uint64, spec TopicSpec, adjust func(*Options, *cluster.Limits)) *trio {
 	t.Helper()
-	cryptotest.SetGlobalRandom(t, seed) // Raft draws its timeouts from there.
+	cryptotest.SetGlobalRandom(t, seed) // Raft draws its election timeouts from crypto/rand.
 	c := &trio{t: t, adjust: adjust}
 	now := clock.NewManual(time.UnixMilli(1_700_000_000_000))
 	for i := range c.brokers {
@@ -114,12 +114,12 @@ func startTrioBy(t *testing.T, seed uint64, spec TopicSpec, adjust func(*Options
 // open starts the broker of a node.
 func (c *trio) open(n *node) error {
 	send := func(f trioFrame) {
-		if n != c.away {
+		if n != c.isolated {
 			c.network = append(c.network, f)
 		}
 	}
 	b := cluster.Options{Clock: n.clock, Network: trioNetwork(send), Await: func() error {
-		lockorder.Apart(func() { c.await(n) }) // It stands for other goroutines and other machines.
+		lockorder.Apart(func() { c.await(n) }) // This call simulates other goroutines and machines.
 		return nil
 	}}
 	i := slices.Index(c.nodes, n)
@@ -144,7 +144,7 @@ func (c *trio) must(err error) {
 
 func (c *trio) close() {
 	for _, n := range c.nodes {
-		_ = n.Manager.Close() // A test that looks at the files has done so.
+		_ = n.Manager.Close() // A test that inspects the files has already closed it.
 	}
 }
 
@@ -158,15 +158,15 @@ func (c *trio) memberID(n *node) group.MemberID { return c.leader.status().Voter
 // beginTransfer asks the leader to transfer its leadership.
 func (c *trio) beginTransfer(to *node) { raftGroupOf(c.leader.Manager).HandOver(c.memberID(to)) }
 
-// carry lets all members advance, and what they have sent arrive. It reports whether there was any.
-func (c *trio) carry() bool {
+// exchange steps all brokers and delivers their frames. It reports whether any frame was sent.
+func (c *trio) exchange() bool {
 	for i := range c.nodes {
 		c.must(c.brokers[i].Step())
 	}
 	sent := c.network
 	c.network = nil
 	for _, f := range sent {
-		if to := c.nodes[f.to]; to != c.away && (to != c.stale || f.isOfTrioGroup()) {
+		if to := c.nodes[f.to]; to != c.isolated && (to != c.stale || f.isOfTrioGroup()) {
 			c.must(c.brokers[f.to].Receive(f.data))
 		}
 	}
@@ -179,34 +179,35 @@ func (c *trio) tick() {
 	}
 }
 
-// until lets the group's time go by until something is so.
-func (c *trio) until(what string, isSo func() bool) {
+// until runs the cluster until cond is true.
+func (c *trio) until(what string, cond func() bool) {
 	c.t.Helper()
 	for range trioTicksMax {
-		for c.carry() {
+		for c.exchange() {
 		}
-		if isSo() {
+		if cond() {
 			return
 		}
 		c.tick()
 	}
-	c.t.Fatalf("it does not come to be that %s: %+v, %+v, %+v", what, c.nodes[0].status(), c.nodes[1].status(),
+	c.t.Fatalf("timed out waiting until %s: %+v, %+v, %+v", what, c.nodes[0].status(), c.nodes[1].status(),
 		c.nodes[2].status())
 }
 
-// await lets a tick pass. A leader that is not away also waits until its marks are committed.
+// await advances one tick. A leader that is not isolated also waits until its Raft entries are
+// committed.
 func (c *trio) await(n *node) {
 	c.tick()
 	c.until("the leader's marks are committed", func() bool {
-		return c.leader == nil || n == c.away || !n.status().Leads || n.status().Applied == n.status().Last
+		return c.leader == nil || n == c.isolated || !n.status().Leads || n.status().Applied == n.status().Last
 	})
 }
 
-// elect waits until a member leads that is not away, in the newest term.
+// elect waits until a broker that is not isolated is the leader, and returns it.
 func (c *trio) elect() *node {
 	c.t.Helper()
 	c.until("a member leads", func() bool {
-		i := slices.IndexFunc(c.nodes, func(n *node) bool { return n != c.away && n.status().Leads })
+		i := slices.IndexFunc(c.nodes, func(n *node) bool { return n != c.isolated && n.status().Leads })
 		if i >= 0 {
 			c.leader = c.nodes[i]
 		}
@@ -215,11 +216,12 @@ func (c *trio) elect() *node {
 	return c.leader
 }
 
-// catchUp lets all members be heard, until they have applied all marks of one leader.
+// catchUp ends any isolation, and waits until all members have applied the leader's entire Raft
+// log.
 func (c *trio) catchUp() {
 	c.t.Helper()
-	c.away = nil
-	c.until("all members are fit and have all marks", func() bool {
+	c.isolated = nil
+	c.until("all members are healthy and caught up", func() bool {
 		leader := c.leader.status()
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 			s := n.status()
@@ -232,13 +234,13 @@ func (c *trio) followers() []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n == c.leader })
 }
 
-// handTo lets a member lead.
-func (c *trio) handTo(heir *node) {
+// transferTo transfers the leadership to target, and waits for the transfer.
+func (c *trio) transferTo(target *node) {
 	c.t.Helper()
 	c.catchUp()
-	c.beginTransfer(heir)
-	c.until("the heir leads", func() bool { return heir.status().Leads })
-	c.leader = heir
+	c.beginTransfer(target)
+	c.until("the transferee is the leader", func() bool { return target.status().Leads })
+	c.leader = target
 }
 
 // syncMetadata lets the stale broker catch up with the metadata.
@@ -249,30 +251,30 @@ func (c *trio) syncMetadata() {
 	c.must(n.broker.Sync(c.t.Context()))
 }
 
-// follow lets a follower's schedule take in what is committed.
-func (c *trio) follow(n *node) {
+// stepFollower lets a follower catch up, and applies the committed batches to its schedule.
+func (c *trio) stepFollower(n *node) {
 	c.t.Helper()
 	c.catchUp()
 	_, err := n.DeliverOnce()
 	c.must(err)
 }
 
-// cutPower starts a member again, with a share of what it had not synced.
+// cutPower crashes and restarts a broker. The fraction keep of its unsynced writes survives.
 func (c *trio) cutPower(n *node, keep float64, rng *rand.Rand) {
 	c.t.Helper()
-	left, away := n.fs.Crash(keep, rng), c.away
-	c.away = n
-	_ = n.Manager.Close() // of the dead process
-	n.fs, c.away = left, away
+	left, isolated := n.fs.Crash(keep, rng), c.isolated
+	c.isolated = n
+	_ = n.Manager.Close() // Stop the crashed node's goroutines.
+	n.fs, c.isolated = left, isolated
 	c.must(c.open(n))
-	// A restarted member waits for its peers for one election timeout. If a peer is away, the leader would lose its
-	// quorum meanwhile, so that time passes for this member only.
+	// A restarted member waits for its peers for one election timeout. If a peer is isolated, the
+	// leader would lose its quorum meanwhile, so only this member is ticked.
 	for range 10 {
 		raftGroupOf(n.Manager).Tick()
 	}
 }
 
-// disturb does something to a follower, or lets it do one of its jobs.
+// disturb injects a random fault into a follower, or runs one of its background jobs.
 func (c *trio) disturb(rng *rand.Rand) {
 	c.t.Helper()
 	n := c.followers()[rng.IntN(2)]
@@ -280,9 +282,9 @@ func (c *trio) disturb(rng *rand.Rand) {
 	case 0:
 		c.cutPower(n, rng.Float64(), rng)
 	case 1:
-		c.away = n
+		c.isolated = n
 	case 2:
-		c.away = nil
+		c.isolated = nil
 	case 3:
 		n.CleanStaging()
 	case 4:
@@ -295,18 +297,19 @@ func (c *trio) disturb(rng *rand.Rand) {
 	}
 }
 
-// failOver ends the leadership while its last marks are somewhere on their way.
+// failOver isolates or crashes the leader while its last Raft entries are in flight, and returns
+// the new leader.
 func (c *trio) failOver(rng *rand.Rand) *node {
 	c.t.Helper()
 	for range rng.IntN(4) {
-		c.carry()
+		c.exchange()
 	}
-	if c.away = c.leader; rng.IntN(2) == 0 {
+	if c.isolated = c.leader; rng.IntN(2) == 0 {
 		c.cutPower(c.leader, rng.Float64(), rng)
 	}
 	old := c.leader
 	c.elect()
-	c.away = nil
+	c.isolated = nil
 	c.until("the old leader follows", func() bool { return old.status().Term == c.leader.status().Term })
 	return c.leader
 }

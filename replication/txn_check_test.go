@@ -6,7 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// check compares what readers are told with the model.
+// check compares the results of read_committed fetches with the model.
 func (h *txnHistory) check() {
 	h.t.Helper()
 	h.checkStable()
@@ -22,7 +22,7 @@ func (h *txnHistory) check() {
 		values, err := c.read(maxBytes)
 		h.must(err)
 		if got = append(got, values...); c.next == at {
-			break // only what compaction has emptied is left
+			break // Only batches emptied by compaction remain.
 		}
 	}
 	want, needed := h.expected(from, p.LastStable())
@@ -32,7 +32,7 @@ func (h *txnHistory) check() {
 	h.compare(got, want, needed)
 }
 
-// checkStable makes sure that the last stable offset is what it should be, and never goes back.
+// checkStable checks that the last stable offset matches the model and never decreases.
 func (h *txnHistory) checkStable() {
 	h.t.Helper()
 	p := h.part()
@@ -75,7 +75,7 @@ func (h *txnHistory) expected(from, to batch.Offset) (all, last []string) {
 	return all, last
 }
 
-// compare makes sure that got is what is wanted, with gaps, and has all that is needed.
+// compare checks that got is a subsequence of want, and contains every value in needed.
 func (h *txnHistory) compare(got, want, needed []string) {
 	h.t.Helper()
 	short := func(v string) string { return v[:min(len(v), 8)] }

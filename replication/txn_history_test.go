@@ -23,20 +23,20 @@ var (
 	txnSeeds = flag.Uint64("txn.seeds", 18, "how many histories of transactions to run")
 )
 
-// logged is a batch that was appended.
-type logged struct {
+// modelBatch is an appended batch in the model.
+type modelBatch struct {
 	base, end batch.Offset
 	id        batch.ProducerID
 	epoch     batch.ProducerEpoch
 	seq       batch.Sequence
-	txn       *fate // nil outside of transactions
+	txn       *modelTxn // nil outside of transactions
 	marker    bool
 	keys      []string
 	values    []string
 }
 
-// fate is a transaction.
-type fate struct {
+// modelTxn is a transaction in the model.
+type modelTxn struct {
 	first, marker batch.Offset // marker is NoOffset while it is open
 	commit        bool
 }
@@ -46,22 +46,22 @@ type txnHistory struct {
 	*node
 	name   string
 	rng    *rand.Rand
-	disk   *vfs.Faulty // over node.fs
+	disk   *vfs.Faulty // wraps node.fs
 	policy string      // cleanup.policy
-	log    []logged
+	log    []modelBatch
 	stable batch.Offset // the greatest last stable offset that was seen
 	steps  int
-	bytes  int      // of a value, at most
-	count  int      // of values, to tell them apart
-	crash  struct { // during an operation
+	bytes  int      // maximum size of a value
+	count  int      // number of values so far, which makes each unique
+	crash  struct { // state captured by a power cut during an operation
 		fs        *vfs.Crash
 		highWater batch.Offset
 	}
 }
 
-// TestTransactionHistories has producers begin, write, commit, abort and come back from the dead
-// while the power fails at any write, segments are deleted or compacted, and files are lost. Who
-// reads committed records must see those of whole committed transactions, in order, and no other.
+// TestTransactionHistories runs random transactions and zombie producers, with power cuts at any
+// write, retention, compaction and lost files. A read_committed consumer must see exactly the
+// committed transactions, in order.
 func TestTransactionHistories(t *testing.T) {
 	first, last := uint64(1), *txnSeeds
 	if *txnSeed != 0 {
@@ -129,7 +129,7 @@ func (h *txnHistory) reopen() {
 	h.Manager = m
 }
 
-// step does one thing, and has the power fail during some.
+// step runs one random operation, and sometimes cuts the power during it.
 func (h *txnHistory) step() {
 	h.crash.fs = nil
 	if h.rng.IntN(12) == 0 {
@@ -159,14 +159,15 @@ func (h *txnHistory) step() {
 	}
 	h.disk.Clear()
 	if h.crash.fs != nil {
-		_ = h.Manager.Close() // of the dead process: its files are those of the old file system
+		_ = h.Manager.Close() // The crashed node writes only to the old file system.
 		h.fs = h.crash.fs
 		h.reopen()
-		h.cut()
+		h.truncateModel()
 	}
 }
 
-// restartNow stops cleanly, or with the power, and may lose what can be read from the log.
+// restartNow restarts cleanly or after a power cut. It may remove files that can be rebuilt from
+// the log.
 func (h *txnHistory) restartNow() {
 	if h.crash.fs = nil; h.rng.IntN(2) == 0 {
 		h.must(h.Manager.Close())
@@ -174,21 +175,21 @@ func (h *txnHistory) restartNow() {
 		h.crash.highWater = h.part().HighWatermark()
 		h.fs = h.fs.Crash(h.rng.Float64(), h.rng)
 	}
-	dir := h.folder()
+	dir := h.partDir()
 	if h.rng.IntN(3) == 0 {
 		_ = h.fs.Remove(h.fs.PathJoin(dir, "txnindex")) // if there is one
 	}
 	if h.rng.IntN(3) == 0 && h.policy != "delete" {
-		// After a deletion, the log does not have all any more that the snapshot knows.
+		// With the delete policy, the snapshot could not be rebuilt from the log.
 		_ = h.fs.Remove(h.fs.PathJoin(dir, datadir.ProducerSnapshot))
 	}
 	h.reopen()
-	h.cut()
+	h.truncateModel()
 	h.crash.fs = nil
 }
 
-// cut forgets what a power cut has taken.
-func (h *txnHistory) cut() {
+// truncateModel removes the batches that a power cut has lost from the model.
+func (h *txnHistory) truncateModel() {
 	h.t.Helper()
 	end := h.part().LogEnd()
 	if end < h.crash.highWater {
@@ -204,13 +205,13 @@ func (h *txnHistory) cut() {
 	h.crash.highWater = 0
 }
 
-// producer is what a producer knows of itself.
+// producer is the client-side state of a producer.
 type producer struct {
 	known bool
 	epoch batch.ProducerEpoch
-	seq   batch.Sequence // the next one
-	open  *fate
-	last  *logged // its last batch in this epoch
+	seq   batch.Sequence // next sequence number
+	open  *modelTxn
+	last  *modelBatch // its last batch in this epoch
 }
 
 func (h *txnHistory) producer(id batch.ProducerID) (p producer) {
@@ -241,7 +242,7 @@ func (h *txnHistory) write(id batch.ProducerID) {
 		h.retry(p.last)
 		return
 	}
-	b := logged{id: id, epoch: p.epoch, seq: p.seq, txn: p.open}
+	b := modelBatch{id: id, epoch: p.epoch, seq: p.seq, txn: p.open}
 	for range 1 + h.rng.IntN(3) {
 		h.count++
 		b.keys = append(b.keys, fmt.Sprint("k", h.rng.IntN(12)))
@@ -254,18 +255,18 @@ func (h *txnHistory) write(id batch.ProducerID) {
 	b.end = h.part().LogEnd()
 	b.base = b.end - batch.Offset(len(b.values))
 	if id != 1 && b.txn == nil {
-		b.txn = &fate{first: b.base, marker: batch.NoOffset}
+		b.txn = &modelTxn{first: b.base, marker: batch.NoOffset}
 	}
 	h.log = append(h.log, b)
 	if h.rng.IntN(4) == 0 {
 		h.must(h.CommitOnce())
 		if r, err := ack.Result(); !ack.IsDone() || err != nil || r.BaseOffset != b.base {
-			h.t.Fatalf("%s: answered %+v, %v; want base offset %d", h.name, r, err, b.base)
+			h.t.Fatalf("%s: got %+v, %v; want base offset %d", h.name, r, err, b.base)
 		}
 	}
 }
 
-func (h *txnHistory) built(b *logged, transactional bool) batch.Batch {
+func (h *txnHistory) built(b *modelBatch, transactional bool) batch.Batch {
 	o := batch.BuilderOptions{
 		BaseTimestamp: clock.ToMs(h.clock.Now()), ProducerID: b.id, ProducerEpoch: b.epoch,
 		BaseSequence: b.seq,
@@ -284,8 +285,8 @@ func (h *txnHistory) built(b *logged, transactional bool) batch.Batch {
 	return out
 }
 
-// retry sends a batch again: it is known, and begins nothing.
-func (h *txnHistory) retry(b *logged) {
+// retry resends a batch, which must be recognized as a duplicate.
+func (h *txnHistory) retry(b *modelBatch) {
 	before := h.part().LogEnd()
 	_, err := h.part().Append(h.t.Context(), h.built(b, b.id != 1), partition.AppendOptions{
 		Transactional: true, EpochPerTxn: bumps(b.id),
@@ -296,14 +297,14 @@ func (h *txnHistory) retry(b *logged) {
 	}
 }
 
-// finish ends a producer's transaction, or writes a marker of nothing, as a coordinator does that
-// repeats itself. What comes too late for the transaction must not begin another one.
+// finish writes a marker, even without an open transaction, as a retrying coordinator does. A late
+// batch must then not begin a new transaction.
 func (h *txnHistory) finish(id batch.ProducerID, commit bool) {
 	if id == 1 {
 		return
 	}
 	p, guard := h.producer(id), h.part().GuardTransaction()
-	m := logged{id: id, epoch: p.epoch, marker: true, txn: p.open}
+	m := modelBatch{id: id, epoch: p.epoch, marker: true, txn: p.open}
 	if bumps(id) {
 		m.epoch++
 	}
@@ -315,7 +316,7 @@ func (h *txnHistory) finish(id batch.ProducerID, commit bool) {
 		m.txn.marker, m.txn.commit = m.base, commit
 	}
 	h.log = append(h.log, m)
-	late := logged{id: id, epoch: p.epoch, seq: p.seq, keys: []string{"late"}, values: []string{"late"}}
+	late := modelBatch{id: id, epoch: p.epoch, seq: p.seq, keys: []string{"late"}, values: []string{"late"}}
 	_, err = h.part().Append(h.t.Context(), h.built(&late, true), partition.AppendOptions{
 		Transactional: true, EpochPerTxn: bumps(id), Guard: guard,
 	})
@@ -328,13 +329,13 @@ func (h *txnHistory) finish(id batch.ProducerID, commit bool) {
 	}
 }
 
-// zombie writes and ends as an instance of a producer that was replaced.
+// zombie sends a batch and a marker with a fenced producer epoch.
 func (h *txnHistory) zombie(id batch.ProducerID) {
 	p := h.producer(id)
 	if p.epoch == 0 {
 		return
 	}
-	old := logged{id: id, epoch: p.epoch - 1, seq: 0, keys: []string{"old"}, values: []string{"old"}}
+	old := modelBatch{id: id, epoch: p.epoch - 1, seq: 0, keys: []string{"old"}, values: []string{"old"}}
 	_, err1 := h.part().Append(h.t.Context(), h.built(&old, true), partition.AppendOptions{Transactional: true})
 	_, err2 := h.part().EndTransaction(producers.TxnMarker{ProducerID: id, ProducerEpoch: old.epoch})
 	for _, err := range []error{err1, err2} {

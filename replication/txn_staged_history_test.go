@@ -30,86 +30,87 @@ var (
 	heldSeeds = flag.Uint64("held.seeds", 40, "how many of these histories to run")
 )
 
-// stagedTxnHistory has producers schedule records in transactions while the power fails at any write.
-// They send again what was not answered, and so does their coordinator; so it is known exactly what
-// must come of it.
+// stagedTxnHistory schedules records in transactions, with power cuts at any write. The producers
+// and their coordinator retry every unacknowledged request, so the expected result is exact.
 type stagedTxnHistory struct {
-	*node       // that leads
-	trio  *trio // nil: the node is single
+	*node       // the leader
+	trio  *trio // nil for a single node
 	name  string
 	rng   *rand.Rand
-	disk  *vfs.Faulty // over node.fs
-	fail  struct {    // the schedule index has goroutines of its own, which may meet the fault
+	disk  *vfs.Faulty // wraps node.fs
+	fail  struct {    // locked, because the index's goroutines may trigger the fault
 		sync.Mutex
 		armed bool
-		crash *vfs.Crash // taken during an operation
+		crash *vfs.Crash // disk state captured during an operation
 	}
 	mode      log.Mode
-	producers []*heldProducer
-	records   map[string]*heldRecord // by value
-	quiet     bool                   // nobody writes anything new
+	producers []*stagedProducer
+	records   map[string]*stagedRecord // by value
+	quiet     bool                     // producers send no new batches
 	paused    bool
-	shown     map[string]bool // at the pause: scheduled records that were delivered by then
-	parted    int             // batches without a transaction that had both plain and scheduled records
+	shown     map[string]bool // values that were readable when the pause began
+	split     int             // non-transactional batches with both plain and scheduled records
 }
 
-type heldProducer struct {
+type stagedProducer struct {
 	id      batch.ProducerID
-	alone   bool // it has no transactions: each batch is one
+	noTxn   bool // non-transactional; each batch is modeled as a committed transaction
 	bumps   bool // it gets a new epoch with each transaction
 	epoch   batch.ProducerEpoch
 	seq     batch.Sequence
-	queue   []*heldBatch // not answered, oldest first
-	txn     *heldFate
-	ending  bool // decided, and not answered
+	queue   []*stagedBatch // unacknowledged batches, oldest first
+	txn     *stagedTxn
+	ending  bool // the outcome is decided, but the marker is not acknowledged
 	marker  producers.TxnMarker
 	markAck *progress.Ack
 }
 
-type heldFate struct {
+type stagedTxn struct {
 	commit, ended bool
-	decidedMs     clock.UnixMs // when the coordinator began to end it
-	answeredMs    clock.UnixMs // when it had; 0: it has not
+	decidedMs     clock.UnixMs // when the coordinator decided the outcome
+	ackedMs       clock.UnixMs // when the marker was acknowledged, or 0
 }
 
-type heldBatch struct {
+type stagedBatch struct {
 	raw     batch.Batch
 	ack     *progress.Ack
-	txn     *heldFate
-	records []*heldRecord
+	txn     *stagedTxn
+	records []*stagedRecord
 }
 
-type heldRecord struct {
+type stagedRecord struct {
 	value   string
-	dueMs   clock.UnixMs // 0: it is not scheduled
-	id      string       // message id
-	txn     *heldFate
-	cancels []*heldFate // who cancels it
+	dueMs   clock.UnixMs // 0 for a plain record
+	id      string       // message ID
+	txn     *stagedTxn
+	cancels []*stagedTxn // transactions that cancel this record
 
-	producer *heldProducer
-	number   int  // of all records
-	named    bool // it can be cancelled
+	producer *stagedProducer
+	number   int  // index among all records
+	named    bool // has a schedule ID, so it can be cancelled
 	sentMs   clock.UnixMs
-	answered bool // outside of a transaction
+	acked    bool // set only for non-transactional records
 }
 
-// isCancelled says whether the record was cancelled for sure before it was due.
-func (r *heldRecord) isCancelled() bool {
-	return slices.ContainsFunc(r.cancels, func(f *heldFate) bool {
-		return f.commit && f.answeredMs != 0 && f.answeredMs < r.dueMs
+// isCancelled reports whether a cancellation was acknowledged before the record was due.
+func (r *stagedRecord) isCancelled() bool {
+	return slices.ContainsFunc(r.cancels, func(f *stagedTxn) bool {
+		return f.commit && f.ackedMs != 0 && f.ackedMs < r.dueMs
 	})
 }
 
-// TestTxnStagedHistories: what is committed comes once, and scheduled records not before their time nor
-// before the commit; what is aborted never comes, nor does it cancel anything.
+// TestTxnStagedHistories checks that committed records appear exactly once, and scheduled records
+// only after their due time and commit. Aborted transactions must neither deliver nor cancel
+// anything.
 func TestTxnStagedHistories(t *testing.T) { runStagedTxnHistories(t, false) }
 
-// TestTxnStagedHistoriesOfAGroup: the same holds while the leader changes, in the place of a start.
+// TestTxnStagedHistoriesOfAGroup runs the same histories on a Raft group, with failovers instead of
+// restarts.
 func TestTxnStagedHistoriesOfAGroup(t *testing.T) { runStagedTxnHistories(t, true) }
 
 func runStagedTxnHistories(t *testing.T, isReplicated bool) {
 	t.Helper()
-	parted := 0
+	split := 0
 	first, last := uint64(1), *heldSeeds
 	if *heldSeed != 0 {
 		first, last = *heldSeed, *heldSeed
@@ -123,8 +124,8 @@ func runStagedTxnHistories(t *testing.T, isReplicated bool) {
 		h.settle()
 		h.check()
 		h.checkAll()
-		parted += h.parted
-		dir := h.folder()
+		split += h.split
+		dir := h.partDir()
 		h.must(h.Manager.Close())
 		_, err := inspect.VerifyPartition(dir, inspect.PartitionVerifyOptions{
 			FS: h.fs, OnFinding: func(f log.Finding) {
@@ -138,8 +139,8 @@ func runStagedTxnHistories(t *testing.T, isReplicated bool) {
 			h.trio.close()
 		}
 	}
-	if *heldSeed == 0 && uint64(parted) < *heldSeeds {
-		t.Fatalf("only %d batches without a transaction had records of both kinds", parted)
+	if *heldSeed == 0 && uint64(split) < *heldSeeds {
+		t.Fatalf("only %d batches without a transaction had records of both kinds", split)
 	}
 }
 
@@ -147,7 +148,7 @@ func startStagedTxnHistory(t *testing.T, seed uint64, isReplicated bool) *staged
 	t.Helper()
 	h := &stagedTxnHistory{
 		name: fmt.Sprintf("-held.seed=%d", seed), rng: rand.New(rand.NewPCG(seed, 9)),
-		records: map[string]*heldRecord{},
+		records: map[string]*stagedRecord{},
 	}
 	spec := TopicSpec{
 		Name: "t", Partitions: 1, ReplicationFactor: -1,
@@ -162,17 +163,17 @@ func startStagedTxnHistory(t *testing.T, seed uint64, isReplicated bool) *staged
 		h.trio = startTrioWith(t, seed, spec)
 		h.node = h.trio.leader
 	} else {
-		h.startAlone(t, seed, spec)
+		h.startSingleNode(t, seed, spec)
 	}
 	for i := range 6 {
-		h.producers = append(h.producers, &heldProducer{
-			id: batch.ProducerID(i + 1), bumps: i%2 == 0, alone: i >= 4,
+		h.producers = append(h.producers, &stagedProducer{
+			id: batch.ProducerID(i + 1), bumps: i%2 == 0, noTxn: i >= 4,
 		})
 	}
 	return h
 }
 
-func (h *stagedTxnHistory) startAlone(t *testing.T, seed uint64, spec TopicSpec) {
+func (h *stagedTxnHistory) startSingleNode(t *testing.T, seed uint64, spec TopicSpec) {
 	t.Helper()
 	if seed%5 == 0 {
 		h.mode = log.Periodic
@@ -203,10 +204,10 @@ func (h *stagedTxnHistory) reopen() {
 	h.Manager = m
 }
 
-// step does one thing, and has the power fail during some.
+// step runs one random operation, and sometimes cuts the power during it.
 func (h *stagedTxnHistory) step() {
 	what := h.rng.IntN(16)
-	if what < 2 && !h.answered() {
+	if what < 2 && !h.drain() {
 		return
 	}
 	if h.trio != nil {
@@ -245,7 +246,7 @@ func (h *stagedTxnHistory) step() {
 	case 10:
 		h.pause(!h.paused)
 	default:
-		h.goOn(p)
+		h.stepProducer(p)
 	}
 	if h.trio != nil {
 		if crash != nil {
@@ -266,12 +267,13 @@ func (h *stagedTxnHistory) step() {
 	}
 }
 
-// powerFailed starts from what the disk has, perhaps without what can be made anew from the logs.
+// powerFailed restarts from the crashed disk. It may remove files that can be rebuilt from the
+// logs.
 func (h *stagedTxnHistory) powerFailed(crash *vfs.Crash) {
-	dir := h.folder()
-	err := h.Manager.Close() // of the dead process: its files are those of the old file system
+	dir := h.partDir()
+	err := h.Manager.Close() // The crashed node writes only to the old file system.
 	if h.mode == log.Periodic {
-		h.must(err) // A power cut would take what was answered.
+		h.must(err) // In periodic mode, a power cut would lose acknowledged writes.
 	} else {
 		h.fs = crash
 	}
@@ -285,9 +287,9 @@ func (h *stagedTxnHistory) powerFailed(crash *vfs.Crash) {
 	h.sendAgain()
 }
 
-// sendAgain has all that was not answered sent again.
+// sendAgain marks all unacknowledged requests for a retry.
 func (h *stagedTxnHistory) sendAgain() {
-	h.pause(h.paused) // The power may have taken the order.
+	h.pause(h.paused) // The crash may have lost the command.
 	for _, p := range h.producers {
 		p.markAck = nil
 		for _, b := range p.queue {
@@ -296,9 +298,10 @@ func (h *stagedTxnHistory) sendAgain() {
 	}
 }
 
-// answered waits until nothing is under way, and reports whether that was possible. What is cleaned
-// out of a log is known to the producer snapshot only, which may be lost.
-func (h *stagedTxnHistory) answered() bool {
+// drain tries to get all batches acknowledged, and reports whether it succeeded. It precedes
+// cleaning, because only the producer snapshot can recognize the retry of a cleaned batch, and the
+// test may remove that snapshot.
+func (h *stagedTxnHistory) drain() bool {
 	h.quiet = true
 	defer func() { h.quiet = false }()
 	left := 0
@@ -306,7 +309,7 @@ func (h *stagedTxnHistory) answered() bool {
 		left = 0
 		for _, p := range h.producers {
 			if len(p.queue) > 0 {
-				h.goOn(p)
+				h.stepProducer(p)
 			}
 			left += len(p.queue)
 		}
@@ -315,15 +318,15 @@ func (h *stagedTxnHistory) answered() bool {
 	return left == 0
 }
 
-// goOn has a producer, or its coordinator, do what comes next.
-func (h *stagedTxnHistory) goOn(p *heldProducer) {
+// stepProducer performs the next action of a producer or its coordinator.
+func (h *stagedTxnHistory) stepProducer(p *stagedProducer) {
 	for len(p.queue) > 0 && p.queue[0].ack != nil && p.queue[0].ack.IsDone() {
 		_, err := p.queue[0].ack.Result()
 		h.must(err)
-		if p.alone {
-			p.queue[0].txn.answeredMs = clock.ToMs(h.clock.Now())
+		if p.noTxn {
+			p.queue[0].txn.ackedMs = clock.ToMs(h.clock.Now())
 			for _, r := range p.queue[0].records {
-				r.answered = true
+				r.acked = true
 			}
 		}
 		p.queue = p.queue[1:]
@@ -343,47 +346,48 @@ func (h *stagedTxnHistory) goOn(p *heldProducer) {
 }
 
 // write makes a batch of a few records.
-func (h *stagedTxnHistory) write(p *heldProducer) {
+func (h *stagedTxnHistory) write(p *stagedProducer) {
 	now := clock.ToMs(h.clock.Now())
 	o := batch.BuilderOptions{
 		Codec: compression.Codec(h.rng.IntN(5)), Attributes: batch.AttrTransactional, BaseTimestamp: now,
 		ProducerID: p.id, ProducerEpoch: p.epoch, BaseSequence: p.seq,
 	}
 	switch {
-	case p.alone:
+	case p.noTxn:
 		o.Attributes = 0
-		p.txn = &heldFate{commit: true, ended: true, decidedMs: now}
+		p.txn = &stagedTxn{commit: true, ended: true, decidedMs: now}
 	case p.txn == nil:
-		p.txn = &heldFate{}
+		p.txn = &stagedTxn{}
 	}
 	builder := batch.NewBuilder(o)
 	scheduled := [3]int{0, 50, 100}[h.rng.IntN(3)] // percent
-	var records []*heldRecord
+	var records []*stagedRecord
 	plain := 0
 	for range 1 + h.rng.IntN(4) {
 		f := h.record(p, now, scheduled)
 		h.must(builder.Append(f))
-		if r := h.records[string(f.Value)]; r != nil { // it cancels nothing
+		if r := h.records[string(f.Value)]; r != nil { // not a cancellation
 			records = append(records, r)
 			if r.dueMs == 0 {
 				plain++
 			}
 		}
 	}
-	if p.alone && plain > 0 && plain < len(records) {
-		h.parted++
+	if p.noTxn && plain > 0 && plain < len(records) {
+		h.split++
 	}
 	raw, err := builder.Build(nil)
 	h.must(err)
 	p.seq = raw.LastSequence() + 1
-	b := &heldBatch{raw: raw, txn: p.txn, records: records}
+	b := &stagedBatch{raw: raw, txn: p.txn, records: records}
 	p.queue = append(p.queue, b)
 	h.offer(p, b)
 }
 
-// record makes one that is scheduled with the given probability, in percent. Some cancel another.
+// record builds a record that is scheduled with the given probability, in percent. Some are
+// cancellations.
 func (h *stagedTxnHistory) record(
-	p *heldProducer, now clock.UnixMs, scheduled int,
+	p *stagedProducer, now clock.UnixMs, scheduled int,
 ) batch.RecordFields {
 	value := fmt.Sprint("v", len(h.records), strings.Repeat(".", h.rng.IntN(900)))
 	f := batch.RecordFields{TimestampMs: now, Key: []byte(value), Value: []byte(value)}
@@ -396,7 +400,7 @@ func (h *stagedTxnHistory) record(
 		target.cancels = append(target.cancels, p.txn)
 		return f
 	}
-	r := &heldRecord{value: value, txn: p.txn, producer: p, number: len(h.records), sentMs: now}
+	r := &stagedRecord{value: value, txn: p.txn, producer: p, number: len(h.records), sentMs: now}
 	h.records[value] = r
 	if isScheduled {
 		r.dueMs = now + clock.UnixMs(h.rng.IntN(8000)-1000)
@@ -412,46 +416,46 @@ func (h *stagedTxnHistory) record(
 	return f
 }
 
-// cancellable returns a record that waits for its time, if there is one.
-func (h *stagedTxnHistory) cancellable(now clock.UnixMs) *heldRecord {
-	var all []*heldRecord
+// cancellable returns a random pending record with a schedule ID, or nil.
+func (h *stagedTxnHistory) cancellable(now clock.UnixMs) *stagedRecord {
+	var all []*stagedRecord
 	for _, r := range h.records {
-		if r.txn.commit && r.txn.answeredMs != 0 && r.dueMs > now && r.id == "" && r.named {
+		if r.txn.commit && r.txn.ackedMs != 0 && r.dueMs > now && r.id == "" && r.named {
 			all = append(all, r)
 		}
 	}
 	if len(all) == 0 {
 		return nil
 	}
-	slices.SortFunc(all, func(a, b *heldRecord) int { return strings.Compare(a.value, b.value) })
+	slices.SortFunc(all, func(a, b *stagedRecord) int { return strings.Compare(a.value, b.value) })
 	return all[h.rng.IntN(len(all))]
 }
 
 // offer sends a batch, perhaps again.
-func (h *stagedTxnHistory) offer(p *heldProducer, b *heldBatch) {
+func (h *stagedTxnHistory) offer(p *stagedProducer, b *stagedBatch) {
 	ack, err := h.tryInTxn(b.raw)
 	switch {
 	case err == nil:
 		b.ack = ack
 	case errors.Is(err, errGate):
 	case errors.Is(err, partition.ErrMessageIDClaimed):
-		if !p.alone && b == p.queue[0] { // Those before it are answered. The other may wait for this producer.
+		if !p.noTxn && b == p.queue[0] { // Abort, because the ID's owner may be waiting for this producer.
 			p.seq, p.queue = b.raw.BaseSequence(), nil
-			h.begin(p, false)
+			h.setOutcome(p, false)
 		}
 	default:
 		h.t.Fatalf("%s: producer %d: %v", h.name, p.id, err)
 	}
 }
 
-// decide ends a transaction whose batches are all answered.
-func (h *stagedTxnHistory) decide(p *heldProducer, commit bool) {
-	if p.txn != nil && !p.alone && !p.ending && len(p.queue) == 0 {
-		h.begin(p, commit)
+// decide decides the outcome of a transaction if all its batches are acknowledged.
+func (h *stagedTxnHistory) decide(p *stagedProducer, commit bool) {
+	if p.txn != nil && !p.noTxn && !p.ending && len(p.queue) == 0 {
+		h.setOutcome(p, commit)
 	}
 }
 
-func (h *stagedTxnHistory) begin(p *heldProducer, commit bool) {
+func (h *stagedTxnHistory) setOutcome(p *stagedProducer, commit bool) {
 	p.ending = true
 	p.txn.commit, p.txn.ended = commit, true
 	p.txn.decidedMs = clock.ToMs(h.clock.Now())
@@ -461,8 +465,9 @@ func (h *stagedTxnHistory) begin(p *heldProducer, commit bool) {
 	}
 }
 
-// end writes the marker, again and again until it is answered.
-func (h *stagedTxnHistory) end(p *heldProducer) {
+// end writes the marker unless it is in flight, and finishes the transaction once it is
+// acknowledged.
+func (h *stagedTxnHistory) end(p *stagedProducer) {
 	if p.markAck == nil {
 		ack, err := h.part().EndTransaction(p.marker)
 		h.must(err)
@@ -474,20 +479,20 @@ func (h *stagedTxnHistory) end(p *heldProducer) {
 	if p.bumps {
 		p.epoch, p.seq = p.marker.ProducerEpoch, 0
 	}
-	p.txn.answeredMs = clock.ToMs(h.clock.Now())
+	p.txn.ackedMs = clock.ToMs(h.clock.Now())
 	p.txn, p.ending, p.markAck = nil, false, nil
 }
 
-func isCommitted(f *heldFate) bool { return f.commit }
+func isCommitted(f *stagedTxn) bool { return f.commit }
 
-// settle ends everything, and waits until all is due.
+// settle ends all transactions and delivers all pending records.
 func (h *stagedTxnHistory) settle() {
 	h.quiet = true
 	h.pause(false)
 	for range 200 {
 		for _, p := range h.producers {
-			if p.txn != nil && (!p.alone || len(p.queue) > 0) {
-				h.goOn(p)
+			if p.txn != nil && (!p.noTxn || len(p.queue) > 0) {
+				h.stepProducer(p)
 				h.decide(p, true)
 			}
 		}
@@ -497,7 +502,7 @@ func (h *stagedTxnHistory) settle() {
 	h.must(h.RunUntilIdle())
 }
 
-// check looks at all that can be read.
+// check verifies all readable records.
 func (h *stagedTxnHistory) check() {
 	h.t.Helper()
 	now := clock.ToMs(h.clock.Now())
@@ -505,44 +510,45 @@ func (h *stagedTxnHistory) check() {
 	for _, value := range h.values() {
 		r := h.records[value]
 		if r == nil || seen[value] {
-			h.t.Fatalf("%s: %.9s is a cancel, or came twice", h.name, value)
+			h.t.Fatalf("%s: %.9s is a cancellation, or appears twice", h.name, value)
 		}
 		seen[value] = true
 		early := r.dueMs != 0 && (!r.txn.commit || now < max(r.dueMs, r.txn.decidedMs))
 		if early || r.isCancelled() {
-			h.t.Fatalf("%s: %.9s came at %d: due %d, %+v", h.name, value, now, r.dueMs, r.txn)
+			h.t.Fatalf("%s: %.9s was delivered at %d: due %d, %+v", h.name, value, now, r.dueMs, r.txn)
 		}
 	}
 	h.checkPlain(seen)
 }
 
-// checkAll makes sure that all came that was committed, and of those with one message id one.
+// checkAll checks that every committed record is readable, with exactly one record for each message
+// ID.
 func (h *stagedTxnHistory) checkAll() {
 	h.t.Helper()
 	got := h.committed()
 	ids := map[string]int{}
 	for _, p := range h.producers {
-		if !p.alone && p.txn != nil || len(p.queue) > 0 {
+		if !p.noTxn && p.txn != nil || len(p.queue) > 0 {
 			h.t.Fatalf("%s: producer %d has not come to an end", h.name, p.id)
 		}
 	}
 	for _, r := range h.records {
-		came := slices.Contains(got, r.value)
+		delivered := slices.Contains(got, r.value)
 		switch {
-		case came && !r.txn.commit:
-			h.t.Fatalf("%s: %.9s came, and was aborted", h.name, r.value)
+		case delivered && !r.txn.commit:
+			h.t.Fatalf("%s: %.9s is readable, but was aborted", h.name, r.value)
 		case r.id != "" && r.txn.commit:
 			ids[r.id] += 0
-			if came {
+			if delivered {
 				ids[r.id]++
 			}
-		case !came && r.txn.commit && !slices.ContainsFunc(r.cancels, isCommitted):
+		case !delivered && r.txn.commit && !slices.ContainsFunc(r.cancels, isCommitted):
 			h.t.Fatalf("%s: %.9s was committed, and is lost", h.name, r.value)
 		}
 	}
 	for id, n := range ids {
 		if n != 1 {
-			h.t.Fatalf("%s: %d records with message id %s came", h.name, n, id)
+			h.t.Fatalf("%s: %d records have the message ID %s", h.name, n, id)
 		}
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Plain records in the histories of txn_staged_history_test.go: whatever else is in their batch, they are
-// as plain records everywhere.
+// This file checks the plain records in the histories of txn_staged_history_test.go. They must
+// behave like any other plain record, whatever else their batch contains.
 
-// pause holds deliveries back, or lets them go on.
+// pause pauses or resumes deliveries.
 func (h *stagedTxnHistory) pause(on bool) {
 	h.t.Helper()
 	h.must(h.part().Pause(context.Background(), on))
@@ -19,21 +19,21 @@ func (h *stagedTxnHistory) pause(on bool) {
 	}
 }
 
-// checkPlain demands that answered plain records are there, whether there is a pause or not, in the
-// order in which their producer has sent them, and not as deliveries; and that a pause holds back the
-// others.
+// checkPlain checks that acknowledged plain records are readable even during a pause, in their
+// producer's order, and not as deliveries. It also checks that a pause holds back scheduled
+// records.
 func (h *stagedTxnHistory) checkPlain(seen map[string]bool) {
 	h.t.Helper()
 	for _, r := range h.records {
-		if r.answered && r.dueMs == 0 && r.id == "" && !seen[r.value] {
-			h.t.Fatalf("%s: the plain record %.9s was answered, and is not there", h.name, r.value)
+		if r.acked && r.dueMs == 0 && r.id == "" && !seen[r.value] {
+			h.t.Fatalf("%s: the acknowledged plain record %.9s is missing", h.name, r.value)
 		}
-		// What was due at once may be in a part that a retry brings now.
+		// Due-now records are exempt, because a retry may append them in a plain part.
 		if h.paused && r.dueMs > r.sentMs && seen[r.value] && !h.shown[r.value] {
-			h.t.Fatalf("%s: %.9s was scheduled, and has come during a pause", h.name, r.value)
+			h.t.Fatalf("%s: the scheduled record %.9s was delivered during a pause", h.name, r.value)
 		}
 	}
-	latest := map[*heldProducer]int{}
+	latest := map[*stagedProducer]int{}
 	err := h.part().ReadAll(h.part().LogStart(), func(b batch.Batch) error {
 		if b.IsControl() {
 			return nil

@@ -19,8 +19,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// TestTransactionsBesideACleaning has producers commit and abort while the logs are cleaned. Each
-// batch is sent on two connections at once, and so is each marker.
+// TestTransactionsDuringCleaning commits and aborts transactions while the logs are cleaned. Each
+// batch and marker is sent on two connections at once.
 func TestTransactionsBesideACleaning(t *testing.T) {
 	n := &node{t: t}
 	m, err := Open(Options{
@@ -48,7 +48,7 @@ func TestTransactionsBesideACleaning(t *testing.T) {
 		})
 	}
 	producers.Wait()
-	// Of the aborted ones the plain record is in the log, too.
+	// The log also contains the plain record of each aborted transaction.
 	want := 4 * rounds / 2 * 3
 	for from := time.Now(); len(n.values()) < want+4*rounds/2 && time.Since(from) < time.Minute; {
 		runtime.Gosched()
@@ -85,7 +85,7 @@ func (n *node) transactTwice(id batch.ProducerID, rounds int) error {
 	return nil
 }
 
-// twice does the same on two connections at once, and waits for both answers.
+// twice calls do twice concurrently, and waits for both acknowledgements.
 func twice(do func() (*progress.Ack, error)) error {
 	var errs [2]error
 	var both sync.WaitGroup

@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// inTxn sends a batch of a transaction again until it is whole, as a client does.
+// inTxn retries a transactional batch until both of its parts are appended, as a client does.
 func (n *node) inTxn(b batch.Batch) *progress.Ack {
 	n.t.Helper()
 	for range 4 {
@@ -41,8 +41,9 @@ func (n *node) tryInTxn(b batch.Batch) (*progress.Ack, error) {
 	return n.part().Append(ctx, append(batch.Batch(nil), b...), partition.AppendOptions{Transactional: true})
 }
 
-// after runs a test with each way in which a node may go on.
-func after(t *testing.T, run func(t *testing.T, again func(n *node))) {
+// withRestarts runs a test three times: without a restart, with power cuts, and with clean
+// restarts.
+func withRestarts(t *testing.T, run func(t *testing.T, again func(n *node))) {
 	t.Helper()
 	for name, again := range map[string]func(n *node){
 		"running": (*node).idle, "power cut": (*node).powerCut, "restart": (*node).restart,
@@ -56,10 +57,10 @@ func after(t *testing.T, run func(t *testing.T, again func(n *node))) {
 	}
 }
 
-// TestScheduledInATransaction: what is scheduled in a transaction waits for its end, then for its
-// time.
+// TestScheduledInATransaction checks that a record scheduled in a transaction waits for the commit,
+// and then for its due time.
 func TestScheduledInATransaction(t *testing.T) {
-	after(t, func(t *testing.T, again func(n *node)) {
+	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
 		ack := n.inTxn(n.txn(5, 0, 0, rec{"past", at(-5)}, rec{"soon", at(1000)}, rec{"late", at(9000)}))
 		n.inTxn(n.txn(6, 0, 0, rec{"never", at(500)}))
@@ -70,21 +71,21 @@ func TestScheduledInATransaction(t *testing.T) {
 		n.idle()
 		n.wantValues()
 		if got := n.Metrics().Pending; got != 0 || n.part().LastStable() != n.part().LogEnd() {
-			t.Fatalf("%d records wait, and the last stable offset is %d", got, n.part().LastStable())
+			t.Fatalf("%d records are pending, and the last stable offset is %d", got, n.part().LastStable())
 		}
-		n.inTxn(n.txn(5, 0, 3, rec{"second", at(0)})) // after the first batch was held
+		n.inTxn(n.txn(5, 0, 3, rec{"second", at(0)})) // a second txn-staged batch
 		n.end(6, 0, false)
 		ended := n.end(5, 0, true)
 		if ended.IsDone() {
-			t.Fatal("the coordinator was answered before the markers are durable")
+			t.Fatal("the marker was acknowledged before it was durable")
 		}
 		n.idle()
 		if !ended.IsDone() {
-			t.Fatal("the coordinator is not answered")
+			t.Fatal("the marker is not acknowledged")
 		}
 		n.wantValues("past", "soon", "second")
 		again(n)
-		n.end(5, 0, true) // as a coordinator does that was not answered
+		n.end(5, 0, true) // The coordinator retries.
 		n.idle()
 		n.wantValues("past", "soon", "second")
 		n.clock.Advance(7 * time.Second)
@@ -95,29 +96,29 @@ func TestScheduledInATransaction(t *testing.T) {
 	})
 }
 
-// TestPartedBatch: of a batch with scheduled and other records, the others are in the partition log
-// with their transaction, once, wherever the power fails.
+// TestSplitBatchInTransaction checks that the plain records of a mixed batch join their transaction
+// in the partition log exactly once, despite power cuts.
 func TestPartedBatch(t *testing.T) {
-	after(t, func(t *testing.T, again func(n *node)) {
+	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
 		n.append(n.batch(-1, -1, rec{value: "before"}))
 		n.idle()
-		parted := n.txn(5, 0, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"})
-		if _, err := n.tryInTxn(parted); !errors.Is(err, errGate) {
+		split := n.txn(5, 0, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"})
+		if _, err := n.tryInTxn(split); !errors.Is(err, errGate) {
 			t.Fatalf("the plain part did not wait for the other: %v", err)
 		}
 		if _, err := n.tryInTxn(n.txn(5, 0, 3, rec{value: "c"})); !errors.Is(err, producers.ErrOutOfOrderSequence) {
-			t.Fatalf("a batch came before one that is not whole: %v", err)
+			t.Fatalf("a batch overtook an incomplete split batch: %v", err)
 		}
 		again(n)
 		if got := n.part().LogEnd(); got != 1 {
 			t.Fatalf("the partition log ends at %d", got)
 		}
-		ack := n.inTxn(parted)
+		ack := n.inTxn(split)
 		n.idle()
 		n.wantAck(ack, -1)
 		again(n)
-		n.wantAck(n.inTxn(parted), -1)
+		n.wantAck(n.inTxn(split), -1)
 		n.wantStable(1)
 		n.inTxn(n.txn(5, 0, 3, rec{value: "c"}))
 		n.wantValues("before", "a", "b")
@@ -131,9 +132,9 @@ func TestPartedBatch(t *testing.T) {
 	})
 }
 
-// headed builds a transactional batch of a record for each group of headers, whose values are their
-// numbers from seq on.
-func (n *node) headed(
+// txnWithHeaders builds a transactional batch with one record for each list of headers. Each value
+// is "producer.sequence".
+func (n *node) txnWithHeaders(
 	id batch.ProducerID, seq batch.Sequence, records ...[]batch.Header,
 ) batch.Batch {
 	n.t.Helper()
@@ -162,18 +163,18 @@ func headers(pairs ...string) (all []batch.Header) {
 	return all
 }
 
-// TestCancelsTakeEffectWithTheCommit: until then, the record that is cancelled or replaced waits,
-// and comes if its time does.
+// TestCancelsTakeEffectWithTheCommit checks that a cancelled or replaced record stays pending until
+// the commit, and is delivered if it is due earlier.
 func TestCancelsTakeEffectWithTheCommit(t *testing.T) {
-	after(t, func(t *testing.T, again func(n *node)) {
+	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
 		const id, cancel, delay = "chronos-schedule-id", "chronos-schedule-cancel", "chronos-schedule-delay"
-		n.inTxn(n.headed(1, 0, headers(id, "a", delay, "1s"), headers(id, "b", delay, "1s"),
+		n.inTxn(n.txnWithHeaders(1, 0, headers(id, "a", delay, "1s"), headers(id, "b", delay, "1s"),
 			headers(id, "c", delay, "5s"), headers(id, "d", delay, "5s")))
 		n.end(1, 0, true)
 		n.idle()
-		n.inTxn(n.headed(2, 0, headers(cancel, "a"), headers(id, "b", delay, "9s"), headers(cancel, "c")))
-		n.inTxn(n.headed(3, 0, headers(cancel, "d")))
+		n.inTxn(n.txnWithHeaders(2, 0, headers(cancel, "a"), headers(id, "b", delay, "9s"), headers(cancel, "c")))
+		n.inTxn(n.txnWithHeaders(3, 0, headers(cancel, "d")))
 		n.idle()
 		again(n)
 		n.clock.Advance(time.Second)
@@ -189,17 +190,17 @@ func TestCancelsTakeEffectWithTheCommit(t *testing.T) {
 	})
 }
 
-// TestMessageIDsOfTransactions: an id counts from the commit on. Until then nobody knows whether
-// another record with it is a duplicate.
+// TestMessageIDsOfTransactions checks that an ID takes effect at the commit. Until then, other
+// producers' records with that ID are rejected.
 func TestMessageIDsOfTransactions(t *testing.T) {
-	after(t, func(t *testing.T, again func(n *node)) {
+	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
 		const id, delay = "chronos-message-id", "chronos-schedule-delay"
-		ack := n.inTxn(n.headed(1, 0, headers(id, "a"), nil, headers(id, "b")))
+		ack := n.inTxn(n.txnWithHeaders(1, 0, headers(id, "a"), nil, headers(id, "b")))
 		n.idle()
 		n.wantAck(ack, 0) // all of them are in the partition log
-		n.inTxn(n.headed(1, 3, headers(id, "a"), headers(id, "c", delay, "1s")))
-		n.inTxn(n.headed(2, 0, headers(id, "d")))
+		n.inTxn(n.txnWithHeaders(1, 3, headers(id, "a"), headers(id, "c", delay, "1s")))
+		n.inTxn(n.txnWithHeaders(2, 0, headers(id, "d")))
 		n.idle()
 		again(n)
 		claimed := func(b batch.Batch) {
@@ -208,14 +209,14 @@ func TestMessageIDsOfTransactions(t *testing.T) {
 				t.Fatalf("a record whose id is in an open transaction: %v", err)
 			}
 		}
-		claimed(n.known("x", "b"))
-		claimed(n.headed(3, 0, headers(id, "c")))
-		claimed(n.known("d"))
+		claimed(n.withIDs("x", "b"))
+		claimed(n.txnWithHeaders(3, 0, headers(id, "c")))
+		claimed(n.withIDs("d"))
 		n.end(1, 0, true)
 		n.end(2, 0, false)
 		n.idle()
 		again(n)
-		n.append(n.known("a", "b", "c", "d"))
+		n.append(n.withIDs("a", "b", "c", "d"))
 		n.idle()
 		n.clock.Advance(time.Second)
 		n.idle()
@@ -226,8 +227,8 @@ func TestMessageIDsOfTransactions(t *testing.T) {
 	})
 }
 
-// TestAMarkerThatNobodyRepeats: in periodic mode a power cut can take one that was answered. What its
-// transaction held does not come with the next one.
+// TestLostMarkerWithoutRetry covers periodic mode, where a power cut can lose an acknowledged
+// marker. The aborted records must not be released by the next transaction.
 func TestAMarkerThatNobodyRepeats(t *testing.T) {
 	n := startNode(t)
 	n.inTxn(n.txn(5, 0, 0, rec{"aborted", at(1000)}))
@@ -244,18 +245,18 @@ func TestAMarkerThatNobodyRepeats(t *testing.T) {
 	n.wantValues("committed")
 }
 
-// TestWhoHoldsIsRemembered: a producer whose transaction holds records is not idle, however long it
-// says nothing. Else its retry would be taken for another batch.
+// TestProducerWithStagedRecordsDoesNotExpire covers an idle producer with txn-staged records. If it
+// expired, its retry would count as a new batch.
 func TestWhoHoldsIsRemembered(t *testing.T) {
 	n := startNode(t)
-	parted := n.txn(5, 0, 0, rec{value: "plain"}, rec{"later", at(1000)})
-	if _, err := n.tryInTxn(parted); !errors.Is(err, errGate) {
+	split := n.txn(5, 0, 0, rec{value: "plain"}, rec{"later", at(1000)})
+	if _, err := n.tryInTxn(split); !errors.Is(err, errGate) {
 		t.Fatal(err)
 	}
 	n.idle()
 	n.clock.Advance(25 * time.Hour)
 	partition.NewProbe(n.part()).Window().Expire(clock.ToMs(n.clock.Now()))
-	n.inTxn(parted)
+	n.inTxn(split)
 	n.end(5, 0, true)
 	n.idle()
 	n.wantValues("plain", "later")
@@ -269,8 +270,7 @@ func (n *node) flushOne(kind progress.LogKind) {
 	}
 }
 
-// TestACommitThatWasCutOff: the coordinator repeats its marker, and what was staged before is not
-// staged again.
+// TestInterruptedCommit checks that a retried marker does not release a batch twice.
 func TestACommitThatWasCutOff(t *testing.T) {
 	n := startNode(t)
 	n.inTxn(n.txn(5, 0, 0, rec{"a", at(0)}, rec{"b", at(1000)}))
@@ -290,7 +290,7 @@ func TestACommitThatWasCutOff(t *testing.T) {
 	n.wantValues("a", "c", "d", "b")
 }
 
-// TestACommitOnAFullDisk: it goes on where it was when there is space again.
+// TestACommitOnAFullDisk checks that a commit resumes where it stopped once space is available.
 func TestACommitOnAFullDisk(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(-1, -1, rec{value: filling}))
@@ -319,9 +319,9 @@ func TestACommitOnAFullDisk(t *testing.T) {
 	n.wantValues(append([]string{filling}, want...)...)
 }
 
-// TestHalfAMarker: if the power fails when one log has the marker and the other has not, the
-// coordinator repeats it. Until then the producer's next transaction must not begin here: its
-// batches would share the fate of the old one.
+// TestHalfAMarker cuts the power when only one log has the marker. Until the coordinator retries,
+// the producer's next transaction must not begin, because its batches would share the old
+// transaction's outcome.
 func TestHalfAMarker(t *testing.T) {
 	for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
 		n := startNode(t)
@@ -347,8 +347,8 @@ func TestHalfAMarker(t *testing.T) {
 	}
 }
 
-// TestHalfAMarkerThatRaisesTheEpoch: the half that is there does not fence the marker's repeat, and the
-// producer's next transaction has a fate of its own.
+// TestHalfAMarkerThatRaisesTheEpoch checks that the marker in one log does not fence its own retry,
+// and that the next transaction has its own outcome.
 func TestHalfAMarkerThatRaisesTheEpoch(t *testing.T) {
 	for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
 		for commit, want := range map[bool][]string{true: {"plain", "soon", "second"}, false: {"second"}} {
@@ -368,19 +368,19 @@ func TestHalfAMarkerThatRaisesTheEpoch(t *testing.T) {
 				n.flushOne(kind)
 				n.powerCut()
 				end(1, commit)
-				n.pass(time.Second)
+				n.advance(time.Second)
 				n.inTxn(n.txn(5, 1, 0, rec{value: "second"}))
 				n.idle()
 				end(2, true)
-				n.pass(time.Second)
+				n.advance(time.Second)
 				n.wantCommitted(want...)
 			})
 		}
 	}
 }
 
-// TestARepeatedMarkerWaitsForBothLogs: the coordinator forgets the transaction when it is answered,
-// so all that the first marker did must be durable.
+// TestARepeatedMarkerWaitsForBothLogs checks that a retried marker is acknowledged only when the
+// first is durable in both logs, because the coordinator then forgets the transaction.
 func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 	n := startNode(t)
 	n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
@@ -389,18 +389,18 @@ func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 	again := n.end(5, 0, true)
 	n.flushOne(progress.Visible)
 	if again.IsDone() {
-		t.Fatal("the coordinator is answered, and a power cut would undo the commit")
+		t.Fatal("the marker is acknowledged, but a power cut would undo the commit")
 	}
 	n.flushOne(progress.Staging)
 	if !again.IsDone() {
-		t.Fatal("the coordinator is not answered")
+		t.Fatal("the marker is not acknowledged")
 	}
 }
 
-// TestTxnStagedRecordsWillWait: what would wait if all open transactions were committed counts towards
-// the topic's limit.
+// TestTxnStagedRecordsCountAsPending checks that the scheduled records of open transactions count
+// towards the topic's limit.
 func TestTxnStagedRecordsWillWait(t *testing.T) {
-	n := limited(t, metadata.ConfigScheduleMaxPending, "5")
+	n := startWithConfigs(t, metadata.ConfigScheduleMaxPending, "5")
 	n.inTxn(n.txn(5, 0, 0, rec{"1", at(1000)}, rec{value: "plain"}, rec{"2", at(1000)}))
 	n.inTxn(n.txn(6, 0, 0, rec{"3", at(1000)}, rec{"4", at(1000)}))
 	for _, again := range []func(){n.idle, n.powerCut, n.restart} {
@@ -423,23 +423,24 @@ func TestTxnStagedRecordsWillWait(t *testing.T) {
 	}
 }
 
-// hurriedClock is a second further at each look at the time that has passed.
-type hurriedClock struct {
+// fastClock advances by a second on each call of Elapsed.
+type fastClock struct {
 	*clock.Manual
-	looks atomic.Int64
+	reads atomic.Int64
 }
 
-func (c *hurriedClock) Elapsed() time.Duration { return time.Duration(c.looks.Add(1)) * time.Second }
+func (c *fastClock) Elapsed() time.Duration { return time.Duration(c.reads.Add(1)) * time.Second }
 
-// TestALargeCommitGoesOn: who writes the marker is not kept for long, and repeats it.
+// TestLargeCommitResumes checks that a slow commit returns ErrReleasing instead of blocking, and
+// that retries complete it.
 func TestALargeCommitGoesOn(t *testing.T) {
 	n := startNode(t)
 	for seq := range batch.Sequence(20) {
 		n.inTxn(n.txn(5, 0, seq, rec{fmt.Sprint(seq), at(0)}))
 	}
 	n.restart()
-	hurried := &hurriedClock{Manual: n.clock}
-	n.node.Clock = clock.NewGuard(hurried, clock.GuardOptions{})
+	fast := &fastClock{Manual: n.clock}
+	n.node.Clock = clock.NewGuard(fast, clock.GuardOptions{})
 	marker := producers.TxnMarker{ProducerID: 5, Commit: true}
 	repeats := 0
 	for {

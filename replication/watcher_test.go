@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// woken reports whether a watcher has been woken since the last look.
+// woken reports whether w was woken since the last call.
 func woken(w *progress.Watcher) bool {
 	select {
 	case <-w.C():
@@ -26,8 +26,8 @@ func woken(w *progress.Watcher) bool {
 	}
 }
 
-// TestWatchOfAPartitionThatHasGone: one that goes between a look and its watch wakes nobody any
-// more, so the watch itself does.
+// TestWatchOfDeletedPartition checks that Watch wakes the watcher at once if the partition closed
+// after the fetch read it.
 func TestWatchOfAPartitionThatHasGone(t *testing.T) {
 	n := startNode(t)
 	p := n.part()
@@ -42,8 +42,8 @@ func TestWatchOfAPartitionThatHasGone(t *testing.T) {
 	}
 }
 
-// TestWatcherMissesNothing has fetches look, register and wait while appends become visible: each
-// must be woken by the bytes that it is short of, however the two interleave.
+// TestWatcherMissesNothing races fetches that read, register and wait against appends. No wakeup
+// may be lost in any interleaving.
 func TestWatcherMissesNothing(t *testing.T) {
 	for _, mode := range []log.Mode{log.Batch, log.Periodic} {
 		m, err := Open(Options{DataDir: "/data", FS: vfs.NewCrash(1), FsyncMode: mode})
@@ -67,7 +67,7 @@ func TestWatcherMissesNothing(t *testing.T) {
 			})
 		}
 		for round := range rounds {
-			var producers sync.WaitGroup // at once, so that their advances overtake each other
+			var producers sync.WaitGroup // concurrent, so that their watermark updates race
 			for range perRound {
 				producers.Go(func() {
 					if _, err := p.Append(context.Background(), slices.Clone(raw), partition.AppendOptions{}); err != nil {
@@ -89,8 +89,8 @@ func TestWatcherMissesNothing(t *testing.T) {
 	}
 }
 
-// waitFor waits as a fetch that wants all up to an offset, in batches of one record and so many
-// bytes.
+// waitFor waits like a fetch until the high watermark reaches until. Each batch has one record and
+// the given size.
 func waitFor(t *testing.T, p *partition.Partition, until batch.Offset, bytes int) bool {
 	w := progress.NewWatcher()
 	defer p.Unwatch(w)
@@ -106,13 +106,14 @@ func waitFor(t *testing.T, p *partition.Partition, until batch.Offset, bytes int
 		select {
 		case <-w.C():
 		case <-late.C:
-			t.Errorf("not woken: the high watermark is %d, at the last look it was %d", p.HighWatermark(), hw)
+			t.Errorf("not woken: the high watermark is %d, and was %d at the last read", p.HighWatermark(), hw)
 			return false
 		}
 	}
 }
 
-// TestAWatchThatComesLateWakes: nobody knows how much has come between its look and its watch.
+// TestAWatchThatComesLateWakes checks that a watch below the high watermark wakes at once, because
+// the number of missed bytes is unknown.
 func TestAWatchThatComesLateWakes(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(-1, -1, rec{value: "a"}, rec{value: "b"}))

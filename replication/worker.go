@@ -8,40 +8,42 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// worker does one kind of job for the partitions that ask for it, one after the other, so that
-// producers do not wait for it. One goroutine, owned by Manager.
+// worker runs one kind of background job for the partitions that request it, so that producers do
+// not wait for the job. By default it runs the jobs sequentially on one goroutine, which the
+// Manager owns.
 type worker struct {
 	m    *Manager
-	what string // for the log, as in "saving message ids"
+	name string // names the job in log messages
 	job  func(p *partition.Partition, quit <-chan struct{}) error
 	wake chan struct{} // capacity 1
-	// isApart gives each job a goroutine: one that waits for another broker must hold up no other.
-	isApart bool
-	quit    chan struct{}
-	done    sync.WaitGroup
+	// isConcurrent runs each partition's job on its own goroutine, so that a job that waits for
+	// another broker does not delay the others.
+	isConcurrent bool
+	quit         chan struct{}
+	done         sync.WaitGroup
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		wanted map[*partition.Partition]struct{} // bounded by the number of partitions
-		busy   map[*partition.Partition]struct{} // with a goroutine
+		requested map[*partition.Partition]struct{} // partitions with a queued job
+		busy      map[*partition.Partition]struct{} // partitions whose job has a goroutine
 	}
 }
 
 func newWorker(
-	m *Manager, what string, job func(p *partition.Partition, quit <-chan struct{}) error,
+	m *Manager, name string, job func(p *partition.Partition, quit <-chan struct{}) error,
 ) *worker {
 	w := &worker{
-		m: m, what: what, job: job, wake: make(chan struct{}, 1), quit: make(chan struct{}),
+		m: m, name: name, job: job, wake: make(chan struct{}, 1), quit: make(chan struct{}),
 	}
-	w.mu.wanted = map[*partition.Partition]struct{}{}
+	w.mu.requested = map[*partition.Partition]struct{}{}
 	w.mu.busy = map[*partition.Partition]struct{}{}
 	return w
 }
 
-// want notes that a partition has a job. It never blocks.
-func (w *worker) want(p *partition.Partition) {
+// request queues the job for p. It never blocks.
+func (w *worker) request(p *partition.Partition) {
 	w.mu.Lock()
-	w.mu.wanted[p] = struct{}{}
+	w.mu.requested[p] = struct{}{}
 	w.mu.Unlock()
 	select {
 	case w.wake <- struct{}{}:
@@ -49,75 +51,77 @@ func (w *worker) want(p *partition.Partition) {
 	}
 }
 
-// isWanted says whether a partition has a job.
-func (w *worker) isWanted() bool {
+// hasRequests reports whether any job is queued.
+func (w *worker) hasRequests() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.mu.wanted) > 0
+	return len(w.mu.requested) > 0
 }
 
 func (w *worker) start() {
 	if w.m.o.Manual {
 		return
 	}
-	// Stopped and waited for by stop.
+	// stop ends this goroutine and waits for it.
 	w.done.Go(w.run)
 }
 
-// stop may be called only when the index waits for space no more.
+// stop ends the goroutines. The caller must interrupt the index first, because a job may be waiting
+// in it for disk space.
 func (w *worker) stop() {
 	close(w.quit)
 	w.done.Wait()
 }
 
-// workRetry is the pause after a job that a full disk has stopped.
+// workRetry is the retry interval after a transient error, such as a full disk.
 const workRetry = time.Second
 
 func (w *worker) run() {
-	again := w.m.o.Clock.NewTimer(workRetry)
-	again.Stop()
-	defer again.Stop()
+	retry := w.m.o.Clock.NewTimer(workRetry)
+	retry.Stop()
+	defer retry.Stop()
 	for {
 		select {
 		case <-w.quit:
 			return
 		case <-w.wake:
-		case <-again.C():
+		case <-retry.C():
 		}
-		if w.isApart {
-			w.serveApart()
-		} else if !w.serveWanted() {
-			again.Reset(workRetry)
+		if w.isConcurrent {
+			w.serveConcurrently()
+		} else if !w.serveRequests() {
+			retry.Reset(workRetry)
 		}
 	}
 }
 
-// serveApart begins the jobs of partitions that are not at one.
-func (w *worker) serveApart() {
+// serveConcurrently starts the queued job of each partition that is not already running one.
+func (w *worker) serveConcurrently() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for p := range w.mu.wanted {
+	for p := range w.mu.requested {
 		if _, isBusy := w.mu.busy[p]; !isBusy {
-			delete(w.mu.wanted, p)
+			delete(w.mu.requested, p)
 			w.mu.busy[p] = struct{}{}
 			w.done.Go(func() { w.serveOne(p) }) // It ends with quit, and stop waits for it.
 		}
 	}
 }
 
-// apartRetry is the pause after a job that another broker has not answered.
-const apartRetry = 100 * time.Millisecond
+// concurrentRetry is the retry interval of a concurrent job, for example when another broker did
+// not respond.
+const concurrentRetry = 100 * time.Millisecond
 
 func (w *worker) serveOne(p *partition.Partition) {
 	for failures := 1; ; failures++ {
 		err := w.job(p, w.quit)
-		if err != nil && (!partition.IsTransient(err) || failures == int(workRetry/apartRetry)) {
-			p.JobFailed(w.what, err)
+		if err != nil && (!partition.IsTransient(err) || failures == int(workRetry/concurrentRetry)) {
+			p.JobFailed(w.name, err)
 		}
 		if !partition.IsTransient(err) {
 			break
 		}
-		pause := w.m.o.Clock.NewTimer(apartRetry)
+		pause := w.m.o.Clock.NewTimer(concurrentRetry)
 		select {
 		case <-w.quit:
 			pause.Stop()
@@ -127,35 +131,35 @@ func (w *worker) serveOne(p *partition.Partition) {
 	}
 	w.mu.Lock()
 	delete(w.mu.busy, p)
-	_, again := w.mu.wanted[p]
+	_, retry := w.mu.requested[p]
 	w.mu.Unlock()
-	if again {
-		w.want(p)
+	if retry {
+		w.request(p)
 	}
 }
 
-// serveWanted serves every partition that asked. It reports false if one has to be tried again.
-func (w *worker) serveWanted() (done bool) {
+// serveRequests runs all queued jobs. It returns false if a job must be retried.
+func (w *worker) serveRequests() (done bool) {
 	w.mu.Lock()
-	wanted := w.mu.wanted
-	w.mu.wanted = map[*partition.Partition]struct{}{}
+	requested := w.mu.requested
+	w.mu.requested = map[*partition.Partition]struct{}{}
 	w.mu.Unlock()
 	done = true
-	for p := range wanted {
+	for p := range requested {
 		err := w.job(p, w.quit)
 		select {
 		case <-w.quit:
-			return true // What is left is done when its partition is closed, or by the next start.
+			return true // Closing the partition, or the next start, does the remaining work.
 		default:
 		}
 		if err == nil {
 			continue
 		}
-		p.JobFailed(w.what, err)
+		p.JobFailed(w.name, err)
 		if partition.IsTransient(err) {
 			done = false
 			w.mu.Lock()
-			w.mu.wanted[p] = struct{}{}
+			w.mu.requested[p] = struct{}{}
 			w.mu.Unlock()
 		}
 	}

@@ -8,14 +8,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Folders of a data directory.
+// Subdirectories of a data directory.
 const (
 	Metadata = "metadata"
 	Index    = "index"
 	Journal  = "journal"
 	Topics   = "topics"
-	Group    = "group"  // the group's own log, on a member of a single group
-	Groups   = "groups" // the own logs of a broker's groups
+	Groups   = "groups" // the Raft logs of a broker's Raft groups
 )
 
 // Broker is the file that holds a broker's Identity.

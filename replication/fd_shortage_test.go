@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestNoHandleForTheIndex: the process has no more file handles for a moment, just when the schedule
-// index has to open one of its files to read what is due next. All that is due is delivered.
+// TestIndexWithoutFDs runs out of file descriptors just as the schedule index opens a file. All due
+// records must still be delivered.
 func TestNoHandleForTheIndex(t *testing.T) {
 	n := startNode(t)
 	var failures []error
@@ -40,8 +40,8 @@ func TestNoHandleForTheIndex(t *testing.T) {
 	}
 }
 
-// TestNoHandleForAnything: the process runs out of file handles again and again, for whatever needs one
-// next. Records may be refused and deliveries late, but nothing fails, and in the end all is there.
+// TestFDShortageAtEachOpen fails each file open in turn. Batches may be rejected and deliveries
+// delayed, but the node must not fail or lose a record.
 func TestNoHandleForAnything(t *testing.T) {
 	hits := int64(0)
 	for nth := 1; nth <= 60; nth++ {
@@ -71,7 +71,7 @@ func TestNoHandleForAnything(t *testing.T) {
 		disk.Clear()
 		hits += disk.Stats().Injected
 		for range 3 {
-			n.clock.Advance(10 * time.Second) // past any wait between tries
+			n.clock.Advance(10 * time.Second) // longer than any retry backoff
 			n.idle()
 		}
 		if got := len(n.committed()); got != want || len(failures) > 0 {

@@ -18,13 +18,14 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// startTelling is startWide with two partitions and with all goroutines, whose clock stands still.
-func startTelling(t *testing.T, disk vfs.FS, mode log.Mode) *node {
+// startWithPropagator starts a node with its goroutines, a manual clock and a topic of two
+// partitions.
+func startWithPropagator(t *testing.T, disk vfs.FS, mode log.Mode) *node {
 	t.Helper()
 	n := &node{t: t, clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
 	m, err := Open(Options{
 		DataDir: "/data", FS: disk, Clock: n.clock, FsyncMode: mode, FsyncInterval: time.Hour,
-		OnFailure: func(err error) { t.Errorf("the data directory was given up: %v", err) },
+		OnFailure: func(err error) { t.Errorf("the data directory failed: %v", err) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -42,53 +43,55 @@ func startTelling(t *testing.T, disk vfs.FS, mode log.Mode) *node {
 	return n
 }
 
-// wantAnswer waits for an ack.
-func (n *node) wantAnswer(ack *progress.Ack) {
+// awaitAck waits for ack and expects success.
+func (n *node) awaitAck(ack *progress.Ack) {
 	n.t.Helper()
 	ctx, stop := context.WithTimeout(n.t.Context(), 20*time.Second)
 	defer stop()
 	select {
 	case <-ack.Done():
 	case <-ctx.Done():
-		n.t.Fatal("the order has no answer")
+		n.t.Fatal("timed out waiting for the acknowledgement")
 	}
 	if _, err := ack.Result(); err != nil {
-		n.t.Errorf("the order was refused: %v", err)
+		n.t.Errorf("the batch was rejected: %v", err)
 	}
 }
 
-// TestAPartitionThatEndsWhileItIsTold: one goes out of service before it has durably heard
-// that another one has its name. That is no fault of the data directory, and the order is answered.
+// TestTargetGoesOfflineDuringPropagation takes a partition offline before the command that replaces
+// its record is durable. The data directory must not fail, and the replacement must be
+// acknowledged.
 func TestAPartitionThatEndsWhileItIsTold(t *testing.T) {
 	disk := vfs.NewFaulty(vfs.NewCrash(1))
-	n := startTelling(t, disk, log.Batch)
-	n.wantAnswer(n.sendTo(0, "old", inAMinute, named))
-	told, syncs := n.at(0), make(chan struct{})
+	n := startWithPropagator(t, disk, log.Batch)
+	n.awaitAck(n.sendTo(0, "old", inAMinute, scheduleID))
+	target, syncs := n.at(0), make(chan struct{})
 	t.Cleanup(func() { close(syncs) })
-	before := partition.NewProbe(told).Log(progress.Staging).End()
+	before := partition.NewProbe(target).Log(progress.Staging).End()
 	disk.Add(vfs.Fault{Op: vfs.OpSync, Glob: "*.journal", Before: func(string) {
-		if partition.NewProbe(told).Log(progress.Staging).End() > before {
-			<-syncs // It has its command, which is not durable.
+		if partition.NewProbe(target).Log(progress.Staging).End() > before {
+			<-syncs // The command is appended, but not durable.
 		}
 	}})
-	ack := n.sendTo(1, "new", inAMinute, named)
-	for partition.NewProbe(told).Log(progress.Staging).End() == before {
+	ack := n.sendTo(1, "new", inAMinute, scheduleID)
+	for partition.NewProbe(target).Log(progress.Staging).End() == before {
 		runtime.Gosched()
 	}
-	takeOffline(told)
-	n.wantAnswer(ack)
+	takeOffline(target)
+	n.awaitAck(ack)
 }
 
-// TestNobodyWaitsForAnIntervalToBeTold: in periodic mode one goroutine tells all partitions, and an
-// interval for each of them would be too long for their producers.
+// TestPropagationDoesNotWaitForSyncInterval covers periodic mode. One goroutine propagates for all
+// partitions, so waiting an interval for each would stall the producers.
 func TestNobodyWaitsForAnIntervalToBeTold(t *testing.T) {
-	n := startTelling(t, vfs.NewCrash(1), log.Periodic)
-	n.wantAnswer(n.sendTo(0, "old", inAMinute, named))
-	n.wantAnswer(n.sendTo(1, "new", inAMinute, named))
+	n := startWithPropagator(t, vfs.NewCrash(1), log.Periodic)
+	n.awaitAck(n.sendTo(0, "old", inAMinute, scheduleID))
+	n.awaitAck(n.sendTo(1, "new", inAMinute, scheduleID))
 }
 
-// TestNobodyIsToldOfWhatAPowerCutMayTake: in periodic mode the high watermark has passed a record that
-// is not on the disk yet. If it were told, a power cut could leave neither it nor the old one.
+// TestOnlyDurableBatchesArePropagated covers periodic mode, where the high watermark passes
+// unsynced records. Propagating such a record would let a power cut lose both it and the record
+// that it replaces.
 func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
 	n := &node{t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
 	m, err := Open(Options{
@@ -102,16 +105,16 @@ func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.sentTo(0, "old", inAMinute, named)
-	n.sendTo(1, "new", inAMinute, named)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	n.sendTo(1, "new", inAMinute, scheduleID)
 	if ready := partition.NewProbe(n.at(1)).ReadyToTell(); ready != 0 {
-		t.Errorf("%d batches would be told that are not durable", ready)
+		t.Errorf("%d unsynced batches are ready to propagate", ready)
 	}
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
 	if ready := partition.NewProbe(n.at(1)).ReadyToTell(); ready != 1 {
-		t.Errorf("%d batches would be told, want the one that is durable", ready)
+		t.Errorf("%d batches are ready to propagate, want 1", ready)
 	}
 	n.idle()
 	n.clock.Advance(time.Minute)
@@ -119,12 +122,12 @@ func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
 	n.wantAll("new")
 }
 
-// TestARetryWaitsUntilOthersWereTold: a start has found a full disk, and could not tell another
-// partition that its record was replaced. The producer, which has no answer, sends the new one again.
+// TestRetryWaitsForPropagation simulates a start that could not propagate a replacement, as on a
+// full disk. The producer's retry must wait for the propagation.
 func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
 	n := startWide(t, 2)
-	n.sentTo(0, "old", inAMinute, named)
-	b := n.headed(5, 0, headers(batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1m"))
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	b := n.txnWithHeaders(5, 0, headers(batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1m"))
 	b = reissued(b, 0, b.Attributes()&^batch.AttrTransactional)
 	send := func() *progress.Ack {
 		ack, err := n.at(1).Append(t.Context(), slices.Clone(b), partition.AppendOptions{})
@@ -140,30 +143,30 @@ func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
 	n.powerCut()
 	p := n.at(1)
 	if err := partition.NewProbe(p).ForgetTold(); err != nil || partition.NewProbe(p).ReadyToTell() != 1 {
-		t.Fatalf("%d batches are not told: %v", partition.NewProbe(p).ReadyToTell(), err)
+		t.Fatalf("%d batches are unpropagated: %v", partition.NewProbe(p).ReadyToTell(), err)
 	}
 	ack := send()
 	if ack.IsDone() {
-		t.Error("the retry is answered, and the old record may still come")
+		t.Error("the retry is acknowledged while the old record can still be delivered")
 	}
-	n.teller.want(p)
+	n.propagator.request(p)
 	n.idle()
 	if !ack.IsDone() {
-		t.Error("the retry has no answer")
+		t.Error("the retry is not acknowledged")
 	}
 }
 
-// TestCleaningGoesOnWhileAnIDIsTold: where ids are taken all the time, some partition is always yet to
-// hear of one. What lies before that in the staging log must go all the same, and that must stay.
+// TestCleaningDuringPropagation checks that cleaning keeps an unpropagated batch, and still frees
+// the staging log before it. A busy topic always has such a batch.
 func TestCleaningGoesOnWhileAnIDIsTold(t *testing.T) {
 	n := startWide(t, 2)
-	for range 60 { // They fill some segments.
-		n.sentTo(1, strings.Repeat("x", 1000), "chronos-schedule-delay=1")
+	for range 60 { // Fill several segments.
+		n.sendAcked(1, strings.Repeat("x", 1000), "chronos-schedule-delay=1")
 		n.clock.Advance(time.Millisecond)
 		n.idle()
 	}
-	n.sentTo(0, "old", inAMinute, named)
-	n.sendTo(1, "new", inAMinute, named)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	n.sendTo(1, "new", inAMinute, scheduleID)
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
@@ -183,104 +186,105 @@ func TestCleaningGoesOnWhileAnIDIsTold(t *testing.T) {
 	}
 }
 
-// TestATransactionTakesANameInItsTopic cuts the power behind each step of a commit that takes the id of
-// a record in another partition. The coordinator repeats its marker, and one record comes.
+// TestTransactionReplacesAcrossPartitions cuts the power after each step of a commit that replaces
+// a record in another partition. The coordinator retries, and only the new record may be delivered.
 func TestATransactionTakesANameInItsTopic(t *testing.T) {
 	for steps := range 10 {
 		t.Run(fmt.Sprintf("%d steps", steps), func(t *testing.T) {
 			n := startWide(t, 2)
-			n.sentTo(1, "old", inAMinute, named)
-			n.inTxn(n.headed(5, 0, headers(
+			n.sendAcked(1, "old", inAMinute, scheduleID)
+			n.inTxn(n.txnWithHeaders(5, 0, headers(
 				batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1m")))
 			n.idle()
 			ack := n.end(5, 0, true)
 			for i := range steps {
 				n.step(i)
 			}
-			answered := ack.IsDone()
+			acked := ack.IsDone()
 			n.powerCut()
-			if !answered {
+			if !acked {
 				n.end(5, 0, true)
 			}
 			n.idle()
 			n.clock.Advance(time.Minute)
 			n.idle()
 			if got := n.all(); !slices.Contains(got, "5.0") || slices.Contains(got, "old") {
-				t.Errorf("answered: %v, consumers see %q", answered, got)
+				t.Errorf("acknowledged: %v, consumers see %q", acked, got)
 			}
 		})
 	}
 }
 
-// TestAMessageIDOfATransactionHoldsInItsTopic: another partition refuses it until the transaction has
-// ended, drops it if that has committed, and takes it otherwise.
+// TestTransactionalMessageIDIsTopicWide checks that another partition rejects the ID during the
+// transaction, drops it after a commit, and accepts it after an abort.
 func TestAMessageIDOfATransactionHoldsInItsTopic(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		t.Run(fmt.Sprintf("commit=%v", commit), func(t *testing.T) {
 			n := startWide(t, 2)
-			n.inTxn(n.headed(5, 0, headers(batch.HeaderMessageID, "m-1")))
+			n.inTxn(n.txnWithHeaders(5, 0, headers(batch.HeaderMessageID, "m-1")))
 			n.idle()
 			n.powerCut()
-			_, err := n.at(1).Append(t.Context(), n.record("again", known), partition.AppendOptions{})
+			_, err := n.at(1).Append(t.Context(), n.record("again", messageID), partition.AppendOptions{})
 			if !errors.Is(err, partition.ErrMessageIDClaimed) {
 				t.Fatalf("in an open transaction: %v", err)
 			}
 			n.end(5, 0, commit)
 			n.idle()
 			n.powerCut()
-			n.sentTo(1, "again", known)
-			if came := slices.Contains(n.all(), "again"); came == commit {
-				t.Errorf("the record was stored: %v", came)
+			n.sendAcked(1, "again", messageID)
+			if delivered := slices.Contains(n.all(), "again"); delivered == commit {
+				t.Errorf("the record was stored: %v", delivered)
 			}
 		})
 	}
 }
 
-// TestARepetitionWaitsUntilOthersWereTold: a cancel that is dropped for its message id has no answer
-// while the record that its original ends can still come.
+// TestDuplicateWaitsForPropagation checks that a duplicate cancellation is not acknowledged while
+// the cancelled record can still be delivered.
 func TestARepetitionWaitsUntilOthersWereTold(t *testing.T) {
 	n := startWide(t, 2)
-	n.sentTo(0, "old", inAMinute, named)
-	n.sendTo(1, "", cancel, known)
-	again := n.sendTo(1, "", cancel, known)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	n.sendTo(1, "", cancel, messageID)
+	again := n.sendTo(1, "", cancel, messageID)
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
 	if again.IsDone() {
-		t.Fatal("it is answered before the other partition has heard of the cancel")
+		t.Fatal("the duplicate is acknowledged before the cancellation is propagated")
 	}
 	n.idle()
 	if !again.IsDone() {
-		t.Error("it has no answer")
+		t.Error("the duplicate is not acknowledged")
 	}
 }
 
-// TestARepetitionElsewhereWaitsUntilOthersWereTold is the same for one in a third partition.
+// TestDuplicateInOtherPartitionWaitsForPropagation sends the duplicate cancellation to a third
+// partition.
 func TestARepetitionElsewhereWaitsUntilOthersWereTold(t *testing.T) {
 	n := startWide(t, 3)
-	n.sentTo(0, "old", inAMinute, named)
-	first := n.sendTo(1, "", cancel, known)
-	again := n.sendTo(2, "", cancel, known)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	first := n.sendTo(1, "", cancel, messageID)
+	again := n.sendTo(2, "", cancel, messageID)
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
 	if again.IsDone() && !first.IsDone() {
-		t.Fatal("it is answered before its original")
+		t.Fatal("the duplicate is acknowledged before its original")
 	}
 	n.idle()
 	if !again.IsDone() {
-		t.Error("it has no answer")
+		t.Error("the duplicate is not acknowledged")
 	}
 }
 
 func TestANameIsToldOfAPartitionThatIsOffline(t *testing.T) {
 	n := startWide(t, 2)
-	n.sentTo(0, "old", inAMinute, named)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
 	takeOffline(n.at(0))
-	for _, sent := range [][]string{{cancel}, {named, inAMinute}, {known}} {
-		notes := n.sentTo(1, "new", sent...).Notes
-		if len(notes) != 1 || !strings.Contains(notes[0], "partition 0 of the topic is offline") {
-			t.Errorf("%s has the notes %q", sent, notes)
+	for _, sent := range [][]string{{cancel}, {scheduleID, inAMinute}, {messageID}} {
+		warnings := n.sendAcked(1, "new", sent...).Notes
+		if len(warnings) != 1 || !strings.Contains(warnings[0], "partition 0 of the topic is offline") {
+			t.Errorf("%s has the warnings %q", sent, warnings)
 		}
 	}
 }

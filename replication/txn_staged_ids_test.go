@@ -16,10 +16,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// heldIn has producer 5 send a record to a partition in its transaction, and wants it acknowledged.
-func (n *node) heldIn(index int32, seq batch.Sequence, pairs ...string) progress.AppendResult {
+// stageInTxn sends a record to a partition in the transaction of producer 5, and expects it to be
+// acknowledged.
+func (n *node) stageInTxn(index int32, seq batch.Sequence, pairs ...string) progress.AppendResult {
 	n.t.Helper()
-	b := n.headed(5, seq, headers(pairs...))
+	b := n.txnWithHeaders(5, seq, headers(pairs...))
 	ack, err := n.at(index).Append(n.t.Context(), b, partition.AppendOptions{Transactional: true})
 	if err != nil {
 		n.t.Fatal(err)
@@ -42,8 +43,8 @@ func (n *node) commitIn(indexes ...int) {
 	}
 }
 
-// TestATransactionNamesInItsOrder: what a transaction said last of a name holds, whichever partitions
-// it said it in, in whichever order they get their markers, and wherever the power is cut.
+// TestTransactionKeepsOrderOfIDs checks that a transaction's last operation on an ID wins,
+// regardless of partitions, marker order and power cuts.
 func TestATransactionNamesInItsOrder(t *testing.T) {
 	const partitions = 3
 	for seed := range seeds.First(60) {
@@ -54,10 +55,10 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 			for range 2 + rng.IntN(8) {
 				to, id := rng.Int32N(partitions), fmt.Sprint("r", rng.IntN(2))
 				if rng.IntN(3) == 0 {
-					n.heldIn(to, sent[to], batch.HeaderScheduleCancel, id)
+					n.stageInTxn(to, sent[to], batch.HeaderScheduleCancel, id)
 					delete(waits, id)
 				} else {
-					n.heldIn(to, sent[to], batch.HeaderScheduleID, id, batch.HeaderScheduleDelay, "1m")
+					n.stageInTxn(to, sent[to], batch.HeaderScheduleID, id, batch.HeaderScheduleDelay, "1m")
 					waits[id] = fmt.Sprintf("5.%d in %d", sent[to], to)
 				}
 				if sent[to]++; rng.IntN(6) == 0 {
@@ -78,7 +79,7 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 			var got []string
 			for i := range int32(partitions) {
 				n.eachRecord(n.at(i), func(r batch.Record) {
-					if r.Key == nil { // Markers have one.
+					if r.Key == nil { // Markers have a key.
 						got = append(got, fmt.Sprintf("%s in %d", r.Value, i))
 					}
 				})
@@ -93,25 +94,25 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 
 func TestATransactionWithTooManyNamesKeepsItsOrder(t *testing.T) {
 	n := startWide(t, 2)
-	n.heldIn(1, 0, batch.HeaderScheduleCancel, "r")
+	n.stageInTxn(1, 0, batch.HeaderScheduleCancel, "r")
 	partition.NewProbe(n.at(1)).Window().TxnStaged.Name(5, make([]uint64, 1<<20))
-	n.heldIn(0, 0, batch.HeaderScheduleID, "r", batch.HeaderScheduleDelay, "1m")
+	n.stageInTxn(0, 0, batch.HeaderScheduleID, "r", batch.HeaderScheduleDelay, "1m")
 	n.commitIn(0, 1)
 	n.idle()
 	if got := n.Metrics().Pending; got != 1 {
-		t.Errorf("%d records wait, want the one that was sent last", got)
+		t.Errorf("%d records are pending, want only the last one sent", got)
 	}
 }
 
 func TestACancelInATransactionSaysThatNothingWaits(t *testing.T) {
 	n := startWide(t, 2)
-	n.sentTo(1, "old", inAMinute, named)
-	n.heldIn(1, 0, batch.HeaderScheduleID, "there", batch.HeaderScheduleDelay, "1m")
-	n.heldIn(0, 0, batch.HeaderScheduleID, "here", batch.HeaderScheduleDelay, "1m")
+	n.sendAcked(1, "old", inAMinute, scheduleID)
+	n.stageInTxn(1, 0, batch.HeaderScheduleID, "there", batch.HeaderScheduleDelay, "1m")
+	n.stageInTxn(0, 0, batch.HeaderScheduleID, "here", batch.HeaderScheduleDelay, "1m")
 	for i, id := range []string{"reminder-7", "there", "here", "nobody"} {
-		notes := n.heldIn(0, batch.Sequence(i+1), batch.HeaderScheduleCancel, id).Notes
-		if (len(notes) > 0) != (id == "nobody") {
-			t.Errorf("the cancel of %s has the notes %q", id, notes)
+		warnings := n.stageInTxn(0, batch.Sequence(i+1), batch.HeaderScheduleCancel, id).Notes
+		if (len(warnings) > 0) != (id == "nobody") {
+			t.Errorf("the cancellation of %s has the warnings %q", id, warnings)
 		}
 	}
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// headersByValue reads what consumers see: the headers of each record, by its value.
+// headersByValue returns the headers of each record that consumers see, keyed by the record's
+// value.
 func (n *node) headersByValue() map[string][]batch.Header {
 	n.t.Helper()
 	all := map[string][]batch.Header{}
@@ -36,9 +37,10 @@ func (n *node) headersByValue() map[string][]batch.Header {
 	return all
 }
 
-// passOn builds a batch as a program does that writes the headers which it has read. Each record has
-// those of the record that from names for it, and its number behind that name as its value.
-func (n *node) passOn(o batch.BuilderOptions, from ...string) batch.Batch {
+// forward builds a batch like an application that forwards the headers of consumed records. Record
+// i has the headers of the record with the value from[i], and that value plus ".i". An entry "new
+// X" gets the message ID X instead.
+func (n *node) forward(o batch.BuilderOptions, from ...string) batch.Batch {
 	n.t.Helper()
 	read := n.headersByValue()
 	o.BaseTimestamp = clock.ToMs(n.clock.Now())
@@ -65,9 +67,9 @@ func (n *node) passOn(o batch.BuilderOptions, from ...string) batch.Batch {
 	return built
 }
 
-// TestCopiesAreStored: a program reads a record with a message id, and writes several with the same
-// headers into its topic and into another one. All are there. The id counts as before, whatever comes
-// in between, and the copies do not make it count for longer.
+// TestForwardedRecordsAreStored forwards a record with a message ID several times, to its own topic
+// and to another. No forwarded record may be dropped, or register the ID, or extend the ID's
+// lifetime.
 func TestCopiesAreStored(t *testing.T) {
 	for name, next := range map[string]func(n *node){
 		"running":       (*node).idle,
@@ -83,9 +85,9 @@ func TestCopiesAreStored(t *testing.T) {
 				t.Fatal(err)
 			}
 			none := batch.BuilderOptions{}.NoProducer()
-			n.sendKnown(0, "line")
-			words := n.passOn(none, "line", "line")
-			mixed := n.passOn(none, "line", "new a", "line")
+			n.sendIDs(0, "line")
+			words := n.forward(none, "line", "line")
+			mixed := n.forward(none, "line", "new a", "line")
 
 			n.topic = second
 			for i, b := range []batch.Batch{words, mixed, words} {
@@ -94,13 +96,13 @@ func TestCopiesAreStored(t *testing.T) {
 				n.wantAck(ack, batch.Offset([]int{0, 2, 5}[i]))
 			}
 			next(n)
-			n.sendKnown(-1, "a") // it counts: it was no copy
-			n.sendKnown(7, "line")
-			n.sendKnown(-1, "line")
+			n.sendIDs(-1, "a") // This ID was new, not forwarded, so it is deduplicated.
+			n.sendIDs(7, "line")
+			n.sendIDs(-1, "line")
 			n.wantValues("line.0", "line.1", "line.0", "new a.1", "line.2", "line.0", "line.1", "line")
 
 			n.topic = first
-			if err := n.CheckpointAll(); err != nil { // It notes the time.
+			if err := n.CheckpointAll(); err != nil { // The checkpoint samples the append time.
 				t.Fatal(err)
 			}
 			n.clock.Advance(6 * day)
@@ -108,23 +110,23 @@ func TestCopiesAreStored(t *testing.T) {
 			n.idle()
 			n.wantAck(ack, 1)
 			next(n)
-			n.sendKnown(-1, "line")
+			n.sendIDs(-1, "line")
 			n.clock.Advance(2 * day)
-			n.sendKnown(4, "line")
+			n.sendIDs(4, "line")
 			n.wantValues("line", "line.0", "new a.1", "line.2", "line")
 		})
 	}
 }
 
-// TestCopiesOfEveryDelivery: what consumers see of a message id is known as a copy, whichever way its
-// record took into the partition log.
+// TestEveryDeliveryCanBeForwarded checks that a consumed record has the accepted header, whichever
+// path took it to the partition log.
 func TestCopiesOfEveryDelivery(t *testing.T) {
 	n := startNode(t)
 	none := batch.BuilderOptions{}.NoProducer()
-	n.sendKnown(0, "plain")
-	n.sendKnown(-1, "staged", "plain") // delivered, as one of them came before
-	n.sendKnown(-1, "later!")
-	txn := n.inTxn(n.headed(5, 0, headers(batch.HeaderMessageID, "txn"),
+	n.sendIDs(0, "plain")
+	n.sendIDs(-1, "staged", "plain") // The duplicate makes this a split batch.
+	n.sendIDs(-1, "later!")
+	txn := n.inTxn(n.txnWithHeaders(5, 0, headers(batch.HeaderMessageID, "txn"),
 		headers(batch.HeaderMessageID, "held", batch.HeaderScheduleDelay, "1s")))
 	n.idle()
 	n.end(5, 0, true)
@@ -147,23 +149,23 @@ func TestCopiesOfEveryDelivery(t *testing.T) {
 		}
 	}
 	all := []string{"plain", "staged", "5.0", "5.1", "later!", "plain", "staged", "5.0"}
-	ack := n.append(n.passOn(none, all...))
+	ack := n.append(n.forward(none, all...))
 	n.idle()
 	n.wantAck(ack, n.part().LogEnd()-batch.Offset(len(all)))
 }
 
-// TestCopiesAreScheduled: a program sends what it has read into a topic for retries. Each copy comes
-// when it is due, with its message id and the accepted header.
+// TestForwardedRecordsAreScheduled forwards records with a delay, as for a retry topic. Each must
+// be delivered with its message ID and accepted header.
 func TestCopiesAreScheduled(t *testing.T) {
 	n := startNode(t)
-	n.sendKnown(0, "a")
+	n.sendIDs(0, "a")
 	read := n.headersByValue()["a"]
 	delayed := append(headers(batch.HeaderScheduleDelay, "1s"), read...)
-	plain := n.headed(7, 0, delayed, delayed)
+	plain := n.txnWithHeaders(7, 0, delayed, delayed)
 	plain.SetAttributes(0)
 	plain.SealCRC()
 	n.append(plain)
-	n.inTxn(n.headed(8, 0, read, delayed, read))
+	n.inTxn(n.txnWithHeaders(8, 0, read, delayed, read))
 	n.idle()
 	n.end(8, 0, true)
 	n.clock.Advance(time.Second)
@@ -172,15 +174,15 @@ func TestCopiesAreScheduled(t *testing.T) {
 	if got := n.headersByValue()["7.1"]; !reflect.DeepEqual(got[:len(read)], read) {
 		t.Errorf("a delivered record has %q, want %q first", got, read)
 	}
-	n.sendKnown(-1, "a")
+	n.sendIDs(-1, "a")
 }
 
-// TestARetryOfCopiesIsOne: the producer's sequence tells it, and nothing else.
+// TestRetryOfForwardedRecords checks that the sequence number alone detects the retry.
 func TestARetryOfCopiesIsOne(t *testing.T) {
-	after(t, func(t *testing.T, again func(n *node)) {
+	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
-		n.sendKnown(0, "a")
-		b := n.passOn(batch.BuilderOptions{ProducerID: 5}, "a", "new b", "a")
+		n.sendIDs(0, "a")
+		b := n.forward(batch.BuilderOptions{ProducerID: 5}, "a", "new b", "a")
 		n.append(b)
 		n.idle()
 		again(n)
@@ -191,12 +193,12 @@ func TestARetryOfCopiesIsOne(t *testing.T) {
 	})
 }
 
-// TestOnlyWhatCountsIsLeft: retention leaves the ids of its records in the staging log, and not those
-// of copies.
+// TestDeletionKeepsNoForwardedIDs checks that deleting records copies their message IDs to the
+// staging log, except for forwarded IDs.
 func TestOnlyWhatCountsIsLeft(t *testing.T) {
 	n := startNode(t)
-	n.sendKnown(0, "line")
-	copies := n.passOn(batch.BuilderOptions{}.NoProducer(), "line", "new a")
+	n.sendIDs(0, "line")
+	forwarded := n.forward(batch.BuilderOptions{}.NoProducer(), "line", "new a")
 	other, err := n.CreateTopic(TopicSpec{
 		Name: "words", Partitions: 1, ReplicationFactor: -1,
 		Configs: map[string]string{metadata.ConfigInternalSegmentBytes: "16384"},
@@ -205,7 +207,7 @@ func TestOnlyWhatCountsIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.topic = other
-	n.append(copies)
+	n.append(forwarded)
 	for i := range 40 {
 		n.append(n.batch(-1, -1, rec{value: fmt.Sprintf("%01000d", i)}))
 	}
@@ -215,14 +217,15 @@ func TestOnlyWhatCountsIsLeft(t *testing.T) {
 	}
 	n.loseIndex()
 	n.open()
-	n.sendKnown(-1, "a")
-	n.sendKnown(n.part().LogEnd(), "line")
+	n.sendIDs(-1, "a")
+	n.sendIDs(n.part().LogEnd(), "line")
 }
 
-// TestMessageIDsFromBeforeAcceptedHeadersCount: all of a batch that has none.
+// TestMessageIDsFromBeforeAcceptedHeadersCount checks that all IDs of a stored batch without
+// accepted headers are deduplicated.
 func TestMessageIDsFromBeforeAcceptedHeadersCount(t *testing.T) {
 	n := startNode(t)
-	old := n.known("a", "b")
+	old := n.withIDs("a", "b")
 	old.SetAttributes(old.Attributes() | batch.AttrMessageIDs)
 	old.SealCRC()
 	if _, _, err := partition.NewProbe(n.part()).Log(progress.Visible).Append(old, 1); err != nil {
@@ -233,17 +236,17 @@ func TestMessageIDsFromBeforeAcceptedHeadersCount(t *testing.T) {
 	}
 	n.loseIndex()
 	n.open()
-	n.sendKnown(-1, "a")
-	n.sendKnown(-1, "b")
-	n.sendKnown(2, "c")
+	n.sendIDs(-1, "a")
+	n.sendIDs(-1, "b")
+	n.sendIDs(2, "c")
 	n.wantValues("a", "b", "c")
 }
 
-// TestTheLimitIsAboutWhatWasSent: what the server adds to a batch does not make it too large, also
-// where the topic has a codec of its own.
+// TestSizeLimitExcludesServerHeaders checks that headers that the server adds do not count towards
+// max.message.bytes, even if the topic has its own codec.
 func TestTheLimitIsAboutWhatWasSent(t *testing.T) {
 	n := startNode(t)
-	plain := n.known("a", "b", "c", "d="+strings.Repeat("x", 1000))
+	plain := n.withIDs("a", "b", "c", "d="+strings.Repeat("x", 1000))
 	packed, err := batch.Recompress(plain, compression.Gzip, 0, 1<<20)
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// BenchmarkNamesInTopic appends batches of records with message ids, or names, all new, to topics
-// of so many partitions.
+// BenchmarkIDsInTopic appends records with unique message IDs or schedule IDs to topics of various
+// sizes.
 func BenchmarkNamesInTopic(b *testing.B) {
 	for _, header := range []string{"", "chronos-message-id", "chronos-schedule-id"} {
 		for _, partitions := range []int32{1, 8, 100} {

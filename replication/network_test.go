@@ -20,8 +20,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// site is brokers at addresses of the test's choice, on a network in memory and in simulated time.
-type site struct {
+// simNetwork runs brokers at addresses that the test chooses, on an in-memory network in simulated
+// time.
+type simNetwork struct {
 	t      *testing.T
 	logger *zap.Logger
 	logs   *observer.ObservedLogs
@@ -29,7 +30,7 @@ type site struct {
 	mu     sync.Mutex
 	at     map[string]*process
 	all    []*process
-	change func(frame []byte) []byte // of each frame on its way; may be nil
+	change func(frame []byte) []byte // modifies each frame in transit; may be nil
 }
 
 // process is one run of a broker.
@@ -38,7 +39,7 @@ type process struct {
 	fs     vfs.FS
 	m      *replication.Manager
 	cancel context.CancelFunc
-	done   chan struct{} // closed when the start has ended, with err
+	done   chan struct{} // closed when startup has finished and err is set
 	err    error
 }
 
@@ -52,22 +53,22 @@ func (c simulated) Elapsed() time.Duration { return time.Since(c.began) }
 
 func (c simulated) Read() (time.Time, time.Duration) { return time.Now(), c.Elapsed() }
 
-func onSite(t *testing.T, test func(s *site)) {
+func withNetwork(t *testing.T, test func(s *simNetwork)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
-		s := &site{t: t, logger: zap.New(core), logs: logs, at: map[string]*process{}}
+		s := &simNetwork{t: t, logger: zap.New(core), logs: logs, at: map[string]*process{}}
 		defer func() { s.stop(s.all...) }()
 		test(s)
 	})
 }
 
-func peerAt(place int) string   { return fmt.Sprintf("host%d.test:9093", place) }
-func clientAt(place int) string { return fmt.Sprintf("host%d.test:9092", place) }
+func peerAt(host int) string   { return fmt.Sprintf("host%d.test:9093", host) }
+func clientAt(host int) string { return fmt.Sprintf("host%d.test:9092", host) }
 
-// flags are those of a broker at a place, which joins the brokers at other places.
-func flags(node int32, place int, join ...int) cluster.Options {
-	o := cluster.Options{Node: node, PeerAddr: peerAt(place), ClientAddr: clientAt(place)}
+// flags returns the options of a broker on the given host, with the hosts in join as seeds.
+func flags(node int32, host int, join ...int) cluster.Options {
+	o := cluster.Options{Node: node, PeerAddr: peerAt(host), ClientAddr: clientAt(host)}
 	for _, other := range join {
 		o.Join = append(o.Join, peerAt(other))
 	}
@@ -75,7 +76,7 @@ func flags(node int32, place int, join ...int) cluster.Options {
 }
 
 // Send implements cluster.Network.
-func (s *site) Send(addr string, _ bool, parts [][]byte, written func()) {
+func (s *simNetwork) Send(addr string, _ bool, parts [][]byte, written func()) {
 	frame := bytes.Join(parts, nil)
 	if written != nil {
 		written()
@@ -93,7 +94,7 @@ func (s *site) Send(addr string, _ bool, parts [][]byte, written func()) {
 
 // start runs a broker on the disk of an earlier process, or on an empty one if that is nil. The broker gets the frames
 // for its peer address unless another one does.
-func (s *site) start(o cluster.Options, earlier *process) *process {
+func (s *simNetwork) start(o cluster.Options, earlier *process) *process {
 	ctx, cancel := context.WithCancel(context.Background())
 	o.Network, o.Clock, o.Logger = s, simulated{clock.Real(), time.Now()}, s.logger.With(zap.Int32("at", o.Node))
 	p := &process{Broker: cluster.New(o), fs: vfs.NewCrash(1), cancel: cancel, done: make(chan struct{})}
@@ -120,7 +121,7 @@ func (s *site) start(o cluster.Options, earlier *process) *process {
 	return p
 }
 
-func (s *site) stop(all ...*process) {
+func (s *simNetwork) stop(all ...*process) {
 	s.mu.Lock()
 	for addr, at := range s.at {
 		for _, p := range all {
@@ -139,25 +140,25 @@ func (s *site) stop(all ...*process) {
 	}
 }
 
-// pass lets simulated time go by.
-func (s *site) pass(d time.Duration) { <-time.After(d) }
+// advance lets simulated time pass.
+func (s *simNetwork) advance(d time.Duration) { <-time.After(d) }
 
-func (s *site) until(what string, isSo func() bool) {
+func (s *simNetwork) until(what string, cond func() bool) {
 	s.t.Helper()
 	for range 600 {
-		if isSo() {
+		if cond() {
 			return
 		}
-		s.pass(100 * time.Millisecond)
+		s.advance(100 * time.Millisecond)
 	}
 	for _, line := range s.logs.FilterLevelExact(zap.WarnLevel).All() {
 		s.t.Log(line.Message, line.ContextMap())
 	}
-	s.t.Fatalf("a minute has passed, and it is not true that %s", what)
+	s.t.Fatalf("timed out waiting until %s", what)
 }
 
-// outcome waits for the end of a start.
-func (s *site) outcome(p *process) error {
+// outcome waits for a broker's startup, and returns its error.
+func (s *simNetwork) outcome(p *process) error {
 	s.t.Helper()
 	s.until(fmt.Sprint("the start of broker ", p.Node(), " has ended"), func() bool {
 		select {
@@ -170,7 +171,7 @@ func (s *site) outcome(p *process) error {
 	return p.err
 }
 
-func (s *site) refused(p *process, text string) {
+func (s *simNetwork) wantRejected(p *process, text string) {
 	s.t.Helper()
 	if err := s.outcome(p); err == nil || !strings.Contains(err.Error(), text) {
 		s.t.Fatalf("broker %d starts with %v, want %q", p.Node(), err, text)
@@ -178,8 +179,9 @@ func (s *site) refused(p *process, text string) {
 	s.stop(p)
 }
 
-// whole waits until brokers serve, and each sees all members of all groups in sync.
-func (s *site) whole(all ...*process) {
+// awaitInSync waits until the brokers are serving, and each sees all members of all Raft groups in
+// sync.
+func (s *simNetwork) awaitInSync(all ...*process) {
 	s.t.Helper()
 	for _, p := range all {
 		if err := s.outcome(p); err != nil {
@@ -200,21 +202,21 @@ func (s *site) whole(all ...*process) {
 }
 
 // grow makes a cluster as the manual does: broker 1 has no seeds, and the others join it.
-func (s *site) grow(size int) (all []*process) {
+func (s *simNetwork) grow(size int) (all []*process) {
 	s.t.Helper()
 	all = append(all, s.start(flags(1, 1), nil))
 	for n := 2; n <= size; n++ {
 		all = append(all, s.start(flags(int32(n), n, 1), nil))
 	}
-	s.whole(all...)
+	s.awaitInSync(all...)
 	return all
 }
 
-func (p *process) create(name string, partitions int32, copies int16) (*metadata.Topic, error) {
-	return p.m.CreateTopic(replication.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: copies}, false)
+func (p *process) create(name string, partitions int32, replicas int16) (*metadata.Topic, error) {
+	return p.m.CreateTopic(replication.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: replicas}, false)
 }
 
-func (s *site) must(_ any, err error) {
+func (s *simNetwork) must(_ any, err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)

@@ -18,8 +18,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// staged appends a batch of which only the staged part gets there, and makes that durable.
-func (n *node) staged(b batch.Batch) {
+// stageFirstPart appends and commits only the staged part of a split batch, which holds its
+// scheduled records.
+func (n *node) stageFirstPart(b batch.Batch) {
 	n.t.Helper()
 	if _, err := n.try(b, nil); !errors.Is(err, errGate) {
 		n.t.Fatalf("the plain part did not wait for the staged one: %v", err)
@@ -29,7 +30,8 @@ func (n *node) staged(b batch.Batch) {
 	}
 }
 
-// TestACrashBetweenTheParts: the producer sends the batch again, and gets what is missing, once.
+// TestACrashBetweenTheParts checks that the producer's retry appends the missing plain part exactly
+// once.
 func TestACrashBetweenTheParts(t *testing.T) {
 	for name, crash := range map[string]func(n *node){
 		"none": func(*node) {},
@@ -44,7 +46,7 @@ func TestACrashBetweenTheParts(t *testing.T) {
 		},
 		"no index, no producer snapshot": func(n *node) {
 			n.fs = n.fs.Crash(0, rand.New(rand.NewPCG(1, 2)))
-			_ = n.fs.Remove(n.fs.PathJoin(n.folder(), datadir.ProducerSnapshot)) // if there is one
+			_ = n.fs.Remove(n.fs.PathJoin(n.partDir(), datadir.ProducerSnapshot)) // if there is one
 			if err := n.fs.RemoveAll("/data/index"); err != nil {
 				n.t.Fatal(err)
 			}
@@ -54,7 +56,7 @@ func TestACrashBetweenTheParts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t)
 			b := n.batch(5, 0, rec{value: "a"}, rec{"soon", at(1000)}, rec{value: "b"}, rec{"later", at(2000)})
-			n.staged(b)
+			n.stageFirstPart(b)
 			n.wantValues()
 			crash(n)
 			if _, err := n.try(n.batch(5, 4, rec{value: "c"}), nil); !errors.Is(err, producers.ErrOutOfOrderSequence) {
@@ -62,11 +64,11 @@ func TestACrashBetweenTheParts(t *testing.T) {
 			}
 			n.clock.Advance(time.Second)
 			n.idle()
-			n.wantAck(n.whole(b), -1)
+			n.wantAck(n.appendAcked(b), -1)
 			n.wantValues("soon", "a", "b")
 			n.powerCut()
-			n.wantAck(n.whole(b), -1)
-			n.wantAck(n.whole(n.batch(5, 4, rec{value: "c"})), 3)
+			n.wantAck(n.appendAcked(b), -1)
+			n.wantAck(n.appendAcked(n.batch(5, 4, rec{value: "c"})), 3)
 			n.clock.Advance(time.Second)
 			n.idle()
 			n.wantValues("soon", "a", "b", "c", "later")
@@ -74,7 +76,8 @@ func TestACrashBetweenTheParts(t *testing.T) {
 	}
 }
 
-// TestADelayCountsFromThePartThatWasTaken: the retry that brings the plain part does not put it off.
+// TestDelayCountsFromStagedPart checks that the retry that appends the plain part does not restart
+// the delay.
 func TestADelayCountsFromThePartThatWasTaken(t *testing.T) {
 	n := startNode(t)
 	now := clock.ToMs(n.clock.Now())
@@ -87,9 +90,9 @@ func TestADelayCountsFromThePartThatWasTaken(t *testing.T) {
 	if err := errors.Join(err, buildErr); err != nil {
 		t.Fatal(err)
 	}
-	n.staged(b)
+	n.stageFirstPart(b)
 	n.clock.Advance(6 * time.Second)
-	n.wantAck(n.whole(b), -1)
+	n.wantAck(n.appendAcked(b), -1)
 	n.clock.Advance(4*time.Second - time.Millisecond)
 	n.idle()
 	n.wantValues("plain")
@@ -98,15 +101,15 @@ func TestADelayCountsFromThePartThatWasTaken(t *testing.T) {
 	n.wantValues("plain", "later")
 }
 
-// TestCleaningKeepsWhatThePlainPartLacks: the staged part goes on saying which records are not to
-// come when those have been delivered, and the staging log was cleaned of them.
+// TestCleaningKeepsSplitBatchPlaceholders checks that a retry still excludes the staged records
+// from the plain part, after they have been delivered and cleaned.
 func TestCleaningKeepsWhatThePlainPartLacks(t *testing.T) {
 	n := startNode(t)
 	b := n.batch(5, 0, rec{"soon", at(1000)}, rec{value: "plain"}, rec{"later", at(3_600_000)}, rec{"now", at(0)})
-	n.staged(b)
+	n.stageFirstPart(b)
 	n.clock.Advance(time.Second)
 	n.idle()
-	for i := range 60 { // They fill some segments.
+	for i := range 60 { // Fill several segments.
 		n.append(n.batch(6, batch.Sequence(i), rec{strings.Repeat("x", 1000), at(1)}))
 		n.clock.Advance(time.Millisecond)
 		n.idle()
@@ -120,17 +123,19 @@ func TestCleaningKeepsWhatThePlainPartLacks(t *testing.T) {
 		t.Fatalf("%d bytes of %d are left, so the test shows nothing", after, before)
 	}
 	n.powerCut()
-	n.whole(b)
-	came := map[string]int{}
+	n.appendAcked(b)
+	delivered := map[string]int{}
 	for _, value := range n.values() {
-		came[value]++
+		delivered[value]++
 	}
-	if came["soon"] != 1 || came["now"] != 1 || came["plain"] != 1 || came["later"] != 0 {
-		t.Fatalf("came %d, %d, %d and %d times", came["soon"], came["now"], came["plain"], came["later"])
+	if delivered["soon"] != 1 || delivered["now"] != 1 || delivered["plain"] != 1 || delivered["later"] != 0 {
+		t.Fatalf("the records appear %d, %d, %d and %d times", delivered["soon"], delivered["now"], delivered["plain"],
+			delivered["later"])
 	}
 }
 
-// TestOneCommitWithoutAProducerID: nothing can be completed by a retry, so nothing is waited for.
+// TestOneCommitWithoutAProducerID checks that both parts share one commit, because no retry could
+// complete such a batch.
 func TestOneCommitWithoutAProducerID(t *testing.T) {
 	n := startNode(t)
 	ack, err := n.try(n.batch(-1, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"}), nil)
@@ -138,7 +143,7 @@ func TestOneCommitWithoutAProducerID(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ack.IsDone() {
-		t.Fatal("answered before it is durable")
+		t.Fatal("acknowledged before it is durable")
 	}
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
@@ -150,34 +155,34 @@ func TestOneCommitWithoutAProducerID(t *testing.T) {
 	n.wantValues("a", "b", "later")
 }
 
-// TestMessageIDsOfBothParts: an id is where its record is. What a crash has taken can be sent again,
-// by whomever, and what was sent by another meanwhile is not taken twice.
+// TestMessageIDsOfBothParts checks that an ID takes effect with its own record. Any producer may
+// resend the part that a crash lost, and each record is stored once.
 func TestMessageIDsOfBothParts(t *testing.T) {
 	for _, again := range []string{"same producer", "another one", "both"} {
 		t.Run(again, func(t *testing.T) {
 			n := startNode(t)
 			with := func(id batch.ProducerID, values ...string) batch.Batch {
-				b := n.known(values...)
-				binary.BigEndian.PutUint64(b[43:], uint64(id)) // log/FORMAT.md has the places
+				b := n.withIDs(values...)
+				binary.BigEndian.PutUint64(b[43:], uint64(id)) // producer ID; see log/FORMAT.md
 				clear(b[51:57])                                // epoch and sequence
 				b.SealCRC()
 				return b
 			}
 			b := with(5, "a", "b!", "c")
-			n.staged(b)
+			n.stageFirstPart(b)
 			n.powerCut()
 			want := []string{"a", "c"}
 			if again != "same producer" {
-				n.whole(n.known("a", "b", "c"))
+				n.appendAcked(n.withIDs("a", "b", "c"))
 			}
 			if again != "another one" {
-				n.wantAck(n.whole(b), -1)
+				n.wantAck(n.appendAcked(b), -1)
 				n.powerCut()
-				n.wantAck(n.whole(b), -1)
-				n.whole(n.batch(5, 3, rec{value: "next"}))
+				n.wantAck(n.appendAcked(b), -1)
+				n.appendAcked(n.batch(5, 3, rec{value: "next"}))
 				want = append(want, "next")
 			}
-			n.whole(n.known("a", "b", "c"))
+			n.appendAcked(n.withIDs("a", "b", "c"))
 			n.wantValues(want...)
 			n.clock.Advance(time.Minute)
 			n.idle()
@@ -186,12 +191,12 @@ func TestMessageIDsOfBothParts(t *testing.T) {
 	}
 }
 
-// TestPlainPartsAreAsTheTopicSays: its codec, its timestamps, and nothing added to the records.
+// TestPlainPartFollowsTopicConfig checks the codec and the timestamps, and that no header is added.
 func TestPlainPartsAreAsTheTopicSays(t *testing.T) {
-	n := limited(t, metadata.ConfigCompressionType, "zstd", metadata.ConfigTimestampType, "LogAppendTime")
+	n := startWithConfigs(t, metadata.ConfigCompressionType, "zstd", metadata.ConfigTimestampType, "LogAppendTime")
 	b := n.batch(5, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"})
 	n.clock.Advance(5 * time.Millisecond)
-	n.whole(b)
+	n.appendAcked(b)
 	err := n.part().ReadAll(0, func(b batch.Batch) error {
 		r, err := batch.NewReader(b, 1<<20)
 		if err != nil {
@@ -211,24 +216,24 @@ func TestPlainPartsAreAsTheTopicSays(t *testing.T) {
 	}
 }
 
-// TestTheClockStepsBackBetweenTheParts: what was due when the batch was accepted has the time of that.
-// All of the batch is in the partition log then, so it has an offset, also for a retry after a crash.
+// TestTheClockStepsBackBetweenTheParts checks that a due-now record keeps the time of acceptance.
+// The entire batch is in the partition log, so it gets an offset, even on a retry after a crash.
 func TestTheClockStepsBackBetweenTheParts(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		n := startNode(t)
 		accepted := n.clock.Now()
 		b := stamped(t, accepted.Add(-time.Minute), 5, 0, rec{value: "a"}, rec{"now", at(0)})
-		n.staged(b)
+		n.stageFirstPart(b)
 		if crash {
-			if err := n.CheckpointAll(); err != nil { // The producer snapshot knows half a batch.
+			if err := n.CheckpointAll(); err != nil { // The producer snapshot has an incomplete batch.
 				t.Fatal(err)
 			}
 			n.powerCut()
 		}
 		n.clock.Set(accepted.Add(-time.Second))
-		n.wantAck(n.whole(b), 0)
+		n.wantAck(n.appendAcked(b), 0)
 		n.powerCut()
-		n.wantAck(n.whole(b), 0)
+		n.wantAck(n.appendAcked(b), 0)
 		n.wantValues("a", "now")
 		err := n.part().ReadAll(0, func(b batch.Batch) error {
 			if got, want := int64(b.MaxTimestamp()), accepted.UnixMilli(); got != want {
@@ -242,15 +247,15 @@ func TestTheClockStepsBackBetweenTheParts(t *testing.T) {
 	}
 }
 
-// TestRecordsDueAtOnceKeepTheirPlace: they are deliveries, and stand where they were sent. One that
-// has a name is delivered by the schedule, before the plain ones.
+// TestDueNowRecordsKeepTheirOrder checks that due-now records get the headers of a delivery, and
+// stay in order among the plain records.
 func TestRecordsDueAtOnceKeepTheirPlace(t *testing.T) {
 	for _, id := range []batch.ProducerID{5, -1} {
 		n := startNode(t)
-		n.restart() // as leader epoch 1
+		n.restart() // Raise the leader epoch to 1.
 		b := n.batch(id, 0, rec{value: "a"}, rec{"past", at(-10)}, rec{value: "b"}, rec{"now", at(0)},
 			rec{"later", at(10)})
-		n.wantAck(n.whole(b), -1)
+		n.wantAck(n.appendAcked(b), -1)
 		n.wantValues("a", "past", "b", "now")
 		var got []string
 		err := n.part().ReadAll(0, func(b batch.Batch) error {

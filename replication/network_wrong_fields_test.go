@@ -53,14 +53,14 @@ func withWrongField(rng *rand.Rand, v any) any {
 
 // garble gives some of the JSON frames one wrong field. They stay well-formed.
 func garble(rng *rand.Rand) func(frame []byte) []byte {
-	const kindGroup, kindHeartbeat, kindStanding = 1, 2, 6
+	const kindGroup, kindHeartbeat, kindJoinResponse = 1, 2, 6
 	return func(frame []byte) []byte {
 		at, oneIn := bytes.Index(frame, []byte(`{"`)), 3
 		if frame[1] == kindHeartbeat {
 			oneIn = 10
 		}
-		// A valid response to a join request can refuse a broker, or give it any life.
-		if frame[1] == kindGroup || frame[1] == kindStanding || at < 0 || rng.IntN(oneIn) > 0 {
+		// Skip join responses, because a valid one can reject a broker or assign it any disk incarnation.
+		if frame[1] == kindGroup || frame[1] == kindJoinResponse || at < 0 || rng.IntN(oneIn) > 0 {
 			return frame
 		}
 		var v any
@@ -105,14 +105,14 @@ func (p *process) work(ctx context.Context, round int) {
 	p.m.ClusterReport().Tally()
 }
 
-// FuzzWrongFields garbles the frames between working brokers. None may panic or exit, and all must start again from
-// what they have stored.
+// FuzzWrongFields garbles the frames between working brokers. No broker may panic or exit, and each
+// must be able to restart from its disk.
 func FuzzWrongFields(f *testing.F) {
 	for seed := range uint64(3) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, seed uint64) {
-		onSite(t, func(s *site) {
+		withNetwork(t, func(s *simNetwork) {
 			b := s.grow(3)
 			s.must(b[0].create("t", 6, -1))
 			s.mu.Lock()
@@ -126,7 +126,7 @@ func FuzzWrongFields(f *testing.F) {
 			for i := range b {
 				b[i] = s.start(flags(int32(i+1), i+1), b[i])
 			}
-			s.whole(b...)
+			s.awaitInSync(b...)
 			for _, p := range b {
 				if offline := p.m.OfflinePartitions(); offline.Count > 0 {
 					s.t.Errorf("broker %d has offline partitions: %v", p.Node(), offline.Names)

@@ -18,7 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// startWide is startNode with a topic of several partitions.
+// startWide is like startNode, but its topic has the given number of partitions.
 func startWide(t *testing.T, partitions int32) *node {
 	t.Helper()
 	n := startNode(t)
@@ -73,8 +73,8 @@ func (n *node) sendTo(index int32, value string, headers ...string) *progress.Ac
 	return ack
 }
 
-// sentTo is sendTo, and wants it acknowledged.
-func (n *node) sentTo(index int32, value string, headers ...string) progress.AppendResult {
+// sendAcked is like sendTo, but expects the record to be acknowledged.
+func (n *node) sendAcked(index int32, value string, headers ...string) progress.AppendResult {
 	n.t.Helper()
 	ack := n.sendTo(index, value, headers...)
 	n.idle()
@@ -106,55 +106,56 @@ func (n *node) wantAll(want ...string) {
 }
 
 const (
-	inAMinute = "chronos-schedule-delay=1m"
-	named     = "chronos-schedule-id=reminder-7"
-	cancel    = "chronos-schedule-cancel=reminder-7"
-	known     = "chronos-message-id=m-1"
+	inAMinute  = "chronos-schedule-delay=1m"
+	scheduleID = "chronos-schedule-id=reminder-7"
+	cancel     = "chronos-schedule-cancel=reminder-7"
+	messageID  = "chronos-message-id=m-1"
 )
 
-// TestANameIsHeardAfterItsPartitionWasOffline: a clean stop writes its snapshot, by which a start looks for what is
-// untold.
+// TestPropagationResumesAfterOffline checks that the producer snapshot of an offline partition lets
+// the next start find its unpropagated replacements.
 func TestANameIsHeardAfterItsPartitionWasOffline(t *testing.T) {
 	n := startWide(t, 2)
-	n.sentTo(0, "old", inAMinute, named)
-	n.sendTo(1, "new", inAMinute, named)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	n.sendTo(1, "new", inAMinute, scheduleID)
 	takeOffline(n.at(1))
 	n.restart()
 	n.idle()
-	n.pass(time.Minute)
+	n.advance(time.Minute)
 	n.wantAll("new")
 }
 
-// TestTheBoundsOfAnOfflinePartitionSayWhatIsUntold: the only voter goes on leading, and may still mark its batch.
+// TestOfflinePartitionReportsUnpropagated checks the bounds of an offline partition. A sole voter
+// stays the leader, and may still commit the partition's batch.
 func TestTheBoundsOfAnOfflinePartitionSayWhatIsUntold(t *testing.T) {
 	n := startTrioWith(t, 1, TopicSpec{Partitions: 2}).leader
-	n.sentTo(0, "old", inAMinute, named)
-	n.sendTo(1, "new", inAMinute, named)
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	n.sendTo(1, "new", inAMinute, scheduleID)
 	p := n.at(1)
 	takeOffline(p)
 	if b, err := bounds.Read([]byte(p.Replica().Position().Bounds)); err != nil || !b.Untold || b.UntoldFrom != 0 {
-		t.Errorf("they are %+v, %v", b, err)
+		t.Errorf("the bounds are %+v, %v", b, err)
 	}
 }
 
 func TestANameHoldsInItsTopic(t *testing.T) {
 	n := startWide(t, 3)
-	n.sentTo(0, "first", inAMinute, named)
-	n.sentTo(2, "second", inAMinute, named)
-	n.sentTo(1, "third", inAMinute, named)
-	n.sentTo(1, "other", inAMinute, "chronos-schedule-id=other")
+	n.sendAcked(0, "first", inAMinute, scheduleID)
+	n.sendAcked(2, "second", inAMinute, scheduleID)
+	n.sendAcked(1, "third", inAMinute, scheduleID)
+	n.sendAcked(1, "other", inAMinute, "chronos-schedule-id=other")
 	if m := n.Metrics(); m.Pending != 2 {
-		t.Fatalf("%d records wait, want the last of each name", m.Pending)
+		t.Fatalf("%d records are pending, want the last one of each ID", m.Pending)
 	}
 	n.clock.Advance(time.Minute)
 	n.idle()
 	n.wantAll("other", "third")
-	n.sentTo(2, "fourth", inAMinute, named)
-	if r := n.sentTo(0, "", cancel); len(r.Notes) != 0 {
-		t.Errorf("a cancel that did its work is told to have done nothing: %q", r.Notes)
+	n.sendAcked(2, "fourth", inAMinute, scheduleID)
+	if r := n.sendAcked(0, "", cancel); len(r.Notes) != 0 {
+		t.Errorf("a successful cancellation has warnings: %q", r.Notes)
 	}
-	const idle = `nothing waits under "reminder-7"`
-	if r := n.sentTo(0, "", cancel); len(r.Notes) != 1 || !strings.Contains(r.Notes[0], idle) {
+	const idle = `no pending record with ID "reminder-7"`
+	if r := n.sendAcked(0, "", cancel); len(r.Notes) != 1 || !strings.Contains(r.Notes[0], idle) {
 		t.Errorf("a cancel of nothing: %q", r.Notes)
 	}
 	n.clock.Advance(time.Minute)
@@ -162,24 +163,24 @@ func TestANameHoldsInItsTopic(t *testing.T) {
 	n.wantAll("other", "third")
 }
 
-// TestANameIsHeardAfterAPowerCut cuts the power behind each step of a replacement in another
-// partition. What was acknowledged has taken the place of the older record, else either may come, but
-// never both.
+// TestPropagationSurvivesPowerCut cuts the power after each step of a replacement across
+// partitions. An acknowledged operation must take effect. Otherwise either record may be delivered,
+// but never both.
 func TestANameIsHeardAfterAPowerCut(t *testing.T) {
 	for _, order := range []struct {
 		what, header string
-		either       [][]string // what may be seen in the end, if the order was not acknowledged
-		want         []string   // and if it was
+		either       [][]string // allowed results if the operation was not acknowledged
+		want         []string   // required result if it was acknowledged
 	}{
-		{"replace", named, [][]string{{"new"}, {"old"}}, []string{"new"}},
+		{"replace", scheduleID, [][]string{{"new"}, {"old"}}, []string{"new"}},
 		{"cancel", cancel, [][]string{{}, {"old"}}, []string{}},
 	} {
 		for steps := range 12 {
 			t.Run(fmt.Sprintf("%s after %d steps", order.what, steps), func(t *testing.T) {
 				n := startWide(t, 2)
-				n.sentTo(0, "old", inAMinute, named)
+				n.sendAcked(0, "old", inAMinute, scheduleID)
 				headers := []string{order.header}
-				if order.header == named {
+				if order.header == scheduleID {
 					headers = append(headers, inAMinute)
 				}
 				ack := n.sendTo(1, "new", headers...)
@@ -204,7 +205,7 @@ func TestANameIsHeardAfterAPowerCut(t *testing.T) {
 	}
 }
 
-// step makes one commit or one turn of all schedules.
+// step runs one group commit, and for odd i also one step of all schedules.
 func (n *node) step(i int) {
 	n.t.Helper()
 	err := n.CommitOnce()
@@ -218,57 +219,57 @@ func (n *node) step(i int) {
 
 func TestAMessageIDHoldsInItsTopic(t *testing.T) {
 	n := startWide(t, 3)
-	n.sentTo(0, "once", known)
-	n.sentTo(1, "again", known)
-	n.sentTo(2, "for later", known, inAMinute)
+	n.sendAcked(0, "once", messageID)
+	n.sendAcked(1, "again", messageID)
+	n.sendAcked(2, "for later", messageID, inAMinute)
 	n.restart()
-	n.sentTo(1, "after a restart", known)
+	n.sendAcked(1, "after a restart", messageID)
 	n.powerCut()
-	n.sentTo(2, "after a power cut", known)
+	n.sendAcked(2, "after a power cut", messageID)
 	n.clock.Advance(time.Minute)
 	n.idle()
 	n.wantAll("once")
 	n.clock.Advance(7 * 24 * time.Hour)
-	n.sentTo(1, "a week later", known)
+	n.sendAcked(1, "a week later", messageID)
 	n.wantAll("a week later", "once")
 }
 
-// TestADuplicateAbroadWaitsForItsOriginal: a crash may take the original, and then the record that
-// came again is the only one.
+// TestDuplicateInOtherPartitionWaitsForOriginal checks that exactly one record remains after a
+// crash that may lose the original.
 func TestADuplicateAbroadWaitsForItsOriginal(t *testing.T) {
 	n := startWide(t, 2)
-	n.sendTo(0, "lost", known)
+	n.sendTo(0, "lost", messageID)
 	ctx, stop := context.WithCancel(context.Background())
 	stop()
-	_, err := n.at(1).Append(ctx, n.record("again", known), partition.AppendOptions{})
+	_, err := n.at(1).Append(ctx, n.record("again", messageID), partition.AppendOptions{})
 	if err != nil && !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
 	n.powerCut()
-	n.sentTo(1, "sent again", known)
+	n.sendAcked(1, "sent again", messageID)
 	if got := n.all(); len(got) != 1 {
 		t.Errorf("consumers see %q, want one of them", got)
 	}
 }
 
-// TestNamesOfOneKindAreNotThoseOfAnother: the id of a schedule and of a message may be the same text.
+// TestScheduleAndMessageIDsAreSeparate uses the same string as both kinds of ID.
 func TestNamesOfOneKindAreNotThoseOfAnother(t *testing.T) {
 	n := startWide(t, 2)
-	n.sentTo(0, "scheduled", inAMinute, "chronos-schedule-id=x")
-	n.sentTo(1, "sent", "chronos-message-id=x")
+	n.sendAcked(0, "scheduled", inAMinute, "chronos-schedule-id=x")
+	n.sendAcked(1, "sent", "chronos-message-id=x")
 	n.clock.Advance(time.Minute)
 	n.idle()
 	n.wantAll("scheduled", "sent")
 }
 
-// TestRandomNames holds random histories of a topic with three partitions to a list of names: puts
-// and cancels of few names in any partition, commits, deliveries, restarts, power cuts and lost
-// indexes.
+// TestRandomIDHistories compares a topic of three partitions with a model. The random histories
+// schedule and cancel a few IDs in any partition, between commits, schedule steps, checkpoints and
+// power cuts.
 func TestRandomNames(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			h := &nameHistory{
-				node: startWide(t, 3), rnd: rand.New(rand.NewPCG(seed, 11)), holders: map[string]*holder{},
+			h := &idHistory{
+				node: startWide(t, 3), rnd: rand.New(rand.NewPCG(seed, 11)), states: map[string]*idState{},
 			}
 			for range 120 {
 				h.step()
@@ -279,30 +280,30 @@ func TestRandomNames(t *testing.T) {
 	}
 }
 
-// holder is what may wait under a name.
-type holder struct {
-	sure string // of the last order that was acknowledged; empty: a cancel, or nothing
-	turn int    // which of all orders that was
-	// unsure are later orders that were not acknowledged: each may have taken the name, or have
-	// cancelled it if empty.
-	unsure map[string]int
+// idState models which record may be pending under one ID.
+type idState struct {
+	acked string // value of the last acknowledged operation; empty if none, or a cancellation
+	seq   int    // sequence number of that operation
+	// unacked maps the value of each unacknowledged operation to its sequence number. Each may have
+	// taken effect. An empty value is a cancellation.
+	unacked map[string]int
 }
 
-type nameHistory struct {
+type idHistory struct {
 	*node
-	rnd     *rand.Rand
-	holders map[string]*holder
-	flying  []flyingName
-	count   int
+	rnd      *rand.Rand
+	states   map[string]*idState
+	inFlight []inFlightOp
+	count    int
 }
 
-type flyingName struct {
-	name, value string // no value: a cancel
-	turn        int
+type inFlightOp struct {
+	name, value string // An empty value is a cancellation.
+	seq         int
 	ack         *progress.Ack
 }
 
-func (h *nameHistory) step() {
+func (h *idHistory) step() {
 	switch h.rnd.IntN(12) {
 	case 0, 1, 2, 3, 4:
 		name := string(rune('a' + h.rnd.IntN(4)))
@@ -313,7 +314,7 @@ func (h *nameHistory) step() {
 			value, headers = "", []string{"chronos-schedule-cancel=" + name}
 		}
 		ack := h.sendTo(int32(h.rnd.IntN(3)), value, headers...)
-		h.flying = append(h.flying, flyingName{name, value, h.count, ack})
+		h.inFlight = append(h.inFlight, inFlightOp{name, value, h.count, ack})
 	case 5, 6:
 		if err := h.CommitOnce(); err != nil {
 			h.t.Fatal(err)
@@ -325,59 +326,59 @@ func (h *nameHistory) step() {
 	case 9:
 		h.settle()
 	case 10:
-		h.hear()
+		h.collectAcks()
 		h.powerCut()
-		h.lose()
+		h.abandonInFlight()
 	case 11:
 		if err := h.CheckpointAll(); err != nil {
 			h.t.Fatal(err)
 		}
 	}
-	h.hear()
+	h.collectAcks()
 }
 
-// hear takes the answers that have come.
-func (h *nameHistory) hear() {
-	waits := h.flying[:0]
-	for _, f := range h.flying {
+// collectAcks applies the completed operations to the model.
+func (h *idHistory) collectAcks() {
+	waits := h.inFlight[:0]
+	for _, f := range h.inFlight {
 		if !f.ack.IsDone() {
 			waits = append(waits, f)
 			continue
 		}
-		if one := h.holder(f.name); f.turn > one.turn {
-			one.sure, one.turn = f.value, f.turn
+		if one := h.idState(f.name); f.seq > one.seq {
+			one.acked, one.seq = f.value, f.seq
 		}
 	}
-	h.flying = waits
+	h.inFlight = waits
 }
 
-// lose takes the orders that a power cut has left without an answer.
-func (h *nameHistory) lose() {
-	for _, f := range h.flying {
-		h.holder(f.name).unsure[f.value] = f.turn
+// abandonInFlight records the operations that a power cut has left unacknowledged.
+func (h *idHistory) abandonInFlight() {
+	for _, f := range h.inFlight {
+		h.idState(f.name).unacked[f.value] = f.seq
 	}
-	h.flying = nil
+	h.inFlight = nil
 }
 
-func (h *nameHistory) holder(name string) *holder {
-	one := h.holders[name]
+func (h *idHistory) idState(name string) *idState {
+	one := h.states[name]
 	if one == nil {
-		one = &holder{unsure: map[string]int{}}
-		h.holders[name] = one
+		one = &idState{unacked: map[string]int{}}
+		h.states[name] = one
 	}
 	return one
 }
 
-func (h *nameHistory) settle() {
+func (h *idHistory) settle() {
 	h.idle()
-	h.hear()
-	if len(h.flying) > 0 {
-		h.t.Fatalf("%d orders have no answer", len(h.flying))
+	h.collectAcks()
+	if len(h.inFlight) > 0 {
+		h.t.Fatalf("%d operations are not acknowledged", len(h.inFlight))
 	}
 }
 
-// check lets everything come.
-func (h *nameHistory) check() {
+// check delivers all pending records and compares them with the model.
+func (h *idHistory) check() {
 	h.clock.Advance(time.Hour)
 	h.idle()
 	seen := map[string][]string{}
@@ -385,20 +386,20 @@ func (h *nameHistory) check() {
 		name, _, _ := strings.Cut(v, "-")
 		seen[name] = append(seen[name], v)
 	}
-	for name, one := range h.holders {
+	for name, one := range h.states {
 		got := append(seen[name], "")[0]
-		if len(seen[name]) > 1 || got != one.sure && one.unsure[got] <= one.turn {
-			h.t.Errorf("%s: %q came, want %q, or one of %v after %d", name, seen[name], one.sure,
-				one.unsure, one.turn)
+		if len(seen[name]) > 1 || got != one.acked && one.unacked[got] <= one.seq {
+			h.t.Errorf("%s: %q was delivered, want %q, or one of %v after %d", name, seen[name], one.acked,
+				one.unacked, one.seq)
 		}
 	}
 }
 
 func TestATxnStagedBatchHasItsNotes(t *testing.T) {
 	n := startNode(t)
-	ack := n.inTxn(n.headed(5, 0, headers("chronos-deliver-after", "1h", batch.HeaderScheduleDelay, "1s")))
+	ack := n.inTxn(n.txnWithHeaders(5, 0, headers("chronos-deliver-after", "1h", batch.HeaderScheduleDelay, "1s")))
 	n.idle()
 	if r, err := ack.Result(); err != nil || len(r.Notes) != 1 {
-		t.Errorf("notes %q, error %v", r.Notes, err)
+		t.Errorf("warnings %q, error %v", r.Notes, err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestTheFirstBrokerRejoinsWithAnEmptyDisk(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.must(b[0].create("t", 3, -1))
 		s.stop(b[0])
@@ -21,12 +21,12 @@ func TestTheFirstBrokerRejoinsWithAnEmptyDisk(t *testing.T) {
 		if s.must(nil, s.outcome(again)); again.m.ClusterID() != b[1].m.ClusterID() || again.m.Image().Topic("t") == nil {
 			s.t.Fatalf("it is in cluster %s, and the others are in %s", again.m.ClusterID(), b[1].m.ClusterID())
 		}
-		s.whole(again, b[1], b[2])
+		s.awaitInSync(again, b[1], b[2])
 	})
 }
 
 func TestEmptiedFoundersDoNotBootstrapBesideALaterBroker(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		founders := func() (all []*process) {
 			for n := 1; n <= 2; n++ {
 				o := flags(int32(n), n)
@@ -36,44 +36,44 @@ func TestEmptiedFoundersDoNotBootstrapBesideALaterBroker(t *testing.T) {
 			return all
 		}
 		b := append(founders(), s.start(flags(3, 3, 1), nil))
-		s.whole(b...)
+		s.awaitInSync(b...)
 		s.stop(b[:2]...)
 		b = founders()
-		if s.pass(20 * time.Second); b[0].Serves() || b[1].Serves() {
+		if s.advance(20 * time.Second); b[0].Serves() || b[1].Serves() {
 			s.t.Error("there is a second cluster")
 		}
 	})
 }
 
 func TestTheRefusalOfABrokerThatWentDownIsForgotten(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.stop(b[1])
 		again := s.start(flags(2, 2, 3), nil)
-		s.pass(500 * time.Millisecond) // Broker 3 does not miss broker 2 yet, and refuses its id.
+		s.advance(500 * time.Millisecond) // Broker 3 still considers broker 2 alive, and rejects its ID.
 		s.stop(b[2])
-		s.pass(10 * time.Second)
+		s.advance(10 * time.Second)
 		third := s.start(flags(3, 3, 1), b[2])
 		s.must(nil, s.outcome(again))
-		s.whole(b[0], again, third)
+		s.awaitInSync(b[0], again, third)
 	})
 }
 
 func TestABrokerWithoutSeedsDoesNotBecomeANewMember(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.stop(b[2])
-		s.refused(s.start(flags(7, 3), nil), "has no broker 7; give --join")
+		s.wantRejected(s.start(flags(7, 3), nil), "has no broker 7; give --join")
 	})
 }
 
 func TestASecondClusterIsReportedOnBothSides(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.stop(b...)
 		second := s.start(flags(1, 1), nil)
-		s.whole(second)
-		s.refused(s.start(flags(2, 2, 1), b[1]), "bootstrapped a second cluster, stop that peer")
+		s.awaitInSync(second)
+		s.wantRejected(s.start(flags(2, 2, 1), b[1]), "bootstrapped a second cluster, stop that peer")
 		f := second.Foreign()
 		if f == nil || !f.IsSecond || f.Node != 2 || s.logs.FilterLevelExact(zap.ErrorLevel).Len() != 1 {
 			s.t.Fatalf("the second cluster reports %+v", f)
@@ -81,7 +81,7 @@ func TestASecondClusterIsReportedOnBothSides(t *testing.T) {
 		two, three := s.start(flags(2, 2), b[1]), s.start(flags(3, 3), b[2])
 		s.until("the first cluster reports it", func() bool { return two.Foreign() != nil && !two.Foreign().IsSecond })
 		s.stop(second)
-		s.whole(s.start(flags(1, 1), nil), two, three)
+		s.awaitInSync(s.start(flags(1, 1), nil), two, three)
 		s.until("the report has ended", func() bool { return two.Foreign() == nil })
 	})
 }
@@ -93,15 +93,15 @@ func TestAWholeClusterMoves(t *testing.T) {
 		"each names a next": func(n int) []int { return []int{11 + n%5} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onSite(t, func(s *site) {
+			withNetwork(t, func(s *simNetwork) {
 				b := s.grow(5)
 				s.must(b[0].create("t", 5, -1))
 				s.stop(b...)
 				for i := range b {
 					b[i] = s.start(flags(int32(i+1), i+11, join(i+1)...), b[i])
-					s.pass(time.Second) // Its join requests are over before the next one listens.
+					s.advance(time.Second) // Its join requests end before the next broker listens.
 				}
-				s.whole(b...)
+				s.awaitInSync(b...)
 				s.until("clients are told the new addresses", func() bool {
 					for i := range b {
 						if b[0].View().Brokers[i].ClientAddr != clientAt(i+11) {
@@ -116,12 +116,12 @@ func TestAWholeClusterMoves(t *testing.T) {
 }
 
 func TestBrokersSwapAddresses(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.stop(b[1:]...)
 		b[1], b[2] = s.start(flags(2, 3, 1), b[1]), s.start(flags(3, 2, 1), b[2])
-		s.whole(b...)
-		s.until("no clash is left", func() bool { return len(b[0].Clashes()) == 0 })
+		s.awaitInSync(b...)
+		s.until("no address conflict is left", func() bool { return len(b[0].Clashes()) == 0 })
 		if isMeant, err := b[0].Reached(peerAt(3), b[1].Introduction()); !isMeant || err != nil {
 			s.t.Errorf("broker 2 is not expected at its new address: %v", err)
 		}
@@ -132,23 +132,23 @@ func TestBrokersSwapAddresses(t *testing.T) {
 }
 
 func TestAnAddressIsNotAdvertisedTwice(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		o := flags(4, 4, 1)
 		o.ClientAddr = clientAt(2)
-		s.refused(s.start(o, nil), "broker 2 already advertises the client address "+clientAt(2))
+		s.wantRejected(s.start(o, nil), "broker 2 already advertises the client address "+clientAt(2))
 
 		o = flags(4, 4, 1)
 		o.PeerAddr = peerAt(2) // All responses go to broker 2.
-		deaf := s.start(o, nil)
-		_, _ = deaf.Reached(peerAt(2), b[1].Introduction())
-		s.refused(deaf, "broker 2 already advertises the peer address "+peerAt(2))
+		duplicate := s.start(o, nil)
+		_, _ = duplicate.Reached(peerAt(2), b[1].Introduction())
+		s.wantRejected(duplicate, "broker 2 already advertises the peer address "+peerAt(2))
 
 		s.stop(b[2])
 		o = flags(3, 3, 1)
 		o.ClientAddr = clientAt(2)
 		returned := s.start(o, b[2])
-		s.until("the clash is reported", func() bool {
+		s.until("the address conflict is reported", func() bool {
 			c := b[0].Clashes()
 			return len(c) == 1 && c[0].Nodes == [2]int32{2, 3} && c[0].Addr == clientAt(2)
 		})
@@ -159,7 +159,7 @@ func TestAnAddressIsNotAdvertisedTwice(t *testing.T) {
 }
 
 func TestOfTwoNewcomersWithOneAddressOneIsRefused(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		s.grow(1)
 		o := flags(3, 3, 1)
 		o.ClientAddr = clientAt(2)
@@ -171,13 +171,13 @@ func TestOfTwoNewcomersWithOneAddressOneIsRefused(t *testing.T) {
 }
 
 func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(5)
 		v := b[0].View()
 		s.stop(b[3:]...)
-		s.until("two brokers are missed", func() bool { v = b[0].View(); return !v.Hears(4) && !v.Hears(5) })
-		for name, copies := range map[string]int16{"three": 3, "one": 1, "five": 5} {
-			topic, err := b[0].create(name, 24, copies)
+		s.until("two brokers are considered down", func() bool { v = b[0].View(); return !v.Hears(4) && !v.Hears(5) })
+		for name, replicas := range map[string]int16{"three": 3, "one": 1, "five": 5} {
+			topic, err := b[0].create(name, 24, replicas)
 			s.must(nil, err)
 			for i := range int32(24) {
 				s.until("a partition of "+name+" has a leader", func() bool { return b[0].View().LeaderOf(topic, i).IsConfirmed })
@@ -186,9 +186,9 @@ func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
 		_, err := b[0].m.CreateTopic(replication.TopicSpec{
 			Name: "listed", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 4, 5}},
 		}, false)
-		s.must(nil, err) // A list is taken as given, even if most of its brokers are down.
+		s.must(nil, err) // A manual assignment is accepted even if a majority of its brokers is down.
 		s.stop(b[2])
-		s.until("a third broker is missed", func() bool { return !b[0].View().Hears(3) })
+		s.until("a third broker is considered down", func() bool { return !b[0].View().Hears(3) })
 		if _, _, err := b[0].Place(b[0].m.Image(), cluster.Wish{Count: 1, Copies: 5}); !errors.Is(err, cluster.ErrNoQuorum) {
 			s.t.Errorf("without any quorum the placement gives %v", err)
 		}
@@ -196,20 +196,20 @@ func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
 }
 
 func TestAFrozenBrokerIsHeardAndDoesNotRespond(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.mu.Lock()
 		delete(s.at, peerAt(3))
 		s.mu.Unlock()
 		ctx := s.t.Context()
 		if !b[0].Responds(ctx, 2) || b[0].Responds(ctx, 3) || !b[0].View().Hears(3) {
-			s.t.Error("a broker that receives nothing is not told from one that runs")
+			s.t.Error("a broker that receives nothing is not distinguished from a healthy broker")
 		}
 	})
 }
 
 func TestStringsOfClientsKeepTheirBytes(t *testing.T) {
-	onSite(t, func(s *site) {
+	withNetwork(t, func(s *simNetwork) {
 		const id = "g\xff\xfe"
 		b := s.grow(3)
 		asked := b[b[0].View().Controller()%3]
@@ -225,7 +225,7 @@ func TestStringsOfClientsKeepTheirBytes(t *testing.T) {
 			}, nil
 		}))
 		b = append(b, s.start(flags(4, 4, 1), nil))
-		s.whole(b...)
+		s.awaitInSync(b...)
 		owner := metadata.QuotaOwner{ClientID: metadata.QuotaPart{Given: true, Name: id}}
 		for _, p := range b {
 			if image := p.m.Image(); image.Group(id) == nil || image.Quotas()[owner] == nil {
