@@ -13,7 +13,8 @@ import (
 
 const (
 	// holdTime is how long the next run of a recurring job is held back while a new declaration
-	// replaces the job. The run is only delayed this long if the new record is never appended.
+	// replaces the job. The run is delayed this long only if neither the new record nor EndHolds
+	// follows.
 	holdTime = 5 * time.Second
 	// lookupsPerLock is the number of jobs read per acquisition of the step lock.
 	lookupsPerLock = 256
@@ -146,6 +147,34 @@ func (s *Schedule) hold(run entry.Key) {
 		h.ends = map[entry.Position]time.Duration{}
 	}
 	h.ends[run.Position] = s.o.Clock.Elapsed() + holdTime
+}
+
+// EndHolds releases the held runs of the jobs with the given IDs, because no new record will take
+// them over.
+func (s *Schedule) EndHolds(ctx context.Context, ids []string) error {
+	var runs []entry.Position
+	for _, id := range ids {
+		e, ok, err := s.NamedPending(id)
+		if err != nil {
+			return err
+		}
+		if next := e.Position; ok {
+			next.Occurrence++ // This run is the held one if the current run is being delivered.
+			runs = append(runs, e.Position, next)
+		}
+	}
+	if !s.lockStep(ctx, math.MaxInt64) {
+		return ErrIndexBehind
+	}
+	defer s.wakeLoop()
+	defer s.step.Unlock()
+	h := &s.step.holds
+	for _, run := range runs {
+		if _, isHeld := h.ends[run]; isHeld {
+			h.ends[run], h.sweepAt = 0, 0 // The next step treats the hold as expired.
+		}
+	}
+	return nil
 }
 
 // holdSweep is how often the holds are checked while there are any.

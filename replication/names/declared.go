@@ -14,6 +14,9 @@ import (
 type Declared struct {
 	IDs          IDs                   `json:"ids"`
 	Declarations []staging.Declaration `json:"declarations,omitempty"` // one for each ID
+	// EndHolds marks a third request, which is sent only if the batch did not replace the jobs after
+	// all. It releases the runs that the second request has held back.
+	EndHolds bool `json:"end_holds,omitempty"`
 }
 
 // Continued is the response to Declared.

@@ -94,6 +94,9 @@ func (p *Partition) Append(
 		return nil, err
 	}
 	defer release()
+	if len(st.scheduleIDs.Running) > 0 {
+		defer p.endUnusedHolds(ctx, b, &st)
+	}
 	if st.messageIDs != nil {
 		if err := p.lookUpMessageIDs(ctx, st.messageIDs); err != nil {
 			return nil, err
@@ -268,6 +271,7 @@ func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err
 func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
 	if len(w.info.IDs) > 0 {
 		p.staging.Load().schedule.Fence(w.end, w.info.IDs)
+		st.stagedIDs = w.info.IDs
 	}
 	if w.pending > 0 {
 		p.mu.unapplied.Add(w.end, w.pending)

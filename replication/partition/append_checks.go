@@ -32,6 +32,7 @@ type appendState struct {
 	split              splitBatch      // used only if the batch is split
 	messageIDs         *dedup.Question // nil if no record has a message ID
 	scheduleIDs        names.Batch
+	stagedIDs          []uint64 // hashes of the schedule IDs that this call has appended
 	// replaces is the number of pending records that the batch replaces. It is computed from
 	// idsToCount only when the partition is at its limit, and is valid if counted is set.
 	replaces   int64

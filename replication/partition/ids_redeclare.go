@@ -76,6 +76,26 @@ func (p *Partition) findRunning(
 	return err
 }
 
+// endUnusedHolds lets the jobs continue that the batch was about to replace, but did not: it was a
+// retry or was rejected, or the record was a duplicate. The lookup has held back their next runs.
+// The caller still holds the batch's ID locks, so no other batch depends on these holds.
+func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appendState) {
+	q := &names.Declared{EndHolds: true}
+	staged := slices.Sorted(slices.Values(st.stagedIDs))
+	for id, job := range st.scheduleIDs.Running {
+		if _, isStaged := slices.BinarySearch(staged, staging.HashName(id)); !isStaged && !job.IsSame {
+			q.IDs = append(q.IDs, id)
+		}
+	}
+	if len(q.IDs) == 0 {
+		return
+	}
+	// Wait even if the client has gone, so that the request cannot end the holds of a later batch.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), declareWaitMax)
+	defer cancel()
+	_, _ = p.lookUpDeclared(ctx, b, q) // After a failure the holds expire by themselves.
+}
+
 // lookUpDeclared sends q to all Raft groups of the topic. It returns nil if one of the leaders does
 // not support the request.
 func (p *Partition) lookUpDeclared(
@@ -115,6 +135,12 @@ func respondToDeclared(
 	response := &names.Continued{Jobs: map[int][]staging.Running{}}
 	for _, p := range parts {
 		if p == nil || p.staging.Load() == nil {
+			continue
+		}
+		if q.EndHolds {
+			if err := p.Schedule().EndHolds(ctx, q.IDs); err != nil {
+				return nil, err
+			}
 			continue
 		}
 		if err := p.awaitIDsPropagated(ctx, q.IDs); err != nil {
