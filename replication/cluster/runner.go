@@ -74,19 +74,14 @@ func (r *runner) Start() {
 	r.done.Go(r.run)
 }
 
+// run is the Raft goroutine. It has no timer: the broker ticks all Raft groups together, which
+// reduces idle wakeups.
 func (r *runner) run() {
-	g, timer := r.Group(), r.node.Clock.NewTimer(tick)
-	defer timer.Stop()
-	if r.onStatus != nil {
-		timer.Stop() // The broker ticks all Raft groups together, to reduce idle wakeups.
-	}
+	g := r.Group()
 	for {
 		select {
 		case <-r.quit:
 			return
-		case <-timer.C():
-			g.Tick()
-			timer.Reset(tick)
 		case <-g.Woken():
 			if _, err := r.advance(); err != nil {
 				r.host.Resign()
@@ -102,9 +97,9 @@ func (r *runner) advance() (wantsCommit bool, err error) {
 	defer r.owner.Unlock()
 	wantsCommit, err = r.Group().Advance()
 	s, prev := r.Status(), &r.owner.lastStatus
-	if r.onStatus != nil && (s.Term != prev.Term || s.Leader != prev.Leader || s.Leads != prev.Leads ||
+	if s.Term != prev.Term || s.Leader != prev.Leader || s.Leads != prev.Leads ||
 		s.Condition != prev.Condition || s.Changing != prev.Changing ||
-		!slices.Equal(s.InSync, prev.InSync)) {
+		!slices.Equal(s.InSync, prev.InSync) {
 		r.onStatus()
 	}
 	r.owner.lastStatus = s
