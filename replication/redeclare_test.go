@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 const everyMinute = "chronos-schedule-every=1m"
@@ -95,11 +97,32 @@ func TestOverdueRunIsTakenOverOnce(t *testing.T) {
 	}
 }
 
+func TestDuplicateDeclarationDoesNotDelayTheJob(t *testing.T) {
+	for index := range int32(2) {
+		n := startWide(t, 2)
+		n.sendAcked(0, "old", everyMinute, scheduleID, messageID)
+		n.advance(59 * time.Second)
+		n.sendAcked(index, "duplicate", everyMinute, scheduleID, messageID)
+		n.advance(time.Second)
+		n.wantAll("old")
+	}
+}
+
+// TestHeldRunIsDeliveredIfNothingTakesItOver acts like a broker that fails right after its lookup.
 func TestHeldRunIsDeliveredIfNothingTakesItOver(t *testing.T) {
 	n := startWide(t, 1)
-	n.sendAcked(0, "old", everyMinute, scheduleID, messageID)
+	n.sendAcked(0, "old", everyMinute, scheduleID)
 	n.advance(59 * time.Second)
-	n.sendAcked(0, "duplicate", everyMinute, scheduleID, messageID)
+	s, id := n.part().Schedule(), n.job().ID
+	e, _, findErr := s.NamedPending(id)
+	r, readErr := s.ReadPending(e)
+	changed, err := r.Declaration(&staging.Terms{})
+	changed.Content = "other"
+	holdErr := s.EachRunning(t.Context(), []string{id}, []uint64{staging.HashName(id)},
+		[]staging.Declaration{changed}, func(int, staging.Running) {})
+	if err := errors.Join(findErr, readErr, err, holdErr); err != nil {
+		t.Fatal(err)
+	}
 	n.advance(time.Second)
 	n.wantAll()
 	n.advance(5 * time.Second)
