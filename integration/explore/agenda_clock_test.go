@@ -9,29 +9,29 @@ import (
 
 const day = 24 * time.Hour
 
-// proofMs is how far ahead a record is due that shows whether its batch was taken. It still waits when
-// the clock has gone from one end to the other of what jump does.
-const proofMs = int64(500 * day / time.Millisecond)
+// sentinelDelayMs is the delay of a sentinel record, whose presence shows that its batch was
+// stored. It exceeds the full range of the clock jumps, so the record stays pending.
+const sentinelDelayMs = int64(500 * day / time.Millisecond)
 
-// jump lets the clock jump, and come back or be accepted.
+// jump starts a clock jump, or ends the current one.
 func (p *planner) jump() {
 	if p.cluster != nil {
-		return // The books go by one clock, and each member would have to be told to accept it.
+		return // The models assume one clock, and each broker would have to accept the jump.
 	}
 	if p.isOff() {
-		p.clockReturns()
+		p.endJump()
 		return
 	}
 	off := 20*time.Hour - time.Duration(p.rng.IntN(10_000))*time.Millisecond
 	if p.rng.IntN(4) > 0 {
-		// Longer than anything is kept for its age.
+		// This exceeds every time-based retention.
 		off = time.Duration(40+p.rng.IntN(200)) * day
 		if p.rng.IntN(3) == 0 {
 			off = -off
 		}
 	}
-	p.writeClockDown()
-	p.note("the clock jumps by %v", off)
+	p.saveClock()
+	p.logf("the clock jumps by %v", off)
 	p.setOff(off)
 	p.totals[jumps]++
 }
@@ -42,48 +42,48 @@ func (p *planner) setOff(off time.Duration) {
 	p.stepped()
 }
 
-// stepped takes note of how the server's time has changed without time having passed.
+// stepped tells the models about a step of the server's time.
 func (p *planner) stepped() {
 	ahead := p.now() - p.clock.Elapsed().Milliseconds()
 	by := ahead - p.ahead
 	p.ahead, p.trusted = ahead, max(p.trusted, ahead)
 	switch {
 	case by > clockJump.Milliseconds(), by < -clockJump.Milliseconds():
-		for _, book := range p.books {
-			p.judge(book.Stepped(by, !p.isDoubted(), p.moment()))
+		for _, model := range p.models {
+			p.noError(model.Stepped(by, !p.isUntrusted(), p.moment()))
 		}
 	case by < 0:
 		p.backMs -= by
 	}
-	if p.once != nil && !p.isDoubted() {
+	if p.once != nil && !p.isUntrusted() {
 		p.once.Right(p.moment())
 	}
 }
 
-// isDoubted says whether a delay that is counted now is put off once the clock is right, or accepted.
-func (p *planner) isDoubted() bool {
+// isUntrusted reports whether a delay that starts now will be postponed when the clock is corrected
+// or accepted.
+func (p *planner) isUntrusted() bool {
 	return p.held || p.ahead < p.trusted-clockJump.Milliseconds()
 }
 
-// clockReturns ends a jump: the clock is set right, or an operator accepts it as it is.
-func (p *planner) clockReturns() {
+// endJump corrects the clock, or lets an operator accept it.
+func (p *planner) endJump() {
 	if p.held && p.rng.IntN(2) == 0 {
 		p.acceptClock()
 		return
 	}
-	p.writeClockDown()
-	p.note("the clock is right again")
+	p.saveClock()
+	p.logf("the clock is right again")
 	p.setOff(0)
 }
 
-// writeClockDown has the node note what it knows of its clock: only the last change may be one that it
-// has not written down yet.
-func (p *planner) writeClockDown() {
+// saveClock makes the node save its clock state, so that at most one clock change is unsaved.
+func (p *planner) saveClock() {
 	p.deliver()
-	p.grow() // What it has delivered came before the change.
+	p.grow() // These deliveries precede the clock change.
 }
 
-// acceptClock gives an operator's order, and again until it was taken.
+// acceptClock repeats the operator's command until it takes effect.
 func (p *planner) acceptClock() {
 	p.accepting = true
 	for p.held {
@@ -95,7 +95,7 @@ func (p *planner) acceptClock() {
 	}
 	p.accepting = false
 	p.accepted += p.off
-	p.off = 0 // from now on that is the right time
+	p.off = 0 // The accepted time is the true time from here on.
 }
 
 func (p *planner) acceptedNow() {
@@ -103,8 +103,8 @@ func (p *planner) acceptedNow() {
 	p.stepped()
 }
 
-// judgeClock compares what a start thinks of its clock with what is so.
-func (p *planner) judgeClock() {
+// checkClock checks that a restart has not changed whether the clock is trusted.
+func (p *planner) checkClock() {
 	held := p.m.ClockState().Jump != 0
 	if held != p.held && !p.accepting {
 		p.fail(fmt.Errorf("the clock is distrusted after a start: %v, before it: %v", held, p.held))
@@ -116,14 +116,14 @@ func (p *planner) judgeClock() {
 	p.stepped()
 }
 
-// retainByTime looks for what is too old, or too much. Nothing is ever as old as that.
+// retainByTime runs retention, and checks that a clock jump has not expired any record early.
 func (p *planner) retainByTime() {
 	topic := p.topic
 	var starts [partitionCount]int64
 	for i := range starts {
 		starts[i] = int64(p.partition(int32(i)).LogStart())
 	}
-	p.gone("retain", func() error {
+	p.removeRecords("retain", func() error {
 		p.m.SweepIDs()
 		return p.m.Retain()
 	})
@@ -132,8 +132,8 @@ func (p *planner) retainByTime() {
 	}
 	for i := range starts {
 		if start := int64(p.partition(int32(i)).LogStart()); start > starts[i] {
-			p.fail(fmt.Errorf("%w: what lies from %d to %d in partition %d was deleted for its age, %v after the"+
-				" history began", agenda.ErrLost, starts[i], start, i, p.clock.Elapsed()))
+			p.fail(fmt.Errorf("%w: retention deleted offsets %d to %d of partition %d, only %v after the history began",
+				agenda.ErrLost, starts[i], start, i, p.clock.Elapsed()))
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// surelyTries bounds how often a record is sent again: each time after a crash.
-const surelyTries = 20
+// sendTriesMax bounds the attempts to send one batch.
+const sendTriesMax = 20
 
-// putSurely sends a plain record until it is acknowledged, as a producer does that knows nothing of
-// its earlier tries but the message id. It must be there once, at the offset that was answered.
-func (p *planner) putSurely() {
+// putUntilAcked retries a plain record until it is acknowledged, relying only on its message ID.
+// The record must be stored once, at the acknowledged offset.
+func (p *planner) putUntilAcked() {
 	i, topic := int32(p.rng.IntN(partitionCount)), p.topic
 	p.values++
 	r := &agenda.Record{
@@ -23,36 +23,36 @@ func (p *planner) putSurely() {
 		MessageID: fmt.Sprint("sure", p.values),
 	}
 	p.plain[i][r.Value] = -1
-	for range surelyTries {
-		ack, lived := p.sendMessage(i, r)
-		if p.topic != topic || lived && ack == nil {
+	for range sendTriesMax {
+		ack, survived := p.sendMessage(i, r)
+		if p.topic != topic || survived && ack == nil {
 			return // the topic is gone, or the disk is full
 		}
-		if lived && !isDone(ack) { // what was due before it has to come first
+		if survived && !isDone(ack) { // Earlier due-now records must be delivered first.
 			p.runUntilIdle()
-			p.clock.Advance(2 * clockJump / surelyTries)
+			p.clock.Advance(2 * clockJump / sendTriesMax)
 			continue
 		}
-		if !lived {
+		if !survived {
 			continue
 		}
 		result, err := ack.Result()
-		p.judge(err)
+		p.noError(err)
 		at := p.plain[i][r.Value]
 		if at < 0 || result.BaseOffset >= 0 && int64(result.BaseOffset) != at {
 			p.fail(fmt.Errorf("%s was acknowledged at offset %d, it is at %d", r.Value, result.BaseOffset, at))
 		}
-		p.books[i].Remember(r.MessageID)
+		p.models[i].Remember(r.MessageID)
 		p.sent[i] = append(p.sent[i], r.MessageID)
-		p.totals[sureRecords]++
+		p.totals[retriedRecords]++
 		return
 	}
 	p.fail(fmt.Errorf("%s is never acknowledged", r.Value))
 }
 
-// putAgain sends another record with a message id that was acknowledged, in any partition.
-// It must never be seen.
-func (p *planner) putAgain() {
+// putDuplicate sends a record with an acknowledged message ID to any partition. Consumers must
+// never see it.
+func (p *planner) putDuplicate() {
 	i, from := int32(p.rng.IntN(partitionCount)), p.rng.IntN(partitionCount)
 	if len(p.sent[from]) == 0 {
 		return
@@ -66,15 +66,15 @@ func (p *planner) putAgain() {
 }
 
 // sendMessage appends a record alone and commits. There is no ack if the disk was full.
-func (p *planner) sendMessage(i int32, r *agenda.Record) (ack *progress.Ack, lived bool) {
+func (p *planner) sendMessage(i int32, r *agenda.Record) (ack *progress.Ack, survived bool) {
 	w := &writer{id: -1, origin: partition.NewOrigin()}
 	raw := p.encode(w, []*agenda.Record{r})
-	lived = p.act(fmt.Sprintf("message %s %s", r.Value, r.MessageID), func() (err error) {
+	survived = p.act(fmt.Sprintf("message %s %s", r.Value, r.MessageID), func() (err error) {
 		ack, err = p.partition(i).Append(context.Background(), raw, partition.AppendOptions{Origin: w.origin})
 		if p.isFull(err) {
 			return nil
 		}
 		return err
 	})
-	return ack, lived && p.commit()
+	return ack, survived && p.commit()
 }

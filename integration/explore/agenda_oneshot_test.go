@@ -10,29 +10,28 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// clerk is a producer with an id that sends one batch to a partition, and again until it is answered.
-// What a crash leaves open for others is certain for it.
-type clerk struct {
+// retrier is an idempotent producer that retries each batch until it is acknowledged, so a crash
+// never leaves the outcome unknown.
+type retrier struct {
 	writer
 }
 
-// newClerk begins a clerk.
-func (p *planner) newClerk() *clerk {
+func (p *planner) newRetrier() *retrier {
 	id, err := p.nextProducerID()
-	p.judge(err)
-	return &clerk{writer: writer{id: id, origin: partition.NewOrigin()}}
+	p.noError(err)
+	return &retrier{writer: writer{id: id, origin: partition.NewOrigin()}}
 }
 
-// send returns how a batch was answered; ok is false if its topic is gone. before is called before
-// each try.
-func (p *planner) send(c *clerk, what string, to func() (*partition.Partition, error), raw batch.Batch,
+// send retries a batch until it is acknowledged, and returns its base offset. ok is false if the
+// topic was deleted. It calls before ahead of each attempt.
+func (p *planner) send(c *retrier, what string, to func() (*partition.Partition, error), raw batch.Batch,
 	before func(),
 ) (offset int64, ok bool) {
 	topic := p.topic
-	for range surelyTries {
+	for range sendTriesMax {
 		var ack *progress.Ack
 		full := false
-		lived := p.act(what, func() error {
+		survived := p.act(what, func() error {
 			part, err := to()
 			if err != nil {
 				return err
@@ -50,14 +49,15 @@ func (p *planner) send(c *clerk, what string, to func() (*partition.Partition, e
 		case p.topic != topic:
 			return 0, false
 		case full:
-			p.note("there is no space for it")
-		case lived && !isDone(ack): // it is due already, and has to come first
+			p.logf("there is no space for it")
+		case survived && !isDone(ack): // A due-now record must be delivered first.
 			p.runUntilIdle()
-			// After a crash it waits for what was due before it, by a clock that was set back since.
-			p.clock.Advance(2 * clockJump / surelyTries)
-		case lived:
+			// After a crash the batch may wait for earlier due-now records, and the clock may have stepped
+			// back since.
+			p.clock.Advance(2 * clockJump / sendTriesMax)
+		case survived:
 			result, err := ack.Result()
-			p.judge(err)
+			p.noError(err)
 			c.seq = raw.LastSequence() + 1
 			return int64(result.BaseOffset), true
 		}
@@ -66,7 +66,8 @@ func (p *planner) send(c *clerk, what string, to func() (*partition.Partition, e
 	return 0, false
 }
 
-// putOnce sends a record that comes once, or the cancel of one. Its name is used in all partitions.
+// putOnce sends a non-recurring record or its cancellation. Its schedule ID is shared by all
+// partitions.
 func (p *planner) putOnce() {
 	p.values++
 	o := &agenda.OneShot{
@@ -77,17 +78,17 @@ func (p *planner) putOnce() {
 		o.Name = fmt.Sprint("name", p.rng.IntN(4))
 		o.Cancels = p.rng.IntN(4) == 0
 	}
-	r := &agenda.Record{Value: o.Value, Key: o.Value, CreatedMs: p.rightMs(), ID: o.Name}
+	r := &agenda.Record{Value: o.Value, Key: o.Value, CreatedMs: p.trueMs(), ID: o.Name}
 	switch {
 	case o.Cancels:
 		r.ID, r.Cancel = "", o.Name
 	case p.rng.IntN(3) == 0:
-		o.DueMs = p.rightMs() + o.DelayMs
+		o.DueMs = p.trueMs() + o.DelayMs
 		r.DueMs = o.DueMs
 	default:
 		r.HasDelay, r.DelayMs = true, o.DelayMs
 	}
-	c := p.clerks[o.Partition]
+	c := p.retriers[o.Partition]
 	raw := p.encode(&c.writer, []*agenda.Record{r})
 	what := fmt.Sprintf("once %s to %d in %d due %d name %q cancels %v", o.Value, o.Partition, o.DelayMs,
 		o.DueMs-startMs, o.Name, o.Cancels)
@@ -98,7 +99,7 @@ func (p *planner) putOnce() {
 	}
 	ends := make([]int64, partitionCount)
 	for i := range ends {
-		ends[i] = p.books[i].End()
+		ends[i] = p.models[i].End()
 	}
 	p.once.Acked(o, p.moment(), ends)
 	p.totals[oneShots]++

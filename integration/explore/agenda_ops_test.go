@@ -17,37 +17,37 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// agendaOps are the operations of a history of schedules.
+// agendaOps are the operations of the planner workload.
 var agendaOps = []op[*planner]{
 	{"put", 260, (*planner).putSome},
 	{"plain", 50, (*planner).putPlain},
-	{"surely", 30, (*planner).putSurely},
+	{"until acked", 30, (*planner).putUntilAcked},
 	{"once", 60, (*planner).putOnce},
-	{"again", 15, (*planner).putAgain},
-	{"pass on", 20, (*planner).passOn},
+	{"duplicate", 15, (*planner).putDuplicate},
+	{"forward", 20, (*planner).forward},
 	{"commit", 90, func(p *planner) {
 		if p.commit() {
-			for _, book := range p.books {
-				book.Committed(p.moment())
+			for _, model := range p.models {
+				model.Committed(p.moment())
 			}
 		}
 	}},
 	{"deliver", 110, (*planner).deliver},
 	{"idle", 80, (*planner).idle},
-	{"advance", 130, (*planner).pass},
+	{"advance", 130, (*planner).passTime},
 	{"jump", 12, (*planner).jump},
 	{"step back", 8, func(p *planner) {
 		ms := 1 + p.rng.IntN([]int{20, 900, 5000, 30_000}[p.rng.IntN(4)])
-		p.writeClockDown()
+		p.saveClock()
 		p.stepBack(ms)
 		p.stepped()
 	}},
-	{"steer", 70, (*planner).steerOne},
+	{"command", 70, (*planner).commandOne},
 	{"pause", 10, (*planner).pause},
 	{"retain", 14, (*planner).retainByTime},
 	{"delete records", 8, (*planner).deleteRecords},
 	{"compact", 10, func(p *planner) {
-		p.gone("compact", func() error {
+		p.removeRecords("compact", func() error {
 			p.m.CompactAll()
 			return nil
 		})
@@ -71,10 +71,10 @@ var agendaOps = []op[*planner]{
 	}},
 }
 
-// putSome sends a batch of records for later.
+// putSome sends a batch with scheduled records.
 func (p *planner) putSome() {
 	if p.isOff() {
-		p.putOnce() // the books go by one clock
+		p.putOnce() // The models assume a correct clock.
 		return
 	}
 	i := int32(p.rng.IntN(partitionCount))
@@ -96,21 +96,21 @@ func (p *planner) putSome() {
 		first.Plain, first.HasDelay = false, true // one record of the batch must have a control header
 	}
 	if w.id < 0 {
-		p.keepWhole(u.b.Records)
+		p.avoidBlockingSplit(u.b.Records)
 		p.values++
-		u.proof = fmt.Sprint("proof-", p.values)
+		u.sentinel = fmt.Sprint("proof-", p.values)
 		far := &agenda.Record{
-			Value: u.proof, Key: "proof", CreatedMs: p.now(), DueMs: p.now() + proofMs, ID: u.proof,
+			Value: u.sentinel, Key: "proof", CreatedMs: p.now(), DueMs: p.now() + sentinelDelayMs, ID: u.sentinel,
 		}
 		u.b.Records = append(u.b.Records, far)
 	}
 	u.raw = p.encode(w, u.b.Records)
 	var err error
-	lived := p.act(fmt.Sprintf("put %s", describe(u.b.Records)), func() error {
+	survived := p.act(fmt.Sprintf("put %s", describe(u.b.Records)), func() error {
 		p.unacked[i] = append(p.unacked[i], u)
 		err = p.offerAgenda(i, u)
-		// Of a batch with two parts the first may be there: its producer has to send it again.
-		for tries := 0; tries < surelyTries && w.id >= 0 && !p.killing &&
+		// The staged part of a split batch may already be stored, so the producer must retry.
+		for tries := 0; tries < sendTriesMax && w.id >= 0 && !p.killing &&
 			errors.Is(err, partition.ErrStorage); tries++ {
 			err = p.offerAgenda(i, u)
 		}
@@ -119,7 +119,7 @@ func (p *planner) putSome() {
 		}
 		return nil
 	})
-	if !lived { // it was sent again, if it has an id
+	if !survived { // An idempotent producer has retried after the restart.
 		if w.id >= 0 {
 			w.seq = u.raw.LastSequence() + 1
 		}
@@ -129,10 +129,10 @@ func (p *planner) putSome() {
 		if !errors.Is(err, partition.ErrStorage) {
 			p.fail(err)
 		}
-		p.note("it is refused: %v", err)
+		p.logf("it is refused: %v", err)
 		p.totals[fullDisks]++
-		if w.id < 0 { // Perhaps the part for later is there, and comes: a start tells.
-			p.judge(p.book(i, u, p.moment()))
+		if w.id < 0 { // The staged part may be stored. A restart reveals whether it is.
+			p.noError(p.recordAppend(i, u, p.moment()))
 			p.restart()
 			return
 		}
@@ -144,7 +144,7 @@ func (p *planner) putSome() {
 	}
 }
 
-// describe is for the report.
+// describe formats records for the failure report.
 func describe(records []*agenda.Record) string {
 	text := ""
 	for _, r := range records {
@@ -160,7 +160,7 @@ var agendaCrons = []string{
 	"*/5 * * * * *", "*/30 * * * * *", "* * * * *", "10,40 * * * * *", "*/2 * * * *", "15 0 */2 * * *",
 }
 
-// someRecord makes a record with a value of its own.
+// someRecord returns a random record with a unique value.
 func (p *planner) someRecord(i int32) *agenda.Record {
 	p.values++
 	r := &agenda.Record{
@@ -175,7 +175,7 @@ func (p *planner) someRecord(i int32) *agenda.Record {
 	}
 	switch k := p.rng.IntN(100); {
 	case k < 8, k >= 70:
-		r.Plain, r.MessageID = true, "" // it counts from when the plain part is there, which nobody can tell
+		r.Plain, r.MessageID = true, "" // The model cannot tell when a plain part's ID takes effect.
 		return r
 	case k < 18:
 		r.Cancel = p.someID(i)
@@ -214,7 +214,7 @@ func (p *planner) someRecord(i int32) *agenda.Record {
 	return r
 }
 
-// someID returns a name that is used in one partition only, as the books are for one each.
+// someID returns a schedule ID that only partition i uses, because each model covers one partition.
 func (p *planner) someID(i int32) string { return fmt.Sprint("id", p.rng.IntN(6), " of ", i) }
 
 // encode makes a batch of records as a client does.
@@ -258,7 +258,7 @@ func (p *planner) encode(w *writer, records []*agenda.Record) batch.Batch {
 	return p.build(w.id, w.seq, fields)
 }
 
-// putPlain sends a plain record from nobody in particular.
+// putPlain sends a plain record without a producer ID.
 func (p *planner) putPlain() {
 	i := int32(p.rng.IntN(partitionCount))
 	p.values++
@@ -275,7 +275,7 @@ func (p *planner) putPlain() {
 	})
 }
 
-// idle also compares what is pending.
+// idle runs the node until idle, and compares the pending records with the models.
 func (p *planner) idle() {
 	if !p.runUntilIdle() {
 		return
@@ -289,8 +289,8 @@ func (p *planner) idle() {
 	if err := p.once.Idle(p.moment()); err != nil {
 		p.fail(err)
 	}
-	for i, book := range p.books {
-		if err := book.Idle(p.moment()); err != nil {
+	for i, model := range p.models {
+		if err := model.Idle(p.moment()); err != nil {
 			p.disk.Clear()
 			found, _, listErr := pending.List(context.Background(), p.m, pending.Filter{
 				Topic: agendaTopic, Partition: int32(i), Limit: 20,
@@ -304,7 +304,7 @@ func (p *planner) idle() {
 		return
 	}
 	for _, c := range counts {
-		least, most := p.books[c.Partition].Pending()
+		least, most := p.models[c.Partition].Pending()
 		leastOnce, mostOnce := p.once.Pending(c.Partition)
 		least, most = least+leastOnce, most+mostOnce
 		if c.Pending < least || c.Pending > most {
@@ -316,14 +316,14 @@ func (p *planner) idle() {
 				listed += fmt.Sprintf("%v due %d id %q; ", one.Position, one.Due, one.ID)
 			}
 			p.fail(fmt.Errorf("%w: %d in partition %d, want %d to %d: %s; listed are %s (%w)", agenda.ErrCount,
-				c.Pending, c.Partition, least, most, p.books[c.Partition].Unsettled(), listed, errors.Join(err)))
+				c.Pending, c.Partition, least, most, p.models[c.Partition].Unsettled(), listed, errors.Join(err)))
 		}
 		p.totals[countsCompared]++
 	}
 }
 
-// pass lets time go by: some, or up to when something is due.
-func (p *planner) pass() {
+// passTime advances the clock by a random duration, or to the next due time.
+func (p *planner) passTime() {
 	ms := 1 + p.rng.IntN([]int{5, 200, 3000, 60_000}[p.rng.IntN(4)])
 	if p.rng.IntN(3) == 0 {
 		if m := p.m.Metrics(); m.HasNextDue {
@@ -335,10 +335,10 @@ func (p *planner) pass() {
 	p.advance(ms)
 }
 
-// steerOne gives an operator's order about a record that is listed.
-func (p *planner) steerOne() {
+// commandOne sends an operator's command for a random pending record.
+func (p *planner) commandOne() {
 	if p.isOff() {
-		return // the books go by one clock
+		return // The models assume a correct clock.
 	}
 	i := int32(p.rng.IntN(partitionCount))
 	found, _, err := pending.List(context.Background(), p.m, pending.Filter{
@@ -354,8 +354,8 @@ func (p *planner) steerOne() {
 	if p.once.Has(string(whole.Value)) {
 		return
 	}
-	r, err := p.books[i].Find(string(whole.Value), int64(one.Due))
-	p.judge(err)
+	r, err := p.models[i].Find(string(whole.Value), int64(one.Due))
+	p.noError(err)
 	if r.Key == "proof" {
 		return
 	}
@@ -366,23 +366,23 @@ func (p *planner) steerOne() {
 	if verb == pending.Move {
 		due += int64(p.rng.IntN(20_000)) - 1000
 	}
-	p.order(i, r, verb, one.Position, int64(one.Due), due)
+	p.sendCommand(i, r, verb, one.Position, int64(one.Due), due)
 }
 
-// order sends an order until it is answered.
-func (p *planner) order(
+// sendCommand retries an operator's command until it gets a response.
+func (p *planner) sendCommand(
 	i int32, r *agenda.Record, verb pending.Verb, at entry.Position, listed, due int64,
 ) {
-	end := p.books[i].End()
+	end := p.models[i].End()
 	for tries := 0; ; tries++ {
 		due = max(due, p.now()) // later than before if there was an outage
-		asItWas := listed == due || verb == pending.Now && listed <= p.now()
+		unchanged := listed == due || verb == pending.Now && listed <= p.now()
 		if verb != pending.Cancel {
 			r.MoveAsked(int32(at.Occurrence), due)
 		}
 		var result pending.Result
 		topic := p.topic
-		lived := p.act(fmt.Sprintf("steer %d of %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
+		survived := p.act(fmt.Sprintf("command %d for %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
 			result, err = pending.Steer(context.Background(), p.m, pending.Order{
 				Verb: verb, Topic: agendaTopic, Partition: i, Position: at, Due: timer.UnixMs(due),
 			})
@@ -391,56 +391,56 @@ func (p *planner) order(
 			}
 			return err
 		})
-		if !lived {
-			end = min(end, p.books[i].End())
+		if !survived {
+			end = min(end, p.models[i].End())
 			if p.topic != topic {
 				return
 			}
 			continue
 		}
-		p.note("answer %+v", result)
-		p.answered(i, r, verb, at, due, end, result, tries > 0, asItWas)
+		p.logf("response %+v", result)
+		p.recordResult(i, r, verb, at, due, end, result, tries > 0, unchanged)
 		return
 	}
 }
 
-// answered tells the book what an order came to.
-func (p *planner) answered(i int32, r *agenda.Record, verb pending.Verb, at entry.Position, due, end int64,
-	result pending.Result, lost, asItWas bool,
+// recordResult applies the result of a command to the model.
+func (p *planner) recordResult(i int32, r *agenda.Record, verb pending.Verb, at entry.Position, due, end int64,
+	result pending.Result, lost, unchanged bool,
 ) {
 	occurrence := int32(at.Occurrence)
 	if lost && verb != pending.Cancel {
-		r.MoveTooLate() // perhaps it was, the first time
+		r.MoveTooLate() // The first attempt may have been too late.
 	}
 	switch {
 	case result.WhyNot == "full":
 	case result.Done && verb == pending.Cancel:
-		p.books[i].Cancelled(r, end)
-		p.totals[orders]++
-	case result.Done && verb != pending.Cancel && asItWas:
-		// It is due then already, or now. If an answer was lost, time may have made that so, and the
-		// first order may have moved it to before.
+		p.models[i].Cancelled(r, end)
+		p.totals[operatorCommands]++
+	case result.Done && verb != pending.Cancel && unchanged:
+		// The record already has that due time, or is overdue. If a response was lost, the first attempt
+		// may still have moved it.
 		if lost {
 			r.PerhapsMoved(occurrence, p.moment())
 		}
-	case result.Done && lost && verb == pending.Now: // what is due by now stays as it is
+	case result.Done && lost && verb == pending.Now: // An overdue record keeps its due time.
 		r.MovedBefore(occurrence, p.moment())
-		p.totals[orders]++
+		p.totals[operatorCommands]++
 	case result.Done:
 		r.Moved(occurrence, due, p.moment())
-		p.totals[orders]++
-	case result.WhyNot == "its delivery was on its way already":
+		p.totals[operatorCommands]++
+	case result.WhyNot == "its delivery had already started":
 		if verb == pending.Cancel {
 			r.CancelTooLate()
 		} else {
 			r.MoveTooLate()
 		}
 	default:
-		p.judge(p.books[i].NotPending(r, occurrence, verb == pending.Cancel, lost))
+		p.noError(p.models[i].NotPending(r, occurrence, verb == pending.Cancel, lost))
 	}
 }
 
-// pause stops deliveries, or lets them go on.
+// pause pauses or resumes deliveries.
 func (p *planner) pause() { p.setPause(!p.paused) }
 
 func (p *planner) setPause(to bool) {
@@ -449,9 +449,9 @@ func (p *planner) setPause(to bool) {
 			p.totals[pauses]++
 		}
 		was := p.paused
-		p.paused = false // until it is answered, both may be
+		p.paused = false // Either state is possible until the response.
 		full := false
-		lived := p.act(fmt.Sprintf("pause %v", to), func() error {
+		survived := p.act(fmt.Sprintf("pause %v", to), func() error {
 			err := p.pauseTopic(context.Background(), agendaTopic, to)
 			full = p.isFull(err)
 			if full {
@@ -459,19 +459,20 @@ func (p *planner) setPause(to bool) {
 			}
 			return err
 		})
-		if lived && !full {
+		if survived && !full {
 			p.paused = to
 			return
 		}
-		if lived && full {
-			p.note("there is no space for it; it was %v", was)
+		if survived && full {
+			p.logf("there is no space for it; it was %v", was)
 			p.clock.Advance(time.Second)
 		}
 	}
 }
 
-// gone lets something take records from the partition log that were read.
-func (p *planner) gone(name string, f func() error) {
+// removeRecords commits and reads all records, and then runs f, which removes records from the
+// partition logs.
+func (p *planner) removeRecords(name string, f func() error) {
 	if p.commit() {
 		p.act(name, func() error {
 			p.isRemoving = true
@@ -487,7 +488,7 @@ func (p *planner) gone(name string, f func() error) {
 
 func (p *planner) deleteRecords() {
 	i := int32(p.rng.IntN(partitionCount))
-	p.gone("delete records", func() error {
+	p.removeRecords("delete records", func() error {
 		part := p.partition(i)
 		start, hw := part.LogStart(), part.HighWatermark()
 		to := start + batch.Offset(p.rng.Int64N(int64(hw-start)+1))
@@ -499,7 +500,7 @@ func (p *planner) deleteRecords() {
 	})
 }
 
-// recreate deletes the topic and makes it again: nothing that was pending is left.
+// recreate deletes and recreates the topic. No pending record may survive.
 func (p *planner) recreate() {
 	if p.quiet || p.killing || p.cluster != nil {
 		return

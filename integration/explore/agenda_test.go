@@ -13,35 +13,35 @@ var (
 	agendaSteps = flag.Int("agenda.ops", agendas.fullOps, "operations per seed of schedules")
 )
 
-// Of the planner.
+// Counters of the planner workload.
 const (
-	expiries       figure = "records expired"
-	orders         figure = "orders"
-	pauses         figure = "pauses"
-	jumps          figure = "clock jumps"
-	lostBatches    figure = "batches lost"
-	countsCompared figure = "counts compared"
-	recreations    figure = "topics made again"
-	sureRecords    figure = "records sent until acknowledged"
-	droppedRecords figure = "records dropped"
-	oneShots       figure = "one-shots"
-	passedOn       figure = "records passed on"
+	expiries         counter = "records expired"
+	operatorCommands counter = "operator commands"
+	pauses           counter = "pauses"
+	jumps            counter = "clock jumps"
+	lostBatches      counter = "batches lost"
+	countsCompared   counter = "counts compared"
+	recreations      counter = "topics recreated"
+	retriedRecords   counter = "records sent until acknowledged"
+	droppedRecords   counter = "records dropped"
+	oneShots         counter = "one-shots"
+	forwarded        counter = "records forwarded"
 )
 
 var agendas = exploration{
 	test: "TestAgenda", flags: "agenda", history: historyOfSchedules, chunk: 25, fullOps: 250, meanSeeds: 100,
 	minima: []minimum{
 		{deliveries, 40, 0},
-		{orders, 3, 0},
+		{operatorCommands, 3, 0},
 		{kills, 2, 0},
 		{countsCompared, 10, 0},
-		{sureRecords, 3, 0},
+		{retriedRecords, 3, 0},
 		{droppedRecords, 5, 0},
 		{expiries, 0.1, 0},
 		{pauses, 0.1, 0},
 		{jumps, 0.1, 0},
 		{lostBatches, 0.1, 0},
-		{lostIndexes, 1.1, 0}, // one is at the end
+		{lostIndexes, 1.1, 0}, // Every history deletes the index once at its end.
 		{flippedBytes, 0.05, 0},
 		{startCrashes, 0.1, 0},
 		{recreations, 0.1, 0},
@@ -51,8 +51,7 @@ var agendas = exploration{
 
 func historyOfSchedules(seed uint64, ops int) (totals, error) { return newPlanner(seed).history(ops) }
 
-// TestAgenda runs random histories of schedules: every operation that producers, operators, clocks
-// and disks can do to them, against a model that knows nothing of the server.
+// TestAgenda runs random histories of the planner workload against an independent model.
 func TestAgenda(t *testing.T) {
 	switch {
 	case *agendaSeed != "":
@@ -64,8 +63,8 @@ func TestAgenda(t *testing.T) {
 	}
 }
 
-// fewAgendas is how many histories take some ten seconds on two idle processors. The race detector
-// makes them ten times slower.
+// fewAgendas returns the number of histories that take about ten seconds on two idle processors.
+// The race detector makes them ten times slower.
 func fewAgendas() int {
 	if invariant.Enabled {
 		return 30

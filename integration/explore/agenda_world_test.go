@@ -20,39 +20,39 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// planner is the workload of schedules that are put, replaced, cancelled, steered and lost. Its books
-// are of package agenda, one for each partition.
+// planner is the workload that schedules, replaces, cancels and moves records. It keeps one model
+// from package agenda for each partition.
 type planner struct {
 	*world
 
 	values     int
-	next       [partitionCount]batch.Offset // where the consumer goes on
-	books      []*agenda.Book
+	next       [partitionCount]batch.Offset // the consumer's next offset
+	models     []*agenda.Book
 	writers    [partitionCount][]*writer
-	unacked    [partitionCount][]*put // of staged batches, in the order of the log
+	unacked    [partitionCount][]*put // staged batches, in log order
 	plain      [partitionCount]map[string]int64
-	reads      [partitionCount]map[int64]string // what was read at each offset
+	reads      [partitionCount]map[int64]string // the value read at each offset
 	keepBytes  int                              // the topic's retention.bytes
-	sent       [partitionCount][]string         // message ids of plain records that were acknowledged
+	sent       [partitionCount][]string         // message IDs of acknowledged plain records
 	once       *agenda.OneShots
-	clerks     [partitionCount]*clerk // send one-shots
-	copiers    [partitionCount]*clerk // pass records on within the topic
-	exporter   *clerk                 // and into another one
+	retriers   [partitionCount]*retrier // send one-shots
+	forwarders [partitionCount]*retrier // forward records within the topic
+	exporter   *retrier                 // forwards records to another topic
 	exports    metadata.TopicID
-	passable   []passable // records that were read, the last few
+	consumed   []consumed // the most recently read records
 	paused     bool
 	held       bool          // the clock has jumped ahead, and is distrusted
-	off        time.Duration // how far the clock is ahead of the right time; behind it if negative
-	accepted   time.Duration // how far ahead the jumps went that were accepted
+	off        time.Duration // offset of the clock from the true time
+	accepted   time.Duration // sum of the accepted jumps
 	accepting  bool          // an operator is about to accept the clock
 	ahead      int64         // how far the server's time was ahead of the elapsed time, in ms
-	trusted    int64         // the greatest that ahead was since a clock was accepted
-	backMs     int64         // by how much the clock was set back, a little each time
+	trusted    int64         // maximum of ahead since the clock was last accepted
+	backMs     int64         // sum of the small backward steps
 	fullTill   time.Duration
-	errorsSeen int64 // when the book last asked whether a delivery may wait for space
+	errorsSeen int64 // number of injected disk errors at the last call of idle
 }
 
-// writer is a producer with an id, or a connection without.
+// writer is an idempotent producer, or a connection without a producer ID.
 type writer struct {
 	id     batch.ProducerID
 	seq    batch.Sequence
@@ -61,14 +61,14 @@ type writer struct {
 
 // put is a staged batch that was not acknowledged yet.
 type put struct {
-	b      *agenda.Batch
-	raw    batch.Batch
-	ack    *progress.Ack
-	writer *writer
-	proof  string // id of the record by which one without a producer id is found after a crash
-	// halfTaken is when the part for later may have been taken by a try that found no space for the
-	// plain part. Its delays count from then, not from the retry.
-	halfTaken []agenda.Moment
+	b        *agenda.Batch
+	raw      batch.Batch
+	ack      *progress.Ack
+	writer   *writer
+	sentinel string // schedule ID that reveals a non-idempotent batch after a crash
+	// partialTries holds the times of attempts that may have stored the staged part, but had no space
+	// for the plain part. Delays count from that attempt, not from the retry.
+	partialTries []agenda.Moment
 }
 
 const (
@@ -91,13 +91,13 @@ func (p *planner) begin() {
 	exports, err := p.addTopic(replication.TopicSpec{
 		Name: "exports", Partitions: 1, ReplicationFactor: -1,
 	})
-	p.judge(err)
-	p.exports, p.exporter = exports.ID, p.newClerk()
+	p.noError(err)
+	p.exports, p.exporter = exports.ID, p.newRetrier()
 }
 
-// createTopic makes the topic and its books. It returns the error of a partition that has met the
-// flipped byte of the index: the topic is there then, and served after the next start.
-func (p *planner) createTopic() (spoiled error) {
+// createTopic creates the topic and its models. It returns an error only if a partition hits the
+// corrupted index. The topic then exists, and is served after the next start.
+func (p *planner) createTopic() (indexErr error) {
 	policy := []string{"delete", "delete", "compact,delete"}[p.rng.IntN(3)]
 	p.keepBytes = []int{40_000, -1}[p.rng.IntN(2)]
 	topic, err := p.addTopic(replication.TopicSpec{
@@ -108,16 +108,16 @@ func (p *planner) createTopic() (spoiled error) {
 			"message.timestamp.after.max.ms": "9223372036854775807",
 		},
 	})
-	if p.isSpoiled(err) {
-		spoiled, err = err, nil
+	if p.isIndexFailure(err) {
+		indexErr, err = err, nil
 	}
-	p.judge(err)
+	p.noError(err)
 	p.topic, p.paused = topic.ID, false
-	p.books, p.once = nil, agenda.NewOneShots()
+	p.models, p.once = nil, agenda.NewOneShots()
 	for i := range partitionCount {
-		p.clerks[i], p.copiers[i] = p.newClerk(), p.newClerk()
-		p.books = append(p.books, agenda.NewBook())
-		p.books[i].CatchesUp, p.books[i].Parts = true, true
+		p.retriers[i], p.forwarders[i] = p.newRetrier(), p.newRetrier()
+		p.models = append(p.models, agenda.NewBook())
+		p.models[i].CatchesUp, p.models[i].Parts = true, true
 		p.unacked[i], p.next[i] = nil, 0
 		p.plain[i], p.reads[i] = map[string]int64{}, map[int64]string{}
 		p.writers[i], p.sent[i] = nil, nil
@@ -125,15 +125,15 @@ func (p *planner) createTopic() (spoiled error) {
 			w := &writer{id: -1, origin: partition.NewOrigin()}
 			if n > 0 {
 				w.id, err = p.nextProducerID()
-				p.judge(err)
+				p.noError(err)
 			}
 			p.writers[i] = append(p.writers[i], w)
 		}
 	}
-	return spoiled
+	return indexErr
 }
 
-// now is the time by which the server goes.
+// now returns the server's guarded time.
 func (p *planner) now() int64 {
 	if p.m == nil {
 		return p.wallMs()
@@ -144,27 +144,27 @@ func (p *planner) now() int64 {
 func (p *planner) moment() agenda.Moment {
 	return agenda.Moment{
 		Step: p.step, NowMs: p.now(), PassedMs: p.clock.Elapsed().Milliseconds(), BackMs: p.backMs,
-		Paused: p.paused, Held: p.held, Wrong: p.isDoubted(),
+		Paused: p.paused, Held: p.held, Wrong: p.isUntrusted(),
 	}
 }
 
-// rightMs is the time of day as everybody else has it.
-func (p *planner) rightMs() int64 { return p.wallMs() - p.off.Milliseconds() }
+// trueMs returns the true time, which the clients use.
+func (p *planner) trueMs() int64 { return p.wallMs() - p.off.Milliseconds() }
 
-// isOff says whether the clock is wrong.
+// isOff reports whether the clock is wrong.
 func (p *planner) isOff() bool { return p.off != 0 }
 
 func (p *planner) nextStep() int64 { return p.step + 1 }
 
-// ending hears the answers: what was answered was answered.
+// ending collects the acknowledgements that were sent before the process ended.
 func (p *planner) ending(bool) { p.collectAcks() }
 
-// look reads what there is to read, and hears the answers.
-func (p *planner) look() {
+// afterStep reads the new records and collects acknowledgements.
+func (p *planner) afterStep() {
 	m := p.moment()
-	for i, book := range p.books {
-		book.Grow(int64(p.partition(int32(i)).LogEnd()), m)
-		p.judge(book.Tick(m))
+	for i, model := range p.models {
+		model.Grow(int64(p.partition(int32(i)).LogEnd()), m)
+		p.noError(model.Tick(m))
 		p.readOn(int32(i))
 	}
 	p.collectAcks()
@@ -183,7 +183,7 @@ func (p *planner) readOn(i int32) {
 			for _, h := range r.Headers {
 				d.Headers = append(d.Headers, agenda.Header{Key: h.Key, Value: string(h.Value)})
 			}
-			p.sight(i, d, b.Attributes&harness.MarkBit != 0)
+			p.checkRecord(i, d, b.Attributes&harness.MarkBit != 0)
 		})
 		if err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, p.next[i], err))
@@ -192,8 +192,8 @@ func (p *planner) readOn(i int32) {
 	}
 }
 
-// sight judges one record.
-func (p *planner) sight(i int32, d agenda.Delivery, marked bool) {
+// checkRecord checks one fetched record against the models.
+func (p *planner) checkRecord(i int32, d agenda.Delivery, marked bool) {
 	if was, known := p.reads[i][d.Offset]; known {
 		if was != d.Value {
 			p.fail(fmt.Errorf("offset %d of partition %d was %.30q and is %.30q", d.Offset, i, was, d.Value))
@@ -201,21 +201,21 @@ func (p *planner) sight(i int32, d agenda.Delivery, marked bool) {
 		return
 	}
 	p.reads[i][d.Offset] = d.Value
-	p.keepPassable(d)
+	p.keepConsumed(d)
 	if p.once.Has(d.Value) {
-		if err := p.once.See(i, d, p.books[i].Written(d.Offset)); err != nil {
+		if err := p.once.See(i, d, p.models[i].Written(d.Offset)); err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, d.Offset, err))
 		}
 		return
 	}
-	if d.Among = !marked; marked || p.books[i].Has(d.Value) {
-		if err := p.books[i].See(d, p.moment()); err != nil {
+	if d.Among = !marked; marked || p.models[i].Has(d.Value) {
+		if err := p.models[i].See(d, p.moment()); err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, d.Offset, err))
 		}
 		return
 	}
-	if p.books[i].HasPlain(d.Value) {
-		if err := p.books[i].SeePlain(d); err != nil {
+	if p.models[i].HasPlain(d.Value) {
+		if err := p.models[i].SeePlain(d); err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, d.Offset, err))
 		}
 		return
@@ -227,10 +227,10 @@ func (p *planner) sight(i int32, d agenda.Delivery, marked bool) {
 	p.plain[i][d.Value] = d.Offset
 }
 
-// collectAcks hears which batches are acknowledged.
+// collectAcks removes the acknowledged batches from unacked.
 func (p *planner) collectAcks() {
 	for i := range p.unacked {
-		waits := map[*writer]bool{} // a connection answers in order
+		waits := map[*writer]bool{} // A connection responds in order.
 		p.unacked[i] = slices.DeleteFunc(p.unacked[i], func(u *put) bool {
 			if waits[u.writer] || u.ack == nil || !isDone(u.ack) {
 				waits[u.writer] = true
@@ -246,16 +246,16 @@ func (p *planner) collectAcks() {
 	}
 }
 
-// started compares what there is with what must be, and sends again what has no answer.
+// started checks the recovered state, and retries the unacknowledged batches.
 func (p *planner) started() {
 	p.errorsSeen = 0
-	p.judgeClock()
+	p.checkClock()
 	if p.m.Image().TopicByID(p.topic) == nil { // it was being deleted
 		p.must(p.createTopic())
 		return
 	}
 	for i, end := range p.logEnds() {
-		p.books[i].Crashed(int64(end), p.moment())
+		p.models[i].Crashed(int64(end), p.moment())
 		p.once.Crashed(int32(i), int64(end))
 		if end < p.next[i] {
 			p.fail(fmt.Errorf("partition %d ends at %d, up to %d was read", i, end, p.next[i]))
@@ -266,13 +266,14 @@ func (p *planner) started() {
 		p.sendAgain(i)
 	}
 	p.mustLive(nil)
-	p.look()
+	p.afterStep()
 }
 
-// sendAgain gives the server what it has not answered: what has no producer id is looked for.
+// sendAgain retries the unacknowledged batches of idempotent producers. For other batches, it looks
+// up the sentinel record to learn whether they survived.
 func (p *planner) sendAgain(i int32) {
 	var lost []*agenda.Batch
-	defer func() { p.books[i].Lose(lost...) }() // also if the node goes meanwhile
+	defer func() { p.models[i].Lose(lost...) }() // even if the node crashes again
 	for _, u := range slices.Clone(p.unacked[i]) {
 		if u.writer.id >= 0 {
 			if err := p.offerAgenda(i, u); err != nil {
@@ -281,15 +282,15 @@ func (p *planner) sendAgain(i int32) {
 			continue
 		}
 		found, _, err := pending.List(context.Background(), p.m, pending.Filter{
-			Topic: agendaTopic, Partition: i, ID: u.proof, Limit: 1,
+			Topic: agendaTopic, Partition: i, ID: u.sentinel, Limit: 1,
 		})
 		p.must(err)
-		p.books[i].Halve(u.b)
+		p.models[i].Halve(u.b)
 		if len(found) == 0 {
 			lost = append(lost, u.b)
 			p.totals[lostBatches]++
 		} else if len(lost) > 0 {
-			p.fail(fmt.Errorf("the staging log of partition %d has %s, and not what came before it", i, u.proof))
+			p.fail(fmt.Errorf("the staging log of partition %d has %s, but lacks an earlier batch", i, u.sentinel))
 		}
 		p.unacked[i] = slices.DeleteFunc(p.unacked[i], func(o *put) bool { return o == u })
 	}
@@ -301,41 +302,42 @@ func (p *planner) offerAgenda(i int32, u *put) error {
 	if err != nil {
 		return err
 	}
-	tried := []agenda.Moment{p.moment()} // at one of them it was taken
+	tried := []agenda.Moment{p.moment()} // The batch is accepted at one of these moments.
 	try := func() {
 		if m := p.moment(); m.NowMs != tried[len(tried)-1].NowMs {
 			tried = append(tried, m)
 		}
 	}
-	ack, err := p.appendBeside(part, u.raw, u.writer.origin, func() {
-		p.grow() // What is delivered while the batch waits was not cancelled or replaced by it.
+	ack, err := p.appendStepping(part, u.raw, u.writer.origin, func() {
+		p.grow() // The batch cannot cancel or replace records that are delivered while it waits.
 		try()
 	})
 	try()
-	if err != nil && !p.isSpoiled(err) && !p.isDown() {
+	if err != nil && !p.isIndexFailure(err) && !p.isDown() {
 		if slices.ContainsFunc(u.b.Records, func(r *agenda.Record) bool { return r.Plain }) {
-			u.halfTaken = append(u.halfTaken, tried...)
+			u.partialTries = append(u.partialTries, tried...)
 		}
 		return err
 	}
 	u.ack = ack
-	return errors.Join(err, p.book(i, u, tried...)) // If the process ends, it may be there.
+	return errors.Join(err, p.recordAppend(i, u, tried...)) // After a crash, the batch may still be stored.
 }
 
-// book tells the book that a batch was taken at one of these moments, or a part of it before.
-func (p *planner) book(i int32, u *put, tried ...agenda.Moment) (err error) {
-	for _, m := range slices.Concat(u.halfTaken, tried) {
-		err = errors.Join(err, p.books[i].Append(u.b, m))
+// recordAppend tells the model that a batch was accepted at one of the given moments, or partly by
+// an earlier attempt.
+func (p *planner) recordAppend(i int32, u *put, tried ...agenda.Moment) (err error) {
+	for _, m := range slices.Concat(u.partialTries, tried) {
+		err = errors.Join(err, p.models[i].Append(u.b, m))
 	}
-	u.halfTaken = nil
+	u.partialTries = nil
 	return err
 }
 
-// grow tells the books how far the partitions' logs have come.
+// grow reports the partitions' log end offsets to the models.
 func (p *planner) grow() {
-	for i, book := range p.books {
+	for i, model := range p.models {
 		if part, err := p.m.Partition(p.topic, int32(i)); err == nil && !p.isDeposed() {
-			book.Grow(int64(part.LogEnd()), p.moment())
+			model.Grow(int64(part.LogEnd()), p.moment())
 		}
 	}
 }
@@ -351,26 +353,26 @@ func (p *planner) history(ops int) (totals, error) {
 	})
 }
 
-// finish lets everything come due, and demands that nothing is left then, now and after every kind of
-// start.
+// finish delivers all pending records, and checks that none is left, even after each kind of
+// restart.
 func (p *planner) finish() {
-	p.calm()
+	p.stopFaults()
 	if p.isOff() {
-		p.clockReturns()
+		p.endJump()
 	}
 	p.setPause(false)
 	p.clock.Advance(20 * time.Second) // past every retry
-	for i := range p.books {
+	for i := range p.models {
 		p.cancelEndless(int32(i))
 	}
 	p.drain()
-	p.checkStartsAtRest(p.killNow)
-	for _, book := range p.books {
-		p.totals.add(totals{deliveries: book.Delivered, expiries: book.Expired, droppedRecords: book.Dropped})
+	p.checkIdleRestarts(p.killNow)
+	for _, model := range p.models {
+		p.totals.add(totals{deliveries: model.Delivered, expiries: model.Expired, droppedRecords: model.Dropped})
 	}
 }
 
-// cancelEndless cancels what recurs for ever.
+// cancelEndless cancels the records that recur forever.
 func (p *planner) cancelEndless(i int32) {
 	cursor := ""
 	p.idle()
@@ -378,14 +380,14 @@ func (p *planner) cancelEndless(i int32) {
 		found, next, err := pending.List(context.Background(), p.m, pending.Filter{
 			Topic: agendaTopic, Partition: i, Limit: 1000, Cursor: cursor,
 		})
-		p.judge(err)
+		p.noError(err)
 		for _, one := range found {
 			if (one.Every > 0 || one.Cron != "") && one.Count == 0 && one.Until <= 0 {
 				whole, err := pending.Get(p.m, agendaTopic, i, one.Position)
-				p.judge(err)
-				r, err := p.books[i].Find(string(whole.Value), int64(one.Due))
-				p.judge(err)
-				p.order(i, r, pending.Cancel, one.Position, int64(one.Due), 0)
+				p.noError(err)
+				r, err := p.models[i].Find(string(whole.Value), int64(one.Due))
+				p.noError(err)
+				p.sendCommand(i, r, pending.Cancel, one.Position, int64(one.Due), 0)
 			}
 		}
 		if cursor = next; cursor == "" {
@@ -409,10 +411,10 @@ func (p *planner) drain() {
 		}
 		p.clock.Advance(time.Duration(max(int64(m.NextDue)-p.now(), 1)) * time.Millisecond)
 	}
-	p.judge(p.once.Finish())
-	for i, book := range p.books {
-		if least, _ := book.Pending(); least > 0 {
-			p.fail(fmt.Errorf("partition %d: nothing is pending, and these are owed: %s", i, book.Unsettled()))
+	p.noError(p.once.Finish())
+	for i, model := range p.models {
+		if least, _ := model.Pending(); least > 0 {
+			p.fail(fmt.Errorf("partition %d: nothing is pending, but the model still expects %s", i, model.Unsettled()))
 		}
 		if n := len(p.unacked[i]); n > 0 {
 			p.fail(fmt.Errorf("partition %d: %d batches are never acknowledged", i, n))

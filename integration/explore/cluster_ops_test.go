@@ -11,23 +11,23 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// clusterOps come between those of the workload.
+// clusterOps are interleaved with the operations of the workload.
 var clusterOps = []op[*cluster]{
-	{"carry", 300, (*cluster).carrySome},
+	{"exchange", 300, (*cluster).exchangeSome},
 	{"follow", 120, (*cluster).follow},
-	{"keep house", 130, (*cluster).keepHouse},
+	{"housekeeping", 130, (*cluster).housekeep},
 	{"cut off", 40, (*cluster).cutOff},
 	{"pause the leader", 10, (*cluster).pauseLeader},
 	{"hand over", 20, func(c *cluster) { c.transferFrom(c.serving) }},
-	{"harm", 50, (*cluster).harm},
+	{"inject a fault", 50, (*cluster).injectFault},
 	{"start", 40, (*cluster).startOne},
-	{"mend", 25, (*cluster).mend},
+	{"clear faults", 25, (*cluster).clearFaults},
 	{"lose a disk", 8, (*cluster).loseDisk},
 	{"compare", 15, (*cluster).compare},
 	{"probe", 8, (*cluster).probeAnyTime},
 }
 
-// takeOver is start for a cluster.
+// takeOver implements start for a cluster, by electing a new leader.
 func (w *world) takeOver() {
 	for try := 0; ; try++ {
 		w.cluster.elect()
@@ -40,14 +40,16 @@ func (w *world) takeOver() {
 		if try > startsMax {
 			w.fail(fmt.Errorf("no leader serves in %d tries", try))
 		}
-		w.bury()
+		w.reap()
 	}
 }
 
-// mayBeBroken says whether the process of a leader that was deposed may have ended as well.
-func (w *world) mayBeBroken() bool { return w.node.isDown() || w.isDoomed() || w.spoiled || w.killing }
+// mayBeBroken reports whether the process of a deposed leader may also have failed.
+func (w *world) mayBeBroken() bool {
+	return w.node.isDown() || w.mayFail() || w.indexFlipped || w.killing
+}
 
-// someOther returns a member that is up and does not serve, or nil.
+// someOther returns a running broker other than the serving one, or nil.
 func (c *cluster) someOther() *machine {
 	others := c.others()
 	if len(others) == 0 {
@@ -56,10 +58,10 @@ func (c *cluster) someOther() *machine {
 	return oneOf(c.w.rng, others...)
 }
 
-// carrySome lets some members advance, and some messages arrive: late, twice, or never.
-func (c *cluster) carrySome() {
+// exchangeSome steps some brokers and delivers some frames, with delays, duplicates and losses.
+func (c *cluster) exchangeSome() {
 	w := c.w
-	w.act("carry", func() error {
+	w.act("exchange", func() error {
 		if w.oneIn(4) {
 			c.tick()
 			c.resumeAll()
@@ -71,7 +73,7 @@ func (c *cluster) carrySome() {
 			delayed := slices.Clone(c.network[arriving:])
 			c.network = c.network[:arriving]
 			w.rng.Shuffle(arriving, reflect.Swapper(c.network))
-			c.carry()
+			c.deliverFrames()
 			c.network = append(delayed, c.network...)
 		}
 		c.isLossy = false
@@ -83,7 +85,7 @@ func (c *cluster) carrySome() {
 // follow lets the schedules of a follower make a step.
 func (c *cluster) follow() {
 	if n := c.someOther(); n != nil && !c.hasTakenOver(n) {
-		c.w.note("member %d follows", n.id)
+		c.w.logf("member %d follows", n.id)
 		c.on(n, func() error {
 			_, err := n.m.DeliverOnce()
 			return err
@@ -91,20 +93,20 @@ func (c *cluster) follow() {
 	}
 }
 
-// hasTakenOver says that a member leads of which the workload knows nothing yet. It is left alone: the
-// books would not know what it delivers.
+// hasTakenOver reports whether n is a new leader that the workload does not know yet. Such a broker
+// is not stepped, because the models would miss its deliveries.
 func (c *cluster) hasTakenOver(n *machine) bool { return n.status().Leads && n.status().Term > c.term }
 
-// keepHouse lets a follower do one of its jobs.
-func (c *cluster) keepHouse() {
+// housekeep runs one background job on a follower.
+func (c *cluster) housekeep() {
 	n, w := c.someOther(), c.w
 	if n == nil || n.status().Leads {
 		return
 	}
 	before := n.m.Metrics()
 	job := w.rng.IntN(6)
-	w.note("member %d does job %d", n.id, job)
-	lived := c.on(n, func() (err error) {
+	w.logf("member %d does job %d", n.id, job)
+	survived := c.on(n, func() (err error) {
 		switch job {
 		case 0:
 			err = n.m.Retain()
@@ -123,40 +125,40 @@ func (c *cluster) keepHouse() {
 		}
 		return err
 	})
-	if lived && n.m.Metrics().StagingBytes < before.StagingBytes {
+	if survived && n.m.Metrics().StagingBytes < before.StagingBytes {
 		w.totals[followerCleanings]++
 	}
 }
 
-// cutOff loses all messages of a member, which may be the leader, until the cluster is mended.
+// cutOff drops all messages of a broker, which may be the leader, until clearFaults.
 func (c *cluster) cutOff() {
 	if n := oneOf(c.w.rng, c.machines...); !c.w.quiet && (n != c.serving || c.w.oneIn(2)) {
-		c.w.note("member %d is cut off", n.id)
+		c.w.logf("member %d is cut off", n.id)
 		c.isolated[n] = true
 	}
 }
 
-// pauseLeader stops the leader without its noticing. It wakes when another one leads.
+// pauseLeader freezes the leader until another leader has been elected.
 func (c *cluster) pauseLeader() {
 	w, n := c.w, c.serving
 	if w.quiet {
 		return
 	}
-	w.note("member %d is paused", n.id)
+	w.logf("member %d is paused", n.id)
 	w.load.ending(true)
 	n.isPaused = true
 	w.takeOver()
 }
 
-// disturbFormerLeaders lets those that still believe that they lead deliver and take records. Nobody may
-// ever see any of that.
+// disturbFormerLeaders makes deposed leaders that have not stepped down yet deliver and accept
+// records. Consumers must never see those writes.
 func (c *cluster) disturbFormerLeaders() {
 	w := c.w
 	for _, n := range c.others() {
 		if n.isPaused = false; !n.status().Leads || n.status().Term >= c.term {
 			continue
 		}
-		w.note("member %d believes that it leads", n.id)
+		w.logf("member %d believes that it leads", n.id)
 		w.totals[zombies]++
 		raw := w.build(-1, -1, []batch.RecordFields{{
 			TimestampMs: clock.UnixMs(w.wallMs()), Key: []byte("0"),
@@ -180,21 +182,21 @@ func (c *cluster) transferFrom(m *machine) {
 	s := m.status()
 	others := slices.DeleteFunc(slices.Clone(s.Voters), func(id group.MemberID) bool { return id == s.Leader })
 	to := oneOf(c.rng, others...)
-	c.note("member %d is to lead", to)
+	c.logf("member %d is to lead", to)
 	m.broker.Member(dataGroup).Group().HandOver(to)
 }
 
-// harm does to a follower what the workloads do to the leader.
-func (c *cluster) harm() {
+// injectFault crashes or stops a follower, or fills its disk.
+func (c *cluster) injectFault() {
 	n, w := c.someOther(), c.w
 	if n == nil || w.quiet {
 		return
 	}
-	w.note("member %d:", n.id)
+	w.logf("member %d:", n.id)
 	c.as(n, func() {
 		switch w.rng.IntN(6) {
 		case 0:
-			w.note("power cut")
+			w.logf("power cut")
 			w.cutPower(w.randomKeep(), w.rng)
 		case 1, 2:
 			w.cutAt(1+w.rng.IntN(12), oneOf(w.rng, anyPath, otherPath), w.randomKeep())
@@ -203,10 +205,10 @@ func (c *cluster) harm() {
 		case 4:
 			w.fillDisk()
 		default:
-			w.note("stop")
+			w.logf("stop")
 			w.endTasks()
-			if err := n.m.Close(); !n.diskFailed() && !n.isDown() && !n.isSpoiled(err) {
-				w.judge(err)
+			if err := n.m.Close(); !n.diskFailed() && !n.isDown() && !n.isIndexFailure(err) {
+				w.noError(err)
 			}
 			n.endProcess()
 		}
@@ -220,15 +222,15 @@ func (c *cluster) startOne() {
 	}
 }
 
-// converge mends the cluster, and waits until all brokers vote and have all marks. It reports whether the same
-// broker still serves.
+// converge clears the faults, and waits until all brokers are voters and have caught up. It reports
+// whether the same broker still serves.
 func (c *cluster) converge() bool {
 	return c.w.runUntilIdle() && c.w.act("converge", func() error {
-		c.mend()
+		c.clearFaults()
 		quietTicks := 0
-		c.waitUntil("all members have all marks", func() bool {
-			// A few ticks more make that durable, and let the members greet each other.
-			if quietTicks++; !c.isWhole() {
+		c.waitUntil("all members have caught up", func() bool {
+			// A few more ticks make that state durable, and let the members contact each other.
+			if quietTicks++; !c.isConverged() {
 				quietTicks = 0
 			}
 			return quietTicks > 3 || c.w.isDown()
@@ -244,13 +246,13 @@ func (c *cluster) loseDisk() {
 	if c.w.quiet || n == c.serving {
 		return
 	}
-	// A torn write beside a lost disk needs a forced recovery, which the incidents of a fleet cover. So the other
-	// brokers have no faults until this one has joined again.
+	// A torn write together with a lost disk needs a forced recovery, which the fleet's incidents
+	// cover. The other brokers therefore get no faults until this one has rejoined.
 	c.w.quiet = true
-	c.w.mendDisk()
-	c.calm()
-	isWhole := c.converge()
-	if c.w.quiet = false; !isWhole {
+	c.w.clearDiskFaults()
+	c.stopFaults()
+	isConverged := c.converge()
+	if c.w.quiet = false; !isConverged {
 		return
 	}
 	if n.backup == nil && c.oneIn(2) {

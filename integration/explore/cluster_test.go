@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	// patienceTicks is how long a cluster is left in the state that it is in, when a commit or a leader
-	// is waited for. Then it is mended.
-	patienceTicks = 45
+	// faultTicksMax is how long a wait for a commit or a leader lasts before the faults are cleared.
+	faultTicksMax = 45
 	// dataGroup is the Raft group that replicates all partitions of a cluster.
 	dataGroup = 1
 )
@@ -28,7 +27,7 @@ type cluster struct {
 	*fleet
 	w        *world
 	serving  *machine
-	term     group.Term // in which it serves
+	term     group.Term // the term of the serving broker
 	isolated map[*machine]bool
 
 	isChanging  bool             // a metadata change is under way
@@ -49,7 +48,7 @@ func (m *machine) status() group.Status {
 func (w *world) replicate(size int) {
 	c := &cluster{fleet: newFleet(w.rng.Uint64()), w: w, isolated: map[*machine]bool{}}
 	w.cluster, c.driver, c.totals = c, c, w.totals
-	c.loses = func(f *frame) bool { return c.isolated[f.from] || c.isolated[f.to] }
+	c.drops = func(f *frame) bool { return c.isolated[f.from] || c.isolated[f.to] }
 	peers := map[int32]string{}
 	for range size {
 		m, o := c.add(), w.options
@@ -60,11 +59,11 @@ func (w *world) replicate(size int) {
 
 // begin starts the brokers, and creates dataGroup by assigning a topic to all of them.
 func (c *cluster) begin() {
-	c.mend()
-	c.waitUntil("the cluster has formed", c.isWhole)
+	c.clearFaults()
+	c.waitUntil("the cluster has formed", c.isConverged)
 	c.w.node = c.machines[0].node
 	_, err := c.w.addTopic(replication.TopicSpec{Name: "first", Partitions: 1, ReplicationFactor: -1})
-	c.w.judge(err)
+	c.w.noError(err)
 	c.elect()
 }
 
@@ -72,14 +71,15 @@ func (c *cluster) begin() {
 func (c *cluster) prepareStart(m *machine) {
 	m.broker.SetTransferHook(func(metadata.ReplicaGroupID, group.Term) bool { return false })
 	if _, err := m.fs.Stat(dataDir); err == nil && !c.w.quiet {
-		c.as(m, func() { c.w.endangerStart(c.oneIn(2)) })
+		c.as(m, func() { c.w.injectStartFaults(c.oneIn(2)) })
 	}
 }
 
-// expectsExit reports whether the world has caused an error. Its clock may jump while a broker joins.
+// expectsExit reports whether an injected fault explains an error. The world's clock may jump while
+// a broker joins.
 func (c *cluster) expectsExit(m *machine, err error) bool {
-	return m.isSpoiled(err) || c.w.hazards.diskErrorsKill && m.diskFailed() ||
-		strings.Contains(err.Error(), "its clock is")
+	return m.isIndexFailure(err) || c.w.hazards.diskErrorsKill && m.diskFailed() ||
+		strings.Contains(err.Error(), "its clock differs")
 }
 
 // endTasks fails the tasks that wait in the world's node, whose process is about to end.
@@ -91,7 +91,7 @@ func (w *world) endTasks() {
 	}
 }
 
-// isDeposed says that the world's node was the leader, and is not any more.
+// isDeposed reports whether the world's node has lost its leadership.
 func (w *world) isDeposed() bool {
 	c := w.cluster
 	if c == nil || c.serving == nil || w.node != c.serving.node || w.m == nil {
@@ -101,10 +101,12 @@ func (w *world) isDeposed() bool {
 	return !s.Leads || s.Term != c.term || c.serving.isPaused || c.serving.isEnding
 }
 
-// isDown says whether the world's node serves no more, although nobody has noticed yet.
+// isDown reports whether the world's node has crashed or was deposed, even if no error has shown it
+// yet.
 func (w *world) isDown() bool { return w.node.isDown() || w.isDeposed() }
 
-// nextProducerID counts by itself in a cluster, because the workloads cannot wait for a quorum here.
+// nextProducerID uses a local counter in a cluster, because the workloads cannot wait for a quorum
+// here.
 func (w *world) nextProducerID() (batch.ProducerID, error) {
 	if w.cluster == nil {
 		return w.m.NextProducerID()
@@ -170,7 +172,7 @@ func (c *cluster) as(m *machine, f func()) {
 }
 
 // on runs f on a broker that does not serve, and reports whether the broker has survived.
-func (c *cluster) on(m *machine, f func() error) (lived bool) {
+func (c *cluster) on(m *machine, f func() error) (survived bool) {
 	c.as(m, func() { m.check(f()) })
 	return m.isLive()
 }
@@ -186,24 +188,24 @@ func (c *cluster) checkFollowers() {
 		switch s := m.status().Condition; {
 		case m == c.serving || !m.isRunning:
 		case !m.isLive():
-			c.as(m, c.w.bury)
+			c.as(m, c.w.reap)
 		case s == group.Damaged, s == group.Outdated && !m.isRestored:
 			c.fail("broker %d reports its intact replica as %s", m.id, s)
 		}
 	}
 }
 
-// waitUntil lets ticks pass until a condition holds. If that takes long, it mends the cluster.
-func (c *cluster) waitUntil(what string, isSo func() bool) {
+// waitUntil ticks until cond is true. It clears the faults every faultTicksMax ticks.
+func (c *cluster) waitUntil(what string, cond func() bool) {
 	for ticks := range roundsMax {
 		if !c.exchange(100_000) {
 			c.fail("the brokers never stop sending frames")
 		}
-		if c.checkFollowers(); isSo() {
+		if c.checkFollowers(); cond() {
 			return
 		}
-		if ticks > 0 && ticks%patienceTicks == 0 {
-			c.mend()
+		if ticks > 0 && ticks%faultTicksMax == 0 {
+			c.clearFaults()
 		}
 		c.tick()
 		c.resumeAll()
@@ -211,9 +213,9 @@ func (c *cluster) waitUntil(what string, isSo func() bool) {
 	c.fail("timed out waiting until %s", what)
 }
 
-// mend lets all brokers run and reach each other.
-func (c *cluster) mend() {
-	c.note("the cluster is mended")
+// clearFaults lets all brokers run and reach each other.
+func (c *cluster) clearFaults() {
+	c.logf("the faults are cleared")
 	clear(c.isolated)
 	c.checkFollowers()
 	for _, m := range c.machines {
@@ -229,8 +231,8 @@ func (c *cluster) awaitCommit(m *machine) {
 		c.step(m)
 		return
 	}
-	if c.w.isRemoving { // What is committed here may be gone before the step is over.
-		defer c.w.survives(c.w.load.look)
+	if c.w.isRemoving { // Read the committed records before this step can remove them.
+		defer c.w.survives(c.w.load.afterStep)
 	}
 	c.waitUntil("the leader's marks are committed", func() bool {
 		isCommitted := m.status().Applied == m.status().Last && !m.status().Changing
@@ -244,7 +246,7 @@ func (c *cluster) awaitCommit(m *machine) {
 	})
 }
 
-// elect lets a broker serve that leads in a later term than any before.
+// elect waits for a leader with a higher term than any before, and makes it the serving broker.
 func (c *cluster) elect() {
 	w, old := c.w, c.serving
 	if c.serving = nil; old != nil && !old.isRunning && (w.quiet || w.oneIn(2)) {
@@ -252,7 +254,7 @@ func (c *cluster) elect() {
 	}
 	c.waitUntil("a broker leads", func() bool {
 		for _, m := range c.up() {
-			if s := m.status(); s.Leads && s.Term <= c.term { // It has woken before another one could be elected.
+			if s := m.status(); s.Leads && s.Term <= c.term { // The old leader resumed before another was elected.
 				c.transferFrom(m)
 			} else if s.Leads && !m.isPaused && c.hasMetadata(m) {
 				c.serving, c.term = m, s.Term
@@ -260,20 +262,20 @@ func (c *cluster) elect() {
 		}
 		return c.serving != nil
 	})
-	w.note("broker %d serves in term %d", c.serving.id, c.term)
+	w.logf("broker %d serves in term %d", c.serving.id, c.term)
 	w.totals[takeOvers]++
 	w.node = c.serving.node
-	w.mendDisk() // The workloads expect room after a start.
+	w.clearDiskFaults() // The workloads expect free space after a start.
 	c.disturbFormerLeaders()
 }
 
-// calm ends the faults of the brokers that do not serve.
-func (c *cluster) calm() {
+// stopFaults ends the faults of all brokers except the serving one.
+func (c *cluster) stopFaults() {
 	for _, m := range c.machines {
 		if m.disarmCut(); m.isRunning && m != c.serving {
-			m.mendDisk()
+			m.clearDiskFaults()
 			m.isEnding = m.isEnding || c.w.hazards.diskErrorsKill && m.diskFailed()
 		}
 	}
-	c.mend()
+	c.clearFaults()
 }

@@ -13,16 +13,16 @@ var (
 	clusterSteps = flag.Int("cluster.ops", clusters.fullOps, "operations per seed of clusters")
 )
 
-// Of clusters.
+// Counters of cluster histories.
 const (
-	takeOvers         figure = "take-overs"
-	stepDowns         figure = "leaders that went on as followers"
-	zombies           figure = "former leaders that went on as if they led"
-	lostDisks         figure = "disks lost"
-	copies            figure = "copies"
-	followerCleanings figure = "staging logs cleaned by followers"
-	replicasCompared  figure = "replicas compared"
-	probes            figure = "clones that led alone"
+	takeOvers         counter = "take-overs"
+	stepDowns         counter = "leaders that became followers"
+	zombies           counter = "zombie leaders"
+	lostDisks         counter = "disks lost"
+	transfers         counter = "snapshot transfers"
+	followerCleanings counter = "staging logs cleaned by followers"
+	replicasCompared  counter = "replicas compared"
+	probes            counter = "clones started as single nodes"
 )
 
 var clusters = exploration{
@@ -32,7 +32,7 @@ var clusters = exploration{
 		{stepDowns, 0.5, 0},
 		{zombies, 0.3, 0},
 		{lostDisks, 0.1, 0},
-		{copies, 0.5, 0},
+		{transfers, 0.5, 0},
 		{followerCleanings, 0.05, 0},
 		{replicasCompared, 1, 0},
 		{probes, 0.5, 0},

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// directed is a node with one topic to which nothing happens but what its test says.
+// directed is a node with one topic and no random faults.
 type directed struct {
 	*node
 	t     *testing.T
@@ -41,7 +41,7 @@ func (d *directed) must(err error) {
 	}
 }
 
-// start starts the node and lets it come to rest.
+// start starts the node and runs it until idle.
 func (d *directed) start() {
 	d.t.Helper()
 	d.beginProcess()
@@ -49,14 +49,14 @@ func (d *directed) start() {
 	d.must(d.m.RunUntilIdle())
 }
 
-// stop stops the node as an operator does.
+// stop shuts the node down cleanly.
 func (d *directed) stop() {
 	d.t.Helper()
 	d.must(d.m.Close())
 	d.exit()
 }
 
-// crash cuts the power. Of what was not synced, the share keep stays.
+// crash cuts the power. The fraction keep of the unsynced data survives.
 func (d *directed) crash(keep float64) {
 	d.cutPower(keep, nil)
 	d.endProcess()

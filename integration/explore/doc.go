@@ -1,66 +1,80 @@
-// Package explore breaks a node in every way that a power cut can, and asks a book that knows
-// nothing of the server whether a promise was broken.
+// Package explore runs randomized simulations of a node or a cluster with injected faults. Models
+// that are independent of the server check the results.
 //
-// A history is some hundred or thousand random operations. It has four parts, each of which knows
-// only those before it:
+// # Histories
 //
-//   - A node (node_test.go) is one machine: a replication.Manager without goroutines of its own,
-//     over a file system whose power can be cut between any two syncs. It decides nothing.
-//   - The world (world*_test.go) has the seed, the clock and the node. It makes the steps, and
-//     stops, kills, cuts off and starts the node. A power cut loses what was not synced, or part of
-//     it; a kill, at any file operation, leaves it for a later power cut to lose. Both also come
-//     during a start, before which the index may be lost or damaged. The disk may be full, or fail:
-//     a sync ends in an error and its bytes never get there.
-//   - A workload is the clients, their operations, and their book; the world tells it of each step,
-//     end and start. There are two.
-//   - An exploration (exploration_test.go) runs a workload with many seeds, and fails where the
-//     histories had too little in them to mean anything.
+// A history is a seeded sequence of hundreds or thousands of random operations. The simulator has
+// four layers, and each depends only on the layers before it:
 //
-// In the traffic (traffic*_test.go), producers with and without ids write plain, scheduled and
-// mixed batches, retry, change logs and vanish; the clock runs and steps back; commits, deliveries,
-// retention, checkpoints and config changes come in any order. Package oracle judges each answer
-// and each read. TestFewHistories is a first look that takes seconds, TestHistories and
-// TestHistoriesOnABadDisk take random seeds (-explore.seeds), and TestEveryCrashPoint cuts short
-// histories at each of their syncs in turn.
+//   - A node (node_test.go) is one machine. It runs a replication.Manager without background
+//     goroutines, on a file system that can lose power between any two syncs. It makes no random
+//     choices.
+//   - The world (world*_test.go) owns the seed, the clock and the node. It runs the steps, and
+//     stops, kills and restarts the node. A power cut loses some or all unsynced data. A kill, at
+//     any file operation, leaves that data for a later power cut to lose. Both can also interrupt a
+//     start, and the schedule index may be deleted or corrupted before a start. The disk may fill
+//     up, or fail a sync and lose its data.
+//   - A workload consists of clients, their operations and a model. The world notifies it of each
+//     step, process exit and start.
+//   - An exploration (exploration_test.go) runs a workload with many seeds. It fails if the
+//     histories contain too few faults or deliveries to be meaningful.
 //
-// The planner (agenda*_test.go) has records that replace, cancel, expire and recur, operators that
-// cancel, move and pause, and clocks that step back and jump ahead. Package agenda judges.
-// TestFewAgendas is the first look, and TestAgenda takes random seeds (-agenda.seeds).
+// # Workloads
 //
-// A cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
-// world's node is the one that leads, and a change of leader is to the workload what a crash is.
-// Beside that, followers do their jobs, crash, and lose or fill their disks; messages are lost,
-// late and repeated; former leaders go on as if they led. Replicas are compared with their leader,
-// and clones of their disks lead alone. TestFewClusters is the first look, and TestClusters takes
-// random seeds (-cluster.seeds).
+// In the traffic workload (traffic*_test.go), producers with and without IDs send plain, scheduled
+// and mixed batches, retry them and disappear. The clock advances and steps back. Commits,
+// deliveries, retention, checkpoints and config changes happen in any order. Package oracle checks
+// each response and each fetch. TestFewHistories runs fixed seeds in seconds. TestHistories and
+// TestHistoriesOnABadDisk run random seeds (-explore.seeds). TestEveryCrashPoint cuts the power at
+// each sync of a short history.
 //
-// A fleet (fleet*_test.go) is whole brokers with their metadata and placement, whose clients are
-// coroutines. TestFewFleets runs the same histories each time (-fleet.few), and TestFleets takes
-// random seeds (-fleet.seeds). Beside crashes and network faults, a history has incidents. An
-// incident brings one fault or two (fleet_faults_test.go; -fleet.faults chooses some): a flipped
-// bit in any file or in the last write before a crash, read errors, hung writes, empty disks,
-// restored disks, a lost majority, swapped addresses or stale names. No fault leaves a replica
-// group with nothing but corrupt replicas.
+// The planner workload (agenda*_test.go) sends records that replace, cancel, expire and recur.
+// Operators cancel, move and pause them, and the clock jumps in both directions. Package agenda is
+// its model. TestFewAgendas runs fixed seeds, and TestAgenda runs random seeds (-agenda.seeds).
 //
-// An operator (fleet_operator_test.go) does what the manual and the error messages say. It restarts
-// brokers, gives them empty directories, and runs the forced recovery. The history fails if a
-// broker asks for an empty directory although it could have healed, and the operator recovers only
-// groups that have really lost a majority. An acknowledged record may be missing only if a search
-// of all disks found no intact copy of it (fleet_loss_test.go).
+// # Fleets
 //
-// After each round, fleet_watch_test.go checks that there is one cluster and that leader epochs do
-// not go back. During an incident it also writes to every partition: each must take a write within
-// 30 s after the faults stop, and no broker may report it as healthy for more than 10 s while it
-// takes none.
+// A fleet (fleet*_test.go) is a simulated cluster: complete brokers, with their metadata and
+// placement, on an in-memory network. Its clients are coroutines, and its time advances in rounds
+// of one broker tick. TestFewFleets runs fixed seeds (-fleet.few), and TestFleets runs random seeds
+// (-fleet.seeds).
 //
-// Directed tests use a node alone: they count in the file system what a start reads, and run crons
-// through the days on which clocks change.
+// In addition to crashes and network faults, a fleet's history has incidents. An incident injects
+// one or two faults (fleet_faults_test.go; -fleet.faults selects them): a flipped bit in any file
+// or in the last write before a crash, read errors, hung writes, empty disks, restored disks, a
+// lost majority, swapped addresses or stale DNS names. No fault leaves a Raft group with only
+// corrupt replicas.
 //
-// A failure prints its seed, the last operations, and how to run that seed alone:
+// A simulated operator (fleet_operator_test.go) follows the manual and the error messages. It
+// restarts brokers, gives them empty directories, and runs the forced recovery. The history fails
+// if a broker asks for an empty directory although it could have repaired itself. The operator
+// recovers only Raft groups that have really lost a majority. An acknowledged record may be missing
+// only if a search of all disks found no intact copy of it (fleet_loss_test.go).
+//
+// After each round, fleet_watch_test.go checks that there is only one cluster and that leader
+// epochs never decrease. During an incident it also writes to every partition. Each partition must
+// accept a write within 30 s after the faults stop, and no broker may report it as healthy for more
+// than 10 s while it accepts none.
+//
+// The type cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
+// world's node is the leader, and the workload treats a leader change as a crash. Followers run
+// their background jobs, crash, and lose or fill their disks. Messages are dropped, delayed and
+// duplicated, and deposed leaders keep acting as leaders. Replicas are compared with their leader,
+// and clones of their disks are started as single nodes. TestFewClusters runs fixed seeds, and
+// TestClusters runs random seeds (-cluster.seeds).
+//
+// # Directed tests
+//
+// Directed tests use a node without random faults. They measure how much a start reads, and run
+// cron schedules through daylight saving changes.
+//
+// # Reproducing a failure
+//
+// A failure prints its seed, the last operations, and the command that runs only that seed:
 //
 //	go test ./integration/explore -run 'TestHistories$' -explore.seed=N
 //	go test ./integration/explore -run 'TestAgenda$' -agenda.seed=N
 //
-// The index's database has goroutines of its own, so a seed that fails may need a few repetitions
-// (-count) to fail again.
+// The index's database has its own goroutines, so a seed may need a few repetitions (-count) to
+// fail again.
 package explore

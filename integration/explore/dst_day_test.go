@@ -15,14 +15,14 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// dstDay is a local date on which a zone changes its clocks, and what crons deliver on it.
+// dstDay is a local date with a daylight saving change, and the cron deliveries expected on it.
 type dstDay struct {
 	zone, date    string
 	before, after string // offsets from UTC before the change and after it
 	crons         []dstCron
 }
 
-// dstCron lists by hand when a cron fires: times on the clock before the change, and after it.
+// dstCron lists the local times at which a cron fires, before and after the change.
 type dstCron struct{ cron, before, after string }
 
 var dstDays = []dstDay{
@@ -64,16 +64,16 @@ var dstDays = []dstDay{
 	}},
 }
 
-// The rest of a day on which nothing more happens.
+// Firing times for the remainder of a day, after the change.
 const (
 	fromFour = "04:15 05:15 06:15 07:15 08:15 09:15 10:15 11:15 12:15 13:15 14:15 15:15 16:15 17:15 " +
 		"18:15 19:15 20:15 21:15 22:15 23:15"
 	evenFromFour = "04:00 06:00 08:00 10:00 12:00 14:00 16:00 18:00 20:00 22:00"
 )
 
-// TestDaysWithAClockChange runs crons through whole local days on which their zone changes its
-// clocks, minute by minute, with a power cut and a restart close to the change. What is delivered
-// is what the tables say, none early and each within its minute.
+// TestDaysWithAClockChange runs crons minute by minute through days with a daylight saving change,
+// with a power cut and a restart near the change. The deliveries must match the tables, and be
+// neither early nor a minute late.
 func TestDaysWithAClockChange(t *testing.T) {
 	t.Parallel()
 	for _, day := range dstDays {
@@ -143,7 +143,7 @@ func (n *dstNode) put(cron, zone string) {
 	n.must(n.m.CommitOnce())
 }
 
-// delivered reads the whole log and returns what each cron was delivered for, in the log's order.
+// delivered returns the scheduled times of each cron's deliveries, in log order.
 func (n *dstNode) delivered() map[string][]time.Time {
 	n.t.Helper()
 	p, err := n.m.Partition(n.topic, 0)

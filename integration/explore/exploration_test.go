@@ -22,23 +22,23 @@ const historyMax = 2 * time.Minute
 
 // exploration is a kind of random history, and how to run many of them.
 type exploration struct {
-	test    string // runs the seeds that it is given
-	flags   string // how the names of that test's flags begin
+	test    string // name of the test that runs given seeds
+	flags   string // prefix of that test's flags
 	history func(seed uint64, ops int) (totals, error)
-	// chunk is how many histories one process runs. An index that a crash has hit cannot be closed, so
-	// its memory comes back only with the end of its process.
+	// chunk is the number of histories that one process runs. A crashed index cannot be closed, so its
+	// memory is freed only when the process exits.
 	chunk     int
-	fullOps   int // the length of history that the minima are for; a shorter one owes less
+	fullOps   int // history length that the minima assume; they are scaled for other lengths
 	minima    []minimum
-	meanSeeds int64 // how many seeds it takes for their means to be steady
+	meanSeeds int64 // number of seeds needed for stable means
 }
 
-// minimum is what there must be of something for an exploration to mean anything. A change that
-// makes the histories tame would otherwise pass for ever.
+// minimum is the required count of one kind of event. Without it, a change that stops the histories
+// from reaching that event would go unnoticed.
 type minimum struct {
-	of      figure
-	mean    float64 // per seed, over all seeds: about half of what is usual
-	atLeast int64   // in each single seed, far below the usual; 0 where chance decides
+	of      counter
+	mean    float64 // mean per seed; about half of the typical value
+	atLeast int64   // in every seed; far below the typical value, or 0 for rare events
 }
 
 func randomSeeds(n int) []uint64 {
@@ -118,7 +118,7 @@ func (e *exploration) runHere(t *testing.T, list string, ops int) {
 		if err != nil {
 			t.Fatalf("-%s.seed: %v", e.flags, err)
 		}
-		cryptotest.SetGlobalRandom(t, seed) // Raft draws its timeouts from there.
+		cryptotest.SetGlobalRandom(t, seed) // Raft draws its election timeouts from crypto/rand.
 		one, err := e.runOne(seed, ops)
 		sum.add(one)
 		if err != nil {
@@ -127,7 +127,7 @@ func (e *exploration) runHere(t *testing.T, list string, ops int) {
 		}
 		for _, m := range e.minima {
 			if want := m.atLeast * int64(ops) / int64(e.fullOps); one[m.of] < want {
-				t.Errorf("seed %d had %d %s, at least %d must be", seed, one[m.of], m.of, want)
+				t.Errorf("seed %d had %d %s, want at least %d", seed, one[m.of], m.of, want)
 			}
 		}
 	}
@@ -136,7 +136,7 @@ func (e *exploration) runHere(t *testing.T, list string, ops int) {
 
 // runOne runs one history. Its error says how to run it again.
 func (e *exploration) runOne(seed uint64, ops int) (totals, error) {
-	// A history that hangs is ended by the test's time-out, whose report knows no seed.
+	// The test timeout ends a hung history, but does not report its seed.
 	late := time.AfterFunc(historyMax, func() {
 		stacks := make([]byte, 1<<20)
 		fmt.Fprintf(os.Stderr, "seed %d is still running after %v\n%s\n", seed, historyMax,
@@ -151,17 +151,17 @@ func (e *exploration) runOne(seed uint64, ops int) (totals, error) {
 	return one, err
 }
 
-// checkMeans fails the test when the histories together had too little in them.
+// checkMeans fails the test if the histories together fall below a minimum.
 func (e *exploration) checkMeans(t *testing.T, sum totals, ops int) {
 	t.Helper()
 	n := sum[seedsRun]
 	if n < e.meanSeeds {
-		t.Logf("%d seeds are too few to demand the usual figures of", n)
+		t.Logf("%d seeds are too few to check the minimum means", n)
 		return
 	}
 	for _, m := range e.minima {
 		if want := int64(m.mean * float64(n) * float64(ops) / float64(e.fullOps)); sum[m.of] < want {
-			t.Errorf("%d seeds had %d %s, at least %d must be", n, sum[m.of], m.of, want)
+			t.Errorf("%d seeds had %d %s, want at least %d", n, sum[m.of], m.of, want)
 		}
 	}
 }

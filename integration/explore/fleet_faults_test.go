@@ -13,61 +13,63 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// fault is one kind of trouble that an incident brings to a fleet.
+// fault is one kind of failure that an incident can inject.
 type fault struct {
 	name    string // for -fleet.faults
-	counted figure
+	counted counter
 	weight  int
-	// begin brings the fault to a machine, and perhaps to others. It returns what ends a fault that passes.
-	begin func(o *office, m *machine) (end func())
+	// begin injects the fault into m, and possibly into other machines. For a temporary fault it
+	// returns a function that ends it.
+	begin func(o *scenario, m *machine) (end func())
 }
 
-// Of faults.
+// Counters of faults.
 const (
-	flippedBits       figure = "bits flipped"
-	flippedLastWrites figure = "last writes flipped"
-	readErrorsOnOne   figure = "read errors on one broker"
-	readErrorsOnAll   figure = "read errors on all brokers"
-	failedReads       figure = "reads failed"
-	hungDisks         figure = "disks hung"
-	hungWrites        figure = "writes hung"
-	emptyDisks        figure = "disks emptied"
-	emptyFirstDisks   figure = "empty disks without a join address"
-	restoredDisks     figure = "single disks restored"
-	restoredClusters  figure = "clusters restored"
-	lostMajorities    figure = "majorities lost"
-	swappedAddresses  figure = "addresses swapped"
-	staleNames        figure = "names stale"
-	outages           figure = "outages"
+	flippedBits       counter = "bits flipped"
+	flippedLastWrites counter = "last writes flipped"
+	readErrorsOnOne   counter = "read errors on one broker"
+	readErrorsOnAll   counter = "read errors on all brokers"
+	failedReads       counter = "reads failed"
+	hungDisks         counter = "disks hung"
+	hungWrites        counter = "writes hung"
+	emptyDisks        counter = "disks emptied"
+	emptyFirstDisks   counter = "empty disks without a join address"
+	restoredDisks     counter = "single disks restored"
+	restoredClusters  counter = "clusters restored"
+	lostMajorities    counter = "majorities lost"
+	swappedAddresses  counter = "addresses swapped"
+	staleNames        counter = "names stale"
+	outages           counter = "outages"
 )
 
 var faults = []fault{
-	{"flip", flippedBits, 8, (*office).flipBit},
-	{"last-write", "bare majorities crashed", 2, (*office).flipLastWrite},
-	{"read", readErrorsOnOne, 1, func(o *office, m *machine) func() { return o.failReads(m) }},
-	{"read-all", readErrorsOnAll, 1, func(o *office, _ *machine) func() { return o.failReads(o.machines...) }},
-	{"hang", hungDisks, 2, (*office).hangWrites},
-	{"empty", emptyDisks, 3, (*office).emptyDisk},
-	{"restore", restoredDisks, 2, (*office).restoreOne},
-	{"restore-all", restoredClusters, 1, (*office).restoreAll},
-	{"majority", lostMajorities, 1, (*office).loseMajority},
-	{"swap", swappedAddresses, 1, (*office).swapAddresses},
-	{"stale", staleNames, 1, (*office).staleAddresses},
-	{"outage", outages, 1, (*office).outage},
+	{"flip", flippedBits, 8, (*scenario).flipBit},
+	{"last-write", "bare majorities crashed", 2, (*scenario).flipLastWrite},
+	{"read", readErrorsOnOne, 1, func(o *scenario, m *machine) func() { return o.failReads(m) }},
+	{"read-all", readErrorsOnAll, 1, func(o *scenario, _ *machine) func() { return o.failReads(o.machines...) }},
+	{"hang", hungDisks, 2, (*scenario).hangWrites},
+	{"empty", emptyDisks, 3, (*scenario).emptyDisk},
+	{"restore", restoredDisks, 2, (*scenario).restoreOne},
+	{"restore-all", restoredClusters, 1, (*scenario).restoreAll},
+	{"majority", lostMajorities, 1, (*scenario).loseMajority},
+	{"swap", swappedAddresses, 1, (*scenario).swapAddresses},
+	{"stale", staleNames, 1, (*scenario).staleAddresses},
+	{"outage", outages, 1, (*scenario).outage},
 }
 
-// troubles is what faults have done to a machine. It outlasts the machine's processes.
-type troubles struct {
+// faultState records the faults injected into a machine. It survives restarts.
+type faultState struct {
 	flipped    []string // the files of this disk in which a bit was flipped
 	isRestored bool
-	// flippedIndex has such files of the index from all incidents. Nothing scrubs the index, so a bit is met when its
-	// block is read, however late that is.
+	// flippedIndex lists the corrupted index files of all incidents. The index is not scrubbed, so a
+	// flipped bit may be detected arbitrarily late.
 	flippedIndex []string
 	backup       *vfs.Crash
-	// These count the faults that are in force. The index reads on goroutines of its own.
+	// These fields count the active faults. They are atomic where the index's own goroutines read
+	// them.
 	readFaults, indexReadFaults atomic.Int32
 	hangFaults, keptDown        int
-	hungFor                     time.Duration // in this write
+	hungFor                     time.Duration // duration of the current hung write
 	hasFailedReads              atomic.Bool   // in this process
 }
 
@@ -84,8 +86,8 @@ func (m *machine) isOfFlippedIndex(err error) bool {
 
 func (m *machine) hangs() bool { return m.blocked != nil }
 
-// armTroubles lets the disk of the process obey troubles.
-func (m *machine) armTroubles() {
+// armFaults connects the process's disk to the machine's faultState.
+func (m *machine) armFaults() {
 	m.hasFailedReads.Store(false)
 	m.disk.Add(vfs.Fault{Op: vfs.OpRead, If: m.refusesRead, Err: vfs.ErrIO})
 	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir} {
@@ -111,7 +113,7 @@ func (m *machine) hang(path string) {
 	if m.f.running == nil || m.blocked != nil || !m.isLive() {
 		return
 	}
-	m.f.note("broker %d hangs in a write to %s", m.id, path)
+	m.f.logf("broker %d hangs in a write to %s", m.id, path)
 	m.f.totals[hungWrites]++
 	m.blocked, m.hungFor = m.f.running, 0
 	for m.hangFaults > 0 && m.f.await(m) == nil {
@@ -119,16 +121,17 @@ func (m *machine) hang(path string) {
 	m.blocked = nil
 }
 
-func (o *office) hangWrites(m *machine) func() {
-	o.note("the disk of broker %d hangs", m.id)
+func (o *scenario) hangWrites(m *machine) func() {
+	o.logf("the disk of broker %d hangs", m.id)
 	m.hangFaults++
 	return func() { m.hangFaults-- }
 }
 
-// failReads lets all reads of some machines fail. Consumers, a restart or a follower that catches up meet them.
-func (o *office) failReads(machines ...*machine) func() {
+// failReads makes all reads on the given machines fail. Consumers, restarts and lagging followers
+// trigger the errors.
+func (o *scenario) failReads(machines ...*machine) func() {
 	for _, m := range machines {
-		o.note("reads fail on broker %d", m.id)
+		o.logf("reads fail on broker %d", m.id)
 		m.indexReadFaults.Store(o.rng.Int32N(2))
 		m.readFaults.Add(1)
 		if o.consume(m); o.oneIn(4) {
@@ -143,14 +146,14 @@ func (o *office) failReads(machines ...*machine) func() {
 }
 
 // interrupt ends a process by a stop, a kill or a power cut.
-func (o *office) interrupt(m *machine) {
-	switch lot := o.rng.IntN(3); {
-	case lot == 0 && m.isUp() && m.hangFaults == 0 && m.isResponsive():
+func (o *scenario) interrupt(m *machine) {
+	switch choice := o.rng.IntN(3); {
+	case choice == 0 && m.isUp() && m.hangFaults == 0 && m.isResponsive():
 		o.stop(m)
-	case lot == 1 && m.isLive():
+	case choice == 1 && m.isLive():
 		m.cutPower(o.rng.Float64(), o.rng)
 	case m.isLive():
-		o.note("broker %d is killed", m.id)
+		o.logf("broker %d is killed", m.id)
 	}
 	o.end(m)
 }
@@ -161,21 +164,22 @@ func (m *machine) keepDown() func() {
 	return func() { m.keptDown-- }
 }
 
-// outage is an ordinary failure, as a partner for other faults.
-func (o *office) outage(m *machine) func() {
+// outage stops or isolates a broker, to combine an ordinary failure with other faults.
+func (o *scenario) outage(m *machine) func() {
 	if o.oneIn(3) {
 		o.isolate(m)
-		return func() { o.loses = nil }
+		return func() { o.drops = nil }
 	}
 	o.interrupt(m)
 	return m.keepDown()
 }
 
-// fileKinds divides a data directory, so that small files are hit as often as large ones. The first match counts.
+// fileKinds classifies the files of a data directory, so that small files are hit as often as large
+// ones. The first match applies.
 var fileKinds = []struct {
-	counted figure
+	counted counter
 	weight  int
-	part    string // of a path
+	part    string // substring of the path
 }{
 	{"flips in Raft logs", 2, "/groups/"},
 	{"flips in the metadata", 2, "/metadata/"},
@@ -195,8 +199,8 @@ func kindOfFile(name string) int {
 	return len(fileKinds) - 1
 }
 
-// faultMinima says how often each kind of fault, and what it should lead to, must occur in a history on average. Each
-// mean is about a fifth of the usual one, because these events are rare.
+// faultMinima returns the required mean count of each fault and of its consequences. Each is about
+// a fifth of the typical value, because these events are rare.
 func faultMinima() []minimum {
 	all := []minimum{
 		{pairsOnOne, 0.03, 0},
@@ -208,7 +212,7 @@ func faultMinima() []minimum {
 		{advisedWipes, 0.02, 0},
 		{recoveries, 0.02, 0},
 		{probesAcked, 5, 0},
-		{outagesJudged, 100, 0},
+		{outagesChecked, 100, 0},
 	}
 	for _, one := range faults {
 		all = append(all, minimum{one.counted, 0.01 * float64(one.weight), 0})
@@ -245,29 +249,29 @@ func usedBytes(data []byte) (positions []int) {
 }
 
 // flipBit flips a bit anywhere in a data directory, under a running broker or a stopped one.
-func (o *office) flipBit(m *machine) func() {
-	if o.leavesNothing(nil, m) {
+func (o *scenario) flipBit(m *machine) func() {
+	if o.isUnrecoverable(nil, m) {
 		return nil
 	}
 	if o.oneIn(2) || !m.isLive() {
 		o.interrupt(m)
 	}
 	files, byKind := filesOf(m.fs, dataDir), map[int][]string{}
-	var lots []int
+	var choices []int
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		kind := kindOfFile(name)
 		if len(bytes.TrimRight(files[name], "\x00")) == 0 || path.Base(name) == "LOCK" {
 			continue
 		}
 		if byKind[kind] = append(byKind[kind], name); len(byKind[kind]) == 1 {
-			lots = append(lots, slices.Repeat([]int{kind}, fileKinds[kind].weight)...)
+			choices = append(choices, slices.Repeat([]int{kind}, fileKinds[kind].weight)...)
 		}
 	}
-	if len(lots) == 0 {
+	if len(choices) == 0 {
 		return nil // The other fault has emptied the disk.
 	}
-	slices.Sort(lots)
-	kind := oneOf(o.rng, lots...)
+	slices.Sort(choices)
+	kind := oneOf(o.rng, choices...)
 	name := oneOf(o.rng, byKind[kind]...)
 	o.totals[fileKinds[kind].counted]++
 	o.flip(m, name, oneOf(o.rng, usedBytes(files[name])...))
@@ -277,9 +281,9 @@ func (o *office) flipBit(m *machine) func() {
 	return nil
 }
 
-func (o *office) flip(m *machine, name string, position int) {
+func (o *scenario) flip(m *machine, name string, position int) {
 	bit := o.rng.IntN(8)
-	o.note("bit %d of byte %d flips in %s of broker %d", bit, position, name, m.id)
+	o.logf("bit %d of byte %d flips in %s of broker %d", bit, position, name, m.id)
 	m.flipped = append(m.flipped, name)
 	if strings.HasPrefix(name, dataDir+"/index/") {
 		m.flippedIndex = append(m.flippedIndex, name)
@@ -291,12 +295,12 @@ func (o *office) flip(m *machine, name string, position int) {
 
 // flipLastWrite has a bare majority acknowledge a record and lose power, and flips a bit in the write by which m
 // made the record durable. The broker with the intact copy is the last to return.
-func (o *office) flipLastWrite(m *machine) func() {
-	l, others := o.letterFor(m)
-	if l == nil || o.leavesNothing(nil, m) {
+func (o *scenario) flipLastWrite(m *machine) func() {
+	l, others := o.messageFor(m)
+	if l == nil || o.isUnrecoverable(nil, m) {
 		return nil
 	}
-	absent, witness := others[0], others[1]
+	absent, intact := others[0], others[1]
 	o.interrupt(absent)
 	returns := absent.keepDown()
 	defer returns()
@@ -308,13 +312,13 @@ func (o *office) flipLastWrite(m *machine) func() {
 		return nil
 	}
 	name, position, length := lastJournalWrite(m.fs)
-	for _, one := range []*machine{m, witness} {
+	for _, one := range []*machine{m, intact} {
 		if one.isLive() {
 			one.cutPower(0, o.rng)
 		}
 	}
 	o.end(m)
-	o.end(witness)
+	o.end(intact)
 	data, _ := m.fs.ReadFile(name) // The power cut may have taken it.
 	written := data[min(int64(len(data)), position):min(int64(len(data)), position+length)]
 	if used := usedBytes(written); len(used) > 0 {
@@ -324,25 +328,25 @@ func (o *office) flipLastWrite(m *machine) func() {
 			o.flip(m, name, int(position)+oneOf(o.rng, used...))
 		})
 	}
-	return witness.keepDown()
+	return intact.keepDown()
 }
 
-// letterFor returns a letter for a partition of the main topic that m has a replica of, and the machines of the other
-// replicas in random order. It returns nil if m has no such partition.
-func (o *office) letterFor(m *machine) (*letter, []*machine) {
+// messageFor returns a message for a partition of the main topic that has a replica on m, and the
+// machines of the other replicas in random order. It returns nil if there is no such partition.
+func (o *scenario) messageFor(m *machine) (*message, []*machine) {
 	image := o.incident.image
 	partitions := image.TopicByID(o.main).Partitions
 	for _, i := range o.rng.Perm(len(partitions)) {
 		members := o.shuffled(image.ReplicaGroup(partitions[i].Group))
 		if others := slices.DeleteFunc(members, func(one *machine) bool { return one == m }); len(others) == 2 {
-			return &letter{topic: o.main, index: int32(i)}, others
+			return &message{topic: o.main, index: int32(i)}, others
 		}
 	}
 	return nil, nil
 }
 
 // shuffled returns the machines of a group in random order.
-func (o *office) shuffled(g *metadata.ReplicaGroup) (machines []*machine) {
+func (o *scenario) shuffled(g *metadata.ReplicaGroup) (machines []*machine) {
 	for _, i := range o.rng.Perm(len(g.Members)) {
 		machines = append(machines, o.machines[g.Members[i].Node-1])
 	}
@@ -351,7 +355,7 @@ func (o *office) shuffled(g *metadata.ReplicaGroup) (machines []*machine) {
 
 // lastJournalWrite finds the newest write to the journal.
 func lastJournalWrite(disk *vfs.Crash) (name string, position, length int64) {
-	names, _ := disk.List(dataDir + "/journal") // A broker that waits for admission has none.
+	names, _ := disk.List(dataDir + "/journal") // An unregistered broker has no journal.
 	var newest int64
 	for _, one := range names {
 		one = dataDir + "/journal/" + one
@@ -364,19 +368,20 @@ func lastJournalWrite(disk *vfs.Crash) (name string, position, length int64) {
 }
 
 // emptyDisk replaces a disk. The first broker of a grown cluster, which has no address to join, is preferred.
-func (o *office) emptyDisk(m *machine) func() {
+func (o *scenario) emptyDisk(m *machine) func() {
 	if first := o.machines[0]; !first.hasSeeds() && o.oneIn(2) {
 		m = first
 	}
-	if !o.leavesNothing([]*machine{m}, nil) {
+	if !o.isUnrecoverable([]*machine{m}, nil) {
 		o.replaceDisk(m)
 	}
 	return nil
 }
 
-// leavesNothing reports whether emptying some disks, or flipping a bit on one, would leave the cluster no disk to go on
-// with, or a group nothing but corrupt ones. Such a fault does not happen: nothing is promised after it.
-func (o *office) leavesNothing(emptied []*machine, flipped *machine) bool {
+// isUnrecoverable reports whether emptying some disks, or flipping a bit on one, would leave the
+// cluster without any disk, or a Raft group with only corrupt replicas. Such faults are skipped,
+// because no guarantee covers them.
+func (o *scenario) isUnrecoverable(emptied []*machine, flipped *machine) bool {
 	return slices.ContainsFunc(o.incident.image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 		left := slices.DeleteFunc(slices.Clone(o.machines), func(m *machine) bool {
 			_, isMember := g.MemberOn(m.id)
@@ -390,10 +395,10 @@ func (o *office) leavesNothing(emptied []*machine, flipped *machine) bool {
 func (m *machine) hasSeeds() bool { return len(m.flags.Join)+len(m.flags.Peers) > 0 }
 
 // loseMajority destroys the disks of a majority of some group.
-func (o *office) loseMajority(*machine) func() {
+func (o *scenario) loseMajority(*machine) func() {
 	members := o.shuffled(oneOf(o.rng, o.incident.image.ReplicaGroups()...))
 	lost := members[:len(members)/2+1]
-	if o.leavesNothing(lost, nil) {
+	if o.isUnrecoverable(lost, nil) {
 		return nil
 	}
 	for _, m := range lost {
@@ -408,30 +413,30 @@ func (o *office) loseMajority(*machine) func() {
 }
 
 // backUpOne copies the disk of a running broker, as a snapshot of its volume does.
-func (o *office) backUpOne() {
+func (o *scenario) backUpOne() {
 	if m := oneOf(o.rng, o.machines...); m.isUp() {
 		o.backUp(m)
 	}
 }
 
-func (o *office) backUp(m *machine) {
+func (o *scenario) backUp(m *machine) {
 	if m.isDown() {
 		o.end(m)
 	}
-	o.note("broker %d is backed up", m.id)
+	o.logf("broker %d is backed up", m.id)
 	m.backup = m.fs.CrashClone(oneOf(o.rng, 0, 1.0), o.rng)
 }
 
-func (o *office) restore(m *machine) {
-	o.note("broker %d is restored from its backup", m.id)
+func (o *scenario) restore(m *machine) {
+	o.logf("broker %d is restored from its backup", m.id)
 	o.end(m)
 	m.mount(m.backup)
 	m.backup, m.isRestored, m.refusal = nil, true, nil
-	o.incident.ruined[m] = true
+	o.incident.replaced[m] = true
 }
 
-// restoreOne puts an earlier copy in the place of a disk.
-func (o *office) restoreOne(m *machine) func() {
+// restoreOne replaces one disk with an earlier backup.
+func (o *scenario) restoreOne(m *machine) func() {
 	if m.backup == nil {
 		o.backUp(m)
 		o.work(1 + o.rng.IntN(30))
@@ -441,7 +446,7 @@ func (o *office) restoreOne(m *machine) func() {
 }
 
 // restoreAll restores all disks from copies that were taken one after the other.
-func (o *office) restoreAll(*machine) func() {
+func (o *scenario) restoreAll(*machine) func() {
 	epochs := maps.Clone(o.watched.epochs)
 	for _, i := range o.rng.Perm(len(o.machines)) {
 		m := o.machines[i]
@@ -455,17 +460,17 @@ func (o *office) restoreAll(*machine) func() {
 			o.restore(m)
 		}
 	})
-	// No disk knows of the epochs and producer ids that came later, so clients must start afresh.
+	// No disk has the later epochs and producer IDs, so the clients must start over.
 	o.watched.epochs = epochs
 	o.forgetUnknownIDs()
-	o.abandon(func(*letter) bool { return true })
-	o.doubtAll()
+	o.abandon(func(*message) bool { return true })
+	o.markAllInDoubt()
 	o.network, o.incident.isRestoringAll = nil, true
 	return nil
 }
 
 // someWith returns m and at least one other machine.
-func (o *office) someWith(m *machine) []*machine {
+func (o *scenario) someWith(m *machine) []*machine {
 	some := []*machine{m}
 	for _, i := range o.rng.Perm(len(o.machines)) {
 		if other := o.machines[i]; other != m && (len(some) == 1 || o.oneIn(2)) {
@@ -476,7 +481,7 @@ func (o *office) someWith(m *machine) []*machine {
 }
 
 // swapAddresses restarts some brokers at each other's addresses, and corrects the configuration of all.
-func (o *office) swapAddresses(m *machine) func() {
+func (o *scenario) swapAddresses(m *machine) func() {
 	some := o.someWith(m)
 	for _, one := range some {
 		o.interrupt(one)
@@ -485,26 +490,26 @@ func (o *office) swapAddresses(m *machine) func() {
 		one.addr, some[i].addr = some[i].addr, one.addr
 	}
 	for _, one := range o.machines {
-		o.note("broker %d has the address %s", one.id, one.addr)
+		o.logf("broker %d has the address %s", one.id, one.addr)
 		one.flags.Peers = maps.Clone(one.flags.Peers)
 		for id := range one.flags.Peers {
 			one.flags.Peers[id] = o.machines[id-1].addr
 		}
 		if len(one.flags.Join) > 0 {
-			one.flags.Join = o.addrsBeside(one)
+			one.flags.Join = o.otherAddrs(one)
 		}
 	}
 	o.incident.hasMoved = true
 	return nil
 }
 
-// staleAddresses lets the names of some brokers lead to each other's machines for a while.
-func (o *office) staleAddresses(m *machine) func() {
+// staleAddresses temporarily resolves the host names of some brokers to each other's machines.
+func (o *scenario) staleAddresses(m *machine) func() {
 	some := o.someWith(m)
 	o.staleNames = map[string]*machine{}
 	for i, one := range some {
 		o.staleNames[one.addr] = some[(i+1)%len(some)]
-		o.note("the name of broker %d leads to broker %d", one.id, o.staleNames[one.addr].id)
+		o.logf("the name of broker %d leads to broker %d", one.id, o.staleNames[one.addr].id)
 		if o.oneIn(2) {
 			o.interrupt(one)
 		}

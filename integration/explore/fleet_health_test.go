@@ -10,7 +10,7 @@ import (
 )
 
 // untilHealthy waits until every broker is ready and reports no problem.
-func (o *office) untilHealthy() {
+func (o *scenario) untilHealthy() {
 	o.until("all brokers are ready and report no problem", func() bool {
 		return !slices.ContainsFunc(o.machines, func(m *machine) bool {
 			return !m.isUp() || !m.broker.View().IsReady() || len(m.m.ClusterReport().Problems()) > 0
@@ -19,7 +19,7 @@ func (o *office) untilHealthy() {
 }
 
 func TestABrokerWhoseDiskHangsGivesUpItsLeaderships(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		o.untilHealthy()
 		controller := m[0].broker.View().Controller()
 		hung, other := m[controller-1], m[controller%3]
@@ -45,7 +45,7 @@ func TestABrokerWhoseDiskHangsGivesUpItsLeaderships(t *testing.T) {
 }
 
 func TestAllDisksHangAndComeBack(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		var operations []vfs.Operation
 		for _, one := range m {
 			operations = append(operations, one.m.StallTimer().Begin())
@@ -65,17 +65,17 @@ func TestAllDisksHangAndComeBack(t *testing.T) {
 }
 
 func TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		o.postToAll(o.main, 3)
 		o.wipe(m[2])
 		const ofGroup = 1 // the kind of frame
-		o.loses = func(f *frame) bool { return f.to == m[2] && f.data[1] == ofGroup && !f.isOfMetadata() }
+		o.drops = func(f *frame) bool { return f.to == m[2] && f.data[1] == ofGroup && !f.isOfMetadata() }
 		o.start(m[2])
-		o.until("it serves", func() bool { return m[2].isUp() && m[2].broker.Serves() })
+		o.until("the broker serves", func() bool { return m[2].isUp() && m[2].broker.Serves() })
 		if o.rounds(100); m[2].broker.View().IsReady() {
 			o.fail("it is ready although it cannot copy its replicas")
 		}
-		o.loses = nil
+		o.drops = nil
 		o.until("it is ready", func() bool { return m[2].isUp() && m[2].broker.View().IsReady() })
 		for _, g := range m[2].m.ClusterReport().Groups {
 			if i := slices.IndexFunc(g.Members, func(r brokers.MemberReport) bool { return r.Node == 3 }); i >= 0 &&
@@ -87,7 +87,7 @@ func TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas(t *testing.T) {
 }
 
 func TestAColdStartBecomesReady(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		for _, one := range m {
 			o.end(one)
 		}
@@ -100,7 +100,7 @@ func TestAColdStartBecomesReady(t *testing.T) {
 }
 
 func TestAnOfflinePartitionOnASoleReplicaIsReportedEverywhere(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		bad := o.create(m[0], onBrokers("bad", 1))
 		o.create(m[0], onBrokers("good", 1))
 		o.untilHealthy()
@@ -124,9 +124,9 @@ func TestAnOfflinePartitionOnASoleReplicaIsReportedEverywhere(t *testing.T) {
 }
 
 func TestALeaderThatAcceptsNoClientsIsReported(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		o.postToAll(o.main, 1)
-		o.loses = (*frame).isOfMetadata
+		o.drops = (*frame).isOfMetadata
 		for _, one := range m {
 			o.end(one)
 		}
@@ -138,7 +138,7 @@ func TestALeaderThatAcceptsNoClientsIsReported(t *testing.T) {
 				return g.IsConfirmed && g.Problem.Cause == brokers.CauseLeaderStarting
 			})
 		})
-		o.loses = nil
+		o.drops = nil
 		o.untilHealthy()
 	})
 }

@@ -13,31 +13,33 @@ import (
 var fleetFaults = flag.String("fleet.faults", "",
 	"the kinds of fault that incidents draw from, separated by commas; none means all")
 
-// Of incidents.
+// Counters of incidents.
 const (
-	incidents  figure = "incidents"
-	pairsOnOne figure = "pairs of faults on one broker"
-	pairsOnTwo figure = "pairs of faults on two brokers"
+	incidents  counter = "incidents"
+	pairsOnOne counter = "pairs of faults on one broker"
+	pairsOnTwo counter = "pairs of faults on two brokers"
 )
 
-// incident is one fault or two that hit a whole fleet, and the time until the fleet is whole again.
+// incident covers one or two faults in a converged fleet, and lasts until the fleet has converged
+// again.
 type incident struct {
 	image *metadata.Image // at the beginning
-	// ruined are the machines whose disks were emptied or restored, and emptied the first of those.
-	ruined, emptied map[*machine]bool
-	hasMoved        bool // brokers have changed their addresses
-	isRestoringAll  bool
+	// replaced holds the machines whose disks were emptied or restored. emptied holds only the former.
+	replaced, emptied map[*machine]bool
+	hasMoved          bool // brokers have changed their addresses
+	isRestoringAll    bool
 	// imageOfBackup has the metadata in each backup of a whole fleet.
 	imageOfBackup map[*machine]*metadata.Image
 	// now is the time of the rounds so far. It does not count the jumps of the clocks.
 	now  time.Time
 	torn map[*machine][]byte // last writes that were flipped, without their zeros
-	// calmSince is when the faults stopped, or when the operator last replaced a disk or ran a recovery after that.
-	// It is zero while faults are in force.
-	calmSince time.Time
-	probes    map[partitionOf]*probe
+	// faultFreeSince is when the faults stopped, or when the operator last replaced a disk or ran a
+	// recovery after that. It is zero while faults are active.
+	faultFreeSince time.Time
+	probes         map[partitionOf]*probe
 
-	// advisedSince is since when a broker has advised a recovery. mayForce has the groups that one was planned for.
+	// advisedSince is when a broker began to advise a recovery. mayForce holds the Raft groups for
+	// which a recovery was planned.
 	advisedSince time.Time
 	recovery     *task
 	mayForce     map[metadata.ReplicaGroupID]bool
@@ -45,12 +47,12 @@ type incident struct {
 
 func (i *incident) isRecovering() bool { return i.recovery != nil && !i.recovery.isDone }
 
-// runIncident draws one fault or two, and demands that the fleet gets over them.
-func (o *office) runIncident() {
-	var lots []fault
+// runIncident injects one or two random faults, and checks that the fleet recovers.
+func (o *scenario) runIncident() {
+	var choices []fault
 	for _, one := range faults {
 		if *fleetFaults == "" || slices.Contains(strings.Split(*fleetFaults, ","), one.name) {
-			lots = append(lots, slices.Repeat([]fault{one}, one.weight)...)
+			choices = append(choices, slices.Repeat([]fault{one}, one.weight)...)
 		}
 	}
 	machines := []*machine{oneOf(o.rng, o.machines...), oneOf(o.rng, o.machines...)}[:1+o.rng.IntN(2)]
@@ -62,8 +64,8 @@ func (o *office) runIncident() {
 	o.during(func() {
 		var ends []func()
 		for _, m := range machines {
-			one := oneOf(o.rng, lots...)
-			o.note("fault: %s, at broker %d", one.name, m.id)
+			one := oneOf(o.rng, choices...)
+			o.logf("fault: %s, at broker %d", one.name, m.id)
 			o.totals[one.counted]++
 			if end := one.begin(o, m); end != nil {
 				ends = append(ends, end)
@@ -77,24 +79,24 @@ func (o *office) runIncident() {
 	})
 }
 
-// during makes an incident of the faults that a function begins and ends.
-func (o *office) during(bringFaults func()) {
+// during runs an incident. injectFaults must start and end its faults.
+func (o *scenario) during(injectFaults func()) {
 	o.converge()
 	o.totals[incidents]++
 	o.incident = &incident{
-		image: o.machines[0].m.Image(), ruined: map[*machine]bool{}, emptied: map[*machine]bool{}, now: o.now,
+		image: o.machines[0].m.Image(), replaced: map[*machine]bool{}, emptied: map[*machine]bool{}, now: o.now,
 		torn: map[*machine][]byte{}, probes: map[partitionOf]*probe{}, mayForce: map[metadata.ReplicaGroupID]bool{},
 		imageOfBackup: map[*machine]*metadata.Image{},
 	}
 	for _, m := range o.machines {
 		m.disk.Clear()
-		m.armTroubles()
+		m.armFaults()
 	}
-	bringFaults()
-	o.note("the faults stop")
+	injectFaults()
+	o.logf("the faults stop")
 	o.heal()
 	for _, m := range o.machines {
-		o.uncover(m)
+		o.exposeFlips(m)
 	}
 	for _, m := range o.machines {
 		m.flipped, m.isRestored = nil, false
@@ -104,10 +106,10 @@ func (o *office) during(bringFaults func()) {
 }
 
 // work lets some rounds pass in which clients and the operator are busy.
-func (o *office) work(rounds int) {
+func (o *scenario) work(rounds int) {
 	for range rounds {
 		if o.oneIn(6) {
-			oneOf(o.rng, o.send, o.send, o.send, o.send, o.name, o.sendTwice, o.lookAtOne,
+			oneOf(o.rng, o.send, o.send, o.send, o.send, o.sendScheduleID, o.sendTwice, o.checkOneBroker,
 				oneOf(o.rng, o.makeTopic, o.deleteTopic, o.grow))()
 		}
 		o.operate()
@@ -115,16 +117,17 @@ func (o *office) work(rounds int) {
 	}
 }
 
-// heal waits until every partition has taken a write and the fleet is whole. checkWrites bounds the first.
-func (o *office) heal() {
-	o.incident.calmSince = o.incident.now
+// heal waits until every partition has accepted a write and the fleet has converged. checkWrites
+// enforces the deadline for the writes.
+func (o *scenario) heal() {
+	o.incident.faultFreeSince = o.incident.now
 	for _, p := range o.incident.probes {
 		p.nextAt = o.incident.now
 	}
 	steady := 0
-	o.until("the cluster is whole after the incident", func() bool {
+	o.until("the cluster has converged after the incident", func() bool {
 		o.operate()
-		if steady++; o.clients > 0 || o.incident.isRecovering() || !o.isWhole() || !o.allTookWrites() {
+		if steady++; o.clients > 0 || o.incident.isRecovering() || !o.isConverged() || !o.allTookWrites() {
 			steady = 0
 		}
 		return steady > 3
@@ -132,26 +135,27 @@ func (o *office) heal() {
 	o.checkFinalEpochs()
 }
 
-// uncover makes a broker meet a flipped bit that it has not met yet. Otherwise the faults of many incidents would
-// add up until no intact copy is left.
-func (o *office) uncover(m *machine) {
-	for _, look := range []func(*machine){o.scrub, o.interrupt} {
+// exposeFlips makes a broker detect its remaining flipped bits. Otherwise corruption would
+// accumulate over many incidents until no intact copy is left.
+func (o *scenario) exposeFlips(m *machine) {
+	for _, expose := range []func(*machine){o.scrub, o.interrupt} {
 		if len(m.flipped) > 0 {
-			clear(o.incident.ruined)
+			clear(o.incident.replaced)
 			clear(o.incident.emptied)
 			clear(o.incident.mayForce)
-			look(m)
+			expose(m)
 			o.heal()
 		}
 	}
 }
 
-// scrubInterval is that of the brokers in random histories. Other faults often meet a flipped bit first.
+// scrubInterval is the scrub interval in random histories. Other faults often expose a flipped bit
+// before the scrub does.
 const scrubInterval = 2 * time.Minute
 
-// scrub lets the time come for the next scrub, and waits until a broker has been through it and has repaired all.
-func (o *office) scrub(m *machine) {
-	o.pass(scrubInterval)
+// scrub advances to the next scrub, and waits until m has finished it and repaired all corruption.
+func (o *scenario) scrub(m *machine) {
+	o.passTime(scrubInterval)
 	due := o.now
 	o.until("the scrub finds nothing corrupt", func() bool {
 		if o.operate(); !m.isUp() {
@@ -163,7 +167,7 @@ func (o *office) scrub(m *machine) {
 }
 
 // consume fetches every partition from a broker, whether it leads or not.
-func (o *office) consume(m *machine) {
+func (o *scenario) consume(m *machine) {
 	if !m.isUp() || !m.isResponsive() {
 		return
 	}
@@ -171,7 +175,7 @@ func (o *office) consume(m *machine) {
 	for _, t := range r.Image().Topics() {
 		for i := range t.Partitions {
 			if p, err := r.Partition(t.ID, int32(i)); err == nil && m.isUp() && m.isResponsive() {
-				o.spawn(m, func() { // The response does not matter here: look judges what replicas show.
+				o.spawn(m, func() { // The response is ignored, because checkBroker verifies the replicas.
 					_, _, _ = p.Read(nil, partition.FetchRead{
 						From: p.LogStart(), MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1, AnyReplica: true,
 					})

@@ -9,8 +9,8 @@ import (
 // An acknowledged record may be missing only if no disk had an intact copy of it. The simulation finds that out by
 // searching the bytes of the disks, so it does not depend on what brokers or the plan of a recovery say.
 
-// Of losses.
-const lostLetters figure = "records without an intact copy"
+// Counters of data loss.
+const lostMessages counter = "records without an intact copy"
 
 // withoutZeros drops the zero bytes, which are most of a journal.
 func withoutZeros(data []byte) (rest []byte) {
@@ -30,7 +30,7 @@ func withoutZeros(data []byte) (rest []byte) {
 var zeros [256]byte
 
 // searchDisks returns a function that reports whether some disk has an intact copy of a text at this moment.
-func (o *office) searchDisks() func(text string) bool {
+func (o *scenario) searchDisks() func(text string) bool {
 	stored, torn := map[*machine][]byte{}, maps.Clone(o.incident.torn)
 	for _, m := range o.machines {
 		disk := m.fs
@@ -51,53 +51,55 @@ func (o *office) searchDisks() func(text string) bool {
 	}
 }
 
-// destroy runs a fault that takes data away, and releases the fleet from its promises about what no disk has then.
-func (o *office) destroy(fault func()) {
+// destroy runs a fault that destroys data, and exempts the data that no disk has afterwards from
+// the checks.
+func (o *scenario) destroy(fault func()) {
 	had := o.searchDisks()
 	fault()
 	has := o.searchDisks()
 	isLost := func(text string) bool { return !has(text) && had(text) }
-	for _, l := range slices.Concat(o.letters, o.watched.probes) {
+	for _, l := range slices.Concat(o.messages, o.watched.probes) {
 		if isLost(l.value) {
-			o.note("no intact copy of %s is left", l.value)
+			o.logf("no intact copy of %s is left", l.value)
 			l.mayBeLost = true
-			o.totals[lostLetters]++
-			o.doubtAll()
+			o.totals[lostMessages]++
+			o.markAllInDoubt()
 		}
 	}
-	maps.DeleteFunc(o.seen, func(_ offsetIn, s sighting) bool { return isLost(s.header) })
-	for _, id := range o.made {
-		if _, isDoomed := o.deleted[id]; !isDoomed && isLost(id.String()) {
+	maps.DeleteFunc(o.seen, func(_ offsetIn, s seenBatch) bool { return isLost(s.header) })
+	for _, id := range o.created {
+		if _, isDeleting := o.deleted[id]; !isDeleting && isLost(id.String()) {
 			o.deleted[id] = false
 		}
 	}
 }
 
-// doubtAll notes that cancellations, replacements and deletions so far may have been undone.
-func (o *office) doubtAll() {
+// markAllInDoubt records that all cancellations, replacements and deletions so far may have been
+// undone.
+func (o *scenario) markAllInDoubt() {
 	for id := range o.deleted {
 		o.deleted[id] = false
 	}
-	for _, l := range slices.Concat(o.letters, o.watched.probes) {
-		_, isDoomed := o.deleted[l.topic]
-		l.isInDoubt, l.mayBeLost = true, l.mayBeLost || isDoomed
+	for _, l := range slices.Concat(o.messages, o.watched.probes) {
+		_, isDeleting := o.deleted[l.topic]
+		l.isInDoubt, l.mayBeLost = true, l.mayBeLost || isDeleting
 	}
 }
 
-// abandon has clients give up some of the letters that are not acknowledged yet.
-func (o *office) abandon(which func(l *letter) bool) {
-	for _, l := range o.letters {
+// abandon makes clients stop retrying the selected unacknowledged messages.
+func (o *scenario) abandon(which func(l *message) bool) {
+	for _, l := range o.messages {
 		if l.acked == 0 && which(l) {
 			l.isAbandoned, l.mayBeLost, l.isInDoubt = true, true, true
 		}
 	}
 }
 
-// judgeNameInDoubt judges a name that was used before a loss. Records that were replaced may come, but the last one
-// must come if all letters under the name were kept.
-func (o *office) judgeNameInDoubt(name string, all, last, came []*letter, isCancelled bool) {
-	if !isCancelled && !slices.ContainsFunc(all, func(l *letter) bool { return l.mayBeLost }) &&
-		!slices.ContainsFunc(came, func(l *letter) bool { return slices.Contains(last, l) }) {
-		o.fail("the last record under %s was kept through a loss, and did not come", name)
+// verifyIDInDoubt checks a schedule ID that was used before a data loss. Replaced records may be
+// delivered, but the last record must be delivered if no message with the ID was lost.
+func (o *scenario) verifyIDInDoubt(name string, all, last, delivered []*message, isCancelled bool) {
+	if !isCancelled && !slices.ContainsFunc(all, func(l *message) bool { return l.mayBeLost }) &&
+		!slices.ContainsFunc(delivered, func(l *message) bool { return slices.Contains(last, l) }) {
+		o.fail("the last record with schedule ID %s survived a data loss, but was not delivered", name)
 	}
 }

@@ -18,10 +18,10 @@ import (
 // The operator does only what the manual and the error messages say. The simulation knows what has really happened,
 // and fails if a broker asks for more than that justifies.
 
-// Of the operator.
+// Counters of the operator's actions.
 const (
-	advisedWipes figure = "disks emptied on a broker's advice"
-	recoveries   figure = "forced recoveries"
+	advisedWipes counter = "disks emptied on a broker's advice"
+	recoveries   counter = "forced recoveries"
 )
 
 var (
@@ -34,13 +34,13 @@ var (
 )
 
 // operate is the operator's turn in a round of an incident.
-func (o *office) operate() {
-	if o.incident.isRestoringAll && o.incident.calmSince.IsZero() {
+func (o *scenario) operate() {
+	if o.incident.isRestoringAll && o.incident.faultFreeSince.IsZero() {
 		return // As the manual says, the broker with the newest backup must be there when the others start.
 	}
 	o.acceptClocks()
 	for _, m := range o.machines {
-		o.giveJoinIfUnheard(m)
+		o.addJoinIfUnreachable(m)
 		if !m.isRunning && m.keptDown == 0 && (m.refusal == nil || o.oneIn(10)) {
 			o.restart(m)
 		}
@@ -49,14 +49,14 @@ func (o *office) operate() {
 }
 
 // restart starts a broker that has exited, with an empty directory if its last error asks for one.
-func (o *office) restart(m *machine) {
+func (o *scenario) restart(m *machine) {
 	if o.incident != nil && m.refusal != nil && asksForEmptyDisk.MatchString(m.refusal.Error()) {
 		if !m.isRestored && !o.incident.emptied[m] && !slices.ContainsFunc(m.flipped, vitalFile.MatchString) {
 			o.fail("broker %d asks for an empty directory, although it could heal by itself: %w", m.id, m.refusal)
 		}
 		o.totals[advisedWipes]++
 		o.replaceDisk(m)
-		o.incident.noteIntervention()
+		o.incident.recordIntervention()
 	}
 	if line := asksForFormat.FindStringSubmatch(fmt.Sprint(m.refusal)); line != nil {
 		if err := m.fs.WriteFileAtomic(dataDir+"/FORMAT", []byte(line[1]+"\n")); err != nil {
@@ -67,10 +67,10 @@ func (o *office) restart(m *machine) {
 }
 
 // replaceDisk gives a machine an empty disk, and leaves its flags as they are.
-func (o *office) replaceDisk(m *machine) {
+func (o *scenario) replaceDisk(m *machine) {
 	flags := m.flags
 	o.destroy(func() { o.wipe(m) })
-	o.incident.ruined[m], o.incident.emptied[m] = true, true
+	o.incident.replaced[m], o.incident.emptied[m] = true, true
 	delete(o.incident.torn, m)
 	if o.incident.isRestoringAll {
 		delete(o.incident.imageOfBackup, m)
@@ -81,8 +81,8 @@ func (o *office) replaceDisk(m *machine) {
 	}
 }
 
-// forgetUnknownIDs lets the producer ids be handed out again that no remaining backup knows of.
-func (o *office) forgetUnknownIDs() {
+// forgetUnknownIDs allows the reuse of producer IDs that no remaining backup has recorded.
+func (o *scenario) forgetUnknownIDs() {
 	known := batch.ProducerID(0)
 	for _, image := range append(slices.Collect(maps.Values(o.incident.imageOfBackup)), o.incident.image) {
 		_, next, _ := metadata.Apply(image, metadata.Command{TakeIDs: &metadata.TakeIDs{Count: 1}})
@@ -91,30 +91,30 @@ func (o *office) forgetUnknownIDs() {
 	maps.DeleteFunc(o.ids, func(id batch.ProducerID, _ bool) bool { return id >= known })
 }
 
-// giveJoinIfUnheard adds --join to a broker without seeds whose disk is empty, if the other brokers may not reach it.
-// It could not tell then that it has had a cluster.
-func (o *office) giveJoinIfUnheard(m *machine) {
+// addJoinIfUnreachable adds --join to a broker with an empty disk and no seeds, if the other
+// brokers may be unable to reach it. It could not otherwise know that it belonged to a cluster.
+func (o *scenario) addJoinIfUnreachable(m *machine) {
 	if m.hasSeeds() || !o.incident.emptied[m] || m.isUp() {
 		return
 	}
-	if len(o.up()) == 0 || o.loses != nil || o.staleNames != nil || o.incident.hasMoved {
-		o.note("broker %d is given --join", m.id)
+	if len(o.up()) == 0 || o.drops != nil || o.staleNames != nil || o.incident.hasMoved {
+		o.logf("broker %d is given --join", m.id)
 		o.end(m)
-		m.flags.Join = o.addrsBeside(m)
+		m.flags.Join = o.otherAddrs(m)
 	}
 }
 
-// operatorPatience is for how long a health report must have advised a recovery before the operator plans one.
-const operatorPatience = 8 * time.Second
+// operatorDelay is how long a health report must advise a recovery before the operator plans one.
+const operatorDelay = 8 * time.Second
 
-// asksToStop matches the refusals of a recovery that tell the operator to do without one more broker.
+// asksToStop matches the recovery errors that tell the operator to declare another broker lost.
 var asksToStop = regexp.MustCompile(`does not know the disk of broker (\d+)|broker (\d+) has committed metadata`)
 
 // recoverIfLost begins a forced recovery if a broker has advised it for a while, after the faults have stopped.
-func (o *office) recoverIfLost() {
+func (o *scenario) recoverIfLost() {
 	i := o.incident
 	hasFlips := slices.ContainsFunc(o.machines, func(m *machine) bool { return len(m.flipped) > 0 })
-	if i.calmSince.IsZero() || len(i.ruined) == 0 && !hasFlips || i.isRecovering() {
+	if i.faultFreeSince.IsZero() || len(i.replaced) == 0 && !hasFlips || i.isRecovering() {
 		return
 	}
 	advisers := slices.DeleteFunc(o.up(), func(m *machine) bool {
@@ -124,19 +124,19 @@ func (o *office) recoverIfLost() {
 	})
 	if len(advisers) == 0 {
 		i.advisedSince = i.now
-	} else if i.now.Sub(i.advisedSince) >= operatorPatience && i.now.Sub(i.calmSince) >= operatorPatience {
+	} else if i.now.Sub(i.advisedSince) >= operatorDelay && i.now.Sub(i.faultFreeSince) >= operatorDelay {
 		at := oneOf(o.rng, advisers...)
 		i.recovery = o.spawn(nil, func() {
-			o.ask(at, func(r *replication.Manager) { o.recoverAt(r.Broker()) })
-			i.advisedSince = i.now.Add(time.Second - operatorPatience)
+			o.call(at, func(r *replication.Manager) { o.recoverAt(r.Broker()) })
+			i.advisedSince = i.now.Add(time.Second - operatorDelay)
 		})
 	}
 }
 
-// hasLostMajority reports whether a group is beyond healing by itself: the disks of a majority are lost for good. A
-// member also counts that must hear from a lost one before it votes, because its last write was torn, and
-// one that has lost its vote with a corrupt Raft log.
-func (o *office) hasLostMajority(id metadata.ReplicaGroupID) bool {
+// hasLostMajority reports whether a Raft group cannot regain a quorum by itself. A member counts as
+// lost if its disk was replaced, if its Raft log is corrupt, or if a torn write makes it wait for a
+// lost member before it votes.
+func (o *scenario) hasLostMajority(id metadata.ReplicaGroupID) bool {
 	i := o.incident
 	return slices.ContainsFunc(o.up(), func(at *machine) bool {
 		g, lost := at.m.Image().ReplicaGroup(id), 0
@@ -144,7 +144,7 @@ func (o *office) hasLostMajority(id metadata.ReplicaGroupID) bool {
 			return false
 		}
 		for _, node := range g.Nodes() {
-			if m := o.machines[node-1]; i.ruined[m] || o.awaitsRuined(m, id) || m.hasLostRaftLog(id) {
+			if m := o.machines[node-1]; i.replaced[m] || o.awaitsReplaced(m, id) || m.hasLostRaftLog(id) {
 				lost++
 			}
 		}
@@ -157,32 +157,32 @@ func (m *machine) hasLostRaftLog(id metadata.ReplicaGroupID) bool {
 	return slices.ContainsFunc(m.flipped, regexp.MustCompile(fmt.Sprintf(`^%s/groups/%d[./]`, dataDir, id)).MatchString)
 }
 
-func (o *office) awaitsRuined(m *machine, id metadata.ReplicaGroupID) bool {
+func (o *scenario) awaitsReplaced(m *machine, id metadata.ReplicaGroupID) bool {
 	if !m.isUp() || m.broker.View().Broker(m.id) == nil {
 		return false
 	}
 	return slices.ContainsFunc(m.broker.View().Broker(m.id).Members, func(s brokers.MemberState) bool {
 		return s.Group == id &&
-			slices.ContainsFunc(s.AwaitsVoters, func(node int32) bool { return o.incident.ruined[o.machines[node-1]] })
+			slices.ContainsFunc(s.AwaitsVoters, func(node int32) bool { return o.incident.replaced[o.machines[node-1]] })
 	})
 }
 
-// recoverAt runs chronos cluster recover. The lost brokers are those whose empty disks were not admitted. Afterwards
-// they join as new ones.
-func (o *office) recoverAt(b *brokers.Broker) {
+// recoverAt runs chronos cluster recover. It declares the brokers lost that could not register with
+// their empty disks. They join as new brokers afterwards.
+func (o *scenario) recoverAt(b *brokers.Broker) {
 	i := o.incident
 	lost := slices.DeleteFunc(slices.Clone(o.machines), func(m *machine) bool { return m.isUp() || !i.emptied[m] })
 	for _, m := range lost {
 		defer m.keepDown()()
 		o.end(m)
-		m.flags = brokers.Options{Join: o.addrsBeside(m)}
+		m.flags = brokers.Options{Join: o.otherAddrs(m)}
 	}
 	plan, err := b.PlanRecovery(o.ctx(), idsOf(lost))
-	o.note("the plan of a recovery without %v is %+v, %v", idsOf(lost), plan, err)
+	o.logf("the plan of a recovery without %v is %+v, %v", idsOf(lost), plan, err)
 	if named := asksToStop.FindStringSubmatch(fmt.Sprint(err)); named != nil {
 		id, _ := strconv.Atoi(named[1] + named[2])
 		o.replaceDisk(o.machines[id-1])
-		i.noteIntervention()
+		i.recordIntervention()
 	}
 	if err != nil || len(plan.Groups) == 0 {
 		return
@@ -199,15 +199,15 @@ func (o *office) recoverAt(b *brokers.Broker) {
 		}
 		i.mayForce[g.ID] = true
 	}
-	o.doubtAll()
+	o.markAllInDoubt()
 	_, err = b.Recover(o.ctx(), brokers.RecoveryRequest{
 		Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: plan.MayLose(), AcceptEmpty: plan.EmptiesPartitions(),
 	})
-	if o.note("the recovery ends with %v", err); err == nil {
+	if o.logf("the recovery ends with %v", err); err == nil {
 		o.totals[recoveries]++
-		i.noteIntervention()
+		i.recordIntervention()
 		image := b.View().Image
-		o.abandon(func(l *letter) bool {
+		o.abandon(func(l *message) bool {
 			t := image.TopicByID(l.topic)
 			return t == nil || int(l.index) >= len(t.Partitions)
 		})

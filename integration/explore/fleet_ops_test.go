@@ -12,34 +12,35 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// clientsMax bounds those that are at work at once.
+// clientsMax bounds the number of concurrent clients.
 const clientsMax = 8
 
-// farAhead is when named records are due: after all else.
+// farAhead is the delay of records with schedule IDs. They become due only at the end of a history.
 const farAhead = 10 * time.Hour
 
-var fleetOps = []op[*office]{
-	{"send", 300, (*office).send},
-	{"name", 120, (*office).name},
-	{"send twice", 60, (*office).sendTwice},
-	{"make a topic", 40, (*office).makeTopic},
-	{"delete a topic", 30, (*office).deleteTopic},
-	{"grow", 10, (*office).grow},
-	{"look", 80, (*office).lookAtOne},
-	{"harm", 70, (*office).harm},
-	{"cut links", 30, (*office).cutLinks},
-	{"start", 90, (*office).startOne},
-	{"mend", 40, (*office).mend},
-	{"set a clock", 12, (*office).setClock},
-	{"keep house", 15, (*office).keepHouse},
-	{"spoil", 12, (*office).spoil},
-	{"join", 4, (*office).join},
-	{"back up", 10, (*office).backUpOne},
-	{"incident", 13, (*office).runIncident},
+var fleetOps = []op[*scenario]{
+	{"send", 300, (*scenario).send},
+	{"schedule ID", 120, (*scenario).sendScheduleID},
+	{"send twice", 60, (*scenario).sendTwice},
+	{"make a topic", 40, (*scenario).makeTopic},
+	{"delete a topic", 30, (*scenario).deleteTopic},
+	{"grow", 10, (*scenario).grow},
+	{"check", 80, (*scenario).checkOneBroker},
+	{"inject a fault", 70, (*scenario).injectFault},
+	{"cut links", 30, (*scenario).cutLinks},
+	{"start", 90, (*scenario).startOne},
+	{"clear faults", 40, (*scenario).clearFaults},
+	{"set a clock", 12, (*scenario).setClock},
+	{"housekeeping", 15, (*scenario).housekeep},
+	{"lose a replica", 12, (*scenario).loseReplica},
+	{"join", 4, (*scenario).join},
+	{"back up", 10, (*scenario).backUpOne},
+	{"incident", 13, (*scenario).runIncident},
 }
 
-// begin makes a cluster in one of the ways that there are, with the hazards of any start.
-func (o *office) begin(size int) {
+// begin forms a cluster through --peers, through --join or from a single node, with random power
+// cuts.
+func (o *scenario) begin(size int) {
 	first := o.add()
 	switch o.rng.IntN(3) {
 	case 0:
@@ -72,14 +73,14 @@ func (o *office) begin(size int) {
 	}
 }
 
-// beginSingle lets a node serve alone, and end in either way.
-func (o *office) beginSingle(m *machine) {
+// beginSingle runs m as a single node, and then stops it cleanly or with a power cut.
+func (o *scenario) beginSingle(m *machine) {
 	m.isSingle = true
 	o.start(m)
 	o.makeMain(m)
 	for range 30 {
-		oneOf(o.rng, o.send, o.name, o.sendTwice)()
-		o.until("the single node has answered", func() bool { return o.clients == 0 })
+		oneOf(o.rng, o.send, o.sendScheduleID, o.sendTwice)()
+		o.until("the single node has responded", func() bool { return o.clients == 0 })
 	}
 	if o.oneIn(2) {
 		m.cutPower(o.rng.Float64(), o.rng)
@@ -89,26 +90,27 @@ func (o *office) beginSingle(m *machine) {
 	o.totals[grownSingles]++
 }
 
-func (o *office) makeMain(m *machine) {
+func (o *scenario) makeMain(m *machine) {
 	o.main = metadata.TopicID{1}
 	spec := replication.TopicSpec{ID: o.main, Name: "main", Partitions: 4, ReplicationFactor: -1}
 	if err := o.do(m, func() error { _, err := m.m.CreateTopic(spec, false); return err }); err != nil {
 		o.fail("make a topic: %w", err)
 	}
-	o.made = append(o.made, o.main)
+	o.created = append(o.created, o.main)
 }
 
-// somewhere returns a letter for a partition of a topic, as some broker knows it; nil if none does.
-func (o *office) somewhere(id metadata.TopicID) *letter {
+// randomMessage returns a message for a random partition of a topic. It returns nil if too many
+// clients are active, or if a randomly chosen broker is down or lacks the topic.
+func (o *scenario) randomMessage(id metadata.TopicID) *message {
 	m := oneOf(o.rng, o.machines...)
 	if o.clients >= clientsMax || !m.isLive() || m.m == nil || m.m.Image().TopicByID(id) == nil {
 		return nil
 	}
-	return &letter{topic: id, index: o.rng.Int32N(int32(len(m.m.Image().TopicByID(id).Partitions)))}
+	return &message{topic: id, index: o.rng.Int32N(int32(len(m.m.Image().TopicByID(id).Partitions)))}
 }
 
-func (o *office) send() {
-	if l := o.somewhere(oneOf(o.rng, o.main, oneOf(o.rng, o.made...))); l != nil {
+func (o *scenario) send() {
+	if l := o.randomMessage(oneOf(o.rng, o.main, oneOf(o.rng, o.created...))); l != nil {
 		if o.oneIn(2) {
 			l.due = o.now.Add(time.Duration(o.rng.IntN(6000)) * time.Millisecond)
 		}
@@ -116,50 +118,50 @@ func (o *office) send() {
 	}
 }
 
-// name lets two clients at once take or cancel a name, in any partitions.
-func (o *office) name() {
-	name := fmt.Sprint("n", len(o.letters)/25)
+// sendScheduleID makes two concurrent clients schedule or cancel the same ID, in random partitions.
+func (o *scenario) sendScheduleID() {
+	name := fmt.Sprint("n", len(o.messages)/25)
 	for range 2 {
-		if l := o.somewhere(o.main); l != nil && o.oneIn(5) {
+		if l := o.randomMessage(o.main); l != nil && o.oneIn(5) {
 			l.cancels = name
 			o.post(l)
 		} else if l != nil {
-			l.name, l.due = name, o.now.Add(farAhead)
+			l.scheduleID, l.due = name, o.now.Add(farAhead)
 			o.post(l)
 		}
 	}
 }
 
-func (o *office) sendTwice() {
-	id := fmt.Sprint("m", len(o.letters)/8)
+func (o *scenario) sendTwice() {
+	id := fmt.Sprint("m", len(o.messages)/8)
 	for range 2 {
-		if l := o.somewhere(o.main); l != nil {
+		if l := o.randomMessage(o.main); l != nil {
 			l.id = id
 			o.post(l)
 		}
 	}
 }
 
-// admin has a client ask some broker once, and tells it of a success.
-func (o *office) admin(what string, do func(r *replication.Manager) error, then func()) {
+// admin sends one admin request to a random broker, and calls onSuccess if it succeeds.
+func (o *scenario) admin(what string, do func(r *replication.Manager) error, onSuccess func()) {
 	m := oneOf(o.rng, o.machines...)
 	o.client(func() {
 		var err error
-		if !o.ask(m, func(r *replication.Manager) { err = do(r) }) {
+		if !o.call(m, func(r *replication.Manager) { err = do(r) }) {
 			return
 		}
-		o.note("broker %d is asked to %s: %v", m.id, what, err)
+		o.logf("broker %d is asked to %s: %v", m.id, what, err)
 		if errors.Is(err, metadata.ErrCorruptCommand) {
 			o.fail("broker %d cannot %s: %w", m.id, what, err)
 		}
 		if err == nil {
 			o.totals[changes]++
-			then()
+			onSuccess()
 		}
 	})
 }
 
-func (o *office) makeTopic() {
+func (o *scenario) makeTopic() {
 	o.events++
 	spec := replication.TopicSpec{
 		ID: metadata.TopicID{2, byte(o.events >> 8), byte(o.events)}, Name: fmt.Sprint("t", o.rng.IntN(3)),
@@ -171,11 +173,11 @@ func (o *office) makeTopic() {
 	o.admin("make "+spec.Name, func(r *replication.Manager) error {
 		_, err := r.CreateTopic(spec, false)
 		return err
-	}, func() { o.made = append(o.made, spec.ID) })
+	}, func() { o.created = append(o.created, spec.ID) })
 }
 
-func (o *office) deleteTopic() {
-	id := o.made[max(0, len(o.made)-1-o.rng.IntN(3))]
+func (o *scenario) deleteTopic() {
+	id := o.created[max(0, len(o.created)-1-o.rng.IntN(3))]
 	if id != o.main && !o.deleted[id] {
 		o.deleted[id] = false
 		o.admin("delete "+id.String(), func(r *replication.Manager) error { return r.DeleteTopic(id) },
@@ -183,7 +185,7 @@ func (o *office) deleteTopic() {
 	}
 }
 
-func (o *office) grow() {
+func (o *scenario) grow() {
 	spec := replication.GrowSpec{ID: o.main, Partitions: 5 + o.rng.Int32N(4)}
 	o.admin("grow", func(r *replication.Manager) error {
 		_, err := r.AddPartitions(o.ctx(), spec, false)
@@ -191,13 +193,13 @@ func (o *office) grow() {
 	}, func() {})
 }
 
-func (o *office) lookAtOne() {
+func (o *scenario) checkOneBroker() {
 	if m := oneOf(o.rng, o.machines...); m.isUp() && m.blocked == nil {
-		o.look(m)
+		o.checkBroker(m)
 	}
 }
 
-func (o *office) harm() {
+func (o *scenario) injectFault() {
 	m := oneOf(o.rng, o.machines...)
 	if !m.isUp() {
 		return
@@ -208,17 +210,17 @@ func (o *office) harm() {
 	case 1, 2, 3:
 		m.armCut(1+o.rng.IntN(25), oneOf(o.rng, anyPath, otherPath), o.rng.Float64(), o.rng)
 	case 4:
-		o.note("broker %d is killed", m.id)
+		o.logf("broker %d is killed", m.id)
 		o.totals[kills]++
 		o.end(m)
 	case 5:
-		o.note("broker %d is paused", m.id)
+		o.logf("broker %d is paused", m.id)
 		m.isPaused = true
 	case 6:
-		o.note("broker %d finds no room", m.id)
+		o.logf("the disk of broker %d is full", m.id)
 		m.disk.Add(vfs.Fault{Op: vfs.OpAllocate, Glob: "*.log", Times: 1 + o.rng.IntN(8), Err: vfs.ErrNoSpace})
 	case 7:
-		o.note("all lose power")
+		o.logf("all lose power")
 		for _, m := range o.up() {
 			m.cutPower(oneOf(o.rng, 0, 0.5, 1), o.rng)
 		}
@@ -229,20 +231,21 @@ func (o *office) harm() {
 	}
 }
 
-// cutLinks loses what goes to and from one broker, what goes one way, or some of everything.
-func (o *office) cutLinks() {
+// cutLinks isolates a broker, cuts one direction of a link, drops a broker's metadata traffic, or
+// makes the network lossy.
+func (o *scenario) cutLinks() {
 	a, b := oneOf(o.rng, o.machines...), oneOf(o.rng, o.machines...)
 	switch o.rng.IntN(4) {
 	case 0:
 		o.isolate(a)
 	case 1:
-		o.note("nothing goes from %d to %d", a.id, b.id)
-		o.loses = func(one *frame) bool { return one.from == a && one.to == b }
+		o.logf("nothing goes from %d to %d", a.id, b.id)
+		o.drops = func(one *frame) bool { return one.from == a && one.to == b }
 	case 2:
-		o.note("broker %d hears nothing of the metadata", a.id)
-		o.loses = func(one *frame) bool { return one.to == a && one.isOfMetadata() }
+		o.logf("broker %d receives no metadata", a.id)
+		o.drops = func(one *frame) bool { return one.to == a && one.isOfMetadata() }
 	default:
-		o.note("frames are lost, late and repeated")
+		o.logf("frames are lost, late and repeated")
 		o.isLossy = true
 	}
 }
@@ -250,7 +253,7 @@ func (o *office) cutLinks() {
 // isOfMetadata reads the head of a frame: see replication/cluster/FORMAT.md.
 func (f *frame) isOfMetadata() bool { return f.data[1] == 1 && f.data[3+int(f.data[2])+2] == 0 }
 
-func (o *office) startOne() {
+func (o *scenario) startOne() {
 	for _, m := range o.machines {
 		if !m.isRunning && o.oneIn(2) {
 			m.clock.Set(o.now)
@@ -262,10 +265,10 @@ func (o *office) startOne() {
 	}
 }
 
-// mend lets all brokers run and talk.
-func (o *office) mend() {
-	o.note("all is mended")
-	o.loses, o.isLossy = nil, false
+// clearFaults lets all brokers run and reach each other.
+func (o *scenario) clearFaults() {
+	o.logf("the faults are cleared")
+	o.drops, o.isLossy = nil, false
 	for _, m := range o.machines {
 		m.isPaused = false
 		m.clock.Set(o.now)
@@ -275,39 +278,39 @@ func (o *office) mend() {
 		if !m.isRunning {
 			o.restart(m)
 		}
-		m.mendDisk()
+		m.clearDiskFaults()
 	}
 }
 
-// converge mends everything, and waits until the fleet is whole.
-func (o *office) converge() {
-	o.mend()
+// converge clears all faults, and waits until the fleet has converged.
+func (o *scenario) converge() {
+	o.clearFaults()
 	steady := 0
-	o.until("the cluster is whole", func() bool {
+	o.until("the cluster has converged", func() bool {
 		if slices.ContainsFunc(o.machines, func(m *machine) bool { return !m.isRunning }) {
-			o.mend()
+			o.clearFaults()
 		}
 		o.acceptClocks()
-		if steady++; o.clients > 0 || !o.isWhole() {
+		if steady++; o.clients > 0 || !o.isConverged() {
 			steady = 0
 		}
 		return steady > 3
 	})
 }
 
-// acceptClocks types what a broker asks for that was started after its clock had been wrong: it cannot tell that
-// it is right now.
-func (o *office) acceptClocks() {
+// acceptClocks runs chronos clock accept on each broker that restarted after its clock was wrong.
+// Such a broker cannot tell that its clock is correct again.
+func (o *scenario) acceptClocks() {
 	for _, m := range o.machines {
 		if o.totals[jumps] > 0 && m.isUp() && m.m.ClockState().AtStart {
-			o.note("the clock of %d is accepted", m.id)
+			o.logf("the clock of %d is accepted", m.id)
 			m.m.AcceptClock()
 		}
 	}
 }
 
-// setClock lets one clock be a little off, or an hour.
-func (o *office) setClock() {
+// setClock skews one broker's clock by 400 ms or by an hour.
+func (o *scenario) setClock() {
 	for _, m := range o.machines {
 		m.clock.Set(o.now)
 	}
@@ -316,33 +319,34 @@ func (o *office) setClock() {
 		off = -off
 	}
 	if m.isUp() {
-		o.note("the clock of %d is off by %v", m.id, off)
+		o.logf("the clock of %d is off by %v", m.id, off)
 		m.clock.Set(o.now.Add(off))
 		o.totals[jumps]++
 	}
 }
 
-// keepHouse lets a broker write snapshots and clean. It holds locks while it waits, so all else rests.
-func (o *office) keepHouse() {
+// housekeep cleans and checkpoints one broker. These jobs hold locks while they wait, so the fleet
+// must be idle.
+func (o *scenario) housekeep() {
 	o.converge()
 	m := oneOf(o.rng, o.machines...)
-	o.note("broker %d keeps house", m.id)
+	o.logf("broker %d runs housekeeping", m.id)
 	m.check(o.do(m, func() error {
 		m.m.CleanStaging()
 		return m.m.CheckpointAll()
 	}))
 }
 
-// spoil takes a disk away, or lets a partition meet damage, while the others have everything.
-func (o *office) spoil() {
+// loseReplica wipes a disk or marks a replica as corrupt, while the other replicas are complete.
+func (o *scenario) loseReplica() {
 	o.converge()
 	m := oneOf(o.rng, o.machines...)
 	if o.oneIn(2) {
 		o.wipe(m)
 		o.start(m)
 	} else if p, err := m.m.Partition(o.main, o.rng.Int32N(4)); err == nil {
-		o.note("%s of broker %d is damaged", p.Name(), m.id)
-		o.totals[damagedReplicas]++
+		o.logf("%s of broker %d is corrupt", p.Name(), m.id)
+		o.totals[corruptReplicas]++
 		p.JobFailed("a test", log.ErrCorrupt)
 	}
 	for range 3 {
@@ -356,7 +360,7 @@ func (o *office) spoil() {
 	o.converge()
 }
 
-func (o *office) join() {
+func (o *scenario) join() {
 	if len(o.machines) < 5 {
 		m := o.add()
 		m.flags.Join = []string{addrOf(1), addrOf(2)}
@@ -364,8 +368,8 @@ func (o *office) join() {
 	}
 }
 
-// history runs random operations, and judges what they have left.
-func (o *office) history(size, ops int) (totals, error) {
+// history runs random operations and verifies the result.
+func (o *scenario) history(size, ops int) (totals, error) {
 	err := o.run(func() {
 		o.afterRound, o.scrubEvery = o.watch, scrubInterval
 		o.begin(size)
@@ -374,9 +378,9 @@ func (o *office) history(size, ops int) (totals, error) {
 			weights += one.weight
 		}
 		for range ops {
-			i, lot := 0, o.rng.IntN(weights)
-			for ; lot >= fleetOps[i].weight; i++ {
-				lot -= fleetOps[i].weight
+			i, choice := 0, o.rng.IntN(weights)
+			for ; choice >= fleetOps[i].weight; i++ {
+				choice -= fleetOps[i].weight
 			}
 			fleetOps[i].do(o)
 			o.totals[operations]++
@@ -388,15 +392,15 @@ func (o *office) history(size, ops int) (totals, error) {
 	return o.totals, err
 }
 
-// lostCallRounds are more than a broker waits for a call whose frame was lost, and deliveries with it.
+// lostCallRounds exceeds the timeout of a lost RPC, which can delay deliveries.
 const lostCallRounds = 60
 
-// finishAll lets everything come due, and judges.
-func (o *office) finishAll() {
+// finishAll makes all records due and verifies the result.
+func (o *scenario) finishAll() {
 	o.converge()
-	o.pass(farAhead + time.Hour)
+	o.passTime(farAhead + time.Hour)
 	o.rounds(lostCallRounds)
 	o.converge()
 	o.until("deleted topics are forgotten", func() bool { return len(o.machines[0].m.Image().Deleted()) == 0 })
-	o.judge()
+	o.verify()
 }

@@ -48,8 +48,8 @@ func TestACorruptRaftLogCostsOneReplica(t *testing.T) {
 		v.corruptRaftLog(m[0])
 		v.start(m[0])
 		v.until("the replica is rebuilt", func() bool { return m[0].isUp() && v.isRebuilt(m[0]) })
-		if v.converge(); v.said("Raft log is corrupt") != 1 {
-			v.fail("the corruption is logged %d times", v.said("Raft log is corrupt"))
+		if v.converge(); v.countLogged("Raft log is corrupt") != 1 {
+			v.fail("the corruption is logged %d times", v.countLogged("Raft log is corrupt"))
 		}
 		v.postToAll(v.topic.ID, 1)
 	})
@@ -81,7 +81,7 @@ func TestARaftLogWhoseReadsKeepFailingCostsOneReplica(t *testing.T) {
 		segments := fmt.Sprint(dataDir, "/groups/", v.topic.Partitions[0].Group, "/*.log")
 		m[1].disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: segments, Err: vfs.ErrIO})
 		v.until("the start ends", m[1].isUp)
-		if v.rounds(100); v.said("Raft log is corrupt") > 0 {
+		if v.rounds(100); v.countLogged("Raft log is corrupt") > 0 {
 			v.fail("the Raft log was given up before the error had lasted")
 		}
 		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[1]) })
@@ -100,16 +100,16 @@ func TestOnlyAnOlderVersionCountsAsVerifiedWithoutAResponse(t *testing.T) {
 		}
 		v.truncate(m[0])
 		v.start(m[0])
-		v.loses = func(f *frame) bool { return bytes.Contains(f.data, []byte(`"verify"`)) }
+		v.drops = func(f *frame) bool { return bytes.Contains(f.data, []byte(`"verify"`)) }
 		wantKept("the requests were lost")
-		v.loses = func(f *frame) bool {
+		v.drops = func(f *frame) bool {
 			replace(f, `"verify"`, `"absent"`)
 			return false
 		}
 		wantKept("the peers were busy")
-		v.loses = func(f *frame) bool {
+		v.drops = func(f *frame) bool {
 			replace(f, `"verify"`, `"absent"`)
-			replace(f, "and refuses", "and takes no")
+			replace(f, "cannot serve ", "it starts, stops or is busy, and takes no ") // as an older version responds
 			return false
 		}
 		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[0]) })

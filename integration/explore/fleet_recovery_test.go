@@ -23,23 +23,23 @@ func idsOf(machines []*machine) (ids []int32) {
 }
 
 // tryPlan asks a broker for the plan of a recovery.
-func (o *office) tryPlan(at *machine, lost ...*machine) (plan *brokers.RecoveryPlan, err error) {
+func (o *scenario) tryPlan(at *machine, lost ...*machine) (plan *brokers.RecoveryPlan, err error) {
 	b := at.broker
 	err = o.do(at, func() (err error) { plan, err = b.PlanRecovery(o.ctx(), idsOf(lost)); return err })
-	o.note("broker %d plans a recovery: %+v, %v", at.id, plan, err)
+	o.logf("broker %d plans a recovery: %+v, %v", at.id, plan, err)
 	return plan, err
 }
 
 // tryRecover confirms a plan, with all its losses.
-func (o *office) tryRecover(at *machine, plan *brokers.RecoveryPlan) error {
+func (o *scenario) tryRecover(at *machine, plan *brokers.RecoveryPlan) error {
 	b, r := at.broker, brokers.RecoveryRequest{Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: true, AcceptEmpty: true}
 	err := o.do(at, func() error { _, err := b.Recover(o.ctx(), r); return err })
-	o.note("broker %d recovers: %v", at.id, err)
+	o.logf("broker %d recovers: %v", at.id, err)
 	return err
 }
 
 // mustRecover plans and confirms a recovery, and returns the plan.
-func (o *office) mustRecover(at *machine, lost ...*machine) *brokers.RecoveryPlan {
+func (o *scenario) mustRecover(at *machine, lost ...*machine) *brokers.RecoveryPlan {
 	o.until("the broker is open", at.isUp)
 	plan, err := o.tryPlan(at, lost...)
 	if err == nil {
@@ -63,39 +63,39 @@ func plannedFor(plan *brokers.RecoveryPlan, topic string) brokers.PartitionRecov
 	return brokers.PartitionRecovery{}
 }
 
-func (o *office) wantRefusal(err error, text string) {
+func (o *scenario) wantRefusal(err error, text string) {
 	if !errors.Is(err, brokers.ErrRecoveryRefused) || !strings.Contains(err.Error(), text) {
 		o.fail("want a refusal with %q, got %v", text, err)
 	}
 }
 
-func (o *office) wipeAll(machines ...*machine) {
+func (o *scenario) wipeAll(machines ...*machine) {
 	for _, m := range machines {
 		o.wipe(m)
 	}
 }
 
 // fillMain acknowledges a plain and a scheduled record in each partition of the main topic.
-func (o *office) fillMain() {
+func (o *scenario) fillMain() {
 	o.postToAll(o.main, 4)
 	for i := range int32(4) {
-		o.finish("a record is acknowledged", o.post(&letter{topic: o.main, index: i, due: o.now.Add(farAhead)}))
+		o.finish("a record is acknowledged", o.post(&message{topic: o.main, index: i, due: o.now.Add(farAhead)}))
 	}
 	o.rounds(3)
 }
 
-// unseen runs a part of a history whose records and topics are lost afterwards.
-func (o *office) unseen(do func()) {
-	letters, made := len(o.letters), len(o.made)
+// expectLost runs a part of a history whose records and topics will be lost.
+func (o *scenario) expectLost(do func()) {
+	messages, created := len(o.messages), len(o.created)
 	do()
-	for _, l := range o.letters[letters:] {
+	for _, l := range o.messages[messages:] {
 		l.mayBeLost = true
 	}
-	o.made = o.made[:made]
+	o.created = o.created[:created]
 }
 
 // wantThreeReplicas lets all brokers run, and checks that the groups are complete and their epochs have risen.
-func (o *office) wantThreeReplicas() {
+func (o *scenario) wantThreeReplicas() {
 	o.converge()
 	for _, g := range o.machines[0].m.Image().ReplicaGroups() {
 		if len(g.Members) < 3 {
@@ -107,9 +107,9 @@ func (o *office) wantThreeReplicas() {
 }
 
 // inFleetOfFive is inFleet with five brokers, of which all vote in the metadata.
-func inFleetOfFive(t *testing.T, history func(o *office, m []*machine)) {
+func inFleetOfFive(t *testing.T, history func(o *scenario, m []*machine)) {
 	t.Helper()
-	inFleet(t, func(o *office, _ []*machine) {
+	inFleet(t, func(o *scenario, _ []*machine) {
 		o.join()
 		o.join()
 		o.converge()
@@ -118,12 +118,12 @@ func inFleetOfFive(t *testing.T, history func(o *office, m []*machine)) {
 }
 
 func TestRecoveryFromOneOfThreeDisks(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		o.fillMain()
 		o.wipeAll(m[0], m[2])
 		o.stop(m[1])
 		o.start(m[1]) // It never becomes ready.
-		o.start(m[2]) // It waits to be admitted.
+		o.start(m[2]) // It waits to be registered.
 		plan := o.mustRecover(m[1], m[0], m[2])
 		if !plan.MayLose() || plan.EmptiesPartitions() || len(plan.Groups) != 7 {
 			o.fail("the plan is %+v", plan)
@@ -137,7 +137,7 @@ func TestRecoveryFromOneOfThreeDisks(t *testing.T) {
 }
 
 func TestRecoveryRefusesAndChangesNothing(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		o.fillMain()
 		o.end(m[2])
 		_, err := o.tryPlan(m[0], m[1], m[2])
@@ -160,7 +160,7 @@ func TestRecoveryRefusesAndChangesNothing(t *testing.T) {
 		o.end(m[1])
 		o.end(m[2])
 		o.wantRefusal(request(brokers.RecoveryRequest{PlanID: plan.ID, AcceptLoss: true}), "the plan has changed")
-		if o.converge(); m[0].m.Image().RecoveryLife() != 0 || o.said("suspended") > 0 {
+		if o.converge(); m[0].m.Image().RecoveryLife() != 0 || o.countLogged("suspended") > 0 {
 			o.fail("something was changed")
 		}
 	})
@@ -168,10 +168,10 @@ func TestRecoveryRefusesAndChangesNothing(t *testing.T) {
 
 // Broker 1 misses records, a topic and producer ids, and then is the only survivor.
 func TestRecoveryFromALaggingSurvivor(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		o.fillMain()
 		o.end(m[0])
-		o.unseen(func() {
+		o.expectLost(func() {
 			o.fillMain()
 			o.postToAll(o.create(m[1], onBrokers("lost", 2, 3, 1)).ID, 1)
 			o.stop(m[1])
@@ -202,10 +202,10 @@ func TestRecoveryFromALaggingSurvivor(t *testing.T) {
 
 // Broker 1 lags and broker 2 does not. One topic has its only replicas on the lost brokers.
 func TestRecoveryFromTwoOfFiveDisks(t *testing.T) {
-	inFleetOfFive(t, func(o *office, m []*machine) {
+	inFleetOfFive(t, func(o *scenario, m []*machine) {
 		wide, kept := o.create(m[0], onBrokers("wide", 1, 2, 3, 4, 5)), o.create(m[0], onBrokers("kept", 3, 1, 2))
 		gone := o.create(m[0], onBrokers("gone", 3, 4, 5))
-		o.unseen(func() { o.postToAll(gone.ID, 1) })
+		o.expectLost(func() { o.postToAll(gone.ID, 1) })
 		o.postToAll(wide.ID, 1)
 		o.end(m[0])
 		o.fillMain()
@@ -238,7 +238,7 @@ func TestRecoveryFromTwoOfFiveDisks(t *testing.T) {
 
 // The metadata keeps its quorum, and the remaining brokers take the places of the lost ones.
 func TestRecoveryOfOneGroup(t *testing.T) {
-	inFleetOfFive(t, func(o *office, m []*machine) {
+	inFleetOfFive(t, func(o *scenario, m []*machine) {
 		topic := o.create(m[0], onBrokers("t", 4, 5, 1))
 		o.postToAll(topic.ID, 1)
 		o.fillMain()
@@ -257,7 +257,7 @@ func TestRecoveryOfOneGroup(t *testing.T) {
 // Broker 3 has been replaced, and its group enters the joint change. Then brokers 1 and 3 are a majority of the new
 // voters, but not of the old ones.
 func TestRecoveryDuringAJointChange(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		topic := o.create(m[0], onBrokers("t", 1, 2, 3))
 		o.postToAll(topic.ID, 1)
 		o.fillMain()
@@ -269,13 +269,13 @@ func TestRecoveryDuringAJointChange(t *testing.T) {
 			return s.Changing && len(s.Learners) == 0 && s.Voters[2]/10_000_000_000 > 3
 		}
 		isCaught := false
-		o.loses = func(one *frame) bool {
+		o.drops = func(one *frame) bool {
 			isCaught = isCaught || isJoint()
 			return isCaught && (one.from == m[1] || one.to == m[1])
 		}
 		o.until("the change is joint", func() bool { return isCaught })
 		o.wipe(m[1])
-		o.loses = nil
+		o.drops = nil
 		for _, g := range o.mustRecover(m[2], m[1]).Groups {
 			if isCaught = isCaught && g.ID != id; g.ID == id && !g.MayLose {
 				o.fail("the plan overlooks the outgoing voters: %+v", g)
@@ -293,10 +293,10 @@ func TestRecoveryDuringAJointChange(t *testing.T) {
 func TestRecoveryIsFinishedAfterACrash(t *testing.T) {
 	for _, victim := range []int{0, 1} {
 		for nth, hasCrashed := 1, true; hasCrashed; nth += 1 + nth/4 {
-			inFleet(t, func(o *office, m []*machine) {
+			inFleet(t, func(o *scenario, m []*machine) {
 				o.fillMain()
 				lost := m[1:]
-				if victim == 1 { // It follows, and the other survivor's disk is outdated.
+				if victim == 1 { // The victim is a second survivor, with a stale disk.
 					o.backUp(m[1])
 					o.fillMain()
 					o.end(m[1])
@@ -327,15 +327,15 @@ func TestRecoveryIsFinishedAfterACrash(t *testing.T) {
 	}
 }
 
-// The brokers that were declared lost were only cut off, and have gone on by themselves.
+// The brokers that were declared lost were only partitioned away, and have kept working.
 func TestLostBrokersThatReturnAreStopped(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		o.fillMain()
 		o.isolate(m[0])
-		o.unseen(o.fillMain)
+		o.expectLost(o.fillMain)
 		o.end(m[2])
 		o.mustRecover(m[0], m[1], m[2])
-		m[1].mayBeRefused, m[2].mayBeRefused, o.loses = true, true, nil
+		m[1].mayBeRefused, m[2].mayBeRefused, o.drops = true, true, nil
 		o.start(m[2])
 		for _, one := range m[1:] {
 			o.until("the lost broker stops", func() bool { return !one.isRunning })
@@ -351,7 +351,7 @@ func TestLostBrokersThatReturnAreStopped(t *testing.T) {
 }
 
 // restoreBackups puts all disks back, and starts some of the brokers.
-func (o *office) restoreBackups(start ...*machine) {
+func (o *scenario) restoreBackups(start ...*machine) {
 	for _, m := range o.machines {
 		o.end(m)
 		m.mount(m.backup)
@@ -365,7 +365,7 @@ func (o *office) restoreBackups(start ...*machine) {
 }
 
 func TestRecoveryFromBackupsOfDifferentTimes(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		for i, one := range []*machine{m[0], m[2], m[1]} {
 			for range 4 {
 				o.fillMain()
@@ -376,14 +376,14 @@ func TestRecoveryFromBackupsOfDifferentTimes(t *testing.T) {
 		}
 		o.restoreBackups(m...)
 		o.rounds(100)
-		outdated := o.said("older than it was")
+		stale := o.countLogged("disk is stale")
 		for _, g := range o.mustRecover(m[0]).Groups {
 			if g.Rebuilt != nil || len(g.Partitions) > 0 && g.Source != 2 {
 				o.fail("the plan says %+v", g)
 			}
 		}
-		if o.wantThreeReplicas(); o.said("older than it was") > outdated {
-			o.fail("a member is outdated again after the recovery")
+		if o.wantThreeReplicas(); o.countLogged("disk is stale") > stale {
+			o.fail("a member is stale again after the recovery")
 		}
 	})
 }
@@ -391,11 +391,11 @@ func TestRecoveryFromBackupsOfDifferentTimes(t *testing.T) {
 // Two restored brokers take records before the third one, whose backup has other records at the same offsets, is
 // started.
 func TestRecoveryNamesTheRecordsThatItDiscards(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		topic := o.create(m[0], onBrokers("t", 1, 2, 3))
 		producer := batch.NoProducerID
 		write := func(value string) {
-			l := &letter{topic: topic.ID, value: value}
+			l := &message{topic: topic.ID, value: value}
 			o.finish("a record is acknowledged", o.client(func() {
 				for !o.offer(l, l.batch(o.now, producer)) {
 					_ = o.await(nil)
@@ -410,7 +410,7 @@ func TestRecoveryNamesTheRecordsThatItDiscards(t *testing.T) {
 		o.restoreBackups(m[0], m[1])
 		write("after!")
 		o.wipe(m[1])
-		o.loses = func(one *frame) bool { return one.data[1] == 1 } // No group hears of the other history.
+		o.drops = func(one *frame) bool { return one.data[1] == 1 } // No Raft group learns of the diverged history.
 		o.start(m[2])
 		o.until("the broker is open", m[2].isUp)
 		plan, err := o.tryPlan(m[0], m[1])
@@ -420,7 +420,7 @@ func TestRecoveryNamesTheRecordsThatItDiscards(t *testing.T) {
 		if p := plannedFor(plan, "t"); !plan.MayLose() || !slices.Equal(p.DiscardedOn, []int32{3}) {
 			o.fail("the plan is %+v", plan)
 		}
-		o.loses = func(one *frame) bool { return one.data[1] == 1 && m[0].m.Image().RecoveryLife() == 0 }
+		o.drops = func(one *frame) bool { return one.data[1] == 1 && m[0].m.Image().RecoveryLife() == 0 }
 		if err := o.tryRecover(m[0], plan); err != nil {
 			o.fail("recover: %w", err)
 		}
@@ -430,7 +430,7 @@ func TestRecoveryNamesTheRecordsThatItDiscards(t *testing.T) {
 
 // The only survivor has one corrupt partition. The other partitions of its group come back.
 func TestRecoveryFromADamagedSurvivor(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		bad, good := o.create(m[0], onBrokers("bad", 1, 2, 3)), o.create(m[0], onBrokers("good", 1, 2, 3))
 		o.postToAll(bad.ID, 1)
 		o.postToAll(good.ID, 1)
@@ -454,7 +454,7 @@ func TestRecoveryFromADamagedSurvivor(t *testing.T) {
 // Broker 1 cannot tell whether it has acknowledged its last write, and waits for a voter that is lost. So two
 // running voters of three elect no leader.
 func TestRecoveryEndsTheWaitAfterATornWrite(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		topic := o.create(m[0], onBrokers("t", 1, 2, 3))
 		o.postToAll(topic.ID, 1)
 		o.fillMain()
@@ -478,7 +478,7 @@ func TestRecoveryEndsTheWaitAfterATornWrite(t *testing.T) {
 	})
 }
 
-func (o *office) upgrade(at *machine, lost ...*machine) (from int, err error) {
+func (o *scenario) upgrade(at *machine, lost ...*machine) (from int, err error) {
 	err = o.do(at, func() (err error) { from, err = at.broker.Upgrade(o.ctx(), idsOf(lost)); return err })
 	return from, err
 }
@@ -505,9 +505,9 @@ func bootstrapAtLevel2(m *machine) error {
 }
 
 // inFleetAtLevel2 is inFleet for a cluster that an older version has bootstrapped.
-func inFleetAtLevel2(t *testing.T, history func(o *office, m []*machine)) {
+func inFleetAtLevel2(t *testing.T, history func(o *scenario, m []*machine)) {
 	t.Helper()
-	inOffice(t, func(o *office) {
+	inScenario(t, func(o *scenario) {
 		first := o.add()
 		if err := bootstrapAtLevel2(first); err != nil {
 			o.fail("bootstrap: %w", err)
@@ -530,7 +530,7 @@ func inFleetAtLevel2(t *testing.T, history func(o *office, m []*machine)) {
 }
 
 func TestUpgradeNeedsEveryBroker(t *testing.T) {
-	inFleetAtLevel2(t, func(o *office, m []*machine) {
+	inFleetAtLevel2(t, func(o *scenario, m []*machine) {
 		o.end(m[2])
 		o.rounds(30)
 		_, err := o.upgrade(m[0])
@@ -545,7 +545,7 @@ func TestUpgradeNeedsEveryBroker(t *testing.T) {
 }
 
 func TestUpgradeRemovesLostBrokers(t *testing.T) {
-	inFleetAtLevel2(t, func(o *office, m []*machine) {
+	inFleetAtLevel2(t, func(o *scenario, m []*machine) {
 		o.wipe(m[0])
 		if _, err := o.upgrade(m[1], m[0]); err != nil || m[1].m.Image().Broker(1) != nil {
 			o.fail("upgrade: %v", err)
@@ -555,7 +555,7 @@ func TestUpgradeRemovesLostBrokers(t *testing.T) {
 }
 
 func TestRecoveryRaisesTheLevel(t *testing.T) {
-	inFleetAtLevel2(t, func(o *office, m []*machine) {
+	inFleetAtLevel2(t, func(o *scenario, m []*machine) {
 		o.wipeAll(m[0], m[1])
 		if plan := o.mustRecover(m[2], m[0], m[1]); plan.Level != 2 {
 			o.fail("the plan is %+v", plan)

@@ -16,9 +16,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// victim is a partition on three brokers whose five batches are in the segments, and in no memory.
+// victim is a partition on three brokers. Its five batches are in the segment files, and are not
+// cached.
 type victim struct {
-	*office
+	*scenario
 	topic *metadata.Topic
 }
 
@@ -26,7 +27,7 @@ const firstSegment = "/00000000000000000000.log"
 
 func withVictim(t *testing.T, history func(v victim, m []*machine)) {
 	t.Helper()
-	inFleet(t, func(o *office, m []*machine) {
+	inFleet(t, func(o *scenario, m []*machine) {
 		v := victim{o, o.create(m[0], onBrokers("t", 1, 2, 3))}
 		for range 5 {
 			o.postToAll(v.topic.ID, 1)
@@ -77,8 +78,8 @@ func newestSegment(m *machine, dir string) string {
 // flip corrupts the records of a batch.
 func (v victim) flip(m *machine, nth int) { flipInBatch(m, v.segment(), nth, batch.HeaderBytes+3) }
 
-// meet lets a broker read its replica, as a fetch or a job would.
-func (v victim) meet(m *machine) {
+// hitCorruption makes a broker read its corrupt replica, as a fetch or a job would.
+func (v victim) hitCorruption(m *machine) {
 	p, err := m.m.Partition(v.topic.ID, 0)
 	m.check(err)
 	if err = p.ReadAll(0, func(batch.Batch) error { return nil }); !errors.Is(err, log.ErrCorrupt) {
@@ -87,7 +88,8 @@ func (v victim) meet(m *machine) {
 	p.JobFailed("a read", err)
 }
 
-// awaitRepair waits until the partition takes writes, and checks that none of some replicas was rebuilt.
+// awaitRepair waits until the partition accepts writes, and checks that the given replicas were
+// repaired without a rebuild.
 func (v victim) awaitRepair(m ...*machine) {
 	v.rounds(2)
 	v.postToAll(v.topic.ID, 1)
@@ -108,11 +110,11 @@ func (v victim) scrubOften(m *machine) {
 
 func TestThreeReplicasAreCorruptInDifferentBatches(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
-		flipInBatch(m[0], v.segment(), 1, 11) // the length: nothing behind it can be served
+		flipInBatch(m[0], v.segment(), 1, 11) // the length field, which makes all later batches unreadable
 		v.flip(m[1], 2)
 		v.flip(m[2], 3)
 		for _, one := range m {
-			v.meet(one)
+			v.hitCorruption(one)
 		}
 		v.awaitRepair(m...)
 	})
@@ -121,7 +123,7 @@ func TestThreeReplicasAreCorruptInDifferentBatches(t *testing.T) {
 func TestOneDiskIsEmptyAndTwoReplicasAreCorrupt(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		v.flip(m[0], 3)
-		v.flip(m[1], 1) // Nobody has met this one, and it is in the way of the other.
+		v.flip(m[1], 1) // This corruption is undetected, and precedes the other corrupt batch.
 		v.wipe(m[2])
 		v.start(m[2])
 		v.awaitRepair(m[0], m[1])
@@ -137,12 +139,12 @@ func TestStartsMeetCorruptionOnAllReplicas(t *testing.T) {
 		for i, one := range m {
 			p, err := one.m.Partition(v.topic.ID, 0)
 			one.check(err)
-			_, err = p.Replica().Log(0).Flush() // The batches are behind the recovery point.
+			_, err = p.Replica().Log(0).Flush() // The batches are beyond the recovery point.
 			one.check(err)
 			v.end(one)
 			v.flip(one, 5+i)
 		}
-		v.mend()
+		v.clearFaults()
 		v.awaitRepair(m...)
 	})
 }
@@ -206,9 +208,9 @@ func TestTheScrubHealsTheMetadataLogAndARaftLog(t *testing.T) {
 		for _, path := range paths {
 			flipInBatch(m[1], path, 0, batch.HeaderBytes+3)
 		}
-		v.until("all are found", func() bool { return v.said("the scrub has found") == len(paths) })
+		v.until("all are found", func() bool { return v.countLogged("the scrub has found") == len(paths) })
 		v.until("all are gone", func() bool { return len(m[1].m.ScrubReport().Corrupt) == 0 })
-		if v.said("drops its copy") > 0 {
+		if v.countLogged("rebuilding it from the leader") > 0 {
 			v.fail("a replica was rebuilt")
 		}
 		v.stop(m[1])
@@ -220,29 +222,29 @@ func TestADamagedMetadataMemberIsRepairedAndOpenedAgain(t *testing.T) {
 		v.stop(m[2])
 		v.create(m[0], onBrokers("a", 1, 2, 3))
 		v.create(m[0], onBrokers("b", 1, 2, 3))
-		for i, one := range m[:2] { // Each meets it when it leads, and lets the third broker catch up.
+		for i, one := range m[:2] { // Each detects it as the leader, while the third broker catches up.
 			flipInBatch(one, newestSegment(one, dataDir+"/metadata/log"), -1-i, batch.HeaderBytes+3)
 		}
-		if v.converge(); v.said("opens them again") == 0 {
+		if v.converge(); v.countLogged("are intact; reopening them") == 0 {
 			v.fail("no member was opened again")
 		}
 		v.create(m[0], onBrokers("later", 1, 2, 3))
 	})
 }
 
-// The released version stored a verdict after any read error.
+// The released version durably marked a member as corrupt after any read error.
 func TestAStartClearsAVerdictOnlyIfTheBytesAreIntact(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		for _, one := range m {
 			v.flip(one, 2)
-			v.meet(one)
+			v.hitCorruption(one)
 		}
 		restartAll := func() {
 			v.rounds(20)
 			for _, one := range m {
 				v.stop(one)
 			}
-			v.mend()
+			v.clearFaults()
 			v.rounds(100)
 		}
 		restartAll()
@@ -255,7 +257,7 @@ func TestAStartClearsAVerdictOnlyIfTheBytesAreIntact(t *testing.T) {
 			v.stop(one)
 			v.flip(one, 2)
 		}
-		v.mend()
+		v.clearFaults()
 		v.rounds(100)
 		for _, one := range m {
 			if c := v.member(one).Condition; c != group.Fit || v.isRebuilt(one) {
@@ -263,7 +265,7 @@ func TestAStartClearsAVerdictOnlyIfTheBytesAreIntact(t *testing.T) {
 			}
 		}
 		if restartAll(); v.member(m[0]).Condition != group.Fit {
-			v.fail("the verdict is back")
+			v.fail("the member is marked as corrupt again")
 		}
 	})
 }
@@ -301,8 +303,8 @@ func TestALeaderWhoseReadsFailHandsOver(t *testing.T) {
 		}
 		m[0].disk.Clear()
 		v.until("it leads again", func() bool { return v.member(m[0]).Leads })
-		if v.said("damaged") > 0 || v.said("reads from the disk fail") != 1 || v.isRebuilt(m[0]) {
-			v.fail("the error is taken for damage, or is not logged once")
+		if v.loggedCorruption() || v.countLogged("reads from the disk fail") != 1 || v.isRebuilt(m[0]) {
+			v.fail("the read error is treated as corruption, or is not logged exactly once")
 		}
 	})
 }
@@ -311,8 +313,8 @@ func TestALeaderWhoseReadsFailHandsOver(t *testing.T) {
 func (v victim) startUnreadable(m *machine) {
 	v.stop(m)
 	v.start(m)
-	note := strings.TrimSuffix(v.segment(), firstSegment) + "/recovery-point"
-	m.disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: note, Err: vfs.ErrIO})
+	path := strings.TrimSuffix(v.segment(), firstSegment) + "/recovery-point"
+	m.disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: path, Err: vfs.ErrIO})
 	v.until("the start ends", m.isUp)
 }
 
@@ -320,8 +322,8 @@ func TestAReadErrorAtAStartIsRetried(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		v.startUnreadable(m[1])
 		v.rounds(100)
-		if v.converge(); v.said("damaged") > 0 || v.isRebuilt(m[1]) {
-			v.fail("the error is taken for damage")
+		if v.converge(); v.loggedCorruption() || v.isRebuilt(m[1]) {
+			v.fail("the read error is treated as corruption")
 		}
 	})
 }

@@ -21,26 +21,27 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// roundsMax is after how many ticks a fleet counts as standing still.
+// roundsMax is the number of rounds after which a wait times out.
 const roundsMax = 1500
 
 // roundTime is the time that a round takes: one tick of the brokers.
 const roundTime = 100 * time.Millisecond
 
-// fleet is whole brokers, with their metadata and placement, and the network between them. Whatever has to
-// wait is a task; one runs at a time, so a seed says all that happens.
+// fleet is a simulated cluster of complete brokers and their network. Every blocking operation runs
+// as a task. Only one task runs at a time, so the seed determines the history.
 type fleet struct {
 	rng      *rand.Rand
 	now      time.Time // the true time
 	machines []*machine
 	limits   brokers.Limits
 	network  []frame
-	// loses is asked about each frame; isLossy lets some be lost, late and repeated besides.
-	loses   func(f *frame) bool
+	// drops reports whether to drop a frame. isLossy additionally drops, delays and duplicates random
+	// frames.
+	drops   func(f *frame) bool
 	isLossy bool
 	// staleNames has the addresses that lead to another machine than the one that advertises them.
 	staleNames map[string]*machine
-	// afterRound, if set, checks what must always hold.
+	// afterRound, if set, checks the invariants.
 	afterRound func()
 	scrubEvery time.Duration // 0: brokers do not scrub
 	driver     *cluster      // nil unless the workload of a world drives the fleet
@@ -60,14 +61,14 @@ type machine struct {
 	*node
 	f        *fleet
 	id       int32
-	as       int32 // the id that it starts with, if not its own
+	as       int32 // node ID to start with, if different from id
 	clock    *clock.Manual
 	flags    brokers.Options // Peers or Join
 	isSingle bool
 	addr     string
-	troubles
+	faultState
 
-	// Of one process, which has no manager until it is open.
+	// These fields belong to the current process, which has no Manager until Open returns.
 	broker                    *brokers.Broker
 	isRunning, isEnding       bool
 	isPaused, isDelivering    bool
@@ -81,7 +82,7 @@ type frame struct {
 	data     []byte
 }
 
-// task is something that a machine or a client does, and that lets others go on while it waits.
+// task is an operation of a machine or a client. It yields to other tasks while it waits.
 type task struct {
 	on     *machine // nil: a client
 	isDone bool
@@ -113,17 +114,18 @@ func (f *fleet) oneIn(n int) bool { return f.rng.IntN(n) == 0 }
 
 // noise marks the log lines that the trace leaves out, such as the last errors of a process that was ended.
 var noise = []string{
-	"deleted segments below the log's start", "replayed the commit journal", errKilled.Error(), vfs.ErrCrashed.Error(),
+	"deleted segments below the log start offset", "replayed the commit journal", errKilled.Error(),
+	vfs.ErrCrashed.Error(),
 }
 
-func (f *fleet) note(format string, args ...any) {
+func (f *fleet) logf(format string, args ...any) {
 	for _, line := range f.logs.TakeAll() {
 		text := fmt.Sprint("    ", line.Message, " ", line.ContextMap())
 		if !slices.ContainsFunc(noise, func(part string) bool { return strings.Contains(text, part) }) {
 			f.trace = append(f.trace, text)
 		}
-		if line.Message == "this member's copy is whole" {
-			f.totals[copies]++
+		if line.Message == "snapshot transfer completed" {
+			f.totals[transfers]++
 		}
 	}
 	f.trace = append(f.trace, f.now.Format("04:05.0 ")+fmt.Sprintf(format, args...))
@@ -131,7 +133,7 @@ func (f *fleet) note(format string, args ...any) {
 
 func (f *fleet) fail(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
 
-// run runs a history. Whatever goes wrong becomes one error with the last things that happened.
+// run runs a history. It converts any failure into an error that includes the last events.
 func (f *fleet) run(history func()) (err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -142,7 +144,7 @@ func (f *fleet) run(history func()) (err error) {
 		default:
 			err = fmt.Errorf("%v\n%s", r, debug.Stack())
 		}
-		f.note("the end")
+		f.logf("the end")
 		err = fmt.Errorf("%w\n%s\n%s", err, strings.Join(f.trace[max(0, len(f.trace)-*fleetTrace):], "\n"), f.describe())
 	}()
 	history()
@@ -179,7 +181,7 @@ func (f *fleet) add() *machine {
 
 func addrOf(id int32) string { return fmt.Sprint("broker-", id) }
 
-// isLive says that the machine's process runs.
+// isLive reports whether the machine's process is running.
 func (m *machine) isLive() bool { return m.isRunning && !m.isEnding && !m.isDown() }
 
 func (m *machine) isUp() bool { return m.isLive() && m.m != nil && m.broker != nil }
@@ -209,14 +211,15 @@ func (f *fleet) resolve(addr string) *machine {
 // isResponsive reports whether a machine's process may run anything beside its heartbeat.
 func (m *machine) isResponsive() bool { return !m.isPaused && m.blocked == nil }
 
-// check takes an error of a process. Only its end or a fault of its disk excuses one.
+// check fails the history on an error, unless the process has ended or an injected fault explains
+// it.
 func (m *machine) check(err error) {
 	switch {
 	case err == nil || !m.isLive():
-	case m.mayBeRefused, m.f.totals[jumps] > 0 && strings.Contains(err.Error(), "its clock is"):
+	case m.mayBeRefused, m.f.totals[jumps] > 0 && strings.Contains(err.Error(), "its clock differs"):
 		m.refusal, m.isEnding = err, true
 	case m.mayExit(), m.isOfFlippedIndex(err), m.f.driver != nil && m.f.driver.expectsExit(m, err):
-		m.f.note("broker %d exits: %v", m.id, err)
+		m.f.logf("broker %d exits: %v", m.id, err)
 		m.refusal, m.isEnding = err, true
 	case partition.IsTransient(err) && m.diskFailed() && m.m == nil:
 		m.isEnding = true
@@ -227,9 +230,9 @@ func (m *machine) check(err error) {
 
 // start begins a machine's process.
 func (f *fleet) start(m *machine) {
-	f.note("broker %d starts", m.id)
+	f.logf("broker %d starts", m.id)
 	m.beginProcess()
-	m.armTroubles()
+	m.armFaults()
 	m.isRunning, m.broker, m.refusal, m.options.OnFailure = true, nil, nil, m.check
 	if !m.isSingle {
 		o := m.flags
@@ -301,7 +304,7 @@ func (f *fleet) await(m *machine) error {
 	for f.running != nil && (m == nil || m.isLive()) {
 		t := f.running
 		on := t.on
-		t.on = m // A client is inside the machine.
+		t.on = m // A client's task is executing on this machine.
 		t.yield(struct{}{})
 		if t.on = on; m == nil || m.isResponsive() || m.blocked == t {
 			break
@@ -313,7 +316,7 @@ func (f *fleet) await(m *machine) error {
 	return nil
 }
 
-// end ends a process, if there is one: what waits in it fails.
+// end kills the machine's process, if any, and fails the tasks that wait in it.
 func (f *fleet) end(m *machine) {
 	if !m.isRunning {
 		return
@@ -321,7 +324,7 @@ func (f *fleet) end(m *machine) {
 	m.isEnding = true
 	f.drain(m)
 	if cut := m.endProcess(); cut != nil {
-		f.note("broker %d has lost power", m.id)
+		f.logf("broker %d has lost power", m.id)
 		if f.totals[powerCuts]++; cut.atSync {
 			f.totals[cutsAtSyncs]++
 		}
@@ -347,7 +350,7 @@ func (f *fleet) drain(m *machine) {
 
 // stop ends a process as SIGTERM does.
 func (f *fleet) stop(m *machine) {
-	f.note("broker %d stops", m.id)
+	f.logf("broker %d stops", m.id)
 	if m.broker != nil {
 		f.finish("the broker has left", f.spawn(m, func() { m.broker.Leave(f.ctx()) }))
 	}
@@ -365,16 +368,16 @@ func (f *fleet) stop(m *machine) {
 
 // wipe gives a machine an empty disk.
 func (f *fleet) wipe(m *machine) {
-	f.note("broker %d loses its disk", m.id)
+	f.logf("broker %d loses its disk", m.id)
 	f.end(m)
 	m.disarmCut()
 	m.mount(vfs.NewCrash(f.rng.Uint64()))
-	m.flags, m.flipped, m.isRestored, m.refusal = brokers.Options{Join: f.addrsBeside(m)}, nil, false, nil
+	m.flags, m.flipped, m.isRestored, m.refusal = brokers.Options{Join: f.otherAddrs(m)}, nil, false, nil
 	f.totals[lostDisks]++
 }
 
-// addrsBeside returns the addresses of all other machines.
-func (f *fleet) addrsBeside(m *machine) (addrs []string) {
+// otherAddrs returns the addresses of all other machines.
+func (f *fleet) otherAddrs(m *machine) (addrs []string) {
 	for _, other := range f.machines {
 		if other != m {
 			addrs = append(addrs, other.addr)
@@ -400,13 +403,14 @@ func (f *fleet) step(m *machine) {
 	}
 }
 
-// exchange steps the brokers and delivers their frames. It reports whether the network fell silent in so many trips.
+// exchange steps the brokers and delivers their frames. It reports whether the network became idle
+// within the given number of trips.
 func (f *fleet) exchange(trips int) bool {
 	for range trips {
 		for _, m := range f.machines {
 			f.step(m)
 		}
-		if !f.carry() {
+		if !f.deliverFrames() {
 			return true
 		}
 	}
@@ -422,9 +426,9 @@ func (f *fleet) resumeAll() {
 	f.tasks = slices.DeleteFunc(f.tasks, func(t *task) bool { return t.isDone })
 }
 
-// round lets a tick go by.
+// round advances the simulation by one tick.
 func (f *fleet) round() {
-	f.pass(roundTime)
+	f.passTime(roundTime)
 	f.tick()
 	f.exchange(50)
 	f.resumeAll()
@@ -440,7 +444,7 @@ func (f *fleet) round() {
 	}
 }
 
-func (f *fleet) pass(d time.Duration) {
+func (f *fleet) passTime(d time.Duration) {
 	f.now = f.now.Add(d)
 	for _, m := range f.machines {
 		m.clock.Advance(d)
@@ -455,19 +459,19 @@ func (m *machine) deliver() {
 	}
 }
 
-// carry lets the frames arrive, and reports whether any has.
-func (f *fleet) carry() (any bool) {
+// deliverFrames delivers the queued frames, and reports whether any arrived.
+func (f *fleet) deliverFrames() (any bool) {
 	sent := f.network
 	f.network = nil
 	for _, one := range sent {
 		if f.isLossy && f.oneIn(20) {
-			f.network = append(f.network, one) // again, or late
+			f.network = append(f.network, one) // duplicated or delayed
 			if f.oneIn(2) {
 				continue
 			}
 		}
 		to := one.to
-		if !to.isLive() || to.broker == nil || to.isPaused || f.loses != nil && f.loses(&one) || f.isLossy && f.oneIn(25) {
+		if !to.isLive() || to.broker == nil || to.isPaused || f.drops != nil && f.drops(&one) || f.isLossy && f.oneIn(25) {
 			continue
 		}
 		any = true
@@ -484,11 +488,11 @@ func (f *fleet) rounds(n int) {
 	}
 }
 
-// until lets time go by until something is so.
-func (f *fleet) until(what string, isSo func() bool) {
-	for i := 0; !isSo(); i++ {
+// until runs rounds until cond is true.
+func (f *fleet) until(what string, cond func() bool) {
+	for i := 0; !cond(); i++ {
 		if i == roundsMax {
-			f.fail("it does not come to be that %s", what)
+			f.fail("timed out waiting until %s", what)
 		}
 		f.round()
 	}
@@ -496,14 +500,14 @@ func (f *fleet) until(what string, isSo func() bool) {
 
 func (f *fleet) finish(what string, t *task) { f.until(what, func() bool { return t.isDone }) }
 
-// do has a machine do something, and waits for it.
+// do runs a function as a task on m, and waits for it.
 func (f *fleet) do(m *machine, do func() error) (err error) {
-	f.finish("a request is answered", f.spawn(m, func() { err = do() }))
+	f.finish("a request has completed", f.spawn(m, func() { err = do() }))
 	return err
 }
 
-// isolate loses all frames from and to a machine.
+// isolate drops all frames from and to a machine.
 func (f *fleet) isolate(m *machine) {
-	f.note("broker %d is cut off", m.id)
-	f.loses = func(one *frame) bool { return one.from == m || one.to == m }
+	f.logf("broker %d is cut off", m.id)
+	f.drops = func(one *frame) bool { return one.from == m || one.to == m }
 }

@@ -20,22 +20,23 @@ const (
 	falseOKMax = 10 * time.Second
 	// hungLeaderMax bounds for how long a broker whose disk hangs is shown as a leader, or as healthy.
 	hungLeaderMax = 10 * time.Second
-	// probeEvery is the pause after a write that a partition has taken, and probeAgain that after any other try.
+	// probeEvery is the interval after a successful probe, and probeAgain the interval after any
+	// other.
 	probeEvery, probeAgain = 3 * time.Second, 500 * time.Millisecond
 )
 
-// Of the checks.
+// Counters of the availability checks.
 const (
-	probesAcked   figure = "probes acknowledged"
-	outagesJudged figure = "reports judged while a partition took no write"
+	probesAcked    counter = "probes acknowledged"
+	outagesChecked counter = "health reports checked during an outage"
 )
 
-// watched is what the checks remember through a history.
+// watched is the state that the checks keep throughout a history.
 type watched struct {
 	clusterID string
 	epochs    map[metadata.ReplicaGroupID]group.Term // the highest that any broker has shown
 	shown     map[*machine]*shownEpochs
-	probes    []*letter
+	probes    []*message
 }
 
 // shownEpochs are the leader epochs that one process has shown last.
@@ -53,12 +54,12 @@ type partitionOf struct {
 type probe struct {
 	nextAt, ackedAt time.Time
 	failingSince    time.Time // zero if the last try was acknowledged
-	// saidOK is for how long each broker has reported no problem since then.
-	saidOK map[*machine]time.Duration
+	// reportedOK is how long each broker has reported no problem since failingSince.
+	reportedOK map[*machine]time.Duration
 }
 
 // watch runs the checks after a round.
-func (o *office) watch() {
+func (o *scenario) watch() {
 	for _, m := range o.up() {
 		o.checkCluster(m)
 		o.checkEpochs(m)
@@ -70,15 +71,15 @@ func (o *office) watch() {
 	}
 }
 
-func (o *office) checkCluster(m *machine) {
+func (o *scenario) checkCluster(m *machine) {
 	id := m.m.Image().ClusterID()
 	if o.watched.clusterID = cmp.Or(o.watched.clusterID, id); id != "" && id != o.watched.clusterID {
 		o.fail("broker %d has begun a second cluster", m.id)
 	}
 }
 
-// checkEpochs demands that a process never shows clients a lower leader epoch than before.
-func (o *office) checkEpochs(m *machine) {
+// checkEpochs checks that the leader epochs that a process shows to clients never decrease.
+func (o *scenario) checkEpochs(m *machine) {
 	w := &o.watched
 	if w.shown == nil {
 		w.shown, w.epochs = map[*machine]*shownEpochs{}, map[metadata.ReplicaGroupID]group.Term{}
@@ -99,9 +100,9 @@ func (o *office) checkEpochs(m *machine) {
 	}
 }
 
-// checkFinalEpochs demands of a whole fleet that no leader has a lower epoch than any broker has ever shown. Clients
-// would ignore it.
-func (o *office) checkFinalEpochs() {
+// checkFinalEpochs checks that no leader of a converged fleet has a lower epoch than any broker has
+// ever shown. Clients would ignore such a leader.
+func (o *scenario) checkFinalEpochs() {
 	v := o.machines[0].broker.View()
 	for _, g := range v.Image.ReplicaGroups() {
 		if epoch := v.Leadership(g.ID).Term; epoch < o.watched.epochs[g.ID] {
@@ -111,9 +112,9 @@ func (o *office) checkFinalEpochs() {
 }
 
 // eachProbed calls fn for the partitions that existed when the incident began, unless they may have been deleted.
-func (o *office) eachProbed(fn func(t *metadata.Topic, index int32, p *probe)) {
+func (o *scenario) eachProbed(fn func(t *metadata.Topic, index int32, p *probe)) {
 	for _, t := range o.incident.image.Topics() {
-		if _, isDoomed := o.deleted[t.ID]; isDoomed {
+		if _, isDeleting := o.deleted[t.ID]; isDeleting {
 			continue
 		}
 		for i := range int32(len(t.Partitions)) {
@@ -126,9 +127,9 @@ func (o *office) eachProbed(fn func(t *metadata.Topic, index int32, p *probe)) {
 	}
 }
 
-// checkWrites probes all partitions. It demands that brokers report those that take no write, and that all take writes
-// soon after the faults have stopped.
-func (o *office) checkWrites() {
+// checkWrites probes all partitions. Brokers must report each partition that rejects writes, and
+// all partitions must accept writes soon after the faults stop.
+func (o *scenario) checkWrites() {
 	reports := map[*machine]*brokers.Report{}
 	o.eachProbed(func(t *metadata.Topic, index int32, p *probe) {
 		if !o.incident.now.Before(p.nextAt) {
@@ -141,31 +142,32 @@ func (o *office) checkWrites() {
 			if reports[m] == nil {
 				reports[m] = m.m.ClusterReport()
 			}
-			if o.totals[outagesJudged]++; !m.broker.Serves() || !saysOK(reports[m], t.Partitions[index].Group) {
+			if o.totals[outagesChecked]++; !m.broker.Serves() || !reportsOK(reports[m], t.Partitions[index].Group) {
 				continue
 			}
-			if p.saidOK[m] += roundTime; p.saidOK[m] > falseOKMax {
+			if p.reportedOK[m] += roundTime; p.reportedOK[m] > falseOKMax {
 				o.fail("%s-%d has taken no write for %v, and broker %d has reported no problem for %v", t.Name, index,
 					o.incident.now.Sub(p.failingSince), m.id, falseOKMax)
 			}
 		}
-		calm := o.incident.calmSince
-		if !calm.IsZero() && min(o.incident.now.Sub(calm), o.incident.now.Sub(p.failingSince)) > writesAgainMax {
+		since := o.incident.faultFreeSince
+		if !since.IsZero() && min(o.incident.now.Sub(since), o.incident.now.Sub(p.failingSince)) > writesAgainMax {
 			o.fail("%s-%d of group %d takes no write %v after the faults have stopped", t.Name, index,
 				t.Partitions[index].Group, writesAgainMax)
 		}
 	})
 }
 
-// saysOK reports whether a broker sees no problem with a group. A broker that does not hear the leader cannot know
-// more than it says, which is that the leader is down.
-func saysOK(r *brokers.Report, id metadata.ReplicaGroupID) bool {
+// reportsOK reports whether a broker sees no problem with a Raft group. A report that the leader is
+// down counts as a problem, because a broker that cannot reach the leader knows no more.
+func reportsOK(r *brokers.Report, id metadata.ReplicaGroupID) bool {
 	i := slices.IndexFunc(r.Groups, func(g brokers.GroupReport) bool { return g.ID == id })
 	return i >= 0 && !r.Groups[i].Problem.IsLasting() && !slices.Contains(r.Down(), r.Groups[i].Node)
 }
 
-// checkHungDisks demands that every broker reports one whose disk hangs, and does not send clients there.
-func (o *office) checkHungDisks() {
+// checkHungDisks checks that every broker reports a peer whose disk hangs, and does not name it as
+// a leader.
+func (o *scenario) checkHungDisks() {
 	for _, hung := range o.up() {
 		if hung.hungFor += roundTime; !hung.hangs() || hung.hungFor <= hungLeaderMax {
 			continue
@@ -181,9 +183,9 @@ func (o *office) checkHungDisks() {
 }
 
 // sendProbe offers a new record to each broker that believes that it leads a partition.
-func (o *office) sendProbe(at partitionOf, p *probe) {
+func (o *scenario) sendProbe(at partitionOf, p *probe) {
 	if p.nextAt = o.incident.now.Add(probeAgain); p.failingSince.IsZero() {
-		p.failingSince, p.saidOK = o.incident.now, map[*machine]time.Duration{}
+		p.failingSince, p.reportedOK = o.incident.now, map[*machine]time.Duration{}
 	}
 	for _, m := range o.up() {
 		if !m.isResponsive() || !m.broker.Serves() {
@@ -192,7 +194,7 @@ func (o *office) sendProbe(at partitionOf, p *probe) {
 		if replica, err := m.m.Partition(at.topic, at.index); err != nil || !replica.Leads() {
 			continue
 		}
-		l := &letter{topic: at.topic, index: at.index, value: fmt.Sprint("p", len(o.watched.probes), ".")}
+		l := &message{topic: at.topic, index: at.index, value: fmt.Sprint("p", len(o.watched.probes), ".")}
 		o.watched.probes = append(o.watched.probes, l)
 		during := o.incident // The response may come after its end.
 		o.spawn(nil, func() {
@@ -207,17 +209,17 @@ func (o *office) sendProbe(at partitionOf, p *probe) {
 }
 
 // allTookWrites reports whether every partition has taken a write since the faults stopped.
-func (o *office) allTookWrites() (all bool) {
+func (o *scenario) allTookWrites() (all bool) {
 	all = true
 	o.eachProbed(func(_ *metadata.Topic, _ int32, p *probe) {
-		all = all && p.ackedAt.After(o.incident.calmSince)
+		all = all && p.ackedAt.After(o.incident.faultFreeSince)
 	})
 	return all
 }
 
-// noteIntervention restarts the time in which partitions must take writes again.
-func (i *incident) noteIntervention() {
-	if !i.calmSince.IsZero() {
-		i.calmSince = i.now
+// recordIntervention restarts the deadline by which partitions must accept writes.
+func (i *incident) recordIntervention() {
+	if !i.faultFreeSince.IsZero() {
+		i.faultFreeSince = i.now
 	}
 }

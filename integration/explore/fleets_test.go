@@ -16,12 +16,12 @@ var (
 	fleetTrace = flag.Int("fleet.trace", 60, "how many of the last events a failure shows")
 )
 
-// Of fleets.
+// Counters of fleet histories.
 const (
-	changes         figure = "changes of the metadata"
-	grownSingles    figure = "single nodes grown"
-	namesJudged     figure = "names judged"
-	damagedReplicas figure = "replicas damaged"
+	changes         counter = "changes of the metadata"
+	grownSingles    counter = "single nodes grown"
+	idsVerified     counter = "schedule IDs verified"
+	corruptReplicas counter = "replicas corrupted"
 )
 
 var fleets = exploration{
@@ -30,11 +30,11 @@ var fleets = exploration{
 		{acked, 15, 1},
 		{changes, 1, 0},
 		{powerCuts, 2, 0},
-		{copies, 2, 1},
+		{transfers, 2, 1},
 		{lostDisks, 0.2, 0},
-		{damagedReplicas, 0.2, 0},
+		{corruptReplicas, 0.2, 0},
 		{grownSingles, 0.1, 0},
-		{namesJudged, 1, 0},
+		{idsVerified, 1, 0},
 	},
 }
 
@@ -48,7 +48,7 @@ func fleetsWithFaults() *exploration {
 }
 
 func historyOfAFleet(seed uint64, ops int) (totals, error) {
-	return newOffice(seed).history([]int{3, 3, 3, 4}[seed%4], ops)
+	return newScenario(seed).history([]int{3, 3, 3, 4}[seed%4], ops)
 }
 
 // TestFleets explores random histories of whole brokers.

@@ -19,21 +19,21 @@ const (
 	scratchDir = "/scratch"
 )
 
-var errKilled = fmt.Errorf("the process was killed%.0w", vfs.ErrCrashed) // No retry may wait for it to pass.
+var errKilled = fmt.Errorf("the process was killed%.0w", vfs.ErrCrashed) // It must not look transient.
 
-// node is one machine: a disk, its power, and a server without goroutines of its own. It draws no
-// lots and judges nothing; what happens to it, and when, is for its owner to say.
+// node is one machine: a disk, its power supply, and a server without background goroutines. It
+// makes no random choices and checks nothing. Its owner decides which faults happen and when.
 type node struct {
-	options replication.Options // of every start, but for the file system
-	fs      *vfs.Crash
-	spoiled bool // a byte of the index was flipped
+	options      replication.Options // used for every start, except for FS
+	fs           *vfs.Crash
+	indexFlipped bool // a byte of the index was flipped
 
-	// Of one process.
-	disk     *vfs.Faulty // fs with the faults of this life
-	life     *life       // what the process sees of disk, until it ends
+	// These fields belong to the current process.
+	disk     *vfs.Faulty // fs with this process's faults
+	proc     *processFS  // the process's view of disk
 	m        *replication.Manager
 	killing  bool  // a kill is armed
-	killFrom int64 // how many errors the disk had given by then
+	killFrom int64 // number of injected errors when the kill was armed
 
 	power struct { // OnSync comes from several goroutines
 		sync.Mutex
@@ -45,10 +45,10 @@ type node struct {
 	}
 }
 
-// powerCut is one that has happened.
+// powerCut describes a power cut that has happened.
 type powerCut struct {
-	left   *vfs.Crash // what is on the disk
-	atSync bool       // it came within an operation
+	left   *vfs.Crash // the surviving disk contents
+	atSync bool       // the cut interrupted an operation
 }
 
 // newNode makes a node with an empty disk and no process.
@@ -71,28 +71,28 @@ func (n *node) mount(fs *vfs.Crash) {
 // beginProcess begins a process, whose disk can be given faults before it opens anything.
 func (n *node) beginProcess() {
 	n.disk = vfs.NewFaulty(n.fs)
-	n.life = &life{FS: n.disk}
+	n.proc = &processFS{FS: n.disk}
 	n.killing = false
 }
 
 // open opens the server in the process that was begun.
 func (n *node) open() (err error) {
 	o := n.options
-	o.FS = n.life
+	o.FS = n.proc
 	n.m, err = replication.Open(o)
 	return err
 }
 
-// exit ends a process whose server has closed in order, and so has freed its locks itself.
+// exit ends a process whose server has closed cleanly and released its locks.
 func (n *node) exit() {
-	n.life.end()
+	n.proc.end()
 	n.m = nil
 }
 
-// endProcess does what the operating system does to a process that ends: it can do nothing any more,
-// and its locks are free. If the power has gone, it is back afterwards, and the cut is returned.
+// endProcess ends the process as the operating system would: it blocks further writes and releases
+// the file locks. After a power cut, it restores the power and returns the cut.
 func (n *node) endProcess() *powerCut {
-	n.life.end()
+	n.proc.end()
 	if n.m != nil {
 		_ = n.m.Close() // this ends its goroutines
 		n.m = nil
@@ -107,7 +107,7 @@ func (n *node) endProcess() *powerCut {
 	return nil
 }
 
-// cutPower lets the power go now. Of what was not synced, the share keep stays.
+// cutPower cuts the power immediately. The fraction keep of the unsynced data survives.
 func (n *node) cutPower(keep float64, rng *rand.Rand) {
 	n.power.Lock()
 	defer n.power.Unlock()
@@ -117,7 +117,7 @@ func (n *node) cutPower(keep float64, rng *rand.Rand) {
 	}
 }
 
-// armCut lets the power go before the nth sync from now on whose path matches. It keeps rng.
+// armCut schedules a power cut before the nth next sync whose path matches. It retains rng.
 func (n *node) armCut(nth int, match func(path string) bool, keep float64, rng *rand.Rand) {
 	n.power.Lock()
 	defer n.power.Unlock()
@@ -156,33 +156,34 @@ func (n *node) cutOff() *powerCut {
 	return n.power.cut
 }
 
-// armKill ends the process, as SIGKILL does, at its nth file operation from now on, or at an earlier
-// one that fails: what it wrote stays readable, and what of that was not synced can still be lost by a
-// later power cut.
+// armKill schedules a SIGKILL at the nth next file operation, or at an earlier one that fails.
+// Written data stays readable, but a later power cut can still lose the unsynced part.
 func (n *node) armKill(nth int) {
 	n.killing, n.killFrom = true, n.disk.Stats().Injected
 	n.disk.Add(vfs.Fault{Nth: nth, Err: errKilled})
 }
 
-// mendDisk takes back the faults that have not come yet, a kill among them.
-func (n *node) mendDisk() {
+// clearDiskFaults cancels the faults that have not triggered yet, including a kill.
+func (n *node) clearDiskFaults() {
 	n.disk.Clear()
-	n.killing = n.isKilled() // the index's own goroutines may have met it
+	n.killing = n.isKilled() // The index's goroutines may have triggered it.
 }
 
 func (n *node) isKilled() bool { return n.killing && n.disk.Stats().Injected > n.killFrom }
 
-// isDown says whether the process is over, although nobody has ended it yet.
+// isDown reports whether a kill or a power cut has hit the process, before endProcess is called.
 func (n *node) isDown() bool { return n.isKilled() || n.cutOff() != nil }
 
-// diskFailed says whether the disk has given this process an error.
+// diskFailed reports whether this process has received an injected disk error.
 func (n *node) diskFailed() bool { return n.disk.Stats().Injected > 0 }
 
-// isFull says whether an error is a refusal for want of space.
+// isFull reports whether err was caused by an injected full disk.
 func (n *node) isFull(err error) bool {
 	return errors.Is(err, partition.ErrStorage) && n.diskFailed()
 }
 
-// isSpoiled says whether an error is of the index in which a byte was flipped. The next start makes
-// a new one.
-func (n *node) isSpoiled(err error) bool { return n.spoiled && errors.Is(err, index.ErrFailed) }
+// isIndexFailure reports whether err comes from the deliberately corrupted index. The next start
+// rebuilds the index.
+func (n *node) isIndexFailure(err error) bool {
+	return n.indexFlipped && errors.Is(err, index.ErrFailed)
+}

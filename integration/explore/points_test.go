@@ -9,14 +9,14 @@ import (
 const (
 	// pointHistories is how many histories are cut at each of their syncs.
 	pointHistories = 2
-	// pointOps is how long such a history is. The work grows with the square.
+	// pointOps is the length of such a history. The cost of the test is quadratic in it.
 	pointOps = 120
 	// pointsMin is how many syncs such a history has at least.
 	pointsMin = 40
 )
 
-// TestEveryCrashPoint cuts the power once between each two neighbouring syncs of a history, of which
-// a clean stop and start are part: the same history again and again, one sync longer each time.
+// TestEveryCrashPoint replays one history repeatedly, and cuts the power one sync later each time.
+// The history includes a clean restart.
 func TestEveryCrashPoint(t *testing.T) {
 	for range pointHistories {
 		seed := seeds.New(t)
@@ -36,13 +36,13 @@ func TestEveryCrashPoint(t *testing.T) {
 		}
 		t.Logf("seed %d: power cuts before each of %d syncs: %s", seed, point-1, sum.String())
 		if point-1 < pointsMin {
-			t.Errorf("seed %d: the history had %d syncs, at least %d must be", seed, point-1, pointsMin)
+			t.Errorf("seed %d: the history had %d syncs, want at least %d", seed, point-1, pointsMin)
 		}
 	}
 }
 
-// cutAtSync runs a history in which the power goes before the sync of that number and at no other
-// time. It reports whether there was such a sync.
+// cutAtSync runs a history whose only fault is a power cut before the given sync. It reports
+// whether the history reached that sync.
 func (tr *traffic) cutAtSync(point int) (reached bool) {
 	keep := []float64{0, 0.5, 1}[point%3]
 	tr.begin()
@@ -53,7 +53,7 @@ func (tr *traffic) cutAtSync(point int) (reached bool) {
 		case pointOps / 2:
 			tr.restart()
 		case pointOps / 3, 2 * pointOps / 3:
-			tr.through(tr.retain)
+			tr.runOrRestart(tr.retain)
 			tr.checkpoint()
 			tr.flushIndex()
 		default:

@@ -13,24 +13,25 @@ const (
 	startPartitions = 200
 	topicsPath      = dataDir + "/topics"
 
-	// startedAfterStop is what a start after a clean stop may read per partition. The promise is
-	// 1 MiB; what is stored here is more, so that a start which reads a whole log breaks it.
-	startedAfterStop = 1 << 20
-	// startedPerLog is what a start may read of each log besides its tail: the note, which is
-	// 2 KiB, and the leader epochs, the producer snapshot and the ends of the two tables.
-	startedPerLog = 4 << 10
-	// startedOfIndex is what a start may read of the index besides twice what is in its folder.
-	startedOfIndex = 64 << 10
+	// cleanStartReadMax is the promised limit on the bytes read per partition after a clean shutdown.
+	// The test stores more, so that reading an entire log exceeds it.
+	cleanStartReadMax = 1 << 20
+	// logOverheadMax limits the bytes read per log in addition to its tail. It covers the 2 KiB
+	// recovery-point file, the leader epochs, the producer snapshot and the ends of both segment
+	// indexes.
+	logOverheadMax = 4 << 10
+	// indexOverheadMax limits the bytes read from the schedule index beyond twice its size.
+	indexOverheadMax = 64 << 10
 )
 
-// starter is a node with many partitions of which the test counts what a start reads.
+// starter is a node with many partitions, for measuring how much a start reads.
 type starter struct{ *directed }
 
 func newStarter(t *testing.T) *starter {
 	return &starter{newDirected(t, time.UnixMilli(startMs), startPartitions)}
 }
 
-// reads is how many bytes of the logs and what lies next to them, of the index, and of all were read.
+// reads holds the bytes read from the partition directories, from the index, and in total.
 type reads struct{ topics, index, all int64 }
 
 func (s *starter) reads() reads {
@@ -40,7 +41,7 @@ func (s *starter) reads() reads {
 	}
 }
 
-// readsOfStart starts the node, lets it come to rest, and returns what it read.
+// readsOfStart starts the node, runs it until idle, and returns the bytes read.
 func (s *starter) readsOfStart() reads {
 	s.t.Helper()
 	before := s.reads()
@@ -52,8 +53,8 @@ func (s *starter) readsOfStart() reads {
 	}
 }
 
-// fill appends to every partition so many plain batches of some 64 KiB and as many small ones of
-// scheduled records, of which half are due in a second and half in an hour.
+// fill appends the given number of 64 KiB plain batches to every partition. Each is followed by two
+// small records, due in a second and in an hour.
 func (s *starter) fill(batches int) {
 	s.t.Helper()
 	value := make([]byte, 64<<10)
@@ -71,15 +72,15 @@ func (s *starter) fill(batches int) {
 	s.must(s.m.CommitOnce())
 }
 
-// deliver lets what is due in a second be delivered.
+// deliver delivers the records that are due in a second.
 func (s *starter) deliver() {
 	s.t.Helper()
 	s.clock.Advance(2 * time.Second)
 	s.must(s.m.RunUntilIdle())
 }
 
-// stored returns how many bytes are in the files below a folder whose names end like that.
-func (s *starter) stored(dir, end string) (sum int64) {
+// stored returns the total size of the files below dir whose names have the given suffix.
+func (s *starter) stored(dir, suffix string) (sum int64) {
 	s.t.Helper()
 	names, err := s.fs.List(dir)
 	s.must(err)
@@ -89,15 +90,15 @@ func (s *starter) stored(dir, end string) (sum int64) {
 		s.must(err)
 		switch {
 		case info.IsDir():
-			sum += s.stored(at, end)
-		case strings.HasSuffix(name, end):
+			sum += s.stored(at, suffix)
+		case strings.HasSuffix(name, suffix):
 			sum += info.Size()
 		}
 	}
 	return sum
 }
 
-// TestStartReadsLittleAfterStop counts, in the file system, what a start reads after a clean stop.
+// TestStartReadsLittleAfterStop measures the bytes that a start reads after a clean shutdown.
 func TestStartReadsLittleAfterStop(t *testing.T) {
 	s := newStarter(t)
 	s.fill(18)
@@ -105,7 +106,7 @@ func TestStartReadsLittleAfterStop(t *testing.T) {
 	pending := s.m.Metrics().Pending
 	s.stop()
 	stored := s.stored(topicsPath, ".log")
-	if least := int64(startPartitions * startedAfterStop); stored < least {
+	if least := int64(startPartitions * cleanStartReadMax); stored < least {
 		t.Fatalf("%d bytes are stored, with %d a start could read all", stored, least)
 	}
 	index := s.stored(indexDir, "")
@@ -115,22 +116,21 @@ func TestStartReadsLittleAfterStop(t *testing.T) {
 	if got := s.m.Metrics().Pending; got != pending || pending == 0 {
 		t.Errorf("%d records were pending, %d are now", pending, got)
 	}
-	if read.all >= startPartitions*startedAfterStop {
-		t.Errorf("the start read %d bytes per partition, less than %d must be", read.all/startPartitions,
-			startedAfterStop)
+	if read.all >= startPartitions*cleanStartReadMax {
+		t.Errorf("the start read %d bytes per partition, want less than %d", read.all/startPartitions,
+			cleanStartReadMax)
 	}
-	if most := int64(2 * startPartitions * startedPerLog); read.topics > most {
-		t.Errorf("the start read %d bytes of the partitions' folders, at most %d may be", read.topics, most)
+	if most := int64(2 * startPartitions * logOverheadMax); read.topics > most {
+		t.Errorf("the start read %d bytes of the partition directories, want at most %d", read.topics, most)
 	}
-	if most := 2*index + startedOfIndex; read.index > most {
-		t.Errorf("the start read %d bytes of the index, at most %d may be", read.index, most)
+	if most := 2*index + indexOverheadMax; read.index > most {
+		t.Errorf("the start read %d bytes of the index, want at most %d", read.index, most)
 	}
 }
 
-// TestStartReadsTheTailAfterKill counts, in the file system, what a start reads after the process was
-// killed: what was appended behind the recovery points, at most twice, as the log checks it and the
-// schedule then reads the records of its part; a constant for each log; and the index, at most
-// twice and a constant.
+// TestStartReadsTheTailAfterKill measures the bytes that a start reads after a kill. The data
+// beyond the recovery points may be read twice, by the log and by the schedule. The index may also
+// be read twice. Each log and the index get a constant allowance in addition.
 func TestStartReadsTheTailAfterKill(t *testing.T) {
 	s := newStarter(t)
 	s.fill(12)
@@ -139,7 +139,8 @@ func TestStartReadsTheTailAfterKill(t *testing.T) {
 	recoverable := s.logBytes()
 	s.fill(1)
 	s.deliver()
-	// Also what is in the commit journal only: a start writes it to the segments, and reads it there.
+	// This includes data that is only in the commit journal, which a start writes to the segments and
+	// reads back.
 	tail := s.logBytes() - recoverable
 	pending := s.m.Metrics().Pending
 	s.crash(1)
@@ -151,26 +152,26 @@ func TestStartReadsTheTailAfterKill(t *testing.T) {
 	if got := s.m.Metrics().Pending; got != pending || pending == 0 {
 		t.Errorf("%d records were pending, %d are now", pending, got)
 	}
-	most := 2*tail + 2*startPartitions*startedPerLog
+	most := 2*tail + 2*startPartitions*logOverheadMax
 	if most >= recoverable {
 		t.Fatalf("a start that reads all %d bytes would keep within %d", recoverable, most)
 	}
 	if read.topics > most {
-		t.Errorf("the start read %d bytes of the partitions' folders, at most %d may be", read.topics, most)
+		t.Errorf("the start read %d bytes of the partition directories, want at most %d", read.topics, most)
 	}
-	if most := 2*index + startedOfIndex; read.index > most {
-		t.Errorf("the start read %d bytes of the index, at most %d may be", read.index, most)
+	if most := 2*index + indexOverheadMax; read.index > most {
+		t.Errorf("the start read %d bytes of the index, want at most %d", read.index, most)
 	}
 }
 
-// logBytes is the length of all logs, wherever their ends lie.
+// logBytes returns the size of all logs, including data that is not in the segments yet.
 func (s *starter) logBytes() int64 {
 	m := s.m.Metrics()
 	return m.LogBytes + m.StagingBytes
 }
 
-// String gives the figures per partition.
+// String formats the bytes per partition.
 func (r reads) String() string {
-	return fmt.Sprintf("%d bytes per partition in all, %d of them of its folder and %d of the index",
+	return fmt.Sprintf("%d bytes per partition, %d of them from its directory and %d from the index",
 		r.all/startPartitions, r.topics/startPartitions, r.index/startPartitions)
 }

@@ -8,36 +8,36 @@ import (
 	"strings"
 )
 
-// figure is something that histories have in them.
-type figure string
+// counter names a kind of event that histories count.
+type counter string
 
-// Of the world.
+// Counters of the world.
 const (
-	seedsRun     figure = "seeds"
-	operations   figure = "operations"
-	powerCuts    figure = "power cuts"
-	cutsAtSyncs  figure = "power cuts between two syncs"
-	droppedBytes figure = "bytes lost in power cuts"
-	kills        figure = "kills"
-	diskErrors   figure = "kills within a file operation or for a failed one"
-	startCrashes figure = "crashes during a start"
-	restarts     figure = "clean stops"
-	lostIndexes  figure = "indexes deleted"
-	flippedBytes figure = "indexes damaged"
-	indexChecks  figure = "indexes compared"
-	stepsBack    figure = "clock steps back"
-	cleanings    figure = "staging logs cleaned"
+	seedsRun     counter = "seeds"
+	operations   counter = "operations"
+	powerCuts    counter = "power cuts"
+	cutsAtSyncs  counter = "power cuts between two syncs"
+	droppedBytes counter = "bytes lost in power cuts"
+	kills        counter = "kills"
+	diskErrors   counter = "kills within a file operation or for a failed one"
+	startCrashes counter = "crashes during a start"
+	restarts     counter = "clean stops"
+	lostIndexes  counter = "indexes deleted"
+	flippedBytes counter = "indexes corrupted"
+	indexChecks  counter = "indexes compared"
+	stepsBack    counter = "clock steps back"
+	cleanings    counter = "staging logs cleaned"
 )
 
-// Of both workloads.
+// Counters of both workloads.
 const (
-	acked      figure = "batches acknowledged"
-	deliveries figure = "deliveries"
-	fullDisks  figure = "appends without space"
+	acked      counter = "batches acknowledged"
+	deliveries counter = "deliveries"
+	fullDisks  counter = "appends without space"
 )
 
-// totals show whether a run means anything.
-type totals map[figure]int64
+// totals holds the event counts, which show how much a run has covered.
+type totals map[counter]int64
 
 func (t totals) add(o totals) {
 	for f, n := range o {
@@ -45,16 +45,16 @@ func (t totals) add(o totals) {
 	}
 }
 
-// totalsPrefix begins the line in which one process tells another its totals.
+// totalsPrefix starts the line in which a child process reports its totals.
 const totalsPrefix = "explore-totals:"
 
-// encode returns that line, without its end.
+// encode returns the line that reports t, without a newline.
 func (t totals) encode() string {
-	text, _ := json.Marshal(t) // names and numbers
+	text, _ := json.Marshal(t) // A map of strings to integers always encodes.
 	return totalsPrefix + string(text)
 }
 
-// decodeTotals reads the line from what a process printed.
+// decodeTotals parses the totals in a child process's output.
 func decodeTotals(printed string) (t totals, err error) {
 	_, after, found := strings.Cut(printed, totalsPrefix)
 	if !found {

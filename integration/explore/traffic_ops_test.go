@@ -9,14 +9,14 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// trafficOps are the operations of a random history. Weights are per thousand, about.
+// trafficOps are the operations of the traffic workload. The weights sum to about 1,000.
 var trafficOps = []op[*traffic]{
 	{"produce", 360, (*traffic).produce},
 	{"retry", 60, (*traffic).retry},
 	{"commit", 130, func(tr *traffic) { tr.commit() }},
 	{"deliver", 130, (*traffic).deliver},
 	{"idle", 70, (*traffic).idle},
-	{"advance", 100, (*traffic).pass},
+	{"advance", 100, (*traffic).passTime},
 	{"step back", 6, (*traffic).setClockBack},
 	{"fetch", 60, (*traffic).consume},
 	{"retain", 16, (*traffic).retain},
@@ -33,16 +33,16 @@ var trafficOps = []op[*traffic]{
 	{"compare index", 2, (*traffic).compareIndex},
 }
 
-// random makes one operation.
+// random runs one random operation.
 func (tr *traffic) random() {
 	for slices.Contains(tr.producers[:], nil) {
-		tr.through(tr.refill)
+		tr.runOrRestart(tr.refill)
 	}
 	doOneOf(tr.world, tr, trafficOps)
 }
 
-// pass lets time go by.
-func (tr *traffic) pass() {
+// passTime advances the clock by a random duration, or to the next due time.
+func (tr *traffic) passTime() {
 	var ms int
 	switch k := tr.rng.IntN(100); {
 	case k < 30:
@@ -64,8 +64,8 @@ func (tr *traffic) pass() {
 	tr.advance(ms)
 }
 
-// backMaxMs is how far the clock may be behind where it was: beyond a minute no producer waits for it,
-// and the histories of schedules look into that.
+// backMaxMs bounds how far the clock is set back. Beyond a minute, producers do not wait for their
+// due-now records. The planner workload covers that case.
 const backMaxMs = 50_000
 
 func (tr *traffic) setClockBack() {
@@ -76,7 +76,7 @@ func (tr *traffic) setClockBack() {
 	}
 }
 
-// consume reads on, or reads again something old, in random sizes.
+// consume fetches new or old records, with a random size limit.
 func (tr *traffic) consume() {
 	i := int32(tr.rng.IntN(partitionCount))
 	p := tr.partition(i)
@@ -92,7 +92,8 @@ func (tr *traffic) consume() {
 	}
 }
 
-// retain runs retention. Everything is committed and read before: nothing may go unseen.
+// retain runs retention. It first commits and reads everything, so that the oracle sees each record
+// before its deletion.
 func (tr *traffic) retain() {
 	if !tr.commit() {
 		return
@@ -113,7 +114,7 @@ func (tr *traffic) retain() {
 	}
 }
 
-// configure changes the topic's configs: what is pending must not notice.
+// configure changes a topic config, which must not affect pending records.
 func (tr *traffic) configure() {
 	key, text := metadata.ConfigScheduleMaxDelay, ""
 	switch tr.rng.IntN(6) {
@@ -150,7 +151,7 @@ func (tr *traffic) setConfig(key, text string) {
 	}
 }
 
-// learnConfigs looks at the topic's configs: after a crash in a change nobody knows which hold.
+// learnConfigs reloads the topic's configs, because a crash leaves the outcome of a change unknown.
 func (tr *traffic) learnConfigs() {
 	t := tr.m.Image().TopicByID(tr.topic)
 	if t == nil {
@@ -164,19 +165,19 @@ func (tr *traffic) learnConfigs() {
 
 func (tr *traffic) replaceProducer() {
 	i := tr.rng.IntN(len(tr.producers))
-	tr.note("producer %d vanishes", tr.producers[i].id)
+	tr.logf("producer %d vanishes", tr.producers[i].id)
 	tr.producers[i] = nil
 	tr.refill()
 }
 
-// cut lets the power go between two operations.
+// cut cuts the power between two operations.
 func (tr *traffic) cut() {
 	if !tr.quiet {
 		tr.cutNow(tr.randomKeep())
 	}
 }
 
-// cutSoon lets the power go at one of the next syncs.
+// cutSoon schedules a power cut at one of the next syncs.
 func (tr *traffic) cutSoon() {
 	if !tr.quiet {
 		tr.cutAt(1+tr.rng.IntN(12), oneOf(tr.rng, anyPath, otherPath, otherPath, indexPath), tr.randomKeep())
@@ -194,7 +195,7 @@ func (tr *traffic) kill() {
 	}
 }
 
-// faultSoon lets the disk fail, in the histories that are about that.
+// faultSoon schedules a disk error or a full disk, in histories on a bad disk.
 func (tr *traffic) faultSoon() {
 	switch {
 	case tr.quiet || tr.hazards.brokenDisk == 0:

@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	// inFlightMax is how many batches a client sends without an answer.
+	// inFlightMax bounds a client's unacknowledged batches.
 	inFlightMax = 5
-	// recentMax is how many batches back a client may retry: as many as the server knows.
+	// recentMax is the number of recent batches that a client may retry, which matches the server's
+	// producer state.
 	recentMax = 5
 )
 
-// producer is a client, or without an id a connection.
+// producer is an idempotent producer, or a connection without a producer ID.
 type producer struct {
 	id      batch.ProducerID // -1: none
 	session *oracle.Session
@@ -32,14 +33,14 @@ type producer struct {
 	boxes   [partitionCount]outbox
 }
 
-// outbox is what a producer sends to one partition.
+// outbox holds a producer's batches for one partition.
 type outbox struct {
-	seq    batch.Sequence // of the next new batch
-	queue  []*sent        // not answered, oldest first
+	seq    batch.Sequence // sequence number of the next new batch
+	queue  []*sent        // unacknowledged, oldest first
 	recent []*sent        // taken by the server, oldest first, at most recentMax
 }
 
-// sent is a batch and what became of it.
+// sent is a batch with the state of its latest attempt.
 type sent struct {
 	b     *oracle.Batch
 	raw   batch.Batch
@@ -48,36 +49,36 @@ type sent struct {
 	ack   *progress.Ack // nil: to be sent, or sent again
 }
 
-// collect takes the answers that have come. A connection answers in order, so one that is due later
-// waits for those before it: else a client might have more than five in flight, in a way.
+// collect gathers the completed acknowledgements in order, as a connection would. Otherwise a
+// client could effectively have more than five batches in flight.
 func (o *outbox) collect(tr *traffic, partition int32) {
 	for len(o.queue) > 0 && o.queue[0].ack != nil && isDone(o.queue[0].ack) {
 		s := o.queue[0]
 		r, err := s.ack.Result()
 		if err != nil {
-			s.ack = nil // the node is stopping: nobody knows
+			s.ack = nil // The node is stopping, so the outcome is unknown.
 			return
 		}
 		hw := int64(math.MaxInt64)
 		if p, err := tr.m.Partition(tr.topic, partition); err == nil && !tr.isDeposed() {
 			hw = int64(p.HighWatermark())
 		}
-		tr.answers = append(tr.answers, answer{s: s, a: oracle.Answer{
+		tr.responses = append(tr.responses, response{s: s, a: oracle.Answer{
 			Base: int64(r.BaseOffset), HighWatermark: hw, Step: tr.step,
 		}})
 		o.queue = o.queue[1:]
 	}
 }
 
-// newProducer makes a client with an id or a connection without.
+// newProducer creates a producer, with or without a producer ID.
 func (tr *traffic) newProducer(withID bool) *producer {
 	p := &producer{id: -1, origin: partition.NewOrigin()}
 	if withID {
-		lived := tr.do(func() (err error) {
+		survived := tr.do(func() (err error) {
 			p.id, err = tr.nextProducerID()
 			return err
 		})
-		if !lived {
+		if !survived {
 			return tr.newProducer(withID)
 		}
 		if tr.ids[p.id] {
@@ -94,8 +95,8 @@ func (tr *traffic) newProducer(withID bool) *producer {
 	return p
 }
 
-// forgetOutcomes is what clients know after a stop or a crash: nothing of what was not answered.
-// Those with an id try again, or are never heard of again; connections are gone.
+// forgetOutcomes marks the unacknowledged batches as unknown after a stop or crash. Idempotent
+// producers retry or disappear. Other producers always disappear with their connections.
 func (tr *traffic) forgetOutcomes(crash bool) {
 	for i, p := range tr.producers {
 		if p == nil {
@@ -104,7 +105,7 @@ func (tr *traffic) forgetOutcomes(crash bool) {
 		for j := range p.boxes {
 			for _, s := range p.boxes[j].queue {
 				s.ack = nil
-				tr.totals[unanswered]++
+				tr.totals[unacknowledged]++
 			}
 		}
 		if p.id < 0 || crash && !tr.quiet && tr.rng.IntN(4) == 0 {
@@ -118,7 +119,8 @@ func (tr *traffic) alive() []*producer {
 	return slices.DeleteFunc(slices.Clone(tr.producers[:]), func(p *producer) bool { return p == nil })
 }
 
-// refill replaces the producers that are gone. A crash while one is made may take others.
+// refill replaces the producers that have disappeared. A crash while it creates one may remove
+// others.
 func (tr *traffic) refill() {
 	for i := 0; i < len(tr.producers); {
 		if tr.producers[i] != nil {
@@ -130,7 +132,7 @@ func (tr *traffic) refill() {
 	}
 }
 
-// produce lets a random producer go on: send again what it must, or send something new.
+// produce makes a random producer retry a batch or send a new one.
 func (tr *traffic) produce() {
 	p := tr.producers[tr.rng.IntN(len(tr.producers))]
 	i := int32(tr.rng.IntN(partitionCount))
@@ -150,7 +152,7 @@ func (tr *traffic) produce() {
 func (tr *traffic) offer(p *producer, i int32, s *sent) {
 	before := s.b.Offers()
 	withdraw := func() {
-		if !s.b.HasParts() { // else one of them may have been taken
+		if !s.b.HasParts() { // One part of a split batch may have been stored.
 			tr.oracle.Withdraw(s.b, before)
 		}
 	}
@@ -160,7 +162,7 @@ func (tr *traffic) offer(p *producer, i int32, s *sent) {
 	var refusal *batch.RecordError
 	tr.do(func() error {
 		ack, err := tr.append(p, i, s)
-		tr.note("%s: %v", s.b, err)
+		tr.logf("%s: %v", s.b, err)
 		switch {
 		case err == nil:
 			s.ack = ack
@@ -173,7 +175,7 @@ func (tr *traffic) offer(p *producer, i int32, s *sent) {
 			tr.totals[fullDisks]++
 			withdraw()
 			if i := slices.Index(tr.producers[:], p); p.id < 0 && s.b.HasParts() {
-				tr.producers[i] = nil // Its retry would double the part that has found space.
+				tr.producers[i] = nil // Its retry would duplicate the part that was stored.
 			}
 			return nil
 		case errors.As(err, &refusal):
@@ -192,7 +194,7 @@ func (tr *traffic) append(p *producer, i int32, s *sent) (*progress.Ack, error) 
 	return tryAppend(part, s.raw, p.origin)
 }
 
-// taken notes that the server has the batch; it knows the last few.
+// taken adds an accepted batch to the recent batches, which may be retried.
 func (o *outbox) taken(s *sent) {
 	for _, known := range o.recent {
 		if known == s {
@@ -205,8 +207,8 @@ func (o *outbox) taken(s *sent) {
 	}
 }
 
-// refused handles a refusal for good. The producer gives up what it had sent behind the batch as well
-// and goes on with the batch's sequence.
+// refused handles a permanent rejection. The producer also abandons its later batches, and reuses
+// the rejected batch's sequence number.
 func (tr *traffic) refused(o *outbox, s *sent, refusal error) error {
 	if tr.maxDelayMs == 0 || !tr.schedules {
 		return refusal
@@ -250,7 +252,7 @@ func (tr *traffic) retry() {
 	tr.totals[duplicates]++
 	tr.do(func() error {
 		ack, err := tr.append(p, i, s)
-		tr.note("again %s: %v", s.b, err)
+		tr.logf("again %s: %v", s.b, err)
 		if err != nil {
 			return err
 		}
@@ -259,7 +261,7 @@ func (tr *traffic) retry() {
 			if err != nil {
 				return err
 			}
-			tr.answers = append(tr.answers, answer{s: s, a: oracle.Answer{
+			tr.responses = append(tr.responses, response{s: s, a: oracle.Answer{
 				Base: int64(r.BaseOffset), HighWatermark: int64(tr.partition(i).HighWatermark()), Step: tr.step,
 			}})
 		}
@@ -279,7 +281,7 @@ func (tr *traffic) newBatch(p *producer, i int32) *sent {
 		records = append(records, tr.newRecord(tr.rng.IntN(100) < scheduled))
 	}
 	b, err := tr.oracle.Send(p.session, i, records)
-	tr.judge(err)
+	tr.noError(err)
 	box := &p.boxes[i]
 	s := &sent{b: b, seq: box.seq, raw: tr.encode(p.id, box.seq, records)}
 	box.seq = s.raw.LastSequence() + 1
@@ -290,7 +292,7 @@ func (tr *traffic) newBatch(p *producer, i int32) *sent {
 	return s
 }
 
-// newRecord makes a record with a value of its own.
+// newRecord returns a random record with a unique value.
 func (tr *traffic) newRecord(scheduled bool) *oracle.Record {
 	tr.values++
 	value := fmt.Appendf(nil, "v%d ", tr.values)
@@ -306,7 +308,7 @@ func (tr *traffic) newRecord(scheduled bool) *oracle.Record {
 	if tr.rng.IntN(4) == 0 {
 		r.Headers = append(r.Headers, oracle.Header{Key: "trace", Value: []byte("x")})
 	}
-	if tr.rng.IntN(20) == 0 { // a mirror copies what a server added
+	if tr.rng.IntN(20) == 0 { // A mirroring tool copies the headers that a server added.
 		r.Headers = append(r.Headers, oracle.Header{Key: "chronos-position", Value: []byte("1.0.0")},
 			oracle.Header{Key: "chronos-scheduled-for", Value: []byte("5")})
 	}
@@ -365,7 +367,7 @@ func (tr *traffic) encode(id batch.ProducerID, seq batch.Sequence, records []*or
 	return tr.build(id, seq, fields)
 }
 
-func (tr *traffic) unanswered() (n int) {
+func (tr *traffic) unacknowledged() (n int) {
 	for _, p := range tr.alive() {
 		for i := range p.boxes {
 			n += len(p.boxes[i].queue)
@@ -374,7 +376,7 @@ func (tr *traffic) unanswered() (n int) {
 	return n
 }
 
-// resend lets every producer send again what has no answer.
+// resend makes every producer retry the batches that are not in flight.
 func (tr *traffic) resend() {
 	for _, p := range tr.alive() {
 		for i := range p.boxes {

@@ -14,8 +14,8 @@ var (
 	opsFlag   = flag.Int("explore.ops", histories.fullOps, "operations per seed")
 )
 
-// defaultSeeds is as many histories as take ten seconds on two idle processors; make explore does the
-// long runs. The race detector makes them ten times slower.
+// defaultSeeds returns the number of histories that take ten seconds on two idle processors. The
+// race detector makes them ten times slower. Use make explore for long runs.
 func defaultSeeds() int {
 	if invariant.Enabled {
 		return 20
@@ -26,13 +26,13 @@ func defaultSeeds() int {
 // badDiskShare is how many histories there are for each one on a bad disk.
 const badDiskShare = 2
 
-// Of the traffic.
+// Counters of the traffic workload.
 const (
-	retentions figure = "retentions that deleted"
-	unanswered figure = "batches of unknown outcome"
-	gateWaits  figure = "waits at the gate"
-	duplicates figure = "duplicates"
-	refusals   figure = "refusals"
+	retentions     counter = "retentions that deleted"
+	unacknowledged counter = "batches of unknown outcome"
+	gateWaits      counter = "waits at the gate"
+	duplicates     counter = "duplicates"
+	refusals       counter = "refusals"
 )
 
 var histories = exploration{
@@ -50,7 +50,7 @@ var histories = exploration{
 		{lostIndexes, 2, 0},
 		{retentions, 2, 0},
 		{acked, 280, 50},
-		{unanswered, 60, 5},
+		{unacknowledged, 60, 5},
 		{gateWaits, 30, 0},
 		{duplicates, 25, 1},
 		{refusals, 20, 0},
@@ -63,10 +63,10 @@ var histories = exploration{
 var historiesOnABadDisk = func() exploration {
 	e := histories
 	e.test, e.history = "TestHistoriesOnABadDisk", historyOnABadDisk
-	e.meanSeeds = 5 // faults come by the handful in each
+	e.meanSeeds = 5 // Each history has several faults.
 	e.minima = slices.Clone(e.minima)
 	for i := range e.minima {
-		e.minima[i].mean = 0 // those are of a good disk
+		e.minima[i].mean = 0 // These means assume a healthy disk.
 	}
 	e.minima = append(e.minima, minimum{diskErrors, 3, 0}, minimum{fullDisks, 1, 0})
 	return e
@@ -89,8 +89,8 @@ func TestHistories(t *testing.T) {
 	histories.explore(t, randomSeeds(*seedsFlag), *opsFlag)
 }
 
-// TestHistoriesOnABadDisk explores histories in which syncs and writes fail, with an error or for
-// want of space. The process dies of the first; a full disk must do no harm at all.
+// TestHistoriesOnABadDisk explores histories with I/O errors and a full disk. An I/O error may end
+// the process, but a full disk must be harmless.
 func TestHistoriesOnABadDisk(t *testing.T) {
 	if *seedFlag != "" {
 		historiesOnABadDisk.runHere(t, *seedFlag, *opsFlag)
@@ -99,8 +99,8 @@ func TestHistoriesOnABadDisk(t *testing.T) {
 	historiesOnABadDisk.explore(t, randomSeeds(*seedsFlag/badDiskShare), *opsFlag)
 }
 
-// TestFewHistories explores the same few histories every time: a first look that takes seconds. Each
-// fault that integration/mutants gives it makes it fail, nearly every time.
+// TestFewHistories runs fixed seeds in a few seconds. It almost always detects each mutant that
+// integration/mutants assigns to it.
 func TestFewHistories(t *testing.T) {
 	histories.explore(t, firstSeeds(48), histories.fullOps)
 }

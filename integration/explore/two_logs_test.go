@@ -3,9 +3,9 @@ package explore
 import "testing"
 
 // TestCutsBetweenTheTwoLogs cuts the power at each sync of a checkpoint, after a chance to deliver
-// what is not committed. A commit makes both logs of a partition durable in one record, a checkpoint
-// one after the other: there a delivery could outlive its staged record, and few random
-// histories get there.
+// uncommitted records. A commit makes both logs durable atomically, but a checkpoint syncs them in
+// sequence. A delivery could then outlive its staged record, and few random histories reach that
+// case.
 func TestCutsBetweenTheTwoLogs(t *testing.T) {
 	const syncsMax, batches = 200, 20
 	for nth := 1; nth <= syncsMax; nth++ {

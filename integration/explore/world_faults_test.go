@@ -14,23 +14,24 @@ import (
 const (
 	// crashesPerStart bounds the power cuts and kills during one start, so that it comes to an end.
 	crashesPerStart = 3
-	// startsMax bounds the tries of one start, of which others meet a bad disk or a damaged index.
+	// startsMax bounds the attempts of one start, including those that fail on a bad disk or a corrupt
+	// index.
 	startsMax = 12
 )
 
-// hazards is what the world does to a node between two of its lives, beside what a workload's
-// operations do. A number says one time in how many; 0 is never.
+// hazards are the faults that the world injects around a restart, in addition to the workload's
+// own. A value n means a probability of 1/n, and 0 means never.
 type hazards struct {
 	lostIndex, flippedByte     int // before a start
 	powerCut, kill, brokenDisk int // during a start, or some time after it
 	outage                     int // time passes after a crash
 	cutAfterKill               bool
-	// diskErrorsKill says that a process may end on any error once its disk has failed. Otherwise it
-	// has to go on.
+	// diskErrorsKill allows a process to exit with any error once its disk has failed. Otherwise it
+	// must keep running.
 	diskErrorsKill bool
 }
 
-// start opens the node until it stays open, and the workload has seen it.
+// start retries opening the node until it survives the workload's checks.
 func (w *world) start() {
 	if w.cluster != nil {
 		w.takeOver()
@@ -41,12 +42,12 @@ func (w *world) start() {
 			w.fail(fmt.Errorf("it does not start in %d tries", try))
 		}
 		w.totals[startCrashes]++
-		w.bury()
+		w.reap()
 	}
-	if !w.quiet && w.oneIn(2) { // else they come some time later
+	if !w.quiet && w.oneIn(2) { // Otherwise the armed faults trigger later.
 		w.disarmCut()
 		if w.killing {
-			w.mendDisk()
+			w.clearDiskFaults()
 		}
 	}
 }
@@ -54,15 +55,15 @@ func (w *world) start() {
 func (w *world) tryStart(try int) {
 	w.beginProcess()
 	if !w.quiet {
-		w.endangerStart(try < crashesPerStart)
+		w.injectStartFaults(try < crashesPerStart)
 	}
 	w.mustLive(w.open())
 	w.step = w.load.nextStep()
 	w.load.started()
 }
 
-// endangerStart draws the hazards of a start.
-func (w *world) endangerStart(mayCrash bool) {
+// injectStartFaults draws the hazards for one start.
+func (w *world) injectStartFaults(mayCrash bool) {
 	w.disarmCut()
 	switch {
 	case w.oneIn(w.hazards.lostIndex):
@@ -81,19 +82,19 @@ func (w *world) endangerStart(mayCrash bool) {
 	}
 }
 
-// stop stops the node as an operator does. What was done to it may make a crash of that: a flipped
-// byte of the index may be met only now, when it is written out.
+// stop shuts the node down cleanly. An injected fault may turn that into a crash, for example if
+// the final index flush hits a flipped byte.
 func (w *world) stop() {
 	w.step = w.load.nextStep()
-	w.note("stop")
+	w.logf("stop")
 	w.endTasks()
 	err := w.m.Close()
-	if w.node.isDown() || w.isSpoiled(err) || err != nil && w.diskFailed() {
-		w.note("the node is gone: %v", err)
+	if w.node.isDown() || w.isIndexFailure(err) || err != nil && w.diskFailed() {
+		w.logf("the node is gone: %v", err)
 		w.crash()
 		return
 	}
-	w.judge(err)
+	w.noError(err)
 	w.totals[restarts]++
 	w.load.ending(false)
 	w.exit()
@@ -104,29 +105,29 @@ func (w *world) restart() {
 	w.start()
 }
 
-// crash ends the process where it stands.
+// crash ends the process abruptly.
 func (w *world) crash() {
 	w.load.ending(true)
 	if w.isDeposed() && !w.mayBeBroken() && !w.oneIn(4) {
 		w.totals[stepDowns]++
-		return // It goes on as a follower.
+		return // The broker continues as a follower.
 	}
-	w.bury()
+	w.reap()
 	if w.oneIn(w.hazards.outage) {
 		outage := time.Duration(w.rng.IntN(oneOf(w.rng, 300, 30_000))) * time.Millisecond
-		w.note("it is down for %v", outage)
+		w.logf("it is down for %v", outage)
 		w.clock.Advance(outage)
 	}
 }
 
-// die ends the process where it stands, and starts the node again.
-func (w *world) die() {
+// crashAndRestart ends the process abruptly, and starts the node again.
+func (w *world) crashAndRestart() {
 	w.crash()
 	w.start()
 }
 
-// bury leaves the disk as the next process finds it after a crash.
-func (w *world) bury() {
+// reap ends a crashed process, and leaves the disk as the next process will find it.
+func (w *world) reap() {
 	w.endTasks()
 	cut := w.endProcess()
 	if cut == nil {
@@ -138,7 +139,7 @@ func (w *world) bury() {
 			return
 		}
 		keep := oneOf(w.rng, 0, 0.5)
-		w.note("the power goes as well, keeps %v", keep)
+		w.logf("the power goes as well, keeps %v", keep)
 		w.cutPower(keep, w.rng)
 		cut = w.endProcess()
 	}
@@ -151,8 +152,8 @@ func (w *world) bury() {
 
 // killNow ends the process between two operations, and starts the node again.
 func (w *world) killNow() {
-	w.note("kill")
-	w.die()
+	w.logf("kill")
+	w.crashAndRestart()
 }
 
 // killWithin ends the process at one of its next file operations.
@@ -161,28 +162,28 @@ func (w *world) killWithin(operations int) {
 		return
 	}
 	nth := 1 + w.rng.IntN(operations)
-	w.note("a kill at file operation %d from now", nth)
+	w.logf("a kill at file operation %d from now", nth)
 	w.armKill(nth)
 }
 
-// randomKeep is how much of what was not synced a power cut keeps.
+// randomKeep returns a random fraction of the unsynced data for a power cut to keep.
 func (w *world) randomKeep() float64 { return oneOf(w.rng, 0, 0, 0.5, 0.5, 1) }
 
-// cutNow lets the power go between two operations, and starts the node again.
+// cutNow cuts the power between two operations, and starts the node again.
 func (w *world) cutNow(keep float64) {
-	w.note("power cut, keeps %v", keep)
+	w.logf("power cut, keeps %v", keep)
 	w.cutPower(keep, w.rng)
-	w.die()
+	w.crashAndRestart()
 }
 
-// cutAt lets the power go before the nth sync from now on whose path matches.
+// cutAt schedules a power cut before the nth next sync whose path matches.
 func (w *world) cutAt(nth int, match func(path string) bool, keep float64) {
-	w.note("the power will go in %d syncs, keeps %v", nth, keep)
+	w.logf("the power will go in %d syncs, keeps %v", nth, keep)
 	w.armCut(nth, match, keep, rand.New(rand.NewPCG(w.rng.Uint64(), 3)))
 }
 
-// breakDisk lets one of the next operations of a kind fail: a sync, whose bytes then never get to
-// the disk although the next sync says so, or a write of which half was done.
+// breakDisk fails one of the next syncs or writes. A failed sync loses its data even though the
+// next sync succeeds. A failed write is partial.
 func (w *world) breakDisk(within int) {
 	fault := vfs.Fault{Op: vfs.OpSync, Nth: 1 + w.rng.IntN(within), Times: 1, Err: vfs.ErrIO}
 	switch w.rng.IntN(4) {
@@ -191,31 +192,31 @@ func (w *world) breakDisk(within int) {
 	case 1:
 		fault.Op, fault.Written = vfs.OpWrite, w.rng.IntN(100)
 	}
-	w.note("%s number %d will fail", fault.Op, fault.Nth)
+	w.logf("%s number %d will fail", fault.Op, fault.Nth)
 	w.disk.Add(fault)
 }
 
-// fillDisk lets some of the next segments find the disk full. An append asks for less when it is
-// refused, so that two in a row are what it takes.
+// fillDisk fails some of the next segment allocations with ENOSPC. An append retries with a smaller
+// allocation, so it fails only after two consecutive errors.
 func (w *world) fillDisk() {
 	w.disk.Add(vfs.Fault{
 		Op: vfs.OpAllocate, Glob: "*.log", Nth: 1 + w.rng.IntN(3), Times: 1 + w.rng.IntN(6),
 		Err: vfs.ErrNoSpace,
 	})
-	w.note("some segments will find no space")
+	w.logf("some segments will find no space")
 }
 
 // deleteIndex deletes the schedule index, durably or not. The server must not be open.
 func (w *world) deleteIndex() {
-	w.note("the index is deleted")
+	w.logf("the index is deleted")
 	w.totals[lostIndexes]++
-	w.judge(w.fs.RemoveAll(indexDir))
+	w.noError(w.fs.RemoveAll(indexDir))
 	if w.oneIn(2) {
-		w.judge(w.fs.SyncDir(dataDir))
+		w.noError(w.fs.SyncDir(dataDir))
 	}
 }
 
-// flipIndexByte damages one of the index's files. The server must not be open.
+// flipIndexByte corrupts one of the index's files. The server must not be open.
 func (w *world) flipIndexByte() {
 	names, err := w.fs.List(indexDir)
 	if err != nil || len(names) == 0 {
@@ -224,51 +225,53 @@ func (w *world) flipIndexByte() {
 	slices.Sort(names)
 	name := w.fs.PathJoin(indexDir, oneOf(w.rng, names...))
 	info, err := w.fs.Stat(name)
-	// Damage at the end of a MANIFEST looks like a torn tail to Pebble, which goes on with what came
-	// before it.
+	// Pebble treats corruption at the end of a MANIFEST as a torn tail, and continues with the earlier
+	// state.
 	if err != nil || info.Size() == 0 || strings.HasSuffix(name, "LOCK") || strings.Contains(name, "MANIFEST") {
 		return
 	}
-	w.note("a byte of %s is flipped", name)
+	w.logf("a byte of %s is flipped", name)
 	w.totals[flippedBytes]++
-	w.spoiled = true
+	w.indexFlipped = true
 	f, err := w.fs.OpenReadWrite(name, "")
-	w.judge(err)
+	w.noError(err)
 	at, one := w.rng.Int64N(info.Size()), []byte{0}
 	_, err = f.ReadAt(one, at)
-	w.judge(err)
+	w.noError(err)
 	one[0] ^= 1 << w.rng.IntN(8)
 	_, err = f.WriteAt(one, at)
-	w.judge(errors.Join(err, f.Sync(), f.Close()))
+	w.noError(errors.Join(err, f.Sync(), f.Close()))
 }
 
-// calm ends all faults, and leaves a process that none of them will catch up with.
-func (w *world) calm() {
-	w.note("the history ends")
+// stopFaults ends all faults, and restarts the process if an earlier fault could still make it
+// fail.
+func (w *world) stopFaults() {
+	w.logf("the history ends")
 	w.quiet = true
 	w.disarmCut()
-	w.mendDisk()
+	w.clearDiskFaults()
 	if w.cluster != nil {
-		w.cluster.calm()
+		w.cluster.stopFaults()
 	}
-	if w.isDown() || w.isDoomed() {
-		w.die()
+	if w.isDown() || w.mayFail() {
+		w.crashAndRestart()
 	}
 }
 
-// checkStartsAtRest demands of a node with nothing left to deliver that no kind of start changes that.
-func (w *world) checkStartsAtRest(crash func()) {
-	w.checkStartAtRest("a restart", w.restart)
-	w.checkStartAtRest("a crash", crash)
-	w.checkStartAtRest("the loss of the index", func() {
+// checkIdleRestarts checks that no kind of restart makes a node without pending records deliver
+// anything.
+func (w *world) checkIdleRestarts(crash func()) {
+	w.checkIdleRestart("a restart", w.restart)
+	w.checkIdleRestart("a crash", crash)
+	w.checkIdleRestart("the loss of the index", func() {
 		w.stop()
 		w.deleteIndex()
 		w.start()
 	})
 }
 
-func (w *world) checkStartAtRest(what string, again func()) {
-	w.note("%s at rest", what)
+func (w *world) checkIdleRestart(what string, again func()) {
+	w.logf("%s at rest", what)
 	before := w.logEnds()
 	again()
 	w.clock.Advance(time.Hour)
@@ -277,6 +280,6 @@ func (w *world) checkStartAtRest(what string, again func()) {
 		w.fail(fmt.Errorf("after %s the logs went from %v to %v by themselves", what, before, after))
 	}
 	if n := w.m.Metrics().Pending; n != 0 {
-		w.fail(fmt.Errorf("after %s %d records are pending, nothing was", what, n))
+		w.fail(fmt.Errorf("after %s, %d records are pending, want 0", what, n))
 	}
 }

@@ -22,7 +22,7 @@ func (w *world) partition(i int32) *partition.Partition {
 	return p
 }
 
-// mustServe demands that all partitions are in service.
+// mustServe checks that all partitions are in service.
 func (w *world) mustServe() {
 	for i := range int32(partitionCount) {
 		w.partition(i)
@@ -36,7 +36,7 @@ func (w *world) logEnds() (ends [partitionCount]batch.Offset) {
 	return ends
 }
 
-// fetch returns what a consumer gets. It is valid until the next call.
+// fetch returns the batches of one fetch. They are valid until the next call.
 func (w *world) fetch(p *partition.Partition, from batch.Offset, maxBytes int) []byte {
 	out, state, err := p.Read(w.buf[:0], partition.FetchRead{
 		From: from, MaxBytes: maxBytes, MinOne: true, CurrentEpoch: p.LeaderEpoch(), LastFetchedEpoch: -1,
@@ -44,12 +44,12 @@ func (w *world) fetch(p *partition.Partition, from batch.Offset, maxBytes int) [
 	w.must(err)
 	w.buf = out
 	if state.HighWatermark != p.HighWatermark() {
-		w.fail(errors.New("a fetch told of another high watermark than the partition"))
+		w.fail(errors.New("a fetch reported a different high watermark than the partition"))
 	}
 	return out
 }
 
-// eachRecord decodes batches as a client does, and returns the offset behind them.
+// eachRecord decodes batches as a client does, and returns the next offset.
 func eachRecord(raw []byte, f func(*kmsg.RecordBatch, *kmsg.Record)) (next batch.Offset, err error) {
 	batches, err := harness.SplitBatches(raw)
 	if err != nil {
@@ -75,12 +75,12 @@ var codecs = []compression.Codec{
 	compression.None, compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd,
 }
 
-// build encodes a batch as a client does; one with a negative id is no producer's.
+// build encodes a batch as a client does. A negative id means no producer ID.
 func (w *world) build(id batch.ProducerID, seq batch.Sequence, records []batch.RecordFields) batch.Batch {
 	b, err := buildBatch(batch.BuilderOptions{
 		Codec: oneOf(w.rng, codecs...), ProducerID: id, BaseSequence: seq,
 	}, records...)
-	w.judge(err)
+	w.noError(err)
 	return b
 }
 
@@ -98,8 +98,8 @@ func buildBatch(o batch.BuilderOptions, records ...batch.RecordFields) (batch.Ba
 	return builder.Build(nil)
 }
 
-// tryAppend gives the server a copy of a batch. A test without goroutines cannot wait: where the batch
-// would have to, the error is context.Canceled.
+// tryAppend appends a copy of a batch without blocking. It returns context.Canceled if the batch
+// would have to wait.
 func tryAppend(p *partition.Partition, raw batch.Batch, origin *partition.Origin) (*progress.Ack, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -115,9 +115,9 @@ func isDone(a *progress.Ack) bool {
 	}
 }
 
-func (w *world) commit() (lived bool) { return w.act("commit", w.m.CommitOnce) }
+func (w *world) commit() (survived bool) { return w.act("commit", w.m.CommitOnce) }
 
-func (w *world) runUntilIdle() (lived bool) { return w.act("run until idle", w.m.RunUntilIdle) }
+func (w *world) runUntilIdle() (survived bool) { return w.act("run until idle", w.m.RunUntilIdle) }
 
 func (w *world) checkpoint() { w.act("checkpoint", w.m.CheckpointAll) }
 
@@ -130,19 +130,20 @@ func (w *world) deliver() {
 	})
 }
 
-// cleanStaging frees the staging logs of what is settled. What is pending must not notice.
+// cleanStaging removes finished records from the staging logs, which must not affect pending
+// records.
 func (w *world) cleanStaging() {
 	before := w.m.Metrics().StagingBytes
-	lived := w.act("clean staging", func() error {
+	survived := w.act("clean staging", func() error {
 		w.m.CleanStaging()
 		return nil
 	})
-	if lived && w.m.Metrics().StagingBytes < before {
+	if survived && w.m.Metrics().StagingBytes < before {
 		w.totals[cleanings]++
 	}
 }
 
-// compareIndex compares the schedule index with one that is built anew.
+// compareIndex compares the schedule index with a rebuilt one.
 func (w *world) compareIndex() {
 	if !w.runUntilIdle() {
 		return
@@ -154,12 +155,12 @@ func (w *world) compareIndex() {
 }
 
 func (w *world) advance(ms int) {
-	w.note("advance %d ms", ms)
+	w.logf("advance %d ms", ms)
 	w.clock.Advance(time.Duration(ms) * time.Millisecond)
 }
 
 func (w *world) stepBack(ms int) {
-	w.note("the clock steps back by %d ms", ms)
+	w.logf("the clock steps back by %d ms", ms)
 	w.totals[stepsBack]++
 	w.clock.Set(w.clock.Now().Add(-time.Duration(ms) * time.Millisecond))
 }

@@ -22,38 +22,39 @@ const (
 	opsKept = 30
 )
 
-// world is where a history takes place: chance, time, a node, and what goes wrong with it. What
-// clients do there, and whether they were served well, is its workload's matter. One goroutine owns it.
+// world is the environment of a history: the random source, the clock, a node and its faults. The
+// workload supplies the clients and the checks. One goroutine owns a world.
 type world struct {
 	*node
-	cluster *cluster // nil: the node is single
+	cluster *cluster // nil for a single node
 	rng     *rand.Rand
 	clock   *clock.Manual
 	load    workload
 	hazards hazards
-	quiet   bool // nothing goes wrong by chance: the history comes to its end
-	// isRemoving says that the step under way takes records from the logs.
+	quiet   bool // disables random faults, as at the end of a history
+	// isRemoving is set while the current step removes records from the logs.
 	isRemoving bool
 
-	topic  metadata.TopicID // of partitionCount partitions; the workload makes it
+	topic  metadata.TopicID // created by the workload, with partitionCount partitions
 	step   int64
 	ops    []string // the last operations
 	totals totals
 	buf    []byte
 }
 
-// workload is the clients of a world and the book that they keep. The world tells it what becomes of
-// the node. The methods that ask the node may find it gone; see world.must.
+// workload consists of the clients of a world and their model. The world notifies it of events on
+// the node. A method that calls the node may find that it has crashed; see world.must.
 type workload interface {
 	// nextStep returns the number of a step that begins.
 	nextStep() int64
-	// look judges what there is to see after a step that the node has lived through.
-	look()
-	// ending takes the last answers of a process, which is over but for its memory.
+	// afterStep checks the node after a step that it has survived.
+	afterStep()
+	// ending collects the last responses of a process that has ended, but whose memory is still
+	// readable.
 	ending(crash bool)
-	// started judges what the node has after a start.
+	// started checks the node's state after a start.
 	started()
-	// idle lets the node do what there is to do, and demands all that is due.
+	// idle runs the node until idle, and checks that all due records were delivered.
 	idle()
 }
 
@@ -67,7 +68,7 @@ func newWorld(seed uint64, load workload, h hazards) *world {
 		Clock: w.clock, SegmentBytes: 16 << 10,
 		JournalBytes: 512 << 10, // files of 64 KiB, so that some are recycled in every history
 		TickMs:       oneOf(w.rng, 1, 1, 10),
-		WheelSize:    oneOf(w.rng, 0, 256), // 256 ticks: most of what is pending is not in memory
+		WheelSize:    oneOf(w.rng, 0, 256), // With 256 ticks, most pending records are not in memory.
 	})
 	return w
 }
@@ -77,14 +78,14 @@ func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(
 // oneIn is true one time in n, and never for 0.
 func (w *world) oneIn(n int) bool { return n > 0 && w.rng.IntN(n) == 0 }
 
-// wallMs is the time of day by the node's clock, right or wrong.
+// wallMs returns the node's wall-clock time, which may be wrong.
 func (w *world) wallMs() int64 { return int64(clock.ToMs(w.clock.Now())) }
 
-// failure is how a history ends early; run recovers it.
+// failure is the panic value that fails a history. run recovers it.
 type failure struct{ err error }
 
-// run opens the node for the first time and runs a history. Whatever goes wrong becomes one error with
-// the last operations.
+// run opens the node and runs a history. It converts any failure into an error that includes the
+// last operations.
 func (w *world) run(history func()) (err error) {
 	if c := w.cluster; c != nil {
 		return c.run(func() { c.begin(); history() })
@@ -95,8 +96,8 @@ func (w *world) run(history func()) (err error) {
 			return
 		case failure:
 			err = r.err
-		case nodeGone:
-			err = fmt.Errorf("the node is gone where nothing may go wrong: %w", r.err)
+		case nodeCrashed:
+			err = fmt.Errorf("the node crashed where no fault is allowed: %w", r.err)
 		default:
 			err = fmt.Errorf("panic: %v\n%s", r, debug.Stack())
 		}
@@ -108,16 +109,16 @@ func (w *world) run(history func()) (err error) {
 		}
 	}()
 	w.beginProcess()
-	w.judge(w.open())
+	w.noError(w.open())
 	history()
 	return nil
 }
 
-// note keeps an operation for the report of a failure.
-func (w *world) note(format string, args ...any) {
+// logf records an operation for the failure report.
+func (w *world) logf(format string, args ...any) {
 	line := fmt.Sprintf("%5d @%d ", w.step, w.wallMs()-startMs) + fmt.Sprintf(format, args...)
 	if w.cluster != nil {
-		w.cluster.note("%s", line)
+		w.cluster.logf("%s", line)
 	}
 	if len(w.ops) == opsKept {
 		copy(w.ops, w.ops[1:])
@@ -128,47 +129,50 @@ func (w *world) note(format string, args ...any) {
 
 func (w *world) fail(err error) { panic(failure{err}) }
 
-// judge takes a verdict of a book, or an error that nothing excuses.
-func (w *world) judge(err error) {
+// noError fails the history if err is not nil. Unlike must, it accepts no injected fault as an
+// excuse.
+func (w *world) noError(err error) {
 	if err != nil {
 		w.fail(err)
 	}
 }
 
-// nodeGone is how whatever is under way ends when it finds the node gone; survives recovers it. That can
-// be anywhere, for the index's own goroutines write and sync when they like.
-type nodeGone struct{ err error }
+// nodeCrashed is the panic value that aborts an operation when the node has crashed. survives
+// recovers it. A crash can happen at any point, because the index's goroutines write and sync
+// independently.
+type nodeCrashed struct{ err error }
 
-// must takes an error of the node. None is allowed but of what was done to it, and of those it dies.
+// must handles an error from the node. If an injected fault explains it, the node counts as
+// crashed. Any other error fails the history.
 func (w *world) must(err error) {
 	switch {
 	case err == nil:
-	case errors.Is(err, vfs.ErrCrashed) && w.cutOff() != nil, w.isKilled(), w.isSpoiled(err), w.isDoomed(),
+	case errors.Is(err, vfs.ErrCrashed) && w.cutOff() != nil, w.isKilled(), w.isIndexFailure(err), w.mayFail(),
 		w.isDeposed():
-		panic(nodeGone{err})
+		panic(nodeCrashed{err})
 	default:
 		w.fail(err)
 	}
 }
 
-// isDoomed says whether the process has a reason to fail at any time.
-func (w *world) isDoomed() bool { return w.hazards.diskErrorsKill && w.diskFailed() }
+// mayFail reports whether a disk error allows the process to fail at any time.
+func (w *world) mayFail() bool { return w.hazards.diskErrorsKill && w.diskFailed() }
 
-// mustLive is must for a node that may be gone without having noticed.
+// mustLive is like must, but also detects a crash that has not caused an error yet.
 func (w *world) mustLive(err error) {
 	if w.isDown() {
-		panic(nodeGone{err})
+		panic(nodeCrashed{err})
 	}
 	w.must(err)
 }
 
-// survives reports whether the node lived through f.
-func (w *world) survives(f func()) (lived bool) {
+// survives runs f and reports whether the node survived it.
+func (w *world) survives(f func()) (survived bool) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case nodeGone:
-			w.note("the node is gone: %v", r.err)
+		case nodeCrashed:
+			w.logf("the node is gone: %v", r.err)
 		default:
 			panic(r)
 		}
@@ -177,27 +181,28 @@ func (w *world) survives(f func()) (lived bool) {
 	return true
 }
 
-// through reports whether the node lived through f. If not, it has been started again.
-func (w *world) through(f func()) (lived bool) {
-	if lived = w.survives(f); !lived {
-		w.die()
+// runOrRestart runs f and reports whether the node survived it. If not, it restarts the node.
+func (w *world) runOrRestart(f func()) (survived bool) {
+	if survived = w.survives(f); !survived {
+		w.crashAndRestart()
 	}
-	return lived
+	return survived
 }
 
-// do makes one step, after which the workload looks. It reports what through does.
-func (w *world) do(f func() error) (lived bool) {
+// do runs one step and the workload's checks. It reports whether the node survived, and restarts it
+// otherwise.
+func (w *world) do(f func() error) (survived bool) {
 	w.step = w.load.nextStep()
-	return w.through(func() {
+	return w.runOrRestart(func() {
 		w.mustLive(f())
-		w.load.look()
+		w.load.afterStep()
 	})
 }
 
-// act is do with a note.
-func (w *world) act(name string, f func() error) (lived bool) {
+// act is like do, but also logs the step's name.
+func (w *world) act(name string, f func() error) (survived bool) {
 	return w.do(func() error {
-		w.note("%s", name)
+		w.logf("%s", name)
 		return f()
 	})
 }
@@ -209,7 +214,7 @@ type op[L any] struct {
 	do     func(L)
 }
 
-// doOneOf draws an operation and does it. In a cluster, one of that may follow.
+// doOneOf runs one random operation. In a cluster, one of clusterOps may follow.
 func doOneOf[L workload](w *world, load L, ops []op[L]) {
 	w.totals[operations]++
 	draw(w, load, ops)
@@ -226,14 +231,14 @@ func draw[L any](w *world, load L, ops []op[L]) {
 	n := w.rng.IntN(sum)
 	for _, o := range ops {
 		if n -= o.weight; n < 0 {
-			w.through(func() { o.do(load) })
+			w.runOrRestart(func() { o.do(load) })
 			return
 		}
 	}
 }
 
-// TestFailureReport shows that a failure says what broke, after which operations, and how to see it
-// again.
+// TestFailureReport checks that a failure reports its cause, the preceding operations and the
+// command to reproduce it.
 func TestFailureReport(t *testing.T) {
 	broken := errors.New("a promise is broken")
 	e := histories
@@ -241,7 +246,7 @@ func TestFailureReport(t *testing.T) {
 		tr := newTraffic(n, false)
 		return tr.totals, tr.run(func() {
 			for i := range 2 * opsKept {
-				tr.note("operation %d.", i)
+				tr.logf("operation %d.", i)
 			}
 			tr.must(broken)
 		})

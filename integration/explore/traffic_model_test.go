@@ -14,31 +14,31 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// traffic is the workload of producers and a consumer. Its book is package oracle.
+// traffic is the workload of producers and a consumer. Its model is package oracle.
 type traffic struct {
 	*world
 	oracle *oracle.Oracle
 
-	producers [5]*producer              // nil where one is gone
-	ids       map[batch.ProducerID]bool // handed out
+	producers [5]*producer              // nil for a producer that has disappeared
+	ids       map[batch.ProducerID]bool // allocated producer IDs
 	values    int
-	next      [partitionCount]batch.Offset // where the consumer goes on
-	answers   []answer                     // given and not yet told to the oracle
+	next      [partitionCount]batch.Offset // the consumer's next offset
+	responses []response                   // not yet reported to the oracle
 
 	maxDelayMs int64 // the topic's configs, as they were last set; 0: the default
 	schedules  bool
 	latestMs   int64 // the latest time of day before the clock stepped back
 }
 
-// answer is an acknowledgement that the oracle has not heard of yet.
-type answer struct {
+// response is an acknowledgement that has not been reported to the oracle yet.
+type response struct {
 	s *sent
 	a oracle.Answer
 }
 
 var decompressor = kgo.DefaultDecompressor()
 
-// inflate is another implementation of the codecs than the server's.
+// inflate decompresses with an implementation that is independent of the server's.
 func inflate(codec int8, p []byte) ([]byte, error) {
 	return decompressor.Decompress(p, kgo.CompressionCodecType(codec))
 }
@@ -73,17 +73,17 @@ func (tr *traffic) begin() {
 			metadata.ConfigInternalSegmentBytes: "16384", metadata.ConfigRetentionBytes: "40000",
 		},
 	})
-	tr.judge(err)
+	tr.noError(err)
 	tr.topic, tr.step = topic.ID, tr.nextStep()
 	tr.started()
 }
 
 func (tr *traffic) nextStep() int64 { return tr.oracle.Step() }
 
-func (tr *traffic) look() {
+func (tr *traffic) afterStep() {
 	tr.mustServe()
 	tr.observe()
-	tr.tellAnswers()
+	tr.reportResponses()
 }
 
 func (tr *traffic) ending(crash bool) {
@@ -91,17 +91,17 @@ func (tr *traffic) ending(crash bool) {
 	tr.forgetOutcomes(crash)
 }
 
-// started demands all that was seen or acknowledged, a risen leader epoch, and the configs as they
-// were set.
+// started checks that all consumed or acknowledged records have survived and that the leader epoch
+// has risen. It then reloads the configs.
 func (tr *traffic) started() {
 	tr.mustServe()
 	for i := range int32(partitionCount) {
 		p := tr.partition(i)
-		tr.judge(tr.oracle.Opened(i, int32(p.LeaderEpoch()), tr.marks(p)))
-		tr.next[i] = p.LogStart() // and everything is read again
+		tr.noError(tr.oracle.Opened(i, int32(p.LeaderEpoch()), tr.marks(p)))
+		tr.next[i] = p.LogStart() // Read the entire log again.
 	}
 	tr.readAll()
-	tr.tellAnswers()
+	tr.reportResponses()
 	tr.learnConfigs()
 }
 
@@ -111,7 +111,7 @@ func (tr *traffic) idle() {
 	}
 	tr.readAll()
 	if !tr.diskFailed() { // else a delivery may wait for space
-		tr.judge(tr.oracle.Idle(tr.wallMs()))
+		tr.noError(tr.oracle.Idle(tr.wallMs()))
 	}
 }
 
@@ -122,11 +122,12 @@ func (tr *traffic) marks(p *partition.Partition) oracle.Marks {
 	}
 }
 
-// observe tells the oracle where the partitions in service stand, and gathers acknowledgements.
+// observe reports the offsets of the online partitions to the oracle, and collects
+// acknowledgements.
 func (tr *traffic) observe() {
 	for i := range int32(partitionCount) {
 		if p, err := tr.m.Partition(tr.topic, i); err == nil && !tr.isDeposed() {
-			tr.judge(tr.oracle.Observe(i, tr.marks(p)))
+			tr.noError(tr.oracle.Observe(i, tr.marks(p)))
 		}
 	}
 	for _, p := range tr.alive() {
@@ -136,17 +137,18 @@ func (tr *traffic) observe() {
 	}
 }
 
-// tellAnswers reads what the answers promise and tells the oracle of them.
-func (tr *traffic) tellAnswers() {
-	if len(tr.answers) == 0 {
+// reportResponses reads the acknowledged records, and then reports the acknowledgements to the
+// oracle.
+func (tr *traffic) reportResponses() {
+	if len(tr.responses) == 0 {
 		return
 	}
 	tr.readAll()
-	for _, a := range tr.answers {
-		tr.judge(tr.oracle.Ack(a.s.b, a.a))
+	for _, a := range tr.responses {
+		tr.noError(tr.oracle.Ack(a.s.b, a.a))
 		tr.totals[acked]++
 	}
-	tr.answers = tr.answers[:0]
+	tr.responses = tr.responses[:0]
 }
 
 // readAll reads the partitions up to their high watermarks.
@@ -163,22 +165,23 @@ func (tr *traffic) readAll() {
 // read shows one fetch to the oracle.
 func (tr *traffic) read(i int32, from batch.Offset, maxBytes int) batch.Offset {
 	next, err := tr.oracle.Read(i, int64(from), tr.fetch(tr.partition(i), from, maxBytes))
-	tr.judge(err)
+	tr.noError(err)
 	return batch.Offset(next)
 }
 
-// finish brings everything to rest and asks the oracle for its verdict: all that was acknowledged was
-// shown, what was not is a suffix of what its producer sent, and a new start repeats nothing.
+// finish drains the workload and runs the oracle's final checks. Every acknowledged record must
+// have been consumed, the missing records of a producer must be a suffix of those it sent, and a
+// restart must repeat nothing.
 func (tr *traffic) finish() {
-	tr.calm()
+	tr.stopFaults()
 	tr.refill()
 	tr.setConfig("chronos.schedule.max.delay.ms", "")
 	tr.setConfig("chronos.schedule.enable", "")
 	tr.setConfig("retention.ms", "-1")
 	tr.setConfig("retention.bytes", "-1")
-	for round := 0; round == 0 || tr.unanswered() > 0 || tr.oracle.Pending() > 0; round++ {
+	for round := 0; round == 0 || tr.unacknowledged() > 0 || tr.oracle.Pending() > 0; round++ {
 		if round > 50 {
-			tr.fail(fmt.Errorf("%d batches are never answered, %d records never shown", tr.unanswered(),
+			tr.fail(fmt.Errorf("%d batches were never acknowledged, and %d records never consumed", tr.unacknowledged(),
 				tr.oracle.Pending()))
 		}
 		tr.idle()
@@ -187,8 +190,8 @@ func (tr *traffic) finish() {
 		tr.resend()
 	}
 	tr.idle()
-	tr.judge(tr.oracle.Finish())
+	tr.noError(tr.oracle.Finish())
 	tr.compareIndex()
-	tr.checkStartsAtRest(func() { tr.cutNow(0) })
+	tr.checkIdleRestarts(func() { tr.cutNow(0) })
 	tr.totals[deliveries] = tr.oracle.Shown()
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// damageAll corrupts the same batch on some brokers, so that none of them can repair another.
-func (v victim) damageAll(m []*machine) {
+// corruptAll corrupts the same batch on the given brokers, so that none can repair another.
+func (v victim) corruptAll(m []*machine) {
 	for _, one := range m {
 		v.flip(one, 2)
-		v.meet(one)
+		v.hitCorruption(one)
 	}
 	v.rounds(50)
 }
@@ -29,10 +29,10 @@ func TestDeletingACorruptTopicEndsItsRepair(t *testing.T) {
 		if good.Partitions[0].Group != v.topic.Partitions[0].Group {
 			v.fail("the topics are in different groups")
 		}
-		v.damageAll(m)
+		v.corruptAll(m)
 		m[0].check(v.do(m[0], func() error { return m[0].m.DeleteTopic(v.topic.ID) }))
 		v.deleted[v.topic.ID] = true
-		v.until("all members are fit", func() bool {
+		v.until("all members are healthy", func() bool {
 			return !slices.ContainsFunc(m, func(one *machine) bool { return v.member(one).Condition != group.Fit })
 		})
 		v.postToAll(good.ID, 1)
@@ -43,13 +43,13 @@ func TestAClosedLogDoesNotCountAsIntact(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		closed := m[0].broker.Member(v.topic.Partitions[0].Group).Replica(group.PartitionID(v.topic.Partitions[0].Number))
 		m[0].check(closed.Log(0).Close())
-		v.flip(m[0], 2) // This member stays in service. A damaged one never reports intact logs.
+		v.flip(m[0], 2) // This member stays in service. A member marked as corrupt never reports intact logs.
 		isVerified := false
-		v.loses = func(f *frame) bool { // The other brokers keep asking for a verification.
+		v.drops = func(f *frame) bool { // The other brokers keep asking for a verification.
 			isVerified = isVerified || f.from == m[0] && bytes.Contains(f.data, []byte(`"Body":true`))
 			return false
 		}
-		v.damageAll(m[1:])
+		v.corruptAll(m[1:])
 		if v.rounds(600); isVerified {
 			v.fail("a corrupt log was taken for intact")
 		}
@@ -95,7 +95,7 @@ func TestANeededReplicaWithoutCorruptionReturnsSoon(t *testing.T) {
 		_, _, _ = p.Read(nil, partition.FetchRead{MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1})
 		flipInBatch(m[0], v.segment(), 2, batch.HeaderBytes+3)
 		if v.rounds(2); v.member(m[0]).Condition != group.Damaged {
-			v.fail("the read has not met the bit, or it was repaired")
+			v.fail("the read did not detect the flipped bit, or it was repaired")
 		}
 		if v.rounds(int(20 * time.Second / roundTime)); !v.member(m[0]).Leads && !v.member(m[1]).Leads {
 			v.fail("the group has no leader: %+v", v.member(m[0]))

@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// derived is what a replica makes of its logs.
+// derived is the state that a replica derives from its logs.
 type derived struct {
 	start, highWatermark, lastStable batch.Offset
 	pending                          []entry.Entry
@@ -38,14 +38,14 @@ func derivedOf(m *replication.Manager, w *world, i int32) (d derived, err error)
 		return d, nil
 	}
 	return d, p.Schedule().Dump(func(e entry.Entry) bool {
-		e.At = 0 // Each replica cleans its staging log when it likes.
+		e.At = 0 // Byte positions differ, because each replica cleans its staging log independently.
 		d.pending = append(d.pending, e)
 		return true
 	})
 }
 
-// differsFrom says how a replica differs from its leader. Idle producers are forgotten by each when it
-// looks, so the leader's need not all be there; but none may be at another sequence.
+// differsFrom returns an error if a replica differs from its leader. Each replica expires idle
+// producers independently, so only the producers that both have are compared.
 func (d derived) differsFrom(leader derived) error {
 	if d.highWatermark != leader.highWatermark || d.lastStable != leader.lastStable || d.start > leader.start ||
 		!slices.Equal(d.pending, leader.pending) {
@@ -59,8 +59,9 @@ func (d derived) differsFrom(leader derived) error {
 	return nil
 }
 
-// compare demands that all members have the leader's bytes and make the same of them: as they run, from
-// nothing but their logs, and as a clone of their disk that leads alone.
+// compare checks that all replicas have the leader's bytes and derive the same state from them. It
+// covers the running replica, a rebuilt index, and a clone of the disk that starts as a single
+// node.
 func (c *cluster) compare() {
 	w := c.w
 	if !c.converge() || w.diskFailed() {
@@ -86,21 +87,22 @@ func (c *cluster) compare() {
 	}
 	w.mustLive(c.checkBytes(c.serving))
 	for _, n := range c.others() {
-		lived := c.on(n, func() error {
+		survived := c.on(n, func() error {
 			_, err := n.m.DeliverOnce()
 			if err = errors.Join(err, n.fs.RemoveAll(scratchDir)); err != nil || n.killing || n.diskFailed() {
 				return err
 			}
 			return errors.Join(same(n.m), c.checkBytes(n), n.m.CheckIndex(scratchDir))
 		})
-		if lived && w.oneIn(3) {
+		if survived && w.oneIn(3) {
 			c.probe(n, same)
 		}
 		w.totals[replicasCompared]++
 	}
 }
 
-// checkBytes demands that an offset has one batch on all disks and for ever, where nothing was dropped.
+// checkBytes checks that the batch at each uncompacted offset is identical on all replicas and
+// never changes.
 func (c *cluster) checkBytes(n *machine) error {
 	for i := range c.checked {
 		p, err := n.m.Partition(c.w.topic, int32(i))
@@ -126,25 +128,25 @@ func (c *cluster) checkBytes(n *machine) error {
 	return nil
 }
 
-// probeAnyTime probes a follower wherever it stands.
+// probeAnyTime probes a follower without waiting for it to catch up.
 func (c *cluster) probeAnyTime() {
 	if n := c.someOther(); n != nil && n.status().Condition < group.Copying {
 		c.probe(n, func(*replication.Manager) error { return nil })
 	}
 }
 
-// probe lets what a power cut would leave of a member's disk lead alone. Its index must be what its logs
-// say, and check must pass.
+// probe starts a single node on a crashed clone of a broker's disk. Its index must match its logs,
+// and check must pass.
 func (c *cluster) probe(n *machine, check func(m *replication.Manager) error) {
 	w := c.w
-	if n.spoiled || n.node.isDown() {
+	if n.indexFlipped || n.node.isDown() {
 		return
 	}
-	w.note("member %d is probed", n.id)
+	w.logf("member %d is probed", n.id)
 	o := n.options
 	clone := n.fs.CrashClone(w.randomKeep(), w.rng)
 	o.FS, o.Broker, o.OnFailure, o.Logger = clone, nil, nil, nil
-	w.judge(errors.Join(makeSingle(o, n.m.Image()), clone.RemoveAll(scratchDir)))
+	w.noError(errors.Join(makeSingle(o, n.m.Image()), clone.RemoveAll(scratchDir)))
 	m, err := replication.Open(o)
 	if err == nil {
 		err = errors.Join(m.CheckIndex(scratchDir), check(m), m.Close())

@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// turnsMax bounds how often the node works for one batch: a gate and two parts take a few turns.
+	// turnsMax bounds the attempts to append one batch. Waiting at the gate and between the parts of a
+	// split batch takes a few.
 	turnsMax = 100
-	// turnTime passes at each turn of the second half. Together that is more than a clock may be set
-	// back without anybody taking it for wrong: what was due at once waits for that time to come again.
+	// turnTime passes at each attempt in the second half. The total exceeds the largest backward step
+	// that the clock guard tolerates, because due-now records wait until the clock has caught up.
 	turnTime = 2 * time.Second
 )
 
-// appendBeside gives a batch to a node that works meanwhile. It may have to wait for an earlier one of
-// its producer, and of a batch with plain and scheduled records the second part waits for the first.
-// A test without goroutines cannot wait: it asks, and lets the node work before it asks again. worked is
-// called each time after that.
-func (p *planner) appendBeside(
+// appendStepping appends a batch that may have to wait for its producer's previous batch, or for
+// its own staged part. The test has no goroutines and cannot block, so it steps the node between
+// attempts. It calls worked after each step.
+func (p *planner) appendStepping(
 	part *partition.Partition, raw batch.Batch, origin *partition.Origin, worked func(),
 ) (*progress.Ack, error) {
 	for turn := range turnsMax {
@@ -44,13 +44,13 @@ func (p *planner) appendBeside(
 		}
 		worked()
 	}
-	return nil, fmt.Errorf("partition %s does not take a batch although the node has worked %d times",
+	return nil, fmt.Errorf("partition %s has not accepted a batch after %d steps",
 		part.Name(), turnsMax)
 }
 
-// keepWhole leaves no plain record beside one that is due before the batch is taken: the first is
-// appended only when the other was delivered, and a producer without an id cannot ask again for it.
-func (p *planner) keepWhole(records []*agenda.Record) {
+// avoidBlockingSplit turns the plain records into scheduled ones if the batch has a due-now record.
+// The plain part would wait for that delivery, and a producer without an ID cannot retry it.
+func (p *planner) avoidBlockingSplit(records []*agenda.Record) {
 	taken := p.now() + (turnsMax * turnTime).Milliseconds()
 	dueNow := func(r *agenda.Record) bool {
 		later := r.DueMs > taken || r.DelayMs > 0 || r.Cron != "" || r.DueMs == 0 && r.EveryMs > 0

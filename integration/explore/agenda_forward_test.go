@@ -10,58 +10,58 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// passable is a record as a consumer has read it.
-type passable struct {
+// consumed is a record as a consumer has read it.
+type consumed struct {
 	key     string
 	headers []agenda.Header
 }
 
-// passableMax is how many records a program that passes them on remembers.
-const passableMax = 8
+// consumedMax is the number of consumed records that are kept for forwarding.
+const consumedMax = 8
 
-func (p *planner) keepPassable(d agenda.Delivery) {
-	if len(p.passable) == passableMax {
-		p.passable = p.passable[1:]
+func (p *planner) keepConsumed(d agenda.Delivery) {
+	if len(p.consumed) == consumedMax {
+		p.consumed = p.consumed[1:]
 	}
-	p.passable = append(p.passable, passable{key: d.Key, headers: d.Headers})
+	p.consumed = append(p.consumed, consumed{key: d.Key, headers: d.Headers})
 }
 
-// passOn does what stream processors do: one or more records come of one that was read, with all its
-// headers, in the same topic or another. Each is a record of its own.
-func (p *planner) passOn() {
-	if len(p.passable) == 0 {
+// forward acts like a stream processor. It produces one or two records with all the headers of a
+// consumed record, to the same topic or another. None may be dropped as a duplicate.
+func (p *planner) forward() {
+	if len(p.consumed) == 0 {
 		return
 	}
-	read := p.passable[p.rng.IntN(len(p.passable))]
+	read := p.consumed[p.rng.IntN(len(p.consumed))]
 	for range 1 + p.rng.IntN(2) {
 		p.values++
 		r := &agenda.Record{
-			Value: fmt.Sprint("passed", p.values), Key: read.key, CreatedMs: p.rightMs(), Headers: read.headers,
+			Value: fmt.Sprint("passed", p.values), Key: read.key, CreatedMs: p.trueMs(), Headers: read.headers,
 		}
 		if to := int32(p.rng.IntN(partitionCount + 1)); to < partitionCount {
-			p.passWithin(to, r)
+			p.forwardWithin(to, r)
 		} else {
 			p.export(r)
 		}
-		p.totals[passedOn]++
+		p.totals[forwarded]++
 	}
 }
 
-// passWithin passes a record on into the same topic.
-func (p *planner) passWithin(to int32, r *agenda.Record) {
-	c := p.copiers[to]
+// forwardWithin forwards a record to the same topic.
+func (p *planner) forwardWithin(to int32, r *agenda.Record) {
+	c := p.forwarders[to]
 	p.plain[to][r.Value] = -1
 	raw := p.encode(&c.writer, []*agenda.Record{r})
-	what := fmt.Sprintf("pass on %s to %d with %.100v", r.Value, to, r.Headers)
+	what := fmt.Sprintf("forward %s to %d with %.100v", r.Value, to, r.Headers)
 	_, ok := p.send(c, what, func() (*partition.Partition, error) { return p.m.Partition(p.topic, to) }, raw,
 		func() {})
 	if ok && p.plain[to][r.Value] < 0 {
-		p.fail(fmt.Errorf("%w: %s, passed on to partition %d with the headers %v", agenda.ErrLost, r.Value, to,
+		p.fail(fmt.Errorf("%w: %s, forwarded to partition %d with the headers %v", agenda.ErrLost, r.Value, to,
 			r.Headers))
 	}
 }
 
-// export passes a record on into another topic.
+// export forwards a record to another topic.
 func (p *planner) export(r *agenda.Record) {
 	raw := p.encode(&p.exporter.writer, []*agenda.Record{r})
 	to := func() (*partition.Partition, error) { return p.m.Partition(p.exports, 0) }
@@ -69,7 +69,7 @@ func (p *planner) export(r *agenda.Record) {
 		return
 	}
 	found := 0
-	for tries := 0; tries < surelyTries && !p.act("read the exports", func() (err error) {
+	for tries := 0; tries < sendTriesMax && !p.act("read the exports", func() (err error) {
 		found, err = p.exported(r.Value)
 		return err
 	}); tries++ {

@@ -17,32 +17,33 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// ctx is that of what waits by rounds only.
+// ctx returns a context that never ends, because waits are bounded by rounds.
 func (f *fleet) ctx() context.Context { return context.Background() }
 
-// letter is a record that a client sends until it is acknowledged.
-type letter struct {
-	value   string
-	topic   metadata.TopicID
-	index   int32
-	due     time.Time // zero: it is plain
-	name    string    // that it takes
-	cancels string
-	id      string // its message id
-	// sent and acked count events, so that letters can be put in order.
+// message is a record that a client retries until it is acknowledged.
+type message struct {
+	value      string
+	topic      metadata.TopicID
+	index      int32
+	due        time.Time // zero for a plain record
+	scheduleID string    // schedule ID
+	cancels    string
+	id         string // message ID
+	// sent and acked are logical timestamps that order the messages.
 	sent, acked int
-	// mayBeLost says that no intact copy of it was left. isInDoubt says that something else was lost after it was
-	// sent, which may have been its effect on another record. The client gives up a letter that isAbandoned.
+	// mayBeLost is set if no intact copy of the record was left. isInDoubt is set if other data was
+	// lost after the record was sent, which may have undone its effect on another record. isAbandoned
+	// makes the client stop retrying.
 	mayBeLost, isInDoubt, isAbandoned bool
 }
 
-func (l *letter) String() string {
-	return fmt.Sprintf("%s to %x-%d (name %q, cancels %q, id %q, due %s)", l.value, l.topic[:3], l.index, l.name,
+func (l *message) String() string {
+	return fmt.Sprintf("%s to %x-%d (name %q, cancels %q, id %q, due %s)", l.value, l.topic[:3], l.index, l.scheduleID,
 		l.cancels,
 		l.id, l.due.Format("04:05.0"))
 }
 
-func (l *letter) batch(now time.Time, producer batch.ProducerID) batch.Batch {
+func (l *message) batch(now time.Time, producer batch.ProducerID) batch.Batch {
 	r := batch.RecordFields{TimestampMs: clock.ToMs(now), Value: []byte(l.value)}
 	add := func(key, value string) {
 		if value != "" {
@@ -52,7 +53,7 @@ func (l *letter) batch(now time.Time, producer batch.ProducerID) batch.Batch {
 	if !l.due.IsZero() {
 		add(batch.HeaderScheduleTs, fmt.Sprint(l.due.UnixMilli()))
 	}
-	add(batch.HeaderScheduleID, l.name)
+	add(batch.HeaderScheduleID, l.scheduleID)
 	add(batch.HeaderScheduleCancel, l.cancels)
 	add(batch.HeaderMessageID, l.id)
 	options := batch.BuilderOptions{BaseTimestamp: r.TimestampMs, ProducerID: producer}
@@ -68,27 +69,27 @@ func (l *letter) batch(now time.Time, producer batch.ProducerID) batch.Batch {
 	return raw
 }
 
-// office is the clients of a fleet, and what they were told.
-type office struct {
+// scenario is a fleet together with its clients and the responses that they have received.
+type scenario struct {
 	*fleet
-	main    metadata.TopicID // is never deleted
-	letters []*letter
-	events  int
-	clients int // at work
-	// deleted are the topics of which a deletion was asked for, and whether it was acknowledged.
+	main     metadata.TopicID // a topic that is never deleted
+	messages []*message
+	events   int
+	clients  int // number of active clients
+	// deleted maps each topic whose deletion was requested to whether the deletion was acknowledged.
 	deleted map[metadata.TopicID]bool
-	made    []metadata.TopicID // acknowledged
+	created []metadata.TopicID // topics whose creation was acknowledged
 	ids     map[batch.ProducerID]bool
-	seen    map[offsetIn]sighting // all that any replica has shown
-	// skew is by how much the clocks differ that are not far off.
+	seen    map[offsetIn]seenBatch // every batch read from any replica
+	// skew is the tolerated difference between the brokers' clocks.
 	skew time.Duration
 
 	incident *incident // nil between incidents
 	watched  watched
 }
 
-// sighting is a batch that a replica has shown.
-type sighting struct {
+// seenBatch identifies a batch that was read from a replica.
+type seenBatch struct {
 	header   string
 	checksum uint32
 }
@@ -99,15 +100,15 @@ type offsetIn struct {
 	offset batch.Offset
 }
 
-func newOffice(seed uint64) *office {
-	return &office{
+func newScenario(seed uint64) *scenario {
+	return &scenario{
 		fleet: newFleet(seed), deleted: map[metadata.TopicID]bool{}, ids: map[batch.ProducerID]bool{},
-		seen: map[offsetIn]sighting{},
+		seen: map[offsetIn]seenBatch{},
 	}
 }
 
-// client begins a task of one.
-func (o *office) client(do func()) *task {
+// client runs do as a client task.
+func (o *scenario) client(do func()) *task {
 	o.clients++
 	return o.spawn(nil, func() {
 		do()
@@ -115,8 +116,9 @@ func (o *office) client(do func()) *task {
 	})
 }
 
-// ask lets a client use a broker that is up, and says whether that has lived to answer.
-func (o *office) ask(m *machine, do func(r *replication.Manager)) bool {
+// call runs a client request on a broker. It reports whether the broker was up and survived the
+// request.
+func (o *scenario) call(m *machine, do func(r *replication.Manager)) bool {
 	if m == nil || !m.isLive() || m.m == nil || !m.isResponsive() {
 		return false
 	}
@@ -125,8 +127,9 @@ func (o *office) ask(m *machine, do func(r *replication.Manager)) bool {
 	return m.isLive() && m.m == r
 }
 
-// leaderOf returns whom some broker takes for a partition's leader; nil if it knows none.
-func (o *office) leaderOf(id metadata.TopicID, index int32) *machine {
+// leaderOf returns a partition's leader according to a random broker, or nil if that broker knows
+// none.
+func (o *scenario) leaderOf(id metadata.TopicID, index int32) *machine {
 	m := oneOf(o.rng, o.machines...)
 	if !m.isUp() {
 		return m // It may be a single node.
@@ -138,16 +141,16 @@ func (o *office) leaderOf(id metadata.TopicID, index int32) *machine {
 	return nil
 }
 
-// producerID asks brokers until one hands out an id.
-func (o *office) producerID() batch.ProducerID {
+// producerID tries random brokers until one allocates a producer ID.
+func (o *scenario) producerID() batch.ProducerID {
 	for ; ; _ = o.await(nil) {
 		m, id, err := oneOf(o.rng, o.machines...), batch.ProducerID(0), error(nil)
 		if m.isTakingIDs {
 			continue
 		}
 		m.isTakingIDs = true
-		lived := o.ask(m, func(r *replication.Manager) { id, err = r.NextProducerID() })
-		if m.isTakingIDs = false; !lived || err != nil {
+		survived := o.call(m, func(r *replication.Manager) { id, err = r.NextProducerID() })
+		if m.isTakingIDs = false; !survived || err != nil {
 			continue
 		}
 		if o.ids[id] {
@@ -158,19 +161,19 @@ func (o *office) producerID() batch.ProducerID {
 	}
 }
 
-// post sends a letter until it is acknowledged, or its topic is deleted.
-func (o *office) post(l *letter) *task {
-	o.letters, l.value = append(o.letters, l), fmt.Sprint("r", len(o.letters), ".")
+// post retries a message until it is acknowledged or its topic is deleted.
+func (o *scenario) post(l *message) *task {
+	o.messages, l.value = append(o.messages, l), fmt.Sprint("r", len(o.messages), ".")
 	return o.client(func() {
 		raw := l.batch(o.now, o.producerID())
 		o.events++
 		l.sent = o.events
-		o.note("sends %s", l)
+		o.logf("sends %s", l)
 		for l.isAbandoned || !o.offer(l, raw) {
-			if _, isDoomed := o.deleted[l.topic]; isDoomed || l.isAbandoned {
+			if _, isDeleting := o.deleted[l.topic]; isDeleting || l.isAbandoned {
 				return
 			}
-			for range 1 + o.rng.IntN(30) { // A look cannot wait for a lock here: two could meet for ever.
+			for range 1 + o.rng.IntN(30) { // Back off: simulated ID lookups cannot block, so two could livelock.
 				_ = o.await(nil)
 			}
 		}
@@ -180,15 +183,15 @@ func (o *office) post(l *letter) *task {
 	})
 }
 
-// offer sends a letter once.
-func (o *office) offer(l *letter, raw batch.Batch) bool {
+// offer makes one attempt to send a message.
+func (o *scenario) offer(l *message, raw batch.Batch) bool {
 	return o.offerTo(o.leaderOf(l.topic, l.index), l, raw)
 }
 
-func (o *office) offerTo(m *machine, l *letter, raw batch.Batch) bool {
+func (o *scenario) offerTo(m *machine, l *message, raw batch.Batch) bool {
 	var ack *progress.Ack
 	var err error
-	lived := o.ask(m, func(r *replication.Manager) {
+	survived := o.call(m, func(r *replication.Manager) {
 		var p *partition.Partition
 		if p, err = r.Partition(l.topic, l.index); err == nil {
 			ack, err = tryAppend(p, raw, nil)
@@ -201,13 +204,13 @@ func (o *office) offerTo(m *machine, l *letter, raw batch.Batch) bool {
 			}
 		}
 	})
-	if lived && err == nil && isDone(ack) {
+	if survived && err == nil && isDone(ack) {
 		if _, err = ack.Result(); err == nil {
-			o.note("%s is acknowledged by %d", l.value, m.id)
+			o.logf("%s is acknowledged by %d", l.value, m.id)
 			return true
 		}
 	}
-	if lived && err != nil && !slices.ContainsFunc(retriable, func(kind error) bool { return errors.Is(err, kind) }) {
+	if survived && err != nil && !slices.ContainsFunc(retriable, func(kind error) bool { return errors.Is(err, kind) }) {
 		o.fail("broker %d refuses %s: %w", m.id, l.value, err)
 	}
 	return false
@@ -219,14 +222,14 @@ var retriable = []error{
 	partition.ErrClosed, partition.ErrOffline, context.Canceled,
 }
 
-// read returns the values that a replica shows, and holds its batches against all that were seen.
-func (o *office) read(m *machine, t *metadata.Topic, index int32) (values []string) {
+// read returns the values in a replica, and compares its batches with all batches seen before.
+func (o *scenario) read(m *machine, t *metadata.Topic, index int32) (values []string) {
 	p, err := m.m.Partition(t.ID, index)
 	if err != nil || p.Replica().IsBlank() && m.broker != nil {
 		return nil
 	}
 	err = p.ReadAll(p.LogStart(), func(b batch.Batch) error {
-		at, sum := offsetIn{t.ID, index, b.BaseOffset()}, sighting{string(b[:batch.HeaderBytes]), crc32.ChecksumIEEE(b)}
+		at, sum := offsetIn{t.ID, index, b.BaseOffset()}, seenBatch{string(b[:batch.HeaderBytes]), crc32.ChecksumIEEE(b)}
 		if was, ok := o.seen[at]; ok && was != sum {
 			o.fail("broker %d has another batch at offset %d of %s", m.id, at.offset, p.Name())
 		}
@@ -236,7 +239,7 @@ func (o *office) read(m *machine, t *metadata.Topic, index int32) (values []stri
 			var record batch.Record
 			if record, ok, err = r.Next(); ok {
 				if slices.Contains(values, string(record.Value)) {
-					o.note("offset %d of %s repeats %s in epoch %d", b.BaseOffset(), p.Name(), record.Value, b.LeaderEpoch())
+					o.logf("offset %d of %s repeats %s in epoch %d", b.BaseOffset(), p.Name(), record.Value, b.LeaderEpoch())
 				}
 				values = append(values, string(record.Value))
 			}
@@ -249,8 +252,8 @@ func (o *office) read(m *machine, t *metadata.Topic, index int32) (values []stri
 	return values
 }
 
-// look reads a broker, and demands that nothing is early.
-func (o *office) look(m *machine) map[string]int {
+// checkBroker reads all replicas of a broker, and checks that no record is early or duplicated.
+func (o *scenario) checkBroker(m *machine) map[string]int {
 	shown := map[string]int{}
 	for _, t := range m.m.Image().Topics() {
 		for i := range t.Partitions {
@@ -259,7 +262,7 @@ func (o *office) look(m *machine) map[string]int {
 			}
 		}
 	}
-	for _, l := range o.letters {
+	for _, l := range o.messages {
 		if shown[l.value] > 1 || shown[l.value] > 0 && o.now.Add(o.skew).Before(l.due) {
 			o.fail("broker %d shows %s %d times", m.id, l, shown[l.value])
 		}
@@ -267,8 +270,9 @@ func (o *office) look(m *machine) map[string]int {
 	return shown
 }
 
-// isWhole says that all brokers run, have the same metadata, and all members vote and have all marks.
-func (f *fleet) isWhole() bool {
+// isConverged reports whether all brokers are running with the same metadata, and all members are
+// voters that have caught up.
+func (f *fleet) isConverged() bool {
 	if len(f.up()) < len(f.machines) || slices.ContainsFunc(f.machines, (*machine).hangs) {
 		return false
 	}
@@ -300,11 +304,12 @@ func (f *fleet) isWhole() bool {
 	return true
 }
 
-// judge demands of a fleet that is whole, and in which all is due, what its clients were promised.
-func (o *office) judge() {
+// verify checks all guarantees to the clients. The fleet must have converged, and all records must
+// be due.
+func (o *scenario) verify() {
 	image := o.machines[0].m.Image()
-	for _, id := range o.made {
-		if isDeleted, isDoomed := o.deleted[id]; isDeleted == (image.TopicByID(id) != nil) && isDeleted == isDoomed {
+	for _, id := range o.created {
+		if isDeleted, isDeleting := o.deleted[id]; isDeleted == (image.TopicByID(id) != nil) && isDeleted == isDeleting {
 			o.fail("topic %s was made, deleted: %v; and is %+v", id, isDeleted, image.TopicByID(id))
 		}
 	}
@@ -325,16 +330,16 @@ func (o *office) judge() {
 			}
 		}
 	}
-	o.judgeLetters(shown, image)
-	o.judgeFolders(image)
+	o.verifyMessages(shown, image)
+	o.verifyDirs(image)
 }
 
-func (o *office) judgeLetters(shown map[string]int, image *metadata.Image) {
-	byName, byID := map[string][]*letter{}, map[string]int{}
+func (o *scenario) verifyMessages(shown map[string]int, image *metadata.Image) {
+	byName, byID := map[string][]*message{}, map[string]int{}
 	lostIDs := map[string]bool{}
-	for _, l := range slices.Concat(o.letters, o.watched.probes) {
+	for _, l := range slices.Concat(o.messages, o.watched.probes) {
 		lostIDs[l.id] = lostIDs[l.id] || l.mayBeLost
-		switch name := l.name + l.cancels; {
+		switch name := l.scheduleID + l.cancels; {
 		case image.TopicByID(l.topic) == nil || l.acked == 0 && !l.isAbandoned:
 		case name != "":
 			byName[name] = append(byName[name], l)
@@ -352,26 +357,28 @@ func (o *office) judgeLetters(shown map[string]int, image *metadata.Image) {
 		}
 	}
 	for name, all := range byName {
-		// A letter may have come last unless another one was sent after its acknowledgement.
-		last := slices.DeleteFunc(slices.Clone(all), func(l *letter) bool {
-			return slices.ContainsFunc(all, func(later *letter) bool { return later.sent > l.acked })
+		// A message may be the last for its ID unless another was sent after its acknowledgement.
+		last := slices.DeleteFunc(slices.Clone(all), func(l *message) bool {
+			return slices.ContainsFunc(all, func(later *message) bool { return later.sent > l.acked })
 		})
-		came := slices.DeleteFunc(slices.Clone(all), func(l *letter) bool { return shown[l.value] == 0 })
-		isCancelled := slices.ContainsFunc(last, func(l *letter) bool { return l.cancels != "" })
-		if slices.ContainsFunc(all, func(l *letter) bool { return l.isInDoubt }) {
-			o.judgeNameInDoubt(name, all, last, came, isCancelled)
+		delivered := slices.DeleteFunc(slices.Clone(all), func(l *message) bool { return shown[l.value] == 0 })
+		isCancelled := slices.ContainsFunc(last, func(l *message) bool { return l.cancels != "" })
+		if slices.ContainsFunc(all, func(l *message) bool { return l.isInDoubt }) {
+			o.verifyIDInDoubt(name, all, last, delivered, isCancelled)
 			continue
 		}
-		if len(came) > 1 || len(came) == 0 && !isCancelled || len(came) == 1 && !slices.Contains(last, came[0]) {
-			o.fail("under %s %d records came, of %d that may be the last; cancelled: %v", name, len(came), len(last),
+		if len(delivered) > 1 || len(delivered) == 0 && !isCancelled ||
+			len(delivered) == 1 && !slices.Contains(last, delivered[0]) {
+			o.fail("schedule ID %s: %d records were delivered, and %d may be the last; cancelled: %v", name, len(delivered),
+				len(last),
 				isCancelled)
 		}
-		o.totals[namesJudged]++
+		o.totals[idsVerified]++
 	}
 }
 
-// judgeFolders demands that each broker has those of its partitions, and no others.
-func (o *office) judgeFolders(image *metadata.Image) {
+// verifyDirs checks that each broker has exactly as many partition directories as replicas.
+func (o *scenario) verifyDirs(image *metadata.Image) {
 	for _, m := range o.machines {
 		want := 0
 		for _, g := range image.ReplicaGroups() {
@@ -380,7 +387,7 @@ func (o *office) judgeFolders(image *metadata.Image) {
 			}
 		}
 		if names, err := m.fs.List(dataDir + "/topics"); err != nil || len(names) != want {
-			o.fail("broker %d has the folders %v (%v), and %d partitions", m.id, names, err, want)
+			o.fail("broker %d has the directories %v (%v), and %d partitions", m.id, names, err, want)
 		}
 	}
 }
