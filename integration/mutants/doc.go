@@ -1,11 +1,12 @@
-// Command mutants shows that the tests can fail: it breaks the server in each way that log/mutant
-// names, and for each a named test has to notice.
+// Command mutants checks that the tests can detect bugs. It enables each fault that package
+// log/mutant defines, and requires a named test to fail.
 //
-// Every package is built once with the build tag mutants, so a test that fails later fails for
-// what it saw, not for a build error. First each named test runs with no fault switched on and must
-// pass; then it runs for each fault that is its to find, up to five times, and must fail once by
-// its own verdict: a skip, a time-out or a crash of the test binary before it does not count. What
-// a test printed that does not pass with no fault, or comes to no verdict with it, goes to stderr
-// whole: the seed to find out why is in it. Tests that run the built server find it, built with the
-// same tag, through CHRONOS_BIN.
+// Each package is built once with the build tag mutants, so that a build error cannot count as a
+// detection. Each test first runs without a fault and must pass. It then runs up to five times with
+// each of its faults, and must report a failure once. A skip, a timeout or an earlier crash of the
+// test binary does not count.
+//
+// If a test does not pass without a fault, or has no result with one, its entire output goes to
+// stderr, including the seed. Tests that run the server find its binary, built with the same tag,
+// through CHRONOS_BIN.
 package main

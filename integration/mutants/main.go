@@ -16,14 +16,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// testMax bounds one test. It passes in a fraction of this; a mutant that hangs it is not found.
+// testMax is the timeout of one test, far above its normal duration. A mutant that hangs the test
+// does not count as detected.
 const testMax = 3 * time.Minute
 
-// triesMax is how often a test may look for a fault. Some show only where goroutines meet in a
-// certain way, which the seed of a history does not say: one look in ten misses them.
+// triesMax is the number of runs that a test gets to detect a fault. Some faults depend on
+// goroutine scheduling, which the seed does not control, so about one run in ten misses them.
 const triesMax = 5
 
-// verdict is what a run of one test came to.
+// verdict is the result of one test run.
 type verdict string
 
 const (
@@ -34,7 +35,7 @@ const (
 )
 
 func main() {
-	only := flag.String("only", "", "try this fault alone, and print what its test printed")
+	only := flag.String("only", "", "try only this fault, and print the output of its tests")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -48,14 +49,14 @@ func main() {
 	}
 }
 
-// run tries every fault, prints the table, and returns how many no test noticed.
+// run tries every fault, prints the results, and returns the number of missed detections.
 func run(ctx context.Context, only string) (survivors int, err error) {
 	bin, err := os.MkdirTemp("", "chronos-mutants-")
 	if err != nil {
 		return 0, err
 	}
 	defer os.RemoveAll(bin)
-	r := &runner{bin: bin, verbose: only != "", baseline: make(map[hunt]verdict)}
+	r := &runner{bin: bin, verbose: only != "", baseline: make(map[detector]verdict)}
 	faults := mutant.All()
 	if only != "" {
 		faults = []mutant.Name{mutant.Name(only)}
@@ -66,14 +67,14 @@ func run(ctx context.Context, only string) (survivors int, err error) {
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "fault\ttest\twithout it\twith it\t")
 	for _, fault := range faults {
-		rows := huntsFor(fault)
+		rows := detectorsFor(fault)
 		if len(rows) == 0 {
 			fmt.Fprintf(table, "%s\tno test is named in integration/mutants/table.go\t\t\t%s\n",
 				fault, survives)
 			survivors++
 		}
 		for _, h := range rows {
-			line, noticed := r.hunt(ctx, h)
+			line, noticed := r.try(ctx, h)
 			fmt.Fprintln(table, line)
 			if !noticed {
 				survivors++
@@ -90,22 +91,25 @@ func run(ctx context.Context, only string) (survivors int, err error) {
 	return survivors, nil
 }
 
-func huntsFor(fault mutant.Name) []hunt {
-	return slices.DeleteFunc(slices.Clone(hunts), func(h hunt) bool { return h.fault != fault })
+func detectorsFor(fault mutant.Name) []detector {
+	return slices.DeleteFunc(slices.Clone(detectors), func(h detector) bool {
+		return h.fault != fault
+	})
 }
 
-// runner holds the built test binaries and what each test said without a fault.
+// runner holds the test binaries, and the result of each test without a fault.
 type runner struct {
-	bin      string // folder of the binaries
+	bin      string // directory of the binaries
 	verbose  bool
-	baseline map[hunt]verdict // keyed with an empty fault
+	baseline map[detector]verdict // keyed with an empty fault
 }
 
-// build makes one test binary for each folder that the faults' hunts name, and the server.
+// build compiles the server, and a test binary for each package that has a detector for one of the
+// faults.
 func (r *runner) build(ctx context.Context, faults []mutant.Name) error {
 	dirs := make(map[string]bool)
 	for _, fault := range faults {
-		for _, h := range huntsFor(fault) {
+		for _, h := range detectorsFor(fault) {
 			dirs[h.dir] = true
 		}
 	}
@@ -127,8 +131,8 @@ func (r *runner) testBinary(dir string) string {
 
 func (r *runner) server() string { return filepath.Join(r.bin, "chronos") }
 
-// hunt runs one test without and with its fault and returns the table's line.
-func (r *runner) hunt(ctx context.Context, h hunt) (line string, noticed bool) {
+// try runs one test without and with its fault, and returns its line of the result table.
+func (r *runner) try(ctx context.Context, h detector) (line string, noticed bool) {
 	plain := h
 	plain.fault = ""
 	before, known := r.baseline[plain]
@@ -137,8 +141,8 @@ func (r *runner) hunt(ctx context.Context, h hunt) (line string, noticed bool) {
 		before, out = r.test(ctx, plain)
 		r.baseline[plain] = before
 		if before != passed {
-			// It has found something that nobody asked it for, and its seed is in what it printed.
-			complain(plain, out)
+			// The test may have found a real bug, and its output has the seed.
+			dumpOutput(plain, out)
 		}
 	}
 	after, out := r.test(ctx, h)
@@ -146,25 +150,25 @@ func (r *runner) hunt(ctx context.Context, h hunt) (line string, noticed bool) {
 		after, out = r.test(ctx, h)
 	}
 	if after == unclear {
-		complain(h, out)
+		dumpOutput(h, out)
 	}
 	o := outcomeOf(before, after)
 	line = fmt.Sprintf("%s\t%s %s\t%s\t%s\t%s", h.fault, h.dir, h.test, before, after, o)
 	return line, o == noticedFault
 }
 
-// complain prints all that a test has printed which came to no use.
-func complain(h hunt, out []byte) {
+// dumpOutput prints the output of an inconclusive test run.
+func dumpOutput(h detector, out []byte) {
 	fmt.Fprintf(os.Stderr, "--- %s %s, fault %q\n%s\n", h.dir, h.test, h.fault, out)
 }
 
-// outcome is what the two runs of a test say of a fault.
+// outcome combines the results of a test without and with its fault.
 type outcome string
 
 const (
 	noticedFault outcome = "noticed"
 	survives     outcome = "SURVIVES"
-	failsWithout outcome = "FAILS WITHOUT IT" // so its failure with the fault says nothing
+	failsWithout outcome = "FAILS WITHOUT IT" // Its failure with the fault proves nothing.
 	noBaseline   outcome = "DID NOT RUN"      // skipped, crashed or timed out without the fault
 )
 
@@ -181,8 +185,9 @@ func outcomeOf(before, after verdict) outcome {
 	}
 }
 
-// test runs one test in its folder, where its testdata is, and returns what it printed.
-func (r *runner) test(ctx context.Context, h hunt) (verdict, []byte) {
+// test runs one test in its package directory, where its testdata is, and returns its verdict and
+// output.
+func (r *runner) test(ctx context.Context, h detector) (verdict, []byte) {
 	ctx, cancel := context.WithTimeout(ctx, testMax)
 	defer cancel()
 	names := strings.Split(h.test, "/")
@@ -193,14 +198,14 @@ func (r *runner) test(ctx context.Context, h hunt) (verdict, []byte) {
 		"-test.run", strings.Join(names, "/"), "-test.timeout", testMax.String())
 	cmd.Dir = h.dir
 	cmd.Env = append(os.Environ(), "CHRONOS_MUTANT="+string(h.fault), "CHRONOS_BIN="+r.server())
-	out, _ := cmd.CombinedOutput() // the verdict is read from what was printed
+	out, _ := cmd.CombinedOutput() // The verdict is parsed from the output.
 	if r.verbose {
 		fmt.Printf("--- CHRONOS_MUTANT=%s %s %s\n%s\n", h.fault, h.dir, h.test, out)
 	}
 	return verdictOf(string(out), h.test), out
 }
 
-// verdictOf finds the line in which the testing package says how the named test ended.
+// verdictOf parses the result of the named test from the output of the testing package.
 func verdictOf(out, test string) verdict {
 	if strings.Contains(out, "panic: test timed out after") {
 		return unclear

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestWhatFailsWithoutAFault: a test that fails by itself is not called a fault that survives, and
-// all that it printed, with its seed, is there to read.
+// TestOutcomes checks that a test that fails on its own is not reported as a surviving fault, and
+// that its output is printed.
 func TestWhatFailsWithoutAFault(t *testing.T) {
 	for _, c := range []struct {
 		name, without, with string
@@ -25,16 +25,16 @@ func TestWhatFailsWithoutAFault(t *testing.T) {
 		{"crashed", "panic: seed 42", "--- FAIL: TestX (0.00s)", noBaseline, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := &runner{bin: t.TempDir(), baseline: map[hunt]verdict{}}
+			r := &runner{bin: t.TempDir(), baseline: map[detector]verdict{}}
 			script := "#!/bin/sh\nif [ -z \"$CHRONOS_MUTANT\" ]; then echo '" + c.without +
 				"'; else echo '" + c.with + "'; fi\n"
 			if err := os.WriteFile(r.testBinary("."), []byte(script), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			h := hunt{fault: "some-fault", dir: ".", test: "TestX"}
+			h := detector{fault: "some-fault", dir: ".", test: "TestX"}
 			var line string
 			var noticed bool
-			stderr := stderrOf(t, func() { line, noticed = r.hunt(context.Background(), h) })
+			stderr := stderrOf(t, func() { line, noticed = r.try(context.Background(), h) })
 			if !strings.HasSuffix(line, "\t"+string(c.want)) || noticed != (c.want == noticedFault) {
 				t.Errorf("line %q, noticed %v; want %s", line, noticed, c.want)
 			}
@@ -45,7 +45,7 @@ func TestWhatFailsWithoutAFault(t *testing.T) {
 	}
 }
 
-// stderrOf returns what is written to stderr meanwhile.
+// stderrOf returns the output that fn writes to stderr.
 func stderrOf(t *testing.T, fn func()) string {
 	t.Helper()
 	file, err := os.Create(filepath.Join(t.TempDir(), "stderr"))

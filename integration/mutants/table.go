@@ -2,19 +2,20 @@ package main
 
 import "github.com/chronosdb/chronosdb/log/mutant"
 
-// hunt says which test finds a fault.
-type hunt struct {
+// detector names a test that must detect a fault.
+type detector struct {
 	fault mutant.Name
-	dir   string // the test's folder, from the root of the module
+	dir   string // the test's directory, relative to the module root
 	test  string // the test, or a subtest as TestA/b
 }
 
-// The explorer finds every fault by what a client can see; the other test of a fault looks closer.
+// The simulator detects faults through their effects on clients. A fault's other tests are more
+// targeted.
 const (
 	explorer     = "integration/explore"
 	fewHistories = "TestFewHistories"
 	twoLogs      = "TestCutsBetweenTheTwoLogs"
-	// The other explorer knows only logs, and every point at which one can be cut off.
+	// The crash explorer tests only logs, at every possible crash point.
 	crashExplorer = "integration/crash"
 	fewPoints     = "TestFewPoints"
 
@@ -24,8 +25,9 @@ const (
 	shareHistories = "TestHistories"
 )
 
-// hunts names a test for every fault of mutant.All. A fault without a row fails the run.
-var hunts = []hunt{
+// detectors names at least one test for every fault in mutant.All. A fault without a row fails the
+// run.
+var detectors = []detector{
 	{mutant.NoFsync, "log", "TestModel"},
 	{mutant.NoFsync, explorer, fewHistories},
 	{mutant.NoFsync, crashExplorer, fewPoints},
