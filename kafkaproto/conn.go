@@ -63,7 +63,7 @@ type conn struct {
 
 // pendingRequest is a request whose first stage is complete and whose response is not yet encoded.
 type pendingRequest struct {
-	response api.Answer
+	response api.Response
 	frame    []byte // freed after the response is encoded; nil if already freed
 	memory   requestMemory
 	times    requestTimes
@@ -251,7 +251,7 @@ func (c *conn) start(in *frameReader, frame []byte, read time.Time) error {
 		}
 		times.began = c.s.o.Clock.Now()
 	}
-	var response api.Answer
+	var response api.Response
 	err := guard(func() (err error) {
 		response, err = c.s.api.Start(c.ctx, c.session, frame)
 		return err
@@ -429,7 +429,7 @@ func (w *writer) flush() error {
 		if err := send(w.out); err != nil {
 			return err
 		}
-		w.wait.Taken(len(w.out) + unread)
+		w.wait.RecordSent(len(w.out) + unread)
 		now := w.c.s.o.Clock.Now()
 		w.c.active.Store(int64(w.c.s.uptime(now)))
 		w.c.s.metrics.stages.observeSent(w.responses, now)

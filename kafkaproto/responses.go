@@ -60,21 +60,21 @@ func (m *responseMemory) Release(n int64) {
 	m.clearIfEmpty()
 }
 
-// AcquirePiece implements api.Memory.
-func (m *responseMemory) AcquirePiece(ctx context.Context, n int64) error {
+// AcquireChunk implements api.Memory.
+func (m *responseMemory) AcquireChunk(ctx context.Context, n int64) error {
 	l, c := m.budget.chunks, &m.chunks
 	switch {
-	case n < api.FetchPieceBytes:
+	case n < api.FetchChunkBytes:
 		l, c = m.budget.small, &m.small
-	case n > api.FetchPieceBytes:
+	case n > api.FetchChunkBytes:
 		l, c = m.budget.large, &m.large
 	}
 	m.outbound.memory.Store(l)
 	return l.acquire(ctx, c, n)
 }
 
-// ReleasePiece implements api.Memory.
-func (m *responseMemory) ReleasePiece(n int64) {
+// ReleaseChunk implements api.Memory.
+func (m *responseMemory) ReleaseChunk(n int64) {
 	large := min(n, m.large.bytes)
 	m.budget.large.release(&m.large, large)
 	small := min(n-large, m.small.bytes)

@@ -243,7 +243,7 @@ func TestAlterTwiceInOneRequest(t *testing.T) {
 
 // TestAlterBlocksNextRequest checks that the next request on a connection waits for a config
 // change.
-func TestAlterIsWaitedFor(t *testing.T) {
+func TestAlterBlocksNextRequest(t *testing.T) {
 	b := newFixture(t)
 	b.topic("t", 1)
 	for _, key := range []int16{33, 44} {
@@ -254,7 +254,7 @@ func TestAlterIsWaitedFor(t *testing.T) {
 }
 
 // TestDescribeConfigsDetails checks the sources, synonyms and types of configs.
-func TestDescribeConfigsIsWhole(t *testing.T) {
+func TestDescribeConfigsDetails(t *testing.T) {
 	b := newFixture(t)
 	var err error
 	b.service, err = api.NewService(api.Options{

@@ -15,7 +15,7 @@ import (
 
 // TestApiVersionsUnknownVersion checks KIP-511: regardless of the body, the response has version 0
 // and error code 35, and lists only ApiVersions.
-func TestApiVersionsOfTheFuture(t *testing.T) {
+func TestApiVersionsUnknownVersion(t *testing.T) {
 	b := newFixture(t)
 	for _, version := range []byte{6, 99} {
 		frame := []byte{0, 18, 0, version, 0, 0, 0, 5, 0xde, 0xad, 0xbe, 0xef, 0xff}

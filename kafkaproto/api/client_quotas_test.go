@@ -133,7 +133,7 @@ func TestDescribeClientQuotas(t *testing.T) {
 }
 
 // TestSingleNodeAdmin checks the cluster administration APIs on a single node.
-func TestAdminOfOneNode(t *testing.T) {
+func TestSingleNodeAdmin(t *testing.T) {
 	b := newFixture(t)
 	b.topic("t", 1)
 	for version := range int16(3) {

@@ -54,7 +54,7 @@ func TestConsumerGroupHeartbeat(t *testing.T) {
 
 // TestConsumerGroupHeartbeatEmptyIDs checks that a group ID is required, and that the server
 // generates a member ID only in version 0.
-func TestConsumerGroupHeartbeatWithoutNames(t *testing.T) {
+func TestConsumerGroupHeartbeatEmptyIDs(t *testing.T) {
 	for _, tt := range []struct {
 		version       int16
 		group, member string

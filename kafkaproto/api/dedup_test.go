@@ -73,7 +73,7 @@ var notDeduplicated = map[string]bool{
 }
 
 // TestDuplicatesDoNotGrowResponse repeats each list of each request and checks the response size.
-func TestNamedAgainIsAnsweredOnce(t *testing.T) {
+func TestDuplicatesDoNotGrowResponse(t *testing.T) {
 	const times = 1000
 	lists := 0
 	for _, a := range newFixture(t).service.List() {

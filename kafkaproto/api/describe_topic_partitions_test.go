@@ -11,7 +11,7 @@ import (
 
 // TestDescribeTopicPartitionsPagination follows the cursor like Kafka's admin client, and expects
 // every partition once, in order.
-func TestDescribeTopicPartitionsByPages(t *testing.T) {
+func TestDescribeTopicPartitionsPagination(t *testing.T) {
 	b := newFixture(t)
 	b.topic("b", 3)
 	b.topic("a", 2)

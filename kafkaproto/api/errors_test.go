@@ -147,7 +147,7 @@ func TestCodes(t *testing.T) {
 
 // TestMessagesHideFilePaths wraps each file error as the storage layers do, and checks that the
 // client's message contains no path, regardless of the error code.
-func TestNoPathIsToldToClients(t *testing.T) {
+func TestMessagesHideFilePaths(t *testing.T) {
 	const path = "/var/lib/secret/topics/0-0/00000000000000000000.log"
 	all := []error{syscall.ENOSPC, syscall.EMFILE, syscall.EIO, fs.ErrNotExist}
 	all = append(all, fileErrors...)
@@ -180,7 +180,7 @@ func TestNoPathIsToldToClients(t *testing.T) {
 
 // TestEveryCodeHasALogLevel parses this package and checks that codeLevels lists exactly the Kafka
 // errors that the package uses.
-func TestEveryCodeHasItsLoudness(t *testing.T) {
+func TestEveryCodeHasALogLevel(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
@@ -235,7 +235,7 @@ func kafkaErrors(t *testing.T, file string) map[string]bool {
 }
 
 // TestMessagesAreTruncated checks that an error message does not echo unbounded client input.
-func TestSentencesAreBounded(t *testing.T) {
+func TestMessagesAreTruncated(t *testing.T) {
 	text := *textOf(fmt.Errorf("%w: topic %s", errUnknownTopic, strings.Repeat("ä", 500_000)))
 	if len(text) > textBytesMax+len("…") || !utf8.ValidString(text) || !strings.HasPrefix(text, "there is no such topic") {
 		t.Errorf("message of %d bytes begins with %.80q", len(text), text)
@@ -244,7 +244,7 @@ func TestSentencesAreBounded(t *testing.T) {
 
 // TestDecompressionLimitIsMessageTooLarge checks for the only code that makes the Java producer
 // split a batch. On any other non-retriable code it drops the records.
-func TestJavaSplitsWhatUnpacksToTooMuch(t *testing.T) {
+func TestDecompressionLimitIsMessageTooLarge(t *testing.T) {
 	if code := codeOf(fmt.Errorf("batch: %w", compression.ErrBomb)); code != kerr.MessageTooLarge.Code {
 		t.Errorf("%v", kerr.ErrorForCode(code))
 	}

@@ -22,7 +22,7 @@ const (
 	// before waiting for the chunk pool; see Memory.
 	fetchReserveBytesMin = 64 << 10
 	// FetchChunkBytes is the maximum that a fetch response reserves from the chunk pool.
-	FetchPieceBytes = 1 << 20
+	FetchChunkBytes = 1 << 20
 	// fetchTopicBytes and fetchPartitionBytes are the memory that a parked fetch retains per topic and
 	// per partition.
 	fetchTopicBytes     = 96
@@ -214,7 +214,7 @@ func (f *fetchReply) finishResponse(
 	if w.gaps = g.e.gaps; len(w.gaps) > 0 {
 		// This part of the reservation is for the streaming buffer, so fit must not count it toward the
 		// response buffer.
-		reserved.shared += int64(max(w.gaps.bytes(), FetchPieceBytes))
+		reserved.shared += int64(max(w.gaps.bytes(), FetchChunkBytes))
 	}
 	return w.fit(g.e.dst, reserved)
 }

@@ -217,7 +217,7 @@ func (g *fetchPass) read(
 		// Charge the extent as if it had been read, because it may be a single batch. The first extent of
 		// a response is also charged for the streaming buffer that all extents share.
 		if n = state.Extent.Bytes(); len(g.e.gaps) == 0 {
-			n = max(n, FetchPieceBytes)
+			n = max(n, FetchChunkBytes)
 		}
 	}
 	g.w.resize(reserved, int64(n))
@@ -246,12 +246,12 @@ func (g *fetchPass) reserveMemory(r *partition.FetchRead, expected int) reservat
 	r.MaxBytes = min(r.MaxBytes, limit)
 	want := int64(r.MaxBytes)
 	if r.MinOne {
-		want = max(want, FetchPieceBytes) // The first batch may exceed the limit.
+		want = max(want, FetchChunkBytes) // The first batch may exceed the limit.
 	}
 	if want == 0 {
 		return reservation{}
 	}
-	chunk := min(want, FetchPieceBytes)
+	chunk := min(want, FetchChunkBytes)
 	got, ok := g.w.tryReserve(want)
 	for !ok && want/2 >= fetchReserveBytesMin {
 		want /= 2

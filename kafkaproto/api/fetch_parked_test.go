@@ -34,7 +34,7 @@ func decodeFetch(t *testing.T, version int16, raw []byte) *kmsg.FetchResponse {
 // immediately when more data exists than fits. Whole batches rarely fill a limit exactly, and
 // waiting would add nothing. Kafka's DelayedFetch.tryComplete also counts available bytes up to the
 // partition's limit.
-func TestFetchIsFullBeforeItsLimits(t *testing.T) {
+func TestFetchAtLimitDoesNotWait(t *testing.T) {
 	raw := records(t, 1, 1000, compression.None)
 	limit := int32(3*len(raw) + len(raw)/2)
 	for name, change := range map[string]func(r *kmsg.FetchRequest){
@@ -73,7 +73,7 @@ func TestFetchIsFullBeforeItsLimits(t *testing.T) {
 
 // TestFullPartitionDoesNotWakeFetch checks that appends to a partition that is already at its limit
 // do not wake a parked fetch, while appends to another partition do.
-func TestFetchIsNotWokenByWhatItCannotTake(t *testing.T) {
+func TestFullPartitionDoesNotWakeFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t)
 		id := b.topic("t", 2)
@@ -153,7 +153,7 @@ func TestFetchOfDeletedTopic(t *testing.T) {
 
 // TestFetchSeesConcurrentAppend checks that data appended between loading the high watermark and
 // reading is returned without a wait.
-func TestFetchSeesWhatComesDuringItsLook(t *testing.T) {
+func TestFetchSeesConcurrentAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t)
 		id := b.topic("t", 1)
@@ -170,7 +170,7 @@ func TestFetchSeesWhatComesDuringItsLook(t *testing.T) {
 
 // TestFetchShrinksOversizedBuffer checks that a small response does not hold a much larger buffer
 // while it waits for the socket.
-func TestFetchKeepsNoLargeBufferForLittle(t *testing.T) {
+func TestFetchShrinksOversizedBuffer(t *testing.T) {
 	b := newFixture(t)
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
@@ -236,7 +236,7 @@ func TestFetchIsChargedForItsBuffer(t *testing.T) {
 // TestFetchSessionChangesWhileParked checks that a parked fetch fails if another request advances
 // its session, and succeeds if another request closes it. In both cases it must not update the
 // session.
-func TestFetchSessionGoesOnElsewhere(t *testing.T) {
+func TestFetchSessionChangesWhileParked(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		epoch      int32 // epoch of the other request

@@ -135,7 +135,7 @@ func TestFetchSessionCacheModel(t *testing.T) {
 
 // TestFetchSessionFilledWithoutCacheLock checks that filling a new session holds the session's
 // lock, so that it cannot be used yet, but not the cache's lock, which would block other sessions.
-func TestFetchSessionFilledOutsideTheCache(t *testing.T) {
+func TestFetchSessionFilledWithoutCacheLock(t *testing.T) {
 	c := newFetchSessions(4, 60)
 	filled := false
 	c.create(false, 5, time.Unix(1000, 0), func(s *fetchSession) {

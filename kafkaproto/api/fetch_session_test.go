@@ -78,7 +78,7 @@ func sessionFixture(t *testing.T, version int16) (
 	return &consumer{b: b, version: version}, ids, names
 }
 
-func TestFetchSessionTellsOnlyNews(t *testing.T) {
+func TestFetchSessionSendsOnlyChanges(t *testing.T) {
 	for version := int16(7); version <= 18; version++ {
 		c, ids, names := sessionFixture(t, version)
 		expect := func(step string, out *kmsg.FetchResponse, want ...string) {
@@ -191,7 +191,7 @@ func TestFetchSessionOfForgottenPartitions(t *testing.T) {
 
 // TestFetchSessionSkipsOverlongNames checks that names longer than any valid topic name are never
 // cached.
-func TestFetchSessionRemembersNoEndlessNames(t *testing.T) {
+func TestFetchSessionSkipsOverlongNames(t *testing.T) {
 	c, ids, _ := sessionFixture(t, 12)
 	overlong := map[string]map[int32]int64{strings.Repeat("x", 250): {0: 0}}
 	out := c.fetch(overlong, nil, ids)

@@ -11,7 +11,7 @@ import (
 
 // TestFetchSlowStart checks that a connection's responses start at 1 MiB across all partitions, and
 // grow to at most twice the largest response that the client has received.
-func TestFetchOfANewPeer(t *testing.T) {
+func TestFetchSlowStart(t *testing.T) {
 	b := newFixture(t)
 	const partitions, size = 8, 500_000
 	id := b.topic("t", partitions)
@@ -22,9 +22,9 @@ func TestFetchOfANewPeer(t *testing.T) {
 		r.Topics[0].Partitions[i].PartitionMaxBytes = 10 << 20
 	}
 	for _, c := range []struct{ sent, want int }{
-		{0, 2}, {api.FetchPieceBytes, 4}, {50 << 20, partitions}, {10, partitions},
+		{0, 2}, {api.FetchChunkBytes, 4}, {50 << 20, partitions}, {10, partitions},
 	} {
-		b.waiter.Taken(c.sent)
+		b.waiter.RecordSent(c.sent)
 		got := 0
 		for _, p := range b.fetched(r) {
 			got += len(p.RecordBatches) / size
@@ -37,7 +37,7 @@ func TestFetchOfANewPeer(t *testing.T) {
 
 // TestFetchSlowStartStillWaits checks that the initial size limit does not make a fetch respond
 // early.
-func TestFetchOfANewPeerWaits(t *testing.T) {
+func TestFetchSlowStartStillWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t)
 		id := b.topic("t", 1)
@@ -58,7 +58,7 @@ func TestFetchOfANewPeerWaits(t *testing.T) {
 // TestFetchSlowStartStarvesNoPartition models a sessionless client, which always lists its
 // partitions in the same order. A large batch within its limits must eventually be returned, even
 // though the first partition always has data.
-func TestFetchOfANewPeerStarvesNoPartition(t *testing.T) {
+func TestFetchSlowStartStarvesNoPartition(t *testing.T) {
 	for _, c := range []struct{ first, second, limit int }{
 		{600_000, 900_000, 1 << 20}, {100, 5 << 20, 10 << 20},
 	} {
@@ -74,7 +74,7 @@ func TestFetchOfANewPeerStarvesNoPartition(t *testing.T) {
 		for i := 0; i < responsesMax && got == 0; i++ {
 			p := b.fetched(r)
 			got = len(p[1].RecordBatches)
-			b.waiter.Taken(len(p[0].RecordBatches) + got)
+			b.waiter.RecordSent(len(p[0].RecordBatches) + got)
 		}
 		if got == 0 {
 			t.Errorf("a batch of %d bytes is never returned after a batch of %d", c.second, c.first)

@@ -63,7 +63,7 @@ func (w *Waiter) UnreadBytes() int { return w.gaps.bytes() }
 // send returns.
 func (w *Waiter) Stream(out []byte, send func(part []byte) error) error {
 	defer w.gaps.release()
-	buffer := w.Grow(nil, FetchPieceBytes)
+	buffer := w.Grow(nil, FetchChunkBytes)
 	defer w.Free(buffer)
 	s := stream{w: w, part: buffer, send: send}
 	done := 0

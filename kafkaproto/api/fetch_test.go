@@ -134,7 +134,7 @@ func TestFetchRefusals(t *testing.T) {
 }
 
 // TestFetchLeaderHint checks that leadership errors include the current leader from version 16.
-func TestFetchNamesTheLeader(t *testing.T) {
+func TestFetchLeaderHint(t *testing.T) {
 	for version := int16(12); version <= 18; version++ {
 		b := newFixture(t)
 		r := fetchAt(version, b.topic("t", 1), 0)
@@ -383,7 +383,7 @@ func (s *limitedMemory) TryAcquire(n int64) bool {
 
 func (s *limitedMemory) Release(n int64) { s.left += n }
 
-func (s *limitedMemory) AcquirePiece(_ context.Context, n int64) error {
+func (s *limitedMemory) AcquireChunk(_ context.Context, n int64) error {
 	if n > s.chunks {
 		return errors.New("none left")
 	}
@@ -391,7 +391,7 @@ func (s *limitedMemory) AcquirePiece(_ context.Context, n int64) error {
 	return nil
 }
 
-func (s *limitedMemory) ReleasePiece(n int64) { s.chunks += n }
+func (s *limitedMemory) ReleaseChunk(n int64) { s.chunks += n }
 
 // TestFetchWithoutMemory checks that a response shrinks to the available memory without waiting,
 // always has at least one batch, and releases all its memory.

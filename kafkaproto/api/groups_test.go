@@ -81,7 +81,7 @@ func TestJoinGroup(t *testing.T) {
 
 // TestJoinGroupDoesNotAliasFrame checks that reusing the frame's buffer does not change the group's
 // state.
-func TestJoinGroupKeepsItsOwnBytes(t *testing.T) {
+func TestJoinGroupDoesNotAliasFrame(t *testing.T) {
 	b := newFixture(t)
 	for _, request := range []kmsg.Request{populated(t, 11, 9, [16]byte{}), populated(t, 14, 5, [16]byte{})} {
 		frame := frameOf(request)

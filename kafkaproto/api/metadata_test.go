@@ -70,7 +70,7 @@ func TestMetadataOfTheNode(t *testing.T) {
 	}
 }
 
-func TestMetadataWhichTopics(t *testing.T) {
+func TestMetadataTopicSelection(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		version int16
@@ -140,7 +140,7 @@ func TestMetadataCreates(t *testing.T) {
 
 // TestMetadataAutoCreateLimit checks that one request creates at most 100 topics and a retry
 // creates the rest.
-func TestMetadataCreatesNotTooMany(t *testing.T) {
+func TestMetadataAutoCreateLimit(t *testing.T) {
 	b := newFixture(t)
 	var names []string
 	for i := range 150 {

@@ -91,7 +91,7 @@ func asError(e *kerr.Error) error {
 	return e
 }
 
-func TestProduceToWrongPlaces(t *testing.T) {
+func TestProduceErrorCodes(t *testing.T) {
 	type request = kmsg.ProduceRequest
 	b := newFixture(t)
 	id := b.topic("t", 1)
@@ -155,7 +155,7 @@ func TestProduceToWrongPlaces(t *testing.T) {
 
 // TestProduceLeaderHint checks that NOT_LEADER_OR_FOLLOWER includes the current leader (version 10
 // and later), whether the append fails immediately or after it was accepted.
-func TestProduceNamesTheLeader(t *testing.T) {
+func TestProduceLeaderHint(t *testing.T) {
 	for _, accepted := range []bool{false, true} {
 		b := newFixture(t)
 		b.replicas.Auto = false
@@ -186,7 +186,7 @@ func TestProduceNamesTheLeader(t *testing.T) {
 
 // TestProduceRecordErrors checks that a rejected record is reported with its index and a message
 // from version 8.
-func TestProduceNamesTheRecord(t *testing.T) {
+func TestProduceRecordErrors(t *testing.T) {
 	b := newFixture(t)
 	b.topic("t", 1)
 	refusal := &batch.RecordError{Index: 4, Err: &batch.ControlError{

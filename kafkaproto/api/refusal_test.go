@@ -82,7 +82,7 @@ func makeInvalid(request kmsg.Request) {
 
 // TestEveryRefusalIsLogged makes each API fail and checks that every error code in the response is
 // logged with the client, the API and the cause.
-func TestEveryRefusalLeavesALine(t *testing.T) {
+func TestEveryRefusalIsLogged(t *testing.T) {
 	for _, a := range newFixture(t).service.List() {
 		l := newLogFixture(t, zap.DebugLevel)
 		l.groups.Fail(fmt.Errorf("%w: for this test", groups.ErrInvalidGroupID))
@@ -141,7 +141,7 @@ func collectCodes(v reflect.Value, codes map[int16]bool) {
 
 // TestRefusedRecordIsLogged checks that a rejected record is logged at the default level, with
 // enough detail to debug the producer.
-func TestARefusedRecordIsFoundInTheLog(t *testing.T) {
+func TestRefusedRecordIsLogged(t *testing.T) {
 	for _, version := range []int16{12, 13} { // by topic name and by topic ID
 		l := newLogFixture(t, zap.InfoLevel)
 		id := l.topic("orders", 2)
@@ -170,7 +170,7 @@ func TestARefusedRecordIsFoundInTheLog(t *testing.T) {
 
 // TestRoutineTrafficIsNotLogged checks that successful requests and routine errors are not logged
 // at the default level.
-func TestEverydayTrafficIsNoNews(t *testing.T) {
+func TestRoutineTrafficIsNotLogged(t *testing.T) {
 	l := newLogFixture(t, zap.InfoLevel)
 	spec := replication.TopicSpec{Name: "t", Partitions: 2, ReplicationFactor: 1}
 	topic, err := l.replicas.CreateTopic(spec, false)
@@ -203,7 +203,7 @@ func TestEverydayTrafficIsNoNews(t *testing.T) {
 
 // TestDisabledAutoCreateIsLogged checks the log line for a client that relies on auto-creation
 // while it is off.
-func TestTopicsThatAreNotMade(t *testing.T) {
+func TestDisabledAutoCreateIsLogged(t *testing.T) {
 	l := newLogFixture(t, zap.InfoLevel)
 	requested := populated(t, 3, 12, [16]byte{}).(*kmsg.MetadataRequest)
 	requested.AllowAutoTopicCreation = true

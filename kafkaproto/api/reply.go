@@ -33,9 +33,9 @@ type Memory interface {
 	Release(n int64)
 	// AcquireChunk waits for n bytes from the chunk pool. Reservations of exactly FetchChunkBytes are
 	// for fetched data. Smaller and larger reservations each wait in a separate queue.
-	AcquirePiece(ctx context.Context, n int64) error
+	AcquireChunk(ctx context.Context, n int64) error
 	// ReleaseChunk returns n bytes to the chunk pool.
-	ReleasePiece(n int64)
+	ReleaseChunk(n int64)
 }
 
 // Buffers allocates response buffers. Every method takes ownership of p.
@@ -81,7 +81,7 @@ func (w *Waiter) TakeParked() time.Duration {
 }
 
 // RecordSent records that the client has received n bytes of responses, which may raise sizeLimit.
-func (w *Waiter) Taken(n int) {
+func (w *Waiter) RecordSent(n int) {
 	if w.hitLimit {
 		// Treat the limit as fully used so that it grows. Otherwise a large batch that follows a small
 		// one would never fit.
@@ -92,7 +92,7 @@ func (w *Waiter) Taken(n int) {
 
 // sizeLimit returns the maximum record bytes for the client's next response. Like TCP slow start,
 // the limit begins low and doubles as the client reads its responses.
-func (w *Waiter) sizeLimit() int { return max(FetchPieceBytes, 2*w.maxSent) }
+func (w *Waiter) sizeLimit() int { return max(FetchChunkBytes, 2*w.maxSent) }
 
 // reservation is the number of bytes reserved from each of the two pools of Memory.
 type reservation struct{ shared, chunks int64 }
@@ -137,7 +137,7 @@ func (w *Waiter) tryReserve(n int64) (reservation, bool) {
 
 // reserveChunk waits for n bytes from the chunk pool.
 func (w *Waiter) reserveChunk(n int64) (reservation, error) {
-	if err := w.Memory.AcquirePiece(w.Ctx, n); err != nil {
+	if err := w.Memory.AcquireChunk(w.Ctx, n); err != nil {
 		return reservation{}, err
 	}
 	w.reserved.chunks += n
@@ -189,7 +189,7 @@ func (w *Waiter) releaseExcess(r reservation, n int64) {
 		w.reserved.shared -= excess
 	}
 	if excess := r.chunks - n; r.chunks > 0 && excess > 0 {
-		w.Memory.ReleasePiece(excess)
+		w.Memory.ReleaseChunk(excess)
 		w.reserved.chunks -= excess
 	}
 }

@@ -112,7 +112,7 @@ type call struct {
 
 // Response is the possibly incomplete response to one request: a Reply and the data for the
 // response header. The zero value sends nothing.
-type Answer struct {
+type Response struct {
 	Header
 	reply Reply
 	// tagged is true if the response header ends with a tagged field section.
@@ -122,14 +122,14 @@ type Answer struct {
 }
 
 // Silent reports whether no response is to be sent, as for a produce request with acks=0.
-func (a Answer) Silent() bool { return a.reply == nil }
+func (a Response) Silent() bool { return a.reply == nil }
 
 // Ready reports whether AppendTo would return without blocking.
-func (a Answer) Ready() bool { return a.reply.Ready() }
+func (a Response) Ready() bool { return a.reply.Ready() }
 
 // Held returns how many bytes of request memory the response retains until it is written. A
 // negative value means the whole frame and everything decoded from it.
-func (a Answer) Held() int64 {
+func (a Response) Held() int64 {
 	if a.reply == nil {
 		return 0
 	}
@@ -139,13 +139,13 @@ func (a Answer) Held() int64 {
 // ChangesTopics reports whether AppendTo may create, alter or delete topics. If so, the connection
 // must not start its next request until AppendTo returns, because that request may depend on the
 // change.
-func (a Answer) ChangesTopics() bool {
+func (a Response) ChangesTopics() bool {
 	_, ok := a.reply.(topicChange)
 	return ok
 }
 
 // AppendTo waits for the response and appends it to dst, without the length prefix.
-func (a Answer) AppendTo(w *Waiter, dst []byte) ([]byte, error) {
+func (a Response) AppendTo(w *Waiter, dst []byte) ([]byte, error) {
 	c := uint32(a.CorrelationID)
 	dst = append(dst, byte(c>>24), byte(c>>16), byte(c>>8), byte(c))
 	if a.tagged {
@@ -162,39 +162,39 @@ func (a Answer) AppendTo(w *Waiter, dst []byte) ([]byte, error) {
 // After an error, the caller must respond to the earlier requests and then close the connection.
 // Start returns ErrMalformed for an undecodable request, and ErrRefused for an unsupported API or
 // version or a failed produce request with acks=0.
-func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Answer, error) {
+func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Response, error) {
 	h := parsePrefix(frame)
 	r, known := s.rows[h.Key]
 	if known && h.Key == apiVersionsKey && (h.Version < 0 || h.Version > r.max) {
 		// The body of an unknown ApiVersions version cannot be decoded, but KIP-511 requires a response.
-		return Answer{Header: h, reply: ready{Response: s.unsupportedApiVersions()}}, nil
+		return Response{Header: h, reply: ready{Response: s.unsupportedApiVersions()}}, nil
 	}
 	if !known || h.Version < r.servedFrom() || h.Version > r.max {
 		_, _ = h.parseRest(frame, false) // The client ID is at the same position in every request.
-		return Answer{Header: h}, fmt.Errorf("%w: %s version %d", ErrRefused, nameOf(h.Key), h.Version)
+		return Response{Header: h}, fmt.Errorf("%w: %s version %d", ErrRefused, nameOf(h.Key), h.Version)
 	}
 	request := kmsg.RequestForKey(h.Key)
 	request.SetVersion(h.Version)
 	body, err := h.parseRest(frame, request.IsFlexible())
 	if err != nil {
-		return Answer{Header: h}, err
+		return Response{Header: h}, err
 	}
 	bytes, err := r.checkShape(h.Version, request.IsFlexible(), body)
 	if err == nil && session.Decode != nil {
 		err = session.Decode(len(frame), bytes)
 	}
 	if err != nil {
-		return Answer{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)
+		return Response{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)
 	}
 	if err := request.ReadFrom(body); err != nil {
-		return Answer{Header: h}, malformed("%s version %d: %v", r.name, h.Version, err)
+		return Response{Header: h}, malformed("%s version %d: %v", r.name, h.Version, err)
 	}
 	dedupRequest(request)
 	reply, err := r.handle(s, &call{s: s, ctx: ctx, session: session, Header: h}, request)
 	if err != nil {
-		return Answer{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)
+		return Response{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)
 	}
-	return Answer{
+	return Response{
 		Header: h,
 		reply:  reply,
 		// A response is flexible in the same versions as its request. The ApiVersions header is the

@@ -25,9 +25,9 @@ func (unbounded) TryAcquire(int64) bool { return true }
 
 func (unbounded) Release(int64) {}
 
-func (unbounded) AcquirePiece(context.Context, int64) error { return nil }
+func (unbounded) AcquireChunk(context.Context, int64) error { return nil }
 
-func (unbounded) ReleasePiece(int64) {}
+func (unbounded) ReleaseChunk(int64) {}
 
 // fixture is a Service with fake lower layers and one simulated connection.
 type fixture struct {
@@ -91,7 +91,7 @@ var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("test-client"))
 func frameOf(r kmsg.Request) []byte { return formatter.AppendRequest(nil, r, 4711)[4:] }
 
 // start runs the first stage of a request.
-func (b *fixture) start(r kmsg.Request) (api.Answer, error) {
+func (b *fixture) start(r kmsg.Request) (api.Response, error) {
 	return b.service.Start(context.Background(), b.session, frameOf(r))
 }
 
@@ -105,7 +105,7 @@ func (b *fixture) do(r kmsg.Request) kmsg.Response {
 	return b.finish(r, response)
 }
 
-func (b *fixture) finish(r kmsg.Request, response api.Answer) kmsg.Response {
+func (b *fixture) finish(r kmsg.Request, response api.Response) kmsg.Response {
 	b.t.Helper()
 	if response.Silent() {
 		b.t.Fatalf("%T v%d: no response", r, r.GetVersion())
@@ -198,7 +198,7 @@ var unsupportedCodes = map[string]int16{
 }
 
 // TestEveryVersionResponds sends every supported version of every API and decodes the response.
-func TestEveryVersionAnswers(t *testing.T) {
+func TestEveryVersionResponds(t *testing.T) {
 	for _, a := range newFixture(t).service.List() {
 		for version := a.ServedFrom; version <= a.Max; version++ {
 			b := newFixture(t)
@@ -232,7 +232,7 @@ func TestResponsesAreFlexibleWithTheirRequests(t *testing.T) {
 
 // TestUnsupportedVersionsAreRefused checks that an unsupported API or version closes the
 // connection, since the client could not decode a response.
-func TestVersionsOutsideAreRefused(t *testing.T) {
+func TestUnsupportedVersionsAreRefused(t *testing.T) {
 	b := newFixture(t)
 	refused := func(key, version int16) {
 		t.Helper()
@@ -295,7 +295,7 @@ func TestNoAPIIsForgotten(t *testing.T) {
 }
 
 // parked completes a response on a new goroutine. The channel receives its bytes, or nil on error.
-func (b *fixture) parked(response api.Answer) <-chan []byte {
+func (b *fixture) parked(response api.Response) <-chan []byte {
 	done := make(chan []byte, 1)
 	// The goroutine exits when the response is complete. The test waits on the channel.
 	go func() {

@@ -201,13 +201,13 @@ var closedChan = func() chan struct{} {
 func (f *shareFetchReply) read(w *Waiter) ([]byte, error) {
 	limits := f.limits
 	limits.MaxBytes = min(limits.MaxBytes, w.sizeLimit())
-	got, ok := w.tryReserve(2 * int64(max(limits.MaxBytes, FetchPieceBytes)))
+	got, ok := w.tryReserve(2 * int64(max(limits.MaxBytes, FetchChunkBytes)))
 	if !ok {
 		var err error
-		if got, err = w.reserveChunk(FetchPieceBytes); err != nil {
+		if got, err = w.reserveChunk(FetchChunkBytes); err != nil {
 			return nil, err
 		}
-		limits.MaxBytes = min(limits.MaxBytes, FetchPieceBytes/2)
+		limits.MaxBytes = min(limits.MaxBytes, FetchChunkBytes/2)
 	}
 	records := f.shareCall.Take(nil, w.Grow, limits)
 	if len(records) == 0 {

@@ -20,7 +20,7 @@ type Shares interface {
 	Lags(ctx context.Context, group string, d *share.Description) []groups.ShareLag
 	// FillLeaderEpochs requests the leader epoch of each start offset from the partition leaders. It
 	// fails if any leader does not respond.
-	Date(ctx context.Context, starts []groups.ShareStart) error
+	FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart) error
 }
 
 // ShareGroupHeartbeat (key 76) keeps a share group member (KIP-932) alive, updates its subscription

@@ -172,7 +172,7 @@ func (s *Service) alterShareGroupOffsets(
 			return out, nil
 		}
 		refusal, err := awaitOutcome(w, func(reply func(error)) {
-			if err := s.o.Shares.Date(w.Ctx, starts); err != nil {
+			if err := s.o.Shares.FillLeaderEpochs(w.Ctx, starts); err != nil {
 				reply(err)
 				return
 			}

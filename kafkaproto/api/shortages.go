@@ -11,8 +11,8 @@ import (
 // Shortages counts the errors returned to clients because a resource was temporarily exhausted.
 // Disk statistics do not always reveal a shortage; for example, they do not reflect disk quotas.
 type Shortages struct {
-	Space   int64 // out of disk space
-	Handles int64 // out of file descriptors, in the process or the system
+	Space int64 // out of disk space
+	FDs   int64 // out of file descriptors, in the process or the system
 }
 
 // shortages are the live counters.
@@ -31,5 +31,5 @@ func (s *shortages) record(err error) {
 
 // Shortages returns the counts since the service started.
 func (s *Service) Shortages() Shortages {
-	return Shortages{Space: s.shortages.space.Load(), Handles: s.shortages.fds.Load()}
+	return Shortages{Space: s.shortages.space.Load(), FDs: s.shortages.fds.Load()}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-func TestASingleNodeWhoseDiskHangsNamesNoLeader(t *testing.T) {
+func TestStalledSingleNodeReportsNoLeader(t *testing.T) {
 	stalls := vfs.NewStallTimer()
 	b := newFixture(t, func(o *api.Options) { o.Stalls = stalls })
 	b.topic("t", 1)

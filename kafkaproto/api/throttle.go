@@ -44,7 +44,7 @@ func (s *Service) Connected(address string) time.Duration {
 
 // Charge charges a request's frame size and first-stage processing time to the client's quotas. It
 // returns how long the connection must not be read. The response reports the same throttle time.
-func (s *Service) Charge(a *Answer, frameBytes int, took time.Duration) time.Duration {
+func (s *Service) Charge(a *Response, frameBytes int, took time.Duration) time.Duration {
 	a.throttle = s.chargeQuota(metadata.QuotaWork, a.ClientID, 100*took.Seconds())
 	if a.Key == produceKey {
 		a.throttle = max(a.throttle,

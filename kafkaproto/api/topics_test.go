@@ -97,7 +97,7 @@ func TestCreateTopicsTwice(t *testing.T) {
 	}
 }
 
-func TestCreateTopicsNotTooMany(t *testing.T) {
+func TestCreateTopicsPartitionLimit(t *testing.T) {
 	b := newFixture(t)
 	r := populated(t, 19, 7, [16]byte{}).(*kmsg.CreateTopicsRequest)
 	more := r.Topics[0]
@@ -243,7 +243,7 @@ func configs(r kmsg.DescribeConfigsResponseResource) map[string]kmsg.DescribeCon
 	return out
 }
 
-func TestDescribeConfigsOfWhat(t *testing.T) {
+func TestDescribeConfigsResources(t *testing.T) {
 	b := newFixture(t)
 	b.topic("t", 1)
 	for _, c := range []struct {

@@ -308,7 +308,7 @@ func (l *leadsLater) Partition(id metadata.TopicID, index int32) (api.Partition,
 	return l.Replicas.Partition(id, index)
 }
 
-func TestAPartitionThatHasNotJoinedTakesNoBatch(t *testing.T) {
+func TestPartitionOutsideTransactionRefusesBatch(t *testing.T) {
 	b := newFixture(t, func(o *api.Options) { o.Replicas = &leadsLater{Replicas: o.Replicas} })
 	id, raw := b.topic("t", 2), transactional(t, producer)
 	if codes := b.produceTxn(12, id, raw, raw); !slices.Equal(codes, []int16{0, kerr.NotLeaderForPartition.Code}) {

@@ -85,7 +85,7 @@ func TestTxnOffsetCommit(t *testing.T) {
 
 // TestTxnOffsetCommitChargesRefusedPartitions checks that the response entries for an unknown topic
 // count as retained memory.
-func TestTxnOffsetCommitCountsWhatIsRefused(t *testing.T) {
+func TestTxnOffsetCommitChargesRefusedPartitions(t *testing.T) {
 	const partitions = 1000
 	r := populated(t, 28, 3, [16]byte{}).(*kmsg.TxnOffsetCommitRequest)
 	r.Topics[0].Topic = "nowhere"

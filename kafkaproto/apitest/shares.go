@@ -57,7 +57,7 @@ func (g *Groups) RemoveShares(_ string, _ []assignor.TopicID, reply func(error))
 
 // FillLeaderEpochs implements api.Shares. It sets NoLeaderEpoch, as if no log had reached its start
 // offset.
-func (Shares) Date(_ context.Context, starts []groups.ShareStart) error {
+func (Shares) FillLeaderEpochs(_ context.Context, starts []groups.ShareStart) error {
 	for i := range starts {
 		starts[i].LeaderEpoch = batch.NoLeaderEpoch
 	}

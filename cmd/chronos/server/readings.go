@@ -63,7 +63,7 @@ func (s *Server) collectHealth() health.Figures {
 	refused := s.kafka.Shortages()
 	full := f.Disk.Reading().Level > condition.Near
 	f.Disk.Refused = s.refused.space.update(refused.Space, now, full)
-	fds := s.refused.fds.update(refused.Handles, now, false)
+	fds := s.refused.fds.update(refused.FDs, now, false)
 	for i := range f.Limits {
 		f.Limits[i].Refused = fds && f.Limits[i].Name == process.FileHandles
 	}

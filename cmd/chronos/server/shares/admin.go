@@ -247,7 +247,7 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 	if r.DryRun {
 		return moves, nil
 	}
-	if err := n.Date(ctx, starts); err != nil {
+	if err := n.FillLeaderEpochs(ctx, starts); err != nil {
 		return nil, err
 	}
 	_, err = resetCall.atCoordinator(ctx, n, group, &starts)

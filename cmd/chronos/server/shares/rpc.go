@@ -264,10 +264,10 @@ const (
 	epochRetryInterval = 50 * time.Millisecond
 )
 
-// Date sets the LeaderEpoch of each start offset to the partition's current epoch, unless the
-// offset is beyond the high watermark. A later leader uses the epoch to detect that the log has
-// lost records before that offset. The call therefore fails unless every leader responds.
-func (n *Node) Date(ctx context.Context, starts []groups.ShareStart) error {
+// FillLeaderEpochs sets the LeaderEpoch of each start offset to the partition's current epoch,
+// unless the offset is beyond the high watermark. A later leader uses the epoch to detect that the
+// log has lost records before that offset. The call therefore fails unless every leader responds.
+func (n *Node) FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart) error {
 	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
 	defer cancel()
 	remaining := map[share.Partition]*groups.ShareStart{}
