@@ -61,7 +61,7 @@ func TestDrain(t *testing.T) {
 		if err := <-drained; err != nil {
 			t.Error(err)
 		}
-		if len(h.groups.Joins()) != 1 || h.groups.Answer() != 1 {
+		if len(h.groups.Joins()) != 1 || h.groups.Release() != 1 {
 			t.Error("the member's join got lost")
 		}
 	})

@@ -135,7 +135,7 @@ func TestFetchOfDeletedTopic(t *testing.T) {
 			synctest.Wait()
 			end := func(id metadata.TopicID) error { return b.replicas.DeleteTopicContext(t.Context(), id) }
 			if c.recreated {
-				end = b.replicas.RenewTopic
+				end = b.replicas.RecreateTopic
 			}
 			if err := end(id); err != nil {
 				t.Fatal(err)

@@ -117,7 +117,7 @@ func TestJoinGroupParks(t *testing.T) {
 		<-time.After(time.Minute)
 		synctest.Wait()
 		requireParked(t, done)
-		b.groups.Answer()
+		b.groups.Release()
 		if raw := <-done; raw == nil {
 			t.Error("no response")
 		}
@@ -152,10 +152,10 @@ func TestGroupsDrain(t *testing.T) {
 			synctest.Wait()
 			if c.waits {
 				requireParked(t, done)
-				b.groups.Answer()
+				b.groups.Release()
 			}
 			raw := <-done
-			b.groups.Answer() // must not block, although no request is waiting
+			b.groups.Release() // must not block, although no request is waiting
 			if raw == nil {
 				t.Fatalf("%s: no response", name)
 			}

@@ -123,7 +123,7 @@ func (g *Groups) joinResponse(r groups.JoinRequest) groups.JoinResponse {
 }
 
 // Release sends all held responses and returns their number.
-func (g *Groups) Answer() int {
+func (g *Groups) Release() int {
 	g.mu.Lock()
 	held := g.mu.held
 	g.mu.held = nil

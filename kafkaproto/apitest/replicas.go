@@ -222,7 +222,7 @@ func (r *Replicas) DeleteTopicContext(_ context.Context, id metadata.TopicID) er
 }
 
 // RecreateTopic atomically replaces a topic with an empty topic of the same name and a new ID.
-func (r *Replicas) RenewTopic(id metadata.TopicID) error {
+func (r *Replicas) RecreateTopic(id metadata.TopicID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, t := range r.mu.topics {
