@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-func TestClusterArrivalsShowLostDoubledAndEarly(t *testing.T) {
+func TestArrivalsCountLostDuplicatedAndEarly(t *testing.T) {
 	first := time.UnixMilli(1_800_000_000_000)
 	a := newArrivals(dueLoad{records: 3, rate: 1}, first, 1)
 	values, late := a.producer().values, first.Add(time.Minute)

@@ -53,7 +53,7 @@ func TestDropServesProducers(t *testing.T) {
 }
 
 // TestDropPartitionCount checks that a topic has the partition count given in its name.
-func TestDropSpreads(t *testing.T) {
+func TestDropPartitionCount(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(startTestDrop(t)),

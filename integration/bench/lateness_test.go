@@ -39,7 +39,7 @@ func TestTimer(t *testing.T) {
 }
 
 // TestRetryOverrun checks that only overruns are retried, with a growing lead time and a limit.
-func TestAhead(t *testing.T) {
+func TestRetryOverrun(t *testing.T) {
 	var leads []time.Duration
 	n, err := retryOverrun(dueLoad{lead: time.Second}, func(l dueLoad) (int, error) {
 		leads = append(leads, l.lead)

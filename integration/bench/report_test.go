@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestGoalsEndWhereTheMachineDoes(t *testing.T) {
+func TestKafkaGoalIsCappedByMachineLimits(t *testing.T) {
 	rate, cpu := result{metric: metricRate, unit: unitRate}, result{metric: metricCPU}
 	p50, disk := result{metric: metricP50}, series{gaugeDiskRate: {100}}
 	for _, c := range []struct {
@@ -32,7 +32,7 @@ func TestGoalsEndWhereTheMachineDoes(t *testing.T) {
 	}
 }
 
-func TestBounds(t *testing.T) {
+func TestBottleneck(t *testing.T) {
 	for want, r := range map[string]result{
 		"the client":                   {values: series{chronosName: {95}, dropName: {100}}},
 		"the disk":                     {gauges: series{gaugeWritten: {95}, gaugeDiskOverwrite: {100}}},
@@ -47,7 +47,7 @@ func TestBounds(t *testing.T) {
 }
 
 // TestReportShowsALoss checks the tables and the plot when chronos takes twice as long as Kafka.
-func TestALostRaceLooksLost(t *testing.T) {
+func TestReportShowsALoss(t *testing.T) {
 	var rs report
 	h := row{name: "a < b", goals: []goal{beatsKafka(metricP50, 10)}}
 	for server, values := range (series{chronosName: {30, 18, 20}, kafkaName: {10, 10, 10}}) {
@@ -76,7 +76,7 @@ func TestALostRaceLooksLost(t *testing.T) {
 	}
 }
 
-func TestClusterVerdicts(t *testing.T) {
+func TestGoalVerdicts(t *testing.T) {
 	for _, c := range []struct {
 		goal   goal
 		values series
