@@ -9,7 +9,7 @@ import (
 
 // TestInvalidRunIsNotAFailure checks that the output of a failing test decides whether the run
 // counts as invalid or as a failure.
-func TestABusyMachineIsNoFault(t *testing.T) {
+func TestInvalidRunIsNotAFailure(t *testing.T) {
 	bin := t.TempDir()
 	r := newRunner(bin, nil)
 	for output, want := range map[string]bool{
