@@ -14,7 +14,7 @@ import (
 
 func TestConsumeReadsAddedPartitions(t *testing.T) {
 	r := start(t, t.TempDir())
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	if err := produceText(s, "old\n", "orders"); err != nil {
 		t.Fatal(err)
 	}

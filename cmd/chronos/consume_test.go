@@ -17,7 +17,7 @@ import (
 // TestProduceAndConsume sends lines and files, and reads them back in several ways.
 func TestProduceAndConsume(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "2")
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	produce := func(in string, line ...string) error {
 		cmd := commands.NewProduce(s.Clock)
 		cmd.SetIn(strings.NewReader(in))
@@ -83,7 +83,7 @@ func TestProduceAndConsume(t *testing.T) {
 // default size limit, and that a large file can be sent to a topic with a higher limit.
 func TestProduceMoreThanABatch(t *testing.T) {
 	r := start(t, t.TempDir())
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	file := filepath.Join(t.TempDir(), "large")
 	text := strings.Repeat(strings.Repeat("x", 999)+"\n", 3500)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -107,7 +107,7 @@ func TestProduceMoreThanABatch(t *testing.T) {
 // to obtain the server's error message.
 func TestRefusedLineIsNotStored(t *testing.T) {
 	r := start(t, t.TempDir(), "--topic-defaults", "max.decompressed.message.bytes=1000")
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	cmd := commands.NewProduce(s.Clock)
 	cmd.SetIn(strings.NewReader(strings.Repeat("x", 5000)))
 	if s.Run(cmd, "orders", "-z", "zstd") == nil {
@@ -120,7 +120,7 @@ func TestRefusedLineIsNotStored(t *testing.T) {
 }
 
 // produceText runs chronos produce with in as its standard input.
-func produceText(s *commandtest.Story, in string, line ...string) error {
+func produceText(s *commandtest.Transcript, in string, line ...string) error {
 	cmd := commands.NewProduce(s.Clock)
 	cmd.SetIn(strings.NewReader(in))
 	return s.Run(cmd, line...)
@@ -130,7 +130,7 @@ func produceText(s *commandtest.Story, in string, line ...string) error {
 // reason.
 func TestInputIsNotIgnored(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "2")
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	if err := produceText(s, "one\ntwo\n", "orders", "-p", "0"); err != nil {
 		t.Fatal(err)
 	}

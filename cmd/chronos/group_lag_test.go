@@ -13,7 +13,7 @@ import (
 
 func TestDescribedLagBelowTheStart(t *testing.T) {
 	r := start(t, t.TempDir())
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	if err := produceText(s, strings.Repeat("x\n", 100), "orders"); err != nil {
 		t.Fatal(err)
 	}

@@ -20,8 +20,8 @@ import (
 
 // groupTranscript returns a transcript and a function that runs "chronos group" against a Kafka
 // address.
-func groupTranscript(t *testing.T, addr string) (s *commandtest.Story, run func(line string) error) {
-	s = &commandtest.Story{T: t, Clock: clock.Real(), Addr: addr}
+func groupTranscript(t *testing.T, addr string) (s *commandtest.Transcript, run func(line string) error) {
+	s = &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: addr}
 	return s, func(line string) error { return s.Run(commands.NewGroup(s.Clock), strings.Fields(line)...) }
 }
 

@@ -21,7 +21,7 @@ import (
 func TestCommandsBesideAnOfflinePartition(t *testing.T) {
 	dir := t.TempDir()
 	r := start(t, dir, "--num-partitions", "2")
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	for i := range 2 {
 		cmd := commands.NewProduce(s.Clock)
 		cmd.SetIn(strings.NewReader(fmt.Sprintf("one of %d\nanother\n", i)))

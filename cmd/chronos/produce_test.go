@@ -31,7 +31,7 @@ func TestProduceGoesByTheTopicsLimit(t *testing.T) {
 		{"compressed", "10000", "zstd", strings.Repeat(varied.String(), 10) + "\n"},
 	} {
 		t.Run(c.topic, func(t *testing.T) {
-			s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+			s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 			if c.limit != "" {
 				err := s.Run(commands.NewTopic(s.Clock), "create", c.topic, "--config", "max.message.bytes="+c.limit)
 				if err != nil {
@@ -47,7 +47,7 @@ func TestProduceGoesByTheTopicsLimit(t *testing.T) {
 			}
 		})
 	}
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	wantWords(t, produceText(s, long, "new"), "line 2", "max.message.bytes")
 }
 

@@ -16,7 +16,7 @@ import (
 // TestTopicCommand creates, describes, alters and deletes topics on a real server.
 func TestTopicCommand(t *testing.T) {
 	r := start(t, t.TempDir())
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	run := func(line string) error { return s.Run(commands.NewTopic(s.Clock), strings.Fields(line)...) }
 	for _, line := range []string{
 		"list",
@@ -64,7 +64,7 @@ func TestTopicCommand(t *testing.T) {
 // count is rejected.
 func TestRefusedAlterChangesNothing(t *testing.T) {
 	r := start(t, t.TempDir())
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	run := func(line string) error { return s.Run(commands.NewTopic(s.Clock), strings.Fields(line)...) }
 	if err := run("create orders --partitions 3"); err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ func TestTxnCommand(t *testing.T) {
 	write := func() error {
 		return client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 1}).FirstErr()
 	}
-	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	run := func(line string, done bool) {
 		t.Helper()
 		if err := s.Run(commands.NewTxn(s.Clock), strings.Fields(line)...); (err == nil) != done {

@@ -27,7 +27,7 @@ func (h *instantClock) NewTimer(d time.Duration) clock.Timer {
 	return h.Manual.NewTimer(d)
 }
 
-func shareTranscript(t *testing.T) (s *commandtest.Story, c *instantClock, run func(line string) error) {
+func shareTranscript(t *testing.T) (s *commandtest.Transcript, c *instantClock, run func(line string) error) {
 	t.Helper()
 	s = commandtest.New(t)
 	c = &instantClock{Manual: clock.NewManual(s.Clock.Now())}
@@ -63,7 +63,7 @@ func TestShareCommand(t *testing.T) {
 	s.Golden("share.txt")
 }
 
-func addDeadLetters(s *commandtest.Story, n int) {
+func addDeadLetters(s *commandtest.Transcript, n int) {
 	s.Shares.Add("g", shares.Description{DeadLetterTopic: "dlq.g"}, strings.Repeat("s", n))
 }
 

@@ -73,7 +73,7 @@ func TestHangingTransactionsAreAborted(t *testing.T) {
 	orphaned := s.writeOpen(t, 0, lost)
 	s.commitOpen(t, lost)
 	s.openAdmin(t)
-	transcript := &commandtest.Story{T: t, Clock: clock.Real(), Addr: s.kafka.Addr().String()}
+	transcript := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: s.kafka.Addr().String()}
 	for _, line := range []string{
 		"find-hanging", // no producer has been idle for the maximum transaction timeout
 		"find-hanging --max-transaction-timeout 0s",

@@ -32,7 +32,7 @@ var updateGolden = flag.Bool("golden.update", false,
 
 // Transcript runs commands against the server at Addr, and records each command line and its output
 // in Text.
-type Story struct {
+type Transcript struct {
 	T         *testing.T
 	Clock     clock.Clock
 	Schedules *apitest.Schedules
@@ -43,9 +43,9 @@ type Story struct {
 
 // New returns a Transcript with a manual clock at a fixed date, and an in-memory HTTP API that has
 // two topics and no pending records.
-func New(t *testing.T) *Story {
+func New(t *testing.T) *Transcript {
 	t.Helper()
-	s := &Story{
+	s := &Transcript{
 		T: t, Clock: clock.NewManual(time.Date(2026, 11, 24, 17, 0, 0, 0, time.UTC)),
 	}
 	s.Schedules, s.Shares = apitest.New(s.Clock, "orders", "parcels"), apitest.NewShares()
@@ -58,10 +58,10 @@ func New(t *testing.T) *Story {
 }
 
 // Due returns the time d after the current time of s.Clock.
-func (s *Story) Due(d time.Duration) timer.UnixMs { return clock.ToMs(s.Clock.Now()).Add(d) }
+func (s *Transcript) Due(d time.Duration) timer.UnixMs { return clock.ToMs(s.Clock.Now()).Add(d) }
 
 // Run executes root with the arguments in line. It adds the flag that points the command at s.Addr.
-func (s *Story) Run(root *cobra.Command, line ...string) error {
+func (s *Transcript) Run(root *cobra.Command, line ...string) error {
 	s.T.Helper()
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.SetFlagErrorFunc(usage.CommandFlagError)
@@ -103,7 +103,7 @@ func (s *Story) Run(root *cobra.Command, line ...string) error {
 }
 
 // Golden compares the transcript with the named file in testdata.
-func (s *Story) Golden(name string) {
+func (s *Transcript) Golden(name string) {
 	s.T.Helper()
 	path := filepath.Join("testdata", name)
 	if *updateGolden {
@@ -125,7 +125,7 @@ func (s *Story) Golden(name string) {
 }
 
 // Fill adds pending records that cover every kind of table cell.
-func (s *Story) Fill() {
+func (s *Transcript) Fill() {
 	long := strings.Repeat("long", 20)
 	for i, r := range []pending.Record{
 		{Due: s.Due(-time.Second), Key: []byte("late")},

@@ -17,7 +17,7 @@ import (
 )
 
 // scheduleTranscript is a transcript of "chronos schedule" commands.
-type scheduleTranscript struct{ *commandtest.Story }
+type scheduleTranscript struct{ *commandtest.Transcript }
 
 func newScheduleTranscript(t *testing.T) scheduleTranscript {
 	t.Helper()
