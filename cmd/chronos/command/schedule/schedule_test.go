@@ -29,7 +29,7 @@ func (s scheduleTranscript) run(line ...string) error {
 	return s.Run(New(s.Clock), line...)
 }
 
-func TestScheduleSeen(t *testing.T) {
+func TestScheduleQueries(t *testing.T) {
 	s := newScheduleTranscript(t)
 	for _, line := range []string{
 		"list", "count", "count -o json",
@@ -63,7 +63,7 @@ func TestScheduleSeen(t *testing.T) {
 	s.Golden("queries.txt")
 }
 
-func TestScheduleSteered(t *testing.T) {
+func TestScheduleOperations(t *testing.T) {
 	s := newScheduleTranscript(t)
 	s.Fill()
 	for _, line := range []string{
@@ -124,7 +124,7 @@ func TestSelectionsAreConfirmed(t *testing.T) {
 
 // TestScheduleInvalidInput checks that each invalid command line fails with a one-line error and
 // changes nothing.
-func TestScheduleMistakes(t *testing.T) {
+func TestScheduleInvalidInput(t *testing.T) {
 	s := newScheduleTranscript(t)
 	s.Fill()
 	before := fmt.Sprint(s.Schedules.Pending())
@@ -176,7 +176,7 @@ func TestScheduleMistakes(t *testing.T) {
 
 // TestScheduleBulkResumes checks that running the command again completes a multi-page operation
 // that failed partway.
-func TestScheduleManyGoesOn(t *testing.T) {
+func TestScheduleBulkResumes(t *testing.T) {
 	s := newScheduleTranscript(t)
 	const records = 1234
 	for i := range records {
@@ -202,7 +202,7 @@ func TestScheduleManyGoesOn(t *testing.T) {
 
 // TestScheduleWrongServer checks the errors for an address with a different HTTP server, and with
 // no server.
-func TestScheduleElsewhere(t *testing.T) {
+func TestScheduleWrongServer(t *testing.T) {
 	s := newScheduleTranscript(t)
 	other := httptest.NewServer(nil) // It responds with 404 in plain text.
 	s.Addr = strings.TrimPrefix(other.URL, "http://")
