@@ -81,7 +81,7 @@ func TestRedriveKeepsItsRate(t *testing.T) {
 	}
 }
 
-func TestRedriveOutlastsWhatPasses(t *testing.T) {
+func TestRedriveRetriesTransientErrors(t *testing.T) {
 	for failures, want := range map[int]string{5: "sent back: 1000 records", 1000: "run the command again"} {
 		s, c, run := shareTranscript(t)
 		addDeadLetters(s, 1000)
