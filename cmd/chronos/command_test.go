@@ -67,7 +67,7 @@ func run(t *testing.T, cmd *exec.Cmd) (code int, stdout, stderr string) {
 	return cmd.ProcessState.ExitCode(), out.String(), errOut.String()
 }
 
-func TestMistakesStopTheStartWithOneLine(t *testing.T) {
+func TestUsageErrorsExitWithOneLine(t *testing.T) {
 	for name, test := range map[string]struct {
 		args []string
 		env  string
@@ -226,7 +226,7 @@ func get(t *testing.T, url string) (code int, body string) {
 	return response.StatusCode, string(data)
 }
 
-func TestServeAnswersAndStops(t *testing.T) {
+func TestServeRespondsAndStops(t *testing.T) {
 	dir := t.TempDir() + "/made/by/serve"
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} { // Both runs use the same data directory.
 		r := start(t, dir)
@@ -258,7 +258,7 @@ func TestServeAnswersAndStops(t *testing.T) {
 	}
 }
 
-func TestSecondStartSaysWhoHoldsTheData(t *testing.T) {
+func TestSecondStartNamesLockHolder(t *testing.T) {
 	dir := t.TempDir()
 	r := start(t, dir)
 	for name, httpAddr := range map[string]string{

@@ -105,7 +105,7 @@ func TestProduceMoreThanABatch(t *testing.T) {
 
 // TestRejectedLineIsNotStored checks that produce does not store a rejected record while it tries
 // to obtain the server's error message.
-func TestRefusedLineIsNotStored(t *testing.T) {
+func TestRejectedLineIsNotStored(t *testing.T) {
 	r := start(t, t.TempDir(), "--topic-defaults", "max.decompressed.message.bytes=1000")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	cmd := commands.NewProduce(s.Clock)

@@ -61,7 +61,7 @@ func TestDoctor(t *testing.T) {
 
 // TestDoctorReportsServerConditions runs chronos doctor against a server that has too little
 // memory.
-func TestDoctorTellsWhatAServerTells(t *testing.T) {
+func TestDoctorReportsServerConditions(t *testing.T) {
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
 	r := startCommand(t, cmd)
@@ -81,7 +81,7 @@ func TestDoctorTellsWhatAServerTells(t *testing.T) {
 
 // TestLowGOMEMLIMITIsReported gives a server less memory than it needs when idle. The server runs,
 // but garbage collection uses much of the CPU, so the log and /health must give the reason.
-func TestATightGOMEMLIMITIsTold(t *testing.T) {
+func TestLowGOMEMLIMITIsReported(t *testing.T) {
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
 	r := startCommand(t, cmd)

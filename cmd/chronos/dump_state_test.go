@@ -61,7 +61,7 @@ func writeUnreplayed(t *testing.T, b batch.Batch, path string) {
 
 // TestDumpOfAuxiliaryLogFiles dumps a compaction state file, an unfinished swap file and a file of
 // unreplayed journal entries, first intact and then corrupt.
-func TestDumpOfWhatALogMayHold(t *testing.T) {
+func TestDumpOfAuxiliaryLogFiles(t *testing.T) {
 	dir := t.TempDir()
 	text := "chronosdb compaction 1\ngaps-below 12\nclean-to 34\n"
 	text += fmt.Sprintf("crc32c %08x\n", crc32.Checksum([]byte(text), crc32.MakeTable(crc32.Castagnoli)))

@@ -163,7 +163,7 @@ var (
 
 // TestGroupCommandProtectsActiveGroups checks that a group with members can be described, but not
 // reset or deleted. It uses kfake, where a member joins without delay.
-func TestGroupCommandSparesMembers(t *testing.T) {
+func TestGroupCommandProtectsActiveGroups(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "orders"))
 	if err != nil {
 		t.Fatal(err)

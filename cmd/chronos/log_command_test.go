@@ -181,7 +181,7 @@ func TestVerifyIsInterrupted(t *testing.T) {
 
 // TestLogCommandsReportCorruption flips a bit in each kind of file, and expects verify and dump to
 // name the file.
-func TestLogCommandsNameDamage(t *testing.T) {
+func TestLogCommandsReportCorruption(t *testing.T) {
 	dir, r := startWithRecords(t)
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Fatalf("exit %d", code)
@@ -217,7 +217,7 @@ func TestLogCommandsNameDamage(t *testing.T) {
 	}
 }
 
-func TestLogCommandMistakes(t *testing.T) {
+func TestLogCommandInvalidInput(t *testing.T) {
 	for args, want := range map[string]string{
 		"log dmup":               `did you mean "dump"?`,
 		"log dump":               "takes one path",

@@ -18,7 +18,7 @@ import (
 
 // TestCommandsWithAnOfflinePartition checks that the commands name the offline partition, and can
 // still describe and read the other partition.
-func TestCommandsBesideAnOfflinePartition(t *testing.T) {
+func TestCommandsWithAnOfflinePartition(t *testing.T) {
 	dir := t.TempDir()
 	r := start(t, dir, "--num-partitions", "2")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}

@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-func TestProduceGoesByTheTopicsLimit(t *testing.T) {
+func TestProduceRespectsTopicSizeLimit(t *testing.T) {
 	r := start(t, t.TempDir(), "--topic-defaults", "max.message.bytes=20000")
 	var varied strings.Builder // The server rejects data that compresses as well as one repeated letter.
 	for i := range 500 {
@@ -61,7 +61,7 @@ func wantWords(t *testing.T, err error, words ...string) {
 	}
 }
 
-func TestProduceNamesALastingRefusal(t *testing.T) {
+func TestProduceReportsExhaustedRetries(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
 	if err != nil {
 		t.Fatal(err)

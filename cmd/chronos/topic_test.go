@@ -62,7 +62,7 @@ func TestTopicCommand(t *testing.T) {
 
 // TestRejectedAlterChangesNothing checks that alter leaves the configs unchanged if the partition
 // count is rejected.
-func TestRefusedAlterChangesNothing(t *testing.T) {
+func TestRejectedAlterChangesNothing(t *testing.T) {
 	r := start(t, t.TempDir())
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	run := func(line string) error { return s.Run(commands.NewTopic(s.Clock), strings.Fields(line)...) }
