@@ -56,7 +56,7 @@ func (d *command) examine(cmd *cobra.Command) (found health.Details, err error) 
 		if cmd.Flags().Changed("http") {
 			return found, usage.Errorf("--http and --data-dir cannot be used together")
 		}
-		logtool.NoteHolder(vfs.OS(), d.dataDir, cmd.ErrOrStderr())
+		logtool.WarnIfInUse(vfs.OS(), d.dataDir, cmd.ErrOrStderr())
 		return examineFiles(cmd.Context(), d.dataDir)
 	}
 	err = d.Client().Ask(cmd.Context(), "GET", "/health/details", nil, &found)

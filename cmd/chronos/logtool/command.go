@@ -55,7 +55,7 @@ func corruptionError(n int) error {
 const parentDirsMax = 5
 
 // WarnIfInUse prints a note to out if a process has locked the data directory that contains path.
-func NoteHolder(fs vfs.FS, path string, out io.Writer) {
+func WarnIfInUse(fs vfs.FS, path string, out io.Writer) {
 	dir := path
 	for range parentDirsMax {
 		h := vfs.HolderOf(fs, dir)

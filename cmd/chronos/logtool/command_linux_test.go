@@ -20,7 +20,7 @@ func TestCopyHasNoHolder(t *testing.T) {
 	}
 	for dir, want := range map[string]bool{used: true, copied: false} {
 		var note strings.Builder
-		NoteHolder(vfs.OS(), dir, &note)
+		WarnIfInUse(vfs.OS(), dir, &note)
 		if got := note.Len() > 0; got != want {
 			t.Errorf("locked: %v, and the note is %q", want, note.String())
 		}

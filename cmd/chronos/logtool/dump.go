@@ -56,7 +56,7 @@ func newLogDump() *cobra.Command {
 				return usage.Errorf("%s takes one path, %d were given", cmd.CommandPath(), len(args))
 			}
 			fsys := vfs.OS()
-			NoteHolder(fsys, args[0], cmd.ErrOrStderr())
+			WarnIfInUse(fsys, args[0], cmd.ErrOrStderr())
 			d := &dumper{
 				o: o, fs: fsys, out: &dumpWriter{out: cmd.OutOrStdout(), json: o.output == "json"},
 				notes: cmd.ErrOrStderr(), shown: map[string]bool{},

@@ -12,7 +12,7 @@ import (
 
 // TestDumpDuringDeletion deletes a directory at several points of a dump, as a running server may.
 // The dump must print the other directories and name the one that it skipped.
-func TestDumpBesideADeletion(t *testing.T) {
+func TestDumpDuringDeletion(t *testing.T) {
 	for _, at := range []vfs.Fault{
 		{Op: vfs.OpList, Glob: "a-0"},
 		{Op: vfs.OpStat, Glob: "leader-epochs"},

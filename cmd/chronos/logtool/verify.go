@@ -56,7 +56,7 @@ func newLogVerify() *cobra.Command {
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()
 			fsys := vfs.OS()
-			NoteHolder(fsys, dataDir, cmd.ErrOrStderr())
+			WarnIfInUse(fsys, dataDir, cmd.ErrOrStderr())
 			v := &verifier{out: &dumpWriter{out: cmd.OutOrStdout(), json: format == "json"}}
 			if output.IsTerminal(os.Stderr) {
 				v.Screen = cmd.ErrOrStderr()
