@@ -79,7 +79,7 @@ func printClock(p *output.Printer, a httpapi.ClockAnswer, accepted bool) error {
 			text = fmt.Sprintf("accepted: the clock is %s behind the newest recorded time; "+
 				"deliveries go on", flagvalue.ShortDuration(-jump))
 		}
-		return p.Sentence(nil, "%s", text)
+		return p.Result(nil, "%s", text)
 	}
 	bound := "trusted always, as --max-clock-jump is 0"
 	if a.MaxJumpMs > 0 {

@@ -52,7 +52,7 @@ func NewCluster(c clock.Clock) *cobra.Command {
 
 func printCluster(p *output.Printer, a httpapi.ClusterAnswer) error {
 	if p.JSON || a.Cluster == nil {
-		return p.Sentence(a, "this is a single node, and in no cluster")
+		return p.Result(a, "this is a single node, and in no cluster")
 	}
 	up, brokers := 0, [][]string{{"BROKER", "STATE", "KAFKA", "PEER", "RACK", "CLOCK", "LEVEL"}}
 	for _, b := range a.Brokers {

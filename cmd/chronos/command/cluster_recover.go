@@ -77,9 +77,9 @@ func newClusterUpgrade(s *remote.Command) *cobra.Command {
 				return err
 			}
 			if u.From == u.To {
-				return s.Printer(cmd).Sentence(u, "the cluster is at feature level %d", u.To)
+				return s.Printer(cmd).Result(u, "the cluster is at feature level %d", u.To)
 			}
-			return s.Printer(cmd).Sentence(u, "raised the feature level from %d to %d", u.From, u.To)
+			return s.Printer(cmd).Result(u, "raised the feature level from %d to %d", u.From, u.To)
 		},
 	}
 	lostFlag(cmd, &r.Lost)
@@ -106,7 +106,7 @@ func newClusterRecover(s *remote.Command) *cobra.Command {
 				return err
 			}
 			if plan.IsEmpty() {
-				return p.Sentence(plan, "nothing to recover: no replica group has lost its quorum")
+				return p.Result(plan, "nothing to recover: no replica group has lost its quorum")
 			}
 			if err := printRecoveryPlan(p, &plan); err != nil {
 				return err
@@ -118,7 +118,7 @@ func newClusterRecover(s *remote.Command) *cobra.Command {
 			if err := send(); err != nil {
 				return err
 			}
-			return p.Sentence(plan, "\nThe cluster is recovered. See chronos cluster status.")
+			return p.Result(plan, "\nThe cluster is recovered. See chronos cluster status.")
 		},
 	}
 	lostFlag(cmd, &r.Lost)

@@ -133,7 +133,7 @@ func (g *groupCommand) newList() *cobra.Command {
 		case p.JSON:
 			return nil
 		case len(rows) == 1:
-			return p.Sentence(nil, "there is no group")
+			return p.Result(nil, "there is no group")
 		default:
 			return p.Table(rows)
 		}
@@ -168,7 +168,7 @@ func (g *groupCommand) newDelete() *cobra.Command {
 				rejected = append(rejected, groupError(one.Group, one.Err))
 				continue
 			}
-			err := p.Sentence(groupDeleted{one.Group}, "deleted: %s", output.Visible(&one.Group, nil))
+			err := p.Result(groupDeleted{one.Group}, "deleted: %s", output.Visible(&one.Group, nil))
 			if err != nil {
 				return err
 			}

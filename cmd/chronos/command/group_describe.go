@@ -75,7 +75,7 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 				continue
 			}
 			if i > len(rejected) && !p.JSON {
-				if err := p.Sentence(nil, ""); err != nil {
+				if err := p.Result(nil, ""); err != nil {
 					return err
 				}
 			}
@@ -185,7 +185,7 @@ func printSection(p *output.Printer, rows [][]string) error {
 	if len(rows) == 1 {
 		return nil
 	}
-	if err := p.Sentence(nil, ""); err != nil {
+	if err := p.Result(nil, ""); err != nil {
 		return err
 	}
 	return p.Table(rows)

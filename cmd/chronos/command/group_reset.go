@@ -267,5 +267,5 @@ func printMoves(p *output.Printer, all []groupMove, dryRun bool) error {
 	if err := p.Table(rows); err != nil || !dryRun {
 		return err
 	}
-	return p.Sentence(nil, "nothing was changed: --dry-run")
+	return p.Result(nil, "nothing was changed: --dry-run")
 }

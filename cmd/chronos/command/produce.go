@@ -214,7 +214,7 @@ func (o *produceCommand) run(
 	if err != nil {
 		return err
 	}
-	return o.Printer(cmd).Sentence(producedRecords{topic, s.sent}, "sent: %s",
+	return o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s",
 		countOf(s.sent, "record"))
 }
 

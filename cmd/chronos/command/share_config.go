@@ -58,7 +58,7 @@ func (s *shareCommand) newConfig() *cobra.Command {
 		if err := admin.alterGroup(ctx, args[0], set, defaults); err != nil {
 			return err
 		}
-		return p.Sentence(shareChanged{args[0]}, "changed: %s", output.Visible(&args[0], nil))
+		return p.Result(shareChanged{args[0]}, "changed: %s", output.Visible(&args[0], nil))
 	})
 	cmd.Flags().StringArrayVar(&configs, "config", nil,
 		"a config to set, as name=value; may be repeated")

@@ -47,7 +47,7 @@ func (s *shareCommand) newList() *cobra.Command {
 			}
 			p := s.Printer(cmd)
 			if len(list.Groups) == 0 && !p.JSON {
-				return p.Sentence(nil, "there is no share group")
+				return p.Result(nil, "there is no share group")
 			}
 			return printRows(p, list.Groups, []string{"GROUP", "STATE"},
 				func(g httpapi.ShareListed) []string {
@@ -77,7 +77,7 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 					continue
 				}
 				if err == nil && i > len(rejected) && !p.JSON {
-					err = p.Sentence(nil, "")
+					err = p.Result(nil, "")
 				}
 				if err == nil {
 					err = printShare(p, group, &d)
@@ -100,7 +100,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	if n := d.UnknownLagPartitions; n > 0 {
 		lag = fmt.Sprintf("%d or more (unknown in %s)", d.Lag, countOf(int64(n), "partition"))
 	}
-	err := p.Sentence(d, "%s: %s, %s, lag %s; %s", output.Visible(&group, nil), d.State,
+	err := p.Result(d, "%s: %s, %s, lag %s; %s", output.Visible(&group, nil), d.State,
 		countOf(int64(len(d.Members)), "member"), lag, deadLetters)
 	if err != nil || p.JSON {
 		return err
@@ -126,7 +126,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	if err != nil || len(d.Members) == 0 {
 		return err
 	}
-	if err := p.Sentence(nil, ""); err != nil {
+	if err := p.Result(nil, ""); err != nil {
 		return err
 	}
 	return printRows(p, d.Members, []string{"MEMBER", "CLIENT", "HOST", "PARTITIONS", "TOPICS"},

@@ -80,7 +80,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if r.dryRun {
-		return p.Sentence(r.sum, "%s to look at in %s, those of other groups included\n"+
+		return p.Result(r.sum, "%s to look at in %s, those of other groups included\n"+
 			"nothing was sent: --dry-run", countOf(r.sum.Left, "letter"), output.Graphic(r.sum.Topic))
 	}
 	total := r.sum.Left
@@ -93,7 +93,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		err = fmt.Errorf("%w; run the command again to send the remaining records", err)
 	}
-	return errors.Join(err, p.Sentence(r.sum,
+	return errors.Join(err, p.Result(r.sum,
 		"sent back: %s from %s; of other groups: %d; lost: %d; left: %d", countOf(r.sum.Sent, "record"),
 		output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost, r.sum.Left))
 }

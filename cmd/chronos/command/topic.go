@@ -98,7 +98,7 @@ func (t *topicCommand) newCreate() *cobra.Command {
 				rejected = append(rejected, topicError(one.Topic, one.Err, one.ErrMessage))
 				continue
 			}
-			if err := p.Sentence(topicDone{one.Topic, one.NumPartitions}, "created: %s, %s",
+			if err := p.Result(topicDone{one.Topic, one.NumPartitions}, "created: %s, %s",
 				output.Visible(&one.Topic, nil), countOf(int64(one.NumPartitions), "partition")); err != nil {
 				return err
 			}
@@ -176,7 +176,7 @@ func (t *topicCommand) newList() *cobra.Command {
 		case p.JSON:
 			return nil
 		case len(rows) == 1:
-			return p.Sentence(nil, "there is no topic; chronos topic create makes one")
+			return p.Result(nil, "there is no topic; chronos topic create makes one")
 		default:
 			return p.Table(rows)
 		}
@@ -216,7 +216,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 			if rejected[topic] != nil {
 				continue
 			}
-			err := p.Sentence(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
+			err := p.Result(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
 			if err != nil {
 				return err
 			}
@@ -298,7 +298,7 @@ func (t *topicCommand) newDelete() *cobra.Command {
 				rejected = append(rejected, topicError(one.Topic, one.Err, one.ErrMessage))
 				continue
 			}
-			err := p.Sentence(topicDeleted{one.Topic}, "deleted: %s", output.Visible(&one.Topic, nil))
+			err := p.Result(topicDeleted{one.Topic}, "deleted: %s", output.Visible(&one.Topic, nil))
 			if err != nil {
 				return err
 			}

@@ -50,7 +50,7 @@ func (t *topicCommand) newDescribe() *cobra.Command {
 		}
 		for i := range all {
 			if i > 0 && !p.JSON {
-				if err := p.Sentence(nil, ""); err != nil {
+				if err := p.Result(nil, ""); err != nil {
 					return err
 				}
 			}
@@ -157,7 +157,7 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 	if len(configs) == 0 {
 		configs = []string{"the defaults"}
 	}
-	err := p.Sentence(nil, "%s: %s; configs: %s", output.Visible(&d.Topic, nil),
+	err := p.Result(nil, "%s: %s; configs: %s", output.Visible(&d.Topic, nil),
 		countOf(int64(len(d.Partitions)), "partition"), strings.Join(configs, ", "))
 	if err != nil {
 		return err

@@ -81,7 +81,7 @@ func (t *txnCommand) newList() *cobra.Command {
 		case p.JSON:
 			return nil
 		case len(rows) == 1:
-			return p.Sentence(nil, "there is no transactional id")
+			return p.Result(nil, "there is no transactional id")
 		default:
 			return p.Table(rows)
 		}
@@ -118,7 +118,7 @@ func (t *txnCommand) newDescribe() *cobra.Command {
 				continue
 			}
 			if i > len(rejected) && !p.JSON {
-				if err := p.Sentence(nil, ""); err != nil {
+				if err := p.Result(nil, ""); err != nil {
 					return err
 				}
 			}
@@ -148,7 +148,7 @@ func printTransaction(p *output.Printer, d *kadm.DescribedTransaction) error {
 		{"state", d.State},
 		{"producer", fmt.Sprintf("%d, epoch %d", d.ProducerID, d.ProducerEpoch)},
 		{"timeout", flagvalue.ShortDuration(time.Duration(d.TimeoutMillis) * time.Millisecond)},
-		{"started", output.Moment(clock.UnixMs(d.StartTimestamp))},
+		{"started", output.Timestamp(clock.UnixMs(d.StartTimestamp))},
 	}
 	for _, topic := range d.Topics.Sorted() {
 		rows = append(rows, []string{"partitions", fmt.Sprintf("%s %v", topic.Topic, topic.Partitions)})
@@ -188,9 +188,9 @@ and start offset.`,
 			if one.Err != nil {
 				err = txnError(one.TxnID, one.Err)
 			} else if one.State != "Ongoing" {
-				err = p.Sentence(nil, "nothing is open: %s", name)
+				err = p.Result(nil, "nothing is open: %s", name)
 			} else if err = abortTxn(ctx, client, &one); err == nil {
-				err = p.Sentence(txnAborted{one.TxnID}, "aborted: %s", name)
+				err = p.Result(txnAborted{one.TxnID}, "aborted: %s", name)
 			}
 			if err != nil {
 				rejected = append(rejected, err)

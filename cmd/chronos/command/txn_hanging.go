@@ -149,14 +149,14 @@ func printHanging(p *output.Printer, open []txnOpen) error {
 		rows = append(rows, []string{
 			output.Visible(&o.Topic, nil), fmt.Sprint(o.Partition), fmt.Sprint(o.StartOffset),
 			fmt.Sprintf("%d, epoch %d", o.ProducerID, o.ProducerEpoch),
-			output.Moment(clock.UnixMs(o.ActiveMs)),
+			output.Timestamp(clock.UnixMs(o.ActiveMs)),
 		})
 	}
 	switch {
 	case p.JSON:
 		return nil
 	case len(open) == 0:
-		return p.Sentence(nil, "no transaction hangs")
+		return p.Result(nil, "no transaction hangs")
 	default:
 		return p.Table(rows)
 	}
@@ -227,5 +227,5 @@ func (a *txnLocation) abort(ctx context.Context, client kafkaClient, p *output.P
 			return fmt.Errorf("%s: %w", name, written.Err)
 		}
 	}
-	return p.Sentence(o, "aborted: %s from offset %d on", name, o.StartOffset)
+	return p.Result(o, "aborted: %s from offset %d on", name, o.StartOffset)
 }

@@ -77,9 +77,9 @@ func (d *command) report(cmd *cobra.Command, found health.Details) error {
 	case p.JSON:
 		err = p.Object(found)
 	case found.Status == health.StatusUnready:
-		err = p.Sentence(nil, "failing: no client is served yet: %s", found.State)
+		err = p.Result(nil, "failing: no client is served yet: %s", found.State)
 	case len(found.Conditions) == 0:
-		err = p.Sentence(nil, "all is well")
+		err = p.Result(nil, "all is well")
 	}
 	if err != nil || found.Status == health.StatusOK {
 		return err
@@ -88,7 +88,7 @@ func (d *command) report(cmd *cobra.Command, found health.Details) error {
 		if p.JSON {
 			break
 		}
-		if err := p.Sentence(nil, "%s: %s", c.Level, health.Line(c.Condition)); err != nil {
+		if err := p.Result(nil, "%s: %s", c.Level, health.Line(c.Condition)); err != nil {
 			return err
 		}
 	}

@@ -323,7 +323,7 @@ func (d *dumper) recoveryPoint(path string) error {
 			line.fields = append(line.fields, kv("sequence", s.Sequence), kv("start", s.Start),
 				kv("flushed_end", s.FlushedEnd), kv("recovery_point", s.RecoveryPoint),
 				kv("segment", s.RecoverySegment), kv("position", s.RecoveryPosition),
-				kv("max_time", output.Moment(s.MaxTime)), kv("first_time", output.Moment(s.FirstTime)),
+				kv("max_time", output.Timestamp(s.MaxTime)), kv("first_time", output.Timestamp(s.FirstTime)),
 				kv("index_entries", s.IndexEntries), kv("time_entries", s.TimeEntries),
 				kv("vouched", s.Vouched), kv("journal_from", s.JournalFrom))
 		}

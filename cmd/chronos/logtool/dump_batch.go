@@ -53,7 +53,7 @@ func (d *dumper) segment(path string) error {
 	return d.out.line(dumpLine{kind: "segment-end", depth: 1, fields: []dumpField{
 		kv("byte", sum.EndPos), kv("next_offset", sum.End), kv("file_bytes", sum.Bytes),
 		kv("batches", sum.Batches), kv("records", sum.Records),
-		kv("max_time", output.Moment(sum.MaxTime)),
+		kv("max_time", output.Timestamp(sum.MaxTime)),
 		kv("zeros_behind", sum.ZeroTail),
 	}})
 }
@@ -77,15 +77,15 @@ func (d *dumper) flushedEnd(dir string) (end batch.Offset, known bool) {
 // --records, the client's records. The parameter commands is true for a batch of the metadata log.
 func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	h := b.Batch
-	first := kv("first_time", output.Moment(h.BaseTimestamp()))
+	first := kv("first_time", output.Timestamp(h.BaseTimestamp()))
 	if at, ok := h.DeleteHorizon(); ok { // Compaction stores it in the base timestamp field.
-		first = kv("delete_horizon", output.Moment(at))
+		first = kv("delete_horizon", output.Timestamp(at))
 	}
 	line := dumpLine{kind: "batch", depth: 1, fields: []dumpField{
 		kv("byte", b.Position), kv("base", h.BaseOffset()), kv("last", h.LastOffset()),
 		kv("records", h.Count()), kv("bytes", len(h)), kv("epoch", h.LeaderEpoch()),
 		kv("crc", fmt.Sprintf("%08x", h.CRC())), kv("codec", h.Codec().String()),
-		first, kv("max_time", output.Moment(h.MaxTimestamp())),
+		first, kv("max_time", output.Timestamp(h.MaxTimestamp())),
 	}}
 	if h.ProducerID() >= 0 {
 		line.fields = append(line.fields, kv("producer", h.ProducerID()),
@@ -141,7 +141,7 @@ func (d *dumper) recordsOf(b batch.Batch) error {
 		}
 		fields := append([]dumpField{
 			kv("offset", b.BaseOffset()+batch.Offset(rec.OffsetDelta)),
-			kv("time", output.Moment(b.Timestamp(rec))),
+			kv("time", output.Timestamp(b.Timestamp(rec))),
 		}, d.content(rec, rec.Headers.Count)...)
 		if err := d.out.line(dumpLine{kind: "record", depth: 2, fields: fields}); err != nil {
 			return err
@@ -155,8 +155,8 @@ func (d *dumper) staged(r staging.Record) error {
 	dec := r.Decision
 	fields := []dumpField{
 		kv("offset", r.Position.Offset), kv("position", r.Position.String()),
-		kv("action", dec.Action.String()), kv("due", output.Moment(dec.Due)), kv("due_ms", dec.Due),
-		kv("appended", output.Moment(dec.Appended)), kv("time", output.Moment(dec.Timestamp)),
+		kv("action", dec.Action.String()), kv("due", output.Timestamp(dec.Due)), kv("due_ms", dec.Due),
+		kv("appended", output.Timestamp(dec.Appended)), kv("time", output.Timestamp(dec.Timestamp)),
 		kv("codec", dec.Codec.String()), kv("flags", dec.Flags.String()),
 	}
 	fields = append(fields, d.scheduleOptions(dec)...)
@@ -183,7 +183,7 @@ func (d *dumper) scheduleOptions(dec staging.Decision) (fields []dumpField) {
 		fields = append(fields, kv("message_id", d.text(t.MessageID)))
 	}
 	if t.HasExpire() {
-		fields = append(fields, kv("expire", output.Moment(t.Expire)))
+		fields = append(fields, kv("expire", output.Timestamp(t.Expire)))
 	}
 	r := t.Recur
 	switch {
@@ -209,14 +209,14 @@ func (d *dumper) stagingCommands(b batch.Batch) error {
 		c := &commands[i]
 		fields := []dumpField{
 			kv("offset", b.BaseOffset()), kv("verb", c.Verb.String()),
-			kv("position", c.Key.Position.String()), kv("due", output.Moment(c.Key.Due)),
+			kv("position", c.Key.Position.String()), kv("due", output.Timestamp(c.Key.Due)),
 			kv("due_ms", c.Key.Due),
 		}
 		if len(c.ID) > 0 {
 			fields = append(fields, kv("id", d.text(c.ID)))
 		}
 		if c.Verb.HasDue() {
-			fields = append(fields, kv("next", output.Moment(c.Due)), kv("next_ms", c.Due))
+			fields = append(fields, kv("next", output.Timestamp(c.Due)), kv("next_ms", c.Due))
 		}
 		if err := d.out.line(dumpLine{kind: "command", depth: 2, fields: fields}); err != nil {
 			return err
@@ -228,7 +228,7 @@ func (d *dumper) stagingCommands(b batch.Batch) error {
 // messageID dumps the message ID of a record that is no longer in the logs.
 func (d *dumper) messageID(id []byte, appended batch.UnixMs) error {
 	return d.out.line(dumpLine{kind: "message-id", depth: 2, fields: []dumpField{
-		kv("id", d.text(id)), kv("appended", output.Moment(appended)),
+		kv("id", d.text(id)), kv("appended", output.Timestamp(appended)),
 	}})
 }
 
@@ -267,8 +267,8 @@ func (d *dumper) pendingStates(b batch.Batch) error {
 			return err
 		}
 		err = d.out.line(dumpLine{kind: "standing", depth: 4, fields: []dumpField{
-			kv("position", r.Position.String()), kv("due", output.Moment(r.Due)),
-			kv("scheduled", output.Moment(r.Scheduled)), kv("moved", r.Moved), kv("landed", r.Landed),
+			kv("position", r.Position.String()), kv("due", output.Timestamp(r.Due)),
+			kv("scheduled", output.Timestamp(r.Scheduled)), kv("moved", r.Moved), kv("landed", r.Landed),
 		}})
 	}
 	return err

@@ -24,7 +24,7 @@ func (d *dumper) producers(path string) error {
 	}
 	fields := []dumpField{
 		kv("log_end", s.LogEnd), kv("staging_end", s.StagingEnd),
-		kv("last_delivery", output.Moment(s.LastDeliveryMs)), kv("count", len(s.Producers)),
+		kv("last_delivery", output.Timestamp(s.LastDeliveryMs)), kv("count", len(s.Producers)),
 	}
 	if s.IDsFrom != batch.NoOffset {
 		fields = append(fields, kv("message_ids_from", s.IDsFrom))
@@ -47,7 +47,7 @@ func (d *dumper) producers(path string) error {
 
 func (d *dumper) producer(p producers.SnapshotProducer) error {
 	fields := []dumpField{
-		kv("id", p.ID), kv("epoch", p.Epoch), kv("active", output.Moment(p.ActiveMs)),
+		kv("id", p.ID), kv("epoch", p.Epoch), kv("active", output.Timestamp(p.ActiveMs)),
 	}
 	if p.CoordinatorEpoch >= 0 {
 		fields = append(fields, kv("coordinator_epoch", p.CoordinatorEpoch))
@@ -66,7 +66,7 @@ func (d *dumper) producer(p producers.SnapshotProducer) error {
 		}
 		err = d.out.line(dumpLine{kind: "producer-batch", depth: 2, fields: []dumpField{
 			kv("first_sequence", b.First), kv("last_sequence", b.Last), kv("log", where),
-			kv("base", b.Base), kv("end", b.End), kv("appended", output.Moment(b.AppendMs)),
+			kv("base", b.Base), kv("end", b.End), kv("appended", output.Timestamp(b.AppendMs)),
 		}})
 	}
 	return err

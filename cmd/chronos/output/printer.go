@@ -38,7 +38,7 @@ func (p *Printer) Object(value any) error {
 }
 
 // Result prints value if the output format is JSON, and the formatted line otherwise.
-func (p *Printer) Sentence(value any, format string, args ...any) error {
+func (p *Printer) Result(value any, format string, args ...any) error {
 	if p.JSON {
 		return p.Object(value)
 	}
@@ -68,7 +68,7 @@ func (p *Printer) Table(rows [][]string) error {
 const Overdue = "overdue"
 
 // TimeUntil formats the time from p.Now until at. Longer durations are less precise.
-func (p *Printer) Distance(at clock.UnixMs) string {
+func (p *Printer) TimeUntil(at clock.UnixMs) string {
 	d := at.Sub(p.Now)
 	switch {
 	case d < 0:
@@ -126,7 +126,7 @@ func shortened(text string, runesMax int) string {
 
 // Timestamp formats Unix milliseconds as an RFC 3339 time in UTC. A negative value means unset and
 // is shown as "-".
-func Moment(ms clock.UnixMs) string {
+func Timestamp(ms clock.UnixMs) string {
 	if ms < 0 {
 		return "-"
 	}

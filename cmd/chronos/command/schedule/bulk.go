@@ -80,7 +80,7 @@ func (s *scheduleCommand) applyBulk(
 	if m.sum.NotPending > 0 {
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)
 	}
-	return p.Sentence(m.sum, "%s", text)
+	return p.Result(m.sum, "%s", text)
 }
 
 // run sends one request per page until the selection is exhausted.

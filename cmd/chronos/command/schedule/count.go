@@ -22,7 +22,7 @@ func printCounts(p *output.Printer, c httpapi.Counts) error {
 			one.Topic, strconv.Itoa(int(one.Partition)), strconv.FormatInt(one.Pending, 10), "", "", "",
 		}
 		if one.Pending > 0 {
-			row[3], row[4] = output.Moment(one.NextDueMs), p.Distance(one.NextDueMs)
+			row[3], row[4] = output.Timestamp(one.NextDueMs), p.TimeUntil(one.NextDueMs)
 		}
 		if one.Paused {
 			row[5] = "paused"

@@ -96,7 +96,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 		case l.printer.JSON:
 			return cursor, nil
 		case len(rows) == 1:
-			return cursor, l.printer.Sentence(nil, "nothing is pending")
+			return cursor, l.printer.Result(nil, "nothing is pending")
 		default:
 			return cursor, l.printer.Table(rows)
 		}
@@ -105,8 +105,8 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 
 func (l *lister) row(one httpapi.Schedule) []string {
 	return []string{
-		one.Topic, strconv.Itoa(int(one.Partition)), one.Position, output.Moment(one.DueMs),
-		l.printer.Distance(one.DueMs), one.State, output.Cell(one.ID, one.IDBase64),
+		one.Topic, strconv.Itoa(int(one.Partition)), one.Position, output.Timestamp(one.DueMs),
+		l.printer.TimeUntil(one.DueMs), one.State, output.Cell(one.ID, one.IDBase64),
 		output.Cell(one.Key, one.KeyBase64), strconv.Itoa(int(one.Bytes)), recurs(one.Recurrence),
 	}
 }
@@ -159,23 +159,23 @@ func writeValue(out io.Writer, one httpapi.Schedule) error {
 
 // printRecord prints the metadata, headers and value of a pending record.
 func printRecord(p *output.Printer, one httpapi.Schedule) error {
-	due, expires := "in "+p.Distance(one.DueMs), ""
+	due, expires := "in "+p.TimeUntil(one.DueMs), ""
 	if one.DueMs < p.Now {
 		due = output.Overdue
 	}
 	if one.ExpireMs != 0 {
-		expires = output.Moment(one.ExpireMs)
+		expires = output.Timestamp(one.ExpireMs)
 	}
 	rows := [][]string{
 		{"topic", one.Topic},
 		{"partition", strconv.Itoa(int(one.Partition))},
 		{"position", one.Position},
 		{"state", one.State},
-		{"due", output.Moment(one.DueMs) + ", " + due},
+		{"due", output.Timestamp(one.DueMs) + ", " + due},
 		{"recurs", recurs(one.Recurrence)},
 		{"expires", expires},
-		{"accepted", output.Moment(one.AppendedMs)},
-		{"created", output.Moment(one.CreatedMs)},
+		{"accepted", output.Timestamp(one.AppendedMs)},
+		{"created", output.Timestamp(one.CreatedMs)},
 		{"id", output.Visible(one.ID, one.IDBase64)},
 		{"key", output.Visible(one.Key, one.KeyBase64)},
 		{"bytes", strconv.Itoa(int(one.Bytes))},
@@ -195,11 +195,11 @@ func printRecord(p *output.Printer, one httpapi.Schedule) error {
 	}
 	switch {
 	case one.ValueBase64 != nil:
-		return p.Sentence(nil, "value, in base64:\n%s", *one.ValueBase64)
+		return p.Result(nil, "value, in base64:\n%s", *one.ValueBase64)
 	case one.Value != nil:
-		return p.Sentence(nil, "value:\n%s", safeLines(*one.Value))
+		return p.Result(nil, "value:\n%s", safeLines(*one.Value))
 	default:
-		return p.Sentence(nil, "value: null")
+		return p.Result(nil, "value: null")
 	}
 }
 
@@ -250,7 +250,7 @@ func recurs(r *httpapi.Recurrence) string {
 		text += fmt.Sprintf(", %d times", r.Count)
 	}
 	if r.UntilMs > 0 {
-		text += ", until " + output.Moment(r.UntilMs)
+		text += ", until " + output.Timestamp(r.UntilMs)
 	}
 	return text
 }

@@ -129,11 +129,11 @@ func (s *scheduleCommand) applyOne(
 	p := s.Printer(cmd)
 	switch {
 	case !resp.Done:
-		return p.Sentence(resp, "nothing was done: %s", resp.Reason)
+		return p.Result(resp, "nothing was done: %s", resp.Reason)
 	case resp.DueMs != 0:
-		return p.Sentence(resp, "%s: due %s", o.done, output.Moment(resp.DueMs))
+		return p.Result(resp, "%s: due %s", o.done, output.Timestamp(resp.DueMs))
 	default:
-		return p.Sentence(resp, "%s", o.done)
+		return p.Result(resp, "%s", o.done)
 	}
 }
 
@@ -161,7 +161,7 @@ func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Com
 			if err != nil {
 				return err
 			}
-			return s.Printer(cmd).Sentence(resp, done, resp.Topic)
+			return s.Printer(cmd).Result(resp, done, resp.Topic)
 		},
 	})
 }

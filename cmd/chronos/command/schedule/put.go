@@ -67,7 +67,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return s.Printer(cmd).Sentence(resp, "accepted in %s-%d", resp.Topic, resp.Partition)
+			return s.Printer(cmd).Result(resp, "accepted in %s-%d", resp.Topic, resp.Partition)
 		},
 	})
 	p.register(cmd.Flags())
