@@ -108,7 +108,7 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	if span.until != nil {
 		reader.distance = stream.NewDistance(span.from, span.until, o.limit)
 		reader.bar = o.progress(cmd, progressbar.Meanwhile, progressbar.Options{
-			What: "reading", Total: reader.distance.Left(),
+			Label: "reading", Total: reader.distance.Left(),
 		})
 	}
 	err = reader.run(ctx)

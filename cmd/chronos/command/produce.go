@@ -195,7 +195,7 @@ func (o *produceCommand) run(
 		topic: topic, headers: headers, cancel: cancel,
 	}
 	s.bar = o.progress(cmd, progressbar.AtEnd, progressbar.Options{
-		What: "sending", Total: bytesOf(cmd.InOrStdin(), files), Bytes: true,
+		Label: "sending", Total: bytesOf(cmd.InOrStdin(), files), Bytes: true,
 	})
 	defer s.bar.Clear()
 	if len(files) == 0 {

@@ -87,7 +87,9 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if r.limit > 0 {
 		total = min(total, r.limit)
 	}
-	r.bar = r.progress(cmd, progressbar.AtEnd, progressbar.Options{What: "sending back", Total: total})
+	r.bar = r.progress(cmd, progressbar.AtEnd, progressbar.Options{
+		Label: "sending back", Total: total,
+	})
 	err := r.send(ctx)
 	r.bar.Clear()
 	if err != nil {

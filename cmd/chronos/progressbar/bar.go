@@ -14,7 +14,7 @@ import (
 type Options struct {
 	Screen io.Writer
 	Clock  clock.Clock
-	What   string // describes the work, such as "sending"
+	Label  string // describes the work, such as "sending"
 	Total  int64  // the amount of work in bytes or records; no bar is shown if it is 0
 	Bytes  bool   // Total counts bytes, not records
 }
@@ -48,7 +48,7 @@ func New(o Options) *Bar {
 	b := &Bar{clock: o.Clock}
 	b.mu.next = o.Clock.Elapsed() + showAfter
 	b.mu.bar = progressbar.NewOptions64(o.Total,
-		progressbar.OptionSetWriter(o.Screen), progressbar.OptionSetDescription(o.What),
+		progressbar.OptionSetWriter(o.Screen), progressbar.OptionSetDescription(o.Label),
 		progressbar.OptionShowCount(), progressbar.OptionShowBytes(o.Bytes),
 		progressbar.OptionSetPredictTime(true), progressbar.OptionClearOnFinish(),
 		progressbar.OptionSetItsString("records"), showRate(!o.Bytes))

@@ -77,7 +77,7 @@ func TestBar(t *testing.T) {
 	} {
 		var screen strings.Builder
 		now := clock.NewManual(time.UnixMilli(1_700_000_000_000))
-		b := New(Options{Screen: &screen, Clock: now, What: "sending", Total: 4000, Bytes: c.bytes})
+		b := New(Options{Screen: &screen, Clock: now, Label: "sending", Total: 4000, Bytes: c.bytes})
 		b.Add(400)
 		now.Advance(showAfter - time.Millisecond)
 		b.Add(400)
