@@ -57,7 +57,7 @@ func NewClock(c clock.Clock) *cobra.Command {
 
 func (s *clockCommand) request(cmd *cobra.Command, method, path string) error {
 	var resp httpapi.ClockAnswer
-	if err := s.Client().Ask(cmd.Context(), method, path, nil, &resp); err != nil {
+	if err := s.Client().Call(cmd.Context(), method, path, nil, &resp); err != nil {
 		return err
 	}
 	return printClock(s.Printer(cmd), resp, method == "POST")

@@ -41,7 +41,7 @@ func NewCluster(c clock.Clock) *cobra.Command {
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var resp httpapi.ClusterAnswer
-			if err := s.Client().Ask(cmd.Context(), "GET", "/v1/cluster", nil, &resp); err != nil {
+			if err := s.Client().Call(cmd.Context(), "GET", "/v1/cluster", nil, &resp); err != nil {
 				return err
 			}
 			return printCluster(s.Printer(cmd), resp)

@@ -73,7 +73,7 @@ func newClusterUpgrade(s *remote.Command) *cobra.Command {
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var u httpapi.Upgraded
-			if err := s.Client().Ask(cmd.Context(), "POST", "/v1/cluster/upgrade", r, &u); err != nil {
+			if err := s.Client().Call(cmd.Context(), "POST", "/v1/cluster/upgrade", r, &u); err != nil {
 				return err
 			}
 			if u.From == u.To {
@@ -99,7 +99,7 @@ func newClusterRecover(s *remote.Command) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var plan httpapi.RecoveryPlan
 			send := func() error {
-				return s.Client().Ask(cmd.Context(), "POST", "/v1/cluster/recover", r, &plan)
+				return s.Client().Call(cmd.Context(), "POST", "/v1/cluster/recover", r, &plan)
 			}
 			p := s.Printer(cmd)
 			if err := send(); err != nil {

@@ -299,7 +299,7 @@ func (s *sender) explain(ctx context.Context, failed *sendError) error {
 			return fmt.Errorf("%s, or another record in its batch: %w (see the server's log for the reason)",
 				failed.where, err)
 		}
-		ctx, cancel := context.WithTimeout(ctx, remote.PutMax)
+		ctx, cancel := context.WithTimeout(ctx, remote.ProduceTimeout)
 		defer cancel()
 		r := failed.record
 		m := remote.Message{Topic: r.Topic, Partition: r.Partition, Created: clock.ToMs(r.Timestamp)}
@@ -307,7 +307,7 @@ func (s *sender) explain(ctx context.Context, failed *sendError) error {
 		for _, h := range r.Headers {
 			m.Record.Headers = append(m.Record.Headers, batch.Header{Key: h.Key, Value: h.Value})
 		}
-		var rejected *remote.RefusedError
+		var rejected *remote.RejectedError
 		if _, again := remote.Produce(ctx, s.command.bootstrap, m); errors.As(again, &rejected) {
 			return commandErrorf("%s: %s", failed.where, rejected)
 		}

@@ -61,7 +61,7 @@ func namedGroups(_ *cobra.Command, args []string) error {
 // request sends a request to the HTTP API, with retries. All share group requests are safe to
 // repeat.
 func (s *shareCommand) request(ctx context.Context, method, path string, body, into any) error {
-	return s.withRetries(ctx, func() error { return s.Client().Ask(ctx, method, path, body, into) })
+	return s.withRetries(ctx, func() error { return s.Client().Call(ctx, method, path, body, into) })
 }
 
 // withRetries calls try again while the server responds with 503, for at most unavailableMax.

@@ -132,7 +132,7 @@ func (r *redrive) step(ctx context.Context) error {
 		return nil // A failed attempt has already reached the limit.
 	}
 	limit, a := int(count), &httpapi.Redriven{}
-	err := r.Client().Ask(context.WithoutCancel(ctx), "POST", r.path,
+	err := r.Client().Call(context.WithoutCancel(ctx), "POST", r.path,
 		httpapi.Redrive{Limit: &limit, Until: r.sum.Until, AllGroups: r.allGroups}, a)
 	var problem *httpapi.Problem
 	if errors.As(err, &problem) && problem.Redriven != nil {

@@ -59,7 +59,7 @@ func (d *command) examine(cmd *cobra.Command) (found health.Details, err error) 
 		logtool.WarnIfInUse(vfs.OS(), d.dataDir, cmd.ErrOrStderr())
 		return examineFiles(cmd.Context(), d.dataDir)
 	}
-	err = d.Client().Ask(cmd.Context(), "GET", "/health/details", nil, &found)
+	err = d.Client().Call(cmd.Context(), "GET", "/health/details", nil, &found)
 	if err != nil {
 		err = fmt.Errorf("%w; to check the files of a stopped server, run chronos doctor --data-dir",
 			err)

@@ -45,7 +45,7 @@ func (c *Command) Client() *HTTPClient {
 
 // Call sends one request and decodes the JSON response. It encodes body as JSON unless body is nil.
 // An error response of the API is returned as *httpapi.Problem.
-func (c *HTTPClient) Ask(ctx context.Context, method, path string, body, into any) error {
+func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into any) error {
 	var sent io.Reader = http.NoBody
 	if body != nil {
 		text, err := json.Marshal(body)

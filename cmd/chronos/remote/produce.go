@@ -15,7 +15,7 @@ import (
 )
 
 // ProduceTimeout is the timeout that callers apply to Produce.
-const PutMax = 30 * time.Second
+const ProduceTimeout = 30 * time.Second
 
 // Accepted identifies the partition that accepted a record. It is the JSON output of chronos
 // schedule put.
@@ -61,14 +61,14 @@ type producer struct {
 // withConnectHint adds a hint to check the server's address, unless the error came from the server.
 func (p *producer) withConnectHint(ctx context.Context, addr string, err error) error {
 	var kafkaErr *kerr.Error
-	var rejected *RefusedError
+	var rejected *RejectedError
 	switch {
 	case errors.As(err, &rejected), errors.As(err, &kafkaErr):
 		return err
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("timeout: no response from %s within %s; is the server running? --kafka must "+
 			"match its --kafka-addr",
-			addr, PutMax)
+			addr, ProduceTimeout)
 	default:
 		return fmt.Errorf("%w; is the server running? --kafka must match its --kafka-addr", err)
 	}
@@ -137,7 +137,7 @@ func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 			return errorForCode(one.ErrorCode, nil)
 		}
 	}
-	return &RefusedError{
+	return &RejectedError{
 		text: fmt.Sprintf("there is no partition %d of %s; the topic has %d, numbered from 0",
 			p.partition, p.message.Topic, len(topic.Partitions)),
 	}
@@ -161,7 +161,7 @@ func (p *producer) sendToLeader(ctx context.Context) error {
 	for {
 		err := p.send(ctx)
 		var kafkaErr *kerr.Error
-		var rejected *RefusedError
+		var rejected *RejectedError
 		isFinal := errors.As(err, &rejected) || errors.As(err, &kafkaErr)
 		if err == nil || !p.isReplicated || isFinal && !errors.Is(err, kerr.NotLeaderForPartition) ||
 			!pause(ctx) {
@@ -188,7 +188,7 @@ func (p *producer) send(ctx context.Context) error {
 		return err
 	}
 	request := kmsg.NewPtrProduceRequest()
-	request.Acks, request.TimeoutMillis = -1, int32(PutMax.Milliseconds())
+	request.Acks, request.TimeoutMillis = -1, int32(ProduceTimeout.Milliseconds())
 	topic := kmsg.NewProduceRequestTopic()
 	topic.Topic, topic.TopicID = p.message.Topic, p.topicID
 	partition := kmsg.NewProduceRequestTopicPartition()
@@ -215,10 +215,10 @@ func (p *producer) send(ctx context.Context) error {
 }
 
 // RejectedError reports a rejected record with a readable message, usually the server's.
-type RefusedError struct{ text string }
+type RejectedError struct{ text string }
 
 // Error returns the message.
-func (e *RefusedError) Error() string { return e.text }
+func (e *RejectedError) Error() string { return e.text }
 
 // errorForCode converts a Kafka error code to an error, using the server's message if there is one.
 func errorForCode(code int16, message *string) error {
@@ -226,7 +226,7 @@ func errorForCode(code int16, message *string) error {
 	if err == nil || message == nil || *message == "" {
 		return err
 	}
-	return &RefusedError{text: fmt.Sprintf("%s (%s)", *message, kerr.TypedErrorForCode(code).Message)}
+	return &RejectedError{text: fmt.Sprintf("%s (%s)", *message, kerr.TypedErrorForCode(code).Message)}
 }
 
 // PartitionAny is the default of --partition, and means that no partition was specified.

@@ -88,7 +88,7 @@ func (m *bulkOperation) run(ctx context.Context) error {
 	m.body["limit"] = bulkPage
 	for {
 		var a httpapi.ManyAnswer
-		err := m.client.Ask(ctx, "POST", m.path, m.body, &a)
+		err := m.client.Call(ctx, "POST", m.path, m.body, &a)
 		var p *httpapi.Problem
 		if errors.As(err, &p) && p.Progress != nil {
 			m.sum.add(*p.Progress)
@@ -140,7 +140,7 @@ func (m *bulkOperation) total(ctx context.Context, selected map[string]any) int6
 	}
 	var c httpapi.Counts
 	path := query("/v1/schedules/count", map[string]any{"topic": selected["topic"]})
-	if m.client.Ask(ctx, "GET", path, nil, &c) != nil || c.More {
+	if m.client.Call(ctx, "GET", path, nil, &c) != nil || c.More {
 		return unknownTotal // The operation itself will report any error.
 	}
 	total := int64(0)

@@ -24,7 +24,7 @@ func (s *scheduleCommand) confirm(cmd *cobra.Command, o operation, sel *selectio
 	}
 	var c httpapi.Counts
 	path := query("/v1/schedules/count", map[string]any{"topic": sel.topic})
-	if err := s.Client().Ask(cmd.Context(), "GET", path, nil, &c); err != nil {
+	if err := s.Client().Call(cmd.Context(), "GET", path, nil, &c); err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s the records that match %s, of %d pending in the topic? [y/N] ",

@@ -75,7 +75,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 			l.params["cursor"] = cursor
 		}
 		var page httpapi.Page
-		if err := l.client.Ask(ctx, "GET", query("/v1/schedules", l.params), nil, &page); err != nil {
+		if err := l.client.Call(ctx, "GET", query("/v1/schedules", l.params), nil, &page); err != nil {
 			return "", err
 		}
 		l.limit -= len(page.Schedules)
@@ -120,7 +120,7 @@ func (s *scheduleCommand) newGet() *cobra.Command {
 		Args:    oneRecord,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var one httpapi.Schedule
-			err := s.Client().Ask(cmd.Context(), "GET", schedulePath([3]string(args), ""), nil, &one)
+			err := s.Client().Call(cmd.Context(), "GET", schedulePath([3]string(args), ""), nil, &one)
 			if err != nil {
 				return err
 			}
@@ -219,14 +219,14 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 			if byDue {
 				var h httpapi.Histogram
 				path := query("/v1/schedules/histogram", params)
-				if err := s.Client().Ask(cmd.Context(), "GET", path, nil, &h); err != nil {
+				if err := s.Client().Call(cmd.Context(), "GET", path, nil, &h); err != nil {
 					return err
 				}
 				return printHistogram(p, h)
 			}
 			var c httpapi.Counts
 			path := query("/v1/schedules/count", params)
-			if err := s.Client().Ask(cmd.Context(), "GET", path, nil, &c); err != nil {
+			if err := s.Client().Call(cmd.Context(), "GET", path, nil, &c); err != nil {
 				return err
 			}
 			return printCounts(p, c)

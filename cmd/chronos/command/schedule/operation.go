@@ -122,7 +122,7 @@ func (s *scheduleCommand) applyOne(
 	if body != nil {
 		sent = body
 	}
-	err := s.Client().Ask(cmd.Context(), o.method, schedulePath(name, o.path), sent, &resp)
+	err := s.Client().Call(cmd.Context(), o.method, schedulePath(name, o.path), sent, &resp)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Com
 				return usage.Errorf("%s requires exactly one TOPIC", cmd.CommandPath())
 			}
 			var resp httpapi.TopicAnswer
-			err := s.Client().Ask(cmd.Context(), "POST", topicPath(args[0], verb), nil, &resp)
+			err := s.Client().Call(cmd.Context(), "POST", topicPath(args[0], verb), nil, &resp)
 			if err != nil {
 				return err
 			}

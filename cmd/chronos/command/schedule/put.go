@@ -60,7 +60,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), remote.PutMax)
+			ctx, cancel := context.WithTimeout(cmd.Context(), remote.ProduceTimeout)
 			defer cancel()
 			m.Created = s.Printer(cmd).Now
 			resp, err := remote.Produce(ctx, p.kafkaAddr, m)
