@@ -248,7 +248,7 @@ func (c *recordReader) run(ctx context.Context) error {
 			quiet, checkedAt = now, time.Time{}
 		}
 		fetches.EachRecord(merge.Add)
-		switch waits := merge.Waits(); {
+		switch waits := merge.Blocking(); {
 		case len(waits) == 0 || now.Sub(quiet) < quietMax:
 		case checkedAt.IsZero():
 			complete, err := c.isComplete(ctx, waits)
@@ -260,7 +260,7 @@ func (c *recordReader) run(ctx context.Context) error {
 			}
 		case now.Sub(checkedAt) >= emptyMax:
 			for _, tp := range waits {
-				merge.Reach(tp)
+				merge.MarkReached(tp)
 			}
 			quiet, checkedAt = now, time.Time{} // Paused partitions may only resume at this point.
 		}
@@ -282,7 +282,9 @@ func (c *recordReader) run(ctx context.Context) error {
 // isComplete reports whether the partitions are readable up to their initial end offsets. With
 // read_committed, an open transaction can prevent that. It returns an error if the server or a
 // partition is unavailable.
-func (c *recordReader) isComplete(ctx context.Context, partitions []stream.Place) (bool, error) {
+func (c *recordReader) isComplete(
+	ctx context.Context, partitions []stream.TopicPartition,
+) (bool, error) {
 	listOffsets := kadm.NewClient(c.client).ListEndOffsets
 	if c.committed {
 		listOffsets = kadm.NewClient(c.client).ListCommittedOffsets
@@ -333,7 +335,7 @@ func (c *recordReader) printReady(merge *stream.Merge) (ended bool, err error) {
 			return true, fmt.Errorf("print records: %w", err)
 		}
 		if c.bar != nil {
-			c.bar.Add(c.distance.Pass(r))
+			c.bar.Add(c.distance.Advance(r))
 		}
 		if c.done++; c.done == c.limit {
 			return true, nil
@@ -359,9 +361,10 @@ func (c *recordReader) applyBackpressure(merge *stream.Merge) {
 
 // span is the range of offsets to read in each partition.
 type span struct {
-	from        map[stream.Place]int64
-	initialEnds map[stream.Place]int64 // end offsets when the command started, or until if that is set
-	until       map[stream.Place]int64 // nil without --until
+	from map[stream.TopicPartition]int64
+	// End offsets when the command started, or until if that is set.
+	initialEnds map[stream.TopicPartition]int64
+	until       map[stream.TopicPartition]int64 // nil without --until
 }
 
 func (s *span) offsets() map[string]map[int32]kgo.Offset {
@@ -376,7 +379,8 @@ func (s *span) offsets() map[string]map[int32]kgo.Offset {
 }
 
 func (s *span) has(r *kgo.Record) bool {
-	return s.until == nil || r.Offset < s.until[stream.Place{Topic: r.Topic, Partition: r.Partition}]
+	return s.until == nil ||
+		r.Offset < s.until[stream.TopicPartition{Topic: r.Topic, Partition: r.Partition}]
 }
 
 // isOver reports whether the span has an end and all records up to that end were read.
@@ -432,20 +436,20 @@ type offsetBounds struct {
 	topics       []string
 	partitions   partitionFilter
 	now          time.Time
-	starts, ends map[stream.Place]int64
+	starts, ends map[stream.TopicPartition]int64
 }
 
 // selected extracts the offsets of the selected partitions from a ListOffsets response.
 func (b *offsetBounds) selected(
 	listed kadm.ListedOffsets, err error,
-) (map[stream.Place]int64, error) {
+) (map[stream.TopicPartition]int64, error) {
 	err = ignoreLeaderless(err)
-	all := map[stream.Place]int64{}
+	all := map[stream.TopicPartition]int64{}
 	listed.Each(func(l kadm.ListedOffset) {
 		if !b.partitions.has(l.Partition) {
 			return
 		}
-		all[stream.Place{Topic: l.Topic, Partition: l.Partition}] = l.Offset
+		all[stream.TopicPartition{Topic: l.Topic, Partition: l.Partition}] = l.Offset
 		if err == nil && l.Err != nil {
 			err = fmt.Errorf("%s-%d: %w", l.Topic, l.Partition, l.Err)
 		}
@@ -495,7 +499,7 @@ func (b *offsetBounds) checkOffset(flag string, offset int64) error {
 // partition's start and end offsets.
 func (b *offsetBounds) resolve(
 	ctx context.Context, flag, text string,
-) (map[stream.Place]int64, error) {
+) (map[stream.TopicPartition]int64, error) {
 	number, notNumber := strconv.ParseInt(text, 10, 64)
 	switch {
 	case text == "start":
@@ -506,7 +510,7 @@ func (b *offsetBounds) resolve(
 		if err := b.checkOffset(flag, number); err != nil {
 			return nil, err
 		}
-		all := map[stream.Place]int64{}
+		all := map[stream.TopicPartition]int64{}
 		for tp, end := range b.ends {
 			offset := number
 			if number < 0 {

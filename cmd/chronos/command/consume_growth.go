@@ -41,7 +41,7 @@ func (c *recordReader) addNewPartitions(ctx context.Context, merge *stream.Merge
 		}
 		added := map[int32]kgo.Offset{}
 		for _, p := range topic.Partitions {
-			tp := stream.Place{Topic: *topic.Topic, Partition: p.Partition}
+			tp := stream.TopicPartition{Topic: *topic.Topic, Partition: p.Partition}
 			if _, exists := c.span.from[tp]; !exists {
 				c.span.from[tp] = 0
 				merge.Include(tp)

@@ -6,15 +6,15 @@ import "github.com/twmb/franz-go/pkg/kgo"
 // offsets, because the number of offsets without a record, for example after compaction, is not
 // known in advance.
 type Distance struct {
-	at    map[Place]int64 // the next offset of each partition
+	at    map[TopicPartition]int64 // the next offset of each partition
 	left  int64
 	count bool // whether left counts records instead of offsets
 }
 
 // NewDistance returns a Distance for a read between the offsets in from and until. The read ends
 // after limit records if that is sooner. A limit of 0 means no limit.
-func NewDistance(from, until map[Place]int64, limit int64) *Distance {
-	d := &Distance{at: make(map[Place]int64, len(until))}
+func NewDistance(from, until map[TopicPartition]int64, limit int64) *Distance {
+	d := &Distance{at: make(map[TopicPartition]int64, len(until))}
 	for tp, end := range until {
 		d.at[tp] = from[tp]
 		d.left += max(end-from[tp], 0)
@@ -29,8 +29,8 @@ func NewDistance(from, until map[Place]int64, limit int64) *Distance {
 func (d *Distance) Left() int64 { return d.left }
 
 // Advance moves past r and returns the amount by which Left decreased.
-func (d *Distance) Pass(r *kgo.Record) int64 {
-	tp := Place{r.Topic, r.Partition}
+func (d *Distance) Advance(r *kgo.Record) int64 {
+	tp := TopicPartition{r.Topic, r.Partition}
 	step := r.Offset + 1 - d.at[tp]
 	d.at[tp] = r.Offset + 1
 	if d.count {

@@ -8,9 +8,9 @@ import (
 
 // TestDistance checks the progress through partitions that have offsets without records.
 func TestDistance(t *testing.T) {
-	a, b, backwards := Place{"t", 0}, Place{"t", 1}, Place{"t", 2}
-	from := map[Place]int64{a: 10, b: 0, backwards: 9}
-	until := map[Place]int64{a: 20, b: 2, backwards: 3}
+	a, b, backwards := TopicPartition{"t", 0}, TopicPartition{"t", 1}, TopicPartition{"t", 2}
+	from := map[TopicPartition]int64{a: 10, b: 0, backwards: 9}
+	until := map[TopicPartition]int64{a: 20, b: 2, backwards: 3}
 	passed := []*kgo.Record{
 		{Topic: "t", Partition: 0, Offset: 10},
 		{Topic: "t", Partition: 1, Offset: 1},
@@ -29,7 +29,7 @@ func TestDistance(t *testing.T) {
 			t.Errorf("limit %d: Left() = %d, want %d", c.limit, d.Left(), c.total)
 		}
 		for i, r := range passed {
-			if got := d.Pass(r); got != c.steps[i] {
+			if got := d.Advance(r); got != c.steps[i] {
 				t.Errorf("limit %d: record %d advanced by %d, want %d", c.limit, i, got, c.steps[i])
 			}
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // TopicPartition identifies a partition of a topic.
-type Place struct {
+type TopicPartition struct {
 	Topic     string
 	Partition int32
 }
@@ -23,7 +23,7 @@ type Place struct {
 // Newer records are released as they arrive, because the future records of other partitions are
 // unknown.
 type Merge struct {
-	queues      map[Place]*queue
+	queues      map[TopicPartition]*queue
 	heads       heads // the non-empty queues
 	numBlocking int   // the number of queues that block the merge
 }
@@ -42,8 +42,8 @@ const queueMax = 5000
 
 // NewMerge returns a Merge for partitions that are read from starts and have the initial end
 // offsets in ends.
-func NewMerge(starts, ends map[Place]int64) *Merge {
-	m := &Merge{queues: map[Place]*queue{}}
+func NewMerge(starts, ends map[TopicPartition]int64) *Merge {
+	m := &Merge{queues: map[TopicPartition]*queue{}}
 	for tp, end := range ends {
 		f := &queue{end: end, reached: starts[tp] >= end, at: -1}
 		m.queues[tp] = f
@@ -55,12 +55,12 @@ func NewMerge(starts, ends map[Place]int64) *Merge {
 }
 
 // Include adds a partition that was created after the merge started. The merge never waits for it.
-func (m *Merge) Include(tp Place) { m.queues[tp] = &queue{reached: true, at: -1} }
+func (m *Merge) Include(tp TopicPartition) { m.queues[tp] = &queue{reached: true, at: -1} }
 
 // Add buffers a record. The records of a partition must be added in offset order. Transaction
 // markers are not buffered, but count toward reaching the end offset.
 func (m *Merge) Add(r *kgo.Record) {
-	f := m.queues[Place{r.Topic, r.Partition}]
+	f := m.queues[TopicPartition{r.Topic, r.Partition}]
 	if f == nil {
 		return
 	}
@@ -74,7 +74,7 @@ func (m *Merge) Add(r *kgo.Record) {
 
 // MarkReached declares that a partition has no more records below its initial end offset. Add
 // cannot detect that if the last offsets have no records.
-func (m *Merge) Reach(tp Place) {
+func (m *Merge) MarkReached(tp TopicPartition) {
 	if f := m.queues[tp]; f != nil {
 		wasBlocking := f.isBlocking()
 		f.reached = true
@@ -83,7 +83,7 @@ func (m *Merge) Reach(tp Place) {
 }
 
 // Blocking returns the partitions that the merge is waiting for.
-func (m *Merge) Waits() (all []Place) {
+func (m *Merge) Blocking() (all []TopicPartition) {
 	for tp, f := range m.queues {
 		if f.isBlocking() {
 			all = append(all, tp)
@@ -93,7 +93,7 @@ func (m *Merge) Waits() (all []Place) {
 }
 
 // Full reports whether a partition has at least queueMax buffered records.
-func (m *Merge) Full(tp Place) bool {
+func (m *Merge) Full(tp TopicPartition) bool {
 	f := m.queues[tp]
 	return f != nil && len(f.records)-f.next >= queueMax
 }

@@ -44,11 +44,11 @@ func TestFormat(t *testing.T) {
 func TestMerge(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	for range 200 {
-		starts, ends := map[Place]int64{}, map[Place]int64{}
+		starts, ends := map[TopicPartition]int64{}, map[TopicPartition]int64{}
 		var queues [][]*kgo.Record
 		var old []time.Time
 		for i := range 1 + rng.IntN(4) {
-			tp, at := Place{"t", int32(i)}, time.UnixMilli(0)
+			tp, at := TopicPartition{"t", int32(i)}, time.UnixMilli(0)
 			starts[tp] = int64(rng.IntN(3))
 			ends[tp] = starts[tp] + int64(rng.IntN(20))
 			var all []*kgo.Record
@@ -73,7 +73,7 @@ func TestMerge(t *testing.T) {
 					t.Fatalf("offset %d of partition %d comes after %d", r.Offset, r.Partition, offset)
 				}
 				last[r.Partition] = r.Offset
-				if r.Offset < ends[Place{"t", r.Partition}] {
+				if r.Offset < ends[TopicPartition{"t", r.Partition}] {
 					seen = append(seen, r.Timestamp)
 				}
 			}
@@ -86,8 +86,8 @@ func TestMerge(t *testing.T) {
 			}
 			take()
 		}
-		for _, tp := range m.Waits() {
-			m.Reach(tp)
+		for _, tp := range m.Blocking() {
+			m.MarkReached(tp)
 		}
 		take()
 		if !m.IsDone() || !slices.EqualFunc(seen, old, time.Time.Equal) {
