@@ -33,7 +33,7 @@ func memberAtMock(t *testing.T) (*member, *kfake.Cluster) {
 // TestRouteWithStaleMetadata checks that routing stays incomplete while the broker's metadata lacks
 // an assigned partition. The member must retry, because the coordinator sends an assignment only
 // once.
-func TestRouteAwaitsABrokerThatIsBehind(t *testing.T) {
+func TestRouteWithStaleMetadata(t *testing.T) {
 	m, _ := memberAtMock(t)
 	topic, err := m.refreshMetadata(t.Context())
 	if err != nil {
@@ -52,7 +52,7 @@ func TestRouteAwaitsABrokerThatIsBehind(t *testing.T) {
 	}
 }
 
-func TestLeaveOutlastsAHandOver(t *testing.T) {
+func TestLeaveRetriesDuringCoordinatorChange(t *testing.T) {
 	const failures = leaveTriesMin + 1
 	m, cluster := memberAtMock(t)
 	var requests atomic.Int32
@@ -70,7 +70,7 @@ func TestLeaveOutlastsAHandOver(t *testing.T) {
 	}
 }
 
-func TestAUsualErrorIsSaidOnceItLasts(t *testing.T) {
+func TestPersistentTransientErrorIsLoggedOnce(t *testing.T) {
 	var logged strings.Builder
 	now := clock.NewManual(time.Unix(0, 0))
 	w := &worker{Options: Options{Clock: now, Err: &logged}, isStopping: true} // A stopping worker does not wait.
