@@ -33,7 +33,7 @@ func (h *harness) dialAndPing(ip net.IP) *peer {
 
 // At the limit, a new connection evicts the longest idle one, and the log identifies it. A
 // connection with a parked fetch is not idle.
-func TestLongestIdleGoes(t *testing.T) {
+func TestLongestIdleIsEvicted(t *testing.T) {
 	core, seen := observer.New(zap.InfoLevel)
 	inBubble(t, Options{ConnectionsMax: 4, Logger: zap.New(core)}, func(t *testing.T, h *harness) {
 		waits := h.dialFrom(laptop)
@@ -128,7 +128,7 @@ func TestConnectionsOfOneAddress(t *testing.T) {
 }
 
 // When Accept runs out of file descriptors, an idle connection is closed.
-func TestNoFileHandles(t *testing.T) {
+func TestOutOfFileDescriptors(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		idle := h.dialAndPing(laptop)
 		active := h.dialAndPing(laptop)

@@ -53,7 +53,7 @@ func TestOneConnectionCannotTakeTheBudget(t *testing.T) {
 }
 
 // A connection that exceeds its share of memory is read again as its responses are sent.
-func TestQueuedRequestsAreAnswered(t *testing.T) {
+func TestQueuedRequestsComplete(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		p := h.dial()
 		p.sendAsync(hog(h.topic("t"), 20))
@@ -91,7 +91,7 @@ func TestLargeBatchesDoNotWaitForEachOther(t *testing.T) {
 
 // The server detects a disconnect while it is not reading: behind unread requests, and after a
 // malformed one.
-func TestGoneWhileNotRead(t *testing.T) {
+func TestDisconnectWhileNotReading(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("disconnect detection needs Linux")
 	}

@@ -131,7 +131,7 @@ func fuzzConnection(t *testing.T, o Options, stream []byte, chunk int, hangUp bo
 		t.Errorf("a response is truncated although no write failed: %v", readErr)
 	}
 	m := s.Metrics()
-	if m.RequestMemoryBytes != 0 || m.AnswerMemoryBytes != 0 || m.Connections != 0 || m.Panics != 0 ||
+	if m.RequestMemoryBytes != 0 || m.ResponseMemoryBytes != 0 || m.Connections != 0 || m.Panics != 0 ||
 		strings.Contains(logged.String(), errPanic.Error()) {
 		t.Errorf("leak or panic after shutdown: %+v\n%s", m, &logged)
 	}

@@ -18,7 +18,7 @@ import (
 
 // With pipelined requests, each batch is appended as soon as it is read. Responses are sent in
 // request order, regardless of when they become ready.
-func TestAnswersInOrder(t *testing.T) {
+func TestResponsesInOrder(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
 		slow, quick := h.topic("slow"), h.topic("quick")
@@ -111,7 +111,7 @@ func TestTopicsOfEarlierRequests(t *testing.T) {
 }
 
 // Responses that are ready at the same time are sent with one write.
-func TestAnswersAreCollected(t *testing.T) {
+func TestResponsesAreCoalesced(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
 		id := h.topic("t")
@@ -154,7 +154,7 @@ func TestReaderAndWriterTakeTurns(t *testing.T) {
 }
 
 // Ready responses are flushed before the writer waits for a later one.
-func TestSlowAnswerHoldsNoReadyOne(t *testing.T) {
+func TestFlushBeforeWaiting(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
 		p := h.dial()
@@ -205,7 +205,7 @@ func TestAcks0(t *testing.T) {
 }
 
 // A rejected request closes the connection only after the earlier responses are sent.
-func TestRefusalsLetEarlierAnswersOut(t *testing.T) {
+func TestRejectionSendsEarlierResponses(t *testing.T) {
 	old := produceTo([16]byte{}, -1, nil)
 	old.Version = 2
 	for name, refused := range map[string][]byte{
@@ -399,8 +399,8 @@ func TestPeerThatReadsALittle(t *testing.T) {
 }
 
 // Large unread responses do not delay another client's small response.
-func TestNobodyWaitsForThoseWhoDoNotRead(t *testing.T) {
-	inBubble(t, Options{AnswerMemoryBytes: 64 << 20}, func(t *testing.T, h *harness) {
+func TestUnreadResponsesDoNotBlockSmallFetch(t *testing.T) {
+	inBubble(t, Options{ResponseMemoryBytes: 64 << 20}, func(t *testing.T, h *harness) {
 		small, large := h.topic("small"), h.topic("large")
 		h.replicas.Of("small", 0).Put(batch.Batch(oneBatch(t, 10)))
 		megabyte := batch.Batch(oneBatch(t, 1<<20))

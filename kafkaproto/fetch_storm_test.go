@@ -102,7 +102,7 @@ func TestFetchStorm(t *testing.T) {
 		t.Fatal(err)
 	}
 	server, err := NewServer(Options{
-		Listener: listener, AnswerMemoryBytes: api.FetchBytesMax,
+		Listener: listener, ResponseMemoryBytes: api.FetchBytesMax,
 		backend: &api.Options{
 			Replicas: api.ReplicasOf(m), Groups: &apitest.Groups{}, Transactions: &apitest.Transactions{},
 			Shares:            apitest.Shares{},
@@ -134,7 +134,7 @@ func TestFetchStorm(t *testing.T) {
 		t.Error(err)
 	}
 	n := server.Metrics()
-	if n.RequestMemoryBytes != 0 || n.AnswerMemoryBytes != 0 || n.Connections != 0 || n.Panics != 0 {
+	if n.RequestMemoryBytes != 0 || n.ResponseMemoryBytes != 0 || n.Connections != 0 || n.Panics != 0 {
 		t.Errorf("leak or panic after shutdown: %+v", n)
 	}
 	if err := m.Close(); err != nil {

@@ -60,7 +60,7 @@ func (p chunkedReader) Read(b []byte) (int, error) {
 }
 
 // Consecutive frames of all sizes are reassembled from reads of random size.
-func TestFramesComeWhole(t *testing.T) {
+func TestFrameReassembly(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 3))
 	var stream []byte
@@ -91,7 +91,7 @@ func TestFramesComeWhole(t *testing.T) {
 }
 
 // A length prefix alone causes no large allocation, even after the client has sent a small frame.
-func TestClaimsGetNoMemory(t *testing.T) {
+func TestLengthPrefixDoesNotAllocate(t *testing.T) {
 	stream := frameWith(produceKey, 1000)
 	claim := binary.BigEndian.AppendUint32(nil, 8<<20)
 	stream = append(append(stream, claim...), 0, 0, 0, 9, 0, 0, 0, 1)
@@ -115,7 +115,7 @@ func TestClaimsGetNoMemory(t *testing.T) {
 }
 
 // After a large frame, the next buffer may be preallocated at that size.
-func TestGrantIsEarned(t *testing.T) {
+func TestPreallocGrowsWithFrames(t *testing.T) {
 	r := readerOf(bytes.NewReader(bytes.Repeat(frameWith(produceKey, 1<<20), 2)))
 	for range 2 {
 		f, err := r.read(t.Context())

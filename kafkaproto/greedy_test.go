@@ -136,7 +136,7 @@ func TestSlowSender(t *testing.T) {
 
 // Clients that request large responses and never read them stay within the response budget, and do
 // not delay other clients for long.
-func TestUnreadAnswers(t *testing.T) {
+func TestUnreadResponses(t *testing.T) {
 	const memory = 64 << 20
 	for name, request := range map[string]func(large [16]byte) kmsg.Request{
 		"groups": func([16]byte) kmsg.Request { return describeGroup("large") },
@@ -146,7 +146,7 @@ func TestUnreadAnswers(t *testing.T) {
 			return r
 		},
 	} {
-		inBubble(t, Options{AnswerMemoryBytes: memory}, func(t *testing.T, h *harness) {
+		inBubble(t, Options{ResponseMemoryBytes: memory}, func(t *testing.T, h *harness) {
 			id, large := h.topic("t"), h.topic("large")
 			megabyte := batch.Batch(oneBatch(t, 1_000_000))
 			for range 12 {
@@ -156,7 +156,7 @@ func TestUnreadAnswers(t *testing.T) {
 				h.dial().send(1, request(large))
 			}
 			synctest.Wait()
-			if held := h.server.Metrics().AnswerMemoryBytes; held < memory/8 || held > memory {
+			if held := h.server.Metrics().ResponseMemoryBytes; held < memory/8 || held > memory {
 				t.Errorf("%s: %d bytes are charged for unread responses", name, held)
 			}
 			waited := h.victim(id)
@@ -164,8 +164,8 @@ func TestUnreadAnswers(t *testing.T) {
 				t.Errorf("%s: the victim waits %v", name, waited)
 			}
 			m := h.server.Metrics()
-			if waited > 0 && m.PeersTooSlow == 0 || m.AnswerMemoryBytes > memory {
-				t.Errorf("%s: %d clients were evicted; %d bytes are charged", name, m.PeersTooSlow, m.AnswerMemoryBytes)
+			if waited > 0 && m.PeersTooSlow == 0 || m.ResponseMemoryBytes > memory {
+				t.Errorf("%s: %d clients were evicted; %d bytes are charged", name, m.PeersTooSlow, m.ResponseMemoryBytes)
 			}
 		})
 	}
@@ -265,8 +265,8 @@ func TestSteadyReader(t *testing.T) {
 
 // Many consumers, each above the minimum rate, hold all fetch memory and wait for more. A request
 // of another API must still be served immediately.
-func TestShortAnswersWaitForNoRecords(t *testing.T) {
-	inBubble(t, Options{AnswerMemoryBytes: 64 << 20}, func(t *testing.T, h *harness) {
+func TestSmallResponsesDoNotWaitForFetches(t *testing.T) {
+	inBubble(t, Options{ResponseMemoryBytes: 64 << 20}, func(t *testing.T, h *harness) {
 		large := h.topic("large")
 		for range 12 {
 			h.replicas.Of("large", 0).Put(oneBatch(t, 1_000_000))

@@ -14,7 +14,7 @@ import (
 )
 
 // A signal must not end an idle wait. The Go runtime sends signals to preempt goroutines.
-func TestASignalEndsNoRest(t *testing.T) {
+func TestSignalDoesNotEndIdleWait(t *testing.T) {
 	silent, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)

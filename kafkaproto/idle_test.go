@@ -18,7 +18,7 @@ type deadlinePeer struct {
 func (p deadlinePeer) setReadTimeout(d time.Duration) { _ = p.nc.SetReadDeadline(time.Now().Add(d)) }
 
 // An idle connection releases its read buffer, and is read again as soon as data arrives.
-func TestAPeerRests(t *testing.T) {
+func TestIdleConnectionReleasesBuffer(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

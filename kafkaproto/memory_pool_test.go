@@ -25,7 +25,7 @@ func checkPool(t *testing.T, l *memoryPool) {
 
 // Many goroutines grow their reservations, some far beyond the limit, and some time out. No
 // goroutine may wait forever, the limit must hold, and all memory must be released.
-func TestLaneServesEverybody(t *testing.T) {
+func TestMemoryPoolMakesProgress(t *testing.T) {
 	seed := seeds.New(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := &memoryPool{bytes: 1000, clock: clock.Real(), evictSlow: func(*memoryPool, int) {}}
@@ -63,7 +63,7 @@ func TestLaneServesEverybody(t *testing.T) {
 
 // Waiters are served in FIFO order, one of them as an overdraft. A later caller cannot overtake
 // them.
-func TestLaneInOrder(t *testing.T) {
+func TestMemoryPoolIsFIFO(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &memoryPool{bytes: 100, clock: clock.Real(), evictSlow: func(*memoryPool, int) {}}
 		var first, overdrawn reservation
@@ -107,7 +107,7 @@ func TestLaneInOrder(t *testing.T) {
 }
 
 // A cancelled waiter holds no memory and does not block later waiters.
-func TestLaneGivenUp(t *testing.T) {
+func TestMemoryPoolCancelledWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var evictions atomic.Int64
 		l := &memoryPool{bytes: 100, clock: clock.Real(), evictSlow: func(*memoryPool, int) { evictions.Add(1) }}

@@ -37,7 +37,7 @@ type Snapshot struct {
 	FetchLatency   [fetchStages]log.LatencySnapshot
 	// RequestMemoryBytes and ResponseMemoryBytes are the memory currently charged to requests and to
 	// responses.
-	RequestMemoryBytes, AnswerMemoryBytes int64
+	RequestMemoryBytes, ResponseMemoryBytes int64
 	// FetchSessions describes the fetch session cache.
 	FetchSessions api.FetchSessionStats
 }
@@ -77,21 +77,21 @@ func (m *metrics) request(key int16) { m.requests[key].Add(1) }
 func (s *Server) Metrics() Snapshot {
 	m := s.metrics
 	snapshot := Snapshot{
-		Requests:           make(map[string]int64, len(m.names)),
-		RequestLatency:     make(map[string]log.LatencySnapshot, len(m.names)),
-		BytesIn:            m.bytesIn.Load(),
-		BytesOut:           m.bytesOut.Load(),
-		ConnectionsTotal:   m.connectionsTotal.Load(),
-		ConnectionsRefused: m.refusedConnections.Load(),
-		ConnectionsEvicted: m.evictedConnections.Load(),
-		PeersTooSlow:       m.tooSlow.Load(),
-		RequestsRefused:    m.refusedRequests.Load(),
-		Panics:             m.panics.Load(),
-		Throttled:          m.throttled.Load(),
-		ThrottledTime:      time.Duration(m.throttledNs.Load()),
-		RequestMemoryBytes: s.budget.inUse(),
-		AnswerMemoryBytes:  s.responses.inUse(),
-		FetchSessions:      s.api.FetchSessions(),
+		Requests:            make(map[string]int64, len(m.names)),
+		RequestLatency:      make(map[string]log.LatencySnapshot, len(m.names)),
+		BytesIn:             m.bytesIn.Load(),
+		BytesOut:            m.bytesOut.Load(),
+		ConnectionsTotal:    m.connectionsTotal.Load(),
+		ConnectionsRefused:  m.refusedConnections.Load(),
+		ConnectionsEvicted:  m.evictedConnections.Load(),
+		PeersTooSlow:        m.tooSlow.Load(),
+		RequestsRefused:     m.refusedRequests.Load(),
+		Panics:              m.panics.Load(),
+		Throttled:           m.throttled.Load(),
+		ThrottledTime:       time.Duration(m.throttledNs.Load()),
+		RequestMemoryBytes:  s.budget.inUse(),
+		ResponseMemoryBytes: s.responses.inUse(),
+		FetchSessions:       s.api.FetchSessions(),
 	}
 	for key, name := range m.names {
 		snapshot.Requests[name] = m.requests[key].Load()

@@ -24,8 +24,8 @@ const (
 	ConnectionsMaxDefault = 20_000
 	// RequestMemoryDefault is divided among the pools of requestBudget. A request that is larger than
 	// its pool is still served, as an overdraft.
-	RequestMemoryDefault = 208 << 20
-	AnswerMemoryDefault  = 256 << 20
+	RequestMemoryDefault  = 208 << 20
+	ResponseMemoryDefault = 256 << 20
 )
 
 // Options configure a Server. Zero values mean the defaults.
@@ -56,7 +56,7 @@ type Options struct {
 	ConnectionsMax, PerAddressMax int
 	// RequestMemoryBytes and ResponseMemoryBytes limit the total memory of the requests and of the
 	// responses in flight.
-	RequestMemoryBytes, AnswerMemoryBytes int64
+	RequestMemoryBytes, ResponseMemoryBytes int64
 	// IdleTimeout is the time after which an idle connection is closed.
 	IdleTimeout time.Duration
 	// Clock is the time source.
@@ -73,7 +73,7 @@ func (o *Options) EnsureDefaults() {
 	setDefault(&o.MaxRequestBytes, MaxRequestBytesDefault)
 	setDefault(&o.ConnectionsMax, ConnectionsMaxDefault)
 	setDefault(&o.RequestMemoryBytes, RequestMemoryDefault)
-	setDefault(&o.AnswerMemoryBytes, AnswerMemoryDefault)
+	setDefault(&o.ResponseMemoryBytes, ResponseMemoryDefault)
 	setDefault(&o.IdleTimeout, idleTimeoutDefault)
 	if o.Clock == nil {
 		o.Clock = clock.Real()
@@ -99,9 +99,9 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("kafkaproto: max-request-bytes is %d; use 0 for the default of %d, or up to %d",
 			o.MaxRequestBytes, MaxRequestBytesDefault, maxRequestBytesMax)
 	}
-	if o.AnswerMemoryBytes < api.FetchBytesMax {
+	if o.ResponseMemoryBytes < api.FetchBytesMax {
 		return fmt.Errorf("kafkaproto: ResponseMemoryBytes is %d; a single response may need %d",
-			o.AnswerMemoryBytes, api.FetchBytesMax)
+			o.ResponseMemoryBytes, api.FetchBytesMax)
 	}
 	for _, f := range []struct {
 		name  string

@@ -99,7 +99,7 @@ func (h *harness) end() {
 	}
 	synctest.Wait()
 	m := h.server.Metrics()
-	if m.RequestMemoryBytes != 0 || m.AnswerMemoryBytes != 0 || m.Connections != 0 {
+	if m.RequestMemoryBytes != 0 || m.ResponseMemoryBytes != 0 || m.Connections != 0 {
 		h.t.Errorf("leak after shutdown: %+v", m)
 	}
 }

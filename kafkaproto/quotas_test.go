@@ -32,7 +32,7 @@ func decodeResponse[R kmsg.Response](t *testing.T, body []byte, r R) R {
 
 // A producer that exceeds its quota gets a throttle time in its response, and is not read for that
 // long. Its batch is still stored.
-func TestProducersAreHeldToTheirRate(t *testing.T) {
+func TestProduceQuota(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
 		h.setDefaultQuota(metadata.QuotaClientID, metadata.QuotaProduced, 1000)
@@ -64,7 +64,7 @@ func TestProducersAreHeldToTheirRate(t *testing.T) {
 }
 
 // A fetch response holds at most ten seconds of quota, but at least one batch.
-func TestConsumersAreHeldToTheirRate(t *testing.T) {
+func TestFetchQuota(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		id := h.topic("t")
 		for range 10 {
@@ -91,7 +91,7 @@ func TestConsumersAreHeldToTheirRate(t *testing.T) {
 }
 
 // Streamed records count against the quota just as buffered records do.
-func TestStreamedAnswersCountInFull(t *testing.T) {
+func TestFetchQuotaCountsStreamedRecords(t *testing.T) {
 	const rate, burst = 200_000, 2_000_000 // the burst of ten seconds covers one response, but not two
 	whileStreaming(t, [][]int{repeated(5, 300_000)}, func(t *testing.T, s *streaming) {
 		p, limit := s.warmPeer(), float64(rate)
@@ -122,7 +122,7 @@ func TestStreamedAnswersCountInFull(t *testing.T) {
 
 // A client that exceeds the mutation quota gets THROTTLING_QUOTA_EXCEEDED. Request versions that
 // predate this code are only throttled.
-func TestTopicsAreMadeAtTheirRate(t *testing.T) {
+func TestMutationQuota(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.setDefaultQuota(metadata.QuotaClientID, metadata.QuotaMutations, 1)
 		create := func(version int16, name string, partitions int32) *kmsg.CreateTopicsResponse {
@@ -164,7 +164,7 @@ func TestTopicsAreMadeAtTheirRate(t *testing.T) {
 }
 
 // A connection over the rate quota is closed, but only once the quota allows the next one.
-func TestConnectionsComeAtTheirRate(t *testing.T) {
+func TestConnectionRateQuota(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.setDefaultQuota(metadata.QuotaIP, metadata.QuotaConnections, 1)
 		one, other := net.IPv4(10, 0, 0, 1), net.IPv4(10, 0, 0, 2)

@@ -12,7 +12,7 @@ import (
 )
 
 // When the server closes a connection instead of responding, it logs the cause.
-func TestClosedConnectionsLeaveALine(t *testing.T) {
+func TestClosedConnectionsAreLogged(t *testing.T) {
 	unserved := kmsg.NewPtrMetadataRequest()
 	unserved.Version = 99
 	silent := kmsg.NewPtrProduceRequest()

@@ -75,7 +75,7 @@ func NewServer(o Options) (*Server, error) {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.budget = newRequestBudget(o.RequestMemoryBytes, o.Clock, s.evictSlow)
-	s.responses = newResponseBudget(o.AnswerMemoryBytes, o.Clock, s.evictSlow)
+	s.responses = newResponseBudget(o.ResponseMemoryBytes, o.Clock, s.evictSlow)
 	s.mu.connections = newConnections(&s.o)
 	return s, nil
 }

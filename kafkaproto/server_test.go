@@ -68,7 +68,7 @@ func TestDrain(t *testing.T) {
 }
 
 // Drain aborts unfinished requests when its context expires.
-func TestDrainEnds(t *testing.T) {
+func TestDrainTimeout(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, h *harness) {
 		h.replicas.Auto = false
 		id := h.topic("t")
@@ -165,7 +165,7 @@ func TestOptions(t *testing.T) {
 		"too small":     {Options{Listener: listener, MaxRequestBytes: 3}, "max-request-bytes"},
 		"too large":     {Options{Listener: listener, MaxRequestBytes: 1 << 30}, "max-request-bytes"},
 		"negative":      {Options{Listener: listener, ConnectionsMax: -1}, "ConnectionsMax"},
-		"little memory": {Options{Listener: listener, AnswerMemoryBytes: 5}, "ResponseMemoryBytes"},
+		"little memory": {Options{Listener: listener, ResponseMemoryBytes: 5}, "ResponseMemoryBytes"},
 	} {
 		if !strings.Contains(name, "backend") {
 			c.o.Replicas, c.o.Groups = new(replication.Manager), new(groups.Coordinator)

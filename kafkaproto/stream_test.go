@@ -164,7 +164,7 @@ func repeated(n, size int) []int { return slices.Repeat([]int{size}, n) }
 
 // One response mixes large, small and empty partitions. There are so many that the varint length of
 // their array shrinks when a session omits some, which shifts all later bytes.
-func TestStreamedAnswersAreWhole(t *testing.T) {
+func TestStreamedResponsesAreComplete(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
@@ -209,7 +209,7 @@ func TestStreamedAnswersAreWhole(t *testing.T) {
 
 // Corruption found while streaming closes the connection before the corrupt batch. The next fetch
 // returns an error code.
-func TestStreamedAnswerMeetsDamage(t *testing.T) {
+func TestStreamedResponseCorruption(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(8, 600_000)}, func(t *testing.T, s *streaming) {
 		var segment string
 		s.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Before: func(path string) { segment = path }})
@@ -236,7 +236,7 @@ func TestStreamedAnswerMeetsDamage(t *testing.T) {
 }
 
 // A streamed response survives DeleteRecords. Deleting the topic closes the connection.
-func TestStreamedAnswerBesideDeletions(t *testing.T) {
+func TestStreamedResponseDuringDeletion(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(8, 600_000)}, func(t *testing.T, s *streaming) {
 		first, length := s.startFetch()
 		second, _ := s.startFetch()
@@ -262,7 +262,7 @@ func TestStreamedAnswerBesideDeletions(t *testing.T) {
 }
 
 // A slow client's lag carries over between parts, and a slow disk does not count as client lag.
-func TestStreamedAnswerAndSlowness(t *testing.T) {
+func TestStreamedResponseLag(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(16, 600_000)}, func(t *testing.T, s *streaming) {
 		p := s.warmPeer()
 		s.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Before: func(string) { <-time.After(responseLagMax / 4) }})
@@ -271,7 +271,7 @@ func TestStreamedAnswerAndSlowness(t *testing.T) {
 		}
 		s.fs.Clear()
 		p, _ = s.startFetch()
-		if held := s.server.Metrics().AnswerMemoryBytes; held < int64(len(s.stored[0])) {
+		if held := s.server.Metrics().ResponseMemoryBytes; held < int64(len(s.stored[0])) {
 			t.Errorf("%d bytes are charged for a response of %d", held, len(s.stored[0]))
 		}
 		began, err := time.Now(), error(nil)

@@ -113,7 +113,7 @@ var chronosFamilies = []family{
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
 				"request": float64(s.Kafka.RequestMemoryBytes),
-				"answer":  float64(s.Kafka.AnswerMemoryBytes),
+				"answer":  float64(s.Kafka.ResponseMemoryBytes),
 			}
 		},
 	},
