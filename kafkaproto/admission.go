@@ -154,8 +154,8 @@ func (s *Server) admit(nc net.Conn) {
 	if err != nil {
 		c.abort()
 		s.metrics.refusedConnections.Add(1)
-		s.clients.Tell(clientlog.Event{
-			Level: zapcore.WarnLevel, What: "connection refused", Place: clientlog.Nowhere,
+		s.clients.Report(clientlog.Event{
+			Level: zapcore.WarnLevel, Message: "connection refused", Resource: clientlog.NoResource,
 			Client: clientlog.Client{Address: c.host}, Cause: err.Error(),
 		})
 		return

@@ -168,7 +168,7 @@ func (c *conn) report(err error) {
 // ID and the API if they are known.
 func (c *conn) logClosed(level zapcore.Level, err error) {
 	e := clientlog.Event{
-		Level: level, What: "connection closed", Place: clientlog.Nowhere,
+		Level: level, Message: "connection closed", Resource: clientlog.NoResource,
 		Client: clientlog.Client{Address: c.host}, Cause: err.Error(),
 	}
 	if id := c.clientID.Load(); id != nil {
@@ -178,7 +178,7 @@ func (c *conn) logClosed(level zapcore.Level, err error) {
 	if errors.As(err, &reqErr) {
 		e.ID, e.API = reqErr.ClientID, c.s.metrics.names[reqErr.Key]
 	}
-	c.s.clients.Tell(e)
+	c.s.clients.Report(e)
 }
 
 // requestError wraps an error with the header of the request that caused it.

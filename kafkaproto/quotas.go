@@ -66,8 +66,8 @@ func (c *conn) exceedsConnectionRate() bool {
 		return false
 	}
 	c.s.metrics.refusedConnections.Add(1)
-	c.s.clients.Tell(clientlog.Event{
-		Level: zapcore.InfoLevel, What: "connection refused", Place: clientlog.Nowhere,
+	c.s.clients.Report(clientlog.Event{
+		Level: zapcore.InfoLevel, Message: "connection refused", Resource: clientlog.NoResource,
 		Client: clientlog.Client{Address: c.host},
 		Cause: fmt.Sprintf("throttled: this address exceeded its connection rate quota; retry in %v",
 			wait.Round(time.Millisecond)),

@@ -239,7 +239,7 @@ func levelOf(code int16, api int16, err error) zapcore.Level {
 // subject identifies the resource that an error refers to. One is built for every response entry,
 // so it must be cheap: a topic ID is resolved to a name only when a line is logged.
 type subject struct {
-	kind      string // resource type, as in clientlog.Place
+	kind      string // resource type, as in clientlog.Resource
 	name      string
 	id        [16]byte // topic ID, used if name is empty
 	partition int32
@@ -284,9 +284,9 @@ func (c *call) logError(code int16, err error, about subject) int16 {
 	if !c.s.o.ClientLog.Enabled(level) {
 		return code
 	}
-	c.s.o.ClientLog.Tell(clientlog.Event{
-		Level: level, What: "client request refused", Client: c.client(),
-		API: c.s.rows[c.Key].name, Place: c.logLocation(about, recordOf(err)),
+	c.s.o.ClientLog.Report(clientlog.Event{
+		Level: level, Message: "client request refused", Client: c.client(),
+		API: c.s.rows[c.Key].name, Resource: c.logLocation(about, recordOf(err)),
 		Code: kerr.TypedErrorForCode(code).Message, Cause: err.Error(),
 	})
 	return code
@@ -300,15 +300,15 @@ func (c *call) notice(about subject, record int, message string) {
 
 // logTopicChange logs that the client created, expanded or deleted a topic.
 func (c *call) logTopicChange(message string, topic *metadata.Topic) {
-	c.s.o.ClientLog.Tell(clientlog.Event{
-		Level: zapcore.InfoLevel, What: message, Client: c.client(), API: c.s.rows[c.Key].name,
-		Place: clientlog.Place{Name: topic.Name, Partition: clientlog.None, Record: clientlog.None},
+	c.s.o.ClientLog.Report(clientlog.Event{
+		Level: zapcore.InfoLevel, Message: message, Client: c.client(), API: c.s.rows[c.Key].name,
+		Resource: clientlog.Resource{Name: topic.Name, Partition: clientlog.None, Record: clientlog.None},
 	})
 }
 
 // logLocation converts a subject for the client log, resolving a topic ID to its name.
-func (c *call) logLocation(about subject, record int) clientlog.Place {
-	at := clientlog.Place{
+func (c *call) logLocation(about subject, record int) clientlog.Resource {
+	at := clientlog.Resource{
 		Kind: about.kind, Name: about.name, Partition: about.partition, Record: record,
 	}
 	if about.kind == "" && about.name == "" && about.id != [16]byte{} {

@@ -28,7 +28,7 @@ type Client struct {
 
 // Resource identifies the subject of an event. The zero value means record 0 of partition 0; use
 // NoResource for no subject.
-type Place struct {
+type Resource struct {
 	// Kind is the resource type, such as "group". Empty means a topic.
 	Kind string
 	Name string
@@ -38,15 +38,15 @@ type Place struct {
 }
 
 // NoResource is the Resource of an event about an entire request or connection.
-var Nowhere = Place{Partition: None, Record: None}
+var NoResource = Resource{Partition: None, Record: None}
 
 // Event is an entry for the client log.
 type Event struct {
-	Level zapcore.Level
-	What  string // the log message; constant for similar events
+	Level   zapcore.Level
+	Message string // the log message; constant for similar events
 	Client
 	API string
-	Place
+	Resource
 	Code  string // Kafka's name of the error
 	Cause string // a human-readable explanation
 }
@@ -66,7 +66,7 @@ var seed = maphash.MakeSeed()
 func (e *Event) kind() uint64 {
 	var h maphash.Hash
 	h.SetSeed(seed)
-	for _, part := range [...]string{e.What, e.ID, e.Address, e.API, e.Kind, e.Name, e.Code} {
+	for _, part := range [...]string{e.Message, e.ID, e.Address, e.API, e.Kind, e.Name, e.Code} {
 		_, _ = h.WriteString(part) // Writing to a hash cannot fail.
 		_ = h.WriteByte(0)
 	}

@@ -71,8 +71,8 @@ func (b *limiter) nextPeriod() {
 	clear(b.byClient)
 	if b.lost > 0 {
 		b.line(Event{
-			Level: zapcore.WarnLevel, Place: Nowhere,
-			What: "more client requests were refused, but the log rate limit dropped the details",
+			Level: zapcore.WarnLevel, Resource: NoResource,
+			Message: "more client requests were refused, but the log rate limit dropped the details",
 		}, b.lost)
 		b.lost = 0
 	}

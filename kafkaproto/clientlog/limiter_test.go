@@ -27,7 +27,7 @@ func (p *recorder) take() string {
 
 func refused(client, topic, cause string) Event {
 	return Event{
-		What: "refused", Client: Client{ID: client}, Place: Place{Name: topic, Partition: None, Record: None},
+		Message: "refused", Client: Client{ID: client}, Resource: Resource{Name: topic, Partition: None, Record: None},
 		Cause: cause,
 	}
 }
@@ -76,7 +76,7 @@ func TestFirstAtOnceThenCounted(t *testing.T) {
 }
 
 // Summaries of an endlessly repeated event back off to one per waitMax periods.
-func TestStubbornClientIsToldLessAndLess(t *testing.T) {
+func TestSummariesBackOff(t *testing.T) {
 	p := newRecorder()
 	lines, events := 0, 0
 	const periods = 15 + 4*waitMax
@@ -97,7 +97,7 @@ func TestStubbornClientIsToldLessAndLess(t *testing.T) {
 
 // Under a flood of kinds from many clients, lines and memory stay bounded and every event is
 // counted.
-func TestBookIsBounded(t *testing.T) {
+func TestLimiterIsBounded(t *testing.T) {
 	p := newRecorder()
 	total := int64(0)
 	p.write = func(_ Event, times int64) {
@@ -142,7 +142,7 @@ func TestOneClientLeavesRoom(t *testing.T) {
 	}
 }
 
-func TestLegible(t *testing.T) {
+func TestSanitize(t *testing.T) {
 	const quotes = `chronos-schedule-delay: "5 min" is no duration`
 	for _, c := range []struct {
 		in       string

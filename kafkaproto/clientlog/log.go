@@ -45,7 +45,7 @@ func New(log *zap.Logger, c clock.Clock) *Log {
 func (l *Log) Enabled(level zapcore.Level) bool { return l != nil && l.log.Core().Enabled(level) }
 
 // Report logs e, either immediately or as part of a later summary. It never blocks.
-func (l *Log) Tell(e Event) {
+func (l *Log) Report(e Event) {
 	if !l.Enabled(e.Level) {
 		return
 	}
@@ -66,9 +66,9 @@ func (l *Log) Tell(e Event) {
 
 // Notice logs a request that was accepted but had no effect, such as cancelling a schedule ID that
 // has no pending record.
-func (l *Log) Notice(c Client, at Place, cause string) {
-	l.Tell(Event{
-		Level: zapcore.InfoLevel, What: "client request without effect", Client: c, Place: at,
+func (l *Log) Notice(c Client, at Resource, cause string) {
+	l.Report(Event{
+		Level: zapcore.InfoLevel, Message: "client request without effect", Client: c, Resource: at,
 		Cause: cause,
 	})
 }
@@ -109,7 +109,7 @@ func (l *Log) run() {
 
 // write logs one line that represents the given number of events.
 func (l *Log) write(e Event, times int64) {
-	if checked := l.log.Check(e.Level, e.What); checked != nil {
+	if checked := l.log.Check(e.Level, e.Message); checked != nil {
 		checked.Write(e.fields(times)...)
 	}
 }

@@ -14,13 +14,13 @@ import (
 
 // The first event is logged immediately, a summary follows after one period, and Close flushes the
 // remainder.
-func TestLogTellsRepetitionsWithTime(t *testing.T) {
+func TestLogSummarizesRepetitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, seen := observer.New(zap.InfoLevel)
 		l := New(zap.New(core), clock.Real())
 		e := refused("shop", "orders", "bad")
 		for range 3 {
-			l.Tell(e)
+			l.Report(e)
 		}
 		synctest.Wait()
 		if n := seen.Len(); n != 1 {
@@ -32,15 +32,15 @@ func TestLogTellsRepetitionsWithTime(t *testing.T) {
 		if len(lines) != 2 || lines[1].ContextMap()["times"] != int64(2) {
 			t.Fatalf("after a period: %v", lines)
 		}
-		l.Tell(e)
+		l.Report(e)
 		e.Level = zapcore.DebugLevel
-		l.Tell(e)
+		l.Report(e)
 		l.Close()
 		l.Close()
 		if lines := seen.TakeAll(); len(lines) != 1 {
 			t.Errorf("Close logged %v", lines)
 		}
-		l.Tell(refused("shop", "orders", "worse")) // Must not block after Close.
+		l.Report(refused("shop", "orders", "worse")) // Must not block after Close.
 	})
 }
 
@@ -60,13 +60,13 @@ func (s blockedCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 }
 
 // While the logger is blocked, callers continue and dropped events are counted.
-func TestTellNeverWaits(t *testing.T) {
+func TestReportNeverBlocks(t *testing.T) {
 	core, seen := observer.New(zap.InfoLevel)
 	s := blockedCore{Core: core, free: make(chan struct{})}
 	l := New(zap.New(s), clock.Real())
 	const events = 10 * queueMax
 	for range events {
-		l.Tell(refused("shop", "orders", "bad"))
+		l.Report(refused("shop", "orders", "bad"))
 	}
 	close(s.free)
 	l.Close()
@@ -86,7 +86,7 @@ func TestTellNeverWaits(t *testing.T) {
 // A nil Log is safe to use.
 func TestNilLog(t *testing.T) {
 	var l *Log
-	l.Notice(Client{}, Nowhere, "nothing waits under this name")
+	l.Notice(Client{}, NoResource, "nothing waits under this name")
 	l.Close()
 	if l.Enabled(zapcore.ErrorLevel) {
 		t.Error("a nil Log reports that it is enabled")
