@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestCallersThatAreClosed(t *testing.T) {
+func TestInvalidInboundConnectionsAreClosed(t *testing.T) {
 	for want, text := range map[string]string{
 		"speaks HTTP":        "GET / HTTP/1.1\r\n\r\n",
 		"Kafka's protocol":   "\x00\x00\x00\x0a\x00\x12\x00\x00\x00\x00\x00\x01\xff\xff",
@@ -40,7 +40,7 @@ func TestCallersThatAreClosed(t *testing.T) {
 	}
 }
 
-func TestDialToStrangers(t *testing.T) {
+func TestDialToWrongService(t *testing.T) {
 	for want, response := range map[string]string{
 		"Kafka clients' port": "", "speaks HTTP": "HTTP/1.1 400 Bad Request\r\n", "version 9": magic + "\x09\r\n",
 	} {
@@ -59,7 +59,7 @@ func TestDialToStrangers(t *testing.T) {
 	}
 }
 
-func TestSilentCallersGiveWay(t *testing.T) {
+func TestStalledHandshakesAreEvicted(t *testing.T) {
 	c := manual()
 	a, b := start(t, Options{}), start(t, Options{Clock: c})
 	var silent []net.Conn
@@ -116,7 +116,7 @@ func TestPlaintextStaysOnLoopback(t *testing.T) {
 	}
 }
 
-func TestComplaintsAreBounded(t *testing.T) {
+func TestLogLimiterIsBounded(t *testing.T) {
 	clock := manual()
 	c := logLimiter{clock: clock}
 	for i := range 2 * logKeysMax {

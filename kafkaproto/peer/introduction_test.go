@@ -86,7 +86,7 @@ func waitFor[T any](c <-chan T) <-chan T {
 }
 
 // An older dialer treats any byte after the preface as a disconnect.
-func TestOnlyADiallerThatAsksGetsAnIntroduction(t *testing.T) {
+func TestIntroductionOnlyOnRequest(t *testing.T) {
 	l := listen(t)
 	b := New(Options{Listener: l})
 	b.Identify(fakeIdentity{name: "b"})
@@ -120,7 +120,7 @@ func serveLoopbackName(conn net.Conn) {
 	_, _ = conn.Write(append([]byte{0, byte(len(response))}, response...))
 }
 
-func TestANameMayTakeAsLongAsASecondNameServer(t *testing.T) {
+func TestSlowNameResolution(t *testing.T) {
 	c, asked, respond := manual(), make(chan struct{}, 16), make(chan struct{})
 	resolver := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		asked <- struct{}{}

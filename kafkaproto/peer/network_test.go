@@ -54,7 +54,7 @@ func repeated(mib int) (parts [][]byte) {
 	return parts
 }
 
-func TestStuckBulkLaneLetsUrgentFramesPassAndIsClosed(t *testing.T) {
+func TestStalledBulkQueue(t *testing.T) {
 	c, l := manual(), listen(t)
 	a, addr := start(t, Options{Clock: c}), l.Addr().String()
 	a.Send(addr, false, repeated(100), nil)
@@ -106,7 +106,7 @@ func TestQueuesAreBounded(t *testing.T) {
 	}
 }
 
-func TestLanesAreBoundedAndForgotten(t *testing.T) {
+func TestQueueEvictionAndExpiry(t *testing.T) {
 	c := manual()
 	a, b := start(t, Options{Clock: c}), start(t, Options{})
 	for i := range queuesMax { // without a port, so that the dial fails before it touches a socket
@@ -130,7 +130,7 @@ func TestLanesAreBoundedAndForgotten(t *testing.T) {
 	}
 }
 
-func TestGoneAndBack(t *testing.T) {
+func TestPeerDownAndUp(t *testing.T) {
 	l := listen(t)
 	a, addr := start(t, Options{}), l.Addr().String()
 	a.sendText(addr, "one")
@@ -159,7 +159,7 @@ func TestGoneAndBack(t *testing.T) {
 	next(t, a.down)
 }
 
-func TestSilentPeerIsNotGone(t *testing.T) {
+func TestUnresponsivePeerIsNotReportedDown(t *testing.T) {
 	c, l := manual(), listen(t)
 	a := start(t, Options{Clock: c})
 	a.sendText(l.Addr().String(), "one")
