@@ -51,7 +51,7 @@ type Service struct {
 
 	sessions  *fetchSessions
 	shortages shortages
-	quotas    *quota.Book
+	quotas    *quota.Registry
 	began     time.Time
 }
 
@@ -74,7 +74,7 @@ func NewService(o Options) (*Service, error) {
 	}
 	s := &Service{
 		o: o, log: o.Logger.Named("api"), list: table(),
-		quotas: quota.NewBook(), began: o.Clock.Now(),
+		quotas: quota.NewRegistry(), began: o.Clock.Now(),
 	}
 	s.sessions = newFetchSessions(o.FetchSessionSlots, fetchSessionPartitionsMax)
 	s.rows = make(map[int16]row, len(s.list))

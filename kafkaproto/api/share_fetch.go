@@ -156,7 +156,7 @@ func (f *shareFetchReply) delayRefusal(w *Waiter) {
 // acquire waits until enough records are available or the wait ends, then acquires records and
 // returns their batches.
 func (f *shareFetchReply) acquire(w *Waiter) (records []byte, err error) {
-	if limit, found := quota.Most(f.s.o.Replicas.Image().Quotas(), metadata.QuotaFetched,
+	if limit, found := quota.Burst(f.s.o.Replicas.Image().Quotas(), metadata.QuotaFetched,
 		f.call.ClientID); found {
 		f.limits.MaxBytes = int(min(float64(f.limits.MaxBytes), limit))
 	}

@@ -26,7 +26,7 @@ func (s *Service) chargeQuota(name, clientID string, amount float64) time.Durati
 	if len(all) == 0 {
 		return 0
 	}
-	return s.quotas.Take(all, name, clientID, amount, s.uptime())
+	return s.quotas.Record(all, name, clientID, amount, s.uptime())
 }
 
 // uptime returns the time since the service was created.
@@ -84,7 +84,7 @@ func (f *fetchReply) limitToQuota() {
 	if len(all) == 0 {
 		return
 	}
-	if limit, found := quota.Most(all, metadata.QuotaFetched, f.call.ClientID); found {
+	if limit, found := quota.Burst(all, metadata.QuotaFetched, f.call.ClientID); found {
 		f.maxBytes = int(min(float64(f.maxBytes), limit))
 		f.minBytes = min(f.minBytes, f.maxBytes)
 	}

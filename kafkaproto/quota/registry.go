@@ -27,7 +27,7 @@ type Limits = map[metadata.QuotaOwner]metadata.Quotas
 
 // Registry tracks the quota usage of all clients. Times are durations since the server's start. It
 // is safe for concurrent use.
-type Book struct {
+type Registry struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		buckets   map[bucketKey]*bucket
@@ -50,14 +50,14 @@ type bucket struct {
 }
 
 // NewRegistry returns an empty Registry.
-func NewBook() *Book {
-	b := &Book{}
+func NewRegistry() *Registry {
+	b := &Registry{}
 	b.mu.buckets = map[bucketKey]*bucket{}
 	return b
 }
 
 // Record adds amount to a client's usage of a quota, and returns the throttle time.
-func (b *Book) Take(
+func (b *Registry) Record(
 	limits Limits, quota, client string, amount float64, now time.Duration,
 ) time.Duration {
 	owner, rate := resolveClient(limits, quota, client)
@@ -70,7 +70,7 @@ func (b *Book) Take(
 
 // Connect records a new connection from address. A positive result means that the connection
 // exceeds the quota, and is the time until the next one is allowed.
-func (b *Book) Connect(limits Limits, address string, now time.Duration) time.Duration {
+func (b *Registry) Connect(limits Limits, address string, now time.Duration) time.Duration {
 	owner, rate := resolveAddress(limits, metadata.QuotaConnections, address)
 	key := bucketKey{metadata.QuotaConnections, owner}
 	wait := b.record(key, rate, 1, now)
@@ -82,7 +82,7 @@ func (b *Book) Connect(limits Limits, address string, now time.Duration) time.Du
 
 // refund removes the usage of a rejected attempt. Otherwise a client that keeps retrying would be
 // throttled forever.
-func (b *Book) refund(key bucketKey, amount float64) {
+func (b *Registry) refund(key bucketKey, amount float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if a := b.mu.buckets[key]; a != nil {
@@ -92,12 +92,12 @@ func (b *Book) refund(key bucketKey, amount float64) {
 
 // Burst returns how much of a quota a client with an empty bucket may use without being throttled.
 // found is false if no quota applies.
-func Most(limits Limits, quota, client string) (amount float64, found bool) {
+func Burst(limits Limits, quota, client string) (amount float64, found bool) {
 	_, rate := resolveClient(limits, quota, client)
 	return rate * burst.Seconds(), rate > 0
 }
 
-func (b *Book) record(key bucketKey, rate, amount float64, now time.Duration) time.Duration {
+func (b *Registry) record(key bucketKey, rate, amount float64, now time.Duration) time.Duration {
 	if rate <= 0 {
 		return 0
 	}
@@ -129,7 +129,7 @@ func (a *bucket) drain(now time.Duration) {
 
 // sweepLocked removes empty buckets, at most once per sweepInterval, and reports whether it made
 // room.
-func (b *Book) sweepLocked(now time.Duration) bool {
+func (b *Registry) sweepLocked(now time.Duration) bool {
 	if now-b.mu.lastSweep < sweepInterval {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // An explicit name takes precedence over a default, and a user over a client ID.
-func TestWhoseQuotaHolds(t *testing.T) {
+func TestQuotaPrecedence(t *testing.T) {
 	user, id, byDefault := named(Anonymous), named("a"), named("")
 	owners := []metadata.QuotaOwner{ // in order of precedence
 		{User: user, ClientID: id},
@@ -54,12 +54,12 @@ func TestClientsGetTheirRate(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			rate := float64(1 + rng.IntN(1000))
 			limits := Limits{{ClientID: named("")}: {metadata.QuotaProduced: rate}}
-			b, now, taken, largest, idle := NewBook(), time.Duration(0), 0.0, 0.0, time.Duration(0)
+			b, now, taken, largest, idle := NewRegistry(), time.Duration(0), 0.0, 0.0, time.Duration(0)
 			for range 300 {
 				amount := rate * 5 * rng.Float64()
 				taken, largest = taken+amount, max(largest, amount)
-				wait := b.Take(limits, metadata.QuotaProduced, "a", amount, now)
-				b.Take(limits, metadata.QuotaProduced, "b", 1e12, now) // must not affect client a
+				wait := b.Record(limits, metadata.QuotaProduced, "a", amount, now)
+				b.Record(limits, metadata.QuotaProduced, "b", 1e12, now) // must not affect client a
 				now += wait
 				if allowed := rate*(now+burst).Seconds() + 1; taken > allowed {
 					t.Fatalf("used %v in %v at a rate of %v per second", taken, now, rate)
@@ -77,23 +77,23 @@ func TestClientsGetTheirRate(t *testing.T) {
 }
 
 // A full registry removes empty buckets to make room, and keeps the others.
-func TestFullBook(t *testing.T) {
+func TestFullRegistry(t *testing.T) {
 	limits := Limits{{ClientID: named("")}: {metadata.QuotaProduced: 1}}
-	b := NewBook()
+	b := NewRegistry()
 	for i := range bucketsMax {
 		amount := 20.0
 		if i%2 == 0 {
 			amount = 1
 		}
-		b.Take(limits, metadata.QuotaProduced, fmt.Sprint(i), amount, 0)
+		b.Record(limits, metadata.QuotaProduced, fmt.Sprint(i), amount, 0)
 	}
-	if wait := b.Take(limits, metadata.QuotaProduced, "new", 100, time.Millisecond); wait != 0 {
+	if wait := b.Record(limits, metadata.QuotaProduced, "new", 100, time.Millisecond); wait != 0 {
 		t.Errorf("a new client is throttled for %v while the registry is full", wait)
 	}
-	if wait := b.Take(limits, metadata.QuotaProduced, "new", 100, 2*time.Second); wait != 90*time.Second {
+	if wait := b.Record(limits, metadata.QuotaProduced, "new", 100, 2*time.Second); wait != 90*time.Second {
 		t.Errorf("a new client is throttled for %v, want 90s", wait)
 	}
-	if wait := b.Take(limits, metadata.QuotaProduced, "1", 0, 2*time.Second); wait != 8*time.Second {
+	if wait := b.Record(limits, metadata.QuotaProduced, "1", 0, 2*time.Second); wait != 8*time.Second {
 		t.Errorf("an existing client is throttled for %v, want 8s", wait)
 	}
 }
@@ -101,11 +101,11 @@ func TestFullBook(t *testing.T) {
 func TestWaitsAreBounded(t *testing.T) {
 	owner := metadata.QuotaOwner{ClientID: named("")}
 	limits := Limits{owner: {metadata.QuotaProduced: 1e-300, metadata.QuotaWork: 1}}
-	b := NewBook()
-	if wait := b.Take(limits, metadata.QuotaProduced, "a", 1e300, 0); wait != waitMax {
+	b := NewRegistry()
+	if wait := b.Record(limits, metadata.QuotaProduced, "a", 1e300, 0); wait != waitMax {
 		t.Errorf("the wait is %v, want %v", wait, waitMax)
 	}
-	if wait := b.Take(limits, metadata.QuotaWork, "a", 1e6, 0); wait != workWaitMax {
+	if wait := b.Record(limits, metadata.QuotaWork, "a", 1e6, 0); wait != workWaitMax {
 		t.Errorf("the wait for processor time is %v, want %v", wait, workWaitMax)
 	}
 }
