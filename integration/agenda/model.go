@@ -14,19 +14,19 @@ import (
 
 // Each error identifies one violated guarantee.
 var (
-	ErrPhantom  = errors.New("delivered but never scheduled")
-	ErrTwice    = errors.New("delivered twice")
-	ErrSkipped  = errors.New("an occurrence was skipped")
-	ErrKilled   = errors.New("delivered after its cancellation or replacement")
-	ErrExpired  = errors.New("delivered after its expiry")
-	ErrEarly    = errors.New("delivered before it was due")
-	ErrTime     = errors.New("wrong due time")
-	ErrContent  = errors.New("delivered with wrong content")
-	ErrOrder    = errors.New("delivered out of due order")
-	ErrHeldBack = errors.New("delivered while deliveries are held back")
-	ErrLate     = errors.New("not delivered though it was due")
-	ErrCount    = errors.New("wrong number of pending records")
-	ErrListed   = errors.New("listed as pending and should not be")
+	ErrPhantom   = errors.New("delivered but never scheduled")
+	ErrTwice     = errors.New("delivered twice")
+	ErrSkipped   = errors.New("an occurrence was skipped")
+	ErrCancelled = errors.New("delivered after its cancellation or replacement")
+	ErrExpired   = errors.New("delivered after its expiry")
+	ErrEarly     = errors.New("delivered before it was due")
+	ErrTime      = errors.New("wrong due time")
+	ErrContent   = errors.New("delivered with wrong content")
+	ErrOrder     = errors.New("delivered out of due order")
+	ErrHeldBack  = errors.New("delivered while deliveries are held back")
+	ErrLate      = errors.New("not delivered though it was due")
+	ErrCount     = errors.New("wrong number of pending records")
+	ErrListed    = errors.New("listed as pending and should not be")
 )
 
 // Headers that the server adds to a delivery.
@@ -54,24 +54,24 @@ func Accepted(id string) Header {
 // Moment is the state of the simulated clock at one step of a test. The clock changes only between
 // steps.
 type Moment struct {
-	Step     int64
-	NowMs    int64 // the server's time of day
-	PassedMs int64 // true elapsed time since the start of the test
-	BackMs   int64 // total of the small backward clock steps so far
-	Paused   bool  // an operator paused deliveries before this step
-	Held     bool  // deliveries are held because the clock is untrusted
-	Found    bool  // the event was found by recovery and happened earlier
-	Wrong    bool  // the clock is far off, and will be corrected or accepted later
+	Step       int64
+	NowMs      int64 // the server's time of day
+	PassedMs   int64 // true elapsed time since the start of the test
+	BackMs     int64 // total of the small backward clock steps so far
+	Paused     bool  // an operator paused deliveries before this step
+	Held       bool  // deliveries are held because the clock is untrusted
+	Recovered  bool  // the event was found by recovery and happened earlier
+	ClockWrong bool  // the clock is far off, and will be corrected or accepted later
 }
 
 // Delivery is a delivered record as a consumer reads it.
 type Delivery struct {
-	Among      bool // among plain records, rather than in a delivery batch
-	Offset     int64
-	StampMs    int64
-	MadeMs     int64 // the timestamp of its batch
-	Key, Value string
-	Headers    []Header
+	Inline      bool // among plain records, rather than in a delivery batch
+	Offset      int64
+	StampMs     int64
+	BatchTimeMs int64 // the timestamp of its batch
+	Key, Value  string
+	Headers     []Header
 }
 
 // order is a delivery's sort key for the due order check.
@@ -82,14 +82,14 @@ type order struct {
 }
 
 // Model tracks the expected state of one partition's scheduled records.
-type Book struct {
+type Model struct {
 	// CatchesUp means that a recurring record's next occurrence is computed from the logged time of
 	// its last delivery, so an occurrence that falls in an outage is still delivered. Otherwise it may
 	// be skipped.
 	CatchesUp bool
 	// SplitsBatches means that the plain records of a mixed batch go directly to the partition log.
 	// Otherwise they are treated as deliveries, and a pause delays them.
-	Parts bool
+	SplitsBatches bool
 
 	log          []*Batch // in the order of the staging log
 	byValue      map[string]*Record
@@ -105,8 +105,8 @@ type Book struct {
 }
 
 // NewModel returns the model of an empty partition.
-func NewBook() *Book {
-	return &Book{
+func NewModel() *Model {
+	return &Model{
 		byValue: map[string]*Record{}, byScheduleID: map[string]*Record{}, positions: map[string]int64{},
 		messages: map[string]*Record{}, senders: map[any]*sender{},
 		stampMs: math.MinInt64,
@@ -115,11 +115,11 @@ func NewBook() *Book {
 
 // Append records that the server accepted a batch, for the first time or as a retry after a crash.
 // Its replacements and cancellations take effect from this point.
-func (k *Book) Append(b *Batch, m Moment) error {
+func (k *Model) Append(b *Batch, m Moment) error {
 	again := len(b.appended) > 0
 	b.appended = with(b.appended, m.NowMs)
 	b.acceptedUnpaused = b.acceptedUnpaused || !m.Paused && !m.Held
-	if m.Wrong {
+	if m.ClockWrong {
 		b.untrustedAt = with(b.untrustedAt, m.NowMs)
 	} else {
 		b.trustedAt = with(b.trustedAt, m.NowMs)
@@ -161,7 +161,7 @@ func (k *Book) Append(b *Batch, m Moment) error {
 // Stepped records that the server's clock jumped by byMs, to m.NowMs. Delayed records that were
 // appended while the clock was wrong are shifted by the same amount. right means that the clock is
 // correct after the jump.
-func (k *Book) Stepped(byMs int64, right bool, m Moment) error {
+func (k *Model) Stepped(byMs int64, right bool, m Moment) error {
 	for _, b := range k.log {
 		if len(b.untrustedAt) == 0 {
 			continue
@@ -191,7 +191,7 @@ func (k *Book) Stepped(byMs int64, right bool, m Moment) error {
 }
 
 // apply applies a batch's cancellations, replacements and message IDs.
-func (k *Book) apply(b *Batch) {
+func (k *Model) apply(b *Batch) {
 	if b.cancels != nil {
 		k.cancel(b.cancels, b.inFlightEnd)
 	}
@@ -218,18 +218,18 @@ func (k *Book) apply(b *Batch) {
 }
 
 // Remember records that the partition log durably holds a record with this message ID.
-func (k *Book) Remember(messageID string) { k.messages[messageID] = nil }
+func (k *Model) Remember(messageID string) { k.messages[messageID] = nil }
 
-func (k *Book) cancel(r *Record, inFlightEnd int64) {
+func (k *Model) cancel(r *Record, inFlightEnd int64) {
 	if !r.cancelled {
 		r.cancelled, r.inFlightEnd = true, inFlightEnd
 	}
 }
 
 // Crashed records the end offset of the partition log after a crash.
-func (k *Book) Crashed(end int64, m Moment) {
+func (k *Model) Crashed(end int64, m Moment) {
 	k.writtenAt = k.writtenAt[:min(int64(len(k.writtenAt)), end)]
-	m.Found = true
+	m.Recovered = true
 	k.Grow(end, m)
 	for _, b := range k.log {
 		b.inFlightEnd = min(b.inFlightEnd, end)
@@ -241,7 +241,7 @@ func (k *Book) Crashed(end int64, m Moment) {
 }
 
 // Lose records that batches were lost in a crash and will not be retried.
-func (k *Book) Lose(lost ...*Batch) {
+func (k *Model) Lose(lost ...*Batch) {
 	for _, b := range lost {
 		b.lost = true
 	}
@@ -250,7 +250,7 @@ func (k *Book) Lose(lost ...*Batch) {
 }
 
 // replay reapplies all batches from the start, which undoes the effects of lost batches.
-func (k *Book) replay() {
+func (k *Model) replay() {
 	clear(k.byScheduleID)
 	maps.DeleteFunc(k.messages, func(_ string, r *Record) bool { return r != nil })
 	for _, b := range k.log {
@@ -264,20 +264,20 @@ func (k *Book) replay() {
 }
 
 // Grow records that the partition log has grown to the offset end.
-func (k *Book) Grow(end int64, m Moment) {
+func (k *Model) Grow(end int64, m Moment) {
 	for int64(len(k.writtenAt)) < end {
 		k.writtenAt = append(k.writtenAt, m)
 	}
 }
 
 // Written returns when an offset of the partition log was written.
-func (k *Book) Written(offset int64) Moment { return k.writtenAt[offset] }
+func (k *Model) Written(offset int64) Moment { return k.writtenAt[offset] }
 
 // End returns the known end offset of the partition log.
-func (k *Book) End() int64 { return int64(len(k.writtenAt)) }
+func (k *Model) End() int64 { return int64(len(k.writtenAt)) }
 
 // Tick records that the server's scheduler may have run at m.
-func (k *Book) Tick(m Moment) error {
+func (k *Model) Tick(m Moment) error {
 	for _, b := range k.log {
 		for _, r := range b.Records {
 			if r.isSettled() {
@@ -297,7 +297,7 @@ func (k *Book) Tick(m Moment) error {
 }
 
 // Committed records that all appended batches are durable and visible to the scheduler's next step.
-func (k *Book) Committed(m Moment) {
+func (k *Model) Committed(m Moment) {
 	for _, b := range k.log {
 		for _, r := range b.Records {
 			if r.armedAt == 0 && r.delivered == 0 {
@@ -309,14 +309,14 @@ func (k *Book) Committed(m Moment) {
 
 // Idle records that the server had no work left at m. It checks that every due record has been
 // delivered or has expired.
-func (k *Book) Idle(m Moment) error {
+func (k *Model) Idle(m Moment) error {
 	held := m.Paused || m.Held
 	for _, b := range k.log {
 		for _, r := range b.Records {
 			if r.isSettled() {
 				continue
 			}
-			if r.Plain && k.Parts {
+			if r.Plain && k.SplitsBatches {
 				if b.partial {
 					continue
 				}
@@ -350,10 +350,10 @@ func (k *Book) Idle(m Moment) error {
 }
 
 // Pending returns lower and upper bounds for the number of pending records. Call it after Idle.
-func (k *Book) Pending() (lower, upper int64) {
+func (k *Model) Pending() (lower, upper int64) {
 	for _, b := range k.log {
 		for _, r := range b.Records {
-			if r.isSettled() || r.Plain && k.Parts {
+			if r.isSettled() || r.Plain && k.SplitsBatches {
 				continue
 			}
 			upper++
@@ -366,7 +366,7 @@ func (k *Book) Pending() (lower, upper int64) {
 }
 
 // Observe checks a delivery below the high watermark. Calls must be in offset order.
-func (k *Book) See(d Delivery, m Moment) error {
+func (k *Model) Observe(d Delivery, m Moment) error {
 	if d.Offset >= int64(len(k.writtenAt)) {
 		return fmt.Errorf("%w: offset %d is beyond the log's end", ErrPhantom, d.Offset)
 	}
@@ -375,12 +375,12 @@ func (k *Book) See(d Delivery, m Moment) error {
 	if r == nil || r.isCancel || r.batch.lost {
 		return fmt.Errorf("%w: %.20q", ErrPhantom, d.Value)
 	}
-	if r.Plain && k.Parts {
+	if r.Plain && k.SplitsBatches {
 		return fmt.Errorf("%w: %.20q has no schedule, but arrived as a delivery with headers %v",
 			ErrContent, d.Value,
 			d.Headers)
 	}
-	if d.Among && !r.mayBeInline() {
+	if d.Inline && !r.mayBeInline() {
 		return fmt.Errorf("%w: %.20q arrived among plain records", ErrContent, d.Value)
 	}
 	position, added, err := r.compare(&d)
@@ -399,7 +399,7 @@ func (k *Book) See(d Delivery, m Moment) error {
 	if err != nil {
 		return err
 	}
-	if d.Among {
+	if d.Inline {
 		k.Delivered++
 		r.delivered++
 		return k.checkProducerOrder(r)
@@ -412,7 +412,8 @@ func (k *Book) See(d Delivery, m Moment) error {
 	}
 	o := order{step: written.Step, dueMin: due, dueMax: due, epoch: epoch, stagingAt: at}
 	if r.delivered == 0 && !r.moved {
-		if len(r.moves) == 0 && !written.Wrong { // otherwise the due and append times are not comparable
+		if len(r.moves) == 0 && !written.ClockWrong {
+			// Otherwise the due and append times are not comparable.
 			o.dueMin = max(due, slices.Min(r.batch.appended))
 		}
 		o.dueMax = max(due, slices.Max(r.batch.appended))
@@ -424,7 +425,7 @@ func (k *Book) See(d Delivery, m Moment) error {
 	if !k.CatchesUp {
 		return r.advance(due, m.NowMs)
 	}
-	if err := r.advance(due, d.MadeMs); err != nil || !r.rescheduling {
+	if err := r.advance(due, d.BatchTimeMs); err != nil || !r.rescheduling {
 		return err
 	}
 	// If a crash delayed some of the records that were due together, they count as delivered at the
@@ -465,7 +466,7 @@ func (r *Record) check(d *Delivery, written Moment, occurrence, due int64) (int6
 		due = r.EarliestDue() // a plain record has no due time header
 	}
 	dues, now := r.dues(), written.NowMs
-	if d.Among { // the due time was checked at the append, even if a crash delayed the write
+	if d.Inline { // the due time was checked at the append, even if a crash delayed the write
 		now = max(now, slices.Max(r.batch.appended))
 	}
 	switch {
@@ -478,13 +479,13 @@ func (r *Record) check(d *Delivery, written Moment, occurrence, due int64) (int6
 		return 0, fmt.Errorf("%w: %.20q has ended before occurrence %d", ErrTwice, d.Value,
 			occurrence)
 	case r.cancelled && d.Offset >= r.inFlightEnd:
-		return 0, fmt.Errorf("%w: %.20q at offset %d, the log ended at %d", ErrKilled, d.Value,
+		return 0, fmt.Errorf("%w: %.20q at offset %d, the log ended at %d", ErrCancelled, d.Value,
 			d.Offset, r.inFlightEnd)
-	case r.expired, r.ExpireMs > 0 && written.NowMs > r.ExpireMs && !written.Found:
+	case r.expired, r.ExpireMs > 0 && written.NowMs > r.ExpireMs && !written.Recovered:
 		return 0, fmt.Errorf("%w: %.20q expired at %d, and the time is %d", ErrExpired, d.Value,
 			r.ExpireMs,
 			written.NowMs)
-	case (written.Paused || written.Held) && !(d.Among && r.batch.acceptedUnpaused):
+	case (written.Paused || written.Held) && !(d.Inline && r.batch.acceptedUnpaused):
 		return 0, fmt.Errorf("%w: %.20q, paused %v, clock distrusted %v", ErrHeldBack, d.Value,
 			written.Paused, written.Held)
 	case !slices.Contains(dues, due) && !r.isBetween(due) && !r.isInherited(due):
@@ -499,7 +500,7 @@ func (r *Record) check(d *Delivery, written Moment, occurrence, due int64) (int6
 
 // checkOrder verifies due order. Once the scheduler knows of a record, no record with a later due
 // time may be delivered before it. Ties are broken by position.
-func (k *Book) checkOrder(r *Record, o order) error {
+func (k *Model) checkOrder(r *Record, o order) error {
 	for i := len(k.orders) - 1; i >= 0 && r.armedAt > 0; i-- {
 		before := k.orders[i]
 		if before.step <= r.armedAt {
@@ -520,7 +521,7 @@ func (k *Book) checkOrder(r *Record, o order) error {
 
 // Find returns the record for a value that the server lists as pending, or an error if it cannot be
 // pending.
-func (k *Book) Find(value string, due int64) (*Record, error) {
+func (k *Model) Find(value string, due int64) (*Record, error) {
 	r := k.byValue[value]
 	switch {
 	case r == nil || r.isCancel || r.batch.lost:
@@ -535,7 +536,7 @@ func (k *Book) Find(value string, due int64) (*Record, error) {
 
 // Cancelled records an operator's successful cancellation. end is the end offset of the partition
 // log before it.
-func (k *Book) Cancelled(r *Record, end int64) {
+func (k *Model) Cancelled(r *Record, end int64) {
 	b := &Batch{cancels: r, inFlightEnd: end}
 	k.log = append(k.log, b)
 	k.apply(b)
@@ -543,7 +544,7 @@ func (k *Book) Cancelled(r *Record, end int64) {
 
 // NotPending checks the server's response that a record is not pending. lost means that the
 // response to an earlier attempt was lost, so the cancellation may already have taken effect.
-func (k *Book) NotPending(r *Record, occurrence int32, cancel, lost bool) error {
+func (k *Model) NotPending(r *Record, occurrence int32, cancel, lost bool) error {
 	if cancel && lost && r.recurs() && occurrence < r.delivered {
 		r.mayEnd = true // the occurrence was in flight, and may have been the last
 		return nil
@@ -560,7 +561,7 @@ func (k *Book) NotPending(r *Record, occurrence int32, cancel, lost bool) error 
 }
 
 // Unsettled describes up to 40 pending records, for a failure message.
-func (k *Book) Unsettled() string {
+func (k *Model) Unsettled() string {
 	var all []string
 	for _, b := range k.log {
 		for _, r := range b.Records {

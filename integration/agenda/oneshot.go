@@ -11,12 +11,12 @@ var ErrLost = errors.New("acknowledged and lost")
 
 // OneShot is a non-recurring scheduled record in any partition of a topic.
 type OneShot struct {
-	Value     string
-	Partition int32
-	DelayMs   int64  // elapsed time after the server accepts the record
-	DueMs     int64  // absolute due time; 0 means that DelayMs applies
-	Name      string // schedule ID; replaces any pending record with this ID in the topic
-	Cancels   bool   // only cancels the pending record with this ID, and is never delivered
+	Value      string
+	Partition  int32
+	DelayMs    int64  // elapsed time after the server accepts the record
+	DueMs      int64  // absolute due time; 0 means that DelayMs applies
+	ScheduleID string // schedule ID; replaces any pending record with this ID in the topic
+	Cancels    bool   // only cancels the pending record with this ID, and is never delivered
 
 	offered         Moment // the first produce attempt
 	acked           Moment // Step is 0 until the record is acknowledged
@@ -60,7 +60,7 @@ func (k *OneShots) predecessors(o *OneShot) (older []*OneShot) {
 		if other == o {
 			break
 		}
-		if o.Name != "" && other.Name == o.Name {
+		if o.ScheduleID != "" && other.ScheduleID == o.ScheduleID {
 			older = append(older, other)
 		}
 	}
@@ -88,7 +88,7 @@ func (k *OneShots) Crashed(partition int32, end int64) {
 }
 
 // Observe checks a delivery. written is when its offset was written.
-func (k *OneShots) See(partition int32, d Delivery, written Moment) error {
+func (k *OneShots) Observe(partition int32, d Delivery, written Moment) error {
 	o := k.byValue[d.Value]
 	switch {
 	case o == nil || o.Cancels || o.Partition != partition:
@@ -96,7 +96,7 @@ func (k *OneShots) See(partition int32, d Delivery, written Moment) error {
 	case o.delivered:
 		return fmt.Errorf("%w: %q", ErrTwice, d.Value)
 	case o.superseded && d.Offset >= o.inFlightEnd:
-		return fmt.Errorf("%w: %q, schedule ID %q", ErrKilled, d.Value, o.Name)
+		return fmt.Errorf("%w: %q, schedule ID %q", ErrCancelled, d.Value, o.ScheduleID)
 	case written.Paused || written.Held:
 		return fmt.Errorf("%w: %q, paused %v, clock distrusted %v", ErrHeldBack, d.Value,
 			written.Paused, written.Held)
@@ -112,11 +112,11 @@ func (k *OneShots) See(partition int32, d Delivery, written Moment) error {
 
 // ClockTrusted records that the clock has been corrected or accepted. Times recorded under the
 // wrong clock are recomputed as if the clock had been right.
-func (k *OneShots) Right(m Moment) {
+func (k *OneShots) ClockTrusted(m Moment) {
 	for _, o := range k.all {
 		for _, then := range []*Moment{&o.offered, &o.acked} {
-			if then.Wrong {
-				then.NowMs, then.Wrong = m.NowMs-(m.PassedMs-then.PassedMs), false
+			if then.ClockWrong {
+				then.NowMs, then.ClockWrong = m.NowMs-(m.PassedMs-then.PassedMs), false
 			}
 		}
 	}
@@ -128,9 +128,9 @@ func (k *OneShots) Right(m Moment) {
 func (o *OneShot) waited(m Moment) int64 {
 	passed, byClock := m.PassedMs-o.offered.PassedMs, m.NowMs-o.offered.NowMs
 	switch {
-	case o.offered.Wrong:
+	case o.offered.ClockWrong:
 		return passed
-	case m.Wrong:
+	case m.ClockWrong:
 		return max(passed, byClock)
 	}
 	return byClock
@@ -182,7 +182,7 @@ func (k *OneShots) Finish() error {
 	if i := slices.IndexFunc(k.all, (*OneShot).isExpected); i >= 0 {
 		return fmt.Errorf("%w: %q of partition %d, schedule ID %q", ErrLost, k.all[i].Value,
 			k.all[i].Partition,
-			k.all[i].Name)
+			k.all[i].ScheduleID)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ type sender struct {
 	index   int // that record's index in its batch
 }
 
-func (k *Book) senderOf(b *Batch) *sender {
+func (k *Model) senderOf(b *Batch) *sender {
 	s := k.senders[b.Sender]
 	if s == nil || b.Sender == nil {
 		s = &sender{}
@@ -34,25 +34,25 @@ func (r *Record) mayBeInline() bool {
 }
 
 // Has reports whether value belongs to a scheduled record.
-func (k *Book) Has(value string) bool {
+func (k *Model) Has(value string) bool {
 	r := k.byValue[value]
 	return r != nil && !r.Plain
 }
 
 // HasPlain reports whether value belongs to a plain record of a mixed batch.
-func (k *Book) HasPlain(value string) bool {
+func (k *Model) HasPlain(value string) bool {
 	r := k.byValue[value]
 	return r != nil && r.Plain
 }
 
 // MarkPartial records that the append of b was interrupted and will not be retried. Its plain
 // records may or may not have been written.
-func (k *Book) Halve(b *Batch) { b.partial = true }
+func (k *Model) MarkPartial(b *Batch) { b.partial = true }
 
 // ObservePlain checks a record that was written directly to the partition log.
-func (k *Book) SeePlain(d Delivery) error {
+func (k *Model) ObservePlain(d Delivery) error {
 	r := k.byValue[d.Value]
-	if !k.Parts {
+	if !k.SplitsBatches {
 		return fmt.Errorf(
 			"%w: %.20q shared a batch with scheduled records, but did not arrive as a delivery",
 			ErrContent, d.Value)
@@ -73,7 +73,7 @@ func (k *Book) SeePlain(d Delivery) error {
 }
 
 // checkProducerOrder verifies that directly written records keep their producer's order.
-func (k *Book) checkProducerOrder(r *Record) error {
+func (k *Model) checkProducerOrder(r *Record) error {
 	s, index := k.senderOf(r.batch), slices.Index(r.batch.Records, r)
 	if r.batch.seq < s.seq || r.batch.seq == s.seq && index < s.index {
 		return fmt.Errorf("%w: %.20q of batch %d of its producer comes after batch %d",

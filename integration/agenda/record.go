@@ -184,7 +184,7 @@ func (r *Record) CancelTooLate() { r.lateCancel = true }
 func (r *Record) MoveTooLate() { r.lateMove = true }
 
 // MoveRequested records that an operator is about to move an occurrence.
-func (r *Record) MoveAsked(occurrence int32, due int64) {
+func (r *Record) MoveRequested(occurrence int32, due int64) {
 	if occurrence == r.delivered {
 		r.moves = with(r.moves, due)
 	}

@@ -56,7 +56,7 @@ func (p *planner) stepped() {
 		p.backMs -= by
 	}
 	if p.once != nil && !p.isUntrusted() {
-		p.once.Right(p.moment())
+		p.once.ClockTrusted(p.moment())
 	}
 }
 

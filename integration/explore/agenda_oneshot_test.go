@@ -75,13 +75,13 @@ func (p *planner) putOnce() {
 		DelayMs: 1 + int64(p.rng.IntN([]int{500, 20_000, 3_000_000}[p.rng.IntN(3)])),
 	}
 	if p.rng.IntN(2) == 0 {
-		o.Name = fmt.Sprint("name", p.rng.IntN(4))
+		o.ScheduleID = fmt.Sprint("name", p.rng.IntN(4))
 		o.Cancels = p.rng.IntN(4) == 0
 	}
-	r := &agenda.Record{Value: o.Value, Key: o.Value, CreatedMs: p.trueMs(), ID: o.Name}
+	r := &agenda.Record{Value: o.Value, Key: o.Value, CreatedMs: p.trueMs(), ID: o.ScheduleID}
 	switch {
 	case o.Cancels:
-		r.ID, r.Cancel = "", o.Name
+		r.ID, r.Cancel = "", o.ScheduleID
 	case p.rng.IntN(3) == 0:
 		o.DueMs = p.trueMs() + o.DelayMs
 		r.DueMs = o.DueMs
@@ -91,7 +91,7 @@ func (p *planner) putOnce() {
 	c := p.retriers[o.Partition]
 	raw := p.encode(&c.writer, []*agenda.Record{r})
 	what := fmt.Sprintf("once %s to %d in %d due %d name %q cancels %v", o.Value, o.Partition, o.DelayMs,
-		o.DueMs-startMs, o.Name, o.Cancels)
+		o.DueMs-startMs, o.ScheduleID, o.Cancels)
 	_, ok := p.send(c, what, func() (*partition.Partition, error) { return p.m.Partition(p.topic, o.Partition) },
 		raw, func() { p.once.Offer(o, p.moment()) })
 	if !ok {

@@ -378,7 +378,7 @@ func (p *planner) sendCommand(
 		due = max(due, p.now()) // later than before if there was an outage
 		unchanged := listed == due || verb == pending.Now && listed <= p.now()
 		if verb != pending.Cancel {
-			r.MoveAsked(int32(at.Occurrence), due)
+			r.MoveRequested(int32(at.Occurrence), due)
 		}
 		var result pending.Result
 		topic := p.topic

@@ -27,7 +27,7 @@ type planner struct {
 
 	values     int
 	next       [partitionCount]batch.Offset // the consumer's next offset
-	models     []*agenda.Book
+	models     []*agenda.Model
 	writers    [partitionCount][]*writer
 	unacked    [partitionCount][]*put // staged batches, in log order
 	plain      [partitionCount]map[string]int64
@@ -116,8 +116,8 @@ func (p *planner) createTopic() (indexErr error) {
 	p.models, p.once = nil, agenda.NewOneShots()
 	for i := range partitionCount {
 		p.retriers[i], p.forwarders[i] = p.newRetrier(), p.newRetrier()
-		p.models = append(p.models, agenda.NewBook())
-		p.models[i].CatchesUp, p.models[i].Parts = true, true
+		p.models = append(p.models, agenda.NewModel())
+		p.models[i].CatchesUp, p.models[i].SplitsBatches = true, true
 		p.unacked[i], p.next[i] = nil, 0
 		p.plain[i], p.reads[i] = map[string]int64{}, map[int64]string{}
 		p.writers[i], p.sent[i] = nil, nil
@@ -144,7 +144,7 @@ func (p *planner) now() int64 {
 func (p *planner) moment() agenda.Moment {
 	return agenda.Moment{
 		Step: p.step, NowMs: p.now(), PassedMs: p.clock.Elapsed().Milliseconds(), BackMs: p.backMs,
-		Paused: p.paused, Held: p.held, Wrong: p.isUntrusted(),
+		Paused: p.paused, Held: p.held, ClockWrong: p.isUntrusted(),
 	}
 }
 
@@ -178,7 +178,7 @@ func (p *planner) readOn(i int32) {
 		next, err := eachRecord(p.fetch(part, p.next[i], 1<<16), func(b *kmsg.RecordBatch, r *kmsg.Record) {
 			d := agenda.Delivery{
 				Offset: b.FirstOffset + int64(r.OffsetDelta), StampMs: b.FirstTimestamp + r.TimestampDelta64,
-				MadeMs: b.FirstTimestamp, Key: string(r.Key), Value: string(r.Value),
+				BatchTimeMs: b.FirstTimestamp, Key: string(r.Key), Value: string(r.Value),
 			}
 			for _, h := range r.Headers {
 				d.Headers = append(d.Headers, agenda.Header{Key: h.Key, Value: string(h.Value)})
@@ -203,19 +203,19 @@ func (p *planner) checkRecord(i int32, d agenda.Delivery, marked bool) {
 	p.reads[i][d.Offset] = d.Value
 	p.keepConsumed(d)
 	if p.once.Has(d.Value) {
-		if err := p.once.See(i, d, p.models[i].Written(d.Offset)); err != nil {
+		if err := p.once.Observe(i, d, p.models[i].Written(d.Offset)); err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, d.Offset, err))
 		}
 		return
 	}
-	if d.Among = !marked; marked || p.models[i].Has(d.Value) {
-		if err := p.models[i].See(d, p.moment()); err != nil {
+	if d.Inline = !marked; marked || p.models[i].Has(d.Value) {
+		if err := p.models[i].Observe(d, p.moment()); err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, d.Offset, err))
 		}
 		return
 	}
 	if p.models[i].HasPlain(d.Value) {
-		if err := p.models[i].SeePlain(d); err != nil {
+		if err := p.models[i].ObservePlain(d); err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, d.Offset, err))
 		}
 		return
@@ -285,7 +285,7 @@ func (p *planner) sendAgain(i int32) {
 			Topic: agendaTopic, Partition: i, ID: u.sentinel, Limit: 1,
 		})
 		p.must(err)
-		p.models[i].Halve(u.b)
+		p.models[i].MarkPartial(u.b)
 		if len(found) == 0 {
 			lost = append(lost, u.b)
 			p.totals[lostBatches]++
