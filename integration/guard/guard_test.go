@@ -13,7 +13,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // TestScenarios runs a few scenarios briefly. It checks availability and the records, but not
 // latency, because other tests run concurrently.
-func TestRows(t *testing.T) {
+func TestScenarios(t *testing.T) {
 	for _, name := range []string{"unread-fetches", "odd-names", "false-counts", "broken-batches"} {
 		t.Run(name, func(t *testing.T) {
 			chosen, err := choose("^" + name + "$")
@@ -44,7 +44,7 @@ func TestMemoryBound(t *testing.T) {
 
 // The server must accept each list request with two entries. If it rejected them as malformed,
 // their scenarios would pass without testing anything.
-func TestDoubledNames(t *testing.T) {
+func TestDuplicateEntries(t *testing.T) {
 	s := harness.Start(t, harness.Options{})
 	c := newNoisyClients(s.Addr(), s.HTTPAddr())
 	for _, l := range slices.Concat(costlyLists(), otherLists()) {
