@@ -75,7 +75,7 @@ func TestANewBrokerWithTheAdvertisedPeerAddressOfAnotherIsRefused(t *testing.T) 
 	s := harness.Prepare(t, harness.Options{
 		Args: harness.BrokerArgs(3, addr, "--join", c.PeerAddrs[0], "--advertised-peer-addr", c.PeerAddrs[1]),
 	})
-	s.Begin()
+	s.Spawn()
 	if code, _ := s.AwaitExit(30 * time.Second); code == 0 ||
 		!strings.Contains(s.Logs(), "broker 2 already advertises the peer address") {
 		t.Errorf("it exits with %d:\n%s", code, s.Logs())

@@ -339,8 +339,8 @@ func forTxnCoordinator() []kmsg.Request {
 
 func (a *adminCluster) coordinators(t *testing.T) {
 	ctx := testContext(t)
-	a.Coordinator(harness.OfGroup, "g") // These two lookups create the internal topics.
-	a.Coordinator(harness.OfTransaction, "g")
+	a.Coordinator(harness.GroupCoordinator, "g") // These two lookups create the internal topics.
+	a.Coordinator(harness.TxnCoordinator, "g")
 	a.AwaitPreferred()
 	topics, err := a.admin.ListTopics(ctx, listedTopic)
 	served := requestAt[*kmsg.ApiVersionsResponse](t, a.Broker(1), &kmsg.ApiVersionsRequest{}).ApiKeys

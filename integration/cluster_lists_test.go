@@ -41,7 +41,7 @@ func TestListsAfterADeath(t *testing.T) {
 		}
 	}
 	c.AwaitInSync()
-	dead := c.Coordinator(harness.OfGroup, "id0")
+	dead := c.Coordinator(harness.GroupCoordinator, "id0")
 	one, other := c.Broker(dead%3+1), c.Broker((dead+1)%3+1)
 	c.Broker(dead).Kill()
 	// The loop does not sleep, because an incomplete list would be visible for only a few

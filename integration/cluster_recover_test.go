@@ -44,7 +44,7 @@ func TestTwoOfThreeDisksAreLost(t *testing.T) {
 	c.Broker(3).Kill()
 	c.Broker(3).Wipe()
 	c.Broker(1).Kill()
-	c.Broker(1).Begin()
+	c.Broker(1).Spawn()
 	d.awaitOutput("1 of 3 up", "cluster status")
 	if status, _ := c.Broker(1).Health(); status != http.StatusServiceUnavailable {
 		t.Errorf("the survivor's health is %d", status)
@@ -60,7 +60,7 @@ func TestTwoOfThreeDisksAreLost(t *testing.T) {
 	write()
 
 	// Broker 2 starts again with its old disk.
-	c.Broker(2).Begin()
+	c.Broker(2).Spawn()
 	if code, _ := c.Broker(2).AwaitExit(time.Minute); code == 0 ||
 		!strings.Contains(c.Broker(2).Logs(), "was declared lost") {
 		t.Errorf("the lost broker ends with code %d", code)

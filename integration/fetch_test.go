@@ -95,7 +95,7 @@ func storedRecords(t *testing.T, addr, topic string, n int) []stored {
 				Record:      r,
 				offset:      b.FirstOffset + int64(r.OffsetDelta),
 				timestampMs: b.FirstTimestamp + r.TimestampDelta64,
-				marked:      b.Attributes&harness.MarkBit != 0,
+				marked:      b.Attributes&harness.DeliveryBit != 0,
 			})
 		}
 	}

@@ -132,7 +132,7 @@ func checkBothLogs(t *testing.T, addr, topic string) {
 	hw := highWatermark(t, dial(t, addr), topic)
 	marked, plain := 0, 0
 	for _, b := range storedBatches(t, addr, topic, int(hw)) {
-		if b.Attributes&harness.MarkBit != 0 {
+		if b.Attributes&harness.DeliveryBit != 0 {
 			marked++
 		} else {
 			plain++

@@ -165,7 +165,7 @@ func awaitCleanup(t *testing.T, addr, topic string) {
 			}
 			for _, b := range batches {
 				next = b.FirstOffset + int64(b.LastOffsetDelta) + 1
-				if b.Attributes&harness.MarkBit != 0 {
+				if b.Attributes&harness.DeliveryBit != 0 {
 					left += int(b.NumRecords)
 				}
 			}

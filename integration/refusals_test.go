@@ -173,7 +173,7 @@ func invalidBatches(nowMs int64) []invalidBatch {
 			kerr.InvalidRecord,
 		},
 		{
-			"the server's mark", with(func(b *harness.Batch) { b.Attributes = harness.MarkBit }), nil,
+			"the server's mark", with(func(b *harness.Batch) { b.Attributes = harness.DeliveryBit }), nil,
 			kerr.InvalidRecord,
 		},
 		{

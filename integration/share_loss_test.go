@@ -87,7 +87,7 @@ func TestShareResetNeedsTheLeader(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	q := newRawQueue(t, c.Broker(1).Addr())
-	findCoordinator := func() { q.c = dial(t, c.Broker(c.Coordinator(harness.OfGroup, q.name)).Addr()) }
+	findCoordinator := func() { q.c = dial(t, c.Broker(c.Coordinator(harness.GroupCoordinator, q.name)).Addr()) }
 	isDone := func() (string, bool) {
 		findCoordinator()
 		got := q.reset(q.name, q.name, 0, 0)

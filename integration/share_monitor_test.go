@@ -28,7 +28,7 @@ func newWatchedQueue(t *testing.T, size int) watchedQueue {
 		return watchedQueue{newShareOperator(t, []*harness.Server{harness.Start(t, harness.Options{Args: args})}), nil}
 	}
 	c := harness.StartCluster(t, size, args...)
-	c.Coordinator(harness.OfGroup, "any")
+	c.Coordinator(harness.GroupCoordinator, "any")
 	c.AwaitPreferred()
 	return watchedQueue{newShareOperator(t, c.Brokers), c}
 }
@@ -115,7 +115,7 @@ func (q watchedQueue) addPartition() {
 func (q watchedQueue) atCoordinator() *rawQueue {
 	addr := q.brokers[0].Addr()
 	if q.cluster != nil {
-		addr = q.cluster.Broker(q.cluster.Coordinator(harness.OfGroup, q.group)).Addr()
+		addr = q.cluster.Broker(q.cluster.Coordinator(harness.GroupCoordinator, q.group)).Addr()
 	}
 	return &rawQueue{t: q.t, addr: addr, name: q.group, c: dial(q.t, addr)}
 }
@@ -192,7 +192,7 @@ func TestShareLagIsUnknownWithoutALeader(t *testing.T) {
 	q.put("a", "b", "c")
 	q.must("share", "reset", q.group, "--topic", q.topic, "--to-earliest")
 	q.awaitLag(3) // The coordinator has a replica of only one partition.
-	coordinator, lost := q.cluster.Coordinator(harness.OfGroup, q.group), int32(0)
+	coordinator, lost := q.cluster.Coordinator(harness.GroupCoordinator, q.group), int32(0)
 	if q.cluster.Leader(q.topic, lost) == coordinator {
 		lost++
 	}

@@ -184,7 +184,7 @@ func TestShareOperator(t *testing.T) {
 			} else {
 				c := harness.StartCluster(t, size, args...)
 				// This lookup creates the first topic, and with it the Raft groups.
-				c.Coordinator(harness.OfGroup, "any")
+				c.Coordinator(harness.GroupCoordinator, "any")
 				c.AwaitPreferred() // A later leadership transfer would drop the record locks.
 				brokers = c.Brokers
 			}

@@ -17,7 +17,7 @@ func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
-	c.Coordinator(harness.OfGroup, d.group)
+	c.Coordinator(harness.GroupCoordinator, d.group)
 	c.AwaitPreferred()
 	backlog := make([]*kgo.Record, 1000)
 	for i := range backlog {
@@ -59,7 +59,7 @@ func TestALongJobDoesNotHoldUpThePreferredLeader(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
-	c.Coordinator(harness.OfGroup, d.group)
+	c.Coordinator(harness.GroupCoordinator, d.group)
 	c.AwaitPreferred()
 	node := c.Leader(d.topic, 0)
 	c.Broker(node).Stop()

@@ -23,7 +23,7 @@ func TestShareWorkerFollowsItsCoordinator(t *testing.T) {
 		"--group-share-heartbeat-interval", "200ms")
 	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()
-	node := c.Coordinator(harness.OfGroup, d.group)
+	node := c.Coordinator(harness.GroupCoordinator, d.group)
 	const job = "echo job of partition $CHRONOS_JOB_PARTITION >&2"
 	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", job)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -57,7 +57,7 @@ func (b *bench) startCluster(s server, r row) (*target, error) {
 	}
 	t := &target{server: s, addr: brokers[0].addr, dir: brokers[0].dir, brokers: []*target{}}
 	for _, n := range brokers {
-		if n.Process, err = n.launch.Begin(); err != nil {
+		if n.Process, err = n.launch.Spawn(); err != nil {
 			return nil, errors.Join(err, killAndRemove(t))
 		}
 		t.brokers = append(t.brokers, n)

@@ -183,7 +183,7 @@ func (p *planner) readOn(i int32) {
 			for _, h := range r.Headers {
 				d.Headers = append(d.Headers, agenda.Header{Key: h.Key, Value: string(h.Value)})
 			}
-			p.checkRecord(i, d, b.Attributes&harness.MarkBit != 0)
+			p.checkRecord(i, d, b.Attributes&harness.DeliveryBit != 0)
 		})
 		if err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, p.next[i], err))

@@ -43,7 +43,7 @@ func TestClients(t *testing.T) {
 		w.create(k.name)
 		w.create(k.name + "-txn")
 		var err error
-		k.Process, err = k.launch.Begin()
+		k.Process, err = k.launch.Spawn()
 		w.must(err)
 		t.Cleanup(k.Kill)
 	}

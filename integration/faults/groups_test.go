@@ -23,7 +23,7 @@ import (
 // loseCoordinators kills the coordinator of the readers group during commits and during a
 // rebalance. It then kills the copier's transaction coordinator.
 func loseCoordinators(w *world) {
-	coordinator := func() int32 { return w.Coordinator(harness.OfGroup, readers) }
+	coordinator := func() int32 { return w.Coordinator(harness.GroupCoordinator, readers) }
 	member, generation := w.reader.GroupMetadata()
 	w.killAndRestart(coordinator())
 	if now, _ := w.reader.GroupMetadata(); now != member {
@@ -51,7 +51,7 @@ func loseCoordinators(w *world) {
 	}
 	w.Broker(node).Up()
 	w.awaitHealthy()
-	w.killAndRestart(w.Coordinator(harness.OfTransaction, copier))
+	w.killAndRestart(w.Coordinator(harness.TxnCoordinator, copier))
 }
 
 const (
@@ -92,7 +92,7 @@ func loseConsumers(w *world) {
 		Binary: self, Args: []string{path}, Env: []string{consumerEnv + "=" + strings.Join(w.Addrs(), ",")},
 	}
 	start := func() *harness.Process {
-		p, err := launch.Begin()
+		p, err := launch.Spawn()
 		w.must(err)
 		return p
 	}

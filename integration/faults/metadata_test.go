@@ -134,7 +134,7 @@ func killInSnapshot(w *world) {
 	w.logStep("broker %d has missed %d commands", node, last)
 	w.killAtSnapshot(s)
 	for range *rounds {
-		s.Begin()
+		s.Spawn()
 		time.Sleep(upTo(w, killWithin))
 		s.Kill()
 	}
@@ -149,7 +149,7 @@ func killInSnapshot(w *world) {
 func (w *world) killAtSnapshot(s *harness.Server) {
 	path := filepath.Join(s.DataDir(), "metadata/snapshot")
 	old, _ := os.ReadFile(path) // The broker may have no snapshot yet.
-	s.Begin()
+	s.Spawn()
 	for deadline := time.Now().Add(*timeout); time.Now().Before(deadline); time.Sleep(100 * time.Microsecond) {
 		_, noDraft := os.Stat(path + ".tmp")
 		if now, _ := os.ReadFile(path); noDraft == nil || string(now) != string(old) {
@@ -181,7 +181,7 @@ func (w *world) awaitCount(node int32, topic string, n int) {
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: counters},
 	}
 	w.await(func() error {
-		resp, err := harness.Ask[*kmsg.DescribeConfigsResponse](w.Broker(node).Addr(), req, requestTimeout)
+		resp, err := harness.RoundTrip[*kmsg.DescribeConfigsResponse](w.Broker(node).Addr(), req, requestTimeout)
 		if err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ func killAll(w *world) {
 	}
 	w.logStep("all are killed, and all but broker %d start", last)
 	for _, node := range othersThan(last) {
-		w.Broker(node).Begin()
+		w.Broker(node).Spawn()
 	}
 	for _, node := range othersThan(last) {
 		w.Broker(node).AwaitUp()
@@ -92,7 +92,7 @@ func wipeDisk(w *world) {
 
 func (w *world) dial(node int32) *harness.Conn {
 	w.Helper()
-	conn, err := harness.DialWithin(w.Broker(node).Addr(), *timeout)
+	conn, err := harness.DialTimeout(w.Broker(node).Addr(), *timeout)
 	w.must(err)
 	w.Cleanup(func() { _ = conn.Close() })
 	_, err = conn.Do(kmsg.NewPtrApiVersionsRequest()) // Make sure that the broker has accepted the connection.

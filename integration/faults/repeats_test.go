@@ -24,7 +24,7 @@ const (
 func (w *world) sendWithRetries(find func() int32, req kmsg.Request) (resp kmsg.Response, codeErr error) {
 	w.Helper()
 	w.await(func() (err error) {
-		if resp, err = harness.Ask[kmsg.Response](w.Broker(find()).Addr(), req, *timeout); err != nil {
+		if resp, err = harness.RoundTrip[kmsg.Response](w.Broker(find()).Addr(), req, *timeout); err != nil {
 			return err
 		}
 		codeErr = kerr.ErrorForCode(codeOf(resp))
@@ -127,7 +127,7 @@ func repeatBatches(w *world) {
 // The second transaction aborts, and none of its records may be visible (KIP-890).
 func repeatTransaction(w *world) {
 	w.create(rawName)
-	coordinator := func() int32 { return w.Coordinator(harness.OfTransaction, rawName) }
+	coordinator := func() int32 { return w.Coordinator(harness.TxnCoordinator, rawName) }
 	producer := w.initProducer(coordinator, new(rawName))
 	produce := func(number int, epoch int16, sequence int32) kmsg.Request {
 		b := harness.PlainBatch(dueIn(0), harness.Record(valueOf(history.Key{Number: number}, 0)))

@@ -27,7 +27,7 @@ func (w *world) readReplica(node int32, topic string, partition int32) (r replic
 	for next, epoch := int64(0), int32(0); ; {
 		req := harness.FetchRequest(topic, next, fetchBytes, 0)
 		req.Rack, req.IsolationLevel, req.Topics[0].Partitions[0].Partition = fmt.Sprint("r", node), 1, partition
-		resp, err := harness.Ask[*kmsg.FetchResponse](w.Broker(node).Addr(), req, *timeout)
+		resp, err := harness.RoundTrip[*kmsg.FetchResponse](w.Broker(node).Addr(), req, *timeout)
 		if err != nil {
 			return r, err
 		}

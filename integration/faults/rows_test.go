@@ -78,9 +78,9 @@ func TestRows(t *testing.T) {
 // open transaction with offsets and no client.
 func TestCopierEndsWhatWasLeftOpen(t *testing.T) {
 	w := newWorld(t, loopback)
-	former := w.initProducer(func() int32 { return w.Coordinator(harness.OfTransaction, copier) }, new(copier))
+	former := w.initProducer(func() int32 { return w.Coordinator(harness.TxnCoordinator, copier) }, new(copier))
 	_, err := w.sendWithRetries(func() int32 {
-		return w.Coordinator(harness.OfGroup, copier)
+		return w.Coordinator(harness.GroupCoordinator, copier)
 	}, &kmsg.TxnOffsetCommitRequest{
 		Version: 5, TransactionalID: copier, Group: copier, Generation: -1,
 		ProducerID: former.ProducerID, ProducerEpoch: former.ProducerEpoch,

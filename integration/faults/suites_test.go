@@ -32,8 +32,8 @@ func (w *world) runSuites(binary string) {
 	roles := map[string]func(topic string) int32{
 		"metadata":    func(string) int32 { return w.Controller() },
 		"leader":      func(topic string) int32 { return w.Leader(topic, 0) },
-		"group":       func(topic string) int32 { return w.Coordinator(harness.OfGroup, topic) },
-		"transaction": func(topic string) int32 { return w.Coordinator(harness.OfTransaction, topic) },
+		"group":       func(topic string) int32 { return w.Coordinator(harness.GroupCoordinator, topic) },
+		"transaction": func(topic string) int32 { return w.Coordinator(harness.TxnCoordinator, topic) },
 	}
 	kills, lines := map[string]int{}, bufio.NewScanner(out)
 	for lines.Scan() {
@@ -96,7 +96,7 @@ func (w *world) awaitStable() {
 // checkStable checks that a broker has loaded its groups, lists only live brokers, and reports each
 // live preferred replica as the leader.
 func checkStable(addr string, living []int32) error {
-	groups, err := harness.Ask[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(), requestTimeout)
+	groups, err := harness.RoundTrip[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(), requestTimeout)
 	if err != nil {
 		return err
 	}

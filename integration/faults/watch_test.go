@@ -104,7 +104,8 @@ func endsOf(addr, topic string, of ...partitionEpoch) map[int32]int64 {
 		})
 	}
 	ends := map[int32]int64{}
-	if resp, err := harness.Ask[*kmsg.ListOffsetsResponse](addr, req, requestTimeout); err == nil && len(resp.Topics) > 0 {
+	if resp, err := harness.RoundTrip[*kmsg.ListOffsetsResponse](addr, req, requestTimeout); err == nil &&
+		len(resp.Topics) > 0 {
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode == 0 {
 				ends[p.Partition] = p.Offset

@@ -98,9 +98,9 @@ func (w *world) killUnderWorkers(workers []*worker) {
 	roles := map[string]func() int32{"the metadata": w.Controller}
 	for _, k := range workers {
 		roles["partition 0 of "+k.name] = func() int32 { return w.Leader(k.name, 0) }
-		roles["the group "+k.name] = func() int32 { return w.Coordinator(harness.OfGroup, k.name) }
+		roles["the group "+k.name] = func() int32 { return w.Coordinator(harness.GroupCoordinator, k.name) }
 		if !k.lacksTransactions {
-			roles["the transactions of "+k.name] = func() int32 { return w.Coordinator(harness.OfTransaction, k.name) }
+			roles["the transactions of "+k.name] = func() int32 { return w.Coordinator(harness.TxnCoordinator, k.name) }
 		}
 	}
 	for len(roles) > 0 {
@@ -133,7 +133,7 @@ func (w *world) verifyWorker(k *worker) {
 	k.Kill()
 	reported := k.reported()
 	if !k.lacksTransactions { // Abort any transaction that the worker left open.
-		w.initProducer(func() int32 { return w.Coordinator(harness.OfTransaction, k.name) }, &k.name)
+		w.initProducer(func() int32 { return w.Coordinator(harness.TxnCoordinator, k.name) }, &k.name)
 	}
 	plain, committed := w.awaitNumbers(k.name, reported["acked"]), w.awaitNumbers(k.name+"-txn", reported["committed"])
 	if !k.mayRepeat {

@@ -18,8 +18,8 @@ const (
 	batchCRCAt       = 17
 	batchCRCFrom     = 21
 
-	CodecBits = int16(0x7)     // which codec the records are compressed with
-	MarkBit   = int16(1 << 14) // set only by the server, on batches of scheduled deliveries
+	CodecBits   = int16(0x7)     // which codec the records are compressed with
+	DeliveryBit = int16(1 << 14) // set only by the server, on batches of scheduled deliveries
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -15,7 +15,7 @@ func TestBatchRoundTrip(t *testing.T) {
 	}
 	for _, codec := range codecs {
 		b := PlainBatch(1234, Record("one", "name", "value"), Record(""), Record("three"))
-		b.Codec, b.Attributes = codec, MarkBit
+		b.Codec, b.Attributes = codec, DeliveryBit
 		raw, err := b.Encode()
 		if err != nil {
 			t.Fatal(err)
@@ -27,7 +27,7 @@ func TestBatchRoundTrip(t *testing.T) {
 		t.Fatalf("%d batches, %v; want %d", len(batches), err, len(codecs))
 	}
 	for i, b := range batches {
-		if b.Attributes != MarkBit|int16(codecs[i]) || b.MaxTimestamp != 1234 {
+		if b.Attributes != DeliveryBit|int16(codecs[i]) || b.MaxTimestamp != 1234 {
 			t.Errorf("batch %d has attributes %x and time %d", i, b.Attributes, b.MaxTimestamp)
 		}
 		records, err := Records(b)

@@ -81,7 +81,7 @@ func (c *Cluster) UpAll() {
 		return s.process != nil
 	})
 	for _, s := range down {
-		s.Begin()
+		s.Spawn()
 	}
 	for _, s := range down {
 		s.AwaitUp()

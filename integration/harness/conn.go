@@ -30,10 +30,10 @@ type Conn struct {
 }
 
 // Dial connects to a server.
-func Dial(addr string) (*Conn, error) { return DialWithin(addr, connTimeout) }
+func Dial(addr string) (*Conn, error) { return DialTimeout(addr, connTimeout) }
 
 // DialTimeout is like Dial, with a custom timeout for the dial and for each read and write.
-func DialWithin(addr string, timeout time.Duration) (*Conn, error) {
+func DialTimeout(addr string, timeout time.Duration) (*Conn, error) {
 	c, err := net.DialTimeout("tcp", addr, timeout)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
@@ -47,9 +47,9 @@ func DialWithin(addr string, timeout time.Duration) (*Conn, error) {
 }
 
 // RoundTrip sends one request on a new connection and returns the response, of type R.
-func Ask[R kmsg.Response](addr string, req kmsg.Request, timeout time.Duration) (R, error) {
+func RoundTrip[R kmsg.Response](addr string, req kmsg.Request, timeout time.Duration) (R, error) {
 	var none R
-	c, err := DialWithin(addr, timeout)
+	c, err := DialTimeout(addr, timeout)
 	if err != nil {
 		return none, err
 	}

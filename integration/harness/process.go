@@ -49,7 +49,7 @@ type Process struct {
 
 // Start runs the program and waits until it is ready. On an error the program is killed.
 func (l Launch) Start() (*Process, error) {
-	p, err := l.Begin()
+	p, err := l.Spawn()
 	if err == nil {
 		err = p.AwaitReady()
 	}
@@ -60,7 +60,7 @@ func (l Launch) Start() (*Process, error) {
 }
 
 // Spawn starts the program without waiting for it to become ready.
-func (l Launch) Begin() (*Process, error) {
+func (l Launch) Spawn() (*Process, error) {
 	p := &Process{launch: l, logs: &logBuffer{}, exited: make(chan struct{})}
 	p.cmd = exec.Command(l.Binary, l.Args...)
 	p.cmd.SysProcAttr = newGroup()

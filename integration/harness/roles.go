@@ -23,8 +23,8 @@ type CoordinatorKind int8
 
 // The values match Kafka's.
 const (
-	OfGroup CoordinatorKind = iota
-	OfTransaction
+	GroupCoordinator CoordinatorKind = iota
+	TxnCoordinator
 )
 
 // Eventually calls try until it succeeds. After the timeout it returns the last error.
@@ -43,7 +43,7 @@ func Metadata(addr string, topics ...string) (*kmsg.MetadataResponse, error) {
 	for _, topic := range topics {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
 	}
-	return Ask[*kmsg.MetadataResponse](addr, req, queryTimeout)
+	return RoundTrip[*kmsg.MetadataResponse](addr, req, queryTimeout)
 }
 
 // Leader returns the node that leads a partition.
@@ -81,7 +81,7 @@ func (c *Cluster) Coordinator(kind CoordinatorKind, key string) int32 {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.Version, req.CoordinatorType, req.CoordinatorKey = 3, int8(kind), key
 	return c.awaitMajority("the coordinator of "+key, func(addr string) (int32, error) {
-		found, err := Ask[*kmsg.FindCoordinatorResponse](addr, req, queryTimeout)
+		found, err := RoundTrip[*kmsg.FindCoordinatorResponse](addr, req, queryTimeout)
 		if err != nil {
 			return 0, err
 		}

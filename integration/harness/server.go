@@ -94,7 +94,7 @@ func (s *Server) Process() *Process { return s.process }
 // Up starts the server, which must be down, on its data and addresses.
 func (s *Server) Up() {
 	s.tb.Helper()
-	s.Begin()
+	s.Spawn()
 	s.AwaitUp()
 }
 
@@ -110,7 +110,7 @@ func (s *Server) AwaitUp() {
 // then down.
 func (s *Server) TryUp() error {
 	s.tb.Helper()
-	s.Begin()
+	s.Spawn()
 	err := s.process.AwaitReady()
 	if err != nil {
 		s.down()
@@ -119,12 +119,12 @@ func (s *Server) TryUp() error {
 }
 
 // Spawn starts the server's process without waiting for it to become ready.
-func (s *Server) Begin() {
+func (s *Server) Spawn() {
 	s.tb.Helper()
 	if s.process != nil {
 		s.tb.Fatal("the server is up already")
 	}
-	p, err := s.launch.Begin()
+	p, err := s.launch.Spawn()
 	if err != nil {
 		s.tb.Fatalf("start the server: %v", err)
 	}

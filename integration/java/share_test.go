@@ -41,7 +41,7 @@ func TestShareTools(t *testing.T) {
 	t.Run("three brokers", func(t *testing.T) {
 		b.Cluster = harness.StartCluster(t, 3, shareFlags...)
 		b.shareSteps(t, func(step int) {
-			victims := []int32{b.Leader("jobs", 0), b.Coordinator(harness.OfGroup, "workers")}
+			victims := []int32{b.Leader("jobs", 0), b.Coordinator(harness.GroupCoordinator, "workers")}
 			if step > 0 {
 				b.Broker(victims[step-1]).Restart()
 			}

@@ -58,6 +58,6 @@ func TestProducerOutlastsABroker(t *testing.T) {
 		}
 	}
 	ask(known)
-	c.Broker(c.Coordinator(harness.OfTransaction, "id-0")).Kill()
+	c.Broker(c.Coordinator(harness.TxnCoordinator, "id-0")).Kill()
 	ask(all)
 }

@@ -82,7 +82,7 @@ func workUnderKills(t *testing.T, p program) {
 
 // victimOf returns the coordinator in round 0, and later the leader of a partition: if possible, not the coordinator.
 func victimOf(c *harness.Cluster, round int32) int32 {
-	coordinator := c.Coordinator(harness.OfGroup, queueName)
+	coordinator := c.Coordinator(harness.GroupCoordinator, queueName)
 	if round == 0 {
 		return coordinator
 	}
