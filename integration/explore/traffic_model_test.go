@@ -33,7 +33,7 @@ type traffic struct {
 // response is an acknowledgement that has not been reported to the oracle yet.
 type response struct {
 	s *sent
-	a oracle.Answer
+	a oracle.Response
 }
 
 var decompressor = kgo.DefaultDecompressor()
@@ -115,8 +115,8 @@ func (tr *traffic) idle() {
 	}
 }
 
-func (tr *traffic) marks(p *partition.Partition) oracle.Marks {
-	return oracle.Marks{
+func (tr *traffic) marks(p *partition.Partition) oracle.Watermarks {
+	return oracle.Watermarks{
 		Start: int64(p.LogStart()), HighWatermark: int64(p.HighWatermark()), End: int64(p.LogEnd()),
 		NowMs: tr.wallMs(),
 	}
@@ -193,5 +193,5 @@ func (tr *traffic) finish() {
 	tr.noError(tr.oracle.Finish())
 	tr.compareIndex()
 	tr.checkIdleRestarts(func() { tr.cutNow(0) })
-	tr.totals[deliveries] = tr.oracle.Shown()
+	tr.totals[deliveries] = tr.oracle.Delivered()
 }

@@ -63,7 +63,7 @@ func (o *outbox) collect(tr *traffic, partition int32) {
 		if p, err := tr.m.Partition(tr.topic, partition); err == nil && !tr.isDeposed() {
 			hw = int64(p.HighWatermark())
 		}
-		tr.responses = append(tr.responses, response{s: s, a: oracle.Answer{
+		tr.responses = append(tr.responses, response{s: s, a: oracle.Response{
 			Base: int64(r.BaseOffset), HighWatermark: hw, Step: tr.step,
 		}})
 		o.queue = o.queue[1:]
@@ -152,7 +152,7 @@ func (tr *traffic) produce() {
 func (tr *traffic) offer(p *producer, i int32, s *sent) {
 	before := s.b.Offers()
 	withdraw := func() {
-		if !s.b.HasParts() { // One part of a split batch may have been stored.
+		if !s.b.MayBeSplit() { // One part of a split batch may have been stored.
 			tr.oracle.Withdraw(s.b, before)
 		}
 	}
@@ -174,7 +174,7 @@ func (tr *traffic) offer(p *producer, i int32, s *sent) {
 		case tr.isFull(err):
 			tr.totals[fullDisks]++
 			withdraw()
-			if i := slices.Index(tr.producers[:], p); p.id < 0 && s.b.HasParts() {
+			if i := slices.Index(tr.producers[:], p); p.id < 0 && s.b.MayBeSplit() {
 				tr.producers[i] = nil // Its retry would duplicate the part that was stored.
 			}
 			return nil
@@ -261,7 +261,7 @@ func (tr *traffic) retry() {
 			if err != nil {
 				return err
 			}
-			tr.responses = append(tr.responses, response{s: s, a: oracle.Answer{
+			tr.responses = append(tr.responses, response{s: s, a: oracle.Response{
 				Base: int64(r.BaseOffset), HighWatermark: int64(tr.partition(i).HighWatermark()), Step: tr.step,
 			}})
 		}

@@ -64,13 +64,13 @@ func (o *Oracle) Step() int64 {
 }
 
 // Watermarks holds a partition's offsets after a step.
-type Marks struct {
+type Watermarks struct {
 	Start, HighWatermark, End int64
 	NowMs                     int64 // the server's clock during the step
 }
 
 // Observe records a partition's offsets after a step. None may decrease while the server runs.
-func (o *Oracle) Observe(id int32, m Marks) error {
+func (o *Oracle) Observe(id int32, m Watermarks) error {
 	p := o.partition(id)
 	switch {
 	case m.End < int64(len(p.cells)):
@@ -81,7 +81,7 @@ func (o *Oracle) Observe(id int32, m Marks) error {
 			m.HighWatermark)
 	case m.HighWatermark > m.End || m.Start > m.HighWatermark:
 		return fmt.Errorf("%w: partition %d starts at %d, has high watermark %d and ends at %d",
-			ErrAnswer, id, m.Start, m.HighWatermark, m.End)
+			ErrResponse, id, m.Start, m.HighWatermark, m.End)
 	}
 	p.grow(m.End, cell{step: o.step, nowMs: m.NowMs})
 	p.hw = m.HighWatermark
@@ -113,7 +113,7 @@ func (p *partition) advanceStart(id int32, start int64) error {
 
 // Opened records a partition's leader epoch and offsets after a start, whether or not the server
 // had crashed.
-func (o *Oracle) Opened(id int32, epoch int32, m Marks) error {
+func (o *Oracle) Opened(id int32, epoch int32, m Watermarks) error {
 	p := o.partition(id)
 	if epoch <= p.epoch {
 		return fmt.Errorf("%w: the leader epoch of partition %d is %d, and was %d in the previous run",
@@ -130,7 +130,7 @@ func (o *Oracle) Opened(id int32, epoch int32, m Marks) error {
 }
 
 // Delivered returns the number of scheduled records that consumers have read.
-func (o *Oracle) Shown() int64 { return o.delivered }
+func (o *Oracle) Delivered() int64 { return o.delivered }
 
 // Pending returns how many acknowledged records wait for their due time.
 func (o *Oracle) Pending() int { return len(o.pending) }

@@ -39,7 +39,7 @@ func TestOracleRefuses(t *testing.T) {
 	}
 	for _, rule := range []error{
 		nil, ErrLost, ErrTwice, ErrEarly, ErrLate, ErrChanged, ErrNotDense, ErrWentBack, ErrOrder, ErrHole,
-		ErrDueOrder, ErrAnswer, ErrPhantom, ErrContent, ErrBadBatch, ErrPosition, ErrUnreadKey,
+		ErrDueOrder, ErrResponse, ErrPhantom, ErrContent, ErrBadBatch, ErrPosition, ErrValueNotUnique,
 	} {
 		if !broken[rule] {
 			t.Errorf("no history ends in %v", rule)

@@ -18,7 +18,7 @@ func (r *Record) checkOrder(isDelivery bool) error {
 	b := r.batch
 	q := b.session.partitions[b.Partition]
 	if isDelivery {
-		if b.HasParts() && r.dueNow() {
+		if b.MayBeSplit() && r.dueNow() {
 			return fmt.Errorf("%w: %s was due immediately, but is not among the plain records of its batch",
 				ErrOrder, r)
 		}

@@ -52,7 +52,7 @@ func (o *Oracle) Read(id int32, from int64, raw []byte) (next int64, err error) 
 	}
 	if next > p.hw {
 		return from, fmt.Errorf("%w: partition %d returned offset %d, but its high watermark is %d",
-			ErrAnswer,
+			ErrResponse,
 			id, next-1, p.hw)
 	}
 	p.protected = max(p.protected, next)
@@ -62,7 +62,7 @@ func (o *Oracle) Read(id int32, from int64, raw []byte) (next int64, err error) 
 // checkRecord checks one fetched record and adds it to the history.
 func (o *Oracle) checkRecord(p *partition, id int32, b *fetchedBatch, s *fetchedRecord) error {
 	if s.offset >= int64(len(p.cells)) {
-		return fmt.Errorf("%w: the record is beyond the log end offset %d", ErrAnswer, len(p.cells))
+		return fmt.Errorf("%w: the record is beyond the log end offset %d", ErrResponse, len(p.cells))
 	}
 	c := &p.cells[s.offset]
 	digest := s.digest(b.isDelivery)
@@ -119,7 +119,7 @@ func (o *Oracle) checkDelivery(p *partition, r *Record, s *fetchedRecord, isDeli
 	switch {
 	case r.Wait == Plain || !b.mayBeStaged():
 		return fmt.Errorf("%w: %s should not have been staged, but was read as a delivery", ErrContent, r)
-	case !isDelivery && !b.HasParts():
+	case !isDelivery && !b.MayBeSplit():
 		return fmt.Errorf("%w: %s is not from a mixed batch, but lacks the delivery attribute",
 			ErrContent, r)
 	}

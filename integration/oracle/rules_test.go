@@ -161,7 +161,7 @@ var orderScenarios = scenarios{
 }
 
 var responseScenarios = scenarios{
-	"duplicate: the retry gets a different offset": {ErrAnswer, func(p *scenario) {
+	"duplicate: the retry gets a different offset": {ErrResponse, func(p *scenario) {
 		a, b := plain("a"), plain("b")
 		first := p.send(a)
 		p.send(b)
@@ -169,41 +169,41 @@ var responseScenarios = scenarios{
 		p.ack(first, 0)
 		p.ack(first, 1)
 	}},
-	"duplicate: the retry of a staged batch gets an offset": {ErrAnswer, func(p *scenario) {
+	"duplicate: the retry of a staged batch gets an offset": {ErrResponse, func(p *scenario) {
 		b := p.send(until("x", 2000))
 		p.ack(b, -1)
 		p.ack(b, 0)
 	}},
-	"response: the offset of another record": {ErrAnswer, func(p *scenario) {
+	"response: the offset of another record": {ErrResponse, func(p *scenario) {
 		a, b := plain("a"), plain("b")
 		first := p.send(a)
 		p.send(b)
 		p.store(2, direct(0, fetched(a)), direct(1, fetched(b)))
 		p.ack(first, 1)
 	}},
-	"response: above the high watermark": {ErrAnswer, func(p *scenario) {
+	"response: above the high watermark": {ErrResponse, func(p *scenario) {
 		p.ack(p.send(plain("a")), 0)
 	}},
-	"response: before an already due record is readable": {ErrAnswer, func(p *scenario) {
+	"response: before an already due record is readable": {ErrResponse, func(p *scenario) {
 		p.ack(p.send(until("x", 900)), -1)
 	}},
-	"response: a plain batch as if it were staged": {ErrAnswer, func(p *scenario) {
+	"response: a plain batch as if it were staged": {ErrResponse, func(p *scenario) {
 		p.ack(p.send(plain("a")), -1)
 	}},
-	"response: a scheduled batch as if it were plain": {ErrAnswer, func(p *scenario) {
+	"response: a scheduled batch as if it were plain": {ErrResponse, func(p *scenario) {
 		p.ack(p.send(until("x", 2000)), 0)
 	}},
-	"response: a refused batch is acknowledged": {ErrAnswer, func(p *scenario) {
+	"response: a refused batch is acknowledged": {ErrResponse, func(p *scenario) {
 		b := p.send(until("x", 2000))
 		p.event(p.o.Refuse(b))
 		p.ack(b, -1)
 	}},
-	"response: an acknowledged batch is refused": {ErrAnswer, func(p *scenario) {
+	"response: an acknowledged batch is refused": {ErrResponse, func(p *scenario) {
 		b := p.send(until("x", 2000))
 		p.ack(b, -1)
 		p.event(p.o.Refuse(b))
 	}},
-	"response: a fetch goes above the high watermark": {ErrAnswer, func(p *scenario) {
+	"response: a fetch goes above the high watermark": {ErrResponse, func(p *scenario) {
 		a := plain("a")
 		p.send(a)
 		p.step = p.o.Step()
@@ -211,7 +211,7 @@ var responseScenarios = scenarios{
 		p.event(p.o.Observe(0, p.watermarks()))
 		p.read(0, direct(0, fetched(a)))
 	}},
-	"response: the high watermark is above the log's end": {ErrAnswer, func(p *scenario) {
+	"response: the high watermark is above the log's end": {ErrResponse, func(p *scenario) {
 		p.hw = 1
 		p.event(p.o.Observe(0, p.watermarks()))
 	}},
@@ -263,7 +263,7 @@ var contentScenarios = scenarios{
 		p.send(a, x)
 		p.store(1, delivery(0, asDelivery(a, "1.0.0")))
 	}},
-	"response: a plain record beside a scheduled one is not there": {ErrAnswer, func(p *scenario) {
+	"response: a plain record beside a scheduled one is not there": {ErrResponse, func(p *scenario) {
 		p.ack(p.send(plain("a"), until("x", 2000)), -1)
 	}},
 	"content: a plain record in a delivery batch": {ErrContent, func(p *scenario) {
@@ -318,7 +318,7 @@ var contentScenarios = scenarios{
 		raw[headBytes-1] = 2
 		p.store(1, seal(raw))
 	}},
-	"test mistake: two records with one value": {ErrUnreadKey, func(p *scenario) {
+	"test mistake: two records with one value": {ErrValueNotUnique, func(p *scenario) {
 		p.send(plain("a"))
 		p.send(plain("a"))
 	}},

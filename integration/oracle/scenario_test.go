@@ -40,8 +40,8 @@ func (p *scenario) event(err error) {
 	p.err = err
 }
 
-func (p *scenario) watermarks() Marks {
-	return Marks{Start: p.start, HighWatermark: p.hw, End: p.end, NowMs: p.now}
+func (p *scenario) watermarks() Watermarks {
+	return Watermarks{Start: p.start, HighWatermark: p.hw, End: p.end, NowMs: p.now}
 }
 
 // open starts the server with a leader epoch one higher.
@@ -81,7 +81,7 @@ func (p *scenario) send(records ...*Record) *Batch {
 
 func (p *scenario) ack(b *Batch, base int64) {
 	p.t.Helper()
-	p.event(p.o.Ack(b, Answer{Base: base, HighWatermark: p.hw, Step: p.step}))
+	p.event(p.o.Ack(b, Response{Base: base, HighWatermark: p.hw, Step: p.step}))
 }
 
 // read simulates a fetch that returns the batches.

@@ -111,7 +111,7 @@ func (o *Oracle) Send(s *Session, partition int32, records []*Record) (*Batch, e
 	for i, r := range records {
 		r.batch, r.index, r.offset = b, i, -1
 		if o.values[string(r.Value)] != nil {
-			return nil, fmt.Errorf("%w: %q", ErrUnreadKey, r.Value)
+			return nil, fmt.Errorf("%w: %q", ErrValueNotUnique, r.Value)
 		}
 		o.values[string(r.Value)] = r
 	}
@@ -147,11 +147,11 @@ func (b *Batch) Offers() int { return len(b.attempts) }
 // leaves no hole, because the session's next batch reuses its sequence number.
 func (o *Oracle) Refuse(b *Batch) error {
 	if b.acked {
-		return fmt.Errorf("%w: %s was acknowledged and is refused now", ErrAnswer, b)
+		return fmt.Errorf("%w: %s was acknowledged and is refused now", ErrResponse, b)
 	}
 	for _, r := range b.Records {
 		if r.offset >= 0 {
-			return fmt.Errorf("%w: %s is refused, but %s was read", ErrAnswer, b, r)
+			return fmt.Errorf("%w: %s is refused, but %s was read", ErrResponse, b, r)
 		}
 	}
 	b.refused = true
@@ -159,7 +159,7 @@ func (o *Oracle) Refuse(b *Batch) error {
 }
 
 // Response describes a successful produce response.
-type Answer struct {
+type Response struct {
 	Base          int64 // -1 for a batch that was staged
 	HighWatermark int64 // the partition's high watermark at the time of the response
 	Step          int64 // see Oracle.Step
@@ -167,13 +167,13 @@ type Answer struct {
 
 // Ack checks the acknowledgement of a batch or of its retry. The caller must first read the
 // partition up to the high watermark.
-func (o *Oracle) Ack(b *Batch, a Answer) error {
+func (o *Oracle) Ack(b *Batch, a Response) error {
 	if b.refused {
-		return fmt.Errorf("%w: %s was refused and is acknowledged now", ErrAnswer, b)
+		return fmt.Errorf("%w: %s was refused and is acknowledged now", ErrResponse, b)
 	}
 	if b.acked {
 		if a.Base != b.base {
-			return fmt.Errorf("%w: %s got base offset %d, but its retry got %d", ErrAnswer, b,
+			return fmt.Errorf("%w: %s got base offset %d, but its retry got %d", ErrResponse, b,
 				b.base, a.Base)
 		}
 		return nil
@@ -188,12 +188,12 @@ func (o *Oracle) Ack(b *Batch, a Answer) error {
 // ackedStaged checks an acknowledgement with base offset -1.
 func (o *Oracle) ackedStaged(b *Batch) error {
 	if !b.mayBeStaged() {
-		return fmt.Errorf("%w: %s has nothing to stage, but got base offset -1", ErrAnswer, b)
+		return fmt.Errorf("%w: %s has nothing to stage, but got base offset -1", ErrResponse, b)
 	}
 	for _, r := range b.Records {
 		if r.offset < 0 && (r.Wait == Plain || r.dueNow()) {
 			return fmt.Errorf("%w: %s was due immediately, but was acknowledged before it was readable",
-				ErrAnswer, r)
+				ErrResponse, r)
 		}
 		if r.offset < 0 {
 			o.pending[r] = struct{}{}
@@ -203,20 +203,21 @@ func (o *Oracle) ackedStaged(b *Batch) error {
 }
 
 // ackedPlain checks an acknowledgement with a base offset in the partition log.
-func (o *Oracle) ackedPlain(b *Batch, a Answer) error {
+func (o *Oracle) ackedPlain(b *Batch, a Response) error {
 	if !b.mayHaveOffset() {
-		return fmt.Errorf("%w: %s should have been staged, but got base offset %d", ErrAnswer, b, a.Base)
+		return fmt.Errorf("%w: %s should have been staged, but got base offset %d", ErrResponse, b,
+			a.Base)
 	}
 	end := a.Base + int64(len(b.Records))
 	if a.HighWatermark < end {
-		return fmt.Errorf("%w: %s is acknowledged up to offset %d, the high watermark is %d", ErrAnswer,
+		return fmt.Errorf("%w: %s is acknowledged up to offset %d, the high watermark is %d", ErrResponse,
 			b, end, a.HighWatermark)
 	}
 	for i, r := range b.Records {
 		at := a.Base + int64(i)
 		if r.offset != at {
 			return fmt.Errorf("%w: %s was acknowledged at offset %d, but read at %d (-1: never)",
-				ErrAnswer, r, at, r.offset)
+				ErrResponse, r, at, r.offset)
 		}
 	}
 	return nil
@@ -251,13 +252,13 @@ func (b *Batch) mayBePlain() bool {
 // mayHaveOffset reports whether the entire batch may have gone directly to the partition log.
 func (b *Batch) mayHaveOffset() bool {
 	isLater := func(r *Record) bool { return !r.mayBeDueNow() }
-	return b.mayBePlain() || b.HasParts() && !slices.ContainsFunc(b.Records, isLater)
+	return b.mayBePlain() || b.MayBeSplit() && !slices.ContainsFunc(b.Records, isLater)
 }
 
 // MayBeSplit reports whether the server may have split the batch. Plain and already due records
 // then go to the partition log, and the others are staged. An unacknowledged attempt may leave only
 // one of the two parts.
-func (b *Batch) HasParts() bool {
+func (b *Batch) MayBeSplit() bool {
 	isPlain := func(r *Record) bool { return r.Wait == Plain }
 	return b.mayBeStaged() && slices.ContainsFunc(b.Records, isPlain)
 }
@@ -274,7 +275,7 @@ func (b *Batch) hasAtomicParts() bool {
 		at.plain = at.plain || r.Wait == Plain
 		at.staged = at.staged || r.Wait != Plain && !r.mayBeDueNow()
 	}
-	return b.HasParts() && !(seen.plain && missing.plain) && !(seen.staged && missing.staged)
+	return b.MayBeSplit() && !(seen.plain && missing.plain) && !(seen.staged && missing.staged)
 }
 
 func (b *Batch) hasControl() bool {
