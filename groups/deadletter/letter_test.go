@@ -39,7 +39,7 @@ func headersOf(r batch.Record) (all [][2]string) {
 
 // A record is dead-lettered and redriven repeatedly. Each time, the newest message ID is the
 // effective one.
-func TestARecordGoesThereAndBackAgain(t *testing.T) {
+func TestDeadLetterAndRedriveRoundTrip(t *testing.T) {
 	r, _ := stored(t, batch.RecordFields{Key: []byte("k"), Value: []byte("v"), Headers: []batch.Header{
 		{Key: "trace", Value: []byte("1")}, {Key: batch.HeaderMessageID, Value: []byte("order-7")},
 	}})
@@ -62,7 +62,7 @@ func TestARecordGoesThereAndBackAgain(t *testing.T) {
 
 // In a source topic without scheduling and deduplication, control headers are plain data. They must
 // not take effect in the destination.
-func TestOrdersAreLeftOut(t *testing.T) {
+func TestCopyRemovesControlHeaders(t *testing.T) {
 	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
 	if err := builder.Append(batch.RecordFields{Headers: []batch.Header{
 		{Key: "Chronos_Schedule_Delay", Value: []byte("1h")}, {Key: batch.HeaderMessageID, Value: []byte("x")},
