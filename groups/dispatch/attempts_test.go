@@ -19,7 +19,7 @@ func (m *member) await(records int) result {
 }
 
 // A job that was never started still has all its attempts after ten interrupted deliveries.
-func TestInterruptionsAreNoAttempts(t *testing.T) {
+func TestInterruptionsDoNotCountAsAttempts(t *testing.T) {
 	for name, interrupt := range map[string]func(m *member, first batch.Offset){
 		"the worker releases its jobs and closes": func(m *member, first batch.Offset) {
 			a := ackRequest(ledger.Release, first, 19)
@@ -86,7 +86,7 @@ func TestAPoisonJobIsFound(t *testing.T) {
 	}
 }
 
-func TestAJobThatEndsItsWorkerGetsItsBackoff(t *testing.T) {
+func TestJobThatCrashesWorkerGetsBackoff(t *testing.T) {
 	s := defaults()
 	s.Backoff = ledger.Backoff{FirstMs: 60_000, Factor: 1}
 	release := ackRequest(ledger.Release, 0, 0)
@@ -121,7 +121,7 @@ func (w *harness) holdAtBothNodes(jobs int) (here, there *member) {
 
 // A crash counts against the second broker's job only if the worker had finished the jobs from the
 // first broker.
-func TestACrashCountsWhereTheWorkerWas(t *testing.T) {
+func TestCrashCountsAgainstCurrentJob(t *testing.T) {
 	s := defaults()
 	s.Backoff = ledger.Backoff{FirstMs: 60_000, Factor: 1}
 	for finished, want := range map[batch.Offset]int64{1: 0, 2: 1} {

@@ -31,18 +31,20 @@ type Request struct {
 	// IsFetch is true for a ShareFetch, which adds Partitions to the session and removes Forgotten.
 	IsFetch    bool
 	MayRenew   bool
-	Partitions []Named // without duplicates
+	Partitions []RequestPartition // without duplicates
 	Forgotten  []share.Partition
 }
 
 // RequestPartition is one partition of a request, with its acknowledgements.
-type Named struct {
+type RequestPartition struct {
 	Partition share.Partition
 	Acks      []ledger.Ack
 }
 
 func (r *Request) check() error {
-	hasAcks := slices.ContainsFunc(r.Partitions, func(n Named) bool { return len(n.Acks) > 0 })
+	hasAcks := slices.ContainsFunc(r.Partitions, func(n RequestPartition) bool {
+		return len(n.Acks) > 0
+	})
 	switch {
 	case r.Group == "" || len(r.Group) > groupIDBytesMax:
 		return fmt.Errorf("%w: the group ID has %d bytes; want 1 to %d", ErrInvalidRequest,

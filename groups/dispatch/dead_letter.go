@@ -113,7 +113,7 @@ func (b *deadLetterTask) write() (written int, err error) {
 	for n := len(b.dead); n > 0; n = written / 2 {
 		if written, err = b.writeBatch(b.dead[:n], omitted, false); err == nil {
 			return written, nil
-		} else if !errors.Is(err, ErrLetterRefused) {
+		} else if !errors.Is(err, ErrLetterRejected) {
 			return 0, err
 		}
 	}
@@ -151,7 +151,7 @@ func (b *deadLetterTask) writeBatch(
 		return 0, err
 	}
 	return w.builder.Count(),
-		b.g.d.o.Host.Post(b.g.d.ctx, b.settings.DeadLetterTopic, b.q.partition, built)
+		b.g.d.o.Host.WriteDeadLetters(b.g.d.ctx, b.settings.DeadLetterTopic, b.q.partition, built)
 }
 
 // letterBuilder builds one batch of dead letters.

@@ -68,7 +68,7 @@ func (m *member) park(l dispatch.Limits) (r *result, at *time.Time) {
 	return r, at
 }
 
-func TestARetryComesAtItsTimeAndOthersGoOn(t *testing.T) {
+func TestRetryBackoffDoesNotBlockOtherRecords(t *testing.T) {
 	s := defaults()
 	s.Backoff = ledger.Backoff{FirstMs: 1000, Factor: 10, MaxMs: 60_000}
 	withHarness(t, s, func(w *harness) {
@@ -94,7 +94,7 @@ func TestARetryComesAtItsTimeAndOthersGoOn(t *testing.T) {
 	})
 }
 
-func TestALockEndsAtItsTimeUnlessRenewed(t *testing.T) {
+func TestLockExpiresUnlessRenewed(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m := w.joined(2)
 		w.parts[0].produce(2)
@@ -146,7 +146,7 @@ func TestASlowMemberHasOnlyItsShare(t *testing.T) {
 
 // The records of an ended session are redelivered at once, except the record that may have crashed
 // the member.
-func TestWhatAMemberHadComesAtOnceWhenItIsGone(t *testing.T) {
+func TestSessionEndRedeliversRecords(t *testing.T) {
 	s := defaults()
 	s.Backoff = ledger.Backoff{FirstMs: 60_000, Factor: 1}
 	for name, leave := range map[string]func(m *member){
@@ -175,7 +175,7 @@ func TestWhatAMemberHadComesAtOnceWhenItIsGone(t *testing.T) {
 
 // A server shutdown closes the connection during the record's final attempt, which must not count
 // as a failure.
-func TestAStopIsNoFailure(t *testing.T) {
+func TestShutdownIsNotAFailedAttempt(t *testing.T) {
 	s := defaults()
 	s.DeliveryLimit = 1
 	withHarness(t, s, func(w *harness) {
@@ -192,7 +192,7 @@ func TestAStopIsNoFailure(t *testing.T) {
 
 // A reconnect makes the broker claim the partitions again, as after a crash. The record gains no
 // extra attempt.
-func TestAMemberThatComesAgainBringsNoDeliveryMore(t *testing.T) {
+func TestReconnectAddsNoAttempt(t *testing.T) {
 	s := defaults()
 	s.DeliveryLimit = 2
 	withHarness(t, s, func(w *harness) {
@@ -210,7 +210,7 @@ func TestAMemberThatComesAgainBringsNoDeliveryMore(t *testing.T) {
 
 // The first record crashes every worker that processes it. The records that the worker has
 // prefetched must not be dead-lettered with it.
-func TestAKillerDiesAlone(t *testing.T) {
+func TestOnlyPoisonRecordIsDeadLettered(t *testing.T) {
 	s := defaults()
 	s.Buries, s.DeliveryLimit = true, 2
 	withHarness(t, s, func(w *harness) {
@@ -242,7 +242,7 @@ func TestAKillerDiesAlone(t *testing.T) {
 	})
 }
 
-func TestALateClaimTakesNoLocks(t *testing.T) {
+func TestLateClaimPreservesLocks(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m := w.member("early", w.nodes[0])
 		m.begin(request{limits: exactly(1)}, func(result) {})
@@ -261,7 +261,7 @@ func TestALateClaimTakesNoLocks(t *testing.T) {
 
 // A claim is still looking up the initial offset when its member leaves and another member acquires
 // a record.
-func TestASlowClaimTakesNoLocks(t *testing.T) {
+func TestSlowClaimPreservesLocks(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		found := make(chan struct{})
 		w.parts[0].onFirst = func() { <-found }
@@ -314,7 +314,7 @@ func TestALargeBatchIsNotReadAgainAtOnce(t *testing.T) {
 	})
 }
 
-func TestALetterIsTriedAgainWhenItsMemberHasLeft(t *testing.T) {
+func TestDeadLetterIsRetriedAfterMemberLeaves(t *testing.T) {
 	s := defaults()
 	s.Buries = true
 	withHarness(t, s, func(w *harness) {
@@ -332,7 +332,7 @@ func TestALetterIsTriedAgainWhenItsMemberHasLeft(t *testing.T) {
 	})
 }
 
-func TestWhatCannotBeStoredIsNotSentAndNotCounted(t *testing.T) {
+func TestUnstoredAcquisitionIsRolledBack(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(4)
@@ -349,7 +349,7 @@ func TestWhatCannotBeStoredIsNotSentAndNotCounted(t *testing.T) {
 	})
 }
 
-func TestLettersWaitForTheirTopic(t *testing.T) {
+func TestDeadLettersWaitForTheirTopic(t *testing.T) {
 	s := defaults()
 	s.Buries = true
 	withHarness(t, s, func(w *harness) {
@@ -368,7 +368,7 @@ func TestLettersWaitForTheirTopic(t *testing.T) {
 		w.rejectLetters = func(letters batch.Batch) (err error) {
 			_ = dispatch.EachRecord(letters, func(_ batch.Offset, r batch.Record) {
 				if string(r.Value) == valueOf(1) {
-					err = dispatch.ErrLetterRefused
+					err = dispatch.ErrLetterRejected
 				}
 			})
 			return err
@@ -408,7 +408,7 @@ func TestRecordsThatHaveLeftTheLogAreArchived(t *testing.T) {
 }
 
 // A crash truncates the log, and new records reuse the offsets before any member fetches again.
-func TestRecordsInThePlaceOfLostOnesAreNew(t *testing.T) {
+func TestOffsetsReusedAfterTruncationAreNew(t *testing.T) {
 	s := defaults()
 	s.Buries = true
 	withHarness(t, s, func(w *harness) {
@@ -431,7 +431,7 @@ func TestRecordsInThePlaceOfLostOnesAreNew(t *testing.T) {
 
 // On a replica that copied a compacted log, an epoch ends at its last remaining record. The gap
 // after that record must not count as truncation.
-func TestAGapIsNoLoss(t *testing.T) {
+func TestCompactionGapIsNotTruncation(t *testing.T) {
 	t.Run("before a record", func(t *testing.T) { claimOverGap(t, true) })
 	t.Run("at the end", func(t *testing.T) { claimOverGap(t, false) })
 }
@@ -540,7 +540,7 @@ func TestAFetchWaitsForItsMinimumAndKeepsToItsMaximum(t *testing.T) {
 
 // A prefetch must return soon, because the client cannot send acknowledgements while it is
 // outstanding.
-func TestAMemberThatFetchesAheadIsLetGoSoon(t *testing.T) {
+func TestPrefetchHasShortTimeout(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m := w.joined(1)[0]
 		wantTimeout := func(want time.Duration) {
@@ -548,7 +548,7 @@ func TestAMemberThatFetchesAheadIsLetGoSoon(t *testing.T) {
 			call := must(m.n.d.Begin(&dispatch.Request{
 				Group: groupID, Member: m.id, Epoch: m.epoch, Connection: m.connection, IsFetch: true,
 			}))
-			if got := call.Poll(exactly(1)).Patience; got != want {
+			if got := call.Poll(exactly(1)).Timeout; got != want {
 				t.Errorf("the fetch may wait for %v, want %v", got, want)
 			}
 			m.epoch++

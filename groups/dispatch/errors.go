@@ -17,10 +17,10 @@ var (
 	// offset was reset, or the server is shutting down. Clients look up the leader and retry.
 	ErrFenced = errors.New("this broker no longer serves the partition for the share group")
 	// ErrNotSubscribed is UNKNOWN_TOPIC_OR_PARTITION.
-	ErrUnwanted = errors.New("no member of the share group subscribes to the topic")
+	ErrNotSubscribed = errors.New("no member of the share group subscribes to the topic")
 	// ErrNotStored is REQUEST_TIMED_OUT: an acknowledgement is not durable yet, but may still be
 	// stored.
 	ErrNotStored = errors.New("timeout waiting for the group coordinator to store the acknowledgement")
 	// ErrLetterRejected is wrapped by Host.WriteDeadLetters if the topic will never accept the batch.
-	ErrLetterRefused = errors.New("the dead-letter topic rejected the record")
+	ErrLetterRejected = errors.New("the dead-letter topic rejected the record")
 )

@@ -61,7 +61,7 @@ func (c *Call) available(
 }
 
 // PollResult tells the caller of Poll whether to acquire records, wait or respond.
-type Prospect struct {
+type PollResult struct {
 	// HasSome means that Acquire would find records. HasEnough means that the caller should not wait
 	// for more.
 	HasSome, HasEnough bool
@@ -71,13 +71,13 @@ type Prospect struct {
 	// records, which means that this fetch is a prefetch. The client sends its acknowledgements only
 	// after the response, and the fetch may need exactly those acknowledgements to free locks. The
 	// timeout is therefore short, and grows with the time since the last delivery.
-	Patience time.Duration
+	Timeout time.Duration
 	// Woken is signaled when another Poll may find more records.
 	Woken <-chan struct{}
 }
 
 // Poll checks all partitions of the session for available records. It does not read the logs.
-func (c *Call) Poll(l Limits) (found Prospect) {
+func (c *Call) Poll(l Limits) (found PollResult) {
 	g, s := c.g, c.session
 	g.mu.Lock()
 	defer g.unlock()
@@ -91,12 +91,12 @@ func (c *Call) Poll(l Limits) (found Prospect) {
 	}
 	// Respond at once if the session has ended or a later request has superseded this one.
 	if c.isUrgent = c.isUrgent || s.isEnded || s.parked != c.watcher; s.isEnded {
-		return Prospect{IsUrgent: true}
+		return PollResult{IsUrgent: true}
 	}
 	w, at, bytes, records := c.demand(l), g.d.now(), 0, 0
 	for _, p := range s.order {
 		if p.holds() {
-			found.Patience = min(max((at.Running-s.sentAt)/2, prefetchWaitMin), prefetchWaitMax)
+			found.Timeout = min(max((at.Running-s.sentAt)/2, prefetchWaitMin), prefetchWaitMax)
 		}
 		if !p.isFetched {
 			continue
@@ -143,7 +143,7 @@ type Grow func(p []byte, n int) []byte
 // Acquire reads records into an empty buffer, locks them for the member and returns the buffer. If
 // the buffer is still empty, other members acquired the records first and the caller may poll
 // again.
-func (c *Call) Take(buffer []byte, grow Grow, l Limits) []byte {
+func (c *Call) Acquire(buffer []byte, grow Grow, l Limits) []byte {
 	c.g.mu.Lock()
 	s := c.session
 	s.rotation = (s.rotation + 1) % max(len(s.order), 1)

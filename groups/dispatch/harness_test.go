@@ -222,11 +222,11 @@ func (n *node) Open(key share.Partition) (dispatch.Log, error) {
 
 func (n *node) Settings(string) dispatch.Settings { return n.w.settings }
 
-func (n *node) Announce(group string, p dispatch.Progress) {
+func (n *node) BroadcastProgress(group string, p dispatch.Progress) {
 	n.w.events <- func() {
 		for _, other := range n.w.nodes {
 			if other != n {
-				other.d.NoteProgress(group, p)
+				other.d.HandleProgress(group, p)
 			}
 		}
 	}
@@ -275,7 +275,7 @@ func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (s
 	})
 }
 
-func (n *node) Post(ctx context.Context, _ string, _ share.Partition, letters batch.Batch) error {
+func (n *node) WriteDeadLetters(ctx context.Context, _ string, _ share.Partition, letters batch.Batch) error {
 	_, err := n.send(ctx, func(reply func(share.Answer, error)) { reply(share.Answer{}, n.w.appendLetters(letters)) })
 	return err
 }
@@ -432,7 +432,7 @@ func (m *member) begin(a request, then func(result)) {
 		IsFetch: a.limits.Records > 0,
 	}
 	for i, p := range m.w.parts {
-		r.Partitions = append(r.Partitions, dispatch.Named{Partition: p.key, Acks: a.acks[i]})
+		r.Partitions = append(r.Partitions, dispatch.RequestPartition{Partition: p.key, Acks: a.acks[i]})
 	}
 	if m.epoch++; a.closes {
 		r.Epoch, m.epoch = dispatch.CloseEpoch, 0
@@ -451,7 +451,7 @@ func (m *member) begin(a request, then func(result)) {
 			found := call.Poll(a.limits)
 			isLast := found.IsUrgent || !a.parks
 			if found.HasEnough || found.HasSome && isLast {
-				buffer = call.Take(nil, grow, a.limits)
+				buffer = call.Acquire(nil, grow, a.limits)
 			}
 			if isLast || len(buffer) > 0 {
 				break

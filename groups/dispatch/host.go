@@ -21,10 +21,12 @@ type Host interface {
 	// WriteDeadLetters appends dead letters to a topic and returns when they are durable. All dead
 	// letters of one source partition go to the same partition of that topic. After an error, the
 	// batch may still have been appended.
-	Post(ctx context.Context, topic string, source share.Partition, letters batch.Batch) error
+	WriteDeadLetters(
+		ctx context.Context, topic string, source share.Partition, letters batch.Batch,
+	) error
 	// BroadcastProgress sends p to Dispatcher.HandleProgress on all other brokers. It does not block,
 	// and the message may be lost.
-	Announce(group string, p Progress)
+	BroadcastProgress(group string, p Progress)
 }
 
 // Log gives access to a partition during one leader epoch. Only Read and InitialOffset block on
@@ -40,7 +42,7 @@ type Log interface {
 	// Settings returns the settings of a group for this topic.
 	Settings(group string) Settings
 	// InitialOffset returns the start offset for a group that has no state for the partition.
-	First(group string) (batch.Offset, error)
+	InitialOffset(group string) (batch.Offset, error)
 	// Start and End bound the readable offsets. isCommitted selects the read_committed isolation
 	// level.
 	Start() batch.Offset

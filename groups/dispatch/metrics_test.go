@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-func TestOfManyGroupsTheIdleOnesAreForgotten(t *testing.T) {
+func TestIdleGroupCountersAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(Options{Clock: bubble{clock.Real(), time.Now()}})
 		defer d.Close()

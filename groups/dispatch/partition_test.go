@@ -113,7 +113,7 @@ type leaderLog struct {
 func (l *leaderLog) Topic() string                     { return topicName }
 func (l *leaderLog) LeaderEpoch() batch.LeaderEpoch    { return l.epoch }
 func (l *leaderLog) Settings(string) dispatch.Settings { return l.n.w.settings }
-func (l *leaderLog) First(string) (batch.Offset, error) {
+func (l *leaderLog) InitialOffset(string) (batch.Offset, error) {
 	if l.p.onFirst != nil {
 		l.p.onFirst()
 	}

@@ -44,7 +44,7 @@ func (g *group) progressLocked(s *session, heldFor, lock time.Duration, at ledge
 	if s.hasMoreLocal = s.holdsSince(at.Running - heldFor); isDue || !s.hasMoreLocal {
 		s.renewedAt = at.Running
 		s.renew(heldFor, at)
-		g.d.o.Host.Announce(g.id, Progress{s.member, heldFor, s.hasMoreLocal})
+		g.d.o.Host.BroadcastProgress(g.id, Progress{s.member, heldFor, s.hasMoreLocal})
 	}
 }
 
@@ -60,7 +60,7 @@ func (s *session) holdsSince(since time.Duration) bool {
 }
 
 // HandleProgress renews a member's locks after it has acknowledged a record at another broker.
-func (d *Dispatcher) NoteProgress(group string, p Progress) {
+func (d *Dispatcher) HandleProgress(group string, p Progress) {
 	lock := d.o.Host.Settings(group).Lock
 	g := d.lock(group)
 	if g == nil {

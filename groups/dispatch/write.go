@@ -116,7 +116,7 @@ func (g *group) buildClaims(x *exchange) {
 	claiming := x.claiming[:0]
 	for i, q := range x.claiming {
 		if q.initialOffset == batch.NoOffset {
-			first, err := q.log.First(g.id)
+			first, err := q.log.InitialOffset(g.id)
 			if err != nil {
 				g.mu.Lock()
 				g.failClaimLocked(q, err)
@@ -212,7 +212,7 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 		q.prevEpoch = grant.Former
 		g.scheduleWriteLocked(q)
 	case grant.Verdict == share.Unwanted:
-		g.failClaimLocked(q, fmt.Errorf("%w: group %q, topic %s", ErrUnwanted, g.id, q.log.Topic()))
+		g.failClaimLocked(q, fmt.Errorf("%w: group %q, topic %s", ErrNotSubscribed, g.id, q.log.Topic()))
 	default:
 		g.failClaimLocked(q, fmt.Errorf("%w: a newer leader has claimed the partition", ErrFenced))
 	}

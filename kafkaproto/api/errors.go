@@ -211,9 +211,9 @@ var mappings = []mapping{
 	{dispatch.ErrSessionLimit, kerr.ShareSessionLimitReached},
 	{dispatch.ErrInvalidRequest, kerr.InvalidRequest},
 	{dispatch.ErrFenced, kerr.NotLeaderForPartition},
-	{dispatch.ErrUnwanted, kerr.UnknownTopicOrPartition},
+	{dispatch.ErrNotSubscribed, kerr.UnknownTopicOrPartition},
 	{dispatch.ErrNotStored, kerr.RequestTimedOut},
-	{dispatch.ErrLetterRefused, kerr.UnknownServerError}, // internal to dead-lettering
+	{dispatch.ErrLetterRejected, kerr.UnknownServerError}, // internal to dead-lettering
 
 	// groups/txn. Old clients get different codes for two of these errors; see txnCode.
 	{txn.ErrInvalidID, kerr.InvalidRequest},

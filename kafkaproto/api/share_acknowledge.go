@@ -33,7 +33,9 @@ func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Re
 	}
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
-			part := dispatch.Named{Partition: share.Partition{Topic: t.TopicID, Index: p.Partition}}
+			part := dispatch.RequestPartition{
+				Partition: share.Partition{Topic: t.TopicID, Index: p.Partition},
+			}
 			for _, b := range p.AcknowledgementBatches {
 				part.Acks = append(part.Acks, ackOf(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes))
 			}
@@ -66,8 +68,8 @@ func ackOf(first, last int64, types []int8) ledger.Ack {
 // dispatcher.
 func (s *Service) beginShare(in *dispatch.Request) (*dispatch.Call, error) {
 	in.Partitions = mergeByKey(in.Partitions,
-		func(n *dispatch.Named) share.Partition { return n.Partition },
-		func(first, dup *dispatch.Named) { first.Acks = append(first.Acks, dup.Acks...) })
+		func(n *dispatch.RequestPartition) share.Partition { return n.Partition },
+		func(first, dup *dispatch.RequestPartition) { first.Acks = append(first.Acks, dup.Acks...) })
 	return s.o.Shares.Begin(in)
 }
 

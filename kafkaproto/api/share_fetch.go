@@ -58,7 +58,9 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 	}
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
-			part := dispatch.Named{Partition: share.Partition{Topic: t.TopicID, Index: p.Partition}}
+			part := dispatch.RequestPartition{
+				Partition: share.Partition{Topic: t.TopicID, Index: p.Partition},
+			}
 			for _, b := range p.AcknowledgementBatches {
 				part.Acks = append(part.Acks, ackOf(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes))
 			}
@@ -162,7 +164,7 @@ func (f *shareFetchReply) acquire(w *Waiter) (records []byte, err error) {
 	}
 	found := f.shareCall.Poll(f.limits)
 	expired := f.wait <= 0
-	timeout := w.arm(min(f.wait, cmp.Or(found.Patience, f.wait)))
+	timeout := w.arm(min(f.wait, cmp.Or(found.Timeout, f.wait)))
 	defer w.disarm()
 	for ; ; found = f.shareCall.Poll(f.limits) {
 		isLast := expired || found.IsUrgent
@@ -209,7 +211,7 @@ func (f *shareFetchReply) read(w *Waiter) ([]byte, error) {
 		}
 		limits.MaxBytes = min(limits.MaxBytes, FetchChunkBytes/2)
 	}
-	records := f.shareCall.Take(nil, w.Grow, limits)
+	records := f.shareCall.Acquire(nil, w.Grow, limits)
 	if len(records) == 0 {
 		w.Free(records)
 		records = nil

@@ -35,7 +35,7 @@ func (l *leaderLog) Settings(group string) dispatch.Settings {
 	return s
 }
 
-func (l *leaderLog) First(group string) (batch.Offset, error) {
+func (l *leaderLog) InitialOffset(group string) (batch.Offset, error) {
 	c := l.n.config(group)
 	return offsetAt(l.p, resetTime(c, l.n.now()), c.ReadsCommitted)
 }

@@ -156,8 +156,10 @@ func (h host) Exchange(ctx context.Context, group string, q *share.Exchange) (sh
 	return exchangeCall.atCoordinator(ctx, h.Node, group, q)
 }
 
-// Post implements dispatch.Host.
-func (h host) Post(ctx context.Context, name string, about share.Partition, b batch.Batch) error {
+// WriteDeadLetters implements dispatch.Host.
+func (h host) WriteDeadLetters(
+	ctx context.Context, name string, about share.Partition, b batch.Batch,
+) error {
 	topic, err := h.deadLetterTopic(ctx, name)
 	if err != nil {
 		return err

@@ -9,13 +9,13 @@ import (
 var progressCall = call[dispatch.Progress, none]{"share member progress", (*Node).handleProgress}
 
 func (n *Node) handleProgress(_ context.Context, group string, p *dispatch.Progress) (none, error) {
-	n.NoteProgress(group, *p)
+	n.HandleProgress(group, *p)
 	return none{}, nil
 }
 
-// Announce implements dispatch.Host. An older broker rejects the RPC and lets the member's locks
-// expire.
-func (h host) Announce(group string, p dispatch.Progress) {
+// BroadcastProgress implements dispatch.Host. An older broker rejects the RPC and lets the member's
+// locks expire.
+func (h host) BroadcastProgress(group string, p dispatch.Progress) {
 	b := h.o.Replicas.Broker()
 	if b == nil {
 		return

@@ -330,7 +330,7 @@ func (s *redriveStep) send() error {
 			if err == nil {
 				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendRequest{To: to, Batch: b})
 			}
-			switch isRefused := errors.Is(err, dispatch.ErrLetterRefused); {
+			switch isRefused := errors.Is(err, dispatch.ErrLetterRejected); {
 			case isRefused && builder.Count() > 1:
 				bytesMax = 0
 			case isRefused:

@@ -43,7 +43,7 @@ var wireErrors = []cluster.WireError{
 	{Name: "coordinator limit reached", Err: groups.ErrLimit},
 	{Name: "coordinator not available", Err: groups.ErrCoordinatorNotAvailable},
 	{Name: "coordinator is loading", Err: groups.ErrCoordinatorLoading},
-	{Name: "the dead-letter topic refuses the record", Err: dispatch.ErrLetterRefused},
+	{Name: "the dead-letter topic refuses the record", Err: dispatch.ErrLetterRejected},
 	{Name: "cannot be done", Err: ErrRefused},
 	{Name: "this node does not lead the partition", Err: partition.ErrNotLeader},
 	{Name: "not enough in-sync replicas", Err: partition.ErrNotEnoughReplicas},
@@ -165,7 +165,7 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 	var control *batch.ControlError
 	for _, refusal := range permanentErrors {
 		if errors.Is(err, refusal) || errors.As(err, &control) {
-			return none{}, fmt.Errorf("%w: %w", dispatch.ErrLetterRefused, err)
+			return none{}, fmt.Errorf("%w: %w", dispatch.ErrLetterRejected, err)
 		}
 	}
 	if err != nil {
