@@ -32,7 +32,7 @@ func TestInterruptionsDoNotCountAsAttempts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := defaults()
-			s.Buries = true
+			s.WritesDeadLetters = true
 			withHarness(t, s, func(w *harness) {
 				m := w.joined(1)[0]
 				w.parts[0].produce(20)
@@ -64,7 +64,7 @@ func TestAPoisonJobIsFound(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := defaults()
-			s.Buries = true
+			s.WritesDeadLetters = true
 			withHarness(t, s, func(w *harness) {
 				m, crashes := w.joined(1)[0], 0
 				for w.parts[0].produce(50); w.state(w.parts[0]).Start() < 50 && crashes < 20; w.advance(s.Lock) {

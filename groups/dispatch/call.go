@@ -263,7 +263,7 @@ func (c *Call) finishOutcomeLocked(o *Outcome, canRespond bool, at ledger.Moment
 		c.session.sentAt = at.Running
 		q.log.Served(o.To-o.From, recordsIn(o.Acquired))
 	} else {
-		q.ledger.Unsend(c.session.owner, o.Acquired)
+		q.ledger.Rollback(c.session.owner, o.Acquired)
 		q.wake()
 		o.Acquired, o.To = nil, o.From
 	}

@@ -49,12 +49,12 @@ func (g *group) deadLetterLoop(q *queue) {
 			return
 		}
 		written, err := len(b.dead), error(nil)
-		if b.settings.Buries && written > 0 {
+		if b.settings.WritesDeadLetters && written > 0 {
 			written, err = b.write()
 		}
 		g.mu.Lock()
 		q.deadLettersStalled = err != nil && pause == letterBackoffMax
-		q.ledger.Archive(b.dead[:written], b.settings.Buries, g.d.now())
+		q.ledger.Archive(b.dead[:written], b.settings.WritesDeadLetters, g.d.now())
 		q.wake()
 		g.reconcileLocked(q, g.d.now())
 		g.unlock()

@@ -212,7 +212,7 @@ func TestReconnectAddsNoAttempt(t *testing.T) {
 // prefetched must not be dead-lettered with it.
 func TestOnlyPoisonRecordIsDeadLettered(t *testing.T) {
 	s := defaults()
-	s.Buries, s.DeliveryLimit = true, 2
+	s.WritesDeadLetters, s.DeliveryLimit = true, 2
 	withHarness(t, s, func(w *harness) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(4)
@@ -316,7 +316,7 @@ func TestALargeBatchIsNotReadAgainAtOnce(t *testing.T) {
 
 func TestDeadLetterIsRetriedAfterMemberLeaves(t *testing.T) {
 	s := defaults()
-	s.Buries = true
+	s.WritesDeadLetters = true
 	withHarness(t, s, func(w *harness) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(1)
@@ -351,7 +351,7 @@ func TestUnstoredAcquisitionIsRolledBack(t *testing.T) {
 
 func TestDeadLettersWaitForTheirTopic(t *testing.T) {
 	s := defaults()
-	s.Buries = true
+	s.WritesDeadLetters = true
 	withHarness(t, s, func(w *harness) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(4)
@@ -401,7 +401,7 @@ func TestRecordsThatHaveLeftTheLogAreArchived(t *testing.T) {
 		if got := w.state(p); got.Next != 12 || got.Tally(0) != (share.Tally{Held: 3}) {
 			t.Errorf("the state is %+v", got)
 		}
-		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Archived != 5 || got.Held != 3 || got.Redelivered != 3 {
+		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Archived != 5 || got.Acquired != 3 || got.Redelivered != 3 {
 			t.Errorf("the metrics are %+v", got)
 		}
 	})
@@ -410,7 +410,7 @@ func TestRecordsThatHaveLeftTheLogAreArchived(t *testing.T) {
 // A crash truncates the log, and new records reuse the offsets before any member fetches again.
 func TestOffsetsReusedAfterTruncationAreNew(t *testing.T) {
 	s := defaults()
-	s.Buries = true
+	s.WritesDeadLetters = true
 	withHarness(t, s, func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.produce(5)

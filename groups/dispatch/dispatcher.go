@@ -76,7 +76,7 @@ type group struct {
 		lockorder.Mutex[lockorder.ShareGroup]
 		sessions  map[string]*session // by member ID
 		queues    map[share.Partition]*queue
-		lastOwner ledger.Holder
+		lastOwner ledger.Owner
 		// pending lists the queues that have a claim or a change for the coordinator, oldest first.
 		pending   []*queue
 		isWriting bool

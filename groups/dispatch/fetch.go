@@ -37,9 +37,9 @@ type Limits struct {
 	MinBytes, MaxBytes int
 }
 
-func (c *Call) demand(l Limits) ledger.Want {
-	return ledger.Want{
-		Holder: c.session.owner, Records: l.Records, IsExact: l.IsExact,
+func (c *Call) demand(l Limits) ledger.Demand {
+	return ledger.Demand{
+		Owner: c.session.owner, Records: l.Records, IsExact: l.IsExact,
 		NoNew: c.g.d.atMemoryLimit(),
 	}
 }
@@ -47,17 +47,17 @@ func (c *Call) demand(l Limits) ledger.Want {
 // available returns the records that the member could acquire from q below end. It sets the fields
 // of w that depend on the queue. The caller holds group.mu.
 func (c *Call) available(
-	q *queue, w *ledger.Want, end batch.Offset, at ledger.Moment,
-) ledger.Supply {
+	q *queue, w *ledger.Demand, end batch.Offset, at ledger.Moment,
+) ledger.Availability {
 	if c.g.d.isQuiesced(q.partition) {
-		return ledger.Supply{}
+		return ledger.Availability{}
 	}
-	w.Sharers, w.Portion = q.sharers, 0
+	w.Sharers, w.MinCredit = q.sharers, 0
 	isServed := w.HasSome || at.Running-c.session.sentAt < largeBatchWait
 	if isServed && !w.IsExact && q.batchBytes >= largeBatchBytes {
-		w.Portion = q.batchBytes / q.recordBytes
+		w.MinCredit = q.batchBytes / q.recordBytes
 	}
-	return q.ledger.Supply(w, end)
+	return q.ledger.Available(w, end)
 }
 
 // PollResult tells the caller of Poll whether to acquire records, wait or respond.
@@ -116,10 +116,10 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 		bytes, records = bytes+available.Records*q.recordBytes, records+available.Records
 		if available.Records > 0 {
 			found.HasSome = true
-			found.HasEnough = found.HasEnough || available.IsAll || q.recordBytes == 0
+			found.HasEnough = found.HasEnough || available.AtLimit || q.recordBytes == 0
 		}
 		if !found.HasEnough && !c.isUrgent {
-			c.watch(q.log, max(end, available.Next), available.TakesNew)
+			c.watch(q.log, max(end, available.Next), available.CanAcquireNew)
 		}
 	}
 	found.HasEnough = found.HasEnough || found.HasSome && (bytes >= l.MinBytes || records >= l.Records)
@@ -167,7 +167,7 @@ func (c *Call) Acquire(buffer []byte, grow Grow, l Limits) []byte {
 // acquisition holds the state of one call of Acquire.
 type acquisition struct {
 	c        *Call
-	demand   ledger.Want
+	demand   ledger.Demand
 	buffer   []byte
 	grow     Grow
 	maxBytes int
@@ -233,7 +233,7 @@ func (t *acquisition) plan(q *queue) (r readPlan, ok bool) {
 	// The log reads as many bytes as requested, even if they end in a partial batch, so request whole
 	// batches. A request for one byte reads exactly one batch.
 	r.from, r.bytes = available.From, 1
-	if batches := min(left, available.InRow*q.recordBytes) / max(q.batchBytes, 1); batches > 1 {
+	if batches := min(left, available.Contiguous*q.recordBytes) / max(q.batchBytes, 1); batches > 1 {
 		r.bytes = min(left, batches*q.batchBytes+q.batchBytes/readSlack)
 	}
 	r.bufferBytes = max(r.bytes, q.batchBytes+q.batchBytes/readSlack)
@@ -280,7 +280,7 @@ func (t *acquisition) lock(
 		q.recordBytes, q.batchBytes = bytes/records+1, bytes/batches
 	}
 	at := g.d.now()
-	if got = q.ledger.Take(nil, &t.demand, o, at); len(got) == 0 {
+	if got = q.ledger.Acquire(nil, &t.demand, o, at); len(got) == 0 {
 		g.reconcileLocked(q, at)
 	}
 	return got, q.targetSerial()

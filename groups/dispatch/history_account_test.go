@@ -132,7 +132,7 @@ func (h *history) checkAccounts() {
 // skipped) with the possible outcomes of a finished record.
 func (h *history) countOutcomes(d delivery, lo, hi *[4]int64) {
 	r := h.of(d)
-	isGivenUp := !h.settings.Buries && (r.mayBeRejected || r.count == h.settings.DeliveryLimit)
+	isGivenUp := !h.settings.WritesDeadLetters && (r.mayBeRejected || r.count == h.settings.DeliveryLimit)
 	var ends []int
 	for k, isPossible := range [...]bool{
 		r.mayBeAccepted && r.letters == 0, r.letters > 0, (r.isDeleted || isGivenUp) && !r.isAccepted && r.letters == 0,

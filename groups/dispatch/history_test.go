@@ -34,7 +34,7 @@ func TestHistories(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := defaults()
 		s.Lock, s.DeliveryLimit, s.LocksMax = 5*time.Second, int16(2+rng.IntN(4)), 10+rng.IntN(60)
-		s.Buries, s.ReadsCommitted = rng.IntN(4) > 0, rng.IntN(2) == 0
+		s.WritesDeadLetters, s.ReadsCommitted = rng.IntN(4) > 0, rng.IntN(2) == 0
 		if rng.IntN(4) > 0 {
 			s.Backoff = ledger.Backoff{FirstMs: 2000, MaxMs: 12_000, Factor: 3, Jitter: float64(rng.IntN(2))}
 		}
@@ -576,7 +576,7 @@ func (h *history) account(d delivery, r *record, isLogged bool) {
 		h.fail(d, "the record was dropped without a log warning")
 	case r.letters == 0 && r.isDeleted:
 		h.seen["deleted"]++
-	case r.letters == 0 && h.settings.Buries:
+	case r.letters == 0 && h.settings.WritesDeadLetters:
 		h.fail(d, "the record was neither accepted nor dead-lettered")
 	case r.mayBeRejected:
 		h.seen["rejected"]++

@@ -39,7 +39,7 @@ type Metrics struct {
 // GroupMetrics holds the metrics of one group for the partitions that this broker leads.
 type GroupMetrics struct {
 	ledger.Counts
-	ledger.Figures
+	ledger.Stats
 	// Full counts the partitions that deliver no new records because too many are unfinished.
 	Full int
 }
@@ -94,7 +94,7 @@ func (c *counts) add(more ledger.Counts) {
 	c.mu.Rejected += more.Rejected
 	c.mu.Expired += more.Expired
 	c.mu.Archived += more.Archived
-	c.mu.Buried += more.Buried
+	c.mu.DeadLettered += more.DeadLettered
 	c.mu.Late += more.Late
 	for reason, n := range more.Dropped {
 		c.mu.Dropped[reason] += n
@@ -134,8 +134,8 @@ func (d *Dispatcher) Metrics() Metrics {
 			if q.ledger == nil || q.log.Check() != nil {
 				continue
 			}
-			sum, f := m.Groups[g.counts.name], q.ledger.Figures(at)
-			sum.Held, sum.Oldest = sum.Held+f.Held, max(sum.Oldest, f.Oldest)
+			sum, f := m.Groups[g.counts.name], q.ledger.Stats(at)
+			sum.Acquired, sum.Oldest = sum.Acquired+f.Acquired, max(sum.Oldest, f.Oldest)
 			if q.ledger.IsFull() || d.bytes.Load() >= ledgerBytesMax {
 				sum.Full++
 			}

@@ -23,7 +23,8 @@ func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) boo
 	for isBusy := true; isBusy; isBusy = isBusy && ctx.Err() == nil && d.sleep(quiescePoll) {
 		isBusy = false
 		d.eachQueue(pick, func(q *queue) {
-			isBusy = isBusy || q.log.Check() == nil && (q.ledger.Held() > 0 || q.durable < q.targetSerial())
+			isBusy = isBusy ||
+				q.log.Check() == nil && (q.ledger.Acquired() > 0 || q.durable < q.targetSerial())
 		})
 	}
 	return func() {

@@ -51,7 +51,7 @@ func TestDroppedJobsAreCountedAndLogged(t *testing.T) {
 
 func TestAVisitDoesTheWorkThatNeedsNoMember(t *testing.T) {
 	s := defaults()
-	s.Buries, s.Backoff = true, ledger.Backoff{FirstMs: 3_600_000, Factor: 1}
+	s.WritesDeadLetters, s.Backoff = true, ledger.Backoff{FirstMs: 3_600_000, Factor: 1}
 	withHarness(t, s, func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.produce(10)
@@ -74,7 +74,7 @@ func TestAVisitDoesTheWorkThatNeedsNoMember(t *testing.T) {
 
 func TestALateAcceptIsCountedAndLogged(t *testing.T) {
 	s := defaults()
-	s.Buries, s.DeliveryLimit = true, 2
+	s.WritesDeadLetters, s.DeliveryLimit = true, 2
 	withHarness(t, s, func(w *harness) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(1)
@@ -84,7 +84,7 @@ func TestALateAcceptIsCountedAndLogged(t *testing.T) {
 			m.do(ackRequest(ledger.Accept, 0, 0))
 		}
 		w.wantLogged("accepted after", "0 <nil>", "0 <nil>")
-		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Late != 2 || got.Accepted != 0 || got.Buried != 1 {
+		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Late != 2 || got.Accepted != 0 || got.DeadLettered != 1 {
 			t.Errorf("the metrics are %+v", got)
 		}
 	})

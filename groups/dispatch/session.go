@@ -30,7 +30,7 @@ const (
 // fields.
 type session struct {
 	member string
-	owner  ledger.Holder
+	owner  ledger.Owner
 	epoch  int32 // expected in the next request
 	// connections maps each connection to the function that unregisters its disconnect callback.
 	connections map[context.Context]func() bool
@@ -158,7 +158,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	d.WasBusyElsewhere = s.hasMoreRemote && at.Running < s.busyUntil
 	for _, p := range s.order {
 		if p.holds() {
-			d.Records += p.queue.ledger.HeldBy(s.owner)
+			d.Records += p.queue.ledger.AcquiredBy(s.owner)
 		}
 	}
 	for _, p := range s.order {
@@ -234,7 +234,7 @@ func (s *session) fetches(q *queue) bool {
 
 // holds reports whether the member holds records of the partition.
 func (p *sessionPartition) holds() bool {
-	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HeldBy(p.session.owner) > 0
+	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.AcquiredBy(p.session.owner) > 0
 }
 
 func (p *sessionPartition) setFetched(on bool) {

@@ -12,8 +12,8 @@ type Counts struct {
 	Accepted, Released     int64
 	Rejected, Expired      int64 // Expired counts lock expiries
 	// Archived is the sum of DeadLettered and Dropped. Dropped records have no dead letter.
-	Archived, Buried int64
-	Dropped          [share.DropReasons]int64
+	Archived, DeadLettered int64
+	Dropped                [share.DropReasons]int64
 	// Late counts the records that a member accepted after losing their locks.
 	Late int64
 }
@@ -161,7 +161,7 @@ func (l *Ledger) Archive(dead []Dead, haveLetters bool, at Moment) {
 		}
 		l.move(e, share.Done, 0, 0)
 		l.counts.Archived++
-		l.counts.Buried++
+		l.counts.DeadLettered++
 		l.totals.DeadLettered++
 	}
 }

@@ -70,7 +70,7 @@ func CheckAcks(acks []Ack, mayRenew bool) error {
 // also releases the records that it never started, which come after its last accepted or rejected
 // record. Abandon decides whether those releases count as failures.
 func (l *Ledger) Acknowledge(
-	h Holder, acks []Ack, isClosing bool, at Moment, observe func(d time.Duration, records int),
+	h Owner, acks []Ack, isClosing bool, at Moment, observe func(d time.Duration, records int),
 ) error {
 	start := l.start()
 	for i := range acks {
@@ -139,7 +139,7 @@ func (l *Ledger) recordLate(acks []Ack, end batch.Offset) {
 	}
 }
 
-func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
+func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset) error {
 	if a.Last >= l.next {
 		return fmt.Errorf("%w of offsets %d to %d: no record at or after offset %d has been delivered",
 			ErrInvalidAck, a.First,

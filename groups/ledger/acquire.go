@@ -9,8 +9,8 @@ import (
 )
 
 // Demand describes the records that a fetch still wants. Acquire updates it.
-type Want struct {
-	Holder Holder
+type Demand struct {
+	Owner Owner
 	// Sharers is the number of members that fetch the partition. Each may hold an equal share of the
 	// locks.
 	Sharers int
@@ -20,7 +20,7 @@ type Want struct {
 	IsExact bool
 	// MinCredit is the smallest number of free locks that is worth a read. A member with fewer
 	// receives nothing, unless three quarters of its share are free.
-	Portion int
+	MinCredit int
 	// HasSome means that the response already contains records, from any partition.
 	HasSome bool
 	// From is the end offset of this partition's batches in the response so far. Offsets in a response
@@ -31,10 +31,10 @@ type Want struct {
 }
 
 // credit returns how many more records the member may acquire.
-func (l *Ledger) credit(w *Want) int {
+func (l *Ledger) credit(w *Demand) int {
 	fairShare := max(l.rules.LocksMax/max(w.Sharers, 1), 1)
-	free := fairShare - l.held[w.Holder]
-	if free < min(w.Portion, fairShare*3/4) {
+	free := fairShare - l.held[w.Owner]
+	if free < min(w.MinCredit, fairShare*3/4) {
 		return 0
 	}
 	if mutant.On(mutant.ShareCreditUnshared) {
@@ -47,7 +47,7 @@ func (l *Ledger) credit(w *Want) int {
 }
 
 // capacity returns how many more records may be delivered for the first time.
-func (l *Ledger) capacity(w *Want) int {
+func (l *Ledger) capacity(w *Demand) int {
 	if w.NoNew {
 		return 0
 	}
@@ -61,48 +61,48 @@ func (e *entry) isSuspect() bool {
 }
 
 // Availability describes the records that a member could acquire now.
-type Supply struct {
+type Availability struct {
 	// From is the first available offset, and Contiguous is the number of consecutive available
 	// records from there.
-	From  batch.Offset
-	InRow int
+	From       batch.Offset
+	Contiguous int
 	// Records is an upper bound on the available records, or 0 if there are none. AtLimit means that
 	// the member could not acquire more than that anyway.
 	Records int
-	IsAll   bool
+	AtLimit bool
 	// CanAcquireNew means that the member could acquire undelivered records, which start at Next.
-	TakesNew bool
-	Next     batch.Offset
+	CanAcquireNew bool
+	Next          batch.Offset
 }
 
 // Available returns the records that w could acquire from a partition that is readable up to end.
-func (l *Ledger) Supply(w *Want, end batch.Offset) Supply {
-	s, limit := Supply{From: l.next, Next: l.next}, min(w.Records, l.credit(w))
+func (l *Ledger) Available(w *Demand, end batch.Offset) Availability {
+	s, limit := Availability{From: l.next, Next: l.next}, min(w.Records, l.credit(w))
 	if limit <= 0 {
 		return s
 	}
-	s.TakesNew = l.capacity(w) > 0
-	s.InRow = int(max(min(end-l.next, batch.Offset(min(limit, l.capacity(w)))), 0))
-	s.Records = s.InRow
+	s.CanAcquireNew = l.capacity(w) > 0
+	s.Contiguous = int(max(min(end-l.next, batch.Offset(min(limit, l.capacity(w)))), 0))
+	s.Records = s.Contiguous
 	for i := 0; l.ready > 0 && i < len(l.entries) && l.entries[i].offset < end; i++ {
 		e := &l.entries[i]
 		if !e.isReady() {
 			continue
 		}
 		if e.isSuspect() && w.HasSome {
-			return Supply{}
+			return Availability{}
 		}
 		if e.offset < w.From {
 			continue
 		}
-		s.From, s.InRow, s.Records = e.offset, 1, min(s.Records+l.ready, limit)
-		for rest := l.entries[i:]; s.InRow < min(limit, len(rest)) && rest[s.InRow].isReady() &&
-			rest[s.InRow].offset == e.offset+batch.Offset(s.InRow); {
-			s.InRow++
+		s.From, s.Contiguous, s.Records = e.offset, 1, min(s.Records+l.ready, limit)
+		for rest := l.entries[i:]; s.Contiguous < min(limit, len(rest)) && rest[s.Contiguous].isReady() &&
+			rest[s.Contiguous].offset == e.offset+batch.Offset(s.Contiguous); {
+			s.Contiguous++
 		}
 		break
 	}
-	s.IsAll = s.Records == limit
+	s.AtLimit = s.Records == limit
 	return s
 }
 
@@ -128,14 +128,14 @@ type Range struct {
 // acquisition holds the state of one call of Acquire.
 type acquisition struct {
 	l      *Ledger
-	w      *Want
+	w      *Demand
 	credit int
 	ranges []Range
 }
 
 // Acquire locks records of an offer for a member, appends them to ranges, and subtracts them from
 // w. The caller must then call either Send, which starts the lock timeouts, or Rollback.
-func (l *Ledger) Take(ranges []Range, w *Want, o Offer, at Moment) []Range {
+func (l *Ledger) Acquire(ranges []Range, w *Demand, o Offer, at Moment) []Range {
 	t := acquisition{l: l, w: w, credit: l.credit(w), ranges: ranges}
 	from := o.From
 	l.sampleAge(at)
@@ -210,7 +210,7 @@ func (t *acquisition) canAcquire() bool { return t.credit > 0 && (t.w.Records > 
 // lock acquires one record. The entry must not be included in the per-phase counters yet.
 func (t *acquisition) lock(e *entry) {
 	e.prevPhase = e.phase
-	e.phase, e.owner, e.until, e.count = share.Held, t.w.Holder, never, e.count+1
+	e.phase, e.owner, e.until, e.count = share.Held, t.w.Owner, never, e.count+1
 	e.isDirty, t.l.isDirty = true, true
 	t.l.updateCounts(e, 1)
 	t.credit, t.w.Records, t.w.HasSome = t.credit-1, t.w.Records-1, true
@@ -223,7 +223,7 @@ func (t *acquisition) lock(e *entry) {
 }
 
 // eachUnsent calls f for each record in ranges that h has acquired and that has not been sent yet.
-func (l *Ledger) eachUnsent(h Holder, ranges []Range, f func(e *entry)) {
+func (l *Ledger) eachUnsent(h Owner, ranges []Range, f func(e *entry)) {
 	for _, r := range ranges {
 		for rest := l.from(r.First); len(rest) > 0 && rest[0].offset <= r.Last; rest = rest[1:] {
 			if e := &rest[0]; e.phase == share.Held && e.owner == h && e.until == never {
@@ -236,7 +236,7 @@ func (l *Ledger) eachUnsent(h Holder, ranges []Range, f func(e *entry)) {
 // Send starts the lock timeouts of the ranges that Acquire returned. It is called just before the
 // response is sent, so the member gets the full lock duration however long it took to store the
 // acquisition.
-func (l *Ledger) Send(h Holder, ranges []Range, at Moment) {
+func (l *Ledger) Send(h Owner, ranges []Range, at Moment) {
 	l.eachUnsent(h, ranges, func(e *entry) {
 		l.renew(e, at)
 		e.sentAt = at.Running
@@ -253,7 +253,7 @@ func (l *Ledger) renew(e *entry, at Moment) {
 
 // RenewSince renews the locks of the records delivered to h at or after since, a monotonic time. It
 // reports whether there were any.
-func (l *Ledger) RenewSince(h Holder, since time.Duration, at Moment) (hasRenewed bool) {
+func (l *Ledger) RenewSince(h Owner, since time.Duration, at Moment) (hasRenewed bool) {
 	for i := 0; i < len(l.entries) && l.rules.CanRenew; i++ {
 		if e := &l.entries[i]; e.isHeldBy(h) && e.sentAt >= since {
 			l.renew(e, at)
@@ -265,7 +265,7 @@ func (l *Ledger) RenewSince(h Holder, since time.Duration, at Moment) (hasRenewe
 
 // Rollback undoes Acquire for records that will not be sent. The acquisition does not count as an
 // attempt.
-func (l *Ledger) Unsend(h Holder, ranges []Range) { l.eachUnsent(h, ranges, l.rollback) }
+func (l *Ledger) Rollback(h Owner, ranges []Range) { l.eachUnsent(h, ranges, l.rollback) }
 
 func (l *Ledger) rollback(e *entry) {
 	if !mutant.On(mutant.ShareUnsentCounts) {

@@ -60,7 +60,7 @@ func (l *Ledger) deliveryCount(e *entry) int16 {
 
 // giveUp marks a record as dead, or drops it if the group writes no dead letters.
 func (l *Ledger) giveUp(e *entry, phase share.Phase, at Moment) {
-	if l.rules.Buries && !mutant.On(mutant.ShareLetterSkipped) {
+	if l.rules.WritesDeadLetters && !mutant.On(mutant.ShareLetterSkipped) {
 		l.move(e, phase, 0, 0)
 	} else {
 		l.drop(e, reasonOf(phase), at)
@@ -69,7 +69,7 @@ func (l *Ledger) giveUp(e *entry, phase share.Phase, at Moment) {
 
 // FirstSent returns the delivery time of the record that h has held longest, or false if h holds
 // none.
-func (l *Ledger) FirstSent(h Holder) (first time.Duration, ok bool) {
+func (l *Ledger) FirstSent(h Owner) (first time.Duration, ok bool) {
 	for i := 0; i < len(l.entries) && l.held[h] > 0; i++ {
 		if e := &l.entries[i]; e.isHeldBy(h) && (!ok || e.sentAt < first) {
 			first, ok = e.sentAt, true
@@ -107,7 +107,7 @@ func (d Departure) mayHaveStarted(e *entry) bool {
 // record held longest, so only its delivery counts as failed. That guess is wrong for a client that
 // acknowledges whole batches. A record that is interrupted twice in a row therefore becomes a
 // suspect, and is delivered alone to find out whether it is the cause.
-func (l *Ledger) Abandon(h Holder, at Moment, d Departure) {
+func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 	first, _ := l.FirstSent(h)
 	for i := 0; i < len(l.entries) && l.held[h] > 0 && !mutant.On(mutant.ShareGoneKeeps); i++ {
 		switch e := &l.entries[i]; {

@@ -20,7 +20,7 @@ const entryBytes = 40
 const never = math.MaxInt64
 
 // Owner identifies the share session that holds an acquisition lock. It is never 0.
-type Holder uint32
+type Owner uint32
 
 // entry is the state of one record. It contains no pointers, so the garbage collector does not scan
 // entries.
@@ -31,7 +31,7 @@ type entry struct {
 	// time in Unix milliseconds, or 0 once the retry is due.
 	until     int64
 	sentAt    time.Duration // monotonic time of the last delivery
-	owner     Holder
+	owner     Owner
 	count     int16
 	phase     share.Phase
 	prevPhase share.Phase // phase before the last acquisition; Released for a new record
@@ -45,7 +45,7 @@ type entry struct {
 func (e *entry) isReady() bool { return e.phase.ComesAgain() && e.until == 0 }
 
 // isHeldBy reports whether h has acquired the record and the response has been sent.
-func (e *entry) isHeldBy(h Holder) bool {
+func (e *entry) isHeldBy(h Owner) bool {
 	return e.phase == share.Held && e.until != never &&
 		(e.owner == h || mutant.On(mutant.ShareAnybodyAcks))
 }
@@ -69,7 +69,7 @@ type Ledger struct {
 	trimmedTo  batch.Offset
 	ages       []age // ascending, and never empty
 
-	held              map[Holder]int
+	held              map[Owner]int
 	locks, ready      int
 	dead, done        int
 	lockEnd, firstDue int64 // lower bounds of the next lock expiry and the next retry
@@ -84,7 +84,7 @@ type Ledger struct {
 func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	state := grant.State
 	l := &Ledger{
-		rules: rules, rand: rand.New(rand.NewPCG(uint64(grant.Tenure), 0)), held: map[Holder]int{},
+		rules: rules, rand: rand.New(rand.NewPCG(uint64(grant.Tenure), 0)), held: map[Owner]int{},
 		next: min(state.Next, end), isDirty: state.Next > end, lockEnd: never, firstDue: never,
 		ages: []age{{0, at.Running}},
 	}
@@ -133,7 +133,7 @@ func (l *Ledger) updateCounts(e *entry, by int) {
 }
 
 // move changes the phase of a record and marks it for the next Change.
-func (l *Ledger) move(e *entry, to share.Phase, h Holder, until int64) {
+func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 	l.updateCounts(e, -1)
 	e.phase, e.owner, e.until, e.releasedOnClose = to, h, until, false
 	e.isDirty, l.isDirty = true, true
@@ -231,15 +231,15 @@ func (e *entry) span() share.Span {
 }
 
 // Stats holds the gauges of a ledger.
-type Figures struct {
-	Held int
+type Stats struct {
+	Acquired int
 	// Oldest is how long the ledger has tracked its first unfinished record.
 	Oldest time.Duration
 }
 
 // Stats returns the current gauges.
-func (l *Ledger) Figures(at Moment) Figures {
-	f := Figures{Held: l.locks}
+func (l *Ledger) Stats(at Moment) Stats {
+	f := Stats{Acquired: l.locks}
 	if l.Len() > 0 {
 		f.Oldest = (at.Running - l.ages[l.ageOf(l.start())].since).Truncate(time.Second)
 	}
@@ -267,10 +267,10 @@ func (l *Ledger) Len() int { return len(l.entries) - l.done + int(l.parked.Len()
 func (l *Ledger) Bytes() int64 { return int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() }
 
 // IsFull reports whether too many records are unfinished for new records to be delivered.
-func (l *Ledger) IsFull() bool { return l.capacity(&Want{}) <= 0 }
+func (l *Ledger) IsFull() bool { return l.capacity(&Demand{}) <= 0 }
 
 // Acquired returns the number of acquired records.
-func (l *Ledger) Held() int { return l.locks }
+func (l *Ledger) Acquired() int { return l.locks }
 
 // AcquiredBy returns the number of records that h has acquired.
-func (l *Ledger) HeldBy(h Holder) int { return l.held[h] }
+func (l *Ledger) AcquiredBy(h Owner) int { return l.held[h] }

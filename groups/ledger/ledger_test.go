@@ -26,16 +26,16 @@ func snapshot(l *Ledger) share.State {
 }
 
 // acquire delivers up to the given number of records from an endless partition.
-func acquire(l *Ledger, h Holder, records int) (got []Range) {
-	w := Want{Holder: h, Sharers: 1, Records: records, IsExact: true}
-	if s := l.Supply(&w, end); s.Records > 0 {
-		got = l.Take(nil, &w, Offer{From: s.From, End: end, Runs: []Run{{s.From, end - 1, true}}}, Moment{})
+func acquire(l *Ledger, h Owner, records int) (got []Range) {
+	w := Demand{Owner: h, Sharers: 1, Records: records, IsExact: true}
+	if s := l.Available(&w, end); s.Records > 0 {
+		got = l.Acquire(nil, &w, Offer{From: s.From, End: end, Runs: []Run{{s.From, end - 1, true}}}, Moment{})
 	}
 	l.Send(h, got, Moment{})
 	return got
 }
 
-func ack(l *Ledger, h Holder, first, last batch.Offset, types ...AckType) error {
+func ack(l *Ledger, h Owner, first, last batch.Offset, types ...AckType) error {
 	acks := []Ack{{first, last, types}}
 	if err := CheckAcks(acks, true); err != nil {
 		return err
@@ -83,19 +83,19 @@ func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
 func TestTheAgeOfTheOldestRecordOutlastsManyOthers(t *testing.T) {
 	l := open(share.State{}, end, rules)
 	for i := range batch.Offset(3 * agesMax) {
-		at, w := Moment{Running: time.Duration(i) * time.Second}, Want{Holder: 1, Records: 1}
-		l.Send(1, l.Take(nil, &w, Offer{From: i, End: i + 1, Runs: []Run{{i, i, true}}}, at), at)
+		at, w := Moment{Running: time.Duration(i) * time.Second}, Demand{Owner: 1, Records: 1}
+		l.Send(1, l.Acquire(nil, &w, Offer{From: i, End: i + 1, Runs: []Run{{i, i, true}}}, at), at)
 		if i != 100 && ack(l, 1, i, i, Accept) != nil {
 			t.Fatalf("offset %d cannot be accepted", i)
 		}
 		l.Change(false)
-		if got := l.Figures(at).Oldest; got != max(at.Running-100*time.Second, 0) || len(l.ages) > agesMax {
+		if got := l.Stats(at).Oldest; got != max(at.Running-100*time.Second, 0) || len(l.ages) > agesMax {
 			t.Fatalf("after %v the age is %v, with %d ages", at.Running, got, len(l.ages))
 		}
 	}
 }
 
-func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
+func TestAcknowledgeIsAtomic(t *testing.T) {
 	l := open(share.State{Next: 10}, end, rules)
 	acquire(l, 1, 5)
 	acquire(l, 2, 5)
@@ -133,19 +133,19 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 
 // If a retry at a lower offset ended the response, a steady stream of retries would starve the
 // higher offsets.
-func TestAResponseGoesOnPastAnEarlierRetry(t *testing.T) {
+func TestResponseSkipsEarlierRetry(t *testing.T) {
 	l := open(share.NewState(100, share.Span{First: 1, Last: 1, Phase: share.Released, Count: 1},
 		share.Span{First: 70, Last: 70, Phase: share.Released, Count: 1}), end, rules)
-	if got := l.Supply(&Want{Holder: 1, Records: 9, HasSome: true, From: 50}, end); got.From != 70 {
+	if got := l.Available(&Demand{Owner: 1, Records: 9, HasSome: true, From: 50}, end); got.From != 70 {
 		t.Errorf("the response continues with %+v", got)
 	}
 }
 
-func TestAMemberThatHoldsMuchWaitsForAPortion(t *testing.T) {
+func TestMemberWaitsForMinCredit(t *testing.T) {
 	for held, want := range map[int]int{0: 1000, 250: 750, 251: 0} {
 		l := open(share.State{}, end, rules)
 		acquire(l, 1, held)
-		if got := l.Supply(&Want{Holder: 1, Sharers: 2, Records: 5000, Portion: 900}, end); got.Records != want {
+		if got := l.Available(&Demand{Owner: 1, Sharers: 2, Records: 5000, MinCredit: 900}, end); got.Records != want {
 			t.Errorf("a member that holds %d records can acquire %d, want %d", held, got.Records, want)
 		}
 	}
@@ -170,7 +170,7 @@ func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
 
 // The state can be beyond the log end after a power loss in the periodic sync mode, or after a
 // reset to an offset that does not exist yet. Records that later get those offsets are new.
-func TestAStateBeyondTheEndIsCut(t *testing.T) {
+func TestStateBeyondLogEndIsTruncated(t *testing.T) {
 	l := open(share.NewState(20, share.Span{First: 8, Last: 15, Phase: share.Held, Count: 1}), 10, rules)
 	if got := acquire(l, 1, 4); !slices.Equal(got, []Range{{8, 9, 2}, {10, 11, 1}}) {
 		t.Errorf("a member gets %v", got)

@@ -22,8 +22,8 @@ type Rules struct {
 	CanRenew   bool
 	// WritesDeadLetters means that a rejected or exhausted record is written to the dead-letter topic
 	// before it is archived.
-	Buries  bool
-	Backoff Backoff
+	WritesDeadLetters bool
+	Backoff           Backoff
 }
 
 // Backoff configures the delay before a record is retried after a release or a lock expiry.

@@ -19,7 +19,7 @@ var shareFamilies = []family{
 		"chronos_share_in_flight_records", "Records acquired by members of a share group. Groups " +
 			"beyond the first 100 by name are summed as (other). With more than 100 groups, a group " +
 			"without members is omitted after 10 minutes.", prometheus.GaugeValue,
-		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Held) }),
+		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Acquired) }),
 	},
 	{
 		"chronos_share_waiting_records", "Failed share group records awaiting redelivery, immediately " +
@@ -81,7 +81,7 @@ var shareFamilies = []family{
 	{
 		"chronos_share_dead_letters_total", "Dead letters written for a share group.",
 		prometheus.CounterValue,
-		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Buried }),
+		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return g.DeadLettered }),
 	},
 	{
 		"chronos_share_dropped_records_total", "Share group records that were neither accepted nor " +

@@ -31,7 +31,7 @@ func (l *leaderLog) Check() error { return l.p.In(l.epoch).Check() }
 func (l *leaderLog) Settings(group string) dispatch.Settings {
 	s := l.n.settings(group, l.p.Config().Retry)
 	// Dead-lettering a record of the dead-letter topic itself would loop forever.
-	s.Buries = s.Buries && s.DeadLetterTopic != l.p.Topic()
+	s.WritesDeadLetters = s.WritesDeadLetters && s.DeadLetterTopic != l.p.Topic()
 	return s
 }
 

@@ -97,7 +97,7 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 			DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
 			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
 			WaitingMax:    n.waitingMax(group),
-			CanRenew:      !c.NoRenewal, Buries: c.DeadLetterTopic != "",
+			CanRenew:      !c.NoRenewal, WritesDeadLetters: c.DeadLetterTopic != "",
 			Backoff: ledger.Backoff{
 				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
 			},
