@@ -70,7 +70,8 @@ func (g *group) ID() string { return g.id }
 // IsRemovable reports whether the group holds no state and can be removed from memory. A group
 // whose metadata write failed must stay, because its generation numbers must not be reused.
 func (g *group) IsVoid() bool {
-	return g.state == Empty && g.consumers.isRemovable() && (g.shares == nil || g.shares.IsVoid()) &&
+	return g.state == Empty && g.consumers.isRemovable() &&
+		(g.shares == nil || g.shares.IsRemovable()) &&
 		!g.stored && g.saved == g.revision && g.inFlight == 0 &&
 		len(g.pending) == 0 && g.offsets.count == 0
 }

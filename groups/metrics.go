@@ -121,10 +121,10 @@ func (c *Coordinator) ShareTallies() map[string]ShareTally {
 		}
 		var sum ShareTally
 		for _, p := range g.shares.Progress(g.env.o.Topics()) {
-			t := p.State.Tally(0)
+			t := p.State.Stats(0)
 			if sum.Waiting += t.Ready + t.Waiting; g.shares.Size() == 0 {
 				// Without members, acquired records are left over from a leader crash and will be redelivered.
-				sum.Waiting += t.Held
+				sum.Waiting += t.Acquired
 			}
 			sum.Dead += t.Dead
 		}

@@ -200,7 +200,7 @@ func (r *replayer) applyShares(key, value []byte) (bool, error) {
 	if err := g.shares.Replay(key, value); err != nil {
 		return true, err
 	}
-	if g.shares.IsVoid() {
+	if g.shares.IsRemovable() {
 		g.shares = nil
 	}
 	r.removeIfEmpty(g)
@@ -216,7 +216,7 @@ func (g *group) sharesLoaded(fx *effects) {
 	if g.shares == nil {
 		return
 	}
-	if g.shares.Loaded(fx.Now, g.env.o.ShareOf(g.id)); g.shares.IsVoid() {
+	if g.shares.Loaded(fx.Now, g.env.o.ShareOf(g.id)); g.shares.IsRemovable() {
 		g.shares = nil
 		return
 	}

@@ -25,7 +25,7 @@ func everyTopic(assignor.TopicID) bool { return true }
 // replies when everything granted is durable. After an error, any part of the request may have been
 // applied.
 func (c *Coordinator) ExchangeShares(
-	groupID string, q *share.Exchange, reply func(share.Answer, error),
+	groupID string, q *share.Exchange, reply func(share.ExchangeResponse, error),
 ) {
 	if err := c.update(groupID, func(fx *effects, g *group) error {
 		if g != nil && g.state == Dead {
@@ -45,7 +45,7 @@ func (c *Coordinator) ExchangeShares(
 		})
 		return nil
 	}); err != nil {
-		reply(share.Answer{}, err)
+		reply(share.ExchangeResponse{}, err)
 	}
 }
 
@@ -74,7 +74,7 @@ func (g *group) storeShares(
 		writes = writes[n:]
 		g.store(fx, coordinator.Write{Records: records, Decided: func(fx *effects, err error) {
 			for _, w := range part {
-				shares.Decide(w, err == nil)
+				shares.CompleteWrite(w, err == nil)
 			}
 			if first, left = cmp.Or(first, err), left-len(part); left == 0 {
 				then(fx, first)

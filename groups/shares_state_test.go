@@ -18,9 +18,9 @@ import (
 
 func ordersAt(index int32) share.Partition { return share.Partition{Topic: orders.ID, Index: index} }
 
-func (w *harness) exchange(q share.Exchange) (a share.Answer, err error) {
+func (w *harness) exchange(q share.Exchange) (a share.ExchangeResponse, err error) {
 	c := coordinatortest.NewAnswer[error](w.T)
-	w.C.ExchangeShares("g", &q, func(got share.Answer, err error) {
+	w.C.ExchangeShares("g", &q, func(got share.ExchangeResponse, err error) {
 		a = got
 		c.Reply(err)
 	})
@@ -40,10 +40,10 @@ func (w *harness) claim(p share.Partition) share.Grant {
 // serial*1000.
 func (w *harness) hold(p share.Partition, token share.Token, serial uint64, records int) share.Verdict {
 	w.T.Helper()
-	c := share.Change{Partition: p, Tenure: token, Serial: serial}
+	c := share.Change{Partition: p, FencingToken: token, Serial: serial}
 	for i := range records {
 		at := batch.Offset(int(serial)*1000 + 2*i)
-		c.State = c.State.With(share.NewState(at+1, share.Span{First: at, Last: at, Count: 1, Phase: share.Held}))
+		c.State = c.State.With(share.NewState(at+1, share.Span{First: at, Last: at, Count: 1, Phase: share.Acquired}))
 	}
 	a, err := w.exchange(share.Exchange{Changes: []share.Change{c}})
 	wantErr(w.T, err, nil)
@@ -53,7 +53,7 @@ func (w *harness) hold(p share.Partition, token share.Token, serial uint64, reco
 // work writes a snapshot and deltas for a partition, whose start offset becomes 1000.
 func (w *harness) work(p share.Partition) share.Token {
 	w.T.Helper()
-	token := w.claim(p).Tenure
+	token := w.claim(p).FencingToken
 	for serial := range uint64(4) {
 		if v := w.hold(p, token, serial+1, 30); v != share.Granted {
 			w.T.Fatalf("change %d has the verdict %d", serial+1, v)
@@ -141,7 +141,7 @@ func TestSharesAreResetAndRemoved(t *testing.T) {
 		}
 		wantErr(t, w.removeShares(orders.ID), nil)
 		w.wantStarts(7)
-		if w.hold(ordersAt(1), second, 6, 1) != share.Fenced || w.claim(ordersAt(1)).Verdict != share.Unwanted {
+		if w.hold(ordersAt(1), second, 6, 1) != share.Fenced || w.claim(ordersAt(1)).Verdict != share.NotSubscribed {
 			t.Error("a leader restored the removed state")
 		}
 		w.wantLiveKeys(3)
@@ -246,7 +246,7 @@ func TestADeletionOfSharesIsCutShort(t *testing.T) {
 func TestSharesOnAFullServer(t *testing.T) {
 	withShareHarness(t, func(o *Options) { o.Memory = memory.NewAccount(100_000, nil) }, func(w *shareHarness) {
 		epoch := w.shares("a", 0, "orders").MemberEpoch
-		token := w.claim(ordersAt(0)).Tenure
+		token := w.claim(ordersAt(0)).FencingToken
 		made := 0
 		for ; w.shareBeat(fmt.Sprint("g", made), "a", 0, "orders").Get().Err == nil && made < 1000; made++ {
 			w.checkMemory()
@@ -255,7 +255,7 @@ func TestSharesOnAFullServer(t *testing.T) {
 		if n := len(w.groups()); n != made+1 {
 			t.Errorf("%d groups are there, and %d were accepted", n, made+1)
 		}
-		for index := int32(1); w.claim(ordersAt(index)).Verdict != share.Again; index++ {
+		for index := int32(1); w.claim(ordersAt(index)).Verdict != share.Retry; index++ {
 			if index == 1000 {
 				t.Fatal("no claim is refused")
 			}

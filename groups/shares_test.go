@@ -346,7 +346,7 @@ func TestOtherGroupsAreNoShareGroups(t *testing.T) {
 					wantErr(t, w.resetShares(5, ordersAt(0)), share.ErrNotShareGroup)
 					wantErr(t, w.removeShares(orders.ID), share.ErrNotShareGroup)
 					_, err := w.C.DescribeShares("g")
-					if wantErr(t, err, share.ErrNotShareGroup); w.claim(ordersAt(0)).Verdict != share.Unwanted {
+					if wantErr(t, err, share.ErrNotShareGroup); w.claim(ordersAt(0)).Verdict != share.NotSubscribed {
 						t.Error("a claim is not refused")
 					}
 					next()

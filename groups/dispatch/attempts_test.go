@@ -132,7 +132,7 @@ func TestCrashCountsAgainstCurrentJob(t *testing.T) {
 				here.ack(ledger.Accept, offset, offset)
 			}
 			there.disconnect()
-			if w.flush(); w.state(w.parts[1]).Tally(0).Waiting != want {
+			if w.flush(); w.state(w.parts[1]).Stats(0).Waiting != want {
 				t.Errorf("after %d jobs the second broker has %v", finished, w.state(w.parts[1]))
 			}
 		})
@@ -179,7 +179,7 @@ func TestSteadyProgressKeepsTheLocks(t *testing.T) {
 			}
 			here.ack(ledger.Accept, offset, offset)
 		}
-		if a, b := w.progress(w.parts[0]), w.state(w.parts[1]); a.Totals.Accepted != 20 || b.Tally(0).Held != 20 {
+		if a, b := w.progress(w.parts[0]), w.state(w.parts[1]); a.Totals.Accepted != 20 || b.Stats(0).Acquired != 20 {
 			t.Errorf("the partitions are at %+v and %v", a, b)
 		}
 		w.advance(time.Minute) // The worker does not come back.

@@ -361,7 +361,7 @@ func TestDeadLettersWaitForTheirTopic(t *testing.T) {
 		w.advance(time.Minute)
 		m.disconnect()
 		w.nodes[0].crash()
-		if got := w.state(w.parts[0]).Tally(0); got != (share.Tally{Dead: 4}) {
+		if got := w.state(w.parts[0]).Stats(0); got != (share.Stats{Dead: 4}) {
 			t.Fatalf("without the topic the state is %+v", got)
 		}
 		w.parts[0].compact(3)
@@ -398,7 +398,7 @@ func TestRecordsThatHaveLeftTheLogAreArchived(t *testing.T) {
 		p.compact(3, 4, 5, 7, 9, 10, 11)
 		m.fetch(20, "2-2:2 6-6:2 8-8:2")
 		m.ack(ledger.Accept, 0, 0)
-		if got := w.state(p); got.Next != 12 || got.Tally(0) != (share.Tally{Held: 3}) {
+		if got := w.state(p); got.Next != 12 || got.Stats(0) != (share.Stats{Acquired: 3}) {
 			t.Errorf("the state is %+v", got)
 		}
 		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Archived != 5 || got.Acquired != 3 || got.Redelivered != 3 {
@@ -449,8 +449,8 @@ func claimOverGap(t *testing.T, hasRecordAfter bool) {
 		if hasRecordAfter {
 			p.produce(1)
 		}
-		w.onExchange = func(_ *node, q *share.Exchange) func(share.Answer) {
-			return func(a share.Answer) {
+		w.onExchange = func(_ *node, q *share.Exchange) func(share.ExchangeResponse) {
+			return func(a share.ExchangeResponse) {
 				if slices.ContainsFunc(a.Claims, func(g share.Grant) bool { return g.Lost > 0 }) {
 					t.Errorf("claims %+v returned %+v", q.Claims, a.Claims)
 				}
@@ -470,7 +470,7 @@ func claimOverGap(t *testing.T, hasRecordAfter bool) {
 func TestAClaimThatWaitsHoldsUpNoOtherPartition(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		later := share.Exchange{Claims: []share.Claim{{Partition: w.parts[1].key, LeaderEpoch: 1, Number: 30}}}
-		w.coordinator.ExchangeShares(groupID, &later, func(share.Answer, error) {})
+		w.coordinator.ExchangeShares(groupID, &later, func(share.ExchangeResponse, error) {})
 		w.waitIdle()
 		m := w.joined(1)[0]
 		w.advance(time.Second)

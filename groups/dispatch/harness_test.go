@@ -54,7 +54,7 @@ type harness struct {
 	network []*message
 	// onExchange observes each exchange before the coordinator does. The function that it returns
 	// observes the response.
-	onExchange func(n *node, q *share.Exchange) func(share.Answer)
+	onExchange func(n *node, q *share.Exchange) func(share.ExchangeResponse)
 	events     chan func() // callbacks that other goroutines pass to the test goroutine
 
 	letters       []letter // contents of the dead-letter topic
@@ -235,36 +235,38 @@ func (n *node) BroadcastProgress(group string, p dispatch.Progress) {
 // message is an exchange or a batch of dead letters in flight.
 type message struct {
 	// arrive executes the request and passes the result to reply.
-	arrive   func(reply func(share.Answer, error))
+	arrive   func(reply func(share.ExchangeResponse, error))
 	response chan response // capacity 1; nil once the sender has timed out
 }
 
 type response struct {
-	share.Answer
+	share.ExchangeResponse
 	err error
 }
 
 var errLost = errors.New("no response")
 
-func (n *node) send(ctx context.Context, arrive func(reply func(share.Answer, error))) (share.Answer, error) {
+func (n *node) send(
+	ctx context.Context, arrive func(reply func(share.ExchangeResponse, error)),
+) (share.ExchangeResponse, error) {
 	responses := make(chan response, 1)
 	n.w.sent <- &message{arrive, responses}
 	select {
 	case a := <-responses:
-		return a.Answer, a.err
+		return a.ExchangeResponse, a.err
 	case <-ctx.Done():
-		return share.Answer{}, ctx.Err()
+		return share.ExchangeResponse{}, ctx.Err()
 	}
 }
 
-func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (share.Answer, error) {
+func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (share.ExchangeResponse, error) {
 	w := n.w
-	return n.send(ctx, func(reply func(share.Answer, error)) {
-		observe := func(share.Answer) {}
+	return n.send(ctx, func(reply func(share.ExchangeResponse, error)) {
+		observe := func(share.ExchangeResponse) {}
 		if w.onExchange != nil {
 			observe = w.onExchange(n, q)
 		}
-		w.coordinator.ExchangeShares(group, q, func(a share.Answer, err error) {
+		w.coordinator.ExchangeShares(group, q, func(a share.ExchangeResponse, err error) {
 			w.events <- func() {
 				if err == nil {
 					observe(a)
@@ -276,7 +278,9 @@ func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (s
 }
 
 func (n *node) WriteDeadLetters(ctx context.Context, _ string, _ share.Partition, letters batch.Batch) error {
-	_, err := n.send(ctx, func(reply func(share.Answer, error)) { reply(share.Answer{}, n.w.appendLetters(letters)) })
+	_, err := n.send(ctx, func(reply func(share.ExchangeResponse, error)) {
+		reply(share.ExchangeResponse{}, n.w.appendLetters(letters))
+	})
 	return err
 }
 
@@ -318,7 +322,7 @@ func (w *harness) waitIdle() {
 func (w *harness) deliver(i int) {
 	m := w.network[i]
 	w.network = slices.Delete(w.network, i, i+1)
-	m.arrive(func(a share.Answer, err error) {
+	m.arrive(func(a share.ExchangeResponse, err error) {
 		if m.response != nil {
 			m.response <- response{a, err}
 		}

@@ -91,7 +91,7 @@ func (h *history) scaleToZero() {
 			must(0, p.leader.d.Visit(groupID, p.key))
 			h.advance(6 * time.Second)
 		}
-		if s := h.state(p); s.Start() < p.start || s.Tally(0).Dead+s.Tally(0).Held > 0 {
+		if s := h.state(p); s.Start() < p.start || s.Stats(0).Dead+s.Stats(0).Acquired > 0 {
 			h.t.Fatalf("without workers partition %d starts at %d, and its state is %v", p.key.Index, p.start, s)
 		}
 	}
@@ -115,8 +115,8 @@ func (h *history) checkAccounts() {
 				h.fail(d, "the record is unfinished although its acceptance was confirmed")
 			}
 		}
-		t, open := stored.Totals, stored.State.Tally(0)
-		sum := open.Ready + open.Held + open.Waiting + open.Dead
+		t, open := stored.Totals, stored.State.Stats(0)
+		sum := open.Ready + open.Acquired + open.Waiting + open.Dead
 		for k, n := range [...]int64{t.Accepted, t.DeadLettered, t.Dropped, t.Skipped} {
 			if sum += n; n < lo[k] || n > hi[k] {
 				h.t.Fatalf("partition %d has the totals %+v, want from %v to %v", i, t, lo, hi)

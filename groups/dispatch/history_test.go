@@ -251,11 +251,11 @@ func (h *history) endSession(m *member) {
 	clear(h.believedHeld[m])
 }
 
-func (h *history) exchanging(n *node, q *share.Exchange) func(share.Answer) {
+func (h *history) exchanging(n *node, q *share.Exchange) func(share.ExchangeResponse) {
 	for _, c := range q.Claims {
 		h.markUncertain(c.Partition.Index)
 	}
-	return func(a share.Answer) {
+	return func(a share.ExchangeResponse) {
 		for i, c := range q.Claims {
 			b := h.models[c.Partition.Index]
 			if a.Claims[i].Verdict != share.Granted {

@@ -17,7 +17,7 @@ type Host interface {
 	Settings(group string) Settings
 	// Exchange sends claims and changes to the group's coordinator, which may be on another broker. It
 	// returns within seconds. After an error, any part of the request may have been applied.
-	Exchange(ctx context.Context, group string, q *share.Exchange) (share.Answer, error)
+	Exchange(ctx context.Context, group string, q *share.Exchange) (share.ExchangeResponse, error)
 	// WriteDeadLetters appends dead letters to a topic and returns when they are durable. All dead
 	// letters of one source partition go to the same partition of that topic. After an error, the
 	// batch may still have been appended.

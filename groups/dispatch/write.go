@@ -85,11 +85,11 @@ func (g *group) collect() *exchange {
 		case q.ledger == nil:
 			x.claiming, x.prevEpochs = append(x.claiming, q), append(x.prevEpochs, q.prevEpoch)
 		case q.ledger.IsDirty() || q.needsSnapshot || q.needsCheck:
-			c := share.Change{Partition: q.partition, Tenure: q.token}
+			c := share.Change{Partition: q.partition, FencingToken: q.token}
 			if q.ledger.IsDirty() || q.needsSnapshot {
 				q.serial++
 				c.Serial = q.serial
-				if c.State, c.IsWhole = q.ledger.Change(q.needsSnapshot); q.hasTotals {
+				if c.State, c.IsSnapshot = q.ledger.Change(q.needsSnapshot); q.hasTotals {
 					c.Totals = new(q.ledger.Totals())
 				}
 			}
@@ -128,8 +128,8 @@ func (g *group) buildClaims(x *exchange) {
 		claiming = append(claiming, q)
 		x.Claims = append(x.Claims, share.Claim{
 			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.initialOffset,
-			Number: x.number,
-			Former: epochEnd(q.log, x.prevEpochs[i]),
+			Number:    x.number,
+			PrevEpoch: epochEnd(q.log, x.prevEpochs[i]),
 		})
 	}
 	x.claiming = claiming
@@ -161,7 +161,9 @@ func epochEnd(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
 // handleResponse applies the coordinator's response, or schedules a retry if there is none. It
 // reports whether the next exchange may start without a backoff. A claim that has to wait, for
 // example for coordinator memory, has its own backoff and delays no other partition.
-func (g *group) handleResponse(x *exchange, a share.Answer, hasResponse bool) (isDone bool) {
+func (g *group) handleResponse(
+	x *exchange, a share.ExchangeResponse, hasResponse bool,
+) (isDone bool) {
 	g.mu.Lock()
 	defer g.unlock()
 	isDone = hasResponse
@@ -174,11 +176,11 @@ func (g *group) handleResponse(x *exchange, a share.Answer, hasResponse bool) (i
 		}
 	}
 	for i, q := range x.changing {
-		verdict := share.Again
+		verdict := share.Retry
 		if hasResponse {
 			verdict = a.Changes[i]
 		}
-		isDone = isDone && verdict != share.Again
+		isDone = isDone && verdict != share.Retry
 		g.handleVerdictLocked(q, x.Changes[i].Serial, verdict, at)
 	}
 	g.notifyWaitersLocked()
@@ -192,7 +194,7 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 		if g.counts == nil {
 			g.counts = g.d.countsOf(g.id)
 		}
-		q.settings, q.token, q.stateEpoch = q.log.Settings(g.id), grant.Tenure, grant.Round
+		q.settings, q.token, q.stateEpoch = q.log.Settings(g.id), grant.FencingToken, grant.StateEpoch
 		q.ledger = ledger.New(&grant, q.log.End(false), q.settings.Rules, at)
 		q.hasTotals = grant.Totals != nil
 		q.ledger.Trim(q.log.Start(), at)
@@ -205,13 +207,13 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 		}
 		q.wake()
 		g.reconcileLocked(q, at)
-	case grant.Verdict == share.Again:
+	case grant.Verdict == share.Retry:
 		q.claimBackoff = min(max(2*q.claimBackoff, exchangeBackoffMin), exchangeBackoffMax)
 		g.setTimerLocked(q, at, q.claimBackoff)
-	case grant.Verdict == share.NeedsEnd:
-		q.prevEpoch = grant.Former
+	case grant.Verdict == share.NeedsEpochEnd:
+		q.prevEpoch = grant.PrevEpoch
 		g.scheduleWriteLocked(q)
-	case grant.Verdict == share.Unwanted:
+	case grant.Verdict == share.NotSubscribed:
 		g.failClaimLocked(q, fmt.Errorf("%w: group %q, topic %s", ErrNotSubscribed, g.id, q.log.Topic()))
 	default:
 		g.failClaimLocked(q, fmt.Errorf("%w: a newer leader has claimed the partition", ErrFenced))
@@ -237,7 +239,7 @@ func (g *group) handleVerdictLocked(
 	case share.Granted:
 		q.durable = max(q.durable, serial)
 		g.reconcileLocked(q, at)
-	case share.Again:
+	case share.Retry:
 		// The change may be stored, lost or still in flight. Sending the full state with a higher serial
 		// number is correct in all three cases.
 		q.needsSnapshot, q.needsCheck = serial > 0 && !mutant.On(mutant.ShareLostChangeForgotten), true

@@ -104,7 +104,7 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 			if span.First >= start {
 				break
 			}
-			if span.Phase.ComesAgain() {
+			if span.Phase.AwaitsRetry() {
 				l.countDropped(span.First, min(span.Last, start-1), share.DropRetention, at)
 				l.isDirty, l.needsSnapshot = true, true
 			}
@@ -113,7 +113,7 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 		l.trimmedTo = start
 	}
 	for i := 0; i < len(l.entries) && l.entries[i].offset < start; i++ {
-		if e := &l.entries[i]; e.phase.ComesAgain() {
+		if e := &l.entries[i]; e.phase.AwaitsRetry() {
 			l.drop(e, share.DropRetention, at)
 		}
 	}

@@ -57,7 +57,7 @@ func (l *Ledger) capacity(w *Demand) int {
 // isSuspect reports whether the record is suspected of crashing or hanging its worker. A suspect is
 // delivered alone, so that no other record is blamed.
 func (e *entry) isSuspect() bool {
-	return e.phase == share.Lapsed && !mutant.On(mutant.ShareSuspectInCompany)
+	return e.phase == share.Suspect && !mutant.On(mutant.ShareSuspectInCompany)
 }
 
 // Availability describes the records that a member could acquire now.
@@ -159,7 +159,7 @@ func (l *Ledger) skip(from, end batch.Offset, at Moment) {
 		return
 	}
 	for rest := l.from(from); len(rest) > 0 && rest[0].offset < end; rest = rest[1:] {
-		if rest[0].phase.ComesAgain() {
+		if rest[0].phase.AwaitsRetry() {
 			l.drop(&rest[0], share.DropCompaction, at)
 		}
 	}
@@ -174,7 +174,7 @@ func (l *Ledger) skip(from, end batch.Offset, at Moment) {
 func (t *acquisition) acquireRetries(first, last batch.Offset) bool {
 	for rest := t.l.from(first); len(rest) > 0 && rest[0].offset <= last; rest = rest[1:] {
 		e := &rest[0]
-		if !e.isReady() && (e.phase != share.Held || !mutant.On(mutant.ShareLockIgnored)) {
+		if !e.isReady() && (e.phase != share.Acquired || !mutant.On(mutant.ShareLockIgnored)) {
 			continue
 		}
 		isSuspect := e.isSuspect()
@@ -210,7 +210,7 @@ func (t *acquisition) canAcquire() bool { return t.credit > 0 && (t.w.Records > 
 // lock acquires one record. The entry must not be included in the per-phase counters yet.
 func (t *acquisition) lock(e *entry) {
 	e.prevPhase = e.phase
-	e.phase, e.owner, e.until, e.count = share.Held, t.w.Owner, never, e.count+1
+	e.phase, e.owner, e.until, e.count = share.Acquired, t.w.Owner, never, e.count+1
 	e.isDirty, t.l.isDirty = true, true
 	t.l.updateCounts(e, 1)
 	t.credit, t.w.Records, t.w.HasSome = t.credit-1, t.w.Records-1, true
@@ -226,7 +226,7 @@ func (t *acquisition) lock(e *entry) {
 func (l *Ledger) eachUnsent(h Owner, ranges []Range, f func(e *entry)) {
 	for _, r := range ranges {
 		for rest := l.from(r.First); len(rest) > 0 && rest[0].offset <= r.Last; rest = rest[1:] {
-			if e := &rest[0]; e.phase == share.Held && e.owner == h && e.until == never {
+			if e := &rest[0]; e.phase == share.Acquired && e.owner == h && e.until == never {
 				f(e)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 // it has reached the delivery limit.
 func (l *Ledger) fail(e *entry, phase share.Phase, at Moment) {
 	count, backoff := e.count, l.rules.Backoff
-	if e.prevPhase == share.Orphaned && phase == share.Lapsed {
+	if e.prevPhase == share.Orphaned && phase == share.Suspect {
 		// The record was delivered with others, any of which may have stalled the worker. Leave it one
 		// attempt in which it is delivered alone.
 		e.count = min(count, l.rules.DeliveryLimit-1)
@@ -36,7 +36,7 @@ func (l *Ledger) fail(e *entry, phase share.Phase, at Moment) {
 // is left.
 func (l *Ledger) failUnacked(e *entry, at Moment) {
 	if e.prevPhase != share.Released || e.count+1 >= l.rules.DeliveryLimit {
-		l.fail(e, share.Lapsed, at)
+		l.fail(e, share.Suspect, at)
 	} else {
 		l.fail(e, share.Orphaned, at)
 	}
@@ -97,7 +97,7 @@ type Departure struct {
 // it was busy with another broker's records. It is always assumed for a suspect whose worker
 // crashed, because the crash may have lost the last acknowledgements to the other broker.
 func (d Departure) mayHaveStarted(e *entry) bool {
-	return !d.WasBusyElsewhere || !d.IsOrderly && e.prevPhase == share.Lapsed
+	return !d.WasBusyElsewhere || !d.IsOrderly && e.prevPhase == share.Suspect
 }
 
 // Abandon releases all records of an owner whose session has ended.
@@ -111,15 +111,15 @@ func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 	first, _ := l.FirstSent(h)
 	for i := 0; i < len(l.entries) && l.held[h] > 0 && !mutant.On(mutant.ShareGoneKeeps); i++ {
 		switch e := &l.entries[i]; {
-		case e.phase != share.Held || e.owner != h:
+		case e.phase != share.Acquired || e.owner != h:
 		case e.until == never:
 			l.rollback(e)
 		case d.HasOldest && e.sentAt == first && d.mayHaveStarted(e), mutant.On(mutant.ShareAllBlamed):
 			l.abandonCurrent(e, at, d)
 			d.HasOldest = false
-		case e.prevPhase == share.Lapsed,
+		case e.prevPhase == share.Suspect,
 			e.prevPhase == share.Orphaned && !e.releasedOnClose && !(d.IsOrderly && d.HasAcknowledged):
-			l.interrupt(e, share.Lapsed)
+			l.interrupt(e, share.Suspect)
 		default:
 			l.interrupt(e, share.Orphaned)
 		}
@@ -135,13 +135,13 @@ func (l *Ledger) abandonCurrent(e *entry, at Moment, d Departure) {
 		l.interrupt(e, share.Orphaned)
 		return
 	default:
-		if l.failUnacked(e, at); e.phase.ComesAgain() && mutant.On(mutant.ShareCrashSkipsBackoff) {
+		if l.failUnacked(e, at); e.phase.AwaitsRetry() && mutant.On(mutant.ShareCrashSkipsBackoff) {
 			l.move(e, e.phase, 0, 0)
 		}
 	}
 	// During a deployment, an unstarted record may pass from one stopping worker to the next. Delay
 	// its final attempt by one lock duration to let the deployment finish.
-	if d.IsOrderly && e.phase.ComesAgain() && e.count+1 >= l.rules.DeliveryLimit {
+	if d.IsOrderly && e.phase.AwaitsRetry() && e.count+1 >= l.rules.DeliveryLimit {
 		l.move(e, e.phase, 0, max(e.until, int64(at.Now)+l.rules.Lock.Milliseconds()))
 	}
 }

@@ -42,11 +42,11 @@ type entry struct {
 	isDeadLettering bool // its dead letter is being written
 }
 
-func (e *entry) isReady() bool { return e.phase.ComesAgain() && e.until == 0 }
+func (e *entry) isReady() bool { return e.phase.AwaitsRetry() && e.until == 0 }
 
 // isHeldBy reports whether h has acquired the record and the response has been sent.
 func (e *entry) isHeldBy(h Owner) bool {
-	return e.phase == share.Held && e.until != never &&
+	return e.phase == share.Acquired && e.until != never &&
 		(e.owner == h || mutant.On(mutant.ShareAnybodyAcks))
 }
 
@@ -84,7 +84,7 @@ type Ledger struct {
 func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	state := grant.State
 	l := &Ledger{
-		rules: rules, rand: rand.New(rand.NewPCG(uint64(grant.Tenure), 0)), held: map[Owner]int{},
+		rules: rules, rand: rand.New(rand.NewPCG(uint64(grant.FencingToken), 0)), held: map[Owner]int{},
 		next: min(state.Next, end), isDirty: state.Next > end, lockEnd: never, firstDue: never,
 		ages: []age{{0, at.Running}},
 	}
@@ -93,7 +93,7 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	}
 	l.setParked(state.With(share.State{Next: l.next}))
 	// A crash or a leader change has ended all locks. These deliveries do not count as attempts.
-	l.load(l.parked.Held())
+	l.load(l.parked.Acquired())
 	for i := range l.entries {
 		e := &l.entries[i]
 		if mutant.On(mutant.ShareCountForgotten) {
@@ -116,7 +116,7 @@ func (l *Ledger) Configure(rules Rules) { l.rules = rules }
 // updateCounts adds an entry to the per-phase counters (by is 1) or removes it (by is -1).
 func (l *Ledger) updateCounts(e *entry, by int) {
 	switch {
-	case e.phase == share.Held:
+	case e.phase == share.Acquired:
 		l.locks += by
 		if l.held[e.owner] += by; l.held[e.owner] == 0 {
 			delete(l.held, e.owner)
@@ -151,13 +151,13 @@ func (l *Ledger) Tick(at Moment) (hasFreed bool) {
 	lockEnd, firstDue := int64(never), int64(never)
 	for i := range l.entries {
 		e := &l.entries[i]
-		if e.phase == share.Held && e.until <= int64(at.Running) {
+		if e.phase == share.Acquired && e.until <= int64(at.Running) {
 			l.counts.Expired++
 			l.failUnacked(e, at)
 			hasFreed = true
 		}
 		switch {
-		case e.phase == share.Held:
+		case e.phase == share.Acquired:
 			lockEnd = min(lockEnd, e.until)
 		case e.until > int64(at.Now):
 			firstDue = min(firstDue, e.until)
@@ -224,7 +224,7 @@ func (e *entry) span() share.Span {
 	if e.phase != share.Done {
 		span.Count = e.count
 	}
-	if e.phase.ComesAgain() {
+	if e.phase.AwaitsRetry() {
 		span.Due = clock.UnixMs(e.until)
 	}
 	return span

@@ -17,7 +17,7 @@ const end = batch.Offset(1 << 40)
 var rules = Rules{Lock: time.Minute, DeliveryLimit: 5, LocksMax: 2000, WaitingMax: WaitingMax}
 
 func open(s share.State, end batch.Offset, r Rules) *Ledger {
-	return New(&share.Grant{State: s, Tenure: 1}, end, r, Moment{})
+	return New(&share.Grant{State: s, FencingToken: 1}, end, r, Moment{})
 }
 
 func snapshot(l *Ledger) share.State {
@@ -64,9 +64,9 @@ func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
 		t.Errorf("got %v, want a new record", got)
 	}
 	s := snapshot(l)
-	if first := s.FirstDue(); first <= 3_600_000 || first > 3_700_000 || s.Tally(7_100_000).Waiting == 0 ||
-		s.Tally(7_200_001).Waiting > 0 {
-		t.Errorf("the first retry is due at %d; the counts two hours later are %+v", first, s.Tally(7_200_001))
+	if first := s.FirstDue(); first <= 3_600_000 || first > 3_700_000 || s.Stats(7_100_000).Waiting == 0 ||
+		s.Stats(7_200_001).Waiting > 0 {
+		t.Errorf("the first retry is due at %d; the counts two hours later are %+v", first, s.Stats(7_200_001))
 	}
 	// All retries become due at once. They are loaded in chunks, and each is delivered once.
 	for next := batch.Offset(0); next < 1_000_000; next += 1000 {
@@ -154,7 +154,7 @@ func TestMemberWaitsForMinCredit(t *testing.T) {
 // Suspects are delivered one at a time, which would cost a second per record with a client that
 // polls its brokers in turn.
 func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
-	held := share.NewState(9, share.Span{First: 0, Last: 8, Phase: share.Held, Count: 5})
+	held := share.NewState(9, share.Span{First: 0, Last: 8, Phase: share.Acquired, Count: 5})
 	l := open(snapshot(open(held, end, rules)), end, rules) // two crashes in a row
 	if got := acquire(l, 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
 		t.Errorf("a member gets %v", got)
@@ -171,7 +171,7 @@ func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
 // The state can be beyond the log end after a power loss in the periodic sync mode, or after a
 // reset to an offset that does not exist yet. Records that later get those offsets are new.
 func TestStateBeyondLogEndIsTruncated(t *testing.T) {
-	l := open(share.NewState(20, share.Span{First: 8, Last: 15, Phase: share.Held, Count: 1}), 10, rules)
+	l := open(share.NewState(20, share.Span{First: 8, Last: 15, Phase: share.Acquired, Count: 1}), 10, rules)
 	if got := acquire(l, 1, 4); !slices.Equal(got, []Range{{8, 9, 2}, {10, 11, 1}}) {
 		t.Errorf("a member gets %v", got)
 	}

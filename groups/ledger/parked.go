@@ -29,11 +29,11 @@ const (
 // shouldPark reports whether the record is in its backoff, or is dead and not being dead-lettered
 // yet.
 func (e *entry) shouldPark() bool {
-	return e.phase.ComesAgain() && e.until != 0 || e.phase.IsDead() && !e.isDeadLettering
+	return e.phase.AwaitsRetry() && e.until != 0 || e.phase.IsDead() && !e.isDeadLettering
 }
 
 func (l *Ledger) setParked(s share.State) {
-	l.parked, l.parkedDue, l.parkedDead = s, s.FirstDue(), s.Tally(never).Dead
+	l.parked, l.parkedDue, l.parkedDead = s, s.FirstDue(), s.Stats(never).Dead
 }
 
 // load moves parked records into entries. Any retries among them must be due.

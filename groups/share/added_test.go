@@ -31,7 +31,7 @@ func TestAddedPartitionsStartAtTheirBeginning(t *testing.T) {
 func TestAResetCountsTheJobsThatItSkips(t *testing.T) {
 	s := newFixture()
 	state := NewState(10, Span{First: 2, Last: 4, Phase: Released, Count: 1})
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 1, State: state, Totals: &Totals{Accepted: 7}}}})
+	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 1, State: state, Totals: &Totals{Accepted: 7}}}})
 	for _, start := range []batch.Offset{15, 0} {
 		w, _ := s.Reset(Partition{}, start, 3, s.moment(), s.newToken)
 		s.store([]Write{w})

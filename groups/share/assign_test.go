@@ -17,7 +17,7 @@ func (eightPartitions) Topic(string) (assignor.Topic, bool) {
 
 // The partitions of members that miss heartbeats are reassigned long before their sessions time
 // out.
-func TestTheLivingGetThePartitionsOfTheSilent(t *testing.T) {
+func TestOverdueMembersPartitionsAreReassigned(t *testing.T) {
 	g, epochs, has := NewGroup("g"), map[int]int32{}, map[int]int{}
 	beat := func(at time.Duration, members ...int) {
 		t.Helper()

@@ -61,7 +61,7 @@ func (g *Group) makeRoomForExtra(m *member) bool {
 	}
 	i := slices.IndexFunc(m.extras, func(p Partition) bool {
 		s := g.partitions[p]
-		return s == nil || s.inFlight == 0 && s.Tally(0).Held == 0
+		return s == nil || s.inFlight == 0 && s.Stats(0).Acquired == 0
 	})
 	if i >= 0 {
 		m.extras = slices.Delete(m.extras, i, i+1)

@@ -88,7 +88,7 @@ func TestExtraPartitionsAreBounded(t *testing.T) {
 		hot := Partition{Index: index}
 		if held == nil && !slices.Contains(regular, hot) {
 			held = append(held, hot)
-			g.partition(hot).State = NewState(1, Span{Phase: Held, Count: 1})
+			g.partition(hot).State = NewState(1, Span{Phase: Acquired, Count: 1})
 		}
 		g.AssignIdle(topics, map[Partition]int64{hot: 1})
 		has := heartbeatAll(t, g, topics, 8)[7]

@@ -43,7 +43,7 @@ type Claim struct {
 	Number uint64       `json:"Number"`
 	Start  batch.Offset `json:"Start"` // used if the partition has no state yet
 	// PrevEpoch is set when the claim is retried after NeedsEpochEnd.
-	Former *EpochEnd `json:"Former"`
+	PrevEpoch *EpochEnd `json:"Former"`
 }
 
 // EpochEnd is the end offset of a leader epoch in the current leader's log.
@@ -54,15 +54,15 @@ type EpochEnd struct {
 
 // Change is an update of a partition's state by the holder of the fencing token.
 type Change struct {
-	Partition Partition `json:"Partition"`
-	Tenure    Token     `json:"Tenure"`
+	Partition    Partition `json:"Partition"`
+	FencingToken Token     `json:"Tenure"`
 	// Serial numbers the changes of one fencing token, starting at 1. Serial 0 changes nothing and
 	// only checks that the token is still valid.
 	Serial uint64 `json:"Serial"`
 	// IsSnapshot means that State is the full state. Otherwise State is a delta on top of the previous
 	// change.
-	IsWhole bool  `json:"IsWhole"`
-	State   State `json:"State"`
+	IsSnapshot bool  `json:"IsWhole"`
+	State      State `json:"State"`
 	// Totals replaces the stored totals. It is nil if the leader runs an older release.
 	Totals *Totals `json:"Totals,omitempty"`
 }
@@ -75,37 +75,37 @@ const (
 	// Granted means that the claim or change was accepted and is durable.
 	Granted Verdict = iota
 	// Retry means that the leader should try again soon. A change must be resent as a snapshot.
-	Again
+	Retry
 	// Fenced means that a later leader has claimed the partition, or that its state was reset or
 	// removed.
 	Fenced
 	// NotSubscribed means that the group has no state for the partition and no member subscribes to
 	// the topic.
-	Unwanted
+	NotSubscribed
 	// NeedsEpochEnd means that the state is from an earlier leader epoch, and the claim must include
 	// the end offset of that epoch. The log may have been truncated since, and new records may have
 	// reused the offsets.
-	NeedsEnd
+	NeedsEpochEnd
 )
 
 // ExchangeResponse has one result for each claim and each change of an Exchange, in the same order.
-type Answer struct {
+type ExchangeResponse struct {
 	Claims  []Grant   `json:"Claims"`
 	Changes []Verdict `json:"Changes"`
 }
 
 // Grant is the response to a claim.
 type Grant struct {
-	Verdict Verdict `json:"Verdict"`
-	Tenure  Token   `json:"Tenure"`
+	Verdict      Verdict `json:"Verdict"`
+	FencingToken Token   `json:"Tenure"`
 	// StateEpoch changes only on an offset reset or a log truncation. Within one state epoch, an
 	// offset is dead-lettered at most once.
-	Round Token `json:"Round"`
-	State State `json:"State"`
+	StateEpoch Token `json:"Round"`
+	State      State `json:"State"`
 	// Totals is nil if the coordinator runs a release that does not store totals.
 	Totals *Totals `json:"Totals,omitempty"`
 	// PrevEpoch is the leader epoch whose end offset NeedsEpochEnd asks for.
-	Former batch.LeaderEpoch `json:"Former"`
+	PrevEpoch batch.LeaderEpoch `json:"Former"`
 	// Lost is the number of offsets by which the state was rewound because the log was truncated.
 	Lost int64 `json:"Lost"`
 }
@@ -123,11 +123,11 @@ const (
 // writes are durable. isFull means that the memory reported by Growth is not available.
 func (g *Group) Exchange(
 	q *Exchange, at consumer.Moment, newToken func() Token, isFull bool,
-) (a Answer, writes []Write) {
+) (a ExchangeResponse, writes []Write) {
 	bytes := int64(0)
 	for _, c := range q.Claims {
 		writes = g.repeatFailed(writes, c.Partition)
-		grant := Grant{Verdict: Again}
+		grant := Grant{Verdict: Retry}
 		if bytes < responseBytesMax {
 			grant = g.claim(c, at.Topics, newToken, isFull)
 		}
@@ -156,8 +156,9 @@ func (g *Group) Exchange(
 func (g *Group) grant(c Claim, grant *Grant, at consumer.Moment) Write {
 	s := g.partition(c.Partition)
 	next := version{
-		State: grant.State, stateEpoch: grant.Round, token: grant.Tenure, leaderEpoch: c.LeaderEpoch,
-		claim: c.Number, account: g.accountOf(c.Partition, at.Topics),
+		State: grant.State, stateEpoch: grant.StateEpoch, token: grant.FencingToken,
+		leaderEpoch: c.LeaderEpoch,
+		claim:       c.Number, account: g.accountOf(c.Partition, at.Topics),
 	}
 	next.AddDropped(s.Len()-next.Len(), Drop{clock.ToMs(at.Now), s.Next - 1, DropTruncation})
 	grant.Totals = new(next.Totals)
@@ -181,32 +182,32 @@ func (g *Group) Growth(q *Exchange) (bytes int64) {
 func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, isFull bool) Grant {
 	switch s := g.partitions[c.Partition]; {
 	case s != nil && s.inFlight > 0:
-		return Grant{Verdict: Again}
+		return Grant{Verdict: Retry}
 	case s == nil && !g.isAdded(c.Partition) && !g.isSubscribed(topics, c.Partition.Topic):
-		return Grant{Verdict: Unwanted}
+		return Grant{Verdict: NotSubscribed}
 	case s == nil && isFull:
-		return Grant{Verdict: Again}
+		return Grant{Verdict: Retry}
 	case s == nil && g.isAdded(c.Partition):
-		return Grant{Round: newToken(), Tenure: newToken()}
+		return Grant{StateEpoch: newToken(), FencingToken: newToken()}
 	case s == nil:
-		return Grant{State: State{Next: c.Start}, Round: newToken(), Tenure: newToken()}
+		return Grant{State: State{Next: c.Start}, StateEpoch: newToken(), FencingToken: newToken()}
 	case c.LeaderEpoch < s.leaderEpoch && !mutant.On(mutant.ShareOldLeaderClaims):
 		return Grant{Verdict: Fenced}
 	case c.LeaderEpoch == s.leaderEpoch && c.Number < s.claim && !mutant.On(mutant.ShareLateClaimWins):
-		return Grant{Verdict: Again}
+		return Grant{Verdict: Retry}
 	case c.LeaderEpoch <= s.leaderEpoch, s.leaderEpoch == batch.NoLeaderEpoch:
-		return Grant{State: s.State, Round: s.stateEpoch, Tenure: newToken()}
-	case c.Former == nil || c.Former.Epoch != s.leaderEpoch:
-		return Grant{Verdict: NeedsEnd, Former: s.leaderEpoch}
-	case c.Former.End < 0, c.Former.End >= s.Next, mutant.On(mutant.ShareLossUnseen):
-		return Grant{State: s.State, Round: s.stateEpoch, Tenure: newToken()}
+		return Grant{State: s.State, StateEpoch: s.stateEpoch, FencingToken: newToken()}
+	case c.PrevEpoch == nil || c.PrevEpoch.Epoch != s.leaderEpoch:
+		return Grant{Verdict: NeedsEpochEnd, PrevEpoch: s.leaderEpoch}
+	case c.PrevEpoch.End < 0, c.PrevEpoch.End >= s.Next, mutant.On(mutant.ShareLossUnseen):
+		return Grant{State: s.State, StateEpoch: s.stateEpoch, FencingToken: newToken()}
 	default:
 		// The log was truncated by a power loss in the periodic sync mode, or by the loss of its only
 		// disk. New records reuse the offsets and their dead letters need different message IDs, so a new
 		// state epoch starts.
 		return Grant{
-			State: s.With(State{Next: c.Former.End}), Round: newToken(), Tenure: newToken(),
-			Lost: int64(s.Next - c.Former.End),
+			State: s.With(State{Next: c.PrevEpoch.End}), StateEpoch: newToken(), FencingToken: newToken(),
+			Lost: int64(s.Next - c.PrevEpoch.End),
 		}
 	}
 }
@@ -214,14 +215,14 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, is
 func (g *Group) checkChange(c *Change) Verdict {
 	switch s := g.partitions[c.Partition]; {
 	case s != nil && s.inFlight > 0:
-		return Again
-	case s == nil, s.token != c.Tenure && !mutant.On(mutant.ShareTenureIgnored):
+		return Retry
+	case s == nil, s.token != c.FencingToken && !mutant.On(mutant.ShareTenureIgnored):
 		return Fenced
-	case c.Serial == 0, c.Serial == s.serial+1, c.IsWhole && c.Serial > s.serial,
+	case c.Serial == 0, c.Serial == s.serial+1, c.IsSnapshot && c.Serial > s.serial,
 		mutant.On(mutant.ShareSerialIgnored):
 		return Granted
 	default:
-		return Again // The change is stale, or its predecessor was lost.
+		return Retry // The change is stale, or its predecessor was lost.
 	}
 }
 
@@ -229,7 +230,7 @@ func (g *Group) checkChange(c *Change) Verdict {
 func (g *Group) change(c *Change) (_ Write, fits bool) {
 	s := g.partitions[c.Partition]
 	next, base, change := s.version, s.State, c.State
-	if c.IsWhole {
+	if c.IsSnapshot {
 		base = State{}
 	}
 	next.State, next.serial = base.With(change), c.Serial
@@ -237,7 +238,7 @@ func (g *Group) change(c *Change) (_ Write, fits bool) {
 		next.Totals = *c.Totals
 	}
 	sweeps := s.isLarge() && next.isLarge()
-	if sweeps && c.IsWhole {
+	if sweeps && c.IsSnapshot {
 		change = s.changeTo(next.State)
 	}
 	switch {
@@ -245,7 +246,7 @@ func (g *Group) change(c *Change) (_ Write, fits bool) {
 		return Write{}, false
 	case sweeps:
 		return g.beginWrite(c.Partition, &next, g.sweepRecord(c.Partition, &next, change)), true
-	case c.IsWhole, s.isLarge(), s.sweepKeys > 0, s.lastWriteFailed, next.deltas == deltasMax,
+	case c.IsSnapshot, s.isLarge(), s.sweepKeys > 0, s.lastWriteFailed, next.deltas == deltasMax,
 		next.spans <= spansFew+change.spans:
 		return g.snapshot(c.Partition, next), true
 	}

@@ -102,7 +102,7 @@ func (g *Group) State() string {
 }
 
 // IsRemovable reports whether the group holds no state and can be removed from memory.
-func (g *Group) IsVoid() bool {
+func (g *Group) IsRemovable() bool {
 	return !g.isStored && len(g.members) == 0 && len(g.partitions) == 0
 }
 

@@ -85,11 +85,11 @@ func newPage(spans []Span) *page {
 	data := make([]byte, 0, 16*pageSpans)
 	for _, span := range spans {
 		switch data = codec.append(data, span); {
-		case span.Phase == Held:
+		case span.Phase == Acquired:
 			p.acquired += span.Len()
 		case span.Phase.IsDead():
 			p.dead += span.Len()
-		case span.Phase.ComesAgain():
+		case span.Phase.AwaitsRetry():
 			p.retries += span.Len()
 			p.firstDue, p.lastDue = min(p.firstDue, span.Due), max(p.lastDue, span.Due)
 		}

@@ -86,7 +86,7 @@ func (g *Group) accountRecord(p Partition, v *version) consumer.Record {
 }
 
 func (g *Group) deltaRecord(c *Change, slot int) consumer.Record {
-	value := appendToken(newValue(), c.Tenure, c.Serial)
+	value := appendToken(newValue(), c.FencingToken, c.Serial)
 	return consumer.Record{Key: g.stateKey(c.Partition, slot), Value: c.State.appendTo(value)}
 }
 

@@ -21,11 +21,11 @@ const (
 	// Done means accepted or archived. It appears only in deltas.
 	Done Phase = iota
 	// Acquired means that the record is locked for a member.
-	Held
+	Acquired
 	// Released means that the member released the record for redelivery.
 	Released
 	// Suspect means that the record may be crashing or hanging its workers. It is redelivered alone.
-	Lapsed
+	Suspect
 	// Rejected and Exhausted (at the delivery limit) are the dead phases. A dead record is never
 	// redelivered, and is archived once its dead letter is written.
 	Rejected
@@ -39,7 +39,7 @@ const (
 func (p Phase) IsDead() bool { return p == Rejected || p == Exhausted }
 
 // AwaitsRetry reports whether the record will be redelivered, possibly after a backoff.
-func (p Phase) ComesAgain() bool { return p == Released || p == Lapsed || p == Orphaned }
+func (p Phase) AwaitsRetry() bool { return p == Released || p == Suspect || p == Orphaned }
 
 // Span is a range of consecutive records with the same phase, attempt count and due time.
 type Span struct {
@@ -115,9 +115,9 @@ func (s State) Start() batch.Offset {
 }
 
 // Acquired returns the records that are locked for a member.
-func (s State) Held() []Span {
+func (s State) Acquired() []Span {
 	return s.find(s.records, func(p *page) bool { return p.acquired > 0 },
-		func(span Span) bool { return span.Phase == Held })
+		func(span Span) bool { return span.Phase == Acquired })
 }
 
 // Dead returns the first records that are waiting for their dead letters, up to limit.
@@ -129,7 +129,7 @@ func (s State) Dead(limit int64) []Span {
 // Due returns the first records whose retry is due, up to limit.
 func (s State) Due(now clock.UnixMs, limit int64) []Span {
 	return s.find(limit, func(p *page) bool { return p.firstDue <= now },
-		func(span Span) bool { return span.Phase.ComesAgain() && span.Due <= now })
+		func(span Span) bool { return span.Phase.AwaitsRetry() && span.Due <= now })
 }
 
 func (s State) find(limit int64, mayHave func(*page) bool, matches func(Span) bool) (found []Span) {
@@ -203,7 +203,7 @@ func (s State) Since(first batch.Offset) State {
 	var b Builder
 	old := cursor{pages: s.pages}
 	for span, ok := old.next(first); ok; span, ok = old.next(first) {
-		if !span.Phase.ComesAgain() {
+		if !span.Phase.AwaitsRetry() {
 			b.Add(span)
 		}
 	}
@@ -212,34 +212,34 @@ func (s State) Since(first batch.Offset) State {
 }
 
 // Stats counts the unfinished records of a State.
-type Tally struct {
-	Held    int64 `json:"Held"`
-	Ready   int64 `json:"Ready"`   // available for redelivery
-	Waiting int64 `json:"Waiting"` // in their retry backoff
-	Dead    int64 `json:"Dead"`    // waiting for their dead letters
+type Stats struct {
+	Acquired int64 `json:"Held"`
+	Ready    int64 `json:"Ready"`   // available for redelivery
+	Waiting  int64 `json:"Waiting"` // in their retry backoff
+	Dead     int64 `json:"Dead"`    // waiting for their dead letters
 }
 
 // Stats counts the unfinished records at the given time.
-func (s State) Tally(now clock.UnixMs) (t Tally) {
+func (s State) Stats(now clock.UnixMs) (t Stats) {
 	for _, p := range s.pages {
-		switch t.Held, t.Dead = t.Held+p.acquired, t.Dead+p.dead; {
+		switch t.Acquired, t.Dead = t.Acquired+p.acquired, t.Dead+p.dead; {
 		case p.lastDue <= now:
 			t.Ready += p.retries
 		case p.firstDue <= now:
 			for span := range p.all {
-				if span.Phase.ComesAgain() && span.Due <= now {
+				if span.Phase.AwaitsRetry() && span.Due <= now {
 					t.Ready += span.Len()
 				}
 			}
 		}
 	}
-	t.Waiting = s.records - t.Held - t.Dead - t.Ready
+	t.Waiting = s.records - t.Acquired - t.Dead - t.Ready
 	return t
 }
 
 // Lag returns the number of offsets below end that members still have to process.
 func (s State) Lag(end batch.Offset) int64 {
-	return int64(max(end-s.Next, 0)) + s.records - s.Tally(math.MaxInt64).Dead
+	return int64(max(end-s.Next, 0)) + s.records - s.Stats(math.MaxInt64).Dead
 }
 
 func (s State) appendTo(b []byte) []byte {

@@ -74,11 +74,11 @@ func newFixture() *fixture {
 	s.Heartbeat(consumer.Moment{Topics: oneTopic{}}, DefaultOptions(),
 		&HeartbeatRequest{MemberID: "m", TopicNames: []string{"t"}, ClientID: "c", ClientHost: "/h"})
 	s.log, _ = s.Save()
-	s.token = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].Tenure
+	s.token = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].FencingToken
 	return s
 }
 
-func (s *fixture) exchange(q Exchange) Answer {
+func (s *fixture) exchange(q Exchange) ExchangeResponse {
 	a, writes := s.Exchange(&q, s.moment(), s.newToken, false)
 	s.store(writes)
 	return a
@@ -87,7 +87,7 @@ func (s *fixture) exchange(q Exchange) Answer {
 func (s *fixture) store(writes []Write) {
 	for _, w := range writes {
 		s.log = append(s.log, w.Records...)
-		s.Decide(w, true)
+		s.CompleteWrite(w, true)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestAReplayFindsTheState(t *testing.T) {
 	s, model, deltas := newFixture(), flat{}, 0
 	for serial := uint64(1); serial <= 400; serial++ {
 		next := batch.Offset(50 + serial)
-		c := Change{Tenure: s.token, Serial: serial, State: model.change(rng, next)}
+		c := Change{FencingToken: s.token, Serial: serial, State: model.change(rng, next)}
 		if a := s.exchange(Exchange{Changes: []Change{c}}); a.Changes[0] != Granted {
 			t.Fatalf("change %d is refused: %v", serial, a)
 		}
@@ -156,41 +156,41 @@ func TestAReplayFindsTheState(t *testing.T) {
 func TestAClaimThatFailsMayBeInTheLog(t *testing.T) {
 	s, many := newFixture(), Builder{}
 	for i := range batch.Offset(2 * spansFew) {
-		many.Add(Span{First: 2 * i, Last: 2 * i, Phase: Held, Count: 1})
+		many.Add(Span{First: 2 * i, Last: 2 * i, Phase: Acquired, Count: 1})
 	}
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 1, State: many.State(100)}}})
+	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 1, State: many.State(100)}}})
 	_, writes := s.Exchange(&Exchange{Claims: []Claim{{LeaderEpoch: 3}}}, s.moment(), s.newToken, false)
 	s.log = append(s.log, writes[0].Records...)
-	s.Decide(writes[0], false)
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 2, State: State{Next: 200}}}})
+	s.CompleteWrite(writes[0], false)
+	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 2, State: State{Next: 200}}}})
 	if got := replayed(t, s.log).Describe(oneTopic{}).Partitions[0].State.Next; got != 200 {
 		t.Errorf("a replay finds the group at %d", got)
 	}
 }
 
-func TestWhoMayChangeAState(t *testing.T) {
+func TestStateChangesAreFenced(t *testing.T) {
 	s := newFixture()
 	change := func(token Token, serial uint64, isSnapshot bool, want Verdict) {
 		t.Helper()
-		c := Change{Tenure: token, Serial: serial, IsWhole: isSnapshot, State: State{Next: batch.Offset(serial)}}
+		c := Change{FencingToken: token, Serial: serial, IsSnapshot: isSnapshot, State: State{Next: batch.Offset(serial)}}
 		if got := s.exchange(Exchange{Changes: []Change{c}}).Changes[0]; got != want {
 			t.Errorf("%+v returned %d, want %d", c, got, want)
 		}
 	}
 	change(s.token, 1, false, Granted)
-	change(s.token, 1, false, Again) // duplicate
-	change(s.token, 3, false, Again) // predecessor lost
+	change(s.token, 1, false, Retry) // duplicate
+	change(s.token, 3, false, Retry) // predecessor lost
 	change(s.token, 4, true, Granted)
-	change(s.token, 2, true, Again) // late
+	change(s.token, 2, true, Retry) // late
 	change(s.token, 0, false, Granted)
 	if got := s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 2}}}).Claims[0]; got.Verdict != Fenced {
 		t.Errorf("an older leader gets %+v", got)
 	}
-	newer := Claim{LeaderEpoch: 4, Former: &EpochEnd{Epoch: 2}}
-	if got := s.exchange(Exchange{Claims: []Claim{newer}}).Claims[0]; got.Verdict != NeedsEnd || got.Former != 3 {
+	newer := Claim{LeaderEpoch: 4, PrevEpoch: &EpochEnd{Epoch: 2}}
+	if got := s.exchange(Exchange{Claims: []Claim{newer}}).Claims[0]; got.Verdict != NeedsEpochEnd || got.PrevEpoch != 3 {
 		t.Errorf("a claim with the end of the wrong epoch got %+v", got)
 	}
-	newer.Former = &EpochEnd{Epoch: 3, End: batch.NoOffset}
+	newer.PrevEpoch = &EpochEnd{Epoch: 3, End: batch.NoOffset}
 	if got := s.exchange(Exchange{Claims: []Claim{newer}}).Claims[0]; got.State.Next != 4 {
 		t.Errorf("a newer leader gets %+v", got)
 	}
@@ -218,7 +218,7 @@ var golden = [][2]string{
 	},
 }
 
-func TestTheFormatStays(t *testing.T) {
+func TestRecordFormatIsStable(t *testing.T) {
 	var log []consumer.Record
 	for _, r := range golden {
 		key, _ := hex.DecodeString(r[0])
@@ -226,7 +226,7 @@ func TestTheFormatStays(t *testing.T) {
 		log = append(log, consumer.Record{Key: key, Value: value})
 	}
 	due := Span{First: 5, Last: 5, Phase: Released, Count: 3, Due: 1000}
-	want := NewState(11, Span{First: 3, Last: 3, Phase: Held, Count: 1}, due,
+	want := NewState(11, Span{First: 3, Last: 3, Phase: Acquired, Count: 1}, due,
 		Span{First: 10, Last: 10, Phase: Rejected, Count: 2})
 	d := replayed(t, log).Describe(oneTopic{})
 	if !reflect.DeepEqual(d.Partitions[0].State, want) || d.Members[0].ClientHost != "/h" {
@@ -234,7 +234,7 @@ func TestTheFormatStays(t *testing.T) {
 	}
 	s := newFixture()
 	s.exchange(Exchange{Changes: []Change{{
-		Tenure: s.token, Serial: 1, State: NewState(10, Span{First: 2, Last: 3, Phase: Held, Count: 1}, due),
+		FencingToken: s.token, Serial: 1, State: NewState(10, Span{First: 2, Last: 3, Phase: Acquired, Count: 1}, due),
 		Totals: &Totals{1, 2, 3, 4, Drop{5, 6, DropRetention}},
 	}}})
 	if got := compacted(s.log, len(s.log)); !reflect.DeepEqual(got, log[:4]) {
@@ -252,7 +252,7 @@ func TestTheFormatStays(t *testing.T) {
 
 // FuzzState checks that every decoded state is valid and survives a round trip through MarshalText.
 func FuzzState(f *testing.F) {
-	f.Add(NewState(9, Span{First: 1, Last: 4, Phase: Lapsed, Count: 2, Due: 77}).appendTo(nil))
+	f.Add(NewState(9, Span{First: 1, Last: 4, Phase: Suspect, Count: 2, Due: 77}).appendTo(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := readState(b)
 		if err != nil {

@@ -128,7 +128,7 @@ func (g *Group) removeIfEmpty(p Partition, s *storedPartition) {
 
 // CompleteWrite applies the outcome of a write. The writes of a partition must be completed in log
 // order.
-func (g *Group) Decide(w Write, isDurable bool) {
+func (g *Group) CompleteWrite(w Write, isDurable bool) {
 	s := g.partitions[w.partition]
 	s.inFlight, s.lastWriteFailed, s.failed = s.inFlight-1, !isDurable, nil
 	switch {

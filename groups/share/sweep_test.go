@@ -62,11 +62,11 @@ func TestPagedStatesMatchTheirModel(t *testing.T) {
 		s = s.With(model.change(rng, rng.IntN(100), 1<<rng.IntN(12)))
 		first, now := rng.IntN(len(model)/4+1), clock.UnixMs(rng.IntN(1100))
 		s = s.Since(batch.Offset(first))
-		var want Tally
+		var want Stats
 		for i, span := range model {
 			switch {
-			case span.Phase == Held:
-				want.Held++
+			case span.Phase == Acquired:
+				want.Acquired++
 			case span.Phase.IsDead():
 				want.Dead++
 			case span.Phase == Done || i < first:
@@ -79,7 +79,7 @@ func TestPagedStatesMatchTheirModel(t *testing.T) {
 		}
 		model.check(t, s)
 		model.check(t, before.With(before.changeTo(s)))
-		if got := s.Tally(now); got != want || NewState(s.Next, s.Due(now, 500)...).Len() != min(want.Ready, 500) {
+		if got := s.Stats(now); got != want || NewState(s.Next, s.Due(now, 500)...).Len() != min(want.Ready, 500) {
 			t.Fatalf("the stats are %+v, want %+v", got, want)
 		}
 		if len(s.pages) > 1+s.spans/(pageSpans/2) {
@@ -95,7 +95,7 @@ func live(log []consumer.Record) []consumer.Record {
 func largeFixture(rng *rand.Rand) (s *fixture, model dense) {
 	s = newFixture()
 	change := model.change(rng, snapshotSpansMax*5/4, 1)
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 1, State: change}}})
+	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 1, State: change}}})
 	return s, model
 }
 
@@ -106,10 +106,10 @@ func TestAReplayFindsALargeState(t *testing.T) {
 	s, model := largeFixture(rng)
 	for range 50 {
 		if rng.IntN(8) == 0 {
-			s.token = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].Tenure
+			s.token = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].FencingToken
 		}
-		c := Change{Tenure: s.token, Serial: s.partitions[Partition{}].serial + 1, IsWhole: rng.IntN(8) == 0}
-		if c.State = model.change(rng, rng.IntN(100), 10<<rng.IntN(4)); c.IsWhole {
+		c := Change{FencingToken: s.token, Serial: s.partitions[Partition{}].serial + 1, IsSnapshot: rng.IntN(8) == 0}
+		if c.State = model.change(rng, rng.IntN(100), 10<<rng.IntN(4)); c.IsSnapshot {
 			c.State = model.state()
 		}
 		a := s.exchange(Exchange{Changes: []Change{c}})
@@ -128,7 +128,7 @@ func TestAReplayFindsALargeState(t *testing.T) {
 		t.Errorf("a removal leaves %d records", n)
 	}
 	clear(model[10:])
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 99, IsWhole: true, State: model.state()}}})
+	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 99, IsSnapshot: true, State: model.state()}}})
 	if model.check(t, replayed(t, s.log).Progress(s.topics)[0].State); len(live(s.log)) != 4 {
 		t.Errorf("a state that is small again has %d records", len(live(s.log)))
 	}
@@ -139,9 +139,9 @@ func TestAFailedWriteOfALargeStateIsRepeated(t *testing.T) {
 	for _, isInLog := range []bool{false, true} {
 		rng := rand.New(rand.NewPCG(1, 0))
 		s, model := largeFixture(rng)
-		failed := Exchange{Changes: []Change{{Tenure: s.token, Serial: 2, State: model.change(rng, 0, 100)}}}
+		failed := Exchange{Changes: []Change{{FencingToken: s.token, Serial: 2, State: model.change(rng, 0, 100)}}}
 		_, writes := s.Exchange(&failed, s.moment(), s.newToken, false)
-		if s.Decide(writes[0], false); isInLog {
+		if s.CompleteWrite(writes[0], false); isInLog {
 			s.log = append(s.log, writes[0].Records...)
 		}
 		s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}})

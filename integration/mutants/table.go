@@ -220,7 +220,7 @@ var detectors = []detector{
 	{mutant.ShareCreditUnshared, dispatch, "TestASlowMemberHasOnlyItsShare"},
 	{mutant.ShareLossUnseen, dispatch, "TestOffsetsReusedAfterTruncationAreNew"},
 	{mutant.ShareSeatsDealtAnew, "groups/share", "TestMembersKeepTheirPartitions"},
-	{mutant.ShareSerialIgnored, "groups/share", "TestWhoMayChangeAState"},
+	{mutant.ShareSerialIgnored, "groups/share", "TestStateChangesAreFenced"},
 	{mutant.ShareDeltasUnread, "groups/share", "TestAReplayFindsTheState"},
 	{mutant.ShareSweepKeysShared, "groups/share", "TestAReplayFindsALargeState"},
 	{mutant.ShareFailedSliceForgotten, "groups/share", "TestAFailedWriteOfALargeStateIsRepeated"},

@@ -121,7 +121,7 @@ type ShareDrop struct {
 func sharePartitionOf(p *shares.Partition) SharePartition {
 	out := SharePartition{
 		Topic: p.Topic, Partition: p.Index, Start: int64(p.Start), End: ifKnown(int64(p.End)),
-		Lag: ifKnown(p.Lag), InFlight: p.Held, Ready: p.Ready, Waiting: p.Waiting, Dead: p.Dead,
+		Lag: ifKnown(p.Lag), InFlight: p.Acquired, Ready: p.Ready, Waiting: p.Waiting, Dead: p.Dead,
 		Undelivered: ifKnown(p.Undelivered), Accepted: p.Totals.Accepted,
 		DeadLettered: p.Totals.DeadLettered, Dropped: p.Totals.Dropped, Skipped: p.Totals.Skipped,
 	}

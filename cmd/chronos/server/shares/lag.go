@@ -30,7 +30,7 @@ type Partition struct {
 	End         batch.Offset `json:"End"`
 	Lag         int64        `json:"Lag"`
 	Undelivered int64        `json:"Undelivered"` // offsets not yet delivered to any member
-	share.Tally
+	share.Stats
 	Totals share.Totals `json:"Totals"`
 }
 
@@ -116,7 +116,7 @@ func (t offsetTable) measure(topic string, p share.Progress, now clock.UnixMs) m
 		state = state.Since(first)
 	}
 	m.Partition = unknownPartition(topic, p.Partition.Index)
-	m.Start, m.Tally, m.Totals = state.Start(), state.Tally(now), p.Totals
+	m.Start, m.Stats, m.Totals = state.Start(), state.Stats(now), p.Totals
 	if first >= 0 && end >= 0 {
 		m.End, m.Lag, m.Undelivered = end, state.Lag(end), int64(max(end-state.Next, 0))
 	}

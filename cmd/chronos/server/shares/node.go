@@ -152,7 +152,9 @@ func (h host) Settings(group string) dispatch.Settings {
 }
 
 // Exchange implements dispatch.Host.
-func (h host) Exchange(ctx context.Context, group string, q *share.Exchange) (share.Answer, error) {
+func (h host) Exchange(
+	ctx context.Context, group string, q *share.Exchange,
+) (share.ExchangeResponse, error) {
 	return exchangeCall.atCoordinator(ctx, h.Node, group, q)
 }
 

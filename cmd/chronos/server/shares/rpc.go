@@ -113,10 +113,12 @@ func await[A any](ctx context.Context, start func(reply func(A, error))) (A, err
 type none struct{}
 
 var (
-	exchangeCall = call[share.Exchange, share.Answer]{"exchange shares", (*Node).handleExchange}
-	appendCall   = call[appendRequest, none]{"append for shares", (*Node).handleAppend}
-	offsetsCall  = call[offsetsRequest, []batch.Offset]{"offsets for shares", (*Node).handleOffsets}
-	endsCall     = call[[]share.Partition, []share.EpochEnd]{"ends for shares", (*Node).handleEnds}
+	exchangeCall = call[share.Exchange, share.ExchangeResponse]{
+		"exchange shares", (*Node).handleExchange,
+	}
+	appendCall  = call[appendRequest, none]{"append for shares", (*Node).handleAppend}
+	offsetsCall = call[offsetsRequest, []batch.Offset]{"offsets for shares", (*Node).handleOffsets}
+	endsCall    = call[[]share.Partition, []share.EpochEnd]{"ends for shares", (*Node).handleEnds}
 )
 
 // serve registers the RPC handlers.
@@ -131,8 +133,8 @@ func (n *Node) serve() {
 
 func (n *Node) handleExchange(
 	ctx context.Context, group string, q *share.Exchange,
-) (share.Answer, error) {
-	return await(ctx, func(reply func(share.Answer, error)) {
+) (share.ExchangeResponse, error) {
+	return await(ctx, func(reply func(share.ExchangeResponse, error)) {
 		n.o.Groups.ExchangeShares(group, q, reply)
 	})
 }

@@ -72,7 +72,7 @@ func deadLettersProgressed(old, p *Partition) bool {
 // left.
 func needVisits(partitions []measurement, members int) (keys []share.Partition) {
 	for i := range partitions {
-		if p := &partitions[i]; p.Dead > 0 || p.hasDeleted || p.Held > 0 && members == 0 {
+		if p := &partitions[i]; p.Dead > 0 || p.hasDeleted || p.Acquired > 0 && members == 0 {
 			keys = append(keys, p.key)
 		}
 	}

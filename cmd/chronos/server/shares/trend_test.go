@@ -7,19 +7,19 @@ import (
 )
 
 func TestTrend(t *testing.T) {
-	dead, ready, waiting := share.Tally{Dead: 2}, share.Tally{Ready: 3}, share.Tally{Waiting: 3}
+	dead, ready, waiting := share.Stats{Dead: 2}, share.Stats{Ready: 3}, share.Stats{Waiting: 3}
 	for name, test := range map[string]struct {
 		before, after  Partition
 		backlog, stuck int64
 	}{
 		"members keep up":     {Partition{End: 10, Undelivered: 5}, Partition{End: 20, Undelivered: 10}, 0, 0},
 		"members fall behind": {Partition{End: 10, Undelivered: 5}, Partition{End: 20, Undelivered: 11}, 11, 0},
-		"retries are due":     {Partition{Tally: ready}, Partition{Tally: ready}, 3, 0},
-		"retries are not due": {Partition{Tally: waiting}, Partition{Tally: waiting}, 0, 0},
-		"no leader":           {Partition{Tally: ready}, Partition{End: -1, Undelivered: -1, Tally: ready}, 0, 0},
-		"letters are new":     {Partition{}, Partition{Tally: dead}, 0, 0},
-		"letters are stuck":   {Partition{Tally: dead}, Partition{Tally: dead}, 0, 2},
-		"letters flow":        {Partition{Tally: dead}, Partition{Tally: dead, Totals: share.Totals{DeadLettered: 2}}, 0, 0},
+		"retries are due":     {Partition{Stats: ready}, Partition{Stats: ready}, 3, 0},
+		"retries are not due": {Partition{Stats: waiting}, Partition{Stats: waiting}, 0, 0},
+		"no leader":           {Partition{Stats: ready}, Partition{End: -1, Undelivered: -1, Stats: ready}, 0, 0},
+		"letters are new":     {Partition{}, Partition{Stats: dead}, 0, 0},
+		"letters are stuck":   {Partition{Stats: dead}, Partition{Stats: dead}, 0, 2},
+		"letters flow":        {Partition{Stats: dead}, Partition{Stats: dead, Totals: share.Totals{DeadLettered: 2}}, 0, 0},
 	} {
 		got := trend{}.next([]measurement{{Partition: test.before}}, 0).
 			next([]measurement{{Partition: test.after}}, deadLettersStuckAfter)
