@@ -109,7 +109,7 @@ func TestLateLeaderLosesTheLead(t *testing.T) {
 
 // A member that is still in its first join is removed after 5 minutes, even with a rebalance
 // timeout of an hour.
-func TestNewMemberGivesUp(t *testing.T) {
+func TestNewMemberTimesOut(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		slow := joinRequest("g", "")
 		slow.RebalanceTimeout = time.Hour

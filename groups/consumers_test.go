@@ -136,7 +136,7 @@ func TestConsumerGroupIsDeletedDurably(t *testing.T) {
 }
 
 // Responses wait for in-flight writes, even if they write nothing themselves.
-func TestConsumerAnswersWait(t *testing.T) {
+func TestConsumerResponsesWaitForWrites(t *testing.T) {
 	withHarness(t, withTopics, func(w *harness) {
 		w.log.Hold()
 		join := w.beat("g", "a", consumer.JoinEpoch)
@@ -262,7 +262,7 @@ func (s slowTopics) All() iter.Seq2[string, assignor.Topic] {
 }
 
 // A slow regular expression match must not block other requests of the shard.
-func TestRegexHoldsUpNobodyElse(t *testing.T) {
+func TestSlowRegexDoesNotBlockShard(t *testing.T) {
 	var topics slowTopics
 	withHarness(t, func(o *Options) {
 		topics.matched = make(chan struct{})

@@ -44,7 +44,7 @@ func Open(o Options) (*Coordinator, error) {
 		shareGroupAdded: make(chan struct{}, 1),
 	}
 	c.run = coordinator.Open(coordinator.Options[*group]{
-		Partitions: o.Partitions, OpenLog: o.OpenLog, Moves: o.Moves, Replay: c.replay,
+		Partitions: o.Partitions, OpenLog: o.OpenLog, Moves: o.Clustered, Replay: c.replay,
 		Check: checkAll, CheckPause: o.OffsetRetentionCheck,
 		Memory: o.Memory, WritesMax: o.WritesMax, Clock: o.Clock, Logger: c.env.log,
 	})
@@ -220,7 +220,7 @@ func (c *Coordinator) createForCommit(fx *effects, r *CommitRequest) (*group, er
 	case r.Generation < 0:
 		g, err := c.create(fx, r.GroupID)
 		return g, asMemoryError(ErrCommitTooLarge, err)
-	case r.CanTellGroupNotFound:
+	case r.SupportsGroupNotFound:
 		return nil, ErrGroupNotFound
 	default:
 		return nil, ErrIllegalGeneration

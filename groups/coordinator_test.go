@@ -212,7 +212,7 @@ func TestManyShards(t *testing.T) {
 }
 
 // After a restart, members have a full session timeout to reconnect.
-func TestMembersFindBackAfterRestart(t *testing.T) {
+func TestMembersReconnectAfterRestart(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 2)
 		w.Advance(session - time.Second)

@@ -107,7 +107,7 @@ func TestFullServer(t *testing.T) {
 }
 
 // A rejected join leaks no memory.
-func TestFullServerForgetsWhoIsRefused(t *testing.T) {
+func TestRejectedJoinLeaksNoMemory(t *testing.T) {
 	withHarness(t, func(o *Options) { o.Memory = memory.NewAccount(10_000, nil) }, func(w *harness) {
 		for i := range 100 {
 			r := joinRequest(fmt.Sprint("g", i), "")
@@ -136,7 +136,7 @@ func TestRefusedConsumerLeavesAClassicGroupAsItIs(t *testing.T) {
 }
 
 // The default limit fits 10,000 groups with three members and 100 offsets each.
-func TestDefaultLimitHoldsWhatUsersBring(t *testing.T) {
+func TestDefaultLimitFitsTypicalLoad(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 3)
 		r := commitRequest("g", 1)

@@ -8,7 +8,7 @@ import (
 )
 
 // A client that exits during its first join is removed soon, however long its session timeout is.
-func TestWhoGoesWhileItJoins(t *testing.T) {
+func TestAbandonedJoinExpiresEarly(t *testing.T) {
 	long := func(o *Options) { o.Consumer.SessionTimeout = 20 * time.Minute }
 	request := func() JoinRequest {
 		r := joinRequest("g", "")

@@ -31,9 +31,9 @@ func (w *harness) lead() *leaderLog {
 	return l
 }
 
-func clustered(o *Options) { o.Moves = true }
+func clustered(o *Options) { o.Clustered = true }
 
-func TestAShardComesAndGoesWithItsLeadership(t *testing.T) {
+func TestShardFollowsLeadership(t *testing.T) {
 	withHarness(t, clustered, func(w *harness) {
 		wantErr(t, w.commit(commitRequest("g", 1)).Get().Err, ErrNotCoordinator)
 		first := w.lead()

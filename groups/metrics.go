@@ -57,7 +57,7 @@ func (c *Coordinator) Metrics() Metrics {
 
 // GroupStats describes one group to the callback of EachGroup. It is valid only during the
 // callback.
-type GroupFigures struct {
+type GroupStats struct {
 	ID      string
 	Members int
 	// OffsetCount is how many offsets the group has committed; Offsets yields them, in no order.
@@ -80,9 +80,9 @@ type CommittedOffset struct {
 
 // EachGroup calls visit for every group that is loaded, in no order. It holds the lock of the
 // group's shard meanwhile, so visit must be quick and must not call the coordinator.
-func (c *Coordinator) EachGroup(visit func(g GroupFigures)) {
+func (c *Coordinator) EachGroup(visit func(g GroupStats)) {
 	c.run.Visit(func(g *group) {
-		stats := GroupFigures{
+		stats := GroupStats{
 			ID: g.id, Members: g.size(), OffsetCount: g.offsets.count, Offsets: g.offsets.all,
 			IsShare: g.shares != nil,
 		}
@@ -107,19 +107,19 @@ func (g *group) shareOffsets(yield func(CommittedOffset) bool) {
 }
 
 // ShareStats counts the unfinished records in a share group's stored state.
-type ShareTally struct {
+type ShareStats struct {
 	Waiting int64 // waiting for redelivery
 	Dead    int64 // waiting for their dead letters
 }
 
 // ShareStats returns the statistics of all share groups, by group ID.
-func (c *Coordinator) ShareTallies() map[string]ShareTally {
-	all := map[string]ShareTally{}
+func (c *Coordinator) ShareStats() map[string]ShareStats {
+	all := map[string]ShareStats{}
 	c.run.Visit(func(g *group) {
 		if g.shares == nil {
 			return
 		}
-		var sum ShareTally
+		var sum ShareStats
 		for _, p := range g.shares.Progress(g.env.o.Topics()) {
 			t := p.State.Stats(0)
 			if sum.Waiting += t.Ready + t.Waiting; g.shares.Size() == 0 {

@@ -200,7 +200,7 @@ func TestCommitDuringMigration(t *testing.T) {
 }
 
 // Joins must not restart a downgrade in flight, or each member would rewrite the whole group.
-func TestDowngradeIsNotBegunAnew(t *testing.T) {
+func TestJoinDoesNotRestartDowngrade(t *testing.T) {
 	withHarness(t, withTopics, func(w *harness) {
 		w.consuming("g", "old")
 		a := &cooperative{w: w}

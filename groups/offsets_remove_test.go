@@ -75,7 +75,7 @@ func TestRetention(t *testing.T) {
 }
 
 // In an active group, only the offsets of unsubscribed topics expire.
-func TestRetentionSparesWhatIsConsumed(t *testing.T) {
+func TestRetentionSkipsSubscribedTopics(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		m := w.stable("g", 1)[0]
 		r := commitRequest("g", 1)
@@ -99,7 +99,7 @@ func TestRetentionSparesWhatIsConsumed(t *testing.T) {
 }
 
 // The old offset has passed its retention while a new commit is in flight.
-func TestRetentionSparesWhatIsBeingCommitted(t *testing.T) {
+func TestRetentionSkipsInFlightCommits(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		w.mustCommit(commitRequest("g", 1))
 		w.Advance(7*day - time.Second)
@@ -118,7 +118,7 @@ func TestRetentionSparesWhatIsBeingCommitted(t *testing.T) {
 }
 
 // The next retention check deletes an empty group without offsets.
-func TestEmptyGroupWithoutOffsetsGoes(t *testing.T) {
+func TestEmptyGroupWithoutOffsetsExpires(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		w.stable("g", 1)
 		w.Advance(session)
@@ -181,7 +181,7 @@ func TestDeleteGroupThatCannotBeStored(t *testing.T) {
 }
 
 // The group is deleted while its first metadata record is in flight.
-func TestDeleteOvertakesNothing(t *testing.T) {
+func TestDeleteGroupWithInFlightRecord(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		w.log.Hold()
 		w.join(joinRequest("g", ""))

@@ -92,7 +92,7 @@ var commitErrors = map[string]struct {
 		r.Generation = 3
 	}, ErrIllegalGeneration},
 	"member, no group, v9": {noGroup, func(r *CommitRequest) {
-		r.Generation, r.CanTellGroupNotFound = 3, true
+		r.Generation, r.SupportsGroupNotFound = 3, true
 	}, ErrGroupNotFound},
 	"member":          {stableGroup, unchanged, nil},
 	"simple, members": {stableGroup, asSimple, ErrUnknownMember},

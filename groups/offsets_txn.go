@@ -108,7 +108,7 @@ func (g *group) checkTxnCommit(r *TxnCommitRequest) error {
 			MemberID: r.MemberID, Epoch: r.Generation, InstanceID: r.InstanceID,
 			Partitions: partitionsOf(r.Topics),
 		})
-		if errors.Is(err, ErrStaleMemberEpoch) && !r.CanTellGroupNotFound {
+		if errors.Is(err, ErrStaleMemberEpoch) && !r.SupportsGroupNotFound {
 			return ErrIllegalGeneration // older clients expect this error in transactions
 		}
 		return err

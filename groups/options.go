@@ -61,7 +61,7 @@ type Options struct {
 	// partition.
 	OpenLog func(partition int32) (coordinator.Log, error)
 	// Clustered means that Lead and Resign load and unload the shards.
-	Moves bool
+	Clustered bool
 	// Clock is the time source.
 	Clock clock.Clock
 	// Logger logs rebalances and failures.

@@ -130,9 +130,9 @@ type CommitRequest struct {
 	// RetentionMs overrides Options.OffsetRetention for these offsets (versions 2 to
 	// 4 carry it); negative means no override.
 	RetentionMs int64
-	// CanTellGroupNotFound lets a commit by a member of an unknown group fail with
+	// SupportsGroupNotFound lets a commit by a member of an unknown group fail with
 	// ErrGroupNotFound (version 9 and later) in place of ErrIllegalGeneration.
-	CanTellGroupNotFound bool
+	SupportsGroupNotFound bool
 	// BeforeMemberEpochs means that the request version (8 or earlier) has no member epochs. Members
 	// that use the consumer protocol must not send such versions.
 	BeforeMemberEpochs bool

@@ -57,8 +57,11 @@ func (e *env) signalShareGroup() {
 	}
 }
 
-// AssignIdleSharers calls share.Group.AssignIdle. Members learn the result from their heartbeats.
-func (c *Coordinator) AssignIdleSharers(groupID string, backlogs map[share.Partition]int64) error {
+// AssignIdleShareMembers calls share.Group.AssignIdle. Members learn the result from their
+// heartbeats.
+func (c *Coordinator) AssignIdleShareMembers(
+	groupID string, backlogs map[share.Partition]int64,
+) error {
 	return c.update(groupID, func(fx *effects, g *group) error {
 		if err := g.checkShares(groupID); err != nil {
 			return err

@@ -148,7 +148,7 @@ func TestSharesAreResetAndRemoved(t *testing.T) {
 	})
 }
 
-func TestSharesOfDeletedTopicsGo(t *testing.T) {
+func TestShareStateOfDeletedTopicsIsRemoved(t *testing.T) {
 	withShareHarness(t, nil, func(w *shareHarness) {
 		w.setTopic("jobs", jobs)
 		w.shares("a", 0, "orders", "jobs")
@@ -218,7 +218,7 @@ func TestADeletedShareGroupLeavesNothing(t *testing.T) {
 
 // A crash interrupts the deletion after each of its appends. The rest of the group must still be
 // deletable.
-func TestADeletionOfSharesIsCutShort(t *testing.T) {
+func TestInterruptedShareGroupDeletion(t *testing.T) {
 	withShareHarness(t, nil, func(w *shareHarness) {
 		w.busyGroup()
 		from := w.log.size()

@@ -255,7 +255,7 @@ func TestShareMembersOutliveARestart(t *testing.T) {
 }
 
 // Only heartbeats that change the group wait for the disk.
-func TestShareAnswersWait(t *testing.T) {
+func TestShareResponsesWaitForWrites(t *testing.T) {
 	withShareHarness(t, nil, func(w *shareHarness) {
 		epoch := w.shares("a", 0, "orders").MemberEpoch
 		w.log.Hold()
@@ -290,7 +290,7 @@ func TestShareWritesFail(t *testing.T) {
 	}
 }
 
-func TestAShareGroupIsOfNoOtherType(t *testing.T) {
+func TestShareGroupRejectsOtherProtocols(t *testing.T) {
 	withShareHarness(t, nil, func(w *shareHarness) {
 		wantRejected := func() {
 			size := w.log.size()
@@ -324,7 +324,7 @@ func TestAShareGroupIsOfNoOtherType(t *testing.T) {
 	})
 }
 
-func TestOtherGroupsAreNoShareGroups(t *testing.T) {
+func TestOtherGroupsRejectShareRequests(t *testing.T) {
 	for name, begin := range map[string]func(w *harness) (end func()){
 		"classic": func(w *harness) func() {
 			w.stable("g", 1)
@@ -360,7 +360,7 @@ func TestOtherGroupsAreNoShareGroups(t *testing.T) {
 }
 
 // An older release, which ignores share group records, has reused the group ID.
-func TestAnOlderReleaseHasGivenTheIDAway(t *testing.T) {
+func TestShareGroupIDReusedByOlderRelease(t *testing.T) {
 	for kind, begin := range map[string]func(w *harness){
 		"classic":  func(w *harness) { w.stable("g", 1) },
 		"consumer": func(w *harness) { w.consuming("g", "a") },

@@ -15,9 +15,9 @@ type TxnCommitRequest struct {
 	// Generation is -1 before version 3, which does not identify the member.
 	Generation int32
 	InstanceID *string
-	// CanTellGroupNotFound is as in CommitRequest (version 6 and later). Such clients also know
+	// SupportsGroupNotFound is as in CommitRequest (version 6 and later). Such clients also know
 	// ErrStaleMemberEpoch.
-	CanTellGroupNotFound bool
+	SupportsGroupNotFound bool
 
 	ProducerID    batch.ProducerID
 	ProducerEpoch batch.ProducerEpoch
@@ -31,7 +31,7 @@ type TxnCommitRequest struct {
 func (r *TxnCommitRequest) plain() *CommitRequest {
 	return &CommitRequest{
 		GroupID: r.GroupID, MemberID: r.MemberID, Generation: r.Generation, InstanceID: r.InstanceID,
-		RetentionMs: -1, CanTellGroupNotFound: r.CanTellGroupNotFound, Topics: r.Topics,
+		RetentionMs: -1, SupportsGroupNotFound: r.SupportsGroupNotFound, Topics: r.Topics,
 	}
 }
 

@@ -94,7 +94,7 @@ func TestTxnCommitIsChecked(t *testing.T) {
 		"no group id":                {noGroup, func(r *TxnCommitRequest) { r.GroupID = "" }, ErrInvalidGroupID},
 		"member of no group":         {noGroup, func(r *TxnCommitRequest) { r.Generation = 3 }, ErrIllegalGeneration},
 		"member of no group, version 6": {noGroup, func(r *TxnCommitRequest) {
-			r.Generation, r.CanTellGroupNotFound = 3, true
+			r.Generation, r.SupportsGroupNotFound = 3, true
 		}, ErrGroupNotFound},
 		"member":                 {stableGroup, func(*TxnCommitRequest) {}, nil},
 		"members join":           {preparingGroup, func(*TxnCommitRequest) {}, nil},
@@ -252,7 +252,7 @@ func referenceOffsets(
 // This test runs random commits, transactions, deletions and crashes, and compares the fetched
 // offsets with referenceOffsets. An offset must be unstable exactly if an open transaction could
 // change it.
-func TestTransactionsAgreeWithTheBook(t *testing.T) {
+func TestTransactionsMatchReference(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	const partitions, producers = 3, 3

@@ -260,9 +260,9 @@ func TestOffsetCommit(t *testing.T) {
 		if (in.RetentionMs == 777) != (version <= 4) || version > 4 && in.RetentionMs != -1 {
 			t.Errorf("v%d: retention %d", version, in.RetentionMs)
 		}
-		if in.CanTellGroupNotFound != (version >= 9) || in.BeforeMemberEpochs != (version < 9) {
+		if in.SupportsGroupNotFound != (version >= 9) || in.BeforeMemberEpochs != (version < 9) {
 			t.Errorf("v%d: can tell that the group is not found: %v; before member epochs: %v",
-				version, in.CanTellGroupNotFound, in.BeforeMemberEpochs)
+				version, in.SupportsGroupNotFound, in.BeforeMemberEpochs)
 		}
 		b.groups.Fail(groups.ErrIllegalGeneration)
 		out = b.do(r).(*kmsg.OffsetCommitResponse)

@@ -36,8 +36,8 @@ func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, err
 		InstanceID:  r.InstanceID,
 		RetentionMs: -1,
 
-		CanTellGroupNotFound: c.Version >= commitMemberEpochs,
-		BeforeMemberEpochs:   c.Version < commitMemberEpochs,
+		SupportsGroupNotFound: c.Version >= commitMemberEpochs,
+		BeforeMemberEpochs:    c.Version < commitMemberEpochs,
 	}
 	if c.Version <= commitRetentionLast {
 		in.RetentionMs = r.RetentionTimeMillis

@@ -35,9 +35,9 @@ const (
 func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Reply, error) {
 	in := groups.TxnCommitRequest{
 		GroupID: r.Group, MemberID: r.MemberID, Generation: r.Generation, InstanceID: r.InstanceID,
-		CanTellGroupNotFound: c.Version >= txnCommitGroupNotFound,
-		ProducerID:           batch.ProducerID(r.ProducerID),
-		ProducerEpoch:        batch.ProducerEpoch(r.ProducerEpoch),
+		SupportsGroupNotFound: c.Version >= txnCommitGroupNotFound,
+		ProducerID:            batch.ProducerID(r.ProducerID),
+		ProducerEpoch:         batch.ProducerEpoch(r.ProducerEpoch),
 	}
 	out := kmsg.NewPtrTxnOffsetCommitResponse()
 	out.Version = c.Version

@@ -43,7 +43,7 @@ func TestTxnOffsetCommit(t *testing.T) {
 		if in.GroupID != "g" || in.ProducerID != 5 || in.ProducerEpoch != 3 || len(in.Topics) != 1 ||
 			in.Topics[0].Topic != "t" || len(in.Topics[0].Partitions) != 1 || in.Topics[0].Partitions[0].Offset != 5 ||
 			(in.Generation == 7) != (version >= 3) || (in.MemberID == "member-1") != (version >= 3) ||
-			in.CanTellGroupNotFound != (version >= 6) {
+			in.SupportsGroupNotFound != (version >= 6) {
 			t.Errorf("v%d: coordinator got %+v", version, in)
 		}
 		at := b.txns.Entered()[0]

@@ -38,7 +38,7 @@ func Open(
 		replicas: replicas, broker: replicas.Broker(), clock: clk, logger: logger,
 		offsetsTopic: offsets, transactionsTopic: transactions,
 	}
-	o.Partitions, o.Moves = offsets.partitions(), c.broker != nil
+	o.Partitions, o.Clustered = offsets.partitions(), c.broker != nil
 	o.OpenLog = func(p int32) (coordinator.Log, error) { return offsetsLog{offsets.open(p)}, nil }
 	o.Topics, o.Clock, o.Logger = newTopicSource(replicas).current, replicas.Clock(), logger
 	if c.Groups, err = groups.Open(o); err != nil {

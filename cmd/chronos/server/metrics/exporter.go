@@ -27,7 +27,7 @@ type Snapshot struct {
 	Shares       dispatch.Metrics
 	Transactions txn.Metrics
 	Memory       memory.Metrics
-	ShareTallies map[string]groups.ShareTally
+	ShareTallies map[string]groups.ShareStats
 	Offsets      OffsetFigures
 	Levels       map[string]condition.Level // from the latest health check
 	Limits       []condition.Limit

@@ -96,11 +96,11 @@ func fullSnapshot() Snapshot {
 	s.Levels = map[string]condition.Level{"things": condition.Fine}
 	s.Groups.Groups = map[string]int64{"Stable": 1}
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
-	s.ShareTallies = map[string]groups.ShareTally{"g": {}}
+	s.ShareTallies = map[string]groups.ShareStats{"g": {}}
 	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
 	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}}}},
 		groupsOf(groupWith("g", 1, at("t", 0, 2)),
-			groups.GroupFigures{ID: "s", IsShare: true, Offsets: groupWith("s", 0).Offsets}))
+			groups.GroupStats{ID: "s", IsShare: true, Offsets: groupWith("s", 0).Offsets}))
 	s.Replicas.Commits.FsyncLatency = l.Snapshot()
 	return s
 }

@@ -142,7 +142,7 @@ type countedGroup struct {
 
 // CountOffsets computes the samples for topics and groups. topics must be ordered oldest first.
 func CountOffsets(
-	topics []TopicOffsets, eachGroup func(visit func(groups.GroupFigures)),
+	topics []TopicOffsets, eachGroup func(visit func(groups.GroupStats)),
 ) OffsetFigures {
 	c := offsetCollector{
 		OffsetFigures: OffsetFigures{
@@ -214,7 +214,7 @@ func partitionLabel(index int32, own bool) string {
 }
 
 // choose adds g to the selection, which keeps the first groupSeriesMax groups by ID.
-func (c *offsetCollector) choose(g groups.GroupFigures) {
+func (c *offsetCollector) choose(g groups.GroupStats) {
 	at, _ := c.find(g.ID)
 	if at == groupSeriesMax {
 		return
@@ -229,7 +229,7 @@ func (c *offsetCollector) find(id string) (at int, found bool) {
 	})
 }
 
-func (c *offsetCollector) addGroup(g groups.GroupFigures) {
+func (c *offsetCollector) addGroup(g groups.GroupStats) {
 	label, detailed := others, false
 	if at, own := c.find(g.ID); own {
 		label, detailed = groupLabel(g.ID), c.selected[at].detailed
@@ -261,7 +261,7 @@ func (c *offsetCollector) addGroup(g groups.GroupFigures) {
 
 // addShareLags adds a share group's lag samples. A partition with unknown lag gets no sample and is
 // counted in unknownLags.
-func (c *offsetCollector) addShareLags(g groups.GroupFigures, label string, detailed bool) {
+func (c *offsetCollector) addShareLags(g groups.GroupStats, label string, detailed bool) {
 	unknown := g.OffsetCount - len(g.ShareLags) // These have not been measured yet.
 	for _, l := range g.ShareLags {
 		if l.Lag < 0 {

@@ -13,16 +13,16 @@ import (
 )
 
 // groupsOf visits groups as a coordinator does.
-func groupsOf(all ...groups.GroupFigures) func(visit func(groups.GroupFigures)) {
-	return func(visit func(groups.GroupFigures)) {
+func groupsOf(all ...groups.GroupStats) func(visit func(groups.GroupStats)) {
+	return func(visit func(groups.GroupStats)) {
 		for _, g := range all {
 			visit(g)
 		}
 	}
 }
 
-func groupWith(id string, members int, committed ...groups.CommittedOffset) groups.GroupFigures {
-	return groups.GroupFigures{
+func groupWith(id string, members int, committed ...groups.CommittedOffset) groups.GroupStats {
+	return groups.GroupStats{
 		ID: id, Members: members, OffsetCount: len(committed), Offsets: slices.Values(committed),
 	}
 }
@@ -103,7 +103,7 @@ func TestOffsetFiguresAreBounded(t *testing.T) {
 			topics[i].partitions = append(topics[i].partitions, offsetRange{end: batch.Offset(lag)})
 		}
 	}
-	var all []groups.GroupFigures
+	var all []groups.GroupStats
 	for i := range groupCount {
 		var committed []groups.CommittedOffset
 		for p := range int32(partitionCount) {

@@ -24,12 +24,12 @@ var shareFamilies = []family{
 	{
 		"chronos_share_waiting_records", "Failed share group records awaiting redelivery, immediately " +
 			"or after a backoff.", prometheus.GaugeValue, "group",
-		eachCoordinated(func(t *groups.ShareTally) int64 { return t.Waiting }),
+		eachCoordinated(func(t *groups.ShareStats) int64 { return t.Waiting }),
 	},
 	{
 		"chronos_share_dead_records", "Permanently failed share group records whose dead letter has " +
 			"not been written yet.", prometheus.GaugeValue, "group",
-		eachCoordinated(func(t *groups.ShareTally) int64 { return t.Dead }),
+		eachCoordinated(func(t *groups.ShareStats) int64 { return t.Dead }),
 	},
 	{
 		"chronos_share_oldest_unacknowledged_seconds", "Time since this leader first delivered a share " +
@@ -141,7 +141,7 @@ func eachShare(read func(g *dispatch.GroupMetrics) int64) func(s Snapshot) map[s
 }
 
 // eachCoordinated builds the read function of a per-group family from the coordinator's statistics.
-func eachCoordinated(read func(t *groups.ShareTally) int64) func(s Snapshot) map[string]float64 {
+func eachCoordinated(read func(t *groups.ShareStats) int64) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 { return sumShares(s.ShareTallies, read) }
 }
 

@@ -108,7 +108,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		trends[g.ID], lags[g.ID] = t, lagsOf(partitions)
 		if len(t.backlogs) > 0 && g.Members > 1 {
 			// It fails only if the group has moved to another broker or was deleted.
-			_ = n.o.Groups.AssignIdleSharers(g.ID, t.backlogs)
+			_ = n.o.Groups.AssignIdleShareMembers(g.ID, t.backlogs)
 		}
 		for leader, led := range n.byLeader(needVisits(partitions, g.Members)) {
 			visits[leader] = append(visits[leader], visit{g.ID, led})
@@ -155,11 +155,11 @@ func (m *monitor) setRetentionFinding(f finding) {
 
 // EachGroup is groups.Coordinator.EachGroup with the lags of share groups filled in, as of the
 // monitor's last round.
-func (n *Node) EachGroup(visit func(groups.GroupFigures)) {
+func (n *Node) EachGroup(visit func(groups.GroupStats)) {
 	n.monitor.mu.Lock()
 	lags := n.monitor.mu.lags
 	n.monitor.mu.Unlock()
-	n.o.Groups.EachGroup(func(g groups.GroupFigures) {
+	n.o.Groups.EachGroup(func(g groups.GroupStats) {
 		if g.IsShare {
 			g.ShareLags, g.OffsetCount = lags[g.ID], max(g.OffsetCount, len(lags[g.ID]))
 		}
