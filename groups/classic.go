@@ -189,7 +189,7 @@ func (g *classicGroup) respondJoin(fx *effects, m *member, r JoinResponse) bool 
 	}
 	m.join = nil
 	g.joining--
-	fx.Answer(func() { reply(r) })
+	fx.Respond(func() { reply(r) })
 	return true
 }
 
@@ -199,7 +199,7 @@ func (g *classicGroup) respondSync(fx *effects, m *member, r SyncResponse) bool 
 		return false
 	}
 	m.sync = nil
-	fx.Answer(func() { reply(r) })
+	fx.Respond(func() { reply(r) })
 	return true
 }
 

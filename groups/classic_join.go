@@ -17,7 +17,7 @@ type joinCall struct {
 }
 
 func (c *joinCall) reject(fx *effects, memberID string, err error) {
-	fx.Answer(func() {
+	fx.Respond(func() {
 		c.reply(JoinResponse{Err: err, Generation: -1, MemberID: memberID})
 	})
 }
@@ -214,7 +214,7 @@ func (g *classicGroup) joinKnown(fx *effects, c *joinCall) {
 		// leader of a stable group is excluded: it rejoins to request a rebalance when topics have
 		// changed.
 		r := g.joinResponse(m)
-		fx.Answer(func() { c.reply(r) })
+		fx.Respond(func() { c.reply(r) })
 	case g.state == PreparingRebalance, g.state == CompletingRebalance, g.state == Stable:
 		g.update(fx, m, c)
 		g.maybeRebalance(fx, "member "+m.id+" joins: "+c.Reason)

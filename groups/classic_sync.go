@@ -18,14 +18,14 @@ func (g *group) sync(fx *effects, r *SyncRequest, reply func(SyncResponse)) {
 		err = g.reserveAssignments(fx, r.Assignments)
 	}
 	if err != nil {
-		fx.Answer(func() { reply(SyncResponse{Err: err}) })
+		fx.Respond(func() { reply(SyncResponse{Err: err}) })
 		return
 	}
 	fx.Touch(g)
 	g.setUnsynced(m, false)
 	if g.state == Stable {
 		resp := g.syncResponse(m)
-		fx.Answer(func() { reply(resp) })
+		fx.Respond(func() { reply(resp) })
 		return
 	}
 	// An earlier SyncGroup that is still waiting belongs to a connection that the client has

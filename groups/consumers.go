@@ -162,7 +162,7 @@ func (g *group) consumerHeartbeat(
 				Err: ErrCoordinatorNotAvailable, MemberID: r.MemberID,
 			}
 		}
-		fx.Answer(func() { reply(response) })
+		fx.Respond(func() { reply(response) })
 	})
 }
 
@@ -236,7 +236,7 @@ func (g *group) storeInParts(
 		end := to
 		g.store(fx, coordinator.Write{
 			Records: records[from:end],
-			Decided: func(fx *effects, err error) {
+			OnComplete: func(fx *effects, err error) {
 				if first == nil {
 					first = err
 				}
@@ -322,7 +322,7 @@ func (r *replayer) applyConsumers(key, value []byte) error {
 	if err := g.consumers.Replay(key, value); err != nil {
 		return err
 	}
-	if g.IsVoid() {
+	if g.IsRemovable() {
 		delete(r.groups, id)
 	}
 	return nil

@@ -44,8 +44,8 @@ func Open(o Options) (*Coordinator, error) {
 		shareGroupAdded: make(chan struct{}, 1),
 	}
 	c.run = coordinator.Open(coordinator.Options[*group]{
-		Partitions: o.Partitions, OpenLog: o.OpenLog, Moves: o.Clustered, Replay: c.replay,
-		Check: checkAll, CheckPause: o.OffsetRetentionCheck,
+		Partitions: o.Partitions, OpenLog: o.OpenLog, Clustered: o.Clustered, Replay: c.replay,
+		Check: checkAll, CheckInterval: o.OffsetRetentionCheck,
 		Memory: o.Memory, WritesMax: o.WritesMax, Clock: o.Clock, Logger: c.env.log,
 	})
 	return c, nil
@@ -68,7 +68,9 @@ func (c *Coordinator) Close() error {
 
 // Lead loads a shard after this broker has become the leader of its partition. Lead, Resign and
 // Close must not be called concurrently.
-func (c *Coordinator) Lead(partition int32, log coordinator.LedLog) { c.run.Lead(partition, log) }
+func (c *Coordinator) Lead(partition int32, log coordinator.LeaderLog) {
+	c.run.Lead(partition, log)
+}
 
 // Resign unloads a shard after this broker has lost the leadership of its partition.
 func (c *Coordinator) Resign(partition int32) { c.run.Resign(partition) }
@@ -295,7 +297,7 @@ func (c *Coordinator) DeleteGroup(groupID string, reply func(error)) {
 			return err
 		}
 		clear(g.pending) // pending member IDs do not prevent a deletion
-		g.delete(fx, func(fx *effects, err error) { fx.Answer(func() { reply(err) }) })
+		g.delete(fx, func(fx *effects, err error) { fx.Respond(func() { reply(err) }) })
 		return nil
 	}); err != nil {
 		reply(err)

@@ -69,7 +69,7 @@ func (g *group) ID() string { return g.id }
 
 // IsRemovable reports whether the group holds no state and can be removed from memory. A group
 // whose metadata write failed must stay, because its generation numbers must not be reused.
-func (g *group) IsVoid() bool {
+func (g *group) IsRemovable() bool {
 	return g.state == Empty && g.consumers.isRemovable() &&
 		(g.shares == nil || g.shares.IsRemovable()) &&
 		!g.stored && g.saved == g.revision && g.inFlight == 0 &&
@@ -78,8 +78,8 @@ func (g *group) IsVoid() bool {
 
 // store queues a write for the group, and keeps the group in memory until the write completes.
 func (g *group) store(fx *effects, w coordinator.Write) {
-	onComplete, bytes := w.Decided, recordBytes(w.Records)
-	w.Decided = func(fx *effects, err error) {
+	onComplete, bytes := w.OnComplete, recordBytes(w.Records)
+	w.OnComplete = func(fx *effects, err error) {
 		g.inFlight--
 		g.inFlightBytes -= bytes
 		fx.Touch(g)

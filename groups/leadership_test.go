@@ -15,7 +15,7 @@ type leaderLog struct {
 	isReplaced, knowsReplaced atomic.Bool
 }
 
-func (l *leaderLog) IsLed() bool { return !l.knowsReplaced.Load() }
+func (l *leaderLog) IsLeader() bool { return !l.knowsReplaced.Load() }
 
 func (l *leaderLog) Confirm(context.Context) error {
 	if l.isReplaced.Load() {

@@ -68,7 +68,7 @@ func (r *replayer) applyEntry(e *Entry) error {
 }
 
 func (r *replayer) removeIfEmpty(g *group) {
-	if g.IsVoid() {
+	if g.IsRemovable() {
 		delete(r.groups, g.id)
 	}
 }
@@ -105,7 +105,7 @@ func (r *replayer) apply(key, value []byte) error {
 	default:
 		g.restore(rec.metadata, 0)
 	}
-	if g.IsVoid() {
+	if g.IsRemovable() {
 		delete(r.groups, rec.groupID)
 	}
 	return nil

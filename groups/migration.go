@@ -180,7 +180,7 @@ func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 			c.reject(fx, c.MemberID, joined.Err)
 			return
 		}
-		fx.Answer(func() {
+		fx.Respond(func() {
 			c.reply(JoinResponse{ // no leader, because the server assigns
 				Generation: joined.Epoch, ProtocolType: consumerProtocolType,
 				Protocol: joined.Protocol, MemberID: joined.MemberID,
@@ -203,7 +203,7 @@ func (g *group) syncConsumers(fx *effects, r *SyncRequest, reply func(SyncRespon
 		if !ok {
 			resp = SyncResponse{Err: ErrCoordinatorNotAvailable}
 		}
-		fx.Answer(func() { reply(resp) })
+		fx.Respond(func() { reply(resp) })
 	})
 }
 

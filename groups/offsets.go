@@ -223,7 +223,7 @@ func (g *group) storeCommit(
 			plan.bytes, appendBytesMax, ErrCommitTooLarge)
 	}
 	if len(plan.keys) == 0 {
-		fx.Answer(func() { reply(plan.response) })
+		fx.Respond(func() { reply(plan.response) })
 		return nil
 	}
 	w := coordinator.Write{Records: plan.records}
@@ -233,11 +233,11 @@ func (g *group) storeCommit(
 		})
 	}
 	g.offsets.addInFlight(plan.keys, txn != nil)
-	w.Decided = func(fx *effects, err error) {
+	w.OnComplete = func(fx *effects, err error) {
 		g.offsets.removeInFlight(plan.keys, txn != nil)
 		if err != nil {
 			g.env.count.commitFailures.Add(int64(len(plan.keys)))
-			fx.Answer(func() { reply(commitResponse(r, err)) })
+			fx.Respond(func() { reply(commitResponse(r, err)) })
 			return
 		}
 		for i, k := range plan.keys {
@@ -251,7 +251,7 @@ func (g *group) storeCommit(
 			txn.open.add(txn.r.ProducerID, g.id)
 		}
 		g.env.count.commits.Add(int64(len(plan.keys)))
-		fx.Answer(func() { reply(plan.response) })
+		fx.Respond(func() { reply(plan.response) })
 	}
 	g.store(fx, w)
 	return nil

@@ -204,7 +204,7 @@ func (g *group) deleteOffsets(
 		if err != nil {
 			resp = deleteResponse(r, err)
 		}
-		fx.Answer(func() { reply(resp) })
+		fx.Respond(func() { reply(resp) })
 	})
 	return nil
 }

@@ -73,7 +73,7 @@ func (g *group) storeMetadata(
 	}
 	g.store(fx, coordinator.Write{
 		Records: []coordinator.Record{record},
-		Decided: func(fx *effects, err error) {
+		OnComplete: func(fx *effects, err error) {
 			if err == nil {
 				g.stored = true
 				g.saved = max(g.saved, revision)

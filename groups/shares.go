@@ -99,7 +99,7 @@ func (g *group) shareHeartbeat(
 	}
 	g.saveShares(fx, func(fx *effects, err error) {
 		response.Err = err
-		fx.Answer(func() { reply(response) })
+		fx.Respond(func() { reply(response) })
 	})
 	return nil
 }

@@ -35,13 +35,13 @@ func (c *Coordinator) ExchangeShares(
 			// A temporary empty group produces the right rejection for each claim and change.
 			resp, _ := share.NewGroup(groupID).Exchange(q, consumer.Moment{Topics: c.o.Topics()}, newToken,
 				true)
-			fx.Answer(func() { reply(resp, nil) })
+			fx.Respond(func() { reply(resp, nil) })
 			return nil
 		}
 		isFull := fx.Grow(g, memory.Usage{Kept: g.shares.Growth(q)}) != nil
 		resp, writes := g.shares.Exchange(q, g.env.moment(fx), newToken, isFull)
 		g.storeShares(fx, writes, func(fx *effects, err error) {
-			fx.Answer(func() { reply(resp, err) })
+			fx.Respond(func() { reply(resp, err) })
 		})
 		return nil
 	}); err != nil {
@@ -72,7 +72,7 @@ func (g *group) storeShares(
 		}
 		part := writes[:n]
 		writes = writes[n:]
-		g.store(fx, coordinator.Write{Records: records, Decided: func(fx *effects, err error) {
+		g.store(fx, coordinator.Write{Records: records, OnComplete: func(fx *effects, err error) {
 			for _, w := range part {
 				shares.CompleteWrite(w, err == nil)
 			}
@@ -117,7 +117,7 @@ func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply fun
 			for i := 0; err == nil && i < len(starts); i++ {
 				g.logReset(starts[i], dropped[i])
 			}
-			fx.Answer(func() { reply(cmp.Or(unsaved, err)) })
+			fx.Respond(func() { reply(cmp.Or(unsaved, err)) })
 		})
 		return nil
 	}); err != nil {
@@ -153,7 +153,7 @@ func (c *Coordinator) RemoveShares(groupID string, topics []assignor.TopicID, re
 			return err
 		}
 		writes := g.shares.Remove(func(id assignor.TopicID) bool { return slices.Contains(topics, id) })
-		g.storeShares(fx, writes, func(fx *effects, err error) { fx.Answer(func() { reply(err) }) })
+		g.storeShares(fx, writes, func(fx *effects, err error) { fx.Respond(func() { reply(err) }) })
 		return nil
 	}); err != nil {
 		reply(err)

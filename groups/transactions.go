@@ -87,11 +87,11 @@ func (c *Coordinator) EndTransaction(partition int32, m Marker, done func(error)
 			Append: inTransaction(func(log TxnOffsetsLog) (coordinator.Pending, error) {
 				return log.EndTransaction(m)
 			}),
-			Decided: func(fx *effects, err error) {
+			OnComplete: func(fx *effects, err error) {
 				if err == nil {
 					c.open[partition].end(&m, c.run.Find, func(g *group) { fx.Touch(g) })
 				}
-				fx.Answer(func() { done(err) })
+				fx.Respond(func() { done(err) })
 			},
 		})
 		return nil

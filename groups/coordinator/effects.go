@@ -33,7 +33,7 @@ type Write struct {
 	Append func(log Log) (Pending, error)
 	// OnComplete is called exactly once, under the shard's lock. err is nil if the records are
 	// durable.
-	Decided func(fx *Effects, err error)
+	OnComplete func(fx *Effects, err error)
 }
 
 func (w *Write) appendTo(log Log) (Pending, error) {
@@ -57,7 +57,7 @@ func (fx *Effects) NowMs() clock.UnixMs { return fx.nowMs }
 func (fx *Effects) NowFor(keep time.Duration) clock.UnixMs { return fx.clock.NowFor(keep) }
 
 // Respond schedules f to run after the shard's lock is released.
-func (fx *Effects) Answer(f func()) { fx.responses = append(fx.responses, f) }
+func (fx *Effects) Respond(f func()) { fx.responses = append(fx.responses, f) }
 
 // Store queues a write. Writes are appended in the order in which they are queued.
 func (fx *Effects) Store(w Write) { fx.writes = append(fx.writes, w) }

@@ -12,7 +12,7 @@ type Entity interface {
 	// ID returns the entity's ID, which never changes.
 	ID() string
 	// IsRemovable reports whether the entity holds no state and can be removed from memory.
-	IsVoid() bool
+	IsRemovable() bool
 	// Memory returns the entity's memory usage. A transition that changes it must call Effects.Touch.
 	Memory() memory.Usage
 	// NextDeadline returns when Tick must next be called, or the zero time if there is no deadline. A

@@ -12,10 +12,10 @@ import (
 // committed.
 
 // LeaderLog is a Log for one leader epoch. It rejects appends after the epoch has ended.
-type LedLog interface {
+type LeaderLog interface {
 	Log
 	// IsLeader reports whether this broker believes that it still leads in this epoch.
-	IsLed() bool
+	IsLeader() bool
 	// Confirm checks with other brokers that the epoch had not ended at the time of the call, and
 	// returns nil if so.
 	Confirm(ctx context.Context) error
@@ -23,7 +23,7 @@ type LedLog interface {
 
 // Lead replaces a shard with a new one that it loads from log. Lead, Resign and Close must not be
 // called concurrently.
-func (r *Runtime[E]) Lead(partition int32, log LedLog) {
+func (r *Runtime[E]) Lead(partition int32, log LeaderLog) {
 	r.Resign(partition)
 	s := newShard(r, partition, log)
 	r.shards[partition].Store(s)
@@ -44,7 +44,7 @@ func (r *Runtime[E]) Resign(partition int32) {
 // could return stale data.
 func (r *Runtime[E]) Confirmed(id string, read func()) error {
 	s := r.ShardFor(id)
-	if read(); !r.o.Moves || mutant.On(mutant.CoordinatorUnconfirmed) {
+	if read(); !r.o.Clustered || mutant.On(mutant.CoordinatorUnconfirmed) {
 		return nil
 	}
 	if s.leaderLog == nil || s.leaderLog.Confirm(s.ctx) != nil {
@@ -66,7 +66,7 @@ func (r *Runtime[E]) VisitConfirmed(ctx context.Context, partition int32, visit 
 		}
 		return nil
 	})
-	if err == nil && r.o.Moves && (s.leaderLog == nil || s.leaderLog.Confirm(ctx) != nil) {
+	if err == nil && r.o.Clustered && (s.leaderLog == nil || s.leaderLog.Confirm(ctx) != nil) {
 		return fmt.Errorf("shard %d: %w", partition, ErrNotCoordinator)
 	}
 	return err

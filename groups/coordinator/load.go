@@ -35,7 +35,7 @@ func (s *Shard[E]) loadUntilDone() {
 			}
 			return
 		}
-		if errors.Is(err, errClosed) || s.leaderLog != nil && !s.leaderLog.IsLed() {
+		if errors.Is(err, errClosed) || s.leaderLog != nil && !s.leaderLog.IsLeader() {
 			return
 		}
 		s.run.o.Logger.Error("cannot load coordinator shard; will retry", zap.Int32("shard", s.partition),

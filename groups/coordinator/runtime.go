@@ -21,14 +21,14 @@ type Options[E Entity] struct {
 	// failure, and never twice at the same time for one partition.
 	OpenLog func(partition int32) (Log, error)
 	// Clustered means that Lead and Resign load and unload the shards. OpenLog is then not called.
-	Moves bool
+	Clustered bool
 	// Replay rebuilds the entities of a shard from its log, keyed by ID. It should return early if ctx
 	// ends.
 	Replay func(ctx context.Context, s *Shard[E], log Log) (map[string]E, error)
 	// Check does periodic maintenance under the shard's lock. It runs every CheckInterval while the
 	// shard has entities.
-	Check      func(s *Shard[E], fx *Effects)
-	CheckPause time.Duration
+	Check         func(s *Shard[E], fx *Effects)
+	CheckInterval time.Duration
 
 	// Memory accounts for the memory of the entities. Coordinators may share it.
 	Memory *memory.Account
@@ -57,13 +57,13 @@ func Open[E Entity](o Options[E]) *Runtime[E] {
 	r.shards = make([]atomic.Pointer[Shard[E]], o.Partitions)
 	r.loadingLeft.Store(o.Partitions)
 	for p := range o.Partitions {
-		if o.Moves {
+		if o.Clustered {
 			r.shards[p].Store(newAbsentShard(r, p))
 		} else {
 			r.shards[p].Store(newShard(r, p, nil))
 		}
 	}
-	if o.Moves {
+	if o.Clustered {
 		close(r.ready)
 		return r
 	}

@@ -28,7 +28,7 @@ type sum struct {
 }
 
 func (s *sum) ID() string              { return s.id }
-func (s *sum) IsVoid() bool            { return s.value == 0 && s.storing == 0 }
+func (s *sum) IsRemovable() bool       { return s.value == 0 && s.storing == 0 }
 func (s *sum) Memory() memory.Usage    { return memory.Usage{Kept: sumBytes} }
 func (s *sum) NextDeadline() time.Time { return s.until }
 
@@ -66,7 +66,7 @@ func withHarness(t *testing.T, scenario func(w *harness)) {
 		w.o = coordinator.Options[*sum]{
 			Partitions: 1, Replay: replay,
 			OpenLog: func(int32) (coordinator.Log, error) { return w.log, nil },
-			Check:   func(*coordinator.Shard[*sum], *coordinator.Effects) { w.checks++ }, CheckPause: time.Minute,
+			Check:   func(*coordinator.Shard[*sum], *coordinator.Effects) { w.checks++ }, CheckInterval: time.Minute,
 			Memory: memory.NewAccount(1000, nil), WritesMax: 3, Clock: w.Clock, Logger: zap.NewNop(),
 		}
 		scenario(w)
@@ -99,15 +99,15 @@ func (w *harness) add(id string, n int) *coordinatortest.Answer[any] {
 		value := s.value
 		fx.Store(coordinator.Write{
 			Records: []coordinator.Record{{Key: []byte(id), Value: []byte(strconv.Itoa(value))}},
-			Decided: func(fx *coordinator.Effects, err error) {
+			OnComplete: func(fx *coordinator.Effects, err error) {
 				s.storing--
 				fx.Touch(s)
 				if err != nil {
 					s.value -= n
-					fx.Answer(func() { a.Reply(err) })
+					fx.Respond(func() { a.Reply(err) })
 					return
 				}
-				fx.Answer(func() { a.Reply(value) })
+				fx.Respond(func() { a.Reply(value) })
 			},
 		})
 		return nil
@@ -158,7 +158,7 @@ func TestLoading(t *testing.T) {
 
 // Responses are sent in log order once their writes are durable, and carry an error if the write
 // fails.
-func TestAnswersComeWhenDurable(t *testing.T) {
+func TestResponsesWaitUntilDurable(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.Open()
 		w.log.Hold()
@@ -192,7 +192,7 @@ func TestAnswersComeWhenDurable(t *testing.T) {
 }
 
 // The shard removes empty entities, and runs timers and periodic checks for the others.
-func TestEntitiesAreTended(t *testing.T) {
+func TestEntityTimersAndRemoval(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.Open()
 		defer w.Close()
@@ -281,7 +281,7 @@ func TestCloseWaitsForTheTopic(t *testing.T) {
 }
 
 // Any number of failing shards must not keep another shard from loading.
-func TestShardsLoadBesideOthersThatCannot(t *testing.T) {
+func TestFailingShardsDoNotBlockLoading(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		const good = 10
 		w.o.Partitions = good + 1

@@ -16,7 +16,7 @@ import (
 type Shard[E Entity] struct {
 	run       *Runtime[E]
 	partition int32
-	leaderLog LedLog // set only in a cluster, on the leader
+	leaderLog LeaderLog // set only in a cluster, on the leader
 
 	ctx     context.Context // cancelled by stop
 	cancel  context.CancelFunc
@@ -49,7 +49,7 @@ type slot[E Entity] struct {
 	charged memory.Usage
 }
 
-func newShard[E Entity](r *Runtime[E], partition int32, leaderLog LedLog) *Shard[E] {
+func newShard[E Entity](r *Runtime[E], partition int32, leaderLog LeaderLog) *Shard[E] {
 	s := &Shard[E]{
 		run: r, partition: partition, leaderLog: leaderLog,
 		writes: make(chan *inFlightWrite, r.o.WritesMax),
@@ -102,7 +102,7 @@ func (s *Shard[E]) availableLocked() error {
 	switch {
 	case s.mu.closed != nil:
 		return s.mu.closed
-	case s.leaderLog != nil && !s.leaderLog.IsLed():
+	case s.leaderLog != nil && !s.leaderLog.IsLeader():
 		return ErrNotCoordinator
 	case s.mu.log != nil:
 		return nil
@@ -144,7 +144,7 @@ func (s *Shard[E]) reconcileLocked(fx *Effects, e Entity) {
 	if sl == nil || Entity(sl.entity) != e {
 		return
 	}
-	if e.IsVoid() {
+	if e.IsRemovable() {
 		sl.disarm()
 		delete(s.mu.slots, e.ID())
 		fx.uncharged = fx.uncharged.Minus(sl.charged)
@@ -196,9 +196,9 @@ func (s *Shard[E]) armCheckLocked() {
 	}
 	s.mu.checkArmed = true
 	if s.mu.check == nil {
-		s.mu.check = s.run.o.Clock.AfterFunc(s.run.o.CheckPause, s.check)
+		s.mu.check = s.run.o.Clock.AfterFunc(s.run.o.CheckInterval, s.check)
 	} else {
-		s.mu.check.Reset(s.run.o.CheckPause)
+		s.mu.check.Reset(s.run.o.CheckInterval)
 	}
 }
 

@@ -24,7 +24,7 @@ func (s *Shard[E]) applyEffectsLocked(fx *Effects) {
 		w := fx.writes[0]
 		fx.writes = fx.writes[1:]
 		if err := s.Append(w); err != nil {
-			w.Decided(fx, err)
+			w.OnComplete(fx, err)
 		}
 	}
 	defer fx.charge()
@@ -62,7 +62,7 @@ func (s *Shard[E]) appendLocked(u *inFlightWrite) {
 	var err error
 	if u.pending, err = u.appendTo(s.mu.log); err != nil {
 		level := zap.WarnLevel
-		if errors.Is(err, ErrStaleProducer) || s.leaderLog != nil && !s.leaderLog.IsLed() {
+		if errors.Is(err, ErrStaleProducer) || s.leaderLog != nil && !s.leaderLog.IsLeader() {
 			level = zap.DebugLevel // a retrying client would flood the server log
 		}
 		s.run.o.Logger.Log(level, "append failed", zap.Int32("shard", s.partition), zap.Error(err))
@@ -71,7 +71,7 @@ func (s *Shard[E]) appendLocked(u *inFlightWrite) {
 }
 
 func (s *Shard[E]) writeError(err error) error {
-	if s.leaderLog != nil && !s.leaderLog.IsLed() {
+	if s.leaderLog != nil && !s.leaderLog.IsLeader() {
 		return fmt.Errorf("shard %d: %w", s.partition, ErrNotCoordinator)
 	}
 	return fmt.Errorf("shard %d: %w: %w", s.partition, ErrNotAvailable, err)
@@ -126,7 +126,7 @@ func (s *Shard[E]) complete(u *inFlightWrite) {
 	}
 	fx := s.effects()
 	s.mu.Lock()
-	u.Decided(&fx, err)
+	u.OnComplete(&fx, err)
 	s.applyEffectsLocked(&fx)
 	s.mu.Unlock()
 	fx.deliver()

@@ -56,7 +56,7 @@ func (c *Coordinator) expire(fx *effects, expired []*transaction) {
 		records[i] = tombstoneOf(t.id, fx.NowMs())
 		before[i], t.state, t.storing = t.state, Dead, true
 	}
-	fx.Store(coordinator.Write{Records: records, Decided: func(fx *effects, err error) {
+	fx.Store(coordinator.Write{Records: records, OnComplete: func(fx *effects, err error) {
 		for i, t := range expired {
 			t.state, t.storing = before[i], false
 			if err == nil {

@@ -40,8 +40,8 @@ func Open(o Options) (*Coordinator, error) {
 	c := &Coordinator{o: o, log: o.Logger.Named("txn")}
 	c.spareID.Store(int64(batch.NoProducerID))
 	c.run = coordinator.Open(coordinator.Options[*transaction]{
-		Partitions: o.Partitions, OpenLog: o.OpenLog, Moves: o.Moves, Replay: c.replay,
-		Check: c.check, CheckPause: o.Check,
+		Partitions: o.Partitions, OpenLog: o.OpenLog, Clustered: o.Moves, Replay: c.replay,
+		Check: c.check, CheckInterval: o.Check,
 		Memory: o.Memory, WritesMax: o.WritesMax, Clock: o.Clock, Logger: c.log,
 	})
 	return c, nil
@@ -57,7 +57,9 @@ func (c *Coordinator) Close() error {
 
 // Lead loads a shard after this broker has become the leader of its partition. Lead, Resign and
 // Close must not be called concurrently.
-func (c *Coordinator) Lead(partition int32, log coordinator.LedLog) { c.run.Lead(partition, log) }
+func (c *Coordinator) Lead(partition int32, log coordinator.LeaderLog) {
+	c.run.Lead(partition, log)
+}
 
 // Resign unloads a shard after this broker has lost the leadership of its partition.
 func (c *Coordinator) Resign(partition int32) { c.run.Resign(partition) }
@@ -139,14 +141,14 @@ func (c *Coordinator) Init(r InitRequest, reply func(Response)) {
 			t.store(fx, next, func(fx *effects, err error) {
 				if err != nil && !k.handled { // the request may have timed out already
 					k.handled = true
-					fx.Answer(func() { reject(err) })
+					fx.Respond(func() { reject(err) })
 				}
 			})
 			return errBusy // retried when the abort is complete
 		}
 		t.store(fx, next, func(fx *effects, err error) {
 			if err != nil {
-				fx.Answer(func() { reject(err) })
+				fx.Respond(func() { reject(err) })
 				return
 			}
 			c.respondInit(fx, next.producer, newID, reply)
@@ -164,7 +166,7 @@ func (c *Coordinator) respondInit(
 	if p.ID != newID {
 		c.spareID.Store(int64(newID))
 	}
-	fx.Answer(func() { reply(Response{Producer: p}) })
+	fx.Respond(func() { reply(Response{Producer: p}) })
 }
 
 // AddPartitions adds partitions to the transaction, starting one if none is open. It replies when
@@ -182,9 +184,9 @@ func (c *Coordinator) AddPartitions(r PartitionsRequest, reply func(error)) {
 			case err != nil:
 				return err
 			case !changed:
-				fx.Answer(func() { reply(nil) })
+				fx.Respond(func() { reply(nil) })
 			default:
-				t.store(fx, next, func(fx *effects, err error) { fx.Answer(func() { reply(err) }) })
+				t.store(fx, next, func(fx *effects, err error) { fx.Respond(func() { reply(err) }) })
 			}
 			return nil
 		},
@@ -242,17 +244,17 @@ func (c *Coordinator) End(r EndRequest, reply func(Response)) {
 		case !changed && t.awaitsMarkers():
 			return errBusy
 		case !changed:
-			fx.Answer(func() { reply(Response{Producer: current}) })
+			fx.Respond(func() { reply(Response{Producer: current}) })
 			return nil
 		}
 		t.store(fx, next, func(fx *effects, err error) {
 			switch {
 			case err != nil:
-				fx.Answer(func() { reject(err) })
+				fx.Respond(func() { reject(err) })
 			case t.awaitsMarkers(): // From here on the request is treated like its own retry.
 				t.park(fx, &call{handle: handle, reject: reject})
 			default:
-				fx.Answer(func() { reply(Response{Producer: current}) })
+				fx.Respond(func() { reply(Response{Producer: current}) })
 			}
 		})
 		return nil

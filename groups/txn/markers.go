@@ -117,7 +117,7 @@ func (t *transaction) complete() error {
 		next := t.completed(fx.NowMs())
 		if err := t.shard.Append(coordinator.Write{
 			Records: []coordinator.Record{recordOf(t.id, &next)},
-			Decided: func(_ *effects, err error) {
+			OnComplete: func(_ *effects, err error) {
 				if err != nil {
 					t.c.log.Debug(
 						"cannot store the completion of a transaction; the next load rewrites its markers",

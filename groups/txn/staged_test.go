@@ -51,7 +51,7 @@ type replaceableLog struct {
 	isReplaced atomic.Bool
 }
 
-func (l *replaceableLog) IsLed() bool { return true }
+func (l *replaceableLog) IsLeader() bool { return true }
 
 func (l *replaceableLog) Confirm(context.Context) error {
 	if l.isReplaced.Load() {

@@ -54,7 +54,7 @@ type call struct {
 func (t *transaction) ID() string { return t.id }
 
 // IsRemovable reports whether the ID holds no state and can be removed from memory.
-func (t *transaction) IsVoid() bool {
+func (t *transaction) IsRemovable() bool {
 	return t.producer == NoProducer && !t.storing && len(t.waiting) == 0
 }
 
@@ -119,7 +119,7 @@ func (t *transaction) try(fx *effects, c *call) bool {
 	c.handled = true
 	if err != nil {
 		err = fmt.Errorf("transactional id %q: %w", t.id, err)
-		fx.Answer(func() { c.reject(err) })
+		fx.Respond(func() { c.reject(err) })
 	}
 	return true
 }
@@ -132,7 +132,7 @@ func (t *transaction) park(fx *effects, c *call) {
 		c.handled = true
 		err := fmt.Errorf("transactional id %q: %d requests are already waiting: %w",
 			t.id, len(t.waiting), ErrConcurrentTransactions)
-		fx.Answer(func() { c.reject(err) })
+		fx.Respond(func() { c.reject(err) })
 		return
 	}
 	c.until = fx.Now.Add(t.c.o.Patience)
@@ -163,7 +163,7 @@ func (t *transaction) failWaiting(fx *effects, reason error) {
 		if err == nil {
 			err = fmt.Errorf("transactional id %q is %v: %w", t.id, t.state, ErrConcurrentTransactions)
 		}
-		fx.Answer(func() { c.reject(err) })
+		fx.Respond(func() { c.reject(err) })
 	}
 	t.waiting = slices.DeleteFunc(t.waiting, func(c *call) bool { return c.handled })
 }
@@ -196,7 +196,7 @@ func (t *transaction) store(fx *effects, next metadata, onComplete func(fx *effe
 	fx.Touch(t)
 	fx.Store(coordinator.Write{
 		Records: []coordinator.Record{record},
-		Decided: func(fx *effects, err error) {
+		OnComplete: func(fx *effects, err error) {
 			t.storing, t.inFlightBytes = false, 0
 			if err == nil {
 				t.metadata = next

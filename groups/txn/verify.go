@@ -51,7 +51,7 @@ func (c *Coordinator) verifyOrAdd(ctx context.Context, r PartitionsRequest, mayA
 				err := t.verify(r.Producer, r.Partitions)
 				if err == nil {
 					t.recordStaged(fx, &r)
-					fx.Answer(func() { reply(nil) })
+					fx.Respond(func() { reply(nil) })
 				}
 				return err
 			},

@@ -93,7 +93,7 @@ func (m *shardLoader) reconcile(ctx context.Context) {
 func (s *shardSet) refresh() (gained []*stateLog) {
 	topic := s.topic.replicas.Image().Topic(s.topic.name)
 	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
-		if l := s.loaded[i].Load(); l != nil && l.IsLed() {
+		if l := s.loaded[i].Load(); l != nil && l.IsLeader() {
 			continue
 		} else if l != nil {
 			s.resign(i)
@@ -123,7 +123,7 @@ func (c *Coordinators) AwaitsShards(ofTransactions bool) bool {
 func (s *shardSet) awaits(v *cluster.View) bool {
 	topic := s.topic.replicas.Image().Topic(s.topic.name)
 	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
-		if l := s.loaded[i].Load(); l != nil && l.IsLed() {
+		if l := s.loaded[i].Load(); l != nil && l.IsLeader() {
 			continue
 		}
 		p, err := s.topic.replicas.Partition(topic.ID, i)
@@ -168,13 +168,13 @@ func (l *stateLog) leaderEpoch() batch.LeaderEpoch {
 	return l.found.Load().LeaderEpoch()
 }
 
-// IsLed implements coordinator.LedLog.
-func (l *stateLog) IsLed() bool {
+// IsLeader implements coordinator.LeaderLog.
+func (l *stateLog) IsLeader() bool {
 	p := l.found.Load()
 	return p.Leads() && p.LeaderEpoch() == l.leaderEpoch()
 }
 
-// Confirm implements coordinator.LedLog.
+// Confirm implements coordinator.LeaderLog.
 func (l *stateLog) Confirm(ctx context.Context) error {
 	return l.found.Load().In(l.leaderEpoch()).Confirm(ctx)
 }
