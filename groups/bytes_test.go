@@ -6,7 +6,7 @@ import "github.com/chronosdb/chronosdb/groups/memory"
 // test, and after each step of the model tests.
 func (w *harness) checkMemory() {
 	w.T.Helper()
-	w.Settle()
+	w.WaitIdle()
 	var want memory.Usage
 	for id, g := range w.groups() {
 		if got, sum := g.Memory().Total(), recountMemory(g); got != sum {

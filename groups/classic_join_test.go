@@ -113,7 +113,7 @@ func TestFirstRebalanceEndsAtRebalanceTimeout(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		first := w.join(joinRequest("g", ""))
 		waited := 0
-		for ; !first.IsThere() && waited < 60; waited++ {
+		for ; !first.HasArrived() && waited < 60; waited++ {
 			w.join(joinRequest("g", ""))
 			w.Advance(time.Second)
 		}
@@ -309,7 +309,7 @@ func TestRequestBuffersMayBeReused(t *testing.T) {
 			Assignments: []Assignment{{m.MemberID, assignment}},
 		})
 		clear(assignment)
-		w.log.Free()
+		w.log.Heal()
 		if got := s.Get(); string(got.Assignment) != "mine" {
 			t.Errorf("assignment is %q", got.Assignment)
 		}

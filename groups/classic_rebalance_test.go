@@ -190,7 +190,7 @@ func TestFollowersWaitForTheLeaderAndTheDisk(t *testing.T) {
 		ls.WantParked()
 		fs.WantParked()
 		w.wantState("g", CompletingRebalance)
-		w.log.Free()
+		w.log.Heal()
 		if r := fs.Get(); r.Err != nil || string(r.Assignment) != "all" || r.Protocol != "range" {
 			t.Errorf("follower got %+v", r)
 		}
@@ -209,7 +209,7 @@ func TestFollowersWaitForTheLeaderAndTheDisk(t *testing.T) {
 func TestAssignmentThatCannotBeStored(t *testing.T) {
 	lost := errors.New("disk is gone")
 	for name, fail := range map[string]func(l *memLog){
-		"refused by the log": func(l *memLog) { l.Refuse(lost) },
+		"refused by the log": func(l *memLog) { l.Reject(lost) },
 		"lost by the disk":   func(l *memLog) { l.Lose(lost) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -252,8 +252,8 @@ func TestMemberJoinsWhileAssignmentIsStored(t *testing.T) {
 		if r := again.Get(); r.Err != nil || r.Generation != 2 || late.Get().Generation != 2 {
 			t.Fatalf("got %+v", r)
 		}
-		w.log.Free()
-		w.Settle()
+		w.log.Heal()
+		w.WaitIdle()
 		w.wantState("g", CompletingRebalance)
 	})
 }
@@ -271,7 +271,7 @@ func TestLeaderSyncsTwice(t *testing.T) {
 		r.Assignments = []Assignment{{m.MemberID, []byte("second")}}
 		second := w.sync(r)
 		wantErr(t, first.Get().Err, ErrRebalanceInProgress)
-		w.log.Free()
+		w.log.Heal()
 		if got := second.Get(); got.Err != nil || string(got.Assignment) != "first" {
 			t.Errorf("got %+v", got)
 		}
@@ -288,11 +288,11 @@ func TestRefusedRecordIsSavedAgain(t *testing.T) {
 		r := commitRequest("g", 1)
 		r.MemberID, r.Generation = m.MemberID, m.Generation
 		w.mustCommit(r)
-		w.log.Refuse(errors.New("no space"))
+		w.log.Reject(errors.New("no space"))
 		w.Advance(session)
 		w.wantState("g", Empty)
 		w.Advance(OffsetRetentionCheckDefault) // still no space
-		w.log.Free()
+		w.log.Heal()
 		w.Advance(OffsetRetentionCheckDefault)
 		w.Restart()
 		w.wantState("g", Empty)
@@ -305,7 +305,7 @@ func TestRefusedRecordIsSavedAgain(t *testing.T) {
 // The group holds no state, but clients have seen its generation numbers, which must not be reused.
 func TestRefusedGroupIsNotForgotten(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
-		w.log.Refuse(errors.New("no space"))
+		w.log.Reject(errors.New("no space"))
 		w.join(joinRequest("g", ""))
 		w.Advance(3 * time.Second)
 		w.Advance(session)
@@ -391,7 +391,7 @@ func TestLeave(t *testing.T) {
 			{MemberID: members[1].MemberID}, {MemberID: members[2].MemberID},
 		}})
 		wantErr(t, parked.Get().Err, ErrUnknownMember)
-		w.Settle()
+		w.WaitIdle()
 		w.wantState("g", Empty)
 	})
 }

@@ -58,7 +58,7 @@ func TestStaticMemberComesBack(t *testing.T) {
 				w.log.Hold()
 				c := w.join(r)
 				c.WantParked() // the new member ID must be durable first
-				w.log.Free()
+				w.log.Heal()
 				got := c.Get()
 				if got.Err != nil || got.Generation != 1 || got.MemberID == old.MemberID {
 					t.Fatalf("got %+v", got)
@@ -150,9 +150,9 @@ func TestStaticMemberComesBackDuringAssignment(t *testing.T) {
 func TestStaticMemberThatCannotBeStored(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		staticGroup(w, 2)
-		w.log.Refuse(ErrLimit)
+		w.log.Reject(ErrLimit)
 		wantErr(t, w.join(staticJoin(1)).Get().Err, ErrCoordinatorNotAvailable)
-		w.log.Free()
+		w.log.Heal()
 		if r := w.join(staticJoin(1)).Get(); r.Err != nil || r.Generation != 1 {
 			t.Fatalf("got %+v", r)
 		}

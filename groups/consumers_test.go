@@ -38,9 +38,9 @@ func consumerBeat(id string, epoch int32) consumer.HeartbeatRequest {
 }
 
 func (w *harness) beat(group, id string, epoch int32) *response[consumer.HeartbeatResponse] {
-	c := coordinatortest.NewAnswer[consumer.HeartbeatResponse](w.T)
+	c := coordinatortest.NewResponse[consumer.HeartbeatResponse](w.T)
 	w.C.ConsumerHeartbeat(group, consumerBeat(id, epoch), c.Reply)
-	w.Settle()
+	w.WaitIdle()
 	return c
 }
 
@@ -108,7 +108,7 @@ func TestConsumerGroup(t *testing.T) {
 }
 
 func (w *harness) deleteGroup(group string) error {
-	c := coordinatortest.NewAnswer[error](w.T)
+	c := coordinatortest.NewResponse[error](w.T)
 	w.C.DeleteGroup(group, c.Reply)
 	return c.Get()
 }
@@ -123,10 +123,10 @@ func TestConsumerGroupIsDeletedDurably(t *testing.T) {
 		wantErr(t, w.deleteGroup("g"), ErrCoordinatorNotAvailable)
 
 		w.log.Hold()
-		deleted := coordinatortest.NewAnswer[error](t)
+		deleted := coordinatortest.NewResponse[error](t)
 		w.C.DeleteGroup("g", deleted.Reply)
 		deleted.WantParked()
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, deleted.Get(), nil)
 		w.Restart()
 		if all, err := w.C.List(ListFilter{}); err != nil || len(all) > 0 {
@@ -143,15 +143,15 @@ func TestConsumerResponsesWaitForWrites(t *testing.T) {
 		join.WantParked()
 		idle := w.beat("g", "a", 1)
 		idle.WantParked()
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, join.Get().Err, nil)
 		wantErr(t, idle.Get().Err, nil)
 
 		w.log.Lose(errors.New("no space"))
 		wantErr(t, w.beat("g", "b", consumer.JoinEpoch).Get().Err, ErrCoordinatorNotAvailable)
-		w.log.Refuse(errors.New("no space"))
+		w.log.Reject(errors.New("no space"))
 		wantErr(t, w.beat("g", "b", consumer.JoinEpoch).Get().Err, ErrCoordinatorNotAvailable)
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, w.beat("g", "b", consumer.JoinEpoch).Get().Err, nil)
 		w.Restart()
 		if d, _ := w.C.DescribeConsumers("g"); len(d.Members) != 2 {
@@ -270,7 +270,7 @@ func TestSlowRegexDoesNotBlockShard(t *testing.T) {
 	}, func(w *harness) {
 		r := consumerBeat("a", consumer.JoinEpoch)
 		r.TopicNames, r.TopicRegex = nil, ptr("ord.*")
-		a := coordinatortest.NewAnswer[consumer.HeartbeatResponse](t)
+		a := coordinatortest.NewResponse[consumer.HeartbeatResponse](t)
 		// The goroutine exits after the topics are matched. The test waits for its response.
 		go func() { w.C.ConsumerHeartbeat("g", r, a.Reply) }()
 		a.WantParked()

@@ -108,7 +108,7 @@ func everyRequest(w *harness, want error) {
 	wantErr(t, w.C.Fetch(FetchRequest{GroupID: "g"}).Err, want)
 	wantErr(t, deleteGroup(w, "g").Get(), want)
 	wantErr(t, w.C.ForgetTopic("orders", TopicID{}), want)
-	c := coordinatortest.NewAnswer[CommitResponse](t)
+	c := coordinatortest.NewResponse[CommitResponse](t)
 	w.C.DeleteOffsets(DeleteOffsetsRequest{GroupID: "g"}, c.Reply)
 	wantErr(t, c.Get().Err, want)
 	_, err := w.C.List(ListFilter{})
@@ -126,7 +126,7 @@ func TestLoading(t *testing.T) {
 		w.Load()
 		everyRequest(w, ErrCoordinatorLoading)
 		gate <- errors.New("no such disk")
-		w.Settle()
+		w.WaitIdle()
 		everyRequest(w, ErrCoordinatorNotAvailable)
 		if w.C.Metrics().ShardsLoading != 1 {
 			t.Error("the shard does not count as loading")
@@ -148,7 +148,7 @@ func TestBadRecord(t *testing.T) {
 			coordinator.Record{Key: metadataKey("g"), Value: []byte{0, 3, 1}},
 		)
 		w.Load()
-		w.Settle()
+		w.WaitIdle()
 		err := w.C.Heartbeat(HeartbeatRequest{GroupID: "g"})
 		wantErr(t, err, ErrCoordinatorNotAvailable)
 		wantErr(t, err, errRecord)

@@ -17,16 +17,16 @@ type memLog struct{ coordinatortest.Log }
 func (l *memLog) AppendInTransaction(
 	r *TxnCommitRequest, records []coordinator.Record,
 ) (coordinator.Pending, error) {
-	return l.AppendMarked(records, Entry{ProducerID: r.ProducerID})
+	return l.AppendTagged(records, Entry{ProducerID: r.ProducerID})
 }
 
 func (l *memLog) EndTransaction(m Marker) (coordinator.Pending, error) {
-	return l.AppendMarked(make([]coordinator.Record, 1), Entry{ProducerID: m.ProducerID, Marker: &m})
+	return l.AppendTagged(make([]coordinator.Record, 1), Entry{ProducerID: m.ProducerID, Marker: &m})
 }
 
 func (l *memLog) ReplayEntries(fn func(e *Entry) error) error {
-	return l.ReplayMarked(func(r coordinatortest.Stored) error {
-		e, ok := r.Mark.(Entry)
+	return l.ReplayTagged(func(r coordinatortest.Stored) error {
+		e, ok := r.Tag.(Entry)
 		if !ok {
 			e.ProducerID = batch.NoProducerID
 		}
@@ -43,18 +43,18 @@ func (l *memLog) size() int {
 
 // harness is a coordinator with one shard and its log.
 type harness struct {
-	coordinatortest.World[*Coordinator]
+	coordinatortest.Harness[*Coordinator]
 	log *memLog
 	o   Options
 }
 
-type response[T any] = coordinatortest.Answer[T]
+type response[T any] = coordinatortest.Response[T]
 
 var wantErr = coordinatortest.WantErr
 
 func newHarness(t *testing.T) *harness {
 	w := &harness{log: &memLog{}}
-	w.World = coordinatortest.NewWorld(t, func() (*Coordinator, error) { return Open(w.o) })
+	w.Harness = coordinatortest.NewHarness(t, func() (*Coordinator, error) { return Open(w.o) })
 	w.o = Options{
 		Partitions: 1, Clock: w.Clock, Memory: memory.NewAccount(0, nil),
 		OpenLog: func(int32) (coordinator.Log, error) { return w.log, nil },
@@ -136,15 +136,15 @@ func joinRequest(group, id string) JoinRequest {
 }
 
 func (w *harness) join(r JoinRequest) *response[JoinResponse] {
-	return coordinatortest.Ask(w.T, w.C.Join, r)
+	return coordinatortest.Send(w.T, w.C.Join, r)
 }
 
 func (w *harness) sync(r SyncRequest) *response[SyncResponse] {
-	return coordinatortest.Ask(w.T, w.C.Sync, r)
+	return coordinatortest.Send(w.T, w.C.Sync, r)
 }
 
 func (w *harness) commit(r CommitRequest) *response[CommitResponse] {
-	return coordinatortest.Ask(w.T, w.C.Commit, r)
+	return coordinatortest.Send(w.T, w.C.Commit, r)
 }
 
 // stable builds a group of n members and brings it to Stable; the first one leads.
@@ -155,7 +155,7 @@ func (w *harness) stable(group string, n int) []JoinResponse {
 		calls[i] = w.join(joinRequest(group, ""))
 	}
 	for range 8 {
-		if calls[0].IsThere() {
+		if calls[0].HasArrived() {
 			break
 		}
 		w.Advance(3 * time.Second)

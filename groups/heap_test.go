@@ -71,7 +71,7 @@ func committing(topics, partitions, metadataBytes int) func(c *Coordinator, grou
 }
 
 // discardLog is a transactional log that discards all records.
-type discardLog struct{ coordinatortest.Forgetful }
+type discardLog struct{ coordinatortest.DiscardLog }
 
 func (l *discardLog) AppendInTransaction(
 	_ *TxnCommitRequest, records []coordinator.Record,

@@ -27,7 +27,7 @@ func (l *leaderLog) Confirm(context.Context) error {
 func (w *harness) lead() *leaderLog {
 	l := &leaderLog{memLog: w.log}
 	w.C.Lead(0, l)
-	w.Settle()
+	w.WaitIdle()
 	return l
 }
 
@@ -55,7 +55,7 @@ func TestShardFollowsLeadership(t *testing.T) {
 			t.Fatalf("a broker without shards lists %v, %v, and uses %d bytes", all, err, used)
 		}
 		w.Advance(time.Hour)
-		w.log.Free()
+		w.log.Heal()
 
 		w.lead()
 		wantErr(t, w.heartbeat("g", member), nil)

@@ -75,9 +75,9 @@ func (m *migrationModel) act() {
 	case n < 86:
 		m.w.log.Hold()
 	case n < 95:
-		m.w.log.Free()
+		m.w.log.Heal()
 	case n < 96:
-		m.w.log.Refuse(errors.New("no space"))
+		m.w.log.Reject(errors.New("no space"))
 	case n < 98:
 		m.check()
 	default:
@@ -105,7 +105,7 @@ func (m *migrationModel) step(c *migrationClient) {
 			c.handleError(m.w.C.Heartbeat(HeartbeatRequest{GroupID: "g", MemberID: c.id, Generation: c.gen}))
 			return
 		}
-		m.w.Settle()
+		m.w.WaitIdle()
 	}
 	if c.poll != nil && c.poll() {
 		c.poll = nil
@@ -136,16 +136,16 @@ func (m *migrationModel) join(c *migrationClient) {
 		if c.gen == consumer.JoinEpoch {
 			r.Owned = r.Owned[:0]
 		}
-		resp := coordinatortest.NewAnswer[consumer.HeartbeatResponse](m.w.T)
+		resp := coordinatortest.NewResponse[consumer.HeartbeatResponse](m.w.T)
 		m.w.C.ConsumerHeartbeat("g", r, resp.Reply)
 		c.poll = func() bool {
-			if resp.IsThere() && c.handleError(resp.Get().Err) {
+			if resp.HasArrived() && c.handleError(resp.Get().Err) {
 				c.gen, c.owned = resp.Get().MemberEpoch, make(map[int32]bool)
 				for _, p := range resp.Get().Assignment.All() {
 					c.owned[p] = true
 				}
 			}
-			return resp.IsThere()
+			return resp.HasArrived()
 		}
 		return
 	}
@@ -155,14 +155,14 @@ func (m *migrationModel) join(c *migrationClient) {
 	s := kmsg.NewConsumerMemberMetadata()
 	s.Topics = []string{"orders"}
 	r.Protocols = []Protocol{{"range", s.AppendTo(nil)}}
-	resp := coordinatortest.NewAnswer[JoinResponse](m.w.T)
+	resp := coordinatortest.NewResponse[JoinResponse](m.w.T)
 	m.w.C.Join(r, resp.Reply)
 	c.poll = func() bool {
-		if resp.IsThere() && c.handleError(resp.Get().Err) {
+		if resp.HasArrived() && c.handleError(resp.Get().Err) {
 			c.id, c.gen, c.joined = resp.Get().MemberID, resp.Get().Generation, true
 			c.lead = resp.Get().Members
 		}
-		return resp.IsThere()
+		return resp.HasArrived()
 	}
 }
 
@@ -175,10 +175,10 @@ func (m *migrationModel) sync(c *migrationClient) {
 		}
 		r.Assignments = append(r.Assignments, Assignment{member.MemberID, assignmentOf(own...)})
 	}
-	resp := coordinatortest.NewAnswer[SyncResponse](m.w.T)
+	resp := coordinatortest.NewResponse[SyncResponse](m.w.T)
 	m.w.C.Sync(r, resp.Reply)
 	c.poll = func() bool {
-		if resp.IsThere() && c.handleError(resp.Get().Err) {
+		if resp.HasArrived() && c.handleError(resp.Get().Err) {
 			a := kmsg.NewConsumerMemberAssignment()
 			if err := a.ReadFrom(resp.Get().Assignment); err != nil {
 				m.w.T.Fatal(err)
@@ -190,7 +190,7 @@ func (m *migrationModel) sync(c *migrationClient) {
 				}
 			}
 		}
-		return resp.IsThere()
+		return resp.HasArrived()
 	}
 }
 
@@ -210,8 +210,8 @@ func (m *migrationModel) leave(c *migrationClient) {
 func (m *migrationModel) restart() {
 	isCrash := m.rng.IntN(2) == 0
 	if !isCrash {
-		m.w.log.Free()
-		m.w.Settle()
+		m.w.log.Heal()
+		m.w.WaitIdle()
 	}
 	m.w.Close()
 	if isCrash {
@@ -227,8 +227,8 @@ func (m *migrationModel) restart() {
 
 // check verifies that at most one member can commit for each partition.
 func (m *migrationModel) check() {
-	m.w.log.Free()
-	m.w.Settle()
+	m.w.log.Heal()
+	m.w.WaitIdle()
 	owners := make(map[int32]*migrationClient)
 	for _, c := range m.all {
 		for p := range c.owned {
@@ -248,8 +248,8 @@ func (m *migrationModel) mayCommit(c *migrationClient) bool {
 
 // converge runs the clients until the group is stable, and returns the group's type.
 func (m *migrationModel) converge() string {
-	m.w.log.Free()
-	m.w.Settle()
+	m.w.log.Heal()
+	m.w.WaitIdle()
 	if m.rng.IntN(2) == 0 { // otherwise few runs would end with only classic members
 		m.classicOnly = true
 		for _, c := range m.all {

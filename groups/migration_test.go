@@ -68,7 +68,7 @@ func classicPair(w *harness) (a, b *cooperative) {
 	w.T.Helper()
 	a, b = &cooperative{w: w}, &cooperative{w: w}
 	one, two := w.join(a.request()), w.join(b.request())
-	for !one.IsThere() {
+	for !one.HasArrived() {
 		w.Advance(3 * time.Second)
 	}
 	a.id, a.gen, a.owned = one.Get().MemberID, one.Get().Generation, []int32{0, 1}
@@ -183,7 +183,7 @@ func TestCommitDuringMigration(t *testing.T) {
 				w.log.Hold()
 				pending := w.commit(r)
 				change()
-				w.log.Free()
+				w.log.Heal()
 				wantErr(t, pending.Get().Err, nil)
 				if after := w.group("g").typeName(); after == before {
 					t.Errorf("the group is still a %s one", after)
@@ -213,12 +213,12 @@ func TestJoinDoesNotRestartDowngrade(t *testing.T) {
 		before := w.log.size()
 		for range 10 {
 			w.join(a.request())
-			w.Settle()
+			w.WaitIdle()
 		}
 		if n := w.log.size() - before; n > 0 {
 			t.Errorf("%d records are stored meanwhile", n)
 		}
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, left.Get().Err, nil)
 		w.wantListed("g", "PreparingRebalance", "classic")
 		wantErr(t, w.join(a.request()).Get().Err, nil)
@@ -240,7 +240,7 @@ func TestManyMembersLeaveAtOnce(t *testing.T) {
 		for _, m := range left.Members {
 			wantErr(t, m.Err, nil)
 		}
-		w.Settle()
+		w.WaitIdle()
 		w.wantListed("g", "PreparingRebalance", "classic")
 		if n := w.log.size() - before; n > 10*len(leave) {
 			t.Errorf("%d records are stored", n)
@@ -263,8 +263,8 @@ func TestMembersLeaveDuringADowngrade(t *testing.T) {
 			left := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: id}}})
 			wantErr(t, left.Members[0].Err, nil)
 		}
-		w.log.Free()
-		w.Settle()
+		w.log.Heal()
+		w.WaitIdle()
 		w.wantListed("g", "PreparingRebalance", "classic")
 		if n := w.log.size() - before; n > 20*len(ids) {
 			t.Errorf("%d records are stored", n)
@@ -285,8 +285,8 @@ func TestClassicMembersTakeOverAnEmptyGroup(t *testing.T) {
 		if n := w.log.size() - before; n > 0 {
 			t.Errorf("the second join wrote %d records, which would delay the third", n)
 		}
-		w.log.Free()
-		w.Settle()
+		w.log.Heal()
+		w.WaitIdle()
 		w.join(r).WantParked()
 		w.wantListed("g", "PreparingRebalance", "classic")
 	})
@@ -304,7 +304,7 @@ func TestGroupsThatCannotUpgrade(t *testing.T) {
 		r := joinRequest("connect", "")
 		r.ProtocolType = "connect"
 		other := w.join(r)
-		for !other.IsThere() {
+		for !other.HasArrived() {
 			w.Advance(3 * time.Second)
 		}
 		wantErr(t, w.sync(SyncRequest{

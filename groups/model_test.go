@@ -153,9 +153,9 @@ func (m *model) act() {
 	case n < 84:
 		m.w.log.Hold()
 	case n < 94:
-		m.w.log.Free()
+		m.w.log.Heal()
 	case n < 95:
-		m.w.log.Refuse(errors.New("no space"))
+		m.w.log.Reject(errors.New("no space"))
 	case n < 96:
 		m.delete(a.group)
 	case n < 98:
@@ -163,7 +163,7 @@ func (m *model) act() {
 	default:
 		m.restart()
 	}
-	m.w.Settle()
+	m.w.WaitIdle()
 }
 
 // joinOrSync sends the client's next request of the rebalance protocol.
@@ -183,7 +183,7 @@ func (m *model) joinOrSync(a *actor) {
 			})
 		}
 		r.Assignments = mergeAssignments(r.Assignments)
-		a.sync, a.syncGen = coordinatortest.NewAnswer[SyncResponse](m.w.T), a.gen
+		a.sync, a.syncGen = coordinatortest.NewResponse[SyncResponse](m.w.T), a.gen
 		m.w.C.Sync(r, a.sync.Reply)
 	default:
 		r := joinRequest(a.group, a.id)
@@ -193,7 +193,7 @@ func (m *model) joinOrSync(a *actor) {
 		if m.rng.IntN(5) == 0 {
 			r.Protocols[0].Metadata = subscription("orders", "payments")
 		}
-		a.join = coordinatortest.NewAnswer[JoinResponse](m.w.T)
+		a.join = coordinatortest.NewResponse[JoinResponse](m.w.T)
 		m.w.C.Join(r, a.join.Reply)
 	}
 }
@@ -234,7 +234,7 @@ func (m *model) commit(a *actor) {
 	tr.sent[p][m.offset] = true
 	c := sentCommit{
 		group: a.group, partition: p, offset: m.offset, gen: a.gen, newest: tr.newest,
-		incarnation: tr.incarnation, call: coordinatortest.NewAnswer[CommitResponse](m.w.T),
+		incarnation: tr.incarnation, call: coordinatortest.NewResponse[CommitResponse](m.w.T),
 	}
 	m.commits = append(m.commits, c)
 	m.w.C.Commit(r, c.call.Reply)
@@ -270,10 +270,10 @@ func (m *model) leave(a *actor) {
 
 func (m *model) delete(group string) {
 	tr := m.oracles[group]
-	c := coordinatortest.NewAnswer[error](m.w.T)
+	c := coordinatortest.NewResponse[error](m.w.T)
 	m.w.C.DeleteGroup(group, c.Reply)
-	m.w.Settle()
-	if c.IsThere() && c.Get() != nil && !errors.Is(c.Get(), ErrCoordinatorNotAvailable) {
+	m.w.WaitIdle()
+	if c.HasArrived() && c.Get() != nil && !errors.Is(c.Get(), ErrCoordinatorNotAvailable) {
 		return // the deletion was rejected, so nothing has changed
 	}
 	tr.reset()
@@ -283,14 +283,14 @@ func (m *model) delete(group string) {
 // restart is a clean stop or a power cut.
 func (m *model) restart() {
 	crashed := m.rng.IntN(2) == 0
-	m.w.Settle()
+	m.w.WaitIdle()
 	if crashed {
 		m.crashes++
 		m.w.Close()
 		m.w.log.Crash(m.rng)
 	} else {
-		m.w.log.Free()
-		m.w.Settle()
+		m.w.log.Heal()
+		m.w.WaitIdle()
 		m.compareReplay()
 		m.w.Close()
 	}
@@ -304,18 +304,18 @@ func (m *model) restart() {
 // collectResponses handles the responses that have arrived.
 func (m *model) collectResponses() {
 	for _, a := range m.actors {
-		if a.join != nil && a.join.IsThere() {
+		if a.join != nil && a.join.HasArrived() {
 			m.joined(a, a.join.Get())
 			a.join = nil
 		}
-		if a.sync != nil && a.sync.IsThere() {
+		if a.sync != nil && a.sync.HasArrived() {
 			m.assigned(a, a.sync.Get())
 			a.sync = nil
 		}
 	}
 	open := m.commits[:0]
 	for _, c := range m.commits {
-		if !c.call.IsThere() {
+		if !c.call.HasArrived() {
 			open = append(open, c)
 			continue
 		}
@@ -414,8 +414,8 @@ func (m *model) fetch(group string) {
 // finish checks the final offsets, closes the coordinator, and checks that every request got a
 // response.
 func (m *model) finish() {
-	m.w.log.Free()
-	m.w.Settle()
+	m.w.log.Heal()
+	m.w.WaitIdle()
 	m.collectResponses()
 	for g := range m.oracles {
 		m.fetch(g)

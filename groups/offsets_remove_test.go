@@ -88,7 +88,7 @@ func TestRetentionSkipsSubscribedTopics(t *testing.T) {
 			w.Clock.Advance(9 * time.Second)
 			wantErr(t, w.heartbeat("g", m), nil)
 		}
-		w.Settle()
+		w.WaitIdle()
 		if got := w.offset("g", "orders", 0); got != 1 {
 			t.Errorf("the offset of a consumed topic is %d", got)
 		}
@@ -106,7 +106,7 @@ func TestRetentionSkipsInFlightCommits(t *testing.T) {
 		w.log.Hold()
 		c := w.commit(commitRequest("g", 2))
 		w.Advance(2 * OffsetRetentionCheckDefault)
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, c.Get().Err, nil)
 		for range 2 {
 			if got := w.offset("g", "orders", 0); got != 2 {
@@ -134,7 +134,7 @@ func TestEmptyGroupWithoutOffsetsExpires(t *testing.T) {
 }
 
 func deleteGroup(w *harness, id string) *response[error] {
-	return coordinatortest.Ask(w.T, w.C.DeleteGroup, id)
+	return coordinatortest.Send(w.T, w.C.DeleteGroup, id)
 }
 
 func TestDeleteGroup(t *testing.T) {
@@ -153,7 +153,7 @@ func TestDeleteGroup(t *testing.T) {
 		wantErr(t, deleteGroup(w, "g").Get(), ErrGroupNotFound)
 		wantErr(t, w.join(joinRequest("g", "")).Get().Err, ErrCoordinatorNotAvailable)
 		wantErr(t, w.commit(commitRequest("g", 3)).Get().Err, ErrCoordinatorNotAvailable)
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, late.Get().Err, nil)
 		wantErr(t, c.Get(), nil)
 		for range 2 {
@@ -171,7 +171,7 @@ func TestDeleteGroup(t *testing.T) {
 func TestDeleteGroupThatCannotBeStored(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		w.mustCommit(commitRequest("g", 1))
-		w.log.Refuse(errors.New("disk is gone"))
+		w.log.Reject(errors.New("disk is gone"))
 		wantErr(t, deleteGroup(w, "g").Get(), ErrCoordinatorNotAvailable)
 		w.wantState("g", Empty)
 		if got := w.offset("g", "orders", 0); got != 1 {
@@ -189,7 +189,7 @@ func TestDeleteGroupWithInFlightRecord(t *testing.T) {
 		w.Advance(session) // the first record of the group says that it is empty
 		w.wantState("g", Empty)
 		c := deleteGroup(w, "g")
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, c.Get(), nil)
 		w.Restart()
 		_, err := w.C.Describe("g")
@@ -227,7 +227,7 @@ func TestDeleteLargeGroup(t *testing.T) {
 func TestDeleteOffsets(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		del := func(group string) CommitResponse {
-			c := coordinatortest.NewAnswer[CommitResponse](w.T)
+			c := coordinatortest.NewResponse[CommitResponse](w.T)
 			w.C.DeleteOffsets(DeleteOffsetsRequest{GroupID: group, Topics: []FetchTopic{
 				{Topic: "orders", Partitions: []int32{0}},
 				{Topic: "left", Partitions: []int32{0, 5}},
@@ -261,7 +261,7 @@ func TestDeleteOffsets(t *testing.T) {
 func TestGroupOutlivesItsDeletedOffsets(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		del := func() error {
-			c := coordinatortest.NewAnswer[CommitResponse](w.T)
+			c := coordinatortest.NewResponse[CommitResponse](w.T)
 			w.C.DeleteOffsets(DeleteOffsetsRequest{GroupID: "g", Topics: []FetchTopic{
 				{Topic: "orders", Partitions: []int32{0}},
 			}}, c.Reply)
@@ -284,7 +284,7 @@ func TestDeleteOffsetsOfAnotherKindOfGroup(t *testing.T) {
 		r := joinRequest("g", "")
 		r.ProtocolType = "connect"
 		w.join(r)
-		c := coordinatortest.NewAnswer[CommitResponse](w.T)
+		c := coordinatortest.NewResponse[CommitResponse](w.T)
 		w.C.DeleteOffsets(DeleteOffsetsRequest{GroupID: "g"}, c.Reply)
 		wantErr(t, c.Get().Err, ErrNonEmptyGroup)
 	})
@@ -299,12 +299,12 @@ func TestForgetTopic(t *testing.T) {
 		})
 		w.mustCommit(r)
 		wantErr(t, w.C.ForgetTopic("orders", TopicID{2}), nil)
-		w.Settle()
+		w.WaitIdle()
 		if got := w.offset("g", "orders", 0); got != 1 {
 			t.Errorf("after the deletion of another topic with the same name, the offset is %d", got)
 		}
 		wantErr(t, w.C.ForgetTopic("orders", TopicID{1}), nil)
-		w.Settle()
+		w.WaitIdle()
 		w.Restart()
 		if a, b := w.offset("g", "orders", 0), w.offset("g", "other", 0); a != -1 || b != 2 {
 			t.Errorf("offsets are %d and %d", a, b)
@@ -324,7 +324,7 @@ func TestLoadingForgetsTopicsThatAreGone(t *testing.T) {
 		for _, topics := range []consumer.Topics{oneTopic{}, noTopics{}} { // The second load checks the tombstone.
 			w.o.Topics = func() consumer.Topics { return topics }
 			w.Restart()
-			w.Settle()
+			w.WaitIdle()
 			got := [3]int64{w.offset("g", "orders", 0), w.offset("g", "gone", 0), w.offset("g", "by name", 0)}
 			if got != [3]int64{1, -1, 3} {
 				t.Errorf("with %T the offsets are %d", topics, got)
@@ -341,7 +341,7 @@ func TestLoadingKeepsAnOpenOffsetOfANewTopic(t *testing.T) {
 		w.mustCommit(old)
 		wantErr(t, w.commitTxn(open).Get().Topics[0].Partitions[0].Err, nil)
 		w.Restart()
-		w.Settle()
+		w.WaitIdle()
 		wantErr(t, w.end(producer, true).Get(), nil)
 		if got, err := w.stableOffset(); got != 5 {
 			t.Errorf("the offset is %d, %v", got, err)

@@ -181,7 +181,7 @@ func TestCommitWaitsForTheDisk(t *testing.T) {
 		if got := w.offset("g", "orders", 0); got != 1 {
 			t.Errorf("an offset that is not durable is seen: %d", got)
 		}
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, c.Get().Err, nil)
 		if got := w.offset("g", "orders", 0); got != 2 {
 			t.Errorf("offset is %d", got)
@@ -192,7 +192,7 @@ func TestCommitWaitsForTheDisk(t *testing.T) {
 func TestCommitThatIsLost(t *testing.T) {
 	lost := errors.New("disk is gone")
 	for name, set := range map[string]func(*memLog){
-		"refused": func(l *memLog) { l.Refuse(lost) },
+		"refused": func(l *memLog) { l.Reject(lost) },
 		"lost":    func(l *memLog) { l.Lose(lost) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -220,7 +220,7 @@ func TestWritesAreBounded(t *testing.T) {
 			parked = append(parked, w.commit(commitRequest("g", 1)))
 		}
 		wantErr(t, w.commit(commitRequest("g", 2)).Get().Err, ErrCoordinatorNotAvailable)
-		w.log.Free()
+		w.log.Heal()
 		for _, c := range parked {
 			wantErr(t, c.Get().Err, nil)
 		}

@@ -19,7 +19,7 @@ import (
 func ordersAt(index int32) share.Partition { return share.Partition{Topic: orders.ID, Index: index} }
 
 func (w *harness) exchange(q share.Exchange) (a share.ExchangeResponse, err error) {
-	c := coordinatortest.NewAnswer[error](w.T)
+	c := coordinatortest.NewResponse[error](w.T)
 	w.C.ExchangeShares("g", &q, func(got share.ExchangeResponse, err error) {
 		a = got
 		c.Reply(err)
@@ -67,13 +67,13 @@ func (w *harness) resetShares(offset batch.Offset, partitions ...share.Partition
 	for _, p := range partitions {
 		starts = append(starts, ShareStart{p, offset, batch.NoLeaderEpoch})
 	}
-	c := coordinatortest.NewAnswer[error](w.T)
+	c := coordinatortest.NewResponse[error](w.T)
 	w.C.ResetShares("g", starts, c.Reply)
 	return c.Get()
 }
 
 func (w *harness) removeShares(topics ...assignor.TopicID) error {
-	c := coordinatortest.NewAnswer[error](w.T)
+	c := coordinatortest.NewResponse[error](w.T)
 	w.C.RemoveShares("g", topics, c.Reply)
 	return c.Get()
 }
@@ -128,10 +128,10 @@ func TestSharesAreResetAndRemoved(t *testing.T) {
 		wantErr(t, w.removeShares(orders.ID), ErrNonEmptyGroup)
 		w.shares("a", share.LeaveEpoch)
 
-		w.log.Refuse(errors.New("no space"))
+		w.log.Reject(errors.New("no space"))
 		wantErr(t, w.resetShares(5, ordersAt(0)), ErrCoordinatorNotAvailable)
 		wantErr(t, w.removeShares(orders.ID), ErrCoordinatorNotAvailable)
-		w.log.Free()
+		w.log.Heal()
 		w.wantStarts(1000, 1000, 7)
 
 		wantErr(t, w.resetShares(5, ordersAt(0)), nil)
@@ -156,7 +156,7 @@ func TestShareStateOfDeletedTopicsIsRemoved(t *testing.T) {
 		w.work(share.Partition{Topic: jobs.ID})
 		w.setTopic("jobs", assignor.Topic{})
 		wantErr(t, w.C.ForgetTopic("jobs", TopicID(jobs.ID)), nil)
-		w.Settle()
+		w.WaitIdle()
 		w.wantStarts(1000)
 
 		w.Close()
@@ -174,7 +174,7 @@ func (w *harness) busyGroup() {
 	w.work(ordersAt(0))
 	w.work(ordersAt(1))
 	w.claim(ordersAt(1)) // This leaves stale deltas in the log.
-	c := coordinatortest.NewAnswer[error](w.T)
+	c := coordinatortest.NewResponse[error](w.T)
 	w.C.CommitRedriven("g", CommittedOffset{Topic: "orders", Offset: 3}, c.Reply)
 	wantErr(w.T, c.Get(), nil)
 	w.shares("a", share.LeaveEpoch)
@@ -186,14 +186,14 @@ func TestADeletedShareGroupLeavesNothing(t *testing.T) {
 		"after a failure": func(w *harness) {
 			w.log.Lose(errors.New("no space"))
 			wantErr(w.T, w.deleteGroup("g"), ErrCoordinatorNotAvailable)
-			w.log.Free()
+			w.log.Heal()
 			w.wantListed("g", "Empty", "share")
 		},
 		"after a member's end was lost": func(w *harness) {
 			w.shares("b", 0, "orders")
 			w.log.Lose(errors.New("no space"))
 			w.shareBeat("g", "b", share.LeaveEpoch)
-			w.log.Free()
+			w.log.Heal()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -206,7 +206,7 @@ func TestADeletedShareGroupLeavesNothing(t *testing.T) {
 				wantErr(t, w.shareBeat("g", "c", 0, "orders").Get().Err, ErrCoordinatorNotAvailable)
 				_, err := w.exchange(share.Exchange{Claims: []share.Claim{{Partition: ordersAt(0)}}})
 				wantErr(t, err, ErrCoordinatorNotAvailable)
-				w.log.Free()
+				w.log.Heal()
 				wantErr(t, deleted.Get(), nil)
 				w.wantNothingLeft()
 				w.Restart()

@@ -74,9 +74,9 @@ func (w *shareHarness) setTopic(name string, t assignor.Topic) {
 }
 
 func (w *harness) shareBeat(group, id string, epoch int32, topics ...string) *response[share.HeartbeatResponse] {
-	c := coordinatortest.NewAnswer[share.HeartbeatResponse](w.T)
+	c := coordinatortest.NewResponse[share.HeartbeatResponse](w.T)
 	w.C.ShareHeartbeat(group, share.HeartbeatRequest{MemberID: id, MemberEpoch: epoch, TopicNames: topics}, c.Reply)
-	w.Settle()
+	w.WaitIdle()
 	return c
 }
 
@@ -240,7 +240,7 @@ func TestShareMembersOutliveARestart(t *testing.T) {
 		r := share.HeartbeatRequest{
 			MemberID: "a", RackID: ptr("north"), TopicNames: []string{"orders", "jobs"}, ClientID: "c", ClientHost: "/h",
 		}
-		c := coordinatortest.NewAnswer[share.HeartbeatResponse](t)
+		c := coordinatortest.NewResponse[share.HeartbeatResponse](t)
 		w.C.ShareHeartbeat("g", r, c.Reply)
 		w.shares("b", 0, "orders")
 		w.shares("b", share.LeaveEpoch)
@@ -263,7 +263,7 @@ func TestShareResponsesWaitForWrites(t *testing.T) {
 		join, heartbeat := w.shareBeat("g", "b", 0, "orders"), w.shareBeat("g", "a", epoch)
 		join.WantParked()
 		heartbeat.WantParked()
-		w.log.Free()
+		w.log.Heal()
 		w.wantAssigned(join.Get(), epoch, 4)
 		w.wantAssigned(heartbeat.Get(), epoch, 4)
 	})
@@ -271,17 +271,17 @@ func TestShareResponsesWaitForWrites(t *testing.T) {
 
 // A failed write is reported to the member and repeated later.
 func TestShareWritesFail(t *testing.T) {
-	for _, fail := range []func(l *memLog, err error){(*memLog).Refuse, (*memLog).Lose} {
+	for _, fail := range []func(l *memLog, err error){(*memLog).Reject, (*memLog).Lose} {
 		withShareHarness(t, nil, func(w *shareHarness) {
 			fail(w.log, errors.New("no space"))
 			wantErr(t, w.shareBeat("g", "a", 0, "orders").Get().Err, ErrCoordinatorNotAvailable)
-			w.log.Free()
+			w.log.Heal()
 			epoch := w.shares("a", 0, "orders").MemberEpoch
 			w.shares("b", 0, "orders")
 			fail(w.log, errors.New("no space"))
 			wantErr(t, w.shareBeat("g", "b", share.LeaveEpoch).Get().Err, ErrCoordinatorNotAvailable)
 			wantErr(t, w.shareBeat("g", "a", epoch).Get().Err, ErrCoordinatorNotAvailable)
-			w.log.Free()
+			w.log.Heal()
 			epoch = w.wantAssigned(w.shares("a", epoch), epoch, 4)
 			w.Restart()
 			w.wantSharers("a")
@@ -300,7 +300,7 @@ func TestShareGroupRejectsOtherProtocols(t *testing.T) {
 			wantErr(t, w.beat("g", "a", consumer.JoinEpoch).Get().Err, ErrGroupNotFound)
 			wantErr(t, w.commit(commitRequest("g", 1)).Get().Err, ErrGroupNotFound)
 			wantErr(t, w.commitTxn(txnRequest(1, 1)).Get().Err, ErrGroupNotFound)
-			wantErr(t, coordinatortest.Ask(t, w.C.DeleteOffsets, DeleteOffsetsRequest{GroupID: "g"}).Get().Err,
+			wantErr(t, coordinatortest.Send(t, w.C.DeleteOffsets, DeleteOffsetsRequest{GroupID: "g"}).Get().Err,
 				ErrGroupNotFound)
 			_, err := w.C.Describe("g")
 			wantErr(t, err, ErrGroupNotFound)

@@ -21,13 +21,13 @@ func txnRequest(id batch.ProducerID, offset int64) TxnCommitRequest {
 }
 
 func (w *harness) commitTxn(r TxnCommitRequest) *response[CommitResponse] {
-	return coordinatortest.Ask(w.T, w.C.CommitInTransaction, r)
+	return coordinatortest.Send(w.T, w.C.CommitInTransaction, r)
 }
 
 func (w *harness) end(id batch.ProducerID, commit bool) *response[error] {
-	c := coordinatortest.NewAnswer[error](w.T)
+	c := coordinatortest.NewResponse[error](w.T)
 	w.C.EndTransaction(0, Marker{ProducerID: id, Commit: commit}, c.Reply)
-	w.Settle()
+	w.WaitIdle()
 	return c
 }
 
@@ -133,7 +133,7 @@ func TestUnstableFromTheStart(t *testing.T) {
 		ended.WantParked()
 		_, err = w.stableOffset()
 		wantErr(t, err, ErrUnstableOffset)
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, late.Get().Err, nil)
 		wantErr(t, ended.Get(), nil)
 		if got, err := w.stableOffset(); got != 5 || err != nil {
@@ -146,7 +146,7 @@ func TestUnstableFromTheStart(t *testing.T) {
 func TestTxnCommitThatIsRefused(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		fenced := errors.New("fenced")
-		w.log.Refuse(fenced)
+		w.log.Reject(fenced)
 		wantErr(t, w.commitTxn(txnRequest(producer, 5)).Get().Err, fenced)
 		wantErr(t, w.end(producer, true).Get(), fenced)
 		if got, err := w.stableOffset(); got != -1 || err != nil {
@@ -155,7 +155,7 @@ func TestTxnCommitThatIsRefused(t *testing.T) {
 		if all, _ := w.C.List(ListFilter{}); len(all) != 0 {
 			t.Errorf("groups are left: %+v", all)
 		}
-		c := coordinatortest.NewAnswer[error](t)
+		c := coordinatortest.NewResponse[error](t)
 		w.C.EndTransaction(1, Marker{}, c.Reply)
 		wantErr(t, c.Get(), ErrCoordinatorNotAvailable)
 	})
@@ -266,7 +266,7 @@ func TestTransactionsMatchReference(t *testing.T) {
 						Metadata: strings.Repeat("m", rng.IntN(200)),
 					},
 				}}}
-				w.log.Free()
+				w.log.Heal()
 				if rng.IntN(3) == 0 {
 					w.log.Hold()
 				}
@@ -292,7 +292,7 @@ func TestTransactionsMatchReference(t *testing.T) {
 				if rng.IntN(2) == 0 {
 					continue
 				}
-				w.log.Free()
+				w.log.Heal()
 				synctest.Wait()
 				checkAgainstReference(t, w, partitions)
 				if t.Failed() {

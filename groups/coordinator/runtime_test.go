@@ -42,7 +42,7 @@ func (s *sum) Abandon(*coordinator.Effects, error) {}
 
 // harness runs a coordinator of sums on an in-memory log.
 type harness struct {
-	coordinatortest.World[adder]
+	coordinatortest.Harness[adder]
 	log    *coordinatortest.Log
 	o      coordinator.Options[*sum]
 	checks int
@@ -60,7 +60,7 @@ func withHarness(t *testing.T, scenario func(w *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &harness{log: &coordinatortest.Log{}}
-		w.World = coordinatortest.NewWorld(t, func() (adder, error) {
+		w.Harness = coordinatortest.NewHarness(t, func() (adder, error) {
 			return adder{coordinator.Open(w.o)}, nil
 		})
 		w.o = coordinator.Options[*sum]{
@@ -85,8 +85,8 @@ func replay(
 }
 
 // add adds n to a sum, and responds with the new value once it is durable.
-func (w *harness) add(id string, n int) *coordinatortest.Answer[any] {
-	a := coordinatortest.NewAnswer[any](w.T)
+func (w *harness) add(id string, n int) *coordinatortest.Response[any] {
+	a := coordinatortest.NewResponse[any](w.T)
 	if err := w.C.Update(id, func(fx *coordinator.Effects, s *sum) error {
 		if s == nil {
 			s = &sum{id: id}
@@ -117,7 +117,7 @@ func (w *harness) add(id string, n int) *coordinatortest.Answer[any] {
 	return a
 }
 
-func (w *harness) wantRefused(a *coordinatortest.Answer[any], want error) {
+func (w *harness) wantRefused(a *coordinatortest.Response[any], want error) {
 	w.T.Helper()
 	err, _ := a.Get().(error)
 	coordinatortest.WantErr(w.T, err, want)
@@ -134,11 +134,11 @@ func TestLoading(t *testing.T) {
 		defer w.Close()
 		w.wantRefused(w.add("a", 1), coordinator.ErrLoading)
 		opened <- disk
-		w.Settle()
+		w.WaitIdle()
 		w.wantRefused(w.add("a", 1), disk)
 		w.Advance(time.Second)
 		opened <- nil
-		w.Settle()
+		w.WaitIdle()
 		w.wantRefused(w.add("a", 1), strconv.ErrSyntax)
 		w.log.Fill(coordinator.Record{Key: []byte("a"), Value: []byte("40")})
 		w.Advance(2*time.Second - time.Millisecond)
@@ -164,16 +164,16 @@ func TestResponsesWaitUntilDurable(t *testing.T) {
 		w.log.Hold()
 		first, second := w.add("a", 1), w.add("a", 2)
 		first.WantParked()
-		w.log.Free()
+		w.log.Heal()
 		if first.Get() != 1 || second.Get() != 3 {
 			t.Errorf("got %v and %v", first.Get(), second.Get())
 		}
 		lost := errors.New("disk is gone")
 		w.log.Lose(lost)
 		w.wantRefused(w.add("a", 4), lost)
-		w.log.Refuse(lost)
+		w.log.Reject(lost)
 		w.wantRefused(w.add("a", 4), lost)
-		w.log.Free()
+		w.log.Heal()
 		w.log.Hold()
 		waiting := w.add("a", 5)
 		waiting.WantParked() // the completer has dequeued this write
@@ -272,7 +272,7 @@ func TestCloseWaitsForTheTopic(t *testing.T) {
 		closed := make(chan struct{})
 		// The goroutine exits after the topic creation returns. The test waits for it.
 		go func() { w.Close(); close(closed) }()
-		w.Settle()
+		w.WaitIdle()
 		made <- errors.New("no space")
 		<-closed
 		w.wantRefused(first, coordinator.ErrNotAvailable)
@@ -293,7 +293,7 @@ func TestFailingShardsDoNotBlockLoading(t *testing.T) {
 		}
 		w.Load()
 		defer w.Close()
-		w.Settle()
+		w.WaitIdle()
 		err := w.C.Shards()[good].Update(func(*coordinator.Effects) error { return nil })
 		coordinatortest.WantErr(t, err, nil)
 	})

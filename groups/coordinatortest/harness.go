@@ -10,7 +10,7 @@ import (
 )
 
 // Harness holds a coordinator and its manual clock. It must be used inside synctest.Test.
-type World[C Coordinator] struct {
+type Harness[C Coordinator] struct {
 	T     *testing.T
 	Clock *clock.Manual
 	C     C
@@ -27,20 +27,20 @@ type Coordinator interface {
 var Start = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 
 // NewHarness returns a harness whose Open and Load methods call open.
-func NewWorld[C Coordinator](t *testing.T, open func() (C, error)) World[C] {
-	return World[C]{T: t, Clock: clock.NewManual(Start), open: open}
+func NewHarness[C Coordinator](t *testing.T, open func() (C, error)) Harness[C] {
+	return Harness[C]{T: t, Clock: clock.NewManual(Start), open: open}
 }
 
 // Open opens the coordinator and waits until it is loaded.
-func (w *World[C]) Open() {
+func (w *Harness[C]) Open() {
 	w.T.Helper()
 	w.Load()
 	<-w.C.Ready()
-	w.Settle()
+	w.WaitIdle()
 }
 
 // Load opens the coordinator without waiting for its shards to load.
-func (w *World[C]) Load() {
+func (w *Harness[C]) Load() {
 	w.T.Helper()
 	c, err := w.open()
 	WantErr(w.T, err, nil)
@@ -48,25 +48,25 @@ func (w *World[C]) Load() {
 }
 
 // Close closes the coordinator.
-func (w *World[C]) Close() {
+func (w *Harness[C]) Close() {
 	w.T.Helper()
 	WantErr(w.T, w.C.Close(), nil)
 }
 
 // Restart closes the coordinator and opens it on the same log.
-func (w *World[C]) Restart() {
+func (w *Harness[C]) Restart() {
 	w.T.Helper()
 	w.Close()
 	w.Open()
 }
 
 // WaitIdle waits until all other goroutines are blocked.
-func (w *World[C]) Settle() { synctest.Wait() }
+func (w *Harness[C]) WaitIdle() { synctest.Wait() }
 
 // Advance advances the clock and calls WaitIdle.
-func (w *World[C]) Advance(d time.Duration) {
+func (w *Harness[C]) Advance(d time.Duration) {
 	w.Clock.Advance(d)
-	w.Settle()
+	w.WaitIdle()
 }
 
 // WantErr fails the test unless got wraps want, or both are nil.

@@ -9,12 +9,12 @@ import (
 )
 
 // DiscardLog discards all records, so that a test can measure the coordinator's own memory.
-type Forgetful struct{ Log }
+type DiscardLog struct{ Log }
 
 // Append implements coordinator.Log.
-func (l *Forgetful) Append([]coordinator.Record) (coordinator.Pending, error) {
+func (l *DiscardLog) Append([]coordinator.Record) (coordinator.Pending, error) {
 	w := NewWrite(0)
-	w.Decide(nil, 0)
+	w.Complete(nil, 0)
 	return w, nil
 }
 

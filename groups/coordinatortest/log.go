@@ -29,7 +29,7 @@ type Log struct {
 type Stored struct {
 	coordinator.Record
 	// Tag is extra data from the writer, such as the record's transaction.
-	Mark any
+	Tag any
 }
 
 // Write is a coordinator.Pending that finishes when Complete is called.
@@ -49,7 +49,7 @@ func (w *Write) Done() <-chan struct{} { return w.done }
 func (w *Write) Err() error { return w.err }
 
 // Complete finishes the write with err. It takes the log's durable length and returns the new one.
-func (w *Write) Decide(err error, durable int) int {
+func (w *Write) Complete(err error, durable int) int {
 	if w.err = err; err == nil {
 		durable = max(durable, w.end)
 	}
@@ -59,11 +59,11 @@ func (w *Write) Decide(err error, durable int) int {
 
 // Append implements coordinator.Log.
 func (l *Log) Append(records []coordinator.Record) (coordinator.Pending, error) {
-	return l.AppendMarked(records, nil)
+	return l.AppendTagged(records, nil)
 }
 
 // AppendTagged is like Append, and stores a tag with each record.
-func (l *Log) AppendMarked(records []coordinator.Record, tag any) (coordinator.Pending, error) {
+func (l *Log) AppendTagged(records []coordinator.Record, tag any) (coordinator.Pending, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.create != nil {
@@ -88,7 +88,7 @@ func (l *Log) AppendMarked(records []coordinator.Record, tag any) (coordinator.P
 
 func (l *Log) releaseLocked() {
 	for _, w := range l.mu.waiting {
-		l.mu.durable = w.Decide(l.mu.lose, l.mu.durable)
+		l.mu.durable = w.Complete(l.mu.lose, l.mu.durable)
 	}
 	l.mu.waiting = nil
 }
@@ -130,7 +130,7 @@ func (l *Log) Hold() {
 }
 
 // Reject makes Append fail with err. In-flight writes are not affected.
-func (l *Log) Refuse(err error) {
+func (l *Log) Reject(err error) {
 	l.mu.Lock()
 	l.mu.reject = err
 	l.mu.Unlock()
@@ -140,7 +140,7 @@ func (l *Log) Refuse(err error) {
 func (l *Log) Lose(err error) { l.release(err) }
 
 // Heal clears the injected write faults and makes the in-flight writes durable.
-func (l *Log) Free() { l.release(nil) }
+func (l *Log) Heal() { l.release(nil) }
 
 func (l *Log) release(lose error) {
 	l.mu.Lock()
@@ -154,11 +154,11 @@ func (l *Log) Epoch() int32 { return l.mu.epoch }
 
 // Replay implements coordinator.Log.
 func (l *Log) Replay(fn func(key, value []byte) error) error {
-	return l.ReplayMarked(func(r Stored) error { return fn(r.Key, r.Value) })
+	return l.ReplayTagged(func(r Stored) error { return fn(r.Key, r.Value) })
 }
 
 // ReplayTagged is like Replay, and includes the tags.
-func (l *Log) ReplayMarked(fn func(r Stored) error) error {
+func (l *Log) ReplayTagged(fn func(r Stored) error) error {
 	l.mu.Lock()
 	records := slices.Clone(l.mu.records)
 	l.mu.Unlock()
@@ -213,5 +213,5 @@ func (l *Log) crash(kept func() int) {
 	l.mu.records, l.mu.durable, l.mu.waiting = l.mu.records[:keep:keep], keep, nil
 	l.mu.epoch++
 	l.mu.Unlock()
-	l.Free()
+	l.Heal()
 }

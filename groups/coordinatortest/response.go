@@ -7,7 +7,7 @@ import (
 )
 
 // Response records the response to a request, and fails the test if there is more than one.
-type Answer[T any] struct {
+type Response[T any] struct {
 	t    *testing.T
 	mu   sync.Mutex
 	n    int
@@ -15,18 +15,18 @@ type Answer[T any] struct {
 }
 
 // NewResponse returns a Response for a request that is about to be sent.
-func NewAnswer[T any](t *testing.T) *Answer[T] { return &Answer[T]{t: t} }
+func NewResponse[T any](t *testing.T) *Response[T] { return &Response[T]{t: t} }
 
 // Send passes a request to a coordinator method and waits until all goroutines are blocked.
-func Ask[R, T any](t *testing.T, send func(r R, reply func(T)), r R) *Answer[T] {
-	a := NewAnswer[T](t)
+func Send[R, T any](t *testing.T, send func(r R, reply func(T)), r R) *Response[T] {
+	a := NewResponse[T](t)
 	send(r, a.Reply)
 	synctest.Wait()
 	return a
 }
 
 // Reply records the response.
-func (a *Answer[T]) Reply(r T) {
+func (a *Response[T]) Reply(r T) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.n++
@@ -37,14 +37,14 @@ func (a *Answer[T]) Reply(r T) {
 }
 
 // HasArrived reports whether the response has arrived.
-func (a *Answer[T]) IsThere() bool {
+func (a *Response[T]) HasArrived() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.n > 0
 }
 
 // Get waits until all goroutines are blocked, and returns the response.
-func (a *Answer[T]) Get() T {
+func (a *Response[T]) Get() T {
 	a.t.Helper()
 	synctest.Wait()
 	a.mu.Lock()
@@ -56,10 +56,10 @@ func (a *Answer[T]) Get() T {
 }
 
 // WantParked fails the test if the response has arrived.
-func (a *Answer[T]) WantParked() {
+func (a *Response[T]) WantParked() {
 	a.t.Helper()
 	synctest.Wait()
-	if a.IsThere() {
+	if a.HasArrived() {
 		a.t.Fatalf("got the response %+v, want the request to wait", a.resp)
 	}
 }

@@ -337,13 +337,13 @@ func TestUnstoredAcquisitionIsRolledBack(t *testing.T) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(4)
 		m.fetch(2, "0-1:1")
-		w.log.Refuse(errors.New("the disk is full"))
+		w.log.Reject(errors.New("the disk is full"))
 		a := ackRequest(ledger.Accept, 0, 0)
 		a.limits = exactly(2)
 		if r := m.do(a); !errors.Is(r.ackErrs[0], dispatch.ErrNotStored) || len(r.deliveries) > 0 {
 			t.Errorf("on a full disk the response is %+v", r)
 		}
-		w.log.Free()
+		w.log.Heal()
 		m.ack(ledger.Accept, 0, 1)
 		m.fetch(2, "2-3:1")
 	})

@@ -201,7 +201,7 @@ func (h *history) fault(m *member) {
 	case kind == 6:
 		h.log.Hold()
 	case kind == 7:
-		h.log.Free()
+		h.log.Heal()
 		h.waitIdle()
 	case len(h.network) > 0:
 		i := h.rng.IntN(len(h.network))
@@ -508,7 +508,7 @@ func (h *history) checkDeadLetter(l letter) {
 
 // heal ends all network and disk faults and allows time for recovery.
 func (h *history) heal() {
-	h.log.Free()
+	h.log.Heal()
 	h.advance(500 * time.Millisecond)
 }
 

@@ -130,7 +130,7 @@ func (c *cluster) Write(tp TopicPartition, m Marker) (coordinator.Pending, error
 
 func (l *partitionLog) release() {
 	for _, p := range l.waiting {
-		l.durable = p.Decide(nil, l.durable)
+		l.durable = p.Complete(nil, l.durable)
 	}
 	l.waiting = nil
 }

@@ -31,7 +31,7 @@ func TestCommit(t *testing.T) {
 		if w.parts.markers() != 0 {
 			t.Fatal("markers without a durable decision")
 		}
-		w.log.Free()
+		w.log.Heal()
 		next := end.Get()
 		if next.Err != nil || next.Producer != (Producer{p.ID, p.Epoch + 1}) {
 			t.Fatalf("got %+v", next)
@@ -123,26 +123,26 @@ func TestTakeOver(t *testing.T) {
 func TestFailedWrites(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		full := errors.New("no space")
-		w.log.Refuse(full)
+		w.log.Reject(full)
 		wantErr(t, w.init("x", NoProducer).Get().Err, coordinator.ErrNotAvailable)
 		if _, err := w.C.Describe("x"); !errors.Is(err, ErrNotFound) {
 			t.Errorf("a transactional id without a producer: %v", err)
 		}
-		w.log.Free()
+		w.log.Heal()
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
-		w.log.Refuse(full)
+		w.log.Reject(full)
 		wantErr(t, w.add("x", p, tp(1)).Get(), full)
 		wantErr(t, w.end("x", p, true, true).Get().Err, full)
 		wantErr(t, w.init("x", NoProducer).Get().Err, full)
 		w.wantState("x", Ongoing)
-		w.log.Free()
+		w.log.Heal()
 		w.parts.set(true, nil)
 		wantErr(t, w.end("x", p, true, true).Get().Err, nil)
-		w.log.Refuse(full)
+		w.log.Reject(full)
 		w.parts.set(false, nil)
 		w.wantState("x", PrepareCommit)
-		w.log.Free()
+		w.log.Heal()
 		w.Advance(time.Second)
 		w.wantState("x", CompleteCommit)
 	})
@@ -191,7 +191,7 @@ func TestTimeout(t *testing.T) {
 		}
 		waiting := w.init("x", NoProducer)
 		waiting.WantParked()
-		w.log.Free()
+		w.log.Heal()
 		if r := waiting.Get(); r.Err != nil || r.Producer.ID == p.ID {
 			t.Errorf("got %+v after %+v", r, p)
 		}
@@ -225,10 +225,10 @@ func TestLongIDsExpireInTurns(t *testing.T) {
 func (w *harness) verify(
 	ctx context.Context, id string, p Producer, mayAdd bool, all ...TopicPartition,
 ) *response[error] {
-	a := coordinatortest.NewAnswer[error](w.T)
+	a := coordinatortest.NewResponse[error](w.T)
 	// The goroutine exits when the call returns, at the latest when ctx is cancelled.
 	go func() { a.Reply(w.C.Enter(ctx, PartitionsRequest{id, p, all, false}, mayAdd)) }()
-	w.Settle()
+	w.WaitIdle()
 	return a
 }
 
@@ -241,7 +241,7 @@ func TestEnter(t *testing.T) {
 		verified := w.verify(w.T.Context(), "x", p, false, tp(0))
 		added.WantParked()
 		verified.WantParked()
-		w.log.Free()
+		w.log.Heal()
 		wantErr(t, added.Get(), nil)
 		wantErr(t, verified.Get(), nil)
 		w.parts.set(true, nil)
@@ -320,7 +320,7 @@ func TestListAndDescribe(t *testing.T) {
 // everyRequest checks that each type of request fails with want.
 func everyRequest(w *harness, id string, want error) {
 	w.T.Helper()
-	w.Settle()
+	w.WaitIdle()
 	t, p := w.T, Producer{5, 3}
 	wantErr(t, w.init(id, NoProducer).Get().Err, want)
 	wantErr(t, w.add(id, p, tp(0)).Get(), want)
@@ -335,7 +335,7 @@ func TestRefusals(t *testing.T) {
 		everyRequest(w, "", ErrInvalidID)
 		everyRequest(w, string(make([]byte, idBytesMax+1)), ErrInvalidID)
 		for _, d := range []time.Duration{0, -1, TimeoutMaxDefault + 1} {
-			a := coordinatortest.NewAnswer[Response](t)
+			a := coordinatortest.NewResponse[Response](t)
 			w.C.Init(InitRequest{TransactionalID: "x", Timeout: d, Expected: NoProducer}, a.Reply)
 			wantErr(t, a.Get().Err, ErrInvalidTimeout)
 		}

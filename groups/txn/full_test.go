@@ -35,7 +35,7 @@ func TestFullServer(t *testing.T) {
 			ended := w.end("old", old, true, true).Get()
 			wantErr(t, ended.Err, nil)
 			old = ended.Producer
-			w.Settle()
+			w.WaitIdle()
 		}
 		transact()
 

@@ -13,20 +13,20 @@ import (
 
 // harness is a coordinator with one shard, its log and the data partitions.
 type harness struct {
-	coordinatortest.World[*Coordinator]
+	coordinatortest.Harness[*Coordinator]
 	log    *coordinatortest.Log
 	parts  *cluster
 	nextID batch.ProducerID
 	o      Options
 }
 
-type response[T any] = coordinatortest.Answer[T]
+type response[T any] = coordinatortest.Response[T]
 
 var wantErr = coordinatortest.WantErr
 
 func newHarness(t *testing.T) *harness {
 	w := &harness{log: &coordinatortest.Log{}, parts: newCluster(t), nextID: 100}
-	w.World = coordinatortest.NewWorld(t, func() (*Coordinator, error) { return Open(w.o) })
+	w.Harness = coordinatortest.NewHarness(t, func() (*Coordinator, error) { return Open(w.o) })
 	w.o = Options{
 		Partitions: 1, Clock: w.Clock, Markers: w.parts, Memory: memory.NewAccount(0, nil),
 		OpenLog: func(int32) (coordinator.Log, error) { return w.log, nil },
@@ -56,7 +56,7 @@ func withHarness(t *testing.T, change func(o *Options), scenario func(w *harness
 // checkMemory compares the memory account with a recount of all transactional IDs.
 func (w *harness) checkMemory() {
 	w.T.Helper()
-	w.Settle()
+	w.WaitIdle()
 	want := int64(0)
 	w.C.run.Visit(func(t *transaction) {
 		want += memory.TransactionalID + memory.Text(len(t.id)) + t.partitions.bytes() + t.staged.bytes()
@@ -83,7 +83,7 @@ func (w *harness) last(id string) *metadata {
 const timeout = time.Minute
 
 func (w *harness) init(id string, expected Producer) *response[Response] {
-	return coordinatortest.Ask(w.T, w.C.Init, InitRequest{TransactionalID: id, Timeout: timeout, Expected: expected})
+	return coordinatortest.Send(w.T, w.C.Init, InitRequest{TransactionalID: id, Timeout: timeout, Expected: expected})
 }
 
 func (w *harness) mustInit(id string) Producer {
@@ -95,17 +95,17 @@ func (w *harness) mustInit(id string) Producer {
 
 func (w *harness) add(id string, p Producer, all ...TopicPartition) *response[error] {
 	r := PartitionsRequest{TransactionalID: id, Producer: p, Partitions: all}
-	return coordinatortest.Ask(w.T, w.C.AddPartitions, r)
+	return coordinatortest.Send(w.T, w.C.AddPartitions, r)
 }
 
 func (w *harness) end(id string, p Producer, commit, bump bool) *response[Response] {
 	r := EndRequest{TransactionalID: id, Producer: p, Commit: commit, BumpEpoch: bump}
-	return coordinatortest.Ask(w.T, w.C.End, r)
+	return coordinatortest.Send(w.T, w.C.End, r)
 }
 
 func (w *harness) wantState(id string, want State) {
 	w.T.Helper()
-	w.Settle()
+	w.WaitIdle()
 	d, err := w.C.Describe(id)
 	wantErr(w.T, err, nil)
 	if d.State != want {

@@ -20,7 +20,7 @@ func TestAccountFollowsTheHeap(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newHarness(t)
-			w.o.OpenLog = func(int32) (coordinator.Log, error) { return &coordinatortest.Forgetful{}, nil }
+			w.o.OpenLog = func(int32) (coordinator.Log, error) { return &coordinatortest.DiscardLog{}, nil }
 			c, err := Open(w.o)
 			wantErr(t, err, nil)
 			defer c.Close()

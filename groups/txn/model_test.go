@@ -131,11 +131,11 @@ func (m *model) act() {
 	case n < 171:
 		m.w.parts.set(true, nil)
 	case n < 180:
-		m.w.log.Free()
+		m.w.log.Heal()
 	case n < 189:
 		m.w.parts.set(false, nil)
 	case n < 190:
-		m.w.log.Refuse(errors.New("no space"))
+		m.w.log.Reject(errors.New("no space"))
 	case n < 191:
 		m.w.parts.set(false, errors.New("offline"))
 	case n < 193:
@@ -146,7 +146,7 @@ func (m *model) act() {
 	case n < 194:
 		m.restart()
 	}
-	m.w.Settle()
+	m.w.WaitIdle()
 	m.collectResponses()
 }
 
@@ -174,7 +174,7 @@ func (m *model) sendNext(a *actor) {
 }
 
 func (m *model) initProducer(a *actor, expected Producer) {
-	a.init, a.tag, a.producer = coordinatortest.NewAnswer[Response](m.w.T), 0, NoProducer
+	a.init, a.tag, a.producer = coordinatortest.NewResponse[Response](m.w.T), 0, NoProducer
 	m.w.C.Init(InitRequest{TransactionalID: a.id, Timeout: timeout, Expected: expected}, a.init.Reply)
 }
 
@@ -186,11 +186,11 @@ func (m *model) produce(a *actor) {
 	a.at = tp(int32(m.rng.IntN(modelPartitions)))
 	r := PartitionsRequest{a.id, a.producer, []TopicPartition{a.at}, false}
 	if !a.bump && !a.added[a.at] && m.rng.IntN(20) > 0 {
-		a.add = coordinatortest.NewAnswer[error](m.w.T)
+		a.add = coordinatortest.NewResponse[error](m.w.T)
 		m.w.C.AddPartitions(r, a.add.Reply)
 		return
 	}
-	verify, ctx, mayAdd := coordinatortest.NewAnswer[error](m.w.T), m.ctx, a.bump
+	verify, ctx, mayAdd := coordinatortest.NewResponse[error](m.w.T), m.ctx, a.bump
 	a.verify, a.batch = verify, inFlightBatch{a.at, a.producer, a.tag, noGuard}
 	if !a.bump {
 		a.batch.guard = m.w.parts.guard(a.at)
@@ -200,7 +200,7 @@ func (m *model) produce(a *actor) {
 }
 
 func (m *model) end(a *actor, commit bool) {
-	a.end, a.isCommit = coordinatortest.NewAnswer[Response](m.w.T), commit
+	a.end, a.isCommit = coordinatortest.NewResponse[Response](m.w.T), commit
 	m.w.C.End(EndRequest{
 		TransactionalID: a.id, Producer: a.producer, Commit: commit, BumpEpoch: a.bump,
 	}, a.end.Reply)
@@ -224,20 +224,20 @@ func (m *model) append(a *actor) {
 // collectResponses handles the responses that have arrived.
 func (m *model) collectResponses() {
 	for _, a := range m.actors {
-		if a.init != nil && a.init.IsThere() {
+		if a.init != nil && a.init.HasArrived() {
 			r := a.init.Get()
 			a.init = nil
 			if r.Err == nil {
 				m.setProducer(a, r.Producer)
 			}
 		}
-		if a.add != nil && a.add.IsThere() {
+		if a.add != nil && a.add.HasArrived() {
 			err := a.add.Get()
 			a.add = nil
 			a.added[a.at] = err == nil
 			m.handleError(a, err)
 		}
-		if a.verify != nil && a.verify.IsThere() {
+		if a.verify != nil && a.verify.HasArrived() {
 			if err := a.verify.Get(); err == nil {
 				a.batches = append(a.batches, a.batch)
 			} else {
@@ -245,7 +245,7 @@ func (m *model) collectResponses() {
 			}
 			a.verify = nil
 		}
-		if a.end != nil && a.end.IsThere() {
+		if a.end != nil && a.end.HasArrived() {
 			m.handleEnd(a, a.end.Get())
 		}
 	}
@@ -302,7 +302,7 @@ func (m *model) restart() {
 	m.crashes++
 	m.cancel()
 	m.w.Close()
-	m.w.Settle()
+	m.w.WaitIdle()
 	if m.rng.IntN(4) > 0 {
 		m.w.log.Crash(m.rng)
 		m.w.parts.crash(m.rng)
@@ -315,16 +315,16 @@ func (m *model) restart() {
 		a.end = nil
 	}
 	m.ctx, m.cancel = context.WithCancel(m.w.T.Context())
-	m.w.log.Free()
+	m.w.log.Heal()
 	m.w.parts.set(false, nil)
 	m.w.Open()
 }
 
 // finish lets all transactions end and checks their outcomes in the partitions.
 func (m *model) finish() {
-	m.w.log.Free()
+	m.w.log.Heal()
 	m.w.parts.set(false, nil)
-	m.w.Settle()
+	m.w.WaitIdle()
 	m.collectResponses()
 	for _, a := range m.actors {
 		for len(a.batches) > 0 {

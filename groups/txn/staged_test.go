@@ -82,7 +82,7 @@ func withStagedHarness(t *testing.T, scenario func(w *stagedHarness)) {
 func (w *stagedHarness) failOver() {
 	w.leaderLog = &replaceableLog{Log: w.log}
 	w.C.Lead(0, w.leaderLog)
-	w.Settle()
+	w.WaitIdle()
 }
 
 func (w *stagedHarness) begin() {
@@ -98,13 +98,13 @@ func (w *stagedHarness) stage(to TopicPartition) error {
 
 // complete completes the marker writes of the given partitions with err.
 func (w *stagedHarness) complete(err error, partitions ...TopicPartition) {
-	w.Settle()
+	w.WaitIdle()
 	w.held.mu.Lock()
 	for _, to := range partitions {
-		w.held.writes[to].Decide(err, 0)
+		w.held.writes[to].Complete(err, 0)
 	}
 	w.held.mu.Unlock()
-	w.Settle()
+	w.WaitIdle()
 }
 
 // endResponse has the response to an EndTxn, once there is one.
@@ -119,14 +119,14 @@ func (w *stagedHarness) finish(commit bool) endResponse {
 
 func (w *stagedHarness) wantWaiting(e endResponse) {
 	w.T.Helper()
-	if w.Settle(); len(e) > 0 {
+	if w.WaitIdle(); len(e) > 0 {
 		w.T.Fatalf("EndTxn returned %+v before the markers of its staged batches were durable", <-e)
 	}
 }
 
 func (w *stagedHarness) want(e endResponse, err error) Producer {
 	w.T.Helper()
-	if w.Settle(); len(e) == 0 {
+	if w.WaitIdle(); len(e) == 0 {
 		w.T.Fatal("EndTxn is still waiting")
 	}
 	r := <-e
