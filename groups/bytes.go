@@ -36,8 +36,8 @@ func (e *memoryError) Unwrap() []error { return []error{e.kind, e.reason} }
 // Memory returns the group's memory usage.
 func (g *group) Memory() memory.Usage {
 	u := memory.Usage{
-		Kept: memory.Group + memory.Text(len(g.id)) + g.offsets.bytes() + g.inFlightBytes,
-		Live: g.memberBytes + int64(len(g.pending))*memory.PendingMember,
+		Retained: memory.Group + memory.Text(len(g.id)) + g.offsets.bytes() + g.inFlightBytes,
+		Live:     g.memberBytes + int64(len(g.pending))*memory.PendingMember,
 	}
 	if g.consumers != nil {
 		u.Live += g.consumers.Bytes()
@@ -117,7 +117,7 @@ func (g *group) reserveAssignments(fx *effects, given []Assignment) error {
 
 // recordBytes returns the memory that records use while their write is in flight.
 func recordBytes(records []coordinator.Record) int64 {
-	n := int64(len(records)) * memory.UnderWay
+	n := int64(len(records)) * memory.InFlightRecord
 	for i := range records {
 		n += int64(records[i].Size())
 	}
@@ -127,7 +127,7 @@ func recordBytes(records []coordinator.Record) int64 {
 // bytes returns the memory of the offsets, including open transactions and in-flight commits.
 func (o *offsets) bytes() int64 {
 	n := o.kept + memory.Map(len(o.byTopic), memory.OffsetTopic) +
-		memory.Map(len(o.inFlight), memory.UndecidedOffset)
+		memory.Map(len(o.inFlight), memory.InFlightOffset)
 	for _, held := range o.open.byProducer {
 		n += memory.OpenTransaction + memory.Map(len(held), memory.OpenOffset)
 	}

@@ -24,7 +24,7 @@ func (w *harness) checkMemory() {
 func recountMemory(g *group) int64 {
 	n := memory.Group + memory.Text(len(g.id)) + int64(len(g.pending))*memory.PendingMember +
 		memory.Map(len(g.offsets.byTopic), memory.OffsetTopic) +
-		memory.Map(len(g.offsets.inFlight), memory.UndecidedOffset)
+		memory.Map(len(g.offsets.inFlight), memory.InFlightOffset)
 	if g.inFlight > 0 {
 		n += g.inFlightBytes // in-flight records are not available for a recount
 	}

@@ -116,7 +116,7 @@ func TestRejectedJoinLeaksNoMemory(t *testing.T) {
 				t.Fatalf("a subscription above the limit returned %v", err)
 			}
 		}
-		if m := w.o.Memory.Metrics(); m.Used.Total() != 0 || m.Refused != 100 {
+		if m := w.o.Memory.Metrics(); m.Used.Total() != 0 || m.Rejected != 100 {
 			t.Errorf("after a hundred refusals: %+v", m)
 		}
 	})
@@ -126,7 +126,7 @@ func TestRejectedJoinLeaksNoMemory(t *testing.T) {
 func TestRefusedConsumerLeavesAClassicGroupAsItIs(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		members := w.stable("g", 1)
-		others := memory.Usage{Kept: memory.LimitDefault, Live: memory.LimitDefault}
+		others := memory.Usage{Retained: memory.LimitDefault, Live: memory.LimitDefault}
 		w.o.Memory.Charge(others)
 		wantErr(t, w.beat("g", "m", consumer.JoinEpoch).Get().Err, ErrGroupMaxSizeReached)
 		w.wantState("g", Stable)
@@ -146,7 +146,7 @@ func TestDefaultLimitFitsTypicalLoad(t *testing.T) {
 		}
 		w.mustCommit(r)
 		all := w.o.Memory.Metrics().Used.Total() * 10_000
-		if !memory.NewAccount(0, nil).ClaimNew(memory.Usage{Kept: all}) {
+		if !memory.NewAccount(0, nil).ReserveNew(memory.Usage{Retained: all}) {
 			t.Errorf("the groups need %d bytes, but the limit is %d", all, memory.LimitDefault)
 		}
 		t.Logf("they take %d MB", all>>20)

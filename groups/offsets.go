@@ -321,7 +321,7 @@ func (g *group) checkOffset(fx *effects, k topicPartition, metadata string) erro
 	if !isKnown && g.offsets.inFlight[k] == 0 && !g.offsets.open.has(k) {
 		more = len(metadata) + memory.Offset
 	}
-	return asMemoryError(ErrCommitTooLarge, fx.Grow(g, memory.Usage{Kept: int64(more)}))
+	return asMemoryError(ErrCommitTooLarge, fx.Grow(g, memory.Usage{Retained: int64(more)}))
 }
 
 // commitResponse returns a response with the same error, or nil, for every partition of the

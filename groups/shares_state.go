@@ -38,7 +38,7 @@ func (c *Coordinator) ExchangeShares(
 			fx.Respond(func() { reply(resp, nil) })
 			return nil
 		}
-		isFull := fx.Grow(g, memory.Usage{Kept: g.shares.Growth(q)}) != nil
+		isFull := fx.Grow(g, memory.Usage{Retained: g.shares.Growth(q)}) != nil
 		resp, writes := g.shares.Exchange(q, g.env.moment(fx), newToken, isFull)
 		g.storeShares(fx, writes, func(fx *effects, err error) {
 			fx.Respond(func() { reply(resp, err) })
@@ -102,7 +102,7 @@ func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply fun
 		for _, s := range starts {
 			q.Claims = append(q.Claims, share.Claim{Partition: s.Partition})
 		}
-		err = cmp.Or(g.checkNoShareMembers(), fx.Grow(g, memory.Usage{Kept: g.shares.Growth(&q)}))
+		err = cmp.Or(g.checkNoShareMembers(), fx.Grow(g, memory.Usage{Retained: g.shares.Growth(&q)}))
 		if err != nil {
 			return err
 		}

@@ -78,7 +78,7 @@ func (fx *Effects) Grow(e Entity, more memory.Usage) error {
 	if more.Total() <= 0 {
 		return nil
 	}
-	return fx.recordReservation(e, more, fx.memory.Claim(more))
+	return fx.recordReservation(e, more, fx.memory.Reserve(more))
 }
 
 // recordReservation tracks a successful reservation, or returns the error for a failed one.
@@ -87,7 +87,7 @@ func (fx *Effects) recordReservation(e Entity, more memory.Usage, isReserved boo
 		fx.uncharged = fx.uncharged.Minus(more)
 		return nil
 	}
-	fx.memory.Refuse(fx.Now, e.ID())
+	fx.memory.RecordRejection(fx.Now, e.ID())
 	m := fx.memory.Metrics()
 	return fmt.Errorf("cannot reserve %d more bytes for %q: groups, offsets and transactional IDs "+
 		"use %d of %d bytes; delete unused groups or raise coordinator-memory: %w",

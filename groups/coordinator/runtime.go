@@ -123,7 +123,7 @@ func (r *Runtime[E]) Find(id string) E { return r.ShardFor(id).find(id) }
 // the transition.
 func (r *Runtime[E]) Add(fx *Effects, e E) error {
 	usage := e.Memory()
-	if err := fx.recordReservation(e, usage, fx.memory.ClaimNew(usage)); err != nil {
+	if err := fx.recordReservation(e, usage, fx.memory.ReserveNew(usage)); err != nil {
 		return err
 	}
 	r.ShardFor(e.ID()).mu.slots[e.ID()] = &slot[E]{entity: e}

@@ -29,7 +29,7 @@ type sum struct {
 
 func (s *sum) ID() string              { return s.id }
 func (s *sum) IsRemovable() bool       { return s.value == 0 && s.storing == 0 }
-func (s *sum) Memory() memory.Usage    { return memory.Usage{Kept: sumBytes} }
+func (s *sum) Memory() memory.Usage    { return memory.Usage{Retained: sumBytes} }
 func (s *sum) NextDeadline() time.Time { return s.until }
 
 func (s *sum) Tick(fx *coordinator.Effects) {

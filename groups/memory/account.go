@@ -23,19 +23,19 @@ const (
 type Usage struct {
 	// Retained is the memory of groups, offsets and transactional IDs, which stay until they are
 	// deleted or expire.
-	Kept int64
+	Retained int64
 	// Live is the memory of members and open transactions.
 	Live int64
 }
 
 // Total returns Retained + Live.
-func (u Usage) Total() int64 { return u.Kept + u.Live }
+func (u Usage) Total() int64 { return u.Retained + u.Live }
 
 // Plus returns the sum.
-func (u Usage) Plus(o Usage) Usage { return Usage{u.Kept + o.Kept, u.Live + o.Live} }
+func (u Usage) Plus(o Usage) Usage { return Usage{u.Retained + o.Retained, u.Live + o.Live} }
 
 // Minus returns the difference.
-func (u Usage) Minus(o Usage) Usage { return Usage{u.Kept - o.Kept, u.Live - o.Live} }
+func (u Usage) Minus(o Usage) Usage { return Usage{u.Retained - o.Retained, u.Live - o.Live} }
 
 // Account counts the memory of all coordinators against one limit. It is safe for concurrent use.
 type Account struct {
@@ -70,23 +70,23 @@ type Metrics struct {
 	// Limit is the limit on Used.Total().
 	Limit int64
 	// Rejected counts the failed reservations since the process started.
-	Refused int64
+	Rejected int64
 }
 
 // Metrics returns a snapshot.
 func (a *Account) Metrics() Metrics {
-	return Metrics{Used: a.used(), Limit: a.limit, Refused: a.rejected.Load()}
+	return Metrics{Used: a.used(), Limit: a.limit, Rejected: a.rejected.Load()}
 }
 
 func (a *Account) used() Usage { return Usage{a.retained.Load(), a.live.Load()} }
 
 // Reserve reserves memory for an existing group or transactional ID, and reports whether it
 // succeeded. A negative Charge releases the memory.
-func (a *Account) Claim(more Usage) bool {
+func (a *Account) Reserve(more Usage) bool {
 	a.reserveMu.Lock()
 	defer a.reserveMu.Unlock()
 	next := a.used().Plus(more)
-	if next.Total() > a.limit && (more.Kept > 0 || next.Live > a.limit/reservePart) {
+	if next.Total() > a.limit && (more.Retained > 0 || next.Live > a.limit/reservePart) {
 		return false
 	}
 	a.Charge(more)
@@ -95,7 +95,7 @@ func (a *Account) Claim(more Usage) bool {
 
 // ReserveNew is like Reserve for a new group or transactional ID, which may not use the last tenth
 // of the limit.
-func (a *Account) ClaimNew(more Usage) bool {
+func (a *Account) ReserveNew(more Usage) bool {
 	a.reserveMu.Lock()
 	defer a.reserveMu.Unlock()
 	if a.used().Plus(more).Total() > a.limit-a.limit/reservePart {
@@ -107,8 +107,8 @@ func (a *Account) ClaimNew(more Usage) bool {
 
 // Charge adds u to the usage without checking the limit. Negative amounts release memory.
 func (a *Account) Charge(u Usage) {
-	if u.Kept != 0 {
-		a.retained.Add(u.Kept)
+	if u.Retained != 0 {
+		a.retained.Add(u.Retained)
 	}
 	if u.Live != 0 {
 		a.live.Add(u.Live)
@@ -117,7 +117,7 @@ func (a *Account) Charge(u Usage) {
 
 // RecordRejection counts a failed reservation and logs a rate-limited warning. now may come from
 // any monotonic clock.
-func (a *Account) Refuse(now time.Time, id string) {
+func (a *Account) RecordRejection(now time.Time, id string) {
 	rejected := a.rejected.Add(1)
 	last := a.warnedAt.Load()
 	if last != 0 && now.UnixNano()-last < int64(warnInterval) ||

@@ -9,18 +9,18 @@ import (
 )
 
 // TestReserve checks which reservations succeed at each usage level, with a limit of 1000.
-func TestClaims(t *testing.T) {
-	retained, live := Usage{Kept: 10}, Usage{Live: 10}
+func TestReserve(t *testing.T) {
+	retained, live := Usage{Retained: 10}, Usage{Live: 10}
 	for _, tt := range []struct {
 		used                  Usage
 		isNew, isKept, isLive bool
 	}{
-		{Usage{Kept: 890}, true, true, true},
-		{Usage{Kept: 891}, false, true, true},
-		{Usage{Kept: 90, Live: 900}, false, true, true},
-		{Usage{Kept: 91, Live: 900}, false, false, false},
-		{Usage{Kept: 5000, Live: 90}, false, false, true},
-		{Usage{Kept: 5000, Live: 91}, false, false, false},
+		{Usage{Retained: 890}, true, true, true},
+		{Usage{Retained: 891}, false, true, true},
+		{Usage{Retained: 90, Live: 900}, false, true, true},
+		{Usage{Retained: 91, Live: 900}, false, false, false},
+		{Usage{Retained: 5000, Live: 90}, false, false, true},
+		{Usage{Retained: 5000, Live: 91}, false, false, false},
 	} {
 		a := NewAccount(1000, nil)
 		a.Charge(tt.used)
@@ -30,9 +30,9 @@ func TestClaims(t *testing.T) {
 			more  Usage
 			want  bool
 		}{
-			{"a new group", a.ClaimNew, retained, tt.isNew},
-			{"an offset", a.Claim, retained, tt.isKept},
-			{"a member", a.Claim, live, tt.isLive},
+			{"a new group", a.ReserveNew, retained, tt.isNew},
+			{"an offset", a.Reserve, retained, tt.isKept},
+			{"a member", a.Reserve, live, tt.isLive},
 		} {
 			got := claim.claim(claim.more)
 			if got != claim.want {
@@ -49,12 +49,12 @@ func TestClaims(t *testing.T) {
 }
 
 // Warnings are rate-limited, and each counts the rejections since the previous one.
-func TestLogIsToldNowAndThen(t *testing.T) {
+func TestWarningsAreRateLimited(t *testing.T) {
 	core, lines := observer.New(zap.WarnLevel)
 	a := NewAccount(1000, zap.New(core))
 	now := time.Unix(1, 0)
 	for range 90 {
-		a.Refuse(now, "g")
+		a.RecordRejection(now, "g")
 		now = now.Add(time.Second)
 	}
 	reported := int64(0)
@@ -65,7 +65,7 @@ func TestLogIsToldNowAndThen(t *testing.T) {
 		t.Errorf("%d warnings reported %d rejections in 90 seconds", lines.Len(), reported)
 	}
 	a.Loaded()
-	a.Charge(Usage{Kept: 1001})
+	a.Charge(Usage{Retained: 1001})
 	a.Loaded()
 	if lines.Len() != 3 {
 		t.Errorf("%d warnings after loading more than the limit", lines.Len())

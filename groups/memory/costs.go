@@ -34,7 +34,7 @@ const (
 	// TransactionPartition is a partition of an open transaction.
 	TransactionPartition = 24
 	// InFlightRecord is the overhead of a record whose write is in flight.
-	UnderWay = 200
+	InFlightRecord = 200
 )
 
 // These are the sizes of map entries, for use with Map.
@@ -44,8 +44,8 @@ const (
 	OpenOffset = 104
 	// OffsetTopic is a topic in a group's offset map. InFlightOffset is a partition in its map of
 	// in-flight commits.
-	OffsetTopic     = 24
-	UndecidedOffset = 32
+	OffsetTopic    = 24
+	InFlightOffset = 32
 	// MapHeader is a map without its entries.
 	MapHeader = 48
 )

@@ -108,7 +108,7 @@ func (g *Group) IsRemovable() bool {
 
 // Memory returns the group's memory usage.
 func (g *Group) Memory() memory.Usage {
-	return memory.Usage{Kept: memory.ShareGroup + g.stateBytes, Live: g.memberBytes}
+	return memory.Usage{Retained: memory.ShareGroup + g.stateBytes, Live: g.memberBytes}
 }
 
 // HeartbeatRequest is a ShareGroupHeartbeat request.

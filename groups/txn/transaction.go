@@ -61,8 +61,8 @@ func (t *transaction) IsRemovable() bool {
 // Memory returns the memory usage of the transactional ID.
 func (t *transaction) Memory() memory.Usage {
 	return memory.Usage{
-		Kept: memory.TransactionalID + memory.Text(len(t.id)),
-		Live: t.partitions.bytes() + t.staged.bytes() + t.inFlightBytes,
+		Retained: memory.TransactionalID + memory.Text(len(t.id)),
+		Live:     t.partitions.bytes() + t.staged.bytes() + t.inFlightBytes,
 	}
 }
 

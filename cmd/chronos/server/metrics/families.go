@@ -548,7 +548,7 @@ var chronosFamilies = []family{
 	{
 		"chronos_coordinator_memory_refusals_total", "New groups, members, offsets and transactional " +
 			"IDs rejected at the coordinator memory limit.", prometheus.CounterValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Memory.Refused) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Memory.Rejected) }),
 	},
 	{
 		"chronos_transactional_ids", "Transactional IDs by the state of their last transaction.",
