@@ -290,7 +290,7 @@ func enumerate(s *spec, kept []Assignment) outcome {
 }
 
 // No partition moves if the input is unchanged.
-func TestUniformLeavesWhatIsEven(t *testing.T) {
+func TestUniformIsStable(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
