@@ -131,7 +131,7 @@ func (g *classicGroup) joinDynamic(fx *effects, c *joinCall) {
 		c.reject(fx, "", ErrGroupMaxSizeReached)
 		return
 	}
-	g.pending[id] = fx.Now.Add(min(c.SessionTimeout, consumer.FirstSilenceMax))
+	g.pending[id] = fx.Now.Add(min(c.SessionTimeout, consumer.InitialSessionMax))
 	c.reject(fx, id, ErrMemberIDRequired)
 }
 

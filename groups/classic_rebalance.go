@@ -105,7 +105,7 @@ func (g *classicGroup) completeJoin(fx *effects) {
 		g.respondJoin(fx, m, g.joinResponse(m))
 		m.deadline = fx.Now.Add(m.session)
 		if m.isNew { // the client may have exited while it waited
-			m.deadline = fx.Now.Add(min(m.session, consumer.FirstSilenceMax))
+			m.deadline = fx.Now.Add(min(m.session, consumer.InitialSessionMax))
 		}
 		m.isNew = false
 		g.setUnsynced(m, true)

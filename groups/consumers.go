@@ -209,7 +209,7 @@ func (g *group) storeConsumers(
 		if err == nil && endsClassic {
 			g.stored, g.saved = false, g.revision
 		}
-		ok := c.Stored(err)
+		ok := c.CompleteWrite(err)
 		if c.lastWrite == w {
 			c.lastWrite = nil
 		}

@@ -21,7 +21,7 @@ func TestAbandonedJoinExpiresEarly(t *testing.T) {
 			r.RequireKnownMember = true
 			resp := w.join(r).Get()
 			wantErr(t, resp.Err, ErrMemberIDRequired)
-			w.Advance(consumer.FirstSilenceMax - time.Second)
+			w.Advance(consumer.InitialSessionMax - time.Second)
 			w.group("g")
 			w.Advance(time.Second)
 			if len(w.groups()) > 0 {
@@ -36,7 +36,7 @@ func TestAbandonedJoinExpiresEarly(t *testing.T) {
 			join := w.join(request())
 			w.Advance(InitialRebalanceDelayDefault)
 			wantErr(t, join.Get().Err, nil)
-			w.Advance(consumer.FirstSilenceMax - time.Second)
+			w.Advance(consumer.InitialSessionMax - time.Second)
 			w.wantState("g", CompletingRebalance)
 			w.Advance(time.Second)
 			w.wantState("g", Empty)
@@ -47,7 +47,7 @@ func TestAbandonedJoinExpiresEarly(t *testing.T) {
 			join := w.join(request())
 			w.Advance(InitialRebalanceDelayDefault)
 			m := join.Get()
-			w.Advance(consumer.FirstSilenceMax - time.Second)
+			w.Advance(consumer.InitialSessionMax - time.Second)
 			wantErr(t, w.heartbeat("g", m), nil)
 			w.Advance(SessionTimeoutMaxDefault - time.Minute)
 			w.syncAll("g", []JoinResponse{m})
@@ -57,7 +57,7 @@ func TestAbandonedJoinExpiresEarly(t *testing.T) {
 		withHarness(t, long, func(w *harness) {
 			wantErr(t, w.beat("g", "m", consumer.JoinEpoch).Get().Err, nil)
 			wantErr(t, w.join(request()).Get().Err, nil)
-			w.Advance(consumer.FirstSilenceMax - time.Second)
+			w.Advance(consumer.InitialSessionMax - time.Second)
 			if n := w.group("g").size(); n != 2 {
 				t.Errorf("%d members before the time is up", n)
 			}

@@ -74,7 +74,7 @@ func (g *Group) JoinClassic(at Moment, r *ClassicJoin) (ClassicJoined, []Record)
 	}
 	m.deadline = at.Now.Add(r.Session)
 	if r.IsNew {
-		m.deadline = at.Now.Add(min(r.Session, FirstSilenceMax))
+		m.deadline = at.Now.Add(min(r.Session, InitialSessionMax))
 	}
 	m.rejoinBy = at.Now.Add(r.Rebalance)
 	g.updateClassic(m, r, subscription)

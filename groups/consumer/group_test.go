@@ -10,7 +10,7 @@ import (
 
 // A member that loses partitions stays in its epoch until it has revoked them. Only then does the
 // new owner get them.
-func TestPartitionsAreGivenUpFirst(t *testing.T) {
+func TestPartitionsAreRevokedBeforeReassignment(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.beat()
@@ -45,7 +45,7 @@ func TestPartitionsAreGivenUpFirst(t *testing.T) {
 }
 
 // A revoked partition becomes free even while the member is still revoking others.
-func TestWhatIsLetGoIsFreeAtOnce(t *testing.T) {
+func TestPartialRevocationFreesPartitions(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.beat()
@@ -66,7 +66,7 @@ func TestWhatIsLetGoIsFreeAtOnce(t *testing.T) {
 
 // After a lost response, the previous epoch is accepted if the member owns only assigned
 // partitions.
-func TestLostAnswer(t *testing.T) {
+func TestLostResponse(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	converge(a, b)

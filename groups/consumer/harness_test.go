@@ -94,7 +94,7 @@ func (w *harness) checkBytes() {
 func (w *harness) store(records []Record) {
 	w.log = append(w.log, records...)
 	if len(records) > 0 {
-		w.g.Stored(nil)
+		w.g.CompleteWrite(nil)
 	}
 }
 

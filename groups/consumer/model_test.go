@@ -264,9 +264,9 @@ func (m *model) sync(n int) {
 	for _, w := range m.writes[:min(n, len(m.writes))] {
 		m.writes = m.writes[1:]
 		if w.stored && w.failed {
-			m.w.g.Stored(errors.New("no space"))
+			m.w.g.CompleteWrite(errors.New("no space"))
 		} else if w.stored {
-			w.failed = !m.w.g.Stored(nil)
+			w.failed = !m.w.g.CompleteWrite(nil)
 		} else if w.after != nil {
 			w.failed = w.after.failed
 		}
@@ -373,7 +373,7 @@ func (m *model) compareReplay() {
 	_, records := m.w.g.Tick(m.w.now)
 	m.append(records)
 	m.sync(1)
-	if !m.w.g.IsSettled() {
+	if !m.w.g.IsDurable() {
 		m.fail("all writes completed, but IsDurable is false")
 	}
 	again := replay(m.w.t, m.w.log, &m.w.o, m.w.now)

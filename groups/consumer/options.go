@@ -26,7 +26,7 @@ const (
 	// InitialSessionMax caps the session timeout of a new classic member until it has reacted to its
 	// JoinGroup response. Otherwise a client that exits during the join would stay for its whole
 	// session timeout. The cap is above the clients' default session timeout.
-	FirstSilenceMax = time.Minute
+	InitialSessionMax = time.Minute
 	// instanceIDBytesMax limits a group instance ID, as Kafka's clients do.
 	instanceIDBytesMax = 249
 )

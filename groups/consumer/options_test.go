@@ -9,7 +9,7 @@ import (
 )
 
 // Members can choose only the configured assignors, of which the first is the default.
-func TestAssignorsAreChosenFrom(t *testing.T) {
+func TestConfiguredAssignors(t *testing.T) {
 	all, one := Options{}, Options{Assignors: []string{assignor.NameRange}}
 	for _, o := range []*Options{&all, &one} {
 		o.EnsureDefaults()

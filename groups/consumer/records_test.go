@@ -15,7 +15,7 @@ import (
 )
 
 // The expected bytes are literals derived from Kafka's message definitions.
-func TestRecordsAreKafkas(t *testing.T) {
+func TestRecordsMatchKafkaFormat(t *testing.T) {
 	w := newHarness(t)
 	w.g.epoch, w.g.targetEpoch, w.g.topicsHash = 7, 6, 0x0102030405060708
 	m := &member{
@@ -152,7 +152,7 @@ func TestReplay(t *testing.T) {
 	}
 	for name, log := range map[string][]Record{"all": w.log, "compacted": compacted, "whole": want} {
 		g := replay(t, log, &w.o, w.now)
-		if !sameRecords(g.snapshot(), want) || !g.IsSettled() {
+		if !sameRecords(g.snapshot(), want) || !g.IsDurable() {
 			t.Errorf("%s: the group is %+v\nwant %+v", name, g.Describe(), w.g.Describe())
 		}
 	}
@@ -167,8 +167,8 @@ func TestDelete(t *testing.T) {
 	if removed, records := w.g.Tick(w.now); len(removed) != 1 || len(records) == 0 {
 		t.Fatalf("%v removed with %d records", removed, len(records))
 	}
-	w.g.Stored(errors.New("no space"))
-	if !w.g.IsStored() || w.g.IsSettled() {
+	w.g.CompleteWrite(errors.New("no space"))
+	if !w.g.IsStored() || w.g.IsDurable() {
 		t.Fatal("the group ignores the failed write")
 	}
 	w.store(w.g.Delete())
@@ -192,13 +192,13 @@ func TestLostWrite(t *testing.T) {
 	b := w.client("new", "orders")
 	r := b.request()
 	_, records := w.heartbeat(&r)
-	if len(records) == 0 || w.g.IsSettled() {
+	if len(records) == 0 || w.g.IsDurable() {
 		t.Fatalf("a join has %d records", len(records))
 	}
-	w.g.Stored(errors.New("no space"))
+	w.g.CompleteWrite(errors.New("no space"))
 	_, records = w.g.Tick(w.now)
 	w.store(records)
-	if !w.g.IsSettled() {
+	if !w.g.IsDurable() {
 		t.Error("the group is still not durable")
 	}
 	if g := replay(t, w.log, &w.o, w.now); !sameRecords(g.snapshot(), w.g.snapshot()) {

@@ -36,7 +36,7 @@ func TestTopicsChange(t *testing.T) {
 }
 
 // A restart does not raise the epoch if the topics are unchanged.
-func TestRestartIsNoChange(t *testing.T) {
+func TestRestartKeepsEpoch(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.regex = ptr("ord.*")
@@ -103,7 +103,7 @@ func TestRegex(t *testing.T) {
 }
 
 // A rejected client happens to trigger each search. Its results must still be applied.
-func TestWhoIsRefusedDoesNotTakeTheSearchAway(t *testing.T) {
+func TestRejectedHeartbeatAppliesSearch(t *testing.T) {
 	w := newHarness(t)
 	w.o.MaxSize = 1
 	a := w.client("a")
@@ -187,7 +187,7 @@ func TestRestartWithRegex(t *testing.T) {
 }
 
 // A nil topic list leaves the subscription unchanged, and an empty list clears it.
-func TestSubscribeAnew(t *testing.T) {
+func TestChangeSubscription(t *testing.T) {
 	w := newHarness(t)
 	w.topics.set("payments", 2)
 	a := w.client("a", "orders")
@@ -208,7 +208,7 @@ func TestSubscribeAnew(t *testing.T) {
 	a.want(3, 0)
 }
 
-func TestRefusals(t *testing.T) {
+func TestHeartbeatErrors(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(r *HeartbeatRequest)
@@ -292,7 +292,7 @@ func TestFullGroupTakesMembersBack(t *testing.T) {
 
 // Two members join with the same regular expression. The search that started before a topic was
 // created finishes last, and must not replace the newer result.
-func TestSearchThatIsOvertaken(t *testing.T) {
+func TestStaleSearchIsIgnored(t *testing.T) {
 	w := newHarness(t)
 	a, b := w.client("a"), w.client("b")
 	a.regex, b.regex = ptr(".*"), ptr(".*")

@@ -35,13 +35,13 @@ func (g *Group) takeRecords() []Record {
 // CompleteWrite records the outcome of the oldest in-flight write, and reports whether its response
 // may be sent. The result is false if the write failed, or was in flight when an earlier write
 // failed. The member then retries, and the next operation or Tick writes the whole group.
-func (g *Group) Stored(err error) bool {
+func (g *Group) CompleteWrite(err error) bool {
 	w := &g.writes
 	w.ended++
 	if err != nil {
 		w.needsSnapshot, w.taintedUpTo = true, w.begun
 	}
-	if g.IsSettled() {
+	if g.IsDurable() {
 		clear(w.removed)
 	}
 	return w.ended > w.taintedUpTo
@@ -49,7 +49,7 @@ func (g *Group) Stored(err error) bool {
 
 // IsDurable reports whether the log has the group's complete state. A response without records then
 // need not wait.
-func (g *Group) IsSettled() bool {
+func (g *Group) IsDurable() bool {
 	return g.writes.begun == g.writes.ended && !g.writes.needsSnapshot
 }
 
