@@ -23,7 +23,7 @@ import (
 type noMarkers struct{}
 
 func (noMarkers) Write(txn.TopicPartition, txn.Marker) (coordinator.Pending, error) {
-	return nil, txn.ErrMarkerRefused
+	return nil, txn.ErrMarkerRejected
 }
 
 // startServer serves a data directory over the loopback.

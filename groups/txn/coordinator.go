@@ -40,7 +40,7 @@ func Open(o Options) (*Coordinator, error) {
 	c := &Coordinator{o: o, log: o.Logger.Named("txn")}
 	c.spareID.Store(int64(batch.NoProducerID))
 	c.run = coordinator.Open(coordinator.Options[*transaction]{
-		Partitions: o.Partitions, OpenLog: o.OpenLog, Clustered: o.Moves, Replay: c.replay,
+		Partitions: o.Partitions, OpenLog: o.OpenLog, Clustered: o.Clustered, Replay: c.replay,
 		Check: c.check, CheckInterval: o.Check,
 		Memory: o.Memory, WritesMax: o.WritesMax, Clock: o.Clock, Logger: c.log,
 	})

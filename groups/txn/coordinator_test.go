@@ -58,7 +58,7 @@ func TestCommit(t *testing.T) {
 }
 
 // Waiting requests time out if a partition does not accept its marker.
-func TestPatience(t *testing.T) {
+func TestWaitTimeout(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
@@ -66,7 +66,7 @@ func TestPatience(t *testing.T) {
 		p = w.end("x", p, true, true).Get().Producer
 		waiting := w.add("x", p, tp(0))
 		claim := w.init("x", NoProducer)
-		w.Advance(PatienceDefault - time.Millisecond)
+		w.Advance(WaitTimeoutDefault - time.Millisecond)
 		waiting.WantParked()
 		w.Advance(time.Millisecond)
 		wantErr(t, waiting.Get(), ErrConcurrentTransactions)
@@ -227,12 +227,12 @@ func (w *harness) verify(
 ) *response[error] {
 	a := coordinatortest.NewResponse[error](w.T)
 	// The goroutine exits when the call returns, at the latest when ctx is cancelled.
-	go func() { a.Reply(w.C.Enter(ctx, PartitionsRequest{id, p, all, false}, mayAdd)) }()
+	go func() { a.Reply(w.C.VerifyOrAdd(ctx, PartitionsRequest{id, p, all, false}, mayAdd)) }()
 	w.WaitIdle()
 	return a
 }
 
-func TestEnter(t *testing.T) {
+func TestVerifyOrAdd(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		wantErr(t, w.verify(w.T.Context(), "x", p, false, tp(0)).Get(), ErrNotInTransaction)
@@ -255,7 +255,7 @@ func TestEnter(t *testing.T) {
 }
 
 // Cancelling the context ends the wait.
-func TestEnterIsGivenUp(t *testing.T) {
+func TestVerifyOrAddIsCancelled(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		ctx, cancel := context.WithCancel(w.T.Context())
@@ -330,7 +330,7 @@ func everyRequest(w *harness, id string, want error) {
 	wantErr(t, err, want)
 }
 
-func TestRefusals(t *testing.T) {
+func TestRequestErrors(t *testing.T) {
 	withHarness(t, func(o *Options) { o.Memory = memory.NewAccount(600, nil) }, func(w *harness) {
 		everyRequest(w, "", ErrInvalidID)
 		everyRequest(w, string(make([]byte, idBytesMax+1)), ErrInvalidID)

@@ -32,7 +32,7 @@ var (
 	ErrNotFound = errors.New("transactional id not found")
 	// ErrMarkerRejected is returned by Markers.Write when a partition will never accept the marker,
 	// because it was deleted or has seen a newer producer or coordinator epoch. Clients never see it.
-	ErrMarkerRefused = errors.New("transaction marker rejected")
+	ErrMarkerRejected = errors.New("transaction marker rejected")
 )
 
 // errBusy makes a request wait until the previous transaction completes.

@@ -100,7 +100,7 @@ func (t *transaction) awaitMarkers(
 		if err == nil {
 			err = t.shard.Outcome(w.pending)
 		}
-		if errors.Is(err, ErrMarkerRefused) {
+		if errors.Is(err, ErrMarkerRejected) {
 			rejected = true
 		} else if err != nil {
 			left, reason = append(left, w.to), err

@@ -196,7 +196,7 @@ func (m *model) produce(a *actor) {
 		a.batch.guard = m.w.parts.guard(a.at)
 	}
 	// The goroutine exits with the response or when the connection closes.
-	go func() { verify.Reply(m.w.C.Enter(ctx, r, mayAdd)) }()
+	go func() { verify.Reply(m.w.C.VerifyOrAdd(ctx, r, mayAdd)) }()
 }
 
 func (m *model) end(a *actor, commit bool) {

@@ -22,7 +22,7 @@ const (
 	IDRetentionDefault = 7 * 24 * time.Hour
 	// WaitTimeoutDefault is how long a request waits for the previous transaction to complete. Kafka
 	// rejects the request at once, or after 100 ms when it adds a partition for a Produce request.
-	PatienceDefault = time.Second
+	WaitTimeoutDefault = time.Second
 	// WritesMaxDefault limits the in-flight writes of one shard.
 	WritesMaxDefault = 1024
 )
@@ -58,12 +58,12 @@ type Options struct {
 	// goroutine, again after a failure, and never twice at the same time for one partition.
 	OpenLog func(partition int32) (coordinator.Log, error)
 	// Clustered means that Lead and Resign load and unload the shards.
-	Moves bool
+	Clustered bool
 	// Markers writes transaction markers to partitions.
 	Markers Markers
 	// VerifyOrAddRemote calls VerifyOrAddLocal on the broker that coordinates the transactional ID. It
 	// is required if Clustered is set.
-	EnterElsewhere func(ctx context.Context, r PartitionsRequest, mayAdd bool) error
+	VerifyOrAddRemote func(ctx context.Context, r PartitionsRequest, mayAdd bool) error
 	// NewProducerID returns a producer ID that was never returned before.
 	NewProducerID func() (batch.ProducerID, error)
 	// GroupPartition is the partition of the offsets topic that holds a group.
@@ -85,7 +85,7 @@ type Options struct {
 	IDRetention time.Duration
 	// WaitTimeout is how long a request waits for another request or for the previous transaction to
 	// complete. It then fails with ErrConcurrentTransactions.
-	Patience time.Duration
+	WaitTimeout time.Duration
 	// WritesMax limits the in-flight writes of one shard.
 	WritesMax int
 }
@@ -96,7 +96,7 @@ func (o *Options) EnsureDefaults() {
 	setDefault(&o.TimeoutMax, TimeoutMaxDefault)
 	setDefault(&o.Check, CheckDefault)
 	setDefault(&o.IDRetention, IDRetentionDefault)
-	setDefault(&o.Patience, PatienceDefault)
+	setDefault(&o.WaitTimeout, WaitTimeoutDefault)
 	setDefault(&o.WritesMax, WritesMaxDefault)
 	if o.Clock == nil {
 		o.Clock = clock.Real()
@@ -122,7 +122,7 @@ func (o *Options) Validate() error {
 		{"TimeoutMax", int64(o.TimeoutMax)},
 		{"Check", int64(o.Check)},
 		{"IDRetention", int64(o.IDRetention)},
-		{"WaitTimeout", int64(o.Patience)},
+		{"WaitTimeout", int64(o.WaitTimeout)},
 		{"WritesMax", int64(o.WritesMax)},
 	} {
 		if f.value <= 0 {

@@ -67,7 +67,7 @@ func withStagedHarness(t *testing.T, scenario func(w *stagedHarness)) {
 			w := &stagedHarness{bump: bump, held: &heldMarkers{
 				writes: map[TopicPartition]*coordinatortest.Write{}, offline: map[TopicPartition]bool{},
 			}}
-			withHarness(t, func(o *Options) { o.Markers, o.Moves = w.held, true }, func(inner *harness) {
+			withHarness(t, func(o *Options) { o.Markers, o.Clustered = w.held, true }, func(inner *harness) {
 				w.harness = inner
 				w.failOver()
 				w.producer = w.mustInit("x")
@@ -91,7 +91,7 @@ func (w *stagedHarness) begin() {
 }
 
 func (w *stagedHarness) stage(to TopicPartition) error {
-	return w.C.EnterHere(w.T.Context(), PartitionsRequest{
+	return w.C.VerifyOrAddLocal(w.T.Context(), PartitionsRequest{
 		TransactionalID: "x", Producer: w.producer, Partitions: []TopicPartition{to}, Stages: true,
 	}, false)
 }
@@ -180,7 +180,7 @@ func TestCommitIsRetriedWhileAStagedPartitionIsOffline(t *testing.T) {
 		w.held.setOffline(tp(1), true)
 		first := w.finish(true)
 		w.complete(nil, tp(2), w.C.GroupPartition("g"))
-		w.Advance(PatienceDefault)
+		w.Advance(WaitTimeoutDefault)
 		w.want(first, ErrConcurrentTransactions)
 
 		w.held.setOffline(tp(1), false)
@@ -220,12 +220,12 @@ func TestOnlyTheCurrentCoordinatorTrustsARefusedMarker(t *testing.T) {
 		w.wantWaiting(commit)
 		w.leaderLog.isReplaced.Store(true)
 		w.complete(nil, tp(0), tp(2), w.C.GroupPartition("g"))
-		w.complete(ErrMarkerRefused, tp(1))
+		w.complete(ErrMarkerRejected, tp(1))
 		w.wantWaiting(commit)
 
 		w.leaderLog.isReplaced.Store(false) // Now the refusal means that the topic was deleted.
 		w.Advance(100 * time.Millisecond)
-		w.complete(ErrMarkerRefused, tp(1))
+		w.complete(ErrMarkerRejected, tp(1))
 		w.want(commit, nil)
 	})
 }

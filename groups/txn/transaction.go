@@ -135,7 +135,7 @@ func (t *transaction) park(fx *effects, c *call) {
 		fx.Respond(func() { c.reject(err) })
 		return
 	}
-	c.until = fx.Now.Add(t.c.o.Patience)
+	c.until = fx.Now.Add(t.c.o.WaitTimeout)
 	t.waiting = append(t.waiting, c)
 }
 

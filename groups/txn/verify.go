@@ -17,10 +17,10 @@ import (
 // The transaction may still end before the batch is appended, and the partition must then reject
 // the batch. With mayAdd, the batch's epoch is below the marker's. Without it, the partition must
 // detect that a marker has arrived since this call.
-func (c *Coordinator) Enter(ctx context.Context, r PartitionsRequest, mayAdd bool) error {
-	err := c.EnterHere(ctx, r, mayAdd)
+func (c *Coordinator) VerifyOrAdd(ctx context.Context, r PartitionsRequest, mayAdd bool) error {
+	err := c.VerifyOrAddLocal(ctx, r, mayAdd)
 	if errors.Is(err, coordinator.ErrNotCoordinator) {
-		return c.o.EnterElsewhere(ctx, r, mayAdd)
+		return c.o.VerifyOrAddRemote(ctx, r, mayAdd)
 	}
 	return err
 }
@@ -28,7 +28,9 @@ func (c *Coordinator) Enter(ctx context.Context, r PartitionsRequest, mayAdd boo
 // VerifyOrAddLocal is VerifyOrAdd for a transactional ID that this broker coordinates. It confirms
 // the leadership afterwards. A deposed coordinator could otherwise report a transaction as open
 // after its markers were written, which would leave a hanging transaction.
-func (c *Coordinator) EnterHere(ctx context.Context, r PartitionsRequest, mayAdd bool) (err error) {
+func (c *Coordinator) VerifyOrAddLocal(
+	ctx context.Context, r PartitionsRequest, mayAdd bool,
+) (err error) {
 	moved := c.run.Confirmed(r.TransactionalID, func() { err = c.verifyOrAdd(ctx, r, mayAdd) })
 	return cmp.Or(moved, err)
 }

@@ -224,7 +224,7 @@ var mappings = []mapping{
 	{txn.ErrInvalidState, kerr.InvalidTxnState},
 	{txn.ErrNotInTransaction, kerr.TransactionAbortable},
 	{txn.ErrNotFound, kerr.TransactionalIDNotFound},
-	{txn.ErrMarkerRefused, kerr.UnknownServerError}, // internal to the transaction coordinator
+	{txn.ErrMarkerRejected, kerr.UnknownServerError}, // internal to the transaction coordinator
 
 	// log.
 	{log.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},

@@ -137,18 +137,18 @@ func (k markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	}
 	topic := k.m.Image().Topic(tp.Topic)
 	if topic == nil {
-		return nil, txn.ErrMarkerRefused
+		return nil, txn.ErrMarkerRejected
 	}
 	partition, err := k.m.Partition(topic.ID, tp.Partition)
 	if err != nil {
-		return nil, txn.ErrMarkerRefused
+		return nil, txn.ErrMarkerRejected
 	}
 	ack, err := partition.EndTransaction(producers.TxnMarker{
 		ProducerID: marker.Producer.ID, ProducerEpoch: marker.Producer.Epoch,
 		CoordinatorEpoch: marker.CoordinatorEpoch, Commit: marker.Commit, RaisesEpoch: marker.RaisesEpoch,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", txn.ErrMarkerRefused, err)
+		return nil, fmt.Errorf("%w: %w", txn.ErrMarkerRejected, err)
 	}
 	return pendingMarker{ack}, nil
 }

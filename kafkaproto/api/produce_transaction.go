@@ -70,7 +70,7 @@ func (s *Service) joinTxn(c *call, image Image, r *kmsg.ProduceRequest) ([]txnCh
 	if len(j.unknown) == 0 {
 		return j.checks, nil
 	}
-	err := s.o.Transactions.Enter(c.ctx, txn.PartitionsRequest{
+	err := s.o.Transactions.VerifyOrAdd(c.ctx, txn.PartitionsRequest{
 		TransactionalID: *r.TransactionID, Producer: j.producer, Partitions: j.unknown,
 	}, c.Version >= produceAdds)
 	return j.checks, joinError(err, c.Version)
@@ -95,7 +95,7 @@ func (s *Service) reportStaging(
 	c *call, transactionalID, topic string, index int32,
 ) func(batch.ProducerID, batch.ProducerEpoch) error {
 	return func(id batch.ProducerID, epoch batch.ProducerEpoch) error {
-		return joinError(s.o.Transactions.Enter(c.ctx, txn.PartitionsRequest{
+		return joinError(s.o.Transactions.VerifyOrAdd(c.ctx, txn.PartitionsRequest{
 			TransactionalID: transactionalID, Producer: txn.Producer{ID: id, Epoch: epoch},
 			Partitions: []txn.TopicPartition{{Topic: topic, Partition: index}}, Stages: true,
 		}, false), c.Version)

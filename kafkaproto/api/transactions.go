@@ -18,7 +18,7 @@ type Transactions interface {
 	Verify(r txn.PartitionsRequest) []error
 	GroupPartition(groupID string) txn.TopicPartition
 	End(r txn.EndRequest, reply func(txn.Response))
-	Enter(ctx context.Context, r txn.PartitionsRequest, mayAdd bool) error
+	VerifyOrAdd(ctx context.Context, r txn.PartitionsRequest, mayAdd bool) error
 	WriteMarker(tp txn.TopicPartition, m txn.Marker) (coordinator.Pending, error)
 	List(f txn.ListFilter) ([]txn.Listing, []string, error)
 	Describe(transactionalID string) (txn.Description, error)

@@ -92,7 +92,7 @@ func (s *Service) joinGroupPartition(
 			return groups.ErrNotCoordinator
 		}
 	}
-	return s.o.Transactions.Enter(c.ctx, txn.PartitionsRequest{
+	return s.o.Transactions.VerifyOrAdd(c.ctx, txn.PartitionsRequest{
 		TransactionalID: r.TransactionalID, Producer: producerOf(r.ProducerID, r.ProducerEpoch),
 		Partitions: []txn.TopicPartition{at},
 	}, c.Version >= txnCommitAdds)

@@ -67,7 +67,7 @@ func TestWriteTxnMarkers(t *testing.T) {
 		{groups.ErrCoordinatorLoading, kerr.NotLeaderForPartition},
 		{groups.ErrCoordinatorNotAvailable, kerr.NotLeaderForPartition},
 	} {
-		b.txns.Fail(errors.Join(txn.ErrMarkerRefused, c.err))
+		b.txns.Fail(errors.Join(txn.ErrMarkerRejected, c.err))
 		for partition := range int32(2) { // partition 0 fails synchronously, partition 1 asynchronously
 			if code := write("t", partition); code != c.want.Code {
 				t.Errorf("%v has code %d", c.err, code)

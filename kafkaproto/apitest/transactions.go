@@ -120,8 +120,8 @@ func (c *Transactions) End(r txn.EndRequest, reply func(txn.Response)) {
 	reply(c.respond(p))
 }
 
-// Enter implements api.Transactions.
-func (c *Transactions) Enter(_ context.Context, r txn.PartitionsRequest, mayAdd bool) error {
+// VerifyOrAdd implements api.Transactions.
+func (c *Transactions) VerifyOrAdd(_ context.Context, r txn.PartitionsRequest, mayAdd bool) error {
 	c.mu.Lock()
 	c.mu.entered = append(c.mu.entered, r)
 	c.mu.Unlock()

@@ -90,7 +90,7 @@ func (s *Server) beginTxn(t *testing.T) txn.Producer {
 		TransactionalID: "x", Timeout: txn.TimeoutMaxDefault, Expected: txn.NoProducer,
 	}, func(r txn.Response) { claimed <- r })
 	known := (<-claimed).Producer
-	if err := s.coordinators.Transactions.Enter(t.Context(), txn.PartitionsRequest{
+	if err := s.coordinators.Transactions.VerifyOrAdd(t.Context(), txn.PartitionsRequest{
 		TransactionalID: "x", Producer: known,
 		Partitions: []txn.TopicPartition{{Topic: "orders", Partition: 1}},
 	}, true); err != nil {

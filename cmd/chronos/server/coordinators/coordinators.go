@@ -49,7 +49,7 @@ func Open(
 		writer = clusterMarkers{c}
 	}
 	c.Transactions, err = txn.Open(txn.Options{
-		Moves: c.broker != nil, EnterElsewhere: c.enterRemote,
+		Clustered: c.broker != nil, VerifyOrAddRemote: c.enterRemote,
 		Partitions:    transactions.partitions(),
 		OpenLog:       func(p int32) (coordinator.Log, error) { return transactions.open(p), nil },
 		Markers:       writer,

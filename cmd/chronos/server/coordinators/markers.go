@@ -27,7 +27,7 @@ func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	}
 	topic := m.replicas.Image().Topic(tp.Topic)
 	if topic == nil {
-		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
+		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRejected, metadata.ErrUnknownTopic, tp.Topic)
 	}
 	p, err := m.replicas.Partition(topic.ID, tp.Partition)
 	if err != nil {
@@ -63,7 +63,7 @@ func classifyMarkerError(err error) error {
 	if errors.Is(err, partition.ErrUnknownPartition) ||
 		errors.Is(err, producers.ErrInvalidProducerEpoch) ||
 		errors.Is(err, producers.ErrTransactionCoordinatorFenced) {
-		return fmt.Errorf("%w: %w", txn.ErrMarkerRefused, err)
+		return fmt.Errorf("%w: %w", txn.ErrMarkerRejected, err)
 	}
 	return err
 }

@@ -50,7 +50,7 @@ func (c *Coordinators) AbortOrphans(ctx context.Context) {
 			continue // The coordinator will end this transaction.
 		}
 		err := c.abortOrphan(ctx, o)
-		if errors.Is(err, txn.ErrMarkerRefused) {
+		if errors.Is(err, txn.ErrMarkerRejected) {
 			continue // The coordinator has ended the transaction in the meantime.
 		}
 		c.logger.Warn("aborting a transaction that a power failure left without a coordinator",

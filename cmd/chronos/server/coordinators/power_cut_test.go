@@ -197,7 +197,7 @@ func (p *txnProducer) write(
 		o.Guard = to.GuardTransaction()
 	}
 	if !to.InTransaction(p.producer.ID, p.producer.Epoch) {
-		if err := p.h.c.Transactions.Enter(ctx, txn.PartitionsRequest{
+		if err := p.h.c.Transactions.VerifyOrAdd(ctx, txn.PartitionsRequest{
 			TransactionalID: p.id, Producer: p.producer, Partitions: at,
 		}, !p.legacy); err != nil {
 			return nil, err
@@ -241,7 +241,7 @@ func delayed(o batch.BuilderOptions, value string, delaysMs ...int) (batch.Batch
 }
 
 func (p *txnProducer) commitOffset(ctx context.Context, at txn.TopicPartition) error {
-	if err := p.h.c.Transactions.Enter(ctx, txn.PartitionsRequest{
+	if err := p.h.c.Transactions.VerifyOrAdd(ctx, txn.PartitionsRequest{
 		TransactionalID: p.id, Producer: p.producer, Partitions: []txn.TopicPartition{at},
 	}, !p.legacy); err != nil {
 		return err

@@ -25,7 +25,7 @@ type (
 		Epoch  batch.LeaderEpoch `json:"Epoch"`
 		Marker txn.Marker        `json:"Marker"`
 	}
-	// enterRequest carries the arguments of txn.Coordinator.Enter. ID is a byte slice, because a
+	// enterRequest carries the arguments of txn.Coordinator.VerifyOrAdd. ID is a byte slice, because a
 	// transactional ID need not be valid UTF-8.
 	enterRequest struct {
 		ID         []byte               `json:"ID"`
@@ -43,7 +43,7 @@ var (
 	markerMethod = cluster.Verb[markerRequest, struct{}]{
 		Name: "write marker",
 		Errors: []cluster.WireError{
-			{Name: "marker refused", Err: txn.ErrMarkerRefused},
+			{Name: "marker refused", Err: txn.ErrMarkerRejected},
 			{Name: "producer epoch is older than the current one", Err: producers.ErrInvalidProducerEpoch},
 			{Name: "transaction coordinator is fenced", Err: producers.ErrTransactionCoordinatorFenced},
 		}, CheckQuestion: (*markerRequest).validate,
@@ -65,7 +65,7 @@ var (
 
 func (q *markerRequest) validate() error {
 	if p := q.Marker.Producer; p.ID < 0 || p.Epoch < 0 {
-		return fmt.Errorf("%w: invalid producer ID %d or epoch %d", txn.ErrMarkerRefused, p.ID,
+		return fmt.Errorf("%w: invalid producer ID %d or epoch %d", txn.ErrMarkerRejected, p.ID,
 			p.Epoch)
 	}
 	return nil
@@ -102,11 +102,12 @@ func (c *Coordinators) serveTransactions() {
 		r := txn.PartitionsRequest{
 			TransactionalID: string(q.ID), Producer: q.Producer, Partitions: q.Partitions, Stages: q.Stages,
 		}
-		return struct{}{}, c.Transactions.EnterHere(ctx, r, q.MayAdd)
+		return struct{}{}, c.Transactions.VerifyOrAddLocal(ctx, r, q.MayAdd)
 	})
 }
 
-// enterRemote forwards txn.Coordinator.Enter to the broker that coordinates the transactional ID.
+// enterRemote forwards txn.Coordinator.VerifyOrAdd to the broker that coordinates the transactional
+// ID.
 func (c *Coordinators) enterRemote(
 	ctx context.Context, r txn.PartitionsRequest, mayAdd bool,
 ) error {
@@ -131,7 +132,7 @@ func (m clusterMarkers) Write(
 ) (coordinator.Pending, error) {
 	v, topic := m.c.broker.View(), m.c.replicas.Image().Topic(tp.Topic)
 	if topic == nil || tp.Partition < 0 || int(tp.Partition) >= len(topic.Partitions) {
-		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
+		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRejected, metadata.ErrUnknownTopic, tp.Topic)
 	}
 	l := v.LeaderOf(topic, tp.Partition)
 	call := &markerRequest{topic.ID, tp.Partition, batch.LeaderEpoch(l.Term), marker}
