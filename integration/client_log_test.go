@@ -10,7 +10,7 @@ import (
 
 // TestRejectedRecordsAreLogged checks that a server with default flags logs the topic, the error
 // code and the reason when it rejects a record. Most clients show their users only the code.
-func TestRefusalsStandInTheLog(t *testing.T) {
+func TestRejectedRecordsAreLogged(t *testing.T) {
 	t.Parallel()
 	server := harness.Start(t, harness.Options{})
 	topic := createTopic(t, server.Addr(), 1)

@@ -16,7 +16,7 @@ import (
 // TestListsAfterBrokerFailure kills a coordinator. As soon as Metadata omits the dead broker, the
 // other brokers together must list all groups and transactional IDs, or one of them must report
 // that it is loading.
-func TestListsAfterADeath(t *testing.T) {
+func TestListsAfterBrokerFailure(t *testing.T) {
 	t.Parallel()
 	const ids = 12
 	c := harness.StartCluster(t, 3)

@@ -42,7 +42,7 @@ func TestKcatPassesHeadersOn(t *testing.T) {
 
 // TestNewMessageIDOnACopyIsDeduplicated consumes a record and produces it again with a new message
 // ID, which either replaces the old header or follows it. A repeat with the new ID must be dropped.
-func TestAnotherMessageIDIsAnOrder(t *testing.T) {
+func TestNewMessageIDOnACopyIsDeduplicated(t *testing.T) {
 	t.Parallel()
 	addr := sharedAddr(t)
 	to := createTopic(t, addr, 1)

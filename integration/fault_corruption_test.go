@@ -26,7 +26,7 @@ const (
 // TestCorruptPartition flips a bit in the flushed part of one segment while the server is down,
 // after a clean stop or a kill. Only that partition may go offline. The log, the metric and the
 // fetch response must report it, and the file must stay unchanged.
-func TestDamagedPartition(t *testing.T) {
+func TestCorruptPartition(t *testing.T) {
 	t.Parallel()
 	for _, end := range []string{"stopped", "killed"} {
 		t.Run(end, func(t *testing.T) {

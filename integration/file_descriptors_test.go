@@ -14,7 +14,7 @@ import (
 // TestFewFileDescriptors gives a server far fewer file descriptors than its partitions have files,
 // with a scheduled record in each partition. The server must accept and deliver the records, and
 // keep all of them across a restart.
-func TestFewHandles(t *testing.T) {
+func TestFewFileDescriptors(t *testing.T) {
 	t.Parallel()
 	const (
 		files      = 200

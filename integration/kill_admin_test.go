@@ -40,7 +40,7 @@ type adminRecord struct {
 // TestKillDuringAdminOps kills the server repeatedly while operators cancel every other record, and
 // then while they make the remaining records due now. A record with a confirmed cancellation must
 // never be delivered. A record that was not cancelled must be delivered exactly once.
-func TestKillWhileSteering(t *testing.T) {
+func TestKillDuringAdminOps(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)

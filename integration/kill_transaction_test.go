@@ -150,7 +150,7 @@ func checkCommitted(t *testing.T, addr, topic string, ends map[string][txnPartit
 // TestKillKeepsTransactionsAtomic kills the server under transactional producers. Each transaction
 // must end once, with the same outcome in every partition as in the response to its producer. A
 // read_committed consumer must see only the committed transactions.
-func TestKillKeepsTransactionsWhole(t *testing.T) {
+func TestKillKeepsTransactionsAtomic(t *testing.T) {
 	t.Parallel()
 	s, topic, all := killWriters(t, "")
 	ends := txnEnds(t, s.Addr(), topic)
@@ -174,7 +174,7 @@ func TestKillKeepsTransactionsWhole(t *testing.T) {
 // TestKillKeepsTransactionalSchedules kills the server under transactions that have a plain and a
 // scheduled record in each partition. A scheduled record must be delivered once if its transaction
 // committed, and never otherwise.
-func TestKillKeepsWhatTransactionsSchedule(t *testing.T) {
+func TestKillKeepsTransactionalSchedules(t *testing.T) {
 	t.Parallel()
 	s, topic, all := killWriters(t, "20ms")
 	cl := newClient(t, s.Addr(), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),

@@ -154,7 +154,7 @@ func checkPure(s *source, report report) {
 
 // TestArchitectureNamesExistingPackages checks that every package in the rules exists. A rule about
 // a renamed package would silently check nothing.
-func TestPlanNamesWhatIsThere(t *testing.T) {
+func TestArchitectureNamesExistingPackages(t *testing.T) {
 	exists := map[string]bool{pebble: true}
 	for _, s := range readSources(t) {
 		exists[s.dir], exists[path.Dir(s.dir)] = true, true
@@ -171,7 +171,7 @@ func TestPlanNamesWhatIsThere(t *testing.T) {
 }
 
 // TestArchitectureFindsViolations gives checkArchitecture sources that break each of its rules.
-func TestPlanFindsFaults(t *testing.T) {
+func TestArchitectureFindsViolations(t *testing.T) {
 	sources := []*source{
 		parseSource(t, "timer/staging/a.go", `package staging; import "`+modulePath+`/timer/varint"; var c clock.Clock`),
 		parseSource(t, "timer/varint/a.go", `package varint; import "`+pebble+`/v2"; func f() { go f() }`),

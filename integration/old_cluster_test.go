@@ -130,7 +130,7 @@ func TestWriteOldBrokers(t *testing.T) {
 // TestCorruptBrokerIsToldToStartEmpty checks the advice to start a corrupt broker with an empty
 // data directory. A backup of the directory would be older than the state that the other brokers
 // expect of it.
-func TestDamagedBrokerIsToldToStartEmpty(t *testing.T) {
+func TestCorruptBrokerIsToldToStartEmpty(t *testing.T) {
 	t.Parallel()
 	k := prepareOldBrokers(t, firstBrokers)
 	for i, pattern := range []string{"metadata/snapshot", "groups/0/*.log"} {

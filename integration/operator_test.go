@@ -50,7 +50,7 @@ func TestTheOperatorIsToldOfTheDisk(t *testing.T) {
 
 // TestTheOperatorIsToldOfFileDescriptors exhausts the server's file descriptors. /health must still
 // respond and report the cause.
-func TestTheOperatorIsToldOfFileHandles(t *testing.T) {
+func TestTheOperatorIsToldOfFileDescriptors(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	open, err := s.Metrics().Sum("process_open_fds")
@@ -68,7 +68,7 @@ func TestTheOperatorIsToldOfFileHandles(t *testing.T) {
 
 // TestTopicChangesAreLogged checks that each topic creation and deletion is logged once, also for
 // internal topics, and that empty schedule indexes are not logged.
-func TestTopicsAreLinesInTheLog(t *testing.T) {
+func TestTopicChangesAreLogged(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	topic := createTopic(t, s.Addr(), 3)

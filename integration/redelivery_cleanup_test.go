@@ -64,7 +64,7 @@ var cleanupMethods = []struct {
 // Retention or compaction then removes every delivered record, and the test deletes the index and
 // kills the server. Only the staging log still shows which records were delivered. None may be
 // delivered again, and one must still be pending.
-func TestWhatIsGoneStaysDelivered(t *testing.T) {
+func TestNoRedeliveryAfterCleanup(t *testing.T) {
 	for _, by := range cleanupMethods {
 		t.Run(by.placeholderPattern, func(t *testing.T) {
 			t.Parallel()

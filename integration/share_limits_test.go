@@ -78,7 +78,7 @@ func (m *rawMember) renew(byFetch bool, first, last int64) string {
 }
 
 // TestShareLocksExpire checks that locks expire unless they are renewed.
-func TestShareLocksRunOut(t *testing.T) {
+func TestShareLocksExpire(t *testing.T) {
 	t.Parallel()
 	stretched(t, renewSomeLocks)
 }

@@ -26,7 +26,7 @@ func (q *rawQueue) putWithRetries(first, records int) {
 
 // TestShareGroupKeepsItsProgress checks that a share group keeps its progress across leader epochs
 // with and without records, and when its node becomes a cluster.
-func TestShareGroupStaysWhereItIs(t *testing.T) {
+func TestShareGroupKeepsItsProgress(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	q := newRawQueue(t, s.Addr())
@@ -55,7 +55,7 @@ func TestShareGroupStaysWhereItIs(t *testing.T) {
 // TestShareGroupRewindsAfterDataLoss wipes the only replica of a partition and then writes more
 // records than it had before. The share group must rewind and deliver all of them. So must a group
 // that was only reset and never fetched.
-func TestShareGroupGoesBackWithItsPartition(t *testing.T) {
+func TestShareGroupRewindsAfterDataLoss(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--accept-loss")
 	q := newRawQueue(t, c.Broker(1).Addr())

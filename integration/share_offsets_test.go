@@ -50,7 +50,7 @@ func (q *rawQueue) deleteBelow(offset int64) {
 	q.expect("deleting records", codeName(out.Topics[0].Partitions[0].ErrorCode), "ok")
 }
 
-func TestShareGroupBegins(t *testing.T) {
+func TestShareAutoOffsetReset(t *testing.T) {
 	t.Parallel()
 	for reset, want := range map[string]string{
 		"earliest": "1-6#1", "latest": "6-6#1", "by_duration:PT90M": "2-6#1", "by_duration:PT1M": "6-6#1",
@@ -76,7 +76,7 @@ func TestShareGroupBegins(t *testing.T) {
 	}
 }
 
-func TestShareOffsetsAreSteered(t *testing.T) {
+func TestShareOffsetsAreResetAndDeleted(t *testing.T) {
 	t.Parallel()
 	a, b := twoOwners(t, sharedAddr(t))
 	q, name := a.rawQueue, a.name
@@ -104,7 +104,7 @@ func TestShareOffsetsAreSteered(t *testing.T) {
 
 // TestShareStartOutOfRange checks that a start offset outside the log is clamped to the nearest
 // valid offset.
-func TestShareStartIsNotThere(t *testing.T) {
+func TestShareStartOutOfRange(t *testing.T) {
 	t.Parallel()
 	q := newRawQueue(t, sharedAddr(t))
 	q.put(5)

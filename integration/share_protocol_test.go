@@ -191,7 +191,7 @@ func TestShareSessionIsOpenedAgain(t *testing.T) {
 	a.expect("b has its records", b.ack(ackRange(5, 9, ackAccept)), "ok")
 }
 
-func TestShareRequestsForWhatIsNotThere(t *testing.T) {
+func TestShareRequestsForUnknownPartitions(t *testing.T) {
 	t.Parallel()
 	a, b := twoOwners(t, sharedAddr(t))
 	other := a.create(a.name + "-other")
@@ -286,7 +286,7 @@ func TestShareCoordinatorIsFound(t *testing.T) {
 	q.expect("version 5", find(5, "g:"+id+":0"), invalidRequest)
 }
 
-func TestShareRefusalsStandInTheLog(t *testing.T) {
+func TestShareErrorsAreLogged(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	a, _ := twoOwners(t, s.Addr())
