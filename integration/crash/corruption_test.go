@@ -22,7 +22,7 @@ type outcomes struct{ harmless, detected int }
 // TestCorruption zeroes each block and flips bits throughout each file of a log that is not open.
 // The log must either serve the acknowledged data unchanged or report the corrupt file. It must not
 // truncate a segment or serve other data.
-func TestDamage(t *testing.T) {
+func TestCorruption(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		t.Run(map[bool]string{true: "stopped", false: "killed"}[closed], func(t *testing.T) {
 			r := newLogImage(t, closed)

@@ -156,7 +156,7 @@ func kindOf(name string) string {
 // TestDataDirCorruption zeroes blocks and flips bits in the files of a whole data directory, except
 // for the journal. The node must refuse to start and name the file, or take one partition offline,
 // or serve the same data with the same number of pending records. It must never serve other data.
-func TestDataDirDamage(t *testing.T) {
+func TestDataDirCorruption(t *testing.T) {
 	d := newDataNode(t)
 	kinds := map[string]*outcomes{}
 	for _, name := range filesBelow(t, d.fs, nodePath) {

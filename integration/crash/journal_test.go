@@ -98,7 +98,7 @@ func TestJournalTornAtEveryByte(t *testing.T) {
 // process. Recovery must keep all acknowledged data or report the corrupt file and byte. The
 // exception is the last commit: until it is confirmed, corruption in it looks like a torn write.
 // See package journal.
-func TestJournalDamage(t *testing.T) {
+func TestJournalCorruption(t *testing.T) {
 	for _, confirmed := range []bool{false, true} {
 		t.Run(map[bool]string{true: "confirmed", false: "not confirmed"}[confirmed], func(t *testing.T) {
 			c := newLastCommit(t)

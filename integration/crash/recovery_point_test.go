@@ -19,7 +19,7 @@ const (
 // kill or power cut that follows each operation. Recovery must still find all acknowledged data in
 // the segments and the journal. The histories omit truncations, because only the recovery-point
 // file records them.
-func TestRottenNotes(t *testing.T) {
+func TestCorruptRecoveryPoints(t *testing.T) {
 	seeds := randomSeeds(recoveryPointHistories)
 	if *seedFlag != 0 {
 		seeds = []uint64{*seedFlag}
