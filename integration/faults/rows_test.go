@@ -76,7 +76,7 @@ func TestRows(t *testing.T) {
 
 // TestCopierAbortsOpenTransaction starts the workload from a state that a kill sometimes leaves: an
 // open transaction with offsets and no client.
-func TestCopierEndsWhatWasLeftOpen(t *testing.T) {
+func TestCopierAbortsOpenTransaction(t *testing.T) {
 	w := newWorld(t, loopback)
 	former := w.initProducer(func() int32 { return w.Coordinator(harness.TxnCoordinator, copier) }, new(copier))
 	_, err := w.sendWithRetries(func() int32 {
