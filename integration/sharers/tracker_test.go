@@ -175,7 +175,7 @@ func (b *tracker) verify(jobs map[recordKey]string) error {
 }
 
 // TestTrackerFindsViolations gives the tracker a history that violates each rule.
-func TestBookFindsFaults(t *testing.T) {
+func TestTrackerFindsViolations(t *testing.T) {
 	for want, lines := range map[string]string{
 		"<nil>":             "release a 0 0 1 v,renew b 0 0 2 v,accept b 0 0 2 v,confirmed b 0 0",
 		"is lost":           "accept a 0 0 1 v,release b 0 0 2 v",
