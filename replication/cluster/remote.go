@@ -23,7 +23,7 @@ type (
 		Partitions int                     `json:"Partitions"`
 		From       metadata.ReplicaGroupID `json:"From"`
 		To         metadata.ReplicaGroupID `json:"To"`
-		Look       *names.Look             `json:"Look"`
+		Look       *names.Lookup           `json:"Look"`
 	}
 	// applyRequest propagates cancellations and replacements to a partition.
 	applyRequest struct {
@@ -40,7 +40,7 @@ type (
 )
 
 var (
-	lookupMethod = Verb[lookupRequest, *names.Found]{
+	lookupMethod = Verb[lookupRequest, *names.LookupResult]{
 		Name: "look for names", Errors: []WireError{
 			{Name: "a batch of another partition is about to take the same name", Err: names.ErrBusy},
 			{Name: "a message id is in an open transaction", Err: partition.ErrMessageIDClaimed},
@@ -53,7 +53,7 @@ var (
 
 // serveRemote registers the RPCs that partitions in other Raft groups call.
 func (b *Broker) serveRemote() {
-	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*names.Found, error) {
+	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*names.LookupResult, error) {
 		siblings, known := b.host.Siblings(q.Topic, q.To)
 		if siblings == nil || known != q.Partitions || q.Look == nil {
 			return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
@@ -119,8 +119,8 @@ func (a *remote) Has(index int32) bool {
 }
 
 // Lookup implements partition.RemotePartitions.
-func (a *remote) Look(ctx context.Context, l *names.Look) (all []*names.Found, err error) {
-	v, calls := a.b.View(), make([]*Call[*names.Found], len(a.others))
+func (a *remote) Look(ctx context.Context, l *names.Lookup) (all []*names.LookupResult, err error) {
+	v, calls := a.b.View(), make([]*Call[*names.LookupResult], len(a.others))
 	for i, id := range a.others {
 		calls[i] = lookupMethod.Begin(a.b, v.Leadership(id).Node,
 			&lookupRequest{a.topic.ID, len(a.topic.Partitions), a.local, id, l})
@@ -130,7 +130,7 @@ func (a *remote) Look(ctx context.Context, l *names.Look) (all []*names.Found, e
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, cmp.Or(found, &names.Found{}))
+		all = append(all, cmp.Or(found, &names.LookupResult{}))
 	}
 	return all, nil
 }

@@ -153,11 +153,11 @@ func validApply(q *applyRequest) error {
 func validRelease(q *releaseRequest) error { return validRef(q.At) }
 
 // validLookupResult checks the references and times that will be stored with a record.
-func validLookupResult(f *names.Found) (err error) {
+func validLookupResult(f *names.LookupResult) (err error) {
 	if f == nil {
 		return nil
 	}
-	for _, byID := range []map[int][]staging.Elsewhere{f.Elsewhere, f.InTxn} {
+	for _, byID := range []map[int][]staging.Elsewhere{f.Superseded, f.InTxn} {
 		for _, refs := range byID {
 			for _, at := range refs {
 				err = cmp.Or(err, validRef(at))
@@ -171,7 +171,7 @@ func validLookupResult(f *names.Found) (err error) {
 			}
 		}
 	}
-	for _, index := range f.Unasked {
+	for _, index := range f.Offline {
 		err = cmp.Or(err, validRef(staging.Elsewhere{Partition: index}))
 	}
 	return err

@@ -99,13 +99,15 @@ func TestPlacesAndCommandsOfOtherGroupsAreChecked(t *testing.T) {
 	for i, err := range []error{
 		applyMethod.CheckQuestion(&applyRequest{Commands: []staging.Command{command}}),
 		releaseMethod.CheckQuestion(&releaseRequest{At: bad[0]}),
-		lookupMethod.CheckAnswer(&names.Found{Elsewhere: map[int][]staging.Elsewhere{0: bad}}),
-		lookupMethod.CheckAnswer(&names.Found{InTxn: map[int][]staging.Elsewhere{0: bad}}),
-		lookupMethod.CheckAnswer(&names.Found{Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}}}),
-		lookupMethod.CheckAnswer(&names.Found{
+		lookupMethod.CheckAnswer(&names.LookupResult{Superseded: map[int][]staging.Elsewhere{0: bad}}),
+		lookupMethod.CheckAnswer(&names.LookupResult{InTxn: map[int][]staging.Elsewhere{0: bad}}),
+		lookupMethod.CheckAnswer(&names.LookupResult{
+			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}},
+		}),
+		lookupMethod.CheckAnswer(&names.LookupResult{
 			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}},
 		}),
-		lookupMethod.CheckAnswer(&names.Found{Unasked: []int32{-1}}),
+		lookupMethod.CheckAnswer(&names.LookupResult{Offline: []int32{-1}}),
 	} {
 		if err == nil {
 			t.Errorf("case %d is accepted", i)

@@ -10,15 +10,15 @@ import (
 // Batch holds the schedule IDs of a batch that is being appended, and the results of looking them
 // up.
 type Batch struct {
-	Taken     []string // the IDs of the batch's scheduled records
+	Scheduled []string // the IDs of the batch's scheduled records
 	Cancelled []string
 	// Superseded maps an ID to the other partitions that may have a pending record with that ID.
-	Elsewhere map[string][]staging.Elsewhere
+	Superseded map[string][]staging.Elsewhere
 	// InTxn has the IDs that the batch's transaction has used before, each with the other partitions
 	// in which it was used.
-	InTxn   map[string][]staging.Elsewhere
-	Idle    []string // cancelled IDs that match no pending record
-	Unasked []int32  // partitions that the lookup skipped because they are offline
+	InTxn     map[string][]staging.Elsewhere
+	Unmatched []string // cancelled IDs that match no pending record
+	Offline   []int32  // partitions that the lookup skipped because they are offline
 	// Declarations is nil unless the batch has a recurring record. Running has the existing jobs that
 	// the declarations continue.
 	Declarations staging.Declarations
@@ -28,9 +28,9 @@ type Batch struct {
 // All returns the scheduled IDs followed by the cancelled IDs.
 func (n *Batch) All() []string {
 	if len(n.Cancelled) == 0 {
-		return n.Taken
+		return n.Scheduled
 	}
-	return append(n.Taken[:len(n.Taken):len(n.Taken)], n.Cancelled...)
+	return append(n.Scheduled[:len(n.Scheduled):len(n.Scheduled)], n.Cancelled...)
 }
 
 // OfRecords reads the schedule IDs that a produced batch schedules and cancels. recurs must be set
@@ -52,7 +52,7 @@ func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig, recurs bool) (n Batch
 			return n, &batch.RecordError{Index: r.Index(), Err: err}
 		}
 		if control.ID != nil {
-			n.Taken = append(n.Taken, string(control.ID))
+			n.Scheduled = append(n.Scheduled, string(control.ID))
 		}
 		if control.Cancel != nil {
 			n.Cancelled = append(n.Cancelled, string(control.Cancel))
@@ -66,7 +66,7 @@ func OfStaged(b batch.Batch, recurs bool) (n Batch, err error) {
 		if cancels {
 			n.Cancelled = append(n.Cancelled, string(id))
 		} else {
-			n.Taken = append(n.Taken, string(id))
+			n.Scheduled = append(n.Scheduled, string(id))
 		}
 	})
 	if err == nil && recurs {
@@ -86,7 +86,7 @@ func Hashes(ids []string) []uint64 {
 
 // RefsOf adapts a map to the lookup function that package staging expects. It returns nil for an
 // empty map.
-func PlacesOf(byID map[string][]staging.Elsewhere) func(id string) []staging.Elsewhere {
+func RefsOf(byID map[string][]staging.Elsewhere) func(id string) []staging.Elsewhere {
 	if len(byID) == 0 {
 		return nil
 	}
@@ -95,7 +95,7 @@ func PlacesOf(byID map[string][]staging.Elsewhere) func(id string) []staging.Els
 
 // AppendRef appends e unless the last reference is to the same partition, which happens if a batch
 // has an ID twice.
-func WithPlace(refs []staging.Elsewhere, e staging.Elsewhere) []staging.Elsewhere {
+func AppendRef(refs []staging.Elsewhere, e staging.Elsewhere) []staging.Elsewhere {
 	if len(refs) > 0 && refs[len(refs)-1].Partition == e.Partition {
 		return refs
 	}

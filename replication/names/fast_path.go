@@ -8,7 +8,7 @@ import (
 
 // FastPath lets the batches of a single-partition topic skip ID locking, because no other partition
 // can accept the same ID. It must be disabled before a second partition is added.
-type Solo struct {
+type FastPath struct {
 	state atomic.Int64 // the number of batches in flight, plus fastPathDisabled
 	last  sync.Once    // closes done
 	done  chan struct{}
@@ -18,10 +18,10 @@ type Solo struct {
 const fastPathDisabled = 1 << 62
 
 // NewFastPath returns an enabled FastPath.
-func NewSolo() *Solo { return &Solo{done: make(chan struct{})} }
+func NewFastPath() *FastPath { return &FastPath{done: make(chan struct{})} }
 
 // Enter reports whether a batch may skip locking. If so, the caller must call Leave.
-func (s *Solo) Enter() bool {
+func (s *FastPath) Enter() bool {
 	if s.state.Add(1) < fastPathDisabled {
 		return true
 	}
@@ -30,19 +30,19 @@ func (s *Solo) Enter() bool {
 }
 
 // Leave is called when a batch that has entered is appended or rejected.
-func (s *Solo) Leave() {
+func (s *FastPath) Leave() {
 	if s.state.Add(-1) == fastPathDisabled {
 		s.last.Do(func() { close(s.done) })
 	}
 }
 
 // IsDisabled reports whether Disable has been called.
-func (s *Solo) IsOver() bool { return s.state.Load() >= fastPathDisabled }
+func (s *FastPath) IsDisabled() bool { return s.state.Load() >= fastPathDisabled }
 
 // Disable makes all later batches lock their IDs, and waits for the batches in flight that did not.
 // Calls of Disable must not overlap.
-func (s *Solo) End(ctx context.Context) error {
-	if !s.IsOver() && s.state.Add(fastPathDisabled) == fastPathDisabled {
+func (s *FastPath) Disable(ctx context.Context) error {
+	if !s.IsDisabled() && s.state.Add(fastPathDisabled) == fastPathDisabled {
 		s.last.Do(func() { close(s.done) })
 	}
 	select {

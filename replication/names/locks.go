@@ -15,7 +15,7 @@ const (
 )
 
 // Key is a record ID together with its namespace.
-type Name struct {
+type Key struct {
 	Kind Kind
 	ID   string
 }
@@ -30,7 +30,7 @@ type Name struct {
 type Locks struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		held  map[Name]lock
+		held  map[Key]lock
 		freed chan struct{} // closed at the next Unlock; nil if no batch waits
 	}
 }
@@ -46,14 +46,14 @@ type lock struct {
 // NewLocks returns the empty lock table of a topic.
 func NewLocks() *Locks {
 	l := &Locks{}
-	l.mu.held = map[Name]lock{}
+	l.mu.held = map[Key]lock{}
 	return l
 }
 
 // Lock acquires the keys for a partition, and waits while another partition holds any of them. It
 // returns false if ctx ends or closed is closed first.
 func (l *Locks) Lock(
-	ctx context.Context, partition int32, keys []Name, closed <-chan struct{},
+	ctx context.Context, partition int32, keys []Key, closed <-chan struct{},
 ) bool {
 	for {
 		freed := l.tryLock(partition, keys)
@@ -75,7 +75,7 @@ const noPartition = -1
 
 // AwaitFree waits until the current holders of the keys have released them. If wait is false, it
 // only reports whether the keys are free.
-func (l *Locks) Pass(ctx context.Context, keys []Name, wait bool) bool {
+func (l *Locks) AwaitFree(ctx context.Context, keys []Key, wait bool) bool {
 	if wait && !l.Lock(ctx, noPartition, keys, nil) || !wait && l.tryLock(noPartition, keys) != nil {
 		return false
 	}
@@ -84,7 +84,7 @@ func (l *Locks) Pass(ctx context.Context, keys []Name, wait bool) bool {
 }
 
 // tryLock acquires all the keys and returns nil, or acquires none and returns a channel to wait on.
-func (l *Locks) tryLock(partition int32, keys []Name) (freed <-chan struct{}) {
+func (l *Locks) tryLock(partition int32, keys []Key) (freed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, key := range keys {
@@ -104,7 +104,7 @@ func (l *Locks) tryLock(partition int32, keys []Name) (freed <-chan struct{}) {
 }
 
 // Unlock releases the keys.
-func (l *Locks) Unlock(keys []Name) {
+func (l *Locks) Unlock(keys []Key) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.unlockLocked(keys)
@@ -114,7 +114,7 @@ func (l *Locks) Unlock(keys []Name) {
 	}
 }
 
-func (l *Locks) unlockLocked(keys []Name) {
+func (l *Locks) unlockLocked(keys []Key) {
 	for _, key := range keys {
 		if held := l.mu.held[key]; held.records > 1 {
 			held.records--

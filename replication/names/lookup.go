@@ -19,41 +19,41 @@ import (
 // and retries.
 
 // LockMode says how a lookup treats the locks of the Raft group that receives it.
-type Manner uint8
+type LockMode uint8
 
 // These are the lock modes. Their values are sent between brokers.
 const (
 	// CheckLocks means that the sender holds its own locks. The lookup waits or backs off, depending
 	// on the numbers of the Raft groups.
-	Locked Manner = iota
+	CheckLocks LockMode = iota
 	// IgnoreLocks means that the sender has already passed CheckLocks, and still holds its locks.
-	Unlocked
+	IgnoreLocks
 	// WaitOnly means that the sender holds no locks, and only waits until the IDs are free.
-	Waiting
+	WaitOnly
 )
 
 // ErrBusy tells the sender of a lookup to release its locks and retry.
 var ErrBusy = errors.New("a batch for another partition has locked the same ID")
 
 // Lookup asks the partitions of a Raft group which of a batch's IDs they already have.
-type Look struct {
-	Manner      Manner `json:"Manner"`
-	Header      []byte `json:"Header"` // the batch header
-	IsTxnStaged bool   `json:"IsTxnStaged"`
-	Taken       IDs    `json:"Taken"`
-	Cancelled   IDs    `json:"Cancelled"`
-	MessageIDs  IDs    `json:"MessageIDs"`
+type Lookup struct {
+	LockMode    LockMode `json:"Manner"`
+	Header      []byte   `json:"Header"` // the batch header
+	IsTxnStaged bool     `json:"IsTxnStaged"`
+	Scheduled   IDs      `json:"Taken"`
+	Cancelled   IDs      `json:"Cancelled"`
+	MessageIDs  IDs      `json:"MessageIDs"`
 	// Declared, if set, replaces the lookup of IDs. An older broker ignores it.
 	Declared *Declared `json:"Declared,omitempty"`
 }
 
 // LookupResult is the response to a Lookup. The keys of its maps are indexes into the concatenation
 // of Scheduled and Cancelled.
-type Found struct {
-	Elsewhere  map[int][]staging.Elsewhere `json:"Elsewhere,omitempty"`
+type LookupResult struct {
+	Superseded map[int][]staging.Elsewhere `json:"Elsewhere,omitempty"`
 	InTxn      map[int][]staging.Elsewhere `json:"InTxn,omitempty"`
 	Duplicates []int                       `json:"Duplicates,omitempty"` // indexes in MessageIDs
-	Unasked    []int32                     `json:"Unasked,omitempty"`
+	Offline    []int32                     `json:"Unasked,omitempty"`
 	Continued  *Continued                  `json:"Continued,omitempty"`
 }
 

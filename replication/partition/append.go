@@ -346,14 +346,14 @@ func (p *Partition) stageLocked(
 		WantNames:     cfg.ScheduleMaxPending < math.MaxInt64,
 		QuotedIDs:     p.staging.Load().schedule.HasQuotedIDs(),
 		Transactional: st.txnStaged,
-		Elsewhere:     names.PlacesOf(st.scheduleIDs.Elsewhere),
+		Elsewhere:     names.RefsOf(st.scheduleIDs.Superseded),
 		Running:       st.scheduleIDs.Running,
 		Parted:        true,
 		ShowDue:       st.inlineDueNow && !p.staging.Load().schedule.IsPaused(),
 	}
 	if st.txnStaged {
 		// Pending records in other partitions are looked up when the transaction commits.
-		plan.Elsewhere = names.PlacesOf(st.scheduleIDs.InTxn)
+		plan.Elsewhere = names.RefsOf(st.scheduleIDs.InTxn)
 	}
 	if st.messageIDs != nil {
 		plan.IsDuplicate = st.messageIDs.IsDuplicate

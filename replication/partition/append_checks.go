@@ -167,7 +167,7 @@ func (st *appendState) warnings() (warnings []string) {
 	if guess := st.misspelled; guess.Name != "" {
 		warnings = append(warnings, guess.Sentence())
 	}
-	if offline := st.scheduleIDs.Unasked; len(offline) > 0 {
+	if offline := st.scheduleIDs.Offline; len(offline) > 0 {
 		return append(warnings, fmt.Sprintf("partition %d of the topic is offline: its pending records "+
 			"were not replaced or cancelled, and its message IDs were not checked; when it is back, "+
 			"review them with: chronos schedule list", offline[0]))
@@ -176,7 +176,7 @@ func (st *appendState) warnings() (warnings []string) {
 	if st.txnStaged {
 		effect = "has no effect unless such a record arrives before the commit"
 	}
-	for _, id := range st.scheduleIDs.Idle {
+	for _, id := range st.scheduleIDs.Unmatched {
 		if len(warnings) == warningsMax {
 			break
 		}

@@ -210,7 +210,7 @@ func (p *Partition) buildPlainPart(
 		if err := p.lookUpInSiblings(ctx, b.ProducerID(), &part, p.siblings.all()); err != nil {
 			return err
 		}
-		found, err := p.lookUpRemote(ctx, b, &part, names.Unlocked)
+		found, err := p.lookUpRemote(ctx, b, &part, names.IgnoreLocks)
 		if err != nil {
 			return err
 		}

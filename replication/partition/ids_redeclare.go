@@ -60,8 +60,10 @@ func (p *Partition) findRunning(
 			return p.lookupError(err)
 		}
 	}
-	ids = slices.DeleteFunc(ids, func(id string) bool { return !isHere[id] && n.Elsewhere[id] == nil })
-	if len(ids) == 0 || len(n.Unasked) > 0 {
+	ids = slices.DeleteFunc(ids, func(id string) bool {
+		return !isHere[id] && n.Superseded[id] == nil
+	})
+	if len(ids) == 0 || len(n.Offline) > 0 {
 		return nil
 	}
 	if responses, err := p.lookUpDeclared(ctx, b, &names.Declared{IDs: ids}); responses == nil {
@@ -102,7 +104,7 @@ func (p *Partition) lookUpDeclared(
 	ctx context.Context, b batch.Batch, q *names.Declared,
 ) (responses []*names.Continued, err error) {
 	found, err := p.sendLookup(ctx,
-		&names.Look{Manner: names.Unlocked, Header: b[:batch.HeaderBytes], Declared: q})
+		&names.Lookup{LockMode: names.IgnoreLocks, Header: b[:batch.HeaderBytes], Declared: q})
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ type Abroad interface {
 	// Has reports whether a partition belongs to another Raft group, or is not yet known to this node.
 	Has(index int32) bool
 	// Lookup calls Siblings.HandleLookup in each of the other Raft groups.
-	Look(ctx context.Context, l *names.Look) ([]*names.Found, error)
+	Look(ctx context.Context, l *names.Lookup) ([]*names.LookupResult, error)
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	Obey(ctx context.Context, commands map[int32][]staging.Command) error
 	// Release calls Partition.ReleaseBefore on the partition that at refers to.
@@ -32,7 +32,7 @@ type Abroad interface {
 // partitions first.
 func NewGroupSiblings() *Siblings {
 	n := NewSiblings()
-	_ = n.fastPath.End(context.Background()) // cannot block: no batch is in flight yet
+	_ = n.fastPath.Disable(context.Background()) // cannot block: no batch is in flight yet
 	return n
 }
 
@@ -48,19 +48,19 @@ func (n *Siblings) isRemote(index int32) bool {
 // Raft groups. After a lock conflict it unlocks, waits for the other batch and retries. No ID
 // remains locked after an error.
 func (p *Partition) lockAndLookUpRemote(
-	ctx context.Context, b batch.Batch, st *appendState, all []names.Name,
-) ([]*names.Found, error) {
+	ctx context.Context, b batch.Batch, st *appendState, all []names.Key,
+) ([]*names.LookupResult, error) {
 	for {
 		if !p.siblings.locks.Lock(ctx, p.index, all, p.ended) {
 			return nil, p.interruptedError(ctx)
 		}
-		found, err := p.lookUpRemote(ctx, b, st, names.Locked)
+		found, err := p.lookUpRemote(ctx, b, st, names.CheckLocks)
 		if err == nil {
 			return found, nil
 		}
 		p.siblings.locks.Unlock(all)
 		if errors.Is(err, names.ErrBusy) {
-			_, err = p.lookUpRemote(ctx, b, st, names.Waiting)
+			_, err = p.lookUpRemote(ctx, b, st, names.WaitOnly)
 		}
 		if err != nil {
 			return nil, err
@@ -70,11 +70,11 @@ func (p *Partition) lockAndLookUpRemote(
 
 // lookUpRemote looks up the IDs of a batch in the topic's other Raft groups, if there are any.
 func (p *Partition) lookUpRemote(
-	ctx context.Context, b batch.Batch, st *appendState, mode names.Manner,
-) ([]*names.Found, error) {
-	l := &names.Look{
-		Manner: mode, Header: b[:batch.HeaderBytes], IsTxnStaged: st.txnStaged,
-		Taken: st.scheduleIDs.Taken, Cancelled: st.scheduleIDs.Cancelled,
+	ctx context.Context, b batch.Batch, st *appendState, mode names.LockMode,
+) ([]*names.LookupResult, error) {
+	l := &names.Lookup{
+		LockMode: mode, Header: b[:batch.HeaderBytes], IsTxnStaged: st.txnStaged,
+		Scheduled: st.scheduleIDs.Scheduled, Cancelled: st.scheduleIDs.Cancelled,
 	}
 	if st.messageIDs != nil {
 		l.MessageIDs = st.messageIDs.IDs()
@@ -82,7 +82,9 @@ func (p *Partition) lookUpRemote(
 	return p.sendLookup(ctx, l)
 }
 
-func (p *Partition) sendLookup(ctx context.Context, l *names.Look) ([]*names.Found, error) {
+func (p *Partition) sendLookup(
+	ctx context.Context, l *names.Lookup,
+) ([]*names.LookupResult, error) {
 	a := p.siblings.remote.Load()
 	if a == nil {
 		return nil, nil
@@ -98,15 +100,15 @@ func (p *Partition) sendLookup(ctx context.Context, l *names.Look) ([]*names.Fou
 }
 
 // mergeLookupResults adds the results from other Raft groups to the results of the local lookup.
-func (st *appendState) mergeLookupResults(all []*names.Found) {
+func (st *appendState) mergeLookupResults(all []*names.LookupResult) {
 	if len(all) == 0 {
 		return
 	}
 	n, ids := &st.scheduleIDs, st.scheduleIDs.All()
 	for _, f := range all {
-		n.Elsewhere = mergeRefs(n.Elsewhere, ids, f.Elsewhere)
+		n.Superseded = mergeRefs(n.Superseded, ids, f.Superseded)
 		n.InTxn = mergeRefs(n.InTxn, ids, f.InTxn)
-		n.Unasked = append(n.Unasked, f.Unasked...)
+		n.Offline = append(n.Offline, f.Offline...)
 		for _, i := range f.Duplicates {
 			if st.messageIDs != nil && uint(i) < uint(len(st.messageIDs.IDs())) {
 				st.messageIDs.NoteAbroad(i)
@@ -132,7 +134,9 @@ func mergeRefs(
 
 // HandleLookup serves an ID lookup from another Raft group. If a local batch has locked one of the
 // IDs, it waits when mayWait is set, and otherwise returns recordid.ErrBusy.
-func (n *Siblings) Answer(ctx context.Context, l *names.Look, mayWait bool) (*names.Found, error) {
+func (n *Siblings) Answer(
+	ctx context.Context, l *names.Lookup, mayWait bool,
+) (*names.LookupResult, error) {
 	parts := n.all()
 	i := slices.IndexFunc(parts, func(p *Partition) bool { return p != nil })
 	if i < 0 || len(l.Header) != batch.HeaderBytes {
@@ -153,24 +157,24 @@ func (n *Siblings) Answer(ctx context.Context, l *names.Look, mayWait bool) (*na
 		if err != nil {
 			return nil, err
 		}
-		return &names.Found{Continued: continued}, first.await(ctx, readIndex)
+		return &names.LookupResult{Continued: continued}, first.await(ctx, readIndex)
 	}
 	st := &appendState{cfg: first.p.config.Load(), txnStaged: l.IsTxnStaged}
-	st.scheduleIDs.Taken, st.scheduleIDs.Cancelled = l.Taken, l.Cancelled
+	st.scheduleIDs.Scheduled, st.scheduleIDs.Cancelled = l.Scheduled, l.Cancelled
 	if len(l.MessageIDs) > 0 {
 		st.messageIDs = dedup.NewQuestion(l.MessageIDs)
 	}
-	waits := mayWait || l.Manner == names.Waiting
+	waits := mayWait || l.LockMode == names.WaitOnly
 	switch {
-	case l.Manner == names.Unlocked, mutant.On(mutant.LookIgnoresLocks):
-	case n.locks.Pass(ctx, st.allIDs(), waits):
+	case l.LockMode == names.IgnoreLocks, mutant.On(mutant.LookIgnoresLocks):
+	case n.locks.AwaitFree(ctx, st.allIDs(), waits):
 	case waits:
 		return nil, ctx.Err()
 	default:
 		return nil, names.ErrBusy
 	}
-	if l.Manner == names.Waiting {
-		return &names.Found{}, nil
+	if l.LockMode == names.WaitOnly {
+		return &names.LookupResult{}, nil
 	}
 	// Load the partitions again, because some may have been added during the wait for the locks.
 	if err := n.lookUp(ctx, batch.Batch(l.Header).ProducerID(), st, n.all(), nil); err != nil {
@@ -184,20 +188,20 @@ func (n *Siblings) Answer(ctx context.Context, l *names.Look, mayWait bool) (*na
 
 // lookupResult converts the findings of a lookup into its response. An ID that occurs twice in the
 // batch is reported once.
-func (st *appendState) lookupResult() *names.Found {
+func (st *appendState) lookupResult() *names.LookupResult {
 	n := &st.scheduleIDs
-	f := &names.Found{
-		Elsewhere: map[int][]staging.Elsewhere{}, InTxn: map[int][]staging.Elsewhere{},
-		Unasked: n.Unasked,
+	f := &names.LookupResult{
+		Superseded: map[int][]staging.Elsewhere{}, InTxn: map[int][]staging.Elsewhere{},
+		Offline: n.Offline,
 	}
 	for i, id := range n.All() {
-		if refs, ok := n.Elsewhere[id]; ok {
-			f.Elsewhere[i] = refs
+		if refs, ok := n.Superseded[id]; ok {
+			f.Superseded[i] = refs
 		}
 		if refs, ok := n.InTxn[id]; ok {
 			f.InTxn[i] = refs
 		}
-		delete(n.Elsewhere, id)
+		delete(n.Superseded, id)
 		delete(n.InTxn, id)
 	}
 	if st.messageIDs != nil {

@@ -26,7 +26,7 @@ func (p *Partition) lockAndLookUp(
 	if len(all) == 0 {
 		return release, nil
 	}
-	var remote []*names.Found
+	var remote []*names.LookupResult
 	if p.siblings.all() != nil {
 		if remote, err = p.lockAndLookUpRemote(ctx, b, st, all); err != nil {
 			return release, err
@@ -50,7 +50,7 @@ func (p *Partition) lockAndLookUp(
 }
 
 // allIDs returns the schedule IDs and message IDs of a batch.
-func (st *appendState) allIDs() []names.Name {
+func (st *appendState) allIDs() []names.Key {
 	scheduled := st.scheduleIDs.All()
 	n := len(scheduled)
 	if st.messageIDs != nil {
@@ -59,13 +59,13 @@ func (st *appendState) allIDs() []names.Name {
 	if n == 0 {
 		return nil
 	}
-	all := make([]names.Name, 0, n)
+	all := make([]names.Key, 0, n)
 	for _, id := range scheduled {
-		all = append(all, names.Name{Kind: names.ScheduleID, ID: id})
+		all = append(all, names.Key{Kind: names.ScheduleID, ID: id})
 	}
 	if st.messageIDs != nil {
 		for _, id := range st.messageIDs.IDs() {
-			all = append(all, names.Name{Kind: names.MessageID, ID: id})
+			all = append(all, names.Key{Kind: names.MessageID, ID: id})
 		}
 	}
 	return all
@@ -100,7 +100,7 @@ func (n *Siblings) lookUp(
 		if q == nil || q.closed.Load() {
 			// Skip an offline partition. Rejecting IDs until an operator has repaired it would make the
 			// whole topic unavailable.
-			st.scheduleIDs.Unasked = append(st.scheduleIDs.Unasked, int32(i))
+			st.scheduleIDs.Offline = append(st.scheduleIDs.Offline, int32(i))
 			continue
 		}
 		if len(scheduled) > 0 {
@@ -126,14 +126,14 @@ func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *names.Batc
 	}
 	var before entry.Position
 	err := s.schedule.NamesHere(ids, hashes, func(i int) {
-		if n.Elsewhere == nil {
-			n.Elsewhere = map[string][]staging.Elsewhere{}
+		if n.Superseded == nil {
+			n.Superseded = map[string][]staging.Elsewhere{}
 		}
 		if before == (entry.Position{}) {
 			before = entry.Position{Epoch: p.LeaderEpoch(), Offset: s.log.End()}
 		}
 		here := staging.Elsewhere{Partition: p.index, Before: before}
-		n.Elsewhere[ids[i]] = names.WithPlace(n.Elsewhere[ids[i]], here)
+		n.Superseded[ids[i]] = names.AppendRef(n.Superseded[ids[i]], here)
 	})
 	return p.lookupError(err)
 }
@@ -188,7 +188,7 @@ func (p *Partition) findUnmatched(n *names.Batch) error {
 		return nil
 	}
 	known := map[string]bool{}
-	for _, id := range n.Taken {
+	for _, id := range n.Scheduled {
 		known[id] = true
 	}
 	if s := p.staging.Load(); s != nil {
@@ -200,8 +200,8 @@ func (p *Partition) findUnmatched(n *names.Batch) error {
 		}
 	}
 	for _, id := range n.Cancelled {
-		if _, isHeld := n.InTxn[id]; !isHeld && !known[id] && len(n.Elsewhere[id]) == 0 {
-			n.Idle = append(n.Idle, id)
+		if _, isHeld := n.InTxn[id]; !isHeld && !known[id] && len(n.Superseded[id]) == 0 {
+			n.Unmatched = append(n.Unmatched, id)
 		}
 	}
 	return nil
@@ -221,7 +221,7 @@ type Siblings struct {
 	// missing is usually nil. Otherwise it describes a partition that will open once disk space or a
 	// file descriptor is available. Its IDs are unknown until then.
 	missing  atomic.Pointer[OfflineError]
-	fastPath *names.Solo
+	fastPath *names.FastPath
 	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
 	// single node.
 	remote atomic.Pointer[Abroad]
@@ -234,7 +234,7 @@ type Siblings struct {
 // NewSiblings returns the Siblings of a topic. The caller opens the partitions and then calls Set.
 func NewSiblings() *Siblings {
 	return &Siblings{
-		locks: names.NewLocks(), fastPath: names.NewSolo(), changing: make(chan struct{}, 1),
+		locks: names.NewLocks(), fastPath: names.NewFastPath(), changing: make(chan struct{}, 1),
 	}
 }
 
@@ -268,7 +268,7 @@ func (n *Siblings) TryHold() (release func(), ok bool) {
 
 // DisableFastPath makes all later batches lock their IDs, and waits for the batches in flight that
 // did not. It must be called, under Hold, before a second partition is added.
-func (n *Siblings) EndSolo(ctx context.Context) error { return n.fastPath.End(ctx) }
+func (n *Siblings) EndSolo(ctx context.Context) error { return n.fastPath.Disable(ctx) }
 
 // begin registers a batch in flight with the single-partition fast path. It must be called before
 // the batch checks for other partitions. The caller calls end after the append.
@@ -295,7 +295,7 @@ func (n *Siblings) all() []*Partition {
 	if mutant.On(mutant.NamesByPartition) {
 		return nil
 	}
-	if parts := n.parts.Load(); parts != nil && (len(*parts) > 1 || n.fastPath.IsOver()) {
+	if parts := n.parts.Load(); parts != nil && (len(*parts) > 1 || n.fastPath.IsDisabled()) {
 		return *parts
 	}
 	return nil

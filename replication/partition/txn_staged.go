@@ -135,7 +135,7 @@ func (p *Partition) prepareRelease(
 	if unlock, err = p.lockIDs(context.Background(), r.batch, st); err != nil {
 		return r, nil, err
 	}
-	c.Elsewhere, c.Running = names.PlacesOf(st.scheduleIDs.Elsewhere), st.scheduleIDs.Running
+	c.Elsewhere, c.Running = names.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
 	if c.Elsewhere != nil || len(c.Running) > 0 {
 		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
@@ -290,7 +290,7 @@ func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) 
 		for _, i := range found {
 			refs := n.InTxn[ids[i]]
 			if q != p {
-				refs = names.WithPlace(refs, staging.Elsewhere{Partition: q.index, Before: before})
+				refs = names.AppendRef(refs, staging.Elsewhere{Partition: q.index, Before: before})
 			}
 			n.InTxn[ids[i]] = refs
 		}
