@@ -278,7 +278,7 @@ func (h *host) linkSiblingsByGroup(t *metadata.Topic, slots []slot) {
 				own[k] = slots[k]
 			}
 		}
-		s.siblings.SetAbroad(h.broker.Abroad(t, t.Partitions[i].Group))
+		s.siblings.SetRemote(h.broker.Abroad(t, t.Partitions[i].Group))
 		linkSiblingsTo(s.siblings, own)
 	}
 }

@@ -109,7 +109,7 @@ func (c *cleaner) dirtiest(
 	stuck map[*partition.Partition]bool,
 ) (*partition.Partition, partition.CompactionRequest, batch.Offset) {
 	request := partition.CompactionRequest{
-		MapBytes: c.m.o.CompactionMapBytes, Pace: c.throttle.wait, Quit: c.quit,
+		MapBytes: c.m.o.CompactionMapBytes, Throttle: c.throttle.wait, Quit: c.quit,
 	}
 	var found *partition.Partition
 	var to batch.Offset

@@ -97,7 +97,7 @@ func (k *clockKeeper) reconcile() bool {
 	// Without that entry, recovery could not tell which records were already postponed.
 	everywhere, isDone := true, true
 	for _, p := range k.m.partitions() {
-		err := p.PutOff(mark, k.quit)
+		err := p.Postpone(mark, k.quit)
 		if errors.Is(err, context.Canceled) {
 			return false
 		}

@@ -359,7 +359,7 @@ func TestCloseEndsACompaction(t *testing.T) {
 	}
 	closed := make(chan error, 1)
 	calls := 0
-	progress, err := p.Compact(plan.To, partition.CompactionRequest{Pace: func(int, <-chan struct{}) bool {
+	progress, err := p.Compact(plan.To, partition.CompactionRequest{Throttle: func(int, <-chan struct{}) bool {
 		if calls++; calls == 3 {
 			go func() { closed <- p.Close() }()
 			for !p.IsClosed() {
@@ -390,7 +390,7 @@ func TestCloseEndsAWait(t *testing.T) {
 	plan, _ := p.PlanCompaction()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := p.Compact(plan.To, partition.CompactionRequest{Pace: n.cleaner.throttle.wait})
+		_, err := p.Compact(plan.To, partition.CompactionRequest{Throttle: n.cleaner.throttle.wait})
 		ended <- err
 	}()
 	n.clock.WaitArmed(1)

@@ -66,7 +66,7 @@ func (n *node) produceUntilDeleted(id metadata.TopicID, index int32) {
 		if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
 			return
 		}
-		n.node.WantCheckpoint(p)
+		n.node.RequestCheckpoint(p)
 	}
 }
 

@@ -31,7 +31,7 @@ func (n *node) append(b batch.Batch) *progress.Ack {
 			}
 			return a.ack
 		default:
-			if partition.NewProbe(p).IsWaitedFor() {
+			if partition.NewProbe(p).HasWaiters() {
 				n.idle()
 			}
 			runtime.Gosched()

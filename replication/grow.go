@@ -48,7 +48,7 @@ func (m *Manager) AddPartitions(
 		return nil, err
 	}
 	defer release()
-	if err := siblings.EndSolo(ctx); err != nil {
+	if err := siblings.DisableFastPath(ctx); err != nil {
 		return nil, fmt.Errorf("wait for the topic's appends in progress: %w", err)
 	}
 	m.admin.Lock()
@@ -202,14 +202,14 @@ const pauseNewTimeout = 5 * time.Second
 // prevents that, the next start or the next leader does it.
 func (m *Manager) pauseNewPartitions(all, candidates []*partition.Partition) {
 	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) || len(candidates) > 0 &&
-		!candidates[0].Leads() {
+		!candidates[0].IsLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pauseNewTimeout)
 	defer cancel()
 	for _, p := range candidates {
-		if p.IsNewcomer() {
-			p.FailsToPause(p.Pause(ctx, true))
+		if p.IsStagingEmpty() {
+			p.WarnIfPauseFailed(p.Pause(ctx, true))
 		}
 	}
 }

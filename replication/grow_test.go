@@ -75,7 +75,7 @@ func TestNewPartitionsOfAPausedTopicArePaused(t *testing.T) {
 // staging log.
 func TestACrashBeforeANewcomersPause(t *testing.T) {
 	n := startWide(t, 2)
-	if err := errors.Join(n.at(0).Pause(t.Context(), true), n.at(1).MakeSchedule()); err != nil {
+	if err := errors.Join(n.at(0).Pause(t.Context(), true), n.at(1).EnsureSchedule()); err != nil {
 		t.Fatal(err)
 	}
 	n.powerCut()

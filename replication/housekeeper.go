@@ -237,7 +237,7 @@ func (m *Manager) flushIndex() error {
 		return err
 	}
 	for p, end := range known {
-		p.NoteIDsFlushed(end)
+		p.SetIDsFlushed(end)
 	}
 	return nil
 }

@@ -227,13 +227,13 @@ func TestWhoLosesTheLeadEndsWaitsAtTheGate(t *testing.T) {
 		_, err := p.Append(t.Context(), behind, partition.AppendOptions{})
 		acked <- err
 	}()
-	for probe := partition.NewProbe(p); !probe.IsWaitedFor(); runtime.Gosched() {
+	for probe := partition.NewProbe(p); !probe.HasWaiters(); runtime.Gosched() {
 		if len(acked) > 0 {
 			t.Fatalf("the gate is open: %v", <-acked)
 		}
 	}
 	c.until("the leader has stepped down", func() bool { return !old.status().Leads })
-	if partition.NewProbe(p).IsWaitedFor() {
+	if partition.NewProbe(p).HasWaiters() {
 		t.Fatal("a producer is still waiting at the gate of a deposed leader")
 	}
 	if err := <-acked; !errors.Is(err, partition.ErrNotLeader) {
@@ -473,7 +473,7 @@ func TestANewcomersPauseThatWasCut(t *testing.T) {
 	raftGroupOf(c.followers()[1].Manager).StandAside(true)
 	c.addUnpausedPartition()
 	c.isolated = n
-	c.must(errors.Join(n.at(1).MakeSchedule(), n.at(1).BeginPause(), n.CommitOnce()))
+	c.must(errors.Join(n.at(1).EnsureSchedule(), n.at(1).BeginPause(), n.CommitOnce()))
 	c.elect()
 	raftGroupOf(c.followers()[1].Manager).StandAside(false)
 	if c.catchUp(); n.at(1).Schedule() == nil || n.at(1).IsPaused() {

@@ -133,7 +133,7 @@ func (m *Manager) Metrics() Metrics {
 		s.Topics = append(s.Topics, others)
 	}
 	s.Pending = s.Schedules.Pending
-	s.RefusedInvalid, s.RefusedLimit = m.node.Refused()
+	s.RefusedInvalid, s.RefusedLimit = m.node.Rejected()
 	s.NextDue, s.HasNextDue = c.FirstDue()
 	return s
 }
@@ -141,7 +141,7 @@ func (m *Manager) Metrics() Metrics {
 // countedSchedule returns a partition's schedule, or nil. In a cluster only the leader counts
 // pending records, so that a sum over all brokers counts each record once.
 func (m *Manager) countedSchedule(p *partition.Partition) *timer.Schedule {
-	if m.broker != nil && !p.Leads() {
+	if m.broker != nil && !p.IsLeader() {
 		return nil
 	}
 	return p.Schedule()
@@ -196,8 +196,8 @@ func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition, countsPendi
 	s.LogSegments += one.Log.Segments
 	s.StagingBytes += one.Staging.Bytes
 	s.StagingSegments += one.Staging.Segments
-	s.addLog(one.Log.Counted)
-	s.addLog(one.Staging.Counted)
+	s.addLog(one.Log.Counters)
+	s.addLog(one.Staging.Counters)
 	s.MessageIDs.Add(one.MessageIDs)
 	addStats(&s.Schedules, one.Schedule)
 	if one.Schedule.Paused {

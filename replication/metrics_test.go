@@ -21,8 +21,8 @@ func TestMetricsCountWhatGoesThrough(t *testing.T) {
 	staged := n.batch(-1, -1, rec{value: "d", delay: at(1000)})
 	n.append(staged)
 	n.idle()
-	n.part().Served(500, 3)
-	n.part().Served(20, 1)
+	n.part().CountFetched(500, 3)
+	n.part().CountFetched(20, 1)
 	m := n.Metrics()
 	if len(m.Topics) != 1 || m.Topics[0].Topic != "t" {
 		t.Fatalf("topics %+v", m.Topics)
@@ -55,7 +55,7 @@ func TestMetricsBoundTheTopics(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.Served(1, 1)
+		p.CountFetched(1, 1)
 	}
 	topics := n.Metrics().Topics
 	if len(topics) != TopicMetricsMax+1 {
@@ -151,7 +151,7 @@ func TestCountersOutliveTheirTopics(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.Served(1, 1+i)
+			p.CountFetched(1, 1+i)
 		}
 	}
 	before := n.Metrics()

@@ -107,13 +107,13 @@ func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
 	}
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	n.sendTo(1, "new", inAMinute, scheduleID)
-	if ready := partition.NewProbe(n.at(1)).ReadyToTell(); ready != 0 {
+	if ready := partition.NewProbe(n.at(1)).ReadyToPropagate(); ready != 0 {
 		t.Errorf("%d unsynced batches are ready to propagate", ready)
 	}
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
-	if ready := partition.NewProbe(n.at(1)).ReadyToTell(); ready != 1 {
+	if ready := partition.NewProbe(n.at(1)).ReadyToPropagate(); ready != 1 {
 		t.Errorf("%d batches are ready to propagate, want 1", ready)
 	}
 	n.idle()
@@ -142,8 +142,8 @@ func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
 	}
 	n.powerCut()
 	p := n.at(1)
-	if err := partition.NewProbe(p).ForgetTold(); err != nil || partition.NewProbe(p).ReadyToTell() != 1 {
-		t.Fatalf("%d batches are unpropagated: %v", partition.NewProbe(p).ReadyToTell(), err)
+	if err := partition.NewProbe(p).ResetPropagation(); err != nil || partition.NewProbe(p).ReadyToPropagate() != 1 {
+		t.Fatalf("%d batches are unpropagated: %v", partition.NewProbe(p).ReadyToPropagate(), err)
 	}
 	ack := send()
 	if ack.IsDone() {

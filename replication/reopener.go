@@ -145,7 +145,7 @@ func (m *Manager) reopenSlot(at slotRef) bool {
 		if s.partition == nil {
 			continue
 		}
-		release, ok := s.partition.TryHoldTelling()
+		release, ok := s.partition.TryBlockPropagation()
 		if !ok {
 			return false // Propagation may be waiting for disk space, and freeing space needs admin.
 		}

@@ -104,7 +104,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	m.cleaner = newCleaner(m)
 	m.saver = newWorker(m, "saving message IDs", (*partition.Partition).SaveIDs)
 	m.propagator = newWorker(m, "propagating cancellations and replacements to other partitions",
-		(*partition.Partition).Tell)
+		(*partition.Partition).Propagate)
 	m.propagator.isConcurrent = m.broker != nil
 	m.reopener = newReopener(m)
 	m.node = m.newPartitionNode()
@@ -173,9 +173,9 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
 		Validator: validator.New(m.o.Clock),
 		OnFailure: m.fail, OnOffline: m.takeOffline,
-		OnTouched: m.keeper.markDirty, OnTail: m.keeper.addTail,
-		WantCheckpoint: m.keeper.requestCheckpoint,
-		WantIDsSaved:   m.saver.request, WantTelling: m.propagator.request,
+		OnFirstAppend: m.keeper.markDirty, OnTail: m.keeper.addTail,
+		RequestCheckpoint: m.keeper.requestCheckpoint,
+		RequestIDSave:     m.saver.request, RequestPropagation: m.propagator.request,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 	}
 }
@@ -260,7 +260,7 @@ func (m *Manager) openSlots(todo []openTask) {
 	for i, o := range todo {
 		group.Go(func() error {
 			read := &partitionRead{all: progress}
-			m.openInto(o, partition.Spec{Settled: m.cleanShutdown && !m.opened, OnRead: read.onRead})
+			m.openInto(o, partition.Spec{CleanShutdown: m.cleanShutdown && !m.opened, OnRead: read.onRead})
 			if !m.opened {
 				progress.done(dirs[i], read.bytes)
 			}
@@ -281,7 +281,7 @@ func (m *Manager) openSlots(todo []openTask) {
 // propagator continues in the background.
 func (m *Manager) propagateAtStart(partitions ...*partition.Partition) {
 	for _, p := range partitions {
-		if err := p.TellAtStart(); err != nil {
+		if err := p.PropagateAtStart(); err != nil {
 			p.JobFailed(m.propagator.name, err)
 			m.propagator.request(p)
 		}

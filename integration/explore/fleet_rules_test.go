@@ -282,7 +282,7 @@ func TestAPartitionThatGoesOfflineLeadsNoMore(t *testing.T) {
 		p, err := m[0].m.Partition(created.ID, 0)
 		m[0].check(err)
 		p.JobFailed("a test", log.ErrCorrupt)
-		if o.converge(); p.Leads() {
+		if o.converge(); p.IsLeader() {
 			o.fail("it still leads")
 		}
 	})

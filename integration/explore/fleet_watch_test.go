@@ -191,7 +191,7 @@ func (o *scenario) sendProbe(at partitionOf, p *probe) {
 		if !m.isResponsive() || !m.broker.Serves() {
 			continue
 		}
-		if replica, err := m.m.Partition(at.topic, at.index); err != nil || !replica.Leads() {
+		if replica, err := m.m.Partition(at.topic, at.index); err != nil || !replica.IsLeader() {
 			continue
 		}
 		l := &message{topic: at.topic, index: at.index, value: fmt.Sprint("p", len(o.watched.probes), ".")}

@@ -140,7 +140,7 @@ var mappings = []mapping{
 	{validator.ErrKeyless, kerr.InvalidRecord},
 	{partition.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{partition.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
-	{partition.ErrNotHereYet, kerr.OffsetNotAvailable},
+	{partition.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{partition.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
 	{partition.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
 	{partition.ErrStorage, kerr.KafkaStorageError},

@@ -223,7 +223,7 @@ func (f *fetchReply) finishResponse(
 func (f *fetchReply) recordServed() {
 	for i := range f.partitions {
 		if p := &f.partitions[i]; p.outcome.listed && p.outcome.bytes > 0 {
-			p.found.Served(p.outcome.bytes, p.records)
+			p.found.CountFetched(p.outcome.bytes, p.records)
 		}
 	}
 }

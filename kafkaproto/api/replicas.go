@@ -113,8 +113,8 @@ type Partition interface {
 	GuardTransaction() producers.TxnGuard
 	// Read appends whole batches to dst.
 	Read(dst []byte, r partition.FetchRead) ([]byte, partition.FetchState, error)
-	// Served adds the contents of a fetch response to the partition's stats.
-	Served(bytes, records int)
+	// CountFetched adds the contents of a fetch response to the partition's stats.
+	CountFetched(bytes, records int)
 	// Watch notifies w of bytes that become readable above the given offset, and wakes it immediately
 	// if some already are. Unwatch unregisters w.
 	Watch(w Watcher, above batch.Offset)

@@ -232,19 +232,19 @@ func (b *Member) Lead(epoch batch.LeaderEpoch) error {
 	// Create these schedules now, so that they wait for StartDelivery. A schedule created by a produce
 	// request would start delivering before it is paused.
 	unpaused := slices.DeleteFunc(partitionsToPause(all), func(p *partition.Partition) bool {
-		return p.FailsToPause(p.MakeSchedule())
+		return p.WarnIfPauseFailed(p.EnsureSchedule())
 	})
 	for _, p := range all {
 		p.Lead()
 	}
 	for _, p := range unpaused {
-		p.FailsToPause(p.BeginPause())
+		p.WarnIfPauseFailed(p.BeginPause())
 	}
-	if err := each(all, (*partition.Partition).Retell); err != nil {
+	if err := each(all, (*partition.Partition).ResumePropagation); err != nil {
 		return err
 	}
 	for _, p := range all {
-		p.Deliver()
+		p.StartDelivery()
 	}
 	return nil
 }
@@ -259,7 +259,7 @@ func partitionsToPause(all []*partition.Partition) []*partition.Partition {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(p *partition.Partition) bool {
-		return !paused[p.Topic()] || !p.IsNewcomer()
+		return !paused[p.Topic()] || !p.IsStagingEmpty()
 	})
 }
 

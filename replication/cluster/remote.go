@@ -59,12 +59,12 @@ func (b *Broker) serveRemote() {
 			return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
 				known, q.Partitions)
 		}
-		return siblings.Answer(ctx, q.Look, q.From < q.To)
+		return siblings.HandleLookup(ctx, q.Look, q.From < q.To)
 	})
 	applyMethod.Serve(b, func(ctx context.Context, q *applyRequest) (struct{}, error) {
 		p, err := b.Leading(q.Topic, q.Partition)
 		if err == nil {
-			err = p.Obey(ctx, q.Commands)
+			err = p.ApplyRemote(ctx, q.Commands)
 		}
 		return struct{}{}, err
 	})
@@ -80,7 +80,7 @@ func (b *Broker) serveRemote() {
 // LeaderPartition returns a partition that this broker leads, or an error.
 func (b *Broker) Leading(id metadata.TopicID, index int32) (*partition.Partition, error) {
 	p, err := b.host.Partition(id, index)
-	if err == nil && !p.Leads() {
+	if err == nil && !p.IsLeader() {
 		return nil, fmt.Errorf("%w: %s; refresh the metadata to find its leader", partition.ErrNotLeader,
 			p.Name())
 	}
@@ -104,7 +104,9 @@ type remote struct {
 }
 
 // Remote returns access to the partitions of t that are outside the given Raft group.
-func (b *Broker) Abroad(t *metadata.Topic, local metadata.ReplicaGroupID) partition.Abroad {
+func (b *Broker) Abroad(
+	t *metadata.Topic, local metadata.ReplicaGroupID,
+) partition.RemotePartitions {
 	others := map[metadata.ReplicaGroupID]bool{}
 	for i := range t.Partitions {
 		others[t.Partitions[i].Group] = true
@@ -119,7 +121,9 @@ func (a *remote) Has(index int32) bool {
 }
 
 // Lookup implements partition.RemotePartitions.
-func (a *remote) Look(ctx context.Context, l *names.Lookup) (all []*names.LookupResult, err error) {
+func (a *remote) Lookup(
+	ctx context.Context, l *names.Lookup,
+) (all []*names.LookupResult, err error) {
 	v, calls := a.b.View(), make([]*Call[*names.LookupResult], len(a.others))
 	for i, id := range a.others {
 		calls[i] = lookupMethod.Begin(a.b, v.Leadership(id).Node,
@@ -136,7 +140,9 @@ func (a *remote) Look(ctx context.Context, l *names.Lookup) (all []*names.Lookup
 }
 
 // ApplyRemote implements partition.RemotePartitions.
-func (a *remote) Obey(ctx context.Context, commands map[int32][]staging.Command) (err error) {
+func (a *remote) ApplyRemote(
+	ctx context.Context, commands map[int32][]staging.Command,
+) (err error) {
 	v := a.b.View()
 	var calls []*Call[struct{}]
 	for _, index := range slices.Sorted(maps.Keys(commands)) {

@@ -13,7 +13,7 @@ import (
 // AppendLocal appends a batch that this node created, such as a coordinator's records. It does not
 // check sequence numbers or interpret control headers.
 func (p *Partition) AppendLocal(b batch.Batch) (*progress.Ack, error) {
-	return p.In(p.LeaderEpoch()).AppendLocal(b)
+	return p.InEpoch(p.LeaderEpoch()).AppendLocal(b)
 }
 
 // Check returns an error unless the partition is open and is the leader in this epoch. Unlike
@@ -31,7 +31,7 @@ func (l Leadership) AppendLocal(b batch.Batch) (*progress.Ack, error) {
 //
 // The error is ErrInvalidProducerEpoch, ErrInvalidTxnState, ErrStorage, ErrClosed or *OfflineError.
 func (p *Partition) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*progress.Ack, error) {
-	return p.In(p.LeaderEpoch()).AppendLocalTxn(b, guard)
+	return p.InEpoch(p.LeaderEpoch()).AppendLocalTxn(b, guard)
 }
 
 // AppendLocalTxn is like Partition.AppendLocalTxn, but fails after the epoch has ended.

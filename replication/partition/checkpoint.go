@@ -18,7 +18,7 @@ const checkpointBytes = 64 << 20
 func (p *Partition) requestCheckpointLocked() {
 	if !p.mu.checkpointRequested {
 		p.mu.checkpointRequested = true
-		p.node.WantCheckpoint(p)
+		p.node.RequestCheckpoint(p)
 	}
 }
 
@@ -26,7 +26,7 @@ func (p *Partition) requestCheckpointLocked() {
 // replay after a crash.
 func (p *Partition) countTailLocked(bytes int) {
 	if p.mu.sinceCheckpoint == 0 {
-		p.node.OnTouched(p)
+		p.node.OnFirstAppend(p)
 	}
 	p.mu.sinceCheckpoint += int64(bytes)
 	p.node.OnTail(int64(bytes))

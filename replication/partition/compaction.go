@@ -60,10 +60,10 @@ func (p *Partition) inSnapshotTransfer() bool {
 
 // Throttle limits the I/O rate of a compaction by waiting in proportion to the bytes read or
 // written. It returns false to abort the compaction, at the latest when ended is closed.
-type Pace func(bytes int, ended <-chan struct{}) (proceed bool)
+type Throttle func(bytes int, ended <-chan struct{}) (proceed bool)
 
 // throttled returns a callback that throttles a compaction, and aborts it if the partition closes.
-func (p *Partition) throttled(throttle Pace) func(bytes int) error {
+func (p *Partition) throttled(throttle Throttle) func(bytes int) error {
 	return func(bytes int) error {
 		if p.closed.Load() || p.abortCompaction.Load() || !throttle(bytes, p.ended) {
 			return errCompactionEnded
@@ -75,7 +75,7 @@ func (p *Partition) throttled(throttle Pace) func(bytes int) error {
 // CompactionRequest holds the node's limits for one compaction.
 type CompactionRequest struct {
 	MapBytes int64 // bounds the memory of the key map
-	Pace     Pace
+	Throttle Throttle
 	Quit     <-chan struct{} // closed when the node stops
 }
 
@@ -97,7 +97,7 @@ func (p *Partition) Compact(to batch.Offset, o CompactionRequest) (advanced bool
 		To: to, Now: clock.ToMs(p.node.Clock.Now()), DeleteRetentionMs: keepMs,
 		ExpiredBy: p.node.Clock.NowFor(durationOfMs(keepMs)),
 		MapBytes:  o.MapBytes, Producers: p.lastRecords(progress.Visible), Aborted: aborted,
-		Pace: p.throttled(o.Pace),
+		Pace: p.throttled(o.Throttle),
 	})
 	if errors.Is(err, errCompactionEnded) {
 		return false, nil
@@ -162,7 +162,7 @@ const stagingSegmentBytesMax = 64 << 20
 // CleanStaging removes the data that no pending record needs from the staging log, once that data
 // is about as large as the pending records. Batches after the last checkpoint are left for a later
 // pass.
-func (p *Partition) CleanStaging(throttle Pace, quit <-chan struct{}) error {
+func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error {
 	s := p.staging.Load()
 	if s == nil {
 		return nil
@@ -196,7 +196,7 @@ func (p *Partition) CleanStaging(throttle Pace, quit <-chan struct{}) error {
 }
 
 func (p *Partition) cleanRequest(
-	s *stagingState, throttle Pace, quit <-chan struct{},
+	s *stagingState, throttle Throttle, quit <-chan struct{},
 ) timer.CleanRequest {
 	cfg := p.config.Load()
 	p.mu.Lock()

@@ -25,7 +25,7 @@ var (
 	ErrUnknownLeaderEpoch = errors.New("leader epoch is newer than the partition's")
 	// ErrOffsetNotAvailable means that a client fetched from a follower above that follower's high
 	// watermark.
-	ErrNotHereYet = errors.New("the offset is not available on this replica yet")
+	ErrOffsetNotAvailable = errors.New("the offset is not available on this replica yet")
 	// ErrNotEnoughReplicas means that the ISR is smaller than min.insync.replicas, or that an ID
 	// lookup could not reach another Raft group.
 	ErrNotEnoughReplicas = errors.New("not enough in-sync replicas")

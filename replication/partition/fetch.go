@@ -91,7 +91,7 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	if p.isReplica() && (r.From > p.log.End() || r.LastFetchedEpoch > state.LeaderEpoch) {
 		// The client may be ahead because a newer leader exists. Confirm the leadership first, because
 		// "out of range" makes a client reset its position.
-		if err := p.In(state.LeaderEpoch).Confirm(context.Background()); err != nil {
+		if err := p.InEpoch(state.LeaderEpoch).Confirm(context.Background()); err != nil {
 			return dst, state, err
 		}
 	}
@@ -135,7 +135,8 @@ func (p *Partition) readAsFollower(dst []byte, r FetchRead) ([]byte, FetchState,
 		r.LastFetchedEpoch >= 0:
 		return dst, state, p.notLeader()
 	case r.From > state.HighWatermark:
-		return dst, state, fmt.Errorf("%w: offset %d of partition %s; retry the fetch", ErrNotHereYet,
+		return dst, state, fmt.Errorf("%w: offset %d of partition %s; retry the fetch",
+			ErrOffsetNotAvailable,
 			r.From,
 			p.Name())
 	}

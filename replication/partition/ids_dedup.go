@@ -53,7 +53,7 @@ func (p *Partition) awaitIDCapacity(ctx context.Context) error {
 		if err := p.checkLeader(p.LeaderEpoch()); err != nil {
 			return err
 		}
-		p.node.WantIDsSaved(p)
+		p.node.RequestIDSave(p)
 		select {
 		case <-saved:
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (p *Partition) trackMessageIDsLocked(
 ) {
 	if p.ids.Note(ids, dedup.Log(kind), end, now) {
 		p.ids.Seal(dedup.Ends(p.endsLocked()))
-		p.node.WantIDsSaved(p)
+		p.node.RequestIDSave(p)
 	}
 	p.mu.idsFrom[kind] = min(p.mu.idsFrom[kind], base)
 }
@@ -129,7 +129,7 @@ func (p *Partition) IDsIndexed() (end batch.Offset, ok bool) {
 
 // SetIDsFlushed records that the index is durable up to end, a value that IDsIndexed returned
 // before the flush.
-func (p *Partition) NoteIDsFlushed(end batch.Offset) { p.idsFlushed.Store(int64(end)) }
+func (p *Partition) SetIDsFlushed(end batch.Offset) { p.idsFlushed.Store(int64(end)) }
 
 // preserveIDs copies the unexpired message IDs below an offset from the partition log to the
 // staging log, and waits until they are durable. Their batches are about to be removed, and a lost

@@ -74,7 +74,7 @@ func (p *Partition) queuePropagationLocked(
 // Propagate sends this partition's queued cancellations and replacements to the other partitions,
 // and then completes the acks that waited for them. It waits while a partition is being reopened,
 // and returns early if quit is closed.
-func (p *Partition) Tell(quit <-chan struct{}) error {
+func (p *Partition) Propagate(quit <-chan struct{}) error {
 	p.propagating.Lock()
 	defer p.propagating.Unlock()
 	return p.propagateReady(quit)
@@ -82,7 +82,7 @@ func (p *Partition) Tell(quit <-chan struct{}) error {
 
 // PropagateAtStart is like Propagate, for partitions that were just opened. It flushes the
 // siblings' logs itself, and must not run concurrently with Propagate.
-func (p *Partition) TellAtStart() error {
+func (p *Partition) PropagateAtStart() error {
 	p.mu.Lock()
 	unpropagated := len(p.mu.unpropagated) > 0
 	p.mu.Unlock()
@@ -94,7 +94,7 @@ func (p *Partition) TellAtStart() error {
 
 // TryBlockPropagation keeps Propagate from running until release is called. ok is false if
 // Propagate is running.
-func (p *Partition) TryHoldTelling() (release func(), ok bool) {
+func (p *Partition) TryBlockPropagation() (release func(), ok bool) {
 	if !p.propagating.TryLock() {
 		return nil, false
 	}

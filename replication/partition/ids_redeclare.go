@@ -156,7 +156,7 @@ func respondToDeclared(
 		switch {
 		case errors.Is(err, timer.ErrIndexBehind):
 			return nil, err
-		case err != nil && !p.Leads():
+		case err != nil && !p.IsLeader():
 			return nil, p.notLeader()
 		case err != nil:
 			return nil, p.lookupError(err)

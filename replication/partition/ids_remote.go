@@ -16,13 +16,13 @@ import (
 
 // RemotePartitions calls the leaders of those partitions of a topic that belong to other Raft
 // groups. Each call returns within seconds and is safe to retry.
-type Abroad interface {
+type RemotePartitions interface {
 	// Has reports whether a partition belongs to another Raft group, or is not yet known to this node.
 	Has(index int32) bool
 	// Lookup calls Siblings.HandleLookup in each of the other Raft groups.
-	Look(ctx context.Context, l *names.Lookup) ([]*names.LookupResult, error)
+	Lookup(ctx context.Context, l *names.Lookup) ([]*names.LookupResult, error)
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
-	Obey(ctx context.Context, commands map[int32][]staging.Command) error
+	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
 	// Release calls Partition.ReleaseBefore on the partition that at refers to.
 	Release(producer batch.ProducerID, at staging.Elsewhere) error
 }
@@ -37,7 +37,7 @@ func NewGroupSiblings() *Siblings {
 }
 
 // SetRemote provides access to the other Raft groups. It must be called before Set.
-func (n *Siblings) SetAbroad(a Abroad) { n.remote.Store(&a) }
+func (n *Siblings) SetRemote(a RemotePartitions) { n.remote.Store(&a) }
 
 func (n *Siblings) isRemote(index int32) bool {
 	a := n.remote.Load()
@@ -89,7 +89,7 @@ func (p *Partition) sendLookup(
 	if a == nil {
 		return nil, nil
 	}
-	found, err := (*a).Look(ctx, l)
+	found, err := (*a).Lookup(ctx, l)
 	if err == nil || errors.Is(err, names.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
 		return found, err
 	}
@@ -134,7 +134,7 @@ func mergeRefs(
 
 // HandleLookup serves an ID lookup from another Raft group. If a local batch has locked one of the
 // IDs, it waits when mayWait is set, and otherwise returns recordid.ErrBusy.
-func (n *Siblings) Answer(
+func (n *Siblings) HandleLookup(
 	ctx context.Context, l *names.Lookup, mayWait bool,
 ) (*names.LookupResult, error) {
 	parts := n.all()
@@ -145,7 +145,7 @@ func (n *Siblings) Answer(
 	}
 	// A deposed leader would miss the IDs that its successor has accepted, so a quorum must confirm
 	// the leadership before the result is returned.
-	first := parts[i].In(parts[i].LeaderEpoch())
+	first := parts[i].InEpoch(parts[i].LeaderEpoch())
 	for _, p := range parts {
 		if p != nil && p.checkServing(first.epoch) != nil {
 			return nil, p.notLeader()
@@ -233,7 +233,7 @@ func (p *Partition) propagateRemote(propagations []staging.Tell) error {
 		}()
 	}
 	epoch := p.LeaderEpoch()
-	err := (*p.siblings.remote.Load()).Obey(ctx, byPartition)
+	err := (*p.siblings.remote.Load()).ApplyRemote(ctx, byPartition)
 	return cmp.Or(p.checkLeader(epoch), p.remoteError(err))
 }
 
@@ -252,7 +252,7 @@ func (p *Partition) remoteError(err error) error {
 
 // ApplyRemote appends the cancellations and replacements that a partition in another Raft group
 // propagates, and waits until they are committed.
-func (p *Partition) Obey(ctx context.Context, commands []staging.Command) error {
+func (p *Partition) ApplyRemote(ctx context.Context, commands []staging.Command) error {
 	epoch := p.LeaderEpoch()
 	for i := range commands {
 		if c := &commands[i]; c.Verb < staging.VerbReplacedElsewhere ||
@@ -265,7 +265,7 @@ func (p *Partition) Obey(ctx context.Context, commands []staging.Command) error 
 	if p.staging.Load() == nil {
 		// There is nothing to cancel. Either the record that the sender saw was truncated, or this node
 		// is a deposed leader.
-		return p.In(epoch).Confirm(ctx)
+		return p.InEpoch(epoch).Confirm(ctx)
 	}
 	end, err := p.appendPropagated(commands)
 	if err == nil {
@@ -280,7 +280,7 @@ func (p *Partition) Obey(ctx context.Context, commands []staging.Command) error 
 func (p *Partition) ReleaseBefore(
 	ctx context.Context, producer batch.ProducerID, at staging.Elsewhere,
 ) error {
-	l := p.In(p.LeaderEpoch())
+	l := p.InEpoch(p.LeaderEpoch())
 	if err := p.releaseBefore(producer, at.Before, p.node.Clock.Elapsed(), ctx.Done()); err != nil {
 		return err
 	}

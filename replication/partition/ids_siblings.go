@@ -224,7 +224,7 @@ type Siblings struct {
 	fastPath *names.FastPath
 	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
 	// single node.
-	remote atomic.Pointer[Abroad]
+	remote atomic.Pointer[RemotePartitions]
 	// changing is a semaphore that serializes pausing, resuming and adding partitions, so that a new
 	// partition cannot miss a pause. It is acquired before the manager's admin lock, and may be held
 	// while the disk is full.
@@ -268,7 +268,7 @@ func (n *Siblings) TryHold() (release func(), ok bool) {
 
 // DisableFastPath makes all later batches lock their IDs, and waits for the batches in flight that
 // did not. It must be called, under Hold, before a second partition is added.
-func (n *Siblings) EndSolo(ctx context.Context) error { return n.fastPath.Disable(ctx) }
+func (n *Siblings) DisableFastPath(ctx context.Context) error { return n.fastPath.Disable(ctx) }
 
 // begin registers a batch in flight with the single-partition fast path. It must be called before
 // the batch checks for other partitions. The caller calls end after the append.

@@ -50,18 +50,18 @@ type Node struct {
 
 	// The following callbacks may run with Partition.mu held, and must not block.
 
-	OnTouched      func(*Partition) // the first append since the last checkpoint
-	OnTail         func(int64)      // a change in the bytes that recovery would replay
-	WantCheckpoint func(*Partition) // requests a call of Checkpoint
-	WantIDsSaved   func(*Partition) // requests a call of SaveIDs
-	WantTelling    func(*Partition) // requests a call of Propagate
+	OnFirstAppend      func(*Partition) // the first append since the last checkpoint
+	OnTail             func(int64)      // a change in the bytes that recovery would replay
+	RequestCheckpoint  func(*Partition) // requests a call of Checkpoint
+	RequestIDSave      func(*Partition) // requests a call of SaveIDs
+	RequestPropagation func(*Partition) // requests a call of Propagate
 
 	rejected rejections
 }
 
 // RaftGroup is the part of raftgroup.Group that a partition uses. Only the method with a context
 // blocks.
-type Group interface {
+type RaftGroup interface {
 	Grown(id group.PartitionID, bytes int)
 	AwaitRoom(ctx context.Context) error
 	Flushed()
@@ -72,6 +72,6 @@ type Group interface {
 
 // Rejected returns the numbers of batches that were rejected for invalid control headers, and for
 // exceeding chronos.schedule.max.pending.
-func (n *Node) Refused() (invalid, limit int64) {
+func (n *Node) Rejected() (invalid, limit int64) {
 	return n.rejected.invalid.Load(), n.rejected.limit.Load()
 }

@@ -27,11 +27,11 @@ type Spec struct {
 	Dir      string               // must already exist durably
 	Siblings *Siblings
 	// Group replicates the partition. It is nil on a single node.
-	Group Group
+	Group RaftGroup
 	// Empty is set if the partition's directory is empty because it was never written to.
 	Empty bool
 	// CleanShutdown is set if the previous run closed the logs, and they have not been opened since.
-	Settled bool
+	CleanShutdown bool
 	// OnRead, if not nil, reports the progress of recovery. done is a number of bytes that were read.
 	// ahead announces bytes that will be read in addition to the log tails, to rebuild an index.
 	OnRead func(ahead, done int)
@@ -167,7 +167,7 @@ func (p *Partition) openLog(
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers,
-		Name: name, Folder: dirState, Settled: spec.Settled, EpochsWithBatches: p.isReplica(),
+		Name: name, Folder: dirState, Settled: spec.CleanShutdown, EpochsWithBatches: p.isReplica(),
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())
 			spec.reportRead(0, len(b))

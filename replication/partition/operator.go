@@ -58,14 +58,14 @@ func (p *Partition) UpdateIndex(ctx context.Context, id string) error {
 
 // IsStagingEmpty reports whether the staging log is absent, or has never held a record or a
 // command. A crash or a truncation can leave an empty staging log.
-func (p *Partition) IsNewcomer() bool {
+func (p *Partition) IsStagingEmpty() bool {
 	s := p.staging.Load()
 	return s == nil || s.log.End() == 0
 }
 
 // WarnIfPauseFailed logs the error of an attempt to pause the partition, and reports whether there
 // was one.
-func (p *Partition) FailsToPause(err error) bool {
+func (p *Partition) WarnIfPauseFailed(err error) bool {
 	if err != nil {
 		p.node.Logger.Warn("cannot pause this partition of a paused topic; pause the topic again",
 			zap.String("partition", p.Name()), zap.Error(err))
@@ -74,7 +74,7 @@ func (p *Partition) FailsToPause(err error) bool {
 }
 
 // EnsureSchedule creates the partition's schedule if it has none.
-func (p *Partition) MakeSchedule() error {
+func (p *Partition) EnsureSchedule() error {
 	_, err := p.ensureStaging()
 	return err
 }

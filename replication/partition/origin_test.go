@@ -8,7 +8,7 @@ import (
 
 // TestOriginEvictsClosedPartitions checks that a long-lived connection does not accumulate the
 // gates of partitions that closed with a batch in flight.
-func TestOriginForgetsPartitionsThatHaveGone(t *testing.T) {
+func TestOriginEvictsClosedPartitions(t *testing.T) {
 	o := NewOrigin()
 	busy := &Partition{}
 	busy.isLeader.Store(true)

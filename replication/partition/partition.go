@@ -35,7 +35,7 @@ type Partition struct {
 	siblings *Siblings
 	dir      string
 	node     *Node
-	group    Group // nil on a single node
+	group    RaftGroup // nil on a single node
 
 	// epoch is the leader epoch. On a single node it rises with each start. In a Raft group it is the
 	// epoch in which this node last led. epoch and isLeader are written under mu.

@@ -52,7 +52,7 @@ func (p *Partition) trustsClock() bool {
 // Postpone corrects due times after the clock has stepped forward. A delay that was computed before
 // the step would otherwise end too early. step is the clock guard's number for the step. The
 // partition's deliveries are held back until Postpone has succeeded.
-func (p *Partition) PutOff(step int, quit <-chan struct{}) error {
+func (p *Partition) Postpone(step int, quit <-chan struct{}) error {
 	if p.postponedFor.Load() == int64(step) {
 		return nil
 	}

@@ -41,34 +41,36 @@ func (r Probe) IsCommitted() bool {
 }
 
 // HasWaiters reports whether a goroutine waits for a watermark to move, for example at the gate.
-func (r Probe) IsWaitedFor() bool {
+func (r Probe) HasWaiters() bool {
 	r.p.mu.Lock()
 	defer r.p.mu.Unlock()
 	return r.p.mu.moved != nil
 }
 
 // ProducerState returns the producer state. It must not be used concurrently with appends.
-func (r Probe) Window() *producers.Window { return r.p.mu.producerState }
+func (r Probe) ProducerState() *producers.Window { return r.p.mu.producerState }
 
 // ReleaseNext releases the producer's next txn-staged batch, which is one step of a transaction's
 // commit.
 func (r Probe) ReleaseNext(id batch.ProducerID) error {
-	base, released, _ := r.Window().TxnStaged.Next(id)
+	base, released, _ := r.ProducerState().TxnStaged.Next(id)
 	return r.p.releaseBatch(id, base, released)
 }
 
 // IDLocks returns the topic's record ID locks.
-func (r Probe) NameLocks() *names.Locks { return r.p.siblings.locks }
+func (r Probe) IDLocks() *names.Locks { return r.p.siblings.locks }
 
 // BeginBatch simulates a batch in flight until end is called.
 func (r Probe) BeginBatch() (end func()) { return r.p.siblings.begin() }
 
 // ResetPropagation marks all batches as unpropagated, as after a restart at which the propagation
 // failed.
-func (r Probe) ForgetTold() error { return r.p.recoverUnpropagated(r.p.logOf(progress.Staging), 0) }
+func (r Probe) ResetPropagation() error {
+	return r.p.recoverUnpropagated(r.p.logOf(progress.Staging), 0)
+}
 
 // ReadyToPropagate returns the number of batches that Propagate would handle now.
-func (r Probe) ReadyToTell() int { return len(r.p.readyToPropagate()) }
+func (r Probe) ReadyToPropagate() int { return len(r.p.readyToPropagate()) }
 
 // CheckIndex rebuilds the schedule index from the two logs into scratch, and compares it with the
 // live index. The node must be idle and in manual mode.

@@ -41,7 +41,7 @@ func (p *Partition) isReplica() bool { return p.group != nil }
 func (p *Partition) id() group.PartitionID { return group.PartitionID(p.number) }
 
 // IsLeader reports whether this node is the leader of the partition.
-func (p *Partition) Leads() bool { return p.isLeader.Load() }
+func (p *Partition) IsLeader() bool { return p.isLeader.Load() }
 
 // Leadership is a view of a partition that is valid for one leader epoch. Components that cache
 // state derived from the log, such as coordinators, append through it. After a leader change their
@@ -52,7 +52,7 @@ type Leadership struct {
 }
 
 // InEpoch returns the view of the partition for one leader epoch.
-func (p *Partition) In(epoch batch.LeaderEpoch) Leadership { return Leadership{p, epoch} }
+func (p *Partition) InEpoch(epoch batch.LeaderEpoch) Leadership { return Leadership{p, epoch} }
 
 // Confirm returns nil if no other node had become the leader at the time of the call. It contacts a
 // quorum, using Raft's ReadIndex.
@@ -165,7 +165,7 @@ func (p *Partition) Lead() {
 // previous leader may not have propagated. A command takes effect when it is appended, so the
 // siblings cannot deliver the affected records. Propagate later does the rest and waits for the
 // commit.
-func (p *Partition) Retell() error {
+func (p *Partition) ResumePropagation() error {
 	p.mu.Lock()
 	var propagations []staging.Tell
 	for i := range p.mu.unpropagated {
@@ -175,13 +175,13 @@ func (p *Partition) Retell() error {
 	if len(propagations) == 0 {
 		return nil
 	}
-	p.node.WantTelling(p)
+	p.node.RequestPropagation(p)
 	_, err := p.appendToSiblings(propagations)
 	return err
 }
 
 // StartDelivery lets the schedule of a new leader deliver due records.
-func (p *Partition) Deliver() {
+func (p *Partition) StartDelivery() {
 	if s := p.staging.Load(); s != nil {
 		p.mu.Lock()
 		last := p.mu.lastDeliveryMs
@@ -352,7 +352,7 @@ func (p *Partition) commitBoundsLocked(text string) error {
 	p.committedStart.Store(int64(b.Start))
 	p.wakeWaitersLocked()
 	if !p.isLeader.Load() && b.Start > p.log.Start() {
-		p.node.WantCheckpoint(p)
+		p.node.RequestCheckpoint(p)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ type Stats struct {
 type LogStats struct {
 	Bytes    int64
 	Segments int
-	Counted  log.Stats
+	Counters log.Stats
 }
 
 // Stats returns the partition's statistics. It holds locks only briefly.
@@ -34,7 +34,7 @@ func (p *Partition) Stats() Stats {
 }
 
 func logStats(l *log.Log) LogStats {
-	return LogStats{Bytes: l.Size(), Segments: l.Segments(), Counted: l.Stats()}
+	return LogStats{Bytes: l.Size(), Segments: l.Segments(), Counters: l.Stats()}
 }
 
 // traffic holds the counters behind Traffic. They are updated once for each batch or response,
@@ -85,7 +85,7 @@ func (t *Traffic) Add(o Traffic) {
 }
 
 // CountFetched counts the bytes and records of the partition in one fetch response.
-func (p *Partition) Served(bytes, records int) {
+func (p *Partition) CountFetched(bytes, records int) {
 	p.traffic.bytesOut.Add(int64(bytes))
 	p.traffic.recordsOut.Add(int64(records))
 }

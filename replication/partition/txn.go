@@ -28,7 +28,7 @@ import (
 // ErrTransactionCoordinatorFenced for an old coordinator epoch, ErrStorage, ErrClosed and
 // *OfflineError.
 func (p *Partition) EndTransaction(m producers.TxnMarker) (*progress.Ack, error) {
-	return p.In(p.LeaderEpoch()).EndTransaction(m)
+	return p.InEpoch(p.LeaderEpoch()).EndTransaction(m)
 }
 
 // EndTransaction is like Partition.EndTransaction, but fails after the epoch has ended.
@@ -203,7 +203,7 @@ func (p *Partition) abortedIn(from batch.Offset, found foundBatches) ([]AbortedT
 // is corrupt, it requests a checkpoint, which rebuilds the index.
 func (p *Partition) abortedError(err error) error {
 	if errors.Is(err, txnindex.ErrDamaged) {
-		p.node.WantCheckpoint(p)
+		p.node.RequestCheckpoint(p)
 	}
 	return fmt.Errorf("%w: aborted transactions of partition %s: %w", ErrStorage, p.Name(), err)
 }

@@ -102,7 +102,7 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 		return reached
 	}
 	if len(p.mu.unpropagated) > 0 && p.mu.unpropagated[0].w.Need <= end {
-		p.node.WantTelling(p)
+		p.node.RequestPropagation(p)
 	}
 	done := reached[:0]
 	for _, w := range reached {

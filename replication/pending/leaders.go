@@ -252,7 +252,7 @@ func (c *Cluster) confirmLeadership(
 	}
 	for _, p := range firsts {
 		if err == nil {
-			err = p.In(n.epochs[p]).Confirm(ctx)
+			err = p.InEpoch(n.epochs[p]).Confirm(ctx)
 		}
 	}
 	return n, err
@@ -260,7 +260,7 @@ func (c *Cluster) confirmLeadership(
 
 func (n *leaderView) hasResigned() bool {
 	for p, epoch := range n.epochs {
-		if !p.Leads() || p.LeaderEpoch() != epoch {
+		if !p.IsLeader() || p.LeaderEpoch() != epoch {
 			return true
 		}
 	}

@@ -30,7 +30,7 @@ func (l offsetsLog) AppendInTransaction(
 		return nil, err
 	}
 	guard, _ := r.Guard.(producers.TxnGuard) // a missing guard skips the check
-	ack, err := p.In(l.leaderEpoch()).AppendLocalTxn(b, guard)
+	ack, err := p.InEpoch(l.leaderEpoch()).AppendLocalTxn(b, guard)
 	if err != nil {
 		return nil, staleProducer(err)
 	}
@@ -43,7 +43,7 @@ func (l offsetsLog) EndTransaction(m groups.Marker) (coordinator.Pending, error)
 	if err != nil {
 		return nil, err
 	}
-	ack, err := p.In(l.leaderEpoch()).EndTransaction(producers.TxnMarker(m))
+	ack, err := p.InEpoch(l.leaderEpoch()).EndTransaction(producers.TxnMarker(m))
 	if err != nil {
 		return nil, staleProducer(err)
 	}

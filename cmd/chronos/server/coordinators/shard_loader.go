@@ -99,7 +99,7 @@ func (s *shardSet) refresh() (gained []*stateLog) {
 			s.resign(i)
 			s.loaded[i].Store(nil)
 		}
-		if p, err := s.topic.replicas.Partition(topic.ID, i); err == nil && p.Leads() {
+		if p, err := s.topic.replicas.Partition(topic.ID, i); err == nil && p.IsLeader() {
 			l := &stateLog{topic: s.topic, index: i, epoch: new(p.LeaderEpoch())}
 			l.found.Store(p)
 			gained = append(gained, l)
@@ -131,7 +131,7 @@ func (s *shardSet) awaits(v *cluster.View) bool {
 			continue // This broker has no replica, so it cannot lead.
 		}
 		group := topic.Partitions[i].Group
-		if p.Leads() || v.Leadership(group).Node == v.Self || v.IsElecting(group) {
+		if p.IsLeader() || v.Leadership(group).Node == v.Self || v.IsElecting(group) {
 			return true
 		}
 	}
@@ -171,10 +171,10 @@ func (l *stateLog) leaderEpoch() batch.LeaderEpoch {
 // IsLeader implements coordinator.LeaderLog.
 func (l *stateLog) IsLeader() bool {
 	p := l.found.Load()
-	return p.Leads() && p.LeaderEpoch() == l.leaderEpoch()
+	return p.IsLeader() && p.LeaderEpoch() == l.leaderEpoch()
 }
 
 // Confirm implements coordinator.LeaderLog.
 func (l *stateLog) Confirm(ctx context.Context) error {
-	return l.found.Load().In(l.leaderEpoch()).Confirm(ctx)
+	return l.found.Load().InEpoch(l.leaderEpoch()).Confirm(ctx)
 }

@@ -148,7 +148,7 @@ func (l *stateLog) Append(records []coordinator.Record) (coordinator.Pending, er
 	if err != nil {
 		return nil, fmt.Errorf("encode %d records for %s: %w", len(records), p.Name(), err)
 	}
-	ack, err := p.In(l.leaderEpoch()).AppendLocal(b)
+	ack, err := p.InEpoch(l.leaderEpoch()).AppendLocal(b)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func (l *leaderLog) EpochEnd(e batch.LeaderEpoch) batch.Offset {
 	return end
 }
 
-func (l *leaderLog) Check() error { return l.p.In(l.epoch).Check() }
+func (l *leaderLog) Check() error { return l.p.InEpoch(l.epoch).Check() }
 
 func (l *leaderLog) Settings(group string) dispatch.Settings {
 	s := l.n.settings(group, l.p.Config().Retry)
@@ -79,7 +79,7 @@ func (l *leaderLog) Read(
 	return dst, aborted, err
 }
 
-func (l *leaderLog) Served(bytes, records int) { l.p.Served(bytes, records) }
+func (l *leaderLog) Served(bytes, records int) { l.p.CountFetched(bytes, records) }
 
 func (l *leaderLog) Watch(w *progress.Watcher, above batch.Offset) { l.p.Watch(w, above) }
 
