@@ -133,7 +133,8 @@ func TestTheBoundsOfAnOfflinePartitionSayWhatIsUntold(t *testing.T) {
 	n.sendTo(1, "new", inAMinute, scheduleID)
 	p := n.at(1)
 	takeOffline(p)
-	if b, err := bounds.Read([]byte(p.Replica().Position().Bounds)); err != nil || !b.Untold || b.UntoldFrom != 0 {
+	if b, err := bounds.Read([]byte(p.Replica().Position().Bounds)); err != nil || !b.HasUnpropagated ||
+		b.UnpropagatedFrom != 0 {
 		t.Errorf("the bounds are %+v, %v", b, err)
 	}
 }

@@ -23,16 +23,16 @@ type Bounds struct {
 	Start batch.Offset
 	// CompactableTo is the offset up to which the partition log may be compacted. Below it, the
 	// staging log has a settlement for every delivery and a copy of every message ID.
-	Settled batch.Offset
+	CompactableTo batch.Offset
 	// CleanableTo is the offset up to which the staging log may be cleaned. Later record states
 	// summarize everything below it, except the pending records.
-	Stated batch.Offset
+	CleanableTo batch.Offset
 	// HasUnpropagated is set if staged batches at or after UnpropagatedFrom may have cancellations or
 	// replacements that have not reached the topic's other partitions.
-	Untold     bool
-	UntoldFrom batch.Offset
+	HasUnpropagated  bool
+	UnpropagatedFrom batch.Offset
 	// AppendTimes are samples of the partition log's append times, which date its message IDs.
-	Milestones dedup.Milestones
+	AppendTimes dedup.Milestones
 	// AppendedBy is an upper bound on the append times of the batches after the last sample, up to the
 	// Raft entry that carries these bounds. It is 0 if unknown.
 	AppendedBy dedup.UnixMs
@@ -41,15 +41,15 @@ type Bounds struct {
 // Append appends the encoded bounds to p. The encoding is never empty.
 func (b *Bounds) Append(p []byte) []byte {
 	unpropagated := batch.Offset(0)
-	if b.Untold {
-		unpropagated = b.UntoldFrom + 1
+	if b.HasUnpropagated {
+		unpropagated = b.UnpropagatedFrom + 1
 	}
 	p = append(p, version)
-	for _, n := range [...]batch.Offset{b.Start, b.Settled, b.Stated, unpropagated} {
+	for _, n := range [...]batch.Offset{b.Start, b.CompactableTo, b.CleanableTo, unpropagated} {
 		p = binary.AppendUvarint(p, uint64(n))
 	}
-	p = binary.AppendUvarint(p, uint64(len(b.Milestones)))
-	for _, m := range b.Milestones {
+	p = binary.AppendUvarint(p, uint64(len(b.AppendTimes)))
+	for _, m := range b.AppendTimes {
 		p = binary.AppendVarint(binary.AppendUvarint(p, uint64(m.End)), int64(m.At))
 	}
 	return binary.AppendVarint(p, int64(b.AppendedBy))
@@ -58,9 +58,9 @@ func (b *Bounds) Append(p []byte) []byte {
 // Check validates bounds that a peer has sent together with the ends of a partition's logs.
 func Check(p []byte, logEnd, stagingEnd batch.Offset) error {
 	b, err := Read(p)
-	if err == nil && (max(b.Start, b.Settled) > logEnd || b.Stated > stagingEnd) {
+	if err == nil && (max(b.Start, b.CompactableTo) > logEnd || b.CleanableTo > stagingEnd) {
 		return fmt.Errorf("%w: the bounds %d, %d and %d lie beyond the log ends %d and %d", ErrFormat,
-			b.Start, b.Settled, b.Stated, logEnd, stagingEnd)
+			b.Start, b.CompactableTo, b.CleanableTo, logEnd, stagingEnd)
 	}
 	return err
 }
@@ -70,12 +70,14 @@ func Read(p []byte) (Bounds, error) {
 	d := varint.NewReader(p)
 	offset := func() batch.Offset { return batch.Offset(d.Unsigned(math.MaxInt64)) }
 	d.Require(d.Byte() == version)
-	b := Bounds{Start: offset(), Settled: offset(), Stated: offset()}
+	b := Bounds{Start: offset(), CompactableTo: offset(), CleanableTo: offset()}
 	if unpropagated := offset(); unpropagated > 0 {
-		b.Untold, b.UntoldFrom = true, unpropagated-1
+		b.HasUnpropagated, b.UnpropagatedFrom = true, unpropagated-1
 	}
 	for range d.Unsigned(dedup.MilestonesMax) {
-		b.Milestones = append(b.Milestones, dedup.Milestone{End: offset(), At: dedup.UnixMs(d.Signed())})
+		b.AppendTimes = append(b.AppendTimes, dedup.Milestone{
+			End: offset(), At: dedup.UnixMs(d.Signed()),
+		})
 	}
 	b.AppendedBy = dedup.UnixMs(d.Signed())
 	if !d.IsDone() {

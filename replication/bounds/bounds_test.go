@@ -10,14 +10,15 @@ import (
 
 var samples = []Bounds{
 	{},
-	{Untold: true},
+	{HasUnpropagated: true},
 	{
-		Start: 1, Settled: 300, Stated: 1 << 40, Untold: true, UntoldFrom: 7, AppendedBy: 1_700_000_001_000,
-		Milestones: dedup.Milestones{{End: 5, At: -1}, {End: 900, At: 1_700_000_000_000}},
+		Start: 1, CompactableTo: 300, CleanableTo: 1 << 40, HasUnpropagated: true, UnpropagatedFrom: 7,
+		AppendedBy:  1_700_000_001_000,
+		AppendTimes: dedup.Milestones{{End: 5, At: -1}, {End: 900, At: 1_700_000_000_000}},
 	},
 }
 
-func TestWhatIsWrittenIsRead(t *testing.T) {
+func TestEncodingRoundTrip(t *testing.T) {
 	for _, want := range samples {
 		p := want.Append(nil)
 		if got, err := Read(p); err != nil || !reflect.DeepEqual(got, want) {

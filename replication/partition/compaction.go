@@ -32,7 +32,7 @@ func (p *Partition) PlanCompaction() (plan log.CompactionPlan, due bool) {
 	// EnforceRetention.
 	bound := min(p.LastStable(), p.durableEnd(progress.Visible, p.log))
 	if !p.isLeader.Load() {
-		bound = min(bound, p.committedBounds().Settled)
+		bound = min(bound, p.committedBounds().CompactableTo)
 	}
 	plan = p.log.PlanCompaction(log.CompactionPolicy{
 		Bound: bound, MinLagMs: cfg.MinCompactionLagMs, MaxLagMs: cfg.MaxCompactionLagMs,
@@ -117,7 +117,7 @@ func (p *Partition) beforeCompaction(to batch.Offset, quit <-chan struct{}) (boo
 	if p.closed.Load() {
 		return false, nil
 	}
-	if !p.isReplica() || to > p.committedBounds().Settled {
+	if !p.isReplica() || to > p.committedBounds().CompactableTo {
 		if settled, err := p.settleAndPublish(to, quit); err != nil || !settled {
 			return false, err
 		}
@@ -143,7 +143,7 @@ func (p *Partition) settleAndPublish(to batch.Offset, quit <-chan struct{}) (boo
 		return false, err
 	}
 	return true, p.proposeBounds(p.LeaderEpoch(), func(b *bounds.Bounds) {
-		b.Settled = max(b.Settled, to)
+		b.CompactableTo = max(b.CompactableTo, to)
 	})
 }
 
@@ -253,7 +253,7 @@ func (p *Partition) cleanReplica(
 			return res, err
 		}
 	}
-	r.Append, r.Await, r.KeepFrom = nil, nil, p.committedBounds().Stated
+	r.Append, r.Await, r.KeepFrom = nil, nil, p.committedBounds().CleanableTo
 	if r.KeepFrom == 0 || !s.schedule.IsWorthCleaning(r) {
 		return res, nil
 	}
@@ -273,9 +273,11 @@ func (p *Partition) publishRecordStates(
 	if err != nil || !res.Worth {
 		return err
 	}
-	err = p.proposeBounds(epoch, func(b *bounds.Bounds) { b.Stated = max(b.Stated, res.Stated) })
+	err = p.proposeBounds(epoch, func(b *bounds.Bounds) {
+		b.CleanableTo = max(b.CleanableTo, res.Stated)
+	})
 	if err == nil {
-		_, err = p.await(quit, func() bool { return p.mu.bounds.committed.Stated >= res.Stated })
+		_, err = p.await(quit, func() bool { return p.mu.bounds.committed.CleanableTo >= res.Stated })
 	}
 	return err
 }

@@ -173,8 +173,8 @@ func (p *Partition) applyAppendTimes(text string) (err error) {
 		if b, err = bounds.Read([]byte(text)); err != nil {
 			return fmt.Errorf("partition %s: %w", p.Name(), err)
 		}
-		if len(b.Milestones) > 0 {
-			p.mu.appendTimes = b.Milestones
+		if len(b.AppendTimes) > 0 {
+			p.mu.appendTimes = b.AppendTimes
 		}
 	}
 	p.following.appendedBy = b.AppendedBy

@@ -131,8 +131,8 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 		if err == nil {
 			err = p.recoverUnreleased(s.log)
 		}
-		if err == nil && committed.Untold {
-			err = p.recoverUnpropagated(s.log, committed.UntoldFrom)
+		if err == nil && committed.HasUnpropagated {
+			err = p.recoverUnpropagated(s.log, committed.UnpropagatedFrom)
 		}
 		if err != nil {
 			return p.readError(err)
@@ -156,7 +156,7 @@ func (p *Partition) Lead() {
 	p.isLeader.Store(true)
 	// The previous leader may have failed before it took a sample.
 	p.sampleAppendTimeLocked(p.log.End())
-	if p.mu.bounds.committed.Untold {
+	if p.mu.bounds.committed.HasUnpropagated {
 		p.group.Grown(p.id(), 0)
 	}
 }
@@ -229,7 +229,8 @@ func (p *Partition) Follow() error {
 	committed := p.highWatermarks()
 	p.mu.Lock()
 	p.mu.unapplied, p.mu.sizes, p.mu.unpropagated = progress.Arriving{}, progress.Sizes{}, nil
-	p.mu.untrusted, p.mu.appendTimes = untrustedRange{}, slices.Clone(p.mu.bounds.committed.Milestones)
+	p.mu.untrusted, p.mu.appendTimes = untrustedRange{},
+		slices.Clone(p.mu.bounds.committed.AppendTimes)
 	producerState := p.mu.producerState
 	p.mu.Unlock()
 	if !mutant.On(mutant.LoserKeepsIDs) {
@@ -280,10 +281,10 @@ func (p *Partition) position() group.Position {
 	if !p.isLeader.Load() { // A Raft group is adopting the logs of a former single node.
 		s.proposed.Start = p.log.Start()
 	}
-	s.proposed.UntoldFrom = p.resumeOffsetLocked()
-	s.proposed.Untold = s.proposed.UntoldFrom != staging.NoneOpen
+	s.proposed.UnpropagatedFrom = p.resumeOffsetLocked()
+	s.proposed.HasUnpropagated = s.proposed.UnpropagatedFrom != staging.NoneOpen
 	if !mutant.On(mutant.MilestonesUnshared) {
-		s.proposed.Milestones = p.mu.appendTimes
+		s.proposed.AppendTimes = p.mu.appendTimes
 		s.proposed.AppendedBy = p.appendedByLocked(s.proposed.AppendedBy)
 	}
 	var buf [64]byte
