@@ -95,7 +95,7 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 func TestATransactionWithTooManyNamesKeepsItsOrder(t *testing.T) {
 	n := startWide(t, 2)
 	n.stageInTxn(1, 0, batch.HeaderScheduleCancel, "r")
-	partition.NewProbe(n.at(1)).ProducerState().TxnStaged.Name(5, make([]uint64, 1<<20))
+	partition.NewProbe(n.at(1)).ProducerState().TxnStaged.AddIDs(5, make([]uint64, 1<<20))
 	n.stageInTxn(0, 0, batch.HeaderScheduleID, "r", batch.HeaderScheduleDelay, "1m")
 	n.commitIn(0, 1)
 	n.idle()

@@ -40,7 +40,7 @@ var detectors = []detector{
 	{mutant.NoGate, explorer, fewHistories},
 	{mutant.DueNowBeforeStagingHW, "timer", "TestNothingIsDeliveredBeforeItsStagingIsDurable"},
 	{mutant.DueNowBeforeStagingHW, explorer, twoLogs},
-	{mutant.NoDedupe, "replication/producers", "TestWindowJudges"},
+	{mutant.NoDedupe, "replication/producers", "TestCheckSequence"},
 	{mutant.NoDedupe, explorer, fewHistories},
 	{mutant.NoMessageIDs, "timer/dedup", "TestModel"},
 	{mutant.NoMessageIDs, explorer, "TestFewAgendas"},

@@ -161,7 +161,7 @@ func (p *Partition) checkAndAppend(
 		if ack, err := p.finishAttempt(ctx, b, st, &a); ack != nil || err != nil {
 			return ack, err
 		}
-		if b.ProducerID() < 0 && st.split.entry.Parted {
+		if b.ProducerID() < 0 && st.split.entry.IsSplit {
 			return p.appendPlainPart(ctx, b, st, gate)
 		}
 	}
@@ -175,7 +175,7 @@ func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *produc
 	switch {
 	case err != nil:
 		return attempt{err: err}
-	case original != nil && original.Parted:
+	case original != nil && original.IsSplit:
 		return p.completeSplitLocked(b, st, original)
 	case original != nil:
 		return attempt{ack: p.duplicateAckLocked(original)}
@@ -193,7 +193,7 @@ func (p *Partition) checkSequenceLocked(b batch.Batch, st *appendState) (*produc
 	if err := p.checkWritableInLocked(st.epoch); err != nil || b.ProducerID() < 0 {
 		return nil, err
 	}
-	original, err := p.mu.producerState.Judge(b)
+	original, err := p.mu.producerState.Check(b)
 	if original != nil || err != nil || !b.IsTransactional() {
 		return original, err
 	}
@@ -289,18 +289,18 @@ func (p *Partition) trackProducerLocked(
 ) *progress.Ack {
 	e := producers.Entry{
 		First: b.BaseSequence(), Last: b.LastSequence(),
-		Kind: st.kind, Base: w.base, End: w.end, AppendMs: -1, Parted: w.stored.IsParted(),
+		Kind: st.kind, Base: w.base, End: w.end, AppendMs: -1, IsSplit: w.stored.IsParted(),
 	}
 	if st.kind == progress.Visible && st.cfg.LogAppendTime {
 		e.AppendMs = w.stored.MaxTimestamp()
 	}
 	dueNow := w.info.DueNow > 0
-	if e.Parted {
+	if e.IsSplit {
 		st.split = splitBatch{staged: w.stored, entry: e, dueNow: dueNow, before: *gate}
 	} else {
 		e.Ack = progress.NewAck(st.result(&e, p.LogStart()))
 	}
-	gate.Note(st.kind, w.end, dueNow)
+	gate.Track(st.kind, w.end, dueNow)
 	if b.ProducerID() >= 0 {
 		p.mu.producerState.Accept(b, e, dueNow, w.now)
 		if b.IsTransactional() {

@@ -197,7 +197,7 @@ func (st *appendState) warnings() (warnings []string) {
 func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int64, err error) {
 	s := p.staging.Load().schedule
 	pending, to := s.Waiting()
-	pending += p.mu.unapplied.Followed(to) + p.mu.producerState.TxnStaged.Waiting()
+	pending += p.mu.unapplied.Followed(to) + p.mu.producerState.TxnStaged.Pending()
 	more := info.Waits()
 	if !s.IsPaused() {
 		more -= int64(info.DueNow)

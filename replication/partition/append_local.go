@@ -38,7 +38,7 @@ func (p *Partition) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*pr
 func (l Leadership) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*progress.Ack, error) {
 	p := l.p
 	before := func() error {
-		if err := p.mu.producerState.JudgeEpoch(b.ProducerID(), b.ProducerEpoch()); err != nil {
+		if err := p.mu.producerState.CheckEpoch(b.ProducerID(), b.ProducerEpoch()); err != nil {
 			return err
 		}
 		return p.checkTxnBeginLocked(b, guard, false)

@@ -46,7 +46,7 @@ type splitBatch struct {
 // isOneCommit reports whether the staged part, which was just appended, shares its group commit
 // with the plain part.
 func (st *appendState) isOneCommit(b batch.Batch) bool {
-	return st.split.entry.Parted && b.ProducerID() < 0 && !st.split.dueNow
+	return st.split.entry.IsSplit && b.ProducerID() < 0 && !st.split.dueNow
 }
 
 // newIDs returns the new message IDs in stored. For a split batch, these are the IDs of the staged
@@ -140,16 +140,16 @@ func (p *Partition) appendPlainLocked(
 	}
 	w := progress.Waiting{Need: end}
 	if part.kind == progress.Staging {
-		e.Parted = false
+		e.IsSplit = false
 	} else {
-		e.Unite(stored)
+		e.CompleteSplit(stored)
 		if int64(staged) > p.hw[progress.Staging].Load() || len(p.mu.unpropagated) > 0 {
 			w = progress.Waiting{Need: staged, Next: end}
 		}
 	}
 	e.Ack = progress.NewAck(st.result(e, p.LogStart()))
 	w.Ack = e.Ack
-	gate.Note(part.kind, end, false)
+	gate.Track(part.kind, end, false)
 	if b.IsTransactional() {
 		p.beginTxnLocked(b.ProducerID(), base)
 	}

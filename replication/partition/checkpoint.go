@@ -137,12 +137,12 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 // takeSnapshot encodes the producer state. On a leader that state reflects the log end offsets, and
 // on a follower the high watermarks. data is nil if nothing has changed, or if a follower's state
 // does not match its high watermarks at the moment.
-func (p *Partition) takeSnapshot() (at producers.Point, data []byte) {
+func (p *Partition) takeSnapshot() (at producers.SnapshotInfo, data []byte) {
 	p.following.Lock()
 	defer p.following.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	at = producers.Point{Ends: p.endsLocked(), LastDeliveryMs: p.mu.lastDeliveryMs}
+	at = producers.SnapshotInfo{Ends: p.endsLocked(), LastDeliveryMs: p.mu.lastDeliveryMs}
 	p.mu.checkpointRequested = false
 	p.resetTailLocked()
 	if !p.isLeader.Load() {
@@ -156,7 +156,7 @@ func (p *Partition) takeSnapshot() (at producers.Point, data []byte) {
 		return at, nil
 	}
 	p.ids.Seal(dedup.Ends(at.Ends))
-	at.IDsFrom, at.Milestones = p.mu.idsFrom, p.sampleAppendTimeLocked(at.Ends[progress.Visible])
+	at.IDsFrom, at.AppendTimes = p.mu.idsFrom, p.sampleAppendTimeLocked(at.Ends[progress.Visible])
 	at.AbortedEnd = p.aborted.Load().End()
 	at.TxnStagedFrom = min(p.mu.producerState.TxnStaged.From(), p.resumeOffsetLocked())
 	return at, producers.EncodeSnapshot(p.mu.producerState, at)

@@ -86,8 +86,8 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 // stagingLog is nil if the partition has none.
 func (p *Partition) recoverState(r *producers.Replay, stagingLog *log.Log) error {
 	r.Finish()
-	p.mu.producerState, p.mu.lastDeliveryMs = r.Window, r.LastDeliveryMs
-	p.mu.checkpointedEnds, p.mu.appendTimes = r.Snapshot.Ends, r.Snapshot.Milestones
+	p.mu.producerState, p.mu.lastDeliveryMs = r.State, r.LastDeliveryMs
+	p.mu.checkpointedEnds, p.mu.appendTimes = r.Snapshot.Ends, r.Snapshot.AppendTimes
 	if err := p.recoverTransactions(r); err != nil {
 		return err
 	}
@@ -384,7 +384,7 @@ func (p *Partition) openAborted(end batch.Offset) error {
 // marker, or the header of a data batch. The result is that of endTxnLocked.
 func (p *Partition) replayTransactional(b batch.Batch) (unsaved int, err error) {
 	id := b.ProducerID()
-	if !p.mu.producerState.Knows(id) {
+	if !p.mu.producerState.Has(id) {
 		return 0, nil // The producer is unknown.
 	}
 	if !b.IsControl() {

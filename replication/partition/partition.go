@@ -91,7 +91,7 @@ type Partition struct {
 	mu struct {
 		// The mutex is held across a log append, but never across an fsync or a wait.
 		lockorder.Mutex[lockorder.Partition]
-		producerState *producers.Window
+		producerState *producers.State
 		unstable      progress.Unstable
 		nowDone       batch.Offset         // see progress.Watermarks
 		acks          [2]progress.AckQueue // by LogKind: acks that wait for the high watermark

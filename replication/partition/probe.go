@@ -48,7 +48,7 @@ func (r Probe) HasWaiters() bool {
 }
 
 // ProducerState returns the producer state. It must not be used concurrently with appends.
-func (r Probe) ProducerState() *producers.Window { return r.p.mu.producerState }
+func (r Probe) ProducerState() *producers.State { return r.p.mu.producerState }
 
 // ReleaseNext releases the producer's next txn-staged batch, which is one step of a transaction's
 // commit.

@@ -71,7 +71,7 @@ func (p *Partition) applyCachedHeaders(to batch.Offset, now clock.UnixMs) (err e
 // which covers only committed batches. The Raft group reports later commits. If the logs have
 // dropped batches that no snapshot covers, the replica stays blank until a snapshot transfer.
 func (p *Partition) openAsFollower(r *producers.Replay, stagingLog *log.Log, spec *Spec) error {
-	p.mu.producerState = producers.NewReplay().Window
+	p.mu.producerState = producers.NewReplay().State
 	p.mu.idsFrom = r.IDsFrom
 	err := p.openIDs()
 	if err == nil {
@@ -107,13 +107,13 @@ func (p *Partition) rebuildFollowerState(r *producers.Replay, to group.Ends, kno
 		return err
 	}
 	p.mu.Lock()
-	p.mu.producerState, p.mu.unstable = r.Window, progress.Unstable{}
+	p.mu.producerState, p.mu.unstable = r.State, progress.Unstable{}
 	p.mu.lastDeliveryMs, p.mu.checkpointedEnds = r.LastDeliveryMs, r.Snapshot.Ends
-	for _, first := range r.Window.OpenTransactions() {
+	for _, first := range r.State.OpenTransactions() {
 		p.mu.unstable.Begin(first)
 	}
 	if !knowsIDs {
-		p.mu.appendTimes = r.Snapshot.Milestones
+		p.mu.appendTimes = r.Snapshot.AppendTimes
 	}
 	p.mu.Unlock()
 	*f = followerState{replay: r, at: r.Snapshot.Ends, idsAt: to}
@@ -208,7 +208,7 @@ func (p *Partition) applyCommitted(to group.Ends) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f.replay.Order()
+	f.replay.Sort()
 	p.mu.lastDeliveryMs = f.replay.LastDeliveryMs
 	p.mu.unstable.Passed(to[partitionLog])
 	p.firstUnstable.Store(int64(p.mu.unstable.First()))
@@ -236,7 +236,7 @@ func (p *Partition) applyBatch(
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f.replay.Follow(kind, b, now)
+	f.replay.ApplyCommitted(kind, b, now)
 	f.at[kind] = end
 	if end <= f.idsAt[kind] {
 		// The index already has the batch's message IDs, but the snapshot may predate the first of them.

@@ -247,7 +247,7 @@ func (p *Partition) Follow() error {
 		return p.readError(err)
 	}
 	if mutant.On(mutant.LoserKeepsWindow) {
-		p.mu.producerState, p.following.replay.Window = producerState, producerState
+		p.mu.producerState, p.following.replay.State = producerState, producerState
 	}
 	p.resigned.Store(false)
 	return nil

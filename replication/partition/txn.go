@@ -63,7 +63,7 @@ func (l Leadership) appendMarker(m producers.TxnMarker) (*progress.Ack, error) {
 		}
 	}}
 	a.before = func() error {
-		err := p.mu.producerState.JudgeMarker(m)
+		err := p.mu.producerState.CheckMarker(m)
 		if _, _, more := p.mu.producerState.TxnStaged.Next(m.ProducerID); err == nil && more && m.Commit {
 			err = errUnreleased
 		}
@@ -87,7 +87,7 @@ func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch
 func (p *Partition) GuardTransaction() producers.TxnGuard {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return producers.GuardAt(p.log.End()).In(p.LeaderEpoch())
+	return producers.GuardAt(p.log.End()).InEpoch(p.LeaderEpoch())
 }
 
 // checkTxnBeginLocked checks whether a batch may begin a transaction. It also rejects a guard from
@@ -100,7 +100,7 @@ func (p *Partition) checkTxnBeginLocked(
 			return err
 		}
 	}
-	return p.mu.producerState.JudgeBegin(b, guard, perTxn)
+	return p.mu.producerState.CheckBegin(b, guard, perTxn)
 }
 
 // Producers returns the producers that the partition knows, sorted by ID.

@@ -35,7 +35,7 @@ func (p *Partition) release(m producers.TxnMarker) error {
 	return p.releaseWhile(m.ProducerID, p.node.Clock.Elapsed(), func(batch.Batch) (bool, error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return true, p.mu.producerState.JudgeMarker(m)
+		return true, p.mu.producerState.CheckMarker(m)
 	})
 }
 
@@ -250,8 +250,8 @@ func (p *Partition) recoverUnreleased(l *log.Log) error {
 			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 		}
 		p.mu.Lock()
-		txns.AddWaiting(id, r.info.Waits())
-		txns.Name(id, r.info.IDs)
+		txns.AddPending(id, r.info.Waits())
+		txns.AddIDs(id, r.info.IDs)
 		p.mu.Unlock()
 		p.ids.Claim(id, r.ids)
 	}
@@ -393,17 +393,17 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		return attempt{next: stepHandleWriteError, err: err}
 	}
 	p.mu.producerState.TxnStaged.Add(stored, info.Waits())
-	p.mu.producerState.TxnStaged.Name(b.ProducerID(), info.IDs)
+	p.mu.producerState.TxnStaged.AddIDs(b.ProducerID(), info.IDs)
 	if st.messageIDs != nil {
 		p.ids.Claim(b.ProducerID(), st.messageIDs.New())
 		p.traffic.duplicates.Add(int64(info.Duplicates))
 	}
 	entry := producers.Entry{
 		First: b.BaseSequence(), Last: b.LastSequence(),
-		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, Parted: stored.IsParted(),
+		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsParted(),
 	}
 	var reached []progress.Waiting
-	if !entry.Parted {
+	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
 		reached = p.queueAckLocked(progress.Staging, progress.Waiting{Need: end, Ack: entry.Ack})
 	}

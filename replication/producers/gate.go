@@ -18,7 +18,7 @@ type Gate struct {
 }
 
 // Track records an append. dueNow is set if a staged batch has records that were due on arrival.
-func (g *Gate) Note(kind progress.LogKind, end batch.Offset, dueNow bool) {
+func (g *Gate) Track(kind progress.LogKind, end batch.Offset, dueNow bool) {
 	g.ends[kind] = max(g.ends[kind], end)
 	if kind == progress.Staging && dueNow {
 		g.nowEnd = max(g.nowEnd, end)

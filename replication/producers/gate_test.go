@@ -53,7 +53,7 @@ func TestGate(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			var g Gate
 			for _, n := range tc.appends {
-				g.Note(n.kind, n.end, n.dueNow)
+				g.Track(n.kind, n.end, n.dueNow)
 			}
 			if got := g.IsOpen(tc.to, tc.marks); got != tc.open {
 				t.Fatalf("open = %v, want %v", got, tc.open)

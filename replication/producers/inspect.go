@@ -22,7 +22,7 @@ type Info struct {
 }
 
 // Describe returns all producers, in any order.
-func (ps *Window) Describe() []Info {
+func (ps *State) Describe() []Info {
 	all := make([]Info, 0, len(ps.byID))
 	for id, s := range ps.byID {
 		all = append(all, s.info(id))

@@ -13,9 +13,9 @@ import (
 // are read one after the other, so a producer's batches arrive out of order. Finish sorts them by
 // sequence again.
 type Replay struct {
-	Window *Window
+	State *State
 	// Snapshot describes the starting point. State already includes the batches below its Ends.
-	Snapshot Point
+	Snapshot SnapshotInfo
 
 	// These fields start with the snapshot's values, and are updated by the replayed batches.
 	LastDeliveryMs clock.UnixMs
@@ -40,9 +40,9 @@ func ResumeReplay(snapshot []byte) *Replay {
 	return replayFrom(ps, at)
 }
 
-func replayFrom(ps *Window, at Point) *Replay {
+func replayFrom(ps *State, at SnapshotInfo) *Replay {
 	return &Replay{
-		Window: ps, Snapshot: at,
+		State: ps, Snapshot: at,
 		LastDeliveryMs: at.LastDeliveryMs, IDsFrom: at.IDsFrom, TxnStagedFrom: at.TxnStagedFrom,
 	}
 }
@@ -79,7 +79,7 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 		return
 	}
 	r.Transactional = r.Transactional || kind == progress.Visible && b.IsTransactional()
-	s := r.Window.byID[b.ProducerID()]
+	s := r.State.byID[b.ProducerID()]
 	if kind == progress.Staging && b.IsControl() {
 		// Only the marker in the partition log raises the epoch. If a crash lost that marker, the
 		// transaction is still open there in the old epoch, and the coordinator writes both markers
@@ -91,7 +91,7 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 	}
 	if s == nil {
 		s = &producer{epoch: b.ProducerEpoch()}
-		r.Window.byID[b.ProducerID()] = s
+		r.State.byID[b.ProducerID()] = s
 	}
 	if b.ProducerEpoch() < s.epoch {
 		return // Only the current epoch's batches can be retried.
@@ -101,7 +101,7 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 		return
 	}
 	end := b.LastOffset() + 1
-	s.gate.Note(kind, end, kind == progress.Staging)
+	s.gate.Track(kind, end, kind == progress.Staging)
 	if b.BaseSequence() < 0 {
 		return // A coordinator wrote the batch, so it has no sequence.
 	}
@@ -110,7 +110,7 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 		Base: b.BaseOffset(), End: end, AppendMs: -1, Replayed: true,
 		// Cleaning empties a split batch only if it is not its producer's last batch, or if its
 		// transaction has ended. No retry will complete it.
-		Parted: kind == progress.Staging && b.IsParted() && b.Count() > 0,
+		IsSplit: kind == progress.Staging && b.IsParted() && b.Count() > 0,
 	}
 	if kind == progress.Visible && b.TimestampType() == batch.LogAppendTime {
 		e.AppendMs = b.MaxTimestamp()
@@ -121,16 +121,16 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 
 // Finish orders every producer's batches and keeps the last five.
 func (r *Replay) Finish() {
-	for _, s := range r.Window.byID {
+	for _, s := range r.State.byID {
 		s.finish()
 	}
 }
 
 // ApplyCommitted is the form of Add that a follower uses. The batch has just been committed, so its
 // producer counts as active now, whatever the record timestamps say.
-func (r *Replay) Follow(kind progress.LogKind, b batch.Batch, now clock.UnixMs) {
-	ps := r.Window
-	if id := b.ProducerID(); id >= 0 && len(ps.byID) >= producersMax && !ps.Knows(id) {
+func (r *Replay) ApplyCommitted(kind progress.LogKind, b batch.Batch, now clock.UnixMs) {
+	ps := r.State
+	if id := b.ProducerID(); id >= 0 && len(ps.byID) >= producersMax && !ps.Has(id) {
 		ps.evictIdlest(producersMax / 4)
 	}
 	r.Add(kind, b)
@@ -146,7 +146,7 @@ func (r *Replay) Follow(kind progress.LogKind, b batch.Batch, now clock.UnixMs) 
 
 // Sort is like Finish, for the producers that ApplyCommitted has changed. It is called when both
 // logs are applied up to the same commit.
-func (r *Replay) Order() {
+func (r *Replay) Sort() {
 	for _, s := range r.unordered {
 		s.finish()
 		s.isUnordered = false
@@ -192,12 +192,12 @@ func (s *producer) mergeParts() {
 		}
 		before := &merged[n-1]
 		// The second part is in the staging log too if all of its records were duplicates.
-		isComplete := before.Kind != e.Kind || !before.Parted || !e.Parted
+		isComplete := before.Kind != e.Kind || !before.IsSplit || !e.IsSplit
 		isLonger := before.Kind == progress.Visible && before.Last != e.Last
 		if isLonger || before.Last == e.Last && e.Kind == progress.Visible {
 			*before = e
 		}
-		before.Parted = before.Parted && !isComplete
+		before.IsSplit = before.IsSplit && !isComplete
 	}
 	s.entries = merged
 }

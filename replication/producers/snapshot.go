@@ -41,14 +41,14 @@ const (
 var errNoSnapshot = errors.New("no usable producer snapshot")
 
 // SnapshotInfo is the partition-wide part of a producer snapshot.
-type Point struct {
+type SnapshotInfo struct {
 	Ends           [2]batch.Offset // by LogKind: every batch below is in the snapshot
 	LastDeliveryMs clock.UnixMs    // the largest timestamp given to a delivery
 	// IDsFrom holds, for each log, the first offset that may have the only logged copy of a message
 	// ID, or NoIDs.
 	IDsFrom [2]batch.Offset
 	// AppendTimes dates the batches of the partition log, if it has message IDs.
-	Milestones dedup.Milestones
+	AppendTimes dedup.Milestones
 	// AbortedEnd is the offset after the last abort marker, or 0. The transaction index is complete up
 	// to this offset.
 	AbortedEnd batch.Offset
@@ -58,12 +58,12 @@ type Point struct {
 }
 
 // emptySnapshotInfo describes two empty logs.
-func emptySnapshotInfo() Point {
-	return Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: staging.NoneOpen}
+func emptySnapshotInfo() SnapshotInfo {
+	return SnapshotInfo{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: staging.NoneOpen}
 }
 
 // version returns the lowest format version that can represent the snapshot.
-func (at *Point) version(ps *Window) byte {
+func (at *SnapshotInfo) version(ps *State) byte {
 	if at.TxnStagedFrom != staging.NoneOpen {
 		return producerFileVersionTxnStaged
 	}
@@ -81,15 +81,15 @@ func (at *Point) version(ps *Window) byte {
 	return producerFileVersion
 }
 
-func (at *Point) hasIDs() bool { return at.IDsFrom != [2]batch.Offset{NoIDs, NoIDs} }
+func (at *SnapshotInfo) hasIDs() bool { return at.IDsFrom != [2]batch.Offset{NoIDs, NoIDs} }
 
 // appendIDs encodes IDsFrom and AppendTimes.
-func (at *Point) appendIDs(out []byte) []byte {
+func (at *SnapshotInfo) appendIDs(out []byte) []byte {
 	be := binary.BigEndian
 	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.Visible]))
 	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.Staging]))
-	out = append(out, byte(len(at.Milestones)))
-	for _, m := range at.Milestones {
+	out = append(out, byte(len(at.AppendTimes)))
+	for _, m := range at.AppendTimes {
 		out = be.AppendUint64(out, uint64(m.End))
 		out = be.AppendUint64(out, uint64(m.At))
 	}
@@ -97,7 +97,7 @@ func (at *Point) appendIDs(out []byte) []byte {
 }
 
 // decodeIDs decodes the output of appendIDs, and returns the remaining bytes.
-func (at *Point) decodeIDs(p []byte) (rest []byte, ok bool) {
+func (at *SnapshotInfo) decodeIDs(p []byte) (rest []byte, ok bool) {
 	be := binary.BigEndian
 	if len(p) < producerIDsBytes {
 		return p, false
@@ -110,7 +110,7 @@ func (at *Point) decodeIDs(p []byte) (rest []byte, ok bool) {
 		return p, false
 	}
 	for range count {
-		at.Milestones = append(at.Milestones, dedup.Milestone{
+		at.AppendTimes = append(at.AppendTimes, dedup.Milestone{
 			End: batch.Offset(be.Uint64(p)), At: clock.UnixMs(be.Uint64(p[8:])),
 		})
 		p = p[appendTimeBytes:]
@@ -121,7 +121,7 @@ func (at *Point) decodeIDs(p []byte) (rest []byte, ok bool) {
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // EncodeSnapshot encodes the producer state. ../FORMAT.md describes the layout.
-func EncodeSnapshot(ps *Window, at Point) []byte {
+func EncodeSnapshot(ps *State, at SnapshotInfo) []byte {
 	be := binary.BigEndian
 	out := make([]byte, 0, producerHeaderBytes+
 		len(ps.byID)*(producerStateBytes+producerTxnBytes+5*producerEntryBytes)+producerTrailerBytes)
@@ -156,7 +156,7 @@ func EncodeSnapshot(ps *Window, at Point) []byte {
 			out = be.AppendUint32(out, uint32(e.First))
 			out = be.AppendUint32(out, uint32(e.Last))
 			kind := byte(e.Kind)
-			if e.Parted {
+			if e.IsSplit {
 				kind |= producerEntrySplit
 			}
 			out = append(out, kind)
@@ -192,9 +192,9 @@ func decodeTxn(p []byte) (t txnState) {
 
 // decodeSnapshot decodes the output of EncodeSnapshot. It returns errNoSnapshot for any other
 // input.
-func decodeSnapshot(p []byte) (*Window, Point, error) {
+func decodeSnapshot(p []byte) (*State, SnapshotInfo, error) {
 	at := emptySnapshotInfo()
-	bad := func(why string) (*Window, Point, error) {
+	bad := func(why string) (*State, SnapshotInfo, error) {
 		return nil, at, fmt.Errorf("%w: %s", errNoSnapshot, why)
 	}
 	be := binary.BigEndian
@@ -246,7 +246,7 @@ func decodeSnapshot(p []byte) (*Window, Point, error) {
 }
 
 // decodeProducer decodes one producer, and returns the remaining bytes.
-func (ps *Window) decodeProducer(p []byte, version byte) (rest []byte, err error) {
+func (ps *State) decodeProducer(p []byte, version byte) (rest []byte, err error) {
 	be := binary.BigEndian
 	fixed := producerStateBytes
 	if version >= producerFileVersionTxns {
@@ -283,7 +283,7 @@ func decodeEntry(p []byte) Entry {
 		First:    batch.Sequence(be.Uint32(p) & math.MaxInt32),
 		Last:     batch.Sequence(be.Uint32(p[4:]) & math.MaxInt32),
 		Kind:     progress.LogKind(p[8] & 1),
-		Parted:   p[8]&producerEntrySplit != 0,
+		IsSplit:  p[8]&producerEntrySplit != 0,
 		Base:     batch.Offset(be.Uint64(p[9:])),
 		End:      batch.Offset(be.Uint64(p[17:])),
 		AppendMs: clock.UnixMs(be.Uint64(p[25:])),

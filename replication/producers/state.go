@@ -33,7 +33,7 @@ type Entry struct {
 	AppendMs    clock.UnixMs  // the log append time in the response, or -1
 	Ack         *progress.Ack // nil after completion, and for a replayed batch
 	Replayed    bool          // the entry was recovered from a log or snapshot
-	Parted      bool          // only the staged part is stored; a retry appends the rest
+	IsSplit     bool          // only the staged part is stored; a retry appends the rest
 }
 
 // producer is the state of one producer ID.
@@ -49,13 +49,13 @@ type producer struct {
 
 // State is the producer state of one partition: the epoch, the recent batches and the open
 // transaction of each producer. The partition's mutex guards it.
-type Window struct {
+type State struct {
 	byID      map[batch.ProducerID]*producer
 	TxnStaged TxnStaged
 }
 
-func newState() *Window {
-	return &Window{byID: map[batch.ProducerID]*producer{}, TxnStaged: newTxnStaged()}
+func newState() *State {
+	return &State{byID: map[batch.ProducerID]*producer{}, TxnStaged: newTxnStaged()}
 }
 
 // Check validates a batch's epoch and sequence. It returns nil for a new batch, the original's
@@ -67,13 +67,13 @@ func newState() *Window {
 //   - An unknown producer may start at any sequence, and a new epoch starts at 0.
 //   - Any other batch must directly follow its predecessor.
 //   - While a transaction is open, all of the producer's batches must be transactional.
-func (ps *Window) Judge(b batch.Batch) (*Entry, error) {
+func (ps *State) Check(b batch.Batch) (*Entry, error) {
 	s := ps.byID[b.ProducerID()]
 	if s == nil {
 		return nil, nil
 	}
 	known, err := s.check(b)
-	if mutant.On(mutant.NoDedupe) && (known == nil || !known.Parted) {
+	if mutant.On(mutant.NoDedupe) && (known == nil || !known.IsSplit) {
 		return nil, nil
 	}
 	if known == nil && err == nil && ps.inTxn(b.ProducerID()) && !b.IsTransactional() {
@@ -84,7 +84,7 @@ func (ps *Window) Judge(b batch.Batch) (*Entry, error) {
 }
 
 // inTxn reports whether a known producer has an open transaction.
-func (ps *Window) inTxn(id batch.ProducerID) bool {
+func (ps *State) inTxn(id batch.ProducerID) bool {
 	return ps.byID[id].txn.open || ps.TxnStaged.byID[id] != nil
 }
 
@@ -110,7 +110,7 @@ func (s *producer) check(b batch.Batch) (*Entry, error) {
 	want := batch.Sequence(0) // applies if a marker has started the epoch
 	if n := len(s.entries); n > 0 {
 		before := &s.entries[n-1]
-		if before.Parted {
+		if before.IsSplit {
 			return nil, fmt.Errorf("%w: producer %d epoch %d sent sequence %d; the batch at sequence %d "+
 				"is only partly stored, and must be retried first", ErrOutOfOrderSequence, b.ProducerID(),
 				b.ProducerEpoch(), first, before.First)
@@ -133,10 +133,10 @@ func nextSequence(s batch.Sequence) batch.Sequence {
 }
 
 // Has reports whether the producer is known.
-func (ps *Window) Knows(id batch.ProducerID) bool { return ps.byID[id] != nil }
+func (ps *State) Has(id batch.ProducerID) bool { return ps.byID[id] != nil }
 
 // Gate returns the gate of a producer, or nil if the producer is unknown.
-func (ps *Window) Gate(id batch.ProducerID) *Gate {
+func (ps *State) Gate(id batch.ProducerID) *Gate {
 	if s := ps.byID[id]; s != nil {
 		return &s.gate
 	}
@@ -145,9 +145,9 @@ func (ps *Window) Gate(id batch.ProducerID) *Gate {
 
 // Accept records an appended batch in its producer's state and gate. dueNow is set if a staged
 // batch has records that were due on arrival.
-func (ps *Window) Accept(b batch.Batch, e Entry, dueNow bool, now clock.UnixMs) {
+func (ps *State) Accept(b batch.Batch, e Entry, dueNow bool, now clock.UnixMs) {
 	s := ps.touch(b.ProducerID(), b.ProducerEpoch(), now)
-	s.gate.Note(e.Kind, e.End, dueNow)
+	s.gate.Track(e.Kind, e.End, dueNow)
 	for i := range s.entries {
 		if s.entries[i].Ack != nil && s.entries[i].Ack.IsDone() {
 			s.entries[i].Ack = nil // The entry alone is enough to respond to a retry.
@@ -161,18 +161,18 @@ func (ps *Window) Accept(b batch.Batch, e Entry, dueNow bool, now clock.UnixMs) 
 
 // AcceptLocal records a batch that a coordinator has appended to the partition log on behalf of a
 // producer. The batch has no sequence, so it needs no entry.
-func (ps *Window) AcceptLocal(b batch.Batch, end batch.Offset, now clock.UnixMs) {
-	ps.touch(b.ProducerID(), b.ProducerEpoch(), now).gate.Note(progress.Visible, end, false)
+func (ps *State) AcceptLocal(b batch.Batch, end batch.Offset, now clock.UnixMs) {
+	ps.touch(b.ProducerID(), b.ProducerEpoch(), now).gate.Track(progress.Visible, end, false)
 }
 
 // AcceptMarker remembers the epoch of a marker that was appended.
-func (ps *Window) AcceptMarker(m TxnMarker, now clock.UnixMs) {
+func (ps *State) AcceptMarker(m TxnMarker, now clock.UnixMs) {
 	ps.touch(m.ProducerID, m.ProducerEpoch, now)
 }
 
 // touch records activity of a producer, and returns its state. A new epoch discards the entries of
 // the old one.
-func (ps *Window) touch(
+func (ps *State) touch(
 	id batch.ProducerID, epoch batch.ProducerEpoch, now clock.UnixMs,
 ) *producer {
 	s := ps.byID[id]
@@ -201,14 +201,14 @@ func (s *producer) touch(epoch batch.ProducerEpoch, now clock.UnixMs) {
 func (s *producer) abandonSplit(marker batch.Offset) {
 	for i := range s.entries {
 		if e := &s.entries[i]; e.Kind == progress.Staging && e.Base < marker {
-			e.Parted = false
+			e.IsSplit = false
 		}
 	}
 }
 
 // Expire forgets producers that were idle for longer than ExpirationMs. One with an open
 // transaction is not idle: a coordinator will end it.
-func (ps *Window) Expire(now clock.UnixMs) (forgotten int) {
+func (ps *State) Expire(now clock.UnixMs) (forgotten int) {
 	for id, s := range ps.byID {
 		if now-s.activeMs > ExpirationMs && !ps.inTxn(id) {
 			delete(ps.byID, id)
@@ -226,7 +226,7 @@ func (s *producer) inFlight() bool {
 	})
 }
 
-func (ps *Window) evictIdlest(n int) {
+func (ps *State) evictIdlest(n int) {
 	ids := make([]batch.ProducerID, 0, len(ps.byID))
 	for id, s := range ps.byID {
 		if !s.inFlight() && !ps.inTxn(id) {
@@ -252,8 +252,8 @@ func (e *Entry) Result(logStart batch.Offset) progress.AppendResult {
 
 // CompleteSplit updates the entry of a staged part after the plain part has been appended. If the
 // plain part has all the records, the entry takes its offsets.
-func (e *Entry) Unite(plain batch.Batch) {
-	e.Parted = false
+func (e *Entry) CompleteSplit(plain batch.Batch) {
+	e.IsSplit = false
 	if plain.Count() != int(e.End-e.Base) {
 		return
 	}
@@ -265,7 +265,7 @@ func (e *Entry) Unite(plain batch.Batch) {
 
 // LastRecords returns the last offset of each producer in one log. Compaction keeps the batch at
 // that offset, so that a replay without a snapshot recovers the producer's sequence and epoch.
-func (ps *Window) LastRecords(kind progress.LogKind) map[batch.ProducerID]compaction.LastRecord {
+func (ps *State) LastRecords(kind progress.LogKind) map[batch.ProducerID]compaction.LastRecord {
 	last := make(map[batch.ProducerID]compaction.LastRecord, len(ps.byID))
 	for id, s := range ps.byID {
 		end := s.gate.ends[kind]

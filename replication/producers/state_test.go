@@ -32,7 +32,7 @@ func sent(t *testing.T, id batch.ProducerID, epoch batch.ProducerEpoch, first ba
 	return b
 }
 
-func TestWindowJudges(t *testing.T) {
+func TestCheckSequence(t *testing.T) {
 	const id = 7
 	tests := []struct {
 		name    string
@@ -83,7 +83,7 @@ func TestWindowJudges(t *testing.T) {
 				e := Entry{First: b.BaseSequence(), Last: b.LastSequence()}
 				ps.Accept(b, e, false, 1)
 			}
-			known, err := ps.Judge(sent(t, id, tc.epoch, tc.first, tc.count))
+			known, err := ps.Check(sent(t, id, tc.epoch, tc.first, tc.count))
 			if !errors.Is(err, tc.err) || (known != nil) != tc.known {
 				t.Fatalf("Check = %v, %v; want known %v, %v", known, err, tc.known, tc.err)
 			}
@@ -91,7 +91,7 @@ func TestWindowJudges(t *testing.T) {
 	}
 }
 
-func TestWindowExpires(t *testing.T) {
+func TestIdleProducersExpire(t *testing.T) {
 	ps := newState()
 	ps.Accept(sent(t, 1, 0, 0, 1), Entry{}, false, 1000)
 	ps.Accept(sent(t, 2, 0, 0, 1), Entry{}, false, 2000)
@@ -105,7 +105,7 @@ func TestWindowExpires(t *testing.T) {
 
 // TestReplayOfCleanedTxnStagedBatches checks that a replay without a snapshot accepts the
 // producer's next sequence, whichever batches of its transaction a cleaning has left.
-func TestReplayOfWhatWasTxnStaged(t *testing.T) {
+func TestReplayOfCleanedTxnStagedBatches(t *testing.T) {
 	const id = 7
 	in := func(b batch.Batch, base batch.Offset, attributes int16) batch.Batch {
 		b.SetBaseOffset(base)
@@ -129,11 +129,11 @@ func TestReplayOfWhatWasTxnStaged(t *testing.T) {
 			r.Add(progress.Staging, b)
 		}
 		r.Finish()
-		if _, err := r.Window.Judge(sent(t, id, 0, 8, 1)); err != nil {
+		if _, err := r.State.Check(sent(t, id, 0, 8, 1)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		last := batch.Offset(-1)
-		if s := r.Window.byID[id]; s != nil {
+		if s := r.State.byID[id]; s != nil {
 			last = s.gate.ends[progress.Staging] - 1
 		}
 		if last != tc.last {
@@ -161,7 +161,7 @@ func TestReplayMergesBothLogs(t *testing.T) {
 		cut := rng.IntN(n + 1)
 		for i := range n {
 			if i == cut {
-				snap = EncodeSnapshot(live, Point{Ends: ends})
+				snap = EncodeSnapshot(live, SnapshotInfo{Ends: ends})
 			}
 			count := 1 + rng.IntN(4)
 			b := sent(t, 9, 2, first, count)
@@ -190,7 +190,7 @@ func TestReplayMergesBothLogs(t *testing.T) {
 			}
 		}
 		r.Finish()
-		equalEntries(t, r.Window.byID[9].entries, live.byID[9].entries)
+		equalEntries(t, r.State.byID[9].entries, live.byID[9].entries)
 	}
 }
 
@@ -220,7 +220,7 @@ func TestProducersMaxForgetsTheIdlest(t *testing.T) {
 
 // TestProducerWithTxnStagedBatchIsNotEvicted guards against an eviction that would make a retry
 // look like a new batch.
-func TestWhoHasStagedInATransactionIsNotIdle(t *testing.T) {
+func TestProducerWithTxnStagedBatchIsNotEvicted(t *testing.T) {
 	ps, b := newState(), sent(t, 1, 0, 0, 1)
 	b.SetAttributes(batch.KindTransaction.Attributes())
 	ps.Accept(b, Entry{Kind: progress.Staging}, false, 1000)
@@ -235,12 +235,12 @@ func TestWhoHasStagedInATransactionIsNotIdle(t *testing.T) {
 func FuzzDecodeProducers(f *testing.F) {
 	ps := newState()
 	ps.byID[4] = &producer{epoch: 1, entries: []Entry{{First: 3, Last: 5, Kind: progress.Staging, End: 9}}}
-	encoded := EncodeSnapshot(ps, Point{Ends: [2]batch.Offset{5, 9}, LastDeliveryMs: 3})
+	encoded := EncodeSnapshot(ps, SnapshotInfo{Ends: [2]batch.Offset{5, 9}, LastDeliveryMs: 3})
 	f.Add(encoded)
-	f.Add(EncodeSnapshot(ps, Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}}))
-	f.Add(EncodeSnapshot(ps, Point{Milestones: dedup.Milestones{{End: 4, At: 9}, {End: 6, At: 12}}}))
+	f.Add(EncodeSnapshot(ps, SnapshotInfo{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}}))
+	f.Add(EncodeSnapshot(ps, SnapshotInfo{AppendTimes: dedup.Milestones{{End: 4, At: 9}, {End: 6, At: 12}}}))
 	ps.byID[4].txn = txnState{open: true, first: 8, markerEnd: 7, coordinatorEpoch: 2}
-	f.Add(EncodeSnapshot(ps, Point{Ends: [2]batch.Offset{9, 0}, AbortedEnd: 7}))
+	f.Add(EncodeSnapshot(ps, SnapshotInfo{Ends: [2]batch.Offset{9, 0}, AbortedEnd: 7}))
 	f.Add(encoded[:len(encoded)-1])
 	f.Add([]byte(producerMagic))
 	f.Fuzz(func(t *testing.T, p []byte) {

@@ -46,7 +46,7 @@ type TxnGuard struct {
 func GuardAt(end batch.Offset) TxnGuard { return TxnGuard{end: end, taken: true} }
 
 // InEpoch returns a copy of the guard that is bound to a leader epoch.
-func (g TxnGuard) In(epoch batch.LeaderEpoch) TxnGuard {
+func (g TxnGuard) InEpoch(epoch batch.LeaderEpoch) TxnGuard {
 	g.epoch = epoch
 	return g
 }
@@ -56,7 +56,7 @@ func (g TxnGuard) Epoch() (_ batch.LeaderEpoch, ok bool) { return g.epoch, g.tak
 
 // InTransaction reports whether a producer has an open transaction with the given epoch, in either
 // log.
-func (ps *Window) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
+func (ps *State) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
 	s, staged := ps.byID[id], ps.TxnStaged.byID[id]
 	if s == nil || s.epoch != epoch {
 		return false
@@ -67,7 +67,7 @@ func (ps *Window) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) 
 }
 
 // CheckEpoch rejects a write from a fenced instance of a producer.
-func (ps *Window) JudgeEpoch(id batch.ProducerID, epoch batch.ProducerEpoch) error {
+func (ps *State) CheckEpoch(id batch.ProducerID, epoch batch.ProducerEpoch) error {
 	if s := ps.byID[id]; s != nil && epoch < s.epoch {
 		return fmt.Errorf("%w: producer %d has epoch %d, not %d", ErrInvalidProducerEpoch, id, s.epoch,
 			epoch)
@@ -75,9 +75,9 @@ func (ps *Window) JudgeEpoch(id batch.ProducerID, epoch batch.ProducerEpoch) err
 	return nil
 }
 
-// JudgeMarker decides whether a marker may be written (ProducerAppendInfo.appendEndTxnMarker).
-func (ps *Window) JudgeMarker(m TxnMarker) error {
-	if err := ps.JudgeEpoch(m.ProducerID, m.ProducerEpoch); err != nil {
+// CheckMarker decides whether a marker may be written (ProducerAppendInfo.appendEndTxnMarker).
+func (ps *State) CheckMarker(m TxnMarker) error {
+	if err := ps.CheckEpoch(m.ProducerID, m.ProducerEpoch); err != nil {
 		return err
 	}
 	s := ps.byID[m.ProducerID]
@@ -96,7 +96,7 @@ func (ps *Window) JudgeMarker(m TxnMarker) error {
 // isRetry reports whether m may be a retry: a marker started the producer's current epoch, and no
 // batch has followed. A coordinator that got no response sends its marker again, perhaps to a new
 // leader.
-func (ps *Window) isRetry(m TxnMarker) bool {
+func (ps *State) isRetry(m TxnMarker) bool {
 	s := ps.byID[m.ProducerID]
 	return s.txn.markerEnd > 0 && len(s.entries) == 0 && !ps.InTransaction(m.ProducerID, s.epoch) &&
 		!mutant.On(mutant.MarkerRepeatRefused)
@@ -104,7 +104,7 @@ func (ps *Window) isRetry(m TxnMarker) bool {
 
 // CheckBegin decides whether a transactional batch may begin a transaction, if none is open.
 // epochPerTxn is set if the producer gets a new epoch for each transaction.
-func (ps *Window) JudgeBegin(b batch.Batch, guard TxnGuard, epochPerTxn bool) error {
+func (ps *State) CheckBegin(b batch.Batch, guard TxnGuard, epochPerTxn bool) error {
 	s := ps.byID[b.ProducerID()]
 	switch {
 	case s == nil && epochPerTxn && b.BaseSequence() != 0:
@@ -120,7 +120,7 @@ func (ps *Window) JudgeBegin(b batch.Batch, guard TxnGuard, epochPerTxn bool) er
 
 // Begin records a transactional batch at offset base of the partition log, and reports whether it
 // begins a transaction. The producer must be known.
-func (ps *Window) Begin(id batch.ProducerID, base batch.Offset) bool {
+func (ps *State) Begin(id batch.ProducerID, base batch.Offset) bool {
 	txn := &ps.byID[id].txn
 	if txn.open {
 		return false
@@ -131,7 +131,7 @@ func (ps *Window) Begin(id batch.ProducerID, base batch.Offset) bool {
 
 // End records a marker at an offset of the partition log. If a transaction was open, it returns its
 // first offset. The producer must be known.
-func (ps *Window) End(
+func (ps *State) End(
 	id batch.ProducerID, marker batch.Offset, coordinatorEpoch int32,
 ) (first batch.Offset, wasOpen bool) {
 	s := ps.byID[id]
@@ -141,7 +141,7 @@ func (ps *Window) End(
 }
 
 // EndStaged records a marker in the staging log. end is the offset after the marker.
-func (ps *Window) EndStaged(marker batch.Batch, end batch.Offset) {
+func (ps *State) EndStaged(marker batch.Batch, end batch.Offset) {
 	ps.TxnStaged.Add(marker, 0)
 	if s := ps.byID[marker.ProducerID()]; s != nil {
 		s.abandonSplit(end)
@@ -150,7 +150,7 @@ func (ps *Window) EndStaged(marker batch.Batch, end batch.Offset) {
 
 // OpenTransactions returns the first offsets of the open transactions in the partition log, in
 // ascending order.
-func (ps *Window) OpenTransactions() []batch.Offset {
+func (ps *State) OpenTransactions() []batch.Offset {
 	var open []batch.Offset
 	for _, s := range ps.byID {
 		if s.txn.open {

@@ -125,14 +125,14 @@ func (h *TxnStaged) Unreleased() iter.Seq2[batch.ProducerID, batch.Offset] {
 
 // AddPending adds to the record count of an open transaction. Recovery needs it, because batch
 // headers lack that count.
-func (h *TxnStaged) AddWaiting(id batch.ProducerID, pending int64) { h.count(h.byID[id], pending) }
+func (h *TxnStaged) AddPending(id batch.ProducerID, pending int64) { h.count(h.byID[id], pending) }
 
 // Pending returns the number of records that become pending if all open transactions commit.
-func (h *TxnStaged) Waiting() int64 { return h.pending }
+func (h *TxnStaged) Pending() int64 { return h.pending }
 
 // AddIDs remembers the hashes of the schedule IDs that a transaction's latest batch schedules or
 // cancels.
-func (h *TxnStaged) Name(id batch.ProducerID, hashes []uint64) {
+func (h *TxnStaged) AddIDs(id batch.ProducerID, hashes []uint64) {
 	t := h.byID[id]
 	if t == nil || t.anyID || len(hashes) == 0 {
 		return
