@@ -266,7 +266,7 @@ func TestIndexInterval(t *testing.T) {
 		}
 		n.idle()
 		before := n.part().Stats().Log.Segments
-		if err := partition.NewProbe(n.part()).Log(progress.Visible).Roll(); err != nil {
+		if err := partition.NewProbe(n.part()).Log(progress.PartitionLog).Roll(); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.part().Checkpoint(nil); err != nil {

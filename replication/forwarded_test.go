@@ -228,10 +228,10 @@ func TestMessageIDsFromBeforeAcceptedHeadersCount(t *testing.T) {
 	old := n.withIDs("a", "b")
 	old.SetAttributes(old.Attributes() | batch.AttrMessageIDs)
 	old.SealCRC()
-	if _, _, err := partition.NewProbe(n.part()).Log(progress.Visible).Append(old, 1); err != nil {
+	if _, _, err := partition.NewProbe(n.part()).Log(progress.PartitionLog).Append(old, 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := partition.NewProbe(n.part()).Log(progress.Visible).Flush(); err != nil {
+	if _, err := partition.NewProbe(n.part()).Log(progress.PartitionLog).Flush(); err != nil {
 		t.Fatal(err)
 	}
 	n.loseIndex()

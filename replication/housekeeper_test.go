@@ -124,7 +124,7 @@ func TestHousekeepingClosesHandles(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := n.part()
-	logs := []*log.Log{partition.NewProbe(p).Log(progress.Visible), partition.NewProbe(p).Log(progress.Staging)}
+	logs := []*log.Log{partition.NewProbe(p).Log(progress.PartitionLog), partition.NewProbe(p).Log(progress.Staging)}
 	for _, l := range logs {
 		if _, err := l.Read(nil, log.ReadRequest{Bound: l.End(), MaxBytes: 1 << 30}); err != nil {
 			t.Fatal(err)

@@ -48,7 +48,7 @@ func TestIDsThatAreCopiedBeforeTheirLongerTime(t *testing.T) {
 	c.must(err)
 	n.advance(2 * time.Hour)
 	c.catchUp()
-	if start := partition.NewProbe(f.part()).Log(progress.Visible).Start(); start != 1 {
+	if start := partition.NewProbe(f.part()).Log(progress.PartitionLog).Start(); start != 1 {
 		t.Fatalf("the follower's log starts at %d, so there was no snapshot transfer", start)
 	}
 	c.syncMetadata()

@@ -185,7 +185,7 @@ func TestAFollowerForgetsWhatWasCut(t *testing.T) {
 	raw := slices.Clone(b)
 	raw.SetLeaderEpoch(c.leader.part().LeaderEpoch())
 	r := f.part().Replica()
-	c.must(errors.Join(r.Append(progress.Visible, raw, 0), r.Cut(group.Ends{})))
+	c.must(errors.Join(r.Append(progress.PartitionLog, raw, 0), r.Cut(group.Ends{})))
 	c.leader.put(rec{value: "other"})
 	c.transferTo(f)
 	f.append(b)
@@ -286,7 +286,7 @@ func TestADeliveryThatAgedOutIsNotRepeatedByAFollower(t *testing.T) {
 		n.idle()
 		c.catchUp()
 		c.must(f.CheckpointAll())
-		if start := partition.NewProbe(f.part()).Log(progress.Visible).Start(); start != 1 {
+		if start := partition.NewProbe(f.part()).Log(progress.PartitionLog).Start(); start != 1 {
 			t.Fatalf("isolated %v: the follower's log starts at %d", isIsolated, start)
 		}
 		c.powerCut(f)

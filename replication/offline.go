@@ -102,7 +102,7 @@ func (m *Manager) openLogs() []*log.Log {
 		all = append(all, m.broker.RaftLogs()...)
 	}
 	for _, p := range m.partitions() {
-		all = append(all, p.Replica().Log(progress.Visible), p.Replica().Log(progress.Staging))
+		all = append(all, p.Replica().Log(progress.PartitionLog), p.Replica().Log(progress.Staging))
 	}
 	return slices.DeleteFunc(all, func(l *log.Log) bool { return l == nil })
 }

@@ -282,7 +282,7 @@ func TestANameIsToldOfAPartitionThatIsOffline(t *testing.T) {
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	takeOffline(n.at(0))
 	for _, sent := range [][]string{{cancel}, {scheduleID, inAMinute}, {messageID}} {
-		warnings := n.sendAcked(1, "new", sent...).Notes
+		warnings := n.sendAcked(1, "new", sent...).Warnings
 		if len(warnings) != 1 || !strings.Contains(warnings[0], "partition 0 of the topic is offline") {
 			t.Errorf("%s has the warnings %q", sent, warnings)
 		}

@@ -152,12 +152,12 @@ func TestANameHoldsInItsTopic(t *testing.T) {
 	n.idle()
 	n.wantAll("other", "third")
 	n.sendAcked(2, "fourth", inAMinute, scheduleID)
-	if r := n.sendAcked(0, "", cancel); len(r.Notes) != 0 {
-		t.Errorf("a successful cancellation has warnings: %q", r.Notes)
+	if r := n.sendAcked(0, "", cancel); len(r.Warnings) != 0 {
+		t.Errorf("a successful cancellation has warnings: %q", r.Warnings)
 	}
 	const idle = `no pending record with ID "reminder-7"`
-	if r := n.sendAcked(0, "", cancel); len(r.Notes) != 1 || !strings.Contains(r.Notes[0], idle) {
-		t.Errorf("a cancel of nothing: %q", r.Notes)
+	if r := n.sendAcked(0, "", cancel); len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], idle) {
+		t.Errorf("a cancel of nothing: %q", r.Warnings)
 	}
 	n.clock.Advance(time.Minute)
 	n.idle()
@@ -400,7 +400,7 @@ func TestATxnStagedBatchHasItsNotes(t *testing.T) {
 	n := startNode(t)
 	ack := n.inTxn(n.txnWithHeaders(5, 0, headers("chronos-deliver-after", "1h", batch.HeaderScheduleDelay, "1s")))
 	n.idle()
-	if r, err := ack.Result(); err != nil || len(r.Notes) != 1 {
-		t.Errorf("warnings %q, error %v", r.Notes, err)
+	if r, err := ack.Result(); err != nil || len(r.Warnings) != 1 {
+		t.Errorf("warnings %q, error %v", r.Warnings, err)
 	}
 }

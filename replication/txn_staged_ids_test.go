@@ -110,7 +110,7 @@ func TestACancelInATransactionSaysThatNothingWaits(t *testing.T) {
 	n.stageInTxn(1, 0, batch.HeaderScheduleID, "there", batch.HeaderScheduleDelay, "1m")
 	n.stageInTxn(0, 0, batch.HeaderScheduleID, "here", batch.HeaderScheduleDelay, "1m")
 	for i, id := range []string{"reminder-7", "there", "here", "nobody"} {
-		warnings := n.stageInTxn(0, batch.Sequence(i+1), batch.HeaderScheduleCancel, id).Notes
+		warnings := n.stageInTxn(0, batch.Sequence(i+1), batch.HeaderScheduleCancel, id).Warnings
 		if (len(warnings) > 0) != (id == "nobody") {
 			t.Errorf("the cancellation of %s has the warnings %q", id, warnings)
 		}
@@ -121,7 +121,7 @@ func TestACancelInATransactionSaysThatNothingWaits(t *testing.T) {
 func (n *node) flushBoth(index int32) error {
 	probe := partition.NewProbe(n.at(index))
 	if n.at(index).Schedule() == nil {
-		return probe.Flush(progress.Visible)
+		return probe.Flush(progress.PartitionLog)
 	}
-	return errors.Join(probe.Flush(progress.Visible), probe.Flush(progress.Staging))
+	return errors.Join(probe.Flush(progress.PartitionLog), probe.Flush(progress.Staging))
 }

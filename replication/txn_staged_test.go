@@ -234,7 +234,7 @@ func TestAMarkerThatNobodyRepeats(t *testing.T) {
 	n.inTxn(n.txn(5, 0, 0, rec{"aborted", at(1000)}))
 	n.idle()
 	n.end(5, 1, false)
-	n.flushOne(progress.Visible)
+	n.flushOne(progress.PartitionLog)
 	n.powerCut()
 	n.inTxn(n.txn(5, 1, 0, rec{"committed", at(1000)}))
 	n.idle()
@@ -323,7 +323,7 @@ func TestACommitOnAFullDisk(t *testing.T) {
 // the producer's next transaction must not begin, because its batches would share the old
 // transaction's outcome.
 func TestHalfAMarker(t *testing.T) {
-	for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
+	for _, kind := range []progress.LogKind{progress.PartitionLog, progress.Staging} {
 		n := startNode(t)
 		n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
 		n.inTxn(n.txn(5, 0, 1, rec{value: "plain"}))
@@ -350,7 +350,7 @@ func TestHalfAMarker(t *testing.T) {
 // TestHalfAMarkerThatRaisesTheEpoch checks that the marker in one log does not fence its own retry,
 // and that the next transaction has its own outcome.
 func TestHalfAMarkerThatRaisesTheEpoch(t *testing.T) {
-	for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
+	for _, kind := range []progress.LogKind{progress.PartitionLog, progress.Staging} {
 		for commit, want := range map[bool][]string{true: {"plain", "soon", "second"}, false: {"second"}} {
 			t.Run(fmt.Sprintf("log %d, commit %v", kind, commit), func(t *testing.T) {
 				n := startNode(t)
@@ -387,7 +387,7 @@ func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 	n.idle()
 	n.end(5, 0, true)
 	again := n.end(5, 0, true)
-	n.flushOne(progress.Visible)
+	n.flushOne(progress.PartitionLog)
 	if again.IsDone() {
 		t.Fatal("the marker is acknowledged, but a power cut would undo the commit")
 	}

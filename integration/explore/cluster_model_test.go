@@ -112,7 +112,7 @@ func (c *cluster) checkBytes(n *machine) error {
 		if c.checked[i] == nil {
 			c.checked[i] = map[batch.Offset]uint32{}
 		}
-		l := partition.NewProbe(p).Log(progress.Visible)
+		l := partition.NewProbe(p).Log(progress.PartitionLog)
 		err = l.Batches(max(l.Start(), l.GapsBelow()), p.HighWatermark(), func(b batch.Batch) error {
 			sum := crc32.ChecksumIEEE(b)
 			if was, ok := c.checked[i][b.BaseOffset()]; ok && was != sum {

@@ -351,14 +351,14 @@ func (p *produceReply) setResult(a indexedAck) {
 	out.BaseOffset = int64(result.BaseOffset)
 	out.LogAppendTime = int64(result.LogAppendTime)
 	out.LogStartOffset = int64(result.LogStart)
-	if len(result.Notes) > 0 {
+	if len(result.Warnings) > 0 {
 		topic := &p.response.Topics[a.responseIndex.topic]
 		about := aboutPartition(topic.Topic, topic.TopicID, out.Partition)
-		for _, note := range result.Notes {
+		for _, note := range result.Warnings {
 			p.call.notice(about, clientlog.None, note)
 		}
 		// The error code stays 0, so clients that show a message only with an error ignore this one.
-		text := strings.Join(result.Notes, "; ")
+		text := strings.Join(result.Warnings, "; ")
 		out.ErrorMessage = &text
 	}
 }

@@ -96,7 +96,7 @@ func (c *metadataMember) Follow() error { return nil }
 
 // Log implements raftgroup.Replica.
 func (c *metadataMember) Log(kind progress.LogKind) *log.Log {
-	if kind != progress.Visible {
+	if kind != progress.PartitionLog {
 		return nil
 	}
 	return c.store.Log()
@@ -104,14 +104,14 @@ func (c *metadataMember) Log(kind progress.LogKind) *log.Log {
 
 // Position implements raftgroup.Replica.
 func (c *metadataMember) Position() group.Position {
-	return group.Position{Ends: group.Ends{progress.Visible: c.store.Log().End()}}
+	return group.Position{Ends: group.Ends{progress.PartitionLog: c.store.Log().End()}}
 }
 
 // Append implements raftgroup.Replica.
 func (c *metadataMember) Append(
 	kind progress.LogKind, batches []byte, gapsBelow batch.Offset,
 ) error {
-	if kind != progress.Visible {
+	if kind != progress.PartitionLog {
 		return fmt.Errorf("%w: the metadata has no staging log", log.ErrBadBatch)
 	}
 	_, err := c.store.Log().AppendAsFollower(batches, gapsBelow)
@@ -120,7 +120,7 @@ func (c *metadataMember) Append(
 
 // Cut implements raftgroup.Replica.
 func (c *metadataMember) Cut(to group.Ends) error {
-	return c.store.Log().Truncate(to[progress.Visible])
+	return c.store.Log().Truncate(to[progress.PartitionLog])
 }
 
 // AddToCommit implements raftgroup.Replica. It syncs the log directly instead of through the commit
@@ -144,22 +144,24 @@ func (c *metadataMember) Enlist() {
 // Commit implements raftgroup.Replica.
 func (c *metadataMember) Commit(at group.Position) error {
 	defer c.onImage()
-	c.committed.Store(int64(at.Ends[progress.Visible]))
-	return c.store.Commit(at.Ends[progress.Visible], c.onApplied)
+	c.committed.Store(int64(at.Ends[progress.PartitionLog]))
+	return c.store.Commit(at.Ends[progress.PartitionLog], c.onApplied)
 }
 
 // Proven implements raftgroup.Replica.
-func (c *metadataMember) Proven() group.Ends { return group.Ends{progress.Visible: c.store.End()} }
+func (c *metadataMember) Proven() group.Ends {
+	return group.Ends{progress.PartitionLog: c.store.End()}
+}
 
 // Snapshot implements raftgroup.Replica.
 func (c *metadataMember) Snapshot() (s group.Snapshot, err error) {
-	s.Ends[progress.Visible], s.Data, err = c.store.Snapshot()
+	s.Ends[progress.PartitionLog], s.Data, err = c.store.Snapshot()
 	return s, err
 }
 
 // Reset implements raftgroup.Replica.
 func (c *metadataMember) Reset(kind progress.LogKind, start batch.Offset) error {
-	if kind != progress.Visible {
+	if kind != progress.PartitionLog {
 		return fmt.Errorf("%w: the metadata has no staging log", log.ErrBadBatch)
 	}
 	return c.store.Reset(start)

@@ -289,7 +289,7 @@ func (s *stuckGroup) plan() GroupRecovery {
 	for id, name := range s.names {
 		h := s.tails[g.Source][id]
 		g.Partitions = append(g.Partitions, PartitionRecovery{
-			Topic: name.Topic, Index: name.Index, End: int64(h.Newest[progress.Visible].End),
+			Topic: name.Topic, Index: name.Index, End: int64(h.Newest[progress.PartitionLog].End),
 			StagingEnd: int64(h.Newest[progress.Staging].End), IsOffline: h.IsOffline,
 			DiscardedOn: discardedOn[id],
 		})

@@ -171,7 +171,7 @@ func (b *Broker) inventory() (*inventory, error) {
 		inv.HighestTerm = max(inv.HighestTerm, inv.Groups[id].Term)
 	})
 	return inv, b.withGroup(metadata.MetadataGroup, func(g *group.Group) error {
-		image, err := b.store.Preview(g.Holdings()[metadataLogID].Newest[progress.Visible].End)
+		image, err := b.store.Preview(g.Holdings()[metadataLogID].Newest[progress.PartitionLog].End)
 		if err != nil {
 			return err
 		}
@@ -229,7 +229,7 @@ func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 // appendDecision appends the recovery's proposal after the commands that Raft entries cover. The
 // proposal takes effect only when the forced snapshot is durable. Until then, a retry truncates it.
 func (b *Broker) appendDecision(d *decision, after group.Ends) error {
-	image, err := b.store.Preview(after[progress.Visible])
+	image, err := b.store.Preview(after[progress.PartitionLog])
 	if err != nil {
 		return err
 	}

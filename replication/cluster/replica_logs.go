@@ -43,7 +43,7 @@ func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 	add(raftLogID, r.Group().OwnLog())
 	for _, number := range r.host.Partitions() {
 		if replica := r.host.Replica(number); replica != nil {
-			add(logID{Partition: number, Kind: progress.Visible}, replica.Log(progress.Visible))
+			add(logID{Partition: number, Kind: progress.PartitionLog}, replica.Log(progress.PartitionLog))
 			add(logID{Partition: number, Kind: progress.Staging}, replica.Log(progress.Staging))
 		}
 	}
@@ -56,7 +56,7 @@ func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 		dir := closed[number].dir
 		staging := fs.PathJoin(dir, datadir.Staging)
 		all = append(all,
-			replicaLog{log.StoredIn(fs, dir), logID{number, progress.Visible, false}, nil},
+			replicaLog{log.StoredIn(fs, dir), logID{number, progress.PartitionLog, false}, nil},
 			replicaLog{log.StoredIn(fs, staging), logID{number, progress.Staging, false}, nil})
 	}
 	return all

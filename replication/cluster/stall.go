@@ -135,7 +135,8 @@ func (b *Broker) addLeaderState(state *MemberState, s *group.Status) {
 func (b *Member) cannotAppend() bool {
 	refuses := func(l *log.Log) bool { return l != nil && l.CannotAppend() }
 	return slices.ContainsFunc(b.all(), func(p *partition.Partition) bool {
-		return refuses(p.Replica().Log(progress.Visible)) || refuses(p.Replica().Log(progress.Staging))
+		return refuses(p.Replica().Log(progress.PartitionLog)) ||
+			refuses(p.Replica().Log(progress.Staging))
 	})
 }
 

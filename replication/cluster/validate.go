@@ -186,5 +186,5 @@ func validRef(at staging.Elsewhere) error {
 // checkPosition validates the bounds of a partition, such as its log start offset, in a Raft entry
 // or snapshot from a peer.
 func checkPosition(at group.Position) error {
-	return bounds.Check([]byte(at.Bounds), at.Ends[progress.Visible], at.Ends[progress.Staging])
+	return bounds.Check([]byte(at.Bounds), at.Ends[progress.PartitionLog], at.Ends[progress.Staging])
 }

@@ -29,7 +29,7 @@ func (e Ends) Covers(o Ends) bool { return e[0] >= o[0] && e[1] >= o[1] }
 
 // kinds lists a partition's logs in replication order. The staging log comes first, because a
 // scheduled record is staged before it is delivered to the partition log.
-var kinds = [2]progress.LogKind{progress.Staging, progress.Visible}
+var kinds = [2]progress.LogKind{progress.Staging, progress.PartitionLog}
 
 // Position is the replicated state of one partition as of a mark.
 type Position struct {

@@ -190,7 +190,8 @@ func (g *Group) deltasOf(partitions []PartitionID) []partitionDelta {
 			continue
 		}
 		before, now := g.marks.newest[id], r.Position()
-		if mutant.On(mutant.PairTorn) && now.Ends[progress.Visible] > before.Ends[progress.Visible] {
+		if mutant.On(mutant.PairTorn) &&
+			now.Ends[progress.PartitionLog] > before.Ends[progress.PartitionLog] {
 			now.Ends[progress.Staging] = before.Ends[progress.Staging]
 			g.Grown(id, 0)
 		}

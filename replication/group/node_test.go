@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	partitionLog = progress.Visible
+	partitionLog = progress.PartitionLog
 	staging      = progress.Staging
 
 	partitionCount = 2

@@ -112,7 +112,7 @@ func (v *partitionVerification) readProducers() {
 	v.known = [2]map[batch.Offset]knownBatch{{}, {}}
 	for _, p := range s.Producers {
 		for _, b := range p.Batches {
-			kind := progress.Visible
+			kind := progress.PartitionLog
 			if b.Staged {
 				kind = progress.Staging
 			}
@@ -156,7 +156,7 @@ func (v *partitionVerification) checkProducer(kind progress.LogKind, b log.Batch
 
 // checkContent decodes the data that the server has added to a batch.
 func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchAt) error {
-	if kind == progress.Visible {
+	if kind == progress.PartitionLog {
 		if b.Batch.HasMessageIDs() {
 			return validator.EachStoredID(b.Batch, func([]byte) error { return nil })
 		}

@@ -56,7 +56,7 @@ func (p *Partition) Append(
 ) (*progress.Ack, error) {
 	// Validate the batch and choose its log.
 	st := appendState{
-		kind: progress.Visible, epoch: p.LeaderEpoch(), options: &o, cfg: p.config.Load(),
+		kind: progress.PartitionLog, epoch: p.LeaderEpoch(), options: &o, cfg: p.config.Load(),
 	}
 	if err := p.checkLeader(st.epoch); err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (p *Partition) passGateLocked(b batch.Batch, st *appendState, gate *produce
 	isOpen := gate.IsOpen(st.kind, p.watermarksLocked()) || mutant.On(mutant.NoGate)
 	if st.mixed && b.ProducerID() < 0 {
 		// Both parts of the batch share one group commit, so the gate must be open for both logs.
-		isOpen = isOpen && gate.IsOpen(progress.Visible, p.watermarksLocked())
+		isOpen = isOpen && gate.IsOpen(progress.PartitionLog, p.watermarksLocked())
 	}
 	switch {
 	case !isOpen:
@@ -252,7 +252,7 @@ func (p *Partition) appendNewLocked(b batch.Batch, st *appendState, gate *produc
 // append times increase with offsets.
 func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err error) {
 	w.now, st.clockEpoch = p.node.Clock.Stamp()
-	if st.kind == progress.Visible {
+	if st.kind == progress.PartitionLog {
 		if st.cfg.LogAppendTime {
 			b.SetLogAppendTime(w.now)
 		}
@@ -291,7 +291,7 @@ func (p *Partition) trackProducerLocked(
 		First: b.BaseSequence(), Last: b.LastSequence(),
 		Kind: st.kind, Base: w.base, End: w.end, AppendMs: -1, IsSplit: w.stored.IsParted(),
 	}
-	if st.kind == progress.Visible && st.cfg.LogAppendTime {
+	if st.kind == progress.PartitionLog && st.cfg.LogAppendTime {
 		e.AppendMs = w.stored.MaxTimestamp()
 	}
 	dueNow := w.info.DueNow > 0
@@ -315,8 +315,8 @@ func (p *Partition) trackProducerLocked(
 // result has the acks that can be completed at once.
 func (p *Partition) queueBatchAckLocked(
 	ack *progress.Ack, kind progress.LogKind, w *written,
-) (reached []progress.Waiting) {
-	waiting := progress.Waiting{Need: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
+) (reached []progress.QueuedAck) {
+	waiting := progress.QueuedAck{Need: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
 	switch {
 	case w.info.Elsewhere:
 		p.queuePropagationLocked(w.stored, w.base, waiting)
@@ -389,13 +389,13 @@ func (p *Partition) replayedAckLocked(e *producers.Entry) *progress.Ack {
 	switch end := p.log.End(); {
 	case len(p.mu.unpropagated) > 0:
 		// A full disk prevented the propagation to other partitions at startup.
-		p.queueAfterPropagationLocked(progress.Staging, progress.Waiting{
+		p.queueAfterPropagationLocked(progress.Staging, progress.QueuedAck{
 			Need: e.End, DueNow: true, Ack: ack,
 		})
 	case e.End > p.mu.nowDone:
-		p.mu.nowAcks.Push(progress.Waiting{Need: e.End, Ack: ack})
+		p.mu.nowAcks.Push(progress.QueuedAck{Need: e.End, Ack: ack})
 	case end > p.HighWatermark(): // The delivery may not be committed yet.
-		p.mu.acks[progress.Visible].Push(progress.Waiting{Need: end, Ack: ack})
+		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: end, Ack: ack})
 	default:
 		return nil
 	}

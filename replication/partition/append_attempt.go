@@ -18,11 +18,11 @@ type attempt struct {
 	err  error
 	next unlockedStep
 
-	kind       progress.LogKind   // for stepAnnounce: the log that grew
-	reached    []progress.Waiting // for stepAnnounce: the acks that can be completed at once
-	moved      <-chan struct{}    // for stepAwaitWatermark: closed when a watermark moves
-	ids        *dedup.Question    // for stepLookUpIDs: the message IDs to look up
-	stagedBase batch.Offset       // for stepBuildPlainPart: the offset of the batch's staged part
+	kind       progress.LogKind     // for stepAnnounce: the log that grew
+	reached    []progress.QueuedAck // for stepAnnounce: the acks that can be completed at once
+	moved      <-chan struct{}      // for stepAwaitWatermark: closed when a watermark moves
+	ids        *dedup.Question      // for stepLookUpIDs: the message IDs to look up
+	stagedBase batch.Offset         // for stepBuildPlainPart: the offset of the batch's staged part
 }
 
 // unlockedStep is the work that follows an attempt, and that must run without Partition.mu.

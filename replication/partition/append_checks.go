@@ -144,7 +144,7 @@ func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, st *appendSt
 // prepare does the work that needs no lock. It converts a plain batch to its stored form, or
 // creates the staging log for a batch that needs it.
 func (p *Partition) prepare(b batch.Batch, st *appendState) (batch.Batch, error) {
-	if st.kind == progress.Visible {
+	if st.kind == progress.PartitionLog {
 		return p.node.Validator.Convert(b, st.cfg, st.messageIDs != nil, &st.limits)
 	}
 	_, err := p.ensureStaging()
@@ -154,7 +154,7 @@ func (p *Partition) prepare(b batch.Batch, st *appendState) (batch.Batch, error)
 // result builds the produce response for an appended batch, including any warnings.
 func (st *appendState) result(e *producers.Entry, logStart batch.Offset) progress.AppendResult {
 	r := e.Result(logStart)
-	r.Notes = st.warnings()
+	r.Warnings = st.warnings()
 	return r
 }
 
@@ -197,7 +197,7 @@ func (st *appendState) warnings() (warnings []string) {
 func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int64, err error) {
 	s := p.staging.Load().schedule
 	pending, to := s.Waiting()
-	pending += p.mu.unapplied.Followed(to) + p.mu.producerState.TxnStaged.Pending()
+	pending += p.mu.unapplied.Advance(to) + p.mu.producerState.TxnStaged.Pending()
 	more := info.Waits()
 	if !s.IsPaused() {
 		more -= int64(info.DueNow)
@@ -288,7 +288,7 @@ func (o *Origin) gate(p *Partition, epoch batch.LeaderEpoch) *producers.Gate {
 		if len(o.gates) >= originGatesMax {
 			for other, state := range o.gates {
 				m := other.watermarks()
-				isOpen := state.IsOpen(progress.Visible, m) && state.IsOpen(progress.Staging, m)
+				isOpen := state.IsOpen(progress.PartitionLog, m) && state.IsOpen(progress.Staging, m)
 				if other.closed.Load() || other.checkLeader(state.epoch) != nil || isOpen {
 					delete(o.gates, other)
 				}

@@ -58,7 +58,7 @@ type localAppend struct {
 	// The before hook sets staged if it has appended to the staging log. reached then has the acks
 	// that this append completed.
 	staged  bool
-	reached []progress.Waiting
+	reached []progress.QueuedAck
 }
 
 // notify requests the commit of the hook's append to the staging log. It is called without mu, even
@@ -96,19 +96,19 @@ func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, e
 	ack := progress.NewAck(progress.AppendResult{
 		BaseOffset: base, LogAppendTime: -1, LogStart: p.LogStart(),
 	})
-	kind, w := progress.Visible, progress.Waiting{Need: end, Ack: ack}
+	kind, w := progress.PartitionLog, progress.QueuedAck{Need: end, Ack: ack}
 	// A transaction marker also waits for the staging log and for propagation, because the released
 	// records may replace records in other partitions. That includes a retried marker, which releases
 	// nothing itself: the writes of the first attempt may still be uncommitted.
 	staged, unpropagated := p.endsLocked()[progress.Staging], len(p.mu.unpropagated) > 0
 	if b.IsControl() && (unpropagated || int64(staged) > p.hw[progress.Staging].Load()) {
-		kind, w = progress.Staging, progress.Waiting{Need: staged, Next: end, Ack: ack}
+		kind, w = progress.Staging, progress.QueuedAck{Need: staged, Next: end, Ack: ack}
 	}
 	reached := p.queueAfterPropagationLocked(kind, w)
-	reached = append(reached, p.appendedLocked(progress.Visible, len(b), end)...)
+	reached = append(reached, p.appendedLocked(progress.PartitionLog, len(b), end)...)
 	p.mu.Unlock()
 
-	p.notifyAppended(progress.Visible, reached)
+	p.notifyAppended(progress.PartitionLog, reached)
 	a.notify(p)
 	return ack, nil
 }
@@ -121,7 +121,7 @@ type sink struct{ p *Partition }
 // second delivery. allowed runs under mu. Cancellations are appended under mu too, so allowed sees
 // every earlier cancellation.
 func (s sink) Deliver(b batch.Batch, allowed func() bool) (batch.Offset, error) {
-	return s.append(progress.Visible, b, allowed, nil)
+	return s.append(progress.PartitionLog, b, allowed, nil)
 }
 
 // Command appends a command of the schedule to the staging log.
@@ -143,7 +143,7 @@ func (s sink) append(
 			return 0, p.appendError(err)
 		}
 	}
-	if p.isReplica() && !p.node.Manual && kind == progress.Visible {
+	if p.isReplica() && !p.node.Manual && kind == progress.PartitionLog {
 		_ = p.group.AwaitRoom(context.Background()) // returns at the latest when the leadership ends
 	}
 	p.mu.Lock()
@@ -163,7 +163,7 @@ func (s sink) append(
 	if onAppended != nil {
 		onAppended(base, end)
 	}
-	if kind == progress.Visible {
+	if kind == progress.PartitionLog {
 		p.mu.lastDeliveryMs = max(p.mu.lastDeliveryMs, b.MaxTimestamp())
 	}
 	reached := p.appendedLocked(kind, len(b), end)

@@ -69,7 +69,7 @@ func (p *Partition) completeSplitLocked(
 	b batch.Batch, st *appendState, e *producers.Entry,
 ) attempt {
 	gate := p.mu.producerState.Gate(b.ProducerID())
-	if !gate.IsOpen(progress.Visible, p.watermarksLocked()) {
+	if !gate.IsOpen(progress.PartitionLog, p.watermarksLocked()) {
 		return p.blockedLocked()
 	}
 	return p.appendPlainLocked(b, st, e, gate)
@@ -92,7 +92,7 @@ func (p *Partition) appendPlainPart(
 		switch err := p.checkWritableInLocked(st.epoch); {
 		case err != nil:
 			a = attempt{err: err}
-		case !waitsFor.IsOpen(progress.Visible, p.watermarksLocked()):
+		case !waitsFor.IsOpen(progress.PartitionLog, p.watermarksLocked()):
 			a = p.blockedLocked()
 		default:
 			a = p.appendPlainLocked(b, st, &st.split.entry, gate)
@@ -111,7 +111,7 @@ func (p *Partition) appendPlainLocked(
 		return attempt{next: stepBuildPlainPart, stagedBase: e.Base}
 	}
 	part := appendState{
-		kind: progress.Visible, options: st.options, cfg: st.cfg, messageIDs: st.split.ids,
+		kind: progress.PartitionLog, options: st.options, cfg: st.cfg, messageIDs: st.split.ids,
 		limits: validator.LimitsOfAccepted(st.limits),
 	}
 	stored, staged := st.split.plain, e.End
@@ -128,7 +128,7 @@ func (p *Partition) appendPlainLocked(
 		}
 	}
 	now := clock.ToMs(p.node.Clock.Now())
-	if part.kind == progress.Visible && st.cfg.LogAppendTime {
+	if part.kind == progress.PartitionLog && st.cfg.LogAppendTime {
 		stored.SetLogAppendTime(now)
 	}
 	base, end, err := p.logOf(part.kind).Append(stored, p.LeaderEpoch())
@@ -138,13 +138,13 @@ func (p *Partition) appendPlainLocked(
 	if part.messageIDs != nil {
 		p.trackMessageIDsLocked(part.messageIDs.New(), part.kind, base, end, part.checkedAt)
 	}
-	w := progress.Waiting{Need: end}
+	w := progress.QueuedAck{Need: end}
 	if part.kind == progress.Staging {
 		e.IsSplit = false
 	} else {
 		e.CompleteSplit(stored)
 		if int64(staged) > p.hw[progress.Staging].Load() || len(p.mu.unpropagated) > 0 {
-			w = progress.Waiting{Need: staged, Next: end}
+			w = progress.QueuedAck{Need: staged, Next: end}
 		}
 	}
 	e.Ack = progress.NewAck(st.result(e, p.LogStart()))
@@ -176,7 +176,7 @@ func (p *Partition) dropDuplicatesLocked(
 	if !dropped.IsParted() {
 		return dropped, nil
 	}
-	part.kind = progress.Visible
+	part.kind = progress.PartitionLog
 	defer p.node.Validator.Inflate(plain, part.limits)()
 	return staging.Plain(plain, dropped, validator.StoredBytesMax)
 }
@@ -198,7 +198,7 @@ func (p *Partition) buildPlainPart(
 	}
 	// The batch was accepted with its staged part, so the size limits must not reject it now.
 	part := appendState{
-		kind: progress.Visible, cfg: st.cfg, limits: validator.LimitsOfAccepted(st.limits),
+		kind: progress.PartitionLog, cfg: st.cfg, limits: validator.LimitsOfAccepted(st.limits),
 	}
 	if st.messageIDs != nil && !b.IsTransactional() {
 		if _, part.messageIDs, err = p.scanRecords(plain, &part); err != nil {

@@ -120,7 +120,7 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 	if err := p.node.FS.WriteFileAtomic(p.snapshotPath(), data); err != nil {
 		return fmt.Errorf("write producer snapshot in %s: %w", p.dir, err)
 	}
-	if err := p.log.CheckpointTo(at.Ends[progress.Visible]); err != nil {
+	if err := p.log.CheckpointTo(at.Ends[progress.PartitionLog]); err != nil {
 		return err
 	}
 	if s != nil {
@@ -156,7 +156,7 @@ func (p *Partition) takeSnapshot() (at producers.SnapshotInfo, data []byte) {
 		return at, nil
 	}
 	p.ids.Seal(dedup.Ends(at.Ends))
-	at.IDsFrom, at.AppendTimes = p.mu.idsFrom, p.sampleAppendTimeLocked(at.Ends[progress.Visible])
+	at.IDsFrom, at.AppendTimes = p.mu.idsFrom, p.sampleAppendTimeLocked(at.Ends[progress.PartitionLog])
 	at.AbortedEnd = p.aborted.Load().End()
 	at.TxnStagedFrom = min(p.mu.producerState.TxnStaged.From(), p.resumeOffsetLocked())
 	return at, producers.EncodeSnapshot(p.mu.producerState, at)

@@ -31,7 +31,7 @@ func (p *Partition) Close() error {
 		keep("schedule", s.schedule.Close())
 	}
 	keep("checkpoint", p.checkpointLogs(nil))
-	p.onFlushed(progress.Visible, p.log.FlushedEnd())
+	p.onFlushed(progress.PartitionLog, p.log.FlushedEnd())
 	if s != nil {
 		p.onFlushed(progress.Staging, s.log.FlushedEnd())
 	}
@@ -78,8 +78,8 @@ func (p *Partition) fail(err error) {
 // failWaiting completes all outstanding acks with err, and wakes the waiting fetches.
 func (p *Partition) failWaiting(err error) {
 	p.mu.Lock()
-	var all []progress.Waiting
-	all = p.mu.acks[progress.Visible].PopAll(all)
+	var all []progress.QueuedAck
+	all = p.mu.acks[progress.PartitionLog].PopAll(all)
 	all = p.mu.acks[progress.Staging].PopAll(all)
 	all = p.mu.nowAcks.PopAll(all)
 	for i := range p.mu.unpropagated {

@@ -30,7 +30,7 @@ func (p *Partition) PlanCompaction() (plan log.CompactionPlan, due bool) {
 	}
 	// A delivery must be settled before it is removed, and only a durable delivery can be settled. See
 	// EnforceRetention.
-	bound := min(p.LastStable(), p.durableEnd(progress.Visible, p.log))
+	bound := min(p.LastStable(), p.durableEnd(progress.PartitionLog, p.log))
 	if !p.isLeader.Load() {
 		bound = min(bound, p.committedBounds().CompactableTo)
 	}
@@ -96,7 +96,7 @@ func (p *Partition) Compact(to batch.Offset, o CompactionRequest) (advanced bool
 	res, err := p.log.Compact(log.CompactionRequest{
 		To: to, Now: clock.ToMs(p.node.Clock.Now()), DeleteRetentionMs: keepMs,
 		ExpiredBy: p.node.Clock.NowFor(durationOfMs(keepMs)),
-		MapBytes:  o.MapBytes, Producers: p.lastRecords(progress.Visible), Aborted: aborted,
+		MapBytes:  o.MapBytes, Producers: p.lastRecords(progress.PartitionLog), Aborted: aborted,
 		Pace: p.throttled(o.Throttle),
 	})
 	if errors.Is(err, errCompactionEnded) {
@@ -128,7 +128,7 @@ func (p *Partition) beforeCompaction(to batch.Offset, quit <-chan struct{}) (boo
 	}
 	upTo := p.highWatermarks()
 	// The replica may have been reset since the compaction was planned, which zeroes its watermarks.
-	upTo[progress.Visible] = max(upTo[progress.Visible], to)
+	upTo[progress.PartitionLog] = max(upTo[progress.PartitionLog], to)
 	err := p.checkpointUpToOwned(quit, upTo)
 	return err == nil, ignoreNotCheckpointed(err)
 }

@@ -73,7 +73,7 @@ func (p *Partition) retentionPointOwned(c *metadata.TopicConfig, limit batch.Off
 	// Only durable deliveries may be settled. If a crash kept a settlement and lost its delivery, the
 	// record would be lost.
 	now := p.node.Clock.NowFor(durationOfMs(max(policy.Ms, 0)))
-	return p.log.RetentionPoint(policy, now, min(limit, p.durableEnd(progress.Visible, p.log)))
+	return p.log.RetentionPoint(policy, now, min(limit, p.durableEnd(progress.PartitionLog, p.log)))
 }
 
 // settleBelow prepares the removal of the partition log below to. It writes the settlements of the
@@ -117,7 +117,7 @@ func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) 
 		// producer state. Its retry would be accepted as new, and the next batch rejected as out of
 		// order.
 		p.mu.Lock()
-		covered := p.mu.checkpointedEnds[progress.Visible] >= to
+		covered := p.mu.checkpointedEnds[progress.PartitionLog] >= to
 		p.mu.Unlock()
 		if covered {
 			return nil
@@ -135,7 +135,7 @@ func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) 
 	}
 	upTo := p.highWatermarks()
 	// The watermarks of a replica that has been reset are zero.
-	upTo[progress.Visible] = max(upTo[progress.Visible], to)
+	upTo[progress.PartitionLog] = max(upTo[progress.PartitionLog], to)
 	return p.checkpointUpToOwned(quit, upTo)
 }
 
@@ -235,7 +235,8 @@ func (p *Partition) deleteOwned(ctx context.Context, before batch.Offset) error 
 	}
 	// Only durable deliveries can be settled, and in periodic fsync mode the high watermark is ahead
 	// of the disk.
-	if ok, err := p.awaitDurable(progress.Visible, p.log, batchEnd, ctx.Done()); !ok || err != nil {
+	if ok, err := p.awaitDurable(progress.PartitionLog, p.log, batchEnd, ctx.Done()); !ok ||
+		err != nil {
 		return p.deletionError(ctx, err)
 	}
 	settled, err := false, error(nil)

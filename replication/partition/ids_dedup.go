@@ -94,12 +94,12 @@ func (p *Partition) deduplicateLocked(id batch.ProducerID, st *appendState) (a a
 	if v.Stale {
 		return attempt{next: stepLookUpIDs, ids: st.messageIDs}, false
 	}
-	if int64(v.Originals[progress.Visible]) > p.hw[progress.Visible].Load() {
+	if int64(v.Originals[progress.PartitionLog]) > p.hw[progress.PartitionLog].Load() {
 		// Wait until the original is committed. The duplicate is recorded as dropped in the staging log.
 		// If a crash kept that entry and lost the original, the record would be lost.
 		return p.blockedLocked(), false
 	}
-	st.kind = progress.Visible
+	st.kind = progress.PartitionLog
 	if st.hasScheduleHeaders || st.txnStaged || v.Duplicates > 0 {
 		st.kind = progress.Staging
 	}
@@ -124,7 +124,7 @@ func (p *Partition) trackMessageIDsLocked(
 // is false if it has none.
 func (p *Partition) IDsIndexed() (end batch.Offset, ok bool) {
 	ends, ok := p.ids.Remembered()
-	return ends[progress.Visible], ok
+	return ends[progress.PartitionLog], ok
 }
 
 // SetIDsFlushed records that the index is durable up to end, a value that IDsIndexed returned
@@ -138,7 +138,7 @@ func (p *Partition) SetIDsFlushed(end batch.Offset) { p.idsFlushed.Store(int64(e
 // work.
 func (p *Partition) preserveIDs(to batch.Offset, quit <-chan struct{}) (bool, error) {
 	p.mu.Lock()
-	from, times := p.mu.idsFrom[progress.Visible], p.idTimesLocked()
+	from, times := p.mu.idsFrom[progress.PartitionLog], p.idTimesLocked()
 	p.mu.Unlock()
 	if from = max(from, times.expired()); from >= to {
 		return true, nil
@@ -155,7 +155,7 @@ func (p *Partition) preserveIDs(to batch.Offset, quit <-chan struct{}) (bool, er
 		return false, err
 	}
 	p.mu.Lock()
-	p.mu.idsFrom[progress.Visible] = max(p.mu.idsFrom[progress.Visible], to)
+	p.mu.idsFrom[progress.PartitionLog] = max(p.mu.idsFrom[progress.PartitionLog], to)
 	p.mu.Unlock()
 	return true, nil
 }

@@ -26,7 +26,7 @@ func (p *Partition) openIDs() (err error) {
 
 // endsWith returns the end offsets of the partition log and of stagingLog, which may be nil.
 func (p *Partition) endsWith(stagingLog *log.Log) dedup.Ends {
-	ends := dedup.Ends{progress.Visible: p.log.End()}
+	ends := dedup.Ends{progress.PartitionLog: p.log.End()}
 	if stagingLog != nil {
 		ends[progress.Staging] = stagingLog.End()
 	}
@@ -39,7 +39,7 @@ func (p *Partition) endsWith(stagingLog *log.Log) dedup.Ends {
 func (p *Partition) recoverIDs(
 	r *producers.Replay, stagingLog *log.Log, to dedup.Ends,
 ) (err error) {
-	const partitionLog, staged = progress.Visible, progress.Staging
+	const partitionLog, staged = progress.PartitionLog, progress.Staging
 	ends := p.endsWith(stagingLog)
 	known, kept := p.ids.Remembered()
 	ahead := kept && (known[partitionLog] > ends[partitionLog] || known[staged] > ends[staged])
@@ -139,7 +139,7 @@ func (l *idScanner) scanStaging(b batch.Batch) error {
 func (l *idScanner) scanPartitionLog(b batch.Batch) error {
 	appended := l.times.latest(b)
 	return validator.EachStoredID(b, func(id []byte) error {
-		return l.add(progress.Visible, b, id, appended)
+		return l.add(progress.PartitionLog, b, id, appended)
 	})
 }
 
@@ -174,7 +174,7 @@ func (t *idTimes) expired() batch.Offset { return t.appendTimes.Expired(t.expiry
 // sampleAppendTimeLocked records the log end offset together with the current time. recoverIDs uses
 // these samples to date message IDs.
 func (p *Partition) sampleAppendTimeLocked(end batch.Offset) dedup.Milestones {
-	if p.mu.idsFrom[progress.Visible] == producers.NoIDs {
+	if p.mu.idsFrom[progress.PartitionLog] == producers.NoIDs {
 		return nil
 	}
 	if !p.isLeader.Load() {

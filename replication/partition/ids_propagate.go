@@ -33,7 +33,7 @@ import (
 type unpropagated struct {
 	base         batch.Offset
 	propagations []staging.Tell
-	w            progress.Waiting // the batch's ack; after a restart, no producer waits for it
+	w            progress.QueuedAck // the batch's ack; after a restart, no producer waits for it
 }
 
 // resumeOffsetLocked returns the staging offset from which a restart or the next leader must resume
@@ -58,13 +58,13 @@ func (p *Partition) firstUnpropagatedLocked() batch.Offset {
 // queuePropagationLocked queues a staged batch for propagation, and holds its ack until that is
 // done.
 func (p *Partition) queuePropagationLocked(
-	stored batch.Batch, base batch.Offset, w progress.Waiting,
+	stored batch.Batch, base batch.Offset, w progress.QueuedAck,
 ) {
 	propagations, err := staging.TellsOf(slices.Clone(stored))
 	invariant.Check(err == nil, "cannot decode the batch that was just staged: %v", err)
 	if w.Ack == nil {
 		// The batch is acknowledged with its plain part, or with its transaction's marker.
-		w = progress.Waiting{Need: w.Need, Ack: progress.NewAck(progress.AppendResult{})}
+		w = progress.QueuedAck{Need: w.Need, Ack: progress.NewAck(progress.AppendResult{})}
 	}
 	p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
 		base: base, propagations: propagations, w: w,
@@ -132,8 +132,8 @@ func (p *Partition) propagateReady(quit <-chan struct{}) error {
 // queueAfterPropagationLocked queues an ack until the high watermark reaches it. An ack for the
 // staging log also waits until all earlier batches are propagated.
 func (p *Partition) queueAfterPropagationLocked(
-	kind progress.LogKind, w progress.Waiting,
-) []progress.Waiting {
+	kind progress.LogKind, w progress.QueuedAck,
+) []progress.QueuedAck {
 	if kind == progress.Staging && len(p.mu.unpropagated) > 0 {
 		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{base: w.Need, w: w})
 		return nil
@@ -152,7 +152,7 @@ func (p *Partition) awaitPropagated(ctx context.Context, end batch.Offset) error
 		return nil
 	}
 	ack := progress.NewAck(progress.AppendResult{})
-	p.queueAfterPropagationLocked(progress.Staging, progress.Waiting{Need: end, Ack: ack})
+	p.queueAfterPropagationLocked(progress.Staging, progress.QueuedAck{Need: end, Ack: ack})
 	p.mu.Unlock()
 	if p.node.Manual { // Manual mode has no background propagator.
 		if !p.propagating.TryLock() {
@@ -189,7 +189,7 @@ func (p *Partition) readyToPropagate() []unpropagated {
 // completed.
 func (p *Partition) finishPropagation(
 	ready []unpropagated, isStart bool,
-) (done []progress.Waiting) {
+) (done []progress.QueuedAck) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.mu.unpropagated) < len(ready) {
@@ -205,7 +205,7 @@ func (p *Partition) finishPropagation(
 	for i := range ready {
 		done = p.onStagedCommitLocked(ready[i].w, done)
 	}
-	return p.mu.acks[progress.Visible].PopReached(p.HighWatermark(), done)
+	return p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), done)
 }
 
 // propagate appends commands to the staging logs of other partitions, and waits until they are
@@ -333,7 +333,7 @@ func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
 		if err != nil || len(propagations) == 0 {
 			return err
 		}
-		w := progress.Waiting{Need: b.LastOffset() + 1, Ack: progress.NewAck(progress.AppendResult{})}
+		w := progress.QueuedAck{Need: b.LastOffset() + 1, Ack: progress.NewAck(progress.AppendResult{})}
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{

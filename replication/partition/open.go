@@ -60,7 +60,7 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.log, err = p.openLog(progress.Visible, r, &spec); err != nil {
+	if p.log, err = p.openLog(progress.PartitionLog, r, &spec); err != nil {
 		return nil, err
 	}
 	stagingLog, err := p.openExistingStaging(r, &spec)
@@ -107,10 +107,10 @@ func (p *Partition) recoverState(r *producers.Replay, stagingLog *log.Log) error
 // staging log.
 func (p *Partition) joinGroupCommit(stagingLog *log.Log, spec *Spec) error {
 	if !p.isReplica() {
-		p.hw[progress.Visible].Store(int64(p.log.FlushedEnd()))
+		p.hw[progress.PartitionLog].Store(int64(p.log.FlushedEnd()))
 	}
 	p.participant = p.node.Committer.Join(p.log, func(end batch.Offset) {
-		p.onFlushed(progress.Visible, end)
+		p.onFlushed(progress.PartitionLog, end)
 	})
 	if stagingLog == nil {
 		return nil
@@ -158,7 +158,7 @@ func (p *Partition) openLog(
 	switch {
 	case spec.Empty:
 		dirState = log.FolderEmpty
-	case kind == progress.Visible:
+	case kind == progress.PartitionLog:
 		dirState = log.FolderKept
 	}
 	cfg := p.config.Load()
@@ -351,7 +351,7 @@ func (p *Partition) recoverTransactions(r *producers.Replay) error {
 		p.mu.unstable.Begin(first)
 	}
 	if r.Transactional {
-		from := max(r.Snapshot.Ends[progress.Visible], p.log.Start())
+		from := max(r.Snapshot.Ends[progress.PartitionLog], p.log.Start())
 		err := eachTransactional(p.log, from, p.log.End(), func(b batch.Batch) error {
 			if unsaved, err := p.replayTransactional(b); err != nil || unsaved < abortedUnsavedMax {
 				return err
@@ -363,7 +363,7 @@ func (p *Partition) recoverTransactions(r *producers.Replay) error {
 			return fmt.Errorf("replay transactions of partition %s: %w", p.Name(), err)
 		}
 	}
-	p.mu.unstable.Passed(p.log.End())
+	p.mu.unstable.Advance(p.log.End())
 	p.firstUnstable.Store(int64(p.mu.unstable.First()))
 	return nil
 }

@@ -12,11 +12,11 @@ func TestOriginEvictsClosedPartitions(t *testing.T) {
 	o := NewOrigin()
 	busy := &Partition{}
 	busy.isLeader.Store(true)
-	o.gate(busy, 0).Track(progress.Visible, 9, false)
+	o.gate(busy, 0).Track(progress.PartitionLog, 9, false)
 	for range originGatesMax + 10 {
 		p := &Partition{}
 		p.isLeader.Store(true)
-		o.gate(p, 0).Track(progress.Visible, 9, false)
+		o.gate(p, 0).Track(progress.PartitionLog, 9, false)
 		p.closed.Store(true)
 	}
 	if len(o.gates) > originGatesMax || o.gates[busy] == nil {

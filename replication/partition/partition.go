@@ -105,7 +105,7 @@ type Partition struct {
 		// moved is closed when a watermark moves. It is nil while no goroutine waits.
 		moved chan struct{}
 		// unapplied counts the staged records that the schedule has not applied yet.
-		unapplied      progress.Arriving
+		unapplied      progress.Unapplied
 		lastDeliveryMs clock.UnixMs
 		// idsFrom holds, for each log, the first offset that may have the only logged copy of a message
 		// ID, or producers.NoIDs.
@@ -148,7 +148,7 @@ func (p *Partition) LeaderEpoch() batch.LeaderEpoch { return batch.LeaderEpoch(p
 
 // HighWatermark returns the first offset of the partition log that consumers may not read yet.
 func (p *Partition) HighWatermark() batch.Offset {
-	return batch.Offset(p.hw[progress.Visible].Load())
+	return batch.Offset(p.hw[progress.PartitionLog].Load())
 }
 
 // LastStable returns the last stable offset. Every transaction that starts below it has a marker
@@ -202,7 +202,7 @@ func (p *Partition) SetConfig(c metadata.TopicConfig) {
 	}
 	p.config.Store(&c)
 	if p.log != nil {
-		p.applySegmentConfig(progress.Visible, p.log)
+		p.applySegmentConfig(progress.PartitionLog, p.log)
 	}
 	if s := p.staging.Load(); s != nil {
 		p.applySegmentConfig(progress.Staging, s.log)
@@ -251,7 +251,7 @@ func (p *Partition) logOf(kind progress.LogKind) *log.Log {
 
 // logs returns both logs, indexed by LogKind. The staging log is nil if there is none.
 func (p *Partition) logs() (logs [2]*log.Log) {
-	logs[progress.Visible] = p.log
+	logs[progress.PartitionLog] = p.log
 	if s := p.staging.Load(); s != nil {
 		logs[progress.Staging] = s.log
 	}
@@ -272,7 +272,7 @@ func (p *Partition) Logger() *zap.Logger {
 
 // endsLocked returns the ends of both logs.
 func (p *Partition) endsLocked() (ends [2]batch.Offset) {
-	ends[progress.Visible] = p.log.End()
+	ends[progress.PartitionLog] = p.log.End()
 	if s := p.staging.Load(); s != nil {
 		ends[progress.Staging] = s.log.End()
 	}

@@ -39,7 +39,7 @@ func (p replica) Append(kind progress.LogKind, batches []byte, gapsBelow batch.O
 	if _, err := l.AppendAsFollower(batches, gapsBelow); err != nil {
 		return err
 	}
-	if kind == progress.Visible {
+	if kind == progress.PartitionLog {
 		p.cacheHeaders(batches)
 	}
 	p.mu.Lock()
@@ -167,7 +167,7 @@ func (p replica) discardDerivedOwned() error {
 	p.following.followerState = followerState{}
 	p.mu.Lock()
 	p.mu.checkpointedEnds = group.Ends{}
-	p.hw[progress.Visible].Store(0)
+	p.hw[progress.PartitionLog].Store(0)
 	p.hw[progress.Staging].Store(0)
 	p.mu.Unlock()
 	if s := p.staging.Load(); s != nil {

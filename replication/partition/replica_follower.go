@@ -59,8 +59,8 @@ func (p *Partition) applyCachedHeaders(to batch.Offset, now clock.UnixMs) (err e
 		if h.BaseOffset() >= to {
 			break
 		}
-		if h.BaseOffset() == f.at[progress.Visible] {
-			err = p.applyBatch(progress.Visible, h, now)
+		if h.BaseOffset() == f.at[progress.PartitionLog] {
+			err = p.applyBatch(progress.PartitionLog, h, now)
 		}
 	}
 	f.headers = append(f.headers[:0], f.headers[n:]...)
@@ -133,7 +133,7 @@ func (p *Partition) rebuildFollowerState(r *producers.Replay, to group.Ends, kno
 	if err := p.applyCommitted(to); err != nil || s == nil {
 		return err
 	}
-	return s.schedule.Follow(to[progress.Staging], to[progress.Visible])
+	return s.schedule.Follow(to[progress.Staging], to[progress.PartitionLog])
 }
 
 // commitAsFollower advances both high watermarks and applies the newly committed batches.
@@ -147,7 +147,7 @@ func (p *Partition) commitAsFollower(at group.Position) error {
 	if err := p.applyAppendTimes(at.Bounds); err != nil {
 		return err
 	}
-	if at.Ends[progress.Visible] > p.HighWatermark() {
+	if at.Ends[progress.PartitionLog] > p.HighWatermark() {
 		defer p.watchers.WakeAll()
 	}
 	to := group.Ends{max(at.Ends[0], f.at[0]), max(at.Ends[1], f.at[1])}
@@ -155,7 +155,7 @@ func (p *Partition) commitAsFollower(at group.Position) error {
 		return p.readError(err)
 	}
 	if s := p.staging.Load(); s != nil {
-		s.schedule.Advance(to[progress.Staging], to[progress.Visible])
+		s.schedule.Advance(to[progress.Staging], to[progress.PartitionLog])
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -184,7 +184,7 @@ func (p *Partition) applyAppendTimes(text string) (err error) {
 // applyCommitted applies both logs up to the offsets of one Raft entry. It may be retried after an
 // error. The caller holds following.
 func (p *Partition) applyCommitted(to group.Ends) error {
-	const partitionLog, staged = progress.Visible, progress.Staging
+	const partitionLog, staged = progress.PartitionLog, progress.Staging
 	f := &p.following.followerState
 	now := clock.ToMs(p.node.Clock.Now())
 	err := p.applyCachedHeaders(to[partitionLog], now)
@@ -210,7 +210,7 @@ func (p *Partition) applyCommitted(to group.Ends) error {
 	defer p.mu.Unlock()
 	f.replay.Sort()
 	p.mu.lastDeliveryMs = f.replay.LastDeliveryMs
-	p.mu.unstable.Passed(to[partitionLog])
+	p.mu.unstable.Advance(to[partitionLog])
 	p.firstUnstable.Store(int64(p.mu.unstable.First()))
 	p.hw[partitionLog].Store(int64(to[partitionLog]))
 	p.hw[staged].Store(int64(to[staged]))
@@ -224,7 +224,7 @@ func (p *Partition) applyBatch(
 ) (err error) {
 	f, end := &p.following.followerState, b.LastOffset()+1
 	hasNewIDs := end > f.idsAt[kind] && (kind == progress.Staging || b.HasMessageIDs())
-	if kind == progress.Visible && b.Count() > 0 && (hasNewIDs || b.IsControl()) {
+	if kind == progress.PartitionLog && b.Count() > 0 && (hasNewIDs || b.IsControl()) {
 		if b, err = readFullBatch(p.log, nil, b); err != nil {
 			return err
 		}
@@ -264,7 +264,7 @@ func (p *Partition) applyMessageIDs(kind progress.LogKind, b batch.Batch) error 
 	l := idScanner{times: p.idTimesLocked(), found: p.mu.idsFrom}
 	p.mu.Unlock()
 	l.skipsExpired = mutant.On(mutant.IDsByOldTTL)
-	if f.appendedBy != 0 && kind == progress.Visible {
+	if f.appendedBy != 0 && kind == progress.PartitionLog {
 		l.times.now = min(l.times.now, f.appendedBy)
 	}
 	l.onID = func(id []byte, appended clock.UnixMs) error {
@@ -304,7 +304,7 @@ func (p *Partition) isOldAppend(
 	kind progress.LogKind, b batch.Batch, id string, appended clock.UnixMs,
 ) (bool, error) {
 	switch {
-	case kind == progress.Visible || mutant.On(mutant.IDsSetBack):
+	case kind == progress.PartitionLog || mutant.On(mutant.IDsSetBack):
 		return false, nil
 	case b.Kind() == batch.KindMessageIDs:
 		return true, nil

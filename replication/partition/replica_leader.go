@@ -228,7 +228,7 @@ func (p *Partition) Follow() error {
 	defer p.work.Unlock()
 	committed := p.highWatermarks()
 	p.mu.Lock()
-	p.mu.unapplied, p.mu.sizes, p.mu.unpropagated = progress.Arriving{}, progress.Sizes{}, nil
+	p.mu.unapplied, p.mu.sizes, p.mu.unpropagated = progress.Unapplied{}, progress.Sizes{}, nil
 	p.mu.untrusted, p.mu.appendTimes = untrustedRange{},
 		slices.Clone(p.mu.bounds.committed.AppendTimes)
 	producerState := p.mu.producerState
@@ -302,7 +302,7 @@ const idLeewayMs = 1000
 // appendedByLocked returns an upper bound on the append times of all message IDs. It returns the
 // previous bound, before, while that is still valid.
 func (p *Partition) appendedByLocked(before clock.UnixMs) clock.UnixMs {
-	if p.mu.idsFrom[progress.Visible] == producers.NoIDs {
+	if p.mu.idsFrom[progress.PartitionLog] == producers.NoIDs {
 		return 0
 	}
 	if now := max(clock.ToMs(p.node.Clock.Now()), p.ids.Stats().LatestMs); now > before {
@@ -363,10 +363,10 @@ func (p *Partition) commitBoundsLocked(text string) error {
 func (p *Partition) commitAsLeader(at group.Position) error {
 	p.mu.Lock()
 	err := p.commitBoundsLocked(at.Bounds)
-	reached := p.advanceLocked(progress.Visible, at.Ends[progress.Visible])
+	reached := p.advanceLocked(progress.PartitionLog, at.Ends[progress.PartitionLog])
 	reached = append(reached, p.advanceLocked(progress.Staging, at.Ends[progress.Staging])...)
 	p.mu.Unlock()
-	p.announce(progress.Visible, reached)
+	p.announce(progress.PartitionLog, reached)
 	return err
 }
 

@@ -254,7 +254,7 @@ func (p *Partition) scanAborted(below batch.Offset, add func(txnindex.Txn) error
 		t := txnindex.Txn{
 			Producer: id, First: first, Marker: offset, Undecided: undecided.End(first, offset),
 		}
-		undecided.Passed(offset + 1)
+		undecided.Advance(offset + 1)
 		if marker.Commit {
 			return nil
 		}

@@ -109,7 +109,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 			p.trackMessageIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
 		}
 		if r.info.Elsewhere {
-			p.queuePropagationLocked(r.batch, base, progress.Waiting{Need: end})
+			p.queuePropagationLocked(r.batch, base, progress.QueuedAck{Need: end})
 		}
 	})
 	return err
@@ -402,10 +402,10 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		First: b.BaseSequence(), Last: b.LastSequence(),
 		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsParted(),
 	}
-	var reached []progress.Waiting
+	var reached []progress.QueuedAck
 	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
-		reached = p.queueAckLocked(progress.Staging, progress.Waiting{Need: end, Ack: entry.Ack})
+		reached = p.queueAckLocked(progress.Staging, progress.QueuedAck{Need: end, Ack: entry.Ack})
 	}
 	p.mu.producerState.Accept(b, entry, false, now)
 	p.traffic.appended(len(b), b.Count())

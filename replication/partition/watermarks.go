@@ -9,17 +9,17 @@ import (
 )
 
 // watermarks returns the current watermarks. They only increase, so a stale result is conservative.
-func (p *Partition) watermarks() progress.Marks {
+func (p *Partition) watermarks() progress.Watermarks {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.watermarksLocked()
 }
 
-func (p *Partition) watermarksLocked() progress.Marks {
-	return progress.Marks{
+func (p *Partition) watermarksLocked() progress.Watermarks {
+	return progress.Watermarks{
 		HighWatermarks: [2]batch.Offset{
-			progress.Visible: batch.Offset(p.hw[progress.Visible].Load()),
-			progress.Staging: batch.Offset(p.hw[progress.Staging].Load()),
+			progress.PartitionLog: batch.Offset(p.hw[progress.PartitionLog].Load()),
+			progress.Staging:      batch.Offset(p.hw[progress.Staging].Load()),
 		},
 		NowDone: p.mu.nowDone,
 	}
@@ -29,12 +29,12 @@ func (p *Partition) watermarksLocked() progress.Marks {
 // fsync mode it also advances the high watermark, and returns the acks that this completes.
 func (p *Partition) appendedLocked(
 	kind progress.LogKind, bytes int, end batch.Offset,
-) (reached []progress.Waiting) {
+) (reached []progress.QueuedAck) {
 	p.countTailLocked(bytes)
 	if p.isReplica() {
 		p.group.Grown(p.id(), bytes)
 	}
-	if kind == progress.Visible {
+	if kind == progress.PartitionLog {
 		p.mu.sizes.Push(end, bytes)
 	}
 	if p.node.FsyncMode == log.Periodic || mutant.On(mutant.HWAheadOfFlushed) {
@@ -45,7 +45,7 @@ func (p *Partition) appendedLocked(
 
 // notifyAppended requests the commit of an append, and completes the acks in reached. The caller
 // must not hold mu.
-func (p *Partition) notifyAppended(kind progress.LogKind, reached []progress.Waiting) {
+func (p *Partition) notifyAppended(kind progress.LogKind, reached []progress.QueuedAck) {
 	p.requestCommit(kind)
 	if len(reached) > 0 || p.node.FsyncMode == log.Periodic {
 		p.announce(kind, reached)
@@ -61,9 +61,11 @@ func (p *Partition) requestCommit(kind progress.LogKind) {
 }
 
 // queueAckLocked queues an ack until the high watermark of its log reaches it.
-func (p *Partition) queueAckLocked(kind progress.LogKind, w progress.Waiting) []progress.Waiting {
+func (p *Partition) queueAckLocked(
+	kind progress.LogKind, w progress.QueuedAck,
+) []progress.QueuedAck {
 	if mutant.On(mutant.AckBeforeFsync) {
-		return []progress.Waiting{w}
+		return []progress.QueuedAck{w}
 	}
 	p.mu.acks[kind].Push(w)
 	return nil
@@ -86,7 +88,7 @@ func (p *Partition) onFlushed(kind progress.LogKind, end batch.Offset) {
 
 // advanceLocked advances a high watermark to end, and returns the acks that can be completed. end
 // is the synced offset on a single node, and the committed offset in a Raft group.
-func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []progress.Waiting {
+func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []progress.QueuedAck {
 	before := batch.Offset(p.hw[kind].Load())
 	if end <= before {
 		return nil
@@ -94,8 +96,8 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 	p.hw[kind].Store(int64(end))
 	p.wakeWaitersLocked()
 	reached := p.mu.acks[kind].PopReached(end, nil)
-	if kind == progress.Visible {
-		p.mu.unstable.Passed(end)
+	if kind == progress.PartitionLog {
+		p.mu.unstable.Advance(end)
 		first := p.mu.unstable.First()
 		p.firstUnstable.Store(int64(first))
 		p.watchers.Count(p.mu.sizes.Pop(before, end, min(first, end)))
@@ -108,25 +110,25 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 	for _, w := range reached {
 		done = p.onStagedCommitLocked(w, done)
 	}
-	return p.mu.acks[progress.Visible].PopReached(p.HighWatermark(), done)
+	return p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), done)
 }
 
 // onStagedCommitLocked handles the ack of a batch that is now committed in the staging log. If the
 // batch has due-now records or a plain part, the ack moves to another queue until those are
 // committed in the partition log. Otherwise it is appended to done.
 func (p *Partition) onStagedCommitLocked(
-	w progress.Waiting, done []progress.Waiting,
-) []progress.Waiting {
+	w progress.QueuedAck, done []progress.QueuedAck,
+) []progress.QueuedAck {
 	switch {
 	case w.DueNow && p.node.FsyncMode != log.Periodic:
 		if w.Need > p.mu.nowDone {
 			p.mu.nowAcks.Push(w)
 		} else {
 			// The records were delivered during the propagation of the batch.
-			p.mu.acks[progress.Visible].Push(progress.Waiting{Need: p.log.End(), Ack: w.Ack})
+			p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: p.log.End(), Ack: w.Ack})
 		}
 	case w.Next > 0:
-		p.mu.acks[progress.Visible].Push(progress.Waiting{Need: w.Next, Ack: w.Ack})
+		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: w.Next, Ack: w.Ack})
 	default:
 		done = append(done, w)
 	}
@@ -135,14 +137,14 @@ func (p *Partition) onStagedCommitLocked(
 
 // announce completes acks, and notifies the schedule and the waiting fetches that a watermark has
 // moved. The caller must not hold mu.
-func (p *Partition) announce(kind progress.LogKind, reached []progress.Waiting) {
+func (p *Partition) announce(kind progress.LogKind, reached []progress.QueuedAck) {
 	for _, w := range reached {
 		w.Ack.Complete(nil)
 	}
 	if s := p.staging.Load(); s != nil {
 		p.advanceSchedule(s)
 	}
-	if kind == progress.Visible {
+	if kind == progress.PartitionLog {
 		p.watchers.Advance(p.readable)
 	}
 }
@@ -152,11 +154,11 @@ func (p *Partition) advanceSchedule(s *stagingState) {
 	if p.isReplica() {
 		// A follower needs both offsets from the same Raft entry. Its logs are durable up to them.
 		ends := p.highWatermarks()
-		s.schedule.Advance(ends[progress.Staging], ends[progress.Visible])
+		s.schedule.Advance(ends[progress.Staging], ends[progress.PartitionLog])
 		return
 	}
 	staged := p.durableEnd(progress.Staging, s.log)
-	s.schedule.Advance(staged, p.durableEnd(progress.Visible, p.log))
+	s.schedule.Advance(staged, p.durableEnd(progress.PartitionLog, p.log))
 }
 
 // durableEnd returns the offset up to which a log is both committed and synced. It equals the high
@@ -167,7 +169,7 @@ func (p *Partition) durableEnd(kind progress.LogKind, l *log.Log) batch.Offset {
 
 // durableEnds returns durableEnd for both logs.
 func (p *Partition) durableEnds() (ends dedup.Ends) {
-	ends[progress.Visible] = p.durableEnd(progress.Visible, p.log)
+	ends[progress.PartitionLog] = p.durableEnd(progress.PartitionLog, p.log)
 	if s := p.staging.Load(); s != nil {
 		ends[progress.Staging] = p.durableEnd(progress.Staging, s.log)
 	}
@@ -185,9 +187,9 @@ func (p *Partition) onNowDone(done, end batch.Offset) {
 	p.mu.nowDone = done
 	p.wakeWaitersLocked()
 	for _, w := range p.mu.nowAcks.PopReached(done, nil) {
-		p.mu.acks[progress.Visible].Push(progress.Waiting{Need: end, Ack: w.Ack})
+		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: end, Ack: w.Ack})
 	}
-	reached := p.mu.acks[progress.Visible].PopReached(p.HighWatermark(), nil)
+	reached := p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), nil)
 	p.mu.Unlock()
 	for _, w := range reached {
 		w.Ack.Complete(nil)
@@ -259,7 +261,7 @@ func (p *Partition) flushLogs() error {
 	if _, err := p.log.Flush(); err != nil {
 		return err
 	}
-	p.onFlushed(progress.Visible, p.log.FlushedEnd())
+	p.onFlushed(progress.PartitionLog, p.log.FlushedEnd())
 	if s == nil {
 		return nil
 	}

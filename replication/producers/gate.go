@@ -27,9 +27,9 @@ func (g *Gate) Track(kind progress.LogKind, end batch.Offset, dueNow bool) {
 
 // IsOpen reports whether the producer's next batch may go to the given log now: its batches in the
 // other log are below that log's high watermark, and its due-now records are in the partition log.
-func (g *Gate) IsOpen(to progress.LogKind, m progress.Marks) bool {
+func (g *Gate) IsOpen(to progress.LogKind, m progress.Watermarks) bool {
 	if to == progress.Staging {
-		return g.ends[progress.Visible] <= m.HighWatermarks[progress.Visible]
+		return g.ends[progress.PartitionLog] <= m.HighWatermarks[progress.PartitionLog]
 	}
 	return g.ends[progress.Staging] <= m.HighWatermarks[progress.Staging] && g.nowEnd <= m.NowDone
 }

@@ -17,36 +17,43 @@ func TestGate(t *testing.T) {
 		name    string
 		appends []appended
 		to      progress.LogKind
-		marks   progress.Marks
+		marks   progress.Watermarks
 		open    bool
 	}{
-		{name: "nothing sent yet", to: progress.Visible, open: true},
-		{name: "same log never waits", appends: []appended{{progress.Visible, 9, false}}, to: progress.Visible, open: true},
-		{name: "to staging, earlier one above HW", appends: []appended{{progress.Visible, 9, false}}, to: progress.Staging},
+		{name: "nothing sent yet", to: progress.PartitionLog, open: true},
 		{
-			name: "to staging, earlier one below HW", appends: []appended{{progress.Visible, 9, false}}, to: progress.Staging,
-			marks: progress.Marks{HighWatermarks: [2]batch.Offset{progress.Visible: 9}}, open: true,
+			name: "same log never waits", appends: []appended{{progress.PartitionLog, 9, false}}, to: progress.PartitionLog,
+			open: true,
 		},
-		{name: "to visible, staged above HW", appends: []appended{{progress.Staging, 4, false}}, to: progress.Visible},
+		{
+			name: "to staging, earlier one above HW", appends: []appended{{progress.PartitionLog, 9, false}},
+			to: progress.Staging,
+		},
+		{
+			name: "to staging, earlier one below HW", appends: []appended{{progress.PartitionLog, 9, false}},
+			to:    progress.Staging,
+			marks: progress.Watermarks{HighWatermarks: [2]batch.Offset{progress.PartitionLog: 9}}, open: true,
+		},
+		{name: "to visible, staged above HW", appends: []appended{{progress.Staging, 4, false}}, to: progress.PartitionLog},
 		{
 			name: "to visible, staged below HW, nothing due", appends: []appended{{progress.Staging, 4, false}},
-			to:    progress.Visible,
-			marks: progress.Marks{HighWatermarks: [2]batch.Offset{progress.Staging: 4}}, open: true,
+			to:    progress.PartitionLog,
+			marks: progress.Watermarks{HighWatermarks: [2]batch.Offset{progress.Staging: 4}}, open: true,
 		},
 		{
 			name: "to visible, due-now records not delivered", appends: []appended{{progress.Staging, 4, true}},
-			to:    progress.Visible,
-			marks: progress.Marks{HighWatermarks: [2]batch.Offset{progress.Staging: 4}, NowDone: 3},
+			to:    progress.PartitionLog,
+			marks: progress.Watermarks{HighWatermarks: [2]batch.Offset{progress.Staging: 4}, NowDone: 3},
 		},
 		{
 			name: "to visible, due-now records delivered", appends: []appended{{progress.Staging, 4, true}},
-			to:    progress.Visible,
-			marks: progress.Marks{HighWatermarks: [2]batch.Offset{progress.Staging: 4}, NowDone: 4}, open: true,
+			to:    progress.PartitionLog,
+			marks: progress.Watermarks{HighWatermarks: [2]batch.Offset{progress.Staging: 4}, NowDone: 4}, open: true,
 		},
 		{
 			name:    "a later staged batch without due-now records hides none",
-			appends: []appended{{progress.Staging, 4, true}, {progress.Staging, 6, false}}, to: progress.Visible,
-			marks: progress.Marks{HighWatermarks: [2]batch.Offset{progress.Staging: 6}, NowDone: 3},
+			appends: []appended{{progress.Staging, 4, true}, {progress.Staging, 6, false}}, to: progress.PartitionLog,
+			marks: progress.Watermarks{HighWatermarks: [2]batch.Offset{progress.Staging: 6}, NowDone: 3},
 		},
 	}
 	for _, tc := range tests {

@@ -86,12 +86,12 @@ func Inspect(data []byte) (Snapshot, error) {
 		return Snapshot{}, err
 	}
 	s := Snapshot{
-		LogEnd: at.Ends[progress.Visible], StagingEnd: at.Ends[progress.Staging],
+		LogEnd: at.Ends[progress.PartitionLog], StagingEnd: at.Ends[progress.Staging],
 		LastDeliveryMs: at.LastDeliveryMs,
 		AbortedEnd:     at.AbortedEnd, IDsFrom: batch.NoOffset, StagedIDsFrom: batch.NoOffset,
 	}
-	if at.IDsFrom[progress.Visible] != NoIDs {
-		s.IDsFrom = at.IDsFrom[progress.Visible]
+	if at.IDsFrom[progress.PartitionLog] != NoIDs {
+		s.IDsFrom = at.IDsFrom[progress.PartitionLog]
 	}
 	if at.IDsFrom[progress.Staging] != NoIDs {
 		s.StagedIDsFrom = at.IDsFrom[progress.Staging]

@@ -58,7 +58,7 @@ func (r *Replay) Add(kind progress.LogKind, b batch.Batch) {
 	if kind == progress.Staging && (b.Kind() == batch.KindTransaction || b.EndsElsewhere()) {
 		r.TxnStagedFrom = min(r.TxnStagedFrom, b.BaseOffset())
 	}
-	if kind == progress.Visible && b.IsMarked() {
+	if kind == progress.PartitionLog && b.IsMarked() {
 		r.LastDeliveryMs = max(r.LastDeliveryMs, b.MaxTimestamp())
 	}
 }
@@ -66,7 +66,7 @@ func (r *Replay) Add(kind progress.LogKind, b batch.Batch) {
 // mayHaveIDs reports whether a batch may have message IDs. For the staging log the header does not
 // tell, so the result errs towards true.
 func mayHaveIDs(kind progress.LogKind, b batch.Batch) bool {
-	if kind == progress.Visible {
+	if kind == progress.PartitionLog {
 		return b.HasMessageIDs()
 	}
 	return b.Kind() == batch.KindStaged || b.Kind() == batch.KindMessageIDs
@@ -78,7 +78,7 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 		// A batch that a commit has released is already known by its txn-staged original.
 		return
 	}
-	r.Transactional = r.Transactional || kind == progress.Visible && b.IsTransactional()
+	r.Transactional = r.Transactional || kind == progress.PartitionLog && b.IsTransactional()
 	s := r.State.byID[b.ProducerID()]
 	if kind == progress.Staging && b.IsControl() {
 		// Only the marker in the partition log raises the epoch. If a crash lost that marker, the
@@ -112,7 +112,7 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 		// transaction has ended. No retry will complete it.
 		IsSplit: kind == progress.Staging && b.IsParted() && b.Count() > 0,
 	}
-	if kind == progress.Visible && b.TimestampType() == batch.LogAppendTime {
+	if kind == progress.PartitionLog && b.TimestampType() == batch.LogAppendTime {
 		e.AppendMs = b.MaxTimestamp()
 	}
 	s.entries = append(s.entries, e)
@@ -193,8 +193,8 @@ func (s *producer) mergeParts() {
 		before := &merged[n-1]
 		// The second part is in the staging log too if all of its records were duplicates.
 		isComplete := before.Kind != e.Kind || !before.IsSplit || !e.IsSplit
-		isLonger := before.Kind == progress.Visible && before.Last != e.Last
-		if isLonger || before.Last == e.Last && e.Kind == progress.Visible {
+		isLonger := before.Kind == progress.PartitionLog && before.Last != e.Last
+		if isLonger || before.Last == e.Last && e.Kind == progress.PartitionLog {
 			*before = e
 		}
 		before.IsSplit = before.IsSplit && !isComplete

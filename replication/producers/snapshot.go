@@ -86,7 +86,7 @@ func (at *SnapshotInfo) hasIDs() bool { return at.IDsFrom != [2]batch.Offset{NoI
 // appendIDs encodes IDsFrom and AppendTimes.
 func (at *SnapshotInfo) appendIDs(out []byte) []byte {
 	be := binary.BigEndian
-	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.Visible]))
+	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.PartitionLog]))
 	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.Staging]))
 	out = append(out, byte(len(at.AppendTimes)))
 	for _, m := range at.AppendTimes {
@@ -102,7 +102,7 @@ func (at *SnapshotInfo) decodeIDs(p []byte) (rest []byte, ok bool) {
 	if len(p) < producerIDsBytes {
 		return p, false
 	}
-	at.IDsFrom[progress.Visible] = batch.Offset(be.Uint64(p))
+	at.IDsFrom[progress.PartitionLog] = batch.Offset(be.Uint64(p))
 	at.IDsFrom[progress.Staging] = batch.Offset(be.Uint64(p[8:]))
 	count := int(p[16])
 	p = p[producerIDsBytes:]
@@ -128,7 +128,7 @@ func EncodeSnapshot(ps *State, at SnapshotInfo) []byte {
 	out = append(out, producerMagic...)
 	version := at.version(ps)
 	out = append(out, version)
-	out = be.AppendUint64(out, uint64(at.Ends[progress.Visible]))
+	out = be.AppendUint64(out, uint64(at.Ends[progress.PartitionLog]))
 	out = be.AppendUint64(out, uint64(at.Ends[progress.Staging]))
 	out = be.AppendUint64(out, uint64(at.LastDeliveryMs))
 	out = be.AppendUint32(out, uint32(len(ps.byID)))
@@ -145,7 +145,7 @@ func EncodeSnapshot(ps *State, at SnapshotInfo) []byte {
 		out = be.AppendUint64(out, uint64(id))
 		out = be.AppendUint16(out, uint16(s.epoch))
 		out = be.AppendUint64(out, uint64(s.activeMs))
-		out = be.AppendUint64(out, uint64(s.gate.ends[progress.Visible]))
+		out = be.AppendUint64(out, uint64(s.gate.ends[progress.PartitionLog]))
 		out = be.AppendUint64(out, uint64(s.gate.ends[progress.Staging]))
 		out = be.AppendUint64(out, uint64(s.gate.nowEnd))
 		out = append(out, byte(len(s.entries)))
@@ -209,7 +209,7 @@ func decodeSnapshot(p []byte) (*State, SnapshotInfo, error) {
 	if version < producerFileVersion || version > producerFileVersionTxnStaged {
 		return bad(fmt.Sprintf("its version is %d", version))
 	}
-	at.Ends[progress.Visible] = batch.Offset(be.Uint64(body[5:]))
+	at.Ends[progress.PartitionLog] = batch.Offset(be.Uint64(body[5:]))
 	at.Ends[progress.Staging] = batch.Offset(be.Uint64(body[13:]))
 	at.LastDeliveryMs = clock.UnixMs(be.Uint64(body[21:]))
 	count := be.Uint32(body[29:])
@@ -259,7 +259,7 @@ func (ps *State) decodeProducer(p []byte, version byte) (rest []byte, err error)
 		epoch:    batch.ProducerEpoch(be.Uint16(p[8:])),
 		activeMs: clock.UnixMs(be.Uint64(p[10:])),
 	}
-	s.gate.ends[progress.Visible] = batch.Offset(be.Uint64(p[18:]))
+	s.gate.ends[progress.PartitionLog] = batch.Offset(be.Uint64(p[18:]))
 	s.gate.ends[progress.Staging] = batch.Offset(be.Uint64(p[26:]))
 	s.gate.nowEnd = batch.Offset(be.Uint64(p[34:]))
 	if fixed > producerStateBytes {

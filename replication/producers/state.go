@@ -162,7 +162,7 @@ func (ps *State) Accept(b batch.Batch, e Entry, dueNow bool, now clock.UnixMs) {
 // AcceptLocal records a batch that a coordinator has appended to the partition log on behalf of a
 // producer. The batch has no sequence, so it needs no entry.
 func (ps *State) AcceptLocal(b batch.Batch, end batch.Offset, now clock.UnixMs) {
-	ps.touch(b.ProducerID(), b.ProducerEpoch(), now).gate.Track(progress.Visible, end, false)
+	ps.touch(b.ProducerID(), b.ProducerEpoch(), now).gate.Track(progress.PartitionLog, end, false)
 }
 
 // AcceptMarker remembers the epoch of a marker that was appended.
@@ -257,7 +257,7 @@ func (e *Entry) CompleteSplit(plain batch.Batch) {
 	if plain.Count() != int(e.End-e.Base) {
 		return
 	}
-	e.Kind, e.Base, e.End = progress.Visible, plain.BaseOffset(), plain.LastOffset()+1
+	e.Kind, e.Base, e.End = progress.PartitionLog, plain.BaseOffset(), plain.LastOffset()+1
 	if plain.TimestampType() == batch.LogAppendTime {
 		e.AppendMs = plain.MaxTimestamp()
 	}
@@ -269,7 +269,7 @@ func (ps *State) LastRecords(kind progress.LogKind) map[batch.ProducerID]compact
 	last := make(map[batch.ProducerID]compaction.LastRecord, len(ps.byID))
 	for id, s := range ps.byID {
 		end := s.gate.ends[kind]
-		if kind == progress.Visible && len(s.entries) == 0 {
+		if kind == progress.PartitionLog && len(s.entries) == 0 {
 			end = max(end, s.txn.markerEnd) // Only the marker has the current epoch.
 		}
 		if end > 0 {

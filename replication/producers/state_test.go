@@ -184,7 +184,7 @@ func TestReplayMergesBothLogs(t *testing.T) {
 			}
 			r = replayFrom(ps, at)
 		}
-		for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
+		for _, kind := range []progress.LogKind{progress.PartitionLog, progress.Staging} {
 			for _, b := range logs[kind] {
 				r.Add(kind, b)
 			}

@@ -17,7 +17,7 @@ type AppendResult struct {
 	// LogStart is the partition log's first offset.
 	LogStart batch.Offset
 	// Warnings are sent to the producer and logged. They are nil for most batches.
-	Notes []string
+	Warnings []string
 }
 
 // Ack is the future result of an append. It completes when the batch is below the high watermark,
@@ -67,7 +67,7 @@ func (a *Ack) Complete(err error) {
 }
 
 // QueuedAck is an Ack together with the offset that a watermark must reach to complete it.
-type Waiting struct {
+type QueuedAck struct {
 	Need batch.Offset
 	// DueNow, in the staging queue, makes the ack also wait for the delivery of the batch's records
 	// that are already due.
@@ -81,13 +81,13 @@ type Waiting struct {
 // AckQueue holds the acks of one log in the order of their offsets. Its length is bounded by the
 // requests in flight, which the front end bounds by bytes.
 type AckQueue struct {
-	items []Waiting
+	items []QueuedAck
 	head  int
 }
 
 // Push adds an ack. It raises the ack's offset to that of its predecessor if necessary, so that the
 // queue stays sorted.
-func (q *AckQueue) Push(w Waiting) {
+func (q *AckQueue) Push(w QueuedAck) {
 	if n := len(q.items); n > q.head {
 		w.Need = max(w.Need, q.items[n-1].Need)
 	}
@@ -95,10 +95,10 @@ func (q *AckQueue) Push(w Waiting) {
 }
 
 // PopReached removes the acks whose offset the watermark has reached, and appends them to out.
-func (q *AckQueue) PopReached(watermark batch.Offset, out []Waiting) []Waiting {
+func (q *AckQueue) PopReached(watermark batch.Offset, out []QueuedAck) []QueuedAck {
 	for q.head < len(q.items) && q.items[q.head].Need <= watermark {
 		out = append(out, q.items[q.head])
-		q.items[q.head] = Waiting{}
+		q.items[q.head] = QueuedAck{}
 		q.head++
 	}
 	if q.head == len(q.items) {
@@ -111,7 +111,7 @@ func (q *AckQueue) PopReached(watermark batch.Offset, out []Waiting) []Waiting {
 }
 
 // PopAll empties the queue, for a partition that closes or fails.
-func (q *AckQueue) PopAll(out []Waiting) []Waiting {
+func (q *AckQueue) PopAll(out []QueuedAck) []QueuedAck {
 	out = append(out, q.items[q.head:]...)
 	q.items, q.head = nil, 0
 	return out

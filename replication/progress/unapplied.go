@@ -4,14 +4,14 @@ import "github.com/chronosdb/chronosdb/log/batch"
 
 // Unapplied counts the records that are in the staging log but that the schedule has not applied
 // yet. The limit on pending records must include them. The partition's mutex guards it.
-type Arriving struct {
+type Unapplied struct {
 	batches []unappliedBatch // a queue that starts at index first
 	first   int
 	records int64 // the sum over all queued batches
 }
 
 // Add counts a staged batch that ends at offset end.
-func (a *Arriving) Add(end batch.Offset, records int64) {
+func (a *Unapplied) Add(end batch.Offset, records int64) {
 	a.records += records
 	if n := len(a.batches); n-a.first >= unappliedMax {
 		a.batches[n-1].end = end
@@ -27,7 +27,7 @@ func (a *Arriving) Add(end batch.Offset, records int64) {
 
 // Advance drops the batches that the schedule has applied, which are those up to offset to. It
 // returns the number of records that remain.
-func (a *Arriving) Followed(to batch.Offset) int64 {
+func (a *Unapplied) Advance(to batch.Offset) int64 {
 	for a.first < len(a.batches) && a.batches[a.first].end <= to {
 		a.records -= a.batches[a.first].records
 		a.first++

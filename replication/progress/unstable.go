@@ -63,7 +63,7 @@ func (u *Unstable) End(first, marker batch.Offset) (undecided batch.Offset) {
 const endedKeptMax = 32
 
 // Advance drops the transactions whose marker is below the high watermark.
-func (u *Unstable) Passed(highWatermark batch.Offset) {
+func (u *Unstable) Advance(highWatermark batch.Offset) {
 	if u.ended == 0 {
 		return
 	}

@@ -41,7 +41,7 @@ func TestUnstableAgainstAModel(t *testing.T) {
 				next++
 			default:
 				hw += batch.Offset(rng.IntN(int(next-hw) + 1))
-				u.Passed(hw)
+				u.Advance(hw)
 			}
 			want, live := noUnstable, 0
 			for _, x := range all {

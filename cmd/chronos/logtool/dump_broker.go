@@ -56,7 +56,7 @@ func (d *dumper) mark(kind string, m *group.WrittenMark) error {
 	for i := 0; err == nil && d.o.records && i < len(m.Ends); i++ {
 		p := &m.Ends[i]
 		err = d.out.line(dumpLine{kind: "ends", depth: 3, fields: []dumpField{
-			kv("partition", p.Partition), kv("log", p.Ends[progress.Visible]),
+			kv("partition", p.Partition), kv("log", p.Ends[progress.PartitionLog]),
 			kv("staging", p.Ends[progress.Staging]),
 		}})
 	}
