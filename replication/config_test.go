@@ -92,8 +92,8 @@ func TestCompactedTopicWantsKeys(t *testing.T) {
 			}
 			want := "Compacted topic cannot accept message without key in topic partition t-0."
 			if !slices.Equal(keyless.Records, []int{1, 3}) || keyless.Count != 2 ||
-				keyless.Sentence() != want {
-				t.Fatalf("got %+v: %s", keyless, keyless.Sentence())
+				keyless.RecordMessage() != want {
+				t.Fatalf("got %+v: %s", keyless, keyless.RecordMessage())
 			}
 		}
 		// A scheduled record is checked when it is produced, not when it is delivered.

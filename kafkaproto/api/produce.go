@@ -276,7 +276,7 @@ func (p *produceReply) addRecordErrors(out *kmsg.ProduceResponseTopicPartition, 
 	var keyless *validator.KeylessError
 	if errors.As(err, &keyless) {
 		for _, index := range keyless.Records {
-			add(index, keyless.Sentence())
+			add(index, keyless.RecordMessage())
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (p *Partition) Append(
 	// Reserve buffer memory before taking mu, because the goroutines that free memory need mu.
 	size := len(b)
 	if st.kind == progress.Staging {
-		size = max(size, st.limits.Holds) // The staging log stores records uncompressed.
+		size = max(size, st.limits.InflatedBytes) // The staging log stores records uncompressed.
 	}
 	done, err := p.reserve(ctx, size)
 	if err != nil {

@@ -55,7 +55,7 @@ func (v *Validator) Charge(ctx context.Context, limits *Limits, quit <-chan stru
 		return
 	}
 	if limits.cost.isStaging {
-		limits.cost.spent += time.Duration(limits.Holds) * stagedByteCost
+		limits.cost.spent += time.Duration(limits.InflatedBytes) * stagedByteCost
 	}
 	timer := v.clock.NewTimer(limits.cost.delay(v.charged.Add(1)))
 	defer v.charged.Add(-1)

@@ -27,11 +27,11 @@ type KeylessError struct {
 // Error returns the same message as Kafka's LogValidator.
 func (e *KeylessError) Error() string {
 	return fmt.Sprintf("One or more records have been rejected due to %d record errors in total: %s",
-		e.Count, e.Sentence())
+		e.Count, e.RecordMessage())
 }
 
 // RecordMessage returns the error message for each single record.
-func (e *KeylessError) Sentence() string {
+func (e *KeylessError) RecordMessage() string {
 	return "Compacted topic cannot accept message without key in topic partition " +
 		e.Partition + "."
 }

@@ -26,10 +26,10 @@ const headersMax = InflatedBytesMax
 
 // Limits holds the size limits for one batch, and its measured size.
 type Limits struct {
-	Bytes       int // the maximum size as sent, including the batch header
-	inflatedMax int // the maximum decompressed size
-	Holds       int // the decompressed size; an upper bound until Walk has run
-	headers     int // the maximum number of record headers
+	Bytes         int // the maximum size as sent, including the batch header
+	inflatedMax   int // the maximum decompressed size
+	InflatedBytes int // the decompressed size; an upper bound until Walk has run
+	headers       int // the maximum number of record headers
 	// cost is nil while inflated and headers are the allowance.
 	cost *cost
 }
@@ -39,7 +39,7 @@ func LimitsOf(b batch.Batch, cfg *metadata.TopicConfig) Limits {
 	// The limit is at least 1, because package batch treats 0 as unlimited.
 	l := Limits{Bytes: int(max(cfg.MaxMessageBytes, 1)), headers: headersPerByte * len(b)}
 	l.inflatedMax = min(max(l.Bytes, min(inflatedRatio*len(b), allowanceBytesMax)), InflatedBytesMax)
-	l.Holds = l.inflatedMax
+	l.InflatedBytes = l.inflatedMax
 	return l
 }
 
@@ -47,7 +47,8 @@ func LimitsOf(b batch.Batch, cfg *metadata.TopicConfig) Limits {
 // the hard limit on the decompressed size applies.
 func LimitsOfAccepted(whole Limits) Limits {
 	return Limits{
-		Bytes: math.MaxInt, inflatedMax: StoredBytesMax, Holds: whole.Holds, cost: whole.cost,
+		Bytes: math.MaxInt, inflatedMax: StoredBytesMax, InflatedBytes: whole.InflatedBytes,
+		cost: whole.cost,
 	}
 }
 

@@ -29,7 +29,7 @@ func (v *Validator) Inflate(b batch.Batch, limits Limits) (release func()) {
 	if b.Codec() == compression.None {
 		return func() {}
 	}
-	if limits.cost != nil || limits.Holds > inflatedUsualBytes {
+	if limits.cost != nil || limits.InflatedBytes > inflatedUsualBytes {
 		_, release = v.acquireLarge(limits.cost)
 		return release
 	}

@@ -52,7 +52,7 @@ func (v *Validator) Walk(
 	r *batch.Reader, b batch.Batch, cfg *metadata.TopicConfig, limits *Limits,
 ) (sum batch.ControlSummary, release func(), err error) {
 	usual := min(limits.inflatedMax, inflatedUsualBytes)
-	release = v.Inflate(b, Limits{Holds: usual})
+	release = v.Inflate(b, Limits{InflatedBytes: usual})
 	if err = r.Reset(b, usual); err == nil {
 		sum, err = r.Walk(ControlNames(cfg), limits.headers)
 	}
@@ -64,7 +64,7 @@ func (v *Validator) Walk(
 	if err != nil {
 		return sum, release, limits.explain(b, err)
 	}
-	limits.Holds = sum.Bytes
+	limits.InflatedBytes = sum.Bytes
 	return sum, release, nil
 }
 
