@@ -14,7 +14,7 @@ import (
 // setDefaultQuota sets a quota for all client IDs or all addresses.
 func (h *harness) setDefaultQuota(kind, quota string, value float64) {
 	h.t.Helper()
-	change := metadata.SetQuotas{Owner: map[string]*string{kind: nil}, Set: map[string]*float64{quota: &value}}
+	change := metadata.SetQuotas{Entity: map[string]*string{kind: nil}, Set: map[string]*float64{quota: &value}}
 	if err := h.replicas.ChangeQuotas(change, false); err != nil {
 		h.t.Fatal(err)
 	}
@@ -96,8 +96,8 @@ func TestFetchQuotaCountsStreamedRecords(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(5, 300_000)}, func(t *testing.T, s *streaming) {
 		p, limit := s.warmPeer(), float64(rate)
 		if err := s.m.ChangeQuotas(metadata.SetQuotas{
-			Owner: map[string]*string{metadata.QuotaClientID: nil},
-			Set:   map[string]*float64{metadata.QuotaFetched: &limit},
+			Entity: map[string]*string{metadata.QuotaClientID: nil},
+			Set:    map[string]*float64{metadata.QuotaFetched: &limit},
 		}, false); err != nil {
 			t.Fatal(err)
 		}

@@ -99,8 +99,8 @@ func (m *Manager) CreateTopicsContext(
 		return created
 	}
 	for i, r := range results {
-		created[plans[i].specIndex] = CreatedTopic{Topic: r.Topic, Err: r.Refused}
-		if r.Refused != nil { // A concurrent change has invalidated the plan.
+		created[plans[i].specIndex] = CreatedTopic{Topic: r.Topic, Err: r.Rejected}
+		if r.Rejected != nil { // A concurrent change has invalidated the plan.
 			m.removeDirs(plans[i])
 			continue
 		}
@@ -191,7 +191,7 @@ func (m *Manager) planTopic(
 		err = m.checkLimit(image, plan)
 	}
 	if err == nil {
-		_, err = result.Topic.ConfigUnder(image.Defaults(), m.o.TopicDefaults)
+		_, err = result.Topic.EffectiveConfig(image.Defaults(), m.o.TopicDefaults)
 	}
 	if err == nil {
 		created.Topic = result.Topic

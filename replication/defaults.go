@@ -32,14 +32,14 @@ func (m *Manager) mergeConfig(t *metadata.Topic, changed map[string]string) meta
 	if len(changed)+len(m.o.TopicDefaults) == 0 {
 		return t.Config
 	}
-	c, err := t.ConfigUnder(changed, m.o.TopicDefaults)
+	c, err := t.EffectiveConfig(changed, m.o.TopicDefaults)
 	if err == nil {
 		return c
 	}
 	m.o.Logger.Warn("the server's startup defaults conflict with a topic's config; ignoring them "+
 		"for this topic", zap.String("topic", t.Name), zap.Error(err),
-		zap.Strings("defaults", metadata.MatchedConfigs))
-	if c, err = t.ConfigUnder(changed, m.independentDefaults()); err != nil {
+		zap.Strings("defaults", metadata.InterdependentConfigs))
+	if c, err = t.EffectiveConfig(changed, m.independentDefaults()); err != nil {
 		return t.Config // The topic's own config is always valid.
 	}
 	return c
@@ -48,7 +48,7 @@ func (m *Manager) mergeConfig(t *metadata.Topic, changed map[string]string) meta
 // independentDefaults returns the startup defaults that cannot conflict with another config.
 func (m *Manager) independentDefaults() map[string]string {
 	started := maps.Clone(m.o.TopicDefaults)
-	for _, name := range metadata.MatchedConfigs {
+	for _, name := range metadata.InterdependentConfigs {
 		delete(started, name)
 	}
 	return started
@@ -58,12 +58,13 @@ func (m *Manager) independentDefaults() map[string]string {
 // already conflicted with the startup defaults, the check omits them, as mergeConfig does.
 func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID) error {
 	t := next.TopicByID(id)
-	_, err := t.ConfigUnder(next.Defaults(), m.o.TopicDefaults)
+	_, err := t.EffectiveConfig(next.Defaults(), m.o.TopicDefaults)
 	if err == nil {
 		return nil
 	}
-	if _, was := before.TopicByID(id).ConfigUnder(before.Defaults(), m.o.TopicDefaults); was != nil {
-		_, err = t.ConfigUnder(next.Defaults(), m.independentDefaults())
+	if _, was := before.TopicByID(id).EffectiveConfig(before.Defaults(),
+		m.o.TopicDefaults); was != nil {
+		_, err = t.EffectiveConfig(next.Defaults(), m.independentDefaults())
 	}
 	return err
 }

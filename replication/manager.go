@@ -96,14 +96,14 @@ func (m *Manager) NextProducerID() (batch.ProducerID, error) {
 		if m.broker != nil && m.ids.failures.Load() != failures {
 			return 0, m.ids.failure
 		}
-		c := metadata.Command{TakeIDs: &metadata.TakeIDs{Count: producerIDBlock}}
+		c := metadata.Command{AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: producerIDBlock}}
 		r, err := m.allocateIDs(c)
 		if err != nil {
 			m.ids.failure = err
 			m.ids.failures.Add(1)
 			return 0, err
 		}
-		m.ids.next, m.ids.end = r.FirstID, r.LastIDPlus
+		m.ids.next, m.ids.end = r.FirstID, r.EndID
 	}
 	id := m.ids.next
 	m.ids.next++
@@ -160,7 +160,7 @@ func (m *Manager) propose(c metadata.Command) (metadata.Result, error) {
 	if err != nil {
 		return metadata.Result{}, err
 	}
-	return results[0], results[0].Refused
+	return results[0], results[0].Rejected
 }
 
 // proposeAll makes several commands durable together. After ErrStorage, none of them is on disk. It

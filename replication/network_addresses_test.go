@@ -219,14 +219,14 @@ func TestStringsOfClientsKeepTheirBytes(t *testing.T) {
 					ID: id, Set: map[string]*string{metadata.ConfigConsumerSessionTimeout: new("50000")},
 				}},
 				{SetQuotas: &metadata.SetQuotas{
-					Owner: map[string]*string{metadata.QuotaClientID: new(id)},
-					Set:   map[string]*float64{metadata.QuotaProduced: new(1e6)},
+					Entity: map[string]*string{metadata.QuotaClientID: new(id)},
+					Set:    map[string]*float64{metadata.QuotaProduced: new(1e6)},
 				}},
 			}, nil
 		}))
 		b = append(b, s.start(flags(4, 4, 1), nil))
 		s.awaitInSync(b...)
-		owner := metadata.QuotaOwner{ClientID: metadata.QuotaPart{Given: true, Name: id}}
+		owner := metadata.QuotaEntity{ClientID: metadata.QuotaPart{Given: true, Name: id}}
 		for _, p := range b {
 			if image := p.m.Image(); image.Group(id) == nil || image.Quotas()[owner] == nil {
 				s.t.Errorf("broker %d has the groups %v and the quotas %v", p.Node(), image.Groups(), image.Quotas())

@@ -99,7 +99,7 @@ func (p *process) work(ctx context.Context, round int) {
 		_, _ = p.create(fmt.Sprint("u", round), 1, int16(1+round%3))
 	}
 	_, _ = p.Change(ctx, func(*metadata.Image) ([]metadata.Command, error) {
-		return []metadata.Command{{TakeIDs: &metadata.TakeIDs{Count: 1}}}, nil
+		return []metadata.Command{{AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: 1}}}, nil
 	})
 	p.Clashes()
 	p.m.ClusterReport().Tally()

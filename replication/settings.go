@@ -34,7 +34,7 @@ func (m *Manager) GroupConfig(id string) metadata.GroupConfig {
 	if g := m.Image().Group(id); g != nil {
 		c = g.Config
 	}
-	return m.o.GroupLimits.Of(c)
+	return m.o.GroupLimits.Effective(c)
 }
 
 // ChangeQuotas durably changes individual quotas, effective from the next request. With

@@ -85,7 +85,7 @@ func (o *scenario) replaceDisk(m *machine) {
 func (o *scenario) forgetUnknownIDs() {
 	known := batch.ProducerID(0)
 	for _, image := range append(slices.Collect(maps.Values(o.incident.imageOfBackup)), o.incident.image) {
-		_, next, _ := metadata.Apply(image, metadata.Command{TakeIDs: &metadata.TakeIDs{Count: 1}})
+		_, next, _ := metadata.Apply(image, metadata.Command{AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: 1}})
 		known = max(known, next.FirstID)
 	}
 	maps.DeleteFunc(o.ids, func(id batch.ProducerID, _ bool) bool { return id >= known })

@@ -160,7 +160,7 @@ func TestRecoveryRefusesAndChangesNothing(t *testing.T) {
 		o.end(m[1])
 		o.end(m[2])
 		o.wantRefusal(request(brokers.RecoveryRequest{PlanID: plan.ID, AcceptLoss: true}), "the plan has changed")
-		if o.converge(); m[0].m.Image().RecoveryLife() != 0 || o.countLogged("suspended") > 0 {
+		if o.converge(); m[0].m.Image().RecoveryIncarnation() != 0 || o.countLogged("suspended") > 0 {
 			o.fail("something was changed")
 		}
 	})
@@ -420,7 +420,7 @@ func TestRecoveryNamesTheRecordsThatItDiscards(t *testing.T) {
 		if p := plannedFor(plan, "t"); !plan.MayLose() || !slices.Equal(p.DiscardedOn, []int32{3}) {
 			o.fail("the plan is %+v", plan)
 		}
-		o.drops = func(one *frame) bool { return one.data[1] == 1 && m[0].m.Image().RecoveryLife() == 0 }
+		o.drops = func(one *frame) bool { return one.data[1] == 1 && m[0].m.Image().RecoveryIncarnation() == 0 }
 		if err := o.tryRecover(m[0], plan); err != nil {
 			o.fail("recover: %w", err)
 		}
@@ -495,12 +495,13 @@ func bootstrapAtLevel2(m *machine) error {
 	if err != nil {
 		return err
 	}
-	self := metadata.Broker{Node: m.id, Life: 1, PeerAddr: m.addr, ClientAddr: m.addr, Weight: 100}
+	self := metadata.Broker{Node: m.id, Incarnation: 1, PeerAddr: m.addr, ClientAddr: m.addr, Weight: 100}
 	members := []metadata.Member{self.Member()}
 	identity := datadir.Identity{ClusterID: store.Image().ClusterID(), Node: m.id, Life: 1}
 	return errors.Join(log.MarkCluster(m.fs, dataDir), m.fs.WriteFileAtomic(dataDir+"/broker", identity.Encode()),
-		store.Found(metadata.Found{
-			Level: 2, Broker: self, Groups: []metadata.ReplicaGroup{{Members: members, First: members, AdoptsAt: 1 << 16}},
+		store.Bootstrap(metadata.Bootstrap{
+			Level: 2, Broker: self,
+			Groups: []metadata.ReplicaGroup{{Members: members, InitialMembers: members, AdoptTerm: 1 << 16}},
 		}), store.Close())
 }
 

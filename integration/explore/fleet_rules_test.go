@@ -117,7 +117,7 @@ func TestAChangeIsPlannedAgainWhenAnotherComesDuringThePlan(t *testing.T) {
 			if _, err = m[1].m.NextProducerID(); err == nil {
 				err = m[0].broker.Sync(o.ctx())
 			}
-			return []metadata.Command{{TakeIDs: &metadata.TakeIDs{Count: 1}}}, err
+			return []metadata.Command{{AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: 1}}}, err
 		}
 		err := o.do(m[0], func() error { _, err := m[0].broker.Change(o.ctx(), plan); return err })
 		if err != nil || plans != 2 {

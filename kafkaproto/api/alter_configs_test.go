@@ -163,7 +163,7 @@ func displayed(set map[string]string) map[string]string {
 	out := map[string]string{}
 	for name, text := range set {
 		if def, ok := metadata.LookupConfig(name); ok {
-			out[name] = def.Show(text)
+			out[name] = def.Normalize(text)
 		}
 	}
 	return out

@@ -81,13 +81,13 @@ func (s *Service) alterQuotas(
 func quotaChange(
 	from *kmsg.AlterClientQuotasRequestEntry,
 ) (change metadata.SetQuotas, err error) {
-	var owner metadata.QuotaOwner
+	var owner metadata.QuotaEntity
 	for _, part := range from.Entity {
 		if err := owner.Add(part.Type, part.Name); err != nil {
 			return change, err
 		}
 	}
-	change.Owner, change.Set = owner.Parts(), map[string]*float64{}
+	change.Entity, change.Set = owner.Parts(), map[string]*float64{}
 	for _, op := range from.Ops {
 		if _, dup := change.Set[op.Key]; dup {
 			return change, refusef(kerr.InvalidRequest, "Duplicate quota key %s", op.Key)
@@ -121,7 +121,7 @@ func (s *Service) describeClientQuotas(
 		}
 		out.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // Java treats null as an error.
 		all := s.o.Replicas.Image().Quotas()
-		for _, owner := range metadata.SortedOwners(all) {
+		for _, owner := range metadata.SortedEntities(all) {
 			parts := owner.Parts()
 			if wanted.matches(parts) {
 				out.Entries = append(out.Entries, describedQuotas(parts, all[owner]))
@@ -179,7 +179,7 @@ func quotaFilterOf(r *kmsg.DescribeClientQuotasRequest) (quotaFilter, error) {
 			return f, refusef(kerr.InvalidRequest,
 				"Entity type %s cannot appear more than once in the filter.", part.EntityType)
 		}
-		if new(metadata.QuotaOwner).Part(part.EntityType) == nil {
+		if new(metadata.QuotaEntity).Part(part.EntityType) == nil {
 			return f, refusef(kerr.UnsupportedVersion, "Unsupported entity type %s", part.EntityType)
 		}
 		switch {

@@ -150,7 +150,7 @@ func (s *Service) configEntries(
 		}
 		if isSet {
 			c.synonyms = slices.Insert(c.synonyms, 0, configSynonym{
-				def.Name, def.Show(set), overrideSource,
+				def.Name, def.Normalize(set), overrideSource,
 			})
 		}
 		if len(c.synonyms) > 0 {

@@ -163,7 +163,7 @@ var mappings = []mapping{
 	{metadata.ErrCorruptCommand, kerr.KafkaStorageError},
 	{metadata.ErrCorruptSnapshot, kerr.KafkaStorageError},
 	{metadata.ErrClosed, kerr.NotController},
-	{metadata.ErrOvertaken, kerr.RequestTimedOut},
+	{metadata.ErrVersionConflict, kerr.RequestTimedOut},
 
 	// replication/cluster. After a timeout, the operation may still take effect.
 	{cluster.ErrNoMajority, kerr.RequestTimedOut},

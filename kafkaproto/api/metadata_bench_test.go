@@ -48,16 +48,16 @@ func largeView(b *testing.B, n int) *cluster.View {
 		v.Image, _, refused = metadata.Apply(v.Image, c)
 		err = errors.Join(err, refused)
 	}
-	found, leaders := &metadata.Found{Level: metadata.FeatureLevel}, map[metadata.ReplicaGroupID]cluster.Leadership{}
+	found, leaders := &metadata.Bootstrap{Level: metadata.FeatureLevel}, map[metadata.ReplicaGroupID]cluster.Leadership{}
 	for i := range 4*n + 1 {
 		g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(i)}
 		for k := range 3 {
-			g.Members = append(g.Members, metadata.Member{Node: int32((i+k)%n + 1), Life: 1})
+			g.Members = append(g.Members, metadata.Member{Node: int32((i+k)%n + 1), Incarnation: 1})
 		}
 		found.Groups = append(found.Groups, g)
 		leaders[g.ID] = cluster.Leadership{Node: g.Members[0].Node, Term: 2, IsConfirmed: true, InSync: g.Nodes()}
 	}
-	apply(metadata.Command{Found: found})
+	apply(metadata.Command{Bootstrap: found})
 	for i := range n {
 		known := &metadata.Broker{Node: int32(i + 1), ClientAddr: fmt.Sprintf("10.0.%d.%d:9092", i/250, i%250+1)}
 		v.Brokers = append(v.Brokers, cluster.BrokerState{Broker: known, IsHeard: true, Serves: true})

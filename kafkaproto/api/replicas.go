@@ -97,7 +97,7 @@ type Image interface {
 	// Starts returns how many times the leading node has started.
 	Starts() int32
 	// Quotas returns the client quotas by entity.
-	Quotas() map[metadata.QuotaOwner]metadata.Quotas
+	Quotas() map[metadata.QuotaEntity]metadata.Quotas
 }
 
 // Partition is the subset of partition.Partition that this package uses.

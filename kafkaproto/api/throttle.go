@@ -45,7 +45,7 @@ func (s *Service) Connected(address string) time.Duration {
 // Charge charges a request's frame size and first-stage processing time to the client's quotas. It
 // returns how long the connection must not be read. The response reports the same throttle time.
 func (s *Service) Charge(a *Response, frameBytes int, took time.Duration) time.Duration {
-	a.throttle = s.chargeQuota(metadata.QuotaWork, a.ClientID, 100*took.Seconds())
+	a.throttle = s.chargeQuota(metadata.QuotaRequestPercentage, a.ClientID, 100*took.Seconds())
 	if a.Key == produceKey {
 		a.throttle = max(a.throttle,
 			s.chargeQuota(metadata.QuotaProduced, a.ClientID, float64(frameBytes)))
@@ -95,7 +95,7 @@ func (f *fetchReply) limitToQuota() {
 func (f *fetchReply) chargeQuotas(w *Waiter, dst []byte, start int, began time.Time) []byte {
 	worked := w.Clock.Now().Sub(began) - w.parked + w.uncharged
 	w.uncharged = 0
-	w.Throttle(f.s.chargeQuota(metadata.QuotaWork, f.call.ClientID, 100*worked.Seconds()))
+	w.Throttle(f.s.chargeQuota(metadata.QuotaRequestPercentage, f.call.ClientID, 100*worked.Seconds()))
 	bytes := len(dst) - start + w.UnreadBytes()
 	w.Throttle(f.s.chargeQuota(metadata.QuotaFetched, f.call.ClientID, float64(bytes)))
 	binary.BigEndian.PutUint32(dst[start:], uint32(throttleMs(w.throttle))) // the first field

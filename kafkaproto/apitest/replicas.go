@@ -36,7 +36,7 @@ type Replicas struct {
 		nextID   byte
 		groups   map[string]*metadata.Group
 		defaults map[string]string
-		quotas   map[metadata.QuotaOwner]metadata.Quotas
+		quotas   map[metadata.QuotaEntity]metadata.Quotas
 	}
 }
 
@@ -46,7 +46,7 @@ func NewReplicas() *Replicas {
 	r.mu.topics = map[string]*metadata.Topic{}
 	r.mu.parts = map[metadata.TopicID][]*Partition{}
 	r.mu.groups = map[string]*metadata.Group{}
-	r.mu.quotas = map[metadata.QuotaOwner]metadata.Quotas{}
+	r.mu.quotas = map[metadata.QuotaEntity]metadata.Quotas{}
 	r.mu.next = 1000
 	return r
 }
@@ -57,7 +57,7 @@ type image struct {
 	groups map[string]*metadata.Group
 
 	defaults map[string]string
-	quotas   map[metadata.QuotaOwner]metadata.Quotas
+	quotas   map[metadata.QuotaEntity]metadata.Quotas
 }
 
 func (m image) ClusterID() string { return ClusterID }
@@ -70,7 +70,7 @@ func (m image) Defaults() map[string]string { return m.defaults }
 
 func (image) Starts() int32 { return 1 }
 
-func (m image) Quotas() map[metadata.QuotaOwner]metadata.Quotas { return m.quotas }
+func (m image) Quotas() map[metadata.QuotaEntity]metadata.Quotas { return m.quotas }
 
 func (m image) Groups() []*metadata.Group {
 	return slices.SortedFunc(maps.Values(m.groups), func(a, b *metadata.Group) int {

@@ -11,24 +11,24 @@ type entity struct{ user, client, address string }
 // resolveClient returns the entity that a client's usage is charged to, and the rate of the named
 // quota. The rate is 0 if no quota applies.
 func resolveClient(
-	limits map[metadata.QuotaOwner]metadata.Quotas, name, client string,
+	limits map[metadata.QuotaEntity]metadata.Quotas, name, client string,
 ) (entity, float64) {
 	user, id := named(Anonymous), named(client)
 	byDefault := named("")
 	userAndClient, userOnly := entity{user: Anonymous, client: client}, entity{user: Anonymous}
 	clientOnly := entity{client: client}
 	for _, at := range [...]struct {
-		owner  metadata.QuotaOwner
+		owner  metadata.QuotaEntity
 		entity entity
 	}{
-		{metadata.QuotaOwner{User: user, ClientID: id}, userAndClient},
-		{metadata.QuotaOwner{User: user, ClientID: byDefault}, userAndClient},
-		{metadata.QuotaOwner{User: user}, userOnly},
-		{metadata.QuotaOwner{User: byDefault, ClientID: id}, userAndClient},
-		{metadata.QuotaOwner{User: byDefault, ClientID: byDefault}, userAndClient},
-		{metadata.QuotaOwner{User: byDefault}, userOnly},
-		{metadata.QuotaOwner{ClientID: id}, clientOnly},
-		{metadata.QuotaOwner{ClientID: byDefault}, clientOnly},
+		{metadata.QuotaEntity{User: user, ClientID: id}, userAndClient},
+		{metadata.QuotaEntity{User: user, ClientID: byDefault}, userAndClient},
+		{metadata.QuotaEntity{User: user}, userOnly},
+		{metadata.QuotaEntity{User: byDefault, ClientID: id}, userAndClient},
+		{metadata.QuotaEntity{User: byDefault, ClientID: byDefault}, userAndClient},
+		{metadata.QuotaEntity{User: byDefault}, userOnly},
+		{metadata.QuotaEntity{ClientID: id}, clientOnly},
+		{metadata.QuotaEntity{ClientID: byDefault}, clientOnly},
 	} {
 		if value := limits[at.owner][name]; value > 0 {
 			return at.entity, value
@@ -39,10 +39,10 @@ func resolveClient(
 
 // resolveAddress is like resolveClient, for an IP address.
 func resolveAddress(
-	limits map[metadata.QuotaOwner]metadata.Quotas, name, address string,
+	limits map[metadata.QuotaEntity]metadata.Quotas, name, address string,
 ) (entity, float64) {
 	for _, part := range [...]metadata.QuotaPart{named(address), named("")} {
-		if value := limits[metadata.QuotaOwner{IP: part}][name]; value > 0 {
+		if value := limits[metadata.QuotaEntity{IP: part}][name]; value > 0 {
 			return entity{address: address}, value
 		}
 	}

@@ -23,7 +23,7 @@ const (
 )
 
 // Limits holds the configured quotas. It may be nil.
-type Limits = map[metadata.QuotaOwner]metadata.Quotas
+type Limits = map[metadata.QuotaEntity]metadata.Quotas
 
 // Registry tracks the quota usage of all clients. Times are durations since the server's start. It
 // is safe for concurrent use.
@@ -62,7 +62,7 @@ func (b *Registry) Record(
 ) time.Duration {
 	owner, rate := resolveClient(limits, quota, client)
 	wait := b.record(bucketKey{quota, owner}, rate, amount, now)
-	if quota == metadata.QuotaWork {
+	if quota == metadata.QuotaRequestPercentage {
 		return min(wait, workWaitMax)
 	}
 	return wait

@@ -13,7 +13,7 @@ import (
 // An explicit name takes precedence over a default, and a user over a client ID.
 func TestQuotaPrecedence(t *testing.T) {
 	user, id, byDefault := named(Anonymous), named("a"), named("")
-	owners := []metadata.QuotaOwner{ // in order of precedence
+	owners := []metadata.QuotaEntity{ // in order of precedence
 		{User: user, ClientID: id},
 		{User: user, ClientID: byDefault},
 		{User: user},
@@ -24,15 +24,15 @@ func TestQuotaPrecedence(t *testing.T) {
 		{ClientID: byDefault},
 	}
 	limits := Limits{
-		{User: named("somebody else")}: {metadata.QuotaWork: 1},
-		{ClientID: named("b")}:         {metadata.QuotaWork: 1},
+		{User: named("somebody else")}: {metadata.QuotaRequestPercentage: 1},
+		{ClientID: named("b")}:         {metadata.QuotaRequestPercentage: 1},
 	}
-	if _, rate := resolveClient(limits, metadata.QuotaWork, "a"); rate != 0 {
+	if _, rate := resolveClient(limits, metadata.QuotaRequestPercentage, "a"); rate != 0 {
 		t.Errorf("client a got rate %v from another entity's quota", rate)
 	}
 	for i := len(owners) - 1; i >= 0; i-- {
-		limits[owners[i]] = metadata.Quotas{metadata.QuotaWork: float64(10 + i)}
-		owner, rate := resolveClient(limits, metadata.QuotaWork, "a")
+		limits[owners[i]] = metadata.Quotas{metadata.QuotaRequestPercentage: float64(10 + i)}
+		owner, rate := resolveClient(limits, metadata.QuotaRequestPercentage, "a")
 		if rate != float64(10+i) {
 			t.Errorf("with %+v client a has rate %v, want %d", owners[i], rate, 10+i)
 		}
@@ -99,13 +99,13 @@ func TestFullRegistry(t *testing.T) {
 }
 
 func TestWaitsAreBounded(t *testing.T) {
-	owner := metadata.QuotaOwner{ClientID: named("")}
-	limits := Limits{owner: {metadata.QuotaProduced: 1e-300, metadata.QuotaWork: 1}}
+	owner := metadata.QuotaEntity{ClientID: named("")}
+	limits := Limits{owner: {metadata.QuotaProduced: 1e-300, metadata.QuotaRequestPercentage: 1}}
 	b := NewRegistry()
 	if wait := b.Record(limits, metadata.QuotaProduced, "a", 1e300, 0); wait != waitMax {
 		t.Errorf("the wait is %v, want %v", wait, waitMax)
 	}
-	if wait := b.Record(limits, metadata.QuotaWork, "a", 1e6, 0); wait != workWaitMax {
+	if wait := b.Record(limits, metadata.QuotaRequestPercentage, "a", 1e6, 0); wait != workWaitMax {
 		t.Errorf("the wait for processor time is %v, want %v", wait, workWaitMax)
 	}
 }

@@ -95,7 +95,7 @@ func (b *Broker) Clashes() (all []Clash) {
 		// A broker with another's peer address receives nothing, so it cannot update the metadata.
 		now := *known
 		if now.PeerAddr = b.addrOf(now.Node); now.Node == b.o.Node {
-			now = b.registration(now.Life)
+			now = b.registration(now.Incarnation)
 		}
 		for _, other := range running {
 			if kind, addr, flag := sharedAddress(other, &now); kind != "" {

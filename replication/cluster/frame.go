@@ -119,7 +119,8 @@ func readHeader(frame []byte) (kind frameKind, from identity, body []byte, err e
 			"version %d; run the same version of chronos everywhere", version, frameVersion)
 	}
 	kind, from.ClusterID = frameKind(d.Byte()), string(d.Text(clusterIDBytesMax))
-	from.Node, from.Life = int32(d.Unsigned(math.MaxInt32)), metadata.Life(d.Unsigned(math.MaxUint32))
+	from.Node, from.Life = int32(d.Unsigned(math.MaxInt32)),
+		metadata.DiskIncarnation(d.Unsigned(math.MaxUint32))
 	if d.IsBad() {
 		return 0, from, nil, fmt.Errorf("a frame of %d bytes has a malformed header", len(frame))
 	}
@@ -130,7 +131,7 @@ func readHeader(frame []byte) (kind frameKind, from identity, body []byte, err e
 // error, the caller should close the connection.
 func (b *Broker) Receive(frame []byte) error {
 	kind, from, body, err := readHeader(frame)
-	member, isOpen := metadata.Member{Node: from.Node, Life: from.Life}, b.isOpen.Load()
+	member, isOpen := metadata.Member{Node: from.Node, Incarnation: from.Life}, b.isOpen.Load()
 	switch {
 	case err != nil:
 		return err

@@ -15,7 +15,7 @@ import (
 type identity datadir.Identity
 
 // firstIncarnation is the disk incarnation of the broker that bootstraps the cluster.
-const firstIncarnation metadata.Life = 1
+const firstIncarnation metadata.DiskIncarnation = 1
 
 // readIdentity returns the zero value if the directory does not belong to a cluster.
 func readIdentity(disk Disk) (identity, error) {
@@ -46,17 +46,17 @@ func (b *Broker) identity() identity { return *b.self.Load() }
 // member returns this broker's member of the metadata Raft group.
 func (b *Broker) member() metadata.Member {
 	self := b.identity()
-	return metadata.Member{Node: self.Node, Life: self.Life}
+	return metadata.Member{Node: self.Node, Incarnation: self.Life}
 }
 
 // banReason returns the reason why a disk may no longer participate, or "" if it may.
 func banReason(image *metadata.Image, disk metadata.Member) string {
 	switch known := image.Broker(disk.Node); {
-	case image.IsRemoved(disk) && (known == nil || known.Life >= image.RecoveryLife()) &&
+	case image.IsRemoved(disk) && (known == nil || known.Incarnation >= image.RecoveryIncarnation()) &&
 		!mutant.On(mutant.RemovedBrokerReturns):
 		return fmt.Sprintf("broker %d was declared lost and removed from the cluster; move its data"+
 			" directory away, and start it with an empty one and --join", disk.Node)
-	case known != nil && known.Life > disk.Life:
+	case known != nil && known.Incarnation > disk.Incarnation:
 		return replacedText(disk.Node)
 	}
 	return ""

@@ -55,11 +55,11 @@ type joinRequest struct {
 // joinResponse is the response to a joinRequest. The frame header has the responder's cluster ID,
 // if any.
 type joinResponse struct {
-	Token   string        `json:"Token"` // copied from the request
-	Now     clock.UnixMs  `json:"Now"`
-	HasData bool          `json:"HasData"` // the responder has single-node data
-	Life    metadata.Life `json:"Life"`    // set once the requester is registered
-	Refusal string        `json:"Refusal"`
+	Token   string                   `json:"Token"` // copied from the request
+	Now     clock.UnixMs             `json:"Now"`
+	HasData bool                     `json:"HasData"` // the responder has single-node data
+	Life    metadata.DiskIncarnation `json:"Life"`    // set once the requester is registered
+	Refusal string                   `json:"Refusal"`
 	// IsFinal is set if the rejection is permanent.
 	IsFinal bool `json:"IsFinal"`
 	// Delay is the reason why the requester has to wait.
@@ -382,8 +382,8 @@ func (b *Broker) handleJoinRequest(from identity, k *joinRequest) {
 	case !b.isOpen.Load():
 		b.recordDiscovered(from, k.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
-		b.isReplaced(metadata.Member{Node: from.Node, Life: from.Life}):
-		s.Refusal = banReason(b.store.Image(), metadata.Member{Node: from.Node, Life: from.Life})
+		b.isReplaced(metadata.Member{Node: from.Node, Incarnation: from.Life}):
+		s.Refusal = banReason(b.store.Image(), metadata.Member{Node: from.Node, Incarnation: from.Life})
 		s.IsFinal = true
 	case from.ClusterID == "" && k.WantsIn:
 		b.handleRegistration(k, s)

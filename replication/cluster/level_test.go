@@ -73,8 +73,8 @@ func twoBrokersAt(t *testing.T, level int) *metadata.Image {
 	t.Helper()
 	image := &metadata.Image{}
 	for _, c := range []metadata.Command{
-		{Found: &metadata.Found{Level: level, Broker: metadata.Broker{Node: 1, Life: 1}}},
-		{SetBroker: &metadata.SetBroker{Broker: metadata.Broker{Node: 2, Life: 2}}},
+		{Bootstrap: &metadata.Bootstrap{Level: level, Broker: metadata.Broker{Node: 1, Incarnation: 1}}},
+		{SetBroker: &metadata.SetBroker{Broker: metadata.Broker{Node: 2, Incarnation: 2}}},
 	} {
 		var err error
 		if image, _, err = metadata.Apply(image, c); err != nil {

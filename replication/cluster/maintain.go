@@ -74,7 +74,7 @@ func (b *Broker) stopUnlessNeeded() {
 // planBrokerUpdate updates this broker's registration if its flags have changed.
 func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Command {
 	known, own := image.Broker(b.o.Node), b.registration(b.identity().Life)
-	if known == nil || known.Life != own.Life {
+	if known == nil || known.Incarnation != own.Incarnation {
 		return nil
 	}
 	if own.Token = known.Token; own == *known {
@@ -96,7 +96,7 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 		}
 		if v.hasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) ||
 			mutant.On(mutant.RenewedAlone) {
-			rebuilt := withMember(g, metadata.Member{Node: b.o.Node, Life: image.NextLife()})
+			rebuilt := withMember(g, metadata.Member{Node: b.o.Node, Incarnation: image.NextIncarnation()})
 			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{rebuilt}}
 			return []metadata.Command{{SetReplicaGroups: set}}
 		}

@@ -24,7 +24,7 @@ type Member struct {
 	self metadata.Member
 	// rebuild is the incarnation of a member that was rebuilt on the same disk, and otherwise 0. It is
 	// part of the member's directory names.
-	rebuild metadata.Life
+	rebuild metadata.DiskIncarnation
 
 	role struct { // held while the partitions change role and while one is added
 		lockorder.Mutex[lockorder.MemberRole]
@@ -77,7 +77,7 @@ func (b *Member) Open(disk Disk, name string, limits Limits, o group.Options) er
 }
 
 // RebuildIncarnation returns the incarnation in the directory names of a rebuilt member, or 0.
-func (b *Member) Renewal() metadata.Life { return b.rebuild }
+func (b *Member) Renewal() metadata.DiskIncarnation { return b.rebuild }
 
 // Add adds an open partition, and makes it a leader if the member leads.
 func (b *Member) Add(p *partition.Partition) {

@@ -62,9 +62,9 @@ func modelBroker(node int32) metadata.Broker {
 func newModel(t *testing.T, seed uint64, brokers int32) *model {
 	m := &model{t: t, rng: rand.New(rand.NewPCG(seed, 0)), dead: NoNode}
 	fs, first := vfs.NewCrash(seed), modelBroker(1)
-	first.Life = firstIncarnation
+	first.Incarnation = firstIncarnation
 	single := m.openStore(fs, false)
-	m.must(errors.Join(single.Found(planBootstrap(single.Image(), first)), single.Close()))
+	m.must(errors.Join(single.Bootstrap(planBootstrap(single.Image(), first)), single.Close()))
 	m.store = m.openStore(fs, true)
 	t.Cleanup(func() { m.must(m.store.Close()) })
 	for node := int32(2); node <= brokers; node++ {
@@ -108,7 +108,7 @@ func allAlive(image *metadata.Image) *View {
 
 func (m *model) newBroker(known *metadata.Broker) *Broker {
 	b := New(Options{Node: known.Node, PeerAddr: known.PeerAddr, Network: &m.wire})
-	b.self.Store(&identity{"a-cluster-id-of-22-byt", known.Node, known.Life})
+	b.self.Store(&identity{"a-cluster-id-of-22-byt", known.Node, known.Incarnation})
 	b.store, b.meta = m.store, &metadataMember{}
 	b.applied.Store(m.store.Image())
 	b.isOpen.Store(true)

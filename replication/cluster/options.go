@@ -98,7 +98,7 @@ const incarnationFactor = 10_000_000_000
 // memberID returns the Raft ID of a member. It contains the node ID, so messages can be routed
 // without a membership table.
 func memberID(m metadata.Member) group.MemberID {
-	return group.MemberID(m.Life)*incarnationFactor + group.MemberID(m.Node)
+	return group.MemberID(m.Incarnation)*incarnationFactor + group.MemberID(m.Node)
 }
 
 func memberIDs(members []metadata.Member) []group.MemberID {

@@ -69,9 +69,9 @@ type placer struct {
 func (p *placer) nextID() uint32 { return uint32(len(p.image.ReplicaGroups()) + len(p.created)) }
 
 func (p *placer) makeGroup(nodes []int32, replicas int) metadata.ReplicaGroupID {
-	g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(p.nextID()), Copies: replicas}
+	g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(p.nextID()), ReplicationFactor: replicas}
 	g.Members = membersOn(p.image, &g, nodes)
-	g.First = g.Members
+	g.InitialMembers = g.Members
 	p.created = append(p.created, g)
 	return g.ID
 }
@@ -105,7 +105,7 @@ func (p *placer) byHashing(w Wish, view *View) (_ []metadata.ReplicaGroupID, err
 			has = append(has, uint32(t.Partitions[i].Group))
 		}
 		first := p.image.ReplicaGroup(t.Partitions[0].Group)
-		replicas = max(first.Copies, len(first.Members))
+		replicas = max(first.ReplicationFactor, len(first.Members))
 	} else if w.Copies != -1 {
 		if replicas, err = p.replicasFor(w.Copies, metadata.ErrInvalidReplicationFactor); err != nil {
 			return nil, err
@@ -155,7 +155,7 @@ func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
 func (p *placer) byAssignment(lists [][]int32) (groups []metadata.ReplicaGroupID, err error) {
 	known := map[string]metadata.ReplicaGroupID{}
 	for _, g := range p.image.ReplicaGroups()[1:] {
-		if len(g.Members) >= g.Copies {
+		if len(g.Members) >= g.ReplicationFactor {
 			known[fmt.Sprint(g.Nodes())] = g.ID
 		}
 	}
@@ -199,7 +199,7 @@ func (p *placer) checkList(index int, list []int32, length int) error {
 // poolOf returns the Raft groups with the given target replication factor.
 func poolOf(image *metadata.Image, replicas int) (pool []placement.Group) {
 	for _, g := range image.ReplicaGroups() {
-		if g.Copies == replicas {
+		if g.ReplicationFactor == replicas {
 			pool = append(pool,
 				placement.Group{ID: uint32(g.ID), Members: g.Nodes(), Partitions: g.Partitions})
 		}

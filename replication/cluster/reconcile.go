@@ -43,7 +43,7 @@ func (b *Broker) Open(
 	b.serveRecovery()
 	image, self := store.Image(), b.identity()
 	o := b.groupOptions(metadata.MetadataGroup, image,
-		metadata.Member{Node: self.Node, Life: self.Life})
+		metadata.Member{Node: self.Node, Incarnation: self.Life})
 	if err := c.open(b.disk, raftLogDir(metadata.MetadataGroup, 0), b.o.Limits, o); err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (b *Broker) Open(
 	return err
 }
 
-func raftLogDir(id metadata.ReplicaGroupID, rebuild metadata.Life) string {
+func raftLogDir(id metadata.ReplicaGroupID, rebuild metadata.DiskIncarnation) string {
 	return datadir.Groups + "/" + datadir.Renewed(fmt.Sprint(id), rebuild)
 }
 
@@ -75,7 +75,7 @@ func (b *Broker) groupOptions(
 	if g == nil {
 		return o
 	}
-	first := g.First
+	first := g.InitialMembers
 	if mutant.On(mutant.FirstAsOfNow) {
 		first = g.Members
 	}
@@ -83,7 +83,7 @@ func (b *Broker) groupOptions(
 		o.First = memberIDs(first)
 	}
 	if len(o.First) == 1 {
-		o.AdoptsAt = group.Term(g.AdoptsAt)
+		o.AdoptsAt = group.Term(g.AdoptTerm)
 	}
 	return o
 }
@@ -108,7 +108,7 @@ func (b *Broker) reconcile() {
 	}
 	b.finishRecovery(b.applied.Load())
 	b.meta.Enlist()
-	if err := b.store.Tidy(); err != nil {
+	if err := b.store.MaybeSnapshot(); err != nil {
 		b.o.Logger.Warn("cannot write a metadata snapshot; the metadata log is not truncated",
 			zap.Error(err))
 	}
@@ -154,7 +154,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasNew bool, err error) {
 		own, ok := g.MemberOn(self.Node)
 		old := members[g.ID]
 		// An image that predates this disk's registration lists the previous incarnation.
-		if !ok || own.Life < self.Life || g.ID == metadata.MetadataGroup || old != nil &&
+		if !ok || own.Incarnation < self.Life || g.ID == metadata.MetadataGroup || old != nil &&
 			old.self == own && !old.repair.reopens.Load() {
 			continue
 		}
@@ -163,8 +163,8 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasNew bool, err error) {
 			delete(b.reconciling.desired, &old.runner)
 			err = errors.Join(err, m.replace(old, own))
 		}
-		if m.self, m.onStatus = own, b.triggerHeartbeat; own.Life != self.Life {
-			m.rebuild = own.Life
+		if m.self, m.onStatus = own, b.triggerHeartbeat; own.Incarnation != self.Life {
+			m.rebuild = own.Incarnation
 		}
 		members[g.ID], hasNew = m, true
 	}
@@ -201,7 +201,9 @@ func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata
 }
 
 // removeOldRaftLogs removes the Raft logs of members that were rebuilt on this disk.
-func (b *Broker) removeOldRaftLogs(id metadata.ReplicaGroupID, rebuild metadata.Life) error {
+func (b *Broker) removeOldRaftLogs(
+	id metadata.ReplicaGroupID, rebuild metadata.DiskIncarnation,
+) error {
 	if rebuild == 0 {
 		return nil
 	}

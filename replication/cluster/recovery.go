@@ -123,7 +123,7 @@ func (b *Broker) executeRecovery(
 		return nil, interrupted(err)
 	}
 	isCommitted := func(image *metadata.Image) bool {
-		return image.RecoveryLife() > c.image.RecoveryLife
+		return image.RecoveryIncarnation() > c.image.RecoveryLife
 	}
 	// A committed recovery finishes by itself, so a slow election is not an error.
 	_ = b.until(ctx, b.now()+ticksIn(recoveryTimeout), func() bool {

@@ -25,7 +25,9 @@ type groupDecision struct {
 }
 
 func memberOf(id group.MemberID) metadata.Member {
-	return metadata.Member{Node: nodeOf(id), Life: metadata.Life(id / incarnationFactor)}
+	return metadata.Member{
+		Node: nodeOf(id), Incarnation: metadata.DiskIncarnation(id / incarnationFactor),
+	}
 }
 
 // commands returns the metadata commands that remove the lost brokers, restart the stuck Raft
@@ -58,23 +60,24 @@ func (d *decision) shrink(
 ) (metadata.ReplicaGroup, error) {
 	g, stuck := *old, d.Groups[old.ID]
 	g.Members, g.IsForced = slices.DeleteFunc(slices.Clone(old.Members), image.IsRemoved), false
-	if g.ID != metadata.MetadataGroup && g.Copies == 0 && len(g.Members) < len(old.Members) {
-		g.Copies = len(old.Members) // Keep the replication factor of an explicit assignment.
+	if g.ID != metadata.MetadataGroup && g.ReplicationFactor == 0 &&
+		len(g.Members) < len(old.Members) {
+		g.ReplicationFactor = len(old.Members) // Keep the replication factor of an explicit assignment.
 	}
 	if stuck == nil && len(g.Members) > 0 {
 		return g, nil
 	}
-	if stuck == nil || old.AdoptsAt >= d.Term {
+	if stuck == nil || old.AdoptTerm >= d.Term {
 		return g, errMetadataChanged
 	}
 	source := stuck.Source
-	if g.IsForced = source.Life != 0; !g.IsForced && len(g.Members) == 0 {
+	if g.IsForced = source.Incarnation != 0; !g.IsForced && len(g.Members) == 0 {
 		g.Members = membersOn(image, &g,
 			placement.Fill(uint32(g.ID), nil, 1, placementBrokers(image.Brokers())))
 	}
 	for i, m := range g.Members {
 		if !g.IsForced || slices.Contains(stuck.Rebuilt, m.Node) {
-			g.Members[i].Life = image.NextLife()
+			g.Members[i].Incarnation = image.NextIncarnation()
 		}
 	}
 	switch {
@@ -86,7 +89,7 @@ func (d *decision) shrink(
 	default:
 		return g, errMetadataChanged
 	}
-	g.First, g.AdoptsAt = []metadata.Member{source}, d.Term
+	g.InitialMembers, g.AdoptTerm = []metadata.Member{source}, d.Term
 	return g, nil
 }
 
@@ -95,17 +98,17 @@ func widen(image *metadata.Image, groups []metadata.ReplicaGroup) {
 	brokers, pools := placementBrokers(image.Brokers()), map[int][]placement.Group{}
 	for i := range groups {
 		g := &groups[i]
-		if pools[g.Copies] == nil {
-			pools[g.Copies] = poolOf(image, g.Copies)
+		if pools[g.ReplicationFactor] == nil {
+			pools[g.ReplicationFactor] = poolOf(image, g.ReplicationFactor)
 		}
-		switch pool := pools[g.Copies]; {
+		switch pool := pools[g.ReplicationFactor]; {
 		case g.ID == metadata.MetadataGroup:
 			voters := min((len(brokers)-1)/2*2+1, metadataVotersMax)
 			g.Members = membersOn(image, g, placement.Fill(0, g.Nodes(), voters, brokers))
-		case len(g.Members) < g.Copies:
+		case len(g.Members) < g.ReplicationFactor:
 			one := &pool[slices.IndexFunc(pool,
 				func(p placement.Group) bool { return p.ID == uint32(g.ID) })]
-			one.Members = placement.Widen(*one, pool, g.Copies, brokers)
+			one.Members = placement.Widen(*one, pool, g.ReplicationFactor, brokers)
 			g.Members = membersOn(image, g, one.Members)
 		}
 	}

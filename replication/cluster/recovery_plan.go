@@ -322,7 +322,7 @@ func (c *clusterSurvey) highestTerm() (term int32) {
 		term = max(term, int32(inv.HighestTerm))
 	}
 	for _, g := range c.image.Groups {
-		term = max(term, g.AdoptsAt)
+		term = max(term, g.AdoptTerm)
 	}
 	return term
 }

@@ -12,7 +12,7 @@ func TestAGroupIsImpairedIfOnlyALearnerHasACommittedEntry(t *testing.T) {
 	c := &clusterSurvey{brokers: map[int32]*inventory{}}
 	s := &stuckGroup{ReplicaGroup: &metadata.ReplicaGroup{}, summaries: map[int32]*group.Survey{}}
 	for node := int32(1); node <= 4; node++ {
-		s.Members, c.brokers[node] = append(s.Members, metadata.Member{Node: node, Life: 1}), &inventory{}
+		s.Members, c.brokers[node] = append(s.Members, metadata.Member{Node: node, Incarnation: 1}), &inventory{}
 	}
 	ids := memberIDs(s.Members)
 	for i, member := range s.Members {

@@ -42,7 +42,7 @@ type inventory struct {
 // imageSummary is the part of an image that a recovery plan needs.
 type imageSummary struct {
 	Level        int                      `json:"Level"`
-	RecoveryLife metadata.Life            `json:"RecoveryLife"`
+	RecoveryLife metadata.DiskIncarnation `json:"RecoveryLife"`
 	Brokers      []metadata.Member        `json:"Brokers"`
 	Groups       []*metadata.ReplicaGroup `json:"Groups"`
 }
@@ -176,7 +176,7 @@ func (b *Broker) inventory() (*inventory, error) {
 			return err
 		}
 		inv.Image = imageSummary{
-			Level: image.Level(), RecoveryLife: image.RecoveryLife(), Groups: image.ReplicaGroups(),
+			Level: image.Level(), RecoveryLife: image.RecoveryIncarnation(), Groups: image.ReplicaGroups(),
 		}
 		for _, known := range image.Brokers() {
 			inv.Image.Brokers = append(inv.Image.Brokers, known.Member())
@@ -206,7 +206,7 @@ func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
 // follower keeps the commands that it has applied.
 func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 	own := d.Groups[metadata.MetadataGroup]
-	if own == nil || own.Source.Node < 0 || own.Source.Life == 0 {
+	if own == nil || own.Source.Node < 0 || own.Source.Incarnation == 0 {
 		return errors.New("the recovery names no source for the metadata")
 	}
 	f := group.Forcing{Term: group.Term(d.Term), Leader: memberID(own.Source)}
@@ -252,10 +252,10 @@ func (b *Broker) appendDecision(d *decision, after group.Ends) error {
 func (b *Broker) finishRecovery(image *metadata.Image) {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
-		if !g.IsForced || m == nil || m.Status().Term >= group.Term(g.AdoptsAt) {
+		if !g.IsForced || m == nil || m.Status().Term >= group.Term(g.AdoptTerm) {
 			continue
 		}
-		f := group.Forcing{Term: group.Term(g.AdoptsAt), Leader: memberID(g.First[0])}
+		f := group.Forcing{Term: group.Term(g.AdoptTerm), Leader: memberID(g.InitialMembers[0])}
 		err := b.withGroup(g.ID, func(g *group.Group) error { return g.Force(f) })
 		if err != nil && !errors.Is(err, group.ErrBusy) && !partition.IsTransient(err) {
 			b.node.OnFailure(fmt.Errorf("recover replica group %d: %w", g.ID, err))
@@ -265,7 +265,7 @@ func (b *Broker) finishRecovery(image *metadata.Image) {
 
 // awaitsForce reports whether a member is suspended for a recovery that the metadata has committed.
 func awaitsForce(g *metadata.ReplicaGroup, s group.Status) bool {
-	return g.IsForced && s.Term == group.Term(g.AdoptsAt-1)
+	return g.IsForced && s.Term == group.Term(g.AdoptTerm-1)
 }
 
 // supersedes reports whether earlier may be removed in favor of later: either later is a newer

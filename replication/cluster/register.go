@@ -27,9 +27,9 @@ func termAbove(term int32) int32 {
 }
 
 // registration returns the metadata record that describes this broker.
-func (b *Broker) registration(incarnation metadata.Life) metadata.Broker {
+func (b *Broker) registration(incarnation metadata.DiskIncarnation) metadata.Broker {
 	return metadata.Broker{
-		Node: b.o.Node, Life: incarnation, Token: b.token, PeerAddr: b.o.PeerAddr,
+		Node: b.o.Node, Incarnation: incarnation, Token: b.token, PeerAddr: b.o.PeerAddr,
 		ClientAddr: b.o.ClientAddr,
 		Rack:       b.o.Rack, Weight: b.o.Weight,
 	}
@@ -67,14 +67,14 @@ func (b *Broker) Found(store *metadata.Store) error {
 			return err
 		}
 	}
-	return store.Found(planBootstrap(store.Image(), b.registration(firstIncarnation)))
+	return store.Bootstrap(planBootstrap(store.Image(), b.registration(firstIncarnation)))
 }
 
 // planBootstrap divides a single node's partitions among Raft groups that have self as their only
 // member.
-func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Found {
+func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Bootstrap {
 	first, brokers := []metadata.Member{self.Member()}, placementBrokers([]*metadata.Broker{&self})
-	f := metadata.Found{
+	f := metadata.Bootstrap{
 		Level: metadata.FeatureLevel, Broker: self,
 		GroupsOf: map[metadata.TopicID][]metadata.ReplicaGroupID{},
 	}
@@ -91,9 +91,9 @@ func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Found {
 	}
 	adoptsAt = termAbove(adoptsAt)
 	for id := range metadata.ReplicaGroupID(len(pool) + 1) {
-		g := metadata.ReplicaGroup{ID: id, Members: first, First: first, AdoptsAt: adoptsAt}
+		g := metadata.ReplicaGroup{ID: id, Members: first, InitialMembers: first, AdoptTerm: adoptsAt}
 		if id != metadata.MetadataGroup {
-			g.Copies = defaultReplicas
+			g.ReplicationFactor = defaultReplicas
 		}
 		f.Groups = append(f.Groups, g)
 	}
@@ -110,7 +110,7 @@ func (b *Broker) handleRegistration(k *joinRequest, s *joinResponse) {
 	switch {
 	case isTooOld(image, k, s):
 	case known != nil && known.Token == joiner.Token:
-		s.Life = known.Life
+		s.Life = known.Incarnation
 	case known != nil && b.isAlive(known.Node):
 		s.Refusal = fmt.Sprintf(
 			"broker %d is already running at %s; give this broker a different --node-id",
@@ -182,7 +182,7 @@ func (b *Broker) register(joiner metadata.Broker, known *metadata.Broker) {
 	isPlanned := false
 	_, err := b.Change(b.ctx, func(image *metadata.Image) (commands []metadata.Command, _ error) {
 		now := image.Broker(joiner.Node)
-		isPlanned = now == nil || known != nil && now.Life == known.Life
+		isPlanned = now == nil || known != nil && now.Incarnation == known.Incarnation
 		if isPlanned = isPlanned && b.addressTaken(image, &joiner) == ""; isPlanned {
 			commands, lost = planRegistration(image, joiner)
 		}
@@ -208,7 +208,7 @@ func (b *Broker) register(joiner metadata.Broker, known *metadata.Broker) {
 func planRegistration(
 	image *metadata.Image, joiner metadata.Broker,
 ) (commands []metadata.Command, lost []metadata.ReplicaGroupID) {
-	joiner.Life = image.NextLife()
+	joiner.Incarnation = image.NextIncarnation()
 	commands = []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: joiner}}}
 	image, _, _ = metadata.Apply(image, commands[0])
 	brokers, set := placementBrokers(image.Brokers()), &metadata.SetReplicaGroups{}
@@ -216,20 +216,20 @@ func planRegistration(
 	for _, old := range image.ReplicaGroups() {
 		g := withMember(old, joiner.Member())
 		if len(g.Members) == 1 && g.Members[0] != old.Members[0] {
-			g.First, g.AdoptsAt = g.Members, termAbove(g.AdoptsAt)
+			g.InitialMembers, g.AdoptTerm = g.Members, termAbove(g.AdoptTerm)
 			lost = append(lost, g.ID)
 		}
-		if pools[g.Copies] == nil {
-			pools[g.Copies] = poolOf(image, g.Copies)
+		if pools[g.ReplicationFactor] == nil {
+			pools[g.ReplicationFactor] = poolOf(image, g.ReplicationFactor)
 		}
-		switch pool := pools[g.Copies]; {
+		switch pool := pools[g.ReplicationFactor]; {
 		case g.ID == metadata.MetadataGroup:
 			voters := min((len(brokers)-1)/2*2+1, metadataVotersMax)
 			g.Members = membersOn(image, &g, placement.Fill(0, g.Nodes(), voters, brokers))
-		case len(g.Members) < g.Copies:
+		case len(g.Members) < g.ReplicationFactor:
 			one := &pool[slices.IndexFunc(pool,
 				func(p placement.Group) bool { return p.ID == uint32(g.ID) })]
-			one.Members = placement.Widen(*one, pool, g.Copies, brokers)
+			one.Members = placement.Widen(*one, pool, g.ReplicationFactor, brokers)
 			g.Members = membersOn(image, &g, one.Members)
 		}
 		if !slices.Equal(g.Members, old.Members) {

@@ -168,7 +168,7 @@ func (m *model) replacement() {
 	for _, prev := range old.ReplicaGroups() {
 		is, want := m.store.Image().ReplicaGroup(prev.ID), slices.Clone(prev.Members)
 		if i := slices.Index(prev.Nodes(), node); i >= 0 {
-			want[i].Life = old.NextLife()
+			want[i].Incarnation = old.NextIncarnation()
 		}
 		if !slices.Equal(is.Members, want) || is.Partitions != prev.Partitions {
 			m.t.Fatalf("broker %d is replaced; a group was %+v, and is %+v", node, prev, is)
@@ -195,7 +195,7 @@ func heapBytes() int64 {
 
 // snapshot writes a metadata snapshot and restores it into an empty store, as on a new broker.
 func (m *model) snapshot() {
-	m.measure("a snapshot: written", 1, func() { m.must(m.store.Tidy()) })
+	m.measure("a snapshot: written", 1, func() { m.must(m.store.MaybeSnapshot()) })
 	_, data, err := m.store.Snapshot()
 	m.must(err)
 	fs := vfs.NewCrash(0)

@@ -51,7 +51,7 @@ func validMembership(image *metadata.Image) error {
 
 // validCommand checks every variant that is set in c, because Apply may choose any one of them.
 func validCommand(image *metadata.Image, c metadata.Command) (err error) {
-	if c.FormatCluster != nil || c.RaiseEpochs != nil || c.Found != nil || c.Proposal != nil ||
+	if c.FormatCluster != nil || c.RaiseEpochs != nil || c.Bootstrap != nil || c.Proposal != nil ||
 		c.CreateTopic != nil && len(c.CreateTopic.Assignment) > 0 ||
 		c.AddPartitions != nil && len(c.AddPartitions.Assignment) > 0 {
 		return errors.New("not a command of a running cluster")
@@ -60,12 +60,12 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 		(t.ID.IsZero() || image.TopicByID(t.ID) != nil || image.IsDeleted(t.ID)) {
 		return fmt.Errorf("the topic id %s is not free", t.ID)
 	}
-	if c.TakeIDs != nil {
-		err = validRange("number of producer ids", c.TakeIDs.Count, 1, producerIDsMax)
+	if c.AllocateProducerIDs != nil {
+		err = validRange("number of producer ids", c.AllocateProducerIDs.Count, 1, producerIDsMax)
 	}
 	if c.Recover != nil { // A recovery skips disk incarnations.
 		err = cmp.Or(err,
-			validRange("disk incarnation", image.NextLife(), firstIncarnation, incarnationMax/2))
+			validRange("disk incarnation", image.NextIncarnation(), firstIncarnation, incarnationMax/2))
 	}
 	if c.SetBroker != nil {
 		err = cmp.Or(err, validSetBroker(image, &c.SetBroker.Broker))
@@ -76,20 +76,20 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 	return err
 }
 
-func validIncarnation(image *metadata.Image, incarnation, minimum metadata.Life) error {
+func validIncarnation(image *metadata.Image, incarnation, minimum metadata.DiskIncarnation) error {
 	return validRange("disk incarnation", incarnation, minimum,
-		min(image.NextLife()+incarnationsAheadMax, incarnationMax))
+		min(image.NextIncarnation()+incarnationsAheadMax, incarnationMax))
 }
 
 // validSetBroker requires a broker to keep its disk incarnation or get an unused one.
 func validSetBroker(image *metadata.Image, b *metadata.Broker) error {
 	switch known := image.Broker(b.Node); {
-	case known != nil && known.Life == b.Life:
+	case known != nil && known.Incarnation == b.Incarnation:
 		return validBroker(b)
 	case known == nil && len(image.Brokers()) >= BrokersMax:
 		return fmt.Errorf("the cluster has %d brokers already", BrokersMax)
 	}
-	return cmp.Or(validBroker(b), validIncarnation(image, b.Life, image.NextLife()))
+	return cmp.Or(validBroker(b), validIncarnation(image, b.Incarnation, image.NextIncarnation()))
 }
 
 // validGroups checks the fields of Raft groups, and that their IDs have no gaps.
@@ -102,9 +102,9 @@ func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 		}
 		err := cmp.Or(
 			validRange("id", g.ID, 0, min(next, GroupsMax-1)),
-			validRange("replica count", g.Copies, 0, replicas),
-			validRange("first term", g.AdoptsAt, 0, math.MaxInt32-termGap),
-			validMembers(image, g.Members), validMembers(image, g.First))
+			validRange("replica count", g.ReplicationFactor, 0, replicas),
+			validRange("first term", g.AdoptTerm, 0, math.MaxInt32-termGap),
+			validMembers(image, g.Members), validMembers(image, g.InitialMembers))
 		if err != nil {
 			return fmt.Errorf("group %d: %w", g.ID, err)
 		}
@@ -117,7 +117,7 @@ func validMembers(image *metadata.Image, members []metadata.Member) error {
 	err := cmp.Or(validRange("number of members", len(members), 1, replicasMax),
 		validNodes("members", (&metadata.ReplicaGroup{Members: members}).Nodes()))
 	for _, m := range members {
-		err = cmp.Or(err, validIncarnation(image, m.Life, firstIncarnation))
+		err = cmp.Or(err, validIncarnation(image, m.Incarnation, firstIncarnation))
 	}
 	return err
 }

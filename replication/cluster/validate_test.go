@@ -30,12 +30,12 @@ func TestWhichProposalsAreRefused(t *testing.T) {
 	type create = metadata.CreateTopic
 	used := image.Topic("t").ID
 	for want, c := range map[string]metadata.Command{
-		"running cluster":     {Found: &metadata.Found{Level: 1, GroupsOf: map[metadata.TopicID][]ids{used: {1}}}},
+		"running cluster":     {Bootstrap: &metadata.Bootstrap{Level: 1, GroupsOf: map[metadata.TopicID][]ids{used: {1}}}},
 		"not a command":       {CreateTopic: &create{Name: "u", ID: metadata.TopicID{1}, Assignment: [][]int32{{1}}}},
 		"is not free":         {CreateTopic: &create{Name: "u", ID: used, Groups: []ids{1}}},
-		"producer ids":        {TakeIDs: &metadata.TakeIDs{Count: math.MaxInt64}},
+		"producer ids":        {AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: math.MaxInt64}},
 		"node id":             broker(func(b *metadata.Broker) { b.Node = -1 }),
-		"incarnation is 1,":   broker(func(b *metadata.Broker) { b.Life = 1 }),
+		"incarnation is 1,":   broker(func(b *metadata.Broker) { b.Incarnation = 1 }),
 		"client address":      broker(func(b *metadata.Broker) { b.ClientAddr = "" }),
 		"weight":              broker(func(b *metadata.Broker) { b.Weight = -1 }),
 		"id is 99":            group(func(g *metadata.ReplicaGroup) { g.ID = 99 }),
@@ -43,16 +43,16 @@ func TestWhichProposalsAreRefused(t *testing.T) {
 		"no broker 9":         group(func(g *metadata.ReplicaGroup) { g.Members[0].Node = 9 }),
 		"no broker 3":         {Recover: &metadata.Recover{Lost: []int32{3}}},
 		"list of members":     group(func(g *metadata.ReplicaGroup) { g.Members[0] = g.Members[1] }),
-		"incarnation is 4294": group(func(g *metadata.ReplicaGroup) { g.Members[0].Life = math.MaxUint32 }),
-		"number of members":   group(func(g *metadata.ReplicaGroup) { g.First = nil }),
-		"first term":          group(func(g *metadata.ReplicaGroup) { g.AdoptsAt = -1 }),
+		"incarnation is 4294": group(func(g *metadata.ReplicaGroup) { g.Members[0].Incarnation = math.MaxUint32 }),
+		"number of members":   group(func(g *metadata.ReplicaGroup) { g.InitialMembers = nil }),
+		"first term":          group(func(g *metadata.ReplicaGroup) { g.AdoptTerm = -1 }),
 	} {
 		err := validProposal(image, &metadata.Proposal{After: image.Version(), Commands: []metadata.Command{c}})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}
-	removed := group(func(g *metadata.ReplicaGroup) { g.First = []metadata.Member{{Node: 9, Life: 1}} })
+	removed := group(func(g *metadata.ReplicaGroup) { g.InitialMembers = []metadata.Member{{Node: 9, Incarnation: 1}} })
 	m.must(validProposal(image, &metadata.Proposal{After: image.Version(), Commands: []metadata.Command{removed}}))
 }
 

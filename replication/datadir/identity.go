@@ -16,7 +16,7 @@ import (
 type Identity struct {
 	ClusterID string
 	Node      int32
-	Life      metadata.Life
+	Life      metadata.DiskIncarnation
 }
 
 // identityText is part of the on-disk format and must not be reworded.

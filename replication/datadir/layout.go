@@ -37,7 +37,7 @@ func PartitionFolder(id metadata.TopicID, index int32) string {
 // WithIncarnation returns the directory name for a rebuilt replica, which has its own incarnation.
 // An incarnation of 0 adds no suffix. The commit journal identifies logs by name, so a rebuilt log
 // must not reuse the name of the old one.
-func Renewed(dir string, incarnation metadata.Life) string {
+func Renewed(dir string, incarnation metadata.DiskIncarnation) string {
 	if incarnation == 0 {
 		return dir
 	}

@@ -70,17 +70,17 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 // to 0 if they have none.
 func suffixesOf(
 	image *metadata.Image, self datadir.Identity,
-) map[metadata.ReplicaGroupID]metadata.Life {
-	suffixes := map[metadata.ReplicaGroupID]metadata.Life{}
+) map[metadata.ReplicaGroupID]metadata.DiskIncarnation {
+	suffixes := map[metadata.ReplicaGroupID]metadata.DiskIncarnation{}
 	if self.Life == 0 {
 		return suffixes
 	}
 	for _, g := range image.ReplicaGroups() {
 		switch m, ok := g.MemberOn(self.Node); {
-		case g.ID == metadata.MetadataGroup, ok && m.Life == self.Life:
+		case g.ID == metadata.MetadataGroup, ok && m.Incarnation == self.Life:
 			suffixes[g.ID] = 0
-		case ok && m.Life > self.Life:
-			suffixes[g.ID] = m.Life
+		case ok && m.Incarnation > self.Life:
+			suffixes[g.ID] = m.Incarnation
 		}
 	}
 	return suffixes

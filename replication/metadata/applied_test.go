@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-func TestAFlippedBitDoesNotTakeTheImageBack(t *testing.T) {
+func TestAppliedOffsetSurvivesBitFlip(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	f := appliedFile{fs: fs, path: "/applied"}
 	if err := errors.Join(f.write(5), f.write(6)); err != nil {

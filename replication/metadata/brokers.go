@@ -15,7 +15,7 @@ type (
 	// DiskIncarnation identifies one disk of one broker, like Kafka's directory ID. A replica that is
 	// rebuilt on the same disk also gets a new incarnation, for its Raft group only. A number is never
 	// reused.
-	Life uint32
+	DiskIncarnation uint32
 	// ReplicaGroupID identifies a Raft group.
 	ReplicaGroupID uint32
 )
@@ -26,8 +26,8 @@ const MetadataGroup ReplicaGroupID = 0
 
 // Broker is an immutable description of a registered broker.
 type Broker struct {
-	Node int32 `json:"node"`
-	Life Life  `json:"life"`
+	Node        int32           `json:"node"`
+	Incarnation DiskIncarnation `json:"life"`
 	// Token is the token from the broker's join request. It identifies retries of that request.
 	Token      string `json:"token,omitempty"`
 	PeerAddr   string `json:"peer_addr"`
@@ -38,13 +38,13 @@ type Broker struct {
 
 // Member identifies a broker's replica in a Raft group.
 type Member struct {
-	Node int32 `json:"node"`
-	Life Life  `json:"life"`
+	Node        int32           `json:"node"`
+	Incarnation DiskIncarnation `json:"life"`
 }
 
 // Member returns the identity that the broker has in every Raft group in which its replica has not
 // been rebuilt.
-func (b *Broker) Member() Member { return Member{b.Node, b.Life} }
+func (b *Broker) Member() Member { return Member{b.Node, b.Incarnation} }
 
 // ReplicaGroup is an immutable description of a Raft group: a set of brokers that replicate the
 // same partitions.
@@ -54,17 +54,17 @@ type ReplicaGroup struct {
 	Members []Member `json:"members"`
 	// InitialMembers is the membership with which every member bootstraps the group. Members must not
 	// be used for that: replicas that started from different lists could form two quorums.
-	First []Member `json:"first"`
+	InitialMembers []Member `json:"first"`
 	// AdoptTerm, if not 0, is the Raft term in which the sole initial member starts the group from its
 	// existing logs.
-	AdoptsAt int32 `json:"adopts_at,omitempty"`
+	AdoptTerm int32 `json:"adopts_at,omitempty"`
 	// IsForced is set if a disaster recovery has made the sole initial member the only voter, in the
 	// term AdoptTerm. The member keeps its logs.
 	IsForced bool `json:"forced,omitempty"`
 	// ReplicationFactor is the size to which the group grows as brokers join. It is 0 if a user
 	// assigned the replicas explicitly.
-	Copies     int `json:"copies,omitempty"`
-	Partitions int `json:"partitions,omitempty"` // counted by Apply
+	ReplicationFactor int `json:"copies,omitempty"`
+	Partitions        int `json:"partitions,omitempty"` // counted by Apply
 }
 
 // MemberOn returns the group's member on the given broker.
@@ -96,7 +96,7 @@ type Proposal struct {
 
 // Bootstrap turns a single node into a cluster of one broker. All later commands are wrapped in a
 // Proposal.
-type Found struct {
+type Bootstrap struct {
 	Level    int                          `json:"level"`
 	Broker   Broker                       `json:"broker"`
 	Groups   []ReplicaGroup               `json:"groups"`
@@ -116,7 +116,7 @@ type SetReplicaGroups struct {
 func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	if c.After != m.version && !mutant.On(mutant.ProposalAnyVersion) {
 		return m, Result{}, fmt.Errorf(
-			"%w: the proposal is for version %d, but the current version is %d", ErrOvertaken, c.After,
+			"%w: the proposal is for version %d, but the current version is %d", ErrVersionConflict, c.After,
 			m.version)
 	}
 	next := m.clone()
@@ -135,7 +135,7 @@ func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	return next, Result{}, nil
 }
 
-func applyBootstrap(m *Image, c Found) (*Image, Result, error) {
+func applyBootstrap(m *Image, c Bootstrap) (*Image, Result, error) {
 	if err := checkLevel(c.Level); err != nil {
 		return m, Result{}, err
 	}
@@ -161,7 +161,7 @@ func applyBootstrap(m *Image, c Found) (*Image, Result, error) {
 func applyBroker(m *Image, c SetBroker) (*Image, Result, error) {
 	next := m.clone()
 	next.brokers = with(m.brokers, c.Broker.Node, &c.Broker)
-	next.lastIncarnation = max(next.lastIncarnation, c.Broker.Life)
+	next.lastIncarnation = max(next.lastIncarnation, c.Broker.Incarnation)
 	return next, Result{}, nil
 }
 
@@ -178,7 +178,7 @@ func applyReplicaGroups(m *Image, c SetReplicaGroups) (*Image, Result, error) {
 			g.Partitions = m.replicaGroups[g.ID].Partitions
 		}
 		for _, member := range g.Members {
-			next.lastIncarnation = max(next.lastIncarnation, member.Life)
+			next.lastIncarnation = max(next.lastIncarnation, member.Incarnation)
 		}
 		next.replicaGroups[g.ID] = &g
 	}
@@ -231,7 +231,7 @@ func (m *Image) Level() int { return m.level }
 func (m *Image) Version() Version { return m.version }
 
 // NextIncarnation returns an unused disk incarnation.
-func (m *Image) NextLife() Life { return m.lastIncarnation + 1 }
+func (m *Image) NextIncarnation() DiskIncarnation { return m.lastIncarnation + 1 }
 
 // NextPartition returns the number that the next new partition gets.
 func (m *Image) NextPartition() PartitionNumber { return m.nextPartition }

@@ -9,19 +9,19 @@ import (
 
 // Command is one change of the metadata. Exactly one of its fields is set.
 type Command struct {
-	FormatCluster   *FormatCluster   `json:"format_cluster,omitempty"`
-	CreateTopic     *CreateTopic     `json:"create_topic,omitempty"`
-	AddPartitions   *AddPartitions   `json:"add_partitions,omitempty"`
-	DeleteTopic     *DeleteTopic     `json:"delete_topic,omitempty"`
-	PurgedTopic     *PurgedTopic     `json:"purged_topic,omitempty"`
-	SetConfigs      *SetConfigs      `json:"set_configs,omitempty"`
-	RaiseEpochs     *RaiseEpochs     `json:"raise_epochs,omitempty"`
-	SetDefaults     *SetDefaults     `json:"set_defaults,omitempty"`
-	SetGroupConfigs *SetGroupConfigs `json:"set_group_configs,omitempty"`
-	SetQuotas       *SetQuotas       `json:"set_quotas,omitempty"`
-	TakeIDs         *TakeIDs         `json:"take_ids,omitempty"`
+	FormatCluster       *FormatCluster       `json:"format_cluster,omitempty"`
+	CreateTopic         *CreateTopic         `json:"create_topic,omitempty"`
+	AddPartitions       *AddPartitions       `json:"add_partitions,omitempty"`
+	DeleteTopic         *DeleteTopic         `json:"delete_topic,omitempty"`
+	PurgedTopic         *PurgedTopic         `json:"purged_topic,omitempty"`
+	SetConfigs          *SetConfigs          `json:"set_configs,omitempty"`
+	RaiseEpochs         *RaiseEpochs         `json:"raise_epochs,omitempty"`
+	SetDefaults         *SetDefaults         `json:"set_defaults,omitempty"`
+	SetGroupConfigs     *SetGroupConfigs     `json:"set_group_configs,omitempty"`
+	SetQuotas           *SetQuotas           `json:"set_quotas,omitempty"`
+	AllocateProducerIDs *AllocateProducerIDs `json:"take_ids,omitempty"`
 
-	Found            *Found            `json:"found,omitempty"`
+	Bootstrap        *Bootstrap        `json:"found,omitempty"`
 	Proposal         *Proposal         `json:"proposal,omitempty"`
 	SetBroker        *SetBroker        `json:"set_broker,omitempty"`
 	SetReplicaGroups *SetReplicaGroups `json:"set_replica_groups,omitempty"`
@@ -95,7 +95,7 @@ type RaiseEpochs struct {
 }
 
 // AllocateProducerIDs reserves the next Count producer IDs.
-type TakeIDs struct {
+type AllocateProducerIDs struct {
 	Count int64 `json:"count"`
 }
 
@@ -104,9 +104,9 @@ type Result struct {
 	Topic        *Topic           // CreateTopic, AddPartitions, SetConfigs, DeleteTopic
 	Group        *Group           // SetGroupConfigs
 	FirstID      batch.ProducerID // AllocateProducerIDs
-	LastIDPlus   batch.ProducerID // AllocateProducerIDs: one past the last ID
+	EndID        batch.ProducerID // AllocateProducerIDs: one past the last ID
 	EpochsRaised int              // RaiseEpochs
-	Refused      error            // set by ProposeAll if the command was rejected
+	Rejected     error            // set by ProposeAll if the command was rejected
 }
 
 // encode returns the command as JSON. Commands are rare, and a readable log helps debugging.

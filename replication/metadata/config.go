@@ -46,8 +46,8 @@ type TopicConfig struct {
 	ScheduleMaxPending int64  // the limit on pending records in each partition
 	ScheduleHeaderTs   string // an alias of chronos-schedule-ts, or empty
 
-	Retry            Retry // the default for the topic's share groups
-	TakesDeadLetters bool
+	Retry              Retry // the default for the topic's share groups
+	AcceptsDeadLetters bool
 	// RetentionWaitsForShares makes retention keep the records that a share group has not finished.
 	RetentionWaitsForShares bool
 }
@@ -69,7 +69,7 @@ func rejectConfig(format string, args ...any) error {
 }
 
 // InterdependentConfigs are configs whose values can each be valid and still conflict.
-var MatchedConfigs = []string{ConfigMinCompactionLag, ConfigMaxCompactionLag}
+var InterdependentConfigs = []string{ConfigMinCompactionLag, ConfigMaxCompactionLag}
 
 // ParseConfigs parses the configs in set and fills in the defaults. The error is a *ConfigError,
 // which states the name, the value and the accepted range.
@@ -177,7 +177,7 @@ func canonical(defs []ConfigDef, set map[string]string) map[string]string {
 	out := make(map[string]string, len(set))
 	for name, text := range set {
 		if def, ok := lookup(defs, name); ok {
-			out[name] = def.Show(text)
+			out[name] = def.Normalize(text)
 		}
 	}
 	return out

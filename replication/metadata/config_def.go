@@ -78,7 +78,7 @@ func lookup(defs []ConfigDef, name string) (*ConfigDef, bool) {
 }
 
 // Normalize returns a valid value in the canonical spelling that DescribeConfigs reports.
-func (def *ConfigDef) Show(text string) string {
+func (def *ConfigDef) Normalize(text string) string {
 	v, err := def.parse(text)
 	if err != nil {
 		return text

@@ -187,7 +187,7 @@ var fileConfigs = []ConfigDef{
 	{
 		Name: ConfigDeadLetterQueue, Type: ConfigBoolean, Default: "false",
 		Doc:   "Whether share groups may use this topic as their dead-letter topic.",
-		store: func(c *TopicConfig, v value) { c.TakesDeadLetters = v.boolean },
+		store: func(c *TopicConfig, v value) { c.AcceptsDeadLetters = v.boolean },
 	},
 	{
 		Name: ConfigFileDeleteDelay, Type: ConfigLong, Default: "60000",

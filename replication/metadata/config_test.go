@@ -40,7 +40,7 @@ func TestConfigDefaultsAreKafkas(t *testing.T) {
 			t.Errorf("%s is missing", name)
 			continue
 		}
-		if def.Default != want || def.Show(want) != want {
+		if def.Default != want || def.Normalize(want) != want {
 			t.Errorf("%s has default %q, want %q", name, def.Default, want)
 		}
 		if slices.Contains(noBrokerDefault, name) != (len(def.Synonyms) == 0) {
@@ -65,7 +65,7 @@ func TestConfigDefaultsAreKafkas(t *testing.T) {
 	}
 }
 
-func TestConfigTableIsWhole(t *testing.T) {
+func TestConfigTableIsComplete(t *testing.T) {
 	if !slices.IsSortedFunc(ConfigDefs, func(a, b ConfigDef) int { return strings.Compare(a.Name, b.Name) }) {
 		t.Fatal("the table is not ordered by name")
 	}
@@ -81,8 +81,8 @@ func TestConfigTableIsWhole(t *testing.T) {
 		if def.store == nil && !strings.Contains(def.Doc, "without effect") && !def.ReadOnly {
 			t.Errorf("%s does nothing and does not say so", def.Name)
 		}
-		if def.Default != "" && def.Show(def.Default) != def.Default {
-			t.Errorf("%s prints its default as %s", def.Name, def.Show(def.Default))
+		if def.Default != "" && def.Normalize(def.Default) != def.Default {
+			t.Errorf("%s prints its default as %s", def.Name, def.Normalize(def.Default))
 		}
 	}
 }
@@ -367,7 +367,7 @@ func TestConfigShow(t *testing.T) {
 		{ConfigMinCleanableRatio, "0", "0.0"},
 	} {
 		def, _ := LookupConfig(c[0])
-		if got := def.Show(c[1]); got != c[2] {
+		if got := def.Normalize(c[1]); got != c[2] {
 			t.Errorf("%s=%q is shown as %q, want %q", c[0], c[1], got, c[2])
 		}
 	}
@@ -388,9 +388,9 @@ func FuzzParseConfigs(f *testing.F) {
 		}
 		// The normalized value must parse to the same config.
 		def, _ := LookupConfig(name)
-		set[name] = def.Show(text)
+		set[name] = def.Normalize(text)
 		again, err := ParseConfigs(set)
-		if err != nil || again != c || def.Show(set[name]) != set[name] {
+		if err != nil || again != c || def.Normalize(set[name]) != set[name] {
 			t.Fatalf("%q is shown as %q: %+v, %v", text, set[name], again, err)
 		}
 	})

@@ -45,7 +45,7 @@ func inMs(name, text string) string {
 // EffectiveConfig merges a topic's configs with layers of defaults. The topic's values take
 // precedence, and then earlier layers. It returns a *ConfigError if values from different layers
 // conflict.
-func (t *Topic) ConfigUnder(defaults ...map[string]string) (TopicConfig, error) {
+func (t *Topic) EffectiveConfig(defaults ...map[string]string) (TopicConfig, error) {
 	set := map[string]string{}
 	for i := len(defaults) - 1; i >= 0; i-- {
 		maps.Copy(set, defaults[i])

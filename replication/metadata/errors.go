@@ -27,7 +27,7 @@ var (
 	// because without the snapshot it would reuse IDs and epochs.
 	ErrCorruptSnapshot = errors.New("metadata snapshot is corrupt")
 	// ErrVersionConflict means that another proposal was applied after this one was validated.
-	ErrOvertaken = errors.New("the metadata was changed concurrently")
+	ErrVersionConflict = errors.New("the metadata was changed concurrently")
 	// ErrClosed means that the store was closed or has failed.
 	ErrClosed = errors.New("metadata store is closed")
 )

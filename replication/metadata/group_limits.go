@@ -70,7 +70,7 @@ func (l *GroupLimits) Check(c GroupConfig) error {
 // Effective returns the settings that apply to a group. It clamps values that were accepted under
 // other bounds. If the session timeout then does not exceed the heartbeat interval, the server's
 // defaults apply.
-func (l *GroupLimits) Of(c GroupConfig) GroupConfig {
+func (l *GroupLimits) Effective(c GroupConfig) GroupConfig {
 	if c = l.clamp(c); c.SessionTimeoutMs <= c.HeartbeatIntervalMs {
 		return GroupConfig{
 			SessionTimeoutMs: l.SessionTimeoutMs, HeartbeatIntervalMs: l.HeartbeatIntervalMs,

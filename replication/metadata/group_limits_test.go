@@ -30,7 +30,7 @@ func TestGroupLimits(t *testing.T) {
 		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, ErrInvalidConfig) || err.Error() != c.want) {
 			t.Errorf("%+v: %v, want %q", c.set, err, c.want)
 		}
-		if got := l.Of(c.set); got != c.of {
+		if got := l.Effective(c.set); got != c.of {
 			t.Errorf("Effective(%+v) = %+v, want %+v", c.set, got, c.of)
 		}
 	}
@@ -39,12 +39,12 @@ func TestGroupLimits(t *testing.T) {
 	if err == nil || err.Error() != "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms" {
 		t.Errorf("an interval as long as the session: %v", err)
 	}
-	if got, want := l.Of(GroupConfig{HeartbeatIntervalMs: 45_000}), (GroupConfig{45_000, 5000}); got != want {
+	if got, want := l.Effective(GroupConfig{HeartbeatIntervalMs: 45_000}), (GroupConfig{45_000, 5000}); got != want {
 		t.Errorf("the effective config is %+v, want %+v", got, want)
 	}
 }
 
-func TestGroupLimitsGoTogether(t *testing.T) {
+func TestGroupLimitsValidate(t *testing.T) {
 	for _, change := range []func(l *GroupLimits){
 		func(l *GroupLimits) { l.SessionTimeoutMs = 44_999 },
 		func(l *GroupLimits) { l.SessionTimeoutMs = 60_001 },

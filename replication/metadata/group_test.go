@@ -83,7 +83,7 @@ func TestGroupConfigsSurviveRestarts(t *testing.T) {
 	for _, snapshots := range []bool{false, true} {
 		if snapshots {
 			for range SnapshotEvery {
-				if _, err := s.Propose(Command{TakeIDs: &TakeIDs{Count: 1}}); err != nil {
+				if _, err := s.Propose(Command{AllocateProducerIDs: &AllocateProducerIDs{Count: 1}}); err != nil {
 					t.Fatal(err)
 				}
 			}

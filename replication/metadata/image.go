@@ -18,7 +18,7 @@ type Image struct {
 	deleted        table[TopicID, *Topic] // deleted, but perhaps still on disk
 	groups         map[string]*Group      // the groups that have configs, by ID
 	defaults       map[string]string      // the defaults for topic configs
-	quotas         map[QuotaOwner]Quotas
+	quotas         map[QuotaEntity]Quotas
 	nextPartition  PartitionNumber
 	nextProducerID batch.ProducerID
 	starts         int32 // the number of RaiseEpochs commands
@@ -27,8 +27,8 @@ type Image struct {
 	// The following fields are set only in a cluster.
 	level               int
 	version             Version
-	lastIncarnation     Life
-	recoveryIncarnation Life // the first incarnation after the last Recover, or 0
+	lastIncarnation     DiskIncarnation
+	recoveryIncarnation DiskIncarnation // the first incarnation after the last Recover, or 0
 	brokers             map[int32]*Broker
 	replicaGroups       map[ReplicaGroupID]*ReplicaGroup
 }
@@ -36,7 +36,7 @@ type Image struct {
 func newImage() *Image {
 	return &Image{
 		groups:        map[string]*Group{},
-		quotas:        map[QuotaOwner]Quotas{},
+		quotas:        map[QuotaEntity]Quotas{},
 		nextPartition: 1,
 	}
 }

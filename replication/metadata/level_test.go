@@ -32,10 +32,10 @@ func TestLevelOf(t *testing.T) {
 	}
 }
 
-func TestAClusterRisesWithTheFirstChangeThatNeedsIt(t *testing.T) {
+func TestFeatureLevelRisesWithFirstShareConfig(t *testing.T) {
 	old := bootstrap
 	old.Level = 1
-	m := applyAll(t, newImage(), Command{Found: &old}, proposed(0, inGroup(1, 1)))
+	m := applyAll(t, newImage(), Command{Bootstrap: &old}, proposed(0, inGroup(1, 1)))
 	if level := throughSnapshot(t, m).Level(); level != 1 {
 		t.Fatalf("a topic has raised it to level %d", level)
 	}

@@ -19,11 +19,11 @@ const (
 
 // These are the quota keys. All rates are per second.
 const (
-	QuotaProduced    = "producer_byte_rate"
-	QuotaFetched     = "consumer_byte_rate"
-	QuotaWork        = "request_percentage" // percent of one processor
-	QuotaMutations   = "controller_mutation_rate"
-	QuotaConnections = "connection_creation_rate"
+	QuotaProduced          = "producer_byte_rate"
+	QuotaFetched           = "consumer_byte_rate"
+	QuotaRequestPercentage = "request_percentage" // percent of one processor
+	QuotaMutations         = "controller_mutation_rate"
+	QuotaConnections       = "connection_creation_rate"
 )
 
 const (
@@ -44,7 +44,7 @@ type QuotaPart struct {
 }
 
 // QuotaEntity is the subject of a quota: a user, a client ID, both together, or an IP address.
-type QuotaOwner struct{ User, ClientID, IP QuotaPart }
+type QuotaEntity struct{ User, ClientID, IP QuotaPart }
 
 // Quotas maps quota keys to their values for one entity.
 type Quotas map[string]float64
@@ -66,7 +66,7 @@ func rejectQuota(format string, args ...any) error {
 }
 
 // Part returns the component for an entity type, or nil for an unknown type.
-func (o *QuotaOwner) Part(kind string) *QuotaPart {
+func (o *QuotaEntity) Part(kind string) *QuotaPart {
 	switch kind {
 	case QuotaUser:
 		return &o.User
@@ -80,7 +80,7 @@ func (o *QuotaOwner) Part(kind string) *QuotaPart {
 }
 
 // Add sets one component. A nil name selects the default entity. The error is a *QuotaError.
-func (o *QuotaOwner) Add(kind string, name *string) error {
+func (o *QuotaEntity) Add(kind string, name *string) error {
 	part := o.Part(kind)
 	switch {
 	case part == nil:
@@ -98,7 +98,7 @@ func (o *QuotaOwner) Add(kind string, name *string) error {
 }
 
 // Parts maps the given entity types to their names, with nil for the default entity.
-func (o *QuotaOwner) Parts() map[string]*string {
+func (o *QuotaEntity) Parts() map[string]*string {
 	parts := map[string]*string{}
 	for _, kind := range []string{QuotaUser, QuotaClientID, QuotaIP} {
 		if part := o.Part(kind); part.Given {
@@ -113,7 +113,7 @@ func (o *QuotaOwner) Parts() map[string]*string {
 
 // check refuses combinations that Kafka refuses
 // (org.apache.kafka.controller.ClientQuotaControlManager).
-func (o *QuotaOwner) check() error {
+func (o *QuotaEntity) check() error {
 	for _, kind := range []string{QuotaUser, QuotaClientID, QuotaIP} {
 		if n := len(o.Part(kind).Name); n > quotaNameBytesMax {
 			return rejectQuota("The %s of a quota has %d bytes at most, not %d",
@@ -121,7 +121,7 @@ func (o *QuotaOwner) check() error {
 		}
 	}
 	switch {
-	case *o == QuotaOwner{}:
+	case *o == QuotaEntity{}:
 		return rejectQuota("Invalid empty client quota entity")
 	case o.IP.Given && (o.User.Given || o.ClientID.Given):
 		return rejectQuota("Invalid quota entity combination, IP entity should " +
@@ -138,14 +138,14 @@ func (o *QuotaOwner) check() error {
 }
 
 // checkValue validates a quota for this entity as Kafka does.
-func (o *QuotaOwner) checkValue(name string, value float64) error {
+func (o *QuotaEntity) checkValue(name string, value float64) error {
 	known, isInteger, limit := !o.IP.Given, false, math.MaxFloat64
 	switch name {
 	case QuotaProduced, QuotaFetched:
 		isInteger, limit = true, math.MaxInt64
 	case QuotaConnections:
 		known, isInteger, limit = o.IP.Given, true, math.MaxInt32
-	case QuotaWork, QuotaMutations:
+	case QuotaRequestPercentage, QuotaMutations:
 	default:
 		known = false
 	}
@@ -165,12 +165,12 @@ func (o *QuotaOwner) checkValue(name string, value float64) error {
 // SetQuotas changes individual quotas of an entity. A nil value removes a quota.
 type SetQuotas struct {
 	// Entity maps entity types to names, with nil for the default entity.
-	Owner map[string]*string  `json:"owner"`
-	Set   map[string]*float64 `json:"set"`
+	Entity map[string]*string  `json:"owner"`
+	Set    map[string]*float64 `json:"set"`
 }
 
 // ApplyTo returns the quotas after the change. The error is a *QuotaError.
-func (c *SetQuotas) ApplyTo(all map[QuotaOwner]Quotas) (map[QuotaOwner]Quotas, error) {
+func (c *SetQuotas) ApplyTo(all map[QuotaEntity]Quotas) (map[QuotaEntity]Quotas, error) {
 	entity, err := c.entityOf()
 	if err != nil {
 		return nil, err
@@ -212,9 +212,9 @@ func applyQuotas(m *Image, c SetQuotas) (*Image, Result, error) {
 	return next, Result{}, nil
 }
 
-func (c *SetQuotas) entityOf() (entity QuotaOwner, err error) {
-	for _, kind := range slices.Sorted(maps.Keys(c.Owner)) {
-		if err := entity.Add(kind, c.Owner[kind]); err != nil {
+func (c *SetQuotas) entityOf() (entity QuotaEntity, err error) {
+	for _, kind := range slices.Sorted(maps.Keys(c.Entity)) {
+		if err := entity.Add(kind, c.Entity[kind]); err != nil {
 			return entity, err
 		}
 	}
@@ -223,32 +223,32 @@ func (c *SetQuotas) entityOf() (entity QuotaOwner, err error) {
 }
 
 // Quotas returns all quotas by entity.
-func (m *Image) Quotas() map[QuotaOwner]Quotas { return m.quotas }
+func (m *Image) Quotas() map[QuotaEntity]Quotas { return m.quotas }
 
 // entityQuotas is the snapshot form of one entity's quotas.
 type entityQuotas struct {
-	Owner  map[string]*string `json:"owner"`
+	Entity map[string]*string `json:"owner"`
 	Quotas Quotas             `json:"quotas"`
 }
 
 func (m *Image) entityQuotas() []entityQuotas {
 	var all []entityQuotas
-	for _, entity := range SortedOwners(m.quotas) {
-		all = append(all, entityQuotas{Owner: entity.Parts(), Quotas: m.quotas[entity]})
+	for _, entity := range SortedEntities(m.quotas) {
+		all = append(all, entityQuotas{Entity: entity.Parts(), Quotas: m.quotas[entity]})
 	}
 	return all
 }
 
 // SortedEntities returns the entities that have quotas, sorted by name.
-func SortedOwners(quotas map[QuotaOwner]Quotas) []QuotaOwner {
-	return slices.SortedFunc(maps.Keys(quotas), func(a, b QuotaOwner) int {
+func SortedEntities(quotas map[QuotaEntity]Quotas) []QuotaEntity {
+	return slices.SortedFunc(maps.Keys(quotas), func(a, b QuotaEntity) int {
 		return strings.Compare(fmt.Sprint(a), fmt.Sprint(b))
 	})
 }
 
 // restoreQuotas adds an entity's quotas from a snapshot.
 func (m *Image) restoreQuotas(q entityQuotas) error {
-	entity, err := (&SetQuotas{Owner: q.Owner}).entityOf()
+	entity, err := (&SetQuotas{Entity: q.Entity}).entityOf()
 	if err != nil {
 		return err
 	}

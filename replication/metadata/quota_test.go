@@ -12,26 +12,27 @@ import (
 )
 
 func setQuotas(entity map[string]*string, set map[string]*float64) Command {
-	return Command{SetQuotas: &SetQuotas{Owner: entity, Set: set}}
+	return Command{SetQuotas: &SetQuotas{Entity: entity, Set: set}}
 }
 
 var everyClient = map[string]*string{QuotaClientID: nil}
 
 func TestQuotas(t *testing.T) {
 	m := applyAll(t, newImage(),
-		setQuotas(everyClient, map[string]*float64{QuotaProduced: new(1000.0), QuotaWork: new(50.5)}),
+		setQuotas(everyClient, map[string]*float64{QuotaProduced: new(1000.0), QuotaRequestPercentage: new(50.5)}),
 		setQuotas(map[string]*string{QuotaClientID: new("a"), QuotaUser: new("u")},
 			map[string]*float64{QuotaFetched: new(7.0)}))
 	before := m
 	m = applyAll(t, m,
-		setQuotas(everyClient, map[string]*float64{QuotaProduced: nil, QuotaWork: new(60.0), "gone": nil}),
+		setQuotas(everyClient, map[string]*float64{QuotaProduced: nil, QuotaRequestPercentage: new(60.0), "gone": nil}),
 		setQuotas(map[string]*string{QuotaClientID: new("a"), QuotaUser: new("u")},
 			map[string]*float64{QuotaFetched: nil}))
-	all := QuotaOwner{ClientID: QuotaPart{Given: true}}
-	if got := m.Quotas(); len(got) != 1 || !maps.Equal(got[all], Quotas{QuotaWork: 60}) {
+	all := QuotaEntity{ClientID: QuotaPart{Given: true}}
+	if got := m.Quotas(); len(got) != 1 || !maps.Equal(got[all], Quotas{QuotaRequestPercentage: 60}) {
 		t.Errorf("the quotas are %v", got)
 	}
-	if got := before.Quotas(); len(got) != 2 || !maps.Equal(got[all], Quotas{QuotaProduced: 1000, QuotaWork: 50.5}) {
+	if got := before.Quotas(); len(got) != 2 ||
+		!maps.Equal(got[all], Quotas{QuotaProduced: 1000, QuotaRequestPercentage: 50.5}) {
 		t.Errorf("a change reached an older image: %v", got)
 	}
 }
@@ -39,7 +40,7 @@ func TestQuotas(t *testing.T) {
 func TestQuotasAreRefused(t *testing.T) {
 	full := newImage()
 	for i := range quotaEntitiesMax {
-		full.quotas[QuotaOwner{ClientID: QuotaPart{true, fmt.Sprint(i)}}] = Quotas{QuotaWork: 1}
+		full.quotas[QuotaEntity{ClientID: QuotaPart{true, fmt.Sprint(i)}}] = Quotas{QuotaRequestPercentage: 1}
 	}
 	one := func(name string, value float64) map[string]*float64 { return map[string]*float64{name: &value} }
 	address := map[string]*string{QuotaIP: new("127.0.0.1")}
@@ -49,23 +50,35 @@ func TestQuotasAreRefused(t *testing.T) {
 		set    map[string]*float64
 		want   string
 	}{
-		{newImage(), nil, one(QuotaWork, 1), "Invalid empty client quota entity"},
-		{newImage(), map[string]*string{"group": nil}, one(QuotaWork, 1), "Unhandled client quota entity type: group"},
-		{newImage(), map[string]*string{QuotaUser: new("")}, one(QuotaWork, 1), "Empty user not supported"},
-		{newImage(), map[string]*string{QuotaIP: nil, QuotaUser: nil}, one(QuotaWork, 1), "Invalid quota entity"},
+		{newImage(), nil, one(QuotaRequestPercentage, 1), "Invalid empty client quota entity"},
+		{
+			newImage(),
+			map[string]*string{"group": nil},
+			one(QuotaRequestPercentage, 1),
+			"Unhandled client quota entity type: group",
+		},
+		{newImage(), map[string]*string{QuotaUser: new("")}, one(QuotaRequestPercentage, 1), "Empty user not supported"},
+		{
+			newImage(), map[string]*string{QuotaIP: nil, QuotaUser: nil}, one(QuotaRequestPercentage, 1), "Invalid quota entity",
+		},
 		{newImage(), map[string]*string{QuotaIP: new("localhost")}, one(QuotaConnections, 1), "not a valid IP"},
-		{newImage(), map[string]*string{QuotaUser: new(strings.Repeat("u", 1001))}, one(QuotaWork, 1), "not 1001"},
+		{
+			newImage(),
+			map[string]*string{QuotaUser: new(strings.Repeat("u", 1001))},
+			one(QuotaRequestPercentage, 1),
+			"not 1001",
+		},
 		{newImage(), everyClient, one("rate", 1), "Invalid configuration key rate"},
 		{newImage(), everyClient, one(QuotaConnections, 1), "Invalid configuration key connection_creation_rate"},
-		{newImage(), address, one(QuotaWork, 1), "Invalid configuration key request_percentage"},
+		{newImage(), address, one(QuotaRequestPercentage, 1), "Invalid configuration key request_percentage"},
 		{newImage(), everyClient, one(QuotaProduced, 0), "must be greater than 0"},
 		{newImage(), everyClient, one(QuotaProduced, math.NaN()), "must be greater than 0"},
 		{newImage(), everyClient, one(QuotaProduced, 1e19), "too large"},
 		{newImage(), everyClient, one(QuotaProduced, 1.5), "cannot be a fractional value"},
 		{newImage(), everyClient, one(QuotaMutations, 0.5), ""},
 		{newImage(), address, one(QuotaConnections, 5), ""},
-		{full, everyClient, one(QuotaWork, 1), "10000 entities have quotas already"},
-		{full, map[string]*string{QuotaClientID: new("7")}, one(QuotaWork, 2), ""},
+		{full, everyClient, one(QuotaRequestPercentage, 1), "10000 entities have quotas already"},
+		{full, map[string]*string{QuotaClientID: new("7")}, one(QuotaRequestPercentage, 2), ""},
 	} {
 		next, _, err := Apply(c.m, setQuotas(c.entity, c.set))
 		switch {
@@ -84,7 +97,7 @@ func TestQuotasSurviveRestarts(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	s := openStore(t, fs)
 	for _, entity := range []map[string]*string{everyClient, {QuotaUser: nil, QuotaClientID: new("b")}} {
-		if _, err := s.Propose(setQuotas(entity, map[string]*float64{QuotaWork: new(0.1)})); err != nil {
+		if _, err := s.Propose(setQuotas(entity, map[string]*float64{QuotaRequestPercentage: new(0.1)})); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,7 +107,7 @@ func TestQuotasSurviveRestarts(t *testing.T) {
 			if !snapshots {
 				break
 			}
-			if _, err := s.Propose(Command{TakeIDs: &TakeIDs{Count: 1}}); err != nil {
+			if _, err := s.Propose(Command{AllocateProducerIDs: &AllocateProducerIDs{Count: 1}}); err != nil {
 				t.Fatal(err)
 			}
 		}

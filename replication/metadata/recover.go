@@ -33,17 +33,18 @@ func applyRecover(m *Image, c Recover) (*Image, Result, error) {
 		next.nextPartition += partitionsSkipped
 		next.nextProducerID += producerIDsSkipped
 	}
-	next.recoveryIncarnation = next.NextLife()
+	next.recoveryIncarnation = next.NextIncarnation()
 	return next, Result{}, nil
 }
 
 // RecoveryIncarnation returns the first disk incarnation after the last disaster recovery, or 0 if
 // there was none.
-func (m *Image) RecoveryLife() Life { return m.recoveryIncarnation }
+func (m *Image) RecoveryIncarnation() DiskIncarnation { return m.recoveryIncarnation }
 
 // IsRemoved reports whether a recovery has banned a member: it is older than the recovery, and not
 // on the disk of a survivor. That includes members of which only the lost brokers knew.
 func (m *Image) IsRemoved(member Member) bool {
 	known := m.brokers[member.Node]
-	return member.Life < m.recoveryIncarnation && (known == nil || known.Life > member.Life)
+	return member.Incarnation < m.recoveryIncarnation &&
+		(known == nil || known.Incarnation > member.Incarnation)
 }

@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-func TestRecoverBansAllOlderLivesExceptTheSurvivors(t *testing.T) {
+func TestRecoverBansOlderIncarnationsExceptSurvivors(t *testing.T) {
 	m := newImage()
 	for _, c := range []Command{
-		{Found: &Found{Level: 2, Broker: Broker{Node: 1, Life: 1}}},
-		{SetBroker: &SetBroker{Broker{Node: 2, Life: 2}}},
-		{SetBroker: &SetBroker{Broker{Node: 3, Life: 3}}},
+		{Bootstrap: &Bootstrap{Level: 2, Broker: Broker{Node: 1, Incarnation: 1}}},
+		{SetBroker: &SetBroker{Broker{Node: 2, Incarnation: 2}}},
+		{SetBroker: &SetBroker{Broker{Node: 3, Incarnation: 3}}},
 		{Recover: &Recover{Lost: []int32{2, 3}}},
-		{SetBroker: &SetBroker{Broker{Node: 2, Life: 4 + incarnationsSkipped}}},
+		{SetBroker: &SetBroker{Broker{Node: 2, Incarnation: 4 + incarnationsSkipped}}},
 	} {
 		var err error
 		if m, _, err = Apply(m, c); err != nil {

@@ -19,9 +19,9 @@ import (
 // Bootstrap applies the command that turns a single node into a cluster. The caller must then
 // reopen the store as a replicated one. After a crash the log either lacks the command or ends with
 // it.
-func (s *Store) Found(c Found) error {
+func (s *Store) Bootstrap(c Bootstrap) error {
 	if !s.Image().IsCluster() {
-		if _, err := s.Propose(Command{Found: &c}); err != nil {
+		if _, err := s.Propose(Command{Bootstrap: &c}); err != nil {
 			return err
 		}
 	}
@@ -152,7 +152,7 @@ func (s *Store) Restore(data []byte) error {
 // MaybeSnapshot writes a snapshot and drops the commands that it covers, if enough have
 // accumulated. It encodes the snapshot without the lock, because that takes seconds for a million
 // partitions.
-func (s *Store) Tidy() error {
+func (s *Store) MaybeSnapshot() error {
 	s.mu.Lock()
 	image, end := s.Image(), s.mu.applied
 	isDue := end-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery)

@@ -15,10 +15,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-var oneMember = []Member{{Node: 1, Life: 1}}
+var oneMember = []Member{{Node: 1, Incarnation: 1}}
 
-var bootstrap = Found{
-	Level: FeatureLevel, Broker: Broker{Node: 1, Life: 1},
+var bootstrap = Bootstrap{
+	Level: FeatureLevel, Broker: Broker{Node: 1, Incarnation: 1},
 	Groups: []ReplicaGroup{{ID: MetadataGroup, Members: oneMember}, {ID: 1, Members: oneMember}},
 }
 
@@ -33,11 +33,11 @@ func proposed(version Version, commands ...Command) Command {
 	return Command{Proposal: &Proposal{After: version, Commands: commands}}
 }
 
-func TestAProposalCountsForItsVersionOnly(t *testing.T) {
+func TestProposalAppliesOnlyToItsVersion(t *testing.T) {
 	made := proposed(0, inGroup(1, 2))
 	deleted := proposed(1, Command{DeleteTopic: &DeleteTopic{ID: made.Proposal.Commands[0].CreateTopic.ID}})
-	m := applyAll(t, newImage(), Command{Found: &bootstrap}, made, deleted)
-	if next, _, err := Apply(m, made); !errors.Is(err, ErrOvertaken) || next != m {
+	m := applyAll(t, newImage(), Command{Bootstrap: &bootstrap}, made, deleted)
+	if next, _, err := Apply(m, made); !errors.Is(err, ErrVersionConflict) || next != m {
 		t.Errorf("a proposal that comes again gives %v, and the topics %v", err, next.Topics())
 	}
 	if n := m.ReplicaGroup(1).Partitions; n != 0 || m.Partitions() != 0 {
@@ -46,7 +46,7 @@ func TestAProposalCountsForItsVersionOnly(t *testing.T) {
 	if next, _, err := Apply(m, proposed(2, inGroup(2, 1), Command{})); !errors.Is(err, ErrCorruptCommand) || next != m {
 		t.Errorf("a proposal with an unknown command gives %v, and the topics %v", err, next.Topics())
 	}
-	if _, _, err := Apply(newImage(), Command{Found: &Found{Level: FeatureLevel + 1}}); !errors.Is(err,
+	if _, _, err := Apply(newImage(), Command{Bootstrap: &Bootstrap{Level: FeatureLevel + 1}}); !errors.Is(err,
 		ErrCorruptCommand) {
 		t.Errorf("a newer feature level gives %v", err)
 	}
@@ -54,7 +54,7 @@ func TestAProposalCountsForItsVersionOnly(t *testing.T) {
 
 // TestImageSurvivesPowerLoss cuts the power at every sync. The recovered image must be neither
 // older than the published one nor newer than the committed one.
-func TestTheImageNeverGoesBack(t *testing.T) {
+func TestImageSurvivesPowerLoss(t *testing.T) {
 	seed := seeds.New(t)
 	rng, fs := rand.New(rand.NewPCG(seed, 0)), vfs.NewCrash(seed)
 	must := func(err error) {
@@ -71,7 +71,7 @@ func TestTheImageNeverGoesBack(t *testing.T) {
 		return s
 	}
 	single := openStore(t, fs)
-	must(errors.Join(single.Found(bootstrap), single.Close()))
+	must(errors.Join(single.Bootstrap(bootstrap), single.Close()))
 	s, shown, committed := open(fs), Version(0), Version(0)
 	fs.OnSync = func(string, int) {
 		if got := open(fs.CrashClone(rng.Float64(), rng)).Image().Version(); got < shown || got > committed {
@@ -84,7 +84,7 @@ func TestTheImageNeverGoesBack(t *testing.T) {
 		committed++
 		must(errors.Join(err, flushErr, s.Commit(s.Log().End(), func(*Proposal) {})))
 		shown = s.Image().Version()
-		must(s.Tidy())
+		must(s.MaybeSnapshot())
 	}
 	must(s.Reset(batch.Offset(100)))
 	if fs.OnSync("", 0); !s.IsBlank() || shown != 12 {
@@ -94,7 +94,7 @@ func TestTheImageNeverGoesBack(t *testing.T) {
 
 // BenchmarkACommand is one small change of a million partitions in 10,000 topics.
 func BenchmarkACommand(b *testing.B) {
-	m, _, _ := Apply(newImage(), Command{Found: &bootstrap})
+	m, _, _ := Apply(newImage(), Command{Bootstrap: &bootstrap})
 	for i := range 10_000 {
 		m, _, _ = Apply(m, inGroup(i, 100))
 	}

@@ -44,10 +44,10 @@ type Bounded struct{ Default, Min, Max int64 }
 type ShareNumberDef struct {
 	// Stem follows "share." in the name of a group's config, and "group.share.", "group.share.min."
 	// and "group.share.max." in those of the server.
-	Stem   string
-	Doc    string
-	Kafkas Bounded // the default and bounds of Kafka 4.4
-	Most   int64   // the largest value that the server supports
+	Stem    string
+	Doc     string
+	Kafka   Bounded // the default and bounds of Kafka 4.4
+	HardMax int64   // the largest value that the server supports
 }
 
 // ShareNumberDefs has one row for each ShareNumber.
@@ -168,7 +168,7 @@ func shareConfigs() []ConfigDef {
 		},
 	}
 	for _, n := range ShareNumberDefs {
-		text := strconv.FormatInt(n.Kafkas.Default, 10)
+		text := strconv.FormatInt(n.Kafka.Default, 10)
 		defs = append(defs, ConfigDef{
 			Name: "share." + n.Stem, Type: ConfigInt, Default: text, check: atLeast(1),
 			Doc:      strings.ToUpper(n.Doc[:1]) + n.Doc[1:] + ".",
@@ -202,17 +202,17 @@ var byDuration = regexp.MustCompile(`^by_duration:\+?p(?:(\d{1,6})d)?` +
 
 // LookbackMs returns these values for the reset policies latest and earliest.
 const (
-	BackToLatest   int64 = -1
-	BackToEarliest int64 = -2
+	ResetToLatest   int64 = -1
+	ResetToEarliest int64 = -2
 )
 
 // lookbackMs parses share.auto.offset.reset.
 func lookbackMs(text string) (ms int64, ok bool) {
 	switch text = strings.ToLower(text); text {
 	case "", "latest":
-		return BackToLatest, text != ""
+		return ResetToLatest, text != ""
 	case "earliest":
-		return BackToEarliest, true
+		return ResetToEarliest, true
 	}
 	parts := byDuration.FindStringSubmatch(text)
 	if parts == nil || strings.HasSuffix(text, "p") || strings.HasSuffix(text, "t") {
@@ -269,15 +269,15 @@ func shareConfigOf(set map[string]string) (c ShareConfig) {
 
 // LookbackMs returns how far before the present the group starts in a partition, or ResetToLatest
 // or ResetToEarliest.
-func (c *ShareConfig) BackMs() int64 {
+func (c *ShareConfig) LookbackMs() int64 {
 	if c.lookbackMs == nil {
-		return BackToLatest
+		return ResetToLatest
 	}
 	return *c.lookbackMs
 }
 
 // OverrideRetry applies the group's overrides to a topic's retry settings.
-func (c *ShareConfig) RetryOver(r Retry) Retry {
+func (c *ShareConfig) OverrideRetry(r Retry) Retry {
 	if v, ok := c.retry[ConfigRetryBackoff]; ok {
 		r.BackoffMs = v.num
 	}
@@ -304,7 +304,7 @@ type ShareLimits struct {
 func DefaultShareLimits() ShareLimits {
 	l := ShareLimits{DeadLetterPrefix: "dlq."}
 	for i, n := range ShareNumberDefs {
-		l.Numbers[i] = n.Kafkas
+		l.Numbers[i] = n.Kafka
 	}
 	return l
 }
@@ -312,7 +312,7 @@ func DefaultShareLimits() ShareLimits {
 // Validate rejects defaults that are outside their bounds or conflict with each other.
 func (l *ShareLimits) Validate() error {
 	for i, b := range l.Numbers {
-		if b.Min < 1 || b.Default < b.Min || b.Default > b.Max || b.Max > ShareNumberDefs[i].Most {
+		if b.Min < 1 || b.Default < b.Min || b.Default > b.Max || b.Max > ShareNumberDefs[i].HardMax {
 			return fmt.Errorf("group.share.%s is %d; its bounds are %d and %d", ShareNumberDefs[i].Stem,
 				b.Default, b.Min, b.Max)
 		}
@@ -343,7 +343,7 @@ func (l *ShareLimits) Check(c *ShareConfig) error {
 }
 
 // Effective returns the values that apply to a group, like GroupLimits.Effective.
-func (l *ShareLimits) Of(c *ShareConfig) [ShareNumbers]int64 {
+func (l *ShareLimits) Effective(c *ShareConfig) [ShareNumbers]int64 {
 	n := l.clamp(c)
 	if n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {
 		n[ShareHeartbeatInterval] = l.Numbers[ShareHeartbeatInterval].Default

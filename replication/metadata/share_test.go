@@ -66,12 +66,12 @@ func TestShareConfigValues(t *testing.T) {
 
 func TestShareOffsetReset(t *testing.T) {
 	for value, want := range map[string]int64{
-		"latest": BackToLatest, "LATEST": BackToLatest, " Earliest ": BackToEarliest,
+		"latest": ResetToLatest, "LATEST": ResetToLatest, " Earliest ": ResetToEarliest,
 		"by_duration:PT0S": 0, "by_duration:PT1H": 3_600_000, "BY_DURATION:pt2m": 120_000,
 		"by_duration:P2DT3H4M5.5S": 183_845_500, "by_duration:PT0,25S": 250, "by_duration:+PT1.S": 1000,
 		"by_duration:P999999DT999999999H": 999_999*dayMs + 999_999_999*3_600_000,
 	} {
-		if got := shareWith(t, ConfigShareOffsetReset, value).BackMs(); got != want {
+		if got := shareWith(t, ConfigShareOffsetReset, value).LookbackMs(); got != want {
 			t.Errorf("%q goes back by %d, want %d", value, got, want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestShareConfigsReachTheirFields(t *testing.T) {
 		shareWith(t, "share.delivery.count.limit", "3"),
 		shareWith(t, ConfigShareRenew, "TRUE", ConfigDeadLetterCopy, "True", ConfigShareIsolation, "read_uncommitted"),
 	} {
-		if c.ReadsCommitted || c.NoRenewal || c.OmitsRecord || c.DeadLetterTopic != "" || c.BackMs() != BackToLatest {
+		if c.ReadsCommitted || c.NoRenewal || c.OmitsRecord || c.DeadLetterTopic != "" || c.LookbackMs() != ResetToLatest {
 			t.Errorf("%+v, want the defaults", c)
 		}
 	}
@@ -94,7 +94,7 @@ func TestShareConfigsReachTheirFields(t *testing.T) {
 	}
 }
 
-func TestAGroupsRetriesComeBeforeATopics(t *testing.T) {
+func TestGroupRetryOverridesTopic(t *testing.T) {
 	topic, err := ParseConfigs(map[string]string{ConfigRetryBackoff: "100", ConfigRetryJitter: "0.5"})
 	if want := (Retry{100, 3_600_000, 2, 0.5}); err != nil || topic.Retry != want {
 		t.Fatalf("the topic has %+v, %v; want %+v", topic.Retry, err, want)
@@ -109,7 +109,7 @@ func TestAGroupsRetriesComeBeforeATopics(t *testing.T) {
 		{[]string{ConfigRetryMax, "7"}, Retry{100, 7, 2, 0.5}},
 		{[]string{ConfigRetryFactor, "10", ConfigRetryJitter, "0"}, Retry{100, 3_600_000, 10, 0}},
 	} {
-		if got := shareWith(t, c.set...).RetryOver(topic.Retry); got != c.want {
+		if got := shareWith(t, c.set...).OverrideRetry(topic.Retry); got != c.want {
 			t.Errorf("%v: %+v, want %+v", c.set, got, c.want)
 		}
 	}
@@ -121,11 +121,11 @@ func TestShareBounds(t *testing.T) {
 	l := DefaultShareLimits()
 	defaults := [ShareNumbers]int64{45_000, 5000, 30_000, 5, 2000}
 	for i, def := range ShareNumberDefs {
-		b, name := def.Kafkas, "share."+def.Stem
+		b, name := def.Kafka, "share."+def.Stem
 		for value, holds := range map[int64]int64{b.Min - 1: b.Min, b.Min: b.Min, b.Max: b.Max, b.Max + 1: b.Max} {
 			c, want := shareWith(t, name, strconv.FormatInt(value, 10)), defaults
-			if want[i] = holds; l.Of(c) != want {
-				t.Errorf("%s=%d: %v hold, want %v", name, value, l.Of(c), want)
+			if want[i] = holds; l.Effective(c) != want {
+				t.Errorf("%s=%d: %v hold, want %v", name, value, l.Effective(c), want)
 			}
 			err := l.Check(c)
 			if errors.Is(err, ErrInvalidConfig) != (value != holds) || err != nil && !strings.Contains(err.Error(), name) {
@@ -135,8 +135,8 @@ func TestShareBounds(t *testing.T) {
 	}
 	l.Numbers[ShareHeartbeatInterval].Max = 100_000
 	c := shareWith(t, "share.heartbeat.interval.ms", "45000")
-	if err := l.Check(c); !errors.Is(err, ErrInvalidConfig) || l.Of(c) != defaults {
-		t.Errorf("an interval as long as the session: %v, and %v hold", err, l.Of(c))
+	if err := l.Check(c); !errors.Is(err, ErrInvalidConfig) || l.Effective(c) != defaults {
+		t.Errorf("an interval as long as the session: %v, and %v hold", err, l.Effective(c))
 	}
 }
 
@@ -160,7 +160,7 @@ func TestDeadLetterTopicsHaveAPrefix(t *testing.T) {
 	}
 }
 
-func TestShareLimitsGoTogether(t *testing.T) {
+func TestShareLimitsValidate(t *testing.T) {
 	for _, c := range []struct {
 		number ShareNumber
 		Bounded

@@ -23,12 +23,12 @@ type snapshot struct {
 	NextProducerID batch.ProducerID  `json:"next_producer_id"`
 	Starts         int32             `json:"starts,omitempty"`
 
-	Level         int             `json:"level,omitempty"`
-	Version       Version         `json:"version,omitempty"`
-	LastLife      Life            `json:"last_life,omitempty"`
-	RecoveryLife  Life            `json:"recovery_life,omitempty"`
-	Brokers       []*Broker       `json:"brokers,omitempty"`
-	ReplicaGroups []*ReplicaGroup `json:"replica_groups,omitempty"`
+	Level               int             `json:"level,omitempty"`
+	Version             Version         `json:"version,omitempty"`
+	LastIncarnation     DiskIncarnation `json:"last_life,omitempty"`
+	RecoveryIncarnation DiskIncarnation `json:"recovery_life,omitempty"`
+	Brokers             []*Broker       `json:"brokers,omitempty"`
+	ReplicaGroups       []*ReplicaGroup `json:"replica_groups,omitempty"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -80,9 +80,9 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		NextProducerID: image.nextProducerID,
 		Starts:         image.starts,
 
-		Level: image.level, Version: image.version, LastLife: image.lastIncarnation,
+		Level: image.level, Version: image.version, LastIncarnation: image.lastIncarnation,
 		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
-		RecoveryLife: image.recoveryIncarnation,
+		RecoveryIncarnation: image.recoveryIncarnation,
 	})
 }
 
@@ -123,8 +123,8 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	for _, t := range snap.Deleted {
 		image.deleted = image.deleted.with(t.ID, t)
 	}
-	image.level, image.version, image.lastIncarnation = snap.Level, snap.Version, snap.LastLife
-	image.recoveryIncarnation = snap.RecoveryLife
+	image.level, image.version, image.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
+	image.recoveryIncarnation = snap.RecoveryIncarnation
 	image.brokers, image.replicaGroups = map[int32]*Broker{}, map[ReplicaGroupID]*ReplicaGroup{}
 	for _, b := range snap.Brokers {
 		image.brokers[b.Node] = b

@@ -35,10 +35,10 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyQuotas(m, *c.SetQuotas)
 	case c.RaiseEpochs != nil:
 		return applyRaise(m, *c.RaiseEpochs)
-	case c.TakeIDs != nil:
-		return applyAllocateProducerIDs(m, *c.TakeIDs)
-	case c.Found != nil:
-		return applyBootstrap(m, *c.Found)
+	case c.AllocateProducerIDs != nil:
+		return applyAllocateProducerIDs(m, *c.AllocateProducerIDs)
+	case c.Bootstrap != nil:
+		return applyBootstrap(m, *c.Bootstrap)
 	case c.Proposal != nil:
 		return applyProposal(m, *c.Proposal)
 	case c.SetBroker != nil:
@@ -211,11 +211,11 @@ func applyRaise(m *Image, c RaiseEpochs) (*Image, Result, error) {
 	return next, Result{EpochsRaised: raised}, nil
 }
 
-func applyAllocateProducerIDs(m *Image, c TakeIDs) (*Image, Result, error) {
+func applyAllocateProducerIDs(m *Image, c AllocateProducerIDs) (*Image, Result, error) {
 	if c.Count <= 0 {
 		return m, Result{}, fmt.Errorf("cannot allocate a block of %d producer IDs", c.Count)
 	}
 	next := m.clone()
 	next.nextProducerID += batch.ProducerID(c.Count)
-	return next, Result{FirstID: m.nextProducerID, LastIDPlus: next.nextProducerID}, nil
+	return next, Result{FirstID: m.nextProducerID, EndID: next.nextProducerID}, nil
 }

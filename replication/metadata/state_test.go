@@ -125,12 +125,12 @@ func TestImagesAreImmutable(t *testing.T) {
 
 func TestProducerIDBlocksDoNotOverlap(t *testing.T) {
 	m := newImage()
-	m, a, err := Apply(m, Command{TakeIDs: &TakeIDs{Count: 10}})
+	m, a, err := Apply(m, Command{AllocateProducerIDs: &AllocateProducerIDs{Count: 10}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, b, err := Apply(m, Command{TakeIDs: &TakeIDs{Count: 10}})
-	if err != nil || b.FirstID < a.LastIDPlus {
-		t.Fatalf("blocks are [%d,%d) and [%d,%d), %v", a.FirstID, a.LastIDPlus, b.FirstID, b.LastIDPlus, err)
+	_, b, err := Apply(m, Command{AllocateProducerIDs: &AllocateProducerIDs{Count: 10}})
+	if err != nil || b.FirstID < a.EndID {
+		t.Fatalf("blocks are [%d,%d) and [%d,%d), %v", a.FirstID, a.EndID, b.FirstID, b.EndID, err)
 	}
 }

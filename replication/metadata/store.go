@@ -147,7 +147,7 @@ func (s *Store) replay(
 			if image = next; err == nil && c.Proposal != nil {
 				onApplied(c.Proposal)
 			}
-			if s.o.Replicated && err != nil && !errors.Is(err, ErrOvertaken) {
+			if s.o.Replicated && err != nil && !errors.Is(err, ErrVersionConflict) {
 				unknown = err
 			}
 		})
@@ -201,7 +201,7 @@ func (s *Store) Propose(c Command) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return results[0], results[0].Refused
+	return results[0], results[0].Rejected
 }
 
 // ProposeAll proposes several commands with one fsync. They are applied in order, and the rejection
@@ -217,7 +217,7 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	for i, c := range commands {
 		next, r, err := Apply(image, c)
 		if results[i] = r; err != nil {
-			results[i] = Result{Refused: err}
+			results[i] = Result{Rejected: err}
 			continue
 		}
 		image, accepted = next, append(accepted, c)

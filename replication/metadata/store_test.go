@@ -41,14 +41,14 @@ func TestProposedSurvivesPowerLoss(t *testing.T) {
 			fs = fs.Crash(rng.Float64(), rng)
 			s = openStore(t, fs)
 		}
-		r, err := s.Propose(Command{TakeIDs: &TakeIDs{Count: 3}})
+		r, err := s.Propose(Command{AllocateProducerIDs: &AllocateProducerIDs{Count: 3}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if int64(r.FirstID) < next {
 			t.Fatalf("producer ids from %d were handed out twice", r.FirstID)
 		}
-		next = int64(r.LastIDPlus)
+		next = int64(r.EndID)
 		name := fmt.Sprintf("t%d", i)
 		if _, err := s.Propose(create(name, 1, nil)); err != nil {
 			t.Fatal(err)
@@ -70,7 +70,7 @@ func TestSnapshotBoundsTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range SnapshotEvery + 5 {
-		if _, err := s.Propose(Command{TakeIDs: &TakeIDs{Count: 1}}); err != nil {
+		if _, err := s.Propose(Command{AllocateProducerIDs: &AllocateProducerIDs{Count: 1}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -95,7 +95,7 @@ func TestSnapshotBoundsTheLog(t *testing.T) {
 
 // TestCorruptSnapshotIsRejected flips each byte of a snapshot in turn, and also truncates it at
 // each byte.
-func TestDamagedSnapshotIsRefused(t *testing.T) {
+func TestCorruptSnapshotIsRejected(t *testing.T) {
 	whole, err := encodeSnapshot(snapshot{Applied: 1234, ClusterID: "c", NextProducerID: 5000})
 	if err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ func eachNumber(f func(i, j int, name, flag, doc string)) {
 
 func (s *Share) register(f *pflag.FlagSet) {
 	eachNumber(func(i, j int, name, flag, doc string) {
-		n, maximum := &s.Numbers[i][j], metadata.ShareNumberDefs[i].Most
+		n, maximum := &s.Numbers[i][j], metadata.ShareNumberDefs[i].HardMax
 		if strings.HasSuffix(name, ".ms") {
 			f.Var(flagvalue.Duration(&n.time, time.Millisecond, milliseconds(maximum)), flag, doc)
 		} else {

@@ -80,7 +80,7 @@ func (c *Config) topicBrokerConfigs() (out []api.BrokerConfig) {
 			name = def.Synonyms[0].Name
 		}
 		out = append(out, api.BrokerConfig{
-			Name: name, Type: def.Type, Value: def.Show(set[def.Name]), Set: true,
+			Name: name, Type: def.Type, Value: def.Normalize(set[def.Name]), Set: true,
 			Doc: def.Doc + " (--topic-defaults)",
 		})
 	}

@@ -73,10 +73,10 @@ func unfetched(image *metadata.Image, g *groups.ShareOverview) (keys []share.Par
 
 // resetTime returns the ListOffsets timestamp at which a group's reset policy starts.
 func resetTime(c *metadata.ShareConfig, now clock.UnixMs) int64 {
-	switch back := c.BackMs(); back {
-	case metadata.BackToLatest:
+	switch back := c.LookbackMs(); back {
+	case metadata.ResetToLatest:
 		return partition.LatestTimestamp
-	case metadata.BackToEarliest:
+	case metadata.ResetToEarliest:
 		return partition.EarliestTimestamp
 	default:
 		return max(int64(now)-back, 0)

@@ -71,7 +71,7 @@ func (n *Node) Close() {
 
 // OptionsOf returns the settings of a group's membership.
 func OptionsOf(c *metadata.ShareConfig, limits *metadata.ShareLimits, maxSize int) share.Options {
-	n := limits.Of(c)
+	n := limits.Effective(c)
 	return share.Options{
 		SessionTimeout:    milliseconds(n[metadata.ShareSessionTimeout]),
 		HeartbeatInterval: milliseconds(n[metadata.ShareHeartbeatInterval]), MaxSize: maxSize,
@@ -90,7 +90,7 @@ func (n *Node) now() clock.UnixMs { return clock.ToMs(n.o.Replicas.Clock().Now()
 // group's config can override.
 func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 	c := n.config(group)
-	numbers, retry := n.o.Limits.Of(c), c.RetryOver(retry)
+	numbers, retry := n.o.Limits.Effective(c), c.OverrideRetry(retry)
 	return dispatch.Settings{
 		Rules: ledger.Rules{
 			Lock:          milliseconds(numbers[metadata.ShareLockDuration]),

@@ -47,7 +47,7 @@ func (all holds) addGroup(image *metadata.Image, g *groups.ShareOverview) {
 		all.add(hold{p.Partition, g.ID, p.State.Start()})
 	}
 	// With the policy "latest", only a member that is about to fetch can need existing records.
-	isLatest := image.ShareConfig(g.ID).BackMs() == metadata.BackToLatest
+	isLatest := image.ShareConfig(g.ID).LookbackMs() == metadata.ResetToLatest
 	for _, p := range unfetched(image, g) {
 		if !isLatest || slices.Contains(g.Subscribed, topicOf(image, p).Name) {
 			all.add(hold{p, g.ID, 0})

@@ -158,7 +158,7 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 	if err != nil {
 		return none{}, err
 	}
-	if c := p.Config(); q.IsLetters && !c.TakesDeadLetters {
+	if c := p.Config(); q.IsLetters && !c.AcceptsDeadLetters {
 		return none{}, fmt.Errorf("topic %s does not accept dead letters; set %s=true on it", p.Topic(),
 			metadata.ConfigDeadLetterQueue)
 	}
