@@ -252,11 +252,11 @@ func (h *host) removeFiles(all []openTask) error {
 	names, err := h.o.FS.List(dir)
 	errs, toRemove := []error{err}, map[string]bool{}
 	for _, o := range all {
-		toRemove[datadir.PartitionFolder(o.topic.ID, o.index)] = true
+		toRemove[datadir.PartitionDir(o.topic.ID, o.index)] = true
 		errs = append(errs, h.index.Purge(index.PartitionNumber(o.topic.Partitions[o.index].Number)))
 	}
 	for _, name := range names {
-		if toRemove[datadir.WithoutLife(name)] {
+		if toRemove[datadir.WithoutIncarnation(name)] {
 			errs = append(errs, h.o.FS.RemoveAll(h.o.FS.PathJoin(dir, name)))
 		}
 	}

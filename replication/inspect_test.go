@@ -378,7 +378,7 @@ func TestVerifyComparesFilesWithEachOther(t *testing.T) {
 	}
 	staging := v.fs.PathJoin(partition, datadir.Staging)
 	delivered := func(f log.Finding) bool {
-		return errors.Is(f.Err, datadir.ErrDisagree) && log.IsSegmentName(v.fs.PathBase(f.File))
+		return errors.Is(f.Err, datadir.ErrInconsistent) && log.IsSegmentName(v.fs.PathBase(f.File))
 	}
 	for _, test := range []struct {
 		remove string

@@ -42,7 +42,7 @@ func (m *Manager) disk() cluster.Disk {
 // consider the replica lost and have the member replaced.
 func corruptionOf(offline error) error {
 	is := func(target error) bool { return errors.Is(offline, target) }
-	if is(log.ErrCorrupt) || is(datadir.ErrDisagree) || is(fs.ErrNotExist) {
+	if is(log.ErrCorrupt) || is(datadir.ErrInconsistent) || is(fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", log.ErrCorrupt, offline)
 	}
 	return nil

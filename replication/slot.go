@@ -60,7 +60,7 @@ func (m *Manager) dirOf(o openTask) string {
 	if o.slot.member == nil {
 		return dir
 	}
-	return datadir.Renewed(dir, o.slot.member.Renewal())
+	return datadir.WithIncarnation(dir, o.slot.member.Renewal())
 }
 
 // openSlot opens a partition on a single node, and returns its slot.
@@ -119,7 +119,7 @@ func (m *Manager) isDirEmpty(dir string) (empty bool, err error) {
 }
 
 func (m *Manager) partitionDir(id metadata.TopicID, index int32) string {
-	return m.o.FS.PathJoin(m.o.DataDir, datadir.Topics, datadir.PartitionFolder(id, index))
+	return m.o.FS.PathJoin(m.o.DataDir, datadir.Topics, datadir.PartitionDir(id, index))
 }
 
 // Partition returns a partition of a topic. The error is ErrUnknownPartition, an *OfflineError, or

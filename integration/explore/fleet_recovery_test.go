@@ -497,7 +497,7 @@ func bootstrapAtLevel2(m *machine) error {
 	}
 	self := metadata.Broker{Node: m.id, Incarnation: 1, PeerAddr: m.addr, ClientAddr: m.addr, Weight: 100}
 	members := []metadata.Member{self.Member()}
-	identity := datadir.Identity{ClusterID: store.Image().ClusterID(), Node: m.id, Life: 1}
+	identity := datadir.Identity{ClusterID: store.Image().ClusterID(), Node: m.id, Incarnation: 1}
 	return errors.Join(log.MarkCluster(m.fs, dataDir), m.fs.WriteFileAtomic(dataDir+"/broker", identity.Encode()),
 		store.Bootstrap(metadata.Bootstrap{
 			Level: 2, Broker: self,

@@ -144,7 +144,7 @@ var mappings = []mapping{
 	{partition.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
 	{partition.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
 	{partition.ErrStorage, kerr.KafkaStorageError},
-	{datadir.ErrDisagree, kerr.KafkaStorageError},
+	{datadir.ErrInconsistent, kerr.KafkaStorageError},
 	// A partition closes when its topic is deleted or the server shuts down. The client refreshes its
 	// metadata to find out which happened.
 	{partition.ErrClosed, kerr.NotLeaderForPartition},

@@ -190,7 +190,7 @@ var fileErrors = []error{
 	journal.ErrClosed, journal.ErrFailed, journal.ErrNoSpace, journal.ErrFull, journal.ErrTooLarge,
 	journal.ErrCorrupt, journal.ErrNotRecovered,
 	metadata.ErrCorruptCommand, metadata.ErrCorruptSnapshot,
-	partition.ErrOffline, partition.ErrStorage, datadir.ErrDisagree,
+	partition.ErrOffline, partition.ErrStorage, datadir.ErrInconsistent,
 }
 
 func mayContainPath(err error) bool {

@@ -63,7 +63,7 @@ func (b *Broker) recordForeign(from identity) {
 		return
 	}
 	f := &Foreign{ClusterID: from.ClusterID, Node: from.Node, at: b.now(), loggedAt: b.now()}
-	f.IsSecond = self.Life == firstIncarnation && len(b.store.Image().Brokers()) == 1
+	f.IsSecond = self.Incarnation == firstIncarnation && len(b.store.Image().Brokers()) == 1
 	if prev := b.contacts.foreign.Load(); prev != nil &&
 		f.at < prev.loggedAt+ticksIn(foreignLogEvery) {
 		f.loggedAt = prev.loggedAt

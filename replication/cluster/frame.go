@@ -42,7 +42,7 @@ func (b *Broker) header(kind frameKind) []byte {
 	self := b.identity()
 	p := append(make([]byte, 0, 256), frameVersion, byte(kind), byte(len(self.ClusterID)))
 	p = binary.AppendUvarint(append(p, self.ClusterID...), uint64(b.o.Node))
-	return binary.AppendUvarint(p, uint64(self.Life))
+	return binary.AppendUvarint(p, uint64(self.Incarnation))
 }
 
 // sendJSON sends v as a JSON frame. It does nothing if addr is empty.
@@ -119,7 +119,7 @@ func readHeader(frame []byte) (kind frameKind, from identity, body []byte, err e
 			"version %d; run the same version of chronos everywhere", version, frameVersion)
 	}
 	kind, from.ClusterID = frameKind(d.Byte()), string(d.Text(clusterIDBytesMax))
-	from.Node, from.Life = int32(d.Unsigned(math.MaxInt32)),
+	from.Node, from.Incarnation = int32(d.Unsigned(math.MaxInt32)),
 		metadata.DiskIncarnation(d.Unsigned(math.MaxUint32))
 	if d.IsBad() {
 		return 0, from, nil, fmt.Errorf("a frame of %d bytes has a malformed header", len(frame))
@@ -131,7 +131,7 @@ func readHeader(frame []byte) (kind frameKind, from identity, body []byte, err e
 // error, the caller should close the connection.
 func (b *Broker) Receive(frame []byte) error {
 	kind, from, body, err := readHeader(frame)
-	member, isOpen := metadata.Member{Node: from.Node, Incarnation: from.Life}, b.isOpen.Load()
+	member, isOpen := metadata.Member{Node: from.Node, Incarnation: from.Incarnation}, b.isOpen.Load()
 	switch {
 	case err != nil:
 		return err

@@ -46,7 +46,7 @@ func (b *Broker) identity() identity { return *b.self.Load() }
 // member returns this broker's member of the metadata Raft group.
 func (b *Broker) member() metadata.Member {
 	self := b.identity()
-	return metadata.Member{Node: self.Node, Incarnation: self.Life}
+	return metadata.Member{Node: self.Node, Incarnation: self.Incarnation}
 }
 
 // banReason returns the reason why a disk may no longer participate, or "" if it may.

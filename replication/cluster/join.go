@@ -382,8 +382,10 @@ func (b *Broker) handleJoinRequest(from identity, k *joinRequest) {
 	case !b.isOpen.Load():
 		b.recordDiscovered(from, k.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
-		b.isReplaced(metadata.Member{Node: from.Node, Incarnation: from.Life}):
-		s.Refusal = banReason(b.store.Image(), metadata.Member{Node: from.Node, Incarnation: from.Life})
+		b.isReplaced(metadata.Member{Node: from.Node, Incarnation: from.Incarnation}):
+		s.Refusal = banReason(b.store.Image(), metadata.Member{
+			Node: from.Node, Incarnation: from.Incarnation,
+		})
 		s.IsFinal = true
 	case from.ClusterID == "" && k.WantsIn:
 		b.handleRegistration(k, s)

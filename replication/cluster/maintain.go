@@ -73,7 +73,7 @@ func (b *Broker) stopUnlessNeeded() {
 
 // planBrokerUpdate updates this broker's registration if its flags have changed.
 func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Command {
-	known, own := image.Broker(b.o.Node), b.registration(b.identity().Life)
+	known, own := image.Broker(b.o.Node), b.registration(b.identity().Incarnation)
 	if known == nil || known.Incarnation != own.Incarnation {
 		return nil
 	}

@@ -43,7 +43,7 @@ func (b *Broker) Open(
 	b.serveRecovery()
 	image, self := store.Image(), b.identity()
 	o := b.groupOptions(metadata.MetadataGroup, image,
-		metadata.Member{Node: self.Node, Incarnation: self.Life})
+		metadata.Member{Node: self.Node, Incarnation: self.Incarnation})
 	if err := c.open(b.disk, raftLogDir(metadata.MetadataGroup, 0), b.o.Limits, o); err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (b *Broker) Open(
 }
 
 func raftLogDir(id metadata.ReplicaGroupID, rebuild metadata.DiskIncarnation) string {
-	return datadir.Groups + "/" + datadir.Renewed(fmt.Sprint(id), rebuild)
+	return datadir.Groups + "/" + datadir.WithIncarnation(fmt.Sprint(id), rebuild)
 }
 
 func (b *Broker) groupOptions(
@@ -154,7 +154,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasNew bool, err error) {
 		own, ok := g.MemberOn(self.Node)
 		old := members[g.ID]
 		// An image that predates this disk's registration lists the previous incarnation.
-		if !ok || own.Incarnation < self.Life || g.ID == metadata.MetadataGroup || old != nil &&
+		if !ok || own.Incarnation < self.Incarnation || g.ID == metadata.MetadataGroup || old != nil &&
 			old.self == own && !old.repair.reopens.Load() {
 			continue
 		}
@@ -163,7 +163,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasNew bool, err error) {
 			delete(b.reconciling.desired, &old.runner)
 			err = errors.Join(err, m.replace(old, own))
 		}
-		if m.self, m.onStatus = own, b.triggerHeartbeat; own.Incarnation != self.Life {
+		if m.self, m.onStatus = own, b.triggerHeartbeat; own.Incarnation != self.Incarnation {
 			m.rebuild = own.Incarnation
 		}
 		members[g.ID], hasNew = m, true
@@ -210,8 +210,8 @@ func (b *Broker) removeOldRaftLogs(
 	dir := b.disk.FS.PathJoin(b.disk.Dir, datadir.Groups)
 	names, err := b.disk.FS.List(dir)
 	for _, name := range names {
-		stem := datadir.WithoutLife(name)
-		if stem == fmt.Sprint(id) && name != datadir.Renewed(stem, rebuild) {
+		stem := datadir.WithoutIncarnation(name)
+		if stem == fmt.Sprint(id) && name != datadir.WithIncarnation(stem, rebuild) {
 			err = errors.Join(err, b.disk.FS.RemoveAll(b.disk.FS.PathJoin(dir, name)))
 		}
 	}

@@ -45,7 +45,7 @@ func NewClusterID() string {
 // IsBootstrapping reports whether a crash has interrupted Bootstrap. The metadata store is then not
 // replicated yet.
 func (b *Broker) IsFounding(hasGroups bool) bool {
-	return b.identity().Life == firstIncarnation && !hasGroups
+	return b.identity().Incarnation == firstIncarnation && !hasGroups
 }
 
 // Bootstrap creates a cluster with this broker as its only member, and keeps any topics that a

@@ -61,7 +61,7 @@ func (b *Broker) reopenMetadata() error {
 	err := c.Close()
 	if err == nil {
 		err = c.open(b.disk, raftLogDir(metadata.MetadataGroup, 0), b.o.Limits, b.groupOptions(
-			metadata.MetadataGroup, image, metadata.Member{Node: self.Node, Incarnation: self.Life}))
+			metadata.MetadataGroup, image, metadata.Member{Node: self.Node, Incarnation: self.Incarnation}))
 	}
 	if err != nil {
 		return fmt.Errorf("reopen the metadata group after a repair: %w", err)

@@ -70,10 +70,10 @@ func validNodes(name string, nodes []int32) error {
 // validate checks the sender identity in a frame header.
 func (id identity) validate() error {
 	if id.ClusterID == "" {
-		return validRange("disk incarnation of a broker without a cluster", id.Life, 0, 0)
+		return validRange("disk incarnation of a broker without a cluster", id.Incarnation, 0, 0)
 	}
 	return cmp.Or(validWord("cluster id", id.ClusterID),
-		validRange("disk incarnation", id.Life, 1, incarnationMax))
+		validRange("disk incarnation", id.Incarnation, 1, incarnationMax))
 }
 
 // validBroker checks every field except the disk incarnation.

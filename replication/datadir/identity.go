@@ -14,9 +14,9 @@ import (
 // Identity is the content of the file Broker. It binds a data directory to one broker of one
 // cluster, and is written once.
 type Identity struct {
-	ClusterID string
-	Node      int32
-	Life      metadata.DiskIncarnation
+	ClusterID   string
+	Node        int32
+	Incarnation metadata.DiskIncarnation
 }
 
 // identityText is part of the on-disk format and must not be reworded.
@@ -24,7 +24,7 @@ const identityText = "cluster %s\nnode %d\nlife %d\n"
 
 // Encode returns the bytes of the file.
 func (id Identity) Encode() []byte {
-	text := fmt.Appendf(nil, identityText, id.ClusterID, id.Node, id.Life)
+	text := fmt.Appendf(nil, identityText, id.ClusterID, id.Node, id.Incarnation)
 	return fmt.Appendf(text, "%08x\n", crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)))
 }
 
@@ -34,7 +34,7 @@ func ReadIdentity(fsys vfs.FS, path string) (id Identity, err error) {
 	if err != nil {
 		return id, fmt.Errorf("read %s: %w", path, err)
 	}
-	_, err = fmt.Sscanf(string(data), identityText, &id.ClusterID, &id.Node, &id.Life)
+	_, err = fmt.Sscanf(string(data), identityText, &id.ClusterID, &id.Node, &id.Incarnation)
 	if err != nil || !bytes.Equal(data, id.Encode()) {
 		return Identity{}, &log.CorruptError{
 			File: path,

@@ -27,17 +27,17 @@ const (
 )
 
 // ErrInconsistent means that derived state on disk refers to data that the logs do not have.
-var ErrDisagree = errors.New("state on disk is inconsistent with the log")
+var ErrInconsistent = errors.New("state on disk is inconsistent with the log")
 
 // PartitionDir returns the name of a partition's directory in Topics.
-func PartitionFolder(id metadata.TopicID, index int32) string {
+func PartitionDir(id metadata.TopicID, index int32) string {
 	return fmt.Sprintf("%s-%d", id, index)
 }
 
 // WithIncarnation returns the directory name for a rebuilt replica, which has its own incarnation.
 // An incarnation of 0 adds no suffix. The commit journal identifies logs by name, so a rebuilt log
 // must not reuse the name of the old one.
-func Renewed(dir string, incarnation metadata.DiskIncarnation) string {
+func WithIncarnation(dir string, incarnation metadata.DiskIncarnation) string {
 	if incarnation == 0 {
 		return dir
 	}
@@ -45,7 +45,7 @@ func Renewed(dir string, incarnation metadata.DiskIncarnation) string {
 }
 
 // WithoutIncarnation removes the suffix that WithIncarnation adds.
-func WithoutLife(dir string) string {
+func WithoutIncarnation(dir string) string {
 	stem, _, _ := strings.Cut(dir, ".")
 	return stem
 }

@@ -48,17 +48,17 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 	self, _ := datadir.ReadIdentity(fsys, fsys.PathJoin(dataDir, datadir.Broker))
 	suffixes := suffixesOf(image, self)
 	for id, incarnation := range suffixes {
-		f.groups[id] = datadir.Renewed(fmt.Sprint(id), incarnation)
+		f.groups[id] = datadir.WithIncarnation(fmt.Sprint(id), incarnation)
 	}
 	for _, t := range image.Deleted() {
 		for i := range t.Partitions {
-			f.deleted[datadir.PartitionFolder(t.ID, int32(i))] = true
+			f.deleted[datadir.PartitionDir(t.ID, int32(i))] = true
 		}
 	}
 	for _, t := range image.Topics() {
 		for i := range t.Partitions {
 			if incarnation, ok := suffixes[t.Partitions[i].Group]; ok || !image.IsCluster() {
-				subdir := datadir.Renewed(datadir.PartitionFolder(t.ID, int32(i)), incarnation)
+				subdir := datadir.WithIncarnation(datadir.PartitionDir(t.ID, int32(i)), incarnation)
 				f.partitions[subdir] = partitionDir{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i]}
 			}
 		}
@@ -72,14 +72,14 @@ func suffixesOf(
 	image *metadata.Image, self datadir.Identity,
 ) map[metadata.ReplicaGroupID]metadata.DiskIncarnation {
 	suffixes := map[metadata.ReplicaGroupID]metadata.DiskIncarnation{}
-	if self.Life == 0 {
+	if self.Incarnation == 0 {
 		return suffixes
 	}
 	for _, g := range image.ReplicaGroups() {
 		switch m, ok := g.MemberOn(self.Node); {
-		case g.ID == metadata.MetadataGroup, ok && m.Incarnation == self.Life:
+		case g.ID == metadata.MetadataGroup, ok && m.Incarnation == self.Incarnation:
 			suffixes[g.ID] = 0
-		case ok && m.Incarnation > self.Life:
+		case ok && m.Incarnation > self.Incarnation:
 			suffixes[g.ID] = m.Incarnation
 		}
 	}
@@ -88,5 +88,5 @@ func suffixesOf(
 
 // isDeleted reports whether a directory in datadir.Topics belongs to a deleted topic.
 func (f *layout) isDeleted(subdir string) bool {
-	return f.deleted[subdir] || f.isBroker && f.deleted[datadir.WithoutLife(subdir)]
+	return f.deleted[subdir] || f.isBroker && f.deleted[datadir.WithoutIncarnation(subdir)]
 }

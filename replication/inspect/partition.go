@@ -200,7 +200,7 @@ func (v *partitionVerification) checkSnapshotEnd(kind progress.LogKind, sum log.
 	}
 	if need > sum.End && need > v.currentEnd(sum.Dir) {
 		v.report(log.GradeDamage, v.producersPath(), 0, fmt.Errorf("%w: it refers to offset %d of %s, "+
-			"which ends at %d", datadir.ErrDisagree, need, sum.Dir, sum.End))
+			"which ends at %d", datadir.ErrInconsistent, need, sum.Dir, sum.End))
 	}
 }
 
@@ -233,7 +233,7 @@ func (v *partitionVerification) checkDelivered(sums []log.VerifySummary) {
 			return
 		}
 		v.report(log.GradeDamage, v.deliveredAt.File, v.deliveredAt.Position, fmt.Errorf("%w: position"+
-			" %s was delivered, the staging log does not have it", datadir.ErrDisagree, v.delivered))
+			" %s was delivered, the staging log does not have it", datadir.ErrInconsistent, v.delivered))
 	}
 }
 

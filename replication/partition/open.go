@@ -201,7 +201,7 @@ func (p *Partition) catchUp(
 	if r.Snapshot.Ends[kind] > l.End() {
 		return fmt.Errorf(
 			"%w: the producer snapshot of partition %s is at offset %d, but its log ends at %d",
-			datadir.ErrDisagree, p.Name(), r.Snapshot.Ends[kind], l.End())
+			datadir.ErrInconsistent, p.Name(), r.Snapshot.Ends[kind], l.End())
 	}
 	from, to := max(r.Snapshot.Ends[kind], l.Start()), min(replayedFrom, l.End())
 	if from >= to || p.isReplica() {
@@ -226,7 +226,7 @@ func (p *Partition) openExistingStaging(r *producers.Replay, spec *Spec) (*log.L
 	if errors.Is(err, fs.ErrNotExist) {
 		if r.Snapshot.Ends[progress.Staging] > 0 {
 			return nil, fmt.Errorf("%w: partition %s has staged batches, but directory %s is missing",
-				datadir.ErrDisagree, p.Name(), fsys.PathJoin(p.dir, datadir.Staging))
+				datadir.ErrInconsistent, p.Name(), fsys.PathJoin(p.dir, datadir.Staging))
 		}
 		return nil, nil
 	}

@@ -97,12 +97,12 @@ func (p *Partition) CheckIndex(scratch index.Index) error {
 	for i := range max(len(want), len(got)) {
 		switch {
 		case i >= len(got):
-			return fmt.Errorf("%w: the index lacks the pending record %+v", datadir.ErrDisagree, want[i])
+			return fmt.Errorf("%w: the index lacks the pending record %+v", datadir.ErrInconsistent, want[i])
 		case i >= len(want):
-			return fmt.Errorf("%w: the index has %+v, which is not pending", datadir.ErrDisagree, got[i])
+			return fmt.Errorf("%w: the index has %+v, which is not pending", datadir.ErrInconsistent, got[i])
 		case got[i] != want[i]:
 			return fmt.Errorf("%w: index entry %d is %#v, but %#v after a rebuild",
-				datadir.ErrDisagree, i, got[i], want[i])
+				datadir.ErrInconsistent, i, got[i], want[i])
 		}
 	}
 	return rebuilt.Close()

@@ -14,7 +14,7 @@ func (d *dumper) identity(path string) error {
 		return d.reportCorrupt(path, err)
 	}
 	return d.header("broker", path, kv("cluster", id.ClusterID), kv("node", id.Node),
-		kv("life", id.Life))
+		kv("life", id.Incarnation))
 }
 
 func (d *dumper) applied(path string) error {
