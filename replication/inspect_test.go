@@ -85,7 +85,7 @@ func (v *verifyFixture) put(path string, p []byte) {
 }
 
 // verify returns all findings, and makes sure that nothing was written.
-func (v *verifyFixture) verify(parallel int) (found []log.Finding, dirs []inspect.VerifiedFolder) {
+func (v *verifyFixture) verify(parallel int) (found []log.Finding, dirs []inspect.VerifiedDir) {
 	v.t.Helper()
 	before := v.fs.Stats()
 	var total, read int64
@@ -218,7 +218,7 @@ func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 	if len(found) != 1 || found[0].Grade != log.GradeRemark || found[0].File != dir {
 		t.Errorf("found %v", found)
 	}
-	if slices.ContainsFunc(dirs, func(f inspect.VerifiedFolder) bool { return f.Dir == dir }) {
+	if slices.ContainsFunc(dirs, func(f inspect.VerifiedDir) bool { return f.Dir == dir }) {
 		t.Errorf("a deleted topic's directory was verified: %+v", dirs)
 	}
 }

@@ -43,20 +43,20 @@ type VerifyOptions struct {
 	// OnFinding is called for each problem.
 	OnFinding func(f log.Finding)
 	// OnDir is called after each directory has been read.
-	OnFolder func(f VerifiedFolder)
+	OnDir func(f VerifiedDir)
 }
 
 // VerifiedDir is the result for one subdirectory: the metadata, a partition, a Raft log, the index
 // or the journal.
-type VerifiedFolder struct {
-	Name   string // Name is "metadata", "index", "group N", or topic and partition.
-	Dir    string
-	Logs   []log.VerifySummary // for a partition, the staging log is second
-	Damage int                 // the number of findings that are not merely informational
+type VerifiedDir struct {
+	Name     string // Name is "metadata", "index", "group N", or topic and partition.
+	Dir      string
+	Logs     []log.VerifySummary // for a partition, the staging log is second
+	Problems int                 // the number of findings that are not merely informational
 }
 
 // Verify reads a whole data directory and checks its files against each other.
-func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedFolder, error) {
+func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedDir, error) {
 	o.Parallel = min(max(o.Parallel, 1), VerifyParallelMax)
 	if o.Clock == nil {
 		o.Clock = clock.Real()
@@ -87,7 +87,7 @@ type dirVerification struct {
 
 	out struct { // locked while a callback runs
 		lockorder.Mutex[lockorder.Files]
-		dirs []VerifiedFolder
+		dirs []VerifiedDir
 	}
 }
 
@@ -137,10 +137,10 @@ func (v *dirVerification) run(ctx context.Context, job verifyJob) error {
 	}
 	v.out.Lock()
 	defer v.out.Unlock()
-	f := VerifiedFolder{Name: job.name, Dir: job.dir, Logs: sums, Damage: findings.problems}
+	f := VerifiedDir{Name: job.name, Dir: job.dir, Logs: sums, Problems: findings.problems}
 	v.out.dirs = append(v.out.dirs, f)
-	if v.o.OnFolder != nil {
-		v.o.OnFolder(f)
+	if v.o.OnDir != nil {
+		v.o.OnDir(f)
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // TestVerifyReportsEveryFinding checks that the bounded buffer of findings loses none.
-func TestVerifyTellsOfEveryFinding(t *testing.T) {
+func TestVerifyReportsEveryFinding(t *testing.T) {
 	for _, n := range []int{1, findingsHeldMax - 1, findingsHeldMax, 3*findingsHeldMax + 5} {
 		reported, most := 0, 0
 		v := &dirVerification{o: VerifyOptions{FS: vfs.NewCrash(1), DataDir: "/data"}}
@@ -27,7 +27,7 @@ func TestVerifyTellsOfEveryFinding(t *testing.T) {
 		if err := v.run(t.Context(), job); err != nil {
 			t.Fatal(err)
 		}
-		if reported != n || v.out.dirs[0].Damage != n || most >= findingsHeldMax {
+		if reported != n || v.out.dirs[0].Problems != n || most >= findingsHeldMax {
 			t.Errorf("%d of %d findings were reported, at most %d buffered, %+v", reported, n, most, v.out.dirs)
 		}
 	}

@@ -83,7 +83,7 @@ type verifier struct {
 
 func (v *verifier) run(ctx context.Context, o inspect.VerifyOptions) error {
 	v.found = map[log.Grade]int{}
-	o.OnTotal, o.OnBytes, o.OnFinding, o.OnFolder = v.Total, v.Read, v.finding, v.directory
+	o.OnTotal, o.OnBytes, o.OnFinding, o.OnDir = v.Total, v.Read, v.finding, v.directory
 	began := clock.Real().Now()
 	dirs, err := inspect.Verify(ctx, o)
 	v.Clear()
@@ -143,7 +143,7 @@ func (v *verifier) finding(found log.Finding) {
 
 // directory prints a line for a verified directory. Text output omits the line while a progress bar
 // is shown.
-func (v *verifier) directory(f inspect.VerifiedFolder) {
+func (v *verifier) directory(f inspect.VerifiedDir) {
 	if v.bar != nil && !v.out.json {
 		return
 	}
@@ -155,7 +155,7 @@ func (v *verifier) directory(f inspect.VerifiedFolder) {
 	}
 	err := v.out.line(dumpLine{kind: "folder", fields: []dumpField{
 		kv("name", f.Name), kv("dir", f.Dir), kv("segments", segments), kv("batches", batches),
-		kv("bytes", bytes), kv("damaged_places", f.Damage),
+		kv("bytes", bytes), kv("damaged_places", f.Problems),
 	}})
 	if v.failed == nil {
 		v.failed = err
@@ -163,7 +163,7 @@ func (v *verifier) directory(f inspect.VerifiedFolder) {
 }
 
 // summary prints the final line with the totals.
-func (v *verifier) summary(dirs []inspect.VerifiedFolder, took time.Duration) error {
+func (v *verifier) summary(dirs []inspect.VerifiedDir, took time.Duration) error {
 	var logs, segments int
 	var batches, records, bytes int64
 	for _, f := range dirs {
