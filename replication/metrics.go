@@ -109,7 +109,7 @@ func (m *Manager) Metrics() Metrics {
 		s.Journal = m.journal.Stats()
 	}
 	topics, others := m.topicParts(&s)
-	c := pending.NewCensus(s.Clock.Now, metricsScanMax, pending.ScanMax)
+	c := pending.NewHistogramBuilder(s.Clock.Now, metricsScanMax, pending.ScanMax)
 	for _, t := range topics {
 		for _, p := range t.parts {
 			c.Expect(m.countedSchedule(p))
@@ -121,7 +121,7 @@ func (m *Manager) Metrics() Metrics {
 			schedule := m.countedSchedule(p)
 			addMetrics(&s, &one, p, schedule != nil)
 			// A failed index leaves nothing to count, and its error is reported elsewhere.
-			_ = c.Take(schedule, &one.Due)
+			_ = c.Add(schedule, &one.Due)
 		}
 		if t.hasSeries {
 			s.Topics = append(s.Topics, one)

@@ -48,11 +48,11 @@ func (m *Manager) PendingHistogram(
 }
 
 // Execute runs an operator's command on one pending record. See pending.Execute.
-func (m *Manager) Steer(ctx context.Context, o pending.Order) (pending.Result, error) {
+func (m *Manager) Steer(ctx context.Context, o pending.Command) (pending.Result, error) {
 	if m.leaders != nil {
-		return m.leaders.Steer(ctx, o)
+		return m.leaders.Execute(ctx, o)
 	}
-	return pending.Steer(ctx, m, o)
+	return pending.Execute(ctx, m, o)
 }
 
 // pausesAtOnceMax bounds the number of concurrent Pause calls for one topic.

@@ -151,7 +151,7 @@ func TestAnOrderToTwoLeadersMayHaveBeenDone(t *testing.T) {
 		records, _, _ = asked.m.ListPending(ctx, pending.Filter{Topic: "t", Partition: -1, Limit: 1})
 		return len(records) > 0
 	})
-	order := pending.Order{Verb: pending.Cancel, Topic: "t", Position: records[0].Position}
+	order := pending.Command{Op: pending.Cancel, Topic: "t", Position: records[0].Position}
 
 	first.diesAtResponse.Store(true)
 	result, err := asked.m.Steer(ctx, order)
@@ -168,7 +168,7 @@ func TestAnOrderToTwoLeadersMayHaveBeenDone(t *testing.T) {
 		result, err = asked.m.Steer(ctx, order)
 		return !errors.Is(err, pending.ErrUnavailable)
 	})
-	if err != nil || result.Done || result.WhyNot == "" {
+	if err != nil || result.Done || result.Reason == "" {
 		t.Errorf("with a stable leader, the command returned %+v, %v", result, err)
 	}
 }

@@ -71,10 +71,10 @@ func positions(all []pending.Record) (out []string) {
 	return out
 }
 
-func (n *node) execute(verb pending.Verb, r pending.Record, due timer.UnixMs) pending.Result {
+func (n *node) execute(verb pending.Op, r pending.Record, due timer.UnixMs) pending.Result {
 	n.t.Helper()
-	res, err := n.Steer(context.Background(), pending.Order{
-		Verb: verb, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: due,
+	res, err := n.Steer(context.Background(), pending.Command{
+		Op: verb, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: due,
 	})
 	if err != nil {
 		n.t.Fatal(err)
@@ -188,13 +188,13 @@ func TestBadQuestionsAboutPending(t *testing.T) {
 	_, err6 := n.GetPending("none", 0, entry.Position{})
 	_, err7 := n.CountPending(ctx, "none")
 	_, err8 := n.PendingHistogram(ctx, "none", 0)
-	_, err9 := n.Steer(ctx, pending.Order{
-		Verb: pending.Cancel, Topic: "t", Partition: 7,
+	_, err9 := n.Steer(ctx, pending.Command{
+		Op: pending.Cancel, Topic: "t", Partition: 7,
 	})
 	err10 := n.PauseTopic(ctx, "none", true)
 	r := n.list(pending.Filter{Partition: -1}, 10)[0]
-	_, err11 := n.Steer(ctx, pending.Order{
-		Verb: pending.Move, Topic: "t", Partition: 0, Position: r.Position, Due: 1 << 60,
+	_, err11 := n.Steer(ctx, pending.Command{
+		Op: pending.Move, Topic: "t", Partition: 0, Position: r.Position, Due: 1 << 60,
 	})
 	for i, c := range []struct{ got, want error }{
 		{err1, pending.ErrBadFilter},
@@ -226,7 +226,7 @@ func TestSteeringSurvivesACrash(t *testing.T) {
 	now := clock.ToMs(n.clock.Now())
 	all := n.list(pending.Filter{Topic: "t", Partition: 0}, 10)
 	for _, c := range []struct {
-		verb pending.Verb
+		verb pending.Op
 		r    int
 		due  timer.UnixMs
 		done bool
@@ -239,7 +239,7 @@ func TestSteeringSurvivesACrash(t *testing.T) {
 		{pending.Now, 2, 0, true},
 		{pending.Move, 5, now + 22_000, true},
 	} {
-		if got := n.execute(c.verb, all[c.r], c.due); got.Done != c.done || got.Done == (got.WhyNot != "") {
+		if got := n.execute(c.verb, all[c.r], c.due); got.Done != c.done || got.Done == (got.Reason != "") {
 			t.Fatalf("%+v: %+v", c, got)
 		}
 	}
@@ -354,8 +354,8 @@ func (n *node) cancelAll(ctx context.Context, records int) map[string]bool {
 			for i := w; i < records; i += 4 {
 				at := entry.Position{Epoch: epoch, Offset: timer.Offset(i)}
 				for range 3 {
-					res, err := n.Steer(ctx, pending.Order{
-						Verb: pending.Cancel, Topic: "t", Partition: 0, Position: at,
+					res, err := n.Steer(ctx, pending.Command{
+						Op: pending.Cancel, Topic: "t", Partition: 0, Position: at,
 					})
 					if err != nil {
 						t.Error(err)

@@ -21,7 +21,7 @@ func (n *node) acknowledge(ack *progress.Ack) {
 
 func TestLookupsSeeAcknowledgedBatches(t *testing.T) {
 	for name, f := range map[string]pending.Filter{
-		"all": {}, "id": {ID: "a"}, "prefix": {IDPrefix: "a"}, "order": {ForOrder: true},
+		"all": {}, "id": {ID: "a"}, "prefix": {IDPrefix: "a"}, "order": {ForCommand: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t)

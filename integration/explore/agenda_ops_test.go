@@ -359,7 +359,7 @@ func (p *planner) commandOne() {
 	if r.Key == "proof" {
 		return
 	}
-	verb := []pending.Verb{
+	verb := []pending.Op{
 		pending.Cancel, pending.Move, pending.Now,
 	}[p.rng.IntN(3)]
 	due := p.now()
@@ -371,7 +371,7 @@ func (p *planner) commandOne() {
 
 // sendCommand retries an operator's command until it gets a response.
 func (p *planner) sendCommand(
-	i int32, r *agenda.Record, verb pending.Verb, at entry.Position, listed, due int64,
+	i int32, r *agenda.Record, verb pending.Op, at entry.Position, listed, due int64,
 ) {
 	end := p.models[i].End()
 	for tries := 0; ; tries++ {
@@ -383,11 +383,11 @@ func (p *planner) sendCommand(
 		var result pending.Result
 		topic := p.topic
 		survived := p.act(fmt.Sprintf("command %d for %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
-			result, err = pending.Steer(context.Background(), p.m, pending.Order{
-				Verb: verb, Topic: agendaTopic, Partition: i, Position: at, Due: timer.UnixMs(due),
+			result, err = pending.Execute(context.Background(), p.m, pending.Command{
+				Op: verb, Topic: agendaTopic, Partition: i, Position: at, Due: timer.UnixMs(due),
 			})
 			if p.isFull(err) {
-				result.WhyNot, err = "full", nil
+				result.Reason, err = "full", nil
 			}
 			return err
 		})
@@ -405,7 +405,7 @@ func (p *planner) sendCommand(
 }
 
 // recordResult applies the result of a command to the model.
-func (p *planner) recordResult(i int32, r *agenda.Record, verb pending.Verb, at entry.Position, due, end int64,
+func (p *planner) recordResult(i int32, r *agenda.Record, verb pending.Op, at entry.Position, due, end int64,
 	result pending.Result, lost, unchanged bool,
 ) {
 	occurrence := int32(at.Occurrence)
@@ -413,7 +413,7 @@ func (p *planner) recordResult(i int32, r *agenda.Record, verb pending.Verb, at 
 		r.MoveTooLate() // The first attempt may have been too late.
 	}
 	switch {
-	case result.WhyNot == "full":
+	case result.Reason == "full":
 	case result.Done && verb == pending.Cancel:
 		p.models[i].Cancelled(r, end)
 		p.totals[operatorCommands]++
@@ -429,7 +429,7 @@ func (p *planner) recordResult(i int32, r *agenda.Record, verb pending.Verb, at 
 	case result.Done:
 		r.Moved(occurrence, due, p.moment())
 		p.totals[operatorCommands]++
-	case result.WhyNot == "its delivery had already started":
+	case result.Reason == "its delivery had already started":
 		if verb == pending.Cancel {
 			r.CancelTooLate()
 		} else {

@@ -30,8 +30,8 @@ var (
 			return pageToWire(records, next), err
 		},
 	}
-	getOp = fanOut[Order, wireRecord]{
-		"get pending", func(_ context.Context, n *leaderView, o Order) (wireRecord, error) {
+	getOp = fanOut[Command, wireRecord]{
+		"get pending", func(_ context.Context, n *leaderView, o Command) (wireRecord, error) {
 			r, err := Get(n, o.Topic, o.Partition, o.Position)
 			return recordToWire(r), err
 		},
@@ -47,9 +47,9 @@ var (
 			return CountByDue(ctx, n, "", now, ScanMax)
 		},
 	}
-	executeOp = fanOut[Order, Result]{
-		"steer", func(ctx context.Context, n *leaderView, o Order) (Result, error) {
-			r, err := Steer(ctx, n, o)
+	executeOp = fanOut[Command, Result]{
+		"steer", func(ctx context.Context, n *leaderView, o Command) (Result, error) {
+			r, err := Execute(ctx, n, o)
 			n.isDone = r.Done
 			return r, err
 		},
@@ -95,13 +95,13 @@ func (c *Cluster) List(ctx context.Context, f Filter) (records []Record, next st
 func (c *Cluster) Get(topic string, index int32, p entry.Position) (Record, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*leaderTimeout)
 	defer cancel()
-	r, err := callLeader(ctx, c, getOp, Order{Topic: topic, Partition: index, Position: p})
+	r, err := callLeader(ctx, c, getOp, Command{Topic: topic, Partition: index, Position: p})
 	return r.record(), err
 }
 
 // Execute runs the function Execute on the partition's leader. After ErrUnavailable it is unknown
 // whether the command has taken effect.
-func (c *Cluster) Steer(ctx context.Context, o Order) (Result, error) {
+func (c *Cluster) Execute(ctx context.Context, o Command) (Result, error) {
 	return callLeader(ctx, c, executeOp, o)
 }
 
@@ -109,7 +109,7 @@ func (r Result) isDone() bool { return r.Done }
 
 // callLeader sends a request to the leader of the command's partition.
 func callLeader[A any](
-	ctx context.Context, c *Cluster, e fanOut[Order, A], o Order,
+	ctx context.Context, c *Cluster, e fanOut[Command, A], o Command,
 ) (a A, err error) {
 	if o.Topic == "" { // A scope would treat this as all topics.
 		return a, fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)
@@ -178,7 +178,7 @@ func (c *Cluster) partitionsOf(topic string) int {
 
 // PauseNewPartitions pauses the partitions from index from onwards, if one of the topic's older
 // partitions is paused.
-func (c *Cluster) PauseNewcomers(ctx context.Context, topic string, from int32) error {
+func (c *Cluster) PauseNewPartitions(ctx context.Context, topic string, from int32) error {
 	isPaused := func() (bool, error) {
 		counts, err := c.CountByPartition(ctx, topic)
 		if slices.ContainsFunc(counts, func(c Count) bool { return c.Paused && c.Partition < from }) {

@@ -14,18 +14,18 @@ import (
 )
 
 // Op is an operation on a pending record.
-type Verb uint8
+type Op uint8
 
 // These are the operations. Their values are sent between brokers.
 const (
-	Cancel Verb = iota + 1 // removes the record, with all future occurrences
-	Move                   // changes the due time of the next occurrence only
-	Now                    // makes the record due immediately
+	Cancel Op = iota + 1 // removes the record, with all future occurrences
+	Move                 // changes the due time of the next occurrence only
+	Now                  // makes the record due immediately
 )
 
 // Command is an operator's request to change one pending record.
-type Order struct {
-	Verb      Verb           `json:"Verb"`
+type Command struct {
+	Op        Op             `json:"Verb"`
 	Topic     string         `json:"Topic"`
 	Partition int32          `json:"Partition"`
 	Position  entry.Position `json:"Position"`
@@ -35,7 +35,7 @@ type Order struct {
 // Result reports whether a command has taken effect.
 type Result struct {
 	Done   bool   `json:"Done"`
-	WhyNot string `json:"WhyNot"` // the explanation if Done is false
+	Reason string `json:"WhyNot"` // the explanation if Done is false
 }
 
 // executeTriesMax bounds the retries of a command whose record was concurrently moved, or advanced
@@ -56,14 +56,14 @@ const (
 //
 // The error is ErrInvalidDue, metadata.ErrUnknownTopic, ctx.Err(), or ErrUnknownPartition,
 // ErrStorage, ErrClosed or *OfflineError of package partition.
-func Steer(ctx context.Context, n Node, o Order) (Result, error) {
-	if o.Verb < Cancel || o.Verb > Now {
-		return Result{}, fmt.Errorf("unknown operation %d on a pending record", o.Verb)
+func Execute(ctx context.Context, n Node, o Command) (Result, error) {
+	if o.Op < Cancel || o.Op > Now {
+		return Result{}, fmt.Errorf("unknown operation %d on a pending record", o.Op)
 	}
 	for range executeTriesMax {
 		part, e, err := find(n, o.Topic, o.Partition, o.Position)
-		if errors.Is(err, ErrNotPending) || err == nil && e.Position != o.Position && o.Verb != Cancel {
-			return Result{WhyNot: reasonNotPending}, nil
+		if errors.Is(err, ErrNotPending) || err == nil && e.Position != o.Position && o.Op != Cancel {
+			return Result{Reason: reasonNotPending}, nil
 		}
 		if err != nil {
 			return Result{}, err
@@ -82,19 +82,19 @@ func Steer(ctx context.Context, n Node, o Order) (Result, error) {
 		case outcomes[0] == timer.OutcomeDone:
 			return Result{Done: true}, nil
 		case outcomes[0] == timer.OutcomeDelivering:
-			return Result{WhyNot: reasonDelivering}, nil
+			return Result{Reason: reasonDelivering}, nil
 		}
 	}
-	return Result{WhyNot: reasonChanged}, nil
+	return Result{Reason: reasonChanged}, nil
 }
 
 // toStaging converts the command to its form in the staging log. needed is false if it would change
 // nothing.
-func (o Order) toStaging(
+func (o Command) toStaging(
 	part *partition.Partition, e entry.Entry, now timer.UnixMs,
 ) (c staging.Command, needed bool, err error) {
 	c = staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: max(o.Due, now)}
-	switch o.Verb {
+	switch o.Op {
 	case Cancel:
 		c.Verb = staging.VerbCancel
 	case Now:

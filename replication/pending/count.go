@@ -110,7 +110,7 @@ func CountByDue(
 	if err != nil {
 		return h, err
 	}
-	c := NewCensus(now, scans, 2*scans)
+	c := NewHistogramBuilder(now, scans, 2*scans)
 	for _, part := range parts {
 		c.Expect(part.Schedule())
 	}
@@ -118,7 +118,7 @@ func CountByDue(
 		if err := ctx.Err(); err != nil {
 			return h, err
 		}
-		if err := c.Take(part.Schedule(), &h); err != nil {
+		if err := c.Add(part.Schedule(), &h); err != nil {
 			return h, part.ScheduleError(err)
 		}
 	}
@@ -140,7 +140,7 @@ type histogramBuilder struct {
 
 // NewHistogramBuilder returns a builder that reads scans index entries, or up to hardLimit if the
 // index files do not allow an estimate.
-func NewCensus(now timer.UnixMs, scans, hardLimit int) *histogramBuilder {
+func NewHistogramBuilder(now timer.UnixMs, scans, hardLimit int) *histogramBuilder {
 	return &histogramBuilder{now: now, budget: scans, hardLimit: hardLimit}
 }
 
@@ -156,7 +156,7 @@ func (c *histogramBuilder) Expect(s *timer.Schedule) {
 func (c *histogramBuilder) FirstDue() (due timer.UnixMs, ok bool) { return c.first, c.hasFirst }
 
 // Add counts the schedule of one partition, which may be nil, into h.
-func (c *histogramBuilder) Take(s *timer.Schedule, h *Histogram) error {
+func (c *histogramBuilder) Add(s *timer.Schedule, h *Histogram) error {
 	if s == nil {
 		return nil
 	}

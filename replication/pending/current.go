@@ -25,7 +25,7 @@ const (
 )
 
 // isStrict reports whether the lookup must fail rather than miss an acknowledged batch.
-func (f *Filter) isStrict() bool { return f.ForOrder || f.ID != "" }
+func (f *Filter) isStrict() bool { return f.ForCommand || f.ID != "" }
 
 // withTimeout limits the time that one lookup waits for the indexes of all its partitions.
 func (f *Filter) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {

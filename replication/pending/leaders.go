@@ -72,7 +72,7 @@ type request[Q any] struct {
 	Scope   scope                     `json:"Scope"`
 	Version metadata.Version          `json:"Version"` // the metadata version that the sender used
 	Groups  []metadata.ReplicaGroupID `json:"Groups"`
-	What    Q                         `json:"What"`
+	Body    Q                         `json:"What"`
 }
 
 // fanOut is an operation that each leader runs on its own partitions.
@@ -91,7 +91,7 @@ func (e fanOut[Q, A]) method() cluster.Verb[request[Q], A] {
 // gather calls the leaders of all partitions in a scope. Each partition is covered by exactly one
 // response. With an error it also returns the responses that did arrive.
 func (e fanOut[Q, A]) gather(ctx context.Context, c *Cluster, s scope, body Q) ([]A, error) {
-	g := gathering[Q, A]{fanOut: e, b: c.broker, request: request[Q]{Scope: s, What: body}}
+	g := gathering[Q, A]{fanOut: e, b: c.broker, request: request[Q]{Scope: s, Body: body}}
 	if g.plan(c.node.Image()) != nil { // Another broker may have just created the topic.
 		if err := c.sync(ctx); err != nil {
 			return nil, err
@@ -181,7 +181,7 @@ func (e fanOut[Q, A]) serve(c *Cluster) {
 		if err != nil {
 			return response, c.toWireError(err)
 		}
-		response, err = e.do(ctx, n, q.What)
+		response, err = e.do(ctx, n, q.Body)
 		if !n.isDone && n.hasResigned() {
 			// The result may be stale after a leader change.
 			err = errRetry

@@ -38,7 +38,7 @@ type Filter struct {
 	Cursor   string       `json:"Cursor"`  // from the previous page, or empty
 	// ForCommand is set if the records are listed in order to be cancelled or moved. List then fails
 	// with ErrUnavailable rather than miss an acknowledged record, as it also does for a filter by ID.
-	ForOrder bool `json:"ForOrder,omitempty"`
+	ForCommand bool `json:"ForOrder,omitempty"`
 }
 
 // List returns one page of pending records, sorted by topic, partition and due time. next is the

@@ -115,7 +115,7 @@ func TestMergedPageBoundsItsKeys(t *testing.T) {
 
 // TestWireFormsPreserveArbitraryBytes also checks that empty and null keys and values stay
 // distinct.
-func TestAnyBytesTravel(t *testing.T) {
+func TestWireFormsPreserveArbitraryBytes(t *testing.T) {
 	for _, bytes := range [][]byte{nil, {}, {0xff, 0, 0xc3}} {
 		text := string(bytes)
 		f := Filter{Key: bytes, ID: text, IDPrefix: text, Limit: 3}

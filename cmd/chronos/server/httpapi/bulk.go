@@ -56,7 +56,7 @@ func moveMany(c *call) (any, error) {
 // runBulk applies a command to one page of the matching records. It requires a topic, so that a
 // forgotten filter does not affect every record on the server.
 func (c *call) runBulk(
-	body filterBody, op pending.Verb, due timer.UnixMs,
+	body filterBody, op pending.Op, due timer.UnixMs,
 ) (any, error) {
 	f, err := body.filter()
 	if err != nil {
@@ -65,7 +65,7 @@ func (c *call) runBulk(
 	if f.Topic == "" {
 		return nil, invalidf("topic is required")
 	}
-	f.ForOrder = true
+	f.ForCommand = true
 	records, next, err := c.schedules.ListPending(c.ctx, f)
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (c *call) runBulk(
 // bulkCommand applies one command to several records.
 type bulkCommand struct {
 	call *call
-	op   pending.Verb
+	op   pending.Op
 	due  timer.UnixMs
 
 	counts struct {
@@ -123,8 +123,8 @@ func (m *bulkCommand) run(records []pending.Record) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			result, err := m.call.schedules.Steer(ctx, pending.Order{
-				Verb: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
+			result, err := m.call.schedules.Steer(ctx, pending.Command{
+				Op: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
 			})
 			if err != nil {
 				return err

@@ -69,20 +69,20 @@ func moveSchedule(c *call) (any, error) {
 func (c *call) now() timer.UnixMs { return c.schedules.ClockState().Server }
 
 // opNames describes each command in log messages.
-var opNames = map[pending.Verb]string{
+var opNames = map[pending.Op]string{
 	pending.Cancel: "cancelled",
 	pending.Move:   "moved",
 	pending.Now:    "to be delivered now",
 }
 
 // runCommand applies a command to the record that the request path identifies.
-func (c *call) runCommand(op pending.Verb, due timer.UnixMs) (any, error) {
+func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	at, err := c.recordRef()
 	if err != nil {
 		return nil, err
 	}
-	result, err := c.schedules.Steer(c.ctx, pending.Order{
-		Verb: op, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,
+	result, err := c.schedules.Steer(c.ctx, pending.Command{
+		Op: op, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,
 	})
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (c *call) runCommand(op pending.Verb, due timer.UnixMs) (any, error) {
 	c.audit("record "+opNames[op], zap.String("topic", at.topic),
 		zap.Int32("partition", at.partition), zap.Stringer("position", at.position),
 		zap.Bool("done", result.Done))
-	response := OrderAnswer{Done: result.Done, Reason: result.WhyNot}
+	response := OrderAnswer{Done: result.Done, Reason: result.Reason}
 	if result.Done {
 		response.DueMs = due
 	}

@@ -251,7 +251,7 @@ func (s *Schedules) PendingHistogram(
 }
 
 // Steer implements httpapi.Schedules.
-func (s *Schedules) Steer(ctx context.Context, o pending.Order) (pending.Result, error) {
+func (s *Schedules) Steer(ctx context.Context, o pending.Command) (pending.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(o.Topic)); err != nil {
@@ -262,9 +262,9 @@ func (s *Schedules) Steer(ctx context.Context, o pending.Order) (pending.Result,
 	}
 	i := s.findLocked(o.Topic, o.Partition, o.Position)
 	if i < 0 {
-		return pending.Result{WhyNot: "no longer pending"}, nil
+		return pending.Result{Reason: "no longer pending"}, nil
 	}
-	if o.Verb == pending.Move {
+	if o.Op == pending.Move {
 		s.mu.records[i].Due = max(o.Due, clock.ToMs(s.clock.Now()))
 	} else {
 		s.mu.records = slices.Delete(s.mu.records, i, i+1)
