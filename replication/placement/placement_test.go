@@ -132,7 +132,7 @@ func TestSpread(t *testing.T) {
 	equal(t, "the least overloaded", led(Spread(topicID(0), nil, 2, pool, brokers), pool, 3), []int{0, 1, 1})
 }
 
-func TestSpreadKeepsTheTopicsBoundsWhateverWasThere(t *testing.T) {
+func TestSpreadKeepsBoundsWithUnevenExistingPartitions(t *testing.T) {
 	rng := rand.New(rand.NewPCG(2, 2))
 	for round := range 2000 {
 		brokers, weights := cluster(3+rng.IntN(6), 0), 0
@@ -160,7 +160,7 @@ func TestSpreadKeepsTheTopicsBoundsWhateverWasThere(t *testing.T) {
 	}
 }
 
-func TestOrderDecidesNothingAndInputsStay(t *testing.T) {
+func TestInputOrderIsIgnoredAndInputsAreUnchanged(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	brokers := cluster(9, 4, 100, 200)
 	pool := MoreGroups(nil, 3, brokers[:5], 0)
