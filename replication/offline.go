@@ -110,6 +110,6 @@ func (m *Manager) openLogs() []*log.Log {
 // hasBadSector reports whether any file below dir has a permanent read failure.
 func (m *Manager) hasBadSector(dir string) bool {
 	return slices.ContainsFunc(m.reads.Failures(), func(f scrub.ReadFailure) bool {
-		return f.IsLasting() && strings.HasPrefix(f.Path, dir+"/")
+		return f.IsPermanent() && strings.HasPrefix(f.Path, dir+"/")
 	})
 }

@@ -162,7 +162,7 @@ func (b *Broker) findSuspects(
 		}
 		for _, f := range report.Unreadable {
 			switch base, ok := l.Holds(f.Path); {
-			case !ok || !f.IsLasting():
+			case !ok || !f.IsPermanent():
 			case base >= 0:
 				add(suspect{log: l, from: base, end: l.end()})
 			default:
@@ -190,7 +190,7 @@ func (b *Broker) repairRange(
 		if s.from = done.Next; err == nil {
 			continue
 		}
-		isLasting := slices.ContainsFunc(b.failuresIn(s.log), scrub.ReadFailure.IsLasting)
+		isLasting := slices.ContainsFunc(b.failuresIn(s.log), scrub.ReadFailure.IsPermanent)
 		if errors.Is(err, log.ErrCorrupt) || isLasting {
 			if err = b.patch(id, r, s, err); err == nil {
 				w.hasRepaired = true

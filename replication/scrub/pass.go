@@ -55,11 +55,11 @@ func (p *pass) step(now time.Duration) time.Duration {
 		return p.readAt - now
 	}
 	pause := max(p.untilDue(), p.resumeAt-now)
-	if len(p.saved.Spots) >= badRangesMax {
+	if len(p.saved.BadRanges) >= badRangesMax {
 		pause = idleMax
 	}
 	var bad *span
-	for _, s := range p.saved.Spots {
+	for _, s := range p.saved.BadRanges {
 		if s.dueAt-now <= pause {
 			bad, pause = s, s.dueAt-now
 		}
@@ -100,7 +100,7 @@ func (p *pass) advance(now time.Duration) {
 	}
 	if p.saved.At.From >= p.saved.At.End && !p.nextLog() {
 		p.saved.At, p.saved.Finished, p.saveAt = nil, clock.ToMs(p.o.Clock.Now()), 0
-		p.o.Logger.Info("the scrub has read all logs", zap.Int("bad_segments", len(p.saved.Spots)),
+		p.o.Logger.Info("the scrub has read all logs", zap.Int("bad_segments", len(p.saved.BadRanges)),
 			zap.Duration("took", p.saved.Finished.Time().Sub(p.saved.Began.Time())))
 		return
 	}
@@ -111,10 +111,10 @@ func (p *pass) advance(now time.Duration) {
 	}
 	bad := &span{Log: at.Log, From: at.From, End: min(segmentEnd, at.End), log: at.log}
 	at.From, p.resumeAt = bad.End, now+retryPause
-	if !slices.ContainsFunc(p.saved.Spots, func(s *span) bool {
+	if !slices.ContainsFunc(p.saved.BadRanges, func(s *span) bool {
 		return s.Log == bad.Log && s.From == bad.From
 	}) {
-		p.saved.Spots, p.saveAt = append(p.saved.Spots, bad), 0
+		p.saved.BadRanges, p.saveAt = append(p.saved.BadRanges, bad), 0
 		p.record(bad, err, now)
 	}
 }
@@ -146,7 +146,7 @@ func (p *pass) revisit(bad *span, now time.Duration) {
 	_, err := p.read(bad)
 	p.record(bad, err, now)
 	if err == nil && bad.From >= bad.End {
-		p.saved.Spots = slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == bad })
+		p.saved.BadRanges = slices.DeleteFunc(p.saved.BadRanges, func(s *span) bool { return s == bad })
 		p.isUnsaved = true
 	}
 }

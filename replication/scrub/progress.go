@@ -26,7 +26,7 @@ type progress struct {
 	// At is the unread part of the current log. It is nil between two passes.
 	At *span `json:"At"`
 	// BadRanges are the unread parts of the segments in which the pass has met an error.
-	Spots []*span `json:"Spots"`
+	BadRanges []*span `json:"Spots"`
 }
 
 // span is a range of offsets of one log.
@@ -45,7 +45,7 @@ func (p *pass) path() string { return p.o.FS.PathJoin(p.o.Dir, progressName) }
 // load reads the progress. It returns false after a transient error.
 func (p *pass) load() bool {
 	data, err := p.o.FS.ReadFile(p.path())
-	if log.IsTransient(err) && !slices.ContainsFunc(p.o.FS.Failures(), ReadFailure.IsLasting) {
+	if log.IsTransient(err) && !slices.ContainsFunc(p.o.FS.Failures(), ReadFailure.IsPermanent) {
 		return false
 	}
 	if err == nil && !mutant.On(mutant.ScrubStartsOver) {
@@ -56,8 +56,8 @@ func (p *pass) load() bool {
 			zap.String("file", p.path()), zap.Error(err))
 		p.saved = progress{}
 	}
-	ranges := slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == nil })
-	p.saved.Spots = ranges[:min(len(ranges), badRangesMax)]
+	ranges := slices.DeleteFunc(p.saved.BadRanges, func(s *span) bool { return s == nil })
+	p.saved.BadRanges = ranges[:min(len(ranges), badRangesMax)]
 	return true
 }
 

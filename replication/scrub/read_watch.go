@@ -32,7 +32,7 @@ type ReadFailure struct {
 }
 
 // IsPermanent reports whether the read has failed for so long that a bad sector is likely.
-func (f ReadFailure) IsLasting() bool { return f.Retries >= permanentRetries }
+func (f ReadFailure) IsPermanent() bool { return f.Retries >= permanentRetries }
 
 // ReadWatch is a file system that wraps the errors of reads in vfs.ErrUnreadable, and remembers
 // the first failed read of each file until Retry finds that it succeeds.

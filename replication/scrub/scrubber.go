@@ -92,7 +92,7 @@ func (s *Scrubber) Step() time.Duration {
 	}
 	pause = min(pause, s.pass.step(now))
 	r := Report{Bytes: s.pass.bytes, Finished: s.pass.saved.Finished}
-	for _, bad := range s.pass.saved.Spots {
+	for _, bad := range s.pass.saved.BadRanges {
 		if bad.finding != nil {
 			r.Corrupt = append(r.Corrupt, *bad.finding)
 		}

@@ -160,11 +160,11 @@ func TestAReadErrorIsNoFindingAndLeavesNothingUnread(t *testing.T) {
 	n := newNode(t)
 	n.disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: segmentOfB, Err: vfs.ErrIO})
 	n.run(startPause + 30*time.Second)
-	if r := n.Report(); len(r.Corrupt) != 0 || len(r.Unreadable) != 1 || r.Unreadable[0].IsLasting() {
+	if r := n.Report(); len(r.Corrupt) != 0 || len(r.Unreadable) != 1 || r.Unreadable[0].IsPermanent() {
 		t.Fatalf("after half a minute: %+v", r)
 	}
 	n.run(time.Minute)
-	if lines := n.lines.FilterMessageSnippet("fail").Len(); !n.Report().Unreadable[0].IsLasting() || lines != 2 {
+	if lines := n.lines.FilterMessageSnippet("fail").Len(); !n.Report().Unreadable[0].IsPermanent() || lines != 2 {
 		t.Fatalf("a minute later: %+v, in %d lines", n.Report(), lines)
 	}
 	n.disk.Clear()
