@@ -12,7 +12,7 @@ const classMin, classMax = 14, 23
 var pools [classMax + 1]sync.Pool // of *[]byte, indexed by size class
 
 // Get returns a buffer of n bytes, which is not zeroed.
-func Take(n int) []byte {
+func Get(n int) []byte {
 	class := bits.Len(uint(max(n, 1) - 1))
 	if class < classMin || class > classMax {
 		return make([]byte, n)
@@ -25,31 +25,31 @@ func Take(n int) []byte {
 
 // Ref counts the references to a buffer, and returns it to the pool when the last one is released.
 // The methods of a nil Ref do nothing.
-type Loan struct {
+type Ref struct {
 	memory []byte
 	refs   atomic.Int32
 }
 
 // NewRef returns the first reference to a buffer from Get, or nil if buffers of its size are not
 // pooled.
-func Of(p []byte) *Loan {
+func NewRef(p []byte) *Ref {
 	if n := cap(p); n < 1<<classMin || n > 1<<classMax || n&(n-1) != 0 {
 		return nil
 	}
-	l := &Loan{memory: p}
+	l := &Ref{memory: p}
 	l.refs.Store(1)
 	return l
 }
 
 // Retain adds a reference. The caller must already hold one.
-func (l *Loan) Share() {
+func (l *Ref) Retain() {
 	if l != nil {
 		l.refs.Add(1)
 	}
 }
 
 // Release drops a reference.
-func (l *Loan) Return() {
+func (l *Ref) Release() {
 	if l != nil && l.refs.Add(-1) == 0 {
 		pools[bits.Len(uint(cap(l.memory)-1))].Put(&l.memory)
 	}

@@ -153,7 +153,7 @@ func (b *Broker) Receive(frame []byte) error {
 	case b.isReplaced(member):
 		return nil
 	}
-	return b.handleFrame(kind, from, body, lent.Of(frame))
+	return b.handleFrame(kind, from, body, lent.NewRef(frame))
 }
 
 // rejectForeign rejects a frame from another cluster. It responds to a heartbeat, so that both
@@ -171,7 +171,7 @@ func (b *Broker) rejectForeign(kind frameKind, from identity, body []byte) error
 
 // handleFrame handles an RPC, relay or Raft frame from a broker of this cluster.
 func (b *Broker) handleFrame(
-	kind frameKind, sender identity, body []byte, buffer *lent.Loan,
+	kind frameKind, sender identity, body []byte, buffer *lent.Ref,
 ) error {
 	from := sender.Node
 	switch kind {
@@ -201,7 +201,7 @@ func (b *Broker) handleFrame(
 	}
 	// Only the buffer of a Raft body is reused, because parts of other bodies may be retained.
 	if _, isRaft := m.Body.(*group.Raft); isRaft && buffer != nil {
-		m.Loans = []*lent.Loan{buffer}
+		m.Loans = []*lent.Ref{buffer}
 	}
 	if r := b.runnerOf(id); r != nil && r.Group() != nil {
 		r.Group().Receive(m)

@@ -296,9 +296,9 @@ func (g *Group) restartRaft() error {
 func (g *Group) isIdle() bool { return g.write == nil && !g.raft.HasReady() }
 
 // send sends body to a peer. The message takes a reference to each of the buffers.
-func (g *Group) send(to MemberID, body Body, buffers ...*lent.Loan) {
+func (g *Group) send(to MemberID, body Body, buffers ...*lent.Ref) {
 	for _, l := range buffers {
-		l.Share()
+		l.Retain()
 	}
 	m := &Message{
 		Version: formatVersion, From: g.o.ID, To: to, Condition: g.condition(),

@@ -322,7 +322,7 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 	var read map[Index]loadedMark // Caught-up followers share one read of each mark.
 	defer func() {
 		for _, loaded := range read {
-			loaded.buffer.Return()
+			loaded.buffer.Release()
 		}
 	}()
 	for _, m := range messages {
@@ -360,13 +360,13 @@ var errDropped = errors.New("the batches of a mark were deleted or compacted")
 // loadedMark holds the batches of a mark and the pooled buffer that they were read into.
 type loadedMark struct {
 	bytes  MarkBytes
-	buffer *lent.Loan
+	buffer *lent.Ref
 }
 
 // batchesOf returns the batches of entries. It reads them from the logs and caches them in read.
 func (g *Group) batchesOf(
 	entries []*pb.Entry, read map[Index]loadedMark,
-) (all []MarkBytes, buffers []*lent.Loan, err error) {
+) (all []MarkBytes, buffers []*lent.Ref, err error) {
 	all = make([]MarkBytes, len(entries))
 	for i, e := range entries {
 		index := Index(e.GetIndex())
@@ -400,8 +400,8 @@ func (g *Group) loadMark(m *mark) (loadedMark, error) {
 	}
 	bytes := make(MarkBytes, len(m.deltas))
 	size := int(min(m.bytes, readBufferMax))
-	buf := lent.Take(size + readAheadMin)[:0]
-	buffer := lent.Of(buf)
+	buf := lent.Get(size + readAheadMin)[:0]
+	buffer := lent.NewRef(buf)
 	readSize := max(size/len(m.deltas), readAheadMin)
 	for i := range m.deltas {
 		s := &m.deltas[i]

@@ -21,13 +21,13 @@ type Message struct {
 	// Body is one of the types below.
 	Body Body
 	// Buffers are the pooled buffers that hold the message's batches.
-	Loans []*lent.Loan
+	Loans []*lent.Ref
 }
 
 // Release releases the buffers. The last user of the batches must call it exactly once.
 func (m *Message) Return() {
 	for _, l := range m.Loans {
-		l.Return()
+		l.Release()
 	}
 }
 
