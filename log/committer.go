@@ -84,7 +84,7 @@ type Committer struct {
 	notify lockorder.Mutex[lockorder.CommitNotify]
 	// writingBack must be held to lock Log.flushing of several logs. Without it, two goroutines could
 	// lock the logs in different orders and deadlock.
-	writingBack lockorder.Mutex[lockorder.CommitDraining]
+	writingBack lockorder.Mutex[lockorder.CommitWriteBack]
 	stats       committerCounters
 
 	mu struct { // held briefly, never during a flush or a callback

@@ -294,7 +294,7 @@ func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
 	n.mustAppend(0, 100)
 	var p *commitPart
 	var err error
-	lockorder.Apart(func() { // the commit never ends, and keeps its lock
+	lockorder.Detached(func() { // the commit never ends, and keeps its lock
 		p, err = n.logs[0].beginCommit(nil, partLimits{directBytes: 1, recordBytes: 1 << 20})
 	})
 	if err != nil {

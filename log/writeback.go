@@ -225,7 +225,7 @@ func (c *Committer) each(n, parallel int, do func(i int)) {
 			for i := next.Add(1); i <= int64(n); i = next.Add(1) {
 				// One worker locks Log.flushing on behalf of the holder of writingBack, and another worker
 				// unlocks it. The lock-order check must not attribute it to this goroutine.
-				lockorder.Apart(func() { do(int(i - 1)) })
+				lockorder.Detached(func() { do(int(i - 1)) })
 			}
 		})
 	}

@@ -119,7 +119,7 @@ func (c *trio) open(n *node) error {
 		}
 	}
 	b := cluster.Options{Clock: n.clock, Network: trioNetwork(send), Await: func() error {
-		lockorder.Apart(func() { c.await(n) }) // This call simulates other goroutines and machines.
+		lockorder.Detached(func() { c.await(n) }) // This call simulates other goroutines and machines.
 		return nil
 	}}
 	i := slices.Index(c.nodes, n)

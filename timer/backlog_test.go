@@ -103,7 +103,7 @@ func TestUpdateIndexDoesNotWaitForAStepBeyondItsDeadline(t *testing.T) {
 	w.commit()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 	defer cancel()
-	lockorder.Apart(w.s.step.Lock)
+	lockorder.Detached(w.s.step.Lock)
 	result := make(chan error, 1)
 	go func() { result <- w.s.UpdateIndex(ctx, "") }()
 	select {
@@ -114,7 +114,7 @@ func TestUpdateIndexDoesNotWaitForAStepBeyondItsDeadline(t *testing.T) {
 	case <-time.After(10 * time.Second):
 		t.Error("UpdateIndex still waits for the step")
 	}
-	lockorder.Apart(w.s.step.Unlock)
+	lockorder.Detached(w.s.step.Unlock)
 	if err := w.s.UpdateIndex(t.Context(), ""); err != nil || w.s.Pending() != 1 {
 		t.Errorf("after the step, %d records are pending: %v", w.s.Pending(), err)
 	}

@@ -30,7 +30,7 @@ type queue struct {
 	log       Log
 	// readMu is held while a fetch reads the log and acquires records. Without it, several fetches
 	// would read the same records although only one can acquire them.
-	readMu lockorder.Mutex[lockorder.ShareTurn]
+	readMu lockorder.Mutex[lockorder.ShareFetch]
 	// initialOffset caches Log.InitialOffset, or is NoOffset. Only the writer goroutine uses it.
 	initialOffset batch.Offset
 

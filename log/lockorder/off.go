@@ -17,4 +17,4 @@ func MayTake[R Rank]() {}
 // Detached runs f as if in another goroutine. The caller's locks do not count inside f, and locks
 // that f leaves held belong to no goroutine. It serves workers that acquire locks for others to
 // release, and test hooks that run in the middle of an operation.
-func Apart(f func()) { f() }
+func Detached(f func()) { f() }

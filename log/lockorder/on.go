@@ -97,7 +97,7 @@ func MayTake[R Rank]() { current().check(newHold[R](nil)) }
 // Detached runs f as if in another goroutine. The caller's locks do not count inside f, and locks
 // that f leaves held belong to no goroutine. It serves workers that acquire locks for others to
 // release, and test hooks that run in the middle of an operation.
-func Apart(f func()) {
+func Detached(f func()) {
 	h := current()
 	defer h.swap(h.swap(noHolds()))
 	f()

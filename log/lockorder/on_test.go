@@ -41,7 +41,7 @@ func TestOrder(t *testing.T) {
 	var (
 		admin            Mutex[ManagerAdmin]
 		log, otherLog    Mutex[Log]
-		draining         Mutex[CommitDraining]
+		draining         Mutex[CommitWriteBack]
 		flush, otherOne  Mutex[LogFlushing]
 		file, otherFile  Mutex[PooledFile]
 		manager          RWMutex[Manager]
@@ -77,7 +77,7 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-func TestARefusalNamesBothLocksAndPlaces(t *testing.T) {
+func TestPanicNamesBothLocksAndCallSites(t *testing.T) {
 	var partition Mutex[Partition]
 	var log struct{ Mutex[Log] }
 	log.Lock()
@@ -185,12 +185,12 @@ func TestMayTake(t *testing.T) {
 	}
 }
 
-func TestApart(t *testing.T) {
+func TestDetached(t *testing.T) {
 	var admin Mutex[ManagerAdmin]
 	var log, otherLog Mutex[Log]
 	log.Lock()
 	defer log.Unlock()
-	Apart(func() {
+	Detached(func() {
 		nest(&admin, &otherLog)
 		if panicText(func() { nest(&otherLog, &admin) }) == "" {
 			t.Error("the order does not hold in there")
@@ -201,17 +201,17 @@ func TestApart(t *testing.T) {
 	}
 }
 
-func TestWhatIsLeftLockedApartCountsForNobody(t *testing.T) {
+func TestLockLeftByDetachedHasNoHolder(t *testing.T) {
 	var admin Mutex[ManagerAdmin]
 	var log Mutex[Log]
-	Apart(log.Lock)
+	Detached(log.Lock)
 	nest(&admin)
 	log.Unlock()
 }
 
 // TestLevelsMatchRanksFile compares the levels with the declarations that Go's parser finds in
 // ranks.go.
-func TestTheOrderIsTheFile(t *testing.T) {
+func TestLevelsMatchRanksFile(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "", ranksSource, parser.ParseComments)
 	if err != nil {
 		t.Fatal(err)
@@ -237,7 +237,7 @@ func TestTheOrderIsTheFile(t *testing.T) {
 	}
 }
 
-func TestARankFromElsewhereIsRefused(t *testing.T) {
+func TestUnknownRankPanics(t *testing.T) {
 	type unknown Leaf
 	if panicText(func() { nest(&Mutex[unknown]{}) }) == "" {
 		t.Error("it was taken")

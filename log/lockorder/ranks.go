@@ -19,12 +19,12 @@ type (
 	// layer.
 	HTTPServing one
 	// HealthCheck serializes the checks of health.Watcher, which read the statistics of all layers.
-	WatcherLook one
+	HealthCheck one
 	// FetchSession is fetchSession.mu in kafkaproto/api. It is held while a session is added to the
 	// cache.
 	FetchSession one
 	// ShareFetch is held in groups/dispatch while a partition is read for one member of a share group.
-	ShareTurn one
+	ShareFetch one
 	// ShareGroup is group.mu in groups/dispatch. It is held while partitions are looked up and
 	// watched.
 	ShareGroup one
@@ -35,7 +35,7 @@ type (
 	// PartitionPropagating is partition.Partition.propagating. Its holder may wait for disk space that
 	// only a topic deletion frees. A holder of ManagerAdmin or MemberRole therefore uses only TryLock
 	// on it.
-	PartitionTelling one
+	PartitionPropagating one
 	// ManagerAdmin is replication.Manager.admin. It is held while a topic change opens and closes
 	// partitions.
 	ManagerAdmin one
@@ -85,10 +85,10 @@ type (
 	LogCommitting severalUnder[Commit]
 	// CommitWriteBack serializes the write-back of buffered bytes to segments. A group commit takes it
 	// if the journal is full.
-	CommitDraining one
+	CommitWriteBack one
 	// LogFlushing is log.Log.flushing. It is held during syncs. A write-back holds it for many logs,
 	// because it writes all of them before it syncs any.
-	LogFlushing severalUnder[CommitDraining]
+	LogFlushing severalUnder[CommitWriteBack]
 	// CommitNotify is log.Committer.notify. It is held while the callbacks for a commit or a failure
 	// run.
 	CommitNotify one

@@ -181,7 +181,7 @@ func (f *crashFile) Sync() error {
 		return err
 	}
 	if hook := f.fs.OnSync; hook != nil {
-		lockorder.Apart(func() { hook(f.path, n) })
+		lockorder.Detached(func() { hook(f.path, n) })
 	}
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

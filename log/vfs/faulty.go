@@ -191,7 +191,7 @@ func (f *Faulty) addFreeLocked(bytes int64) {
 func (f *Faulty) inject(op Op, name string) *Fault {
 	for _, fault := range f.hits(op, cleanPath(name)) {
 		if fault.Before != nil {
-			lockorder.Apart(func() { fault.Before(cleanPath(name)) })
+			lockorder.Detached(func() { fault.Before(cleanPath(name)) })
 		}
 		if fault.Latency > 0 {
 			f.Sleep(fault.Latency)

@@ -52,7 +52,7 @@ type Partition struct {
 
 	// propagating is held while cancellations and replacements are sent to other partitions, which
 	// includes waiting for their commit.
-	propagating lockorder.Mutex[lockorder.PartitionTelling]
+	propagating lockorder.Mutex[lockorder.PartitionPropagating]
 
 	log         *log.Log      // the partition log
 	ids         *dedup.Memory // the message IDs of both logs

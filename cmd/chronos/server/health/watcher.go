@@ -60,7 +60,7 @@ type Watcher struct {
 
 	// The lock is held for a whole check, which reads files and briefly takes locks in every layer.
 	check struct {
-		lockorder.Mutex[lockorder.WatcherLook]
+		lockorder.Mutex[lockorder.HealthCheck]
 		monitor condition.Monitor
 		closed  bool
 	}
