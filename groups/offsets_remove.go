@@ -252,7 +252,7 @@ func (g *group) forgetTopic(fx *effects, name string, id TopicID) {
 // the group was not loaded when the topic was deleted, or if a crash lost their tombstones.
 func (g *group) forgetDeletedTopics(fx *effects) {
 	topics := g.env.o.Topics()
-	if topics == (noTopics{}) || mutant.On(mutant.GoneOffsetsLoaded) {
+	if topics == (noTopics{}) || mutant.On(mutant.DeletedOffsetsLoaded) {
 		return
 	}
 	keys := g.offsets.keys(func(k topicPartition) bool {

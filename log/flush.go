@@ -117,7 +117,7 @@ func (l *Log) syncWork(w *flushWork) error {
 // injectEarlyState is a deliberate bug for mutation testing. It declares the journal entries
 // unnecessary before the segments have their data. It does nothing unless the mutant is enabled.
 func (l *Log) injectEarlyState() error {
-	if !mutant.On(mutant.NoteAheadOfSegment) || !l.journaling() {
+	if !mutant.On(mutant.RecoveryPointAhead) || !l.journaling() {
 		return nil
 	}
 	state := l.flushing.file.state

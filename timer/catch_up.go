@@ -66,7 +66,7 @@ func (s *Schedule) newCatchUpReplay(found index.Applied, to ends) *catchUpReplay
 // remove.
 func (c *catchUpReplay) run() error {
 	steps := []func() error{c.replayStagingLog, c.replayDeliveries}
-	if c.incremental && mutant.On(mutant.VisibleBeforeStaging) {
+	if c.incremental && mutant.On(mutant.DeliveryBeforeStaging) {
 		slices.Reverse(steps)
 	}
 	for _, step := range steps {

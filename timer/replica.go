@@ -105,7 +105,7 @@ func (s *Schedule) Forget() error {
 func (s *Schedule) CatchUp() error {
 	s.step.Lock()
 	defer s.step.Unlock()
-	if s.step.failed != nil || s.step.role != roleFollower || mutant.On(mutant.LeadBeforeFollowed) {
+	if s.step.failed != nil || s.step.role != roleFollower || mutant.On(mutant.LeadBeforeApplied) {
 		return s.step.failed
 	}
 	_, err := s.catchUpAgain()

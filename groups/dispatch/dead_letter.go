@@ -91,7 +91,7 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 	}
 	b := &deadLetterTask{g: g, q: q, settings: q.settings, dead: q.ledger.Dead(lettersMax)}
 	change := changeRef{q, q.targetSerial()}
-	if mutant.On(mutant.ShareLetterBeforeDeath) {
+	if mutant.On(mutant.ShareDeadLetterEarly) {
 		return b
 	}
 	g.reconcileLocked(q, at)
@@ -202,7 +202,7 @@ func (w *letterBuilder) add(r batch.Record, omitted string) {
 		l.Message = deadletter.Rejected
 	}
 	stateEpoch := w.q.stateEpoch
-	if mutant.On(mutant.ShareLetterByTenure) {
+	if mutant.On(mutant.ShareDeadLetterIDVaries) {
 		stateEpoch = w.q.token
 	}
 	id := deadletter.ID(stateEpoch, d.Offset)

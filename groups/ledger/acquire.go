@@ -57,7 +57,7 @@ func (l *Ledger) capacity(w *Demand) int {
 // isSuspect reports whether the record is suspected of crashing or hanging its worker. A suspect is
 // delivered alone, so that no other record is blamed.
 func (e *entry) isSuspect() bool {
-	return e.phase == share.Suspect && !mutant.On(mutant.ShareSuspectInCompany)
+	return e.phase == share.Suspect && !mutant.On(mutant.SharePoisonNotIsolated)
 }
 
 // Availability describes the records that a member could acquire now.

@@ -60,7 +60,7 @@ func (l *Ledger) deliveryCount(e *entry) int16 {
 
 // giveUp marks a record as dead, or drops it if the group writes no dead letters.
 func (l *Ledger) giveUp(e *entry, phase share.Phase, at Moment) {
-	if l.rules.WritesDeadLetters && !mutant.On(mutant.ShareLetterSkipped) {
+	if l.rules.WritesDeadLetters && !mutant.On(mutant.ShareDeadLetterSkipped) {
 		l.move(e, phase, 0, 0)
 	} else {
 		l.drop(e, reasonOf(phase), at)
@@ -109,7 +109,8 @@ func (d Departure) mayHaveStarted(e *entry) bool {
 // suspect, and is delivered alone to find out whether it is the cause.
 func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 	first, _ := l.FirstSent(h)
-	for i := 0; i < len(l.entries) && l.held[h] > 0 && !mutant.On(mutant.ShareGoneKeeps); i++ {
+	for i := 0; i < len(l.entries) && l.held[h] > 0 &&
+		!mutant.On(mutant.ShareDepartedKeepsRecords); i++ {
 		switch e := &l.entries[i]; {
 		case e.phase != share.Acquired || e.owner != h:
 		case e.until == never:

@@ -47,7 +47,7 @@ func (e *entry) isReady() bool { return e.phase.AwaitsRetry() && e.until == 0 }
 // isHeldBy reports whether h has acquired the record and the response has been sent.
 func (e *entry) isHeldBy(h Owner) bool {
 	return e.phase == share.Acquired && e.until != never &&
-		(e.owner == h || mutant.On(mutant.ShareAnybodyAcks))
+		(e.owner == h || mutant.On(mutant.ShareOwnerUnchecked))
 }
 
 // Ledger tracks the unfinished records of one partition for one share group. Records that are

@@ -37,7 +37,7 @@ func assignTopic(t assignor.Topic, previous [][]int32) [][]int32 {
 	}
 	for i := range previous {
 		for _, p := range previous[i] {
-			if p >= 0 && p < t.Partitions && !mutant.On(mutant.ShareSeatsDealtAnew) {
+			if p >= 0 && p < t.Partitions && !mutant.On(mutant.ShareAssignmentNotSticky) {
 				s.give(i, p)
 			}
 		}

@@ -216,7 +216,7 @@ func (g *Group) checkChange(c *Change) Verdict {
 	switch s := g.partitions[c.Partition]; {
 	case s != nil && s.inFlight > 0:
 		return Retry
-	case s == nil, s.token != c.FencingToken && !mutant.On(mutant.ShareTenureIgnored):
+	case s == nil, s.token != c.FencingToken && !mutant.On(mutant.ShareFencingIgnored):
 		return Fenced
 	case c.Serial == 0, c.Serial == s.serial+1, c.IsSnapshot && c.Serial > s.serial,
 		mutant.On(mutant.ShareSerialIgnored):

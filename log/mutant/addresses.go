@@ -4,7 +4,7 @@ package mutant
 const (
 	// BootstrapIgnoresHeartbeats bootstraps a cluster although the brokers of another one send
 	// heartbeats.
-	BootstrapUnheard Name = "bootstrap-unheard"
+	BootstrapIgnoresHeartbeats Name = "bootstrap-unheard"
 	// MovedNotSought sends heartbeats only to the last known address of a broker.
 	MovedNotSought Name = "moved-not-sought"
 	// WrongBrokerKept keeps a connection on which another broker responds than the expected one.
@@ -18,6 +18,6 @@ const (
 )
 
 var ofAddresses = []Name{
-	BootstrapUnheard, MovedNotSought, WrongBrokerKept, AddressShared, PlacedWithoutQuorum,
+	BootstrapIgnoresHeartbeats, MovedNotSought, WrongBrokerKept, AddressShared, PlacedWithoutQuorum,
 	ProposalUnchecked,
 }

@@ -8,13 +8,13 @@ const (
 	// StartKeepsMarks keeps marks at startup whose batches never became durable.
 	StartKeepsMarks Name = "start-keeps-marks"
 	// CorruptionTakenForTornTail drops marks whose batches are missing, although they were durable.
-	RotTakenForTail Name = "rot-taken-for-tail"
+	CorruptionTakenForTornTail Name = "rot-taken-for-tail"
 	// CommitVolatile forgets the commit index at a start.
 	CommitVolatile Name = "commit-volatile"
 	// MembersNotReplayed treats all committed entries as applied at startup.
 	MembersNotReplayed Name = "members-not-replayed"
 	// CheckpointIgnored keeps a commit index that is older than a replica's checkpoint.
-	ProofIgnored Name = "proof-ignored"
+	CheckpointIgnored Name = "proof-ignored"
 	// PairTorn puts the two logs of a partition into separate marks.
 	PairTorn Name = "pair-torn"
 	// BrokenMarked lets a leader propose the bounds of a partition that has just gone offline.
@@ -27,61 +27,61 @@ const (
 	MarksOutliveBytes Name = "marks-outlive-bytes"
 	// TransferKeepsOldPart resumes the transfer of a log although the source has compacted beyond its
 	// end.
-	CopyKeepsOldPart Name = "copy-keeps-old-part"
+	TransferKeepsOldPart Name = "copy-keeps-old-part"
 	// DropBeforeCheckpoint lets a replica remove data that no checkpoint covers.
-	DropUnproven Name = "drop-unproven"
+	DropBeforeCheckpoint Name = "drop-unproven"
 	// LeadBeforeCommit lets the partitions lead as soon as the member is elected.
 	LeadBeforeCommit Name = "lead-before-commit"
 	// LeadBeforeApplied delivers before the schedule has applied all committed batches.
-	LeadBeforeFollowed Name = "lead-before-followed"
+	LeadBeforeApplied Name = "lead-before-followed"
 	// DueNowForgotten lets a new leader forget which records were due at once.
 	DueNowForgotten Name = "due-now-forgotten"
 	// DeposedKeepsTail lets a deposed leader keep the batches that no mark covers.
-	LoserKeepsTail Name = "loser-keeps-tail"
+	DeposedKeepsTail Name = "loser-keeps-tail"
 	// DeposedKeepsProducers lets a deposed leader keep the producer state of truncated batches.
-	LoserKeepsWindow Name = "loser-keeps-window"
+	DeposedKeepsProducers Name = "loser-keeps-window"
 	// DeposedKeepsIDs lets a deposed leader keep the message IDs of truncated batches.
-	LoserKeepsIDs Name = "loser-keeps-ids"
+	DeposedKeepsIDs Name = "loser-keeps-ids"
 	// DeposedKeepsWaiters does not wake the producers that wait on a deposed leader.
-	LoserKeepsWaiters Name = "loser-keeps-waiters"
+	DeposedKeepsWaiters Name = "loser-keeps-waiters"
 	// UnhealthyNotTicked withholds Raft ticks from a member that must not lead.
-	UnfitNotTicked Name = "unfit-not-ticked"
+	UnhealthyNotTicked Name = "unfit-not-ticked"
 	// OldDiskTrusted lets a member vote although its disk has lost state that its peers have seen.
 	OldDiskTrusted Name = "old-disk-trusted"
 	// BarrierSkipped lets a restarted member vote before the peers that could detect a stale disk have
 	// responded.
-	WitnessesUnheard Name = "witnesses-unheard"
+	BarrierSkipped Name = "witnesses-unheard"
 	// BarrierFromSnapshot waits at startup only for the members in the Raft snapshot, and ignores
 	// later entries.
-	WitnessesOfBase Name = "witnesses-of-base"
+	BarrierFromSnapshot Name = "witnesses-of-base"
 	// SoleVoterSkipsBarrier lets the only voter elect itself before its learners have responded.
-	SoleVoterHurries Name = "sole-voter-hurries"
+	SoleVoterSkipsBarrier Name = "sole-voter-hurries"
 	// JoinerVotes lets a member vote with a disk from before its first snapshot transfer.
 	JoinerVotes Name = "joiner-votes"
 	// TransferStale offers a Raft snapshot from before the receiver became a member.
-	CopyStale Name = "copy-stale"
+	TransferStale Name = "copy-stale"
 	// TransferDropsMarks discards acknowledged marks when a snapshot transfer begins.
-	CopyDropsMarks Name = "copy-drops-marks"
+	TransferDropsMarks Name = "copy-drops-marks"
 	// TransferUnreported waits forever for a snapshot transfer whose receiver has failed.
-	CopyUnreported Name = "copy-unreported"
+	TransferUnreported Name = "copy-unreported"
 	// VoterBeforeTransfer makes a new member a voter before it has the data.
-	VoterBeforeCopy Name = "voter-before-copy"
+	VoterBeforeTransfer Name = "voter-before-copy"
 	// MarksDuringChange proposes marks during a membership change.
-	MarksBesideChange Name = "marks-beside-change"
+	MarksDuringChange Name = "marks-beside-change"
 	// JointLeftToRaft lets the Raft library leave a joint configuration automatically.
 	JointLeftToRaft Name = "joint-left-to-raft"
 	// RemovedEarly sends a removal notice before a quorum has applied the removal.
-	DismissedEarly Name = "dismissed-early"
+	RemovedEarly Name = "dismissed-early"
 	// JoinerRemoved sends a removal notice to a member that has not been added yet.
-	StrangerDismissed Name = "stranger-dismissed"
+	JoinerRemoved Name = "stranger-dismissed"
 	// DeliveryBeforeStaging lets a follower apply deliveries before their staged records.
-	VisibleBeforeStaging Name = "visible-before-staging"
+	DeliveryBeforeStaging Name = "visible-before-staging"
 	// SnapshotUncommitted writes a producer snapshot that includes uncommitted batches.
 	SnapshotUncommitted Name = "snapshot-uncommitted"
 	// IDsUncommitted saves the message IDs of uncommitted batches.
 	IDsUncommitted Name = "ids-uncommitted"
 	// AppendTimesUnshared does not replicate the append times of message IDs.
-	MilestonesUnshared Name = "milestones-unshared"
+	AppendTimesUnshared Name = "milestones-unshared"
 	// IDsByOldTTL lets a member skip message IDs based on an outdated TTL.
 	IDsByOldTTL Name = "ids-by-old-ttl"
 	// IDsSetBack lets a follower overwrite the time of a message ID with an earlier one.
@@ -89,9 +89,9 @@ const (
 	// MarkerRepeatRefused rejects a retried transaction marker.
 	MarkerRepeatRefused Name = "marker-repeat-refused"
 	// DeletedOffsetsLoaded loads the committed offsets of a deleted topic.
-	GoneOffsetsLoaded Name = "gone-offsets-loaded"
+	DeletedOffsetsLoaded Name = "gone-offsets-loaded"
 	// ClockUnchecked lets a member lead although its clock differs from all others.
-	ClockUnjudged Name = "clock-unjudged"
+	ClockUnchecked Name = "clock-unjudged"
 	// LeaseCommits treats a mark as committed as long as the leader has not timed out.
 	LeaseCommits Name = "lease-commits"
 	// BacklogUnbounded removes the bound on uncommitted bytes.
@@ -103,20 +103,20 @@ const (
 	// ImageVolatile forgets at a start which metadata commands were applied.
 	ImageVolatile Name = "image-volatile"
 	// LookupIgnoresLocks responds to an ID lookup while a local batch has locked that ID.
-	LookIgnoresLocks Name = "look-ignores-locks"
+	LookupIgnoresLocks Name = "look-ignores-locks"
 	// StaleMembershipApplied lets a leader with stale metadata remove members that it does not know.
-	OldWishObeyed Name = "old-wish-obeyed"
+	StaleMembershipApplied Name = "old-wish-obeyed"
 	// BootstrapFromCurrentMembers bootstraps a Raft group with its current members instead of its
 	// initial members.
-	FirstAsOfNow Name = "first-as-of-now"
+	BootstrapFromCurrentMembers Name = "first-as-of-now"
 	// EpochsGoBack starts a Raft group that adopts logs in the term directly after their last leader
 	// epoch.
 	EpochsGoBack Name = "epochs-go-back"
 	// ConflictReportedAsSuccess reports a proposal as applied when a concurrent one was applied
 	// instead.
-	OvertakenWins Name = "overtaken-wins"
+	ConflictReportedAsSuccess Name = "overtaken-wins"
 	// RebuildWithoutPeers lets a corrupt member drop its replica regardless of the other replicas.
-	RenewedAlone Name = "renewed-alone"
+	RebuildWithoutPeers Name = "renewed-alone"
 	// CoordinatorUnconfirmed lets a deposed coordinator serve committed offsets.
 	CoordinatorUnconfirmed Name = "coordinator-unconfirmed"
 	// UnknownIsDeleted treats a partition that is not in the metadata yet as deleted.
@@ -133,16 +133,20 @@ const (
 )
 
 var ofGroups = []Name{
-	StartKeepsTail, RotTakenForTail, CommitVolatile, MembersNotReplayed, ProofIgnored, PairTorn,
-	RaftBeforeBytes, ReserveUnused, MarksOutliveBytes, CopyKeepsOldPart, DropUnproven,
-	LeadBeforeCommit, LeadBeforeFollowed, DueNowForgotten, LoserKeepsTail, LoserKeepsWindow,
-	LoserKeepsIDs, UnfitNotTicked, OldDiskTrusted, CopyStale, CopyDropsMarks, CopyUnreported,
-	VoterBeforeCopy, MarksBesideChange, DismissedEarly, StrangerDismissed, VisibleBeforeStaging,
-	SnapshotUncommitted, MilestonesUnshared, MarkerRepeatRefused, ClockUnjudged, LeaseCommits,
-	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded, ReadUnconfirmed, WitnessesUnheard,
-	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
-	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
-	ProposalAnyVersion, ReplacedAlone, StartKeepsMarks, LoserKeepsWaiters, JointLeftToRaft,
-	IDsUncommitted, WitnessesOfBase, SoleVoterHurries, JoinerVotes, IDsByOldTTL, IDsSetBack,
+	StartKeepsTail, CorruptionTakenForTornTail, CommitVolatile, MembersNotReplayed, CheckpointIgnored,
+	PairTorn,
+	RaftBeforeBytes, ReserveUnused, MarksOutliveBytes, TransferKeepsOldPart, DropBeforeCheckpoint,
+	LeadBeforeCommit, LeadBeforeApplied, DueNowForgotten, DeposedKeepsTail, DeposedKeepsProducers,
+	DeposedKeepsIDs, UnhealthyNotTicked, OldDiskTrusted, TransferStale, TransferDropsMarks,
+	TransferUnreported,
+	VoterBeforeTransfer, MarksDuringChange, RemovedEarly, JoinerRemoved, DeliveryBeforeStaging,
+	SnapshotUncommitted, AppendTimesUnshared, MarkerRepeatRefused, ClockUnchecked, LeaseCommits,
+	BacklogUnbounded, StalledLeaderStays, DeletedOffsetsLoaded, ReadUnconfirmed, BarrierSkipped,
+	ImageVolatile, LookupIgnoresLocks, StaleMembershipApplied, BootstrapFromCurrentMembers,
+	EpochsGoBack, ConflictReportedAsSuccess,
+	RebuildWithoutPeers, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks,
+	HeartbeatsBehindBytes,
+	ProposalAnyVersion, ReplacedAlone, StartKeepsMarks, DeposedKeepsWaiters, JointLeftToRaft,
+	IDsUncommitted, BarrierFromSnapshot, SoleVoterSkipsBarrier, JoinerVotes, IDsByOldTTL, IDsSetBack,
 	BrokenMarked,
 }

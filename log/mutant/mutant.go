@@ -42,7 +42,7 @@ const (
 	// SegmentUnsynced releases journal files without syncing the segments.
 	SegmentUnsynced Name = "segment-unsynced"
 	// RecoveryPointAhead records that the journal is no longer needed before the segment is durable.
-	NoteAheadOfSegment Name = "note-ahead-of-segment"
+	RecoveryPointAhead Name = "note-ahead-of-segment"
 	// CompactionUnsynced puts a compacted segment in the place of its originals without having
 	// synced it.
 	CompactionUnsynced Name = "compaction-unsynced"
@@ -57,10 +57,10 @@ const (
 	// released.
 	ReleaseForgotten Name = "release-forgotten"
 	// IDsByPartition makes record IDs apply to one partition instead of the topic.
-	NamesByPartition Name = "names-by-partition"
+	IDsByPartition Name = "names-by-partition"
 	// PropagationForgotten does not resume the propagation of cancellations and replacements after a
 	// crash.
-	NamesUntold Name = "names-untold"
+	PropagationForgotten Name = "names-untold"
 )
 
 // All returns every fault, for the test runner that tries each in turn.
@@ -69,8 +69,8 @@ func All() []Name {
 		NoFsync, AckBeforeFsync, NoDirSync, NoGate, DueNowBeforeStagingHW, NoDedupe, NoMessageIDs,
 		DuplicateBeforeDurable, NoSettlements, IndexAboveHW, EpochNotRaised, ReplayFromZero,
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
-		NoteAheadOfSegment, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
-		CleaningTakesTxnStaged, ReleaseForgotten, NamesByPartition, NamesUntold,
+		RecoveryPointAhead, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
+		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
 	}, ofGroups, ofRecovery, ofReplicaFaults, ofIDs, ofHealth,
 		ofRepairs, ofShares, ofRestoredDisks, ofAddresses)
 }

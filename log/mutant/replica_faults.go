@@ -14,7 +14,7 @@ const (
 	// VoteWrittenOnce sends a vote that is only in the last write.
 	VoteWrittenOnce Name = "vote-written-once"
 	// TermPublishedEarly publishes a term before it is durable.
-	TermToldEarly Name = "term-told-early"
+	TermPublishedEarly Name = "term-told-early"
 	// NoTiebreakers never counts a damaged voter, so a membership change cannot commit.
 	NoTiebreakers Name = "no-tiebreakers"
 	// TiebreakersHoldBytes lets partitions lead although only the leader has their bytes.
@@ -31,6 +31,6 @@ const (
 
 var ofReplicaFaults = []Name{
 	TornWriteForgotten, TornWriteAsksOne, TornWriteVotesLow, LostEntriesCounted, VoteWrittenOnce,
-	TermToldEarly, NoTiebreakers, TiebreakersHoldBytes, CatchUpUnbounded, ReturnerInSync,
+	TermPublishedEarly, NoTiebreakers, TiebreakersHoldBytes, CatchUpUnbounded, ReturnerInSync,
 	MessagesUnchecked, TiebreakerAhead,
 }

@@ -5,17 +5,17 @@ const (
 	// ShareLockIgnored hands out a record that a member holds.
 	ShareLockIgnored Name = "share-lock-ignored"
 	// ShareOwnerUnchecked accepts an acknowledgement for a record that another member has acquired.
-	ShareAnybodyAcks Name = "share-anybody-acks"
+	ShareOwnerUnchecked Name = "share-anybody-acks"
 	// ShareRenewalIgnored lets a lock run out that was renewed.
 	ShareRenewalIgnored Name = "share-renewal-ignored"
 	// ShareDepartedKeepsRecords does not release the records of a member that has left.
-	ShareGoneKeeps Name = "share-gone-keeps"
+	ShareDepartedKeepsRecords Name = "share-gone-keeps"
 	// ShareLimitIgnored hands out a record beyond the delivery limit.
 	ShareLimitIgnored Name = "share-limit-ignored"
 	// ShareUnsentCounts counts a delivery that was undone before the response was sent.
 	ShareUnsentCounts Name = "share-unsent-counts"
 	// SharePoisonNotIsolated delivers a suspected poison record together with other records.
-	ShareSuspectInCompany Name = "share-suspect-in-company"
+	SharePoisonNotIsolated Name = "share-suspect-in-company"
 	// ShareAllBlamed archives all final-attempt records of a worker that crashes.
 	ShareAllBlamed Name = "share-all-blamed"
 	// ShareLateClaimWins lets an abandoned claim invalidate the fencing token of the next claim.
@@ -37,7 +37,7 @@ const (
 	// ShareSerialIgnored stores a change that arrives out of order.
 	ShareSerialIgnored Name = "share-serial-ignored"
 	// ShareFencingIgnored stores the changes of a deposed leader.
-	ShareTenureIgnored Name = "share-tenure-ignored"
+	ShareFencingIgnored Name = "share-tenure-ignored"
 	// ShareOldLeaderClaims lets a deposed leader claim the state again.
 	ShareOldLeaderClaims Name = "share-old-leader-claims"
 	// ShareDeltasUnread replays snapshots only.
@@ -47,15 +47,15 @@ const (
 	// ShareBackoffForgotten lets a new leader ignore the backoff of failed records.
 	ShareBackoffForgotten Name = "share-backoff-forgotten"
 	// ShareDeadLetterSkipped archives a record without writing its dead letter.
-	ShareLetterSkipped Name = "share-letter-skipped"
+	ShareDeadLetterSkipped Name = "share-letter-skipped"
 	// ShareDeadLetterEarly writes a dead letter before the record's failure is stored.
-	ShareLetterBeforeDeath Name = "share-letter-before-death"
+	ShareDeadLetterEarly Name = "share-letter-before-death"
 	// ShareDeadLetterIDVaries gives a dead letter a different message ID under each leader.
-	ShareLetterByTenure Name = "share-letter-by-tenure"
+	ShareDeadLetterIDVaries Name = "share-letter-by-tenure"
 	// ShareLossUnseen keeps the state of offsets whose records a log has lost.
 	ShareLossUnseen Name = "share-loss-unseen"
 	// ShareAssignmentNotSticky assigns partitions without regard to their previous members.
-	ShareSeatsDealtAnew Name = "share-seats-dealt-anew"
+	ShareAssignmentNotSticky Name = "share-seats-dealt-anew"
 	// ShareSweepKeysShared lets a sweep over a large state overwrite the sweep before it.
 	ShareSweepKeysShared Name = "share-sweep-keys-shared"
 	// ShareFailedSliceForgotten builds on a large state although a failed write may be in the log.
@@ -79,13 +79,14 @@ const (
 )
 
 var ofShares = []Name{
-	ShareLockIgnored, ShareAnybodyAcks, ShareRenewalIgnored, ShareGoneKeeps, ShareLimitIgnored,
-	ShareUnsentCounts, ShareSuspectInCompany, ShareLocksUnbounded, ShareCreditUnshared,
+	ShareLockIgnored, ShareOwnerUnchecked, ShareRenewalIgnored, ShareDepartedKeepsRecords,
+	ShareLimitIgnored,
+	ShareUnsentCounts, SharePoisonNotIsolated, ShareLocksUnbounded, ShareCreditUnshared,
 	ShareBackoffSkipped, ShareAbortedSent, ShareAckBeforeDurable, ShareSentBeforeDurable,
-	ShareLostChangeForgotten, ShareSerialIgnored, ShareTenureIgnored, ShareOldLeaderClaims,
-	ShareDeltasUnread, ShareCountForgotten, ShareBackoffForgotten, ShareLetterSkipped,
-	ShareLetterBeforeDeath, ShareLetterByTenure, ShareAllBlamed, ShareLateClaimWins,
-	ShareSeatsDealtAnew, ShareLossUnseen,
+	ShareLostChangeForgotten, ShareSerialIgnored, ShareFencingIgnored, ShareOldLeaderClaims,
+	ShareDeltasUnread, ShareCountForgotten, ShareBackoffForgotten, ShareDeadLetterSkipped,
+	ShareDeadLetterEarly, ShareDeadLetterIDVaries, ShareAllBlamed, ShareLateClaimWins,
+	ShareAssignmentNotSticky, ShareLossUnseen,
 	ShareSweepKeysShared, ShareFailedSliceForgotten, ShareAddedStartsLate,
 	ShareRetentionUncounted, ShareTotalsForgotten, ShareCloseCounts,
 	ShareHandoverCounts, ShareCrashSkipsBackoff, ShareProgressIgnored,

@@ -211,7 +211,7 @@ func (b *Broker) submit(
 	if err != nil {
 		return false, timeoutAsNoQuorum(err, "the change may or may not have been committed")
 	}
-	return winner.ID == p.ID || mutant.On(mutant.OvertakenWins), nil
+	return winner.ID == p.ID || mutant.On(mutant.ConflictReportedAsSuccess), nil
 }
 
 // proposing holds this broker's outstanding proposal, and the proposal that won the same version.

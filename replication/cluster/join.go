@@ -142,7 +142,8 @@ func (b *Broker) mayBootstrap(round int) bool {
 // it has joined. With --join, only brokers of the seeds' cluster are recorded. They get join
 // requests too, because the seeds may be unable to change the metadata.
 func (b *Broker) recordDiscovered(from identity, addr string) {
-	if from.ClusterID == "" || b.identity().ClusterID != "" || mutant.On(mutant.BootstrapUnheard) {
+	if from.ClusterID == "" || b.identity().ClusterID != "" ||
+		mutant.On(mutant.BootstrapIgnoresHeartbeats) {
 		return
 	}
 	if len(b.o.Join) > 0 &&

@@ -95,7 +95,7 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 			continue
 		}
 		if v.hasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) ||
-			mutant.On(mutant.RenewedAlone) {
+			mutant.On(mutant.RebuildWithoutPeers) {
 			rebuilt := withMember(g, metadata.Member{Node: b.o.Node, Incarnation: image.NextIncarnation()})
 			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{rebuilt}}
 			return []metadata.Command{{SetReplicaGroups: set}}

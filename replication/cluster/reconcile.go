@@ -76,7 +76,7 @@ func (b *Broker) groupOptions(
 		return o
 	}
 	first := g.InitialMembers
-	if mutant.On(mutant.FirstAsOfNow) {
+	if mutant.On(mutant.BootstrapFromCurrentMembers) {
 		first = g.Members
 	}
 	if slices.Contains(first, self) {

@@ -120,7 +120,7 @@ func (g *Group) publish() {
 		Voters: applied.voters(), Learners: applied.learners(), Changing: applied.isJoint(),
 		InSync: g.leader.inSync, IsDispensable: g.isDispensable(),
 	}
-	if status.Term != g.durableVote.term && !mutant.On(mutant.TermToldEarly) {
+	if status.Term != g.durableVote.term && !mutant.On(mutant.TermPublishedEarly) {
 		// Clients remember the highest leader epoch that they have seen, and ignore lower ones.
 		status.Term, status.Leader = g.durableVote.term, 0
 	}
@@ -245,7 +245,7 @@ func (g *Group) tick() error {
 	g.now++
 	// A member that may not lead still ticks Raft, and maySend drops its vote requests. Without ticks
 	// it would never time out a dead leader, and would refuse to vote for a new one.
-	if c := g.condition(); c < Outdated && (c < Copying || !mutant.On(mutant.UnfitNotTicked)) {
+	if c := g.condition(); c < Outdated && (c < Copying || !mutant.On(mutant.UnhealthyNotTicked)) {
 		g.raft.Tick()
 	}
 	if g.raft.BasicStatus().Lead != raft.None {

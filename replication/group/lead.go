@@ -138,7 +138,7 @@ func (g *Group) resign(why string) {
 	}
 	g.o.Host.Resign()
 	g.leader = leaderState{term: g.leader.term, elected: g.leader.elected, change: g.leader.change}
-	g.replicas.follow, g.replicas.truncateAll = true, !mutant.On(mutant.LoserKeepsTail)
+	g.replicas.follow, g.replicas.truncateAll = true, !mutant.On(mutant.DeposedKeepsTail)
 	g.endReadIndex(false)
 	g.mailbox.takeAppended(nil)
 	g.mailbox.release(math.MaxInt64)
@@ -158,7 +158,7 @@ func (g *Group) resignIfStuck() {
 // leadership transfer. The partitions then stay in unmarked, and the next call retries.
 func (g *Group) propose() {
 	st := &g.leader
-	if !st.leads || g.isChanging() && !mutant.On(mutant.MarksBesideChange) {
+	if !st.leads || g.isChanging() && !mutant.On(mutant.MarksDuringChange) {
 		return
 	}
 	appended, bytes := g.mailbox.takeAppended(st.unmarked)
@@ -251,7 +251,7 @@ func (g *Group) tickLeader() {
 		// The receiver of a snapshot may have crashed. Raft sends it no more entries until the transfer
 		// is reported as failed.
 		isOver := p.State == tracker.StateSnapshot && g.now >= g.peer(MemberID(id)).copyingUntil
-		if isOver && !mutant.On(mutant.CopyUnreported) {
+		if isOver && !mutant.On(mutant.TransferUnreported) {
 			g.raft.ReportSnapshot(id, raft.SnapshotFailure)
 		}
 	})

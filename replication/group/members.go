@@ -63,7 +63,7 @@ func (g *Group) changeMembers() {
 	if mutant.On(mutant.JointLeftToRaft) {
 		change.Transition = pb.ConfChangeTransitionJointImplicit.Enum()
 	}
-	if !mutant.On(mutant.VoterBeforeCopy) {
+	if !mutant.On(mutant.VoterBeforeTransfer) {
 		addChanges(change, pb.ConfChangeAddLearnerNode, without(all, s.all()))
 	}
 	addChanges(change, pb.ConfChangeRemoveNode, without(s.learners(), all))
@@ -83,7 +83,7 @@ func (g *Group) isStaleMembership(all []MemberID) bool {
 		return true
 	}
 	dropped := slices.Concat(without(s.voters(), g.desired.voters), without(s.learners(), all))
-	return g.o.Succeeds != nil && !mutant.On(mutant.OldWishObeyed) &&
+	return g.o.Succeeds != nil && !mutant.On(mutant.StaleMembershipApplied) &&
 		slices.ContainsFunc(dropped, func(old MemberID) bool {
 			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Succeeds(id, old) })
 		})
@@ -99,7 +99,7 @@ func (g *Group) changeVoters(change *pb.ConfChangeV2) {
 		desired = append(without(voters, removing), adding...)
 	}
 	isReady := countOf(adding, g.isCaughtUp) == len(adding) && isMajority(desired, g.isCaughtUp)
-	if !isReady && !mutant.On(mutant.VoterBeforeCopy) {
+	if !isReady && !mutant.On(mutant.VoterBeforeTransfer) {
 		return
 	}
 	if slices.Contains(removing, g.o.ID) {
@@ -149,8 +149,8 @@ func (g *Group) isRemovalDurable(id MemberID) bool {
 	s := g.marks.applied
 	at, wasRemoved := s.removedAt(id)
 	switch {
-	case mutant.On(mutant.StrangerDismissed) && s.index > 0 && !s.has(id),
-		mutant.On(mutant.DismissedEarly) && wasRemoved:
+	case mutant.On(mutant.JoinerRemoved) && s.index > 0 && !s.has(id),
+		mutant.On(mutant.RemovedEarly) && wasRemoved:
 		return true
 	case !wasRemoved || s.isJoint():
 		return false

@@ -163,7 +163,7 @@ func checkNewMember(o *Options) error {
 func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
 	keep, missing := g.lastComplete()
-	if missing != nil && keep < durable && !mutant.On(mutant.RotTakenForTail) {
+	if missing != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
 		g.setFault(Damaged, missing)
 		return nil
 	}
@@ -254,7 +254,7 @@ func (g *Group) raiseCommit() error {
 				continue
 			}
 			delete(snapshotEnds, s.partition)
-			if !mutant.On(mutant.ProofIgnored) {
+			if !mutant.On(mutant.CheckpointIgnored) {
 				l.commit = max(l.commit, m.index())
 			}
 		}

@@ -115,7 +115,7 @@ func (g *Group) checkClock() {
 	}
 	verdict := clockOK
 	switch {
-	case 2*(faster+slower) <= alive || mutant.On(mutant.ClockUnjudged):
+	case 2*(faster+slower) <= alive || mutant.On(mutant.ClockUnchecked):
 	case 2*max(faster, slower) > alive+1:
 		verdict = clockSkewed
 	default:

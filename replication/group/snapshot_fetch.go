@@ -155,7 +155,7 @@ func (g *Group) handleSnapshotResponse(from MemberID, resp *CopyOffer) error {
 func (g *Group) lastShared(s *State) Index {
 	l := &g.marks
 	i := l.last()
-	for i > l.commit && (!l.has(i, s.termAt(i)) || mutant.On(mutant.CopyDropsMarks)) {
+	for i > l.commit && (!l.has(i, s.termAt(i)) || mutant.On(mutant.TransferDropsMarks)) {
 		i--
 	}
 	return i
@@ -267,7 +267,7 @@ func (f *fetch) resetStaleLogs(id PartitionID, r Replica, p *Piece) (emptied boo
 		name, source := logName{id, kind}, p.Logs[kind]
 		rewrites, wasReset := f.resetLogs[name]
 		misses := ends[kind] < source.GapsBelow && (!wasReset || rewrites != source.Rewrites)
-		if mutant.On(mutant.CopyKeepsOldPart) {
+		if mutant.On(mutant.TransferKeepsOldPart) {
 			misses = misses && ends[kind] == 0 && !wasReset
 		}
 		// A crash during Reset can leave an arbitrary start offset. The source's producer snapshot covers

@@ -23,7 +23,7 @@ func (g *Group) handleSnapshotRequest(requester MemberID, req *CopyAsk) error {
 	switch {
 	case !g.isSourceFor(requester, req.Term):
 		return nil
-	case mutant.On(mutant.CopyStale):
+	case mutant.On(mutant.TransferStale):
 		g.send(requester, &CopyOffer{Serial: req.Serial, State: l.base.clone()})
 	case req.Committed <= l.applied.index:
 		g.send(requester, &CopyOffer{Serial: req.Serial, State: l.applied.clone()})

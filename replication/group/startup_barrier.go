@@ -30,7 +30,7 @@ type startupBarrier struct {
 const heldMax = 2 * MembersMax
 
 func (g *Group) initBarrier() {
-	if !mutant.On(mutant.WitnessesUnheard) {
+	if !mutant.On(mutant.BarrierSkipped) {
 		g.barrier.unheard = without(g.marks.possibleMembers(), []MemberID{g.o.ID})
 	}
 }
@@ -41,7 +41,7 @@ func (g *Group) initBarrier() {
 // the end of the joint configuration is known to be committed.
 func (l *marks) possibleMembers() []MemberID {
 	ids := l.base.all()
-	if mutant.On(mutant.WitnessesOfBase) {
+	if mutant.On(mutant.BarrierFromSnapshot) {
 		return ids
 	}
 	removing := without(ids, slices.Concat(l.base.voters(), l.base.learners()))
@@ -85,7 +85,7 @@ func (w *startupBarrier) holdsBack(m *pb.Message) bool {
 // Only early campaigns need this check, because the election timeout is at least barrierTicks.
 func (g *Group) soleVoterMustWait() bool {
 	w := &g.barrier
-	return (len(w.unheard) > 0 || w.awaitsUnknown) && !mutant.On(mutant.SoleVoterHurries) &&
+	return (len(w.unheard) > 0 || w.awaitsUnknown) && !mutant.On(mutant.SoleVoterSkipsBarrier) &&
 		slices.Equal(g.marks.applied.voters(), []MemberID{g.o.ID})
 }
 

@@ -317,7 +317,7 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 // recoverUnpropagated scans the staging log, starting at from, for batches that may not have been
 // propagated before a crash or a leader change.
 func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
-	if l == nil || from >= l.End() || mutant.On(mutant.NamesUntold) {
+	if l == nil || from >= l.End() || mutant.On(mutant.PropagationForgotten) {
 		return nil
 	}
 	var buf []byte

@@ -166,7 +166,7 @@ func (n *Siblings) HandleLookup(
 	}
 	waits := mayWait || l.LockMode == names.WaitOnly
 	switch {
-	case l.LockMode == names.IgnoreLocks, mutant.On(mutant.LookIgnoresLocks):
+	case l.LockMode == names.IgnoreLocks, mutant.On(mutant.LookupIgnoresLocks):
 	case n.locks.AwaitFree(ctx, st.allIDs(), waits):
 	case waits:
 		return nil, ctx.Err()

@@ -292,7 +292,7 @@ func (n *Siblings) checkAllOpen() error {
 
 // all returns the topic's partitions, or nil while the single-partition fast path applies.
 func (n *Siblings) all() []*Partition {
-	if mutant.On(mutant.NamesByPartition) {
+	if mutant.On(mutant.IDsByPartition) {
 		return nil
 	}
 	if parts := n.parts.Load(); parts != nil && (len(*parts) > 1 || n.fastPath.IsDisabled()) {

@@ -198,7 +198,7 @@ func (p *Partition) Resign() {
 	led := p.isLeader.Swap(false)
 	if led {
 		p.resigned.Store(true)
-		if !mutant.On(mutant.LoserKeepsWaiters) {
+		if !mutant.On(mutant.DeposedKeepsWaiters) {
 			p.wakeWaitersLocked()
 		}
 	}
@@ -233,7 +233,7 @@ func (p *Partition) Follow() error {
 		slices.Clone(p.mu.bounds.committed.AppendTimes)
 	producerState := p.mu.producerState
 	p.mu.Unlock()
-	if !mutant.On(mutant.LoserKeepsIDs) {
+	if !mutant.On(mutant.DeposedKeepsIDs) {
 		p.ids.Cut(dedup.Ends(committed))
 	}
 	r, err := p.beginReplay(false)
@@ -246,7 +246,7 @@ func (p *Partition) Follow() error {
 	if err != nil {
 		return p.readError(err)
 	}
-	if mutant.On(mutant.LoserKeepsWindow) {
+	if mutant.On(mutant.DeposedKeepsProducers) {
 		p.mu.producerState, p.following.replay.State = producerState, producerState
 	}
 	p.resigned.Store(false)
@@ -283,7 +283,7 @@ func (p *Partition) position() group.Position {
 	}
 	s.proposed.UnpropagatedFrom = p.resumeOffsetLocked()
 	s.proposed.HasUnpropagated = s.proposed.UnpropagatedFrom != staging.NoneOpen
-	if !mutant.On(mutant.MilestonesUnshared) {
+	if !mutant.On(mutant.AppendTimesUnshared) {
 		s.proposed.AppendTimes = p.mu.appendTimes
 		s.proposed.AppendedBy = p.appendedByLocked(s.proposed.AppendedBy)
 	}
@@ -388,7 +388,7 @@ func ignoreNotCheckpointed(err error) error {
 // anyway, and so includes the settlements and record states that replace the removed data. The
 // caller holds work.
 func (p *Partition) checkpointUpToOwned(quit <-chan struct{}, upTo group.Ends) error {
-	if mutant.On(mutant.DropUnproven) {
+	if mutant.On(mutant.DropBeforeCheckpoint) {
 		return nil
 	}
 	if err := p.checkpointOwned(quit); err != nil {
