@@ -21,7 +21,7 @@ const (
 // BuffersOptions configures Buffers. The zero value of each field means its default.
 type BuffersOptions struct {
 	// DirtyBytesMax limits the memory of chunks that have not been written back. Default: 64 MiB.
-	UndrainedBytesMax int64
+	DirtyBytesMax int64
 	// RecentBytesMax limits the memory of chunks that have been written back and are cached for
 	// readers. Default: 16 MiB.
 	RecentBytesMax int64
@@ -29,8 +29,8 @@ type BuffersOptions struct {
 
 // EnsureDefaults sets every zero field to its default.
 func (o *BuffersOptions) EnsureDefaults() {
-	if o.UndrainedBytesMax == 0 {
-		o.UndrainedBytesMax = dirtyBytesMaxDefault
+	if o.DirtyBytesMax == 0 {
+		o.DirtyBytesMax = dirtyBytesMaxDefault
 	}
 	if o.RecentBytesMax == 0 {
 		o.RecentBytesMax = recentBytesMaxDefault
@@ -39,9 +39,9 @@ func (o *BuffersOptions) EnsureDefaults() {
 
 // Validate returns an error that describes the first invalid option.
 func (o *BuffersOptions) Validate() error {
-	if o.UndrainedBytesMax < chunkBytesMin {
+	if o.DirtyBytesMax < chunkBytesMin {
 		return fmt.Errorf("log: DirtyBytesMax is %d; use at least %d, or 0 for the default",
-			o.UndrainedBytesMax, chunkBytesMin)
+			o.DirtyBytesMax, chunkBytesMin)
 	}
 	if o.RecentBytesMax < 0 {
 		return fmt.Errorf("log: RecentBytesMax is %d; use a positive number, or 0 for the default",
@@ -200,9 +200,9 @@ func (b *Buffers) Fits(n int) bool {
 
 // AwaitWriteBack blocks while dirty memory exceeds its limit, ignoring reservations. It replaces
 // Reserve for an append that the holder of a reservation may be waiting for.
-func (b *Buffers) AwaitDrain() error {
+func (b *Buffers) AwaitWriteBack() error {
 	b.mu.Lock()
-	if b.mu.shut != nil || b.shortageErr() != nil || b.mu.dirtyBytes <= b.o.UndrainedBytesMax {
+	if b.mu.shut != nil || b.shortageErr() != nil || b.mu.dirtyBytes <= b.o.DirtyBytesMax {
 		defer b.mu.Unlock()
 		return b.mu.shut
 	}
@@ -220,7 +220,7 @@ func (b *Buffers) AwaitDrain() error {
 // use, because an oversized append would otherwise block forever.
 func (b *Buffers) fitsLocked(n int64) bool {
 	used := b.mu.dirtyBytes + b.mu.reserved
-	return used == 0 || used+n <= b.o.UndrainedBytesMax
+	return used == 0 || used+n <= b.o.DirtyBytesMax
 }
 
 // cancelWait removes r from the queue. It returns false if r was already admitted or rejected.
@@ -252,7 +252,7 @@ func (b *Buffers) admitLocked() {
 		b.mu.reserved += r.n
 		close(r.ready)
 	}
-	if b.mu.dirtyBytes <= b.o.UndrainedBytesMax {
+	if b.mu.dirtyBytes <= b.o.DirtyBytesMax {
 		b.releaseThrottledLocked()
 	}
 	if len(b.mu.waiting) > 0 {
@@ -294,12 +294,12 @@ func (b *Buffers) requestWriteBack() {
 func (b *Buffers) excess(above, down float64) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n, bound := int64(0), float64(b.o.UndrainedBytesMax)
+	n, bound := int64(0), float64(b.o.DirtyBytesMax)
 	if used := float64(b.mu.dirtyBytes); used > above*bound {
 		n = int64(used - down*bound)
 	}
 	if len(b.mu.waiting) > 0 {
-		missing := b.mu.dirtyBytes + b.mu.reserved + b.mu.waiting[0].n - b.o.UndrainedBytesMax
+		missing := b.mu.dirtyBytes + b.mu.reserved + b.mu.waiting[0].n - b.o.DirtyBytesMax
 		n = max(n, missing, 1)
 	}
 	return min(n, b.mu.dirtyBytes)
@@ -317,7 +317,7 @@ func (b *Buffers) newChunk(n int64) *chunk {
 	c.refs.Store(1)
 	b.mu.Lock()
 	b.mu.dirtyBytes += int64(len(c.buf))
-	low := float64(b.mu.dirtyBytes) > writeBackHigh*float64(b.o.UndrainedBytesMax)
+	low := float64(b.mu.dirtyBytes) > writeBackHigh*float64(b.o.DirtyBytesMax)
 	b.mu.Unlock()
 	if low {
 		b.requestWriteBack()
@@ -438,10 +438,10 @@ func (b *Buffers) drop(s *segment, c *chunk) {
 
 // BuffersStats describes the current memory use of Buffers.
 type BuffersStats struct {
-	UndrainedBytes int64 // DirtyBytes is the memory of chunks that await write-back.
-	RecentBytes    int64 // RecentBytes is the memory of chunks cached for readers.
-	ReservedBytes  int64 // ReservedBytes is reserved by appends in progress.
-	Waiting        int   // Waiting counts the blocked Reserve calls.
+	DirtyBytes    int64 // DirtyBytes is the memory of chunks that await write-back.
+	RecentBytes   int64 // RecentBytes is the memory of chunks cached for readers.
+	ReservedBytes int64 // ReservedBytes is reserved by appends in progress.
+	Waiting       int   // Waiting counts the blocked Reserve calls.
 }
 
 // Stats returns the current memory use.
@@ -449,7 +449,7 @@ func (b *Buffers) Stats() BuffersStats {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return BuffersStats{
-		UndrainedBytes: b.mu.dirtyBytes, RecentBytes: b.mu.recent, ReservedBytes: b.mu.reserved,
+		DirtyBytes: b.mu.dirtyBytes, RecentBytes: b.mu.recent, ReservedBytes: b.mu.reserved,
 		Waiting: len(b.mu.waiting),
 	}
 }

@@ -11,7 +11,7 @@ import (
 // commit. Log.committing is held for the lifetime of the part.
 type commitPart struct {
 	log         *Log
-	participant *Member
+	participant *CommitParticipant
 	reportEnd   Offset // flushed end to report to the participant
 	from        position
 	to          position

@@ -10,7 +10,7 @@ import (
 
 // TestSlowDeletionDoesNotBlockCommits checks that other logs are acknowledged while one log is
 // deleting old segments.
-func TestASlowDeletionHoldsUpNoCommit(t *testing.T) {
+func TestSlowDeletionDoesNotBlockCommits(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	if err := makeDir(fs, "/data"); err != nil {
 		t.Fatal(err)

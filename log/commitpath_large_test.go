@@ -26,14 +26,14 @@ func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := NewBuffers(BuffersOptions{UndrainedBytesMax: 2 << 20, RecentBytesMax: 1 << 20})
+	b, err := NewBuffers(BuffersOptions{DirtyBytesMax: 2 << 20, RecentBytesMax: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := NewCommitter(CommitterOptions{
 		Journal: j, Buffers: b, OnFailure: func(err error) { t.Errorf("failed: %v", err) },
 	})
-	var participants []*Member
+	var participants []*CommitParticipant
 	var producers sync.WaitGroup
 	over := make(chan struct{})
 	for i := range logs {
@@ -74,7 +74,7 @@ func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 }
 
 // produceAcked appends batches with n-byte values, and waits for each acknowledgement.
-func produceAcked(t *testing.T, b *Buffers, m *Member, n, rounds int, acked chan Offset) {
+func produceAcked(t *testing.T, b *Buffers, m *CommitParticipant, n, rounds int, acked chan Offset) {
 	for k := range rounds {
 		p := buildBatch(t, uint64(k), 1, n, 1000)
 		done, err := b.Reserve(t.Context(), len(p))
@@ -95,7 +95,7 @@ func produceAcked(t *testing.T, b *Buffers, m *Member, n, rounds int, acked chan
 }
 
 // closeAll closes the logs, the committer and the journal, and checks that all memory was released.
-func closeAll(t *testing.T, c *Committer, participants []*Member) {
+func closeAll(t *testing.T, c *Committer, participants []*CommitParticipant) {
 	t.Helper()
 	for _, m := range participants {
 		m.Leave()

@@ -21,7 +21,7 @@ var stressTime = flag.Duration("stress.time", 1500*time.Millisecond, "how long e
 type stressLog struct {
 	i     int
 	l     *Log
-	m     *Member
+	m     *CommitParticipant
 	acked atomic.Int64
 
 	mu struct {
@@ -215,7 +215,7 @@ func runStress(t *testing.T, mode Mode) {
 		err = j.Recovered()
 	}
 	if err == nil {
-		s.b, err = NewBuffers(BuffersOptions{UndrainedBytesMax: 256 << 10, RecentBytesMax: 40 << 10})
+		s.b, err = NewBuffers(BuffersOptions{DirtyBytesMax: 256 << 10, RecentBytesMax: 40 << 10})
 	}
 	if err != nil {
 		t.Fatal(err)

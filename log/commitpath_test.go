@@ -88,7 +88,7 @@ func bufferedLog(t *testing.T) (*Log, *Buffers) {
 // TestReplaySyncsRecoveryState uses the startup order of package replication: Replay for each log,
 // Recovered, then Open. An unsynced recovery state from a killed process makes Replay skip the
 // journal entries. Replay must sync that state before the entries are recycled.
-func TestReplayMakesTheNoteDurable(t *testing.T) {
+func TestReplaySyncsRecoveryState(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 16<<10, 2)
 	b := testBuffers(t, 0)
@@ -160,7 +160,7 @@ func TestChunksAreDroppedInOrder(t *testing.T) {
 
 // TestLargeReservationTriggersWriteBack checks that a reservation that does not fit is admitted
 // even though dirty memory is below the write-back threshold.
-func TestALargeReservationIsLetIn(t *testing.T) {
+func TestLargeReservationTriggersWriteBack(t *testing.T) {
 	fs := dataDisk(t)
 	j, err := journal.Open(journal.Options{FS: fs, Dir: "/data/journal", FileBytes: 1 << 20, FilesMax: 2})
 	if err != nil {
@@ -169,7 +169,7 @@ func TestALargeReservationIsLetIn(t *testing.T) {
 	if err := j.Recovered(); err != nil {
 		t.Fatal(err)
 	}
-	b, err := NewBuffers(BuffersOptions{UndrainedBytesMax: 64 << 10})
+	b, err := NewBuffers(BuffersOptions{DirtyBytesMax: 64 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestALargeReservationIsLetIn(t *testing.T) {
 
 // TestCloseOnFullDiskReleasesJournal deletes a topic while the disk is full, so that closing its
 // log fails. The journal must still be recycled.
-func TestACloseWithoutSpaceGivesTheJournalBack(t *testing.T) {
+func TestCloseOnFullDiskReleasesJournal(t *testing.T) {
 	fs := vfs.NewFaulty(dataDisk(t))
 	j := emptyJournal(t, fs, 16<<10, 2)
 	b := testBuffers(t, 0)
@@ -237,7 +237,7 @@ func TestACloseWithoutSpaceGivesTheJournalBack(t *testing.T) {
 
 // TestCacheDropsChunksOfDeletedSegments checks that the cache list does not accumulate entries of
 // deleted segments.
-func TestKeptChunksOfSegmentsThatWent(t *testing.T) {
+func TestCacheDropsChunksOfDeletedSegments(t *testing.T) {
 	l, b := bufferedLog(t)
 	for range 500 {
 		mustAppend(t, l, 1)
@@ -253,7 +253,7 @@ func TestKeptChunksOfSegmentsThatWent(t *testing.T) {
 
 // TestTruncateDuringEviction truncates a log while another goroutine has evicted its chunks but has
 // not yet removed them from the segment.
-func TestTruncateBesideADrop(t *testing.T) {
+func TestTruncateDuringEviction(t *testing.T) {
 	l, b := bufferedLog(t)
 	mustAppend(t, l, 1)
 	mustFlush(t, l)
@@ -326,7 +326,7 @@ func TestErrFullAfterARelease(t *testing.T) {
 
 // TestConfirmRetriesOnFullJournal pauses commits while the journal is full. The confirmation must
 // be written once a file is released, even without another commit.
-func TestConfirmMeetsAFullJournal(t *testing.T) {
+func TestConfirmRetriesOnFullJournal(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 16<<10, 2)
 	c := NewCommitter(CommitterOptions{
@@ -357,7 +357,7 @@ func TestConfirmMeetsAFullJournal(t *testing.T) {
 // TestTruncatedTailStaysTruncatedAfterRoll simulates a recovery that truncated a tail and died
 // before the sync. The next recovery finds nothing to truncate, and the log rolls. A power failure
 // must not restore the tail.
-func TestACutTailStaysCutBehindARoll(t *testing.T) {
+func TestTruncatedTailStaysTruncatedAfterRoll(t *testing.T) {
 	fs := dataDisk(t)
 	open := func(segmentBytes int64) (*Log, *Committer) {
 		j, b := replayedJournal(t, fs), testBuffers(t, 0)
@@ -403,7 +403,7 @@ func TestACutTailStaysCutBehindARoll(t *testing.T) {
 
 // TestGarbageAfterSealedSegment recovers a sealed segment that has stale bytes after its end, and
 // whose batches are all in the journal.
-func TestGarbageBehindASealedSegment(t *testing.T) {
+func TestGarbageAfterSealedSegment(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 64<<10, 2)
 	b := testBuffers(t, 0)

@@ -99,13 +99,13 @@ type Committer struct {
 
 // event is a participant's request for a commit.
 type event struct {
-	participant *Member
+	participant *CommitParticipant
 	end         Offset      // EveryEvent mode: the highest flushed end to report
 	to          endPosition // the position of end, for a journaled commit
 }
 
 // CommitParticipant is the registration of one log with a Committer.
-type Member struct {
+type CommitParticipant struct {
 	c         *Committer
 	log       *Log
 	onFlushed func(end Offset)
@@ -152,18 +152,18 @@ func NewCommitter(o CommitterOptions) *Committer {
 // Join registers l with the committer. After each commit that covers l, onFlushed receives the
 // offset below which the log is durable. The callbacks of one committer never run concurrently.
 // They must not block, and must not call Leave or Close.
-func (c *Committer) Join(l *Log, onFlushed func(end Offset)) *Member {
+func (c *Committer) Join(l *Log, onFlushed func(end Offset)) *CommitParticipant {
 	if c.o.Journal != nil {
 		c.mu.Lock()
 		c.mu.participants = append(c.mu.participants, l)
 		c.mu.Unlock()
 	}
-	return &Member{c: c, log: l, onFlushed: onFlushed}
+	return &CommitParticipant{c: c, log: l, onFlushed: onFlushed}
 }
 
 // Dirty requests a commit of everything appended so far. It does not wait for the commit.
-func (m *Member) Dirty() {
-	m.Enlist()
+func (m *CommitParticipant) Dirty() {
+	m.AddToCommit()
 	select {
 	case m.c.wake <- struct{}{}:
 	default:
@@ -172,7 +172,7 @@ func (m *Member) Dirty() {
 
 // AddToCommit queues the log like Dirty, but does not wake the committer. To let several logs share
 // a commit, call AddToCommit for each and Dirty for the last.
-func (m *Member) Enlist() {
+func (m *CommitParticipant) AddToCommit() {
 	c := m.c
 	e := event{participant: m}
 	if c.o.Mode == EveryEvent {
@@ -205,7 +205,7 @@ func (c *Committer) widenLocked(e event) {
 
 // Leave unregisters the log and waits for any commit or onFlushed call in progress for it. The
 // caller must not hold a lock that onFlushed takes. Leave does not flush the log; Log.Close does.
-func (m *Member) Leave() {
+func (m *CommitParticipant) Leave() {
 	m.left.Store(true)
 	m.busy.Lock()
 	m.busy.Unlock() //nolint:staticcheck // the empty section is the wait
@@ -354,7 +354,7 @@ func (c *Committer) commitEvent(e event) bool {
 }
 
 // notifyFlushed calls onFlushed and returns true, unless the committer has failed.
-func (c *Committer) notifyFlushed(m *Member, end Offset) bool {
+func (c *Committer) notifyFlushed(m *CommitParticipant, end Offset) bool {
 	c.notify.Lock()
 	defer c.notify.Unlock()
 	if c.failure() != nil {

@@ -167,7 +167,7 @@ func (r *groupCommit) reported(e event, end Offset) Offset {
 	return end
 }
 
-func (r *groupCommit) notifyFlushed(m *Member, end Offset) {
+func (r *groupCommit) notifyFlushed(m *CommitParticipant, end Offset) {
 	if r.c.notifyFlushed(m, end) {
 		r.notified++
 	}

@@ -56,7 +56,7 @@ func (c *Committer) resumeAfterShortage() {
 
 // ballastBytes returns the size of the ballast. It covers the maximum of dirty data, and the same
 // amount again for the schedule index and the other writes at startup.
-func (b *Buffers) ballastBytes() int64 { return 2 * b.o.UndrainedBytesMax }
+func (b *Buffers) ballastBytes() int64 { return 2 * b.o.DirtyBytesMax }
 
 // retryDirectWrites repeats the failed direct writes that journal records refer to. No further
 // record may be written until they succeed, because recovery treats a later record as proof that

@@ -29,7 +29,7 @@ func TestCommitterOnAFullDisk(t *testing.T) {
 		fs.SetReserving(false)
 		j := emptyJournal(t, fs, 64<<10, 3)
 		b := testBuffers(t, 0)
-		b.o.UndrainedBytesMax = 256 << 10
+		b.o.DirtyBytesMax = 256 << 10
 		l := journaledLog(t, fs, j, b, "topics/p0", 1<<20)
 		mc := clock.NewManual(time.Unix(1000, 0))
 		var failed, acked atomic.Int64
@@ -81,7 +81,7 @@ func TestCommitterOnAFullDisk(t *testing.T) {
 // TestFullJournalWaitsForRecoveryState fills the journal while its oldest file cannot be released,
 // because writes to one log's recovery-point file get ENOSPC. The committer must not fail, even if
 // the write-back goroutine resumes appends before the commit notices the shortage.
-func TestAFullJournalWaitsForANote(t *testing.T) {
+func TestFullJournalWaitsForRecoveryState(t *testing.T) {
 	for range 20 {
 		disk := vfs.NewCrash(1)
 		if err := makeDir(disk, "/data"); err != nil {

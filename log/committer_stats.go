@@ -22,12 +22,12 @@ type CommitterStats struct {
 	InlineBytes  int64 // InlineBytes counts bytes copied into the journal.
 	DirectBytes  int64 // DirectBytes counts bytes committed directly to segments.
 	// WriteBacks counts write-backs of single logs that freed memory or journal space.
-	Drains       int64
-	DrainedBytes int64           // WrittenBackBytes is the dirty memory they freed.
-	CommitBound  int64           // CommitBound limits commits per second; 0 if unpaced.
-	FsyncLatency LatencySnapshot // FsyncLatency is the sync time per flush or record.
-	CommitBytes  SizesSnapshot   // CommitBytes is the bytes made durable per commit.
-	CommitLogs   SizesSnapshot   // CommitLogs is the queue length per commit.
+	WriteBacks       int64
+	WrittenBackBytes int64           // WrittenBackBytes is the dirty memory they freed.
+	CommitBound      int64           // CommitBound limits commits per second; 0 if unpaced.
+	FsyncLatency     LatencySnapshot // FsyncLatency is the sync time per flush or record.
+	CommitBytes      SizesSnapshot   // CommitBytes is the bytes made durable per commit.
+	CommitLogs       SizesSnapshot   // CommitLogs is the queue length per commit.
 }
 
 // Stats returns the committer's statistics.
@@ -36,8 +36,8 @@ func (c *Committer) Stats() CommitterStats {
 		Commits: c.stats.commits.Load(), Flushes: c.stats.flushes.Load(),
 		Fsyncs: c.stats.fsyncs.Load(), FlushedBytes: c.stats.flushedBytes.Load(),
 		Records: c.stats.records.Load(), InlineBytes: c.stats.inlineBytes.Load(),
-		DirectBytes: c.stats.directBytes.Load(), Drains: c.stats.writeBacks.Load(),
-		DrainedBytes: c.stats.writtenBackBytes.Load(), FsyncLatency: c.stats.latency.Snapshot(),
+		DirectBytes: c.stats.directBytes.Load(), WriteBacks: c.stats.writeBacks.Load(),
+		WrittenBackBytes: c.stats.writtenBackBytes.Load(), FsyncLatency: c.stats.latency.Snapshot(),
 		CommitBytes: c.stats.bytes.Snapshot(), CommitLogs: c.stats.logs.Snapshot(),
 		CommitBound: c.commitBound(),
 	}

@@ -32,7 +32,7 @@ func TestCommitTogether(t *testing.T) {
 	c := NewCommitter(CommitterOptions{Manual: true})
 	logs := openLogs(t, vfs.NewCrash(1), 20)
 	acked := make([]Offset, len(logs))
-	var participants []*Member
+	var participants []*CommitParticipant
 	for i, l := range logs {
 		participants = append(participants, c.Join(l, func(end Offset) { acked[i] = end }))
 	}
@@ -173,7 +173,7 @@ func TestCommitFailure(t *testing.T) {
 			}
 		}})
 		logs := openLogs(t, fs, 30)
-		var participants []*Member
+		var participants []*CommitParticipant
 		for _, l := range logs {
 			participants = append(participants, c.Join(l, func(Offset) {
 				if failures.Load() > 0 {
@@ -360,7 +360,7 @@ func TestTruncateUnderReaders(t *testing.T) {
 
 // TestNoAckAfterConcurrentFailure fails one log while another log's flush is running. That flush
 // succeeds, but must not be acknowledged.
-func TestCommitFailureBesideASuccess(t *testing.T) {
+func TestNoAckAfterConcurrentFailure(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	failed := make(chan struct{})
 	c := NewCommitter(CommitterOptions{Manual: true, OnFailure: func(error) { close(failed) }})
@@ -421,7 +421,7 @@ func TestConfirmWhenIdle(t *testing.T) {
 // TestCorruptConfirmedDirectCommit corrupts the segment bytes of the last, direct commit after a
 // power failure. The commit was confirmed, so Open must report corruption instead of truncating it
 // as a torn tail.
-func TestADirectCommitThatRots(t *testing.T) {
+func TestCorruptConfirmedDirectCommit(t *testing.T) {
 	for _, unreplayed := range []bool{false, true} {
 		n := startNode(t, vfs.NewCrash(1), 1, 1)
 		n.mustAppend(0, 100)

@@ -51,7 +51,7 @@ var lookups = map[string]func(l *Log) (string, error){
 
 // TestReadsWithChangeAtEveryOperation compacts or deletes segments at each file operation of a read
 // in turn, so that the files which the reader uses are deleted or replaced.
-func TestReadersMeetAChangeAtEveryOperation(t *testing.T) {
+func TestReadsWithChangeAtEveryOperation(t *testing.T) {
 	changes := map[string]func(l *Log) error{
 		"compact":       func(l *Log) error { _, err := compactAll(l); return err },
 		"rewrite":       func(l *Log) error { _, err := rewriteAll(l); return err },
@@ -114,7 +114,7 @@ func lookupDuringChange(
 
 // TestCompactionDuringTruncation lets a compaction read an index that a running truncation has
 // already shortened. The result must be stale, not a corruption error.
-func TestCompactionMeetsATruncationUnderWay(t *testing.T) {
+func TestCompactionDuringTruncation(t *testing.T) {
 	l, _, faulty, _ := swapLog(t, 7)
 	indexCut, proceed, truncated := make(chan struct{}), make(chan struct{}), make(chan error)
 	faulty.Add(vfs.Fault{Op: vfs.OpTruncate, Glob: "*" + timesSuffix, Times: 1, Before: func(string) {
@@ -137,7 +137,7 @@ func TestCompactionMeetsATruncationUnderWay(t *testing.T) {
 
 // TestCompactionTruncatedAtEveryRead truncates the log at each read of a compaction in turn, both
 // below and above the offset that the compaction has reached.
-func TestCompactionMeetsATruncationAtEveryRead(t *testing.T) {
+func TestCompactionTruncatedAtEveryRead(t *testing.T) {
 	for _, to := range []Offset{0, 5, 40, 100} {
 		for nth, hit := 1, true; hit; nth++ {
 			l, _, faulty, _ := swapLog(t, 7)

@@ -12,7 +12,7 @@ type compactNode struct {
 	fileBytes   int64
 	journal     *journal.Journal
 	committer   *Committer
-	participant *Member
+	participant *CommitParticipant
 }
 
 // open opens the journal. It is called before the log is opened.

@@ -262,7 +262,7 @@ func fillDisk(t *testing.T, compact func(l *Log) (RewriteResult, error)) {
 }
 
 // TestCompactionSyncErrorsAreFatal fails each write, sync and rename of a compaction in turn.
-func TestCompactionSyncErrorsAreFinal(t *testing.T) {
+func TestCompactionSyncErrorsAreFatal(t *testing.T) {
 	eachCompaction(t, failEverySync)
 }
 
@@ -295,7 +295,7 @@ func failEverySync(t *testing.T, compact func(l *Log) (RewriteResult, error)) {
 }
 
 // TestReadsDuringCompaction runs every kind of read while segments are compacted and deleted.
-func TestReadersGoOnBesideCompaction(t *testing.T) {
+func TestReadsDuringCompaction(t *testing.T) {
 	eachCompaction(t, readDuringCompaction)
 }
 
@@ -526,7 +526,7 @@ func TestCommitsDoNotWaitForASwap(t *testing.T) {
 
 // TestCompactionPacesAllBytes checks that Pace is called for exactly the bytes that are read and
 // written.
-func TestAllBytesArePaidFor(t *testing.T) {
+func TestCompactionPacesAllBytes(t *testing.T) {
 	l, _, _, _ := swapLog(t, 6)
 	pacedBytes, largest := int64(0), 0
 	res, err := l.Compact(CompactionRequest{To: l.RecoveryPoint(), Pace: func(n int) error {
@@ -544,7 +544,7 @@ func TestAllBytesArePaidFor(t *testing.T) {
 
 // TestCompactionClosesSegmentFiles checks that a pass leaves no files open, except for one that a
 // reader is using. A pass reads every old segment, and a log may have thousands.
-func TestCompactionLeavesNoHandles(t *testing.T) {
+func TestCompactionClosesSegmentFiles(t *testing.T) {
 	l, _, _, o := swapLog(t, 8)
 	mustClose(t, l)
 	l = mustOpen(t, o)

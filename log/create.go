@@ -37,12 +37,12 @@ func isCompactionFile(name string) bool {
 // unsynced files that the log's owner reads. It also syncs the parent directories, unless
 // Options.DirState says that the directory is durable.
 func (r *recovery) syncUntouchedDir() error {
-	if r.l.o.Settled {
+	if r.l.o.CleanShutdown {
 		return nil
 	}
 	fs, parent := r.l.o.FS, r.l.o.FS.PathDir(r.l.dir)
 	dirs := []string{r.l.dir, parent, fs.PathDir(parent)}
-	if r.l.o.Folder != FolderUnknown {
+	if r.l.o.DirState != DirUnknown {
 		dirs = dirs[:1]
 	}
 	for _, dir := range dirs {

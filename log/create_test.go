@@ -33,7 +33,7 @@ func TestAnUntouchedLogHasNoFiles(t *testing.T) {
 	syncs := 0
 	count := vfs.Fault{Op: vfs.OpSync, Glob: "*", Before: func(string) { syncs++ }}
 	o := testOptions(vfs.NewFaulty(disk, count))
-	o.Folder = FolderKept
+	o.DirState = DirDurable
 	for range 3 {
 		l := mustOpen(t, o)
 		mustFlush(t, l)
@@ -67,7 +67,7 @@ func TestAnUntouchedLogHasNoFiles(t *testing.T) {
 
 // TestFirstAppendSurvivesShortage exhausts disk space or file descriptors at each step of the first
 // append. The append must fail with a transient error, and a retry must succeed.
-func TestFirstAppendOutlivesAShortage(t *testing.T) {
+func TestFirstAppendSurvivesShortage(t *testing.T) {
 	for shortage, ops := range map[error][]vfs.Op{
 		unix.ENOSPC: {vfs.OpCreate, vfs.OpOpen, vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir},
 		unix.EMFILE: {vfs.OpCreate, vfs.OpOpen},

@@ -49,7 +49,7 @@ func descriptors(t *testing.T, dir string) (n int) {
 // TestUnusedFilesAreClosed rolls and reads many segments, with and without Buffers. After two
 // CloseUnused calls, only active, used and unsynced segments may be open. Reads, truncations and
 // appends must still work.
-func TestUnusedHandlesAreClosed(t *testing.T) {
+func TestUnusedFilesAreClosed(t *testing.T) {
 	t.Parallel()
 	for _, buffered := range []bool{false, true} {
 		dir := t.TempDir()
@@ -128,7 +128,7 @@ func closeByCheckpoints(t *testing.T, l *Log) {
 // TestReadsDuringCloseUnused reads at random while the log is written, flushed, checkpointed and
 // shortened at both ends, and while its unused files are closed continuously. No read may hit a
 // closed file.
-func TestReadersBesideClosedHandles(t *testing.T) {
+func TestReadsDuringCloseUnused(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -196,7 +196,7 @@ func TestReadersBesideClosedHandles(t *testing.T) {
 
 // TestCloseUnusedSparesReleasedSegment pins a segment that the log then releases. closeUnused must
 // not mistake the reader's reference for the log's and close the file.
-func TestHandleOfASegmentThatIsGone(t *testing.T) {
+func TestCloseUnusedSparesReleasedSegment(t *testing.T) {
 	release := map[string]func(l *Log) error{
 		"deleted":   func(l *Log) error { return l.AdvanceStart(l.End()) },
 		"truncated": func(l *Log) error { return l.Truncate(l.Start()) },
@@ -227,7 +227,7 @@ func TestHandleOfASegmentThatIsGone(t *testing.T) {
 
 // TestTruncateWithoutDescriptors runs out of file descriptors when Truncate opens its segment or
 // the directory. Truncate must fail without any change, and the log must remain usable.
-func TestTruncateWithoutHandles(t *testing.T) {
+func TestTruncateWithoutDescriptors(t *testing.T) {
 	for _, glob := range []string{segmentName(0), "/data/p"} {
 		fs := vfs.NewFaulty(vfs.NewCrash(1))
 		o := testOptions(fs)
@@ -265,7 +265,7 @@ func TestTruncateWithoutHandles(t *testing.T) {
 
 // TestSwapWithoutDescriptors runs out of file descriptors at the rename that commits a compaction
 // swap. The log must not fail, because the swap has already opened all that it needs.
-func TestASwapWithoutHandles(t *testing.T) {
+func TestSwapWithoutDescriptors(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	o := testOptions(fs)
 	o.SegmentBytes = 1 << 20
@@ -298,7 +298,7 @@ func TestASwapWithoutHandles(t *testing.T) {
 
 // TestLateReaderGetsNoDiskError pins a segment whose file is closed, and then deletes the segment
 // or closes the log. The read must fail without reporting a disk fault.
-func TestAReaderThatComesTooLate(t *testing.T) {
+func TestLateReaderGetsNoDiskError(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		end  func(l *Log) error
@@ -335,7 +335,7 @@ func TestAReaderThatComesTooLate(t *testing.T) {
 
 // TestPinnedSegmentDeletedWithoutDescriptors deletes a pinned segment while no file descriptor is
 // available to keep it open. The reader must get a transient error.
-func TestAReaderWhoseSegmentGoesWithoutAHandle(t *testing.T) {
+func TestPinnedSegmentDeletedWithoutDescriptors(t *testing.T) {
 	disk := vfs.NewFaulty(vfs.NewCrash(1))
 	l := mustOpen(t, testOptions(vfs.NewPool(disk, 1)))
 	mustAppend(t, l, 100)
@@ -361,7 +361,7 @@ func TestAReaderWhoseSegmentGoesWithoutAHandle(t *testing.T) {
 
 // TestFailedRollLeavesNoFile injects a shortage at each step of a roll. The old segment then grows
 // past the offset of the failed roll, and the log must still open.
-func TestARollThatIsPutOffLeavesNothing(t *testing.T) {
+func TestFailedRollLeavesNoFile(t *testing.T) {
 	for _, fault := range []vfs.Fault{
 		{Op: vfs.OpOpen, Glob: "*3.log", Err: unix.EMFILE},
 		{Op: vfs.OpStat, Glob: "*3.log", Err: unix.EMFILE},

@@ -38,7 +38,7 @@ func readExtent(t *testing.T, e *Extent) (all []byte, err error) {
 
 // TestExtentMatchesRead checks that an extent returns the same bytes as Read, from memory and from
 // the file.
-func TestExtentIsWhatReadGives(t *testing.T) {
+func TestExtentMatchesRead(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -108,7 +108,7 @@ func fillHalves(t *testing.T, l *Log, mark string) {
 
 // TestExtentDetectsCorruption checks that an extent reports the file and position of a corrupt
 // batch, and returns none of its bytes.
-func TestExtentGivesNoDamage(t *testing.T) {
+func TestExtentDetectsCorruption(t *testing.T) {
 	t.Parallel()
 	for hit := range 8 {
 		for _, within := range []int64{7, 8, 10, 16, 1000, readPieceBytes / 2} { // offset, length, magic, records
@@ -132,7 +132,7 @@ func TestExtentGivesNoDamage(t *testing.T) {
 
 // TestExtentDetectsTruncation truncates and refills the log at each read of an extent, with valid
 // batches at the same positions. The extent must return none of the new bytes.
-func TestExtentGivesNothingThatATruncationChanged(t *testing.T) {
+func TestExtentDetectsTruncation(t *testing.T) {
 	t.Parallel()
 	for nth := 1; ; nth++ {
 		fs := vfs.NewFaulty(vfs.NewCrash(1))

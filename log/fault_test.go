@@ -65,7 +65,7 @@ func TestNoSpaceThenCrash(t *testing.T) {
 }
 
 // TestNoSpaceForMetadata starts a new epoch, checkpoints and flushes on a full disk.
-func TestNoSpaceElsewhere(t *testing.T) {
+func TestNoSpaceForMetadata(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	fs := vfs.NewFaulty(disk)
 	l := mustOpen(t, testOptions(fs))
@@ -91,7 +91,7 @@ func TestNoSpaceElsewhere(t *testing.T) {
 
 // TestWriteErrorIsFatal fails each kind of file operation once. The log must return ErrFailed from
 // then on, and previously flushed data must survive a restart.
-func TestWriteErrorIsFinal(t *testing.T) {
+func TestWriteErrorIsFatal(t *testing.T) {
 	tests := []struct {
 		name  string
 		fault vfs.Fault
@@ -170,7 +170,7 @@ func TestWriteErrorIsFinal(t *testing.T) {
 // TestNoSpaceInSyncIsFatal checks that ENOSPC from a sync fails the log. The kernel may have
 // dropped the pages, so a later sync would succeed with the file's old content. An index could then
 // point to truncated records.
-func TestASyncThatFindsTheDiskFullIsFinal(t *testing.T) {
+func TestNoSpaceInSyncIsFatal(t *testing.T) {
 	for _, glob := range []string{"*.log", "*.index", "*.timeindex", recoveryPointName} {
 		t.Run(glob, func(t *testing.T) {
 			fs := vfs.NewFaulty(vfs.NewCrash(1))
@@ -189,7 +189,7 @@ func TestASyncThatFindsTheDiskFullIsFinal(t *testing.T) {
 }
 
 // TestReadErrorIsNotCorruption checks that an I/O error from a read is not reported as ErrCorrupt.
-func TestReadErrorIsNoCorruption(t *testing.T) {
+func TestReadErrorIsNotCorruption(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	l := mustOpen(t, testOptions(fs))
 	mustAppend(t, l, 20)
@@ -211,7 +211,7 @@ func TestReadErrorIsNoCorruption(t *testing.T) {
 
 // TestStartIsDurableBeforeDeletion fails the sync of a recovery state with a new start offset. The
 // next Open must not delete segments that the older state would still need after a power failure.
-func TestStartIsDurableBeforeSegmentsGo(t *testing.T) {
+func TestStartIsDurableBeforeDeletion(t *testing.T) {
 	crash := vfs.NewCrash(1)
 	disk := vfs.NewFaulty(crash)
 	l := mustOpen(t, testOptions(disk))
@@ -236,7 +236,7 @@ func TestStartIsDurableBeforeSegmentsGo(t *testing.T) {
 // TestDirIsDurableBeforeRecoveryState kills two consecutive processes, at every combination of file
 // operations in opening a new log. The data that a third process flushes must survive a power
 // failure.
-func TestNamesAreDurableBeforeTheNote(t *testing.T) {
+func TestDirIsDurableBeforeRecoveryState(t *testing.T) {
 	const operations = 40 // more than creating a log needs
 	for first := range operations {
 		for second := range operations {

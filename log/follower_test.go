@@ -24,7 +24,7 @@ func copyAt(t testing.TB, base Offset, n int, epoch LeaderEpoch) batch.Batch {
 
 // TestTruncateAtEndRemovesEmptyEpochs checks that a replica that led epoch 7 without appending can
 // accept a batch of epoch 6 after Truncate.
-func TestTruncateAtTheEndCutsEmptyEpochs(t *testing.T) {
+func TestTruncateAtEndRemovesEmptyEpochs(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, testOptions(fs))
 	_, end, err := l.Append(buildBatch(t, 1, 2, 1, 1), 5)
@@ -42,7 +42,7 @@ func TestTruncateAtTheEndCutsEmptyEpochs(t *testing.T) {
 
 // TestFollowerAppendDropsEmptyEpoch checks that an epoch whose first batch was never written does
 // not block batches of an older epoch.
-func TestAnEpochWithoutABatchGivesWay(t *testing.T) {
+func TestFollowerAppendDropsEmptyEpoch(t *testing.T) {
 	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 	defer mustClose(t, l)
 	if err := l.SetEpoch(3); err != nil {
@@ -58,7 +58,7 @@ func TestAnEpochWithoutABatchGivesWay(t *testing.T) {
 
 // TestOpenLowersUnusedGapsBelow crashes after allowGaps and before the first batch, and then
 // replicates from a source without gaps.
-func TestGapsThatNeverCameAreForgotten(t *testing.T) {
+func TestOpenLowersUnusedGapsBelow(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	if err := mustOpen(t, testOptions(fs)).allowGaps(7); err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func TestGapsThatNeverCameAreForgotten(t *testing.T) {
 
 // TestGapsBelowIsStableAcrossRestarts checks that GapsBelow is unchanged after the log has grown
 // and restarted.
-func TestTheBoundOfGapsIsTheSameInEachLife(t *testing.T) {
+func TestGapsBelowIsStableAcrossRestarts(t *testing.T) {
 	for name, c := range map[string]struct {
 		isFull, isCorrupt bool
 		want              Offset
@@ -125,7 +125,7 @@ func TestANewLogHasNoGaps(t *testing.T) {
 	}
 }
 
-func TestAppendAsFollowerRefuses(t *testing.T) {
+func TestAppendAsFollowerRejectsInvalidBatches(t *testing.T) {
 	corrupt := copyAt(t, 2, 1, 3)
 	corrupt[len(corrupt)-1] ^= 1
 	for name, c := range map[string]struct {
@@ -156,7 +156,7 @@ func TestAppendAsFollowerRefuses(t *testing.T) {
 // followerNode is a set of replicated logs that share one journal.
 type followerNode struct {
 	logs         []*Log
-	participants []*Member
+	participants []*CommitParticipant
 	committer    *Committer
 }
 
@@ -381,7 +381,7 @@ func (h *followerHistory) compare() error {
 	}
 	var corruption error
 	_, err = Verify("/data/log0", VerifyOptions{FS: h.fs, OnFinding: func(f Finding) {
-		if f.Grade == GradeDamage {
+		if f.Severity == SeverityCorrupt {
 			corruption = fmt.Errorf("%s: %w", f.File, f.Err)
 		}
 	}})
@@ -390,7 +390,7 @@ func (h *followerHistory) compare() error {
 
 // TestScanSurvivesTruncationAboveIt models a follower whose schedule reads committed records while
 // its Raft group truncates the uncommitted ones.
-func TestAScanBelowACutGoesOn(t *testing.T) {
+func TestScanSurvivesTruncationAboveIt(t *testing.T) {
 	o := testOptions(vfs.NewCrash(1))
 	o.SegmentBytes = 8 << 20
 	for name, scan := range map[string]func(l *Log, to Offset, fn func(b batch.Batch) error) error{

@@ -11,27 +11,27 @@ import (
 )
 
 // Severity classifies a Finding.
-type Grade uint8
+type Severity uint8
 
 const (
 	// SeverityInfo means that no data is lost. The bytes were left by a crash, or a running server is
 	// writing them.
-	GradeRemark Grade = iota
+	SeverityInfo Severity = iota
 	// SeverityDerived means that a derived file, such as an index, is corrupt. The server rebuilds it.
-	GradeDerived
+	SeverityDerived
 	// SeverityCorrupt means that synced data has changed or is missing.
-	GradeDamage
+	SeverityCorrupt
 )
 
 // String returns the severity as the tools print it. The text is part of the output format of
 // chronos log and must not be reworded.
-func (s Grade) String() string {
+func (s Severity) String() string {
 	switch s {
-	case GradeRemark:
+	case SeverityInfo:
 		return "remark"
-	case GradeDerived:
+	case SeverityDerived:
 		return "derived"
-	case GradeDamage:
+	case SeverityCorrupt:
 		return "damage"
 	default:
 		return fmt.Sprintf("Grade(%d)", uint8(s))
@@ -40,7 +40,7 @@ func (s Grade) String() string {
 
 // Finding is a problem or an observation at one position in one file.
 type Finding struct {
-	Grade    Grade
+	Severity Severity
 	File     string // File is the path.
 	Position int64  // Position is the first affected byte.
 	Err      error  // Err describes the finding.
@@ -48,7 +48,7 @@ type Finding struct {
 
 // String formats the finding as one line.
 func (f Finding) String() string {
-	return fmt.Sprintf("%s: %s at byte %d: %v", f.Grade, f.File, f.Position, f.Err)
+	return fmt.Sprintf("%s: %s at byte %d: %v", f.Severity, f.File, f.Position, f.Err)
 }
 
 // BatchAt is a batch with its file and position. Batch is valid only during the callback that

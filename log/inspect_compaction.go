@@ -9,29 +9,29 @@ import (
 // These are the names of the compaction state file and of the file with unreplayed journal entries.
 const (
 	CompactionName = compactionName
-	AsideName      = unreplayedName
+	UnreplayedName = unreplayedName
 )
 
 // CompactionInfo is the content of a log's compaction file.
-type CompactionNote struct {
+type CompactionInfo struct {
 	GapsBelow Offset // GapsBelow is the offset below which offsets may be missing.
 	CleanTo   Offset // CleanTo is the first offset that was not compacted yet.
 }
 
 // InspectCompaction reads a log's compaction file.
-func InspectCompaction(fsys vfs.FS, path string) (CompactionNote, error) {
+func InspectCompaction(fsys vfs.FS, path string) (CompactionInfo, error) {
 	if _, err := fsys.Stat(path); err != nil {
-		return CompactionNote{}, err // loadCompaction would accept a missing file.
+		return CompactionInfo{}, err // loadCompaction would accept a missing file.
 	}
 	state, known, err := loadCompaction(fsys, fsys.PathDir(path))
 	switch {
 	case err != nil:
-		return CompactionNote{}, err
+		return CompactionInfo{}, err
 	case !known:
-		return CompactionNote{}, fmt.Errorf("compaction %s: %w: invalid checksum or content", path,
+		return CompactionInfo{}, fmt.Errorf("compaction %s: %w: invalid checksum or content", path,
 			ErrCorrupt)
 	}
-	return CompactionNote{GapsBelow: state.gapsBelow, CleanTo: state.cleanTo}, nil
+	return CompactionInfo{GapsBelow: state.gapsBelow, CleanTo: state.cleanTo}, nil
 }
 
 // IsSwapName reports whether name is that of a swap file: a compacted segment that has not yet

@@ -63,9 +63,9 @@ func (c *tableCheck) add(pos int64, err error) {
 		c.dropped++
 		return
 	}
-	f := Finding{Grade: GradeDerived, File: c.table.path, Position: pos, Err: err}
+	f := Finding{Severity: SeverityDerived, File: c.table.path, Position: pos, Err: err}
 	if pos/entryBytes >= int64(c.trusted) {
-		f.Grade = GradeRemark
+		f.Severity = SeverityInfo
 	}
 	c.findings = append(c.findings, f)
 }

@@ -10,12 +10,12 @@ import (
 
 // These are the names of the recovery-point file and the leader epochs file in a log's directory.
 const (
-	NoteName   = recoveryPointName
-	EpochsName = epochsName
+	RecoveryPointName = recoveryPointName
+	EpochsName        = epochsName
 )
 
 // RecoverySlot is one of the four slots of a recovery-point file.
-type NoteSlot struct {
+type RecoverySlot struct {
 	Position int64  // Position is the slot's first byte in the file.
 	Kind     string // Kind is "checkpoint" or "flush": the operation that writes the slot.
 	Intact   bool
@@ -34,13 +34,13 @@ type NoteSlot struct {
 	TimeEntries      int
 	// StrictEnd means that nothing was acknowledged beyond the flushed end that this slot and the
 	// commit journal record.
-	Vouched bool
+	StrictEnd bool
 	// JournalFrom is the first commit journal sequence that replay may need.
 	JournalFrom uint64
 }
 
 // InspectRecoveryPoint reads a recovery-point file.
-func InspectNote(fs vfs.FS, path string) ([]NoteSlot, error) {
+func InspectRecoveryPoint(fs vfs.FS, path string) ([]RecoverySlot, error) {
 	p, err := fs.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -51,11 +51,11 @@ func InspectNote(fs vfs.FS, path string) ([]NoteSlot, error) {
 
 // readSlots decodes all slots of a recovery-point file, and returns the newest intact state if
 // there is one.
-func readSlots(p []byte) (slots []NoteSlot, newest recoveryState, found bool) {
+func readSlots(p []byte) (slots []RecoverySlot, newest recoveryState, found bool) {
 	best := -1
 	for i := range slotCount {
 		at := i * slotBytes
-		slot := NoteSlot{Position: int64(at), Kind: "checkpoint"}
+		slot := RecoverySlot{Position: int64(at), Kind: "checkpoint"}
 		if i >= 2 {
 			slot.Kind = "flush"
 		}
@@ -76,14 +76,14 @@ func readSlots(p []byte) (slots []NoteSlot, newest recoveryState, found bool) {
 	return slots, newest, found
 }
 
-func (slot *NoteSlot) fill(s recoveryState) {
+func (slot *RecoverySlot) fill(s recoveryState) {
 	r := s.recovery
 	slot.Intact = true
 	slot.Sequence, slot.Start, slot.FlushedEnd = s.seq, s.start, s.flushed
 	slot.RecoveryPoint, slot.RecoverySegment, slot.RecoveryPosition = r.offset, r.segment, r.pos
 	slot.MaxTime, slot.FirstTime = r.maxTime, r.firstTime
 	slot.IndexEntries, slot.TimeEntries = r.indexEntries, r.timeEntries
-	slot.Vouched, slot.JournalFrom = s.strictEnd, uint64(s.journalFrom)
+	slot.StrictEnd, slot.JournalFrom = s.strictEnd, uint64(s.journalFrom)
 }
 
 // badSlot returns the error for a slot that cannot be decoded. It returns nil for an all-zero slot,

@@ -20,11 +20,11 @@ type SegmentInspection struct {
 	OnBatch func(b BatchAt) error
 	// OnCorruption is called for each corrupt byte range. Intact batches may follow the range. An
 	// error from the callback ends the inspection.
-	OnDamage func(d SegmentDamage) error
+	OnCorruption func(d SegmentCorruption) error
 }
 
 // SegmentCorruption is a byte range of a segment that does not hold the expected batches.
-type SegmentDamage struct {
+type SegmentCorruption struct {
 	File     string
 	Position int64  // Position is the first byte.
 	Until    int64  // Until is where the next intact batch begins, or the file ends.
@@ -35,16 +35,16 @@ type SegmentDamage struct {
 
 // SegmentSummary is the result of InspectSegment.
 type SegmentSummary struct {
-	Path     string
-	Base     Offset // Base is the base offset in the file name.
-	End      Offset // End is the offset after the last intact batch.
-	EndPos   int64  // EndPos is the position after the last intact batch.
-	Bytes    int64  // Bytes is the file's length.
-	Batches  int64
-	Records  int64
-	Damages  int
-	MaxTime  UnixMs // MaxTime is the greatest timestamp, or -1.
-	ZeroTail int64  // ZeroTail is how many zeros follow the last batch.
+	Path        string
+	Base        Offset // Base is the base offset in the file name.
+	End         Offset // End is the offset after the last intact batch.
+	EndPos      int64  // EndPos is the position after the last intact batch.
+	Bytes       int64  // Bytes is the file's length.
+	Batches     int64
+	Records     int64
+	Corruptions int
+	MaxTime     UnixMs // MaxTime is the greatest timestamp, or -1.
+	ZeroTail    int64  // ZeroTail is how many zeros follow the last batch.
 }
 
 // InspectSegment validates every batch of a segment file from o.From on. After a corrupt range it
@@ -120,7 +120,7 @@ func (w *segmentWalker) accept(b batch.Batch, at int64) error {
 
 // skipCorruption reports the corrupt range that starts at position at, and moves past it.
 func (w *segmentWalker) skipCorruption(at int64, cause error) (more bool, err error) {
-	d := SegmentDamage{
+	d := SegmentCorruption{
 		File: w.sum.Path, Position: at, Until: w.sum.Bytes, Offset: w.next, Next: noOffset, Err: cause,
 	}
 	if pos, next, ok := w.resync(at); ok {
@@ -128,9 +128,9 @@ func (w *segmentWalker) skipCorruption(at int64, cause error) (more bool, err er
 		w.sc = scanner{seg: w.seg, size: w.file.size, pos: pos}
 		w.next, more = next, true
 	}
-	w.sum.Damages++
-	if w.o.OnDamage != nil {
-		err = w.o.OnDamage(d)
+	w.sum.Corruptions++
+	if w.o.OnCorruption != nil {
+		err = w.o.OnCorruption(d)
 	}
 	return more, err
 }
@@ -168,12 +168,12 @@ func (w *segmentWalker) intactAt(pos int64) (Offset, bool) {
 }
 
 // Finding converts d to a Finding with the given severity.
-func (d SegmentDamage) Finding(sev Grade) Finding {
-	return Finding{Grade: sev, File: d.File, Position: d.Position, Err: d.error()}
+func (d SegmentCorruption) Finding(sev Severity) Finding {
+	return Finding{Severity: sev, File: d.File, Position: d.Position, Err: d.error()}
 }
 
 // error describes the corruption and the affected offsets.
-func (d SegmentDamage) error() error {
+func (d SegmentCorruption) error() error {
 	if d.Next == noOffset {
 		return fmt.Errorf(
 			"%w; no intact batch follows up to byte %d, so offsets from %d on cannot be read",

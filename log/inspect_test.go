@@ -101,7 +101,7 @@ func (in *inspected) verify() (found []Finding) {
 	_, err := Verify(testDir, VerifyOptions{
 		FS: in.fs, IndexIntervalBytes: 1024,
 		OnFinding: func(f Finding) {
-			if f.Grade != GradeRemark {
+			if f.Severity != SeverityInfo {
 				found = append(found, f)
 			}
 		},
@@ -142,7 +142,7 @@ func batchHolding(p []byte, at int64) (pos int64) {
 	}
 }
 
-func TestVerifyOfAWholeLog(t *testing.T) {
+func TestVerifyIntactLog(t *testing.T) {
 	in := newInspected(t)
 	var batches, bytes int64
 	sum, err := Verify(testDir, VerifyOptions{
@@ -223,7 +223,7 @@ func TestVerifyFindsZeroedBlocks(t *testing.T) {
 	}
 }
 
-func TestVerifyFindsCutFiles(t *testing.T) {
+func TestVerifyFindsTruncatedFiles(t *testing.T) {
 	in := newInspected(t)
 	for _, name := range in.names(logSuffix) {
 		intact := in.files[name]
@@ -296,7 +296,7 @@ func TestVerifyFindsWrongIndexes(t *testing.T) {
 }
 
 // TestVerifyReportsEveryCorruption checks that Verify continues after the first corrupt batch.
-func TestVerifyNamesEachOfSeveralDamages(t *testing.T) {
+func TestVerifyReportsEveryCorruption(t *testing.T) {
 	in := newInspected(t)
 	name := in.names(logSuffix)[1]
 	changed := slices.Clone(in.files[name])
@@ -316,7 +316,7 @@ func TestVerifyNamesEachOfSeveralDamages(t *testing.T) {
 }
 
 // TestVerifyAfterCrash checks that a torn, unacknowledged tail is not reported as corruption.
-func TestVerifyOfWhatACrashLeaves(t *testing.T) {
+func TestVerifyAfterCrash(t *testing.T) {
 	fs := vfs.NewCrash(7)
 	l := mustOpen(t, testOptions(fs))
 	mustAppend(t, l, 40)
@@ -327,7 +327,7 @@ func TestVerifyOfWhatACrashLeaves(t *testing.T) {
 		_, err := Verify(testDir, VerifyOptions{
 			FS: after, IndexIntervalBytes: 256,
 			OnFinding: func(f Finding) {
-				if f.Grade == GradeDamage {
+				if f.Severity == SeverityCorrupt {
 					t.Errorf("after a crash: %v", f)
 				}
 			},
@@ -403,7 +403,7 @@ func TestInspectOfNoiseReadsItOnce(t *testing.T) {
 	counting := vfs.NewFaulty(fs, vfs.Fault{Op: vfs.OpRead, Before: func(string) { reads++ }})
 	corruptions := 0
 	sum, err := InspectSegment(path, SegmentInspection{
-		FS: counting, OnDamage: func(SegmentDamage) error { corruptions++; return nil },
+		FS: counting, OnCorruption: func(SegmentCorruption) error { corruptions++; return nil },
 	})
 	if err != nil || sum.Batches != 0 || corruptions != 1 {
 		t.Fatalf("%+v, %d corrupt ranges, %v", sum, corruptions, err)
@@ -415,13 +415,13 @@ func TestInspectOfNoiseReadsItOnce(t *testing.T) {
 
 // TestVerifyAwaitsLogCreation checks that a segment without a recovery state is reported, unless
 // the state is written during Await.
-func TestVerifyAwaitsALogThatIsBeingMade(t *testing.T) {
+func TestVerifyAwaitsLogCreation(t *testing.T) {
 	for i, made := range []bool{false, true, true} {
 		fs := vfs.NewCrash(1)
 		if err := fs.MkdirAll(testDir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		names := []string{fs.PathBase(segmentPath(fs, testDir, 0)), NoteName}
+		names := []string{fs.PathBase(segmentPath(fs, testDir, 0)), RecoveryPointName}
 		for _, name := range names[:min(i, 1)+1] { // an empty segment, then also an empty recovery-point file
 			if _, err := fs.OpenLog(fs.PathJoin(testDir, name)); err != nil {
 				t.Fatal(err)

@@ -32,15 +32,15 @@ type VerifySummary struct {
 	Dir string
 	// HasRecoveryState means that the recovery-point file has an intact slot, from which the next
 	// three fields are taken.
-	Noted         bool
-	Start         Offset
-	FlushedEnd    Offset
-	RecoveryPoint Offset
-	End           Offset // End is the offset after the last intact batch.
-	Segments      int
-	Batches       int64
-	Records       int64
-	Bytes         int64 // Bytes is the length of all segment files.
+	HasRecoveryState bool
+	Start            Offset
+	FlushedEnd       Offset
+	RecoveryPoint    Offset
+	End              Offset // End is the offset after the last intact batch.
+	Segments         int
+	Batches          int64
+	Records          int64
+	Bytes            int64 // Bytes is the length of all segment files.
 }
 
 // Verify reads all files of the log in dir and checks them against each other. It writes nothing
@@ -67,9 +67,9 @@ type verification struct {
 	swaps     []swapName
 }
 
-func (v *verification) report(sev Grade, file string, pos int64, err error) {
+func (v *verification) report(sev Severity, file string, pos int64, err error) {
 	if v.o.OnFinding != nil {
-		v.o.OnFinding(Finding{Grade: sev, File: file, Position: pos, Err: err})
+		v.o.OnFinding(Finding{Severity: sev, File: file, Position: pos, Err: err})
 	}
 }
 
@@ -104,8 +104,8 @@ func (v *verification) run() error {
 	}
 	v.readUnreplayed()
 	if len(v.bases) == 0 {
-		if v.sum.Noted && v.state.flushed > v.state.start {
-			v.report(GradeDamage, v.segmentPath(v.state.recovery.segment), 0, fmt.Errorf(
+		if v.sum.HasRecoveryState && v.state.flushed > v.state.start {
+			v.report(SeverityCorrupt, v.segmentPath(v.state.recovery.segment), 0, fmt.Errorf(
 				"the segment is missing; the log had flushed offsets %d to %d", v.state.start, v.state.flushed))
 		}
 		return nil
@@ -130,7 +130,7 @@ func (v *verification) readState() error {
 		slots, state, found = readSlots(p)
 	}
 	if isNotExist(err) {
-		v.report(GradeDamage, path, 0, errors.New("the recovery-point file is missing: the flushed "+
+		v.report(SeverityCorrupt, path, 0, errors.New("the recovery-point file is missing: the flushed "+
 			"offset is unknown, and startup will scan the whole log"))
 		return nil
 	}
@@ -139,15 +139,16 @@ func (v *verification) readState() error {
 	}
 	for _, slot := range slots {
 		if slot.Err != nil {
-			v.report(GradeDerived, path, slot.Position, slot.Err)
+			v.report(SeverityDerived, path, slot.Position, slot.Err)
 		}
 	}
 	if !found {
-		v.report(GradeDamage, path, 0, errors.New("all slots of the recovery-point file are corrupt: "+
-			"the flushed offset is unknown, and startup will scan the whole log"))
+		v.report(SeverityCorrupt, path, 0,
+			errors.New("all slots of the recovery-point file are corrupt: "+
+				"the flushed offset is unknown, and startup will scan the whole log"))
 		return nil
 	}
-	v.state, v.sum.Noted = state, true
+	v.state, v.sum.HasRecoveryState = state, true
 	v.sum.Start, v.sum.FlushedEnd = state.start, state.flushed
 	v.sum.RecoveryPoint = state.recovery.offset
 	return nil
@@ -155,15 +156,15 @@ func (v *verification) readState() error {
 
 // readUnreplayed reports journal entries that were saved for replay at the next startup.
 func (v *verification) readUnreplayed() {
-	entries, end, err := InspectAside(v.o.FS, v.dir)
+	entries, end, err := InspectUnreplayed(v.o.FS, v.dir)
 	var corruption *journal.CorruptError
 	switch {
 	case errors.As(err, &corruption):
-		v.report(GradeDamage, corruption.File, corruption.Position, corruption.Err)
+		v.report(SeverityCorrupt, corruption.File, corruption.Position, corruption.Err)
 	case err != nil:
-		v.report(GradeDamage, v.path(unreplayedName), 0, err)
+		v.report(SeverityCorrupt, v.path(unreplayedName), 0, err)
 	case entries > 0:
-		v.report(GradeRemark, v.path(unreplayedName), 0,
+		v.report(SeverityInfo, v.path(unreplayedName), 0,
 			fmt.Errorf("%d unreplayed commit journal entries, "+
 				"up to offset %d, are saved here until a startup can read the log", entries, end))
 	}
@@ -176,8 +177,9 @@ func (v *verification) readNames() error {
 	}
 	slices.Sort(names)
 	if _, known, err := loadCompaction(v.o.FS, v.dir); err == nil && !known {
-		v.report(GradeDerived, v.path(compactionName), 0, errors.New("the compaction state is corrupt; "+
-			"the log is treated as uncompacted, and missing offsets cannot be detected"))
+		v.report(SeverityDerived, v.path(compactionName), 0,
+			errors.New("the compaction state is corrupt; "+
+				"the log is treated as uncompacted, and missing offsets cannot be detected"))
 	}
 	for _, name := range names {
 		if base, ok := parseSegmentName(name); ok {
@@ -185,15 +187,15 @@ func (v *verification) readNames() error {
 		}
 		if swap, ok := parseSwapName(name); ok {
 			v.swaps = append(v.swaps, swap)
-			v.report(GradeRemark, v.path(name), 0, errors.New(
+			v.report(SeverityInfo, v.path(name), 0, errors.New(
 				"a compaction did not finish; the next startup replaces the original segments with this file"))
 		}
 		if strings.HasSuffix(name, cleanedSuffix) {
-			v.report(GradeRemark, v.path(name), 0,
+			v.report(SeverityInfo, v.path(name), 0,
 				errors.New("output of a running or interrupted compaction; the next startup removes it"))
 		}
 		if strings.HasSuffix(name, ".tmp") {
-			v.report(GradeRemark, v.path(name), 0,
+			v.report(SeverityInfo, v.path(name), 0,
 				errors.New("temporary file of an unfinished atomic write; the next startup removes it"))
 		}
 	}
@@ -217,18 +219,18 @@ func (v *verification) readEpochs() {
 	case isNotExist(err) && (len(v.bases) == 0 || v.state.flushed == v.state.start):
 		// A log without a record has no epoch.
 	case err != nil:
-		v.report(GradeDerived, path, 0,
+		v.report(SeverityDerived, path, 0,
 			fmt.Errorf("%w; the next startup rebuilds the file from the batches", err))
 	}
 }
 
 // dropBelowStart excludes the segments below the log start offset, which the next Open deletes.
 func (v *verification) dropBelowStart() {
-	if !v.sum.Noted {
+	if !v.sum.HasRecoveryState {
 		return
 	}
 	for len(v.bases) > 1 && v.bases[1] <= v.state.start && v.bases[0] < v.state.recovery.segment {
-		v.report(GradeRemark, v.segmentPath(v.bases[0]), 0, fmt.Errorf("the segment is entirely below "+
+		v.report(SeverityInfo, v.segmentPath(v.bases[0]), 0, fmt.Errorf("the segment is entirely below "+
 			"the log start offset %d; the next startup deletes it", v.state.start))
 		v.bases = v.bases[1:]
 	}
@@ -236,17 +238,18 @@ func (v *verification) dropBelowStart() {
 
 // checkFirst verifies that the segments of the start offset and of the recovery point exist.
 func (v *verification) checkFirst() {
-	if !v.sum.Noted {
+	if !v.sum.HasRecoveryState {
 		v.sum.Start = v.bases[0]
 		return
 	}
 	if v.bases[0] > v.state.start {
-		v.report(GradeDamage, v.segmentPath(v.state.start), 0, fmt.Errorf("the segment with offset %d is"+
-			" missing; the first one is %s", v.state.start, v.segmentPath(v.bases[0])))
+		v.report(SeverityCorrupt, v.segmentPath(v.state.start), 0,
+			fmt.Errorf("the segment with offset %d is"+
+				" missing; the first one is %s", v.state.start, v.segmentPath(v.bases[0])))
 	}
 	at := v.state.recovery
 	if !slices.Contains(v.bases, at.segment) {
-		v.report(GradeDamage, v.segmentPath(at.segment), 0,
+		v.report(SeverityCorrupt, v.segmentPath(at.segment), 0,
 			errors.New("the segment of the recovery point is missing"))
 	}
 }
@@ -258,7 +261,7 @@ func (v *verification) segment(i int) error {
 	err := first.run()
 	if isNotExist(err) {
 		if !v.deletedMeanwhile(i) {
-			v.report(GradeDamage, v.segmentPath(v.bases[i]), 0,
+			v.report(SeverityCorrupt, v.segmentPath(v.bases[i]), 0,
 				errors.New("the segment disappeared during verification"))
 		}
 		return nil
@@ -279,7 +282,7 @@ func (v *verification) segment(i int) error {
 		})
 	}
 	for _, f := range findings {
-		v.report(f.Grade, f.File, f.Position, f.Err)
+		v.report(f.Severity, f.File, f.Position, f.Err)
 	}
 	v.sum.End = first.sum.End
 	v.sum.Segments++
@@ -319,8 +322,8 @@ func (v *verification) newSegmentCheck(i int, first bool) *segmentCheck {
 	return &segmentCheck{v: v, i: i, base: v.bases[i], first: first, maxTime: noTime}
 }
 
-func (c *segmentCheck) add(sev Grade, file string, pos int64, err error) {
-	c.findings = append(c.findings, Finding{Grade: sev, File: file, Position: pos, Err: err})
+func (c *segmentCheck) add(sev Severity, file string, pos int64, err error) {
+	c.findings = append(c.findings, Finding{Severity: sev, File: file, Position: pos, Err: err})
 }
 
 func (c *segmentCheck) run() error {
@@ -335,7 +338,7 @@ func (c *segmentCheck) run() error {
 	c.times.load()
 	var err error
 	c.sum, err = InspectSegment(v.segmentPath(c.base), SegmentInspection{
-		FS: fs, OnBatch: c.batch, OnDamage: c.corruption,
+		FS: fs, OnBatch: c.batch, OnCorruption: c.corruption,
 	})
 	if err != nil {
 		return err
@@ -348,7 +351,7 @@ func (c *segmentCheck) newTable(t *table, kind byte) *tableCheck {
 	v, at := c.v, c.v.state.recovery
 	trusted := 0
 	switch {
-	case !v.sum.Noted:
+	case !v.sum.HasRecoveryState:
 	case c.base < at.segment:
 		trusted = allTrusted
 	case c.base == at.segment && kind == offsetTable:
@@ -370,8 +373,9 @@ func (c *segmentCheck) batch(b BatchAt) error {
 	// With Options.EpochsWithBatches, the newest epochs reach the file only at the next checkpoint.
 	epochPending := at.offset >= c.v.state.recovery.offset && b.Batch.LeaderEpoch() > c.v.epochs.last()
 	if e, known := c.v.epochs.at(at.offset); known && e != b.Batch.LeaderEpoch() && !epochPending {
-		c.add(GradeDamage, b.File, b.Position, fmt.Errorf("%w: the batch of offset %d has leader epoch "+
-			"%d, but %s has %d", batch.ErrCorrupt, at.offset, b.Batch.LeaderEpoch(), epochsName, e))
+		c.add(SeverityCorrupt, b.File, b.Position,
+			fmt.Errorf("%w: the batch of offset %d has leader epoch "+
+				"%d, but %s has %d", batch.ErrCorrupt, at.offset, b.Batch.LeaderEpoch(), epochsName, e))
 	}
 	if !c.first {
 		return nil
@@ -388,13 +392,13 @@ func (c *segmentCheck) batch(b BatchAt) error {
 // checkRecoveryPoint verifies the recovery point's offset if the point is at boundary at.
 func (c *segmentCheck) checkRecoveryPoint(at boundary) {
 	p := c.v.state.recovery
-	if !c.v.sum.Noted || p.segment != c.base || at.pos != p.pos || c.pointSeen {
+	if !c.v.sum.HasRecoveryState || p.segment != c.base || at.pos != p.pos || c.pointSeen {
 		return
 	}
 	c.pointSeen = true
 	// In a replica of a compacted log, a gap may follow the recovery point.
 	if at.offset != p.offset && (at.offset < p.offset || at.offset >= c.v.gapsBelow) {
-		c.add(GradeDamage, c.v.path(recoveryPointName), 0,
+		c.add(SeverityCorrupt, c.v.path(recoveryPointName), 0,
 			fmt.Errorf("the recovery point is offset %d at byte"+
 				" %d of %s, where offset %d begins", p.offset, p.pos, c.v.segmentPath(c.base), at.offset))
 	}
@@ -402,10 +406,10 @@ func (c *segmentCheck) checkRecoveryPoint(at boundary) {
 
 // acknowledged reports whether the record at offset o may have been acknowledged.
 func (c *segmentCheck) acknowledged(o Offset) bool {
-	return !c.v.sum.Noted || o < c.v.state.flushed
+	return !c.v.sum.HasRecoveryState || o < c.v.state.flushed
 }
 
-func (c *segmentCheck) corruption(d SegmentDamage) error {
+func (c *segmentCheck) corruption(d SegmentCorruption) error {
 	c.tailCorrupt = d.Next == noOffset
 	c.checkRecoveryPoint(boundary{offset: d.Offset, pos: d.Position})
 	if p := c.v.state.recovery.pos; d.Position < p && p < d.Until {
@@ -419,11 +423,11 @@ func (c *segmentCheck) corruption(d SegmentDamage) error {
 	c.times.skip(next)
 	last := c.i == len(c.v.bases)-1
 	switch {
-	case !c.acknowledged(d.Offset), !c.v.sum.Noted && last && c.tailCorrupt:
-		c.add(GradeRemark, d.File, d.Position, fmt.Errorf("%w; the recovery-point file does not record "+
+	case !c.acknowledged(d.Offset), !c.v.sum.HasRecoveryState && last && c.tailCorrupt:
+		c.add(SeverityInfo, d.File, d.Position, fmt.Errorf("%w; the recovery-point file does not record "+
 			"this data as acknowledged, and the next startup truncates it", d.error()))
 	default:
-		c.add(GradeDamage, d.File, d.Position, d.error())
+		c.add(SeverityCorrupt, d.File, d.Position, d.error())
 	}
 	if c.first && c.v.o.OnBytes != nil {
 		c.v.o.OnBytes(d.Until - d.Position)
@@ -435,8 +439,9 @@ func (c *segmentCheck) corruption(d SegmentDamage) error {
 func (c *segmentCheck) finish() {
 	v, end := c.v, boundary{offset: c.sum.End, pos: c.sum.EndPos}
 	c.checkRecoveryPoint(end)
-	if p := v.state.recovery; v.sum.Noted && p.segment == c.base && !c.pointSeen && end.pos > p.pos {
-		c.add(GradeDamage, v.path(recoveryPointName), 0,
+	if p := v.state.recovery; v.sum.HasRecoveryState && p.segment == c.base && !c.pointSeen &&
+		end.pos > p.pos {
+		c.add(SeverityCorrupt, v.path(recoveryPointName), 0,
 			fmt.Errorf("the recovery point is byte %d of %s, where"+
 				" no batch begins", p.pos, v.segmentPath(c.base)))
 	}
@@ -463,7 +468,7 @@ func (c *segmentCheck) checkEnd(end boundary, sealed bool) {
 	}
 	switch {
 	case sealed && next < end.offset:
-		c.add(GradeDamage, v.segmentPath(next), 0,
+		c.add(SeverityCorrupt, v.segmentPath(next), 0,
 			fmt.Errorf("%w: overlaps %s, which extends to offset %d",
 				batch.ErrCorrupt, path, end.offset))
 	case next <= end.offset:
@@ -480,9 +485,9 @@ func (c *segmentCheck) checkEnd(end boundary, sealed bool) {
 }
 
 // gapSeverity returns the severity of a missing offset range that starts at from.
-func (c *segmentCheck) gapSeverity(from Offset) Grade {
+func (c *segmentCheck) gapSeverity(from Offset) Severity {
 	if c.acknowledged(from) {
-		return GradeDamage
+		return SeverityCorrupt
 	}
-	return GradeRemark
+	return SeverityInfo
 }

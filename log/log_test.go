@@ -71,7 +71,7 @@ func TestOffsetsMove(t *testing.T) {
 	}
 }
 
-func TestAppendRefuses(t *testing.T) {
+func TestAppendRejectsInvalidBatches(t *testing.T) {
 	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 	good := buildBatch(t, 1, 2, 10, 1000)
 	old := append([]byte{}, good...)

@@ -28,7 +28,7 @@ type node struct {
 	buffers      *Buffers
 	c            *Committer
 	logs         []*Log
-	participants []*Member
+	participants []*CommitParticipant
 	acked        []Offset
 	failed       error
 }
@@ -98,7 +98,7 @@ func (n *node) mustCommit() {
 // TestStaleBlockIsNotRecovered simulates a crash that extends a segment over a stale block. The
 // block holds an intact batch of another topic with exactly the next offset. Recovery must discard
 // it.
-func TestPoisonedBlock(t *testing.T) {
+func TestStaleBlockIsNotRecovered(t *testing.T) {
 	for _, writtenBack := range []bool{false, true} {
 		n := startNode(t, vfs.NewCrash(1), 1, 1<<20)
 		n.mustAppend(0, 100)
@@ -162,7 +162,7 @@ func TestNoSpaceForASegment(t *testing.T) {
 
 // TestCommitErrorsAreFatal fails a write or an fdatasync on each commit path. Afterwards nothing
 // may be acknowledged, and commits and reservations must fail.
-func TestCommitErrorsAreFinal(t *testing.T) {
+func TestCommitErrorsAreFatal(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		direct int64
@@ -224,7 +224,7 @@ func TestCommitErrorsAreFinal(t *testing.T) {
 // continues after a write-back.
 func TestReserveBoundsMemory(t *testing.T) {
 	b := testBuffers(t, 0)
-	b.o.UndrainedBytesMax = 4 * chunkBytesMin
+	b.o.DirtyBytesMax = 4 * chunkBytesMin
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, Options{FS: fs, Buffers: b})
 	for range 4 {
@@ -257,11 +257,11 @@ func TestReserveBoundsMemory(t *testing.T) {
 	}
 	mustFlush(t, l)
 	(<-in)()
-	if s := b.Stats(); s.ReservedBytes != 0 || s.Waiting != 0 || s.UndrainedBytes != 0 {
+	if s := b.Stats(); s.ReservedBytes != 0 || s.Waiting != 0 || s.DirtyBytes != 0 {
 		t.Errorf("when idle: %+v", s)
 	}
 	mustClose(t, l)
-	if s := b.Stats(); s.RecentBytes != 0 || s.UndrainedBytes != 0 {
+	if s := b.Stats(); s.RecentBytes != 0 || s.DirtyBytes != 0 {
 		t.Errorf("after close: %+v", s)
 	}
 }
@@ -287,7 +287,7 @@ func waitUntil(t *testing.T, done func() bool) {
 // TestKillBeforeJournalRecord kills the process after a direct write has updated the recovery
 // state, but before its journal record is written. The state is then one sequence ahead, which must
 // not be reported as a deleted journal.
-func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
+func TestKillBeforeJournalRecord(t *testing.T) {
 	n := startNode(t, vfs.NewCrash(1), 1, 1)
 	n.mustAppend(0, 100)
 	n.mustCommit()
@@ -326,7 +326,7 @@ func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
 
 // TestFailedCloseFreesMemory checks that a log whose Close fails releases its memory. Otherwise
 // write-back would keep selecting it while other logs wait for memory.
-func TestALogThatCouldNotBeClosedHoldsUpNobody(t *testing.T) {
+func TestFailedCloseFreesMemory(t *testing.T) {
 	n := startNode(t, vfs.NewCrash(1), 2, 1<<20)
 	n.mustAppend(0, 300_000)
 	n.mustAppend(1, 100_000)
@@ -338,7 +338,7 @@ func TestALogThatCouldNotBeClosedHoldsUpNobody(t *testing.T) {
 	if got := n.c.largest(1); len(got) != 1 || got[0] != n.logs[1] {
 		t.Fatalf("selected for write-back: %v", got)
 	}
-	if held := n.buffers.Stats().UndrainedBytes; held >= 300_000 {
+	if held := n.buffers.Stats().DirtyBytes; held >= 300_000 {
 		t.Errorf("%d bytes are still dirty", held)
 	}
 }

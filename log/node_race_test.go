@@ -30,7 +30,7 @@ func TestNodeConcurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	buffers, err := NewBuffers(BuffersOptions{UndrainedBytesMax: 16 * chunkBytesMin, RecentBytesMax: 32 << 10})
+	buffers, err := NewBuffers(BuffersOptions{DirtyBytesMax: 16 * chunkBytesMin, RecentBytesMax: 32 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func maintainLogs(t *testing.T, all []*Log, stop chan struct{}) {
 }
 
 // appendMany appends batches of many sizes, marked with their offsets.
-func appendMany(t *testing.T, l *Log, m *Member, n int) {
+func appendMany(t *testing.T, l *Log, m *CommitParticipant, n int) {
 	for i := range n {
 		size := []int{10, 500, 3000, 30_000}[i%4]
 		b := buildBatch(t, uint64(l.End()), 1, size, 1000)
@@ -156,7 +156,7 @@ func checkReads(t *testing.T, l *Log) {
 
 // TestConcurrentWriteBacksDoNotDeadlock writes back the same logs from two goroutines in opposite
 // orders, as the write-back goroutine and a commit with a full journal can.
-func TestTwoDrainsDoNotWaitForEachOther(t *testing.T) {
+func TestConcurrentWriteBacksDoNotDeadlock(t *testing.T) {
 	n := startNode(t, vfs.NewCrash(1), 24, 1<<20)
 	n.c.o.Manual = false // use parallel workers
 	var back []*Log

@@ -44,7 +44,7 @@ func TestNodeModel(t *testing.T) {
 type nodeLog struct {
 	name        string
 	log         *Log
-	participant *Member
+	participant *CommitParticipant
 	batches     []modelBatch
 	acked       Offset // reported by onFlushed or Flush; must survive a crash
 	start       Offset
@@ -409,7 +409,7 @@ func (m *nodeModel) open() {
 	}
 	m.buffers = testBuffers(m.t, int64(m.rng.IntN(64<<10)))
 	if m.rng.IntN(2) == 0 || unreserved {
-		m.buffers.o.UndrainedBytesMax = int64(chunkBytesMin * (1 + m.rng.IntN(20)))
+		m.buffers.o.DirtyBytesMax = int64(chunkBytesMin * (1 + m.rng.IntN(20)))
 	}
 	m.o.Journal, m.o.Buffers = m.journal, m.buffers
 	if m.journal == nil {

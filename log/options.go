@@ -59,10 +59,10 @@ type Options struct {
 	Name string
 
 	// DirState describes the log's directory. Default: DirUnknown.
-	Folder FolderState
+	DirState DirState
 	// CleanShutdown asserts that the log's last Open was followed by a successful Close. All its files
 	// are then durable, and Open skips its syncs.
-	Settled bool
+	CleanShutdown bool
 
 	// EpochsWithBatches makes a new leader epoch durable through the header of its first batch, and
 	// defers the update of the leader-epochs file to the next checkpoint. A thousand logs can then
@@ -79,15 +79,15 @@ type Options struct {
 
 // DirState tells Open what the caller knows about the log's directory, so that Open can skip checks
 // and syncs.
-type FolderState uint8
+type DirState uint8
 
 const (
 	// DirUnknown means that the directory may be missing or not durable.
-	FolderUnknown FolderState = iota
+	DirUnknown DirState = iota
 	// DirDurable means that the caller has durably created the directory.
-	FolderKept
+	DirDurable
 	// DirEmpty means that the directory is durable and empty.
-	FolderEmpty
+	DirEmpty
 )
 
 // EnsureDefaults sets every zero field to its default.

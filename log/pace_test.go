@@ -86,7 +86,7 @@ func (p *paced) run(disk modelDisk, d time.Duration) (rate, stalled float64) {
 	return rate / d.Seconds(), stalled / d.Seconds()
 }
 
-func TestPaceFindsTheRation(t *testing.T) {
+func TestPacerFindsQuota(t *testing.T) {
 	t.Parallel()
 	p := newPaced(t)
 	quota := 250 + 10*p.rng.IntN(300)
@@ -100,7 +100,7 @@ func TestPaceFindsTheRation(t *testing.T) {
 
 // TestPacerTracksQuota checks that the pacer adapts to a lower quota within seconds, and to a
 // higher quota when its limit next expires.
-func TestPaceFollowsTheRation(t *testing.T) {
+func TestPacerTracksQuota(t *testing.T) {
 	t.Parallel()
 	p, quota := newPaced(t), 0
 	disk := throttledDisk(func(time.Duration) int { return quota })
@@ -126,7 +126,7 @@ func TestPaceFollowsTheRation(t *testing.T) {
 	}
 }
 
-func TestPaceOutlivesADip(t *testing.T) {
+func TestPacerRecoversFromQuotaDip(t *testing.T) {
 	t.Parallel()
 	p, quota := newPaced(t), 1500
 	disk := throttledDisk(func(time.Duration) int { return quota })
@@ -141,7 +141,7 @@ func TestPaceOutlivesADip(t *testing.T) {
 
 // TestPacerIgnoresUnrelatedStalls checks that pacing costs little throughput when it cannot prevent
 // the stalls, and that no limit remains after they end.
-func TestPaceLetsOtherStallsBe(t *testing.T) {
+func TestPacerIgnoresUnrelatedStalls(t *testing.T) {
 	t.Parallel()
 	p := newPaced(t)
 	for name, after := range map[string]func(time.Duration) time.Duration{
@@ -166,7 +166,7 @@ func TestPaceLetsOtherStallsBe(t *testing.T) {
 
 func quickDisk(now time.Duration) time.Duration { return now + modelCommit }
 
-func TestPaceHoldsNothingBack(t *testing.T) {
+func TestPacerSetsNoNeedlessLimit(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		disk  modelDisk

@@ -223,7 +223,7 @@ func TestTableSearch(t *testing.T) {
 	}
 }
 
-func TestNoteCodec(t *testing.T) {
+func TestRecoveryStateCodec(t *testing.T) {
 	n := recoveryState{seq: 9, start: 1, flushed: 70, recovery: recoveryPoint{
 		offset: 50, segment: 40, pos: 4321, maxTime: -1, firstTime: 12345, indexEntries: 3, timeEntries: 2,
 	}}
@@ -349,7 +349,7 @@ func TestLatency(t *testing.T) {
 
 // TestCheckpointOverwritesOlderSlot reopens the recovery-point file after each write. A checkpoint
 // must overwrite the older checkpoint slot, because the newest flush slot may not be durable.
-func TestNoteKeepsNewerCheckpoint(t *testing.T) {
+func TestCheckpointOverwritesOlderSlot(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	n, _, err := loadRecoveryFile(fs, "/")
 	if err != nil {
@@ -402,7 +402,7 @@ func TestHintIsChecked(t *testing.T) {
 
 // TestIntactIndexesAreNotRebuilt checks that lookups in an intact log rebuild no index, after a
 // close and after a kill.
-func TestSealedTablesAreBelieved(t *testing.T) {
+func TestIntactIndexesAreNotRebuilt(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, testOptions(fs))
 	for range 3 {

@@ -60,7 +60,7 @@ func TestReadPieces(t *testing.T) {
 
 // TestReadCorruptionInLatePiece checks that a read that finds corruption returns none of its
 // earlier pieces.
-func TestReadDamageInALatePiece(t *testing.T) {
+func TestReadCorruptionInLatePiece(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, Options{FS: fs, SegmentBytes: 64 << 20})
@@ -89,7 +89,7 @@ func TestReadDamageInALatePiece(t *testing.T) {
 // TestReadDuringTruncation truncates and refills the log between two pieces of a read. The read
 // must return the old or the new content, but no mixture, although each piece consists of valid
 // batches.
-func TestReadBesideATruncation(t *testing.T) {
+func TestReadDuringTruncation(t *testing.T) {
 	t.Parallel()
 	n := readPieceBytes/2 - (len(buildBatch(t, 1, 1, readPieceBytes/4, 1000)) - readPieceBytes/4)
 	if got := len(buildBatch(t, 1, 1, n, 1000)); got != readPieceBytes/2 {

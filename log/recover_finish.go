@@ -175,7 +175,7 @@ func (r *recovery) storeRecovered() error {
 
 // isClean reports whether the log was closed cleanly and recovery has changed nothing.
 func (r *recovery) isClean() bool {
-	return r.l.o.Settled && !r.changed && r.state == r.l.flushing.file.synced
+	return r.l.o.CleanShutdown && !r.changed && r.state == r.l.flushing.file.synced
 }
 
 // setMode adapts the recovery state to the journal of this run, or to the absence of one. It

@@ -41,8 +41,8 @@ func TestRecoveryRebuildsIndexBeforeGap(t *testing.T) {
 		}
 		// Recovery must keep every record of the segment files that the crash has left.
 		_, got := keyedState(t, l)
-		if len(got) < cut/2 || !slices.Equal(got, want[:len(got)]) || l.Stats().CutBytes > 0 {
-			t.Fatalf("crash at operation %d: recovered offsets %v, and cut %d bytes", nth, got, l.Stats().CutBytes)
+		if len(got) < cut/2 || !slices.Equal(got, want[:len(got)]) || l.Stats().TruncatedBytes > 0 {
+			t.Fatalf("crash at operation %d: recovered offsets %v, and cut %d bytes", nth, got, l.Stats().TruncatedBytes)
 		}
 	}
 }

@@ -19,7 +19,7 @@ const dirPerm = 0o750
 func (r *recovery) load() error {
 	fs, dir := r.l.o.FS, r.l.dir
 	r.l.swapping.stored = true // a missing compaction file represents the zero state
-	if r.untouched = r.l.o.Folder == FolderEmpty; r.untouched {
+	if r.untouched = r.l.o.DirState == DirEmpty; r.untouched {
 		return nil
 	}
 	if err := makeDir(fs, dir); err != nil {
@@ -57,7 +57,7 @@ func (r *recovery) loadState() (err error) {
 		return err
 	}
 	r.state, r.stateCorrupt = l.flushing.file.state, l.flushing.file.corrupt
-	if l.o.Settled {
+	if l.o.CleanShutdown {
 		l.flushing.file.synced = r.state
 	}
 	return nil

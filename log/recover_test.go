@@ -274,7 +274,7 @@ func mustRemove(t testing.TB, fs vfs.FS, name string) {
 }
 
 // TestRecoveryFileLost opens a log whose recovery-point file is missing or corrupt.
-func TestNoteLost(t *testing.T) {
+func TestRecoveryFileLost(t *testing.T) {
 	fs, flushed, all := oneSegment(t)
 	path := testDir + "/" + recoveryPointName
 	corruptions := []struct {
@@ -315,7 +315,7 @@ func TestNoteLost(t *testing.T) {
 }
 
 // TestRecoverySlotTorn corrupts each slot in turn. Recovery from the other slots must lose nothing.
-func TestNoteSlotsTorn(t *testing.T) {
+func TestRecoverySlotTorn(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, testOptions(fs))
 	for range 5 {
@@ -372,7 +372,7 @@ func TestFailedFsyncThenRestart(t *testing.T) {
 // TestTailTruncatedUnderUnsyncedState ends the process during Truncate, after the lowered recovery
 // state is written but not synced. The next Open truncates a torn tail because of that state. A
 // power failure must not restore the older state, which requires the tail.
-func TestCutByANoteThatIsNotDurable(t *testing.T) {
+func TestTailTruncatedUnderUnsyncedState(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	faulty := vfs.NewFaulty(disk)
 	l := mustOpen(t, testOptions(faulty))
@@ -404,7 +404,7 @@ func TestCutByANoteThatIsNotDurable(t *testing.T) {
 	}
 }
 
-func TestEpochsFileDamaged(t *testing.T) {
+func TestEpochsFileCorrupt(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, testOptions(fs))
 	for e := range LeaderEpoch(4) {
@@ -505,7 +505,7 @@ func TestBytesRead(t *testing.T) {
 
 // TestIndexCorruption corrupts each index file in random ways, while the log is closed and while it
 // is open, and looks up every offset.
-func TestIndexHarm(t *testing.T) {
+func TestIndexCorruption(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 7))
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, testOptions(fs))
@@ -558,7 +558,7 @@ func lookUpAll(t testing.TB, l *Log, want []byte) {
 // TestRecoverySyncsSegmentLength kills a process after it trimmed a segment and before the sync.
 // The next process sees no trailing bytes and moves the recovery point past the segment. A power
 // failure must not restore those bytes, because no scan would remove them.
-func TestARecoveredSegmentIsAsLongAsItsBatches(t *testing.T) {
+func TestRecoverySyncsSegmentLength(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	killed := mustOpen(t, testOptions(fs))
 	mustAppend(t, killed, 60)

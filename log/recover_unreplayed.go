@@ -128,7 +128,7 @@ func (r *recovery) removeUnreplayed() error {
 
 // InspectUnreplayed reads the journal entries that are saved in dir for the next Open. It returns
 // their number and the end offset of the last entry, or -1 if there is none.
-func InspectAside(fs vfs.FS, dir string) (entries int, end Offset, err error) {
+func InspectUnreplayed(fs vfs.FS, dir string) (entries int, end Offset, err error) {
 	end = noOffset
 	_, err = journal.ReplayKept(fs, fs.PathJoin(dir, unreplayedName), 0,
 		func(_ journal.Sequence, e journal.Entry) error {

@@ -105,7 +105,7 @@ func corruptRecoveryFile(t *testing.T, fs vfs.FS, with byte) {
 
 // TestCorruptRecoveryFileLosesNoData corrupts all four slots while acknowledged batches exist only
 // in the journal.
-func TestARottenNoteLosesNothing(t *testing.T) {
+func TestCorruptRecoveryFileLosesNoData(t *testing.T) {
 	for _, with := range []byte{0, 0xff} {
 		disk, want := killedNode(t)
 		corruptRecoveryFile(t, disk, with)
@@ -130,7 +130,7 @@ func TestARottenNoteLosesNothing(t *testing.T) {
 
 // TestUnreadableLogSavesEntries fails a read of one log during replay. Startup must continue, and
 // the log's journal entries must be available to a later Open.
-func TestAnUnreadableLogIsPutAside(t *testing.T) {
+func TestUnreadableLogSavesEntries(t *testing.T) {
 	faults := map[string]vfs.Fault{
 		"recovery point open": {Op: vfs.OpOpen, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO},
 		"recovery point":      {Op: vfs.OpRead, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO},
@@ -173,7 +173,7 @@ func TestAnUnreadableLogIsPutAside(t *testing.T) {
 
 // TestUnreplayedSurvivesAnyCrash simulates a power failure at each file operation of a startup that
 // saves journal entries, and of the Open that replays them.
-func TestSetAsideSurvivesAnyCrash(t *testing.T) {
+func TestUnreplayedSurvivesAnyCrash(t *testing.T) {
 	for _, keep := range []float64{0, 0.5, 1} {
 		for nth := 1; ; nth++ {
 			disk, want := killedNode(t)
@@ -201,7 +201,7 @@ func TestSetAsideSurvivesAnyCrash(t *testing.T) {
 }
 
 // TestCorruptUnreplayedFile checks that Open fails, names the corrupt file, and keeps it.
-func TestWhatWasPutAsideRots(t *testing.T) {
+func TestCorruptUnreplayedFile(t *testing.T) {
 	disk, _ := killedNode(t)
 	corruptRecoveryFile(t, disk, 0xff)
 	if err := startReplay(t, disk); err != nil {
@@ -238,7 +238,7 @@ func TestWhatWasPutAsideRots(t *testing.T) {
 // TestMissingStateAndSegments checks that journal entries without a recovery state or segments are
 // reported as corruption, because those files precede the first entry. The entries must be saved in
 // case an operator restores the files.
-func TestWithoutNoteAndSegments(t *testing.T) {
+func TestMissingStateAndSegments(t *testing.T) {
 	disk, _ := killedNode(t)
 	corruptRecoveryFile(t, disk, 0xff)
 	names, err := disk.List(replayDir)
@@ -266,7 +266,7 @@ func TestWithoutNoteAndSegments(t *testing.T) {
 // TestTornReferenceInUnreplayedFile saves a log's entries when the last one refers to a torn,
 // unacknowledged direct write. Another log then reuses and confirms the journal. That confirmation
 // must not apply to the saved entries: Open must drop the torn write and succeed.
-func TestATornReferencePutAside(t *testing.T) {
+func TestTornReferenceInUnreplayedFile(t *testing.T) {
 	for _, confirmed := range []bool{false, true} {
 		n := startNode(t, vfs.NewCrash(1), 2, 1)
 		n.mustAppend(0, 100)
@@ -344,7 +344,7 @@ func zeroFrom(t *testing.T, fs vfs.FS, path string, pos int64) {
 
 // TestUnreadableUnreplayedFile makes the saved entries unreadable at the next startup. Startup must
 // succeed, opening this log must fail, and the file must be kept.
-func TestWhatWasPutAsideCannotBeRead(t *testing.T) {
+func TestUnreadableUnreplayedFile(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpRead, vfs.OpStat} {
 		disk, want := killedNode(t)
 		fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO})
@@ -365,7 +365,7 @@ func TestWhatWasPutAsideCannotBeRead(t *testing.T) {
 
 // TestJournalKeptIfCopyIsUnreadable kills a startup after it saved the entries and before it
 // recycled the journal. If the copy is then unreadable, the journal must not be recycled.
-func TestACopyThatRotsIsNotTheLastOne(t *testing.T) {
+func TestJournalKeptIfCopyIsUnreadable(t *testing.T) {
 	disk, want := killedNode(t)
 	fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO})
 	j := smallJournal(t, disk, 64<<10, 4)
@@ -387,7 +387,7 @@ func TestACopyThatRotsIsNotTheLastOne(t *testing.T) {
 
 // TestNoUnreplayedFileWithoutEntries checks that no file is created for a log without journal
 // entries, and that an empty file from an older release is removed.
-func TestNothingPutAside(t *testing.T) {
+func TestNoUnreplayedFileWithoutEntries(t *testing.T) {
 	disk, want := killedNode(t)
 	if err := startReplay(t, disk); err != nil {
 		t.Fatal(err)

@@ -116,7 +116,7 @@ func verifyClean(t *testing.T, fs vfs.FS, o Options) {
 
 // TestRewriteMergesSmallSegments checks that a second pass merges the segments that the first pass
 // shrank.
-func TestRewriteMergesWhatHasShrunk(t *testing.T) {
+func TestRewriteMergesSmallSegments(t *testing.T) {
 	l, _, _, _ := swapLog(t, 1)
 	if _, err := thinOut(l, nil); err != nil {
 		t.Fatal(err)
@@ -208,7 +208,7 @@ func rewrittenSegments(t *testing.T, what string, l *Log, reported Offset) (n in
 }
 
 // TestRewriteRejectsInvalidFilterOutput checks that a faulty filter cannot corrupt the log.
-func TestRewriteRefusesWhatCannotTakeTheBatchsPlace(t *testing.T) {
+func TestRewriteRejectsInvalidFilterOutput(t *testing.T) {
 	wrong := errors.New("wrong")
 	for name, c := range map[string]struct {
 		filter BatchFilter

@@ -25,7 +25,7 @@ func addGarbage(t *testing.T, fs vfs.FS, s *segment) vfs.LogFile {
 // TestOpenSyncsSealedSegmentLength simulates a process that truncated a partial append without a
 // sync, rolled, and was killed. After the next Open, a power failure must not restore the partial
 // append.
-func TestAStartKeepsTheLengthOfASealedSegment(t *testing.T) {
+func TestOpenSyncsSealedSegmentLength(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	o := testOptions(fs)
 	o.SegmentBytes = 1000

@@ -80,7 +80,7 @@ type Stats struct {
 
 	RecoveredBatches int64 // RecoveredBatches counts batches read by Open.
 	RecoveredBytes   int64 // RecoveredBytes is the total size of those batches.
-	CutBytes         int64 // TruncatedBytes is the size of the torn tail that Open removed.
+	TruncatedBytes   int64 // TruncatedBytes is the size of the torn tail that Open removed.
 	IndexRebuilds    int64 // IndexRebuilds counts rebuilds of a segment's indexes.
 
 	Compactions int64 // Compactions counts calls of Compact and Rewrite.
@@ -100,7 +100,7 @@ func (l *Log) Stats() Stats {
 		Appends: c.appends.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ReadBytes: c.readBytes.Load(), Flushes: c.flushes.Load(), Fsyncs: c.fsyncs.Load(),
 		FlushedBytes: c.flushedBytes.Load(), RecoveredBatches: c.recoveredBatches.Load(),
-		RecoveredBytes: c.recoveredBytes.Load(), CutBytes: c.truncatedBytes.Load(),
+		RecoveredBytes: c.recoveredBytes.Load(), TruncatedBytes: c.truncatedBytes.Load(),
 		IndexRebuilds: c.indexRebuilds.Load(), FsyncLatency: c.fsyncLatency.Snapshot(),
 		Compactions:            c.compactions.Load(),
 		CompactionReadBytes:    c.compactedBytes.Load(),

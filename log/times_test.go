@@ -8,7 +8,7 @@ import (
 )
 
 // TestFromStartRetries checks that a lookup is retried only if the start offset has moved.
-func TestFromStartBeginsAgain(t *testing.T) {
+func TestFromStartRetries(t *testing.T) {
 	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 	defer mustClose(t, l)
 	ends := mustAppend(t, l, 20)

@@ -17,7 +17,7 @@ func TestADeliveryNeedsNoReservation(t *testing.T) {
 	n := startNode(t)
 	p := n.part()
 	n.append(n.batch(5, 0, rec{"now", at(-10)})) // due now, staged
-	small, err := log.NewBuffers(log.BuffersOptions{UndrainedBytesMax: 8192})
+	small, err := log.NewBuffers(log.BuffersOptions{DirtyBytesMax: 8192})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -176,7 +176,7 @@ func TestVerifyComparesTheJournalWithTheSegments(t *testing.T) {
 		v.put(path, changed)
 		found, _ := v.verify(1)
 		if got := slices.ContainsFunc(found, func(f log.Finding) bool {
-			return f.Grade == log.GradeDamage && f.File == path && strings.Contains(f.Err.Error(), "journal")
+			return f.Severity == log.SeverityCorrupt && f.File == path && strings.Contains(f.Err.Error(), "journal")
 		}); got != want {
 			t.Errorf("another batch at offset %d: found %v", b.BaseOffset(), found)
 		}
@@ -197,7 +197,7 @@ func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 	_ = n.Close() // Stop the crashed node's goroutines.
 	removeNamed(t, v.fs, dir, ".log")
 	if found, _ := v.verify(1); !slices.ContainsFunc(found, func(f log.Finding) bool {
-		return f.Grade == log.GradeDamage && strings.Contains(f.Err.Error(), "of the commit journal")
+		return f.Severity == log.SeverityCorrupt && strings.Contains(f.Err.Error(), "of the commit journal")
 	}) {
 		t.Fatalf("found %v without the segments of a topic that is there", found)
 	}
@@ -215,7 +215,7 @@ func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 		t.Fatal(err)
 	}
 	found, dirs := v.verify(1)
-	if len(found) != 1 || found[0].Grade != log.GradeRemark || found[0].File != dir {
+	if len(found) != 1 || found[0].Severity != log.SeverityInfo || found[0].File != dir {
 		t.Errorf("found %v", found)
 	}
 	if slices.ContainsFunc(dirs, func(f inspect.VerifiedDir) bool { return f.Dir == dir }) {
@@ -231,7 +231,7 @@ func TestVerifyMissesTheMetadata(t *testing.T) {
 		t.Fatal(err)
 	}
 	if found, _ := v.verify(1); !slices.ContainsFunc(found, func(f log.Finding) bool {
-		return f.Grade == log.GradeDamage && strings.HasPrefix(f.File, "/data/metadata")
+		return f.Severity == log.SeverityCorrupt && strings.HasPrefix(f.File, "/data/metadata")
 	}) {
 		t.Errorf("found %v", found)
 	}
@@ -265,7 +265,7 @@ func TestVerifyBesideChanges(t *testing.T) {
 			FS: vfs.NewFaulty(n.fs, op), DataDir: "/data",
 			OnFinding: func(f log.Finding) { found = append(found, f) },
 		})
-		corrupt := slices.ContainsFunc(found, func(f log.Finding) bool { return f.Grade == log.GradeDamage })
+		corrupt := slices.ContainsFunc(found, func(f log.Finding) bool { return f.Severity == log.SeverityCorrupt })
 		if err != nil || changes == 0 || corrupt {
 			t.Errorf("%v: %d changes, found %v, %v", op.Op, changes, found, err)
 		}
@@ -275,7 +275,7 @@ func TestVerifyBesideChanges(t *testing.T) {
 // TestVerifyDuringSlowDeletion deletes a topic at each file operation of Verify in turn, and
 // removes only some of its files.
 func TestVerifyBesideASlowDeletion(t *testing.T) {
-	for _, gone := range []string{".log", log.NoteName} {
+	for _, gone := range []string{".log", log.RecoveryPointName} {
 		for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpList, vfs.OpStat} {
 			hits := 0
 			for verifyDuringDeletion(t, gone, vfs.Fault{Op: op, Nth: hits + 1, Times: 1}) {
@@ -320,7 +320,7 @@ func verifyDuringDeletion(t *testing.T, gone string, op vfs.Fault) bool {
 	_, err = inspect.Verify(t.Context(), inspect.VerifyOptions{
 		FS: vfs.NewFaulty(fs, op), DataDir: "/data", Clock: instantClock{clock.Real()},
 		OnFinding: func(f log.Finding) {
-			if f.Grade != log.GradeRemark {
+			if f.Severity != log.SeverityInfo {
 				found = append(found, f)
 			}
 		},
@@ -422,7 +422,7 @@ func TestVerifyNamesEveryDamagedFile(t *testing.T) {
 			v.put(path, changed)
 			found, _ := v.verify(1)
 			if !slices.ContainsFunc(found, func(f log.Finding) bool {
-				return f.File == path && f.Grade != log.GradeRemark
+				return f.File == path && f.Severity != log.SeverityInfo
 			}) {
 				t.Errorf("bit flip in byte %d of %s: found %v", i, path, found)
 			}
@@ -445,7 +445,7 @@ func kindOfFile(name string) string {
 	if log.IsSegmentName(name) {
 		return ".log"
 	}
-	if slices.Contains([]string{log.NoteName, log.EpochsName, datadir.ProducerSnapshot}, name) {
+	if slices.Contains([]string{log.RecoveryPointName, log.EpochsName, datadir.ProducerSnapshot}, name) {
 		return name
 	}
 	return ""

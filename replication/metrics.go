@@ -208,7 +208,7 @@ func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition, countsPendi
 // addLog adds the counters of a partition log or a staging log.
 func (s *Metrics) addLog(stats log.Stats) {
 	s.Counts.add(Counts{
-		IndexRebuilds: stats.IndexRebuilds, CutBytes: stats.CutBytes,
+		IndexRebuilds: stats.IndexRebuilds, CutBytes: stats.TruncatedBytes,
 		Compaction: CompactionMetrics{
 			Passes: stats.Compactions, ReadBytes: stats.CompactionReadBytes,
 			WrittenBytes:   stats.CompactionWrittenBytes,

@@ -129,7 +129,7 @@ func runStagedTxnHistories(t *testing.T, isReplicated bool) {
 		h.must(h.Manager.Close())
 		_, err := inspect.VerifyPartition(dir, inspect.PartitionVerifyOptions{
 			FS: h.fs, OnFinding: func(f log.Finding) {
-				if f.Grade != log.GradeRemark {
+				if f.Severity != log.SeverityInfo {
 					t.Fatalf("%s: found %v", h.name, f)
 				}
 			},

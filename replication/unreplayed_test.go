@@ -68,7 +68,7 @@ func TestAnUnreadableNoteTakesOnePartitionOffline(t *testing.T) {
 	}
 	findings, _ := (&verifyFixture{t: t, fs: n.fs}).verify(1)
 	for _, f := range findings {
-		if f.Grade == log.GradeDamage {
+		if f.Severity == log.SeverityCorrupt {
 			t.Errorf("verify found corruption: %v", f)
 		}
 	}

@@ -42,7 +42,7 @@ type node struct {
 	journal      *journal.Journal // nil, unless journaled
 	buffers      *log.Buffers     // nil if plain
 	logs         [logCount]*log.Log
-	participants [logCount]*log.Member
+	participants [logCount]*log.CommitParticipant
 	committer    *log.Committer
 }
 
@@ -82,7 +82,7 @@ func (n *node) open(fs vfs.FS, o nodeOptions) (err error) {
 		}
 	}
 	if o.writePath != plain {
-		n.buffers, err = log.NewBuffers(log.BuffersOptions{UndrainedBytesMax: dirtyBytes, RecentBytesMax: 8 << 10})
+		n.buffers, err = log.NewBuffers(log.BuffersOptions{DirtyBytesMax: dirtyBytes, RecentBytesMax: 8 << 10})
 		if err != nil {
 			return err
 		}

@@ -71,7 +71,7 @@ func (n *node) open() error {
 			return err
 		}
 	}
-	buffers, err := log.NewBuffers(log.BuffersOptions{UndrainedBytesMax: 256 << 10, RecentBytesMax: 64 << 10})
+	buffers, err := log.NewBuffers(log.BuffersOptions{DirtyBytesMax: 256 << 10, RecentBytesMax: 64 << 10})
 	if err := errors.Join(err, j.Recovered()); err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ type replica struct {
 	n       *node
 	id      PartitionID
 	logs    [2]*log.Log
-	members [2]*log.Member
+	members [2]*log.CommitParticipant
 
 	committed    Ends
 	snapshotEnds Ends
@@ -230,8 +230,8 @@ func (r *replica) Cut(to Ends) error {
 }
 
 func (r *replica) Enlist() {
-	r.members[0].Enlist()
-	r.members[1].Enlist()
+	r.members[0].AddToCommit()
+	r.members[1].AddToCommit()
 }
 
 func (r *replica) Commit(at Position) error {

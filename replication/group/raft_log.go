@@ -20,7 +20,7 @@ const reserveName = "reserve"
 // append-only: a truncation of marks is itself a record, and read replays all records at startup.
 type raftLog struct {
 	*log.Log
-	participant *log.Member
+	participant *log.CommitParticipant
 
 	fs           vfs.FS
 	reservePath  string

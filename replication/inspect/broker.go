@@ -23,7 +23,7 @@ func (v *dirVerification) planBroker(expected *layout, present []string) ([]veri
 	fsys := v.o.FS
 	path := fsys.PathJoin(v.o.DataDir, datadir.Broker)
 	if _, err := datadir.ReadIdentity(fsys, path); err != nil {
-		v.report(log.Finding{Grade: log.GradeDamage, File: path, Err: err})
+		v.report(log.Finding{Severity: log.SeverityCorrupt, File: path, Err: err})
 	}
 	dir := fsys.PathJoin(v.o.DataDir, datadir.Groups)
 	names, err := fsys.List(dir)
@@ -38,14 +38,14 @@ func (v *dirVerification) planBroker(expected *layout, present []string) ([]veri
 		if _, ok := slices.BinarySearch(present, subdir); !ok {
 			absent[group.PartitionID(p.meta.Number)] = path
 		} else if !slices.Contains(names, expected.groups[p.meta.Group]) {
-			_, err := fsys.Stat(fsys.PathJoin(path, log.NoteName))
+			_, err := fsys.Stat(fsys.PathJoin(path, log.RecoveryPointName))
 			lost[p.meta.Group] = lost[p.meta.Group] || err == nil
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
 		if lost[id] {
 			v.report(log.Finding{
-				Grade: log.GradeDamage, File: fsys.PathJoin(dir, expected.groups[id]),
+				Severity: log.SeverityCorrupt, File: fsys.PathJoin(dir, expected.groups[id]),
 				Err: fmt.Errorf("the directory of replica group %d is missing, but its partitions have logs",
 					id),
 			})
@@ -78,7 +78,9 @@ func (o *raftLogVerification) read(
 		FS: fsys, OnFinding: onFinding, OnBytes: o.v.read, Await: func() { o.v.awaitServer(ctx) },
 		OnBatch: func(b log.BatchAt) error {
 			if w, err := group.InspectRecord(b.Batch); err != nil {
-				onFinding(log.Finding{Grade: log.GradeDamage, File: b.File, Position: b.Position, Err: err})
+				onFinding(log.Finding{
+					Severity: log.SeverityCorrupt, File: b.File, Position: b.Position, Err: err,
+				})
 			} else {
 				o.record(w)
 			}
@@ -88,7 +90,7 @@ func (o *raftLogVerification) read(
 	for _, subdir := range slices.Sorted(maps.Keys(o.referenced)) {
 		if _, err := fsys.Stat(subdir); errors.Is(err, fs.ErrNotExist) && !IsDeleted(fsys, subdir) {
 			onFinding(log.Finding{
-				Grade: log.GradeDamage, File: subdir,
+				Severity: log.SeverityCorrupt, File: subdir,
 				Err: fmt.Errorf("the directory of a partition is missing, but %s refers to records in it", dir),
 			})
 		}

@@ -130,7 +130,7 @@ func (v *dirVerification) run(ctx context.Context, job verifyJob) error {
 	}
 	if err != nil {
 		// Report the error and continue with the other directories.
-		findings.add(log.Finding{Grade: log.GradeDamage, File: job.dir, Err: err})
+		findings.add(log.Finding{Severity: log.SeverityCorrupt, File: job.dir, Err: err})
 	}
 	if findings.report(); findings.isDeleted {
 		return nil
@@ -170,7 +170,7 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 		if job.name == "" {
 			job.name = name
 			v.report(log.Finding{
-				Grade: log.GradeRemark, File: job.dir, Err: errors.New("the directory belongs to no topic"),
+				Severity: log.SeverityInfo, File: job.dir, Err: errors.New("the directory belongs to no topic"),
 			})
 		}
 		jobs = append(jobs, job)
@@ -194,7 +194,7 @@ func (v *dirVerification) topics(meta string) (names []string, expected layout, 
 	// topic there.
 	expected, err = expectedLayout(v.o.FS, v.o.DataDir)
 	if err != nil {
-		v.report(log.Finding{Grade: log.GradeDamage, File: meta, Err: err})
+		v.report(log.Finding{Severity: log.SeverityCorrupt, File: meta, Err: err})
 	}
 	dir := v.o.FS.PathJoin(v.o.DataDir, datadir.Topics)
 	names, err = v.o.FS.List(dir)
@@ -205,7 +205,7 @@ func (v *dirVerification) topics(meta string) (names []string, expected layout, 
 	names = slices.DeleteFunc(names, func(name string) bool {
 		if expected.isDeleted(name) {
 			v.report(log.Finding{
-				Grade: log.GradeRemark, File: v.o.FS.PathJoin(dir, name),
+				Severity: log.SeverityInfo, File: v.o.FS.PathJoin(dir, name),
 				Err: errors.New("its topic was deleted; it is being removed, or will be at the next start"),
 			})
 		}
@@ -218,7 +218,7 @@ func (v *dirVerification) topics(meta string) (names []string, expected layout, 
 		path := v.o.FS.PathJoin(dir, subdir)
 		if !slices.Contains(names, subdir) && !IsDeleted(v.o.FS, path) {
 			v.report(log.Finding{
-				Grade: log.GradeDamage, File: path,
+				Severity: log.SeverityCorrupt, File: path,
 				Err: fmt.Errorf("the directory of partition %s is missing", expected.partitions[subdir].name),
 			})
 		}
@@ -253,12 +253,12 @@ func (v *dirVerification) metadata(
 	snapshot := v.o.FS.PathJoin(dir, metadata.SnapshotName)
 	_, _, err := metadata.InspectSnapshot(v.o.FS, snapshot)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		onFinding(log.Finding{Grade: log.GradeDamage, File: snapshot, Err: err})
+		onFinding(log.Finding{Severity: log.SeverityCorrupt, File: snapshot, Err: err})
 	}
 	applied := v.o.FS.PathJoin(dir, metadata.AppliedName)
 	if _, err := metadata.InspectApplied(v.o.FS, applied); err != nil &&
 		!errors.Is(err, fs.ErrNotExist) {
-		onFinding(log.Finding{Grade: log.GradeDamage, File: applied, Err: err})
+		onFinding(log.Finding{Severity: log.SeverityCorrupt, File: applied, Err: err})
 	}
 	sum, err := log.Verify(v.o.FS.PathJoin(dir, metadata.LogName), log.VerifyOptions{
 		FS: v.o.FS, OnFinding: onFinding, OnBytes: v.read,
@@ -266,7 +266,7 @@ func (v *dirVerification) metadata(
 			err := metadata.InspectCommands(b.Batch, func(log.Offset, []byte) error { return nil })
 			if err != nil {
 				onFinding(log.Finding{
-					Grade: log.GradeDamage, File: b.File, Position: b.Position, Err: err,
+					Severity: log.SeverityCorrupt, File: b.File, Position: b.Position, Err: err,
 				})
 			}
 			return ctx.Err()
@@ -302,7 +302,7 @@ func (v *dirVerification) index(
 	_ context.Context, dir string, onFinding func(log.Finding),
 ) ([]log.VerifySummary, error) {
 	return nil, index.Inspect(v.o.FS, dir, func(file string, err error) {
-		onFinding(log.Finding{Grade: log.GradeDerived, File: file, Err: err})
+		onFinding(log.Finding{Severity: log.SeverityDerived, File: file, Err: err})
 	})
 }
 
@@ -324,7 +324,7 @@ func (v *dirVerification) journal(
 			return nil, err
 		case attempt == journalReadsMax:
 			onFinding(log.Finding{
-				Grade: log.GradeDamage, File: corrupt.File, Position: corrupt.Position, Err: corrupt.Err,
+				Severity: log.SeverityCorrupt, File: corrupt.File, Position: corrupt.Position, Err: corrupt.Err,
 			})
 			return nil, nil
 		}

@@ -76,7 +76,7 @@ func (ff *dirFindings) report() {
 		if ff.isDeleted {
 			break
 		}
-		if f.Grade != log.GradeRemark {
+		if f.Severity != log.SeverityInfo {
 			ff.problems++
 		}
 		ff.v.report(f)

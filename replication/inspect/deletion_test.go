@@ -19,7 +19,7 @@ func TestVerifyReportsEveryFinding(t *testing.T) {
 			_ context.Context, _ string, onFinding func(log.Finding),
 		) ([]log.VerifySummary, error) {
 			for i := range n {
-				onFinding(log.Finding{Grade: log.GradeDamage, Position: int64(i), Err: vfs.ErrIO})
+				onFinding(log.Finding{Severity: log.SeverityCorrupt, Position: int64(i), Err: vfs.ErrIO})
 				most = max(most, i+1-reported)
 			}
 			return nil, nil

@@ -66,7 +66,7 @@ func (j *journalInspection) checkRefs(ctx context.Context, onFinding func(log.Fi
 			ref.entry.First,
 			ref.entry.End-1, ref.entry.Length)
 		onFinding(log.Finding{
-			Grade: log.GradeDamage, File: path, Position: ref.entry.Position,
+			Severity: log.SeverityCorrupt, File: path, Position: ref.entry.Position,
 			Err: errors.Join(what, err),
 		})
 	}
@@ -82,7 +82,7 @@ func (j *journalInspection) logDir(name string) string {
 // isNeeded reports whether recovery depends on a reference: the log exists, and its recovery-point
 // file does not cover the bytes.
 func (j *journalInspection) isNeeded(dir string, ref journalRef) bool {
-	slots, err := log.InspectNote(j.v.o.FS, j.v.o.FS.PathJoin(dir, log.NoteName))
+	slots, err := log.InspectRecoveryPoint(j.v.o.FS, j.v.o.FS.PathJoin(dir, log.RecoveryPointName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false // The topic was deleted, or the missing file is reported elsewhere.
 	}

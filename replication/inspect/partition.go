@@ -49,7 +49,7 @@ func VerifyPartition(dir string, o PartitionVerifyOptions) (sums []log.VerifySum
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case v.snapshot.StagingEnd > 0:
-		v.report(log.GradeDamage, subdir, 0, fmt.Errorf("the directory is missing, but the producer "+
+		v.report(log.SeverityCorrupt, subdir, 0, fmt.Errorf("the directory is missing, but the producer "+
 			"snapshot is at staging offset %d", v.snapshot.StagingEnd))
 	}
 	for kind, subdir := range dirs {
@@ -89,9 +89,9 @@ type knownBatch struct {
 	end         batch.Offset
 }
 
-func (v *partitionVerification) report(g log.Grade, file string, pos int64, err error) {
+func (v *partitionVerification) report(g log.Severity, file string, pos int64, err error) {
 	if v.o.OnFinding != nil {
-		v.o.OnFinding(log.Finding{Grade: g, File: file, Position: pos, Err: err})
+		v.o.OnFinding(log.Finding{Severity: g, File: file, Position: pos, Err: err})
 	}
 }
 
@@ -105,7 +105,7 @@ func (v *partitionVerification) readProducers() {
 	case errors.Is(err, fs.ErrNotExist): // A partition that never had a checkpoint.
 		return
 	case err != nil:
-		v.report(log.GradeDerived, v.producersPath(), 0, err)
+		v.report(log.SeverityDerived, v.producersPath(), 0, err)
 		return
 	}
 	v.snapshot = s
@@ -124,7 +124,7 @@ func (v *partitionVerification) readProducers() {
 func (v *partitionVerification) batch(kind progress.LogKind, b log.BatchAt) error {
 	v.checkProducer(kind, b)
 	if err := v.checkContent(kind, b); err != nil {
-		v.report(log.GradeDamage, b.File, b.Position, err)
+		v.report(log.SeverityCorrupt, b.File, b.Position, err)
 	}
 	if v.o.OnBatch == nil {
 		return nil
@@ -147,7 +147,7 @@ func (v *partitionVerification) checkProducer(kind progress.LogKind, b log.Batch
 	want := known
 	want.epoch = found.epoch
 	if found != want || b.Batch.ProducerEpoch() > known.epoch {
-		v.report(log.GradeDerived, v.producersPath(), 0, fmt.Errorf("it says that offset %d is from"+
+		v.report(log.SeverityDerived, v.producersPath(), 0, fmt.Errorf("it says that offset %d is from"+
 			" producer %d, sequences %d to %d; %s has producer %d, sequences %d to %d at byte %d",
 			b.Batch.BaseOffset(), known.id, known.first, known.last, b.File, found.id, found.first,
 			found.last, b.Position))
@@ -199,8 +199,9 @@ func (v *partitionVerification) checkSnapshotEnd(kind progress.LogKind, sum log.
 		need = v.snapshot.StagingEnd
 	}
 	if need > sum.End && need > v.currentEnd(sum.Dir) {
-		v.report(log.GradeDamage, v.producersPath(), 0, fmt.Errorf("%w: it refers to offset %d of %s, "+
-			"which ends at %d", datadir.ErrInconsistent, need, sum.Dir, sum.End))
+		v.report(log.SeverityCorrupt, v.producersPath(), 0,
+			fmt.Errorf("%w: it refers to offset %d of %s, "+
+				"which ends at %d", datadir.ErrInconsistent, need, sum.Dir, sum.End))
 	}
 }
 
@@ -212,7 +213,7 @@ func (v *partitionVerification) checkTxnIndex() {
 	path := v.o.FS.PathJoin(v.dir, txnindex.Name)
 	none := func(txnindex.Txn) error { return nil }
 	if err := txnindex.Inspect(v.o.FS, path, v.snapshot.AbortedEnd, none); err != nil {
-		v.report(log.GradeDerived, path, 0, err)
+		v.report(log.SeverityDerived, path, 0, err)
 	}
 }
 
@@ -232,8 +233,9 @@ func (v *partitionVerification) checkDelivered(sums []log.VerifySummary) {
 		if isBroker(fsys, fsys.PathDir(fsys.PathDir(v.dir))) && v.deliveredIn >= v.currentEnd(v.dir) {
 			return
 		}
-		v.report(log.GradeDamage, v.deliveredAt.File, v.deliveredAt.Position, fmt.Errorf("%w: position"+
-			" %s was delivered, the staging log does not have it", datadir.ErrInconsistent, v.delivered))
+		v.report(log.SeverityCorrupt, v.deliveredAt.File, v.deliveredAt.Position,
+			fmt.Errorf("%w: position"+
+				" %s was delivered, the staging log does not have it", datadir.ErrInconsistent, v.delivered))
 	}
 }
 
@@ -261,12 +263,12 @@ func (v *partitionVerification) currentEnd(subdir string) batch.Offset {
 		// The end is unknown. Corruption of the journal is reported separately.
 		return math.MaxInt64
 	}
-	if _, unreplayed, err := log.InspectAside(fsys, subdir); err != nil {
+	if _, unreplayed, err := log.InspectUnreplayed(fsys, subdir); err != nil {
 		return math.MaxInt64
 	} else {
 		end = max(end, unreplayed)
 	}
-	slots, err := log.InspectNote(fsys, fsys.PathJoin(subdir, log.NoteName))
+	slots, err := log.InspectRecoveryPoint(fsys, fsys.PathJoin(subdir, log.RecoveryPointName))
 	if err != nil {
 		return end
 	}

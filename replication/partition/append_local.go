@@ -139,7 +139,7 @@ func (s sink) append(
 		// Reserving memory here could deadlock: producers blocked at the gate may hold all reservations
 		// while they wait for this delivery. Waiting for write-back is safe, because write-back does not
 		// depend on producers.
-		if err := p.node.Buffers.AwaitDrain(); err != nil {
+		if err := p.node.Buffers.AwaitWriteBack(); err != nil {
 			return 0, p.appendError(err)
 		}
 	}

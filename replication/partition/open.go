@@ -154,12 +154,12 @@ func (p *Partition) openLog(
 	if kind == progress.Staging {
 		dir, name = p.node.FS.PathJoin(p.dir, datadir.Staging), name+"/"+datadir.Staging
 	}
-	dirState := log.FolderUnknown // A crash may have interrupted the creation of a staging directory.
+	dirState := log.DirUnknown // A crash may have interrupted the creation of a staging directory.
 	switch {
 	case spec.Empty:
-		dirState = log.FolderEmpty
+		dirState = log.DirEmpty
 	case kind == progress.PartitionLog:
-		dirState = log.FolderKept
+		dirState = log.DirDurable
 	}
 	cfg := p.config.Load()
 	first := batch.Offset(math.MaxInt64) // the first offset that log.Open has replayed
@@ -167,7 +167,8 @@ func (p *Partition) openLog(
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers,
-		Name: name, Folder: dirState, Settled: spec.CleanShutdown, EpochsWithBatches: p.isReplica(),
+		Name: name, DirState: dirState, CleanShutdown: spec.CleanShutdown,
+		EpochsWithBatches: p.isReplica(),
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())
 			spec.reportRead(0, len(b))

@@ -54,9 +54,9 @@ type Partition struct {
 	// includes waiting for their commit.
 	propagating lockorder.Mutex[lockorder.PartitionPropagating]
 
-	log         *log.Log      // the partition log
-	ids         *dedup.Memory // the message IDs of both logs
-	participant *log.Member   // the partition log's handle in the group commit
+	log         *log.Log               // the partition log
+	ids         *dedup.Memory          // the message IDs of both logs
+	participant *log.CommitParticipant // the partition log's handle in the group commit
 	// aborted indexes the aborted transactions, which read_committed consumers skip.
 	aborted atomic.Pointer[txnindex.Index]
 
@@ -125,7 +125,7 @@ type Partition struct {
 // staging log and its schedule.
 type stagingState struct {
 	log          *log.Log
-	participant  *log.Member
+	participant  *log.CommitParticipant
 	schedule     *timer.Schedule
 	commandSlots chan struct{} // a semaphore of size commandsMax
 	started      sync.Once
@@ -258,7 +258,7 @@ func (p *Partition) logs() (logs [2]*log.Log) {
 	return logs
 }
 
-func (p *Partition) participantOf(kind progress.LogKind) *log.Member {
+func (p *Partition) participantOf(kind progress.LogKind) *log.CommitParticipant {
 	if kind == progress.Staging {
 		return p.staging.Load().participant
 	}

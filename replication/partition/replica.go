@@ -32,7 +32,7 @@ func (p replica) Append(kind progress.LogKind, batches []byte, gapsBelow batch.O
 		return err
 	}
 	if !p.node.Manual {
-		if err := p.node.Buffers.AwaitDrain(); err != nil {
+		if err := p.node.Buffers.AwaitWriteBack(); err != nil {
 			return err
 		}
 	}
@@ -80,7 +80,7 @@ func (p replica) Cut(to group.Ends) error {
 func (p replica) Enlist() {
 	for kind, l := range p.logs() {
 		if l != nil && l.FlushedEnd() < l.End() {
-			p.participantOf(progress.LogKind(kind)).Enlist()
+			p.participantOf(progress.LogKind(kind)).AddToCommit()
 		}
 	}
 }

@@ -41,7 +41,7 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 		OnTotal: bar.Total, OnBytes: bar.Read,
 		OnFinding: func(f log.Finding) {
 			c, ok := fileCondition(f)
-			if notBroker == nil && f.Grade == log.GradeDamage {
+			if notBroker == nil && f.Severity == log.SeverityCorrupt {
 				c.Do = "see \"A lost or damaged disk\" in the manual; if other brokers have replicas, this " +
 					"broker is rebuilt from them"
 			}
@@ -76,12 +76,12 @@ func fileCondition(f log.Finding) (c condition.Condition, ok bool) {
 		Do: "leave the file as it is, and see \"A partition that is offline\" in the manual; its " +
 			"partition is offline, the others are served",
 	}
-	switch f.Grade {
-	case log.GradeDamage:
-	case log.GradeDerived:
+	switch f.Severity {
+	case log.SeverityCorrupt:
+	case log.SeverityDerived:
 		c.Name, c.Level = "derived_file", condition.Near
 		c.Do = "nothing: the server rebuilds this file from other files at startup"
-	case log.GradeRemark:
+	case log.SeverityInfo:
 		return c, false
 	}
 	return c, true

@@ -136,7 +136,7 @@ func (d *dumper) finding(found log.Finding) error {
 		return nil
 	}
 	d.shown[at] = true
-	if found.Grade != log.GradeRemark {
+	if found.Severity != log.SeverityInfo {
 		d.corruptions++
 	}
 	return d.out.finding(found)
@@ -244,13 +244,13 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 		return (*dumper).segment
 	case log.IsIndexName(name):
 		return (*dumper).index
-	case name == log.NoteName:
+	case name == log.RecoveryPointName:
 		return (*dumper).recoveryPoint
 	case name == log.EpochsName:
 		return (*dumper).epochs
 	case name == log.CompactionName:
 		return (*dumper).compaction
-	case name == log.AsideName:
+	case name == log.UnreplayedName:
 		return (*dumper).unreplayed
 	case name == datadir.ProducerSnapshot:
 		return (*dumper).producers
@@ -284,7 +284,7 @@ func (d *dumper) reportCorrupt(path string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	return d.finding(log.Finding{Grade: log.GradeDamage, File: path, Err: err})
+	return d.finding(log.Finding{Severity: log.SeverityCorrupt, File: path, Err: err})
 }
 
 func (d *dumper) index(path string) error {
@@ -298,7 +298,7 @@ func (d *dumper) index(path string) error {
 		}
 		if e.Err != nil {
 			return d.finding(log.Finding{
-				Grade: log.GradeDerived, File: path, Position: e.Position, Err: e.Err,
+				Severity: log.SeverityDerived, File: path, Position: e.Position, Err: e.Err,
 			})
 		}
 		return d.out.line(dumpLine{kind: "entry", depth: 1, fields: []dumpField{
@@ -308,7 +308,7 @@ func (d *dumper) index(path string) error {
 }
 
 func (d *dumper) recoveryPoint(path string) error {
-	slots, err := log.InspectNote(d.fs, path)
+	slots, err := log.InspectRecoveryPoint(d.fs, path)
 	if err != nil {
 		return d.reportCorrupt(path, err)
 	}
@@ -325,7 +325,7 @@ func (d *dumper) recoveryPoint(path string) error {
 				kv("segment", s.RecoverySegment), kv("position", s.RecoveryPosition),
 				kv("max_time", output.Timestamp(s.MaxTime)), kv("first_time", output.Timestamp(s.FirstTime)),
 				kv("index_entries", s.IndexEntries), kv("time_entries", s.TimeEntries),
-				kv("vouched", s.Vouched), kv("journal_from", s.JournalFrom))
+				kv("vouched", s.StrictEnd), kv("journal_from", s.JournalFrom))
 		}
 		if err := d.out.line(line); err != nil {
 			return err
@@ -334,7 +334,7 @@ func (d *dumper) recoveryPoint(path string) error {
 			continue
 		}
 		err := d.finding(log.Finding{
-			Grade: log.GradeDerived, File: path, Position: s.Position, Err: s.Err,
+			Severity: log.SeverityDerived, File: path, Position: s.Position, Err: s.Err,
 		})
 		if err != nil {
 			return err

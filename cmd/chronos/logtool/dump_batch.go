@@ -39,10 +39,10 @@ func (d *dumper) segment(path string) error {
 			}
 			return d.batch(b, commands)
 		},
-		OnDamage: func(s log.SegmentDamage) error {
-			found := s.Finding(log.GradeDamage)
+		OnCorruption: func(s log.SegmentCorruption) error {
+			found := s.Finding(log.SeverityCorrupt)
 			if hasFlushed && s.Offset >= flushed {
-				found = s.Finding(log.GradeRemark)
+				found = s.Finding(log.SeverityInfo)
 			}
 			return d.finding(found)
 		},
@@ -61,7 +61,7 @@ func (d *dumper) segment(path string) error {
 // flushedEnd returns the flushed end offset from the recovery-point file in dir. The dump treats
 // invalid data beyond that offset as an unacknowledged tail, not as corruption.
 func (d *dumper) flushedEnd(dir string) (end batch.Offset, known bool) {
-	slots, err := log.InspectNote(d.fs, d.fs.PathJoin(dir, log.NoteName))
+	slots, err := log.InspectRecoveryPoint(d.fs, d.fs.PathJoin(dir, log.RecoveryPointName))
 	if err != nil {
 		return 0, false
 	}
@@ -122,7 +122,7 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	}
 	if err != nil && !errors.Is(err, errDumpWrite) {
 		return d.finding(log.Finding{
-			Grade: log.GradeDamage, File: b.File, Position: b.Position, Err: err,
+			Severity: log.SeverityCorrupt, File: b.File, Position: b.Position, Err: err,
 		})
 	}
 	return err

@@ -34,7 +34,7 @@ func (d *dumper) handleJournalError(err error) error {
 	var corrupt *journal.CorruptError
 	if errors.As(err, &corrupt) {
 		return d.finding(log.Finding{
-			Grade: log.GradeDamage, File: corrupt.File, Position: corrupt.Position, Err: corrupt.Err,
+			Severity: log.SeverityCorrupt, File: corrupt.File, Position: corrupt.Position, Err: corrupt.Err,
 		})
 	}
 	if errors.Is(err, errDumpLimit) {
@@ -111,7 +111,7 @@ func (d *dumper) journalBatches(at log.BatchAt, e journal.Entry) error {
 		}
 		if err != nil {
 			return d.finding(log.Finding{
-				Grade: log.GradeDamage, File: at.File, Position: at.Position, Err: err,
+				Severity: log.SeverityCorrupt, File: at.File, Position: at.Position, Err: err,
 			})
 		}
 		at.Batch = b

@@ -59,7 +59,7 @@ var errDumpWrite = errors.New("cannot write the output")
 
 // finding prints a finding, with its severity as the line kind.
 func (w *dumpWriter) finding(found log.Finding) error {
-	return w.line(dumpLine{kind: found.Grade.String(), fields: []dumpField{
+	return w.line(dumpLine{kind: found.Severity.String(), fields: []dumpField{
 		kv("file", found.File), kv("byte", found.Position), kv("what", found.Err.Error()),
 	}})
 }

@@ -76,7 +76,7 @@ func (d *dumper) producer(p producers.SnapshotProducer) error {
 func (d *dumper) compaction(path string) error {
 	state, err := log.InspectCompaction(d.fs, path)
 	if errors.Is(err, log.ErrCorrupt) {
-		return d.finding(log.Finding{Grade: log.GradeDerived, File: path, Err: err})
+		return d.finding(log.Finding{Severity: log.SeverityDerived, File: path, Err: err})
 	}
 	if err != nil {
 		return d.reportCorrupt(path, err)
@@ -102,7 +102,7 @@ func (d *dumper) txnIndex(path string) error {
 		}})
 	})
 	if errors.Is(err, txnindex.ErrDamaged) {
-		return d.finding(log.Finding{Grade: log.GradeDerived, File: path, Err: err})
+		return d.finding(log.Finding{Severity: log.SeverityDerived, File: path, Err: err})
 	}
 	return err
 }
@@ -159,12 +159,13 @@ func (d *dumper) verifyDir(dir string, report func(log.Finding)) error {
 			FS: d.fs, OnFinding: report,
 		})
 		return err
-	case d.exists(dir, log.NoteName):
+	case d.exists(dir, log.RecoveryPointName):
 		_, err := log.Verify(dir, log.VerifyOptions{FS: d.fs, OnFinding: report})
 		return err
 	case d.exists(dir, metadata.LogName):
 		return d.verifyDir(d.fs.PathJoin(dir, metadata.LogName), report)
 	default:
-		return fmt.Errorf("%s has no %s: there is nothing to check its files against", dir, log.NoteName)
+		return fmt.Errorf("%s has no %s: there is nothing to check its files against", dir,
+			log.RecoveryPointName)
 	}
 }

@@ -77,12 +77,12 @@ type verifier struct {
 	out *dumpWriter
 	Progress
 
-	found  map[log.Grade]int
+	found  map[log.Severity]int
 	failed error // the first error from writing the output
 }
 
 func (v *verifier) run(ctx context.Context, o inspect.VerifyOptions) error {
-	v.found = map[log.Grade]int{}
+	v.found = map[log.Severity]int{}
 	o.OnTotal, o.OnBytes, o.OnFinding, o.OnDir = v.Total, v.Read, v.finding, v.directory
 	began := clock.Real().Now()
 	dirs, err := inspect.Verify(ctx, o)
@@ -99,7 +99,7 @@ func (v *verifier) run(ctx context.Context, o inspect.VerifyOptions) error {
 	if err := v.summary(dirs, clock.Real().Now().Sub(began)); err != nil {
 		return err
 	}
-	return corruptionError(v.found[log.GradeDamage] + v.found[log.GradeDerived])
+	return corruptionError(v.found[log.SeverityCorrupt] + v.found[log.SeverityDerived])
 }
 
 // Progress is a progress bar for the bytes that a verification has read.
@@ -134,7 +134,7 @@ func (p *Progress) Clear() {
 }
 
 func (v *verifier) finding(found log.Finding) {
-	v.found[found.Grade]++
+	v.found[found.Severity]++
 	v.Clear()
 	if err := v.out.finding(found); v.failed == nil {
 		v.failed = err
@@ -178,7 +178,7 @@ func (v *verifier) summary(dirs []inspect.VerifiedDir, took time.Duration) error
 	return v.out.line(dumpLine{kind: "summary", fields: []dumpField{
 		kv("folders", len(dirs)), kv("logs", logs), kv("segments", segments),
 		kv("batches", batches), kv("records", records), kv("bytes", bytes),
-		kv("damage", v.found[log.GradeDamage]), kv("derived", v.found[log.GradeDerived]),
-		kv("remarks", v.found[log.GradeRemark]), kv("seconds", math.Round(10*took.Seconds())/10),
+		kv("damage", v.found[log.SeverityCorrupt]), kv("derived", v.found[log.SeverityDerived]),
+		kv("remarks", v.found[log.SeverityInfo]), kv("seconds", math.Round(10*took.Seconds())/10),
 	}})
 }

@@ -161,13 +161,13 @@ var chronosFamilies = []family{
 		"chronos_drains_total",
 		"Write-backs, which write data that is durable in the commit journal to its log segment.",
 		prometheus.CounterValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Drains) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.WriteBacks) }),
 	},
 	{
 		"chronos_drained_bytes_total",
 		"Bytes written back to log segments after becoming durable in the commit journal.",
 		prometheus.CounterValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.DrainedBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.WrittenBackBytes) }),
 	},
 	{
 		"chronos_buffer_bytes", "Memory of the log write buffers. Dirty bytes are durable in the " +
@@ -175,7 +175,7 @@ var chronosFamilies = []family{
 		prometheus.GaugeValue, "state",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
-				"dirty":    float64(s.Replicas.Buffers.UndrainedBytes),
+				"dirty":    float64(s.Replicas.Buffers.DirtyBytes),
 				"recent":   float64(s.Replicas.Buffers.RecentBytes),
 				"reserved": float64(s.Replicas.Buffers.ReservedBytes),
 			}
