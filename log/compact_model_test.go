@@ -241,7 +241,7 @@ func (m *compactModel) append() {
 		m.seqs[o.ProducerID] = o.BaseSequence.Add(int32(n))
 	}
 	if m.rng.IntN(8) == 0 {
-		o.Attributes |= batch.AttrMark
+		o.Attributes |= batch.AttrDelivery
 	}
 	b := batch.NewBuilder(o)
 	first := m.end()

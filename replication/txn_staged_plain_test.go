@@ -42,7 +42,7 @@ func (h *stagedTxnHistory) checkPlain(seen map[string]bool) {
 			r := h.records[value]
 			switch {
 			case r.dueMs != 0:
-			case b.IsMarked():
+			case b.IsDelivery():
 				h.t.Fatalf("%s: the plain record %.9s came as a delivery", h.name, value)
 			case r.number < latest[r.producer]:
 				h.t.Fatalf("%s: the plain record %.9s came behind number %d", h.name, value, latest[r.producer])

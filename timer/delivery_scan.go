@@ -32,7 +32,7 @@ func eachDeliveryBatch(partitionLog *log.Log, from, to Offset, fn func(b batch.B
 		if base < from || end > to {
 			return nil
 		}
-		if !h.IsMarked() {
+		if !h.IsDelivery() {
 			return read()
 		}
 		if runBytes+batch.HeaderBytes+bodyLen > deliveryReadBytesMax || runTo != base {

@@ -70,7 +70,7 @@ func (s *Schedule) findLeaderSpans(since UnixMs) error {
 		return err
 	}
 	err = partitionLog.Headers(from, end, func(h batch.Batch, _ int) error {
-		if !h.IsMarked() || h.BaseTimestamp() < since {
+		if !h.IsDelivery() || h.BaseTimestamp() < since {
 			return nil
 		}
 		at, n := h.BaseTimestamp(), len(found.list)

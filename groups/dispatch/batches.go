@@ -119,7 +119,7 @@ func keepAcquired(buffer []byte, start int, acquired []ledger.Range) []byte {
 
 // thinScratch holds the reusable buffers of thin.
 type thinScratch struct {
-	batch.Thinner
+	batch.Pruner
 	keep []bool
 	out  []byte
 }

@@ -89,7 +89,7 @@ func (p *partition) compact(removed ...batch.Offset) {
 		})
 		if slices.Contains(keep, true) {
 			r := must(batch.NewReader(b, 1<<20))
-			kept = append(kept, must(new(batch.Thinner).Append(nil, r, keep, batch.NoTimestamp)))
+			kept = append(kept, must(new(batch.Pruner).Append(nil, r, keep, batch.NoTimestamp)))
 			r.Close()
 		}
 	}

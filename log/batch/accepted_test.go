@@ -72,7 +72,7 @@ const digestOfA, digestOfB = "nceomepbkjim", "hiefckkbbkpd"
 
 // TestMessageIDCountsOnce covers the ways in which applications forward the headers of a consumed
 // record. It checks which ID is used for deduplication, and which headers the next consumer sees.
-func TestAMessageIDCountsOnce(t *testing.T) {
+func TestMessageIDCountsOnce(t *testing.T) {
 	a, b := "accepted="+digestOfA, "accepted="+digestOfB
 	both := "accepted=" + digestOfA + digestOfB
 	for _, c := range []struct {
@@ -129,7 +129,7 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 }
 
 // TestTwoOwnMessageIDsAreRejected checks that an ambiguous message ID is an error.
-func TestTwoMessageIDsOfOnesOwnAreRefused(t *testing.T) {
+func TestTwoOwnMessageIDsAreRejected(t *testing.T) {
 	for _, headers := range []string{"id=b id=c", "id=b id=a accepted=" + digestOfA + " id=b"} {
 		records, err := readAll(messageIDBatch(t, compression.None, strings.Fields(headers)), 0)
 		if err != nil {
@@ -144,7 +144,7 @@ func TestTwoMessageIDsOfOnesOwnAreRefused(t *testing.T) {
 
 // TestTooManyDigests checks that exceeding digestsMax disables deduplication, so no record is
 // dropped.
-func TestMoreAcceptedIDsThanAreToldApart(t *testing.T) {
+func TestTooManyDigests(t *testing.T) {
 	for count, want := range map[int]string{digestsMax: "new", digestsMax + 1: ""} {
 		var value []byte
 		for i := range count {
@@ -159,7 +159,7 @@ func TestMoreAcceptedIDsThanAreToldApart(t *testing.T) {
 
 // TestAcceptPreservesOtherFields checks that the records and the batch header are otherwise
 // unchanged.
-func TestAcceptKeepsTheRest(t *testing.T) {
+func TestAcceptPreservesOtherFields(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {

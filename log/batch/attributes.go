@@ -12,16 +12,16 @@ const (
 	AttrTransactional int16 = 1 << 4
 	// AttrDelivery marks a batch in a partition log as delivered by the scheduler, so that recovery
 	// can skip all other batches. Only the broker can set it.
-	AttrMark int16 = 1 << 14
+	AttrDelivery int16 = 1 << 14
 	// AttrMessageIDs marks a batch in a partition log that contains accepted message IDs, so that a
 	// scan for IDs can skip all other batches. Only the broker can set it.
 	AttrMessageIDs int16 = 1 << 13
 	// AttrSupersedes marks a staged batch with records that cancel or replace pending records in other
 	// partitions of the topic, so that recovery finds it without decoding other batches.
-	AttrElsewhere int16 = 1 << 11
+	AttrSupersedes int16 = 1 << 11
 	// AttrSplit marks a staged or txn-staged batch that holds only part of a produced batch. The other
 	// records are in the partition log, in a batch with the same base sequence.
-	AttrParted int16 = 1 << 12
+	AttrSplit int16 = 1 << 12
 
 	// attrClientMask holds the bits that are meaningful in a client's batch: codec, transactional and
 	// timestamp type. The last is rejected too, but with its own error.

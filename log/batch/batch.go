@@ -99,7 +99,7 @@ func (b Batch) IsTransactional() bool { return b.Attributes()&AttrTransactional 
 func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 
 // IsDelivery reports whether the scheduler delivered the batch (AttrDelivery).
-func (b Batch) IsMarked() bool { return b.Attributes()&AttrMark != 0 }
+func (b Batch) IsDelivery() bool { return b.Attributes()&AttrDelivery != 0 }
 
 // HasMessageIDs reports whether a batch in a partition log contains accepted message IDs
 // (AttrMessageIDs).
@@ -107,11 +107,11 @@ func (b Batch) HasMessageIDs() bool { return b.Attributes()&AttrMessageIDs != 0 
 
 // IsSplit reports whether a staged or txn-staged batch is part of a produced batch whose other
 // records are in the partition log (AttrSplit).
-func (b Batch) IsParted() bool { return b.Attributes()&AttrParted != 0 }
+func (b Batch) IsSplit() bool { return b.Attributes()&AttrSplit != 0 }
 
 // Supersedes reports whether a staged batch cancels or replaces pending records in other partitions
 // (AttrSupersedes).
-func (b Batch) EndsElsewhere() bool { return b.Attributes()&AttrElsewhere != 0 }
+func (b Batch) Supersedes() bool { return b.Attributes()&AttrSupersedes != 0 }
 
 // Kind returns the type of a batch in a staging log.
 func (b Batch) Kind() Kind { return KindOf(b.Attributes()) }

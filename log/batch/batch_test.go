@@ -57,11 +57,11 @@ func twoRecords() []kafkaRecord {
 	}
 }
 
-func TestAccessorsReadWhatKmsgWrites(t *testing.T) {
+func TestAccessorsMatchKmsg(t *testing.T) {
 	b := makeKafka(twoRecords(), func(rb *kmsg.RecordBatch) {
 		rb.FirstOffset, rb.PartitionLeaderEpoch = 1<<40, 77
 		rb.Attributes = int16(compression.Zstd) | attrLogAppendTime | AttrTransactional | attrControl |
-			AttrMark | AttrMessageIDs | KindSettlement.Attributes()
+			AttrDelivery | AttrMessageIDs | KindSettlement.Attributes()
 		rb.ProducerID, rb.ProducerEpoch, rb.FirstSequence = 1<<41, 12, maxSequence
 	})
 	type fields struct {
@@ -83,7 +83,7 @@ func TestAccessorsReadWhatKmsgWrites(t *testing.T) {
 	}
 	got := fields{
 		b.BaseOffset(), b.LastOffset(), b.Length(), b.LeaderEpoch(), b.Magic(), b.Codec(),
-		b.TimestampType(), b.IsTransactional(), b.IsControl(), b.IsMarked(),
+		b.TimestampType(), b.IsTransactional(), b.IsControl(), b.IsDelivery(),
 		b.HasMessageIDs(), b.Kind(),
 		b.LastOffsetDelta(), b.BaseTimestamp(), b.MaxTimestamp(), b.ProducerID(),
 		b.ProducerEpoch(), b.BaseSequence(), b.LastSequence(), b.Count(),
@@ -97,7 +97,7 @@ func TestAccessorsReadWhatKmsgWrites(t *testing.T) {
 	}
 }
 
-func TestSettersStampWhatKmsgReads(t *testing.T) {
+func TestSettersMatchKmsg(t *testing.T) {
 	b := makeKafka(twoRecords(), nil)
 	b.SetBaseOffset(99)
 	b.SetLeaderEpoch(5)
@@ -170,7 +170,7 @@ func TestNextSplitsBackToBackBatches(t *testing.T) {
 
 func TestKindRoundTrip(t *testing.T) {
 	for _, k := range []Kind{KindNone, KindStaged, KindSettlement, KindCommand} {
-		if got := KindOf(k.Attributes() | AttrMark | int16(compression.Zstd)); got != k {
+		if got := KindOf(k.Attributes() | AttrDelivery | int16(compression.Zstd)); got != k {
 			t.Errorf("KindOf(%d) = %d", k, got)
 		}
 	}

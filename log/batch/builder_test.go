@@ -13,7 +13,7 @@ import (
 )
 
 // TestBuilderMatchesKmsg compares the Builder's output with franz-go's, byte for byte.
-func TestBuilderWritesWhatKmsgWrites(t *testing.T) {
+func TestBuilderMatchesKmsg(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	b := NewBuilder(BuilderOptions{})
@@ -63,7 +63,7 @@ func headersOf(h RawHeaders) (out []Header) {
 
 func TestBuilderHeaderFields(t *testing.T) {
 	o := BuilderOptions{
-		Codec: compression.Zstd, Attributes: AttrMark | KindStaged.Attributes(), BaseOffset: 9, LeaderEpoch: 3,
+		Codec: compression.Zstd, Attributes: AttrDelivery | KindStaged.Attributes(), BaseOffset: 9, LeaderEpoch: 3,
 		BaseTimestamp: 1000, ProducerID: 7, ProducerEpoch: 2, BaseSequence: maxSequence,
 	}
 	b := NewBuilder(o)
@@ -262,7 +262,7 @@ func TestSpans(t *testing.T) {
 	}
 }
 
-func TestReaderAllowsGapsThatRise(t *testing.T) {
+func TestReaderAllowsOffsetGaps(t *testing.T) {
 	b := NewBuilder(BuilderOptions{}.NoProducer())
 	for range 3 {
 		if err := b.Append(RecordFields{}); err != nil {

@@ -100,7 +100,7 @@ func TestCheckFromClientNamesBadAttributes(t *testing.T) {
 		{"staged kind", attributes(KindStaged.Attributes()), ErrInvalid, "0x0100"},
 		{"settlement kind", attributes(KindSettlement.Attributes()), ErrInvalid, "0x0200"},
 		{"message ids", attributes(AttrMessageIDs), ErrInvalid, "0x2000"},
-		{"delivery bit", attributes(AttrMark), ErrInvalid, "0x4000"},
+		{"delivery bit", attributes(AttrDelivery), ErrInvalid, "0x4000"},
 		{"bit 15", attributes(-1 << 15), ErrInvalid, "0x8000"},
 	} {
 		c.check(t)
@@ -175,7 +175,7 @@ func TestCheckFromClientFrame(t *testing.T) {
 
 // TestBitFlipsAreDetected flips every bit. Only the base offset and leader epoch may change
 // undetected.
-func TestEveryBitCounts(t *testing.T) {
+func TestBitFlipsAreDetected(t *testing.T) {
 	good := makeKafka(twoRecords(), nil)
 	for i := range len(good) * 8 {
 		b := bytes.Clone(good)
@@ -200,7 +200,7 @@ func TestCheckStored(t *testing.T) {
 		{"plain", good, nil},
 		{
 			"ours",
-			make2(func(rb *kmsg.RecordBatch) { rb.FirstOffset, rb.Attributes = 7, AttrMark }), nil,
+			make2(func(rb *kmsg.RecordBatch) { rb.FirstOffset, rb.Attributes = 7, AttrDelivery }), nil,
 		},
 		{"a marker", make2(func(rb *kmsg.RecordBatch) { rb.Attributes = 0x30 }), nil},
 		{"gaps", make2(func(rb *kmsg.RecordBatch) { rb.LastOffsetDelta = 100 }), nil},

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestMarkerIsKafkas compares a marker byte for byte with what Kafka writes for it
+// TestMarkerMatchesKafka compares a marker byte for byte with what Kafka writes for it
 // (MemoryRecords.withEndTransactionMarker), and has kmsg read it.
-func TestMarkerIsKafkas(t *testing.T) {
+func TestMarkerMatchesKafka(t *testing.T) {
 	for _, m := range []Marker{{Commit: true, CoordinatorEpoch: 7}, {CoordinatorEpoch: 1 << 24}} {
 		b := BuildMarker(m, 0x0102030405, 9, 1_700_000_000_000)
 		var kind byte

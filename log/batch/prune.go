@@ -18,7 +18,7 @@ func (b Batch) DeleteHorizon() (t UnixMs, ok bool) {
 
 // Pruner rewrites a batch with only the records that compaction retains. It reuses its buffer
 // between batches, up to maxPooledBytes.
-type Thinner struct {
+type Pruner struct {
 	records []byte // the retained records, uncompressed
 }
 
@@ -29,7 +29,7 @@ type Thinner struct {
 // matches Kafka's MemoryRecords.buildRetainedRecordsInto.
 //
 // Append rewinds r and reads it to the end.
-func (t *Thinner) Append(dst []byte, r *Reader, keep []bool, horizon UnixMs) ([]byte, error) {
+func (t *Pruner) Append(dst []byte, r *Reader, keep []bool, horizon UnixMs) ([]byte, error) {
 	b := r.b
 	base, maxTime, count := horizon, NoTimestamp, 0
 	t.records = t.records[:0]

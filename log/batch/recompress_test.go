@@ -15,7 +15,7 @@ var allCodecs = []compression.Codec{
 func TestRecompress(t *testing.T) {
 	in := makeKafka(twoRecords(), nil)
 	in.SetBaseOffset(500)
-	in.SetAttributes(AttrMark | attrLogAppendTime)
+	in.SetAttributes(AttrDelivery | attrLogAppendTime)
 	in.SealCRC()
 	want := bytes.Clone(in)
 	for _, from := range allCodecs {

@@ -94,7 +94,7 @@ func TestEveryAndCountAccept(t *testing.T) {
 	}
 }
 
-func TestZoneBesideAnInterval(t *testing.T) {
+func TestZoneWithInterval(t *testing.T) {
 	for v, ok := range map[string]bool{
 		"P1D": true, "2 weeks": true, "24h": true, "P1DT1H": false, "25h": false, "1h": false,
 	} {
@@ -176,7 +176,7 @@ func TestControlContradictions(t *testing.T) {
 	}
 }
 
-func TestTopicsOwnHeaderContradicts(t *testing.T) {
+func TestCustomHeaderConflicts(t *testing.T) {
 	own := Header{"due-at", []byte(aTime)}
 	for _, c := range []struct{ other, header string }{
 		{HeaderScheduleCron, HeaderScheduleCron},

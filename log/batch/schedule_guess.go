@@ -12,7 +12,7 @@ type NameGuess struct {
 }
 
 // Message returns a warning for the author of the producer.
-func (g NameGuess) Sentence() string {
+func (g NameGuess) Message() string {
 	return g.Name + " is a plain header and has no effect on delivery; if a control header was" +
 		" meant, write " + g.Meant
 }

@@ -278,7 +278,7 @@ func TestPlainHeadersScheduleNothing(t *testing.T) {
 	}
 }
 
-func TestTopicsOwnHeaderIsATime(t *testing.T) {
+func TestCustomHeaderSetsDueTime(t *testing.T) {
 	names := ControlNames{Ts: "due-at"}
 	c, present, err := controlOf(t, names, Header{"due-at", []byte("1767225600000")})
 	if err != nil || !present || !reflect.DeepEqual(c, Control{HasTs: true, Due: 1_767_225_600_000}) {

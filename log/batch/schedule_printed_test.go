@@ -11,7 +11,7 @@ import (
 func javaSerialized(s string) string { return javaString + "\x00" + string(rune(len(s))) + s }
 
 // TestTimeFormats covers the default time formats of common languages.
-func TestTimesAsProgramsPrintThem(t *testing.T) {
+func TestTimeFormats(t *testing.T) {
 	const at = 1_767_290_400_000 // 2026-01-01T18:00:00Z
 	for text, want := range map[string]UnixMs{
 		"2026-01-01T18:00Z":                                                  at, // Java OffsetDateTime at a full minute
@@ -61,7 +61,7 @@ func TestTimesAsProgramsPrintThem(t *testing.T) {
 	}
 }
 
-func TestTimesThatCouldBeTwo(t *testing.T) {
+func TestAmbiguousTimes(t *testing.T) {
 	for text, cause := range map[string]string{
 		"01/02/2026 18:00:00Z":               "does not say which number is the month",
 		"1.2.2026":                           "does not say which number is the month",
@@ -98,7 +98,7 @@ func TestTimesThatCouldBeTwo(t *testing.T) {
 }
 
 // TestDurationFormats covers handwritten durations and the default formats of common languages.
-func TestDurationsAsPeoplePrintThem(t *testing.T) {
+func TestDurationFormats(t *testing.T) {
 	const now = 1_798_000_000_000
 	for text, want := range map[string]time.Duration{
 		"90 s":                  90 * time.Second,
@@ -145,7 +145,7 @@ func TestDurationsAsPeoplePrintThem(t *testing.T) {
 	}
 }
 
-func TestDurationsThatCouldBeTwo(t *testing.T) {
+func TestAmbiguousDurations(t *testing.T) {
 	for text, cause := range map[string]string{
 		"05:00":                      "could be hours and minutes, or minutes and seconds",
 		"5M":                         "could be minutes (m) or months",
@@ -173,7 +173,7 @@ func TestDurationsThatCouldBeTwo(t *testing.T) {
 }
 
 // TestUnixSecondsRejectedAsDelay covers Unix times that, read as milliseconds, are about 20 days.
-func TestUnixSecondsAreNoDelay(t *testing.T) {
+func TestUnixSecondsRejectedAsDelay(t *testing.T) {
 	const now = 1_798_000_123_456
 	for text, refusal := range map[string]bool{
 		"1798000123":             true,

@@ -82,7 +82,7 @@ func TestNameGuesses(t *testing.T) {
 		if c.meant != "" {
 			want = NameGuess{Name: foldName(c.name), Meant: c.meant}
 		}
-		if err != nil || sum.Doubtful != want || sum.Control != 0 {
+		if err != nil || sum.Misspelled != want || sum.Control != 0 {
 			t.Errorf("%+v, %s: %+v, %v; want %+v", c.names, c.name, sum, err, want)
 		}
 	}

@@ -24,12 +24,12 @@ type ControlSummary struct {
 	// counts the records with their own message ID. A record may count in both.
 	Schedules, MessageIDs int
 	// ScheduleIDs and Cancels count the chronos-schedule-id and chronos-schedule-cancel headers.
-	Named, Cancels int
+	ScheduleIDs, Cancels int
 	// Recurring counts the headers that make a record recur.
 	Recurring int
 	// Misspelled is the first plain header that resembles a control header, if any. The producer may
 	// have intended to schedule its record.
-	Doubtful NameGuess
+	Misspelled NameGuess
 	// NullKeys counts the records without a key, which a compacted topic refuses.
 	NullKeys int
 	// FirstNullKey is the index of the first record without a key, or -1.
@@ -241,7 +241,7 @@ func (w *walker) headers(p []byte, at, index int) bool {
 func (w *walker) countHeader(header []byte) {
 	switch w.names.kindOf(header) {
 	case kindID:
-		w.sum.Named++
+		w.sum.ScheduleIDs++
 	case kindCancel:
 		w.sum.Cancels++
 	case kindCron, kindEvery:
@@ -262,9 +262,9 @@ func (w *walker) match(name []byte) bool {
 	if w.names.Match(name) {
 		return true
 	}
-	if w.guessed < guessesMax && w.sum.Doubtful.Name == "" {
+	if w.guessed < guessesMax && w.sum.Misspelled.Name == "" {
 		w.guessed++
-		w.sum.Doubtful = w.names.guess(name)
+		w.sum.Misspelled = w.names.guess(name)
 	}
 	return false
 }

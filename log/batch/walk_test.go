@@ -62,7 +62,7 @@ func TestWalkControlFindsHeaders(t *testing.T) {
 				Records: 4, Bytes: got.Bytes, FirstControl: -1, NullKeys: 3, FirstNullKey: 1,
 				Largest: got.Largest, LargestAt: got.LargestAt, // checked by TestWalkAgreesWithReader
 				MinTimestamp: 1_767_225_599_997, MaxTimestamp: 1_767_225_600_007,
-				Doubtful: got.Doubtful, // checked by TestNameGuesses
+				Misspelled: got.Misspelled, // checked by TestNameGuesses
 			}
 			if c.want {
 				want.Control, want.FirstControl, want.Schedules = 1, 2, 1
@@ -72,7 +72,7 @@ func TestWalkControlFindsHeaders(t *testing.T) {
 			}
 			switch c.name {
 			case HeaderScheduleID:
-				want.Named = 1
+				want.ScheduleIDs = 1
 			case HeaderScheduleCancel:
 				want.Cancels = 1
 			}
@@ -102,7 +102,7 @@ func TestWalkUsesTheTopicsOwnHeader(t *testing.T) {
 }
 
 // A control header that the topic has disabled is treated as a plain header.
-func TestWalkLeavesOutWhatTheTopicHasSwitchedOff(t *testing.T) {
+func TestWalkIgnoresDisabledHeaders(t *testing.T) {
 	own := controlHeader("due-at")
 	ts, id := controlHeader(HeaderScheduleTs), controlHeader(HeaderMessageID)
 	b := makeKafka([]kafkaRecord{
@@ -141,7 +141,7 @@ func TestWalkLeavesOutWhatTheTopicHasSwitchedOff(t *testing.T) {
 	}
 }
 
-func TestAValueThatContainsAHeadersNameIsNoHeader(t *testing.T) {
+func TestWalkIgnoresHeaderNamesInValues(t *testing.T) {
 	inner := appendKafkaRecord(nil, kafkaRecord{headers: controlHeader(HeaderScheduleTs)}, 0)
 	rs := []kafkaRecord{{
 		key: inner, value: inner,
@@ -314,7 +314,7 @@ func agree(t *testing.T, b Batch) bool {
 	sum, walkErr := walk(b, 1<<20)
 	recs, readErr := readAll(b, 1<<20)
 	want := ControlSummary{
-		Records: len(recs), FirstControl: -1, FirstNullKey: -1, Bytes: sum.Bytes, Doubtful: sum.Doubtful,
+		Records: len(recs), FirstControl: -1, FirstNullKey: -1, Bytes: sum.Bytes, Misspelled: sum.Misspelled,
 	}
 	for i, r := range recs {
 		if int(r.OffsetDelta) != i && readErr == nil {
@@ -391,7 +391,7 @@ func addToSummary(s *ControlSummary, b Batch, i int, r Record) {
 			schedules = 1
 			switch foldName(string(k)) {
 			case HeaderScheduleID:
-				s.Named++
+				s.ScheduleIDs++
 			case HeaderScheduleCancel:
 				s.Cancels++
 			}

@@ -153,7 +153,7 @@ func checkSame(t *testing.T, b, left batch.Batch) {
 	of := func(b batch.Batch) fields {
 		return fields{
 			b.BaseOffset(), b.LastOffset(), b.LeaderEpoch(), b.ProducerID(), b.ProducerEpoch(),
-			b.BaseSequence(), b.LastSequence(), b.IsMarked(), b.IsTransactional(), b.IsControl(),
+			b.BaseSequence(), b.LastSequence(), b.IsDelivery(), b.IsTransactional(), b.IsControl(),
 			b.TimestampType(),
 		}
 	}
@@ -221,7 +221,7 @@ func expect(t *testing.T, bs []batch.Batch, want string) {
 func TestLastValuePerKey(t *testing.T) {
 	for codec := compression.None; codec <= compression.Zstd; codec++ {
 		b := plain(rec{"a", "1"}, rec{"b", "1"}, rec{"a", "2"})
-		b.Codec, b.Attributes = codec, batch.AttrMark
+		b.Codec, b.Attributes = codec, batch.AttrDelivery
 		in := buildLog(t, b, plain(rec{"c", "1"}), plain(rec{"b", "2"}, rec{"", "empty"}), plain(rec{"-", "x"}))
 		out := pass{}.run(t, in)
 		expect(t, out, "[2=a:2 3=c:1 4=b:2 5=:empty]")

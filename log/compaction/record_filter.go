@@ -6,7 +6,7 @@ import "github.com/chronosdb/chronosdb/log/batch"
 // ready to use, and reuses its memory between batches. It is not safe for concurrent use.
 type RecordFilter struct {
 	reader batch.Reader
-	pruner batch.Thinner
+	pruner batch.Pruner
 	keep   []bool // whether to retain each record of the current batch
 }
 

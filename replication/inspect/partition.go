@@ -160,7 +160,7 @@ func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchA
 		if b.Batch.HasMessageIDs() {
 			return validator.EachStoredID(b.Batch, func([]byte) error { return nil })
 		}
-		if !b.Batch.IsMarked() {
+		if !b.Batch.IsDelivery() {
 			return nil
 		}
 		return staging.EachDelivered(b.Batch, func(d staging.Delivered) error {

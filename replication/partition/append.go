@@ -289,7 +289,7 @@ func (p *Partition) trackProducerLocked(
 ) *progress.Ack {
 	e := producers.Entry{
 		First: b.BaseSequence(), Last: b.LastSequence(),
-		Kind: st.kind, Base: w.base, End: w.end, AppendMs: -1, IsSplit: w.stored.IsParted(),
+		Kind: st.kind, Base: w.base, End: w.end, AppendMs: -1, IsSplit: w.stored.IsSplit(),
 	}
 	if st.kind == progress.PartitionLog && st.cfg.LogAppendTime {
 		e.AppendMs = w.stored.MaxTimestamp()

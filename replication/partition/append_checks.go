@@ -115,7 +115,7 @@ func (p *Partition) scanRecords(
 	if err != nil {
 		return sum, nil, err
 	}
-	if sum.Cancels > 0 || sum.Named > 0 && (sum.Recurring > 0 || p.siblings.all() != nil) {
+	if sum.Cancels > 0 || sum.ScheduleIDs > 0 && (sum.Recurring > 0 || p.siblings.all() != nil) {
 		again := r
 		st.scheduleIDs, err = names.OfRecords(&again, st.cfg, sum.Recurring > 0)
 	}
@@ -131,7 +131,7 @@ func (p *Partition) scanRecords(
 // route chooses the log from the batch's control headers. Duplicate message IDs can still redirect
 // the batch to the staging log: see deduplicateLocked.
 func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, st *appendState) {
-	st.misspelled = sum.Doubtful
+	st.misspelled = sum.Misspelled
 	st.hasScheduleHeaders = sum.Schedules > 0
 	st.txnStaged = b.IsTransactional() && sum.Control > 0
 	st.mixed = st.hasScheduleHeaders && sum.Schedules < sum.Records
@@ -165,7 +165,7 @@ const warningsMax = 8
 // intended.
 func (st *appendState) warnings() (warnings []string) {
 	if guess := st.misspelled; guess.Name != "" {
-		warnings = append(warnings, guess.Sentence())
+		warnings = append(warnings, guess.Message())
 	}
 	if offline := st.scheduleIDs.Offline; len(offline) > 0 {
 		return append(warnings, fmt.Sprintf("partition %d of the topic is offline: its pending records "+

@@ -52,7 +52,7 @@ func (st *appendState) isOneCommit(b batch.Batch) bool {
 // newIDs returns the new message IDs in stored. For a split batch, these are the IDs of the staged
 // part only.
 func (st *appendState) newIDs(stored batch.Batch) (ids []string) {
-	if !stored.IsParted() {
+	if !stored.IsSplit() {
 		return st.messageIDs.New()
 	}
 	err := staging.EachMessageID(stored, func(id []byte, _ clock.UnixMs) error {
@@ -173,7 +173,7 @@ func (p *Partition) dropDuplicatesLocked(
 		return nil, err
 	}
 	p.traffic.duplicates.Add(int64(info.Duplicates))
-	if !dropped.IsParted() {
+	if !dropped.IsSplit() {
 		return dropped, nil
 	}
 	part.kind = progress.PartitionLog

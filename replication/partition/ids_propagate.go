@@ -322,7 +322,7 @@ func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
 	}
 	var buf []byte
 	err := l.Headers(max(from, l.Start()), l.End(), func(b batch.Batch, _ int) error {
-		if !b.EndsElsewhere() || b.Count() == 0 {
+		if !b.Supersedes() || b.Count() == 0 {
 			return nil
 		}
 		var err error

@@ -400,7 +400,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 	}
 	entry := producers.Entry{
 		First: b.BaseSequence(), Last: b.LastSequence(),
-		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsParted(),
+		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsSplit(),
 	}
 	var reached []progress.QueuedAck
 	if !entry.IsSplit {

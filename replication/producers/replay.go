@@ -55,10 +55,10 @@ func (r *Replay) Add(kind progress.LogKind, b batch.Batch) {
 			r.IDsFrom[kind] = min(r.IDsFrom[kind], b.BaseOffset())
 		}
 	}
-	if kind == progress.Staging && (b.Kind() == batch.KindTransaction || b.EndsElsewhere()) {
+	if kind == progress.Staging && (b.Kind() == batch.KindTransaction || b.Supersedes()) {
 		r.TxnStagedFrom = min(r.TxnStagedFrom, b.BaseOffset())
 	}
-	if kind == progress.PartitionLog && b.IsMarked() {
+	if kind == progress.PartitionLog && b.IsDelivery() {
 		r.LastDeliveryMs = max(r.LastDeliveryMs, b.MaxTimestamp())
 	}
 }
@@ -110,7 +110,7 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 		Base: b.BaseOffset(), End: end, AppendMs: -1, Replayed: true,
 		// Cleaning empties a split batch only if it is not its producer's last batch, or if its
 		// transaction has ended. No retry will complete it.
-		IsSplit: kind == progress.Staging && b.IsParted() && b.Count() > 0,
+		IsSplit: kind == progress.Staging && b.IsSplit() && b.Count() > 0,
 	}
 	if kind == progress.PartitionLog && b.TimestampType() == batch.LogAppendTime {
 		e.AppendMs = b.MaxTimestamp()

@@ -113,7 +113,7 @@ func TestReplayOfCleanedTxnStagedBatches(t *testing.T) {
 		b.SealCRC()
 		return b
 	}
-	held := in(sent(t, id, 0, 5, 3), 10, batch.KindTransaction.Attributes()|batch.AttrParted)
+	held := in(sent(t, id, 0, 5, 3), 10, batch.KindTransaction.Attributes()|batch.AttrSplit)
 	released := in(sent(t, id, 0, 0, 3), 13, batch.KindStaged.Attributes()|batch.AttrTransactional)
 	empty := batch.Batch(batch.AppendEmpty(nil, held))
 	for name, tc := range map[string]struct {

@@ -69,7 +69,7 @@ func (t *CleanFilter) Append(
 // show which records were staged.
 func (t *CleanFilter) mayLackPlainPart(b batch.Batch) bool {
 	last, ok := t.Producers[b.ProducerID()]
-	return ok && b.IsParted() && b.LastOffset() == last.LastOffset
+	return ok && b.IsSplit() && b.LastOffset() == last.LastOffset
 }
 
 // appendStaged appends a staged batch reduced to the needed records. Pending records are copied

@@ -169,7 +169,7 @@ func (d *DeliveryBuilder) Build(
 	codec compression.Codec, level compression.Level,
 ) (batch.Batch, error) {
 	f := frame{
-		attributes:    batch.AttrMark,
+		attributes:    batch.AttrDelivery,
 		count:         d.count,
 		baseTimestamp: d.base,
 		maxTimestamp:  d.max,
@@ -209,7 +209,7 @@ type Delivered struct {
 // EachDelivered calls fn for every record of a delivery batch whose CRC was checked. It rejects a
 // batch without the delivery attribute, because a producer could have forged its positions.
 func EachDelivered(b batch.Batch, fn func(d Delivered) error) error {
-	if !b.IsMarked() {
+	if !b.IsDelivery() {
 		return fmt.Errorf("%w: the batch at offset %d is not a delivery batch", entry.ErrBadPosition,
 			b.BaseOffset())
 	}

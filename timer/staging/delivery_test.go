@@ -87,7 +87,7 @@ func TestDeliveredRecord(t *testing.T) {
 	if err := batch.CheckStored(out); err != nil {
 		t.Fatal(err)
 	}
-	if !out.IsMarked() || out.ProducerID() != -1 || out.ProducerEpoch() != -1 ||
+	if !out.IsDelivery() || out.ProducerID() != -1 || out.ProducerEpoch() != -1 ||
 		out.BaseSequence() != -1 {
 		t.Fatalf("attributes %#x, producer %d", out.Attributes(), out.ProducerID())
 	}
@@ -216,7 +216,7 @@ func FuzzDelivered(f *testing.F) {
 	f.Add([]byte(delivered(f, b, []entry.Entry{e}, testNow)[batch.HeaderBytes:]), int32(1))
 	f.Fuzz(func(t *testing.T, records []byte, count int32) {
 		p := append(beginBatch(nil), records...)
-		out := frame{attributes: batch.AttrMark, count: int(count)}.noProducer().seal(p)
+		out := frame{attributes: batch.AttrDelivery, count: int(count)}.noProducer().seal(p)
 		if batch.CheckStored(out) != nil {
 			return
 		}

@@ -161,10 +161,10 @@ func StageFrom(
 func partFrame(src batch.Batch, info *Info, isTxn bool) frame {
 	f := stagedFrame(src, info)
 	if isTxn {
-		f.attributes = batch.KindTransaction.Attributes() | f.attributes&batch.AttrElsewhere
+		f.attributes = batch.KindTransaction.Attributes() | f.attributes&batch.AttrSupersedes
 	}
 	if info.Plain > 0 {
-		f.attributes |= batch.AttrParted
+		f.attributes |= batch.AttrSplit
 	}
 	return f
 }
@@ -191,7 +191,7 @@ func (i *Info) countDecision(d *Decision, p *Plan) {
 func stagedFrame(src batch.Batch, info *Info) frame {
 	attributes := batch.KindStaged.Attributes()
 	if info.Elsewhere {
-		attributes |= batch.AttrElsewhere
+		attributes |= batch.AttrSupersedes
 	}
 	return frame{
 		attributes:    attributes,

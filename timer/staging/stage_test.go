@@ -90,7 +90,7 @@ func checkStagedHeader(t *testing.T, b, src batch.Batch) {
 	if err := batch.CheckStored(b); err != nil {
 		t.Fatal(err)
 	}
-	if b.Kind() != batch.KindStaged || b.Codec() != compression.None || b.IsMarked() {
+	if b.Kind() != batch.KindStaged || b.Codec() != compression.None || b.IsDelivery() {
 		t.Fatalf("attributes = %#x", b.Attributes())
 	}
 	if b.ProducerID() != 7 || b.ProducerEpoch() != 2 || b.BaseSequence() != 40 ||

@@ -81,7 +81,7 @@ func (t *Terms) appendPropagations(out []Tell) []Tell {
 // PropagationsOf returns the commands that a staged batch causes in other partitions. The batch's
 // CRC must have been checked. The IDs alias b.
 func TellsOf(b batch.Batch) ([]Tell, error) {
-	if b.Kind() != batch.KindStaged || !b.EndsElsewhere() {
+	if b.Kind() != batch.KindStaged || !b.Supersedes() {
 		return nil, nil
 	}
 	var out []Tell

@@ -34,7 +34,7 @@ func stageForTxn(
 // EarlierInTxn returns the other partitions in which the batch's transaction used one of the
 // batch's schedule IDs earlier. Each partition is listed once.
 func EarlierInTxn(txnStaged batch.Batch) (earlier []Elsewhere, err error) {
-	if !txnStaged.EndsElsewhere() {
+	if !txnStaged.Supersedes() {
 		return nil, nil
 	}
 	seen := map[int32]bool{}

@@ -66,7 +66,7 @@ func TestTxnStagedBatch(t *testing.T) {
 			if err := batch.CheckStored(txnStaged); err != nil {
 				t.Fatal(err)
 			}
-			if txnStaged.Kind() != batch.KindTransaction || txnStaged.IsParted() != (tc.plain != nil) ||
+			if txnStaged.Kind() != batch.KindTransaction || txnStaged.IsSplit() != (tc.plain != nil) ||
 				info.Plain != len(tc.plain) || info.DueNow != 0 || txnStaged.LastSequence() != src.LastSequence() {
 				t.Errorf("attributes %#x, last sequence %d, info %+v", txnStaged.Attributes(),
 					txnStaged.LastSequence(), info)

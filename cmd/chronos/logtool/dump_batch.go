@@ -95,8 +95,8 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	held := h.Kind() == batch.KindTransaction && !h.IsControl()
 	line.fields = append(line.fields, kv("log_append_time", h.TimestampType() == batch.LogAppendTime),
 		kv("transactional", h.IsTransactional()), kv("control", h.IsControl()),
-		kv("delivered", h.IsMarked()), kv("staged", h.Kind() == batch.KindStaged),
-		kv("held", held), kv("parted", h.IsParted()),
+		kv("delivered", h.IsDelivery()), kv("staged", h.Kind() == batch.KindStaged),
+		kv("held", held), kv("parted", h.IsSplit()),
 		kv("settlement", h.Kind() == batch.KindSettlement),
 		kv("command", h.Kind() == batch.KindCommand),
 		kv("message_ids", h.HasMessageIDs() || h.Kind() == batch.KindMessageIDs))

@@ -47,7 +47,7 @@ func TestDumpOfADeleteHorizon(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	var thinner batch.Thinner
+	var thinner batch.Pruner
 	dated, err := thinner.Append(nil, r, []bool{true}, 5000)
 	if err != nil {
 		t.Fatal(err)

@@ -363,7 +363,7 @@ func (h *crashHarness) read() txnOutcomes {
 		open := map[batch.ProducerID][]string{}
 		err = p.ReadAll(0, func(b batch.Batch) error {
 			id := b.ProducerID()
-			if b.IsMarked() {
+			if b.IsDelivery() {
 				return nil // Skip deliveries of scheduled records.
 			}
 			if !b.IsControl() {
@@ -468,7 +468,7 @@ func (h *crashHarness) delivered(index int32) (values []string) {
 		values = nil
 		p.Watch(watcher, p.HighWatermark())
 		err := p.ReadAll(0, func(b batch.Batch) error {
-			if !b.IsMarked() {
+			if !b.IsDelivery() {
 				return nil
 			}
 			return replayBatch(b, func(_, value []byte) error {
