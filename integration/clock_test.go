@@ -97,7 +97,7 @@ func ageClock(t *testing.T, path string, by time.Duration) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Boot, r.Followed, r.Trusted = "an earlier one", r.Followed-by, r.Trusted-by
+	r.Boot, r.ServerOffset, r.Trusted = "an earlier one", r.ServerOffset-by, r.Trusted-by
 	if err := os.WriteFile(path, r.Encode(), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -41,10 +41,10 @@ func (m *Manager) guardClock() error {
 	m.clocks = newClockKeeper(m)
 	m.guard = clock.NewGuard(m.o.Clock, o)
 	m.o.Clock = m.guard
-	if s := m.guard.State(); s.Doubt != clock.NoDoubt {
+	if s := m.guard.State(); s.Distrust != clock.NoDistrust {
 		m.o.Logger.Error("the clock is far from the newest time in the data directory; deliveries and "+
 			"time-based deletion are paused until the clock is corrected or you run: chronos clock accept",
-			zap.Time("clock", s.Day), zap.Time("newest", s.Server), zap.Duration("ahead", s.Jump),
+			zap.Time("clock", s.Wall), zap.Time("newest", s.Server), zap.Duration("ahead", s.Jump),
 			zap.Duration("maxDowntime", m.o.MaxDowntime))
 	}
 	m.clocks.saveOrWarn() // Start even on a full disk, so that space can be freed.
@@ -65,7 +65,7 @@ func (m *Manager) clockChanged(c clock.Change, jump time.Duration) {
 		m.o.Logger.Error("the clock has jumped ahead; deliveries and time-based deletion are paused "+
 			"until the clock agrees with the elapsed time or you run: chronos clock accept",
 			zap.Duration("jump", jump), zap.Duration("maxClockJump", m.o.MaxClockJump))
-	case clock.Agreed:
+	case clock.TrustRestored:
 		m.o.Logger.Info("the clock agrees with the elapsed time again; deliveries resume")
 	case clock.SetBack:
 		m.o.Logger.Warn(
@@ -99,8 +99,8 @@ type ClockState struct {
 func (m *Manager) ClockState() ClockState {
 	s := m.guard.State()
 	return ClockState{
-		Now: clock.ToMs(s.Day), Server: clock.ToMs(s.Server), Offset: s.Offset, Jump: s.Jump,
-		MaxJump: m.o.MaxClockJump, AtStart: s.Doubt == clock.DoubtStart,
+		Now: clock.ToMs(s.Wall), Server: clock.ToMs(s.Server), Offset: s.Offset, Jump: s.Jump,
+		MaxJump: m.o.MaxClockJump, AtStart: s.Distrust == clock.DistrustStart,
 	}
 }
 

@@ -60,12 +60,12 @@ type Change uint8
 
 // The changes.
 const (
-	Unchanged Change = iota
-	Jumped           // the clock became untrusted
-	Agreed           // the clock is trusted again
-	SetBack          // set back by more than Limits.Jump; still trusted
-	Returned         // stepped again after being set back
-	Adjusted         // moved within the limit; must be saved in case of a later jump
+	Unchanged     Change = iota
+	Jumped               // the clock became untrusted
+	TrustRestored        // the clock is trusted again
+	SetBack              // set back by more than Limits.Jump; still trusted
+	Returned             // stepped again after being set back
+	Adjusted             // moved within the limit; must be saved in case of a later jump
 )
 
 // NewGuard returns a guard that resumes from o.Last. If o.Last is nil, it trusts the current wall
@@ -138,7 +138,7 @@ func (g *Guard) readFast() (now time.Time, running time.Duration, v *view) {
 	if offset <= -driftSlack || offset >= driftSlack {
 		v = g.check(nil)
 	}
-	if v.distrust != NoDoubt {
+	if v.distrust != NoDistrust {
 		now = time.Unix(0, int64(v.server+running))
 	}
 	return now, running, v
@@ -171,7 +171,7 @@ func (g *Guard) Trusts() bool { return g.TrustsAfter(0) }
 // a result of Unsettled. That partition need not wait for the others.
 func (g *Guard) TrustsAfter(stepCount int) bool {
 	_, _, v := g.readFast()
-	return v.distrust == NoDoubt &&
+	return v.distrust == NoDistrust &&
 		(v.settled == len(v.steps) || stepCount != 0 && stepCount == v.stepCount)
 }
 
@@ -197,26 +197,26 @@ func (g *Guard) Accept() (jump time.Duration) {
 
 // State is a snapshot of a guard's assessment of the clock.
 type State struct {
-	Day    time.Time // the system clock
+	Wall   time.Time // the system clock
 	Server time.Time // the time that the broker uses
 	// Offset is wall time minus the time extrapolated from the highest trusted reading. It is negative
 	// after the clock was set back.
-	Offset time.Duration
-	Jump   time.Duration // Offset while the clock is untrusted, otherwise 0
-	Doubt  Doubt
+	Offset   time.Duration
+	Jump     time.Duration // Offset while the clock is untrusted, otherwise 0
+	Distrust Distrust
 }
 
 // State checks the clock and returns the result.
 func (g *Guard) State() (s State) {
 	if g.view.Load() == nil {
 		now := g.clock.Now()
-		return State{Day: now, Server: now}
+		return State{Wall: now, Server: now}
 	}
 	g.check(func(t *trust, at reading) {
 		s = State{
-			Day:    time.Unix(0, int64(at.offset+at.elapsed)),
+			Wall:   time.Unix(0, int64(at.offset+at.elapsed)),
 			Server: time.Unix(0, int64(t.serverOffset+at.elapsed)),
-			Offset: at.offset - t.trusted, Jump: t.jump(at.offset), Doubt: t.distrust,
+			Offset: at.offset - t.trusted, Jump: t.jump(at.offset), Distrust: t.distrust,
 		}
 	})
 	return s
@@ -229,9 +229,9 @@ func (g *Guard) Record() (r Record, ok bool) {
 	}
 	g.check(func(t *trust, at reading) {
 		r = Record{
-			Boot: g.o.Boot, Elapsed: at.elapsed, Followed: t.serverOffset, Trusted: t.trusted,
-			Began: t.began, Jump: t.jump(at.offset), Doubt: t.distrust, Believed: t.allowed,
-			Since: t.since, Line: t.epoch, OffAt: t.skewedAt,
+			Boot: g.o.Boot, Elapsed: at.elapsed, ServerOffset: t.serverOffset, Trusted: t.trusted,
+			Began: t.began, Jump: t.jump(at.offset), Distrust: t.distrust, Allowed: t.allowed,
+			Since: t.since, Epoch: t.epoch, SkewedAt: t.skewedAt,
 			Steps: t.steps, Settled: max(0, len(t.steps)-(t.stepCount-t.everywhere)),
 		}
 	})
@@ -249,7 +249,7 @@ func (g *Guard) Stamp() (now UnixMs, epoch uint8) {
 }
 
 // IsSkewed reports whether the clock is untrusted, is set back, or has an unsettled step.
-func (g *Guard) IsOff() bool {
+func (g *Guard) IsSkewed() bool {
 	v := g.view.Load()
 	return v != nil && (v.since != notSkewed || v.settled != len(v.steps))
 }
@@ -257,7 +257,7 @@ func (g *Guard) IsOff() bool {
 // Correction returns the total by which to postpone a due time that was computed from a result of
 // Stamp. before lists the corrections that may already have been applied. If before is empty, the
 // due time needs no change.
-func (g *Guard) Late(epoch uint8, stamp UnixMs) (all time.Duration, before []time.Duration) {
+func (g *Guard) Correction(epoch uint8, stamp UnixMs) (all time.Duration, before []time.Duration) {
 	v := g.view.Load()
 	if v == nil {
 		return 0, nil

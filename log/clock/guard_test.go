@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestGuardTellsJumpsFromTimeThatPasses(t *testing.T) {
+func TestGuardDetectsJumps(t *testing.T) {
 	m := NewManual(start)
 	var change Change
 	g := NewGuard(m, GuardOptions{
@@ -25,7 +25,7 @@ func TestGuardTellsJumpsFromTimeThatPasses(t *testing.T) {
 		{func() { set(time.Minute + 1) }, false, Jumped, time.Minute + 1},
 		{func() { m.Advance(time.Hour) }, false, Unchanged, time.Minute + 1},
 		{func() { set(time.Hour) }, false, Unchanged, time.Hour + time.Minute + 1},
-		{func() { set(-time.Hour - 1) }, true, Agreed, 0},
+		{func() { set(-time.Hour - 1) }, true, TrustRestored, 0},
 		{func() { set(-10 * time.Hour) }, true, SetBack, 0},
 		{func() { m.Advance(time.Hour) }, true, Unchanged, 0},
 		{func() { set(-time.Second) }, true, Adjusted, 0},
@@ -46,7 +46,7 @@ func TestGuardTellsJumpsFromTimeThatPasses(t *testing.T) {
 }
 
 // The correction of a delay must be exact, even after a tiny earlier adjustment of the clock.
-func TestGuardSeesSmallStepsWhileItIsOff(t *testing.T) {
+func TestGuardTracksSmallAdjustmentsWhileSkewed(t *testing.T) {
 	m := NewManual(start)
 	g := NewGuard(m, GuardOptions{Limits: Limits{Jump: time.Minute}})
 	set := func(d time.Duration) {
@@ -57,12 +57,12 @@ func TestGuardSeesSmallStepsWhileItIsOff(t *testing.T) {
 	set(-2 * time.Millisecond)
 	stamp, epoch := g.Stamp()
 	set(time.Hour)
-	if correction, _ := g.Late(epoch, stamp); epoch == 0 || correction != time.Hour {
+	if correction, _ := g.Correction(epoch, stamp); epoch == 0 || correction != time.Hour {
 		t.Fatalf("correction for epoch %d is %v, want 1h", epoch, correction)
 	}
 }
 
-func TestGuardOff(t *testing.T) {
+func TestGuardDisabled(t *testing.T) {
 	m := NewManual(start)
 	g := NewGuard(m, GuardOptions{})
 	m.Set(m.Now().Add(1000 * time.Hour))
@@ -71,7 +71,7 @@ func TestGuardOff(t *testing.T) {
 	}
 }
 
-func TestElapsedGoesOn(t *testing.T) {
+func TestElapsedAdvances(t *testing.T) {
 	c := Real()
 	before, at := c.Elapsed(), time.Now()
 	for time.Since(at) < time.Millisecond {

@@ -9,11 +9,11 @@ import (
 // history holds the recent steps of server time, which are needed to determine the real age of a
 // timestamp. Copies are read concurrently, so steps must not be modified in place.
 type history struct {
-	distrust Doubt
+	distrust Distrust
 	// since is the minimum server time since the clock became skewed (untrusted, or set back by more
 	// than Limits.Jump), or notSkewed. Due times computed from then on may need postponing.
 	since UnixMs
-	epoch Line   // the current epoch, if the clock is skewed
+	epoch Epoch  // the current epoch, if the clock is skewed
 	steps []Step // the most recent steps, at most stepsMax
 	// settled is the number of leading steps for which due times have been postponed.
 	settled int
@@ -34,7 +34,7 @@ type Step struct {
 	// boot, or from before the clock was set back, show their real age.
 	From UnixMs
 	// Epoch is the epoch that the step ended.
-	Line   Line
+	Epoch  Epoch
 	At, To UnixMs
 	By     time.Duration // To-At without rounding, so that postponed records are never early
 }
@@ -43,22 +43,22 @@ type Step struct {
 // the numbers wrap around. A due time computed in an epoch is wrong by the step that ends the
 // epoch, plus all later steps until the skew ends. Number 0 means that the clock was not skewed;
 // such due times are never corrected.
-type Line struct {
+type Epoch struct {
 	Number uint8
 	Since  UnixMs // server time at the start of the epoch
 }
 
 // EpochMax is the highest Epoch number.
-const LineMax = 15
+const EpochMax = 15
 
 // after returns the number of the nth next epoch. Callers skip one number to show that the clock
 // was not skewed between two epochs.
-func (l Line) after(n uint8) uint8 { return (l.Number+n-1)%LineMax + 1 }
+func (l Epoch) after(n uint8) uint8 { return (l.Number+n-1)%EpochMax + 1 }
 
 // nowFor implements Clock.NowFor. It treats timestamps from Step.From to Step.To as taken at the
 // step, so their data is kept for the full retention after the step.
 func (h *history) nowFor(keep time.Duration, now UnixMs) UnixMs {
-	if h.distrust != NoDoubt {
+	if h.distrust != NoDistrust {
 		now = min(now, h.since) // Nothing ages while the clock is untrusted.
 	}
 	cutoff := now.Add(-keep)
@@ -83,7 +83,7 @@ func (h *history) correction(
 		at--
 	}
 	for i := max(at, 0); at >= 0 && i < len(h.steps); i++ {
-		if i > at && h.steps[i].Line.Number != h.steps[i-1].Line.after(1) {
+		if i > at && h.steps[i].Epoch.Number != h.steps[i-1].Epoch.after(1) {
 			break // The skew ended between these two steps.
 		}
 		if i >= h.settled {
@@ -102,6 +102,6 @@ const epochSlack = 24 * time.Hour
 
 // ends reports whether stamp was taken in the epoch that s ended.
 func (s Step) ends(epoch uint8, stamp UnixMs) bool {
-	return s.Line.Number == epoch && s.Line.Since.Add(-epochSlack) <= stamp &&
+	return s.Epoch.Number == epoch && s.Epoch.Since.Add(-epochSlack) <= stamp &&
 		stamp <= s.At.Add(epochSlack)
 }

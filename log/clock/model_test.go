@@ -150,10 +150,10 @@ func (w *guardWorld) step() {
 }
 
 func (w *guardWorld) setClock(wrong time.Duration, how string) {
-	before := w.g.State().Doubt
+	before := w.g.State().Distrust
 	w.m.wrong = wrong
 	w.logf("%s", how)
-	if before == DoubtStart && w.g.State().Doubt == NoDoubt {
+	if before == DistrustStart && w.g.State().Distrust == NoDistrust {
 		w.excuseDowntime()
 	}
 }
@@ -188,7 +188,7 @@ func (w *guardWorld) excuse(which func(p *deadline) bool) {
 }
 
 func (w *guardWorld) reboot() {
-	w.misled = w.misled || w.g.IsOff()
+	w.misled = w.misled || w.g.IsSkewed()
 	w.shift = time.Duration(w.g.State().Server.UnixNano()) - w.m.trueTime
 	d := w.span()
 	w.logf("the machine is off for %v", d)
@@ -197,7 +197,7 @@ func (w *guardWorld) reboot() {
 	w.m.elapsed, w.m.running = time.Minute, time.Minute
 	w.m.trueTime += time.Minute
 	w.start(&w.saved)
-	if !w.g.IsOff() {
+	if !w.g.IsSkewed() {
 		w.excuseDowntime()
 	}
 }
@@ -224,7 +224,7 @@ func (w *guardWorld) settle() {
 		w.fail("deliveries resumed before the delays were postponed")
 	}
 	for _, p := range w.delays {
-		if all, before := w.g.Late(p.epoch, p.stamp); len(before) > 0 {
+		if all, before := w.g.Correction(p.epoch, p.stamp); len(before) > 0 {
 			p.due = p.stamp.Add(p.wait + all)
 		}
 	}
@@ -244,7 +244,7 @@ func (w *guardWorld) check() {
 	for _, p := range w.delays {
 		p.excused = p.excused || !w.remembers(p)
 	}
-	if !w.g.IsOff() {
+	if !w.g.IsSkewed() {
 		for _, p := range w.delays {
 			p.epoch = 0 // From here on, the due time is a fixed wall time.
 			p.excused = p.excused || w.m.wrong != 0

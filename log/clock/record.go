@@ -12,19 +12,19 @@ import (
 // durable before any time-based deletion. Its fields mirror the fields of trust, and are relative
 // to the elapsed time of the boot that Boot identifies.
 type Record struct {
-	Boot     string        // the machine's boot ID, or empty if unknown
-	Elapsed  time.Duration // elapsed time when the record was made
-	Followed time.Duration // ServerOffset+Elapsed is the server time
-	Trusted  time.Duration
-	Began    UnixMs
-	Jump     time.Duration // wall offset minus Trusted while untrusted, otherwise 0
-	Doubt    Doubt
-	Believed [2]span
-	Since    UnixMs
-	Line     Line
-	OffAt    time.Duration
-	Steps    []Step
-	Settled  int
+	Boot         string        // the machine's boot ID, or empty if unknown
+	Elapsed      time.Duration // elapsed time when the record was made
+	ServerOffset time.Duration // ServerOffset+Elapsed is the server time
+	Trusted      time.Duration
+	Began        UnixMs
+	Jump         time.Duration // wall offset minus Trusted while untrusted, otherwise 0
+	Distrust     Distrust
+	Allowed      [2]span
+	Since        UnixMs
+	Epoch        Epoch
+	SkewedAt     time.Duration
+	Steps        []Step
+	Settled      int
 }
 
 // ErrBadRecord means that an encoded Record is corrupt or has a newer version.
@@ -49,20 +49,20 @@ func (r *Record) Encode() []byte {
 	p := append([]byte(recordMagic), recordVersion, byte(len(boot)))
 	p = append(p, boot...)
 	for _, d := range []time.Duration{
-		r.Elapsed, r.Followed, r.Trusted, r.Jump, r.OffAt,
-		r.Believed[0].low, r.Believed[0].high, r.Believed[1].low, r.Believed[1].high,
+		r.Elapsed, r.ServerOffset, r.Trusted, r.Jump, r.SkewedAt,
+		r.Allowed[0].low, r.Allowed[0].high, r.Allowed[1].low, r.Allowed[1].high,
 	} {
 		p = be.AppendUint64(p, uint64(d))
 	}
 	p = be.AppendUint64(p, uint64(r.Began))
 	p = be.AppendUint64(p, uint64(r.Since))
-	p = be.AppendUint64(p, uint64(r.Line.Since))
-	p = append(p, r.Line.Number, byte(r.Doubt), byte(len(r.Steps)), byte(r.Settled))
+	p = be.AppendUint64(p, uint64(r.Epoch.Since))
+	p = append(p, r.Epoch.Number, byte(r.Distrust), byte(len(r.Steps)), byte(r.Settled))
 	for _, s := range r.Steps {
-		for _, ms := range []UnixMs{s.From, s.Line.Since, s.At, s.To} {
+		for _, ms := range []UnixMs{s.From, s.Epoch.Since, s.At, s.To} {
 			p = be.AppendUint64(p, uint64(ms))
 		}
-		p = append(be.AppendUint64(p, uint64(s.By)), s.Line.Number)
+		p = append(be.AppendUint64(p, uint64(s.By)), s.Epoch.Number)
 	}
 	return be.AppendUint32(p, crc32.Checksum(p, castagnoli))
 }
@@ -90,25 +90,25 @@ func DecodeRecord(p []byte) (r Record, err error) {
 		return v
 	}
 	for _, d := range []*time.Duration{
-		&r.Elapsed, &r.Followed, &r.Trusted, &r.Jump, &r.OffAt,
-		&r.Believed[0].low, &r.Believed[0].high, &r.Believed[1].low, &r.Believed[1].high,
+		&r.Elapsed, &r.ServerOffset, &r.Trusted, &r.Jump, &r.SkewedAt,
+		&r.Allowed[0].low, &r.Allowed[0].high, &r.Allowed[1].low, &r.Allowed[1].high,
 	} {
 		*d = time.Duration(next())
 	}
-	r.Began, r.Since, r.Line.Since = UnixMs(next()), UnixMs(next()), UnixMs(next())
-	distrust, steps, settled := Doubt(p[1]), int(p[2]), int(p[3])
-	r.Line.Number, p = p[0], p[4:]
-	if distrust > DoubtStart || settled > steps || steps > stepsMax || len(p) != steps*stepBytes {
+	r.Began, r.Since, r.Epoch.Since = UnixMs(next()), UnixMs(next()), UnixMs(next())
+	distrust, steps, settled := Distrust(p[1]), int(p[2]), int(p[3])
+	r.Epoch.Number, p = p[0], p[4:]
+	if distrust > DistrustStart || settled > steps || steps > stepsMax || len(p) != steps*stepBytes {
 		return r, fmt.Errorf("%w: distrust reason %d, %d of %d steps settled, %d bytes of steps",
 			ErrBadRecord, distrust, settled,
 			steps, len(p))
 	}
-	r.Doubt, r.Settled = distrust, settled
+	r.Distrust, r.Settled = distrust, settled
 	for range steps {
 		s := Step{From: UnixMs(next())}
-		s.Line.Since, s.At, s.To = UnixMs(next()), UnixMs(next()), UnixMs(next())
+		s.Epoch.Since, s.At, s.To = UnixMs(next()), UnixMs(next()), UnixMs(next())
 		s.By = time.Duration(next())
-		s.Line.Number, p = p[0], p[1:]
+		s.Epoch.Number, p = p[0], p[1:]
 		r.Steps = append(r.Steps, s)
 	}
 	return r, nil

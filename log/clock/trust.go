@@ -36,16 +36,16 @@ type Limits struct {
 }
 
 // Distrust is the reason why the wall clock is not trusted.
-type Doubt uint8
+type Distrust uint8
 
 // The reasons for distrust.
 const (
-	NoDoubt Doubt = iota
+	NoDistrust Distrust = iota
 	// DistrustJump means that the clock jumped forward while the machine was running.
-	DoubtJump
+	DistrustJump
 	// DistrustStart means that the clock was far from the last recorded time after a reboot, when a
 	// long downtime cannot be distinguished from a wrong clock.
-	DoubtStart
+	DistrustStart
 )
 
 // span is a range, both ends included.
@@ -63,7 +63,7 @@ var emptySpan = span{low: 1}
 // reset trusts the current wall time, regardless of earlier readings.
 func (t *trust) reset(offset, elapsed time.Duration) {
 	t.serverOffset, t.trusted, t.began, t.reported = offset, offset, timeAt(offset, elapsed), offset
-	t.distrust, t.since = NoDoubt, notSkewed
+	t.distrust, t.since = NoDistrust, notSkewed
 	t.allowRunning()
 }
 
@@ -87,10 +87,10 @@ func (t *trust) check(offset, elapsed time.Duration) Change {
 		}
 		return change
 	}
-	if t.distrust != NoDoubt {
+	if t.distrust != NoDistrust {
 		return Unchanged
 	}
-	t.distrust = DoubtJump
+	t.distrust = DistrustJump
 	t.markSkewed(timeAt(t.serverOffset, elapsed), elapsed)
 	return Jumped
 }
@@ -100,8 +100,8 @@ func (t *trust) check(offset, elapsed time.Duration) Change {
 func (t *trust) classify(was history, stepped bool) Change {
 	moved := t.serverOffset - t.reported
 	switch {
-	case was.distrust != NoDoubt:
-		return Agreed
+	case was.distrust != NoDistrust:
+		return TrustRestored
 	case t.since != notSkewed && (was.since == notSkewed || t.since < was.since):
 		return SetBack
 	case stepped:
@@ -116,7 +116,7 @@ func (t *trust) classify(was history, stepped bool) Change {
 // was not skewed before.
 func (t *trust) markSkewed(now UnixMs, elapsed time.Duration) {
 	if t.since == notSkewed {
-		t.epoch, t.skewedAt = Line{t.epoch.after(2), now}, elapsed
+		t.epoch, t.skewedAt = Epoch{t.epoch.after(2), now}, elapsed
 	}
 	t.since = min(t.since, now)
 }
@@ -129,11 +129,11 @@ func (t *trust) adopt(offset, elapsed time.Duration, from UnixMs) (stepped bool)
 	ahead := offset - t.serverOffset
 	stepped = t.since != notSkewed && (ahead > t.limits.Jump || ahead < -t.limits.Jump)
 	if stepped {
-		t.addStep(Step{From: from, Line: t.epoch, At: at, To: to, By: ahead})
-		t.epoch = Line{t.epoch.after(1), to}
+		t.addStep(Step{From: from, Epoch: t.epoch, At: at, To: to, By: ahead})
+		t.epoch = Epoch{t.epoch.after(1), to}
 	}
 	t.began = min(t.began, to)
-	t.distrust, t.serverOffset, t.trusted = NoDoubt, offset, max(t.trusted, offset)
+	t.distrust, t.serverOffset, t.trusted = NoDistrust, offset, max(t.trusted, offset)
 	if t.trusted-offset > t.limits.Jump {
 		t.markSkewed(to, elapsed)
 	} else {
@@ -156,7 +156,7 @@ func (t *trust) addStep(s Step) {
 // jump returns how far an untrusted clock is ahead of the trusted time, or 0 if the clock is
 // trusted.
 func (t *trust) jump(offset time.Duration) time.Duration {
-	if t.distrust == NoDoubt {
+	if t.distrust == NoDistrust {
 		return 0
 	}
 	return offset - t.trusted
@@ -176,15 +176,15 @@ func (t *trust) accept(offset, elapsed time.Duration) (jump time.Duration) {
 func (t *trust) resume(r Record, boot string, offset, elapsed time.Duration) {
 	defer func() { t.reported = t.serverOffset }()
 	t.steps, t.settled, t.stepCount, t.everywhere = r.Steps, r.Settled, len(r.Steps), r.Settled
-	t.since, t.epoch = r.Since, r.Line
+	t.since, t.epoch = r.Since, r.Epoch
 	if r.Boot != "" && r.Boot == boot {
 		t.resumeRunning(&r, offset, elapsed)
 		return
 	}
 	near, restored := t.rebootRanges(&r, elapsed)
-	t.serverOffset = r.Followed + r.Elapsed - elapsed
-	t.trusted, t.began, t.distrust = t.serverOffset, timeAt(t.serverOffset, elapsed), NoDoubt
-	t.skewedAt = elapsed - (r.Elapsed - r.OffAt)
+	t.serverOffset = r.ServerOffset + r.Elapsed - elapsed
+	t.trusted, t.began, t.distrust = t.serverOffset, timeAt(t.serverOffset, elapsed), NoDistrust
+	t.skewedAt = elapsed - (r.Elapsed - r.SkewedAt)
 	switch {
 	case restored.has(offset):
 		t.adopt(offset, elapsed, t.since)
@@ -192,11 +192,11 @@ func (t *trust) resume(r Record, boot string, offset, elapsed time.Duration) {
 		// The gap since the record is a plausible downtime.
 		t.reset(offset, elapsed)
 		if restored != emptySpan {
-			t.trusted, t.since = offset+r.Trusted-r.Followed, r.Since // The clock is still set back.
+			t.trusted, t.since = offset+r.Trusted-r.ServerOffset, r.Since // The clock is still set back.
 			t.allowRunning()
 		}
 	default:
-		t.distrust, t.allowed = DoubtStart, [2]span{near, restored}
+		t.distrust, t.allowed = DistrustStart, [2]span{near, restored}
 		t.markSkewed(timeAt(t.serverOffset, elapsed), elapsed)
 	}
 }
@@ -205,9 +205,9 @@ func (t *trust) resume(r Record, boot string, offset, elapsed time.Duration) {
 // with the record's. Any change of the clock is assumed to have happened right after the record was
 // saved.
 func (t *trust) resumeRunning(r *Record, offset, elapsed time.Duration) {
-	t.serverOffset, t.trusted, t.began, t.skewedAt = r.Followed, r.Trusted, r.Began, r.OffAt
-	t.distrust, t.allowed = r.Doubt, r.Believed
-	if t.distrust != DoubtStart {
+	t.serverOffset, t.trusted, t.began, t.skewedAt = r.ServerOffset, r.Trusted, r.Began, r.SkewedAt
+	t.distrust, t.allowed = r.Distrust, r.Allowed
+	if t.distrust != DistrustStart {
 		t.allowRunning()
 	}
 	if seen := timeAt(offset, r.Elapsed); t.allows(offset) {
@@ -217,9 +217,9 @@ func (t *trust) resumeRunning(r *Record, offset, elapsed time.Duration) {
 		}
 	}
 	switch {
-	case t.distrust != NoDoubt:
+	case t.distrust != NoDistrust:
 	case !t.allows(offset):
-		t.distrust = DoubtJump
+		t.distrust = DistrustJump
 		t.markSkewed(timeAt(t.serverOffset, r.Elapsed), elapsed)
 	case t.since == notSkewed && t.trusted-offset > t.limits.Jump:
 		t.serverOffset = offset // Setting back a clock that is not skewed is not a step.
@@ -231,18 +231,18 @@ func (t *trust) resumeRunning(r *Record, offset, elapsed time.Duration) {
 // distinguished from a wrong clock. near starts at the last recorded time. restored starts where
 // the clock would be had it not recently been set back, and may be empty.
 func (t *trust) rebootRanges(r *Record, elapsed time.Duration) (near, restored span) {
-	base, downtime := r.Followed+r.Elapsed-elapsed, t.limits.Downtime
+	base, downtime := r.ServerOffset+r.Elapsed-elapsed, t.limits.Downtime
 	if downtime == 0 {
 		downtime = math.MaxInt64
 	}
 	limit := downtime
-	if r.Doubt != NoDoubt && r.Jump > 0 {
+	if r.Distrust != NoDistrust && r.Jump > 0 {
 		// A clock that is still wrong is at least r.Jump ahead, so trust only earlier values.
 		limit = min(downtime, max(0, r.Jump-t.limits.Jump-1))
 	}
 	near = span{base - t.limits.Jump, add(base, limit)}
-	back := r.Trusted - r.Followed
-	if r.Doubt != NoDoubt || back <= t.limits.Jump || r.Elapsed-r.OffAt > setBackMax {
+	back := r.Trusted - r.ServerOffset
+	if r.Distrust != NoDistrust || back <= t.limits.Jump || r.Elapsed-r.SkewedAt > setBackMax {
 		return near, emptySpan
 	}
 	return near, span{base + back - t.limits.Jump, add(base+back, downtime)}

@@ -121,7 +121,7 @@ func (p *Partition) joinGroupCommit(stagingLog *log.Log, spec *Spec) error {
 		return err
 	}
 	p.staging.Store(s)
-	if p.node.Clock.IsOff() {
+	if p.node.Clock.IsSkewed() {
 		// The previous run may have staged records while the clock was untrusted. It did not store their
 		// offsets, so the whole log is suspect.
 		p.mu.untrusted = untrustedRange{from: stagingLog.Start(), to: stagingLog.End()}

@@ -155,7 +155,7 @@ func (p *Partition) postponeCommands(
 			next = b.BaseOffset()
 			return errPostponeBatchFull
 		}
-		more, err := staging.PutOffCommands(b, p.node.Clock.Late)
+		more, err := staging.PutOffCommands(b, p.node.Clock.Correction)
 		for i := range more {
 			more[i].ID = append([]byte(nil), more[i].ID...) // The batch's buffer is reused.
 		}

@@ -81,7 +81,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 	epoch := p.LeaderEpoch()
 	now, clockEpoch := p.node.Clock.Stamp()
 	r, unlock, err := p.prepareRelease(base, staging.Commit{
-		Now: now, Released: released, Line: clockEpoch, Late: p.node.Clock.Late,
+		Now: now, Released: released, Line: clockEpoch, Late: p.node.Clock.Correction,
 	})
 	if err != nil {
 		return err

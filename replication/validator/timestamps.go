@@ -15,11 +15,11 @@ func CheckTimestamps(
 	guard *clock.Guard, bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
 ) error {
 	err := checkTimestampsAt(bounds, cfg, now)
-	if err == nil || !guard.IsOff() {
+	if err == nil || !guard.IsSkewed() {
 		return err
 	}
 	s := guard.State()
-	for _, at := range []time.Time{s.Day, s.Day.Add(-s.Offset)} {
+	for _, at := range []time.Time{s.Wall, s.Wall.Add(-s.Offset)} {
 		if checkTimestampsAt(bounds, cfg, clock.ToMs(at)) == nil {
 			return nil
 		}
