@@ -82,7 +82,7 @@ func rewriteAll(l *Log) (RewriteResult, error) {
 // retaining returns a filter that retains the records with the wanted offsets.
 func retaining(wanted func(o Offset) bool) BatchFilter {
 	var f compaction.RecordFilter
-	return func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
+	return func(dst []byte, b batch.Batch, floor compaction.MinKeep) ([]byte, error) {
 		return f.Append(dst, b, floor, wanted)
 	}
 }

@@ -81,7 +81,7 @@ func (c *compactor) fill(w *cleanedSegment, run segmentRun) error {
 // floorOf returns the minimum that must remain of b. The last batch of the compacted range keeps a
 // record, so that clients can advance past it. The last batch of a segment keeps its header, so
 // that the segment keeps its end offset.
-func (c *compactor) floorOf(b batch.Batch, run segmentRun) compaction.Floor {
+func (c *compactor) floorOf(b batch.Batch, run segmentRun) compaction.MinKeep {
 	switch b.LastOffset() + 1 {
 	case c.readableTo:
 		return compaction.Record
@@ -147,7 +147,7 @@ func (w *cleanedSegment) paths() []*string {
 }
 
 // add filters b and appends the result.
-func (w *cleanedSegment) add(b batch.Batch, floor compaction.Floor) error {
+func (w *cleanedSegment) add(b batch.Batch, floor compaction.MinKeep) error {
 	before := len(w.buf)
 	var err error
 	if w.buf, err = w.c.filter(w.buf, b, floor); err != nil {
@@ -173,7 +173,7 @@ func (w *cleanedSegment) add(b batch.Batch, floor compaction.Floor) error {
 }
 
 // checkFiltered verifies that the filter's output is a valid replacement for b.
-func checkFiltered(b, filtered batch.Batch, floor compaction.Floor) error {
+func checkFiltered(b, filtered batch.Batch, floor compaction.MinKeep) error {
 	if len(filtered) == 0 && floor == compaction.Nothing {
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 // b itself, or a batch with the same base offset, last offset and leader epoch and no additional
 // records, such as batch.AppendEmpty produces. floor is the minimum that must remain because of the
 // batch's position. b is valid only during the call. An error stops the rewrite.
-type BatchFilter func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error)
+type BatchFilter func(dst []byte, b batch.Batch, floor compaction.MinKeep) ([]byte, error)
 
 // RewriteRequest selects the segments to rewrite and the records to retain.
 type RewriteRequest struct {

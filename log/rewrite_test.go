@@ -215,21 +215,21 @@ func TestRewriteRejectsInvalidFilterOutput(t *testing.T) {
 		want   error
 	}{
 		"nothing where a header must stay": {
-			func(dst []byte, _ batch.Batch, _ compaction.Floor) ([]byte, error) { return dst, nil },
+			func(dst []byte, _ batch.Batch, _ compaction.MinKeep) ([]byte, error) { return dst, nil },
 			ErrBadFilter,
 		},
 		"half a batch": {
-			func(dst []byte, b batch.Batch, _ compaction.Floor) ([]byte, error) {
+			func(dst []byte, b batch.Batch, _ compaction.MinKeep) ([]byte, error) {
 				return append(dst, b[:len(b)-1]...), nil
 			}, ErrBadFilter,
 		},
 		"less than a header": {
-			func(dst []byte, b batch.Batch, _ compaction.Floor) ([]byte, error) {
+			func(dst []byte, b batch.Batch, _ compaction.MinKeep) ([]byte, error) {
 				return append(dst, b[:7]...), nil
 			}, ErrBadFilter,
 		},
 		"another offset": {
-			func(dst []byte, b batch.Batch, _ compaction.Floor) ([]byte, error) {
+			func(dst []byte, b batch.Batch, _ compaction.MinKeep) ([]byte, error) {
 				n := len(dst)
 				dst = append(dst, b...)
 				batch.Batch(dst[n:]).SetBaseOffset(b.BaseOffset() + 1)
@@ -237,7 +237,7 @@ func TestRewriteRejectsInvalidFilterOutput(t *testing.T) {
 			}, ErrBadFilter,
 		},
 		"another epoch": {
-			func(dst []byte, b batch.Batch, _ compaction.Floor) ([]byte, error) {
+			func(dst []byte, b batch.Batch, _ compaction.MinKeep) ([]byte, error) {
 				n := len(dst)
 				dst = append(dst, b...)
 				batch.Batch(dst[n:]).SetLeaderEpoch(7)
@@ -245,7 +245,7 @@ func TestRewriteRejectsInvalidFilterOutput(t *testing.T) {
 			}, ErrBadFilter,
 		},
 		"an error": {
-			func(dst []byte, _ batch.Batch, _ compaction.Floor) ([]byte, error) { return dst, wrong }, wrong,
+			func(dst []byte, _ batch.Batch, _ compaction.MinKeep) ([]byte, error) { return dst, wrong }, wrong,
 		},
 	} {
 		l, crash, _, _ := swapLog(t, 1)

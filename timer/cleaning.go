@@ -426,7 +426,7 @@ func (c *cleaner) choose(seg log.SealedSegment) bool {
 }
 
 // filter appends the parts of b that are still needed to dst.
-func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
+func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.MinKeep) ([]byte, error) {
 	g := &c.segments
 	if !g.open {
 		*g = segmentRun{open: true, from: b.BaseOffset(), shorter: g.shorter[:0]}

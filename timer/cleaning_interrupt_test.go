@@ -127,7 +127,7 @@ func TestOtherBytesLookLikeTheRecord(t *testing.T) {
 		filter := staging.CleanFilter{Pending: pending}
 		_, err := w.staging.Rewrite(log.RewriteRequest{
 			Choose: func(log.SealedSegment) bool { return true },
-			Filter: func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
+			Filter: func(dst []byte, b batch.Batch, floor compaction.MinKeep) ([]byte, error) {
 				dst, _, err := filter.Append(dst, b, floor)
 				return dst, err
 			},

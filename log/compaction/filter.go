@@ -34,12 +34,12 @@ type Rules struct {
 }
 
 // MinKeep is the minimum part of a batch to retain, regardless of the rules.
-type Floor int8
+type MinKeep int8
 
 // The values of MinKeep.
 const (
 	// Nothing allows the entire batch to be removed.
-	Nothing Floor = iota
+	Nothing MinKeep = iota
 	// Header retains at least the batch header. It applies to the last batch of a segment, so that the
 	// segment keeps its end offset.
 	Header
@@ -83,7 +83,7 @@ func NewFilter(r Rules) *Filter { return &Filter{rules: r, txns: NewTransactions
 
 // Append appends the retained part of the next batch to dst: nothing, the unchanged batch, or a
 // rewritten batch with the same offsets.
-func (f *Filter) Append(dst []byte, b batch.Batch, minKeep Floor) ([]byte, error) {
+func (f *Filter) Append(dst []byte, b batch.Batch, minKeep MinKeep) ([]byte, error) {
 	left, err := f.decide(b, minKeep)
 	if err != nil && Unreadable(err) {
 		return append(dst, b...), nil // Keep an unreadable batch: it is the only copy.
@@ -95,7 +95,7 @@ func (f *Filter) Append(dst []byte, b batch.Batch, minKeep Floor) ([]byte, error
 	return f.records.appendRetained(dst, b, left)
 }
 
-func (f *Filter) decide(b batch.Batch, minKeep Floor) (outcome, error) {
+func (f *Filter) decide(b batch.Batch, minKeep MinKeep) (outcome, error) {
 	if b.IsControl() {
 		return f.decideControl(b, minKeep)
 	}
@@ -107,7 +107,7 @@ func (f *Filter) decide(b batch.Batch, minKeep Floor) (outcome, error) {
 
 // decideControl retains a marker while records of its transaction remain, and then for as long as a
 // tombstone. A consumer may have read a record just before it was removed.
-func (f *Filter) decideControl(b batch.Batch, minKeep Floor) (outcome, error) {
+func (f *Filter) decideControl(b batch.Batch, minKeep MinKeep) (outcome, error) {
 	left := outcome{horizon: batch.NoTimestamp}
 	obsolete, err := f.txns.Control(b)
 	if err != nil {
@@ -123,7 +123,7 @@ func (f *Filter) decideControl(b batch.Batch, minKeep Floor) (outcome, error) {
 	return left, err
 }
 
-func (f *Filter) decideRecords(b batch.Batch, minKeep Floor) (outcome, error) {
+func (f *Filter) decideRecords(b batch.Batch, minKeep MinKeep) (outcome, error) {
 	left := outcome{horizon: batch.NoTimestamp}
 	expired := f.expired(b)
 	// Beyond the map's end, older records with the tombstone's key may remain. Kafka sets the horizon

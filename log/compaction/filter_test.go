@@ -92,7 +92,7 @@ type pass struct {
 	rules    Rules
 	from     batch.Offset
 	mapBytes int64
-	minKeeps map[int]Floor
+	minKeeps map[int]MinKeep
 }
 
 func (p pass) run(t *testing.T, in []batch.Batch) (out []batch.Batch) {
@@ -269,7 +269,7 @@ func TestTombstoneLivesUntilItsHorizon(t *testing.T) {
 // TestTombstoneBeyondMapGetsNoHorizon fills the map before it reaches a tombstone. The tombstone's
 // retention must not start until the older record is removed. Otherwise a consumer could read the
 // older record and miss the tombstone.
-func TestTombstoneBehindTheMapGetsNoHorizon(t *testing.T) {
+func TestTombstoneBeyondMapGetsNoHorizon(t *testing.T) {
 	records := []rec{{"a", "1"}}
 	for i := range 20 {
 		records = append(records, rec{fmt.Sprint(i), "1"})
@@ -313,7 +313,7 @@ func TestTombstoneIsKeptForEver(t *testing.T) {
 	expect(t, out, "[1=a:-]")
 }
 
-func TestFloors(t *testing.T) {
+func TestMinKeep(t *testing.T) {
 	in := buildLog(t, plain(rec{"a", "1"}), plain(rec{"a", "2"}, rec{"b", "-"}))
 	late := Rules{Now: 1000, DeleteRetentionMs: 0}
 	first := pass{rules: late}.run(t, in)
@@ -321,10 +321,10 @@ func TestFloors(t *testing.T) {
 	late.Now++
 	expect(t, pass{rules: late}.run(t, first), "[1=a:2]")
 	gone := buildLog(t, plain(rec{"a", "1"}, rec{"b", "1"}), plain(rec{"a", "2"}, rec{"b", "2"}))
-	expect(t, pass{minKeeps: map[int]Floor{0: Header}}.run(t, gone), "[e0-1 2=a:2 3=b:2]")
+	expect(t, pass{minKeeps: map[int]MinKeep{0: Header}}.run(t, gone), "[e0-1 2=a:2 3=b:2]")
 	// The last compacted batch keeps its last record, even an expired tombstone.
 	end := buildLog(t, plain(rec{"a", "1"}, rec{"a", "-"}))
-	p := pass{rules: Rules{Now: 1000}, minKeeps: map[int]Floor{0: Record}}
+	p := pass{rules: Rules{Now: 1000}, minKeeps: map[int]MinKeep{0: Record}}
 	once := p.run(t, end)
 	p.rules.Now = 2000
 	expect(t, p.run(t, once), "[1=a:-]")
@@ -348,7 +348,7 @@ func TestLastBatchOfAnActiveProducerStays(t *testing.T) {
 	expect(t, pass{}.run(t, out), "[2=a:3]")
 }
 
-func TestAbortedRecordsGoAndTheirMarkerLater(t *testing.T) {
+func TestAbortedRecordsRemovedBeforeMarker(t *testing.T) {
 	in := buildLog(t,
 		plain(rec{"a", "1"}),                 // 0
 		txn(9, rec{"a", "2"}, rec{"b", "1"}), // 1, 2: aborted
@@ -390,7 +390,7 @@ func TestAbortedRecordsGoAndTheirMarkerLater(t *testing.T) {
 
 // TestMarkerRetainedAboveCleanTo covers an interrupted pass, which removes the records of an
 // aborted transaction but does not advance CleanTo. Consumers still wait for the marker.
-func TestMarkerStaysWhileReadersAreToldOfIt(t *testing.T) {
+func TestMarkerRetainedAboveCleanTo(t *testing.T) {
 	in := buildLog(t, txn(9, rec{"a", "1"}), marker(markerAbort, 9), plain(rec{"z", "1"}))
 	rules := Rules{Now: 1000, Aborted: []AbortedTxn{{Producer: 9, First: 0, Last: 1}}, CleanTo: 1}
 	for range 4 {
@@ -422,7 +422,7 @@ func TestAbortedLastBatchIsEmptied(t *testing.T) {
 	in := buildLog(t, txn(9, rec{"a", "1"}))
 	p := pass{
 		rules:    Rules{Aborted: []AbortedTxn{{Producer: 9, First: 0, Last: 7}}},
-		minKeeps: map[int]Floor{0: Record},
+		minKeeps: map[int]MinKeep{0: Record},
 	}
 	expect(t, p.run(t, in), "[e0-0]")
 }
@@ -495,7 +495,7 @@ func TestUnreadableBatchStays(t *testing.T) {
 
 // TestRecordCountIsUntrusted filters a batch whose header claims a billion records. A topic with
 // scheduling disabled accepts compressed batches unread, and may be compacted later.
-func TestCountIsOnlyAClaim(t *testing.T) {
+func TestRecordCountIsUntrusted(t *testing.T) {
 	b := plain(rec{"a", "1"})
 	b.Codec = compression.Zstd
 	bad := b.at(t, 0)

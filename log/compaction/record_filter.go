@@ -18,7 +18,7 @@ type RecordFilter struct {
 //
 // minKeep overrides wanted. An unreadable batch is appended unchanged.
 func (f *RecordFilter) Append(
-	dst []byte, b batch.Batch, minKeep Floor, wanted func(o batch.Offset) bool,
+	dst []byte, b batch.Batch, minKeep MinKeep, wanted func(o batch.Offset) bool,
 ) ([]byte, error) {
 	retained, err := f.decide(b, func(rec batch.Record, o batch.Offset) bool {
 		return wanted(o) || f.mustKeep(b, minKeep)
@@ -57,7 +57,7 @@ func (f *RecordFilter) decide(
 }
 
 // mustKeep reports whether minKeep requires the reader's current record to be retained.
-func (f *RecordFilter) mustKeep(b batch.Batch, minKeep Floor) bool {
+func (f *RecordFilter) mustKeep(b batch.Batch, minKeep MinKeep) bool {
 	return minKeep == Record && f.reader.Index() == b.Count()-1
 }
 

@@ -13,7 +13,7 @@ import (
 
 // TestRecordFilterPreservesBatchFields repeatedly removes records from random batches, and compares
 // the results with the originals.
-func TestRecordFilterKeepsAllButTheRecords(t *testing.T) {
+func TestRecordFilterPreservesBatchFields(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -30,7 +30,7 @@ func TestRecordFilterKeepsAllButTheRecords(t *testing.T) {
 					delete(wanted, o)
 				}
 			}
-			minKeep := Floor(rng.IntN(3))
+			minKeep := MinKeep(rng.IntN(3))
 			if minKeep == Record && left.Count() > 0 {
 				wanted[lastRecord(t, left)] = true
 			}

@@ -343,7 +343,7 @@ func (r *replica) drop() error {
 	keys = maps.Clone(keys)
 	_, err = r.logs[staging].Rewrite(log.RewriteRequest{
 		Choose: func(s log.SealedSegment) bool { return s.End <= r.committed[staging] },
-		Filter: func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
+		Filter: func(dst []byte, b batch.Batch, floor compaction.MinKeep) ([]byte, error) {
 			switch {
 			case b.Count() > 0 && keys[uint64(b.BaseOffset())]:
 				return append(dst, b...), nil

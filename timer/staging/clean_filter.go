@@ -29,7 +29,7 @@ type Remainder struct {
 
 // Append appends the needed part of b to dst. It has no other side effects.
 func (t *CleanFilter) Append(
-	dst []byte, b batch.Batch, floor compaction.Floor,
+	dst []byte, b batch.Batch, floor compaction.MinKeep,
 ) (out []byte, left Remainder, err error) {
 	start := len(dst)
 	switch b.Kind() {
