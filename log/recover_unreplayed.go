@@ -27,7 +27,7 @@ func (r *recovery) saveUnreplayed(cause error) error {
 	_, err := l.o.FS.Stat(l.unreplayedPath())
 	switch {
 	case isNotExist(err):
-		err = l.o.Journal.Keep(l.o.Name, l.unreplayedPath())
+		err = l.o.Journal.SaveUnreplayed(l.o.Name, l.unreplayedPath())
 	case err == nil:
 		// An earlier run made the copy, and may have died before it synced the directory.
 		if err = l.o.FS.SyncDir(l.dir); err == nil && r.unreplayedBad {
@@ -90,10 +90,10 @@ func (r *recovery) replayEntries(fn func(s journal.Sequence, e journal.Entry) er
 // replaySaved calls fn for the entries in the unreplayed file. A failure to read that file is
 // reported as a fault of this log, not of the journal.
 func (r *recovery) replaySaved(fn func(s journal.Sequence, e journal.Entry) error) (
-	journal.Kept, error,
+	journal.Saved, error,
 ) {
 	l, fnErr := r.l, error(nil) // the first error of fn
-	saved, err := journal.ReplayKept(l.o.FS, l.unreplayedPath(), r.state.journalFrom,
+	saved, err := journal.ReplaySaved(l.o.FS, l.unreplayedPath(), r.state.journalFrom,
 		func(s journal.Sequence, e journal.Entry) error {
 			fnErr = fn(s, e)
 			return fnErr
@@ -130,7 +130,7 @@ func (r *recovery) removeUnreplayed() error {
 // their number and the end offset of the last entry, or -1 if there is none.
 func InspectUnreplayed(fs vfs.FS, dir string) (entries int, end Offset, err error) {
 	end = noOffset
-	_, err = journal.ReplayKept(fs, fs.PathJoin(dir, unreplayedName), 0,
+	_, err = journal.ReplaySaved(fs, fs.PathJoin(dir, unreplayedName), 0,
 		func(_ journal.Sequence, e journal.Entry) error {
 			entries, end = entries+1, Offset(e.End)
 			return nil

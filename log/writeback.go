@@ -39,7 +39,7 @@ func (c *Committer) writeBackLoop() {
 		select {
 		case <-c.o.Buffers.lowMemory:
 			c.writeBackForMemory()
-		case <-c.o.Journal.Wanted():
+		case <-c.o.Journal.NeedsRelease():
 			c.writeBackForJournal()
 		case <-c.shortageCh:
 			c.resumeAfterShortage()
@@ -77,7 +77,7 @@ func (c *Committer) writeBackForMemory() {
 			return // the next request for memory triggers a retry
 		}
 		select {
-		case <-c.o.Journal.Wanted(): // continuous appends must not starve the journal
+		case <-c.o.Journal.NeedsRelease(): // continuous appends must not starve the journal
 			c.writeBackForJournal()
 		default:
 		}

@@ -51,7 +51,7 @@ func writeUnreplayed(t *testing.T, b batch.Batch, path string) {
 	if j, err = journal.Open(o); err != nil {
 		t.Fatal(err)
 	}
-	if err := j.Keep("topics/a-0", path); err != nil {
+	if err := j.SaveUnreplayed("topics/a-0", path); err != nil {
 		t.Fatal(err)
 	}
 	if err := j.Close(); err != nil {

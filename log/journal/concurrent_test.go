@@ -24,7 +24,7 @@ func TestConcurrent(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			case <-j.Wanted():
+			case <-j.NeedsRelease():
 				j.Release(j.OldestFileEnd())
 			}
 		}
@@ -102,8 +102,8 @@ func TestCloseWakes(t *testing.T) {
 	})
 }
 
-// TestReplayAtOnce replays several logs at the same time.
-func TestReplayAtOnce(t *testing.T) {
+// TestConcurrentReplay replays several logs at the same time.
+func TestConcurrentReplay(t *testing.T) {
 	fs := newFS(t, 1)
 	j := start(t, testOptions(fs))
 	for i := range int64(12) {

@@ -9,7 +9,7 @@ import (
 // TestCorruptConfirmedRecordIsDetected flips bits and zeroes blocks in the last commit and in its
 // confirmation. Open must report corruption or replay every record. A corrupt confirmation alone is
 // harmless.
-func TestConfirmedRecordsDoNotRotUnnoticed(t *testing.T) {
+func TestCorruptConfirmedRecordIsDetected(t *testing.T) {
 	for _, sizes := range [][]int{{100}, {100, 5000}, {9000, 9000}, {9000, 100, 9000, 16000}} {
 		fs := newFS(t, 1)
 		o := testOptions(fs)
@@ -73,7 +73,7 @@ func isRejected(t *testing.T, o Options, records int) bool {
 
 // TestConfirmAcrossFiles mixes confirmations and commits over all files, and reads them after a
 // crash.
-func TestConfirmGoesOn(t *testing.T) {
+func TestConfirmAcrossFiles(t *testing.T) {
 	fs := newFS(t, 1)
 	o := testOptions(fs)
 	j := start(t, o)

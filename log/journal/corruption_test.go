@@ -257,7 +257,7 @@ func TestTornAnywhere(t *testing.T) {
 }
 
 // TestFileMissingOrTruncated removes and truncates each file.
-func TestFileGone(t *testing.T) {
+func TestFileMissingOrTruncated(t *testing.T) {
 	for name, h := range histories(t) {
 		t.Run(name, func(t *testing.T) {
 			at := layout(t, h.fs)

@@ -116,7 +116,7 @@ func checkAcked(
 
 // TestGrowthOnFullDisk injects ENOSPC into each step of creating a second file. The journal must
 // continue to accept commits.
-func TestGrowthWithoutRoom(t *testing.T) {
+func TestGrowthOnFullDisk(t *testing.T) {
 	for op, times := range map[vfs.Op]int{vfs.OpOpen: 1, vfs.OpWrite: 3, vfs.OpSync: 3} {
 		for nth := 1; nth <= times; nth++ {
 			faulty := vfs.NewFaulty(newFS(t, 1))
@@ -138,7 +138,7 @@ func TestGrowthWithoutRoom(t *testing.T) {
 }
 
 // TestOutOfFDs injects EMFILE while a file is recycled. The journal must retry the file.
-func TestHandlesShort(t *testing.T) {
+func TestOutOfFDs(t *testing.T) {
 	for _, manual := range []bool{false, true} {
 		faulty := vfs.NewFaulty(newFS(t, 1))
 		o := testOptions(faulty)

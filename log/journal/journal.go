@@ -301,7 +301,7 @@ func (j *Journal) Next() Sequence {
 
 // NeedsRelease returns a channel that is signaled when the journal is running out of files. The
 // owner should then write back the logs up to OldestFileEnd and call Release.
-func (j *Journal) Wanted() <-chan struct{} { return j.mu.needsRelease }
+func (j *Journal) NeedsRelease() <-chan struct{} { return j.mu.needsRelease }
 
 // OldestFileEnd returns the last sequence of the oldest file that is full and not released; 0 if
 // there is none.

@@ -116,7 +116,7 @@ func b2i(b bool) int {
 }
 
 // TestCleanShutdownFile checks that a corrupt file is ignored, and that a valid one skips the scan.
-func TestMark(t *testing.T) {
+func TestCleanShutdownFile(t *testing.T) {
 	fs := newFS(t, 1)
 	j := start(t, testOptions(fs))
 	for range 11 {
@@ -157,7 +157,7 @@ func TestMark(t *testing.T) {
 
 // TestNoCleanShutdownAfterFailure reopens a journal after a failed commit, whose record may be on
 // disk. A clean-shutdown file would let the next run reuse that record's sequence.
-func TestNoMarkAfterFailure(t *testing.T) {
+func TestNoCleanShutdownAfterFailure(t *testing.T) {
 	fs := newFS(t, 1)
 	faulty := vfs.NewFaulty(fs)
 	j := start(t, testOptions(faulty))
@@ -214,7 +214,7 @@ func TestOneFileOnly(t *testing.T) {
 }
 
 // TestRecoveredOnFullDisk checks that Recovered can be retried once space is available.
-func TestRecoveredWithoutRoom(t *testing.T) {
+func TestRecoveredOnFullDisk(t *testing.T) {
 	faulty := vfs.NewFaulty(newFS(t, 1))
 	faulty.SetFree(5000)
 	j, err := Open(testOptions(faulty))
@@ -240,7 +240,7 @@ func TestRecoveredWithoutRoom(t *testing.T) {
 }
 
 // TestCommitRejectsInvalidEntries also checks that a rejected commit writes nothing.
-func TestRefused(t *testing.T) {
+func TestCommitRejectsInvalidEntries(t *testing.T) {
 	j := start(t, testOptions(newFS(t, 1)))
 	long := strings.Repeat("x", LogNameBytesMax)
 	for name, c := range map[string]struct {
@@ -278,7 +278,7 @@ func TestRefused(t *testing.T) {
 
 // TestCloseOnFullDisk closes the journal while prepareLoop is failing to create a file. The loop
 // must check for Close again before it waits, because no further wakeup follows.
-func TestCloseWhileThereIsNoRoom(t *testing.T) {
+func TestCloseOnFullDisk(t *testing.T) {
 	faulty := vfs.NewFaulty(newFS(t, 1))
 	o := testOptions(faulty)
 	o.Manual = false

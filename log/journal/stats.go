@@ -8,7 +8,7 @@ type Stats struct {
 	BodyBytes    int64 // BodyBytes is the encoded size of those entries.
 	WrittenBytes int64 // WrittenBytes is the size of the records on disk, including padding.
 	Waits        int64 // Waits counts commits that found no file ready.
-	Made         int64 // Created counts new files.
+	Created      int64 // Created counts new files.
 	Recycled     int64 // Recycled counts reuses of files.
 
 	Files      int   // Files is the current number of files.
@@ -23,7 +23,7 @@ func (j *Journal) Stats() Stats {
 	s := Stats{
 		Commits: c.commits.Load(), Entries: c.entries.Load(), Confirms: c.confirms.Load(),
 		BodyBytes:    c.bodyBytes.Load(),
-		WrittenBytes: c.writtenBytes.Load(), Waits: c.waits.Load(), Made: c.created.Load(),
+		WrittenBytes: c.writtenBytes.Load(), Waits: c.waits.Load(), Created: c.created.Load(),
 		Recycled: c.recycled.Load(),
 	}
 	j.mu.Lock()

@@ -25,7 +25,7 @@ const (
 // recycled although the log could not be replayed. ReplaySaved reads the copy. An existing file is
 // replaced atomically. If the log has no entries, no file is created or changed. SaveUnreplayed
 // must be called before Recovered.
-func (j *Journal) Keep(log, path string) error {
+func (j *Journal) SaveUnreplayed(log, path string) error {
 	if !j.hasEntries(log) {
 		return nil
 	}
@@ -117,7 +117,7 @@ func savedHeader(size int64, entries uint32, confirmed Sequence) []byte {
 }
 
 // Saved describes a file written by SaveUnreplayed.
-type Kept struct {
+type Saved struct {
 	Found     bool     // Found reports whether the file exists.
 	Entries   int      // Entries is the number of entries.
 	Last      Sequence // Last is the sequence of the last entry.
@@ -126,9 +126,9 @@ type Kept struct {
 
 // ReplaySaved calls fn, in order, for each entry in a file of SaveUnreplayed whose sequence is at
 // least from. The payload is valid until fn returns. Corruption is reported as a *CorruptError.
-func ReplayKept(
+func ReplaySaved(
 	fsys vfs.FS, path string, from Sequence, fn func(s Sequence, e Entry) error,
-) (k Kept, err error) {
+) (k Saved, err error) {
 	raw, err := fsys.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return k, nil
@@ -163,7 +163,7 @@ func ReplayKept(
 }
 
 // loadSaved reads and verifies the header of a file written by SaveUnreplayed.
-func (f *file) loadSaved() (k Kept, err error) {
+func (f *file) loadSaved() (k Saved, err error) {
 	if f.size, err = f.log.Size(); err != nil {
 		return k, err
 	}
@@ -181,7 +181,7 @@ func (f *file) loadSaved() (k Kept, err error) {
 	if !intact || string(header) != string(savedHeader(f.size, entries, confirmed)) {
 		return k, f.corrupt(0, "the header is corrupt, or the file is truncated")
 	}
-	return Kept{Found: true, Entries: int(entries), Confirmed: confirmed}, nil
+	return Saved{Found: true, Entries: int(entries), Confirmed: confirmed}, nil
 }
 
 // readSaved reads and verifies the entry at pos with its prefix, reusing buf if it fits.

@@ -63,7 +63,7 @@ func (d *dumper) unreplayed(path string) error {
 		return err
 	}
 	n := 0
-	_, err := journal.ReplayKept(d.fs, path, 0, func(s journal.Sequence, e journal.Entry) error {
+	_, err := journal.ReplaySaved(d.fs, path, 0, func(s journal.Sequence, e journal.Entry) error {
 		if err := d.countItem(&n); err != nil {
 			return err
 		}
