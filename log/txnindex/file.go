@@ -25,7 +25,7 @@ type file struct {
 func openFile(fsys vfs.FS, path string) (*file, error) {
 	in, err := fsys.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open transaction index: %w", err)
@@ -53,7 +53,7 @@ func (f *file) read(at int64, n int) ([]byte, error) {
 		return p, nil
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: %s ends within entry %d", ErrDamaged, f.path,
+		return nil, fmt.Errorf("%w: %s ends within entry %d", ErrCorrupt, f.path,
 			at+int64(got/entryBytes))
 	}
 	return nil, fmt.Errorf("read transaction index %s: %w", f.path, err)

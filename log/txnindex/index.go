@@ -18,7 +18,7 @@ import (
 const Name = "txnindex"
 
 // ErrCorrupt means that the file is missing, incomplete or corrupt. Rebuild repairs it.
-var ErrDamaged = errors.New("transaction index is corrupt")
+var ErrCorrupt = errors.New("transaction index is corrupt")
 
 // Index is the transaction index of one log. Add, Collect and the accessors are safe for concurrent
 // use. The owner must serialize Save, Trim and Rebuild.
@@ -52,7 +52,7 @@ func Open(fsys vfs.FS, dir string, end batch.Offset) (*Index, error) {
 		return x, nil
 	}
 	saved, err := x.truncate(end)
-	x.mu.saved, x.mu.corrupt = saved, errors.Is(err, ErrDamaged)
+	x.mu.saved, x.mu.corrupt = saved, errors.Is(err, ErrCorrupt)
 	if err != nil && !x.mu.corrupt {
 		return nil, err
 	}
@@ -68,14 +68,14 @@ func (x *Index) truncate(end batch.Offset) (saved int64, err error) {
 	}
 	at, err := f.search(f.entries, end-1)
 	if err == nil && at == f.entries {
-		err = fmt.Errorf("%w: %s ends before offset %d", ErrDamaged, x.path, end-1)
+		err = fmt.Errorf("%w: %s ends before offset %d", ErrCorrupt, x.path, end-1)
 	}
 	var last Txn
 	if err == nil {
 		last, err = f.entry(at)
 	}
 	if err == nil && last.Marker != end-1 {
-		err = fmt.Errorf("%w: %s has no marker at offset %d", ErrDamaged, x.path, end-1)
+		err = fmt.Errorf("%w: %s has no marker at offset %d", ErrCorrupt, x.path, end-1)
 	}
 	more := f.entries > at+1
 	if err := errors.Join(err, f.Close()); err != nil || !more {
@@ -92,7 +92,7 @@ func (x *Index) Removals() int64 { return x.removals.Load() }
 
 // IsCorrupt reports whether a read has found corruption. Until Rebuild, Collect fails if it needs
 // the file.
-func (x *Index) IsDamaged() bool {
+func (x *Index) IsCorrupt() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.mu.corrupt
@@ -124,7 +124,7 @@ func (x *Index) Collect(dst []Txn, from, to batch.Offset) ([]Txn, error) {
 		var err error
 		if from < savedEnd {
 			if corrupt {
-				return dst, fmt.Errorf("%w: %s", ErrDamaged, x.path)
+				return dst, fmt.Errorf("%w: %s", ErrCorrupt, x.path)
 			}
 			out, complete, err = x.collectSaved(dst, saved, from, to)
 		}
@@ -150,10 +150,10 @@ func (x *Index) handleReadError(err error) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.mu.corrupt = true
-	if errors.Is(err, ErrDamaged) {
+	if errors.Is(err, ErrCorrupt) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrDamaged, err)
+	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
 // searchTxns returns the index of the first transaction whose marker is at or after from.
@@ -171,7 +171,7 @@ func collect(dst, txns []Txn, to batch.Offset) (out []Txn, complete bool) {
 		if t.First < to && t.Producer != batch.NoProducerID {
 			dst = append(dst, t)
 		}
-		if t.Undecided >= to {
+		if t.LastStable >= to {
 			return dst, true
 		}
 	}

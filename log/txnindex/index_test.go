@@ -69,7 +69,7 @@ func (h *history) step() {
 		h.snapshot()
 	case 7:
 		h.below += batch.Offset(h.rng.IntN(int(h.next-h.below) + 1))
-		if err := h.x.Trim(h.below); !h.corrupted || !errors.Is(err, ErrDamaged) {
+		if err := h.x.Trim(h.below); !h.corrupted || !errors.Is(err, ErrCorrupt) {
 			h.must(err)
 		}
 	case 8:
@@ -90,9 +90,9 @@ func (h *history) transact() {
 	i := h.rng.IntN(len(h.open))
 	done := h.open[i]
 	h.open = slices.Delete(h.open, i, i+1)
-	done.Marker, done.Undecided = h.next, h.next+1
+	done.Marker, done.LastStable = h.next, h.next+1
 	if len(h.open) > 0 {
-		done.Undecided = h.open[0].First
+		done.LastStable = h.open[0].First
 	}
 	h.next++
 	if h.rng.IntN(4) > 0 { // else it was committed
@@ -115,7 +115,7 @@ func (h *history) snapshot() {
 // reopen simulates a restart, which adds the transactions after the snapshot again.
 func (h *history) reopen() {
 	x, err := Open(h.fs, "/", h.saved)
-	if errors.Is(err, ErrDamaged) && len(h.all) > 0 {
+	if errors.Is(err, ErrCorrupt) && len(h.all) > 0 {
 		err = x.Rebuild(h.scan)
 	}
 	h.must(err)
@@ -164,7 +164,7 @@ func (h *history) corruptFile() {
 		h.reopen()
 		return
 	}
-	if _, err := h.x.Collect(nil, 0, h.next); err != nil && !errors.Is(err, ErrDamaged) {
+	if _, err := h.x.Collect(nil, 0, h.next); err != nil && !errors.Is(err, ErrCorrupt) {
 		h.t.Fatalf("%s: %v", h.name, err)
 	}
 	h.must(h.x.Rebuild(h.scan))
@@ -180,7 +180,7 @@ func (h *history) check() {
 			from, to = h.below, h.next
 		}
 		got, err := h.x.Collect(nil, from, to)
-		if errors.Is(err, ErrDamaged) && h.corrupted {
+		if errors.Is(err, ErrCorrupt) && h.corrupted {
 			h.must(h.x.Rebuild(h.scan))
 			got, err = h.x.Collect(nil, from, to)
 		}
@@ -207,7 +207,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range batch.Offset(200_000) {
-		x.Add(Txn{Producer: 1, First: 2 * i, Marker: 2*i + 1, Undecided: 2*i + 2})
+		x.Add(Txn{Producer: 1, First: 2 * i, Marker: 2*i + 1, LastStable: 2*i + 2})
 		if i%50_000 == 0 {
 			if err := x.Save(); err != nil {
 				t.Fatal(err)

@@ -26,7 +26,7 @@ func Inspect(fsys vfs.FS, path string, end batch.Offset, fn func(t Txn) error) e
 	err = f.each(0, entries, func(txns []Txn) bool {
 		for _, t := range txns {
 			if t.Marker <= last {
-				failed = fmt.Errorf("%w: the marker at offset %d comes after one at %d", ErrDamaged, t.Marker,
+				failed = fmt.Errorf("%w: the marker at offset %d comes after one at %d", ErrCorrupt, t.Marker,
 					last)
 			} else {
 				failed = fn(t)
@@ -38,7 +38,7 @@ func Inspect(fsys vfs.FS, path string, end batch.Offset, fn func(t Txn) error) e
 		return true
 	})
 	if err = errors.Join(err, failed, f.Close()); err == nil && end > 0 && last != end-1 {
-		err = fmt.Errorf("%w: it has no marker at offset %d", ErrDamaged, end-1)
+		err = fmt.Errorf("%w: it has no marker at offset %d", ErrCorrupt, end-1)
 	}
 	return err
 }

@@ -15,7 +15,7 @@ type Txn struct {
 	Marker   batch.Offset // Marker is the offset of its abort marker.
 	// LastStable is the last stable offset right after the abort. Every transaction with a later
 	// marker begins at or after it.
-	Undecided batch.Offset
+	LastStable batch.Offset
 }
 
 const (
@@ -46,10 +46,10 @@ func appendHeader(p []byte) []byte {
 func checkHeader(p []byte) error {
 	be := binary.BigEndian
 	if !isSealed(p) || be.Uint32(p) != magic {
-		return fmt.Errorf("%w: invalid header", ErrDamaged)
+		return fmt.Errorf("%w: invalid header", ErrCorrupt)
 	}
 	if v := be.Uint32(p[4:]); v != formatVersion {
-		return fmt.Errorf("%w: its format is %d, not %d", ErrDamaged, v, formatVersion)
+		return fmt.Errorf("%w: its format is %d, not %d", ErrCorrupt, v, formatVersion)
 	}
 	return nil
 }
@@ -59,16 +59,16 @@ func (t Txn) append(p []byte) []byte {
 	p = be.AppendUint64(p, uint64(t.Producer))
 	p = be.AppendUint64(p, uint64(t.First))
 	p = be.AppendUint64(p, uint64(t.Marker))
-	return seal(be.AppendUint64(p, uint64(t.Undecided)))
+	return seal(be.AppendUint64(p, uint64(t.LastStable)))
 }
 
 func decode(p []byte) (t Txn, err error) {
 	if !isSealed(p) {
-		return t, fmt.Errorf("%w: the checksum of an entry is wrong", ErrDamaged)
+		return t, fmt.Errorf("%w: the checksum of an entry is wrong", ErrCorrupt)
 	}
 	be := binary.BigEndian
 	return Txn{
 		Producer: batch.ProducerID(be.Uint64(p)), First: batch.Offset(be.Uint64(p[8:])),
-		Marker: batch.Offset(be.Uint64(p[16:])), Undecided: batch.Offset(be.Uint64(p[24:])),
+		Marker: batch.Offset(be.Uint64(p[16:])), LastStable: batch.Offset(be.Uint64(p[24:])),
 	}, nil
 }

@@ -70,7 +70,7 @@ func (p *Partition) checkpointOwned(quit <-chan struct{}) error {
 			return err
 		}
 	}
-	if p.aborted.Load().IsDamaged() {
+	if p.aborted.Load().IsCorrupt() {
 		if err := p.rebuildAborted(); err != nil {
 			return err
 		}

@@ -375,7 +375,7 @@ func (p *Partition) openAborted(end batch.Offset) error {
 	if aborted != nil {
 		p.aborted.Store(aborted)
 	}
-	if errors.Is(err, txnindex.ErrDamaged) {
+	if errors.Is(err, txnindex.ErrCorrupt) {
 		return p.rebuildAborted()
 	}
 	return err

@@ -137,7 +137,7 @@ func (p *Partition) endTxnLocked(
 		return 0
 	}
 	return p.aborted.Load().Add(txnindex.Txn{
-		Producer: id, First: first, Marker: offset, Undecided: undecided,
+		Producer: id, First: first, Marker: offset, LastStable: undecided,
 	})
 }
 
@@ -202,7 +202,7 @@ func (p *Partition) abortedIn(from batch.Offset, found foundBatches) ([]AbortedT
 // abortedError returns a transient error for a failed read of the transaction index. If the index
 // is corrupt, it requests a checkpoint, which rebuilds the index.
 func (p *Partition) abortedError(err error) error {
-	if errors.Is(err, txnindex.ErrDamaged) {
+	if errors.Is(err, txnindex.ErrCorrupt) {
 		p.node.RequestCheckpoint(p)
 	}
 	return fmt.Errorf("%w: aborted transactions of partition %s: %w", ErrStorage, p.Name(), err)
@@ -212,7 +212,7 @@ func (p *Partition) abortedError(err error) error {
 // removed.
 func (p *Partition) trimAborted() error {
 	err := p.aborted.Load().Trim(p.log.CleanTo())
-	if errors.Is(err, txnindex.ErrDamaged) {
+	if errors.Is(err, txnindex.ErrCorrupt) {
 		p.Logger().Warn("the transaction index is corrupt", zap.Error(p.abortedError(err)))
 		return nil
 	}
@@ -252,7 +252,7 @@ func (p *Partition) scanAborted(below batch.Offset, add func(txnindex.Txn) error
 		}
 		delete(open, id)
 		t := txnindex.Txn{
-			Producer: id, First: first, Marker: offset, Undecided: undecided.End(first, offset),
+			Producer: id, First: first, Marker: offset, LastStable: undecided.End(first, offset),
 		}
 		undecided.Advance(offset + 1)
 		if marker.Commit {

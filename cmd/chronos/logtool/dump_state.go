@@ -98,10 +98,10 @@ func (d *dumper) txnIndex(path string) error {
 		}
 		return d.out.line(dumpLine{kind: "aborted-transaction", depth: 1, fields: []dumpField{
 			kv("producer", t.Producer), kv("first", t.First), kv("marker", t.Marker),
-			kv("undecided", t.Undecided),
+			kv("undecided", t.LastStable),
 		}})
 	})
-	if errors.Is(err, txnindex.ErrDamaged) {
+	if errors.Is(err, txnindex.ErrCorrupt) {
 		return d.finding(log.Finding{Severity: log.SeverityDerived, File: path, Err: err})
 	}
 	return err
