@@ -58,7 +58,7 @@ func whileStreaming(t *testing.T, sizes [][]int, test func(t *testing.T, s *stre
 		if err := s.m.Close(); err != nil {
 			t.Error(err)
 		}
-		if n := s.fs.HandlesOpen(); n != 0 {
+		if n := s.fs.OpenFDs(); n != 0 {
 			t.Errorf("%d files are open after the end", n)
 		}
 	})

@@ -266,7 +266,7 @@ func (l *Log) writeThroughLocked(s *segment, p []byte) error {
 // other than a shortage is fatal.
 func (l *Log) writeFailedLocked(s *segment, err error) error {
 	err = fmt.Errorf("append to segment %s: %w", s.path, err)
-	if vfs.IsNoHandle(err) {
+	if vfs.IsOutOfFDs(err) {
 		return l.handleErrorLocked(err) // nothing was written
 	}
 	if !vfs.IsNoSpace(err) {

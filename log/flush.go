@@ -440,7 +440,7 @@ func (l *Log) syncTables() error {
 // l.flushing.
 func (l *Log) replaceStateOwned(state recoveryState) error {
 	err := l.storeStateOwned(state)
-	if vfs.IsNoHandle(err) && IsTransient(err) {
+	if vfs.IsOutOfFDs(err) && IsTransient(err) {
 		return err // Nothing was written.
 	}
 	if err != nil {

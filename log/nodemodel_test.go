@@ -239,12 +239,12 @@ func (m *nodeModel) toggleShortage() {
 	if m.scarce = !m.scarce && m.journal != nil; m.scarce {
 		free = int64(m.rng.IntN(100_000))
 		if m.rng.IntN(2) == 0 {
-			free, fds = -1, max(m.fs.HandlesOpen()+m.rng.IntN(4)-1, 1)
+			free, fds = -1, max(m.fs.OpenFDs()+m.rng.IntN(4)-1, 1)
 		}
 	}
 	m.trace("%d bytes are free (-1: unlimited), %d file descriptors (0: unlimited)", free, fds)
 	m.fs.SetFree(free)
-	m.fs.SetHandles(fds)
+	m.fs.SetFDLimit(fds)
 	if !m.scarce {
 		m.commit() // in Manual mode, a commit resumes appends
 		m.commit()

@@ -20,7 +20,7 @@ func (e *syncError) Unwrap() error { return e.err }
 // wrapSyncError marks err as a syncError. A lack of file descriptors is not marked, because the
 // sync never started.
 func wrapSyncError(err error) error {
-	if err == nil || vfs.IsNoHandle(err) {
+	if err == nil || vfs.IsOutOfFDs(err) {
 		return err
 	}
 	return &syncError{err}

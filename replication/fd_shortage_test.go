@@ -53,7 +53,7 @@ func TestNoHandleForAnything(t *testing.T) {
 		put := func() {
 			if _, err := n.try(n.batch(-1, -1, rec{value: "a"}, rec{"b", at(1000)}), nil); err == nil {
 				want += 2
-			} else if !vfs.IsNoHandle(err) {
+			} else if !vfs.IsOutOfFDs(err) {
 				t.Fatalf("opening %d: refused with %v", nth, err)
 			}
 		}
@@ -62,7 +62,7 @@ func TestNoHandleForAnything(t *testing.T) {
 		for range 5 {
 			put()
 			for _, do := range []func() error{n.CommitOnce, n.CheckpointAll, n.RunUntilIdle} {
-				if err := do(); err != nil && !vfs.IsNoHandle(err) {
+				if err := do(); err != nil && !vfs.IsOutOfFDs(err) {
 					t.Fatalf("opening %d: %v", nth, err)
 				}
 			}

@@ -52,7 +52,7 @@ func newServe() *cobra.Command {
 			// Restore default handling after the first signal, so that a second one ends the process.
 			context.AfterFunc(ctx, stop)
 			process.SpareProcessors()
-			vfs.GrowHandleTable()
+			vfs.GrowFDTable()
 			return serve(ctx, server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger})
 		},
 	}

@@ -60,7 +60,7 @@ func guard(
 	if _, err := harness.Binary(); err != nil {
 		return err
 	}
-	vfs.GrowHandleTable() // Growing the table later would stall this process's clients.
+	vfs.GrowFDTable() // Growing the table later would stall this process's clients.
 	fmt.Println(heading)
 	failed := 0
 	for _, r := range chosen {

@@ -72,7 +72,7 @@ func (f *file) writeHeader(h header) error {
 		}
 		if err := f.log.SyncData(); err != nil {
 			err = fmt.Errorf("sync the header of %s: %w", f.path, err)
-			if vfs.IsNoHandle(err) {
+			if vfs.IsOutOfFDs(err) {
 				return err
 			}
 			return fmt.Errorf("%w: %w", errSyncFailed, err)

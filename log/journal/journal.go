@@ -152,7 +152,7 @@ func (j *Journal) writeOwned(entries []Entry, body int) (Sequence, error) {
 	}
 	if err := f.log.SyncData(); err != nil {
 		err = fmt.Errorf("fdatasync %s: %w", f.path, err)
-		if vfs.IsNoHandle(err) {
+		if vfs.IsOutOfFDs(err) {
 			return 0, fmt.Errorf("%w: %w", ErrNoSpace, err)
 		}
 		// Do not retry: the kernel may have dropped the dirty pages.

@@ -95,7 +95,7 @@ func tree(t *testing.T, c *Crash, dir string) string {
 	return strings.Join(all, " ")
 }
 
-func TestCrashStories(t *testing.T) {
+func TestCrashScenarios(t *testing.T) {
 	tests := []struct {
 		name   string
 		script string
@@ -335,8 +335,8 @@ func TestCrashKillsHandles(t *testing.T) {
 	}
 }
 
-// TestClonesAreApart writes to a file system and to clones of it that share its pages.
-func TestClonesAreApart(t *testing.T) {
+// TestClonesAreIndependent writes to a file system and to clones of it that share its pages.
+func TestClonesAreIndependent(t *testing.T) {
 	c := NewCrash(1)
 	script(t, c, "write /a 0000\nsync /a\nsyncdir /")
 	one, two := c.CrashClone(1, nil), c.CrashClone(1, nil)

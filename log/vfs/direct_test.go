@@ -98,7 +98,7 @@ func TestDirectIsCoherent(t *testing.T) {
 	})
 }
 
-func TestDirectRefusesWhatADiskWould(t *testing.T) {
+func TestDirectRejectsMisalignedWrites(t *testing.T) {
 	eachFS(t, func(t *testing.T, fsys FS, dir string) {
 		f, err := fsys.OpenLog(fsys.PathJoin(dir, "f"))
 		must(t, err)
@@ -260,7 +260,7 @@ func TestDirectFallsBack(t *testing.T) {
 
 // TestDirectOutOfFDs exhausts the descriptors before a file's first direct write. The write must
 // fall back to buffered I/O, and a later write must try direct I/O again.
-func TestDirectWithoutHandles(t *testing.T) {
+func TestDirectOutOfFDs(t *testing.T) {
 	f, err := osFS{pebblevfs.Default}.OpenLog(filepath.Join(t.TempDir(), "f"))
 	must(t, err)
 	defer func() { must(t, f.Close()) }()

@@ -39,13 +39,13 @@ func IsNoSpace(err error) bool {
 
 // IsOutOfFDs reports whether err means that the process or the system has run out of file
 // descriptors. The failed call had no effect.
-func IsNoHandle(err error) bool {
+func IsOutOfFDs(err error) bool {
 	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }
 
 // IsShortage reports whether err is a transient lack of disk space, file descriptors or kernel
 // memory. It includes ErrGone, because a retry that looks the file up again sees the current state.
 func IsShortage(err error) bool {
-	return IsNoSpace(err) || IsNoHandle(err) ||
+	return IsNoSpace(err) || IsOutOfFDs(err) ||
 		errors.Is(err, unix.ENOMEM) || errors.Is(err, ErrGone)
 }

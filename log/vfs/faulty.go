@@ -133,14 +133,14 @@ func (f *Faulty) Reserves(dir string) (bool, error) {
 }
 
 // SetFDLimit limits the number of open files. Further opens fail with EMFILE. 0 removes the limit.
-func (f *Faulty) SetHandles(limit int) {
+func (f *Faulty) SetFDLimit(limit int) {
 	f.fds.Lock()
 	defer f.fds.Unlock()
 	f.fds.limit = limit
 }
 
-// HandlesOpen returns how many files are open.
-func (f *Faulty) HandlesOpen() int {
+// OpenFDs returns how many files are open.
+func (f *Faulty) OpenFDs() int {
 	f.fds.Lock()
 	defer f.fds.Unlock()
 	return f.fds.open

@@ -124,7 +124,7 @@ func TestFaultSelection(t *testing.T) {
 
 // TestFailedSyncLosesData checks the simulation of Linux: after a failed fsync the next one
 // succeeds, but the earlier bytes never become durable.
-func TestFailedSyncLosesForGood(t *testing.T) {
+func TestFailedSyncLosesData(t *testing.T) {
 	c := NewCrash(1)
 	f := NewFaulty(NewFaulty(c), Fault{Op: OpSync, Nth: 2, Times: 1, Err: ErrIO})
 	log := openLog(t, f, "/a")

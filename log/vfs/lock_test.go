@@ -50,7 +50,7 @@ func TestLockFileOfADeadProcess(t *testing.T) {
 	}
 }
 
-func TestLockFileThatSaysNothing(t *testing.T) {
+func TestUnparsableLockFile(t *testing.T) {
 	for _, text := range []string{"", "pid many\nstarted soon\n", "\xff\xff", "pid"} {
 		c := NewCrash(1)
 		lock, err := c.Lock("/LOCK")

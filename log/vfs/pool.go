@@ -60,7 +60,7 @@ func fdsForLogs() int {
 }
 
 // FDs returns the number of descriptors that log files hold, and their limit.
-func (p *Pool) Handles() (open, limit int) {
+func (p *Pool) FDs() (open, limit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.fds, p.max
@@ -71,7 +71,7 @@ func (p *Pool) Handles() (open, limit int) {
 func withEviction[T any](p *Pool, open func() (T, error)) (T, error) {
 	for {
 		f, err := open()
-		if !IsNoHandle(err) || p.evict(poolBatch) == 0 {
+		if !IsOutOfFDs(err) || p.evict(poolBatch) == 0 {
 			return f, err
 		}
 	}

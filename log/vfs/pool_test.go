@@ -117,7 +117,7 @@ func (p *pairedTest) step() {
 
 // TestPoolIsTransparent randomly writes, reads, renames, removes and replaces many files in a pool
 // of two descriptors, and compares the results with an unpooled file system.
-func TestPoolIsUnseen(t *testing.T) {
+func TestPoolIsTransparent(t *testing.T) {
 	seed := seeds.New(t)
 	for run := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, run))
@@ -135,10 +135,10 @@ func TestPoolIsUnseen(t *testing.T) {
 		for len(p.opened) > 0 {
 			p.close(0)
 		}
-		if open, _ := p.pool.Handles(); open != 0 || inner.HandlesOpen() != 0 || len(p.pool.mu.named) > 0 ||
+		if open, _ := p.pool.FDs(); open != 0 || inner.OpenFDs() != 0 || len(p.pool.mu.named) > 0 ||
 			p.pool.mu.ring.Len() > 0 {
 			t.Fatalf("leak: %d descriptors counted, %d open, %d paths and %d files tracked", open,
-				inner.HandlesOpen(), len(p.pool.mu.named), p.pool.mu.ring.Len())
+				inner.OpenFDs(), len(p.pool.mu.named), p.pool.mu.ring.Len())
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestPoolKeepsItsBound(t *testing.T) {
 	inner := NewFaulty(NewCrash(1))
 	pool := NewPool(inner, 20)
 	dir := newDir(t, pool)
-	inner.SetHandles(20 + 2)
+	inner.SetFDLimit(20 + 2)
 	var files []LogFile
 	for i := range 500 {
 		f := openLog(t, pool, pool.PathJoin(dir, fmt.Sprint(i)))
@@ -158,7 +158,7 @@ func TestPoolKeepsItsBound(t *testing.T) {
 			must(t, f.SyncData())
 		}
 		files = append(files, f)
-		if open := inner.HandlesOpen(); open > 20 {
+		if open := inner.OpenFDs(); open > 20 {
 			t.Fatalf("%d descriptors after %d files", open, i+1)
 		}
 	}
@@ -176,24 +176,24 @@ func TestPoolKeepsItsBound(t *testing.T) {
 
 // TestPoolEvictsOnEMFILE exhausts the process's descriptors. Any open must evict log files, and
 // fail only if none is left to evict. The pool must recover once descriptors are available.
-func TestPoolGivesWay(t *testing.T) {
+func TestPoolEvictsOnEMFILE(t *testing.T) {
 	inner := NewFaulty(NewCrash(1))
 	pool := NewPool(inner, 100)
 	dir := newDir(t, pool)
 	f := openLog(t, pool, pool.PathJoin(dir, "log"))
 	writeAt(t, f, "text", 0)
 	must(t, f.SyncData())
-	inner.SetHandles(1)
+	inner.SetFDLimit(1)
 	must(t, pool.SyncDir(dir))
-	if n := inner.HandlesOpen(); n != 0 {
+	if n := inner.OpenFDs(); n != 0 {
 		t.Fatalf("%d descriptors are open", n)
 	}
 	other, err := inner.OpenDir(dir)
 	must(t, err)
-	if _, err := f.ReadAt(make([]byte, 4), 0); !IsNoHandle(err) {
+	if _, err := f.ReadAt(make([]byte, 4), 0); !IsOutOfFDs(err) {
 		t.Errorf("read without a free descriptor: %v", err)
 	}
-	if err := pool.SyncDir(dir); !IsNoHandle(err) {
+	if err := pool.SyncDir(dir); !IsOutOfFDs(err) {
 		t.Errorf("SyncDir without a free descriptor: %v", err)
 	}
 	must(t, other.Close())
@@ -247,7 +247,7 @@ func TestPoolWithoutAFile(t *testing.T) {
 
 // TestPoolConcurrent uses private files and a shared file from more goroutines than there are
 // descriptors.
-func TestPoolAtOnce(t *testing.T) {
+func TestPoolConcurrent(t *testing.T) {
 	pool := NewPool(OS(), 3)
 	dir := t.TempDir()
 	shared := openLog(t, pool, filepath.Join(dir, "shared"))
@@ -283,7 +283,7 @@ func TestPoolAtOnce(t *testing.T) {
 	}
 	wg.Wait()
 	must(t, shared.Close())
-	if open, _ := pool.Handles(); open != 0 {
+	if open, _ := pool.FDs(); open != 0 {
 		t.Errorf("%d descriptors are still counted", open)
 	}
 }
@@ -312,7 +312,7 @@ func BenchmarkPool(b *testing.B) {
 
 // TestPoolEvictsForRemoveAll checks that RemoveAll is retried when it has no descriptor to list a
 // directory.
-func TestPoolGivesWayToARemoval(t *testing.T) {
+func TestPoolEvictsForRemoveAll(t *testing.T) {
 	inner := NewFaulty(NewCrash(1))
 	pool := NewPool(inner, 100)
 	dir := newDir(t, pool)
