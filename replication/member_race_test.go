@@ -156,7 +156,7 @@ func (c *runningTrio) disturb() {
 			c.close(next)
 			c.open(next)
 		default:
-			raftGroupOf(m).HandOver(raftGroupOf(m).Status().Voters[next])
+			raftGroupOf(m).TransferLeadership(raftGroupOf(m).Status().Voters[next])
 		}
 	}
 }

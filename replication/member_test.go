@@ -185,7 +185,7 @@ func TestAFollowerForgetsWhatWasCut(t *testing.T) {
 	raw := slices.Clone(b)
 	raw.SetLeaderEpoch(c.leader.part().LeaderEpoch())
 	r := f.part().Replica()
-	c.must(errors.Join(r.Append(progress.PartitionLog, raw, 0), r.Cut(group.Ends{})))
+	c.must(errors.Join(r.Append(progress.PartitionLog, raw, 0), r.Truncate(group.Ends{})))
 	c.leader.put(rec{value: "other"})
 	c.transferTo(f)
 	f.append(b)
@@ -359,7 +359,7 @@ func TestAReplicaWithALostLogNeverLeads(t *testing.T) {
 	c.beginTransfer(f)
 	ticks := 0
 	c.until("an election would be over", func() bool { ticks++; return ticks > 100 })
-	if s := f.status(); s.Leads || s.Condition != group.Damaged {
+	if s := f.status(); s.Leads || s.Condition != group.Corrupt {
 		t.Fatalf("its status is %+v", s)
 	}
 	c.elect().put(rec{value: "b"})
@@ -470,12 +470,12 @@ func TestANewcomersPauseThatWasCut(t *testing.T) {
 	n := c.leader
 	c.must(n.part().Pause(t.Context(), true))
 	c.stale = c.followers()[0] // It leads next, and cannot pause a partition that it does not know.
-	raftGroupOf(c.followers()[1].Manager).StandAside(true)
+	raftGroupOf(c.followers()[1].Manager).SetNotServing(true)
 	c.addUnpausedPartition()
 	c.isolated = n
 	c.must(errors.Join(n.at(1).EnsureSchedule(), n.at(1).BeginPause(), n.CommitOnce()))
 	c.elect()
-	raftGroupOf(c.followers()[1].Manager).StandAside(false)
+	raftGroupOf(c.followers()[1].Manager).SetNotServing(false)
 	if c.catchUp(); n.at(1).Schedule() == nil || n.at(1).IsPaused() {
 		t.Fatal("the truncation should leave an empty schedule that is not paused")
 	}

@@ -156,7 +156,9 @@ func (n *node) status() group.Status { return raftGroupOf(n.Manager).Status() }
 func (c *trio) memberID(n *node) group.MemberID { return c.leader.status().Voters[n.NodeID()-1] }
 
 // beginTransfer asks the leader to transfer its leadership.
-func (c *trio) beginTransfer(to *node) { raftGroupOf(c.leader.Manager).HandOver(c.memberID(to)) }
+func (c *trio) beginTransfer(to *node) {
+	raftGroupOf(c.leader.Manager).TransferLeadership(c.memberID(to))
+}
 
 // exchange steps all brokers and delivers their frames. It reports whether any frame was sent.
 func (c *trio) exchange() bool {
@@ -225,7 +227,7 @@ func (c *trio) catchUp() {
 		leader := c.leader.status()
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 			s := n.status()
-			return s.Condition != group.Fit || s.Term != leader.Term || s.Leader != leader.Leader || s.Applied != leader.Last
+			return s.Condition != group.Healthy || s.Term != leader.Term || s.Leader != leader.Leader || s.Applied != leader.Last
 		})
 	})
 }

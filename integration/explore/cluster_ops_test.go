@@ -183,7 +183,7 @@ func (c *cluster) transferFrom(m *machine) {
 	others := slices.DeleteFunc(slices.Clone(s.Voters), func(id group.MemberID) bool { return id == s.Leader })
 	to := oneOf(c.rng, others...)
 	c.logf("member %d is to lead", to)
-	m.broker.Member(dataGroup).Group().HandOver(to)
+	m.broker.Member(dataGroup).Group().TransferLeadership(to)
 }
 
 // injectFault crashes or stops a follower, or fills its disk.
@@ -266,7 +266,7 @@ func (c *cluster) loseDisk() {
 		c.start(n)
 		isBehind, ticks := n.isUp() && n.status().Last < c.serving.status().Last, 0
 		c.waitUntil("a moment has passed", func() bool { ticks++; return ticks > 4 })
-		if n.isUp() && isBehind && !c.w.isDown() && n.status().Condition != group.Outdated {
+		if n.isUp() && isBehind && !c.w.isDown() && n.status().Condition != group.StaleDisk {
 			c.fail("broker %d takes part with a stale disk", n.id)
 		}
 	}

@@ -189,7 +189,7 @@ func (c *cluster) checkFollowers() {
 		case m == c.serving || !m.isRunning:
 		case !m.isLive():
 			c.as(m, c.w.reap)
-		case s == group.Damaged, s == group.Outdated && !m.isRestored:
+		case s == group.Corrupt, s == group.StaleDisk && !m.isRestored:
 			c.fail("broker %d reports its intact replica as %s", m.id, s)
 		}
 	}

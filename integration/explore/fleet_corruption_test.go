@@ -33,7 +33,7 @@ func TestDeletingACorruptTopicEndsItsRepair(t *testing.T) {
 		m[0].check(v.do(m[0], func() error { return m[0].m.DeleteTopic(v.topic.ID) }))
 		v.deleted[v.topic.ID] = true
 		v.until("all members are healthy", func() bool {
-			return !slices.ContainsFunc(m, func(one *machine) bool { return v.member(one).Condition != group.Fit })
+			return !slices.ContainsFunc(m, func(one *machine) bool { return v.member(one).Condition != group.Healthy })
 		})
 		v.postToAll(good.ID, 1)
 	})
@@ -94,7 +94,7 @@ func TestANeededReplicaWithoutCorruptionReturnsSoon(t *testing.T) {
 		m[0].check(err)
 		_, _, _ = p.Read(nil, partition.FetchRead{MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1})
 		flipInBatch(m[0], v.segment(), 2, batch.HeaderBytes+3)
-		if v.rounds(2); v.member(m[0]).Condition != group.Damaged {
+		if v.rounds(2); v.member(m[0]).Condition != group.Corrupt {
 			v.fail("the read did not detect the flipped bit, or it was repaired")
 		}
 		if v.rounds(int(20 * time.Second / roundTime)); !v.member(m[0]).Leads && !v.member(m[1]).Leads {

@@ -296,7 +296,7 @@ func (f *fleet) isConverged() bool {
 				return false
 			}
 			s := member.Status()
-			if s.Condition > group.Full || s.Changing || len(s.Learners) > 0 || s.Applied != leader.Status().Last {
+			if s.Condition > group.DiskFull || s.Changing || len(s.Learners) > 0 || s.Applied != leader.Status().Last {
 				return false
 			}
 		}

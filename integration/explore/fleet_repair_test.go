@@ -249,7 +249,7 @@ func TestAStartClearsAVerdictOnlyIfTheBytesAreIntact(t *testing.T) {
 		}
 		restartAll()
 		for _, one := range m {
-			if c := v.member(one).Condition; c != group.Damaged {
+			if c := v.member(one).Condition; c != group.Corrupt {
 				v.fail("broker %d is %s with a corrupt replica", one.id, c)
 			}
 		}
@@ -260,11 +260,11 @@ func TestAStartClearsAVerdictOnlyIfTheBytesAreIntact(t *testing.T) {
 		v.clearFaults()
 		v.rounds(100)
 		for _, one := range m {
-			if c := v.member(one).Condition; c != group.Fit || v.isRebuilt(one) {
+			if c := v.member(one).Condition; c != group.Healthy || v.isRebuilt(one) {
 				v.fail("broker %d is %s with an intact replica", one.id, c)
 			}
 		}
-		if restartAll(); v.member(m[0]).Condition != group.Fit {
+		if restartAll(); v.member(m[0]).Condition != group.Healthy {
 			v.fail("the member is marked as corrupt again")
 		}
 	})

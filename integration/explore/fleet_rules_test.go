@@ -265,7 +265,7 @@ func TestADamagedMemberKeepsItsCopyWhileItIsNeeded(t *testing.T) {
 		v.postToAll(v.topic.ID, 1)
 		v.truncate(m[1])
 		v.start(m[1])
-		if v.rounds(200); v.member(m[1]).Condition != group.Damaged || v.isRebuilt(m[1]) {
+		if v.rounds(200); v.member(m[1]).Condition != group.Corrupt || v.isRebuilt(m[1]) {
 			v.fail("the replica was dropped although only one other member has the record")
 		}
 		if v.converge(); !v.isRebuilt(m[1]) {

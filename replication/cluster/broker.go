@@ -298,7 +298,7 @@ func (b *Broker) Serves() bool { return b.serves.Load() }
 // updateServing tells all Raft groups whether this broker should avoid leadership.
 func (b *Broker) updateServing() {
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		r.Group().StandAside(b.isNotServing(id))
+		r.Group().SetNotServing(b.isNotServing(id))
 	})
 	b.triggerHeartbeat()
 }

@@ -41,8 +41,8 @@ var (
 // serveMetadata registers the controller's RPCs. They fail on a broker that is not the controller.
 func (b *Broker) serveMetadata() {
 	versionMethod.Serve(b, func(ctx context.Context, _ *struct{}) (metadata.Version, error) {
-		c := b.meta.Confirm()
-		if err := b.wait(ctx, c.Done(), time.Second); err != nil || !c.IsSo() ||
+		c := b.meta.ReadIndex()
+		if err := b.wait(ctx, c.Done(), time.Second); err != nil || !c.IsConfirmed() ||
 			int64(b.store.End()) < b.meta.committed.Load() {
 			return 0, fmt.Errorf("%w: the metadata group", partition.ErrNotLeader)
 		}
@@ -84,7 +84,7 @@ func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, er
 		}
 		err = b.until(ctx, until, func() bool {
 			// A member with a stale disk would miss the next change.
-			return b.store.Image().Version() >= version && b.meta.Status().Condition < group.Outdated
+			return b.store.Image().Version() >= version && b.meta.Status().Condition < group.StaleDisk
 		})
 		if !errors.Is(err, errTimeout) {
 			return version, err

@@ -107,7 +107,7 @@ func (t transport) Send(m *group.Message) {
 	if err != nil {
 		t.b.o.Logger.Error("cannot encode a frame for another broker", zap.Error(err))
 	} else if addr := t.b.addrOf(nodeOf(m.To)); addr != "" {
-		t.b.o.Network.Send(addr, m.IsUrgent(), parts, m.Return)
+		t.b.o.Network.Send(addr, m.IsUrgent(), parts, m.Release)
 	}
 }
 
@@ -201,7 +201,7 @@ func (b *Broker) handleFrame(
 	}
 	// Only the buffer of a Raft body is reused, because parts of other bodies may be retained.
 	if _, isRaft := m.Body.(*group.Raft); isRaft && buffer != nil {
-		m.Loans = []*lent.Ref{buffer}
+		m.Buffers = []*lent.Ref{buffer}
 	}
 	if r := b.runnerOf(id); r != nil && r.Group() != nil {
 		r.Group().Receive(m)

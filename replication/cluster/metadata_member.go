@@ -57,7 +57,7 @@ func (c *metadataMember) propose(p *metadata.Proposal) error {
 		return err
 	}
 	c.role.nextVersion = p.After + 1
-	c.Grown(metadataLogID, bytes)
+	c.NotifyAppended(metadataLogID, bytes)
 	return nil
 }
 
@@ -118,15 +118,15 @@ func (c *metadataMember) Append(
 	return err
 }
 
-// Cut implements raftgroup.Replica.
-func (c *metadataMember) Cut(to group.Ends) error {
+// Truncate implements raftgroup.Replica.
+func (c *metadataMember) Truncate(to group.Ends) error {
 	return c.store.Log().Truncate(to[progress.PartitionLog])
 }
 
 // AddToCommit implements raftgroup.Replica. It syncs the log directly instead of through the commit
 // journal, because commands are rare and startup reads them before the journal. After a transient
 // error the reconciler calls it again.
-func (c *metadataMember) Enlist() {
+func (c *metadataMember) AddToCommit() {
 	l := c.store.Log()
 	if l.FlushedEnd() >= l.End() {
 		return
@@ -148,13 +148,13 @@ func (c *metadataMember) Commit(at group.Position) error {
 	return c.store.Commit(at.Ends[progress.PartitionLog], c.onApplied)
 }
 
-// Proven implements raftgroup.Replica.
-func (c *metadataMember) Proven() group.Ends {
+// SnapshotEnds implements raftgroup.Replica.
+func (c *metadataMember) SnapshotEnds() group.Ends {
 	return group.Ends{progress.PartitionLog: c.store.End()}
 }
 
 // Snapshot implements raftgroup.Replica.
-func (c *metadataMember) Snapshot() (s group.Snapshot, err error) {
+func (c *metadataMember) Snapshot() (s group.ProducerSnapshot, err error) {
 	s.Ends[progress.PartitionLog], s.Data, err = c.store.Snapshot()
 	return s, err
 }

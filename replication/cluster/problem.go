@@ -95,17 +95,17 @@ func (v *View) memberCause(node int32, id metadata.ReplicaGroupID) Cause {
 		return CauseBrokersDown
 	case v.Hangs(node):
 		return CauseDiskHangs
-	case state.Condition >= group.Outdated:
+	case state.Condition >= group.StaleDisk:
 		return CauseOutdated
-	case state.Condition == group.Damaged:
+	case state.Condition == group.Corrupt:
 		return CauseCorrupt
 	case len(state.AwaitsVoters) > 0 && l.Node == NoNode:
 		return CauseAwaitsVoters
 	case state.Condition == group.Copying:
 		return CauseCopying
-	case state.Condition == group.Full:
+	case state.Condition == group.DiskFull:
 		return CauseDiskFull
-	case state.Condition == group.ClockOff && !l.IsConfirmed:
+	case state.Condition == group.ClockSkewed && !l.IsConfirmed:
 		// A member with clock skew can follow but not lead.
 		return CauseClock
 	}
@@ -125,7 +125,7 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 		return CauseUnconfirmed
 	case leader.CommitsNothing, leader.CannotAppend:
 		return CauseCommitsNothing
-	case leader.Condition == group.Full:
+	case leader.Condition == group.DiskFull:
 		return CauseDiskFull
 	case mutant.On(mutant.IdleLeaderTrusted):
 		return CauseNone

@@ -66,7 +66,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		atOnce, hide bool // reported without delay; the leader is hidden from clients
 	}{
 		"healthy":            {prepare: func(*fixture) {}},
-		"one follower bad":   {prepare: func(s *fixture) { s.set(group.Damaged, 2) }},
+		"one follower bad":   {prepare: func(s *fixture) { s.set(group.Corrupt, 2) }},
 		"leader unreachable": {prepare: func(s *fixture) { s.all[1].aliveUntil = 0 }},
 		"no leader":          {leaderless(func(*fixture) {}), CauseNoLeader, "network", false, true},
 		"restored voters":    {leaderless(func(*fixture) {}), CauseNoLeader, "restored from backups", false, true},
@@ -77,21 +77,21 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"unconfirmed": {func(s *fixture) { s.member(1).Leads = false }, CauseUnconfirmed, "broker 1 is elected", false, true},
 		"stuck":       {func(s *fixture) { s.member(1).CommitsNothing = true }, CauseCommitsNothing, "broker 1", true, true},
 		"corrupt followers of an idle leader": {
-			func(s *fixture) { s.set(group.Damaged, 2, 3) }, CauseCorrupt, "broker 2 is corrupt", false, false,
+			func(s *fixture) { s.set(group.Corrupt, 2, 3) }, CauseCorrupt, "broker 2 is corrupt", false, false,
 		},
 		"followers behind": {func(s *fixture) { s.member(1).InSync = []int32{1} }, CauseCommitsNothing, "", false, false},
 		"outdated": {leaderless(func(s *fixture) {
-			s.set(group.Outdated, 1, 2)
+			s.set(group.StaleDisk, 1, 2)
 		}), CauseOutdated, "recover", false, true},
 		"copying":        {leaderless(func(s *fixture) { s.set(group.Copying, 1, 2) }), CauseCopying, "wait", false, true},
-		"full leader":    {func(s *fixture) { s.set(group.Full, 1) }, CauseDiskFull, "free disk space", false, false},
-		"full followers": {func(s *fixture) { s.set(group.Full, 2, 3) }, CauseDiskFull, "free disk space", false, false},
+		"full leader":    {func(s *fixture) { s.set(group.DiskFull, 1) }, CauseDiskFull, "free disk space", false, false},
+		"full followers": {func(s *fixture) { s.set(group.DiskFull, 2, 3) }, CauseDiskFull, "free disk space", false, false},
 		"hung leader":    {func(s *fixture) { s.all[1].markHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
 		"hung": {
 			func(s *fixture) { s.all[1].markHung(1); s.all[2].markHung(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
 		},
 		"clocks": {
-			func(s *fixture) { s.set(group.ClockOff, 1, 2, 3); s.member(1).Leads = false },
+			func(s *fixture) { s.set(group.ClockSkewed, 1, 2, 3); s.member(1).Leads = false },
 			CauseClock, "synchronize", false, true,
 		},
 		"waits for a voter": {

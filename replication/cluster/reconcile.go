@@ -62,8 +62,9 @@ func (b *Broker) groupOptions(
 	id metadata.ReplicaGroupID, image *metadata.Image, self metadata.Member,
 ) group.Options {
 	o := group.Options{
-		ID: memberID(self), Transport: transport{b, id}, Prefers: true, Succeeds: b.supersedes,
-		IsQuiet: id != metadata.MetadataGroup, Logger: b.o.Logger.With(zap.Uint32("group", uint32(id))),
+		ID: memberID(self), Transport: transport{b, id}, PreferLeaders: true, Replaces: b.supersedes,
+		MuteClockLog:  id != metadata.MetadataGroup,
+		Logger:        b.o.Logger.With(zap.Uint32("group", uint32(id))),
 		PeerKind:      func(peer group.MemberID) group.PeerKind { return b.peerKind(id, peer) },
 		CheckPosition: checkPosition,
 		PrepareTransfer: func(term group.Term) bool {
@@ -80,9 +81,9 @@ func (b *Broker) groupOptions(
 		first = g.Members
 	}
 	if slices.Contains(first, self) {
-		o.First = memberIDs(first)
+		o.InitialVoters = memberIDs(first)
 	}
-	if len(o.First) == 1 {
+	if len(o.InitialVoters) == 1 {
 		o.AdoptsAt = group.Term(g.AdoptTerm)
 	}
 	return o
@@ -107,7 +108,7 @@ func (b *Broker) reconcile() {
 			"out, or reads fail; their replica groups continue without this broker", zap.Error(err))
 	}
 	b.finishRecovery(b.applied.Load())
-	b.meta.Enlist()
+	b.meta.AddToCommit()
 	if err := b.store.MaybeSnapshot(); err != nil {
 		b.o.Logger.Warn("cannot write a metadata snapshot; the metadata log is not truncated",
 			zap.Error(err))
@@ -192,7 +193,7 @@ func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata
 	// Repeat until the value is stable, because Serve or Leave may run concurrently.
 	for prev := !b.isNotServing(g.ID); prev != b.isNotServing(g.ID); {
 		prev = b.isNotServing(g.ID)
-		m.Group().StandAside(prev)
+		m.Group().SetNotServing(prev)
 	}
 	if b.isOpen.Load() {
 		m.Start()
@@ -234,5 +235,5 @@ func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metad
 		return nil
 	}
 	b.reconciling.desired[r] = text
-	return r.Group().Want(memberIDs(g.Members), learners...)
+	return r.Group().SetMembership(memberIDs(g.Members), learners...)
 }

@@ -66,8 +66,8 @@ func (p *RecoveryPlan) EmptiesPartitions() bool {
 }
 
 // summariesOf returns the summaries of a Raft group's members, keyed by node ID.
-func (c *clusterSurvey) summariesOf(id metadata.ReplicaGroupID) map[int32]*group.Survey {
-	summaries := map[int32]*group.Survey{}
+func (c *clusterSurvey) summariesOf(id metadata.ReplicaGroupID) map[int32]*group.Summary {
+	summaries := map[int32]*group.Summary{}
 	for node, inv := range c.brokers {
 		if s := inv.Groups[id]; s != nil {
 			summaries[node] = s
@@ -124,7 +124,7 @@ func (c *clusterSurvey) findStuck() {
 			continue
 		}
 		s := &stuckGroup{ReplicaGroup: g, summaries: c.summariesOf(g.ID)}
-		maps.DeleteFunc(s.summaries, func(_ int32, summary *group.Survey) bool {
+		maps.DeleteFunc(s.summaries, func(_ int32, summary *group.Summary) bool {
 			// Ignore a member that is about to be rebuilt.
 			return !slices.Contains(memberIDs(g.Members), summary.Member)
 		})
@@ -144,7 +144,7 @@ func (c *clusterSurvey) isImpaired(s *stuckGroup) bool {
 	for _, summary := range s.summaries {
 		voters := slices.Concat(summary.Quorums...)
 		// Restored voters elect no leader while a learner has applied an entry that they all lack.
-		hasApplied := func(other *group.Survey) bool { return other.Last >= summary.Applied }
+		hasApplied := func(other *group.Summary) bool { return other.Last >= summary.Applied }
 		if !summary.CanVote || countOf(voters, s.summaries, canVote) < len(voters) ||
 			len(voters) > 0 && countOf(voters, s.summaries, hasApplied) == 0 {
 			return true
@@ -156,13 +156,13 @@ func (c *clusterSurvey) isImpaired(s *stuckGroup) bool {
 
 // canVote is false for a member with an empty Raft log, whose disk predates its first snapshot
 // transfer.
-func canVote(s *group.Survey) bool { return s.CanVote && s.Last > 0 }
+func canVote(s *group.Summary) bool { return s.CanVote && s.Last > 0 }
 
-func isComplete(s *group.Survey) bool { return s.IsComplete }
+func isComplete(s *group.Summary) bool { return s.IsComplete }
 
 // countOf counts the voters that survive and meet a condition.
 func countOf(
-	voters []group.MemberID, summaries map[int32]*group.Survey, is func(*group.Survey) bool,
+	voters []group.MemberID, summaries map[int32]*group.Summary, is func(*group.Summary) bool,
 ) (n int) {
 	for _, id := range voters {
 		if s := summaries[nodeOf(id)]; s != nil && s.Member == id && is(s) {
@@ -173,14 +173,14 @@ func countOf(
 }
 
 // hasQuorum reports whether the survivors form a quorum of the configuration known to one member.
-func hasQuorum(of *group.Survey, summaries map[int32]*group.Survey) bool {
+func hasQuorum(of *group.Summary, summaries map[int32]*group.Summary) bool {
 	return !slices.ContainsFunc(of.Quorums, func(voters []group.MemberID) bool {
 		return 2*countOf(voters, summaries, canVote) <= len(voters)
 	})
 }
 
 // workingLeader returns the broker that leads a group with a quorum of survivors, or NoNode.
-func workingLeader(summaries map[int32]*group.Survey) int32 {
+func workingLeader(summaries map[int32]*group.Summary) int32 {
 	for _, node := range slices.Sorted(maps.Keys(summaries)) {
 		if s := summaries[node]; s.Leads && hasQuorum(s, summaries) {
 			return node
@@ -195,12 +195,12 @@ func mayElect(s *stuckGroup) bool {
 	return newest != nil && workingLeader(s.summaries) == NoNode && hasQuorum(newest, s.summaries)
 }
 
-func compareLogs(a, b *group.Survey) int {
+func compareLogs(a, b *group.Summary) int {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
 }
 
 // newest returns the summary of the member with the most up-to-date Raft log, or nil.
-func (s *stuckGroup) newest() (newest *group.Survey) {
+func (s *stuckGroup) newest() (newest *group.Summary) {
 	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
 		if newest == nil || compareLogs(s.summaries[node], newest) > 0 {
 			newest = s.summaries[node]

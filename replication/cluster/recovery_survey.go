@@ -38,10 +38,10 @@ type clusterSurvey struct {
 type stuckGroup struct {
 	*metadata.ReplicaGroup
 	// summaries is keyed by node ID, and was collected before any member was suspended.
-	summaries map[int32]*group.Survey
+	summaries map[int32]*group.Summary
 	// compare fills in the remaining fields. shortfalls[a][b] describes the records that broker b has
 	// and broker a lacks.
-	tails      map[int32]map[group.PartitionID]group.Holding
+	tails      map[int32]map[group.PartitionID]group.PartitionTails
 	shortfalls map[int32]map[int32]group.Shortfall
 	names      map[group.PartitionID]partitionName
 }
@@ -126,7 +126,7 @@ func (b *Broker) trySurvey(ctx context.Context, lost []int32) (*clusterSurvey, e
 	source := workingLeader(own.summaries)
 	if source == NoNode || slices.ContainsFunc(nodes, func(node int32) bool {
 		// A corrupt or stale metadata member cannot be rebuilt, so it must be forced.
-		return own.summaries[node].Condition >= group.Damaged
+		return own.summaries[node].Condition >= group.Corrupt
 	}) {
 		if err := b.compare(ctx, own, nodes); err != nil {
 			return nil, err
@@ -181,7 +181,7 @@ func (b *Broker) compare(ctx context.Context, s *stuckGroup, survivors []int32) 
 	if err != nil {
 		return err
 	}
-	s.tails = map[int32]map[group.PartitionID]group.Holding{}
+	s.tails = map[int32]map[group.PartitionID]group.PartitionTails{}
 	s.names = map[group.PartitionID]partitionName{}
 	for node, r := range responses {
 		if maps.Copy(s.names, r.Names); s.summaries[node] != nil {

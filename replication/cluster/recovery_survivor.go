@@ -35,8 +35,8 @@ type inventory struct {
 	// HighestTerm includes the terms that other brokers have reported.
 	HighestTerm group.Term `json:"HighestTerm"`
 	// Image is the metadata with all changes in this broker's log, committed or not.
-	Image  imageSummary                              `json:"Image"`
-	Groups map[metadata.ReplicaGroupID]*group.Survey `json:"Groups"`
+	Image  imageSummary                               `json:"Image"`
+	Groups map[metadata.ReplicaGroupID]*group.Summary `json:"Groups"`
 }
 
 // imageSummary is the part of an image that a recovery plan needs.
@@ -50,8 +50,8 @@ type imageSummary struct {
 // tailsResponse describes a survivor's logs in one Raft group. Names is set even if the survivor is
 // not a member.
 type tailsResponse struct {
-	Holdings map[group.PartitionID]group.Holding `json:"Holdings"`
-	Names    map[group.PartitionID]partitionName `json:"Names"`
+	Holdings map[group.PartitionID]group.PartitionTails `json:"Holdings"`
+	Names    map[group.PartitionID]partitionName        `json:"Names"`
 }
 
 type partitionName struct {
@@ -61,8 +61,8 @@ type partitionName struct {
 
 // shortfallRequest asks a survivor which records of each other broker it lacks.
 type shortfallRequest struct {
-	Group    metadata.ReplicaGroupID                       `json:"Group"`
-	Holdings map[int32]map[group.PartitionID]group.Holding `json:"Holdings"`
+	Group    metadata.ReplicaGroupID                              `json:"Group"`
+	Holdings map[int32]map[group.PartitionID]group.PartitionTails `json:"Holdings"`
 }
 
 // suspendRequest asks a survivor to suspend its members of Groups for a recovery in Term.
@@ -152,7 +152,7 @@ func (b *Broker) highestTerm() (term group.Term) {
 func (b *Broker) inventory() (*inventory, error) {
 	inv := &inventory{
 		Self: b.member(), HighestTerm: b.highestTerm(),
-		Groups: map[metadata.ReplicaGroupID]*group.Survey{},
+		Groups: map[metadata.ReplicaGroupID]*group.Summary{},
 	}
 	for _, s := range b.View().Brokers {
 		if s.IsHeard {
@@ -167,11 +167,11 @@ func (b *Broker) inventory() (*inventory, error) {
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 		r.owner.Lock()
 		defer r.owner.Unlock()
-		inv.Groups[id] = new(r.Group().Survey())
+		inv.Groups[id] = new(r.Group().Summary())
 		inv.HighestTerm = max(inv.HighestTerm, inv.Groups[id].Term)
 	})
 	return inv, b.withGroup(metadata.MetadataGroup, func(g *group.Group) error {
-		image, err := b.store.Preview(g.Holdings()[metadataLogID].Newest[progress.PartitionLog].End)
+		image, err := b.store.Preview(g.Tails()[metadataLogID].Newest[progress.PartitionLog].End)
 		if err != nil {
 			return err
 		}
@@ -188,7 +188,7 @@ func (b *Broker) inventory() (*inventory, error) {
 func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
 	h := tailsResponse{Names: map[group.PartitionID]partitionName{}}
 	_ = b.withGroup(id, func(g *group.Group) error {
-		h.Holdings = g.Holdings()
+		h.Holdings = g.Tails()
 		return nil
 	})
 	for t := range b.store.Image().EachTopic() {
@@ -209,13 +209,13 @@ func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 	if own == nil || own.Source.Node < 0 || own.Source.Incarnation == 0 {
 		return errors.New("the recovery names no source for the metadata")
 	}
-	f := group.Forcing{Term: group.Term(d.Term), Leader: memberID(own.Source)}
+	f := group.ForceOptions{Term: group.Term(d.Term), Leader: memberID(own.Source)}
 	f.Amend = func(positions map[group.PartitionID]group.Position) error {
-		if b.meta.Status().Condition < group.Damaged {
+		if b.meta.Status().Condition < group.Corrupt {
 			return errors.New("the replica of the metadata is not suspended")
 		}
 		if own.Source != b.member() {
-			positions[metadataLogID] = group.Position{Ends: b.meta.Proven()}
+			positions[metadataLogID] = group.Position{Ends: b.meta.SnapshotEnds()}
 			return nil
 		}
 		err := b.appendDecision(d, positions[metadataLogID].Ends)
@@ -240,7 +240,7 @@ func (b *Broker) appendDecision(d *decision, after group.Ends) error {
 	if err := validProposal(image, p); err != nil {
 		return err
 	}
-	if err := b.meta.Cut(after); err != nil {
+	if err := b.meta.Truncate(after); err != nil {
 		return err
 	}
 	_, err = b.store.Append(p, batch.LeaderEpoch(d.Term))
@@ -255,7 +255,7 @@ func (b *Broker) finishRecovery(image *metadata.Image) {
 		if !g.IsForced || m == nil || m.Status().Term >= group.Term(g.AdoptTerm) {
 			continue
 		}
-		f := group.Forcing{Term: group.Term(g.AdoptTerm), Leader: memberID(g.InitialMembers[0])}
+		f := group.ForceOptions{Term: group.Term(g.AdoptTerm), Leader: memberID(g.InitialMembers[0])}
 		err := b.withGroup(g.ID, func(g *group.Group) error { return g.Force(f) })
 		if err != nil && !errors.Is(err, group.ErrBusy) && !partition.IsTransient(err) {
 			b.node.OnFailure(fmt.Errorf("recover replica group %d: %w", g.ID, err))

@@ -24,7 +24,7 @@ type repairFlags struct {
 // needsRebuild reports whether the member must be replaced by an empty one.
 func (r *runner) needsRebuild() bool {
 	c := r.Status().Condition
-	return c > group.Damaged || c == group.Damaged && r.repair.isBeyondRepair.Load()
+	return c > group.Corrupt || c == group.Corrupt && r.repair.isBeyondRepair.Load()
 }
 
 // hasMemberToReopen reports whether a member of a data Raft group is waiting to be reopened.

@@ -86,7 +86,7 @@ func (b *Broker) Repairs() int64 {
 func (b *Broker) repair() {
 	report, open := b.disk.Scrub.Report(), map[*runner]bool{}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		if open[r] = true; !r.repair.reopens.Load() && r.Status().Condition <= group.Damaged {
+		if open[r] = true; !r.repair.reopens.Load() && r.Status().Condition <= group.Corrupt {
 			b.repairMember(id, r, &report)
 		}
 	})
@@ -134,7 +134,7 @@ func (b *Broker) findSuspects(
 	id metadata.ReplicaGroupID, r *runner, w *repairWork, report *scrub.Report,
 ) {
 	m := b.Member(id)
-	isOut := r.Status().Condition == group.Damaged || m != nil && m.hasUnreadable()
+	isOut := r.Status().Condition == group.Corrupt || m != nil && m.hasUnreadable()
 	if isOut && w.corruptAt == 0 {
 		w.corruptAt, w.isFullScan = b.now()+1, false // Earlier checks are no longer valid.
 	}
@@ -218,7 +218,7 @@ func (b *Broker) failuresIn(l replicaLog) []scrub.ReadFailure {
 func (b *Broker) patch(id metadata.ReplicaGroupID, r *runner, s suspect, cause error) error {
 	err, peers := errNoPeers, b.peersIn(id)
 	if s.log.id == raftLogID { // Peers have different Raft logs, so rewrite this one from memory.
-		r.Group().RewriteOwnLog()
+		r.Group().RewriteRaftLog()
 		return cause
 	}
 	// Try each peer as the first source, because its batches may be the only ones that fit.

@@ -40,7 +40,7 @@ func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 			all = append(all, replicaLog{l.Stored(), id, l})
 		}
 	}
-	add(raftLogID, r.Group().OwnLog())
+	add(raftLogID, r.Group().RaftLog())
 	for _, number := range r.host.Partitions() {
 		if replica := r.host.Replica(number); replica != nil {
 			add(logID{Partition: number, Kind: progress.PartitionLog}, replica.Log(progress.PartitionLog))
@@ -64,7 +64,7 @@ func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 
 // RaftLogs returns the Raft logs of all open Raft groups.
 func (b *Broker) RaftLogs() (all []*log.Log) {
-	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { all = append(all, r.Group().OwnLog()) })
+	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { all = append(all, r.Group().RaftLog()) })
 	return all
 }
 

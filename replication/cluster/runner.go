@@ -55,7 +55,7 @@ func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) er
 	if err != nil {
 		return err
 	}
-	r.repair.wasCorruptAtOpen.Store(g.Status().Condition == group.Damaged)
+	r.repair.wasCorruptAtOpen.Store(g.Status().Condition == group.Corrupt)
 	r.group.Store(g)
 	return nil
 }
@@ -144,7 +144,9 @@ func (r *runner) Close() error {
 
 // NotifyAppended implements partition.RaftGroup. Like AwaitRoom and ReadIndex, it is called only by
 // current or former leaders, so the Raft group has been opened.
-func (r *runner) Grown(id group.PartitionID, bytes int) { r.Group().Grown(id, bytes) }
+func (r *runner) NotifyAppended(id group.PartitionID, bytes int) {
+	r.Group().NotifyAppended(id, bytes)
+}
 
 // AwaitRoom implements partition.RaftGroup. It rejects writes while the disk hangs, because the
 // Raft goroutine may be blocked and unable to resign.
@@ -156,8 +158,8 @@ func (r *runner) AwaitRoom(ctx context.Context) error {
 	return r.Group().AwaitRoom(ctx)
 }
 
-// Confirm implements partition.RaftGroup.
-func (r *runner) Confirm() *group.Confirmation { return r.Group().Confirm() }
+// ReadIndex implements partition.RaftGroup.
+func (r *runner) ReadIndex() *group.ReadIndex { return r.Group().ReadIndex() }
 
 // Flushed implements partition.RaftGroup.
 func (r *runner) Flushed() {

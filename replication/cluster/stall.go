@@ -44,7 +44,7 @@ type stallFilter struct {
 // Send implements raftgroup.Transport.
 func (t stallFilter) Send(m *group.Message) {
 	if t.stalls.Stall() > 0 && !mutant.On(mutant.HungBrokerLeads) {
-		m.Return()
+		m.Release()
 		return
 	}
 	t.Transport.Send(m)
@@ -66,7 +66,7 @@ func (b *Broker) reportDown(node int32) {
 		s := r.Status()
 		for _, id := range slices.Concat(s.Voters, s.Learners) {
 			if nodeOf(id) == node {
-				r.Group().Miss(id)
+				r.Group().ReportDown(id)
 			}
 		}
 	})
@@ -125,7 +125,7 @@ func (b *Broker) addLeaderState(state *MemberState, s *group.Status) {
 	state.CommitsNothing = now-l.progressAt >= commitTimeout
 	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
 	// A member avoids leadership while its reads fail, and keeps leading only if no other member can.
-	if m := b.Member(state.Group); m != nil && s.Condition == group.Aside {
+	if m := b.Member(state.Group); m != nil && s.Condition == group.NotServing {
 		state.CannotAppend = m.cannotAppend()
 	}
 	state.OfflineCount = len(l.offline)

@@ -22,26 +22,26 @@ func overTheWire(m *Message) (*Message, error) {
 func TestALeaderThatIsCutOffIsNotConfirmed(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
-		first, follower := leader.Confirm(), w.node(2).Confirm()
-		if w.settle(); !first.IsSo() || follower.IsSo() {
-			w.fail("the leader is confirmed: %v; a follower: %v", first.IsSo(), follower.IsSo())
+		first, follower := leader.ReadIndex(), w.node(2).ReadIndex()
+		if w.settle(); !first.IsConfirmed() || follower.IsConfirmed() {
+			w.fail("the leader is confirmed: %v; a follower: %v", first.IsConfirmed(), follower.IsConfirmed())
 		}
 		w.isolate(1)
-		second := leader.Confirm()
+		second := leader.ReadIndex()
 		w.until("the leader gives up", func() bool { return leader.epoch == 0 })
 		select {
 		case <-second.Done():
 		default:
 			w.fail("the read index request is still pending")
 		}
-		if second.IsSo() {
+		if second.IsConfirmed() {
 			w.fail("an isolated leader is confirmed")
 		}
 	})
 }
 
 // TestStaleMembershipRemovesNoMember covers a leader with older metadata than its predecessor.
-func TestAnOldWishPutsNobodyOut(t *testing.T) {
+func TestStaleMembershipRemovesNoMember(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		w.replaces = func(later, earlier MemberID) bool { return later == 4 && earlier == 3 }
 		w.cutPower(w.node(1), 1)
@@ -68,7 +68,7 @@ func TestAnOldWishPutsNobodyOut(t *testing.T) {
 }
 
 // TestMessageSizeCountsBatches also checks that heartbeats do not queue behind batches.
-func TestMessagesAreFilledByTheirBytes(t *testing.T) {
+func TestMessageSizeCountsBatches(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
 		w.isolate(3)
@@ -89,7 +89,7 @@ func TestMessagesAreFilledByTheirBytes(t *testing.T) {
 	})
 }
 
-func TestWhoIsInSync(t *testing.T) {
+func TestISR(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
 		want := func(when string, ticks int, ids ...MemberID) {
@@ -110,7 +110,7 @@ func TestWhoIsInSync(t *testing.T) {
 }
 
 // TestSlowFollowersStayInSync delays each message by three ticks under steady load.
-func TestFollowersThatAnswerLateAreInSync(t *testing.T) {
+func TestSlowFollowersStayInSync(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		var late [3][]*Message
 		for now := range 2 * LagTicks {
@@ -145,13 +145,13 @@ func TestNewVotersAreInSyncAtOnce(t *testing.T) {
 
 // TestCorruptionCountsOnceOthersVote checks that only a sole voter tolerates an offline partition.
 // If it kept leading after other voters joined, the partition would stay unavailable.
-func TestDamageCountsOnceOthersVote(t *testing.T) {
-	for isStillOffline, want := range map[bool]Condition{true: Damaged, false: Fit} {
+func TestCorruptionCountsOnceOthersVote(t *testing.T) {
+	for isStillOffline, want := range map[bool]Condition{true: Corrupt, false: Healthy} {
 		inWorld(t, 1, 1, func(w *world) {
 			first := w.elect(1)
 			first.offline[1] = true
 			first.Report(log.ErrCorrupt)
-			if w.runTicks(electionTicks); first.Status().Condition != Fit || first.epoch == 0 {
+			if w.runTicks(electionTicks); first.Status().Condition != Healthy || first.epoch == 0 {
 				w.fail("the sole voter stopped leading")
 			}
 			first.offline[1] = isStillOffline // Its topic may have been deleted.
@@ -168,7 +168,7 @@ func TestDamageCountsOnceOthersVote(t *testing.T) {
 
 // TestCorruptionWaitsForEndOfChange checks that the old voter participates until the joint change
 // ends, because no entry can commit without it. Each message takes one tick.
-func TestDamageWaitsForTheEndOfAChange(t *testing.T) {
+func TestCorruptionWaitsForEndOfChange(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		first := w.elect(1)
 		first.offline[1] = true
@@ -194,7 +194,7 @@ func TestDamageWaitsForTheEndOfAChange(t *testing.T) {
 
 // TestRestartDoesNotLogOldChanges guards against log lines that an operator would mistake for a new
 // membership change.
-func TestAStartTellsOfNoOldMembers(t *testing.T) {
+func TestRestartDoesNotLogOldChanges(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		reported := func() int { return w.logs.FilterMessage("replica group membership changed").Len() }
 		w.elect(1)
@@ -223,11 +223,12 @@ func FuzzDecode(f *testing.F) {
 			Type: pb.MsgApp.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(3)),
 			Entries: []*pb.Entry{{Index: new(uint64(1)), Data: encodeMark(sampleDeltas, 5)}},
 		},
-		Bytes: []MarkBytes{{{[]byte("abc"), nil}, {nil, []byte("de")}}},
+		Batches: []MarkBatches{{{[]byte("abc"), nil}, {nil, []byte("de")}}},
 	}
 	for _, body := range []Body{
-		marks, &Hello{SentAt: -1}, &Dismissal{}, &CopyAsk{}, &CopyOffer{State: sampleRecord().base}, &PieceAsk{},
-		&Piece{Batches: []byte("abc")},
+		marks, &Hello{SentAt: -1}, &RemovalNotice{}, &SnapshotRequest{}, &SnapshotResponse{Snapshot: sampleRecord().base},
+		&ChunkRequest{},
+		&Chunk{Batches: []byte("abc")},
 	} {
 		m := &Message{Version: formatVersion, From: 1, To: 2, Body: body}
 		parts, _ := m.Encode(nil)

@@ -9,7 +9,7 @@ import (
 
 // TestCatchUpIsLimitedByWindow checks that the leader avoids large reads, which would delay
 // commits.
-func TestACatchUpHasAWindowOfBytes(t *testing.T) {
+func TestCatchUpIsLimitedByWindow(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(3)
 		w.write(leader, 800)
@@ -37,7 +37,7 @@ func TestACatchUpHasAWindowOfBytes(t *testing.T) {
 
 // TestDistantFollowerCatchesUpUnderLoad uses a follower that responds once per tick, while
 // producers write many times the minimum window per tick.
-func TestADistantFollowerGainsOnBusyProducers(t *testing.T) {
+func TestDistantFollowerCatchesUpUnderLoad(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		const recordsPerTick = 20
 		w.isolate(3)
@@ -65,7 +65,7 @@ func TestADistantFollowerGainsOnBusyProducers(t *testing.T) {
 }
 
 // TestRestartedFollowerLeavesISR checks that a follower gets no grace period after a restart.
-func TestAFollowerThatReturnsIsNotInSyncUntilItHasCaughtUp(t *testing.T) {
+func TestRestartedFollowerLeavesISR(t *testing.T) {
 	for _, downTicks := range []int{0, silenceTicks + 1} {
 		withLeader(t, 3, func(w *world, leader *node) {
 			n := w.node(3)
@@ -74,9 +74,9 @@ func TestAFollowerThatReturnsIsNotInSyncUntilItHasCaughtUp(t *testing.T) {
 			w.runTicks(downTicks)
 			w.drops = func(m *Message) bool { return m.To == 3 && m.size() > 0 }
 			w.must(n, n.open())
-			n.StandAside(downTicks == 0) // as a broker does while it starts
+			n.SetNotServing(downTicks == 0) // as a broker does while it starts
 			w.runTicks(2 * heartbeatTicks)
-			n.StandAside(false)
+			n.SetNotServing(false)
 			if w.runTicks(electionTicks); slices.Contains(leader.Status().InSync, 3) {
 				w.fail("the follower is in sync with only %d of %d marks", n.Status().Last, leader.Status().Last)
 			}
@@ -105,7 +105,7 @@ func TestTheMedianClockLeads(t *testing.T) {
 
 // TestStaleDiskOfFormerSoleVoter restores the preferred leader from a disk that knows no peers to
 // wait for.
-func TestADiskFromWhenItWasTheOnlyVoter(t *testing.T) {
+func TestStaleDiskOfFormerSoleVoter(t *testing.T) {
 	withLeader(t, 1, func(w *world, n *node) {
 		old := n.fs.CrashClone(1, w.rng)
 		w.want(1, w.add(nil).id, w.add(nil).id)
@@ -116,7 +116,7 @@ func TestADiskFromWhenItWasTheOnlyVoter(t *testing.T) {
 		w.must(n, n.open())
 		w.settle()
 		w.runBusyTicks(2 * heartbeatTicks)
-		w.mustBe(n, Outdated)
+		w.mustBe(n, StaleDisk)
 		w.mustCommit(2, 3)
 	})
 }

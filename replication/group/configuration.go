@@ -65,7 +65,7 @@ func (l *marks) decidingVoters() []MemberID {
 
 // hasQuorum reports whether a condition holds for a majority of the voters, and during a joint
 // change for a majority of the outgoing voters too.
-func (s *State) hasQuorum(holds func(MemberID) bool) bool {
+func (s *RaftSnapshot) hasQuorum(holds func(MemberID) bool) bool {
 	return isMajority(s.voters(), holds) &&
 		(!s.isJoint() || isMajority(memberIDs(s.members.VotersOutgoing), holds))
 }

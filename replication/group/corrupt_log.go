@@ -52,7 +52,7 @@ func openDespiteCorruption(o Options) (*Group, error) {
 func (g *Group) createStale() error {
 	g.marks.resetTo(initialSnapshot(nil))
 	// As during a snapshot transfer, the partitions hold records that no mark covers.
-	g.health.fault, g.copying = Outdated, 1
+	g.health.fault, g.copying = StaleDisk, 1
 	r := g.newRecord()
 	r.base = g.marks.base
 	if _, err := g.raftLog.write(r); err != nil {

@@ -15,7 +15,7 @@ type earlyCampaign struct{ next, until tick }
 // successors returns the voters other than of, in order of leader preference.
 func (g *Group) successors(of MemberID) []MemberID {
 	voters := g.marks.applied.voters()
-	if g.desired != nil && g.o.Prefers {
+	if g.desired != nil && g.o.PreferLeaders {
 		ranked := without(g.desired.ranks, without(g.desired.ranks, voters))
 		voters = append(ranked, without(voters, ranked)...)
 	}
@@ -49,7 +49,7 @@ func (g *Group) campaignEarly() {
 		return
 	}
 	switch s := g.raft.BasicStatus(); {
-	case s.Lead != raft.None || g.condition() != Fit:
+	case s.Lead != raft.None || g.condition() != Healthy:
 		h.until = 0
 	case s.RaftState == raft.StateCandidate: // The voters are still syncing their votes.
 	default:
@@ -66,7 +66,7 @@ func (g *Group) transferToPreferred() {
 	}
 	first := g.desired.ranks[0]
 	p := g.peer(first)
-	if p.condition != Fit || !g.isCaughtUp(first) || !g.leader.leads || g.isChanging() ||
+	if p.condition != Healthy || !g.isCaughtUp(first) || !g.leader.leads || g.isChanging() ||
 		!slices.Contains(g.marks.applied.voters(), first) {
 		p.ineligibleAt = g.now
 	}

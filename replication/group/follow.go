@@ -29,7 +29,7 @@ func (g *Group) readInbox() error {
 			g.logInvalid(g.inbox[0].From, err)
 			err = nil
 		}
-		g.inbox[0].Return()
+		g.inbox[0].Release()
 		g.inbox[0], g.inbox = nil, g.inbox[1:]
 		if err := g.handleError(err); err != nil {
 			return err
@@ -55,8 +55,8 @@ func (g *Group) handleMessage(m *Message) error {
 	case *Hello:
 		g.handleHello(m.From, body)
 		return nil
-	case *Dismissal:
-		g.setFault(Out, fmt.Errorf("removal notice from member %d", m.From))
+	case *RemovalNotice:
+		g.setFault(Removed, fmt.Errorf("removal notice from member %d", m.From))
 		return nil
 	case *LastEntryRequest:
 		return g.handleLastEntryRequest(m.From, body)
@@ -65,7 +65,7 @@ func (g *Group) handleMessage(m *Message) error {
 		g.recordLastEntry(m.From, body.Last)
 		return nil
 	}
-	if g.health.fault >= Outdated {
+	if g.health.fault >= StaleDisk {
 		if body, ok := m.Body.(*Raft); ok && body.GetType() == pb.MsgHeartbeat {
 			g.tiebreak.leader, g.tiebreak.leaderUntil = m.From, g.now+silenceTicks
 		}
@@ -73,18 +73,18 @@ func (g *Group) handleMessage(m *Message) error {
 	}
 	switch body := m.Body.(type) {
 	case *Raft:
-		if body.GetType() == pb.MsgAppResp && m.Condition >= Damaged && !g.usesTiebreakers() &&
+		if body.GetType() == pb.MsgAppResp && m.Condition >= Corrupt && !g.usesTiebreakers() &&
 			Term(body.GetTerm()) <= g.marks.term {
 			return nil // A corrupt member does not store the batches that it acknowledges.
 		}
 		return g.handleRaft(body)
-	case *CopyAsk:
+	case *SnapshotRequest:
 		return g.handleSnapshotRequest(m.From, body)
-	case *CopyOffer:
+	case *SnapshotResponse:
 		return g.handleSnapshotResponse(m.From, body)
-	case *PieceAsk:
+	case *ChunkRequest:
 		return g.handleChunkRequest(m.From, body)
-	case *Piece:
+	case *Chunk:
 		return g.handleChunk(m.From, body)
 	default:
 		return fmt.Errorf("%w: member %d sent an unknown message type %T", ErrFormat, m.From, body)
@@ -100,13 +100,13 @@ func (g *Group) handleRaft(m *Raft) error {
 	case g.asksJoinerToVote(m.Message), g.barrier.holdsBack(m.Message), g.refusesVote(m.Message),
 		g.candidateLacksCommit(m.Message), g.awaitsNewerLog(m.Message):
 		return nil
-	case t == pb.MsgTimeoutNow && g.condition() != Fit:
+	case t == pb.MsgTimeoutNow && g.condition() != Healthy:
 		return nil
 	case t == pb.MsgHeartbeat && Index(m.GetCommit()) > g.marks.last():
 		if g.torn != nil && g.peerKind(MemberID(m.GetFrom())) != PeerExempt {
 			return nil // The next LastEntryRequest makes that leader start a new term.
 		}
-		g.setFault(Outdated, fmt.Errorf(
+		g.setFault(StaleDisk, fmt.Errorf(
 			"member %d knows that this member had index %d, but the local log ends at %d", m.GetFrom(),
 			m.GetCommit(), g.marks.last()))
 		return nil
@@ -160,9 +160,9 @@ func (g *Group) handleAppend(m *Raft) error {
 		g.step(m.Message) // Raft appends nothing and responds with its own index.
 		return nil
 	}
-	if len(m.Bytes) != len(entries) {
+	if len(m.Batches) != len(entries) {
 		return fmt.Errorf("%w: an append has %d entries but batches for %d", ErrFormat, len(entries),
-			len(m.Bytes))
+			len(m.Batches))
 	}
 	g.fetch = nil // The leader still has the marks, so no snapshot is needed.
 	known := 0
@@ -176,7 +176,7 @@ func (g *Group) handleAppend(m *Raft) error {
 	if known < len(entries) && before+Index(known) < l.last() {
 		return g.truncateMarks(before + Index(known))
 	}
-	accepted, err := g.appendMarks(fresh, m.Bytes[known:])
+	accepted, err := g.appendMarks(fresh, m.Batches[known:])
 	if err != nil && len(accepted) == 0 {
 		return err
 	}
@@ -192,8 +192,8 @@ func (g *Group) handleAppend(m *Raft) error {
 
 // appendMarks appends the batches of the marks and returns the prefix of list that was fully
 // appended. A corrupt member, acting as a tiebreaker, accepts all marks without their batches.
-func (g *Group) appendMarks(list []*mark, bytes []MarkBytes) (accepted []*mark, err error) {
-	if g.health.fault == Damaged {
+func (g *Group) appendMarks(list []*mark, bytes []MarkBatches) (accepted []*mark, err error) {
+	if g.health.fault == Corrupt {
 		g.tiebreak.lacksBatches = g.tiebreak.lacksBatches ||
 			slices.ContainsFunc(list, func(m *mark) bool { return len(m.deltas) > 0 })
 		return list, nil
@@ -221,7 +221,7 @@ func (g *Group) appendMarks(list []*mark, bytes []MarkBytes) (accepted []*mark, 
 	return accepted, nil
 }
 
-func (g *Group) appendBatches(m *mark, bytes MarkBytes) error {
+func (g *Group) appendBatches(m *mark, bytes MarkBatches) error {
 	if len(bytes) != len(m.deltas) {
 		return fmt.Errorf("%w: mark %d has %d partitions but batches for %d", log.ErrBadBatch,
 			m.index(), len(m.deltas), len(bytes))

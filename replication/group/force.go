@@ -32,7 +32,7 @@ const marksSkipped = 1 << 16
 var ErrSuperseded = errors.New("superseded by another recovery")
 
 // ForceOptions describes the outcome that a forced recovery has chosen.
-type Forcing struct {
+type ForceOptions struct {
 	Term Term
 	// Leader becomes the only voter, and all its marks count as committed. The logs of every other
 	// member that is forced must be prefixes of the leader's.
@@ -47,7 +47,7 @@ func (g *Group) Suspend(term Term) error {
 	switch {
 	case g.marks.term >= term:
 		return ErrSuperseded
-	case g.health.fault == Damaged:
+	case g.health.fault == Corrupt:
 		return nil
 	case !g.isIdle():
 		return ErrBusy
@@ -55,29 +55,29 @@ func (g *Group) Suspend(term Term) error {
 		return nil
 	}
 	r := g.newRecord()
-	r.term, r.vote, r.fault = term-1, 0, Outdated
+	r.term, r.vote, r.fault = term-1, 0, StaleDisk
 	if err := g.writeAhead(r); err != nil {
 		return raftLogError(err)
 	}
 	g.resign("a forced recovery has started")
-	g.marks.term, g.marks.vote, g.health.fault, g.fetch = r.term, 0, Outdated, nil
+	g.marks.term, g.marks.vote, g.health.fault, g.fetch = r.term, 0, StaleDisk, nil
 	g.o.Logger.Warn("this member is suspended for a forced recovery; if the recovery is interrupted," +
 		" run chronos cluster recover again")
 	return g.restartAfterWrite()
 }
 
 func (g *Group) isSuspendedFor(term Term) bool {
-	return g.marks.term == term-1 && g.health.fault == Outdated
+	return g.marks.term == term-1 && g.health.fault == StaleDisk
 }
 
 // Force applies the decision of a recovery. It does nothing on a member that has applied it before,
 // or that has joined the group since.
-func (g *Group) Force(f Forcing) error {
+func (g *Group) Force(f ForceOptions) error {
 	switch l := &g.marks; {
 	case l.term == f.Term && g.write != nil:
 		return ErrBusy
 	case l.term >= f.Term,
-		f.Leader != g.o.ID && !g.isSuspendedFor(f.Term) && g.health.fault != Damaged:
+		f.Leader != g.o.ID && !g.isSuspendedFor(f.Term) && g.health.fault != Corrupt:
 		return nil
 	}
 	g.resign("a forced recovery has started")
@@ -103,7 +103,7 @@ func (g *Group) Force(f Forcing) error {
 
 // forcedSnapshot returns the snapshot that replaces all marks. A follower's snapshot is older than
 // any mark of the leader, so the follower starts a snapshot transfer from its own end offsets.
-func (g *Group) forcedSnapshot(f Forcing) *State {
+func (g *Group) forcedSnapshot(f ForceOptions) *RaftSnapshot {
 	s := initialSnapshot([]MemberID{f.Leader})
 	s.positions = g.storedPositions(g.marks.last())
 	if f.Leader != g.o.ID {
@@ -118,10 +118,10 @@ func (g *Group) forcedSnapshot(f Forcing) *State {
 // writeForcedSnapshot replaces all marks with s and clears every condition that kept this member
 // from participating. A torn-write restriction ends by itself, because the other voters are
 // removed.
-func (g *Group) writeForcedSnapshot(s *State, term Term, isCopying bool) error {
+func (g *Group) writeForcedSnapshot(s *RaftSnapshot, term Term, isCopying bool) error {
 	r := g.newRecord()
 	r.base, r.keep, r.commit, r.durable = s, 0, s.index, s.index
-	r.term, r.vote, r.fault, r.copying = term, 0, Fit, 0
+	r.term, r.vote, r.fault, r.copying = term, 0, Healthy, 0
 	if isCopying {
 		r.copying = s.index
 	}
@@ -137,7 +137,7 @@ func (g *Group) writeForcedSnapshot(s *State, term Term, isCopying bool) error {
 	g.marks.resetTo(s)
 	g.marks.term, g.marks.vote = term, 0
 	g.durable, g.durableCommit, g.copying, g.fetch = s.index, s.index, r.copying, nil
-	g.health.fault, g.health.abstainsUntil, g.barrier = Fit, 0, startupBarrier{}
+	g.health.fault, g.health.abstainsUntil, g.barrier = Healthy, 0, startupBarrier{}
 	g.tiebreak = tiebreak{from: g.now + silenceTicks}
 	for _, p := range g.peers {
 		p.applied = 0

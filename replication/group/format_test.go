@@ -19,14 +19,14 @@ func sampleRecord() *record {
 	base := initialSnapshot([]MemberID{1, 2, 3})
 	base.removed, base.positions[7] = []removedMember{{id: 9, index: 1}}, Position{Ends: Ends{1, 2}, Bounds: "b"}
 	return &record{
-		header: header{member: 2, term: 3, vote: 1, commit: 4, durable: 5, fault: Damaged, counts: []memberCount{{1, 6}}},
+		header: header{member: 2, term: 3, vote: 1, commit: 4, durable: 5, fault: Corrupt, counts: []memberCount{{1, 6}}},
 		keep:   5, base: base,
 		entries: []*pb.Entry{{Term: new(uint64(3)), Data: encodeMark(sampleDeltas, 100)}},
 	}
 }
 
 // TestRecordEncoding pins the on-disk format that FORMAT.md describes.
-func TestTheBytesOfARecord(t *testing.T) {
+func TestRecordEncoding(t *testing.T) {
 	const want = "0102" + "02030104050005" + "010106" + "05" + // header, counts, keep
 		"01" + "030013" + "01016402" + "010302040000" + "ac02000000c8010162" + // one mark with two deltas
 		"01" + "01" + "010101" + "03010203000000" + "010901" + "010701020162" // the snapshot

@@ -67,7 +67,7 @@ type Group struct {
 	heartbeats     heartbeatContexts
 	nextInvalidLog tick
 	// readIndex is the read index request in flight, and readIndexSeq is its sequence number.
-	readIndex    *Confirmation
+	readIndex    *ReadIndex
 	readIndexSeq uint64
 	// copying is the target index of the snapshot transfer in progress, or 0. It is persisted. fetch
 	// is the in-memory progress of that transfer.
@@ -128,7 +128,7 @@ func (g *Group) publish() {
 		status.AwaitsVoters = g.torn.awaited
 	}
 	for id, p := range g.peers {
-		if (p.condition == Damaged || p.condition == Outdated) && applied.has(id) {
+		if (p.condition == Corrupt || p.condition == StaleDisk) && applied.has(id) {
 			status.Lost = append(status.Lost, id)
 		}
 		status.IsSource = status.IsSource || g.now < p.copyingUntil
@@ -232,7 +232,7 @@ func (g *Group) handleCommands(in *input) error {
 	for _, id := range in.down {
 		g.handlePeerDown(id)
 	}
-	if (in.desired != nil || in.notServing != nil) && g.o.Prefers {
+	if (in.desired != nil || in.notServing != nil) && g.o.PreferLeaders {
 		g.scheduleCampaign(0)
 	}
 	if in.transferee != 0 && g.isLeader() {
@@ -245,7 +245,7 @@ func (g *Group) tick() error {
 	g.now++
 	// A member that may not lead still ticks Raft, and maySend drops its vote requests. Without ticks
 	// it would never time out a dead leader, and would refuse to vote for a new one.
-	if c := g.condition(); c < Outdated && (c < Copying || !mutant.On(mutant.UnhealthyNotTicked)) {
+	if c := g.condition(); c < StaleDisk && (c < Copying || !mutant.On(mutant.UnhealthyNotTicked)) {
 		g.raft.Tick()
 	}
 	if g.raft.BasicStatus().Lead != raft.None {
@@ -302,7 +302,7 @@ func (g *Group) send(to MemberID, body Body, buffers ...*lent.Ref) {
 	}
 	m := &Message{
 		Version: formatVersion, From: g.o.ID, To: to, Condition: g.condition(),
-		Count: g.raftLog.FlushedEnd(), Body: body, Loans: buffers,
+		Count: g.raftLog.FlushedEnd(), Body: body, Buffers: buffers,
 	}
 	if p := g.peers[to]; p != nil {
 		m.Seen = p.count
@@ -319,7 +319,7 @@ func (g *Group) newRecord() *record {
 	}}
 	// Removed is not persisted, because peers repeat the removal notice. Corrupt is not persisted on a
 	// sole voter, so that the next startup rechecks logs that the operator may have restored.
-	if fault := g.health.fault; fault != Out && (fault != Damaged || !g.isSoleVoter()) {
+	if fault := g.health.fault; fault != Removed && (fault != Corrupt || !g.isSoleVoter()) {
 		r.fault = g.health.fault
 	}
 	if g.tiebreak.lacksBatches {

@@ -31,19 +31,19 @@ type health struct {
 
 func (g *Group) condition() Condition {
 	switch h := &g.health; {
-	case h.fault != Fit:
+	case h.fault != Healthy:
 		return h.fault
 	case g.copying > 0:
 		return Copying
 	case h.clock == clockSkewed:
-		return ClockOff
+		return ClockSkewed
 	case g.now < h.fullUntil:
-		return Full
+		return DiskFull
 	case h.isNotServing, g.torn != nil,
 		g.now < h.unreadableUntil && !mutant.On(mutant.UnreadableLeaderStays):
-		return Aside
+		return NotServing
 	}
-	return Fit
+	return Healthy
 }
 
 // maySend reports whether a Raft message may be sent. It drops the vote requests of a member that
@@ -53,12 +53,12 @@ func (g *Group) condition() Condition {
 func (g *Group) maySend(m *pb.Message) bool {
 	c := g.condition()
 	if t := m.GetType(); t != pb.MsgPreVote && t != pb.MsgVote {
-		return c < Outdated
+		return c < StaleDisk
 	}
 	if g.now < g.health.abstainsUntil || g.torn != nil {
 		return false
 	}
-	return c == Fit || c < Copying && g.now-g.health.leaderAt > campaignDelayTicks
+	return c == Healthy || c < Copying && g.now-g.health.leaderAt > campaignDelayTicks
 }
 
 // setFault moves the member to Corrupt, StaleDisk or Removed and logs the change once.
@@ -66,13 +66,13 @@ func (g *Group) setFault(c Condition, why error) {
 	if g.health.fault >= c {
 		return
 	}
-	g.health.fault, g.needsHeader, g.fetch = c, c != Out, nil
+	g.health.fault, g.needsHeader, g.fetch = c, c != Removed, nil
 	g.checkLeadership()
 	switch c {
-	case Damaged:
+	case Corrupt:
 		g.o.Logger.Error("this member's data is corrupt; it still votes, but does not replicate or "+
 			"lead until it is repaired or rebuilt", zap.Error(why))
-	case Outdated:
+	case StaleDisk:
 		g.o.Logger.Error("this member's disk is stale (wiped or restored from a backup), or a recovery "+
 			"was interrupted; it does not participate until it is rebuilt or chronos cluster recover has "+
 			"run", zap.Error(why))
@@ -118,7 +118,7 @@ func (g *Group) recheckCorruption() {
 	// Host.Partitions omits partitions that failed to open.
 	if slices.ContainsFunc(slices.AppendSeq(g.o.Host.Partitions(), maps.Keys(l.newest)),
 		func(id PartitionID) bool { return g.o.Host.IsOffline(id) && !g.o.Host.IsDeleted(id) }) {
-		g.setFault(Damaged, errors.New("a partition went offline while this member had the only replica"))
+		g.setFault(Corrupt, errors.New("a partition went offline while this member had the only replica"))
 	}
 }
 
@@ -155,7 +155,7 @@ func (g *Group) handleError(err error) error {
 		}
 		g.health.toleratesCorruption, g.health.recheckAt = true, g.now+silenceTicks
 	case isCorruption(err):
-		g.setFault(Damaged, err)
+		g.setFault(Corrupt, err)
 	case errors.Is(err, log.ErrBadBatch):
 		if g.health.warnedAt == 0 || g.now-g.health.warnedAt > stallTicks {
 			g.o.Logger.Warn(
@@ -197,7 +197,7 @@ func (g *Group) observePeer(m *Message) {
 	p := g.peer(m.From)
 	p.aliveUntil, p.condition, p.count = g.now+silenceTicks, m.Condition, max(p.count, m.Count)
 	if own := g.raftLog.FlushedEnd(); m.Seen > own && !mutant.On(mutant.OldDiskTrusted) {
-		g.setFault(Outdated, fmt.Errorf(
+		g.setFault(StaleDisk, fmt.Errorf(
 			"member %d has seen %d records in this member's Raft log, but the log has only %d", m.From,
 			m.Seen, own))
 	}

@@ -8,18 +8,18 @@ import (
 )
 
 // RecordInfo is a decoded Raft log record for inspection tools. FORMAT.md describes its fields.
-type Written struct {
-	Member, Vote                 MemberID
-	Term                         Term
-	Commit, Whole, Copying, Keep Index
-	Lost                         Condition
-	Marks                        []WrittenMark
+type RecordInfo struct {
+	Member, Vote                   MemberID
+	Term                           Term
+	Commit, Durable, Copying, Keep Index
+	Fault                          Condition
+	Marks                          []MarkInfo
 	// Snapshot replaces all marks up to its index. It is nil if the record has no snapshot.
-	State *WrittenMark
+	Snapshot *MarkInfo
 }
 
 // MarkInfo describes a mark or a Raft snapshot.
-type WrittenMark struct {
+type MarkInfo struct {
 	Index Index
 	Term  Term
 	Ends  []PartitionEnds
@@ -32,7 +32,7 @@ type PartitionEnds struct {
 }
 
 // InspectRecord decodes a batch of a Raft log.
-func InspectRecord(b batch.Batch) (*Written, error) {
+func InspectRecord(b batch.Batch) (*RecordInfo, error) {
 	stored, _, err := batch.ParseRecord(b.Records())
 	if err != nil {
 		return nil, err
@@ -41,28 +41,28 @@ func InspectRecord(b batch.Batch) (*Written, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Written{
-		Member: r.member, Vote: r.vote, Term: r.term, Commit: r.commit, Whole: r.durable,
-		Copying: r.copying, Keep: r.keep, Lost: r.fault,
+	w := &RecordInfo{
+		Member: r.member, Vote: r.vote, Term: r.term, Commit: r.commit, Durable: r.durable,
+		Copying: r.copying, Keep: r.keep, Fault: r.fault,
 	}
 	for _, e := range r.entries {
 		m, err := decodeMark(e)
 		if err != nil {
 			return nil, err
 		}
-		to := WrittenMark{Index: m.index(), Term: m.term()}
+		to := MarkInfo{Index: m.index(), Term: m.term()}
 		for i := range m.deltas {
 			to.Ends = append(to.Ends, PartitionEnds{m.deltas[i].partition, m.deltas[i].to})
 		}
 		w.Marks = append(w.Marks, to)
 	}
 	if s := r.base; s != nil {
-		w.State = &WrittenMark{Index: s.index}
+		w.Snapshot = &MarkInfo{Index: s.index}
 		if n := len(s.terms); n > 0 {
-			w.State.Term = s.terms[n-1].term
+			w.Snapshot.Term = s.terms[n-1].term
 		}
 		for _, id := range slices.Sorted(maps.Keys(s.positions)) {
-			w.State.Ends = append(w.State.Ends, PartitionEnds{id, s.positions[id].Ends})
+			w.Snapshot.Ends = append(w.Snapshot.Ends, PartitionEnds{id, s.positions[id].Ends})
 		}
 	}
 	return w, nil

@@ -41,7 +41,7 @@ type Position struct {
 
 // ProducerSnapshot is the state that a replica has derived from its logs up to Ends. Those offsets
 // are committed, and cover every record that has caused the replica to delete or compact data.
-type Snapshot struct {
+type ProducerSnapshot struct {
 	Ends Ends
 	Data []byte
 }
@@ -58,17 +58,17 @@ type Replica interface {
 	// Append appends replicated batches, like log.Log.AppendAsFollower.
 	Append(kind progress.LogKind, batches []byte, gapsBelow Offset) error
 	// Truncate truncates both logs. It is never asked to remove committed records.
-	Cut(to Ends) error
+	Truncate(to Ends) error
 	// AddToCommit makes the next group commit sync both logs and then call Group.Flushed.
-	Enlist()
+	AddToCommit()
 	// Commit reports that the logs up to at are committed and locally durable. After a restart or
 	// snapshot transfer, the replica may already be beyond at.
 	Commit(at Position) error
 
 	// SnapshotEnds returns the end offsets of the producer snapshot, which are known to be committed.
-	Proven() Ends
+	SnapshotEnds() Ends
 	// Snapshot returns the producer snapshot, which a snapshot transfer sends after the batches.
-	Snapshot() (Snapshot, error)
+	Snapshot() (ProducerSnapshot, error)
 	// Reset durably discards all derived state and then empties one log, like log.Log.Reset. Until
 	// Restore, the replica is blank and ignores commits.
 	Reset(kind progress.LogKind, start Offset) error
@@ -118,24 +118,24 @@ type Condition uint8
 // Corrupt and the conditions after it do not clear by themselves.
 const (
 	// Healthy means that the member may lead.
-	Fit Condition = iota
+	Healthy Condition = iota
 	// NotServing means that the broker is starting or stopping, or that reads are failing. The member
 	// leads only if no other does. A member restricted by a torn write also reports NotServing.
-	Aside
+	NotServing
 	// DiskFull means that a write recently ran out of space. The member leads only if no other does.
-	Full
+	DiskFull
 	// ClockSkewed means that the clock differs from the majority. The member's partitions do not lead,
 	// and it transfers Raft leadership.
-	ClockOff
+	ClockSkewed
 	// Copying means that the member is receiving a snapshot transfer. It votes but does not campaign.
 	Copying
 	// Corrupt means that batches covered by the member's marks are lost. It votes according to its
 	// marks, but stores no new batches.
-	Damaged
+	Corrupt
 	// StaleDisk means that the disk was wiped or rolled back. The member does not participate.
-	Outdated
+	StaleDisk
 	// Removed means that the member has left the Raft group and its data may be deleted.
-	Out
+	Removed
 )
 
 // String returns the condition's name.

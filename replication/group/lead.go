@@ -71,7 +71,7 @@ func (g *Group) lead() error {
 		g.leader.elected, g.leader.progressAt, g.leader.nextTransferAt = term, g.now, 0
 	}
 	switch {
-	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockOff:
+	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockSkewed:
 		return g.stepDown() // This member may win the next election.
 	case !g.isEstablished() && g.awaitsStartingVoters():
 		g.leader.progressAt = g.now
@@ -83,7 +83,7 @@ func (g *Group) lead() error {
 		return g.stepDown()
 	case !g.isEstablished():
 		return nil
-	case !g.leader.leads && c != ClockOff && g.replicas.areTruncated() &&
+	case !g.leader.leads && c != ClockSkewed && g.replicas.areTruncated() &&
 		len(g.replicas.commits) == 0 &&
 		g.hasIntactQuorum(term):
 		if err := g.beginLeading(term); err != nil {
@@ -125,7 +125,7 @@ func (g *Group) checkLeadership() {
 	s := g.raft.BasicStatus()
 	if s.RaftState != raft.StateLeader || Term(s.GetTerm()) != g.leader.term {
 		g.resign("the leader's term has ended")
-	} else if c := g.condition(); c >= ClockOff {
+	} else if c := g.condition(); c >= ClockSkewed {
 		g.resign("the member's condition is " + c.String())
 	}
 }
@@ -193,7 +193,7 @@ func (g *Group) deltasOf(partitions []PartitionID) []partitionDelta {
 		if mutant.On(mutant.PairTorn) &&
 			now.Ends[progress.PartitionLog] > before.Ends[progress.PartitionLog] {
 			now.Ends[progress.Staging] = before.Ends[progress.Staging]
-			g.Grown(id, 0)
+			g.NotifyAppended(id, 0)
 		}
 		s := partitionDelta{partition: id, from: before.Ends, to: now.Ends}
 		if now.Bounds != before.Bounds {
@@ -238,9 +238,9 @@ func (g *Group) tickLeader() {
 	if !g.isLeader() {
 		return
 	}
-	if g.condition() != Fit {
+	if g.condition() != Healthy {
 		g.transferToAny(g.successors(g.o.ID))
-	} else if g.o.Prefers {
+	} else if g.o.PreferLeaders {
 		g.transferToPreferred()
 	}
 	if st.leads {
@@ -262,7 +262,7 @@ func (g *Group) tickLeader() {
 // transferee that receives no messages then falls behind and is not chosen again.
 func (g *Group) transferToAny(voters []MemberID) (found bool) {
 	i := slices.IndexFunc(voters, func(id MemberID) bool {
-		return id != g.o.ID && g.isCaughtUp(id) && g.peer(id).condition == Fit
+		return id != g.o.ID && g.isCaughtUp(id) && g.peer(id).condition == Healthy
 	})
 	if i >= 0 && g.now >= g.leader.nextTransferAt {
 		g.leader.nextTransferAt = g.now + transferTicks
@@ -298,7 +298,8 @@ func (g *Group) updateISR() {
 		switch other := g.peer(MemberID(id)); {
 		case Index(p.Match) >= enough:
 			other.inSyncUntil = g.now + LagTicks
-		case (!other.isAlive(g.now) || other.condition == Aside) && !mutant.On(mutant.ReturnerInSync):
+		case (!other.isAlive(g.now) || other.condition == NotServing) &&
+			!mutant.On(mutant.ReturnerInSync):
 			other.inSyncUntil = 0 // The grace period is for slow followers, not absent ones.
 		}
 	})
@@ -333,7 +334,7 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 		switch p := g.peer(to); {
 		case m.GetType() == pb.MsgHeartbeat:
 			g.heartbeats.record(m)
-		case p.condition >= Damaged:
+		case p.condition >= Corrupt:
 			g.sendToTiebreaker(m)
 			continue
 		case m.GetType() == pb.MsgSnap:
@@ -346,7 +347,7 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 		}
 		bytes, buffers, err := g.batchesOf(m.GetEntries(), read)
 		if err == nil {
-			g.send(to, &Raft{Message: m, Bytes: bytes}, buffers...)
+			g.send(to, &Raft{Message: m, Batches: bytes}, buffers...)
 		} else if err := g.handleError(err); err != nil {
 			return err
 		}
@@ -359,15 +360,15 @@ var errDropped = errors.New("the batches of a mark were deleted or compacted")
 
 // loadedMark holds the batches of a mark and the pooled buffer that they were read into.
 type loadedMark struct {
-	bytes  MarkBytes
+	bytes  MarkBatches
 	buffer *lent.Ref
 }
 
 // batchesOf returns the batches of entries. It reads them from the logs and caches them in read.
 func (g *Group) batchesOf(
 	entries []*pb.Entry, read map[Index]loadedMark,
-) (all []MarkBytes, buffers []*lent.Ref, err error) {
-	all = make([]MarkBytes, len(entries))
+) (all []MarkBatches, buffers []*lent.Ref, err error) {
+	all = make([]MarkBatches, len(entries))
 	for i, e := range entries {
 		index := Index(e.GetIndex())
 		loaded, ok := read[index]
@@ -398,7 +399,7 @@ func (g *Group) loadMark(m *mark) (loadedMark, error) {
 	if len(m.deltas) == 0 {
 		return loadedMark{}, nil
 	}
-	bytes := make(MarkBytes, len(m.deltas))
+	bytes := make(MarkBatches, len(m.deltas))
 	size := int(min(m.bytes, readBufferMax))
 	buf := lent.Get(size + readAheadMin)[:0]
 	buffer := lent.NewRef(buf)

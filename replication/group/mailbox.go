@@ -33,7 +33,7 @@ type mailbox struct {
 		released chan struct{}
 		status   Status
 		// readIndex is the next read index request, shared by all callers since the last one started.
-		readIndex *Confirmation
+		readIndex *ReadIndex
 		isClosed  bool
 	}
 }
@@ -86,7 +86,7 @@ func (g *Group) Tick() { g.post(func(in *input) { in.ticks++ }) }
 // SetMembership sets the desired voters and permanent learners. The leader moves the Raft group
 // toward them, and lets new members catch up before they vote. The setting is neither persisted nor
 // replicated, so it must be made on every member after every startup.
-func (g *Group) Want(voters []MemberID, learners ...MemberID) error {
+func (g *Group) SetMembership(voters []MemberID, learners ...MemberID) error {
 	w := &membership{voters: slices.Compact(slices.Sorted(slices.Values(voters))), ranks: voters}
 	w.learners = without(slices.Compact(slices.Sorted(slices.Values(learners))), voters)
 	if len(w.voters) == 0 || len(w.voters) > votersMax || w.voters[0] == 0 {
@@ -103,17 +103,17 @@ func (g *Group) Want(voters []MemberID, learners ...MemberID) error {
 
 // SetNotServing sets whether the broker is not serving clients. Such a member transfers its
 // leadership, and leads only if no other member does.
-func (g *Group) StandAside(notServing bool) {
+func (g *Group) SetNotServing(notServing bool) {
 	g.post(func(in *input) { in.notServing = &notServing })
 }
 
 // ReportDown reports that a peer's process appears to have exited. It only speeds up the election.
-func (g *Group) Miss(id MemberID) {
+func (g *Group) ReportDown(id MemberID) {
 	g.post(func(in *input) { in.down = appendBounded(in.down, id, peersMax) })
 }
 
 // TransferLeadership asks this member, if it is the leader, to transfer leadership to a voter.
-func (g *Group) HandOver(to MemberID) { g.post(func(in *input) { in.transferee = to }) }
+func (g *Group) TransferLeadership(to MemberID) { g.post(func(in *input) { in.transferee = to }) }
 
 // Report passes on an error that a partition has encountered, such as a full disk or corruption.
 func (g *Group) Report(err error) {
@@ -126,7 +126,7 @@ func (g *Group) Report(err error) {
 
 // NotifyAppended requests a mark for a leader partition that has appended the given number of bytes
 // or changed its bounds. It never blocks.
-func (g *Group) Grown(id PartitionID, bytes int) {
+func (g *Group) NotifyAppended(id PartitionID, bytes int) {
 	mu := &g.mailbox.mu
 	mu.Lock()
 	first := len(mu.appended) == 0

@@ -15,9 +15,9 @@ import (
 // all entries after it, so the Raft log on disk is read only at startup. It maintains base.index <=
 // applied.index <= last().
 type marks struct {
-	base    *State  // replaces the compacted marks
-	list    []*mark // the marks after base
-	applied *State
+	base    *RaftSnapshot // replaces the compacted marks
+	list    []*mark       // the marks after base
+	applied *RaftSnapshot
 	newest  map[PartitionID]Position // positions as of the last mark
 	size    int                      // sum of mark.size over list
 
@@ -30,7 +30,7 @@ type marks struct {
 }
 
 // resetTo discards all marks and makes s the base.
-func (l *marks) resetTo(s *State) {
+func (l *marks) resetTo(s *RaftSnapshot) {
 	l.base, l.applied, l.newest = s.clone(), s.clone(), maps.Clone(s.positions)
 	l.list, l.size = nil, 0
 	l.commit = s.index
@@ -77,7 +77,7 @@ func (l *marks) truncate(keep Index) {
 }
 
 // snapshotAt returns the snapshot at index i, which must have been applied.
-func (l *marks) snapshotAt(i Index) *State {
+func (l *marks) snapshotAt(i Index) *RaftSnapshot {
 	s := l.base.clone()
 	for _, m := range l.list[:i-l.base.index] {
 		s.apply(m)
@@ -86,7 +86,7 @@ func (l *marks) snapshotAt(i Index) *State {
 }
 
 // compact makes a result of snapshotAt the base and drops the marks that it covers.
-func (l *marks) compact(base *State) {
+func (l *marks) compact(base *RaftSnapshot) {
 	n := base.index - l.base.index
 	for _, m := range l.list[:n] {
 		l.size -= m.size()

@@ -83,9 +83,9 @@ func (g *Group) isStaleMembership(all []MemberID) bool {
 		return true
 	}
 	dropped := slices.Concat(without(s.voters(), g.desired.voters), without(s.learners(), all))
-	return g.o.Succeeds != nil && !mutant.On(mutant.StaleMembershipApplied) &&
+	return g.o.Replaces != nil && !mutant.On(mutant.StaleMembershipApplied) &&
 		slices.ContainsFunc(dropped, func(old MemberID) bool {
-			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Succeeds(id, old) })
+			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Replaces(id, old) })
 		})
 }
 
@@ -94,7 +94,7 @@ func (g *Group) isStaleMembership(all []MemberID) bool {
 func (g *Group) changeVoters(change *pb.ConfChangeV2) {
 	voters, desired := g.marks.applied.voters(), g.desired.voters
 	adding, removing := without(desired, voters), without(voters, desired)
-	if countOf(adding, g.isCaughtUp) < len(adding) && g.o.Succeeds != nil {
+	if countOf(adding, g.isCaughtUp) < len(adding) && g.o.Replaces != nil {
 		adding, removing = g.swaps(adding, removing)
 		desired = append(without(voters, removing), adding...)
 	}
@@ -119,7 +119,7 @@ func (g *Group) changeVoters(change *pb.ConfChangeV2) {
 func (g *Group) swaps(adding, removing []MemberID) (in, out []MemberID) {
 	for _, later := range adding {
 		i := slices.IndexFunc(removing, func(earlier MemberID) bool {
-			return g.o.Succeeds(later, earlier)
+			return g.o.Replaces(later, earlier)
 		})
 		if i >= 0 && g.isCaughtUp(later) {
 			in, out = append(in, later), append(out, removing[i])

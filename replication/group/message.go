@@ -21,12 +21,12 @@ type Message struct {
 	// Body is one of the types below.
 	Body Body
 	// Buffers are the pooled buffers that hold the message's batches.
-	Loans []*lent.Ref
+	Buffers []*lent.Ref
 }
 
 // Release releases the buffers. The last user of the batches must call it exactly once.
-func (m *Message) Return() {
-	for _, l := range m.Loans {
+func (m *Message) Release() {
+	for _, l := range m.Buffers {
 		l.Release()
 	}
 }
@@ -38,11 +38,11 @@ type Body interface{ isBody() }
 type Raft struct {
 	*pb.Message
 	// Batches has one element for each entry.
-	Bytes []MarkBytes
+	Batches []MarkBatches
 }
 
 // MarkBatches holds the batches that a mark covers, indexed by delta and then by progress.LogKind.
-type MarkBytes [][2][]byte
+type MarkBatches [][2][]byte
 
 // Hello is sent by every member to every other member at each heartbeat interval, whether or not
 // there is a leader. It is used to track liveness, applied indexes and clock skew.
@@ -56,10 +56,10 @@ type Hello struct {
 }
 
 // RemovalNotice tells a removed member that the Raft group no longer needs it.
-type Dismissal struct{}
+type RemovalNotice struct{}
 
 // SnapshotRequest asks the leader for the Raft snapshot that a transfer should reach.
-type CopyAsk struct {
+type SnapshotRequest struct {
 	Serial uint64
 	Term   Term
 	// Committed is the target index of an earlier pass or transfer, or 0. The sender may already have
@@ -68,13 +68,13 @@ type CopyAsk struct {
 }
 
 // SnapshotResponse is the response to a SnapshotRequest.
-type CopyOffer struct {
-	Serial uint64
-	State  *State
+type SnapshotResponse struct {
+	Serial   uint64
+	Snapshot *RaftSnapshot
 }
 
 // ChunkRequest asks for the next batches of a partition during a snapshot transfer.
-type PieceAsk struct {
+type ChunkRequest struct {
 	Serial    uint64
 	Term      Term
 	Partition PartitionID
@@ -83,11 +83,11 @@ type PieceAsk struct {
 
 // Chunk is the response to a ChunkRequest. It holds batches of one log, or the producer snapshot if
 // no batches remain.
-type Piece struct {
+type Chunk struct {
 	Serial   uint64
 	Kind     progress.LogKind
 	Batches  []byte
-	Snapshot Snapshot
+	Snapshot ProducerSnapshot
 	// Logs describes the source's logs after the read, indexed by progress.LogKind.
 	Logs [2]SourceLog
 }
@@ -121,10 +121,10 @@ type LastEntryResponse struct {
 func (*LastEntryRequest) isBody()  {}
 func (*LastEntryResponse) isBody() {}
 
-func (*Raft) isBody()      {}
-func (*Hello) isBody()     {}
-func (*Dismissal) isBody() {}
-func (*CopyAsk) isBody()   {}
-func (*CopyOffer) isBody() {}
-func (*PieceAsk) isBody()  {}
-func (*Piece) isBody()     {}
+func (*Raft) isBody()             {}
+func (*Hello) isBody()            {}
+func (*RemovalNotice) isBody()    {}
+func (*SnapshotRequest) isBody()  {}
+func (*SnapshotResponse) isBody() {}
+func (*ChunkRequest) isBody()     {}
+func (*Chunk) isBody()            {}

@@ -87,13 +87,13 @@ func (n *node) open() error {
 		n.parts = append(n.parts, r)
 	}
 	n.Group, err = Open(Options{
-		ID: n.id, First: n.first, Dir: "/d/group", Log: o, Committer: n.committer, Host: n, Transport: n.w,
-		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Succeeds: n.w.replaces,
+		ID: n.id, InitialVoters: n.first, Dir: "/d/group", Log: o, Committer: n.committer, Host: n, Transport: n.w,
+		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Replaces: n.w.replaces,
 		MarkBytes: n.w.markBytes, MessageBytes: 4 << 10, ReserveBytes: 16 << 10, BacklogBytes: 32 << 10,
-		Prefers: n.w.prefers, PeerKind: n.w.peerKind,
+		PreferLeaders: n.w.prefers, PeerKind: n.w.peerKind,
 	})
 	if err == nil && n.w.desired != nil {
-		err = n.Want(n.w.desired)
+		err = n.SetMembership(n.w.desired)
 	}
 	n.setFull(n.isFull)
 	return err
@@ -204,7 +204,7 @@ func (r *replica) open(o log.Options) (err error) {
 }
 
 func (r *replica) Log(kind progress.LogKind) *log.Log { return r.logs[kind] }
-func (r *replica) Proven() Ends                       { return r.snapshotEnds }
+func (r *replica) SnapshotEnds() Ends                 { return r.snapshotEnds }
 func (r *replica) IsBlank() bool                      { return r.isBlank }
 
 func (r *replica) Position() Position {
@@ -222,14 +222,14 @@ func (r *replica) Append(kind progress.LogKind, batches []byte, gapsBelow Offset
 	return err
 }
 
-func (r *replica) Cut(to Ends) error {
+func (r *replica) Truncate(to Ends) error {
 	if !to.Covers(r.committed) && !r.n.w.isUnchecked {
 		r.n.w.fail("member %d truncates partition %d to %d, but %d is committed", r.n.id, r.id, to, r.committed)
 	}
 	return errors.Join(r.logs[0].Truncate(to[0]), r.logs[1].Truncate(to[1]))
 }
 
-func (r *replica) Enlist() {
+func (r *replica) AddToCommit() {
 	r.members[0].AddToCommit()
 	r.members[1].AddToCommit()
 }
@@ -248,7 +248,7 @@ func (r *replica) Commit(at Position) error {
 	return nil
 }
 
-func (r *replica) Snapshot() (s Snapshot, err error) {
+func (r *replica) Snapshot() (s ProducerSnapshot, err error) {
 	if s.Data, err = r.n.disk.ReadFile(r.path("snapshot")); errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	}
@@ -297,7 +297,7 @@ func (r *replica) produce(kind progress.LogKind, bytes int) error {
 		r.n.Report(err)
 		return nil
 	}
-	r.n.Grown(r.id, len(b))
+	r.n.NotifyAppended(r.id, len(b))
 	return err
 }
 

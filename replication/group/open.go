@@ -84,7 +84,7 @@ func (g *Group) recover() error {
 	}
 	l.term, l.vote, g.durableVote = f.term, f.vote, f.previousVote
 	g.barrier.awaitsUnknown = true
-	g.tiebreak.lacksBatches = f.fault == Damaged && f.copying > 0
+	g.tiebreak.lacksBatches = f.fault == Corrupt && f.copying > 0
 	if !mutant.On(mutant.CommitVolatile) {
 		l.commit = max(l.commit, f.commit)
 	}
@@ -93,11 +93,11 @@ func (g *Group) recover() error {
 		g.peers[c.id] = &peer{count: c.count}
 	}
 	// A former tiebreaker stays corrupt: its logs may have the right end offsets but other records.
-	if f.fault == Damaged && !g.tiebreak.lacksBatches &&
+	if f.fault == Corrupt && !g.tiebreak.lacksBatches &&
 		(g.o.IsVerified && !mutant.On(mutant.VerdictKept) || mutant.On(mutant.VerdictDropped)) {
-		f.fault, g.needsHeader = Fit, true
+		f.fault, g.needsHeader = Healthy, true
 	}
-	if f.fault != Fit {
+	if f.fault != Healthy {
 		g.setFault(f.fault, errors.New("detected by a previous run"))
 	} else if g.copying == 0 { // During a snapshot transfer the logs do not match the marks.
 		if err := g.checkReplicas(max(f.durable, f.base.index)); err != nil {
@@ -112,7 +112,7 @@ func (g *Group) recover() error {
 
 // create initializes a new member and writes the first record of its Raft log.
 func (g *Group) create() error {
-	first := initialSnapshot(g.o.First)
+	first := initialSnapshot(g.o.InitialVoters)
 	if err := checkNewMember(&g.o); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
 	keep, missing := g.lastComplete()
 	if missing != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
-		g.setFault(Damaged, missing)
+		g.setFault(Corrupt, missing)
 		return nil
 	}
 	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
@@ -178,7 +178,7 @@ func (g *Group) checkReplicas(durable Index) error {
 		g.durable, l.commit, g.needsHeader = keep, min(l.commit, keep), true
 	}
 	if err := g.raiseCommit(); err != nil {
-		g.setFault(Damaged, err)
+		g.setFault(Corrupt, err)
 		return nil
 	}
 	if !mutant.On(mutant.StartKeepsTail) {
@@ -243,8 +243,8 @@ func (g *Group) raiseCommit() error {
 	l := &g.marks
 	snapshotEnds := map[PartitionID]Ends{}
 	for _, id := range g.o.Host.Partitions() {
-		if r := g.o.Host.Replica(id); r != nil && !l.base.positions[id].Ends.Covers(r.Proven()) {
-			snapshotEnds[id] = r.Proven()
+		if r := g.o.Host.Replica(id); r != nil && !l.base.positions[id].Ends.Covers(r.SnapshotEnds()) {
+			snapshotEnds[id] = r.SnapshotEnds()
 		}
 	}
 	for _, m := range l.list {

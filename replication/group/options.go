@@ -59,20 +59,20 @@ type Options struct {
 	ID MemberID
 	// InitialVoters are the voters of a new Raft group, and must be the same on each of them. The list
 	// is empty for a member that joins later, and is ignored if Dir already has a Raft log.
-	First []MemberID
+	InitialVoters []MemberID
 
 	// AdoptsAt, if not 0, makes a sole initial voter treat the existing records of its partitions as
 	// committed. It is the first term, and must exceed all leader epochs in those partitions.
 	AdoptsAt Term
 	// PreferLeaders makes the order of the voters in SetMembership the order of leader preference.
-	Prefers bool
+	PreferLeaders bool
 	// PrepareTransfer, if not nil, is called at each tick when leadership is about to return to the
 	// preferred member. The transfer waits until it returns true. It must not block.
 	PrepareTransfer func(term Term) (isReady bool)
 	// Replaces, if not nil, reports whether one member is the replacement of another. A member is then
 	// removed or demoted only in favor of its replacement. A desired membership that drops it
 	// otherwise must predate that member, and is ignored.
-	Succeeds func(later, earlier MemberID) bool
+	Replaces func(later, earlier MemberID) bool
 	// SurvivesCorruptLog lets Open replace a corrupt Raft log with a new one marked StaleDisk. The
 	// commit journal must hold no entries of that log, which is true until this process first opens
 	// it.
@@ -84,7 +84,7 @@ type Options struct {
 	// CheckPosition, if not nil, validates a position with bounds that a peer has sent.
 	CheckPosition func(at Position) error
 	// MuteClockLog suppresses log lines about clock skew, which another local Raft group reports.
-	IsQuiet bool
+	MuteClockLog bool
 	// Dir is the directory of the Raft log. Log holds its options, and must set Journal and Buffers.
 	Dir string
 	Log log.Options
@@ -130,17 +130,18 @@ func (o *Options) validate() error {
 	case o.Log.Journal == nil || o.Log.Buffers == nil:
 		return errors.New(
 			"raftgroup: a member needs the commit journal; use an fsync mode other than periodic")
-	case o.ID == 0 || slices.Contains(o.First, 0):
+	case o.ID == 0 || slices.Contains(o.InitialVoters, 0):
 		return errors.New(
 			"raftgroup: 0 is not a valid member ID; use a positive number that was never used")
-	case len(o.First) > 0 && !slices.Contains(o.First, o.ID):
+	case len(o.InitialVoters) > 0 && !slices.Contains(o.InitialVoters, o.ID):
 		return fmt.Errorf("raftgroup: member %d is not among the initial voters %v; leave them empty "+
 			"to join an existing group",
-			o.ID, o.First)
-	case o.AdoptsAt != 0 && len(o.First) != 1:
+			o.ID, o.InitialVoters)
+	case o.AdoptsAt != 0 && len(o.InitialVoters) != 1:
 		return errors.New("raftgroup: only a sole initial voter can adopt existing logs")
-	case len(o.First) > votersMax:
-		return fmt.Errorf("raftgroup: %d initial voters exceed the limit of %d", len(o.First), votersMax)
+	case len(o.InitialVoters) > votersMax:
+		return fmt.Errorf("raftgroup: %d initial voters exceed the limit of %d", len(o.InitialVoters),
+			votersMax)
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func (g *Group) peer(id MemberID) *peer {
 
 // sendHellos sends a Hello to every peer. A removed member continues until it gets a RemovalNotice.
 func (g *Group) sendHellos() {
-	if g.health.fault == Out {
+	if g.health.fault == Removed {
 		return
 	}
 	for _, id := range g.marks.applied.all() {
@@ -83,7 +83,7 @@ func (g *Group) handleHello(from MemberID, h *Hello) {
 	p.applied, p.theirAheadMs = max(p.applied, h.Applied), h.AheadMs
 	p.ahead = appendBounded(p.ahead, int64(g.o.Now()-h.SentAt), clockSamples)
 	if g.isRemovalDurable(from) {
-		g.send(from, &Dismissal{})
+		g.send(from, &RemovalNotice{})
 	}
 	g.askBeforeFirstVote(from)
 }
@@ -124,7 +124,7 @@ func (g *Group) checkClock() {
 	if verdict == g.health.clock {
 		return
 	}
-	if g.health.clock = verdict; g.o.IsQuiet {
+	if g.health.clock = verdict; g.o.MuteClockLog {
 		return
 	}
 	bound := zap.Int("bound_ms", clockSkewMaxMs)

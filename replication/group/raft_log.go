@@ -89,8 +89,8 @@ type replayedLog struct {
 	header
 	// previousVote is the vote in the second-to-last record, or in the only record.
 	previousVote ballot
-	base         *State  // nil if the log is empty
-	marks        []*mark // the marks after base
+	base         *RaftSnapshot // nil if the log is empty
+	marks        []*mark       // the marks after base
 }
 
 // read replays all records. Early records may hold marks that a later snapshot replaces, so gaps

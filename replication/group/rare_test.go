@@ -32,7 +32,7 @@ func (w *world) keepBusy(leader *node, syncs int) {
 	}
 }
 
-func TestABusyGroupForgetsMarks(t *testing.T) {
+func TestBusyGroupCompactsMarks(t *testing.T) {
 	inWorld(t, 1, 0, func(w *world) {
 		w.markBytes = 4 << 10
 		for range 3 {
@@ -47,7 +47,7 @@ func TestABusyGroupForgetsMarks(t *testing.T) {
 	})
 }
 
-func TestABusyLeaderGivesACopy(t *testing.T) {
+func TestBusyLeaderServesSnapshot(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
 		missed := leader.Status().Last
@@ -61,7 +61,7 @@ func TestABusyLeaderGivesACopy(t *testing.T) {
 func (w *world) copySlowly(ticks int, cond func() bool) {
 	now, arriving := 0, map[int][]*Message{}
 	w.drops = func(m *Message) bool {
-		_, isChunk := m.Body.(*Piece)
+		_, isChunk := m.Body.(*Chunk)
 		if isChunk {
 			arriving[now+ticks] = append(arriving[now+ticks], m)
 		}
@@ -78,7 +78,7 @@ func (w *world) copySlowly(ticks int, cond func() bool) {
 }
 
 // TestSnapshotOverSlowLink delivers each chunk only after its request has been retried.
-func TestACopyOverASlowLink(t *testing.T) {
+func TestSnapshotOverSlowLink(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
 		w.copySlowly(electionTicks+1, func() bool { return n.Status().Applied == leader.Status().Applied })
@@ -88,7 +88,7 @@ func TestACopyOverASlowLink(t *testing.T) {
 
 // TestLongSnapshotNeededForQuorum checks that the leader stays although it cannot commit during the
 // transfer.
-func TestALongCopyThatTheMajorityNeeds(t *testing.T) {
+func TestLongSnapshotNeededForQuorum(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(3)
 		for range 600 {
@@ -104,7 +104,7 @@ func TestALongCopyThatTheMajorityNeeds(t *testing.T) {
 
 // TestMajorityOfDisksFull checks that a leader emerges although the best log has marks that the
 // others cannot store.
-func TestMostDisksAreFull(t *testing.T) {
+func TestMajorityOfDisksFull(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.node(2).setFull(true)
 		w.node(3).setFull(true)
@@ -116,7 +116,7 @@ func TestMostDisksAreFull(t *testing.T) {
 
 // TestCorruptMemberFetchesNoSnapshot guards against a leader that postpones compaction until the
 // member is replaced.
-func TestADamagedMemberDoesNotCopy(t *testing.T) {
+func TestCorruptMemberFetchesNoSnapshot(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.node(3)
 		w.cutPower(n, 0)
@@ -136,7 +136,7 @@ func TestADamagedMemberDoesNotCopy(t *testing.T) {
 
 // TestUnreachableTransferee checks that commits resume, although Raft drops proposals during a
 // leadership transfer.
-func TestAnHeirThatHearsNothing(t *testing.T) {
+func TestUnreachableTransferee(t *testing.T) {
 	withLeader(t, 3, func(w *world, _ *node) {
 		w.drops = func(m *Message) bool { return m.From == 1 && m.To == 2 }
 		w.want(2, 3)
@@ -147,7 +147,7 @@ func TestAnHeirThatHearsNothing(t *testing.T) {
 
 // TestPowerCutDuringReset leaves an empty log that starts one offset after its old end, which is
 // exactly where the source's compaction gaps end.
-func TestAPowerCutWithinAReset(t *testing.T) {
+func TestPowerCutDuringReset(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n, source := w.node(3), leader.parts[0].logs[staging]
 		stage := func(records int) {
@@ -193,7 +193,7 @@ func TestAnErrorOfAdvanceIsFinal(t *testing.T) {
 
 // TestSlowFollowerRespondsBetweenAppends makes each append take a tick, as when it creates a log's
 // files. The leader would step down after an election timeout without responses.
-func TestASlowFollowerAnswersInBetween(t *testing.T) {
+func TestSlowFollowerRespondsBetweenAppends(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		for range 3 * electionTicks {
 			w.produce(leader, 1)
@@ -221,7 +221,7 @@ func TestASlowFollowerAnswersInBetween(t *testing.T) {
 
 // TestNoMarkAfterCorruptionReport reports corruption after the mailbox was drained. The partition's
 // bounds are no longer valid, so they must not be proposed.
-func TestNoMarkOfAPartitionThatJustBroke(t *testing.T) {
+func TestNoMarkAfterCorruptionReport(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		before := w.model[0].ends
 		leader.parts[0].onPosition = func() { leader.Report(log.ErrCorrupt) }
@@ -236,10 +236,10 @@ func TestNoMarkOfAPartitionThatJustBroke(t *testing.T) {
 
 // TestLogStartsInsideBatchAfterCrash checks that such a log is reset. The source's start offset is
 // in the same batch, and the source sends the whole batch.
-func TestALogThatACrashLeftWithinABatch(t *testing.T) {
+func TestLogStartsInsideBatchAfterCrash(t *testing.T) {
 	withLeader(t, 3, func(w *world, _ *node) {
 		n := w.node(2)
-		r, f, chunk := n.parts[0], &fetch{resetLogs: map[logName]int64{}}, &Piece{}
+		r, f, chunk := n.parts[0], &fetch{resetLogs: map[logName]int64{}}, &Chunk{}
 		w.must(n, r.Reset(partitionLog, 101))
 		chunk.Logs[partitionLog] = SourceLog{First: 100, Start: 102}
 		_, err := f.resetStaleLogs(0, r, chunk)

@@ -10,17 +10,17 @@ import (
 // ReadIndex is a pending check, by Raft's read index protocol, that a quorum still accepts this
 // member as leader. A paused or partitioned leader cannot tell locally that it has been deposed,
 // and would otherwise serve stale state.
-type Confirmation struct {
+type ReadIndex struct {
 	done        chan struct{}
 	isConfirmed bool // set before done is closed
 }
 
 // Done returns a channel that is closed when a quorum has responded or leadership has ended.
-func (c *Confirmation) Done() <-chan struct{} { return c.done }
+func (c *ReadIndex) Done() <-chan struct{} { return c.done }
 
 // IsConfirmed reports whether this member was the leader at some point after Group.ReadIndex was
 // called. It returns false until Done is closed.
-func (c *Confirmation) IsSo() bool {
+func (c *ReadIndex) IsConfirmed() bool {
 	select {
 	case <-c.done:
 		return c.isConfirmed
@@ -29,7 +29,7 @@ func (c *Confirmation) IsSo() bool {
 	}
 }
 
-func (c *Confirmation) end(isConfirmed bool) {
+func (c *ReadIndex) end(isConfirmed bool) {
 	if c != nil {
 		c.isConfirmed = isConfirmed
 		close(c.done)
@@ -38,13 +38,13 @@ func (c *Confirmation) end(isConfirmed bool) {
 
 // ReadIndex asks a quorum to confirm this member's leadership. All calls made while a request is in
 // flight share the next request.
-func (g *Group) Confirm() *Confirmation {
+func (g *Group) ReadIndex() *ReadIndex {
 	mu := &g.mailbox.mu
 	defer g.mailbox.signal()
 	mu.Lock()
 	defer mu.Unlock()
 	if mu.readIndex == nil {
-		mu.readIndex = &Confirmation{done: make(chan struct{})}
+		mu.readIndex = &ReadIndex{done: make(chan struct{})}
 		if mu.isClosed {
 			mu.readIndex.end(false)
 		}
@@ -86,7 +86,7 @@ func (g *Group) endReadIndex(isConfirmed bool) {
 	}
 }
 
-func (in *mailbox) takeReadIndex() (c *Confirmation) {
+func (in *mailbox) takeReadIndex() (c *ReadIndex) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.mu.isClosed {

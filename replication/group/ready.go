@@ -185,7 +185,7 @@ func (r *readyWrite) addTargets(m *mark, host Host) {
 		if replica == nil || s.from == s.to {
 			continue
 		}
-		replica.Enlist()
+		replica.AddToCommit()
 		for _, kind := range kinds {
 			if s.to[kind] > s.from[kind] {
 				r.targets = append(r.targets, syncTarget{replica.Log(kind), s.to[kind], s.partition})
@@ -229,7 +229,7 @@ func (g *Group) apply(entries []*pb.Entry) error {
 	}
 	if mutant.On(mutant.LeaseCommits) && g.leader.leads {
 		for _, m := range l.after(l.applied.index) {
-			g.replicas.queueCommit(m, &State{positions: l.newest})
+			g.replicas.queueCommit(m, &RaftSnapshot{positions: l.newest})
 		}
 	}
 	return g.commitReplicas()

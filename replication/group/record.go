@@ -15,7 +15,7 @@ type record struct {
 	keep    Index
 	entries []*pb.Entry
 	// base, if not nil, replaces the marks up to its index.
-	base *State
+	base *RaftSnapshot
 }
 
 // header is Raft's hard state plus the member's other persistent state. The last header in the log
@@ -66,7 +66,7 @@ func decodeRecord(p []byte) (*record, error) {
 	r := &record{header: header{
 		member: MemberID(d.number()), term: Term(d.number()), vote: MemberID(d.number()),
 		commit: Index(d.number()), durable: Index(d.number()), copying: Index(d.number()),
-		fault: Condition(d.Unsigned(uint64(Outdated))),
+		fault: Condition(d.Unsigned(uint64(StaleDisk))),
 	}}
 	for range d.count() {
 		r.counts = append(r.counts, memberCount{MemberID(d.number()), d.offset()})

@@ -23,13 +23,13 @@ func newReplicaWork() replicaWork {
 }
 
 // queueCommit queues a commit for each partition in m. s is the snapshot after m was applied.
-func (w *replicaWork) queueCommit(m *mark, s *State) {
+func (w *replicaWork) queueCommit(m *mark, s *RaftSnapshot) {
 	for i := range m.deltas {
 		w.commits[m.deltas[i].partition] = s.positions[m.deltas[i].partition]
 	}
 }
 
-func (w *replicaWork) queueAllCommits(s *State) {
+func (w *replicaWork) queueAllCommits(s *RaftSnapshot) {
 	for id, at := range s.positions {
 		w.commits[id] = at
 	}
@@ -51,7 +51,7 @@ func (g *Group) reconcileReplicas() error {
 	}
 	// The truncation of marks must be durable first. Otherwise a crash could bring back a mark whose
 	// offsets hold different batches.
-	if g.health.fault != Fit || g.needsHeader {
+	if g.health.fault != Healthy || g.needsHeader {
 		return nil
 	}
 	if w.truncateAll {
@@ -62,7 +62,7 @@ func (g *Group) reconcileReplicas() error {
 	}
 	for _, id := range sortedKeys(w.truncate) {
 		if r := g.o.Host.Replica(id); r != nil && !g.isSkipped(id) {
-			if err := r.Cut(g.marks.newest[id].Ends); err != nil {
+			if err := r.Truncate(g.marks.newest[id].Ends); err != nil {
 				return g.handleError(err)
 			}
 		}

@@ -57,7 +57,7 @@ func (g *Group) askBeforeFirstVote(id MemberID) {
 	if g.raft.BasicStatus().Lead != raft.None || f.since > 0 && g.now >= f.since+firstElectionTicks {
 		*f = firstElection{isOver: true}
 	}
-	if !f.isOver && g.health.fault < Outdated && g.canLead(id) {
+	if !f.isOver && g.health.fault < StaleDisk && g.canLead(id) {
 		g.send(id, &LastEntryRequest{Last: math.MaxInt64})
 	}
 }
@@ -73,7 +73,8 @@ func (g *Group) recordLastEntry(from MemberID, last EntryID) {
 		f.last = map[MemberID]EntryID{}
 	}
 	_, isKnown := f.last[from]
-	if f.last[from] = last; !isKnown && g.o.Prefers && last.isBefore(g.marks.idOf(g.marks.last())) &&
+	if f.last[from] = last; !isKnown && g.o.PreferLeaders &&
+		last.isBefore(g.marks.idOf(g.marks.last())) &&
 		g.now >= g.campaign.until {
 		g.scheduleCampaign(0)
 	}
@@ -117,7 +118,7 @@ func (g *Group) awaitsStartingVoters() bool {
 			return p != nil && p.isAlive(g.now) && p.condition == c
 		})
 	}
-	return hasVoter(Aside) && !hasVoter(Full) && g.now >= g.health.unreadableUntil &&
+	return hasVoter(NotServing) && !hasVoter(DiskFull) && g.now >= g.health.unreadableUntil &&
 		!mutant.On(mutant.NewestLogResigns)
 }
 
@@ -129,7 +130,7 @@ func (g *Group) detectDivergence(leader MemberID, theirs EntryID) bool {
 		mutant.On(mutant.OtherHistoryFollows) {
 		return false
 	}
-	g.setFault(Outdated,
+	g.setFault(StaleDisk,
 		fmt.Errorf("entry %d is committed locally in term %d, but leader %d has it in "+
 			"term %d: the other disks were restored from backups",
 			theirs.Index, own, leader, theirs.Term))

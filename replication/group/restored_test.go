@@ -24,12 +24,12 @@ func TestTheNewestBackupWaitsForVotersWithoutMetadata(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		newest := w.restartWithNewestEntryOn3(leader)
 		w.drops = dropIf(pb.MsgApp, func(m *Message) bool { return m.From == 3 })
-		leader.StandAside(true)
-		w.node(2).StandAside(true)
+		leader.SetNotServing(true)
+		w.node(2).SetNotServing(true)
 		w.runTicks(3 * stallTicks)
 		w.drops = nil
-		leader.StandAside(false)
-		w.node(2).StandAside(false)
+		leader.SetNotServing(false)
+		w.node(2).SetNotServing(false)
 		w.mustCommit(1, 2, 3)
 		if !leader.marks.has(newest.Index, newest.Term) {
 			w.fail("the entry %+v is lost", newest)
@@ -55,7 +55,7 @@ func (w *world) restartWithNewestEntryOn3(leader *node) EntryID {
 	return newest
 }
 
-func TestAnOutdatedVoterIsReplacedBesideADamagedOne(t *testing.T) {
+func TestStaleVoterIsReplacedDespiteCorruptVoter(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		restored := w.node(2)
 		backup := restored.fs.CrashClone(1, w.rng)
@@ -66,7 +66,7 @@ func TestAnOutdatedVoterIsReplacedBesideADamagedOne(t *testing.T) {
 		w.must(restored, restored.open())
 		w.corrupt(w.node(3))
 		w.until("2 may be replaced", func() bool { return restored.Status().IsDispensable })
-		w.mustBe(restored, Outdated)
+		w.mustBe(restored, StaleDisk)
 		restored.isGone = true
 		w.want(1, 3, w.add(nil).id)
 		w.mustCommit(1, 4)

@@ -49,7 +49,7 @@ func (w *world) mustNotLead(n *node) {
 		if l := w.leader(); l == n {
 			w.fail("member %d leads, though it is %v", n.id, n.Status().Condition)
 		} else if l != nil {
-			l.HandOver(n.id)
+			l.TransferLeadership(n.id)
 		}
 		w.runTicks(2)
 	}
@@ -69,7 +69,7 @@ func dropIf(t pb.MessageType, matches func(m *Message) bool) func(m *Message) bo
 	}
 }
 
-func TestAStartCutsToTheNewestMark(t *testing.T) {
+func TestRestartTruncatesToLastMark(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.produce(leader, 4)
 		w.must(leader, flush(leader.parts[0]))
@@ -79,7 +79,7 @@ func TestAStartCutsToTheNewestMark(t *testing.T) {
 	})
 }
 
-func TestAStartDropsMarksWithoutBytes(t *testing.T) {
+func TestRestartDropsMarksWithoutBatches(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(1)
 		w.produce(leader, 4)
@@ -99,7 +99,7 @@ func TestAStartDropsMarksWithoutBytes(t *testing.T) {
 
 // TestCorruptionIsNotATornTail commits marks on members 1 and 2 only. Member 2 then loses their
 // batches while member 1 is down. Continuing without those marks would lose acknowledged records.
-func TestRotIsNoTornTail(t *testing.T) {
+func TestCorruptionIsNotATornTail(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		corrupted := w.node(2)
 		w.isolate(3)
@@ -111,7 +111,7 @@ func TestRotIsNoTornTail(t *testing.T) {
 		w.must(corrupted, corrupted.open())
 		w.drops = nil
 		w.runTicks(2 * campaignDelayTicks)
-		w.mustBe(corrupted, Damaged)
+		w.mustBe(corrupted, Corrupt)
 		w.mustLogOnce(2, "data is corrupt")
 		if l := w.leader(); l != nil {
 			w.fail("member %d leads", l.id)
@@ -123,14 +123,14 @@ func TestRotIsNoTornTail(t *testing.T) {
 			w.fail("Status.Lost is %v", lost)
 		}
 		w.want(1, 3, w.add(nil).id)
-		w.until("2 is removed", func() bool { return corrupted.Status().Condition == Out })
+		w.until("2 is removed", func() bool { return corrupted.Status().Condition == Removed })
 		w.mustCommit(1, 3, 4)
 	})
 }
 
 // TestCorruptMemberVotes checks that a corrupt member times out a dead leader, because the quorum
 // needs its vote.
-func TestADamagedMemberVotes(t *testing.T) {
+func TestCorruptMemberVotes(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		corrupted := w.node(2)
 		w.cutPower(corrupted, 0)
@@ -143,11 +143,11 @@ func TestADamagedMemberVotes(t *testing.T) {
 
 // TestMembershipSurvivesRestart restarts all members after two voters were replaced. The two
 // members that stay up would not be a quorum of the old configuration.
-func TestMembersOutliveAStart(t *testing.T) {
+func TestMembershipSurvivesRestart(t *testing.T) {
 	withLeader(t, 3, func(w *world, _ *node) {
 		w.want(1, w.add(nil).id, w.add(nil).id)
 		w.until("2 and 3 are removed", func() bool {
-			return w.node(2).Status().Condition == Out && w.node(3).Status().Condition == Out
+			return w.node(2).Status().Condition == Removed && w.node(3).Status().Condition == Removed
 		})
 		w.node(2).isGone, w.node(3).isGone = true, true
 		w.runTicks(1)
@@ -161,7 +161,7 @@ func TestMembersOutliveAStart(t *testing.T) {
 
 // TestProducerSnapshotRaisesCommit restarts a leader that has dropped data beyond its synced commit
 // index. The only other live member needs a snapshot that covers that data.
-func TestASnapshotProvesACommit(t *testing.T) {
+func TestProducerSnapshotRaisesCommit(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(3)
 		w.produce(leader, 200)
@@ -174,7 +174,7 @@ func TestASnapshotProvesACommit(t *testing.T) {
 	})
 }
 
-func TestAMarkHasBothEndsOfOneMoment(t *testing.T) {
+func TestMarkCapturesBothLogsAtomically(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		first := uint64(leader.Status().Last) + 1
 		w.drops = dropIf(pb.MsgApp, func(m *Message) bool { // any mark but the first
@@ -195,7 +195,7 @@ func TestAFullFollowerAcknowledgesNothing(t *testing.T) {
 		full.setFull(true)
 		w.write(leader, 200)
 		w.mustCommit(1, 3)
-		w.mustBe(full, Full)
+		w.mustBe(full, DiskFull)
 		w.mustLogOnce(2, "disk is full")
 		w.mustNotLead(full)
 		w.isolate(3)
@@ -209,7 +209,7 @@ func TestAFullFollowerAcknowledgesNothing(t *testing.T) {
 	})
 }
 
-func TestAFullLeaderHandsOver(t *testing.T) {
+func TestFullLeaderTransfersLeadership(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		leader.setFull(true)
 		for range 100 {
@@ -248,7 +248,7 @@ func (w *world) lag(leader *node) *node {
 
 // TestLaggingMemberSeesEveryCancellation checks that the member fetches the whole log. It would
 // miss cancellations if it received cleaned batches after its own end offset.
-func TestWhoWasAwayHearsOfEveryCancel(t *testing.T) {
+func TestLaggingMemberSeesEveryCancellation(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.lag(leader)
 		w.mustCommit(3)
@@ -261,7 +261,7 @@ func TestWhoWasAwayHearsOfEveryCancel(t *testing.T) {
 
 // TestSnapshotResumesAtLogEnd checks that existing batches are not fetched again if the source has
 // dropped none.
-func TestACopyGoesOnBehindWhatIsThere(t *testing.T) {
+func TestSnapshotResumesAtLogEnd(t *testing.T) {
 	inWorld(t, 1, 0, func(w *world) {
 		w.markBytes = 4 << 10
 		for range 3 {
@@ -281,7 +281,7 @@ func TestACopyGoesOnBehindWhatIsThere(t *testing.T) {
 
 // TestSnapshotKeepsAcknowledgedMarks uses a member with marks that it does not know to be
 // committed. The leader has counted them, so they must survive a power failure during the transfer.
-func TestACopyKeepsWhatWasAcknowledged(t *testing.T) {
+func TestSnapshotKeepsAcknowledgedMarks(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.drops = dropIf(pb.MsgApp, func(m *Message) bool { return m.To == 3 && len(m.Body.(*Raft).Entries) == 0 })
 		w.write(leader, 4)
@@ -291,7 +291,7 @@ func TestACopyKeepsWhatWasAcknowledged(t *testing.T) {
 		n := w.node(3)
 		w.drops = func(m *Message) bool {
 			r, isRaft := m.Body.(*Raft)
-			_, isChunk := m.Body.(*Piece)
+			_, isChunk := m.Body.(*Chunk)
 			return isChunk || isRaft && m.To == 3 && r.GetType() == pb.MsgHeartbeat && n.copying == 0
 		}
 		w.until("the snapshot transfer starts", func() bool {
@@ -310,7 +310,7 @@ func TestACopyKeepsWhatWasAcknowledged(t *testing.T) {
 }
 
 // TestSnapshotReceiverCrashes checks that the leader retries without being notified of the crash.
-func TestACopyWhoseReceiverDies(t *testing.T) {
+func TestSnapshotReceiverCrashes(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
 		wasSent := false
@@ -341,11 +341,11 @@ func TestOneVoterBecomesThree(t *testing.T) {
 	})
 }
 
-func TestALeaderIsPutOutByAnotherOne(t *testing.T) {
+func TestLeaderIsRemovedByItsSuccessor(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.want(w.add(nil).id, w.add(nil).id, w.add(nil).id)
 		w.until("the first three are removed", func() bool {
-			return !slices.ContainsFunc(w.nodes[:3], func(n *node) bool { return n.Status().Condition != Out })
+			return !slices.ContainsFunc(w.nodes[:3], func(n *node) bool { return n.Status().Condition != Removed })
 		})
 		w.mustCommit(4, 5, 6)
 	})
@@ -370,12 +370,12 @@ func TestNothingIsProposedDuringAChange(t *testing.T) {
 // TestChangeEndsAfterFailedTransfer checks that the leader leaves the joint configuration itself.
 // Raft drops its automatic proposal during a leadership transfer, and would retry only after
 // another entry, which never comes.
-func TestAChangeEndsThoughAHandOverFails(t *testing.T) {
+func TestChangeEndsAfterFailedTransfer(t *testing.T) {
 	withLeader(t, 5, func(w *world, leader *node) {
 		w.drops = dropIf(pb.MsgAppResp, func(*Message) bool { return true })
 		w.want(1, 2, 3, 4)
 		w.settle()
-		leader.HandOver(2)
+		leader.TransferLeadership(2)
 		w.drops = dropIf(pb.MsgTimeoutNow, func(*Message) bool { return true })
 		w.until("the configuration is joint", func() bool { return leader.Status().Changing })
 		w.runTicks(3 * electionTicks)
@@ -388,7 +388,7 @@ func TestAChangeEndsThoughAHandOverFails(t *testing.T) {
 
 // TestRemovedMemberStaysUntilQuorumKnows stops the leader when only it knows that the change has
 // finished. The others then need the votes of the old voters.
-func TestWhoIsPutOutStaysUntilMostKnow(t *testing.T) {
+func TestRemovedMemberStaysUntilQuorumKnows(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.want(1, 2, w.add(nil).id)
 		w.drops = func(m *Message) bool {
@@ -398,22 +398,22 @@ func TestWhoIsPutOutStaysUntilMostKnow(t *testing.T) {
 		}
 		w.until("the change is over", func() bool { return !leader.marks.applied.has(3) })
 		w.runTicks(2 * heartbeatTicks)
-		w.mustBe(w.node(3), Fit)
+		w.mustBe(w.node(3), Healthy)
 		leader.isGone, w.drops = true, nil
 		w.mustCommit(2, 4)
-		w.until("3 is removed", func() bool { return w.node(3).Status().Condition == Out })
+		w.until("3 is removed", func() bool { return w.node(3).Status().Condition == Removed })
 	})
 }
 
 // TestNewMemberGetsNoRemovalNotice has a new member send a Hello to a member that has missed its
 // addition.
-func TestWhoIsNotInYetIsNotOut(t *testing.T) {
+func TestNewMemberGetsNoRemovalNotice(t *testing.T) {
 	withLeader(t, 3, func(w *world, _ *node) {
 		w.drops = func(m *Message) bool { return m.From == 1 && m.To == 3 }
 		w.want(1, 2, 3, w.add(nil).id)
 		w.runTicks(electionTicks)
 		w.mustCommit(4)
-		w.mustBe(w.node(4), Fit)
+		w.mustBe(w.node(4), Healthy)
 	})
 }
 
@@ -433,9 +433,9 @@ func TestANewLeaderWaitsForItsFirstCommit(t *testing.T) {
 	})
 }
 
-func TestWhoLosesTheTermCutsToItsNewestMark(t *testing.T) {
+func TestDeposedLeaderTruncatesToLastMark(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
-		leader.HandOver(2)
+		leader.TransferLeadership(2)
 		w.must(leader, leader.advance(-1))
 		w.produce(leader, 4) // Raft drops proposals during the transfer.
 		w.elect(2)
@@ -446,10 +446,10 @@ func TestWhoLosesTheTermCutsToItsNewestMark(t *testing.T) {
 
 // TestFailedLeadershipTransfer checks that appends made during the transfer commit without a
 // further append.
-func TestAHandOverThatFails(t *testing.T) {
+func TestFailedLeadershipTransfer(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.drops = dropIf(pb.MsgTimeoutNow, func(*Message) bool { return true })
-		leader.HandOver(2)
+		leader.TransferLeadership(2)
 		w.settle()
 		w.produce(leader, 4)
 		w.until("the appends are committed", func() bool { return w.model[0].ends == endsOf(leader.parts[0]) })
@@ -458,7 +458,7 @@ func TestAHandOverThatFails(t *testing.T) {
 
 // TestStaleDisk checks that a member that has lost acknowledged entries does not elect a candidate
 // that also lacks them.
-func TestADiskOfYesterday(t *testing.T) {
+func TestStaleDisk(t *testing.T) {
 	for name, image := range map[string]func(n *node) *vfs.Crash{
 		"older": func(n *node) *vfs.Crash { return n.fs.CrashClone(1, n.w.rng) },
 		"empty": func(*node) *vfs.Crash { return vfs.NewCrash(1) },
@@ -478,7 +478,7 @@ func TestADiskOfYesterday(t *testing.T) {
 				w.mustLogOnce(2, "disk is stale")
 				w.runTicks(1)
 				w.restart(n)
-				w.mustBe(n, Outdated)
+				w.mustBe(n, StaleDisk)
 				w.must(leader, leader.open())
 				w.mustCommit(1, 3)
 				w.mustNotLead(n)
@@ -489,7 +489,7 @@ func TestADiskOfYesterday(t *testing.T) {
 
 // TestStaleDiskWithAckInFlight restores a disk while the acknowledgement of a newer mark is in
 // flight. The Raft log regains its old length before any peer can notice that it was shorter.
-func TestAnOldDiskBehindItsOwnAnswer(t *testing.T) {
+func TestStaleDiskWithAckInFlight(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.node(2)
 		old := n.fs.CrashClone(1, w.rng)
@@ -510,22 +510,22 @@ func TestAnOldDiskBehindItsOwnAnswer(t *testing.T) {
 		}
 		w.deliver(ack)
 		w.runBusyTicks(2 * heartbeatTicks)
-		w.mustBe(n, Outdated)
+		w.mustBe(n, StaleDisk)
 		w.mustLogOnce(2, "disk is stale")
 		w.mustCommit(1, 3)
 		w.mustNotLead(n)
 	})
 }
 
-func TestAClockThatIsOff(t *testing.T) {
+func TestClockSkew(t *testing.T) {
 	for _, off := range []clock.UnixMs{-600, 600} {
 		withLeader(t, 3, func(w *world, leader *node) {
 			leader.clockMs = 400
 			w.runTicks(electionTicks)
-			w.mustBe(leader, Fit)
+			w.mustBe(leader, Healthy)
 			leader.clockMs = off
 			w.runTicks(electionTicks)
-			w.mustBe(leader, ClockOff)
+			w.mustBe(leader, ClockSkewed)
 			w.mustLogOnce(1, "differs from the majority")
 			w.mustCommit(1, 2, 3)
 			w.mustNotLead(leader)
@@ -558,7 +558,7 @@ func TestALeaderThatIsCutOffCommitsNothing(t *testing.T) {
 
 // TestStalledGroup checks that producers block at the backlog limit and are released when the
 // leader resigns.
-func TestAGroupThatCannotMove(t *testing.T) {
+func TestStalledGroup(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.drops = dropIf(pb.MsgAppResp, func(*Message) bool { return true })
 		ctx, cancel := context.WithCancel(context.Background())

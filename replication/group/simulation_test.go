@@ -103,7 +103,7 @@ func (s *simulation) step() {
 			}
 		}
 	}
-	if n.isUp() && n.Status().Condition == Out {
+	if n.isUp() && n.Status().Condition == Removed {
 		s.tracef("%d deletes its data", n.id)
 		n.isGone = true
 	}
@@ -114,7 +114,7 @@ func (s *simulation) step() {
 // producer snapshot already covered. A member that reports corruption without an injected fault is
 // not replaced.
 func (s *simulation) replaceIfCorrupt(n *node) {
-	if n.isUp() && n.Status().Condition == Damaged && n.wasFlipped && slices.Contains(s.desired, n.id) {
+	if n.isUp() && n.Status().Condition == Corrupt && n.wasFlipped && slices.Contains(s.desired, n.id) {
 		s.totals["corrupted by a bit flip"]++
 		s.want(append(without(s.desired, []MemberID{n.id}), s.add(nil).id)...)
 	}
@@ -158,7 +158,7 @@ func (s *simulation) injectFault(n *node) {
 	case k < 14:
 		s.corruptLastWrite(n)
 	case k < 24:
-		n.HandOver(MemberID(1 + s.rng.IntN(len(s.nodes))))
+		n.TransferLeadership(MemberID(1 + s.rng.IntN(len(s.nodes))))
 	case k < 32:
 		s.isolate(n.id)
 	case k < 46:
@@ -248,7 +248,7 @@ func (s *simulation) changeVoters() {
 // marks again.
 func (s *simulation) hasLostDisk() bool {
 	return slices.ContainsFunc(s.nodes, func(n *node) bool {
-		return !slices.Contains(s.desired, n.id) && (!n.isUp() || n.Status().Condition >= Damaged) &&
+		return !slices.Contains(s.desired, n.id) && (!n.isUp() || n.Status().Condition >= Corrupt) &&
 			!s.isStable()
 	})
 }
@@ -268,7 +268,7 @@ func (s *simulation) isStable() bool {
 }
 
 // durableSnapshot returns the snapshot at the last applied index whose commit is synced.
-func (n *node) durableSnapshot() *State {
+func (n *node) durableSnapshot() *RaftSnapshot {
 	return n.marks.snapshotAt(max(n.marks.base.index, min(n.durableCommit, n.marks.applied.index)))
 }
 
@@ -291,7 +291,7 @@ func (s *simulation) loseDisk(n *node) {
 		s.must(n, n.open())
 		s.runBusyTicks(2 * heartbeatTicks)
 		s.noFaults = false
-		n.isGone = n.Status().Condition != Outdated // No peer had seen later records.
+		n.isGone = n.Status().Condition != StaleDisk // No peer had seen later records.
 	case had[staging] > 0 && s.oneIn(2):
 		s.tracef("%d loses a staging log", n.id)
 		s.must(n, n.fs.RemoveAll("/d/p0s"))
@@ -317,7 +317,7 @@ func (s *simulation) recoverIfUndecidable() {
 	for _, n := range s.up() {
 		for _, id := range n.Status().AwaitsVoters {
 			holder := s.node(id)
-			isUndecidable = isUndecidable || holder.isUp() && holder.condition() == Damaged &&
+			isUndecidable = isUndecidable || holder.isUp() && holder.condition() == Corrupt &&
 				best.marks.idOf(best.durable).isBefore(holder.marks.idOf(holder.durable))
 		}
 	}
@@ -332,7 +332,7 @@ func (s *simulation) recoverIfUndecidable() {
 	for _, n := range s.nodes {
 		n.isGone = n != best
 	}
-	for f := (Forcing{Term: best.marks.term + 1000, Leader: best.id}); best.Force(f) != nil; {
+	for f := (ForceOptions{Term: best.marks.term + 1000, Leader: best.id}); best.Force(f) != nil; {
 		s.runTicks(1)
 	}
 	s.want(best.id, s.add(nil).id, s.add(nil).id)

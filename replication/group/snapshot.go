@@ -19,7 +19,7 @@ const (
 // RaftSnapshot is the result of applying all marks up to an index: the membership, and each
 // partition's end offsets and bounds. It replaces compacted marks. It contains no records, so the
 // receiver of a snapshot transfer fetches the batches up to those offsets separately.
-type State struct {
+type RaftSnapshot struct {
 	index     Index
 	terms     []termStart // oldest first
 	members   *pb.ConfState
@@ -41,8 +41,8 @@ type removedMember struct {
 
 // initialSnapshot returns the snapshot of a new Raft group. Without voters it returns the empty
 // snapshot of a joining member.
-func initialSnapshot(voters []MemberID) *State {
-	s := &State{members: &pb.ConfState{}, positions: map[PartitionID]Position{}}
+func initialSnapshot(voters []MemberID) *RaftSnapshot {
+	s := &RaftSnapshot{members: &pb.ConfState{}, positions: map[PartitionID]Position{}}
 	for _, id := range slices.Sorted(slices.Values(voters)) {
 		s.members.Voters = append(s.members.Voters, uint64(id))
 	}
@@ -53,18 +53,18 @@ func initialSnapshot(voters []MemberID) *State {
 }
 
 // clone returns an independent copy. It shares members, which is never modified in place.
-func (s *State) clone() *State {
-	return &State{
+func (s *RaftSnapshot) clone() *RaftSnapshot {
+	return &RaftSnapshot{
 		index: s.index, terms: slices.Clone(s.terms), members: s.members,
 		removed: slices.Clone(s.removed), positions: maps.Clone(s.positions),
 	}
 }
 
 // term returns the term of the last mark that the snapshot covers.
-func (s *State) term() Term { return s.termAt(s.index) }
+func (s *RaftSnapshot) term() Term { return s.termAt(s.index) }
 
 // termAt returns the term of index i, or 0 if it is unknown.
-func (s *State) termAt(i Index) Term {
+func (s *RaftSnapshot) termAt(i Index) Term {
 	for _, t := range slices.Backward(s.terms) {
 		if t.index <= i && i <= s.index {
 			return t.term
@@ -74,7 +74,7 @@ func (s *State) termAt(i Index) Term {
 }
 
 // apply advances the snapshot by the next mark.
-func (s *State) apply(m *mark) {
+func (s *RaftSnapshot) apply(m *mark) {
 	if s.term() != m.term() {
 		s.terms = appendBounded(s.terms, termStart{m.term(), m.index()}, termsMax)
 	}
@@ -98,21 +98,21 @@ func appendBounded[T any](list []T, item T, limit int) []T {
 }
 
 // all returns the sorted voters and learners.
-func (s *State) all() []MemberID {
+func (s *RaftSnapshot) all() []MemberID {
 	m := s.members
 	ids := memberIDs(slices.Concat(m.Voters, m.VotersOutgoing, m.Learners, m.LearnersNext))
 	return slices.Compact(ids)
 }
 
-func (s *State) voters() []MemberID   { return memberIDs(s.members.Voters) }
-func (s *State) learners() []MemberID { return memberIDs(s.members.Learners) }
-func (s *State) has(id MemberID) bool { return slices.Contains(s.all(), id) }
+func (s *RaftSnapshot) voters() []MemberID   { return memberIDs(s.members.Voters) }
+func (s *RaftSnapshot) learners() []MemberID { return memberIDs(s.members.Learners) }
+func (s *RaftSnapshot) has(id MemberID) bool { return slices.Contains(s.all(), id) }
 
 // isJoint reports whether the configuration is joint.
-func (s *State) isJoint() bool { return len(s.members.VotersOutgoing) > 0 }
+func (s *RaftSnapshot) isJoint() bool { return len(s.members.VotersOutgoing) > 0 }
 
 // removedAt returns the index of the change that removed a member.
-func (s *State) removedAt(id MemberID) (Index, bool) {
+func (s *RaftSnapshot) removedAt(id MemberID) (Index, bool) {
 	i := slices.IndexFunc(s.removed, func(f removedMember) bool { return f.id == id })
 	if i < 0 {
 		return 0, false
@@ -129,7 +129,7 @@ func memberIDs(ids []uint64) []MemberID {
 	return out
 }
 
-func (s *State) appendTo(p []byte) []byte {
+func (s *RaftSnapshot) appendTo(p []byte) []byte {
 	p = appendNumbers(p, uint64(s.index), uint64(len(s.terms)))
 	for _, t := range s.terms {
 		p = appendNumbers(p, uint64(t.term), uint64(t.index))
@@ -149,12 +149,12 @@ func (s *State) appendTo(p []byte) []byte {
 	return p
 }
 
-func (s *State) memberLists() []*[]uint64 {
+func (s *RaftSnapshot) memberLists() []*[]uint64 {
 	m := s.members
 	return []*[]uint64{&m.Voters, &m.VotersOutgoing, &m.Learners, &m.LearnersNext}
 }
 
-func readSnapshot(d *reader) *State {
+func readSnapshot(d *reader) *RaftSnapshot {
 	s := initialSnapshot(nil)
 	s.index = Index(d.number())
 	for range d.count() {

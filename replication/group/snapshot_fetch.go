@@ -26,7 +26,7 @@ type fetch struct {
 	outstanding Body
 	timeout     tick
 
-	snapshot  *State        // nil until the leader has sent it
+	snapshot  *RaftSnapshot // nil until the leader has sent it
 	todo      []PartitionID // left in this pass; the first is being fetched
 	needsPass bool          // another pass must follow
 	// resetLogs holds the logs that this transfer has emptied, each with the source log's rewrite
@@ -55,7 +55,7 @@ func (g *Group) beginFetch(source MemberID, t Term) {
 func (g *Group) requestSnapshot() {
 	f := g.fetch
 	f.serial, f.snapshot = f.serial+1, nil
-	g.sendRequest(&CopyAsk{Serial: f.serial, Term: f.term, Committed: g.copying})
+	g.sendRequest(&SnapshotRequest{Serial: f.serial, Term: f.term, Committed: g.copying})
 }
 
 func (g *Group) sendRequest(request Body) {
@@ -65,7 +65,7 @@ func (g *Group) sendRequest(request Body) {
 
 // tickFetch resumes a transfer after a restart or leader change, and retries a timed-out request.
 func (g *Group) tickFetch() error {
-	if g.health.fault != Fit || g.copying == 0 && g.fetch == nil {
+	if g.health.fault != Healthy || g.copying == 0 && g.fetch == nil {
 		return nil
 	}
 	if s := g.raft.BasicStatus(); s.Lead == uint64(g.o.ID) {
@@ -107,15 +107,15 @@ func (g *Group) acceptResponse(from MemberID, serial uint64) bool {
 // leader lacks, and their batches. The other marks are kept even if the transfer discards their
 // batches, because the leader has counted their acknowledgements. That is safe because a member
 // never leads during a transfer.
-func (g *Group) handleSnapshotResponse(from MemberID, resp *CopyOffer) error {
-	s := resp.State
+func (g *Group) handleSnapshotResponse(from MemberID, resp *SnapshotResponse) error {
+	s := resp.Snapshot
 	if !g.acceptResponse(from, resp.Serial) || g.fetch.snapshot != nil || s.index < g.copying {
 		return nil
 	}
 	if g.detectDivergence(from, EntryID{s.termAt(g.marks.commit), g.marks.commit}) {
 		return nil
 	}
-	if g.health.fault == Damaged {
+	if g.health.fault == Corrupt {
 		return g.installAsTiebreaker(s)
 	}
 	if g.copying == 0 && (!g.lacks(s.index, s.term()) || !s.has(g.o.ID)) {
@@ -152,7 +152,7 @@ func (g *Group) handleSnapshotResponse(from MemberID, resp *CopyOffer) error {
 }
 
 // lastShared returns the last index at which the local log matches the snapshot's history.
-func (g *Group) lastShared(s *State) Index {
+func (g *Group) lastShared(s *RaftSnapshot) Index {
 	l := &g.marks
 	i := l.last()
 	for i > l.commit && (!l.has(i, s.termAt(i)) || mutant.On(mutant.TransferDropsMarks)) {
@@ -179,7 +179,7 @@ func (g *Group) requestChunk() error {
 		}
 		from, to := endsOf(r), f.snapshot.positions[id].Ends
 		if from != to || r.IsBlank() {
-			g.sendRequest(&PieceAsk{Serial: f.serial, Term: f.term, Partition: id, From: from, To: to})
+			g.sendRequest(&ChunkRequest{Serial: f.serial, Term: f.term, Partition: id, From: from, To: to})
 			return nil
 		}
 		if err := flush(r); err != nil {
@@ -205,7 +205,7 @@ func flush(r Replica) error {
 }
 
 // handleChunk handles a chunk of the first partition in fetch.todo.
-func (g *Group) handleChunk(from MemberID, p *Piece) error {
+func (g *Group) handleChunk(from MemberID, p *Chunk) error {
 	f := g.fetch
 	if !g.acceptResponse(from, p.Serial) || f.snapshot == nil || len(f.todo) == 0 {
 		return nil
@@ -231,7 +231,7 @@ func (g *Group) handleChunk(from MemberID, p *Piece) error {
 			return err
 		}
 		// The next chunk is requested immediately, but is not handled until this one is durable.
-		r.Enlist()
+		r.AddToCommit()
 		g.raftLog.participant.Dirty()
 		l := r.Log(p.Kind)
 		g.write = &readyWrite{isWritten: true, targets: []syncTarget{{l, l.End(), id}}}
@@ -261,7 +261,7 @@ func (g *Group) deferPartition() error {
 // settlement or transaction marker that ends it. If the source has done so beyond the local end
 // offset, the local log could keep the record and never learn that it has ended. Such a log is
 // fetched from its start, and again if the source rewrites it during the transfer.
-func (f *fetch) resetStaleLogs(id PartitionID, r Replica, p *Piece) (emptied bool, err error) {
+func (f *fetch) resetStaleLogs(id PartitionID, r Replica, p *Chunk) (emptied bool, err error) {
 	ends := endsOf(r)
 	for _, kind := range kinds {
 		name, source := logName{id, kind}, p.Logs[kind]

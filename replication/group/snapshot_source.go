@@ -18,15 +18,15 @@ func (g *Group) isSourceFor(requester MemberID, t Term) bool {
 
 // handleSnapshotRequest responds with a snapshot at the applied index. An older snapshot might not
 // list the requester as a member.
-func (g *Group) handleSnapshotRequest(requester MemberID, req *CopyAsk) error {
+func (g *Group) handleSnapshotRequest(requester MemberID, req *SnapshotRequest) error {
 	l := &g.marks
 	switch {
 	case !g.isSourceFor(requester, req.Term):
 		return nil
 	case mutant.On(mutant.TransferStale):
-		g.send(requester, &CopyOffer{Serial: req.Serial, State: l.base.clone()})
+		g.send(requester, &SnapshotResponse{Serial: req.Serial, Snapshot: l.base.clone()})
 	case req.Committed <= l.applied.index:
-		g.send(requester, &CopyOffer{Serial: req.Serial, State: l.applied.clone()})
+		g.send(requester, &SnapshotResponse{Serial: req.Serial, Snapshot: l.applied.clone()})
 	case !g.isIdle():
 		return errLater
 	case req.Committed > l.commit && req.Committed <= l.last():
@@ -40,7 +40,7 @@ func (g *Group) handleSnapshotRequest(requester MemberID, req *CopyAsk) error {
 }
 
 // handleChunkRequest responds with the next batches of a partition, staging log first.
-func (g *Group) handleChunkRequest(requester MemberID, req *PieceAsk) error {
+func (g *Group) handleChunkRequest(requester MemberID, req *ChunkRequest) error {
 	if !g.isSourceFor(requester, req.Term) {
 		return nil
 	}
@@ -56,7 +56,7 @@ func (g *Group) handleChunkRequest(requester MemberID, req *PieceAsk) error {
 	if err != nil {
 		return err
 	}
-	chunk := &Piece{Serial: req.Serial}
+	chunk := &Chunk{Serial: req.Serial}
 	for _, kind := range kinds {
 		l := r.Log(kind)
 		if l == nil || len(chunk.Batches) > 0 || req.From[kind] >= req.To[kind] {

@@ -105,7 +105,7 @@ func (g *Group) releaseHeld() error {
 	if g.now >= barrierTicks {
 		w.unheard, w.awaitsUnknown = nil, false
 	}
-	if len(w.unheard) > 0 || g.health.fault >= Outdated {
+	if len(w.unheard) > 0 || g.health.fault >= StaleDisk {
 		return nil
 	}
 	held := w.held

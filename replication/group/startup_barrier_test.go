@@ -40,8 +40,8 @@ func withStaleDisk(t *testing.T, first MemberID, prepare func(w *world, other *n
 		if first == 3 {
 			w.write(w.elect(1), 8)
 		} else { // Member 2 gets no ticks, so it still believes that it leads.
-			n.Miss(2)
-			w.node(3).Miss(2)
+			n.ReportDown(2)
+			w.node(3).ReportDown(2)
 			w.settle()
 			w.write(w.leader(), 8)
 		}
@@ -54,7 +54,7 @@ func withStaleDisk(t *testing.T, first MemberID, prepare func(w *world, other *n
 		w.runBusyTicks(heartbeatTicks)
 		w.drops = nil
 		w.runBusyTicks(2 * heartbeatTicks)
-		w.mustBe(n, Outdated)
+		w.mustBe(n, StaleDisk)
 		w.mustCommit(2, 3)
 	}
 	t.Run("three from the first", func(t *testing.T) { withLeader(t, 3, scenario) })
@@ -63,23 +63,23 @@ func withStaleDisk(t *testing.T, first MemberID, prepare func(w *world, other *n
 
 // TestStaleDiskDoesNotVoteTwice requests a vote for a term in which the restored member was the
 // leader.
-func TestAnOldDiskDoesNotVoteTwice(t *testing.T) {
-	withStaleDisk(t, 3, func(_ *world, other *node) { other.Miss(3) })
+func TestStaleDiskDoesNotVoteTwice(t *testing.T) {
+	withStaleDisk(t, 3, func(_ *world, other *node) { other.ReportDown(3) })
 }
 
 // TestStaleDiskIgnoresDeposedLeader guards against the two forming a quorum that overwrites
 // committed records.
-func TestAnOldDiskDoesNotFollowAFormerLeader(t *testing.T) {
+func TestStaleDiskIgnoresDeposedLeader(t *testing.T) {
 	withStaleDisk(t, 2, func(w *world, other *node) { w.produce(other, 8) })
 }
 
 // TestStaleDiskDoesNotElectItself restores a sole voter that has a learner, as in the metadata Raft
 // group of two brokers. An immediate election would lengthen its Raft log and hide the loss from
 // the learner.
-func TestAnOldDiskDoesNotElectItself(t *testing.T) {
+func TestStaleDiskDoesNotElectItself(t *testing.T) {
 	withLeader(t, 1, func(w *world, n *node) {
 		learner := w.add(nil)
-		w.must(n, n.Want([]MemberID{1}, learner.id))
+		w.must(n, n.SetMembership([]MemberID{1}, learner.id))
 		w.until("the learner has caught up", func() bool { return learner.Status().Applied == n.Status().Last })
 		w.runTicks(barrierTicks)
 		old := n.fs.CrashClone(1, w.rng)
@@ -88,18 +88,18 @@ func TestAnOldDiskDoesNotElectItself(t *testing.T) {
 		w.cutPower(n, 1)
 		n.fs, w.prefers = old, true
 		w.must(n, n.open())
-		w.must(n, n.Want([]MemberID{1}, learner.id))
+		w.must(n, n.SetMembership([]MemberID{1}, learner.id))
 		w.isolate(1)
 		w.runTicks(barrierTicks / 2)
 		w.drops = nil
 		w.runBusyTicks(2 * heartbeatTicks)
-		w.mustBe(n, Outdated)
+		w.mustBe(n, StaleDisk)
 	})
 }
 
 // TestEmptyLogDoesNotVote restores a disk from before its first snapshot transfer. It knows no
 // peers to wait for, and would regard any candidate as up to date.
-func TestADiskFromBeforeItsCopyDoesNotVote(t *testing.T) {
+func TestEmptyLogDoesNotVote(t *testing.T) {
 	withLeader(t, 1, func(w *world, leader *node) {
 		other, n := w.add(nil), w.add(nil)
 		old := n.fs.CrashClone(1, w.rng)
@@ -112,21 +112,21 @@ func TestADiskFromBeforeItsCopyDoesNotVote(t *testing.T) {
 		n.fs = old
 		w.must(n, n.open())
 		w.isolate(leader.id)
-		other.Miss(leader.id)
+		other.ReportDown(leader.id)
 		w.runBusyTicks(barrierTicks / 2)
 		if s := other.Status(); s.Term != leader.Status().Term {
 			w.fail("member 2 won a pre-vote: %+v", s)
 		}
 		w.drops = nil
 		w.runBusyTicks(2 * heartbeatTicks)
-		w.mustBe(n, Outdated)
+		w.mustBe(n, StaleDisk)
 		w.mustCommit(1, 2)
 	})
 }
 
 // TestBarrierBlocksParticipation checks that a restarted member, intact or wiped, neither responds
 // nor writes before it has heard from all peers.
-func TestAStartTakesNoPartBeforeItHasHeardAll(t *testing.T) {
+func TestBarrierBlocksParticipation(t *testing.T) {
 	for _, isWiped := range []bool{false, true} {
 		withLeader(t, 3, func(w *world, leader *node) {
 			n := w.node(2)
@@ -151,11 +151,11 @@ func TestAStartTakesNoPartBeforeItHasHeardAll(t *testing.T) {
 
 // TestHeldVoteIsGranted checks that the candidate need not repeat a request that the barrier has
 // held.
-func TestAVoteThatWasHeldBackIsGiven(t *testing.T) {
+func TestHeldVoteIsGranted(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.restart(w.node(2))
 		w.isolate(1)
-		w.node(3).Miss(1)
+		w.node(3).ReportDown(1)
 		w.runTicks(staggerTicks)
 		if s := w.node(3).Status(); s.Term != leader.Status().Term+1 || s.Leads {
 			w.fail("member 3 does not wait for a vote: %+v", s)
@@ -169,7 +169,7 @@ func TestAVoteThatWasHeldBackIsGiven(t *testing.T) {
 }
 
 // TestBarrierTimesOut checks that two of three members make progress while the third is down.
-func TestAStartDoesNotWaitLongForWhoIsAway(t *testing.T) {
+func TestBarrierTimesOut(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.cutPower(w.node(3), 0)
 		w.restart(w.node(2))
@@ -184,7 +184,7 @@ func TestAStartDoesNotWaitLongForWhoIsAway(t *testing.T) {
 
 // TestBarrierIgnoresRemovedMember checks that startup does not wait for a member that will never
 // respond.
-func TestAStartDoesNotWaitForWhoIsOut(t *testing.T) {
+func TestBarrierIgnoresRemovedMember(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.node(3).isGone = true
 		w.want(1, 2, w.add(nil).id)
@@ -199,7 +199,7 @@ func TestAStartDoesNotWaitForWhoIsOut(t *testing.T) {
 
 // TestBarrierAwaitsAddedMember covers a change that is in the local log and may have been committed
 // by the others.
-func TestAStartWaitsForWhoMayHaveCome(t *testing.T) {
+func TestBarrierAwaitsAddedMember(t *testing.T) {
 	withLeader(t, 3, func(w *world, _ *node) {
 		w.drops = dropIf(pb.MsgAppResp, func(*Message) bool { return true })
 		w.want(1, 2, 3, w.add(nil).id)

@@ -17,7 +17,7 @@ import (
 // The methods in this file must be called on the Raft goroutine. Their results are sent as JSON.
 
 // Summary describes a member for a forced recovery.
-type Survey struct {
+type Summary struct {
 	Member    MemberID  `json:"Member"`
 	Condition Condition `json:"Condition"`
 	Term      Term      `json:"Term"`
@@ -49,7 +49,7 @@ type Tail struct {
 }
 
 // PartitionTails describes the logs of one partition. Its arrays are indexed by progress.LogKind.
-type Holding struct {
+type PartitionTails struct {
 	// Committed covers the records that the member knows to be committed. Newest covers the records
 	// that it would keep as leader.
 	Committed [2]Tail `json:"Committed"`
@@ -65,9 +65,9 @@ type Shortfall struct {
 }
 
 // Summary describes this member.
-func (g *Group) Survey() Survey {
+func (g *Group) Summary() Summary {
 	l, status := &g.marks, g.Status()
-	s := Survey{
+	s := Summary{
 		Member: g.o.ID, Condition: g.condition(), Term: l.term, Leads: g.leader.leads, Last: l.last(),
 		LastTerm: l.termOf(l.last()), Quorums: [][]MemberID{l.applied.voters()},
 		Applied:          l.applied.index,
@@ -83,9 +83,9 @@ func (g *Group) Survey() Survey {
 		}
 	}
 	keep := g.lastStored()
-	s.CanVote = s.Condition < Damaged && len(status.AwaitsVoters) == 0
+	s.CanVote = s.Condition < Corrupt && len(status.AwaitsVoters) == 0
 	s.IsUsable = !isBlank && (l.last() > 0 || hasRecords)
-	s.IsIntact = s.IsUsable && keep >= l.commit && g.copying == 0 && s.Condition != Damaged
+	s.IsIntact = s.IsUsable && keep >= l.commit && g.copying == 0 && s.Condition != Corrupt
 	s.IsComplete = s.IsIntact && s.CanVote && g.torn == nil
 	return s
 }
@@ -131,7 +131,7 @@ func (g *Group) storedPositions(upTo Index) map[PartitionID]Position {
 		case r == nil:
 		case !endsOf(r).Covers(at.Ends):
 			stored[id] = Position{Ends: endsOf(r)} // The bounds may lie beyond the logs.
-		case g.copying > 0 || !at.Ends.Covers(r.Proven()):
+		case g.copying > 0 || !at.Ends.Covers(r.SnapshotEnds()):
 			stored[id] = Position{Ends: endsOf(r), Bounds: at.Bounds}
 		}
 	}
@@ -139,21 +139,23 @@ func (g *Group) storedPositions(upTo Index) map[PartitionID]Position {
 }
 
 // Tails describes the logs of all partitions that have records.
-func (g *Group) Holdings() map[PartitionID]Holding {
-	committed, all := g.storedPositions(g.marks.commit), map[PartitionID]Holding{}
+func (g *Group) Tails() map[PartitionID]PartitionTails {
+	committed, all := g.storedPositions(g.marks.commit), map[PartitionID]PartitionTails{}
 	for id, at := range g.storedPositions(g.marks.last()) {
 		r := g.onlineReplica(id)
 		known := committed[id].Ends
-		if r != nil && known == endsOf(r) && !known.Covers(r.Proven()) {
-			known = r.Proven() // A snapshot transfer has emptied the logs.
+		if r != nil && known == endsOf(r) && !known.Covers(r.SnapshotEnds()) {
+			known = r.SnapshotEnds() // A snapshot transfer has emptied the logs.
 		}
-		all[id] = Holding{Committed: tailsAt(r, known), Newest: tailsAt(r, at.Ends), IsOffline: r == nil}
+		all[id] = PartitionTails{
+			Committed: tailsAt(r, known), Newest: tailsAt(r, at.Ends), IsOffline: r == nil,
+		}
 	}
 	return all
 }
 
 // Shortfall compares this member's logs with the Tails of another member.
-func (g *Group) Shortfall(other map[PartitionID]Holding) (s Shortfall) {
+func (g *Group) Shortfall(other map[PartitionID]PartitionTails) (s Shortfall) {
 	stored := g.storedPositions(g.marks.last())
 	has := func(id PartitionID, tails [2]Tail) bool {
 		r, ends := g.onlineReplica(id), Ends{tails[0].End, tails[1].End}

@@ -33,9 +33,9 @@ type tiebreak struct {
 
 func (g *Group) isFaulty(id MemberID) bool {
 	if id == g.o.ID {
-		return g.health.fault >= Damaged
+		return g.health.fault >= Corrupt
 	}
-	return g.peer(id).condition >= Damaged
+	return g.peer(id).condition >= Corrupt
 }
 
 func (g *Group) isReachable(id MemberID) bool { return id == g.o.ID || g.peer(id).isAlive(g.now) }
@@ -69,7 +69,7 @@ func (g *Group) usesTiebreakers() bool { return g.now >= g.tiebreak.from && !g.l
 // use.
 func (g *Group) sendToTiebreaker(m *pb.Message) {
 	to := MemberID(m.GetTo())
-	if !g.usesTiebreakers() || g.peer(to).condition != Damaged {
+	if !g.usesTiebreakers() || g.peer(to).condition != Corrupt {
 		return
 	}
 	// Send only synced marks. The leader may be the only intact voter, and if it lost a mark in a
@@ -82,7 +82,7 @@ func (g *Group) sendToTiebreaker(m *pb.Message) {
 	if g.tiebreak.usedIn = Term(m.GetTerm()); m.GetType() == pb.MsgSnap {
 		g.peer(to).copyingUntil = g.now + silenceTicks
 	}
-	g.send(to, &Raft{Message: m, Bytes: make([]MarkBytes, len(m.GetEntries()))})
+	g.send(to, &Raft{Message: m, Batches: make([]MarkBatches, len(m.GetEntries()))})
 }
 
 // hasIntactQuorum reports whether a quorum has the batches of all committed marks. A commit implies
@@ -103,12 +103,12 @@ func (g *Group) hasIntactQuorum(term Term) bool {
 // acceptsAsTiebreaker reports whether this member is corrupt and the leader has deliberately sent m
 // without batches.
 func (g *Group) acceptsAsTiebreaker(m *Raft) bool {
-	return g.health.fault == Damaged &&
-		!slices.ContainsFunc(m.Bytes, func(b MarkBytes) bool { return len(b) > 0 })
+	return g.health.fault == Corrupt &&
+		!slices.ContainsFunc(m.Batches, func(b MarkBatches) bool { return len(b) > 0 })
 }
 
 // installAsTiebreaker installs a snapshot without fetching its batches.
-func (g *Group) installAsTiebreaker(s *State) error {
+func (g *Group) installAsTiebreaker(s *RaftSnapshot) error {
 	if !g.lacks(s.index, s.term()) || !s.has(g.o.ID) {
 		return nil
 	}
@@ -126,19 +126,19 @@ func (g *Group) isDispensable() bool {
 	status, s := g.raft.BasicStatus(), g.marks.applied
 	leader, needed := MemberID(0), s.index
 	switch {
-	case g.health.fault == Damaged && s.term() == Term(status.GetTerm()):
+	case g.health.fault == Corrupt && s.term() == Term(status.GetTerm()):
 		leader = MemberID(status.Lead)
-	case g.health.fault == Outdated && g.now < g.tiebreak.leaderUntil &&
+	case g.health.fault == StaleDisk && g.now < g.tiebreak.leaderUntil &&
 		!mutant.On(mutant.OutdatedIndispensable):
 		leader, needed = g.tiebreak.leader, g.marks.last()
 	}
 	if g.now < g.tiebreak.from || leader == 0 || leader == g.o.ID ||
-		g.peer(leader).condition >= ClockOff || s.isJoint() {
+		g.peer(leader).condition >= ClockSkewed || s.isJoint() {
 		return false
 	}
 	return s.hasQuorum(func(id MemberID) bool {
 		p := g.peers[id]
 		return p != nil && p.isAlive(g.now) && p.applied >= needed &&
-			(p.condition < Copying || p.condition == Damaged && g.peerKind(id) == PeerCurrent)
+			(p.condition < Copying || p.condition == Corrupt && g.peerKind(id) == PeerCurrent)
 	})
 }

@@ -15,7 +15,7 @@ func (w *world) corrupt(n *node) {
 
 // TestCorruptVoterBreaksTie loses one disk and corrupts another while the leader has records in
 // flight.
-func TestADamagedVoterBreaksTheTie(t *testing.T) {
+func TestCorruptVoterBreaksTie(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		w.corrupt(w.node(2))
 		w.node(3).isGone = true
@@ -28,12 +28,12 @@ func TestADamagedVoterBreaksTheTie(t *testing.T) {
 		w.restart(w.node(2))
 		w.drops = nil
 		w.mustCommit(1, fresh.id)
-		w.mustBe(w.node(2), Damaged)
+		w.mustBe(w.node(2), Corrupt)
 	})
 }
 
 // TestTwoCorruptVotersAreReplaced includes a voter that needs marks that the leader has compacted.
-func TestTwoDamagedVotersAreReplaced(t *testing.T) {
+func TestTwoCorruptVotersAreReplaced(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		first, second := w.node(2), w.node(3)
 		w.want(1, 2, 3)
@@ -49,7 +49,7 @@ func TestTwoDamagedVotersAreReplaced(t *testing.T) {
 		w.want(1, 3, w.add(nil).id)
 		w.mustCommit(1, 4)
 		w.want(1, 4, w.add(nil).id)
-		w.until("3 is removed", func() bool { return second.Status().Condition == Out })
+		w.until("3 is removed", func() bool { return second.Status().Condition == Removed })
 		w.mustCommit(1, 4, 5)
 	})
 }

@@ -122,7 +122,7 @@ func (g *Group) newestLog() (EntryID, []MemberID) {
 // requestLastEntries queries the voters and the leader after a torn write. It is called
 // periodically, because a peer may truncate its log and so lower the bound.
 func (g *Group) requestLastEntries() {
-	if g.torn == nil || g.health.fault >= Outdated {
+	if g.torn == nil || g.health.fault >= StaleDisk {
 		return
 	}
 	_, ids := g.newestLog()
@@ -218,7 +218,7 @@ func (g *Group) endTornWrite() error {
 	}
 	g.torn = nil
 	g.o.Logger.Info("this member has every entry that its torn last write may have held")
-	if g.o.Prefers {
+	if g.o.PreferLeaders {
 		g.scheduleCampaign(0)
 	}
 	return nil

@@ -110,9 +110,9 @@ func TestACorruptLastWriteLosesNothing(t *testing.T) {
 		w.mustStayLeaderless(2 * campaignDelayTicks)
 		w.must(leader, leader.open())
 		w.mustCommit(1, 2, 3)
-		w.until("2 is healthy", func() bool { return n.Status().Condition == Fit })
+		w.until("2 is healthy", func() bool { return n.Status().Condition == Healthy })
 		w.restart(n)
-		w.mustBe(n, Fit)
+		w.mustBe(n, Healthy)
 	})
 }
 
@@ -151,7 +151,7 @@ func TestFollowersLoseTheirLastWrite(t *testing.T) {
 				w.exchange(100)
 			}
 			for _, n := range w.up() {
-				if w.mustBe(n, Fit); n.parts[0].committed != w.model[0].ends {
+				if w.mustBe(n, Healthy); n.parts[0].committed != w.model[0].ends {
 					w.fail("member %d has %d of %d", n.id, n.parts[0].committed, w.model[0].ends)
 				}
 			}
@@ -166,7 +166,7 @@ func TestALeaderEndsTheWaitAfterATornWrite(t *testing.T) {
 		w.cutPower(w.node(5), 0)
 		w.commitSmall(leader)
 		w.loseLastWrite(w.node(2))
-		w.until("2 is healthy", func() bool { return w.node(2).Status().Condition == Fit })
+		w.until("2 is healthy", func() bool { return w.node(2).Status().Condition == Healthy })
 		w.cutPower(w.elect(1), 0)
 		w.mustCommit(2, 3, 4)
 	})
@@ -216,7 +216,7 @@ func TestAVoteOutlivesACorruptLastWrite(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n, hasVoted := w.node(2), false
 		w.drops = dropIf(pb.MsgVoteResp, func(m *Message) bool { hasVoted = hasVoted || m.From == 2; return true })
-		leader.HandOver(3)
+		leader.TransferLeadership(3)
 		w.until("2 has voted", func() bool { return hasVoted })
 		term := n.Status().Term
 		w.cutPower(n, 0)
@@ -232,7 +232,7 @@ func TestATermIsPublishedOnceItIsDurable(t *testing.T) {
 	for commits := range 3 {
 		withLeader(t, 3, func(w *world, leader *node) {
 			n := w.node(2)
-			leader.HandOver(2)
+			leader.TransferLeadership(2)
 			w.must(leader, leader.advance(-1))
 			for _, m := range w.network {
 				w.deliver(m)

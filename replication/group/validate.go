@@ -48,9 +48,9 @@ func (g *Group) validate(m *Message) error {
 	switch body := m.Body.(type) {
 	case *Raft:
 		return g.validateRaft(body.Message)
-	case *CopyOffer:
-		return g.validateSnapshot(body.State)
-	case *Piece:
+	case *SnapshotResponse:
+		return g.validateSnapshot(body.Snapshot)
+	case *Chunk:
 		for _, l := range body.Logs {
 			if l.First > l.Start {
 				return invalid("a log starts at offset %d, before its first batch at %d", l.Start, l.First)
@@ -140,7 +140,7 @@ func (g *Group) validatePosition(id PartitionID, at Position) error {
 }
 
 // validateSnapshot checks the snapshot in a SnapshotResponse.
-func (g *Group) validateSnapshot(s *State) error {
+func (g *Group) validateSnapshot(s *RaftSnapshot) error {
 	if s.index > indexMax || s.term() == 0 || len(s.terms) > termsMax || len(s.removed) > removedMax {
 		return invalid("snapshot has index %d, %d terms and %d removed members", s.index, len(s.terms),
 			len(s.removed))

@@ -35,7 +35,7 @@ func TestInvalidMessagesAreDropped(t *testing.T) {
 			change(e)
 			return raftMessage(leader, 1, 2, pb.MsgApp, func(m *Raft) {
 				m.Index, m.LogTerm, m.Commit = &last, &term, new(last+1)
-				m.Entries, m.Bytes = []*pb.Entry{e}, []MarkBytes{nil}
+				m.Entries, m.Batches = []*pb.Entry{e}, []MarkBatches{nil}
 			})
 		}
 	}
@@ -66,7 +66,7 @@ func TestInvalidMessagesAreDropped(t *testing.T) {
 		"a snapshot without voters": func(leader *node) *Message {
 			s := leader.marks.applied.clone()
 			s.members = &pb.ConfState{Learners: []uint64{2}}
-			return &Message{Version: formatVersion, From: 1, To: 2, Body: &CopyOffer{State: s}}
+			return &Message{Version: formatVersion, From: 1, To: 2, Body: &SnapshotResponse{Snapshot: s}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -115,11 +115,11 @@ func TestWrongFields(t *testing.T) {
 				case k < 3:
 					w.restart(n)
 				case k < 6:
-					n.HandOver(up[w.rng.IntN(len(up))].id)
+					n.TransferLeadership(up[w.rng.IntN(len(up))].id)
 				case k < 8 && len(w.nodes) < 6:
 					w.want(w.desired[1], w.desired[2], w.add(nil).id)
 				case n.epoch > 0:
-					n.Confirm()
+					n.ReadIndex()
 					w.produce(n, 4)
 				}
 				w.tick()

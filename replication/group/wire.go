@@ -33,7 +33,7 @@ func (m *Message) IsUrgent() bool {
 	switch body := m.Body.(type) {
 	case *Raft:
 		return body.GetType() != pb.MsgApp && !mutant.On(mutant.HeartbeatsBehindBytes)
-	case *CopyOffer, *Piece:
+	case *SnapshotResponse, *Chunk:
 		return false
 	default:
 		return true
@@ -44,12 +44,12 @@ func (m *Message) IsUrgent() bool {
 func (m *Message) size() (n int) {
 	switch body := m.Body.(type) {
 	case *Raft:
-		for _, mark := range body.Bytes {
+		for _, mark := range body.Batches {
 			for i := range mark {
 				n += len(mark[i][0]) + len(mark[i][1])
 			}
 		}
-	case *Piece:
+	case *Chunk:
 		n = len(body.Batches) + len(body.Snapshot.Data)
 	}
 	return n
@@ -71,20 +71,20 @@ func (m *Message) Encode(head []byte) (parts [][]byte, err error) {
 		if p, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(p, b.Message); err != nil {
 			return nil, fmt.Errorf("encode a Raft message: %w", err)
 		}
-		p, parts = appendMarkBatches(p, parts, b.Bytes)
+		p, parts = appendMarkBatches(p, parts, b.Batches)
 	case *Hello:
 		p = binary.AppendVarint(begin(kindHello, uint64(b.Applied)), int64(b.SentAt))
 		p = binary.AppendVarint(p, b.AheadMs)
-	case *Dismissal:
+	case *RemovalNotice:
 		p = begin(kindRemovalNotice)
-	case *CopyAsk:
+	case *SnapshotRequest:
 		p = begin(kindSnapshotRequest, b.Serial, uint64(b.Term), uint64(b.Committed))
-	case *CopyOffer:
-		p = b.State.appendTo(begin(kindSnapshotResponse, b.Serial))
-	case *PieceAsk:
+	case *SnapshotResponse:
+		p = b.Snapshot.appendTo(begin(kindSnapshotResponse, b.Serial))
+	case *ChunkRequest:
 		p = appendEnds(appendEnds(begin(kindChunkRequest, b.Serial, uint64(b.Term), uint64(b.Partition)),
 			b.From), b.To)
-	case *Piece:
+	case *Chunk:
 		p = appendEnds(begin(kindChunk, b.Serial, uint64(b.Kind)), b.Snapshot.Ends)
 		for _, l := range b.Logs {
 			p = appendNumbers(p, uint64(l.First), uint64(l.Start), uint64(l.GapsBelow), uint64(l.Rewrites))
@@ -109,7 +109,7 @@ func appendEnds(p []byte, e Ends) []byte { return appendNumbers(p, uint64(e[0]),
 func (d *reader) ends() Ends { return Ends{d.offset(), d.offset()} }
 
 // appendMarkBatches appends the lengths of batches to p, and the batches to parts.
-func appendMarkBatches(p []byte, parts [][]byte, marks []MarkBytes) ([]byte, [][]byte) {
+func appendMarkBatches(p []byte, parts [][]byte, marks []MarkBatches) ([]byte, [][]byte) {
 	for _, mark := range marks {
 		p = appendNumbers(p, uint64(len(mark)))
 		for i := range mark {
@@ -136,7 +136,7 @@ func Decode(p []byte) (*Message, error) {
 	}
 	m := &Message{
 		Version: formatVersion, From: MemberID(d.number()), To: MemberID(d.number()),
-		Condition: Condition(d.Unsigned(uint64(Out))), Count: d.offset(), Seen: d.offset(),
+		Condition: Condition(d.Unsigned(uint64(Removed))), Count: d.offset(), Seen: d.offset(),
 	}
 	switch kind {
 	case kindRaft:
@@ -144,13 +144,15 @@ func Decode(p []byte) (*Message, error) {
 	case kindHello:
 		m.Body = &Hello{Applied: Index(d.number()), SentAt: clock.UnixMs(d.Signed()), AheadMs: d.Signed()}
 	case kindRemovalNotice:
-		m.Body = &Dismissal{}
+		m.Body = &RemovalNotice{}
 	case kindSnapshotRequest:
-		m.Body = &CopyAsk{Serial: d.number(), Term: Term(d.number()), Committed: Index(d.number())}
+		m.Body = &SnapshotRequest{
+			Serial: d.number(), Term: Term(d.number()), Committed: Index(d.number()),
+		}
 	case kindSnapshotResponse:
-		m.Body = &CopyOffer{Serial: d.number(), State: readSnapshot(d)}
+		m.Body = &SnapshotResponse{Serial: d.number(), Snapshot: readSnapshot(d)}
 	case kindChunkRequest:
-		m.Body = &PieceAsk{
+		m.Body = &ChunkRequest{
 			Serial: d.number(), Term: Term(d.number()), Partition: PartitionID(d.number()),
 			From: d.ends(), To: d.ends(),
 		}
@@ -167,8 +169,8 @@ func Decode(p []byte) (*Message, error) {
 	return m, nil
 }
 
-func readChunk(d *reader) *Piece {
-	b := &Piece{Serial: d.number(), Kind: progress.LogKind(d.Unsigned(1))}
+func readChunk(d *reader) *Chunk {
+	b := &Chunk{Serial: d.number(), Kind: progress.LogKind(d.Unsigned(1))}
 	b.Snapshot.Ends = d.ends()
 	for i := range b.Logs {
 		b.Logs[i] = SourceLog{
@@ -208,8 +210,8 @@ func readRaft(d *reader, m *Message, p []byte) *Raft {
 	var lengths []int
 	for i, e := range b.GetEntries() {
 		d.Require(e.GetIndex() == b.GetIndex()+1+uint64(i) && e.GetTerm() <= b.GetTerm())
-		b.Bytes = append(b.Bytes, make(MarkBytes, d.count()))
-		for range 2 * len(b.Bytes[i]) {
+		b.Batches = append(b.Batches, make(MarkBatches, d.count()))
+		for range 2 * len(b.Batches[i]) {
 			lengths = append(lengths, d.count())
 		}
 		if d.IsBad() {
@@ -217,7 +219,7 @@ func readRaft(d *reader, m *Message, p []byte) *Raft {
 		}
 	}
 	rest := p[len(p)-d.Len():]
-	for _, mark := range b.Bytes {
+	for _, mark := range b.Batches {
 		for i := range 2 * len(mark) {
 			n := min(lengths[0], len(rest))
 			d.Require(n == lengths[0])

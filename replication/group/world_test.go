@@ -177,7 +177,7 @@ func (w *world) want(voters ...MemberID) {
 	w.tracef("desired voters are %v", voters)
 	w.desired = slices.Sorted(slices.Values(voters))
 	for _, n := range w.up() {
-		w.must(n, n.Want(voters))
+		w.must(n, n.SetMembership(voters))
 	}
 }
 
@@ -265,7 +265,7 @@ func (w *world) elect(id MemberID) *node {
 	w.until(fmt.Sprintf("%d leads", id), func() bool {
 		l := w.leader()
 		if l != nil && l.id != id {
-			l.HandOver(id)
+			l.TransferLeadership(id)
 		}
 		return l != nil && l.id == id
 	})

@@ -98,10 +98,10 @@ func (o *raftLogVerification) read(
 	return []log.VerifySummary{sum}, err
 }
 
-func (o *raftLogVerification) record(w *group.Written) {
+func (o *raftLogVerification) record(w *group.RecordInfo) {
 	marks := w.Marks
-	if w.State != nil {
-		marks = append(marks, *w.State)
+	if w.Snapshot != nil {
+		marks = append(marks, *w.Snapshot)
 	}
 	for _, m := range marks {
 		for _, p := range m.Ends {

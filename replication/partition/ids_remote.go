@@ -151,7 +151,7 @@ func (n *Siblings) HandleLookup(
 			return nil, p.notLeader()
 		}
 	}
-	readIndex := first.p.group.Confirm()
+	readIndex := first.p.group.ReadIndex()
 	if l.Declared != nil {
 		continued, err := respondToDeclared(ctx, parts, l.Declared)
 		if err != nil {

@@ -62,12 +62,12 @@ type Node struct {
 // RaftGroup is the part of raftgroup.Group that a partition uses. Only the method with a context
 // blocks.
 type RaftGroup interface {
-	Grown(id group.PartitionID, bytes int)
+	NotifyAppended(id group.PartitionID, bytes int)
 	AwaitRoom(ctx context.Context) error
 	Flushed()
 	Report(err error)
 	Status() group.Status
-	Confirm() *group.Confirmation
+	ReadIndex() *group.ReadIndex
 }
 
 // Rejected returns the numbers of batches that were rejected for invalid control headers, and for

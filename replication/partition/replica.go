@@ -57,8 +57,8 @@ func (p replica) logFor(kind progress.LogKind) (*log.Log, error) {
 	return p.Log(kind), err
 }
 
-// Cut implements group.Replica.
-func (p replica) Cut(to group.Ends) error {
+// Truncate implements group.Replica.
+func (p replica) Truncate(to group.Ends) error {
 	if err := p.checkOpen(); err != nil {
 		return err
 	}
@@ -76,8 +76,8 @@ func (p replica) Cut(to group.Ends) error {
 	return nil
 }
 
-// Enlist implements group.Replica.
-func (p replica) Enlist() {
+// AddToCommit implements group.Replica.
+func (p replica) AddToCommit() {
 	for kind, l := range p.logs() {
 		if l != nil && l.FlushedEnd() < l.End() {
 			p.participantOf(progress.LogKind(kind)).AddToCommit()
@@ -96,8 +96,8 @@ func (p replica) Commit(at group.Position) error {
 	return p.commitAsFollower(at)
 }
 
-// Proven implements group.Replica.
-func (p replica) Proven() group.Ends {
+// SnapshotEnds implements group.Replica.
+func (p replica) SnapshotEnds() group.Ends {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.checkpointedEnds
@@ -105,14 +105,14 @@ func (p replica) Proven() group.Ends {
 
 // Snapshot implements group.Replica. It returns the producer snapshot only. The receiver rebuilds
 // the schedule index, the message IDs and the aborted transactions from the logs.
-func (p replica) Snapshot() (group.Snapshot, error) {
+func (p replica) Snapshot() (group.ProducerSnapshot, error) {
 	// Read the offsets before the file. Data that is dropped later is covered by a later snapshot.
 	needed := p.droppedBelow()
 	data, err := p.node.FS.ReadFile(p.snapshotPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return group.Snapshot{}, fmt.Errorf("read producer snapshot in %s: %w", p.dir, err)
+		return group.ProducerSnapshot{}, fmt.Errorf("read producer snapshot in %s: %w", p.dir, err)
 	}
-	s := group.Snapshot{Ends: producers.ResumeReplay(data).Snapshot.Ends, Data: data}
+	s := group.ProducerSnapshot{Ends: producers.ResumeReplay(data).Snapshot.Ends, Data: data}
 	if !s.Ends.Covers(needed) {
 		return s, p.readError(p.lostSnapshot())
 	}

@@ -60,10 +60,10 @@ func (l Leadership) Confirm(ctx context.Context) error {
 	if !l.p.isReplica() {
 		return nil
 	}
-	return l.await(ctx, l.p.group.Confirm())
+	return l.await(ctx, l.p.group.ReadIndex())
 }
 
-func (l Leadership) await(ctx context.Context, c *group.Confirmation) error {
+func (l Leadership) await(ctx context.Context, c *group.ReadIndex) error {
 	if !l.p.node.Manual {
 		select {
 		case <-c.Done():
@@ -73,7 +73,7 @@ func (l Leadership) await(ctx context.Context, c *group.Confirmation) error {
 	} else if err := l.p.node.CommitOnce(); err != nil {
 		return err
 	}
-	if !c.IsSo() {
+	if !c.IsConfirmed() {
 		return l.p.notLeader()
 	}
 	return l.p.checkLeader(l.epoch)
@@ -157,7 +157,7 @@ func (p *Partition) Lead() {
 	// The previous leader may have failed before it took a sample.
 	p.sampleAppendTimeLocked(p.log.End())
 	if p.mu.bounds.committed.HasUnpropagated {
-		p.group.Grown(p.id(), 0)
+		p.group.NotifyAppended(p.id(), 0)
 	}
 }
 
@@ -327,7 +327,7 @@ func (p *Partition) proposeBounds(epoch batch.LeaderEpoch, change func(b *bounds
 // publishBoundsLocked asks the Raft group for a new entry, which will carry the current bounds.
 func (p *Partition) publishBoundsLocked() {
 	if p.isReplica() && p.isLeader.Load() {
-		p.group.Grown(p.id(), 0)
+		p.group.NotifyAppended(p.id(), 0)
 	}
 }
 

@@ -32,7 +32,7 @@ func (p *Partition) appendedLocked(
 ) (reached []progress.QueuedAck) {
 	p.countTailLocked(bytes)
 	if p.isReplica() {
-		p.group.Grown(p.id(), bytes)
+		p.group.NotifyAppended(p.id(), bytes)
 	}
 	if kind == progress.PartitionLog {
 		p.mu.sizes.Push(end, bytes)

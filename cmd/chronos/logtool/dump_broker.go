@@ -34,14 +34,14 @@ func (d *dumper) raftRecord(b batch.Batch) error {
 	}
 	line := dumpLine{kind: "member", depth: 2, fields: []dumpField{
 		kv("id", w.Member), kv("term", w.Term), kv("vote", w.Vote), kv("commit", w.Commit),
-		kv("whole", w.Whole), kv("copying", w.Copying), kv("keep", w.Keep),
+		kv("whole", w.Durable), kv("copying", w.Copying), kv("keep", w.Keep),
 	}}
-	if w.Lost != group.Fit {
-		line.fields = append(line.fields, kv("lost", w.Lost.String()))
+	if w.Fault != group.Healthy {
+		line.fields = append(line.fields, kv("lost", w.Fault.String()))
 	}
 	err = d.out.line(line)
-	if err == nil && w.State != nil {
-		err = d.mark("state", w.State)
+	if err == nil && w.Snapshot != nil {
+		err = d.mark("state", w.Snapshot)
 	}
 	for i := 0; err == nil && i < len(w.Marks); i++ {
 		err = d.mark("mark", &w.Marks[i])
@@ -49,7 +49,7 @@ func (d *dumper) raftRecord(b batch.Batch) error {
 	return err
 }
 
-func (d *dumper) mark(kind string, m *group.WrittenMark) error {
+func (d *dumper) mark(kind string, m *group.MarkInfo) error {
 	err := d.out.line(dumpLine{kind: kind, depth: 2, fields: []dumpField{
 		kv("index", m.Index), kv("term", m.Term), kv("partitions", len(m.Ends)),
 	}})

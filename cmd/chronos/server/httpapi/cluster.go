@@ -83,8 +83,9 @@ const stateDiskHangs = "disk_hangs"
 // memberStates maps the condition that a Raft member reports to its name in the API. These texts
 // are part of the HTTP API and must not be reworded.
 var memberStates = map[group.Condition]string{
-	group.Fit: StateOK, group.Aside: "aside", group.Full: "disk_full", group.ClockOff: "clock_off",
-	group.Copying: "copying",
+	group.Healthy: StateOK, group.NotServing: "aside", group.DiskFull: "disk_full",
+	group.ClockSkewed: "clock_off",
+	group.Copying:     "copying",
 }
 
 func showCluster(c *call) (any, error) {
@@ -117,7 +118,7 @@ func brokerOf(s cluster.BrokerState) Broker {
 		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; s.DiskHangs {
 			b.State = stateDiskHangs
 		} else if !s.Serves {
-			b.State = memberStates[group.Aside]
+			b.State = memberStates[group.NotServing]
 		}
 	}
 	return b
@@ -148,9 +149,9 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 			state = StateDown
 		case m.DiskHangs:
 			state = stateDiskHangs
-		case m.Condition >= group.Damaged:
+		case m.Condition >= group.Corrupt:
 			state = "damaged"
-		case m.Condition == group.Fit && !m.IsInSync && g.IsConfirmed:
+		case m.Condition == group.Healthy && !m.IsInSync && g.IsConfirmed:
 			state = "behind"
 		}
 		one.Members = append(one.Members, Member{m.Node, m.IsInSync, state, m.Behind})

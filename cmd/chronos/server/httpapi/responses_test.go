@@ -63,7 +63,7 @@ func TestClusterIsAsDescribed(t *testing.T) {
 	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
 	healthy, short, risky := led, led, led
 	healthy.Members = []cluster.MemberReport{{Node: 1, IsHeard: true, IsInSync: true}}
-	for c := group.Fit; c <= group.Out; c++ {
+	for c := group.Healthy; c <= group.Removed; c++ {
 		short.Members = append(short.Members, cluster.MemberReport{IsHeard: true, Condition: c, Behind: 3})
 	}
 	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}
