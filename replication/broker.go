@@ -38,19 +38,19 @@ func (m *Manager) joinCluster(ctx context.Context) error {
 		_, err := m.o.FS.Stat(m.o.FS.PathJoin(m.o.DataDir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	entry, err := m.broker.Enter(ctx, m.disk(), has(datadir.Metadata))
-	if err == nil && entry == cluster.Founds && has(datadir.Metadata) {
+	entry, err := m.broker.Join(ctx, m.disk(), has(datadir.Metadata))
+	if err == nil && entry == cluster.MustBootstrap && has(datadir.Metadata) {
 		err = m.checkpointAsSingleNode()
 	}
 	if err != nil ||
-		entry != cluster.Founds && !m.broker.IsFounding(has(datadir.Groups)) {
+		entry != cluster.MustBootstrap && !m.broker.IsBootstrapping(has(datadir.Groups)) {
 		return err
 	}
 	store, err := metadata.OpenStore(m.storeOptions(false))
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.broker.Found(store), store.Close())
+	return errors.Join(m.broker.Bootstrap(store), store.Close())
 }
 
 // adviseBroker adds the remedy for a broker to a corruption error that prevents startup. The errors
@@ -123,7 +123,7 @@ func (h *host) Siblings(id metadata.TopicID, g metadata.ReplicaGroupID) (*partit
 }
 
 // ApplyImage implements cluster.Host.
-func (h *host) Follow(image *metadata.Image, isAll bool) error {
+func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 	old := h.Image()
 	isAll = isAll || !maps.Equal(old.Defaults(), image.Defaults())
 	var topics []*metadata.Topic
@@ -197,7 +197,7 @@ func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask
 // removed or rebuilt, its files are discarded. Otherwise next reopens the same files, so all data
 // in the commit journal must be written back to them first.
 func (h *host) closeReplaced(s slot, next *cluster.Member) {
-	if next == nil || next.Renewal() != s.member.Renewal() {
+	if next == nil || next.RebuildIncarnation() != s.member.RebuildIncarnation() {
 		h.closeDeleted([]slot{s})
 	} else if err := s.partition.Close(); err != nil && s.offline == nil ||
 		errors.Is(err, log.ErrFailed) {
@@ -223,7 +223,7 @@ func (h *host) makeReplicaDirs(todo []openTask) error {
 	}
 	var rebuilt []openTask
 	for _, o := range todo {
-		if o.slot.member.Renewal() != 0 {
+		if o.slot.member.RebuildIncarnation() != 0 {
 			if _, err := h.o.FS.Stat(h.dirOf(o)); errors.Is(err, fs.ErrNotExist) {
 				rebuilt = append(rebuilt, o)
 			}
@@ -278,7 +278,7 @@ func (h *host) linkSiblingsByGroup(t *metadata.Topic, slots []slot) {
 				own[k] = slots[k]
 			}
 		}
-		s.siblings.SetRemote(h.broker.Abroad(t, t.Partitions[i].Group))
+		s.siblings.SetRemote(h.broker.Remote(t, t.Partitions[i].Group))
 		linkSiblingsTo(s.siblings, own)
 	}
 }
@@ -371,5 +371,5 @@ func (m *Manager) changeCluster(
 	if err != nil {
 		return err
 	}
-	return m.broker.Spread(ctx, older, image)
+	return m.broker.AwaitPropagation(ctx, older, image)
 }

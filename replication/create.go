@@ -262,16 +262,16 @@ func withGroups(image *metadata.Image, before []metadata.Command) *metadata.Imag
 
 // assign chooses the replicas of each partition.
 func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan) (err error) {
-	w := cluster.Wish{
+	w := cluster.PlacementRequest{
 		Topic: plan.create.ID, Count: int(spec.Partitions),
-		Copies: int(spec.ReplicationFactor),
+		ReplicationFactor: int(spec.ReplicationFactor),
 	}
 	if w.Count == -1 {
 		w.Count = int(m.o.NumPartitions)
 	}
 	switch {
 	case len(spec.Assignment) > 0:
-		if w.Lists, err = assignmentOf(spec); err != nil {
+		if w.Assignment, err = assignmentOf(spec); err != nil {
 			return err
 		}
 	case w.Count < 1 || w.Count > metadata.MaxPartitionsPerTopic:
@@ -282,10 +282,11 @@ func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan)
 		plan.create.Groups, plan.before, err = m.broker.Place(image, w)
 		return err
 	}
-	if w.Copies != -1 && w.Copies != 1 {
-		return fmt.Errorf("%w: %d; there is 1 node", metadata.ErrInvalidReplicationFactor, w.Copies)
+	if w.ReplicationFactor != -1 && w.ReplicationFactor != 1 {
+		return fmt.Errorf("%w: %d; there is 1 node", metadata.ErrInvalidReplicationFactor,
+			w.ReplicationFactor)
 	}
-	for index, replicas := range w.Lists {
+	for index, replicas := range w.Assignment {
 		if len(replicas) != 1 || replicas[0] != m.o.NodeID {
 			return fmt.Errorf("%w: partition %d names nodes %v; the only node is %d",
 				metadata.ErrInvalidReplicaAssignment, index, replicas, m.o.NodeID)

@@ -162,7 +162,9 @@ func (m *Manager) assignMore(
 			" partition(s), but only %d assignment(s) were specified.", more, len(spec.Assignment))
 	}
 	if m.broker != nil {
-		w := cluster.Wish{Topic: c.ID, Count: more, Lists: spec.Assignment, Copies: -1}
+		w := cluster.PlacementRequest{
+			Topic: c.ID, Count: more, Assignment: spec.Assignment, ReplicationFactor: -1,
+		}
 		c.Groups, before, err = m.broker.Place(image, w)
 		return before, err
 	}

@@ -34,7 +34,9 @@ func (m *Manager) checkMembership() error {
 }
 
 func (m *Manager) disk() cluster.Disk {
-	return cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir, Settled: m.cleanShutdown, Scrub: m.scrubber}
+	return cluster.Disk{
+		FS: m.o.FS, Dir: m.o.DataDir, CleanShutdown: m.cleanShutdown, Scrub: m.scrubber,
+	}
 }
 
 // corruptionOf returns an ErrCorrupt error if offline means that the replica's data is corrupt or

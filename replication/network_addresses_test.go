@@ -121,7 +121,7 @@ func TestBrokersSwapAddresses(t *testing.T) {
 		s.stop(b[1:]...)
 		b[1], b[2] = s.start(flags(2, 3, 1), b[1]), s.start(flags(3, 2, 1), b[2])
 		s.awaitInSync(b...)
-		s.until("no address conflict is left", func() bool { return len(b[0].Clashes()) == 0 })
+		s.until("no address conflict is left", func() bool { return len(b[0].AddressConflicts()) == 0 })
 		if isMeant, err := b[0].Reached(peerAt(3), b[1].Introduction()); !isMeant || err != nil {
 			s.t.Errorf("broker 2 is not expected at its new address: %v", err)
 		}
@@ -149,7 +149,7 @@ func TestAnAddressIsNotAdvertisedTwice(t *testing.T) {
 		o.ClientAddr = clientAt(2)
 		returned := s.start(o, b[2])
 		s.until("the address conflict is reported", func() bool {
-			c := b[0].Clashes()
+			c := b[0].AddressConflicts()
 			return len(c) == 1 && c[0].Nodes == [2]int32{2, 3} && c[0].Addr == clientAt(2)
 		})
 
@@ -175,7 +175,7 @@ func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
 		b := s.grow(5)
 		v := b[0].View()
 		s.stop(b[3:]...)
-		s.until("two brokers are considered down", func() bool { v = b[0].View(); return !v.Hears(4) && !v.Hears(5) })
+		s.until("two brokers are considered down", func() bool { v = b[0].View(); return !v.IsAlive(4) && !v.IsAlive(5) })
 		for name, replicas := range map[string]int16{"three": 3, "one": 1, "five": 5} {
 			topic, err := b[0].create(name, 24, replicas)
 			s.must(nil, err)
@@ -188,8 +188,9 @@ func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
 		}, false)
 		s.must(nil, err) // A manual assignment is accepted even if a majority of its brokers is down.
 		s.stop(b[2])
-		s.until("a third broker is considered down", func() bool { return !b[0].View().Hears(3) })
-		if _, _, err := b[0].Place(b[0].m.Image(), cluster.Wish{Count: 1, Copies: 5}); !errors.Is(err, cluster.ErrNoQuorum) {
+		s.until("a third broker is considered down", func() bool { return !b[0].View().IsAlive(3) })
+		if _, _, err := b[0].Place(b[0].m.Image(), cluster.PlacementRequest{Count: 1, ReplicationFactor: 5}); !errors.Is(err,
+			cluster.ErrNoQuorum) {
 			s.t.Errorf("without any quorum the placement gives %v", err)
 		}
 	})
@@ -202,7 +203,7 @@ func TestAFrozenBrokerIsHeardAndDoesNotRespond(t *testing.T) {
 		delete(s.at, peerAt(3))
 		s.mu.Unlock()
 		ctx := s.t.Context()
-		if !b[0].Responds(ctx, 2) || b[0].Responds(ctx, 3) || !b[0].View().Hears(3) {
+		if !b[0].Responds(ctx, 2) || b[0].Responds(ctx, 3) || !b[0].View().IsAlive(3) {
 			s.t.Error("a broker that receives nothing is not distinguished from a healthy broker")
 		}
 	})

@@ -79,7 +79,7 @@ func (p *process) work(ctx context.Context, round int) {
 	defer cancel()
 	topic, id := p.m.Image().Topic("t"), fmt.Appendf(nil, "id%d", round%3)
 	for i := range int32(len(topic.Partitions)) {
-		led, err := p.Leading(topic.ID, i)
+		led, err := p.LeaderPartition(topic.ID, i)
 		if err != nil {
 			continue
 		}
@@ -101,8 +101,8 @@ func (p *process) work(ctx context.Context, round int) {
 	_, _ = p.Change(ctx, func(*metadata.Image) ([]metadata.Command, error) {
 		return []metadata.Command{{AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: 1}}}, nil
 	})
-	p.Clashes()
-	p.m.ClusterReport().Tally()
+	p.AddressConflicts()
+	p.m.ClusterReport().Stats()
 }
 
 // FuzzWrongFields garbles the frames between working brokers. No broker may panic or exit, and each

@@ -124,7 +124,7 @@ func (all *threeBrokers) awaitLeader(
 		}
 		var err error
 		leader = all[node-1]
-		p, err = leader.Leading(topic.ID, 0)
+		p, err = leader.LeaderPartition(topic.ID, 0)
 		return err == nil
 	})
 	return leader, p

@@ -60,7 +60,7 @@ func (m *Manager) dirOf(o openTask) string {
 	if o.slot.member == nil {
 		return dir
 	}
-	return datadir.WithIncarnation(dir, o.slot.member.Renewal())
+	return datadir.WithIncarnation(dir, o.slot.member.RebuildIncarnation())
 }
 
 // openSlot opens a partition on a single node, and returns its slot.
@@ -104,7 +104,8 @@ func (m *Manager) markOpenFailed(o openTask, err error) {
 	}
 	o.slot.offline = &partition.OfflineError{Partition: name, Err: err}
 	if o.slot.member != nil {
-		o.slot.member.Lack(o.topic.Partitions[o.index].Number, m.dirOf(o), corruptionOf(o.slot.offline))
+		o.slot.member.AddUnopened(o.topic.Partitions[o.index].Number, m.dirOf(o),
+			corruptionOf(o.slot.offline))
 	}
 }
 

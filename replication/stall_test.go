@@ -54,7 +54,7 @@ func TestAControllerThatIsBlockedInItsDisk(t *testing.T) {
 		t.Errorf("a write at the hung broker gets %v", err)
 	}
 	spec.Name = "refused"
-	if _, err := hung.m.CreateTopic(spec, false); !errors.Is(err, cluster.ErrNoMajority) ||
+	if _, err := hung.m.CreateTopic(spec, false); !errors.Is(err, cluster.ErrNoMetadataQuorum) ||
 		!strings.Contains(err.Error(), "disk hangs") {
 		t.Errorf("a change at the hung broker gets %v", err)
 	}

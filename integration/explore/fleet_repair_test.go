@@ -51,7 +51,7 @@ func (v victim) member(m *machine) group.Status {
 }
 
 func (v victim) isRebuilt(m *machine) bool {
-	return m.broker.Member(v.topic.Partitions[0].Group).Renewal() != 0
+	return m.broker.Member(v.topic.Partitions[0].Group).RebuildIncarnation() != 0
 }
 
 // flipInBatch flips a bit in a byte of the nth batch of a segment; -1 is the last one.

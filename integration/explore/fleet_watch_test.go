@@ -174,7 +174,7 @@ func (o *scenario) checkHungDisks() {
 		}
 		for _, m := range o.up() {
 			v := m.broker.View()
-			if v.Hears(hung.id) && (!v.Hangs(hung.id) || slices.ContainsFunc(v.Image.ReplicaGroups(),
+			if v.IsAlive(hung.id) && (!v.Hangs(hung.id) || slices.ContainsFunc(v.Image.ReplicaGroups(),
 				func(g *metadata.ReplicaGroup) bool { return v.Leadership(g.ID).Node == hung.id })) {
 				o.fail("the disk of broker %d has hung for %v, and broker %d does not show it", hung.id, hung.hungFor, m.id)
 			}

@@ -71,7 +71,7 @@ func (s *Service) findBroker(v *cluster.View, node int32) (_ broker, ok bool) {
 // and serves clients, and otherwise this broker. Every broker accepts admin requests.
 func (s *Service) controller(v *cluster.View) int32 {
 	if v != nil {
-		if b := v.Broker(v.Controller()); b != nil && b.IsHeard && b.Serves {
+		if b := v.Broker(v.Controller()); b != nil && b.IsAlive && b.Serves {
 			return b.Node
 		}
 	}
@@ -130,7 +130,7 @@ func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 		switch {
 		case slices.Contains(l.InSync, node) && !v.Hangs(node):
 			p.inSync = append(p.inSync, node)
-		case !v.Hears(node) || v.Hangs(node):
+		case !v.IsAlive(node) || v.Hangs(node):
 			p.offline = append(p.offline, node)
 		}
 	}

@@ -91,7 +91,7 @@ func (f *topicFinder) findAtCoordinator(
 ) (*metadata.Topic, error) {
 	if !f.hasTried && f.s.view().Controller() == cluster.NoNode {
 		// Do not wait for a metadata leader, because that would block heartbeats on this connection.
-		f.hasTried, f.syncErr = true, cluster.ErrNoMajority
+		f.hasTried, f.syncErr = true, cluster.ErrNoMetadataQuorum
 	}
 	topic, err := f.find(byID, name, id, last)
 	if err != nil && errors.Is(err, f.syncErr) {

@@ -94,7 +94,7 @@ func TestOffsetFetchCatchesUp(t *testing.T) {
 		want    int16
 	}{
 		"with a controller":         {view: led},
-		"controller without quorum": {view: led, syncErr: cluster.ErrNoMajority, want: loading},
+		"controller without quorum": {view: led, syncErr: cluster.ErrNoMetadataQuorum, want: loading},
 		"no controller":             {view: &cluster.View{}, want: loading},
 	} {
 		b, l := newLagging(t)

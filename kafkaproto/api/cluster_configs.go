@@ -24,7 +24,7 @@ func (s *Service) clusterConfigs() []BrokerConfig {
 	}
 	factorConfig := func(name, of string) BrokerConfig {
 		return BrokerConfig{
-			Name: name, Type: metadata.ConfigInt, Value: strconv.Itoa(v.DefaultCopies()),
+			Name: name, Type: metadata.ConfigInt, Value: strconv.Itoa(v.DefaultReplicationFactor()),
 			Doc: "The replication factor of " + of + ": 1, and 3 as soon as there are three brokers.",
 		}
 	}
@@ -71,7 +71,7 @@ func showMinInSync(all []configEntry, factor int) {
 // withMinInSync applies showMinInSync to broker configs, using the default replication factor.
 func (s *Service) withMinInSync(all []configEntry) []configEntry {
 	if v := s.view(); v != nil {
-		showMinInSync(all, v.DefaultCopies())
+		showMinInSync(all, v.DefaultReplicationFactor())
 	}
 	return all
 }

@@ -111,10 +111,10 @@ func describeVoters(to *kmsg.DescribeQuorumResponseTopicPartition, v *cluster.Vi
 				r.LogEndOffset = int64(m.Last) + 1
 			}
 		}
-		if b.IsHeard {
+		if b.IsAlive {
 			r.LastFetchTimestamp = now
 		}
-		if b.IsHeard && b.Version >= v.Image.Version() {
+		if b.IsAlive && b.Version >= v.Image.Version() {
 			r.LastCaughtUpTimestamp = now
 		}
 		if _, votes := voters.MemberOn(b.Node); votes {

@@ -166,8 +166,8 @@ var mappings = []mapping{
 	{metadata.ErrVersionConflict, kerr.RequestTimedOut},
 
 	// replication/cluster. After a timeout, the operation may still take effect.
-	{cluster.ErrNoMajority, kerr.RequestTimedOut},
-	{cluster.ErrUnanswered, kerr.RequestTimedOut},
+	{cluster.ErrNoMetadataQuorum, kerr.RequestTimedOut},
+	{cluster.ErrNoResponse, kerr.RequestTimedOut},
 	{cluster.ErrRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryInterrupted, kerr.UnknownServerError},

@@ -99,7 +99,7 @@ func (s *Service) coordinator(
 	if err == nil && s.o.Cluster != nil {
 		node, err = s.o.Cluster.FindCoordinator(key, kind == coordinatorTransaction)
 	}
-	if errors.Is(err, cluster.ErrNoMajority) {
+	if errors.Is(err, cluster.ErrNoMetadataQuorum) {
 		*shared = err // Avoid repeating the wait for every remaining key.
 	}
 	b, ok := s.findBroker(s.view(), node)

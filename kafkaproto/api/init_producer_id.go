@@ -40,7 +40,7 @@ func (s *Service) initProducerID(c *call, r *kmsg.InitProducerIDRequest) (Reply,
 	if r.TransactionalID == nil {
 		return deferredReply(func(*Waiter) (kmsg.Response, error) {
 			id, err := s.o.Replicas.NextProducerID()
-			if errors.Is(err, cluster.ErrNoMajority) { // Older clients treat a timeout as fatal.
+			if errors.Is(err, cluster.ErrNoMetadataQuorum) { // Older clients treat a timeout as fatal.
 				err = coordinatorLoading(err)
 			}
 			if err != nil {

@@ -246,7 +246,8 @@ func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 	}
 	for i, result := range c.s.o.Replicas.CreateTopicsContext(context.Background(), specs, false) {
 		c.failed[specs[i].Name] = result.Err
-		if errors.Is(result.Err, cluster.ErrNoMajority) || errors.Is(result.Err, cluster.ErrNoQuorum) {
+		if errors.Is(result.Err, cluster.ErrNoMetadataQuorum) ||
+			errors.Is(result.Err, cluster.ErrNoQuorum) {
 			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errRetryLater, result.Err)
 		}
 		if result.Err == nil {

@@ -60,7 +60,7 @@ func largeView(b *testing.B, n int) *cluster.View {
 	apply(metadata.Command{Bootstrap: found})
 	for i := range n {
 		known := &metadata.Broker{Node: int32(i + 1), ClientAddr: fmt.Sprintf("10.0.%d.%d:9092", i/250, i%250+1)}
-		v.Brokers = append(v.Brokers, cluster.BrokerState{Broker: known, IsHeard: true, Serves: true})
+		v.Brokers = append(v.Brokers, cluster.BrokerState{Broker: known, IsAlive: true, Serves: true})
 		c := &metadata.CreateTopic{Name: fmt.Sprint("topic-", i), ID: metadata.TopicID{1, byte(i >> 8), byte(i)}}
 		for k := range n {
 			c.Groups = append(c.Groups, metadata.ReplicaGroupID((i+k)%(4*n)+1))

@@ -187,7 +187,7 @@ func (m manager) Image() Image { return m.Manager.Image() }
 
 func (m manager) Partition(id metadata.TopicID, index int32) (Partition, error) {
 	if b := m.Broker(); b != nil {
-		return adaptPartition(b.Leading(id, index))
+		return adaptPartition(b.LeaderPartition(id, index))
 	}
 	return adaptPartition(m.Manager.Partition(id, index))
 }

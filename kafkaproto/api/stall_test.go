@@ -34,8 +34,8 @@ func TestStalledSingleNodeReportsNoLeader(t *testing.T) {
 func TestStaleMetadataIsNotServed(t *testing.T) {
 	b, l := newLagging(t)
 	l.view = &cluster.View{Image: &metadata.Image{}, Self: 1, Brokers: []cluster.BrokerState{
-		{Broker: &metadata.Broker{Node: 1}, IsHeard: true, DiskHangs: true},
-		{Broker: &metadata.Broker{Node: 2}, IsHeard: true, Serves: true, Version: 1},
+		{Broker: &metadata.Broker{Node: 1}, IsAlive: true, DiskHangs: true},
+		{Broker: &metadata.Broker{Node: 2}, IsAlive: true, Serves: true, Version: 1},
 	}}
 	for _, r := range []kmsg.Request{&kmsg.MetadataRequest{Version: 7}, &kmsg.DescribeTopicPartitionsRequest{}} {
 		response, err := b.start(r)

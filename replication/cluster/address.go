@@ -84,7 +84,7 @@ func addrsToReport(alive map[int32]*brokerStatus) map[int32]string {
 	addrs := map[int32]string{}
 	for other, n := range alive {
 		for node, missed := range alive {
-			if node != other && !slices.Contains(n.Hears, node) {
+			if node != other && !slices.Contains(n.Reachable, node) {
 				addrs[node] = missed.PeerAddr
 			}
 		}

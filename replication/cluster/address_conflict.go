@@ -79,14 +79,14 @@ func (b *Broker) recordJoinAttempt(joiner *metadata.Broker) {
 }
 
 // AddressConflict is an address that two running brokers advertise.
-type Clash struct {
+type AddressConflict struct {
 	Nodes      [2]int32
 	Kind, Addr string // Kind is "peer" or "client"
 	Flag       string // the flag that sets the address
 }
 
 // AddressConflicts returns the addresses that running brokers share.
-func (b *Broker) Clashes() (all []Clash) {
+func (b *Broker) AddressConflicts() (all []AddressConflict) {
 	var running []*metadata.Broker
 	for _, known := range b.store.Image().Brokers() {
 		if !b.isAlive(known.Node) {
@@ -99,7 +99,7 @@ func (b *Broker) Clashes() (all []Clash) {
 		}
 		for _, other := range running {
 			if kind, addr, flag := sharedAddress(other, &now); kind != "" {
-				all = append(all, Clash{[2]int32{other.Node, now.Node}, kind, addr, flag})
+				all = append(all, AddressConflict{[2]int32{other.Node, now.Node}, kind, addr, flag})
 			}
 		}
 		running = append(running, &now)

@@ -205,7 +205,7 @@ func (b *Broker) heartbeat() {
 	all := maps.Clone(b.mu.statuses)
 	b.mu.Unlock()
 	if isDue {
-		own.Hears = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(node int32) bool {
+		own.Reachable = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(node int32) bool {
 			return now >= all[node].aliveUntil
 		})
 		b.search(own, all, now)
@@ -244,13 +244,14 @@ func (b *Broker) AwaitReady(ctx context.Context) error {
 	for isLogged := false; ; isLogged = true {
 		version, err := b.catchUp(ctx, b.now()+ticks(warnRounds))
 		if err == nil {
-			err = b.AwaitFollowed(ctx, version)
+			err = b.AwaitApplied(ctx, version)
 		}
 		if err == nil && b.isNew {
 			// A timeout is not an error, because a peer may already have failed.
 			_ = b.until(ctx, b.now()+ticksIn(changeTimeout), b.isFormed)
 		}
-		if err == nil || !errors.Is(err, ErrNoMajority) && !errors.Is(err, context.DeadlineExceeded) ||
+		if err == nil ||
+			!errors.Is(err, ErrNoMetadataQuorum) && !errors.Is(err, context.DeadlineExceeded) ||
 			ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
@@ -331,7 +332,7 @@ func (b *Broker) Leave(ctx context.Context) {
 			s, l := r.Status(), v.Leadership(id)
 			hasSuccessor := slices.ContainsFunc(s.Voters, func(other group.MemberID) bool {
 				o := v.Broker(nodeOf(other))
-				return o != nil && o.Node != b.o.Node && o.IsHeard && o.Serves
+				return o != nil && o.Node != b.o.Node && o.IsAlive && o.Serves
 			})
 			// Wait for a confirmed leader: it needs this broker's vote, and clients should learn of it here.
 			isDone = isDone && (!hasSuccessor || l.IsConfirmed && l.Node != b.o.Node)

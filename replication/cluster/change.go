@@ -17,7 +17,7 @@ import (
 
 // ErrNoMetadataQuorum means that a majority of the metadata voters has not responded. A proposed
 // change may still take effect.
-var ErrNoMajority = errors.New("no metadata quorum")
+var ErrNoMetadataQuorum = errors.New("no metadata quorum")
 
 const (
 	// changeTimeout limits how long Change and Sync wait for the metadata quorum.
@@ -33,9 +33,9 @@ const (
 )
 
 var (
-	versionMethod = Verb[struct{}, metadata.Version]{Name: "metadata version", Patience: time.Second}
-	proposeMethod = Verb[metadata.Proposal, struct{}]{Name: "propose"}
-	pingMethod    = Verb[struct{}, struct{}]{Name: "ping", Patience: tick}
+	versionMethod = Method[struct{}, metadata.Version]{Name: "metadata version", Timeout: time.Second}
+	proposeMethod = Method[metadata.Proposal, struct{}]{Name: "propose"}
+	pingMethod    = Method[struct{}, struct{}]{Name: "ping", Timeout: tick}
 )
 
 // serveMetadata registers the controller's RPCs. They fail on a broker that is not the controller.
@@ -66,7 +66,8 @@ func (b *Broker) Responds(ctx context.Context, node int32) bool {
 }
 
 func noQuorumError(what string) error {
-	return fmt.Errorf("%w: %s (timeout after %v); start the brokers that are down", ErrNoMajority,
+	return fmt.Errorf("%w: %s (timeout after %v); start the brokers that are down",
+		ErrNoMetadataQuorum,
 		what,
 		changeTimeout)
 }
@@ -75,7 +76,7 @@ func noQuorumError(what string) error {
 func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, error) {
 	for b.now() < until {
 		changed := b.Changed()
-		version, err := versionMethod.Ask(ctx, b, b.View().Controller(), &struct{}{})
+		version, err := versionMethod.Call(ctx, b, b.View().Controller(), &struct{}{})
 		if err != nil {
 			if err := b.wait(ctx, changed, tick); err != nil && !errors.Is(err, errTimeout) {
 				return 0, err
@@ -100,11 +101,11 @@ func (b *Broker) Sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.AwaitFollowed(ctx, version)
+	return b.AwaitApplied(ctx, version)
 }
 
 // AwaitApplied waits until the host has applied the given metadata version.
-func (b *Broker) AwaitFollowed(ctx context.Context, version metadata.Version) error {
+func (b *Broker) AwaitApplied(ctx context.Context, version metadata.Version) error {
 	err := b.until(ctx, b.now()+ticksIn(applyTimeout), func() bool {
 		return b.host.Image().Version() >= version && b.applied.Load().Version() >= version
 	})
@@ -169,7 +170,7 @@ func (v *View) checkLevel(image *metadata.Image, commands []metadata.Command) er
 			image.Level())
 	}
 	for _, known := range image.Brokers() {
-		if s := v.Broker(known.Node); s == nil || !s.IsHeard || s.Level < level {
+		if s := v.Broker(known.Node); s == nil || !s.IsAlive || s.Level < level {
 			return fmt.Errorf("%w: %s needs feature level %d, and broker %d is down or runs an older"+
 				" chronos; upgrade and start all brokers first", metadata.ErrInvalidConfig, config, level,
 				known.Node)
@@ -234,11 +235,11 @@ func (b *Broker) onApplied(p *metadata.Proposal) {
 // The change is already committed, so reaching the deadline of ctx is not an error. Cancelling ctx
 // earlier, as a stopping server does, ends the wait. The wait for other brokers uses only part of
 // the remaining time, because the request may have more topics.
-func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error {
+func (b *Broker) AwaitPropagation(ctx context.Context, older, image *metadata.Image) error {
 	before := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
-	err := b.AwaitFollowed(ctx, image.Version())
+	err := b.AwaitApplied(ctx, image.Version())
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = b.AwaitFollowed(context.WithoutCancel(ctx), image.Version())
+		err = b.AwaitApplied(context.WithoutCancel(ctx), image.Version())
 	}
 	if err != nil {
 		return err
@@ -250,12 +251,12 @@ func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error
 	_ = b.until(ctx, b.now()+ticksIn(timeout), func() bool {
 		v := b.View()
 		return !slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
-			return s.IsHeard && !s.DiskHangs && s.Version < image.Version()
+			return s.IsAlive && !s.DiskHangs && s.Version < image.Version()
 		}) && !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			l := v.Leadership(g.ID)
 			isNew := g.ID >= before && v.isMajorityAlive(g)
 			return isNew && (!l.IsConfirmed || slices.ContainsFunc(g.Nodes(), func(node int32) bool {
-				return v.Hears(node) && !v.Hangs(node) && !slices.Contains(l.InSync, node)
+				return v.IsAlive(node) && !v.Hangs(node) && !slices.Contains(l.InSync, node)
 			}))
 		})
 	})

@@ -19,7 +19,7 @@ func TestAServerThatStopsDoesNotWaitForNewPartitions(t *testing.T) {
 	m.b.host = slowHost{}
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	if err := m.b.Spread(ctx, &metadata.Image{}, m.store.Image()); !errors.Is(err, context.Canceled) {
+	if err := m.b.AwaitPropagation(ctx, &metadata.Image{}, m.store.Image()); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want context.Canceled", err)
 	}
 }

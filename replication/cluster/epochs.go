@@ -59,7 +59,7 @@ func (v *View) keepEpochs(older *View) {
 func (v *View) majorityTerm(g *metadata.ReplicaGroup) group.Term {
 	terms := make([]group.Term, len(g.Members))
 	for i, m := range g.Members {
-		if v.Hears(m.Node) {
+		if v.IsAlive(m.Node) {
 			terms[i] = v.memberState(m.Node, g.ID).Term
 		}
 	}

@@ -29,7 +29,7 @@ type Foreign struct {
 }
 
 // Description describes the contact for an operator.
-func (f *Foreign) What() string {
+func (f *Foreign) Description() string {
 	what := fmt.Sprintf("broker %d of another cluster, %s, is in contact with this broker", f.Node,
 		f.ClusterID)
 	if f.IsSecond {
@@ -39,7 +39,7 @@ func (f *Foreign) What() string {
 }
 
 // Remedy returns advice for the operator.
-func (f *Foreign) Do() string {
+func (f *Foreign) Remedy() string {
 	return "if a broker has lost its disk and bootstrapped a second cluster, copy the records that" +
 		" it has accepted since, and restart it with an empty data directory and --join; otherwise" +
 		" correct --peers or --join"
@@ -68,7 +68,8 @@ func (b *Broker) recordForeign(from identity) {
 		f.at < prev.loggedAt+ticksIn(foreignLogEvery) {
 		f.loggedAt = prev.loggedAt
 	} else {
-		b.o.Logger.Error(f.What(), zap.String("do", f.Do()), zap.String("cluster_id", self.ClusterID))
+		b.o.Logger.Error(f.Description(), zap.String("do", f.Remedy()),
+			zap.String("cluster_id", self.ClusterID))
 	}
 	b.contacts.foreign.Store(f)
 }

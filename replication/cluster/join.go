@@ -44,7 +44,7 @@ const (
 type joinRequest struct {
 	Broker metadata.Broker `json:"Broker"` // without a disk incarnation
 	// Register asks the recipient to register the sender.
-	WantsIn     bool `json:"WantsIn"`
+	Register    bool `json:"WantsIn"`
 	AcceptsLoss bool `json:"AcceptsLoss"`
 	Level       int  `json:"Level"` // highest supported feature level; 0 means level 1
 	// OnlyReplaces is set if no flag points to this cluster. The sender may then only replace a
@@ -55,11 +55,11 @@ type joinRequest struct {
 // joinResponse is the response to a joinRequest. The frame header has the responder's cluster ID,
 // if any.
 type joinResponse struct {
-	Token   string                   `json:"Token"` // copied from the request
-	Now     clock.UnixMs             `json:"Now"`
-	HasData bool                     `json:"HasData"` // the responder has single-node data
-	Life    metadata.DiskIncarnation `json:"Life"`    // set once the requester is registered
-	Refusal string                   `json:"Refusal"`
+	Token       string                   `json:"Token"` // copied from the request
+	Now         clock.UnixMs             `json:"Now"`
+	HasData     bool                     `json:"HasData"` // the responder has single-node data
+	Incarnation metadata.DiskIncarnation `json:"Life"`    // set once the requester is registered
+	Rejection   string                   `json:"Refusal"`
 	// IsFinal is set if the rejection is permanent.
 	IsFinal bool `json:"IsFinal"`
 	// Delay is the reason why the requester has to wait.
@@ -70,18 +70,18 @@ type joinResponse struct {
 }
 
 // JoinResult describes how a data directory becomes part of its cluster.
-type Entry uint8
+type JoinResult uint8
 
 // The results of Join.
 const (
-	Returns Entry = iota // the directory already belongs to a cluster
-	Joins                // the directory was empty and has been registered
-	Founds               // the caller must create the cluster with Bootstrap
+	Rejoined      JoinResult = iota // the directory already belongs to a cluster
+	Joined                          // the directory was empty and has been registered
+	MustBootstrap                   // the caller must create the cluster with Bootstrap
 )
 
 // Join finds the broker's cluster, and retries until ctx is done. hasData means that a single node
 // has used the directory. A rejected broker has written nothing.
-func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, error) {
+func (b *Broker) Join(ctx context.Context, disk Disk, hasData bool) (JoinResult, error) {
 	self, err := readIdentity(disk)
 	if err != nil {
 		return 0, err
@@ -91,7 +91,7 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 	b.self.Store(&self)
 	b.handlesJoins.Store(true)
 	if self.ClusterID != "" {
-		return Returns, b.checkRejoin(ctx, self)
+		return Rejoined, b.checkRejoin(ctx, self)
 	}
 	b.isNew = true
 	for round, inUse := 0, 0; ; round++ {
@@ -104,14 +104,14 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 			return 0, fmt.Errorf("%w: %s", ErrRefused,
 				addressTakenText(*owner, "peer", b.o.PeerAddr, "--advertised-peer-addr"))
 		}
-		if entry == Founds && !b.mayBootstrap(round) {
-			entry = Returns
+		if entry == MustBootstrap && !b.mayBootstrap(round) {
+			entry = Rejoined
 		}
-		if entry == Joins && err == nil {
+		if entry == Joined && err == nil {
 			err = self.write(disk)
 			b.self.Store(&self)
 		}
-		if entry != Returns || err != nil {
+		if entry != Rejoined || err != nil {
 			return entry, err
 		}
 		if round == warnRounds {
@@ -176,7 +176,7 @@ func (b *Broker) sendJoinRequests(ctx context.Context, register bool) error {
 	slices.Sort(addrs)
 	for _, addr := range slices.Compact(addrs) {
 		b.sendJSON(addr, frameJoinRequest, &joinRequest{
-			Broker: b.registration(0), WantsIn: register, AcceptsLoss: b.o.AcceptLoss,
+			Broker: b.registration(0), Register: register, AcceptsLoss: b.o.AcceptLoss,
 			Level:        metadata.FeatureLevel,
 			OnlyReplaces: register && !isNamed,
 		})
@@ -210,7 +210,7 @@ func (b *Broker) checkRejoin(ctx context.Context, self identity) error {
 		for _, s := range b.joinResponses() {
 			switch {
 			case s.clusterID == self.ClusterID && s.IsFinal:
-				return fmt.Errorf("%w: %s", ErrRefused, s.Refusal)
+				return fmt.Errorf("%w: %s", ErrRefused, s.Rejection)
 			case s.clusterID == self.ClusterID:
 				return nil
 			case s.clusterID != "":
@@ -234,9 +234,9 @@ var errInUse = fmt.Errorf("%w", ErrRefused)
 // Rejoined means that there is no decision yet.
 func (b *Broker) decideJoin(
 	responses map[int32]*joinResponse, hasData bool,
-) (Entry, identity, error) {
-	refuse := func(format string, args ...any) (Entry, identity, error) {
-		return Returns, identity{}, fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+) (JoinResult, identity, error) {
+	refuse := func(format string, args ...any) (JoinResult, identity, error) {
+		return Rejoined, identity{}, fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 	}
 	cluster, nodes := clusterAmong(responses), slices.Sorted(maps.Keys(responses))
 	if off := minClockSkew(responses); off > clockSkewMax && (cluster != "" || len(responses) > 1) {
@@ -256,24 +256,24 @@ func (b *Broker) decideJoin(
 		case s.HasData && hasData:
 			return refuse("both it and broker %d have a single node's data; only one broker can bootstrap "+
 				"a cluster with data", node)
-		case s.Life != 0:
-			return Joins, identity{cluster, b.o.Node, s.Life}, nil
+		case s.Incarnation != 0:
+			return Joined, identity{cluster, b.o.Node, s.Incarnation}, nil
 		case s.IsFinal:
-			return refuse("%s", s.Refusal)
-		case s.Refusal != "":
-			inUse = fmt.Errorf("%w: %s", errInUse, s.Refusal)
+			return refuse("%s", s.Rejection)
+		case s.Rejection != "":
+			inUse = fmt.Errorf("%w: %s", errInUse, s.Rejection)
 		}
 	}
 	if cluster != "" || len(b.o.Join) > 0 || len(b.awaited(responses)) > 0 {
-		return Returns, identity{}, inUse
+		return Rejoined, identity{}, inUse
 	}
 	otherBootstraps := slices.ContainsFunc(nodes, func(node int32) bool {
 		return responses[node].HasData || node < b.o.Node
 	})
 	if otherBootstraps && !hasData {
-		return Returns, identity{}, nil
+		return Rejoined, identity{}, nil
 	}
-	return Founds, identity{}, nil
+	return MustBootstrap, identity{}, nil
 }
 
 // clusterAmong returns the highest cluster ID in the responses, or "" if there is none.
@@ -340,9 +340,9 @@ func (b *Broker) takeJoinResponses() map[int32]*joinResponse {
 	defer b.mu.Unlock()
 	responses := maps.Clone(b.mu.joinResponses)
 	for node, s := range responses {
-		if s.Refusal != "" && !s.IsFinal {
+		if s.Rejection != "" && !s.IsFinal {
 			rest := *s
-			rest.Refusal = ""
+			rest.Rejection = ""
 			b.mu.joinResponses[node] = &rest
 		}
 	}
@@ -359,14 +359,14 @@ func (b *Broker) handleJoinResponse(sender identity, s *joinResponse) {
 	if b.isOpen.Load() {
 		b.recordForeign(sender)
 		if s.IsFinal && clusterID == b.identity().ClusterID {
-			b.node.OnFailure(fmt.Errorf("%w: %s", ErrRefused, s.Refusal))
+			b.node.OnFailure(fmt.Errorf("%w: %s", ErrRefused, s.Rejection))
 		}
 		return
 	}
 	s.clusterID, s.aheadMs = clusterID, int64(s.Now-clock.ToMs(b.o.Clock.Now()))
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if prev := b.mu.joinResponses[from]; prev != nil && prev.Life == 0 || prev == nil &&
+	if prev := b.mu.joinResponses[from]; prev != nil && prev.Incarnation == 0 || prev == nil &&
 		len(b.mu.joinResponses) < trackedMax {
 		b.mu.joinResponses[from] = s
 	}
@@ -384,11 +384,11 @@ func (b *Broker) handleJoinRequest(from identity, k *joinRequest) {
 		b.recordDiscovered(from, k.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
 		b.isReplaced(metadata.Member{Node: from.Node, Incarnation: from.Incarnation}):
-		s.Refusal = banReason(b.store.Image(), metadata.Member{
+		s.Rejection = banReason(b.store.Image(), metadata.Member{
 			Node: from.Node, Incarnation: from.Incarnation,
 		})
 		s.IsFinal = true
-	case from.ClusterID == "" && k.WantsIn:
+	case from.ClusterID == "" && k.Register:
 		b.handleRegistration(k, s)
 	default:
 		b.recordForeign(from)

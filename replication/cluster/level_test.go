@@ -56,14 +56,14 @@ func TestAConfigDoesNotRaiseTheClusterToLevel3(t *testing.T) {
 	}
 }
 
-func TestANewcomerHasToKnowTheLevel(t *testing.T) {
+func TestJoiningBrokerMustSupportLevel(t *testing.T) {
 	for _, c := range []struct {
 		cluster, joiner int
 		isRefused       bool
 	}{{1, 0, false}, {1, 2, false}, {2, 0, true}, {2, 2, false}} {
 		var s joinResponse
 		if got := isTooOld(twoBrokersAt(t, c.cluster), &joinRequest{Level: c.joiner}, &s); got != c.isRefused ||
-			strings.Contains(s.Refusal, "upgrade") != got {
+			strings.Contains(s.Rejection, "upgrade") != got {
 			t.Errorf("%+v: %+v", c, s)
 		}
 	}

@@ -122,7 +122,7 @@ func planPurges(image *metadata.Image, v *View) (commands []metadata.Command) {
 		return nil
 	}
 	for _, s := range v.Brokers {
-		if s.Version < v.Image.Version() || !s.IsTidy {
+		if s.Version < v.Image.Version() || !s.IsReconciled {
 			return nil
 		}
 	}

@@ -77,7 +77,7 @@ func (b *Member) Open(disk Disk, name string, limits Limits, o group.Options) er
 }
 
 // RebuildIncarnation returns the incarnation in the directory names of a rebuilt member, or 0.
-func (b *Member) Renewal() metadata.DiskIncarnation { return b.rebuild }
+func (b *Member) RebuildIncarnation() metadata.DiskIncarnation { return b.rebuild }
 
 // Add adds an open partition, and makes it a leader if the member leads.
 func (b *Member) Add(p *partition.Partition) {
@@ -98,7 +98,7 @@ func (b *Member) Add(p *partition.Partition) {
 
 // AddUnopened records a partition that failed to open, so that another member leads. corruption is
 // nil if the failure may be transient.
-func (b *Member) Lack(number metadata.PartitionNumber, dir string, corruption error) {
+func (b *Member) AddUnopened(number metadata.PartitionNumber, dir string, corruption error) {
 	b.mu.Lock()
 	if b.mu.partitions[group.PartitionID(number)] = nil; corruption != nil {
 		b.mu.corrupt[group.PartitionID(number)] = unopened{dir, corruption}

@@ -89,7 +89,7 @@ func (m *model) planTopic(name string, partitions int) (commands []metadata.Comm
 	binary.BigEndian.PutUint64(c.ID[:], m.rng.Uint64())
 	p := &placer{image: image, brokers: placementBrokers(image.Brokers())}
 	var err error
-	c.Groups, err = p.byHashing(Wish{Topic: c.ID, Count: partitions, Copies: -1}, allAlive(image))
+	c.Groups, err = p.byHashing(PlacementRequest{Topic: c.ID, Count: partitions, ReplicationFactor: -1}, allAlive(image))
 	m.must(err)
 	if len(p.created) > 0 {
 		commands = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.created}}}
@@ -154,12 +154,12 @@ func (m *model) statuses() map[int32]*brokerStatus {
 			alive = append(alive, known.Node)
 			all[known.Node] = &brokerStatus{
 				PeerAddr: known.PeerAddr, Token: known.Token, SentAt: clock.ToMs(m.b.o.Clock.Now()),
-				Version: image.Version(), Serves: true, Level: metadata.FeatureLevel, IsTidy: true,
+				Version: image.Version(), Serves: true, Level: metadata.FeatureLevel, IsReconciled: true,
 			}
 		}
 	}
 	for i, node := range alive {
-		all[node].Hears = slices.Concat(alive[:i], alive[i+1:])
+		all[node].Reachable = slices.Concat(alive[:i], alive[i+1:])
 	}
 	for _, g := range image.ReplicaGroups() {
 		l, members := m.truth[g.ID], g.Nodes()

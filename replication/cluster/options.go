@@ -72,7 +72,7 @@ type Disk struct {
 	FS  vfs.FS
 	Dir string
 	// CleanShutdown is set if the previous run closed every log.
-	Settled bool
+	CleanShutdown bool
 	// Scrub reports corrupt and unreadable files.
 	Scrub *scrub.Scrubber
 }
@@ -81,7 +81,7 @@ type Disk struct {
 type Host interface {
 	// ApplyImage opens and deletes local partitions to match image, and adds each to its
 	// Broker.Member. With isAll it also checks unchanged topics. It is called again after an error.
-	Follow(image *metadata.Image, isAll bool) error
+	ApplyImage(image *metadata.Image, isAll bool) error
 	// Image returns the last image that the host has applied.
 	Image() *metadata.Image
 	// Partition returns a local partition, whether it is a leader or a follower.

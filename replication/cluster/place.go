@@ -17,7 +17,7 @@ var ErrNoQuorum = errors.New("too few brokers can accept writes")
 const defaultReplicas = 3
 
 // DefaultReplicationFactor returns the effective default for the current number of brokers.
-func (v *View) DefaultCopies() int {
+func (v *View) DefaultReplicationFactor() int {
 	if len(v.Brokers) < defaultReplicas {
 		return 1
 	}
@@ -28,23 +28,23 @@ func (v *View) DefaultCopies() int {
 const replicasMax = 9
 
 // PlacementRequest describes new partitions of a topic.
-type Wish struct {
+type PlacementRequest struct {
 	Topic metadata.TopicID
 	// Count is the number of new partitions. It is ignored if Assignment lists the brokers of each.
-	Count int
-	Lists [][]int32
+	Count      int
+	Assignment [][]int32
 	// ReplicationFactor is -1 for the default. An existing topic keeps its replication factor.
-	Copies int
+	ReplicationFactor int
 }
 
 // Place returns the Raft group of each new partition, and the commands that create missing Raft
 // groups. The caller must propose those commands before its own.
 func (b *Broker) Place(
-	image *metadata.Image, w Wish,
+	image *metadata.Image, w PlacementRequest,
 ) (groups []metadata.ReplicaGroupID, before []metadata.Command, err error) {
 	p := &placer{image: image, brokers: placementBrokers(image.Brokers())}
-	if len(w.Lists) > 0 {
-		groups, err = p.byAssignment(w.Lists)
+	if len(w.Assignment) > 0 {
+		groups, err = p.byAssignment(w.Assignment)
 	} else {
 		groups, err = p.byHashing(w, b.View())
 	}
@@ -97,7 +97,9 @@ func (p *placer) replicasFor(requested int, kind error) (int, error) {
 
 // byHashing spreads partitions over the Raft groups that have the right replication factor and a
 // quorum, and creates more Raft groups as needed.
-func (p *placer) byHashing(w Wish, view *View) (_ []metadata.ReplicaGroupID, err error) {
+func (p *placer) byHashing(
+	w PlacementRequest, view *View,
+) (_ []metadata.ReplicaGroupID, err error) {
 	var has []uint32
 	replicas := defaultReplicas
 	if t := p.image.TopicByID(w.Topic); t != nil {
@@ -106,8 +108,9 @@ func (p *placer) byHashing(w Wish, view *View) (_ []metadata.ReplicaGroupID, err
 		}
 		first := p.image.ReplicaGroup(t.Partitions[0].Group)
 		replicas = max(first.ReplicationFactor, len(first.Members))
-	} else if w.Copies != -1 {
-		if replicas, err = p.replicasFor(w.Copies, metadata.ErrInvalidReplicationFactor); err != nil {
+	} else if w.ReplicationFactor != -1 {
+		if replicas, err = p.replicasFor(w.ReplicationFactor,
+			metadata.ErrInvalidReplicationFactor); err != nil {
 			return nil, err
 		}
 	}
@@ -142,7 +145,7 @@ func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
 	able := 0
 	for _, node := range voters {
 		// Members that have not opened a new Raft group yet count as Copying.
-		if cause := v.memberCause(node, id); v.Hears(node) &&
+		if cause := v.memberCause(node, id); v.IsAlive(node) &&
 			(cause == CauseNone || cause == CauseCopying) {
 			able++
 		}

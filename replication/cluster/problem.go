@@ -21,7 +21,7 @@ const (
 	CauseBrokersDown      Cause = "brokers_down"
 	CauseDiskHangs        Cause = "disk_hangs"
 	CauseCorrupt          Cause = "replica_corrupt"
-	CauseOutdated         Cause = "replica_outdated"
+	CauseStaleDisk        Cause = "replica_outdated"
 	CauseAwaitsVoters     Cause = "awaits_voters"
 	CauseDiskFull         Cause = "disk_full"
 	CauseClock            Cause = "clock_off"
@@ -36,7 +36,7 @@ const (
 
 // Causes lists all causes by priority. If members have different causes, the first is reported.
 var Causes = []Cause{
-	CauseAwaitsVoters, CauseBrokersDown, CauseDiskHangs, CauseCorrupt, CauseOutdated, CauseDiskFull,
+	CauseAwaitsVoters, CauseBrokersDown, CauseDiskHangs, CauseCorrupt, CauseStaleDisk, CauseDiskFull,
 	CauseClock, CauseCopying, CauseNoLeader, CauseUnconfirmed, CauseCommitsNothing,
 	CauseLeaderStarting, CausePartitionOffline, CauseTooFewInSync,
 }
@@ -53,7 +53,7 @@ var remedies = map[Cause]string{
 	CauseBrokersDown: "start the brokers that are down, or repair the network",
 	CauseDiskHangs:   "check the disk that hangs (its broker resumes when the disk responds)",
 	CauseCorrupt:     "bring back the other replicas, from which a corrupt one is rebuilt",
-	CauseOutdated:    "bring back the other replicas, from which an outdated one is rebuilt",
+	CauseStaleDisk:   "bring back the other replicas, from which an outdated one is rebuilt",
 	CauseAwaitsVoters: "start the brokers that the group waits for, which may have acknowledged" +
 		" records that the others lack",
 	CauseDiskFull:       "free disk space, or raise the broker's file descriptor limit",
@@ -72,9 +72,9 @@ var remedies = map[Cause]string{
 // means no problem. /health, chronos doctor, chronos cluster status and the metrics all show this
 // value.
 type Problem struct {
-	Cause        Cause
-	What, Remedy string // sentences without a final period
-	Partitions   int    // number of affected partitions
+	Cause               Cause
+	Description, Remedy string // sentences without a final period
+	Partitions          int    // number of affected partitions
 	// IsBrief is set while the problem may still be an ordinary election, which needs no alert.
 	IsBrief bool
 }
@@ -89,14 +89,14 @@ const electionTicksMax ticks = 40
 func (v *View) memberCause(node int32, id metadata.ReplicaGroupID) Cause {
 	l, state := v.Leadership(id), v.memberState(node, id)
 	switch {
-	case !v.Hears(node) && l.IsConfirmed && slices.Contains(l.InSync, node):
+	case !v.IsAlive(node) && l.IsConfirmed && slices.Contains(l.InSync, node):
 		return CauseNone // The leader can reach the member, although this broker cannot.
-	case !v.Hears(node):
+	case !v.IsAlive(node):
 		return CauseBrokersDown
 	case v.Hangs(node):
 		return CauseDiskHangs
 	case state.Condition >= group.StaleDisk:
-		return CauseOutdated
+		return CauseStaleDisk
 	case state.Condition == group.Corrupt:
 		return CauseCorrupt
 	case len(state.AwaitsVoters) > 0 && l.Node == NoNode:
@@ -119,7 +119,7 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 	switch {
 	case l.Node == NoNode:
 		return CauseNoLeader
-	case !v.Hears(l.Node):
+	case !v.IsAlive(l.Node):
 		return CauseNone // The followers can reach the leader, although this broker cannot.
 	case !l.IsConfirmed:
 		return CauseUnconfirmed
@@ -166,7 +166,7 @@ func (v *View) trackImpaired(older *View) {
 // cannot explain that.
 func (v *View) isImpairedForLong(id metadata.ReplicaGroupID) bool {
 	since, ok := v.impaired[id]
-	return ok && (v.madeAt-since >= electionTicksMax || v.IsStranded(id) ||
+	return ok && (v.madeAt-since >= electionTicksMax || v.LacksQuorum(id) ||
 		v.memberState(v.Leadership(id).Node, id).CommitsNothing)
 }
 
@@ -188,14 +188,15 @@ func (v *View) problemOf(g *metadata.ReplicaGroup, underMinimum int) Problem {
 	p := Problem{Cause: v.leaderCause(g.ID), Partitions: g.Partitions}
 	switch offline := v.memberState(l.Node, g.ID).OfflineCount; {
 	case p.Cause != CauseNone:
-		p.What, p.IsBrief = leaderText(p.Cause, l.Node), !v.isImpairedForLong(g.ID)
+		p.Description, p.IsBrief = leaderText(p.Cause, l.Node), !v.isImpairedForLong(g.ID)
 		return v.explain(p, g, true)
 	case offline > 0:
 		p.Cause, p.Partitions = CausePartitionOffline, min(g.Partitions, offline)
-		p.What = fmt.Sprintf("partitions are offline on broker %d, and no other replica can lead", l.Node)
+		p.Description = fmt.Sprintf("partitions are offline on broker %d, and no other replica can lead",
+			l.Node)
 	case underMinimum > 0:
 		p.Cause, p.Partitions = CauseTooFewInSync, underMinimum
-		p.What = fmt.Sprintf("acks=all is rejected because the ISR has only %d of %d replicas",
+		p.Description = fmt.Sprintf("acks=all is rejected because the ISR has only %d of %d replicas",
 			len(l.InSync),
 			len(g.Members))
 	default:
@@ -228,7 +229,7 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 		}
 	}
 	if len(texts) > 0 {
-		p.What += " (" + strings.Join(texts, ", ") + ")"
+		p.Description += " (" + strings.Join(texts, ", ") + ")"
 	}
 	lacksMajority := mayBlame && 2*len(found) >= len(g.Members) && len(found) > 0
 	slices.SortFunc(found, func(a, b Cause) int {
@@ -291,7 +292,7 @@ var memberCauseTexts = map[Cause]string{
 	CauseBrokersDown: "broker %d is down",
 	CauseDiskHangs:   "the disk of broker %d hangs",
 	CauseCorrupt:     "the replica on broker %d is corrupt",
-	CauseOutdated:    "the replica on broker %d is outdated",
+	CauseStaleDisk:   "the replica on broker %d is outdated",
 	CauseDiskFull:    "the disk of broker %d is full",
 	CauseClock:       "the clock of broker %d differs from the others",
 	CauseCopying:     "the replica on broker %d is still being copied",

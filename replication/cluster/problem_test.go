@@ -82,7 +82,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"followers behind": {func(s *fixture) { s.member(1).InSync = []int32{1} }, CauseCommitsNothing, "", false, false},
 		"outdated": {leaderless(func(s *fixture) {
 			s.set(group.StaleDisk, 1, 2)
-		}), CauseOutdated, "recover", false, true},
+		}), CauseStaleDisk, "recover", false, true},
 		"copying":        {leaderless(func(s *fixture) { s.set(group.Copying, 1, 2) }), CauseCopying, "wait", false, true},
 		"full leader":    {func(s *fixture) { s.set(group.DiskFull, 1) }, CauseDiskFull, "free disk space", false, false},
 		"full followers": {func(s *fixture) { s.set(group.DiskFull, 2, 3) }, CauseDiskFull, "free disk space", false, false},
@@ -110,7 +110,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 			}
 			v := s.after(electionTicksMax)
 			p := v.report(nil).Groups[0].Problem
-			if p.Cause != c.want || p.IsLasting() != (c.want != CauseNone) || !strings.Contains(p.What+p.Remedy, c.text) {
+			if p.Cause != c.want || p.IsLasting() != (c.want != CauseNone) || !strings.Contains(p.Description+p.Remedy, c.text) {
 				t.Errorf("later: %+v", p)
 			}
 			if leader, _ := v.Writable(g.ID); (leader == NoNode) != c.hide {
@@ -193,7 +193,7 @@ func TestAHungBrokerKnowsThatItsMetadataIsStale(t *testing.T) {
 	}
 }
 
-func TestALeaderSaysWhenItCommitsNothing(t *testing.T) {
+func TestLeaderReportsStalledCommits(t *testing.T) {
 	b := New(Options{Node: 1})
 	for _, step := range []struct {
 		after         ticks

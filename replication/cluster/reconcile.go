@@ -31,7 +31,7 @@ type reconcileState struct {
 func (b *Broker) Open(
 	node *partition.Node, store *metadata.Store, host Host, cleanShutdown bool,
 ) error {
-	b.node, b.store, b.host, b.disk.Settled = node, store, host, cleanShutdown
+	b.node, b.store, b.host, b.disk.CleanShutdown = node, store, host, cleanShutdown
 	b.stalls = vfs.TimerOf(node.FS)
 	c := &metadataMember{store: store, onApplied: b.onApplied}
 	c.node, c.host, c.onStatus = node, c, b.triggerHeartbeat
@@ -48,7 +48,7 @@ func (b *Broker) Open(
 		return err
 	}
 	err := b.applyImage(image, true)
-	if b.disk.Settled = false; log.IsReadError(err) {
+	if b.disk.CleanShutdown = false; log.IsReadError(err) {
 		b.reconciling.failed, err = err, nil // Retry later, and start the other Raft groups now.
 	}
 	return err
@@ -121,7 +121,7 @@ func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
 	if err != nil {
 		return err
 	}
-	err = b.host.Follow(image, isAll || hasNew)
+	err = b.host.ApplyImage(image, isAll || hasNew)
 	if err != nil && !b.isOpen.Load() && !log.IsReadError(err) {
 		return err // At startup, a Raft group would treat a missing partition as lost.
 	}

@@ -123,7 +123,7 @@ func (b *Broker) executeRecovery(
 		return nil, interrupted(err)
 	}
 	isCommitted := func(image *metadata.Image) bool {
-		return image.RecoveryIncarnation() > c.image.RecoveryLife
+		return image.RecoveryIncarnation() > c.image.RecoveryIncarnation
 	}
 	// A committed recovery finishes by itself, so a slow election is not an error.
 	_ = b.until(ctx, b.now()+ticksIn(recoveryTimeout), func() bool {
@@ -135,7 +135,7 @@ func (b *Broker) executeRecovery(
 			})
 	})
 	if !isCommitted(b.store.Image()) {
-		return nil, interrupted(fmt.Errorf("%w: the new metadata has not arrived", ErrUnanswered))
+		return nil, interrupted(fmt.Errorf("%w: the new metadata has not arrived", ErrNoResponse))
 	}
 	b.o.Logger.Warn("a forced recovery is committed", zap.Int32s("lost", plan.Lost),
 		zap.Any("groups", suspension.Groups), zap.Bool("may_have_lost_records", plan.MayLose()))
@@ -161,7 +161,7 @@ func (b *Broker) commitRecovery(ctx context.Context, d *decision) error {
 	})
 	_, err := callAll(ctx, b, forceMethod, followers, d)
 	if err == nil {
-		_, err = forceMethod.Ask(ctx, b, own.Source.Node, d)
+		_, err = forceMethod.Call(ctx, b, own.Source.Node, d)
 	}
 	return err
 }
@@ -194,7 +194,7 @@ func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error
 	if err != nil {
 		return from, err
 	}
-	return from, b.Spread(ctx, older, image)
+	return from, b.AwaitPropagation(ctx, older, image)
 }
 
 func planUpgrade(image *metadata.Image, v *View) ([]metadata.Command, error) {
@@ -204,7 +204,7 @@ func planUpgrade(image *metadata.Image, v *View) ([]metadata.Command, error) {
 	for _, known := range image.Brokers() {
 		switch s := v.Broker(known.Node); {
 		case mutant.On(mutant.UpgradeIgnoresSilent):
-		case s == nil || !s.IsHeard:
+		case s == nil || !s.IsAlive:
 			return nil, refusef(
 				"broker %d is down; start it, or name it in --lost if it is permanently lost",
 				known.Node)

@@ -81,7 +81,7 @@ func (c *clusterSurvey) checkBrokers() error {
 	for _, node := range c.survivors() {
 		inv := c.brokers[node]
 		for _, lost := range c.lost {
-			if slices.Contains(inv.Hears, lost) && !mutant.On(mutant.RecoveryIgnoresReachable) {
+			if slices.Contains(inv.Reachable, lost) && !mutant.On(mutant.RecoveryIgnoresReachable) {
 				return refuseReachable(lost, node)
 			}
 		}
@@ -99,7 +99,7 @@ func (c *clusterSurvey) checkBrokers() error {
 	}
 	// Tolerate unknown brokers after a recovery, because a repeated command lists brokers that it has
 	// removed.
-	if removed := c.removed(); len(removed) < len(c.lost) && c.image.RecoveryLife == 0 {
+	if removed := c.removed(); len(removed) < len(c.lost) && c.image.RecoveryIncarnation == 0 {
 		return refusef("--lost names %v, and the cluster has only %v of those", c.lost, removed)
 	}
 	return nil

@@ -50,7 +50,7 @@ func (c *clusterSurvey) survivors() []int32 { return slices.Sorted(maps.Keys(c.b
 
 // callAll sends a request to several brokers in parallel. It fails if any call fails.
 func callAll[Q, A any](
-	ctx context.Context, b *Broker, v Verb[Q, A], nodes []int32, q *Q,
+	ctx context.Context, b *Broker, v Method[Q, A], nodes []int32, q *Q,
 ) (map[int32]A, error) {
 	calls := make([]*Call[A], len(nodes))
 	for i, node := range nodes {
@@ -85,7 +85,7 @@ func (b *Broker) surveyCluster(
 	for began := b.now(); ; {
 		c, err := b.trySurvey(ctx, lost)
 		waited := b.now() - began
-		isTransient := errors.Is(err, ErrRecoveryRefused) || errors.Is(err, ErrUnanswered)
+		isTransient := errors.Is(err, ErrRecoveryRefused) || errors.Is(err, ErrNoResponse)
 		switch {
 		case err != nil && (!isTransient || waited >= refusalTicks):
 			return nil, err
@@ -115,7 +115,7 @@ func (b *Broker) trySurvey(ctx context.Context, lost []int32) (*clusterSurvey, e
 	for node, inv := range c.brokers {
 		if inv == nil || inv.Groups[metadata.MetadataGroup] == nil ||
 			slices.Contains(inv.Image.Groups, nil) || inv.HighestTerm > math.MaxInt32-2*termGap {
-			return nil, fmt.Errorf("%w: broker %d sent an invalid inventory", ErrUnanswered, node)
+			return nil, fmt.Errorf("%w: broker %d sent an invalid inventory", ErrNoResponse, node)
 		}
 	}
 	// Examine the metadata Raft group first, because its best replica defines the brokers and Raft
@@ -185,7 +185,7 @@ func (b *Broker) compare(ctx context.Context, s *stuckGroup, survivors []int32) 
 	s.names = map[group.PartitionID]partitionName{}
 	for node, r := range responses {
 		if maps.Copy(s.names, r.Names); s.summaries[node] != nil {
-			s.tails[node] = r.Holdings
+			s.tails[node] = r.Tails
 		}
 	}
 	s.shortfalls, err = callAll(ctx, b, shortfallMethod, slices.Sorted(maps.Keys(s.summaries)),

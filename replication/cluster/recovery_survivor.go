@@ -17,21 +17,21 @@ import (
 // This file has the part that each surviving broker plays in a forced recovery.
 
 var (
-	inventoryMethod = Verb[struct{}, *inventory]{
+	inventoryMethod = Method[struct{}, *inventory]{
 		Name: "recovery inventory", Errors: []WireError{
 			{Name: "refused", Err: ErrRecoveryRefused},
 		},
 	}
-	tailsMethod     = Verb[metadata.ReplicaGroupID, tailsResponse]{Name: "recovery holdings"}
-	shortfallMethod = Verb[shortfallRequest, map[int32]group.Shortfall]{Name: "recovery shortfall"}
-	suspendMethod   = Verb[suspendRequest, struct{}]{Name: "recovery suspend"}
-	forceMethod     = Verb[decision, struct{}]{Name: "recovery force"}
+	tailsMethod     = Method[metadata.ReplicaGroupID, tailsResponse]{Name: "recovery holdings"}
+	shortfallMethod = Method[shortfallRequest, map[int32]group.Shortfall]{Name: "recovery shortfall"}
+	suspendMethod   = Method[suspendRequest, struct{}]{Name: "recovery suspend"}
+	forceMethod     = Method[decision, struct{}]{Name: "recovery force"}
 )
 
 // inventory is a survivor's report of its metadata and its Raft members.
 type inventory struct {
-	Self  metadata.Member `json:"Self"`
-	Hears []int32         `json:"Hears"`
+	Self      metadata.Member `json:"Self"`
+	Reachable []int32         `json:"Hears"`
 	// HighestTerm includes the terms that other brokers have reported.
 	HighestTerm group.Term `json:"HighestTerm"`
 	// Image is the metadata with all changes in this broker's log, committed or not.
@@ -41,17 +41,17 @@ type inventory struct {
 
 // imageSummary is the part of an image that a recovery plan needs.
 type imageSummary struct {
-	Level        int                      `json:"Level"`
-	RecoveryLife metadata.DiskIncarnation `json:"RecoveryLife"`
-	Brokers      []metadata.Member        `json:"Brokers"`
-	Groups       []*metadata.ReplicaGroup `json:"Groups"`
+	Level               int                      `json:"Level"`
+	RecoveryIncarnation metadata.DiskIncarnation `json:"RecoveryLife"`
+	Brokers             []metadata.Member        `json:"Brokers"`
+	Groups              []*metadata.ReplicaGroup `json:"Groups"`
 }
 
 // tailsResponse describes a survivor's logs in one Raft group. Names is set even if the survivor is
 // not a member.
 type tailsResponse struct {
-	Holdings map[group.PartitionID]group.PartitionTails `json:"Holdings"`
-	Names    map[group.PartitionID]partitionName        `json:"Names"`
+	Tails map[group.PartitionID]group.PartitionTails `json:"Holdings"`
+	Names map[group.PartitionID]partitionName        `json:"Names"`
 }
 
 type partitionName struct {
@@ -61,8 +61,8 @@ type partitionName struct {
 
 // shortfallRequest asks a survivor which records of each other broker it lacks.
 type shortfallRequest struct {
-	Group    metadata.ReplicaGroupID                              `json:"Group"`
-	Holdings map[int32]map[group.PartitionID]group.PartitionTails `json:"Holdings"`
+	Group metadata.ReplicaGroupID                              `json:"Group"`
+	Tails map[int32]map[group.PartitionID]group.PartitionTails `json:"Holdings"`
 }
 
 // suspendRequest asks a survivor to suspend its members of Groups for a recovery in Term.
@@ -83,7 +83,7 @@ func (b *Broker) serveRecovery() {
 		func(_ context.Context, c *shortfallRequest) (map[int32]group.Shortfall, error) {
 			all := map[int32]group.Shortfall{}
 			return all, b.withGroup(c.Group, func(g *group.Group) error {
-				for node, other := range c.Holdings {
+				for node, other := range c.Tails {
 					all[node] = g.Shortfall(other)
 				}
 				return nil
@@ -155,8 +155,8 @@ func (b *Broker) inventory() (*inventory, error) {
 		Groups: map[metadata.ReplicaGroupID]*group.Summary{},
 	}
 	for _, s := range b.View().Brokers {
-		if s.IsHeard {
-			inv.Hears = append(inv.Hears, s.Node)
+		if s.IsAlive {
+			inv.Reachable = append(inv.Reachable, s.Node)
 		}
 	}
 	for id, m := range *b.members.Load() {
@@ -176,7 +176,8 @@ func (b *Broker) inventory() (*inventory, error) {
 			return err
 		}
 		inv.Image = imageSummary{
-			Level: image.Level(), RecoveryLife: image.RecoveryIncarnation(), Groups: image.ReplicaGroups(),
+			Level: image.Level(), RecoveryIncarnation: image.RecoveryIncarnation(),
+			Groups: image.ReplicaGroups(),
 		}
 		for _, known := range image.Brokers() {
 			inv.Image.Brokers = append(inv.Image.Brokers, known.Member())
@@ -188,7 +189,7 @@ func (b *Broker) inventory() (*inventory, error) {
 func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
 	h := tailsResponse{Names: map[group.PartitionID]partitionName{}}
 	_ = b.withGroup(id, func(g *group.Group) error {
-		h.Holdings = g.Tails()
+		h.Tails = g.Tails()
 		return nil
 	})
 	for t := range b.store.Image().EachTopic() {

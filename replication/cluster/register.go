@@ -44,14 +44,14 @@ func NewClusterID() string {
 
 // IsBootstrapping reports whether a crash has interrupted Bootstrap. The metadata store is then not
 // replicated yet.
-func (b *Broker) IsFounding(hasGroups bool) bool {
+func (b *Broker) IsBootstrapping(hasGroups bool) bool {
 	return b.identity().Incarnation == firstIncarnation && !hasGroups
 }
 
 // Bootstrap creates a cluster with this broker as its only member, and keeps any topics that a
 // single node has left in store. That node must have been shut down cleanly. After a crash,
 // Bootstrap is called again.
-func (b *Broker) Found(store *metadata.Store) error {
+func (b *Broker) Bootstrap(store *metadata.Store) error {
 	self := b.identity()
 	if self.ClusterID == "" {
 		self = identity{cmp.Or(store.Image().ClusterID(), NewClusterID()), b.o.Node, firstIncarnation}
@@ -110,20 +110,21 @@ func (b *Broker) handleRegistration(k *joinRequest, s *joinResponse) {
 	switch {
 	case isTooOld(image, k, s):
 	case known != nil && known.Token == joiner.Token:
-		s.Life = known.Incarnation
+		s.Incarnation = known.Incarnation
 	case known != nil && b.isAlive(known.Node):
-		s.Refusal = fmt.Sprintf(
+		s.Rejection = fmt.Sprintf(
 			"broker %d is already running at %s; give this broker a different --node-id",
 			known.Node, known.PeerAddr)
 	case known == nil && k.OnlyReplaces && !b.Serves(): // The local metadata may be stale or empty.
 	case known == nil && k.OnlyReplaces:
-		s.Refusal = fmt.Sprintf("cluster %s sends heartbeats to %s and has no broker %d; give --join to"+
-			" join it, the --node-id of the broker that this one replaces, or another --peer-addr",
+		s.Rejection = fmt.Sprintf(
+			"cluster %s sends heartbeats to %s and has no broker %d; give --join to"+
+				" join it, the --node-id of the broker that this one replaces, or another --peer-addr",
 			image.ClusterID(), joiner.PeerAddr, joiner.Node)
 	case taken != "":
-		s.Refusal = taken
+		s.Rejection = taken
 	case known == nil && len(image.Brokers()) >= BrokersMax:
-		s.Refusal, s.IsFinal = fmt.Sprintf("the cluster already has the maximum of %d brokers",
+		s.Rejection, s.IsFinal = fmt.Sprintf("the cluster already has the maximum of %d brokers",
 			BrokersMax), true
 	case known != nil && b.now() < silenceTicks: // Too soon after startup to know that it is down.
 	case known != nil && !k.AcceptsLoss && isDiskNeeded(image, b.View(), known.Node, s):
@@ -139,7 +140,7 @@ func (b *Broker) handleRegistration(k *joinRequest, s *joinResponse) {
 // rejection in s. Such a broker would fail on the metadata but remain a member of its Raft groups.
 func isTooOld(image *metadata.Image, k *joinRequest, s *joinResponse) bool {
 	if level := max(k.Level, 1); level < image.Level() {
-		s.Refusal = fmt.Sprintf(
+		s.Rejection = fmt.Sprintf(
 			"the cluster has feature level %d, but this version of chronos supports only %d; upgrade it",
 			image.Level(), level)
 		s.IsFinal = true
@@ -156,7 +157,8 @@ func isDiskNeeded(image *metadata.Image, v *View, node int32, s *joinResponse) b
 		switch _, isMember := g.MemberOn(node); {
 		case !isMember || mutant.On(mutant.ReplacedAlone):
 		case len(g.Members) == 1 && g.Partitions > 0:
-			s.Refusal = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node, g.Partitions,
+			s.Rejection = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node,
+				g.Partitions,
 				instead)
 			s.IsFinal = true
 			return true

@@ -23,7 +23,7 @@ type (
 		Partitions int                     `json:"Partitions"`
 		From       metadata.ReplicaGroupID `json:"From"`
 		To         metadata.ReplicaGroupID `json:"To"`
-		Look       *names.Lookup           `json:"Look"`
+		Lookup     *names.Lookup           `json:"Look"`
 	}
 	// applyRequest propagates cancellations and replacements to a partition.
 	applyRequest struct {
@@ -40,36 +40,36 @@ type (
 )
 
 var (
-	lookupMethod = Verb[lookupRequest, *names.LookupResult]{
+	lookupMethod = Method[lookupRequest, *names.LookupResult]{
 		Name: "look for names", Errors: []WireError{
 			{Name: "a batch of another partition is about to take the same name", Err: names.ErrBusy},
 			{Name: "a message id is in an open transaction", Err: partition.ErrMessageIDClaimed},
 		},
-		CheckAnswer: validLookupResult,
+		CheckResponse: validLookupResult,
 	}
-	applyMethod   = Verb[applyRequest, struct{}]{Name: "end names", CheckQuestion: validApply}
-	releaseMethod = Verb[releaseRequest, struct{}]{Name: "release", CheckQuestion: validRelease}
+	applyMethod   = Method[applyRequest, struct{}]{Name: "end names", CheckRequest: validApply}
+	releaseMethod = Method[releaseRequest, struct{}]{Name: "release", CheckRequest: validRelease}
 )
 
 // serveRemote registers the RPCs that partitions in other Raft groups call.
 func (b *Broker) serveRemote() {
 	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*names.LookupResult, error) {
 		siblings, known := b.host.Siblings(q.Topic, q.To)
-		if siblings == nil || known != q.Partitions || q.Look == nil {
+		if siblings == nil || known != q.Partitions || q.Lookup == nil {
 			return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
 				known, q.Partitions)
 		}
-		return siblings.HandleLookup(ctx, q.Look, q.From < q.To)
+		return siblings.HandleLookup(ctx, q.Lookup, q.From < q.To)
 	})
 	applyMethod.Serve(b, func(ctx context.Context, q *applyRequest) (struct{}, error) {
-		p, err := b.Leading(q.Topic, q.Partition)
+		p, err := b.LeaderPartition(q.Topic, q.Partition)
 		if err == nil {
 			err = p.ApplyRemote(ctx, q.Commands)
 		}
 		return struct{}{}, err
 	})
 	releaseMethod.Serve(b, func(ctx context.Context, q *releaseRequest) (struct{}, error) {
-		p, err := b.Leading(q.Topic, q.At.Partition)
+		p, err := b.LeaderPartition(q.Topic, q.At.Partition)
 		if err == nil {
 			err = p.ReleaseBefore(ctx, q.Producer, q.At)
 		}
@@ -78,7 +78,7 @@ func (b *Broker) serveRemote() {
 }
 
 // LeaderPartition returns a partition that this broker leads, or an error.
-func (b *Broker) Leading(id metadata.TopicID, index int32) (*partition.Partition, error) {
+func (b *Broker) LeaderPartition(id metadata.TopicID, index int32) (*partition.Partition, error) {
 	p, err := b.host.Partition(id, index)
 	if err == nil && !p.IsLeader() {
 		return nil, fmt.Errorf("%w: %s; refresh the metadata to find its leader", partition.ErrNotLeader,
@@ -104,7 +104,7 @@ type remote struct {
 }
 
 // Remote returns access to the partitions of t that are outside the given Raft group.
-func (b *Broker) Abroad(
+func (b *Broker) Remote(
 	t *metadata.Topic, local metadata.ReplicaGroupID,
 ) partition.RemotePartitions {
 	others := map[metadata.ReplicaGroupID]bool{}
@@ -160,6 +160,6 @@ func (a *remote) ApplyRemote(
 // Release implements partition.RemotePartitions.
 func (a *remote) Release(producer batch.ProducerID, at staging.Elsewhere) error {
 	leader := a.b.View().LeaderOf(a.topic, at.Partition).Node
-	_, err := releaseMethod.Ask(a.b.ctx, a.b, leader, &releaseRequest{a.topic.ID, producer, at})
+	_, err := releaseMethod.Call(a.b.ctx, a.b, leader, &releaseRequest{a.topic.ID, producer, at})
 	return err
 }

@@ -30,8 +30,8 @@ type (
 
 var (
 	// A log that is not open is read from the start of a segment, which takes a while.
-	batchesMethod = Verb[batchesRequest, []byte]{Name: "batches", Patience: 15 * time.Second}
-	verifyMethod  = Verb[verifyRequest, bool]{Name: "verify"}
+	batchesMethod = Method[batchesRequest, []byte]{Name: "batches", Timeout: 15 * time.Second}
+	verifyMethod  = Method[verifyRequest, bool]{Name: "verify"}
 )
 
 const (
@@ -73,7 +73,7 @@ func (b *Broker) serveBatches(_ context.Context, q *batchesRequest) ([]byte, err
 // fetchBatches queries nodes in order and returns the first non-empty response.
 func (b *Broker) fetchBatches(nodes []int32, q *batchesRequest) []byte {
 	for _, node := range nodes {
-		if batches, err := batchesMethod.Ask(b.ctx, b, node, q); err == nil && len(batches) > 0 {
+		if batches, err := batchesMethod.Call(b.ctx, b, node, q); err == nil && len(batches) > 0 {
 			return batches
 		}
 	}

@@ -16,11 +16,11 @@ import (
 type logID struct {
 	Partition group.PartitionID `json:"Partition"`
 	Kind      progress.LogKind  `json:"Kind"`
-	IsOwn     bool              `json:"-"`
+	IsRaftLog bool              `json:"-"`
 }
 
 // raftLogID identifies the Raft log, whose bytes differ between members.
-var raftLogID = logID{IsOwn: true}
+var raftLogID = logID{IsRaftLog: true}
 
 // replicaLog is one log of a member.
 type replicaLog struct {

@@ -29,7 +29,7 @@ type GroupReport struct {
 	// IsAtRisk is set if there is a leader, but one more failure in the ISR would lose the quorum.
 	IsAtRisk bool
 	// LacksQuorum is set if there is no leader and too few members are alive to elect one.
-	IsStranded bool
+	LacksQuorum bool
 	// UnderMinimum counts the partitions that reject acks=all because of min.insync.replicas.
 	UnderMinimum int
 	// Problem explains why partitions of the Raft group cannot accept writes.
@@ -41,7 +41,7 @@ type GroupReport struct {
 // MemberReport describes one member of a Raft group.
 type MemberReport struct {
 	Node              int32
-	IsHeard, IsInSync bool
+	IsAlive, IsInSync bool
 	DiskHangs         bool
 	Condition         group.Condition // from the member's last heartbeat
 	// Behind is the member's lag in Raft entries, or 0 if that is unknown. It is also 0 for an in-sync
@@ -67,7 +67,7 @@ func (r *Report) Problems() []GroupReport {
 // Down returns the brokers without a recent heartbeat.
 func (r *Report) Down() (nodes []int32) {
 	for _, s := range r.Brokers {
-		if !s.IsHeard {
+		if !s.IsAlive {
 			nodes = append(nodes, s.Node)
 		}
 	}
@@ -77,7 +77,7 @@ func (r *Report) Down() (nodes []int32) {
 // Hung returns the brokers that report a hung disk.
 func (r *Report) Hung() (nodes []int32) {
 	for _, s := range r.Brokers {
-		if s.IsHeard && s.DiskHangs {
+		if s.IsAlive && s.DiskHangs {
 			nodes = append(nodes, s.Node)
 		}
 	}
@@ -85,14 +85,14 @@ func (r *Report) Hung() (nodes []int32) {
 }
 
 // Stats counts partitions by health. A partition can appear in several counts.
-type Tally struct {
-	All, UnderReplicated, UnderMinimum, AtRisk, Leaderless, Stranded int
+type Stats struct {
+	All, UnderReplicated, UnderMinimum, AtRisk, Leaderless, WithoutQuorum int
 	// Unwritable counts the partitions with a lasting Problem.
 	Unwritable int
 }
 
 // Stats counts the partitions in the report.
-func (r *Report) Tally() (t Tally) {
+func (r *Report) Stats() (t Stats) {
 	for i := range r.Groups {
 		t.add(&r.Groups[i])
 	}
@@ -108,7 +108,7 @@ func (r *Report) Led() *Report {
 	return &led
 }
 
-func (t *Tally) add(g *GroupReport) {
+func (t *Stats) add(g *GroupReport) {
 	t.All += g.Partitions
 	t.UnderMinimum += g.UnderMinimum
 	if g.IsUnderReplicated() {
@@ -123,8 +123,8 @@ func (t *Tally) add(g *GroupReport) {
 	if g.Problem.IsLasting() {
 		t.Unwritable += g.Problem.Partitions
 	}
-	if g.IsStranded {
-		t.Stranded += g.Partitions
+	if g.LacksQuorum {
+		t.WithoutQuorum += g.Partitions
 	}
 }
 
@@ -174,16 +174,16 @@ func (v *View) countUnderMinimum(
 func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 	r := GroupReport{
 		Leadership: v.Leadership(g.ID), ID: g.ID, Partitions: g.Partitions,
-		IsStranded: v.IsStranded(g.ID), isUnconfirmed: v.leaderCause(g.ID) == CauseUnconfirmed,
+		LacksQuorum: v.LacksQuorum(g.ID), isUnconfirmed: v.leaderCause(g.ID) == CauseUnconfirmed,
 	}
 	leader, alive := v.memberState(r.Node, g.ID), 0
 	for _, node := range g.Nodes() {
 		state := v.memberState(node, g.ID)
 		m := MemberReport{
-			Node: node, IsHeard: v.Hears(node), DiskHangs: v.Hangs(node), Condition: state.Condition,
+			Node: node, IsAlive: v.IsAlive(node), DiskHangs: v.Hangs(node), Condition: state.Condition,
 		}
 		// The leader may notice a failed member slightly later than this broker does.
-		m.IsInSync = m.IsHeard && !m.DiskHangs && r.Node != NoNode && slices.Contains(r.InSync, node)
+		m.IsInSync = m.IsAlive && !m.DiskHangs && r.Node != NoNode && slices.Contains(r.InSync, node)
 		if m.IsInSync {
 			alive++
 		} else if state.Term != 0 {
@@ -211,7 +211,7 @@ func (v *View) memberState(node int32, id metadata.ReplicaGroupID) MemberState {
 }
 
 // LacksQuorum reports whether a Raft group has no leader and too few live members to elect one.
-func (v *View) IsStranded(id metadata.ReplicaGroupID) bool {
+func (v *View) LacksQuorum(id metadata.ReplicaGroupID) bool {
 	g := v.Image.ReplicaGroup(id)
 	return g != nil && v.Leadership(id).Node == NoNode && !v.isMajorityAlive(g)
 }

@@ -17,7 +17,7 @@ import (
 
 // ErrNoResponse means that an RPC got no usable response. The other broker may still have executed
 // it.
-var ErrUnanswered = errors.New("no response from another broker")
+var ErrNoResponse = errors.New("no response from another broker")
 
 const (
 	// callsMax limits the outgoing RPCs in flight, and separately the incoming ones.
@@ -31,16 +31,16 @@ const (
 //
 // A request or its response can be lost, so a failed call may have been executed. Handlers must
 // therefore be idempotent.
-type Verb[Q, A any] struct {
+type Method[Q, A any] struct {
 	// Name is part of the protocol and must not be reworded.
 	Name string
 	// Errors lists the sentinel errors that errors.Is also matches on the caller's side.
 	Errors []WireError
 	// Timeout limits the handler. The caller waits one second longer.
-	Patience time.Duration
+	Timeout time.Duration
 	// CheckRequest and CheckResponse, if not nil, validate a body received from another broker.
-	CheckQuestion func(q *Q) error
-	CheckAnswer   func(a A) error
+	CheckRequest  func(q *Q) error
+	CheckResponse func(a A) error
 }
 
 // WireError gives a sentinel error the name by which brokers identify it in an RPC response.
@@ -55,7 +55,7 @@ type WireError struct {
 type (
 	rpcRequest struct {
 		Serial uint64          `json:"Serial"`
-		Verb   string          `json:"Verb"`
+		Method string          `json:"Verb"`
 		Body   json.RawMessage `json:"Body"`
 	}
 	rpcResponse struct {
@@ -89,19 +89,19 @@ type pendingCall struct {
 
 // Serve registers fn as the method's handler. Each call runs on its own goroutine, and must return
 // soon after ctx is done.
-func (v Verb[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, error)) {
+func (v Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, error)) {
 	b.calls.mu.Lock()
 	defer b.calls.mu.Unlock()
 	b.calls.mu.handlers[v.Name] = func(body []byte) *rpcResponse {
-		ctx, cancel := context.WithTimeout(b.ctx, cmp.Or(v.Patience, callTimeout))
+		ctx, cancel := context.WithTimeout(b.ctx, cmp.Or(v.Timeout, callTimeout))
 		defer cancel()
 		if b.o.Await != nil {
 			cancel() // In manual mode, blocking on ctx would stop the whole simulation.
 		}
 		q, a := new(Q), &rpcResponse{}
 		err := exactjson.Unmarshal(body, q)
-		if err == nil && v.CheckQuestion != nil {
-			err = v.CheckQuestion(q)
+		if err == nil && v.CheckRequest != nil {
+			err = v.CheckRequest(q)
 		}
 		var result A
 		if err == nil {
@@ -131,20 +131,20 @@ type Call[A any] struct {
 }
 
 // Begin sends a request to a broker, which may be the local one. It never blocks.
-func (v Verb[Q, A]) Begin(b *Broker, node int32, q *Q) *Call[A] {
+func (v Method[Q, A]) Begin(b *Broker, node int32, q *Q) *Call[A] {
 	w := &pendingCall{node: node, done: make(chan struct{})}
-	w.deadline = b.now() + ticksIn(cmp.Or(v.Patience, callTimeout)+time.Second)
+	w.deadline = b.now() + ticksIn(cmp.Or(v.Timeout, callTimeout)+time.Second)
 	if body, err := exactjson.Marshal(q); err != nil {
 		w.response = &rpcResponse{Error: err.Error()}
 		close(w.done)
 	} else {
-		b.calls.begin(w, &rpcRequest{Verb: v.Name, Body: body})
+		b.calls.begin(w, &rpcRequest{Method: v.Name, Body: body})
 	}
-	return &Call[A]{b, w, v.Errors, v.CheckAnswer}
+	return &Call[A]{b, w, v.Errors, v.CheckResponse}
 }
 
 // Call sends a request and waits for the response.
-func (v Verb[Q, A]) Ask(ctx context.Context, b *Broker, node int32, q *Q) (A, error) {
+func (v Method[Q, A]) Call(ctx context.Context, b *Broker, node int32, q *Q) (A, error) {
 	return v.Begin(b, node, q).Wait(ctx)
 }
 
@@ -155,9 +155,9 @@ func (c *Call[A]) Done() <-chan struct{} { return c.w.done }
 func (c *Call[A]) Err() error {
 	switch a := c.w.response; {
 	case a == nil && c.w.node == NoNode:
-		return fmt.Errorf("%w: no leader is known", ErrUnanswered)
+		return fmt.Errorf("%w: no leader is known", ErrNoResponse)
 	case a == nil:
-		return fmt.Errorf("%w: broker %d", ErrUnanswered, c.w.node)
+		return fmt.Errorf("%w: broker %d", ErrNoResponse, c.w.node)
 	case a.Error == "":
 		return nil
 	default:
@@ -168,7 +168,7 @@ func (c *Call[A]) Err() error {
 			}
 		}
 		if len(kinds) == 0 {
-			return fmt.Errorf("%w: broker %d reports: %s", ErrUnanswered, c.w.node, a.Error)
+			return fmt.Errorf("%w: broker %d reports: %s", ErrNoResponse, c.w.node, a.Error)
 		}
 		return &remoteError{a.Error, kinds}
 	}
@@ -200,7 +200,7 @@ func (c *Call[A]) Wait(ctx context.Context) (result A, err error) {
 		err = c.check(result)
 	}
 	if err != nil {
-		return *new(A), fmt.Errorf("%w: invalid response from broker %d: %v", ErrUnanswered, c.w.node,
+		return *new(A), fmt.Errorf("%w: invalid response from broker %d: %v", ErrNoResponse, c.w.node,
 			err.Error())
 	}
 	return result, nil
@@ -247,7 +247,7 @@ func (c *calls) serve(from int32, q *rpcRequest) {
 		}
 	}
 	c.mu.Lock()
-	fn := c.mu.handlers[q.Verb]
+	fn := c.mu.handlers[q.Method]
 	isAccepted := fn != nil && c.mu.serving < callsMax
 	if isAccepted {
 		c.mu.serving++
@@ -261,7 +261,8 @@ func (c *calls) serve(from int32, q *rpcRequest) {
 	}) {
 		// The text must differ from olderRefusal.
 		reply(&rpcResponse{
-			Error: fmt.Sprintf("cannot serve %.40q: the broker is starting, stopping or overloaded", q.Verb),
+			Error: fmt.Sprintf("cannot serve %.40q: the broker is starting, stopping or overloaded",
+				q.Method),
 		})
 	}
 }

@@ -10,11 +10,11 @@ import (
 
 // A broker that restarts immediately never times out. Only the new token in its heartbeat shows
 // that a call is lost.
-func TestACallEndsWithTheProcessThatWasAsked(t *testing.T) {
+func TestCallFailsWhenTargetRestarts(t *testing.T) {
 	m := newModel(t, 1, 3)
 	m.start(1)
 	m.receive(m.round())
-	method := Verb[struct{}, struct{}]{Name: "any"}
+	method := Method[struct{}, struct{}]{Name: "any"}
 	restarted, other := method.Begin(m.b, 2, &struct{}{}), method.Begin(m.b, 3, &struct{}{})
 	isDone := func(c *Call[struct{}]) bool {
 		select {
@@ -32,7 +32,7 @@ func TestACallEndsWithTheProcessThatWasAsked(t *testing.T) {
 	n.Token = "that of the next process"
 	m.newBroker(m.store.Image().Broker(2)).sendJSON(m.b.o.PeerAddr, frameHeartbeat, n)
 	m.receive([][]byte{slices.Concat(m.wire.last...)})
-	if !isDone(restarted) || !errors.Is(restarted.Err(), ErrUnanswered) {
+	if !isDone(restarted) || !errors.Is(restarted.Err(), ErrNoResponse) {
 		t.Error("the call still waits for a process that has ended")
 	}
 	if isDone(other) {
@@ -44,7 +44,7 @@ func TestErrorsAreIdentifiedByWireName(t *testing.T) {
 	m := newModel(t, 1, 3)
 	m.start(1)
 	sent, received, unrelated := errors.New("one wording"), errors.New("another wording"), errors.New("fixed")
-	method := Verb[struct{}, struct{}]{Name: "any", Errors: []WireError{{Name: "fixed", Err: sent}}}
+	method := Method[struct{}, struct{}]{Name: "any", Errors: []WireError{{Name: "fixed", Err: sent}}}
 	method.Serve(m.b, func(context.Context, *struct{}) (struct{}, error) {
 		return struct{}{}, fmt.Errorf("context: %w", sent)
 	})

@@ -43,7 +43,7 @@ func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) er
 	o.Host, o.Committer, o.Dir = r.host, n.Committer, disk.FS.PathJoin(disk.Dir, name)
 	o.Log = log.Options{
 		FS: n.FS, Clock: n.Clock, Logger: n.Logger, Journal: n.Journal, Buffers: n.Buffers,
-		Name: name, CleanShutdown: disk.Settled,
+		Name: name, CleanShutdown: disk.CleanShutdown,
 	}
 	o.Now = func() clock.UnixMs { return clock.ToMs(n.Clock.Now()) }
 	o.BacklogBytes, o.MarkBytes = limits.BacklogBytes, limits.MarkBytes

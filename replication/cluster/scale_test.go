@@ -20,7 +20,7 @@ var scaleBrokers = flag.Int("scale.brokers", 30,
 
 // TestFailureAmongManyBrokers checks how one broker handles the failure of another. With -v it prints
 // the costs.
-func TestADeathAmongManyBrokers(t *testing.T) {
+func TestFailureAmongManyBrokers(t *testing.T) {
 	n := *scaleBrokers
 	m := newModel(t, seeds.New(t), int32(n))
 	for i := range n {
@@ -104,9 +104,9 @@ func (m *model) failBroker(how string, node int32, notice func()) {
 			}
 		}
 	})
-	if led != after.Image.Partitions() || after.Hears(node) || len(after.ForClients()) != len(after.Brokers)-1 {
+	if led != after.Image.Partitions() || after.IsAlive(node) || len(after.ForClients()) != len(after.Brokers)-1 {
 		m.t.Errorf("%d of %d partitions have a leader; broker %d is alive: %v; clients get %d brokers",
-			led, after.Image.Partitions(), node, after.Hears(node), len(after.ForClients()))
+			led, after.Image.Partitions(), node, after.IsAlive(node), len(after.ForClients()))
 	}
 	if got, want := after.Controller(), m.truth[metadata.MetadataGroup].Node; got != want || got == node {
 		m.t.Errorf("broker %d leads the metadata, want %d", got, want)
@@ -148,7 +148,7 @@ func (m *model) checkMoves(before, after *View) (moved int) {
 // replacement registers an empty disk in place of the broker that is down.
 func (m *model) replacement() {
 	old, v := m.store.Image(), m.b.View()
-	node := v.Brokers[slices.IndexFunc(v.Brokers, func(s BrokerState) bool { return !s.IsHeard })].Node
+	node := v.Brokers[slices.IndexFunc(v.Brokers, func(s BrokerState) bool { return !s.IsAlive })].Node
 	// Use the other brokers' view, because the real broker's heartbeat does not confirm its own
 	// leaderships.
 	all := m.statuses()

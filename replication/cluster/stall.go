@@ -32,8 +32,8 @@ func (diskHangsError) Error() string {
 		" another broker"
 }
 
-// Unwrap returns ErrNoMajority.
-func (diskHangsError) Unwrap() error { return ErrNoMajority }
+// Unwrap returns ErrNoMetadataQuorum.
+func (diskHangsError) Unwrap() error { return ErrNoMetadataQuorum }
 
 // stallFilter is a transport that drops all messages while the disk hangs.
 type stallFilter struct {
@@ -75,14 +75,14 @@ func (b *Broker) reportDown(node int32) {
 // Hangs reports whether a live broker has reported a hung disk.
 func (v *View) Hangs(node int32) bool {
 	s := v.Broker(node)
-	return s != nil && s.IsHeard && s.DiskHangs
+	return s != nil && s.IsAlive && s.DiskHangs
 }
 
 // IsStale reports whether this broker's metadata is out of date and will stay so, because its disk
 // hangs. Clients must then ask another broker.
 func (v *View) IsStale() bool {
 	return v.Hangs(v.Self) && slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
-		return s.IsHeard && s.Serves && s.Version > v.Image.Version()
+		return s.IsAlive && s.Serves && s.Version > v.Image.Version()
 	})
 }
 

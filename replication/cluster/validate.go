@@ -91,20 +91,20 @@ func (k *joinRequest) validate(identity) error {
 
 func (s *joinResponse) validate(from identity) error {
 	switch {
-	case s.Life == 0:
+	case s.Incarnation == 0:
 	case from.ClusterID == "":
 		return fmt.Errorf("broker %d has no cluster and cannot register a broker", from.Node)
-	case s.Life <= firstIncarnation || s.Life > incarnationMax:
+	case s.Incarnation <= firstIncarnation || s.Incarnation > incarnationMax:
 		// The first incarnation would make the recipient bootstrap a cluster.
-		return fmt.Errorf("a broker cannot be registered with disk incarnation %d", s.Life)
+		return fmt.Errorf("a broker cannot be registered with disk incarnation %d", s.Incarnation)
 	}
-	return validRange("length of the reason", len(s.Refusal)+len(s.Delay), 0, textBytesMax)
+	return validRange("length of the reason", len(s.Rejection)+len(s.Delay), 0, textBytesMax)
 }
 
 func (n *brokerStatus) validate(from identity) error {
 	err := cmp.Or(
 		validWord("cluster id", from.ClusterID), validWord("peer address", n.PeerAddr),
-		validToken(n.Token), validNodes("reachable brokers", n.Hears),
+		validToken(n.Token), validNodes("reachable brokers", n.Reachable),
 		validRange("metadata version", n.Version, 0, math.MaxInt64),
 		validRange("feature level", n.Level, 0, math.MaxInt32),
 		validRange("number of groups", len(n.Groups), 0, GroupsMax),
@@ -133,7 +133,7 @@ func (m *MemberState) validate() error {
 
 // validate checks the envelope. Method.CheckRequest checks the body.
 func (q *rpcRequest) validate(identity) error {
-	return validRange("length of the method name", len(q.Verb), 1, wordBytesMax)
+	return validRange("length of the method name", len(q.Method), 1, wordBytesMax)
 }
 
 // validate checks the envelope. Method.CheckResponse checks the body.

@@ -73,8 +73,8 @@ func TestWhichFramesAreRefused(t *testing.T) {
 		"group id":                  {frameHeartbeat, heartbeat(MemberState{Group: GroupsMax})},
 		"in-sync":                   {frameHeartbeat, heartbeat(MemberState{InSync: []int32{1, 1}})},
 		"token":                     {frameJoinRequest, &joinRequest{}},
-		"with disk incarnation 1":   {frameJoinResponse, &joinResponse{Life: firstIncarnation}},
-		"with disk incarnation 429": {frameJoinResponse, &joinResponse{Life: math.MaxUint32}},
+		"with disk incarnation 1":   {frameJoinResponse, &joinResponse{Incarnation: firstIncarnation}},
+		"with disk incarnation 429": {frameJoinResponse, &joinResponse{Incarnation: math.MaxUint32}},
 		"method name":               {frameRequest, &rpcRequest{}},
 		"only RPC requests":         {frameRelay, 1},
 	} {
@@ -89,25 +89,25 @@ func TestWhichFramesAreRefused(t *testing.T) {
 }
 
 // A negative number would be written to a staging log, and could not be read back.
-func TestPlacesAndCommandsOfOtherGroupsAreChecked(t *testing.T) {
+func TestRemoteRefsAndCommandsAreValidated(t *testing.T) {
 	command := staging.Command{Verb: staging.VerbCancelledElsewhere}
-	if err := applyMethod.CheckQuestion(&applyRequest{Commands: []staging.Command{command}}); err != nil {
+	if err := applyMethod.CheckRequest(&applyRequest{Commands: []staging.Command{command}}); err != nil {
 		t.Error(err)
 	}
 	command.Key.Offset = -1
 	bad := []staging.Elsewhere{{Partition: -1}}
 	for i, err := range []error{
-		applyMethod.CheckQuestion(&applyRequest{Commands: []staging.Command{command}}),
-		releaseMethod.CheckQuestion(&releaseRequest{At: bad[0]}),
-		lookupMethod.CheckAnswer(&names.LookupResult{Superseded: map[int][]staging.Elsewhere{0: bad}}),
-		lookupMethod.CheckAnswer(&names.LookupResult{InTxn: map[int][]staging.Elsewhere{0: bad}}),
-		lookupMethod.CheckAnswer(&names.LookupResult{
+		applyMethod.CheckRequest(&applyRequest{Commands: []staging.Command{command}}),
+		releaseMethod.CheckRequest(&releaseRequest{At: bad[0]}),
+		lookupMethod.CheckResponse(&names.LookupResult{Superseded: map[int][]staging.Elsewhere{0: bad}}),
+		lookupMethod.CheckResponse(&names.LookupResult{InTxn: map[int][]staging.Elsewhere{0: bad}}),
+		lookupMethod.CheckResponse(&names.LookupResult{
 			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}},
 		}),
-		lookupMethod.CheckAnswer(&names.LookupResult{
+		lookupMethod.CheckResponse(&names.LookupResult{
 			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}},
 		}),
-		lookupMethod.CheckAnswer(&names.LookupResult{Offline: []int32{-1}}),
+		lookupMethod.CheckResponse(&names.LookupResult{Offline: []int32{-1}}),
 	} {
 		if err == nil {
 			t.Errorf("case %d is accepted", i)

@@ -28,16 +28,16 @@ const (
 
 // brokerStatus is the heartbeat that each broker sends directly to all others.
 type brokerStatus struct {
-	PeerAddr  string           `json:"PeerAddr"`
-	Token     string           `json:"Token"`
-	SentAt    clock.UnixMs     `json:"SentAt"`
-	Version   metadata.Version `json:"Version"` // applied metadata version
-	Serves    bool             `json:"Serves"`  // accepts clients
-	Level     int              `json:"Level"`   // highest supported feature level
-	IsTidy    bool             `json:"IsTidy"`  // Version was applied without errors
-	Groups    []MemberState    `json:"Groups"`
-	DiskHangs bool             `json:"DiskHangs,omitempty"`
-	Hears     []int32          `json:"Hears"` // brokers whose heartbeats arrive
+	PeerAddr     string           `json:"PeerAddr"`
+	Token        string           `json:"Token"`
+	SentAt       clock.UnixMs     `json:"SentAt"`
+	Version      metadata.Version `json:"Version"` // applied metadata version
+	Serves       bool             `json:"Serves"`  // accepts clients
+	Level        int              `json:"Level"`   // highest supported feature level
+	IsReconciled bool             `json:"IsTidy"`  // Version was applied without errors
+	Groups       []MemberState    `json:"Groups"`
+	DiskHangs    bool             `json:"DiskHangs,omitempty"`
+	Reachable    []int32          `json:"Hears"` // brokers whose heartbeats arrive
 	// Addrs has the peer addresses of the brokers in Reachable that some other broker cannot reach.
 	Addrs map[int32]string `json:"Addrs,omitempty"`
 
@@ -97,14 +97,14 @@ type View struct {
 type BrokerState struct {
 	*metadata.Broker
 	// IsAlive is set if a heartbeat arrived recently. The other fields are from the last heartbeat.
-	IsHeard   bool
+	IsAlive   bool
 	Serves    bool
 	DiskHangs bool
 	// Version is the broker's applied metadata version. IsReconciled means that applying it had no
 	// errors.
-	Version metadata.Version
-	IsTidy  bool
-	Level   int // highest supported feature level
+	Version      metadata.Version
+	IsReconciled bool
+	Level        int // highest supported feature level
 	// Ahead is how far the broker's clock is ahead of the local clock, minus the network delay.
 	Ahead   time.Duration
 	Members []MemberState
@@ -141,13 +141,13 @@ func (v *View) Broker(node int32) *BrokerState {
 }
 
 // IsAlive reports whether a heartbeat from the broker has arrived recently.
-func (v *View) Hears(node int32) bool {
+func (v *View) IsAlive(node int32) bool {
 	s := v.Broker(node)
-	return s != nil && s.IsHeard
+	return s != nil && s.IsAlive
 }
 
 func (v *View) isMajorityAlive(g *metadata.ReplicaGroup) bool {
-	return 2*len(slices.DeleteFunc(g.Nodes(), v.Hears)) < len(g.Members)
+	return 2*len(slices.DeleteFunc(g.Nodes(), v.IsAlive)) < len(g.Members)
 }
 
 // ForClients returns the brokers to list in Metadata responses: those that serve or lead. If this
@@ -162,7 +162,7 @@ func (v *View) ForClients() []BrokerState {
 		leads[l.Node] = true
 	}
 	usable := slices.DeleteFunc(slices.Clone(v.Brokers), func(s BrokerState) bool {
-		return !leads[s.Node] && (!s.IsHeard || !s.Serves)
+		return !leads[s.Node] && (!s.IsAlive || !s.Serves)
 	})
 	if len(usable) == 0 { // All disks hang, but clients still need brokers to retry with.
 		return v.Brokers
@@ -179,7 +179,7 @@ func (b *Broker) localStatus() *brokerStatus {
 		PeerAddr: b.o.PeerAddr, Token: b.token, SentAt: clock.ToMs(b.o.Clock.Now()),
 		Version: b.applied.Load().Version(), Serves: b.serves.Load(), aliveUntil: b.now() + 1,
 	}
-	n.IsTidy, n.Level = !b.applyFailed.Load(), metadata.FeatureLevel
+	n.IsReconciled, n.Level = !b.applyFailed.Load(), metadata.FeatureLevel
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 		s := r.Status()
 		state := MemberState{
@@ -208,7 +208,7 @@ func nodesOf(ids []group.MemberID) []int32 {
 func (b *Broker) handleHeartbeat(from metadata.Member, n *brokerStatus) {
 	if why := banReason(b.store.Image(), from); why != "" {
 		b.sendJSON(n.PeerAddr, frameJoinResponse,
-			&joinResponse{Token: n.Token, Refusal: why, IsFinal: true})
+			&joinResponse{Token: n.Token, Rejection: why, IsFinal: true})
 		return
 	}
 	n.aliveUntil, n.aheadMs = b.now()+silenceTicks, int64(n.SentAt-clock.ToMs(b.o.Clock.Now()))
@@ -269,12 +269,12 @@ func (b *Broker) routeTo(node int32) int32 {
 
 func routeAmong(all map[int32]*brokerStatus, self, node int32, now ticks) int32 {
 	isAlive := func(n *brokerStatus) bool { return n != nil && now < n.aliveUntil }
-	if n := all[node]; node == self || isAlive(n) && slices.Contains(n.Hears, self) {
+	if n := all[node]; node == self || isAlive(n) && slices.Contains(n.Reachable, self) {
 		return node
 	}
 	via := NoNode
 	for other, n := range all {
-		if isAlive(n) && slices.Contains(n.Hears, self) && slices.Contains(n.Hears, node) {
+		if isAlive(n) && slices.Contains(n.Reachable, self) && slices.Contains(n.Reachable, node) {
 			via = max(via, other)
 		}
 	}
@@ -292,8 +292,8 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*brokerStatus, now 
 	for _, known := range image.Brokers() {
 		s := BrokerState{Broker: known}
 		if n := all[known.Node]; n != nil {
-			s.IsHeard, s.Serves, s.Version, s.Members = now < n.aliveUntil, n.Serves, n.Version, n.Groups
-			s.IsTidy, s.Level, s.DiskHangs = n.IsTidy, n.Level, n.DiskHangs
+			s.IsAlive, s.Serves, s.Version, s.Members = now < n.aliveUntil, n.Serves, n.Version, n.Groups
+			s.IsReconciled, s.Level, s.DiskHangs = n.IsReconciled, n.Level, n.DiskHangs
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
 		}
 		v.Brokers = append(v.Brokers, s)
@@ -334,7 +334,7 @@ func (v *View) trackLeaderless(older *View) {
 			continue
 		}
 		v.leaderless[id] = v.madeAt
-		if older != nil && !older.IsStranded(id) { // Time without a quorum does not count.
+		if older != nil && !older.LacksQuorum(id) { // Time without a quorum does not count.
 			v.leaderless[id] = cmp.Or(older.leaderless[id], v.madeAt)
 		}
 	}
@@ -345,5 +345,5 @@ func (v *View) trackLeaderless(older *View) {
 // yet.
 func (v *View) IsElecting(id metadata.ReplicaGroupID) bool {
 	since, isLeaderless := v.leaderless[id]
-	return isLeaderless && v.madeAt-since < leaderlessTicks && !v.IsStranded(id)
+	return isLeaderless && v.madeAt-since < leaderlessTicks && !v.LacksQuorum(id)
 }

@@ -202,11 +202,11 @@ func (c *Cluster) PauseNewPartitions(ctx context.Context, topic string, from int
 
 // sync waits for the newest metadata.
 func (c *Cluster) sync(ctx context.Context) error {
-	err := cluster.ErrNoMajority
-	if !c.broker.View().IsStranded(metadata.MetadataGroup) {
+	err := cluster.ErrNoMetadataQuorum
+	if !c.broker.View().LacksQuorum(metadata.MetadataGroup) {
 		err = c.broker.Sync(ctx)
 	}
-	if errors.Is(err, cluster.ErrNoMajority) {
+	if errors.Is(err, cluster.ErrNoMetadataQuorum) {
 		return fmt.Errorf("%w: the metadata has no quorum, so the list of partitions is unknown; run "+
 			"chronos cluster status to see which brokers are down", ErrUnavailable)
 	}

@@ -84,8 +84,8 @@ type fanOut[Q, A any] struct {
 // effect is implemented by the response of an operation whose result changes when it is repeated.
 type effect interface{ isDone() bool }
 
-func (e fanOut[Q, A]) method() cluster.Verb[request[Q], A] {
-	return cluster.Verb[request[Q], A]{Name: e.name, Errors: wireErrors, Patience: requestTimeout}
+func (e fanOut[Q, A]) method() cluster.Method[request[Q], A] {
+	return cluster.Method[request[Q], A]{Name: e.name, Errors: wireErrors, Timeout: requestTimeout}
 }
 
 // gather calls the leaders of all partitions in a scope. Each partition is covered by exactly one
@@ -162,10 +162,10 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 			for _, id := range asked {
 				delete(g.remaining, id)
 			}
-		case errors.Is(err, errRetry), errors.Is(err, cluster.ErrUnanswered):
+		case errors.Is(err, errRetry), errors.Is(err, cluster.ErrNoResponse):
 			g.wasInterrupted = g.wasInterrupted || nodes[i] != cluster.NoNode
 			for _, id := range asked {
-				isOver = isOver && view.IsStranded(id)
+				isOver = isOver && view.LacksQuorum(id)
 			}
 		default:
 			g.err = cmp.Or(g.err, err)
@@ -239,7 +239,7 @@ func (c *Cluster) confirmLeadership(
 		if _, isAsked := slices.BinarySearch(groups, meta.Group); !isAsked {
 			return
 		}
-		p, err := c.broker.Leading(t.ID, index)
+		p, err := c.broker.LeaderPartition(t.ID, index)
 		if isMissing = isMissing || err != nil; isMissing {
 			return
 		}

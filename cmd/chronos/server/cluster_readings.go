@@ -19,7 +19,7 @@ func clusterReadings(r *cluster.Report, serving time.Duration) []condition.Readi
 	for _, g := range r.Problems() {
 		byName[conditionOf(&g)] = append(byName[conditionOf(&g)], g)
 	}
-	readings, all := []condition.Reading{}, r.Tally().All
+	readings, all := []condition.Reading{}, r.Stats().All
 	for _, c := range problemConditions {
 		readings = append(readings, problemReading(c.name, c.summary, byName[c.name], all))
 	}
@@ -70,7 +70,8 @@ func problemReading(name, summary string, groups []cluster.GroupReport, all int)
 			continue
 		}
 		causes = append(causes, g.Problem.Cause)
-		examples = append(examples, fmt.Sprintf("in %s, %s", cluster.NameGroup(g.ID), g.Problem.What))
+		examples = append(examples,
+			fmt.Sprintf("in %s, %s", cluster.NameGroup(g.ID), g.Problem.Description))
 		for step := range strings.SplitSeq(g.Problem.Remedy, "; ") {
 			if !slices.Contains(steps, step) {
 				steps = append(steps, step)

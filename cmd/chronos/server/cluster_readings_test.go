@@ -27,7 +27,9 @@ func TestEveryLastingProblemIsACondition(t *testing.T) {
 		"unwritable_partitions": {ID: 1, Partitions: 2},
 		"insync_replicas":       {ID: 1, Partitions: 2},
 	} {
-		g.Problem = cluster.Problem{Cause: cluster.CauseCorrupt, What: "CAUSE", Remedy: "REMEDY", Partitions: g.Partitions}
+		g.Problem = cluster.Problem{
+			Cause: cluster.CauseCorrupt, Description: "CAUSE", Remedy: "REMEDY", Partitions: g.Partitions,
+		}
 		if want == "insync_replicas" {
 			g.Problem.Cause = cluster.CauseTooFewInSync
 		}
@@ -46,7 +48,7 @@ func TestEveryLastingProblemIsACondition(t *testing.T) {
 func TestHungBrokersAndCatchingUpAreConditions(t *testing.T) {
 	r := &cluster.Report{
 		Self: 1, CatchingUp: []metadata.ReplicaGroupID{3},
-		Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsHeard: true, DiskHangs: true}},
+		Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true, DiskHangs: true}},
 	}
 	if active := activeReadings(r, 0); len(active) != 1 || !strings.Contains(active["broker_disks"].What, "broker 2") {
 		t.Errorf("at the start: %+v", active)

@@ -16,7 +16,7 @@ const certificateWarnPeriod = 14 * 24 * time.Hour
 // peerReadings returns the health readings for a broker's addresses and certificates.
 func (s *Server) peerReadings() []condition.Reading {
 	return []condition.Reading{
-		addressesReading(s.broker.Clashes(), s.broker.View().Brokers),
+		addressesReading(s.broker.AddressConflicts(), s.broker.View().Brokers),
 		otherClusterReading(s.broker.Foreign()),
 		certificateReading(s.peers.Certificates(), s.clock.Now()),
 	}
@@ -25,7 +25,9 @@ func (s *Server) peerReadings() []condition.Reading {
 // addressesReading reports two brokers that advertise the same address, or a mix of loopback and
 // other client addresses. It accepts loopback addresses on all brokers, which is usual for
 // containers on one machine.
-func addressesReading(clashes []cluster.Clash, brokers []cluster.BrokerState) condition.Reading {
+func addressesReading(
+	clashes []cluster.AddressConflict, brokers []cluster.BrokerState,
+) condition.Reading {
 	r := condition.Reading{Name: "addresses"}
 	if len(clashes) > 0 {
 		c := clashes[0]
@@ -65,7 +67,7 @@ func isLocalAddr(addr string) bool {
 func otherClusterReading(f *cluster.Foreign) condition.Reading {
 	r := condition.Reading{Name: "other_cluster"}
 	if f != nil {
-		r.Level, r.What, r.Do = condition.Near, f.What(), f.Do()
+		r.Level, r.What, r.Do = condition.Near, f.Description(), f.Remedy()
 		if f.IsSecond {
 			r.Level = condition.Failing
 		}

@@ -26,7 +26,7 @@ func TestPeerReadings(t *testing.T) {
 		}
 		return addressesReading(nil, brokers)
 	}
-	clash := []cluster.Clash{{Nodes: [2]int32{1, 2}, Kind: "client", Addr: "a:1"}}
+	clash := []cluster.AddressConflict{{Nodes: [2]int32{1, 2}, Kind: "client", Addr: "a:1"}}
 	for i, c := range []struct {
 		got   condition.Reading
 		level condition.Level

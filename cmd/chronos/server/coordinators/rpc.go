@@ -40,15 +40,15 @@ type (
 )
 
 var (
-	markerMethod = cluster.Verb[markerRequest, struct{}]{
+	markerMethod = cluster.Method[markerRequest, struct{}]{
 		Name: "write marker",
 		Errors: []cluster.WireError{
 			{Name: "marker refused", Err: txn.ErrMarkerRejected},
 			{Name: "producer epoch is older than the current one", Err: producers.ErrInvalidProducerEpoch},
 			{Name: "transaction coordinator is fenced", Err: producers.ErrTransactionCoordinatorFenced},
-		}, CheckQuestion: (*markerRequest).validate,
+		}, CheckRequest: (*markerRequest).validate,
 	}
-	enterMethod = cluster.Verb[enterRequest, struct{}]{
+	enterMethod = cluster.Method[enterRequest, struct{}]{
 		Name: "enter transaction",
 		Errors: []cluster.WireError{
 			{Name: "invalid transactional id", Err: txn.ErrInvalidID},
@@ -59,7 +59,7 @@ var (
 			{Name: "partition is not in the transaction", Err: txn.ErrNotInTransaction},
 			{Name: "coordinator limit reached", Err: coordinator.ErrLimit},
 		},
-		CheckQuestion: (*enterRequest).validate,
+		CheckRequest: (*enterRequest).validate,
 	}
 )
 
@@ -96,7 +96,7 @@ func (c *Coordinators) serveTransactions() {
 		}
 	})
 	enterMethod.Serve(c.broker, func(ctx context.Context, q *enterRequest) (struct{}, error) {
-		if err := c.broker.AwaitFollowed(ctx, q.Version); err != nil {
+		if err := c.broker.AwaitApplied(ctx, q.Version); err != nil {
 			return struct{}{}, err
 		}
 		r := txn.PartitionsRequest{
@@ -112,12 +112,12 @@ func (c *Coordinators) enterRemote(
 	ctx context.Context, r txn.PartitionsRequest, mayAdd bool,
 ) error {
 	leader := c.transactionsTopic.leaderFor(r.TransactionalID)
-	_, err := enterMethod.Ask(ctx, c.broker, leader,
+	_, err := enterMethod.Call(ctx, c.broker, leader,
 		&enterRequest{
 			[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd,
 			c.replicas.Image().Version(), r.Stages,
 		})
-	if errors.Is(err, cluster.ErrUnanswered) {
+	if errors.Is(err, cluster.ErrNoResponse) {
 		return fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)
 	}
 	return err
@@ -145,7 +145,7 @@ func (m clusterMarkers) Write(
 // writeLocal writes a marker to a partition that this broker leads. An unknown topic is not a
 // permanent rejection, because this broker's metadata may be behind.
 func (m clusterMarkers) writeLocal(q *markerRequest) (coordinator.Pending, error) {
-	p, err := m.c.broker.Leading(q.Topic, q.Index)
+	p, err := m.c.broker.LeaderPartition(q.Topic, q.Index)
 	if err == nil {
 		err = p.CheckEpoch(q.Epoch)
 	}

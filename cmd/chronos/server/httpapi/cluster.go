@@ -93,7 +93,7 @@ func showCluster(c *call) (any, error) {
 	if r == nil {
 		return ClusterAnswer{}, nil
 	}
-	t := r.Tally()
+	t := r.Stats()
 	response := &Cluster{
 		ID: r.ClusterID, Asked: r.Self, Controller: r.Controller, FeatureLevel: r.Level,
 		Partitions: ClusterPartitions{
@@ -113,7 +113,7 @@ func brokerOf(s cluster.BrokerState) Broker {
 	b := Broker{
 		Node: s.Node, State: StateDown, KafkaAddr: s.ClientAddr, PeerAddr: s.PeerAddr, Rack: s.Rack,
 	}
-	if s.IsHeard {
+	if s.IsAlive {
 		ahead := s.Ahead.Milliseconds()
 		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; s.DiskHangs {
 			b.State = stateDiskHangs
@@ -130,7 +130,7 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 		Partitions: g.Partitions,
 	}
 	if p := g.Problem; p.IsLasting() {
-		one.Problem = &GroupProblem{string(p.Cause), p.Partitions, p.What, p.Remedy}
+		one.Problem = &GroupProblem{string(p.Cause), p.Partitions, p.Description, p.Remedy}
 	}
 	switch {
 	case g.IsLeaderless():
@@ -145,7 +145,7 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 	for _, m := range g.Members {
 		state := memberStates[m.Condition]
 		switch {
-		case !m.IsHeard:
+		case !m.IsAlive:
 			state = StateDown
 		case m.DiskHangs:
 			state = stateDiskHangs

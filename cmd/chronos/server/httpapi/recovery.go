@@ -126,8 +126,8 @@ func recoverCluster(c *call) (any, error) {
 
 func recoveryProblem(err error) error {
 	switch {
-	case errors.Is(err, cluster.ErrRecoveryInterrupted), errors.Is(err, cluster.ErrUnanswered),
-		errors.Is(err, cluster.ErrNoMajority):
+	case errors.Is(err, cluster.ErrRecoveryInterrupted), errors.Is(err, cluster.ErrNoResponse),
+		errors.Is(err, cluster.ErrNoMetadataQuorum):
 		return problemf(kindUnavailable, "%v", err)
 	case errors.Is(err, cluster.ErrRecoveryRefused):
 		return problemf(kindRefused, "%v", err)

@@ -62,24 +62,24 @@ func TestClusterIsAsDescribed(t *testing.T) {
 	x := newNode(t, 0, false)
 	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
 	healthy, short, risky := led, led, led
-	healthy.Members = []cluster.MemberReport{{Node: 1, IsHeard: true, IsInSync: true}}
+	healthy.Members = []cluster.MemberReport{{Node: 1, IsAlive: true, IsInSync: true}}
 	for c := group.Healthy; c <= group.Removed; c++ {
-		short.Members = append(short.Members, cluster.MemberReport{IsHeard: true, Condition: c, Behind: 3})
+		short.Members = append(short.Members, cluster.MemberReport{IsAlive: true, Condition: c, Behind: 3})
 	}
 	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}
 	offline := cluster.GroupReport{Leadership: cluster.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
 	groups := []cluster.GroupReport{healthy, short, risky, offline}
 	for _, cause := range cluster.Causes {
 		groups = append(groups, cluster.GroupReport{
-			Problem: cluster.Problem{Cause: cause, Partitions: 1, What: "what", Remedy: "remedy"},
-			Members: []cluster.MemberReport{{IsHeard: true, DiskHangs: true}},
+			Problem: cluster.Problem{Cause: cause, Partitions: 1, Description: "what", Remedy: "remedy"},
+			Members: []cluster.MemberReport{{IsAlive: true, DiskHangs: true}},
 		})
 	}
 	x.schedules.Report = &cluster.Report{
 		Groups: groups,
 		Brokers: []cluster.BrokerState{
-			{Broker: &metadata.Broker{Node: 1, Rack: "a"}, IsHeard: true, Serves: true, Level: 1},
-			{Broker: &metadata.Broker{Node: 2}, IsHeard: true},
+			{Broker: &metadata.Broker{Node: 1, Rack: "a"}, IsAlive: true, Serves: true, Level: 1},
+			{Broker: &metadata.Broker{Node: 2}, IsAlive: true},
 			{Broker: &metadata.Broker{Node: 3}},
 		},
 	}

@@ -83,7 +83,7 @@ func TestShareOrdersThatAreRefused(t *testing.T) {
 func TestShareErrorsThatPass(t *testing.T) {
 	x := newNode(t, 0, false)
 	for _, err := range []error{
-		shares.ErrUnavailable, cluster.ErrUnanswered, groups.ErrCoordinatorLoading, partition.ErrNotLeader,
+		shares.ErrUnavailable, cluster.ErrNoResponse, groups.ErrCoordinatorLoading, partition.ErrNotLeader,
 		context.DeadlineExceeded,
 	} {
 		x.shares.Fail(1, fmt.Errorf("wrapped: %w", err))

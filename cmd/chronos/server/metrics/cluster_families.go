@@ -22,7 +22,7 @@ var clusterFamilies = []family{
 	{
 		"chronos_cluster_offline_partitions", "Partitions in the whole cluster that have no leader, as " +
 			"seen by this broker.", prometheus.GaugeValue, "",
-		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Tally().Leaderless) }),
+		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Stats().Leaderless) }),
 	},
 	{
 		"chronos_cluster_unwritable_partitions", "Partitions in the whole cluster that cannot accept " +
@@ -48,7 +48,7 @@ var clusterFamilies = []family{
 		clusterSamples(func(r *cluster.Report) map[string]float64 {
 			out := map[string]float64{}
 			for _, s := range r.Brokers {
-				if s.IsHeard && s.Node != r.Self {
+				if s.IsAlive && s.Node != r.Self {
 					out[strconv.Itoa(int(s.Node))] = s.Ahead.Seconds()
 				}
 			}
@@ -59,12 +59,12 @@ var clusterFamilies = []family{
 		"chronos_under_replicated_partitions",
 		"Partitions led by this broker that have a replica outside the ISR.",
 		prometheus.GaugeValue, "",
-		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Led().Tally().UnderReplicated) }),
+		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Led().Stats().UnderReplicated) }),
 	},
 	{
 		"chronos_under_min_insync_partitions", "Partitions led by this broker that reject acks=all " +
 			"because the ISR is smaller than min.insync.replicas.", prometheus.GaugeValue, "",
-		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Led().Tally().UnderMinimum) }),
+		clusterValue(func(s Snapshot) int64 { return int64(s.Cluster.Led().Stats().UnderMinimum) }),
 	},
 	{
 		"chronos_replica_groups_led",

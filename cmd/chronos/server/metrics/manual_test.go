@@ -87,7 +87,7 @@ func fullSnapshot() Snapshot {
 	}
 	s.Certificates = &peer.CertificateState{}
 	s.Cluster = &cluster.Report{
-		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsHeard: true}},
+		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true}},
 		Groups: []cluster.GroupReport{{
 			Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Members: []cluster.MemberReport{{Node: 2}},
 		}},

@@ -81,7 +81,7 @@ func (r *offsetRange) setReplication(v *cluster.View, id metadata.ReplicaGroupID
 	r.replicas.all, r.isRemote = len(g.Members), l.Node != v.Self
 	if l.Node == cluster.NoNode {
 		r.isRemote = slices.ContainsFunc(v.Brokers, func(s cluster.BrokerState) bool {
-			return s.IsHeard && s.Serves && s.Node < v.Self
+			return s.IsAlive && s.Serves && s.Node < v.Self
 		})
 		return
 	}

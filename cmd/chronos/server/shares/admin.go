@@ -28,7 +28,7 @@ var (
 // IsTransient reports whether a retry of the failed operation may succeed.
 func IsPassing(err error) bool {
 	return slices.ContainsFunc([]error{
-		ErrUnavailable, cluster.ErrUnanswered, cluster.ErrNoMajority, partition.ErrNotLeader,
+		ErrUnavailable, cluster.ErrNoResponse, cluster.ErrNoMetadataQuorum, partition.ErrNotLeader,
 		groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading,
 	}, func(transient error) bool { return errors.Is(err, transient) })
 }
@@ -65,7 +65,7 @@ func (n *Node) runningNodes() []int32 {
 	nodes := []int32{n.o.Replicas.NodeID()}
 	if b := n.o.Replicas.Broker(); b != nil {
 		for _, other := range b.View().Brokers {
-			if other.IsHeard && other.Serves && other.Node != nodes[0] {
+			if other.IsAlive && other.Serves && other.Node != nodes[0] {
 				nodes = append(nodes, other.Node)
 			}
 		}

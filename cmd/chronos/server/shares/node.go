@@ -124,7 +124,7 @@ func (n *Node) mayHaveOldBrokers() bool {
 // leading returns a partition that this node leads.
 func (n *Node) leading(p share.Partition) (*partition.Partition, error) {
 	if b := n.o.Replicas.Broker(); b != nil {
-		return b.Leading(metadata.TopicID(p.Topic), p.Index)
+		return b.LeaderPartition(metadata.TopicID(p.Topic), p.Index)
 	}
 	return n.o.Replicas.Partition(metadata.TopicID(p.Topic), p.Index)
 }

@@ -57,7 +57,7 @@ func (all holds) addGroup(image *metadata.Image, g *groups.ShareOverview) {
 
 func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (found []hold, _ error) {
 	if b := n.o.Replicas.Broker(); b != nil {
-		if err := b.AwaitFollowed(ctx, q.Version); err != nil {
+		if err := b.AwaitApplied(ctx, q.Version); err != nil {
 			return nil, err
 		}
 	}

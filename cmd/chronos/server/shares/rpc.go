@@ -49,9 +49,9 @@ var wireErrors = []cluster.WireError{
 	{Name: "not enough in-sync replicas", Err: partition.ErrNotEnoughReplicas},
 }
 
-func (c call[Q, A]) method() cluster.Verb[envelope[Q], A] {
-	return cluster.Verb[envelope[Q], A]{
-		Name: c.name, Errors: wireErrors, CheckQuestion: validateRequest[Q],
+func (c call[Q, A]) method() cluster.Method[envelope[Q], A] {
+	return cluster.Method[envelope[Q], A]{
+		Name: c.name, Errors: wireErrors, CheckRequest: validateRequest[Q],
 	}
 }
 
@@ -66,7 +66,7 @@ func (c call[Q, A]) at(ctx context.Context, n *Node, node int32, group string, q
 	if node == n.o.Replicas.NodeID() {
 		return c.handle(n, ctx, group, q)
 	}
-	return c.method().Ask(ctx, n.o.Replicas.Broker(), node, &envelope[Q]{[]byte(group), q})
+	return c.method().Call(ctx, n.o.Replicas.Broker(), node, &envelope[Q]{[]byte(group), q})
 }
 
 func (c call[Q, A]) atCoordinator(

@@ -8,7 +8,7 @@ import (
 )
 
 func refuses[Q, A any](c call[Q, A], q *Q) bool {
-	return c.method().CheckQuestion(&envelope[Q]{Q: q}) != nil
+	return c.method().CheckRequest(&envelope[Q]{Q: q}) != nil
 }
 
 func TestRequestsThatCouldNotBeLoadedAgainAreRefused(t *testing.T) {
