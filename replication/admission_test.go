@@ -37,7 +37,7 @@ func (n *node) stage(values ...string) error {
 	return err
 }
 
-func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
+func TestMaxPendingIsEnforced(t *testing.T) {
 	n := startWithConfigs(t, metadata.ConfigScheduleMaxPending, "5")
 	want := func(err, want error) {
 		t.Helper()
@@ -81,7 +81,7 @@ func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
 	want(n.stage("13"), nil)
 }
 
-func TestATopicsOwnHeaderForTheTime(t *testing.T) {
+func TestCustomDueTimeHeader(t *testing.T) {
 	n := startWithConfigs(t, metadata.ConfigScheduleHeaderTs, "deliver-at")
 	ms := strconv.FormatInt(n.clock.Now().UnixMilli()+1000, 10)
 	n.send(n.part(), "k", "v", "deliver-at", ms, "mine", "x")

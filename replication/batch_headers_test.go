@@ -62,7 +62,7 @@ func TestManyHeadersInFewBytesAreAccepted(t *testing.T) {
 }
 
 // TestRepeatedHeadersAreAccepted uses identical records, which compress as well as records can.
-func TestRepeatedHeadersAreTaken(t *testing.T) {
+func TestRepeatedHeadersAreAccepted(t *testing.T) {
 	headers := []batch.Header{{Key: "Chronos_Schedule_Delay", Value: []byte("1h")}}
 	for i := range 30 {
 		headers = append(headers, batch.Header{Key: fmt.Sprint("h", i)})

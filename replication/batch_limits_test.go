@@ -56,7 +56,7 @@ func (n *node) setHeaderScan(value string) {
 
 // TestBombIsRejectedWithItsCause also covers a batch that is decompressed only to convert it to the
 // topic's codec.
-func TestBombIsRefusedWithItsCause(t *testing.T) {
+func TestBombIsRejectedWithItsCause(t *testing.T) {
 	zeros := make([]byte, validator.InflatedBytesMax)
 	// Snappy does not compress well enough to build a bomb.
 	for _, codec := range []compression.Codec{compression.Gzip, compression.Lz4, compression.Zstd} {
@@ -126,7 +126,7 @@ func logLines(rng *rand.Rand, n int) (lines [][]byte) {
 
 // TestLogTextIsNotABomb checks that the most compressible realistic data is accepted at the highest
 // compression levels.
-func TestLogsAreNoBombs(t *testing.T) {
+func TestLogTextIsNotABomb(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	beats := make([][]byte, 50_000)
 	for i := range beats {

@@ -169,7 +169,7 @@ func TestNoProducerWaitsForAClockThatWasSetBack(t *testing.T) {
 
 // TestUntrustedClockExpiresNothing checks that neither records nor producer state expire while the
 // clock is wrong.
-func TestNothingGoesByADoubtedClock(t *testing.T) {
+func TestUntrustedClockExpiresNothing(t *testing.T) {
 	for _, by := range []time.Duration{30 * day, 2 * day, -30 * day} {
 		t.Run(by.String(), func(t *testing.T) {
 			n := startGuarded(t)
@@ -206,7 +206,7 @@ func TestNothingGoesByADoubtedClock(t *testing.T) {
 
 // TestDelaysUnderUntrustedClock checks that a record that is accepted while the clock is untrusted
 // is delivered after its delay, whether the jump is later reverted or accepted.
-func TestWhatIsAcceptedInDoubtComesInTime(t *testing.T) {
+func TestDelaysUnderUntrustedClock(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		by       time.Duration // size of the clock step
@@ -333,7 +333,7 @@ func TestAcceptingAClockThatIsBehind(t *testing.T) {
 }
 
 // TestMissingOrCorruptClockFile checks that the clock is trusted if no usable clock state exists.
-func TestADirectoryWithoutAClock(t *testing.T) {
+func TestMissingOrCorruptClockFile(t *testing.T) {
 	n := startGuarded(t)
 	for _, spoil := range []func(path string) error{
 		n.fs.Remove,
@@ -355,7 +355,7 @@ func TestADirectoryWithoutAClock(t *testing.T) {
 
 // TestClockStepExpiresNoMessageID checks that a recent message ID is still deduplicated in every
 // partition after a clock step.
-func TestAStepEndsNoMessageIDOfAnotherPartition(t *testing.T) {
+func TestClockStepExpiresNoMessageID(t *testing.T) {
 	n := startGuarded(t)
 	topic, err := n.CreateTopic(TopicSpec{Name: "wide", Partitions: 2, ReplicationFactor: -1}, false)
 	if err != nil {
@@ -376,7 +376,7 @@ func TestAStepEndsNoMessageIDOfAnotherPartition(t *testing.T) {
 
 // TestOfflinePartitionPostponesAfterRestart steps the clock while a partition is offline. Its
 // records must keep their delays, and the other partition must not postpone twice.
-func TestAPartitionThatComesBackPutsOff(t *testing.T) {
+func TestOfflinePartitionPostponesAfterRestart(t *testing.T) {
 	n := startGuarded(t)
 	topic, err := n.CreateTopic(TopicSpec{Name: "wide", Partitions: 2, ReplicationFactor: -1}, false)
 	if err != nil {

@@ -132,7 +132,7 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 
 // TestCommitBlockedAcrossClockStepIsPostponed commits a transaction while the clock is untrusted,
 // and accepts the clock while the commit waits for an ID lock. The record must keep its full delay.
-func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
+func TestCommitBlockedAcrossClockStepIsPostponed(t *testing.T) {
 	n := startGuarded(t)
 	topic, err := n.CreateTopic(TopicSpec{Name: "wide", Partitions: 2, ReplicationFactor: -1}, false)
 	if err != nil {
@@ -186,7 +186,7 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 // TestClockStepDuringPostponement accepts a jump and sets the clock back. It then steps the clock
 // forward at each disk operation of the first postponement. Records scheduled between the steps
 // must be postponed too.
-func TestAStepWhileDelaysArePutOff(t *testing.T) {
+func TestClockStepDuringPostponement(t *testing.T) {
 	for nth, stepped := 1, true; stepped; nth++ {
 		n := startGuarded(t)
 		if err := n.Manager.Close(); err != nil {

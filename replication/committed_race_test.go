@@ -19,7 +19,7 @@ import (
 
 // TestCommittedReadsDuringCompaction reads while transactions abort and commit and the log is
 // compacted. No read may return an aborted record or miss the last committed one.
-func TestCommittedReadsBesideCompaction(t *testing.T) {
+func TestCommittedReadsDuringCompaction(t *testing.T) {
 	m, err := Open(Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), CompactionInterval: time.Millisecond,
 	})

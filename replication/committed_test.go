@@ -148,7 +148,7 @@ func TestAbortedRecordsAreLeftOut(t *testing.T) {
 
 // TestCorruptTransactionIndex checks that a corrupt index never exposes an aborted record, and that
 // a checkpoint or restart rebuilds it.
-func TestDamagedTransactionIndex(t *testing.T) {
+func TestCorruptTransactionIndex(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		corrupt func(n *node, path string) error
@@ -191,7 +191,7 @@ func TestDamagedTransactionIndex(t *testing.T) {
 
 // TestCheckpointFindsCorruptTransactionIndex checks that the index is rebuilt without failing the
 // data directory.
-func TestDamageThatACheckpointFinds(t *testing.T) {
+func TestCheckpointFindsCorruptTransactionIndex(t *testing.T) {
 	n := startNode(t)
 	for seq := range batch.Sequence(1500) {
 		n.appendTxn(n.txn(5, 0, seq, rec{value: "no"}))

@@ -147,7 +147,7 @@ func TestCompactionObeysTheRatio(t *testing.T) {
 
 // TestCompactionKeepsProducerState removes the producer snapshot after compaction has emptied a
 // producer's last batch.
-func TestCompactionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
+func TestCompactionKeepsProducerState(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	b := n.keyedFrom(5, 0, "k0", "from a producer", nil)
@@ -288,7 +288,7 @@ func TestCompactedDeliveriesStayDelivered(t *testing.T) {
 
 // TestCompactionWithoutFDs fails each file open of a compaction in turn. The compaction must
 // succeed later, and the partition must stay online.
-func TestCompactionWithoutFileHandles(t *testing.T) {
+func TestCompactionWithoutFDs(t *testing.T) {
 	for nth := 1; ; nth++ {
 		n := startNode(t)
 		n.compacted()
@@ -330,7 +330,7 @@ func TestCompactionWithoutFileHandles(t *testing.T) {
 }
 
 // TestCleanerRunsPeriodically runs the cleaner's goroutine.
-func TestCleanerLooksAgain(t *testing.T) {
+func TestCleanerRunsPeriodically(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	c := n.cleaner
@@ -381,7 +381,7 @@ func TestCloseEndsACompaction(t *testing.T) {
 
 // TestCloseInterruptsThrottling closes a partition while its compaction is throttled. The clock
 // never advances.
-func TestCloseEndsAWait(t *testing.T) {
+func TestCloseInterruptsThrottling(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	n.fill(10)
@@ -402,7 +402,7 @@ func TestCloseEndsAWait(t *testing.T) {
 	}
 }
 
-func TestPacer(t *testing.T) {
+func TestThrottler(t *testing.T) {
 	manual := clock.NewManual(time.UnixMilli(1_000_000))
 	quit := make(chan struct{})
 	p := &throttler{clock: manual, bytesPerSecond: 1000, quit: quit}

@@ -72,7 +72,7 @@ func TestMinInsyncReplicas(t *testing.T) {
 
 // TestCompactedTopicRequiresKeys checks that a keyless record rejects its entire batch, with or
 // without compression and scheduling.
-func TestCompactedTopicWantsKeys(t *testing.T) {
+func TestCompactedTopicRequiresKeys(t *testing.T) {
 	for _, enable := range []string{"true", "false"} {
 		n := startNode(t)
 		n.set(metadata.ConfigScheduleEnable, enable)
@@ -323,7 +323,7 @@ func TestSegmentConfigs(t *testing.T) {
 
 // TestConfigChangeDuringStagingLogCreation checks that the change also applies to the new staging
 // log.
-func TestConfigsReachAStageThatIsBeingMade(t *testing.T) {
+func TestConfigChangeDuringStagingLogCreation(t *testing.T) {
 	n := startNode(t)
 	if err := n.Close(); err != nil {
 		t.Fatal(err)

@@ -32,8 +32,8 @@ type TopicSpec struct {
 type CreatedTopic struct {
 	Topic *metadata.Topic
 	// ReplicationFactor is the number of replicas of each partition. It is set only in a cluster.
-	Copies int
-	Err    error
+	ReplicationFactor int
+	Err               error
 }
 
 // CreateTopic creates one topic. See CreateTopics.
@@ -197,7 +197,7 @@ func (m *Manager) planTopic(
 		created.Topic = result.Topic
 	}
 	if err == nil && m.broker != nil {
-		created.Copies = len(next.ReplicaGroup(result.Topic.Partitions[0].Group).Members)
+		created.ReplicationFactor = len(next.ReplicaGroup(result.Topic.Partitions[0].Group).Members)
 	}
 	return next, plan, err
 }

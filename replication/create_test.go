@@ -77,7 +77,7 @@ func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
 // TestCreateTopicsDuringShortage runs out of disk space or file descriptors at each step of a
 // creation. Each topic must either exist or be rejected with a transient error, and a restart must
 // find no leftovers.
-func TestAMomentWithoutRoomPassesForNewTopics(t *testing.T) {
+func TestCreateTopicsDuringShortage(t *testing.T) {
 	for _, fault := range []vfs.Fault{
 		{Op: vfs.OpMkdir, Err: unix.ENOSPC},
 		{Op: vfs.OpSyncDir, Err: unix.ENOSPC},
@@ -134,7 +134,7 @@ func createWith(t *testing.T, fault vfs.Fault) (met bool) {
 // TestPartitionsAreReopened starts a node without file descriptors for a partition, which must
 // reopen with all its records later. A corrupt partition must stay offline. The start and the end
 // of the outage are each logged once.
-func TestPartitionsComeBack(t *testing.T) {
+func TestPartitionsAreReopened(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: "kept"}))
 	n.append(n.batch(6, 0, rec{value: "due", delay: at(1000)}))
@@ -188,7 +188,7 @@ func TestPartitionsComeBack(t *testing.T) {
 
 // TestDirectoryWorkDoesNotBlockAdmin creates and deletes a topic while the directories of another
 // topic are being created or removed.
-func TestOthersMakeTopicsMeanwhile(t *testing.T) {
+func TestDirectoryWorkDoesNotBlockAdmin(t *testing.T) {
 	n, disk, _ := startFaulty(t)
 	large, others := specsOf(1, 50)[0], 0
 	meanwhile := func(string) {
@@ -221,7 +221,7 @@ func TestOthersMakeTopicsMeanwhile(t *testing.T) {
 
 // TestCreateTopicDuringClose closes the node while a topic's directories are being created. That
 // must not count as a disk failure, and the topic must not exist afterwards.
-func TestNoTopicIsMadeOfANodeThatStops(t *testing.T) {
+func TestCreateTopicDuringClose(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	disk.Add(vfs.Fault{Op: vfs.OpMkdir, Times: 1, Before: func(string) {
 		if err := n.Close(); err != nil {
@@ -291,7 +291,7 @@ func TestPartitionsHaveALimit(t *testing.T) {
 
 // TestTopicsOfOneRequestAreValidatedInOrder checks that a rejected topic does not affect the
 // others.
-func TestTopicsOfOneRequestAreJudgedInOrder(t *testing.T) {
+func TestTopicsOfOneRequestAreValidatedInOrder(t *testing.T) {
 	n := startNode(t)
 	specs := append(specsOf(2, 1), specsOf(1, 1)[0], TopicSpec{Name: "none", ReplicationFactor: -1})
 	wants := []error{nil, nil, metadata.ErrTopicExists, metadata.ErrInvalidPartitions}

@@ -50,7 +50,7 @@ func TestDefaultsOfTopics(t *testing.T) {
 
 // TestConflictingStartupDefault checks that a topic ignores a conflicting startup default, and
 // still uses the others.
-func TestADefaultThatDoesNotGoWithATopic(t *testing.T) {
+func TestConflictingStartupDefault(t *testing.T) {
 	n := startWide(t, 1)
 	err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigMaxCompactionLag: new("10")})
 	if err != nil {

@@ -127,7 +127,7 @@ func TestDeleteRecordsSettles(t *testing.T) {
 
 // TestDeleteRecordsInterrupted crashes at each disk operation of a deletion. The log start offset
 // must be the old or the new one, and no delivery may be repeated or lost.
-func TestDeleteRecordsCutShort(t *testing.T) {
+func TestDeleteRecordsInterrupted(t *testing.T) {
 	for cut := range 200 {
 		n := startNode(t)
 		n.append(n.batch(5, 0, rec{"a", at(10)}, rec{"b", at(10)}, rec{"later", at(5000)}))
@@ -220,7 +220,7 @@ func TestDeleteRecordsInPeriodicMode(t *testing.T) {
 }
 
 // TestLogDirReportsOfflinePartitions also checks that sizes include both logs.
-func TestLogDirNamesWhatIsOffline(t *testing.T) {
+func TestLogDirReportsOfflinePartitions(t *testing.T) {
 	n := startNode(t)
 	if _, err := n.CreateTopic(TopicSpec{Name: "u", Partitions: 2, ReplicationFactor: -1}, false); err != nil {
 		t.Fatal(err)
@@ -249,7 +249,7 @@ func TestLogDirNamesWhatIsOffline(t *testing.T) {
 
 // TestRetentionRollsIdleSegment checks that a fully expired active segment is deleted, and that
 // pending records are kept.
-func TestRetentionRollsWhatIsIdle(t *testing.T) {
+func TestRetentionRollsIdleSegment(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigRetentionMs, "1000")
 	n.append(n.batch(5, 0, rec{value: "a"}))

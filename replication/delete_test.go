@@ -15,7 +15,7 @@ import (
 
 // TestDeleteTopicUnderLoad deletes topics during appends, checkpoints, commits and retention. The
 // node must not report a disk failure, and must close cleanly.
-func TestDeletionIsNoFault(t *testing.T) {
+func TestDeleteTopicUnderLoad(t *testing.T) {
 	n := &node{t: t}
 	m, err := Open(Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), RetentionInterval: time.Millisecond,

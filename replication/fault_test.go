@@ -55,7 +55,7 @@ func (n *node) restartOver(disk vfs.FS, failures *[]error) {
 
 // TestCleaningKeepsProducerState cleans the staging log after a shutdown that advanced the recovery
 // points, but had no space for the producer snapshot.
-func TestCleaningKeepsWhatTheProducerWindowNeeds(t *testing.T) {
+func TestCleaningKeepsProducerState(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	if err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}); err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestFailedFsyncIsFinal(t *testing.T) {
 var filling = strings.Repeat("k", 65_400)
 
 // TestFullDiskIsTransient checks that a full disk only rejects batches and delays deliveries.
-func TestFullDiskPasses(t *testing.T) {
+func TestFullDiskIsTransient(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: filling}))
 	n.append(n.batch(6, 0, rec{"due", at(100)}))
@@ -159,7 +159,7 @@ func TestFullDiskPasses(t *testing.T) {
 
 // TestProducerStateIgnoresFailedAppend checks that a rejected batch can be retried with the same
 // sequence number.
-func TestWindowIgnoresWhatWasNotAppended(t *testing.T) {
+func TestProducerStateIgnoresFailedAppend(t *testing.T) {
 	n, disk, _ := startFaulty(t)
 	n.append(n.batch(5, 0, rec{value: filling}))
 	n.idle()
@@ -177,7 +177,7 @@ func TestWindowIgnoresWhatWasNotAppended(t *testing.T) {
 
 // TestFDShortageIsTransient checks that EMFILE during a segment roll rejects the batch without
 // failing the data directory.
-func TestWantOfHandlesPasses(t *testing.T) {
+func TestFDShortageIsTransient(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	set := map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}
 	if err := n.SetConfigs(n.topic.ID, set); err != nil {
@@ -202,7 +202,7 @@ func TestWantOfHandlesPasses(t *testing.T) {
 
 // TestReadWithoutFDs reads closed segments while no file can be opened. The error must be
 // retriable, and the partition must stay online.
-func TestReadWithoutFileHandles(t *testing.T) {
+func TestReadWithoutFDs(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	set := map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}
 	if err := n.SetConfigs(n.topic.ID, set); err != nil {
@@ -245,7 +245,7 @@ func TestAWriteErrorOfADeletionIsFinal(t *testing.T) {
 
 // TestReadErrorDuringAppendIsTransient covers the first append after a start, which reads the last
 // block of the segment. While that read fails, appends to the partition must get a transient error.
-func TestAnAppendThatCannotReadIsRefusedForNow(t *testing.T) {
+func TestReadErrorDuringAppendIsTransient(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	other, err := n.CreateTopic(TopicSpec{Name: "other", Partitions: 1, ReplicationFactor: -1}, false)
 	if err != nil {
@@ -324,7 +324,7 @@ func TestAnOfflineTopicCanBeDeleted(t *testing.T) {
 
 // TestDeliveryWithoutFDs makes records due while the staging log's files cannot be opened. The
 // partition must stay online and deliver them later.
-func TestDeliveryWithoutFileHandles(t *testing.T) {
+func TestDeliveryWithoutFDs(t *testing.T) {
 	for _, files := range []string{"*.log", "*.index", "*"} {
 		n, disk, failures := startFaulty(t)
 		set := map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}

@@ -11,7 +11,7 @@ import (
 
 // TestIndexWithoutFDs runs out of file descriptors just as the schedule index opens a file. All due
 // records must still be delivered.
-func TestNoHandleForTheIndex(t *testing.T) {
+func TestIndexWithoutFDs(t *testing.T) {
 	n := startNode(t)
 	var failures []error
 	disk := vfs.NewFaulty(n.fs)
@@ -42,7 +42,7 @@ func TestNoHandleForTheIndex(t *testing.T) {
 
 // TestFDShortageAtEachOpen fails each file open in turn. Batches may be rejected and deliveries
 // delayed, but the node must not fail or lose a record.
-func TestNoHandleForAnything(t *testing.T) {
+func TestFDShortageAtEachOpen(t *testing.T) {
 	hits := int64(0)
 	for nth := 1; nth <= 60; nth++ {
 		n := startNode(t)

@@ -62,7 +62,7 @@ func whileDeleting(t *testing.T, check func(p *partition.Partition) error) {
 
 // TestFetchStateIsConsistent checks that log start <= last stable offset <= high watermark holds in
 // every response, despite concurrent appends and deletions.
-func TestFetchStateIsOfOneMoment(t *testing.T) {
+func TestFetchStateIsConsistent(t *testing.T) {
 	whileDeleting(t, func(p *partition.Partition) error {
 		_, s, err := p.Read(nil, partition.FetchRead{From: p.LogEnd(), CurrentEpoch: -1, LastFetchedEpoch: -1})
 		if errors.Is(err, log.ErrOffsetOutOfRange) {

@@ -70,7 +70,7 @@ func (n *node) forward(o batch.BuilderOptions, from ...string) batch.Batch {
 // TestForwardedRecordsAreStored forwards a record with a message ID several times, to its own topic
 // and to another. No forwarded record may be dropped, or register the ID, or extend the ID's
 // lifetime.
-func TestCopiesAreStored(t *testing.T) {
+func TestForwardedRecordsAreStored(t *testing.T) {
 	for name, next := range map[string]func(n *node){
 		"running":       (*node).idle,
 		"power cut":     (*node).powerCut,
@@ -120,7 +120,7 @@ func TestCopiesAreStored(t *testing.T) {
 
 // TestEveryDeliveryCanBeForwarded checks that a consumed record has the accepted header, whichever
 // path took it to the partition log.
-func TestCopiesOfEveryDelivery(t *testing.T) {
+func TestEveryDeliveryCanBeForwarded(t *testing.T) {
 	n := startNode(t)
 	none := batch.BuilderOptions{}.NoProducer()
 	n.sendIDs(0, "plain")
@@ -156,7 +156,7 @@ func TestCopiesOfEveryDelivery(t *testing.T) {
 
 // TestForwardedRecordsAreScheduled forwards records with a delay, as for a retry topic. Each must
 // be delivered with its message ID and accepted header.
-func TestCopiesAreScheduled(t *testing.T) {
+func TestForwardedRecordsAreScheduled(t *testing.T) {
 	n := startNode(t)
 	n.sendIDs(0, "a")
 	read := n.headersByValue()["a"]
@@ -178,7 +178,7 @@ func TestCopiesAreScheduled(t *testing.T) {
 }
 
 // TestRetryOfForwardedRecords checks that the sequence number alone detects the retry.
-func TestARetryOfCopiesIsOne(t *testing.T) {
+func TestRetryOfForwardedRecords(t *testing.T) {
 	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
 		n.sendIDs(0, "a")
@@ -195,7 +195,7 @@ func TestARetryOfCopiesIsOne(t *testing.T) {
 
 // TestDeletionKeepsNoForwardedIDs checks that deleting records copies their message IDs to the
 // staging log, except for forwarded IDs.
-func TestOnlyWhatCountsIsLeft(t *testing.T) {
+func TestDeletionKeepsNoForwardedIDs(t *testing.T) {
 	n := startNode(t)
 	n.sendIDs(0, "line")
 	forwarded := n.forward(batch.BuilderOptions{}.NoProducer(), "line", "new a")
@@ -244,7 +244,7 @@ func TestMessageIDsFromBeforeAcceptedHeadersCount(t *testing.T) {
 
 // TestSizeLimitExcludesServerHeaders checks that headers that the server adds do not count towards
 // max.message.bytes, even if the topic has its own codec.
-func TestTheLimitIsAboutWhatWasSent(t *testing.T) {
+func TestSizeLimitExcludesServerHeaders(t *testing.T) {
 	n := startNode(t)
 	plain := n.withIDs("a", "b", "c", "d="+strings.Repeat("x", 1000))
 	packed, err := batch.Recompress(plain, compression.Gzip, 0, 1<<20)

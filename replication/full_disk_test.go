@@ -112,7 +112,7 @@ func (n *node) checkKept(acked []string) {
 
 // TestDeletedTopicDoesNotBlockCommits deletes a topic whose segment write failed on a full disk,
 // and whose files cannot be removed. Other topics must still commit.
-func TestADeletedTopicHoldsUpNoCommit(t *testing.T) {
+func TestDeletedTopicDoesNotBlockCommits(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	gone, err := n.CreateTopic(specsOf(1, 1)[0], false)
 	if err != nil {

@@ -24,7 +24,7 @@ func (n *node) grow(to int32) {
 
 // TestIDsSurviveTopicGrowth uses new partitions to replace, cancel and repeat records that were
 // accepted when the topic had one partition, also after a power cut.
-func TestNamesHoldInATopicThatGrows(t *testing.T) {
+func TestIDsSurviveTopicGrowth(t *testing.T) {
 	n := startWide(t, 1)
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	n.sendAcked(0, "gone", inAMinute, "chronos-schedule-id=gone")
@@ -73,7 +73,7 @@ func TestNewPartitionsOfAPausedTopicArePaused(t *testing.T) {
 
 // TestCrashBeforeNewPartitionIsPaused covers a crash that leaves the new partition with an empty
 // staging log.
-func TestACrashBeforeANewcomersPause(t *testing.T) {
+func TestCrashBeforeNewPartitionIsPaused(t *testing.T) {
 	n := startWide(t, 2)
 	if err := errors.Join(n.at(0).Pause(t.Context(), true), n.at(1).EnsureSchedule()); err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestACrashBeforeANewcomersPause(t *testing.T) {
 
 // TestAddPartitionsWaitsForFastPath checks that AddPartitions waits for a batch that skipped the ID
 // locks because the topic had one partition.
-func TestAGrowthWaitsForNamesThatAreNotLocked(t *testing.T) {
+func TestAddPartitionsWaitsForFastPath(t *testing.T) {
 	n := startWide(t, 1)
 	onItsWay := partition.NewProbe(n.at(0)).BeginBatch()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -100,7 +100,7 @@ func TestAGrowthWaitsForNamesThatAreNotLocked(t *testing.T) {
 	n.grow(2)
 }
 
-func TestAGrowthIsRefusedInKafkasWords(t *testing.T) {
+func TestAddPartitionsUsesKafkaMessages(t *testing.T) {
 	n := startWide(t, 2)
 	for _, c := range []struct {
 		spec GrowSpec
@@ -144,7 +144,7 @@ func TestAGrowthIsRefusedInKafkasWords(t *testing.T) {
 
 // TestAddPartitionsCrashAtEachStep crashes at each file operation. The topic must have all of the
 // new partitions or none, and must remain usable and able to grow.
-func TestAGrowthKilledAtEachStep(t *testing.T) {
+func TestAddPartitionsCrashAtEachStep(t *testing.T) {
 	const stepsMax = 200
 	for step := 1; ; step++ {
 		n, disk, failures := startFaulty(t)

@@ -103,7 +103,7 @@ func (f countingFile) Close() error {
 
 // TestHousekeepingClosesIdleFiles writes and reads many segments of both logs. After two retention
 // checks, only the active segments may be open.
-func TestHousekeepingClosesHandles(t *testing.T) {
+func TestHousekeepingClosesIdleFiles(t *testing.T) {
 	n := &node{t: t, clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
 	open := 0
 	n.openOver(countingFS{vfs.NewCrash(1), &open}, new([]error))

@@ -29,7 +29,7 @@ func (n *node) loseTails(action func()) {
 // TestDiscardedIndexStaysDiscarded starts with an index that is ahead of the logs. It cuts the
 // power after the logs have grown past that index, when recovery could no longer detect it as
 // stale.
-func TestAnIndexThatWasAheadDoesNotComeBack(t *testing.T) {
+func TestDiscardedIndexStaysDiscarded(t *testing.T) {
 	t.Run("schedules", func(t *testing.T) {
 		n := startNode(t)
 		stage := func(value string, wait time.Duration) {

@@ -225,7 +225,7 @@ func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 
 // TestVerifyReportsMissingMetadata checks that missing metadata is corruption, because it lists the
 // expected directories.
-func TestVerifyMissesTheMetadata(t *testing.T) {
+func TestVerifyReportsMissingMetadata(t *testing.T) {
 	v := newVerifyFixture(t)
 	if err := v.fs.RemoveAll("/data/metadata"); err != nil {
 		t.Fatal(err)
@@ -239,7 +239,7 @@ func TestVerifyMissesTheMetadata(t *testing.T) {
 
 // TestVerifyDuringTopicChanges creates and deletes topics while Verify reads the metadata or lists
 // the directories. Verify must not report a missing directory.
-func TestVerifyBesideChanges(t *testing.T) {
+func TestVerifyDuringTopicChanges(t *testing.T) {
 	for _, op := range []vfs.Fault{{Op: vfs.OpOpen, Glob: "*.log"}, {Op: vfs.OpList, Glob: "topics"}} {
 		n := startNode(t)
 		topic, err := n.CreateTopic(TopicSpec{Name: "u", Partitions: 1, ReplicationFactor: -1}, false)
@@ -274,7 +274,7 @@ func TestVerifyBesideChanges(t *testing.T) {
 
 // TestVerifyDuringSlowDeletion deletes a topic at each file operation of Verify in turn, and
 // removes only some of its files.
-func TestVerifyBesideASlowDeletion(t *testing.T) {
+func TestVerifyDuringSlowDeletion(t *testing.T) {
 	for _, gone := range []string{".log", log.RecoveryPointName} {
 		for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpList, vfs.OpStat} {
 			hits := 0
@@ -402,7 +402,7 @@ func TestVerifyComparesFilesWithEachOther(t *testing.T) {
 }
 
 // TestVerifyReportsEveryCorruptFile flips bits in every checked file of a data directory.
-func TestVerifyNamesEveryDamagedFile(t *testing.T) {
+func TestVerifyReportsEveryCorruptFile(t *testing.T) {
 	v := newVerifyFixture(t)
 	flips := map[string]int{} // by kind of file
 	for path, whole := range v.files {

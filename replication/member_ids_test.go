@@ -19,7 +19,7 @@ func startTrioWithHourTTL(t *testing.T) *trio {
 
 // TestIDsReplicatedBeforeTTLIncrease covers a follower that receives records before it learns that
 // the deduplication TTL was raised.
-func TestIDsThatComeBeforeTheirLongerTime(t *testing.T) {
+func TestIDsReplicatedBeforeTTLIncrease(t *testing.T) {
 	c := startTrioWithHourTTL(t)
 	n, f := c.leader, c.followers()[0]
 	c.isolated, c.stale = f, f
@@ -36,7 +36,7 @@ func TestIDsThatComeBeforeTheirLongerTime(t *testing.T) {
 
 // TestIDsTransferredBeforeTTLIncrease covers a follower that gets a snapshot transfer before it
 // learns that the TTL was raised.
-func TestIDsThatAreCopiedBeforeTheirLongerTime(t *testing.T) {
+func TestIDsTransferredBeforeTTLIncrease(t *testing.T) {
 	c := startTrioWithHourTTL(t)
 	n, f := c.leader, c.followers()[0]
 	c.isolated, c.stale = f, f
@@ -59,7 +59,7 @@ func TestIDsThatAreCopiedBeforeTheirLongerTime(t *testing.T) {
 
 // TestReusedIDKeepsLaterTime reuses an expired ID and then deletes its first record, which copies
 // the older entry to the staging log.
-func TestAnIDThatCameBackKeepsItsLaterTime(t *testing.T) {
+func TestReusedIDKeepsLaterTime(t *testing.T) {
 	c := startTrioWithHourTTL(t)
 	n, f := c.leader, c.followers()[0]
 	n.sendIDs(0, "a")
@@ -78,7 +78,7 @@ func TestAnIDThatCameBackKeepsItsLaterTime(t *testing.T) {
 
 // TestIDReusedInOtherLog covers a lagging follower that applies an ID's newer use in the partition
 // log before its older use in the staging log.
-func TestAnIDThatCameBackInTheOtherLog(t *testing.T) {
+func TestIDReusedInOtherLog(t *testing.T) {
 	c := startTrioWithHourTTL(t)
 	n, f := c.leader, c.followers()[0]
 	c.isolated = f

@@ -66,7 +66,7 @@ func (c *trio) putIsolated(b batch.Batch, meanwhile func()) *node {
 
 func (c *trio) powerCut(n *node) { c.cutPower(n, 0, rand.New(rand.NewPCG(1, 2))) }
 
-func TestAFollowerTakesAndShowsNothing(t *testing.T) {
+func TestFollowerRejectsProduceAndFetch(t *testing.T) {
 	c := startTrio(t)
 	c.leader.put(rec{value: "a"})
 	c.catchUp()
@@ -88,7 +88,7 @@ func TestAFollowerTakesAndShowsNothing(t *testing.T) {
 
 // TestFollowerAppliesRecordBeforeDelivery covers one schedule step that finds both a staged record
 // and its delivery.
-func TestAFollowerTakesARecordBeforeItsDelivery(t *testing.T) {
+func TestFollowerAppliesRecordBeforeDelivery(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	n.put(rec{"far", at(60_000)})
@@ -103,7 +103,7 @@ func TestAFollowerTakesARecordBeforeItsDelivery(t *testing.T) {
 
 // TestNewLeaderCatchesUpBeforeDelivering covers a schedule that has applied records, but not their
 // delivery or cancellation.
-func TestANewLeaderFollowsBeforeItDelivers(t *testing.T) {
+func TestNewLeaderCatchesUpBeforeDelivering(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	n.put(rec{"delivered", at(1000)})
@@ -119,7 +119,7 @@ func TestANewLeaderFollowsBeforeItDelivers(t *testing.T) {
 
 // TestNewLeaderOrdersDueNowRecords checks that a producer's next batch does not overtake its
 // due-now record after a leader change.
-func TestANewLeaderKnowsWhatWasDueAtOnce(t *testing.T) {
+func TestNewLeaderOrdersDueNowRecords(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	n.put(rec{"far", at(60_000)})
@@ -136,7 +136,7 @@ func TestANewLeaderKnowsWhatWasDueAtOnce(t *testing.T) {
 
 // TestRetryOnNewLeader checks that the batch is stored once, and acknowledged with its original
 // offset.
-func TestABatchThatIsSentAgainToANewLeader(t *testing.T) {
+func TestRetryOnNewLeader(t *testing.T) {
 	c := startTrio(t)
 	old, b := c.leader, c.leader.batch(5, 0, rec{value: "a"})
 	_, err := old.try(b, nil)
@@ -159,7 +159,7 @@ var dedupCases = map[string]func(n *node) batch.Batch{
 
 // TestDeposedLeaderForgetsTruncatedBatch checks that the retry of a truncated batch is not a
 // duplicate, by sequence number or by message ID.
-func TestWhoLosesTheLeadForgetsWhatWasCut(t *testing.T) {
+func TestDeposedLeaderForgetsTruncatedBatch(t *testing.T) {
 	for name, build := range dedupCases {
 		t.Run(name, func(t *testing.T) {
 			c := startTrio(t)
@@ -178,7 +178,7 @@ func TestWhoLosesTheLeadForgetsWhatWasCut(t *testing.T) {
 
 // TestFollowerForgetsTruncatedBatch replaces an uncommitted batch on a follower, which must later
 // accept its retry.
-func TestAFollowerForgetsWhatWasCut(t *testing.T) {
+func TestFollowerForgetsTruncatedBatch(t *testing.T) {
 	c := startTrio(t)
 	f, b := c.followers()[0], c.leader.batch(5, 0, rec{value: "cut"})
 	c.catchUp()
@@ -195,7 +195,7 @@ func TestAFollowerForgetsWhatWasCut(t *testing.T) {
 
 // TestNoSnapshotOfUncommittedBatch checks that a checkpoint excludes uncommitted batches. Recovery
 // would treat them as committed, and drop their retries.
-func TestNoSnapshotOfWhatMayBeCut(t *testing.T) {
+func TestNoSnapshotOfUncommittedBatch(t *testing.T) {
 	for name, build := range dedupCases {
 		t.Run(name, func(t *testing.T) {
 			c := startTrio(t)
@@ -215,7 +215,7 @@ func TestNoSnapshotOfWhatMayBeCut(t *testing.T) {
 
 // TestDeposedLeaderReleasesGateWaiters checks that a blocked append fails when its leader steps
 // down, because the watermarks that it waits for never advance.
-func TestWhoLosesTheLeadEndsWaitsAtTheGate(t *testing.T) {
+func TestDeposedLeaderReleasesGateWaiters(t *testing.T) {
 	c := startTrio(t)
 	old := c.leader
 	old.put(rec{"makes the staging log", at(60_000)})
@@ -316,7 +316,7 @@ func TestMessageIDsAgeOnEveryReplica(t *testing.T) {
 }
 
 // TestMarkerRetryOnNewLeader covers a coordinator that did not receive the old leader's response.
-func TestAMarkerThatComesAgainToANewLeader(t *testing.T) {
+func TestMarkerRetryOnNewLeader(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		c := startTrio(t)
 		n, f := c.leader, c.followers()[0]
@@ -443,7 +443,7 @@ func (c *trio) addUnpausedPartition() {
 
 // TestNewLeaderPausesNewPartitions covers a previous leader that did not pause the new partition of
 // a paused topic.
-func TestANewLeaderPausesNewcomers(t *testing.T) {
+func TestNewLeaderPausesNewPartitions(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
 	if err := f.part().Pause(t.Context(), false); !errors.Is(err, partition.ErrNotLeader) {
@@ -465,7 +465,7 @@ func TestANewLeaderPausesNewcomers(t *testing.T) {
 
 // TestTruncatedPauseOfNewPartition covers a truncation that leaves the new partition with an empty,
 // unpaused schedule.
-func TestANewcomersPauseThatWasCut(t *testing.T) {
+func TestTruncatedPauseOfNewPartition(t *testing.T) {
 	c := startTrio(t)
 	n := c.leader
 	c.must(n.part().Pause(t.Context(), true))
@@ -489,7 +489,7 @@ func TestANewcomersPauseThatWasCut(t *testing.T) {
 // TestOfflineLeaderReplicatesNothingMore takes a partition offline before it has propagated a
 // replacement. If the batch were replicated without the pending propagation, the next leader would
 // deliver both records.
-func TestALeaderThatGoesOfflineMarksNothingMore(t *testing.T) {
+func TestOfflineLeaderReplicatesNothingMore(t *testing.T) {
 	c := startTrioWith(t, 1, TopicSpec{Partitions: 2})
 	n := c.leader
 	n.sendAcked(0, "old", inAMinute, scheduleID)
@@ -508,7 +508,7 @@ func TestALeaderThatGoesOfflineMarksNothingMore(t *testing.T) {
 // TestIDsKnownOnlyToIndex restarts a follower whose producer snapshot says that its log has no
 // message IDs. When it later deletes the records as leader, it must still preserve their IDs for
 // the other replicas.
-func TestIDsThatOnlyTheIndexKnowsOf(t *testing.T) {
+func TestIDsKnownOnlyToIndex(t *testing.T) {
 	c := startTrioWith(t, 1, TopicSpec{Partitions: 1})
 	n, f, late := c.leader, c.followers()[0], c.followers()[1]
 	c.isolated = late

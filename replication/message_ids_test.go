@@ -238,7 +238,7 @@ func TestAFullDiskForgetsTheIDs(t *testing.T) {
 
 // TestDeleteRecordsWithIDsOnFullDisk covers message IDs that cannot be copied to the staging log.
 // Their records may be deleted only if the index has the IDs durably.
-func TestAFullDiskLetsRecordsWithIDsGo(t *testing.T) {
+func TestDeleteRecordsWithIDsOnFullDisk(t *testing.T) {
 	n, disk, _ := startFaulty(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "16384")
 	for i := range 60 {

@@ -70,7 +70,7 @@ func TestMessageIDsAndAClockThatJumps(t *testing.T) {
 
 // TestMessageIDsAcrossPartitionsAfterAcceptedJump checks that an ID keeps its lifetime in all
 // partitions after a clock step.
-func TestMessageIDsElsewhereAndAClockThatIsAccepted(t *testing.T) {
+func TestMessageIDsAcrossPartitionsAfterAcceptedJump(t *testing.T) {
 	n := startWide(t, 2)
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)

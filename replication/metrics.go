@@ -45,8 +45,8 @@ type Metrics struct {
 	Pending          int64
 	Clock            ClockState
 	PausedPartitions int   // partitions whose deliveries an operator has paused
-	RefusedInvalid   int64 // batches rejected for invalid control headers
-	RefusedLimit     int64 // batches rejected by chronos.schedule.max.pending
+	RejectedInvalid  int64 // batches rejected for invalid control headers
+	RejectedLimit    int64 // batches rejected by chronos.schedule.max.pending
 	IndexBytes       int64 // size of the schedule index on disk
 	MessageIDs       dedup.Stats
 	HasNextDue       bool
@@ -59,9 +59,9 @@ type Metrics struct {
 
 // Counts holds the counters of all logs since startup, including logs that have been closed.
 type Counts struct {
-	IndexRebuilds int64 // corrupt or missing segment indexes that were rebuilt
-	CutBytes      int64 // bytes of torn tails that recovery truncated
-	Compaction    CompactionMetrics
+	IndexRebuilds  int64 // corrupt or missing segment indexes that were rebuilt
+	TruncatedBytes int64 // bytes of torn tails that recovery truncated
+	Compaction     CompactionMetrics
 }
 
 // CompactionMetrics holds the compaction counters of all logs since startup.
@@ -133,7 +133,7 @@ func (m *Manager) Metrics() Metrics {
 		s.Topics = append(s.Topics, others)
 	}
 	s.Pending = s.Schedules.Pending
-	s.RefusedInvalid, s.RefusedLimit = m.node.Rejected()
+	s.RejectedInvalid, s.RejectedLimit = m.node.Rejected()
 	s.NextDue, s.HasNextDue = c.FirstDue()
 	return s
 }
@@ -208,7 +208,7 @@ func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition, countsPendi
 // addLog adds the counters of a partition log or a staging log.
 func (s *Metrics) addLog(stats log.Stats) {
 	s.Counts.add(Counts{
-		IndexRebuilds: stats.IndexRebuilds, CutBytes: stats.TruncatedBytes,
+		IndexRebuilds: stats.IndexRebuilds, TruncatedBytes: stats.TruncatedBytes,
 		Compaction: CompactionMetrics{
 			Passes: stats.Compactions, ReadBytes: stats.CompactionReadBytes,
 			WrittenBytes:   stats.CompactionWrittenBytes,
@@ -219,7 +219,7 @@ func (s *Metrics) addLog(stats log.Stats) {
 
 func (c *Counts) add(o Counts) {
 	c.IndexRebuilds += o.IndexRebuilds
-	c.CutBytes += o.CutBytes
+	c.TruncatedBytes += o.TruncatedBytes
 	c.Compaction.Passes += o.Compaction.Passes
 	c.Compaction.ReadBytes += o.Compaction.ReadBytes
 	c.Compaction.WrittenBytes += o.Compaction.WrittenBytes

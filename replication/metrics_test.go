@@ -11,7 +11,7 @@ import (
 )
 
 // TestMetricsCountTraffic compares the counters with the appended and fetched data.
-func TestMetricsCountWhatGoesThrough(t *testing.T) {
+func TestMetricsCountTraffic(t *testing.T) {
 	n := startNode(t)
 	plain := n.batch(-1, -1, rec{value: "a"}, rec{value: "b"})
 	n.append(plain)

@@ -25,7 +25,7 @@ func TestTheFirstBrokerRejoinsWithAnEmptyDisk(t *testing.T) {
 	})
 }
 
-func TestEmptiedFoundersDoNotBootstrapBesideALaterBroker(t *testing.T) {
+func TestWipedInitialBrokersDoNotBootstrapAgain(t *testing.T) {
 	withNetwork(t, func(s *simNetwork) {
 		founders := func() (all []*process) {
 			for n := 1; n <= 2; n++ {
@@ -158,7 +158,7 @@ func TestAnAddressIsNotAdvertisedTwice(t *testing.T) {
 	})
 }
 
-func TestOfTwoNewcomersWithOneAddressOneIsRefused(t *testing.T) {
+func TestConcurrentJoinsWithSameAddress(t *testing.T) {
 	withNetwork(t, func(s *simNetwork) {
 		s.grow(1)
 		o := flags(3, 3, 1)
@@ -196,7 +196,7 @@ func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
 	})
 }
 
-func TestAFrozenBrokerIsHeardAndDoesNotRespond(t *testing.T) {
+func TestFrozenBrokerIsAliveButUnresponsive(t *testing.T) {
 	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.mu.Lock()

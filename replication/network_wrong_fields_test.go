@@ -93,7 +93,7 @@ func (p *process) work(ctx context.Context, round int) {
 	}
 	records, _, _ := p.m.ListPending(ctx, pending.Filter{Topic: "t", Partition: -1, Limit: 2})
 	for _, r := range records {
-		_, _ = p.m.Steer(ctx, pending.Command{Op: pending.Cancel, Topic: "t", Partition: r.Partition, Position: r.Position})
+		_, _ = p.m.Execute(ctx, pending.Command{Op: pending.Cancel, Topic: "t", Partition: r.Partition, Position: r.Position})
 	}
 	if round%4 == 0 {
 		_, _ = p.create(fmt.Sprint("u", round), 1, int16(1+round%3))

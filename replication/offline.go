@@ -18,7 +18,7 @@ type OfflinePartitions struct {
 	Names []string
 	// Shortage counts the partitions that failed to open because disk space or file descriptors ran
 	// out. Their files are intact.
-	ForWant int
+	Shortage int
 	// Unreadable counts the partitions that failed to open because of a read error. They are retried.
 	Unreadable int
 }
@@ -41,7 +41,7 @@ func (m *Manager) OfflinePartitions() OfflinePartitions {
 			if log.IsReadError(s.offline) {
 				all.Unreadable++
 			} else if log.IsTransient(s.offline) {
-				all.ForWant++
+				all.Shortage++
 			}
 		}
 	}

@@ -164,7 +164,7 @@ func TestAnOpeningReportsWithinOnePartition(t *testing.T) {
 
 // TestPartitionsAreOpenedConcurrently opens many partitions without Options.Manual. One of them is
 // corrupt.
-func TestPartitionsAreOpenedSideBySide(t *testing.T) {
+func TestPartitionsAreOpenedConcurrently(t *testing.T) {
 	n := startNode(t)
 	n.manyPartitions(20)
 	topic := n.Image().Topic("many")
@@ -213,7 +213,7 @@ func TestPartitionsAreOpenedSideBySide(t *testing.T) {
 
 // TestIndexRebuildIsReported checks that a rebuild appears in the progress reports and in the
 // metrics.
-func TestARebuildOfTheIndexShows(t *testing.T) {
+func TestIndexRebuildIsReported(t *testing.T) {
 	n := startNode(t)
 	const records = 30_000
 	n.stageSpread(records, time.Millisecond)

@@ -48,7 +48,7 @@ func (m *Manager) PendingHistogram(
 }
 
 // Execute runs an operator's command on one pending record. See pending.Execute.
-func (m *Manager) Steer(ctx context.Context, o pending.Command) (pending.Result, error) {
+func (m *Manager) Execute(ctx context.Context, o pending.Command) (pending.Result, error) {
 	if m.leaders != nil {
 		return m.leaders.Execute(ctx, o)
 	}

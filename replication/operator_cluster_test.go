@@ -140,7 +140,7 @@ func awaitView(ctx context.Context, t *testing.T, b *peerBroker, cond func() boo
 // TestCommandOutcomeUnknownAfterFailover lets the leader cancel a record and die before it
 // responds. The next leader finds no record, but the operator must not be told that nothing was
 // done.
-func TestAnOrderToTwoLeadersMayHaveBeenDone(t *testing.T) {
+func TestCommandOutcomeUnknownAfterFailover(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)
@@ -154,7 +154,7 @@ func TestAnOrderToTwoLeadersMayHaveBeenDone(t *testing.T) {
 	order := pending.Command{Op: pending.Cancel, Topic: "t", Position: records[0].Position}
 
 	first.diesAtResponse.Store(true)
-	result, err := asked.m.Steer(ctx, order)
+	result, err := asked.m.Execute(ctx, order)
 	if !first.isDead.Load() {
 		t.Fatalf("the first leader did not execute the command: %+v, %v", result, err)
 	}
@@ -165,7 +165,7 @@ func TestAnOrderToTwoLeadersMayHaveBeenDone(t *testing.T) {
 		t.Logf("the command timed out before the election ended: %v", err)
 	}
 	awaitView(ctx, t, asked, func() bool {
-		result, err = asked.m.Steer(ctx, order)
+		result, err = asked.m.Execute(ctx, order)
 		return !errors.Is(err, pending.ErrUnavailable)
 	})
 	if err != nil || result.Done || result.Reason == "" {

@@ -73,7 +73,7 @@ func positions(all []pending.Record) (out []string) {
 
 func (n *node) execute(verb pending.Op, r pending.Record, due timer.UnixMs) pending.Result {
 	n.t.Helper()
-	res, err := n.Steer(context.Background(), pending.Command{
+	res, err := n.Execute(context.Background(), pending.Command{
 		Op: verb, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: due,
 	})
 	if err != nil {
@@ -175,7 +175,7 @@ func TestPendingIsCounted(t *testing.T) {
 	}
 }
 
-func TestBadQuestionsAboutPending(t *testing.T) {
+func TestInvalidPendingRequests(t *testing.T) {
 	n := startNode(t)
 	n.send(n.part(), "k", "v", batch.HeaderScheduleDelay, "1000")
 	n.idle()
@@ -188,12 +188,12 @@ func TestBadQuestionsAboutPending(t *testing.T) {
 	_, err6 := n.GetPending("none", 0, entry.Position{})
 	_, err7 := n.CountPending(ctx, "none")
 	_, err8 := n.PendingHistogram(ctx, "none", 0)
-	_, err9 := n.Steer(ctx, pending.Command{
+	_, err9 := n.Execute(ctx, pending.Command{
 		Op: pending.Cancel, Topic: "t", Partition: 7,
 	})
 	err10 := n.PauseTopic(ctx, "none", true)
 	r := n.list(pending.Filter{Partition: -1}, 10)[0]
-	_, err11 := n.Steer(ctx, pending.Command{
+	_, err11 := n.Execute(ctx, pending.Command{
 		Op: pending.Move, Topic: "t", Partition: 0, Position: r.Position, Due: 1 << 60,
 	})
 	for i, c := range []struct{ got, want error }{
@@ -215,7 +215,7 @@ func TestBadQuestionsAboutPending(t *testing.T) {
 	}
 }
 
-func TestSteeringSurvivesACrash(t *testing.T) {
+func TestOperatorCommandsSurviveACrash(t *testing.T) {
 	n := startNode(t)
 	for i := range 5 {
 		n.send(n.part(), "k", "v"+strconv.Itoa(i), batch.HeaderScheduleDelay, strconv.Itoa(10_000+i))
@@ -295,7 +295,7 @@ func TestPauseOfATopicSurvivesACrash(t *testing.T) {
 }
 
 // Several goroutines send commands while records are being delivered.
-func TestSteeringWhileDeliveriesRun(t *testing.T) {
+func TestOperatorCommandsDuringDeliveries(t *testing.T) {
 	dir := t.TempDir()
 	m, err := Open(Options{DataDir: dir, OnFailure: func(err error) { t.Error(err) }})
 	if err != nil {
@@ -354,7 +354,7 @@ func (n *node) cancelAll(ctx context.Context, records int) map[string]bool {
 			for i := w; i < records; i += 4 {
 				at := entry.Position{Epoch: epoch, Offset: timer.Offset(i)}
 				for range 3 {
-					res, err := n.Steer(ctx, pending.Command{
+					res, err := n.Execute(ctx, pending.Command{
 						Op: pending.Cancel, Topic: "t", Partition: 0, Position: at,
 					})
 					if err != nil {

@@ -262,7 +262,7 @@ func TestClockStepsBack(t *testing.T) {
 	n.wantValues("a", "b")
 }
 
-func TestDueNowIsAnsweredWhenReadable(t *testing.T) {
+func TestDueNowIsAcknowledgedWhenReadable(t *testing.T) {
 	n := startNode(t)
 	ack := n.append(n.batch(5, 0, rec{"past", at(-5)}, rec{"future", at(50)}))
 	if err := n.CommitOnce(); err != nil { // The staging log is durable now.
@@ -406,7 +406,7 @@ func TestDeletedTopicLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestDamageTakesOnePartitionOffline(t *testing.T) {
+func TestCorruptionTakesOnePartitionOffline(t *testing.T) {
 	n := startNode(t)
 	other, err := n.CreateTopic(TopicSpec{Name: "other", Partitions: 1, ReplicationFactor: -1}, false)
 	if err != nil {
@@ -443,7 +443,7 @@ func TestDamageTakesOnePartitionOffline(t *testing.T) {
 	}
 }
 
-func TestStrayFoldersOfACrashAreRemoved(t *testing.T) {
+func TestEmptyStrayDirectoriesAreRemoved(t *testing.T) {
 	n := startNode(t)
 	stray := n.partitionDir(metadata.TopicID{1}, 0)
 	if err := n.fs.MkdirAll(stray, 0o755); err != nil {
@@ -458,7 +458,7 @@ func TestStrayFoldersOfACrashAreRemoved(t *testing.T) {
 
 // TestNonEmptyStrayDirectoryIsKept checks that startup never removes a directory with data unless
 // its topic was deleted.
-func TestAFolderThatNobodyNamesIsKept(t *testing.T) {
+func TestNonEmptyStrayDirectoryIsKept(t *testing.T) {
 	n := startNode(t)
 	stray := n.partitionDir(metadata.TopicID{1}, 0)
 	file := n.fs.PathJoin(stray, "00000000000000000000.log")
@@ -471,7 +471,7 @@ func TestAFolderThatNobodyNamesIsKept(t *testing.T) {
 	}
 }
 
-func TestWindowSurvivesARestartAcrossTheWrap(t *testing.T) {
+func TestProducerStateSurvivesSequenceWrap(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(5, math.MaxInt32-1, rec{value: "a"}, rec{value: "b"}, rec{value: "c"}))
 	n.append(n.batch(5, 1, rec{value: "d"}))
@@ -500,7 +500,7 @@ func TestRetryAfterARestartWaitsForItsDueNowRecords(t *testing.T) {
 	n.wantValues("now")
 }
 
-func TestRetentionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
+func TestRetentionKeepsProducerState(t *testing.T) {
 	n := startNode(t)
 	set := map[string]*string{metadata.ConfigRetentionMs: new("1000")}
 	if err := n.SetConfigs(n.topic.ID, set); err != nil {

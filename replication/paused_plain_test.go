@@ -22,7 +22,7 @@ func (n *node) appendAcked(b batch.Batch) *progress.Ack {
 
 // TestPauseHoldsOnlyScheduledRecords pauses a topic for longer than its retention. The plain
 // records of a mixed batch must be readable at once, stay in order, and expire normally.
-func TestAPauseHoldsBackWhatIsScheduled(t *testing.T) {
+func TestPauseHoldsOnlyScheduledRecords(t *testing.T) {
 	for _, producer := range []batch.ProducerID{5, -1} {
 		n := startNode(t)
 		n.appendAcked(n.batch(producer, 0, rec{"first", at(1_000)}))

@@ -61,7 +61,7 @@ func (n *node) awaitAck(ack *progress.Ack) {
 // TestTargetGoesOfflineDuringPropagation takes a partition offline before the command that replaces
 // its record is durable. The data directory must not fail, and the replacement must be
 // acknowledged.
-func TestAPartitionThatEndsWhileItIsTold(t *testing.T) {
+func TestTargetGoesOfflineDuringPropagation(t *testing.T) {
 	disk := vfs.NewFaulty(vfs.NewCrash(1))
 	n := startWithPropagator(t, disk, log.Batch)
 	n.awaitAck(n.sendTo(0, "old", inAMinute, scheduleID))
@@ -83,7 +83,7 @@ func TestAPartitionThatEndsWhileItIsTold(t *testing.T) {
 
 // TestPropagationDoesNotWaitForSyncInterval covers periodic mode. One goroutine propagates for all
 // partitions, so waiting an interval for each would stall the producers.
-func TestNobodyWaitsForAnIntervalToBeTold(t *testing.T) {
+func TestPropagationDoesNotWaitForSyncInterval(t *testing.T) {
 	n := startWithPropagator(t, vfs.NewCrash(1), log.Periodic)
 	n.awaitAck(n.sendTo(0, "old", inAMinute, scheduleID))
 	n.awaitAck(n.sendTo(1, "new", inAMinute, scheduleID))
@@ -92,7 +92,7 @@ func TestNobodyWaitsForAnIntervalToBeTold(t *testing.T) {
 // TestOnlyDurableBatchesArePropagated covers periodic mode, where the high watermark passes
 // unsynced records. Propagating such a record would let a power cut lose both it and the record
 // that it replaces.
-func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
+func TestOnlyDurableBatchesArePropagated(t *testing.T) {
 	n := &node{t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
 	m, err := Open(Options{
 		DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, FsyncMode: log.Periodic,
@@ -124,7 +124,7 @@ func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
 
 // TestRetryWaitsForPropagation simulates a start that could not propagate a replacement, as on a
 // full disk. The producer's retry must wait for the propagation.
-func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
+func TestRetryWaitsForPropagation(t *testing.T) {
 	n := startWide(t, 2)
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	b := n.txnWithHeaders(5, 0, headers(batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1m"))
@@ -158,7 +158,7 @@ func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
 
 // TestCleaningDuringPropagation checks that cleaning keeps an unpropagated batch, and still frees
 // the staging log before it. A busy topic always has such a batch.
-func TestCleaningGoesOnWhileAnIDIsTold(t *testing.T) {
+func TestCleaningDuringPropagation(t *testing.T) {
 	n := startWide(t, 2)
 	for range 60 { // Fill several segments.
 		n.sendAcked(1, strings.Repeat("x", 1000), "chronos-schedule-delay=1")
@@ -188,7 +188,7 @@ func TestCleaningGoesOnWhileAnIDIsTold(t *testing.T) {
 
 // TestTransactionReplacesAcrossPartitions cuts the power after each step of a commit that replaces
 // a record in another partition. The coordinator retries, and only the new record may be delivered.
-func TestATransactionTakesANameInItsTopic(t *testing.T) {
+func TestTransactionReplacesAcrossPartitions(t *testing.T) {
 	for steps := range 10 {
 		t.Run(fmt.Sprintf("%d steps", steps), func(t *testing.T) {
 			n := startWide(t, 2)
@@ -217,7 +217,7 @@ func TestATransactionTakesANameInItsTopic(t *testing.T) {
 
 // TestTransactionalMessageIDIsTopicWide checks that another partition rejects the ID during the
 // transaction, drops it after a commit, and accepts it after an abort.
-func TestAMessageIDOfATransactionHoldsInItsTopic(t *testing.T) {
+func TestTransactionalMessageIDIsTopicWide(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		t.Run(fmt.Sprintf("commit=%v", commit), func(t *testing.T) {
 			n := startWide(t, 2)
@@ -241,7 +241,7 @@ func TestAMessageIDOfATransactionHoldsInItsTopic(t *testing.T) {
 
 // TestDuplicateWaitsForPropagation checks that a duplicate cancellation is not acknowledged while
 // the cancelled record can still be delivered.
-func TestARepetitionWaitsUntilOthersWereTold(t *testing.T) {
+func TestDuplicateWaitsForPropagation(t *testing.T) {
 	n := startWide(t, 2)
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	n.sendTo(1, "", cancel, messageID)
@@ -260,7 +260,7 @@ func TestARepetitionWaitsUntilOthersWereTold(t *testing.T) {
 
 // TestDuplicateInOtherPartitionWaitsForPropagation sends the duplicate cancellation to a third
 // partition.
-func TestARepetitionElsewhereWaitsUntilOthersWereTold(t *testing.T) {
+func TestDuplicateInOtherPartitionWaitsForPropagation(t *testing.T) {
 	n := startWide(t, 3)
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	first := n.sendTo(1, "", cancel, messageID)
@@ -277,7 +277,7 @@ func TestARepetitionElsewhereWaitsUntilOthersWereTold(t *testing.T) {
 	}
 }
 
-func TestANameIsToldOfAPartitionThatIsOffline(t *testing.T) {
+func TestIDLookupWarnsOfOfflinePartition(t *testing.T) {
 	n := startWide(t, 2)
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	takeOffline(n.at(0))

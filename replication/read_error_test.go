@@ -60,7 +60,7 @@ func TestFetchAndDeliveryResumeAfterReadErrors(t *testing.T) {
 }
 
 // The newest records are only in the journal, so startup must save them for a later replay.
-func TestAPartitionThatAStartCannotReadComesBack(t *testing.T) {
+func TestUnreadablePartitionIsReopened(t *testing.T) {
 	for _, file := range []string{"/recovery-point", "/producer*", "/*.log", "/staging/*.log"} {
 		n, _, failures := startFaulty(t)
 		n.append(n.batch(5, 0, rec{value: "old"}))

@@ -44,7 +44,7 @@ func startMissing(t *testing.T, partitions, missing int32, send func(n *node)) (
 
 // TestIDsAreRejectedUntilPartitionReopens checks that a record with an ID is rejected while a
 // partition awaits reopening. Otherwise a record and its replacement could both be delivered.
-func TestNamesWaitForAMissingPartition(t *testing.T) {
+func TestIDsAreRejectedUntilPartitionReopens(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) { n.sendAcked(0, "old", inAMinute, scheduleID) })
 	_, err := n.at(1).Append(t.Context(), n.record("new", inAMinute, scheduleID), partition.AppendOptions{})
 	if !errors.Is(err, partition.ErrStorage) {
@@ -64,7 +64,7 @@ func TestNamesWaitForAMissingPartition(t *testing.T) {
 // TestPropagationPrecedesReopening crashes before a replacement is propagated to a partition, which
 // then fails to open. When it reopens, it must not deliver the replaced record, even if another
 // partition is still offline.
-func TestAPartitionIsToldBeforeItComesBack(t *testing.T) {
+func TestPropagationPrecedesReopening(t *testing.T) {
 	n, disk := startMissing(t, 3, 2, func(n *node) {
 		n.sendAcked(0, "old", inAMinute, scheduleID)
 		n.sendTo(2, "new", inAMinute, scheduleID)
@@ -90,7 +90,7 @@ func TestAPartitionIsToldBeforeItComesBack(t *testing.T) {
 
 // TestPartitionFailsWhileReopening checks that a partition that fails before its slot is published
 // stays offline.
-func TestAPartitionFailsWhileItComesBack(t *testing.T) {
+func TestPartitionFailsWhileReopening(t *testing.T) {
 	n, disk := startMissing(t, 1, 1, func(*node) {})
 	disk.Clear()
 	s := n.openSlot(n.topic, 0, partition.Spec{Siblings: partition.NewSiblings()})
@@ -103,7 +103,7 @@ func TestAPartitionFailsWhileItComesBack(t *testing.T) {
 
 // TestReopenedNewPartitionIsPaused covers a new partition of a paused topic that initially failed
 // to open.
-func TestANewcomerThatComesBackIsPaused(t *testing.T) {
+func TestReopenedNewPartitionIsPaused(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) {
 		if err := n.at(1).Pause(t.Context(), true); err != nil {
 			t.Fatal(err)
@@ -131,7 +131,7 @@ func TestANewcomerThatComesBackIsPaused(t *testing.T) {
 
 // TestReopenedPartitionPausesNoOther covers a topic that was resumed while a paused partition was
 // offline.
-func TestAPartitionThatComesBackPausesNoOther(t *testing.T) {
+func TestReopenedPartitionPausesNoOther(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) {
 		if err := n.at(0).Pause(t.Context(), true); err != nil {
 			t.Fatal(err)

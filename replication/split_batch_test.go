@@ -78,7 +78,7 @@ func TestACrashBetweenTheParts(t *testing.T) {
 
 // TestDelayCountsFromStagedPart checks that the retry that appends the plain part does not restart
 // the delay.
-func TestADelayCountsFromThePartThatWasTaken(t *testing.T) {
+func TestDelayCountsFromStagedPart(t *testing.T) {
 	n := startNode(t)
 	now := clock.ToMs(n.clock.Now())
 	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now, ProducerID: 5})
@@ -103,7 +103,7 @@ func TestADelayCountsFromThePartThatWasTaken(t *testing.T) {
 
 // TestCleaningKeepsSplitBatchPlaceholders checks that a retry still excludes the staged records
 // from the plain part, after they have been delivered and cleaned.
-func TestCleaningKeepsWhatThePlainPartLacks(t *testing.T) {
+func TestCleaningKeepsSplitBatchPlaceholders(t *testing.T) {
 	n := startNode(t)
 	b := n.batch(5, 0, rec{"soon", at(1000)}, rec{value: "plain"}, rec{"later", at(3_600_000)}, rec{"now", at(0)})
 	n.stageFirstPart(b)
@@ -192,7 +192,7 @@ func TestMessageIDsOfBothParts(t *testing.T) {
 }
 
 // TestPlainPartFollowsTopicConfig checks the codec and the timestamps, and that no header is added.
-func TestPlainPartsAreAsTheTopicSays(t *testing.T) {
+func TestPlainPartFollowsTopicConfig(t *testing.T) {
 	n := startWithConfigs(t, metadata.ConfigCompressionType, "zstd", metadata.ConfigTimestampType, "LogAppendTime")
 	b := n.batch(5, 0, rec{value: "a"}, rec{"later", at(1000)}, rec{value: "b"})
 	n.clock.Advance(5 * time.Millisecond)
@@ -249,7 +249,7 @@ func TestTheClockStepsBackBetweenTheParts(t *testing.T) {
 
 // TestDueNowRecordsKeepTheirOrder checks that due-now records get the headers of a delivery, and
 // stay in order among the plain records.
-func TestRecordsDueAtOnceKeepTheirPlace(t *testing.T) {
+func TestDueNowRecordsKeepTheirOrder(t *testing.T) {
 	for _, id := range []batch.ProducerID{5, -1} {
 		n := startNode(t)
 		n.restart() // Raise the leader epoch to 1.

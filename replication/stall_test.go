@@ -17,7 +17,7 @@ import (
 
 // TestControllerWithHungDisk blocks every disk operation, so the goroutines of the Raft groups
 // block too.
-func TestAControllerThatIsBlockedInItsDisk(t *testing.T) {
+func TestControllerWithHungDisk(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)

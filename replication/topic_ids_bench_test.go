@@ -13,7 +13,7 @@ import (
 
 // BenchmarkIDsInTopic appends records with unique message IDs or schedule IDs to topics of various
 // sizes.
-func BenchmarkNamesInTopic(b *testing.B) {
+func BenchmarkIDsInTopic(b *testing.B) {
 	for _, header := range []string{"", "chronos-message-id", "chronos-schedule-id"} {
 		for _, partitions := range []int32{1, 8, 100} {
 			b.Run(fmt.Sprintf("%s/%d", header, partitions), func(b *testing.B) {

@@ -114,7 +114,7 @@ const (
 
 // TestPropagationResumesAfterOffline checks that the producer snapshot of an offline partition lets
 // the next start find its unpropagated replacements.
-func TestANameIsHeardAfterItsPartitionWasOffline(t *testing.T) {
+func TestPropagationResumesAfterOffline(t *testing.T) {
 	n := startWide(t, 2)
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	n.sendTo(1, "new", inAMinute, scheduleID)
@@ -127,7 +127,7 @@ func TestANameIsHeardAfterItsPartitionWasOffline(t *testing.T) {
 
 // TestOfflinePartitionReportsUnpropagated checks the bounds of an offline partition. A sole voter
 // stays the leader, and may still commit the partition's batch.
-func TestTheBoundsOfAnOfflinePartitionSayWhatIsUntold(t *testing.T) {
+func TestOfflinePartitionReportsUnpropagated(t *testing.T) {
 	n := startTrioWith(t, 1, TopicSpec{Partitions: 2}).leader
 	n.sendAcked(0, "old", inAMinute, scheduleID)
 	n.sendTo(1, "new", inAMinute, scheduleID)
@@ -139,7 +139,7 @@ func TestTheBoundsOfAnOfflinePartitionSayWhatIsUntold(t *testing.T) {
 	}
 }
 
-func TestANameHoldsInItsTopic(t *testing.T) {
+func TestScheduleIDIsTopicWide(t *testing.T) {
 	n := startWide(t, 3)
 	n.sendAcked(0, "first", inAMinute, scheduleID)
 	n.sendAcked(2, "second", inAMinute, scheduleID)
@@ -167,7 +167,7 @@ func TestANameHoldsInItsTopic(t *testing.T) {
 // TestPropagationSurvivesPowerCut cuts the power after each step of a replacement across
 // partitions. An acknowledged operation must take effect. Otherwise either record may be delivered,
 // but never both.
-func TestANameIsHeardAfterAPowerCut(t *testing.T) {
+func TestPropagationSurvivesPowerCut(t *testing.T) {
 	for _, order := range []struct {
 		what, header string
 		either       [][]string // allowed results if the operation was not acknowledged
@@ -218,7 +218,7 @@ func (n *node) step(i int) {
 	}
 }
 
-func TestAMessageIDHoldsInItsTopic(t *testing.T) {
+func TestMessageIDIsTopicWide(t *testing.T) {
 	n := startWide(t, 3)
 	n.sendAcked(0, "once", messageID)
 	n.sendAcked(1, "again", messageID)
@@ -237,7 +237,7 @@ func TestAMessageIDHoldsInItsTopic(t *testing.T) {
 
 // TestDuplicateInOtherPartitionWaitsForOriginal checks that exactly one record remains after a
 // crash that may lose the original.
-func TestADuplicateAbroadWaitsForItsOriginal(t *testing.T) {
+func TestDuplicateInOtherPartitionWaitsForOriginal(t *testing.T) {
 	n := startWide(t, 2)
 	n.sendTo(0, "lost", messageID)
 	ctx, stop := context.WithCancel(context.Background())
@@ -254,7 +254,7 @@ func TestADuplicateAbroadWaitsForItsOriginal(t *testing.T) {
 }
 
 // TestScheduleAndMessageIDsAreSeparate uses the same string as both kinds of ID.
-func TestNamesOfOneKindAreNotThoseOfAnother(t *testing.T) {
+func TestScheduleAndMessageIDsAreSeparate(t *testing.T) {
 	n := startWide(t, 2)
 	n.sendAcked(0, "scheduled", inAMinute, "chronos-schedule-id=x")
 	n.sendAcked(1, "sent", "chronos-message-id=x")
@@ -266,7 +266,7 @@ func TestNamesOfOneKindAreNotThoseOfAnother(t *testing.T) {
 // TestRandomIDHistories compares a topic of three partitions with a model. The random histories
 // schedule and cancel a few IDs in any partition, between commits, schedule steps, checkpoints and
 // power cuts.
-func TestRandomNames(t *testing.T) {
+func TestRandomIDHistories(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			h := &idHistory{
@@ -396,7 +396,7 @@ func (h *idHistory) check() {
 	}
 }
 
-func TestATxnStagedBatchHasItsNotes(t *testing.T) {
+func TestTxnStagedBatchReturnsWarnings(t *testing.T) {
 	n := startNode(t)
 	ack := n.inTxn(n.txnWithHeaders(5, 0, headers("chronos-deliver-after", "1h", batch.HeaderScheduleDelay, "1s")))
 	n.idle()

@@ -153,7 +153,7 @@ func TestCoordinatorIsFenced(t *testing.T) {
 }
 
 // TestTransactionalBatchesAreValidated covers the rejections that are specific to transactions.
-func TestTransactionalBatchesAreJudged(t *testing.T) {
+func TestTransactionalBatchesAreValidated(t *testing.T) {
 	n := startNode(t)
 	if _, err := n.try(n.txn(5, 0, 0, rec{value: "a"}), nil); !errors.Is(err, partition.ErrNoTransactionalID) {
 		t.Errorf("without a transactional id: %v", err)

@@ -45,7 +45,7 @@ func (n *node) commitIn(indexes ...int) {
 
 // TestTransactionKeepsOrderOfIDs checks that a transaction's last operation on an ID wins,
 // regardless of partitions, marker order and power cuts.
-func TestATransactionNamesInItsOrder(t *testing.T) {
+func TestTransactionKeepsOrderOfIDs(t *testing.T) {
 	const partitions = 3
 	for seed := range seeds.First(60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 	}
 }
 
-func TestATransactionWithTooManyNamesKeepsItsOrder(t *testing.T) {
+func TestTransactionWithTooManyIDsKeepsOrder(t *testing.T) {
 	n := startWide(t, 2)
 	n.stageInTxn(1, 0, batch.HeaderScheduleCancel, "r")
 	partition.NewProbe(n.at(1)).ProducerState().TxnStaged.AddIDs(5, make([]uint64, 1<<20))
@@ -104,7 +104,7 @@ func TestATransactionWithTooManyNamesKeepsItsOrder(t *testing.T) {
 	}
 }
 
-func TestACancelInATransactionSaysThatNothingWaits(t *testing.T) {
+func TestUnmatchedCancelInTransactionWarns(t *testing.T) {
 	n := startWide(t, 2)
 	n.sendAcked(1, "old", inAMinute, scheduleID)
 	n.stageInTxn(1, 0, batch.HeaderScheduleID, "there", batch.HeaderScheduleDelay, "1m")

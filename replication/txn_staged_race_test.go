@@ -21,7 +21,7 @@ import (
 
 // TestTransactionsDuringCleaning commits and aborts transactions while the logs are cleaned. Each
 // batch and marker is sent on two connections at once.
-func TestTransactionsBesideACleaning(t *testing.T) {
+func TestTransactionsDuringCleaning(t *testing.T) {
 	n := &node{t: t}
 	m, err := Open(Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), RetentionInterval: time.Millisecond,

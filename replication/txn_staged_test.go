@@ -98,7 +98,7 @@ func TestScheduledInATransaction(t *testing.T) {
 
 // TestSplitBatchInTransaction checks that the plain records of a mixed batch join their transaction
 // in the partition log exactly once, despite power cuts.
-func TestPartedBatch(t *testing.T) {
+func TestSplitBatchInTransaction(t *testing.T) {
 	withRestarts(t, func(t *testing.T, again func(n *node)) {
 		n := startNode(t)
 		n.append(n.batch(-1, -1, rec{value: "before"}))
@@ -229,7 +229,7 @@ func TestMessageIDsOfTransactions(t *testing.T) {
 
 // TestLostMarkerWithoutRetry covers periodic mode, where a power cut can lose an acknowledged
 // marker. The aborted records must not be released by the next transaction.
-func TestAMarkerThatNobodyRepeats(t *testing.T) {
+func TestLostMarkerWithoutRetry(t *testing.T) {
 	n := startNode(t)
 	n.inTxn(n.txn(5, 0, 0, rec{"aborted", at(1000)}))
 	n.idle()
@@ -247,7 +247,7 @@ func TestAMarkerThatNobodyRepeats(t *testing.T) {
 
 // TestProducerWithStagedRecordsDoesNotExpire covers an idle producer with txn-staged records. If it
 // expired, its retry would count as a new batch.
-func TestWhoHoldsIsRemembered(t *testing.T) {
+func TestProducerWithStagedRecordsDoesNotExpire(t *testing.T) {
 	n := startNode(t)
 	split := n.txn(5, 0, 0, rec{value: "plain"}, rec{"later", at(1000)})
 	if _, err := n.tryInTxn(split); !errors.Is(err, errGate) {
@@ -271,7 +271,7 @@ func (n *node) flushOne(kind progress.LogKind) {
 }
 
 // TestInterruptedCommit checks that a retried marker does not release a batch twice.
-func TestACommitThatWasCutOff(t *testing.T) {
+func TestInterruptedCommit(t *testing.T) {
 	n := startNode(t)
 	n.inTxn(n.txn(5, 0, 0, rec{"a", at(0)}, rec{"b", at(1000)}))
 	n.inTxn(n.txn(5, 0, 2, rec{"c", at(0)}))
@@ -399,7 +399,7 @@ func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 
 // TestTxnStagedRecordsCountAsPending checks that the scheduled records of open transactions count
 // towards the topic's limit.
-func TestTxnStagedRecordsWillWait(t *testing.T) {
+func TestTxnStagedRecordsCountAsPending(t *testing.T) {
 	n := startWithConfigs(t, metadata.ConfigScheduleMaxPending, "5")
 	n.inTxn(n.txn(5, 0, 0, rec{"1", at(1000)}, rec{value: "plain"}, rec{"2", at(1000)}))
 	n.inTxn(n.txn(6, 0, 0, rec{"3", at(1000)}, rec{"4", at(1000)}))
@@ -433,7 +433,7 @@ func (c *fastClock) Elapsed() time.Duration { return time.Duration(c.reads.Add(1
 
 // TestLargeCommitResumes checks that a slow commit returns ErrReleasing instead of blocking, and
 // that retries complete it.
-func TestALargeCommitGoesOn(t *testing.T) {
+func TestLargeCommitResumes(t *testing.T) {
 	n := startNode(t)
 	for seq := range batch.Sequence(20) {
 		n.inTxn(n.txn(5, 0, seq, rec{fmt.Sprint(seq), at(0)}))

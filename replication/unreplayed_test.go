@@ -13,7 +13,7 @@ import (
 // TestUnreadableRecoveryPointTakesOnePartitionOffline covers a partition whose acknowledged records
 // are only in the commit journal. Other partitions must be served, and the journal is reused. A
 // later start that can read the file must recover every record.
-func TestAnUnreadableNoteTakesOnePartitionOffline(t *testing.T) {
+func TestUnreadableRecoveryPointTakesOnePartitionOffline(t *testing.T) {
 	n := startNode(t)
 	other, err := n.CreateTopic(TopicSpec{Name: "other", Partitions: 1, ReplicationFactor: -1}, false)
 	if err != nil {

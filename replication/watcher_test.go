@@ -28,7 +28,7 @@ func woken(w *progress.Watcher) bool {
 
 // TestWatchOfDeletedPartition checks that Watch wakes the watcher at once if the partition closed
 // after the fetch read it.
-func TestWatchOfAPartitionThatHasGone(t *testing.T) {
+func TestWatchOfDeletedPartition(t *testing.T) {
 	n := startNode(t)
 	p := n.part()
 	if err := n.DeleteTopic(n.topic.ID); err != nil {

@@ -52,7 +52,7 @@ func (s *Service) createTopics(c *call, r *kmsg.CreateTopicsRequest) (Reply, err
 				to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutTopic(t.Topic, [16]byte{})), textOf(err)
 				to.NumPartitions, to.ReplicationFactor = -1, -1
 			} else {
-				s.describeCreated(&to, topic, result.Copies)
+				s.describeCreated(&to, topic, result.ReplicationFactor)
 				if !r.ValidateOnly {
 					c.logTopicChange("topic created", topic)
 				}

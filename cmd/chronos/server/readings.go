@@ -141,7 +141,7 @@ func offlineReading(p replication.OfflinePartitions) condition.Reading {
 		return r
 	}
 	r.Level = condition.Failing
-	if p.ForWant == p.Count {
+	if p.Shortage == p.Count {
 		r.Do = "free disk space (check quotas too) or raise the file descriptor limit; the data is " +
 			"intact, and the partitions open as soon as the shortage ends"
 	}

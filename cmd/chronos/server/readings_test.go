@@ -24,13 +24,13 @@ func TestOfflineReading(t *testing.T) {
 			"a partition is offline: a-0",
 		},
 		{
-			replication.OfflinePartitions{Count: 7, Names: []string{"a-0", "b-1"}, ForWant: 6},
+			replication.OfflinePartitions{Count: 7, Names: []string{"a-0", "b-1"}, Shortage: 6},
 			condition.Failing,
 			"7 partitions are offline: a-0, b-1 and 5 more",
 		},
 		// The level is not Stuck: the shortage survives a restart, so a liveness probe would restart the
 		// server forever.
-		{replication.OfflinePartitions{Count: 1, Names: []string{"a-0"}, ForWant: 1}, condition.Failing, "a-0"},
+		{replication.OfflinePartitions{Count: 1, Names: []string{"a-0"}, Shortage: 1}, condition.Failing, "a-0"},
 	} {
 		if r := offlineReading(c.partitions); r.Level != c.level || !strings.Contains(r.What, c.text) {
 			t.Errorf("%+v: %+v", c.partitions, r)

@@ -25,7 +25,7 @@ type Schedules interface {
 	PendingHistogram(
 		ctx context.Context, topic string, now timer.UnixMs,
 	) (pending.Histogram, error)
-	Steer(ctx context.Context, o pending.Command) (pending.Result, error)
+	Execute(ctx context.Context, o pending.Command) (pending.Result, error)
 	PauseTopic(ctx context.Context, topic string, pause bool) error
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)

@@ -123,7 +123,7 @@ func (m *bulkCommand) run(records []pending.Record) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			result, err := m.call.schedules.Steer(ctx, pending.Command{
+			result, err := m.call.schedules.Execute(ctx, pending.Command{
 				Op: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
 			})
 			if err != nil {

@@ -19,7 +19,7 @@ type blockingCommands struct {
 	ended sync.WaitGroup
 }
 
-func (s *blockingCommands) Steer(ctx context.Context, _ pending.Command) (pending.Result, error) {
+func (s *blockingCommands) Execute(ctx context.Context, _ pending.Command) (pending.Result, error) {
 	s.begun <- struct{}{}
 	<-ctx.Done()
 	s.ended.Done()

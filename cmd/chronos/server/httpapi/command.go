@@ -81,7 +81,7 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, err := c.schedules.Steer(c.ctx, pending.Command{
+	result, err := c.schedules.Execute(c.ctx, pending.Command{
 		Op: op, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,
 	})
 	if err != nil {

@@ -317,7 +317,7 @@ var chronosFamilies = []family{
 	{
 		"chronos_cut_bytes_total", "Bytes of torn, unacknowledged writes truncated from logs at startup.",
 		prometheus.CounterValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.CutBytes) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.TruncatedBytes) }),
 	},
 	{
 		"chronos_topic_in_bytes_total", "Bytes of record batches accepted, by topic. Topics beyond the " +
@@ -453,7 +453,7 @@ var chronosFamilies = []family{
 		prometheus.CounterValue, "reason",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
-				"invalid": float64(s.Replicas.RefusedInvalid), "limit": float64(s.Replicas.RefusedLimit),
+				"invalid": float64(s.Replicas.RejectedInvalid), "limit": float64(s.Replicas.RejectedLimit),
 			}
 		},
 	},

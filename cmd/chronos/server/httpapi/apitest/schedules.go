@@ -250,8 +250,8 @@ func (s *Schedules) PendingHistogram(
 	return h, nil
 }
 
-// Steer implements httpapi.Schedules.
-func (s *Schedules) Steer(ctx context.Context, o pending.Command) (pending.Result, error) {
+// Execute implements httpapi.Schedules.
+func (s *Schedules) Execute(ctx context.Context, o pending.Command) (pending.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(o.Topic)); err != nil {
