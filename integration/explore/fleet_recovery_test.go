@@ -429,7 +429,7 @@ func TestRecoveryNamesTheRecordsThatItDiscards(t *testing.T) {
 }
 
 // The only survivor has one corrupt partition. The other partitions of its group come back.
-func TestRecoveryFromADamagedSurvivor(t *testing.T) {
+func TestRecoveryFromACorruptSurvivor(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		bad, good := o.create(m[0], onBrokers("bad", 1, 2, 3)), o.create(m[0], onBrokers("good", 1, 2, 3))
 		o.postToAll(bad.ID, 1)

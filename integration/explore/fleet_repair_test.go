@@ -217,7 +217,7 @@ func TestTheScrubHealsTheMetadataLogAndARaftLog(t *testing.T) {
 	})
 }
 
-func TestADamagedMetadataMemberIsRepairedAndOpenedAgain(t *testing.T) {
+func TestCorruptMetadataMemberIsRepairedAndReopened(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		v.stop(m[2])
 		v.create(m[0], onBrokers("a", 1, 2, 3))
@@ -233,7 +233,7 @@ func TestADamagedMetadataMemberIsRepairedAndOpenedAgain(t *testing.T) {
 }
 
 // The released version durably marked a member as corrupt after any read error.
-func TestAStartClearsAVerdictOnlyIfTheBytesAreIntact(t *testing.T) {
+func TestStartClearsCorruptStateOnlyIfIntact(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		for _, one := range m {
 			v.flip(one, 2)

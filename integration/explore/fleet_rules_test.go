@@ -172,7 +172,7 @@ type timed struct {
 
 func (c timed) Deadline() (time.Time, bool) { return c.deadline, true }
 
-func TestAProposalThatComesAgainChangesNothing(t *testing.T) {
+func TestDuplicateProposalChangesNothing(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		var sent []frame
 		o.drops = func(one *frame) bool {
@@ -190,7 +190,7 @@ func TestAProposalThatComesAgainChangesNothing(t *testing.T) {
 	})
 }
 
-func TestASingleNodeGrowsWithAllItHas(t *testing.T) {
+func TestSingleNodeGrowsIntoClusterWithItsData(t *testing.T) {
 	inScenario(t, func(o *scenario) {
 		o.beginSingle(o.add())
 		o.converge()
@@ -211,7 +211,7 @@ func TestASingleNodeGrowsWithAllItHas(t *testing.T) {
 
 // TestFollowerWithoutTopicMetadata checks that a follower does not treat an unknown topic as
 // deleted, and accept its Raft entries without their batches.
-func TestAFollowerThatHasNotHeardOfATopic(t *testing.T) {
+func TestFollowerWithoutTopicMetadata(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		o.create(m[0], onBrokers("first", 1, 2, 3))
 		o.drops = func(one *frame) bool { return one.to == m[2] && one.isOfMetadata() }
@@ -235,7 +235,7 @@ func TestATopicIsDeletedWhileABrokerIsDown(t *testing.T) {
 	})
 }
 
-func TestEpochsOfAGroupThatBeginsAnew(t *testing.T) {
+func TestEpochRisesWhenGroupRestartsEmpty(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		g := o.create(m[0], onBrokers("alone", 3)).Partitions[0].Group
 		for range 3 {
@@ -259,7 +259,7 @@ func TestEpochsOfAGroupThatBeginsAnew(t *testing.T) {
 	})
 }
 
-func TestADamagedMemberKeepsItsCopyWhileItIsNeeded(t *testing.T) {
+func TestCorruptReplicaIsKeptWhileNeeded(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		v.end(m[2])
 		v.postToAll(v.topic.ID, 1)
@@ -306,7 +306,7 @@ func (o *scenario) startSoleBroker() (m *machine, bad, good *metadata.Topic) {
 	return m, bad, good
 }
 
-func TestLearnersDoNotMakeDamageCostMore(t *testing.T) {
+func TestSoleVoterWithLearnersToleratesCorruptPartition(t *testing.T) {
 	inScenario(t, func(o *scenario) {
 		m, bad, good := o.startSoleBroker()
 		o.stop(m)
@@ -322,7 +322,7 @@ func TestLearnersDoNotMakeDamageCostMore(t *testing.T) {
 	})
 }
 
-func TestTwoGroupsTakeOneNameAtOnce(t *testing.T) {
+func TestConcurrentIDInTwoRaftGroups(t *testing.T) {
 	inFleet(t, func(o *scenario, _ []*machine) {
 		for range 20 { // Give each broker a block of producer IDs, so that two messages start simultaneously.
 			o.finish("there is an id", o.client(func() { o.producerID() }))
@@ -337,7 +337,7 @@ func TestTwoGroupsTakeOneNameAtOnce(t *testing.T) {
 	})
 }
 
-func TestTheHeirLeadsAtOnceAndGivesTheLeadBack(t *testing.T) {
+func TestFastFailoverAndReturnToPreferredLeader(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		g := o.create(m[0], onBrokers("t", 2, 3, 1)).Partitions[0].Group
 		o.end(m[1])
@@ -352,7 +352,7 @@ func TestTheHeirLeadsAtOnceAndGivesTheLeadBack(t *testing.T) {
 }
 
 // TestRejectedStarts checks that the error gives the reason, and that the directory is unchanged.
-func TestWhatAStartRefuses(t *testing.T) {
+func TestRejectedStarts(t *testing.T) {
 	for name, c := range map[string]struct {
 		want    string
 		prepare func(o *scenario, m *machine)
@@ -404,7 +404,7 @@ func (m *machine) files() (all []string) {
 	return all
 }
 
-func TestAClusterWaitsForAllItsFounders(t *testing.T) {
+func TestBootstrapWaitsForAllPeers(t *testing.T) {
 	inScenario(t, func(o *scenario) {
 		for range 3 {
 			o.add().flags.Peers = map[int32]string{1: addrOf(1), 2: addrOf(2), 3: addrOf(3)}
@@ -467,7 +467,7 @@ func TestASecondEmptyDiskWaits(t *testing.T) {
 
 // A power cut between registration and the first write leaves a registered broker with an empty
 // disk.
-func TestABrokerThatNeverVotedIsAdmittedAgain(t *testing.T) {
+func TestBrokerThatNeverVotedRegistersAgain(t *testing.T) {
 	inScenario(t, func(o *scenario) {
 		o.start(o.add())
 		o.join()
@@ -482,7 +482,7 @@ func TestABrokerThatNeverVotedIsAdmittedAgain(t *testing.T) {
 	})
 }
 
-func TestDamageToTheOnlyCopyCostsOnePartition(t *testing.T) {
+func TestCorruptSoleReplicaCostsOnePartition(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		bad, good := o.create(m[0], onBrokers("bad", 1)), o.create(m[0], onBrokers("good", 1))
 		o.postToAll(bad.ID, 1)
@@ -519,7 +519,7 @@ func TestALeaderThatWasReplacedSaysNoOffsetIsOutOfRange(t *testing.T) {
 	})
 }
 
-func TestNamesAcrossADeadLink(t *testing.T) {
+func TestScheduleIDsAcrossADeadLink(t *testing.T) {
 	inFleet(t, func(o *scenario, _ []*machine) {
 		o.drops = func(one *frame) bool { return one.from.id+one.to.id == 3 }
 		for i := range int32(4) {
