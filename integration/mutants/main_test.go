@@ -11,7 +11,7 @@ import (
 
 // TestOutcomes checks that a test that fails on its own is not reported as a surviving fault, and
 // that its output is printed.
-func TestWhatFailsWithoutAFault(t *testing.T) {
+func TestOutcomes(t *testing.T) {
 	for _, c := range []struct {
 		name, without, with string
 		want                outcome
