@@ -29,8 +29,8 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	if files, ok := process.DiskInodes(dataDir); ok {
 		readings = append(readings, files.Reading())
 	}
-	m.Look(0, readings)
-	found, more := m.Holding(), 0
+	m.Update(0, readings)
+	found, more := m.Active(), 0
 	var bar logtool.Progress
 	if output.IsTerminal(os.Stderr) {
 		bar.Screen = os.Stderr
@@ -42,7 +42,8 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 		OnFinding: func(f log.Finding) {
 			c, ok := fileCondition(f)
 			if notBroker == nil && f.Severity == log.SeverityCorrupt {
-				c.Do = "see \"A lost or damaged disk\" in the manual; if other brokers have replicas, this " +
+				c.Remedy = "see \"A lost or damaged disk\" in the manual; if other brokers have replicas, " +
+					"this " +
 					"broker is rebuilt from them"
 			}
 			switch {
@@ -59,8 +60,9 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	}
 	if more > 0 {
 		found = append(found, condition.Condition{
-			Name: "damage", Level: condition.Failing, What: fmt.Sprintf("%d more places are corrupt", more),
-			Do: "see all of them with: chronos log verify",
+			Name: "damage", Level: condition.Failing,
+			Summary: fmt.Sprintf("%d more places are corrupt", more),
+			Remedy:  "see all of them with: chronos log verify",
 		})
 	}
 	condition.SortWorstFirst(found)
@@ -72,15 +74,15 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 func fileCondition(f log.Finding) (c condition.Condition, ok bool) {
 	c = condition.Condition{
 		Name: "damage", Level: condition.Failing,
-		What: fmt.Sprintf("%s is corrupt at byte %d: %v", f.File, f.Position, f.Err),
-		Do: "leave the file as it is, and see \"A partition that is offline\" in the manual; its " +
+		Summary: fmt.Sprintf("%s is corrupt at byte %d: %v", f.File, f.Position, f.Err),
+		Remedy: "leave the file as it is, and see \"A partition that is offline\" in the manual; its " +
 			"partition is offline, the others are served",
 	}
 	switch f.Severity {
 	case log.SeverityCorrupt:
 	case log.SeverityDerived:
 		c.Name, c.Level = "derived_file", condition.Near
-		c.Do = "nothing: the server rebuilds this file from other files at startup"
+		c.Remedy = "nothing: the server rebuilds this file from other files at startup"
 	case log.SeverityInfo:
 		return c, false
 	}

@@ -83,8 +83,8 @@ func problemReading(name, summary string, groups []cluster.GroupReport, all int)
 	}
 	summary = strings.Replace(summary, "COUNT", fmt.Sprintf("%d of %d partitions", affected, all), 1)
 	return condition.Reading{
-		Name: name, Level: condition.Failing, What: summary + ": " + strings.Join(examples, ", and "),
-		Do: strings.Join(append(steps, "chronos cluster status shows every group"), "; "),
+		Name: name, Level: condition.Failing, Summary: summary + ": " + strings.Join(examples, ", and "),
+		Remedy: strings.Join(append(steps, "chronos cluster status shows every group"), "; "),
 	}
 }
 
@@ -93,7 +93,8 @@ func problemReading(name, summary string, groups []cluster.GroupReport, all int)
 func brokersReading(c *cluster.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "brokers",
-		Do: "start the brokers that are down, or repair the network; chronos cluster status shows what" +
+		Remedy: "start the brokers that are down, or repair the network; chronos cluster status shows " +
+			"what" +
 			" is at risk",
 	}
 	down := c.Down()
@@ -105,7 +106,7 @@ func brokersReading(c *cluster.Report) condition.Reading {
 		verb = "is"
 	}
 	r.Level = condition.Near
-	r.What = fmt.Sprintf("%s %s down, of %d", cluster.NameBrokers(down), verb, len(c.Brokers))
+	r.Summary = fmt.Sprintf("%s %s down, of %d", cluster.NameBrokers(down), verb, len(c.Brokers))
 	if 2*len(down) >= len(c.Brokers) {
 		r.Level = condition.Failing
 	}
@@ -116,12 +117,13 @@ func brokersReading(c *cluster.Report) condition.Reading {
 func brokerDisksReading(c *cluster.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "broker_disks",
-		Do: "check the disks of these brokers; a broker leads no partitions until its disk responds " +
+		Remedy: "check the disks of these brokers; a broker leads no partitions until its disk " +
+			"responds " +
 			"again",
 	}
 	hung := slices.DeleteFunc(c.Hung(), func(node int32) bool { return node == c.Self })
 	if len(hung) > 0 {
-		r.Level, r.What = condition.Near, "the disk hangs on "+cluster.NameBrokers(hung)
+		r.Level, r.Summary = condition.Near, "the disk hangs on "+cluster.NameBrokers(hung)
 	}
 	return r
 }
@@ -132,8 +134,8 @@ const catchUpGrace = 10 * time.Second
 
 func catchingUpReading(groups []metadata.ReplicaGroupID, serving time.Duration) condition.Reading {
 	r := condition.Reading{
-		Name: "catching_up", What: catchingUpText(groups),
-		Do: "wait before you stop another broker; chronos cluster status shows the replication lag",
+		Name: "catching_up", Summary: catchingUpText(groups),
+		Remedy: "wait before you stop another broker; chronos cluster status shows the replication lag",
 	}
 	if len(groups) > 0 && serving >= catchUpGrace {
 		r.Level = condition.Near

@@ -36,7 +36,7 @@ func TestEveryLastingProblemIsACondition(t *testing.T) {
 		r := &cluster.Report{Groups: []cluster.GroupReport{g}}
 		active := activeReadings(r, 0)
 		if got := active[want]; len(active) != 1 || got.Level != condition.Failing ||
-			!strings.Contains(got.What, "CAUSE") || !strings.Contains(got.Do, "REMEDY") {
+			!strings.Contains(got.Summary, "CAUSE") || !strings.Contains(got.Remedy, "REMEDY") {
 			t.Errorf("%s: %+v", want, active)
 		}
 		if r.Groups[0].Problem.IsBrief = true; len(activeReadings(r, 0)) > 0 {
@@ -50,10 +50,10 @@ func TestHungBrokersAndCatchingUpAreConditions(t *testing.T) {
 		Self: 1, CatchingUp: []metadata.ReplicaGroupID{3},
 		Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true, DiskHangs: true}},
 	}
-	if active := activeReadings(r, 0); len(active) != 1 || !strings.Contains(active["broker_disks"].What, "broker 2") {
+	if active := activeReadings(r, 0); len(active) != 1 || !strings.Contains(active["broker_disks"].Summary, "broker 2") {
 		t.Errorf("at the start: %+v", active)
 	}
-	if active := activeReadings(r, catchUpGrace); !strings.Contains(active["catching_up"].What, "group 3") {
+	if active := activeReadings(r, catchUpGrace); !strings.Contains(active["catching_up"].Summary, "group 3") {
 		t.Errorf("later: %+v", active)
 	}
 }

@@ -12,7 +12,7 @@ import (
 func readErrorsReading(report scrub.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "disk_reads",
-		Do: "check the disk and the kernel log; the server retries the reads and resumes service " +
+		Remedy: "check the disk and the kernel log; the server retries the reads and resumes service " +
 			"when they succeed",
 	}
 	if len(report.Unreadable) == 0 {
@@ -20,7 +20,7 @@ func readErrorsReading(report scrub.Report) condition.Reading {
 	}
 	f := report.Unreadable[0]
 	r.Level = condition.Failing
-	r.What = fmt.Sprintf("%s cannot be read at byte %d (%v)%s", f.Path, f.Position, f.Err,
+	r.Summary = fmt.Sprintf("%s cannot be read at byte %d (%v)%s", f.Path, f.Position, f.Err,
 		andMoreFiles(len(report.Unreadable)-1))
 	return r
 }
@@ -30,11 +30,13 @@ func readErrorsReading(report scrub.Report) condition.Reading {
 func corruptionReading(report scrub.Report, isBroker bool) condition.Reading {
 	r := condition.Reading{
 		Name: "corruption",
-		Do: "check the disk; chronos log verify lists all corrupt files, and the manual explains how " +
+		Remedy: "check the disk; chronos log verify lists all corrupt files, and the manual explains " +
+			"how " +
 			"to restore them",
 	}
 	if isBroker {
-		r.Do = "check the disk; the broker repairs the file from another replica, so start the brokers " +
+		r.Remedy = "check the disk; the broker repairs the file from another replica, so start the " +
+			"brokers " +
 			"that are down. Without another replica, restore it as on a single node"
 	}
 	if len(report.Corrupt) == 0 {
@@ -42,7 +44,7 @@ func corruptionReading(report scrub.Report, isBroker bool) condition.Reading {
 	}
 	f := report.Corrupt[0]
 	r.Level = condition.Near
-	r.What = fmt.Sprintf("%s is corrupt at byte %d (%s)%s", f.File, f.Position, f.Problem,
+	r.Summary = fmt.Sprintf("%s is corrupt at byte %d (%s)%s", f.File, f.Position, f.Problem,
 		andMoreFiles(len(report.Corrupt)-1))
 	return r
 }

@@ -32,9 +32,10 @@ func addressesReading(
 	if len(clashes) > 0 {
 		c := clashes[0]
 		r.Level = condition.Failing
-		r.What = fmt.Sprintf("brokers %d and %d both advertise the %s address %s", c.Nodes[0], c.Nodes[1],
+		r.Summary = fmt.Sprintf("brokers %d and %d both advertise the %s address %s", c.Nodes[0],
+			c.Nodes[1],
 			c.Kind, c.Addr)
-		r.Do = "restart one of them with its own " + c.Flag
+		r.Remedy = "restart one of them with its own " + c.Flag
 		return r
 	}
 	var local, remote *cluster.BrokerState
@@ -47,10 +48,10 @@ func addressesReading(
 	}
 	if local != nil && remote != nil {
 		r.Level = condition.Near
-		r.What = fmt.Sprintf("broker %d advertises the address %s, which clients on other machines"+
+		r.Summary = fmt.Sprintf("broker %d advertises the address %s, which clients on other machines"+
 			" cannot reach, while broker %d advertises %s", local.Node, local.ClientAddr, remote.Node,
 			remote.ClientAddr)
-		r.Do = fmt.Sprintf("restart broker %d with a --kafka-addr or an --advertised-addr that all"+
+		r.Remedy = fmt.Sprintf("restart broker %d with a --kafka-addr or an --advertised-addr that all"+
 			" clients can reach", local.Node)
 	}
 	return r
@@ -67,7 +68,7 @@ func isLocalAddr(addr string) bool {
 func otherClusterReading(f *cluster.Foreign) condition.Reading {
 	r := condition.Reading{Name: "other_cluster"}
 	if f != nil {
-		r.Level, r.What, r.Do = condition.Near, f.Description(), f.Remedy()
+		r.Level, r.Summary, r.Remedy = condition.Near, f.Description(), f.Remedy()
 		if f.IsSecond {
 			r.Level = condition.Failing
 		}
@@ -79,8 +80,8 @@ func otherClusterReading(f *cluster.Foreign) condition.Reading {
 // reloaded. c is nil for a broker without TLS.
 func certificateReading(c *peer.CertificateState, now time.Time) condition.Reading {
 	r := condition.Reading{
-		Name: "peer_certificate",
-		Do:   "replace the certificate files; the broker reloads them without a restart",
+		Name:   "peer_certificate",
+		Remedy: "replace the certificate files; the broker reloads them without a restart",
 	}
 	if c == nil {
 		return r
@@ -89,12 +90,12 @@ func certificateReading(c *peer.CertificateState, now time.Time) condition.Readi
 	switch left, end := c.Expires.Sub(now), c.Expires.UTC().Format(time.RFC3339); {
 	case left < 0:
 		r.Level = condition.Failing
-		r.What = fmt.Sprintf("%s expired at %s, so new connections between brokers fail", which, end)
+		r.Summary = fmt.Sprintf("%s expired at %s, so new connections between brokers fail", which, end)
 	case left < certificateWarnPeriod || c.ReloadErr != nil:
-		r.Level, r.What = condition.Near, fmt.Sprintf("%s expires at %s", which, end)
+		r.Level, r.Summary = condition.Near, fmt.Sprintf("%s expires at %s", which, end)
 	}
 	if c.ReloadErr != nil {
-		r.What += fmt.Sprintf(", and the files on disk cannot be used: %v", c.ReloadErr)
+		r.Summary += fmt.Sprintf(", and the files on disk cannot be used: %v", c.ReloadErr)
 	}
 	return r
 }

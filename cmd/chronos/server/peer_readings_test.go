@@ -45,7 +45,7 @@ func TestPeerReadings(t *testing.T) {
 		{otherClusterReading(&cluster.Foreign{Node: 2}), condition.Near, "broker 2 of another cluster"},
 		{otherClusterReading(&cluster.Foreign{IsSecond: true}), condition.Failing, "second cluster"},
 	} {
-		if c.got.Level != c.level || !strings.Contains(c.got.What, c.what) {
+		if c.got.Level != c.level || !strings.Contains(c.got.Summary, c.what) {
 			t.Errorf("case %d: %+v", i, c.got)
 		}
 	}

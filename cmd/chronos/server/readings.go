@@ -85,28 +85,29 @@ func (s *Server) limits() []condition.Limit {
 	return []condition.Limit{
 		{
 			Name: "connections", Used: clients.Connections, Max: clients.ConnectionsMax,
-			Of: "Kafka connections are open",
-			Do: "look for clients that open connections and do not close them, or raise --max-connections",
+			Suffix: "Kafka connections are open",
+			Remedy: "look for clients that open connections and do not close them, or raise " +
+				"--max-connections",
 		},
 		{
 			Name: "http_connections", Used: int64(webOpen), Max: int64(webMax),
-			Of: "HTTP connections are open",
-			Do: "look for clients that leave HTTP connections open, or raise --http-max-connections",
+			Suffix: "HTTP connections are open",
+			Remedy: "look for clients that leave HTTP connections open, or raise --http-max-connections",
 		},
 		{
 			Name: "partitions", Used: int64(s.replicas.Image().Partitions()), Max: s.config.MaxPartitions,
-			Of: "partitions exist",
-			Do: "delete unused topics, or raise --max-partitions",
+			Suffix: "partitions exist",
+			Remedy: "delete unused topics, or raise --max-partitions",
 		},
 		{
 			Name: "coordinator_memory", Used: coordinators.Used.Total(), Max: coordinators.Limit,
-			Bytes: true, Of: "of memory for groups, offsets and transactional IDs are in use",
-			Do: "delete unused groups, or raise --coordinator-memory",
+			Bytes: true, Suffix: "of memory for groups, offsets and transactional IDs are in use",
+			Remedy: "delete unused groups, or raise --coordinator-memory",
 		},
 		{
 			Name: "share_sessions", Used: shareStats.Sessions, Max: shareStats.SessionsMax,
-			Of: "share sessions are open",
-			Do: "run fewer share group members, or raise --group-share-max-share-sessions",
+			Suffix: "share sessions are open",
+			Remedy: "run fewer share group members, or raise --group-share-max-share-sessions",
 		},
 	}
 }
@@ -115,14 +116,14 @@ func (s *Server) limits() []condition.Limit {
 // trust the system clock.
 func clockReading(c replication.ClockState) condition.Reading {
 	r := condition.Reading{
-		Name: "clock", What: "deliveries are paused: the clock has jumped ahead",
-		Do: "correct the system clock or, if it is already correct, run: chronos clock accept",
+		Name: "clock", Summary: "deliveries are paused: the clock has jumped ahead",
+		Remedy: "correct the system clock or, if it is already correct, run: chronos clock accept",
 	}
 	if c.AtStart {
-		r.What = "deliveries are paused: the clock is far from the newest recorded time"
+		r.Summary = "deliveries are paused: the clock is far from the newest recorded time"
 	}
 	if c.Jump != 0 {
-		r.What += fmt.Sprintf(", by %s", flagvalue.ShortDuration(c.Jump.Abs().Round(time.Second)))
+		r.Summary += fmt.Sprintf(", by %s", flagvalue.ShortDuration(c.Jump.Abs().Round(time.Second)))
 		r.Level = condition.Failing
 	}
 	return r
@@ -134,7 +135,8 @@ func clockReading(c replication.ClockState) condition.Reading {
 func offlineReading(p replication.OfflinePartitions) condition.Reading {
 	r := condition.Reading{
 		Name: "offline_partitions",
-		Do: "run chronos log verify to find the corrupt data; the server log names the file, and the " +
+		Remedy: "run chronos log verify to find the corrupt data; the server log names the file, and " +
+			"the " +
 			"manual explains the repair",
 	}
 	if p.Count == 0 {
@@ -142,18 +144,18 @@ func offlineReading(p replication.OfflinePartitions) condition.Reading {
 	}
 	r.Level = condition.Failing
 	if p.Shortage == p.Count {
-		r.Do = "free disk space (check quotas too) or raise the file descriptor limit; the data is " +
+		r.Remedy = "free disk space (check quotas too) or raise the file descriptor limit; the data is " +
 			"intact, and the partitions open as soon as the shortage ends"
 	}
 	if p.Unreadable == p.Count {
-		r.Do = "check the disk: reads fail, and the partitions are opened as soon as reads succeed"
+		r.Remedy = "check the disk: reads fail, and the partitions are opened as soon as reads succeed"
 	}
-	r.What = fmt.Sprintf("%d partitions are offline: %s", p.Count, strings.Join(p.Names, ", "))
+	r.Summary = fmt.Sprintf("%d partitions are offline: %s", p.Count, strings.Join(p.Names, ", "))
 	if p.Count == 1 {
-		r.What = "a partition is offline: " + p.Names[0]
+		r.Summary = "a partition is offline: " + p.Names[0]
 	}
 	if more := p.Count - len(p.Names); more > 0 {
-		r.What += fmt.Sprintf(" and %d more", more)
+		r.Summary += fmt.Sprintf(" and %d more", more)
 	}
 	return r
 }

@@ -32,7 +32,7 @@ func TestOfflineReading(t *testing.T) {
 		// server forever.
 		{replication.OfflinePartitions{Count: 1, Names: []string{"a-0"}, Shortage: 1}, condition.Failing, "a-0"},
 	} {
-		if r := offlineReading(c.partitions); r.Level != c.level || !strings.Contains(r.What, c.text) {
+		if r := offlineReading(c.partitions); r.Level != c.level || !strings.Contains(r.Summary, c.text) {
 			t.Errorf("%+v: %+v", c.partitions, r)
 		}
 	}
@@ -48,7 +48,7 @@ func TestClockReading(t *testing.T) {
 		{replication.ClockState{Jump: 2 * time.Hour}, condition.Failing, "jumped ahead, by 2h"},
 		{replication.ClockState{Jump: -time.Hour, AtStart: true}, condition.Failing, "recorded time, by 1h"},
 	} {
-		if r := clockReading(c.state); r.Level != c.level || !strings.HasSuffix(r.What, c.text) {
+		if r := clockReading(c.state); r.Level != c.level || !strings.HasSuffix(r.Summary, c.text) {
 			t.Errorf("%+v: %+v", c.state, r)
 		}
 	}

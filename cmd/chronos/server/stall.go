@@ -41,10 +41,10 @@ func (s *Server) tickStallTimer() (stop func()) {
 func stallReading(stall time.Duration) condition.Reading {
 	r := condition.Reading{
 		Name: "disk_stall",
-		What: fmt.Sprintf(
+		Summary: fmt.Sprintf(
 			"the disk hangs: an operation has not returned for %s, and no writes are accepted",
 			flagvalue.ShortDuration(stall.Round(time.Second))),
-		Do: "check the device and the file system of the data directory, and the kernel's log; the" +
+		Remedy: "check the device and the file system of the data directory, and the kernel's log; the" +
 			" server resumes when the disk responds",
 	}
 	if stall > 0 {
@@ -57,7 +57,7 @@ func stallReading(stall time.Duration) condition.Reading {
 // It takes no lock that a hung disk could block.
 func (s *Server) unready() string {
 	if stall := s.replicas.StallTimer().Stall(); stall > 0 {
-		return stallReading(stall).What
+		return stallReading(stall).Summary
 	}
 	if s.broker == nil {
 		return ""

@@ -19,15 +19,15 @@ const (
 
 // Condition is an active health condition.
 type Condition struct {
-	Name  string        `json:"name"`
-	Level Level         `json:"level"`
-	What  string        `json:"what"`
-	Do    string        `json:"do"`
-	Lasts time.Duration `json:"-"` // time since it became active, at any level
+	Name     string        `json:"name"`
+	Level    Level         `json:"level"`
+	Summary  string        `json:"what"`
+	Remedy   string        `json:"do"`
+	Duration time.Duration `json:"-"` // time since it became active, at any level
 }
 
 // LogEntry is a change or a reminder that the caller should log.
-type Line struct {
+type LogEntry struct {
 	// Condition is the current state. For Cleared, Level is Fine, and Summary and Remedy describe the
 	// last active state.
 	Condition
@@ -39,13 +39,13 @@ type Event int
 
 const (
 	// Raised means that the condition has become active or more severe.
-	Begins Event = iota
+	Raised Event = iota
 	// Reminder means that the condition is still active at the same level.
-	Lasts
+	Reminder
 	// Lowered means that the condition is less severe but still active.
-	Eases
+	Lowered
 	// Cleared means that the condition is no longer active.
-	Ends
+	Cleared
 )
 
 // Monitor tracks which conditions are active and which of their changes have been logged. It is not
@@ -67,20 +67,20 @@ type state struct {
 
 // Update applies readings and returns the entries to log. now is a monotonic time with any origin.
 // A condition that has no reading keeps its state.
-func (m *Monitor) Look(now time.Duration, readings []Reading) []Line {
-	var entries []Line
+func (m *Monitor) Update(now time.Duration, readings []Reading) []LogEntry {
+	var entries []LogEntry
 	for _, r := range readings {
 		s := m.stateOf(now, r.Name)
 		s.apply(now, r)
 		if event, ok := s.nextEvent(now); ok {
-			entries = append(entries, Line{Condition: s.Condition, Event: event})
+			entries = append(entries, LogEntry{Condition: s.Condition, Event: event})
 		}
 	}
 	return entries
 }
 
 // Active returns the active conditions, the most severe first.
-func (m *Monitor) Holding() []Condition {
+func (m *Monitor) Active() []Condition {
 	var all []Condition
 	for _, s := range m.states {
 		if s.Level > Fine {
@@ -119,7 +119,7 @@ func (m *Monitor) stateOf(now time.Duration, name string) *state {
 
 // apply updates the state from a reading, subject to hysteresis and stuckDelay.
 func (s *state) apply(now time.Duration, r Reading) {
-	level := max(r.Level, min(s.Level, r.Held))
+	level := max(r.Level, min(s.Level, r.HoldLevel))
 	if r.Level < Stuck {
 		s.notStuckAt = now
 	} else if now-s.notStuckAt < stuckDelay {
@@ -129,7 +129,7 @@ func (s *state) apply(now time.Duration, r Reading) {
 		if s.Level == Fine {
 			s.since = now
 		}
-		s.What, s.Do, s.Lasts = r.What, r.Do, now-s.since
+		s.Summary, s.Remedy, s.Duration = r.Summary, r.Remedy, now-s.since
 	}
 	s.Level = level
 }
@@ -142,16 +142,16 @@ func (s *state) nextEvent(now time.Duration) (Event, bool) {
 	var event Event
 	switch {
 	case s.Level > s.logged:
-		event = Begins
+		event = Raised
 	case s.Level < s.logged && now-s.confirmed < clearDelay,
 		s.Level == s.logged && (s.logged == Fine || now-s.loggedAt < remindEvery):
 		return 0, false
 	case s.Level == Fine:
-		event = Ends
+		event = Cleared
 	case s.Level < s.logged:
-		event = Eases
+		event = Lowered
 	default:
-		event = Lasts
+		event = Reminder
 	}
 	s.logged, s.loggedAt = s.Level, now
 	return event, true

@@ -9,7 +9,7 @@ import (
 
 // TestConditionLifecycle varies the usage of a limit of 100 over a day, and checks the log entries
 // and the reported level.
-func TestStory(t *testing.T) {
+func TestConditionLifecycle(t *testing.T) {
 	var m Monitor
 	for _, step := range []struct {
 		at   time.Duration
@@ -36,11 +36,11 @@ func TestStory(t *testing.T) {
 		{32 * time.Minute, 10, "", Fine},
 		{25 * time.Hour, 10, "", Fine},
 	} {
-		lines := m.Look(step.at, []Reading{Limit{Name: "things", Used: step.used, Max: 100}.Reading()})
+		lines := m.Update(step.at, []Reading{Limit{Name: "things", Used: step.used, Max: 100}.Reading()})
 		got := ""
 		for _, l := range lines {
 			event := [...]string{"begins", "lasts", "eases", "ends"}[l.Event]
-			got += fmt.Sprintf("%s %s %s", event, l.Level, l.Lasts)
+			got += fmt.Sprintf("%s %s %s", event, l.Level, l.Duration)
 		}
 		if got != step.line || m.Levels()["things"] != step.now {
 			t.Errorf("%v, %d used: line %q, level %v; want %q and %v",
@@ -55,7 +55,7 @@ func TestNothingFlaps(t *testing.T) {
 	lines := 0
 	for at := time.Duration(0); at < time.Hour; at += 5 * time.Second {
 		used := int64(60 + at/(5*time.Second)%2*60) // 60, 120, 60, ...
-		lines += len(m.Look(at, []Reading{Limit{Name: "things", Used: used, Max: 100}.Reading()}))
+		lines += len(m.Update(at, []Reading{Limit{Name: "things", Used: used, Max: 100}.Reading()}))
 	}
 	if lines > 3 { // the first entry and a reminder every half hour
 		t.Errorf("%d lines in an hour", lines)
@@ -64,7 +64,7 @@ func TestNothingFlaps(t *testing.T) {
 
 // TestStuckIsDelayed checks that a condition becomes Stuck only after stuckDelay of uninterrupted
 // Stuck readings.
-func TestARestartIsAskedForLate(t *testing.T) {
+func TestStuckIsDelayed(t *testing.T) {
 	var m Monitor
 	began := time.Hour
 	for _, step := range []struct {
@@ -79,7 +79,7 @@ func TestARestartIsAskedForLate(t *testing.T) {
 		{116 * time.Second, Stuck, Stuck},
 		{117 * time.Second, Fine, Fine},
 	} {
-		m.Look(began+step.after, []Reading{{Name: "one", Level: step.read}})
+		m.Update(began+step.after, []Reading{{Name: "one", Level: step.read}})
 		if got := m.Levels()["one"]; got != step.want {
 			t.Errorf("after %v: %v, want %v", step.after, got, step.want)
 		}
@@ -88,12 +88,12 @@ func TestARestartIsAskedForLate(t *testing.T) {
 
 func TestTheWorstComesFirst(t *testing.T) {
 	var m Monitor
-	m.Look(0, []Reading{
+	m.Update(0, []Reading{
 		{Name: "a", Level: Near}, {Name: "b"}, {Name: "c", Level: Failing}, {Name: "d", Level: Near},
 	})
-	m.Look(1, []Reading{{Name: "b"}}) // conditions without a reading keep their state
+	m.Update(1, []Reading{{Name: "b"}}) // conditions without a reading keep their state
 	var names []string
-	for _, c := range m.Holding() {
+	for _, c := range m.Active() {
 		names = append(names, c.Name)
 	}
 	if want := []string{"c", "a", "d"}; !slices.Equal(names, want) {

@@ -42,9 +42,9 @@ type Reading struct {
 	// Level is the severity of this observation alone. HoldLevel provides hysteresis: it is the
 	// severity under the lower thresholds at which a condition clears. An active condition does not
 	// drop below HoldLevel, but HoldLevel never raises it.
-	Level, Held Level
-	What        string // describes the problem and the measured values; no final period
-	Do          string // tells the operator what to do; no final period
+	Level, HoldLevel Level
+	Summary          string // describes the problem and the measured values; no final period
+	Remedy           string // tells the operator what to do; no final period
 }
 
 // Limit is the current and the maximum usage of a resource.
@@ -53,8 +53,8 @@ type Limit struct {
 	Used, Max int64  // a Max of 0 means unlimited
 	Bytes     bool   // Used and Max are sizes, not counts
 	Refused   bool   // a shortage has just caused a rejection, regardless of Used
-	Of        string // follows "3 of 4" in the summary: "Kafka connections are open"
-	Do        string // what to do when the limit is near or reached
+	Suffix    string // follows "3 of 4" in the summary: "Kafka connections are open"
+	Remedy    string // what to do when the limit is near or reached
 }
 
 // Usage thresholds in percent. The first value of each pair raises the level, and usage must fall
@@ -65,7 +65,7 @@ const (
 )
 
 // Ratio returns Used divided by Max, or 0 if there is no limit.
-func (l Limit) Share() float64 {
+func (l Limit) Ratio() float64 {
 	if l.Max <= 0 {
 		return 0
 	}
@@ -74,17 +74,17 @@ func (l Limit) Share() float64 {
 
 // Reading compares the usage with the thresholds.
 func (l Limit) Reading() Reading {
-	percent := 100 * l.Share()
+	percent := 100 * l.Ratio()
 	text := func(n int64) string { return fmt.Sprint(n) }
 	if l.Bytes {
 		text = bytesText
 	}
 	return Reading{
-		Name:  l.Name,
-		Level: levelOf(percent >= nearPercent, l.Refused || percent >= reachedPercent),
-		Held:  levelOf(percent >= nearEndPercent, l.Refused || percent >= reachedEndPercent),
-		What:  fmt.Sprintf("%s of %s %s", text(l.Used), text(l.Max), l.Of),
-		Do:    l.Do,
+		Name:      l.Name,
+		Level:     levelOf(percent >= nearPercent, l.Refused || percent >= reachedPercent),
+		HoldLevel: levelOf(percent >= nearEndPercent, l.Refused || percent >= reachedEndPercent),
+		Summary:   fmt.Sprintf("%s of %s %s", text(l.Used), text(l.Max), l.Suffix),
+		Remedy:    l.Remedy,
 	}
 }
 
@@ -111,20 +111,21 @@ func (s Space) Reading() Reading {
 	near := min(s.Total/nearFreeDivisor, nearFreeBytesMax)
 	full := s.Refused || known && s.Free < fullFreeBytes
 	r := Reading{
-		Name:  "disk_space",
-		Level: levelOf(known && s.Free < near, full),
-		Held:  levelOf(known && s.Free < near+near/4, full || known && s.Free < 4*fullFreeBytes),
-		What: fmt.Sprintf("the disk is nearly full: %s of %s are free",
+		Name:      "disk_space",
+		Level:     levelOf(known && s.Free < near, full),
+		HoldLevel: levelOf(known && s.Free < near+near/4, full || known && s.Free < 4*fullFreeBytes),
+		Summary: fmt.Sprintf("the disk is nearly full: %s of %s are free",
 			bytesText(s.Free), bytesText(s.Total)),
-		Do: "free space on the disk of the data directory, or shorten topic retention; a full disk " +
+		Remedy: "free space on the disk of the data directory, or shorten topic retention; a full disk " +
 			"rejects writes until space is available, but loses no records",
 	}
 	switch {
 	case s.Refused && s.Free >= fullFreeBytes:
-		r.What = fmt.Sprintf("records were just rejected for lack of disk space, although %s of %s are "+
-			"free; a disk quota may be exhausted", bytesText(s.Free), bytesText(s.Total))
+		r.Summary = fmt.Sprintf(
+			"records were just rejected for lack of disk space, although %s of %s are "+
+				"free; a disk quota may be exhausted", bytesText(s.Free), bytesText(s.Total))
 	case full:
-		r.What = fmt.Sprintf("the disk is full and records are refused: %s of %s are free",
+		r.Summary = fmt.Sprintf("the disk is full and records are refused: %s of %s are free",
 			bytesText(s.Free), bytesText(s.Total))
 	}
 	return r

@@ -25,8 +25,8 @@ func TestSpace(t *testing.T) {
 		{"unknown", Space{}, Fine, Fine},
 		{"unknown, and refused", Space{Refused: true}, Failing, Failing},
 	} {
-		if r := c.space.Reading(); r.Level != c.level || r.Held != c.held {
-			t.Errorf("%s: %v, held at %v; want %v and %v", c.what, r.Level, r.Held, c.level, c.held)
+		if r := c.space.Reading(); r.Level != c.level || r.HoldLevel != c.held {
+			t.Errorf("%s: %v, held at %v; want %v and %v", c.what, r.Level, r.HoldLevel, c.level, c.held)
 		}
 	}
 }
@@ -45,13 +45,13 @@ func TestLimit(t *testing.T) {
 		{300, 100, Failing, Failing},
 		{300, 0, Fine, Fine}, // no limit
 	} {
-		if r := (Limit{Used: c.used, Max: c.limit}).Reading(); r.Level != c.level || r.Held != c.held {
-			t.Errorf("%d of %d: %v, held at %v; want %v and %v", c.used, c.limit, r.Level, r.Held, c.level, c.held)
+		if r := (Limit{Used: c.used, Max: c.limit}).Reading(); r.Level != c.level || r.HoldLevel != c.held {
+			t.Errorf("%d of %d: %v, held at %v; want %v and %v", c.used, c.limit, r.Level, r.HoldLevel, c.level, c.held)
 		}
 	}
-	r := Limit{Used: 5 * gib / 2, Max: 3 * gib, Bytes: true, Of: "of memory are in use"}.Reading()
-	if want := "2.5 GiB of 3.0 GiB of memory are in use"; r.What != want {
-		t.Errorf("%q, want %q", r.What, want)
+	r := Limit{Used: 5 * gib / 2, Max: 3 * gib, Bytes: true, Suffix: "of memory are in use"}.Reading()
+	if want := "2.5 GiB of 3.0 GiB of memory are in use"; r.Summary != want {
+		t.Errorf("%q, want %q", r.Summary, want)
 	}
 }
 

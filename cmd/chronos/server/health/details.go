@@ -26,7 +26,7 @@ func DetailsOf(state string, active []condition.Condition) Details {
 	d := Details{Status: StatusOK, State: state, Conditions: []Condition{}}
 	for _, c := range active {
 		d.Status = StatusDegraded
-		d.Conditions = append(d.Conditions, Condition{c, int64(c.Lasts.Seconds())})
+		d.Conditions = append(d.Conditions, Condition{c, int64(c.Duration.Seconds())})
 	}
 	return d
 }

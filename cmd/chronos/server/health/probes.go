@@ -85,7 +85,7 @@ func (p *Probes) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 
 // Line formats a condition as its name, summary and remedy.
 func Line(c condition.Condition) string {
-	return fmt.Sprintf("%s: %s; %s", c.Name, c.What, c.Do)
+	return fmt.Sprintf("%s: %s; %s", c.Name, c.Summary, c.Remedy)
 }
 
 // serveReady reports whether clients should be sent here, and another broker may be stopped.

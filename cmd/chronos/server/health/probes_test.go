@@ -77,8 +77,8 @@ func TestHealthSaysWhatIsWrong(t *testing.T) {
 		}
 	}
 	h.readings = []condition.Reading{
-		{Name: "slow", Level: condition.Near, What: "it is slow", Do: "wait"},
-		{Name: "torn", Level: condition.Stuck, What: "it is torn", Do: "start it again"},
+		{Name: "slow", Level: condition.Near, Summary: "it is slow", Remedy: "wait"},
+		{Name: "torn", Level: condition.Stuck, Summary: "it is torn", Remedy: "start it again"},
 	}
 	for _, want := range []struct {
 		after                    time.Duration

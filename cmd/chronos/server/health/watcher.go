@@ -108,12 +108,12 @@ func (w *Watcher) refresh(maxAge time.Duration) {
 		return
 	}
 	f := w.read()
-	for _, line := range w.check.monitor.Look(now, f.readings()) {
+	for _, line := range w.check.monitor.Update(now, f.readings()) {
 		w.write(line)
 	}
 	w.last.Store(&Outlook{
 		Figures: f, at: now,
-		active: w.check.monitor.Holding(), Levels: w.check.monitor.Levels(),
+		active: w.check.monitor.Active(), Levels: w.check.monitor.Levels(),
 	})
 }
 
@@ -125,22 +125,22 @@ func (w *Watcher) isStuck() bool {
 }
 
 // write logs an entry at a log level that matches its event and severity.
-func (w *Watcher) write(line condition.Line) {
-	level, text := zapcore.WarnLevel, line.What
+func (w *Watcher) write(line condition.LogEntry) {
+	level, text := zapcore.WarnLevel, line.Summary
 	fields := []zap.Field{zap.String("condition", line.Name), zap.Stringer("level", line.Level)}
 	switch line.Event {
-	case condition.Ends:
-		level, text = zapcore.InfoLevel, "resolved: "+line.What
-	case condition.Eases:
+	case condition.Cleared:
+		level, text = zapcore.InfoLevel, "resolved: "+line.Summary
+	case condition.Lowered:
 		level = zapcore.InfoLevel
-	case condition.Begins, condition.Lasts:
+	case condition.Raised, condition.Reminder:
 		if line.Level > condition.Near {
 			level = zapcore.ErrorLevel
 		}
-		fields = append(fields, zap.String("do", line.Do))
+		fields = append(fields, zap.String("do", line.Remedy))
 	}
-	if line.Lasts > 0 {
-		fields = append(fields, zap.Duration("lasts", line.Lasts.Round(time.Second)))
+	if line.Duration > 0 {
+		fields = append(fields, zap.Duration("lasts", line.Duration.Round(time.Second)))
 	}
 	if checked := w.log.Check(level, text); checked != nil {
 		checked.Write(fields...)

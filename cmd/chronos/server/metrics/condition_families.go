@@ -31,7 +31,7 @@ var conditionFamilies = []family{
 			out := make(map[string]float64, len(s.Limits))
 			for _, l := range s.Limits {
 				if l.Max > 0 {
-					out[l.Name] = l.Share()
+					out[l.Name] = l.Ratio()
 				}
 			}
 			return out

@@ -20,20 +20,22 @@ func Limits(dataDir string) []condition.Limit {
 	all := []condition.Limit{
 		{
 			Name: "go_memory", Used: memory, Max: goMemoryLimit(), Bytes: true,
-			Of: "of GOMEMLIMIT are in use after garbage collection",
-			Do: "raise GOMEMLIMIT: near the limit, the garbage collector uses up to half of the CPU time",
+			Suffix: "of GOMEMLIMIT are in use after garbage collection",
+			Remedy: "raise GOMEMLIMIT: near the limit, the garbage collector uses up to half of the CPU " +
+				"time",
 		},
 		{
 			Name: "container_memory", Used: memory, Max: containerMemory(), Bytes: true,
-			Of: "of the container's memory are in use after garbage collection",
-			Do: "give the container more memory: the kernel's OOM killer ends a process that exceeds the " +
+			Suffix: "of the container's memory are in use after garbage collection",
+			Remedy: "give the container more memory: the kernel's OOM killer ends a process that exceeds " +
+				"the " +
 				"limit",
 		},
 	}
 	if fds, ok := readFDs(); ok {
 		all = append(all, condition.Limit{
-			Name: FileHandles, Used: fds.open, Max: fds.limit, Of: "file descriptors are open",
-			Do: "raise the limit with ulimit -n, or LimitNOFILE of the systemd unit",
+			Name: FileHandles, Used: fds.open, Max: fds.limit, Suffix: "file descriptors are open",
+			Remedy: "raise the limit with ulimit -n, or LimitNOFILE of the systemd unit",
 		})
 	}
 	if files, ok := DiskInodes(dataDir); ok {
@@ -50,8 +52,8 @@ func DiskInodes(dataDir string) (l condition.Limit, ok bool) {
 	}
 	return condition.Limit{
 		Name: inodeCondition, Used: int64(volume.Files - volume.Ffree), Max: int64(volume.Files),
-		Of: "inodes are in use",
-		Do: "delete files on the data directory's file system, or recreate it with more inodes",
+		Suffix: "inodes are in use",
+		Remedy: "delete files on the data directory's file system, or recreate it with more inodes",
 	}, true
 }
 

@@ -94,5 +94,7 @@ func (f *finding) reading(
 	if f.Count == 0 {
 		return condition.Reading{Name: name}
 	}
-	return condition.Reading{Name: name, Level: level, What: summary + ": " + f.text(), Do: remedy}
+	return condition.Reading{
+		Name: name, Level: level, Summary: summary + ": " + f.text(), Remedy: remedy,
+	}
 }

@@ -19,7 +19,7 @@ func TestReachedLimitIsReportedUntilTheReportExpires(t *testing.T) {
 	isFine := func(r condition.Reading) bool { return r.Level == condition.Fine }
 	got := slices.DeleteFunc(readingsOf(reports, 0), isFine)
 	if len(got) != 1 || got[0].Level != condition.Failing ||
-		!strings.HasSuffix(got[0].What, `: group "g" gets no new jobs from 2 of its partitions`) {
+		!strings.HasSuffix(got[0].Summary, `: group "g" gets no new jobs from 2 of its partitions`) {
 		t.Errorf("the conditions are %+v", got)
 	}
 	if got := slices.DeleteFunc(readingsOf(reports, reportLifetime), isFine); len(got) > 0 {
