@@ -12,7 +12,7 @@ import (
 // openPeers starts the peer network and creates the broker. It does nothing on a single node.
 func (s *Server) openPeers() error {
 	c := &s.config.Cluster
-	if !c.IsOn() {
+	if !c.IsEnabled() {
 		return nil
 	}
 	certificates, err := c.LoadTLS(s.clock.Now())

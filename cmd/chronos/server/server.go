@@ -306,7 +306,7 @@ func (s *Server) openCoordinators() (err error) {
 
 		GroupMaxSize:           int(s.config.Groups.MaxSize),
 		InitialRebalanceDelay:  s.config.Groups.InitialRebalanceDelay(),
-		OffsetMetadataMaxBytes: int(s.config.Groups.OffsetText),
+		OffsetMetadataMaxBytes: int(s.config.Groups.OffsetMetadataBytes),
 
 		NoUpgrade:   !s.config.Consumer.MayMigrate("upgrade"),
 		NoDowngrade: !s.config.Consumer.MayMigrate("downgrade"),

@@ -31,7 +31,7 @@ type Cluster struct {
 const weightDefault = 100
 
 // IsEnabled reports whether the server is a broker of a cluster.
-func (c *Cluster) IsOn() bool { return c.PeerAddr != "" }
+func (c *Cluster) IsEnabled() bool { return c.PeerAddr != "" }
 
 func (c *Cluster) register(f *pflag.FlagSet) {
 	text := func(target *string, kind string) pflag.Value {
@@ -120,7 +120,7 @@ func (c *Config) AdvertisedPeerAddr() string {
 // checkCluster rejects inconsistent cluster flags.
 func (c *Config) checkCluster() error {
 	k := &c.Cluster
-	if !k.IsOn() {
+	if !k.IsEnabled() {
 		if k.Peers+k.Join+k.AdvertisedPeerAddr+k.Cert+k.Key+k.CA != "" {
 			return usage.Errorf("cluster flags require --peer-addr; set it to the address on which this " +
 				"broker listens for other brokers")

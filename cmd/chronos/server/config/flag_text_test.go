@@ -13,7 +13,7 @@ import (
 
 // TestValueSpellings checks that the quotes, white space and alternative spellings that shells,
 // editors and other systems produce do not change the configuration.
-func TestValuesAsPeopleHaveThem(t *testing.T) {
+func TestValueSpellings(t *testing.T) {
 	want := Default()
 	want.DataDir, want.KafkaAddr, want.AdvertisedAddr = "/srv/chronos data", "0.0.0.0:9093", "b1.test:9093"
 	want.FsyncMode, want.TickMs, want.SegmentBytes, want.AutoCreateTopics = "every_event", 7, 64<<20, false
@@ -64,7 +64,7 @@ func TestValuesAsPeopleHaveThem(t *testing.T) {
 
 // TestConfigFileFormats checks that different encodings and layouts of the file give the same
 // configuration.
-func TestFilesAsPeopleHaveThem(t *testing.T) {
+func TestConfigFileFormats(t *testing.T) {
 	utf16File := func(order binary.AppendByteOrder) string {
 		var out []byte
 		for _, unit := range utf16.Encode([]rune("\ufeffnode-id: 4\r\ntick-ms: 4\r\n")) {
@@ -93,7 +93,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 }
 
 // TestMalformedInputErrors checks that the error for a malformed value or file names the cause.
-func TestMistakesInTextsAreNamed(t *testing.T) {
+func TestMalformedInputErrors(t *testing.T) {
 	for value, want := range map[string]string{
 		"--data-dir=\"/srv/data":            "there is a quote \" at one end only",
 		"--data-dir=/srv/data'":             "there is a quote ' at one end only",

@@ -25,9 +25,9 @@ const (
 // Groups holds the limits on the coordinator state that clients can create, and the settings of
 // classic groups. Flags are named after Kafka's broker configs where those exist.
 type Groups struct {
-	Memory     int64 // bytes for all groups and transactional IDs
-	MaxSize    int64 // maximum members of a classic group
-	OffsetText int64 // maximum metadata size of a committed offset
+	Memory              int64 // bytes for all groups and transactional IDs
+	MaxSize             int64 // maximum members of a classic group
+	OffsetMetadataBytes int64 // maximum metadata size of a committed offset
 	// FirstDelay is how long the first rebalance of a group waits for more members. 0 disables the
 	// wait.
 	FirstDelay time.Duration
@@ -36,7 +36,8 @@ type Groups struct {
 func defaultGroups() Groups {
 	return Groups{
 		Memory: memory.LimitDefault, MaxSize: groups.GroupMaxSizeDefault,
-		OffsetText: groups.OffsetMetadataMaxBytesDefault, FirstDelay: groups.InitialRebalanceDelayDefault,
+		OffsetMetadataBytes: groups.OffsetMetadataMaxBytesDefault,
+		FirstDelay:          groups.InitialRebalanceDelayDefault,
 	}
 }
 
@@ -57,7 +58,7 @@ func (c *Groups) register(f *pflag.FlagSet) {
 		"maximum number of members in a classic group")
 	f.Var(flagvalue.Duration(&c.FirstDelay, 0, firstDelayMax), "group-initial-rebalance-delay",
 		"how long the first rebalance of a classic group waits for more members")
-	f.Var(flagvalue.Integer(&c.OffsetText, 1, offsetMetadataMax), "offset-metadata-max-bytes",
+	f.Var(flagvalue.Integer(&c.OffsetMetadataBytes, 1, offsetMetadataMax), "offset-metadata-max-bytes",
 		"maximum size of the metadata in an offset commit")
 }
 
@@ -82,8 +83,9 @@ func (c *Groups) brokerConfigs() []api.BrokerConfig {
 		},
 		{
 			Name: "offset.metadata.max.bytes", Type: metadata.ConfigInt,
-			Value: strconv.FormatInt(c.OffsetText, 10), Set: c.OffsetText != d.OffsetText,
-			Doc: "The maximum size of the metadata in an offset commit (--offset-metadata-max-bytes).",
+			Value: strconv.FormatInt(c.OffsetMetadataBytes, 10),
+			Set:   c.OffsetMetadataBytes != d.OffsetMetadataBytes,
+			Doc:   "The maximum size of the metadata in an offset commit (--offset-metadata-max-bytes).",
 		},
 	}
 }

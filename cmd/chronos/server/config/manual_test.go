@@ -40,7 +40,7 @@ func TestManualListsTheFlags(t *testing.T) {
 
 // TestManualListsTopicConfigs checks that every topic config is in exactly one row of the manual's
 // table. Configs that have no effect or are read-only must be in the corresponding rows.
-func TestManualTellsWhatConfigsDo(t *testing.T) {
+func TestManualListsTopicConfigs(t *testing.T) {
 	page := configurationPage(t)
 	rows := map[string]string{} // row title by config name
 	for line := range strings.Lines(page) {

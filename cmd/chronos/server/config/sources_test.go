@@ -37,7 +37,7 @@ func writeConfig(t *testing.T, text string) string {
 	return file
 }
 
-func TestStrongerSourceWins(t *testing.T) {
+func TestSourcePrecedence(t *testing.T) {
 	file := writeConfig(t, "# all four sources\ntick-ms: 4\nnum-partitions: 4\nnode-id: 4\n"+
 		"segment-size: 1GiB\nauto-create-topics: false\n")
 	c, err := configure(t,
@@ -134,7 +134,7 @@ func TestBadSourcesAreRefusedInOneLine(t *testing.T) {
 
 // TestFlagNamesRoundTrip checks the mapping between flags and environment variables, and that every
 // flag accepts its default.
-func TestEveryNameFindsItself(t *testing.T) {
+func TestFlagNamesRoundTrip(t *testing.T) {
 	c := Default()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	c.Register(flags)
@@ -161,7 +161,7 @@ func TestEveryNameFindsItself(t *testing.T) {
 	}
 }
 
-func TestVariablesOfOthersAreLeftAlone(t *testing.T) {
+func TestUnrelatedVariablesAreIgnored(t *testing.T) {
 	_, err := configure(t, nil, []string{
 		"CHRONOS_MUTANT=no-fsync", "CHRONOS_REQUIRE_CLIENTS=1", "CHRONOS_BIN=/x",
 		"CHRONOS_SERVICE_HOST=10.0.0.1", "CHRONOS_SERVICE_PORT_KAFKA=9092", "CHRONOS_PORT=tcp://10.0.0.1:9092",
