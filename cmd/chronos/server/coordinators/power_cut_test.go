@@ -281,7 +281,7 @@ func (h *crashHarness) runUntilCrash(producers []*txnProducer, ends int, keep fl
 
 // TestPowerCutsKeepTransactionsAtomic checks that each transaction ends exactly once despite power
 // failures. Its outcome must be the same in every partition and match the acknowledgement.
-func TestPowerCutsKeepTransactionsWhole(t *testing.T) {
+func TestPowerCutsKeepTransactionsAtomic(t *testing.T) {
 	for seed := range seeds.First(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			h := &crashHarness{t: t, disk: vfs.NewCrash(seed)}
