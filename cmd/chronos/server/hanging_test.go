@@ -136,7 +136,7 @@ func TestMarkersReachGroups(t *testing.T) {
 
 // TestFencedProducersLogNoWarnings checks that a producer with an old epoch gets an error, and that
 // the server logs no warning about it.
-func TestStaleProducersAreNotTheOperatorsConcern(t *testing.T) {
+func TestFencedProducersLogNoWarnings(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	s := newStorageWithLogger(t, zap.New(core))
 	s.commitOpen(t, txn.Producer{ID: 8, Epoch: 2})

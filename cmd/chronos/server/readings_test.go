@@ -56,7 +56,7 @@ func TestClockReading(t *testing.T) {
 
 // TestRecentRejectionsAreReported covers the only sign of an exhausted disk quota, which the free
 // space does not show.
-func TestRefusalsCountForAWhile(t *testing.T) {
+func TestRecentRejectionsAreReported(t *testing.T) {
 	var r growthTracker
 	for _, step := range []struct {
 		at        time.Duration
@@ -77,7 +77,7 @@ func TestRefusalsCountForAWhile(t *testing.T) {
 	}
 }
 
-func TestHealthSaysHowFarARecoveryIs(t *testing.T) {
+func TestHealthReportsRecoveryProgress(t *testing.T) {
 	s := &Server{health: health.NewProbes()}
 	s.recovering(replication.OpenProgress{
 		Stage: replication.OpenPartitions, Done: 11, All: 200,
