@@ -40,7 +40,7 @@ func (s *Server) startWatcher() *health.Watcher {
 	stalls := s.replicas.StallTimer()
 	sampler := health.NewSampler(s.collectHealth, s.clock, stalls.Stalled)
 	_, began := s.clock.Read()
-	return health.StartWatcher(func() health.Figures {
+	return health.StartWatcher(func() health.Stats {
 		f := sampler.Get()
 		f.Others = append([]condition.Reading{stallReading(stalls.Stall())}, f.Others...)
 		f.Others = append(f.Others, s.shares.Readings()...)
@@ -54,8 +54,8 @@ func (s *Server) startWatcher() *health.Watcher {
 }
 
 // collectHealth reads the state of the server's components. It must not be called concurrently.
-func (s *Server) collectHealth() health.Figures {
-	f := health.Figures{
+func (s *Server) collectHealth() health.Stats {
+	f := health.Stats{
 		Disk:   process.DiskSpace(s.config.DataDir),
 		Limits: append(s.limits(), process.Limits(s.config.DataDir)...),
 	}

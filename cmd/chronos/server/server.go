@@ -405,7 +405,7 @@ func (s *Server) openFrontend() error {
 	}
 	s.api.Open(s.replicas, s.shares)
 	s.health.UnreadyWhile(s.unready)
-	s.health.Serves(s.watcher)
+	s.health.Ready(s.watcher)
 	return nil
 }
 

@@ -36,7 +36,7 @@ func (p *Probes) NotReady(state string) {
 }
 
 // Ready marks the server as serving. The routes then report the watcher's results.
-func (p *Probes) Serves(w *Watcher) {
+func (p *Probes) Ready(w *Watcher) {
 	p.watcher.Store(w)
 	p.ready.Store(true)
 }

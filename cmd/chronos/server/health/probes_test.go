@@ -57,13 +57,13 @@ type testProbes struct {
 func newTestProbes(t *testing.T) *testProbes {
 	core, log := observer.New(zap.InfoLevel)
 	h := &testProbes{Probes: NewProbes(), clock: clock.NewManual(time.Unix(1_700_000_000, 0)), log: log}
-	w := StartWatcher(func() Figures { return Figures{Others: h.readings} }, h.clock, zap.New(core))
+	w := StartWatcher(func() Stats { return Stats{Others: h.readings} }, h.clock, zap.New(core))
 	t.Cleanup(w.Close)
-	h.Serves(w)
+	h.Ready(w)
 	return h
 }
 
-func TestHealthSaysWhatIsWrong(t *testing.T) {
+func TestHealthListsActiveConditions(t *testing.T) {
 	h := newTestProbes(t)
 	defer func() {
 		h.NotReady("draining")

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-func TestFiguresAreServedWhileTheDiskHangs(t *testing.T) {
+func TestStatsAreServedWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results, stalled := make(chan int, 1), make(chan struct{})
 		s := NewSampler(func() int { return <-results }, clock.Real(), func() <-chan struct{} { return stalled })

@@ -25,14 +25,14 @@ const (
 )
 
 // Stats holds the inputs of one health check.
-type Figures struct {
+type Stats struct {
 	Limits []condition.Limit
 	Disk   condition.Space
 	Others []condition.Reading
 }
 
 // readings converts all inputs to readings.
-func (f *Figures) readings() []condition.Reading {
+func (f *Stats) readings() []condition.Reading {
 	all := append([]condition.Reading{f.Disk.Reading()}, f.Others...)
 	for _, l := range f.Limits {
 		all = append(all, l.Reading())
@@ -41,8 +41,8 @@ func (f *Figures) readings() []condition.Reading {
 }
 
 // Result is the outcome of one health check.
-type Outlook struct {
-	Figures
+type Result struct {
+	Stats
 	at     time.Duration // monotonic time of the check, from clock.Clock.Read
 	active []condition.Condition
 	Levels map[string]condition.Level // includes inactive conditions
@@ -51,12 +51,12 @@ type Outlook struct {
 // Watcher checks the server's health every few seconds, logs the changes, and keeps the latest
 // Result for /health and the metrics. Checks run on the watcher's goroutine and in callers of Now.
 type Watcher struct {
-	read  func() Figures
+	read  func() Stats
 	clock clock.Clock
 	log   *zap.Logger
 	stop  context.CancelFunc
 	done  chan struct{}
-	last  atomic.Pointer[Outlook]
+	last  atomic.Pointer[Result]
 
 	// The lock is held for a whole check, which reads files and briefly takes locks in every layer.
 	check struct {
@@ -67,7 +67,7 @@ type Watcher struct {
 }
 
 // StartWatcher runs the first check and then starts the periodic checks.
-func StartWatcher(read func() Figures, c clock.Clock, log *zap.Logger) *Watcher {
+func StartWatcher(read func() Stats, c clock.Clock, log *zap.Logger) *Watcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Watcher{read: read, clock: c, log: log, stop: cancel, done: make(chan struct{})}
 	w.refresh(0)
@@ -94,7 +94,7 @@ func (w *Watcher) run(ctx context.Context) {
 }
 
 // Now returns the latest result. It first runs a check if that result is older than resultMaxAge.
-func (w *Watcher) Now() *Outlook {
+func (w *Watcher) Now() *Result {
 	w.refresh(resultMaxAge)
 	return w.last.Load()
 }
@@ -111,8 +111,8 @@ func (w *Watcher) refresh(maxAge time.Duration) {
 	for _, line := range w.check.monitor.Update(now, f.readings()) {
 		w.write(line)
 	}
-	w.last.Store(&Outlook{
-		Figures: f, at: now,
+	w.last.Store(&Result{
+		Stats: f, at: now,
 		active: w.check.monitor.Active(), Levels: w.check.monitor.Levels(),
 	})
 }
