@@ -56,7 +56,7 @@ func NewClock(c clock.Clock) *cobra.Command {
 }
 
 func (s *clockCommand) request(cmd *cobra.Command, method, path string) error {
-	var resp httpapi.ClockAnswer
+	var resp httpapi.ClockResponse
 	if err := s.Client().Call(cmd.Context(), method, path, nil, &resp); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *clockCommand) request(cmd *cobra.Command, method, path string) error {
 
 // printClock prints the status of the server's clock or, if accepted is set, the result of
 // accepting the clock.
-func printClock(p *output.Printer, a httpapi.ClockAnswer, accepted bool) error {
+func printClock(p *output.Printer, a httpapi.ClockResponse, accepted bool) error {
 	if p.JSON {
 		return p.Object(a)
 	}

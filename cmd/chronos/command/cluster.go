@@ -40,7 +40,7 @@ func NewCluster(c clock.Clock) *cobra.Command {
 		Example: "  chronos cluster status\n  chronos cluster status -o json | jq .partitions",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var resp httpapi.ClusterAnswer
+			var resp httpapi.ClusterResponse
 			if err := s.Client().Call(cmd.Context(), "GET", "/v1/cluster", nil, &resp); err != nil {
 				return err
 			}
@@ -50,7 +50,7 @@ func NewCluster(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-func printCluster(p *output.Printer, a httpapi.ClusterAnswer) error {
+func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 	if p.JSON || a.Cluster == nil {
 		return p.Result(a, "this is a single node, and in no cluster")
 	}
@@ -78,7 +78,7 @@ func printCluster(p *output.Printer, a httpapi.ClusterAnswer) error {
 	}
 	err := p.Table([][]string{
 		{"cluster", fmt.Sprintf("%s, at feature level %d", a.ID, a.FeatureLevel)},
-		{"brokers", fmt.Sprintf("%d of %d up, as broker %d sees it", up, len(a.Brokers), a.Asked)},
+		{"brokers", fmt.Sprintf("%d of %d up, as broker %d sees it", up, len(a.Brokers), a.Responder)},
 		{"partitions", partitionsCell(a.Partitions)},
 	})
 	if err == nil {
@@ -103,8 +103,8 @@ func problemRows(groups []httpapi.ReplicaGroup) (rows [][]string) {
 		if g.Group == 0 {
 			name = "metadata"
 		}
-		rows = append(rows, []string{name, output.Graphic(g.Problem.What)},
-			[]string{"  to do", output.Graphic(g.Problem.Do)})
+		rows = append(rows, []string{name, output.Graphic(g.Problem.Summary)},
+			[]string{"  to do", output.Graphic(g.Problem.Remedy)})
 	}
 	return rows
 }

@@ -520,7 +520,7 @@ func (b *offsetBounds) resolve(
 		}
 		return all, nil
 	}
-	ms, err := httpapi.ParseMoment(text)
+	ms, err := httpapi.ParseTimestamp(text)
 	if err != nil {
 		return nil, usage.Errorf("%s must be start, end, an offset, -N or a time: %s",
 			flag, usage.OneLine(err))

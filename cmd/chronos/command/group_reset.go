@@ -183,7 +183,7 @@ func (r *groupReset) list(
 	case "to-latest":
 		l.target = l.end
 	case "to-datetime":
-		ms, err := httpapi.ParseMoment(r.datetime)
+		ms, err := httpapi.ParseTimestamp(r.datetime)
 		if err != nil {
 			return l, usage.Errorf("--to-datetime: %v", err)
 		}

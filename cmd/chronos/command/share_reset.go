@@ -70,7 +70,7 @@ func (r *groupReset) shareBody() (map[string]any, error) {
 		}
 		body["to_offset"] = r.offset
 	default:
-		ms, err := httpapi.ParseMoment(r.datetime)
+		ms, err := httpapi.ParseTimestamp(r.datetime)
 		if err != nil {
 			return nil, usage.Errorf("--to-datetime: %v", err)
 		}

@@ -41,7 +41,7 @@ type bulkTotals struct {
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 }
 
-func (s *bulkTotals) add(a httpapi.ManyAnswer) {
+func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.Matched += a.Matched
 	s.Done += a.Done
 	s.Unchanged += a.Unchanged
@@ -87,7 +87,7 @@ func (s *scheduleCommand) applyBulk(
 func (m *bulkOperation) run(ctx context.Context) error {
 	m.body["limit"] = bulkPage
 	for {
-		var a httpapi.ManyAnswer
+		var a httpapi.BulkResponse
 		err := m.client.Call(ctx, "POST", m.path, m.body, &a)
 		var p *httpapi.Problem
 		if errors.As(err, &p) && p.Progress != nil {

@@ -117,7 +117,7 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 func (s *scheduleCommand) applyOne(
 	cmd *cobra.Command, o operation, name [3]string, body map[string]any,
 ) error {
-	var resp httpapi.OrderAnswer
+	var resp httpapi.CommandResponse
 	var sent any
 	if body != nil {
 		sent = body
@@ -156,7 +156,7 @@ func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Com
 			if len(args) != 1 {
 				return usage.Errorf("%s requires exactly one TOPIC", cmd.CommandPath())
 			}
-			var resp httpapi.TopicAnswer
+			var resp httpapi.TopicResponse
 			err := s.Client().Call(cmd.Context(), "POST", topicPath(args[0], verb), nil, &resp)
 			if err != nil {
 				return err

@@ -73,7 +73,7 @@ func TestGetShowsBytesAsTheyAre(t *testing.T) {
 	}
 }
 
-func TestOrdersAreDoneOnce(t *testing.T) {
+func TestCommandsAreIdempotent(t *testing.T) {
 	for _, test := range []struct {
 		method, path, body string
 		want               []int // due times afterwards, in minutes
@@ -85,7 +85,7 @@ func TestOrdersAreDoneOnce(t *testing.T) {
 		{"POST", "/move", fmt.Sprintf(`{"due":%d}`, epoch.UnixMilli()+60_000*4), []int{2, 4}},
 	} {
 		x := newNode(t, 2, false)
-		var first, again, unknown httpapi.OrderAnswer
+		var first, again, unknown httpapi.CommandResponse
 		x.mustSucceed(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &first)
 		x.mustSucceed(test.method, "/v1/schedules/orders/0/3.0.0"+test.path, test.body, &again)
 		x.mustSucceed(test.method, "/v1/schedules/orders/0/9.9.9"+test.path, test.body, &unknown)
@@ -101,12 +101,12 @@ func TestOrdersAreDoneOnce(t *testing.T) {
 
 // TestBulkMoveMovesOnce pages through a move whose target lies among the existing due times. Later
 // pages find the moved records again and must leave them unchanged.
-func TestManyAreMovedOnce(t *testing.T) {
+func TestBulkMoveMovesOnce(t *testing.T) {
 	x := newNode(t, 20, false)
-	var sum httpapi.ManyAnswer
+	var sum httpapi.BulkResponse
 	body := `{"topic":"orders","in":"10m","limit":3}`
 	for page := 0; ; page++ {
-		var a httpapi.ManyAnswer
+		var a httpapi.BulkResponse
 		x.mustSucceed("POST", "/v1/schedules/move", body, &a)
 		sum.Matched, sum.Done, sum.Unchanged = sum.Matched+a.Matched, sum.Done+a.Done, sum.Unchanged+a.Unchanged
 		if a.NextCursor == "" {
@@ -131,7 +131,7 @@ func TestManyAreMovedOnce(t *testing.T) {
 
 // TestBulkMoveToThePastMovesOnce checks that paging ends when the target is in the past, where a
 // move sets the due time to the current time.
-func TestManyOverdueAreMovedOnce(t *testing.T) {
+func TestBulkMoveToThePastMovesOnce(t *testing.T) {
 	x := newNode(t, 20, false)
 	x.clock.Advance(10*time.Minute + 30*time.Second)
 	cursor, done := "", 0
@@ -139,7 +139,7 @@ func TestManyOverdueAreMovedOnce(t *testing.T) {
 		if page > 20 {
 			t.Fatal("paging does not end")
 		}
-		var a httpapi.ManyAnswer
+		var a httpapi.BulkResponse
 		x.mustSucceed("POST", "/v1/schedules/move",
 			fmt.Sprintf(`{"topic":"orders","due":%d,"limit":3,"cursor":%q}`, epoch.UnixMilli(), cursor), &a)
 		done, cursor = done+a.Done, a.NextCursor
@@ -154,7 +154,7 @@ func TestCancelManyByFilter(t *testing.T) {
 	x := newNode(t, 10, false)
 	cursor := ""
 	for {
-		var a httpapi.ManyAnswer
+		var a httpapi.BulkResponse
 		x.mustSucceed("POST", "/v1/schedules/cancel",
 			fmt.Sprintf(`{"topic":"orders","key":"key-1","limit":2,"cursor":%q}`, cursor), &a)
 		if a.Done != a.Matched {
@@ -171,9 +171,9 @@ func TestCancelManyByFilter(t *testing.T) {
 
 // TestBulkFailureReportsProgress checks that a client that continues from the reported cursor
 // misses no record.
-func TestManyThatFailSayHowFar(t *testing.T) {
+func TestBulkFailureReportsProgress(t *testing.T) {
 	x := newNode(t, 10, false)
-	var first, a httpapi.ManyAnswer
+	var first, a httpapi.BulkResponse
 	x.mustSucceed("POST", "/v1/schedules/cancel", `{"topic":"orders","limit":2}`, &first)
 	x.schedules.FailAfter(2, fmt.Errorf("%w: no space", partition.ErrStorage))
 	p := x.mustFail(request("POST", "/v1/schedules/cancel",
@@ -194,7 +194,7 @@ func TestPauseShowsInTheCount(t *testing.T) {
 	x := newNode(t, 3, false)
 	for _, paused := range []bool{true, true, false, false} {
 		op := map[bool]string{true: "pause", false: "resume"}[paused]
-		var a httpapi.TopicAnswer
+		var a httpapi.TopicResponse
 		x.mustSucceed("POST", "/v1/topics/orders/"+op, "", &a)
 		var c httpapi.Counts
 		x.mustSucceed("GET", "/v1/schedules/count", "", &c)
@@ -213,7 +213,7 @@ func TestPauseShowsInTheCount(t *testing.T) {
 
 func TestClockIsAccepted(t *testing.T) {
 	x := newNode(t, 0, false)
-	send := func(method, path string) (a httpapi.ClockAnswer) {
+	send := func(method, path string) (a httpapi.ClockResponse) {
 		t.Helper()
 		x.mustSucceed(method, path, "", &a)
 		return a
@@ -235,7 +235,7 @@ func TestClockIsAccepted(t *testing.T) {
 	}
 }
 
-func TestNoMoveCountsFromAClockInDoubt(t *testing.T) {
+func TestRelativeMoveNeedsTrustedClock(t *testing.T) {
 	x := newNode(t, 1, false)
 	x.schedules.Jump(time.Hour)
 	before := x.schedules.Pending()[0].Due
@@ -245,7 +245,7 @@ func TestNoMoveCountsFromAClockInDoubt(t *testing.T) {
 		t.Errorf("%d: %s", w.Code, w.Body)
 	}
 	x.schedules.AcceptClock()
-	var a httpapi.ManyAnswer
+	var a httpapi.BulkResponse
 	if x.mustSucceed("POST", "/v1/schedules/move", move, &a); a.Done != 1 {
 		t.Errorf("with the clock accepted: %+v", a)
 	}
@@ -345,7 +345,7 @@ func TestBadInputDoesNothing(t *testing.T) {
 	}
 }
 
-func TestFormsAreNotTaken(t *testing.T) {
+func TestFormsAreRejected(t *testing.T) {
 	x := newNode(t, 1, false)
 	for _, media := range []string{"", "text/plain", "application/x-www-form-urlencoded", "application/jsonp"} {
 		r := request("POST", "/v1/schedules/cancel", `{"topic":"orders"}`)
@@ -358,7 +358,7 @@ func TestFormsAreNotTaken(t *testing.T) {
 
 // TestInternalErrorsAreHidden checks that the text of an unexpected error does not reach the
 // client.
-func TestErrorsOfTheServerAreItsOwn(t *testing.T) {
+func TestInternalErrorsAreHidden(t *testing.T) {
 	for _, test := range []struct {
 		err    error
 		status int

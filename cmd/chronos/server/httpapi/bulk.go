@@ -14,7 +14,7 @@ import (
 const bulkConcurrency = 64
 
 // BulkResponse is the result of a bulk cancel or move for one page of records.
-type ManyAnswer struct {
+type BulkResponse struct {
 	Matched    int `json:"matched"`     // records in this page
 	Done       int `json:"done"`        // records changed
 	Unchanged  int `json:"unchanged"`   // already due at the target time
@@ -72,7 +72,7 @@ func (c *call) runBulk(
 	}
 	bulk := bulkCommand{call: c, op: op, due: due}
 	err = bulk.run(records)
-	response := bulk.counts.ManyAnswer
+	response := bulk.counts.BulkResponse
 	response.Matched, response.DueMs = len(records), due
 	c.audit("records "+opNames[op], zap.String("topic", f.Topic), zap.Int("matched", len(records)),
 		zap.Int("done", response.Done), zap.Error(err))
@@ -95,7 +95,7 @@ type bulkCommand struct {
 
 	counts struct {
 		lockorder.Mutex[lockorder.Leaf]
-		ManyAnswer
+		BulkResponse
 	}
 }
 

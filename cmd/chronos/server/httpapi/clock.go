@@ -10,7 +10,7 @@ import (
 
 // ClockResponse is the state of the server's clock guard, which pauses deliveries after a
 // suspicious clock jump.
-type ClockAnswer struct {
+type ClockResponse struct {
 	Now   string       `json:"now"` // the server's wall-clock time, in RFC 3339
 	NowMs timer.UnixMs `json:"now_ms"`
 	// OffsetMs is how far the wall clock is ahead of the value expected from the elapsed time. It is
@@ -39,10 +39,10 @@ func acceptClock(c *call) (any, error) {
 	return response, nil
 }
 
-func (c *call) clockResponse() ClockAnswer {
+func (c *call) clockResponse() ClockResponse {
 	s := c.schedules.ClockState()
-	return ClockAnswer{
-		Now: FormatMoment(s.Now), NowMs: s.Now,
+	return ClockResponse{
+		Now: FormatTimestamp(s.Now), NowMs: s.Now,
 		OffsetMs: s.Offset.Round(time.Millisecond).Milliseconds(), Held: s.Jump != 0, AtStart: s.AtStart,
 		MaxJumpMs: s.MaxJump.Milliseconds(),
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // ClusterResponse is the state of the cluster as the responding broker sees it.
-type ClusterAnswer struct {
+type ClusterResponse struct {
 	IsCluster bool `json:"cluster"` // false on a single node, where Cluster is nil
 	*Cluster
 }
@@ -14,7 +14,7 @@ type ClusterAnswer struct {
 // Cluster holds the fields of ClusterResponse that only a broker has.
 type Cluster struct {
 	ID           string            `json:"cluster_id"`
-	Asked        int32             `json:"asked"`
+	Responder    int32             `json:"asked"`
 	Controller   int32             `json:"controller"` // -1 if there is none
 	FeatureLevel int               `json:"feature_level"`
 	Partitions   ClusterPartitions `json:"partitions"`
@@ -59,8 +59,8 @@ type ReplicaGroup struct {
 type GroupProblem struct {
 	Cause      string `json:"cause"`
 	Partitions int    `json:"partitions"`
-	What       string `json:"what"`
-	Do         string `json:"do"`
+	Summary    string `json:"what"`
+	Remedy     string `json:"do"`
 }
 
 // Member describes one broker's replica in a Raft group.
@@ -91,11 +91,11 @@ var memberStates = map[group.Condition]string{
 func showCluster(c *call) (any, error) {
 	r := c.schedules.ClusterReport()
 	if r == nil {
-		return ClusterAnswer{}, nil
+		return ClusterResponse{}, nil
 	}
 	t := r.Stats()
 	response := &Cluster{
-		ID: r.ClusterID, Asked: r.Self, Controller: r.Controller, FeatureLevel: r.Level,
+		ID: r.ClusterID, Responder: r.Self, Controller: r.Controller, FeatureLevel: r.Level,
 		Partitions: ClusterPartitions{
 			t.All, t.UnderReplicated, t.UnderMinimum, t.AtRisk, t.Leaderless, t.Unwritable,
 		},
@@ -106,7 +106,7 @@ func showCluster(c *call) (any, error) {
 	for i := range r.Groups {
 		response.Groups = append(response.Groups, replicaGroupOf(&r.Groups[i]))
 	}
-	return ClusterAnswer{true, response}, nil
+	return ClusterResponse{true, response}, nil
 }
 
 func brokerOf(s cluster.BrokerState) Broker {

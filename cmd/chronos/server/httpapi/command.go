@@ -10,14 +10,14 @@ import (
 )
 
 // CommandResponse is the result of a command on one pending record.
-type OrderAnswer struct {
+type CommandResponse struct {
 	Done   bool         `json:"done"`
 	Reason string       `json:"reason,omitempty"` // why Done is false, such as "delivered already"
 	DueMs  timer.UnixMs `json:"due_ms,omitempty"` // new due time after a successful move
 }
 
 // TopicResponse reports whether a topic's deliveries are paused.
-type TopicAnswer struct {
+type TopicResponse struct {
 	Topic  string `json:"topic"`
 	Paused bool   `json:"paused"`
 }
@@ -90,7 +90,7 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	c.audit("record "+opNames[op], zap.String("topic", at.topic),
 		zap.Int32("partition", at.partition), zap.Stringer("position", at.position),
 		zap.Bool("done", result.Done))
-	response := OrderAnswer{Done: result.Done, Reason: result.Reason}
+	response := CommandResponse{Done: result.Done, Reason: result.Reason}
 	if result.Done {
 		response.DueMs = due
 	}
@@ -107,5 +107,5 @@ func (c *call) pause(pause bool) (any, error) {
 		return nil, err
 	}
 	c.audit("deliveries paused or resumed", zap.String("topic", topic), zap.Bool("paused", pause))
-	return TopicAnswer{Topic: topic, Paused: pause}, nil
+	return TopicResponse{Topic: topic, Paused: pause}, nil
 }

@@ -67,7 +67,7 @@ func countSchedules(c *call) (any, error) {
 			Topic: p.Topic, Partition: p.Partition, Pending: p.Pending, Paused: p.Paused,
 		}
 		if p.Pending > 0 {
-			one.NextDue, one.NextDueMs = FormatMoment(p.NextDue), p.NextDue
+			one.NextDue, one.NextDueMs = FormatTimestamp(p.NextDue), p.NextDue
 		}
 		response.Partitions = append(response.Partitions, one)
 	}

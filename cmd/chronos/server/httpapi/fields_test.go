@@ -53,7 +53,7 @@ func TestHarmlessNullsAreAccepted(t *testing.T) {
 		`"id_prefix":"other","id":null`:            0,
 		`"key":"other","key_base64":null`:          0,
 	} {
-		var response httpapi.ManyAnswer
+		var response httpapi.BulkResponse
 		newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/move", `{"topic":"orders","in":"1h",`+fields+`}`, &response)
 		if response.Done != want {
 			t.Errorf("%s moved %d records, want %d", fields, response.Done, want)

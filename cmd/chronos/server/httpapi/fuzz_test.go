@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// FuzzOrders sends arbitrary queries and bodies to the command routes. No response may have a 5xx
+// FuzzCommands sends arbitrary queries and bodies to the command routes. No response may have a 5xx
 // status, and a rejected request must not change any pending record.
-func FuzzOrders(f *testing.F) {
+func FuzzCommands(f *testing.F) {
 	for _, seed := range []struct{ query, body string }{
 		{"", ""},
 		{"", `{"topic":"orders"}`},

@@ -8,7 +8,7 @@ import (
 // TestSpecIsExtensible checks that response schemas allow new fields and values, because generated
 // clients reject anything that the schema forbids. Request schemas must forbid unknown fields,
 // because an ignored misspelled filter could cancel more records than intended.
-func TestDescriptionLeavesRoomToGrow(t *testing.T) {
+func TestSpecIsExtensible(t *testing.T) {
 	d := loadSpec(t)
 	for _, op := range d.operations() {
 		name := op.method + " " + op.path

@@ -142,7 +142,7 @@ func (d *apiSpec) operations() (all []operation) {
 
 // TestSpecListsRoutes checks that openapi.yaml and the route table have the same routes and
 // parameters.
-func TestDescriptionHasTheRoutes(t *testing.T) {
+func TestSpecListsRoutes(t *testing.T) {
 	d := loadSpec(t)
 	line := func(method, path string, query, inPath []string, body bool) string {
 		sort.Strings(query)
@@ -187,7 +187,7 @@ func TestDescriptionHasTheRoutes(t *testing.T) {
 }
 
 // TestSpecExamplesAreValid validates each example against its schema.
-func TestDescriptionExamplesAreValid(t *testing.T) {
+func TestSpecExamplesAreValid(t *testing.T) {
 	d := loadSpec(t)
 	checked := 0
 	var walk func(node any, keys []string)
@@ -229,7 +229,7 @@ func asMap(node any) map[string]any {
 }
 
 // TestSpecListsProblems checks that openapi.yaml lists exactly the types in problemKinds.
-func TestDescriptionHasTheProblems(t *testing.T) {
+func TestSpecListsProblems(t *testing.T) {
 	d := loadSpec(t)
 	var documented, known []string
 	for _, v := range at(d.root, "components", "schemas", "Problem", "properties", "type", openEnum).([]any) {
@@ -244,7 +244,7 @@ func TestDescriptionHasTheProblems(t *testing.T) {
 }
 
 // TestSpecReferences checks that references resolve and that every component is used.
-func TestDescriptionHasNoDeadReference(t *testing.T) {
+func TestSpecReferences(t *testing.T) {
 	d := loadSpec(t)
 	for _, kind := range []string{"parameters", "responses", "schemas"} {
 		for name := range asMap(at(d.root, "components", kind)) {
@@ -261,7 +261,7 @@ func TestDescriptionHasNoDeadReference(t *testing.T) {
 }
 
 // CheckSchema validates JSON against a schema in openapi.yaml.
-func CheckDescribed(t *testing.T, component string, text []byte) {
+func CheckSchema(t *testing.T, component string, text []byte) {
 	t.Helper()
 	loadSpec(t).check(t, component, text)
 }

@@ -23,7 +23,7 @@ type Problem struct {
 	Status int    `json:"status"`
 	Detail string `json:"detail"` // human-readable cause and remedy
 	// Progress is the work that a bulk command completed before it failed.
-	Progress *ManyAnswer `json:"progress,omitempty"`
+	Progress *BulkResponse `json:"progress,omitempty"`
 	// Redriven is the work that a redrive completed before it failed.
 	Redriven *Redriven `json:"redriven,omitempty"`
 }

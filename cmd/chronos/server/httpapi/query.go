@@ -88,7 +88,7 @@ func timeParam(text *string, name string, err *error) *timestamp {
 	if text == nil || *err != nil {
 		return nil
 	}
-	ms, parseErr := ParseMoment(*text)
+	ms, parseErr := ParseTimestamp(*text)
 	if parseErr != nil {
 		*err = invalidf("%s: %v", name, parseErr)
 		return nil

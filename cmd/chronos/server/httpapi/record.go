@@ -62,7 +62,7 @@ func scheduleOf(r pending.Record) Schedule {
 	key := octetsOf(r.Key)
 	s := Schedule{
 		Topic: r.Topic, Partition: r.Partition, Position: r.Position.String(), State: r.State,
-		Due: FormatMoment(r.Due), DueMs: r.Due, AppendedMs: r.Appended, CreatedMs: r.Created,
+		Due: FormatTimestamp(r.Due), DueMs: r.Due, AppendedMs: r.Appended, CreatedMs: r.Created,
 		ExpireMs: r.Expire, Key: key.Text, KeyBase64: key.Base64, Bytes: r.Bytes,
 	}
 	if r.ID != "" {

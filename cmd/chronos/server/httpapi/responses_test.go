@@ -18,7 +18,7 @@ import (
 var errFailed = errors.New("the disk is on fire")
 
 // TestResponsesMatchSpec validates the responses of the routes against openapi.yaml.
-func TestAnswersAreAsDescribed(t *testing.T) {
+func TestResponsesMatchSpec(t *testing.T) {
 	x := newNode(t, 12, false)
 	for _, test := range []struct{ method, target, body, component string }{
 		{"GET", "/v1/schedules?limit=5", "", "Page"},
@@ -48,17 +48,17 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		{"PUT", "/v1/topics", "", "Problem"},
 	} {
 		w := x.do(request(test.method, test.target, test.body))
-		httpapi.CheckDescribed(t, test.component, w.Body.Bytes())
+		httpapi.CheckSchema(t, test.component, w.Body.Bytes())
 	}
 	y := newNode(t, 3, false)
 	y.schedules.FailAfter(1, errFailed)
 	w := y.do(request("POST", "/v1/schedules/cancel", `{"topic":"orders"}`))
-	httpapi.CheckDescribed(t, "Problem", w.Body.Bytes())
+	httpapi.CheckSchema(t, "Problem", w.Body.Bytes())
 }
 
 // TestClusterMatchesSpec validates a cluster response that has every member state and every group
 // state.
-func TestClusterIsAsDescribed(t *testing.T) {
+func TestClusterMatchesSpec(t *testing.T) {
 	x := newNode(t, 0, false)
 	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
 	healthy, short, risky := led, led, led
@@ -84,7 +84,7 @@ func TestClusterIsAsDescribed(t *testing.T) {
 		},
 	}
 	body := x.do(request("GET", "/v1/cluster", "")).Body
-	httpapi.CheckDescribed(t, "Cluster", body.Bytes())
+	httpapi.CheckSchema(t, "Cluster", body.Bytes())
 	for _, state := range strings.Fields("up aside down ok under_replicated at_risk offline behind disk_full " +
 		"clock_off copying damaged disk_hangs unwritable") {
 		if !strings.Contains(body.String(), `"state":"`+state+`"`) {
@@ -98,7 +98,7 @@ func TestClusterIsAsDescribed(t *testing.T) {
 }
 
 // TestErrorsHideFilePaths checks that the file paths in disk errors do not reach the client.
-func TestNoPathIsTold(t *testing.T) {
+func TestErrorsHideFilePaths(t *testing.T) {
 	const path = "/var/lib/secret/topics/0-0/00000000000000000000.log"
 	for _, cause := range []error{syscall.ENOSPC, syscall.EIO, log.ErrCorrupt, log.ErrClosed} {
 		named := fmt.Errorf("append to segment %s: %w", path, cause)

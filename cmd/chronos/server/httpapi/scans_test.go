@@ -24,7 +24,7 @@ func (l blockingLists) ListPending(
 
 // TestScansDoNotBlockCommands checks that a command runs however many list requests are queued, and
 // that the queued requests get a shutdown error on Close.
-func TestListsLeaveRoomForOrders(t *testing.T) {
+func TestScansDoNotBlockCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lists = 40
 		x := newNode(t, 1, false)

@@ -38,7 +38,7 @@ func (x *node) untouched() bool {
 	return d.Lag == 60 && r.Left == 10
 }
 
-func TestShareOrdersThatAreRefused(t *testing.T) {
+func TestInvalidShareCommands(t *testing.T) {
 	x := newNode(t, 0, false)
 	for _, test := range []struct{ path, body, kind string }{
 		{"nobody/reset", `{"to":"latest"}`, "unknown-group"},
@@ -80,7 +80,7 @@ func TestShareOrdersThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestShareErrorsThatPass(t *testing.T) {
+func TestTransientShareErrors(t *testing.T) {
 	x := newNode(t, 0, false)
 	for _, err := range []error{
 		shares.ErrUnavailable, cluster.ErrNoResponse, groups.ErrCoordinatorLoading, partition.ErrNotLeader,
@@ -93,11 +93,11 @@ func TestShareErrorsThatPass(t *testing.T) {
 	}
 }
 
-func TestRedriveGoesOnAndSaysWhatItHadDone(t *testing.T) {
+func TestRedriveReportsProgressAndResumes(t *testing.T) {
 	x := newNode(t, 0, false)
 	x.shares.Fail(1, errFailed)
 	w := x.do(request("POST", "/v1/shares/idle/redrive", "{}"))
-	httpapi.CheckDescribed(t, "Problem", w.Body.Bytes())
+	httpapi.CheckSchema(t, "Problem", w.Body.Bytes())
 	if text := w.Body.String(); !strings.Contains(text, `"sent":1,`) || strings.Contains(text, errFailed.Error()) {
 		t.Errorf("unexpected response after a partial redrive: %s", text)
 	}

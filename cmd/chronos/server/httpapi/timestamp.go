@@ -15,7 +15,7 @@ const timeLayout = "2006-01-02T15:04:05.000Z"
 
 // ParseTimestamp parses a time in the formats of the schedule headers: decimal Unix milliseconds,
 // or a date and time with a UTC offset.
-func ParseMoment(text string) (timer.UnixMs, error) {
+func ParseTimestamp(text string) (timer.UnixMs, error) {
 	ms, err := batch.ParseTime(text)
 	switch {
 	case err != nil:
@@ -28,7 +28,7 @@ func ParseMoment(text string) (timer.UnixMs, error) {
 
 // FormatTimestamp formats a time as RFC 3339. It returns "" after the year 9999, which is valid for
 // a due time but has no RFC 3339 form.
-func FormatMoment(ms timer.UnixMs) string {
+func FormatTimestamp(ms timer.UnixMs) string {
 	if ms > timestampMax {
 		return ""
 	}
@@ -46,7 +46,7 @@ func (m *timestamp) UnmarshalJSON(data []byte) error {
 			return err
 		}
 	}
-	ms, err := ParseMoment(text)
+	ms, err := ParseTimestamp(text)
 	*m = timestamp(ms)
 	return err
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-func TestMoments(t *testing.T) {
+func TestTimestamps(t *testing.T) {
 	const invalid = -1
 	for text, want := range map[string]timer.UnixMs{
 		"1795539600000":                 1795539600000,
@@ -35,15 +35,15 @@ func TestMoments(t *testing.T) {
 		"":                              invalid,
 		"tomorrow":                      invalid,
 	} {
-		got, err := httpapi.ParseMoment(text)
+		got, err := httpapi.ParseTimestamp(text)
 		if (err != nil) != (want == invalid) || err == nil && got != want {
 			t.Errorf("%q: %d, %v; want %d", text, got, err, want)
 		}
 		if err != nil {
 			continue
 		}
-		if again, err := httpapi.ParseMoment(httpapi.FormatMoment(got)); err != nil || again != got {
-			t.Errorf("%q: %d is written %q, which is %d, %v", text, got, httpapi.FormatMoment(got), again, err)
+		if again, err := httpapi.ParseTimestamp(httpapi.FormatTimestamp(got)); err != nil || again != got {
+			t.Errorf("%q: %d is written %q, which is %d, %v", text, got, httpapi.FormatTimestamp(got), again, err)
 		}
 	}
 }
