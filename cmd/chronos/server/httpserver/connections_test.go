@@ -17,7 +17,7 @@ import (
 
 // TestIdleConnectionsAreEvicted opens far more connections than the limit and sends nothing on
 // them. A probe must keep getting responses on its keep-alive connection.
-func TestSilentConnectionsMakeRoom(t *testing.T) {
+func TestIdleConnectionsAreEvicted(t *testing.T) {
 	const limit, silent = 8, 400
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -89,7 +89,7 @@ func (c *fakeConn) Close() error {
 
 // TestLoopbackIsAlwaysAdmitted checks that only loopback connections are admitted while all
 // connections are active.
-func TestTheOperatorGetsIn(t *testing.T) {
+func TestLoopbackIsAlwaysAdmitted(t *testing.T) {
 	from := func(ip string) *fakeConn { return &fakeConn{from: &net.TCPAddr{IP: net.ParseIP(ip), Port: 1}} }
 	c := newConnections(2)
 	first, second := from("192.0.2.1"), from("192.0.2.1")
