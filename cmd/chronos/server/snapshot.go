@@ -17,7 +17,7 @@ func newExporter(s *Server) *metrics.Exporter {
 			Transactions: s.coordinators.Transactions.Metrics(), Memory: s.memory.Metrics(),
 			Shares:  s.shares.Metrics(),
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.shares.EachGroup),
-			Now:     replicas.Clock.Server, ShareTallies: s.coordinators.Groups.ShareStats(),
+			Now:     replicas.Clock.Server, ShareStats: s.coordinators.Groups.ShareStats(),
 		}
 	}, s.clock, stalls.Stalled)
 	return metrics.New(func() metrics.Snapshot {

@@ -27,8 +27,8 @@ type Snapshot struct {
 	Shares       dispatch.Metrics
 	Transactions txn.Metrics
 	Memory       memory.Metrics
-	ShareTallies map[string]groups.ShareStats
-	Offsets      OffsetFigures
+	ShareStats   map[string]groups.ShareStats
+	Offsets      OffsetStats
 	Levels       map[string]condition.Level // from the latest health check
 	Limits       []condition.Limit
 	Disk         condition.Space // disk of the data directory

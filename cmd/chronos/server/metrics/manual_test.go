@@ -96,7 +96,7 @@ func fullSnapshot() Snapshot {
 	s.Levels = map[string]condition.Level{"things": condition.Fine}
 	s.Groups.Groups = map[string]int64{"Stable": 1}
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
-	s.ShareTallies = map[string]groups.ShareStats{"g": {}}
+	s.ShareStats = map[string]groups.ShareStats{"g": {}}
 	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
 	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}}}},
 		groupsOf(groupWith("g", 1, at("t", 0, 2)),

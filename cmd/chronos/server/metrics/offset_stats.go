@@ -29,7 +29,7 @@ const (
 
 // OffsetStats holds the samples of the kafka_exporter families. Keys join the label values in the
 // order topic, partition, group.
-type OffsetFigures struct {
+type OffsetStats struct {
 	partitions, newest, oldest samples                  // partition counts and end and start offsets
 	replicas                   map[string]replicaCounts // only partitions with their own series
 	members                    samples                  // by group
@@ -124,7 +124,7 @@ func OffsetsOf(replicas *replication.Manager) []TopicOffsets {
 // offsetCollector builds OffsetStats in two passes over the groups. The first pass selects the
 // groups that get their own series, and the second adds the samples.
 type offsetCollector struct {
-	OffsetFigures
+	OffsetStats
 	topics   map[string]*countedTopic
 	selected []countedGroup // groups with their own series, sorted by ID
 }
@@ -143,9 +143,9 @@ type countedGroup struct {
 // CountOffsets computes the samples for topics and groups. topics must be ordered oldest first.
 func CountOffsets(
 	topics []TopicOffsets, eachGroup func(visit func(groups.GroupStats)),
-) OffsetFigures {
+) OffsetStats {
 	c := offsetCollector{
-		OffsetFigures: OffsetFigures{
+		OffsetStats: OffsetStats{
 			partitions: samples{}, newest: samples{}, oldest: samples{},
 			replicas: map[string]replicaCounts{},
 			members:  samples{}, committed: samples{}, lag: samples{},
@@ -160,7 +160,7 @@ func CountOffsets(
 		c.selected[i].detailed = left.take(c.selected[i].offsetCount)
 	}
 	eachGroup(c.addGroup)
-	return c.OffsetFigures
+	return c.OffsetStats
 }
 
 // seriesBudget is the number of series that may still be created.

@@ -32,7 +32,7 @@ func at(topic string, partition int32, offset int64) groups.CommittedOffset {
 	return groups.CommittedOffset{Topic: topic, Partition: partition, Offset: offset}
 }
 
-func TestOffsetFigures(t *testing.T) {
+func TestOffsetStats(t *testing.T) {
 	orders := TopicOffsets{name: "orders", id: [16]byte{1}, partitions: []offsetRange{
 		{start: 3, end: 10}, {end: 20}, {offline: true},
 	}}
@@ -94,7 +94,7 @@ func TestOffsetFigures(t *testing.T) {
 
 // TestOffsetStatsAreBounded checks that clients cannot create unlimited series by creating groups
 // and topics, and that the sums include all values.
-func TestOffsetFiguresAreBounded(t *testing.T) {
+func TestOffsetStatsAreBounded(t *testing.T) {
 	const topicCount, partitionCount, groupCount, lag = 150, 60, 300, 3
 	topics := make([]TopicOffsets, topicCount)
 	for i := range topics {

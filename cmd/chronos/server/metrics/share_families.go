@@ -142,7 +142,7 @@ func eachShare(read func(g *dispatch.GroupMetrics) int64) func(s Snapshot) map[s
 
 // eachCoordinated builds the read function of a per-group family from the coordinator's statistics.
 func eachCoordinated(read func(t *groups.ShareStats) int64) func(s Snapshot) map[string]float64 {
-	return func(s Snapshot) map[string]float64 { return sumShares(s.ShareTallies, read) }
+	return func(s Snapshot) map[string]float64 { return sumShares(s.ShareStats, read) }
 }
 
 func sumShares[G any](all map[string]G, read func(g *G) int64) map[string]float64 {
