@@ -62,7 +62,7 @@ func newServe() *cobra.Command {
 
 // serve runs a server until ctx ends or the Kafka listener fails.
 func serve(ctx context.Context, o server.Options) error {
-	defer process.StartCeiling(clock.Real()).Close()
+	defer process.StartMemoryLimiter(clock.Real()).Close()
 	// A storage failure ends the process immediately. After a failed write or fsync the state of the
 	// disk is unknown, and a graceful shutdown would write more.
 	o.Version, o.OnFailure = versionText(), exitWithError

@@ -65,7 +65,7 @@ func (s *Server) collectHealth() health.Stats {
 	f.Disk.Refused = s.refused.space.update(refused.Space, now, full)
 	fds := s.refused.fds.update(refused.FDs, now, false)
 	for i := range f.Limits {
-		f.Limits[i].Refused = fds && f.Limits[i].Name == process.FileHandles
+		f.Limits[i].Refused = fds && f.Limits[i].Name == process.FDCondition
 	}
 	scrubbed := s.replicas.ScrubReport()
 	f.Others = []condition.Reading{

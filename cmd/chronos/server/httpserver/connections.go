@@ -42,7 +42,7 @@ const fdDivisor = 8
 // ConnectionsFor returns the configured connection limit, reduced if the file descriptor limit is
 // low.
 func ConnectionsFor(configured int64) int {
-	if limit, ok := process.HandlesMax(); ok {
+	if limit, ok := process.FDLimit(); ok {
 		configured = min(configured, max(limit/fdDivisor, ConnectionsMin))
 	}
 	return int(configured)

@@ -37,7 +37,7 @@ func readFDs() (f fdStats, ok bool) {
 }
 
 // FDLimit returns the process's file descriptor limit, or false if it is unknown.
-func HandlesMax() (limit int64, ok bool) {
+func FDLimit() (limit int64, ok bool) {
 	fds, ok := readFDs()
 	return fds.limit, ok
 }

@@ -2,7 +2,7 @@ package process
 
 import "testing"
 
-func TestAServerAtRestGivesMemoryBackOnce(t *testing.T) {
+func TestIdleServerReleasesMemoryOnce(t *testing.T) {
 	const mib = 1 << 20
 	var h idleHeap
 	for i, sample := range []struct {

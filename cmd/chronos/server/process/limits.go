@@ -9,7 +9,7 @@ import (
 
 // Names of the health conditions for exhausted file descriptors and inodes.
 const (
-	FileHandles    = "file_handles"
+	FDCondition    = "file_handles"
 	inodeCondition = "disk_files"
 )
 
@@ -34,7 +34,7 @@ func Limits(dataDir string) []condition.Limit {
 	}
 	if fds, ok := readFDs(); ok {
 		all = append(all, condition.Limit{
-			Name: FileHandles, Used: fds.open, Max: fds.limit, Suffix: "file descriptors are open",
+			Name: FDCondition, Used: fds.open, Max: fds.limit, Suffix: "file descriptors are open",
 			Remedy: "raise the limit with ulimit -n, or LimitNOFILE of the systemd unit",
 		})
 	}

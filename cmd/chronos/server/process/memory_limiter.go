@@ -28,15 +28,15 @@ const (
 
 // MemoryLimiter keeps the Go runtime's soft memory limit at softLimitBytes, or higher if the live
 // heap requires it. It also returns memory to the operating system when the server becomes idle.
-type Ceiling struct {
+type MemoryLimiter struct {
 	stop context.CancelFunc
 	done chan struct{}
 }
 
 // StartMemoryLimiter starts to manage the soft memory limit. It does nothing if GOMEMLIMIT is set.
-func StartCeiling(clk clock.Clock) *Ceiling {
+func StartMemoryLimiter(clk clock.Clock) *MemoryLimiter {
 	ctx, cancel := context.WithCancel(context.Background())
-	c := &Ceiling{stop: cancel, done: make(chan struct{})}
+	c := &MemoryLimiter{stop: cancel, done: make(chan struct{})}
 	if os.Getenv("GOMEMLIMIT") != "" {
 		close(c.done)
 		return c
@@ -84,7 +84,7 @@ func softLimitFor(m memoryStats, container int64) int64 {
 }
 
 // Close stops the limiter and removes the limit that it has set.
-func (c *Ceiling) Close() {
+func (c *MemoryLimiter) Close() {
 	c.stop()
 	<-c.done
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-func TestCeiling(t *testing.T) {
+func TestMemoryLimiter(t *testing.T) {
 	for _, c := range []struct{ live, nonHeap, container, want int64 }{
 		{0, 0, 0, softLimitBytes},
 		{100 << 20, 50 << 20, 0, softLimitBytes},
@@ -26,7 +26,7 @@ func TestCeiling(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
-	running := StartCeiling(clock.Real())
+	running := StartMemoryLimiter(clock.Real())
 	if got := debug.SetMemoryLimit(-1); got != softLimitBytes {
 		t.Errorf("the limit is %d", got)
 	}
@@ -36,7 +36,7 @@ func TestCeiling(t *testing.T) {
 	}
 	t.Setenv("GOMEMLIMIT", "1GiB")
 	debug.SetMemoryLimit(1 << 30)
-	StartCeiling(clock.Real()).Close()
+	StartMemoryLimiter(clock.Real()).Close()
 	if got := debug.SetMemoryLimit(-1); got != 1<<30 {
 		t.Errorf("the operator's limit became %d", got)
 	}
