@@ -117,7 +117,7 @@ func problemOf(err error) *Problem {
 	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed):
 		return problemf(kindUnavailable, "the topic is being deleted, or the server is shutting down")
 	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, pending.ErrUnavailable),
-		shares.IsPassing(err):
+		shares.IsTransient(err):
 		return problemf(kindUnavailable, "%v", err)
 	default:
 		return problemf(kindInternal, "internal error; see the server log for the cause")

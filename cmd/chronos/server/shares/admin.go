@@ -26,7 +26,7 @@ var (
 )
 
 // IsTransient reports whether a retry of the failed operation may succeed.
-func IsPassing(err error) bool {
+func IsTransient(err error) bool {
 	return slices.ContainsFunc([]error{
 		ErrUnavailable, cluster.ErrNoResponse, cluster.ErrNoMetadataQuorum, partition.ErrNotLeader,
 		groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading,
@@ -93,7 +93,7 @@ func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
 // older broker neither sends nor reads them.
 type describeRequest struct {
 	StartsOnly bool `json:"StartsOnly"` // reduces each state to its start offset
-	Figures    bool `json:"Figures"`    // returns describeResponse.Stats instead of the states
+	Stats      bool `json:"Figures"`    // returns describeResponse.Stats instead of the states
 }
 
 // describeResponse is the coordinator's view of a share group.
@@ -101,7 +101,7 @@ type describeResponse struct {
 	share.Description
 	// Redriven holds the next offset to redrive in each partition of the dead-letter topic.
 	Redriven map[int32]batch.Offset `json:"Redriven"`
-	Figures  []Partition            `json:"Figures,omitempty"`
+	Stats    []Partition            `json:"Figures,omitempty"`
 }
 
 func (n *Node) partitionStats(
@@ -119,8 +119,8 @@ func (n *Node) handleDescribe(
 	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
 		return d, err
 	}
-	if q.Figures {
-		d.Figures = n.partitionStats(ctx, group, &d.Description)
+	if q.Stats {
+		d.Stats = n.partitionStats(ctx, group, &d.Description)
 		d.Partitions = nil
 	}
 	if q.StartsOnly {
@@ -160,7 +160,7 @@ type Member struct {
 
 // Describe returns a share group's members and its durable progress.
 func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
-	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{Figures: true})
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{Stats: true})
 	if err != nil {
 		return Description{}, err
 	}
@@ -169,7 +169,7 @@ func (n *Node) Describe(ctx context.Context, group string) (Description, error) 
 		d.Members = append(d.Members,
 			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count()})
 	}
-	if d.Partitions = known.Figures; d.Partitions == nil { // An older coordinator sends states.
+	if d.Partitions = known.Stats; d.Partitions == nil { // An older coordinator sends states.
 		d.Partitions = n.partitionStats(ctx, group, &known.Description)
 	}
 	return d, nil

@@ -19,11 +19,11 @@ var reportCall = call[report, none]{"report on shares", (*Node).handleReport}
 // report holds the share group problems that one broker has found. It is sent to all brokers, so
 // that chronos doctor can query any of them.
 type report struct {
-	Node      int32   `json:"Node"`
-	Drops     finding `json:"Drops"`
-	Letters   finding `json:"Letters"`
-	Limits    finding `json:"Limits"`
-	Retention finding `json:"Retention"`
+	Node        int32   `json:"Node"`
+	Drops       finding `json:"Drops"`
+	DeadLetters finding `json:"Letters"`
+	Limits      finding `json:"Limits"`
+	Retention   finding `json:"Retention"`
 }
 
 type receivedReport struct {
@@ -32,12 +32,12 @@ type receivedReport struct {
 }
 
 func (r *report) hasFindings() bool {
-	return max(r.Drops.Count, r.Letters.Count, r.Limits.Count, r.Retention.Count) > 0
+	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count) > 0
 }
 
 func (r *report) merge(other *report) {
 	r.Drops.merge(other.Drops)
-	r.Letters.merge(other.Letters)
+	r.DeadLetters.merge(other.DeadLetters)
 	r.Limits.merge(other.Limits)
 	r.Retention.merge(other.Retention)
 }
@@ -75,7 +75,7 @@ func readingsOf(reports map[int32]receivedReport, now time.Duration) []condition
 		all.Drops.reading("share_dropped_jobs", condition.Near, "jobs were dropped in the last hour",
 			"to keep failed jobs, set "+metadata.ConfigDeadLetterTopic+" on the group; to keep waiting"+
 				" jobs, set "+metadata.ConfigRetentionWaits+"=true on the topic"),
-		all.Letters.reading("share_dead_letters", condition.Failing, "dead letters cannot be written",
+		all.DeadLetters.reading("share_dead_letters", condition.Failing, "dead letters cannot be written",
 			"make sure that the topic exists, has "+metadata.ConfigDeadLetterQueue+"=true and accepts"+
 				" writes; the log of the broker that leads the jobs' partition has the error"),
 		all.Limits.reading("share_unfinished_jobs", condition.Failing,

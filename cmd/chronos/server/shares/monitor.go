@@ -114,7 +114,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 			visits[leader] = append(visits[leader], visit{g.ID, led})
 		}
 		if t.stuckDeadLetters > 0 {
-			r.Letters.add(stuckDeadLettersText(n.o.Replicas.Image(), g.ID, t.stuckDeadLetters))
+			r.DeadLetters.add(stuckDeadLettersText(n.o.Replicas.Image(), g.ID, t.stuckDeadLetters))
 		}
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}

@@ -167,7 +167,8 @@ func (h host) WriteDeadLetters(
 		return err
 	}
 	to := keyOf(topic, about.Index%int32(len(topic.Partitions)))
-	_, err = appendCall.atLeader(ctx, h.Node, to, &appendRequest{To: to, Batch: b, IsLetters: true})
+	_, err = appendCall.atLeader(ctx, h.Node, to,
+		&appendRequest{To: to, Batch: b, IsDeadLetters: true})
 	return err
 }
 

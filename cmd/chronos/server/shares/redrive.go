@@ -301,7 +301,7 @@ func (s *redriveStep) sendAndCommit(q *redrivenRequest) error {
 		return err
 	}
 	cause := err.Error()
-	if !IsPassing(err) && !errors.Is(err, ErrRefused) { // The error may contain file paths.
+	if !IsTransient(err) && !errors.Is(err, ErrRefused) { // The error may contain file paths.
 		cause = "a redrive step failed (see the server log)"
 		s.n.o.Logger.Warn("a redrive has failed", zap.String("group", s.group),
 			zap.String("topic", s.noDedupTopic), zap.Error(err))

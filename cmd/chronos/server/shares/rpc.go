@@ -142,9 +142,9 @@ func (n *Node) handleExchange(
 // appendRequest asks a leader to append dead letters or redriven records. The records carry message
 // IDs, so that a retry can be deduplicated.
 type appendRequest struct {
-	To        share.Partition `json:"To"`
-	Batch     batch.Batch     `json:"Batch"`
-	IsLetters bool            `json:"IsLetters"`
+	To            share.Partition `json:"To"`
+	Batch         batch.Batch     `json:"Batch"`
+	IsDeadLetters bool            `json:"IsLetters"`
 }
 
 // permanentErrors lists the append errors that a batch's content causes, which a retry cannot fix.
@@ -158,7 +158,7 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 	if err != nil {
 		return none{}, err
 	}
-	if c := p.Config(); q.IsLetters && !c.AcceptsDeadLetters {
+	if c := p.Config(); q.IsDeadLetters && !c.AcceptsDeadLetters {
 		return none{}, fmt.Errorf("topic %s does not accept dead letters; set %s=true on it", p.Topic(),
 			metadata.ConfigDeadLetterQueue)
 	}
