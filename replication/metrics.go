@@ -254,7 +254,7 @@ func addCounters(sum *timer.Stats, one timer.Stats) {
 	sum.HeldBack += one.HeldBack
 	sum.Rewinds += one.Rewinds
 	sum.Cancelled += one.Cancelled
-	sum.IdleCancel += one.IdleCancel
+	sum.NoOpCancels += one.NoOpCancels
 	sum.Replaced += one.Replaced
 	sum.Expired += one.Expired
 	sum.Moved += one.Moved

@@ -114,7 +114,7 @@ func TestHeldRunIsDeliveredIfNothingTakesItOver(t *testing.T) {
 	n.sendAcked(0, "old", everyMinute, scheduleID)
 	n.advance(59 * time.Second)
 	s, id := n.part().Schedule(), n.job().ID
-	e, _, findErr := s.NamedPending(id)
+	e, _, findErr := s.LookupID(id)
 	r, readErr := s.ReadPending(e)
 	changed, err := r.Declaration(&staging.Terms{})
 	changed.Content = "other"

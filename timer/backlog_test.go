@@ -24,7 +24,7 @@ type busyIndex struct {
 func (i *busyIndex) IsBehind() bool { return i.behind }
 
 // During a compaction backlog, tailing is throttled but due records are delivered on time.
-func TestABusyIndexHoldsUpNoDelivery(t *testing.T) {
+func TestIndexBacklogDoesNotDelayDeliveries(t *testing.T) {
 	w := newFixture(t, Options{})
 	busy := &busyIndex{Index: w.index, behind: true}
 	w.s.index = busy
@@ -52,7 +52,7 @@ func TestABusyIndexHoldsUpNoDelivery(t *testing.T) {
 }
 
 // A compaction backlog does not delay a low rate of due-now records and operator commands.
-func TestABusyIndexKeepsNobodyWaitingWhoWritesLittle(t *testing.T) {
+func TestIndexBacklogDoesNotThrottleSlowProducers(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.s.index = &busyIndex{Index: w.index, behind: true}
 	began := w.clock.Now()
@@ -72,7 +72,7 @@ func TestABusyIndexKeepsNobodyWaitingWhoWritesLittle(t *testing.T) {
 
 // A producer overflows the fence during a compaction backlog. An indexed record with an ID must
 // still be delivered on time.
-func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
+func TestIndexBacklogDoesNotBlockRecordsWithIDs(t *testing.T) {
 	w := newFixture(t, Options{})
 	now := clock.ToMs(w.clock.Now())
 	named := func(due UnixMs, id string) clientRecord {

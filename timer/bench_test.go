@@ -43,7 +43,7 @@ func newBench(b testing.TB) *bench {
 	w.index, err = index.Open(vfs.OS(), dir+"/index", nil)
 	must(err)
 	w.opts = Options{
-		Partition: 1, Staging: w.staging, Visible: w.partitionLog, Index: w.index, Clock: w.clock,
+		Partition: 1, Staging: w.staging, PartitionLog: w.partitionLog, Index: w.index, Clock: w.clock,
 		Sink: w, Manual: true,
 	}
 	w.s, err = Open(w.opts)
@@ -127,7 +127,7 @@ func perRecord(b *testing.B, n int) {
 }
 
 // BenchmarkTail indexes staged records that are not due yet.
-func BenchmarkFollow(b *testing.B) {
+func BenchmarkTail(b *testing.B) {
 	const n = 300_000
 	for b.Loop() {
 		b.StopTimer()
@@ -149,7 +149,7 @@ func BenchmarkRebuild(b *testing.B) {
 		b.StartTimer()
 		// An unknown partition number forces a rebuild.
 		s, err := Open(Options{
-			Partition: 2, Staging: w.staging, Visible: w.partitionLog, Index: w.index, Clock: w.clock,
+			Partition: 2, Staging: w.staging, PartitionLog: w.partitionLog, Index: w.index, Clock: w.clock,
 			Sink: w, Manual: true,
 		})
 		if err != nil {

@@ -54,12 +54,12 @@ type CleanRequest struct {
 // CleanResult describes the work that Clean did.
 type CleanResult struct {
 	// Started is set if there was enough garbage to start a pass. Otherwise nothing was removed.
-	Worth bool
+	Started bool
 	// Done is set if the pass completed. Otherwise the next call starts a new pass.
 	Done bool
 	// CleanableTo is the staging offset below which the record states make all commands and finished
 	// records unnecessary.
-	Stated Offset
+	CleanableTo Offset
 	// Bytes is the number of bytes freed.
 	Bytes int64
 	log.RewriteResult
@@ -103,9 +103,9 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	defer c.end()
 	ready, err := c.prepare()
 	if err == nil && ready {
-		res.Worth, res.Stated = true, to
+		res.Started, res.CleanableTo = true, to
 	}
-	if res.Worth && !r.StatesOnly {
+	if res.Started && !r.StatesOnly {
 		err = c.run(&res)
 	}
 	res.Bytes = max(0, before-s.stagingLog.Size())
@@ -169,7 +169,7 @@ const overheadMs = 3_600_000
 // cleanable returns the end of the range that can be cleaned, and whether the range holds enough
 // garbage.
 func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
-	_, applied := s.Waiting()
+	_, applied := s.Progress()
 	bound := min(applied, s.stagingLog.RecoveryPoint())
 	if r.KeepFrom > 0 {
 		bound = min(bound, r.KeepFrom)
@@ -357,7 +357,7 @@ func (c *cleaner) pace(bytes int) error {
 // run deletes and rewrites the segments.
 func (c *cleaner) run(res *CleanResult) (err error) {
 	c.keep.IDsAfter = math.MinInt64
-	if c.s.o.Trusts() {
+	if c.s.o.ClockTrusted() {
 		ttl := time.Duration(min(c.r.IDTTLMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		c.keep.IDsAfter = c.s.o.Clock.NowFor(ttl) - UnixMs(c.r.IDTTLMs)
 	}

@@ -54,7 +54,7 @@ func (w *fixture) settleAll(to Offset) {
 // A pass remembers the fully pending segments by end offset. An interrupted pass may have merged
 // two of them into a segment with the second one's end offset. If the next pass used the stale
 // count, it would keep delivered records but delete their settlements.
-func TestACutOffPassLeavesNoNotes(t *testing.T) {
+func TestInterruptedCleaningLeavesNoStaleCounts(t *testing.T) {
 	const long = 100_000
 	w := newFixture(t, Options{})
 	segment := func(name string, waits ...UnixMs) {
@@ -102,7 +102,7 @@ func TestACutOffPassLeavesNoNotes(t *testing.T) {
 
 // Between a segment swap and the correction of the index, the bytes at a record's old position may
 // resemble the record. This must not be reported as corruption.
-func TestOtherBytesLookLikeTheRecord(t *testing.T) {
+func TestStalePositionIsNotCorruption(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stageValues([]string{"here"}, []UnixMs{1000})
 	w.idle()

@@ -91,9 +91,9 @@ func TestMessageIDsOutliveTheirRecords(t *testing.T) {
 }
 
 // Message IDs must not expire by an untrusted clock, which could be years ahead.
-func TestADoubtfulClockForgetsNoID(t *testing.T) {
+func TestUntrustedClockExpiresNoMessageID(t *testing.T) {
 	untrusted := false
-	w := newFixture(t, Options{Trusts: func() bool { return !untrusted }})
+	w := newFixture(t, Options{ClockTrusted: func() bool { return !untrusted }})
 	w.idsFrom = 0
 	w.stageID("a", 1)
 	w.advance(1)
@@ -162,7 +162,7 @@ func TestAPauseOutlivesItsCommand(t *testing.T) {
 
 // A transaction marker that arrives while a pass waits for the disk is not durable yet. The
 // transaction's batches must be kept, because a power failure would reopen it.
-func TestCleaningBesideACommit(t *testing.T) {
+func TestCleaningDuringTransactionCommit(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stage(10, 20)
 	src := transactional(clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{tsHeader(testNow)}}))

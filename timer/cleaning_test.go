@@ -79,7 +79,7 @@ func (w *fixture) stagedOffsets() (all []Offset) {
 	return all
 }
 
-func TestCleaningLeavesWhatWaits(t *testing.T) {
+func TestCleaningKeepsPendingRecords(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stage(10, 20)
 	w.stage(10, 5000, 10, 6000, 10)
@@ -113,7 +113,7 @@ func TestCleaningLeavesWhatWaits(t *testing.T) {
 }
 
 // Cleaning bounds both the garbage in the staging log and the write amplification.
-func TestCleaningIsWorthIt(t *testing.T) {
+func TestCleaningBoundsGarbageAndRewrites(t *testing.T) {
 	w := newFixture(t, Options{})
 	rng := rand.New(rand.NewPCG(1, 1))
 	var written int64
@@ -152,7 +152,7 @@ func TestCleaningIsWorthIt(t *testing.T) {
 
 // Steps run between all phases of a pass, so they read relocated records whose entries are not
 // corrected yet.
-func TestDeliveriesBesideACleaning(t *testing.T) {
+func TestDeliveriesDuringCleaning(t *testing.T) {
 	w := newFixture(t, Options{})
 	for range 50 {
 		w.stage(10, 10, 200, 10, 10, 200, 10, 10, 205, 10, 300, 400, 10, 500, 10, 10)

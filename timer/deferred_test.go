@@ -23,7 +23,7 @@ func (w *fixture) stageWith(now UnixMs, records ...clientRecord) {
 
 // More recurring or expired records are due at once than the window holds. The schedule must still
 // reach their commands in the staging log.
-func TestAwaitingThatIsFullLetsGo(t *testing.T) {
+func TestDeferredEntriesDoNotBlockTailing(t *testing.T) {
 	for _, expire := range []bool{false, true} {
 		t.Run(fmt.Sprint(expire), func(t *testing.T) {
 			w := newFixture(t, Options{WindowMax: 16})
@@ -91,7 +91,7 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 
 // After a delivery with the clock ahead, later deliveries inherit its timestamp. Expiry must use
 // the clock and not that timestamp.
-func TestExpiryGoesByTheClock(t *testing.T) {
+func TestExpiryUsesTheWallClock(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.onDeliver = func(staging.Delivered, string) {}
 	w.stage(3_600_000)

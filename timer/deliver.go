@@ -59,7 +59,7 @@ func (s *Schedule) deliver() (worked bool, err error) {
 
 	// Check the clock again so that no record is early. It may have stepped back while the batch was
 	// built and compressed.
-	if s.wall() < d.entries[len(d.entries)-1].Due || !s.o.Trusts() {
+	if s.wall() < d.entries[len(d.entries)-1].Due || !s.o.ClockTrusted() {
 		s.stats.heldBack.Add(1)
 		return false, nil
 	}

@@ -60,7 +60,7 @@ func (b *burst) read() {
 // Records that are due together keep the same runs, whether they were delivered before or after a
 // crash, whether or not their next due time was written, and however many crashes occur. The run
 // that falls into an outage is delivered late.
-func TestACrashInABurstHidesNoRun(t *testing.T) {
+func TestCrashDuringBurstSkipsNoRun(t *testing.T) {
 	for steps := range 8 {
 		for _, again := range []int{0, 1, 2, 3, 4, 6} { // steps until a second crash, or 0 for none
 			for _, lost := range []bool{false, true} {
@@ -111,7 +111,7 @@ func TestACrashInABurstHidesNoRun(t *testing.T) {
 
 // An operator moves a run that was just delivered, and the process crashes before it writes the
 // next due time. The move must not affect the next run.
-func TestAMoveTooLateHidesNoRun(t *testing.T) {
+func TestLateMoveSkipsNoRun(t *testing.T) {
 	b := newBurst(t)
 	b.advance(burstPeriod)
 	for b.s.Stats().Delivered < burstRecords {

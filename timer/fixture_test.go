@@ -89,7 +89,7 @@ func (w *fixture) open() {
 func (w *fixture) openSchedule() {
 	w.t.Helper()
 	o := w.opts
-	o.Partition, o.Staging, o.Visible, o.Index = 5, w.staging, w.partitionLog, overrideSpy{w.index, w.overridden}
+	o.Partition, o.Staging, o.PartitionLog, o.Index = 5, w.staging, w.partitionLog, overrideSpy{w.index, w.overridden}
 	o.Clock, o.Sink, o.Manual = w.clock, w, true
 	o.OnNowDone = func(done, _ Offset) { w.done = append(w.done, done) }
 	if w.s != nil {

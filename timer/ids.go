@@ -8,7 +8,7 @@ import (
 // EachPendingID calls fn(i) for each ids[i] that a pending record of this partition may have,
 // either in the index or in a batch that is not applied yet. hashes must come from
 // staging.HashIDString. The caller must prevent concurrent appends of these IDs to this partition.
-func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) error {
+func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) error {
 	if s.quotedIDs.Load() {
 		return s.eachPendingOrQuotedID(ids, fn)
 	}
@@ -39,7 +39,7 @@ func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 	for i, id := range ids {
 		// Check the fence first, because IDs move from the fence to the index.
 		_, isFenced := s.fence.blocked(staging.HashName(id))
-		entries, err := s.WaitingUnder(id)
+		entries, err := s.PendingByID(id)
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 }
 
 // LookupID returns the pending record with exactly the given schedule ID.
-func (s *Schedule) NamedPending(id string) (e entry.Entry, ok bool, err error) {
+func (s *Schedule) LookupID(id string) (e entry.Entry, ok bool, err error) {
 	return s.pendingAt(func() (entry.Key, bool, error) { return s.index.Named(s.partition, id) })
 }
 
@@ -83,13 +83,13 @@ func (s *Schedule) HasQuotedIDs() bool { return s.quotedIDs.Load() }
 
 // PendingByID returns the pending records with the given schedule ID, in no particular order. There
 // is at most one, plus one that an older version stored under the quoted ID.
-func (s *Schedule) WaitingUnder(id string) (entries []entry.Entry, err error) {
+func (s *Schedule) PendingByID(id string) (entries []entry.Entry, err error) {
 	forms := []string{id}
 	if s.quotedIDs.Load() {
 		forms = append(forms, quotedID(id))
 	}
 	for _, name := range forms {
-		e, ok, err := s.NamedPending(name)
+		e, ok, err := s.LookupID(name)
 		if err != nil {
 			return nil, err
 		}

@@ -25,7 +25,7 @@ type Stats struct {
 	WindowLength int64  // entries in memory: wheel, ready and in flight
 	WindowBytes  int64  // memory that the window holds
 	Cancelled    int64  // records cancelled since Open
-	IdleCancel   int64  // cancellations and moves since Open that had no effect
+	NoOpCancels  int64  // cancellations and moves since Open that had no effect
 	Moved        int64  // records moved by an operator since Open
 	Rebuilds     int64  // index rebuilds
 	Rebuilt      int64  // staging-log records that the rebuilds read
@@ -109,7 +109,7 @@ func (c *counters) snapshot() Stats {
 		WindowBytes:   c.windowBytes.Load(),
 		InFlight:      c.inFlight.Load(),
 		Cancelled:     c.cancelled.Load(),
-		IdleCancel:    c.noOpCancels.Load(),
+		NoOpCancels:   c.noOpCancels.Load(),
 		Replaced:      c.replaced.Load(),
 		Expired:       c.expired.Load(),
 		Moved:         c.moved.Load(),

@@ -101,7 +101,7 @@ func TestOperatorIsFencedLikeACancel(t *testing.T) {
 }
 
 // A command on an in-flight record only takes effect if a crash loses the delivery.
-func TestOperatorTouchesWhatIsOnItsWay(t *testing.T) {
+func TestOperatorCommandOnInFlightRecord(t *testing.T) {
 	for _, op := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
 		for _, lost := range []bool{false, true} {
 			t.Run(op.String(), func(t *testing.T) {

@@ -56,7 +56,7 @@ func newOptionsHistory(t *testing.T, seed uint64) *optionsHistory {
 		rng: rng, byName: map[string]*modelRecord{}, aged: map[entry.Position]string{}, made: map[entry.Position]UnixMs{},
 	}
 	h.fixture = newFixture(t, Options{
-		WindowMax: []int{0, 20, 200}[rng.IntN(3)], Trusts: func() bool { return !h.untrusted },
+		WindowMax: []int{0, 20, 200}[rng.IntN(3)], ClockTrusted: func() bool { return !h.untrusted },
 	})
 	h.fixture.onDeliver = h.checkDelivery
 	h.idsFrom = 0
@@ -469,7 +469,7 @@ func (h *optionsHistory) quiesce() {
 	h.verify()
 }
 
-func TestRandomTermsHistories(t *testing.T) {
+func TestRandomOptionsHistories(t *testing.T) {
 	seeds := []uint64{*optionsSeed}
 	if *optionsSeed == 0 {
 		seeds = nil

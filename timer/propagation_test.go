@@ -13,7 +13,7 @@ import (
 // next record gets that position and has a record state. An interrupted cleaning leaves the state,
 // the command and the replaced record. A rebuild must not treat the command as covered by the
 // state.
-func TestARebuildKeepsWhatAnotherPartitionHasEnded(t *testing.T) {
+func TestRebuildAppliesPropagatedReplacement(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.onDeliver = func(staging.Delivered, string) {}
 	w.stageWith(testNow, clientRecord{Value: "old", Headers: []batch.Header{

@@ -46,7 +46,7 @@ func (w *fixture) stageQuoted(records ...clientRecord) {
 
 // A cancellation or replacement, with or without quotes, matches a record that an older version
 // stored under a quoted ID. A rebuild gives the same result.
-func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
+func TestCancelAndReplaceMatchQuotedIDs(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.onDeliver = func(staging.Delivered, string) {}
 	named := func(value, id string, wait UnixMs) clientRecord {
@@ -84,7 +84,7 @@ func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 		id    string
 		waits int
 	}{{"a", 0}, {"b", 0}, {"c", 1}, {"d", 1}} {
-		if entries, err := w.s.WaitingUnder(c.id); err != nil || len(entries) != c.waits {
+		if entries, err := w.s.PendingByID(c.id); err != nil || len(entries) != c.waits {
 			t.Errorf("%d pending records have ID %s, %v; want %d", len(entries), c.id, err, c.waits)
 		}
 	}

@@ -33,7 +33,7 @@ type holds struct {
 
 // FencedUpTo returns the staging offset that the index must reach before lookups of the IDs are up
 // to date. It returns 0 if they already are.
-func (s *Schedule) NamedUpTo(ids []string) (to Offset) {
+func (s *Schedule) FencedUpTo(ids []string) (to Offset) {
 	for _, id := range ids {
 		until, _ := s.fence.blocked(staging.HashName(id))
 		to = max(to, until)
@@ -48,11 +48,11 @@ func (s *Schedule) EachRunning(
 	ctx context.Context, ids []string, hashes []uint64, declared []staging.Declaration,
 	fn func(i int, job staging.Running),
 ) error {
-	if err := s.updateTo(ctx, s.NamedUpTo(ids)); err != nil {
+	if err := s.updateTo(ctx, s.FencedUpTo(ids)); err != nil {
 		return err
 	}
 	var local []int
-	if err := s.NamesHere(ids, hashes, func(i int) { local = append(local, i) }); err != nil {
+	if err := s.EachPendingID(ids, hashes, func(i int) { local = append(local, i) }); err != nil {
 		return err
 	}
 	for chunk := range slices.Chunk(local, lookupsPerLock) {
@@ -77,7 +77,7 @@ func (s *Schedule) EachRunning(
 func (s *Schedule) runningLocked(
 	id string, d staging.Declaration,
 ) (job staging.Running, ok bool, err error) {
-	e, ok, err := s.NamedPending(id)
+	e, ok, err := s.LookupID(id)
 	if err != nil || !ok || !e.Flags.Has(entry.Recurs) || s.step.role != roleLeader {
 		return job, false, err
 	}
@@ -154,7 +154,7 @@ func (s *Schedule) hold(run entry.Key) {
 func (s *Schedule) EndHolds(ctx context.Context, ids []string) error {
 	var runs []entry.Position
 	for _, id := range ids {
-		e, ok, err := s.NamedPending(id)
+		e, ok, err := s.LookupID(id)
 		if err != nil {
 			return err
 		}

@@ -69,15 +69,15 @@ const (
 
 // Options configures a Schedule. Numeric fields that are zero get their defaults.
 type Options struct {
-	Partition index.PartitionNumber
-	Staging   *log.Log // must be recovered already; Open flushes it
-	Visible   *log.Log // must be recovered already; Open flushes it
-	Index     index.Index
-	Clock     clock.Clock
-	Sink      Sink
+	Partition    index.PartitionNumber
+	Staging      *log.Log // must be recovered already; Open flushes it
+	PartitionLog *log.Log // must be recovered already; Open flushes it
+	Index        index.Index
+	Clock        clock.Clock
+	Sink         Sink
 	// ClockTrusted reports whether the clock is currently trusted. Deliveries are suspended while it
 	// returns false. If it is nil, the clock is always trusted.
-	Trusts func() bool
+	ClockTrusted func() bool
 
 	TickMs        int        // granularity of wake times; default 1
 	WheelSlots    int        // ticks that the wheel spans; default 65,536
@@ -137,8 +137,8 @@ func (o *Options) EnsureDefaults() {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
-	if o.Trusts == nil {
-		o.Trusts = func() bool { return true }
+	if o.ClockTrusted == nil {
+		o.ClockTrusted = func() bool { return true }
 	}
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
@@ -148,7 +148,7 @@ func (o *Options) EnsureDefaults() {
 // Validate returns an error if a required field is missing or a value is out of range.
 func (o *Options) Validate() error {
 	switch {
-	case o.Staging == nil || o.Visible == nil || o.Index == nil || o.Sink == nil:
+	case o.Staging == nil || o.PartitionLog == nil || o.Index == nil || o.Sink == nil:
 		return errors.New("timer: Staging, PartitionLog, Index and Sink must all be set")
 	case o.TickMs < 1 || o.TickMs > 60_000:
 		return fmt.Errorf("timer: TickMs is %d; use 0 for the default or 1 to 60000", o.TickMs)
@@ -263,7 +263,7 @@ func Open(o Options) (*Schedule, error) {
 	}
 	s := &Schedule{
 		storage: storage{
-			stagingLog: o.Staging, partitionLog: o.Visible, index: o.Index, partition: o.Partition,
+			stagingLog: o.Staging, partitionLog: o.PartitionLog, index: o.Index, partition: o.Partition,
 		},
 		o:      o,
 		logger: o.Logger.With(zap.Uint64("partition_number", uint64(o.Partition))),
@@ -366,7 +366,7 @@ func (s *Schedule) Pending() int64 { return s.stats.pending.Load() }
 
 // Progress returns the number of pending records and the staging offset up to which they were
 // counted.
-func (s *Schedule) Waiting() (pending int64, applied Offset) {
+func (s *Schedule) Progress() (pending int64, applied Offset) {
 	s.progress.Lock()
 	defer s.progress.Unlock()
 	return s.progress.pending, s.progress.applied

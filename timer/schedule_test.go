@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-func TestOneMillisecondBeforeNothingAtDueEverything(t *testing.T) {
+func TestDeliveryExactlyAtDueTime(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stage(5000, 5000, 5000)
 	w.stage(5000)
@@ -78,7 +78,7 @@ func TestTheIndexFollowsTheHighWatermarksOnly(t *testing.T) {
 	w.check()
 }
 
-func TestClockSteppedBackWhileArmed(t *testing.T) {
+func TestClockSteppedBackWithPendingRecords(t *testing.T) {
 	for _, step := range []UnixMs{1, 700, 3_600_000} {
 		t.Run(fmt.Sprint(step), func(t *testing.T) {
 			w := newFixture(t, Options{})
@@ -163,7 +163,7 @@ func TestDeliveryTimestampsNeverGoBack(t *testing.T) {
 	}
 }
 
-func TestAFullDiskLeavesRecordsArmed(t *testing.T) {
+func TestDeliveryIsRetriedOnFullDisk(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stage(10)
 	w.idle()
@@ -201,7 +201,7 @@ func TestAnyOtherDeliveryErrorIsFinal(t *testing.T) {
 	}
 }
 
-func TestNowDoneWaitsForWhatIsDueNow(t *testing.T) {
+func TestNowDoneWaitsForDueNowRecords(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stage(1000)           // 0: later
 	w.stage(0, plainRecord) // 1, 2: now

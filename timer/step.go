@@ -83,7 +83,7 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 // would never be applied.
 func (s *Schedule) checkSuspended() {
 	st := &s.step
-	st.untrusted = !s.o.Trusts()
+	st.untrusted = !s.o.ClockTrusted()
 	suspended := st.applied.Paused || st.untrusted
 	st.rewinding = st.rewinding || suspended && !st.suspended
 	st.suspended = suspended

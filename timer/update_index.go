@@ -63,7 +63,7 @@ func (s *Schedule) updateTo(ctx context.Context, to Offset) error {
 }
 
 func (s *Schedule) hasApplied(to Offset) bool {
-	_, applied := s.Waiting()
+	_, applied := s.Progress()
 	return applied >= to
 }
 

@@ -196,7 +196,7 @@ func (st *appendState) warnings() (warnings []string) {
 // all other appends.
 func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int64, err error) {
 	s := p.staging.Load().schedule
-	pending, to := s.Waiting()
+	pending, to := s.Progress()
 	pending += p.mu.unapplied.Advance(to) + p.mu.producerState.TxnStaged.Pending()
 	more := info.Waits()
 	if !s.IsPaused() {
@@ -237,7 +237,7 @@ func (p *Partition) reject(err error, info *staging.Info, st *appendState) attem
 func (p *Partition) countReplaced(st *appendState) error {
 	st.replaces, st.counted = 0, true
 	for id := range st.idsToCount {
-		replaced, err := p.staging.Load().schedule.WaitingUnder(id)
+		replaced, err := p.staging.Load().schedule.PendingByID(id)
 		if err != nil {
 			return p.ScheduleError(err)
 		}

@@ -188,7 +188,7 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 	if err != nil {
 		return fmt.Errorf("clean the staging log of partition %s: %w", p.Name(), err)
 	}
-	if res.Worth {
+	if res.Started {
 		p.Logger().Info("removed settled records from the staging log", zap.Int64("bytes", res.Bytes),
 			zap.Int64("left", s.log.Size()), zap.Bool("done", res.Done), zap.Duration("took", res.Took))
 	}
@@ -270,14 +270,16 @@ func (p *Partition) publishRecordStates(
 ) error {
 	r.StatesOnly = true
 	res, err := s.schedule.Clean(r)
-	if err != nil || !res.Worth {
+	if err != nil || !res.Started {
 		return err
 	}
 	err = p.proposeBounds(epoch, func(b *bounds.Bounds) {
-		b.CleanableTo = max(b.CleanableTo, res.Stated)
+		b.CleanableTo = max(b.CleanableTo, res.CleanableTo)
 	})
 	if err == nil {
-		_, err = p.await(quit, func() bool { return p.mu.bounds.committed.CleanableTo >= res.Stated })
+		_, err = p.await(quit, func() bool {
+			return p.mu.bounds.committed.CleanableTo >= res.CleanableTo
+		})
 	}
 	return err
 }

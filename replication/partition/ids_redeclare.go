@@ -55,7 +55,7 @@ func (p *Partition) findRunning(
 ) error {
 	isHere := map[string]bool{}
 	if s := p.staging.Load(); s != nil {
-		err := s.schedule.NamesHere(ids, names.Hashes(ids), func(i int) { isHere[ids[i]] = true })
+		err := s.schedule.EachPendingID(ids, names.Hashes(ids), func(i int) { isHere[ids[i]] = true })
 		if err != nil {
 			return p.lookupError(err)
 		}
@@ -170,7 +170,7 @@ func respondToDeclared(
 // replacements.
 func (p *Partition) awaitIDsPropagated(ctx context.Context, ids []string) error {
 	p.mu.Lock()
-	end := p.staging.Load().schedule.NamedUpTo(ids)
+	end := p.staging.Load().schedule.FencedUpTo(ids)
 	for i := range p.mu.unpropagated {
 		end = max(end, p.mu.unpropagated[i].w.Need)
 	}

@@ -125,7 +125,7 @@ func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *names.Batc
 		return nil
 	}
 	var before entry.Position
-	err := s.schedule.NamesHere(ids, hashes, func(i int) {
+	err := s.schedule.EachPendingID(ids, hashes, func(i int) {
 		if n.Superseded == nil {
 			n.Superseded = map[string][]staging.Elsewhere{}
 		}
@@ -192,7 +192,7 @@ func (p *Partition) findUnmatched(n *names.Batch) error {
 		known[id] = true
 	}
 	if s := p.staging.Load(); s != nil {
-		err := s.schedule.NamesHere(n.Cancelled, names.Hashes(n.Cancelled), func(i int) {
+		err := s.schedule.EachPendingID(n.Cancelled, names.Hashes(n.Cancelled), func(i int) {
 			known[n.Cancelled[i]] = true
 		})
 		if err != nil {

@@ -292,9 +292,9 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 	p.mu.Unlock()
 	schedule, err := timer.Open(timer.Options{
 		Partition: index.PartitionNumber(p.number),
-		Staging:   l, Visible: p.log,
+		Staging:   l, PartitionLog: p.log,
 		Index: p.node.Index, Clock: p.node.Clock,
-		Sink: sink{p}, Trusts: p.trustsClock,
+		Sink: sink{p}, ClockTrusted: p.trustsClock,
 		TickMs: p.node.TickMs, WheelSlots: p.node.WheelSize,
 		MaxBatchBytes: func() int { return int(p.config.Load().MaxMessageBytes) },
 		Codec: func() (compression.Codec, compression.Level, bool) {

@@ -78,7 +78,7 @@ func (p *Partition) postpone(quit <-chan struct{}) error {
 	if todo.to == 0 {
 		return nil
 	}
-	if _, applied := s.schedule.Waiting(); applied < todo.overdue {
+	if _, applied := s.schedule.Progress(); applied < todo.overdue {
 		return errPostponeStalled // More commands would only pile up behind the earlier ones.
 	}
 	// Read the clock epoch before the scan. If the clock steps again during the scan, the records

@@ -80,7 +80,7 @@ func (p *Partition) CheckIndex(scratch index.Index) error {
 		return nil
 	}
 	rebuilt, err := timer.Open(timer.Options{
-		Partition: index.PartitionNumber(p.number), Staging: s.log, Visible: p.log,
+		Partition: index.PartitionNumber(p.number), Staging: s.log, PartitionLog: p.log,
 		Index: scratch, Clock: p.node.Clock, Sink: noSink{}, Manual: true,
 	})
 	if err != nil {

@@ -176,7 +176,7 @@ func (l *lister) list(part *partition.Partition, from cursor) (full bool, err er
 
 // listByID adds the records that have the filter's ID.
 func (l *lister) listByID(part *partition.Partition, from cursor) (full bool, err error) {
-	entries, err := part.Schedule().WaitingUnder(l.f.ID)
+	entries, err := part.Schedule().PendingByID(l.f.ID)
 	if err != nil {
 		return false, part.ScheduleError(err)
 	}
@@ -209,7 +209,7 @@ func (l *lister) listByPrefix(part *partition.Partition, from cursor) (full bool
 				l.next = from
 				return true, nil
 			}
-			e, ok, err := part.Schedule().NamedPending(id)
+			e, ok, err := part.Schedule().LookupID(id)
 			if err != nil {
 				return false, part.ScheduleError(err)
 			}

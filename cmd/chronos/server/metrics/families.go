@@ -446,7 +446,7 @@ var chronosFamilies = []family{
 		"chronos_idle_cancels_total",
 		"Cancellations and moves that had no effect because the record was no longer pending.",
 		prometheus.CounterValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.IdleCancel) }),
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.NoOpCancels) }),
 	},
 	{
 		"chronos_scheduled_refused_total", "Batches of scheduled records that were rejected, by reason.",
