@@ -32,7 +32,7 @@ type Bounds struct {
 	HasUnpropagated  bool
 	UnpropagatedFrom batch.Offset
 	// AppendTimes are samples of the partition log's append times, which date its message IDs.
-	AppendTimes dedup.Milestones
+	AppendTimes dedup.TimeSamples
 	// AppendedBy is an upper bound on the append times of the batches after the last sample, up to the
 	// Raft entry that carries these bounds. It is 0 if unknown.
 	AppendedBy dedup.UnixMs
@@ -74,8 +74,8 @@ func Read(p []byte) (Bounds, error) {
 	if unpropagated := offset(); unpropagated > 0 {
 		b.HasUnpropagated, b.UnpropagatedFrom = true, unpropagated-1
 	}
-	for range d.Unsigned(dedup.MilestonesMax) {
-		b.AppendTimes = append(b.AppendTimes, dedup.Milestone{
+	for range d.Unsigned(dedup.TimeSamplesMax) {
+		b.AppendTimes = append(b.AppendTimes, dedup.TimeSample{
 			End: offset(), At: dedup.UnixMs(d.Signed()),
 		})
 	}

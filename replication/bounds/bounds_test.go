@@ -14,7 +14,7 @@ var samples = []Bounds{
 	{
 		Start: 1, CompactableTo: 300, CleanableTo: 1 << 40, HasUnpropagated: true, UnpropagatedFrom: 7,
 		AppendedBy:  1_700_000_001_000,
-		AppendTimes: dedup.Milestones{{End: 5, At: -1}, {End: 900, At: 1_700_000_000_000}},
+		AppendTimes: dedup.TimeSamples{{End: 5, At: -1}, {End: 900, At: 1_700_000_000_000}},
 	},
 }
 

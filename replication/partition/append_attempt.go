@@ -21,7 +21,7 @@ type attempt struct {
 	kind       progress.LogKind     // for stepAnnounce: the log that grew
 	reached    []progress.QueuedAck // for stepAnnounce: the acks that can be completed at once
 	moved      <-chan struct{}      // for stepAwaitWatermark: closed when a watermark moves
-	ids        *dedup.Question      // for stepLookUpIDs: the message IDs to look up
+	ids        *dedup.Query         // for stepLookUpIDs: the message IDs to look up
 	stagedBase batch.Offset         // for stepBuildPlainPart: the offset of the batch's staged part
 }
 

@@ -26,11 +26,11 @@ type appendState struct {
 	// hasScheduleHeaders is set for any control header except a message ID. That includes
 	// cancellations.
 	hasScheduleHeaders bool
-	txnStaged          bool            // the batch is transactional and has control headers
-	mixed              bool            // the batch has both scheduled and plain records
-	inlineDueNow       bool            // due-now records may stay in the plain part
-	split              splitBatch      // used only if the batch is split
-	messageIDs         *dedup.Question // nil if no record has a message ID
+	txnStaged          bool         // the batch is transactional and has control headers
+	mixed              bool         // the batch has both scheduled and plain records
+	inlineDueNow       bool         // due-now records may stay in the plain part
+	split              splitBatch   // used only if the batch is split
+	messageIDs         *dedup.Query // nil if no record has a message ID
 	scheduleIDs        names.Batch
 	stagedIDs          []uint64 // hashes of the schedule IDs that this call has appended
 	// replaces is the number of pending records that the batch replaces. It is computed from
@@ -107,7 +107,7 @@ func (p *Partition) checkRecords(b batch.Batch, st *appendState) error {
 // collect schedule IDs and message IDs.
 func (p *Partition) scanRecords(
 	b batch.Batch, st *appendState,
-) (sum batch.ControlSummary, ids *dedup.Question, err error) {
+) (sum batch.ControlSummary, ids *dedup.Query, err error) {
 	var r batch.Reader
 	sum, release, err := p.node.Validator.Walk(&r, b, st.cfg, &st.limits)
 	defer release()

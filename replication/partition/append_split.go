@@ -39,8 +39,8 @@ type splitBatch struct {
 	dueNow bool            // the staged part has due-now records
 	before producers.Gate  // the connection's gate before this batch
 
-	plain batch.Batch     // nil until buildPlainPart has run
-	ids   *dedup.Question // the message IDs to check with the plain part, or nil
+	plain batch.Batch  // nil until buildPlainPart has run
+	ids   *dedup.Query // the message IDs to check with the plain part, or nil
 }
 
 // isOneCommit reports whether the staged part, which was just appended, shares its group commit

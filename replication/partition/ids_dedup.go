@@ -28,11 +28,11 @@ func (s idStore) Apply(c *dedup.Change) error {
 }
 
 // lookUpMessageIDs checks which message IDs of a batch the store already has.
-func (p *Partition) lookUpMessageIDs(ctx context.Context, q *dedup.Question) error {
+func (p *Partition) lookUpMessageIDs(ctx context.Context, q *dedup.Query) error {
 	if err := p.awaitIDCapacity(ctx); err != nil {
 		return err
 	}
-	if err := p.ids.Ask(q); err != nil {
+	if err := p.ids.Lookup(q); err != nil {
 		return p.lookupError(err)
 	}
 	return nil
@@ -87,7 +87,7 @@ func (p *Partition) SaveIDs(quit <-chan struct{}) error {
 func (p *Partition) deduplicateLocked(id batch.ProducerID, st *appendState) (a attempt, ok bool) {
 	st.checkedAt = clock.ToMs(p.node.Clock.Now())
 	ttlMs := st.cfg.DedupTTLMs
-	v := p.ids.Judge(st.messageIDs, id, p.node.Clock.NowFor(durationOfMs(ttlMs)), ttlMs)
+	v := p.ids.Check(st.messageIDs, id, p.node.Clock.NowFor(durationOfMs(ttlMs)), ttlMs)
 	if v.Claimed != "" {
 		return attempt{err: p.claimedError(v.Claimed)}, false
 	}
@@ -113,7 +113,7 @@ func (p *Partition) deduplicateLocked(id batch.ProducerID, st *appendState) (a a
 func (p *Partition) trackMessageIDsLocked(
 	ids []string, kind progress.LogKind, base, end batch.Offset, now clock.UnixMs,
 ) {
-	if p.ids.Note(ids, dedup.Log(kind), end, now) {
+	if p.ids.Add(ids, dedup.Log(kind), end, now) {
 		p.ids.Seal(dedup.Ends(p.endsLocked()))
 		p.node.RequestIDSave(p)
 	}
@@ -123,7 +123,7 @@ func (p *Partition) trackMessageIDsLocked(
 // IDsIndexed returns the offset of the partition log up to which the index has the message IDs. ok
 // is false if it has none.
 func (p *Partition) IDsIndexed() (end batch.Offset, ok bool) {
-	ends, ok := p.ids.Remembered()
+	ends, ok := p.ids.SavedEnds()
 	return ends[progress.PartitionLog], ok
 }
 

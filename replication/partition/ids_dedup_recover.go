@@ -41,7 +41,7 @@ func (p *Partition) recoverIDs(
 ) (err error) {
 	const partitionLog, staged = progress.PartitionLog, progress.Staging
 	ends := p.endsWith(stagingLog)
-	known, kept := p.ids.Remembered()
+	known, kept := p.ids.SavedEnds()
 	ahead := kept && (known[partitionLog] > ends[partitionLog] || known[staged] > ends[staged])
 	if ahead {
 		// A log has lost its tail. The indexed IDs of the lost records would cause their retries to be
@@ -67,7 +67,7 @@ func (p *Partition) recoverIDs(
 		// Expired IDs can be skipped only if the config is current, because the TTL may have been raised.
 		l.skipsExpired, from[partitionLog] = true, max(from[partitionLog], l.times.expired())
 	}
-	loader, err := p.ids.Learn(!kept)
+	loader, err := p.ids.Replay(!kept)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (l *idScanner) scanPartitionLog(b batch.Batch) error {
 // if the topic uses LogAppendTime. The estimate is the latest possible time, so that no message ID
 // expires early.
 type idTimes struct {
-	appendTimes dedup.Milestones
+	appendTimes dedup.TimeSamples
 	now         clock.UnixMs
 	expiryNow   clock.UnixMs // the time against which expiry is checked
 	ttlMs       int64
@@ -173,7 +173,7 @@ func (t *idTimes) expired() batch.Offset { return t.appendTimes.Expired(t.expiry
 
 // sampleAppendTimeLocked records the log end offset together with the current time. recoverIDs uses
 // these samples to date message IDs.
-func (p *Partition) sampleAppendTimeLocked(end batch.Offset) dedup.Milestones {
+func (p *Partition) sampleAppendTimeLocked(end batch.Offset) dedup.TimeSamples {
 	if p.mu.idsFrom[progress.PartitionLog] == producers.NoIDs {
 		return nil
 	}

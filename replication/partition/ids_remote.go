@@ -111,7 +111,7 @@ func (st *appendState) mergeLookupResults(all []*names.LookupResult) {
 		n.Offline = append(n.Offline, f.Offline...)
 		for _, i := range f.Duplicates {
 			if st.messageIDs != nil && uint(i) < uint(len(st.messageIDs.IDs())) {
-				st.messageIDs.NoteAbroad(i)
+				st.messageIDs.MarkRemote(i)
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func (n *Siblings) HandleLookup(
 	st := &appendState{cfg: first.p.config.Load(), txnStaged: l.IsTxnStaged}
 	st.scheduleIDs.Scheduled, st.scheduleIDs.Cancelled = l.Scheduled, l.Cancelled
 	if len(l.MessageIDs) > 0 {
-		st.messageIDs = dedup.NewQuestion(l.MessageIDs)
+		st.messageIDs = dedup.NewQuery(l.MessageIDs)
 	}
 	waits := mayWait || l.LockMode == names.WaitOnly
 	switch {
@@ -205,7 +205,7 @@ func (st *appendState) lookupResult() *names.LookupResult {
 		delete(n.InTxn, id)
 	}
 	if st.messageIDs != nil {
-		f.Duplicates = st.messageIDs.Abroad()
+		f.Duplicates = st.messageIDs.Remote()
 	}
 	return f
 }

@@ -145,7 +145,8 @@ func (p *Partition) findMessageIDs(
 	ctx context.Context, producer batch.ProducerID, st *appendState,
 ) error {
 	ttlMs := st.cfg.DedupTTLMs
-	v, err := p.ids.AskAbroad(st.messageIDs, producer, p.node.Clock.NowFor(durationOfMs(ttlMs)), ttlMs)
+	v, err := p.ids.LookupRemote(st.messageIDs, producer, p.node.Clock.NowFor(durationOfMs(ttlMs)),
+		ttlMs)
 	if err != nil {
 		return p.lookupError(err)
 	}

@@ -55,7 +55,7 @@ type Partition struct {
 	propagating lockorder.Mutex[lockorder.PartitionPropagating]
 
 	log         *log.Log               // the partition log
-	ids         *dedup.Memory          // the message IDs of both logs
+	ids         *dedup.Tracker         // the message IDs of both logs
 	participant *log.CommitParticipant // the partition log's handle in the group commit
 	// aborted indexes the aborted transactions, which read_committed consumers skip.
 	aborted atomic.Pointer[txnindex.Index]
@@ -111,7 +111,7 @@ type Partition struct {
 		// ID, or producers.NoIDs.
 		idsFrom [2]batch.Offset
 		// appendTimes dates the batches of the partition log, if it has message IDs.
-		appendTimes         dedup.Milestones
+		appendTimes         dedup.TimeSamples
 		untrusted           untrustedRange
 		sinceCheckpoint     int64 // bytes appended to either log
 		checkpointRequested bool

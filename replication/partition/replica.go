@@ -175,8 +175,8 @@ func (p replica) discardDerivedOwned() error {
 			return err
 		}
 	}
-	p.ids.Cut(dedup.Ends{})
-	if _, err := p.ids.Learn(true); err != nil {
+	p.ids.Truncate(dedup.Ends{})
+	if _, err := p.ids.Replay(true); err != nil {
 		return err
 	}
 	if err := p.node.Index.Flush(); err != nil {

@@ -121,7 +121,7 @@ func (p *Partition) rebuildFollowerState(r *producers.Replay, to group.Ends, kno
 		if err := p.recoverIDs(r, logs[progress.Staging], dedup.Ends(to)); err != nil {
 			return err
 		}
-		known, _ := p.ids.Remembered()
+		known, _ := p.ids.SavedEnds()
 		f.idsAt = group.Ends{max(to[0], known[0]), max(to[1], known[1])}
 	}
 	s := p.staging.Load()
@@ -272,7 +272,7 @@ func (p *Partition) applyMessageIDs(kind progress.LogKind, b batch.Batch) error 
 		if isOld, err := p.isOldAppend(kind, b, one[0], appended); isOld || err != nil {
 			return err
 		}
-		isFull = p.ids.Note(one, dedup.Log(kind), end, appended) || isFull
+		isFull = p.ids.Add(one, dedup.Log(kind), end, appended) || isFull
 		return nil
 	}
 	scan := l.scanPartitionLog

@@ -234,7 +234,7 @@ func (p *Partition) Follow() error {
 	producerState := p.mu.producerState
 	p.mu.Unlock()
 	if !mutant.On(mutant.DeposedKeepsIDs) {
-		p.ids.Cut(dedup.Ends(committed))
+		p.ids.Truncate(dedup.Ends(committed))
 	}
 	r, err := p.beginReplay(false)
 	if err == nil && !p.hasSnapshotFor(r) {

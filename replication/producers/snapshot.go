@@ -48,7 +48,7 @@ type SnapshotInfo struct {
 	// ID, or NoIDs.
 	IDsFrom [2]batch.Offset
 	// AppendTimes dates the batches of the partition log, if it has message IDs.
-	AppendTimes dedup.Milestones
+	AppendTimes dedup.TimeSamples
 	// AbortedEnd is the offset after the last abort marker, or 0. The transaction index is complete up
 	// to this offset.
 	AbortedEnd batch.Offset
@@ -106,11 +106,11 @@ func (at *SnapshotInfo) decodeIDs(p []byte) (rest []byte, ok bool) {
 	at.IDsFrom[progress.Staging] = batch.Offset(be.Uint64(p[8:]))
 	count := int(p[16])
 	p = p[producerIDsBytes:]
-	if count > dedup.MilestonesMax || len(p) < count*appendTimeBytes {
+	if count > dedup.TimeSamplesMax || len(p) < count*appendTimeBytes {
 		return p, false
 	}
 	for range count {
-		at.AppendTimes = append(at.AppendTimes, dedup.Milestone{
+		at.AppendTimes = append(at.AppendTimes, dedup.TimeSample{
 			End: batch.Offset(be.Uint64(p)), At: clock.UnixMs(be.Uint64(p[8:])),
 		})
 		p = p[appendTimeBytes:]

@@ -238,7 +238,7 @@ func FuzzDecodeProducers(f *testing.F) {
 	encoded := EncodeSnapshot(ps, SnapshotInfo{Ends: [2]batch.Offset{5, 9}, LastDeliveryMs: 3})
 	f.Add(encoded)
 	f.Add(EncodeSnapshot(ps, SnapshotInfo{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}}))
-	f.Add(EncodeSnapshot(ps, SnapshotInfo{AppendTimes: dedup.Milestones{{End: 4, At: 9}, {End: 6, At: 12}}}))
+	f.Add(EncodeSnapshot(ps, SnapshotInfo{AppendTimes: dedup.TimeSamples{{End: 4, At: 9}, {End: 6, At: 12}}}))
 	ps.byID[4].txn = txnState{open: true, first: 8, markerEnd: 7, coordinatorEpoch: 2}
 	f.Add(EncodeSnapshot(ps, SnapshotInfo{Ends: [2]batch.Offset{9, 0}, AbortedEnd: 7}))
 	f.Add(encoded[:len(encoded)-1])

@@ -16,7 +16,7 @@ var errTooManyIDs = &batch.ControlError{
 
 // MessageIDs collects the message IDs of the batch that r reads. It returns a *batch.RecordError
 // for an invalid ID, or if there are more than dedup.BatchMax.
-func MessageIDs(r *batch.Reader, count int) (*dedup.Question, error) {
+func MessageIDs(r *batch.Reader, count int) (*dedup.Query, error) {
 	var text []byte
 	ends := make([]int, 0, min(count, dedup.BatchMax))
 	err := eachMessageID(r, func(id []byte) error {
@@ -35,7 +35,7 @@ func MessageIDs(r *batch.Reader, count int) (*dedup.Question, error) {
 	for i, end := range ends {
 		ids[i], from = all[from:end], end
 	}
-	return dedup.NewQuestion(ids), nil
+	return dedup.NewQuery(ids), nil
 }
 
 // eachMessageID calls fn for every message ID in a batch, except those of forwarded records, which

@@ -32,15 +32,15 @@ func BenchmarkNewIDs(b *testing.B) {
 				for i := range ids {
 					ids[i] = fmt.Sprintf("%016x%016x", rng.Uint64(), rng.Uint64())
 				}
-				q := dedup.NewQuestion(ids)
-				if err := m.Ask(q); err != nil {
+				q := dedup.NewQuery(ids)
+				if err := m.Lookup(q); err != nil {
 					b.Fatal(err)
 				}
-				if v := m.Judge(q, batch.NoProducerID, now, 1<<40); v != (dedup.Verdict{}) {
+				if v := m.Check(q, batch.NoProducerID, now, 1<<40); v != (dedup.Result{}) {
 					b.Fatalf("%+v", v)
 				}
 				end += n
-				if m.Note(q.New(), dedup.PartitionLog, end, now) {
+				if m.Add(q.New(), dedup.PartitionLog, end, now) {
 					m.Seal(dedup.Ends{end, 0})
 					if err := m.Save(dedup.Ends{end, 0}); err != nil {
 						b.Fatal(err)

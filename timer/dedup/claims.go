@@ -17,7 +17,7 @@ func newClaims() claims {
 }
 
 // Claim reserves IDs for a producer's open transaction.
-func (m *Memory) Claim(owner batch.ProducerID, ids []string) {
+func (m *Tracker) Claim(owner batch.ProducerID, ids []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, id := range ids {
@@ -29,7 +29,7 @@ func (m *Memory) Claim(owner batch.ProducerID, ids []string) {
 }
 
 // Claimed returns the number of IDs reserved by open transactions.
-func (m *Memory) Claimed() int {
+func (m *Tracker) Claimed() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.mu.claims.owners)
@@ -37,7 +37,7 @@ func (m *Memory) Claimed() int {
 
 // EndClaims releases the claims of a producer whose transaction has ended. The caller must first
 // Add the committed IDs.
-func (m *Memory) EndClaims(owner batch.ProducerID) {
+func (m *Tracker) EndClaims(owner batch.ProducerID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, id := range m.mu.claims.ids[owner] {

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-func openTracker(t *testing.T) (*dedup.Memory, auxStore) {
+func openTracker(t *testing.T) (*dedup.Tracker, auxStore) {
 	t.Helper()
 	ix, err := index.Open(vfs.NewCrash(1), "index", nil)
 	if err != nil {
@@ -35,11 +35,11 @@ func must(t *testing.T, err error) {
 }
 
 // isKnown reports whether id is a duplicate with a TTL of 100 ms.
-func isKnown(t *testing.T, m *dedup.Memory, id string, now dedup.UnixMs) bool {
+func isKnown(t *testing.T, m *dedup.Tracker, id string, now dedup.UnixMs) bool {
 	t.Helper()
-	q := dedup.NewQuestion([]string{id})
-	must(t, m.Ask(q))
-	return m.Judge(q, batch.NoProducerID, now, 100).Duplicates == 1
+	q := dedup.NewQuery([]string{id})
+	must(t, m.Lookup(q))
+	return m.Check(q, batch.NoProducerID, now, 100).Duplicates == 1
 }
 
 func TestBatchOfIDs(t *testing.T) {
@@ -71,8 +71,8 @@ func TestBatchOfIDs(t *testing.T) {
 	}
 }
 
-func TestMilestones(t *testing.T) {
-	var m dedup.Milestones
+func TestTimeSamples(t *testing.T) {
+	var m dedup.TimeSamples
 	if at := m.Latest(5, 99); at != 99 {
 		t.Errorf("without samples: %d", at)
 	}
@@ -98,16 +98,16 @@ func TestMilestones(t *testing.T) {
 	for i := range 1000 { // The samples stay bounded over a long time.
 		m = m.Add(batch.Offset(2000+i), dedup.UnixMs(1e12+1e6*int64(i)), 16_000)
 	}
-	if len(m) > dedup.MilestonesMax {
+	if len(m) > dedup.TimeSamplesMax {
 		t.Errorf("%d samples", len(m))
 	}
 }
 
 // Batches appended before an idle period must not be dated to the end of that period.
-func TestMilestonesAroundAnIdleTime(t *testing.T) {
+func TestTimeSamplesAroundIdlePeriod(t *testing.T) {
 	const ttlMs = 1600
-	var m dedup.Milestones
-	for _, add := range []dedup.Milestone{{End: 10, At: 0}, {End: 20, At: 10}, {End: 30, At: 1500}} {
+	var m dedup.TimeSamples
+	for _, add := range []dedup.TimeSample{{End: 10, At: 0}, {End: 20, At: 10}, {End: 30, At: 1500}} {
 		m = m.Add(add.End, add.At, ttlMs)
 	}
 	if at := m.Latest(15, 1500); at != 10 {
@@ -128,7 +128,7 @@ func (s countingStore) Get(key []byte, fn func([]byte) error) (bool, error) {
 
 // A batch is retried while other appends cause so many saves that every lookup is outdated. The
 // check must still complete.
-func TestFoundIDsAreNotAskedForAgain(t *testing.T) {
+func TestLiveIDsAreNotLookedUpAgain(t *testing.T) {
 	_, store := openTracker(t)
 	gets := 0
 	m, err := dedup.Open(countingStore{store, &gets})
@@ -136,21 +136,21 @@ func TestFoundIDsAreNotAskedForAgain(t *testing.T) {
 	const ttlMs = 100
 	end := batch.Offset(0)
 	save := func(now dedup.UnixMs, ids ...string) {
-		q := dedup.NewQuestion(ids)
-		must(t, m.Ask(q))
-		if v := m.Judge(q, batch.NoProducerID, now, ttlMs); v != (dedup.Verdict{}) {
+		q := dedup.NewQuery(ids)
+		must(t, m.Lookup(q))
+		if v := m.Check(q, batch.NoProducerID, now, ttlMs); v != (dedup.Result{}) {
 			t.Fatalf("%v at %d: %+v", ids, now, v)
 		}
 		end += batch.Offset(len(ids))
-		m.Note(q.New(), dedup.PartitionLog, end, now)
+		m.Add(q.New(), dedup.PartitionLog, end, now)
 		m.Seal(dedup.Ends{end, 0})
 		must(t, m.Save(dedup.Ends{end, 0}))
 	}
 	others := 0
-	lookup := func(q *dedup.Question, want int) {
+	lookup := func(q *dedup.Query, want int) {
 		t.Helper()
 		gets = 0
-		must(t, m.Ask(q))
+		must(t, m.Lookup(q))
 		if gets != want {
 			t.Errorf("the store was asked for %d ids, not %d", gets, want)
 		}
@@ -160,33 +160,33 @@ func TestFoundIDsAreNotAskedForAgain(t *testing.T) {
 		}
 	}
 	save(0, "a", "b")
-	found := dedup.NewQuestion([]string{"a", "b", "a"})
+	found := dedup.NewQuery([]string{"a", "b", "a"})
 	lookup(found, 2)
-	if v := m.Judge(found, batch.NoProducerID, 10, ttlMs); v.Stale || v.Duplicates != 3 {
+	if v := m.Check(found, batch.NoProducerID, 10, ttlMs); v.Stale || v.Duplicates != 3 {
 		t.Errorf("all have been found: %+v", v)
 	}
 	save(0, "c")
-	mixed := dedup.NewQuestion([]string{"a", "other1", "late"})
+	mixed := dedup.NewQuery([]string{"a", "other1", "late"})
 	lookup(mixed, 2)
 	save(10, "late")
-	if !m.Judge(mixed, batch.NoProducerID, 10, ttlMs).Stale {
+	if !m.Check(mixed, batch.NoProducerID, 10, ttlMs).Stale {
 		t.Error("want Stale: an ID was stored after the lookup")
 	}
 	lookup(mixed, 1)
-	if v := m.Judge(mixed, batch.NoProducerID, 10, ttlMs); v.Stale || v.Duplicates != 3 {
+	if v := m.Check(mixed, batch.NoProducerID, 10, ttlMs); v.Stale || v.Duplicates != 3 {
 		t.Errorf("all have been found: %+v", v)
 	}
-	if !m.Judge(mixed, batch.NoProducerID, 100, ttlMs).Stale {
+	if !m.Check(mixed, batch.NoProducerID, 100, ttlMs).Stale {
 		t.Error("want Stale: ID a has expired and may have been appended again")
 	}
 	lookup(mixed, 1)
 }
 
 // A replay never lowers the append time of an ID.
-func TestLearnKeepsTheLastAppend(t *testing.T) {
+func TestReplayKeepsTheLatestAppendTime(t *testing.T) {
 	m, store := openTracker(t)
 	for _, at := range []dedup.UnixMs{20, 30, 10} {
-		l, err := m.Learn(false)
+		l, err := m.Replay(false)
 		must(t, err)
 		must(t, l.Add([]byte("a"), at-1))
 		must(t, l.Add([]byte("a"), at))
@@ -198,10 +198,10 @@ func TestLearnKeepsTheLastAppend(t *testing.T) {
 	}
 	m, err := dedup.Open(store)
 	must(t, err)
-	if ends, ok := m.Remembered(); !ok || ends != (dedup.Ends{10, 0}) {
+	if ends, ok := m.SavedEnds(); !ok || ends != (dedup.Ends{10, 0}) {
 		t.Errorf("SavedEnds = %v, %v", ends, ok)
 	}
-	if _, err := m.Learn(true); err != nil {
+	if _, err := m.Replay(true); err != nil {
 		t.Fatal(err)
 	}
 	if isKnown(t, m, "a", 31) {
@@ -219,20 +219,20 @@ func TestSweepIsBounded(t *testing.T) {
 		for i := from; i < to; i++ {
 			ids = append(ids, fmt.Sprint("id", i))
 		}
-		q := dedup.NewQuestion(ids)
-		must(t, m.Ask(q))
-		if v := m.Judge(q, batch.NoProducerID, now, ttlMs); v != (dedup.Verdict{}) {
+		q := dedup.NewQuery(ids)
+		must(t, m.Lookup(q))
+		if v := m.Check(q, batch.NoProducerID, now, ttlMs); v != (dedup.Result{}) {
 			t.Fatalf("result %+v", v)
 		}
 		end += batch.Offset(len(ids))
-		if !m.Note(q.New(), dedup.PartitionLog, end, now) {
+		if !m.Add(q.New(), dedup.PartitionLog, end, now) {
 			t.Error("Add did not report a full generation")
 		}
 		m.Seal(dedup.Ends{end, 0})
 		must(t, m.Save(dedup.Ends{end, 0}))
 	}
 	appendIDs(0, n, 1_000_000)
-	if s := m.Stats(); s.IDs != n || s.Held != 0 || s.Bytes < 12*n {
+	if s := m.Stats(); s.IDs != n || s.Unsaved != 0 || s.Bytes < 12*n {
 		t.Errorf("stats %+v", s)
 	}
 	now := dedup.UnixMs(1_000_000 + ttlMs/2)

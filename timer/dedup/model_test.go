@@ -33,7 +33,7 @@ type history struct {
 	rng   *rand.Rand
 	fs    *vfs.Crash
 	index *index.Pebble
-	m     *dedup.Memory
+	m     *dedup.Tracker
 	now   dedup.UnixMs
 	ttlMs int64
 	steps []string
@@ -42,9 +42,9 @@ type history struct {
 	ends       dedup.Ends
 	durable    dedup.Ends
 	from       dedup.Ends // where to read from if the index is lost
-	samples    dedup.Milestones
+	samples    dedup.TimeSamples
 	known      map[string]appendTime
-	delayed    []*dedup.Question // looked up but not yet checked
+	delayed    []*dedup.Query // looked up but not yet checked
 	delayedIDs [][]string
 
 	duplicates, taken, crashes, replayed, waits, stale, expired int
@@ -73,7 +73,7 @@ func (h *history) open() {
 	h.must(err)
 	h.m, err = dedup.Open(auxStore{h.index.Annex(7)})
 	h.must(err)
-	from, ok := h.m.Remembered()
+	from, ok := h.m.SavedEnds()
 	ahead := from[0] > h.ends[0] || from[1] > h.ends[1]
 	if ahead {
 		h.fail("the store has ids up to %v, the logs end at %v", from, h.ends)
@@ -82,7 +82,7 @@ func (h *history) open() {
 		from = h.from
 	}
 	h.logf("open: saved to %v %v, the logs end at %v", from, ok, h.ends)
-	l, err := h.m.Learn(!ok)
+	l, err := h.m.Replay(!ok)
 	h.must(err)
 	for log := range h.logs {
 		for i := range h.logs[log] {
@@ -155,8 +155,8 @@ func (h *history) someIDs() (ids []string) {
 // append simulates a produce request, which may be delayed between Lookup and Check.
 func (h *history) append() {
 	ids := h.someIDs()
-	q := dedup.NewQuestion(ids)
-	h.must(h.m.Ask(q))
+	q := dedup.NewQuery(ids)
+	h.must(h.m.Lookup(q))
 	if h.rng.IntN(4) == 0 {
 		h.delayed, h.delayedIDs = append(h.delayed, q), append(h.delayedIDs, ids)
 		return
@@ -164,12 +164,12 @@ func (h *history) append() {
 	h.check(q, ids)
 }
 
-func (h *history) check(q *dedup.Question, ids []string) {
-	v := h.m.Judge(q, batch.NoProducerID, h.now, h.ttlMs)
+func (h *history) check(q *dedup.Query, ids []string) {
+	v := h.m.Check(q, batch.NoProducerID, h.now, h.ttlMs)
 	for v.Stale {
 		h.stale++
-		h.must(h.m.Ask(q))
-		v = h.m.Judge(q, batch.NoProducerID, h.now, h.ttlMs)
+		h.must(h.m.Lookup(q))
+		v = h.m.Check(q, batch.NoProducerID, h.now, h.ttlMs)
 	}
 	if v.Originals[dedup.PartitionLog] > h.durable[dedup.PartitionLog] {
 		h.waits++
@@ -217,7 +217,7 @@ func (h *history) check(q *dedup.Question, ids []string) {
 	for _, id := range fresh {
 		h.known[id] = appendTime{h.now, h.now}
 	}
-	h.m.Note(q.New(), log, h.ends[log], h.now)
+	h.m.Add(q.New(), log, h.ends[log], h.now)
 }
 
 func (h *history) commit() {

@@ -8,7 +8,7 @@ import (
 
 // Query holds the state of the duplicate check for one batch. It belongs to the goroutine that
 // appends the batch. All slices are parallel to ids.
-type Question struct {
+type Query struct {
 	ids      []string
 	hashes   []uint64 // for the Bloom filters
 	stored   []UnixMs // append time in the store, or never
@@ -27,10 +27,10 @@ const never UnixMs = -1 << 62
 
 // NewQuery returns a query for the message IDs of a batch, in record order. Records without an ID
 // are omitted.
-func NewQuestion(ids []string) *Question {
+func NewQuery(ids []string) *Query {
 	n := len(ids)
 	marks := make([]bool, 3*n)
-	q := &Question{
+	q := &Query{
 		ids: ids, hashes: make([]uint64, n), stored: make([]UnixMs, n),
 		repeated: marks[:n:n], duplicate: marks[n : 2*n : 2*n], live: marks[2*n:],
 	}
@@ -50,7 +50,7 @@ func NewQuestion(ids []string) *Question {
 }
 
 // New returns the IDs that Check found to be new.
-func (q *Question) New() []string {
+func (q *Query) New() []string {
 	if !slices.Contains(q.duplicate, true) {
 		return q.ids
 	}
@@ -65,7 +65,7 @@ func (q *Question) New() []string {
 
 // IsDuplicate returns the result of Check for the next ID. It must be called once per ID, in order,
 // and ignores its argument.
-func (q *Question) IsDuplicate([]byte) bool {
+func (q *Query) IsDuplicate([]byte) bool {
 	i := q.next
 	q.next++
 	return q.duplicate[i]

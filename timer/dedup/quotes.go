@@ -14,7 +14,7 @@ const quotedPrefix = idPrefix + `"`
 // unquote migrates quoted IDs to their unquoted form (batch.WithoutQuotes), so that a retry across
 // an upgrade is still detected. Only the first start after the upgrade finds any. The caller holds
 // m.saving or has exclusive access.
-func (m *Memory) unquote() error {
+func (m *Tracker) unquote() error {
 	from := []byte(quotedPrefix)
 	for from != nil {
 		next := m.saving.state
@@ -67,7 +67,7 @@ func (m *Memory) unquote() error {
 
 // merge returns a writer with the IDs for which the store has no later append time. The caller
 // holds m.saving or has exclusive access.
-func (m *Memory) merge(ids map[string]UnixMs, next *state) (*writer, error) {
+func (m *Tracker) merge(ids map[string]UnixMs, next *state) (*writer, error) {
 	w := newWriter(len(ids))
 	for id, at := range ids {
 		known := never

@@ -10,17 +10,17 @@ import (
 
 // The test opens a store from an older version, with more quoted IDs than one round of the
 // migration handles.
-func TestQuotedIDsAreKnownWithoutThem(t *testing.T) {
+func TestOpenMigratesQuotedIDs(t *testing.T) {
 	m, store := openTracker(t)
 	const n = 10_000
 	ids := []string{"plain", "both", `"both"`, `"`, `"half`, `""`}
 	for i := range n {
 		ids = append(ids, fmt.Sprintf(`"id-%d"`, i))
 	}
-	q := dedup.NewQuestion(ids)
-	must(t, m.Ask(q))
-	m.Judge(q, batch.NoProducerID, 0, 100)
-	m.Note(q.New(), dedup.PartitionLog, n, 0)
+	q := dedup.NewQuery(ids)
+	must(t, m.Lookup(q))
+	m.Check(q, batch.NoProducerID, 0, 100)
+	m.Add(q.New(), dedup.PartitionLog, n, 0)
 	m.Seal(dedup.Ends{n, 0})
 	must(t, m.Save(dedup.Ends{n, 0}))
 

@@ -9,9 +9,9 @@ import "github.com/chronosdb/chronosdb/log/batch"
 // LookupRemote is called on the tracker of another partition than the batch's. It marks in q the
 // IDs that are live in that partition. It sets only Claimed and Originals in the result. It may
 // read the disk, so the caller should hold no lock.
-func (m *Memory) AskAbroad(
-	q *Question, producer batch.ProducerID, now UnixMs, ttlMs int64,
-) (v Verdict, err error) {
+func (m *Tracker) LookupRemote(
+	q *Query, producer batch.ProducerID, now UnixMs, ttlMs int64,
+) (v Result, err error) {
 	if v = m.lookupRemoteInMemory(q, producer, now, ttlMs); v.Claimed != "" || m.ids.Load() == 0 {
 		return v, nil
 	}
@@ -36,7 +36,7 @@ func (m *Memory) AskAbroad(
 			return v, err
 		}
 		if isLive(found, now, ttlMs) {
-			q.NoteAbroad(i)
+			q.MarkRemote(i)
 		}
 	}
 	return v, nil
@@ -44,9 +44,9 @@ func (m *Memory) AskAbroad(
 
 // lookupRemoteInMemory is the in-memory part of LookupRemote. It must run before the store is read,
 // because IDs move from memory to the store.
-func (m *Memory) lookupRemoteInMemory(
-	q *Question, producer batch.ProducerID, now UnixMs, ttlMs int64,
-) (v Verdict) {
+func (m *Tracker) lookupRemoteInMemory(
+	q *Query, producer batch.ProducerID, now UnixMs, ttlMs int64,
+) (v Result) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.unsaved == 0 && len(m.mu.claims.owners) == 0 {
@@ -57,22 +57,22 @@ func (m *Memory) lookupRemoteInMemory(
 			continue
 		}
 		if p, ok := m.findUnsavedLocked(id, q.hashes[i]); ok && isLive(p.appended, now, ttlMs) {
-			q.NoteAbroad(i)
+			q.MarkRemote(i)
 			v.Originals[p.log] = max(v.Originals[p.log], p.end)
 			continue
 		}
 		if owner, claimed := m.mu.claims.owners[id]; claimed {
 			if owner != producer {
-				return Verdict{Claimed: id}
+				return Result{Claimed: id}
 			}
-			q.NoteAbroad(i)
+			q.MarkRemote(i)
 		}
 	}
 	return v
 }
 
 // Remote returns the indexes of the IDs that are live in another partition.
-func (q *Question) Abroad() (indexes []int) {
+func (q *Query) Remote() (indexes []int) {
 	for i, is := range q.remote {
 		if is {
 			indexes = append(indexes, i)
@@ -82,14 +82,14 @@ func (q *Question) Abroad() (indexes []int) {
 }
 
 // MarkRemote records that the ID at index i is live in another partition.
-func (q *Question) NoteAbroad(i int) {
+func (q *Query) MarkRemote(i int) {
 	if q.remote == nil {
 		q.remote = make([]bool, len(q.ids))
 	}
 	q.remote[i] = true
 }
 
-func (q *Question) isRemote(i int) bool { return q.remote != nil && q.remote[i] }
+func (q *Query) isRemote(i int) bool { return q.remote != nil && q.remote[i] }
 
 // IDs returns the IDs of the batch.
-func (q *Question) IDs() []string { return q.ids }
+func (q *Query) IDs() []string { return q.ids }

@@ -7,14 +7,14 @@ import (
 
 // Replayer adds the IDs that are in the logs but not in the store. It runs during recovery, before
 // the Tracker is used. IDs may be added in any order, and the latest append time wins.
-type Learner struct {
-	m   *Memory
+type Replayer struct {
+	m   *Tracker
 	ids map[string]UnixMs
 }
 
 // SavedEnds returns the log offsets up to which the store holds all IDs. ok is false if the store
 // has no state for the partition.
-func (m *Memory) Remembered() (ends Ends, ok bool) {
+func (m *Tracker) SavedEnds() (ends Ends, ok bool) {
 	m.saving.Lock()
 	defer m.saving.Unlock()
 	return m.saving.state.savedEnds, m.saving.exists
@@ -22,7 +22,7 @@ func (m *Memory) Remembered() (ends Ends, ok bool) {
 
 // Replay starts a replay. If reset is set it first clears the store, which is necessary if the
 // store is invalid or holds an incomplete rebuild.
-func (m *Memory) Learn(reset bool) (*Learner, error) {
+func (m *Tracker) Replay(reset bool) (*Replayer, error) {
 	m.saving.Lock()
 	defer m.saving.Unlock()
 	if reset {
@@ -35,11 +35,11 @@ func (m *Memory) Learn(reset bool) (*Learner, error) {
 		m.filter.Unlock()
 		m.publish()
 	}
-	return &Learner{m: m, ids: map[string]UnixMs{}}, nil
+	return &Replayer{m: m, ids: map[string]UnixMs{}}, nil
 }
 
 // Add adds an ID, removing any JSON quotes around it.
-func (l *Learner) Add(id []byte, appended UnixMs) error {
+func (l *Replayer) Add(id []byte, appended UnixMs) error {
 	id = batch.WithoutQuotes(id)
 	if known, ok := l.ids[string(id)]; ok {
 		if appended > known {
@@ -55,8 +55,8 @@ func (l *Learner) Add(id []byte, appended UnixMs) error {
 }
 
 // End completes the replay up to the given log offsets, which must be durable.
-func (l *Learner) End(ends Ends) error {
-	if _, ok := l.m.Remembered(); !ok && len(l.ids) == 0 && l.m.ids.Load() == 0 {
+func (l *Replayer) End(ends Ends) error {
+	if _, ok := l.m.SavedEnds(); !ok && len(l.ids) == 0 && l.m.ids.Load() == 0 {
 		return nil // Store nothing for a partition without IDs.
 	}
 	return l.write(&ends)
@@ -64,7 +64,7 @@ func (l *Learner) End(ends Ends) error {
 
 // write saves the buffered IDs. If ends is nil, the saved offsets do not advance, so the IDs are
 // replayed again after a crash.
-func (l *Learner) write(ends *Ends) error {
+func (l *Replayer) write(ends *Ends) error {
 	m := l.m
 	m.saving.Lock()
 	defer m.saving.Unlock()

@@ -39,7 +39,7 @@ func (w *sweep) add(id string) {
 
 // SweepDue reports whether a sweep is due or running. A sweep is always due after an existing store
 // is opened, because every lookup reads the store until the sweep has built the filter.
-func (m *Memory) SweepDue(now UnixMs, ttlMs int64) bool {
+func (m *Tracker) SweepDue(now UnixMs, ttlMs int64) bool {
 	m.saving.Lock()
 	defer m.saving.Unlock()
 	s := &m.saving
@@ -53,7 +53,7 @@ func (m *Memory) SweepDue(now UnixMs, ttlMs int64) bool {
 // Sweep examines the next sweepIDs IDs, deletes the expired ones, and reports whether more remain.
 // A completed sweep makes the ID count exact, except for expired IDs that were appended again
 // during it.
-func (m *Memory) Sweep(now UnixMs, ttlMs int64) (more bool, err error) {
+func (m *Tracker) Sweep(now UnixMs, ttlMs int64) (more bool, err error) {
 	m.saving.Lock()
 	defer m.saving.Unlock()
 	s := &m.saving

@@ -16,7 +16,7 @@ const (
 	generationIDs = 16_384
 	// UnsavedMax limits the IDs that wait in memory for the logs to become durable. At the limit, a
 	// caller must get some saved before it adds more.
-	HeldMax = 262_144
+	UnsavedMax = 262_144
 	// BatchMax limits the IDs in one Query. They are checked under the partition's append lock and are
 	// added to memory all at once.
 	BatchMax = 65_536
@@ -29,7 +29,7 @@ const (
 //
 // All methods are safe for concurrent use. Check, Add and Seal require the append lock, so that
 // they happen in log order.
-type Memory struct {
+type Tracker struct {
 	store Store
 
 	saving struct { // held for each change of the store
@@ -99,8 +99,8 @@ type location struct {
 func newGeneration() *generation { return &generation{ids: map[string]location{}} }
 
 // Open returns a Tracker for the store. The caller then replays the logs from SavedEnds.
-func Open(store Store) (*Memory, error) {
-	m := &Memory{store: store}
+func Open(store Store) (*Tracker, error) {
+	m := &Tracker{store: store}
 	m.mu.active, m.mu.saved, m.mu.claims = newGeneration(), newGeneration(), newClaims()
 	_, err := store.Get([]byte(stateKey), func(v []byte) error {
 		m.saving.state, m.saving.exists = stateOf(v)
@@ -117,14 +117,14 @@ func Open(store Store) (*Memory, error) {
 
 // publish copies the store's counts to the atomics. The caller holds m.saving or has exclusive
 // access.
-func (m *Memory) publish() {
+func (m *Tracker) publish() {
 	m.ids.Store(m.saving.state.ids)
 	m.bytes.Store(m.saving.state.bytes)
 }
 
 // Lookup reads the query's IDs from the store, except those that Check has already found live. It
 // may read the disk, so the caller should hold no lock.
-func (m *Memory) Ask(q *Question) error {
+func (m *Tracker) Lookup(q *Query) error {
 	m.mu.Lock()
 	q.saves = m.mu.saves
 	m.mu.Unlock()
@@ -151,7 +151,7 @@ func (m *Memory) Ask(q *Question) error {
 }
 
 // Result is the outcome of checking the IDs of a batch.
-type Verdict struct {
+type Result struct {
 	// Stale means that the caller must repeat Lookup and Check. Since the lookup, more than one
 	// generation has been saved or a stored ID has expired.
 	Stale bool
@@ -167,9 +167,9 @@ type Verdict struct {
 
 // Check determines which IDs of a producer's batch were already appended within the last ttlMs.
 // Query.IsDuplicate then returns the result for each record.
-func (m *Memory) Judge(
-	q *Question, producer batch.ProducerID, now UnixMs, ttlMs int64,
-) (v Verdict) {
+func (m *Tracker) Check(
+	q *Query, producer batch.ProducerID, now UnixMs, ttlMs int64,
+) (v Result) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	missed, stale := m.mu.saves > q.saves+1, false
@@ -182,7 +182,7 @@ func (m *Memory) Judge(
 		q.live[i] = live
 	}
 	if stale {
-		return Verdict{Stale: true}
+		return Result{Stale: true}
 	}
 	q.next = 0
 	for i, id := range q.ids {
@@ -199,7 +199,7 @@ func (m *Memory) Judge(
 			v.Originals[p.log] = max(v.Originals[p.log], p.end)
 		} else if owner, claimed := m.mu.claims.owners[id]; claimed {
 			if owner != producer {
-				return Verdict{Claimed: id}
+				return Result{Claimed: id}
 			}
 			q.duplicate[i] = true
 			v.Duplicates++
@@ -214,7 +214,7 @@ func isLive(appended, now UnixMs, ttlMs int64) bool {
 }
 
 // findLocked looks up an ID in memory, newest generation first.
-func (m *Memory) findLocked(id string, hash uint64) (location, bool) {
+func (m *Tracker) findLocked(id string, hash uint64) (location, bool) {
 	if p, ok := m.findUnsavedLocked(id, hash); ok {
 		return p, true
 	}
@@ -222,7 +222,7 @@ func (m *Memory) findLocked(id string, hash uint64) (location, bool) {
 }
 
 // findUnsavedLocked looks up an ID in the generations that are not saved yet.
-func (m *Memory) findUnsavedLocked(id string, hash uint64) (location, bool) {
+func (m *Tracker) findUnsavedLocked(id string, hash uint64) (location, bool) {
 	if p, ok := m.mu.active.find(id, hash); ok {
 		return p, true
 	}
@@ -236,7 +236,7 @@ func (m *Memory) findUnsavedLocked(id string, hash uint64) (location, bool) {
 
 // HasLater reports whether the ID is known to have been appended after the given time. It may read
 // the disk.
-func (m *Memory) HasLater(id string, than UnixMs) (bool, error) {
+func (m *Tracker) HasLater(id string, than UnixMs) (bool, error) {
 	hash, mayBeStored := idfilter.Hash(id), [1]bool{}
 	m.mu.Lock()
 	p, ok := m.findLocked(id, hash)
@@ -253,7 +253,7 @@ func (m *Memory) HasLater(id string, than UnixMs) (bool, error) {
 
 // Add records the new IDs (Query.New) of a batch that was appended to log with the given end
 // offset. It reports whether the caller should Seal.
-func (m *Memory) Note(ids []string, log Log, end batch.Offset, now UnixMs) (full bool) {
+func (m *Tracker) Add(ids []string, log Log, end batch.Offset, now UnixMs) (full bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p := location{appended: now, end: end, log: log}
@@ -268,7 +268,7 @@ func (m *Memory) Note(ids []string, log Log, end batch.Offset, now UnixMs) (full
 }
 
 // Seal closes the active generation. ends holds the current log end offsets.
-func (m *Memory) Seal(ends Ends) {
+func (m *Tracker) Seal(ends Ends) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.active.ends = ends
@@ -278,7 +278,7 @@ func (m *Memory) Seal(ends Ends) {
 
 // Truncate discards all claims, and the IDs beyond the offsets to which the logs are truncated.
 // These IDs were never committed, so they are not in the store.
-func (m *Memory) Cut(to Ends) {
+func (m *Tracker) Truncate(to Ends) {
 	m.saving.Lock()
 	defer m.saving.Unlock()
 	m.mu.Lock()
@@ -299,10 +299,10 @@ func (m *Memory) Cut(to Ends) {
 
 // Full returns nil if fewer than UnsavedMax IDs are unsaved. Otherwise it returns a channel that is
 // closed when some have been saved.
-func (m *Memory) Full() (saved <-chan struct{}) {
+func (m *Tracker) Full() (saved <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.mu.unsaved < HeldMax {
+	if m.mu.unsaved < UnsavedMax {
 		return nil
 	}
 	if m.mu.spaceFreed == nil {
@@ -313,7 +313,7 @@ func (m *Memory) Full() (saved <-chan struct{}) {
 
 // Save writes the sealed generations that end at or below the durable offsets to the store. The
 // store must never hold an ID whose record a crash could lose.
-func (m *Memory) Save(durable Ends) error {
+func (m *Tracker) Save(durable Ends) error {
 	m.saving.Lock()
 	defer m.saving.Unlock()
 	for {
@@ -343,7 +343,7 @@ func (m *Memory) Save(durable Ends) error {
 }
 
 // saveLocked writes a sealed generation to the store. The caller holds m.saving.
-func (m *Memory) saveLocked(g *generation) error {
+func (m *Tracker) saveLocked(g *generation) error {
 	s := &m.saving
 	if len(g.ids) == 0 && (!s.exists || s.state.savedEnds.covers(g.ends)) {
 		return nil // Store nothing for a partition without IDs.
@@ -366,7 +366,7 @@ func (m *Memory) saveLocked(g *generation) error {
 
 // trackStoredLocked adds an ID that is about to be stored to the filter and to any running sweep.
 // The caller holds m.saving and m.filter.
-func (m *Memory) trackStoredLocked(id string) {
+func (m *Tracker) trackStoredLocked(id string) {
 	if m.filter.f != nil {
 		m.filter.f.Add(id)
 	}
@@ -380,7 +380,7 @@ func (s *state) count(id string, n int64) {
 }
 
 // apply writes c and the new state atomically. The caller holds m.saving.
-func (m *Memory) apply(c *Change, next state) error {
+func (m *Tracker) apply(c *Change, next state) error {
 	c.Set = append(c.Set, Pair{[]byte(stateKey), next.encode()})
 	if err := m.store.Apply(c); err != nil {
 		return err
@@ -412,7 +412,7 @@ func (w *writer) add(id string, at UnixMs) {
 // Stats holds the statistics of a Tracker.
 type Stats struct {
 	IDs, Bytes  int64 // approximate totals of the store
-	Held        int   // IDs that are only in memory
+	Unsaved     int   // IDs that are only in memory
 	FilterBytes int64 // size of the Bloom filter
 	LatestMs    UnixMs
 }
@@ -421,17 +421,17 @@ type Stats struct {
 func (s *Stats) Add(o Stats) {
 	s.IDs += o.IDs
 	s.Bytes += o.Bytes
-	s.Held += o.Held
+	s.Unsaved += o.Unsaved
 	s.FilterBytes += o.FilterBytes
 	s.LatestMs = max(s.LatestMs, o.LatestMs)
 }
 
 // Stats returns the current statistics.
-func (m *Memory) Stats() Stats {
+func (m *Tracker) Stats() Stats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return Stats{
-		IDs: m.ids.Load(), Bytes: m.bytes.Load(), Held: m.mu.unsaved,
+		IDs: m.ids.Load(), Bytes: m.bytes.Load(), Unsaved: m.mu.unsaved,
 		FilterBytes: m.filter.bytes(), LatestMs: UnixMs(m.latest.Load()),
 	}
 }

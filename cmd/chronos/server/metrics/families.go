@@ -491,7 +491,7 @@ var chronosFamilies = []family{
 			"pass), or in memory and not yet flushed.", prometheus.GaugeValue, "where",
 		func(s Snapshot) map[string]float64 {
 			return map[string]float64{
-				"disk": float64(s.Replicas.MessageIDs.IDs), "memory": float64(s.Replicas.MessageIDs.Held),
+				"disk": float64(s.Replicas.MessageIDs.IDs), "memory": float64(s.Replicas.MessageIDs.Unsaved),
 			}
 		},
 	},
