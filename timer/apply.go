@@ -106,7 +106,7 @@ func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
 		case known:
 			err = ap.addWithOptions(state.ApplyTo(e), &d)
 			ap.reschedule(e.Position, state.Scheduled)
-		case e.Flags.Has(entry.HasTerms):
+		case e.Flags.Has(entry.HasOptions):
 			err = ap.addWithOptions(e, &d)
 		case ap.isDelivered == nil || !ap.isDelivered(e.Position):
 			ap.append(e)
@@ -159,7 +159,7 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 	if err != nil {
 		return err
 	}
-	if e.Flags.Has(entry.Named) {
+	if e.Flags.Has(entry.HasID) {
 		removed, err := ap.supersede(d, options.ID)
 		if err != nil {
 			return err
@@ -170,7 +170,7 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 		if !e.Flags.Has(entry.Recurs) {
 			return nil // The record is finished, so its ID stays unmapped.
 		}
-		e.Flags |= entry.Landed
+		e.Flags |= entry.Committed
 		e.Flags &^= entry.DueNow
 	}
 	ap.track(e, string(options.ID))
@@ -179,10 +179,10 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 
 // track adds an entry so that get can find it, and buffers its ID mapping and due-time override.
 func (ap *applier) track(e entry.Entry, id string) {
-	if e.IsPlaced() {
+	if e.HasOverride() {
 		ap.overrides[e.First()] = index.Place{Key: e.Key, Scheduled: e.Due}
 	}
-	if e.Flags.Has(entry.Landed) {
+	if e.Flags.Has(entry.Committed) {
 		ap.awaitingNext++
 	}
 	ap.added[e.Position] = len(ap.add)
@@ -250,7 +250,7 @@ func (ap *applier) removeByID(id string) (removed bool, err error) {
 	}
 	ap.ids[id] = idChange{deleted: true}
 	if !ap.mayDrop(e) {
-		e.Flags |= entry.Doomed
+		e.Flags |= entry.CancelledInFlight
 		ap.setFlags(e)
 		return e.Flags.Has(entry.Recurs), nil // Only later occurrences are prevented.
 	}
@@ -294,10 +294,10 @@ func (ap *applier) releaseDueNow(e entry.Entry) {
 
 // drop removes an entry and its due-time override.
 func (ap *applier) drop(e entry.Entry) {
-	if e.Flags.Has(entry.Landed) {
+	if e.Flags.Has(entry.Committed) {
 		ap.awaitingNext--
 	}
-	if e.IsPlaced() {
+	if e.HasOverride() {
 		ap.overrides[e.First()] = index.Place{Key: entry.Key{Position: e.First()}, Gone: true}
 	}
 	if i, ok := ap.added[e.Position]; ok {
@@ -345,7 +345,7 @@ func (ap *applier) unmapID(id string, p entry.Position) error {
 // replaced in flight. Any other entry is removed.
 func (ap *applier) commitWithOptions(e entry.Entry, id string, cancelled bool) error {
 	if e.Flags.Has(entry.Recurs) && !cancelled {
-		e.Flags |= entry.Landed
+		e.Flags |= entry.Committed
 		e.Flags &^= entry.DueNow
 		ap.setFlags(e)
 		return nil

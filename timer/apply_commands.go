@@ -62,9 +62,9 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 	ap.drop(e)
 	if c.Verb == staging.VerbNext {
 		e.Due, e.Occurrence = c.Due, e.Occurrence+1
-		e.Flags &^= entry.Landed | entry.DueNow | entry.Moved | entryStays
+		e.Flags &^= entry.Committed | entry.DueNow | entry.Moved | entryStays
 		if ap.isDelivered != nil && ap.isDelivered(e.Position) {
-			e.Flags |= entry.Landed
+			e.Flags |= entry.Committed
 		}
 		ap.track(e, id)
 		return nil
@@ -109,7 +109,7 @@ func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 	case !ok:
 		ap.count.noOps++
 		return OutcomeNotPending, nil
-	case e.Flags.Has(entry.Doomed):
+	case e.Flags.Has(entry.CancelledInFlight):
 		ap.count.noOps++
 		return OutcomeDelivering, nil
 	case c.Verb == staging.VerbMove:
@@ -127,7 +127,7 @@ func (ap *applier) cancelEntry(e entry.Entry, id string) (Outcome, error) {
 	} else {
 		// The delivery is in flight and cannot be stopped. Only later occurrences are cancelled.
 		done = e.Flags.Has(entry.Recurs)
-		e.Flags |= entry.Doomed
+		e.Flags |= entry.CancelledInFlight
 		ap.setFlags(e)
 	}
 	if id != "" {
@@ -176,7 +176,7 @@ func (ap *applier) move(e entry.Entry, c *staging.Command) (Outcome, error) {
 	}
 	ap.track(moved, string(c.ID))
 	ap.overrides[e.First()] = index.Place{Key: moved.Key, Scheduled: scheduled}
-	if stays || e.Flags.Has(entry.Landed) {
+	if stays || e.Flags.Has(entry.Committed) {
 		ap.count.noOps++
 		return OutcomeDelivering, nil
 	}

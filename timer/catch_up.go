@@ -230,14 +230,14 @@ func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
 	if err != nil || !ok {
 		return false, err
 	}
-	if !e.Flags.Has(entry.Doomed) {
+	if !e.Flags.Has(entry.CancelledInFlight) {
 		c.applier.releaseDueNow(e)
 	}
-	if !e.Flags.Has(entry.Named | entry.Recurs) {
+	if !e.Flags.Has(entry.HasID | entry.Recurs) {
 		c.applier.commitPlain(e)
 		return true, nil
 	}
-	if e.Flags.Has(entry.Doomed) {
+	if e.Flags.Has(entry.CancelledInFlight) {
 		return true, c.applier.commitWithOptions(e, "", true) // The ID is already unmapped or reused.
 	}
 	d, err := c.s.decisionAt(e)
@@ -294,7 +294,7 @@ func (c *catchUpReplay) trackDueNow(entries []entry.Entry) error {
 		if err != nil {
 			return err
 		}
-		if ok && e.Flags.Has(entry.DueNow) && !e.Flags.Has(entry.Doomed) {
+		if ok && e.Flags.Has(entry.DueNow) && !e.Flags.Has(entry.CancelledInFlight) {
 			c.s.expectDueNow(entries[i].Base(), 1, e.Due)
 		}
 	}

@@ -308,7 +308,7 @@ func (c *cleaner) scanPending(snapshot index.Snapshot) (err error) {
 			err = c.pace(paceEntries * index.EntryBytesUsual)
 		}
 		// A record that was cancelled in flight will never be read for delivery again.
-		if err != nil || e.Offset >= c.to || e.Flags.Has(entry.Doomed) {
+		if err != nil || e.Offset >= c.to || e.Flags.Has(entry.CancelledInFlight) {
 			return err == nil
 		}
 		c.keep.Pending.Add(uint64(e.Offset))
@@ -489,7 +489,8 @@ func (c *cleaner) replaced(Offset, Offset) error {
 // stateOf returns the record state of an entry of a snapshot.
 func stateOf(in index.Snapshot, e entry.Entry) (staging.RecordState, error) {
 	r := staging.RecordState{
-		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.Has(entry.Moved), Landed: e.Flags.Has(entry.Landed),
+		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.Has(entry.Moved),
+		Landed: e.Flags.Has(entry.Committed),
 	}
 	if !r.Moved {
 		return r, nil

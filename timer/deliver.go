@@ -146,7 +146,7 @@ func (s *Schedule) examine(
 		}
 	}
 	c.verdict = verdictDeliver
-	if err == nil && e.Flags.Has(entry.HasTerms) {
+	if err == nil && e.Flags.Has(entry.HasOptions) {
 		c.options, c.verdict, err = s.classify(*e, &c.decision, now)
 	}
 	return err
@@ -157,7 +157,7 @@ func (s *Schedule) examine(
 func (s *Schedule) recordAdded(c *candidate, e *entry.Entry, at int) {
 	st := &s.step
 	st.readAhead.pop()
-	if e.Flags.Has(entry.HasTerms) {
+	if e.Flags.Has(entry.HasOptions) {
 		c.options.at = at
 		st.withOptions = append(st.withOptions, c.options)
 	}
@@ -203,7 +203,8 @@ func (s *Schedule) recordSent(d *delivery, end Offset) {
 // checkEntry verifies the record that an entry points at.
 func checkEntry(rec []byte, e *entry.Entry) (staging.Decision, error) {
 	d, err := staging.CheckRecord(rec)
-	if err == nil && (d.Action != staging.ActionDeliver || !e.IsPlaced() && d.DeliverFrom() != e.Due) {
+	if err == nil &&
+		(d.Action != staging.ActionDeliver || !e.HasOverride() && d.DeliverFrom() != e.Due) {
 		err = badEntry(e)
 	}
 	return d, err
@@ -241,7 +242,7 @@ func (s *Schedule) diagnose(e entry.Entry, err error) error {
 	scanErr := s.stagingLog.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
 		entries, err := staging.AppendEntries(nil, b)
 		for i := range entries {
-			found = found || entries[i].IsRecordOf(e) && (e.IsPlaced() || entries[i].Key == e.Key)
+			found = found || entries[i].IsRecordOf(e) && (e.HasOverride() || entries[i].Key == e.Key)
 		}
 		return err
 	})

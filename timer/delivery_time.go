@@ -155,7 +155,7 @@ func (f *deliveryFinder) scanBatch(b batch.Batch) error {
 				e, ok, err = f.applier.find(k)
 			}
 		}
-		if ok && err == nil && e.Flags.Has(entry.Landed) {
+		if ok && err == nil && e.Flags.Has(entry.Committed) {
 			f.s.deferReplayed(e, cachedOptions{delivery: l}, d.Due)
 		}
 		return err

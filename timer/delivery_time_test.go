@@ -122,7 +122,7 @@ func TestLateMoveSkipsNoRun(t *testing.T) {
 	b.runOnce()
 	var moves []staging.Command
 	for _, e := range b.dump() {
-		if !e.Flags.Has(entry.Landed) {
+		if !e.Flags.Has(entry.Committed) {
 			t.Fatalf("the delivery of %s is not committed", e.Position)
 		}
 		moves = append(moves, staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: e.Due + 3_600_000})

@@ -23,7 +23,7 @@ func (s *Schedule) ScanPending(from entry.Key, limit int, fn func(e entry.Entry)
 	// Apply the limit here, because the index would also count the few entries that were cancelled in
 	// flight.
 	return s.index.Scan(s.partition, from, math.MaxInt, func(e entry.Entry) bool {
-		if e.Flags.Has(entry.Doomed) {
+		if e.Flags.Has(entry.CancelledInFlight) {
 			return true
 		}
 		limit--
@@ -48,7 +48,7 @@ func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 	}
 	found := false
 	err = s.ScanPending(from, firstScanMax, func(e entry.Entry) bool {
-		due, found = e.Due, !e.Flags.Has(entry.Landed)
+		due, found = e.Due, !e.Flags.Has(entry.Committed)
 		return !found
 	})
 	if err != nil || found {
@@ -87,7 +87,7 @@ func (s *Schedule) pendingAt(
 
 func (s *Schedule) getPending(k entry.Key) (e entry.Entry, ok bool, err error) {
 	e, ok, err = s.index.Get(s.partition, k)
-	return e, ok && !e.Flags.Has(entry.Doomed), err
+	return e, ok && !e.Flags.Has(entry.CancelledInFlight), err
 }
 
 // FindPending returns the pending record of a position. A recurring record is found by the
@@ -138,7 +138,7 @@ func (s *Schedule) Delivering(entries []entry.Entry) []bool {
 	defer s.step.Unlock()
 	out := make([]bool, len(entries))
 	for i, e := range entries {
-		out[i] = e.Flags.Has(entry.Landed) || s.step.inFlight[e.Position] != nil ||
+		out[i] = e.Flags.Has(entry.Committed) || s.step.inFlight[e.Position] != nil ||
 			s.step.window.IsInFlight(e.Key)
 	}
 	return out

@@ -49,7 +49,7 @@ func (s *Schedule) classify(
 	if r.scheduled, err = s.scheduledFor(e, d); err != nil {
 		return r, verdictDeliver, err
 	}
-	if e.Flags.Has(entry.Named) {
+	if e.Flags.Has(entry.HasID) {
 		r.hash = staging.HashID(options.ID)
 		if until, blocked := s.fence.blocked(r.hash); blocked {
 			r.until = until

@@ -118,7 +118,7 @@ func (s *Schedule) nextRun(
 		return next, false, err
 	}
 	flight := s.step.inFlight[e.Position]
-	if flight == nil && !e.Flags.Has(entry.Landed) {
+	if flight == nil && !e.Flags.Has(entry.Committed) {
 		if !e.Flags.Has(entry.Moved) {
 			next.Due = scheduled // For a first due time in the past, e.Due is the append time.
 		}

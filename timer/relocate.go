@@ -151,7 +151,7 @@ func (s *Schedule) relocateInMemory(e entry.Entry) {
 		f.At = e.At
 		return
 	}
-	if !e.Flags.Has(entry.Doomed) {
+	if !e.Flags.Has(entry.CancelledInFlight) {
 		st.window.Correct(e)
 	}
 }

@@ -184,12 +184,12 @@ func (s *Schedule) addLoaded(e entry.Entry) {
 	switch {
 	case e.Flags.Has(entry.Moved) && st.inFlight[e.Position] != nil:
 		// The record is in flight, and was moved to a key beyond the window.
-	case e.Flags.Has(entry.Doomed):
+	case e.Flags.Has(entry.CancelledInFlight):
 		st.drops = append(st.drops, e)
 	case st.deferred.has(e.Position):
-	case !e.Flags.Has(entry.HasTerms):
+	case !e.Flags.Has(entry.HasOptions):
 		st.window.Add(e)
-	case e.Flags.Has(entry.Landed):
+	case e.Flags.Has(entry.Committed):
 		st.deferred.put(deferredEntry{Entry: e, op: staging.VerbNext})
 	default:
 		st.window.Add(e)

@@ -184,7 +184,7 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 	now := s.o.Clock.Now()
 	var failed error
 	st.window.Land(highWatermark, func(f window.Sent) {
-		if f.Flags.Has(entry.HasTerms) || len(st.inFlight) > 0 && st.inFlight[f.Position] != nil {
+		if f.Flags.Has(entry.HasOptions) || len(st.inFlight) > 0 && st.inFlight[f.Position] != nil {
 			failed = errors.Join(failed, s.commitTracked(f.Key))
 		} else {
 			st.applier.commitPlain(entry.Entry{Key: f.Key, Length: f.Length, Flags: f.Flags})
@@ -219,7 +219,7 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 // arrive passes a newly indexed entry to the window, or defers it if it waits for its next due
 // time.
 func (s *Schedule) arrive(e entry.Entry) {
-	if e.Flags.Has(entry.Landed) && s.step.window.Covers(e.Key) {
+	if e.Flags.Has(entry.Committed) && s.step.window.Covers(e.Key) {
 		s.step.deferred.put(deferredEntry{Entry: e, op: staging.VerbNext})
 		return
 	}
@@ -238,7 +238,7 @@ func (s *Schedule) dropFromMemory(e entry.Entry) bool {
 		f.cancelled = true
 		return false
 	}
-	if !e.Flags.Has(entry.HasTerms) && st.window.IsInFlight(e.Key) {
+	if !e.Flags.Has(entry.HasOptions) && st.window.IsInFlight(e.Key) {
 		return false
 	}
 	st.window.Remove(e.Key)
@@ -260,7 +260,7 @@ func (s *Schedule) rekey(e, moved entry.Entry) bool {
 		st.window.Rekey(f.sentAs, moved.Key)
 		return true
 	}
-	if !e.Flags.Has(entry.HasTerms) && st.window.IsInFlight(e.Key) {
+	if !e.Flags.Has(entry.HasOptions) && st.window.IsInFlight(e.Key) {
 		st.inFlight[e.Position] = &inFlightRecord{Entry: moved, sentAs: e.Key}
 		st.window.Rekey(e.Key, moved.Key)
 		return true

@@ -24,17 +24,17 @@ const (
 	// its delivery.
 	DueNow Flags = 1 << iota
 	// HasID marks a record with a schedule ID, which the index maps to its key.
-	Named
+	HasID
 	// Recurs marks a recurring record.
 	Recurs
 	// Committed marks a recurring record whose delivery is below the high watermark. The entry waits
 	// for the command that sets its next due time.
-	Landed
+	Committed
 	// CancelledInFlight marks a record that was cancelled or replaced while its delivery was in
 	// flight. If a crash loses that delivery, it is not repeated.
-	Doomed
+	CancelledInFlight
 	// HasOptions marks a record with schedule options that must be read at delivery.
-	HasTerms
+	HasOptions
 	// Moved marks a record whose due time was changed by a move command.
 	Moved
 
@@ -46,7 +46,7 @@ func (f Flags) Has(mask Flags) bool { return f&mask != 0 }
 
 // HasOverride reports whether the due time differs from the one in the staged record. The index
 // stores a due-time override for such an entry.
-func (e Entry) IsPlaced() bool { return e.Occurrence > 0 || e.Flags.Has(Moved) }
+func (e Entry) HasOverride() bool { return e.Occurrence > 0 || e.Flags.Has(Moved) }
 
 // IsRecordOf reports whether e and o refer to the same staged record, regardless of due time and
 // occurrence.

@@ -43,7 +43,7 @@ func (d *DeliveryBuilder) Add(
 	if err != nil {
 		return false, err
 	}
-	if e.IsPlaced() {
+	if e.HasOverride() {
 		dec.Due = e.Due // The record was moved, or this is a later occurrence.
 	}
 	timestamp := dec.Timestamp

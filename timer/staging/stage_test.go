@@ -202,7 +202,7 @@ func TestStageDropsDuplicates(t *testing.T) {
 	if !slices.Equal(actions, want) {
 		t.Fatalf("actions = %v, not %v", actions, want)
 	}
-	if entries[1].Flags.Has(entry.HasTerms) {
+	if entries[1].Flags.Has(entry.HasOptions) {
 		t.Error("a message ID alone must not set HasOptions")
 	}
 	var ids []string

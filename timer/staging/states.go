@@ -25,7 +25,7 @@ func (r *RecordState) flags() (f entry.Flags) {
 		f |= entry.Moved
 	}
 	if r.Landed {
-		f |= entry.Landed
+		f |= entry.Committed
 	}
 	return f
 }
@@ -41,7 +41,7 @@ const (
 )
 
 // NeedsState reports whether cleaning must write a RecordState for e.
-func NeedsState(e entry.Entry) bool { return e.IsPlaced() || e.Flags.Has(entry.Landed) }
+func NeedsState(e entry.Entry) bool { return e.HasOverride() || e.Flags.Has(entry.Committed) }
 
 // States is the part of a settlement that checkpoints pending records and the pause flag at a
 // staging offset.
@@ -85,7 +85,7 @@ func readStates(d *varint.Reader) (s States) {
 		r.Offset = Offset(d.Unsigned(math.MaxInt64))
 		r.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 		has := entry.Flags(d.Byte())
-		r.Moved, r.Landed = has.Has(entry.Moved), has.Has(entry.Landed)
+		r.Moved, r.Landed = has.Has(entry.Moved), has.Has(entry.Committed)
 		r.Scheduled = r.Due + UnixMs(d.Signed())
 		d.Require(has == r.flags())
 	}

@@ -58,9 +58,9 @@ func (w *Walker) Next() (e entry.Entry, d Decision, ok bool, err error) {
 		e.Flags |= entry.DueNow
 	}
 	if len(d.options) > 0 && d.options[0] != optMessageID {
-		e.Flags |= entry.HasTerms
+		e.Flags |= entry.HasOptions
 		if has := d.options[0]; has&optID != 0 {
-			e.Flags |= entry.Named
+			e.Flags |= entry.HasID
 		}
 		if has := d.options[0]; has&(optCron|optEvery) != 0 {
 			e.Flags |= entry.Recurs
