@@ -24,12 +24,12 @@ type applier struct {
 	add []entry.Entry
 	// internalFlags counts how often entryDropped or entryStays was set on an entry of add.
 	internalFlags int
-	update        map[entry.Position]entry.Entry // indexed entries whose flags change
-	remove        []entry.Key                    // keys to delete from the index
-	removed       map[entry.Position]bool        // removals that get has to see
-	freed         int64                          // total size of the records in remove
-	ids           map[string]idChange            // buffered changes of schedule IDs
-	overrides     map[entry.Position]index.Place // due-time overrides, by first position
+	update        map[entry.Position]entry.Entry    // indexed entries whose flags change
+	remove        []entry.Key                       // keys to delete from the index
+	removed       map[entry.Position]bool           // removals that get has to see
+	freed         int64                             // total size of the records in remove
+	ids           map[string]idChange               // buffered changes of schedule IDs
+	overrides     map[entry.Position]index.Override // due-time overrides, by first position
 	// added locates the entries in add that have schedule options or were moved.
 	added   map[entry.Position]int
 	count   outcomeCounts
@@ -83,7 +83,7 @@ func newApplier(ix index.Index, p index.PartitionNumber) *applier {
 	ap := &applier{index: ix, p: p, base: noBase}
 	ap.update, ap.removed = map[entry.Position]entry.Entry{}, map[entry.Position]bool{}
 	ap.ids, ap.added = map[string]idChange{}, map[entry.Position]int{}
-	ap.overrides = map[entry.Position]index.Place{}
+	ap.overrides = map[entry.Position]index.Override{}
 	return ap
 }
 
@@ -146,7 +146,7 @@ func (ap *applier) cancel(d *staging.Decision) error {
 
 // reschedule sets the scheduled time in a record's buffered due-time override, if it has one.
 func (ap *applier) reschedule(first entry.Position, scheduled UnixMs) {
-	if ov, ok := ap.overrides[first]; ok && !ov.Gone {
+	if ov, ok := ap.overrides[first]; ok && !ov.Deleted {
 		ov.Scheduled = scheduled
 		ap.overrides[first] = ov
 	}
@@ -180,7 +180,7 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 // track adds an entry so that get can find it, and buffers its ID mapping and due-time override.
 func (ap *applier) track(e entry.Entry, id string) {
 	if e.HasOverride() {
-		ap.overrides[e.First()] = index.Place{Key: e.Key, Scheduled: e.Due}
+		ap.overrides[e.First()] = index.Override{Key: e.Key, Scheduled: e.Due}
 	}
 	if e.Flags.Has(entry.Committed) {
 		ap.awaitingNext++
@@ -197,7 +197,7 @@ func (ap *applier) lookupID(id string) (e entry.Entry, ok bool, err error) {
 	mapping, known := ap.ids[id]
 	if !known {
 		ap.lookups++
-		if mapping.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
+		if mapping.key, ok, err = ap.index.LookupID(ap.p, id); err != nil || !ok {
 			return entry.Entry{}, false, err
 		}
 	}
@@ -222,11 +222,11 @@ func (ap *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
 }
 
 // override returns a record's due-time override, taking buffered changes into account.
-func (ap *applier) override(p entry.Position) (ov index.Place, ok bool, err error) {
+func (ap *applier) override(p entry.Position) (ov index.Override, ok bool, err error) {
 	if ov, ok := ap.overrides[p.First()]; ok {
-		return ov, !ov.Gone, nil
+		return ov, !ov.Deleted, nil
 	}
-	return ap.index.Place(ap.p, p.First())
+	return ap.index.Override(ap.p, p.First())
 }
 
 // find is like get, but also finds a record that has been moved away from k.Due.
@@ -298,7 +298,7 @@ func (ap *applier) drop(e entry.Entry) {
 		ap.awaitingNext--
 	}
 	if e.HasOverride() {
-		ap.overrides[e.First()] = index.Place{Key: entry.Key{Position: e.First()}, Gone: true}
+		ap.overrides[e.First()] = index.Override{Key: entry.Key{Position: e.First()}, Deleted: true}
 	}
 	if i, ok := ap.added[e.Position]; ok {
 		ap.add[i].Flags |= entryDropped
@@ -330,7 +330,7 @@ func (ap *applier) unmapID(id string, p entry.Position) error {
 		var ok bool
 		var err error
 		ap.lookups++
-		if mapping.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
+		if mapping.key, ok, err = ap.index.LookupID(ap.p, id); err != nil || !ok {
 			return err
 		}
 	}
@@ -393,10 +393,10 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 		c.Update = append(c.Update, e)
 	}
 	for id, mapping := range ap.ids {
-		c.Names = append(c.Names, index.Name{ID: id, Key: mapping.key, Gone: mapping.deleted})
+		c.IDs = append(c.IDs, index.IDMapping{ID: id, Key: mapping.key, Deleted: mapping.deleted})
 	}
 	for _, ov := range ap.overrides {
-		c.Places = append(c.Places, ov)
+		c.Overrides = append(c.Overrides, ov)
 	}
 	ap.add, ap.remove, ap.freed, ap.untracked = ap.add[:0], ap.remove[:0], 0, false
 	clear(ap.overrides)

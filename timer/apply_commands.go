@@ -175,7 +175,7 @@ func (ap *applier) move(e entry.Entry, c *staging.Command) (Outcome, error) {
 		ap.internalFlags++
 	}
 	ap.track(moved, string(c.ID))
-	ap.overrides[e.First()] = index.Place{Key: moved.Key, Scheduled: scheduled}
+	ap.overrides[e.First()] = index.Override{Key: moved.Key, Scheduled: scheduled}
 	if stays || e.Flags.Has(entry.Committed) {
 		ap.count.noOps++
 		return OutcomeDelivering, nil

@@ -58,7 +58,7 @@ type catchUpReplay struct {
 // newCatchUpReplay returns a replay whose applier the caller must set. An index that is beyond the
 // target offsets is not rewound, because it only contains committed batches.
 func (s *Schedule) newCatchUpReplay(found index.Applied, to ends) *catchUpReplay {
-	to = ends{max(to.staging, found.Staging), max(to.partitionLog, found.Visible)}
+	to = ends{max(to.staging, found.Staging), max(to.partitionLog, found.PartitionLog)}
 	return &catchUpReplay{replay: s.newReplay(found, to), loaded: found}
 }
 
@@ -94,12 +94,13 @@ func (c *catchUpReplay) replayStagingLog() error {
 // replayDeliveries applies the deliveries in the part of the partition log that the index lacks.
 func (c *catchUpReplay) replayDeliveries() error {
 	if c.applied.Pending > 0 {
-		err := eachDeliveryBatch(c.partitionLog, c.loaded.Visible, c.to.partitionLog, c.deliveredBatch)
+		err := eachDeliveryBatch(c.partitionLog, c.loaded.PartitionLog, c.to.partitionLog,
+			c.deliveredBatch)
 		if err != nil {
 			return err
 		}
 	}
-	c.applied.Visible = c.to.partitionLog
+	c.applied.PartitionLog = c.to.partitionLog
 	return c.apply()
 }
 
@@ -160,7 +161,7 @@ func (c *catchUpReplay) maybeLoadIDFilter() error {
 		return nil
 	}
 	c.filterLoaded = true
-	return c.index.ReadNames(c.partition, c.loaded.Pending)
+	return c.index.LoadIDFilter(c.partition, c.loaded.Pending)
 }
 
 // settlement replays a settlement, which lists delivered positions. Usually these deliveries are
@@ -174,7 +175,7 @@ func (c *catchUpReplay) settlement(b batch.Batch) error {
 	}
 	c.applied.SettledTo = max(c.applied.SettledTo, settled.SettledTo)
 	deletedBelow := max(c.partitionLog.Start(), c.partitionLog.GapsBelow())
-	if settled.SettledTo <= c.loaded.Visible || deletedBelow <= c.loaded.Visible {
+	if settled.SettledTo <= c.loaded.PartitionLog || deletedBelow <= c.loaded.PartitionLog {
 		return nil
 	}
 	if err := c.apply(); err != nil {
@@ -216,7 +217,7 @@ func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
 	if err != nil {
 		return err
 	}
-	c.applied.Visible = b.LastOffset() + 1
+	c.applied.PartitionLog = b.LastOffset() + 1
 	if c.isFull() {
 		return c.apply()
 	}

@@ -495,7 +495,7 @@ func stateOf(in index.Snapshot, e entry.Entry) (staging.RecordState, error) {
 	if !r.Moved {
 		return r, nil
 	}
-	ov, ok, err := in.Place(e.First())
+	ov, ok, err := in.Override(e.First())
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: moved record %s has no due-time override", index.ErrFailed, e.Position)
 	}

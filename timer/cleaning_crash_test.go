@@ -120,7 +120,7 @@ func TestARelocationOutlivesAFailedSwap(t *testing.T) {
 		if relocation := h.s.Applied().Relocation; !relocation.IsNone() {
 			relocating++
 			_, _ = h.s.Clean(h.cleaning(func() {})) // The pass fails or finds too little garbage.
-			if err := h.s.Follow(h.s.Applied().Staging, h.s.Applied().Visible); err != nil {
+			if err := h.s.Follow(h.s.Applied().Staging, h.s.Applied().PartitionLog); err != nil {
 				t.Fatal(err)
 			}
 			if now := h.s.Applied().Relocation; now != relocation {

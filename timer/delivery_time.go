@@ -108,7 +108,7 @@ func (s *Schedule) deferReplayed(e entry.Entry, r cachedOptions, due UnixMs) {
 // the first recurring delivery whose next due time is not applied, so that recovery reads that
 // delivery again.
 func (l *deferredSet) resumePoint(a index.Applied) index.Applied {
-	a.Visible = min(a.Visible, l.awaitingNext.Low(a.Visible))
+	a.PartitionLog = min(a.PartitionLog, l.awaitingNext.Low(a.PartitionLog))
 	return a
 }
 
@@ -123,10 +123,10 @@ const firstSearchSpan = 4096
 func (s *Schedule) findDeliveries(a *index.Applied, count int64) error {
 	first := max(a.SettledTo, s.partitionLog.Start())
 	for span := Offset(firstSearchSpan); count > 0; span *= 8 {
-		from := max(a.Visible-span, first)
+		from := max(a.PartitionLog-span, first)
 		s.step.deferred = newDeferredSet()
 		f := deliveryFinder{s: s, applier: newApplier(s.index, s.partition)}
-		if err := eachDeliveryBatch(s.partitionLog, from, a.Visible, f.scanBatch); err != nil {
+		if err := eachDeliveryBatch(s.partitionLog, from, a.PartitionLog, f.scanBatch); err != nil {
 			return err
 		}
 		if from == first || int64(len(s.step.deferred.entries)) >= count {

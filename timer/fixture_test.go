@@ -357,7 +357,7 @@ type overrideSpy struct {
 }
 
 func (s overrideSpy) Apply(p index.PartitionNumber, c *index.Change) error {
-	for _, ov := range c.Places {
+	for _, ov := range c.Overrides {
 		s.overridden[ov.Key.First()] = true
 	}
 	return s.Index.Apply(p, c)
@@ -367,15 +367,15 @@ func (s overrideSpy) Apply(p index.PartitionNumber, c *index.Change) error {
 func (w *fixture) idsAndOverrides(p index.PartitionNumber) map[string]string {
 	w.t.Helper()
 	out := map[string]string{}
-	ids, err := w.index.Names(p, "", "", math.MaxInt)
+	ids, err := w.index.ListIDs(p, "", "", math.MaxInt)
 	w.must(err)
 	for _, id := range ids {
-		k, ok, err := w.index.Named(p, id)
+		k, ok, err := w.index.LookupID(p, id)
 		w.must(err)
 		out["id "+id] = fmt.Sprint(k, k.Due, ok)
 	}
 	for first := range w.overridden {
-		ov, ok, err := w.index.Place(p, first)
+		ov, ok, err := w.index.Override(p, first)
 		w.must(err)
 		if ok {
 			out["override "+first.String()] = fmt.Sprint(ov.Key, ov.Key.Due, ov.Scheduled)

@@ -16,14 +16,14 @@ func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) 
 	fenced, indexed := marks[:len(ids)], marks[len(ids):]
 	// Check the fence first, because IDs move from the fence to the index.
 	isFenced := s.fence.markFenced(hashes, fenced)
-	if !s.index.MayBeNamed(s.partition, hashes, indexed) && !isFenced {
+	if !s.index.MayHaveIDs(s.partition, hashes, indexed) && !isFenced {
 		return nil
 	}
 	for i, id := range ids {
 		ok := fenced[i]
 		if !ok && indexed[i] {
 			var err error
-			if _, ok, err = s.index.Named(s.partition, id); err != nil {
+			if _, ok, err = s.index.LookupID(s.partition, id); err != nil {
 				return err
 			}
 		}
@@ -52,13 +52,13 @@ func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 
 // LookupID returns the pending record with exactly the given schedule ID.
 func (s *Schedule) LookupID(id string) (e entry.Entry, ok bool, err error) {
-	return s.pendingAt(func() (entry.Key, bool, error) { return s.index.Named(s.partition, id) })
+	return s.pendingAt(func() (entry.Key, bool, error) { return s.index.LookupID(s.partition, id) })
 }
 
 // PendingIDs returns up to limit schedule IDs of pending records, in ascending order. It includes
 // only IDs that have the prefix and are not less than from.
 func (s *Schedule) PendingIDs(prefix, from string, limit int) ([]string, error) {
-	return s.index.Names(s.partition, prefix, from, limit)
+	return s.index.ListIDs(s.partition, prefix, from, limit)
 }
 
 // Older versions kept the JSON quotes around a schedule ID as part of the ID, and such records may
@@ -73,7 +73,7 @@ func quotedID(id string) string { return `"` + id + `"` }
 // findQuotedIDs reports whether any pending record has a quoted ID. One check during recovery
 // suffices, because no quoted IDs are added later.
 func (s *Schedule) findQuotedIDs() (bool, error) {
-	ids, err := s.index.Names(s.partition, `"`, "", 1)
+	ids, err := s.index.ListIDs(s.partition, `"`, "", 1)
 	return len(ids) > 0, err
 }
 

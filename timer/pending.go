@@ -93,7 +93,7 @@ func (s *Schedule) getPending(k entry.Key) (e entry.Entry, ok bool, err error) {
 // FindPending returns the pending record of a position. A recurring record is found by the
 // positions of its earlier occurrences as well.
 func (s *Schedule) FindPending(p entry.Position) (e entry.Entry, ok bool, err error) {
-	ov, ok, err := s.index.Place(s.partition, p.First())
+	ov, ok, err := s.index.Override(s.partition, p.First())
 	if err != nil {
 		return entry.Entry{}, false, err
 	}
@@ -102,7 +102,7 @@ func (s *Schedule) FindPending(p entry.Position) (e entry.Entry, ok bool, err er
 			return entry.Entry{}, false, nil
 		}
 		return s.pendingAt(func() (entry.Key, bool, error) {
-			ov, ok, err := s.index.Place(s.partition, p.First())
+			ov, ok, err := s.index.Override(s.partition, p.First())
 			return ov.Key, ok, err
 		})
 	}

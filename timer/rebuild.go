@@ -16,11 +16,11 @@ func (s *Schedule) rebuild(to ends) error {
 	if err := s.index.Drop(s.partition); err != nil {
 		return err
 	}
-	all := index.Applied{Staging: to.staging, Visible: to.partitionLog, Low: entry.MaxKey}
+	all := index.Applied{Staging: to.staging, PartitionLog: to.partitionLog, Low: entry.MaxKey}
 	records := int64(to.staging - s.stagingLog.Start())
 	if records == 0 {
 		// The staging log is empty, so no delivery can belong to a pending record.
-		all.SettledTo = all.Visible
+		all.SettledTo = all.PartitionLog
 		return s.finishRebuild(all)
 	}
 	s.o.OnRebuild(int(s.stagingLog.Size()), 0)
@@ -72,7 +72,7 @@ func (r *rebuilder) readSettlements() error {
 		}
 		settled.Each(r.delivered.Add)
 		r.states.Add(&settled.States)
-		r.applied.SettledTo = max(r.applied.SettledTo, min(settled.SettledTo, r.applied.Visible))
+		r.applied.SettledTo = max(r.applied.SettledTo, min(settled.SettledTo, r.applied.PartitionLog))
 		return nil
 	}
 	from, to := r.stagingLog.Start(), r.to.staging
@@ -86,7 +86,7 @@ func (r *rebuilder) readSettlements() error {
 
 // readDeliveries collects the positions of the deliveries that no settlement covers.
 func (r *rebuilder) readDeliveries() error {
-	from, to := r.applied.SettledTo, r.applied.Visible
+	from, to := r.applied.SettledTo, r.applied.PartitionLog
 	return eachDeliveryBatch(r.partitionLog, from, to, func(b batch.Batch) error {
 		return staging.EachDelivered(b, func(d staging.Delivered) error {
 			r.delivered.Add(d.Position)
@@ -135,7 +135,7 @@ func (s *Schedule) finishRebuild(a index.Applied) error {
 	s.step.applied = a
 	if a.Staging > 0 { // Do not log for a new partition.
 		s.logger.Info("schedule index is built", zap.Int64("pending", a.Pending),
-			zap.Int64("staging", int64(a.Staging)), zap.Int64("visible", int64(a.Visible)))
+			zap.Int64("staging", int64(a.Staging)), zap.Int64("visible", int64(a.PartitionLog)))
 	}
 	stored := s.step.deferred.resumePoint(a)
 	return s.index.Apply(s.partition, &index.Change{Applied: &stored})

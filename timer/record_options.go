@@ -74,7 +74,7 @@ func (s *Schedule) scheduledFor(e entry.Entry, d *staging.Decision) (UnixMs, err
 	case !e.Flags.Has(entry.Moved):
 		return e.Due, nil
 	}
-	ov, ok, err := s.index.Place(s.partition, e.First())
+	ov, ok, err := s.index.Override(s.partition, e.First())
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: moved record %s has no due-time override", index.ErrFailed, e.Position)
 	}

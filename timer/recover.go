@@ -50,7 +50,7 @@ func (s *Schedule) recover(to ends) error {
 		return err
 	}
 	s.quotedIDs.Store(quoted)
-	s.Advance(s.step.applied.Staging, s.step.applied.Visible)
+	s.Advance(s.step.applied.Staging, s.step.applied.PartitionLog)
 	s.initStep()
 	return nil
 }
@@ -59,7 +59,7 @@ func (s *Schedule) recover(to ends) error {
 // lost its tail or the index belongs to another partition. The index is then invalid, because new
 // records will reuse those offsets.
 func (s *Schedule) isAhead(a index.Applied) bool {
-	return a.Staging > s.stagingLog.End() || max(a.Visible, a.SettledTo) > s.partitionLog.End()
+	return a.Staging > s.stagingLog.End() || max(a.PartitionLog, a.SettledTo) > s.partitionLog.End()
 }
 
 // replaceIndex rebuilds an index that is ahead of its logs.
@@ -67,7 +67,7 @@ func (s *Schedule) replaceIndex(found index.Applied, to ends) error {
 	s.logger.Warn("schedule index is ahead of its logs; rebuilding it",
 		zap.Int64("indexStaging", int64(found.Staging)),
 		zap.Int64("staging", int64(s.stagingLog.End())),
-		zap.Int64("indexVisible", int64(found.Visible)),
+		zap.Int64("indexVisible", int64(found.PartitionLog)),
 		zap.Int64("visible", int64(s.partitionLog.End())))
 	if err := s.rebuild(to); err != nil {
 		return err
@@ -80,7 +80,7 @@ func (s *Schedule) replaceIndex(found index.Applied, to ends) error {
 // initStep initializes the step state from an up-to-date index and publishes the progress.
 func (s *Schedule) initStep() {
 	st := &s.step
-	s.committedTo.Store(int64(st.applied.Visible))
+	s.committedTo.Store(int64(st.applied.PartitionLog))
 	raise(&s.settledTo, st.applied.SettledTo)
 	s.nowDone.Store(int64(st.dueNow.Low(st.applied.Staging)))
 

@@ -131,7 +131,7 @@ func (s *Schedule) pendingEntry(staged entry.Entry) (e entry.Entry, ok bool, err
 	if e, ok, err = s.index.Get(s.partition, staged.Key); ok || err != nil {
 		return e, ok, err
 	}
-	ov, ok, err := s.index.Place(s.partition, staged.Position)
+	ov, ok, err := s.index.Override(s.partition, staged.Position)
 	if err != nil || !ok {
 		return entry.Entry{}, false, err
 	}

@@ -121,7 +121,7 @@ func (s *Schedule) Lead(lastDeliveryMs UnixMs) {
 	if st.role != roleFollower {
 		return
 	}
-	st.role, st.endAtStart, st.leaderSpans = roleLeader, st.applied.Visible, leaderSpans{}
+	st.role, st.endAtStart, st.leaderSpans = roleLeader, st.applied.PartitionLog, leaderSpans{}
 	s.o.LastDeliveryMs = lastDeliveryMs
 	s.lastMs.Store(int64(lastDeliveryMs))
 	s.initStep()
@@ -154,7 +154,7 @@ func (s *Schedule) catchUpAgain() (worked bool, err error) {
 	if st.follower.needsRecovery {
 		return true, s.recoverAsFollower(to)
 	}
-	if to.staging <= st.applied.Staging && to.partitionLog <= st.applied.Visible {
+	if to.staging <= st.applied.Staging && to.partitionLog <= st.applied.PartitionLog {
 		return false, nil
 	}
 	c := s.newCatchUpReplay(st.applied, to)
@@ -196,14 +196,14 @@ func (s *Schedule) refreshLow() error {
 func (s *Schedule) publishAsFollower() {
 	st := &s.step
 	raise(&s.settledTo, st.applied.SettledTo)
-	s.committedTo.Store(int64(st.applied.Visible))
+	s.committedTo.Store(int64(st.applied.PartitionLog))
 	s.nowDone.Store(int64(st.dueNow.Low(st.applied.Staging)))
 	s.publishPending()
 	// Without pending records there are no deliveries, so appends to the partition log need not wake
 	// the loop.
 	next, nextCommit := entry.Never, Offset(math.MaxInt64)
 	if st.applied.Pending > 0 {
-		next, nextCommit = st.applied.Low.Due, st.applied.Visible+1
+		next, nextCommit = st.applied.Low.Due, st.applied.PartitionLog+1
 	}
 	s.stats.nextDue.Store(int64(next))
 	s.nextCommit.Store(int64(nextCommit))

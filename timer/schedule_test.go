@@ -65,14 +65,14 @@ func TestTheIndexFollowsTheHighWatermarksOnly(t *testing.T) {
 	if got := len(w.delivered()); got != 1 {
 		t.Fatalf("%d delivered", got)
 	}
-	if a := w.s.Applied(); a.Visible != 0 || len(w.dump()) != 2 {
+	if a := w.s.Applied(); a.PartitionLog != 0 || len(w.dump()) != 2 {
 		t.Fatalf("index has %d entries with an unflushed delivery, applied %+v", len(w.dump()), a)
 	}
 	if w.s.Pending() != 1 {
 		t.Fatalf("pending = %d", w.s.Pending())
 	}
 	w.idle()
-	if a := w.s.Applied(); a.Visible != 1 || len(w.dump()) != 1 {
+	if a := w.s.Applied(); a.PartitionLog != 1 || len(w.dump()) != 1 {
 		t.Fatalf("index has %d entries, applied %+v", len(w.dump()), a)
 	}
 	w.check()

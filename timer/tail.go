@@ -50,7 +50,7 @@ func (s *Schedule) applyBuffered(before index.Applied) (worked bool, err error) 
 	c := &st.change
 	c.Reset()
 	if st.applied.Staging == before.Staging && st.applier.length() == 0 {
-		s.committedTo.Store(int64(st.applied.Visible))
+		s.committedTo.Store(int64(st.applied.PartitionLog))
 		return false, nil
 	}
 	st.applier.moveTo(c, &st.applied)
@@ -77,7 +77,7 @@ func (s *Schedule) applyBuffered(before index.Applied) (worked bool, err error) 
 	// Release the fence only after the index is updated, so that a concurrent lookup finds an ID in at
 	// least one of them.
 	s.fence.release(applied.Staging)
-	s.committedTo.Store(int64(st.applied.Visible))
+	s.committedTo.Store(int64(st.applied.PartitionLog))
 	s.futures.resolve()
 	if applied.Staging > before.Staging && s.index.IsBehind() {
 		st.tailAt = max(st.tailAt, s.o.Clock.Elapsed()) + time.Duration(c.Len())*tailPace
@@ -178,7 +178,7 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 	}
 	if highWatermark < st.window.NextLanding() {
 		// No delivery has committed. The new offset is stored with the next index change.
-		st.applied.Visible = max(st.applied.Visible, highWatermark)
+		st.applied.PartitionLog = max(st.applied.PartitionLog, highWatermark)
 		return nil
 	}
 	now := s.o.Clock.Now()
@@ -196,7 +196,7 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 			s.stats.observe(now.Sub(f.LateFrom.Time()))
 		}
 	})
-	st.applied.Visible = max(st.applied.Visible, highWatermark)
+	st.applied.PartitionLog = max(st.applied.PartitionLog, highWatermark)
 	return failed
 }
 

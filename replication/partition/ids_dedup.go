@@ -16,15 +16,15 @@ import (
 )
 
 // idStore stores a partition's message IDs in the auxiliary keyspace of the schedule index.
-type idStore struct{ index.Annex }
+type idStore struct{ index.Aux }
 
 // Apply writes one change to the index.
 func (s idStore) Apply(c *dedup.Change) error {
-	change := index.AnnexChange{Set: make([]index.AnnexPair, len(c.Set)), Remove: c.Remove}
+	change := index.AuxChange{Set: make([]index.AuxPair, len(c.Set)), Remove: c.Remove}
 	for i := range c.Set {
-		change.Set[i] = index.AnnexPair(c.Set[i])
+		change.Set[i] = index.AuxPair(c.Set[i])
 	}
-	return s.Annex.Apply(&change)
+	return s.Aux.Apply(&change)
 }
 
 // lookUpMessageIDs checks which message IDs of a batch the store already has.

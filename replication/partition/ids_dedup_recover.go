@@ -20,7 +20,7 @@ import (
 
 // openIDs opens the partition's set of message IDs.
 func (p *Partition) openIDs() (err error) {
-	p.ids, err = dedup.Open(idStore{p.node.Index.Annex(index.PartitionNumber(p.number))})
+	p.ids, err = dedup.Open(idStore{p.node.Index.Aux(index.PartitionNumber(p.number))})
 	return err
 }
 

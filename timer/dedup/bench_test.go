@@ -20,7 +20,7 @@ func BenchmarkNewIDs(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer ix.Close()
-			m, err := dedup.Open(auxStore{ix.Annex(1)})
+			m, err := dedup.Open(auxStore{ix.Aux(1)})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -19,7 +19,7 @@ func openTracker(t *testing.T) (*dedup.Tracker, auxStore) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ix.Close() })
-	store := auxStore{ix.Annex(1)}
+	store := auxStore{ix.Aux(1)}
 	m, err := dedup.Open(store)
 	if err != nil {
 		t.Fatal(err)

@@ -71,7 +71,7 @@ func (h *history) open() {
 	var err error
 	h.index, err = index.Open(h.fs, "index", nil)
 	h.must(err)
-	h.m, err = dedup.Open(auxStore{h.index.Annex(7)})
+	h.m, err = dedup.Open(auxStore{h.index.Aux(7)})
 	h.must(err)
 	from, ok := h.m.SavedEnds()
 	ahead := from[0] > h.ends[0] || from[1] > h.ends[1]

@@ -6,13 +6,13 @@ import (
 )
 
 // auxStore adapts the index's auxiliary keyspace to dedup.Store.
-type auxStore struct{ index.Annex }
+type auxStore struct{ index.Aux }
 
 // Apply implements dedup.Store.
 func (a auxStore) Apply(c *dedup.Change) error {
-	change := index.AnnexChange{Remove: c.Remove}
+	change := index.AuxChange{Remove: c.Remove}
 	for _, p := range c.Set {
-		change.Set = append(change.Set, index.AnnexPair(p))
+		change.Set = append(change.Set, index.AuxPair(p))
 	}
-	return a.Annex.Apply(&change)
+	return a.Aux.Apply(&change)
 }

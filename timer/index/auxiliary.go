@@ -7,16 +7,16 @@ import (
 // Aux is an auxiliary keyspace in which another package stores data derived from one partition's
 // logs. It has the guarantees of the index: changes are atomic and are durable after Flush, and a
 // crash preserves a prefix of all changes to the database. It is lost together with the index.
-type Annex struct {
+type Aux struct {
 	ix *Pebble
 	p  PartitionNumber
 }
 
 // Aux returns the auxiliary keyspace of a partition.
-func (ix *Pebble) Annex(p PartitionNumber) Annex { return Annex{ix: ix, p: p} }
+func (ix *Pebble) Aux(p PartitionNumber) Aux { return Aux{ix: ix, p: p} }
 
 // auxKey appends the database key for key to dst.
-func (a Annex) auxKey(dst, key []byte) []byte {
+func (a Aux) auxKey(dst, key []byte) []byte {
 	var k [spaceKeyBytes]byte
 	putSpaceKey(k[:], spaceAux, a.p)
 	return append(append(dst, k[:]...), key...)
@@ -24,7 +24,7 @@ func (a Annex) auxKey(dst, key []byte) []byte {
 
 // Get calls fn with the value of a key and reports whether it is there. The value is valid until fn
 // returns.
-func (a Annex) Get(key []byte, fn func(value []byte) error) (ok bool, err error) {
+func (a Aux) Get(key []byte, fn func(value []byte) error) (ok bool, err error) {
 	if err := a.ix.check(); err != nil {
 		return false, err
 	}
@@ -37,16 +37,16 @@ func (a Annex) Get(key []byte, fn func(value []byte) error) (ok bool, err error)
 }
 
 // AuxChange is an atomic update of an Aux. Remove is applied after Set.
-type AnnexChange struct {
-	Set    []AnnexPair
+type AuxChange struct {
+	Set    []AuxPair
 	Remove [][]byte
 }
 
 // AuxPair is a key and its value.
-type AnnexPair struct{ Key, Value []byte }
+type AuxPair struct{ Key, Value []byte }
 
 // Apply applies c atomically.
-func (a Annex) Apply(c *AnnexChange) error {
+func (a Aux) Apply(c *AuxChange) error {
 	if err := a.ix.check(); err != nil {
 		return err
 	}
@@ -67,13 +67,13 @@ func (a Annex) Apply(c *AnnexChange) error {
 	return a.commit(b)
 }
 
-func (a Annex) commit(b *pebble.Batch) error {
+func (a Aux) commit(b *pebble.Batch) error {
 	return a.ix.handleError("commit", a.ix.commit(b))
 }
 
 // Scan calls fn for each pair in key order, starting at from, until fn returns false. Both slices
 // are only valid during the call.
-func (a Annex) Scan(from []byte, fn func(key, value []byte) bool) error {
+func (a Aux) Scan(from []byte, fn func(key, value []byte) bool) error {
 	if err := a.ix.check(); err != nil {
 		return err
 	}
@@ -93,4 +93,4 @@ func (a Annex) Scan(from []byte, fn func(key, value []byte) bool) error {
 }
 
 // Drop deletes all keys in the keyspace.
-func (a Annex) Drop() error { return a.ix.dropUsed(a.p, spaceAux) }
+func (a Aux) Drop() error { return a.ix.dropUsed(a.p, spaceAux) }

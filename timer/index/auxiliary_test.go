@@ -11,7 +11,7 @@ import (
 )
 
 // auxText returns the pairs of an auxiliary keyspace, starting at from.
-func auxText(t *testing.T, a Annex, from string) (all []string) {
+func auxText(t *testing.T, a Aux, from string) (all []string) {
 	t.Helper()
 	err := a.Scan([]byte(from), func(k, v []byte) bool {
 		all = append(all, fmt.Sprintf("%s=%s", k, v))
@@ -23,12 +23,12 @@ func auxText(t *testing.T, a Annex, from string) (all []string) {
 	return all
 }
 
-func TestAnnexKeepsPartitionsApart(t *testing.T) {
+func TestAuxKeepsPartitionsApart(t *testing.T) {
 	ix := openTestIndex(t, vfs.NewCrash(1))
-	first, last := ix.Annex(6), ix.Annex(math.MaxUint64)
-	for _, a := range []Annex{first, ix.Annex(7), last} {
-		err := a.Apply(&AnnexChange{
-			Set: []AnnexPair{
+	first, last := ix.Aux(6), ix.Aux(math.MaxUint64)
+	for _, a := range []Aux{first, ix.Aux(7), last} {
+		err := a.Apply(&AuxChange{
+			Set: []AuxPair{
 				{[]byte("b"), []byte("2")}, {[]byte("a"), []byte("1")}, {[]byte("c"), nil},
 			},
 			Remove: [][]byte{[]byte("c")},
@@ -40,10 +40,10 @@ func TestAnnexKeepsPartitionsApart(t *testing.T) {
 	if err := ix.Apply(7, &Change{Add: []entry.Entry{entryAt(1, 1, 1)}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := ix.Annex(7).Drop(); err != nil {
+	if err := ix.Aux(7).Drop(); err != nil {
 		t.Fatal(err)
 	}
-	if got := auxText(t, ix.Annex(7), ""); len(got) != 0 {
+	if got := auxText(t, ix.Aux(7), ""); len(got) != 0 {
 		t.Errorf("a dropped auxiliary keyspace has %q", got)
 	}
 	if got := scanAll(t, ix, 7, entry.MinKey, 9); len(got) != 1 {
@@ -52,7 +52,7 @@ func TestAnnexKeepsPartitionsApart(t *testing.T) {
 	if err := ix.Drop(6); err != nil {
 		t.Fatal(err)
 	}
-	for _, a := range []Annex{first, last} {
+	for _, a := range []Aux{first, last} {
 		if got, want := auxText(t, a, ""), []string{"a=1", "b=2"}; !slices.Equal(got, want) {
 			t.Errorf("partition %d has %q, not %q", a.p, got, want)
 		}

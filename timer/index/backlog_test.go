@@ -8,7 +8,7 @@ import (
 )
 
 // IsBehind turns true as sublevels accumulate with compactions disabled, and false once they run.
-func TestTheIndexSaysWhenItIsBehind(t *testing.T) {
+func TestIsBehindReportsCompactionBacklog(t *testing.T) {
 	ix, err := Open(vfs.NewCrash(1), "/index", nil)
 	if err != nil {
 		t.Fatal(err)

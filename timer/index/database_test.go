@@ -87,7 +87,7 @@ func stuckLogger(resume <-chan struct{}) (*zap.Logger, <-chan string) {
 
 // A goroutine of a failed open is blocked inside Pebble while the index is recreated and used. When
 // it resumes, it must not touch the directory.
-func TestAStuckOpeningHarmsNoOther(t *testing.T) {
+func TestAbandonedOpenCannotTouchNewDatabase(t *testing.T) {
 	closed := closedIndex(t)
 	nth := 1
 	for ; ; nth++ {
@@ -121,7 +121,7 @@ func TestAStuckOpeningHarmsNoOther(t *testing.T) {
 
 // The test fails each sync of Open in turn. Some failures end a job for which Pebble's open then
 // waits forever. The index must still be recreated.
-func TestEverySyncOfAnOpeningMayFail(t *testing.T) {
+func TestOpenSurvivesEachSyncFailure(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpSyncDir, vfs.OpSync} {
 		closed := closedIndex(t)
 		faulty := vfs.NewFaulty(closed.CrashClone(1, nil))
@@ -158,7 +158,7 @@ func TestEverySyncOfAnOpeningMayFail(t *testing.T) {
 
 // The test flips bits in the sstables. Pebble reads some tables in the background while it opens,
 // and may report the corruption just as Open succeeds.
-func TestDamageMetByAnOpening(t *testing.T) {
+func TestCorruptionFoundDuringOpen(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	closed := closedIndex(t)
@@ -209,7 +209,7 @@ func TestDamageMetByAnOpening(t *testing.T) {
 
 // Corruption that only Pebble's background goroutines find must trigger a rebuild, or it would
 // recur at every start.
-func TestDamageMetInTheBackgroundIsNoted(t *testing.T) {
+func TestBackgroundCorruptionRequestsRebuild(t *testing.T) {
 	fs := closedIndex(t)
 	ix := openTestIndex(t, fs)
 	done := make(chan struct{})

@@ -11,7 +11,7 @@ import (
 // Dropping an empty partition must not write range tombstones, which slow down the next read.
 func TestDropOfNothingWritesNothing(t *testing.T) {
 	ix := openTestIndex(t, vfs.NewCrash(1))
-	if err := errors.Join(ix.Drop(1), ix.Annex(1).Drop(), ix.Flush()); err != nil {
+	if err := errors.Join(ix.Drop(1), ix.Aux(1).Drop(), ix.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	if written := ix.db.Metrics().Levels[0].TablesFlushed; written != 0 {
@@ -22,7 +22,7 @@ func TestDropOfNothingWritesNothing(t *testing.T) {
 	}
 }
 
-func TestDropsTakeTheirOwn(t *testing.T) {
+func TestDropsDeleteOnlyTheirKeyspaces(t *testing.T) {
 	ix := openTestIndex(t, vfs.NewCrash(1))
 	schedule := []byte{spaceApplied, spaceEntries, spaceIDs, spaceOverrides}
 	all := append(slices.Clone(schedule), spaceAux)
@@ -36,7 +36,7 @@ func TestDropsTakeTheirOwn(t *testing.T) {
 			}
 		}
 	}
-	if err := errors.Join(ix.Drop(1), ix.Annex(3).Drop(), ix.Purge(4)); err != nil {
+	if err := errors.Join(ix.Drop(1), ix.Aux(3).Drop(), ix.Purge(4)); err != nil {
 		t.Fatal(err)
 	}
 	for p, want := range left {

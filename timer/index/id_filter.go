@@ -88,11 +88,11 @@ func (n *idFilter) mark(hashes []uint64, marks []bool) (found bool) {
 }
 
 // update adds the IDs of a change to the filters. It must be called before the change is committed.
-func (n *idFilter) update(ids []Name) {
+func (n *idFilter) update(ids []IDMapping) {
 	n.Lock()
 	defer n.Unlock()
 	for i := range ids {
-		if ids[i].Gone {
+		if ids[i].Deleted {
 			n.deleted++
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 
 // The test adds and deletes IDs at random while the filter is missing, under construction or stale.
 // It looks up every ID after each change.
-func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
+func TestLookupIDInEveryFilterState(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
@@ -35,12 +35,12 @@ func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
 	for i := range 400 {
 		var c Change
 		for range rng.IntN(20) {
-			name := Name{ID: fmt.Sprint(rng.IntN(ids)), Gone: rng.IntN(2) == 0}
-			if delete(has, name.ID); !name.Gone {
+			name := IDMapping{ID: fmt.Sprint(rng.IntN(ids)), Deleted: rng.IntN(2) == 0}
+			if delete(has, name.ID); !name.Deleted {
 				name.Key.Due = UnixMs(i)
 				has[name.ID] = name.Key
 			}
-			c.Names = append(c.Names, name)
+			c.IDs = append(c.IDs, name)
 		}
 		must(ix.Apply(1, &c))
 		switch rng.IntN(20) {
@@ -61,7 +61,7 @@ func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
 		}
 		for id := range ids {
 			id := fmt.Sprint(id)
-			k, ok, err := ix.Named(1, id)
+			k, ok, err := ix.LookupID(1, id)
 			must(err)
 			if want, there := has[id]; ok != there || k != want {
 				t.Fatalf("change %d: id %s is found: %v %v, want %v %v", i, id, ok, k, there, want)
@@ -75,17 +75,17 @@ func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
 }
 
 // Reusing the same IDs must not grow the filter.
-func TestUsedNamesTakeNoRoom(t *testing.T) {
+func TestReusedIDsDoNotGrowTheFilter(t *testing.T) {
 	ix, err := Open(vfs.NewCrash(1), "/index", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := make([]Name, 1000)
+	names := make([]IDMapping, 1000)
 	for i := range names {
 		names[i].ID = fmt.Sprint("job-", i)
 	}
 	for range 100 {
-		if err := ix.Apply(1, &Change{Names: names}); err != nil {
+		if err := ix.Apply(1, &Change{IDs: names}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -98,14 +98,14 @@ func TestUsedNamesTakeNoRoom(t *testing.T) {
 }
 
 // A complete filter rules out almost all absent IDs.
-func TestNewNamesAreNotLookedUp(t *testing.T) {
+func TestFilterRulesOutNewIDs(t *testing.T) {
 	ix, err := Open(vfs.NewCrash(1), "/index", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	const ids = 10_000
 	for i := range ids {
-		if err := ix.Apply(1, &Change{Names: []Name{{ID: fmt.Sprint(i)}}}); err != nil {
+		if err := ix.Apply(1, &Change{IDs: []IDMapping{{ID: fmt.Sprint(i)}}}); err != nil {
 			t.Fatal(err)
 		}
 	}

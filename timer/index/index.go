@@ -15,11 +15,11 @@ type Offset = batch.Offset
 // Applied records how far a partition's two logs have been applied to the index. It is written
 // atomically with the entries, so the index is consistent with it after any crash.
 type Applied struct {
-	Staging   Offset    // all staging-log batches below this offset are applied
-	Visible   Offset    // all deliveries below this offset are applied
-	SettledTo Offset    // deliveries below this offset have a settlement below Staging
-	Low       entry.Key // lower bound of all keys; lets scans skip tombstones
-	Pending   int64     // entries in the index
+	Staging      Offset    // all staging-log batches below this offset are applied
+	PartitionLog Offset    // all deliveries below this offset are applied
+	SettledTo    Offset    // deliveries below this offset have a settlement below Staging
+	Low          entry.Key // lower bound of all keys; lets scans skip tombstones
+	Pending      int64     // entries in the index
 	// PendingBytes is the sum of Entry.Length over all entries: how much of the staging log is
 	// still needed.
 	PendingBytes int64
@@ -33,11 +33,11 @@ type Applied struct {
 
 // Change is an atomic update of one partition's index. Removals take effect before additions.
 type Change struct {
-	Add    []entry.Entry
-	Update []entry.Entry // new values for records that are already indexed
-	Remove []entry.Key
-	Names  []Name
-	Places []Place
+	Add       []entry.Entry
+	Update    []entry.Entry // new values for records that are already indexed
+	Remove    []entry.Key
+	IDs       []IDMapping
+	Overrides []Override
 	// RemoveFrom and RemoveTo additionally delete the key range [RemoveFrom, RemoveTo), which may be
 	// empty.
 	RemoveFrom, RemoveTo entry.Key
@@ -49,29 +49,29 @@ type Change struct {
 // Reset empties the change and keeps its buffers.
 func (c *Change) Reset() {
 	*c = Change{
-		Add: c.Add[:0], Update: c.Update[:0], Remove: c.Remove[:0], Names: c.Names[:0],
-		Places: c.Places[:0],
+		Add: c.Add[:0], Update: c.Update[:0], Remove: c.Remove[:0], IDs: c.IDs[:0],
+		Overrides: c.Overrides[:0],
 	}
 }
 
 // Len returns the number of operations in the change.
 func (c *Change) Len() int {
-	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.Names) + len(c.Places)
+	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.IDs) + len(c.Overrides)
 }
 
 // IDMapping maps a schedule ID to the key of its entry.
-type Name struct {
-	ID   string
-	Key  entry.Key
-	Gone bool // delete the mapping; Key is ignored
+type IDMapping struct {
+	ID      string
+	Key     entry.Key
+	Deleted bool // delete the mapping; Key is ignored
 }
 
 // Override is a due-time override. It holds the current key of a record that was moved or is past
 // its first occurrence. The key of any other record can be derived from the staging log.
-type Place struct {
+type Override struct {
 	Key       entry.Key
 	Scheduled UnixMs // time of this occurrence by the rule, ignoring moves
-	Gone      bool   // delete the override; only Key.Position is used
+	Deleted   bool   // delete the override; only Key.Position is used
 }
 
 // Snapshot is a point-in-time view of one partition's index. It pins disk space, and must be closed
@@ -80,7 +80,7 @@ type Snapshot interface {
 	// Scan calls fn with every entry, in order, until fn returns false.
 	Scan(fn func(e entry.Entry) bool) error
 	// Override is like Index.Override.
-	Place(first entry.Position) (ov Place, ok bool, err error)
+	Override(first entry.Position) (ov Override, ok bool, err error)
 	Close() error
 }
 
@@ -104,23 +104,23 @@ type Index interface {
 	// Get returns the entry with key k, if it exists.
 	Get(p PartitionNumber, k entry.Key) (e entry.Entry, ok bool, err error)
 	// LookupID returns the key of the entry with the given schedule ID, if there is one.
-	Named(p PartitionNumber, id string) (k entry.Key, ok bool, err error)
+	LookupID(p PartitionNumber, id string) (k entry.Key, ok bool, err error)
 	// MayHaveIDs sets marks[i] if an entry may have the ID whose idfilter.Hash is hashes[i], and
 	// reports whether it set any. It only consults the in-memory filter.
-	MayBeNamed(p PartitionNumber, hashes []uint64, marks []bool) bool
+	MayHaveIDs(p PartitionNumber, hashes []uint64, marks []bool) bool
 	// LoadIDFilter builds the in-memory filter, which speeds up lookups of absent IDs. ids estimates
 	// the number of stored IDs; three million take about a second. It must be serialized with the
 	// partition's changes.
-	ReadNames(p PartitionNumber, ids int64) error
+	LoadIDFilter(p PartitionNumber, ids int64) error
 	// ListIDs returns up to limit schedule IDs that have the prefix, in ascending order starting at
 	// from.
-	Names(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)
+	ListIDs(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)
 	// EntryBytes estimates the disk space of the entries in [from, to) without reading them. Unflushed
 	// entries are not counted.
 	EntryBytes(p PartitionNumber, from, to entry.Key) (uint64, error)
 	// Override returns the due-time override of the record with the given first position, if it has
 	// one.
-	Place(p PartitionNumber, first entry.Position) (ov Place, ok bool, err error)
+	Override(p PartitionNumber, first entry.Position) (ov Override, ok bool, err error)
 	// Snapshot returns a view of the partition's current state. The caller must close it.
 	Snapshot(p PartitionNumber) (Snapshot, error)
 	// Drop deletes the partition's entries, ID mappings, overrides and Applied.

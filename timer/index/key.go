@@ -185,15 +185,15 @@ func putOverrideKey(k []byte, p PartitionNumber, first entry.Position) {
 }
 
 // appendOverrideValue appends the fields of an override that are not in its database key.
-func appendOverrideValue(dst []byte, ov *Place) []byte {
+func appendOverrideValue(dst []byte, ov *Override) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(ov.Key.Due))
 	dst = binary.AppendVarint(dst, int64(ov.Scheduled))
 	return binary.AppendUvarint(dst, uint64(ov.Key.Occurrence))
 }
 
 // overrideOf decodes the output of appendOverrideValue.
-func overrideOf(first entry.Position, v []byte) (Place, error) {
-	ov := Place{Key: entry.Key{Position: first}}
+func overrideOf(first entry.Position, v []byte) (Override, error) {
+	ov := Override{Key: entry.Key{Position: first}}
 	var d varint.Reader // If v is too short, the reader stays empty and fails below.
 	if len(v) >= 8 {
 		ov.Key.Due, d = UnixMs(binary.BigEndian.Uint64(v)), varint.NewReader(v[8:])
@@ -201,7 +201,7 @@ func overrideOf(first entry.Position, v []byte) (Place, error) {
 	ov.Scheduled = UnixMs(d.Signed())
 	ov.Key.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 	if !d.IsDone() {
-		return Place{}, fmt.Errorf("%w: corrupt due-time override %x", ErrFailed, v)
+		return Override{}, fmt.Errorf("%w: corrupt due-time override %x", ErrFailed, v)
 	}
 	return ov, nil
 }
@@ -211,7 +211,7 @@ func appendApplied(dst []byte, a Applied) []byte {
 	be := binary.BigEndian
 	dst = append(dst, appliedVersion)
 	dst = be.AppendUint64(dst, uint64(a.Staging))
-	dst = be.AppendUint64(dst, uint64(a.Visible))
+	dst = be.AppendUint64(dst, uint64(a.PartitionLog))
 	dst = be.AppendUint64(dst, uint64(a.SettledTo))
 	dst = be.AppendUint64(dst, uint64(a.Low.Due))
 	dst = be.AppendUint32(dst, uint32(a.Low.Epoch))
@@ -235,9 +235,9 @@ func appliedOf(v []byte) (a Applied, ok bool) {
 	}
 	be := binary.BigEndian
 	return Applied{
-		Staging:   Offset(be.Uint64(v[1:])),
-		Visible:   Offset(be.Uint64(v[9:])),
-		SettledTo: Offset(be.Uint64(v[17:])),
+		Staging:      Offset(be.Uint64(v[1:])),
+		PartitionLog: Offset(be.Uint64(v[9:])),
+		SettledTo:    Offset(be.Uint64(v[17:])),
 		Low: entry.Key{
 			Due: UnixMs(be.Uint64(v[25:])),
 			Position: entry.Position{

@@ -50,7 +50,7 @@ func leaseUses(l *lease, f pebblevfs.File) map[string]func() error {
 	}
 }
 
-func TestARevokedLeaseReachesNothing(t *testing.T) {
+func TestRevokedLeaseRejectsAllOperations(t *testing.T) {
 	faulty := vfs.NewFaulty(vfs.NewCrash(1))
 	l := newLease(faulty)
 	if err := errors.Join(l.MkdirAll("/d", 0o755), l.WriteFileAtomic("/d/f", []byte("abc"))); err != nil {
@@ -84,7 +84,7 @@ func TestARevokedLeaseReachesNothing(t *testing.T) {
 }
 
 // revoke waits for a running write before the directory can be reused.
-func TestRevokeWaitsForWhatIsUnderWay(t *testing.T) {
+func TestRevokeWaitsForRunningOperations(t *testing.T) {
 	begun, resume := make(chan struct{}), make(chan struct{})
 	faulty := vfs.NewFaulty(vfs.NewCrash(1), vfs.Fault{
 		Op: vfs.OpWrite, Times: 1, Before: func(string) { close(begun); <-resume },

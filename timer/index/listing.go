@@ -11,7 +11,7 @@ import (
 // This file has the queries for operators and metrics.
 
 // ListIDs implements Index.
-func (ix *Pebble) Names(
+func (ix *Pebble) ListIDs(
 	p PartitionNumber, prefix, from string, limit int,
 ) (ids []string, err error) {
 	if err := ix.check(); err != nil {

@@ -222,7 +222,7 @@ func (ix *Pebble) Get(p PartitionNumber, key entry.Key) (e entry.Entry, ok bool,
 }
 
 // LookupID implements Index.
-func (ix *Pebble) Named(p PartitionNumber, id string) (key entry.Key, ok bool, err error) {
+func (ix *Pebble) LookupID(p PartitionNumber, id string) (key entry.Key, ok bool, err error) {
 	if err := ix.check(); err != nil {
 		return entry.Key{}, false, err
 	}
@@ -239,12 +239,12 @@ func (ix *Pebble) Named(p PartitionNumber, id string) (key entry.Key, ok bool, e
 }
 
 // MayHaveIDs implements Index.
-func (ix *Pebble) MayBeNamed(p PartitionNumber, hashes []uint64, marks []bool) bool {
+func (ix *Pebble) MayHaveIDs(p PartitionNumber, hashes []uint64, marks []bool) bool {
 	return ix.filters.of(p, false).mark(hashes, marks)
 }
 
 // LoadIDFilter implements Index.
-func (ix *Pebble) ReadNames(p PartitionNumber, ids int64) error {
+func (ix *Pebble) LoadIDFilter(p PartitionNumber, ids int64) error {
 	if err := ix.check(); err != nil {
 		return err
 	}
@@ -259,9 +259,11 @@ func (ix *Pebble) ReadNames(p PartitionNumber, ids int64) error {
 }
 
 // Override implements Index.
-func (ix *Pebble) Place(p PartitionNumber, first entry.Position) (ov Place, ok bool, err error) {
+func (ix *Pebble) Override(
+	p PartitionNumber, first entry.Position,
+) (ov Override, ok bool, err error) {
 	if err := ix.check(); err != nil {
-		return Place{}, false, err
+		return Override{}, false, err
 	}
 	return ix.overrideIn(ix.db, p, first)
 }
@@ -269,7 +271,7 @@ func (ix *Pebble) Place(p PartitionNumber, first entry.Position) (ov Place, ok b
 // overrideIn looks up a due-time override in the database or a snapshot.
 func (ix *Pebble) overrideIn(
 	r pebble.Reader, p PartitionNumber, first entry.Position,
-) (ov Place, ok bool, err error) {
+) (ov Override, ok bool, err error) {
 	var k [overrideKeyBytes]byte
 	putOverrideKey(k[:], p, first)
 	err = ix.findIn(r, k[:], func(v []byte) (err error) {
@@ -316,10 +318,10 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if err := putEntries(b, p, c.Update); err != nil {
 		return ix.handleError("update", err)
 	}
-	if err := putIDs(b, p, c.Names); err != nil {
+	if err := putIDs(b, p, c.IDs); err != nil {
 		return ix.handleError("name", err)
 	}
-	if err := putOverrides(b, p, c.Places); err != nil {
+	if err := putOverrides(b, p, c.Overrides); err != nil {
 		return ix.handleError("place", err)
 	}
 	if c.Applied != nil {
@@ -329,15 +331,15 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 			return ix.handleError("store the applied offsets", err)
 		}
 	}
-	if len(c.Names) == 0 {
+	if len(c.IDs) == 0 {
 		return ix.handleError("commit", ix.commit(b))
 	}
 	filter := ix.filters.of(p, true)
-	filter.update(c.Names)
+	filter.update(c.IDs)
 	if err := ix.commit(b); err != nil || !filter.needsBuild() {
 		return ix.handleError("commit", err)
 	}
-	return ix.readIDs(filter, p, max(ix.filters.readsMin, idReadsPer*len(c.Names)))
+	return ix.readIDs(filter, p, max(ix.filters.readsMin, idReadsPer*len(c.IDs)))
 }
 
 // readIDs reads IDs into a filter under construction. Like commit, it runs under database.guard.
@@ -380,11 +382,11 @@ func putEntries(b *pebble.Batch, p PartitionNumber, entries []entry.Entry) error
 }
 
 // putIDs writes ID mappings into a batch.
-func putIDs(b *pebble.Batch, p PartitionNumber, ids []Name) error {
+func putIDs(b *pebble.Batch, p PartitionNumber, ids []IDMapping) error {
 	var k, v []byte
 	for i := range ids {
 		k = appendIDKey(k[:0], p, ids[i].ID)
-		if ids[i].Gone {
+		if ids[i].Deleted {
 			if err := b.Delete(k, nil); err != nil {
 				return err
 			}
@@ -399,13 +401,13 @@ func putIDs(b *pebble.Batch, p PartitionNumber, ids []Name) error {
 }
 
 // putOverrides writes due-time overrides into a batch.
-func putOverrides(b *pebble.Batch, p PartitionNumber, overrides []Place) error {
+func putOverrides(b *pebble.Batch, p PartitionNumber, overrides []Override) error {
 	var k [overrideKeyBytes]byte
 	var v []byte
 	for i := range overrides {
 		putOverrideKey(k[:], p, overrides[i].Key.Position)
 		var err error
-		if overrides[i].Gone {
+		if overrides[i].Deleted {
 			err = b.Delete(k[:], nil)
 		} else {
 			v = appendOverrideValue(v[:0], &overrides[i])

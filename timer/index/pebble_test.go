@@ -87,7 +87,7 @@ func TestIndexKeepsPartitionsApart(t *testing.T) {
 	partitions := []PartitionNumber{0, 1, 2, 255, 256, math.MaxUint64}
 	for i, p := range partitions {
 		a := Applied{
-			Staging: Offset(i), Visible: 2, SettledTo: 3, Low: low,
+			Staging: Offset(i), PartitionLog: 2, SettledTo: 3, Low: low,
 			Pending: 8, DueNowFrom: 9, PendingBytes: 10, Relocation: Relocation{11, 12},
 		}
 		change := &Change{Add: []entry.Entry{entryAt(20, 1, Offset(i)), entryAt(10, 2, 100)}, Applied: &a}
@@ -112,7 +112,7 @@ func TestIndexKeepsPartitionsApart(t *testing.T) {
 			t.Fatalf("partition %d has %v, want %v", p, got, want)
 		}
 		if !ok || err != nil || a.Staging != Offset(i) || a.Low != low ||
-			a.Visible != 2 || a.SettledTo != 3 || a.Pending != 8 || a.DueNowFrom != 9 {
+			a.PartitionLog != 2 || a.SettledTo != 3 || a.Pending != 8 || a.DueNowFrom != 9 {
 			t.Fatalf("partition %d: applied %+v, %v, %v", p, a, ok, err)
 		}
 		if got := scanAll(t, ix, p, want[1].Key, 100); len(got) != 1 || got[0] != want[1] {
@@ -190,7 +190,7 @@ func TestIndexSurvivesAsAPrefix(t *testing.T) {
 	}
 }
 
-func TestADamagedIndexIsWiped(t *testing.T) {
+func TestCorruptIndexIsWiped(t *testing.T) {
 	corruptions := map[string]func(f *vfs.Crash, names []string) error{
 		"every file cut": func(f *vfs.Crash, names []string) error {
 			for _, name := range names {
@@ -241,7 +241,7 @@ func TestADamagedIndexIsWiped(t *testing.T) {
 	}
 }
 
-func TestASyncErrorEndsTheIndex(t *testing.T) {
+func TestSyncErrorFailsTheIndex(t *testing.T) {
 	crash := vfs.NewCrash(1)
 	faulty := vfs.NewFaulty(crash)
 	ix := openTestIndex(t, faulty)
@@ -304,7 +304,7 @@ func TestTheIndexWaitsForSpace(t *testing.T) {
 
 // File descriptors run out just when the index opens its files. A reader waits and then gets the
 // correct result.
-func TestTheIndexWaitsForHandles(t *testing.T) {
+func TestIndexWaitsForFileDescriptors(t *testing.T) {
 	for _, err := range []error{unix.EMFILE, unix.ENFILE, unix.ENOMEM} {
 		faulty := vfs.NewFaulty(vfs.NewCrash(1))
 		ix := openTestIndex(t, faulty)

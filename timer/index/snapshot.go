@@ -32,9 +32,9 @@ func (s *snapshot) Scan(fn func(e entry.Entry) bool) error {
 }
 
 // Override returns a record's due-time override.
-func (s *snapshot) Place(first entry.Position) (Place, bool, error) {
+func (s *snapshot) Override(first entry.Position) (Override, bool, error) {
 	if err := s.ix.check(); err != nil {
-		return Place{}, false, err
+		return Override{}, false, err
 	}
 	return s.ix.overrideIn(s.db, s.p, first)
 }
