@@ -94,7 +94,7 @@ func TestCronFields(t *testing.T) {
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejects(t *testing.T) {
 	for _, c := range []struct{ text, zone, wantErr string }{
 		{"", "", `"" has no fields; write five fields (minute hour day month weekday), like`},
 		{"  ", "", "has no fields"},
@@ -178,7 +178,7 @@ func checkMessage(t *testing.T, e *Error) {
 	}
 }
 
-func TestParseTakesZones(t *testing.T) {
+func TestParseAcceptsZones(t *testing.T) {
 	for name, want := range map[string]string{
 		"":                               "2026-07-01T09:00:00Z",
 		"UTC":                            "2026-07-01T09:00:00Z",

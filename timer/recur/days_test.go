@@ -60,7 +60,7 @@ func TestDaysKeepTheirTimeOfDay(t *testing.T) {
 
 // The test compares intervals of a day or a week with the equivalent cron expressions, in zones
 // with unusual transitions.
-func TestDaysAreTheCronOfTheirTime(t *testing.T) {
+func TestDayIntervalsMatchEquivalentCron(t *testing.T) {
 	seed := cmp.Or(*oracleSeed, rand.Uint64())
 	t.Logf("seed %d (run it alone with -recur.seed)", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
@@ -97,7 +97,7 @@ func TestDaysAreTheCronOfTheirTime(t *testing.T) {
 	}
 }
 
-func TestNoDays(t *testing.T) {
+func TestInvalidDayIntervals(t *testing.T) {
 	for _, n := range []int{0, -1, maxDays + 1} {
 		if text, err := EveryDays(n, 0, ""); err == nil {
 			t.Errorf("%d days: %q", n, text)

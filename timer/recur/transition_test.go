@@ -181,7 +181,7 @@ func TestTransitions(t *testing.T) {
 
 // The test counts the deliveries on days with and without a transition. As in a schedule, each
 // delivery is slightly late and the next is computed from the scheduled time.
-func TestDaysOfChanges(t *testing.T) {
+func TestDeliveriesOnTransitionDays(t *testing.T) {
 	for _, c := range []struct {
 		text                 string
 		short, plain, longer int // deliveries of days of 23, 24 and 25 hours
