@@ -116,9 +116,9 @@ func TestHeldRunIsDeliveredIfNothingTakesItOver(t *testing.T) {
 	s, id := n.part().Schedule(), n.job().ID
 	e, _, findErr := s.LookupID(id)
 	r, readErr := s.ReadPending(e)
-	changed, err := r.Declaration(&staging.Terms{})
+	changed, err := r.Declaration(&staging.ScheduleOptions{})
 	changed.Content = "other"
-	holdErr := s.EachRunning(t.Context(), []string{id}, []uint64{staging.HashName(id)},
+	holdErr := s.EachRunning(t.Context(), []string{id}, []uint64{staging.HashIDString(id)},
 		[]staging.Declaration{changed}, func(int, staging.Running) {})
 	if err := errors.Join(findErr, readErr, err, holdErr); err != nil {
 		t.Fatal(err)

@@ -132,13 +132,13 @@ func (ap *applier) append(e entry.Entry) {
 
 // cancel applies a cancellation record.
 func (ap *applier) cancel(d *staging.Decision) error {
-	options, err := d.Terms()
+	options, err := d.Options()
 	if err != nil {
 		return err
 	}
 	removed, err := ap.supersede(d, options.Cancel)
 	ap.count.cancelled += removed
-	if removed == 0 && len(options.Elsewhere) == 0 { // Otherwise another partition counts it.
+	if removed == 0 && len(options.Superseded) == 0 { // Otherwise another partition counts it.
 		ap.count.noOps++
 	}
 	return err
@@ -155,7 +155,7 @@ func (ap *applier) reschedule(first entry.Position, scheduled UnixMs) {
 // addWithOptions adds a record that has schedule options or a record state. It replaces any pending
 // record with the same schedule ID.
 func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
-	options, err := d.Terms()
+	options, err := d.Options()
 	if err != nil {
 		return err
 	}

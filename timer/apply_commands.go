@@ -28,7 +28,7 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 		if ap.states.Covers(&commands[i], b.BaseOffset()) {
 			continue
 		}
-		if !commands[i].Verb.IsOperatorVerb() {
+		if !commands[i].Op.IsOperatorOp() {
 			if err := ap.applyCommand(&commands[i]); err != nil {
 				return nil, err
 			}
@@ -45,11 +45,11 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 
 // applyCommand applies a command that the leader or another partition issued.
 func (ap *applier) applyCommand(c *staging.Command) error {
-	if c.Verb >= staging.VerbReplacedElsewhere {
+	if c.Op >= staging.OpReplacedElsewhere {
 		return ap.applyPropagated(c)
 	}
 	find := ap.find // A delivery counts even if the record has been moved since.
-	if c.Verb == staging.VerbExpire {
+	if c.Op == staging.OpExpire {
 		find = ap.get
 	}
 	e, ok, err := find(c.Key)
@@ -60,7 +60,7 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 	ap.mayDrop(e)
 	ap.releaseDueNow(e) // The record expired, or a follower saw the command before the delivery.
 	ap.drop(e)
-	if c.Verb == staging.VerbNext {
+	if c.Op == staging.OpNext {
 		e.Due, e.Occurrence = c.Due, e.Occurrence+1
 		e.Flags &^= entry.Committed | entry.DueNow | entry.Moved | entryStays
 		if ap.isDelivered != nil && ap.isDelivered(e.Position) {
@@ -69,7 +69,7 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 		ap.track(e, id)
 		return nil
 	}
-	if c.Verb == staging.VerbExpire {
+	if c.Op == staging.OpExpire {
 		ap.count.expired++
 	}
 	if id == "" {
@@ -88,7 +88,7 @@ func (ap *applier) applyPropagated(c *staging.Command) error {
 	removed, err := ap.removeByID(string(c.ID))
 	switch {
 	case !removed:
-	case c.Verb == staging.VerbReplacedElsewhere:
+	case c.Op == staging.OpReplacedElsewhere:
 		ap.count.replaced++
 	default:
 		ap.count.cancelled++
@@ -98,8 +98,8 @@ func (ap *applier) applyPropagated(c *staging.Command) error {
 
 // operatorCommand applies one operator command.
 func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
-	if c.Verb == staging.VerbPause || c.Verb == staging.VerbResume {
-		ap.paused = c.Verb == staging.VerbPause
+	if c.Op == staging.OpPause || c.Op == staging.OpResume {
+		ap.paused = c.Op == staging.OpPause
 		return OutcomeDone, nil
 	}
 	e, ok, err := ap.get(c.Key)
@@ -112,7 +112,7 @@ func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 	case e.Flags.Has(entry.CancelledInFlight):
 		ap.count.noOps++
 		return OutcomeDelivering, nil
-	case c.Verb == staging.VerbMove:
+	case c.Op == staging.OpMove:
 		return ap.move(e, c)
 	}
 	return ap.cancelEntry(e, string(c.ID))

@@ -245,7 +245,7 @@ func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	options, err := d.Terms()
+	options, err := d.Options()
 	if err != nil {
 		return true, err
 	}

@@ -490,7 +490,7 @@ func (c *cleaner) replaced(Offset, Offset) error {
 func stateOf(in index.Snapshot, e entry.Entry) (staging.RecordState, error) {
 	r := staging.RecordState{
 		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.Has(entry.Moved),
-		Landed: e.Flags.Has(entry.Committed),
+		Committed: e.Flags.Has(entry.Committed),
 	}
 	if !r.Moved {
 		return r, nil

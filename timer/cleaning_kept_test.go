@@ -138,7 +138,7 @@ func TestTheLastBatchOfAProducerStays(t *testing.T) {
 func TestAPauseOutlivesItsCommand(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stage(10)
-	w.operate(staging.Command{Verb: staging.VerbPause})
+	w.operate(staging.Command{Op: staging.OpPause})
 	w.idle()
 	w.clean()
 	w.must(w.staging.Headers(w.staging.Start(), w.staging.End(), func(b batch.Batch, _ int) error {
@@ -155,7 +155,7 @@ func TestAPauseOutlivesItsCommand(t *testing.T) {
 	if got := w.delivered(); len(got) > 0 || !w.s.IsPaused() {
 		t.Errorf("%d were delivered during a pause", len(got))
 	}
-	w.operate(staging.Command{Verb: staging.VerbResume})
+	w.operate(staging.Command{Op: staging.OpResume})
 	w.idle()
 	w.check()
 }

@@ -29,9 +29,9 @@ type deferredSet struct {
 type deferredEntry struct {
 	entry.Entry
 	cachedOptions
-	until Offset       // staging offset that releases a fenced entry; 0 if not fenced
-	op    staging.Verb // command that an unfenced entry needs
-	sent  bool         // the command is in the staging log
+	until Offset     // staging offset that releases a fenced entry; 0 if not fenced
+	op    staging.Op // command that an unfenced entry needs
+	sent  bool       // the command is in the staging log
 }
 
 func newDeferredSet() *deferredSet {
@@ -84,7 +84,7 @@ func (l *deferredSet) remove(p entry.Position) bool {
 // if the record is not waiting for its next due time.
 func (l *deferredSet) rekey(moved entry.Entry) bool {
 	e, ok := l.entries[moved.Position]
-	if !ok || e.until > 0 || e.op != staging.VerbNext {
+	if !ok || e.until > 0 || e.op != staging.OpNext {
 		return false
 	}
 	e.Entry = moved
@@ -163,8 +163,8 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 			return staging.Command{}, err
 		}
 	}
-	c := staging.Command{Verb: e.op, Key: e.Key, ID: []byte(e.id)}
-	if c.Verb != staging.VerbNext {
+	c := staging.Command{Op: e.op, Key: e.Key, ID: []byte(e.id)}
+	if c.Op != staging.OpNext {
 		return c, nil
 	}
 	// The delivery time can be unknown if an older version wrote the index, because that version did
@@ -183,7 +183,7 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 			zap.Stringer("position", e.Position), zap.Error(err))
 	}
 	if !ok {
-		c.Verb = staging.VerbEnd
+		c.Op = staging.OpEnd
 	}
 	c.Due = due
 	return c, nil
@@ -196,7 +196,7 @@ func (s *Schedule) loadOptions(e *deferredEntry) error {
 	if err != nil {
 		return err
 	}
-	options, err := d.Terms()
+	options, err := d.Options()
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ func (w *fixture) stageWith(now UnixMs, records ...clientRecord) {
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)
-	w.s.Fence(end, info.IDs)
+	w.s.Fence(end, info.IDHashes)
 }
 
 // More recurring or expired records are due at once than the window holds. The schedule must still
@@ -56,7 +56,7 @@ func TestDeferredEntriesDoNotBlockTailing(t *testing.T) {
 // The clock steps back while an operator command fences a record. The window reset must not load
 // the record again.
 func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
-	for _, op := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
+	for _, op := range []staging.Op{staging.OpCancel, staging.OpMove} {
 		t.Run(op.String(), func(t *testing.T) {
 			w := newFixture(t, Options{})
 			w.onDeliver = func(staging.Delivered, string) {}
@@ -64,7 +64,7 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 			w.idle()
 			e := w.dump()
 			w.advance(3000)
-			w.operate(staging.Command{Verb: op, Key: e[0].Key, Due: testNow + 20_000})
+			w.operate(staging.Command{Op: op, Key: e[0].Key, Due: testNow + 20_000})
 			for w.runOnce() { // The record is deferred, because the command is not durable yet.
 			}
 			w.clock.Set((testNow + 1000).Time())
@@ -79,7 +79,7 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 			w.advance(30_000)
 			w.idle()
 			want := 0
-			if op == staging.VerbMove {
+			if op == staging.OpMove {
 				want = 1
 			}
 			if n := len(w.delivered()); n != want || w.s.Pending() != 0 {

@@ -101,7 +101,7 @@ func (s *Schedule) deferReplayed(e entry.Entry, r cachedOptions, due UnixMs) {
 	if r.delivery.due = e.Due; e.Flags.Has(entry.Moved) {
 		r.delivery.due = due // The record may have been moved after the delivery.
 	}
-	s.step.deferred.put(deferredEntry{Entry: e, cachedOptions: r, op: staging.VerbNext})
+	s.step.deferred.put(deferredEntry{Entry: e, cachedOptions: r, op: staging.OpNext})
 }
 
 // resumePoint returns the progress to store in the index. It holds the partition-log offset back at

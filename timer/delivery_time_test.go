@@ -125,7 +125,7 @@ func TestLateMoveSkipsNoRun(t *testing.T) {
 		if !e.Flags.Has(entry.Committed) {
 			t.Fatalf("the delivery of %s is not committed", e.Position)
 		}
-		moves = append(moves, staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: e.Due + 3_600_000})
+		moves = append(moves, staging.Command{Op: staging.OpMove, Key: e.Key, Due: e.Due + 3_600_000})
 	}
 	b.operate(moves...)
 	b.commit()

@@ -38,7 +38,7 @@ func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) 
 func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 	for i, id := range ids {
 		// Check the fence first, because IDs move from the fence to the index.
-		_, isFenced := s.fence.blocked(staging.HashName(id))
+		_, isFenced := s.fence.blocked(staging.HashIDString(id))
 		entries, err := s.PendingByID(id)
 		if err != nil {
 			return err

@@ -18,7 +18,7 @@ func TestMoveBackAndForthDeliversOnce(t *testing.T) {
 		w.idle()
 		for _, to := range moves {
 			key := w.dump()[0].Key
-			if got := w.runCommands(staging.Command{Verb: staging.VerbMove, Key: key, Due: testNow + to}); got != OutcomeDone {
+			if got := w.runCommands(staging.Command{Op: staging.OpMove, Key: key, Due: testNow + to}); got != OutcomeDone {
 				t.Fatalf("%v: move to %d: %v", moves, to, got)
 			}
 		}

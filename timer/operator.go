@@ -86,7 +86,7 @@ func newCommandFutures() *commandFutures {
 func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command) *CommandFuture {
 	var hashes []uint64
 	for i := range commands {
-		if v := commands[i].Verb; v == staging.VerbCancel || v == staging.VerbMove {
+		if v := commands[i].Op; v == staging.OpCancel || v == staging.OpMove {
 			hashes = append(hashes, hashPosition(commands[i].Key.Position))
 		}
 	}

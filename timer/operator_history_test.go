@@ -67,9 +67,9 @@ func (h *optionsHistory) cancelOrMove() {
 	if soon := h.dump(); len(soon) > 0 && h.rng.IntN(2) == 0 {
 		k = soon[0].Key // This record may be in flight.
 	}
-	c := staging.Command{Verb: staging.VerbCancel, Key: k}
+	c := staging.Command{Op: staging.OpCancel, Key: k}
 	if h.rng.IntN(3) > 0 {
-		c.Verb = staging.VerbMove
+		c.Op = staging.OpMove
 		c.Due = h.now() + UnixMs(h.rng.IntN(2000)-300)
 	}
 	if a := h.target(k); a != nil {
@@ -81,9 +81,9 @@ func (h *optionsHistory) cancelOrMove() {
 func (h *optionsHistory) pauseOrResume() {
 	switch {
 	case h.operator.wantsPause:
-		h.send(staging.Command{Verb: staging.VerbResume})
+		h.send(staging.Command{Op: staging.OpResume})
 	case h.rng.IntN(3) == 0:
-		h.send(staging.Command{Verb: staging.VerbPause})
+		h.send(staging.Command{Op: staging.OpPause})
 	}
 }
 
@@ -111,15 +111,15 @@ func (h *optionsHistory) target(k entry.Key) *modelRecord {
 
 // applyCommand applies a command to the model.
 func (h *optionsHistory) applyCommand(o *sentCommand, held map[string]*modelRecord) {
-	if o.Verb == staging.VerbPause || o.Verb == staging.VerbResume {
-		h.operator.wantsPause = o.Verb == staging.VerbPause
+	if o.Op == staging.OpPause || o.Op == staging.OpResume {
+		h.operator.wantsPause = o.Op == staging.OpPause
 		h.operator.paused = h.operator.wantsPause && o.applied
 		return
 	}
 	a := h.target(o.Key)
 	switch {
 	case a == nil || a.removed:
-	case a.every > 0 && o.Verb == staging.VerbMove:
+	case a.every > 0 && o.Op == staging.OpMove:
 		if a.moves == nil {
 			a.moves = map[entry.Occurrence][]UnixMs{}
 		}
@@ -128,7 +128,7 @@ func (h *optionsHistory) applyCommand(o *sentCommand, held map[string]*modelReco
 		a.ended = a.ended || o.outcome == OutcomeDone
 		a.maybe = a.maybe || o.outcome == 0
 	case a.due != o.Key.Due:
-	case o.Verb == staging.VerbMove:
+	case o.Op == staging.OpMove:
 		a.isMoved = a.isMoved || a.due != o.Due
 		a.due = o.Due
 	default:
@@ -152,7 +152,7 @@ func (h *optionsHistory) collectOutcomes() {
 		if h.operator.count == nil {
 			h.operator.count = map[string]int{}
 		}
-		h.operator.count[o.Verb.String()+" "+o.outcome.String()]++
+		h.operator.count[o.Op.String()+" "+o.outcome.String()]++
 	}
 	if len(left) != len(h.operator.open) {
 		h.operator.open = left

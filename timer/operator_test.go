@@ -36,15 +36,15 @@ func TestOperatorCancelsAndMovesPlainRecords(t *testing.T) {
 	w.stageUnchecked(1000, 2000, 3000, 4000)
 	w.idle()
 	e := w.dump()
-	if got := w.runCommands(staging.Command{Verb: staging.VerbCancel, Key: e[0].Key}); got != OutcomeDone {
+	if got := w.runCommands(staging.Command{Op: staging.OpCancel, Key: e[0].Key}); got != OutcomeDone {
 		t.Fatalf("cancel: %v", got)
 	}
-	if got := w.runCommands(staging.Command{Verb: staging.VerbCancel, Key: e[0].Key}); got != OutcomeNotPending {
+	if got := w.runCommands(staging.Command{Op: staging.OpCancel, Key: e[0].Key}); got != OutcomeNotPending {
 		t.Fatalf("a second cancel: %v", got)
 	}
 	now := testNow
 	moves := []staging.Command{
-		{Verb: staging.VerbMove, Key: e[1].Key, Due: now + 5000}, {Verb: staging.VerbMove, Key: e[3].Key, Due: now},
+		{Op: staging.OpMove, Key: e[1].Key, Due: now + 5000}, {Op: staging.OpMove, Key: e[3].Key, Due: now},
 	}
 	if got := w.runCommands(moves...); got != OutcomeDone {
 		t.Fatalf("move: %v", got)
@@ -84,7 +84,7 @@ func TestOperatorIsFencedLikeACancel(t *testing.T) {
 	var st *CommandFuture
 	w.beforeSend = func() {
 		if st == nil {
-			st, _ = w.operate(staging.Command{Verb: staging.VerbCancel, Key: e[1].Key})
+			st, _ = w.operate(staging.Command{Op: staging.OpCancel, Key: e[1].Key})
 		}
 	}
 	for w.runOnce() {
@@ -102,7 +102,7 @@ func TestOperatorIsFencedLikeACancel(t *testing.T) {
 
 // A command on an in-flight record only takes effect if a crash loses the delivery.
 func TestOperatorCommandOnInFlightRecord(t *testing.T) {
-	for _, op := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
+	for _, op := range []staging.Op{staging.OpCancel, staging.OpMove} {
 		for _, lost := range []bool{false, true} {
 			t.Run(op.String(), func(t *testing.T) {
 				w := newFixture(t, Options{})
@@ -114,7 +114,7 @@ func TestOperatorCommandOnInFlightRecord(t *testing.T) {
 				w.advance(100)
 				for w.runOnce() {
 				}
-				st, _ := w.operate(staging.Command{Verb: op, Key: e[0].Key, Due: testNow + 500})
+				st, _ := w.operate(staging.Command{Op: op, Key: e[0].Key, Due: testNow + 500})
 				end, err := w.staging.Flush()
 				w.must(err)
 				w.s.Advance(end, 0)
@@ -136,7 +136,7 @@ func TestOperatorCommandOnInFlightRecord(t *testing.T) {
 					t.Fatalf("delivered %v, want %v", got, want)
 				}
 				w.checkIndex()
-				if op == staging.VerbMove {
+				if op == staging.OpMove {
 					w.advance(500)
 					w.idle()
 					if got := w.values(); len(got) != 2 {
@@ -158,7 +158,7 @@ func TestPauseHoldsEverythingBackAndSurvives(t *testing.T) {
 	w := newFixture(t, Options{WindowMax: 16})
 	w.stage(10, 20, 30)
 	w.idle()
-	if got := w.runCommands(staging.Command{Verb: staging.VerbPause}); got != OutcomeDone || !w.s.Stats().Paused {
+	if got := w.runCommands(staging.Command{Op: staging.OpPause}); got != OutcomeDone || !w.s.Stats().Paused {
 		t.Fatalf("pause: %v", got)
 	}
 	for range 10 {
@@ -188,7 +188,7 @@ func TestPauseHoldsEverythingBackAndSurvives(t *testing.T) {
 	if got := w.values(); len(got) > 0 || !w.s.Stats().Paused {
 		t.Fatalf("delivered %v", got)
 	}
-	w.runCommands(staging.Command{Verb: staging.VerbResume})
+	w.runCommands(staging.Command{Op: staging.OpResume})
 	w.check()
 	w.checkIndex()
 }
@@ -204,8 +204,8 @@ func TestMoveOfADueNowRecordFreesItsProducer(t *testing.T) {
 	w.runOnce()
 	e := w.dump()
 	w.operate(
-		staging.Command{Verb: staging.VerbMove, Key: e[0].Key, Due: testNow + 100_000},
-		staging.Command{Verb: staging.VerbCancel, Key: e[1].Key},
+		staging.Command{Op: staging.OpMove, Key: e[0].Key, Due: testNow + 100_000},
+		staging.Command{Op: staging.OpCancel, Key: e[1].Key},
 	)
 	w.deliverErr = errDiskFull
 	w.idle()
@@ -217,7 +217,7 @@ func TestMoveOfADueNowRecordFreesItsProducer(t *testing.T) {
 
 func TestCommandFuturesEndWithTheSchedule(t *testing.T) {
 	w := newFixture(t, Options{})
-	st, _ := w.operate(staging.Command{Verb: staging.VerbPause})
+	st, _ := w.operate(staging.Command{Op: staging.OpPause})
 	w.must(w.s.Close())
 	if _, err := st.Wait(t.Context()); !errors.Is(err, ErrClosed) {
 		t.Fatalf("got %v, want ErrClosed", err)

@@ -156,7 +156,7 @@ func (h *optionsHistory) write() {
 	h.must(err)
 	base, end, err := h.staging.Append(b, h.epoch)
 	h.must(err)
-	h.s.Fence(end, info.IDs)
+	h.s.Fence(end, info.IDHashes)
 	h.pad(base)
 	h.log = append(h.log, all...)
 	h.replayModel()
@@ -461,7 +461,7 @@ func (h *optionsHistory) isPending(o Offset) (found bool) {
 func (h *optionsHistory) quiesce() {
 	h.deliverErr, h.commandErr, h.untrusted = nil, nil, false
 	if h.operator.wantsPause {
-		h.send(staging.Command{Verb: staging.VerbResume})
+		h.send(staging.Command{Op: staging.OpResume})
 	}
 	h.advance(10_000) // longer than any backoff
 	h.idle()

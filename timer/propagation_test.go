@@ -23,11 +23,11 @@ func TestRebuildAppliesPropagatedReplacement(t *testing.T) {
 	w.stageWith(testNow, clientRecord{Value: "next", Headers: []batch.Header{tsHeader(testNow + 10)}})
 	w.idle()
 	_, _, err := w.staging.Append(staging.BuildCommands(testNow, []staging.Command{
-		{Verb: staging.VerbReplacedElsewhere, Key: entry.Key{Position: before}, ID: []byte("name")},
+		{Op: staging.OpReplacedElsewhere, Key: entry.Key{Position: before}, ID: []byte("name")},
 	}), w.epoch)
 	w.must(err)
 	next := entry.Key{Due: testNow + 10, Position: before}
-	if got := w.runCommands(staging.Command{Verb: staging.VerbMove, Key: next, Due: testNow + 20}); got != OutcomeDone {
+	if got := w.runCommands(staging.Command{Op: staging.OpMove, Key: next, Due: testNow + 20}); got != OutcomeDone {
 		t.Fatalf("the next record was not moved: %v", got)
 	}
 	snapshot, err := w.index.Snapshot(5)

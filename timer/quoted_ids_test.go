@@ -31,7 +31,7 @@ func (w *fixture) stageQuoted(records ...clientRecord) {
 		if !ok {
 			break
 		}
-		options, err := d.Terms()
+		options, err := d.Options()
 		w.must(err)
 		options.ID[0], options.ID[len(options.ID)-1] = '"', '"' // The ID aliases b.
 		rec := b[e.At : e.At+e.Length]
@@ -75,7 +75,7 @@ func TestCancelAndReplaceMatchQuotedIDs(t *testing.T) {
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)
-	w.s.Fence(end, info.IDs)
+	w.s.Fence(end, info.IDHashes)
 	if until, blocked := w.s.fence.blocked(staging.HashID([]byte(`"a"`))); !blocked || until != end {
 		t.Errorf("a is not fenced after its cancellation: %d, %v", until, blocked)
 	}

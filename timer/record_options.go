@@ -41,7 +41,7 @@ type optionsRecord struct {
 func (s *Schedule) classify(
 	e entry.Entry, d *staging.Decision, now UnixMs,
 ) (r optionsRecord, v verdict, err error) {
-	options, err := d.Terms()
+	options, err := d.Options()
 	if err != nil {
 		return r, verdictDeliver, err
 	}
@@ -93,7 +93,7 @@ const (
 // deferEntry moves e, the first ready entry, from the window to the deferred set.
 func (s *Schedule) deferEntry(e entry.Entry, r optionsRecord, v verdict) {
 	st := &s.step
-	l := deferredEntry{Entry: e, cachedOptions: r.cachedOptions, op: staging.VerbExpire}
+	l := deferredEntry{Entry: e, cachedOptions: r.cachedOptions, op: staging.OpExpire}
 	if v == verdictFence {
 		l.until = r.until
 	}

@@ -35,7 +35,7 @@ type holds struct {
 // to date. It returns 0 if they already are.
 func (s *Schedule) FencedUpTo(ids []string) (to Offset) {
 	for _, id := range ids {
-		until, _ := s.fence.blocked(staging.HashName(id))
+		until, _ := s.fence.blocked(staging.HashIDString(id))
 		to = max(to, until)
 	}
 	return to
@@ -87,7 +87,7 @@ func (s *Schedule) runningLocked(
 	} else if err != nil {
 		return job, false, err
 	}
-	options, err := r.Decision.Terms()
+	options, err := r.Decision.Options()
 	if err != nil {
 		return job, false, err
 	}

@@ -190,7 +190,7 @@ func (s *Schedule) addLoaded(e entry.Entry) {
 	case !e.Flags.Has(entry.HasOptions):
 		st.window.Add(e)
 	case e.Flags.Has(entry.Committed):
-		st.deferred.put(deferredEntry{Entry: e, op: staging.VerbNext})
+		st.deferred.put(deferredEntry{Entry: e, op: staging.OpNext})
 	default:
 		st.window.Add(e)
 	}

@@ -210,7 +210,7 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 	delete(st.inFlight, k.Position)
 	if f.Flags.Has(entry.Recurs) && !f.cancelled {
 		st.deferred.put(deferredEntry{
-			Entry: f.Entry, cachedOptions: f.cachedOptions, op: staging.VerbNext,
+			Entry: f.Entry, cachedOptions: f.cachedOptions, op: staging.OpNext,
 		})
 	}
 	return st.applier.commitWithOptions(f.Entry, f.id, f.cancelled)
@@ -220,7 +220,7 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 // time.
 func (s *Schedule) arrive(e entry.Entry) {
 	if e.Flags.Has(entry.Committed) && s.step.window.Covers(e.Key) {
-		s.step.deferred.put(deferredEntry{Entry: e, op: staging.VerbNext})
+		s.step.deferred.put(deferredEntry{Entry: e, op: staging.OpNext})
 		return
 	}
 	s.step.window.Arrive(e)

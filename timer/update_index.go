@@ -26,7 +26,7 @@ const (
 func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
 	to := s.watermarks().staging
 	if id != "" {
-		fencedTo, _ := s.fence.blocked(staging.HashName(id))
+		fencedTo, _ := s.fence.blocked(staging.HashIDString(id))
 		to = min(to, fencedTo)
 	}
 	return s.updateTo(ctx, to)

@@ -33,9 +33,9 @@ type (
 	}
 	// releaseRequest identifies scheduled records that a transaction has staged in a partition.
 	releaseRequest struct {
-		Topic    metadata.TopicID  `json:"Topic"`
-		Producer batch.ProducerID  `json:"Producer"`
-		At       staging.Elsewhere `json:"At"`
+		Topic    metadata.TopicID      `json:"Topic"`
+		Producer batch.ProducerID      `json:"Producer"`
+		At       staging.SupersededRef `json:"At"`
 	}
 )
 
@@ -158,7 +158,7 @@ func (a *remote) ApplyRemote(
 }
 
 // Release implements partition.RemotePartitions.
-func (a *remote) Release(producer batch.ProducerID, at staging.Elsewhere) error {
+func (a *remote) Release(producer batch.ProducerID, at staging.SupersededRef) error {
 	leader := a.b.View().LeaderOf(a.topic, at.Partition).Node
 	_, err := releaseMethod.Call(a.b.ctx, a.b, leader, &releaseRequest{a.topic.ID, producer, at})
 	return err

@@ -157,7 +157,7 @@ func validLookupResult(f *names.LookupResult) (err error) {
 	if f == nil {
 		return nil
 	}
-	for _, byID := range []map[int][]staging.Elsewhere{f.Superseded, f.InTxn} {
+	for _, byID := range []map[int][]staging.SupersededRef{f.Superseded, f.InTxn} {
 		for _, refs := range byID {
 			for _, at := range refs {
 				err = cmp.Or(err, validRef(at))
@@ -172,12 +172,12 @@ func validLookupResult(f *names.LookupResult) (err error) {
 		}
 	}
 	for _, index := range f.Offline {
-		err = cmp.Or(err, validRef(staging.Elsewhere{Partition: index}))
+		err = cmp.Or(err, validRef(staging.SupersededRef{Partition: index}))
 	}
 	return err
 }
 
-func validRef(at staging.Elsewhere) error {
+func validRef(at staging.SupersededRef) error {
 	return cmp.Or(validRange("partition", at.Partition, 0, metadata.MaxPartitionsPerTopic-1),
 		validRange("leader epoch", at.Before.Epoch, 0, math.MaxInt32),
 		validRange("offset", at.Before.Offset, 0, math.MaxInt64))

@@ -90,17 +90,17 @@ func TestWhichFramesAreRefused(t *testing.T) {
 
 // A negative number would be written to a staging log, and could not be read back.
 func TestRemoteRefsAndCommandsAreValidated(t *testing.T) {
-	command := staging.Command{Verb: staging.VerbCancelledElsewhere}
+	command := staging.Command{Op: staging.OpCancelledElsewhere}
 	if err := applyMethod.CheckRequest(&applyRequest{Commands: []staging.Command{command}}); err != nil {
 		t.Error(err)
 	}
 	command.Key.Offset = -1
-	bad := []staging.Elsewhere{{Partition: -1}}
+	bad := []staging.SupersededRef{{Partition: -1}}
 	for i, err := range []error{
 		applyMethod.CheckRequest(&applyRequest{Commands: []staging.Command{command}}),
 		releaseMethod.CheckRequest(&releaseRequest{At: bad[0]}),
-		lookupMethod.CheckResponse(&names.LookupResult{Superseded: map[int][]staging.Elsewhere{0: bad}}),
-		lookupMethod.CheckResponse(&names.LookupResult{InTxn: map[int][]staging.Elsewhere{0: bad}}),
+		lookupMethod.CheckResponse(&names.LookupResult{Superseded: map[int][]staging.SupersededRef{0: bad}}),
+		lookupMethod.CheckResponse(&names.LookupResult{InTxn: map[int][]staging.SupersededRef{0: bad}}),
 		lookupMethod.CheckResponse(&names.LookupResult{
 			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}},
 		}),

@@ -13,10 +13,10 @@ type Batch struct {
 	Scheduled []string // the IDs of the batch's scheduled records
 	Cancelled []string
 	// Superseded maps an ID to the other partitions that may have a pending record with that ID.
-	Superseded map[string][]staging.Elsewhere
+	Superseded map[string][]staging.SupersededRef
 	// InTxn has the IDs that the batch's transaction has used before, each with the other partitions
 	// in which it was used.
-	InTxn     map[string][]staging.Elsewhere
+	InTxn     map[string][]staging.SupersededRef
 	Unmatched []string // cancelled IDs that match no pending record
 	Offline   []int32  // partitions that the lookup skipped because they are offline
 	// Declarations is nil unless the batch has a recurring record. Running has the existing jobs that
@@ -62,7 +62,7 @@ func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig, recurs bool) (n Batch
 
 // OfStaged is like OfRecords, for a batch of the staging log.
 func OfStaged(b batch.Batch, recurs bool) (n Batch, err error) {
-	err = staging.EachName(b, func(id []byte, cancels bool) {
+	err = staging.EachScheduleID(b, func(id []byte, cancels bool) {
 		if cancels {
 			n.Cancelled = append(n.Cancelled, string(id))
 		} else {
@@ -79,23 +79,23 @@ func OfStaged(b batch.Batch, recurs bool) (n Batch, err error) {
 func Hashes(ids []string) []uint64 {
 	hashes := make([]uint64, len(ids))
 	for i, id := range ids {
-		hashes[i] = staging.HashName(id)
+		hashes[i] = staging.HashIDString(id)
 	}
 	return hashes
 }
 
 // RefsOf adapts a map to the lookup function that package staging expects. It returns nil for an
 // empty map.
-func RefsOf(byID map[string][]staging.Elsewhere) func(id string) []staging.Elsewhere {
+func RefsOf(byID map[string][]staging.SupersededRef) func(id string) []staging.SupersededRef {
 	if len(byID) == 0 {
 		return nil
 	}
-	return func(id string) []staging.Elsewhere { return byID[id] }
+	return func(id string) []staging.SupersededRef { return byID[id] }
 }
 
 // AppendRef appends e unless the last reference is to the same partition, which happens if a batch
 // has an ID twice.
-func AppendRef(refs []staging.Elsewhere, e staging.Elsewhere) []staging.Elsewhere {
+func AppendRef(refs []staging.SupersededRef, e staging.SupersededRef) []staging.SupersededRef {
 	if len(refs) > 0 && refs[len(refs)-1].Partition == e.Partition {
 		return refs
 	}

@@ -50,11 +50,11 @@ type Lookup struct {
 // LookupResult is the response to a Lookup. The keys of its maps are indexes into the concatenation
 // of Scheduled and Cancelled.
 type LookupResult struct {
-	Superseded map[int][]staging.Elsewhere `json:"Elsewhere,omitempty"`
-	InTxn      map[int][]staging.Elsewhere `json:"InTxn,omitempty"`
-	Duplicates []int                       `json:"Duplicates,omitempty"` // indexes in MessageIDs
-	Offline    []int32                     `json:"Unasked,omitempty"`
-	Continued  *Continued                  `json:"Continued,omitempty"`
+	Superseded map[int][]staging.SupersededRef `json:"Elsewhere,omitempty"`
+	InTxn      map[int][]staging.SupersededRef `json:"InTxn,omitempty"`
+	Duplicates []int                           `json:"Duplicates,omitempty"` // indexes in MessageIDs
+	Offline    []int32                         `json:"Unasked,omitempty"`
+	Continued  *Continued                      `json:"Continued,omitempty"`
 }
 
 // IDs is a list of IDs in an RPC. It has its own encoding, because an ID may contain bytes that a

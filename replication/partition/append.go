@@ -269,9 +269,9 @@ func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err
 // schedule IDs, which stops the delivery of older records with those IDs. It also counts the new
 // pending records and remembers the message IDs.
 func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
-	if len(w.info.IDs) > 0 {
-		p.staging.Load().schedule.Fence(w.end, w.info.IDs)
-		st.stagedIDs = w.info.IDs
+	if len(w.info.IDHashes) > 0 {
+		p.staging.Load().schedule.Fence(w.end, w.info.IDHashes)
+		st.stagedIDs = w.info.IDHashes
 	}
 	if w.pending > 0 {
 		p.mu.unapplied.Add(w.end, w.pending)
@@ -318,7 +318,7 @@ func (p *Partition) queueBatchAckLocked(
 ) (reached []progress.QueuedAck) {
 	waiting := progress.QueuedAck{Need: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
 	switch {
-	case w.info.Elsewhere:
+	case w.info.Supersedes:
 		p.queuePropagationLocked(w.stored, w.base, waiting)
 		return nil
 	case ack == nil: // The batch is acknowledged with its plain part.
@@ -337,23 +337,23 @@ func (p *Partition) stageLocked(
 	defer p.node.Validator.Inflate(b, st.limits)()
 	cfg := st.cfg
 	plan := staging.Plan{
-		Now:           now,
-		Line:          st.clockEpoch,
-		MaxDelay:      max(durationOfMs(cfg.ScheduleMaxDelayMs), 1), // 0 would mean no limit
-		InflateLimit:  validator.StoredBytesMax,
-		LogAppendTime: cfg.LogAppendTime,
-		Names:         validator.ControlNames(cfg),
-		WantNames:     cfg.ScheduleMaxPending < math.MaxInt64,
-		QuotedIDs:     p.staging.Load().schedule.HasQuotedIDs(),
-		Transactional: st.txnStaged,
-		Elsewhere:     names.RefsOf(st.scheduleIDs.Superseded),
-		Running:       st.scheduleIDs.Running,
-		Parted:        true,
-		ShowDue:       st.inlineDueNow && !p.staging.Load().schedule.IsPaused(),
+		Now:            now,
+		ClockEpoch:     st.clockEpoch,
+		MaxDelay:       max(durationOfMs(cfg.ScheduleMaxDelayMs), 1), // 0 would mean no limit
+		InflateLimit:   validator.StoredBytesMax,
+		LogAppendTime:  cfg.LogAppendTime,
+		Names:          validator.ControlNames(cfg),
+		WantIDs:        cfg.ScheduleMaxPending < math.MaxInt64,
+		QuotedIDs:      p.staging.Load().schedule.HasQuotedIDs(),
+		Transactional:  st.txnStaged,
+		FindSuperseded: names.RefsOf(st.scheduleIDs.Superseded),
+		Running:        st.scheduleIDs.Running,
+		Split:          true,
+		InlineDue:      st.inlineDueNow && !p.staging.Load().schedule.IsPaused(),
 	}
 	if st.txnStaged {
 		// Pending records in other partitions are looked up when the transaction commits.
-		plan.Elsewhere = names.RefsOf(st.scheduleIDs.InTxn)
+		plan.FindSuperseded = names.RefsOf(st.scheduleIDs.InTxn)
 	}
 	if st.messageIDs != nil {
 		plan.IsDuplicate = st.messageIDs.IsDuplicate

@@ -198,7 +198,7 @@ func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int6
 	s := p.staging.Load().schedule
 	pending, to := s.Progress()
 	pending += p.mu.unapplied.Advance(to) + p.mu.producerState.TxnStaged.Pending()
-	more := info.Waits()
+	more := info.Pending()
 	if !s.IsPaused() {
 		more -= int64(info.DueNow)
 	}
@@ -207,7 +207,7 @@ func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int6
 	if more <= 0 || more <= limit && pending <= limit-more {
 		return added, nil
 	}
-	if len(info.Names) > 0 && !st.counted {
+	if len(info.ScheduleIDs) > 0 && !st.counted {
 		return 0, errCountReplaced
 	}
 	more -= st.replaces
@@ -226,7 +226,7 @@ var errCountReplaced = errors.New("the number of records that the batch replaces
 // many pending records the batch replaces, so the attempt is repeated once that is known.
 func (p *Partition) reject(err error, info *staging.Info, st *appendState) attempt {
 	if errors.Is(err, errCountReplaced) {
-		st.idsToCount = info.Names
+		st.idsToCount = info.ScheduleIDs
 		return attempt{next: stepCountReplaced}
 	}
 	p.node.rejected.count(err)

@@ -32,7 +32,7 @@ import (
 // partitions yet. An entry without propagations only keeps an ack behind the earlier entries.
 type unpropagated struct {
 	base         batch.Offset
-	propagations []staging.Tell
+	propagations []staging.Propagation
 	w            progress.QueuedAck // the batch's ack; after a restart, no producer waits for it
 }
 
@@ -60,7 +60,7 @@ func (p *Partition) firstUnpropagatedLocked() batch.Offset {
 func (p *Partition) queuePropagationLocked(
 	stored batch.Batch, base batch.Offset, w progress.QueuedAck,
 ) {
-	propagations, err := staging.TellsOf(slices.Clone(stored))
+	propagations, err := staging.PropagationsOf(slices.Clone(stored))
 	invariant.Check(err == nil, "cannot decode the batch that was just staged: %v", err)
 	if w.Ack == nil {
 		// The batch is acknowledged with its plain part, or with its transaction's marker.
@@ -116,7 +116,7 @@ func (p *Partition) propagateReady(quit <-chan struct{}) error {
 		if len(ready) == 0 {
 			return nil
 		}
-		var propagations []staging.Tell
+		var propagations []staging.Propagation
 		for i := range ready {
 			propagations = append(propagations, ready[i].propagations...)
 		}
@@ -210,7 +210,7 @@ func (p *Partition) finishPropagation(
 
 // propagate appends commands to the staging logs of other partitions, and waits until they are
 // committed.
-func (p *Partition) propagate(propagations []staging.Tell, quit <-chan struct{}) error {
+func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan struct{}) error {
 	ends, missing := p.appendToSiblings(propagations)
 	missing = cmp.Or(missing, p.propagateRemote(propagations))
 	others := p.siblings.all()
@@ -231,7 +231,7 @@ func (p *Partition) propagate(propagations []staging.Tell, quit <-chan struct{})
 // commands in each. It may return offsets together with an error. The caller then retries all
 // commands, which is safe because they are idempotent.
 func (p *Partition) appendToSiblings(
-	propagations []staging.Tell,
+	propagations []staging.Propagation,
 ) (ends map[int32]batch.Offset, missing error) {
 	byPartition := map[int32][]staging.Command{}
 	for _, t := range propagations {
@@ -329,7 +329,7 @@ func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
 		if buf, err = readFullBatch(l, nil, b); err != nil {
 			return err
 		}
-		propagations, err := staging.TellsOf(buf)
+		propagations, err := staging.PropagationsOf(buf)
 		if err != nil || len(propagations) == 0 {
 			return err
 		}

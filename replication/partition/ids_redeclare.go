@@ -85,7 +85,8 @@ func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appen
 	q := &names.Declared{EndHolds: true}
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
 	for id, job := range st.scheduleIDs.Running {
-		if _, isStaged := slices.BinarySearch(staged, staging.HashName(id)); !isStaged && !job.IsSame {
+		if _, isStaged := slices.BinarySearch(staged, staging.HashIDString(id)); !isStaged &&
+			!job.IsSame {
 			q.IDs = append(q.IDs, id)
 		}
 	}

@@ -24,7 +24,7 @@ type RemotePartitions interface {
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
 	// Release calls Partition.ReleaseBefore on the partition that at refers to.
-	Release(producer batch.ProducerID, at staging.Elsewhere) error
+	Release(producer batch.ProducerID, at staging.SupersededRef) error
 }
 
 // NewGroupSiblings returns the Siblings for a topic's partitions in one Raft group. Batches always
@@ -118,15 +118,15 @@ func (st *appendState) mergeLookupResults(all []*names.LookupResult) {
 }
 
 func mergeRefs(
-	byID map[string][]staging.Elsewhere, ids []string, more map[int][]staging.Elsewhere,
-) map[string][]staging.Elsewhere {
+	byID map[string][]staging.SupersededRef, ids []string, more map[int][]staging.SupersededRef,
+) map[string][]staging.SupersededRef {
 	if byID == nil && len(more) > 0 {
-		byID = map[string][]staging.Elsewhere{}
+		byID = map[string][]staging.SupersededRef{}
 	}
 	for i, refs := range more {
 		if uint(i) < uint(len(ids)) {
 			byID[ids[i]] = slices.SortedFunc(slices.Values(slices.Concat(byID[ids[i]], refs)),
-				func(a, b staging.Elsewhere) int { return cmp.Compare(a.Partition, b.Partition) })
+				func(a, b staging.SupersededRef) int { return cmp.Compare(a.Partition, b.Partition) })
 		}
 	}
 	return byID
@@ -191,7 +191,7 @@ func (n *Siblings) HandleLookup(
 func (st *appendState) lookupResult() *names.LookupResult {
 	n := &st.scheduleIDs
 	f := &names.LookupResult{
-		Superseded: map[int][]staging.Elsewhere{}, InTxn: map[int][]staging.Elsewhere{},
+		Superseded: map[int][]staging.SupersededRef{}, InTxn: map[int][]staging.SupersededRef{},
 		Offline: n.Offline,
 	}
 	for i, id := range n.All() {
@@ -212,7 +212,7 @@ func (st *appendState) lookupResult() *names.LookupResult {
 
 // propagateRemote sends commands to the partitions in other Raft groups, and waits until they are
 // committed there.
-func (p *Partition) propagateRemote(propagations []staging.Tell) error {
+func (p *Partition) propagateRemote(propagations []staging.Propagation) error {
 	byPartition := map[int32][]staging.Command{}
 	for _, t := range propagations {
 		if p.siblings.isRemote(t.Partition) {
@@ -237,7 +237,7 @@ func (p *Partition) propagateRemote(propagations []staging.Tell) error {
 	return cmp.Or(p.checkLeader(epoch), p.remoteError(err))
 }
 
-func (p *Partition) releaseRemote(producer batch.ProducerID, at staging.Elsewhere) error {
+func (p *Partition) releaseRemote(producer batch.ProducerID, at staging.SupersededRef) error {
 	return p.remoteError((*p.siblings.remote.Load()).Release(producer, at))
 }
 
@@ -255,8 +255,8 @@ func (p *Partition) remoteError(err error) error {
 func (p *Partition) ApplyRemote(ctx context.Context, commands []staging.Command) error {
 	epoch := p.LeaderEpoch()
 	for i := range commands {
-		if c := &commands[i]; c.Verb < staging.VerbReplacedElsewhere ||
-			c.Verb > staging.VerbCancelledElsewhere ||
+		if c := &commands[i]; c.Op < staging.OpReplacedElsewhere ||
+			c.Op > staging.OpCancelledElsewhere ||
 			len(c.ID) > staging.CommandIDMax {
 			return fmt.Errorf("%w: command %d is not a valid propagated cancellation or replacement",
 				batch.ErrInvalid, i)
@@ -278,7 +278,7 @@ func (p *Partition) ApplyRemote(ctx context.Context, commands []staging.Command)
 // position, and waits until they are committed. A partition in another Raft group calls it before
 // it releases a later batch with the same schedule ID.
 func (p *Partition) ReleaseBefore(
-	ctx context.Context, producer batch.ProducerID, at staging.Elsewhere,
+	ctx context.Context, producer batch.ProducerID, at staging.SupersededRef,
 ) error {
 	l := p.InEpoch(p.LeaderEpoch())
 	if err := p.releaseBefore(producer, at.Before, p.node.Clock.Elapsed(), ctx.Done()); err != nil {

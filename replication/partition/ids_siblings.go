@@ -127,12 +127,12 @@ func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *names.Batc
 	var before entry.Position
 	err := s.schedule.EachPendingID(ids, hashes, func(i int) {
 		if n.Superseded == nil {
-			n.Superseded = map[string][]staging.Elsewhere{}
+			n.Superseded = map[string][]staging.SupersededRef{}
 		}
 		if before == (entry.Position{}) {
 			before = entry.Position{Epoch: p.LeaderEpoch(), Offset: s.log.End()}
 		}
-		here := staging.Elsewhere{Partition: p.index, Before: before}
+		here := staging.SupersededRef{Partition: p.index, Before: before}
 		n.Superseded[ids[i]] = names.AppendRef(n.Superseded[ids[i]], here)
 	})
 	return p.lookupError(err)

@@ -27,9 +27,9 @@ func (p *Partition) Pause(ctx context.Context, pause bool) error {
 	if err != nil {
 		return err
 	}
-	c := staging.Command{Verb: staging.VerbResume}
+	c := staging.Command{Op: staging.OpResume}
 	if pause {
-		c.Verb = staging.VerbPause
+		c.Op = staging.OpPause
 	}
 	_, err = p.Command(ctx, []staging.Command{c})
 	return err
@@ -82,7 +82,7 @@ func (p *Partition) EnsureSchedule() error {
 // BeginPause appends a pause command without waiting for it to take effect. The partition must have
 // a schedule.
 func (p *Partition) BeginPause() error {
-	_, err := p.appendCommands(p.staging.Load(), []staging.Command{{Verb: staging.VerbPause}})
+	_, err := p.appendCommands(p.staging.Load(), []staging.Command{{Op: staging.OpPause}})
 	return err
 }
 

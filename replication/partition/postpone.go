@@ -23,7 +23,7 @@ type untrustedRange struct {
 // trackUntrustedLocked extends the untrusted range, if necessary, by a batch that is about to be
 // appended to the staging log.
 func (p *Partition) trackUntrustedLocked(info *staging.Info) {
-	if info.Doubted == 0 {
+	if info.Untrusted == 0 {
 		return
 	}
 	d, base := &p.mu.untrusted, p.logOf(progress.Staging).End()
@@ -155,7 +155,7 @@ func (p *Partition) postponeCommands(
 			next = b.BaseOffset()
 			return errPostponeBatchFull
 		}
-		more, err := staging.PutOffCommands(b, p.node.Clock.Correction)
+		more, err := staging.PostponeCommands(b, p.node.Clock.Correction)
 		for i := range more {
 			more[i].ID = append([]byte(nil), more[i].ID...) // The batch's buffer is reused.
 		}

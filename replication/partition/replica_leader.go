@@ -167,7 +167,7 @@ func (p *Partition) Lead() {
 // commit.
 func (p *Partition) ResumePropagation() error {
 	p.mu.Lock()
-	var propagations []staging.Tell
+	var propagations []staging.Propagation
 	for i := range p.mu.unpropagated {
 		propagations = append(propagations, p.mu.unpropagated[i].propagations...)
 	}

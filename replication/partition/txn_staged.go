@@ -81,7 +81,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 	epoch := p.LeaderEpoch()
 	now, clockEpoch := p.node.Clock.Stamp()
 	r, unlock, err := p.prepareRelease(base, staging.Commit{
-		Now: now, Released: released, Line: clockEpoch, Late: p.node.Clock.Correction,
+		Now: now, Released: released, ClockEpoch: clockEpoch, Postpone: p.node.Clock.Correction,
 	})
 	if err != nil {
 		return err
@@ -101,14 +101,14 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 		return ok && at == base && currentEpoch == clockEpoch && p.LeaderEpoch() == epoch
 	}
 	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
-		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Waits())
-		p.staging.Load().schedule.Fence(end, r.info.IDs)
-		p.mu.unapplied.Add(end, r.info.Waits())
+		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
+		p.staging.Load().schedule.Fence(end, r.info.IDHashes)
+		p.mu.unapplied.Add(end, r.info.Pending())
 		p.trackUntrustedLocked(&r.info)
 		if len(r.ids) > 0 {
 			p.trackMessageIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
 		}
-		if r.info.Elsewhere {
+		if r.info.Supersedes {
 			p.queuePropagationLocked(r.batch, base, progress.QueuedAck{Need: end})
 		}
 	})
@@ -125,7 +125,7 @@ func (p *Partition) prepareRelease(
 		return r, nil, p.readError(err)
 	}
 	others := p.siblings.all()
-	if others == nil && !r.info.Recurs || len(r.info.IDs) == 0 {
+	if others == nil && !r.info.Recurs || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
 	}
 	st := &appendState{}
@@ -135,8 +135,8 @@ func (p *Partition) prepareRelease(
 	if unlock, err = p.lockIDs(context.Background(), r.batch, st); err != nil {
 		return r, nil, err
 	}
-	c.Elsewhere, c.Running = names.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
-	if c.Elsewhere != nil || len(c.Running) > 0 {
+	c.FindSuperseded, c.Running = names.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
+	if c.FindSuperseded != nil || len(c.Running) > 0 {
 		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
 			return r, nil, p.readError(err)
@@ -250,8 +250,8 @@ func (p *Partition) recoverUnreleased(l *log.Log) error {
 			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 		}
 		p.mu.Lock()
-		txns.AddPending(id, r.info.Waits())
-		txns.AddIDs(id, r.info.IDs)
+		txns.AddPending(id, r.info.Pending())
+		txns.AddIDs(id, r.info.IDHashes)
 		p.mu.Unlock()
 		p.ids.Claim(id, r.ids)
 	}
@@ -281,7 +281,7 @@ func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) 
 		return
 	}
 	hashes := names.Hashes(ids)
-	n.InTxn = map[string][]staging.Elsewhere{}
+	n.InTxn = map[string][]staging.SupersededRef{}
 	for _, q := range parts {
 		if q == nil {
 			continue
@@ -290,7 +290,7 @@ func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) 
 		for _, i := range found {
 			refs := n.InTxn[ids[i]]
 			if q != p {
-				refs = names.AppendRef(refs, staging.Elsewhere{Partition: q.index, Before: before})
+				refs = names.AppendRef(refs, staging.SupersededRef{Partition: q.index, Before: before})
 			}
 			n.InTxn[ids[i]] = refs
 		}
@@ -392,8 +392,8 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 	if err != nil {
 		return attempt{next: stepHandleWriteError, err: err}
 	}
-	p.mu.producerState.TxnStaged.Add(stored, info.Waits())
-	p.mu.producerState.TxnStaged.AddIDs(b.ProducerID(), info.IDs)
+	p.mu.producerState.TxnStaged.Add(stored, info.Pending())
+	p.mu.producerState.TxnStaged.AddIDs(b.ProducerID(), info.IDHashes)
 	if st.messageIDs != nil {
 		p.ids.Claim(b.ProducerID(), st.messageIDs.New())
 		p.traffic.duplicates.Add(int64(info.Duplicates))

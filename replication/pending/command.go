@@ -93,10 +93,10 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 func (o Command) toStaging(
 	part *partition.Partition, e entry.Entry, now timer.UnixMs,
 ) (c staging.Command, needed bool, err error) {
-	c = staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: max(o.Due, now)}
+	c = staging.Command{Op: staging.OpMove, Key: e.Key, Due: max(o.Due, now)}
 	switch o.Op {
 	case Cancel:
-		c.Verb = staging.VerbCancel
+		c.Op = staging.OpCancel
 	case Now:
 		c.Due = now
 		if e.Due <= now {

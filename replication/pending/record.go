@@ -56,7 +56,7 @@ func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, err
 		}
 		return Record{}, staged, part.ScheduleError(err)
 	}
-	options, err := staged.Decision.Terms()
+	options, err := staged.Decision.Options()
 	if err != nil {
 		return Record{}, staged, part.ScheduleError(err)
 	}

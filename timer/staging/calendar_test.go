@@ -11,14 +11,14 @@ import (
 )
 
 // stageOne stages one record and returns its decision and options.
-func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, Terms, error) {
+func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, ScheduleOptions, error) {
 	t.Helper()
 	b, _, err := Stage(nil, clientBatch(t, compression.None, clientRecord{Value: "x", Headers: headers}), p)
 	if err != nil {
-		return Decision{}, Terms{}, err
+		return Decision{}, ScheduleOptions{}, err
 	}
 	_, decisions := staged(t, b)
-	options, err := decisions[0].Terms()
+	options, err := decisions[0].Options()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, Terms, e
 }
 
 // A daily record with a time zone keeps its local time of 09:00 across a daylight saving change.
-func TestDaysOfAZone(t *testing.T) {
+func TestCalendarDayInterval(t *testing.T) {
 	at := func(text string) UnixMs {
 		ms, err := batch.ParseTime(text)
 		if err != nil {
@@ -87,7 +87,7 @@ func TestDaysOfAZone(t *testing.T) {
 }
 
 // The end time is validated against the first occurrence in the time zone, even on a 23-hour day.
-func TestDaysOfAZoneEnd(t *testing.T) {
+func TestCalendarDayIntervalEndTime(t *testing.T) {
 	p := plan()
 	p.Now = 1_774_706_400_000 // 2026-03-28T15:00 in Berlin; the same time comes 23 hours later
 	for until, ok := range map[UnixMs]bool{

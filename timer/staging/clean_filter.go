@@ -126,7 +126,7 @@ func appendStub(dst, raw []byte, d *Decision) ([]byte, error) {
 
 // stubOf returns an empty ActionDrop record that preserves the message ID and append time of rec.
 func stubOf(rec batch.Record, d *Decision) (bare batch.Record, id Decision, err error) {
-	options, err := d.Terms()
+	options, err := d.Options()
 	if err != nil {
 		return bare, id, err
 	}

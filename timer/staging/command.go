@@ -11,67 +11,67 @@ import (
 )
 
 // Op is the operation that a command performs.
-type Verb uint8
+type Op uint8
 
 // These values are stored in the staging log.
 const (
 	// OpNext schedules the next occurrence of a delivered recurring record at Due.
-	VerbNext Verb = 1
+	OpNext Op = 1
 	// OpEnd removes a recurring record after its last delivery.
-	VerbEnd Verb = 2
+	OpEnd Op = 2
 	// OpExpire removes a record that expired before it was delivered.
-	VerbExpire Verb = 3
+	OpExpire Op = 3
 
 	// Operators issue the next four operations.
 
 	// OpCancel removes a record, including all its future occurrences.
-	VerbCancel Verb = 4
+	OpCancel Op = 4
 	// OpMove changes a record's due time to Due. It moves only the current occurrence of a recurring
 	// record. The next occurrence is computed from the originally scheduled time.
-	VerbMove Verb = 5
+	OpMove Op = 5
 	// OpPause pauses all deliveries of the partition. It has no Key.
-	VerbPause Verb = 6
+	OpPause Op = 6
 	// OpResume resumes deliveries. It has no Key.
-	VerbResume Verb = 7
+	OpResume Op = 7
 
 	// The next two operations are propagated from another partition of the topic. They identify the
 	// record by schedule ID, and only affect a record staged before the position in Key.
 
 	// OpReplacedElsewhere removes a record whose ID a newer record in another partition has reused.
-	VerbReplacedElsewhere Verb = 8
+	OpReplacedElsewhere Op = 8
 	// OpCancelledElsewhere removes a record whose ID was cancelled in another partition.
-	VerbCancelledElsewhere Verb = 9
+	OpCancelledElsewhere Op = 9
 
-	opLast = VerbCancelledElsewhere
+	opLast = OpCancelledElsewhere
 )
 
 // IsOperatorOp reports whether the operation is one that operators issue.
-func (v Verb) IsOperatorVerb() bool { return v >= VerbCancel && v <= VerbResume }
+func (v Op) IsOperatorOp() bool { return v >= OpCancel && v <= OpResume }
 
 // HasDue reports whether the operation uses Command.Due.
-func (v Verb) HasDue() bool { return v == VerbNext || v == VerbMove }
+func (v Op) HasDue() bool { return v == OpNext || v == OpMove }
 
 // String returns the operation's name. The text is part of the output format of chronos log and
 // must not be reworded.
-func (v Verb) String() string {
+func (v Op) String() string {
 	switch v {
-	case VerbNext:
+	case OpNext:
 		return "next"
-	case VerbEnd:
+	case OpEnd:
 		return "end"
-	case VerbExpire:
+	case OpExpire:
 		return "expire"
-	case VerbCancel:
+	case OpCancel:
 		return "cancel"
-	case VerbMove:
+	case OpMove:
 		return "move"
-	case VerbPause:
+	case OpPause:
 		return "pause"
-	case VerbResume:
+	case OpResume:
 		return "resume"
-	case VerbReplacedElsewhere:
+	case OpReplacedElsewhere:
 		return "replaced elsewhere"
-	case VerbCancelledElsewhere:
+	case OpCancelledElsewhere:
 		return "cancelled elsewhere"
 	default:
 		return fmt.Sprintf("Verb(%d)", uint8(v))
@@ -82,8 +82,8 @@ func (v Verb) String() string {
 // is already staged. Commands take effect in staging-log order. A command has no effect if its
 // record has been cancelled or replaced in the meantime.
 type Command struct {
-	Verb Verb      `json:"Verb"`
-	Key  entry.Key `json:"Key"` // the record's key in the index
+	Op  Op        `json:"Verb"`
+	Key entry.Key `json:"Key"` // the record's key in the index
 	// Due is the new due time for OpNext and OpMove.
 	Due UnixMs `json:"Due"`
 	ID  []byte `json:"ID"` // the record's schedule ID, if any
@@ -105,14 +105,14 @@ func BuildCommands(now UnixMs, commands []Command) batch.Batch {
 	value = binary.AppendUvarint(value, uint64(len(commands)))
 	for i := range commands {
 		c := &commands[i]
-		value = append(value, byte(c.Verb))
+		value = append(value, byte(c.Op))
 		value = binary.AppendVarint(value, int64(c.Key.Due))
 		value = binary.AppendUvarint(value, uint64(c.Key.Epoch))
 		value = binary.AppendUvarint(value, uint64(c.Key.Offset))
 		value = binary.AppendUvarint(value, uint64(c.Key.Occurrence))
 		value = binary.AppendUvarint(value, uint64(len(c.ID)))
 		value = append(value, c.ID...)
-		if c.Verb.HasDue() {
+		if c.Op.HasDue() {
 			value = binary.AppendVarint(value, int64(c.Due))
 		}
 	}
@@ -140,16 +140,16 @@ func ReadCommands(b batch.Batch) ([]Command, error) {
 	commands := make([]Command, d.Unsigned(uint64(len(v))/commandBytesMin))
 	for i := range commands {
 		c := &commands[i]
-		c.Verb = Verb(d.Byte())
+		c.Op = Op(d.Byte())
 		c.Key.Due = UnixMs(d.Signed())
 		c.Key.Epoch = batch.LeaderEpoch(d.Unsigned(math.MaxInt32))
 		c.Key.Offset = Offset(d.Unsigned(math.MaxInt64))
 		c.Key.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 		c.ID = d.Text(CommandIDMax)
-		if c.Verb < VerbNext || c.Verb > opLast {
+		if c.Op < OpNext || c.Op > opLast {
 			return bad()
 		}
-		if c.Verb.HasDue() {
+		if c.Op.HasDue() {
 			c.Due = UnixMs(d.Signed())
 		}
 	}
@@ -163,7 +163,7 @@ func ReadCommands(b batch.Batch) ([]Command, error) {
 func HasOperatorCommand(b batch.Batch) (bool, error) {
 	commands, err := ReadCommands(b)
 	for i := range commands {
-		if commands[i].Verb.IsOperatorVerb() {
+		if commands[i].Op.IsOperatorOp() {
 			return true, err
 		}
 	}

@@ -42,9 +42,9 @@ func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 	}
 	if control.Cancel != nil {
 		d.Action = ActionCancel
-		return d, d.setOptions(optionsFrom(&control, p.Elsewhere))
+		return d, d.setOptions(optionsFrom(&control, p.FindSuperseded))
 	}
-	options := optionsFrom(&control, p.Elsewhere)
+	options := optionsFrom(&control, p.FindSuperseded)
 	if p.Names.Ts != "" && control.HasTs {
 		options.TimeHeader = []byte(p.Names.Ts)
 	}
@@ -63,7 +63,7 @@ func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 	if d.Due <= p.Now {
 		d.Flags |= FlagDueNow
 	} else if isRelative(&control) {
-		d.setClockEpoch(p.Line)
+		d.setClockEpoch(p.ClockEpoch)
 	}
 	return d, d.setOptions(options)
 }

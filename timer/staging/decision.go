@@ -72,7 +72,7 @@ type Decision struct {
 }
 
 // setOptions encodes the schedule options into a decision under construction.
-func (d *Decision) setOptions(t Terms) error {
+func (d *Decision) setOptions(t ScheduleOptions) error {
 	if t.isNone() {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (d *Decision) hasSuperseded() bool {
 }
 
 // Options decodes the record's schedule options.
-func (d *Decision) Terms() (Terms, error) { return decodeOptions(d.options) }
+func (d *Decision) Options() (ScheduleOptions, error) { return decodeOptions(d.options) }
 
 const (
 	// A decision has version 1 without schedule options, and version 2 with them.

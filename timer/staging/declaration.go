@@ -51,7 +51,7 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 }
 
 // Declaration returns the declaration of a staged recurring record with the given options.
-func (r *Record) Declaration(options *Terms) (Declaration, error) {
+func (r *Record) Declaration(options *ScheduleOptions) (Declaration, error) {
 	rec := withoutDecision(r.Record, &r.Decision)
 	c, _, err := batch.ParseControl(rec, options.controlNames())
 	if err != nil {
@@ -61,7 +61,7 @@ func (r *Record) Declaration(options *Terms) (Declaration, error) {
 }
 
 // controlNames are the names under which the record's schedule headers were read.
-func (t *Terms) controlNames() batch.ControlNames {
+func (t *ScheduleOptions) controlNames() batch.ControlNames {
 	return batch.ControlNames{Ts: string(t.TimeHeader), NoMessageIDs: true}
 }
 
@@ -108,7 +108,7 @@ func DeclarationsOf(b batch.Batch) (Declarations, error) {
 		if err != nil || !ok {
 			return all, err
 		}
-		options, err := d.Terms()
+		options, err := d.Options()
 		if err != nil {
 			return nil, err
 		}
@@ -159,7 +159,7 @@ func (r Running) Check() error {
 
 // continueJob adjusts a declaration's decision and options to continue a running job. An unchanged
 // declaration is dropped. A changed one inherits the next due time and the remaining count.
-func (d *Decision) continueJob(job Running, options *Terms) error {
+func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
 	d.Flags &^= flagsClockEpoch
 	if job.IsSame {
 		messageID := options.MessageID

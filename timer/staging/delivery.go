@@ -97,7 +97,7 @@ func (d *DeliveryBuilder) headers(
 	out := d.scratch[:0]
 	left := r.Headers.Count - 1 // The last header is the decision.
 	control := dec.Flags&FlagControl != 0
-	options, err := dec.Terms()
+	options, err := dec.Options()
 	if err != nil {
 		return nil, 0, err
 	}

@@ -157,7 +157,7 @@ func TestDeliveryCompressesAndIsReadBack(t *testing.T) {
 	}
 }
 
-func TestADeliveryFillsUpAndALargeRecordTravelsAlone(t *testing.T) {
+func TestDeliverySizeLimit(t *testing.T) {
 	b, _, err := Stage(nil, clientBatch(t, compression.None,
 		clientRecord{Value: strings.Repeat("a", 900)},
 		clientRecord{Value: strings.Repeat("b", 900)},
@@ -190,7 +190,7 @@ func TestADeliveryFillsUpAndALargeRecordTravelsAlone(t *testing.T) {
 	}
 }
 
-func TestOnlyTheMarkIsBelieved(t *testing.T) {
+func TestEachDeliveredRejectsClientBatches(t *testing.T) {
 	forged := clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{
 		header(batch.HeaderPosition, "1.2.0"),
 	}})

@@ -10,4 +10,4 @@ import (
 func HashID(id []byte) uint64 { return idfilter.HashBytes(batch.WithoutQuotes(id)) }
 
 // HashIDString is like HashID for an ID that is already unquoted.
-func HashName(id string) uint64 { return idfilter.Hash(id) }
+func HashIDString(id string) uint64 { return idfilter.Hash(id) }

@@ -48,9 +48,9 @@ func (f DecisionFlags) String() string {
 
 // String returns the outcome's name.
 // The text is part of the output format of chronos log and must not be reworded.
-func (f Fate) String() string {
+func (f Outcome) String() string {
 	switch f {
-	case FateDelivered:
+	case OutcomeDelivered:
 		return "delivered"
 	default:
 		return fmt.Sprintf("Fate(%d)", uint8(f))

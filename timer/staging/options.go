@@ -14,7 +14,7 @@ import (
 
 // ScheduleOptions holds the optional parts of a Decision, which most records lack. They are copied
 // from the record's headers when it is accepted, so that replay never parses headers.
-type Terms struct {
+type ScheduleOptions struct {
 	// ID is the schedule ID by which the pending record can be replaced or cancelled. It may be empty.
 	ID []byte
 	// Cancel is the schedule ID to cancel. It is only set with ActionCancel.
@@ -29,7 +29,7 @@ type Terms struct {
 	// MessageID is the ID used for deduplication. It may be empty.
 	MessageID []byte
 	// Superseded lists the other partitions in which this record replaces or cancels a record.
-	Elsewhere []Elsewhere
+	Superseded []SupersededRef
 }
 
 // Recurrence specifies when a recurring record is delivered. The zero value means that the record
@@ -86,13 +86,13 @@ const (
 )
 
 // noOptions is the value for a record without schedule options.
-var noOptions = Terms{Expire: entry.Never, Recur: Recurrence{Until: entry.Never}}
+var noOptions = ScheduleOptions{Expire: entry.Never, Recur: Recurrence{Until: entry.Never}}
 
 // HasExpire reports whether the record expires.
-func (t *Terms) HasExpire() bool { return t.Expire != entry.Never }
+func (t *ScheduleOptions) HasExpire() bool { return t.Expire != entry.Never }
 
 // isNone reports whether no option is set.
-func (t *Terms) isNone() bool {
+func (t *ScheduleOptions) isNone() bool {
 	return t.ID == nil && t.Cancel == nil && t.Expire == entry.Never && t.Recur.Cron == "" &&
 		t.Recur.Every == 0 && t.TimeHeader == nil && t.MessageID == nil
 }
@@ -104,7 +104,7 @@ var errOptionsTooLong = fmt.Errorf(
 	"%w: its control headers exceed the combined limit of 65,535 bytes", batch.ErrInvalid)
 
 // append appends the encoded options. It appends nothing if no option is set.
-func (t *Terms) append(dst []byte) []byte {
+func (t *ScheduleOptions) append(dst []byte) []byte {
 	at := len(dst)
 	dst = append(dst, 0)
 	text := func(bit byte, p []byte) {
@@ -140,9 +140,9 @@ func (t *Terms) append(dst []byte) []byte {
 	if len(t.MessageID) > 0 {
 		text(optMessageID, t.MessageID)
 	}
-	if len(t.Elsewhere) > 0 {
+	if len(t.Superseded) > 0 {
 		dst[at] |= optSuperseded
-		dst = appendSuperseded(dst, t.Elsewhere)
+		dst = appendSuperseded(dst, t.Superseded)
 	}
 	if dst[at] == 0 {
 		return dst[:at]
@@ -152,7 +152,7 @@ func (t *Terms) append(dst []byte) []byte {
 
 // decodeOptions decodes the output of ScheduleOptions.append. The byte slices in the result alias
 // p.
-func decodeOptions(p []byte) (Terms, error) {
+func decodeOptions(p []byte) (ScheduleOptions, error) {
 	t := noOptions
 	if len(p) == 0 {
 		return t, nil
@@ -186,7 +186,7 @@ func decodeOptions(p []byte) (Terms, error) {
 		t.MessageID = d.Text(optionBytesMax)
 	}
 	if has&optSuperseded != 0 {
-		t.Elsewhere = readSuperseded(&d)
+		t.Superseded = readSuperseded(&d)
 	}
 	both := optCron | optEvery
 	if !d.IsDone() || has&both == both {
@@ -202,7 +202,7 @@ const everyMsMax = math.MaxInt64 / uint64(time.Millisecond)
 
 // optionsFrom extracts the schedule options from parsed control headers. find is
 // Plan.FindSuperseded.
-func optionsFrom(c *batch.Control, find func(id string) []Elsewhere) Terms {
+func optionsFrom(c *batch.Control, find func(id string) []SupersededRef) ScheduleOptions {
 	t := noOptions
 	t.ID, t.Cancel, t.MessageID = c.ID, c.Cancel, c.MessageID
 	t.findSuperseded(find)

@@ -11,12 +11,12 @@ import (
 )
 
 // Outcome records how a staged record ended.
-type Fate uint8
+type Outcome uint8
 
 // These values are stored in settlements.
 const (
 	// OutcomeDelivered means that the record was appended to the partition log.
-	FateDelivered Fate = 0
+	OutcomeDelivered Outcome = 0
 )
 
 // Settlement is a staging-log batch that preserves information before its source is deleted. Ranges
@@ -35,7 +35,7 @@ type SettledRange struct {
 	First, Last Offset // staging offsets, inclusive
 	Occurrence  entry.Occurrence
 	Due         UnixMs // set for later occurrences, whose time the staged record lacks
-	Fate        Fate
+	Outcome     Outcome
 }
 
 const (
@@ -63,7 +63,7 @@ func NewSettlement(settledTo Offset, delivered []entry.Key) Settlement {
 		}
 		r := SettledRange{
 			Epoch: p.Epoch, First: p.Offset, Last: p.Offset, Occurrence: p.Occurrence,
-			Fate: FateDelivered,
+			Outcome: OutcomeDelivered,
 		}
 		if p.Occurrence > 0 {
 			r.Due = p.Due
@@ -94,7 +94,7 @@ func (s Settlement) Build(now UnixMs) batch.Batch {
 		value = binary.AppendVarint(value, int64(r.First-before.Last))
 		value = binary.AppendUvarint(value, uint64(r.Last-r.First))
 		value = binary.AppendUvarint(value, uint64(r.Occurrence))
-		value = append(value, byte(r.Fate))
+		value = append(value, byte(r.Outcome))
 		if r.Occurrence > 0 {
 			value = binary.AppendVarint(value, int64(r.Due))
 		}
@@ -163,11 +163,11 @@ func readRange(d *varint.Reader, version byte, before SettledRange) (SettledRang
 	r.First = before.Last + Offset(d.Signed())
 	r.Last = r.First + Offset(d.Unsigned(1<<40))
 	r.Occurrence = entry.Occurrence(d.Unsigned(1<<31 - 1))
-	r.Fate = Fate(d.Byte())
+	r.Outcome = Outcome(d.Byte())
 	if r.Occurrence > 0 {
 		r.Due = UnixMs(d.Signed())
 		d.Require(version >= settlementVersionRecurs)
 	}
 	ordered := r.Epoch >= before.Epoch && r.First >= 0 && r.Last >= r.First
-	return r, !d.IsBad() && ordered && r.Fate == FateDelivered
+	return r, !d.IsBad() && ordered && r.Outcome == OutcomeDelivered
 }

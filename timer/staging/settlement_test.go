@@ -54,7 +54,7 @@ func TestSettlementRoundTrip(t *testing.T) {
 	}
 }
 
-func TestNeighboursAreOneRange(t *testing.T) {
+func TestConsecutiveOffsetsFormOneRange(t *testing.T) {
 	s := NewSettlement(5, keysOf([]entry.Position{
 		at(1, 7, 0), at(1, 5, 0), at(1, 6, 0), at(2, 8, 0), at(2, 9, 1), at(2, 10, 1),
 	}))
@@ -100,11 +100,11 @@ func TestStatesRoundTrip(t *testing.T) {
 	}
 }
 
-func TestStatesAreShown(t *testing.T) {
+func TestInspectStates(t *testing.T) {
 	got, err := InspectStates(settlementOfStates().Build(testNow))
 	want := States{AsOf: 99, Paused: true, Records: []RecordState{
 		{Key: entry.Key{Due: testNow, Position: at(1, 5, 0)}, Scheduled: testNow - 7, Moved: true},
-		{Key: entry.Key{Due: -3, Position: at(2, 1<<40, 9)}, Scheduled: -3, Landed: true},
+		{Key: entry.Key{Due: -3, Position: at(2, 1<<40, 9)}, Scheduled: -3, Committed: true},
 	}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v, want %+v", got, err, want)

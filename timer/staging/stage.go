@@ -20,29 +20,29 @@ type Plan struct {
 	// Names holds the topic's control header names.
 	Names batch.ControlNames
 	// WantIDs makes Stage fill Info.ScheduleIDs.
-	WantNames bool
+	WantIDs bool
 	// IsDuplicate reports whether a message ID was seen before, including earlier in this batch. It is
 	// called once for each record with a message ID, in order. If it is nil, message IDs are ignored.
 	IsDuplicate func(id []byte) bool
 	// FindSuperseded returns the other partitions of the topic that may hold a pending record with the
 	// ID. It is nil if there are no other partitions.
-	Elsewhere func(id string) []Elsewhere
+	FindSuperseded func(id string) []SupersededRef
 	// Running holds the pending jobs that the batch declares again, by schedule ID.
 	Running map[string]Running
 	// QuotedIDs is the result of Schedule.HasQuotedIDs.
 	QuotedIDs bool
 	// ClockEpoch is the clock epoch of Now if the clock is untrusted, and otherwise 0. If it is set,
 	// due times relative to Now may be postponed later.
-	Line uint8
+	ClockEpoch uint8
 	// Transactional makes the records txn-staged, so that they take effect only when their transaction
 	// commits. See Release and Plain.
 	Transactional bool
 	// Split omits the unscheduled records, which Plain then returns for the partition log. Otherwise
 	// they are staged as due now.
-	Parted bool
+	Split bool
 	// InlineDue also leaves records to Plain that are due at Now and have no schedule options. They
 	// keep their order among the unscheduled records.
-	ShowDue bool
+	InlineDue bool
 }
 
 // Info summarizes the decisions for a batch.
@@ -54,22 +54,22 @@ type Info struct {
 	Cancels, Duplicates int
 	Unchanged           int    // declarations that leave a pending job as it is
 	Recurs              bool   // a record recurs; only Release sets it
-	Doubted             int    // records staged under an untrusted clock
+	Untrusted           int    // records staged under an untrusted clock
 	Plain               int    // records that go directly to the partition log
 	MaxDue              UnixMs // latest due time
 	// IDHashes holds the hashes of the schedule IDs that the records use or cancel. Pass it to
 	// Schedule.Fence when the batch takes effect.
-	IDs []uint64
+	IDHashes []uint64
 	// ScheduleIDs is the set of IDs that the records use. It is only filled if Plan.WantIDs is set.
-	Names map[string]struct{}
+	ScheduleIDs map[string]struct{}
 	// Supersedes is set if commands must be propagated to other partitions once the batch is durable.
 	// See PropagationsOf.
-	Elsewhere bool
+	Supersedes bool
 }
 
 // Pending returns the number of records that wait for their due time or for the end of their
 // transaction.
-func (i *Info) Waits() int64 {
+func (i *Info) Pending() int64 {
 	return int64(i.Count - i.Cancels - i.Duplicates - i.Unchanged - i.Plain)
 }
 
@@ -117,10 +117,10 @@ func StageFrom(
 		info.Count++
 		info.MaxDue = max(info.MaxDue, d.Due)
 		if d.id != nil {
-			info.IDs = append(info.IDs, HashID(d.id))
+			info.IDHashes = append(info.IDHashes, HashID(d.id))
 		}
 		info.countDecision(&d, &p)
-		info.Elsewhere = info.Elsewhere || d.hasSuperseded()
+		info.Supersedes = info.Supersedes || d.hasSuperseded()
 		info.countUntrusted(&d)
 		if p.Transactional {
 			if rec, d, ok, err = stageForTxn(rec, d, &info); err != nil {
@@ -130,10 +130,10 @@ func StageFrom(
 				left++
 				continue
 			}
-		} else if p.Parted && d.isPlain() {
+		} else if p.Split && d.isPlain() {
 			info.Plain, left = info.Plain+1, left+1
 			continue
-		} else if p.ShowDue && d.canInline() {
+		} else if p.InlineDue && d.canInline() {
 			info.Plain, dst = info.Plain+1, appendInlineStub(dst, rec, &d)
 			continue
 		}
@@ -179,18 +179,18 @@ func (i *Info) countDecision(d *Decision, p *Plan) {
 		i.Unchanged++
 	case d.Action == ActionDrop:
 		i.Duplicates++
-	case d.id != nil && p.WantNames:
-		if i.Names == nil {
-			i.Names = map[string]struct{}{}
+	case d.id != nil && p.WantIDs:
+		if i.ScheduleIDs == nil {
+			i.ScheduleIDs = map[string]struct{}{}
 		}
-		i.Names[string(d.id)] = struct{}{}
+		i.ScheduleIDs[string(d.id)] = struct{}{}
 	}
 }
 
 // stagedFrame returns the header of the staged batch for src.
 func stagedFrame(src batch.Batch, info *Info) frame {
 	attributes := batch.KindStaged.Attributes()
-	if info.Elsewhere {
+	if info.Supersedes {
 		attributes |= batch.AttrSupersedes
 	}
 	return frame{

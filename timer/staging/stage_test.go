@@ -122,7 +122,7 @@ func checkSameRecords(t *testing.T, b, src batch.Batch) {
 	}
 }
 
-func TestStageRefusals(t *testing.T) {
+func TestStageRejectsInvalidHeaders(t *testing.T) {
 	limit := plan()
 	limit.MaxDelay = time.Hour
 	fine := clientRecord{Value: "fine"}
@@ -222,7 +222,7 @@ func TestStageDropsDuplicates(t *testing.T) {
 	}
 }
 
-func TestStageTakesADelayUpToTheLimit(t *testing.T) {
+func TestStageAcceptsTheMaximumDelay(t *testing.T) {
 	p := plan()
 	p.MaxDelay = time.Hour
 	src := clientBatch(t, compression.None, clientRecord{
@@ -277,7 +277,7 @@ func TestAForgedDecisionIsAPlainHeader(t *testing.T) {
 	}
 }
 
-func TestDamageToAStagedRecordIsSeen(t *testing.T) {
+func TestCorruptStagedRecordIsDetected(t *testing.T) {
 	src := clientBatch(t, compression.None, clientRecord{Key: "key", Value: "value"})
 	b, _, err := Stage(nil, src, plan())
 	if err != nil {
@@ -299,7 +299,7 @@ func TestDamageToAStagedRecordIsSeen(t *testing.T) {
 	}
 }
 
-func TestANewerDecisionIsRefusedByName(t *testing.T) {
+func TestNewerDecisionVersionIsRejected(t *testing.T) {
 	rec := Decision{}.append([]byte{0, 0}, 1)
 	rec[len(rec)-decisionBytes] = 3
 	_, err := decisionOf(rec)

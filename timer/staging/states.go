@@ -16,7 +16,7 @@ type RecordState struct {
 	entry.Key        // key in the index
 	Scheduled UnixMs // time of this occurrence by the rule, ignoring moves
 	Moved     bool   // the due time was changed by a move
-	Landed    bool   // delivered, and waiting for the next due time
+	Committed bool   // delivered, and waiting for the next due time
 }
 
 // flags returns the entry flags that cannot be derived from the decision.
@@ -24,7 +24,7 @@ func (r *RecordState) flags() (f entry.Flags) {
 	if r.Moved {
 		f |= entry.Moved
 	}
-	if r.Landed {
+	if r.Committed {
 		f |= entry.Committed
 	}
 	return f
@@ -85,7 +85,7 @@ func readStates(d *varint.Reader) (s States) {
 		r.Offset = Offset(d.Unsigned(math.MaxInt64))
 		r.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 		has := entry.Flags(d.Byte())
-		r.Moved, r.Landed = has.Has(entry.Moved), has.Has(entry.Committed)
+		r.Moved, r.Committed = has.Has(entry.Moved), has.Has(entry.Committed)
 		r.Scheduled = r.Due + UnixMs(d.Signed())
 		d.Require(has == r.flags())
 	}
@@ -137,10 +137,10 @@ func (p *KnownStates) IsPaused() bool { return p.paused }
 // Covers reports whether the known states already include the effect of command c at the given
 // staging offset.
 func (p *KnownStates) Covers(c *Command, at Offset) bool {
-	if p == nil || c.Verb >= VerbReplacedElsewhere {
+	if p == nil || c.Op >= OpReplacedElsewhere {
 		return false // The position of a propagated command is a bound and identifies no record.
 	}
-	if c.Verb == VerbPause || c.Verb == VerbResume {
+	if c.Op == OpPause || c.Op == OpResume {
 		return at < p.asOf
 	}
 	return at < p.records[c.Key.First()].asOf

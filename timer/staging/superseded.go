@@ -18,13 +18,13 @@ import (
 
 // SupersededRef points to another partition of the topic that may hold a pending record with the ID
 // that this record reuses or cancels. That record is removed if its position is below Before.
-type Elsewhere struct {
+type SupersededRef struct {
 	Partition int32          `json:"Partition"`
 	Before    entry.Position `json:"Before"` // an epoch and an offset; the occurrence is 0
 }
 
 // Propagation is a command that must be sent to another partition of the topic.
-type Tell struct {
+type Propagation struct {
 	Partition int32
 	Command   Command
 }
@@ -33,7 +33,7 @@ type Tell struct {
 // validate the count.
 const supersededBytesMin = 3
 
-func appendSuperseded(dst []byte, all []Elsewhere) []byte {
+func appendSuperseded(dst []byte, all []SupersededRef) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(all)))
 	for _, e := range all {
 		dst = binary.AppendUvarint(dst, uint64(e.Partition))
@@ -44,8 +44,8 @@ func appendSuperseded(dst []byte, all []Elsewhere) []byte {
 }
 
 // readSuperseded decodes the output of appendSuperseded.
-func readSuperseded(d *varint.Reader) []Elsewhere {
-	all := make([]Elsewhere, d.Unsigned(uint64(d.Len())/supersededBytesMin))
+func readSuperseded(d *varint.Reader) []SupersededRef {
+	all := make([]SupersededRef, d.Unsigned(uint64(d.Len())/supersededBytesMin))
 	for i := range all {
 		all[i].Partition = int32(d.Unsigned(math.MaxInt32))
 		all[i].Before.Epoch = batch.LeaderEpoch(d.Unsigned(math.MaxInt32))
@@ -55,43 +55,43 @@ func readSuperseded(d *varint.Reader) []Elsewhere {
 }
 
 // findSuperseded sets t.Superseded for the ID that the record uses or cancels.
-func (t *Terms) findSuperseded(find func(id string) []Elsewhere) {
+func (t *ScheduleOptions) findSuperseded(find func(id string) []SupersededRef) {
 	switch {
 	case find == nil:
 	case t.Cancel != nil:
-		t.Elsewhere = find(string(t.Cancel))
+		t.Superseded = find(string(t.Cancel))
 	case t.ID != nil:
-		t.Elsewhere = find(string(t.ID))
+		t.Superseded = find(string(t.ID))
 	}
 }
 
 // appendPropagations appends one command for each partition in t.Superseded.
-func (t *Terms) appendPropagations(out []Tell) []Tell {
-	c := Command{Verb: VerbReplacedElsewhere, ID: t.ID}
+func (t *ScheduleOptions) appendPropagations(out []Propagation) []Propagation {
+	c := Command{Op: OpReplacedElsewhere, ID: t.ID}
 	if t.Cancel != nil {
-		c.Verb, c.ID = VerbCancelledElsewhere, t.Cancel
+		c.Op, c.ID = OpCancelledElsewhere, t.Cancel
 	}
-	for _, e := range t.Elsewhere {
+	for _, e := range t.Superseded {
 		c.Key = entry.Key{Position: e.Before}
-		out = append(out, Tell{Partition: e.Partition, Command: c})
+		out = append(out, Propagation{Partition: e.Partition, Command: c})
 	}
 	return out
 }
 
 // PropagationsOf returns the commands that a staged batch causes in other partitions. The batch's
 // CRC must have been checked. The IDs alias b.
-func TellsOf(b batch.Batch) ([]Tell, error) {
+func PropagationsOf(b batch.Batch) ([]Propagation, error) {
 	if b.Kind() != batch.KindStaged || !b.Supersedes() {
 		return nil, nil
 	}
-	var out []Tell
-	err := eachOptions(b, func(t Terms) { out = t.appendPropagations(out) })
+	var out []Propagation
+	err := eachOptions(b, func(t ScheduleOptions) { out = t.appendPropagations(out) })
 	return out, err
 }
 
 // EachScheduleID calls fn for every schedule ID that the records of a staged batch use or cancel.
-func EachName(b batch.Batch, fn func(id []byte, cancels bool)) error {
-	return eachOptions(b, func(t Terms) {
+func EachScheduleID(b batch.Batch, fn func(id []byte, cancels bool)) error {
+	return eachOptions(b, func(t ScheduleOptions) {
 		if t.Cancel != nil {
 			fn(t.Cancel, true)
 		} else if t.ID != nil {
@@ -101,14 +101,14 @@ func EachName(b batch.Batch, fn func(id []byte, cancels bool)) error {
 }
 
 // eachOptions calls fn with the schedule options of every record of a staged or txn-staged batch.
-func eachOptions(b batch.Batch, fn func(Terms)) error {
+func eachOptions(b batch.Batch, fn func(ScheduleOptions)) error {
 	w := Walk(b)
 	for {
 		_, d, ok, err := w.Next()
 		if err != nil || !ok {
 			return err
 		}
-		options, err := d.Terms()
+		options, err := d.Options()
 		if err != nil {
 			return err
 		}

@@ -33,13 +33,13 @@ func stageForTxn(
 
 // EarlierInTxn returns the other partitions in which the batch's transaction used one of the
 // batch's schedule IDs earlier. Each partition is listed once.
-func EarlierInTxn(txnStaged batch.Batch) (earlier []Elsewhere, err error) {
+func EarlierInTxn(txnStaged batch.Batch) (earlier []SupersededRef, err error) {
 	if !txnStaged.Supersedes() {
 		return nil, nil
 	}
 	seen := map[int32]bool{}
-	err = eachOptions(txnStaged, func(t Terms) {
-		for _, e := range t.Elsewhere {
+	err = eachOptions(txnStaged, func(t ScheduleOptions) {
+		for _, e := range t.Superseded {
 			if !seen[e.Partition] {
 				seen[e.Partition] = true
 				earlier = append(earlier, e)
@@ -54,12 +54,12 @@ type Commit struct {
 	Now UnixMs
 	// Released is the number of the transaction's batches that were released earlier. It is stored as
 	// the base sequence.
-	Released int
-	Line     uint8 // see Plan.ClockEpoch
+	Released   int
+	ClockEpoch uint8 // see Plan.ClockEpoch
 	// Postpone, if set, corrects due times that were computed from an untrusted clock.
-	Late      Lateness
-	Elsewhere func(id string) []Elsewhere // as in Plan
-	Running   map[string]Running          // as in Plan
+	Postpone       Postponement
+	FindSuperseded func(id string) []SupersededRef // as in Plan
+	Running        map[string]Running              // as in Plan
 }
 
 // Release converts a txn-staged batch to a staged batch when its transaction commits, and appends
@@ -97,14 +97,14 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 
 // release updates a record's decision for the commit and counts the record in i.
 func (i *Info) release(d *Decision, c *Commit) error {
-	options, err := d.Terms()
+	options, err := d.Options()
 	if err != nil {
 		return err
 	}
-	if d.clockEpoch() != 0 && c.Late != nil {
-		all, _ := c.Late(d.clockEpoch(), d.Appended)
+	if d.clockEpoch() != 0 && c.Postpone != nil {
+		all, _ := c.Postpone(d.clockEpoch(), d.Appended)
 		d.Due = d.Due.Add(roundToInterval(all, options.Recur.Every))
-		d.setClockEpoch(c.Line) // Treat the record as sent now with its remaining delay.
+		d.setClockEpoch(c.ClockEpoch) // Treat the record as sent now with its remaining delay.
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
 	if job, ok := c.Running[string(options.ID)]; ok {
@@ -113,9 +113,9 @@ func (i *Info) release(d *Decision, c *Commit) error {
 		}
 	}
 	i.countUntrusted(d)
-	options.Elsewhere = nil // The txn-staged references only served EarlierInTxn.
-	if options.findSuperseded(c.Elsewhere); len(options.Elsewhere) > 0 || d.hasSuperseded() {
-		i.Elsewhere = i.Elsewhere || len(options.Elsewhere) > 0
+	options.Superseded = nil // The txn-staged references only served EarlierInTxn.
+	if options.findSuperseded(c.FindSuperseded); len(options.Superseded) > 0 || d.hasSuperseded() {
+		i.Supersedes = i.Supersedes || len(options.Superseded) > 0
 		if err := d.setOptions(options); err != nil {
 			return err
 		}
@@ -125,12 +125,12 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	switch d.Action {
 	case ActionCancel:
 		i.Cancels++
-		i.IDs = append(i.IDs, HashID(options.Cancel))
+		i.IDHashes = append(i.IDHashes, HashID(options.Cancel))
 	case ActionDrop:
 		i.Duplicates++
 	case ActionDeliver:
 		if options.ID != nil {
-			i.IDs = append(i.IDs, HashID(options.ID))
+			i.IDHashes = append(i.IDHashes, HashID(options.ID))
 		}
 	}
 	return nil

@@ -149,7 +149,7 @@ func formatDecisions(t *testing.T, b batch.Batch, from UnixMs) (all []string) {
 	_, decisions := staged(t, b)
 	for _, d := range decisions {
 		one := fmt.Sprint(d.Action, " ", d.Due.Sub(from).Milliseconds())
-		options, err := d.Terms()
+		options, err := d.Options()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,20 +27,22 @@ func isRelative(c *batch.Control) bool {
 // countUntrusted counts d if its due time may have to be postponed.
 func (i *Info) countUntrusted(d *Decision) {
 	if d.clockEpoch() != 0 {
-		i.Doubted++
+		i.Untrusted++
 	}
 }
 
 // Postponement returns the total correction for a record appended at the given clock epoch and
 // time, caused by the clock steps since then. before lists the corrections that may already have
 // been applied. If it is empty, the record needs no correction.
-type Lateness func(clockEpoch uint8, appended UnixMs) (all time.Duration, before []time.Duration)
+type Postponement func(
+	clockEpoch uint8, appended UnixMs,
+) (all time.Duration, before []time.Duration)
 
 // PostponeCommands returns move commands for the records of b whose due time was computed from an
 // untrusted clock. Each command has an absolute new time and identifies the record by its old due
 // time. It therefore does not affect a record that was already delivered, moved or postponed, and
 // can be repeated after a crash. The commands alias b.
-func PutOffCommands(b batch.Batch, postpone Lateness) (commands []Command, err error) {
+func PostponeCommands(b batch.Batch, postpone Postponement) (commands []Command, err error) {
 	if b.Kind() != batch.KindStaged {
 		return nil, nil
 	}
@@ -57,11 +59,11 @@ func PutOffCommands(b batch.Batch, postpone Lateness) (commands []Command, err e
 		if len(before) == 0 {
 			continue
 		}
-		options, err := d.Terms()
+		options, err := d.Options()
 		if err != nil {
 			return nil, fmt.Errorf("staging offset %d: %w", e.Offset, err)
 		}
-		c := Command{Verb: VerbMove, Key: e.Key, ID: options.ID}
+		c := Command{Op: OpMove, Key: e.Key, ID: options.ID}
 		c.Due = e.Due.Add(roundToInterval(all, options.Recur.Every))
 		for _, by := range before { // At most one of these keys matches.
 			c.Key.Due = e.Due.Add(roundToInterval(by, options.Recur.Every))

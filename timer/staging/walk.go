@@ -81,7 +81,7 @@ func EachMessageID(b batch.Batch, fn func(id []byte, appended UnixMs) error) err
 		if !d.hasMessageID() {
 			continue
 		}
-		options, err := d.Terms()
+		options, err := d.Options()
 		if err == nil {
 			err = fn(batch.WithoutQuotes(options.MessageID), d.Appended)
 		}

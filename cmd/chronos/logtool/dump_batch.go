@@ -169,7 +169,7 @@ func (d *dumper) staged(r staging.Record) error {
 // scheduleOptions returns the fields for the optional IDs, expiry and recurrence of a staged
 // record.
 func (d *dumper) scheduleOptions(dec staging.Decision) (fields []dumpField) {
-	t, err := dec.Terms()
+	t, err := dec.Options()
 	if err != nil {
 		return []dumpField{kv("terms", err.Error())}
 	}
@@ -208,14 +208,14 @@ func (d *dumper) stagingCommands(b batch.Batch) error {
 	for i := range commands {
 		c := &commands[i]
 		fields := []dumpField{
-			kv("offset", b.BaseOffset()), kv("verb", c.Verb.String()),
+			kv("offset", b.BaseOffset()), kv("verb", c.Op.String()),
 			kv("position", c.Key.Position.String()), kv("due", output.Timestamp(c.Key.Due)),
 			kv("due_ms", c.Key.Due),
 		}
 		if len(c.ID) > 0 {
 			fields = append(fields, kv("id", d.text(c.ID)))
 		}
-		if c.Verb.HasDue() {
+		if c.Op.HasDue() {
 			fields = append(fields, kv("next", output.Timestamp(c.Due)), kv("next_ms", c.Due))
 		}
 		if err := d.out.line(dumpLine{kind: "command", depth: 2, fields: fields}); err != nil {
@@ -247,7 +247,7 @@ func (d *dumper) settlement(b batch.Batch) error {
 		}
 		err = d.out.line(dumpLine{kind: "settled", depth: 3, fields: []dumpField{
 			kv("epoch", r.Epoch), kv("first", r.First), kv("last", r.Last), kv("occurrence", r.Occurrence),
-			kv("fate", r.Fate.String()),
+			kv("fate", r.Outcome.String()),
 		}})
 	}
 	return errors.Join(err, d.pendingStates(b))
@@ -268,7 +268,7 @@ func (d *dumper) pendingStates(b batch.Batch) error {
 		}
 		err = d.out.line(dumpLine{kind: "standing", depth: 4, fields: []dumpField{
 			kv("position", r.Position.String()), kv("due", output.Timestamp(r.Due)),
-			kv("scheduled", output.Timestamp(r.Scheduled)), kv("moved", r.Moved), kv("landed", r.Landed),
+			kv("scheduled", output.Timestamp(r.Scheduled)), kv("moved", r.Moved), kv("landed", r.Committed),
 		}})
 	}
 	return err
