@@ -79,7 +79,7 @@ func (b *Broker) relay(from identity, body []byte) error {
 	inner := body[len(body)-d.Len():]
 	kind, sender, call, err := readHeader(inner)
 	switch {
-	case d.IsBad() || err != nil || kind != frameRequest && kind != frameResponse:
+	case d.Failed() || err != nil || kind != frameRequest && kind != frameResponse:
 		return errors.New("invalid relay frame: only RPC requests and responses can be relayed")
 	case sender != from:
 		return fmt.Errorf("invalid relay frame: broker %d sent an RPC of broker %d", from.Node,
@@ -121,7 +121,7 @@ func readHeader(frame []byte) (kind frameKind, from identity, body []byte, err e
 	kind, from.ClusterID = frameKind(d.Byte()), string(d.Text(clusterIDBytesMax))
 	from.Node, from.Incarnation = int32(d.Unsigned(math.MaxInt32)),
 		metadata.DiskIncarnation(d.Unsigned(math.MaxUint32))
-	if d.IsBad() {
+	if d.Failed() {
 		return 0, from, nil, fmt.Errorf("a frame of %d bytes has a malformed header", len(frame))
 	}
 	return kind, from, frame[len(frame)-d.Len():], from.validate()
@@ -188,7 +188,7 @@ func (b *Broker) handleFrame(
 	}
 	d := varint.NewReader(body)
 	id := metadata.ReplicaGroupID(d.Unsigned(math.MaxUint32))
-	if d.IsBad() {
+	if d.Failed() {
 		return fmt.Errorf("broker %d sent a Raft message without a replica group ID", from)
 	}
 	m, err := group.Decode(body[len(body)-d.Len():])

@@ -214,7 +214,7 @@ func readRaft(d *reader, m *Message, p []byte) *Raft {
 		for range 2 * len(b.Batches[i]) {
 			lengths = append(lengths, d.count())
 		}
-		if d.IsBad() {
+		if d.Failed() {
 			return b
 		}
 	}
@@ -226,7 +226,7 @@ func readRaft(d *reader, m *Message, p []byte) *Raft {
 			mark[i/2][i%2], rest, lengths = rest[:n:n], rest[n:], lengths[1:]
 		}
 	}
-	if !d.IsBad() {
+	if !d.Failed() {
 		*d = *readerOf(rest)
 	}
 	return b

@@ -74,10 +74,10 @@ func (ids IDs) MarshalText() ([]byte, error) {
 func (ids *IDs) UnmarshalText(text []byte) error {
 	p, err := base64.StdEncoding.AppendDecode(nil, text)
 	d := varint.NewReader(p)
-	for *ids = nil; d.Len() > 0 && !d.IsBad(); {
+	for *ids = nil; d.Len() > 0 && !d.Failed(); {
 		*ids = append(*ids, string(d.Text(uint64(d.Len()))))
 	}
-	if err == nil && d.IsBad() {
+	if err == nil && d.Failed() {
 		err = errors.New("the list of IDs is truncated")
 	}
 	return err

@@ -169,5 +169,5 @@ func readRange(d *varint.Reader, version byte, before SettledRange) (SettledRang
 		d.Require(version >= settlementVersionRecurs)
 	}
 	ordered := r.Epoch >= before.Epoch && r.First >= 0 && r.Last >= r.First
-	return r, !d.IsBad() && ordered && r.Outcome == OutcomeDelivered
+	return r, !d.Failed() && ordered && r.Outcome == OutcomeDelivered
 }

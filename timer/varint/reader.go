@@ -19,7 +19,7 @@ func (d *Reader) Len() int { return len(d.p) }
 func (d *Reader) Require(ok bool) { d.failed = d.failed || !ok }
 
 // Failed reports whether any value so far was invalid.
-func (d *Reader) IsBad() bool { return d.failed }
+func (d *Reader) Failed() bool { return d.failed }
 
 // IsDone reports whether all bytes were read without a failure.
 func (d *Reader) IsDone() bool { return !d.failed && len(d.p) == 0 }
