@@ -196,7 +196,7 @@ func TestSlotsAreRoundedUp(t *testing.T) {
 	}
 }
 
-func TestMemoryIsGivenBack(t *testing.T) {
+func TestMemoryIsFreed(t *testing.T) {
 	w := New[int64](0)
 	empty := w.Bytes()
 	const entries = 40 * slabNodes
