@@ -8,7 +8,7 @@ func (s *Schedule) expectDueNow(base Offset, count int, due UnixMs) {
 		return
 	}
 	s.step.dueNow.Add(base, count)
-	s.step.dueNow.Expect(due)
+	s.step.dueNow.SetDue(due)
 	s.step.dueNowUncommitted.Add(base, count)
 }
 
@@ -25,7 +25,7 @@ const setBackMax UnixMs = 60_000
 // publishNowDone advances NowDone, and calls OnNowDone if it changed.
 func (s *Schedule) publishNowDone(now UnixMs) {
 	st := &s.step
-	st.dueNow.Waive(now + setBackMax)
+	st.dueNow.DropDueAfter(now + setBackMax)
 	done := st.dueNow.Low(st.applied.Staging)
 	if st.suspended {
 		// Deliveries may stay suspended indefinitely, so producers only wait until their records are in

@@ -152,7 +152,7 @@ func (s *Schedule) relocateInMemory(e entry.Entry) {
 		return
 	}
 	if !e.Flags.Has(entry.CancelledInFlight) {
-		st.window.Correct(e)
+		st.window.Update(e)
 	}
 }
 

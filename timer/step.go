@@ -94,7 +94,7 @@ const untrustedPollMs UnixMs = 1000
 
 // load brings entries that are due soon from the index into memory.
 func (s *Schedule) load(now UnixMs) (worked bool, err error) {
-	want, ok := s.step.window.Wanted(now)
+	want, ok := s.step.window.NextLoad(now)
 	if !ok {
 		return false, nil
 	}
@@ -129,7 +129,7 @@ func (s *Schedule) publish(now UnixMs, worked bool) {
 	st.wakeAt = s.nextWake(now)
 	// Store nextCommit before loading partitionHW. Advance does the opposite, so at least one side
 	// sees the other's update and no wake-up is lost.
-	nextCommit := st.window.NextLanding()
+	nextCommit := st.window.NextCommit()
 	s.nextCommit.Store(int64(nextCommit))
 	if worked || Offset(s.partitionHW.Load()) >= nextCommit {
 		s.wakeLoop()

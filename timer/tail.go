@@ -176,14 +176,14 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 	if mutant.On(mutant.IndexAboveHW) {
 		highWatermark = s.partitionLog.End()
 	}
-	if highWatermark < st.window.NextLanding() {
+	if highWatermark < st.window.NextCommit() {
 		// No delivery has committed. The new offset is stored with the next index change.
 		st.applied.PartitionLog = max(st.applied.PartitionLog, highWatermark)
 		return nil
 	}
 	now := s.o.Clock.Now()
 	var failed error
-	st.window.Land(highWatermark, func(f window.Sent) {
+	st.window.Commit(highWatermark, func(f window.Sent) {
 		if f.Flags.Has(entry.HasOptions) || len(st.inFlight) > 0 && st.inFlight[f.Position] != nil {
 			failed = errors.Join(failed, s.commitTracked(f.Key))
 		} else {

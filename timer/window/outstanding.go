@@ -35,13 +35,13 @@ func (o *Outstanding) Add(base Offset, count int) {
 }
 
 // SetDue raises the due time of the most recently added batch.
-func (o *Outstanding) Expect(due UnixMs) {
+func (o *Outstanding) SetDue(due UnixMs) {
 	last := &o.batches[len(o.batches)-1]
 	last.due = max(last.due, due)
 }
 
 // DropDueAfter drops leading batches whose due time is later than after.
-func (o *Outstanding) Waive(after UnixMs) {
+func (o *Outstanding) DropDueAfter(after UnixMs) {
 	for o.first < len(o.batches) && o.batches[o.first].due > after {
 		o.first++
 	}

@@ -224,7 +224,7 @@ func (w *Window) Remove(k entry.Key) {
 }
 
 // Update replaces the entry with the same key, if it is in the wheel or the ready queue.
-func (w *Window) Correct(e entry.Entry) {
+func (w *Window) Update(e entry.Entry) {
 	if !w.Covers(e.Key) || w.IsInFlight(e.Key) {
 		return
 	}
@@ -342,7 +342,7 @@ func (w *Window) Send(end Offset, lateFrom []UnixMs) {
 
 // Commit removes the in-flight batches below the partition log's high watermark and calls fn for
 // each of their entries.
-func (w *Window) Land(highWatermark Offset, fn func(f Sent)) {
+func (w *Window) Commit(highWatermark Offset, fn func(f Sent)) {
 	for w.first < len(w.flights) && w.flights[w.first].end <= highWatermark {
 		f := &w.flights[w.first]
 		for _, e := range f.entries {
@@ -396,7 +396,7 @@ func (w *Window) Rekey(k, newKey entry.Key) {
 }
 
 // NextCommit returns the end offset of the oldest in-flight batch, or MaxInt64 if there is none.
-func (w *Window) NextLanding() Offset {
+func (w *Window) NextCommit() Offset {
 	if w.first == len(w.flights) {
 		return math.MaxInt64
 	}
@@ -461,7 +461,7 @@ type Load struct {
 
 // NextLoad returns the range to load. ok is true only if unloaded entries are due soon and the
 // window has space. The caller passes each entry to Add and then calls Loaded.
-func (w *Window) Wanted(now UnixMs) (l Load, ok bool) {
+func (w *Window) NextLoad(now UnixMs) (l Load, ok bool) {
 	if w.unloadedLow.Due > now+w.span/2 || w.unloadedLow == entry.MaxKey || !w.hasSpace() {
 		return l, false
 	}
