@@ -33,7 +33,7 @@ var layers = map[string]int{
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
 	"replication/placement": 6, "replication/scrub": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/names": 7, "replication/datadir": 7,
-	"replication/group":     7,
+	"replication/raftgroup": 7,
 	"replication/partition": 8, "replication/inspect": 8,
 	"replication/cluster": 9, "replication/pending": 9,
 	"replication": 10, "groups": 10,
@@ -56,7 +56,7 @@ var forbiddenDeps = map[string][]string{
 	"replication/validator": {"timer", "replication/producers", "replication/progress"},
 	"replication/names":     {"timer", "replication/producers", "replication/progress"},
 	"replication/metadata":  {"timer", "replication/progress"},
-	"replication/group":     {"timer", "timer/entry", "replication/producers", "replication/bounds"},
+	"replication/raftgroup": {"timer", "timer/entry", "replication/producers", "replication/bounds"},
 	"replication/partition": {"replication/inspect"},
 	"replication/inspect":   {"replication/partition", "timer"},
 	"replication":           {"replication/inspect"},
@@ -74,7 +74,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint",
-	"replication/progress", "replication/producers", "replication/bounds", "replication/group",
+	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter",
 }
 
@@ -87,7 +87,7 @@ var largePackages = map[string]string{
 	"log":                   "its parts share the locks and reference counts of one Log",
 	"kafkaproto/api":        "one file for each API",
 	"integration/bench":     "one file for each kind of load",
-	"replication/group":     "its parts share the state of one Raft member, which has one owner",
+	"replication/raftgroup": "its parts share the state of one Raft member, which has one owner",
 	"replication/cluster":   "its parts share the view and the RPCs of one Broker",
 	"replication/partition": "its parts share the mutex of one Partition",
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 const oneDay = 24 * time.Hour
@@ -185,7 +185,7 @@ func TestFollowerForgetsTruncatedBatch(t *testing.T) {
 	raw := slices.Clone(b)
 	raw.SetLeaderEpoch(c.leader.part().LeaderEpoch())
 	r := f.part().Replica()
-	c.must(errors.Join(r.Append(progress.PartitionLog, raw, 0), r.Truncate(group.Ends{})))
+	c.must(errors.Join(r.Append(progress.PartitionLog, raw, 0), r.Truncate(raftgroup.Ends{})))
 	c.leader.put(rec{value: "other"})
 	c.transferTo(f)
 	f.append(b)
@@ -354,12 +354,12 @@ func TestAReplicaWithALostLogNeverLeads(t *testing.T) {
 	c.stale = f // Without the metadata leader, the broker cannot begin to rebuild the replica.
 	c.must(c.open(f))
 	c.until("the leader knows of the loss", func() bool {
-		return slices.Equal(n.status().Lost, []group.MemberID{c.memberID(f)})
+		return slices.Equal(n.status().Lost, []raftgroup.MemberID{c.memberID(f)})
 	})
 	c.beginTransfer(f)
 	ticks := 0
 	c.until("an election would be over", func() bool { ticks++; return ticks > 100 })
-	if s := f.status(); s.Leads || s.Condition != group.Corrupt {
+	if s := f.status(); s.Leads || s.Condition != raftgroup.Corrupt {
 		t.Fatalf("its status is %+v", s)
 	}
 	c.elect().put(rec{value: "b"})

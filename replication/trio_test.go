@@ -13,8 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // trioTicksMax is the number of ticks after which a wait times out.
@@ -64,7 +64,7 @@ func newTrioBroker(i int, o cluster.Options) *cluster.Broker {
 		o.Join = []string{"0"}
 	}
 	b := cluster.New(o)
-	b.SetTransferHook(func(metadata.ReplicaGroupID, group.Term) bool { return false })
+	b.SetTransferHook(func(metadata.ReplicaGroupID, raftgroup.Term) bool { return false })
 	return b
 }
 
@@ -148,12 +148,12 @@ func (c *trio) close() {
 	}
 }
 
-func raftGroupOf(m *Manager) *group.Group { return m.broker.Member(trioGroup).Group() }
+func raftGroupOf(m *Manager) *raftgroup.Group { return m.broker.Member(trioGroup).Group() }
 
-func (n *node) status() group.Status { return raftGroupOf(n.Manager).Status() }
+func (n *node) status() raftgroup.Status { return raftGroupOf(n.Manager).Status() }
 
 // memberID returns the Raft ID of a node. The voters are sorted in the order in which their brokers joined.
-func (c *trio) memberID(n *node) group.MemberID { return c.leader.status().Voters[n.NodeID()-1] }
+func (c *trio) memberID(n *node) raftgroup.MemberID { return c.leader.status().Voters[n.NodeID()-1] }
 
 // beginTransfer asks the leader to transfer its leadership.
 func (c *trio) beginTransfer(to *node) {
@@ -227,7 +227,8 @@ func (c *trio) catchUp() {
 		leader := c.leader.status()
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 			s := n.status()
-			return s.Condition != group.Healthy || s.Term != leader.Term || s.Leader != leader.Leader || s.Applied != leader.Last
+			return s.Condition != raftgroup.Healthy || s.Term != leader.Term || s.Leader != leader.Leader ||
+				s.Applied != leader.Last
 		})
 	})
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -130,7 +130,7 @@ func (c *cluster) checkBytes(n *machine) error {
 
 // probeAnyTime probes a follower without waiting for it to catch up.
 func (c *cluster) probeAnyTime() {
-	if n := c.someOther(); n != nil && n.status().Condition < group.Copying {
+	if n := c.someOther(); n != nil && n.status().Condition < raftgroup.Copying {
 		c.probe(n, func(*replication.Manager) error { return nil })
 	}
 }

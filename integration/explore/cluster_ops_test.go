@@ -7,8 +7,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // clusterOps are interleaved with the operations of the workload.
@@ -180,7 +180,7 @@ func (c *cluster) disturbFormerLeaders() {
 // transferFrom asks a leader to transfer its leadership to a random other voter.
 func (c *cluster) transferFrom(m *machine) {
 	s := m.status()
-	others := slices.DeleteFunc(slices.Clone(s.Voters), func(id group.MemberID) bool { return id == s.Leader })
+	others := slices.DeleteFunc(slices.Clone(s.Voters), func(id raftgroup.MemberID) bool { return id == s.Leader })
 	to := oneOf(c.rng, others...)
 	c.logf("member %d is to lead", to)
 	m.broker.Member(dataGroup).Group().TransferLeadership(to)
@@ -266,7 +266,7 @@ func (c *cluster) loseDisk() {
 		c.start(n)
 		isBehind, ticks := n.isUp() && n.status().Last < c.serving.status().Last, 0
 		c.waitUntil("a moment has passed", func() bool { ticks++; return ticks > 4 })
-		if n.isUp() && isBehind && !c.w.isDown() && n.status().Condition != group.StaleDisk {
+		if n.isUp() && isBehind && !c.w.isDown() && n.status().Condition != raftgroup.StaleDisk {
 			c.fail("broker %d takes part with a stale disk", n.id)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 const (
@@ -27,7 +27,7 @@ type cluster struct {
 	*fleet
 	w        *world
 	serving  *machine
-	term     group.Term // the term of the serving broker
+	term     raftgroup.Term // the term of the serving broker
 	isolated map[*machine]bool
 
 	isChanging  bool             // a metadata change is under way
@@ -37,9 +37,9 @@ type cluster struct {
 }
 
 // status returns the state of a broker's member of dataGroup. A broker without one counts as copying.
-func (m *machine) status() group.Status {
+func (m *machine) status() raftgroup.Status {
 	if m.m == nil || m.m.Broker().Member(dataGroup) == nil {
-		return group.Status{Condition: group.Copying}
+		return raftgroup.Status{Condition: raftgroup.Copying}
 	}
 	return m.m.Broker().Member(dataGroup).Status()
 }
@@ -69,7 +69,7 @@ func (c *cluster) begin() {
 
 // prepareStart injects the world's faults into a start, and turns off the return to the preferred leader.
 func (c *cluster) prepareStart(m *machine) {
-	m.broker.SetTransferHook(func(metadata.ReplicaGroupID, group.Term) bool { return false })
+	m.broker.SetTransferHook(func(metadata.ReplicaGroupID, raftgroup.Term) bool { return false })
 	if _, err := m.fs.Stat(dataDir); err == nil && !c.w.quiet {
 		c.as(m, func() { c.w.injectStartFaults(c.oneIn(2)) })
 	}
@@ -189,7 +189,7 @@ func (c *cluster) checkFollowers() {
 		case m == c.serving || !m.isRunning:
 		case !m.isLive():
 			c.as(m, c.w.reap)
-		case s == group.Corrupt, s == group.StaleDisk && !m.isRestored:
+		case s == raftgroup.Corrupt, s == raftgroup.StaleDisk && !m.isRestored:
 			c.fail("broker %d reports its intact replica as %s", m.id, s)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // corruptAll corrupts the same batch on the given brokers, so that none can repair another.
@@ -33,7 +33,7 @@ func TestDeletingACorruptTopicEndsItsRepair(t *testing.T) {
 		m[0].check(v.do(m[0], func() error { return m[0].m.DeleteTopic(v.topic.ID) }))
 		v.deleted[v.topic.ID] = true
 		v.until("all members are healthy", func() bool {
-			return !slices.ContainsFunc(m, func(one *machine) bool { return v.member(one).Condition != group.Healthy })
+			return !slices.ContainsFunc(m, func(one *machine) bool { return v.member(one).Condition != raftgroup.Healthy })
 		})
 		v.postToAll(good.ID, 1)
 	})
@@ -41,7 +41,7 @@ func TestDeletingACorruptTopicEndsItsRepair(t *testing.T) {
 
 func TestAClosedLogDoesNotCountAsIntact(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
-		closed := m[0].broker.Member(v.topic.Partitions[0].Group).Replica(group.PartitionID(v.topic.Partitions[0].Number))
+		closed := m[0].broker.Member(v.topic.Partitions[0].Group).Replica(raftgroup.PartitionID(v.topic.Partitions[0].Number))
 		m[0].check(closed.Log(0).Close())
 		v.flip(m[0], 2) // This member stays in service. A member marked as corrupt never reports intact logs.
 		isVerified := false
@@ -94,7 +94,7 @@ func TestANeededReplicaWithoutCorruptionReturnsSoon(t *testing.T) {
 		m[0].check(err)
 		_, _, _ = p.Read(nil, partition.FetchRead{MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1})
 		flipInBatch(m[0], v.segment(), 2, batch.HeaderBytes+3)
-		if v.rounds(2); v.member(m[0]).Condition != group.Corrupt {
+		if v.rounds(2); v.member(m[0]).Condition != raftgroup.Corrupt {
 			v.fail("the read did not detect the flipped bit, or it was repaired")
 		}
 		if v.rounds(int(20 * time.Second / roundTime)); !v.member(m[0]).Leads && !v.member(m[1]).Leads {

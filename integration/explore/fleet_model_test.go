@@ -11,10 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // ctx returns a context that never ends, because waits are bounded by rounds.
@@ -296,7 +296,7 @@ func (f *fleet) isConverged() bool {
 				return false
 			}
 			s := member.Status()
-			if s.Condition > group.DiskFull || s.Changing || len(s.Learners) > 0 || s.Applied != leader.Status().Last {
+			if s.Condition > raftgroup.DiskFull || s.Changing || len(s.Learners) > 0 || s.Applied != leader.Status().Last {
 				return false
 			}
 		}

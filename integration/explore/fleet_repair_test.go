@@ -11,9 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // victim is a partition on three brokers. Its five batches are in the segment files, and are not
@@ -46,7 +46,7 @@ func (v victim) segment() string {
 	return dataDir + "/topics/" + v.topic.ID.String() + "-0" + firstSegment
 }
 
-func (v victim) member(m *machine) group.Status {
+func (v victim) member(m *machine) raftgroup.Status {
 	return m.broker.Member(v.topic.Partitions[0].Group).Status()
 }
 
@@ -249,7 +249,7 @@ func TestStartClearsCorruptStateOnlyIfIntact(t *testing.T) {
 		}
 		restartAll()
 		for _, one := range m {
-			if c := v.member(one).Condition; c != group.Corrupt {
+			if c := v.member(one).Condition; c != raftgroup.Corrupt {
 				v.fail("broker %d is %s with a corrupt replica", one.id, c)
 			}
 		}
@@ -260,11 +260,11 @@ func TestStartClearsCorruptStateOnlyIfIntact(t *testing.T) {
 		v.clearFaults()
 		v.rounds(100)
 		for _, one := range m {
-			if c := v.member(one).Condition; c != group.Healthy || v.isRebuilt(one) {
+			if c := v.member(one).Condition; c != raftgroup.Healthy || v.isRebuilt(one) {
 				v.fail("broker %d is %s with an intact replica", one.id, c)
 			}
 		}
-		if restartAll(); v.member(m[0]).Condition != group.Healthy {
+		if restartAll(); v.member(m[0]).Condition != raftgroup.Healthy {
 			v.fail("the member is marked as corrupt again")
 		}
 	})

@@ -13,9 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // inFleet runs a history on three brokers with the main topic, and verifies the result.
@@ -265,7 +265,7 @@ func TestCorruptReplicaIsKeptWhileNeeded(t *testing.T) {
 		v.postToAll(v.topic.ID, 1)
 		v.truncate(m[1])
 		v.start(m[1])
-		if v.rounds(200); v.member(m[1]).Condition != group.Corrupt || v.isRebuilt(m[1]) {
+		if v.rounds(200); v.member(m[1]).Condition != raftgroup.Corrupt || v.isRebuilt(m[1]) {
 			v.fail("the replica was dropped although only one other member has the record")
 		}
 		if v.converge(); !v.isRebuilt(m[1]) {

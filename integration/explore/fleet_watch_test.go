@@ -8,8 +8,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 const (
@@ -34,7 +34,7 @@ const (
 // watched is the state that the checks keep throughout a history.
 type watched struct {
 	clusterID string
-	epochs    map[metadata.ReplicaGroupID]group.Term // the highest that any broker has shown
+	epochs    map[metadata.ReplicaGroupID]raftgroup.Term // the highest that any broker has shown
 	shown     map[*machine]*shownEpochs
 	probes    []*message
 }
@@ -42,7 +42,7 @@ type watched struct {
 // shownEpochs are the leader epochs that one process has shown last.
 type shownEpochs struct {
 	by     *brokers.Broker
-	epochs map[metadata.ReplicaGroupID]group.Term
+	epochs map[metadata.ReplicaGroupID]raftgroup.Term
 }
 
 type partitionOf struct {
@@ -82,10 +82,10 @@ func (o *scenario) checkCluster(m *machine) {
 func (o *scenario) checkEpochs(m *machine) {
 	w := &o.watched
 	if w.shown == nil {
-		w.shown, w.epochs = map[*machine]*shownEpochs{}, map[metadata.ReplicaGroupID]group.Term{}
+		w.shown, w.epochs = map[*machine]*shownEpochs{}, map[metadata.ReplicaGroupID]raftgroup.Term{}
 	}
 	if w.shown[m] == nil || w.shown[m].by != m.broker {
-		w.shown[m] = &shownEpochs{m.broker, map[metadata.ReplicaGroupID]group.Term{}}
+		w.shown[m] = &shownEpochs{m.broker, map[metadata.ReplicaGroupID]raftgroup.Term{}}
 	}
 	if !m.broker.Serves() {
 		return

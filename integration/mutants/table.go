@@ -19,7 +19,7 @@ const (
 	crashExplorer = "integration/crash"
 	fewPoints     = "TestFewPoints"
 
-	groups = "replication/group"
+	groups = "replication/raftgroup"
 
 	dispatch       = "groups/dispatch"
 	shareHistories = "TestHistories"

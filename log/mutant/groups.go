@@ -1,7 +1,8 @@
 package mutant
 
-// Each of these bugs omits a rule of replication/group/DESIGN.md or replication/cluster/DESIGN.md.
-// A mark is a Raft entry that carries the end offsets of partition logs.
+// Each of these bugs omits a rule of replication/raftgroup/DESIGN.md or
+// replication/cluster/DESIGN.md. A mark is a Raft entry that carries the end offsets of partition
+// logs.
 const (
 	// StartKeepsTail does not truncate the logs to the newest mark at startup.
 	StartKeepsTail Name = "start-keeps-tail"

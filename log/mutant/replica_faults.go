@@ -1,7 +1,7 @@
 package mutant
 
 // The faults in how a Raft group handles torn writes, damaged voters and slow followers. Each
-// leaves out a rule of replication/group/DESIGN.md.
+// leaves out a rule of replication/raftgroup/DESIGN.md.
 const (
 	// TornWriteForgotten lets a member vote as usual after it has dropped a torn write.
 	TornWriteForgotten Name = "torn-write-forgotten"

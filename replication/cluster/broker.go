@@ -17,9 +17,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // Broker is the local node's part of a cluster. It owns the local members of all Raft groups,
@@ -309,7 +309,7 @@ func (b *Broker) isNotServing(id metadata.ReplicaGroupID) bool {
 }
 
 // TransferHook is raftgroup.Options.PrepareTransfer for all Raft groups of a broker.
-type TransferHook func(id metadata.ReplicaGroupID, term group.Term) (isReady bool)
+type TransferHook func(id metadata.ReplicaGroupID, term raftgroup.Term) (isReady bool)
 
 // SetTransferHook lets a hook delay each return of leadership to a preferred leader.
 func (b *Broker) SetTransferHook(hook TransferHook) { b.transferHook.Store(&hook) }
@@ -330,7 +330,7 @@ func (b *Broker) Leave(ctx context.Context) {
 		v, isDone := b.View(), true
 		b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 			s, l := r.Status(), v.Leadership(id)
-			hasSuccessor := slices.ContainsFunc(s.Voters, func(other group.MemberID) bool {
+			hasSuccessor := slices.ContainsFunc(s.Voters, func(other raftgroup.MemberID) bool {
 				o := v.Broker(nodeOf(other))
 				return o != nil && o.Node != b.o.Node && o.IsAlive && o.Serves
 			})

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // ErrNoMetadataQuorum means that a majority of the metadata voters has not responded. A proposed
@@ -85,7 +85,7 @@ func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, er
 		}
 		err = b.until(ctx, until, func() bool {
 			// A member with a stale disk would miss the next change.
-			return b.store.Image().Version() >= version && b.meta.Status().Condition < group.StaleDisk
+			return b.store.Image().Version() >= version && b.meta.Status().Condition < raftgroup.StaleDisk
 		})
 		if !errors.Is(err, errTimeout) {
 			return version, err

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // Clients ignore a leader whose epoch is lower than one that they have seen. So a view shows only
@@ -56,8 +56,8 @@ func (v *View) keepEpochs(older *View) {
 }
 
 // majorityTerm returns the highest term that a majority of g's members report having reached.
-func (v *View) majorityTerm(g *metadata.ReplicaGroup) group.Term {
-	terms := make([]group.Term, len(g.Members))
+func (v *View) majorityTerm(g *metadata.ReplicaGroup) raftgroup.Term {
+	terms := make([]raftgroup.Term, len(g.Members))
 	for i, m := range g.Members {
 		if v.IsAlive(m.Node) {
 			terms[i] = v.memberState(m.Node, g.ID).Term

@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/lent"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
@@ -102,7 +102,7 @@ type transport struct {
 }
 
 // Send implements raftgroup.Transport.
-func (t transport) Send(m *group.Message) {
+func (t transport) Send(m *raftgroup.Message) {
 	parts, err := m.Encode(binary.AppendUvarint(t.b.header(frameGroup), uint64(t.id)))
 	if err != nil {
 		t.b.o.Logger.Error("cannot encode a frame for another broker", zap.Error(err))
@@ -191,7 +191,7 @@ func (b *Broker) handleFrame(
 	if d.Failed() {
 		return fmt.Errorf("broker %d sent a Raft message without a replica group ID", from)
 	}
-	m, err := group.Decode(body[len(body)-d.Len():])
+	m, err := raftgroup.Decode(body[len(body)-d.Len():])
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (b *Broker) handleFrame(
 			nodeOf(m.From))
 	}
 	// Only the buffer of a Raft body is reused, because parts of other bodies may be retained.
-	if _, isRaft := m.Body.(*group.Raft); isRaft && buffer != nil {
+	if _, isRaft := m.Body.(*raftgroup.Raft); isRaft && buffer != nil {
 		m.Buffers = []*lent.Ref{buffer}
 	}
 	if r := b.runnerOf(id); r != nil && r.Group() != nil {

@@ -7,8 +7,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // maintenance is the state of the maintenance loop.
@@ -106,7 +106,7 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 
 // isNextToRebuild reports whether a lost member may be replaced while another voter is corrupt. The
 // other voter must stay to complete the quorum, so only one replacement may be in progress.
-func isNextToRebuild(g *metadata.ReplicaGroup, s group.Status) bool {
+func isNextToRebuild(g *metadata.ReplicaGroup, s raftgroup.Status) bool {
 	return s.IsDispensable &&
 		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members))))
 }

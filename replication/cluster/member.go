@@ -10,9 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // Member is the local member of a Raft group with topic partitions. It implements raftgroup.Host:
@@ -36,9 +36,9 @@ type Member struct {
 		lockorder.RWMutex[lockorder.Leaf]
 		// partitions has a nil value for a partition that is not open. An ID below nextID that is not in
 		// the map has been deleted.
-		partitions map[group.PartitionID]*partition.Partition
-		nextID     group.PartitionID
-		corrupt    map[group.PartitionID]unopened // partitions that are too corrupt to open
+		partitions map[raftgroup.PartitionID]*partition.Partition
+		nextID     raftgroup.PartitionID
+		corrupt    map[raftgroup.PartitionID]unopened // partitions that are too corrupt to open
 	}
 }
 
@@ -52,13 +52,13 @@ type unopened struct {
 func NewMember(node *partition.Node) *Member {
 	b := &Member{}
 	b.node, b.host = node, b
-	b.mu.partitions = map[group.PartitionID]*partition.Partition{}
-	b.mu.corrupt = map[group.PartitionID]unopened{}
+	b.mu.partitions = map[raftgroup.PartitionID]*partition.Partition{}
+	b.mu.corrupt = map[raftgroup.PartitionID]unopened{}
 	return b
 }
 
 // Open opens the Raft group. The existing partitions must have been added before.
-func (b *Member) Open(disk Disk, name string, limits Limits, o group.Options) error {
+func (b *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options) error {
 	b.mu.RLock()
 	var corruption error
 	if ids := slices.Collect(maps.Keys(b.mu.corrupt)); len(ids) > 0 {
@@ -84,7 +84,7 @@ func (b *Member) Add(p *partition.Partition) {
 	b.role.Lock()
 	defer b.role.Unlock()
 	b.mu.Lock()
-	b.mu.partitions[group.PartitionID(p.Number())] = p
+	b.mu.partitions[raftgroup.PartitionID(p.Number())] = p
 	b.mu.Unlock()
 	if !b.role.leads {
 		return
@@ -100,8 +100,8 @@ func (b *Member) Add(p *partition.Partition) {
 // nil if the failure may be transient.
 func (b *Member) AddUnopened(number metadata.PartitionNumber, dir string, corruption error) {
 	b.mu.Lock()
-	if b.mu.partitions[group.PartitionID(number)] = nil; corruption != nil {
-		b.mu.corrupt[group.PartitionID(number)] = unopened{dir, corruption}
+	if b.mu.partitions[raftgroup.PartitionID(number)] = nil; corruption != nil {
+		b.mu.corrupt[raftgroup.PartitionID(number)] = unopened{dir, corruption}
 	}
 	b.mu.Unlock()
 	b.Report(cmp.Or(corruption, log.ErrNoSpace))
@@ -116,8 +116,8 @@ func (b *Member) Delete(partitions []metadata.PartitionMeta) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range partitions {
-		delete(b.mu.partitions, group.PartitionID(partitions[i].Number))
-		delete(b.mu.corrupt, group.PartitionID(partitions[i].Number))
+		delete(b.mu.partitions, raftgroup.PartitionID(partitions[i].Number))
+		delete(b.mu.corrupt, raftgroup.PartitionID(partitions[i].Number))
 	}
 }
 
@@ -125,11 +125,11 @@ func (b *Member) Delete(partitions []metadata.PartitionMeta) {
 func (b *Member) setNextID(next metadata.PartitionNumber) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.nextID = group.PartitionID(next)
+	b.mu.nextID = raftgroup.PartitionID(next)
 }
 
 // IsDeleted implements raftgroup.Host.
-func (b *Member) IsDeleted(id group.PartitionID) bool {
+func (b *Member) IsDeleted(id raftgroup.PartitionID) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	_, has := b.mu.partitions[id]
@@ -137,7 +137,7 @@ func (b *Member) IsDeleted(id group.PartitionID) bool {
 }
 
 // IsOffline implements raftgroup.Host.
-func (b *Member) IsOffline(id group.PartitionID) bool {
+func (b *Member) IsOffline(id raftgroup.PartitionID) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	p := b.mu.partitions[id]
@@ -170,28 +170,28 @@ func (b *Member) hasUnreadable() bool {
 }
 
 // unopenedPartitions returns the partitions that cannot be opened because of corruption.
-func (b *Member) unopenedPartitions() map[group.PartitionID]unopened {
+func (b *Member) unopenedPartitions() map[raftgroup.PartitionID]unopened {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return maps.Clone(b.mu.corrupt)
 }
 
 // Partitions implements raftgroup.Host.
-func (b *Member) Partitions() []group.PartitionID {
+func (b *Member) Partitions() []raftgroup.PartitionID {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(b.mu.partitions)),
-		func(id group.PartitionID) bool { return b.mu.partitions[id] == nil })
+		func(id raftgroup.PartitionID) bool { return b.mu.partitions[id] == nil })
 }
 
-func (b *Member) partition(id group.PartitionID) *partition.Partition {
+func (b *Member) partition(id raftgroup.PartitionID) *partition.Partition {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return b.mu.partitions[id]
 }
 
 // Replica implements raftgroup.Host.
-func (b *Member) Replica(id group.PartitionID) group.Replica {
+func (b *Member) Replica(id raftgroup.PartitionID) raftgroup.Replica {
 	if p := b.partition(id); p != nil {
 		return p.Replica()
 	}

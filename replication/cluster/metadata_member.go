@@ -8,15 +8,15 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/lockorder"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // metadataLogID is the ID of the metadata log, the only partition of the metadata Raft group. No
 // topic partition has this ID.
-const metadataLogID group.PartitionID = 0
+const metadataLogID raftgroup.PartitionID = 0
 
 // metadataMember is the local member of the metadata Raft group. It presents the metadata log as a
 // partition without a staging log, and implements both raftgroup.Host and raftgroup.Replica. The
@@ -62,12 +62,12 @@ func (c *metadataMember) propose(p *metadata.Proposal) error {
 }
 
 // Partitions implements raftgroup.Host.
-func (c *metadataMember) Partitions() []group.PartitionID {
-	return []group.PartitionID{metadataLogID}
+func (c *metadataMember) Partitions() []raftgroup.PartitionID {
+	return []raftgroup.PartitionID{metadataLogID}
 }
 
 // Replica implements raftgroup.Host.
-func (c *metadataMember) Replica(id group.PartitionID) group.Replica {
+func (c *metadataMember) Replica(id raftgroup.PartitionID) raftgroup.Replica {
 	if id != metadataLogID {
 		return nil
 	}
@@ -75,10 +75,10 @@ func (c *metadataMember) Replica(id group.PartitionID) group.Replica {
 }
 
 // IsDeleted implements raftgroup.Host.
-func (c *metadataMember) IsDeleted(group.PartitionID) bool { return false }
+func (c *metadataMember) IsDeleted(raftgroup.PartitionID) bool { return false }
 
 // IsOffline implements raftgroup.Host.
-func (c *metadataMember) IsOffline(group.PartitionID) bool { return false }
+func (c *metadataMember) IsOffline(raftgroup.PartitionID) bool { return false }
 
 // Lead implements raftgroup.Host.
 func (c *metadataMember) Lead(epoch batch.LeaderEpoch) error {
@@ -103,8 +103,8 @@ func (c *metadataMember) Log(kind progress.LogKind) *log.Log {
 }
 
 // Position implements raftgroup.Replica.
-func (c *metadataMember) Position() group.Position {
-	return group.Position{Ends: group.Ends{progress.PartitionLog: c.store.Log().End()}}
+func (c *metadataMember) Position() raftgroup.Position {
+	return raftgroup.Position{Ends: raftgroup.Ends{progress.PartitionLog: c.store.Log().End()}}
 }
 
 // Append implements raftgroup.Replica.
@@ -119,7 +119,7 @@ func (c *metadataMember) Append(
 }
 
 // Truncate implements raftgroup.Replica.
-func (c *metadataMember) Truncate(to group.Ends) error {
+func (c *metadataMember) Truncate(to raftgroup.Ends) error {
 	return c.store.Log().Truncate(to[progress.PartitionLog])
 }
 
@@ -142,19 +142,19 @@ func (c *metadataMember) AddToCommit() {
 }
 
 // Commit implements raftgroup.Replica.
-func (c *metadataMember) Commit(at group.Position) error {
+func (c *metadataMember) Commit(at raftgroup.Position) error {
 	defer c.onImage()
 	c.committed.Store(int64(at.Ends[progress.PartitionLog]))
 	return c.store.Commit(at.Ends[progress.PartitionLog], c.onApplied)
 }
 
 // SnapshotEnds implements raftgroup.Replica.
-func (c *metadataMember) SnapshotEnds() group.Ends {
-	return group.Ends{progress.PartitionLog: c.store.End()}
+func (c *metadataMember) SnapshotEnds() raftgroup.Ends {
+	return raftgroup.Ends{progress.PartitionLog: c.store.End()}
 }
 
 // Snapshot implements raftgroup.Replica.
-func (c *metadataMember) Snapshot() (s group.ProducerSnapshot, err error) {
+func (c *metadataMember) Snapshot() (s raftgroup.ProducerSnapshot, err error) {
 	s.Ends[progress.PartitionLog], s.Data, err = c.store.Snapshot()
 	return s, err
 }

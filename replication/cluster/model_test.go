@@ -12,8 +12,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // model simulates a cluster of any size around one real Broker, which has no Raft groups and no
@@ -167,7 +167,7 @@ func (m *model) statuses() map[int32]*brokerStatus {
 			members = alive // Brokers that do not vote are learners.
 		}
 		for _, node := range members {
-			s := MemberState{Group: g.ID, Condition: group.Healthy, Term: l.Term, Leader: l.Node, Last: 1_000_000}
+			s := MemberState{Group: g.ID, Condition: raftgroup.Healthy, Term: l.Term, Leader: l.Node, Last: 1_000_000}
 			if s.Leads = node == l.Node; s.Leads {
 				s.Voters, s.InSync = slices.Sorted(slices.Values(g.Nodes())), l.InSync
 			} else if m.isLate(g, node) {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
@@ -18,9 +18,9 @@ const (
 	// to two seconds.
 	tick = 100 * time.Millisecond
 	// LagMax is how long a replica may lag before it leaves the ISR.
-	LagMax = time.Duration(group.LagTicks) * tick
+	LagMax = time.Duration(raftgroup.LagTicks) * tick
 	// BrokersMax limits the cluster size, because every broker is a member of the metadata Raft group.
-	BrokersMax = group.MembersMax / 2
+	BrokersMax = raftgroup.MembersMax / 2
 	// GroupsMax limits the number of Raft groups. Each costs a goroutine and a Raft log on its
 	// brokers.
 	GroupsMax = 256
@@ -97,12 +97,12 @@ const incarnationFactor = 10_000_000_000
 
 // memberID returns the Raft ID of a member. It contains the node ID, so messages can be routed
 // without a membership table.
-func memberID(m metadata.Member) group.MemberID {
-	return group.MemberID(m.Incarnation)*incarnationFactor + group.MemberID(m.Node)
+func memberID(m metadata.Member) raftgroup.MemberID {
+	return raftgroup.MemberID(m.Incarnation)*incarnationFactor + raftgroup.MemberID(m.Node)
 }
 
-func memberIDs(members []metadata.Member) []group.MemberID {
-	ids := make([]group.MemberID, len(members))
+func memberIDs(members []metadata.Member) []raftgroup.MemberID {
+	ids := make([]raftgroup.MemberID, len(members))
 	for i, m := range members {
 		ids[i] = memberID(m)
 	}
@@ -112,7 +112,7 @@ func memberIDs(members []metadata.Member) []group.MemberID {
 // NoNode stands for no broker.
 const NoNode int32 = -1
 
-func nodeOf(id group.MemberID) int32 {
+func nodeOf(id raftgroup.MemberID) int32 {
 	if id == 0 {
 		return NoNode
 	}
@@ -120,6 +120,6 @@ func nodeOf(id group.MemberID) int32 {
 }
 
 // replaces reports whether later is a newer incarnation than earlier on the same broker.
-func replaces(later, earlier group.MemberID) bool {
+func replaces(later, earlier raftgroup.MemberID) bool {
 	return nodeOf(later) == nodeOf(earlier) && later > earlier
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // Cause is the reason why a Raft group accepts no writes. The values appear in JSON and in metric
@@ -95,17 +95,17 @@ func (v *View) memberCause(node int32, id metadata.ReplicaGroupID) Cause {
 		return CauseBrokersDown
 	case v.Hangs(node):
 		return CauseDiskHangs
-	case state.Condition >= group.StaleDisk:
+	case state.Condition >= raftgroup.StaleDisk:
 		return CauseStaleDisk
-	case state.Condition == group.Corrupt:
+	case state.Condition == raftgroup.Corrupt:
 		return CauseCorrupt
 	case len(state.AwaitsVoters) > 0 && l.Node == NoNode:
 		return CauseAwaitsVoters
-	case state.Condition == group.Copying:
+	case state.Condition == raftgroup.Copying:
 		return CauseCopying
-	case state.Condition == group.DiskFull:
+	case state.Condition == raftgroup.DiskFull:
 		return CauseDiskFull
-	case state.Condition == group.ClockSkewed && !l.IsConfirmed:
+	case state.Condition == raftgroup.ClockSkewed && !l.IsConfirmed:
 		// A member with clock skew can follow but not lead.
 		return CauseClock
 	}
@@ -125,7 +125,7 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 		return CauseUnconfirmed
 	case leader.CommitsNothing, leader.CannotAppend:
 		return CauseCommitsNothing
-	case leader.Condition == group.DiskFull:
+	case leader.Condition == raftgroup.DiskFull:
 		return CauseDiskFull
 	case mutant.On(mutant.IdleLeaderTrusted):
 		return CauseNone

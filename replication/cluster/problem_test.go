@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // fixture holds the heartbeats that broker 3 has received. Initially broker 1 leads the metadata in
@@ -29,7 +29,7 @@ func newFixture(image *metadata.Image) *fixture {
 
 func (s *fixture) member(node int32) *MemberState { return &s.all[node].Groups[0] }
 
-func (s *fixture) elect(leader int32, term group.Term) {
+func (s *fixture) elect(leader int32, term raftgroup.Term) {
 	for node := range s.all {
 		m := s.member(node)
 		*m = MemberState{Term: term, Leader: leader, Leads: node == leader, Last: 100, Condition: m.Condition}
@@ -39,7 +39,7 @@ func (s *fixture) elect(leader int32, term group.Term) {
 	}
 }
 
-func (s *fixture) set(c group.Condition, nodes ...int32) {
+func (s *fixture) set(c raftgroup.Condition, nodes ...int32) {
 	for _, node := range nodes {
 		s.member(node).Condition = c
 	}
@@ -66,7 +66,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		atOnce, hide bool // reported without delay; the leader is hidden from clients
 	}{
 		"healthy":            {prepare: func(*fixture) {}},
-		"one follower bad":   {prepare: func(s *fixture) { s.set(group.Corrupt, 2) }},
+		"one follower bad":   {prepare: func(s *fixture) { s.set(raftgroup.Corrupt, 2) }},
 		"leader unreachable": {prepare: func(s *fixture) { s.all[1].aliveUntil = 0 }},
 		"no leader":          {leaderless(func(*fixture) {}), CauseNoLeader, "network", false, true},
 		"restored voters":    {leaderless(func(*fixture) {}), CauseNoLeader, "restored from backups", false, true},
@@ -77,21 +77,25 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"unconfirmed": {func(s *fixture) { s.member(1).Leads = false }, CauseUnconfirmed, "broker 1 is elected", false, true},
 		"stuck":       {func(s *fixture) { s.member(1).CommitsNothing = true }, CauseCommitsNothing, "broker 1", true, true},
 		"corrupt followers of an idle leader": {
-			func(s *fixture) { s.set(group.Corrupt, 2, 3) }, CauseCorrupt, "broker 2 is corrupt", false, false,
+			func(s *fixture) { s.set(raftgroup.Corrupt, 2, 3) }, CauseCorrupt, "broker 2 is corrupt", false, false,
 		},
 		"followers behind": {func(s *fixture) { s.member(1).InSync = []int32{1} }, CauseCommitsNothing, "", false, false},
 		"outdated": {leaderless(func(s *fixture) {
-			s.set(group.StaleDisk, 1, 2)
+			s.set(raftgroup.StaleDisk, 1, 2)
 		}), CauseStaleDisk, "recover", false, true},
-		"copying":        {leaderless(func(s *fixture) { s.set(group.Copying, 1, 2) }), CauseCopying, "wait", false, true},
-		"full leader":    {func(s *fixture) { s.set(group.DiskFull, 1) }, CauseDiskFull, "free disk space", false, false},
-		"full followers": {func(s *fixture) { s.set(group.DiskFull, 2, 3) }, CauseDiskFull, "free disk space", false, false},
-		"hung leader":    {func(s *fixture) { s.all[1].markHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
+		"copying": {leaderless(func(s *fixture) {
+			s.set(raftgroup.Copying, 1, 2)
+		}), CauseCopying, "wait", false, true},
+		"full leader": {func(s *fixture) { s.set(raftgroup.DiskFull, 1) }, CauseDiskFull, "free disk space", false, false},
+		"full followers": {func(s *fixture) {
+			s.set(raftgroup.DiskFull, 2, 3)
+		}, CauseDiskFull, "free disk space", false, false},
+		"hung leader": {func(s *fixture) { s.all[1].markHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
 		"hung": {
 			func(s *fixture) { s.all[1].markHung(1); s.all[2].markHung(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
 		},
 		"clocks": {
-			func(s *fixture) { s.set(group.ClockSkewed, 1, 2, 3); s.member(1).Leads = false },
+			func(s *fixture) { s.set(raftgroup.ClockSkewed, 1, 2, 3); s.member(1).Leads = false },
 			CauseClock, "synchronize", false, true,
 		},
 		"waits for a voter": {
@@ -135,7 +139,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 
 func TestTheLeaderEpochNeverGoesBack(t *testing.T) {
 	s := newFixture(newModel(t, 1, 3).store.Image())
-	want := func(when string, d ticks, node int32, term group.Term) {
+	want := func(when string, d ticks, node int32, term raftgroup.Term) {
 		t.Helper()
 		if l := s.after(d).Leadership(metadata.MetadataGroup); l.Node != node || l.Term != term {
 			t.Fatalf("%s: %+v, want leader %d in term %d", when, l, node, term)
@@ -197,7 +201,7 @@ func TestLeaderReportsStalledCommits(t *testing.T) {
 	b := New(Options{Node: 1})
 	for _, step := range []struct {
 		after         ticks
-		applied, last group.Index
+		applied, last raftgroup.Index
 		want          bool
 	}{
 		{0, 5, 5, false},
@@ -209,7 +213,7 @@ func TestLeaderReportsStalledCommits(t *testing.T) {
 	} {
 		var state MemberState
 		b.ticks.Add(int64(step.after))
-		b.addLeaderState(&state, &group.Status{Leads: true, Term: 1, Applied: step.applied, Last: step.last})
+		b.addLeaderState(&state, &raftgroup.Status{Leads: true, Term: 1, Applied: step.applied, Last: step.last})
 		if state.CommitsNothing != step.want {
 			t.Errorf("%+v: wrong CommitsNothing", step)
 		}

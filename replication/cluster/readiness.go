@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // After startup, a broker is not ready until it has been in the ISR of each of its Raft groups
@@ -18,8 +18,8 @@ import (
 // first got its heartbeat. The ISR alone is not enough, because it may still refer to this broker's
 // previous process or disk.
 type catchUpGoal struct {
-	term group.Term
-	last group.Index
+	term raftgroup.Term
+	last raftgroup.Index
 }
 
 // trackCatchUp tracks the Raft groups in which this broker has not been in sync since it began to
@@ -43,7 +43,7 @@ func (v *View) trackCatchUp(older *View) {
 			v.goals[id] = goal
 		}
 		isInSync := l.IsConfirmed && slices.Contains(l.InSync, v.Self) && own.Term == l.Term &&
-			own.Last >= goal.last && own.Condition < group.Copying
+			own.Last >= goal.last && own.Condition < raftgroup.Copying
 		if isInSync || g == nil || !slices.Contains(g.Nodes(), v.Self) {
 			delete(v.goals, id)
 		}

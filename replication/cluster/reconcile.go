@@ -13,9 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
@@ -60,14 +60,14 @@ func raftLogDir(id metadata.ReplicaGroupID, rebuild metadata.DiskIncarnation) st
 
 func (b *Broker) groupOptions(
 	id metadata.ReplicaGroupID, image *metadata.Image, self metadata.Member,
-) group.Options {
-	o := group.Options{
+) raftgroup.Options {
+	o := raftgroup.Options{
 		ID: memberID(self), Transport: transport{b, id}, PreferLeaders: true, Replaces: b.supersedes,
 		MuteClockLog:  id != metadata.MetadataGroup,
 		Logger:        b.o.Logger.With(zap.Uint32("group", uint32(id))),
-		PeerKind:      func(peer group.MemberID) group.PeerKind { return b.peerKind(id, peer) },
+		PeerKind:      func(peer raftgroup.MemberID) raftgroup.PeerKind { return b.peerKind(id, peer) },
 		CheckPosition: checkPosition,
-		PrepareTransfer: func(term group.Term) bool {
+		PrepareTransfer: func(term raftgroup.Term) bool {
 			hook := b.transferHook.Load()
 			return hook == nil || (*hook)(id, term)
 		},
@@ -84,7 +84,7 @@ func (b *Broker) groupOptions(
 		o.InitialVoters = memberIDs(first)
 	}
 	if len(o.InitialVoters) == 1 {
-		o.AdoptsAt = group.Term(g.AdoptTerm)
+		o.AdoptsAt = raftgroup.Term(g.AdoptTerm)
 	}
 	return o
 }
@@ -224,7 +224,7 @@ func (b *Broker) removeOldRaftLogs(
 
 // setMembership passes the desired membership to a Raft group if it has changed.
 func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
-	var learners []group.MemberID
+	var learners []raftgroup.MemberID
 	if g.ID == metadata.MetadataGroup {
 		for _, known := range image.Brokers() {
 			learners = append(learners, memberID(known.Member()))

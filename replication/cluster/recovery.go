@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 var (
@@ -131,7 +131,7 @@ func (b *Broker) executeRecovery(
 		return isCommitted(v.Image) &&
 			!slices.ContainsFunc(suspension.Groups, func(id metadata.ReplicaGroupID) bool {
 				l := v.Leadership(id)
-				return !l.IsConfirmed || l.Term < group.Term(term)
+				return !l.IsConfirmed || l.Term < raftgroup.Term(term)
 			})
 	})
 	if !isCommitted(b.store.Image()) {

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // decision is a confirmed recovery plan, reduced to the data needed to change the metadata.
@@ -24,7 +24,7 @@ type groupDecision struct {
 	Rebuilt []int32         `json:"Rebuilt"`
 }
 
-func memberOf(id group.MemberID) metadata.Member {
+func memberOf(id raftgroup.MemberID) metadata.Member {
 	return metadata.Member{
 		Node: nodeOf(id), Incarnation: metadata.DiskIncarnation(id / incarnationFactor),
 	}

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // RecoveryPlan describes what a forced recovery would do.
@@ -66,8 +66,8 @@ func (p *RecoveryPlan) EmptiesPartitions() bool {
 }
 
 // summariesOf returns the summaries of a Raft group's members, keyed by node ID.
-func (c *clusterSurvey) summariesOf(id metadata.ReplicaGroupID) map[int32]*group.Summary {
-	summaries := map[int32]*group.Summary{}
+func (c *clusterSurvey) summariesOf(id metadata.ReplicaGroupID) map[int32]*raftgroup.Summary {
+	summaries := map[int32]*raftgroup.Summary{}
 	for node, inv := range c.brokers {
 		if s := inv.Groups[id]; s != nil {
 			summaries[node] = s
@@ -124,7 +124,7 @@ func (c *clusterSurvey) findStuck() {
 			continue
 		}
 		s := &stuckGroup{ReplicaGroup: g, summaries: c.summariesOf(g.ID)}
-		maps.DeleteFunc(s.summaries, func(_ int32, summary *group.Summary) bool {
+		maps.DeleteFunc(s.summaries, func(_ int32, summary *raftgroup.Summary) bool {
 			// Ignore a member that is about to be rebuilt.
 			return !slices.Contains(memberIDs(g.Members), summary.Member)
 		})
@@ -144,7 +144,7 @@ func (c *clusterSurvey) isImpaired(s *stuckGroup) bool {
 	for _, summary := range s.summaries {
 		voters := slices.Concat(summary.Quorums...)
 		// Restored voters elect no leader while a learner has applied an entry that they all lack.
-		hasApplied := func(other *group.Summary) bool { return other.Last >= summary.Applied }
+		hasApplied := func(other *raftgroup.Summary) bool { return other.Last >= summary.Applied }
 		if !summary.CanVote || countOf(voters, s.summaries, canVote) < len(voters) ||
 			len(voters) > 0 && countOf(voters, s.summaries, hasApplied) == 0 {
 			return true
@@ -156,13 +156,14 @@ func (c *clusterSurvey) isImpaired(s *stuckGroup) bool {
 
 // canVote is false for a member with an empty Raft log, whose disk predates its first snapshot
 // transfer.
-func canVote(s *group.Summary) bool { return s.CanVote && s.Last > 0 }
+func canVote(s *raftgroup.Summary) bool { return s.CanVote && s.Last > 0 }
 
-func isComplete(s *group.Summary) bool { return s.IsComplete }
+func isComplete(s *raftgroup.Summary) bool { return s.IsComplete }
 
 // countOf counts the voters that survive and meet a condition.
 func countOf(
-	voters []group.MemberID, summaries map[int32]*group.Summary, is func(*group.Summary) bool,
+	voters []raftgroup.MemberID, summaries map[int32]*raftgroup.Summary,
+	is func(*raftgroup.Summary) bool,
 ) (n int) {
 	for _, id := range voters {
 		if s := summaries[nodeOf(id)]; s != nil && s.Member == id && is(s) {
@@ -173,14 +174,14 @@ func countOf(
 }
 
 // hasQuorum reports whether the survivors form a quorum of the configuration known to one member.
-func hasQuorum(of *group.Summary, summaries map[int32]*group.Summary) bool {
-	return !slices.ContainsFunc(of.Quorums, func(voters []group.MemberID) bool {
+func hasQuorum(of *raftgroup.Summary, summaries map[int32]*raftgroup.Summary) bool {
+	return !slices.ContainsFunc(of.Quorums, func(voters []raftgroup.MemberID) bool {
 		return 2*countOf(voters, summaries, canVote) <= len(voters)
 	})
 }
 
 // workingLeader returns the broker that leads a group with a quorum of survivors, or NoNode.
-func workingLeader(summaries map[int32]*group.Summary) int32 {
+func workingLeader(summaries map[int32]*raftgroup.Summary) int32 {
 	for _, node := range slices.Sorted(maps.Keys(summaries)) {
 		if s := summaries[node]; s.Leads && hasQuorum(s, summaries) {
 			return node
@@ -195,12 +196,12 @@ func mayElect(s *stuckGroup) bool {
 	return newest != nil && workingLeader(s.summaries) == NoNode && hasQuorum(newest, s.summaries)
 }
 
-func compareLogs(a, b *group.Summary) int {
+func compareLogs(a, b *raftgroup.Summary) int {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
 }
 
 // newest returns the summary of the member with the most up-to-date Raft log, or nil.
-func (s *stuckGroup) newest() (newest *group.Summary) {
+func (s *stuckGroup) newest() (newest *raftgroup.Summary) {
 	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
 		if newest == nil || compareLogs(s.summaries[node], newest) > 0 {
 			newest = s.summaries[node]
@@ -265,7 +266,7 @@ func (s *stuckGroup) metadataSource() (int32, error) {
 func (s *stuckGroup) hasAllAcknowledged() bool {
 	newest := s.newest()
 	return newest != nil && !newest.HasPendingChange &&
-		!slices.ContainsFunc(newest.Quorums, func(voters []group.MemberID) bool {
+		!slices.ContainsFunc(newest.Quorums, func(voters []raftgroup.MemberID) bool {
 			return len(voters) == 0 || 2*countOf(voters, s.summaries, isComplete) < len(voters)
 		})
 }
@@ -275,7 +276,7 @@ func (s *stuckGroup) plan() GroupRecovery {
 	if s.ID == metadata.MetadataGroup {
 		return g
 	}
-	discardedOn := map[group.PartitionID][]int32{}
+	discardedOn := map[raftgroup.PartitionID][]int32{}
 	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
 		lacked := s.shortfalls[g.Source][node].Partitions
 		if node == g.Source || g.Source != NoNode && s.summaries[node].IsIntact && len(lacked) == 0 {

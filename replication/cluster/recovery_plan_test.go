@@ -3,21 +3,21 @@ package cluster
 import (
 	"testing"
 
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // The voters were restored from backups, and none was detected as stale. Broker 4 is a learner.
 func TestAGroupIsImpairedIfOnlyALearnerHasACommittedEntry(t *testing.T) {
 	c := &clusterSurvey{brokers: map[int32]*inventory{}}
-	s := &stuckGroup{ReplicaGroup: &metadata.ReplicaGroup{}, summaries: map[int32]*group.Summary{}}
+	s := &stuckGroup{ReplicaGroup: &metadata.ReplicaGroup{}, summaries: map[int32]*raftgroup.Summary{}}
 	for node := int32(1); node <= 4; node++ {
 		s.Members, c.brokers[node] = append(s.Members, metadata.Member{Node: node, Incarnation: 1}), &inventory{}
 	}
 	ids := memberIDs(s.Members)
 	for i, member := range s.Members {
-		s.summaries[member.Node] = &group.Summary{
-			Member: ids[i], Last: 27, Applied: 27, Quorums: [][]group.MemberID{ids[:3]}, CanVote: true, IsUsable: true,
+		s.summaries[member.Node] = &raftgroup.Summary{
+			Member: ids[i], Last: 27, Applied: 27, Quorums: [][]raftgroup.MemberID{ids[:3]}, CanVote: true, IsUsable: true,
 		}
 	}
 	if s.summaries[4].Last = 28; c.isImpaired(s) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 const (
@@ -38,12 +38,12 @@ type clusterSurvey struct {
 type stuckGroup struct {
 	*metadata.ReplicaGroup
 	// summaries is keyed by node ID, and was collected before any member was suspended.
-	summaries map[int32]*group.Summary
+	summaries map[int32]*raftgroup.Summary
 	// compare fills in the remaining fields. shortfalls[a][b] describes the records that broker b has
 	// and broker a lacks.
-	tails      map[int32]map[group.PartitionID]group.PartitionTails
-	shortfalls map[int32]map[int32]group.Shortfall
-	names      map[group.PartitionID]partitionName
+	tails      map[int32]map[raftgroup.PartitionID]raftgroup.PartitionTails
+	shortfalls map[int32]map[int32]raftgroup.Shortfall
+	names      map[raftgroup.PartitionID]partitionName
 }
 
 func (c *clusterSurvey) survivors() []int32 { return slices.Sorted(maps.Keys(c.brokers)) }
@@ -126,7 +126,7 @@ func (b *Broker) trySurvey(ctx context.Context, lost []int32) (*clusterSurvey, e
 	source := workingLeader(own.summaries)
 	if source == NoNode || slices.ContainsFunc(nodes, func(node int32) bool {
 		// A corrupt or stale metadata member cannot be rebuilt, so it must be forced.
-		return own.summaries[node].Condition >= group.Corrupt
+		return own.summaries[node].Condition >= raftgroup.Corrupt
 	}) {
 		if err := b.compare(ctx, own, nodes); err != nil {
 			return nil, err
@@ -181,8 +181,8 @@ func (b *Broker) compare(ctx context.Context, s *stuckGroup, survivors []int32) 
 	if err != nil {
 		return err
 	}
-	s.tails = map[int32]map[group.PartitionID]group.PartitionTails{}
-	s.names = map[group.PartitionID]partitionName{}
+	s.tails = map[int32]map[raftgroup.PartitionID]raftgroup.PartitionTails{}
+	s.names = map[raftgroup.PartitionID]partitionName{}
 	for node, r := range responses {
 		if maps.Copy(s.names, r.Names); s.summaries[node] != nil {
 			s.tails[node] = r.Tails

@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // This file has the part that each surviving broker plays in a forced recovery.
@@ -23,9 +23,11 @@ var (
 		},
 	}
 	tailsMethod     = Method[metadata.ReplicaGroupID, tailsResponse]{Name: "recovery holdings"}
-	shortfallMethod = Method[shortfallRequest, map[int32]group.Shortfall]{Name: "recovery shortfall"}
-	suspendMethod   = Method[suspendRequest, struct{}]{Name: "recovery suspend"}
-	forceMethod     = Method[decision, struct{}]{Name: "recovery force"}
+	shortfallMethod = Method[shortfallRequest, map[int32]raftgroup.Shortfall]{
+		Name: "recovery shortfall",
+	}
+	suspendMethod = Method[suspendRequest, struct{}]{Name: "recovery suspend"}
+	forceMethod   = Method[decision, struct{}]{Name: "recovery force"}
 )
 
 // inventory is a survivor's report of its metadata and its Raft members.
@@ -33,10 +35,10 @@ type inventory struct {
 	Self      metadata.Member `json:"Self"`
 	Reachable []int32         `json:"Hears"`
 	// HighestTerm includes the terms that other brokers have reported.
-	HighestTerm group.Term `json:"HighestTerm"`
+	HighestTerm raftgroup.Term `json:"HighestTerm"`
 	// Image is the metadata with all changes in this broker's log, committed or not.
-	Image  imageSummary                               `json:"Image"`
-	Groups map[metadata.ReplicaGroupID]*group.Summary `json:"Groups"`
+	Image  imageSummary                                   `json:"Image"`
+	Groups map[metadata.ReplicaGroupID]*raftgroup.Summary `json:"Groups"`
 }
 
 // imageSummary is the part of an image that a recovery plan needs.
@@ -50,8 +52,8 @@ type imageSummary struct {
 // tailsResponse describes a survivor's logs in one Raft group. Names is set even if the survivor is
 // not a member.
 type tailsResponse struct {
-	Tails map[group.PartitionID]group.PartitionTails `json:"Holdings"`
-	Names map[group.PartitionID]partitionName        `json:"Names"`
+	Tails map[raftgroup.PartitionID]raftgroup.PartitionTails `json:"Holdings"`
+	Names map[raftgroup.PartitionID]partitionName            `json:"Names"`
 }
 
 type partitionName struct {
@@ -61,8 +63,8 @@ type partitionName struct {
 
 // shortfallRequest asks a survivor which records of each other broker it lacks.
 type shortfallRequest struct {
-	Group metadata.ReplicaGroupID                              `json:"Group"`
-	Tails map[int32]map[group.PartitionID]group.PartitionTails `json:"Holdings"`
+	Group metadata.ReplicaGroupID                                      `json:"Group"`
+	Tails map[int32]map[raftgroup.PartitionID]raftgroup.PartitionTails `json:"Holdings"`
 }
 
 // suspendRequest asks a survivor to suspend its members of Groups for a recovery in Term.
@@ -80,9 +82,9 @@ func (b *Broker) serveRecovery() {
 		return b.tails(*id), nil
 	})
 	shortfallMethod.Serve(b,
-		func(_ context.Context, c *shortfallRequest) (map[int32]group.Shortfall, error) {
-			all := map[int32]group.Shortfall{}
-			return all, b.withGroup(c.Group, func(g *group.Group) error {
+		func(_ context.Context, c *shortfallRequest) (map[int32]raftgroup.Shortfall, error) {
+			all := map[int32]raftgroup.Shortfall{}
+			return all, b.withGroup(c.Group, func(g *raftgroup.Group) error {
 				for node, other := range c.Tails {
 					all[node] = g.Shortfall(other)
 				}
@@ -90,8 +92,8 @@ func (b *Broker) serveRecovery() {
 			})
 		})
 	suspendMethod.Serve(b, func(ctx context.Context, s *suspendRequest) (struct{}, error) {
-		return struct{}{}, b.writeToGroups(ctx, s.Term, s.Groups, func(g *group.Group) error {
-			return g.Suspend(group.Term(s.Term))
+		return struct{}{}, b.writeToGroups(ctx, s.Term, s.Groups, func(g *raftgroup.Group) error {
+			return g.Suspend(raftgroup.Term(s.Term))
 		})
 	})
 	forceMethod.Serve(b, func(ctx context.Context, d *decision) (struct{}, error) {
@@ -100,7 +102,7 @@ func (b *Broker) serveRecovery() {
 }
 
 // withGroup calls fn with exclusive access to the local member of a Raft group, if it is open.
-func (b *Broker) withGroup(id metadata.ReplicaGroupID, fn func(g *group.Group) error) error {
+func (b *Broker) withGroup(id metadata.ReplicaGroupID, fn func(g *raftgroup.Group) error) error {
 	r := b.runnerOf(id)
 	if r == nil || r.Group() == nil {
 		return nil
@@ -113,17 +115,18 @@ func (b *Broker) withGroup(id metadata.ReplicaGroupID, fn func(g *group.Group) e
 // writeToGroups retries a recovery step on each of the given Raft groups until its write is
 // durable.
 func (b *Broker) writeToGroups(
-	ctx context.Context, term int32, ids []metadata.ReplicaGroupID, step func(g *group.Group) error,
+	ctx context.Context, term int32, ids []metadata.ReplicaGroupID,
+	step func(g *raftgroup.Group) error,
 ) (err error) {
 	// A recovery adds termGap to the highest term of any survivor. An invalid request must not be able
 	// to exhaust the leader epochs.
-	if term < 2 || group.Term(term) > b.highestTerm()+recoveryJumpMax {
+	if term < 2 || raftgroup.Term(term) > b.highestTerm()+recoveryJumpMax {
 		return fmt.Errorf("invalid recovery term %d", term)
 	}
 	waitErr := b.until(ctx, b.now()+ticksIn(callTimeout), func() bool {
 		ids = slices.DeleteFunc(ids, func(id metadata.ReplicaGroupID) bool {
 			stepErr := b.withGroup(id, step)
-			if stepErr != nil && !errors.Is(stepErr, group.ErrBusy) {
+			if stepErr != nil && !errors.Is(stepErr, raftgroup.ErrBusy) {
 				err = fmt.Errorf("replica group %d: %w", id, stepErr)
 			}
 			return stepErr == nil
@@ -140,7 +143,7 @@ func (b *Broker) writeToGroups(
 const recoveryJumpMax = 256 * termGap
 
 // highestTerm returns the highest term in the last heartbeat of any broker, including lost ones.
-func (b *Broker) highestTerm() (term group.Term) {
+func (b *Broker) highestTerm() (term raftgroup.Term) {
 	for _, s := range b.View().Brokers {
 		for _, m := range s.Members {
 			term = max(term, m.Term)
@@ -152,7 +155,7 @@ func (b *Broker) highestTerm() (term group.Term) {
 func (b *Broker) inventory() (*inventory, error) {
 	inv := &inventory{
 		Self: b.member(), HighestTerm: b.highestTerm(),
-		Groups: map[metadata.ReplicaGroupID]*group.Summary{},
+		Groups: map[metadata.ReplicaGroupID]*raftgroup.Summary{},
 	}
 	for _, s := range b.View().Brokers {
 		if s.IsAlive {
@@ -170,7 +173,7 @@ func (b *Broker) inventory() (*inventory, error) {
 		inv.Groups[id] = new(r.Group().Summary())
 		inv.HighestTerm = max(inv.HighestTerm, inv.Groups[id].Term)
 	})
-	return inv, b.withGroup(metadata.MetadataGroup, func(g *group.Group) error {
+	return inv, b.withGroup(metadata.MetadataGroup, func(g *raftgroup.Group) error {
 		image, err := b.store.Preview(g.Tails()[metadataLogID].Newest[progress.PartitionLog].End)
 		if err != nil {
 			return err
@@ -187,15 +190,15 @@ func (b *Broker) inventory() (*inventory, error) {
 }
 
 func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
-	h := tailsResponse{Names: map[group.PartitionID]partitionName{}}
-	_ = b.withGroup(id, func(g *group.Group) error {
+	h := tailsResponse{Names: map[raftgroup.PartitionID]partitionName{}}
+	_ = b.withGroup(id, func(g *raftgroup.Group) error {
 		h.Tails = g.Tails()
 		return nil
 	})
 	for t := range b.store.Image().EachTopic() {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Group == id {
-				h.Names[group.PartitionID(p.Number)] = partitionName{t.Name, int32(i)}
+				h.Names[raftgroup.PartitionID(p.Number)] = partitionName{t.Name, int32(i)}
 			}
 		}
 	}
@@ -210,13 +213,13 @@ func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 	if own == nil || own.Source.Node < 0 || own.Source.Incarnation == 0 {
 		return errors.New("the recovery names no source for the metadata")
 	}
-	f := group.ForceOptions{Term: group.Term(d.Term), Leader: memberID(own.Source)}
-	f.Amend = func(positions map[group.PartitionID]group.Position) error {
-		if b.meta.Status().Condition < group.Corrupt {
+	f := raftgroup.ForceOptions{Term: raftgroup.Term(d.Term), Leader: memberID(own.Source)}
+	f.Amend = func(positions map[raftgroup.PartitionID]raftgroup.Position) error {
+		if b.meta.Status().Condition < raftgroup.Corrupt {
 			return errors.New("the replica of the metadata is not suspended")
 		}
 		if own.Source != b.member() {
-			positions[metadataLogID] = group.Position{Ends: b.meta.SnapshotEnds()}
+			positions[metadataLogID] = raftgroup.Position{Ends: b.meta.SnapshotEnds()}
 			return nil
 		}
 		err := b.appendDecision(d, positions[metadataLogID].Ends)
@@ -224,12 +227,12 @@ func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 		return err
 	}
 	return b.writeToGroups(ctx, d.Term, []metadata.ReplicaGroupID{metadata.MetadataGroup},
-		func(g *group.Group) error { return g.Force(f) })
+		func(g *raftgroup.Group) error { return g.Force(f) })
 }
 
 // appendDecision appends the recovery's proposal after the commands that Raft entries cover. The
 // proposal takes effect only when the forced snapshot is durable. Until then, a retry truncates it.
-func (b *Broker) appendDecision(d *decision, after group.Ends) error {
+func (b *Broker) appendDecision(d *decision, after raftgroup.Ends) error {
 	image, err := b.store.Preview(after[progress.PartitionLog])
 	if err != nil {
 		return err
@@ -253,24 +256,26 @@ func (b *Broker) appendDecision(d *decision, after group.Ends) error {
 func (b *Broker) finishRecovery(image *metadata.Image) {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
-		if !g.IsForced || m == nil || m.Status().Term >= group.Term(g.AdoptTerm) {
+		if !g.IsForced || m == nil || m.Status().Term >= raftgroup.Term(g.AdoptTerm) {
 			continue
 		}
-		f := group.ForceOptions{Term: group.Term(g.AdoptTerm), Leader: memberID(g.InitialMembers[0])}
-		err := b.withGroup(g.ID, func(g *group.Group) error { return g.Force(f) })
-		if err != nil && !errors.Is(err, group.ErrBusy) && !partition.IsTransient(err) {
+		f := raftgroup.ForceOptions{
+			Term: raftgroup.Term(g.AdoptTerm), Leader: memberID(g.InitialMembers[0]),
+		}
+		err := b.withGroup(g.ID, func(g *raftgroup.Group) error { return g.Force(f) })
+		if err != nil && !errors.Is(err, raftgroup.ErrBusy) && !partition.IsTransient(err) {
 			b.node.OnFailure(fmt.Errorf("recover replica group %d: %w", g.ID, err))
 		}
 	}
 }
 
 // awaitsForce reports whether a member is suspended for a recovery that the metadata has committed.
-func awaitsForce(g *metadata.ReplicaGroup, s group.Status) bool {
-	return g.IsForced && s.Term == group.Term(g.AdoptTerm-1)
+func awaitsForce(g *metadata.ReplicaGroup, s raftgroup.Status) bool {
+	return g.IsForced && s.Term == raftgroup.Term(g.AdoptTerm-1)
 }
 
 // supersedes reports whether earlier may be removed in favor of later: either later is a newer
 // incarnation on the same broker, or a recovery has removed earlier.
-func (b *Broker) supersedes(later, earlier group.MemberID) bool {
+func (b *Broker) supersedes(later, earlier raftgroup.MemberID) bool {
 	return replaces(later, earlier) || b.store.Image().IsRemoved(memberOf(earlier))
 }

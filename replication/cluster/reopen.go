@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // repairFlags is the state of a member that the repair loop shares with the other loops.
@@ -24,7 +24,7 @@ type repairFlags struct {
 // needsRebuild reports whether the member must be replaced by an empty one.
 func (r *runner) needsRebuild() bool {
 	c := r.Status().Condition
-	return c > group.Corrupt || c == group.Corrupt && r.repair.isBeyondRepair.Load()
+	return c > raftgroup.Corrupt || c == raftgroup.Corrupt && r.repair.isBeyondRepair.Load()
 }
 
 // hasMemberToReopen reports whether a member of a data Raft group is waiting to be reopened.

@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
@@ -86,7 +86,7 @@ func (b *Broker) Repairs() int64 {
 func (b *Broker) repair() {
 	report, open := b.disk.Scrub.Report(), map[*runner]bool{}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		if open[r] = true; !r.repair.reopens.Load() && r.Status().Condition <= group.Corrupt {
+		if open[r] = true; !r.repair.reopens.Load() && r.Status().Condition <= raftgroup.Corrupt {
 			b.repairMember(id, r, &report)
 		}
 	})
@@ -134,7 +134,7 @@ func (b *Broker) findSuspects(
 	id metadata.ReplicaGroupID, r *runner, w *repairWork, report *scrub.Report,
 ) {
 	m := b.Member(id)
-	isOut := r.Status().Condition == group.Corrupt || m != nil && m.hasUnreadable()
+	isOut := r.Status().Condition == raftgroup.Corrupt || m != nil && m.hasUnreadable()
 	if isOut && w.corruptAt == 0 {
 		w.corruptAt, w.isFullScan = b.now()+1, false // Earlier checks are no longer valid.
 	}

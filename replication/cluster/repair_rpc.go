@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // The RPC requests of a repair.
@@ -97,7 +97,7 @@ func (b *Broker) serveVerify(_ context.Context, q *verifyRequest) (bool, error) 
 	if r == nil {
 		return false, errors.New("this broker is not a member of the replica group")
 	}
-	if r.Status().Condition >= group.Copying { // The member lacks data or is under repair.
+	if r.Status().Condition >= raftgroup.Copying { // The member lacks data or is under repair.
 		return false, nil
 	}
 	b.repairs.mu.Lock()

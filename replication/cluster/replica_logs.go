@@ -7,16 +7,16 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // logID identifies a log within a Raft group, and is the same on all brokers.
 type logID struct {
-	Partition group.PartitionID `json:"Partition"`
-	Kind      progress.LogKind  `json:"Kind"`
-	IsRaftLog bool              `json:"-"`
+	Partition raftgroup.PartitionID `json:"Partition"`
+	Kind      progress.LogKind      `json:"Kind"`
+	IsRaftLog bool                  `json:"-"`
 }
 
 // raftLogID identifies the Raft log, whose bytes differ between members.

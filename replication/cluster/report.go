@@ -3,8 +3,8 @@ package cluster
 import (
 	"slices"
 
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // Report summarizes a View for operators.
@@ -43,7 +43,7 @@ type MemberReport struct {
 	Node              int32
 	IsAlive, IsInSync bool
 	DiskHangs         bool
-	Condition         group.Condition // from the member's last heartbeat
+	Condition         raftgroup.Condition // from the member's last heartbeat
 	// Behind is the member's lag in Raft entries, or 0 if that is unknown. It is also 0 for an in-sync
 	// member, because its heartbeat and the leader's are sent at different times.
 	Behind int64
@@ -207,7 +207,7 @@ func (v *View) memberState(node int32, id metadata.ReplicaGroupID) MemberState {
 			return s.Members[i]
 		}
 	}
-	return MemberState{Condition: group.Copying}
+	return MemberState{Condition: raftgroup.Copying}
 }
 
 // LacksQuorum reports whether a Raft group has no leader and too few live members to elect one.

@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // runner drives a raftgroup.Group: its goroutine calls Advance whenever the Group has input. Other
@@ -20,8 +20,8 @@ import (
 // both embed a runner.
 type runner struct {
 	node  *partition.Node
-	host  group.Host
-	group atomic.Pointer[group.Group] // nil until open
+	host  raftgroup.Host
+	group atomic.Pointer[raftgroup.Group] // nil until open
 	// onStatus is called when the term, leader, condition or ISR changes. It must not block.
 	onStatus func()
 	// hasFailed is set once a partition has reported an error, so some may be offline.
@@ -32,13 +32,13 @@ type runner struct {
 
 	owner struct { // held during Advance, partition removal and recovery steps
 		lockorder.Mutex[lockorder.MemberOwner]
-		lastStatus group.Status
+		lastStatus raftgroup.Status
 	}
 }
 
 // open opens the Raft group whose log is in the directory name under disk. The host's replicas must
 // be open.
-func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) error {
+func (r *runner) open(disk Disk, name string, limits Limits, o raftgroup.Options) error {
 	n := r.node
 	o.Host, o.Committer, o.Dir = r.host, n.Committer, disk.FS.PathJoin(disk.Dir, name)
 	o.Log = log.Options{
@@ -51,18 +51,18 @@ func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) er
 	o.IsVerified = r.repair.isVerified.Load()
 	o.Stalls = vfs.TimerOf(n.FS)
 	o.Transport = stallFilter{o.Transport, o.Stalls}
-	g, err := group.Open(o)
+	g, err := raftgroup.Open(o)
 	if err != nil {
 		return err
 	}
-	r.repair.wasCorruptAtOpen.Store(g.Status().Condition == group.Corrupt)
+	r.repair.wasCorruptAtOpen.Store(g.Status().Condition == raftgroup.Corrupt)
 	r.group.Store(g)
 	return nil
 }
 
 // Group returns the Raft group, or nil until it is open. Only the runner may call its Advance and
 // Close methods.
-func (r *runner) Group() *group.Group { return r.group.Load() }
+func (r *runner) Group() *raftgroup.Group { return r.group.Load() }
 
 // Start starts the goroutine of an open Raft group. It does nothing in manual mode.
 func (r *runner) Start() {
@@ -144,7 +144,7 @@ func (r *runner) Close() error {
 
 // NotifyAppended implements partition.RaftGroup. Like AwaitRoom and ReadIndex, it is called only by
 // current or former leaders, so the Raft group has been opened.
-func (r *runner) NotifyAppended(id group.PartitionID, bytes int) {
+func (r *runner) NotifyAppended(id raftgroup.PartitionID, bytes int) {
 	r.Group().NotifyAppended(id, bytes)
 }
 
@@ -159,7 +159,7 @@ func (r *runner) AwaitRoom(ctx context.Context) error {
 }
 
 // ReadIndex implements partition.RaftGroup.
-func (r *runner) ReadIndex() *group.ReadIndex { return r.Group().ReadIndex() }
+func (r *runner) ReadIndex() *raftgroup.ReadIndex { return r.Group().ReadIndex() }
 
 // Flushed implements partition.RaftGroup.
 func (r *runner) Flushed() {
@@ -177,9 +177,9 @@ func (r *runner) Report(err error) {
 }
 
 // Status implements partition.RaftGroup. A member that is not open yet reports Copying.
-func (r *runner) Status() group.Status {
+func (r *runner) Status() raftgroup.Status {
 	if g := r.Group(); g != nil {
 		return g.Status()
 	}
-	return group.Status{Condition: group.Copying}
+	return raftgroup.Status{Condition: raftgroup.Copying}
 }

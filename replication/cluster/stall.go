@@ -6,10 +6,10 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // When a disk hangs, a Raft goroutine may be blocked in a system call and unable to transfer
@@ -37,12 +37,12 @@ func (diskHangsError) Unwrap() error { return ErrNoMetadataQuorum }
 
 // stallFilter is a transport that drops all messages while the disk hangs.
 type stallFilter struct {
-	group.Transport
+	raftgroup.Transport
 	stalls *vfs.StallTimer
 }
 
 // Send implements raftgroup.Transport.
-func (t stallFilter) Send(m *group.Message) {
+func (t stallFilter) Send(m *raftgroup.Message) {
 	if t.stalls.Stall() > 0 && !mutant.On(mutant.HungBrokerLeads) {
 		m.Release()
 		return
@@ -92,8 +92,8 @@ const commitTimeout ticks = 50
 
 // leaderProgress tracks a Raft group that this broker leads. Only the heartbeat loop uses it.
 type leaderProgress struct {
-	term       group.Term
-	applied    group.Index
+	term       raftgroup.Term
+	applied    raftgroup.Index
 	progressAt ticks // when the leader last committed an entry or had none outstanding
 	// offline is the result of the last search for offline partitions; the next is due at searchAt.
 	offline  []metadata.PartitionNumber
@@ -108,7 +108,7 @@ const (
 )
 
 // addLeaderState fills in the fields of state that only a leader reports.
-func (b *Broker) addLeaderState(state *MemberState, s *group.Status) {
+func (b *Broker) addLeaderState(state *MemberState, s *raftgroup.Status) {
 	if !s.Leads {
 		delete(b.leading, state.Group)
 		return
@@ -125,7 +125,7 @@ func (b *Broker) addLeaderState(state *MemberState, s *group.Status) {
 	state.CommitsNothing = now-l.progressAt >= commitTimeout
 	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
 	// A member avoids leadership while its reads fail, and keeps leading only if no other member can.
-	if m := b.Member(state.Group); m != nil && s.Condition == group.NotServing {
+	if m := b.Member(state.Group); m != nil && s.Condition == raftgroup.NotServing {
 		state.CannotAppend = m.cannotAppend()
 	}
 	state.OfflineCount = len(l.offline)

@@ -7,8 +7,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // lastEntryLevel is the lowest feature level that supports raftgroup.LastEntryRequest.
@@ -31,7 +31,7 @@ func MarkTornWrites(disk Disk, j *journal.Journal) error {
 		}
 		info, err := disk.FS.Stat(path)
 		if err == nil && info.IsDir() {
-			err = group.MarkTornWrite(disk.FS, path)
+			err = raftgroup.MarkTornWrite(disk.FS, path)
 		}
 		if err != nil {
 			return err
@@ -41,24 +41,24 @@ func MarkTornWrites(disk Disk, j *journal.Journal) error {
 }
 
 // peerKind reports whether a member of a Raft group responds to a LastEntryRequest.
-func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer group.MemberID) group.PeerKind {
+func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer raftgroup.MemberID) raftgroup.PeerKind {
 	image, node := b.store.Image(), nodeOf(peer)
 	if image.IsRemoved(memberOf(peer)) {
-		return group.PeerExempt
+		return raftgroup.PeerExempt
 	}
 	if g := image.ReplicaGroup(id); g != nil {
 		if current, ok := g.MemberOn(node); ok && replaces(memberID(current), peer) {
-			return group.PeerExempt
+			return raftgroup.PeerExempt
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch n := b.mu.statuses[node]; {
 	case image.Level() >= lastEntryLevel || n != nil && n.Level >= lastEntryLevel:
-		return group.PeerCurrent
+		return raftgroup.PeerCurrent
 	case n == nil:
-		return group.PeerUnknown
+		return raftgroup.PeerUnknown
 	default:
-		return group.PeerExempt
+		return raftgroup.PeerExempt
 	}
 }

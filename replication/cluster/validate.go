@@ -11,10 +11,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/chronosdb/chronosdb/replication/bounds"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -123,9 +123,9 @@ func (n *brokerStatus) validate(from identity) error {
 func (m *MemberState) validate() error {
 	return cmp.Or(
 		validRange("group id", m.Group, 0, GroupsMax-1),
-		validRange("term", m.Term, 0, group.Term(math.MaxInt32)), // Leader epochs are int32.
+		validRange("term", m.Term, 0, raftgroup.Term(math.MaxInt32)), // Leader epochs are int32.
 		validRange("leader", m.Leader, NoNode, math.MaxInt32),
-		validRange("last index", m.Last, 0, group.Index(math.MaxInt64)),
+		validRange("last index", m.Last, 0, raftgroup.Index(math.MaxInt64)),
 		validNodes("voters", m.Voters), validNodes("in-sync replicas", m.InSync),
 		validNodes("awaited voters", m.AwaitsVoters),
 		validRange("number of offline partitions", m.OfflineCount, len(m.Offline), math.MaxInt32))
@@ -185,6 +185,6 @@ func validRef(at staging.SupersededRef) error {
 
 // checkPosition validates the bounds of a partition, such as its log start offset, in a Raft entry
 // or snapshot from a peer.
-func checkPosition(at group.Position) error {
+func checkPosition(at raftgroup.Position) error {
 	return bounds.Check([]byte(at.Bounds), at.Ends[progress.PartitionLog], at.Ends[progress.Staging])
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // Leaders are not stored in the metadata. Each broker reports the state of its Raft groups in
@@ -52,14 +52,14 @@ type brokerStatus struct {
 // MemberState describes one Raft member in a heartbeat.
 type MemberState struct {
 	Group     metadata.ReplicaGroupID `json:"Group"`
-	Condition group.Condition         `json:"Condition"`
-	Term      group.Term              `json:"Term"`
+	Condition raftgroup.Condition     `json:"Condition"`
+	Term      raftgroup.Term          `json:"Term"`
 	Leader    int32                   `json:"Leader"`
 	Leads     bool                    `json:"Leads"`
 	// Last is the member's last Raft index. Only a leader sets Voters and InSync.
-	Last   group.Index `json:"Last"`
-	Voters []int32     `json:"Voters,omitempty"`
-	InSync []int32     `json:"InSync,omitempty"`
+	Last   raftgroup.Index `json:"Last"`
+	Voters []int32         `json:"Voters,omitempty"`
+	InSync []int32         `json:"InSync,omitempty"`
 	// AwaitsVoters are the brokers that must respond before this member votes again.
 	AwaitsVoters []int32 `json:"AwaitsVoters,omitempty"`
 	// CommitsNothing is set by a leader that has committed no outstanding entry for commitTimeout.
@@ -113,7 +113,7 @@ type BrokerState struct {
 // Leadership describes the leader of a Raft group.
 type Leadership struct {
 	Node int32 // NoNode if no leader is known
-	Term group.Term
+	Term raftgroup.Term
 	// IsConfirmed is set if the leader itself reports that its partitions lead. Otherwise InSync
 	// contains only the leader.
 	IsConfirmed bool
@@ -196,7 +196,7 @@ func (b *Broker) localStatus() *brokerStatus {
 	return n
 }
 
-func nodesOf(ids []group.MemberID) []int32 {
+func nodesOf(ids []raftgroup.MemberID) []int32 {
 	nodes := make([]int32, len(ids))
 	for i, id := range ids {
 		nodes[i] = nodeOf(id)

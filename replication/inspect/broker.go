@@ -10,8 +10,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // A broker creates directories after the metadata lists them, and may crash in between. A missing
@@ -31,12 +31,12 @@ func (v *dirVerification) planBroker(expected *layout, present []string) ([]veri
 		return nil, err
 	}
 	slices.Sort(names)
-	absent := map[group.PartitionID]string{} // The jobs only read it.
+	absent := map[raftgroup.PartitionID]string{} // The jobs only read it.
 	lost := map[metadata.ReplicaGroupID]bool{}
 	for subdir, p := range expected.partitions {
 		path := fsys.PathJoin(v.o.DataDir, datadir.Topics, subdir)
 		if _, ok := slices.BinarySearch(present, subdir); !ok {
-			absent[group.PartitionID(p.meta.Number)] = path
+			absent[raftgroup.PartitionID(p.meta.Number)] = path
 		} else if !slices.Contains(names, expected.groups[p.meta.Group]) {
 			_, err := fsys.Stat(fsys.PathJoin(path, log.RecoveryPointName))
 			lost[p.meta.Group] = lost[p.meta.Group] || err == nil
@@ -65,8 +65,8 @@ func (v *dirVerification) planBroker(expected *layout, present []string) ([]veri
 // raftLogVerification is the state of verifying one Raft log.
 type raftLogVerification struct {
 	v          *dirVerification
-	absent     map[group.PartitionID]string // the partition directories that are missing
-	referenced map[string]bool              // the missing directories that Raft entries refer to
+	absent     map[raftgroup.PartitionID]string // the partition directories that are missing
+	referenced map[string]bool                  // the missing directories that Raft entries refer to
 }
 
 func (o *raftLogVerification) read(
@@ -77,7 +77,7 @@ func (o *raftLogVerification) read(
 	sum, err := log.Verify(dir, log.VerifyOptions{
 		FS: fsys, OnFinding: onFinding, OnBytes: o.v.read, Await: func() { o.v.awaitServer(ctx) },
 		OnBatch: func(b log.BatchAt) error {
-			if w, err := group.InspectRecord(b.Batch); err != nil {
+			if w, err := raftgroup.InspectRecord(b.Batch); err != nil {
 				onFinding(log.Finding{
 					Severity: log.SeverityCorrupt, File: b.File, Position: b.Position, Err: err,
 				})
@@ -98,14 +98,14 @@ func (o *raftLogVerification) read(
 	return []log.VerifySummary{sum}, err
 }
 
-func (o *raftLogVerification) record(w *group.RecordInfo) {
+func (o *raftLogVerification) record(w *raftgroup.RecordInfo) {
 	marks := w.Marks
 	if w.Snapshot != nil {
 		marks = append(marks, *w.Snapshot)
 	}
 	for _, m := range marks {
 		for _, p := range m.Ends {
-			if subdir, ok := o.absent[p.Partition]; ok && p.Ends != (group.Ends{}) {
+			if subdir, ok := o.absent[p.Partition]; ok && p.Ends != (raftgroup.Ends{}) {
 				o.referenced[subdir] = true
 			}
 		}

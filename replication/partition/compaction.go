@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/replication/bounds"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -55,7 +55,7 @@ func (p *Partition) inSnapshotTransfer() bool {
 		return false
 	}
 	s := p.group.Status()
-	return s.IsSource || s.Condition >= group.Copying
+	return s.IsSource || s.Condition >= raftgroup.Copying
 }
 
 // Throttle limits the I/O rate of a compaction by waiting in proportion to the bytes read or

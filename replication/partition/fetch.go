@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // FetchRead is the part of a Fetch request that concerns one partition.
@@ -131,7 +131,7 @@ func (p *Partition) readAsFollower(dst []byte, r FetchRead) ([]byte, FetchState,
 	switch err := cmp.Or(check(), p.compareEpochs(r.CurrentEpoch, state.LeaderEpoch)); {
 	case err != nil:
 		return dst, state, err
-	case s.Leader == 0 || s.Condition >= group.Copying || r.From < state.LogStart ||
+	case s.Leader == 0 || s.Condition >= raftgroup.Copying || r.From < state.LogStart ||
 		r.LastFetchedEpoch >= 0:
 		return dst, state, p.notLeader()
 	case r.From > state.HighWatermark:

@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -68,7 +68,7 @@ func (p *Partition) awaitIDCapacity(ctx context.Context) error {
 func (p *Partition) SaveIDs(quit <-chan struct{}) error {
 	if p.ids.Full() != nil && p.isReplica() {
 		// Wait for the commit here, because the commit does not trigger another save.
-		ends := group.Ends(p.endsWith(p.logs()[progress.Staging]))
+		ends := raftgroup.Ends(p.endsWith(p.logs()[progress.Staging]))
 		if _, err := p.awaitCommit(ends, quit); err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
@@ -62,12 +62,12 @@ type Node struct {
 // RaftGroup is the part of raftgroup.Group that a partition uses. Only the method with a context
 // blocks.
 type RaftGroup interface {
-	NotifyAppended(id group.PartitionID, bytes int)
+	NotifyAppended(id raftgroup.PartitionID, bytes int)
 	AwaitRoom(ctx context.Context) error
 	Flushed()
 	Report(err error)
-	Status() group.Status
-	ReadIndex() *group.ReadIndex
+	Status() raftgroup.Status
+	ReadIndex() *raftgroup.ReadIndex
 }
 
 // Rejected returns the numbers of batches that were rejected for invalid control headers, and for

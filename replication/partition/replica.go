@@ -7,9 +7,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
@@ -17,15 +17,15 @@ import (
 type replica struct{ *Partition }
 
 // Replica returns the interface through which the Raft group replicates the partition.
-func (p *Partition) Replica() group.Replica { return replica{p} }
+func (p *Partition) Replica() raftgroup.Replica { return replica{p} }
 
-// Log implements group.Replica.
+// Log implements raftgroup.Replica.
 func (p replica) Log(kind progress.LogKind) *log.Log { return p.logs()[kind] }
 
-// Position implements group.Replica.
-func (p replica) Position() group.Position { return p.position() }
+// Position implements raftgroup.Replica.
+func (p replica) Position() raftgroup.Position { return p.position() }
 
-// Append implements group.Replica.
+// Append implements raftgroup.Replica.
 func (p replica) Append(kind progress.LogKind, batches []byte, gapsBelow batch.Offset) error {
 	l, err := p.logFor(kind)
 	if err != nil {
@@ -57,8 +57,8 @@ func (p replica) logFor(kind progress.LogKind) (*log.Log, error) {
 	return p.Log(kind), err
 }
 
-// Truncate implements group.Replica.
-func (p replica) Truncate(to group.Ends) error {
+// Truncate implements raftgroup.Replica.
+func (p replica) Truncate(to raftgroup.Ends) error {
 	if err := p.checkOpen(); err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (p replica) Truncate(to group.Ends) error {
 	return nil
 }
 
-// AddToCommit implements group.Replica.
+// AddToCommit implements raftgroup.Replica.
 func (p replica) AddToCommit() {
 	for kind, l := range p.logs() {
 		if l != nil && l.FlushedEnd() < l.End() {
@@ -85,8 +85,8 @@ func (p replica) AddToCommit() {
 	}
 }
 
-// Commit implements group.Replica.
-func (p replica) Commit(at group.Position) error {
+// Commit implements raftgroup.Replica.
+func (p replica) Commit(at raftgroup.Position) error {
 	if err := p.checkOpen(); err != nil {
 		return err
 	}
@@ -96,23 +96,23 @@ func (p replica) Commit(at group.Position) error {
 	return p.commitAsFollower(at)
 }
 
-// SnapshotEnds implements group.Replica.
-func (p replica) SnapshotEnds() group.Ends {
+// SnapshotEnds implements raftgroup.Replica.
+func (p replica) SnapshotEnds() raftgroup.Ends {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.checkpointedEnds
 }
 
-// Snapshot implements group.Replica. It returns the producer snapshot only. The receiver rebuilds
-// the schedule index, the message IDs and the aborted transactions from the logs.
-func (p replica) Snapshot() (group.ProducerSnapshot, error) {
+// Snapshot implements raftgroup.Replica. It returns the producer snapshot only. The receiver
+// rebuilds the schedule index, the message IDs and the aborted transactions from the logs.
+func (p replica) Snapshot() (raftgroup.ProducerSnapshot, error) {
 	// Read the offsets before the file. Data that is dropped later is covered by a later snapshot.
 	needed := p.droppedBelow()
 	data, err := p.node.FS.ReadFile(p.snapshotPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return group.ProducerSnapshot{}, fmt.Errorf("read producer snapshot in %s: %w", p.dir, err)
+		return raftgroup.ProducerSnapshot{}, fmt.Errorf("read producer snapshot in %s: %w", p.dir, err)
 	}
-	s := group.ProducerSnapshot{Ends: producers.ResumeReplay(data).Snapshot.Ends, Data: data}
+	s := raftgroup.ProducerSnapshot{Ends: producers.ResumeReplay(data).Snapshot.Ends, Data: data}
 	if !s.Ends.Covers(needed) {
 		return s, p.readError(p.lostSnapshot())
 	}
@@ -129,14 +129,15 @@ func (p *Partition) lostSnapshot() error {
 	}
 }
 
-// IsBlank implements group.Replica.
+// IsBlank implements raftgroup.Replica.
 func (p replica) IsBlank() bool {
 	p.following.Lock()
 	defer p.following.Unlock()
 	return p.following.replay == nil
 }
 
-// Reset implements group.Replica. The error is group.ErrBusy until the partition's jobs have ended.
+// Reset implements raftgroup.Replica. The error is raftgroup.ErrBusy until the partition's jobs
+// have ended.
 func (p replica) Reset(kind progress.LogKind, start batch.Offset) error {
 	l, err := p.logFor(kind)
 	if err != nil {
@@ -144,7 +145,7 @@ func (p replica) Reset(kind progress.LogKind, start batch.Offset) error {
 	}
 	p.abortCompaction.Store(true)
 	if !p.compacting.TryLock() {
-		return group.ErrBusy
+		return raftgroup.ErrBusy
 	}
 	defer p.compacting.Unlock()
 	p.abortCompaction.Store(false)
@@ -166,7 +167,7 @@ func (p replica) discardDerivedOwned() error {
 	defer p.rebuildSeq.Add(1)
 	p.following.followerState = followerState{}
 	p.mu.Lock()
-	p.mu.checkpointedEnds = group.Ends{}
+	p.mu.checkpointedEnds = raftgroup.Ends{}
 	p.hw[progress.PartitionLog].Store(0)
 	p.hw[progress.Staging].Store(0)
 	p.mu.Unlock()
@@ -191,7 +192,7 @@ func (p replica) discardDerivedOwned() error {
 	return p.openAborted(0)
 }
 
-// Restore implements group.Replica.
+// Restore implements raftgroup.Replica.
 func (p replica) Restore(snapshot []byte) error {
 	p.work.Lock()
 	defer p.work.Unlock()

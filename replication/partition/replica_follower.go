@@ -8,9 +8,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
@@ -25,10 +25,10 @@ type followerState struct {
 	replay *producers.Replay // nil while the replica waits for a snapshot transfer
 	// at holds the offsets up to which the logs are applied. They equal the high watermarks, unless an
 	// error interrupted the last commit.
-	at group.Ends
+	at raftgroup.Ends
 	// idsAt holds the offsets up to which the message IDs are known. They can be ahead of at, because
 	// the index persists message IDs separately.
-	idsAt group.Ends
+	idsAt raftgroup.Ends
 	// appendedBy is Bounds.AppendedBy of the commit that is being applied: the latest time at which
 	// its batches can have been appended.
 	appendedBy clock.UnixMs
@@ -97,7 +97,9 @@ func (p *Partition) openAsFollower(r *producers.Replay, stagingLog *log.Log, spe
 // rebuildFollowerState restores the producer snapshot in r, and applies the logs up to the
 // committed offsets to. knowsIDs is set if the message IDs are already correct. The caller holds
 // work, or is opening the partition.
-func (p *Partition) rebuildFollowerState(r *producers.Replay, to group.Ends, knowsIDs bool) error {
+func (p *Partition) rebuildFollowerState(
+	r *producers.Replay, to raftgroup.Ends, knowsIDs bool,
+) error {
 	p.following.Lock()
 	defer p.following.Unlock()
 	p.rebuildSeq.Add(1)
@@ -122,7 +124,7 @@ func (p *Partition) rebuildFollowerState(r *producers.Replay, to group.Ends, kno
 			return err
 		}
 		known, _ := p.ids.SavedEnds()
-		f.idsAt = group.Ends{max(to[0], known[0]), max(to[1], known[1])}
+		f.idsAt = raftgroup.Ends{max(to[0], known[0]), max(to[1], known[1])}
 	}
 	s := p.staging.Load()
 	if s != nil {
@@ -137,7 +139,7 @@ func (p *Partition) rebuildFollowerState(r *producers.Replay, to group.Ends, kno
 }
 
 // commitAsFollower advances both high watermarks and applies the newly committed batches.
-func (p *Partition) commitAsFollower(at group.Position) error {
+func (p *Partition) commitAsFollower(at raftgroup.Position) error {
 	p.following.Lock()
 	defer p.following.Unlock()
 	f := &p.following.followerState
@@ -150,7 +152,7 @@ func (p *Partition) commitAsFollower(at group.Position) error {
 	if at.Ends[progress.PartitionLog] > p.HighWatermark() {
 		defer p.watchers.WakeAll()
 	}
-	to := group.Ends{max(at.Ends[0], f.at[0]), max(at.Ends[1], f.at[1])}
+	to := raftgroup.Ends{max(at.Ends[0], f.at[0]), max(at.Ends[1], f.at[1])}
 	if err := p.applyCommitted(to); err != nil {
 		return p.readError(err)
 	}
@@ -183,7 +185,7 @@ func (p *Partition) applyAppendTimes(text string) (err error) {
 
 // applyCommitted applies both logs up to the offsets of one Raft entry. It may be retried after an
 // error. The caller holds following.
-func (p *Partition) applyCommitted(to group.Ends) error {
+func (p *Partition) applyCommitted(to raftgroup.Ends) error {
 	const partitionLog, staged = progress.PartitionLog, progress.Staging
 	f := &p.following.followerState
 	now := clock.ToMs(p.node.Clock.Now())

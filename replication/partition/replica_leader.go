@@ -10,9 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -38,7 +38,7 @@ type boundsState struct {
 // watermarks.
 func (p *Partition) isReplica() bool { return p.group != nil }
 
-func (p *Partition) id() group.PartitionID { return group.PartitionID(p.number) }
+func (p *Partition) id() raftgroup.PartitionID { return raftgroup.PartitionID(p.number) }
 
 // IsLeader reports whether this node is the leader of the partition.
 func (p *Partition) IsLeader() bool { return p.isLeader.Load() }
@@ -63,7 +63,7 @@ func (l Leadership) Confirm(ctx context.Context) error {
 	return l.await(ctx, l.p.group.ReadIndex())
 }
 
-func (l Leadership) await(ctx context.Context, c *group.ReadIndex) error {
+func (l Leadership) await(ctx context.Context, c *raftgroup.ReadIndex) error {
 	if !l.p.node.Manual {
 		select {
 		case <-c.Done():
@@ -219,11 +219,11 @@ func (p *Partition) Follow() error {
 		return nil
 	}
 	if !p.propagating.TryLock() {
-		return group.ErrBusy
+		return raftgroup.ErrBusy
 	}
 	defer p.propagating.Unlock()
 	if !p.work.TryLock() {
-		return group.ErrBusy
+		return raftgroup.ErrBusy
 	}
 	defer p.work.Unlock()
 	committed := p.highWatermarks()
@@ -264,17 +264,17 @@ func (p *Partition) uncommittedError() error {
 }
 
 // highWatermarks returns the high watermarks of both logs.
-func (p *Partition) highWatermarks() group.Ends { return p.watermarks().HighWatermarks }
+func (p *Partition) highWatermarks() raftgroup.Ends { return p.watermarks().HighWatermarks }
 
 // awaitCommit waits on a leader until both logs are committed up to ends.
-func (p *Partition) awaitCommit(ends group.Ends, quit <-chan struct{}) (bool, error) {
+func (p *Partition) awaitCommit(ends raftgroup.Ends, quit <-chan struct{}) (bool, error) {
 	return p.await(quit, func() bool {
-		return group.Ends(p.watermarksLocked().HighWatermarks).Covers(ends)
+		return raftgroup.Ends(p.watermarksLocked().HighWatermarks).Covers(ends)
 	})
 }
 
 // position returns a consistent view of both log end offsets and the proposed bounds.
-func (p *Partition) position() group.Position {
+func (p *Partition) position() raftgroup.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := &p.mu.bounds
@@ -291,7 +291,7 @@ func (p *Partition) position() group.Position {
 	if text := s.proposed.Append(buf[:0]); string(text) != s.proposedText {
 		s.proposedText = string(text)
 	}
-	return group.Position{Ends: p.endsLocked(), Bounds: s.proposedText}
+	return raftgroup.Position{Ends: p.endsLocked(), Bounds: s.proposedText}
 }
 
 // idLeewayMs is the granularity of Bounds.AppendedBy. A lagging replica may remember a message ID
@@ -360,7 +360,7 @@ func (p *Partition) commitBoundsLocked(text string) error {
 
 // commitAsLeader advances both high watermarks. The partition log goes first, so that a reader who
 // sees a committed cancellation also sees any delivery that preceded it.
-func (p *Partition) commitAsLeader(at group.Position) error {
+func (p *Partition) commitAsLeader(at raftgroup.Position) error {
 	p.mu.Lock()
 	err := p.commitBoundsLocked(at.Bounds)
 	reached := p.advanceLocked(progress.PartitionLog, at.Ends[progress.PartitionLog])
@@ -387,7 +387,7 @@ func ignoreNotCheckpointed(err error) error {
 // Raft group may report an older commit than it does now. Recovery starts from the checkpoint
 // anyway, and so includes the settlements and record states that replace the removed data. The
 // caller holds work.
-func (p *Partition) checkpointUpToOwned(quit <-chan struct{}, upTo group.Ends) error {
+func (p *Partition) checkpointUpToOwned(quit <-chan struct{}, upTo raftgroup.Ends) error {
 	if mutant.On(mutant.DropBeforeCheckpoint) {
 		return nil
 	}
@@ -396,7 +396,7 @@ func (p *Partition) checkpointUpToOwned(quit <-chan struct{}, upTo group.Ends) e
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !group.Ends(p.mu.checkpointedEnds).Covers(upTo) {
+	if !raftgroup.Ends(p.mu.checkpointedEnds).Covers(upTo) {
 		return errNotCheckpointed
 	}
 	return nil
@@ -405,11 +405,11 @@ func (p *Partition) checkpointUpToOwned(quit <-chan struct{}, upTo group.Ends) e
 // hasSnapshotFor reports whether the producer snapshot in r covers all batches that the logs have
 // dropped.
 func (p *Partition) hasSnapshotFor(r *producers.Replay) bool {
-	return group.Ends(r.Snapshot.Ends).Covers(p.droppedBelow())
+	return raftgroup.Ends(r.Snapshot.Ends).Covers(p.droppedBelow())
 }
 
 // droppedBelow returns the offsets below which deletion or compaction may have removed batches.
-func (p *Partition) droppedBelow() (ends group.Ends) {
+func (p *Partition) droppedBelow() (ends raftgroup.Ends) {
 	for kind, l := range p.logs() {
 		if l != nil {
 			ends[kind] = max(l.Start(), l.GapsBelow())

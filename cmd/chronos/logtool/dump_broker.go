@@ -3,9 +3,9 @@ package logtool
 import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 func (d *dumper) identity(path string) error {
@@ -28,7 +28,7 @@ func (d *dumper) applied(path string) error {
 // raftRecord dumps a batch of a Raft log: the member's hard state, a Raft snapshot if there is one,
 // and the marks (Raft entries that carry log end offsets).
 func (d *dumper) raftRecord(b batch.Batch) error {
-	w, err := group.InspectRecord(b)
+	w, err := raftgroup.InspectRecord(b)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (d *dumper) raftRecord(b batch.Batch) error {
 		kv("id", w.Member), kv("term", w.Term), kv("vote", w.Vote), kv("commit", w.Commit),
 		kv("whole", w.Durable), kv("copying", w.Copying), kv("keep", w.Keep),
 	}}
-	if w.Fault != group.Healthy {
+	if w.Fault != raftgroup.Healthy {
 		line.fields = append(line.fields, kv("lost", w.Fault.String()))
 	}
 	err = d.out.line(line)
@@ -49,7 +49,7 @@ func (d *dumper) raftRecord(b batch.Batch) error {
 	return err
 }
 
-func (d *dumper) mark(kind string, m *group.MarkInfo) error {
+func (d *dumper) mark(kind string, m *raftgroup.MarkInfo) error {
 	err := d.out.line(dumpLine{kind: kind, depth: 2, fields: []dumpField{
 		kv("index", m.Index), kv("term", m.Term), kv("partitions", len(m.Ends)),
 	}})

@@ -2,7 +2,7 @@ package httpapi
 
 import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // ClusterResponse is the state of the cluster as the responding broker sees it.
@@ -82,10 +82,10 @@ const stateDiskHangs = "disk_hangs"
 
 // memberStates maps the condition that a Raft member reports to its name in the API. These texts
 // are part of the HTTP API and must not be reworded.
-var memberStates = map[group.Condition]string{
-	group.Healthy: StateOK, group.NotServing: "aside", group.DiskFull: "disk_full",
-	group.ClockSkewed: "clock_off",
-	group.Copying:     "copying",
+var memberStates = map[raftgroup.Condition]string{
+	raftgroup.Healthy: StateOK, raftgroup.NotServing: "aside", raftgroup.DiskFull: "disk_full",
+	raftgroup.ClockSkewed: "clock_off",
+	raftgroup.Copying:     "copying",
 }
 
 func showCluster(c *call) (any, error) {
@@ -118,7 +118,7 @@ func brokerOf(s cluster.BrokerState) Broker {
 		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; s.DiskHangs {
 			b.State = stateDiskHangs
 		} else if !s.Serves {
-			b.State = memberStates[group.NotServing]
+			b.State = memberStates[raftgroup.NotServing]
 		}
 	}
 	return b
@@ -149,9 +149,9 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 			state = StateDown
 		case m.DiskHangs:
 			state = stateDiskHangs
-		case m.Condition >= group.Corrupt:
+		case m.Condition >= raftgroup.Corrupt:
 			state = "damaged"
-		case m.Condition == group.Healthy && !m.IsInSync && g.IsConfirmed:
+		case m.Condition == raftgroup.Healthy && !m.IsInSync && g.IsConfirmed:
 			state = "behind"
 		}
 		one.Members = append(one.Members, Member{m.Node, m.IsInSync, state, m.Behind})

@@ -10,9 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 var errFailed = errors.New("the disk is on fire")
@@ -63,7 +63,7 @@ func TestClusterMatchesSpec(t *testing.T) {
 	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
 	healthy, short, risky := led, led, led
 	healthy.Members = []cluster.MemberReport{{Node: 1, IsAlive: true, IsInSync: true}}
-	for c := group.Healthy; c <= group.Removed; c++ {
+	for c := raftgroup.Healthy; c <= raftgroup.Removed; c++ {
 		short.Members = append(short.Members, cluster.MemberReport{IsAlive: true, Condition: c, Behind: 3})
 	}
 	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}

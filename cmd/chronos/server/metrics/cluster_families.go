@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // clusterFamilies have no samples on a single node.
@@ -98,7 +98,7 @@ var clusterFamilies = []family{
 		prometheus.GaugeValue, "", clusterValue(func(s Snapshot) (replicaCounts int64) {
 			for _, g := range s.Cluster.Groups {
 				for _, m := range g.Members {
-					if m.Node == s.Cluster.Self && m.Condition == group.Copying {
+					if m.Node == s.Cluster.Self && m.Condition == raftgroup.Copying {
 						replicaCounts++
 					}
 				}

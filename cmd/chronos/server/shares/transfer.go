@@ -9,8 +9,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/lockorder"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // A leader change releases all record locks, and clients drop their acknowledgements for the old
@@ -30,7 +30,7 @@ const (
 // transfer identifies a planned leadership transfer by Raft group and term.
 type transfer struct {
 	group metadata.ReplicaGroupID
-	term  group.Term
+	term  raftgroup.Term
 }
 
 // transfers tracks the leadership transfers that this broker is preparing. Each entry is removed
@@ -80,7 +80,7 @@ func (n *Node) awaitAcknowledgements(pick func(share.Partition) bool) (resume fu
 
 // prepareTransfer is a cluster.TransferHook. The first call for a term starts the pause in the
 // background. It reports whether the transfer may proceed.
-func (n *Node) prepareTransfer(id metadata.ReplicaGroupID, term group.Term) bool {
+func (n *Node) prepareTransfer(id metadata.ReplicaGroupID, term raftgroup.Term) bool {
 	t, key := n.transfers, transfer{id, term}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,0 +1,71 @@
+package raftgroup
+
+import (
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/confchange"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// configurationAfter returns the Raft configuration that results from applying list to members. It
+// returns an error for an invalid configuration or change, on which the Raft library would panic.
+func configurationAfter(members *pb.ConfState, list []*mark) (*pb.ConfState, error) {
+	c := confchange.Changer{Tracker: tracker.MakeProgressTracker(inflightMax, 0)}
+	t := &c.Tracker
+	var err error
+	if t.Config, t.Progress, err = confchange.Restore(c, members); err != nil {
+		return nil, fmt.Errorf("invalid members: %w", err)
+	}
+	for _, m := range list {
+		change, err := m.change()
+		if change == nil {
+			continue
+		}
+		if _, isKnown := pb.ConfChangeTransition_name[int32(change.GetTransition())]; !isKnown {
+			return nil, fmt.Errorf("unknown transition %d at mark %d", change.GetTransition(), m.index())
+		}
+		switch autoLeave, entersJoint := change.EnterJoint(); {
+		case err != nil:
+		case change.LeaveJoint():
+			t.Config, t.Progress, err = c.LeaveJoint()
+		case entersJoint:
+			t.Config, t.Progress, err = c.EnterJoint(autoLeave, change.Changes...)
+		default:
+			t.Config, t.Progress, err = c.Simple(change.Changes...)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("invalid membership change at mark %d: %w", m.index(), err)
+		}
+	}
+	if len(t.Progress) > peersMax {
+		return nil, fmt.Errorf("%d members exceed the limit of %d", len(t.Progress), peersMax)
+	}
+	return t.ConfState(), nil
+}
+
+// decidingVoters returns a set of voters of which a majority must store the next entry for it to
+// commit. The result is valid whether or not the last membership change in the log is committed,
+// because a joint configuration needs a majority of both the outgoing and the incoming voters.
+func (l *marks) decidingVoters() []MemberID {
+	unapplied := l.after(l.applied.index)
+	members, err := configurationAfter(l.applied.members, unapplied)
+	if err != nil {
+		members = l.applied.members // Applying the marks reports the error.
+	}
+	// A single outgoing voter may be the member with the torn write, which would then have no peer to
+	// query. The incoming voters are included once the change is known to be committed.
+	isCommitted := !slices.ContainsFunc(l.after(max(l.commit, l.applied.index)), (*mark).isChange)
+	if outgoing := members.VotersOutgoing; len(outgoing) > 1 || len(outgoing) == 1 && !isCommitted {
+		return memberIDs(outgoing)
+	}
+	return slices.Compact(memberIDs(slices.Concat(members.Voters, members.VotersOutgoing)))
+}
+
+// hasQuorum reports whether a condition holds for a majority of the voters, and during a joint
+// change for a majority of the outgoing voters too.
+func (s *RaftSnapshot) hasQuorum(holds func(MemberID) bool) bool {
+	return isMajority(s.voters(), holds) &&
+		(!s.isJoint() || isMajority(memberIDs(s.members.VotersOutgoing), holds))
+}

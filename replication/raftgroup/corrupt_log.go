@@ -1,0 +1,65 @@
+package raftgroup
+
+import (
+	"errors"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+)
+
+// A member whose Raft log is corrupt has lost its votes and must not participate again, but its
+// broker can keep running. The member creates a new Raft log with the condition StaleDisk. It keeps
+// its partitions' logs until it is replaced, because a forced recovery may need them.
+
+// corruptSuffix is added to the name of the directory with the corrupt log. While that directory
+// exists, the new log is not durable yet.
+const corruptSuffix = ".corrupt"
+
+// openDespiteCorruption is Open for Options.SurvivesCorruptLog.
+func openDespiteCorruption(o Options) (*Group, error) {
+	fs, corruptDir := o.Log.FS, o.Dir+corruptSuffix
+	if _, statErr := fs.Stat(corruptDir); statErr != nil {
+		_, dirErr := fs.Stat(o.Dir)
+		g, err := openIntact(o)
+		isLost := errors.Is(err, log.ErrCorrupt) || o.HasBadSector && log.IsReadError(err)
+		if dirErr != nil || !isLost {
+			return g, err
+		}
+		o.Logger.Error("this member's Raft log is corrupt; the member stops participating and will be "+
+			"rebuilt from the other replicas. If they cannot elect a leader, run chronos cluster recover",
+			zap.Error(err))
+		if err := fs.Rename(o.Dir, corruptDir); err != nil {
+			return nil, fmt.Errorf("move a corrupt Raft log aside: %w", err)
+		}
+	}
+	// A crash may have left a part of the new log.
+	if err := errors.Join(fs.RemoveAll(o.Dir), fs.SyncDir(fs.PathDir(o.Dir))); err != nil {
+		return nil, fmt.Errorf("replace the corrupt Raft log in %s: %w", o.Dir, err)
+	}
+	g, err := open(o, (*Group).createStale)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(fs.RemoveAll(corruptDir), fs.SyncDir(fs.PathDir(o.Dir))); err != nil {
+		return nil, errors.Join(fmt.Errorf("remove a corrupt Raft log: %w", err), g.Close())
+	}
+	return g, nil
+}
+
+// createStale durably writes the first record of the new log.
+func (g *Group) createStale() error {
+	g.marks.resetTo(initialSnapshot(nil))
+	// As during a snapshot transfer, the partitions hold records that no mark covers.
+	g.health.fault, g.copying = StaleDisk, 1
+	r := g.newRecord()
+	r.base = g.marks.base
+	if _, err := g.raftLog.write(r); err != nil {
+		return err
+	}
+	if _, err := g.raftLog.Flush(); err != nil {
+		return err
+	}
+	return g.restartRaft()
+}

@@ -1,0 +1,183 @@
+package raftgroup
+
+import (
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+const (
+	// votersMax limits the voters of a Raft group.
+	votersMax = 9
+	// MembersMax limits the sum of voters and permanent learners.
+	MembersMax = 48
+)
+
+// membership is the desired membership of a Raft group.
+type membership struct {
+	voters, learners []MemberID // sorted
+	ranks            []MemberID // the voters in order of leader preference
+	// matchedBy caches the configuration that was last found to match.
+	matchedBy *pb.ConfState
+}
+
+// isChanging reports whether a membership change is in progress. No marks are proposed meanwhile.
+// Otherwise a member that is being removed could be the only one with some mark. It could then
+// neither lead nor vote for the others, which could leave the Raft group without a quorum forever.
+func (g *Group) isChanging() bool { return g.isChangeProposed() || g.marks.applied.isJoint() }
+
+func (g *Group) isChangeProposed() bool {
+	change := g.leader.change
+	return change.term == Term(g.raft.BasicStatus().GetTerm()) && change.index > g.marks.applied.index
+}
+
+// changeMembers proposes the next step toward the desired membership. New members first become
+// learners. Once they have caught up, one joint change promotes them and removes the old voters.
+func (g *Group) changeMembers() {
+	s := g.marks.applied
+	if g.isChangeProposed() {
+		return
+	}
+	if s.isJoint() {
+		// Raft can leave a joint configuration automatically, but drops that proposal during a leadership
+		// transfer.
+		if !mutant.On(mutant.JointLeftToRaft) {
+			g.proposeChange(&pb.ConfChangeV2{})
+		}
+		return
+	}
+	if g.desired == nil || g.desired.matchedBy == s.members {
+		return
+	}
+	all := slices.Concat(g.desired.voters, g.desired.learners)
+	if slices.Equal(g.desired.voters, s.voters()) && slices.Equal(g.desired.learners, s.learners()) {
+		g.desired.matchedBy = s.members
+		return
+	}
+	if g.isStaleMembership(all) {
+		return
+	}
+	change := &pb.ConfChangeV2{Transition: pb.ConfChangeTransitionJointExplicit.Enum()}
+	if mutant.On(mutant.JointLeftToRaft) {
+		change.Transition = pb.ConfChangeTransitionJointImplicit.Enum()
+	}
+	if !mutant.On(mutant.VoterBeforeTransfer) {
+		addChanges(change, pb.ConfChangeAddLearnerNode, without(all, s.all()))
+	}
+	addChanges(change, pb.ConfChangeRemoveNode, without(s.learners(), all))
+	if len(change.Changes) == 0 {
+		g.changeVoters(change)
+	}
+	if len(change.Changes) > 0 {
+		g.proposeChange(change)
+	}
+}
+
+// isStaleMembership reports whether the desired members predate a change that the Raft group has
+// already made. This happens when a new leader has older metadata than its predecessor.
+func (g *Group) isStaleMembership(all []MemberID) bool {
+	s := g.marks.applied
+	if slices.ContainsFunc(all, func(id MemberID) bool { _, was := s.removedAt(id); return was }) {
+		return true
+	}
+	dropped := slices.Concat(without(s.voters(), g.desired.voters), without(s.learners(), all))
+	return g.o.Replaces != nil && !mutant.On(mutant.StaleMembershipApplied) &&
+		slices.ContainsFunc(dropped, func(old MemberID) bool {
+			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Replaces(id, old) })
+		})
+}
+
+// changeVoters adds promotions and removals to change, provided that the new voters and a majority
+// of the resulting configuration are caught up.
+func (g *Group) changeVoters(change *pb.ConfChangeV2) {
+	voters, desired := g.marks.applied.voters(), g.desired.voters
+	adding, removing := without(desired, voters), without(voters, desired)
+	if countOf(adding, g.isCaughtUp) < len(adding) && g.o.Replaces != nil {
+		adding, removing = g.swaps(adding, removing)
+		desired = append(without(voters, removing), adding...)
+	}
+	isReady := countOf(adding, g.isCaughtUp) == len(adding) && isMajority(desired, g.isCaughtUp)
+	if !isReady && !mutant.On(mutant.VoterBeforeTransfer) {
+		return
+	}
+	if slices.Contains(removing, g.o.ID) {
+		// The leader is being removed. Transferring leadership first is faster than an election. If no
+		// remaining voter can take over, only add the new voters for now.
+		if g.transferToAny(without(voters, removing)) {
+			return
+		}
+		removing = nil
+	}
+	addChanges(change, pb.ConfChangeAddNode, adding)
+	addChanges(change, pb.ConfChangeRemoveNode, removing)
+}
+
+// swaps returns the caught-up learners that replace a voter, and the voters that they replace.
+// These replacements need not wait for another new member that is down.
+func (g *Group) swaps(adding, removing []MemberID) (in, out []MemberID) {
+	for _, later := range adding {
+		i := slices.IndexFunc(removing, func(earlier MemberID) bool {
+			return g.o.Replaces(later, earlier)
+		})
+		if i >= 0 && g.isCaughtUp(later) {
+			in, out = append(in, later), append(out, removing[i])
+		}
+	}
+	return in, out
+}
+
+func (g *Group) proposeChange(change *pb.ConfChangeV2) {
+	if g.raft.ProposeConfChange(change) == nil {
+		g.leader.change = termStart{Term(g.raft.BasicStatus().GetTerm()), g.marks.last() + 1}
+	}
+}
+
+func addChanges(change *pb.ConfChangeV2, t pb.ConfChangeType, ids []MemberID) {
+	for _, id := range ids {
+		one := &pb.ConfChangeSingle{Type: t.Enum(), NodeId: new(uint64(id))}
+		change.Changes = append(change.Changes, one)
+	}
+}
+
+// isRemovalDurable reports whether a member may delete its data: a change has removed it, and a
+// majority of the remaining voters have durably applied that change. Until then a crash could bring
+// back a configuration that needs the member. A member that has not been added yet does not count
+// as removed.
+func (g *Group) isRemovalDurable(id MemberID) bool {
+	s := g.marks.applied
+	at, wasRemoved := s.removedAt(id)
+	switch {
+	case mutant.On(mutant.JoinerRemoved) && s.index > 0 && !s.has(id),
+		mutant.On(mutant.RemovedEarly) && wasRemoved:
+		return true
+	case !wasRemoved || s.isJoint():
+		return false
+	}
+	return isMajority(s.voters(), func(voter MemberID) bool {
+		if voter == g.o.ID {
+			return g.durableCommit >= at
+		}
+		return g.peer(voter).applied >= at
+	})
+}
+
+// without returns the elements of ids that are not in others.
+func without(ids, others []MemberID) []MemberID {
+	isOther := func(id MemberID) bool { return slices.Contains(others, id) }
+	return slices.DeleteFunc(slices.Clone(ids), isOther)
+}
+
+func isMajority(ids []MemberID, is func(MemberID) bool) bool {
+	return 2*countOf(ids, is) > len(ids)
+}
+
+func countOf(ids []MemberID, is func(MemberID) bool) (n int) {
+	for _, id := range ids {
+		if is(id) {
+			n++
+		}
+	}
+	return n
+}

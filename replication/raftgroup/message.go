@@ -1,0 +1,130 @@
+package raftgroup
+
+import (
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lent"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// Message is the envelope of everything that members send to each other.
+type Message struct {
+	Version  uint8
+	From, To MemberID
+	// Condition is the condition of the sender.
+	Condition Condition
+	// Count is the synced end offset of the sender's Raft log, which no crash lowers. Seen is the
+	// highest Count that the sender has received from the recipient. A recipient with a shorter log
+	// has a stale disk.
+	Count, Seen Offset
+	// Body is one of the types below.
+	Body Body
+	// Buffers are the pooled buffers that hold the message's batches.
+	Buffers []*lent.Ref
+}
+
+// Release releases the buffers. The last user of the batches must call it exactly once.
+func (m *Message) Release() {
+	for _, l := range m.Buffers {
+		l.Release()
+	}
+}
+
+// Body is the payload of a message.
+type Body interface{ isBody() }
+
+// Raft is a message of the Raft library together with the batches of its entries.
+type Raft struct {
+	*pb.Message
+	// Batches has one element for each entry.
+	Batches []MarkBatches
+}
+
+// MarkBatches holds the batches that a mark covers, indexed by delta and then by progress.LogKind.
+type MarkBatches [][2][]byte
+
+// Hello is sent by every member to every other member at each heartbeat interval, whether or not
+// there is a leader. It is used to track liveness, applied indexes and clock skew.
+type Hello struct {
+	// Applied is the sender's applied index, capped at its synced commit index.
+	Applied Index
+	SentAt  clock.UnixMs
+	// AheadMs is an upper bound on how far the sender's clock is ahead of the recipient's, or 0 if
+	// unknown.
+	AheadMs int64
+}
+
+// RemovalNotice tells a removed member that the Raft group no longer needs it.
+type RemovalNotice struct{}
+
+// SnapshotRequest asks the leader for the Raft snapshot that a transfer should reach.
+type SnapshotRequest struct {
+	Serial uint64
+	Term   Term
+	// Committed is the target index of an earlier pass or transfer, or 0. The sender may already have
+	// batches up to that index, so the snapshot must not be older.
+	Committed Index
+}
+
+// SnapshotResponse is the response to a SnapshotRequest.
+type SnapshotResponse struct {
+	Serial   uint64
+	Snapshot *RaftSnapshot
+}
+
+// ChunkRequest asks for the next batches of a partition during a snapshot transfer.
+type ChunkRequest struct {
+	Serial    uint64
+	Term      Term
+	Partition PartitionID
+	From, To  Ends
+}
+
+// Chunk is the response to a ChunkRequest. It holds batches of one log, or the producer snapshot if
+// no batches remain.
+type Chunk struct {
+	Serial   uint64
+	Kind     progress.LogKind
+	Batches  []byte
+	Snapshot ProducerSnapshot
+	// Logs describes the source's logs after the read, indexed by progress.LogKind.
+	Logs [2]SourceLog
+}
+
+// SourceLog describes which data a log on the source has deleted or compacted.
+type SourceLog struct {
+	// Start is the log start offset, and First is the base offset of the batch that contains it.
+	First, Start Offset
+	GapsBelow    Offset
+	Rewrites     int64
+}
+
+// LastEntryRequest asks a member for the last entry of its Raft log. A member sends it after a torn
+// write and before its first vote, and only to peers of the kind PeerCurrent.
+type LastEntryRequest struct {
+	Nonce uint64
+	// Last is the sender's last index if it may have lost entries, and otherwise math.MaxInt64.
+	Last Index
+}
+
+// LastEntryResponse is the response to a LastEntryRequest.
+type LastEntryResponse struct {
+	Nonce uint64
+	Last  EntryID
+	// LeaderTerm is the term in which the sender is Raft's leader, or 0.
+	LeaderTerm Term
+	// Voters are the voters whose majority must store the next entry, according to the sender's log.
+	Voters []MemberID
+}
+
+func (*LastEntryRequest) isBody()  {}
+func (*LastEntryResponse) isBody() {}
+
+func (*Raft) isBody()             {}
+func (*Hello) isBody()            {}
+func (*RemovalNotice) isBody()    {}
+func (*SnapshotRequest) isBody()  {}
+func (*SnapshotResponse) isBody() {}
+func (*ChunkRequest) isBody()     {}
+func (*Chunk) isBody()            {}

@@ -1,0 +1,267 @@
+package raftgroup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// ErrOtherMember means that the directory holds the Raft log of another member.
+var ErrOtherMember = errors.New("the disk belongs to another member")
+
+// Open recovers a member from its Raft log, or creates one. The host's partitions must already be
+// open as followers. The first Advance truncates their logs to the last mark and tells them the
+// committed offsets.
+//
+// Open fails on a corrupt Raft log unless Options.SurvivesCorruptLog is set. If partition data is
+// missing, Open succeeds and the member is Corrupt.
+func Open(o Options) (*Group, error) {
+	o.ensureDefaults()
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	if o.SurvivesCorruptLog {
+		return openDespiteCorruption(o)
+	}
+	return openIntact(o)
+}
+
+func openIntact(o Options) (*Group, error) {
+	// Check before creating the directory, which would make a single node's disk look like a member's.
+	if _, err := o.Log.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) {
+		if err := checkNewMember(&o); err != nil {
+			return nil, fmt.Errorf("create the replica group in %s: %w", o.Dir, err)
+		}
+	}
+	return open(o, (*Group).recover)
+}
+
+// open opens the Raft log and calls load to initialize the member from it.
+func open(o Options, load func(g *Group) error) (*Group, error) {
+	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
+	g.marks.sendBudget, g.tiebreak.from = g.sendBudget, silenceTicks
+	g.mailbox.wake = make(chan struct{}, 1)
+	g.mailbox.mu.appended = map[PartitionID]struct{}{}
+	own, err := openRaftLog(&o, g.Flushed)
+	if err != nil {
+		return nil, err
+	}
+	g.raftLog = own
+	if err = load(g); err == nil {
+		err = g.loadTornWrite()
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open the replica group in %s: %w", o.Dir, err), own.close())
+	}
+	g.initBarrier()
+	g.publish()
+	g.mailbox.signal()
+	return g, nil
+}
+
+func (g *Group) recover() error {
+	f, err := g.raftLog.read()
+	if err != nil {
+		return err
+	}
+	if f.base == nil {
+		return g.create()
+	}
+	if f.member != g.o.ID {
+		return fmt.Errorf("%w: it holds member %d, but this is member %d; start the broker with its "+
+			"original identity or with an empty disk",
+			ErrOtherMember, f.member, g.o.ID)
+	}
+	l := &g.marks
+	l.resetTo(f.base)
+	for _, m := range f.marks {
+		l.add(m)
+	}
+	l.term, l.vote, g.durableVote = f.term, f.vote, f.previousVote
+	g.barrier.awaitsUnknown = true
+	g.tiebreak.lacksBatches = f.fault == Corrupt && f.copying > 0
+	if !mutant.On(mutant.CommitVolatile) {
+		l.commit = max(l.commit, f.commit)
+	}
+	g.copying, g.durable = f.copying, l.last()
+	for _, c := range f.counts {
+		g.peers[c.id] = &peer{count: c.count}
+	}
+	// A former tiebreaker stays corrupt: its logs may have the right end offsets but other records.
+	if f.fault == Corrupt && !g.tiebreak.lacksBatches &&
+		(g.o.IsVerified && !mutant.On(mutant.VerdictKept) || mutant.On(mutant.VerdictDropped)) {
+		f.fault, g.needsHeader = Healthy, true
+	}
+	if f.fault != Healthy {
+		g.setFault(f.fault, errors.New("detected by a previous run"))
+	} else if g.copying == 0 { // During a snapshot transfer the logs do not match the marks.
+		if err := g.checkReplicas(max(f.durable, f.base.index)); err != nil {
+			return err
+		}
+	}
+	g.durableCommit = min(l.commit, f.commit)
+	g.openedAt = g.durableCommit
+	g.replicas.queueAllCommits(l.applied)
+	return g.restartRaft()
+}
+
+// create initializes a new member and writes the first record of its Raft log.
+func (g *Group) create() error {
+	first := initialSnapshot(g.o.InitialVoters)
+	if err := checkNewMember(&g.o); err != nil {
+		return err
+	}
+	if g.o.AdoptsAt != 0 {
+		first.terms[0].term = g.o.AdoptsAt
+		for _, id := range g.o.Host.Partitions() {
+			first.positions[id] = g.o.Host.Replica(id).Position()
+		}
+		g.replicas.queueAllCommits(first)
+	}
+	g.marks.resetTo(first)
+	g.marks.term, g.durableVote.term, g.durable = first.term(), first.term(), first.index
+	r := g.newRecord()
+	r.base = first
+	if err := g.writeAhead(r); err != nil {
+		return err
+	}
+	if err := g.handleError(g.raftLog.ensureReserve()); err != nil {
+		return err
+	}
+	return g.restartRaft()
+}
+
+// checkNewMember fails if the partitions of a new member already have records, because no mark
+// covers them and they would be truncated. With Options.AdoptsAt, records of earlier epochs are
+// allowed.
+func checkNewMember(o *Options) error {
+	for _, id := range o.Host.Partitions() {
+		r := o.Host.Replica(id)
+		for _, kind := range kinds {
+			if r == nil || endsOf(r)[kind] == 0 ||
+				o.AdoptsAt != 0 && int64(r.Log(kind).LastEpoch()) < int64(o.AdoptsAt) {
+				continue
+			}
+			return fmt.Errorf("%w: partition %d has records but the Raft log is missing; start with an "+
+				"empty disk to rejoin as a new member", log.ErrCorrupt, id)
+		}
+	}
+	return nil
+}
+
+// checkReplicas compares the marks with the partitions' logs at startup.
+//
+// A power failure can preserve any part of an unfinished group commit. Batches without a mark are
+// truncated, and marks without their batches are dropped. Corruption of a finished commit looks the
+// same, so dropped marks are recorded as a torn write. Marks up to durable are known to have been
+// synced and may have been acknowledged, so missing batches there mean corruption.
+func (g *Group) checkReplicas(durable Index) error {
+	l := &g.marks
+	keep, missing := g.lastComplete()
+	if missing != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
+		g.setFault(Corrupt, missing)
+		return nil
+	}
+	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
+		if err := markTornBatches(g.o.Log.FS, g.o.Dir, l.idOf(l.last())); err != nil {
+			return err
+		}
+		g.o.Logger.Info("dropping Raft entries whose batches were torn by a crash",
+			zap.Uint64("from", uint64(keep+1)), zap.Uint64("to", uint64(l.last())))
+		l.truncate(keep)
+		// The truncation must be durable before other batches are written at the same offsets.
+		g.durable, l.commit, g.needsHeader = keep, min(l.commit, keep), true
+	}
+	if err := g.raiseCommit(); err != nil {
+		g.setFault(Corrupt, err)
+		return nil
+	}
+	if !mutant.On(mutant.StartKeepsTail) {
+		g.replicas.truncateAll = true
+	}
+	return nil
+}
+
+// lastComplete returns the last index up to which the logs have all batches. If that is not the end
+// of the Raft log, the error describes the missing data.
+func (g *Group) lastComplete() (Index, error) {
+	l := &g.marks
+	lacks := func(id PartitionID, want Ends, term Term) error {
+		r := g.o.Host.Replica(id)
+		switch {
+		case g.isSkipped(id):
+		case r == nil:
+			return fmt.Errorf("partition %d is missing", id)
+		case r.IsBlank():
+			return fmt.Errorf("partition %d has lost its producer snapshot", id)
+		case !endsOf(r).Covers(want):
+			return fmt.Errorf("the logs of partition %d end at %d, expected at least %d", id, endsOf(r),
+				want)
+		case hasLaterEpoch(r, want, term) && !mutant.On(mutant.WrongEpochLearned):
+			return fmt.Errorf("a batch of partition %d below %d has a corrupt leader epoch", id, want)
+		}
+		return nil
+	}
+	for id, at := range l.base.positions {
+		if err := lacks(id, at.Ends, l.base.term()); err != nil {
+			return l.base.index - 1, err
+		}
+	}
+	for _, m := range l.list {
+		for i := range m.deltas {
+			if err := lacks(m.deltas[i].partition, m.deltas[i].to, m.term()); err != nil {
+				return m.index() - 1, err
+			}
+		}
+	}
+	return l.last(), nil
+}
+
+// hasLaterEpoch reports whether a batch below ends has a leader epoch above term, the term of the
+// mark that covers it. Startup reads the latest epochs from the batches, and no CRC covers that
+// field.
+func hasLaterEpoch(r Replica, ends Ends, term Term) bool {
+	for _, kind := range kinds {
+		if l := r.Log(kind); l != nil && ends[kind] > l.Start() &&
+			int64(l.EpochAt(ends[kind]-1)) > int64(term) {
+			return true
+		}
+	}
+	return false
+}
+
+// raiseCommit advances the commit index to cover the producer snapshots, which contain only
+// committed data. The commit index is synced lazily, so a power failure can reset it below data
+// that a replica has already dropped. As leader, this member could then neither send those marks
+// nor offer a snapshot that covers them.
+func (g *Group) raiseCommit() error {
+	l := &g.marks
+	snapshotEnds := map[PartitionID]Ends{}
+	for _, id := range g.o.Host.Partitions() {
+		if r := g.o.Host.Replica(id); r != nil && !l.base.positions[id].Ends.Covers(r.SnapshotEnds()) {
+			snapshotEnds[id] = r.SnapshotEnds()
+		}
+	}
+	for _, m := range l.list {
+		for i := range m.deltas {
+			s := &m.deltas[i]
+			if ends, ok := snapshotEnds[s.partition]; !ok || !s.to.Covers(ends) {
+				continue
+			}
+			delete(snapshotEnds, s.partition)
+			if !mutant.On(mutant.CheckpointIgnored) {
+				l.commit = max(l.commit, m.index())
+			}
+		}
+	}
+	for id, ends := range snapshotEnds {
+		return fmt.Errorf(
+			"the producer snapshot of partition %d covers offsets up to %d, beyond the Raft log", id, ends)
+	}
+	return nil
+}

@@ -1,0 +1,148 @@
+package raftgroup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+// reserveName is a file in the Raft log's directory that is deleted to free space on a full disk.
+const reserveName = "reserve"
+
+// raftLog stores a member's hard state, marks and snapshots. It is an ordinary log.Log with one
+// record per batch, so one group commit can sync it together with the partitions' logs. It is
+// append-only: a truncation of marks is itself a record, and read replays all records at startup.
+type raftLog struct {
+	*log.Log
+	participant *log.CommitParticipant
+
+	fs           vfs.FS
+	reservePath  string
+	reserveBytes int
+	hasReserve   bool
+
+	value, batch []byte // scratch
+}
+
+func openRaftLog(o *Options, onFlushed func()) (*raftLog, error) {
+	l, err := log.Open(o.Dir, o.Log)
+	if err != nil {
+		return nil, err
+	}
+	own := &raftLog{
+		Log: l, participant: o.Committer.Join(l, func(Offset) { onFlushed() }),
+		fs: o.Log.FS, reservePath: o.Log.FS.PathJoin(o.Dir, reserveName), reserveBytes: o.ReserveBytes,
+	}
+	_, err = own.fs.Stat(own.reservePath)
+	own.hasReserve = err == nil
+	return own, nil
+}
+
+func (l *raftLog) close() error {
+	l.participant.Leave()
+	return l.Close()
+}
+
+// write appends a record and returns its offset. On a full disk it deletes the reserve file and
+// retries.
+func (l *raftLog) write(r *record) (Offset, error) {
+	l.value = r.appendTo(l.value[:0])
+	b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: batch.NoTimestamp}.NoProducer())
+	err := b.Append(batch.RecordFields{TimestampMs: batch.NoTimestamp, Value: l.value})
+	if err == nil {
+		l.batch, err = b.Build(l.batch[:0])
+	}
+	if err != nil {
+		return 0, fmt.Errorf("encode a Raft log record: %w", err)
+	}
+	at, _, err := l.Append(l.batch, 0)
+	if log.IsTransient(err) && l.hasReserve && !mutant.On(mutant.ReserveUnused) {
+		if err := l.fs.Remove(l.reservePath); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return 0, fmt.Errorf("release the space reserved for the Raft log: %w", err)
+		}
+		l.hasReserve = false
+		at, _, err = l.Append(l.batch, 0)
+	}
+	return at, err
+}
+
+// ensureReserve creates the reserve file if it does not exist.
+func (l *raftLog) ensureReserve() error {
+	if l.hasReserve {
+		return nil
+	}
+	if err := l.fs.WriteFileAtomic(l.reservePath, make([]byte, l.reserveBytes)); err != nil {
+		return fmt.Errorf("reserve space for the Raft log: %w", err)
+	}
+	l.hasReserve = true
+	return nil
+}
+
+// replayedLog is the result of replaying the Raft log.
+type replayedLog struct {
+	header
+	// previousVote is the vote in the second-to-last record, or in the only record.
+	previousVote ballot
+	base         *RaftSnapshot // nil if the log is empty
+	marks        []*mark       // the marks after base
+}
+
+// read replays all records. Early records may hold marks that a later snapshot replaces, so gaps
+// are checked only at the end.
+func (l *raftLog) read() (f replayedLog, err error) {
+	err = l.Batches(l.Start(), l.End(), func(b batch.Batch) error {
+		stored, _, err := batch.ParseRecord(b.Records())
+		if err != nil {
+			return err
+		}
+		r, err := decodeRecord(stored.Value)
+		if err == nil {
+			err = f.apply(r, b.BaseOffset())
+		}
+		if err != nil {
+			return fmt.Errorf("offset %d: %w", b.BaseOffset(), err)
+		}
+		return nil
+	})
+	if err != nil || l.End() == 0 {
+		return f, err
+	}
+	if f.base == nil {
+		return f, fmt.Errorf("%w: the Raft log has no snapshot", ErrFormat)
+	}
+	for i, m := range f.marks {
+		if want := f.base.index + 1 + Index(i); m.index() != want {
+			return f, fmt.Errorf("%w: mark %d is missing", ErrFormat, want)
+		}
+	}
+	return f, nil
+}
+
+func (f *replayedLog) apply(r *record, at Offset) error {
+	if f.member == 0 {
+		f.header = r.header
+	}
+	f.previousVote, f.header = ballot{f.term, f.vote}, r.header
+	for n := len(f.marks); n > 0 && f.marks[n-1].index() > r.keep; n-- {
+		f.marks = f.marks[:n-1]
+	}
+	if r.base != nil {
+		f.base = r.base
+		f.marks = slices.DeleteFunc(f.marks, func(m *mark) bool { return m.index() <= r.base.index })
+	}
+	for _, e := range r.entries {
+		m, err := decodeMark(e)
+		if err != nil {
+			return err
+		}
+		m.offset = at
+		f.marks = append(f.marks, m)
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package raftgroup
+
+import (
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// isSourceFor reports whether this member can serve a snapshot transfer as the leader of term t. If
+// so, it records that the transfer is still active.
+func (g *Group) isSourceFor(requester MemberID, t Term) bool {
+	if !g.isLeader() || Term(g.raft.BasicStatus().GetTerm()) != t || g.condition() >= Copying {
+		return false
+	}
+	g.peer(requester).copyingUntil = g.now + silenceTicks
+	return true
+}
+
+// handleSnapshotRequest responds with a snapshot at the applied index. An older snapshot might not
+// list the requester as a member.
+func (g *Group) handleSnapshotRequest(requester MemberID, req *SnapshotRequest) error {
+	l := &g.marks
+	switch {
+	case !g.isSourceFor(requester, req.Term):
+		return nil
+	case mutant.On(mutant.TransferStale):
+		g.send(requester, &SnapshotResponse{Serial: req.Serial, Snapshot: l.base.clone()})
+	case req.Committed <= l.applied.index:
+		g.send(requester, &SnapshotResponse{Serial: req.Serial, Snapshot: l.applied.clone()})
+	case !g.isIdle():
+		return errLater
+	case req.Committed > l.commit && req.Committed <= l.last():
+		// A previous leader gave the requester a commit index that this leader has not reached, and may
+		// be unable to reach without the requester. Raft accepts an external commit index only on
+		// restart.
+		l.commit, g.needsHeader = req.Committed, true
+		return g.restartRaft()
+	}
+	return nil
+}
+
+// handleChunkRequest responds with the next batches of a partition, staging log first.
+func (g *Group) handleChunkRequest(requester MemberID, req *ChunkRequest) error {
+	if !g.isSourceFor(requester, req.Term) {
+		return nil
+	}
+	if p := g.peer(requester); p.chunkPartition != req.Partition || p.chunkFrom != req.From {
+		p.chunkPartition, p.chunkFrom = req.Partition, req.From
+		if !g.isEstablished() {
+			// The leader's first commit may depend on this transfer, which a new term would set back. Count
+			// the transfer as progress so that the leader does not step down.
+			g.leader.progressAt = g.now
+		}
+	}
+	r, err := g.replica(req.Partition)
+	if err != nil {
+		return err
+	}
+	chunk := &Chunk{Serial: req.Serial}
+	for _, kind := range kinds {
+		l := r.Log(kind)
+		if l == nil || len(chunk.Batches) > 0 || req.From[kind] >= req.To[kind] {
+			continue
+		}
+		chunk.Kind = kind
+		chunk.Batches, err = l.Read(nil, log.ReadRequest{
+			From: max(req.From[kind], l.Start()), Bound: req.To[kind], MaxBytes: g.o.MessageBytes,
+			MinOne: true,
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, kind := range kinds {
+		if chunk.Logs[kind], err = describe(r.Log(kind)); err != nil {
+			return err
+		}
+	}
+	if len(chunk.Batches) == 0 {
+		if chunk.Snapshot, err = r.Snapshot(); err != nil {
+			return err
+		}
+	}
+	g.send(requester, chunk)
+	return nil
+}
+
+// describe returns the offsets below which l has deleted or compacted data. l may be nil.
+func describe(l *log.Log) (s SourceLog, err error) {
+	if l == nil {
+		return s, nil
+	}
+	s = SourceLog{Rewrites: l.Rewrites(), Start: l.Start(), GapsBelow: l.GapsBelow()}
+	s.First = s.Start
+	if s.Start > 0 { // DeleteRecords may have moved the start offset into a batch.
+		err = l.Headers(s.Start, s.Start+1, func(h batch.Batch, _ int) error {
+			s.First = min(s.First, h.BaseOffset())
+			return nil
+		})
+	}
+	return s, err
+}
+
+func (s SourceLog) droppedBelow() Offset { return max(s.Start, s.GapsBelow) }
