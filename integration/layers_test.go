@@ -32,7 +32,7 @@ var layers = map[string]int{
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
 	"replication/placement": 6, "replication/scrub": 6,
-	"replication/producers": 7, "replication/validator": 7, "replication/names": 7, "replication/datadir": 7,
+	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
 	"replication/raftgroup": 7,
 	"replication/partition": 8, "replication/inspect": 8,
 	"replication/cluster": 9, "replication/pending": 9,
@@ -54,7 +54,7 @@ var forbiddenDeps = map[string][]string{
 	"replication/progress":  {"log", "log/vfs", "timer/entry", "replication/metadata"},
 	"replication/producers": {"log", "log/vfs", "timer", "timer/index", "replication/metadata"},
 	"replication/validator": {"timer", "replication/producers", "replication/progress"},
-	"replication/names":     {"timer", "replication/producers", "replication/progress"},
+	"replication/recordid":  {"timer", "replication/producers", "replication/progress"},
 	"replication/metadata":  {"timer", "replication/progress"},
 	"replication/raftgroup": {"timer", "timer/entry", "replication/producers", "replication/bounds"},
 	"replication/partition": {"replication/inspect"},

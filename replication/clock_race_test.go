@@ -15,10 +15,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 )
 
 // wrongClock is the real clock plus an adjustable offset.
@@ -144,7 +144,7 @@ func TestCommitBlockedAcrossClockStepIsPostponed(t *testing.T) {
 	n.inTxn(n.txnWithHeaders(5, 0, headers(
 		batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1h")))
 	n.idle()
-	locks, names := partition.NewProbe(n.at(0)).IDLocks(), []names.Key{{Kind: names.ScheduleID, ID: "reminder-7"}}
+	locks, names := partition.NewProbe(n.at(0)).IDLocks(), []recordid.Key{{Kind: recordid.ScheduleID, ID: "reminder-7"}}
 	if !locks.Lock(t.Context(), 1, names, nil) {
 		t.Fatal("the ID is already locked")
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -23,7 +23,7 @@ type (
 		Partitions int                     `json:"Partitions"`
 		From       metadata.ReplicaGroupID `json:"From"`
 		To         metadata.ReplicaGroupID `json:"To"`
-		Lookup     *names.Lookup           `json:"Look"`
+		Lookup     *recordid.Lookup        `json:"Look"`
 	}
 	// applyRequest propagates cancellations and replacements to a partition.
 	applyRequest struct {
@@ -40,9 +40,9 @@ type (
 )
 
 var (
-	lookupMethod = Method[lookupRequest, *names.LookupResult]{
+	lookupMethod = Method[lookupRequest, *recordid.LookupResult]{
 		Name: "look for names", Errors: []WireError{
-			{Name: "a batch of another partition is about to take the same name", Err: names.ErrBusy},
+			{Name: "a batch of another partition is about to take the same name", Err: recordid.ErrBusy},
 			{Name: "a message id is in an open transaction", Err: partition.ErrMessageIDClaimed},
 		},
 		CheckResponse: validLookupResult,
@@ -53,7 +53,7 @@ var (
 
 // serveRemote registers the RPCs that partitions in other Raft groups call.
 func (b *Broker) serveRemote() {
-	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*names.LookupResult, error) {
+	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*recordid.LookupResult, error) {
 		siblings, known := b.host.Siblings(q.Topic, q.To)
 		if siblings == nil || known != q.Partitions || q.Lookup == nil {
 			return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
@@ -122,9 +122,9 @@ func (a *remote) Has(index int32) bool {
 
 // Lookup implements partition.RemotePartitions.
 func (a *remote) Lookup(
-	ctx context.Context, l *names.Lookup,
-) (all []*names.LookupResult, err error) {
-	v, calls := a.b.View(), make([]*Call[*names.LookupResult], len(a.others))
+	ctx context.Context, l *recordid.Lookup,
+) (all []*recordid.LookupResult, err error) {
+	v, calls := a.b.View(), make([]*Call[*recordid.LookupResult], len(a.others))
 	for i, id := range a.others {
 		calls[i] = lookupMethod.Begin(a.b, v.Leadership(id).Node,
 			&lookupRequest{a.topic.ID, len(a.topic.Partitions), a.local, id, l})
@@ -134,7 +134,7 @@ func (a *remote) Lookup(
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, cmp.Or(found, &names.LookupResult{}))
+		all = append(all, cmp.Or(found, &recordid.LookupResult{}))
 	}
 	return all, nil
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -153,7 +153,7 @@ func validApply(q *applyRequest) error {
 func validRelease(q *releaseRequest) error { return validRef(q.At) }
 
 // validLookupResult checks the references and times that will be stored with a record.
-func validLookupResult(f *names.LookupResult) (err error) {
+func validLookupResult(f *recordid.LookupResult) (err error) {
 	if f == nil {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -99,15 +99,15 @@ func TestRemoteRefsAndCommandsAreValidated(t *testing.T) {
 	for i, err := range []error{
 		applyMethod.CheckRequest(&applyRequest{Commands: []staging.Command{command}}),
 		releaseMethod.CheckRequest(&releaseRequest{At: bad[0]}),
-		lookupMethod.CheckResponse(&names.LookupResult{Superseded: map[int][]staging.SupersededRef{0: bad}}),
-		lookupMethod.CheckResponse(&names.LookupResult{InTxn: map[int][]staging.SupersededRef{0: bad}}),
-		lookupMethod.CheckResponse(&names.LookupResult{
-			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}},
+		lookupMethod.CheckResponse(&recordid.LookupResult{Superseded: map[int][]staging.SupersededRef{0: bad}}),
+		lookupMethod.CheckResponse(&recordid.LookupResult{InTxn: map[int][]staging.SupersededRef{0: bad}}),
+		lookupMethod.CheckResponse(&recordid.LookupResult{
+			Continued: &recordid.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}},
 		}),
-		lookupMethod.CheckResponse(&names.LookupResult{
-			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}},
+		lookupMethod.CheckResponse(&recordid.LookupResult{
+			Continued: &recordid.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}},
 		}),
-		lookupMethod.CheckResponse(&names.LookupResult{Offline: []int32{-1}}),
+		lookupMethod.CheckResponse(&recordid.LookupResult{Offline: []int32{-1}}),
 	} {
 		if err == nil {
 			t.Errorf("case %d is accepted", i)

@@ -9,9 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -346,14 +346,14 @@ func (p *Partition) stageLocked(
 		WantIDs:        cfg.ScheduleMaxPending < math.MaxInt64,
 		QuotedIDs:      p.staging.Load().schedule.HasQuotedIDs(),
 		Transactional:  st.txnStaged,
-		FindSuperseded: names.RefsOf(st.scheduleIDs.Superseded),
+		FindSuperseded: recordid.RefsOf(st.scheduleIDs.Superseded),
 		Running:        st.scheduleIDs.Running,
 		Split:          true,
 		InlineDue:      st.inlineDueNow && !p.staging.Load().schedule.IsPaused(),
 	}
 	if st.txnStaged {
 		// Pending records in other partitions are looked up when the transaction commits.
-		plan.FindSuperseded = names.RefsOf(st.scheduleIDs.InTxn)
+		plan.FindSuperseded = recordid.RefsOf(st.scheduleIDs.InTxn)
 	}
 	if st.messageIDs != nil {
 		plan.IsDuplicate = st.messageIDs.IsDuplicate

@@ -8,9 +8,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -31,7 +31,7 @@ type appendState struct {
 	inlineDueNow       bool         // due-now records may stay in the plain part
 	split              splitBatch   // used only if the batch is split
 	messageIDs         *dedup.Query // nil if no record has a message ID
-	scheduleIDs        names.Batch
+	scheduleIDs        recordid.Batch
 	stagedIDs          []uint64 // hashes of the schedule IDs that this call has appended
 	// replaces is the number of pending records that the batch replaces. It is computed from
 	// idsToCount only when the partition is at its limit, and is valid if counted is set.
@@ -117,7 +117,7 @@ func (p *Partition) scanRecords(
 	}
 	if sum.Cancels > 0 || sum.ScheduleIDs > 0 && (sum.Recurring > 0 || p.siblings.all() != nil) {
 		again := r
-		st.scheduleIDs, err = names.OfRecords(&again, st.cfg, sum.Recurring > 0)
+		st.scheduleIDs, err = recordid.OfRecords(&again, st.cfg, sum.Recurring > 0)
 	}
 	if err == nil && sum.MessageIDs > 0 {
 		ids, err = validator.MessageIDs(&r, sum.MessageIDs)

@@ -6,9 +6,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -210,7 +210,7 @@ func (p *Partition) buildPlainPart(
 		if err := p.lookUpInSiblings(ctx, b.ProducerID(), &part, p.siblings.all()); err != nil {
 			return err
 		}
-		found, err := p.lookUpRemote(ctx, b, &part, names.IgnoreLocks)
+		found, err := p.lookUpRemote(ctx, b, &part, recordid.IgnoreLocks)
 		if err != nil {
 			return err
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -51,11 +51,11 @@ func (p *Partition) lockIDs(
 // partition is offline or its leader runs an older version. Such a partition may have an
 // unpropagated cancellation, so it is only safe to replace the jobs.
 func (p *Partition) findRunning(
-	ctx context.Context, b batch.Batch, n *names.Batch, ids []string,
+	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
 	isHere := map[string]bool{}
 	if s := p.staging.Load(); s != nil {
-		err := s.schedule.EachPendingID(ids, names.Hashes(ids), func(i int) { isHere[ids[i]] = true })
+		err := s.schedule.EachPendingID(ids, recordid.Hashes(ids), func(i int) { isHere[ids[i]] = true })
 		if err != nil {
 			return p.lookupError(err)
 		}
@@ -66,10 +66,10 @@ func (p *Partition) findRunning(
 	if len(ids) == 0 || len(n.Offline) > 0 {
 		return nil
 	}
-	if responses, err := p.lookUpDeclared(ctx, b, &names.Declared{IDs: ids}); responses == nil {
+	if responses, err := p.lookUpDeclared(ctx, b, &recordid.Declared{IDs: ids}); responses == nil {
 		return err
 	}
-	q := &names.Declared{IDs: ids}
+	q := &recordid.Declared{IDs: ids}
 	for _, id := range ids {
 		q.Declarations = append(q.Declarations, n.Declarations[id])
 	}
@@ -82,7 +82,7 @@ func (p *Partition) findRunning(
 // retry or was rejected, or the record was a duplicate. The lookup has held back their next runs.
 // The caller still holds the batch's ID locks, so no other batch depends on these holds.
 func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appendState) {
-	q := &names.Declared{EndHolds: true}
+	q := &recordid.Declared{EndHolds: true}
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
 	for id, job := range st.scheduleIDs.Running {
 		if _, isStaged := slices.BinarySearch(staged, staging.HashIDString(id)); !isStaged &&
@@ -102,10 +102,10 @@ func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appen
 // lookUpDeclared sends q to all Raft groups of the topic. It returns nil if one of the leaders does
 // not support the request.
 func (p *Partition) lookUpDeclared(
-	ctx context.Context, b batch.Batch, q *names.Declared,
-) (responses []*names.Continued, err error) {
+	ctx context.Context, b batch.Batch, q *recordid.Declared,
+) (responses []*recordid.Continued, err error) {
 	found, err := p.sendLookup(ctx,
-		&names.Lookup{LockMode: names.IgnoreLocks, Header: b[:batch.HeaderBytes], Declared: q})
+		&recordid.Lookup{LockMode: recordid.IgnoreLocks, Header: b[:batch.HeaderBytes], Declared: q})
 	if err != nil {
 		return nil, err
 	}
@@ -128,14 +128,14 @@ func (p *Partition) lookUpDeclared(
 
 // respondToDeclared handles q for the partitions of one Raft group.
 func respondToDeclared(
-	ctx context.Context, parts []*Partition, q *names.Declared,
-) (*names.Continued, error) {
+	ctx context.Context, parts []*Partition, q *recordid.Declared,
+) (*recordid.Continued, error) {
 	if len(q.Declarations) > 0 && len(q.Declarations) != len(q.IDs) {
 		return nil, fmt.Errorf("%w: %d declarations for %d ids", batch.ErrInvalid, len(q.Declarations),
 			len(q.IDs))
 	}
-	hashes := names.Hashes(q.IDs)
-	response := &names.Continued{Jobs: map[int][]staging.Running{}}
+	hashes := recordid.Hashes(q.IDs)
+	response := &recordid.Continued{Jobs: map[int][]staging.Running{}}
 	for _, p := range parts {
 		if p == nil || p.staging.Load() == nil {
 			continue

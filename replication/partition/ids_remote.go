@@ -9,7 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -20,7 +20,7 @@ type RemotePartitions interface {
 	// Has reports whether a partition belongs to another Raft group, or is not yet known to this node.
 	Has(index int32) bool
 	// Lookup calls Siblings.HandleLookup in each of the other Raft groups.
-	Lookup(ctx context.Context, l *names.Lookup) ([]*names.LookupResult, error)
+	Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.LookupResult, error)
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
 	// Release calls Partition.ReleaseBefore on the partition that at refers to.
@@ -48,19 +48,19 @@ func (n *Siblings) isRemote(index int32) bool {
 // Raft groups. After a lock conflict it unlocks, waits for the other batch and retries. No ID
 // remains locked after an error.
 func (p *Partition) lockAndLookUpRemote(
-	ctx context.Context, b batch.Batch, st *appendState, all []names.Key,
-) ([]*names.LookupResult, error) {
+	ctx context.Context, b batch.Batch, st *appendState, all []recordid.Key,
+) ([]*recordid.LookupResult, error) {
 	for {
 		if !p.siblings.locks.Lock(ctx, p.index, all, p.ended) {
 			return nil, p.interruptedError(ctx)
 		}
-		found, err := p.lookUpRemote(ctx, b, st, names.CheckLocks)
+		found, err := p.lookUpRemote(ctx, b, st, recordid.CheckLocks)
 		if err == nil {
 			return found, nil
 		}
 		p.siblings.locks.Unlock(all)
-		if errors.Is(err, names.ErrBusy) {
-			_, err = p.lookUpRemote(ctx, b, st, names.WaitOnly)
+		if errors.Is(err, recordid.ErrBusy) {
+			_, err = p.lookUpRemote(ctx, b, st, recordid.WaitOnly)
 		}
 		if err != nil {
 			return nil, err
@@ -70,9 +70,9 @@ func (p *Partition) lockAndLookUpRemote(
 
 // lookUpRemote looks up the IDs of a batch in the topic's other Raft groups, if there are any.
 func (p *Partition) lookUpRemote(
-	ctx context.Context, b batch.Batch, st *appendState, mode names.LockMode,
-) ([]*names.LookupResult, error) {
-	l := &names.Lookup{
+	ctx context.Context, b batch.Batch, st *appendState, mode recordid.LockMode,
+) ([]*recordid.LookupResult, error) {
+	l := &recordid.Lookup{
 		LockMode: mode, Header: b[:batch.HeaderBytes], IsTxnStaged: st.txnStaged,
 		Scheduled: st.scheduleIDs.Scheduled, Cancelled: st.scheduleIDs.Cancelled,
 	}
@@ -83,14 +83,14 @@ func (p *Partition) lookUpRemote(
 }
 
 func (p *Partition) sendLookup(
-	ctx context.Context, l *names.Lookup,
-) ([]*names.LookupResult, error) {
+	ctx context.Context, l *recordid.Lookup,
+) ([]*recordid.LookupResult, error) {
 	a := p.siblings.remote.Load()
 	if a == nil {
 		return nil, nil
 	}
 	found, err := (*a).Lookup(ctx, l)
-	if err == nil || errors.Is(err, names.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
+	if err == nil || errors.Is(err, recordid.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
 		return found, err
 	}
 	// The remote error is not wrapped. A client would apply an error such as "not leader" to this
@@ -100,7 +100,7 @@ func (p *Partition) sendLookup(
 }
 
 // mergeLookupResults adds the results from other Raft groups to the results of the local lookup.
-func (st *appendState) mergeLookupResults(all []*names.LookupResult) {
+func (st *appendState) mergeLookupResults(all []*recordid.LookupResult) {
 	if len(all) == 0 {
 		return
 	}
@@ -135,8 +135,8 @@ func mergeRefs(
 // HandleLookup serves an ID lookup from another Raft group. If a local batch has locked one of the
 // IDs, it waits when mayWait is set, and otherwise returns recordid.ErrBusy.
 func (n *Siblings) HandleLookup(
-	ctx context.Context, l *names.Lookup, mayWait bool,
-) (*names.LookupResult, error) {
+	ctx context.Context, l *recordid.Lookup, mayWait bool,
+) (*recordid.LookupResult, error) {
 	parts := n.all()
 	i := slices.IndexFunc(parts, func(p *Partition) bool { return p != nil })
 	if i < 0 || len(l.Header) != batch.HeaderBytes {
@@ -157,24 +157,24 @@ func (n *Siblings) HandleLookup(
 		if err != nil {
 			return nil, err
 		}
-		return &names.LookupResult{Continued: continued}, first.await(ctx, readIndex)
+		return &recordid.LookupResult{Continued: continued}, first.await(ctx, readIndex)
 	}
 	st := &appendState{cfg: first.p.config.Load(), txnStaged: l.IsTxnStaged}
 	st.scheduleIDs.Scheduled, st.scheduleIDs.Cancelled = l.Scheduled, l.Cancelled
 	if len(l.MessageIDs) > 0 {
 		st.messageIDs = dedup.NewQuery(l.MessageIDs)
 	}
-	waits := mayWait || l.LockMode == names.WaitOnly
+	waits := mayWait || l.LockMode == recordid.WaitOnly
 	switch {
-	case l.LockMode == names.IgnoreLocks, mutant.On(mutant.LookupIgnoresLocks):
+	case l.LockMode == recordid.IgnoreLocks, mutant.On(mutant.LookupIgnoresLocks):
 	case n.locks.AwaitFree(ctx, st.allIDs(), waits):
 	case waits:
 		return nil, ctx.Err()
 	default:
-		return nil, names.ErrBusy
+		return nil, recordid.ErrBusy
 	}
-	if l.LockMode == names.WaitOnly {
-		return &names.LookupResult{}, nil
+	if l.LockMode == recordid.WaitOnly {
+		return &recordid.LookupResult{}, nil
 	}
 	// Load the partitions again, because some may have been added during the wait for the locks.
 	if err := n.lookUp(ctx, batch.Batch(l.Header).ProducerID(), st, n.all(), nil); err != nil {
@@ -188,9 +188,9 @@ func (n *Siblings) HandleLookup(
 
 // lookupResult converts the findings of a lookup into its response. An ID that occurs twice in the
 // batch is reported once.
-func (st *appendState) lookupResult() *names.LookupResult {
+func (st *appendState) lookupResult() *recordid.LookupResult {
 	n := &st.scheduleIDs
-	f := &names.LookupResult{
+	f := &recordid.LookupResult{
 		Superseded: map[int][]staging.SupersededRef{}, InTxn: map[int][]staging.SupersededRef{},
 		Offline: n.Offline,
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -26,7 +26,7 @@ func (p *Partition) lockAndLookUp(
 	if len(all) == 0 {
 		return release, nil
 	}
-	var remote []*names.LookupResult
+	var remote []*recordid.LookupResult
 	if p.siblings.all() != nil {
 		if remote, err = p.lockAndLookUpRemote(ctx, b, st, all); err != nil {
 			return release, err
@@ -50,7 +50,7 @@ func (p *Partition) lockAndLookUp(
 }
 
 // allIDs returns the schedule IDs and message IDs of a batch.
-func (st *appendState) allIDs() []names.Key {
+func (st *appendState) allIDs() []recordid.Key {
 	scheduled := st.scheduleIDs.All()
 	n := len(scheduled)
 	if st.messageIDs != nil {
@@ -59,13 +59,13 @@ func (st *appendState) allIDs() []names.Key {
 	if n == 0 {
 		return nil
 	}
-	all := make([]names.Key, 0, n)
+	all := make([]recordid.Key, 0, n)
 	for _, id := range scheduled {
-		all = append(all, names.Key{Kind: names.ScheduleID, ID: id})
+		all = append(all, recordid.Key{Kind: recordid.ScheduleID, ID: id})
 	}
 	if st.messageIDs != nil {
 		for _, id := range st.messageIDs.IDs() {
-			all = append(all, names.Key{Kind: names.MessageID, ID: id})
+			all = append(all, recordid.Key{Kind: recordid.MessageID, ID: id})
 		}
 	}
 	return all
@@ -92,7 +92,7 @@ func (n *Siblings) lookUp(
 		// cancellation without a target.
 		scheduled = st.scheduleIDs.Cancelled
 	}
-	hashes := names.Hashes(scheduled)
+	hashes := recordid.Hashes(scheduled)
 	for i, q := range others {
 		if q != nil && q == p || q == nil && n.isRemote(int32(i)) {
 			continue
@@ -119,7 +119,7 @@ func (n *Siblings) lookUp(
 
 // findScheduleIDs adds to n the IDs that may have a pending record in this partition. n belongs to
 // a batch for another partition.
-func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *names.Batch) error {
+func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *recordid.Batch) error {
 	s := p.staging.Load()
 	if s == nil {
 		return nil
@@ -133,7 +133,7 @@ func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *names.Batc
 			before = entry.Position{Epoch: p.LeaderEpoch(), Offset: s.log.End()}
 		}
 		here := staging.SupersededRef{Partition: p.index, Before: before}
-		n.Superseded[ids[i]] = names.AppendRef(n.Superseded[ids[i]], here)
+		n.Superseded[ids[i]] = recordid.AppendRef(n.Superseded[ids[i]], here)
 	})
 	return p.lookupError(err)
 }
@@ -184,7 +184,7 @@ func (p *Partition) awaitOriginals(ctx context.Context, ends dedup.Ends) error {
 }
 
 // findUnmatched sets n.Unmatched to the cancelled IDs that match no record in any partition.
-func (p *Partition) findUnmatched(n *names.Batch) error {
+func (p *Partition) findUnmatched(n *recordid.Batch) error {
 	if len(n.Cancelled) == 0 {
 		return nil
 	}
@@ -193,7 +193,7 @@ func (p *Partition) findUnmatched(n *names.Batch) error {
 		known[id] = true
 	}
 	if s := p.staging.Load(); s != nil {
-		err := s.schedule.EachPendingID(n.Cancelled, names.Hashes(n.Cancelled), func(i int) {
+		err := s.schedule.EachPendingID(n.Cancelled, recordid.Hashes(n.Cancelled), func(i int) {
 			known[n.Cancelled[i]] = true
 		})
 		if err != nil {
@@ -215,14 +215,14 @@ func (p *Partition) findUnmatched(n *names.Batch) error {
 // A single node has one Siblings for each topic. A cluster has one for each topic and Raft group,
 // which reaches the other Raft groups through RemotePartitions.
 type Siblings struct {
-	locks *names.Locks
+	locks *recordid.Locks
 	// parts holds the topic's partitions by index, with nil for a partition that could not be opened.
 	// It is set before any of them is served. A single-partition topic does not need it.
 	parts atomic.Pointer[[]*Partition]
 	// missing is usually nil. Otherwise it describes a partition that will open once disk space or a
 	// file descriptor is available. Its IDs are unknown until then.
 	missing  atomic.Pointer[OfflineError]
-	fastPath *names.FastPath
+	fastPath *recordid.FastPath
 	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
 	// single node.
 	remote atomic.Pointer[RemotePartitions]
@@ -235,7 +235,7 @@ type Siblings struct {
 // NewSiblings returns the Siblings of a topic. The caller opens the partitions and then calls Set.
 func NewSiblings() *Siblings {
 	return &Siblings{
-		locks: names.NewLocks(), fastPath: names.NewFastPath(), changing: make(chan struct{}, 1),
+		locks: recordid.NewLocks(), fastPath: recordid.NewFastPath(), changing: make(chan struct{}, 1),
 	}
 }
 

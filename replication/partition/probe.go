@@ -6,9 +6,9 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/datadir"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -58,7 +58,7 @@ func (r Probe) ReleaseNext(id batch.ProducerID) error {
 }
 
 // IDLocks returns the topic's record ID locks.
-func (r Probe) IDLocks() *names.Locks { return r.p.siblings.locks }
+func (r Probe) IDLocks() *recordid.Locks { return r.p.siblings.locks }
 
 // BeginBatch simulates a batch in flight until end is called.
 func (r Probe) BeginBatch() (end func()) { return r.p.siblings.begin() }

@@ -10,9 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -129,13 +129,13 @@ func (p *Partition) prepareRelease(
 		return r, func() {}, nil
 	}
 	st := &appendState{}
-	if st.scheduleIDs, err = names.OfStaged(r.batch, r.info.Recurs); err != nil {
+	if st.scheduleIDs, err = recordid.OfStaged(r.batch, r.info.Recurs); err != nil {
 		return r, nil, p.readError(err)
 	}
 	if unlock, err = p.lockIDs(context.Background(), r.batch, st); err != nil {
 		return r, nil, err
 	}
-	c.FindSuperseded, c.Running = names.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
+	c.FindSuperseded, c.Running = recordid.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
 	if c.FindSuperseded != nil || len(c.Running) > 0 {
 		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
@@ -266,7 +266,7 @@ func (p *Partition) recoverUnreleased(l *log.Log) error {
 
 // findIDsInTxn sets n.InTxn to the partitions in which the batch's transaction has already used the
 // batch's schedule IDs.
-func (p *Partition) findIDsInTxn(b batch.Batch, n *names.Batch) {
+func (p *Partition) findIDsInTxn(b batch.Batch, n *recordid.Batch) {
 	parts := p.siblings.all()
 	if parts == nil {
 		parts = []*Partition{p}
@@ -275,12 +275,12 @@ func (p *Partition) findIDsInTxn(b batch.Batch, n *names.Batch) {
 }
 
 // findInTxn searches parts on behalf of p. p is nil if the request comes from another Raft group.
-func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) {
+func findInTxn(b batch.Batch, n *recordid.Batch, parts []*Partition, p *Partition) {
 	ids := n.All()
 	if len(ids) == 0 {
 		return
 	}
-	hashes := names.Hashes(ids)
+	hashes := recordid.Hashes(ids)
 	n.InTxn = map[string][]staging.SupersededRef{}
 	for _, q := range parts {
 		if q == nil {
@@ -290,7 +290,7 @@ func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) 
 		for _, i := range found {
 			refs := n.InTxn[ids[i]]
 			if q != p {
-				refs = names.AppendRef(refs, staging.SupersededRef{Partition: q.index, Before: before})
+				refs = recordid.AppendRef(refs, staging.SupersededRef{Partition: q.index, Before: before})
 			}
 			n.InTxn[ids[i]] = refs
 		}

@@ -5,4 +5,4 @@
 // Batch holds the schedule IDs of one batch. Locks decides which partition may accept an ID at the
 // moment. Lookup is the request that checks other Raft groups. FastPath lets a single-partition
 // topic skip all of this. See "Record IDs" in ../DESIGN.md for the protocol.
-package names
+package recordid

@@ -1,4 +1,4 @@
-package names
+package recordid
 
 import (
 	"encoding/base64"

@@ -1,4 +1,4 @@
-package names
+package recordid
 
 import (
 	"github.com/chronosdb/chronosdb/log/batch"
