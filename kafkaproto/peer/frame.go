@@ -9,7 +9,7 @@ import (
 	"io"
 	"net"
 
-	"github.com/chronosdb/chronosdb/log/lent"
+	"github.com/chronosdb/chronosdb/log/bufpool"
 )
 
 const (
@@ -45,7 +45,7 @@ func readFrame(r *bufio.Reader) ([]byte, error) {
 			errCorrupt, claimed, frameBytesMax)
 	}
 	_, _ = r.Discard(headerBytes)
-	frame, have := lent.Get(int(min(claimed, preallocBytesMax))), 0
+	frame, have := bufpool.Get(int(min(claimed, preallocBytesMax))), 0
 	for {
 		// bufio.Reader bypasses its buffer for large reads.
 		if _, err := io.ReadFull(r, frame[have:]); err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/lent"
+	"github.com/chronosdb/chronosdb/log/bufpool"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/varint"
@@ -153,7 +153,7 @@ func (b *Broker) Receive(frame []byte) error {
 	case b.isReplaced(member):
 		return nil
 	}
-	return b.handleFrame(kind, from, body, lent.NewRef(frame))
+	return b.handleFrame(kind, from, body, bufpool.NewRef(frame))
 }
 
 // rejectForeign rejects a frame from another cluster. It responds to a heartbeat, so that both
@@ -171,7 +171,7 @@ func (b *Broker) rejectForeign(kind frameKind, from identity, body []byte) error
 
 // handleFrame handles an RPC, relay or Raft frame from a broker of this cluster.
 func (b *Broker) handleFrame(
-	kind frameKind, sender identity, body []byte, buffer *lent.Ref,
+	kind frameKind, sender identity, body []byte, buffer *bufpool.Ref,
 ) error {
 	from := sender.Node
 	switch kind {
@@ -201,7 +201,7 @@ func (b *Broker) handleFrame(
 	}
 	// Only the buffer of a Raft body is reused, because parts of other bodies may be retained.
 	if _, isRaft := m.Body.(*raftgroup.Raft); isRaft && buffer != nil {
-		m.Buffers = []*lent.Ref{buffer}
+		m.Buffers = []*bufpool.Ref{buffer}
 	}
 	if r := b.runnerOf(id); r != nil && r.Group() != nil {
 		r.Group().Receive(m)

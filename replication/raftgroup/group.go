@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/lent"
+	"github.com/chronosdb/chronosdb/log/bufpool"
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
@@ -296,7 +296,7 @@ func (g *Group) restartRaft() error {
 func (g *Group) isIdle() bool { return g.write == nil && !g.raft.HasReady() }
 
 // send sends body to a peer. The message takes a reference to each of the buffers.
-func (g *Group) send(to MemberID, body Body, buffers ...*lent.Ref) {
+func (g *Group) send(to MemberID, body Body, buffers ...*bufpool.Ref) {
 	for _, l := range buffers {
 		l.Retain()
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/lent"
+	"github.com/chronosdb/chronosdb/log/bufpool"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -361,13 +361,13 @@ var errDropped = errors.New("the batches of a mark were deleted or compacted")
 // loadedMark holds the batches of a mark and the pooled buffer that they were read into.
 type loadedMark struct {
 	bytes  MarkBatches
-	buffer *lent.Ref
+	buffer *bufpool.Ref
 }
 
 // batchesOf returns the batches of entries. It reads them from the logs and caches them in read.
 func (g *Group) batchesOf(
 	entries []*pb.Entry, read map[Index]loadedMark,
-) (all []MarkBatches, buffers []*lent.Ref, err error) {
+) (all []MarkBatches, buffers []*bufpool.Ref, err error) {
 	all = make([]MarkBatches, len(entries))
 	for i, e := range entries {
 		index := Index(e.GetIndex())
@@ -401,8 +401,8 @@ func (g *Group) loadMark(m *mark) (loadedMark, error) {
 	}
 	bytes := make(MarkBatches, len(m.deltas))
 	size := int(min(m.bytes, readBufferMax))
-	buf := lent.Get(size + readAheadMin)[:0]
-	buffer := lent.NewRef(buf)
+	buf := bufpool.Get(size + readAheadMin)[:0]
+	buffer := bufpool.NewRef(buf)
 	readSize := max(size/len(m.deltas), readAheadMin)
 	for i := range m.deltas {
 		s := &m.deltas[i]

@@ -3,8 +3,8 @@ package raftgroup
 import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/chronosdb/chronosdb/log/bufpool"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lent"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -21,7 +21,7 @@ type Message struct {
 	// Body is one of the types below.
 	Body Body
 	// Buffers are the pooled buffers that hold the message's batches.
-	Buffers []*lent.Ref
+	Buffers []*bufpool.Ref
 }
 
 // Release releases the buffers. The last user of the batches must call it exactly once.

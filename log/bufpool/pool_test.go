@@ -1,4 +1,4 @@
-package lent
+package bufpool
 
 import "testing"
 

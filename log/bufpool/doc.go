@@ -2,4 +2,4 @@
 // and garbage collection for those buffers take a quarter of a broker's CPU time.
 //
 // A buffer that is never released is simply garbage collected.
-package lent
+package bufpool
