@@ -4,7 +4,7 @@ package mutant
 const (
 	// BootstrapIgnoresHeartbeats bootstraps a cluster although the brokers of another one send
 	// heartbeats.
-	BootstrapIgnoresHeartbeats Name = "bootstrap-unheard"
+	BootstrapIgnoresHeartbeats Name = "bootstrap-ignores-heartbeats"
 	// MovedNotSought sends heartbeats only to the last known address of a broker.
 	MovedNotSought Name = "moved-not-sought"
 	// WrongBrokerKept keeps a connection on which another broker responds than the expected one.

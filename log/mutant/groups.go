@@ -9,13 +9,13 @@ const (
 	// StartKeepsMarks keeps marks at startup whose batches never became durable.
 	StartKeepsMarks Name = "start-keeps-marks"
 	// CorruptionTakenForTornTail drops marks whose batches are missing, although they were durable.
-	CorruptionTakenForTornTail Name = "rot-taken-for-tail"
+	CorruptionTakenForTornTail Name = "corruption-taken-for-torn-tail"
 	// CommitVolatile forgets the commit index at a start.
 	CommitVolatile Name = "commit-volatile"
 	// MembersNotReplayed treats all committed entries as applied at startup.
 	MembersNotReplayed Name = "members-not-replayed"
 	// CheckpointIgnored keeps a commit index that is older than a replica's checkpoint.
-	CheckpointIgnored Name = "proof-ignored"
+	CheckpointIgnored Name = "checkpoint-ignored"
 	// PairTorn puts the two logs of a partition into separate marks.
 	PairTorn Name = "pair-torn"
 	// BrokenMarked lets a leader propose the bounds of a partition that has just gone offline.
@@ -28,61 +28,61 @@ const (
 	MarksOutliveBytes Name = "marks-outlive-bytes"
 	// TransferKeepsOldPart resumes the transfer of a log although the source has compacted beyond its
 	// end.
-	TransferKeepsOldPart Name = "copy-keeps-old-part"
+	TransferKeepsOldPart Name = "transfer-keeps-old-part"
 	// DropBeforeCheckpoint lets a replica remove data that no checkpoint covers.
-	DropBeforeCheckpoint Name = "drop-unproven"
+	DropBeforeCheckpoint Name = "drop-before-checkpoint"
 	// LeadBeforeCommit lets the partitions lead as soon as the member is elected.
 	LeadBeforeCommit Name = "lead-before-commit"
 	// LeadBeforeApplied delivers before the schedule has applied all committed batches.
-	LeadBeforeApplied Name = "lead-before-followed"
+	LeadBeforeApplied Name = "lead-before-applied"
 	// DueNowForgotten lets a new leader forget which records were due at once.
 	DueNowForgotten Name = "due-now-forgotten"
 	// DeposedKeepsTail lets a deposed leader keep the batches that no mark covers.
-	DeposedKeepsTail Name = "loser-keeps-tail"
+	DeposedKeepsTail Name = "deposed-keeps-tail"
 	// DeposedKeepsProducers lets a deposed leader keep the producer state of truncated batches.
-	DeposedKeepsProducers Name = "loser-keeps-window"
+	DeposedKeepsProducers Name = "deposed-keeps-producers"
 	// DeposedKeepsIDs lets a deposed leader keep the message IDs of truncated batches.
-	DeposedKeepsIDs Name = "loser-keeps-ids"
+	DeposedKeepsIDs Name = "deposed-keeps-ids"
 	// DeposedKeepsWaiters does not wake the producers that wait on a deposed leader.
-	DeposedKeepsWaiters Name = "loser-keeps-waiters"
+	DeposedKeepsWaiters Name = "deposed-keeps-waiters"
 	// UnhealthyNotTicked withholds Raft ticks from a member that must not lead.
-	UnhealthyNotTicked Name = "unfit-not-ticked"
+	UnhealthyNotTicked Name = "unhealthy-not-ticked"
 	// OldDiskTrusted lets a member vote although its disk has lost state that its peers have seen.
 	OldDiskTrusted Name = "old-disk-trusted"
 	// BarrierSkipped lets a restarted member vote before the peers that could detect a stale disk have
 	// responded.
-	BarrierSkipped Name = "witnesses-unheard"
+	BarrierSkipped Name = "barrier-skipped"
 	// BarrierFromSnapshot waits at startup only for the members in the Raft snapshot, and ignores
 	// later entries.
-	BarrierFromSnapshot Name = "witnesses-of-base"
+	BarrierFromSnapshot Name = "barrier-from-snapshot"
 	// SoleVoterSkipsBarrier lets the only voter elect itself before its learners have responded.
-	SoleVoterSkipsBarrier Name = "sole-voter-hurries"
+	SoleVoterSkipsBarrier Name = "sole-voter-skips-barrier"
 	// JoinerVotes lets a member vote with a disk from before its first snapshot transfer.
 	JoinerVotes Name = "joiner-votes"
 	// TransferStale offers a Raft snapshot from before the receiver became a member.
-	TransferStale Name = "copy-stale"
+	TransferStale Name = "transfer-stale"
 	// TransferDropsMarks discards acknowledged marks when a snapshot transfer begins.
-	TransferDropsMarks Name = "copy-drops-marks"
+	TransferDropsMarks Name = "transfer-drops-marks"
 	// TransferUnreported waits forever for a snapshot transfer whose receiver has failed.
-	TransferUnreported Name = "copy-unreported"
+	TransferUnreported Name = "transfer-unreported"
 	// VoterBeforeTransfer makes a new member a voter before it has the data.
-	VoterBeforeTransfer Name = "voter-before-copy"
+	VoterBeforeTransfer Name = "voter-before-transfer"
 	// MarksDuringChange proposes marks during a membership change.
-	MarksDuringChange Name = "marks-beside-change"
+	MarksDuringChange Name = "marks-during-change"
 	// JointLeftToRaft lets the Raft library leave a joint configuration automatically.
 	JointLeftToRaft Name = "joint-left-to-raft"
 	// RemovedEarly sends a removal notice before a quorum has applied the removal.
-	RemovedEarly Name = "dismissed-early"
+	RemovedEarly Name = "removed-early"
 	// JoinerRemoved sends a removal notice to a member that has not been added yet.
-	JoinerRemoved Name = "stranger-dismissed"
+	JoinerRemoved Name = "joiner-removed"
 	// DeliveryBeforeStaging lets a follower apply deliveries before their staged records.
-	DeliveryBeforeStaging Name = "visible-before-staging"
+	DeliveryBeforeStaging Name = "delivery-before-staging"
 	// SnapshotUncommitted writes a producer snapshot that includes uncommitted batches.
 	SnapshotUncommitted Name = "snapshot-uncommitted"
 	// IDsUncommitted saves the message IDs of uncommitted batches.
 	IDsUncommitted Name = "ids-uncommitted"
 	// AppendTimesUnshared does not replicate the append times of message IDs.
-	AppendTimesUnshared Name = "milestones-unshared"
+	AppendTimesUnshared Name = "append-times-unshared"
 	// IDsByOldTTL lets a member skip message IDs based on an outdated TTL.
 	IDsByOldTTL Name = "ids-by-old-ttl"
 	// IDsSetBack lets a follower overwrite the time of a message ID with an earlier one.
@@ -90,9 +90,9 @@ const (
 	// MarkerRepeatRefused rejects a retried transaction marker.
 	MarkerRepeatRefused Name = "marker-repeat-refused"
 	// DeletedOffsetsLoaded loads the committed offsets of a deleted topic.
-	DeletedOffsetsLoaded Name = "gone-offsets-loaded"
+	DeletedOffsetsLoaded Name = "deleted-offsets-loaded"
 	// ClockUnchecked lets a member lead although its clock differs from all others.
-	ClockUnchecked Name = "clock-unjudged"
+	ClockUnchecked Name = "clock-unchecked"
 	// LeaseCommits treats a mark as committed as long as the leader has not timed out.
 	LeaseCommits Name = "lease-commits"
 	// BacklogUnbounded removes the bound on uncommitted bytes.
@@ -104,20 +104,20 @@ const (
 	// ImageVolatile forgets at a start which metadata commands were applied.
 	ImageVolatile Name = "image-volatile"
 	// LookupIgnoresLocks responds to an ID lookup while a local batch has locked that ID.
-	LookupIgnoresLocks Name = "look-ignores-locks"
+	LookupIgnoresLocks Name = "lookup-ignores-locks"
 	// StaleMembershipApplied lets a leader with stale metadata remove members that it does not know.
-	StaleMembershipApplied Name = "old-wish-obeyed"
+	StaleMembershipApplied Name = "stale-membership-applied"
 	// BootstrapFromCurrentMembers bootstraps a Raft group with its current members instead of its
 	// initial members.
-	BootstrapFromCurrentMembers Name = "first-as-of-now"
+	BootstrapFromCurrentMembers Name = "bootstrap-from-current-members"
 	// EpochsGoBack starts a Raft group that adopts logs in the term directly after their last leader
 	// epoch.
 	EpochsGoBack Name = "epochs-go-back"
 	// ConflictReportedAsSuccess reports a proposal as applied when a concurrent one was applied
 	// instead.
-	ConflictReportedAsSuccess Name = "overtaken-wins"
+	ConflictReportedAsSuccess Name = "conflict-reported-as-success"
 	// RebuildWithoutPeers lets a corrupt member drop its replica regardless of the other replicas.
-	RebuildWithoutPeers Name = "renewed-alone"
+	RebuildWithoutPeers Name = "rebuild-without-peers"
 	// CoordinatorUnconfirmed lets a deposed coordinator serve committed offsets.
 	CoordinatorUnconfirmed Name = "coordinator-unconfirmed"
 	// UnknownIsDeleted treats a partition that is not in the metadata yet as deleted.

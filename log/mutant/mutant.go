@@ -42,7 +42,7 @@ const (
 	// SegmentUnsynced releases journal files without syncing the segments.
 	SegmentUnsynced Name = "segment-unsynced"
 	// RecoveryPointAhead records that the journal is no longer needed before the segment is durable.
-	RecoveryPointAhead Name = "note-ahead-of-segment"
+	RecoveryPointAhead Name = "recovery-point-ahead"
 	// CompactionUnsynced puts a compacted segment in the place of its originals without having
 	// synced it.
 	CompactionUnsynced Name = "compaction-unsynced"
@@ -57,10 +57,10 @@ const (
 	// released.
 	ReleaseForgotten Name = "release-forgotten"
 	// IDsByPartition makes record IDs apply to one partition instead of the topic.
-	IDsByPartition Name = "names-by-partition"
+	IDsByPartition Name = "ids-by-partition"
 	// PropagationForgotten does not resume the propagation of cancellations and replacements after a
 	// crash.
-	PropagationForgotten Name = "names-untold"
+	PropagationForgotten Name = "propagation-forgotten"
 )
 
 // All returns every fault, for the test runner that tries each in turn.

@@ -14,7 +14,7 @@ const (
 	// VoteWrittenOnce sends a vote that is only in the last write.
 	VoteWrittenOnce Name = "vote-written-once"
 	// TermPublishedEarly publishes a term before it is durable.
-	TermPublishedEarly Name = "term-told-early"
+	TermPublishedEarly Name = "term-published-early"
 	// NoTiebreakers never counts a damaged voter, so a membership change cannot commit.
 	NoTiebreakers Name = "no-tiebreakers"
 	// TiebreakersHoldBytes lets partitions lead although only the leader has their bytes.

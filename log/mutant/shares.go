@@ -5,17 +5,17 @@ const (
 	// ShareLockIgnored hands out a record that a member holds.
 	ShareLockIgnored Name = "share-lock-ignored"
 	// ShareOwnerUnchecked accepts an acknowledgement for a record that another member has acquired.
-	ShareOwnerUnchecked Name = "share-anybody-acks"
+	ShareOwnerUnchecked Name = "share-owner-unchecked"
 	// ShareRenewalIgnored lets a lock run out that was renewed.
 	ShareRenewalIgnored Name = "share-renewal-ignored"
 	// ShareDepartedKeepsRecords does not release the records of a member that has left.
-	ShareDepartedKeepsRecords Name = "share-gone-keeps"
+	ShareDepartedKeepsRecords Name = "share-departed-keeps-records"
 	// ShareLimitIgnored hands out a record beyond the delivery limit.
 	ShareLimitIgnored Name = "share-limit-ignored"
 	// ShareUnsentCounts counts a delivery that was undone before the response was sent.
 	ShareUnsentCounts Name = "share-unsent-counts"
 	// SharePoisonNotIsolated delivers a suspected poison record together with other records.
-	SharePoisonNotIsolated Name = "share-suspect-in-company"
+	SharePoisonNotIsolated Name = "share-poison-not-isolated"
 	// ShareAllBlamed archives all final-attempt records of a worker that crashes.
 	ShareAllBlamed Name = "share-all-blamed"
 	// ShareLateClaimWins lets an abandoned claim invalidate the fencing token of the next claim.
@@ -37,7 +37,7 @@ const (
 	// ShareSerialIgnored stores a change that arrives out of order.
 	ShareSerialIgnored Name = "share-serial-ignored"
 	// ShareFencingIgnored stores the changes of a deposed leader.
-	ShareFencingIgnored Name = "share-tenure-ignored"
+	ShareFencingIgnored Name = "share-fencing-ignored"
 	// ShareOldLeaderClaims lets a deposed leader claim the state again.
 	ShareOldLeaderClaims Name = "share-old-leader-claims"
 	// ShareDeltasUnread replays snapshots only.
@@ -47,15 +47,15 @@ const (
 	// ShareBackoffForgotten lets a new leader ignore the backoff of failed records.
 	ShareBackoffForgotten Name = "share-backoff-forgotten"
 	// ShareDeadLetterSkipped archives a record without writing its dead letter.
-	ShareDeadLetterSkipped Name = "share-letter-skipped"
+	ShareDeadLetterSkipped Name = "share-dead-letter-skipped"
 	// ShareDeadLetterEarly writes a dead letter before the record's failure is stored.
-	ShareDeadLetterEarly Name = "share-letter-before-death"
+	ShareDeadLetterEarly Name = "share-dead-letter-early"
 	// ShareDeadLetterIDVaries gives a dead letter a different message ID under each leader.
-	ShareDeadLetterIDVaries Name = "share-letter-by-tenure"
+	ShareDeadLetterIDVaries Name = "share-dead-letter-id-varies"
 	// ShareLossUnseen keeps the state of offsets whose records a log has lost.
 	ShareLossUnseen Name = "share-loss-unseen"
 	// ShareAssignmentNotSticky assigns partitions without regard to their previous members.
-	ShareAssignmentNotSticky Name = "share-seats-dealt-anew"
+	ShareAssignmentNotSticky Name = "share-assignment-not-sticky"
 	// ShareSweepKeysShared lets a sweep over a large state overwrite the sweep before it.
 	ShareSweepKeysShared Name = "share-sweep-keys-shared"
 	// ShareFailedSliceForgotten builds on a large state although a failed write may be in the log.
