@@ -232,7 +232,7 @@ func (h *txnHistory) producer(id batch.ProducerID) (p producer) {
 	return p
 }
 
-// bumps says whether a producer gets a new epoch with each transaction.
+// bumps reports whether a producer gets a new epoch with each transaction.
 func bumps(id batch.ProducerID) bool { return id%2 == 0 }
 
 // write appends some records: producer 1 is never transactional.

@@ -166,7 +166,7 @@ func TestRecoveryRefusesAndChangesNothing(t *testing.T) {
 	})
 }
 
-// Broker 1 misses records, a topic and producer ids, and then is the only survivor.
+// Broker 1 misses records, a topic and producer IDs, and then is the only survivor.
 func TestRecoveryFromALaggingSurvivor(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		o.fillMain()

@@ -31,7 +31,7 @@ const (
 	kindMask  int16 = 7 << kindShift
 )
 
-// TimestampType says whether the producer or the broker set a batch's timestamps.
+// TimestampType reports whether the producer or the broker set a batch's timestamps.
 type TimestampType int8
 
 // The timestamp types of Kafka.
@@ -70,7 +70,7 @@ func (k Kind) Attributes() int16 { return int16(k) << kindShift & kindMask }
 func KindOf(attributes int16) Kind { return Kind(attributes & kindMask >> kindShift) }
 
 // redriveSequence is the base sequence of a batch that was redriven for one share group. The field
-// has no meaning in a batch without a producer id, where clients write -1 or 0. Unlike a new
+// has no meaning in a batch without a producer ID, where clients write -1 or 0. Unlike a new
 // attribute bit, it is accepted and preserved by brokers of every release.
 const redriveSequence Sequence = -0x52445256
 

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// The corpora lie in testdata/fuzz, one folder for each target.
+// The corpora lie in testdata/fuzz, one directory for each target.
 
 // FuzzCheck fuzzes header validation. A batch that passes CheckFromClient must also pass
 // CheckStored, and must decode identically in kmsg.

@@ -14,7 +14,7 @@ type LeaderEpoch int32
 // ProducerID identifies an idempotent producer.
 type ProducerID int64
 
-// ProducerEpoch counts the incarnations of a producer id.
+// ProducerEpoch counts the incarnations of a producer ID.
 type ProducerEpoch int16
 
 // Sequence numbers the records of a producer within one partition. It wraps from 2^31-1 to 0.

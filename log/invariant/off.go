@@ -2,6 +2,6 @@
 
 package invariant
 
-// Enabled says whether the expensive checks run: under the race detector and with the build tag
+// Enabled reports whether the expensive checks run: under the race detector and with the build tag
 // invariants.
 const Enabled = false

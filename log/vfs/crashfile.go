@@ -307,5 +307,5 @@ func (i crashInfo) IsDir() bool { return i.dir }
 // Sys returns nil.
 func (i crashInfo) Sys() any { return nil }
 
-// DeviceID returns the same id for all files.
+// DeviceID returns the same ID for all files.
 func (i crashInfo) DeviceID() pebblevfs.DeviceID { return pebblevfs.DeviceID{} }

@@ -236,7 +236,7 @@ func (m *Image) NextIncarnation() DiskIncarnation { return m.lastIncarnation + 1
 // NextPartition returns the number that the next new partition gets.
 func (m *Image) NextPartition() PartitionNumber { return m.nextPartition }
 
-// Broker returns the broker of that id, or nil.
+// Broker returns the broker of that ID, or nil.
 func (m *Image) Broker(node int32) *Broker { return m.brokers[node] }
 
 // Brokers returns all brokers, sorted by ID.
@@ -246,7 +246,7 @@ func (m *Image) Brokers() []*Broker {
 	})
 }
 
-// ReplicaGroup returns the group of that id, or nil.
+// ReplicaGroup returns the group of that ID, or nil.
 func (m *Image) ReplicaGroup(id ReplicaGroupID) *ReplicaGroup { return m.replicaGroups[id] }
 
 // ReplicaGroups returns all Raft groups sorted by ID, so MetadataGroup comes first.

@@ -8,7 +8,7 @@ var (
 	ErrTopicExists = errors.New("topic exists already")
 	// ErrUnknownTopic means that no topic has this name.
 	ErrUnknownTopic = errors.New("unknown topic")
-	// ErrUnknownTopicID means that no topic has this id.
+	// ErrUnknownTopicID means that no topic has this ID.
 	ErrUnknownTopicID = errors.New("unknown topic id")
 	// ErrInvalidTopic means that the name breaks Kafka's rules, or collides with another one.
 	ErrInvalidTopic = errors.New("invalid topic name")

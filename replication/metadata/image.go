@@ -53,7 +53,7 @@ func (m *Image) Starts() int32 { return m.starts }
 // Topic returns the topic of that name, or nil.
 func (m *Image) Topic(name string) *Topic { return m.byName.get(name) }
 
-// TopicByID returns the topic of that id, or nil.
+// TopicByID returns the topic of that ID, or nil.
 func (m *Image) TopicByID(id TopicID) *Topic { return m.byID.get(id) }
 
 // Topics returns all topics, ordered by name.

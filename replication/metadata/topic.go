@@ -38,7 +38,7 @@ type PartitionMeta struct {
 	Number      PartitionNumber   `json:"number"`
 	Leader      int32             `json:"leader"`       // node id
 	LeaderEpoch batch.LeaderEpoch `json:"leader_epoch"` // rises at every start of the leader
-	// Replicas and ISR are node ids, the preferred leader first.
+	// Replicas and ISR are node IDs, the preferred leader first.
 	Replicas []int32 `json:"replicas,omitempty"`
 	ISR      []int32 `json:"isr,omitempty"`
 	// Group is the partition's Raft group. In a cluster only Group and Number are set, because the

@@ -105,7 +105,7 @@ func (f *Filter) first() (entry.Key, string) {
 	return entry.FirstKeyAt(math.MinInt64), f.IDPrefix
 }
 
-// isDue says whether a due time is in the filter's range.
+// isDue reports whether a due time is in the filter's range.
 func (f *Filter) isDue(due timer.UnixMs) bool {
 	return (f.DueFrom == 0 && f.DueTo == 0 || due >= f.DueFrom) && (f.DueTo == 0 || due < f.DueTo)
 }

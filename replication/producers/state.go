@@ -17,7 +17,7 @@ const (
 	// batchesMax is the number of recent batches that are kept for each producer, as in Kafka
 	// (ProducerStateEntry.NUM_BATCHES_TO_RETAIN). A client has at most five in flight.
 	batchesMax = 5
-	// ExpirationMs is how long an idle producer id is remembered
+	// ExpirationMs is how long an idle producer ID is remembered
 	// (producer.id.expiration.ms).
 	ExpirationMs = 24 * 3600 * 1000
 	// producersMax bounds the producers of one partition. At the bound, the quarter that has been idle
