@@ -10,6 +10,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file appends batches and rolls segments. A buffered log (one with Options.Buffers) appends
+// to memory chunks, which a later write-back makes durable in the segment file. An unbuffered log
+// writes through the page cache. A shortage is a transient lack of disk space, file descriptors or
+// kernel memory.
+
 // appendSummary describes the batches of one append.
 type appendSummary struct {
 	offsets int64  // number of offsets that the batches occupy

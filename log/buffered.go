@@ -6,6 +6,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file implements the appends of a log with Options.Buffers. A chunk is a memory buffer for
+// appended bytes, and a write-back makes dirty chunks durable in their segment file. Until then,
+// committed bytes are durable only in the commit journal, the node's shared write-ahead log.
+
 // A segment preallocates disk space in steps that double between these bounds. A busy log thus
 // makes few system calls, and an idle log wastes little space.
 const (

@@ -12,6 +12,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file limits and pools the memory of chunks. A chunk is a memory buffer for appended bytes,
+// and a write-back makes dirty chunks durable in their segment file. A shortage is a transient lack
+// of disk space, file descriptors or kernel memory.
+
 // The defaults of BuffersOptions.
 const (
 	dirtyBytesMaxDefault  = 64 << 20
@@ -76,7 +80,7 @@ type Buffers struct {
 		waiting    []*reservation  // blocked Reserve calls, in FIFO order
 		throttled  []chan struct{} // closed when dirtyBytes is within its limit
 		dropped    int             // entries of cached whose chunk was dropped
-		shut       error
+		shutErr    error
 	}
 }
 
@@ -139,8 +143,8 @@ func (b *Buffers) Reserve(ctx context.Context, n int) (done func(), err error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.mu.shut != nil {
-		return nil, b.mu.shut
+	if b.mu.shutErr != nil {
+		return nil, b.mu.shutErr
 	}
 	if r.err != nil {
 		return nil, r.err
@@ -150,8 +154,8 @@ func (b *Buffers) Reserve(ctx context.Context, n int) (done func(), err error) {
 
 // rejectionLocked returns the reason why reservations are rejected, or nil.
 func (b *Buffers) rejectionLocked() error {
-	if b.mu.shut != nil {
-		return b.mu.shut
+	if b.mu.shutErr != nil {
+		return b.mu.shutErr
 	}
 	return b.shortageErr()
 }
@@ -198,13 +202,14 @@ func (b *Buffers) Fits(n int) bool {
 	return len(b.mu.waiting) == 0 && b.fitsLocked(int64(n))
 }
 
-// AwaitWriteBack blocks while dirty memory exceeds its limit, ignoring reservations. It replaces
-// Reserve for an append that the holder of a reservation may be waiting for.
+// AwaitWriteBack blocks while dirty memory exceeds its limit, ignoring reservations. An append uses
+// it in place of Reserve if the holder of a reservation may be waiting for that append. With
+// Reserve, each could wait for the other.
 func (b *Buffers) AwaitWriteBack() error {
 	b.mu.Lock()
-	if b.mu.shut != nil || b.shortageErr() != nil || b.mu.dirtyBytes <= b.o.DirtyBytesMax {
+	if b.mu.shutErr != nil || b.shortageErr() != nil || b.mu.dirtyBytes <= b.o.DirtyBytesMax {
 		defer b.mu.Unlock()
-		return b.mu.shut
+		return b.mu.shutErr
 	}
 	c := make(chan struct{})
 	b.mu.throttled = append(b.mu.throttled, c)
@@ -213,7 +218,7 @@ func (b *Buffers) AwaitWriteBack() error {
 	<-c
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.mu.shut
+	return b.mu.shutErr
 }
 
 // fitsLocked reports whether n more bytes are within the limit. Any size fits if no memory is in
@@ -273,10 +278,10 @@ func (b *Buffers) releaseThrottledLocked() {
 func (b *Buffers) Shut(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.mu.shut != nil {
+	if b.mu.shutErr != nil {
 		return
 	}
-	b.mu.shut = err
+	b.mu.shutErr = err
 	b.failWaitersLocked(err)
 }
 
@@ -288,15 +293,15 @@ func (b *Buffers) requestWriteBack() {
 	}
 }
 
-// excess returns how many bytes should be written back now. above and down are fractions of the
-// dirty memory limit: usage that exceeds above is reduced to down. The result also covers the
-// memory that the first waiting reservation needs.
-func (b *Buffers) excess(above, down float64) int64 {
+// excess returns how many bytes should be written back now. high and low are fractions of the dirty
+// memory limit: usage that exceeds high is reduced to low. The result also covers the memory that
+// the first waiting reservation needs.
+func (b *Buffers) excess(high, low float64) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n, bound := int64(0), float64(b.o.DirtyBytesMax)
-	if used := float64(b.mu.dirtyBytes); used > above*bound {
-		n = int64(used - down*bound)
+	if used := float64(b.mu.dirtyBytes); used > high*bound {
+		n = int64(used - low*bound)
 	}
 	if len(b.mu.waiting) > 0 {
 		missing := b.mu.dirtyBytes + b.mu.reserved + b.mu.waiting[0].n - b.o.DirtyBytesMax

@@ -84,7 +84,7 @@ func alignDown(n int64) int64 { return n &^ (vfs.DirectAlign - 1) }
 // chunks returns the segment's chunks in file order. They cover everything from the first chunk to
 // the end of the segment; earlier bytes are in the file. The slice is immutable.
 func (s *segment) chunks() []*chunk {
-	if w := s.window.Load(); w != nil {
+	if w := s.chunkList.Load(); w != nil {
 		return *w
 	}
 	return nil
@@ -93,12 +93,12 @@ func (s *segment) chunks() []*chunk {
 // addChunk appends c to the segment's chunks. The caller holds Log.mu.
 func (s *segment) addChunk(c *chunk) {
 	for {
-		old := s.window.Load()
+		old := s.chunkList.Load()
 		list := []*chunk{c}
 		if old != nil {
 			list = append(append(make([]*chunk, 0, len(*old)+1), *old...), c)
 		}
-		if s.window.CompareAndSwap(old, &list) {
+		if s.chunkList.CompareAndSwap(old, &list) {
 			return
 		}
 	}
@@ -109,7 +109,7 @@ func (s *segment) addChunk(c *chunk) {
 // either in the file or have been truncated.
 func (s *segment) dropChunk(c *chunk) {
 	for {
-		old := s.window.Load()
+		old := s.chunkList.Load()
 		if old == nil {
 			return
 		}
@@ -121,7 +121,7 @@ func (s *segment) dropChunk(c *chunk) {
 		if rest := (*old)[i+1:]; len(rest) > 0 {
 			next = &rest
 		}
-		if s.window.CompareAndSwap(old, next) {
+		if s.chunkList.CompareAndSwap(old, next) {
 			for _, dropped := range (*old)[:i+1] {
 				dropped.release()
 			}

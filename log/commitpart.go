@@ -7,6 +7,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
+// This file turns a log's new bytes into commit journal entries. The commit journal is the
+// write-ahead log that all logs of a node share. An inline entry contains the bytes. A reference
+// only describes bytes that the commit writes directly to the segment. A chunk is a memory buffer
+// for appended bytes, and a write-back makes dirty chunks durable in their segment file.
+
 // commitPart is one log's share of a group commit: the bytes appended since the log's previous
 // commit. Log.committing is held for the lifetime of the part.
 type commitPart struct {

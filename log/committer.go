@@ -12,6 +12,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
+// This file implements group commit. To commit means to make appended batches durable, and is
+// unrelated to a Raft or offset commit. The commit journal is the write-ahead log that all logs of
+// a node share. A shortage is a transient lack of disk space, file descriptors or kernel memory.
+
 const (
 	// commitParallelMax is how many logs one commit flushes concurrently. More flushes would only
 	// queue at the disk.
@@ -162,31 +166,31 @@ func (c *Committer) Join(l *Log, onFlushed func(end Offset)) *CommitParticipant 
 }
 
 // Dirty requests a commit of everything appended so far. It does not wait for the commit.
-func (m *CommitParticipant) Dirty() {
-	m.AddToCommit()
+func (p *CommitParticipant) Dirty() {
+	p.AddToCommit()
 	select {
-	case m.c.wake <- struct{}{}:
+	case p.c.wake <- struct{}{}:
 	default:
 	}
 }
 
 // AddToCommit queues the log like Dirty, but does not wake the committer. To let several logs share
 // a commit, call AddToCommit for each and Dirty for the last.
-func (m *CommitParticipant) AddToCommit() {
-	c := m.c
-	e := event{participant: m}
+func (p *CommitParticipant) AddToCommit() {
+	c := p.c
+	e := event{participant: p}
 	if c.o.Mode == EveryEvent {
-		e.to = m.log.endPosition()
+		e.to = p.log.endPosition()
 		e.end = e.to.offset
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.closed || c.mu.failed != nil || m.left.Load() {
+	if c.mu.closed || c.mu.failed != nil || p.left.Load() {
 		return
 	}
 	switch {
-	case !m.queued, c.o.Mode == EveryEvent && len(c.mu.queue) < commitEventsMax:
-		m.queued = true
+	case !p.queued, c.o.Mode == EveryEvent && len(c.mu.queue) < commitEventsMax:
+		p.queued = true
 		c.mu.queue = append(c.mu.queue, e)
 	case c.o.Mode == EveryEvent:
 		c.widenLocked(e)
@@ -205,10 +209,10 @@ func (c *Committer) widenLocked(e event) {
 
 // Leave unregisters the log and waits for any commit or onFlushed call in progress for it. The
 // caller must not hold a lock that onFlushed takes. Leave does not flush the log; Log.Close does.
-func (m *CommitParticipant) Leave() {
-	m.left.Store(true)
-	m.busy.Lock()
-	m.busy.Unlock() //nolint:staticcheck // the empty section is the wait
+func (p *CommitParticipant) Leave() {
+	p.left.Store(true)
+	p.busy.Lock()
+	p.busy.Unlock() //nolint:staticcheck // the empty section is the wait
 }
 
 // run is the commit goroutine. It commits dirty logs until Close.
@@ -323,14 +327,14 @@ func (c *Committer) commitTogether(queue []event) (int, error) {
 // commitEvent flushes one log and notifies its participant. It reports whether onFlushed was
 // called.
 func (c *Committer) commitEvent(e event) bool {
-	m := e.participant
-	m.busy.Lock()
-	defer m.busy.Unlock()
-	if m.left.Load() {
+	p := e.participant
+	p.busy.Lock()
+	defer p.busy.Unlock()
+	if p.left.Load() {
 		return false
 	}
 	every := c.o.Mode == EveryEvent
-	f, err := m.log.flush(flushOptions{force: every})
+	f, err := p.log.flush(flushOptions{force: every})
 	if errors.Is(err, ErrClosed) {
 		return false // the owner has closed the log, which flushed it
 	}
@@ -350,17 +354,17 @@ func (c *Committer) commitEvent(e event) bool {
 	if every {
 		end = min(end, e.end) // a later append waits for its own commit
 	}
-	return c.notifyFlushed(m, end)
+	return c.notifyFlushed(p, end)
 }
 
 // notifyFlushed calls onFlushed and returns true, unless the committer has failed.
-func (c *Committer) notifyFlushed(m *CommitParticipant, end Offset) bool {
+func (c *Committer) notifyFlushed(p *CommitParticipant, end Offset) bool {
 	c.notify.Lock()
 	defer c.notify.Unlock()
 	if c.failure() != nil {
 		return false
 	}
-	m.onFlushed(end)
+	p.onFlushed(end)
 	return true
 }
 

@@ -9,6 +9,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
+// This file commits logs through the journal. The commit journal is the write-ahead log that all
+// logs of a node share. A journal record has a sequence number and holds entries of many logs. A
+// part is the new data of one log in one commit. A write-back later makes journaled data durable in
+// the segments, which frees journal space. In Manual mode, which tests use, the committer has no
+// goroutines.
+
 // recordBytesMax limits the size of one journal record, which keeps the journal's buffer small. A
 // larger commit writes several records.
 const recordBytesMax = 4 << 20
@@ -71,33 +77,33 @@ type directResult struct {
 // notified. It writes the journal and the direct parts concurrently, and notifies each participant
 // once its own part is durable.
 func (c *Committer) commitGroup(events []event) (int, error) {
-	r := &groupCommit{c: c}
+	g := &groupCommit{c: c}
 	if err := c.retryDirectWrites(); err != nil {
 		return 0, c.handleError(err)
 	}
-	if err := r.gather(events); err != nil {
-		return r.notified, r.abandon(err, append(r.inline, r.direct...))
+	if err := g.gather(events); err != nil {
+		return g.notified, g.abandon(err, append(g.inline, g.direct...))
 	}
 	// In Manual mode the two writes are sequential. Alternate their order, so that tests cover both
 	// orders.
 	journalFirst := c.o.Manual && c.stats.commits.Load()%2 == 0
 	if !journalFirst {
-		r.startDirect()
+		g.startDirect()
 	}
-	left, err := r.writeRecords()
+	left, err := g.writeRecords()
 	if err != nil && !IsTransient(err) {
-		r.writers.Wait()
-		return r.notified, r.abandon(err, append(left, r.direct...))
+		g.writers.Wait()
+		return g.notified, g.abandon(err, append(left, g.direct...))
 	}
 	for _, p := range left {
 		p.postpone()
 	}
 	if journalFirst {
-		r.startDirect()
+		g.startDirect()
 	}
 	// Wait for the direct writes. The bytes that a journal record refers to must be durable before the
 	// next commit writes a record.
-	return r.notified, firstError(r.finishDirect(), err)
+	return g.notified, firstError(g.finishDirect(), err)
 }
 
 // handleError returns a transient error unchanged. Any other error fails the committer.
@@ -119,39 +125,39 @@ func firstError(a, b error) error {
 
 // gather collects a commitPart from each log. Each participant's busy lock stays held until its
 // part ends.
-func (r *groupCommit) gather(events []event) error {
+func (g *groupCommit) gather(events []event) error {
 	for _, e := range events {
-		m := e.participant
-		m.busy.Lock()
-		if m.left.Load() {
-			m.busy.Unlock()
+		participant := e.participant
+		participant.busy.Lock()
+		if participant.left.Load() {
+			participant.busy.Unlock()
 			continue
 		}
 		var upTo *endPosition
-		if r.c.o.Mode == EveryEvent {
+		if g.c.o.Mode == EveryEvent {
 			upTo = &e.to
 		}
-		p, err := m.log.beginCommit(upTo, partLimits{
-			directBytes: r.c.o.DirectBytes, recordBytes: r.c.o.Journal.CommitBytesMax() / 2,
+		p, err := participant.log.beginCommit(upTo, partLimits{
+			directBytes: g.c.o.DirectBytes, recordBytes: g.c.o.Journal.CommitBytesMax() / 2,
 		})
 		switch {
 		case errors.Is(err, ErrClosed): // the owner has closed the log, which flushed it
-			m.busy.Unlock()
+			participant.busy.Unlock()
 		case err != nil:
-			m.busy.Unlock()
+			participant.busy.Unlock()
 			return err
 		case p == nil: // already durable, for example through a checkpoint
-			r.notifyFlushed(m, r.reported(e, m.log.FlushedEnd()))
-			m.busy.Unlock()
+			g.notifyFlushed(participant, g.reported(e, participant.log.FlushedEnd()))
+			participant.busy.Unlock()
 		default:
-			p.participant, p.reportEnd = m, r.reported(e, p.to.offset)
+			p.participant, p.reportEnd = participant, g.reported(e, p.to.offset)
 			if p.partial {
-				m.Dirty()
+				participant.Dirty()
 			}
 			if p.direct {
-				r.direct = append(r.direct, p)
+				g.direct = append(g.direct, p)
 			} else {
-				r.inline = append(r.inline, p)
+				g.inline = append(g.inline, p)
 			}
 		}
 	}
@@ -160,54 +166,54 @@ func (r *groupCommit) gather(events []event) error {
 
 // reported returns the flushed end to report for e. In EveryEvent mode it is limited to the event's
 // own append.
-func (r *groupCommit) reported(e event, end Offset) Offset {
-	if r.c.o.Mode == EveryEvent {
+func (g *groupCommit) reported(e event, end Offset) Offset {
+	if g.c.o.Mode == EveryEvent {
 		return min(end, e.end)
 	}
 	return end
 }
 
-func (r *groupCommit) notifyFlushed(m *CommitParticipant, end Offset) {
-	if r.c.notifyFlushed(m, end) {
-		r.notified++
+func (g *groupCommit) notifyFlushed(participant *CommitParticipant, end Offset) {
+	if g.c.notifyFlushed(participant, end) {
+		g.notified++
 	}
 }
 
 // startDirect starts writing the direct parts to their segments, commitParallelMax at a time.
-func (r *groupCommit) startDirect() {
-	if len(r.direct) == 0 {
+func (g *groupCommit) startDirect() {
+	if len(g.direct) == 0 {
 		return
 	}
-	r.results = make(chan directResult, len(r.direct))
-	work := make(chan *commitPart, len(r.direct))
-	for _, p := range r.direct {
+	g.results = make(chan directResult, len(g.direct))
+	work := make(chan *commitPart, len(g.direct))
+	for _, p := range g.direct {
 		work <- p
 	}
 	close(work)
 	write := func() {
 		for p := range work {
 			f, err := p.log.flush(flushOptions{sealedOnly: true})
-			r.results <- directResult{part: p, fsyncs: f.fsyncs, err: err}
+			g.results <- directResult{part: p, fsyncs: f.fsyncs, err: err}
 		}
 	}
-	if r.c.o.Manual {
+	if g.c.o.Manual {
 		write()
 		return
 	}
-	for range min(commitParallelMax, len(r.direct)) {
-		r.writers.Go(write) // exits when work is empty; commitGroup waits for it
+	for range min(commitParallelMax, len(g.direct)) {
+		g.writers.Go(write) // exits when work is empty; commitGroup waits for it
 	}
 }
 
 // writeRecords writes the entries of all parts to the journal and finishes the inline parts. On
 // error it returns the unfinished inline parts.
-func (r *groupCommit) writeRecords() ([]*commitPart, error) {
-	limit := min(recordBytesMax, r.c.o.Journal.CommitBytesMax())
+func (g *groupCommit) writeRecords() ([]*commitPart, error) {
+	limit := min(recordBytesMax, g.c.o.Journal.CommitBytesMax())
 	// Write the references first. They are small, and the segment writes that they refer to take
 	// longest.
-	left := append(slices.Clone(r.direct), r.inline...)
-	if err := r.c.skipFailedRecord(); err != nil {
-		return r.inline, err
+	left := append(slices.Clone(g.direct), g.inline...)
+	if err := g.c.skipFailedRecord(); err != nil {
+		return g.inline, err
 	}
 	for len(left) > 0 {
 		n, bytes := 0, 0
@@ -215,15 +221,15 @@ func (r *groupCommit) writeRecords() ([]*commitPart, error) {
 			bytes += left[n].entryBytes()
 			n++
 		}
-		seq, err := r.writeRecord(left[:n])
+		seq, err := g.writeRecord(left[:n])
 		if err != nil {
 			return slices.DeleteFunc(left, func(p *commitPart) bool { return p.direct }), err
 		}
 		for _, p := range left[:n] {
 			p.markDurable(seq)
 			if !p.direct {
-				r.c.stats.inlineBytes.Add(p.bytes)
-				r.finish(p)
+				g.c.stats.inlineBytes.Add(p.bytes)
+				g.finish(p)
 			}
 		}
 		left = left[n:]
@@ -231,8 +237,8 @@ func (r *groupCommit) writeRecords() ([]*commitPart, error) {
 	return nil, nil
 }
 
-func (r *groupCommit) writeRecord(parts []*commitPart) (journal.Sequence, error) {
-	c := r.c
+func (g *groupCommit) writeRecord(parts []*commitPart) (journal.Sequence, error) {
+	c := g.c
 	var entries []journal.Entry
 	seq := c.o.Journal.Next()
 	for _, p := range parts {
@@ -255,25 +261,25 @@ func (r *groupCommit) writeRecord(parts []*commitPart) (journal.Sequence, error)
 }
 
 // finish publishes a durable part's flushed end and notifies its participant.
-func (r *groupCommit) finish(p *commitPart) {
-	r.c.stats.flushes.Add(1)
-	r.c.stats.flushedBytes.Add(p.bytes)
+func (g *groupCommit) finish(p *commitPart) {
+	g.c.stats.flushes.Add(1)
+	g.c.stats.flushedBytes.Add(p.bytes)
 	p.finish()
-	r.notifyFlushed(p.participant, p.reportEnd)
+	g.notifyFlushed(p.participant, p.reportEnd)
 	p.participant.busy.Unlock()
 }
 
 // finishDirect waits for the direct writes and ends their parts. It postpones a part whose segment
 // write or journal record hit a transient error.
-func (r *groupCommit) finishDirect() error {
+func (g *groupCommit) finishDirect() error {
 	var failed []*commitPart
 	var err, shortage error
-	for range r.direct {
-		o := <-r.results
+	for range g.direct {
+		o := <-g.results
 		if IsTransient(o.err) {
 			shortage = fmt.Errorf("commit: %w", o.err)
 			if o.part.inJournal {
-				r.c.unwritten = append(r.c.unwritten, o.part.log)
+				g.c.unwritten = append(g.c.unwritten, o.part.log)
 			}
 			o.part.postpone()
 			continue
@@ -289,26 +295,26 @@ func (r *groupCommit) finishDirect() error {
 			o.part.postpone()
 			continue
 		}
-		r.c.stats.fsyncs.Add(int64(o.fsyncs))
-		r.c.stats.directBytes.Add(o.part.bytes)
-		r.finish(o.part)
+		g.c.stats.fsyncs.Add(int64(o.fsyncs))
+		g.c.stats.directBytes.Add(o.part.bytes)
+		g.finish(o.part)
 	}
-	r.writers.Wait()
+	g.writers.Wait()
 	if err != nil {
-		return r.abandon(err, failed)
+		return g.abandon(err, failed)
 	}
-	return firstError(r.c.failure(), shortage)
+	return firstError(g.c.failure(), shortage)
 }
 
 // abandon ends the commit after a fatal error. It fails the committer and the logs of the given
 // parts, without calling onFlushed.
-func (r *groupCommit) abandon(err error, parts []*commitPart) error {
-	r.c.fail(err)
+func (g *groupCommit) abandon(err error, parts []*commitPart) error {
+	g.c.fail(err)
 	for _, p := range parts {
 		p.abandon(err)
 		p.participant.busy.Unlock()
 	}
-	return r.c.failure()
+	return g.c.failure()
 }
 
 // writeJournal calls write, which writes one journal record. A full journal means that the
@@ -343,8 +349,11 @@ func (c *Committer) writeJournal(write func() error) error {
 }
 
 // skipFailedRecord writes an empty journal record to use up the sequence of a record whose write
-// failed. The sequence must not be reused for data: a write-back may since have stored in a log's
-// recovery state that replay can ignore it.
+// failed.
+//
+// Suppose that the write of record 7 fails, and a write-back then makes its data durable in the
+// segment. The log's recovery state may then say that replay starts at record 8. If a later commit
+// reused sequence 7 for new data, replay would skip that data.
 func (c *Committer) skipFailedRecord() error {
 	if !c.needsSkip {
 		return nil

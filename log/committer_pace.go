@@ -6,6 +6,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
+// This file connects the committer to the pacer (pace.go), which spaces commits evenly on a disk
+// that throttles its operations.
+
 // machineTime returns the real monotonic time. The pacer measures the disk, so it must not use the
 // configurable clock.
 func machineTime() time.Duration {

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// This file lets the committer survive a shortage. A shortage is a transient lack of disk space,
+// file descriptors or kernel memory. It can interrupt a commit, or a write-back of buffered data to
+// the segments. In Manual mode, which tests use, the committer has no goroutines.
+
 // shortageRetry is the retry interval during a shortage of disk space or file descriptors.
 const shortageRetry = 100 * time.Millisecond
 
@@ -42,7 +46,7 @@ func (c *Committer) handleShortage(err error) {
 // exists, and rejects appends if there is no space for it.
 func (c *Committer) resumeAfterShortage() {
 	shortage := c.o.Buffers.shortageErr()
-	if shortage != nil && !c.writeBackLogs(c.largest(math.MaxInt64), 0) || c.failure() != nil {
+	if shortage != nil && !c.writeBackLogs(c.dirtiestLogs(math.MaxInt64), 0) || c.failure() != nil {
 		return
 	}
 	hasBallast := c.o.Journal.KeepBallast(c.o.Buffers.ballastBytes())

@@ -18,8 +18,8 @@ type CompactionRequest struct {
 	// Now is the time of the pass. DeleteRetentionMs is how long a tombstone is retained.
 	Now               UnixMs
 	DeleteRetentionMs int64
-	// ExpiredBy is the time against which tombstones expire. It is set when a clock step makes Now
-	// unsuitable. 0 means Now.
+	// ExpiredBy is the time against which tombstones expire. It is set when the clock has jumped, so
+	// that Now would expire them early (see clock.Clock.NowFor). 0 means Now.
 	ExpiredBy UnixMs
 	// MapBytes limits the memory of the key-to-offset map. 0 means compaction.MapBytesDefault.
 	MapBytes int64

@@ -50,7 +50,7 @@ func (l *Log) PlanCompaction(p CompactionPolicy, now UnixMs) CompactionPlan {
 			plan.CleanBytes += s.size.Load()
 			continue
 		}
-		times, ok := l.lagOf(s, p)
+		times, ok := l.readSegmentTimes(s, p)
 		if !ok || (p.MinLagMs > 0 && times.newest > now-UnixMs(p.MinLagMs)) {
 			break
 		}
@@ -69,9 +69,10 @@ type segmentTimes struct {
 	newest UnixMs // greatest timestamp of the segment
 }
 
-// lagOf reads the timestamps of a sealed segment if the policy needs them. If they cannot be read,
-// ok is false and the segment is not compacted.
-func (l *Log) lagOf(s *segment, p CompactionPolicy) (t segmentTimes, ok bool) {
+// readSegmentTimes reads the timestamps of a sealed segment. If the policy has neither a minimum
+// nor a maximum lag, it reads nothing and returns zero timestamps with ok set. ok is false if the
+// segment was deleted or cannot be read, and the plan then ends before it.
+func (l *Log) readSegmentTimes(s *segment, p CompactionPolicy) (t segmentTimes, ok bool) {
 	if p.MinLagMs <= 0 && p.MaxLagMs == math.MaxInt64 {
 		return t, true
 	}

@@ -67,7 +67,7 @@ func (c *compactor) fill(w *cleanedSegment, run segmentRun) error {
 			if err := c.countRead(b); err != nil {
 				return err
 			}
-			if err := w.add(b, c.floorOf(b, run)); err != nil {
+			if err := w.add(b, c.minKeepOf(b, run)); err != nil {
 				return err
 			}
 		}
@@ -78,10 +78,10 @@ func (c *compactor) fill(w *cleanedSegment, run segmentRun) error {
 	return nil
 }
 
-// floorOf returns the minimum that must remain of b. The last batch of the compacted range keeps a
-// record, so that clients can advance past it. The last batch of a segment keeps its header, so
+// minKeepOf returns the minimum that must remain of b. The last batch of the compacted range keeps
+// a record, so that clients can advance past it. The last batch of a segment keeps its header, so
 // that the segment keeps its end offset.
-func (c *compactor) floorOf(b batch.Batch, run segmentRun) compaction.MinKeep {
+func (c *compactor) minKeepOf(b batch.Batch, run segmentRun) compaction.MinKeep {
 	switch b.LastOffset() + 1 {
 	case c.readableTo:
 		return compaction.Record

@@ -10,6 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
+// This file prepares and drives the replacement of sealed segments. The recovery state is the
+// content of the recovery-point file: the start offset, the flushed end (below which all records
+// are durable), and the recovery point at which Open starts to scan.
+
 // errCompactionStale stops a compaction whose segments were deleted or truncated concurrently. It
 // is reported as RewriteResult.Stale, not as an error.
 var errCompactionStale = errors.New("segments were deleted or truncated")

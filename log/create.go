@@ -8,6 +8,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file creates the files of a log. A log is untouched, and has no files, until its first
+// append. The recovery state is the content of the recovery-point file: the start offset, the
+// flushed end (below which all records are durable), and the recovery point at which Open starts to
+// scan. A shortage is a transient lack of disk space, file descriptors or kernel memory.
+
 // isUntouched reports whether dir contains no log files. Files of the log's owner are ignored.
 func isUntouched(fs vfs.FS, dir string) (bool, error) {
 	names, err := fs.List(dir)

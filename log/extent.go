@@ -26,6 +26,7 @@ type Extent struct {
 //   - the segment may have compaction gaps; or
 //   - any error occurs.
 func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
+	// The counter is odd while a truncation is in progress.
 	truncations := l.truncations.Load()
 	if r.MaxBytes < bytesMin || truncations%2 == 1 || r.From < l.Start() {
 		return nil
@@ -53,7 +54,7 @@ func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
 func (l *Log) extentBounds(s *segment, r ReadRequest, bytesMin int64) (at, end boundary, ok bool) {
 	last := l.endOf(s)
 	bound := min(r.Bound, last)
-	if s.sparse() || r.From >= bound {
+	if s.mayHaveGaps() || r.From >= bound {
 		return at, end, false
 	}
 	at, err := l.locate(s, r.From, last)

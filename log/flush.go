@@ -11,6 +11,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file implements flushes and checkpoints. A chunk is a memory buffer for appended bytes, and
+// a write-back makes dirty chunks durable in their segment file. The commit journal is the
+// write-ahead log that all logs of a node share. Recovery replays it to restore bytes that were not
+// written back.
+//
+// The recovery state is the content of the recovery-point file: the start offset, the flushed end
+// (below which all records are durable), and the recovery point at which Open starts to scan. A
+// checkpoint advances the recovery point. The log's owner, such as a partition, decides when.
+
 // flushResult describes one completed flush.
 type flushResult struct {
 	at     recoveryPoint // the log end that the flush made durable
@@ -191,7 +200,7 @@ func (l *Log) takeDirty(o flushOptions) (*flushWork, error) {
 // sealChunkLocked closes the newest chunk to appends, and records the log's end as the target of
 // the next write-back.
 func (l *Log) sealChunkLocked() error {
-	at, err := l.pointLocked()
+	at, err := l.endPointLocked()
 	if err != nil {
 		return l.failLocked(err)
 	}
@@ -200,8 +209,8 @@ func (l *Log) sealChunkLocked() error {
 	return nil
 }
 
-// pointLocked returns the end of the log as a recovery point.
-func (l *Log) pointLocked() (recoveryPoint, error) {
+// endPointLocked returns the end of the log as a recovery point.
+func (l *Log) endPointLocked() (recoveryPoint, error) {
 	s := l.set.Load().active()
 	index, err := s.index.len()
 	if err != nil {
@@ -320,7 +329,8 @@ func (l *Log) journalFrom() journal.Sequence {
 	return advancePast(l.flushing.file.state.journalFrom, l.mu.journaled.writtenBack)
 }
 
-// advancePast returns from, raised to the sequence after done if that is higher.
+// advancePast returns the higher of from and done+1. done is the sequence of the newest journal
+// entry that replay does not need, or 0 if there is none.
 func advancePast(from, done journal.Sequence) journal.Sequence {
 	if done == 0 {
 		return from // no entry has been completed
@@ -372,6 +382,7 @@ func (l *Log) Checkpoint() error { return l.checkpoint(nil) }
 // its snapshot covers.
 func (l *Log) CheckpointTo(upTo Offset) error { return l.checkpoint(&upTo) }
 
+// checkpoint implements Checkpoint and CheckpointTo. A nil upTo means the end of the log.
 func (l *Log) checkpoint(upTo *Offset) error {
 	defer l.CloseUnused() // the sealed segments are durable by then
 	l.flushing.Lock()

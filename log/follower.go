@@ -7,6 +7,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
+// This file has the operations with which a follower replicates another log. A gap is a range of
+// offsets that compaction has removed. The recovery state is the content of the recovery-point
+// file: the start offset, the flushed end (below which all records are durable), and the recovery
+// point at which Open starts to scan.
+
 // AppendAsFollower appends batches replicated from another log, keeps their offsets and epochs, and
 // returns the new end offset. It does not modify p. The batches must be contiguous and start at the
 // log's end. Offsets may be missing only below gapsBelow, which is the source log's GapsBelow.
@@ -96,6 +101,7 @@ func (l *Log) makeFiles() error {
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
+	// Entering the current epoch again has no effect other than creating the files.
 	return l.enterEpochLocked(l.LastEpoch())
 }
 

@@ -9,6 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
+// This file confirms the last commit when commits pause, by writing an empty journal record after
+// it. The commit journal is the write-ahead log that all logs of a node share.
+
 // idleTimer detects a pause in journaled commits. It is re-armed at most once per confirmAfter, not
 // at every commit.
 type idleTimer struct {

@@ -163,7 +163,7 @@ func (l *Log) pointAt(o Offset) (recoveryPoint, error) {
 // a compaction gap.
 func (l *Log) locateBoundary(s *segment, o, end Offset) (boundary, error) {
 	at, err := l.locate(s, o, end)
-	if err != nil || !s.sparse() || at.offset == s.base {
+	if err != nil || !s.mayHaveGaps() || at.offset == s.base {
 		return at, err
 	}
 	before, err := l.locate(s, at.offset-1, end)
@@ -265,6 +265,7 @@ func (l *Log) maxTimeOf(s *segment) (UnixMs, error) {
 	if s.maxKnown.Load() {
 		return UnixMs(s.maxTime.Load()), nil
 	}
+	// No entry matches, so the search returns the last entry.
 	i, e, err := s.times.search(func(e entry) bool { return e.value > math.MaxInt32 })
 	if err != nil && !errors.Is(err, errBadIndex) {
 		return noTime, err

@@ -10,8 +10,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// InspectRef reports whether the log in dir holds exactly the intact batches that the commit
-// journal reference e describes. It also returns the path of the segment.
+// This file checks commit journal references against segments. The commit journal is the
+// write-ahead log that all logs of a node share. A large commit writes its batches directly to the
+// segment, and the journal stores only a reference: their offsets, their byte range and a checksum
+// of their headers.
+
+// InspectRef reports whether the log in dir holds exactly the intact batches that the reference e
+// describes. Missing or different batches in the segment are not an error, but a failure to open or
+// read it is. path is the segment's path, and is also set on error.
 func InspectRef(fs vfs.FS, dir string, e journal.Entry) (intact bool, path string, err error) {
 	path = segmentPath(fs, dir, Offset(e.Segment))
 	s, _, err := openInspectedSegment(fs, path)

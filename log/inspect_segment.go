@@ -20,7 +20,7 @@ type SegmentInspection struct {
 	OnBatch func(b BatchAt) error
 	// OnCorruption is called for each corrupt byte range. Intact batches may follow the range. An
 	// error from the callback ends the inspection.
-	OnCorruption func(d SegmentCorruption) error
+	OnCorruption func(c SegmentCorruption) error
 }
 
 // SegmentCorruption is a byte range of a segment that does not hold the expected batches.
@@ -120,17 +120,17 @@ func (w *segmentWalker) accept(b batch.Batch, at int64) error {
 
 // skipCorruption reports the corrupt range that starts at position at, and moves past it.
 func (w *segmentWalker) skipCorruption(at int64, cause error) (more bool, err error) {
-	d := SegmentCorruption{
+	c := SegmentCorruption{
 		File: w.sum.Path, Position: at, Until: w.sum.Bytes, Offset: w.next, Next: noOffset, Err: cause,
 	}
 	if pos, next, ok := w.resync(at); ok {
-		d.Until, d.Next = pos, next
+		c.Until, c.Next = pos, next
 		w.sc = scanner{seg: w.seg, size: w.file.size, pos: pos}
 		w.next, more = next, true
 	}
 	w.sum.Corruptions++
 	if w.o.OnCorruption != nil {
-		err = w.o.OnCorruption(d)
+		err = w.o.OnCorruption(c)
 	}
 	return more, err
 }
@@ -167,22 +167,22 @@ func (w *segmentWalker) intactAt(pos int64) (Offset, bool) {
 	return b.BaseOffset(), true
 }
 
-// Finding converts d to a Finding with the given severity.
-func (d SegmentCorruption) Finding(sev Severity) Finding {
-	return Finding{Severity: sev, File: d.File, Position: d.Position, Err: d.error()}
+// Finding converts c to a Finding with the given severity.
+func (c SegmentCorruption) Finding(sev Severity) Finding {
+	return Finding{Severity: sev, File: c.File, Position: c.Position, Err: c.error()}
 }
 
 // error describes the corruption and the affected offsets.
-func (d SegmentCorruption) error() error {
-	if d.Next == noOffset {
+func (c SegmentCorruption) error() error {
+	if c.Next == noOffset {
 		return fmt.Errorf(
 			"%w; no intact batch follows up to byte %d, so offsets from %d on cannot be read",
-			d.Err, d.Until, d.Offset)
+			c.Err, c.Until, c.Offset)
 	}
-	if d.Next == d.Offset {
-		return fmt.Errorf("%w; the batch of offset %d begins at byte %d instead", d.Err, d.Next,
-			d.Until)
+	if c.Next == c.Offset {
+		return fmt.Errorf("%w; the batch of offset %d begins at byte %d instead", c.Err, c.Next,
+			c.Until)
 	}
-	return fmt.Errorf("%w; %d bytes with offsets %d to %d cannot be read", d.Err, d.Until-d.Position,
-		d.Offset, d.Next-1)
+	return fmt.Errorf("%w; %d bytes with offsets %d to %d cannot be read", c.Err, c.Until-c.Position,
+		c.Offset, c.Next-1)
 }

@@ -11,6 +11,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file verifies a log without opening it. The recovery state is the content of the
+// recovery-point file: the start offset, the flushed end (below which all records are durable), and
+// the recovery point at which Open starts to scan. The file holds several versions of the state,
+// each in its own slot.
+
 // VerifyOptions holds the options and callbacks of Verify.
 type VerifyOptions struct {
 	FS vfs.FS

@@ -2,6 +2,12 @@ package log
 
 import "github.com/chronosdb/chronosdb/log/journal"
 
+// This file tracks which commit journal entries a log still needs. The commit journal is the
+// write-ahead log that all logs of a node share. A chunk is a memory buffer for appended bytes, and
+// a write-back makes dirty chunks durable in their segment file. The recovery state is the content
+// of the recovery-point file: the start offset, the flushed end (below which all records are
+// durable), and the recovery point at which Open starts to scan.
+
 // position identifies a batch boundary in a log by its offset and its location on disk.
 type position struct {
 	offset  Offset
@@ -96,21 +102,21 @@ func (l *Log) journalNeeds(upTo journal.Sequence) bool {
 // held, and writeBack.finish unlocks it.
 func (l *Log) beginWriteBack(upTo journal.Sequence) (*writeBack, error) {
 	l.flushing.Lock()
-	d := &writeBack{log: l, upTo: upTo, before: l.dirtyBytes.Load()}
+	wb := &writeBack{log: l, upTo: upTo, before: l.dirtyBytes.Load()}
 	if upTo > 0 {
 		l.mu.Lock()
 		needed := l.mu.journaled.needsWriteBack(upTo)
 		l.mu.Unlock()
 		if !needed {
-			return d, nil // finish may still have to sync the recovery state
+			return wb, nil // finish may still have to sync the recovery state
 		}
 	}
 	var err error
-	if d.work, err = l.writeOwned(flushOptions{}); err != nil {
+	if wb.work, err = l.writeOwned(flushOptions{}); err != nil {
 		l.flushing.Unlock()
 		return nil, err
 	}
-	return d, nil
+	return wb, nil
 }
 
 // writeBack is a write-back of one log in progress.
@@ -122,17 +128,17 @@ type writeBack struct {
 }
 
 // finish syncs the written data and unlocks Log.flushing. It also syncs the recovery state if that
-// is necessary to release the journal entries up to d.upTo.
-func (d *writeBack) finish() error {
-	l := d.log
+// is necessary to release the journal entries up to wb.upTo.
+func (wb *writeBack) finish() error {
+	l := wb.log
 	defer l.flushing.Unlock()
-	if d.work != nil {
-		if err := l.syncOwned(d.work, flushOptions{}); err != nil {
+	if wb.work != nil {
+		if err := l.syncOwned(wb.work, flushOptions{}); err != nil {
 			return err
 		}
 	}
 	l.mu.Lock()
-	needsSync := d.upTo > 0 && l.mu.journaled.needsStateSync(d.upTo)
+	needsSync := wb.upTo > 0 && l.mu.journaled.needsStateSync(wb.upTo)
 	l.mu.Unlock()
 	if !needsSync {
 		return nil

@@ -335,7 +335,7 @@ func TestFailedCloseFreesMemory(t *testing.T) {
 	if err := n.logs[0].Close(); !errors.Is(err, ErrFailed) {
 		t.Fatal(err)
 	}
-	if got := n.c.largest(1); len(got) != 1 || got[0] != n.logs[1] {
+	if got := n.c.dirtiestLogs(1); len(got) != 1 || got[0] != n.logs[1] {
 		t.Fatalf("selected for write-back: %v", got)
 	}
 	if held := n.buffers.Stats().DirtyBytes; held >= 300_000 {

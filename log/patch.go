@@ -34,16 +34,16 @@ func (s Stored) Patch(from Offset, fetch func(from Offset) []byte) (written int,
 	for fetched := []byte(nil); ; {
 		var next Offset
 		err = s.withSegment(from, func(t *storedSegment) error {
-			hole, err := t.walk(func(batch.Batch) bool { return false })
+			corruptAt, err := t.walk(func(batch.Batch) bool { return false })
 			if !errors.Is(err, ErrCorrupt) && !IsReadError(err) {
 				return err
 			}
 			var patch []byte
-			if patch, next, err = t.fit(hole, fetched); err != nil {
+			if patch, next, err = t.fit(corruptAt, fetched); err != nil {
 				return err
 			}
 			written = len(patch)
-			return s.overwrite(t, hole, patch)
+			return s.overwrite(t, corruptAt, patch)
 		})
 		if errors.Is(err, io.EOF) { // The batches have since been deleted or truncated.
 			return 0, nil
@@ -102,7 +102,7 @@ func (t *storedSegment) fit(at boundary, fetched []byte) (patch []byte, next Off
 // corrupt local batch. Replicas compact independently, so if either side is compacted, the local
 // bytes must resemble b.
 func (t *storedSegment) hasContentOf(b batch.Batch, local []byte) bool {
-	if !t.sparse() && b.Count() == int(b.LastOffsetDelta())+1 ||
+	if !t.mayHaveGaps() && b.Count() == int(b.LastOffsetDelta())+1 ||
 		mutant.On(mutant.PatchOfOtherCompaction) {
 		return true
 	}

@@ -46,6 +46,7 @@ func (l *Log) retryRead(read func() error) error {
 			l.awaitSwap()
 			continue
 		}
+		// The counter is odd while a truncation is in progress.
 		if before%2 == 0 && l.truncations.Load() == before {
 			return err
 		}
@@ -101,7 +102,7 @@ func (l *Log) readSegment(dst []byte, r ReadRequest) (segmentRead, error) {
 	if err != nil {
 		return segmentRead{}, err
 	}
-	if r.SkipEmpty && s.sparse() {
+	if r.SkipEmpty && s.mayHaveGaps() {
 		if at, err = skipEmpty(s, at, min(r.Bound, end)); err != nil || at.offset >= min(r.Bound, end) {
 			return segmentRead{bytes: dst, next: at.offset, exhausted: at.offset == end}, err
 		}

@@ -7,6 +7,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
+// This file drives the recovery of a log. The recovery state is the content of the recovery-point
+// file: the start offset, the flushed end (below which all records are durable), and the recovery
+// point at which Open starts to scan. The commit journal is the write-ahead log that all logs of a
+// node share.
+
 // Open opens and recovers the log in dir, and creates dir if necessary. If the scan finds
 // corruption below the recorded flushed end, Open returns a CorruptError and does not truncate the
 // log. DESIGN.md describes recovery.

@@ -7,6 +7,11 @@ import (
 	"go.uber.org/zap"
 )
 
+// This file is the last stage of recovery. The recovery state is the content of the recovery-point
+// file: the start offset, the flushed end (below which all records are durable), and the recovery
+// point at which Open starts to scan. gapsBelow is the offset below which compaction may have
+// removed batches.
+
 // finish makes the recovered data and state durable, and publishes them.
 func (r *recovery) finish() error {
 	if err := r.makeDurable(); err != nil {

@@ -10,6 +10,10 @@ import (
 	"go.uber.org/zap"
 )
 
+// This file is the first stage of recovery. The recovery state is the content of the recovery-point
+// file: the start offset, the flushed end (below which all records are durable), and the recovery
+// point at which Open starts to scan.
+
 // dirPerm is the mode of new directories. Like the files, they are accessible only to the user and
 // the group.
 const dirPerm = 0o750

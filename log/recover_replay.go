@@ -11,6 +11,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
+// This file replays the commit journal into a log's segments. The commit journal is the write-ahead
+// log that all logs of a node share. It is recycled after the replay, which discards its entries.
+// The recovery state is the content of the recovery-point file: the start offset, the flushed end
+// (below which all records are durable), and the recovery point at which Open starts to scan.
+
 // Replay durably applies a log's commit journal entries to its segments, without opening the log.
 // Calling it for every log lets the owner recycle the journal even if some logs are never opened.
 //
@@ -50,17 +55,20 @@ func (r *recovery) replayOnly() error {
 		// error makes Replay save them.
 		return &CorruptError{File: r.l.o.FS.PathJoin(r.l.dir, recoveryPointName), Err: r.noStateError()}
 	}
-	found := r.state.seq
-	if err := r.replayJournal(); err != nil || r.l.flushing.file.state.seq != found {
+	// If the write counter changes, replayJournal has already synced the recovery state.
+	seqBefore := r.state.seq
+	if err := r.replayJournal(); err != nil || r.l.flushing.file.state.seq != seqBefore {
 		return err
 	}
 	return r.syncStateBeforeRecycle()
 }
 
 // syncStateBeforeRecycle makes the recovery state durable when that state caused all journal
-// entries to be skipped. A killed process can leave a state that exists only in the page cache. The
-// entries are recycled before the log is opened, so a power failure would otherwise lose every
-// record of the flushed end.
+// entries to be skipped. It prevents this sequence:
+//  1. A killed process leaves a recovery state that exists only in the page cache.
+//  2. Replay skips the log's entries, because that state covers them.
+//  3. The journal is recycled before the log is opened, which discards the entries.
+//  4. A power failure loses the state, so no file records the flushed end.
 func (r *recovery) syncStateBeforeRecycle() error {
 	if err := r.l.flushing.file.write(r.state, true); err != nil {
 		return replayError(err)

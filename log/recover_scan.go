@@ -13,6 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file is the stage of recovery that finds the end of the log. The recovery state is the
+// content of the recovery-point file: the start offset, the flushed end (below which all records
+// are durable), and the recovery point at which Open starts to scan.
+
 // scan validates all batches from the recovery point on, and determines the end of the log.
 func (r *recovery) scan() error {
 	if err := r.dropBelowStart(); err != nil {

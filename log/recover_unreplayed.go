@@ -10,6 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file keeps one unreadable log from blocking the others at startup. The commit journal is the
+// write-ahead log that all logs of a node share. Recycling it for new commits discards its entries,
+// so each entry must first be replayed or saved.
+
 // unreplayedName is the file that saves a log's commit journal entries when they cannot be
 // replayed. While the file exists the log is not open, so the journal has no newer entries for it.
 // The file is not created for a log without journal entries.
@@ -31,7 +35,7 @@ func (r *recovery) saveUnreplayed(cause error) error {
 	case err == nil:
 		// An earlier run made the copy, and may have died before it synced the directory.
 		if err = l.o.FS.SyncDir(l.dir); err == nil && r.unreplayedBad {
-			err = r.stillInJournal()
+			err = r.checkNotInJournal()
 		}
 	}
 	if err != nil {
@@ -40,10 +44,10 @@ func (r *recovery) saveUnreplayed(cause error) error {
 	return nil
 }
 
-// stillInJournal returns an error if the journal has entries of this log. It is called when the
+// checkNotInJournal returns an error if the journal has entries of this log. It is called when the
 // saved copy is unreadable. The run that made the copy then died before it recycled the journal,
 // and the journal must be kept because it has the only readable entries.
-func (r *recovery) stillInJournal() error {
+func (r *recovery) checkNotInJournal() error {
 	l := r.l
 	return l.o.Journal.Replay(l.o.Name, 0, func(journal.Sequence, journal.Entry) error {
 		return fmt.Errorf("%s cannot be read, and the commit journal also has entries of this log; "+

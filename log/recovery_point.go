@@ -60,24 +60,24 @@ type recoveryPoint struct {
 }
 
 // encode returns the slot's bytes.
-func (n recoveryState) encode() []byte {
+func (s recoveryState) encode() []byte {
 	p := make([]byte, slotBytes)
 	be := binary.BigEndian
 	be.PutUint32(p[0:], slotMagic)
-	be.PutUint64(p[4:], n.seq)
-	be.PutUint64(p[12:], uint64(n.start))
-	be.PutUint64(p[20:], uint64(n.flushed))
-	be.PutUint64(p[28:], uint64(n.recovery.offset))
-	be.PutUint64(p[36:], uint64(n.recovery.segment))
-	be.PutUint64(p[44:], uint64(n.recovery.pos))
-	be.PutUint64(p[52:], uint64(n.recovery.maxTime))
-	be.PutUint64(p[60:], uint64(n.recovery.firstTime))
-	be.PutUint64(p[68:], uint64(n.recovery.indexEntries))
-	be.PutUint64(p[76:], uint64(n.recovery.timeEntries))
-	if n.strictEnd {
+	be.PutUint64(p[4:], s.seq)
+	be.PutUint64(p[12:], uint64(s.start))
+	be.PutUint64(p[20:], uint64(s.flushed))
+	be.PutUint64(p[28:], uint64(s.recovery.offset))
+	be.PutUint64(p[36:], uint64(s.recovery.segment))
+	be.PutUint64(p[44:], uint64(s.recovery.pos))
+	be.PutUint64(p[52:], uint64(s.recovery.maxTime))
+	be.PutUint64(p[60:], uint64(s.recovery.firstTime))
+	be.PutUint64(p[68:], uint64(s.recovery.indexEntries))
+	be.PutUint64(p[76:], uint64(s.recovery.timeEntries))
+	if s.strictEnd {
 		be.PutUint32(p[84:], flagStrictEnd)
 	}
-	be.PutUint64(p[88:], uint64(n.journalFrom))
+	be.PutUint64(p[88:], uint64(s.journalFrom))
 	be.PutUint32(p[96:], crc32.Checksum(p[:96], castagnoli))
 	return p
 }
@@ -98,7 +98,7 @@ func decodeSlot(p []byte) (recoveryState, bool) {
 	if sum := size - 4; be.Uint32(p[sum:]) != crc32.Checksum(p[:sum], castagnoli) {
 		return recoveryState{}, false
 	}
-	n := recoveryState{
+	s := recoveryState{
 		seq:     be.Uint64(p[4:]),
 		start:   Offset(be.Uint64(p[12:])),
 		flushed: Offset(be.Uint64(p[20:])),
@@ -113,13 +113,13 @@ func decodeSlot(p []byte) (recoveryState, bool) {
 		},
 	}
 	if size == slotDataBytes {
-		n.strictEnd = be.Uint32(p[84:])&flagStrictEnd != 0
-		n.journalFrom = journal.Sequence(be.Uint64(p[88:]))
+		s.strictEnd = be.Uint32(p[84:])&flagStrictEnd != 0
+		s.journalFrom = journal.Sequence(be.Uint64(p[88:]))
 	}
-	r := n.recovery
-	sane := n.start >= 0 && r.segment >= 0 && r.segment <= r.offset && r.offset <= n.flushed &&
-		n.start <= n.flushed && r.pos >= 0 && r.indexEntries >= 0 && r.timeEntries >= 0
-	return n, sane
+	r := s.recovery
+	sane := s.start >= 0 && r.segment >= 0 && r.segment <= r.offset && r.offset <= s.flushed &&
+		s.start <= s.flushed && r.pos >= 0 && r.indexEntries >= 0 && r.timeEntries >= 0
+	return s, sane
 }
 
 // recoveryFile is the open recovery-point file, which stores a log's recoveryState.
@@ -152,13 +152,13 @@ type recoveryFile struct {
 
 // loadRecoveryFile opens the recovery-point file in dir and loads its newest state. found is false
 // if no slot is intact.
-func loadRecoveryFile(fs vfs.FS, dir string) (n *recoveryFile, found bool, err error) {
+func loadRecoveryFile(fs vfs.FS, dir string) (rf *recoveryFile, found bool, err error) {
 	path := fs.PathJoin(dir, recoveryPointName)
 	f, err := fs.OpenLog(path)
 	if err != nil {
 		return nil, false, fmt.Errorf("open recovery-point file %s: %w", path, wrapReadError(err))
 	}
-	n = &recoveryFile{fs: fs, path: path, file: f}
+	rf = &recoveryFile{fs: fs, path: path, file: f}
 	p := make([]byte, recoveryFileBytes)
 	size, err := f.ReadAt(p, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -173,104 +173,104 @@ func loadRecoveryFile(fs vfs.FS, dir string) (n *recoveryFile, found bool, err e
 			continue
 		}
 		seqs[i] = s.seq
-		if !found || s.seq > n.state.seq {
-			n.state, found = s, true
+		if !found || s.seq > rf.state.seq {
+			rf.state, found = s, true
 		}
 	}
 	// Overwrite the older slot of each pair first. The newest flush slot may exist only in the page
 	// cache, so the newer checkpoint slot must stay intact while the next checkpoint is written.
-	for kind := range n.nextSlot {
+	for kind := range rf.nextSlot {
 		if seqs[2*kind] > seqs[2*kind+1] {
-			n.nextSlot[kind] = 1
+			rf.nextSlot[kind] = 1
 		}
 	}
-	n.corrupt = !found && size > 0
-	return n, found, nil
+	rf.corrupt = !found && size > 0
+	return rf, found, nil
 }
 
 // newRecoveryFile returns the recoveryFile of a log without files. ensureFile later creates the
 // file with state s.
 func newRecoveryFile(fs vfs.FS, dir string, s recoveryState) *recoveryFile {
 	s.seq = 1
-	n := &recoveryFile{
+	rf := &recoveryFile{
 		fs: fs, path: fs.PathJoin(dir, recoveryPointName), state: s, synced: s, nextSlot: [2]int{1, 0},
 	}
-	n.creating.state = s
-	n.needsDirSync.Store(true)
-	return n
+	rf.creating.state = s
+	rf.needsDirSync.Store(true)
+	return rf
 }
 
 // ensureFile creates and syncs the file of a new log, unless it is already open. It does not sync
 // the directory. It writes the full length, so that later writes need no new disk space. After a
 // failure, the next call writes everything again.
-func (n *recoveryFile) ensureFile() error {
-	n.creating.Lock()
-	defer n.creating.Unlock()
-	if n.file != nil {
+func (rf *recoveryFile) ensureFile() error {
+	rf.creating.Lock()
+	defer rf.creating.Unlock()
+	if rf.file != nil {
 		return nil
 	}
-	f, err := n.fs.OpenLog(n.path)
+	f, err := rf.fs.OpenLog(rf.path)
 	if err != nil {
 		return fmt.Errorf("create recovery-point file: %w", err)
 	}
-	p := append(n.creating.state.encode(), make([]byte, recoveryFileBytes-slotBytes)...)
+	p := append(rf.creating.state.encode(), make([]byte, recoveryFileBytes-slotBytes)...)
 	if _, err = f.WriteAt(p, 0); err == nil {
 		err = f.SyncData()
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("write recovery-point file: %w", err), f.Close())
 	}
-	n.file = f
+	rf.file = f
 	return nil
 }
 
 // close closes the file, if there is one.
-func (n *recoveryFile) close() error {
-	n.creating.Lock()
-	defer n.creating.Unlock()
-	if n.file == nil {
+func (rf *recoveryFile) close() error {
+	rf.creating.Lock()
+	defer rf.creating.Unlock()
+	if rf.file == nil {
 		return nil
 	}
-	return n.file.Close()
+	return rf.file.Close()
 }
 
 // write stores s in the next checkpoint slot if sync is true, and otherwise in the next flush slot.
 // An unsynced state survives a process crash, but a power failure may lose it.
-func (n *recoveryFile) write(s recoveryState, sync bool) error {
-	if err := n.ensureFile(); err != nil {
+func (rf *recoveryFile) write(s recoveryState, sync bool) error {
+	if err := rf.ensureFile(); err != nil {
 		return err
 	}
 	kind := 1
 	if sync {
 		kind = 0
 	}
-	n.state.seq++ // never reused, because even a failed write may reach the disk
-	s.seq = n.state.seq
-	slot := 2*kind + n.nextSlot[kind]
-	if _, err := n.file.WriteAt(s.encode(), int64(slot*slotBytes)); err != nil {
+	rf.state.seq++ // never reused, because even a failed write may reach the disk
+	s.seq = rf.state.seq
+	slot := 2*kind + rf.nextSlot[kind]
+	if _, err := rf.file.WriteAt(s.encode(), int64(slot*slotBytes)); err != nil {
 		return fmt.Errorf("write recovery-point file: %w", err)
 	}
 	if sync {
-		if err := n.file.SyncData(); err != nil {
+		if err := rf.file.SyncData(); err != nil {
 			return fmt.Errorf("sync recovery-point file: %w", wrapSyncError(err))
 		}
-		n.synced = s
+		rf.synced = s
 	}
 	// Switch slots only after success. A failed write may have torn this slot, so the retry must not
 	// overwrite the other, intact slot.
-	n.state, n.nextSlot[kind] = s, 1-n.nextSlot[kind]
+	rf.state, rf.nextSlot[kind] = s, 1-rf.nextSlot[kind]
 	return nil
 }
 
 // create writes and syncs the first state s. Unless the file already has an intact slot, as exists
 // indicates, it is first zeroed to its full length, so that later writes need no new disk space.
-func (n *recoveryFile) create(s recoveryState, exists bool) error {
+func (rf *recoveryFile) create(s recoveryState, exists bool) error {
 	if exists {
-		return n.write(s, true)
+		return rf.write(s, true)
 	}
-	if _, err := n.file.WriteAt(make([]byte, recoveryFileBytes), 0); err != nil {
+	if _, err := rf.file.WriteAt(make([]byte, recoveryFileBytes), 0); err != nil {
 		return fmt.Errorf("write recovery-point file: %w", err)
 	}
-	n.nextSlot = [2]int{}
-	return n.write(s, true)
+	rf.nextSlot = [2]int{}
+	return rf.write(s, true)
 }

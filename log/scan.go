@@ -75,6 +75,7 @@ func (l *Log) eachSegment(from, to Offset, fn segmentWalk) error {
 		return l.outOfRange(from)
 	}
 	for rereads := 0; from < to; {
+		// The counter is odd while a truncation is in progress.
 		before := l.truncations.Load()
 		next, err := l.oneSegment(from, to, fn)
 		if err != nil {

@@ -43,8 +43,8 @@ type segment struct {
 	index *table // base offset of a batch -> its position
 	times *table // greatest timestamp before a batch -> its offset minus base
 
-	hint   atomic.Pointer[boundary] // where the last read ended; checked before use
-	window atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none
+	hint      atomic.Pointer[boundary] // where the last read ended; checked before use
+	chunkList atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none
 
 	repair lockorder.Mutex[lockorder.SegmentRepair] // serializes index rebuilds
 
@@ -158,8 +158,8 @@ func (s *segment) corrupt(pos int64, err error) error {
 	return &CorruptError{File: s.path, Position: pos, Err: err}
 }
 
-// sparse reports whether compaction may have left gaps or empty batches in the segment.
-func (s *segment) sparse() bool { return int64(s.base) < s.gapsBelow.Load() }
+// mayHaveGaps reports whether compaction may have left gaps or empty batches in the segment.
+func (s *segment) mayHaveGaps() bool { return int64(s.base) < s.gapsBelow.Load() }
 
 // checkNext verifies that b may follow a batch that ends at offset want. b must start at want. In a
 // compacted range it may start later, but must stay within the segment, because compaction

@@ -7,6 +7,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file separates shortages from fatal write errors. A shortage is a transient lack of disk
+// space, file descriptors or kernel memory.
+
 // syncError is an error from a sync. It is fatal even if it reports a full disk, because the kernel
 // may have marked the unwritten pages clean. A later sync would then succeed without making them
 // durable.
@@ -71,7 +74,7 @@ func (l *Log) requeue(w *flushWork) {
 
 // adopt makes s the current state although it could not be written, so that later states are
 // derived from it.
-func (n *recoveryFile) adopt(s recoveryState) {
-	s.seq = n.state.seq
-	n.state = s
+func (rf *recoveryFile) adopt(s recoveryState) {
+	s.seq = rf.state.seq
+	rf.state = s
 }

@@ -256,7 +256,7 @@ type Scrubbed struct {
 // Scrub checks the CRC, offsets and leader epoch of about bytesMax bytes of batches in one segment,
 // starting at offset from. If the log is not open, it checks the rest of the segment, because there
 // is no index to resume from. The error is io.EOF after the last durable batch, a CorruptError, or
-// a transient error.
+// a transient error. The result is also set on error, and shows where the check stopped.
 func (s Stored) Scrub(from Offset, bytesMax int64) (Scrubbed, error) {
 	done := Scrubbed{Next: from, SegmentEnd: math.MaxInt64}
 	err := s.withSegment(from, func(t *storedSegment) error {

@@ -163,7 +163,7 @@ func (l *Log) maxTimestamp(bound Offset) (Offset, UnixMs, bool, error) {
 	if start >= bound {
 		return noOffset, noTime, false, nil
 	}
-	best, next, err := l.maxOfFirst(start)
+	best, next, err := l.maxInFirstBatch(start)
 	if err != nil {
 		return noOffset, noTime, false, err
 	}
@@ -191,7 +191,7 @@ func (l *Log) maxTimestamp(bound Offset) (Offset, UnixMs, bool, error) {
 // maxOfRecords finds the greatest timestamp by scanning all batch headers. It is the fallback when
 // the indexed maximum belongs to a batch that compaction has emptied.
 func (l *Log) maxOfRecords(start, bound Offset) (Offset, UnixMs, bool, error) {
-	best, next, err := l.maxOfFirst(start)
+	best, next, err := l.maxInFirstBatch(start)
 	if err != nil {
 		return noOffset, noTime, false, err
 	}
@@ -219,10 +219,10 @@ type recordTime struct {
 	at     UnixMs
 }
 
-// maxOfFirst handles a start offset inside a batch, whose header then also covers deleted records.
-// In that case it returns the batch's remaining record with the greatest timestamp. It always
-// returns the offset from which batch headers are reliable.
-func (l *Log) maxOfFirst(start Offset) (recordTime, Offset, error) {
+// maxInFirstBatch handles a start offset inside a batch, whose header then also covers deleted
+// records. In that case it returns the batch's remaining record with the greatest timestamp. It
+// always returns the offset from which batch headers are reliable.
+func (l *Log) maxInFirstBatch(start Offset) (recordTime, Offset, error) {
 	none := recordTime{noOffset, noTime}
 	s, err := l.pin(start)
 	if err != nil {

@@ -9,6 +9,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file removes batches from the end of a log. The recovery state is the content of the
+// recovery-point file: the start offset, the flushed end (below which all records are durable), and
+// the recovery point at which Open starts to scan. A shortage is a transient lack of disk space,
+// file descriptors or kernel memory.
+
 // Truncate durably removes every batch that contains the given offset or a higher one. A follower
 // uses it to discard records that its leader does not have. The new end is the start of the batch
 // that contains the offset. An offset below Start is rejected. Records that are appended
@@ -78,27 +83,27 @@ type truncationFiles struct {
 // The caller holds l.swapping, so the segment stays in the log.
 func (l *Log) openForTruncation(cut recoveryPoint) (*truncationFiles, error) {
 	set := l.set.Load()
-	c := &truncationFiles{segment: set.list[set.find(cut.segment)]}
-	if !c.segment.acquire() {
+	files := &truncationFiles{segment: set.list[set.find(cut.segment)]}
+	if !files.segment.acquire() {
 		return nil, ErrClosed
 	}
 	var err error
-	if c.file, err = c.segment.file(); err == nil {
-		c.dir, err = openSwapDir(l.o.FS, l.dir)
+	if files.file, err = files.segment.file(); err == nil {
+		files.dir, err = openSwapDir(l.o.FS, l.dir)
 	}
 	if err == nil {
-		return c, nil
+		return files, nil
 	}
-	c.segment.release()
+	files.segment.release()
 	if vfs.IsShortage(err) {
 		err = fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	return nil, fmt.Errorf("truncate log %s: %w", l.dir, err)
 }
 
-func (c *truncationFiles) close() {
-	c.dir.close()
-	c.segment.release()
+func (files *truncationFiles) close() {
+	files.dir.close()
+	files.segment.release()
 }
 
 // truncateTo removes the epochs and batches after the truncation point.

@@ -13,6 +13,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
+// This file schedules write-backs. A chunk is a memory buffer for appended bytes, and a write-back
+// makes dirty chunks durable in their segment file. That frees memory. It also frees space in the
+// commit journal, the node's shared write-ahead log, which keeps committed bytes durable until
+// then. A shortage is a transient lack of disk space, file descriptors or kernel memory. In Manual
+// mode, which tests use, the committer has no goroutines.
+
 // Write-back starts when dirty memory exceeds the fraction writeBackHigh of its limit, and reduces
 // it to the fraction writeBackLow.
 const (
@@ -69,7 +75,7 @@ func (c *Committer) writeBackForMemory() {
 		if excess <= 0 {
 			return
 		}
-		logs := c.largest(excess)
+		logs := c.dirtiestLogs(excess)
 		if len(logs) == 0 {
 			return // the dirty memory is already being written back
 		}
@@ -84,8 +90,9 @@ func (c *Committer) writeBackForMemory() {
 	}
 }
 
-// largest returns the logs with the most dirty memory, as many as are needed to free excess bytes.
-func (c *Committer) largest(excess int64) []*Log {
+// dirtiestLogs returns the logs with the most dirty memory, as many as are needed to free excess
+// bytes.
+func (c *Committer) dirtiestLogs(excess int64) []*Log {
 	type use struct {
 		log   *Log
 		bytes int64
@@ -196,16 +203,16 @@ func (c *Committer) writeBackBatch(logs []*Log, upTo journal.Sequence) bool {
 		}
 	})
 	c.each(len(logs), syncParallelMax, func(i int) {
-		d := writeBacks[i]
-		if d == nil {
+		wb := writeBacks[i]
+		if wb == nil {
 			return
 		}
-		if c.writeBackFailed(d.log, d.finish()) {
+		if c.writeBackFailed(wb.log, wb.finish()) {
 			failed.Store(true)
 			return
 		}
 		c.stats.writeBacks.Add(1)
-		c.stats.writtenBackBytes.Add(max(d.before-d.log.dirtyBytes.Load(), 0))
+		c.stats.writtenBackBytes.Add(max(wb.before-wb.log.dirtyBytes.Load(), 0))
 	})
 	return !failed.Load()
 }

@@ -8,8 +8,8 @@ type Clock interface {
 	// when the system clock is set.
 	Now() time.Time
 	// NowFor returns the current time for expiring data with retention keep: the data has expired if
-	// its timestamp < NowFor(keep) - keep. The result discounts forward steps of the clock, during
-	// which no real time passed. All time-based deletion must use it.
+	// its timestamp < NowFor(keep) - keep. The result discounts sudden forward changes of the clock
+	// (see Step), during which no real time passed. All time-based deletion must use it.
 	NowFor(keep time.Duration) UnixMs
 	// Read returns Now and the monotonic running time of the process, which timers use. Deadlines that
 	// do not outlive the process use the running time, so that setting the clock does not move them.

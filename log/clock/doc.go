@@ -14,8 +14,8 @@
 //     it continues from its last value at the rate of elapsed time.
 //
 // The clock is skewed while it is untrusted or set back by more than [Limits.Jump]. A [Step] is a
-// jump of server time from a skewed state, and an [Epoch] is a period of skewed time between steps.
-// A step is settled once the partitions have corrected the due times that it affects.
+// change of server time from a skewed state, and an [Epoch] is a period of skewed time between
+// steps. A step is settled once the partitions have corrected the due times that it affects.
 //
 // [UnixMs] is the unit of every stored or compared timestamp: whole milliseconds since the Unix
 // epoch, as in Kafka's record format. Conversions round the current time down and due times up, so

@@ -7,6 +7,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
+// This file implements the clock guard. Server time is the time that the guard returns. The clock
+// is skewed while it is untrusted or set back by more than Limits.Jump. A step is a sudden change
+// of server time from a skewed state. It is settled once the partitions have corrected the due
+// times that it affects.
+
 // Guard is a Clock that protects a broker from a wrong system clock. Its result, the server time,
 // normally equals wall time. The guard stops trusting the wall clock if that jumps ahead of elapsed
 // time, or is far from the last recorded time after a reboot. Server time then advances with
@@ -41,9 +46,9 @@ type GuardOptions struct {
 
 // view is the immutable result of the last check. Readers use it without a lock.
 type view struct {
-	offset    time.Duration // wall time minus running time
-	server    time.Duration // server time minus running time
-	stepCount int           // total number of steps
+	offset       time.Duration // wall time minus running time
+	serverOffset time.Duration // server time minus running time
+	stepCount    int           // total number of steps
 	history
 }
 
@@ -91,9 +96,9 @@ func NewGuard(c Clock, o GuardOptions) *Guard {
 
 // reading is one sample of the wall, elapsed and running clocks.
 type reading struct {
-	elapsed time.Duration
-	offset  time.Duration // wall time minus elapsed time
-	running time.Duration // wall time minus running time
+	elapsed       time.Duration
+	offset        time.Duration // wall time minus elapsed time
+	runningOffset time.Duration // wall time minus running time
 }
 
 func (g *Guard) read() reading {
@@ -102,7 +107,7 @@ func (g *Guard) read() reading {
 	now, running := g.clock.Read()
 	elapsed := g.clock.Elapsed()
 	wall := time.Duration(now.UnixNano())
-	return reading{elapsed: elapsed, offset: wall - elapsed, running: wall - running}
+	return reading{elapsed: elapsed, offset: wall - elapsed, runningOffset: wall - running}
 }
 
 // check samples the clock, updates the trust state and publishes a new view. If then is not nil, it
@@ -116,8 +121,9 @@ func (g *Guard) check(then func(t *trust, at reading)) *view {
 		then(t, at)
 	}
 	v := &view{
-		offset: at.running, server: t.serverOffset + at.running - at.offset, stepCount: t.stepCount,
-		history: t.history,
+		offset: at.runningOffset, serverOffset: t.serverOffset + at.runningOffset - at.offset,
+		stepCount: t.stepCount,
+		history:   t.history,
 	}
 	g.view.Store(v)
 	g.mu.Unlock()
@@ -139,7 +145,7 @@ func (g *Guard) readFast() (now time.Time, running time.Duration, v *view) {
 		v = g.check(nil)
 	}
 	if v.distrust != NoDistrust {
-		now = time.Unix(0, int64(v.server+running))
+		now = time.Unix(0, int64(v.serverOffset+running))
 	}
 	return now, running, v
 }
@@ -232,7 +238,7 @@ func (g *Guard) Record() (r Record, ok bool) {
 			Boot: g.o.Boot, Elapsed: at.elapsed, ServerOffset: t.serverOffset, Trusted: t.trusted,
 			Began: t.began, Jump: t.jump(at.offset), Distrust: t.distrust, Allowed: t.allowed,
 			Since: t.since, Epoch: t.epoch, SkewedAt: t.skewedAt,
-			Steps: t.steps, Settled: max(0, len(t.steps)-(t.stepCount-t.everywhere)),
+			Steps: t.steps, Settled: max(0, len(t.steps)-(t.stepCount-t.settledEverywhere)),
 		}
 	})
 	return r, true
@@ -255,9 +261,11 @@ func (g *Guard) IsSkewed() bool {
 }
 
 // Correction returns the total by which to postpone a due time that was computed from a result of
-// Stamp. before lists the corrections that may already have been applied. If before is empty, the
+// Stamp. applied lists the corrections that may already have been applied. If applied is empty, the
 // due time needs no change.
-func (g *Guard) Correction(epoch uint8, stamp UnixMs) (all time.Duration, before []time.Duration) {
+func (g *Guard) Correction(
+	epoch uint8, stamp UnixMs,
+) (total time.Duration, applied []time.Duration) {
 	v := g.view.Load()
 	if v == nil {
 		return 0, nil
@@ -282,7 +290,7 @@ func (g *Guard) Settle(stepCount int, everywhere bool) {
 	g.check(func(t *trust, _ reading) {
 		t.settled = max(t.settled, len(t.steps)-(t.stepCount-stepCount))
 		if everywhere {
-			t.everywhere = max(t.everywhere, stepCount)
+			t.settledEverywhere = max(t.settledEverywhere, stepCount)
 		}
 	})
 }

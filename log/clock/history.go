@@ -6,6 +6,11 @@ import (
 	"time"
 )
 
+// This file corrects timestamps for the steps of the clock guard. Server time is the time that the
+// guard returns. The clock is skewed while it is untrusted or set back by more than Limits.Jump. A
+// step is a sudden change of server time from a skewed state. It is settled once the partitions
+// have corrected the due times that it affects.
+
 // history holds the recent steps of server time, which are needed to determine the real age of a
 // timestamp. Copies are read concurrently, so steps must not be modified in place.
 type history struct {
@@ -53,7 +58,7 @@ const EpochMax = 15
 
 // after returns the number of the nth next epoch. Callers skip one number to show that the clock
 // was not skewed between two epochs.
-func (l Epoch) after(n uint8) uint8 { return (l.Number+n-1)%EpochMax + 1 }
+func (e Epoch) after(n uint8) uint8 { return (e.Number+n-1)%EpochMax + 1 }
 
 // nowFor implements Clock.NowFor. It treats timestamps from Step.From to Step.To as taken at the
 // step, so their data is kept for the full retention after the step.
@@ -71,13 +76,16 @@ func (h *history) nowFor(keep time.Duration, now UnixMs) UnixMs {
 	return now - (cutoff - before)
 }
 
-// correction returns the sum of the steps that affect a due time computed from stamp in epoch.
-// before lists the corrections that may already have been applied: the sum of the settled steps,
-// and that sum plus each prefix of the unsettled steps, which some partitions may have applied.
-// before is empty if no change is needed.
+// correction returns the total of the steps that affect a due time computed from stamp in epoch.
+// applied lists the corrections that a partition may already have made. It is empty if no change is
+// needed.
+//
+// For example, take a settled step of 1 h, followed by unsettled steps of 2 h and 4 h. total is 7
+// h. A partition has applied the first step and may have applied the second, so applied is [1 h, 3
+// h].
 func (h *history) correction(
 	epoch uint8, stamp UnixMs,
-) (all time.Duration, before []time.Duration) {
+) (total time.Duration, applied []time.Duration) {
 	at := len(h.steps) - 1
 	for at >= 0 && !h.steps[at].ends(epoch, stamp) {
 		at--
@@ -87,11 +95,11 @@ func (h *history) correction(
 			break // The skew ended between these two steps.
 		}
 		if i >= h.settled {
-			before = append(before, all)
+			applied = append(applied, total)
 		}
-		all += h.steps[i].By
+		total += h.steps[i].By
 	}
-	return all, slices.DeleteFunc(before, func(d time.Duration) bool { return d == all })
+	return total, slices.DeleteFunc(applied, func(d time.Duration) bool { return d == total })
 }
 
 // epochSlack is how far outside an epoch's time range its timestamps may lie. Time can move back

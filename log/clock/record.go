@@ -78,12 +78,12 @@ func DecodeRecord(p []byte) (r Record, err error) {
 		return r, fmt.Errorf("%w: computed CRC32C %08x, stored %08x", ErrBadRecord, got, want)
 	}
 	p = body[len(recordMagic):]
-	version, name := p[0], int(p[1])
-	if version != recordVersion || len(body) < recordBytesMin-recordCRCBytes+name {
+	version, bootBytes := p[0], int(p[1])
+	if version != recordVersion || len(body) < recordBytesMin-recordCRCBytes+bootBytes {
 		return r, fmt.Errorf("%w: version %d, this server supports %d", ErrBadRecord, version,
 			recordVersion)
 	}
-	r.Boot, p = string(p[2:2+name]), p[2+name:]
+	r.Boot, p = string(p[2:2+bootBytes]), p[2+bootBytes:]
 	next := func() int64 {
 		v := int64(be.Uint64(p))
 		p = p[8:]
@@ -98,6 +98,7 @@ func DecodeRecord(p []byte) (r Record, err error) {
 	r.Began, r.Since, r.Epoch.Since = UnixMs(next()), UnixMs(next()), UnixMs(next())
 	distrust, steps, settled := Distrust(p[1]), int(p[2]), int(p[3])
 	r.Epoch.Number, p = p[0], p[4:]
+	// DistrustStart is the highest valid Distrust value.
 	if distrust > DistrustStart || settled > steps || steps > stepsMax || len(p) != steps*stepBytes {
 		return r, fmt.Errorf("%w: distrust reason %d, %d of %d steps settled, %d bytes of steps",
 			ErrBadRecord, distrust, settled,

@@ -5,6 +5,11 @@ import (
 	"time"
 )
 
+// This file decides whether the wall clock is trusted. Server time is the time that the guard
+// returns. The clock is skewed while it is untrusted or set back by more than Limits.Jump. A step
+// is a sudden change of server time from a skewed state. It is settled once the partitions have
+// corrected the due times that it affects.
+
 // trust is the state machine of a Guard. It reads no clock: callers pass the elapsed time and
 // offset, which is wall time minus elapsed time. The offset stays constant unless the wall clock is
 // set. Server time is serverOffset+elapsed, and serverOffset tracks offset while the clock is
@@ -21,9 +26,9 @@ type trust struct {
 	skewedAt  time.Duration // elapsed time when the clock became skewed
 	reported  time.Duration // serverOffset at the last Change, or at startup
 	stepCount int           // total number of steps, including dropped ones
-	// everywhere is the number of steps, out of stepCount, that were settled with no partition
+	// settledEverywhere is the number of steps, out of stepCount, that were settled with no partition
 	// offline. The next run settles the later steps again.
-	everywhere int
+	settledEverywhere int
 }
 
 // Limits bound the clock changes that a Guard trusts.
@@ -175,7 +180,7 @@ func (t *trust) accept(offset, elapsed time.Duration) (jump time.Duration) {
 // resume restores the state that the previous run saved in r, and applies the current reading.
 func (t *trust) resume(r Record, boot string, offset, elapsed time.Duration) {
 	defer func() { t.reported = t.serverOffset }()
-	t.steps, t.settled, t.stepCount, t.everywhere = r.Steps, r.Settled, len(r.Steps), r.Settled
+	t.steps, t.settled, t.stepCount, t.settledEverywhere = r.Steps, r.Settled, len(r.Steps), r.Settled
 	t.since, t.epoch = r.Since, r.Epoch
 	if r.Boot != "" && r.Boot == boot {
 		t.resumeRunning(&r, offset, elapsed)
