@@ -13,6 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file begins and finishes a share request. A queue is the state of one partition for one
+// share group, and its ledger is the in-memory table of unfinished records. A change is an update
+// of the ledger's durable copy, which the group coordinator stores.
+
 const (
 	// storeWaitMax is how long a response waits for the coordinator to store its changes. It is longer
 	// than a leader election, and shorter than the five seconds that franz-go allows beyond a fetch's
@@ -29,7 +33,8 @@ type Request struct {
 	// Connection identifies the client connection, and is cancelled when the connection closes.
 	Connection context.Context
 	// IsFetch is true for a ShareFetch, which adds Partitions to the session and removes Forgotten.
-	IsFetch    bool
+	IsFetch bool
+	// MayRenew allows acknowledgements that renew a lock.
 	MayRenew   bool
 	Partitions []RequestPartition // without duplicates
 	Forgotten  []share.Partition
@@ -81,7 +86,7 @@ type changeRef struct {
 }
 
 func (r changeRef) isPending() bool {
-	return r.queue != nil && r.queue.durable < r.serial && r.queue.dropped == nil
+	return r.queue != nil && r.queue.durableSerial < r.serial && r.queue.dropErr == nil
 }
 
 // Call is a ShareFetch or ShareAcknowledge request in progress. Dispatcher.Begin creates it. For a
@@ -169,6 +174,7 @@ func (c *Call) acknowledgeLocked(
 		return changeRef{}, cmp.Or(err,
 			fmt.Errorf("%w: this broker has no acquired records in the partition", ledger.ErrNotHeld))
 	}
+	// heldFor stays negative if the acknowledgements finish no record.
 	s, heldFor := c.session, time.Duration(-1)
 	if err := q.ledger.Acknowledge(s.owner, acks, c.isClosing, at, func(d time.Duration, n int) {
 		g.d.ackLatency.add(d, n)
@@ -249,15 +255,15 @@ func (g *group) awaitLocked(ctx context.Context, cond func() bool) {
 // finishOutcomeLocked completes the result for one partition. It starts the lock timeouts of the
 // acquired records if the response can deliver them, and otherwise rolls the acquisition back.
 func (c *Call) finishOutcomeLocked(o *Outcome, canRespond bool, at ledger.Moment) {
-	if q := o.acked.queue; q != nil && q.durable < o.acked.serial &&
+	if q := o.acked.queue; q != nil && q.durableSerial < o.acked.serial &&
 		!mutant.On(mutant.ShareAckBeforeDurable) {
-		o.AckErr = cmp.Or(q.dropped, fmt.Errorf("%w after %v", ErrNotStored, storeWaitMax))
+		o.AckErr = cmp.Or(q.dropErr, fmt.Errorf("%w after %v", ErrNotStored, storeWaitMax))
 	}
 	q := o.acquired.queue
 	if q == nil {
 		return
 	}
-	isDurable := q.durable >= o.acquired.serial || mutant.On(mutant.ShareSentBeforeDurable)
+	isDurable := q.durableSerial >= o.acquired.serial || mutant.On(mutant.ShareSentBeforeDurable)
 	if c.g.refreshLocked(q, at) == nil && isDurable && canRespond && !c.session.isEnded {
 		q.ledger.Send(c.session.owner, o.Acquired, at)
 		c.session.sentAt = at.Running

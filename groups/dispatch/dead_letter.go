@@ -14,6 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file writes failed records to the dead-letter topic. A queue is the state of one partition
+// for one share group, and its ledger is the in-memory table of unfinished records.
+
 const (
 	// lettersMax and letterBytesMax limit one batch of dead letters. The last record of the batch may
 	// exceed the byte limit.
@@ -44,17 +47,17 @@ type deadLetterTask struct {
 // loses no records.
 func (g *group) deadLetterLoop(q *queue) {
 	for pause := letterBackoffMin; ; {
-		b := g.nextDeadLetterTask(q)
-		if b == nil {
+		task := g.nextDeadLetterTask(q)
+		if task == nil {
 			return
 		}
-		written, err := len(b.dead), error(nil)
-		if b.settings.WritesDeadLetters && written > 0 {
-			written, err = b.write()
+		written, err := len(task.dead), error(nil)
+		if task.settings.WritesDeadLetters && written > 0 {
+			written, err = task.write()
 		}
 		g.mu.Lock()
 		q.deadLettersStalled = err != nil && pause == letterBackoffMax
-		q.ledger.Archive(b.dead[:written], b.settings.WritesDeadLetters, g.d.now())
+		q.ledger.Archive(task.dead[:written], task.settings.WritesDeadLetters, g.d.now())
 		q.wake()
 		g.reconcileLocked(q, g.d.now())
 		g.unlock()
@@ -67,7 +70,7 @@ func (g *group) deadLetterLoop(q *queue) {
 			g.d.o.Logger.Warn("cannot write dead letters to the dead-letter topic; will retry",
 				zap.String("group", g.id), zap.String("topic", q.log.Topic()),
 				zap.Int32("partition", q.partition.Index),
-				zap.String("dead_letter_topic", b.settings.DeadLetterTopic), zap.Error(err))
+				zap.String("dead_letter_topic", task.settings.DeadLetterTopic), zap.Error(err))
 		}
 		if !g.d.sleep(pause) {
 			return
@@ -89,54 +92,56 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 		g.reconcileLocked(q, at)
 		return nil
 	}
-	b := &deadLetterTask{g: g, q: q, settings: q.settings, dead: q.ledger.Dead(lettersMax)}
+	task := &deadLetterTask{g: g, q: q, settings: q.settings, dead: q.ledger.Dead(lettersMax)}
 	change := changeRef{q, q.targetSerial()}
 	if mutant.On(mutant.ShareDeadLetterEarly) {
-		return b
+		return task
 	}
 	g.reconcileLocked(q, at)
-	if g.awaitLocked(g.d.ctx, func() bool { return !change.isPending() }); q.durable < change.serial {
-		b.dead = nil
+	if g.awaitLocked(g.d.ctx, func() bool {
+		return !change.isPending()
+	}); q.durableSerial < change.serial {
+		task.dead = nil
 	}
-	return b
+	return task
 }
 
 // write writes dead letters for a prefix of the task's records and returns their number. If the
 // topic rejects a batch for its size or content, write halves the batch until it has isolated the
 // offending record. That dead letter is written without the original record, so that it does not
 // block the later ones.
-func (b *deadLetterTask) write() (written int, err error) {
+func (t *deadLetterTask) write() (written int, err error) {
 	omitted := ""
-	if !b.settings.CopiesRecord {
+	if !t.settings.CopiesRecord {
 		omitted = omittedByConfig
 	}
-	for n := len(b.dead); n > 0; n = written / 2 {
-		if written, err = b.writeBatch(b.dead[:n], omitted, false); err == nil {
+	for n := len(t.dead); n > 0; n = written / 2 {
+		if written, err = t.writeBatch(t.dead[:n], omitted, false); err == nil {
 			return written, nil
 		} else if !errors.Is(err, ErrLetterRejected) {
 			return 0, err
 		}
 	}
 	rejection := err
-	if _, err = b.writeBatch(b.dead[:1], cmp.Or(omitted, omittedRejected), true); err != nil {
+	if _, err = t.writeBatch(t.dead[:1], cmp.Or(omitted, omittedRejected), true); err != nil {
 		return 0, err
 	}
-	b.g.d.o.Logger.Warn("the dead-letter topic rejected the record; wrote a dead letter without the "+
-		"original record", zap.String("group", b.g.id),
-		zap.String("topic", b.q.log.Topic()), zap.Int32("partition", b.q.partition.Index),
-		zap.Int64("offset", int64(b.dead[0].Offset)), zap.Error(rejection))
+	t.g.d.o.Logger.Warn("the dead-letter topic rejected the record; wrote a dead letter without the "+
+		"original record", zap.String("group", t.g.id),
+		zap.String("topic", t.q.log.Topic()), zap.Int32("partition", t.q.partition.Index),
+		zap.Int64("offset", int64(t.dead[0].Offset)), zap.Error(rejection))
 	return 1, nil
 }
 
 // writeBatch writes one batch of dead letters and returns how many it contained, even if the append
 // fails. If omitted is not empty, it gives the reason for leaving out the original records. isKeyed
 // gives each dead letter a key, which a compacted topic requires.
-func (b *deadLetterTask) writeBatch(
+func (t *deadLetterTask) writeBatch(
 	dead []ledger.Dead, omitted string, isKeyed bool,
 ) (tried int, err error) {
-	now := b.g.d.now().Now
+	now := t.g.d.now().Now
 	w := letterBuilder{
-		deadLetterTask: b, dead: dead, now: now, isKeyed: isKeyed,
+		deadLetterTask: t, dead: dead, now: now, isKeyed: isKeyed,
 		builder: batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer()),
 	}
 	for w.canAdd() {
@@ -151,7 +156,7 @@ func (b *deadLetterTask) writeBatch(
 		return 0, err
 	}
 	return w.builder.Count(),
-		b.g.d.o.Host.WriteDeadLetters(b.g.d.ctx, b.settings.DeadLetterTopic, b.q.partition, built)
+		t.g.d.o.Host.WriteDeadLetters(t.g.d.ctx, t.settings.DeadLetterTopic, t.q.partition, built)
 }
 
 // letterBuilder builds one batch of dead letters.
@@ -173,6 +178,7 @@ func (w *letterBuilder) canAdd() bool {
 // dead records in that batch.
 func (w *letterBuilder) copyRecords() (err error) {
 	first, left := w.dead[0].Offset, len(w.dead)
+	// A limit of one byte reads exactly one batch.
 	w.buffer, _, err = w.q.log.Read(w.buffer[:0], first, 1, false)
 	if err != nil && first >= w.q.log.Start() {
 		return err

@@ -16,6 +16,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
+// This file holds the state of the broker and of each share group. A queue is the state of one
+// partition for one share group, and its ledger is the in-memory table of unfinished records. An
+// exchange is an RPC to the group coordinator. It carries claims, which load a ledger's durable
+// copy, and changes, which update that copy.
+
 // SessionsMaxDefault is Kafka's group.share.max.share.sessions.
 const SessionsMaxDefault = 2000
 

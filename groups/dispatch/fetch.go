@@ -11,6 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file finds, reads and locks the records for a ShareFetch. A queue is the state of one
+// partition for one share group, and its ledger is the in-memory table of unfinished records. The
+// ledger is nil until the stored state has arrived from the group coordinator.
+
 // readsMax limits the log reads per partition and response. Many reads may be needed, because each
 // redelivered record can be in a different batch.
 const readsMax = 256
@@ -45,19 +49,19 @@ func (c *Call) demand(l Limits) ledger.Demand {
 }
 
 // available returns the records that the member could acquire from q below end. It sets the fields
-// of w that depend on the queue. The caller holds group.mu.
+// of demand that depend on the queue. The caller holds group.mu.
 func (c *Call) available(
-	q *queue, w *ledger.Demand, end batch.Offset, at ledger.Moment,
+	q *queue, demand *ledger.Demand, end batch.Offset, at ledger.Moment,
 ) ledger.Availability {
 	if c.g.d.isQuiesced(q.partition) {
 		return ledger.Availability{}
 	}
-	w.Sharers, w.MinCredit = q.sharers, 0
-	isServed := w.HasSome || at.Running-c.session.sentAt < largeBatchWait
-	if isServed && !w.IsExact && q.batchBytes >= largeBatchBytes {
-		w.MinCredit = q.batchBytes / q.recordBytes
+	demand.Sharers, demand.MinCredit = q.sharers, 0
+	isServed := demand.HasSome || at.Running-c.session.sentAt < largeBatchWait
+	if isServed && !demand.IsExact && q.batchBytes >= largeBatchBytes {
+		demand.MinCredit = q.batchBytes / q.recordBytes
 	}
-	return q.ledger.Available(w, end)
+	return q.ledger.Available(demand, end)
 }
 
 // PollResult tells the caller of Poll whether to acquire records, wait or respond.
@@ -93,7 +97,7 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 	if c.isUrgent = c.isUrgent || s.isEnded || s.parked != c.watcher; s.isEnded {
 		return PollResult{IsUrgent: true}
 	}
-	w, at, bytes, records := c.demand(l), g.d.now(), 0, 0
+	demand, at, bytes, records := c.demand(l), g.d.now(), 0, 0
 	for _, p := range s.order {
 		if p.holds() {
 			found.Timeout = min(max((at.Running-s.sentAt)/2, prefetchWaitMin), prefetchWaitMax)
@@ -112,7 +116,7 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 		end := q.log.End(q.settings.ReadsCommitted)
 		// Respond at once if the isolation level has changed, because the watcher uses the old level.
 		c.isUrgent = c.isUrgent || q.settings.ReadsCommitted != c.isCommitted
-		available := c.available(q, &w, end, at)
+		available := c.available(q, &demand, end, at)
 		bytes, records = bytes+available.Records*q.recordBytes, records+available.Records
 		if available.Records > 0 {
 			found.HasSome = true
@@ -128,7 +132,7 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 }
 
 // watch wakes the call when the leader epoch ends. If canAcquireNew is set, it also wakes the call
-// when the readable end of the log passes above.
+// when the readable end of the log exceeds the given offset.
 func (c *Call) watch(log Log, above batch.Offset, canAcquireNew bool) {
 	if !canAcquireNew {
 		above = math.MaxInt64
@@ -155,13 +159,13 @@ func (c *Call) Acquire(buffer []byte, grow Grow, l Limits) []byte {
 		}
 	}
 	c.g.unlock()
-	t := acquisition{c: c, demand: c.demand(l), buffer: buffer, grow: grow, maxBytes: l.MaxBytes}
+	a := acquisition{c: c, demand: c.demand(l), buffer: buffer, grow: grow, maxBytes: l.MaxBytes}
 	for _, q := range queues {
-		if t.demand.Records > 0 && (len(t.buffer) < t.maxBytes || len(t.buffer) == 0) {
-			t.acquireFrom(q)
+		if a.demand.Records > 0 && (len(a.buffer) < a.maxBytes || len(a.buffer) == 0) {
+			a.acquireFrom(q)
 		}
 	}
-	return t.buffer
+	return a.buffer
 }
 
 // acquisition holds the state of one call of Acquire.
@@ -175,38 +179,38 @@ type acquisition struct {
 
 // acquireFrom acquires records from one queue. Each iteration plans a read under group.mu, reads
 // the log without that mutex, and then locks the records that are still available.
-func (t *acquisition) acquireFrom(q *queue) {
+func (a *acquisition) acquireFrom(q *queue) {
 	q.readMu.Lock()
 	defer q.readMu.Unlock()
-	start := len(t.buffer)
+	start := len(a.buffer)
 	var acquired []ledger.Range
 	var change changeRef
 	for range readsMax {
-		r, ok := t.plan(q)
+		r, ok := a.plan(q)
 		if !ok {
 			break
 		}
-		before := len(t.buffer)
-		offer, err := t.read(q, r)
+		before := len(a.buffer)
+		offer, err := a.read(q, r)
 		if err != nil && r.from < q.log.Start() {
 			continue // Retention deleted the records after the read was planned.
 		}
 		if err != nil && len(acquired) == 0 { // Otherwise the next fetch reports the error.
-			t.c.outcome(q.partition).Err, t.c.isUrgent = err, true
+			a.c.outcome(q.partition).Err, a.c.isUrgent = err, true
 		}
-		if err != nil || len(t.buffer) > t.maxBytes && before > 0 {
-			t.buffer = t.buffer[:before]
+		if err != nil || len(a.buffer) > a.maxBytes && before > 0 {
+			a.buffer = a.buffer[:before]
 			break
 		}
-		got, serial := t.lock(q, offer, len(t.buffer)-before)
-		if t.buffer = keepAcquired(t.buffer, before, got); len(got) > 0 {
+		got, serial := a.lock(q, offer, len(a.buffer)-before)
+		if a.buffer = keepAcquired(a.buffer, before, got); len(got) > 0 {
 			acquired, change = append(acquired, got...), changeRef{q, serial}
-			t.demand.From = batchEnd(t.buffer[before:])
+			a.demand.From = batchEnd(a.buffer[before:])
 		}
 	}
-	if t.demand.From = 0; len(acquired) > 0 {
-		o := t.c.outcome(q.partition)
-		o.Acquired, o.From, o.To, o.acquired, o.Err = acquired, start, len(t.buffer), change, nil
+	if a.demand.From = 0; len(acquired) > 0 {
+		o := a.c.outcome(q.partition)
+		o.Acquired, o.From, o.To, o.acquired, o.Err = acquired, start, len(a.buffer), change, nil
 	}
 }
 
@@ -218,18 +222,18 @@ type readPlan struct {
 }
 
 // plan returns the next read of q, or false if there is nothing more to read.
-func (t *acquisition) plan(q *queue) (r readPlan, ok bool) {
-	g := t.c.g
+func (a *acquisition) plan(q *queue) (r readPlan, ok bool) {
+	g := a.c.g
 	g.mu.Lock()
 	defer g.unlock()
-	left, at := t.maxBytes-len(t.buffer), g.d.now()
-	if g.refreshLocked(q, at) != nil || !t.c.session.fetches(q) ||
-		len(t.buffer) > 0 && left < q.batchBytes {
+	left, at := a.maxBytes-len(a.buffer), g.d.now()
+	if g.refreshLocked(q, at) != nil || !a.c.session.fetches(q) ||
+		len(a.buffer) > 0 && left < q.batchBytes {
 		return r, false
 	}
 	r.isCommitted = q.settings.ReadsCommitted
 	r.end = q.log.End(r.isCommitted)
-	available := t.c.available(q, &t.demand, r.end, at)
+	available := a.c.available(q, &a.demand, r.end, at)
 	// The log reads as many bytes as requested, even if they end in a partial batch, so request whole
 	// batches. A request for one byte reads exactly one batch.
 	r.from, r.bytes = available.From, 1
@@ -237,37 +241,37 @@ func (t *acquisition) plan(q *queue) (r readPlan, ok bool) {
 		r.bytes = min(left, batches*q.batchBytes+q.batchBytes/readSlack)
 	}
 	r.bufferBytes = max(r.bytes, q.batchBytes+q.batchBytes/readSlack)
-	return r, available.Records > 0 && r.from >= t.demand.From
+	return r, available.Records > 0 && r.from >= a.demand.From
 }
 
 // read appends batches to the buffer and returns their deliverable records.
-func (t *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
-	before := len(t.buffer)
-	t.buffer = t.grow(t.buffer, r.bufferBytes)
+func (a *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
+	before := len(a.buffer)
+	a.buffer = a.grow(a.buffer, r.bufferBytes)
 	var aborted []Aborted
-	if t.buffer, aborted, err = q.log.Read(t.buffer, r.from, r.bytes, r.isCommitted); err != nil {
-		t.buffer = t.buffer[:before]
+	if a.buffer, aborted, err = q.log.Read(a.buffer, r.from, r.bytes, r.isCommitted); err != nil {
+		a.buffer = a.buffer[:before]
 		return o, err
 	}
-	if len(t.buffer) == before { // Compaction has removed all records in the range.
+	if len(a.buffer) == before { // Compaction has removed all records in the range.
 		return ledger.Offer{From: r.from, End: r.end}, nil
 	}
 	if mutant.On(mutant.ShareAbortedSent) {
 		aborted = nil
 	}
-	return offerOf(t.buffer[before:], r.from, aborted, t.c.g.id)
+	return offerOf(a.buffer[before:], r.from, aborted, a.c.g.id)
 }
 
 // lock acquires records of o for the member. It returns them with the serial number of the change
 // that will store the acquisition. bytes is the size of the read, from which lock updates the
 // queue's size estimates.
-func (t *acquisition) lock(
+func (a *acquisition) lock(
 	q *queue, o ledger.Offer, bytes int,
 ) (got []ledger.Range, serial uint64) {
-	g := t.c.g
+	g := a.c.g
 	g.mu.Lock()
 	defer g.unlock()
-	if !t.c.session.fetches(q) || g.d.isQuiesced(q.partition) {
+	if !a.c.session.fetches(q) || g.d.isQuiesced(q.partition) {
 		return nil, 0
 	}
 	records, batches := 0, 0
@@ -280,7 +284,7 @@ func (t *acquisition) lock(
 		q.recordBytes, q.batchBytes = bytes/records+1, bytes/batches
 	}
 	at := g.d.now()
-	if got = q.ledger.Acquire(nil, &t.demand, o, at); len(got) == 0 {
+	if got = q.ledger.Acquire(nil, &a.demand, o, at); len(got) == 0 {
 		g.reconcileLocked(q, at)
 	}
 	return got, q.targetSerial()

@@ -9,6 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file declares the dispatcher's interfaces to the broker. The group coordinator stores the
+// delivery state of each partition. A claim loads that state with a new fencing token, and a change
+// updates it.
+
 // Host is the Dispatcher's interface to its broker.
 type Host interface {
 	// Open returns a partition that the broker currently leads. It does not block.
@@ -53,7 +57,8 @@ type Log interface {
 	Read(dst []byte, from batch.Offset, maxBytes int, isCommitted bool) ([]byte, []Aborted, error)
 	// Served adds the size of a response to the partition's metrics.
 	Served(bytes, records int)
-	// Watch wakes w when the readable end of the log passes above, or when Check would fail.
+	// Watch wakes w when the readable end of the log exceeds the given offset, or when Check would
+	// fail.
 	Watch(w *progress.Watcher, above batch.Offset)
 	Unwatch(w *progress.Watcher)
 }
@@ -71,5 +76,6 @@ type Settings struct {
 	ReadsCommitted bool
 	// DeadLetterTopic receives the dead letters if WritesDeadLetters is set.
 	DeadLetterTopic string
-	CopiesRecord    bool
+	// CopiesRecord makes a dead letter include the original record.
+	CopiesRecord bool
 }

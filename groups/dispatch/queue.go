@@ -51,9 +51,9 @@ type queue struct {
 	// recordBytes and batchBytes are the average sizes in the last read, or 0 before the first read.
 	recordBytes, batchBytes int
 
-	// serial is the serial number of the last change collected from the ledger. durable is that of the
-	// last change that the coordinator has stored.
-	serial, durable uint64
+	// serial is the serial number of the last change collected from the ledger. durableSerial is that
+	// of the last change that the coordinator has stored.
+	serial, durableSerial uint64
 	// needsSnapshot makes the next change carry the full state, because the outcome of the previous
 	// change is unknown.
 	needsSnapshot bool
@@ -72,8 +72,8 @@ type queue struct {
 
 	timer   clock.Timer
 	armedAt time.Duration // when the timer fires, or 0
-	// dropped is the reason why the queue was dropped, or nil. Dropping ends all acquisition locks.
-	dropped error
+	// dropErr is the reason why the queue was dropped, or nil. Dropping ends all acquisition locks.
+	dropErr error
 }
 
 // wake makes the fetches that wait for this queue poll again.
@@ -85,7 +85,8 @@ func (q *queue) wake() {
 	}
 }
 
-// targetSerial returns the value that q.durable must reach for all changes so far to be durable.
+// targetSerial returns the value that q.durableSerial must reach for all changes so far to be
+// durable.
 func (q *queue) targetSerial() uint64 {
 	if q.ledger.IsDirty() {
 		return q.serial + 1
@@ -161,8 +162,8 @@ func (g *group) checkTokenLocked(q *queue, at ledger.Moment) {
 // to a queue. It drops the queue if the leader epoch has ended. It returns an error if the queue is
 // dropped.
 func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
-	if q.dropped != nil {
-		return q.dropped
+	if q.dropErr != nil {
+		return q.dropErr
 	}
 	if err := q.log.Check(); err != nil {
 		g.dropLocked(q, err)
@@ -177,14 +178,14 @@ func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
 		q.wake()
 		g.reconcileLocked(q, at)
 	}
-	return q.dropped
+	return q.dropErr
 }
 
 // reconcileLocked starts the work that follows from a change of the queue. It updates the metrics,
 // schedules the write to the coordinator, starts the dead-letter goroutine and sets the timer. It
 // drops the queue if it is no longer needed.
 func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
-	if q.dropped != nil {
+	if q.dropErr != nil {
 		return
 	}
 	if l := q.ledger; l != nil {
@@ -203,7 +204,7 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 	// A queue without sessions can be dropped once the coordinator has stored all its changes.
 	hasWork := q.isVisited
 	if q.ledger != nil {
-		hasWork = q.durable < q.targetSerial() || q.isDeadLettering
+		hasWork = q.durableSerial < q.targetSerial() || q.isDeadLettering
 	}
 	if len(q.sessions) == 0 && !hasWork {
 		g.dropLocked(q, ErrFenced)
@@ -250,10 +251,10 @@ func (g *group) setTimerLocked(q *queue, at ledger.Moment, wait time.Duration) {
 // dropLocked removes a queue from the group. Its sessions try to open a new queue on their next
 // fetch.
 func (g *group) dropLocked(q *queue, reason error) {
-	if q.dropped != nil {
+	if q.dropErr != nil {
 		return
 	}
-	q.dropped = reason
+	q.dropErr = reason
 	q.wake()
 	for p := range q.sessions {
 		p.queue = nil

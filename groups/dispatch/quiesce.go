@@ -24,7 +24,7 @@ func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) boo
 		isBusy = false
 		d.eachQueue(pick, func(q *queue) {
 			isBusy = isBusy ||
-				q.log.Check() == nil && (q.ledger.Acquired() > 0 || q.durable < q.targetSerial())
+				q.log.Check() == nil && (q.ledger.Acquired() > 0 || q.durableSerial < q.targetSerial())
 		})
 	}
 	return func() {

@@ -11,6 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
+// This file logs rate-limited warnings. A queue is the state of one partition for one share group,
+// and its ledger is the in-memory table of unfinished records. A record counts as dropped if the
+// group gives it up without an acceptance or a dead letter; see share.DropReason.
+
 // reportEvery is the minimum interval between a queue's warnings about dropped records and late
 // acknowledgements. Events in between are collected for the next warning. fullEvery is the minimum
 // interval between warnings that the ledger is full.

@@ -14,6 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file manages share sessions. A queue is the state of one partition for one share group, and
+// its ledger is the in-memory table of unfinished records. A new queue claims its partition: it
+// asks the group coordinator for the stored state and a fencing token.
+
 // These session epochs open and close a share session. Each request in between increments the
 // epoch.
 const (
@@ -36,9 +40,11 @@ type session struct {
 	connections map[context.Context]func() bool
 	partitions  map[share.Partition]*sessionPartition
 	// order lists the values of partitions. Each fetch starts one element later, at index rotation, so
-	// that no partition starves. The first fetch starts at a random index. Otherwise a job that
-	// crashes every worker could always arrive as a prefetch, and another job would be blamed for each
-	// crash.
+	// that no partition starves.
+	//
+	// The first fetch starts at a random index. When a worker crashes, the failure is counted against
+	// the record that it has held longest. With a fixed start, the record that causes the crashes
+	// could always arrive in a later fetch, and another record would be blamed each time.
 	order    []*sessionPartition
 	rotation int
 	parked   *progress.Watcher // wakes the waiting fetch; nil if there is none

@@ -12,6 +12,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file loads and stores the state of queues at the group coordinator. A queue is the state of
+// one partition for one share group, and its ledger is the in-memory table of unfinished records.
+
 const (
 	// exchangeClaimsMax and exchangeBytesMax limit an exchange and its response to a few megabytes.
 	exchangeClaimsMax = 64
@@ -85,6 +88,7 @@ func (g *group) collect() *exchange {
 		case q.ledger == nil:
 			x.claiming, x.prevEpochs = append(x.claiming, q), append(x.prevEpochs, q.prevEpoch)
 		case q.ledger.IsDirty() || q.needsSnapshot || q.needsCheck:
+			// A change whose Serial stays 0 stores nothing and only checks the fencing token.
 			c := share.Change{Partition: q.partition, FencingToken: q.token}
 			if q.ledger.IsDirty() || q.needsSnapshot {
 				q.serial++
@@ -162,7 +166,7 @@ func epochEnd(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
 // reports whether the next exchange may start without a backoff. A claim that has to wait, for
 // example for coordinator memory, has its own backoff and delays no other partition.
 func (g *group) handleResponse(
-	x *exchange, a share.ExchangeResponse, hasResponse bool,
+	x *exchange, response share.ExchangeResponse, hasResponse bool,
 ) (isDone bool) {
 	g.mu.Lock()
 	defer g.unlock()
@@ -170,7 +174,7 @@ func (g *group) handleResponse(
 	at := g.d.now()
 	for i, q := range x.claiming {
 		if q.isInFlight = false; hasResponse {
-			g.handleGrantLocked(q, a.Claims[i], at)
+			g.handleGrantLocked(q, response.Claims[i], at)
 		} else {
 			g.scheduleWriteLocked(q)
 		}
@@ -178,7 +182,7 @@ func (g *group) handleResponse(
 	for i, q := range x.changing {
 		verdict := share.Retry
 		if hasResponse {
-			verdict = a.Changes[i]
+			verdict = response.Changes[i]
 		}
 		isDone = isDone && verdict != share.Retry
 		g.handleVerdictLocked(q, x.Changes[i].Serial, verdict, at)
@@ -187,9 +191,11 @@ func (g *group) handleResponse(
 	return isDone
 }
 
+// handleGrantLocked applies the coordinator's response to the claim of q. If the claim is granted,
+// it builds the ledger from the stored state.
 func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment) {
 	switch {
-	case q.dropped != nil:
+	case q.dropErr != nil:
 	case grant.Verdict == share.Granted:
 		if g.counts == nil {
 			g.counts = g.d.countsOf(g.id)
@@ -231,13 +237,15 @@ func (g *group) failClaimLocked(q *queue, reason error) {
 	g.dropLocked(q, reason)
 }
 
+// handleVerdictLocked applies the coordinator's response to a change of q. serial is 0 if the
+// change only checked the fencing token.
 func (g *group) handleVerdictLocked(
 	q *queue, serial uint64, verdict share.Verdict, at ledger.Moment,
 ) {
 	q.isInFlight = false
 	switch verdict {
 	case share.Granted:
-		q.durable = max(q.durable, serial)
+		q.durableSerial = max(q.durableSerial, serial)
 		g.reconcileLocked(q, at)
 	case share.Retry:
 		// The change may be stored, lost or still in flight. Sending the full state with a higher serial
