@@ -9,6 +9,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file applies staged records to the index. A position identifies a record by leader epoch,
+// staging offset and occurrence. The window holds the index entries that are due soon in memory. A
+// deferred entry is set aside until a cancellation or command for it has been applied. A due-now
+// record is a scheduled record that is already due when it is appended.
+
 // applier is the state machine that turns staging-log batches into index changes. Staged records
 // add entries, cancellations and replacements remove entries, and commands reschedule or end them.
 // Tailing, catch-up and rebuild all feed it the batches in log order, and so produce the same
@@ -416,7 +421,7 @@ const (
 )
 
 // supersede removes the pending records with the ID that d reuses or cancels, and returns their
-// number. There can be two if d also covers the quoted form of the ID.
+// number. There can be two if d also covers the ID in JSON quotes, as older versions stored it.
 func (ap *applier) supersede(d *staging.Decision, id []byte) (count int64, err error) {
 	forms := []string{string(id)}
 	if d.Flags&staging.FlagQuotedIDs != 0 {

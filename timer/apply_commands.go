@@ -9,6 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file applies commands, which are staging-log entries that change a record staged earlier. A
+// position identifies a record by leader epoch, staging offset and occurrence. A delivery is in
+// flight until the partition log's high watermark passes it.
+
 // mustApply reports whether the buffered changes must be written to the index before b is applied.
 // See applier.untracked.
 func (ap *applier) mustApply(b batch.Batch) (bool, error) {
@@ -45,6 +49,7 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 
 // applyCommand applies a command that the leader or another partition issued.
 func (ap *applier) applyCommand(c *staging.Command) error {
+	// The operations from OpReplacedElsewhere on come from other partitions.
 	if c.Op >= staging.OpReplacedElsewhere {
 		return ap.applyPropagated(c)
 	}

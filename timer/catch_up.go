@@ -11,6 +11,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file brings an existing index up to date with the logs. A position identifies a record by
+// leader epoch, staging offset and occurrence. A due-now record is a scheduled record that is
+// already due when it is appended. A deferred entry is set aside until a cancellation or command
+// for it has been applied.
+
 const (
 	// scansPerLookup is roughly how many IDs a sequential scan reads in the time of one point lookup.
 	// It decides when loading the ID filter pays off.

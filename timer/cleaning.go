@@ -18,6 +18,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file reclaims space in the staging log. Relocation corrects the byte positions in the index
+// after a batch has been shortened. A record state is a checkpoint of a pending record that
+// replaces the commands about it. A settlement is a staging-log batch that lists deliveries, so
+// that they can be deleted from the partition log. A step is one round of the schedule's work, and
+// runs under the step lock.
+
 // CleanRequest holds the parameters and callbacks that the partition supplies to Clean.
 type CleanRequest struct {
 	// SlackBytes is how much garbage the staging log may hold, beyond about the size of the pending

@@ -11,6 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
+// This file tracks the due records that must wait, and appends the commands that they need. The
+// window holds the index entries that are due soon in memory. The fence blocks the delivery of a
+// record while a change to it is in the staging log but not yet in the index.
+
 // deferredSet holds the entries that are due but have been taken out of the window, because they
 // wait for a batch in the staging log. An entry is either fenced, and waits until a possible
 // cancellation has been applied, or it waits for the command that expires it or sets its next due
@@ -39,70 +43,70 @@ func newDeferredSet() *deferredSet {
 }
 
 // put adds an entry unless its position is already in the set.
-func (l *deferredSet) put(e deferredEntry) {
-	if _, ok := l.entries[e.Position]; ok {
+func (ds *deferredSet) put(e deferredEntry) {
+	if _, ok := ds.entries[e.Position]; ok {
 		return
 	}
-	l.entries[e.Position] = e
-	l.low = entry.Min(l.low, e.Key)
+	ds.entries[e.Position] = e
+	ds.low = entry.Min(ds.low, e.Key)
 	if e.delivery.known {
-		l.awaitingNext.Add(e.delivery.base, 1)
+		ds.awaitingNext.Add(e.delivery.base, 1)
 	}
 	if e.until > 0 {
-		l.fenced++
+		ds.fenced++
 	} else {
-		l.needCommand = append(l.needCommand, e.Position)
+		ds.needCommand = append(ds.needCommand, e.Position)
 	}
 }
 
 // has reports whether p is in the set.
-func (l *deferredSet) has(p entry.Position) bool {
-	_, ok := l.entries[p]
+func (ds *deferredSet) has(p entry.Position) bool {
+	_, ok := ds.entries[p]
 	return ok
 }
 
 // remove deletes the entry at p and reports whether it existed.
-func (l *deferredSet) remove(p entry.Position) bool {
-	e, ok := l.entries[p]
+func (ds *deferredSet) remove(p entry.Position) bool {
+	e, ok := ds.entries[p]
 	if !ok {
 		return false
 	}
-	delete(l.entries, p)
+	delete(ds.entries, p)
 	if e.delivery.known {
-		l.awaitingNext.Done(e.delivery.base)
+		ds.awaitingNext.Done(e.delivery.base)
 	}
 	if e.until > 0 {
-		l.fenced--
+		ds.fenced--
 	}
-	if len(l.entries) == 0 {
-		l.low, l.needCommand = entry.MaxKey, l.needCommand[:0]
+	if len(ds.entries) == 0 {
+		ds.low, ds.needCommand = entry.MaxKey, ds.needCommand[:0]
 	}
 	return true
 }
 
 // rekey updates the key of a recurring record that was moved after its delivery. It returns false
 // if the record is not waiting for its next due time.
-func (l *deferredSet) rekey(moved entry.Entry) bool {
-	e, ok := l.entries[moved.Position]
+func (ds *deferredSet) rekey(moved entry.Entry) bool {
+	e, ok := ds.entries[moved.Position]
 	if !ok || e.until > 0 || e.op != staging.OpNext {
 		return false
 	}
 	e.Entry = moved
-	l.entries[moved.Position] = e
-	l.low = entry.Min(l.low, moved.Key)
+	ds.entries[moved.Position] = e
+	ds.low = entry.Min(ds.low, moved.Key)
 	return true
 }
 
 // release removes the fenced entries that waited for the staging log to be applied up to the given
 // offset, and calls fn for each. These entries were not cancelled after all, for example because
 // two IDs had the same hash.
-func (l *deferredSet) release(to Offset, fn func(e entry.Entry)) {
-	if l.fenced == 0 {
+func (ds *deferredSet) release(to Offset, fn func(e entry.Entry)) {
+	if ds.fenced == 0 {
 		return
 	}
-	for p, e := range l.entries {
+	for p, e := range ds.entries {
 		if e.until > 0 && e.until <= to {
-			l.remove(p)
+			ds.remove(p)
 			fn(e.Entry)
 		}
 	}

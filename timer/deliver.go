@@ -14,6 +14,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
+// This file copies due records from the staging log to the partition log. The window holds the
+// index entries that are due soon in memory. The fence blocks the delivery of a record while a
+// change to it is in the staging log but not yet in the index. A deferred entry is set aside until
+// a cancellation or command for it has been applied.
+
 // delivery describes a batch of due records that is being built for the partition log. The encoded
 // records are in step.builder.
 type delivery struct {
@@ -140,7 +145,7 @@ func (s *Schedule) examine(
 	}
 	if c.decision, err = checkEntry(c.record, e); err != nil {
 		// Cleaning may just have rewritten the batch, leaving other bytes that resemble the record at its
-		// old position.
+		// old byte position.
 		if c.record, _, err = s.readRecord(e); err == nil {
 			c.decision, err = checkEntry(c.record, e)
 		}

@@ -39,23 +39,27 @@ type leaderSpans struct {
 // effectiveDeliveryTime returns the time from which a recurring record's next due time is computed.
 // Normally that is the delivery time. But if an earlier leader was delivering when the record was
 // due, and crashed before reaching it, the record is treated as if that leader had delivered it.
-// Records that are due together therefore keep the same runs, wherever and however often a crash
-// interrupts them.
-func (s *Schedule) effectiveDeliveryTime(l deliveryInfo) (UnixMs, error) {
-	if l.due > s.o.LastDeliveryMs {
-		return l.at, nil
+//
+// For example, A and B recur every minute and are both due at 12:00. The leader delivers A and
+// crashes, and the next leader delivers B at 12:05:30. The next run of A is 12:01, which is
+// delivered late. By its real delivery time, B would skip to 12:06 and have one run less. B
+// therefore counts as delivered at 12:00, and its next run is 12:01 too.
+func (s *Schedule) effectiveDeliveryTime(info deliveryInfo) (UnixMs, error) {
+	// The option holds the time of the last delivery before this leader started.
+	if info.due > s.o.LastDeliveryMs {
+		return info.at, nil
 	}
-	if known := &s.step.leaderSpans; !known.known || l.due < known.since {
-		if err := s.findLeaderSpans(l.due); err != nil {
+	if known := &s.step.leaderSpans; !known.known || info.due < known.since {
+		if err := s.findLeaderSpans(info.due); err != nil {
 			return 0, err
 		}
 	}
-	for _, before := range s.step.leaderSpans.list {
-		if before.epoch < l.epoch && before.to >= l.due {
-			return min(l.at, max(l.due, before.from)), nil
+	for _, span := range s.step.leaderSpans.list {
+		if span.epoch < info.epoch && span.to >= info.due {
+			return min(info.at, max(info.due, span.from)), nil
 		}
 	}
-	return l.at, nil
+	return info.at, nil
 }
 
 // findLeaderSpans fills step.leaderSpans from the batch headers that earlier leaders wrote at or
@@ -95,8 +99,9 @@ func deliveryInfoOf(b batch.Batch) deliveryInfo {
 	}
 }
 
-// deferReplayed defers a recurring record whose delivery a replay has found, until its next due
-// time is known. due is the due time in the delivery.
+// deferReplayed handles a recurring record whose delivery a replay has found. It puts the record in
+// the deferred set, where it waits for the command with its next due time. due is the due time in
+// the delivery.
 func (s *Schedule) deferReplayed(e entry.Entry, r cachedOptions, due UnixMs) {
 	if r.delivery.due = e.Due; e.Flags.Has(entry.Moved) {
 		r.delivery.due = due // The record may have been moved after the delivery.
@@ -104,11 +109,11 @@ func (s *Schedule) deferReplayed(e entry.Entry, r cachedOptions, due UnixMs) {
 	s.step.deferred.put(deferredEntry{Entry: e, cachedOptions: r, op: staging.OpNext})
 }
 
-// resumePoint returns the progress to store in the index. It holds the partition-log offset back at
-// the first recurring delivery whose next due time is not applied, so that recovery reads that
-// delivery again.
-func (l *deferredSet) resumePoint(a index.Applied) index.Applied {
-	a.PartitionLog = min(a.PartitionLog, l.awaitingNext.Low(a.PartitionLog))
+// resumePoint returns the progress to store in the index, from which recovery resumes. Recovery
+// must read a recurring record's delivery again if the record's next due time is not in the index
+// yet. The partition-log offset in a is therefore lowered to the first such delivery.
+func (ds *deferredSet) resumePoint(a index.Applied) index.Applied {
+	a.PartitionLog = min(a.PartitionLog, ds.awaitingNext.Low(a.PartitionLog))
 	return a
 }
 
@@ -145,7 +150,7 @@ type deliveryFinder struct {
 
 // scanBatch defers the records of a delivery batch that wait for their next due time.
 func (f *deliveryFinder) scanBatch(b batch.Batch) error {
-	l := deliveryInfoOf(b)
+	info := deliveryInfoOf(b)
 	return staging.EachDelivered(b, func(d staging.Delivered) error {
 		e, ok, err := f.applier.find(entry.Key{Due: d.Due, Position: d.Position})
 		if !ok && err == nil {
@@ -156,7 +161,7 @@ func (f *deliveryFinder) scanBatch(b batch.Batch) error {
 			}
 		}
 		if ok && err == nil && e.Flags.Has(entry.Committed) {
-			f.s.deferReplayed(e, cachedOptions{delivery: l}, d.Due)
+			f.s.deferReplayed(e, cachedOptions{delivery: info}, d.Due)
 		}
 		return err
 	})

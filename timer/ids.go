@@ -5,6 +5,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file looks up pending records by schedule ID. A quoted ID is an ID that an older version
+// stored with its JSON quotes. The fence blocks the delivery of a record while a change to it is in
+// the staging log but not yet in the index.
+
 // EachPendingID calls fn(i) for each ids[i] that a pending record of this partition may have,
 // either in the index or in a batch that is not applied yet. hashes must come from
 // staging.HashIDString. The caller must prevent concurrent appends of these IDs to this partition.

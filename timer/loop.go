@@ -6,6 +6,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
+// This file has the goroutine that runs the steps. A step is one round of the schedule's work, and
+// runs under the step lock.
+
 // sleepMax limits one sleep while records are pending. Timers measure elapsed time, which stops
 // while the machine is suspended. Due times use the wall clock, which can also jump forward.
 const sleepMax = time.Second

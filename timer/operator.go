@@ -46,17 +46,17 @@ type CommandFuture struct {
 
 // Wait blocks until the batch is durable and applied to the index, and returns the outcome of each
 // command.
-func (w *CommandFuture) Wait(ctx context.Context) ([]Outcome, error) {
+func (f *CommandFuture) Wait(ctx context.Context) ([]Outcome, error) {
 	select {
-	case <-w.done:
-		return w.outcomes, w.err
+	case <-f.done:
+		return f.outcomes, f.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
 // Done returns a channel that is closed when the result is available.
-func (w *CommandFuture) Done() <-chan struct{} { return w.done }
+func (f *CommandFuture) Done() <-chan struct{} { return f.done }
 
 // commandFutures tracks the unresolved futures of a schedule.
 type commandFutures struct {
@@ -86,7 +86,7 @@ func newCommandFutures() *commandFutures {
 func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command) *CommandFuture {
 	var hashes []uint64
 	for i := range commands {
-		if v := commands[i].Op; v == staging.OpCancel || v == staging.OpMove {
+		if op := commands[i].Op; op == staging.OpCancel || op == staging.OpMove {
 			hashes = append(hashes, hashPosition(commands[i].Key.Position))
 		}
 	}
@@ -98,13 +98,13 @@ func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command
 func (s *commandFutures) register(base Offset) *CommandFuture {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := &CommandFuture{done: make(chan struct{}), err: s.mu.closed}
-	if w.err != nil {
-		close(w.done)
-		return w
+	f := &CommandFuture{done: make(chan struct{}), err: s.mu.closed}
+	if f.err != nil {
+		close(f.done)
+		return f
 	}
-	s.mu.waiting[base] = w
-	return w
+	s.mu.waiting[base] = f
+	return f
 }
 
 // buffer saves the outcomes of a batch until resolve is called.
@@ -123,10 +123,10 @@ func (s *commandFutures) resolve() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.buffered {
-		if w := s.mu.waiting[t.base]; w != nil {
+		if f := s.mu.waiting[t.base]; f != nil {
 			delete(s.mu.waiting, t.base)
-			w.outcomes = t.outcomes
-			close(w.done)
+			f.outcomes = t.outcomes
+			close(f.done)
 		}
 	}
 	s.buffered = s.buffered[:0]
@@ -148,9 +148,9 @@ func (s *commandFutures) close(err error) {
 		return
 	}
 	s.mu.closed = err
-	for base, w := range s.mu.waiting {
+	for base, f := range s.mu.waiting {
 		delete(s.mu.waiting, base)
-		w.err = err
-		close(w.done)
+		f.err = err
+		close(f.done)
 	}
 }

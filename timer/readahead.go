@@ -169,7 +169,7 @@ func (r *readAhead) readBatches(
 }
 
 // readWithin reads several records of one staged batch as one byte range. It returns errRelocated
-// if a record is not at the position in its entry.
+// if a record is not at the byte position in its entry.
 func (r *readAhead) readWithin(
 	stagingLog *log.Log, entries []entry.Entry, order []int32,
 ) (err error) {

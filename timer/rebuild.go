@@ -9,6 +9,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file recreates a lost index from the logs. A position identifies a record by leader epoch,
+// staging offset and occurrence. A settlement is a staging-log batch that lists deliveries, so that
+// they can be deleted from the partition log. A record state is a checkpoint of a pending record
+// that replaces the commands about it.
+
 // rebuild recreates the partition's index from the two logs. Only its last change stores Applied,
 // so a rebuild that a crash interrupts starts over.
 func (s *Schedule) rebuild(to ends) error {

@@ -48,14 +48,15 @@ func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) 
 	return rec, d, err
 }
 
-// decisionAt reads the decision about an entry's record from the staging log.
+// decisionAt reads a record's decision, the header with its due time and options, from the staging
+// log.
 func (s *Schedule) decisionAt(e entry.Entry) (staging.Decision, error) {
 	_, d, err := s.readRecord(&e)
 	return d, err
 }
 
-// positionFinder maps positions to index keys by reading the staging log. It caches the entries of
-// the last batch read.
+// positionFinder maps record identities (entry.Position) to index keys by reading the staging log.
+// It caches the entries of the last batch read.
 type positionFinder struct {
 	entries []entry.Entry
 }

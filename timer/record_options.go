@@ -93,12 +93,12 @@ const (
 // deferEntry moves e, the first ready entry, from the window to the deferred set.
 func (s *Schedule) deferEntry(e entry.Entry, r optionsRecord, v verdict) {
 	st := &s.step
-	l := deferredEntry{Entry: e, cachedOptions: r.cachedOptions, op: staging.OpExpire}
+	deferred := deferredEntry{Entry: e, cachedOptions: r.cachedOptions, op: staging.OpExpire}
 	if v == verdictFence {
-		l.until = r.until
+		deferred.until = r.until
 	}
 	st.window.Skip()
-	st.deferred.put(l)
+	st.deferred.put(deferred)
 }
 
 // allowed reports whether no record of the finished batch has been fenced since it was added. The
@@ -124,11 +124,11 @@ func (s *Schedule) allowed() bool {
 }
 
 // trackInFlight adds the records with schedule options in the batch just appended to step.inFlight.
-func (s *Schedule) trackInFlight(due []entry.Entry, l deliveryInfo) {
+func (s *Schedule) trackInFlight(due []entry.Entry, info deliveryInfo) {
 	for i := range s.step.withOptions {
 		r := &s.step.withOptions[i]
 		e := due[r.at]
-		r.delivery, r.delivery.due = l, e.Due
+		r.delivery, r.delivery.due = info, e.Due
 		s.step.inFlight[e.Position] = &inFlightRecord{
 			Entry: e, sentAs: e.Key, cachedOptions: r.cachedOptions,
 		}

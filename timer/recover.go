@@ -8,6 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
+// This file recovers the index, by catching up with the logs or by a rebuild. A step is one round
+// of the schedule's work, and runs under the step lock. The window holds the index entries that are
+// due soon in memory.
+
 // recoverOperationsMax replaces index.ChangeOperationsMax during recovery, when no deliveries can
 // be delayed. Pebble writes changes of this size to files without copying them into a memtable, and
 // fewer, larger files need less compaction.

@@ -11,12 +11,19 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file compares new declarations with the pending jobs. A job is a recurring record with a
+// schedule ID, and a declaration is a produced record that defines a job. A declaration continues a
+// pending job if it has the same timing, so that the job keeps its run times. If the content
+// differs, the new record takes over the next run. A hold keeps the old record from delivering that
+// run in the meantime.
+
 const (
 	// holdTime is how long the next run of a recurring job is held back while a new declaration
 	// replaces the job. The run is delayed this long only if neither the new record nor EndHolds
 	// follows.
 	holdTime = 5 * time.Second
-	// lookupsPerLock is the number of jobs read per acquisition of the step lock.
+	// lookupsPerLock is the number of jobs read per acquisition of the step lock (Schedule.step).
+	// Deliveries wait while that lock is held.
 	lookupsPerLock = 256
 	// holdsMax bounds the held runs of a partition.
 	holdsMax = 1 << 16
@@ -74,6 +81,9 @@ func (s *Schedule) EachRunning(
 	return nil
 }
 
+// runningLocked returns the state of the job with the given ID. ok is false if d continues no job
+// in this partition. If the content changes, it holds the job's next run. The caller has the step
+// lock.
 func (s *Schedule) runningLocked(
 	id string, d staging.Declaration,
 ) (job staging.Running, ok bool, err error) {
@@ -87,17 +97,19 @@ func (s *Schedule) runningLocked(
 	} else if err != nil {
 		return job, false, err
 	}
+	// The decision is the header in which the leader stored the due time and recurrence rule.
 	options, err := r.Decision.Options()
 	if err != nil {
 		return job, false, err
 	}
 	// A record with headers that only an older version accepted matches no new declaration.
-	earlier, unreadable := r.Declaration(&options)
-	if continues := unreadable == nil && d.Continues(earlier); !continues {
+	earlier, parseErr := r.Declaration(&options)
+	if continues := parseErr == nil && d.Continues(earlier); !continues {
 		return job, false, nil
 	}
 	next, ok, err := s.nextRun(e, &r.Decision, options.Recur)
 	if err != nil || !ok || d.Content == earlier.Content {
+		// No hold is needed. IsSame is meaningful only if ok is true and err is nil.
 		return staging.Running{IsSame: true}, ok, err
 	}
 	s.hold(next)
@@ -127,8 +139,8 @@ func (s *Schedule) nextRun(
 	delivered := s.wall()
 	if flight != nil {
 		delivered = flight.delivery.at
-	} else if l := s.step.deferred.entries[e.Position].delivery; l.known {
-		delivered = l.at
+	} else if info := s.step.deferred.entries[e.Position].delivery; info.known {
+		delivered = info.at
 	}
 	next.Occurrence++
 	next.Due, ok, _ = r.Next(next.Occurrence, scheduled, delivered) // An error ends the job.
@@ -180,7 +192,8 @@ func (s *Schedule) EndHolds(ctx context.Context, ids []string) error {
 // holdSweep is how often the holds are checked while there are any.
 const holdSweep = time.Second
 
-// releaseHolds ends the expired holds and returns their runs to the window.
+// releaseHolds ends the expired holds. A run that became due while it was held returns to the
+// window, the in-memory queue from which records are delivered.
 func (s *Schedule) releaseHolds() {
 	st := &s.step
 	if len(st.holds.ends) == 0 {

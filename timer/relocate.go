@@ -11,6 +11,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file corrects the byte positions in index entries after cleaning has removed other records
+// from their batches. An entry.Position is the identity of a record, and does not change. A step is
+// one round of the schedule's work, and runs under the step lock. The window holds the index
+// entries that are due soon in memory.
+
 // relocateEntriesMax limits the entries corrected per acquisition of the step lock.
 const relocateEntriesMax = 256
 
@@ -142,9 +147,9 @@ func (s *Schedule) pendingEntry(staged entry.Entry) (e entry.Entry, ok bool, err
 // window.
 func (s *Schedule) relocateInMemory(e entry.Entry) {
 	st := &s.step
-	if l, ok := st.deferred.entries[e.Position]; ok {
-		l.At = e.At
-		st.deferred.entries[e.Position] = l
+	if deferred, ok := st.deferred.entries[e.Position]; ok {
+		deferred.At = e.At
+		st.deferred.entries[e.Position] = deferred
 		return
 	}
 	if f := st.inFlight[e.Position]; f != nil {

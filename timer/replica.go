@@ -167,8 +167,10 @@ func (s *Schedule) catchUpAgain() (worked bool, err error) {
 		return false, err
 	}
 	st.applier.count = outcomeCounts{} // Only the leader counts these events.
-	if l := st.deferred; len(l.needCommand) > 2*len(l.entries)+lowEvery {
-		l.needCommand = slices.DeleteFunc(l.needCommand, func(p entry.Position) bool { return !l.has(p) })
+	if ds := st.deferred; len(ds.needCommand) > 2*len(ds.entries)+lowEvery {
+		ds.needCommand = slices.DeleteFunc(ds.needCommand, func(p entry.Position) bool {
+			return !ds.has(p)
+		})
 	}
 	s.publishAsFollower()
 	return true, nil

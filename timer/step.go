@@ -5,6 +5,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file implements a step, which is one round of the schedule's work. The window holds the
+// index entries that are due soon in memory. A delivery is in flight until the partition log's high
+// watermark passes it.
+
 // Step runs one round of work. It applies both logs up to their high watermarks, loads the entries
 // that are due soon, and delivers the due records. If worked is true, another step may find more to
 // do. An error is permanent, and the partition must go offline.

@@ -14,6 +14,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
+// This file tails the logs on the leader: it applies newly committed batches to the index. The
+// window holds the index entries that are due soon in memory. The fence blocks the delivery of a
+// record while a change to it is in the staging log but not yet in the index. A deferred entry is
+// set aside until a cancellation or command for it has been applied.
+
 // errStopScan stops a log scan early. It is never returned to callers.
 var errStopScan = errors.New("scan limit reached")
 

@@ -9,6 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file brings the index up to date for a reader. A step is one round of the schedule's work,
+// and runs under the step lock. The fence blocks the delivery of a record while a change to it is
+// in the staging log but not yet in the index.
+
 // ErrIndexBehind means that the index could not be brought up to date in time.
 var ErrIndexBehind = errors.New("the schedule index has not applied all acknowledged records yet")
 

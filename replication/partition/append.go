@@ -16,6 +16,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file implements the produce path. The staging log is the partition's hidden log of scheduled
+// records. A batch with both scheduled and unscheduled records is split into a staged part for the
+// staging log and a plain part for the partition log. A producer's gate blocks a batch while the
+// producer's previous batch is uncommitted in the other log. A due-now record is a scheduled record
+// that is already due when it is appended.
+
 // AppendOptions are the properties of the produce request that a batch arrived in.
 type AppendOptions struct {
 	// Origin is the client connection. It orders the batches of producers that have no producer ID.
@@ -130,8 +136,9 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 		return func() {}, nil
 	}
 	if p.node.Manual && !p.node.Buffers.Fits(n) {
-		// In manual mode only a group commit frees buffers, so run one. If the batch still does not fit,
-		// append it without a reservation, because no other goroutine competes for the memory.
+		// In manual mode (deterministic tests, no background goroutines) only a group commit frees
+		// buffers, so run one. If the batch still does not fit, append it without a reservation, because
+		// no other goroutine competes for the memory.
 		if _, err := p.node.Committer.CommitOnce(); err != nil || !p.node.Buffers.Fits(n) {
 			return func() {}, err
 		}

@@ -16,6 +16,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file validates a produced batch and chooses its log. Control headers are the chronos-*
+// record headers that the server acts on. The staging log is the partition's hidden log of
+// scheduled records. A due-now record is a scheduled record that is already due when it is
+// appended. A producer's gate blocks a batch while the producer's previous batch is uncommitted in
+// the other log.
+
 // appendState collects everything that the steps of Append learn about one produced batch.
 type appendState struct {
 	kind    progress.LogKind

@@ -10,6 +10,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
+// This file appends the batches that the server itself creates. The staging log is the partition's
+// hidden log of scheduled records. The schedule (package timer) delivers those records to the
+// partition log when they are due. Propagation sends a batch's cancellations and replacements to
+// the topic's other partitions.
+
 // AppendLocal appends a batch that this node created, such as a coordinator's records. It does not
 // check sequence numbers or interpret control headers.
 func (p *Partition) AppendLocal(b batch.Batch) (*progress.Ack, error) {

@@ -83,7 +83,7 @@ func (p *Partition) failWaiting(err error) {
 	all = p.mu.acks[progress.Staging].PopAll(all)
 	all = p.mu.nowAcks.PopAll(all)
 	for i := range p.mu.unpropagated {
-		all = append(all, p.mu.unpropagated[i].w)
+		all = append(all, p.mu.unpropagated[i].ack)
 	}
 	if len(p.mu.unpropagated) > 0 && p.mu.closed != nil && p.mu.firstAbandoned == nil {
 		p.mu.firstAbandoned = &unpropagated{base: p.mu.unpropagated[0].base}
@@ -100,9 +100,9 @@ func (p *Partition) failWaiting(err error) {
 func (p *Partition) goOffline(err error) {
 	offline := &OfflineError{Partition: p.Name(), Err: err}
 	p.Logger().Error("taking partition offline", zap.Error(err))
-	// Report to the Raft group before closing. Siblings abandon their propagation to a closed
-	// partition. Their bounds must not declare that propagation complete to other members, whose
-	// replicas are intact.
+	// Report to the Raft group before closing. Once this partition is closed, the topic's other
+	// partitions stop propagating cancellations to it and treat them as complete. That state must not
+	// be replicated to the other members, whose intact replicas still need the cancellations.
 	if mutant.On(mutant.BrokenMarked) {
 		defer p.report(err)
 	} else {

@@ -16,6 +16,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
+// This file compacts the partition log, and cleans the staging log, which holds the scheduled
+// records. A settlement is a staging-log batch that lists deliveries, so that they can be deleted
+// from the partition log. A record state is a checkpoint of a pending record that replaces the
+// commands about it. The bounds are the offsets up to which the leader allows followers to delete
+// and compact.
+
 // errCompactionEnded aborts a compaction because its partition or node is closing, or its logs are
 // about to be replaced.
 var errCompactionEnded = errors.New("compaction was aborted")
@@ -55,6 +61,7 @@ func (p *Partition) inSnapshotTransfer() bool {
 		return false
 	}
 	s := p.group.Status()
+	// Conditions are ordered by severity, so this matches Copying and all worse conditions.
 	return s.IsSource || s.Condition >= raftgroup.Copying
 }
 
@@ -253,6 +260,7 @@ func (p *Partition) cleanReplica(
 			return res, err
 		}
 	}
+	// Without Append and Await, the pass writes no record states and only removes data.
 	r.Append, r.Await, r.KeepFrom = nil, nil, p.committedBounds().CleanableTo
 	if r.KeepFrom == 0 || !s.schedule.IsWorthCleaning(r) {
 		return res, nil

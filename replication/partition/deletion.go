@@ -15,6 +15,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file implements retention and DeleteRecords. A delivery is a scheduled record that was
+// copied from the hidden staging log to the partition log. To settle a delivery is to record it in
+// the staging log, after which it may be deleted.
+
 // EnforceRetention expires idle producers, closes the files of unused segments, and deletes the
 // segments of the partition log that exceed retention.ms or retention.bytes. If the topic's
 // retention waits for its share groups, records from shareLimit on are kept.

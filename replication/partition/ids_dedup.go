@@ -15,6 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
+// This file deduplicates records by message ID. A duplicate is recorded as dropped in the staging
+// log, the hidden log of scheduled records, and never reaches consumers.
+
 // idStore stores a partition's message IDs in the auxiliary keyspace of the schedule index.
 type idStore struct{ index.Aux }
 
@@ -40,7 +43,8 @@ func (p *Partition) lookUpMessageIDs(ctx context.Context, q *dedup.Query) error 
 
 // awaitIDCapacity waits while the in-memory buffer of unsaved message IDs is full.
 func (p *Partition) awaitIDCapacity(ctx context.Context) error {
-	if p.node.Manual { // Manual mode has no background worker.
+	if p.node.Manual {
+		// Manual mode (deterministic tests) has no background worker.
 		if err := p.SaveIDs(nil); err != nil {
 			return p.ScheduleError(err)
 		}
@@ -87,20 +91,20 @@ func (p *Partition) SaveIDs(quit <-chan struct{}) error {
 func (p *Partition) deduplicateLocked(id batch.ProducerID, st *appendState) (a attempt, ok bool) {
 	st.checkedAt = clock.ToMs(p.node.Clock.Now())
 	ttlMs := st.cfg.DedupTTLMs
-	v := p.ids.Check(st.messageIDs, id, p.node.Clock.NowFor(durationOfMs(ttlMs)), ttlMs)
-	if v.Claimed != "" {
-		return attempt{err: p.claimedError(v.Claimed)}, false
+	res := p.ids.Check(st.messageIDs, id, p.node.Clock.NowFor(durationOfMs(ttlMs)), ttlMs)
+	if res.Claimed != "" {
+		return attempt{err: p.claimedError(res.Claimed)}, false
 	}
-	if v.Stale {
+	if res.Stale {
 		return attempt{next: stepLookUpIDs, ids: st.messageIDs}, false
 	}
-	if int64(v.Originals[progress.PartitionLog]) > p.hw[progress.PartitionLog].Load() {
+	if int64(res.Originals[progress.PartitionLog]) > p.hw[progress.PartitionLog].Load() {
 		// Wait until the original is committed. The duplicate is recorded as dropped in the staging log.
 		// If a crash kept that entry and lost the original, the record would be lost.
 		return p.blockedLocked(), false
 	}
 	st.kind = progress.PartitionLog
-	if st.hasScheduleHeaders || st.txnStaged || v.Duplicates > 0 {
+	if st.hasScheduleHeaders || st.txnStaged || res.Duplicates > 0 {
 		st.kind = progress.Staging
 	}
 	if st.kind == progress.Staging && p.staging.Load() == nil {
@@ -187,31 +191,31 @@ type idCopier struct {
 }
 
 // add collects the message IDs of one batch of the partition log.
-func (l *idCopier) add(b batch.Batch) error {
-	appended := l.times.latest(b)
+func (c *idCopier) add(b batch.Batch) error {
+	appended := c.times.latest(b)
 	return validator.EachStoredID(b, func(id []byte) error {
-		if err := l.batch.Add(id, appended); err != nil || !l.batch.IsFull() {
+		if err := c.batch.Add(id, appended); err != nil || !c.batch.IsFull() {
 			return err
 		}
-		return l.append()
+		return c.append()
 	})
 }
 
-func (l *idCopier) append() error {
-	if l.batch.Count() == 0 {
+func (c *idCopier) append() error {
+	if c.batch.Count() == 0 {
 		return nil
 	}
-	b, err := l.batch.Build()
+	b, err := c.batch.Build()
 	if err != nil {
 		return err
 	}
-	s := l.p.staging.Load()
+	s := c.p.staging.Load()
 	if s == nil {
-		if s, err = l.p.createStaging(); err != nil {
+		if s, err = c.p.createStaging(); err != nil {
 			return err
 		}
 	}
-	l.end, err = l.p.appendBookkeeping(s, b)
+	c.end, err = c.p.appendBookkeeping(s, b)
 	return err
 }
 

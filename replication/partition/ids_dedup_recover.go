@@ -53,7 +53,7 @@ func (p *Partition) recoverIDs(
 	}
 	p.mu.Lock()
 	p.mu.idsFrom = r.IDsFrom
-	l := idScanner{times: p.idTimesLocked(), found: [2]batch.Offset{producers.NoIDs, producers.NoIDs}}
+	sc := idScanner{times: p.idTimesLocked(), found: [2]batch.Offset{producers.NoIDs, producers.NoIDs}}
 	p.mu.Unlock()
 	from := known
 	for kind := range from {
@@ -65,30 +65,30 @@ func (p *Partition) recoverIDs(
 	}
 	if p.node.KnowsConfigs() || mutant.On(mutant.IDsByOldTTL) {
 		// Expired IDs can be skipped only if the config is current, because the TTL may have been raised.
-		l.skipsExpired, from[partitionLog] = true, max(from[partitionLog], l.times.expired())
+		sc.skipsExpired, from[partitionLog] = true, max(from[partitionLog], sc.times.expired())
 	}
 	loader, err := p.ids.Replay(!kept)
 	if err != nil {
 		return err
 	}
-	l.onID = loader.Add
+	sc.onID = loader.Add
 	if stagingLog != nil && from[staged] < ends[staged] {
 		// Cleaning may have removed the first batch that had message IDs.
 		first := max(from[staged], stagingLog.Start())
-		if err := stagingLog.Batches(first, ends[staged], l.scanStaging); err != nil {
+		if err := stagingLog.Batches(first, ends[staged], sc.scanStaging); err != nil {
 			return fmt.Errorf("read message IDs from the staging log of partition %s: %w", p.Name(), err)
 		}
 	}
 	if err := p.eachBatchWithIDs(from[partitionLog], ends[partitionLog],
-		l.scanPartitionLog); err != nil {
+		sc.scanPartitionLog); err != nil {
 		return fmt.Errorf("read message IDs from partition %s: %w", p.Name(), err)
 	}
 	p.mu.Lock()
-	for kind := range l.found {
+	for kind := range sc.found {
 		// Batch headers in the staging log do not show whether there are message IDs, so replace the
 		// estimate with the result of the scan.
 		if r.Snapshot.IDsFrom[kind] == producers.NoIDs && from[kind] == r.IDsFrom[kind] {
-			p.mu.idsFrom[kind] = l.found[kind]
+			p.mu.idsFrom[kind] = sc.found[kind]
 		}
 	}
 	p.mu.Unlock()
@@ -109,21 +109,21 @@ type idScanner struct {
 	skipsExpired bool
 }
 
-func (l *idScanner) add(
+func (sc *idScanner) add(
 	kind progress.LogKind, b batch.Batch, id []byte, appended clock.UnixMs,
 ) error {
-	l.found[kind] = min(l.found[kind], b.BaseOffset())
-	if l.skipsExpired && int64(l.times.expiryNow-appended) >= l.times.ttlMs {
+	sc.found[kind] = min(sc.found[kind], b.BaseOffset())
+	if sc.skipsExpired && int64(sc.times.expiryNow-appended) >= sc.times.ttlMs {
 		return nil
 	}
 	// A time in the future comes from a clock jump, so it is capped.
-	return l.onID(id, min(appended, l.times.now))
+	return sc.onID(id, min(appended, sc.times.now))
 }
 
 // scanStaging reads a batch of the staging log.
-func (l *idScanner) scanStaging(b batch.Batch) error {
+func (sc *idScanner) scanStaging(b batch.Batch) error {
 	add := func(id []byte, appended clock.UnixMs) error {
-		return l.add(progress.Staging, b, id, appended)
+		return sc.add(progress.Staging, b, id, appended)
 	}
 	switch b.Kind() {
 	case batch.KindStaged:
@@ -136,10 +136,10 @@ func (l *idScanner) scanStaging(b batch.Batch) error {
 }
 
 // scanPartitionLog reads a batch of the partition log.
-func (l *idScanner) scanPartitionLog(b batch.Batch) error {
-	appended := l.times.latest(b)
+func (sc *idScanner) scanPartitionLog(b batch.Batch) error {
+	appended := sc.times.latest(b)
 	return validator.EachStoredID(b, func(id []byte) error {
-		return l.add(progress.PartitionLog, b, id, appended)
+		return sc.add(progress.PartitionLog, b, id, appended)
 	})
 }
 

@@ -33,7 +33,7 @@ import (
 type unpropagated struct {
 	base         batch.Offset
 	propagations []staging.Propagation
-	w            progress.QueuedAck // the batch's ack; after a restart, no producer waits for it
+	ack          progress.QueuedAck // the batch's ack; after a restart, no producer waits for it
 }
 
 // resumeOffsetLocked returns the staging offset from which a restart or the next leader must resume
@@ -46,8 +46,8 @@ func (p *Partition) resumeOffsetLocked() batch.Offset {
 	return p.firstUnpropagatedLocked()
 }
 
-// firstUnpropagatedLocked returns the offset of the first batch in the queue, or staging.NoneOpen
-// if the queue is empty.
+// firstUnpropagatedLocked returns the offset of the first batch in the queue. If the queue is
+// empty, it returns staging.MaxOffset, which is greater than every real offset.
 func (p *Partition) firstUnpropagatedLocked() batch.Offset {
 	if len(p.mu.unpropagated) == 0 {
 		return staging.NoneOpen
@@ -63,11 +63,13 @@ func (p *Partition) queuePropagationLocked(
 	propagations, err := staging.PropagationsOf(slices.Clone(stored))
 	invariant.Check(err == nil, "cannot decode the batch that was just staged: %v", err)
 	if w.Ack == nil {
-		// The batch is acknowledged with its plain part, or with its transaction's marker.
+		// No producer waits for this append. A split batch is acknowledged when its unscheduled records
+		// are in the partition log, and a transaction's batch with the commit marker. Every queue entry
+		// needs an ack, so use a placeholder.
 		w = progress.QueuedAck{Need: w.Need, Ack: progress.NewAck(progress.AppendResult{})}
 	}
 	p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
-		base: base, propagations: propagations, w: w,
+		base: base, propagations: propagations, ack: w,
 	})
 }
 
@@ -135,7 +137,7 @@ func (p *Partition) queueAfterPropagationLocked(
 	kind progress.LogKind, w progress.QueuedAck,
 ) []progress.QueuedAck {
 	if kind == progress.Staging && len(p.mu.unpropagated) > 0 {
-		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{base: w.Need, w: w})
+		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{base: w.Need, ack: w})
 		return nil
 	}
 	return p.queueAckLocked(kind, w)
@@ -154,7 +156,8 @@ func (p *Partition) awaitPropagated(ctx context.Context, end batch.Offset) error
 	ack := progress.NewAck(progress.AppendResult{})
 	p.queueAfterPropagationLocked(progress.Staging, progress.QueuedAck{Need: end, Ack: ack})
 	p.mu.Unlock()
-	if p.node.Manual { // Manual mode has no background propagator.
+	if p.node.Manual {
+		// Manual mode (deterministic tests) has no background propagator.
 		if !p.propagating.TryLock() {
 			return p.uncommittedError()
 		}
@@ -179,7 +182,7 @@ func (p *Partition) readyToPropagate() []unpropagated {
 		return nil
 	}
 	durable, n := p.durableEnd(progress.Staging, p.logOf(progress.Staging)), 0
-	for n < len(p.mu.unpropagated) && p.mu.unpropagated[n].w.Need <= durable {
+	for n < len(p.mu.unpropagated) && p.mu.unpropagated[n].ack.Need <= durable {
 		n++
 	}
 	return slices.Clone(p.mu.unpropagated[:n])
@@ -188,7 +191,7 @@ func (p *Partition) readyToPropagate() []unpropagated {
 // finishPropagation removes propagated batches from the queue, and returns the acks that can now be
 // completed.
 func (p *Partition) finishPropagation(
-	ready []unpropagated, isStart bool,
+	ready []unpropagated, atStartup bool,
 ) (done []progress.QueuedAck) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -197,13 +200,13 @@ func (p *Partition) finishPropagation(
 	}
 	p.mu.unpropagated = slices.Delete(p.mu.unpropagated, 0, len(ready))
 	p.publishBoundsLocked()
-	if isStart {
+	if atStartup {
 		// Force a new producer snapshot, because the current one still marks these batches as
 		// unpropagated.
 		p.mu.checkpointedEnds = [2]batch.Offset{}
 	}
 	for i := range ready {
-		done = p.onStagedCommitLocked(ready[i].w, done)
+		done = p.onStagedCommitLocked(ready[i].ack, done)
 	}
 	return p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), done)
 }
@@ -211,8 +214,9 @@ func (p *Partition) finishPropagation(
 // propagate appends commands to the staging logs of other partitions, and waits until they are
 // committed.
 func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan struct{}) error {
-	ends, missing := p.appendToSiblings(propagations)
-	missing = cmp.Or(missing, p.propagateRemote(propagations))
+	// ends may be set despite an error. Wait for those commands before returning the error.
+	ends, sendErr := p.appendToSiblings(propagations)
+	sendErr = cmp.Or(sendErr, p.propagateRemote(propagations))
 	others := p.siblings.all()
 	for i, end := range ends {
 		err := others[i].awaitStagingDurable(end, quit)
@@ -224,7 +228,7 @@ func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan st
 			return err
 		}
 	}
-	return missing
+	return sendErr
 }
 
 // appendToSiblings appends the commands for local partitions, and returns the end offset of the
@@ -232,11 +236,11 @@ func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan st
 // commands, which is safe because they are idempotent.
 func (p *Partition) appendToSiblings(
 	propagations []staging.Propagation,
-) (ends map[int32]batch.Offset, missing error) {
+) (ends map[int32]batch.Offset, notOpenErr error) {
 	byPartition := map[int32][]staging.Command{}
-	for _, t := range propagations {
-		if !p.siblings.isRemote(t.Partition) {
-			byPartition[t.Partition] = append(byPartition[t.Partition], t.Command)
+	for _, prop := range propagations {
+		if !p.siblings.isRemote(prop.Partition) {
+			byPartition[prop.Partition] = append(byPartition[prop.Partition], prop.Command)
 		}
 	}
 	others := p.siblings.all()
@@ -245,7 +249,7 @@ func (p *Partition) appendToSiblings(
 		if int(i) < len(others) && others[i] == nil {
 			if err := p.siblings.checkAllOpen(); err != nil {
 				// Continue with the other partitions, because one of them may be about to deliver.
-				missing = err
+				notOpenErr = err
 				continue
 			}
 		}
@@ -263,7 +267,7 @@ func (p *Partition) appendToSiblings(
 		}
 		ends[i] = end
 	}
-	return ends, missing
+	return ends, notOpenErr
 }
 
 // awaitStagingDurable returns when the staging log is committed and synced up to end.
@@ -293,10 +297,12 @@ func (p *Partition) warnUnreachable(other int32, err error) {
 // propagatedBatchMax bounds the number of commands in one batch.
 const propagatedBatchMax = 16_384
 
-// appendPropagated appends commands from another partition. It fences their IDs, so the affected
-// records cannot be delivered even before the schedule has applied the commands.
+// appendPropagated appends commands from another partition. It also adds their IDs to the
+// schedule's fence, which blocks the delivery of the affected records until the schedule has
+// applied the commands.
 func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offset, err error) {
 	s := p.staging.Load()
+	// Older versions stored some IDs in JSON quotes. ForQuotedIDs adds commands for that form.
 	for part := range slices.Chunk(s.schedule.ForQuotedIDs(commands), propagatedBatchMax) {
 		ids := make([]uint64, len(part))
 		for i := range part {
@@ -337,7 +343,7 @@ func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
-			base: b.BaseOffset(), propagations: propagations, w: w,
+			base: b.BaseOffset(), propagations: propagations, ack: w,
 		})
 		return nil
 	})

@@ -13,12 +13,18 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// declareWaitMax bounds how long a batch waits to learn which recurring jobs it continues.
+// This file handles batches that declare a job again. A job is a recurring record with a schedule
+// ID, and a declaration is a produced record that defines a job. A declaration continues a pending
+// job if it has the same timing, so that the job keeps its run times. If the content differs, the
+// new record takes over the next run. A hold keeps the old record from delivering that run in the
+// meantime.
+
+// declareWaitMax bounds the wait for the lookup of the jobs that a batch declares.
 const declareWaitMax = 10 * time.Second
 
-// lockIDs calls lockAndLookUp, and also finds the running recurring jobs that the batch declares
-// again. Batches that declare jobs are serialized within a partition, so that each sees the effect
-// of the previous one.
+// lockIDs locks the batch's schedule IDs and message IDs and looks them up in the whole topic (see
+// lockAndLookUp). If the batch has declarations, it also finds the jobs that they continue. Such
+// batches are serialized within a partition, so that each sees the effect of the previous one.
 func (p *Partition) lockIDs(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (release func(), err error) {
@@ -48,8 +54,9 @@ func (p *Partition) lockIDs(
 }
 
 // findRunning sets n.Running to the jobs that the batch continues. It leaves the field empty if a
-// partition is offline or its leader runs an older version. Such a partition may have an
-// unpropagated cancellation, so it is only safe to replace the jobs.
+// partition is offline or its leader runs an older version. That partition may have accepted a
+// cancellation that has not reached the job yet. Continuing the job would then be unsafe, so the
+// batch replaces it.
 func (p *Partition) findRunning(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
@@ -66,21 +73,25 @@ func (p *Partition) findRunning(
 	if len(ids) == 0 || len(n.Offline) > 0 {
 		return nil
 	}
-	if responses, err := p.lookUpDeclared(ctx, b, &recordid.Declared{IDs: ids}); responses == nil {
+	// The first request has no declarations and is only a barrier. It waits until earlier
+	// cancellations have reached the partitions that have the jobs. responses is nil after an error,
+	// or if a leader does not support the request.
+	if responses, err := p.broadcastDeclared(ctx, b, &recordid.Declared{IDs: ids}); responses == nil {
 		return err
 	}
+	// The second request reads the jobs, and holds those whose content changes.
 	q := &recordid.Declared{IDs: ids}
 	for _, id := range ids {
 		q.Declarations = append(q.Declarations, n.Declarations[id])
 	}
-	responses, err := p.lookUpDeclared(ctx, b, q)
+	responses, err := p.broadcastDeclared(ctx, b, q)
 	n.Continue(ids, responses)
 	return err
 }
 
-// endUnusedHolds lets the jobs continue that the batch was about to replace, but did not: it was a
-// retry or was rejected, or the record was a duplicate. The lookup has held back their next runs.
-// The caller still holds the batch's ID locks, so no other batch depends on these holds.
+// endUnusedHolds ends the holds on the jobs that the batch did not replace after all. That happens
+// if the batch was a retry or was rejected, or if the record was a duplicate. The caller still has
+// the batch's ID locks, so no other batch depends on these holds.
 func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appendState) {
 	q := &recordid.Declared{EndHolds: true}
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
@@ -96,12 +107,13 @@ func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appen
 	// Wait even if the client has gone, so that the request cannot end the holds of a later batch.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), declareWaitMax)
 	defer cancel()
-	_, _ = p.lookUpDeclared(ctx, b, q) // After a failure the holds expire by themselves.
+	_, _ = p.broadcastDeclared(ctx, b, q) // After a failure the holds expire by themselves.
 }
 
-// lookUpDeclared sends q to all Raft groups of the topic. It returns nil if one of the leaders does
-// not support the request.
-func (p *Partition) lookUpDeclared(
+// broadcastDeclared sends q to all Raft groups of the topic, including the local one. See
+// respondToDeclared for the kinds of request. Both results are nil if one of the leaders does not
+// support the request.
+func (p *Partition) broadcastDeclared(
 	ctx context.Context, b batch.Batch, q *recordid.Declared,
 ) (responses []*recordid.Continued, err error) {
 	found, err := p.sendLookup(ctx,
@@ -126,7 +138,11 @@ func (p *Partition) lookUpDeclared(
 	return append(responses, local), nil
 }
 
-// respondToDeclared handles q for the partitions of one Raft group.
+// respondToDeclared handles q for the partitions of one Raft group. The fields of q select one of
+// three requests:
+//   - With IDs only, it is a barrier that waits until earlier operations on the IDs are propagated.
+//   - With Declarations, it also returns the continued jobs, and holds those whose content changes.
+//   - With EndHolds, it only ends the holds.
 func respondToDeclared(
 	ctx context.Context, parts []*Partition, q *recordid.Declared,
 ) (*recordid.Continued, error) {
@@ -173,7 +189,7 @@ func (p *Partition) awaitIDsPropagated(ctx context.Context, ids []string) error 
 	p.mu.Lock()
 	end := p.staging.Load().schedule.FencedUpTo(ids)
 	for i := range p.mu.unpropagated {
-		end = max(end, p.mu.unpropagated[i].w.Need)
+		end = max(end, p.mu.unpropagated[i].ack.Need)
 	}
 	p.mu.Unlock()
 	if end == 0 {

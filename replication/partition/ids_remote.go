@@ -14,6 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file looks up, replaces and cancels record IDs in siblings that belong to other Raft groups.
+// Siblings are the other partitions of the same topic.
+
 // RemotePartitions calls the leaders of those partitions of a topic that belong to other Raft
 // groups. Each call returns within seconds and is safe to retry.
 type RemotePartitions interface {
@@ -37,11 +40,11 @@ func NewGroupSiblings() *Siblings {
 }
 
 // SetRemote provides access to the other Raft groups. It must be called before Set.
-func (n *Siblings) SetRemote(a RemotePartitions) { n.remote.Store(&a) }
+func (n *Siblings) SetRemote(remote RemotePartitions) { n.remote.Store(&remote) }
 
 func (n *Siblings) isRemote(index int32) bool {
-	a := n.remote.Load()
-	return a != nil && (*a).Has(index)
+	remote := n.remote.Load()
+	return remote != nil && (*remote).Has(index)
 }
 
 // lockAndLookUpRemote locks the IDs of a batch in this Raft group, and looks them up in the other
@@ -85,11 +88,11 @@ func (p *Partition) lookUpRemote(
 func (p *Partition) sendLookup(
 	ctx context.Context, l *recordid.Lookup,
 ) ([]*recordid.LookupResult, error) {
-	a := p.siblings.remote.Load()
-	if a == nil {
+	remote := p.siblings.remote.Load()
+	if remote == nil {
 		return nil, nil
 	}
-	found, err := (*a).Lookup(ctx, l)
+	found, err := (*remote).Lookup(ctx, l)
 	if err == nil || errors.Is(err, recordid.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
 		return found, err
 	}
@@ -214,9 +217,9 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 // committed there.
 func (p *Partition) propagateRemote(propagations []staging.Propagation) error {
 	byPartition := map[int32][]staging.Command{}
-	for _, t := range propagations {
-		if p.siblings.isRemote(t.Partition) {
-			byPartition[t.Partition] = append(byPartition[t.Partition], t.Command)
+	for _, prop := range propagations {
+		if p.siblings.isRemote(prop.Partition) {
+			byPartition[prop.Partition] = append(byPartition[prop.Partition], prop.Command)
 		}
 	}
 	if len(byPartition) == 0 {
@@ -255,6 +258,7 @@ func (p *Partition) remoteError(err error) error {
 func (p *Partition) ApplyRemote(ctx context.Context, commands []staging.Command) error {
 	epoch := p.LeaderEpoch()
 	for i := range commands {
+		// The range contains exactly the two operations that are propagated between partitions.
 		if c := &commands[i]; c.Op < staging.OpReplacedElsewhere ||
 			c.Op > staging.OpCancelledElsewhere ||
 			len(c.ID) > staging.CommandIDMax {
@@ -274,9 +278,9 @@ func (p *Partition) ApplyRemote(ctx context.Context, commands []staging.Command)
 	return cmp.Or(err, p.checkLeader(epoch))
 }
 
-// ReleaseBefore releases the batches that a committing transaction has staged here before a
-// position, and waits until they are committed. A partition in another Raft group calls it before
-// it releases a later batch with the same schedule ID.
+// ReleaseBefore releases (makes effective) the batches that a committing transaction has staged
+// here before at.Before, and waits until they are committed. A partition in another Raft group
+// calls it before it releases a later batch with the same schedule ID.
 func (p *Partition) ReleaseBefore(
 	ctx context.Context, producer batch.ProducerID, at staging.SupersededRef,
 ) error {

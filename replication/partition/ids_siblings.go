@@ -14,6 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file makes schedule IDs and message IDs apply to a whole topic. Siblings are the other
+// partitions of the same topic. Propagation sends a batch's cancellations and replacements to the
+// topic's other partitions.
+
 // lockAndLookUp locks the schedule IDs and message IDs of a batch, and looks them up in the topic's
 // other partitions. Those partitions cannot accept the IDs until release is called. The call may
 // block and read the disk, so the caller must not hold a lock or memory that another batch could
@@ -145,18 +149,18 @@ func (p *Partition) findMessageIDs(
 	ctx context.Context, producer batch.ProducerID, st *appendState,
 ) error {
 	ttlMs := st.cfg.DedupTTLMs
-	v, err := p.ids.LookupRemote(st.messageIDs, producer, p.node.Clock.NowFor(durationOfMs(ttlMs)),
+	res, err := p.ids.LookupRemote(st.messageIDs, producer, p.node.Clock.NowFor(durationOfMs(ttlMs)),
 		ttlMs)
 	if err != nil {
 		return p.lookupError(err)
 	}
-	if v.Claimed != "" {
-		return p.claimedError(v.Claimed)
+	if res.Claimed != "" {
+		return p.claimedError(res.Claimed)
 	}
-	if err := p.awaitOriginals(ctx, v.Originals); err != nil {
+	if err := p.awaitOriginals(ctx, res.Originals); err != nil {
 		return err
 	}
-	return p.awaitPropagated(ctx, v.Originals[progress.Staging])
+	return p.awaitPropagated(ctx, res.Originals[progress.Staging])
 }
 
 // claimedError rejects a message ID that belongs to an open transaction.
@@ -201,7 +205,7 @@ func (p *Partition) findUnmatched(n *recordid.Batch) error {
 		}
 	}
 	for _, id := range n.Cancelled {
-		if _, isHeld := n.InTxn[id]; !isHeld && !known[id] && len(n.Superseded[id]) == 0 {
+		if _, inTxn := n.InTxn[id]; !inTxn && !known[id] && len(n.Superseded[id]) == 0 {
 			n.Unmatched = append(n.Unmatched, id)
 		}
 	}
@@ -219,10 +223,10 @@ type Siblings struct {
 	// parts holds the topic's partitions by index, with nil for a partition that could not be opened.
 	// It is set before any of them is served. A single-partition topic does not need it.
 	parts atomic.Pointer[[]*Partition]
-	// missing is usually nil. Otherwise it describes a partition that will open once disk space or a
-	// file descriptor is available. Its IDs are unknown until then.
-	missing  atomic.Pointer[OfflineError]
-	fastPath *recordid.FastPath
+	// notOpenErr is usually nil. Otherwise it describes a partition that will open once disk space or
+	// a file descriptor is available. Its IDs are unknown until then.
+	notOpenErr atomic.Pointer[OfflineError]
+	fastPath   *recordid.FastPath
 	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
 	// single node.
 	remote atomic.Pointer[RemotePartitions]
@@ -239,11 +243,11 @@ func NewSiblings() *Siblings {
 	}
 }
 
-// Set installs the partitions by index, with nil for a partition that could not be opened. missing
-// is the error of a partition that will be reopened automatically, or nil.
-func (n *Siblings) Set(parts []*Partition, missing *OfflineError) {
+// Set installs the partitions by index, with nil for a partition that could not be opened.
+// notOpenErr is the error of a partition that will be reopened automatically, or nil.
+func (n *Siblings) Set(parts []*Partition, notOpenErr *OfflineError) {
 	n.parts.Store(&parts)
-	n.missing.Store(missing)
+	n.notOpenErr.Store(notOpenErr)
 }
 
 // Hold prevents other callers from pausing or resuming the topic, or adding partitions, until
@@ -284,9 +288,9 @@ func (n *Siblings) begin() (end func()) {
 // accepted without that partition, it would later deliver records that had been replaced or
 // cancelled.
 func (n *Siblings) checkAllOpen() error {
-	if missing := n.missing.Load(); missing != nil {
+	if notOpenErr := n.notOpenErr.Load(); notOpenErr != nil {
 		return fmt.Errorf("%w: cannot look up IDs in partition %s, which is not open yet: %w",
-			ErrStorage, missing.Partition, missing.Err)
+			ErrStorage, notOpenErr.Partition, notOpenErr.Err)
 	}
 	return nil
 }

@@ -18,6 +18,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
+// This file opens and recovers a partition. The staging log is the partition's hidden log of
+// scheduled records. The schedule (package timer) delivers those records to the partition log when
+// they are due.
+
 // Spec describes the partition to open.
 type Spec struct {
 	Topic    string

@@ -15,6 +15,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file appends operator commands, such as pause, cancel and move, to the staging log. The
+// staging log is the partition's hidden log of scheduled records. The schedule (package timer)
+// delivers those records to the partition log when they are due. In manual mode, a test drives the
+// work of the background goroutines.
+
 // commandsMax bounds the concurrent calls of Command in one partition. Further calls wait.
 const commandsMax = 1024
 

@@ -29,9 +29,10 @@ import (
 // mu. Slow jobs have separate locks, so that they do not block appends. The package log/lockorder
 // defines the order of all these locks.
 type Partition struct {
-	topic    string
-	index    int32
-	number   metadata.PartitionNumber
+	topic  string
+	index  int32
+	number metadata.PartitionNumber
+	// siblings reaches the topic's other partitions.
 	siblings *Siblings
 	dir      string
 	node     *Node

@@ -16,8 +16,8 @@ import (
 type untrustedRange struct {
 	from batch.Offset // the base offset of the first affected batch
 	to   batch.Offset // the base offset of the last affected batch, plus 1
-	// overdue is the end of the staging log at the time when Postpone last timed out.
-	overdue batch.Offset
+	// stalledAt is the end of the staging log at the time when Postpone last timed out.
+	stalledAt batch.Offset
 }
 
 // trackUntrustedLocked extends the untrusted range, if necessary, by a batch that is about to be
@@ -26,11 +26,11 @@ func (p *Partition) trackUntrustedLocked(info *staging.Info) {
 	if info.Untrusted == 0 {
 		return
 	}
-	d, base := &p.mu.untrusted, p.logOf(progress.Staging).End()
-	if d.to == 0 {
-		d.from = base
+	r, base := &p.mu.untrusted, p.logOf(progress.Staging).End()
+	if r.to == 0 {
+		r.from = base
 	}
-	d.to = base + 1
+	r.to = base + 1
 }
 
 // postponeBatchMax bounds the number of commands in one batch.
@@ -49,8 +49,9 @@ func (p *Partition) trustsClock() bool {
 	return p.node.Clock.TrustsAfter(int(p.postponedFor.Load()))
 }
 
-// Postpone corrects due times after the clock has stepped forward. A delay that was computed before
-// the step would otherwise end too early. step is the clock guard's number for the step. The
+// Postpone corrects due times after a forward clock step, which is a sudden change of the wall
+// clock. For example, if the clock steps forward by 10 minutes, a delay that was computed earlier
+// would end 10 minutes too soon. step is the number that clock.Guard gave the clock step. The
 // partition's deliveries are held back until Postpone has succeeded.
 func (p *Partition) Postpone(step int, quit <-chan struct{}) error {
 	if p.postponedFor.Load() == int64(step) {
@@ -78,7 +79,7 @@ func (p *Partition) postpone(quit <-chan struct{}) error {
 	if todo.to == 0 {
 		return nil
 	}
-	if _, applied := s.schedule.Progress(); applied < todo.overdue {
+	if _, applied := s.schedule.Progress(); applied < todo.stalledAt {
 		return errPostponeStalled // More commands would only pile up behind the earlier ones.
 	}
 	// Read the clock epoch before the scan. If the clock steps again during the scan, the records
@@ -126,7 +127,8 @@ func (p *Partition) commandWithTimeout(
 ) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if !p.node.Manual { // In manual mode, Command runs the schedule's steps itself.
+	if !p.node.Manual {
+		// In manual mode (deterministic tests), Command drives the schedule itself.
 		defer p.node.Clock.AfterFunc(postponeTimeout, func() { cancel(errPostponeStalled) }).Stop()
 	}
 	_, err := p.Command(ctx, commands)
@@ -136,7 +138,7 @@ func (p *Partition) commandWithTimeout(
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isLeader.Load() { // A follower's log may be truncated.
-		p.mu.untrusted.overdue = s.log.End()
+		p.mu.untrusted.stalledAt = s.log.End()
 	}
 	return errPostponeStalled
 }

@@ -22,7 +22,8 @@ func (p *Partition) Replica() raftgroup.Replica { return replica{p} }
 // Log implements raftgroup.Replica.
 func (p replica) Log(kind progress.LogKind) *log.Log { return p.logs()[kind] }
 
-// Position implements raftgroup.Replica.
+// Position implements raftgroup.Replica. It returns the end offsets of both logs, and the bounds up
+// to which followers may delete and compact.
 func (p replica) Position() raftgroup.Position { return p.position() }
 
 // Append implements raftgroup.Replica.
@@ -129,7 +130,8 @@ func (p *Partition) lostSnapshot() error {
 	}
 }
 
-// IsBlank implements raftgroup.Replica.
+// IsBlank implements raftgroup.Replica. A blank replica has no usable producer snapshot, and needs
+// a snapshot transfer from the leader.
 func (p replica) IsBlank() bool {
 	p.following.Lock()
 	defer p.following.Unlock()

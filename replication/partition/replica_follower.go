@@ -69,7 +69,8 @@ func (p *Partition) applyCachedHeaders(to batch.Offset, now clock.UnixMs) (err e
 
 // openAsFollower completes Open for a replica. It restores the state of the producer snapshot,
 // which covers only committed batches. The Raft group reports later commits. If the logs have
-// dropped batches that no snapshot covers, the replica stays blank until a snapshot transfer.
+// dropped batches that no snapshot covers, the replica stays blank (without derived state) until a
+// snapshot transfer.
 func (p *Partition) openAsFollower(r *producers.Replay, stagingLog *log.Log, spec *Spec) error {
 	p.mu.producerState = producers.NewReplay().State
 	p.mu.idsFrom = r.IDsFrom
@@ -263,13 +264,13 @@ func (p *Partition) applyBatch(
 func (p *Partition) applyMessageIDs(kind progress.LogKind, b batch.Batch) error {
 	f, end, isFull := &p.following.followerState, b.LastOffset()+1, false
 	p.mu.Lock()
-	l := idScanner{times: p.idTimesLocked(), found: p.mu.idsFrom}
+	sc := idScanner{times: p.idTimesLocked(), found: p.mu.idsFrom}
 	p.mu.Unlock()
-	l.skipsExpired = mutant.On(mutant.IDsByOldTTL)
+	sc.skipsExpired = mutant.On(mutant.IDsByOldTTL)
 	if f.appendedBy != 0 && kind == progress.PartitionLog {
-		l.times.now = min(l.times.now, f.appendedBy)
+		sc.times.now = min(sc.times.now, f.appendedBy)
 	}
-	l.onID = func(id []byte, appended clock.UnixMs) error {
+	sc.onID = func(id []byte, appended clock.UnixMs) error {
 		one := []string{string(batch.WithoutQuotes(id))}
 		if isOld, err := p.isOldAppend(kind, b, one[0], appended); isOld || err != nil {
 			return err
@@ -277,15 +278,15 @@ func (p *Partition) applyMessageIDs(kind progress.LogKind, b batch.Batch) error 
 		isFull = p.ids.Add(one, dedup.Log(kind), end, appended) || isFull
 		return nil
 	}
-	scan := l.scanPartitionLog
+	scan := sc.scanPartitionLog
 	if kind == progress.Staging {
-		scan = l.scanStaging
+		scan = sc.scanStaging
 	}
 	if err := scan(b); err != nil {
 		return err
 	}
 	p.mu.Lock()
-	p.mu.idsFrom[kind] = min(p.mu.idsFrom[kind], l.found[kind])
+	p.mu.idsFrom[kind] = min(p.mu.idsFrom[kind], sc.found[kind])
 	p.mu.Unlock()
 	if !isFull {
 		return nil

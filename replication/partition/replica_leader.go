@@ -161,10 +161,10 @@ func (p *Partition) Lead() {
 	}
 }
 
-// ResumePropagation appends to the local siblings the cancellations and replacements that the
-// previous leader may not have propagated. A command takes effect when it is appended, so the
-// siblings cannot deliver the affected records. Propagate later does the rest and waits for the
-// commit.
+// ResumePropagation appends the cancellations and replacements that the previous leader may not
+// have propagated to the topic's other partitions in this Raft group. A command takes effect when
+// it is appended, so those partitions cannot deliver the affected records. Propagate later handles
+// the other Raft groups and waits for the commit.
 func (p *Partition) ResumePropagation() error {
 	p.mu.Lock()
 	var propagations []staging.Propagation
@@ -190,9 +190,9 @@ func (p *Partition) StartDelivery() {
 	}
 }
 
-// Resign ends the leadership without blocking. It rejects further appends and fails all outstanding
-// acks. The outcome of the unacknowledged batches is unknown: the next leader may commit or
-// truncate them.
+// Resign stops the partition from serving as leader. It does not block, and does not change the
+// Raft state. It rejects further appends and fails all outstanding acks. The outcome of the
+// unacknowledged batches is unknown: the next leader may commit or truncate them.
 func (p *Partition) Resign() {
 	p.mu.Lock()
 	led := p.isLeader.Swap(false)

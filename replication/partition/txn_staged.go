@@ -19,6 +19,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file handles scheduled records in transactions. They are txn-staged: stored in the staging
+// log (the hidden log of scheduled records) without effect until the commit releases them. A
+// batch's unscheduled records, its plain part, go directly to the partition log.
+
 // errUnreleased means that a committing transaction has staged another batch since its batches were
 // released.
 var errUnreleased = errors.New("a transaction has batches that were not released")

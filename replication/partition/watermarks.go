@@ -8,6 +8,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
+// This file advances the high watermarks and completes the acks that wait for them. The staging log
+// is the partition's hidden log of scheduled records. A batch with both scheduled and unscheduled
+// records is split into a staged part for the staging log and a plain part for the partition log. A
+// due-now record is a scheduled record that is already due when it is appended.
+
 // watermarks returns the current watermarks. They only increase, so a stale result is conservative.
 func (p *Partition) watermarks() progress.Watermarks {
 	p.mu.Lock()
@@ -103,7 +108,7 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 		p.watchers.Count(p.mu.sizes.Pop(before, end, min(first, end)))
 		return reached
 	}
-	if len(p.mu.unpropagated) > 0 && p.mu.unpropagated[0].w.Need <= end {
+	if len(p.mu.unpropagated) > 0 && p.mu.unpropagated[0].ack.Need <= end {
 		p.node.RequestPropagation(p)
 	}
 	done := reached[:0]

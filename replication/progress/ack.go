@@ -9,8 +9,8 @@ import (
 
 // AppendResult is the content of a produce response for one partition.
 type AppendResult struct {
-	// BaseOffset is the first record's offset. It is -1 for a staged batch, whose records get their
-	// offsets on delivery.
+	// BaseOffset is the first record's offset. It is -1 for a batch in the staging log (the hidden log
+	// of scheduled records), whose records get their offsets on delivery.
 	BaseOffset batch.Offset
 	// LogAppendTime is the time that replaced the records' timestamps, or -1 if none did.
 	LogAppendTime clock.UnixMs
@@ -68,12 +68,13 @@ func (a *Ack) Complete(err error) {
 
 // QueuedAck is an Ack together with the offset that a watermark must reach to complete it.
 type QueuedAck struct {
+	// WaitOffset is the offset that the queue's watermark must reach.
 	Need batch.Offset
 	// DueNow, in the staging queue, makes the ack also wait for the delivery of the batch's records
 	// that are already due.
 	DueNow bool
-	// Next, in the staging queue, is an offset that the partition log's high watermark must also
-	// reach, or 0.
+	// ThenOffset is used only in the staging log's queue. If it is not 0, the ack afterwards also
+	// waits until the partition log's high watermark reaches it.
 	Next batch.Offset
 	Ack  *Ack
 }

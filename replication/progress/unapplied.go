@@ -11,31 +11,31 @@ type Unapplied struct {
 }
 
 // Add counts a staged batch that ends at offset end.
-func (a *Unapplied) Add(end batch.Offset, records int64) {
-	a.records += records
-	if n := len(a.batches); n-a.first >= unappliedMax {
-		a.batches[n-1].end = end
-		a.batches[n-1].records += records
+func (u *Unapplied) Add(end batch.Offset, records int64) {
+	u.records += records
+	if n := len(u.batches); n-u.first >= unappliedMax {
+		u.batches[n-1].end = end
+		u.batches[n-1].records += records
 		return
 	}
-	if a.first > 0 && len(a.batches) == cap(a.batches) {
-		a.batches = a.batches[:copy(a.batches, a.batches[a.first:])]
-		a.first = 0
+	if u.first > 0 && len(u.batches) == cap(u.batches) {
+		u.batches = u.batches[:copy(u.batches, u.batches[u.first:])]
+		u.first = 0
 	}
-	a.batches = append(a.batches, unappliedBatch{end, records})
+	u.batches = append(u.batches, unappliedBatch{end, records})
 }
 
 // Advance drops the batches that the schedule has applied, which are those up to offset to. It
 // returns the number of records that remain.
-func (a *Unapplied) Advance(to batch.Offset) int64 {
-	for a.first < len(a.batches) && a.batches[a.first].end <= to {
-		a.records -= a.batches[a.first].records
-		a.first++
+func (u *Unapplied) Advance(to batch.Offset) int64 {
+	for u.first < len(u.batches) && u.batches[u.first].end <= to {
+		u.records -= u.batches[u.first].records
+		u.first++
 	}
-	if a.first == len(a.batches) {
-		a.batches, a.first = a.batches[:0], 0
+	if u.first == len(u.batches) {
+		u.batches, u.first = u.batches[:0], 0
 	}
-	return a.records
+	return u.records
 }
 
 // unappliedBatch is one staged batch.

@@ -7,6 +7,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/compaction"
 )
 
+// This file filters batches for the cleaning of the staging log. A stub is an empty record that
+// keeps only an offset and a message ID. A batch with both scheduled and unscheduled records is
+// split into a staged part for the staging log and a plain part for the partition log. A record
+// state is a checkpoint of a pending record that replaces the commands about it.
+
 // CleanFilter selects the data that survives a cleaning of the staging log: pending records,
 // unexpired message IDs, batches of open transactions, and each producer's last batch, even if it
 // becomes empty.
@@ -28,19 +33,19 @@ type Remainder struct {
 }
 
 // Append appends the needed part of b to dst. It has no other side effects.
-func (t *CleanFilter) Append(
+func (f *CleanFilter) Append(
 	dst []byte, b batch.Batch, floor compaction.MinKeep,
 ) (out []byte, left Remainder, err error) {
 	start := len(dst)
 	switch b.Kind() {
 	case batch.KindStaged:
-		dst, left, err = t.appendStaged(dst, b, t.mayLackPlainPart(b))
+		dst, left, err = f.appendStaged(dst, b, f.mayLackPlainPart(b))
 	case batch.KindMessageIDs:
-		if b.Count() > 0 && b.MaxTimestamp() > t.IDsAfter {
+		if b.Count() > 0 && b.MaxTimestamp() > f.IDsAfter {
 			dst, left.Other = append(dst, b...), true
 		}
 	case batch.KindTransaction:
-		if b.BaseOffset() >= t.OpenFrom {
+		if b.BaseOffset() >= f.OpenFrom {
 			dst, left.Other = append(dst, b...), true
 		}
 	case batch.KindSettlement, batch.KindCommand:
@@ -51,10 +56,10 @@ func (t *CleanFilter) Append(
 	if err != nil {
 		return dst[:start], left, err
 	}
-	if last, ok := t.Producers[b.ProducerID()]; ok && b.LastOffset() == last.LastOffset {
+	if last, ok := f.Producers[b.ProducerID()]; ok && b.LastOffset() == last.LastOffset {
 		left.Other = true
 	}
-	if b.IsTransactional() && b.BaseOffset() >= t.OpenFrom {
+	if b.IsTransactional() && b.BaseOffset() >= f.OpenFrom {
 		left.Other = true // The header shows how much of an open transaction was released.
 	}
 	if len(dst) == start && (left.Other || floor != compaction.Nothing) {
@@ -67,14 +72,14 @@ func (t *CleanFilter) Append(
 // mayLackPlainPart reports whether b is a split batch whose plain part may still be missing from
 // the partition log, because its producer has sent nothing since. The batch must then continue to
 // show which records were staged.
-func (t *CleanFilter) mayLackPlainPart(b batch.Batch) bool {
-	last, ok := t.Producers[b.ProducerID()]
+func (f *CleanFilter) mayLackPlainPart(b batch.Batch) bool {
+	last, ok := f.Producers[b.ProducerID()]
 	return ok && b.IsSplit() && b.LastOffset() == last.LastOffset
 }
 
 // appendStaged appends a staged batch reduced to the needed records. Pending records are copied
 // unchanged, because each has its own checksum. If all is set, every other record leaves a stub.
-func (t *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte, Remainder, error) {
+func (f *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte, Remainder, error) {
 	var left Remainder
 	start, count := len(dst), 0
 	dst = append(dst, b[:batch.HeaderBytes]...)
@@ -88,10 +93,10 @@ func (t *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte,
 			break
 		}
 		switch {
-		case t.Pending.Contains(uint64(e.Offset)):
+		case f.Pending.Contains(uint64(e.Offset)):
 			dst = append(dst, b[e.At:e.At+e.Length]...)
 			left.Records++
-		case all, d.hasMessageID() && d.Appended > t.IDsAfter:
+		case all, d.hasMessageID() && d.Appended > f.IDsAfter:
 			if dst, err = appendStub(dst, b[e.At:e.At+e.Length], &d); err != nil {
 				return dst, left, err
 			}

@@ -46,15 +46,15 @@ const (
 )
 
 // IsOperatorOp reports whether the operation is one that operators issue.
-func (v Op) IsOperatorOp() bool { return v >= OpCancel && v <= OpResume }
+func (op Op) IsOperatorOp() bool { return op >= OpCancel && op <= OpResume }
 
 // HasDue reports whether the operation uses Command.Due.
-func (v Op) HasDue() bool { return v == OpNext || v == OpMove }
+func (op Op) HasDue() bool { return op == OpNext || op == OpMove }
 
 // String returns the operation's name. The text is part of the output format of chronos log and
 // must not be reworded.
-func (v Op) String() string {
-	switch v {
+func (op Op) String() string {
+	switch op {
 	case OpNext:
 		return "next"
 	case OpEnd:
@@ -74,7 +74,7 @@ func (v Op) String() string {
 	case OpCancelledElsewhere:
 		return "cancelled elsewhere"
 	default:
-		return fmt.Sprintf("Verb(%d)", uint8(v))
+		return fmt.Sprintf("Verb(%d)", uint8(op))
 	}
 }
 

@@ -9,6 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/recur"
 )
 
+// This file derives decisions from control headers. Control headers are the chronos-* record
+// headers that the server acts on. A decision is the header in which the leader stores a staged
+// record's action, due time and options.
+
 // decide validates the control headers of one record of src, and determines its action, due time
 // and schedule options.
 func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {

@@ -72,14 +72,14 @@ type Decision struct {
 }
 
 // setOptions encodes the schedule options into a decision under construction.
-func (d *Decision) setOptions(t ScheduleOptions) error {
-	if t.isNone() {
+func (d *Decision) setOptions(opts ScheduleOptions) error {
+	if opts.isNone() {
 		return nil
 	}
-	d.options = t.append(nil)
-	d.id = t.ID
-	if t.Cancel != nil {
-		d.id = t.Cancel
+	d.options = opts.append(nil)
+	d.id = opts.ID
+	if opts.Cancel != nil {
+		d.id = opts.Cancel
 	}
 	if len(d.options) > optionBytesMax {
 		return errOptionsTooLong

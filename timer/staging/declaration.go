@@ -21,7 +21,8 @@ type Declaration struct {
 	Content string `json:"content"`
 }
 
-// Continues reports whether d keeps the times of an earlier declaration.
+// Continues reports whether d continues the job of an earlier declaration, which means that the job
+// keeps its run times. The rule must be the same, and the first time must be absent or the same.
 func (d Declaration) Continues(earlier Declaration) bool {
 	return d.Rule == earlier.Rule && (d.First == entry.Never || d.First == earlier.First)
 }
@@ -61,8 +62,8 @@ func (r *Record) Declaration(options *ScheduleOptions) (Declaration, error) {
 }
 
 // controlNames are the names under which the record's schedule headers were read.
-func (t *ScheduleOptions) controlNames() batch.ControlNames {
-	return batch.ControlNames{Ts: string(t.TimeHeader), NoMessageIDs: true}
+func (opts *ScheduleOptions) controlNames() batch.ControlNames {
+	return batch.ControlNames{Ts: string(opts.TimeHeader), NoMessageIDs: true}
 }
 
 // withoutDecision returns a staged record as its producer sent it.

@@ -11,6 +11,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
+// This file builds and reads deliveries, the copies of due records in the partition log. A position
+// identifies a record by leader epoch, staging offset and occurrence. A decision is the header in
+// which the leader stores a staged record's action, due time and options. Control headers are the
+// chronos-* record headers that the server acts on.
+
 // deliveredInflateMax limits the decompressed size of a delivery batch. The server builds these
 // batches itself, and they never exceed the delivery limit or the size of one record.
 const deliveredInflateMax = 1 << 30

@@ -89,12 +89,13 @@ const (
 var noOptions = ScheduleOptions{Expire: entry.Never, Recur: Recurrence{Until: entry.Never}}
 
 // HasExpire reports whether the record expires.
-func (t *ScheduleOptions) HasExpire() bool { return t.Expire != entry.Never }
+func (opts *ScheduleOptions) HasExpire() bool { return opts.Expire != entry.Never }
 
 // isNone reports whether no option is set.
-func (t *ScheduleOptions) isNone() bool {
-	return t.ID == nil && t.Cancel == nil && t.Expire == entry.Never && t.Recur.Cron == "" &&
-		t.Recur.Every == 0 && t.TimeHeader == nil && t.MessageID == nil
+func (opts *ScheduleOptions) isNone() bool {
+	return opts.ID == nil && opts.Cancel == nil && opts.Expire == entry.Never &&
+		opts.Recur.Cron == "" &&
+		opts.Recur.Every == 0 && opts.TimeHeader == nil && opts.MessageID == nil
 }
 
 // optionBytesMax limits the size of the encoded options, and so of each string in them.
@@ -104,7 +105,7 @@ var errOptionsTooLong = fmt.Errorf(
 	"%w: its control headers exceed the combined limit of 65,535 bytes", batch.ErrInvalid)
 
 // append appends the encoded options. It appends nothing if no option is set.
-func (t *ScheduleOptions) append(dst []byte) []byte {
+func (opts *ScheduleOptions) append(dst []byte) []byte {
 	at := len(dst)
 	dst = append(dst, 0)
 	text := func(bit byte, p []byte) {
@@ -112,17 +113,17 @@ func (t *ScheduleOptions) append(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(len(p)))
 		dst = append(dst, p...)
 	}
-	if len(t.ID) > 0 {
-		text(optID, t.ID)
+	if len(opts.ID) > 0 {
+		text(optID, opts.ID)
 	}
-	if len(t.Cancel) > 0 {
-		text(optCancel, t.Cancel)
+	if len(opts.Cancel) > 0 {
+		text(optCancel, opts.Cancel)
 	}
-	if t.Expire != entry.Never {
+	if opts.Expire != entry.Never {
 		dst[at] |= optExpire
-		dst = binary.AppendVarint(dst, int64(t.Expire))
+		dst = binary.AppendVarint(dst, int64(opts.Expire))
 	}
-	switch r := &t.Recur; {
+	switch r := &opts.Recur; {
 	case r.Cron != "":
 		text(optCron, []byte(r.Cron))
 		text(optCron, []byte(r.Tz))
@@ -131,18 +132,18 @@ func (t *ScheduleOptions) append(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(r.Every.Milliseconds()))
 	}
 	if dst[at]&(optCron|optEvery) != 0 {
-		dst = binary.AppendUvarint(dst, uint64(t.Recur.Count))
-		dst = binary.AppendVarint(dst, int64(t.Recur.Until))
+		dst = binary.AppendUvarint(dst, uint64(opts.Recur.Count))
+		dst = binary.AppendVarint(dst, int64(opts.Recur.Until))
 	}
-	if len(t.TimeHeader) > 0 {
-		text(optTimeHeader, t.TimeHeader)
+	if len(opts.TimeHeader) > 0 {
+		text(optTimeHeader, opts.TimeHeader)
 	}
-	if len(t.MessageID) > 0 {
-		text(optMessageID, t.MessageID)
+	if len(opts.MessageID) > 0 {
+		text(optMessageID, opts.MessageID)
 	}
-	if len(t.Superseded) > 0 {
+	if len(opts.Superseded) > 0 {
 		dst[at] |= optSuperseded
-		dst = appendSuperseded(dst, t.Superseded)
+		dst = appendSuperseded(dst, opts.Superseded)
 	}
 	if dst[at] == 0 {
 		return dst[:at]
@@ -153,40 +154,40 @@ func (t *ScheduleOptions) append(dst []byte) []byte {
 // decodeOptions decodes the output of ScheduleOptions.append. The byte slices in the result alias
 // p.
 func decodeOptions(p []byte) (ScheduleOptions, error) {
-	t := noOptions
+	opts := noOptions
 	if len(p) == 0 {
-		return t, nil
+		return opts, nil
 	}
 	d := varint.NewReader(p)
 	has := d.Byte()
 	if has&optID != 0 {
-		t.ID = d.Text(optionBytesMax)
+		opts.ID = d.Text(optionBytesMax)
 	}
 	if has&optCancel != 0 {
-		t.Cancel = d.Text(optionBytesMax)
+		opts.Cancel = d.Text(optionBytesMax)
 	}
 	if has&optExpire != 0 {
-		t.Expire = UnixMs(d.Signed())
+		opts.Expire = UnixMs(d.Signed())
 	}
 	if has&optCron != 0 {
-		t.Recur.Cron = string(d.Text(optionBytesMax))
-		t.Recur.Tz = string(d.Text(optionBytesMax))
+		opts.Recur.Cron = string(d.Text(optionBytesMax))
+		opts.Recur.Tz = string(d.Text(optionBytesMax))
 	}
 	if has&optEvery != 0 {
-		t.Recur.Every = time.Duration(d.Unsigned(everyMsMax)) * time.Millisecond
+		opts.Recur.Every = time.Duration(d.Unsigned(everyMsMax)) * time.Millisecond
 	}
 	if has&(optCron|optEvery) != 0 {
-		t.Recur.Count = int32(d.Unsigned(math.MaxInt32))
-		t.Recur.Until = UnixMs(d.Signed())
+		opts.Recur.Count = int32(d.Unsigned(math.MaxInt32))
+		opts.Recur.Until = UnixMs(d.Signed())
 	}
 	if has&optTimeHeader != 0 {
-		t.TimeHeader = d.Text(optionBytesMax)
+		opts.TimeHeader = d.Text(optionBytesMax)
 	}
 	if has&optMessageID != 0 {
-		t.MessageID = d.Text(optionBytesMax)
+		opts.MessageID = d.Text(optionBytesMax)
 	}
 	if has&optSuperseded != 0 {
-		t.Superseded = readSuperseded(&d)
+		opts.Superseded = readSuperseded(&d)
 	}
 	both := optCron | optEvery
 	if !d.IsDone() || has&both == both {
@@ -194,7 +195,7 @@ func decodeOptions(p []byte) (ScheduleOptions, error) {
 			"that wrote it, or a newer one",
 			ErrBadDecision, p[:min(len(p), 32)])
 	}
-	return t, nil
+	return opts, nil
 }
 
 // everyMsMax keeps a recurrence's period within a time.Duration.
@@ -203,16 +204,16 @@ const everyMsMax = math.MaxInt64 / uint64(time.Millisecond)
 // optionsFrom extracts the schedule options from parsed control headers. find is
 // Plan.FindSuperseded.
 func optionsFrom(c *batch.Control, find func(id string) []SupersededRef) ScheduleOptions {
-	t := noOptions
-	t.ID, t.Cancel, t.MessageID = c.ID, c.Cancel, c.MessageID
-	t.findSuperseded(find)
+	opts := noOptions
+	opts.ID, opts.Cancel, opts.MessageID = c.ID, c.Cancel, c.MessageID
+	opts.findSuperseded(find)
 	if c.HasExpire {
-		t.Expire = c.Expire
+		opts.Expire = c.Expire
 	}
-	t.Recur.Cron, t.Recur.Tz, t.Recur.Every = string(c.Cron), string(c.Tz), c.Every
-	t.Recur.Count = c.Count
+	opts.Recur.Cron, opts.Recur.Tz, opts.Recur.Every = string(c.Cron), string(c.Tz), c.Every
+	opts.Recur.Count = c.Count
 	if c.HasUntil {
-		t.Recur.Until = c.Until
+		opts.Recur.Until = c.Until
 	}
-	return t
+	return opts
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
+// This file builds the plain part of a batch. A stub is an empty staged record that stands for a
+// record of the plain part. A batch with both scheduled and unscheduled records is split into a
+// staged part for the staging log and a plain part for the partition log.
+
 // isPlain reports whether the record is an ordinary one that is neither scheduled nor a
 // cancellation.
 func (d *Decision) isPlain() bool { return d.Action == ActionDeliver && d.Flags&FlagControl == 0 }

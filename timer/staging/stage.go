@@ -9,6 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
+// This file converts a client's batch to its form in the staging log. Control headers are the
+// chronos-* record headers that the server acts on. A decision is the header in which the leader
+// stores a staged record's action, due time and options.
+
 // Plan holds the time, topic configuration and lookups that Stage needs.
 type Plan struct {
 	Now          UnixMs        // the leader's append time
@@ -29,7 +33,8 @@ type Plan struct {
 	FindSuperseded func(id string) []SupersededRef
 	// Running holds the pending jobs that the batch declares again, by schedule ID.
 	Running map[string]Running
-	// QuotedIDs is the result of Schedule.HasQuotedIDs.
+	// QuotedIDs is set if pending records may have IDs in JSON quotes, as older versions stored them.
+	// See Schedule.HasQuotedIDs.
 	QuotedIDs bool
 	// ClockEpoch is the clock epoch of Now if the clock is untrusted, and otherwise 0. If it is set,
 	// due times relative to Now may be postponed later.

@@ -111,39 +111,40 @@ type knownState struct {
 func NewKnownStates() *KnownStates { return &KnownStates{records: map[entry.Position]knownState{}} }
 
 // Add merges the record states of one batch.
-func (p *KnownStates) Add(s *States) {
-	if s.AsOf >= p.asOf {
-		p.asOf, p.paused = s.AsOf, s.Paused
+func (ks *KnownStates) Add(s *States) {
+	if s.AsOf >= ks.asOf {
+		ks.asOf, ks.paused = s.AsOf, s.Paused
 	}
 	for _, r := range s.Records {
-		if first := r.First(); s.AsOf >= p.records[first].asOf {
-			p.records[first] = knownState{r, s.AsOf}
+		if first := r.First(); s.AsOf >= ks.records[first].asOf {
+			ks.records[first] = knownState{r, s.AsOf}
 		}
 	}
 }
 
 // Of returns the state of the record with the given first position, if it has one.
-func (p *KnownStates) Of(first entry.Position) (r RecordState, ok bool) {
-	if p == nil {
+func (ks *KnownStates) Of(first entry.Position) (r RecordState, ok bool) {
+	if ks == nil {
 		return r, false
 	}
-	known, ok := p.records[first]
+	known, ok := ks.records[first]
 	return known.RecordState, ok
 }
 
 // IsPaused reports whether deliveries were paused according to the latest states.
-func (p *KnownStates) IsPaused() bool { return p.paused }
+func (ks *KnownStates) IsPaused() bool { return ks.paused }
 
 // Covers reports whether the known states already include the effect of command c at the given
 // staging offset.
-func (p *KnownStates) Covers(c *Command, at Offset) bool {
-	if p == nil || c.Op >= OpReplacedElsewhere {
+func (ks *KnownStates) Covers(c *Command, at Offset) bool {
+	// The operations from OpReplacedElsewhere on are propagated from other partitions.
+	if ks == nil || c.Op >= OpReplacedElsewhere {
 		return false // The position of a propagated command is a bound and identifies no record.
 	}
 	if c.Op == OpPause || c.Op == OpResume {
-		return at < p.asOf
+		return at < ks.asOf
 	}
-	return at < p.records[c.Key.First()].asOf
+	return at < ks.records[c.Key.First()].asOf
 }
 
 // ApplyTo applies the state to an entry that was derived from the record's decision.

@@ -54,24 +54,24 @@ func readSuperseded(d *varint.Reader) []SupersededRef {
 	return all
 }
 
-// findSuperseded sets t.Superseded for the ID that the record uses or cancels.
-func (t *ScheduleOptions) findSuperseded(find func(id string) []SupersededRef) {
+// findSuperseded sets opts.Superseded for the ID that the record uses or cancels.
+func (opts *ScheduleOptions) findSuperseded(find func(id string) []SupersededRef) {
 	switch {
 	case find == nil:
-	case t.Cancel != nil:
-		t.Superseded = find(string(t.Cancel))
-	case t.ID != nil:
-		t.Superseded = find(string(t.ID))
+	case opts.Cancel != nil:
+		opts.Superseded = find(string(opts.Cancel))
+	case opts.ID != nil:
+		opts.Superseded = find(string(opts.ID))
 	}
 }
 
-// appendPropagations appends one command for each partition in t.Superseded.
-func (t *ScheduleOptions) appendPropagations(out []Propagation) []Propagation {
-	c := Command{Op: OpReplacedElsewhere, ID: t.ID}
-	if t.Cancel != nil {
-		c.Op, c.ID = OpCancelledElsewhere, t.Cancel
+// appendPropagations appends one command for each partition in opts.Superseded.
+func (opts *ScheduleOptions) appendPropagations(out []Propagation) []Propagation {
+	c := Command{Op: OpReplacedElsewhere, ID: opts.ID}
+	if opts.Cancel != nil {
+		c.Op, c.ID = OpCancelledElsewhere, opts.Cancel
 	}
-	for _, e := range t.Superseded {
+	for _, e := range opts.Superseded {
 		c.Key = entry.Key{Position: e.Before}
 		out = append(out, Propagation{Partition: e.Partition, Command: c})
 	}
@@ -85,17 +85,17 @@ func PropagationsOf(b batch.Batch) ([]Propagation, error) {
 		return nil, nil
 	}
 	var out []Propagation
-	err := eachOptions(b, func(t ScheduleOptions) { out = t.appendPropagations(out) })
+	err := eachOptions(b, func(opts ScheduleOptions) { out = opts.appendPropagations(out) })
 	return out, err
 }
 
 // EachScheduleID calls fn for every schedule ID that the records of a staged batch use or cancel.
 func EachScheduleID(b batch.Batch, fn func(id []byte, cancels bool)) error {
-	return eachOptions(b, func(t ScheduleOptions) {
-		if t.Cancel != nil {
-			fn(t.Cancel, true)
-		} else if t.ID != nil {
-			fn(t.ID, false)
+	return eachOptions(b, func(opts ScheduleOptions) {
+		if opts.Cancel != nil {
+			fn(opts.Cancel, true)
+		} else if opts.ID != nil {
+			fn(opts.ID, false)
 		}
 	})
 }

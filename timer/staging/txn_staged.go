@@ -38,8 +38,8 @@ func EarlierInTxn(txnStaged batch.Batch) (earlier []SupersededRef, err error) {
 		return nil, nil
 	}
 	seen := map[int32]bool{}
-	err = eachOptions(txnStaged, func(t ScheduleOptions) {
-		for _, e := range t.Superseded {
+	err = eachOptions(txnStaged, func(opts ScheduleOptions) {
+		for _, e := range opts.Superseded {
 			if !seen[e.Partition] {
 				seen[e.Partition] = true
 				earlier = append(earlier, e)
@@ -136,6 +136,6 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	return nil
 }
 
-// NoneOpen stands for the first offset of the open transactions when there are none. It is greater
-// than every offset.
+// MaxOffset is greater than every real offset. It stands for the first offset of an empty set of
+// batches, for example when no transaction is open.
 const NoneOpen batch.Offset = math.MaxInt64

@@ -7,6 +7,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
+// This file iterates over staged batches. A decision is the header in which the leader stores a
+// staged record's action, due time and options.
+
 // Walker reads the decisions of a staged batch whose CRC was checked.
 type Walker struct {
 	b     batch.Batch
