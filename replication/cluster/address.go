@@ -57,7 +57,7 @@ func (b *Broker) search(own *brokerStatus, all map[int32]*brokerStatus, now tick
 		return
 	}
 	b.contacts.nextSearch = now + searchTicks
-	missing := b.missing()
+	missing := b.missingBrokers()
 	if len(missing) == 0 && len(alive) > 0 {
 		return
 	}

@@ -9,6 +9,8 @@ import (
 
 // Two running brokers must not share an address. The address of a broker that is down is free: its
 // replacement may take it, and brokers may swap addresses.
+//
+// A token is the random ID of a broker process.
 
 // sharedAddress returns the kind of address that two brokers share, the address, and the flag that
 // sets it. All are empty if they share none.

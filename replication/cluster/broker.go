@@ -79,8 +79,10 @@ type Broker struct {
 		joinResponses map[int32]*joinResponse // at most trackedMax, like statuses
 		statuses      map[int32]*brokerStatus
 		changed       chan struct{}
-		jobs          []func() // queued by spawn in manual mode
-		isClosed      bool
+		// jobs is queued by spawn in manual mode, in which the broker has no goroutines and a simulation
+		// calls Step and Tick (see Options.Await).
+		jobs     []func()
+		isClosed bool
 	}
 }
 
@@ -258,7 +260,7 @@ func (b *Broker) AwaitReady(ctx context.Context) error {
 		if !isLogged {
 			b.o.Logger.Warn("no metadata quorum: a majority of the brokers does not respond; this broker "+
 				"accepts no clients until they do",
-				zap.Int32s("missing", b.missing()))
+				zap.Int32s("missing", b.missingBrokers()))
 		}
 	}
 }
@@ -277,8 +279,8 @@ func (b *Broker) isFormed() bool {
 		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(voters.Members))))
 }
 
-// missing returns the configured or registered brokers that are not alive.
-func (b *Broker) missing() []int32 {
+// missingBrokers returns the configured or registered brokers that are not alive.
+func (b *Broker) missingBrokers() []int32 {
 	nodes := slices.Collect(maps.Keys(b.o.Peers))
 	for _, known := range b.store.Image().Brokers() {
 		nodes = append(nodes, known.Node)

@@ -15,6 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
+// This file reads and changes the replicated metadata. An image is one immutable version of the
+// metadata. The controller is the leader of the metadata Raft group.
+
 // ErrNoMetadataQuorum means that a majority of the metadata voters has not responded. A proposed
 // change may still take effect.
 var ErrNoMetadataQuorum = errors.New("no metadata quorum")
@@ -62,7 +65,7 @@ func (b *Broker) serveMetadata() {
 // response of any version proves liveness.
 func (b *Broker) Responds(ctx context.Context, node int32) bool {
 	c := pingMethod.Begin(b, node, &struct{}{})
-	return b.wait(ctx, c.Done(), pingTimeout) == nil && c.w.response != nil
+	return b.wait(ctx, c.Done(), pingTimeout) == nil && c.pending.response != nil
 }
 
 func noQuorumError(what string) error {
@@ -84,7 +87,7 @@ func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, er
 			continue
 		}
 		err = b.until(ctx, until, func() bool {
-			// A member with a stale disk would miss the next change.
+			// A member that is StaleDisk or worse no longer replicates, and would miss the next change.
 			return b.store.Image().Version() >= version && b.meta.Status().Condition < raftgroup.StaleDisk
 		})
 		if !errors.Is(err, errTimeout) {
@@ -236,7 +239,7 @@ func (b *Broker) onApplied(p *metadata.Proposal) {
 // earlier, as a stopping server does, ends the wait. The wait for other brokers uses only part of
 // the remaining time, because the request may have more topics.
 func (b *Broker) AwaitPropagation(ctx context.Context, older, image *metadata.Image) error {
-	before := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
+	firstNew := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
 	err := b.AwaitApplied(ctx, image.Version())
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = b.AwaitApplied(context.WithoutCancel(ctx), image.Version())
@@ -254,7 +257,7 @@ func (b *Broker) AwaitPropagation(ctx context.Context, older, image *metadata.Im
 			return s.IsAlive && !s.DiskHangs && s.Version < image.Version()
 		}) && !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			l := v.Leadership(g.ID)
-			isNew := g.ID >= before && v.isMajorityAlive(g)
+			isNew := g.ID >= firstNew && v.isMajorityAlive(g)
 			return isNew && (!l.IsConfirmed || slices.ContainsFunc(g.Nodes(), func(node int32) bool {
 				return v.IsAlive(node) && !v.Hangs(node) && !slices.Contains(l.InSync, node)
 			}))

@@ -178,7 +178,7 @@ func (b *Broker) handleFrame(
 	case frameRequest:
 		return handleJSON(sender, body, func(c *rpcRequest) { b.calls.serve(from, c) })
 	case frameResponse:
-		return handleJSON(sender, body, func(a *rpcResponse) { b.calls.complete(from, a) })
+		return handleJSON(sender, body, func(resp *rpcResponse) { b.calls.complete(from, resp) })
 	case frameRelay:
 		return b.relay(sender, body)
 	case frameGroup:

@@ -11,6 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
+// A disk incarnation is the unique number that the metadata assigns to a data directory.
+
 // identity is the cluster ID, node ID and disk incarnation of a data directory. It is written once.
 type identity datadir.Identity
 

@@ -20,6 +20,9 @@ import (
 // second one, and a misplaced data directory is left untouched. Before it bootstraps a cluster, a
 // broker also listens for a while: if it had a cluster, the other brokers still send heartbeats to
 // its address.
+//
+// A disk incarnation is the unique number that the metadata assigns to a data directory. A token is
+// the random ID of a broker process.
 
 // ErrRefused means that a broker must not start with these flags and this data directory.
 var ErrRefused = errors.New("this broker cannot join the cluster")
@@ -96,7 +99,7 @@ func (b *Broker) Join(ctx context.Context, disk Disk, hasData bool) (JoinResult,
 	b.isNew = true
 	for round, inUse := 0, 0; ; round++ {
 		responses := b.takeJoinResponses()
-		entry, self, err := b.decideJoin(responses, hasData)
+		result, self, err := b.decideJoin(responses, hasData)
 		if errors.Is(err, errInUse) && inUse < inUseRounds {
 			inUse, err = inUse+1, nil
 		}
@@ -104,15 +107,15 @@ func (b *Broker) Join(ctx context.Context, disk Disk, hasData bool) (JoinResult,
 			return 0, fmt.Errorf("%w: %s", ErrRefused,
 				addressTakenText(*owner, "peer", b.o.PeerAddr, "--advertised-peer-addr"))
 		}
-		if entry == MustBootstrap && !b.mayBootstrap(round) {
-			entry = Rejoined
+		if result == MustBootstrap && !b.mayBootstrap(round) {
+			result = Rejoined
 		}
-		if entry == Joined && err == nil {
+		if result == Joined && err == nil {
 			err = self.write(disk)
 			b.self.Store(&self)
 		}
-		if entry != Rejoined || err != nil {
-			return entry, err
+		if result != Rejoined || err != nil {
+			return result, err
 		}
 		if round == warnRounds {
 			b.logJoinWait(responses)
@@ -169,8 +172,8 @@ func (b *Broker) discovered() []string {
 // sendJoinRequests sends one round of requests to all seeds and discovered brokers, then pauses.
 func (b *Broker) sendJoinRequests(ctx context.Context, register bool) error {
 	isNamed := len(b.o.Join) > 0
-	for node, s := range b.joinResponses() {
-		isNamed = isNamed || b.o.Peers[node] != "" && s.clusterID != ""
+	for node, resp := range b.joinResponses() {
+		isNamed = isNamed || b.o.Peers[node] != "" && resp.clusterID != ""
 	}
 	addrs := append(b.seeds(), b.discovered()...)
 	slices.Sort(addrs)
@@ -207,14 +210,14 @@ func (b *Broker) checkRejoin(ctx context.Context, self identity) error {
 		if err := b.sendJoinRequests(ctx, false); err != nil {
 			return err
 		}
-		for _, s := range b.joinResponses() {
+		for _, resp := range b.joinResponses() {
 			switch {
-			case s.clusterID == self.ClusterID && s.IsFinal:
-				return fmt.Errorf("%w: %s", ErrRefused, s.Rejection)
-			case s.clusterID == self.ClusterID:
+			case resp.clusterID == self.ClusterID && resp.IsFinal:
+				return fmt.Errorf("%w: %s", ErrRefused, resp.Rejection)
+			case resp.clusterID == self.ClusterID:
 				return nil
-			case s.clusterID != "":
-				foreign = s.clusterID
+			case resp.clusterID != "":
+				foreign = resp.clusterID
 			}
 		}
 	}
@@ -249,19 +252,19 @@ func (b *Broker) decideJoin(
 	}
 	var inUse error
 	for _, node := range nodes {
-		switch s := responses[node]; {
-		case s.clusterID != "" && s.clusterID != cluster:
+		switch resp := responses[node]; {
+		case resp.clusterID != "" && resp.clusterID != cluster:
 			return refuse("its peers belong to two clusters, %s and %s; correct --peers or --join", cluster,
-				s.clusterID)
-		case s.HasData && hasData:
+				resp.clusterID)
+		case resp.HasData && hasData:
 			return refuse("both it and broker %d have a single node's data; only one broker can bootstrap "+
 				"a cluster with data", node)
-		case s.Incarnation != 0:
-			return Joined, identity{cluster, b.o.Node, s.Incarnation}, nil
-		case s.IsFinal:
-			return refuse("%s", s.Rejection)
-		case s.Rejection != "":
-			inUse = fmt.Errorf("%w: %s", errInUse, s.Rejection)
+		case resp.Incarnation != 0:
+			return Joined, identity{cluster, b.o.Node, resp.Incarnation}, nil
+		case resp.IsFinal:
+			return refuse("%s", resp.Rejection)
+		case resp.Rejection != "":
+			inUse = fmt.Errorf("%w: %s", errInUse, resp.Rejection)
 		}
 	}
 	if cluster != "" || len(b.o.Join) > 0 || len(b.awaited(responses)) > 0 {
@@ -278,8 +281,8 @@ func (b *Broker) decideJoin(
 
 // clusterAmong returns the highest cluster ID in the responses, or "" if there is none.
 func clusterAmong(responses map[int32]*joinResponse) (id string) {
-	for _, s := range responses {
-		id = max(id, s.clusterID)
+	for _, resp := range responses {
+		id = max(id, resp.clusterID)
 	}
 	return id
 }
@@ -287,8 +290,8 @@ func clusterAmong(responses map[int32]*joinResponse) (id string) {
 // minClockSkew returns the difference between the local clock and the nearest clock of a responder.
 func minClockSkew(responses map[int32]*joinResponse) time.Duration {
 	var all []time.Duration
-	for _, s := range responses {
-		all = append(all, (time.Duration(s.aheadMs) * time.Millisecond).Abs())
+	for _, resp := range responses {
+		all = append(all, (time.Duration(resp.aheadMs) * time.Millisecond).Abs())
 	}
 	if len(all) == 0 {
 		return 0
@@ -305,8 +308,8 @@ func (b *Broker) awaited(responses map[int32]*joinResponse) []int32 {
 
 func (b *Broker) logJoinWait(responses map[int32]*joinResponse) {
 	delay := ""
-	for _, s := range responses {
-		delay = max(delay, s.Delay)
+	for _, resp := range responses {
+		delay = max(delay, resp.Delay)
 	}
 	switch awaited := b.awaited(responses); {
 	case delay != "":
@@ -339,9 +342,9 @@ func (b *Broker) takeJoinResponses() map[int32]*joinResponse {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	responses := maps.Clone(b.mu.joinResponses)
-	for node, s := range responses {
-		if s.Rejection != "" && !s.IsFinal {
-			rest := *s
+	for node, resp := range responses {
+		if resp.Rejection != "" && !resp.IsFinal {
+			rest := *resp
 			rest.Rejection = ""
 			b.mu.joinResponses[node] = &rest
 		}
@@ -351,50 +354,50 @@ func (b *Broker) takeJoinResponses() map[int32]*joinResponse {
 
 // handleJoinResponse stores a response for Join. A running broker gets one when a peer rejects its
 // heartbeat, and stops if its disk has been banned.
-func (b *Broker) handleJoinResponse(sender identity, s *joinResponse) {
-	if s.Token != b.token {
+func (b *Broker) handleJoinResponse(sender identity, resp *joinResponse) {
+	if resp.Token != b.token {
 		return
 	}
 	clusterID, from := sender.ClusterID, sender.Node
 	if b.isOpen.Load() {
 		b.recordForeign(sender)
-		if s.IsFinal && clusterID == b.identity().ClusterID {
-			b.node.OnFailure(fmt.Errorf("%w: %s", ErrRefused, s.Rejection))
+		if resp.IsFinal && clusterID == b.identity().ClusterID {
+			b.node.OnFailure(fmt.Errorf("%w: %s", ErrRefused, resp.Rejection))
 		}
 		return
 	}
-	s.clusterID, s.aheadMs = clusterID, int64(s.Now-clock.ToMs(b.o.Clock.Now()))
+	resp.clusterID, resp.aheadMs = clusterID, int64(resp.Now-clock.ToMs(b.o.Clock.Now()))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if prev := b.mu.joinResponses[from]; prev != nil && prev.Incarnation == 0 || prev == nil &&
 		len(b.mu.joinResponses) < trackedMax {
-		b.mu.joinResponses[from] = s
+		b.mu.joinResponses[from] = resp
 	}
 }
 
 // handleJoinRequest responds to a join request, and starts the sender's registration if requested.
-func (b *Broker) handleJoinRequest(from identity, k *joinRequest) {
-	if !b.handlesJoins.Load() || k.Broker.Token == b.token {
+func (b *Broker) handleJoinRequest(from identity, req *joinRequest) {
+	if !b.handlesJoins.Load() || req.Broker.Token == b.token {
 		return
 	}
-	s := &joinResponse{Token: k.Broker.Token, HasData: b.hasData.Load()}
-	k.Broker.Node = from.Node
+	resp := &joinResponse{Token: req.Broker.Token, HasData: b.hasData.Load()}
+	req.Broker.Node = from.Node
 	switch {
 	case !b.isOpen.Load():
-		b.recordDiscovered(from, k.Broker.PeerAddr)
+		b.recordDiscovered(from, req.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
 		b.isReplaced(metadata.Member{Node: from.Node, Incarnation: from.Incarnation}):
-		s.Rejection = banReason(b.store.Image(), metadata.Member{
+		resp.Rejection = banReason(b.store.Image(), metadata.Member{
 			Node: from.Node, Incarnation: from.Incarnation,
 		})
-		s.IsFinal = true
-	case from.ClusterID == "" && k.Register:
-		b.handleRegistration(k, s)
+		resp.IsFinal = true
+	case from.ClusterID == "" && req.Register:
+		b.handleRegistration(req, resp)
 	default:
 		b.recordForeign(from)
 	}
-	s.Now = clock.ToMs(b.o.Clock.Now())
-	b.sendJSON(k.Broker.PeerAddr, frameJoinResponse, s)
+	resp.Now = clock.ToMs(b.o.Clock.Now())
+	b.sendJSON(req.Broker.PeerAddr, frameJoinResponse, resp)
 }
 
 func replacedText(node int32) string {

@@ -8,6 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
+// This file runs the broker's background work and its waits. In manual mode (Options.Await is set),
+// the broker has no goroutines: a simulation calls Step, and a wait calls Await to run all brokers
+// for one tick.
+
 // loop runs a function whenever it is signaled. Signals that arrive during a run are coalesced.
 type loop struct {
 	wake   chan struct{} // capacity 1

@@ -50,46 +50,46 @@ type unopened struct {
 
 // NewMember returns a member that has no partitions and is not open yet.
 func NewMember(node *partition.Node) *Member {
-	b := &Member{}
-	b.node, b.host = node, b
-	b.mu.partitions = map[raftgroup.PartitionID]*partition.Partition{}
-	b.mu.corrupt = map[raftgroup.PartitionID]unopened{}
-	return b
+	m := &Member{}
+	m.node, m.host = node, m
+	m.mu.partitions = map[raftgroup.PartitionID]*partition.Partition{}
+	m.mu.corrupt = map[raftgroup.PartitionID]unopened{}
+	return m
 }
 
 // Open opens the Raft group. The existing partitions must have been added before.
-func (b *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options) error {
-	b.mu.RLock()
+func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options) error {
+	m.mu.RLock()
 	var corruption error
-	if ids := slices.Collect(maps.Keys(b.mu.corrupt)); len(ids) > 0 {
-		corruption = b.mu.corrupt[slices.Min(ids)].err
+	if ids := slices.Collect(maps.Keys(m.mu.corrupt)); len(ids) > 0 {
+		corruption = m.mu.corrupt[slices.Min(ids)].err
 	}
-	b.mu.RUnlock()
+	m.mu.RUnlock()
 	if corruption != nil {
 		o.AdoptsAt = 0
 	}
-	err := b.open(disk, name, limits, o)
+	err := m.open(disk, name, limits, o)
 	if corruption != nil {
-		b.repair.wasCorruptAtOpen.Store(true)
-		b.Report(corruption)
+		m.repair.wasCorruptAtOpen.Store(true)
+		m.Report(corruption)
 	}
 	return err
 }
 
 // RebuildIncarnation returns the incarnation in the directory names of a rebuilt member, or 0.
-func (b *Member) RebuildIncarnation() metadata.DiskIncarnation { return b.rebuild }
+func (m *Member) RebuildIncarnation() metadata.DiskIncarnation { return m.rebuild }
 
 // Add adds an open partition, and makes it a leader if the member leads.
-func (b *Member) Add(p *partition.Partition) {
-	b.role.Lock()
-	defer b.role.Unlock()
-	b.mu.Lock()
-	b.mu.partitions[raftgroup.PartitionID(p.Number())] = p
-	b.mu.Unlock()
-	if !b.role.leads {
+func (m *Member) Add(p *partition.Partition) {
+	m.role.Lock()
+	defer m.role.Unlock()
+	m.mu.Lock()
+	m.mu.partitions[raftgroup.PartitionID(p.Number())] = p
+	m.mu.Unlock()
+	if !m.role.leads {
 		return
 	}
-	if err := p.Prepare(b.role.epoch); err != nil {
+	if err := p.Prepare(m.role.epoch); err != nil {
 		p.JobFailed("becoming the leader", err)
 		return
 	}
@@ -98,59 +98,59 @@ func (b *Member) Add(p *partition.Partition) {
 
 // AddUnopened records a partition that failed to open, so that another member leads. corruption is
 // nil if the failure may be transient.
-func (b *Member) AddUnopened(number metadata.PartitionNumber, dir string, corruption error) {
-	b.mu.Lock()
-	if b.mu.partitions[raftgroup.PartitionID(number)] = nil; corruption != nil {
-		b.mu.corrupt[raftgroup.PartitionID(number)] = unopened{dir, corruption}
+func (m *Member) AddUnopened(number metadata.PartitionNumber, dir string, corruption error) {
+	m.mu.Lock()
+	if m.mu.partitions[raftgroup.PartitionID(number)] = nil; corruption != nil {
+		m.mu.corrupt[raftgroup.PartitionID(number)] = unopened{dir, corruption}
 	}
-	b.mu.Unlock()
-	b.Report(cmp.Or(corruption, log.ErrNoSpace))
+	m.mu.Unlock()
+	m.Report(cmp.Or(corruption, log.ErrNoSpace))
 }
 
 // Delete removes the partitions of a deleted topic. Once it returns, the Raft group no longer uses
 // them.
-func (b *Member) Delete(partitions []metadata.PartitionMeta) {
-	b.owner.Lock()
-	defer b.owner.Unlock()
-	defer b.Flushed() // Wake a write that waits for these partitions to sync.
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (m *Member) Delete(partitions []metadata.PartitionMeta) {
+	m.owner.Lock()
+	defer m.owner.Unlock()
+	defer m.Flushed() // Wake a write that waits for these partitions to sync.
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for i := range partitions {
-		delete(b.mu.partitions, raftgroup.PartitionID(partitions[i].Number))
-		delete(b.mu.corrupt, raftgroup.PartitionID(partitions[i].Number))
+		delete(m.mu.partitions, raftgroup.PartitionID(partitions[i].Number))
+		delete(m.mu.corrupt, raftgroup.PartitionID(partitions[i].Number))
 	}
 }
 
 // setNextID records that every partition of this Raft group below next has been added or deleted.
-func (b *Member) setNextID(next metadata.PartitionNumber) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.mu.nextID = raftgroup.PartitionID(next)
+func (m *Member) setNextID(next metadata.PartitionNumber) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.nextID = raftgroup.PartitionID(next)
 }
 
 // IsDeleted implements raftgroup.Host.
-func (b *Member) IsDeleted(id raftgroup.PartitionID) bool {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	_, has := b.mu.partitions[id]
-	return !has && (id < b.mu.nextID || mutant.On(mutant.UnknownIsDeleted))
+func (m *Member) IsDeleted(id raftgroup.PartitionID) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	_, has := m.mu.partitions[id]
+	return !has && (id < m.mu.nextID || mutant.On(mutant.UnknownIsDeleted))
 }
 
 // IsOffline implements raftgroup.Host.
-func (b *Member) IsOffline(id raftgroup.PartitionID) bool {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	p := b.mu.partitions[id]
-	return b.mu.corrupt[id].err != nil || p != nil && p.IsClosed()
+func (m *Member) IsOffline(id raftgroup.PartitionID) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	p := m.mu.partitions[id]
+	return m.mu.corrupt[id].err != nil || p != nil && p.IsClosed()
 }
 
 // awaitsPartition reports whether a partition failed to open with a transient error. Opening the
 // Raft group now would treat that partition's data as lost.
-func (b *Member) awaitsPartition() bool {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	for id, p := range b.mu.partitions {
-		if p == nil && b.mu.corrupt[id].err == nil {
+func (m *Member) awaitsPartition() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for id, p := range m.mu.partitions {
+		if p == nil && m.mu.corrupt[id].err == nil {
 			return !mutant.On(mutant.UnreadableIsMissing)
 		}
 	}
@@ -158,10 +158,10 @@ func (b *Member) awaitsPartition() bool {
 }
 
 // hasUnreadable reports whether a partition is offline because of persistent read errors.
-func (b *Member) hasUnreadable() bool {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	for _, p := range b.mu.corrupt {
+func (m *Member) hasUnreadable() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, p := range m.mu.corrupt {
 		if errors.Is(p.err, log.ErrUnreadable) {
 			return true
 		}
@@ -170,38 +170,38 @@ func (b *Member) hasUnreadable() bool {
 }
 
 // unopenedPartitions returns the partitions that cannot be opened because of corruption.
-func (b *Member) unopenedPartitions() map[raftgroup.PartitionID]unopened {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	return maps.Clone(b.mu.corrupt)
+func (m *Member) unopenedPartitions() map[raftgroup.PartitionID]unopened {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return maps.Clone(m.mu.corrupt)
 }
 
 // Partitions implements raftgroup.Host.
-func (b *Member) Partitions() []raftgroup.PartitionID {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(b.mu.partitions)),
-		func(id raftgroup.PartitionID) bool { return b.mu.partitions[id] == nil })
+func (m *Member) Partitions() []raftgroup.PartitionID {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.mu.partitions)),
+		func(id raftgroup.PartitionID) bool { return m.mu.partitions[id] == nil })
 }
 
-func (b *Member) partition(id raftgroup.PartitionID) *partition.Partition {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	return b.mu.partitions[id]
+func (m *Member) partition(id raftgroup.PartitionID) *partition.Partition {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.mu.partitions[id]
 }
 
 // Replica implements raftgroup.Host.
-func (b *Member) Replica(id raftgroup.PartitionID) raftgroup.Replica {
-	if p := b.partition(id); p != nil {
+func (m *Member) Replica(id raftgroup.PartitionID) raftgroup.Replica {
+	if p := m.partition(id); p != nil {
 		return p.Replica()
 	}
 	return nil
 }
 
 // all returns the online partitions in order of ID.
-func (b *Member) all() (all []*partition.Partition) {
-	for _, id := range b.Partitions() {
-		if p := b.partition(id); p != nil && !p.IsClosed() {
+func (m *Member) all() (all []*partition.Partition) {
+	for _, id := range m.Partitions() {
+		if p := m.partition(id); p != nil && !p.IsClosed() {
 			all = append(all, p)
 		}
 	}
@@ -221,16 +221,17 @@ func each(all []*partition.Partition, fn func(p *partition.Partition) error) err
 // Lead implements raftgroup.Host. It works in phases because record IDs are unique across a topic.
 // No partition accepts a batch until all can serve ID lookups, and none delivers scheduled records
 // until cancellations have been propagated among them.
-func (b *Member) Lead(epoch batch.LeaderEpoch) error {
-	b.role.Lock()
-	defer b.role.Unlock()
-	b.role.leads, b.role.epoch = true, epoch
-	all := b.all()
+func (m *Member) Lead(epoch batch.LeaderEpoch) error {
+	m.role.Lock()
+	defer m.role.Unlock()
+	m.role.leads, m.role.epoch = true, epoch
+	all := m.all()
 	if err := each(all, func(p *partition.Partition) error { return p.Prepare(epoch) }); err != nil {
 		return err
 	}
-	// Create these schedules now, so that they wait for StartDelivery. A schedule created by a produce
-	// request would start delivering before it is paused.
+	// A schedule is the part of a partition that delivers scheduled records. Create these schedules
+	// now, so that they wait for StartDelivery. A schedule created by a produce request would start
+	// delivering before it is paused.
 	unpaused := slices.DeleteFunc(partitionsToPause(all), func(p *partition.Partition) bool {
 		return p.WarnIfPauseFailed(p.EnsureSchedule())
 	})
@@ -249,8 +250,9 @@ func (b *Member) Lead(epoch batch.LeaderEpoch) error {
 	return nil
 }
 
-// partitionsToPause returns the partitions of paused topics that have an empty staging log. They
-// were added after the pause, and the previous leader did not get to pause them.
+// partitionsToPause returns the partitions of paused topics whose staging log, the log of scheduled
+// records and pause commands, is empty. They were added after the pause, and the previous leader
+// did not get to pause them.
 func partitionsToPause(all []*partition.Partition) []*partition.Partition {
 	paused := map[string]bool{}
 	for _, p := range all {
@@ -264,16 +266,16 @@ func partitionsToPause(all []*partition.Partition) []*partition.Partition {
 }
 
 // Resign implements raftgroup.Host.
-func (b *Member) Resign() {
-	b.role.Lock()
-	defer b.role.Unlock()
-	b.role.leads = false
-	for _, id := range b.Partitions() {
-		if p := b.partition(id); p != nil { // Include offline partitions, which may still be in use.
+func (m *Member) Resign() {
+	m.role.Lock()
+	defer m.role.Unlock()
+	m.role.leads = false
+	for _, id := range m.Partitions() {
+		if p := m.partition(id); p != nil { // Include offline partitions, which may still be in use.
 			p.Resign()
 		}
 	}
 }
 
 // Follow implements raftgroup.Host.
-func (b *Member) Follow() error { return each(b.all(), (*partition.Partition).Follow) }
+func (m *Member) Follow() error { return each(m.all(), (*partition.Partition).Follow) }

@@ -42,136 +42,136 @@ type metadataMember struct {
 }
 
 // propose appends p. It silently drops p unless p was planned for the latest version in the log.
-func (c *metadataMember) propose(p *metadata.Proposal) error {
-	c.role.Lock()
-	defer c.role.Unlock()
-	if c.role.epoch == 0 {
+func (m *metadataMember) propose(p *metadata.Proposal) error {
+	m.role.Lock()
+	defer m.role.Unlock()
+	if m.role.epoch == 0 {
 		return fmt.Errorf("%w: the metadata", partition.ErrNotLeader)
 	}
-	if p.After != max(c.role.nextVersion, c.store.Image().Version()) {
+	if p.After != max(m.role.nextVersion, m.store.Image().Version()) {
 		return nil
 	}
-	bytes, err := c.store.Append(p, c.role.epoch)
+	bytes, err := m.store.Append(p, m.role.epoch)
 	if err != nil {
-		c.Report(err)
+		m.Report(err)
 		return err
 	}
-	c.role.nextVersion = p.After + 1
-	c.NotifyAppended(metadataLogID, bytes)
+	m.role.nextVersion = p.After + 1
+	m.NotifyAppended(metadataLogID, bytes)
 	return nil
 }
 
 // Partitions implements raftgroup.Host.
-func (c *metadataMember) Partitions() []raftgroup.PartitionID {
+func (m *metadataMember) Partitions() []raftgroup.PartitionID {
 	return []raftgroup.PartitionID{metadataLogID}
 }
 
 // Replica implements raftgroup.Host.
-func (c *metadataMember) Replica(id raftgroup.PartitionID) raftgroup.Replica {
+func (m *metadataMember) Replica(id raftgroup.PartitionID) raftgroup.Replica {
 	if id != metadataLogID {
 		return nil
 	}
-	return c
+	return m
 }
 
 // IsDeleted implements raftgroup.Host.
-func (c *metadataMember) IsDeleted(raftgroup.PartitionID) bool { return false }
+func (m *metadataMember) IsDeleted(raftgroup.PartitionID) bool { return false }
 
 // IsOffline implements raftgroup.Host.
-func (c *metadataMember) IsOffline(raftgroup.PartitionID) bool { return false }
+func (m *metadataMember) IsOffline(raftgroup.PartitionID) bool { return false }
 
 // Lead implements raftgroup.Host.
-func (c *metadataMember) Lead(epoch batch.LeaderEpoch) error {
-	c.role.Lock()
-	defer c.role.Unlock()
-	c.role.epoch, c.role.nextVersion = epoch, 0
+func (m *metadataMember) Lead(epoch batch.LeaderEpoch) error {
+	m.role.Lock()
+	defer m.role.Unlock()
+	m.role.epoch, m.role.nextVersion = epoch, 0
 	return nil
 }
 
-// Resign implements raftgroup.Host.
-func (c *metadataMember) Resign() { _ = c.Lead(0) }
+// Resign implements raftgroup.Host. Epoch 0 means that this member does not lead.
+func (m *metadataMember) Resign() { _ = m.Lead(0) }
 
 // Follow implements raftgroup.Host. The store derives no state from uncommitted commands.
-func (c *metadataMember) Follow() error { return nil }
+func (m *metadataMember) Follow() error { return nil }
 
 // Log implements raftgroup.Replica.
-func (c *metadataMember) Log(kind progress.LogKind) *log.Log {
+func (m *metadataMember) Log(kind progress.LogKind) *log.Log {
 	if kind != progress.PartitionLog {
 		return nil
 	}
-	return c.store.Log()
+	return m.store.Log()
 }
 
 // Position implements raftgroup.Replica.
-func (c *metadataMember) Position() raftgroup.Position {
-	return raftgroup.Position{Ends: raftgroup.Ends{progress.PartitionLog: c.store.Log().End()}}
+func (m *metadataMember) Position() raftgroup.Position {
+	return raftgroup.Position{Ends: raftgroup.Ends{progress.PartitionLog: m.store.Log().End()}}
 }
 
 // Append implements raftgroup.Replica.
-func (c *metadataMember) Append(
+func (m *metadataMember) Append(
 	kind progress.LogKind, batches []byte, gapsBelow batch.Offset,
 ) error {
 	if kind != progress.PartitionLog {
 		return fmt.Errorf("%w: the metadata has no staging log", log.ErrBadBatch)
 	}
-	_, err := c.store.Log().AppendAsFollower(batches, gapsBelow)
+	_, err := m.store.Log().AppendAsFollower(batches, gapsBelow)
 	return err
 }
 
 // Truncate implements raftgroup.Replica.
-func (c *metadataMember) Truncate(to raftgroup.Ends) error {
-	return c.store.Log().Truncate(to[progress.PartitionLog])
+func (m *metadataMember) Truncate(to raftgroup.Ends) error {
+	return m.store.Log().Truncate(to[progress.PartitionLog])
 }
 
 // AddToCommit implements raftgroup.Replica. It syncs the log directly instead of through the commit
 // journal, because commands are rare and startup reads them before the journal. After a transient
 // error the reconciler calls it again.
-func (c *metadataMember) AddToCommit() {
-	l := c.store.Log()
+func (m *metadataMember) AddToCommit() {
+	l := m.store.Log()
 	if l.FlushedEnd() >= l.End() {
 		return
 	}
 	switch _, err := l.Flush(); {
 	case err == nil:
-		c.Flushed()
+		m.Flushed()
 	case log.IsTransient(err):
-		c.Report(err)
+		m.Report(err)
 	case !errors.Is(err, log.ErrClosed):
-		c.node.OnFailure(fmt.Errorf("sync the metadata log: %w", err))
+		m.node.OnFailure(fmt.Errorf("sync the metadata log: %w", err))
 	}
 }
 
 // Commit implements raftgroup.Replica.
-func (c *metadataMember) Commit(at raftgroup.Position) error {
-	defer c.onImage()
-	c.committed.Store(int64(at.Ends[progress.PartitionLog]))
-	return c.store.Commit(at.Ends[progress.PartitionLog], c.onApplied)
+func (m *metadataMember) Commit(at raftgroup.Position) error {
+	defer m.onImage()
+	m.committed.Store(int64(at.Ends[progress.PartitionLog]))
+	return m.store.Commit(at.Ends[progress.PartitionLog], m.onApplied)
 }
 
 // SnapshotEnds implements raftgroup.Replica.
-func (c *metadataMember) SnapshotEnds() raftgroup.Ends {
-	return raftgroup.Ends{progress.PartitionLog: c.store.End()}
+func (m *metadataMember) SnapshotEnds() raftgroup.Ends {
+	return raftgroup.Ends{progress.PartitionLog: m.store.End()}
 }
 
 // Snapshot implements raftgroup.Replica.
-func (c *metadataMember) Snapshot() (s raftgroup.ProducerSnapshot, err error) {
-	s.Ends[progress.PartitionLog], s.Data, err = c.store.Snapshot()
+func (m *metadataMember) Snapshot() (s raftgroup.ProducerSnapshot, err error) {
+	s.Ends[progress.PartitionLog], s.Data, err = m.store.Snapshot()
 	return s, err
 }
 
 // Reset implements raftgroup.Replica.
-func (c *metadataMember) Reset(kind progress.LogKind, start batch.Offset) error {
+func (m *metadataMember) Reset(kind progress.LogKind, start batch.Offset) error {
 	if kind != progress.PartitionLog {
 		return fmt.Errorf("%w: the metadata has no staging log", log.ErrBadBatch)
 	}
-	return c.store.Reset(start)
+	return m.store.Reset(start)
 }
 
-// IsBlank implements raftgroup.Replica.
-func (c *metadataMember) IsBlank() bool { return c.store.IsBlank() }
+// IsBlank implements raftgroup.Replica. The store is blank between Reset and Restore.
+func (m *metadataMember) IsBlank() bool { return m.store.IsBlank() }
 
 // Restore implements raftgroup.Replica.
-func (c *metadataMember) Restore(snapshot []byte) error {
-	defer c.onImage()
-	return c.store.Restore(snapshot)
+func (m *metadataMember) Restore(snapshot []byte) error {
+	defer m.onImage()
+	return m.store.Restore(snapshot)
 }

@@ -40,13 +40,13 @@ type PlacementRequest struct {
 // Place returns the Raft group of each new partition, and the commands that create missing Raft
 // groups. The caller must propose those commands before its own.
 func (b *Broker) Place(
-	image *metadata.Image, w PlacementRequest,
+	image *metadata.Image, req PlacementRequest,
 ) (groups []metadata.ReplicaGroupID, before []metadata.Command, err error) {
 	p := &placer{image: image, brokers: placementBrokers(image.Brokers())}
-	if len(w.Assignment) > 0 {
-		groups, err = p.byAssignment(w.Assignment)
+	if len(req.Assignment) > 0 {
+		groups, err = p.byAssignment(req.Assignment)
 	} else {
-		groups, err = p.byHashing(w, b.View())
+		groups, err = p.byHashing(req, b.View())
 	}
 	if err == nil && len(image.ReplicaGroups())+len(p.created) > GroupsMax {
 		err = fmt.Errorf("%w: each distinct list of brokers needs a replica group, and the limit is "+
@@ -68,6 +68,8 @@ type placer struct {
 
 func (p *placer) nextID() uint32 { return uint32(len(p.image.ReplicaGroups()) + len(p.created)) }
 
+// makeGroup plans a new Raft group on nodes. replicas is its target replication factor, or 0 for an
+// explicit assignment, which keeps the Raft group out of automatic placement.
 func (p *placer) makeGroup(nodes []int32, replicas int) metadata.ReplicaGroupID {
 	g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(p.nextID()), ReplicationFactor: replicas}
 	g.Members = membersOn(p.image, &g, nodes)
@@ -98,18 +100,18 @@ func (p *placer) replicasFor(requested int, kind error) (int, error) {
 // byHashing spreads partitions over the Raft groups that have the right replication factor and a
 // quorum, and creates more Raft groups as needed.
 func (p *placer) byHashing(
-	w PlacementRequest, view *View,
+	req PlacementRequest, view *View,
 ) (_ []metadata.ReplicaGroupID, err error) {
 	var has []uint32
 	replicas := defaultReplicas
-	if t := p.image.TopicByID(w.Topic); t != nil {
+	if t := p.image.TopicByID(req.Topic); t != nil {
 		for i := range t.Partitions {
 			has = append(has, uint32(t.Partitions[i].Group))
 		}
 		first := p.image.ReplicaGroup(t.Partitions[0].Group)
 		replicas = max(first.ReplicationFactor, len(first.Members))
-	} else if w.ReplicationFactor != -1 {
-		if replicas, err = p.replicasFor(w.ReplicationFactor,
+	} else if req.ReplicationFactor != -1 {
+		if replicas, err = p.replicasFor(req.ReplicationFactor,
 			metadata.ErrInvalidReplicationFactor); err != nil {
 			return nil, err
 		}
@@ -126,7 +128,7 @@ func (p *placer) byHashing(
 		return nil, fmt.Errorf("%w: no replica group with replication factor %d has a quorum; chronos"+
 			" cluster status shows which brokers to start or repair", ErrNoQuorum, replicas)
 	}
-	return spread(w.Topic, has, w.Count, pool, p.brokers), nil
+	return spread(req.Topic, has, req.Count, pool, p.brokers), nil
 }
 
 // canPlaceIn reports whether a Raft group accepts writes, or will after an election. The caller

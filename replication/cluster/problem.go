@@ -245,7 +245,8 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 	for _, c := range slices.Compact(found) {
 		steps = append(steps, remedies[c])
 	}
-	// A full disk, clock skew and a snapshot transfer lose no data, so they never need a recovery.
+	// The causes before CauseDiskFull in Causes may mean lost data. A full disk, clock skew and a
+	// snapshot transfer lose no data, so they never need a recovery.
 	isLoss := func(c Cause) bool {
 		return slices.Index(Causes, c) < slices.Index(Causes, CauseDiskFull)
 	}

@@ -19,6 +19,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
+// This file makes the local Raft members and partitions match the metadata. An image is one
+// immutable version of the metadata. A disk incarnation is the unique number that the metadata
+// assigns to a data directory. A member that is rebuilt on the same disk gets a new incarnation of
+// its own.
+
 // reconcileState is the state of the reconciler, the loop that applies metadata images.
 type reconcileState struct {
 	failed error // error of the last attempt, which will be retried
@@ -96,14 +101,14 @@ func (b *Broker) reconcile() {
 		b.node.OnFailure(err)
 		return
 	}
-	image, before := b.store.Image(), b.reconciling.failed
-	if image != b.applied.Load() || before != nil || b.hasMemberToReopen() {
-		b.reconciling.failed = b.applyImage(image, before != nil)
+	image, prevErr := b.store.Image(), b.reconciling.failed
+	if image != b.applied.Load() || prevErr != nil || b.hasMemberToReopen() {
+		b.reconciling.failed = b.applyImage(image, prevErr != nil)
 	}
 	switch err := b.reconciling.failed; {
 	case err != nil && !partition.IsTransient(err):
 		b.node.OnFailure(err)
-	case err != nil && before == nil:
+	case err != nil && prevErr == nil:
 		b.o.Logger.Warn("partitions cannot be opened because disk space or file descriptors have run "+
 			"out, or reads fail; their replica groups continue without this broker", zap.Error(err))
 	}

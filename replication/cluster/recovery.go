@@ -14,6 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
+// This file coordinates forced recoveries. A Raft group is stuck if it cannot regain a quorum by
+// itself. A forced recovery restarts it from its best surviving replica, the source.
+
 var (
 	// ErrRecoveryRefused means that a recovery or an upgrade cannot be done as it was requested.
 	// Nothing was changed.

@@ -9,6 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
+// This file turns a recovery plan into metadata commands. A Raft group is stuck if it cannot regain
+// a quorum by itself. A forced recovery restarts it from its best surviving replica, the source.
+
 // decision is a confirmed recovery plan, reduced to the data needed to change the metadata.
 type decision struct {
 	// Term is the term in which all forced Raft groups restart.

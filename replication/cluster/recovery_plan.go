@@ -13,6 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
+// This file plans a recovery from the survivors' reports. A Raft group is stuck if it cannot regain
+// a quorum by itself. A forced recovery restarts it from its best surviving replica, the source.
+
 // RecoveryPlan describes what a forced recovery would do.
 type RecoveryPlan struct {
 	// ID is a hash that covers the removed brokers and the possible data loss.

@@ -14,6 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
+// This file collects the survivors' reports for a recovery. A Raft group is stuck if it cannot
+// regain a quorum by itself. A forced recovery restarts it from its best surviving replica, the
+// source.
+
 const (
 	// refusalTicks is how long a survey waits for a lost broker to time out or a survivor to respond.
 	refusalTicks = silenceTicks + 5
@@ -50,11 +54,11 @@ func (c *clusterSurvey) survivors() []int32 { return slices.Sorted(maps.Keys(c.b
 
 // callAll sends a request to several brokers in parallel. It fails if any call fails.
 func callAll[Q, A any](
-	ctx context.Context, b *Broker, v Method[Q, A], nodes []int32, q *Q,
+	ctx context.Context, b *Broker, method Method[Q, A], nodes []int32, q *Q,
 ) (map[int32]A, error) {
 	calls := make([]*Call[A], len(nodes))
 	for i, node := range nodes {
-		calls[i] = v.Begin(b, node, q)
+		calls[i] = method.Begin(b, node, q)
 	}
 	responses := map[int32]A{}
 	for i, call := range calls {

@@ -14,7 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
-// This file has the part that each surviving broker plays in a forced recovery.
+// This file has the part that each surviving broker plays in a forced recovery, which restarts Raft
+// groups that have lost their quorum. A survivor reports its logs, suspends its members so that
+// those logs stop changing, and then forces the members: each installs a Raft snapshot in which the
+// best replica, the source, is the only voter. A decision is the confirmed recovery plan.
 
 var (
 	inventoryMethod = Method[struct{}, *inventory]{
@@ -190,19 +193,19 @@ func (b *Broker) inventory() (*inventory, error) {
 }
 
 func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
-	h := tailsResponse{Names: map[raftgroup.PartitionID]partitionName{}}
+	resp := tailsResponse{Names: map[raftgroup.PartitionID]partitionName{}}
 	_ = b.withGroup(id, func(g *raftgroup.Group) error {
-		h.Tails = g.Tails()
+		resp.Tails = g.Tails()
 		return nil
 	})
 	for t := range b.store.Image().EachTopic() {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Group == id {
-				h.Names[raftgroup.PartitionID(p.Number)] = partitionName{t.Name, int32(i)}
+				resp.Names[raftgroup.PartitionID(p.Number)] = partitionName{t.Name, int32(i)}
 			}
 		}
 	}
-	return h
+	return resp
 }
 
 // forceMetadata forces the local member of the metadata Raft group. The new leader appends the

@@ -14,6 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
 
+// This file bootstraps a cluster and registers joining brokers. A disk incarnation is the unique
+// number that the metadata assigns to a data directory. A token is the random ID of a broker
+// process.
+
 // termGap is the number of terms that a Raft group skips when it adopts existing logs or restarts
 // after a loss. Its leader epochs must exceed all earlier ones, because clients ignore a leader
 // with a lower epoch than they have seen.
@@ -103,31 +107,31 @@ func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Bootstr
 // handleRegistration fills in the response to a broker with an empty disk that asks to be
 // registered. If the broker is acceptable, registration starts in the background, and a later
 // request gets the new disk incarnation.
-func (b *Broker) handleRegistration(k *joinRequest, s *joinResponse) {
-	image, joiner := b.store.Image(), &k.Broker
+func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
+	image, joiner := b.store.Image(), &req.Broker
 	known, taken := image.Broker(joiner.Node), b.addressTaken(image, joiner)
 	b.recordJoinAttempt(joiner)
 	switch {
-	case isTooOld(image, k, s):
+	case isTooOld(image, req, resp):
 	case known != nil && known.Token == joiner.Token:
-		s.Incarnation = known.Incarnation
+		resp.Incarnation = known.Incarnation
 	case known != nil && b.isAlive(known.Node):
-		s.Rejection = fmt.Sprintf(
+		resp.Rejection = fmt.Sprintf(
 			"broker %d is already running at %s; give this broker a different --node-id",
 			known.Node, known.PeerAddr)
-	case known == nil && k.OnlyReplaces && !b.Serves(): // The local metadata may be stale or empty.
-	case known == nil && k.OnlyReplaces:
-		s.Rejection = fmt.Sprintf(
+	case known == nil && req.OnlyReplaces && !b.Serves(): // The local metadata may be stale or empty.
+	case known == nil && req.OnlyReplaces:
+		resp.Rejection = fmt.Sprintf(
 			"cluster %s sends heartbeats to %s and has no broker %d; give --join to"+
 				" join it, the --node-id of the broker that this one replaces, or another --peer-addr",
 			image.ClusterID(), joiner.PeerAddr, joiner.Node)
 	case taken != "":
-		s.Rejection = taken
+		resp.Rejection = taken
 	case known == nil && len(image.Brokers()) >= BrokersMax:
-		s.Rejection, s.IsFinal = fmt.Sprintf("the cluster already has the maximum of %d brokers",
+		resp.Rejection, resp.IsFinal = fmt.Sprintf("the cluster already has the maximum of %d brokers",
 			BrokersMax), true
 	case known != nil && b.now() < silenceTicks: // Too soon after startup to know that it is down.
-	case known != nil && !k.AcceptsLoss && isDiskNeeded(image, b.View(), known.Node, s):
+	case known != nil && !req.AcceptsLoss && isDiskNeeded(image, b.View(), known.Node, resp):
 	case b.isRegistering.CompareAndSwap(false, true):
 		b.spawn(func() {
 			defer b.isRegistering.Store(false)
@@ -138,36 +142,36 @@ func (b *Broker) handleRegistration(k *joinRequest, s *joinResponse) {
 
 // isTooOld reports whether a joining broker lacks the cluster's feature level, and if so puts the
 // rejection in s. Such a broker would fail on the metadata but remain a member of its Raft groups.
-func isTooOld(image *metadata.Image, k *joinRequest, s *joinResponse) bool {
-	if level := max(k.Level, 1); level < image.Level() {
-		s.Rejection = fmt.Sprintf(
+func isTooOld(image *metadata.Image, req *joinRequest, resp *joinResponse) bool {
+	if level := max(req.Level, 1); level < image.Level() {
+		resp.Rejection = fmt.Sprintf(
 			"the cluster has feature level %d, but this version of chronos supports only %d; upgrade it",
 			image.Level(), level)
-		s.IsFinal = true
+		resp.IsFinal = true
 	}
-	return s.IsFinal
+	return resp.IsFinal
 }
 
 // isDiskNeeded reports whether some Raft group depends on the registered disk of a broker, and if
 // so puts the reason in s. That disk may merely be unmounted, and replacing it would ban it
 // permanently.
-func isDiskNeeded(image *metadata.Image, v *View, node int32, s *joinResponse) bool {
+func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse) bool {
 	const instead = "; start it with its old data directory, or, if that is lost, with --accept-loss"
 	for _, g := range image.ReplicaGroups() {
 		switch _, isMember := g.MemberOn(node); {
 		case !isMember || mutant.On(mutant.ReplacedAlone):
 		case len(g.Members) == 1 && g.Partitions > 0:
-			s.Rejection = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node,
+			resp.Rejection = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node,
 				g.Partitions,
 				instead)
-			s.IsFinal = true
+			resp.IsFinal = true
 			return true
 		case len(g.Members) > 1 && !v.hasQuorumWithout(g, node):
-			s.Delay = fmt.Sprintf("without its old disk, replica group %d has no quorum of in-sync "+
+			resp.Delay = fmt.Sprintf("without its old disk, replica group %d has no quorum of in-sync "+
 				"replicas. If they do not return%s", g.ID, instead)
 		}
 	}
-	return s.Delay != ""
+	return resp.Delay != ""
 }
 
 // hasQuorumWithout reports whether a majority of g's voters is in sync with a leader, not counting

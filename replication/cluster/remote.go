@@ -15,6 +15,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
+// This file has the RPCs between siblings, the partitions of one topic, when they are in different
+// Raft groups. Schedule IDs and message IDs are unique across a topic, so a write to one partition
+// can duplicate, replace or cancel a record in another.
+
 type (
 	// lookupRequest asks another Raft group for records with certain schedule or message IDs, which
 	// are unique across a topic. Both sides must agree on the topic's partition count.
@@ -116,18 +120,18 @@ func (b *Broker) Remote(
 }
 
 // Has implements partition.RemotePartitions.
-func (a *remote) Has(index int32) bool {
-	return uint(index) >= uint(len(a.topic.Partitions)) || a.topic.Partitions[index].Group != a.local
+func (r *remote) Has(index int32) bool {
+	return uint(index) >= uint(len(r.topic.Partitions)) || r.topic.Partitions[index].Group != r.local
 }
 
 // Lookup implements partition.RemotePartitions.
-func (a *remote) Lookup(
+func (r *remote) Lookup(
 	ctx context.Context, l *recordid.Lookup,
 ) (all []*recordid.LookupResult, err error) {
-	v, calls := a.b.View(), make([]*Call[*recordid.LookupResult], len(a.others))
-	for i, id := range a.others {
-		calls[i] = lookupMethod.Begin(a.b, v.Leadership(id).Node,
-			&lookupRequest{a.topic.ID, len(a.topic.Partitions), a.local, id, l})
+	v, calls := r.b.View(), make([]*Call[*recordid.LookupResult], len(r.others))
+	for i, id := range r.others {
+		calls[i] = lookupMethod.Begin(r.b, v.Leadership(id).Node,
+			&lookupRequest{r.topic.ID, len(r.topic.Partitions), r.local, id, l})
 	}
 	for _, c := range calls {
 		found, err := c.Wait(ctx)
@@ -140,15 +144,15 @@ func (a *remote) Lookup(
 }
 
 // ApplyRemote implements partition.RemotePartitions.
-func (a *remote) ApplyRemote(
+func (r *remote) ApplyRemote(
 	ctx context.Context, commands map[int32][]staging.Command,
 ) (err error) {
-	v := a.b.View()
+	v := r.b.View()
 	var calls []*Call[struct{}]
 	for _, index := range slices.Sorted(maps.Keys(commands)) {
 		calls = append(calls,
-			applyMethod.Begin(a.b, v.LeaderOf(a.topic, index).Node,
-				&applyRequest{a.topic.ID, index, commands[index]}))
+			applyMethod.Begin(r.b, v.LeaderOf(r.topic, index).Node,
+				&applyRequest{r.topic.ID, index, commands[index]}))
 	}
 	for _, c := range calls {
 		_, callErr := c.Wait(ctx)
@@ -158,8 +162,8 @@ func (a *remote) ApplyRemote(
 }
 
 // Release implements partition.RemotePartitions.
-func (a *remote) Release(producer batch.ProducerID, at staging.SupersededRef) error {
-	leader := a.b.View().LeaderOf(a.topic, at.Partition).Node
-	_, err := releaseMethod.Call(a.b.ctx, a.b, leader, &releaseRequest{a.topic.ID, producer, at})
+func (r *remote) Release(producer batch.ProducerID, at staging.SupersededRef) error {
+	leader := r.b.View().LeaderOf(r.topic, at.Partition).Node
+	_, err := releaseMethod.Call(r.b.ctx, r.b, leader, &releaseRequest{r.topic.ID, producer, at})
 	return err
 }

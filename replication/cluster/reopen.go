@@ -21,7 +21,8 @@ type repairFlags struct {
 	isBeyondRepair atomic.Bool
 }
 
-// needsRebuild reports whether the member must be replaced by an empty one.
+// needsRebuild reports whether the member must be replaced by an empty one: it is worse than
+// Corrupt (StaleDisk or Removed), or it is Corrupt and cannot be repaired.
 func (r *runner) needsRebuild() bool {
 	c := r.Status().Condition
 	return c > raftgroup.Corrupt || c == raftgroup.Corrupt && r.repair.isBeyondRepair.Load()
@@ -39,12 +40,12 @@ func (b *Broker) hasMemberToReopen() bool {
 
 // replace closes old, the predecessor of this Member. If the same Raft member is being reopened,
 // its Raft log must be complete without the commit journal, so every error is fatal.
-func (b *Member) replace(old *Member, self metadata.Member) error {
+func (m *Member) replace(old *Member, self metadata.Member) error {
 	err := old.Close()
 	if old.self != self {
 		return err
 	}
-	if b.repair.isVerified.Store(true); err != nil {
+	if m.repair.isVerified.Store(true); err != nil {
 		return fmt.Errorf("close a replica group after a repair: %v", err.Error())
 	}
 	return nil

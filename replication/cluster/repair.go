@@ -82,7 +82,8 @@ func (b *Broker) Repairs() int64 {
 	return b.repairs.mu.count
 }
 
-// repair makes one repair attempt for each member that needs it.
+// repair makes one repair attempt for each member that needs it. It skips members that are worse
+// than Corrupt (StaleDisk or Removed), which no repair can help.
 func (b *Broker) repair() {
 	report, open := b.disk.Scrub.Report(), map[*runner]bool{}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {

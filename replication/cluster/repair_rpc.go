@@ -97,7 +97,8 @@ func (b *Broker) serveVerify(_ context.Context, q *verifyRequest) (bool, error) 
 	if r == nil {
 		return false, errors.New("this broker is not a member of the replica group")
 	}
-	if r.Status().Condition >= raftgroup.Copying { // The member lacks data or is under repair.
+	if r.Status().Condition >= raftgroup.Copying {
+		// A member that is Copying or worse lacks data or is under repair.
 		return false, nil
 	}
 	b.repairs.mu.Lock()

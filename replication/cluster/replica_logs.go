@@ -29,7 +29,14 @@ type replicaLog struct {
 	open *log.Log // nil if its partition could not be opened
 }
 
-// logsOf returns the logs of the local member of a Raft group, in a fixed order.
+// logsOf returns the logs of the local member of a Raft group, in a fixed order: the Raft log, the
+// logs of the open partitions, and the logs of the partitions that are too corrupt to open. Each
+// topic partition has a partition log, which consumers read, and may have a staging log, which
+// holds scheduled records until they are due.
+//
+// The runner drives the Raft group, and its host holds the partitions. That host is the struct that
+// embeds the runner: a *Member for topic partitions, or the *metadataMember. Only a *Member can
+// have unopened partitions.
 func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 	r := b.runnerOf(id)
 	if r == nil || r.Group() == nil {
@@ -51,9 +58,9 @@ func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 	if !ok {
 		return all
 	}
-	closed, fs := m.unopenedPartitions(), b.disk.FS
-	for _, number := range slices.Sorted(maps.Keys(closed)) {
-		dir := closed[number].dir
+	corrupt, fs := m.unopenedPartitions(), b.disk.FS
+	for _, number := range slices.Sorted(maps.Keys(corrupt)) {
+		dir := corrupt[number].dir
 		staging := fs.PathJoin(dir, datadir.Staging)
 		all = append(all,
 			replicaLog{log.StoredIn(fs, dir), logID{number, progress.PartitionLog, false}, nil},
@@ -69,21 +76,22 @@ func (b *Broker) RaftLogs() (all []*log.Log) {
 }
 
 // reportReadErrors notifies the members that have unreadable files, so that they avoid leadership.
-// A read error in the timer index affects every Raft group except the metadata.
+// All topic partitions share the timer index, which orders scheduled records by due time. A read
+// error there affects every Raft group except the metadata.
 func (b *Broker) reportReadErrors() {
 	failures := b.disk.Scrub.Report().Unreadable
 	if len(failures) == 0 {
 		return
 	}
 	fs, dirs := b.disk.FS, map[string]bool{}
-	index, isIndex := fs.PathJoin(b.disk.Dir, datadir.Index), false
+	indexDir, indexFailed := fs.PathJoin(b.disk.Dir, datadir.Index), false
 	for _, f := range failures {
 		if f.Retries > 0 { // A single error is not worth an election.
-			dirs[fs.PathDir(f.Path)], isIndex = true, isIndex || strings.HasPrefix(f.Path, index)
+			dirs[fs.PathDir(f.Path)], indexFailed = true, indexFailed || strings.HasPrefix(f.Path, indexDir)
 		}
 	}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		if isIndex && id != metadata.MetadataGroup ||
+		if indexFailed && id != metadata.MetadataGroup ||
 			slices.ContainsFunc(b.logsOf(id), func(l replicaLog) bool { return dirs[l.Dir()] }) {
 			r.Report(log.ErrUnreadable)
 		}

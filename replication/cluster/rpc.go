@@ -39,8 +39,8 @@ type Method[Q, A any] struct {
 	// Timeout limits the handler. The caller waits one second longer.
 	Timeout time.Duration
 	// CheckRequest and CheckResponse, if not nil, validate a body received from another broker.
-	CheckRequest  func(q *Q) error
-	CheckResponse func(a A) error
+	CheckRequest  func(req *Q) error
+	CheckResponse func(resp A) error
 }
 
 // WireError gives a sentinel error the name by which brokers identify it in an RPC response.
@@ -89,100 +89,104 @@ type pendingCall struct {
 
 // Serve registers fn as the method's handler. Each call runs on its own goroutine, and must return
 // soon after ctx is done.
-func (v Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, error)) {
+func (m Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, req *Q) (A, error)) {
 	b.calls.mu.Lock()
 	defer b.calls.mu.Unlock()
-	b.calls.mu.handlers[v.Name] = func(body []byte) *rpcResponse {
-		ctx, cancel := context.WithTimeout(b.ctx, cmp.Or(v.Timeout, callTimeout))
+	b.calls.mu.handlers[m.Name] = func(body []byte) *rpcResponse {
+		ctx, cancel := context.WithTimeout(b.ctx, cmp.Or(m.Timeout, callTimeout))
 		defer cancel()
 		if b.o.Await != nil {
-			cancel() // In manual mode, blocking on ctx would stop the whole simulation.
+			// Await is set only in manual mode, in which a simulation drives all brokers from one goroutine.
+			// A handler that blocked on ctx would stop the simulation, so it gets a cancelled context.
+			cancel()
 		}
-		q, a := new(Q), &rpcResponse{}
-		err := exactjson.Unmarshal(body, q)
-		if err == nil && v.CheckRequest != nil {
-			err = v.CheckRequest(q)
+		req, resp := new(Q), &rpcResponse{}
+		err := exactjson.Unmarshal(body, req)
+		if err == nil && m.CheckRequest != nil {
+			err = m.CheckRequest(req)
 		}
 		var result A
 		if err == nil {
-			result, err = fn(ctx, q)
+			result, err = fn(ctx, req)
 		}
 		if err == nil {
-			a.Body, err = exactjson.Marshal(result)
+			resp.Body, err = exactjson.Marshal(result)
 		}
 		if err != nil {
-			a.Error = err.Error()
+			resp.Error = err.Error()
 		}
-		for _, kind := range v.Errors {
+		for _, kind := range m.Errors {
 			if errors.Is(err, kind.Err) {
-				a.Kinds = append(a.Kinds, kind.Name)
+				resp.Kinds = append(resp.Kinds, kind.Name)
 			}
 		}
-		return a
+		return resp
 	}
 }
 
 // Call is an RPC in flight.
 type Call[A any] struct {
-	b      *Broker
-	w      *pendingCall
-	errors []WireError
-	check  func(a A) error // may be nil
+	b       *Broker
+	pending *pendingCall
+	errors  []WireError
+	check   func(resp A) error // may be nil
 }
 
 // Begin sends a request to a broker, which may be the local one. It never blocks.
-func (v Method[Q, A]) Begin(b *Broker, node int32, q *Q) *Call[A] {
-	w := &pendingCall{node: node, done: make(chan struct{})}
-	w.deadline = b.now() + ticksIn(cmp.Or(v.Timeout, callTimeout)+time.Second)
-	if body, err := exactjson.Marshal(q); err != nil {
-		w.response = &rpcResponse{Error: err.Error()}
-		close(w.done)
+func (m Method[Q, A]) Begin(b *Broker, node int32, req *Q) *Call[A] {
+	pending := &pendingCall{node: node, done: make(chan struct{})}
+	pending.deadline = b.now() + ticksIn(cmp.Or(m.Timeout, callTimeout)+time.Second)
+	if body, err := exactjson.Marshal(req); err != nil {
+		pending.response = &rpcResponse{Error: err.Error()}
+		close(pending.done)
 	} else {
-		b.calls.begin(w, &rpcRequest{Method: v.Name, Body: body})
+		b.calls.begin(pending, &rpcRequest{Method: m.Name, Body: body})
 	}
-	return &Call[A]{b, w, v.Errors, v.CheckResponse}
+	return &Call[A]{b, pending, m.Errors, m.CheckResponse}
 }
 
 // Call sends a request and waits for the response.
-func (v Method[Q, A]) Call(ctx context.Context, b *Broker, node int32, q *Q) (A, error) {
-	return v.Begin(b, node, q).Wait(ctx)
+func (m Method[Q, A]) Call(ctx context.Context, b *Broker, node int32, req *Q) (A, error) {
+	return m.Begin(b, node, req).Wait(ctx)
 }
 
 // Done returns a channel that is closed when the call has completed or been abandoned.
-func (c *Call[A]) Done() <-chan struct{} { return c.w.done }
+func (c *Call[A]) Done() <-chan struct{} { return c.pending.done }
 
 // Err returns the call's error. It may be called only after Done is closed.
 func (c *Call[A]) Err() error {
-	switch a := c.w.response; {
-	case a == nil && c.w.node == NoNode:
+	switch resp := c.pending.response; {
+	case resp == nil && c.pending.node == NoNode:
 		return fmt.Errorf("%w: no leader is known", ErrNoResponse)
-	case a == nil:
-		return fmt.Errorf("%w: broker %d", ErrNoResponse, c.w.node)
-	case a.Error == "":
+	case resp == nil:
+		return fmt.Errorf("%w: broker %d", ErrNoResponse, c.pending.node)
+	case resp.Error == "":
 		return nil
 	default:
 		var kinds []error
 		for _, kind := range c.errors {
-			if slices.Contains(a.Kinds, kind.Name) {
+			if slices.Contains(resp.Kinds, kind.Name) {
 				kinds = append(kinds, kind.Err)
 			}
 		}
 		if len(kinds) == 0 {
-			return fmt.Errorf("%w: broker %d reports: %s", ErrNoResponse, c.w.node, a.Error)
+			return fmt.Errorf("%w: broker %d reports: %s", ErrNoResponse, c.pending.node, resp.Error)
 		}
-		return &remoteError{a.Error, kinds}
+		return &remoteError{resp.Error, kinds}
 	}
 }
 
-// olderRefusal is the prefix of the error that an older version returns for an unknown method. The
-// text is part of the protocol and must not be reworded.
+// olderRefusal is the prefix of the error with which older versions reject an RPC. Although the
+// text mentions only a starting, stopping or busy broker, they also send it for an unknown method.
+// This version never sends it, so it identifies an older broker. The text is part of the protocol
+// and must not be reworded.
 const olderRefusal = "it starts, stops or is busy, and takes no "
 
 // isRefusedByOlderVersion reports whether the call has ended with olderRefusal.
 func (c *Call[A]) isRefusedByOlderVersion() bool {
 	select {
-	case <-c.w.done:
-		return c.w.response != nil && strings.HasPrefix(c.w.response.Error, olderRefusal)
+	case <-c.pending.done:
+		return c.pending.response != nil && strings.HasPrefix(c.pending.response.Error, olderRefusal)
 	default:
 		return false
 	}
@@ -190,18 +194,18 @@ func (c *Call[A]) isRefusedByOlderVersion() bool {
 
 // Wait waits for the response, then decodes and validates it.
 func (c *Call[A]) Wait(ctx context.Context) (result A, err error) {
-	if err := c.b.wait(ctx, c.w.done, time.Hour); err != nil {
+	if err := c.b.wait(ctx, c.pending.done, time.Hour); err != nil {
 		return result, err
 	}
 	if err := c.Err(); err != nil {
 		return result, err
 	}
-	if err = exactjson.Unmarshal(c.w.response.Body, &result); err == nil && c.check != nil {
+	if err = exactjson.Unmarshal(c.pending.response.Body, &result); err == nil && c.check != nil {
 		err = c.check(result)
 	}
 	if err != nil {
-		return *new(A), fmt.Errorf("%w: invalid response from broker %d: %v", ErrNoResponse, c.w.node,
-			err.Error())
+		return *new(A), fmt.Errorf("%w: invalid response from broker %d: %v", ErrNoResponse,
+			c.pending.node, err.Error())
 	}
 	return result, nil
 }
@@ -218,43 +222,43 @@ func (e *remoteError) Error() string { return e.text }
 // Unwrap returns the local sentinel errors that match the wire names in the response.
 func (e *remoteError) Unwrap() []error { return e.kinds }
 
-func (c *calls) begin(w *pendingCall, q *rpcRequest) {
-	addr, isOwn := c.b.addrOf(w.node), w.node == c.b.o.Node
+func (c *calls) begin(pending *pendingCall, req *rpcRequest) {
+	addr, isOwn := c.b.addrOf(pending.node), pending.node == c.b.o.Node
 	c.mu.Lock()
 	isSent := (addr != "" || isOwn) && len(c.mu.pending) < callsMax && !c.mu.isClosed
 	if isSent {
 		c.mu.serial++
-		q.Serial, c.mu.pending[c.mu.serial] = c.mu.serial, w
+		req.Serial, c.mu.pending[c.mu.serial] = c.mu.serial, pending
 	}
 	c.mu.Unlock()
 	switch {
 	case !isSent:
-		close(w.done)
+		close(pending.done)
 	case isOwn:
-		c.serve(w.node, q)
+		c.serve(pending.node, req)
 	default:
-		c.b.sendCall(w.node, frameRequest, q)
+		c.b.sendCall(pending.node, frameRequest, req)
 	}
 }
 
 // serve starts the handler for a request, or responds with an error if it cannot.
-func (c *calls) serve(from int32, q *rpcRequest) {
-	reply := func(a *rpcResponse) {
-		if a.Serial = q.Serial; from == c.b.o.Node {
-			c.complete(from, a)
+func (c *calls) serve(from int32, req *rpcRequest) {
+	reply := func(resp *rpcResponse) {
+		if resp.Serial = req.Serial; from == c.b.o.Node {
+			c.complete(from, resp)
 		} else {
-			c.b.sendCall(from, frameResponse, a)
+			c.b.sendCall(from, frameResponse, resp)
 		}
 	}
 	c.mu.Lock()
-	fn := c.mu.handlers[q.Method]
+	fn := c.mu.handlers[req.Method]
 	isAccepted := fn != nil && c.mu.serving < callsMax
 	if isAccepted {
 		c.mu.serving++
 	}
 	c.mu.Unlock()
 	if !isAccepted || !c.b.spawn(func() {
-		reply(fn(q.Body))
+		reply(fn(req.Body))
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.mu.serving--
@@ -262,31 +266,31 @@ func (c *calls) serve(from int32, q *rpcRequest) {
 		// The text must differ from olderRefusal.
 		reply(&rpcResponse{
 			Error: fmt.Sprintf("cannot serve %.40q: the broker is starting, stopping or overloaded",
-				q.Method),
+				req.Method),
 		})
 	}
 }
 
 // complete delivers a response to its pending call.
-func (c *calls) complete(from int32, a *rpcResponse) {
+func (c *calls) complete(from int32, resp *rpcResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.mu.pending[a.Serial]; w != nil && w.node == from {
-		delete(c.mu.pending, a.Serial)
-		w.response = a
-		close(w.done)
+	if pending := c.mu.pending[resp.Serial]; pending != nil && pending.node == from {
+		delete(c.mu.pending, resp.Serial)
+		pending.response = resp
+		close(pending.done)
 	}
 }
 
 // abandon fails the pending calls for which matches returns true.
-func (c *calls) abandon(matches func(w *pendingCall) bool) {
+func (c *calls) abandon(matches func(pending *pendingCall) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.mu.pending, func(_ uint64, w *pendingCall) bool {
-		if !matches(w) {
+	maps.DeleteFunc(c.mu.pending, func(_ uint64, pending *pendingCall) bool {
+		if !matches(pending) {
 			return false
 		}
-		close(w.done)
+		close(pending.done)
 		return true
 	})
 }

@@ -64,7 +64,8 @@ func (r *runner) open(disk Disk, name string, limits Limits, o raftgroup.Options
 // Close methods.
 func (r *runner) Group() *raftgroup.Group { return r.group.Load() }
 
-// Start starts the goroutine of an open Raft group. It does nothing in manual mode.
+// Start starts the goroutine of an open Raft group. It does nothing in manual mode, in which a
+// simulation calls Step instead.
 func (r *runner) Start() {
 	if r.node.Manual || r.quit != nil || r.Group() == nil {
 		return

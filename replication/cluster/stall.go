@@ -132,19 +132,19 @@ func (b *Broker) addLeaderState(state *MemberState, s *raftgroup.Status) {
 }
 
 // cannotAppend reports whether read errors make a log of this member refuse appends.
-func (b *Member) cannotAppend() bool {
+func (m *Member) cannotAppend() bool {
 	refuses := func(l *log.Log) bool { return l != nil && l.CannotAppend() }
-	return slices.ContainsFunc(b.all(), func(p *partition.Partition) bool {
+	return slices.ContainsFunc(m.all(), func(p *partition.Partition) bool {
 		return refuses(p.Replica().Log(progress.PartitionLog)) ||
 			refuses(p.Replica().Log(progress.Staging))
 	})
 }
 
 // offlinePartitions returns the member's partitions that are not in service, in order.
-func (b *Member) offlinePartitions() (offline []metadata.PartitionNumber) {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	for id, p := range b.mu.partitions {
+func (m *Member) offlinePartitions() (offline []metadata.PartitionNumber) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for id, p := range m.mu.partitions {
 		if p == nil || p.IsClosed() {
 			offline = append(offline, metadata.PartitionNumber(id))
 		}

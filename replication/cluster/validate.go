@@ -20,6 +20,10 @@ import (
 
 // Data from other brokers is validated before any of it is stored. The checks reject only values
 // that no version sends. An unknown condition or feature level may come from a newer broker.
+//
+// A disk incarnation is the unique number that the metadata assigns to a data directory. A token is
+// the random ID of a broker process. A staging log holds a partition's scheduled records until they
+// are due.
 
 const (
 	// wordBytesMax limits addresses, tokens and cluster IDs. textBytesMax limits messages.
@@ -85,8 +89,8 @@ func validBroker(b *metadata.Broker) error {
 		validRange("weight", b.Weight, 1, WeightMax))
 }
 
-func (k *joinRequest) validate(identity) error {
-	return cmp.Or(validBroker(&k.Broker), validRange("feature level", k.Level, 0, math.MaxInt32))
+func (req *joinRequest) validate(identity) error {
+	return cmp.Or(validBroker(&req.Broker), validRange("feature level", req.Level, 0, math.MaxInt32))
 }
 
 func (s *joinResponse) validate(from identity) error {
@@ -137,8 +141,8 @@ func (q *rpcRequest) validate(identity) error {
 }
 
 // validate checks the envelope. Method.CheckResponse checks the body.
-func (a *rpcResponse) validate(identity) error {
-	return validRange("number of error kinds", len(a.Kinds), 0, wordBytesMax)
+func (resp *rpcResponse) validate(identity) error {
+	return validRange("number of error kinds", len(resp.Kinds), 0, wordBytesMax)
 }
 
 // validApply rejects commands that a staging log could store but not read back.

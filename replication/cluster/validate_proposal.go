@@ -10,6 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
+// This file validates metadata changes before they are appended. An image is one immutable version
+// of the metadata. A disk incarnation is the unique number that the metadata assigns to a data
+// directory.
+
 const (
 	// incarnationsAheadMax is how far a command may go beyond the next unused disk incarnation.
 	incarnationsAheadMax = 1 << 20

@@ -55,7 +55,8 @@ type MemberState struct {
 	Condition raftgroup.Condition     `json:"Condition"`
 	Term      raftgroup.Term          `json:"Term"`
 	Leader    int32                   `json:"Leader"`
-	Leads     bool                    `json:"Leads"`
+	// Leads is set if this member is the Raft leader and its partitions accept writes.
+	Leads bool `json:"Leads"`
 	// Last is the member's last Raft index. Only a leader sets Voters and InSync.
 	Last   raftgroup.Index `json:"Last"`
 	Voters []int32         `json:"Voters,omitempty"`
@@ -114,8 +115,8 @@ type BrokerState struct {
 type Leadership struct {
 	Node int32 // NoNode if no leader is known
 	Term raftgroup.Term
-	// IsConfirmed is set if the leader itself reports that its partitions lead. Otherwise InSync
-	// contains only the leader.
+	// IsConfirmed is set if the Raft leader itself reports that its partitions have become leaders and
+	// accept writes. Otherwise InSync contains only the leader.
 	IsConfirmed bool
 	InSync      []int32
 }

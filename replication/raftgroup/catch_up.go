@@ -12,17 +12,25 @@ import (
 // Raft limits the number of messages in flight to a follower, but does not know the size of the
 // batches attached to them. The leader reads those batches on the Raft goroutine, so a large read
 // delays commits for producers. A lagging follower is therefore also limited by a window of bytes.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+// The leader attaches the batches when it sends the mark.
 
 // minWindowDivisor divides Options.MessageBytes to give the minimum window: 512 KiB by default.
 const minWindowDivisor = 8
 
 // catchUpWindow returns how many bytes may be in flight to a lagging follower. The window is small
-// under light load, when a large read would add noticeable produce latency. It grows by the bytes
-// produced in the last one or two ticks, so that the follower catches up under any load.
+// under light load, when a large read would add noticeable produce latency.
+//
+// To let the follower catch up under any load, the window grows by the size of each mark that was
+// not yet committed at the previous tick. Those marks cover the bytes produced in the last one or
+// two ticks of 100 ms. At 10 MiB/s, for example, the window is 512 KiB plus 1 to 2 MiB. It stops
+// growing at Options.BacklogBytes.
 func (g *Group) catchUpWindow() int64 {
-	l, window := &g.marks, int64(g.o.MessageBytes/minWindowDivisor)
-	for i := l.last(); i > max(g.leader.commitBefore, l.base.index) && window < g.o.BacklogBytes; i-- {
-		window += l.at(i).sentBytes()
+	entries, window := &g.marks, int64(g.o.MessageBytes/minWindowDivisor)
+	for i := entries.last(); i > max(g.leader.commitAtPrevTick, entries.base.index) &&
+		window < g.o.BacklogBytes; i-- {
+		window += entries.at(i).sentBytes()
 	}
 	return window
 }

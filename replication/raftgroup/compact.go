@@ -2,6 +2,9 @@ package raftgroup
 
 import "maps"
 
+// This file compacts the Raft log. A mark is a Raft entry that holds the new end offsets of some
+// partitions, but not their batches.
+
 // compactMarks replaces the oldest marks with a snapshot. It drops marks whose batches can no
 // longer be sent, and the older half of all marks once they exceed Options.MarkBytes. A follower
 // that needs a compacted mark catches up by a snapshot transfer.

@@ -9,6 +9,9 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
+// This file derives Raft configurations and quorums from Raft entries, which this package calls
+// marks.
+
 // configurationAfter returns the Raft configuration that results from applying list to members. It
 // returns an error for an invalid configuration or change, on which the Raft library would panic.
 func configurationAfter(members *pb.ConfState, list []*mark) (*pb.ConfState, error) {

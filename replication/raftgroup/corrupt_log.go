@@ -12,6 +12,8 @@ import (
 // A member whose Raft log is corrupt has lost its votes and must not participate again, but its
 // broker can keep running. The member creates a new Raft log with the condition StaleDisk. It keeps
 // its partitions' logs until it is replaced, because a forced recovery may need them.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 
 // corruptSuffix is added to the name of the directory with the corrupt log. While that directory
 // exists, the new log is not durable yet.

@@ -34,7 +34,7 @@ func (g *Group) handlePeerDown(id MemberID) {
 }
 
 // scheduleCampaign schedules an early campaign, delayed by this member's rank among the voters
-// other than down.
+// other than down. down is 0 if no voter is known to be down.
 func (g *Group) scheduleCampaign(down MemberID) {
 	if rank := slices.Index(g.successors(down), g.o.ID); rank >= 0 {
 		g.campaign = earlyCampaign{next: g.now + staggerTicks*tick(rank), until: g.now + silenceTicks}
@@ -44,16 +44,16 @@ func (g *Group) scheduleCampaign(down MemberID) {
 // campaignEarly starts a pre-vote on every tick of an early campaign, because peers may not have
 // noticed yet that the leader is down. A failed pre-vote does not change the term.
 func (g *Group) campaignEarly() {
-	h := &g.campaign
-	if g.now < h.next || g.now >= h.until || g.soleVoterMustWait() {
+	c := &g.campaign
+	if g.now < c.next || g.now >= c.until || g.soleVoterMustWait() {
 		return
 	}
 	switch s := g.raft.BasicStatus(); {
 	case s.Lead != raft.None || g.condition() != Healthy:
-		h.until = 0
+		c.until = 0
 	case s.RaftState == raft.StateCandidate: // The voters are still syncing their votes.
 	default:
-		h.next = g.now + 1
+		c.next = g.now + 1
 		_ = g.raft.Campaign() // Only a member that is not a voter cannot campaign.
 	}
 }

@@ -11,6 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file handles incoming messages and a follower's appends. A mark is a Raft entry that holds
+// the new end offsets of some partitions, but not their batches. Conditions are ordered: Healthy <
+// NotServing < DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed.
+
 // errLater leaves a message in the inbox until the next write to the Raft log has finished.
 var errLater = errors.New("the message must wait for a write to the Raft log")
 
@@ -190,8 +194,9 @@ func (g *Group) handleAppend(m *Raft) error {
 	return err
 }
 
-// appendMarks appends the batches of the marks and returns the prefix of list that was fully
-// appended. A corrupt member, acting as a tiebreaker, accepts all marks without their batches.
+// appendMarks appends the batches of the marks. It returns the prefix of list that was fully
+// appended, even together with an error. A corrupt member that only completes a quorum (a
+// tiebreaker) accepts all marks without their batches.
 func (g *Group) appendMarks(list []*mark, bytes []MarkBatches) (accepted []*mark, err error) {
 	if g.health.fault == Corrupt {
 		g.tiebreak.lacksBatches = g.tiebreak.lacksBatches ||
@@ -227,30 +232,30 @@ func (g *Group) appendBatches(m *mark, bytes MarkBatches) error {
 			m.index(), len(m.deltas), len(bytes))
 	}
 	for i := range m.deltas {
-		s := &m.deltas[i]
-		if g.o.Host.IsDeleted(s.partition) {
+		delta := &m.deltas[i]
+		if g.o.Host.IsDeleted(delta.partition) {
 			continue
 		}
-		if s.from != s.to && len(bytes[i][0])+len(bytes[i][1]) == 0 {
+		if delta.from != delta.to && len(bytes[i][0])+len(bytes[i][1]) == 0 {
 			return errDeletedOnLeader
 		}
-		r, err := g.replica(s.partition)
-		if err == nil && endsOf(r) != s.from {
+		r, err := g.replica(delta.partition)
+		if err == nil && endsOf(r) != delta.from {
 			return fmt.Errorf("%w: mark %d continues partition %d at %d, but its logs end at %d",
 				log.ErrBadBatch,
-				m.index(), s.partition, s.from, endsOf(r))
+				m.index(), delta.partition, delta.from, endsOf(r))
 		}
 		for _, kind := range kinds {
-			if err == nil && s.from[kind] < s.to[kind] {
+			if err == nil && delta.from[kind] < delta.to[kind] {
 				err = g.appendTo(r, kind, bytes[i][kind], 0)
 			}
 		}
 		if err != nil {
 			return err
 		}
-		if ends := endsOf(r); ends != s.to {
+		if ends := endsOf(r); ends != delta.to {
 			return fmt.Errorf("%w: after mark %d, partition %d ends at %d, expected %d", log.ErrBadBatch,
-				m.index(), s.partition, ends, s.to)
+				m.index(), delta.partition, ends, delta.to)
 		}
 	}
 	return nil

@@ -19,6 +19,9 @@ import (
 //
 // Both methods must be called on the Raft goroutine. They return ErrBusy until their write is
 // durable.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+// A position is a partition's end offsets plus its bounds, such as the log start offset.
 
 // countSkipped is the number of Raft log offsets that a forced snapshot occupies. Peers remember
 // the length of the log before the disk was restored, and would otherwise report it as stale again.
@@ -138,7 +141,7 @@ func (g *Group) writeForcedSnapshot(s *RaftSnapshot, term Term, isCopying bool) 
 	g.marks.term, g.marks.vote = term, 0
 	g.durable, g.durableCommit, g.copying, g.fetch = s.index, s.index, r.copying, nil
 	g.health.fault, g.health.abstainsUntil, g.barrier = Healthy, 0, startupBarrier{}
-	g.tiebreak = tiebreak{from: g.now + silenceTicks}
+	g.tiebreak = tiebreak{allowedAt: g.now + silenceTicks}
 	for _, p := range g.peers {
 		p.applied = 0
 	}

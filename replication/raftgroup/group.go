@@ -15,6 +15,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file has a member's state and main loop. A mark is a Raft entry that holds the new end
+// offsets of some partitions, but not their batches. Conditions are ordered: Healthy < NotServing <
+// DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed.
+
 // inflightMax limits the append messages in flight to one follower.
 const inflightMax = 64
 
@@ -47,7 +51,7 @@ type Group struct {
 	openedAt Index
 	// needsSync requests a sync of the Raft log. needsHeader also requests a new header record.
 	needsSync, needsHeader bool
-	// needsCompaction is set when a follower needs a mark whose batches have been dropped.
+	// needsCompaction is set when a follower needs a mark whose batches were deleted or compacted.
 	needsCompaction bool
 
 	replicas replicaWork
@@ -143,8 +147,9 @@ func (g *Group) publish() {
 const iterationsMax = 64
 
 // Advance processes input until there is none left or it has to wait for a sync. wantsCommit means
-// that it has requested a group commit, which the caller must run if the committer is in manual
-// mode. An error is fatal: the process must exit.
+// that it has requested a group commit, the node-wide sync of all logs. The caller must run that
+// sync if the committer has no goroutine (manual mode, used in simulations). An error is fatal: the
+// process must exit.
 func (g *Group) Advance() (wantsCommit bool, err error) {
 	if g.failed == nil {
 		wantsCommit, g.failed = g.advance()
@@ -297,8 +302,8 @@ func (g *Group) isIdle() bool { return g.write == nil && !g.raft.HasReady() }
 
 // send sends body to a peer. The message takes a reference to each of the buffers.
 func (g *Group) send(to MemberID, body Body, buffers ...*bufpool.Ref) {
-	for _, l := range buffers {
-		l.Retain()
+	for _, buffer := range buffers {
+		buffer.Retain()
 	}
 	m := &Message{
 		Version: formatVersion, From: g.o.ID, To: to, Condition: g.condition(),

@@ -14,6 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file derives a member's condition from errors and peers' messages. Conditions are ordered:
+// Healthy < NotServing < DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed. A mark
+// is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+
 // health holds the facts from which a member's Condition is derived.
 type health struct {
 	fault     Condition // Corrupt, StaleDisk or Removed; otherwise Healthy

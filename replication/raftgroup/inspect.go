@@ -7,6 +7,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
+// This file decodes the Raft log for tools. A mark is a Raft entry that holds the new end offsets
+// of some partitions, but not their batches.
+
 // RecordInfo is a decoded Raft log record for inspection tools. FORMAT.md describes its fields.
 type RecordInfo struct {
 	Member, Vote                   MemberID
@@ -41,7 +44,7 @@ func InspectRecord(b batch.Batch) (*RecordInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &RecordInfo{
+	info := &RecordInfo{
 		Member: r.member, Vote: r.vote, Term: r.term, Commit: r.commit, Durable: r.durable,
 		Copying: r.copying, Keep: r.keep, Fault: r.fault,
 	}
@@ -54,16 +57,16 @@ func InspectRecord(b batch.Batch) (*RecordInfo, error) {
 		for i := range m.deltas {
 			to.Ends = append(to.Ends, PartitionEnds{m.deltas[i].partition, m.deltas[i].to})
 		}
-		w.Marks = append(w.Marks, to)
+		info.Marks = append(info.Marks, to)
 	}
 	if s := r.base; s != nil {
-		w.Snapshot = &MarkInfo{Index: s.index}
+		info.Snapshot = &MarkInfo{Index: s.index}
 		if n := len(s.terms); n > 0 {
-			w.Snapshot.Term = s.terms[n-1].term
+			info.Snapshot.Term = s.terms[n-1].term
 		}
 		for _, id := range slices.Sorted(maps.Keys(s.positions)) {
-			w.Snapshot.Ends = append(w.Snapshot.Ends, PartitionEnds{id, s.positions[id].Ends})
+			info.Snapshot.Ends = append(info.Snapshot.Ends, PartitionEnds{id, s.positions[id].Ends})
 		}
 	}
-	return w, nil
+	return info, nil
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file defines what a member needs from its broker. A mark is a Raft entry that holds the new
+// end offsets of some partitions, but not their batches. A staging log holds a partition's
+// scheduled records until they are due.
+
 type (
 	// MemberID identifies one disk incarnation of one broker. IDs are never reused, and 0 means none.
 	MemberID uint64
@@ -112,7 +116,12 @@ type Transport interface {
 	Send(m *Message)
 }
 
-// Condition is the health of a member. Higher values are worse.
+// Condition is the health of a member. Higher values are worse, and comparisons rely on that order.
+// Each threshold adds a restriction:
+//   - From ClockSkewed on, the member's partitions do not lead.
+//   - From Copying on, the member lacks data and cannot be the Raft leader.
+//   - From Corrupt on, it stores no batches.
+//   - From StaleDisk on, it neither votes nor acknowledges entries.
 type Condition uint8
 
 // Corrupt and the conditions after it do not clear by themselves.

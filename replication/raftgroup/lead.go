@@ -20,6 +20,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file has the leader's side of replication. A mark is a Raft entry that holds the new end
+// offsets of some partitions, but not their batches. Conditions are ordered: Healthy < NotServing <
+// DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed.
+
 // leaderState is the state that only a leader uses.
 //
 // Leadership has three stages. Raft elects the member (isLeader). The member applies an entry of
@@ -42,11 +46,12 @@ type leaderState struct {
 	progressAt tick
 	// change identifies the last membership change that this member proposed.
 	change termStart
-	// commitBefore is the commit index at the previous tick. A follower at that index is caught up.
-	commitBefore, commitNow Index
-	// lastBefore is the last index at the previous tick. A follower at that index is in sync.
-	lastBefore Index
-	inSync     []MemberID // shared with Status, so never modified in place
+	// commitAtPrevTick and commitAtTick are the commit indexes at the previous and the latest tick. A
+	// follower that has reached commitAtPrevTick is caught up.
+	commitAtPrevTick, commitAtTick Index
+	// lastAtPrevTick is the last index at the previous tick. A follower at that index is in sync.
+	lastAtPrevTick Index
+	inSync         []MemberID // shared with Status, so never modified in place
 }
 
 func (g *Group) isLeader() bool { return g.raft.BasicStatus().RaftState == raft.StateLeader }
@@ -72,7 +77,9 @@ func (g *Group) lead() error {
 	}
 	switch {
 	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockSkewed:
-		return g.stepDown() // This member may win the next election.
+		// This member lacks data (Copying or worse), or its partitions have resigned and need a new term
+		// to lead again. In the second case it may win the next election.
+		return g.stepDown()
 	case !g.isEstablished() && g.awaitsStartingVoters():
 		g.leader.progressAt = g.now
 		return nil
@@ -226,7 +233,7 @@ func (g *Group) onApplied(m *mark) {
 // abandoned snapshot transfers.
 func (g *Group) tickLeader() {
 	st := &g.leader
-	st.commitBefore, st.commitNow = st.commitNow, g.marks.commit
+	st.commitAtPrevTick, st.commitAtTick = st.commitAtTick, g.marks.commit
 	if g.marks.applied.index == g.marks.last() && len(st.unmarked) == 0 {
 		st.progressAt = g.now
 	}
@@ -246,7 +253,7 @@ func (g *Group) tickLeader() {
 	if st.leads {
 		g.updateISR()
 	}
-	st.lastBefore = g.marks.last()
+	st.lastAtPrevTick = g.marks.last()
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		// The receiver of a snapshot may have crashed. Raft sends it no more entries until the transfer
 		// is reported as failed.
@@ -281,7 +288,7 @@ func (g *Group) isCaughtUp(id MemberID) (ok bool) {
 	}
 	g.raft.WithProgress(func(other uint64, _ raft.ProgressType, p tracker.Progress) {
 		if MemberID(other) == id {
-			ok = p.State == tracker.StateReplicate && Index(p.Match) >= g.leader.commitBefore
+			ok = p.State == tracker.StateReplicate && Index(p.Match) >= g.leader.commitAtPrevTick
 		}
 	})
 	return ok
@@ -290,7 +297,7 @@ func (g *Group) isCaughtUp(id MemberID) (ok bool) {
 // updateISR recomputes the in-sync voters. Reaching the commit index is enough, because under
 // steady load a follower that responds a tick late never has the last mark.
 func (g *Group) updateISR() {
-	enough := max(min(g.leader.lastBefore, g.marks.commit), 1)
+	enough := max(min(g.leader.lastAtPrevTick, g.marks.commit), 1)
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if MemberID(id) == g.o.ID {
 			return

@@ -10,6 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file has the methods through which other goroutines pass input to a member. A mark is a Raft
+// entry that holds the new end offsets of some partitions, but not their batches.
+
 // inboxMax limits the number of queued messages. inboxBytesMax limits the size of their batches,
 // and can be exceeded by one message. Further messages are dropped.
 const inboxMax, inboxBytesMax = 4096, 64 << 20
@@ -87,17 +90,17 @@ func (g *Group) Tick() { g.post(func(in *input) { in.ticks++ }) }
 // toward them, and lets new members catch up before they vote. The setting is neither persisted nor
 // replicated, so it must be made on every member after every startup.
 func (g *Group) SetMembership(voters []MemberID, learners ...MemberID) error {
-	w := &membership{voters: slices.Compact(slices.Sorted(slices.Values(voters))), ranks: voters}
-	w.learners = without(slices.Compact(slices.Sorted(slices.Values(learners))), voters)
-	if len(w.voters) == 0 || len(w.voters) > votersMax || w.voters[0] == 0 {
+	m := &membership{voters: slices.Compact(slices.Sorted(slices.Values(voters))), ranks: voters}
+	m.learners = without(slices.Compact(slices.Sorted(slices.Values(learners))), voters)
+	if len(m.voters) == 0 || len(m.voters) > votersMax || m.voters[0] == 0 {
 		return fmt.Errorf("invalid voters %v: a replica group needs 1 to %d voters with positive IDs",
 			voters,
 			votersMax)
 	}
-	if n := len(w.voters) + len(w.learners); n > MembersMax {
+	if n := len(m.voters) + len(m.learners); n > MembersMax {
 		return fmt.Errorf("a replica group cannot have %d members; the limit is %d", n, MembersMax)
 	}
-	g.post(func(in *input) { in.desired = w })
+	g.post(func(in *input) { in.desired = m })
 	return nil
 }
 

@@ -65,12 +65,12 @@ const markOverheadBytes = 200
 // applyTo applies the mark's deltas to positions.
 func (m *mark) applyTo(positions map[PartitionID]Position) {
 	for i := range m.deltas {
-		s := &m.deltas[i]
-		at := Position{Ends: s.to, Bounds: s.bounds}
-		if s.bounds == "" {
-			at.Bounds = positions[s.partition].Bounds
+		delta := &m.deltas[i]
+		at := Position{Ends: delta.to, Bounds: delta.bounds}
+		if delta.bounds == "" {
+			at.Bounds = positions[delta.partition].Bounds
 		}
-		positions[s.partition] = at
+		positions[delta.partition] = at
 	}
 }
 
@@ -79,10 +79,11 @@ func encodeMark(deltas []partitionDelta, bytes int64) []byte {
 	p := append(make([]byte, 0, 16+16*len(deltas)), formatVersion, kindMark)
 	p = appendNumbers(p, uint64(bytes), uint64(len(deltas)))
 	for i := range deltas {
-		s := &deltas[i]
-		p = appendNumbers(p, uint64(s.partition), uint64(s.from[0]), uint64(s.to[0]-s.from[0]),
-			uint64(s.from[1]), uint64(s.to[1]-s.from[1]))
-		p = appendText(p, s.bounds)
+		delta := &deltas[i]
+		p = appendNumbers(p, uint64(delta.partition), uint64(delta.from[0]),
+			uint64(delta.to[0]-delta.from[0]),
+			uint64(delta.from[1]), uint64(delta.to[1]-delta.from[1]))
+		p = appendText(p, delta.bounds)
 	}
 	return p
 }
@@ -100,13 +101,13 @@ func decodeMark(e *pb.Entry) (*mark, error) {
 	m.bytes = int64(d.Unsigned(math.MaxInt64))
 	m.deltas = make([]partitionDelta, d.count())
 	for i := range m.deltas {
-		s := &m.deltas[i]
-		s.partition = PartitionID(d.number())
-		for k := range s.from {
-			s.from[k] = d.offset()
-			s.to[k] = s.from[k] + d.offset()
+		delta := &m.deltas[i]
+		delta.partition = PartitionID(d.number())
+		for k := range delta.from {
+			delta.from[k] = d.offset()
+			delta.to[k] = delta.from[k] + d.offset()
 		}
-		s.bounds = string(d.text())
+		delta.bounds = string(d.text())
 	}
 	if !d.IsDone() {
 		return nil, fmt.Errorf("%w: mark %d is malformed", ErrFormat, e.GetIndex())

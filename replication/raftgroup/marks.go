@@ -11,6 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+// A position is a partition's end offsets plus its bounds, such as the log start offset.
+
 // marks is the in-memory Raft log and implements raft.Storage. It consists of a base snapshot and
 // all entries after it, so the Raft log on disk is read only at startup. It maintains base.index <=
 // applied.index <= last().

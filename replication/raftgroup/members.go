@@ -8,6 +8,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file changes the membership of a Raft group. A mark is a Raft entry that holds the new end
+// offsets of some partitions, but not their batches.
+
 const (
 	// votersMax limits the voters of a Raft group.
 	votersMax = 9

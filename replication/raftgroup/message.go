@@ -8,6 +8,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file defines the messages between members. A mark is a Raft entry that holds the new end
+// offsets of some partitions, but not their batches.
+
 // Message is the envelope of everything that members send to each other.
 type Message struct {
 	Version  uint8
@@ -26,8 +29,8 @@ type Message struct {
 
 // Release releases the buffers. The last user of the batches must call it exactly once.
 func (m *Message) Release() {
-	for _, l := range m.Buffers {
-		l.Release()
+	for _, buffer := range m.Buffers {
+		buffer.Release()
 	}
 }
 

@@ -11,6 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file creates a member or recovers it at startup. A mark is a Raft entry that holds the new
+// end offsets of some partitions, but not their batches. A replica is blank if it cannot rebuild
+// its producer state, as after Replica.Reset.
+
 // ErrOtherMember means that the directory holds the Raft log of another member.
 var ErrOtherMember = errors.New("the disk belongs to another member")
 
@@ -44,7 +48,7 @@ func openIntact(o Options) (*Group, error) {
 // open opens the Raft log and calls load to initialize the member from it.
 func open(o Options, load func(g *Group) error) (*Group, error) {
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
-	g.marks.sendBudget, g.tiebreak.from = g.sendBudget, silenceTicks
+	g.marks.sendBudget, g.tiebreak.allowedAt = g.sendBudget, silenceTicks
 	g.mailbox.wake = make(chan struct{}, 1)
 	g.mailbox.mu.appended = map[PartitionID]struct{}{}
 	own, err := openRaftLog(&o, g.Flushed)
@@ -162,9 +166,9 @@ func checkNewMember(o *Options) error {
 // synced and may have been acknowledged, so missing batches there mean corruption.
 func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
-	keep, missing := g.lastComplete()
-	if missing != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
-		g.setFault(Corrupt, missing)
+	keep, missingErr := g.lastComplete()
+	if missingErr != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
+		g.setFault(Corrupt, missingErr)
 		return nil
 	}
 	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
@@ -187,8 +191,8 @@ func (g *Group) checkReplicas(durable Index) error {
 	return nil
 }
 
-// lastComplete returns the last index up to which the logs have all batches. If that is not the end
-// of the Raft log, the error describes the missing data.
+// lastComplete returns the last index up to which the logs have all batches. The index is valid
+// even with an error: the error then describes the data that is missing for the next index.
 func (g *Group) lastComplete() (Index, error) {
 	l := &g.marks
 	lacks := func(id PartitionID, want Ends, term Term) error {
@@ -236,9 +240,11 @@ func hasLaterEpoch(r Replica, ends Ends, term Term) bool {
 }
 
 // raiseCommit advances the commit index to cover the producer snapshots, which contain only
-// committed data. The commit index is synced lazily, so a power failure can reset it below data
-// that a replica has already dropped. As leader, this member could then neither send those marks
-// nor offer a snapshot that covers them.
+// committed data.
+//
+// The commit index is synced lazily. Suppose that mark 10 commits, a partition writes a producer
+// snapshot and deletes that mark's batches, and a power failure resets the commit index to 8. As
+// leader, this member could neither send mark 10 nor offer a Raft snapshot that covers it.
 func (g *Group) raiseCommit() error {
 	l := &g.marks
 	snapshotEnds := map[PartitionID]Ends{}

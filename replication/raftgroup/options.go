@@ -13,6 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file has a member's timeouts and options. A mark is a Raft entry that holds the new end
+// offsets of some partitions, but not their batches.
+
 // Durations in ticks. A tick is nominally 100 ms.
 const (
 	// electionTicks is the minimum election timeout. Raft randomizes it up to twice this value.

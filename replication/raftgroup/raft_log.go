@@ -12,6 +12,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file writes and replays the Raft log. A mark is a Raft entry that holds the new end offsets
+// of some partitions, but not their batches.
+
 // reserveName is a file in the Raft log's directory that is deleted to free space on a full disk.
 const reserveName = "reserve"
 

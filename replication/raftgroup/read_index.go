@@ -16,23 +16,23 @@ type ReadIndex struct {
 }
 
 // Done returns a channel that is closed when a quorum has responded or leadership has ended.
-func (c *ReadIndex) Done() <-chan struct{} { return c.done }
+func (r *ReadIndex) Done() <-chan struct{} { return r.done }
 
 // IsConfirmed reports whether this member was the leader at some point after Group.ReadIndex was
 // called. It returns false until Done is closed.
-func (c *ReadIndex) IsConfirmed() bool {
+func (r *ReadIndex) IsConfirmed() bool {
 	select {
-	case <-c.done:
-		return c.isConfirmed
+	case <-r.done:
+		return r.isConfirmed
 	default:
 		return false
 	}
 }
 
-func (c *ReadIndex) end(isConfirmed bool) {
-	if c != nil {
-		c.isConfirmed = isConfirmed
-		close(c.done)
+func (r *ReadIndex) end(isConfirmed bool) {
+	if r != nil {
+		r.isConfirmed = isConfirmed
+		close(r.done)
 	}
 }
 
@@ -86,13 +86,13 @@ func (g *Group) endReadIndex(isConfirmed bool) {
 	}
 }
 
-func (in *mailbox) takeReadIndex() (c *ReadIndex) {
+func (in *mailbox) takeReadIndex() (r *ReadIndex) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.mu.isClosed {
-		c, in.mu.readIndex = in.mu.readIndex, nil
+		r, in.mu.readIndex = in.mu.readIndex, nil
 	}
-	return c
+	return r
 }
 
 // close fails the queued read index request and all later ones.

@@ -10,6 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file persists and applies Raft's output. A mark is a Raft entry that holds the new end
+// offsets of some partitions, but not their batches.
+
 // readyWrite is one write to the Raft log and the actions that must wait until it is durable.
 //
 // It usually persists a raft.Ready. beginWrite takes the Ready and sends the leader's messages.
@@ -35,8 +38,9 @@ type syncTarget struct {
 
 // awaitsSync reports whether a write must still wait for o. It ignores deleted partitions, whose
 // logs may never be synced.
-func (g *Group) awaitsSync(o syncTarget) bool {
-	return o.log.FlushedEnd() < o.end && (o.log == g.raftLog.Log || !g.o.Host.IsDeleted(o.partition))
+func (g *Group) awaitsSync(target syncTarget) bool {
+	return target.log.FlushedEnd() < target.end &&
+		(target.log == g.raftLog.Log || !g.o.Host.IsDeleted(target.partition))
 }
 
 // beginWrite starts a write for Raft's next Ready or for a requested sync. If there is neither, it

@@ -7,6 +7,9 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
+// This file encodes the records of the Raft log. A mark is a Raft entry that holds the new end
+// offsets of some partitions, but not their batches.
+
 // record is one write to the Raft log. Every record has the full header, so a power failure cannot
 // preserve a mark and lose the vote or commit index written with it.
 type record struct {

@@ -5,6 +5,11 @@ import (
 	"fmt"
 )
 
+// This file truncates the partitions and passes commits to them. A mark is a Raft entry that holds
+// the new end offsets of some partitions, but not their batches. A position is a partition's end
+// offsets plus its bounds, such as the log start offset. Conditions are ordered: Healthy <
+// NotServing < DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed.
+
 // replicaWork is the work needed to bring the partitions in line with the Raft log. It is done in
 // the order of the fields, and each step is retried after a transient error.
 type replicaWork struct {

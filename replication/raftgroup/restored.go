@@ -14,6 +14,9 @@ import (
 // Raft guarantees that every leader has all committed entries. A majority whose disks were restored
 // from backups breaks that, even if no peer has seen more of their Raft logs. Only a member that
 // knows those entries to be committed can tell.
+//
+// Conditions are ordered: Healthy < NotServing < DiskFull < ClockSkewed < Copying < Corrupt <
+// StaleDisk < Removed.
 
 // candidateLacksCommit reports whether m is a vote request from a candidate whose log ends before
 // an entry that a live peer has applied. That peer may be a learner or have a stale disk itself.
@@ -51,7 +54,8 @@ func (g *Group) canLead(id MemberID) bool {
 		slices.Contains(g.marks.applied.voters(), id) && g.peerKind(id) == PeerCurrent
 }
 
-// askBeforeFirstVote asks a peer for its last entry. The request claims no loss of entries.
+// askBeforeFirstVote asks a peer for its last entry. The request sets Last to math.MaxInt64, which
+// means that this member has lost no entries.
 func (g *Group) askBeforeFirstVote(id MemberID) {
 	f := &g.firstElection
 	if g.raft.BasicStatus().Lead != raft.None || f.since > 0 && g.now >= f.since+firstElectionTicks {

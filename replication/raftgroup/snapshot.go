@@ -7,6 +7,9 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+// A position is a partition's end offsets plus its bounds, such as the log start offset.
+
 const (
 	// termsMax limits the term history in a snapshot. The receiver of a snapshot truncates its marks
 	// of older terms unless it knows them to be committed.

@@ -13,6 +13,10 @@ import (
 // the partitions, fetches the batches between its own end offsets and the snapshot's. If the leader
 // has meanwhile deleted or compacted a partition beyond the snapshot, another pass follows with a
 // newer snapshot.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+// A staging log holds a partition's scheduled records until they are due. A replica is blank if it
+// cannot rebuild its producer state, as after Replica.Reset.
 
 // fetch is the receiver's state of a snapshot transfer from one leader in one term.
 type fetch struct {
@@ -205,9 +209,9 @@ func flush(r Replica) error {
 }
 
 // handleChunk handles a chunk of the first partition in fetch.todo.
-func (g *Group) handleChunk(from MemberID, p *Chunk) error {
+func (g *Group) handleChunk(from MemberID, chunk *Chunk) error {
 	f := g.fetch
-	if !g.acceptResponse(from, p.Serial) || f.snapshot == nil || len(f.todo) == 0 {
+	if !g.acceptResponse(from, chunk.Serial) || f.snapshot == nil || len(f.todo) == 0 {
 		return nil
 	}
 	id := f.todo[0]
@@ -216,32 +220,32 @@ func (g *Group) handleChunk(from MemberID, p *Chunk) error {
 		return err
 	}
 	to := f.snapshot.positions[id].Ends
-	dropped := Ends{p.Logs[0].droppedBelow(), p.Logs[1].droppedBelow()}
+	dropped := Ends{chunk.Logs[0].droppedBelow(), chunk.Logs[1].droppedBelow()}
 	if !to.Covers(dropped) {
 		return g.deferPartition()
 	}
-	if emptied, err := f.resetStaleLogs(id, r, p); err != nil {
+	if emptied, err := f.resetStaleLogs(id, r, chunk); err != nil {
 		return err
 	} else if emptied {
 		return g.requestChunk()
 	}
 	switch {
-	case len(p.Batches) > 0:
-		if err := g.appendTo(r, p.Kind, p.Batches, p.Logs[p.Kind].GapsBelow); err != nil {
+	case len(chunk.Batches) > 0:
+		if err := g.appendTo(r, chunk.Kind, chunk.Batches, chunk.Logs[chunk.Kind].GapsBelow); err != nil {
 			return err
 		}
 		// The next chunk is requested immediately, but is not handled until this one is durable.
 		r.AddToCommit()
 		g.raftLog.participant.Dirty()
-		l := r.Log(p.Kind)
+		l := r.Log(chunk.Kind)
 		g.write = &readyWrite{isWritten: true, targets: []syncTarget{{l, l.End(), id}}}
-	case endsOf(r) != to || !to.Covers(p.Snapshot.Ends):
+	case endsOf(r) != to || !to.Covers(chunk.Snapshot.Ends):
 		return g.deferPartition()
 	default:
 		if err := flush(r); err != nil {
 			return err
 		}
-		if err := r.Restore(p.Snapshot.Data); err != nil {
+		if err := r.Restore(chunk.Snapshot.Data); err != nil {
 			return err
 		}
 	}
@@ -255,29 +259,30 @@ func (g *Group) deferPartition() error {
 	return g.requestChunk()
 }
 
-// resetStaleLogs empties the local logs that cannot be continued from the source's logs.
+// resetStaleLogs empties the local logs to which the source's batches cannot simply be appended.
 //
-// Compaction and staging-log cleaning remove a record together with the tombstone, cancellation,
-// settlement or transaction marker that ends it. If the source has done so beyond the local end
-// offset, the local log could keep the record and never learn that it has ended. Such a log is
+// Compaction and staging-log cleaning remove a record together with the later record that ends it:
+// a tombstone, cancellation, settlement (the note of a delivery) or transaction marker. Suppose
+// that the local log ends at offset 10 and has a record at 5, and the source has removed both that
+// record and its tombstone at 20. The local log would keep the record forever. Such a log is
 // fetched from its start, and again if the source rewrites it during the transfer.
-func (f *fetch) resetStaleLogs(id PartitionID, r Replica, p *Chunk) (emptied bool, err error) {
+func (f *fetch) resetStaleLogs(id PartitionID, r Replica, chunk *Chunk) (emptied bool, err error) {
 	ends := endsOf(r)
 	for _, kind := range kinds {
-		name, source := logName{id, kind}, p.Logs[kind]
+		name, source := logName{id, kind}, chunk.Logs[kind]
 		rewrites, wasReset := f.resetLogs[name]
-		misses := ends[kind] < source.GapsBelow && (!wasReset || rewrites != source.Rewrites)
+		missesCompacted := ends[kind] < source.GapsBelow && (!wasReset || rewrites != source.Rewrites)
 		if mutant.On(mutant.TransferKeepsOldPart) {
-			misses = misses && ends[kind] == 0 && !wasReset
+			missesCompacted = missesCompacted && ends[kind] == 0 && !wasReset
 		}
 		// A crash during Reset can leave an arbitrary start offset. The source's producer snapshot covers
 		// only data that the source has dropped, so the local log must not lack more than that.
 		// Compaction gaps at the source do not make up for a missing prefix here.
 		l := r.Log(kind)
-		lacks := r.IsBlank() && !wasReset && l != nil &&
+		lacksPrefix := r.IsBlank() && !wasReset && l != nil &&
 			(droppedBelow(l) > source.droppedBelow() || l.Start() > source.Start ||
 				l.Size() == 0 && l.Start() > source.First)
-		if !misses && !lacks && ends[kind] >= source.First {
+		if !missesCompacted && !lacksPrefix && ends[kind] >= source.First {
 			continue
 		}
 		if err := r.Reset(kind, source.First); err != nil {

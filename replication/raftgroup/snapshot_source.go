@@ -6,6 +6,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
+// This file is the leader's side of a snapshot transfer, by which a member catches up when the Raft
+// entries that it lacks have been compacted. A staging log holds a partition's scheduled records
+// until they are due. Conditions are ordered: Healthy < NotServing < DiskFull < ClockSkewed <
+// Copying < Corrupt < StaleDisk < Removed.
+
 // isSourceFor reports whether this member can serve a snapshot transfer as the leader of term t. If
 // so, it records that the transfer is still active.
 func (g *Group) isSourceFor(requester MemberID, t Term) bool {

@@ -15,6 +15,8 @@ import (
 // Until then it sends no votes or acknowledgements. It also ignores new terms, because persisting
 // them would lengthen the Raft log and hide the loss. The wait ends after barrierTicks, so that a
 // peer that is down does not block the others.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 
 // startupBarrier tracks the peers that have sent no message since startup.
 type startupBarrier struct {
@@ -65,18 +67,18 @@ func (l *marks) possibleMembers() []MemberID {
 }
 
 // markHeard stops waiting for a peer.
-func (w *startupBarrier) markHeard(id MemberID) {
-	w.unheard = slices.DeleteFunc(w.unheard, func(other MemberID) bool { return other == id })
+func (b *startupBarrier) markHeard(id MemberID) {
+	b.unheard = slices.DeleteFunc(b.unheard, func(other MemberID) bool { return other == id })
 }
 
 // holdsBack reports whether the barrier blocks m, and keeps m for later if necessary.
-func (w *startupBarrier) holdsBack(m *pb.Message) bool {
+func (b *startupBarrier) holdsBack(m *pb.Message) bool {
 	t := m.GetType()
-	if len(w.unheard) == 0 || t == pb.MsgPreVote { // A pre-vote is not binding.
+	if len(b.unheard) == 0 || t == pb.MsgPreVote { // A pre-vote is not binding.
 		return false
 	}
 	if t != pb.MsgApp && t != pb.MsgHeartbeat { // The leader soon resends these two types.
-		w.held = appendBounded(w.held, m, heldMax)
+		b.held = appendBounded(b.held, m, heldMax)
 	}
 	return true
 }
@@ -84,8 +86,8 @@ func (w *startupBarrier) holdsBack(m *pb.Message) bool {
 // soleVoterMustWait reports whether this member could elect itself before the barrier has opened.
 // Only early campaigns need this check, because the election timeout is at least barrierTicks.
 func (g *Group) soleVoterMustWait() bool {
-	w := &g.barrier
-	return (len(w.unheard) > 0 || w.awaitsUnknown) && !mutant.On(mutant.SoleVoterSkipsBarrier) &&
+	b := &g.barrier
+	return (len(b.unheard) > 0 || b.awaitsUnknown) && !mutant.On(mutant.SoleVoterSkipsBarrier) &&
 		slices.Equal(g.marks.applied.voters(), []MemberID{g.o.ID})
 }
 
@@ -101,15 +103,15 @@ func (g *Group) asksJoinerToVote(m *pb.Message) bool {
 // releaseHeld handles the held messages once all peers have been heard from or the wait has timed
 // out.
 func (g *Group) releaseHeld() error {
-	w := &g.barrier
+	b := &g.barrier
 	if g.now >= barrierTicks {
-		w.unheard, w.awaitsUnknown = nil, false
+		b.unheard, b.awaitsUnknown = nil, false
 	}
-	if len(w.unheard) > 0 || g.health.fault >= StaleDisk {
+	if len(b.unheard) > 0 || g.health.fault >= StaleDisk {
 		return nil
 	}
-	held := w.held
-	w.held = nil
+	held := b.held
+	b.held = nil
 	for _, m := range held {
 		if err := g.handleRaft(&Raft{Message: m}); err != nil {
 			return err

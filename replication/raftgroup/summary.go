@@ -15,6 +15,11 @@ import (
 // disks restored from different backups may have used one term for different entries.
 //
 // The methods in this file must be called on the Raft goroutine. Their results are sent as JSON.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+// A position is a partition's end offsets plus its bounds, such as the log start offset. A replica
+// is blank if it cannot rebuild its producer state, as after Replica.Reset. Conditions are ordered:
+// Healthy < NotServing < DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed.
 
 // Summary describes a member for a forced recovery.
 type Summary struct {

@@ -11,17 +11,20 @@ import (
 )
 
 // A corrupt voter cannot store batches. If the intact voters are not a quorum, the Raft group could
-// not even commit the membership change that replaces it. The leader then uses corrupt voters as
-// tiebreakers: it sends them marks without batches and counts their acknowledgements. Its
-// partitions do not lead meanwhile, so no produce request succeeds until a quorum of intact voters
-// has all batches again.
+// not even commit the membership change that replaces that voter. The Raft leader then uses corrupt
+// voters as tiebreakers: it sends them marks (Raft entries, which hold only the partitions' end
+// offsets) without the batches, and counts their acknowledgements.
+//
+// A record committed in this way could have only one copy. The Raft leader therefore keeps its
+// partitions in the follower role (leaderState.leads is false), in which they reject produce
+// requests, until a quorum of intact voters has all batches again.
 
 // tiebreak is the state for using tiebreakers or acting as one.
 type tiebreak struct {
-	// from is when the leader may begin to use tiebreakers. The delay lets a repair come first.
-	from tick
-	// usedIn is the last term in which this member used tiebreakers as the leader.
-	usedIn Term
+	// allowedAt is when the leader may begin to use tiebreakers. The delay lets a repair come first.
+	allowedAt tick
+	// usedInTerm is the last term in which this member used tiebreakers as the leader.
+	usedInTerm Term
 	// lacksBatches is set once this member has stored marks without their batches. It can then only be
 	// replaced, not repaired.
 	lacksBatches bool
@@ -31,6 +34,8 @@ type tiebreak struct {
 	leaderUntil tick
 }
 
+// isFaulty reports whether a member is Corrupt or worse, that is, Corrupt, StaleDisk or Removed.
+// All other members count as intact.
 func (g *Group) isFaulty(id MemberID) bool {
 	if id == g.o.ID {
 		return g.health.fault >= Corrupt
@@ -43,27 +48,33 @@ func (g *Group) isReachable(id MemberID) bool { return id == g.o.ID || g.peer(id
 // needsTiebreakers reports whether a quorum needs corrupt voters and a membership change would fix
 // that. If an intact voter is merely down, the Raft group waits for it.
 func (g *Group) needsTiebreakers() bool {
-	s := g.marks.applied
+	applied := g.marks.applied
 	isIntact := func(id MemberID) bool { return !g.isFaulty(id) }
-	if !slices.ContainsFunc(s.all(), g.isFaulty) ||
-		s.hasQuorum(func(id MemberID) bool { return isIntact(id) && g.isReachable(id) }) {
+	if !slices.ContainsFunc(applied.all(), g.isFaulty) ||
+		applied.hasQuorum(func(id MemberID) bool { return isIntact(id) && g.isReachable(id) }) {
 		return false
 	}
-	isChangeDue := s.isJoint() || g.desired != nil && !slices.Equal(g.desired.voters, s.voters())
-	return isChangeDue || !s.hasQuorum(isIntact)
+	isChangeDue := applied.isJoint() ||
+		g.desired != nil && !slices.Equal(g.desired.voters, applied.voters())
+	return isChangeDue || !applied.hasQuorum(isIntact)
 }
 
+// tickTiebreak postpones the use of tiebreakers while they are not needed. Once they have been
+// needed for silenceTicks, it makes the partitions stop accepting writes.
+//
+// resign itself keeps the Raft leadership. But partitions lead at most once per term, so Group.lead
+// then steps down, and the winner of the next election continues with tiebreakers.
 func (g *Group) tickTiebreak() {
 	if !g.needsTiebreakers() || mutant.On(mutant.NoTiebreakers) {
-		g.tiebreak.from = g.now + silenceTicks
-	} else if g.now >= g.tiebreak.from {
+		g.tiebreak.allowedAt = g.now + silenceTicks
+	} else if g.now >= g.tiebreak.allowedAt {
 		g.resign("the intact voters are not a quorum")
 	}
 }
 
-// usesTiebreakers reports whether the leader sends marks to corrupt members and counts their
-// acknowledgements.
-func (g *Group) usesTiebreakers() bool { return g.now >= g.tiebreak.from && !g.leader.leads }
+// usesTiebreakers reports whether this member, as Raft leader, sends marks to corrupt members and
+// counts their acknowledgements. It never does so while its partitions accept writes.
+func (g *Group) usesTiebreakers() bool { return g.now >= g.tiebreak.allowedAt && !g.leader.leads }
 
 // sendToTiebreaker sends an append or snapshot message to a corrupt member if tiebreakers are in
 // use.
@@ -79,7 +90,7 @@ func (g *Group) sendToTiebreaker(m *pb.Message) {
 		!mutant.On(mutant.TiebreakerAhead) {
 		return
 	}
-	if g.tiebreak.usedIn = Term(m.GetTerm()); m.GetType() == pb.MsgSnap {
+	if g.tiebreak.usedInTerm = Term(m.GetTerm()); m.GetType() == pb.MsgSnap {
 		g.peer(to).copyingUntil = g.now + silenceTicks
 	}
 	g.send(to, &Raft{Message: m, Batches: make([]MarkBatches, len(m.GetEntries()))})
@@ -88,7 +99,7 @@ func (g *Group) sendToTiebreaker(m *pb.Message) {
 // hasIntactQuorum reports whether a quorum has the batches of all committed marks. A commit implies
 // that, unless tiebreakers were used in this term.
 func (g *Group) hasIntactQuorum(term Term) bool {
-	if g.tiebreak.usedIn != term || mutant.On(mutant.TiebreakersHoldBytes) {
+	if g.tiebreak.usedInTerm != term || mutant.On(mutant.TiebreakersHoldBytes) {
 		return true
 	}
 	var complete []MemberID
@@ -108,37 +119,48 @@ func (g *Group) acceptsAsTiebreaker(m *Raft) bool {
 }
 
 // installAsTiebreaker installs a snapshot without fetching its batches.
-func (g *Group) installAsTiebreaker(s *RaftSnapshot) error {
-	if !g.lacks(s.index, s.term()) || !s.has(g.o.ID) {
+func (g *Group) installAsTiebreaker(snapshot *RaftSnapshot) error {
+	if !g.lacks(snapshot.index, snapshot.term()) || !snapshot.has(g.o.ID) {
 		return nil
 	}
 	if !g.isIdle() {
 		return errLater
 	}
-	g.tiebreak.lacksBatches, g.fetch.snapshot = true, s
+	g.tiebreak.lacksBatches, g.fetch.snapshot = true, snapshot
 	return g.installSnapshot()
 }
 
 // isDispensable reports whether this corrupt or stale member can drop its replica although the
-// intact voters are not a quorum. That is safe once an intact leader has committed with a quorum
-// that does not need this member.
+// intact voters are not a quorum. That is safe if all of the following hold:
+//  1. Another member is the Raft leader, and its condition lets its partitions lead: it is Healthy,
+//     NotServing or DiskFull.
+//  2. The configuration is not joint.
+//  3. A quorum without this member is alive and has applied neededIndex. For a corrupt member that
+//     is its applied index, which must be in the current term. For a stale member it is its last
+//     index.
+//  4. Each voter of that quorum can acknowledge the change that replaces this member. It either
+//     stores batches (its condition is better than Copying), or is corrupt and can act as a
+//     tiebreaker. PeerCurrent excludes corrupt voters that are already being replaced or may run an
+//     older version.
+//
+// For example, if A is intact and B and C are corrupt, A and the tiebreaker C can replace B.
 func (g *Group) isDispensable() bool {
-	status, s := g.raft.BasicStatus(), g.marks.applied
-	leader, needed := MemberID(0), s.index
+	status, applied := g.raft.BasicStatus(), g.marks.applied
+	leader, neededIndex := MemberID(0), applied.index
 	switch {
-	case g.health.fault == Corrupt && s.term() == Term(status.GetTerm()):
+	case g.health.fault == Corrupt && applied.term() == Term(status.GetTerm()):
 		leader = MemberID(status.Lead)
 	case g.health.fault == StaleDisk && g.now < g.tiebreak.leaderUntil &&
 		!mutant.On(mutant.OutdatedIndispensable):
-		leader, needed = g.tiebreak.leader, g.marks.last()
+		leader, neededIndex = g.tiebreak.leader, g.marks.last()
 	}
-	if g.now < g.tiebreak.from || leader == 0 || leader == g.o.ID ||
-		g.peer(leader).condition >= ClockSkewed || s.isJoint() {
+	if g.now < g.tiebreak.allowedAt || leader == 0 || leader == g.o.ID ||
+		g.peer(leader).condition >= ClockSkewed || applied.isJoint() {
 		return false
 	}
-	return s.hasQuorum(func(id MemberID) bool {
+	return applied.hasQuorum(func(id MemberID) bool {
 		p := g.peers[id]
-		return p != nil && p.isAlive(g.now) && p.applied >= needed &&
+		return p != nil && p.isAlive(g.now) && p.applied >= neededIndex &&
 			(p.condition < Copying || p.condition == Corrupt && g.peerKind(id) == PeerCurrent)
 	})
 }

@@ -76,7 +76,7 @@ func TestATiebreakerGetsOnlyDurableMarks(t *testing.T) {
 		w.corrupt(w.node(2))
 		w.corrupt(w.node(3))
 		w.until("the leader commits with tiebreakers", func() bool {
-			return leader.isEstablished() && leader.tiebreak.usedIn == leader.Status().Term
+			return leader.isEstablished() && leader.tiebreak.usedInTerm == leader.Status().Term
 		})
 		w.want(1, w.add(nil).id, w.add(nil).id)
 		w.must(leader, leader.advance(0))

@@ -10,6 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// This file records on disk that the last write before a crash was torn. A mark is a Raft entry
+// that holds the new end offsets of some partitions, but not their batches.
+
 // tornMarkerName is the file in the Raft log's directory that records a torn last write. It is
 // synced before startup truncates that write. It is empty or holds a vote bound (see
 // torn_write.go).

@@ -25,6 +25,8 @@ import (
 //   - the member's last mark, if only the batches of that mark were torn;
 //   - the last entry of a current leader;
 //   - the newest of the last entries of all voters.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 
 // lostRecordsMax is the number of Raft log records that one torn write is assumed to have held.
 // Peers may have seen them in Message.Count, so the member pads its log with this many records. If

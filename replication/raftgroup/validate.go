@@ -15,6 +15,9 @@ import (
 // The Raft library trusts its peers, and panics at a message that no correct peer would send.
 // Decode checks the form of a message. The checks here compare its fields with this member's state,
 // before anything of the message is stored.
+//
+// A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
+// A position is a partition's end offsets plus its bounds, such as the log start offset.
 
 const (
 	// termMax is the highest term: a term is the leader epoch of partitions, which is an int32.

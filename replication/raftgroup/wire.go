@@ -14,6 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file encodes and decodes messages. A mark is a Raft entry that holds the new end offsets of
+// some partitions, but not their batches.
+
 // The message kinds. The kind is the byte after the format version.
 const (
 	kindRaft = kindRecord + 1 + iota
