@@ -323,7 +323,7 @@ func (p *Partition) trackProducerLocked(
 func (p *Partition) queueBatchAckLocked(
 	ack *progress.Ack, kind progress.LogKind, w *written,
 ) (reached []progress.QueuedAck) {
-	waiting := progress.QueuedAck{Need: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
+	waiting := progress.QueuedAck{WaitOffset: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
 	switch {
 	case w.info.Supersedes:
 		p.queuePropagationLocked(w.stored, w.base, waiting)
@@ -397,12 +397,12 @@ func (p *Partition) replayedAckLocked(e *producers.Entry) *progress.Ack {
 	case len(p.mu.unpropagated) > 0:
 		// A full disk prevented the propagation to other partitions at startup.
 		p.queueAfterPropagationLocked(progress.Staging, progress.QueuedAck{
-			Need: e.End, DueNow: true, Ack: ack,
+			WaitOffset: e.End, DueNow: true, Ack: ack,
 		})
 	case e.End > p.mu.nowDone:
-		p.mu.nowAcks.Push(progress.QueuedAck{Need: e.End, Ack: ack})
+		p.mu.nowAcks.Push(progress.QueuedAck{WaitOffset: e.End, Ack: ack})
 	case end > p.HighWatermark(): // The delivery may not be committed yet.
-		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: end, Ack: ack})
+		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{WaitOffset: end, Ack: ack})
 	default:
 		return nil
 	}

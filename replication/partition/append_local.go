@@ -101,13 +101,13 @@ func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, e
 	ack := progress.NewAck(progress.AppendResult{
 		BaseOffset: base, LogAppendTime: -1, LogStart: p.LogStart(),
 	})
-	kind, w := progress.PartitionLog, progress.QueuedAck{Need: end, Ack: ack}
+	kind, w := progress.PartitionLog, progress.QueuedAck{WaitOffset: end, Ack: ack}
 	// A transaction marker also waits for the staging log and for propagation, because the released
 	// records may replace records in other partitions. That includes a retried marker, which releases
 	// nothing itself: the writes of the first attempt may still be uncommitted.
 	staged, unpropagated := p.endsLocked()[progress.Staging], len(p.mu.unpropagated) > 0
 	if b.IsControl() && (unpropagated || int64(staged) > p.hw[progress.Staging].Load()) {
-		kind, w = progress.Staging, progress.QueuedAck{Need: staged, Next: end, Ack: ack}
+		kind, w = progress.Staging, progress.QueuedAck{WaitOffset: staged, ThenOffset: end, Ack: ack}
 	}
 	reached := p.queueAfterPropagationLocked(kind, w)
 	reached = append(reached, p.appendedLocked(progress.PartitionLog, len(b), end)...)

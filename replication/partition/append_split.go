@@ -138,13 +138,13 @@ func (p *Partition) appendPlainLocked(
 	if part.messageIDs != nil {
 		p.trackMessageIDsLocked(part.messageIDs.New(), part.kind, base, end, part.checkedAt)
 	}
-	w := progress.QueuedAck{Need: end}
+	w := progress.QueuedAck{WaitOffset: end}
 	if part.kind == progress.Staging {
 		e.IsSplit = false
 	} else {
 		e.CompleteSplit(stored)
 		if int64(staged) > p.hw[progress.Staging].Load() || len(p.mu.unpropagated) > 0 {
-			w = progress.QueuedAck{Need: staged, Next: end}
+			w = progress.QueuedAck{WaitOffset: staged, ThenOffset: end}
 		}
 	}
 	e.Ack = progress.NewAck(st.result(e, p.LogStart()))
@@ -154,7 +154,7 @@ func (p *Partition) appendPlainLocked(
 		p.beginTxnLocked(b.ProducerID(), base)
 	}
 	queue := part.kind
-	if w.Next > 0 {
+	if w.ThenOffset > 0 {
 		queue = progress.Staging
 	}
 	reached := p.queueAfterPropagationLocked(queue, w)

@@ -66,7 +66,7 @@ func (p *Partition) queuePropagationLocked(
 		// No producer waits for this append. A split batch is acknowledged when its unscheduled records
 		// are in the partition log, and a transaction's batch with the commit marker. Every queue entry
 		// needs an ack, so use a placeholder.
-		w = progress.QueuedAck{Need: w.Need, Ack: progress.NewAck(progress.AppendResult{})}
+		w = progress.QueuedAck{WaitOffset: w.WaitOffset, Ack: progress.NewAck(progress.AppendResult{})}
 	}
 	p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
 		base: base, propagations: propagations, ack: w,
@@ -137,7 +137,7 @@ func (p *Partition) queueAfterPropagationLocked(
 	kind progress.LogKind, w progress.QueuedAck,
 ) []progress.QueuedAck {
 	if kind == progress.Staging && len(p.mu.unpropagated) > 0 {
-		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{base: w.Need, ack: w})
+		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{base: w.WaitOffset, ack: w})
 		return nil
 	}
 	return p.queueAckLocked(kind, w)
@@ -154,7 +154,7 @@ func (p *Partition) awaitPropagated(ctx context.Context, end batch.Offset) error
 		return nil
 	}
 	ack := progress.NewAck(progress.AppendResult{})
-	p.queueAfterPropagationLocked(progress.Staging, progress.QueuedAck{Need: end, Ack: ack})
+	p.queueAfterPropagationLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: ack})
 	p.mu.Unlock()
 	if p.node.Manual {
 		// Manual mode (deterministic tests) has no background propagator.
@@ -182,7 +182,7 @@ func (p *Partition) readyToPropagate() []unpropagated {
 		return nil
 	}
 	durable, n := p.durableEnd(progress.Staging, p.logOf(progress.Staging)), 0
-	for n < len(p.mu.unpropagated) && p.mu.unpropagated[n].ack.Need <= durable {
+	for n < len(p.mu.unpropagated) && p.mu.unpropagated[n].ack.WaitOffset <= durable {
 		n++
 	}
 	return slices.Clone(p.mu.unpropagated[:n])
@@ -339,7 +339,9 @@ func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
 		if err != nil || len(propagations) == 0 {
 			return err
 		}
-		w := progress.QueuedAck{Need: b.LastOffset() + 1, Ack: progress.NewAck(progress.AppendResult{})}
+		w := progress.QueuedAck{
+			WaitOffset: b.LastOffset() + 1, Ack: progress.NewAck(progress.AppendResult{}),
+		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{

@@ -189,7 +189,7 @@ func (p *Partition) awaitIDsPropagated(ctx context.Context, ids []string) error 
 	p.mu.Lock()
 	end := p.staging.Load().schedule.FencedUpTo(ids)
 	for i := range p.mu.unpropagated {
-		end = max(end, p.mu.unpropagated[i].ack.Need)
+		end = max(end, p.mu.unpropagated[i].ack.WaitOffset)
 	}
 	p.mu.Unlock()
 	if end == 0 {

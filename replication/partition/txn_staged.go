@@ -113,7 +113,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 			p.trackMessageIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
 		}
 		if r.info.Supersedes {
-			p.queuePropagationLocked(r.batch, base, progress.QueuedAck{Need: end})
+			p.queuePropagationLocked(r.batch, base, progress.QueuedAck{WaitOffset: end})
 		}
 	})
 	return err
@@ -409,7 +409,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 	var reached []progress.QueuedAck
 	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
-		reached = p.queueAckLocked(progress.Staging, progress.QueuedAck{Need: end, Ack: entry.Ack})
+		reached = p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})
 	}
 	p.mu.producerState.Accept(b, entry, false, now)
 	p.traffic.appended(len(b), b.Count())

@@ -108,7 +108,7 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 		p.watchers.Count(p.mu.sizes.Pop(before, end, min(first, end)))
 		return reached
 	}
-	if len(p.mu.unpropagated) > 0 && p.mu.unpropagated[0].ack.Need <= end {
+	if len(p.mu.unpropagated) > 0 && p.mu.unpropagated[0].ack.WaitOffset <= end {
 		p.node.RequestPropagation(p)
 	}
 	done := reached[:0]
@@ -126,14 +126,14 @@ func (p *Partition) onStagedCommitLocked(
 ) []progress.QueuedAck {
 	switch {
 	case w.DueNow && p.node.FsyncMode != log.Periodic:
-		if w.Need > p.mu.nowDone {
+		if w.WaitOffset > p.mu.nowDone {
 			p.mu.nowAcks.Push(w)
 		} else {
 			// The records were delivered during the propagation of the batch.
-			p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: p.log.End(), Ack: w.Ack})
+			p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{WaitOffset: p.log.End(), Ack: w.Ack})
 		}
-	case w.Next > 0:
-		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: w.Next, Ack: w.Ack})
+	case w.ThenOffset > 0:
+		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{WaitOffset: w.ThenOffset, Ack: w.Ack})
 	default:
 		done = append(done, w)
 	}
@@ -192,7 +192,7 @@ func (p *Partition) onNowDone(done, end batch.Offset) {
 	p.mu.nowDone = done
 	p.wakeWaitersLocked()
 	for _, w := range p.mu.nowAcks.PopReached(done, nil) {
-		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{Need: end, Ack: w.Ack})
+		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{WaitOffset: end, Ack: w.Ack})
 	}
 	reached := p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), nil)
 	p.mu.Unlock()

@@ -69,14 +69,14 @@ func (a *Ack) Complete(err error) {
 // QueuedAck is an Ack together with the offset that a watermark must reach to complete it.
 type QueuedAck struct {
 	// WaitOffset is the offset that the queue's watermark must reach.
-	Need batch.Offset
+	WaitOffset batch.Offset
 	// DueNow, in the staging queue, makes the ack also wait for the delivery of the batch's records
 	// that are already due.
 	DueNow bool
 	// ThenOffset is used only in the staging log's queue. If it is not 0, the ack afterwards also
 	// waits until the partition log's high watermark reaches it.
-	Next batch.Offset
-	Ack  *Ack
+	ThenOffset batch.Offset
+	Ack        *Ack
 }
 
 // AckQueue holds the acks of one log in the order of their offsets. Its length is bounded by the
@@ -90,14 +90,14 @@ type AckQueue struct {
 // queue stays sorted.
 func (q *AckQueue) Push(w QueuedAck) {
 	if n := len(q.items); n > q.head {
-		w.Need = max(w.Need, q.items[n-1].Need)
+		w.WaitOffset = max(w.WaitOffset, q.items[n-1].WaitOffset)
 	}
 	q.items = append(q.items, w)
 }
 
 // PopReached removes the acks whose offset the watermark has reached, and appends them to out.
 func (q *AckQueue) PopReached(watermark batch.Offset, out []QueuedAck) []QueuedAck {
-	for q.head < len(q.items) && q.items[q.head].Need <= watermark {
+	for q.head < len(q.items) && q.items[q.head].WaitOffset <= watermark {
 		out = append(out, q.items[q.head])
 		q.items[q.head] = QueuedAck{}
 		q.head++

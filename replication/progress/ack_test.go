@@ -44,7 +44,7 @@ func TestAckDoneBeforeAndAfterCompletion(t *testing.T) {
 func TestAckQueueKeepsOrder(t *testing.T) {
 	var q AckQueue
 	for _, need := range []batch.Offset{3, 5, 4, 9} { // 4 is raised to 5: it must not overtake.
-		q.Push(QueuedAck{Need: need, Ack: NewAck(AppendResult{BaseOffset: need})})
+		q.Push(QueuedAck{WaitOffset: need, Ack: NewAck(AppendResult{BaseOffset: need})})
 	}
 	if got := q.PopReached(4, nil); len(got) != 1 || got[0].Ack.result.BaseOffset != 3 {
 		t.Fatalf("at mark 4 %d acks are done, want the first only", len(got))
