@@ -38,7 +38,7 @@ type CleanRequest struct {
 	// kept, so that the producer state can be rebuilt from the log. It is called once, after the range
 	// to clean is fixed. It may be nil.
 	Producers func() map[batch.ProducerID]compaction.LastRecord
-	// OpenFrom returns the first staging offset of any open transaction, or staging.NoneOpen. It is
+	// OpenFrom returns the first staging offset of any open transaction, or staging.MaxOffset. It is
 	// called once, before the last Append, so the marker of any transaction that has ended by then is
 	// durable when Await returns. It may be nil.
 	OpenFrom func() Offset
@@ -260,7 +260,7 @@ func (c *cleaner) loadRetained() {
 	if c.r.Producers != nil {
 		c.keep.Producers = c.r.Producers()
 	}
-	c.keep.OpenFrom = staging.NoneOpen
+	c.keep.OpenFrom = staging.MaxOffset
 	if c.r.OpenFrom != nil && !mutant.On(mutant.CleaningTakesTxnStaged) {
 		c.keep.OpenFrom = c.r.OpenFrom()
 	}

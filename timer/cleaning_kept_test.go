@@ -181,7 +181,7 @@ func TestCleaningDuringTransactionCommit(t *testing.T) {
 	await := r.Await
 	r.Await = func(end Offset) (bool, error) {
 		ok, err := await(end)
-		open = staging.NoneOpen
+		open = staging.MaxOffset
 		return ok, err
 	}
 	res, err := w.tryClean(r)

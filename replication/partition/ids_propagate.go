@@ -50,7 +50,7 @@ func (p *Partition) resumeOffsetLocked() batch.Offset {
 // empty, it returns staging.MaxOffset, which is greater than every real offset.
 func (p *Partition) firstUnpropagatedLocked() batch.Offset {
 	if len(p.mu.unpropagated) == 0 {
-		return staging.NoneOpen
+		return staging.MaxOffset
 	}
 	return p.mu.unpropagated[0].base
 }

@@ -282,7 +282,7 @@ func (p *Partition) position() raftgroup.Position {
 		s.proposed.Start = p.log.Start()
 	}
 	s.proposed.UnpropagatedFrom = p.resumeOffsetLocked()
-	s.proposed.HasUnpropagated = s.proposed.UnpropagatedFrom != staging.NoneOpen
+	s.proposed.HasUnpropagated = s.proposed.UnpropagatedFrom != staging.MaxOffset
 	if !mutant.On(mutant.AppendTimesUnshared) {
 		s.proposed.AppendTimes = p.mu.appendTimes
 		s.proposed.AppendedBy = p.appendedByLocked(s.proposed.AppendedBy)

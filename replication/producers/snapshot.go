@@ -53,18 +53,18 @@ type SnapshotInfo struct {
 	// to this offset.
 	AbortedEnd batch.Offset
 	// TxnStagedFrom is the first offset of the staging log that belongs to an open transaction or has
-	// not been propagated to other partitions, or staging.NoneOpen.
+	// not been propagated to other partitions, or staging.MaxOffset.
 	TxnStagedFrom batch.Offset
 }
 
 // emptySnapshotInfo describes two empty logs.
 func emptySnapshotInfo() SnapshotInfo {
-	return SnapshotInfo{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: staging.NoneOpen}
+	return SnapshotInfo{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: staging.MaxOffset}
 }
 
 // version returns the lowest format version that can represent the snapshot.
 func (at *SnapshotInfo) version(ps *State) byte {
-	if at.TxnStagedFrom != staging.NoneOpen {
+	if at.TxnStagedFrom != staging.MaxOffset {
 		return producerFileVersionTxnStaged
 	}
 	for _, s := range ps.byID {

@@ -84,9 +84,9 @@ func IsReleased(b batch.Batch) bool {
 	return b.Kind() == batch.KindStaged && b.IsTransactional()
 }
 
-// From returns the first staging offset of any open transaction, or staging.NoneOpen.
+// From returns the first staging offset of any open transaction, or staging.MaxOffset.
 func (h *TxnStaged) From() batch.Offset {
-	from := staging.NoneOpen
+	from := staging.MaxOffset
 	for _, t := range h.byID {
 		from = min(from, t.batches[0])
 	}

@@ -138,4 +138,4 @@ func (i *Info) release(d *Decision, c *Commit) error {
 
 // MaxOffset is greater than every real offset. It stands for the first offset of an empty set of
 // batches, for example when no transaction is open.
-const NoneOpen batch.Offset = math.MaxInt64
+const MaxOffset batch.Offset = math.MaxInt64
