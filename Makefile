@@ -18,14 +18,11 @@ run: build ## build and start the server on 127.0.0.1:9092
 cluster: build ## build and start three brokers on this machine, the first on 127.0.0.1:9092
 	@exec packaging/cluster $(ARGS)
 
-# These suites take minutes, or need Java or root, so only test-all runs them.
-LONG_SUITES := $(addprefix ./integration/,explore packages java crash faults guard sharers)
-
 test: ## run the quick tests; needs only Go, and lists what it skips
-	@LONG_SUITES='$(LONG_SUITES)' .ci/test quick $(ARGS)
+	@.ci/test quick $(ARGS)
 
 test-all: test ## also run the long suites: simulations, crashes, Java, packages
-	@LONG_SUITES='$(LONG_SUITES)' .ci/test long $(ARGS)
+	@.ci/test long $(ARGS)
 
 race: ## run the tests under the race detector
 	go test -race -count=1 -timeout 30m $(ARGS) ./...

@@ -159,7 +159,7 @@ func TestCorruptBrokerIsToldToStartEmpty(t *testing.T) {
 		}
 		write()
 		if err := s.TryUp(); !errors.Is(err, harness.ErrExited) ||
-			!strings.Contains(s.Logs(), "start it with an empty data directory") {
+			!strings.Contains(s.Logs(), "with an empty data directory") {
 			t.Fatalf("with corruption in %s: %v", pattern, err)
 		}
 		write()

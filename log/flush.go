@@ -248,7 +248,7 @@ func (l *Log) writeBackSegment(s *flushSegment) error {
 		return nil
 	}
 	if err := f.Truncate(s.limit); err != nil {
-		return fmt.Errorf("cut segment %s: %w", s.path, err)
+		return fmt.Errorf("truncate segment %s: %w", s.path, err)
 	}
 	return nil
 }

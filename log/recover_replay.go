@@ -363,7 +363,7 @@ func (p *replay) trimSealed() error {
 			continue
 		}
 		if err := f.Truncate(length); err != nil {
-			return fmt.Errorf("cut segment %s: %w", s.path, err)
+			return fmt.Errorf("truncate segment %s: %w", s.path, err)
 		}
 		p.wrote[s.base] = s
 	}

@@ -342,7 +342,7 @@ func (r *recovery) truncateTail(i int, corruption error) error {
 		return nil
 	}
 	if err := f.Truncate(keep); err != nil {
-		return fmt.Errorf("cut segment %s: %w", s.path, err)
+		return fmt.Errorf("truncate segment %s: %w", s.path, err)
 	}
 	s.tail.zeroTail = false
 	r.l.counters.truncatedBytes.Add(size - keep)

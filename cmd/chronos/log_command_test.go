@@ -231,7 +231,7 @@ func TestLogCommandInvalidInput(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"log verify --data-dir nothing": "is this a data directory",
+		"log verify --data-dir nothing": "is this a ChronosDB data directory",
 		"log dump nothing":              "nothing",
 	} {
 		code, _, stderr := run(t, command(t, strings.Fields(args)...))

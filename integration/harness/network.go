@@ -37,7 +37,7 @@ func NewNetwork(tb testing.TB, size int) *Network {
 	n := &Network{tb: tb, name: fmt.Sprintf("chronos%08x", rand.Uint32()), size: size}
 	n.subnet = freeSubnet(tb)
 	if out, err := exec.Command("ip", "netns", "add", n.name).CombinedOutput(); err != nil {
-		tb.Skipf("this test cuts links between network namespaces, which takes Linux, root and iproute2:"+
+		Skip(tb, "this test cuts links between network namespaces, which takes Linux, root and iproute2:"+
 			" ip netns add: %v %s", err, out)
 	}
 	tb.Cleanup(func() { n.ip("netns del %s", n.name) })
@@ -79,7 +79,7 @@ func freeSubnet(tb testing.TB) string {
 			return subnet
 		}
 	}
-	tb.Skip("this test needs an unused /24 in 198.18.0.0/15, and found none")
+	Skip(tb, "this test needs an unused /24 in 198.18.0.0/15, and found none")
 	return ""
 }
 

@@ -18,6 +18,12 @@ func Missing(tb testing.TB, format string, args ...any) {
 	if os.Getenv(RequireClientsEnv) == "1" {
 		tb.Fatalf(RequireClientsEnv+"=1 forbids this skip: "+format, args...)
 	}
+	Skip(tb, format, args...)
+}
+
+// Skip skips a test that this machine cannot run, and has `make test` list it.
+func Skip(tb testing.TB, format string, args ...any) {
+	tb.Helper()
 	if err := recordSkip(tb.Name(), fmt.Sprintf(format, args...)); err != nil {
 		tb.Errorf("record the skipped test: %v", err)
 	}

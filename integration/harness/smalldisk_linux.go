@@ -22,7 +22,7 @@ type SmallDisk struct {
 func NewSmallDisk(tb testing.TB, bytes int64) *SmallDisk {
 	tb.Helper()
 	if os.Geteuid() != 0 {
-		tb.Skip("mounting a small disk needs root")
+		Skip(tb, "mounting a small disk needs root")
 	}
 	d := &SmallDisk{Dir: tb.TempDir(), tb: tb}
 	d.ballast = filepath.Join(d.Dir, "ballast")

@@ -10,7 +10,7 @@ type SmallDisk struct{ Dir string }
 // NewSmallDisk skips the test, because it needs Linux.
 func NewSmallDisk(tb testing.TB, _ int64) *SmallDisk {
 	tb.Helper()
-	tb.Skip("a small disk is mounted on Linux only")
+	Skip(tb, "a small disk is mounted on Linux only")
 	return nil
 }
 

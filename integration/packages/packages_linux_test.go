@@ -99,7 +99,7 @@ type system struct {
 func newSystem(t *testing.T) *system {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("installing packages in a chroot needs root")
+		harness.Skip(t, "installing packages in a chroot needs root")
 	}
 	base := t.TempDir()
 	mount(t, "tmpfs", base, "tmpfs", 0, "")

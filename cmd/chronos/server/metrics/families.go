@@ -2,40 +2,12 @@ package metrics
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/replication"
 )
-
-// labelSeparator joins the label names of a family, and the label values of a sample. Only the last
-// value may contain it. A group ID can contain a comma, but a topic name cannot.
-const labelSeparator = ","
-
-// family defines a counter or a gauge. read returns the samples keyed by their joined label values,
-// or by "" if the family has no labels.
-type family struct {
-	name  string
-	help  string
-	kind  prometheus.ValueType
-	label string
-	read  func(s Snapshot) map[string]float64
-}
-
-// labels splits joined label names or label values.
-func (f *family) labels(joined string) []string {
-	if f.label == "" {
-		return nil
-	}
-	return strings.SplitN(joined, labelSeparator, 1+strings.Count(f.label, labelSeparator))
-}
-
-// scalar builds the read function of a family without labels.
-func scalar(read func(s Snapshot) float64) func(s Snapshot) map[string]float64 {
-	return func(s Snapshot) map[string]float64 { return map[string]float64{"": read(s)} }
-}
 
 // families lists all metrics except the histograms and the Go runtime and process metrics.
 var families = slices.Concat(chronosFamilies, clusterFamilies, conditionFamilies, shareFamilies,
