@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"errors"
 	"flag"
+	"iter"
 	"maps"
 	"slices"
 	"testing"
@@ -18,8 +19,21 @@ var simulations = flag.Int("group.seeds", 60, "number of seeds that TestSimulati
 // duplicated and reordered messages; full, dead, corrupt and stale disks (also two at once);
 // corrupt last writes; read errors; clock skew; log cleaning; and membership changes.
 func TestSimulation(t *testing.T) {
-	totals := map[string]int{}
-	for seed := range seeds.Fresh(*simulations) {
+	// With fresh seeds, a count of a few events can be missed by chance. TestFewSimulations demands those.
+	const smallestDemand = 5
+	simulateAll(t, seeds.Fresh(*simulations), smallestDemand)
+}
+
+// TestFewSimulations runs a fixed set of seeds, in which every kind of event must occur.
+func TestFewSimulations(t *testing.T) { simulateAll(t, seeds.First(50), 0) }
+
+// simulateAll runs one simulation for each seed. It checks that each kind of event has occurred often enough, unless
+// fewer than smallestDemand events of that kind are required.
+func simulateAll(t *testing.T, all iter.Seq[uint64], smallestDemand float64) {
+	t.Helper()
+	totals, runs := map[string]int{}, 0
+	for seed := range all {
+		runs++
 		for name, n := range simulate(t, seed) {
 			totals[name] += n
 		}
@@ -27,20 +41,13 @@ func TestSimulation(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
 		t.Logf("%7d %s", totals[name], name)
 	}
-	for name, least := range map[string]float64{
+	for name, perRun := range map[string]float64{
 		"marks": 40, "power cuts": 3, "this member became the leader": 2, "snapshot transfer completed": 1, "logs emptied": 1,
 		"replica group membership changed": 2, "disks lost": 0.1, "last writes flipped": 0.5, "pairs of disks lost": 0.02,
 	} {
-		if *simulations >= 50 && float64(totals[name]) < least*float64(*simulations) {
-			t.Errorf("%d runs had only %d of %q: coverage is too low", *simulations, totals[name], name)
+		if least := perRun * float64(runs); runs >= 50 && least >= smallestDemand && float64(totals[name]) < least {
+			t.Errorf("%d runs had only %d of %q: coverage is too low", runs, totals[name], name)
 		}
-	}
-}
-
-// TestFewSimulations runs a fixed set of seeds.
-func TestFewSimulations(t *testing.T) {
-	for seed := range seeds.First(40) {
-		simulate(t, seed)
 	}
 }
 
