@@ -17,7 +17,7 @@ import (
 // layers gives the layer of each directory. An unlisted directory is in the layer of its parent. A
 // package may import from a lower layer, or from its own layer within the same top-level directory.
 var layers = map[string]int{
-	"log/seeds": -1,
+	"log/seeds": -1, "log/garble": -1,
 
 	"log/clock": 0, "log/vfs": 0, "log/invariant": 0, "log/lockorder": 0, "log/mutant": 0,
 	"log/compression": 0, "log/bufpool": 0, "log/exactjson": 0,

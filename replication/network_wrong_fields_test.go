@@ -1,75 +1,33 @@
 package replication_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/garble"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
-// withWrongField replaces one value somewhere in a JSON value.
-func withWrongField(rng *rand.Rand, v any) any {
-	pick := func(choices ...any) any { return choices[rng.IntN(len(choices))] }
-	switch v := v.(type) {
-	case map[string]any:
-		if keys := slices.Sorted(maps.Keys(v)); len(keys) > 0 && rng.IntN(20) > 0 {
-			key := keys[rng.IntN(len(keys))]
-			if v["Body"] != nil && rng.IntN(4) > 0 {
-				key = "Body"
-			}
-			v[key] = withWrongField(rng, v[key])
-			return v
-		}
-	case []any:
-		if len(v) > 0 && rng.IntN(5) > 0 {
-			i := rng.IntN(len(v))
-			v[i] = withWrongField(rng, v[i])
-			return v
-		}
-		return pick(nil, slices.Concat(v, v), append(v, nil))
-	case json.Number:
-		return pick(0, -1, -2, 255, 1<<31-1, 1<<32-1, 1<<63-1, -1<<31, -1<<63)
-	case string:
-		return pick("", "\x00\n", "AAAA", strings.Repeat("A", 5000))
-	case bool:
-		return !v
-	case nil:
-		return pick(map[string]any{}, []any{nil})
-	}
-	return nil
-}
-
-// garble gives some of the JSON frames one wrong field. They stay well-formed.
-func garble(rng *rand.Rand) func(frame []byte) []byte {
+// garbleSome gives some of the JSON frames one wrong field. They stay well-formed.
+func garbleSome(rng *rand.Rand) func(frame []byte) []byte {
 	const kindGroup, kindHeartbeat, kindJoinResponse = 1, 2, 6
 	return func(frame []byte) []byte {
-		at, oneIn := bytes.Index(frame, []byte(`{"`)), 3
+		oneIn := 3
 		if frame[1] == kindHeartbeat {
 			oneIn = 10
 		}
 		// Skip join responses, because a valid one can reject a broker or assign it any disk incarnation.
-		if frame[1] == kindGroup || frame[1] == kindJoinResponse || at < 0 || rng.IntN(oneIn) > 0 {
+		if frame[1] == kindGroup || frame[1] == kindJoinResponse || rng.IntN(oneIn) > 0 {
 			return frame
 		}
-		var v any
-		d := json.NewDecoder(bytes.NewReader(frame[at:]))
-		if d.UseNumber(); d.Decode(&v) != nil {
-			return frame
-		}
-		body, _ := json.Marshal(withWrongField(rng, v))
-		return append(frame[:at], body...)
+		return garble.Frame(rng, frame)
 	}
 }
 
@@ -116,7 +74,7 @@ func FuzzWrongFields(f *testing.F) {
 			b := s.grow(3)
 			s.must(b[0].create("t", 6, -1))
 			s.mu.Lock()
-			s.change = garble(rand.New(rand.NewPCG(seed, 0)))
+			s.change = garbleSome(rand.New(rand.NewPCG(seed, 0)))
 			s.mu.Unlock()
 			for round := range 40 {
 				b[round%3].work(s.t.Context(), round)
