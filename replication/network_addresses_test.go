@@ -38,7 +38,12 @@ func TestWipedInitialBrokersDoNotBootstrapAgain(t *testing.T) {
 		b := append(founders(), s.start(flags(3, 3, 1), nil))
 		s.awaitInSync(b...)
 		s.stop(b[:2]...)
+		// Broker 3 first has to time out a dial to the machines that were down.
+		s.stop(b[2])
+		third := b[2]
 		b = founders()
+		s.advance(2 * time.Second)
+		s.start(flags(3, 3, 1), third)
 		if s.advance(20 * time.Second); b[0].Serves() || b[1].Serves() {
 			s.t.Error("there is a second cluster")
 		}

@@ -36,7 +36,7 @@ const (
 	inUseRounds = 2 * int(silenceTicks)
 	// warnRounds is the number of rounds after which the broker logs what it is waiting for.
 	warnRounds = 50
-	// listenRounds is how long a broker without seeds listens before it bootstraps a cluster. That is
+	// listenRounds is how long an empty broker listens before it bootstraps a cluster. That is
 	// enough for a peer to time out a dial to the machine that was down, redial and send a heartbeat.
 	listenRounds = 30
 	// clockSkewMax is how far a new broker's clock may be from the nearest clock of another broker.
@@ -132,13 +132,9 @@ func (b *Broker) Join(ctx context.Context, disk Disk, hasData bool) (JoinResult,
 }
 
 // mayBootstrap reports whether the broker has listened long enough without contact from a cluster.
-// The wait is shorter with seeds, because they have all responded that they have no cluster.
+// Empty seeds do not shorten the wait, because brokers that joined later are not among the seeds.
 func (b *Broker) mayBootstrap(round int) bool {
-	rounds := listenRounds
-	if len(b.seeds()) > 0 {
-		rounds = rejoinRounds
-	}
-	return round >= rounds && len(b.discovered()) == 0
+	return round >= listenRounds && len(b.discovered()) == 0
 }
 
 // recordDiscovered records the address of a cluster's broker that has contacted this broker before
