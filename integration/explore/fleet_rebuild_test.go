@@ -55,6 +55,33 @@ func TestACorruptRaftLogCostsOneReplica(t *testing.T) {
 	})
 }
 
+// The replica whose Raft log is corrupt has the only intact copy of batch 2.
+func TestASourceIsVerifiedBeforeAStaleReplicaIsDropped(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		v.flip(m[0], 2)
+		v.flip(m[1], 2)
+		v.corruptRaftLog(m[2])
+		v.start(m[2])
+		v.until("the replica is rebuilt", func() bool { return m[2].isUp() && v.isRebuilt(m[2]) })
+		v.awaitRepair(m[0], m[1])
+	})
+}
+
+// Only the leader is intact, and the member without a Raft log does not know the voters.
+func TestALostRaftLogBesideAReplicaBeyondRepair(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		v.truncate(m[1])
+		v.corruptRaftLog(m[2])
+		v.start(m[1])
+		v.start(m[2])
+		v.until("both are rebuilt", func() bool {
+			return m[1].isUp() && m[2].isUp() && v.isRebuilt(m[1]) && v.isRebuilt(m[2])
+		})
+		v.postToAll(v.topic.ID, 1)
+		v.converge()
+	})
+}
+
 // No replica has a Raft log any more, but each has all records.
 func TestARecoveryNeedsNoRaftLog(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {

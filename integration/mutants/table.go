@@ -173,6 +173,7 @@ var detectors = []detector{
 	{mutant.AddressShared, "replication", "TestAnAddressIsNotAdvertisedTwice"},
 	{mutant.PlacedWithoutQuorum, "replication", "TestNewPartitionsGoToGroupsWithAQuorum"},
 	{mutant.ProposalUnchecked, "replication/cluster", "TestWhichProposalsAreRefused"},
+	{mutant.CertificatesKept, "kafkaproto/peer", "TestCertificatesAreReloaded"},
 
 	{mutant.TornWriteForgotten, groups, "TestACorruptLastWriteLosesNothing"},
 	{mutant.TornWriteForgotten, groups, "TestCorruptBytesOfTheLastMark"},
@@ -253,4 +254,6 @@ var detectors = []detector{
 	{mutant.PatchOfOtherCompaction, "log", "TestACompactedBatchIsPatchedOnlyWithTheSameRecords"},
 	{mutant.PatchOverruns, "log", "TestAHoleOfSeveralBatchesIsFilledFromSeveralReplicas"},
 	{mutant.SourceUnverified, explorer, "TestASourceIsVerifiedBeforeAReplicaIsDropped"},
+	{mutant.StaleDroppedUnverified, explorer, "TestASourceIsVerifiedBeforeAStaleReplicaIsDropped"},
+	{mutant.LostLogIndispensable, explorer, "TestALostRaftLogBesideAReplicaBeyondRepair"},
 }

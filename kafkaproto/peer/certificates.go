@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // reloadEvery is the time between two reads of the certificate files.
@@ -79,6 +81,9 @@ func (c *Certificates) load(now time.Time) (isNew bool, err error) {
 
 // reload calls load, and records and logs the result.
 func (c *Certificates) reload(now time.Time, logger *zap.Logger) {
+	if mutant.On(mutant.CertificatesKept) {
+		return
+	}
 	isNew, err := c.load(now)
 	state := *c.State()
 	if isNew {

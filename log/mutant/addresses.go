@@ -15,9 +15,11 @@ const (
 	PlacedWithoutQuorum Name = "placed-without-quorum"
 	// ProposalUnchecked stores every proposal that can be applied.
 	ProposalUnchecked Name = "proposal-unchecked"
+	// CertificatesKept never reads the certificate files again after the start.
+	CertificatesKept Name = "certificates-kept"
 )
 
 var ofAddresses = []Name{
 	BootstrapIgnoresHeartbeats, MovedNotSought, WrongBrokerKept, AddressShared, PlacedWithoutQuorum,
-	ProposalUnchecked,
+	ProposalUnchecked, CertificatesKept,
 }

@@ -29,10 +29,15 @@ const (
 	PatchOverruns Name = "patch-overruns"
 	// SourceUnverified drops a damaged replica before another replica has been verified.
 	SourceUnverified Name = "source-unverified"
+	// StaleDroppedUnverified drops a stale replica before another replica has been verified.
+	StaleDroppedUnverified Name = "stale-dropped-unverified"
+	// LostLogIndispensable never replaces a voter without a Raft log while another voter is corrupt.
+	LostLogIndispensable Name = "lost-log-indispensable"
 )
 
 var ofRepairs = []Name{
 	ReadErrorIsFinal, UnreadableLeaderStays, UnreadableIsMissing, VerdictKept, VerdictDropped,
 	ScrubIgnoresEpochs, ScrubStartsOver, PatchOfOtherHistory, PatchOfOtherCompaction, PatchOverruns,
-	SourceUnverified, WrongEpochSent, WrongEpochLearned,
+	SourceUnverified, WrongEpochSent, WrongEpochLearned, StaleDroppedUnverified,
+	LostLogIndispensable,
 }

@@ -88,7 +88,7 @@ func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Com
 func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
-		if m == nil || !m.needsRebuild() || !slices.Contains(g.Members, m.self) {
+		if m == nil || !m.mayBeDropped() || !slices.Contains(g.Members, m.self) {
 			continue
 		}
 		if awaitsForce(g, m.Status()) {
@@ -105,10 +105,11 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 }
 
 // isNextToRebuild reports whether a lost member may be replaced while another voter is corrupt. The
-// other voter must stay to complete the quorum, so only one replacement may be in progress.
+// other voter must stay to complete the quorum, so only one replacement may be in progress. A
+// member that has lost its Raft log knows no voters, and IsDispensable has used g.Members instead.
 func isNextToRebuild(g *metadata.ReplicaGroup, s raftgroup.Status) bool {
-	return s.IsDispensable &&
-		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members))))
+	return s.IsDispensable && (len(s.Voters) == 0 ||
+		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members)))))
 }
 
 // purgesMax limits the topics that one proposal purges.

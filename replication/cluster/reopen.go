@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -16,8 +17,8 @@ type repairFlags struct {
 	isVerified atomic.Bool
 	// wasCorruptAtOpen is set if the member was already corrupt when it was opened.
 	wasCorruptAtOpen atomic.Bool
-	// isBeyondRepair allows the maintenance loop to rebuild a corrupt member. It is set when a repair
-	// has failed and another replica is intact.
+	// isBeyondRepair allows the maintenance loop to rebuild the member. It is set when no repair can
+	// help and another replica has been verified intact.
 	isBeyondRepair atomic.Bool
 }
 
@@ -26,6 +27,13 @@ type repairFlags struct {
 func (r *runner) needsRebuild() bool {
 	c := r.Status().Condition
 	return c > raftgroup.Corrupt || c == raftgroup.Corrupt && r.repair.isBeyondRepair.Load()
+}
+
+// mayBeDropped reports whether the member needs a rebuild and another replica has been verified.
+// Without that verification, this member could have the only intact copy of a batch.
+func (r *runner) mayBeDropped() bool {
+	return r.needsRebuild() &&
+		(r.repair.isBeyondRepair.Load() || mutant.On(mutant.StaleDroppedUnverified))
 }
 
 // hasMemberToReopen reports whether a member of a data Raft group is waiting to be reopened.

@@ -82,26 +82,43 @@ func (b *Broker) Repairs() int64 {
 	return b.repairs.mu.count
 }
 
-// repair makes one repair attempt for each member that needs it. It skips members that are worse
-// than Corrupt (StaleDisk or Removed), which no repair can help.
+// repair makes one attempt for each member that needs a repair or a rebuild.
 func (b *Broker) repair() {
 	report, open := b.disk.Scrub.Report(), map[*runner]bool{}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		if open[r] = true; !r.repair.reopens.Load() && r.Status().Condition <= raftgroup.Corrupt {
-			b.repairMember(id, r, &report)
+		if open[r] = true; r.repair.reopens.Load() {
+			return
+		}
+		w := b.repairs.work[r]
+		if w == nil {
+			w = &repairWork{}
+			b.repairs.work[r] = w
+		}
+		switch {
+		case b.now() < w.retryAt:
+		case r.Status().Condition <= raftgroup.Corrupt:
+			b.repairMember(id, r, w, &report)
+		case id != metadata.MetadataGroup:
+			b.verifySourceOfStale(id, r, w)
 		}
 	})
 	maps.DeleteFunc(b.repairs.work, func(r *runner, _ *repairWork) bool { return !open[r] })
 }
 
-func (b *Broker) repairMember(id metadata.ReplicaGroupID, r *runner, report *scrub.Report) {
-	w := b.repairs.work[r]
-	if w == nil {
-		w = &repairWork{}
+// verifySourceOfStale allows the rebuild of a member that is worse than Corrupt (StaleDisk or
+// Removed), once another replica is verified intact. No repair can help such a member, but the
+// other replicas can still repair their batches from its files.
+func (b *Broker) verifySourceOfStale(id metadata.ReplicaGroupID, r *runner, w *repairWork) {
+	if !w.source.isIntact(b.now()) {
+		b.checkSources(id, &w.source)
 	}
-	if b.repairs.work[r] = w; b.now() < w.retryAt {
-		return
-	}
+	r.repair.isBeyondRepair.Store(w.source.isIntact(b.now()))
+	w.retryAt = b.now() + ticksIn(time.Second)
+}
+
+func (b *Broker) repairMember(
+	id metadata.ReplicaGroupID, r *runner, w *repairWork, report *scrub.Report,
+) {
 	b.findSuspects(id, r, w, report)
 	var left []suspect
 	for _, s := range w.suspects {

@@ -45,10 +45,20 @@ func (g *Group) isFaulty(id MemberID) bool {
 
 func (g *Group) isReachable(id MemberID) bool { return id == g.o.ID || g.peer(id).isAlive(g.now) }
 
+// knownMembers returns the applied configuration. A member that has lost its Raft log has none, and
+// uses the desired voters instead.
+func (g *Group) knownMembers() *RaftSnapshot {
+	if len(g.marks.applied.members.Voters) == 0 && g.health.fault == StaleDisk && g.desired != nil &&
+		!mutant.On(mutant.LostLogIndispensable) {
+		return initialSnapshot(g.desired.voters)
+	}
+	return g.marks.applied
+}
+
 // needsTiebreakers reports whether a quorum needs corrupt voters and a membership change would fix
 // that. If an intact voter is merely down, the Raft group waits for it.
 func (g *Group) needsTiebreakers() bool {
-	applied := g.marks.applied
+	applied := g.knownMembers()
 	isIntact := func(id MemberID) bool { return !g.isFaulty(id) }
 	if !slices.ContainsFunc(applied.all(), g.isFaulty) ||
 		applied.hasQuorum(func(id MemberID) bool { return isIntact(id) && g.isReachable(id) }) {
@@ -145,7 +155,7 @@ func (g *Group) installAsTiebreaker(snapshot *RaftSnapshot) error {
 //
 // For example, if A is intact and B and C are corrupt, A and the tiebreaker C can replace B.
 func (g *Group) isDispensable() bool {
-	status, applied := g.raft.BasicStatus(), g.marks.applied
+	status, applied := g.raft.BasicStatus(), g.knownMembers()
 	leader, neededIndex := MemberID(0), applied.index
 	switch {
 	case g.health.fault == Corrupt && applied.term() == Term(status.GetTerm()):
