@@ -90,9 +90,9 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"full followers": {func(s *fixture) {
 			s.set(raftgroup.DiskFull, 2, 3)
 		}, CauseDiskFull, "free disk space", false, false},
-		"hung leader": {func(s *fixture) { s.all[1].markHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
+		"hung leader": {func(s *fixture) { s.all[1].setHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
 		"hung": {
-			func(s *fixture) { s.all[1].markHung(1); s.all[2].markHung(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
+			func(s *fixture) { s.all[1].setHung(1); s.all[2].setHung(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
 		},
 		"clocks": {
 			func(s *fixture) { s.set(raftgroup.ClockSkewed, 1, 2, 3); s.member(1).Leads = false },
@@ -182,13 +182,13 @@ func TestABrokerIsReadyOnceItHasCaughtUp(t *testing.T) {
 	want("in sync under load", 1, true)
 	s.member(1).InSync = []int32{1, 2}
 	want("when it falls behind later", 1, true)
-	s.all[3].markHung(3)
+	s.all[3].setHung(3)
 	want("while its disk hangs", 1, false)
 }
 
 func TestAHungBrokerKnowsThatItsMetadataIsStale(t *testing.T) {
 	s := newFixture(newModel(t, 1, 3).store.Image())
-	s.all[3].markHung(3)
+	s.all[3].setHung(3)
 	if v := s.after(1); v.IsStale() || len(v.ForClients()) != 2 {
 		t.Fatalf("stale: %v; brokers for clients: %d", v.IsStale(), len(v.ForClients()))
 	}

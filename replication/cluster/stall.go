@@ -50,8 +50,8 @@ func (t stallFilter) Send(m *raftgroup.Message) {
 	t.Transport.Send(m)
 }
 
-// markHung reports a hung disk in the heartbeat, and removes every claim to lead or serve.
-func (n *brokerStatus) markHung(self int32) {
+// setHung reports a hung disk in the heartbeat, and removes every claim to lead or serve.
+func (n *brokerStatus) setHung(self int32) {
 	n.DiskHangs, n.Serves = true, false
 	for i := range n.Groups {
 		if m := &n.Groups[i]; m.Leader == self {

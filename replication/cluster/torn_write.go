@@ -31,7 +31,7 @@ func MarkTornWrites(disk Disk, j *journal.Journal) error {
 		}
 		info, err := disk.FS.Stat(path)
 		if err == nil && info.IsDir() {
-			err = raftgroup.MarkTornWrite(disk.FS, path)
+			err = raftgroup.RecordTornWrite(disk.FS, path)
 		}
 		if err != nil {
 			return err

@@ -192,7 +192,7 @@ func (b *Broker) localStatus() *brokerStatus {
 		n.Groups = append(n.Groups, state)
 	})
 	if b.hangs() {
-		n.markHung(b.o.Node)
+		n.setHung(b.o.Node)
 	}
 	return n
 }

@@ -61,4 +61,4 @@ func (g *Group) sendBudget(next Index) (budget int64) {
 }
 
 // sentBytes returns the size of the mark including its batches.
-func (m *mark) sentBytes() int64 { return m.bytes + int64(m.size()) }
+func (m *mark) sentBytes() int64 { return m.batchBytes + int64(m.raftLogBytes()) }

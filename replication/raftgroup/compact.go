@@ -50,7 +50,7 @@ func (g *Group) compactionIndex() (end Index) {
 		return 0
 	}
 	for size, i := l.size, 0; size > g.o.MarkBytes/2; i++ {
-		size, end = size-l.list[i].size(), l.list[i].index()
+		size, end = size-l.list[i].raftLogBytes(), l.list[i].index()
 	}
 	if end > l.applied.index {
 		return 0

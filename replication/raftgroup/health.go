@@ -126,9 +126,10 @@ func (g *Group) recheckCorruption() {
 	}
 }
 
-// isSkipped reports whether replication ignores a partition: it is deleted, or offline on a sole
-// voter.
-func (g *Group) isSkipped(id PartitionID) bool {
+// skipsPartition reports whether this member leaves a partition out when it proposes marks,
+// truncates logs and checks them against the marks. It does so if the partition is deleted, or
+// offline on a sole voter.
+func (g *Group) skipsPartition(id PartitionID) bool {
 	return g.o.Host.IsDeleted(id) || g.o.Host.IsOffline(id) && g.isSoleVoter()
 }
 
@@ -197,7 +198,7 @@ func (g *Group) appendTo(r Replica, kind progress.LogKind, batches []byte, gapsB
 // observePeer records the sender's liveness, condition and Raft log length. It marks this member
 // StaleDisk if the sender has seen a longer Raft log here than the disk holds.
 func (g *Group) observePeer(m *Message) {
-	g.barrier.markHeard(m.From)
+	g.barrier.stopAwaiting(m.From)
 	p := g.peer(m.From)
 	p.aliveUntil, p.condition, p.count = g.now+silenceTicks, m.Condition, max(p.count, m.Count)
 	if own := g.raftLog.FlushedEnd(); m.Seen > own && !mutant.On(mutant.OldDiskTrusted) {

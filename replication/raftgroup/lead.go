@@ -193,7 +193,7 @@ func (g *Group) deltasOf(partitions []PartitionID) []partitionDelta {
 	deltas := make([]partitionDelta, 0, len(partitions))
 	for _, id := range partitions {
 		r := g.o.Host.Replica(id)
-		if r == nil || g.isSkipped(id) {
+		if r == nil || g.skipsPartition(id) {
 			continue
 		}
 		before, now := g.marks.newest[id], r.Position()
@@ -217,7 +217,7 @@ func (g *Group) deltasOf(partitions []PartitionID) []partitionDelta {
 func (g *Group) onApplied(m *mark) {
 	g.leader.progressAt = g.now
 	if g.leader.leads && m.term() == g.leader.term {
-		g.mailbox.release(m.bytes)
+		g.mailbox.release(m.batchBytes)
 	}
 	if m.members != nil && g.leader.leads {
 		g.updateISR() // Otherwise new voters would be out of sync until the next tick.
@@ -407,7 +407,7 @@ func (g *Group) loadMark(m *mark) (loadedMark, error) {
 		return loadedMark{}, nil
 	}
 	bytes := make(MarkBatches, len(m.deltas))
-	size := int(min(m.bytes, readBufferMax))
+	size := int(min(m.batchBytes, readBufferMax))
 	buf := bufpool.Get(size + readAheadMin)[:0]
 	buffer := bufpool.NewRef(buf)
 	readSize := max(size/len(m.deltas), readAheadMin)

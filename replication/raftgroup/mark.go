@@ -27,9 +27,9 @@ var ErrFormat = errors.New("invalid or unsupported replica group format")
 // partitions have grown. Membership changes and the empty entry at the start of a term are marks
 // without deltas.
 type mark struct {
-	entry  *pb.Entry
-	deltas []partitionDelta // sorted by partition
-	bytes  int64            // approximate size of the batches
+	entry      *pb.Entry
+	deltas     []partitionDelta // sorted by partition
+	batchBytes int64            // approximate size of the batches
 
 	members *pb.ConfState // result of a membership change, set when it is applied
 	offset  Offset        // offset of the mark's record in the Raft log
@@ -56,8 +56,8 @@ type partitionDelta struct {
 func (m *mark) index() Index { return Index(m.entry.GetIndex()) }
 func (m *mark) term() Term   { return Term(m.entry.GetTerm()) }
 
-// size estimates the bytes that the mark occupies in the Raft log.
-func (m *mark) size() int { return len(m.entry.GetData()) + markOverheadBytes }
+// raftLogBytes estimates the bytes that the mark occupies in the Raft log.
+func (m *mark) raftLogBytes() int { return len(m.entry.GetData()) + markOverheadBytes }
 
 // markOverheadBytes is the Raft log's overhead per mark: two batches, each with a header.
 const markOverheadBytes = 200
@@ -98,7 +98,7 @@ func decodeMark(e *pb.Entry) (*mark, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mark %d: %w", e.GetIndex(), err)
 	}
-	m.bytes = int64(d.Unsigned(math.MaxInt64))
+	m.batchBytes = int64(d.Unsigned(math.MaxInt64))
 	m.deltas = make([]partitionDelta, d.count())
 	for i := range m.deltas {
 		delta := &m.deltas[i]

@@ -22,7 +22,7 @@ type marks struct {
 	list    []*mark       // the marks after base
 	applied *RaftSnapshot
 	newest  map[PartitionID]Position // positions as of the last mark
-	size    int                      // sum of mark.size over list
+	size    int                      // sum of mark.raftLogBytes over list
 
 	term   Term
 	vote   MemberID
@@ -63,14 +63,14 @@ func (l *marks) idOf(i Index) EntryID { return EntryID{l.termOf(i), i} }
 
 func (l *marks) add(m *mark) {
 	l.list = append(l.list, m)
-	l.size += m.size()
+	l.size += m.raftLogBytes()
 	m.applyTo(l.newest)
 }
 
 // truncate drops the marks after keep. None of them may have been applied.
 func (l *marks) truncate(keep Index) {
 	for _, m := range l.after(keep) {
-		l.size -= m.size()
+		l.size -= m.raftLogBytes()
 	}
 	l.list = slices.Clip(l.list[:keep-l.base.index])
 	l.newest = maps.Clone(l.applied.positions)
@@ -92,7 +92,7 @@ func (l *marks) snapshotAt(i Index) *RaftSnapshot {
 func (l *marks) compact(base *RaftSnapshot) {
 	n := base.index - l.base.index
 	for _, m := range l.list[:n] {
-		l.size -= m.size()
+		l.size -= m.raftLogBytes()
 	}
 	l.base, l.list = base, slices.Clone(l.list[n:])
 }
@@ -121,9 +121,9 @@ func (l *marks) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	size := uint64(0)
 	for _, m := range l.after(Index(lo) - 1)[:hi-lo] {
 		if !mutant.On(mutant.MessagesByMarks) {
-			size += uint64(m.bytes)
+			size += uint64(m.batchBytes)
 		}
-		if size += uint64(m.size()); size > maxSize && len(entries) > 0 {
+		if size += uint64(m.raftLogBytes()); size > maxSize && len(entries) > 0 {
 			break
 		}
 		entries = append(entries, m.entry)

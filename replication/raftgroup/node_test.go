@@ -67,7 +67,7 @@ func (n *node) open() error {
 		}
 	}
 	if _, err := n.fs.Stat("/d/group"); err == nil && j.MayHaveLostLastWrite("group") {
-		if err := MarkTornWrite(n.disk, "/d/group"); err != nil {
+		if err := RecordTornWrite(n.disk, "/d/group"); err != nil {
 			return err
 		}
 	}

@@ -166,13 +166,13 @@ func checkNewMember(o *Options) error {
 // synced and may have been acknowledged, so missing batches there mean corruption.
 func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
-	keep, missingErr := g.lastComplete()
+	keep, missingErr := g.lastWithBatches()
 	if missingErr != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
 		g.setFault(Corrupt, missingErr)
 		return nil
 	}
 	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
-		if err := markTornBatches(g.o.Log.FS, g.o.Dir, l.idOf(l.last())); err != nil {
+		if err := recordTornBatches(g.o.Log.FS, g.o.Dir, l.idOf(l.last())); err != nil {
 			return err
 		}
 		g.o.Logger.Info("dropping Raft entries whose batches were torn by a crash",
@@ -191,14 +191,15 @@ func (g *Group) checkReplicas(durable Index) error {
 	return nil
 }
 
-// lastComplete returns the last index up to which the logs have all batches. The index is valid
-// even with an error: the error then describes the data that is missing for the next index.
-func (g *Group) lastComplete() (Index, error) {
+// lastWithBatches returns the last Raft index up to which the partitions' logs have the batches of
+// all marks. The index is valid even with an error: the error then describes the data that is
+// missing for the next index.
+func (g *Group) lastWithBatches() (Index, error) {
 	l := &g.marks
 	lacks := func(id PartitionID, want Ends, term Term) error {
 		r := g.o.Host.Replica(id)
 		switch {
-		case g.isSkipped(id):
+		case g.skipsPartition(id):
 		case r == nil:
 			return fmt.Errorf("partition %d is missing", id)
 		case r.IsBlank():

@@ -66,7 +66,7 @@ func (g *Group) reconcileReplicas() error {
 		w.truncateAll = false
 	}
 	for _, id := range sortedKeys(w.truncate) {
-		if r := g.o.Host.Replica(id); r != nil && !g.isSkipped(id) {
+		if r := g.o.Host.Replica(id); r != nil && !g.skipsPartition(id) {
 			if err := r.Truncate(g.marks.newest[id].Ends); err != nil {
 				return g.handleError(err)
 			}
@@ -87,7 +87,7 @@ func (g *Group) commitReplicas() error {
 		if err == nil {
 			err = r.Commit(w.commits[id])
 		}
-		if err == nil || g.isSkipped(id) {
+		if err == nil || g.skipsPartition(id) {
 			delete(w.commits, id)
 		} else if err := g.handleError(err); err != nil {
 			return err

@@ -66,8 +66,8 @@ func (l *marks) possibleMembers() []MemberID {
 	return ids
 }
 
-// markHeard stops waiting for a peer.
-func (b *startupBarrier) markHeard(id MemberID) {
+// stopAwaiting stops waiting for a peer.
+func (b *startupBarrier) stopAwaiting(id MemberID) {
 	b.unheard = slices.DeleteFunc(b.unheard, func(other MemberID) bool { return other == id })
 }
 

@@ -87,7 +87,7 @@ func (g *Group) Summary() Summary {
 			hasRecords, isBlank = hasRecords || endsOf(r) != Ends{}, isBlank || r.IsBlank()
 		}
 	}
-	keep := g.lastStored()
+	keep := g.lastWithBatchesFast()
 	s.CanVote = s.Condition < Corrupt && len(status.AwaitsVoters) == 0
 	s.IsUsable = !isBlank && (l.last() > 0 || hasRecords)
 	s.IsIntact = s.IsUsable && keep >= l.commit && g.copying == 0 && s.Condition != Corrupt
@@ -103,12 +103,13 @@ func (g *Group) onlineReplica(id PartitionID) Replica {
 	return g.o.Host.Replica(id)
 }
 
-// lastStored is lastComplete with a fast path for the usual case that no data is missing.
-func (g *Group) lastStored() Index {
+// lastWithBatchesFast is lastWithBatches with a fast path for the usual case that no data is
+// missing.
+func (g *Group) lastWithBatchesFast() Index {
 	for id, at := range g.marks.newest {
 		r := g.onlineReplica(id)
-		if !g.isSkipped(id) && (r == nil || r.IsBlank() || !endsOf(r).Covers(at.Ends)) {
-			keep, _ := g.lastComplete()
+		if !g.skipsPartition(id) && (r == nil || r.IsBlank() || !endsOf(r).Covers(at.Ends)) {
+			keep, _ := g.lastWithBatches()
 			return keep
 		}
 	}
@@ -119,7 +120,7 @@ func (g *Group) lastStored() Index {
 // have. A member that is not intact keeps as much of each partition as it can.
 func (g *Group) storedPositions(upTo Index) map[PartitionID]Position {
 	l, from := &g.marks, g.marks.base
-	if keep := g.lastStored(); keep >= l.commit {
+	if keep := g.lastWithBatchesFast(); keep >= l.commit {
 		from, upTo = l.applied, min(upTo, keep)
 	}
 	stored := maps.Clone(from.positions)

@@ -82,8 +82,8 @@ func (g *Group) peerKind(id MemberID) PeerKind {
 
 // loadTornWrite begins the restriction if the group's directory has the marker file.
 func (g *Group) loadTornWrite() error {
-	isMarked, bound, err := readTornMarker(g.o.Log.FS, g.o.Dir)
-	if err != nil || !isMarked || mutant.On(mutant.TornWriteForgotten) {
+	fileExists, bound, err := readTornFile(g.o.Log.FS, g.o.Dir)
+	if err != nil || !fileExists || mutant.On(mutant.TornWriteForgotten) {
 		return err
 	}
 	var nonce [8]byte
@@ -215,7 +215,7 @@ func (g *Group) checkTornWrite() error {
 }
 
 func (g *Group) endTornWrite() error {
-	if err := removeTornMarker(g.o.Log.FS, g.o.Dir); err != nil {
+	if err := removeTornFile(g.o.Log.FS, g.o.Dir); err != nil {
 		return g.handleError(err)
 	}
 	g.torn = nil

@@ -110,10 +110,10 @@ func (g *Group) decodeMarks(after Index, entries []*pb.Entry) ([]*mark, error) {
 		if err != nil {
 			return nil, invalid("%w", err)
 		}
-		if m.term() < max(term, 1) || m.bytes > markBytesMax ||
+		if m.term() < max(term, 1) || m.batchBytes > markBytesMax ||
 			m.isChange() && e.GetType() != pb.EntryConfChangeV2 {
 			return nil, invalid("mark %d has term %d after term %d, type %d and %d bytes", m.index(),
-				m.term(), term, e.GetType(), m.bytes)
+				m.term(), term, e.GetType(), m.batchBytes)
 		}
 		for k := range m.deltas {
 			s := &m.deltas[k]
