@@ -114,14 +114,15 @@ func (b *Broker) nodesAt(addr string) (nodes []int32) {
 	})
 }
 
-// introduction identifies a broker. It is sent on each connection that the broker accepts.
+// introduction is a one-way handshake that identifies a broker. It is sent on each connection that
+// the broker accepts.
 type introduction struct {
 	Node     int32  `json:"Node"`
 	Token    string `json:"Token"`
 	PeerAddr string `json:"PeerAddr"`
 }
 
-// Introduction returns this broker's encoded introduction, which the dialing broker verifies.
+// Introduction returns this broker's encoded handshake, which the dialing broker verifies.
 func (b *Broker) Introduction() []byte {
 	text, _ := json.Marshal(introduction{b.o.Node, b.token, b.o.PeerAddr}) // These types cannot fail.
 	return text

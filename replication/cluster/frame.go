@@ -56,7 +56,8 @@ func (b *Broker) sendJSON(addr string, kind frameKind, v any) {
 }
 
 // sendCall sends an RPC request or response. If the two brokers cannot reach each other, a third
-// broker relays it, because both may remain leaders with the help of that third broker.
+// broker relays it, because each of the two can still lead its own Raft groups in a quorum with
+// that third broker.
 func (b *Broker) sendCall(node int32, kind frameKind, v any) {
 	via := b.routeTo(node)
 	if via == node || via == NoNode {

@@ -105,8 +105,9 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 }
 
 // isNextToRebuild reports whether a lost member may be replaced while another voter is corrupt. The
-// other voter must stay to complete the quorum, so only one replacement may be in progress. A
-// member that has lost its Raft log knows no voters, and IsDispensable has used g.Members instead.
+// other voter must stay to complete the quorum (as a tiebreaker, which stores no batches), so only
+// one replacement may be in progress. A member that has lost its Raft log knows no voters, and
+// IsDispensable has used g.Members instead.
 func isNextToRebuild(g *metadata.ReplicaGroup, s raftgroup.Status) bool {
 	return s.IsDispensable && (len(s.Voters) == 0 ||
 		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members)))))

@@ -218,9 +218,9 @@ func each(all []*partition.Partition, fn func(p *partition.Partition) error) err
 	return nil
 }
 
-// Lead implements raftgroup.Host. It works in phases because record IDs are unique across a topic.
-// No partition accepts a batch until all can serve ID lookups, and none delivers scheduled records
-// until cancellations have been propagated among them.
+// Lead implements raftgroup.Host. It works in phases because schedule IDs and message IDs are
+// unique across a topic. No partition accepts a batch until all can serve ID lookups, and none
+// delivers scheduled records until cancellations have been propagated among them.
 func (m *Member) Lead(epoch batch.LeaderEpoch) error {
 	m.role.Lock()
 	defer m.role.Unlock()

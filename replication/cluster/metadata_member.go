@@ -148,7 +148,8 @@ func (m *metadataMember) Commit(at raftgroup.Position) error {
 	return m.store.Commit(at.Ends[progress.PartitionLog], m.onApplied)
 }
 
-// SnapshotEnds implements raftgroup.Replica.
+// SnapshotEnds implements raftgroup.Replica. The store's image takes the place of a partition's
+// producer snapshot.
 func (m *metadataMember) SnapshotEnds() raftgroup.Ends {
 	return raftgroup.Ends{progress.PartitionLog: m.store.End()}
 }

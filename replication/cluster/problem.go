@@ -218,8 +218,8 @@ func leaderText(c Cause, leader int32) string {
 	}
 }
 
-// explain adds the members' causes and the remedies to p. With mayBlame, a member's cause replaces
-// p.Cause if the unaffected members are not a majority.
+// explain adds the members' causes and the remedies to p. If mayBlame is set, a member's cause
+// replaces p.Cause if the unaffected members are not a majority.
 func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Problem {
 	var texts []string
 	var found []Cause

@@ -14,9 +14,9 @@ import (
 // accepts clients and can lead before it is ready. Raft groups that cannot elect a leader are
 // ignored.
 
-// catchUpGoal is the entry that a replica must reach: the leader's last entry when this broker
-// first got its heartbeat. The ISR alone is not enough, because it may still refer to this broker's
-// previous process or disk.
+// catchUpGoal is the Raft entry that a replica must reach: the last entry that the leader reported
+// in the first heartbeat that this broker got from it. The ISR alone is not enough, because it may
+// still refer to this broker's previous process or disk.
 type catchUpGoal struct {
 	term raftgroup.Term
 	last raftgroup.Index

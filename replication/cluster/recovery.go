@@ -95,7 +95,8 @@ func (r *RecoveryRequest) check(plan *RecoveryPlan) error {
 }
 
 // executeRecovery suspends the stuck Raft groups, compares their members again, and commits the
-// decision to the metadata. Each broker then forces its own members in finishRecovery.
+// decision to the metadata. Each broker then forces its own members in finishRecovery: each member
+// installs a Raft snapshot in which the source is the only voter.
 func (b *Broker) executeRecovery(
 	ctx context.Context, c *clusterSurvey, planID string,
 ) (*RecoveryPlan, error) {

@@ -13,8 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
-// This file plans a recovery from the survivors' reports. A Raft group is stuck if it cannot regain
-// a quorum by itself. A forced recovery restarts it from its best surviving replica, the source.
+// This file plans a recovery from the reports of the survivors, the brokers that the operator has
+// not declared lost. A Raft group is stuck if it cannot regain a quorum by itself. A forced
+// recovery restarts it from its best surviving replica, the source.
 
 // RecoveryPlan describes what a forced recovery would do.
 type RecoveryPlan struct {
@@ -214,8 +215,8 @@ func (s *stuckGroup) newest() (newest *raftgroup.Summary) {
 }
 
 // score ranks a broker's member as the source of a recovery. The criteria, most important first,
-// are that it is intact, has all committed records of the other survivors, and has all their
-// records.
+// are that it is intact (raftgroup.Summary.IsIntact), has all committed records of the other
+// survivors, and has all their records.
 func (s *stuckGroup) score(node int32) (score int) {
 	hasCommitted, hasAll := 2, 1
 	for other, shortfall := range s.shortfalls[node] {

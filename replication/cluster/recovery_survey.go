@@ -14,9 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
-// This file collects the survivors' reports for a recovery. A Raft group is stuck if it cannot
-// regain a quorum by itself. A forced recovery restarts it from its best surviving replica, the
-// source.
+// This file collects the reports for a recovery from the survivors, the brokers that the operator
+// has not declared lost. A Raft group is stuck if it cannot regain a quorum by itself. A forced
+// recovery restarts it from its best surviving replica, the source.
 
 const (
 	// refusalTicks is how long a survey waits for a lost broker to time out or a survivor to respond.

@@ -141,7 +141,8 @@ func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 }
 
 // isTooOld reports whether a joining broker lacks the cluster's feature level, and if so puts the
-// rejection in s. Such a broker would fail on the metadata but remain a member of its Raft groups.
+// rejection in resp. Such a broker would fail on the metadata but remain a member of its Raft
+// groups.
 func isTooOld(image *metadata.Image, req *joinRequest, resp *joinResponse) bool {
 	if level := max(req.Level, 1); level < image.Level() {
 		resp.Rejection = fmt.Sprintf(
@@ -153,7 +154,7 @@ func isTooOld(image *metadata.Image, req *joinRequest, resp *joinResponse) bool 
 }
 
 // isDiskNeeded reports whether some Raft group depends on the registered disk of a broker, and if
-// so puts the reason in s. That disk may merely be unmounted, and replacing it would ban it
+// so puts the reason in resp. That disk may merely be unmounted, and replacing it would ban it
 // permanently.
 func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse) bool {
 	const instead = "; start it with its old data directory, or, if that is lost, with --accept-loss"

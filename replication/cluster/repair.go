@@ -27,8 +27,9 @@ const (
 	checkBytes = 4 << 20
 	// repairPauseMax caps the exponential backoff between attempts, which starts at one second.
 	repairPauseMax = 8 * time.Second
-	// unexplainedPause is how long a member stays corrupt if its logs turn out to be intact and no
-	// rebuild is possible. reopenedPause applies instead if reopening has not helped before.
+	// unexplainedPause is how long a member stays out of service if a read has met corruption, a check
+	// of its logs finds none, and no rebuild is possible. reopenedPause applies instead if reopening
+	// has not helped before.
 	unexplainedPause, reopenedPause = 30 * time.Second, 10 * time.Minute
 	// neededPause replaces unexplainedPause while the Raft group accepts no writes.
 	neededPause = 5 * time.Second

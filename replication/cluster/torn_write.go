@@ -14,8 +14,8 @@ import (
 // lastEntryLevel is the lowest feature level that supports raftgroup.LastEntryRequest.
 const lastEntryLevel = 3
 
-// MarkTornWrites records, for each Raft log in a data directory, whether the journal may have lost
-// its last write. It must run before the journal is reused.
+// MarkTornWrites calls raftgroup.RecordTornWrite for each Raft log in a data directory whose last
+// write the commit journal may have lost. It must run before the journal is reused.
 func MarkTornWrites(disk Disk, j *journal.Journal) error {
 	dir := disk.FS.PathJoin(disk.Dir, datadir.Groups)
 	names, err := disk.FS.List(dir)

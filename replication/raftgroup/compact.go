@@ -5,9 +5,9 @@ import "maps"
 // This file compacts the Raft log. A mark is a Raft entry that holds the new end offsets of some
 // partitions, but not their batches.
 
-// compactMarks replaces the oldest marks with a snapshot. It drops marks whose batches can no
+// compactMarks replaces the oldest marks with a Raft snapshot. It drops marks whose batches can no
 // longer be sent, and the older half of all marks once they exceed Options.MarkBytes. A follower
-// that needs a compacted mark catches up by a snapshot transfer.
+// that lacks one of the dropped marks catches up by a snapshot transfer.
 func (g *Group) compactMarks() error {
 	l := &g.marks
 	to := max(g.compactionIndex(), g.lastDropped())
@@ -76,8 +76,8 @@ func (g *Group) lastDropped() Index {
 	return 0
 }
 
-// trimRaftLog deletes the records below start and writes a checkpoint, so that the next startup
-// verifies only newer records.
+// trimRaftLog deletes the Raft log records below the offset start and advances the log's recovery
+// point, so that the next startup verifies only newer records.
 func (g *Group) trimRaftLog(start Offset) error {
 	if err := g.raftLog.AdvanceStart(start); err != nil {
 		return g.handleLogError(err)

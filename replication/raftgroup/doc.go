@@ -31,12 +31,14 @@
 //	  |
 //	apply, Replica.Commit -- commit index -->  apply, Replica.Commit
 //
-// A follower that needs compacted marks catches up by a snapshot transfer. It requests a
-// RaftSnapshot, which lists the end offsets at a committed index, and then pulls the missing
-// batches in chunks.
+// The leader eventually compacts old marks out of its Raft log. A follower that lacks one of those
+// can no longer get it, and catches up by a snapshot transfer instead. It requests a RaftSnapshot,
+// which lists the end offsets at a committed index, and then pulls the missing batches in chunks.
 //
 // Every member has a Condition that describes its disk and clock and is sent with each message. The
-// condition decides whether the member may lead, store batches or vote.
+// condition decides whether the member may lead, store batches or vote. A corrupt voter stores no
+// batches, but the leader may still count its acknowledgements to commit the change that replaces
+// it. Such a voter is called a tiebreaker.
 //
 // # Concurrency
 //

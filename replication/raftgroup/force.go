@@ -13,9 +13,9 @@ import (
 )
 
 // A forced recovery restarts a Raft group that has lost its quorum, in a new term T. It has two
-// steps on each surviving member. Suspend marks the member StaleDisk in term T-1, which freezes its
-// logs. Force installs a snapshot in term T with one survivor as the only voter. The stored term
-// shows which steps are done, so both are idempotent.
+// steps on each surviving member. Suspend sets the member's condition to StaleDisk in term T-1, so
+// that its logs stop changing. Force installs a Raft snapshot in term T with one survivor as the
+// only voter. The stored term shows which steps are done, so both are idempotent.
 //
 // Both methods must be called on the Raft goroutine. They return ErrBusy until their write is
 // durable.
@@ -27,8 +27,9 @@ import (
 // the length of the log before the disk was restored, and would otherwise report it as stale again.
 const countSkipped = 1 << 30
 
-// marksSkipped moves the leader's index beyond that of every other survivor. A survivor may have
-// more marks without records, and if it was not forced it would mistake them for the leader's.
+// marksSkipped moves the new leader's Raft index beyond that of every other surviving member. Such
+// a member may have more marks than the leader, such as marks that add no records. If it was not
+// forced, it would mistake them for the leader's.
 const marksSkipped = 1 << 16
 
 // ErrSuperseded means that a member is already in a later term than a recovery has planned for.

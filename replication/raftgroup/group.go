@@ -45,7 +45,8 @@ type Group struct {
 	// durable is the last index whose mark and batches are synced. durableCommit is the synced commit
 	// index.
 	durable, durableCommit Index
-	// durableVote is the term and vote that two separate writes hold: see repeatHeader.
+	// durableVote is the last term and vote that were synced in two Raft log records, so that they
+	// survive the corruption of the last one: see repeatHeader.
 	durableVote ballot
 	// openedAt is the commit index at startup. Membership changes up to it are not logged again.
 	openedAt Index
@@ -64,7 +65,8 @@ type Group struct {
 	barrier startupBarrier
 	// firstElection makes the first vote after startup go to the most up-to-date log.
 	firstElection firstElection
-	// torn is not nil while a torn last write restricts this member's votes.
+	// torn is not nil while a torn last write restricts this member's votes. tiebreak is the state for
+	// completing a quorum with corrupt voters (tiebreakers), which store no batches.
 	torn     *tornWrite
 	tiebreak tiebreak
 	// heartbeats and nextInvalidLog are used by message validation.
@@ -105,7 +107,8 @@ type Status struct {
 	// entries which this member may have acknowledged.
 	AwaitsVoters []MemberID
 	// IsDispensable is true if this corrupt or stale member can be replaced although no majority is in
-	// sync, because an intact leader can commit with other corrupt voters as tiebreakers.
+	// sync, because an intact leader can commit with other corrupt voters as tiebreakers: they
+	// acknowledge marks without storing the batches.
 	IsDispensable bool
 }
 

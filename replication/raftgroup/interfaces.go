@@ -69,15 +69,16 @@ type Replica interface {
 	// snapshot transfer, the replica may already be beyond at.
 	Commit(at Position) error
 
-	// SnapshotEnds returns the end offsets of the producer snapshot, which are known to be committed.
+	// SnapshotEnds returns the offsets up to which the producer snapshot (not the Raft snapshot)
+	// covers both logs. They are known to be committed.
 	SnapshotEnds() Ends
 	// Snapshot returns the producer snapshot, which a snapshot transfer sends after the batches.
 	Snapshot() (ProducerSnapshot, error)
 	// Reset durably discards all derived state and then empties one log, like log.Log.Reset. Until
 	// Restore, the replica is blank and ignores commits.
 	Reset(kind progress.LogKind, start Offset) error
-	// IsBlank reports whether the logs lack a prefix that no producer snapshot covers, so that the
-	// derived state cannot be rebuilt.
+	// IsBlank reports whether the derived state cannot be rebuilt, because the start of a log is gone
+	// and there is no producer snapshot for that part.
 	IsBlank() bool
 	// Restore installs another replica's producer snapshot. Both logs must reach its end offsets.
 	Restore(snapshot []byte) error

@@ -29,7 +29,7 @@ var ErrFormat = errors.New("invalid or unsupported replica group format")
 type mark struct {
 	entry      *pb.Entry
 	deltas     []partitionDelta // sorted by partition
-	batchBytes int64            // approximate size of the batches
+	batchBytes int64            // approximate size of the batches in the partitions' logs
 
 	members *pb.ConfState // result of a membership change, set when it is applied
 	offset  Offset        // offset of the mark's record in the Raft log
@@ -59,7 +59,8 @@ func (m *mark) term() Term   { return Term(m.entry.GetTerm()) }
 // raftLogBytes estimates the bytes that the mark occupies in the Raft log.
 func (m *mark) raftLogBytes() int { return len(m.entry.GetData()) + markOverheadBytes }
 
-// markOverheadBytes is the Raft log's overhead per mark: two batches, each with a header.
+// markOverheadBytes is the Raft log's overhead per mark: two Raft log records, each in a batch with
+// its own header.
 const markOverheadBytes = 200
 
 // applyTo applies the mark's deltas to positions.

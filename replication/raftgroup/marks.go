@@ -28,7 +28,8 @@ type marks struct {
 	vote   MemberID
 	commit Index
 
-	// sendBudget limits the bytes in flight to a lagging follower.
+	// sendBudget returns how many more bytes may be sent to a follower, which is identified by next,
+	// the Raft index of the next entry that it needs. It is Group.sendBudget.
 	sendBudget func(next Index) int64
 }
 
@@ -106,7 +107,8 @@ func (l *marks) InitialState() (*pb.HardState, *pb.ConfState, error) {
 	return hard, l.applied.members, nil
 }
 
-// Entries implements raft.Storage. The batches of each mark count toward maxSize.
+// Entries implements raft.Storage. Both a mark's own size and that of its batches count toward
+// maxSize, because they are sent in one message.
 func (l *marks) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	if Index(lo) <= l.base.index {
 		return nil, raft.ErrCompacted

@@ -17,9 +17,9 @@ type Message struct {
 	From, To MemberID
 	// Condition is the condition of the sender.
 	Condition Condition
-	// Count is the synced end offset of the sender's Raft log, which no crash lowers. Seen is the
-	// highest Count that the sender has received from the recipient. A recipient with a shorter log
-	// has a stale disk.
+	// Count is the length of the sender's Raft log: its synced end offset, which counts Raft log
+	// records and not Raft entries. No crash lowers it. Seen is the highest Count that the sender has
+	// received from the recipient. A recipient with a shorter log has a stale disk.
 	Count, Seen Offset
 	// Body is one of the types below.
 	Body Body

@@ -96,7 +96,8 @@ func (g *Group) recover() error {
 	for _, c := range f.counts {
 		g.peers[c.id] = &peer{count: c.count}
 	}
-	// A former tiebreaker stays corrupt: its logs may have the right end offsets but other records.
+	// A member that has accepted marks without their batches (as a tiebreaker) stays corrupt: its logs
+	// may have the right end offsets but other records.
 	if f.fault == Corrupt && !g.tiebreak.lacksBatches &&
 		(g.o.IsVerified && !mutant.On(mutant.VerdictKept) || mutant.On(mutant.VerdictDropped)) {
 		f.fault, g.needsHeader = Healthy, true

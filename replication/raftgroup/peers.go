@@ -26,7 +26,7 @@ type peer struct {
 	inSyncUntil  tick // it stays in the ISR until this tick
 	ineligibleAt tick // when the leader last found it unable to take over
 	condition    Condition
-	count        Offset // the highest Message.Count
+	count        Offset // its highest reported Raft log length (Message.Count)
 	applied      Index
 	// chunkPartition and chunkFrom identify the peer's last ChunkRequest.
 	chunkPartition PartitionID

@@ -23,7 +23,8 @@ type readyWrite struct {
 	ready     *raft.Ready // nil if the write did not come from Raft
 	isWritten bool
 	syncs     bool
-	// repeats is set if the header must be written a second time, and isRepeated once it has been.
+	// repeats is set if a second Raft log record must repeat the header (see repeatHeader), and
+	// isRepeated once it has been.
 	repeats, isRepeated bool
 	targets             []syncTarget // offsets that must be synced first
 	onDurable           func() error
@@ -36,8 +37,8 @@ type syncTarget struct {
 	partition PartitionID // unused for the Raft log
 }
 
-// awaitsSync reports whether a write must still wait for o. It ignores deleted partitions, whose
-// logs may never be synced.
+// awaitsSync reports whether a write must still wait for target. It ignores deleted partitions,
+// whose logs may never be synced.
 func (g *Group) awaitsSync(target syncTarget) bool {
 	return target.log.FlushedEnd() < target.end &&
 		(target.log == g.raftLog.Log || !g.o.Host.IsDeleted(target.partition))
@@ -136,9 +137,10 @@ type ballot struct {
 	vote MemberID
 }
 
-// repeatHeader writes and syncs the header a second time. Startup drops a corrupt last write as if
-// it were torn. Peers can resend its marks, but not a vote or a record that allowed this member to
-// delete data. Writes that only append or commit marks are never repeated.
+// repeatHeader writes and syncs another Raft log record with the same header (term, vote, commit
+// index and so on). Startup drops a corrupt last write as if it were torn. Peers can resend its
+// marks, but not a vote or a record that allowed this member to delete data. Writes that only
+// append or commit marks are never repeated.
 func (g *Group) repeatHeader(r *readyWrite) error {
 	if _, err := g.raftLog.write(g.newRecord()); err != nil {
 		return g.handleLogError(err)

@@ -37,7 +37,7 @@ type header struct {
 	counts []memberCount
 }
 
-// memberCount is the highest Message.Count received from a peer.
+// memberCount is the highest Raft log length (Message.Count) that a peer has reported.
 type memberCount struct {
 	id    MemberID
 	count Offset

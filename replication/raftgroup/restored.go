@@ -12,8 +12,9 @@ import (
 )
 
 // Raft guarantees that every leader has all committed entries. A majority whose disks were restored
-// from backups breaks that, even if no peer has seen more of their Raft logs. Only a member that
-// knows those entries to be committed can tell.
+// from backups breaks that guarantee, because it can elect a leader that lacks some. The comparison
+// of Raft log lengths (Message.Seen) misses this if no peer remembers longer logs. Only a member
+// that knows the lost entries to be committed can then detect it.
 //
 // Conditions are ordered: Healthy < NotServing < DiskFull < ClockSkewed < Copying < Corrupt <
 // StaleDisk < Removed.

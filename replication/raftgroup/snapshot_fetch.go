@@ -253,7 +253,7 @@ func (g *Group) handleChunk(from MemberID, chunk *Chunk) error {
 }
 
 // deferPartition leaves the current partition to the next pass, because the source has deleted or
-// compacted its data based on marks that are newer than the snapshot.
+// compacted its data based on marks that are newer than the Raft snapshot of this pass.
 func (g *Group) deferPartition() error {
 	g.fetch.needsPass, g.fetch.todo = true, g.fetch.todo[1:]
 	return g.requestChunk()
@@ -302,7 +302,8 @@ func (g *Group) finishFetch() error {
 	return g.installSnapshot()
 }
 
-// installSnapshot replaces all marks with the fetched snapshot. Raft must have no pending Ready.
+// installSnapshot replaces all marks with the fetched Raft snapshot. Raft must have no pending
+// Ready.
 func (g *Group) installSnapshot() error {
 	f, r := g.fetch, g.newRecord()
 	r.base, r.keep, r.commit, r.durable = f.snapshot, 0, f.snapshot.index, f.snapshot.index

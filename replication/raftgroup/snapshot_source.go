@@ -21,8 +21,8 @@ func (g *Group) isSourceFor(requester MemberID, t Term) bool {
 	return true
 }
 
-// handleSnapshotRequest responds with a snapshot at the applied index. An older snapshot might not
-// list the requester as a member.
+// handleSnapshotRequest responds with a Raft snapshot at the applied index. An older snapshot might
+// not list the requester as a member.
 func (g *Group) handleSnapshotRequest(requester MemberID, req *SnapshotRequest) error {
 	l := &g.marks
 	switch {

@@ -11,15 +11,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// A forced recovery compares the survivors by their records and not only by their marks, because
-// disks restored from different backups may have used one term for different entries.
+// A forced recovery restarts a Raft group that has lost its quorum from one of the survivors, the
+// members whose disks still exist. It compares the survivors by their records and not only by their
+// marks, because disks restored from different backups may have used one term for different
+// entries.
 //
 // The methods in this file must be called on the Raft goroutine. Their results are sent as JSON.
 //
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 // A position is a partition's end offsets plus its bounds, such as the log start offset. A replica
 // is blank if it cannot rebuild its producer state, as after Replica.Reset. Conditions are ordered:
-// Healthy < NotServing < DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed.
+// Healthy < NotServing < DiskFull < ClockSkewed < Copying < Corrupt < StaleDisk < Removed. Copying
+// means that the member is receiving a snapshot transfer.
 
 // Summary describes a member for a forced recovery.
 type Summary struct {
@@ -38,9 +41,14 @@ type Summary struct {
 	HasPendingChange bool `json:"HasPendingChange"`
 	// CanVote is true if the member can take part in an election and store new records.
 	CanVote bool `json:"CanVote"`
-	// IsUsable is true if a leader can start from the member's logs. IsIntact is true if they also
-	// have the batches of all committed marks. IsComplete is true if they have everything that the
-	// member has acknowledged.
+	// The next three fields grade the member's logs from weakest to strongest, and each implies the
+	// one before it.
+	//
+	// IsUsable is true if a leader can start from the logs: no replica is blank, and the member has
+	// Raft entries or records. IsIntact is true if the logs also have the batches of all committed
+	// marks, and the member is neither corrupt nor in a snapshot transfer. IsComplete is true if the
+	// member can also vote and has no torn write, so that it still has everything that it has
+	// acknowledged.
 	IsUsable   bool `json:"IsUsable"`
 	IsIntact   bool `json:"IsIntact"`
 	IsComplete bool `json:"IsComplete"`
@@ -117,7 +125,9 @@ func (g *Group) lastWithBatchesFast() Index {
 }
 
 // storedPositions returns the positions at index upTo, limited to the data that the logs actually
-// have. A member that is not intact keeps as much of each partition as it can.
+// have. A member that lacks committed batches keeps as much of each partition as it can. Where a
+// snapshot transfer is in progress (g.copying > 0), or the producer snapshot is ahead of the marks,
+// the logs hold committed batches that no local mark covers, so their real end offsets are used.
 func (g *Group) storedPositions(upTo Index) map[PartitionID]Position {
 	l, from := &g.marks, g.marks.base
 	if keep := g.lastWithBatchesFast(); keep >= l.commit {

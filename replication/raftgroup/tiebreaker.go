@@ -13,7 +13,8 @@ import (
 // A corrupt voter cannot store batches. If the intact voters are not a quorum, the Raft group could
 // not even commit the membership change that replaces that voter. The Raft leader then uses corrupt
 // voters as tiebreakers: it sends them marks (Raft entries, which hold only the partitions' end
-// offsets) without the batches, and counts their acknowledgements.
+// offsets) without the batches, and counts their acknowledgements. A tiebreaker thus completes a
+// quorum. It has nothing to do with tied elections.
 //
 // A record committed in this way could have only one copy. The Raft leader therefore keeps its
 // partitions in the follower role (leaderState.leads is false), in which they reject produce

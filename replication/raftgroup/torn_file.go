@@ -10,12 +10,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// This file records on disk that the last write before a crash was torn. A mark is a Raft entry
-// that holds the new end offsets of some partitions, but not their batches.
+// This file reads and writes the torn file, whose existence says that the last write before a crash
+// was torn. A mark is a Raft entry that holds the new end offsets of some partitions, but not their
+// batches.
 
 // tornFileName is the file in the Raft log's directory that records a torn last write. It is
-// synced before startup truncates that write. It is empty or holds a vote bound (see
-// torn_write.go).
+// synced before startup truncates that write. It is empty or holds a vote bound: the Raft entry
+// that a candidate must have reached to get this member's vote (see torn_write.go).
 const tornFileName = "torn"
 
 // tornFileFormat is part of the on-disk format and must not be reworded.
@@ -52,7 +53,8 @@ func encodeTornFile(bound EntryID) []byte {
 	return fmt.Appendf(p, "crc32 %08x\n", crc32.ChecksumIEEE(p))
 }
 
-// readTornFile treats a corrupt file like an empty one, which is the safe choice.
+// readTornFile returns a nil bound for an empty file. It treats a corrupt file like an empty one,
+// which is safe because a member without a bound does not vote.
 func readTornFile(fsys vfs.FS, dir string) (fileExists bool, bound *EntryID, err error) {
 	p, err := fsys.ReadFile(fsys.PathJoin(dir, tornFileName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -68,8 +70,9 @@ func readTornFile(fsys vfs.FS, dir string) (fileExists bool, bound *EntryID, err
 	return true, &e, nil
 }
 
-// removeTornFile syncs the removal. A marker that came back could hold a bound that is too low
-// for a later torn write, or make the member wait for a voter without need.
+// removeTornFile removes the file and syncs the directory, because a power failure could otherwise
+// undo the removal. The old file could then supply a bound that is too low for a later torn write,
+// or make the member wait for a voter without need.
 func removeTornFile(fsys vfs.FS, dir string) error {
 	err := fsys.Remove(fsys.PathJoin(dir, tornFileName))
 	if err == nil || errors.Is(err, fs.ErrNotExist) {

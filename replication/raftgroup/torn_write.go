@@ -24,7 +24,7 @@ import (
 // log reaches the bound. Each of these is a valid bound:
 //   - the member's last mark, if only the batches of that mark were torn;
 //   - the last entry of a current leader;
-//   - the newest of the last entries of all voters.
+//   - the most up-to-date of the last entries that the voters report, once all have responded.
 //
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 
@@ -80,7 +80,7 @@ func (g *Group) peerKind(id MemberID) PeerKind {
 	return g.o.PeerKind(id)
 }
 
-// loadTornWrite begins the restriction if the group's directory has the marker file.
+// loadTornWrite begins the restriction if the Raft log's directory has the torn file.
 func (g *Group) loadTornWrite() error {
 	fileExists, bound, err := readTornFile(g.o.Log.FS, g.o.Dir)
 	if err != nil || !fileExists || mutant.On(mutant.TornWriteForgotten) {

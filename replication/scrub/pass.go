@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// stepBytes is how much one step reads. A step is charged at least stepBytesMin, so that many
-	// small logs are not opened in a burst.
+	// stepBytes is how much one step reads. The throttle counts each step as at least stepBytesMin, so
+	// that many small logs are not opened in a burst.
 	stepBytes, stepBytesMin = 1 << 20, 64 << 10
 	// startPause delays the scrub, so that it does not compete with a server that has just started.
 	startPause = time.Minute
@@ -28,8 +28,8 @@ const (
 	badRangesMax = 256
 )
 
-// pass reads all logs, sorted by directory. It reads each log up to the end offset that the log had
-// when the pass reached it.
+// pass is one scrub of all logs, sorted by directory. It reads each log up to the end offset that
+// the log had when the pass reached it.
 type pass struct {
 	o         *Options
 	saved     progress

@@ -19,7 +19,7 @@ type readRetries struct {
 	isWarned        bool // an error was logged, and no recovery since
 }
 
-// step returns the pause until it has more to do.
+// step retries the failed reads if that is due, and returns the pause until the next retry.
 func (r *readRetries) step(o *Options, now time.Duration) time.Duration {
 	failures := o.FS.Failures()
 	if len(failures) == 0 {

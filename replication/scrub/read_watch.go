@@ -54,7 +54,8 @@ func WatchReads(below vfs.FS) *ReadWatch {
 	return w
 }
 
-// Failed receives a value when a read of another file has failed.
+// Failed returns a channel that receives a value when a read fails in a file that is not among
+// Failures yet.
 func (w *ReadWatch) Failed() <-chan struct{} { return w.failed }
 
 // Count returns how many reads have failed, without the retries.
@@ -74,8 +75,8 @@ func (w *ReadWatch) Failures() (all []ReadFailure) {
 	return all
 }
 
-// Retry repeats the failed reads, and forgets those that succeed or whose files are gone. It has
-// one caller at a time.
+// Retry repeats the failed reads, and forgets those that succeed or whose files are gone. It must
+// not be called concurrently.
 func (w *ReadWatch) Retry() {
 	for _, f := range w.Failures() {
 		err := w.readAgain(f)
@@ -151,7 +152,8 @@ func (w *ReadWatch) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.F
 	return &watchedFile{f, w, name}, nil
 }
 
-// OpenLog implements vfs.FS. Its own error stays unmarked: the caller may be about to write.
+// OpenLog implements vfs.FS. An error from opening the file is remembered but not wrapped in
+// vfs.ErrUnreadable, because the caller may be about to write and not to read.
 func (w *ReadWatch) OpenLog(name string) (vfs.LogFile, error) {
 	f, err := w.FS.OpenLog(name)
 	if err != nil {
