@@ -139,12 +139,12 @@ func (s *scheduleCommand) applyOne(
 
 func (s *scheduleCommand) newPause() *cobra.Command {
 	return s.newTopicOperation("pause", "Pause the deliveries of a topic until it is resumed",
-		"deliveries of %s are paused: what falls due waits for resume")
+		"deliveries of %s are paused; due records wait until you resume")
 }
 
 func (s *scheduleCommand) newResume() *cobra.Command {
 	return s.newTopicOperation("resume", "Resume the deliveries of a paused topic",
-		"deliveries of %s go on; what is overdue comes at once")
+		"deliveries of %s are resumed; overdue records are delivered now")
 }
 
 func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Command {
