@@ -127,10 +127,10 @@ func TestWriteOldBrokers(t *testing.T) {
 	archivetest.Pack(t, "testdata/brokers-"+*oldBrokersCommit+".tar.zst", k.dir)
 }
 
-// TestCorruptBrokerIsToldToStartEmpty checks the advice to start a corrupt broker with an empty
+// TestCorruptBrokerAdvisesEmptyStart checks the advice to start a corrupt broker with an empty
 // data directory. A backup of the directory would be older than the state that the other brokers
 // expect of it.
-func TestCorruptBrokerIsToldToStartEmpty(t *testing.T) {
+func TestCorruptBrokerAdvisesEmptyStart(t *testing.T) {
 	t.Parallel()
 	k := prepareOldBrokers(t, firstBrokers)
 	for i, pattern := range []string{"metadata/snapshot", "groups/0/*.log"} {

@@ -20,9 +20,9 @@ const (
 	awaitTimeout      = 40 * time.Second
 )
 
-// TestTheOperatorIsToldOfTheDisk fills the disk of an idle server and frees it again. /health, the
+// TestFullDiskIsReported fills the disk of an idle server and frees it again. /health, the
 // metrics and the log must report the nearly full disk, the full disk and the recovery.
-func TestTheOperatorIsToldOfTheDisk(t *testing.T) {
+func TestFullDiskIsReported(t *testing.T) {
 	t.Parallel()
 	disk := harness.NewSmallDisk(t, operatorDiskBytes)
 	s := harness.Start(t, harness.Options{DataDir: filepath.Join(disk.Dir, "data")})
@@ -48,9 +48,9 @@ func TestTheOperatorIsToldOfTheDisk(t *testing.T) {
 	awaitLog(t, s, "resolved: ")
 }
 
-// TestTheOperatorIsToldOfFileDescriptors exhausts the server's file descriptors. /health must still
+// TestDescriptorShortageIsReported exhausts the server's file descriptors. /health must still
 // respond and report the cause.
-func TestTheOperatorIsToldOfFileDescriptors(t *testing.T) {
+func TestDescriptorShortageIsReported(t *testing.T) {
 	t.Parallel()
 	s := harness.Start(t, harness.Options{})
 	open, err := s.Metrics().Sum("process_open_fds")
