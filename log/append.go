@@ -157,7 +157,8 @@ func (l *Log) rollLocked() error {
 	set := l.set.Load()
 	old := set.active()
 	next := newSegment(l.o.FS, l.dir, l.End())
-	// A follower that replicates a compacted log may append more batches with gaps.
+	// A follower that replicates a compacted log may append more batches with gaps, so the new
+	// segment must allow them too.
 	next.gapsBelow.Store(l.gapsBelow.Load())
 	// Run the steps that can hit a full disk or the file descriptor limit first. A failed roll must
 	// leave no new file: the next append may fit into the old segment, which would then overlap the

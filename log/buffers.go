@@ -273,8 +273,8 @@ func (b *Buffers) releaseThrottledLocked() {
 	b.mu.throttled = nil
 }
 
-// Shut permanently fails all waiting and future reservations with err. It is called after a disk
-// failure, when no write-back will free memory again.
+// Shut shuts the buffers down: it permanently fails all waiting and future reservations with err.
+// It is called after a disk failure, when no write-back will free memory again.
 func (b *Buffers) Shut(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -72,8 +72,8 @@ func (l *Log) takePart(upTo *endPosition, limits partLimits) (*commitPart, error
 		p.from = l.mu.syncedTo
 	}
 	if p.to.offset <= p.from.offset {
-		// A write-back has already made the bytes durable. An empty entry is enough to record the new
-		// flushed end.
+		// A write-back has already made the bytes durable. An empty journal entry is enough to record
+		// the new flushed end.
 		p.to = p.from
 		p.entries = []journal.Entry{p.entry(p.from.segment, p.from.offset, p.to.offset)}
 		p.entries[0].Kind, p.entries[0].Position = journal.Ref, p.from.pos

@@ -27,8 +27,8 @@ const (
 	directBytesDefault = 128 << 10
 	// intervalDefault is CommitterOptions.Interval when it is 0.
 	intervalDefault = 100 * time.Millisecond
-	// confirmAfter is the minimum time that the journal is idle before Confirm runs. The maximum is
-	// twice as long.
+	// confirmAfter is the minimum time that the journal is idle before Confirm writes an empty
+	// journal record to prove that the last commit was durable. The maximum is twice as long.
 	confirmAfter = time.Second
 )
 
@@ -131,8 +131,8 @@ func NewCommitter(o CommitterOptions) *Committer {
 		o.DirectBytes = directBytesDefault
 	}
 	if o.Journal != nil {
-		// Inline data must fit into one journal record, together with the entry headers of a few
-		// segments.
+		// Data that is copied into the journal must fit into one journal record, together with the
+		// entry headers of a few segments.
 		o.DirectBytes = min(o.DirectBytes, int64(o.Journal.CommitBytesMax()/2))
 	}
 	c := &Committer{

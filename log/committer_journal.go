@@ -54,8 +54,8 @@ func (c *Committer) commitJournaled(queue []event) (int, error) {
 
 // groupCommit is the state of one journaled commit of several logs. It gathers a commitPart from
 // each log, starts the direct writes, and writes the journal records while those run. An inline
-// part is durable with its journal record. A direct part needs both its journal record and its
-// segment write.
+// part is copied into the journal, and is durable with its journal record. A direct part is written
+// to its segment, and needs both that write and the journal record that refers to it.
 type groupCommit struct {
 	c        *Committer
 	inline   []*commitPart // parts whose data is copied into the journal
@@ -84,8 +84,8 @@ func (c *Committer) commitGroup(events []event) (int, error) {
 	if err := g.gather(events); err != nil {
 		return g.notified, g.abandon(err, append(g.inline, g.direct...))
 	}
-	// In Manual mode the two writes are sequential. Alternate their order, so that tests cover both
-	// orders.
+	// In Manual mode the journal write and the direct writes are sequential. Alternate their order,
+	// so that tests cover both orders.
 	journalFirst := c.o.Manual && c.stats.commits.Load()%2 == 0
 	if !journalFirst {
 		g.startDirect()

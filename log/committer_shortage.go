@@ -63,8 +63,8 @@ func (c *Committer) resumeAfterShortage() {
 func (b *Buffers) ballastBytes() int64 { return 2 * b.o.DirtyBytesMax }
 
 // retryDirectWrites repeats the failed direct writes that journal records refer to. No further
-// record may be written until they succeed, because recovery treats a later record as proof that
-// the referenced bytes were durable.
+// journal record may be written until they succeed, because recovery treats a later one as proof
+// that the referenced bytes were durable.
 func (c *Committer) retryDirectWrites() error {
 	for len(c.unwritten) > 0 {
 		l := c.unwritten[0]

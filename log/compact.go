@@ -149,5 +149,5 @@ func (k *keyCompaction) storeCleanTo(to Offset) error {
 	}
 	next := l.swapping.state
 	next.cleanTo = to
-	return l.storeCompactionOwned(next)
+	return l.storeCompactionLocked(next)
 }

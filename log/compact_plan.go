@@ -35,8 +35,8 @@ func (p CompactionPlan) Ratio() float64 {
 }
 
 // PlanCompaction selects the segments to compact, as Kafka's LogCleanerManager does. The range
-// starts at CleanTo. It ends before the first segment that is active, extends beyond p.Bound, or
-// has a record younger than MinLagMs.
+// starts at CleanTo, the first uncompacted offset. It ends before the first segment that is active,
+// extends beyond p.Bound, or has a record younger than MinLagMs.
 func (l *Log) PlanCompaction(p CompactionPolicy, now UnixMs) CompactionPlan {
 	plan := CompactionPlan{From: l.CleanTo()}
 	plan.To = plan.From

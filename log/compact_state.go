@@ -47,8 +47,8 @@ func loadCompaction(fs vfs.FS, dir string) (c compactionState, known bool, err e
 	return c, true, nil
 }
 
-// storeCompactionOwned makes c durable and publishes it. The caller holds l.swapping.
-func (l *Log) storeCompactionOwned(c compactionState) error {
+// storeCompactionLocked makes c durable and publishes it. The caller holds l.swapping.
+func (l *Log) storeCompactionLocked(c compactionState) error {
 	if c == l.swapping.state && l.swapping.stored {
 		return nil
 	}

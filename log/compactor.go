@@ -105,7 +105,7 @@ func (c *compactor) prepare(to Offset) (Offset, error) {
 	}
 	next := l.swapping.state
 	next.gapsBelow = max(next.gapsBelow, to)
-	return to, l.storeCompactionOwned(next)
+	return to, l.storeCompactionLocked(next)
 }
 
 // prepareRecoveryState is the part of prepare that blocks commits and flushes. The caller holds
@@ -116,14 +116,14 @@ func (c *compactor) prepareRecoveryState(to Offset) (Offset, error) {
 	defer l.committing.Unlock()
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if _, err := l.flushOwned(flushOptions{}); err != nil {
+	if _, err := l.flushLocked(flushOptions{}); err != nil {
 		return to, err
 	}
 	state := l.flushing.file.state
 	state.journalFrom = l.journalEnd()
-	// Write both checkpoint slots. Otherwise one corrupt slot would expose an older state, whose
-	// recovery point is in a replaced segment.
-	return min(to, state.recovery.segment), l.replaceStateOwned(state)
+	// Write both checkpoint slots of the recovery-point file. Otherwise one corrupt slot would expose
+	// an older state, whose recovery point is in a replaced segment.
+	return min(to, state.recovery.segment), l.replaceStateLocked(state)
 }
 
 // writable returns an error if the log is closed or has failed.

@@ -19,11 +19,11 @@ const (
 	// formatVersion is the newest data directory format that this program supports. It is increased
 	// when an older release could misread data that a newer release writes.
 	formatVersion = 5
-	// A standalone node uses nothing from version 5. It records version 4, so that it can be
-	// downgraded.
-	formatText  = formatPrefix + "4\n"
-	clusterText = BrokerFormat + "\n"
-	// BrokerFormat is the content of the FORMAT file of a broker in a cluster.
+	// singleNodeText and brokerText are the two contents of the FORMAT file that this program writes.
+	// A single node uses nothing from version 5. It records version 4, so that it can be downgraded.
+	singleNodeText = formatPrefix + "4\n"
+	brokerText     = BrokerFormat + "\n"
+	// BrokerFormat is the line in the FORMAT file of a broker in a cluster, without its newline.
 	BrokerFormat = formatPrefix + "5"
 )
 
@@ -56,7 +56,7 @@ func (d *Dir) Close() error { return d.lock.Close() }
 // MarkCluster raises the directory's format version to BrokerFormat. It must be called before any
 // cluster data is written.
 func MarkCluster(fs vfs.FS, dir string) error {
-	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(clusterText))
+	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(brokerText))
 }
 
 // makeDir durably creates dir and its missing parents.
@@ -78,8 +78,8 @@ func makeDir(fs vfs.FS, dir string) error {
 	return fs.SyncDir(parent)
 }
 
-// checkFormat validates the format version. It writes the current version if the directory is new
-// or has an older version.
+// checkFormat validates the format version. It writes version 4 (singleNodeText) if the directory
+// is new or has a version below 4. Only MarkCluster writes version 5.
 func checkFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatName)
 	p, err := fs.ReadFile(path)
@@ -90,7 +90,7 @@ func checkFormat(fs vfs.FS, dir string) error {
 		return err
 	}
 	err = validateFormat(path, p)
-	if err != nil || string(p) == formatText || string(p) == clusterText {
+	if err != nil || string(p) == singleNodeText || string(p) == brokerText {
 		return err
 	}
 	// Data in an older format needs no conversion. Raise the version, so that the older release cannot
@@ -130,7 +130,7 @@ func validateFormat(path string, p []byte) error {
 }
 
 func storeFormat(fs vfs.FS, dir string) error {
-	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(formatText))
+	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(singleNodeText))
 }
 
 // createFormat writes the FORMAT file of a new data directory. The file is always written before

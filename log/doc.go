@@ -26,9 +26,9 @@
 //	   durable; Open      durable; Open checks each  readable, but a crash
 //	   does not read it   batch, fails if corrupt    may lose it
 //
-// The offsets only increase, except in [Log.Truncate] and [Log.Reset]. The start offset can pass
-// the recovery point within one segment. The log does not know the high watermark: each reader
-// passes its own upper bound.
+// The offsets only increase, except in [Log.Truncate] and [Log.Reset]. The start offset can be
+// above the recovery point if both are in the same segment. The log does not know the high
+// watermark: each reader passes its own upper bound.
 //
 // # The write path
 //
@@ -60,10 +60,10 @@
 //   - flushing, held during a write-back or a write of the recovery-point file;
 //   - mu, held briefly for the end of the log.
 //
-// A Log method named ...Locked requires mu. A method named ...Owned requires one or more of the
-// long-held locks, which its comment names. Readers normally take none of these locks. They load
-// the immutable segment set, pin a segment by its reference count, and retry if a truncation or a
-// compaction interfered.
+// The caller of a Log method named ...Locked must hold the locks that the method's comment names,
+// or mu if it names none. Readers normally take none of these locks. They load the immutable
+// segment set, pin a segment by its reference count, and retry if a truncation or a compaction
+// interfered.
 //
 // # Invariants
 //

@@ -47,26 +47,26 @@ type flushOptions struct {
 func (l *Log) flush(o flushOptions) (flushResult, error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	return l.flushOwned(o)
+	return l.flushLocked(o)
 }
 
-// flushOwned implements flush. The caller holds l.flushing.
-func (l *Log) flushOwned(o flushOptions) (flushResult, error) {
-	w, err := l.writeOwned(o)
+// flushLocked implements flush. The caller holds l.flushing.
+func (l *Log) flushLocked(o flushOptions) (flushResult, error) {
+	w, err := l.beginFlushLocked(o)
 	if err != nil {
 		return flushResult{}, err
 	}
-	if err := l.syncOwned(w, o); err != nil {
+	if err := l.finishFlushLocked(w, o); err != nil {
 		return flushResult{}, err
 	}
 	return w.flushResult, nil
 }
 
-// writeOwned is the first half of a flush: it collects the dirty segments and writes their chunks.
-// The caller holds l.flushing and must call syncOwned before it unlocks. The halves are separate so
-// that many logs can be written before the first is synced, which lets the file system make them
-// durable together.
-func (l *Log) writeOwned(o flushOptions) (*flushWork, error) {
+// beginFlushLocked is the first half of a flush: it collects the dirty segments and writes their
+// chunks. The caller holds l.flushing and must call finishFlushLocked before it unlocks. The halves
+// are separate so that many logs can be written before the first is synced, which lets the file
+// system make them durable together.
+func (l *Log) beginFlushLocked(o flushOptions) (*flushWork, error) {
 	w, err := l.takeDirty(o)
 	if err != nil {
 		return nil, err
@@ -89,12 +89,12 @@ func (l *Log) writeOwned(o flushOptions) (*flushWork, error) {
 	return w, nil
 }
 
-// syncOwned is the second half of a flush: it syncs w's segments and records the result. The caller
-// holds l.flushing.
-func (l *Log) syncOwned(w *flushWork, o flushOptions) error {
+// finishFlushLocked is the second half of a flush: it syncs w's segments and records the result.
+// The caller holds l.flushing.
+func (l *Log) finishFlushLocked(w *flushWork, o flushOptions) error {
 	defer w.release()
 	if w.idle {
-		return l.syncStateOwned(o)
+		return l.syncStateLocked(o)
 	}
 	began := l.o.Clock.Now()
 	if err := l.syncWork(w); err != nil {
@@ -105,7 +105,7 @@ func (l *Log) syncOwned(w *flushWork, o flushOptions) error {
 	if err := l.publishFlush(w); err != nil {
 		return err
 	}
-	return l.syncStateOwned(o)
+	return l.syncStateLocked(o)
 }
 
 // syncWork syncs w's segments, and the directory if a segment is new.
@@ -346,9 +346,9 @@ func (l *Log) journalEnd() journal.Sequence {
 	return advancePast(l.flushing.file.state.journalFrom, l.mu.journaled.newest)
 }
 
-// syncStateOwned syncs the recovery state of a journaled log if o.syncState is set. Afterwards no
+// syncStateLocked syncs the recovery state of a journaled log if o.syncState is set. Afterwards no
 // journal entry is needed to establish the flushed end in that state. The caller holds l.flushing.
-func (l *Log) syncStateOwned(o flushOptions) error {
+func (l *Log) syncStateLocked(o flushOptions) error {
 	if !l.journaling() || !o.syncState {
 		return nil
 	}
@@ -357,7 +357,7 @@ func (l *Log) syncStateOwned(o flushOptions) error {
 	if synced := l.flushing.file.synced; synced == state {
 		return nil
 	}
-	return l.storeStateOwned(state)
+	return l.storeStateLocked(state)
 }
 
 // raiseFlushed advances the flushed end to end, unless it is already higher.
@@ -370,8 +370,8 @@ func (l *Log) raiseFlushed(end Offset) {
 	}
 }
 
-// Checkpoint flushes the log and moves the recovery point to its end. The owner's snapshot must
-// cover everything appended so far. See CheckpointTo.
+// Checkpoint flushes the log and moves the recovery point to its end. The state that the owner has
+// saved, such as a producer snapshot, must cover everything appended so far. See CheckpointTo.
 func (l *Log) Checkpoint() error { return l.checkpoint(nil) }
 
 // CheckpointTo flushes the log and advances the recovery point to the batch boundary at or below
@@ -387,7 +387,7 @@ func (l *Log) checkpoint(upTo *Offset) error {
 	defer l.CloseUnused() // the sealed segments are durable by then
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	f, err := l.flushOwned(flushOptions{})
+	f, err := l.flushLocked(flushOptions{})
 	if err != nil {
 		return err
 	}
@@ -417,11 +417,11 @@ func (l *Log) checkpoint(upTo *Offset) error {
 	if err := l.flushEpochs(); err != nil {
 		return err
 	}
-	return l.storeStateOwned(state)
+	return l.storeStateLocked(state)
 }
 
-// syncTables makes the indexes durable before the recovery point advances. Open does not scan the
-// batches below that point, so it would not restore their index entries.
+// syncTables makes the offset and time indexes durable before the recovery point advances. Open
+// does not scan the batches below that point, so it would not restore their index entries.
 func (l *Log) syncTables() error {
 	set := l.set.Load()
 	synced := false
@@ -446,11 +446,11 @@ func (l *Log) syncTables() error {
 	return nil
 }
 
-// replaceStateOwned durably stores a recovery state that invalidates the older states. It writes
-// both checkpoint slots, so that one corrupt sector cannot expose an older state. The caller holds
-// l.flushing.
-func (l *Log) replaceStateOwned(state recoveryState) error {
-	err := l.storeStateOwned(state)
+// replaceStateLocked durably stores a recovery state that invalidates the older states. It writes
+// both checkpoint slots of the recovery-point file (see recoveryFile), so that one corrupt sector
+// cannot expose an older state. The caller holds l.flushing.
+func (l *Log) replaceStateLocked(state recoveryState) error {
+	err := l.storeStateLocked(state)
 	if vfs.IsOutOfFDs(err) && IsTransient(err) {
 		return err // Nothing was written.
 	}
@@ -463,15 +463,15 @@ func (l *Log) replaceStateOwned(state recoveryState) error {
 	}
 	// The first slot is durable, so a shortage in the second write is tolerated. The next checkpoint
 	// writes that slot.
-	if err := l.storeStateOwned(state); !IsTransient(err) {
+	if err := l.storeStateLocked(state); !IsTransient(err) {
 		return err
 	}
 	return nil
 }
 
-// storeStateOwned makes a recovery state durable and publishes its offsets. The caller holds
+// storeStateLocked makes a recovery state durable and publishes its offsets. The caller holds
 // l.flushing.
-func (l *Log) storeStateOwned(state recoveryState) error {
+func (l *Log) storeStateLocked(state recoveryState) error {
 	if err := l.flushing.file.write(state, true); err != nil {
 		return l.handleError(err)
 	}

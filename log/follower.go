@@ -87,7 +87,7 @@ func (l *Log) allowGaps(below Offset) error {
 	}
 	state := l.swapping.state
 	state.gapsBelow = max(state.gapsBelow, below)
-	if err := l.storeCompactionOwned(state); err != nil {
+	if err := l.storeCompactionLocked(state); err != nil {
 		return err
 	}
 	l.set.Load().active().gapsBelow.Store(int64(state.gapsBelow))
@@ -101,7 +101,7 @@ func (l *Log) makeFiles() error {
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	// Entering the current epoch again has no effect other than creating the files.
+	// Entering the current leader epoch again has no effect other than creating the files.
 	return l.enterEpochLocked(l.LastEpoch())
 }
 
@@ -132,30 +132,30 @@ func (l *Log) Reset(start Offset) error {
 	if l.Size() > 0 || l.End() != start {
 		// After a crash, Open would treat a new segment within the old offset range as corruption. To
 		// reach a lower offset, first empty the log at an offset above its end.
-		if err := l.restartAtOwned(max(start, l.End()+1)); err != nil {
+		if err := l.restartAtLocked(max(start, l.End()+1)); err != nil {
 			return err
 		}
 	}
 	if err := l.truncateEpochs(0); err != nil {
 		return err
 	}
-	if err := l.storeCompactionOwned(compactionState{}); err != nil || l.End() == start {
+	if err := l.storeCompactionLocked(compactionState{}); err != nil || l.End() == start {
 		return err
 	}
-	return l.restartAtOwned(start)
+	return l.restartAtLocked(start)
 }
 
-// restartAtOwned replaces all segments with an empty segment at start. start must be above the
+// restartAtLocked replaces all segments with an empty segment at start. start must be above the
 // log's end, unless the log is empty. The caller holds l.swapping, l.committing and l.flushing.
 //
 // The change takes effect when the new recovery state is durable. After an earlier crash, Open
 // removes the new segment, because it follows a hole or is below the start offset. After a later
 // crash, Open removes the old segments by the same rules.
-func (l *Log) restartAtOwned(start Offset) error {
+func (l *Log) restartAtLocked(start Offset) error {
 	if err := l.makeFiles(); err != nil {
 		return err
 	}
-	if _, err := l.flushOwned(flushOptions{}); err != nil {
+	if _, err := l.flushLocked(flushOptions{}); err != nil {
 		return err
 	}
 	dir, err := openSwapDir(l.o.FS, l.dir)
@@ -173,13 +173,13 @@ func (l *Log) restartAtOwned(start Offset) error {
 	state.start, state.flushed, state.recovery, state.journalFrom = start, start, at, l.journalEnd()
 	// From here on every error is fatal, because further appends could overlap the new segment file.
 	if err = dir.sync(); err == nil {
-		err = l.replaceStateOwned(state)
+		err = l.replaceStateLocked(state)
 	}
 	if err != nil {
 		next.release()
 		return l.fail(err)
 	}
-	if err = l.removeSegments(l.replaceSegmentsOwned(next, at)); err == nil {
+	if err = l.removeSegments(l.replaceSegmentsLocked(next, at)); err == nil {
 		err = dir.sync() // otherwise a power failure could restore the old segments
 	}
 	if err != nil {
@@ -188,9 +188,9 @@ func (l *Log) restartAtOwned(start Offset) error {
 	return nil
 }
 
-// replaceSegmentsOwned makes the empty segment s the only segment, and returns the previous
+// replaceSegmentsLocked makes the empty segment s the only segment, and returns the previous
 // segments. The caller holds l.swapping, l.committing and l.flushing.
-func (l *Log) replaceSegmentsOwned(s *segment, at recoveryPoint) (old []*segment) {
+func (l *Log) replaceSegmentsLocked(s *segment, at recoveryPoint) (old []*segment) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.truncations.Add(1)

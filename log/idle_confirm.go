@@ -65,9 +65,9 @@ func (c *Committer) confirmIfIdle(t *idleTimer) {
 }
 
 // Confirm writes an empty journal record, which proves that the previous commit was durable.
-// Without a later record, recovery cannot distinguish corruption of the last record from a torn
-// write, and would discard acknowledged data. The committer confirms by itself when it is idle.
-// Confirm does nothing if the last commit is already confirmed or the journal is full.
+// Without a later journal record, recovery cannot distinguish corruption of the last one from a
+// torn write, and would discard acknowledged data. The committer confirms by itself when it is
+// idle. Confirm does nothing if the last commit is already confirmed or the journal is full.
 func (c *Committer) Confirm() error {
 	_, err := c.confirm()
 	return err

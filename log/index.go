@@ -150,7 +150,8 @@ func (l *Log) pointAt(o Offset) (recoveryPoint, error) {
 	}
 	p, err := l.pointWithin(s, at)
 	if errors.Is(err, errBadIndex) {
-		// Recompute both entry counts, because they must describe the same version of the indexes.
+		// Recompute the entry counts of the offset index and the time index, because they must describe
+		// the same version of the indexes.
 		if err = l.rebuildTables(s); err == nil {
 			p, err = l.pointWithin(s, at)
 		}

@@ -222,7 +222,7 @@ func (v *verification) readEpochs() {
 	}
 	switch {
 	case isNotExist(err) && (len(v.bases) == 0 || v.state.flushed == v.state.start):
-		// A log without a record has no epoch.
+		// A log that has never held a record has no leader epoch.
 	case err != nil:
 		v.report(SeverityDerived, path, 0,
 			fmt.Errorf("%w; the next startup rebuilds the file from the batches", err))

@@ -112,7 +112,7 @@ func (l *Log) beginWriteBack(upTo journal.Sequence) (*writeBack, error) {
 		}
 	}
 	var err error
-	if wb.work, err = l.writeOwned(flushOptions{}); err != nil {
+	if wb.work, err = l.beginFlushLocked(flushOptions{}); err != nil {
 		l.flushing.Unlock()
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (wb *writeBack) finish() error {
 	l := wb.log
 	defer l.flushing.Unlock()
 	if wb.work != nil {
-		if err := l.syncOwned(wb.work, flushOptions{}); err != nil {
+		if err := l.finishFlushLocked(wb.work, flushOptions{}); err != nil {
 			return err
 		}
 	}
@@ -144,6 +144,6 @@ func (wb *writeBack) finish() error {
 		return nil
 	}
 	// The newest entry needs no write-back, but is still the only durable record of the flushed end.
-	_, err := l.flushOwned(flushOptions{syncState: true})
+	_, err := l.flushLocked(flushOptions{syncState: true})
 	return err
 }

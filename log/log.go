@@ -97,7 +97,8 @@ func (l *Log) End() Offset { return Offset(l.end.Load()) }
 func (l *Log) FlushedEnd() Offset { return Offset(l.flushed.Load()) }
 
 // RecoveryPoint returns the offset from which the next Open scans the log and calls OnRecover. An
-// owner whose snapshot is older must read the missing range with Batches.
+// owner whose saved state, such as a producer snapshot, is older must read the missing range with
+// Batches.
 func (l *Log) RecoveryPoint() Offset { return l.recovery.Load().offset }
 
 // TailBytes returns the number of bytes from the recovery point to the end, which Open would scan
@@ -141,8 +142,9 @@ func (l *Log) SetTopicPacing(jitterMs, indexIntervalBytes int64) {
 }
 
 // Close flushes the log, moves the recovery point to the end, and closes the files, so that the
-// next Open scans no batches. The owner must write its own snapshot first. If the log has failed,
-// Close only closes the files and returns ErrFailed. A second Close returns ErrClosed.
+// next Open scans no batches. The owner must first save the state that it derives from the batches,
+// because OnRecover will not see them again. If the log has failed, Close only closes the files and
+// returns ErrFailed. A second Close returns ErrClosed.
 func (l *Log) Close() error {
 	err := l.Checkpoint()
 	if errors.Is(err, ErrClosed) {

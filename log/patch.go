@@ -140,8 +140,8 @@ func (t *storedSegment) matchesEpoch(b, local, following batch.Batch) bool {
 // overwrite writes a patch, syncs it, and reads it back from the disk.
 func (s Stored) overwrite(t *storedSegment, at boundary, patch []byte) error {
 	if s.l != nil {
-		// Roll first. An append copies the last block of the active segment into memory, and its
-		// write-back could restore the corrupt bytes.
+		// Roll the active segment first. An append copies the last block of the active segment into
+		// memory, and its write-back could restore the corrupt bytes.
 		if t.segment == s.l.set.Load().active() {
 			if err := s.l.Roll(); err != nil {
 				return err

@@ -42,7 +42,7 @@ func (r *recovery) finish() error {
 // records that are appended later.
 //
 // A full disk must not prevent startup. In that case the stored value stays in effect, so that this
-// run and the next agree, and a snapshot transfer empties the log before it continues.
+// run and the next agree, and a Raft snapshot transfer empties the log before it continues.
 func (r *recovery) lowerGaps() error {
 	l := r.l
 	state := l.swapping.state
@@ -50,7 +50,7 @@ func (r *recovery) lowerGaps() error {
 		return nil
 	}
 	state.gapsBelow = r.next
-	if err := l.storeCompactionOwned(state); !errors.Is(err, ErrNoSpace) {
+	if err := l.storeCompactionLocked(state); !errors.Is(err, ErrNoSpace) {
 		return err
 	}
 	if !l.swapping.stored { // A corrupt compaction file has no value to keep.
@@ -189,8 +189,9 @@ func (r *recovery) setMode() bool {
 	was := r.state
 	r.state.strictEnd = r.l.journaling()
 	if j := r.l.o.Journal; j != nil && (!r.hasState || r.state.journalFrom > j.Next()) {
-		// The journal or the recovery-point file was deleted. However, being ahead by one is normal: a
-		// write-back during a commit can record a sequence whose journal record a crash then loses.
+		// A recovery state whose journal sequence is ahead of the journal means that the journal or the
+		// recovery-point file was deleted. However, being ahead by one is normal: a write-back during a
+		// commit can record a sequence whose journal record a crash then loses.
 		if r.hasState && r.state.journalFrom > j.Next()+1 {
 			r.l.o.Logger.Error("the commit journal is older than the log: it was deleted or replaced, and "+
 				"records that existed only in the journal are lost", zap.String("dir", r.l.dir),

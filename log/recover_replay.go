@@ -55,7 +55,8 @@ func (r *recovery) replayOnly() error {
 		// error makes Replay save them.
 		return &CorruptError{File: r.l.o.FS.PathJoin(r.l.dir, recoveryPointName), Err: r.noStateError()}
 	}
-	// If the write counter changes, replayJournal has already synced the recovery state.
+	// If the write counter of the recovery-point file changes, replayJournal has already synced the
+	// recovery state.
 	seqBefore := r.state.seq
 	if err := r.replayJournal(); err != nil || r.l.flushing.file.state.seq != seqBefore {
 		return err
@@ -173,8 +174,8 @@ func (p *replay) lookAhead() error {
 func replayError(err error) error { return fmt.Errorf("%w: %w", ErrNotReplayed, err) }
 
 // apply replays one entry. A journal record has one entry for each segment that the commit touched.
-// The record proves that all earlier offsets were flushed, because a log's commit starts only after
-// its previous commit is durable.
+// The journal record proves that all earlier offsets were flushed, because a log's commit starts
+// only after its previous commit is durable.
 func (p *replay) apply(seq journal.Sequence, e journal.Entry) error {
 	if seq != p.last {
 		p.refs = nil
@@ -271,7 +272,7 @@ func (p *replay) segment(base Offset) (*segment, error) {
 
 // checkRefs decides whether to keep the last commit if it was a direct write. If the referenced
 // batches are intact, the commit may have been acknowledged and is kept. If they are not, and no
-// confirmation follows, the commit never completed.
+// later journal record confirms the commit, it never completed.
 func (p *replay) checkRefs() error {
 	if len(p.refs) == 0 || Offset(p.refs[len(p.refs)-1].End) <= p.flushed {
 		return nil

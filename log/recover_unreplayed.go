@@ -72,8 +72,9 @@ func wrapReadError(err error) error {
 // replayEntries calls fn for the entries in the unreplayed file, and then for the newer entries in
 // the journal.
 //
-// r.confirmed is taken from the source of the newest entry. The journal may have been reused since
-// the file was saved, so its later confirmations prove nothing about the saved entries.
+// r.confirmed, the sequence up to which direct writes are known to have been durable, is taken from
+// whichever of the two has the newest entry. The journal may have been reused since the file was
+// saved, so its later confirmations prove nothing about the saved entries.
 func (r *recovery) replayEntries(fn func(s journal.Sequence, e journal.Entry) error) error {
 	l, from := r.l, r.state.journalFrom
 	saved, err := r.replaySaved(fn)

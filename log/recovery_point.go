@@ -31,7 +31,7 @@ const (
 
 // recoveryState is the content of one slot of the recovery-point file. A state is written only
 // after the data that it describes is durable, so it is safe to fall back to an older state.
-// Operations that invalidate older states, such as Truncate, first call replaceStateOwned.
+// Operations that invalidate older states, such as Truncate, first call replaceStateLocked.
 type recoveryState struct {
 	seq      uint64 // write counter; recovery uses the intact slot with the highest value
 	start    Offset

@@ -7,10 +7,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// RetentionPoint returns the log start offset that the policy calls for, to be passed to
-// AdvanceStart. It is the end of the longest prefix of deletable segments, none of which may extend
-// beyond bound. The active segment is included only if all its records have expired, and
-// AdvanceStart then rolls it.
+// RetentionPoint returns the offset below which the policy allows deletion, to be passed to
+// AdvanceStart as the new log start offset. It deletes nothing itself. The result is the end of the
+// longest prefix of deletable segments, none of which may extend beyond bound. The active segment
+// is included only if all its records have expired, and AdvanceStart then rolls it.
 //
 // A segment expires when its greatest timestamp is older than p.Ms. A segment without timestamps
 // has no known age and never expires.
@@ -55,19 +55,20 @@ func (l *Log) expired(s *segment, keepMs int64, now UnixMs) bool {
 // segments that are entirely below it. If the offset is the log's end, the active segment is rolled
 // first. An offset at or below the current start has no effect.
 func (l *Log) AdvanceStart(to Offset) error {
-	// Deleting files can be slow. Only swapping is held for that long, and commits do not wait for it.
+	// Deleting files can be slow. The only lock held during the deletion is l.swapping, which commits
+	// do not take.
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
-	removed, err := l.raiseStartOwned(to)
+	removed, err := l.raiseStartLocked(to)
 	if err != nil {
 		return err
 	}
 	return l.removeSegments(removed)
 }
 
-// raiseStartOwned durably stores the new start offset. It removes the segments below it from the
+// raiseStartLocked durably stores the new start offset. It removes the segments below it from the
 // set and returns them. The caller holds l.swapping.
-func (l *Log) raiseStartOwned(to Offset) ([]*segment, error) {
+func (l *Log) raiseStartLocked(to Offset) ([]*segment, error) {
 	l.committing.Lock()
 	defer l.committing.Unlock()
 	l.flushing.Lock()
@@ -87,7 +88,7 @@ func (l *Log) raiseStartOwned(to Offset) ([]*segment, error) {
 	// deleted. Journaled data must be written back too, or a replay would recreate the deleted
 	// segments.
 	if to > l.FlushedEnd() || l.isDirDirty() || l.journaling() {
-		if _, err := l.flushOwned(flushOptions{}); err != nil {
+		if _, err := l.flushLocked(flushOptions{}); err != nil {
 			return nil, err
 		}
 	}
@@ -98,7 +99,7 @@ func (l *Log) raiseStartOwned(to Offset) ([]*segment, error) {
 	if first := set.list[firstKept].base; state.recovery.segment < first {
 		state.recovery = recoveryPoint{offset: first, segment: first, maxTime: noTime, firstTime: noTime}
 	}
-	if err := l.replaceStateOwned(state); err != nil {
+	if err := l.replaceStateLocked(state); err != nil {
 		return nil, err
 	}
 	l.mu.Lock()

@@ -10,8 +10,9 @@ import (
 
 // BatchFilter appends the retained part of b to dst and returns the result. It may append nothing,
 // b itself, or a batch with the same base offset, last offset and leader epoch and no additional
-// records, such as batch.AppendEmpty produces. floor is the minimum that must remain because of the
-// batch's position. b is valid only during the call. An error stops the rewrite.
+// records, such as batch.AppendEmpty produces. floor is the minimum that must remain of b, for
+// example its header if b is the last batch of a segment. b is valid only during the call. An error
+// stops the rewrite.
 type BatchFilter func(dst []byte, b batch.Batch, floor compaction.MinKeep) ([]byte, error)
 
 // RewriteRequest selects the segments to rewrite and the records to retain.
@@ -55,10 +56,11 @@ type RewriteResult struct {
 // be unable to advance past empty batches at the end of a log, so Rewrite is only for logs that
 // clients do not read.
 //
-// Replacing a batch invalidates the positions of its records, shortly before OnReplaced is called,
-// and ReadWithin cannot detect that. A caller that stores such positions must durably mark those in
-// the chosen segments as unreliable beforehand. It must then read whole batches until it has
-// corrected the positions in OnReplaced, or until Rewrite returns without replacing the segment.
+// Replacing a batch invalidates the byte positions of its records, shortly before OnReplaced is
+// called, and ReadWithin cannot detect that. A caller that stores such positions must durably mark
+// those in the chosen segments as unreliable beforehand. It must then read whole batches until it
+// has corrected the positions in OnReplaced, or until Rewrite returns without replacing the
+// segment.
 //
 // After a crash, each segment is either unchanged or fully rewritten, but OnReplaced may not have
 // been called. ErrNoSpace leaves the current run of segments unchanged. ErrFailed is fatal.

@@ -48,13 +48,13 @@ func (l *Log) Truncate(to Offset) error {
 	defer files.close()
 	// Write back the retained data. All chunks of the segment are dropped, because a chunk can span
 	// the truncation point.
-	if _, err := l.flushOwned(flushOptions{}); err != nil {
+	if _, err := l.flushLocked(flushOptions{}); err != nil {
 		return err
 	}
 	// New records will reuse these offsets, and must not count as compacted.
 	clean := l.swapping.state
 	clean.cleanTo = min(clean.cleanTo, cut.offset)
-	if err := l.storeCompactionOwned(clean); err != nil {
+	if err := l.storeCompactionLocked(clean); err != nil {
 		return err
 	}
 	// Store the recovery state first, so that it never lists removed records as flushed. After a crash
@@ -68,7 +68,7 @@ func (l *Log) Truncate(to Offset) error {
 	}
 	// Lower gapsBelow last, because an earlier crash could keep the batches with gaps.
 	clean.gapsBelow = min(clean.gapsBelow, cut.offset)
-	return l.storeCompactionOwned(clean)
+	return l.storeCompactionLocked(clean)
 }
 
 // truncationFiles holds the open files that a truncation needs.
@@ -139,7 +139,7 @@ func (l *Log) lowerState(cut recoveryPoint) error {
 	}
 	state.journalFrom = l.journalEnd()
 	was := l.flushed.Swap(int64(state.flushed))
-	err := l.replaceStateOwned(state)
+	err := l.replaceStateLocked(state)
 	if err != nil {
 		l.flushed.Store(was)
 	}
