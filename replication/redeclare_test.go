@@ -118,7 +118,7 @@ func TestHeldRunIsDeliveredIfNothingTakesItOver(t *testing.T) {
 	r, readErr := s.ReadPending(e)
 	changed, err := r.Declaration(&staging.ScheduleOptions{})
 	changed.Content = "other"
-	holdErr := s.EachRunning(t.Context(), []string{id}, []uint64{staging.HashIDString(id)},
+	holdErr := s.EachContinuedJob(t.Context(), []string{id}, []uint64{staging.HashIDString(id)},
 		[]staging.Declaration{changed}, func(int, staging.Running) {})
 	if err := errors.Join(findErr, readErr, err, holdErr); err != nil {
 		t.Fatal(err)

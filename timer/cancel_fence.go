@@ -13,7 +13,8 @@ import (
 // positions under the partition's lock, and the Sink checks the fence under the same lock. A record
 // is therefore never delivered after its cancellation was acknowledged.
 //
-// The fence stores hashes. A collision only delays a record until the index has caught up.
+// The fence is unrelated to Kafka's fencing by epoch. It stores hashes. A collision only delays a
+// record until the index has caught up.
 type fence struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]

@@ -30,8 +30,8 @@ const (
 // catchUp replays both logs into the index, from the offsets in found up to the high watermarks.
 func (s *Schedule) catchUp(found index.Applied, to ends) error {
 	// A crash may have interrupted cleaning, so correct the entries' byte positions before reading any
-	// record. Leave a relocation of this process alone: its pass is still running, or has failed in a
-	// segment swap that only a restart completes.
+	// record. Skip the correction if this process began it, because its cleaning pass is still
+	// running, or has failed in a segment swap that only a restart completes.
 	if !s.step.hasCleaned {
 		if err := s.finishRelocation(&found); err != nil {
 			return err

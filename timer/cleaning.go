@@ -77,7 +77,7 @@ type CleanResult struct {
 //
 // The partition calls Clean periodically from one goroutine, which may block on the disk, Pace and
 // Await. Steps run concurrently and are delayed by a few milliseconds at most. The caller must
-// first checkpoint the staging log with its producer snapshot, because only segments below the
+// first write the producer snapshot and checkpoint the staging log, because only segments below the
 // recovery point are cleaned. Clean preserves the data for three readers only: this schedule, the
 // replay of message IDs (EachMessageID), and the rebuild of producer state. The caller must use
 // Await and Pace to make Clean return before it closes the schedule, the index or the logs.
@@ -266,8 +266,8 @@ func (c *cleaner) loadRetained() {
 	}
 }
 
-// begin updates the index and returns a snapshot of it. It returns nil if the index does not cover
-// the range to clean, or if the schedule is idle.
+// begin updates the index and returns a read-only snapshot of it. It returns nil if the index does
+// not cover the range to clean, or if the schedule is idle.
 func (c *cleaner) begin() (index.Snapshot, error) {
 	s := c.s
 	s.step.Lock()
@@ -452,7 +452,8 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.MinKeep) ([
 	if floor == compaction.Nothing {
 		return dst, nil
 	}
-	// This is the last batch of the run. The new segment replaces the old ones after this call.
+	// This is the last batch of the segment run. The new segment replaces the old ones after this
+	// call.
 	g.open, g.end = false, b.LastOffset()+1
 	if !g.changed {
 		c.recordFull()
@@ -466,8 +467,8 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.MinKeep) ([
 	return dst, c.flushIndex()
 }
 
-// recordFull records that the run contains only pending records, so that later passes skip it until
-// that changes.
+// recordFull notes that the segment run contains only pending records, so that later passes skip it
+// until that changes.
 func (c *cleaner) recordFull() {
 	if !c.segments.other && c.segments.records > 0 {
 		c.full[c.segments.end] = c.segments.records

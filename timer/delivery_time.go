@@ -45,7 +45,7 @@ type leaderSpans struct {
 // delivered late. By its real delivery time, B would skip to 12:06 and have one run less. B
 // therefore counts as delivered at 12:00, and its next run is 12:01 too.
 func (s *Schedule) effectiveDeliveryTime(info deliveryInfo) (UnixMs, error) {
-	// The option holds the time of the last delivery before this leader started.
+	// Options.LastDeliveryMs is the time of the last delivery before this leader started.
 	if info.due > s.o.LastDeliveryMs {
 		return info.at, nil
 	}

@@ -20,8 +20,8 @@
 //
 // # Data flow
 //
-// The two logs are the source of truth. The index on disk and the window in memory are derived from
-// them and can be rebuilt.
+// The two logs are the source of truth. The schedule index on disk ("the index" in this package)
+// and the window in memory are derived from them and can be rebuilt.
 //
 //	produce --> staging log --tail--> index (disk) --load--> window (memory)
 //	                 ^                   ^                       | due
@@ -55,8 +55,9 @@
 //     invalidates it.
 //   - Replay depends only on the logs, not on the clock or the configuration. Tailing, catch-up and
 //     a rebuild all produce the same index.
-//   - A record is not delivered after its cancellation has been appended. The fence enforces this
-//     until the cancellation reaches the index.
+//   - A record is not delivered after its cancellation has been appended. The fence, a set of the
+//     changes that are appended but not yet applied, enforces this until the cancellation reaches
+//     the index.
 //   - Retention deletes a delivery only after its settlement is committed.
 //
 // # Files

@@ -18,8 +18,8 @@ func (s *Schedule) releaseDueNow(o Offset) {
 	s.step.dueNowUncommitted.Done(o)
 }
 
-// setBackMax is the largest backward clock step for which a producer keeps waiting for a due-now
-// record. The record is delivered when the clock reaches its due time again.
+// setBackMax is the largest backward jump of the clock for which a producer keeps waiting for a
+// due-now record. The record is delivered when the clock reaches its due time again.
 const setBackMax UnixMs = 60_000
 
 // publishNowDone advances NowDone, and calls OnNowDone if it changed.

@@ -9,7 +9,7 @@ import (
 // These errors may be wrapped with details. Test for them with errors.Is.
 var (
 	// ErrFenced means that a delivery was not appended, because one of its records was cancelled or
-	// replaced while the batch was being built.
+	// replaced while the batch was being built. It is unrelated to Kafka's fencing by epoch.
 	ErrFenced = errors.New("a record of the delivery was cancelled or replaced")
 	// ErrSettled means that the record is no longer pending and has been removed from the staging log.
 	ErrSettled = errors.New("record is no longer pending and was removed from the staging log")

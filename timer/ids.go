@@ -81,7 +81,7 @@ func (s *Schedule) findQuotedIDs() (bool, error) {
 	return len(ids) > 0, err
 }
 
-// HasQuotedIDs reports whether pending records may have quoted IDs. The result belongs in
+// HasQuotedIDs reports whether pending records may have quoted IDs. The caller passes the result in
 // staging.Plan.
 func (s *Schedule) HasQuotedIDs() bool { return s.quotedIDs.Load() }
 

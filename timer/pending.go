@@ -154,7 +154,7 @@ func (s *Schedule) Dump(fn func(e entry.Entry) bool) error {
 }
 
 // Low returns a lower bound of the keys of all pending records, as of the last step. A scan that
-// starts there skips the tombstones of deleted entries.
+// starts there skips Pebble's tombstones of deleted entries.
 func (s *Schedule) Low() entry.Key {
 	s.progress.Lock()
 	defer s.progress.Unlock()

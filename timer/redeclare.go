@@ -12,10 +12,11 @@ import (
 )
 
 // This file compares new declarations with the pending jobs. A job is a recurring record with a
-// schedule ID, and a declaration is a produced record that defines a job. A declaration continues a
-// pending job if it has the same timing, so that the job keeps its run times. If the content
-// differs, the new record takes over the next run. A hold keeps the old record from delivering that
-// run in the meantime.
+// schedule ID, and a declaration is a produced record that defines a job. A run is one delivery of
+// a job. A declaration is said to continue a pending job if it has the same schedule ID, the same
+// recurrence rule, and the same first due time or none. The job then keeps its run times instead of
+// starting over. If the content differs, the new record replaces the old one and delivers the next
+// run. Until then, a hold keeps the old record from delivering that run.
 
 const (
 	// holdTime is how long the next run of a recurring job is held back while a new declaration
@@ -27,20 +28,23 @@ const (
 	lookupsPerLock = 256
 	// holdsMax bounds the held runs of a partition.
 	holdsMax = 1 << 16
-	// untilHoldEnds is the deferredEntry.until of a held run. No staging offset releases it.
+	// untilHoldEnds is the deferredEntry.until of a held run. Other deferred entries wait until the
+	// index has applied the staging offset in that field. This value is never reached, so only
+	// releaseHolds ends the wait.
 	untilHoldEnds Offset = math.MaxInt64
 )
 
 // holds tracks the runs that must not be delivered, because a new record is about to take them
-// over. Times are Clock.Elapsed values. The step lock guards it.
+// over. Times are Clock.Elapsed values. The step lock guards the struct.
 type holds struct {
 	ends    map[entry.Position]time.Duration
 	sweepAt time.Duration // next check for expired holds
 }
 
-// FencedUpTo returns the staging offset that the index must reach before lookups of the IDs are up
-// to date. It returns 0 if they already are.
-func (s *Schedule) FencedUpTo(ids []string) (to Offset) {
+// UnappliedEnd returns the end offset of the last staged batch that may change one of the schedule
+// IDs and is not in the index yet. Lookups of the IDs are up to date once the index has reached
+// that offset. It returns 0 if they already are.
+func (s *Schedule) UnappliedEnd(ids []string) (to Offset) {
 	for _, id := range ids {
 		until, _ := s.fence.blocked(staging.HashIDString(id))
 		to = max(to, until)
@@ -48,14 +52,15 @@ func (s *Schedule) FencedUpTo(ids []string) (to Offset) {
 	return to
 }
 
-// EachRunning calls fn for each declaration that continues a pending recurring job of this
-// partition. If the content has changed, the job's next run is held back so that only the new
-// record delivers it. ids, hashes and declared are parallel slices. fn must not block.
-func (s *Schedule) EachRunning(
+// EachContinuedJob calls fn for each declaration that continues a pending recurring job of this
+// partition. job tells the new record where to resume: the next due time and the runs left. If the
+// content has changed, the job's next run is held back so that only the new record delivers it.
+// ids, hashes and declared are parallel slices. fn must not block.
+func (s *Schedule) EachContinuedJob(
 	ctx context.Context, ids []string, hashes []uint64, declared []staging.Declaration,
 	fn func(i int, job staging.Running),
 ) error {
-	if err := s.updateTo(ctx, s.FencedUpTo(ids)); err != nil {
+	if err := s.updateTo(ctx, s.UnappliedEnd(ids)); err != nil {
 		return err
 	}
 	var local []int
@@ -67,7 +72,7 @@ func (s *Schedule) EachRunning(
 			return ErrIndexBehind
 		}
 		for _, i := range chunk {
-			job, ok, err := s.runningLocked(ids[i], declared[i])
+			job, ok, err := s.continuedJobLocked(ids[i], declared[i])
 			if err != nil {
 				s.step.Unlock()
 				return err
@@ -81,10 +86,10 @@ func (s *Schedule) EachRunning(
 	return nil
 }
 
-// runningLocked returns the state of the job with the given ID. ok is false if d continues no job
-// in this partition. If the content changes, it holds the job's next run. The caller has the step
-// lock.
-func (s *Schedule) runningLocked(
+// continuedJobLocked returns the state of the job with the given ID. ok is false if d continues no
+// job in this partition. If the content changes, it holds the job's next run. The caller has the
+// step lock.
+func (s *Schedule) continuedJobLocked(
 	id string, d staging.Declaration,
 ) (job staging.Running, ok bool, err error) {
 	e, ok, err := s.LookupID(id)

@@ -176,7 +176,7 @@ func (s *Schedule) catchUpAgain() (worked bool, err error) {
 	return true, nil
 }
 
-// refreshLow advances Applied.Low, so that the first load after an election does not scan the
+// refreshLow advances Applied.Low, so that the first load after an election does not scan Pebble's
 // tombstones of all removed entries.
 func (s *Schedule) refreshLow() error {
 	st := &s.step

@@ -239,8 +239,8 @@ type Schedule struct {
 		drops       []entry.Entry     // loaded CancelledInFlight entries to remove
 		touched     *touched          // nil except during cleaning
 		command     []staging.Command // scratch
-		// hasCleaned is set once this process has stored a relocation, which then does not stem from a
-		// crash.
+		// hasCleaned is set once cleaning in this process has stored a relocation (see relocate.go). A
+		// relocation in the index is then not a leftover of a crash.
 		hasCleaned bool
 
 		untrusted bool   // the clock is not trusted
@@ -311,8 +311,8 @@ func (s *Schedule) Advance(stagingHW, partitionHW Offset) {
 }
 
 // watermarks returns both high watermarks as a consistent pair. In a Raft group they come from the
-// same Raft entry. The schedule therefore never sees a delivery before its staged record, or a late
-// cancellation before the delivery that it missed.
+// same Raft entry. The schedule therefore never sees a delivery before its staged record, or a
+// cancellation that came too late before the delivery that preceded it.
 func (s *Schedule) watermarks() ends {
 	s.watermarkMu.Lock()
 	defer s.watermarkMu.Unlock()

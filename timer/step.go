@@ -46,8 +46,8 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 	s.checkSuspended()
 	if st.rewinding {
 		if st.window.InFlight() > 0 {
-			// In-flight entries are still in the index, and would be loaded again after a reset. Wait until
-			// they commit.
+			// In-flight entries are still in the index, and would be loaded again after a reset of the
+			// window. Wait until they commit.
 			s.publish(now, worked)
 			return worked, nil
 		}

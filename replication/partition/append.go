@@ -70,8 +70,8 @@ func (p *Partition) Append(
 	if err := p.checkHeader(raw, &st); err != nil {
 		return nil, err
 	}
-	// Charge may throttle the client, so it is deferred first and runs after all resources are
-	// released.
+	// Charge may throttle the client, so its defer statement comes first, and it runs after all
+	// resources are released.
 	defer p.node.Validator.Charge(ctx, &st.limits, p.ended)
 	if st.readsRecords() {
 		defer p.siblings.begin()()
@@ -272,9 +272,9 @@ func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err
 	return err
 }
 
-// trackRecordsLocked makes an appended batch visible to later checks. It fences the batch's
-// schedule IDs, which stops the delivery of older records with those IDs. It also counts the new
-// pending records and remembers the message IDs.
+// trackRecordsLocked makes an appended batch visible to later checks. It adds the batch's schedule
+// IDs to the schedule's fence, which stops the delivery of older records with those IDs. It also
+// counts the new pending records and remembers the message IDs.
 func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
 	if len(w.info.IDHashes) > 0 {
 		p.staging.Load().schedule.Fence(w.end, w.info.IDHashes)
@@ -386,8 +386,9 @@ func (p *Partition) duplicateAckLocked(e *producers.Entry) *progress.Ack {
 
 // replayedAckLocked creates the ack for a retry of a staged batch that was recovered from the log.
 // The replay does not know whether the batch had due-now records, and a crash may have prevented
-// their delivery. The ack therefore waits until NowDone has passed the batch and the deliveries are
-// committed. The result is nil if there is nothing to wait for.
+// their delivery. The ack therefore waits until the schedule has delivered any such records
+// (Schedule.NowDone) and the deliveries are committed. The result is nil if there is nothing to
+// wait for.
 func (p *Partition) replayedAckLocked(e *producers.Entry) *progress.Ack {
 	if p.node.FsyncMode == log.Periodic {
 		return nil

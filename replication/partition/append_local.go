@@ -177,7 +177,9 @@ func (s sink) append(
 	return end, nil
 }
 
-// appendBookkeeping appends settlements, record states or preserved message IDs to the staging log.
+// appendBookkeeping appends to the staging log a batch that preserves information before its
+// source is removed: a settlement of deliveries, the record states that replace commands, or the
+// message IDs of deleted records. It returns the new log end offset.
 func (p *Partition) appendBookkeeping(s *stagingState, b batch.Batch) (batch.Offset, error) {
 	p.mu.Lock()
 	if err := p.checkWritableLocked(); err != nil {

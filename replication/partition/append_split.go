@@ -25,9 +25,9 @@ import (
 // producer ID cannot be recognized, so waiting would gain nothing, and both parts of such a batch
 // share one group commit.
 //
-// A record that is already due keeps its place in the plain part, unless deliveries are held back.
-// If it has options besides its due time, such as a schedule ID, the schedule delivers it, and the
-// plain part waits for that delivery.
+// A record that is already due keeps its place in the plain part, unless deliveries are paused or
+// the clock is untrusted. If it has options besides its due time, such as a schedule ID, the
+// schedule delivers it, and the plain part waits for that delivery.
 //
 // A message ID takes effect when its own record is appended. The IDs of the plain part are
 // therefore checked again just before that part is appended.

@@ -58,13 +58,13 @@ func (p *Partition) Checkpoint(quit <-chan struct{}) error {
 		return nil
 	}
 	if p.LogStart() > p.log.Start() {
-		return ignoreNotCheckpointed(p.advanceStartOwned(p.LogStart(), quit))
+		return ignoreNotCheckpointed(p.advanceStartLocked(p.LogStart(), quit))
 	}
-	return p.checkpointOwned(quit)
+	return p.checkpointLocked(quit)
 }
 
-// checkpointOwned writes a checkpoint. The caller holds work.
-func (p *Partition) checkpointOwned(quit <-chan struct{}) error {
+// checkpointLocked writes a checkpoint. The caller holds work.
+func (p *Partition) checkpointLocked(quit <-chan struct{}) error {
 	if s := p.staging.Load(); s != nil {
 		if err := s.schedule.Checkpoint(false); err != nil {
 			return err
@@ -96,8 +96,8 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 			return err
 		}
 	}
-	// The batches that the snapshot covers must be durable before the snapshot is. In a Raft group
-	// they must also be committed, so that they are never truncated.
+	// The batches that the producer snapshot covers must be durable before the snapshot is. In a Raft
+	// group they must also be committed, so that they are never truncated.
 	if p.isReplica() && !p.highWatermarks().Covers(at.Ends) && !mutant.On(mutant.SnapshotUncommitted) {
 		if ok, err := p.awaitCommit(at.Ends, quit); !ok || err != nil {
 			return err

@@ -54,14 +54,15 @@ func (p *Partition) endCompacting() {
 	p.compacting.Unlock()
 }
 
-// inSnapshotTransfer reports whether this member is sending or receiving a snapshot. Segments that
-// were rewritten during a transfer would have to be transferred again.
+// inSnapshotTransfer reports whether this member is sending or receiving a Raft snapshot transfer.
+// Segments that were rewritten during a transfer would have to be transferred again.
 func (p *Partition) inSnapshotTransfer() bool {
 	if !p.isReplica() {
 		return false
 	}
 	s := p.group.Status()
-	// Conditions are ordered by severity, so this matches Copying and all worse conditions.
+	// Member conditions are ordered by severity. This matches Copying (receiving a snapshot transfer)
+	// and all worse conditions.
 	return s.IsSource || s.Condition >= raftgroup.Copying
 }
 
@@ -131,12 +132,12 @@ func (p *Partition) beforeCompaction(to batch.Offset, quit <-chan struct{}) (boo
 	}
 	// The checkpoint also advances the recovery point. Compaction only works below that point.
 	if !p.isReplica() {
-		return true, p.checkpointOwned(quit)
+		return true, p.checkpointLocked(quit)
 	}
 	upTo := p.highWatermarks()
 	// The replica may have been reset since the compaction was planned, which zeroes its watermarks.
 	upTo[progress.PartitionLog] = max(upTo[progress.PartitionLog], to)
-	err := p.checkpointUpToOwned(quit, upTo)
+	err := p.checkpointUpToLocked(quit, upTo)
 	return err == nil, ignoreNotCheckpointed(err)
 }
 
@@ -229,7 +230,7 @@ func (p *Partition) cleanRequest(
 // Cleaning may remove any batch below the recovery point. That point can be ahead of the producer
 // snapshot if the log was closed by a failed startup, or by a shutdown that could not write the
 // snapshot. The removed batches would then be missing from the recovered producer state, so a new
-// snapshot is written first.
+// producer snapshot is written first.
 func (p *Partition) cleanSingle(
 	s *stagingState, r timer.CleanRequest, quit <-chan struct{},
 ) (res timer.CleanResult, err error) {
@@ -306,5 +307,5 @@ func (p *Partition) checkpointForCleaning(r *timer.CleanRequest, quit <-chan str
 		upTo = p.position().Ends
 	}
 	upTo[progress.Staging] = max(upTo[progress.Staging], r.KeepFrom)
-	return p.checkpointUpToOwned(quit, upTo)
+	return p.checkpointUpToLocked(quit, upTo)
 }

@@ -24,8 +24,9 @@ import (
 // retention waits for its share groups, records from shareLimit on are kept.
 //
 // Before a delivered batch is deleted, a settlement for it is made durable in the staging log.
-// Until then the batch is the only evidence of the delivery. Without either, an index rebuilt from
-// the two logs would consider the record pending and deliver it again.
+// Until then the batch is the only evidence of the delivery. If the batch were deleted without a
+// settlement, a schedule index rebuilt from the two logs would consider the record pending and
+// deliver it again.
 func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct{}) error {
 	p.work.Lock()
 	defer p.work.Unlock()
@@ -41,19 +42,19 @@ func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct
 	p.mu.producerState.Expire(p.node.Clock.NowFor(durationOfMs(producers.ExpirationMs)))
 	p.mu.Unlock()
 	if !p.isLeader.Load() { // The leader decides the log start offset.
-		return ignoreNotCheckpointed(p.advanceStartOwned(p.LogStart(), quit))
+		return ignoreNotCheckpointed(p.advanceStartLocked(p.LogStart(), quit))
 	}
 	if !cfg.RetentionWaitsForShares {
 		shareLimit = math.MaxInt64
 	}
-	to := p.retentionPointOwned(cfg, shareLimit)
+	to := p.retentionPointLocked(cfg, shareLimit)
 	if to = max(to, p.LogStart()); to <= p.log.Start() {
 		return nil
 	}
 	if settled, err := p.settleBelow(to, quit); err != nil || !settled {
 		return err
 	}
-	return ignoreNotCheckpointed(p.advanceStartOwned(to, quit))
+	return ignoreNotCheckpointed(p.advanceStartLocked(to, quit))
 }
 
 // RetentionPoint returns the offset below which retention would delete if it waited for no share
@@ -64,12 +65,12 @@ func (p *Partition) RetentionPoint() batch.Offset {
 	if p.closed.Load() || !p.isLeader.Load() {
 		return 0
 	}
-	return p.retentionPointOwned(p.config.Load(), math.MaxInt64)
+	return p.retentionPointLocked(p.config.Load(), math.MaxInt64)
 }
 
-// retentionPointOwned returns the offset below which retention may delete, which is at most limit.
+// retentionPointLocked returns the offset below which retention may delete, which is at most limit.
 // The caller holds work.
-func (p *Partition) retentionPointOwned(c *metadata.TopicConfig, limit batch.Offset) batch.Offset {
+func (p *Partition) retentionPointLocked(c *metadata.TopicConfig, limit batch.Offset) batch.Offset {
 	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
 	if c.CleanupDelete {
 		policy = log.RetentionPolicy{Ms: c.RetentionMs, Bytes: c.RetentionBytes}
@@ -94,9 +95,9 @@ func (p *Partition) settleBelow(to batch.Offset, quit <-chan struct{}) (bool, er
 	return p.settle(s, to, quit)
 }
 
-// advanceStartOwned moves the log start offset to to, below which all deliveries are settled. The
+// advanceStartLocked moves the log start offset to to, below which all deliveries are settled. The
 // caller holds work.
-func (p *Partition) advanceStartOwned(to batch.Offset, quit <-chan struct{}) error {
+func (p *Partition) advanceStartLocked(to batch.Offset, quit <-chan struct{}) error {
 	if to <= p.log.Start() {
 		return nil
 	}
@@ -117,16 +118,16 @@ func (p *Partition) advanceStartOwned(to batch.Offset, quit <-chan struct{}) err
 // records.
 func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) error {
 	if !p.isReplica() {
-		// A batch that is deleted before a snapshot covers it would be missing from the recovered
-		// producer state. Its retry would be accepted as new, and the next batch rejected as out of
-		// order.
+		// A batch that is deleted before a producer snapshot covers it would be missing from the
+		// recovered producer state. Its retry would be accepted as new, and the next batch rejected as
+		// out of order.
 		p.mu.Lock()
 		covered := p.mu.checkpointedEnds[progress.PartitionLog] >= to
 		p.mu.Unlock()
 		if covered {
 			return nil
 		}
-		return p.checkpointOwned(quit)
+		return p.checkpointLocked(quit)
 	}
 	if to > p.LogStart() {
 		err := p.proposeBounds(p.LeaderEpoch(), func(b *bounds.Bounds) { b.Start = max(b.Start, to) })
@@ -140,7 +141,7 @@ func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) 
 	upTo := p.highWatermarks()
 	// The watermarks of a replica that has been reset are zero.
 	upTo[progress.PartitionLog] = max(upTo[progress.PartitionLog], to)
-	return p.checkpointUpToOwned(quit, upTo)
+	return p.checkpointUpToLocked(quit, upTo)
 }
 
 // settle appends settlements for every delivery below to, and waits until they are committed. It
@@ -164,7 +165,8 @@ func (p *Partition) settle(s *stagingState, to batch.Offset, quit <-chan struct{
 			return false, err
 		}
 		// The schedule advances SettledTo when it applies the settlement. Running its steps here avoids
-		// waiting for its goroutine. A schedule that is too full to apply the settlement does so later.
+		// waiting for its goroutine. The schedule stops reading the staging log while undelivered due
+		// records fill its memory limit. It then applies the settlement later.
 		p.advanceSchedule(s)
 		for s.schedule.SettledTo() < upTo {
 			worked, err := s.schedule.Step()
@@ -176,7 +178,8 @@ func (p *Partition) settle(s *stagingState, to batch.Offset, quit <-chan struct{
 	return true, nil
 }
 
-// BeforeHighWatermark stands for the high watermark in DeleteRecords.
+// BeforeHighWatermark is a special offset for DeleteRecords. As in Kafka, -1 means "delete all
+// records before the high watermark".
 const BeforeHighWatermark batch.Offset = -1
 
 // settleTriesMax bounds the attempts of one deletion to settle. Several may be needed, because each
@@ -215,15 +218,15 @@ func (p *Partition) DeleteRecords(ctx context.Context, before batch.Offset) (bat
 	if before <= p.LogStart() {
 		return p.LogStart(), nil
 	}
-	if err := p.deleteOwned(ctx, before); err != nil {
+	if err := p.deleteLocked(ctx, before); err != nil {
 		return 0, err
 	}
 	return p.LogStart(), nil
 }
 
-// deleteOwned deletes the records below an offset between the log start and the high watermark. The
-// caller holds work.
-func (p *Partition) deleteOwned(ctx context.Context, before batch.Offset) error {
+// deleteLocked deletes the records below an offset between the log start and the high watermark.
+// The caller holds work.
+func (p *Partition) deleteLocked(ctx context.Context, before batch.Offset) error {
 	// If the offset is inside a batch, the entire batch is settled.
 	batchEnd := before
 	if before < p.log.End() {
@@ -250,7 +253,7 @@ func (p *Partition) deleteOwned(ctx context.Context, before batch.Offset) error 
 	if !settled || err != nil {
 		return p.deletionError(ctx, err)
 	}
-	if err := ignoreNotCheckpointed(p.advanceStartOwned(before, ctx.Done())); err != nil ||
+	if err := ignoreNotCheckpointed(p.advanceStartLocked(before, ctx.Done())); err != nil ||
 		p.LogStart() < before {
 		return p.deletionError(ctx, err)
 	}

@@ -37,7 +37,7 @@
 //   - A mark is the Raft entry that commits both logs up to given offsets. It also carries the
 //     bounds (package bounds), which tell followers how far they may delete and compact.
 //   - A blank replica has no usable producer snapshot, and so no derived state. It needs a snapshot
-//     transfer from the leader.
+//     transfer, in which it fetches the logs and the producer snapshot from the leader.
 //
 // # Derived state
 //
@@ -52,8 +52,8 @@
 // The only long-lived goroutine is the schedule's. The node calls Checkpoint, EnforceRetention,
 // Compact and Propagate from its own goroutines, and supplies shared services through Node.
 // Partition.mu orders the appends to both logs, and is never held across an fsync or a wait.
-// Partition.work serializes slow maintenance. A function whose name ends in Locked requires mu. One
-// whose name ends in Owned requires work, unless its comment names another lock.
+// Partition.work serializes slow maintenance. The caller of a function whose name ends in Locked
+// must hold the lock that the function's comment names, such as work, or mu if it names none.
 //
 // # Files
 //

@@ -40,8 +40,8 @@ var (
 	// ErrReleasing means that a committing transaction has more scheduled records than one call can
 	// release. The coordinator must retry the commit marker, which resumes the work.
 	ErrReleasing = errors.New("the transaction is being committed")
-	// ErrNotSettled means that the deliveries below an offset are not settled yet. The error is
-	// transient.
+	// ErrNotSettled means that the deliveries below an offset are not yet recorded in the staging
+	// log, and so must not be deleted. The error is transient.
 	ErrNotSettled = errors.New("deliveries are not settled yet")
 	// ErrStorage reports a transient failure, such as a full disk. A partial write has been rolled
 	// back, and the client may retry the batch.

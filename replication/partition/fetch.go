@@ -131,7 +131,8 @@ func (p *Partition) readAsFollower(dst []byte, r FetchRead) ([]byte, FetchState,
 	switch err := cmp.Or(check(), p.compareEpochs(r.CurrentEpoch, state.LeaderEpoch)); {
 	case err != nil:
 		return dst, state, err
-	// Conditions are ordered by severity, so this matches Copying and all worse conditions.
+	// Member conditions are ordered by severity. This matches Copying (receiving a snapshot transfer)
+	// and all worse conditions.
 	case s.Leader == 0 || s.Condition >= raftgroup.Copying || r.From < state.LogStart ||
 		r.LastFetchedEpoch >= 0:
 		return dst, state, p.notLeader()

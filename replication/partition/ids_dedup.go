@@ -30,7 +30,7 @@ func (s idStore) Apply(c *dedup.Change) error {
 	return s.Aux.Apply(&change)
 }
 
-// lookUpMessageIDs checks which message IDs of a batch the store already has.
+// lookUpMessageIDs checks which message IDs of a batch the schedule index already has.
 func (p *Partition) lookUpMessageIDs(ctx context.Context, q *dedup.Query) error {
 	if err := p.awaitIDCapacity(ctx); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (p *Partition) awaitIDCapacity(ctx context.Context) error {
 	}
 }
 
-// SaveIDs moves the message IDs of committed batches from memory to the index.
+// SaveIDs moves the message IDs of committed batches from memory to the schedule index.
 func (p *Partition) SaveIDs(quit <-chan struct{}) error {
 	if p.ids.Full() != nil && p.isReplica() {
 		// Wait for the commit here, because the commit does not trigger another save.
@@ -124,22 +124,22 @@ func (p *Partition) trackMessageIDsLocked(
 	p.mu.idsFrom[kind] = min(p.mu.idsFrom[kind], base)
 }
 
-// IDsIndexed returns the offset of the partition log up to which the index has the message IDs. ok
-// is false if it has none.
+// IDsIndexed returns the offset of the partition log up to which the schedule index has the message
+// IDs. ok is false if it has none.
 func (p *Partition) IDsIndexed() (end batch.Offset, ok bool) {
 	ends, ok := p.ids.SavedEnds()
 	return ends[progress.PartitionLog], ok
 }
 
-// SetIDsFlushed records that the index is durable up to end, a value that IDsIndexed returned
-// before the flush.
+// SetIDsFlushed records that the schedule index is durable up to end, a value that IDsIndexed
+// returned before the flush.
 func (p *Partition) SetIDsFlushed(end batch.Offset) { p.idsFlushed.Store(int64(end)) }
 
 // preserveIDs copies the unexpired message IDs below an offset from the partition log to the
 // staging log, and waits until they are durable. Their batches are about to be removed, and a lost
-// index is rebuilt from the logs. On a full disk a durable copy in the index is enough, because
-// otherwise no space could ever be freed. It returns false if quit is closed. The caller holds
-// work.
+// schedule index is rebuilt from the logs. On a full disk a durable copy in the index is enough,
+// because otherwise no space could ever be freed. It returns false if quit is closed. The caller
+// holds work.
 func (p *Partition) preserveIDs(to batch.Offset, quit <-chan struct{}) (bool, error) {
 	p.mu.Lock()
 	from, times := p.mu.idsFrom[progress.PartitionLog], p.idTimesLocked()

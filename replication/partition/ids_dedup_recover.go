@@ -33,9 +33,9 @@ func (p *Partition) endsWith(stagingLog *log.Log) dedup.Ends {
 	return ends
 }
 
-// recoverIDs reads from both logs, up to the offsets to, the message IDs that the index lacks. It
-// reads nothing after a clean shutdown, the tails after a crash, and everything after a loss of the
-// index.
+// recoverIDs reads from both logs, up to the offsets to, the message IDs that the schedule index
+// lacks. It reads nothing after a clean shutdown, the tails after a crash, and everything after a
+// loss of the index.
 func (p *Partition) recoverIDs(
 	r *producers.Replay, stagingLog *log.Log, to dedup.Ends,
 ) (err error) {

@@ -14,10 +14,11 @@ import (
 )
 
 // This file handles batches that declare a job again. A job is a recurring record with a schedule
-// ID, and a declaration is a produced record that defines a job. A declaration continues a pending
-// job if it has the same timing, so that the job keeps its run times. If the content differs, the
-// new record takes over the next run. A hold keeps the old record from delivering that run in the
-// meantime.
+// ID, and a declaration is a produced record that defines a job. A run is one delivery of a job. A
+// declaration is said to continue a pending job if it has the same schedule ID, the same recurrence
+// rule, and the same first due time or none. The job then keeps its run times instead of starting
+// over. If the content differs, the new record replaces the old one and delivers the next run.
+// Until then, a hold keeps the old record from delivering that run.
 
 // declareWaitMax bounds the wait for the lookup of the jobs that a batch declares.
 const declareWaitMax = 10 * time.Second
@@ -38,7 +39,7 @@ func (p *Partition) lockIDs(
 	defer cancel()
 	select {
 	case p.declaring <- struct{}{}:
-		if err = p.findRunning(limited, b, &st.scheduleIDs, ids); err == nil {
+		if err = p.findContinuedJobs(limited, b, &st.scheduleIDs, ids); err == nil {
 			return func() { <-p.declaring; unlock() }, nil
 		}
 		<-p.declaring
@@ -53,11 +54,11 @@ func (p *Partition) lockIDs(
 	return func() {}, err
 }
 
-// findRunning sets n.Running to the jobs that the batch continues. It leaves the field empty if a
-// partition is offline or its leader runs an older version. That partition may have accepted a
+// findContinuedJobs sets n.Running to the jobs that the batch continues. It leaves the field empty
+// if a partition is offline or its leader runs an older version. That partition may have accepted a
 // cancellation that has not reached the job yet. Continuing the job would then be unsafe, so the
 // batch replaces it.
-func (p *Partition) findRunning(
+func (p *Partition) findContinuedJobs(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
 	isHere := map[string]bool{}
@@ -168,7 +169,7 @@ func respondToDeclared(
 		if len(q.Declarations) == 0 {
 			continue
 		}
-		err := p.staging.Load().schedule.EachRunning(ctx, q.IDs, hashes, q.Declarations,
+		err := p.staging.Load().schedule.EachContinuedJob(ctx, q.IDs, hashes, q.Declarations,
 			func(i int, job staging.Running) { response.Jobs[i] = append(response.Jobs[i], job) })
 		switch {
 		case errors.Is(err, timer.ErrIndexBehind):
@@ -187,7 +188,7 @@ func respondToDeclared(
 // replacements.
 func (p *Partition) awaitIDsPropagated(ctx context.Context, ids []string) error {
 	p.mu.Lock()
-	end := p.staging.Load().schedule.FencedUpTo(ids)
+	end := p.staging.Load().schedule.UnappliedEnd(ids)
 	for i := range p.mu.unpropagated {
 		end = max(end, p.mu.unpropagated[i].ack.WaitOffset)
 	}

@@ -228,8 +228,8 @@ func (p *Partition) propagateRemote(propagations []staging.Propagation) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	if !p.node.Manual {
-		// Cancel the RPC when the leadership ends, because Follow cannot proceed during a propagation.
-		// The goroutine also ends when this function returns.
+		// Cancel the RPC when the leadership ends, because the partition cannot become a follower
+		// (Follow) during a propagation. The goroutine also ends when this function returns.
 		go func() {
 			_, _ = p.await(ctx.Done(), func() bool { return false })
 			cancel()
@@ -258,7 +258,8 @@ func (p *Partition) remoteError(err error) error {
 func (p *Partition) ApplyRemote(ctx context.Context, commands []staging.Command) error {
 	epoch := p.LeaderEpoch()
 	for i := range commands {
-		// The range contains exactly the two operations that are propagated between partitions.
+		// This range of Op values contains exactly the two operations that are propagated between
+		// partitions.
 		if c := &commands[i]; c.Op < staging.OpReplacedElsewhere ||
 			c.Op > staging.OpCancelledElsewhere ||
 			len(c.ID) > staging.CommandIDMax {

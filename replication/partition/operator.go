@@ -52,7 +52,7 @@ func (p *Partition) IsPaused() bool {
 func (p *Partition) UpdateIndex(ctx context.Context, id string) error {
 	s := p.staging.Load()
 	if p.node.FsyncMode == log.Periodic && int64(s.log.FlushedEnd()) < p.hw[progress.Staging].Load() {
-		// The index applies only durable batches, and the next fsync may be a long time away.
+		// The schedule index applies only durable batches, and the next fsync may be a long time away.
 		if err := p.flushLogs(); err != nil {
 			return err
 		}

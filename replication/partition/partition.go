@@ -67,7 +67,7 @@ type Partition struct {
 	// firstUnstable is a copy of mu.unstable.First().
 	firstUnstable atomic.Int64
 	// idsFlushed is the offset of the partition log up to which the message IDs are known to be
-	// durable in the index. It is 0 after a restart.
+	// durable in the schedule index. It is 0 after a restart.
 	idsFlushed atomic.Int64
 	watchers   progress.Watchers
 	closed     atomic.Bool   // true once mu.closed is set

@@ -97,7 +97,8 @@ func (p replica) Commit(at raftgroup.Position) error {
 	return p.commitAsFollower(at)
 }
 
-// SnapshotEnds implements raftgroup.Replica.
+// SnapshotEnds implements raftgroup.Replica. It returns the offsets of both logs that the last
+// producer snapshot covers.
 func (p replica) SnapshotEnds() raftgroup.Ends {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -107,7 +108,8 @@ func (p replica) SnapshotEnds() raftgroup.Ends {
 // Snapshot implements raftgroup.Replica. It returns the producer snapshot only. The receiver
 // rebuilds the schedule index, the message IDs and the aborted transactions from the logs.
 func (p replica) Snapshot() (raftgroup.ProducerSnapshot, error) {
-	// Read the offsets before the file. Data that is dropped later is covered by a later snapshot.
+	// Read the offsets below which batches were removed before reading the snapshot file. Batches
+	// that are removed afterwards are covered by a later producer snapshot.
 	needed := p.droppedBelow()
 	data, err := p.node.FS.ReadFile(p.snapshotPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -153,16 +155,16 @@ func (p replica) Reset(kind progress.LogKind, start batch.Offset) error {
 	p.abortCompaction.Store(false)
 	p.work.Lock()
 	defer p.work.Unlock()
-	if err := p.discardDerivedOwned(); err != nil {
+	if err := p.discardDerivedLocked(); err != nil {
 		return err
 	}
 	return l.Reset(start)
 }
 
-// discardDerivedOwned discards all derived state, which leaves the replica blank. It clears the
-// index, and then removes the snapshot. The caller resets a log only afterwards, so that the state
-// after a crash at any step is consistent with the logs. The caller holds work.
-func (p replica) discardDerivedOwned() error {
+// discardDerivedLocked discards all derived state, which leaves the replica blank. It clears the
+// schedule index, and then removes the producer snapshot. The caller resets a log only afterwards,
+// so that the state after a crash at any step is consistent with the logs. The caller holds work.
+func (p replica) discardDerivedLocked() error {
 	p.following.Lock()
 	defer p.following.Unlock()
 	p.rebuildSeq.Add(1)

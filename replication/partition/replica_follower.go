@@ -27,7 +27,7 @@ type followerState struct {
 	// error interrupted the last commit.
 	at raftgroup.Ends
 	// idsAt holds the offsets up to which the message IDs are known. They can be ahead of at, because
-	// the index persists message IDs separately.
+	// the schedule index persists message IDs separately.
 	idsAt raftgroup.Ends
 	// appendedBy is Bounds.AppendedBy of the commit that is being applied: the latest time at which
 	// its batches can have been appended.
@@ -242,7 +242,8 @@ func (p *Partition) applyBatch(
 	f.replay.ApplyCommitted(kind, b, now)
 	f.at[kind] = end
 	if end <= f.idsAt[kind] {
-		// The index already has the batch's message IDs, but the snapshot may predate the first of them.
+		// The schedule index already has the batch's message IDs, but the producer snapshot may predate
+		// the first of them.
 		p.mu.idsFrom[kind] = min(p.mu.idsFrom[kind], f.replay.IDsFrom[kind])
 	}
 	switch {

@@ -154,7 +154,7 @@ func (p *Partition) Lead() {
 	defer p.mu.Unlock()
 	p.resigned.Store(false)
 	p.isLeader.Store(true)
-	// The previous leader may have failed before it took a sample.
+	// The previous leader may have failed before it sampled the append time of its last batches.
 	p.sampleAppendTimeLocked(p.log.End())
 	if p.mu.bounds.committed.HasUnpropagated {
 		p.group.NotifyAppended(p.id(), 0)
@@ -382,16 +382,16 @@ func ignoreNotCheckpointed(err error) error {
 	return err
 }
 
-// checkpointUpToOwned must succeed before a replica removes data. It checkpoints the committed
+// checkpointUpToLocked must succeed before a replica removes data. It checkpoints the committed
 // state, including the schedule, and fails unless the checkpoint covers upTo. After a restart the
-// Raft group may report an older commit than it does now. Recovery starts from the checkpoint
+// Raft group may report a lower commit index than it does now. Recovery starts from the checkpoint
 // anyway, and so includes the settlements and record states that replace the removed data. The
 // caller holds work.
-func (p *Partition) checkpointUpToOwned(quit <-chan struct{}, upTo raftgroup.Ends) error {
+func (p *Partition) checkpointUpToLocked(quit <-chan struct{}, upTo raftgroup.Ends) error {
 	if mutant.On(mutant.DropBeforeCheckpoint) {
 		return nil
 	}
-	if err := p.checkpointOwned(quit); err != nil {
+	if err := p.checkpointLocked(quit); err != nil {
 		return err
 	}
 	p.mu.Lock()

@@ -166,8 +166,8 @@ func (p *Partition) readLog(dst []byte, r FetchRead, bound batch.Offset) (foundB
 			return found, err
 		}
 		found.aborted, err = p.abortedIn(from, found)
-		// Retry after a concurrent deletion or compaction, which may have removed the index entries for
-		// the batches that were read.
+		// Retry after a concurrent deletion or compaction, which may have removed the entries of the
+		// transaction index for the batches that were read.
 		if err == nil && p.aborted.Load().Removals() == removals && p.log.CleanTo() == clean {
 			return found, nil
 		}
@@ -208,8 +208,8 @@ func (p *Partition) abortedError(err error) error {
 	return fmt.Errorf("%w: aborted transactions of partition %s: %w", ErrStorage, p.Name(), err)
 }
 
-// trimAborted drops the index entries of transactions whose records retention or compaction has
-// removed.
+// trimAborted drops from the transaction index the transactions whose records retention or
+// compaction has removed.
 func (p *Partition) trimAborted() error {
 	err := p.aborted.Load().Trim(p.log.CleanTo())
 	if errors.Is(err, txnindex.ErrCorrupt) {

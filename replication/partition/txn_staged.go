@@ -78,8 +78,8 @@ func (p *Partition) releaseWhile(
 	}
 }
 
-// releaseBatch releases one batch. It returns timer.ErrFenced if another goroutine has released the
-// batch, or if the call must be retried.
+// releaseBatch releases one batch. It returns timer.ErrFenced, which here only means that nothing
+// was appended, if another goroutine has released the batch, or if the call must be retried.
 func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
 	defer p.siblings.begin()()
 	epoch := p.LeaderEpoch()
