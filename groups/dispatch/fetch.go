@@ -13,7 +13,8 @@ import (
 
 // This file finds, reads and locks the records for a ShareFetch. A queue is the state of one
 // partition for one share group, and its ledger is the in-memory table of unfinished records. The
-// ledger is nil until the stored state has arrived from the group coordinator.
+// ledger is nil until the stored state has arrived from the group coordinator. A ledger.Moment is
+// one reading of the clock, and its field Running is monotonic time.
 
 // readsMax limits the log reads per partition and response. Many reads may be needed, because each
 // redelivered record can be in a different batch.
@@ -49,7 +50,8 @@ func (c *Call) demand(l Limits) ledger.Demand {
 }
 
 // available returns the records that the member could acquire from q below end. It sets the fields
-// of demand that depend on the queue. The caller holds group.mu.
+// of demand that depend on the queue: the number of members that share its record locks, and the
+// number of free locks that justifies a read (see largeBatchBytes). The caller holds group.mu.
 func (c *Call) available(
 	q *queue, demand *ledger.Demand, end batch.Offset, at ledger.Moment,
 ) ledger.Availability {
@@ -57,8 +59,8 @@ func (c *Call) available(
 		return ledger.Availability{}
 	}
 	demand.Sharers, demand.MinCredit = q.sharers, 0
-	isServed := demand.HasSome || at.Running-c.session.sentAt < largeBatchWait
-	if isServed && !demand.IsExact && q.batchBytes >= largeBatchBytes {
+	hasRecentRecords := demand.HasSome || at.Running-c.session.sentAt < largeBatchWait
+	if hasRecentRecords && !demand.IsExact && q.batchBytes >= largeBatchBytes {
 		demand.MinCredit = q.batchBytes / q.recordBytes
 	}
 	return q.ledger.Available(demand, end)
@@ -66,8 +68,8 @@ func (c *Call) available(
 
 // PollResult tells the caller of Poll whether to acquire records, wait or respond.
 type PollResult struct {
-	// HasSome means that Acquire would find records. HasEnough means that the caller should not wait
-	// for more.
+	// HasSome means that Acquire would find at least one record (unlike ledger.Demand.HasSome, which
+	// is about records already acquired). HasEnough means that the caller should not wait for more.
 	HasSome, HasEnough bool
 	// IsUrgent means that the caller must respond now, with whatever records are available.
 	IsUrgent bool
@@ -218,7 +220,7 @@ func (a *acquisition) acquireFrom(q *queue) {
 type readPlan struct {
 	from, end          batch.Offset
 	bytes, bufferBytes int
-	isCommitted        bool
+	readsCommitted     bool // the isolation level is read_committed
 }
 
 // plan returns the next read of q, or false if there is nothing more to read.
@@ -231,8 +233,8 @@ func (a *acquisition) plan(q *queue) (r readPlan, ok bool) {
 		len(a.buffer) > 0 && left < q.batchBytes {
 		return r, false
 	}
-	r.isCommitted = q.settings.ReadsCommitted
-	r.end = q.log.End(r.isCommitted)
+	r.readsCommitted = q.settings.ReadsCommitted
+	r.end = q.log.End(r.readsCommitted)
 	available := a.c.available(q, &a.demand, r.end, at)
 	// The log reads as many bytes as requested, even if they end in a partial batch, so request whole
 	// batches. A request for one byte reads exactly one batch.
@@ -244,12 +246,13 @@ func (a *acquisition) plan(q *queue) (r readPlan, ok bool) {
 	return r, available.Records > 0 && r.from >= a.demand.From
 }
 
-// read appends batches to the buffer and returns their deliverable records.
+// read appends batches to the buffer. It returns the offsets of their deliverable records, from
+// which the ledger then picks the records to lock.
 func (a *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
 	before := len(a.buffer)
 	a.buffer = a.grow(a.buffer, r.bufferBytes)
 	var aborted []Aborted
-	if a.buffer, aborted, err = q.log.Read(a.buffer, r.from, r.bytes, r.isCommitted); err != nil {
+	if a.buffer, aborted, err = q.log.Read(a.buffer, r.from, r.bytes, r.readsCommitted); err != nil {
 		a.buffer = a.buffer[:before]
 		return o, err
 	}
@@ -262,9 +265,9 @@ func (a *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
 	return offerOf(a.buffer[before:], r.from, aborted, a.c.g.id)
 }
 
-// lock acquires records of o for the member. It returns them with the serial number of the change
-// that will store the acquisition. bytes is the size of the read, from which lock updates the
-// queue's size estimates.
+// lock acquires records of o for the member. It returns them with the serial number of the write to
+// the group coordinator that will make the acquisition durable. bytes is the size of the read, from
+// which lock updates the queue's size estimates.
 func (a *acquisition) lock(
 	q *queue, o ledger.Offer, bytes int,
 ) (got []ledger.Range, serial uint64) {
@@ -285,6 +288,7 @@ func (a *acquisition) lock(
 	}
 	at := g.d.now()
 	if got = q.ledger.Acquire(nil, &a.demand, o, at); len(got) == 0 {
+		// Even without an acquisition, the ledger may have skipped offsets, which must be stored.
 		g.reconcileLocked(q, at)
 	}
 	return got, q.targetSerial()

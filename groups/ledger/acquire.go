@@ -12,16 +12,18 @@ import (
 type Demand struct {
 	Owner Owner
 	// Sharers is the number of members that fetch the partition. Each may hold an equal share of the
-	// locks.
+	// partition's record locks.
 	Sharers int
 	// Records is the number of records still wanted. Unless IsExact is set, the fetch may exceed it to
 	// complete a batch.
 	Records int
 	IsExact bool
-	// MinCredit is the smallest number of free locks that is worth a read. A member with fewer
-	// receives nothing, unless three quarters of its share are free.
+	// MinCredit is the smallest credit that is worth a read. A member's credit is the number of
+	// records that it may still lock. A member with less receives nothing, unless three quarters of
+	// its share are free.
 	MinCredit int
-	// HasSome means that the response already contains records, from any partition.
+	// HasSome means that the response already contains records, from any partition. A suspect record
+	// must be delivered alone, and so cannot be added.
 	HasSome bool
 	// From is the end offset of this partition's batches in the response so far. Offsets in a response
 	// must ascend, so a record that becomes ready below From is left for the next fetch.
@@ -106,8 +108,8 @@ func (l *Ledger) Available(w *Demand, end batch.Offset) Availability {
 	return s
 }
 
-// Offer is the result of a log read. Runs lists all records in [From, End) that can be delivered to
-// this group.
+// Offer is the result of a log read: the candidates from which Acquire picks the records to lock.
+// Runs lists all records in [From, End) that can be delivered to this group.
 type Offer struct {
 	From, End batch.Offset
 	Runs      []Run
