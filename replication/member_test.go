@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -533,4 +534,27 @@ func TestIDsKnownOnlyToIndex(t *testing.T) {
 	c.transferTo(late)
 	late.sendIDs(-1, "m7")
 	late.wantValues()
+}
+
+// TestBrokerRejectsPeriodicFsync checks that Open rejects the mode in which a write is acknowledged
+// before it is durable, and leaves the directory usable.
+func TestBrokerRejectsPeriodicFsync(t *testing.T) {
+	b := newTrioBroker(0, cluster.Options{Network: trioNetwork(func(trioFrame) {})})
+	o := Options{
+		NodeID: b.Node(), DataDir: "/data", FS: vfs.NewCrash(1), FsyncMode: log.Periodic, Broker: b,
+	}
+	m, err := Open(o)
+	if err == nil {
+		t.Fatalf("a broker opened in periodic fsync mode; Close returned %v", m.Close())
+	}
+	if !strings.Contains(err.Error(), "fsync mode other than periodic") {
+		t.Fatalf("got error %v, want a rejection of the fsync mode", err)
+	}
+	o.Broker = nil
+	if m, err = Open(o); err != nil {
+		t.Fatalf("a single node must accept the same options: %v", err)
+	}
+	if err := m.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
