@@ -26,8 +26,9 @@ import (
 
 // CleanRequest holds the parameters and callbacks that the partition supplies to Clean.
 type CleanRequest struct {
-	// SlackBytes is how much garbage the staging log may hold, beyond about the size of the pending
-	// records, before a pass is worthwhile. It should be the segment size.
+	// SlackBytes is the fixed part of the cleaning threshold. A pass starts when the cleanable
+	// segments exceed about twice the size of the pending records plus SlackBytes. It should be the
+	// segment size.
 	SlackBytes int64
 	// Append appends a batch to the staging log and returns the new log end offset.
 	Append func(b batch.Batch) (end Offset, err error)
@@ -78,9 +79,10 @@ type CleanResult struct {
 // The partition calls Clean periodically from one goroutine, which may block on the disk, Pace and
 // Await. Steps run concurrently and are delayed by a few milliseconds at most. The caller must
 // first write the producer snapshot and checkpoint the staging log, because only segments below the
-// recovery point are cleaned. Clean preserves the data for three readers only: this schedule, the
-// replay of message IDs (EachMessageID), and the rebuild of producer state. The caller must use
-// Await and Pace to make Clean return before it closes the schedule, the index or the logs.
+// recovery point are cleaned. Clean keeps only the data that is needed by this schedule, by the
+// replay of message IDs (EachMessageID), or by the rebuild of producer state. The caller must not
+// close the schedule, the index or the logs while Clean runs. To stop a pass early, return false
+// from Await or an error from Pace.
 //
 // After a crash at any point, the logs still produce the same index, and the stored index is
 // consistent with them. An error that wraps log.ErrNoSpace is harmless. After any other error,
@@ -89,8 +91,8 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	s.cleaning.Lock()
 	defer s.cleaning.Unlock()
 	if err := s.cleaning.last.failed; err != nil {
-		// A segment swap may have failed that the next restart completes. Its relocation must stay
-		// recorded until then.
+		// The failed pass may have left a segment swap half done, which only a restart completes. The
+		// index must keep Applied.Relocation until then, so no new pass may run.
 		return res, err
 	}
 	if r.Pace == nil {
@@ -204,9 +206,9 @@ func (s *Schedule) sealedBelow(bound Offset) (bytes int64, end Offset) {
 // records that were pending when the pass began, which makes the commands and settlements in the
 // range unnecessary.
 //
-// The pass proceeds from old to new segments, and the batch that ends a record always comes after
-// the record. So if the pass is interrupted, a finished record that remains in the log is still
-// followed by the batch that ended it.
+// A later batch marks a record as finished: a settlement, a cancellation, a replacement, or an end
+// or expire command. The pass proceeds from old to new segments, so it never removes that batch
+// before the record. An interrupted pass therefore cannot make a finished record look pending.
 type cleaner struct {
 	storage
 	s  *Schedule
@@ -267,7 +269,8 @@ func (c *cleaner) loadRetained() {
 }
 
 // begin updates the index and returns a read-only snapshot of it. It returns nil if the index does
-// not cover the range to clean, or if the schedule is idle.
+// not cover the range to clean. It also returns nil if the schedule is neither leader nor follower
+// (roleIdle).
 func (c *cleaner) begin() (index.Snapshot, error) {
 	s := c.s
 	s.step.Lock()

@@ -12,10 +12,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
-// The schedule of a replica is a leader, a follower or idle. A follower repeats the catch-up of
-// crash recovery in every step, up to the committed offsets of both logs. Its state therefore
-// always equals the state after a restart, and to become leader it only has to load the due
-// entries.
+// The schedule of a replica is a leader, a follower, or neither (roleIdle), in which case its steps
+// do nothing. A follower repeats the catch-up of crash recovery in every step, up to the committed
+// offsets of both logs. Its state therefore always equals the state after a restart, and to become
+// leader it only has to load the due entries.
 
 // role determines the work of a step.
 type role uint8
@@ -88,8 +88,8 @@ func (s *Schedule) resetMemory() {
 	st.wakeAt = entry.Never
 }
 
-// Forget drops the partition's index and leaves the schedule idle until Follow. It is called before
-// the logs are replaced. The caller must flush the index.
+// Forget drops the partition's index and leaves the schedule neither leader nor follower until
+// Follow. It is called before the logs are replaced. The caller must flush the index.
 func (s *Schedule) Forget() error {
 	s.step.Lock()
 	defer s.step.Unlock()
@@ -132,7 +132,7 @@ func (s *Schedule) Lead(lastDeliveryMs UnixMs) {
 // reject appends from now on, and the caller calls Follow later.
 func (s *Schedule) Resign() { s.futures.close(ErrNotLeader) }
 
-// stepAsFollower implements Step for a follower or an idle schedule.
+// stepAsFollower implements Step for the roles roleFollower and roleIdle.
 func (s *Schedule) stepAsFollower() (worked bool, err error) {
 	st := &s.step
 	st.wakeAt = entry.Never
@@ -223,7 +223,7 @@ func (s *Schedule) failUnlessTransient(err error) error {
 	return s.failLocked(err)
 }
 
-// idleIfDeposed makes the schedule idle and returns true if err is ErrNotLeader.
+// idleIfDeposed reports whether err is ErrNotLeader, and if so sets the role to roleIdle.
 func (s *Schedule) idleIfDeposed(err error) bool {
 	if !errors.Is(err, ErrNotLeader) {
 		return false

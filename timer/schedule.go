@@ -417,7 +417,8 @@ func (s *Schedule) checkpointLocked() error {
 }
 
 // failLocked fails the schedule permanently with the first error, because an interrupted step
-// leaves inconsistent state in memory. ErrNotLeader only makes the schedule idle.
+// leaves inconsistent state in memory. ErrNotLeader is not a failure: it only makes the schedule
+// neither leader nor follower (roleIdle).
 func (s *Schedule) failLocked(err error) error {
 	if s.idleIfDeposed(err) {
 		return err

@@ -45,8 +45,8 @@ func (f *Foreign) Remedy() string {
 		" correct --peers or --join"
 }
 
-// Foreign returns the latest contact with another cluster; nil if there was none lately, or if that
-// broker has since become part of this cluster.
+// Foreign returns the latest contact with another cluster, or nil if there was none lately. It also
+// returns nil if the other broker has since joined this cluster.
 func (b *Broker) Foreign() *Foreign {
 	f := b.contacts.foreign.Load()
 	if f == nil || b.now() >= f.at+ticksIn(foreignTTL) ||

@@ -33,7 +33,7 @@ const (
 	stepAnnounce                      // request a group commit for the appended batch
 	stepAwaitWatermark                // wait until an earlier append is committed or delivered
 	stepLookUpIDs                     // repeat a lookup of message IDs that has become stale
-	stepOpenStaging                   // create the staging log, which a duplicate needs
+	stepOpenStaging                   // create the staging log, to record dropped duplicates
 	stepBuildPlainPart                // extract the unscheduled records of a split batch
 	stepCountReplaced                 // count the pending records that the batch replaces
 	stepHandleWriteError              // classify err, which may take the partition offline

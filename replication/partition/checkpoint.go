@@ -135,8 +135,8 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 }
 
 // takeSnapshot encodes the producer state. On a leader that state reflects the log end offsets, and
-// on a follower the high watermarks. data is nil if nothing has changed, or if a follower's state
-// does not match its high watermarks at the moment.
+// on a follower the high watermarks. data is nil if nothing has changed. It is also nil while a
+// follower's state does not match the follower's high watermarks.
 func (p *Partition) takeSnapshot() (at producers.SnapshotInfo, data []byte) {
 	p.following.Lock()
 	defer p.following.Unlock()

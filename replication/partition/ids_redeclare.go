@@ -90,9 +90,9 @@ func (p *Partition) findContinuedJobs(
 	return err
 }
 
-// endUnusedHolds ends the holds on the jobs that the batch did not replace after all. That happens
-// if the batch was a retry or was rejected, or if the record was a duplicate. The caller still has
-// the batch's ID locks, so no other batch depends on these holds.
+// endUnusedHolds lifts the holds on the jobs that the batch did not replace after all. A retried or
+// rejected batch replaces no job, and neither does a duplicate record. The caller still has the
+// batch's ID locks, so no other batch depends on these holds.
 func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appendState) {
 	q := &recordid.Declared{EndHolds: true}
 	staged := slices.Sorted(slices.Values(st.stagedIDs))

@@ -47,8 +47,8 @@ func (p *Partition) IsPaused() bool {
 }
 
 // UpdateIndex makes every acknowledged batch visible to lookups in the schedule. If id is not
-// empty, it does so only for the batches with that schedule ID. The partition must have a schedule.
-// See timer.Schedule.UpdateIndex.
+// empty, only the batches with that schedule ID are guaranteed to be visible. The partition must
+// have a schedule. See timer.Schedule.UpdateIndex.
 func (p *Partition) UpdateIndex(ctx context.Context, id string) error {
 	s := p.staging.Load()
 	if p.node.FsyncMode == log.Periodic && int64(s.log.FlushedEnd()) < p.hw[progress.Staging].Load() {

@@ -27,8 +27,9 @@ import (
 // released.
 var errUnreleased = errors.New("a transaction has batches that were not released")
 
-// releaseTimeout bounds the time that one marker spends on releasing batches, so that the caller
-// can shut down promptly.
+// releaseTimeout bounds how long one attempt to write a commit marker may spend releasing batches,
+// so that the caller can shut down promptly. After the timeout, the attempt returns ErrReleasing
+// and the coordinator retries.
 const releaseTimeout = 2 * time.Second
 
 // release makes the scheduled records of a committing transaction pending. They are stored in
@@ -78,8 +79,9 @@ func (p *Partition) releaseWhile(
 	}
 }
 
-// releaseBatch releases one batch. It returns timer.ErrFenced, which here only means that nothing
-// was appended, if another goroutine has released the batch, or if the call must be retried.
+// releaseBatch releases one batch. Here timer.ErrFenced only means that nothing was appended:
+// either another goroutine has already released the batch, or the clock epoch or leader epoch has
+// changed. The caller then looks up the next unreleased batch again.
 func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
 	defer p.siblings.begin()()
 	epoch := p.LeaderEpoch()
@@ -99,8 +101,9 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 	}
 	isNext := func() bool {
 		at, _, ok := p.mu.producerState.TxnStaged.Next(id)
-		// The clock may have stepped during the wait for ID locks or memory. Postpone has then missed
-		// this batch, so its due times must be computed again.
+		// The clock may have stepped during the wait for ID locks or memory. Partition.Postpone
+		// corrects only released batches that are already in the staging log, so it would miss this
+		// batch. The due times must then be computed again.
 		_, currentEpoch := p.node.Clock.Stamp()
 		return ok && at == base && currentEpoch == clockEpoch && p.LeaderEpoch() == epoch
 	}
@@ -263,10 +266,12 @@ func (p *Partition) recoverUnreleased(l *log.Log) error {
 }
 
 // A transaction may use one schedule ID in several partitions. For example, it cancels a reminder
-// and sets it again, and the client spreads the two keyless records. The partitions receive their
-// markers in any order. Each txn-staged record therefore lists the partitions in which its
-// transaction used the ID earlier. Those earlier batches are released and committed first.
-// Otherwise a crash could cause them to be released afterwards, and override the later record.
+// and sets it again, and the producer's partitioner sends the two records to different partitions
+// because they have no key. The partitions receive their markers in any order. Each txn-staged
+// record therefore lists the partitions in which its transaction used the ID earlier. Those earlier
+// batches are released first, and the later record's release waits until the released copies are
+// durable. Otherwise the earlier batches could be released last after a crash, and would override
+// the later record.
 
 // findIDsInTxn sets n.InTxn to the partitions in which the batch's transaction has already used the
 // batch's schedule IDs.
@@ -316,8 +321,8 @@ func (p *Partition) idsInTxn(
 }
 
 // releaseEarlier releases the batches in other partitions that must precede stored, and waits until
-// they are committed. A batch depends only on batches that were accepted earlier, so there is no
-// cycle.
+// the released copies are durable. A batch depends only on batches that were accepted earlier, so
+// there is no cycle.
 func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) error {
 	earlier, err := staging.EarlierInTxn(stored)
 	if err != nil {
@@ -350,7 +355,8 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 }
 
 // releaseBefore releases the batches that a producer's transaction has staged before a position,
-// and waits until they are committed.
+// and waits until the released copies are durable (on a replica, below the staging log's high
+// watermark).
 func (p *Partition) releaseBefore(
 	id batch.ProducerID, before entry.Position, began time.Duration, quit <-chan struct{},
 ) error {

@@ -22,10 +22,11 @@ const minWindowDivisor = 8
 // catchUpWindow returns how many bytes may be in flight to a lagging follower. The window is small
 // under light load, when a large read would add noticeable produce latency.
 //
-// To let the follower catch up under any load, the window grows by the size of each mark that was
-// not yet committed at the previous tick. Those marks cover the bytes produced in the last one or
-// two ticks of 100 ms. At 10 MiB/s, for example, the window is 512 KiB plus 1 to 2 MiB. It stops
-// growing at Options.BacklogBytes.
+// Each call computes the window from scratch: the minimum window, plus the size of each mark that
+// was not yet committed at the previous tick. The second term lets the follower catch up under any
+// load, because those marks cover the bytes produced in the last one or two ticks of 100 ms. At 10
+// MiB/s, for example, the window is 512 KiB plus 1 to 2 MiB. No further marks are added once the
+// sum reaches Options.BacklogBytes.
 func (g *Group) catchUpWindow() int64 {
 	entries, window := &g.marks, int64(g.o.MessageBytes/minWindowDivisor)
 	for i := entries.last(); i > max(g.leader.commitAtPrevTick, entries.base.index) &&

@@ -45,8 +45,9 @@ type Group struct {
 	// durable is the last index whose mark and batches are synced. durableCommit is the synced commit
 	// index.
 	durable, durableCommit Index
-	// durableVote is the last term and vote that were synced in two Raft log records, so that they
-	// survive the corruption of the last one: see repeatHeader.
+	// durableVote is the last term and vote that have been written and synced twice, in separate Raft
+	// log records. Startup drops a corrupt last record, and the earlier copy then preserves the vote.
+	// See repeatHeader.
 	durableVote ballot
 	// openedAt is the commit index at startup. Membership changes up to it are not logged again.
 	openedAt Index
@@ -99,16 +100,18 @@ type Status struct {
 	Changing bool
 	// Lost lists the peers that report Corrupt or StaleDisk.
 	Lost []MemberID
-	// IsSource is true while this member serves a snapshot transfer. The receiver has to fetch a log
-	// again if it is compacted meanwhile.
+	// IsSource is true while this member serves a snapshot transfer. This member's partitions
+	// postpone compaction meanwhile, because the receiver would have to fetch rewritten segments
+	// again.
 	IsSource bool
 	// AwaitsVoters is not empty while this member may not vote, because its last write before a crash
 	// was torn or corrupt. It lists the voters that have yet to report their last entry, or that hold
 	// entries which this member may have acknowledged.
 	AwaitsVoters []MemberID
-	// IsDispensable is true if this corrupt or stale member can be replaced although no majority is in
-	// sync, because an intact leader can commit with other corrupt voters as tiebreakers: they
-	// acknowledge marks without storing the batches.
+	// IsDispensable is true if this corrupt or stale member can be replaced even without an in-sync
+	// majority. That requires an intact leader that can commit without this member. Other corrupt
+	// voters count towards that quorum as tiebreakers, which acknowledge marks without storing the
+	// batches.
 	IsDispensable bool
 }
 
@@ -187,7 +190,8 @@ func (g *Group) advance() (wantsCommit bool, err error) {
 // apply.
 func (g *Group) processInput() error {
 	if g.copying == 0 && (g.needsCompaction || g.compactionIndex() > g.marks.base.index) {
-		// Compaction needs Raft to be idle, which never happens under load unless input is paused.
+		// Compacting marks requires that Raft has no Ready and no write is in flight. Under load, that
+		// state is reached only by pausing input.
 		if err := g.beginWrite(); err != nil || g.write != nil {
 			return err
 		}

@@ -127,8 +127,8 @@ func (g *Group) recheckCorruption() {
 }
 
 // skipsPartition reports whether this member leaves a partition out when it proposes marks,
-// truncates logs and checks them against the marks. It does so if the partition is deleted, or
-// offline on a sole voter.
+// truncates logs and checks them against the marks. Every member skips a deleted partition. A sole
+// voter also skips an offline partition.
 func (g *Group) skipsPartition(id PartitionID) bool {
 	return g.o.Host.IsDeleted(id) || g.o.Host.IsOffline(id) && g.isSoleVoter()
 }

@@ -45,7 +45,7 @@ func (g *Group) awaitsSync(target syncTarget) bool {
 }
 
 // beginWrite starts a write for Raft's next Ready or for a requested sync. If there is neither, it
-// does the work that needs Raft to be idle: installing a snapshot or compacting marks.
+// does the work that must wait until Raft has no Ready: installing a snapshot or compacting marks.
 func (g *Group) beginWrite() error {
 	if g.write != nil {
 		return nil

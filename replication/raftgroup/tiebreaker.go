@@ -84,7 +84,8 @@ func (g *Group) tickTiebreak() {
 }
 
 // usesTiebreakers reports whether this member, as Raft leader, sends marks to corrupt members and
-// counts their acknowledgements. It never does so while its partitions accept writes.
+// counts their acknowledgements. Tiebreakers are never used while the leader's partitions accept
+// writes.
 func (g *Group) usesTiebreakers() bool { return g.now >= g.tiebreak.allowedAt && !g.leader.leads }
 
 // sendToTiebreaker sends an append or snapshot message to a corrupt member if tiebreakers are in
