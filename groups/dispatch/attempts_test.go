@@ -67,7 +67,7 @@ func TestAPoisonJobIsFound(t *testing.T) {
 			s.WritesDeadLetters = true
 			withHarness(t, s, func(w *harness) {
 				m, crashes := w.joined(1)[0], 0
-				for w.parts[0].produce(50); w.state(w.parts[0]).Start() < 50 && crashes < 20; w.advance(s.Lock) {
+				for w.parts[0].produce(50); w.state(w.parts[0]).Start() < 50 && crashes < 20; w.advance(2 * s.Lock) {
 					got := m.await(50).deliveries
 					if slices.ContainsFunc(got, func(d delivery) bool { return d.offset == 30 }) {
 						crashes++
@@ -139,6 +139,20 @@ func TestCrashCountsAgainstCurrentJob(t *testing.T) {
 	}
 }
 
+func TestOnlyTheFinalAttemptIsDelayedAfterACrash(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(1)
+		for attempt := 1; attempt < 5; attempt++ {
+			m.fetch(1, fmt.Sprint("0-0:", attempt))
+			m.disconnect()
+		}
+		m.fetch(1, "")
+		w.advance(w.settings.Lock)
+		m.fetch(1, "0-0:5")
+	})
+}
+
 // Each worker prefetches the job and stops before starting it. The job must not reach the delivery
 // limit.
 func TestAJobOutlastsADeploymentOfManyWorkers(t *testing.T) {
@@ -151,7 +165,8 @@ func TestAJobOutlastsADeploymentOfManyWorkers(t *testing.T) {
 				w.advance(time.Second)
 				m[0].do(request{acks: stop.acks, closes: true})
 			}
-			m[1].want(m[1].await(1), "0-0:5")
+			w.advance(2 * w.settings.Lock)
+			m[1].fetch(1, "0-0:5")
 		})
 	}
 }

@@ -214,6 +214,8 @@ func TestOnlyPoisonRecordIsDeadLettered(t *testing.T) {
 	s := defaults()
 	s.WritesDeadLetters, s.DeliveryLimit = true, 2
 	withHarness(t, s, func(w *harness) {
+		w.nodes[0].isSingle = true // A single node does not delay the final attempt.
+		w.nodes[0].crash()
 		m := w.joined(1)[0]
 		w.parts[0].produce(4)
 		fetch := func(want int) []delivery {

@@ -37,6 +37,7 @@ const (
 type Options struct {
 	Host        Host
 	SessionsMax int
+	IsClustered bool // members may also fetch from other brokers
 	Clock       clock.Clock
 	Logger      *zap.Logger
 }

@@ -192,12 +192,17 @@ type node struct {
 	name  string
 	d     *dispatch.Dispatcher
 	leads [2]batch.LeaderEpoch // epoch in which the broker believes it leads, or 0
+
+	isSingle bool // the broker runs as a single node from its next start
 }
 
 const sessionsMax = 8
 
 func (n *node) start() {
-	n.d = dispatch.New(dispatch.Options{Host: n, SessionsMax: sessionsMax, Clock: n.w.clock, Logger: n.w.logger})
+	n.d = dispatch.New(dispatch.Options{
+		Host: n, SessionsMax: sessionsMax, Clock: n.w.clock, Logger: n.w.logger,
+		IsClustered: !n.isSingle,
+	})
 }
 
 // crash restarts the broker, which leads its partitions again in a new epoch.

@@ -239,13 +239,18 @@ func (h *history) endSession(m *member) {
 	for d := range h.believedHeld[m] {
 		r := h.of(d)
 		r.mayBeSpared = r.mayBeSpared || d.count == r.count
-		if _, hi := h.backoff(r.count); r.owner == m && time.Now().Before(r.renewedTo) {
-			if r.owner, r.notBefore = nil, (time.Time{}); r.count+1 >= h.settings.DeliveryLimit {
-				hi = max(hi, h.settings.Lock)
-			}
-			if r.isLockCertain || r.notAfter.Before(time.Now().Add(hi)) {
-				r.notAfter = time.Now().Add(hi)
-			}
+		if r.owner != m && r.owner != nil || !time.Now().Before(r.renewedTo) {
+			continue
+		}
+		_, hi := h.backoff(r.count)
+		if r.count+1 >= h.settings.DeliveryLimit {
+			hi = max(hi, h.settings.Lock) + h.settings.Lock
+		}
+		if r.owner == m && r.isLockCertain || r.notAfter.Before(time.Now().Add(hi)) {
+			r.notAfter = time.Now().Add(hi)
+		}
+		if r.owner == m {
+			r.owner, r.notBefore = nil, time.Time{}
 		}
 	}
 	clear(h.believedHeld[m])
@@ -397,7 +402,7 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes boo
 		r := h.of(d)
 		_, hi := h.backoff(h.settings.DeliveryLimit)
 		if closes {
-			hi = max(hi, h.settings.Lock)
+			hi = max(hi, h.settings.Lock) + h.settings.Lock
 		}
 		switch deliveries[d] = r.deliveries; {
 		case mustFail:

@@ -161,6 +161,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	}
 	s.stopLingering()
 	at, oldest, d := g.d.now(), s.oldest(), ledger.Departure{IsOrderly: isOrderly}
+	d.IsClustered = g.d.o.IsClustered
 	d.WasBusyElsewhere = s.hasMoreRemote && at.Running < s.busyUntil
 	for _, p := range s.order {
 		if p.holds() {

@@ -82,6 +82,8 @@ func (l *Ledger) FirstSent(h Owner) (first time.Duration, ok bool) {
 type Departure struct {
 	// IsOrderly means that the member closed the session explicitly.
 	IsOrderly bool
+	// IsClustered means that the member may also have held records from other brokers.
+	IsClustered bool
 	// HasOldest means that this partition has the record that the session held longest.
 	HasOldest bool
 	// WasBusyElsewhere means that the member still had older records from another broker to process,
@@ -140,9 +142,19 @@ func (l *Ledger) abandonCurrent(e *entry, at Moment, d Departure) {
 			l.move(e, e.phase, 0, 0)
 		}
 	}
+	if !e.phase.AwaitsRetry() || e.count+1 < l.rules.DeliveryLimit {
+		return
+	}
+	lockMs := l.rules.Lock.Milliseconds()
 	// During a deployment, an unstarted record may pass from one stopping worker to the next. Delay
 	// its final attempt by one lock duration to let the deployment finish.
-	if d.IsOrderly && e.phase.AwaitsRetry() && e.count+1 >= l.rules.DeliveryLimit {
-		l.move(e, e.phase, 0, max(e.until, int64(at.Now)+l.rules.Lock.Milliseconds()))
+	if d.IsOrderly {
+		l.move(e, e.phase, 0, max(e.until, int64(at.Now)+lockMs))
+	}
+	// Each broker blames one of its own records for the same crash. With equal due times, a worker
+	// would fetch them together again, and the poison record would use up the others' final attempts.
+	// The generator is seeded with the fencing token, so the delays differ between partitions.
+	if d.IsClustered {
+		l.move(e, e.phase, 0, max(e.until, int64(at.Now))+1+l.rand.Int64N(max(lockMs, 1)))
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const end = batch.Offset(1 << 40)
@@ -174,5 +175,34 @@ func TestStateBeyondLogEndIsTruncated(t *testing.T) {
 	l := open(share.NewState(20, share.Span{First: 8, Last: 15, Phase: share.Acquired, Count: 1}), 10, rules)
 	if got := acquire(l, 1, 4); !slices.Equal(got, []Range{{8, 9, 2}, {10, 11, 1}}) {
 		t.Errorf("a member gets %v", got)
+	}
+}
+
+// A worker dies while it holds one record from each of two brokers. If their final attempts were
+// due together, the poison record would take the other one with it.
+func TestBrokersScheduleFinalAttemptsApart(t *testing.T) {
+	dueAt := func(token share.Token, backoffMs int64, d Departure) clock.UnixMs {
+		r := rules
+		r.Backoff = Backoff{FirstMs: backoffMs, Factor: 1}
+		state := share.NewState(1, share.Span{Phase: share.Suspect, Count: r.DeliveryLimit - 2})
+		l := New(&share.Grant{State: state, FencingToken: token}, end, r, Moment{})
+		acquire(l, 1, 1)
+		l.Abandon(1, Moment{}, d)
+		return clock.UnixMs(l.entries[0].until)
+	}
+	lock := clock.UnixMs(rules.Lock.Milliseconds())
+	for _, backoffMs := range []int64{0, 3_600_000} {
+		for _, isOrderly := range []bool{false, true} {
+			d := Departure{IsOrderly: isOrderly, HasOldest: true}
+			single := dueAt(1, backoffMs, d)
+			d.IsClustered = true
+			a, b := dueAt(1, backoffMs, d), dueAt(2, backoffMs, d)
+			if a == b || min(a, b) <= single || max(a, b) > single+lock {
+				t.Errorf("%+v: due at %d and %d, and at %d on a single node", d, a, b, single)
+			}
+		}
+	}
+	if due := dueAt(1, 0, Departure{HasOldest: true}); due != 0 {
+		t.Errorf("a single node delays the record until %d", due)
 	}
 }

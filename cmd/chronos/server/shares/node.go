@@ -53,6 +53,7 @@ func Open(o Options) *Node {
 	n.monitor = newMonitor(n)
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
+		IsClustered: o.Replicas.Broker() != nil,
 	})
 	if o.Replicas.Broker() != nil {
 		n.serve()
