@@ -206,6 +206,28 @@ func TestSteadyProgressKeepsTheLocks(t *testing.T) {
 	})
 }
 
+func TestRenewingALongJobKeepsTheJobsBehindIt(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		here, _ := w.holdAtBothNodes(10)
+		wantHeld := func(want int64) {
+			t.Helper()
+			for _, p := range w.parts {
+				if s := w.state(p); s.Stats(0).Acquired != want {
+					t.Fatalf("partition %d has %v, want %d acquired records", p.key.Index, s, want)
+				}
+			}
+		}
+		for range 10 {
+			w.advance(20 * time.Second)
+			here.ack(ledger.Renew, 0, 0)
+		}
+		w.advance(w.settings.Lock - time.Millisecond)
+		wantHeld(10)
+		w.advance(time.Millisecond)
+		wantHeld(0)
+	})
+}
+
 func TestProgressOnNewerJobsDoesNotKeepAJobThatHangs(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m := w.joined(2)

@@ -174,17 +174,19 @@ func (c *Call) acknowledgeLocked(
 		return changeRef{}, cmp.Or(err,
 			fmt.Errorf("%w: this broker has no acquired records in the partition", ledger.ErrNotHeld))
 	}
-	// heldFor stays negative if the acknowledgements finish no record.
-	s, heldFor := c.session, time.Duration(-1)
+	// heldFor stays negative if the acknowledgements neither finish nor renew a record.
+	s, heldFor, hasFinished := c.session, time.Duration(-1), false
 	if err := q.ledger.Acknowledge(s.owner, acks, c.isClosing, at, func(d time.Duration, n int) {
-		g.d.ackLatency.add(d, n)
-		heldFor = max(heldFor, d)
+		if heldFor = max(heldFor, d); n > 0 {
+			g.d.ackLatency.add(d, n)
+			hasFinished = true
+		}
 	}); err != nil {
 		g.reconcileLocked(q, at)
 		return changeRef{}, fmt.Errorf("share group %q: %w", g.id, err)
 	}
 	if own := s.partitions[p]; own != nil && heldFor >= 0 {
-		own.hasAcked, s.lastAcked = true, own
+		own.hasAcked, s.lastAcked = own.hasAcked || hasFinished, own
 		g.progressLocked(s, heldFor, c.Lock, at)
 	}
 	r := changeRef{q, q.targetSerial()}

@@ -98,9 +98,11 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m := w.joined(2)
 		w.parts[0].produce(2)
-		m[0].fetch(2, "0-1:1")
+		m[0].fetch(1, "0-0:1")
 		sent := time.Now()
-		w.advance(20 * time.Second)
+		w.advance(5 * time.Second)
+		m[0].fetch(1, "1-1:1") // Renewing this record does not keep the older one.
+		w.advance(15 * time.Second)
 		m[0].ack(ledger.Renew, 1, 1)
 		for i, after := range []time.Duration{30 * time.Second, 50 * time.Second} {
 			r, at := m[1].park(exactly(5))

@@ -8,10 +8,10 @@ import (
 )
 
 // This file renews acquisition locks automatically. Clients fetch hundreds of records at once, from
-// several brokers, and process them in order. When a member finishes a record, the brokers
-// therefore renew the locks of the records that it received at the same time or later. Older locks
-// are not renewed, because a job that hangs must expire even if its worker continues with newer
-// jobs.
+// several brokers, and process them in order. When a member finishes or renews a record, the
+// brokers therefore renew the locks of the records that it received at the same time or later.
+// Older locks are not renewed, because a job that hangs must expire even if its worker continues
+// with newer jobs.
 
 const (
 	// renewalsPerLock is how often per lock duration a member's progress renews its locks. A member
@@ -23,13 +23,13 @@ const (
 	idleConnection = 10 * time.Second
 )
 
-// Progress tells other brokers that a member has just finished a record, which it had held for
-// HeldFor.
+// Progress tells other brokers that a member has just finished or renewed a record, which it had
+// held for HeldFor.
 type Progress struct {
 	Member  string        `json:"member"`
 	HeldFor time.Duration `json:"held_for"`
 	// HasMore means that the member still holds records from the sending broker that were delivered no
-	// later than the finished record.
+	// later than that record.
 	HasMore bool `json:"has_more"`
 }
 

@@ -62,15 +62,15 @@ func CheckAcks(acks []Ack, mayRenew bool) error {
 }
 
 // Acknowledge applies acknowledgements that have passed CheckAcks, either all or none. It calls
-// observe with the time for which the member held the records. As in Kafka, it ignores offsets
-// below the first unfinished record, because a retried acknowledgement may already have been
-// applied.
+// observe for each run of finished or renewed records, with the time for which the member has held
+// them and the number that it finished. As in Kafka, it ignores offsets below the first unfinished
+// record, because a retried acknowledgement may already have been applied.
 //
 // isClosing means that the request closes the session and that Abandon follows. A closing client
 // also releases the records that it never started, which come after its last accepted or rejected
 // record. Abandon decides whether those releases count as failures.
 func (l *Ledger) Acknowledge(
-	h Owner, acks []Ack, isClosing bool, at Moment, observe func(d time.Duration, records int),
+	h Owner, acks []Ack, isClosing bool, at Moment, observe func(d time.Duration, finished int),
 ) error {
 	start := l.start()
 	for i := range acks {
@@ -86,24 +86,26 @@ func (l *Ledger) Acknowledge(
 	if isClosing {
 		unstartedFrom = finishedEnd(acks)
 	}
-	sentAt, records := time.Duration(0), 0
+	sentAt, finished, hasRun := time.Duration(0), 0, false
 	flush := func() {
-		if records > 0 {
-			observe(at.Running-sentAt, records)
+		if hasRun {
+			observe(at.Running-sentAt, finished)
 		}
 	}
 	for i := range acks {
 		a := &acks[i]
 		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
-			e := &rest[0]
-			if !e.isHeldBy(h) || !l.apply(e, a.typeOf(e.offset), e.offset >= unstartedFrom, at) {
+			e, t := &rest[0], a.typeOf(rest[0].offset)
+			if !e.isHeldBy(h) || !l.apply(e, t, e.offset >= unstartedFrom, at) {
 				continue
 			}
 			if e.sentAt != sentAt {
 				flush()
-				sentAt, records = e.sentAt, 0
+				sentAt, finished = e.sentAt, 0
 			}
-			records++
+			if hasRun = true; t != Renew {
+				finished++
+			}
 		}
 	}
 	flush()
@@ -169,7 +171,7 @@ func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset) error {
 	return nil
 }
 
-// apply applies an acknowledgement to one record and reports whether it ended the delivery.
+// apply applies an acknowledgement to one record and reports whether that counts as progress.
 func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool {
 	switch t {
 	case Accept:
@@ -187,13 +189,14 @@ func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool
 		l.counts.Rejected++
 		l.giveUp(e, share.Rejected, at)
 	case Renew:
-		if !mutant.On(mutant.ShareRenewalIgnored) {
-			l.renew(e, at)
-		}
 		// Lock deadlines are not stored, but the write makes a deposed leader notice that it is fenced.
 		l.isDirty = true
+		if mutant.On(mutant.ShareRenewalIgnored) {
+			return false
+		}
+		l.renew(e, at)
 	default:
 		l.drop(e, share.DropRejected, at)
 	}
-	return t != Renew
+	return true
 }
