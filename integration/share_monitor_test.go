@@ -160,26 +160,36 @@ func TestRetentionWaitsForShareGroups(t *testing.T) {
 
 func TestShareLagAndDropsWithoutWorkers(t *testing.T) {
 	onNodeAndCluster(t, func(q watchedQueue) {
+		q.configure("share.auto.offset.reset=latest") // This skips partitions 1 and 2.
 		q.put("a", "b", "c", "d")
 		q.must("share", "reset", q.group, "--topic", q.topic, "--partition", "0", "--to-earliest")
 		raw := q.atCoordinator()
-		q.awaitLag(4)
-		raw.expect("an unfetched partition", raw.offsetsOf(q.group, q.topic, 1), "start 0 lag 1")
-		q.addPartition() // The reset policy is "latest" now, which skips partitions 1 and 2.
+		q.awaitLag(2)
+		q.addPartition()
 		q.awaitLag(3)
 		raw.expect("a skipped partition", raw.offsetsOf(q.group, q.topic, 1), "start -1 lag 0")
 		raw.expect("an added partition", raw.offsetsOf(q.group, q.topic, 3), "start 0 lag 1")
 		q.configure("share.auto.offset.reset=by_duration:PT1H")
 		q.awaitLag(5)
+		raw.expect("an unfetched partition", raw.offsetsOf(q.group, q.topic, 1), "start 0 lag 1")
 
+		// Partitions with waiting jobs get a state, which a later change of the policy does not move.
+		// A reset without a topic lists only the partitions that have one.
+		for _, row := range []string{" 1 0 1", " 2 0 1"} {
+			q.await(q.topic+row, "share", "reset", q.group, "--to-latest", "--dry-run")
+		}
 		q.configure("share.auto.offset.reset=latest")
 		q.must("topic", "alter", q.topic, "--config", "retention.ms=1")
-		q.metric(`dropped_records_total{group=%q,reason="retention"}`, 3)
+		q.metric(`dropped_records_total{group=%q,reason="retention"}`, 5)
+		q.awaitRow("1 1 1 0 0 0 0 0 0 0 0 1 0")
 		q.awaitRow("0 2 2 0 0 0 0 0 0 0 0 2 0")
 		q.awaitRow("3 1 1 0 0 0 0 0 0 0 0 1 0")
 		q.killAll()
 		q.startAll()
-		q.awaitDoctor(true, fmt.Sprintf("group %q dropped offset 1 of %s-0 (reason: retention;", q.group, q.topic))
+		// The finding names any three of the four partitions.
+		q.awaitDoctor(true, fmt.Sprintf("group %q dropped offset 0 of %s-", q.group, q.topic))
+		q.awaitDoctor(true, "(reason: retention;")
+		q.awaitDoctor(true, "and 1 more;")
 	})
 }
 

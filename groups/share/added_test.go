@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
@@ -25,6 +26,26 @@ func TestAddedPartitionsStartAtTheirBeginning(t *testing.T) {
 	}
 	if got := [...]batch.Offset{s.startOf(3), s.startOf(1), s.startOf(2)}; got != [...]batch.Offset{0, 50, 0} {
 		t.Errorf("the partitions 3, 1 and 2 start at %v", got)
+	}
+}
+
+func TestAGroupWithoutMembersClaimsOnlyInItsTopics(t *testing.T) {
+	s := &fixture{Group: NewGroup("g")}
+	s.topics.added = 2
+	claim := func(p Partition) Grant {
+		return s.exchange(Exchange{Claims: []Claim{{Partition: p, Start: 50}}}).Claims[0]
+	}
+	w, _ := s.Reset(Partition{}, 0, 3, s.moment(), s.newToken)
+	s.store([]Write{w})
+	if got := claim(Partition{Index: 1}); got.Verdict != Granted || got.State.Next != 50 {
+		t.Errorf("a claim in the group's topic returned %+v", got)
+	}
+	if got := claim(Partition{Topic: assignor.TopicID{9}}); got.Verdict != NotSubscribed {
+		t.Errorf("a claim in another topic returned %+v", got)
+	}
+	s.Remove(func(assignor.TopicID) bool { return true })
+	if got := claim(Partition{Index: 2}); got.Verdict != NotSubscribed {
+		t.Errorf("a claim during the removal of the state returned %+v", got)
 	}
 }
 

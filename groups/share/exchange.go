@@ -79,8 +79,7 @@ const (
 	// Fenced means that a later leader has claimed the partition, or that its state was reset or
 	// removed.
 	Fenced
-	// NotSubscribed means that the group has no state for the partition and no member subscribes to
-	// the topic.
+	// NotSubscribed means that the group has no state in the topic and no member subscribes to it.
 	NotSubscribed
 	// NeedsEpochEnd means that the state is from an earlier leader epoch, and the claim must include
 	// the end offset of that epoch. The log may have been truncated since, and new records may have
@@ -183,7 +182,7 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, is
 	switch s := g.partitions[c.Partition]; {
 	case s != nil && s.inFlight > 0:
 		return Grant{Verdict: Retry}
-	case s == nil && !g.isAdded(c.Partition) && !g.isSubscribed(topics, c.Partition.Topic):
+	case s == nil && !g.isSubscribed(topics, c.Partition.Topic) && !g.hasState(c.Partition.Topic):
 		return Grant{Verdict: NotSubscribed}
 	case s == nil && isFull:
 		return Grant{Verdict: Retry}

@@ -22,6 +22,8 @@ type storedPartition struct {
 	// inFlight counts the writes whose outcome is not known yet. Claims and changes get Retry while it
 	// is positive.
 	inFlight int
+	// isRemoving means that the latest write removes the state. That write may not be durable.
+	isRemoving bool
 	// lastWriteFailed forces the next write to be a snapshot, because a failed write may still be in
 	// the log. A large state has no snapshots, so it keeps the write in failed and repeats it.
 	lastWriteFailed bool
@@ -84,7 +86,7 @@ func (g *Group) beginWrite(p Partition, next *version, records ...consumer.Recor
 	if next != nil && (next.account != s.account || s.lastWriteFailed || s.inFlight > 0) {
 		records = append(records, g.accountRecord(p, next))
 	}
-	s.inFlight++
+	s.inFlight, s.isRemoving = s.inFlight+1, next == nil
 	return Write{Records: records, partition: p, next: next}
 }
 
@@ -97,6 +99,17 @@ func (g *Group) repeatFailed(writes []Write, p Partition) []Write {
 	}
 	s.inFlight++
 	return append(writes, *s.failed)
+}
+
+// hasState reports whether the group has state in a topic. It ignores state that is being removed,
+// so that a concurrent claim of another partition cannot bring the topic back.
+func (g *Group) hasState(topic assignor.TopicID) bool {
+	for p, s := range g.partitions {
+		if p.Topic == topic && s.exists && !s.isRemoving {
+			return true
+		}
+	}
+	return false
 }
 
 // partition returns the entry of p, creating it if needed.

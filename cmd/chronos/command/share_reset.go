@@ -7,8 +7,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const shareResetHelp = `Reset the start offsets of a share group, in all partitions that it has
-started to consume, or in the partitions of --topic. All records from the new offset on are
+const shareResetHelp = `Reset the start offsets of a share group, in all partitions in which
+it has one, or in the partitions of --topic. All records from the new offset on are
 delivered as if for the first time, including accepted ones. The counts, pending retries and
 unwritten dead letters of these partitions are discarded.
 

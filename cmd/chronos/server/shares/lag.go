@@ -40,6 +40,8 @@ type measurement struct {
 	key share.Partition
 	// hasDeleted is set if the stored state has unfinished offsets below the log start offset.
 	hasDeleted bool
+	// isUnfetched is set if the group has no state in the partition.
+	isUnfetched bool
 }
 
 func topicOf(image *metadata.Image, p share.Partition) *metadata.Topic {
@@ -124,7 +126,7 @@ func (t offsetTable) measure(topic string, p share.Progress, now clock.UnixMs) m
 }
 
 func (t offsetTable) measureUnfetched(topic string, p share.Partition, time int64) measurement {
-	m := measurement{Partition: unknownPartition(topic, p.Index), key: p}
+	m := measurement{Partition: unknownPartition(topic, p.Index), key: p, isUnfetched: true}
 	if start, end := t[time][p], t[partition.LatestTimestamp][p]; start >= 0 && end >= 0 {
 		m.Start, m.End = min(start, end), end
 		m.Lag, m.Undelivered = int64(end-m.Start), int64(end-m.Start)

@@ -68,11 +68,12 @@ func deadLettersProgressed(old, p *Partition) bool {
 }
 
 // needVisits returns the partitions whose leaders have work to do even if no member fetches:
-// writing dead letters, dropping deleted offsets, or releasing the records of members that have
-// left.
+// writing dead letters, dropping deleted offsets, releasing the records of members that have left,
+// or storing a first state. Without a state, jobs that retention deletes would not be counted.
 func needVisits(partitions []measurement, members int) (keys []share.Partition) {
 	for i := range partitions {
-		if p := &partitions[i]; p.Dead > 0 || p.hasDeleted || p.Acquired > 0 && members == 0 {
+		p := &partitions[i]
+		if p.Dead > 0 || p.hasDeleted || p.Acquired > 0 && members == 0 || p.isUnfetched && p.Lag > 0 {
 			keys = append(keys, p.key)
 		}
 	}
