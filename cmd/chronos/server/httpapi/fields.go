@@ -18,14 +18,11 @@ type restricted interface {
 }
 
 func (b filterBody) restrictions() []string {
-	if b.ID != nil || b.IDBase64 != nil {
-		return nil // The ID already selects a single record.
-	}
-	fields := []string{"partition", "due_from", "due_to"}
+	fields := []string{"partition", "due_from", "due_to", "limit"}
 	if b.Key == nil && b.KeyBase64 == nil {
 		fields = append(fields, "key", "key_base64")
 	}
-	if b.Prefix == nil && b.Prefix64 == nil {
+	if b.ID == nil && b.IDBase64 == nil && b.Prefix == nil && b.Prefix64 == nil {
 		fields = append(fields, "id", "id_base64", "id_prefix", "id_prefix_base64")
 	}
 	return fields

@@ -19,10 +19,13 @@ func TestAmbiguousFieldsNeverWidenARequest(t *testing.T) {
 			t.Errorf("%s %s has changed something", path, body)
 		}
 	}
-	const filters = "partition key key_base64 id id_base64 id_prefix id_prefix_base64 due_from due_to"
+	const besideID = "partition key key_base64 due_from due_to limit"
+	const filters = besideID + " id id_base64 id_prefix id_prefix_base64"
 	for _, route := range []struct{ path, start, fields string }{
 		{"/v1/schedules/cancel", `{"topic":"orders",`, filters},
 		{"/v1/schedules/move", `{"topic":"orders","in":"1h",`, filters},
+		{"/v1/schedules/cancel", `{"topic":"orders","id":"id-0",`, besideID},
+		{"/v1/schedules/move", `{"topic":"orders","in":"1h","id_base64":"aWQtMA==",`, besideID},
 		{"/v1/shares/mailers/reset", `{"to":"earliest",`, "topic partition dry_run"},
 		{"/v1/shares/mailers/redrive", `{`, "limit until dry_run"},
 	} {
@@ -47,11 +50,11 @@ func TestAmbiguousFieldsNeverWidenARequest(t *testing.T) {
 
 func TestHarmlessNullsAreAccepted(t *testing.T) {
 	for fields, want := range map[string]int{
-		`"cursor":null,"limit":null,"due":null`:    1,
-		`"topic":"orders"`:                         1,
-		`"id":"other","key":null,"id_prefix":null`: 0,
-		`"id_prefix":"other","id":null`:            0,
-		`"key":"other","key_base64":null`:          0,
+		`"cursor":null,"due":null`:                       1,
+		`"topic":"orders"`:                               1,
+		`"id":"other","id_base64":null,"id_prefix":null`: 0,
+		`"id_prefix":"other","id":null`:                  0,
+		`"key":"other","key_base64":null`:                0,
 	} {
 		var response httpapi.BulkResponse
 		newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/move", `{"topic":"orders","in":"1h",`+fields+`}`, &response)
