@@ -3,6 +3,7 @@ package integration
 import (
 	"bufio"
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -194,6 +195,7 @@ func TestShareOperator(t *testing.T) {
 				"broken":    testShareBrokenWorker,
 				"killed":    testShareKilledWorker,
 				"refused":   testShareRejectedRedrive,
+				"inflated":  testShareCompressedRedrive,
 				"one-group": testShareRedriveForOneGroup,
 				"retention": testShareRetention,
 				"copies":    func(t *testing.T, all []*harness.Server) { testShareRedrive(t, all, true) },
@@ -461,12 +463,26 @@ func testShareRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
 	d.want("lag 0", "share", "describe", d.group)
 }
 
+// testShareCompressedRedrive redrives a job that fits max.message.bytes only when it is compressed.
+func testShareCompressedRedrive(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers)
+	client := newClient(t, brokers[0].Addr(), kgo.ProducerBatchMaxBytes(4<<20),
+		kgo.ProducerBatchCompression(kgo.GzipCompression()))
+	produceSync(t, client, &kgo.Record{Topic: d.topic, Value: make([]byte, 2_000_000)})
+	d.work("echo $(wc -c); exit 65", "2000000")
+	d.awaitDeadLetters(1)
+	d.want("sent back: 1 record", "share", "redrive", d.group)
+	d.work("echo $(wc -c)", "2000000")
+}
+
 // testShareRejectedRedrive checks that a redrive names a record that the topic rejects, and that a
 // retry sends no record twice.
 func testShareRejectedRedrive(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
 	for _, size := range []int{1, 2000, 3} {
-		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: make([]byte, size)})
+		value := make([]byte, size)
+		_, _ = rand.Read(value) // Compression must not make the record fit.
+		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: value})
 	}
 	d.work("echo $(wc -c); exit 65", "1", "2000", "3")
 	d.awaitDeadLetters(3)

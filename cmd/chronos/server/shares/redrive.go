@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -311,15 +312,20 @@ func (s *redriveStep) sendAndCommit(q *redrivenRequest) error {
 		ErrRefused, cause, s.noDedupTopic)
 }
 
+// redriveCodecs are tried in order on a record that its partition rejects, because the record may
+// fit max.message.bytes only when compressed. Zstd comes last because old consumers cannot read it.
+var redriveCodecs = []compression.Codec{compression.None, compression.Gzip, compression.Zstd}
+
 // send appends the buffered records. If a partition rejects a batch, send retries with one record
-// per batch.
+// per batch, and then with compression.
 func (s *redriveStep) send() error {
 	options := batch.BuilderOptions{BaseTimestamp: s.n.now()}.NoProducer()
 	if !s.allGroups {
 		options = options.ForOneShareGroup()
 	}
 	for to, records := range s.records {
-		for bytesMax := redriveBatchBytes; len(records) > 0; {
+		for bytesMax, codecs := redriveBatchBytes, redriveCodecs; len(records) > 0; {
+			options.Codec = codecs[0]
 			builder := batch.NewBuilder(options)
 			for n := 0; n < len(records) && (n == 0 || builder.Len() < bytesMax); n++ {
 				if err := builder.Append(records[n].RecordFields); err != nil {
@@ -333,6 +339,8 @@ func (s *redriveStep) send() error {
 			switch isRefused := errors.Is(err, dispatch.ErrLetterRejected); {
 			case isRefused && builder.Count() > 1:
 				bytesMax = 0
+			case isRefused && len(codecs) > 1:
+				bytesMax, codecs = 0, codecs[1:]
 			case isRefused:
 				return fmt.Errorf("%w: cannot redrive the record from offset %d of %s-%d; change the topic's "+
 					"config so that it accepts the record: %w", ErrRefused, records[0].offset, records[0].topic,
@@ -341,6 +349,7 @@ func (s *redriveStep) send() error {
 				return err
 			default:
 				s.sent, records = s.sent+int64(builder.Count()), records[builder.Count():]
+				codecs = redriveCodecs
 			}
 		}
 	}
