@@ -146,18 +146,38 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 	return CauseNone
 }
 
+// outage is a period in which a Raft group lacked a working leader.
+type outage struct{ length, endedAt ticks }
+
+// carriedTicksMax limits how much of an outage counts towards the next one. The rest of
+// electionTicksMax is enough for a leadership transfer, which often follows an outage.
+const carriedTicksMax = electionTicksMax - 10
+
 // trackImpaired records since when each Raft group has lacked a working leader. older may be nil.
+//
+// Outages that follow each other within electionTicksMax add up. Otherwise a Raft group whose
+// leaders keep failing soon after their election would never be reported.
 func (v *View) trackImpaired(older *View) {
+	if older == nil {
+		older = &View{}
+	}
 	v.impaired = map[metadata.ReplicaGroupID]ticks{}
+	v.recovered = map[metadata.ReplicaGroupID]outage{}
 	for _, g := range v.Image.ReplicaGroups() {
-		if v.leaderCause(g.ID) == CauseNone {
-			continue
+		since, wasImpaired := older.impaired[g.ID]
+		last, isRecent := older.recovered[g.ID]
+		if isRecent = isRecent && v.madeAt-last.endedAt < electionTicksMax; !isRecent {
+			last = outage{}
 		}
-		v.impaired[g.ID] = v.madeAt
-		if older != nil {
-			if since, ok := older.impaired[g.ID]; ok {
-				v.impaired[g.ID] = since
-			}
+		switch isImpaired := v.leaderCause(g.ID) != CauseNone; {
+		case isImpaired && wasImpaired:
+			v.impaired[g.ID] = since
+		case isImpaired:
+			v.impaired[g.ID] = v.madeAt - min(last.length, carriedTicksMax)
+		case wasImpaired:
+			v.recovered[g.ID] = outage{length: v.madeAt - since, endedAt: v.madeAt}
+		case isRecent:
+			v.recovered[g.ID] = last
 		}
 	}
 }

@@ -54,6 +54,24 @@ func (s *fixture) after(d ticks) *View {
 	return s.view
 }
 
+func TestOutagesInCloseSuccessionAddUp(t *testing.T) {
+	image := newModel(t, 1, 3).store.Image()
+	for working, isReported := range map[ticks]bool{10: true, electionTicksMax: false} {
+		s := newFixture(image)
+		isLastingAfter := func(leader int32, d ticks) bool {
+			s.elect(leader, 5)
+			s.after(1)
+			return s.after(d).problemOf(image.ReplicaGroup(metadata.MetadataGroup), 0).IsLasting()
+		}
+		if isLastingAfter(NoNode, 35) || isLastingAfter(1, working) || isLastingAfter(NoNode, 5) {
+			t.Error("an election or a leadership transfer is reported")
+		}
+		if got := isLastingAfter(NoNode, 10); got != isReported {
+			t.Errorf("with a leader for %d ticks between two outages, reported: %t", working, got)
+		}
+	}
+}
+
 func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 	image := newModel(t, 1, 3).store.Image()
 	leaderless := func(then func(s *fixture)) func(*fixture) {

@@ -89,6 +89,8 @@ type View struct {
 	// impaired records since when a Raft group has lacked a working leader. lowerSince records since
 	// when its leader has had a lower term than an earlier view published.
 	impaired, lowerSince map[metadata.ReplicaGroupID]ticks
+	// recovered holds the Raft groups that have had a working leader again for only a short time.
+	recovered map[metadata.ReplicaGroupID]outage
 	// goals holds the Raft groups in which this broker has not caught up. It is nil until the broker
 	// serves.
 	goals map[metadata.ReplicaGroupID]catchUpGoal
