@@ -182,6 +182,35 @@ func TestAStartDoesNotBelieveACorruptLeaderEpoch(t *testing.T) {
 	})
 }
 
+// The third broker is down, so a rebuild is not possible.
+func TestACorruptLeaderEpochAfterTheRecoveryPointIsRepaired(t *testing.T) {
+	for name, nth := range map[string]int{"last batch": -1, "batch before intact ones": -3} {
+		t.Run(name, func(t *testing.T) {
+			withVictim(t, func(v victim, m []*machine) {
+				for range 3 {
+					v.postToAll(v.topic.ID, 1)
+				}
+				v.converge()
+				p, err := m[1].m.Partition(v.topic.ID, 0)
+				m[1].check(err)
+				want := p.Replica().Log(0).LastEpoch()
+				_, err = p.Replica().Log(0).Flush()
+				m[1].check(err)
+				v.end(m[1])
+				v.end(m[2])
+				flipInBatch(m[1], v.segment(), nth, 13)
+				v.start(m[1])
+				v.until("the replica is repaired", func() bool { return m[1].isUp() && m[1].broker.Repairs() == 1 })
+				v.awaitRepair(m[1])
+				p, err = m[1].m.Partition(v.topic.ID, 0)
+				if m[1].check(err); p.Replica().Log(0).EpochAt(7) != want {
+					v.fail("offset 7 has epoch %d, want %d", p.Replica().Log(0).EpochAt(7), want)
+				}
+			})
+		})
+	}
+}
+
 func TestAScrubFindingIsRepairedWhileThePartitionLeads(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		v.scrubOften(m[0])

@@ -249,6 +249,7 @@ var detectors = []detector{
 	{mutant.ScrubIgnoresEpochs, "log", "TestEveryFlippedByteIsFoundAndPatched"},
 	{mutant.WrongEpochSent, explorer, "TestACorruptLeaderEpochIsNotCopied"},
 	{mutant.WrongEpochLearned, explorer, "TestAStartDoesNotBelieveACorruptLeaderEpoch"},
+	{mutant.WrongEpochKept, explorer, "TestACorruptLeaderEpochAfterTheRecoveryPointIsRepaired"},
 	{mutant.ScrubStartsOver, "replication/scrub", "TestAPassFinishesOnAServerThatRestartsOften"},
 	{mutant.PatchOfOtherHistory, "log", "TestAPatchThatDoesNotFitIsRefused"},
 	{mutant.PatchOfOtherCompaction, "log", "TestACompactedBatchIsPatchedOnlyWithTheSameRecords"},

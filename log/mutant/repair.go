@@ -19,6 +19,8 @@ const (
 	WrongEpochSent Name = "wrong-epoch-sent"
 	// WrongEpochLearned lets a start believe a corrupt leader epoch behind the recovery point.
 	WrongEpochLearned Name = "wrong-epoch-learned"
+	// WrongEpochKept does not repair a corrupt leader epoch that a start has learned.
+	WrongEpochKept Name = "wrong-epoch-kept"
 	// ScrubStartsOver begins the scrub again at each start.
 	ScrubStartsOver Name = "scrub-starts-over"
 	// PatchOfOtherHistory repairs a segment with batches of another leader epoch.
@@ -39,5 +41,5 @@ var ofRepairs = []Name{
 	ReadErrorIsFinal, UnreadableLeaderStays, UnreadableIsMissing, VerdictKept, VerdictDropped,
 	ScrubIgnoresEpochs, ScrubStartsOver, PatchOfOtherHistory, PatchOfOtherCompaction, PatchOverruns,
 	SourceUnverified, WrongEpochSent, WrongEpochLearned, StaleDroppedUnverified,
-	LostLogIndispensable,
+	LostLogIndispensable, WrongEpochKept,
 }

@@ -121,6 +121,13 @@ func (b *Broker) repairMember(
 	id metadata.ReplicaGroupID, r *runner, w *repairWork, report *scrub.Report,
 ) {
 	b.findSuspects(id, r, w, report)
+	if e := r.Status().WrongEpoch; e != nil && !w.hasRepaired {
+		for _, l := range b.logsOf(id) {
+			if l.id == (logID{Partition: e.Partition, Kind: e.Kind}) {
+				w.hasRepaired = b.correctEpoch(id, l, e.Offset)
+			}
+		}
+	}
 	var left []suspect
 	for _, s := range w.suspects {
 		rest := b.repairRange(id, r, w, s)
@@ -211,6 +218,11 @@ func (b *Broker) repairRange(
 		}
 		isLasting := slices.ContainsFunc(b.failuresIn(s.log), scrub.ReadFailure.IsPermanent)
 		if errors.Is(err, log.ErrCorrupt) || isLasting {
+			// The batch may be intact, and merely contradict a wrong epoch of an earlier batch.
+			if r.Status().Condition == raftgroup.Corrupt && b.correctEpoch(id, s.log, s.from) {
+				w.hasRepaired = true
+				continue
+			}
 			if err = b.patch(id, r, s, err); err == nil {
 				w.hasRepaired = true
 				continue
@@ -252,9 +264,7 @@ func (b *Broker) patch(id metadata.ReplicaGroupID, r *runner, s suspect, cause e
 		if err == nil {
 			b.o.Logger.Warn("corrupt or unreadable batches were repaired from another replica; check the"+
 				" disk", zap.Uint32("group", uint32(id)), zap.Int("bytes", written), zap.Error(cause))
-			b.repairs.mu.Lock()
-			defer b.repairs.mu.Unlock()
-			b.repairs.mu.count++
+			b.countRepair()
 			return nil
 		}
 		if !errors.Is(err, log.ErrNoPatch) {
@@ -267,6 +277,33 @@ func (b *Broker) patch(id metadata.ReplicaGroupID, r *runner, s suspect, cause e
 			zap.NamedError("cause", cause), zap.Error(err))
 	}
 	return cause
+}
+
+// correctEpoch repairs a leader epoch that startup has learned from a corrupt batch at or before an
+// offset, and reports whether there was one. The member must be out of service.
+func (b *Broker) correctEpoch(id metadata.ReplicaGroupID, l replicaLog, at log.Offset) bool {
+	if l.id == raftLogID {
+		return false
+	}
+	for _, peer := range b.peersIn(id) {
+		// After an error, the next attempt tries again or the replica is rebuilt.
+		isCorrected, _ := l.CorrectEpoch(at, func(from log.Offset) []byte {
+			return b.fetchBatches([]int32{peer}, &batchesRequest{Group: id, Log: l.id, From: from})
+		})
+		if isCorrected {
+			b.o.Logger.Warn("the corrupt leader epoch of a batch was repaired from another replica; "+
+				"check the disk", zap.Uint32("group", uint32(id)), zap.String("dir", l.Dir()))
+			b.countRepair()
+			return true
+		}
+	}
+	return false
+}
+
+func (b *Broker) countRepair() {
+	b.repairs.mu.Lock()
+	defer b.repairs.mu.Unlock()
+	b.repairs.mu.count++
 }
 
 var (

@@ -113,6 +113,9 @@ type Status struct {
 	// voters count towards that quorum as tiebreakers, which acknowledge marks without storing the
 	// batches.
 	IsDispensable bool
+	// WrongEpoch is set if startup has found this member corrupt because of a leader epoch. A scrub
+	// of the log cannot find that corruption.
+	WrongEpoch *WrongEpochError
 }
 
 // Status returns the status as of the last Advance. Its slices must not be modified.
@@ -128,7 +131,7 @@ func (g *Group) publish() {
 		Condition: g.condition(), Term: Term(s.GetTerm()), Leader: MemberID(s.Lead),
 		Leads: g.leader.leads, Applied: applied.index, Last: g.marks.last(),
 		Voters: applied.voters(), Learners: applied.learners(), Changing: applied.isJoint(),
-		InSync: g.leader.inSync, IsDispensable: g.isDispensable(),
+		InSync: g.leader.inSync, IsDispensable: g.isDispensable(), WrongEpoch: g.health.wrongEpoch,
 	}
 	if status.Term != g.durableVote.term && !mutant.On(mutant.TermPublishedEarly) {
 		// Clients remember the highest leader epoch that they have seen, and ignore lower ones.

@@ -22,6 +22,8 @@ import (
 type health struct {
 	fault     Condition // Corrupt, StaleDisk or Removed; otherwise Healthy
 	fullUntil tick
+	// wrongEpoch is set if startup has found this member corrupt because of a leader epoch.
+	wrongEpoch *WrongEpochError
 	// unreadableUntil is the tick until which the member avoids leadership after a read error.
 	unreadableUntil tick
 	clock           clockVerdict

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // This file creates a member or recovers it at startup. A mark is a Raft entry that holds the new
@@ -169,6 +170,7 @@ func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
 	keep, missingErr := g.lastWithBatches()
 	if missingErr != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
+		errors.As(missingErr, &g.health.wrongEpoch)
 		g.setFault(Corrupt, missingErr)
 		return nil
 	}
@@ -208,8 +210,8 @@ func (g *Group) lastWithBatches() (Index, error) {
 		case !endsOf(r).Covers(want):
 			return fmt.Errorf("the logs of partition %d end at %d, expected at least %d", id, endsOf(r),
 				want)
-		case hasLaterEpoch(r, want, term) && !mutant.On(mutant.WrongEpochLearned):
-			return fmt.Errorf("a batch of partition %d below %d has a corrupt leader epoch", id, want)
+		case !mutant.On(mutant.WrongEpochLearned):
+			return checkEpochs(id, r, want, term)
 		}
 		return nil
 	}
@@ -228,17 +230,30 @@ func (g *Group) lastWithBatches() (Index, error) {
 	return l.last(), nil
 }
 
-// hasLaterEpoch reports whether a batch below ends has a leader epoch above term, the term of the
-// mark that covers it. Startup reads the latest epochs from the batches, and no CRC covers that
-// field.
-func hasLaterEpoch(r Replica, ends Ends, term Term) bool {
+// WrongEpochError reports that a log's epoch history has too high a leader epoch at an offset.
+// Startup reads the latest epochs from the batches, and no CRC covers that field.
+type WrongEpochError struct {
+	Partition PartitionID
+	Kind      progress.LogKind
+	Offset    Offset
+}
+
+// Error implements error.
+func (e *WrongEpochError) Error() string {
+	return fmt.Sprintf("a batch of partition %d at or before offset %d has a corrupt leader epoch",
+		e.Partition, e.Offset)
+}
+
+// checkEpochs fails if a batch below ends has a leader epoch above term, the term of the mark that
+// covers it.
+func checkEpochs(id PartitionID, r Replica, ends Ends, term Term) error {
 	for _, kind := range kinds {
 		if l := r.Log(kind); l != nil && ends[kind] > l.Start() &&
 			int64(l.EpochAt(ends[kind]-1)) > int64(term) {
-			return true
+			return &WrongEpochError{id, kind, ends[kind] - 1}
 		}
 	}
-	return false
+	return nil
 }
 
 // raiseCommit advances the commit index to cover the producer snapshots, which contain only
