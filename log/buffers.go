@@ -59,13 +59,13 @@ func (o *BuffersOptions) Validate() error {
 //
 // A chunk is dirty until it has been written back to its segment file. It then stays cached for
 // readers until newer chunks evict it. Dirty and cached memory have separate limits. When dirty
-// memory runs low, Buffers wakes the Committer's write-back goroutine, and at the limit Reserve
-// blocks producers.
+// memory nears its limit, Buffers wakes the Committer's write-back goroutine, and at the limit
+// Reserve blocks producers.
 type Buffers struct {
 	o BuffersOptions
 	// pools holds free *chunkMemory by size class. The garbage collector empties idle pools.
 	pools     [16]sync.Pool
-	lowMemory chan struct{} // signals that dirty memory is running low
+	lowMemory chan struct{} // signals that dirty memory is nearing its limit
 	needHuge  chan struct{} // signals that no huge page was ready for a chunk
 
 	// shortage is the reason why appends are temporarily rejected, or nil. It is set under mu.

@@ -43,7 +43,7 @@ type CommitterOptions struct {
 	// flushed separately.
 	Journal *journal.Journal
 	// Buffers is the memory of the participating logs. It is required with Journal, because the
-	// committer writes the logs back when memory runs low.
+	// committer writes the logs back when dirty memory nears its limit.
 	Buffers *Buffers
 	// DirectBytes is the amount of new data at which a commit writes a log directly to its segment
 	// instead of copying the data into the journal. Default: 128 KiB.

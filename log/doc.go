@@ -42,9 +42,9 @@
 // The owner reserves memory with [Buffers.Reserve] and calls [Log.Append], which copies the batches
 // into chunks. The owner then calls [CommitParticipant.Dirty]. The [Committer] collects the new
 // bytes of all dirty logs, writes them to the journal, and reports each log's new flushed end. It
-// writes the chunks back later, when memory or journal space runs low. A log with many new bytes is
-// committed directly instead: its bytes go to the segment at once, and the journal stores only a
-// reference to them.
+// writes the chunks back later, when dirty memory or the journal nears its limit. A log with many
+// new bytes is committed directly instead: its bytes go to the segment at once, and the journal
+// stores only a reference to them.
 //
 // A log without [Buffers] writes each append through the page cache, and a commit syncs its segment
 // files. Periodic mode works this way.

@@ -42,8 +42,9 @@ const (
 // match. On such a disk, unpaced commits use up the quota early and then stall until the next
 // slice. Evenly spaced commits carry the same records in fewer writes, and none of them waits long.
 //
-// Stalls have other causes too, so every decision is provisional. The pacer drops a limit that does
-// not end the stalls, and periodically lifts a limit that does, to test whether it is still needed.
+// Stalls have other causes too, so every decision is provisional. If a rate limit does not end the
+// stalls, the pacer abandons it. If it does, the pacer periodically suspends it to test whether it
+// is still needed.
 //
 // The caller passes in all times, as durations since an arbitrary origin. The zero value imposes no
 // limit.

@@ -10,8 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// ErrNoPatch means that no other replica can replace the corrupt batches. Its batches are missing,
-// belong to a divergent history, or were compacted differently. Nothing was written.
+// ErrNoPatch means that no other replica can replace the corrupt batches. The other replicas'
+// copies are missing, belong to a divergent history, or were compacted differently. Nothing was
+// written.
 var ErrNoPatch = errors.New("no other replica has matching batches")
 
 // errPatchShort means that the fetched batches match so far, but do not cover the whole corrupt
@@ -24,10 +25,10 @@ const patchBytesMax = 64 << 20
 // A batch stores its CRC in the bytes [crcFrom, crcTo). The CRC covers all bytes from crcTo on.
 const crcFrom, crcTo = 17, 21
 
-// Patch durably overwrites the corrupt or unreadable batches at which Scrub stopped with batches
-// from other replicas. It returns the number of bytes written, which is 0 if the batches turn out
-// to be intact. fetch returns the result of Copy on another replica, or nothing. It is called
-// without locks held.
+// Patch repairs the corrupt or unreadable batches that stopped Scrub. It durably overwrites them
+// with copies from other replicas. It returns the number of bytes written, which is 0 if the
+// batches turn out to be intact. fetch returns the result of Copy on another replica, or nothing.
+// It is called without locks held.
 //
 // Only corrupt batches are overwritten, so a crash during Patch loses no intact data.
 func (s Stored) Patch(from Offset, fetch func(from Offset) []byte) (written int, err error) {

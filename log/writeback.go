@@ -33,8 +33,8 @@ const (
 )
 
 // writeBackLoop is the goroutine that writes dirty chunks to their segment files. It works when
-// memory runs low and when the journal needs a file released. During a shortage it periodically
-// tries to write back all logs.
+// dirty memory nears its limit and when the journal needs a file released. During a shortage it
+// periodically tries to write back all logs.
 func (c *Committer) writeBackLoop() {
 	c.resumeAfterShortage()
 	for {

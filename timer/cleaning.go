@@ -316,7 +316,7 @@ func (c *cleaner) scanPending(snapshot index.Snapshot) (err error) {
 		if seen++; seen%paceEntries == 0 {
 			err = c.pace(paceEntries * index.EntryBytesUsual)
 		}
-		// A record that was cancelled in flight will never be read for delivery again.
+		// A record cancelled or replaced during its delivery is never read for delivery again.
 		if err != nil || e.Offset >= c.to || e.Flags.Has(entry.CancelledInFlight) {
 			return err == nil
 		}

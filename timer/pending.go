@@ -20,8 +20,8 @@ func (s *Schedule) ScanPending(from entry.Key, limit int, fn func(e entry.Entry)
 	if limit <= 0 {
 		return nil
 	}
-	// Apply the limit here, because the index would also count the few entries that were cancelled in
-	// flight.
+	// Apply the limit here, because the index would also count the few entries whose record was
+	// cancelled or replaced during its delivery.
 	return s.index.Scan(s.partition, from, math.MaxInt, func(e entry.Entry) bool {
 		if e.Flags.Has(entry.CancelledInFlight) {
 			return true

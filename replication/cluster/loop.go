@@ -157,7 +157,7 @@ func (b *Broker) pause(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// until waits until cond holds, or returns errTimeout at the tick end.
+// until waits until cond holds. It returns errTimeout once b.now() reaches the deadline, end.
 func (b *Broker) until(ctx context.Context, end ticks, cond func() bool) error {
 	for {
 		changed := b.Changed()

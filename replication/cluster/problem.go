@@ -238,8 +238,8 @@ func leaderText(c Cause, leader int32) string {
 	}
 }
 
-// explain adds the members' causes and the remedies to p. If mayBlame is set, a member's cause
-// replaces p.Cause if the unaffected members are not a majority.
+// explain adds the members' causes and the remedies to p. If mayBlame is set and at least half of
+// the members have a cause, the member cause with the highest priority replaces p.Cause.
 func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Problem {
 	var texts []string
 	var found []Cause
@@ -265,8 +265,9 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 	for _, c := range slices.Compact(found) {
 		steps = append(steps, remedies[c])
 	}
-	// The causes before CauseDiskFull in Causes may mean lost data. A full disk, clock skew and a
-	// snapshot transfer lose no data, so they never need a recovery.
+	// The causes listed before CauseDiskFull in Causes may mean that a replica is permanently lost.
+	// A full disk, clock skew and a snapshot transfer lose no replica, so they never need chronos
+	// cluster recover.
 	isLoss := func(c Cause) bool {
 		return slices.Index(Causes, c) < slices.Index(Causes, CauseDiskFull)
 	}

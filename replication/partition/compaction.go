@@ -18,9 +18,9 @@ import (
 
 // This file compacts the partition log, and cleans the staging log, which holds the scheduled
 // records. A settlement is a staging-log batch that lists deliveries, so that they can be deleted
-// from the partition log. A record state is a checkpoint of a pending record that replaces the
-// commands about it. The bounds are the offsets up to which the leader allows followers to delete
-// and compact.
+// from the partition log. A "record state" is a staging-log entry with the current state of one
+// pending record, so that earlier commands about that record can be removed. The bounds are the
+// offsets up to which the leader allows followers to delete and compact.
 
 // errCompactionEnded aborts a compaction because its partition or node is closing, or its logs are
 // about to be replaced.
@@ -295,7 +295,9 @@ func (p *Partition) publishRecordStates(
 
 // checkpointForCleaning freezes the set of batches that are kept for producers and open
 // transactions, and then checkpoints the state that this choice was based on. A leader's producer
-// state includes uncommitted transaction markers, which could otherwise still be truncated.
+// state already reflects transaction markers above the high watermark, which a leader change could
+// truncate. Its checkpoint must therefore reach the log ends, so that cleaning relies only on
+// markers that Raft has committed.
 func (p *Partition) checkpointForCleaning(r *timer.CleanRequest, quit <-chan struct{}) error {
 	p.work.Lock()
 	defer p.work.Unlock()

@@ -83,7 +83,8 @@ func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch
 	return p.mu.producerState.InTransaction(id, epoch)
 }
 
-// GuardTransaction returns a guard for AppendOptions, or AppendLocalTxn.
+// GuardTransaction returns a guard with which an append detects a transaction marker written after
+// this call. Pass it in AppendOptions.Guard or to AppendLocalTxn.
 func (p *Partition) GuardTransaction() producers.TxnGuard {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -113,8 +114,8 @@ func (p *Partition) Producers() []producers.Info {
 }
 
 // beginTxnLocked tracks a transactional batch at offset base of the partition log. A producer's
-// first batch after its last marker begins a transaction. The call must precede the commit of the
-// batch.
+// first batch after its last marker begins a transaction. It must be called before the high
+// watermark passes the batch.
 func (p *Partition) beginTxnLocked(id batch.ProducerID, base batch.Offset) {
 	if !p.mu.producerState.Begin(id, base) {
 		return

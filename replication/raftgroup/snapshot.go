@@ -30,7 +30,8 @@ type RaftSnapshot struct {
 	positions map[PartitionID]Position
 }
 
-// termStart identifies the first entry of a term.
+// termStart identifies a Raft entry by term and index: the first entry of a term or, in
+// leaderState.change, a proposed membership change.
 type termStart struct {
 	term  Term
 	index Index
