@@ -197,7 +197,7 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 		return fmt.Errorf("clean the staging log of partition %s: %w", p.Name(), err)
 	}
 	if res.Started {
-		p.Logger().Info("removed settled records from the staging log", zap.Int64("bytes", res.Bytes),
+		p.Logger().Info("removed finished records from the staging log", zap.Int64("bytes", res.Bytes),
 			zap.Int64("left", s.log.Size()), zap.Bool("done", res.Done), zap.Duration("took", res.Took))
 	}
 	return nil
