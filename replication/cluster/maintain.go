@@ -55,10 +55,11 @@ func (b *Broker) maintain() {
 func (b *Broker) stopUnlessNeeded() {
 	s, v, image := b.meta.Status(), b.View(), b.store.Image()
 	own := image.ReplicaGroup(metadata.MetadataGroup)
-	// A member that a recovery has suspended is in a higher term than any leader.
-	isSpare := own == nil ||
-		v.hasQuorumWithout(own, b.o.Node) && v.Leadership(own.ID).Term >= s.Term &&
-			!isDiskNeeded(image, v, b.o.Node, &joinResponse{})
+	// A member that a recovery has suspended is in a higher term than any leader. own is nil if this
+	// broker has not received any metadata yet.
+	leader := v.Leadership(metadata.MetadataGroup)
+	isSpare := leader.IsConfirmed && leader.Term >= s.Term && (own == nil ||
+		v.hasQuorumWithout(own, b.o.Node) && !isDiskNeeded(image, v, b.o.Node, &joinResponse{}))
 	switch {
 	case isSpare || mutant.On(mutant.NeededBrokerExits):
 		b.node.OnFailure(fmt.Errorf("%w: its replica of the metadata is %s; start it with an empty data"+
