@@ -144,7 +144,7 @@ func (o *scenario) hasLostMajority(id metadata.ReplicaGroupID) bool {
 			return false
 		}
 		for _, node := range g.Nodes() {
-			if m := o.machines[node-1]; i.replaced[m] || o.awaitsReplaced(m, id) || m.hasLostRaftLog(id) {
+			if m := o.machines[node-1]; i.replaced[m] || o.awaitsLostMember(m, id) || m.hasLostRaftLog(id) {
 				lost++
 			}
 		}
@@ -157,13 +157,16 @@ func (m *machine) hasLostRaftLog(id metadata.ReplicaGroupID) bool {
 	return slices.ContainsFunc(m.flipped, regexp.MustCompile(fmt.Sprintf(`^%s/groups/%d[./]`, dataDir, id)).MatchString)
 }
 
-func (o *scenario) awaitsReplaced(m *machine, id metadata.ReplicaGroupID) bool {
+func (o *scenario) awaitsLostMember(m *machine, id metadata.ReplicaGroupID) bool {
 	if !m.isUp() || m.broker.View().Broker(m.id) == nil {
 		return false
 	}
 	return slices.ContainsFunc(m.broker.View().Broker(m.id).Members, func(s brokers.MemberState) bool {
 		return s.Group == id &&
-			slices.ContainsFunc(s.AwaitsVoters, func(node int32) bool { return o.incident.replaced[o.machines[node-1]] })
+			slices.ContainsFunc(s.AwaitsVoters, func(node int32) bool {
+				awaited := o.machines[node-1]
+				return o.incident.replaced[awaited] || awaited.hasLostRaftLog(id)
+			})
 	})
 }
 

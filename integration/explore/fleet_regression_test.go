@@ -2,6 +2,7 @@ package explore
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -195,5 +196,32 @@ func TestAnEmptyDiskJoinsPastAStuckSeed(t *testing.T) {
 		empty.flags.Join = []string{seed.addr}
 		o.start(empty)
 		o.until("the broker with the empty disk is registered", empty.isUp)
+	})
+}
+
+// Two brokers have acknowledged a record. One loses its last write, and the other one its Raft log but not the record.
+func TestATornWriteBesideALostRaftLog(t *testing.T) {
+	inIncident(t, func(o *scenario, m []*machine) {
+		release := o.flipLastWrite(m[1])
+		record := o.messages[len(o.messages)-1]
+		if release == nil || record.acked == 0 {
+			o.fail("no record was acknowledged")
+		}
+		holder := m[slices.IndexFunc(m, func(one *machine) bool { return one.keptDown > 0 })]
+		id := o.incident.image.TopicByID(o.main).Partitions[record.index].Group
+		o.flip(holder, newestSegment(holder, fmt.Sprintf("%s/groups/%d", dataDir, id)), batch.HeaderBytes+1)
+		release()
+	})
+}
+
+// Broker 2 has just been registered when the metadata loses its majority. It is a survivor without any metadata.
+func TestARecoveryDoesNotStopABrokerWithoutMetadata(t *testing.T) {
+	inIncident(t, func(o *scenario, m []*machine) {
+		o.drops = func(f *frame) bool { return f.to == m[1] && f.isOfMetadata() }
+		o.replaceDisk(m[1])
+		o.until("the broker is open", func() bool { o.operate(); return m[1].isUp() })
+		o.replaceDisk(m[0])
+		o.rounds(50)
+		o.drops = nil
 	})
 }

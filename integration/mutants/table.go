@@ -256,5 +256,7 @@ var detectors = []detector{
 	{mutant.PatchOverruns, "log", "TestAHoleOfSeveralBatchesIsFilledFromSeveralReplicas"},
 	{mutant.SourceUnverified, explorer, "TestASourceIsVerifiedBeforeAReplicaIsDropped"},
 	{mutant.StaleDroppedUnverified, explorer, "TestASourceIsVerifiedBeforeAStaleReplicaIsDropped"},
+	{mutant.LostLogReportsEmpty, explorer, "TestATornWriteBesideALostRaftLog"},
+	{mutant.RecoveryNeedsRaftLog, explorer, "TestATornWriteBesideALostRaftLog"},
 	{mutant.LostLogIndispensable, explorer, "TestALostRaftLogBesideAReplicaBeyondRepair"},
 }

@@ -35,11 +35,17 @@ const (
 	StaleDroppedUnverified Name = "stale-dropped-unverified"
 	// LostLogIndispensable never replaces a voter without a Raft log while another voter is corrupt.
 	LostLogIndispensable Name = "lost-log-indispensable"
+	// LostLogReportsEmpty lets a voter without a Raft log tell a member with a torn write that it has
+	// no entries.
+	LostLogReportsEmpty Name = "lost-log-reports-empty"
+	// RecoveryNeedsRaftLog restarts a Raft group from a survivor with fewer records, because the other
+	// one has lost its Raft log.
+	RecoveryNeedsRaftLog Name = "recovery-needs-raft-log"
 )
 
 var ofRepairs = []Name{
 	ReadErrorIsFinal, UnreadableLeaderStays, UnreadableIsMissing, VerdictKept, VerdictDropped,
 	ScrubIgnoresEpochs, ScrubStartsOver, PatchOfOtherHistory, PatchOfOtherCompaction, PatchOverruns,
 	SourceUnverified, WrongEpochSent, WrongEpochLearned, StaleDroppedUnverified,
-	LostLogIndispensable, WrongEpochKept,
+	LostLogIndispensable, WrongEpochKept, LostLogReportsEmpty, RecoveryNeedsRaftLog,
 }

@@ -217,6 +217,9 @@ func (s *stuckGroup) newest() (newest *raftgroup.Summary) {
 // score ranks a broker's member as the source of a recovery. The criteria, most important first,
 // are that it is intact (raftgroup.Summary.IsIntact), has all committed records of the other
 // survivors, and has all their records.
+//
+// A member that has lost its Raft log cannot tell whether it is intact. It counts as intact if it
+// has all records of the other survivors, because it may also have the only copy of later ones.
 func (s *stuckGroup) score(node int32) (score int) {
 	hasCommitted, hasAll := 2, 1
 	for other, shortfall := range s.shortfalls[node] {
@@ -227,7 +230,10 @@ func (s *stuckGroup) score(node int32) (score int) {
 			hasAll = 0
 		}
 	}
-	if s.summaries[node].IsIntact {
+	summary := s.summaries[node]
+	hasLostRaftLog := summary.Condition == raftgroup.StaleDisk && summary.Last == 0
+	if summary.IsIntact ||
+		hasLostRaftLog && hasAll > 0 && !mutant.On(mutant.RecoveryNeedsRaftLog) {
 		score = 4
 	}
 	return score + hasCommitted + hasAll

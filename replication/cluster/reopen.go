@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -32,8 +31,7 @@ func (r *runner) needsRebuild() bool {
 // mayBeDropped reports whether the member needs a rebuild and another replica has been verified.
 // Without that verification, this member could have the only intact copy of a batch.
 func (r *runner) mayBeDropped() bool {
-	return r.needsRebuild() &&
-		(r.repair.isBeyondRepair.Load() || mutant.On(mutant.StaleDroppedUnverified))
+	return r.needsRebuild() && r.repair.isBeyondRepair.Load()
 }
 
 // hasMemberToReopen reports whether a member of a data Raft group is waiting to be reopened.

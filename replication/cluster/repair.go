@@ -110,10 +110,11 @@ func (b *Broker) repair() {
 // Removed), once another replica is verified intact. No repair can help such a member, but the
 // other replicas can still repair their batches from its files.
 func (b *Broker) verifySourceOfStale(id metadata.ReplicaGroupID, r *runner, w *repairWork) {
-	if !w.source.isIntact(b.now()) {
+	isSafe := w.source.isIntact(b.now()) || mutant.On(mutant.StaleDroppedUnverified)
+	if !isSafe {
 		b.checkSources(id, &w.source)
 	}
-	r.repair.isBeyondRepair.Store(w.source.isIntact(b.now()))
+	r.repair.isBeyondRepair.Store(isSafe || w.source.isIntact(b.now()))
 	w.retryAt = b.now() + ticksIn(time.Second)
 }
 

@@ -172,7 +172,7 @@ func (p *Partition) applyAppendTimes(text string) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.mu.bounds.committed
-	if text != p.mu.bounds.committedText {
+	if text != "" && text != p.mu.bounds.committedText {
 		if b, err = bounds.Read([]byte(text)); err != nil {
 			return fmt.Errorf("partition %s: %w", p.Name(), err)
 		}

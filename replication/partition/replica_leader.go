@@ -339,10 +339,11 @@ func (p *Partition) committedBounds() bounds.Bounds {
 }
 
 // commitBoundsLocked installs committed bounds. After a restart they may be older than bounds that
-// the partition has already acted on.
+// the partition has already acted on. text is empty if a forced recovery has started from a member
+// that knew no bounds. The current bounds then stay until the new leader sends its own.
 func (p *Partition) commitBoundsLocked(text string) error {
 	s := &p.mu.bounds
-	if text == s.committedText {
+	if text == "" || text == s.committedText {
 		return nil
 	}
 	b, err := bounds.Read([]byte(text))

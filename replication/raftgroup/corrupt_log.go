@@ -50,6 +50,11 @@ func openDespiteCorruption(o Options) (*Group, error) {
 	return g, nil
 }
 
+// hasLostRaftLog reports whether this member's Raft log is one that createStale has written.
+func (g *Group) hasLostRaftLog() bool {
+	return g.health.fault == StaleDisk && len(g.marks.applied.members.Voters) == 0
+}
+
 // createStale durably writes the first record of the new log.
 func (g *Group) createStale() error {
 	g.marks.resetTo(initialSnapshot(nil))

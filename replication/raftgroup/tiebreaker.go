@@ -49,8 +49,7 @@ func (g *Group) isReachable(id MemberID) bool { return id == g.o.ID || g.peer(id
 // knownMembers returns the applied configuration. A member that has lost its Raft log has none, and
 // uses the desired voters instead.
 func (g *Group) knownMembers() *RaftSnapshot {
-	if len(g.marks.applied.members.Voters) == 0 && g.health.fault == StaleDisk && g.desired != nil &&
-		!mutant.On(mutant.LostLogIndispensable) {
+	if g.hasLostRaftLog() && g.desired != nil && !mutant.On(mutant.LostLogIndispensable) {
 		return initialSnapshot(g.desired.voters)
 	}
 	return g.marks.applied

@@ -140,7 +140,14 @@ func (g *Group) requestLastEntries() {
 
 // handleLastEntryRequest responds in any condition, because a stale disk may have the only copy of
 // an entry.
+//
+// The exception is a member that has lost its Raft log. Its partitions may still hold the only copy
+// of acknowledged records, but it knows no entry for them. It does not respond, so that the
+// requester waits for a leader or a forced recovery.
 func (g *Group) handleLastEntryRequest(from MemberID, r *LastEntryRequest) error {
+	if g.hasLostRaftLog() && !mutant.On(mutant.LostLogReportsEmpty) {
+		return nil
+	}
 	hasLostEntries := false
 	if g.isLeader() && !mutant.On(mutant.LostEntriesCounted) {
 		g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
