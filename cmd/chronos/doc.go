@@ -8,6 +8,7 @@
 // logtool implements the commands that read a data directory, and doctor can do either. The
 // commands share these packages:
 //   - remote sends requests to a server.
+//   - profile stores the addresses of clusters, and implements chronos profile.
 //   - output prints results.
 //   - flagvalue parses flag values.
 //   - usage reports command-line errors.

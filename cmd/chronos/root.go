@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/doctor"
 	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -16,7 +17,10 @@ const (
 	rootHelp  = rootShort + `.
 
 Start it with "chronos serve", point any Kafka client at 127.0.0.1:9092, and give a record the
-header chronos-schedule-delay=10s: consumers see it ten seconds later, not before.`
+header chronos-schedule-delay=10s: consumers see it ten seconds later, not before.
+
+The other commands find a server through --bootstrap, CHRONOS_BOOTSTRAP or a profile; see
+"chronos profile --help".`
 )
 
 // newRoot builds the command tree. Execute returns errors without printing them, and main prints
@@ -36,7 +40,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),
 		commands.NewTxn(c), commands.NewClock(c), commands.NewCluster(c), doctor.New(c), logtool.New(),
-		newVersion())
+		profile.New(), newVersion())
 	root.InitDefaultCompletionCmd("serve")
 	return root
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -64,7 +63,7 @@ func NewConsume(c clock.Clock) *cobra.Command {
 		},
 	})
 	flags := cmd.Flags()
-	flags.Var(flagvalue.Address(&o.bootstrap), "bootstrap", "the server's --kafka-addr")
+	o.AddBootstrapFlags(cmd, &o.bootstrap)
 	flags.StringVar(&o.from, "from", "start", "where to start: start, end, an offset, -N or a time")
 	flags.StringVar(&o.until, "until", "",
 		"where to stop, in the same forms as --from (default: never stop)")

@@ -11,8 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -25,17 +23,13 @@ const kafkaTimeout = 30 * time.Second
 // kafkaCommand holds the state shared by commands that use the Kafka protocol. Subcommands can
 // share one value, because a process runs only one command.
 type kafkaCommand struct {
-	remote.Command // provides the output format and signal handling
-	bootstrap      string
+	remote.Command             // provides the addresses, the output format and signal handling
+	bootstrap      string      // a reachable broker, set by AddBootstrapFlags
 	clock          clock.Clock // times progress bars and retries
 }
 
 func newKafkaCommand(c clock.Clock) kafkaCommand {
-	return kafkaCommand{
-		Command:   remote.New(c),
-		bootstrap: defaults.KafkaAddr,
-		clock:     c,
-	}
+	return kafkaCommand{Command: remote.New(c), clock: c}
 }
 
 // kafkaClient is an admin client. Requests for which kadm has no method are sent through kgo.
@@ -60,8 +54,7 @@ func (k *kafkaCommand) newAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.
 		return k.withConnectHint(run(ctx, kafkaClient{kadm.NewClient(client), client}, k.Printer(cmd),
 			args))
 	}
-	k.NewCommand(cmd).Flags().Var(flagvalue.Address(&k.bootstrap),
-		"bootstrap", "the server's --kafka-addr")
+	k.AddBootstrapFlags(k.NewCommand(cmd), &k.bootstrap)
 	return cmd
 }
 
@@ -85,8 +78,7 @@ func (k *kafkaCommand) withConnectHint(err error) error {
 	if err == nil || errors.As(err, &kafkaErr) || errors.As(err, &own) || errors.As(err, &usageErr) {
 		return err
 	}
-	return fmt.Errorf("%s: %w; is the server running? --bootstrap must match its --kafka-addr",
-		k.bootstrap, err)
+	return fmt.Errorf("%s: %w; %w", k.bootstrap, err, remote.ErrNoBroker)
 }
 
 // ignoreLeaderless returns nil if err reports only partitions without a leader. The response still

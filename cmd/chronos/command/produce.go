@@ -17,7 +17,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
@@ -72,7 +71,7 @@ func NewProduce(c clock.Clock) *cobra.Command {
 		},
 	})
 	o.flags = cmd.Flags()
-	o.flags.Var(flagvalue.Address(&o.bootstrap), "bootstrap", "the server's --kafka-addr")
+	o.AddBootstrapFlags(cmd, &o.bootstrap)
 	o.flags.StringVarP(&o.key, "key", "k", "", "the key of all records (default: none)")
 	o.flags.StringVarP(&o.delimiter, "key-delimiter", "K", "",
 		"the separator between key and value in each line")

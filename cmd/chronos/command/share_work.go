@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -92,7 +91,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().Var(flagvalue.Address(&s.bootstrap), "bootstrap", "the server's --kafka-addr")
+	s.AddBootstrapFlags(cmd, &s.bootstrap)
 	cmd.Flags().Int64Var(&count, "count", 0, "stop after this many deliveries, whatever their outcome")
 	return cmd
 }

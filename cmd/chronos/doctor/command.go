@@ -53,8 +53,10 @@ func New(c clock.Clock) *cobra.Command {
 
 func (d *command) examine(cmd *cobra.Command) (found health.Details, err error) {
 	if d.dataDir != "" {
-		if cmd.Flags().Changed("http") {
-			return found, usage.Errorf("--http and --data-dir cannot be used together")
+		for _, flag := range []string{"http", "bootstrap", "profile"} {
+			if cmd.Flags().Changed(flag) {
+				return found, usage.Errorf("--%s and --data-dir cannot be used together", flag)
+			}
 		}
 		logtool.WarnIfInUse(vfs.OS(), d.dataDir, cmd.ErrOrStderr())
 		return examineFiles(cmd.Context(), d.dataDir)

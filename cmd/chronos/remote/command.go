@@ -10,20 +10,21 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Command holds the state shared by commands that talk to a server. Subcommands can share one
 // value, because a process runs only one command.
 type Command struct {
-	clock    clock.Clock // used to print relative times
-	httpAddr string
-	Output   output.Format
+	clock     clock.Clock // used to print relative times
+	addresses *addresses
+	Output    output.Format
 }
 
 // New returns a Command with the defaults of its flags.
 func New(c clock.Clock) Command {
-	return Command{clock: c, httpAddr: defaults.HTTPAddr, Output: "text"}
+	return Command{clock: c, addresses: newAddresses(), Output: "text"}
 }
 
 // NewCommand adds the --output flag to cmd, and makes SIGTERM and SIGINT cancel its context. It
@@ -41,9 +42,14 @@ func (c *Command) NewCommand(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// NewHTTPCommand is like NewCommand, and also adds the --http flag.
+// NewHTTPCommand is like NewCommand, and also adds --bootstrap, --profile and --http. They take
+// effect with the first request of Client, so a command that sends none needs no server.
 func (c *Command) NewHTTPCommand(cmd *cobra.Command) *cobra.Command {
-	c.NewCommand(cmd).Flags().Var(flagvalue.Address(&c.httpAddr), "http", "the server's --http-addr")
+	c.addresses.register(c.NewCommand(cmd), "Kafka addresses of brokers to ask for the HTTP address "+
+		"(default: "+profile.BootstrapEnv+" or the profile)")
+	cmd.Flags().Var(flagvalue.HTTPAddress(&c.addresses.http), "http",
+		"address of the HTTP API (default: ask a bootstrap broker if one is set, or "+
+			defaults.HTTPAddr+")")
 	return cmd
 }
 

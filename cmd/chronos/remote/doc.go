@@ -4,6 +4,9 @@
 // the HTTP API and returns its errors. Produce sends a single record, and returns the server's
 // error message if the record is rejected.
 //
-// The package defines no commands itself. It imports output, flagvalue, defaults, log/batch, and
-// httpapi for the response types.
+// address.go selects the server from the flags, the environment and the profiles. A command that
+// needs the HTTP API and has only Kafka addresses asks a broker for it (discovery.go).
+//
+// The package defines no commands itself. It imports profile, output, flagvalue, usage, defaults,
+// log/batch, and httpapi for the response types.
 package remote

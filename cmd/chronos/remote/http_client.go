@@ -23,24 +23,67 @@ const (
 	responseBytesMax = 256 << 20
 )
 
-// HTTPClient calls the HTTP API of a server.
-type HTTPClient struct {
-	addr string
-	http *http.Client
+var (
+	// givenClient sends requests to an address that the user has given. It honors HTTP_PROXY.
+	givenClient = newClient(http.DefaultTransport)
+	// directClient sends requests to an address that a broker has reported. It uses no proxy, so that
+	// it takes the same route as the Kafka connection.
+	directClient = newClient(&http.Transport{})
+)
+
+func newClient(transport http.RoundTripper) *http.Client {
+	return &http.Client{
+		Transport: transport, Timeout: requestTimeout,
+		// Do not follow redirects. A redirect does not come from the ChronosDB API.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
-// Client returns a client for the server at --http.
-func (c *Command) Client() *HTTPClient {
-	return &HTTPClient{
-		addr: c.httpAddr,
-		// Do not follow redirects. A redirect does not come from the ChronosDB API.
-		http: &http.Client{
-			Timeout: requestTimeout,
-			CheckRedirect: func(*http.Request, []*http.Request) error {
-				return http.ErrUseLastResponse
-			},
-		},
+// HTTPClient calls the HTTP API of a server.
+type HTTPClient struct{ addresses *addresses }
+
+// Client returns a client for the server that the flags, the environment or the profile select.
+func (c *Command) Client() *HTTPClient { return &HTTPClient{addresses: c.addresses} }
+
+// endpoint is an HTTP address and the way in which it was found.
+type endpoint struct {
+	target
+	addr string
+}
+
+func (e *endpoint) isDiscovered() bool { return e.HTTP == "" }
+
+// endpoint returns the HTTP address to call. Requests stay with one broker until a connection to it
+// fails, and the next request then asks the bootstrap brokers again.
+func (a *addresses) endpoint(ctx context.Context) (*endpoint, error) {
+	if e := a.chosen.Load(); e != nil {
+		return e, nil
 	}
+	t, err := a.target()
+	if err != nil {
+		return nil, err
+	}
+	e := &endpoint{target: t, addr: t.HTTP}
+	if e.isDiscovered() {
+		if e.addr, err = firstSuccess(ctx, t.Bootstrap, discover); err != nil {
+			return nil, t.explain(discoveryError(err))
+		}
+	}
+	a.chosen.Store(e)
+	return e, nil
+}
+
+// send sends a request to the endpoint, and explains a failed connection.
+func (e *endpoint) send(request *http.Request) (*http.Response, error) {
+	client, hint := givenClient, " --http must match its --http-addr"
+	if e.isDiscovered() {
+		client, hint = directClient, ""
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return nil, e.explain(fmt.Errorf("%w; is the server running?%s", cause(err), hint))
+	}
+	return response, nil
 }
 
 // Call sends one request and decodes the JSON response. It encodes body as JSON unless body is nil.
@@ -54,28 +97,33 @@ func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into a
 		}
 		sent = bytes.NewReader(text)
 	}
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+c.addr+path, sent)
+	e, err := c.addresses.endpoint(ctx)
+	if err != nil {
+		return err
+	}
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+e.addr+path, sent)
 	if err != nil {
 		return err
 	}
 	if body != nil {
 		request.Header.Set("Content-Type", "application/json")
 	}
-	response, err := c.http.Do(request)
+	response, err := e.send(request)
 	if err != nil {
-		return fmt.Errorf("%w; is the server running? --http must match its --http-addr", cause(err))
+		c.addresses.chosen.Store(nil)
+		return err
 	}
 	defer func() { _ = response.Body.Close() }() // Read errors are handled below.
 	text, err := io.ReadAll(io.LimitReader(response.Body, responseBytesMax))
 	if err != nil {
-		return fmt.Errorf("read the response of %s: %w", c.addr, err)
+		return fmt.Errorf("read the response of %s: %w", e.addr, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		return responseError(c.addr, response, text)
+		return e.responseError(response, text)
 	}
 	if err := json.Unmarshal(text, into); err != nil {
 		return fmt.Errorf(
-			"cannot decode the response of %s, which may not be a server of this version: %w", c.addr, err)
+			"cannot decode the response of %s, which may not be a server of this version: %w", e.addr, err)
 	}
 	return nil
 }
@@ -90,12 +138,16 @@ func cause(err error) error {
 }
 
 // responseError converts a response with a status other than 200 to an error.
-func responseError(addr string, response *http.Response, text []byte) error {
+func (e *endpoint) responseError(response *http.Response, text []byte) error {
 	var p httpapi.Problem
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "application/problem+json") &&
 		json.Unmarshal(text, &p) == nil && p.Detail != "" {
+		if p.Status == http.StatusForbidden && e.isDiscovered() {
+			p.Detail = fmt.Sprintf("the broker at %s says: %s; or run the command on a broker's machine, "+
+				"with only that broker in --bootstrap", e.addr, p.Detail)
+		}
 		return &p
 	}
 	return fmt.Errorf("%s responded with %s; is that the --http-addr of a server of this version?",
-		addr, response.Status)
+		e.addr, response.Status)
 }

@@ -66,11 +66,9 @@ func (p *producer) withConnectHint(ctx context.Context, addr string, err error) 
 	case errors.As(err, &rejected), errors.As(err, &kafkaErr):
 		return err
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("timeout: no response from %s within %s; is the server running? --kafka must "+
-			"match its --kafka-addr",
-			addr, ProduceTimeout)
+		return fmt.Errorf("timeout: no response from %s within %s; %w", addr, ProduceTimeout, ErrNoBroker)
 	default:
-		return fmt.Errorf("%w; is the server running? --kafka must match its --kafka-addr", err)
+		return fmt.Errorf("%w; %w", err, ErrNoBroker)
 	}
 }
 

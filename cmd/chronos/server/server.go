@@ -8,9 +8,11 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -82,6 +84,7 @@ type Server struct {
 	health    *health.Probes
 	registry  *prometheus.Registry
 	api       *httpapi.API
+	identity  atomic.Pointer[string] // nil until publishHTTP has run
 
 	web          *httpserver.Server
 	peers        *peer.Network // nil on a single node, like broker
@@ -218,8 +221,9 @@ func (s *Server) openWeb() error {
 		return fmt.Errorf("%w; choose another address with --http-addr", err)
 	}
 	s.web = httpserver.Start(listener, httpserver.Options{
-		Health: s.health, Metrics: s.registry, API: s.api, Logger: s.logger.Named("http"),
+		Health: s.health, Metrics: s.registry, API: http.HandlerFunc(s.serveAPI),
 		ConnectionsMax: httpserver.ConnectionsFor(s.config.HTTPConnections),
+		Logger:         s.logger.Named("http"),
 	})
 	return nil
 }
@@ -380,7 +384,7 @@ func (s *Server) openFrontend() error {
 		ConnectionsMax:     int(s.config.MaxConnections),
 		PerAddressMax:      int(s.config.MaxPerAddress),
 		NoAutoCreate:       !s.config.AutoCreateTopics,
-		BrokerConfigs:      s.config.BrokerConfigs(),
+		BrokerConfigs:      append(s.config.BrokerConfigs(), s.publishHTTP()),
 		Clock:              s.clock,
 		Logger:             s.logger,
 	})

@@ -76,6 +76,9 @@ func (s *Transcript) Run(root *cobra.Command, line ...string) error {
 		slices.Contains(usage.CommandNames(root), line[0]) {
 		args = append([]string{line[0], "--http", s.Addr}, line[1:]...)
 	}
+	if len(line) > 0 && line[0] == "put" { // Without an address, put would read the user's profiles.
+		args = append([]string{"put", "--bootstrap", s.Addr}, line[1:]...)
+	}
 	if len(line) > 0 && root.Name() == "share" && slices.Contains(usage.CommandNames(root), line[0]) {
 		address := "--http"
 		if line[0] == "config" || line[0] == "work" {

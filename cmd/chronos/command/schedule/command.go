@@ -16,9 +16,8 @@ import (
 
 const scheduleHelp = `Inspect and change the scheduled records of a running server.
 
-put uses the Kafka protocol (--kafka). The other commands use the server's HTTP API (--http), which
-accepts changes only from the server's own machine, unless the server was started with
---http-allow-remote-writes.
+put uses the Kafka protocol. The other commands use the server's HTTP API, which accepts changes
+only from the server's own machine, unless the server was started with --http-allow-remote-writes.
 
 A pending record is identified by its topic, partition and position, as shown by list. cancel, move
 and now also accept a selection: --topic, narrowed by --partition, --key, --id, --id-prefix,

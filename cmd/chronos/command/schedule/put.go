@@ -8,8 +8,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -70,6 +68,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			return s.Printer(cmd).Result(resp, "accepted in %s-%d", resp.Topic, resp.Partition)
 		},
 	})
+	s.AddBootstrapFlags(cmd, &p.kafkaAddr)
 	p.register(cmd.Flags())
 	return cmd
 }
@@ -82,8 +81,7 @@ type put struct {
 }
 
 func (p *put) register(flags *pflag.FlagSet) {
-	p.kafkaAddr = defaults.KafkaAddr
-	flags.Var(flagvalue.Address(&p.kafkaAddr), "kafka", "the server's --kafka-addr")
+	flags.VarPF(flags.Lookup("bootstrap").Value, "kafka", "", "alias of --bootstrap").Hidden = true
 	flags.StringVar(&p.topic, "topic", "", "the topic")
 	flags.StringVar(&p.key, "key", "", "the key (default: none)")
 	flags.StringVar(&p.value, "value", "", "the value (default: read from standard input)")

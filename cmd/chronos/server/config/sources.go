@@ -27,10 +27,11 @@ const envPrefix = "CHRONOS_"
 // keys.
 const configFileMax = 1 << 20
 
-// envIgnored matches the CHRONOS_ variables that are not server settings. Tests read some of them,
-// chronos share work passes some to its jobs, and Kubernetes sets some in every pod if a service's
-// name starts with "chronos".
+// envIgnored matches the CHRONOS_ variables that are not server settings. Tests and the other
+// commands read some of them, chronos share work passes some to its jobs, and Kubernetes sets some
+// in every pod if a service's name starts with "chronos".
 var envIgnored = regexp.MustCompile(`^CHRONOS_(REQUIRE_.*|TEST_.*|JOB_.*|BIN|MUTANT)$` +
+	`|^CHRONOS_(BOOTSTRAP|PROFILE)$` +
 	`|^CHRONOS_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT|PORT_\d+_(TCP|UDP)(_.*)?)$`)
 
 // ApplySources sets the flags that were not given on the command line, first from the environment

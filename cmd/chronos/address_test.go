@@ -1,0 +1,102 @@
+package main
+
+import (
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// deadBroker returns the address of a listener that closes every connection.
+func deadBroker(t *testing.T) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	// The goroutine ends when the cleanup closes the listener.
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			_ = conn.Close()
+		}
+	}()
+	return listener.Addr().String()
+}
+
+// expect runs a command line with additional environment variables, and checks its exit code and
+// that its output contains want.
+func expect(t *testing.T, env []string, line string, code int, want string) {
+	t.Helper()
+	cmd := command(t, strings.Fields(line)...)
+	cmd.Env, cmd.Stdin = append(cmd.Env, env...), strings.NewReader("hello\n")
+	if got, stdout, stderr := run(t, cmd); got != code || !strings.Contains(stdout+stderr, want) {
+		t.Errorf("%v chronos %s: exit %d, want %d and %q\n%s%s", env, line, got, code, want, stdout, stderr)
+	}
+}
+
+func TestOneAddressForAllCommands(t *testing.T) {
+	serve := command(t, serveArgs(t.TempDir())...)
+	serve.Env = append(serve.Env, "CHRONOS_BOOTSTRAP="+deadBroker(t), "CHRONOS_PROFILE=missing")
+	r := startCommand(t, serve)
+	defer r.stop(t, syscall.SIGTERM)
+	list := deadBroker(t) + ",PLAINTEXT://" + r.kafka + ","
+	env := []string{"CHRONOS_BOOTSTRAP=" + list}
+	for _, c := range [][2]string{
+		{"produce t", ""},
+		{"consume t --until end", "hello"},
+		{"topic list", "t"},
+		{"group list", ""},
+		{"txn list", ""},
+		{"schedule put --topic t --id reminder --in 1h", "t-0"},
+		{"schedule list", "reminder"},
+		{"schedule cancel --topic t --id reminder", ""},
+		{"share config g --config share.auto.offset.reset=earliest", ""},
+		{"share list", ""},
+		{"clock", ""},
+		{"cluster status", "single node"},
+	} {
+		expect(t, nil, c[0]+" --bootstrap "+list, 0, c[1])
+	}
+	expect(t, env, "share work g t --count 1 -- printenv CHRONOS_BOOTSTRAP", 0, list)
+	expect(t, env, "schedule put --topic t --id by-variable --in 1h", 0, "t-0")
+	expect(t, nil, "schedule list --http http://"+r.http, 0, "by-variable")
+
+	home := []string{"HOME=" + t.TempDir()}
+	expect(t, home, "profile set up --bootstrap "+list, 0, "saved")
+	expect(t, home, "profile set down --bootstrap "+deadBroker(t), 0, "saved")
+	expect(t, home, "profile use down", 0, "down")
+	expect(t, home, "schedule list --profile up", 0, "by-variable")
+	expect(t, append(home, "CHRONOS_PROFILE=up"), "consume t --until end", 0, "hello")
+	expect(t, home, "topic list", exitFailed, "(the address comes from profile down)")
+	expect(t, home, "cluster recover", exitFailed, "found a quorum; give the HTTP address with --http")
+	expect(t, home, "doctor", exitFailed, "give the HTTP address with --http")
+}
+
+func TestDoctorOnFilesIgnoresAddresses(t *testing.T) {
+	dir := t.TempDir()
+	start(t, dir).stop(t, syscall.SIGTERM)
+	cmd := command(t, "doctor", "--data-dir", dir)
+	cmd.Env = append(cmd.Env, "CHRONOS_PROFILE=missing")
+	if _, stdout, stderr := run(t, cmd); stdout == "" || strings.Contains(stderr, "profile") {
+		t.Errorf("doctor printed no report:\n%s%s", stdout, stderr)
+	}
+	expect(t, nil, "doctor --data-dir "+dir+" --profile a", exitUsage, "cannot be used together")
+}
+
+func TestEveryRemoteCommandHasTheAddressFlags(t *testing.T) {
+	var check func(*cobra.Command)
+	check = func(cmd *cobra.Command) {
+		has := func(name string) bool { return cmd.Flags().Lookup(name) != nil }
+		if (has("http") || has("kafka") || has("bootstrap")) && cmd.Parent().Name() != "profile" &&
+			(!has("bootstrap") || !has("profile")) {
+			t.Errorf("%s lacks --bootstrap or --profile", cmd.CommandPath())
+		}
+		for _, sub := range cmd.Commands() {
+			check(sub)
+		}
+	}
+	check(newRoot())
+}

@@ -1,0 +1,69 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const (
+	// headStart is how long a bootstrap broker has to respond before the next one is tried as well.
+	headStart = 500 * time.Millisecond
+	// attemptTimeout limits the requests to one bootstrap broker.
+	attemptTimeout = 10 * time.Second
+)
+
+// attempt is the outcome of trying the broker at one index of the bootstrap list.
+type attempt struct {
+	index int
+	addr  string
+	err   error
+}
+
+// firstSuccess calls try for the brokers in order, and returns the address that the first
+// successful call returns. It starts the next call as soon as a call fails or has used up
+// headStart. If all calls fail, the error gives the cause for each broker.
+func firstSuccess(
+	ctx context.Context, brokers []string, try func(context.Context, string) (string, error),
+) (string, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	outcomes := make(chan attempt, len(brokers))
+	causes := make([]error, len(brokers))
+	for started, failed := 0, 0; failed < len(brokers); {
+		if index := started; index < len(brokers) {
+			started++
+			// The goroutine ends after attemptTimeout, or when firstSuccess returns and cancels ctx.
+			go func() {
+				ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+				defer cancel()
+				addr, err := try(ctx, brokers[index])
+				if err != nil && ctx.Err() != nil {
+					err = fmt.Errorf("no response within %s", attemptTimeout)
+				}
+				outcomes <- attempt{index, addr, err}
+			}()
+		}
+		timer := clock.Real().NewTimer(headStart)
+		select {
+		case <-timer.C():
+		case outcome := <-outcomes:
+			timer.Stop()
+			if outcome.err == nil {
+				return outcome.addr, nil
+			}
+			failed++
+			causes[outcome.index] = fmt.Errorf("%s: %w", brokers[outcome.index], outcome.err)
+		}
+		if ctx.Err() != nil {
+			return "", context.Cause(ctx)
+		}
+	}
+	err := causes[0]
+	for _, next := range causes[1:] {
+		err = fmt.Errorf("%w; %w", err, next)
+	}
+	return "", err
+}

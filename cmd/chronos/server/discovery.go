@@ -1,0 +1,31 @@
+package server
+
+import (
+	"net/http"
+	"strconv"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// publishHTTP lets commands find the HTTP API through the Kafka protocol. It makes the API report
+// the server's identity, and returns the broker config that holds the API's address.
+func (s *Server) publishHTTP() api.BrokerConfig {
+	identity := httpapi.Identity(s.replicas.ClusterID(), strconv.Itoa(int(s.replicas.NodeID())))
+	s.identity.Store(&identity)
+	return api.BrokerConfig{
+		Name: httpapi.ListenerConfig, Type: metadata.ConfigString, Value: s.web.Addr().String(),
+		Set: s.config.HTTPAddr != defaults.HTTPAddr,
+		Doc: "The address on which the HTTP API listens (--http-addr).",
+	}
+}
+
+// serveAPI serves a request of the HTTP API, and adds the server's identity to the response.
+func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
+	if identity := s.identity.Load(); identity != nil {
+		w.Header().Set(httpapi.IdentityHeader, *identity)
+	}
+	s.api.ServeHTTP(w, r)
+}
