@@ -135,6 +135,9 @@ func (d *clusterOperator) checkPause() {
 	d.wantOutput("paused", "schedule pause orders")
 	d.wantOutput("changed", "topic alter orders --partitions 9")
 	wantPaused(9)
+	for _, words := range []string{"topic describe orders", "schedule list", "doctor"} {
+		d.awaitOutput("deliveries of orders are paused", words)
+	}
 	d.awaitSum("chronos_paused_partitions", 9)
 	d.wantOutput("orders", "schedule resume orders")
 	d.wantOutput("changed", "topic alter orders --partitions 10")
@@ -170,8 +173,8 @@ func (d *clusterOperator) checkKafkaCommands() {
 	d.wantOutput("orders", "group reset name-0 --topic orders --to-latest")
 	d.wantOutput("deleted: name-1", "group delete name-1")
 	d.wantOutput("Empty", "txn describe name-0 name-1 name-2")
-	d.wantOutput("nothing is open", "txn abort name-0")
-	d.wantOutput("no transaction hangs", "txn find-hanging")
+	d.wantOutput("no open transaction", "txn abort name-0")
+	d.wantOutput("no hanging transactions", "txn find-hanging")
 }
 
 func (d *clusterOperator) loseOneBroker() {

@@ -18,6 +18,7 @@ func TestTwoOfThreeDisksAreLost(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
 	d.wantOutput("the cluster is at feature level 3", "cluster upgrade")
+	d.wantOutput("feature level 3\nnothing was changed", "cluster upgrade --dry-run")
 	d.wantOutput("3 partitions", "topic create orders --partitions 3")
 	d.awaitOutput("all replicas are in sync", "cluster status")
 	// This client keeps the leader epochs and the producer ID from before the loss.
@@ -38,6 +39,8 @@ func TestTwoOfThreeDisksAreLost(t *testing.T) {
 	// With broker 2 stopped, the survivor is in every write quorum, so it is known to have all
 	// records.
 	c.Broker(2).Stop()
+	d.awaitOutput("would remove brokers: 2", "cluster upgrade --lost 2 --dry-run")
+	d.awaitOutput("2 of 3 up", "cluster status")
 	write()
 	d.wantOutput("", "schedule put --topic orders --in 1h --value reminder")
 	d.wantOutput("", "group reset billing --topic orders --to-latest")
@@ -51,6 +54,7 @@ func TestTwoOfThreeDisksAreLost(t *testing.T) {
 	}
 	d.wantFailure("broker 3 does not respond", "cluster recover --lost 2 --accept-loss")
 	d.wantFailure("nothing was changed: add --accept-loss", "cluster recover --lost 2,3")
+	d.wantOutput("nothing was changed: --dry-run", "cluster recover --lost 2,3 --accept-loss -y --dry-run")
 	d.wantOutput("The cluster is recovered", "cluster recover --lost 2,3 --accept-loss")
 	c.Broker(1).AwaitUp()
 	d.wantOutput("nothing to recover", "cluster recover --lost 2,3 --accept-loss")

@@ -443,7 +443,7 @@ func testShareRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
 	all := []string{"a a 0 1", "b b 1 1", "c c 2 1", "d d 0 1"}
 	d.work(job+"; exit 65", all...)
 	d.awaitDeadLetters(4)
-	d.want("5 letters to look at", "share", "redrive", d.group, "--dry-run")
+	d.want("5 dead-letter records left", "share", "redrive", d.group, "--dry-run")
 	d.want("sent back: 1 record from dlq."+d.topic+"; of other groups: 1; lost: 0; left: 3",
 		"share", "redrive", d.group, "--limit", "1")
 	d.want("sent back: 3 records", "share", "redrive", d.group)

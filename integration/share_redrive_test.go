@@ -51,7 +51,7 @@ func testShareRedriveForOneGroup(t *testing.T, brokers []*harness.Server) {
 	billing.work(accept, "copy")
 	billing.await("lag 0", "share", "describe", billing.group)
 
-	d.await("2 letters to look at", "share", "redrive", d.group, "--dry-run")
+	d.await("2 dead-letter records left", "share", "redrive", d.group, "--dry-run")
 	d.want("sent back: 2 records", "share", "redrive", d.group, "--all-groups")
 	billing.work(accept, "a", "b")
 	d.work(accept, "a", "b", "copy")

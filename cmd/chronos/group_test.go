@@ -64,11 +64,12 @@ func TestGroupCommand(t *testing.T) {
 		"reset billing --to-latest --dry-run",
 		"reset billing --to-earliest",
 		"reset billing --topic orders --to-datetime 1790300000000",
-		"reset billing --topic orders --partition 1 --shift-by -1 -o json",
+		"reset billing -t orders -p 1 --shift-by -1 -y -o json",
 		"reset billing --shift-by 100",
 		"reset billing --to-offset 3",
 		"reset new --topic orders --to-latest",
 		"describe billing new",
+		"delete billing new --dry-run", "delete billing --dry-run -y -o json",
 		"delete billing new",
 		"list",
 	} {
@@ -77,7 +78,7 @@ func TestGroupCommand(t *testing.T) {
 		}
 	}
 	for _, line := range []string{
-		"lst", "describe", "describe billing", "delete", "delete billing",
+		"lst", "describe", "describe billing", "delete", "delete billing", "delete billing --dry-run",
 		"reset", "reset billing", "reset billing --to-latest", "reset billing --to-latest --shift-by 1",
 		"reset billing --to-latest --partition 1", "reset billing --to-latest --topic orders --partition 2",
 		"reset billing --to-latest --topic nowhere", "reset billing --shift-by 1 --topic orders",

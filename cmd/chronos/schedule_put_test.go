@@ -17,6 +17,9 @@ import (
 // changingMs matches the timestamps in a server's error message that depend on when the test runs.
 var changingMs = regexp.MustCompile(`(asks for |from now \()\d+`)
 
+// changingDue matches the parts of a receipt that depend on when the test runs.
+var changingDue = regexp.MustCompile(`(due  )[^,]+|("in_ms":-)\d+`)
+
 // TestSchedulePut sends records to a real server. The golden file has the records as a consumer
 // sees them, and the server's error messages for the rejected ones.
 func TestSchedulePut(t *testing.T) {
@@ -52,6 +55,7 @@ func TestSchedulePut(t *testing.T) {
 	}
 	text := strings.ReplaceAll(s.Text.String(), r.kafka, "ADDRESS")
 	text = changingMs.ReplaceAllString(text, "${1}MS")
+	text = changingDue.ReplaceAllString(text, "${1}${2}VARIES")
 	s.Text.Reset()
 	s.Text.WriteString(text)
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.kafka), kgo.ConsumeTopics("orders"))

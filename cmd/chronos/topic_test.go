@@ -37,7 +37,9 @@ func TestTopicCommand(t *testing.T) {
 		"describe orders events", "describe orders -o json",
 		"alter orders --partitions 4 --config segment.ms=1000 --default retention.ms",
 		"describe orders",
-		"delete events bills",
+		"describe -t orders",
+		"delete orders -t events --dry-run", "delete orders --dry-run -o json",
+		"delete events bills -y",
 		"list",
 	} {
 		if err := run(line); err != nil {
@@ -49,6 +51,7 @@ func TestTopicCommand(t *testing.T) {
 		"create orders", "create a/b", "create new --config retention.ms", "create new --config no.such=1",
 		"describe nothing", "delete nothing", "alter orders --partitions 2", "alter orders --partitions 4",
 		"alter orders --config retention.ms=soon", "alter nothing --partitions 2",
+		"delete nothing --dry-run", "delete --topic=", "describe --topic=", "delete orders --dry-run=",
 	} {
 		if err := run(line); err == nil {
 			t.Errorf("%s succeeded, want an error", line)

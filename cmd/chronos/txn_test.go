@@ -44,6 +44,7 @@ func TestTxnCommand(t *testing.T) {
 	for _, line := range []string{
 		"list", "list --state Ongoing -o json", "list --state Empty",
 		"describe billing-1", "describe billing-1 -o json",
+		"abort billing-1 --dry-run", "abort billing-1 --dry-run -o json",
 	} {
 		run(line, true)
 	}

@@ -32,6 +32,7 @@ var configTypes = map[metadata.ConfigType]kmsg.ConfigType{
 //     name selects the cluster-wide defaults that were changed. As in Kafka, a broker describes
 //     only itself.
 //   - A null or empty list of names selects all configs, as in Kafka. Unknown names are ignored.
+//   - A topic also reports the state of its deliveries if the request names it; see topicState.
 //   - Other resource types get INVALID_REQUEST.
 //
 // Version notes:
@@ -46,6 +47,9 @@ func (s *Service) describeConfigs(c *call, r *kmsg.DescribeConfigsRequest) (Repl
 			to := kmsg.NewDescribeConfigsResponseResource()
 			to.ResourceType, to.ResourceName = from.ResourceType, from.ResourceName
 			all, err := s.configsOf(&f, from)
+			if err == nil && from.ResourceType == kmsg.ConfigResourceTypeTopic {
+				all = append(all, s.topicState(c.ctx, from.ResourceName, from.ConfigNames)...)
+			}
 			about := configResource{from.ResourceType, from.ResourceName}.subject()
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, about), textOf(err)
 			for j := range all {

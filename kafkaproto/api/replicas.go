@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -61,6 +62,10 @@ type Replicas interface {
 	// NewWatcher returns a watcher for Partition.Watch. It tracks last stable offsets if committed is
 	// set, and high watermarks otherwise.
 	NewWatcher(committed bool) Watcher
+	// CountPending counts the pending records in each partition of a topic, on all brokers.
+	CountPending(ctx context.Context, topic string) ([]pending.Count, error)
+	// ClockState returns the state of the clock that schedules records.
+	ClockState() replication.ClockState
 }
 
 // Cluster gives access to this broker's view of the cluster.

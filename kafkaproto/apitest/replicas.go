@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
 // Node is the ID of the fake node.
@@ -114,6 +115,14 @@ func (r *Replicas) Image() api.Image {
 
 // NodeID implements api.Replicas.
 func (r *Replicas) NodeID() int32 { return Node }
+
+// CountPending implements api.Replicas. The fake does not schedule records.
+func (r *Replicas) CountPending(context.Context, string) ([]pending.Count, error) {
+	return nil, nil
+}
+
+// ClockState implements api.Replicas. The fake does not schedule records.
+func (r *Replicas) ClockState() replication.ClockState { return replication.ClockState{} }
 
 // CreateTopic implements api.Replicas.
 func (r *Replicas) CreateTopic(

@@ -182,8 +182,7 @@ func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error
 		}
 		plan := c.plan()
 		if len(plan.Groups) > 0 {
-			return from, refusef("%d replica groups have no quorum without brokers %v; run chronos cluster"+
-				" recover, which also raises the feature level", len(plan.Groups), lost)
+			return from, refuseWithoutQuorum(plan, lost)
 		}
 		if !plan.IsEmpty() {
 			if _, err := b.executeRecovery(ctx, c, plan.ID); err != nil {
@@ -201,13 +200,35 @@ func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error
 	return from, b.AwaitPropagation(ctx, older, image)
 }
 
-func planUpgrade(image *metadata.Image, v *View) ([]metadata.Command, error) {
+// CheckUpgrade runs only the checks of Upgrade, and returns the current feature level.
+func (b *Broker) CheckUpgrade(ctx context.Context, lost []int32) (from int, err error) {
+	image := b.store.Image()
+	if len(lost) > 0 {
+		c, err := b.surveyCluster(ctx, lost, false)
+		if err != nil {
+			return image.Level(), err
+		}
+		if plan := c.plan(); len(plan.Groups) > 0 {
+			return image.Level(), refuseWithoutQuorum(plan, lost)
+		}
+	}
+	_, err = planUpgrade(image, b.View(), lost...)
+	return image.Level(), err
+}
+
+func refuseWithoutQuorum(plan *RecoveryPlan, lost []int32) error {
+	return refusef("%d replica groups have no quorum without brokers %v; run chronos cluster"+
+		" recover, which also raises the feature level", len(plan.Groups), lost)
+}
+
+// planUpgrade returns the command that raises the feature level. It ignores the brokers in lost.
+func planUpgrade(image *metadata.Image, v *View, lost ...int32) ([]metadata.Command, error) {
 	if image.Level() >= metadata.FeatureLevel {
 		return nil, nil
 	}
 	for _, known := range image.Brokers() {
 		switch s := v.Broker(known.Node); {
-		case mutant.On(mutant.UpgradeIgnoresSilent):
+		case mutant.On(mutant.UpgradeIgnoresSilent), slices.Contains(lost, known.Node):
 		case s == nil || !s.IsAlive:
 			return nil, refusef(
 				"broker %d is down; start it, or name it in --lost if it is permanently lost",

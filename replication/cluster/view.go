@@ -37,7 +37,8 @@ type brokerStatus struct {
 	IsReconciled bool             `json:"IsTidy"`  // Version was applied without errors
 	Groups       []MemberState    `json:"Groups"`
 	DiskHangs    bool             `json:"DiskHangs,omitempty"`
-	Reachable    []int32          `json:"Hears"` // brokers whose heartbeats arrive
+	IsCatchingUp bool             `json:"IsCatchingUp,omitempty"` // serves, but is not ready
+	Reachable    []int32          `json:"Hears"`                  // brokers whose heartbeats arrive
 	// Addrs has the peer addresses of the brokers in Reachable that some other broker cannot reach.
 	Addrs map[int32]string `json:"Addrs,omitempty"`
 
@@ -103,6 +104,9 @@ type BrokerState struct {
 	IsAlive   bool
 	Serves    bool
 	DiskHangs bool
+	// IsCatchingUp is set from when a broker starts to serve until it is ready. Only the broker itself
+	// can tell, because the ISR may still refer to its previous process.
+	IsCatchingUp bool
 	// Version is the broker's applied metadata version. IsReconciled means that applying it had no
 	// errors.
 	Version      metadata.Version
@@ -183,6 +187,8 @@ func (b *Broker) localStatus() *brokerStatus {
 		Version: b.applied.Load().Version(), Serves: b.serves.Load(), aliveUntil: b.now() + 1,
 	}
 	n.IsReconciled, n.Level = !b.applyFailed.Load(), metadata.FeatureLevel
+	v := b.View()
+	n.IsCatchingUp = n.Serves && (v == nil || !v.IsReady())
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 		s := r.Status()
 		state := MemberState{
@@ -297,6 +303,7 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*brokerStatus, now 
 		if n := all[known.Node]; n != nil {
 			s.IsAlive, s.Serves, s.Version, s.Members = now < n.aliveUntil, n.Serves, n.Version, n.Groups
 			s.IsReconciled, s.Level, s.DiskHangs = n.IsReconciled, n.Level, n.DiskHangs
+			s.IsCatchingUp = n.IsCatchingUp
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
 		}
 		v.Brokers = append(v.Brokers, s)

@@ -72,6 +72,12 @@ func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 	return d, d.setOptions(options)
 }
 
+// FirstDue returns the first due time of a new record that a leader appends at now.
+func FirstDue(c *batch.Control, now UnixMs) (UnixMs, error) {
+	options := optionsFrom(c, nil)
+	return firstDue(c, &options.Recur, now)
+}
+
 // firstDue returns when a record is due for the first time.
 func firstDue(c *batch.Control, r *Recurrence, now UnixMs) (UnixMs, error) {
 	timed := c.HasTs || c.HasDelay

@@ -19,8 +19,11 @@ const clusterStatusHelp = `Show the brokers and replica groups of a cluster, as 
 at --http. That broker contacts no other broker, so it responds even without a quorum.
 
 A replica group is at risk if one more broker failure would cost it its quorum, and offline if it
-has no leader. The lag of a member is counted in marks, which are the entries of the group's Raft
-log. For each group that cannot accept writes, the last lines give the cause and the remedy.
+has no leader. The lag of a member is counted in entries of the group's Raft log. For each group
+that cannot accept writes, the last lines give the cause and the remedy.
+
+With --watch, the command polls every second until it is interrupted, also while the broker is
+unreachable. It redraws a terminal. In a file or pipe it prints the status whenever it changes.
 
 The exit code is 0 whenever the broker responds. Use chronos doctor for a health check.`
 
@@ -28,31 +31,42 @@ The exit code is 0 whenever the broker responds. Use chronos doctor for a health
 func NewCluster(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Inspect and operate a cluster: status, upgrade, recover",
+		Short: "Inspect and operate a cluster: status, wait, upgrade, recover",
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	s := remote.New(c)
-	cmd.AddCommand(s.NewHTTPCommand(&cobra.Command{
+	cmd.AddCommand(newClusterStatus(&s, c), newClusterWait(&s, c), newClusterUpgrade(&s),
+		newClusterRecover(&s))
+	return cmd
+}
+
+func newClusterStatus(s *remote.Command, c clock.Clock) *cobra.Command {
+	watch := false
+	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     "status",
 		Short:   "Show the state of the brokers, the leaders and the replica lag",
 		Long:    clusterStatusHelp,
 		Example: "  chronos cluster status\n  chronos cluster status -o json | jq .partitions",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if watch {
+				return watchCluster(cmd, s, c)
+			}
 			var resp httpapi.ClusterResponse
 			if err := s.Client().Call(cmd.Context(), "GET", "/v1/cluster", nil, &resp); err != nil {
 				return err
 			}
 			return printCluster(s.Printer(cmd), resp)
 		},
-	}), newClusterUpgrade(&s), newClusterRecover(&s))
+	})
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep showing the status as it changes")
 	return cmd
 }
 
 func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 	if p.JSON || a.Cluster == nil {
-		return p.Result(a, "this is a single node, and in no cluster")
+		return p.Result(a, "this server is a single node, not part of a cluster")
 	}
 	up, brokers := 0, [][]string{{"BROKER", "STATE", "KAFKA", "PEER", "RACK", "CLOCK", "LEVEL"}}
 	for _, b := range a.Brokers {
@@ -78,7 +92,7 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 	}
 	err := p.Table([][]string{
 		{"cluster", fmt.Sprintf("%s, at feature level %d", a.ID, a.FeatureLevel)},
-		{"brokers", fmt.Sprintf("%d of %d up, as broker %d sees it", up, len(a.Brokers), a.Responder)},
+		{"brokers", fmt.Sprintf("%d of %d up, as seen by broker %d", up, len(a.Brokers), a.Responder)},
 		{"partitions", partitionsCell(a.Partitions)},
 	})
 	if err == nil {
@@ -104,12 +118,19 @@ func problemRows(groups []httpapi.ReplicaGroup) (rows [][]string) {
 			name = "metadata"
 		}
 		rows = append(rows, []string{name, output.Graphic(g.Problem.Summary)},
-			[]string{"  to do", output.Graphic(g.Problem.Remedy)})
+			[]string{"  remedy", output.Graphic(g.Problem.Remedy)})
 	}
 	return rows
 }
 
-func inWords(state string) string { return strings.ReplaceAll(state, "_", " ") }
+// stateWords has the text for the states whose names in the HTTP API do not explain themselves.
+var stateWords = map[string]string{
+	"aside": "starting or stopping", "clock_off": "clock skewed", "damaged": "corrupt",
+}
+
+func inWords(state string) string {
+	return cmp.Or(stateWords[state], strings.ReplaceAll(state, "_", " "))
+}
 
 func nodeCell(node int32) string {
 	if node < 0 {
@@ -126,7 +147,7 @@ func membersCell(members []httpapi.Member) string {
 			notes = append(notes, inWords(m.State))
 		}
 		if m.BehindMarks > 0 {
-			notes = append(notes, countOf(m.BehindMarks, "mark")+" behind")
+			notes = append(notes, fmt.Sprintf("lag %d", m.BehindMarks))
 		}
 		if cells[i] = nodeCell(m.Node); len(notes) > 0 {
 			cells[i] += " (" + strings.Join(notes, ", ") + ")"
@@ -145,9 +166,9 @@ func partitionsCell(n httpapi.ClusterPartitions) string {
 		}
 	}
 	note(n.Offline, "offline")
-	note(n.Unwritable, "cannot take writes")
+	note(n.Unwritable, "cannot accept writes")
 	note(n.UnderMinimum, "below min.insync.replicas")
-	note(n.AtRisk, "at risk: one more death stops them")
+	note(n.AtRisk, "at risk: one more broker failure takes them offline")
 	note(n.UnderReplicated, "under-replicated")
 	return fmt.Sprintf("%d; %s", n.All, cmp.Or(strings.Join(wrong, "; "), "all replicas are in sync"))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
@@ -35,7 +36,8 @@ The command shows a plan first. Each group restarts from its best surviving repl
 only the lost brokers had are lost. The lost brokers are removed, and stop if they return. If the
 command is interrupted, run it again.
 
-At a terminal it asks for confirmation. Elsewhere --accept-loss or --yes confirms the plan.`
+At a terminal it asks for confirmation. Elsewhere --accept-loss or --yes confirms the plan.
+--dry-run only shows the plan.`
 
 // lostFlag adds --lost, which may be repeated.
 func lostFlag(cmd *cobra.Command, lost *[]int32) {
@@ -76,6 +78,9 @@ func newClusterUpgrade(s *remote.Command) *cobra.Command {
 			if err := s.Client().Call(cmd.Context(), "POST", "/v1/cluster/upgrade", r, &u); err != nil {
 				return err
 			}
+			if r.DryRun {
+				return printUpgradePlan(s.Printer(cmd), u, r.Lost)
+			}
 			if u.From == u.To {
 				return s.Printer(cmd).Result(u, "the cluster is at feature level %d", u.To)
 			}
@@ -83,12 +88,32 @@ func newClusterUpgrade(s *remote.Command) *cobra.Command {
 		},
 	}
 	lostFlag(cmd, &r.Lost)
+	commonflag.DryRun(cmd.Flags(), &r.DryRun)
+	commonflag.AcceptYes(cmd.Flags())
 	return s.NewHTTPCommand(cmd)
+}
+
+// upgradePlan is the JSON output of chronos cluster upgrade --dry-run.
+type upgradePlan struct {
+	DryRun bool `json:"dry_run"`
+	httpapi.Upgraded
+	Lost []int32 `json:"lost,omitempty"`
+}
+
+func printUpgradePlan(p *output.Printer, u httpapi.Upgraded, lost []int32) error {
+	text := fmt.Sprintf("would raise the feature level from %d to %d", u.From, u.To)
+	if u.From == u.To {
+		text = fmt.Sprintf("the cluster is at feature level %d", u.To)
+	}
+	if len(lost) > 0 {
+		text += "\nwould remove brokers: " + nodeList(lost)
+	}
+	return p.Result(upgradePlan{true, u, lost}, "%s\n%s", text, commonflag.NothingChanged)
 }
 
 func newClusterRecover(s *remote.Command) *cobra.Command {
 	var r httpapi.RecoveryRequest
-	yes := false
+	yes, dryRun := false, false
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Recover a cluster that has lost a majority of its disks",
@@ -111,6 +136,9 @@ func newClusterRecover(s *remote.Command) *cobra.Command {
 			if err := printRecoveryPlan(p, &plan); err != nil {
 				return err
 			}
+			if dryRun {
+				return endDryRun(p)
+			}
 			if err := confirmRecovery(cmd, &plan, &r, yes); err != nil {
 				return err
 			}
@@ -126,7 +154,8 @@ func newClusterRecover(s *remote.Command) *cobra.Command {
 		"accept that acknowledged records may be lost")
 	cmd.Flags().BoolVar(&r.AcceptEmpty, "accept-empty", false,
 		"restart partitions that have no surviving replica, without their records")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	commonflag.DryRun(cmd.Flags(), &dryRun)
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return s.NewHTTPCommand(cmd)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -133,7 +134,7 @@ func (g *groupCommand) newList() *cobra.Command {
 		case p.JSON:
 			return nil
 		case len(rows) == 1:
-			return p.Result(nil, "there is no group")
+			return p.Result(nil, "there are no groups")
 		default:
 			return p.Table(rows)
 		}
@@ -152,12 +153,16 @@ type groupDeleted struct {
 }
 
 func (g *groupCommand) newDelete() *cobra.Command {
-	return g.newAdminCommand(&cobra.Command{
+	dryRun := false
+	cmd := g.newAdminCommand(&cobra.Command{
 		Use:     "delete GROUP...",
 		Short:   "Delete groups that have no members, including their committed offsets",
 		Example: "  chronos group delete billing",
 		Args:    someGroups,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+		if dryRun {
+			return admin.previewGroupDeletion(ctx, p, args)
+		}
 		responses, err := admin.DeleteGroups(ctx, args...)
 		if err != nil {
 			return err
@@ -175,4 +180,7 @@ func (g *groupCommand) newDelete() *cobra.Command {
 		}
 		return errors.Join(rejected...)
 	})
+	commonflag.DryRun(cmd.Flags(), &dryRun)
+	commonflag.AcceptYes(cmd.Flags())
+	return cmd
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -95,11 +96,12 @@ func (r *groupReset) register(flags *pflag.FlagSet, canShift bool) {
 		flags.Int64Var(&r.shift, "shift-by", 0,
 			"shift the offset by this many records; negative moves back")
 	}
-	flags.StringVar(&r.topic, "topic", "", "reset only this topic")
-	flags.Int32Var(&r.partition, "partition", remote.PartitionAny,
+	flags.StringVarP(&r.topic, "topic", "t", "", "reset only this topic")
+	flags.Int32VarP(&r.partition, "partition", "p", remote.PartitionAny,
 		"reset only this partition of --topic")
 	flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
-	flags.BoolVar(&r.dryRun, "dry-run", false, "show the changes without applying them")
+	commonflag.DryRun(flags, &r.dryRun)
+	commonflag.AcceptYes(flags)
 }
 
 // targets returns the flags of resetTargets that are set.
@@ -267,5 +269,5 @@ func printMoves(p *output.Printer, all []groupMove, dryRun bool) error {
 	if err := p.Table(rows); err != nil || !dryRun {
 		return err
 	}
-	return p.Result(nil, "nothing was changed: --dry-run")
+	return p.Result(nil, commonflag.NothingChanged)
 }

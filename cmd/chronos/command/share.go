@@ -87,15 +87,7 @@ func (s *shareCommand) withRetries(ctx context.Context, try func() error) error 
 
 // pause waits for d. It returns errInterrupted if a signal cancels ctx before or during the wait.
 func (s *shareCommand) pause(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		timer := s.clock.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-timer.C():
-		case <-ctx.Done():
-		}
-	}
-	if ctx.Err() != nil {
+	if d > 0 && !sleep(ctx, s.clock, d) || ctx.Err() != nil {
 		return errInterrupted
 	}
 	return nil

@@ -47,7 +47,7 @@ func (s *shareCommand) newList() *cobra.Command {
 			}
 			p := s.Printer(cmd)
 			if len(list.Groups) == 0 && !p.JSON {
-				return p.Result(nil, "there is no share group")
+				return p.Result(nil, "there are no share groups")
 			}
 			return printRows(p, list.Groups, []string{"GROUP", "STATE"},
 				func(g httpapi.ShareListed) []string {

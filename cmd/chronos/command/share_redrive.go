@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -54,14 +55,17 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 		Short: "Send a share group's dead letters back to their original partitions",
 		Long:  redriveHelp,
 		Example: "  chronos share redrive mailers --dry-run\n" +
-			"  chronos share redrive mailers --limit 1\n" +
+			"  chronos share redrive mailers --count 1\n" +
 			"  chronos share redrive mailers --rate 50",
 		Args: cobra.MatchAll(oneGroup, namedGroups),
 		RunE: r.run,
 	})
 	cmd.Flags().Int64Var(&r.rate, "rate", redriveRate, "maximum records per second; 0 means no limit")
-	cmd.Flags().Int64Var(&r.limit, "limit", 0, "stop after sending this many records")
+	cmd.Flags().Int64VarP(&r.limit, "count", "n", 0,
+		"stop after sending this many records (alias: --limit)")
+	commonflag.LimitAsCount(cmd.Flags())
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "count the dead letters without sending them")
+	commonflag.AcceptYes(cmd.Flags())
 	cmd.Flags().BoolVar(&r.allGroups, "all-groups", false,
 		"deliver the records to every share group of their topic")
 	return cmd
@@ -71,8 +75,8 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	switch {
 	case r.rate < 0:
 		return usage.Errorf("--rate is %d; want records per second, or 0 for no limit", r.rate)
-	case cmd.Flags().Changed("limit") && r.limit < 1:
-		return usage.Errorf("--limit is %d; want 1 or more, or leave it out", r.limit)
+	case cmd.Flags().Changed("count") && r.limit < 1:
+		return usage.Errorf("--count is %d; want 1 or more, or leave it out", r.limit)
 	}
 	ctx, p := cmd.Context(), r.Printer(cmd)
 	r.path = httpapi.SharePath(args[0]) + "/redrive"
@@ -80,8 +84,9 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if r.dryRun {
-		return p.Result(r.sum, "%s to look at in %s, those of other groups included\n"+
-			"nothing was sent: --dry-run", countOf(r.sum.Left, "letter"), output.Graphic(r.sum.Topic))
+		return p.Result(r.sum, "%s left to process in %s, including any of other groups\n"+
+			"nothing was sent: --dry-run", countOf(r.sum.Left, "dead-letter record"),
+			output.Graphic(r.sum.Topic))
 	}
 	total := r.sum.Left
 	if r.limit > 0 {

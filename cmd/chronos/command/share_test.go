@@ -55,6 +55,8 @@ func TestShareCommand(t *testing.T) {
 		"reset idle --to-latest --topic nothing", "redrive nobody", "redrive idle --rate -1", "redrive idle --limit 0",
 		"config", "config idle --config novalue", "work idle mails cat", "work idle -- cat", "work idle mails --",
 		"work idle mails --count 0 -- cat", "work idle mails -- ./no-such-program",
+		"work idle -t mails -n 1 -- ./no-such-program", "work idle mails -t mails -- cat",
+		"work idle --topic= -- cat", "work -t mails -- idle cat",
 	} {
 		if err := run(line); err == nil {
 			t.Errorf("%s succeeded, want an error", line)

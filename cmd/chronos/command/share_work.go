@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
@@ -46,7 +47,9 @@ chronos share config.`
 // workArguments requires "--" before the job's command. Without it, the job's flags would be parsed
 // as flags of chronos.
 func workArguments(cmd *cobra.Command, args []string) error {
-	if cmd.ArgsLenAtDash() == 2 && len(args) > 2 {
+	// args includes the value of --topic, but the position of the dash does not count it.
+	dash := cmd.ArgsLenAtDash()
+	if dash > 0 && dash+len(args)-cmd.Flags().NArg() == 2 && len(args) > 2 {
 		return namedGroups(cmd, args[:1])
 	}
 	return usage.Errorf("%s requires GROUP TOPIC -- COMMAND", cmd.CommandPath())
@@ -93,8 +96,9 @@ func (s *shareCommand) newWork() *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().Var(flagvalue.Address(&s.bootstrap), "bootstrap", "the server's --kafka-addr")
-	cmd.Flags().Int64Var(&count, "count", 0, "stop after this many deliveries, whatever their outcome")
-	return cmd
+	cmd.Flags().Int64VarP(&count, "count", "n", 0,
+		"stop after this many deliveries, whatever their outcome")
+	return commonflag.TopicArgument(cmd, 1)
 }
 
 // workError adds context to the error that stopped a worker.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -38,7 +39,10 @@ func NewTopic(c clock.Clock) *cobra.Command {
 		RunE:  usage.HelpOrNearest,
 	}
 	t := &topicCommand{newKafkaCommand(c)}
-	cmd.AddCommand(t.newCreate(), t.newList(), t.newDescribe(), t.newAlter(), t.newDelete())
+	for _, sub := range []*cobra.Command{t.newCreate(), t.newDescribe(), t.newAlter(), t.newDelete()} {
+		cmd.AddCommand(commonflag.TopicArgument(sub, 0))
+	}
+	cmd.AddCommand(t.newList())
 	return cmd
 }
 
@@ -176,7 +180,7 @@ func (t *topicCommand) newList() *cobra.Command {
 		case p.JSON:
 			return nil
 		case len(rows) == 1:
-			return p.Result(nil, "there is no topic; chronos topic create makes one")
+			return p.Result(nil, "there are no topics; create one with chronos topic create")
 		default:
 			return p.Table(rows)
 		}
@@ -282,12 +286,16 @@ type topicDeleted struct {
 }
 
 func (t *topicCommand) newDelete() *cobra.Command {
-	return t.newAdminCommand(&cobra.Command{
+	dryRun := false
+	cmd := t.newAdminCommand(&cobra.Command{
 		Use:     "delete TOPIC...",
 		Short:   "Delete topics and all their records, including pending records",
-		Example: "  chronos topic delete orders",
+		Example: "  chronos topic delete orders --dry-run\n  chronos topic delete orders",
 		Args:    someTopics,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+		if dryRun {
+			return admin.previewTopicDeletion(ctx, p, args)
+		}
 		responses, err := admin.DeleteTopics(ctx, args...)
 		if err != nil {
 			return err
@@ -305,6 +313,9 @@ func (t *topicCommand) newDelete() *cobra.Command {
 		}
 		return errors.Join(rejected...)
 	})
+	commonflag.DryRun(cmd.Flags(), &dryRun)
+	commonflag.AcceptYes(cmd.Flags())
+	return cmd
 }
 
 // byName returns the responses sorted by topic name. kadm would sort them by the random topic IDs.

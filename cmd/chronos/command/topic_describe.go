@@ -14,7 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // topicDescribed is the output of chronos topic describe for one topic.
@@ -23,6 +25,10 @@ type topicDescribed struct {
 	Internal   bool              `json:"internal,omitempty"`
 	Configs    map[string]string `json:"configs"` // only explicitly set configs
 	Partitions []topicPartition  `json:"partitions"`
+	// Paused is set if the deliveries of any partition are paused.
+	Paused bool `json:"paused,omitempty"`
+
+	pending *int64 // the number of pending records, or nil if the broker does not report it
 }
 
 // topicPartition describes one partition of a topic.
@@ -40,7 +46,7 @@ type topicPartition struct {
 func (t *topicCommand) newDescribe() *cobra.Command {
 	return t.newAdminCommand(&cobra.Command{
 		Use:     "describe TOPIC...",
-		Short:   "Show the partitions of topics, and the configs that were set",
+		Short:   "Show the partitions and configs of topics, and whether deliveries are paused",
 		Example: "  chronos topic describe orders\n  chronos topic describe orders -o json | jq .configs",
 		Args:    someTopics,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
@@ -95,11 +101,16 @@ func (c kafkaClient) describeTopics(
 	if err != nil {
 		return nil, nil, err
 	}
+	states := remote.TopicStates(ctx, c.kgo, existing, metadata.StatePaused, metadata.StatePending)
 	for _, name := range existing {
 		one := topics[name]
 		d := topicDescribed{
 			Topic: name, Internal: one.IsInternal, Configs: changedConfigs(configs, name),
 			Partitions: []topicPartition{}, // [] instead of null in JSON
+		}
+		d.Paused = states[name][metadata.StatePaused] > 0
+		if pending, ok := states[name][metadata.StatePending]; ok {
+			d.pending = &pending
 		}
 		for _, p := range one.Partitions.Sorted() {
 			described := describedPartition(p, starts, ends)
@@ -176,7 +187,10 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 	if len(rows[len(rows)-1]) > len(rows[0]) {
 		rows[0] = slices.Insert(rows[0], 2, "REPLICAS", "IN SYNC")
 	}
-	return p.Table(rows)
+	if err := p.Table(rows); err != nil || !d.Paused {
+		return err
+	}
+	return p.Result(nil, "%s", remote.PausedNote(d.Topic))
 }
 
 func nodesCell(nodes []int32) string {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -81,7 +82,7 @@ func (t *txnCommand) newList() *cobra.Command {
 		case p.JSON:
 			return nil
 		case len(rows) == 1:
-			return p.Result(nil, "there is no transactional id")
+			return p.Result(nil, "there are no transactional IDs")
 		default:
 			return p.Table(rows)
 		}
@@ -161,8 +162,15 @@ type txnAborted struct {
 	Aborted string `json:"aborted"`
 }
 
+// txnToAbort is the JSON output of chronos txn abort --dry-run for one transactional ID.
+type txnToAbort struct {
+	DryRun bool `json:"dry_run"`
+	txnListed
+}
+
 func (t *txnCommand) newAbort() *cobra.Command {
 	var hanging txnLocation
+	dryRun := false
 	cmd := t.newAdminCommand(&cobra.Command{
 		Use:   "abort TRANSACTIONAL-ID...",
 		Short: "Abort open transactions and fence their producers",
@@ -176,7 +184,7 @@ and start offset.`,
 		Args: hanging.check,
 	}, func(ctx context.Context, client kafkaClient, p *output.Printer, ids []string) error {
 		if len(ids) == 0 {
-			return hanging.abort(ctx, client, p)
+			return hanging.abort(ctx, client, p, dryRun)
 		}
 		all, err := client.DescribeTransactions(ctx, ids...)
 		if err != nil {
@@ -188,7 +196,10 @@ and start offset.`,
 			if one.Err != nil {
 				err = txnError(one.TxnID, one.Err)
 			} else if one.State != "Ongoing" {
-				err = p.Result(nil, "nothing is open: %s", name)
+				err = p.Result(nil, "no open transaction: %s", name)
+			} else if dryRun {
+				err = p.Result(txnToAbort{true, txnListed{one.TxnID, one.State, one.ProducerID}},
+					"would abort: %s, open since %s", name, output.Timestamp(clock.UnixMs(one.StartTimestamp)))
 			} else if err = abortTxn(ctx, client, &one); err == nil {
 				err = p.Result(txnAborted{one.TxnID}, "aborted: %s", name)
 			}
@@ -196,9 +207,14 @@ and start offset.`,
 				rejected = append(rejected, err)
 			}
 		}
+		if dryRun {
+			rejected = append(rejected, endDryRun(p))
+		}
 		return errors.Join(rejected...)
 	})
 	hanging.register(cmd.Flags())
+	commonflag.DryRun(cmd.Flags(), &dryRun)
+	commonflag.AcceptYes(cmd.Flags())
 	return cmd
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -26,6 +27,7 @@ type txnOpen struct {
 	ProducerID    int64  `json:"producer_id"`
 	ProducerEpoch int16  `json:"producer_epoch"`
 	ActiveMs      int64  `json:"active_ms"` // the producer's last activity, in Unix milliseconds
+	DryRun        bool   `json:"dry_run,omitempty"`
 
 	coordinatorEpoch int32
 }
@@ -102,7 +104,7 @@ block read_committed consumers until you end them with chronos txn abort.`,
 		}
 		return printHanging(p, open)
 	})
-	cmd.Flags().StringVar(&topic, "topic", "", "search only this topic")
+	cmd.Flags().StringVarP(&topic, "topic", "t", "", "search only this topic")
 	cmd.Flags().Var(flagvalue.Duration(&timeout, 0, 365*24*time.Hour), "max-transaction-timeout",
 		"skip transactions whose producer was active within this time")
 	return cmd
@@ -156,7 +158,7 @@ func printHanging(p *output.Printer, open []txnOpen) error {
 	case p.JSON:
 		return nil
 	case len(open) == 0:
-		return p.Result(nil, "no transaction hangs")
+		return p.Result(nil, "there are no hanging transactions")
 	default:
 		return p.Table(rows)
 	}
@@ -173,9 +175,9 @@ type txnLocation struct {
 
 func (a *txnLocation) register(flags *pflag.FlagSet) {
 	a.flags = flags
-	flags.StringVar(&a.topic, "topic", "",
+	flags.StringVarP(&a.topic, "topic", "t", "",
 		"topic of a hanging transaction to abort, instead of a transactional ID")
-	flags.Int32Var(&a.partition, "partition", 0, "partition of the hanging transaction")
+	flags.Int32VarP(&a.partition, "partition", "p", 0, "partition of the hanging transaction")
 	flags.Int64Var(&a.startOffset, "start-offset", 0, "start offset of the hanging transaction")
 }
 
@@ -195,7 +197,9 @@ func (a *txnLocation) check(cmd *cobra.Command, args []string) error {
 }
 
 // abort writes the abort marker on behalf of the coordinator, as kafka-transactions.sh does.
-func (a *txnLocation) abort(ctx context.Context, client kafkaClient, p *output.Printer) error {
+func (a *txnLocation) abort(
+	ctx context.Context, client kafkaClient, p *output.Printer, dryRun bool,
+) error {
 	name := fmt.Sprintf("%s-%d", output.Visible(&a.topic, nil), a.partition)
 	all, err := partitionsOf(ctx, client, a.topic)
 	if err != nil {
@@ -214,6 +218,10 @@ func (a *txnLocation) abort(ctx context.Context, client kafkaClient, p *output.P
 		return commandErrorf("%s: no open transaction starts at offset %d", name, a.startOffset)
 	}
 	o := open[at]
+	if o.DryRun = dryRun; dryRun {
+		return p.Result(o, "would abort: the transaction in %s that starts at offset %d\n%s", name,
+			o.StartOffset, commonflag.NothingChanged)
+	}
 	resp, err := client.WriteTxnMarkers(ctx, kadm.TxnMarkers{
 		ProducerID: o.ProducerID, ProducerEpoch: o.ProducerEpoch, Topics: of,
 		// The coordinator epoch is unknown without an earlier marker. Use 0, the lowest valid epoch.
@@ -227,5 +235,5 @@ func (a *txnLocation) abort(ctx context.Context, client kafkaClient, p *output.P
 			return fmt.Errorf("%s: %w", name, written.Err)
 		}
 	}
-	return p.Result(o, "aborted: %s from offset %d on", name, o.StartOffset)
+	return p.Result(o, "aborted: the transaction in %s that starts at offset %d", name, o.StartOffset)
 }

@@ -3,10 +3,12 @@ package doctor
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -20,8 +22,11 @@ By default the command queries a running server, which gives the most complete r
 that does not start, --data-dir checks the free disk space and reads every file, as
 "chronos log verify" does. The command changes nothing.
 
-It prints one line per problem, most severe first. Exit codes: 0 if there are no problems, 1 if
-there are problems or the server is unreachable, 2 if the command line is invalid.`
+It prints one line per problem, most severe first, and then a note for each paused topic. A paused
+topic does not count as a problem.
+
+Exit codes: 0 if there are no problems, 1 if there are problems or the server is unreachable, 2 if
+the command line is invalid.`
 
 // command holds the flags of chronos doctor.
 type command struct {
@@ -43,7 +48,14 @@ func New(c clock.Clock) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return d.report(cmd, found)
+			r := report{Details: found}
+			if d.dataDir == "" {
+				r.PausedTopics = d.Client().PausedTopics(cmd.Context(), "")
+			}
+			if err := r.print(d.Printer(cmd)); err != nil || found.Status == health.StatusOK {
+				return err
+			}
+			return errUnhealthy
 		},
 	})
 	cmd.Flags().StringVar(&d.dataDir, "data-dir", "",
@@ -70,27 +82,25 @@ func (d *command) examine(cmd *cobra.Command) (found health.Details, err error) 
 // errUnhealthy makes the command exit with code 1 after it has printed problems.
 var errUnhealthy = errors.New("problems were found")
 
-func (d *command) report(cmd *cobra.Command, found health.Details) error {
-	p := d.Printer(cmd)
-	err := error(nil)
+// report is the output of chronos doctor.
+type report struct {
+	health.Details
+	PausedTopics []string `json:"paused_topics,omitempty"`
+}
+
+func (r *report) print(p *output.Printer) error {
+	var lines []string
 	switch {
-	case p.JSON:
-		err = p.Object(found)
-	case found.Status == health.StatusUnready:
-		err = p.Result(nil, "failing: no client is served yet: %s", found.State)
-	case len(found.Conditions) == 0:
-		err = p.Result(nil, "all is well")
+	case r.Status == health.StatusUnready:
+		lines = append(lines, "failing: the server does not serve clients yet: "+r.State)
+	case len(r.Conditions) == 0:
+		lines = append(lines, "all is well")
 	}
-	if err != nil || found.Status == health.StatusOK {
-		return err
+	for _, c := range r.Conditions {
+		lines = append(lines, fmt.Sprintf("%s: %s", c.Level, health.Line(c.Condition)))
 	}
-	for _, c := range found.Conditions {
-		if p.JSON {
-			break
-		}
-		if err := p.Result(nil, "%s: %s", c.Level, health.Line(c.Condition)); err != nil {
-			return err
-		}
+	for _, topic := range r.PausedTopics {
+		lines = append(lines, remote.PausedNote(topic))
 	}
-	return errUnhealthy
+	return p.Result(r, "%s", strings.Join(lines, "\n"))
 }

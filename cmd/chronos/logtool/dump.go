@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log"
@@ -50,7 +51,7 @@ func newLogDump() *cobra.Command {
 		Short: "Print segments, indexes, recovery-point files and snapshots as text",
 		Long:  logDumpHelp,
 		Example: "  chronos log dump data/topics/0b5e...-0\n" +
-			"  chronos log dump --records --from 100 --limit 5 data/topics/0b5e...-0",
+			"  chronos log dump --records --from 100 --count 5 data/topics/0b5e...-0",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return usage.Errorf("%s takes one path, %d were given", cmd.CommandPath(), len(args))
@@ -70,8 +71,9 @@ func newLogDump() *cobra.Command {
 	flags.BoolVar(&o.verify, "verify", false,
 		"also check that the files are consistent with each other")
 	flags.Int64Var(&o.from, "from", 0, "skip the batches before this offset")
-	flags.IntVar(&o.limit, "limit", 0,
-		"maximum number of batches or entries to print per file; 0 means all")
+	flags.IntVarP(&o.limit, "count", "n", 0,
+		"maximum number of batches or entries to print per file; 0 means all (alias: --limit)")
+	commonflag.LimitAsCount(flags)
 	flags.IntVar(&o.valueBytes, "value-bytes", 64,
 		"maximum number of bytes to print of a key or value")
 	return cmd
@@ -88,7 +90,7 @@ type dumper struct {
 	shown       map[string]bool // findings already printed, keyed by file and byte position
 }
 
-// errDumpLimit stops reading a file when --limit is reached. It is not reported to the user.
+// errDumpLimit stops reading a file when --count is reached. It is not reported to the user.
 var errDumpLimit = errors.New("limit reached")
 
 // removedError reports that a running server removed a path while it was being dumped.
@@ -269,7 +271,7 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 	}
 }
 
-// countItem increments the item count n of a file, and returns errDumpLimit if it exceeds --limit.
+// countItem increments the item count n of a file, and returns errDumpLimit if it exceeds --count.
 func (d *dumper) countItem(n *int) error {
 	*n++
 	if d.o.limit > 0 && *n > d.o.limit {

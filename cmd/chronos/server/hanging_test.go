@@ -83,6 +83,7 @@ func TestHangingTransactionsAreAborted(t *testing.T) {
 		"abort billing --topic orders --partition 0 --start-offset 0",
 		"abort --topic orders --partition 0 --start-offset 1",
 		"abort --topic orders --partition 2 --start-offset 0",
+		"abort -t orders -p 0 --start-offset 0 --dry-run",
 		"abort --topic orders --partition 0 --start-offset 0",
 		"abort --topic __consumer_offsets --partition 0 --start-offset 0 -o json",
 		"find-hanging --max-transaction-timeout 0s",

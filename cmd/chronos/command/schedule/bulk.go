@@ -75,7 +75,7 @@ func (s *scheduleCommand) applyBulk(
 	p := s.Printer(cmd)
 	text := fmt.Sprintf("%s: %d of %d that match", o.done, m.sum.Done, m.sum.Matched)
 	if m.sum.Unchanged > 0 {
-		text += fmt.Sprintf("; %d were due then already", m.sum.Unchanged)
+		text += fmt.Sprintf("; %d already had that due time", m.sum.Unchanged)
 	}
 	if m.sum.NotPending > 0 {
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)

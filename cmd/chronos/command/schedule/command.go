@@ -24,7 +24,7 @@ A pending record is identified by its topic, partition and position, as shown by
 and now also accept a selection: --topic, narrowed by --partition, --key, --id, --id-prefix,
 --due-from and --due-to. Unless the selection is a single --id, they ask for confirmation, or
 require --yes if there is no terminal. These operations are safe to repeat, because they skip
-records that are no longer pending.
+records that are no longer pending. --dry-run shows the records without changing them.
 
 Exit codes: 0 on success or if there was nothing to do, 1 if the server rejects the request or is
 unreachable, 2 if the command line is invalid.`
@@ -71,10 +71,10 @@ var selectionFlags = []string{
 
 func (f *selection) register(flags *pflag.FlagSet) {
 	f.flags = flags
-	flags.StringVar(&f.topic, "topic", "", "select records of this topic")
-	flags.Int32Var(&f.partition, "partition", remote.PartitionAny,
+	flags.StringVarP(&f.topic, "topic", "t", "", "select records of this topic")
+	flags.Int32VarP(&f.partition, "partition", "p", remote.PartitionAny,
 		"select records of this partition of --topic")
-	flags.StringVar(&f.key, "key", "", "select records with this key")
+	flags.StringVarP(&f.key, "key", "k", "", "select records with this key")
 	flags.StringVar(&f.id, "id", "", "select records with this schedule ID")
 	flags.StringVar(&f.idPrefix, "id-prefix", "", "select records whose schedule ID has this prefix")
 	flags.StringVar(&f.dueFrom, "due-from", "",

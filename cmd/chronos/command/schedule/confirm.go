@@ -20,7 +20,7 @@ import (
 func (s *scheduleCommand) confirm(cmd *cobra.Command, o operation, sel *selection) error {
 	if !s.interactive() {
 		return usage.Errorf("the selection may match many records: add --yes, or review them first " +
-			"with chronos schedule list")
+			"with --dry-run")
 	}
 	var c httpapi.Counts
 	path := query("/v1/schedules/count", map[string]any{"topic": sel.topic})

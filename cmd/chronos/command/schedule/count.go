@@ -42,7 +42,7 @@ func printHistogram(p *output.Printer, h httpapi.Histogram) error {
 	}
 	rows := [][]string{{"DUE WITHIN", "PENDING"}}
 	if h.Estimated > 0 {
-		rows[0] = append(rows[0], "OF THEM ESTIMATED")
+		rows[0] = append(rows[0], "ESTIMATED")
 	}
 	row := func(name string, pending, estimated int64) {
 		cells := []string{name, strconv.FormatInt(pending, 10)}

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
@@ -18,7 +20,7 @@ import (
 )
 
 const (
-	// listDefault is the default of --limit.
+	// listDefault is the default of --count.
 	listDefault = 100
 	// pageMax is the largest page size that the HTTP API supports.
 	pageMax = 1000
@@ -31,23 +33,31 @@ func (s *scheduleCommand) newList() *cobra.Command {
 		Use:   "list",
 		Short: "List pending records",
 		Example: "  chronos schedule list --topic orders --due-to 2030-12-24T18:00:00Z\n" +
-			"  chronos schedule list --limit 100000 -o json | jq .position",
+			"  chronos schedule list --count 100000 -o json | jq .position",
 		Args: usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 {
-				return usage.Errorf("--limit is %d; want 1 or more", limit)
+				return usage.Errorf("--count is %d; want 1 or more", limit)
 			}
 			l := &lister{client: s.Client(), printer: s.Printer(cmd), params: f.params(), limit: limit}
 			next, err := l.run(cmd.Context(), cursor)
-			if err == nil && next != "" {
-				fmt.Fprintf(cmd.ErrOrStderr(),
-					"there are more records: raise --limit, or continue with --cursor %s\n", next)
+			if err != nil {
+				return err
 			}
-			return err
+			for _, topic := range l.client.PausedTopics(cmd.Context(), f.topic) {
+				fmt.Fprintln(cmd.ErrOrStderr(), remote.PausedNote(topic))
+			}
+			if next != "" {
+				fmt.Fprintf(cmd.ErrOrStderr(),
+					"there are more records: raise --count, or continue with --cursor %s\n", next)
+			}
+			return nil
 		},
 	})
 	f.register(cmd.Flags())
-	cmd.Flags().IntVar(&limit, "limit", limit, "maximum number of records to list")
+	cmd.Flags().IntVarP(&limit, "count", "n", limit,
+		"maximum number of records to list (alias: --limit)")
+	commonflag.LimitAsCount(cmd.Flags())
 	cmd.Flags().StringVar(&cursor, "cursor", "",
 		"continue from the cursor that a previous list printed")
 	return cmd
@@ -86,7 +96,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 				}
 				continue
 			}
-			rows = append(rows, l.row(one))
+			rows = append(rows, listRow(l.printer, one))
 		}
 		cursor = page.NextCursor
 		if cursor != "" && l.limit > 0 {
@@ -103,23 +113,33 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 	}
 }
 
-func (l *lister) row(one httpapi.Schedule) []string {
+func listRow(p *output.Printer, one httpapi.Schedule) []string {
 	return []string{
 		one.Topic, strconv.Itoa(int(one.Partition)), one.Position, output.Timestamp(one.DueMs),
-		l.printer.TimeUntil(one.DueMs), one.State, output.Cell(one.ID, one.IDBase64),
+		p.TimeUntil(one.DueMs), one.State, output.Cell(one.ID, one.IDBase64),
 		output.Cell(one.Key, one.KeyBase64), strconv.Itoa(int(one.Bytes)), recurs(one.Recurrence),
 	}
 }
 
 func (s *scheduleCommand) newGet() *cobra.Command {
-	raw := false
+	raw, partition := false, int32(0)
+	// withPartition inserts the value of --partition before the position.
+	withPartition := func(cmd *cobra.Command, args []string) []string {
+		if !cmd.Flags().Changed("partition") || len(args) == 0 {
+			return args
+		}
+		return slices.Insert(slices.Clone(args), 1, strconv.Itoa(int(partition)))
+	}
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     "get TOPIC PARTITION POSITION",
 		Short:   "Show one pending record with its payload",
 		Example: "  chronos schedule get orders 0 3.1042.0",
-		Args:    oneRecord,
+		Args: func(cmd *cobra.Command, args []string) error {
+			return oneRecord(cmd, withPartition(cmd, args))
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var one httpapi.Schedule
+			args = withPartition(cmd, args)
 			err := s.Client().Call(cmd.Context(), "GET", schedulePath([3]string(args), ""), nil, &one)
 			if err != nil {
 				return err
@@ -135,6 +155,9 @@ func (s *scheduleCommand) newGet() *cobra.Command {
 			}
 		},
 	})
+	commonflag.TopicArgument(cmd, 0)
+	cmd.Flags().Int32VarP(&partition, "partition", "p", 0,
+		"the partition, instead of the PARTITION argument")
 	cmd.Flags().BoolVar(&raw, "raw", false, "print only the raw bytes of the value")
 	return cmd
 }
@@ -232,7 +255,7 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 			return printCounts(p, c)
 		},
 	})
-	cmd.Flags().StringVar(&topic, "topic", "", "count only this topic")
+	cmd.Flags().StringVarP(&topic, "topic", "t", "", "count only this topic")
 	cmd.Flags().BoolVar(&byDue, "by-due", false, "group the records by how soon they are due")
 	return cmd
 }
@@ -245,6 +268,9 @@ func recurs(r *httpapi.Recurrence) string {
 	text := "every " + flagvalue.ShortDuration(time.Duration(r.EveryMs)*time.Millisecond)
 	if r.Cron != "" {
 		text = strings.TrimSpace(output.Visible(&r.Cron, nil) + " " + r.Tz)
+	}
+	if r.Cron == "" && r.Tz != "" {
+		text += " " + r.Tz
 	}
 	if r.Count > 0 {
 		text += fmt.Sprintf(", %d times", r.Count)

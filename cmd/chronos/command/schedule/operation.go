@@ -3,6 +3,7 @@ package schedule
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -16,7 +17,7 @@ type operation struct {
 	method, path string // the HTTP method and path suffix for a single record
 	bulkPath     string // the HTTP path for a selection
 	done         string // the verb in the result line, such as "moved"
-	doing        string // the verb in the confirmation prompt, such as "move"
+	doing        string // the verb in the prompt and in a dry run, such as "move"
 	// body builds the request body from the flags that register adds. Both are nil if the operation
 	// has no parameters.
 	body     func() (map[string]any, error)
@@ -28,7 +29,7 @@ func (s *scheduleCommand) newCancel() *cobra.Command {
 		use: "cancel", short: "Cancel pending records, so that they are never delivered",
 		example: "  chronos schedule cancel orders 0 3.1042.0\n" +
 			"  chronos schedule cancel --topic orders --id reminder-7\n" +
-			"  chronos schedule cancel --topic orders --id-prefix reminder-\n" +
+			"  chronos schedule cancel --topic orders --id-prefix reminder- --dry-run\n" +
 			"  chronos schedule cancel --topic orders --due-from 2030-12-24T00:00:00Z --yes",
 		method: "DELETE", bulkPath: "/v1/schedules/cancel", done: "cancelled",
 		doing: "cancel",
@@ -71,7 +72,7 @@ func (s *scheduleCommand) newMove() *cobra.Command {
 
 func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 	var sel selection
-	yes := false
+	yes, dryRun := false, false
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     o.use + " (TOPIC PARTITION POSITION | --topic TOPIC ...)",
 		Short:   o.short,
@@ -89,6 +90,9 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				if err := oneRecord(cmd, args); err != nil {
 					return usage.Errorf("%v; or select records with --topic", err)
 				}
+				if dryRun {
+					return s.dryRun(cmd, o, args, nil, body)
+				}
 				return s.applyOne(cmd, o, [3]string(args), body)
 			}
 			switch {
@@ -96,6 +100,8 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				return usage.Errorf("give either TOPIC PARTITION POSITION or selection flags, not both")
 			case sel.topic == "":
 				return usage.Errorf("a selection requires --topic")
+			case dryRun:
+				return s.dryRun(cmd, o, nil, selected, body)
 			case sel.id == "" && !yes:
 				if err := s.confirm(cmd, o, &sel); err != nil {
 					return err
@@ -108,7 +114,9 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 		o.register(cmd)
 	}
 	sel.register(cmd.Flags())
-	cmd.Flags().BoolVar(&yes, "yes", false, "change a selection without asking for confirmation")
+	commonflag.DryRun(cmd.Flags(), &dryRun)
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false,
+		"change a selection without asking for confirmation")
 	return cmd
 }
 
@@ -148,14 +156,17 @@ func (s *scheduleCommand) newResume() *cobra.Command {
 }
 
 func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Command {
-	return s.NewHTTPCommand(&cobra.Command{
+	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     verb + " TOPIC",
 		Short:   short,
 		Example: "  chronos schedule " + verb + " orders",
-		RunE: func(cmd *cobra.Command, args []string) error {
+		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return usage.Errorf("%s requires exactly one TOPIC", cmd.CommandPath())
 			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
 			var resp httpapi.TopicResponse
 			err := s.Client().Call(cmd.Context(), "POST", topicPath(args[0], verb), nil, &resp)
 			if err != nil {
@@ -164,4 +175,5 @@ func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Com
 			return s.Printer(cmd).Result(resp, done, resp.Topic)
 		},
 	})
+	return commonflag.TopicArgument(cmd, 0)
 }

@@ -22,7 +22,11 @@ first delivery. With --tz, --every 1d keeps its time of day across daylight savi
 server validates these flags, and does not store a record that it rejects. The record's value is
 --value, or standard input if that flag is not given.
 
-A record with --id replaces the topic's pending record with the same schedule ID.`
+A record with --id replaces the topic's pending record with the same schedule ID.
+
+The command prints the partition and the due time, by the server's clock. A number without a unit in
+--in means milliseconds. The output is the same if the server drops the record as a duplicate of an
+earlier --message-id, or keeps an identical recurring record with the same --id.`
 
 // putHeaders lists the flags of put that map to control headers, in the order that --help shows
 // them.
@@ -49,7 +53,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 		Short: "Schedule a record over the Kafka protocol",
 		Long:  putHelp,
 		Example: "  chronos schedule put --topic orders --key customer-7 --value hello --in 10m\n" +
-			"  chronos schedule put --topic orders --at 2030-12-24T18:00:00+01:00 < letter.json\n" +
+			"  chronos schedule put --topic orders --at 2030-12-24T18:00:00+01:00 < order.json\n" +
 			"  chronos schedule put --topic reports --id daily --value go --cron '30 9 * * MON-FRI' " +
 			"--tz Europe/Berlin\n" +
 			"  chronos schedule put --topic alarms --value up --at 2030-10-20T09:00+02:00 --every 1d " +
@@ -67,7 +71,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return s.Printer(cmd).Result(resp, "accepted in %s-%d", resp.Topic, resp.Partition)
+			return printReceipt(s.Printer(cmd), resp, m.Record)
 		},
 	})
 	p.register(cmd.Flags())
@@ -84,16 +88,20 @@ type put struct {
 func (p *put) register(flags *pflag.FlagSet) {
 	p.kafkaAddr = defaults.KafkaAddr
 	flags.Var(flagvalue.Address(&p.kafkaAddr), "kafka", "the server's --kafka-addr")
-	flags.StringVar(&p.topic, "topic", "", "the topic")
-	flags.StringVar(&p.key, "key", "", "the key (default: none)")
+	flags.StringVarP(&p.topic, "topic", "t", "", "the topic")
+	flags.StringVarP(&p.key, "key", "k", "", "the key (default: none)")
 	flags.StringVar(&p.value, "value", "", "the value (default: read from standard input)")
 	for _, h := range putHeaders {
-		flags.String(h.flag, "", h.usage)
+		shorthand := ""
+		if h.flag == "count" {
+			shorthand = "n"
+		}
+		flags.StringP(h.flag, shorthand, "", h.usage)
 	}
-	flags.Int32Var(&p.partition, "partition", remote.PartitionAny,
+	flags.Int32VarP(&p.partition, "partition", "p", remote.PartitionAny,
 		"the partition (default: chosen by the key, as in any Kafka client)")
 	flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
-	flags.StringArrayVar(&p.headers, "header", nil,
+	flags.StringArrayVarP(&p.headers, "header", "H", nil,
 		"a header name=value of the record; may be repeated")
 }
 

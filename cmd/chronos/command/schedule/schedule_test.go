@@ -49,6 +49,8 @@ func TestScheduleQueries(t *testing.T) {
 		"get orders 0 3.1046.0",
 		"get parcels 0 1.7.2",
 		"get parcels 0 1.7.2 -o json",
+		"list -t orders -p 0 -k customer-7 -n 1",
+		"get -t parcels -p 0 1.7.2", "get -t parcels 0 1.7.2",
 		"count", "count --topic parcels", "count --by-due", "count --by-due --topic orders -o json",
 	} {
 		if err := s.run(strings.Fields(line)...); err != nil {
@@ -75,7 +77,8 @@ func TestScheduleOperations(t *testing.T) {
 		"now orders 0 3.1041.0 -o json",
 		"pause orders",
 		"count",
-		"resume orders",
+		"list -n 1", "list -t parcels",
+		"resume -t orders",
 		"cancel --topic orders --id reminder-7",
 		"cancel --topic orders --id reminder-7",
 		"move --topic orders --due-to 2026-11-25T00:00:00Z --in 10m --yes",
@@ -90,6 +93,32 @@ func TestScheduleOperations(t *testing.T) {
 		}
 	}
 	s.Golden("operations.txt")
+}
+
+// TestDryRunChangesNothing also checks that a dry run needs no confirmation and counts all pages.
+func TestDryRunChangesNothing(t *testing.T) {
+	s := newScheduleTranscript(t)
+	s.Fill()
+	for i := range pageMax + 1 {
+		s.Schedules.Add(pending.Record{
+			Topic: "parcels", Position: entry.Position{Epoch: 2, Offset: batch.Offset(i)}, State: "pending",
+			Due: s.Due(time.Hour),
+		})
+	}
+	before := fmt.Sprint(s.Schedules.Pending())
+	for _, line := range []string{
+		"cancel orders 0 3.1042.0", "cancel orders 0 9.9.9", "cancel -t orders --id reminder-7 -o json",
+		"move orders 0 3.1042.0 --in 10", "move -t orders -k late --at 2020-01-01T00:00:00Z -y",
+		"now -t orders -k \xff\x00", "cancel -t parcels",
+	} {
+		if err := s.run(strings.Fields(line + " --dry-run")...); err != nil {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+	if fmt.Sprint(s.Schedules.Pending()) != before {
+		t.Error("a dry run changed the pending records")
+	}
+	s.Golden("dry_run.txt")
 }
 
 // TestSelectionsAreConfirmed checks that an interactive user is prompted before a selection is
@@ -158,6 +187,9 @@ func TestScheduleInvalidInput(t *testing.T) {
 		"pause",
 		"pause nowhere",
 		"resume a b",
+		"pause orders -t parcels", "pause --topic=", "get --topic= 0 3.1042.0", "list --limit=",
+		"cancel --topic= -y", "cancel -t orders --id= --dry-run", "cancel -t orders -y --dry-run=",
+		"move -t orders --in soon --dry-run", "cancel nowhere 0 3.1042.0 --dry-run",
 		"put --in 1h",
 		"put --topic orders",
 		"put --topic orders --in 1h --partition -2",

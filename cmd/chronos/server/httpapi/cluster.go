@@ -42,6 +42,8 @@ type Broker struct {
 	// ClockAheadMs and FeatureLevel are omitted for a broker that is down.
 	ClockAheadMs *int64 `json:"clock_ahead_ms,omitempty"`
 	FeatureLevel int    `json:"feature_level,omitempty"`
+	// CatchingUp is set if the broker is up, but has not yet been in sync since it started.
+	CatchingUp bool `json:"catching_up,omitempty"`
 }
 
 // ReplicaGroup describes a Raft group, which replicates a set of partitions.
@@ -115,6 +117,7 @@ func brokerOf(s cluster.BrokerState) Broker {
 	}
 	if s.IsAlive {
 		ahead := s.Ahead.Milliseconds()
+		b.CatchingUp = s.IsCatchingUp
 		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; s.DiskHangs {
 			b.State = stateDiskHangs
 		} else if !s.Serves {

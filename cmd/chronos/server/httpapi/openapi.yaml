@@ -773,6 +773,7 @@ components:
       additionalProperties: false
       properties:
         lost: { $ref: "#/components/schemas/LostBrokers" }
+        dry_run: { type: boolean, description: Check that the upgrade is possible and change nothing }
     LostBrokers:
       type: array
       description: Brokers whose disks are permanently lost. They are removed from the cluster
@@ -847,6 +848,7 @@ components:
           type: integer
           description: How far the clock is ahead of the responding broker's, minus the network delay; absent if down
         feature_level: { type: integer, description: The highest level that the broker supports; absent if down }
+        catching_up: { type: boolean, description: The broker is up but has not been in sync since it started }
     ReplicaGroup:
       type: object
       required: [group, state, leader, term, partitions, members]

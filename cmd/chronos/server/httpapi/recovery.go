@@ -11,7 +11,8 @@ import (
 
 // UpgradeRequest is the body of POST /v1/cluster/upgrade.
 type UpgradeRequest struct {
-	Lost []int32 `json:"lost,omitempty"`
+	Lost   []int32 `json:"lost,omitempty"`
+	DryRun bool    `json:"dry_run,omitempty"` // only check that the upgrade is possible
 }
 
 // Upgraded is the response to an UpgradeRequest.
@@ -90,12 +91,18 @@ func upgradeCluster(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, err := b.Upgrade(c.ctx, r.Lost)
+	upgrade := b.Upgrade
+	if r.DryRun {
+		upgrade = b.CheckUpgrade
+	}
+	from, err := upgrade(c.ctx, r.Lost)
 	if err != nil {
 		return nil, recoveryProblem(err)
 	}
-	c.audit("cluster upgraded", zap.Int("feature_level", metadata.FeatureLevel),
-		zap.Int32s("lost", r.Lost))
+	if !r.DryRun {
+		c.audit("cluster upgraded", zap.Int("feature_level", metadata.FeatureLevel),
+			zap.Int32s("lost", r.Lost))
+	}
 	return Upgraded{from, metadata.FeatureLevel}, nil
 }
 

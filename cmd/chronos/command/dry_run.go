@@ -1,0 +1,105 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+)
+
+// This file has the dry runs of topic delete and group delete. The Kafka requests that delete have
+// no validate-only mode, so a dry run describes what they would delete.
+
+// endDryRun tells the user that nothing was changed. JSON objects say that in a field.
+func endDryRun(p *output.Printer) error {
+	if p.JSON {
+		return nil
+	}
+	return p.Result(nil, commonflag.NothingChanged)
+}
+
+// topicToDelete is the JSON output of chronos topic delete --dry-run for one topic.
+type topicToDelete struct {
+	DryRun     bool   `json:"dry_run"`
+	Topic      string `json:"topic"`
+	Partitions int    `json:"partitions"`
+	// Records is the number of retained offsets. It includes transaction markers and compacted
+	// records. Records and Pending are omitted if they are unknown.
+	Records *int64 `json:"records,omitempty"`
+	Pending *int64 `json:"pending,omitempty"`
+}
+
+func (c kafkaClient) previewTopicDeletion(
+	ctx context.Context, p *output.Printer, names []string,
+) error {
+	all, rejected, err := c.describeTopics(ctx, names)
+	if err != nil {
+		return err
+	}
+	for _, d := range all {
+		name := output.Visible(&d.Topic, nil)
+		if d.Internal {
+			rejected = append(rejected, commandErrorf("topic %s is internal and cannot be deleted", name))
+			continue
+		}
+		one := topicToDelete{true, d.Topic, len(d.Partitions), retainedOffsets(d.Partitions), d.pending}
+		text := countOf(int64(one.Partitions), "partition")
+		if one.Records != nil {
+			text += ", " + countOf(*one.Records, "record")
+		}
+		if one.Pending != nil {
+			text += ", " + countOf(*one.Pending, "pending record")
+		}
+		if err := p.Result(one, "would delete: %s, %s", name, text); err != nil {
+			return err
+		}
+	}
+	return errors.Join(append(rejected, endDryRun(p))...)
+}
+
+// retainedOffsets returns the number of offsets in the partitions, or nil if one is unavailable.
+func retainedOffsets(partitions []topicPartition) *int64 {
+	var sum int64
+	for _, one := range partitions {
+		if one.Error != "" {
+			return nil
+		}
+		sum += one.End - one.Start
+	}
+	return &sum
+}
+
+// groupToDelete is the JSON output of chronos group delete --dry-run for one group.
+type groupToDelete struct {
+	DryRun bool `json:"dry_run"`
+	groupListed
+}
+
+func (c kafkaClient) previewGroupDeletion(
+	ctx context.Context, p *output.Printer, names []string,
+) error {
+	all, err := c.groups(ctx, nil, nil)
+	if err != nil {
+		return err
+	}
+	var rejected []error
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		switch i := slices.IndexFunc(all, func(g groupListed) bool { return g.Group == name }); {
+		case i < 0:
+			rejected = append(rejected, groupError(name, kerr.GroupIDNotFound))
+		case all[i].State != "Empty":
+			rejected = append(rejected, groupError(name, kerr.NonEmptyGroup))
+		default:
+			err := p.Result(groupToDelete{true, all[i]}, "would delete: %s, with its offsets",
+				output.Visible(&name, nil))
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return errors.Join(append(rejected, endDryRun(p))...)
+}

@@ -1,0 +1,124 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// previewMax limits the records that a dry run shows. It counts all of them.
+const previewMax = 20
+
+// preview is the output of a dry run of cancel, move or now.
+type preview struct {
+	DryRun    bool               `json:"dry_run"`
+	Matched   int                `json:"matched"`
+	DueMs     clock.UnixMs       `json:"due_ms,omitempty"` // the new due time of a move
+	Schedules []httpapi.Schedule `json:"schedules"`        // at most previewMax
+}
+
+// dryRun prints the records that an operation would change: the one that args names, or else the
+// selected ones. It sends only GET requests.
+func (s *scheduleCommand) dryRun(
+	cmd *cobra.Command, o operation, args []string, selected, body map[string]any,
+) error {
+	ctx, p := cmd.Context(), s.Printer(cmd)
+	var server httpapi.ClockResponse
+	if err := s.Client().Call(ctx, "GET", "/v1/clock", nil, &server); err != nil {
+		return err
+	}
+	p.Now = server.NowMs
+	v := preview{DryRun: true, Schedules: []httpapi.Schedule{}}
+	var err error
+	if v.DueMs, err = newDue(body, p.Now); err != nil {
+		return err
+	}
+	if len(args) > 0 {
+		err = s.previewOne(ctx, &v, [3]string(args))
+	} else {
+		err = s.previewSelection(ctx, &v, selected)
+	}
+	if err != nil {
+		return err
+	}
+	return v.print(p, o)
+}
+
+// newDue returns the due time that the request body of a move asks for, or 0 without a body.
+func newDue(body map[string]any, now clock.UnixMs) (clock.UnixMs, error) {
+	if at, ok := body["due"].(string); ok {
+		return httpapi.ParseTimestamp(at)
+	}
+	in, ok := body["in"].(string)
+	if !ok {
+		return 0, nil
+	}
+	delay, err := batch.ParseDelay(in, now)
+	if err != nil {
+		return 0, fmt.Errorf("--in: %w", err)
+	}
+	return now.Add(delay), nil
+}
+
+func (s *scheduleCommand) previewOne(ctx context.Context, v *preview, name [3]string) error {
+	var one httpapi.Schedule
+	err := s.Client().Call(ctx, "GET", schedulePath(name, ""), nil, &one)
+	var problem *httpapi.Problem
+	if errors.As(err, &problem) && strings.HasSuffix(problem.Type, ":not-pending") {
+		return nil // The operation itself would also succeed, and change nothing.
+	}
+	one.Value, one.ValueBase64, one.Headers = nil, nil, nil // A selection has no payloads either.
+	v.Matched, v.Schedules = 1, append(v.Schedules, one)
+	return err
+}
+
+func (s *scheduleCommand) previewSelection(
+	ctx context.Context, v *preview, params map[string]any,
+) error {
+	params["limit"] = pageMax
+	for client := s.Client(); ; {
+		var page httpapi.Page
+		if err := client.Call(ctx, "GET", query("/v1/schedules", params), nil, &page); err != nil {
+			return err
+		}
+		v.Matched += len(page.Schedules)
+		room := min(previewMax-len(v.Schedules), len(page.Schedules))
+		v.Schedules = append(v.Schedules, page.Schedules[:room]...)
+		if page.NextCursor == "" {
+			return nil
+		}
+		params["cursor"] = page.NextCursor
+	}
+}
+
+func (v *preview) print(p *output.Printer, o operation) error {
+	text := fmt.Sprintf("would %s: %d records", o.doing, v.Matched)
+	if v.Matched == 1 {
+		text = strings.TrimSuffix(text, "s")
+	}
+	if v.Matched > previewMax {
+		text += fmt.Sprintf(", of which the first %d are shown", previewMax)
+	}
+	if o.body != nil {
+		text += "\nnew due time: " + dueText(v.DueMs, p.Now)
+	}
+	if !p.JSON && v.Matched > 0 {
+		rows := [][]string{listTitles}
+		for _, one := range v.Schedules {
+			rows = append(rows, listRow(p, one))
+		}
+		if err := p.Table(rows); err != nil {
+			return err
+		}
+	}
+	return p.Result(v, "%s\n%s", text, commonflag.NothingChanged)
+}

@@ -1,0 +1,112 @@
+package schedule
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// receipt is the output of chronos schedule put. A produce response has no due time, so the receipt
+// computes it with the server's code, from the server's time just before the request.
+type receipt struct {
+	remote.Accepted
+	Due        string              `json:"due,omitempty"` // RFC 3339; omitted after the year 9999
+	DueMs      clock.UnixMs        `json:"due_ms"`
+	InMs       int64               `json:"in_ms"` // negative if the due time is in the past
+	ID         string              `json:"id,omitempty"`
+	Recurrence *httpapi.Recurrence `json:"recurrence,omitempty"`
+}
+
+// printReceipt prints where a record was accepted and when it is due.
+func printReceipt(p *output.Printer, a remote.Accepted, record batch.RecordFields) error {
+	r, err := newReceipt(a, record)
+	if err != nil {
+		// The server has accepted a schedule that this binary cannot evaluate, such as one in a time
+		// zone that it does not know. The command has succeeded all the same.
+		return p.Result(a, "accepted in %s-%d", a.Topic, a.Partition)
+	}
+	if err := p.Result(r, "accepted in %s-%d", a.Topic, a.Partition); err != nil || p.JSON {
+		return err
+	}
+	rows := [][]string{{"due", dueText(r.DueMs, a.ServerTime)}}
+	if r.ID != "" {
+		rows = append(rows, []string{"id", output.Visible(&r.ID, nil)})
+	}
+	if r.Recurrence != nil {
+		rows = append(rows, []string{"recurs", recurs(r.Recurrence)})
+	}
+	return p.Table(rows)
+}
+
+func newReceipt(a remote.Accepted, record batch.RecordFields) (receipt, error) {
+	c, err := controlOf(record.Headers)
+	if err != nil {
+		return receipt{}, err
+	}
+	due, err := staging.FirstDue(&c, a.ServerTime)
+	r := receipt{
+		Accepted: a, Due: httpapi.FormatTimestamp(due), DueMs: due, InMs: int64(due - a.ServerTime),
+		ID: string(c.ID),
+	}
+	if c.Recurs() {
+		r.Recurrence = &httpapi.Recurrence{
+			Cron: string(c.Cron), Tz: string(c.Tz), EveryMs: c.Every.Milliseconds(), Count: c.Count,
+			UntilMs: c.Until,
+		}
+	}
+	return r, err
+}
+
+// controlOf parses the control headers among headers, as the server does.
+func controlOf(headers []batch.Header) (batch.Control, error) {
+	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
+	if err := builder.Append(batch.RecordFields{Headers: headers}); err != nil {
+		return batch.Control{}, err
+	}
+	encoded, err := builder.Build(nil)
+	if err != nil {
+		return batch.Control{}, err
+	}
+	record, _, err := batch.ParseRecord(encoded.Records())
+	if err != nil {
+		return batch.Control{}, err
+	}
+	c, _, err := batch.ParseControl(record, batch.ControlNames{})
+	return c, err
+}
+
+// dueText formats a due time and its distance from now.
+func dueText(due, now clock.UnixMs) string {
+	switch at := output.Timestamp(due); {
+	case due < now:
+		return fmt.Sprintf("%s, %s ago: this time is in the past, so the record is due now", at,
+			distance(int64(now-due)))
+	case due == now:
+		return at + ", now"
+	default:
+		return at + ", in " + distance(int64(due-now))
+	}
+}
+
+// distance formats a positive number of milliseconds. It is rounded to seconds from one minute on,
+// and to hours from one day on.
+func distance(ms int64) string {
+	const minute, hour, day = 60_000, 3_600_000, 86_400_000
+	switch hours := (ms + hour/2) / hour; {
+	case ms < minute:
+		return (time.Duration(ms) * time.Millisecond).String()
+	case ms < day:
+		return flagvalue.ShortDuration((time.Duration(ms) * time.Millisecond).Round(time.Second))
+	case hours%24 == 0:
+		return fmt.Sprintf("%dd", hours/24)
+	default:
+		return fmt.Sprintf("%dd%dh", hours/24, hours%24)
+	}
+}

@@ -1,0 +1,41 @@
+package schedule
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+)
+
+func TestReceipts(t *testing.T) {
+	s := newScheduleTranscript(t)
+	for _, line := range []string{
+		"--in 10", "--in 0", "--in 90s", "--in 14d --id reminder-7", "--in 36h",
+		"--at 2026-11-23T17:00:00Z", "--at 2026-11-24T18:30:00+01:00",
+		"--every 1h -n 3", "--every 1d --tz Europe/Berlin --until 2027-01-01T00:00:00Z",
+		"--cron @daily --tz Europe/Berlin --id report",
+	} {
+		var flags put
+		cmd := &cobra.Command{}
+		flags.register(cmd.Flags())
+		if err := cmd.ParseFlags(strings.Fields("-t orders -k key -H a=b --value x " + line)); err != nil {
+			t.Fatal(err)
+		}
+		m, err := flags.message(cmd)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(&s.Text, "# %s\n", line)
+		for _, asJSON := range []bool{false, true} {
+			accepted := remote.Accepted{Topic: m.Topic, ServerTime: s.Due(0)}
+			if err := printReceipt(&output.Printer{Out: &s.Text, JSON: asJSON}, accepted, m.Record); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	s.Golden("receipts.txt")
+}

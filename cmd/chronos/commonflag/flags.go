@@ -1,0 +1,53 @@
+package commonflag
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+// NothingChanged is the last line of the text output of a dry run.
+const NothingChanged = "nothing was changed: --dry-run"
+
+// TopicArgument adds -t/--topic to cmd as another way to give its TOPIC argument, which has the
+// given index. The Args and RunE functions of cmd must already be set. They receive the values of
+// the flag among their arguments. TopicArgument returns cmd.
+func TopicArgument(cmd *cobra.Command, index int) *cobra.Command {
+	topics := cmd.Flags().StringArrayP("topic", "t", nil, "the topic, instead of the TOPIC argument")
+	withTopics := func(args []string) []string {
+		return slices.Insert(slices.Clone(args), min(index, len(args)), *topics...)
+	}
+	check, run := cmd.Args, cmd.RunE
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if slices.Contains(*topics, "") {
+			return usage.Errorf("--topic is empty; name a topic")
+		}
+		return check(cmd, withTopics(args))
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, withTopics(args)) }
+	return cmd
+}
+
+// LimitAsCount makes --limit another name of --count.
+func LimitAsCount(flags *pflag.FlagSet) {
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "limit" {
+			return "count"
+		}
+		return pflag.NormalizedName(name)
+	})
+}
+
+// DryRun adds --dry-run.
+func DryRun(flags *pflag.FlagSet, dryRun *bool) {
+	flags.BoolVar(dryRun, "dry-run", false, "show what would be affected, and change nothing")
+}
+
+// AcceptYes adds -y/--yes to a command that does not ask for confirmation, so that a script can
+// pass the flag to every destructive command.
+func AcceptYes(flags *pflag.FlagSet) {
+	flags.BoolP("yes", "y", false, "no effect: this command does not ask for confirmation")
+}

@@ -1,0 +1,25 @@
+package integration
+
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// TestClusterWaitAcrossRestarts runs chronos cluster wait right after a broker was killed and
+// started again: first another broker, and then the one that the command asks.
+func TestClusterWaitAcrossRestarts(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	d := &clusterOperator{t: t, cluster: c, at: c.Broker(1)}
+	d.wantOutput("3 partitions", "topic create orders --partitions 3")
+	c.Broker(2).Kill()
+	d.wantFailure("timed out after 4s: broker 2 is down", "cluster wait --timeout 4s")
+	c.Broker(2).Spawn()
+	d.wantOutput("3 of 3 brokers are up; all replicas are in sync", "cluster wait")
+	c.Broker(2).AwaitUp()
+	c.Broker(1).Kill()
+	c.Broker(1).Spawn()
+	d.wantOutput("3 of 3 brokers are up; all replicas are in sync", "cluster wait")
+	c.Broker(1).AwaitUp()
+}

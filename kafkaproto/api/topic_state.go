@@ -1,0 +1,47 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// topicState returns the state of a topic's scheduled deliveries as read-only configs. It computes
+// only the entries in names: counting takes a request to each partition leader, and tools that copy
+// or compare all configs of a topic must not see values that change by themselves. The counts are
+// omitted if a partition is unavailable.
+func (s *Service) topicState(ctx context.Context, topic string, names []string) []configEntry {
+	var out []configEntry
+	add := func(name string, value int64, doc string) {
+		out = append(out, configEntry{
+			name: name, value: strconv.FormatInt(value, 10), doc: doc, kind: metadata.ConfigLong,
+			source: kmsg.ConfigSourceDefaultConfig, readOnly: true,
+		})
+	}
+	if slices.Contains(names, metadata.StateTime) {
+		add(metadata.StateTime, int64(s.o.Replicas.ClockState().Server),
+			"The time from which this broker computes due times, in Unix milliseconds.")
+	}
+	if !slices.Contains(names, metadata.StatePending) &&
+		!slices.Contains(names, metadata.StatePaused) {
+		return out
+	}
+	counts, err := s.o.Replicas.CountPending(ctx, topic)
+	if err != nil {
+		return out
+	}
+	var pending, paused int64
+	for _, c := range counts {
+		pending += c.Pending
+		if c.Paused {
+			paused++
+		}
+	}
+	add(metadata.StatePending, pending, "The number of pending records.")
+	add(metadata.StatePaused, paused, "The number of partitions whose deliveries are paused.")
+	return out
+}
