@@ -118,7 +118,7 @@ func Boolean(target *bool) *Value[bool] {
 }
 
 // OneOf returns a value that accepts one of words, ignoring case. The error for any other input
-// suggests the closest word.
+// lists the words, and points out a near miss.
 func OneOf(target *string, words ...string) *Value[string] {
 	return &Value[string]{
 		Target: target, Kind: strings.Join(words, "|"),
@@ -128,8 +128,11 @@ func OneOf(target *string, words ...string) *Value[string] {
 					return word, nil
 				}
 			}
-			return "", fmt.Errorf("did you mean %s? Want one of %s",
-				usage.Nearest(text, words), strings.Join(words, ", "))
+			all := strings.Join(words, ", ")
+			if word := usage.Nearest(text, words); word != "" {
+				return "", fmt.Errorf("did you mean %s? Want one of %s", word, all)
+			}
+			return "", fmt.Errorf("want one of %s", all)
 		},
 		Format: func(s string) string { return s },
 	}

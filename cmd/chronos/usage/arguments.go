@@ -3,13 +3,13 @@ package usage
 import "github.com/spf13/cobra"
 
 // HelpOrNearest is the RunE function of a command that only has subcommands. Without arguments it
-// prints the help. For an unknown subcommand it returns an error that suggests the closest name.
+// prints the help. For an unknown subcommand it returns an error that points out a near miss.
 func HelpOrNearest(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
-	return Errorf("unknown command %q; did you mean %q?",
-		args[0], Nearest(args[0], CommandNames(cmd)))
+	return Errorf("unknown command %q; %s", args[0],
+		Suggest(args[0], CommandNames(cmd), "%q", "see "+cmd.CommandPath()+" --help"))
 }
 
 // CommandNames returns the names of a command's subcommands.

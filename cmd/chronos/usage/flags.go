@@ -30,7 +30,7 @@ var foreignFlags = map[string][]string{
 	"from-beginning":   {"from"},
 	"listeners":        {"kafka-addr"},
 	"log-dirs":         {"data-dir"},
-	"max-messages":     {"number"},
+	"max-messages":     {"count"},
 	"port":             {"kafka-addr"},
 	"server":           {"bootstrap", "http"},
 	"store-dir":        {"data-dir"},
@@ -43,13 +43,14 @@ func FlagError(flags *pflag.FlagSet, err error) error {
 	switch {
 	case errors.As(err, &unknown) && unknown.GetSpecifiedShortnames() == "":
 		name := unknown.GetSpecifiedName()
-		names := append(FlagNames(flags), "help")
+		isHidden := func(name string) bool { return flags.Lookup(name).Hidden }
+		names := append(slices.DeleteFunc(FlagNames(flags), isHidden), "help")
 		for _, ours := range foreignFlags[name] {
 			if slices.Contains(names, ours) {
 				return Errorf("unknown flag --%s; use --%s instead", name, ours)
 			}
 		}
-		return Errorf("unknown flag --%s; did you mean --%s?", name, Nearest(name, names))
+		return Errorf("unknown flag --%s; %s", name, Suggest(name, names, "--%s", "see --help"))
 	case errors.As(err, &invalid):
 		return Errorf("--%s %q: %v", invalid.GetFlag().Name, invalid.GetValue(), PlainCause(err))
 	default:

@@ -13,3 +13,18 @@ func TestNearest(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyNearMissesAreSuggested(t *testing.T) {
+	names := []string{"in", "at", "from", "output", "due-from", "http", "help", "group", "move", "committed"}
+	for got, want := range map[string]string{
+		"hepl": "help", "form": "from", "grop": "group", "comited": "committed", "commit": "committed", "IN": "in",
+		"topic": "", "count": "", "dry-run": "", "version": "", "backup": "", "remove": "", "id": "", "put": "", "": "",
+	} {
+		if name := Nearest(got, names); name != want {
+			t.Errorf("Nearest(%q) = %q, want %q", got, name, want)
+		}
+	}
+	if name := Nearest("max", []string{"max-size", "max-age", "max-count", "group-max-size"}); name != "" {
+		t.Errorf("a word of many names suggests %q", name)
+	}
+}
