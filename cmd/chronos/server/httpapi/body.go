@@ -2,12 +2,13 @@ package httpapi
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
 	"mime"
 	"net/http"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/bom"
+	"github.com/chronosdb/chronosdb/cmd/chronos/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
@@ -34,33 +35,30 @@ func checkNoBody(r *http.Request) error {
 
 // readBody decodes the body, which must be a single JSON object without unknown fields. Requiring
 // the JSON media type also blocks HTML forms, which a cross-origin page can submit without a
-// preflight request.
+// preflight request. The body may have a byte order mark, as files from Windows do.
 func readBody(r *http.Request, into any) error {
 	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || media != "application/json" {
 		return problemf(kindMediaType, "send a body of Content-Type application/json")
 	}
-	var text bytes.Buffer
-	decoder := json.NewDecoder(io.TeeReader(r.Body, &text))
-	decoder.DisallowUnknownFields()
-	err = decoder.Decode(into)
+	text, err := io.ReadAll(r.Body)
 	var large *http.MaxBytesError
-	var own *Problem
 	switch {
-	case errors.As(err, &large), errors.As(err, &own):
-		return err
-	case errors.Is(err, io.EOF):
-		return invalidf("the body is empty; send a JSON object")
-	case err != nil:
-		return invalidf("invalid JSON body: %v", err)
-	}
-	switch err := decoder.Decode(new(json.RawMessage)); {
 	case errors.As(err, &large):
 		return err
-	case !errors.Is(err, io.EOF):
-		return invalidf("the body has trailing data after the JSON object")
+	case err != nil:
+		return invalidf("the request cannot be read")
 	}
-	return checkFields(text.Bytes(), into)
+	switch text, err = bom.Decode(text); {
+	case err != nil:
+		return invalidf("%v; send the body in UTF-8", err)
+	case len(bytes.TrimSpace(text)) == 0:
+		return invalidf("the body is empty; send a JSON object")
+	}
+	if err := strictjson.Decode(text, into); err != nil {
+		return invalidf("%v", err)
+	}
+	return checkFields(text, into)
 }
 
 // Default and maximum number of records in a page.

@@ -1,0 +1,52 @@
+package httpapi_test
+
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+)
+
+func TestBodyErrorsNameTheFieldAndTheType(t *testing.T) {
+	const cancel, move = "/v1/schedules/cancel", "/v1/schedules/move"
+	x := newNode(t, 1, false)
+	for _, c := range []struct{ path, body, want string }{
+		{cancel, `{"topic":"orders","id":7}`, "id must be a string, not the number 7"},
+		{cancel, `{"partition":"0"}`, `partition must be an integer, not the string "0"`},
+		{cancel, `{"limit":500.0}`, "limit must be an integer without a decimal point or an exponent, not the number 500.0"},
+		{
+			cancel, `{"limit":3000000000}`,
+			"limit must be an integer from -2147483648 to 2147483647, not the number 3000000000",
+		},
+		{cancel, `{"idPrefix":"a"}`, `unknown field "idPrefix"; did you mean "id_prefix"?`},
+		{cancel, `["orders"]`, "want a JSON object, not an array"},
+		{cancel, `{"topic":"orders"`, "the JSON object is incomplete"},
+		{cancel, "\ufeff \r\n", "the body is empty; send a JSON object"},
+		{cancel, "{\r\n \"id\" 1}", "invalid JSON at line 2, column 7: invalid character '1' after object key"},
+		{move, `{"Topic":["orders"]}`, "topic must be a string, not an array"},
+		{move, `{"in":true}`, "in must be a string, not true"},
+		{move, `{"due_to":253402300800000}`, `due_to: "253402300800000" is after the year 9999; use an earlier time`},
+		{"/v1/schedules/orders/0/3.0.0/move", `{"when":1}`, `unknown field "when"; the fields are due, in`},
+		{"/v1/cluster/upgrade", `{"lost":2}`, "lost must be an array, not the number 2"},
+		{"/v1/cluster/recover", `{"lost":[2, "3"]}`, `lost[1] must be an integer, not the string "3"`},
+		{"/v1/shares/mailers/reset", `{"dry_run":"yes"}`, `dry_run must be true or false, not the string "yes"`},
+		{"/v1/shares/mailers/redrive", `{"until":[{}]}`, "until[0] must be an integer, not an object"},
+	} {
+		if p := x.mustFail(request("POST", c.path, c.body)); p.Status != 400 || p.Detail != c.want {
+			t.Errorf("%s %s: %d %q, want 400 and %q", c.path, c.body, p.Status, p.Detail, c.want)
+		}
+	}
+}
+
+func TestBodyMayHaveAByteOrderMark(t *testing.T) {
+	const body = "{\"topic\":\"orders\"}\r\n"
+	utf16 := "\xff\xfe"
+	for _, c := range body {
+		utf16 += string(c) + "\x00"
+	}
+	for _, text := range []string{"\ufeff" + body, utf16} {
+		var response httpapi.BulkResponse
+		if newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/cancel", text, &response); response.Done != 1 {
+			t.Errorf("%q cancelled %d records, want 1", text, response.Done)
+		}
+	}
+}
