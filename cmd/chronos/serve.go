@@ -56,6 +56,7 @@ func newServe() *cobra.Command {
 			return serve(ctx, server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger})
 		},
 	}
+	usage.GroupFlags(cmd, config.HelpSections)
 	c.Register(cmd.Flags())
 	return cmd
 }

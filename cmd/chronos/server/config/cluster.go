@@ -39,9 +39,10 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 	}
 	f.Var(flagvalue.Optional(flagvalue.Address(&c.PeerAddr)), "peer-addr",
 		"listen address for other brokers; permanently makes this server a broker of a cluster")
-	f.Var(text(&c.Peers, "list"), "peers",
+	f.Var(text(&c.Peers, brokersKind), "peers",
 		"brokers that bootstrap a cluster together, as 1@host:9093,2@host:9093,3@host:9093")
-	f.Var(text(&c.Join, "list"), "join", "peer addresses of brokers in an existing cluster to join")
+	f.Var(text(&c.Join, brokersKind), "join",
+		"peer addresses of brokers in an existing cluster to join")
 	f.Var(flagvalue.Advertised(&c.AdvertisedPeerAddr), "advertised-peer-addr",
 		"address advertised to other brokers (default: its entry in --peers, or --peer-addr)")
 	f.Var(text(&c.Rack, "name"), "rack",

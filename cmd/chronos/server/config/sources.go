@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 	"gopkg.in/yaml.v3"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -60,14 +60,21 @@ func applyEnv(flags *pflag.FlagSet, environ []string) error {
 		}
 		flag := flags.Lookup(flagName(name))
 		if flag == nil || envName(flag.Name) != name {
-			return usage.Errorf("unknown environment variable %s; did you mean %s?",
-				name, envName(usage.Nearest(flagName(name), usage.FlagNames(flags))))
+			return unknownVariable(flags, name)
 		}
 		if err := setUnlessChanged(flags, flag, value); err != nil {
 			return usage.Errorf("environment variable %s=%q: %v", name, value, err)
 		}
 	}
 	return nil
+}
+
+// unknownVariable returns the error for a CHRONOS_ variable that names no flag.
+func unknownVariable(flags *pflag.FlagSet, name string) error {
+	if flag := usage.Nearest(flagName(name), usage.FlagNames(flags)); flag != "" {
+		return usage.Errorf("unknown environment variable %s; did you mean %s?", name, envName(flag))
+	}
+	return usage.Errorf("unknown environment variable %s; unset it, or see chronos serve --help", name)
 }
 
 // applyFile sets every flag that has a key in the YAML file and was given neither on the command
@@ -81,27 +88,22 @@ func applyFile(flags *pflag.FlagSet, path string) error {
 	for i := 0; i+1 < len(mapping); i += 2 {
 		key, value := mapping[i], mapping[i+1]
 		at := fmt.Sprintf("%s:%d", path, key.Line)
-		flag := flags.Lookup(key.Value)
 		if !slices.Contains(keyNames(flags), key.Value) {
-			return usage.Errorf("%s: unknown key %q; did you mean %q?",
-				at, key.Value, usage.Nearest(key.Value, keyNames(flags)))
+			return usage.Errorf("%s: unknown key %q; %s", at, key.Value, usage.Suggest(key.Value,
+				keyNames(flags), "%q", "the keys are the flags in chronos serve --help"))
 		}
 		if line, twice := seen[key.Value]; twice {
 			return usage.Errorf("%s: key %q was already given on line %d", at, key.Value, line)
 		}
 		seen[key.Value] = key.Line
-		text, ok := valueOf(flag, value)
-		if !ok {
-			return usage.Errorf("%s: key %q needs a single value", at, key.Value)
-		}
-		if err := setUnlessChanged(flags, flag, text); err != nil {
-			return usage.Errorf("%s: %s: %q: %v", at, key.Value, text, err)
+		if err := applyValue(flags, path, key, value); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// readMapping reads the file as one flat YAML mapping, and returns alternating key and value nodes.
+// readMapping reads the file as one YAML mapping, and returns alternating key and value nodes.
 func readMapping(path string) ([]*yaml.Node, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -114,6 +116,10 @@ func readMapping(path string) ([]*yaml.Node, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, usage.Errorf("config file: %v", err)
+	}
+	if data, err = bom.Decode(data); err != nil {
+		return nil, usage.Errorf("config file %s: line %d: %v; save the file as UTF-8", path,
+			bytes.Count(data, []byte("\n"))+1, err)
 	}
 	// Merge all YAML documents, because concatenated files often have "---" between them.
 	var mapping []*yaml.Node
@@ -158,21 +164,6 @@ func diagnoseYAML(data []byte) string {
 		}
 	}
 	return ""
-}
-
-// valueOf returns a YAML value as flag text. A list flag also accepts a YAML sequence.
-func valueOf(flag *pflag.Flag, node *yaml.Node) (text string, ok bool) {
-	if node.Kind == yaml.SequenceNode && flag.Value.Type() == flagvalue.ListKind {
-		all := make([]string, len(node.Content))
-		for i, one := range node.Content {
-			all[i], ok = valueOf(flag, one)
-			if !ok || one.Kind != yaml.ScalarNode {
-				return "", false
-			}
-		}
-		return strings.Join(all, ","), true
-	}
-	return node.Value, node.Kind == yaml.ScalarNode && node.Tag != "!!null"
 }
 
 // setUnlessChanged validates value and assigns it to the flag, unless a source with higher

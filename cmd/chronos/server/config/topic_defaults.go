@@ -17,7 +17,7 @@ import (
 // name is a topic config or its broker-level synonym.
 func configPairs(target *string) *flagvalue.Value[string] {
 	return &flagvalue.Value[string]{
-		Target: target, Kind: "name=value ...",
+		Target: target, Kind: pairsKind,
 		Parse: func(text string) (string, error) {
 			set, err := parsePairs(text)
 			if err == nil {
@@ -40,8 +40,8 @@ func parsePairs(text string) (map[string]string, error) {
 		}
 		def, value, found := metadata.DefaultFor(strings.ToLower(name), value)
 		if !found {
-			return nil, fmt.Errorf("unknown topic config %s; did you mean %s?", name,
-				usage.Nearest(name, topicConfigNames()))
+			return nil, fmt.Errorf("unknown topic config %s; %s", name,
+				usage.Suggest(name, topicConfigNames(), "%s", "see docs/configuration.md"))
 		}
 		if _, twice := set[def.Name]; twice {
 			return nil, fmt.Errorf("%s is given twice", def.Name)

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+func TestServeHelpGroupsEveryFlag(t *testing.T) {
+	_, help, _ := run(t, command(t, "serve", "--help"))
+	if _, rest, found := strings.Cut(help, usage.OtherFlags); found {
+		t.Errorf("add these flags to config.HelpSections%s", rest)
+	}
+	newServe().Flags().VisitAll(func(flag *pflag.Flag) {
+		entry := regexp.MustCompile(`(?m)^  --` + flag.Name + `\s`)
+		if n := len(entry.FindAllString(help, -1)); n != 1 && !flag.Hidden {
+			t.Errorf("--%s is listed %d times", flag.Name, n)
+		}
+	})
+	for line := range strings.SplitSeq(help, "\n") {
+		if len(line) > 100 {
+			t.Errorf("this line has %d columns: %s", len(line), line)
+		}
+	}
+}
+
+func TestUnrelatedNamesGetNoSuggestion(t *testing.T) {
+	for line, want := range map[string]string{
+		"backup":                    `unknown command "backup"; see chronos --help`,
+		"--version":                 "unknown flag --version; see --help",
+		"consume orders --group g":  "unknown flag --group; see --help",
+		"serve --log-format=xml":    `--log-format "xml": want one of auto, console, json`,
+		"serve --config=unread.yml": "unknown environment variable CHRONOS_COLOUR; unset it, or see chronos serve --help",
+	} {
+		cmd := command(t, strings.Fields(line)...)
+		cmd.Env = append(cmd.Env, "CHRONOS_COLOUR=red")
+		if code, _, stderr := run(t, cmd); code != exitUsage || stderr != "chronos: "+want+"\n" {
+			t.Errorf("chronos %s: exit %d, %q; want %q", line, code, stderr, want)
+		}
+	}
+}

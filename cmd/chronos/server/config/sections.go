@@ -1,0 +1,35 @@
+package config
+
+import "github.com/chronosdb/chronosdb/cmd/chronos/usage"
+
+// HelpSections groups the flags by subject for chronos serve --help. The first section has the
+// flags that most servers need.
+var HelpSections = []usage.Section{
+	{Title: "General", Flags: []string{
+		"data-dir", "kafka-addr", "http-addr", "advertised-addr", "config", "dev", "log-*", "help",
+	}},
+	{Title: "Topics", Flags: []string{
+		"auto-create-topics", "num-partitions", "max-partitions", "topic-defaults",
+	}},
+	{Title: "Scheduling and deduplication", Flags: []string{
+		"tick-ms", "wheel-size", "max-clock-jump", "max-downtime", "dedup-*",
+	}},
+	{Title: "Storage and durability", Flags: []string{
+		"fsync-*", "segment-size", "journal-size", "scrub-*",
+	}},
+	{Title: "Retention and compaction", Flags: []string{"retention-*", "compaction-*"}},
+	{Title: "Connections and requests", Flags: []string{
+		"max-connections*", "max-request-bytes", "http-*",
+	}},
+	{Title: "Cluster", Flags: []string{
+		"node-id", "peer-addr", "peers", "join", "advertised-peer-addr", "rack", "weight", "peer-*",
+		"accept-loss",
+	}},
+	{Title: "Consumer groups and transactions", Flags: []string{
+		"coordinator-memory", "offset-metadata-max-bytes", "group-max-size",
+		"group-initial-rebalance-delay", "group-consumer-*",
+	}},
+	{Title: "Share groups (work queues)", Flags: []string{
+		"group-share-*", "errors-deadletterqueue-*",
+	}},
+}
