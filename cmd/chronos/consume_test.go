@@ -19,7 +19,7 @@ func TestProduceAndConsume(t *testing.T) {
 	r := start(t, t.TempDir(), "--num-partitions", "2")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}
 	produce := func(in string, line ...string) error {
-		cmd := commands.NewProduce(s.Clock)
+		cmd := commands.NewProduce(clock.NewManual(receiptTime))
 		cmd.SetIn(strings.NewReader(in))
 		return s.Run(cmd, line...)
 	}

@@ -3,17 +3,15 @@ package command
 import (
 	"bufio"
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -34,6 +32,7 @@ and --until accept start, end, an offset, -N for the last N records of each part
 (RFC 3339 or Unix milliseconds). Existing records are merged across partitions by timestamp.
 An offset beyond the end or a time in the future is rejected.
 
+With -o json, each record is one line of JSON, which chronos produce --input json can read.
 The format (-f) is as in kcat: ` + stream.FormatHelp + `
 
 The command uses the Kafka protocol (--bootstrap), so it works with any Kafka broker.`
@@ -41,6 +40,7 @@ The command uses the Kafka protocol (--bootstrap), so it works with any Kafka br
 // consumeCommand holds the flags of chronos consume.
 type consumeCommand struct {
 	kafkaCommand
+	topics      []string
 	format      string
 	from, until string
 	partitions  []int32
@@ -58,9 +58,15 @@ func NewConsume(c clock.Clock) *cobra.Command {
 		Example: "  chronos consume orders --until end\n" +
 			"  chronos consume orders --from -10 -f '%T %k %s\\n'\n" +
 			"  chronos consume orders --from 2026-01-01T00:00:00Z -o json | jq .value",
-		Args: someTopics,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args)+len(o.topics) == 0 {
+				return usage.Errorf("%s requires at least one TOPIC", cmd.CommandPath())
+			}
+			return nil
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.withConnectHint(o.run(cmd.Context(), cmd, args))
+			topics := slices.Compact(slices.Sorted(slices.Values(slices.Concat(o.topics, args))))
+			return o.withConnectHint(o.run(cmd.Context(), cmd, topics))
 		},
 	})
 	flags := cmd.Flags()
@@ -68,13 +74,22 @@ func NewConsume(c clock.Clock) *cobra.Command {
 	flags.StringVar(&o.from, "from", "start", "where to start: start, end, an offset, -N or a time")
 	flags.StringVar(&o.until, "until", "",
 		"where to stop, in the same forms as --from (default: never stop)")
-	flags.Int64VarP(&o.limit, "number", "n", 0, "stop after this many records (default: no limit)")
+	flags.StringSliceVarP(&o.topics, "topic", "t", nil,
+		"a topic, as an alternative to the argument; may be repeated")
+	addRecordCount(flags, &o.limit)
 	flags.StringVarP(&o.format, "format", "f", `%s\n`, "format string for each record")
 	flags.Int32SliceVarP(&o.partitions, "partition", "p", nil,
 		"read only these partitions (default: all)")
 	flags.BoolVar(&o.committed, "committed", false,
 		"use read_committed isolation: skip aborted records and wait for open transactions")
 	return cmd
+}
+
+// addRecordCount adds -n and --count, and the alias --number.
+func addRecordCount(flags *pflag.FlagSet, limit *int64) {
+	flags.Int64VarP(limit, "count", "n", 0, "stop after this many records (default: no limit)")
+	flags.Int64Var(limit, "number", 0, "an alias of --count")
+	flags.Lookup("number").Hidden = true
 }
 
 func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []string) error {
@@ -135,66 +150,13 @@ func (c partitionFilter) has(partition int32) bool {
 // formatter returns the function that appends a record to a line in the requested format.
 func (o *consumeCommand) formatter() (func(line []byte, r *kgo.Record) []byte, error) {
 	if o.Output == "json" {
-		return appendRecordJSON, nil
+		return stream.AppendJSON, nil
 	}
 	f, err := stream.ParseFormat(o.format)
 	if err != nil {
 		return nil, usage.Errorf("%s", err)
 	}
 	return f.Append, nil
-}
-
-// consumed is the JSON form of a record. Keys and values that are not valid UTF-8 are encoded in
-// base64.
-type consumed struct {
-	Topic       string           `json:"topic"`
-	Partition   int32            `json:"partition"`
-	Offset      int64            `json:"offset"`
-	TimestampMs int64            `json:"timestamp_ms"`
-	Key         *string          `json:"key"`
-	KeyBase64   *string          `json:"key_base64,omitempty"`
-	Value       *string          `json:"value"`
-	ValueBase64 *string          `json:"value_base64,omitempty"`
-	Headers     []consumedHeader `json:"headers,omitempty"`
-}
-
-type consumedHeader struct {
-	Name        string  `json:"name"`
-	Value       *string `json:"value"`
-	ValueBase64 *string `json:"value_base64,omitempty"`
-}
-
-// textOrBase64 returns p as text if it is valid UTF-8, and in base64 otherwise. Both results are
-// nil if p is nil.
-func textOrBase64(p []byte) (text, coded *string) {
-	if p == nil {
-		return nil, nil
-	}
-	if utf8.Valid(p) {
-		s := string(p)
-		return &s, nil
-	}
-	s := base64.StdEncoding.EncodeToString(p)
-	return nil, &s
-}
-
-func appendRecordJSON(line []byte, r *kgo.Record) []byte {
-	c := consumed{
-		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TimestampMs: r.Timestamp.UnixMilli(),
-	}
-	c.Key, c.KeyBase64 = textOrBase64(r.Key)
-	c.Value, c.ValueBase64 = textOrBase64(r.Value)
-	for _, h := range r.Headers {
-		one := consumedHeader{Name: h.Key}
-		one.Value, one.ValueBase64 = textOrBase64(h.Value)
-		c.Headers = append(c.Headers, one)
-	}
-	text, err := json.Marshal(c)
-	if err != nil {
-		// This is not expected, because c contains only strings and numbers.
-		return fmt.Appendf(line, `{"error":%q}`+"\n", err)
-	}
-	return append(append(line, text...), '\n')
 }
 
 // recordReader fetches the records of a span and prints them.

@@ -1,12 +1,13 @@
 package command
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,11 +35,24 @@ value of one record.
 With --in or --at, a ChronosDB server delivers the records later; chronos schedule put has more
 scheduling options. If the command exits with code 0, all records are durable.
 
+A FILE without --lines is sent byte for byte. Lines are read as --input says:
+  text  A byte order mark at the start is removed, and UTF-16 text that has one is converted to
+        UTF-8. A line ends with LF or CRLF. Empty lines after the last text are skipped, except
+        with --null. All other bytes are unchanged.
+  raw   A line ends with LF, and nothing is removed or converted. Use it for binary data.
+  json  Each line is a record as chronos consume -o json prints it. The key, the value and all
+        headers are kept, including the headers that a server added. The topic, partition and
+        offset are ignored, and so is the timestamp unless --keep-timestamp is given.
+With --key-delimiter or --input json, blank lines are skipped.
+
 The command uses the Kafka protocol (--bootstrap), so it works with any Kafka broker.`
 
 // produceCommand holds the flags of chronos produce.
 type produceCommand struct {
 	kafkaCommand
+	topic, input                  string
+	limit                         int64
+	keepTimestamp                 bool
 	key, delimiter, in, at, codec string
 	headers                       []string
 	partition                     int32
@@ -49,22 +63,26 @@ type produceCommand struct {
 
 // NewProduce returns the chronos produce command.
 func NewProduce(c clock.Clock) *cobra.Command {
-	o := &produceCommand{kafkaCommand: newKafkaCommand(c)}
+	o := &produceCommand{kafkaCommand: newKafkaCommand(c), input: stream.InputText}
 	cmd := o.NewCommand(&cobra.Command{
 		Use:   "produce TOPIC [FILE...]",
 		Short: "Send lines or files as records, for immediate or scheduled delivery",
 		Long:  produceHelp,
 		Example: "  echo hello | chronos produce orders -k customer-7\n" +
 			"  echo 'customer-7:remember the milk' | chronos produce reminders -K : --in 10m\n" +
-			"  chronos produce letters --at 2030-12-24T18:00:00+01:00 letter.json",
+			"  chronos produce letters --at 2030-12-24T18:00:00+01:00 letter.json\n" +
+			"  chronos consume orders --until end -o json | chronos produce copy --input json",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
+			if len(args) > 0 || o.topic != "" {
 				return nil
 			}
 			return usage.Errorf("%s requires a TOPIC", cmd.CommandPath())
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := o.run(cmd.Context(), cmd, args[0], args[1:])
+			if o.topic == "" {
+				o.topic, args = args[0], args[1:]
+			}
+			err := o.run(cmd.Context(), cmd, o.topic, args)
 			if err != nil && cmd.Context().Err() != nil {
 				return commandErrorf("interrupted; the last records may not be stored")
 			}
@@ -75,7 +93,7 @@ func NewProduce(c clock.Clock) *cobra.Command {
 	o.flags.Var(flagvalue.Address(&o.bootstrap), "bootstrap", "the server's --kafka-addr")
 	o.flags.StringVarP(&o.key, "key", "k", "", "the key of all records (default: none)")
 	o.flags.StringVarP(&o.delimiter, "key-delimiter", "K", "",
-		"the separator between key and value in each line")
+		`the separator between key and value in each line; \t is a tab, \xNN any byte`)
 	o.flags.StringArrayVarP(&o.headers, "header", "H", nil, "a header name=value; may be repeated")
 	o.flags.StringVar(&o.in, "in", "",
 		"deliver the records after this delay: 90s, 1h30m, PT15M or milliseconds")
@@ -85,6 +103,12 @@ func NewProduce(c clock.Clock) *cobra.Command {
 		"the partition (default: chosen by the key, as in any Kafka client)")
 	o.flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
 	o.flags.StringVarP(&o.codec, "compression", "z", "none", "none, gzip, snappy, lz4 or zstd")
+	o.flags.StringVarP(&o.topic, "topic", "t", "", "the topic; with it, every argument is a FILE")
+	addRecordCount(o.flags, &o.limit)
+	o.flags.Var(flagvalue.OneOf(&o.input, stream.InputText, stream.InputRaw, stream.InputJSON),
+		"input", "format of the input lines; json implies --lines")
+	o.flags.BoolVar(&o.keepTimestamp, "keep-timestamp", false,
+		"with --input json, use each record's timestamp_ms instead of the current time")
 	o.flags.BoolVarP(&o.lines, "lines", "l", false, "send each line of a FILE as a record")
 	o.flags.BoolVarP(&o.null, "null", "Z", false,
 		"send empty values as null, which is a tombstone in a compacted topic")
@@ -116,6 +140,10 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 		return nil, usage.Errorf("--compression %s: want none, gzip, snappy, lz4 or zstd", o.codec)
 	case o.flags.Changed("key") && o.delimiter != "":
 		return nil, usage.Errorf("--key and --key-delimiter cannot be used together")
+	case o.delimiter != "" && o.input == stream.InputJSON:
+		return nil, usage.Errorf("--key-delimiter and --input json cannot be used together")
+	case o.keepTimestamp && o.input != stream.InputJSON:
+		return nil, usage.Errorf("--keep-timestamp requires --input json")
 	case o.delimiter != "" && len(files) > 0 && !o.lines:
 		return nil, usage.Errorf(
 			"--key-delimiter splits lines, but a FILE is sent as one record; add --lines, or use --key")
@@ -188,34 +216,23 @@ func (o *produceCommand) run(
 		return err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithCancelCause(ctx)
+	sending, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s := &sender{
 		command: o, client: client, largeClient: largeClient, batchBytes: limit,
-		topic: topic, headers: headers, cancel: cancel,
+		topic: topic, headers: headers, cancel: cancel, notices: cmd.ErrOrStderr(),
 	}
 	s.bar = o.progress(cmd, progressbar.AtEnd, progressbar.Options{
 		Label: "sending", Total: bytesOf(cmd.InOrStdin(), files), Bytes: true,
 	})
 	defer s.bar.Clear()
-	if len(files) == 0 {
-		err = s.sendLines(ctx, cmd.InOrStdin())
-	}
-	for _, name := range files {
-		if err = s.sendFile(ctx, name); err != nil {
-			break
-		}
-	}
-	err = errors.Join(err, client.Flush(ctx))
-	s.bar.Clear()
-	if failed := s.failure(); failed != nil {
-		err = s.explain(context.WithoutCancel(ctx), failed)
-	}
-	if err != nil {
+	if err := s.finish(ctx, s.sendAll(sending, cmd.InOrStdin(), files)); err != nil {
 		return err
 	}
-	return o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s",
-		countOf(s.sent, "record"))
+	err = o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s", countOf(s.sent, "record"))
+	_, lastAck := s.acknowledged()
+	o.printReceipt(cmd.ErrOrStderr(), s.sent, lastAck)
+	return err
 }
 
 // checkPartition returns an error with the topic's partition count if --partition is out of range.
@@ -244,14 +261,17 @@ type sender struct {
 	headers []kgo.RecordHeader
 	cancel  context.CancelCauseFunc
 	bar     *progressbar.Bar // counts the input bytes of acknowledged records
-	sent    int64
+	notices io.Writer
+	sent    int64 // records passed to a client
 
 	batchBytes  int32       // the batch size limit of client
 	largeClient *kgo.Client // sends records larger than batchBytes, one at a time
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		failed *sendError // the first failure
+		failed  *sendError   // the first failure
+		acks    int64        // acknowledged records
+		lastAck clock.UnixMs // the time of the latest acknowledgement
 	}
 }
 
@@ -268,12 +288,58 @@ type origin struct {
 	line int
 }
 
-// String returns the line number or the file name.
+// String returns the file name, the line number or both.
 func (p origin) String() string {
-	if p.line > 0 {
+	switch {
+	case p.line == 0:
+		return p.file
+	case p.file == "":
 		return fmt.Sprintf("line %d", p.line)
+	default:
+		return fmt.Sprintf("%s, line %d", p.file, p.line)
 	}
-	return p.file
+}
+
+// sendAll sends the files, or stdin if there are none.
+func (s *sender) sendAll(ctx context.Context, stdin io.Reader, files []string) error {
+	if len(files) == 0 {
+		return s.sendLines(ctx, stdin, "")
+	}
+	for _, name := range files {
+		if err := s.sendFile(ctx, name); err != nil || s.isDone() {
+			return err
+		}
+	}
+	return nil
+}
+
+// isDone reports whether --count records were sent.
+func (s *sender) isDone() bool { return s.command.limit > 0 && s.sent >= s.command.limit }
+
+// finish waits for the outstanding records, and returns the command's error, given the error of
+// sendAll. The error says how many records are stored, because a second run would duplicate them.
+func (s *sender) finish(ctx context.Context, inputErr error) error {
+	err := s.client.Flush(ctx)
+	s.bar.Clear()
+	if err != nil {
+		return err
+	}
+	acks, _ := s.acknowledged()
+	if failed := s.failure(); failed != nil {
+		// Records after the failed one may be stored too, in other batches or partitions.
+		return fmt.Errorf("%w; sent in total: %s", s.explain(ctx, failed), countOf(acks, "record"))
+	}
+	if inputErr != nil {
+		return commandErrorf("%s; sent before it: %s", inputErr, countOf(acks, "record"))
+	}
+	return nil
+}
+
+// acknowledged returns the number of acknowledged records, and the time of the latest one.
+func (s *sender) acknowledged() (int64, clock.UnixMs) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.acks, s.mu.lastAck
 }
 
 func (s *sender) failure() *sendError {
@@ -321,7 +387,17 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 	if s.command.null && len(r.Value) == 0 {
 		r.Value = nil
 	}
-	r.Topic, r.Headers = s.topic, s.headers
+	if s.command.flags.Changed("key") {
+		r.Key = []byte(s.command.key)
+	}
+	if !s.command.keepTimestamp {
+		r.Timestamp = time.Time{} // The client sets the current time.
+	}
+	if r.Topic = s.topic; len(r.Headers) == 0 {
+		r.Headers = s.headers
+	} else {
+		r.Headers = slices.Concat(r.Headers, s.headers)
+	}
 	if s.command.partition != remote.PartitionAny {
 		r.Partition = s.command.partition
 	}
@@ -329,11 +405,13 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 	s.produce(ctx, r, func(r *kgo.Record, err error) {
 		if err == nil {
 			s.bar.Add(int64(read))
-			return
 		}
+		now := clock.ToMs(s.command.clock.Now())
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.mu.failed == nil {
+		if err == nil {
+			s.mu.acks, s.mu.lastAck = s.mu.acks+1, now
+		} else if s.mu.failed == nil {
 			s.mu.failed = &sendError{where, r, err}
 			s.cancel(err)
 		}
@@ -374,37 +452,35 @@ func isRegular(f *os.File) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// sendLines sends each line as a record.
-func (s *sender) sendLines(ctx context.Context, in io.Reader) error {
+// sendLines sends each line as a record. The parameter file is empty for standard input.
+func (s *sender) sendLines(ctx context.Context, in io.Reader, file string) error {
 	if f, ok := in.(*os.File); !ok || !isRegular(f) {
 		in = &interruptible{ctx, in}
 	}
-	lines := stream.NewLines(in)
-	for number := 1; ; number++ {
-		line, err := lines.Next()
+	records := stream.NewRecords(in, stream.Input{
+		Format: s.command.input, Delimiter: stream.ParseDelimiter(s.command.delimiter),
+		KeepEmpty: s.command.null,
+		Notify: func(remark string) {
+			if s.sent > 0 { // The bar is not drawn before the first record.
+				s.bar.Clear()
+			}
+			fmt.Fprintf(s.notices, "note: %s: %s\n", cmp.Or(file, "standard input"), remark)
+		},
+	})
+	for !s.isDone() {
+		line, err := records.Next()
+		where := origin{file, line.Number}
 		if errors.Is(err, io.EOF) {
-			return nil
+			break
 		}
 		if err != nil {
-			return fmt.Errorf("read line %d: %w", number, err)
+			return fmt.Errorf("%s: %w", where, err)
 		}
-		read := len(line)
-		line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
-		r := &kgo.Record{Value: line}
-		if s.command.flags.Changed("key") {
-			r.Key = []byte(s.command.key)
-		}
-		if d := s.command.delimiter; d != "" {
-			key, value, ok := bytes.Cut(line, []byte(d))
-			if !ok {
-				return commandErrorf("line %d has no %q between key and value", number, d)
-			}
-			r.Key, r.Value = key, value
-		}
-		if err := s.send(ctx, r, origin{line: number}, read); err != nil {
+		if err := s.send(ctx, line.Record, where, line.Bytes); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 // sendFile sends a file as one record or, with --lines, as one record per line.
@@ -414,16 +490,12 @@ func (s *sender) sendFile(ctx context.Context, name string) error {
 		return commandErrorf("%s", err)
 	}
 	defer f.Close()
-	if s.command.lines {
-		return s.sendLines(ctx, f)
+	if s.command.lines || s.command.input == stream.InputJSON {
+		return s.sendLines(ctx, f, name)
 	}
 	value, err := remote.ReadValue(f, io.Discard)
 	if err != nil {
 		return commandErrorf("%s: %s", name, err)
 	}
-	r := &kgo.Record{Value: value}
-	if s.command.flags.Changed("key") {
-		r.Key = []byte(s.command.key)
-	}
-	return s.send(ctx, r, origin{file: name}, len(value))
+	return s.send(ctx, &kgo.Record{Value: value}, origin{file: name}, len(value))
 }

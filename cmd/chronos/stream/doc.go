@@ -1,4 +1,4 @@
 // Package stream processes records for the consume and produce commands, independently of any
-// broker. It formats records, merges partitions by timestamp, tracks read progress and splits input
-// into lines. It opens no files or connections.
+// broker. It formats records, merges partitions by timestamp, tracks read progress and parses input
+// lines. It opens no files or connections.
 package stream

@@ -1,0 +1,143 @@
+package stream
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/strictjson"
+)
+
+// recordJSON is the JSON form of a record. Bytes that are not valid UTF-8 are encoded in base64.
+type recordJSON struct {
+	Topic       string       `json:"topic"`
+	Partition   int32        `json:"partition"`
+	Offset      int64        `json:"offset"`
+	TimestampMs *int64       `json:"timestamp_ms"`
+	Key         *string      `json:"key"`
+	KeyBase64   *string      `json:"key_base64,omitempty"`
+	Value       *string      `json:"value"`
+	ValueBase64 *string      `json:"value_base64,omitempty"`
+	Headers     []headerJSON `json:"headers,omitempty"`
+}
+
+// headerJSON is the JSON form of a header. Name is always a string, so if NameBase64 is set, Name
+// is only an approximation.
+type headerJSON struct {
+	Name        *string `json:"name"`
+	Value       *string `json:"value"`
+	ValueBase64 *string `json:"value_base64,omitempty"`
+	NameBase64  *string `json:"name_base64,omitempty"`
+}
+
+// textOrBase64 returns p as text if it is valid UTF-8, and in base64 otherwise. Both results are
+// nil if p is nil.
+func textOrBase64(p []byte) (text, coded *string) {
+	if p == nil {
+		return nil, nil
+	}
+	if utf8.Valid(p) {
+		return new(string(p)), nil
+	}
+	return nil, new(base64.StdEncoding.EncodeToString(p))
+}
+
+// fieldBytes is the inverse of textOrBase64. The parameter name is the field's name for errors.
+func fieldBytes(name string, text, coded *string) ([]byte, error) {
+	switch {
+	case text != nil && coded != nil:
+		return nil, fmt.Errorf("give %s or %[1]s_base64, not both", name)
+	case text != nil:
+		return []byte(*text), nil
+	case coded == nil:
+		return nil, nil
+	}
+	p, err := base64.StdEncoding.DecodeString(*coded)
+	if err != nil {
+		return nil, fmt.Errorf("%s_base64 is not standard base64 with padding", name)
+	}
+	return p, nil
+}
+
+// AppendJSON appends a record to line as one JSON object and a newline.
+func AppendJSON(line []byte, r *kgo.Record) []byte {
+	c := recordJSON{
+		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset,
+		TimestampMs: new(r.Timestamp.UnixMilli()),
+	}
+	c.Key, c.KeyBase64 = textOrBase64(r.Key)
+	c.Value, c.ValueBase64 = textOrBase64(r.Value)
+	for _, h := range r.Headers {
+		one := headerJSON{Name: &h.Key}
+		_, one.NameBase64 = textOrBase64([]byte(h.Key))
+		one.Value, one.ValueBase64 = textOrBase64(h.Value)
+		c.Headers = append(c.Headers, one)
+	}
+	text, err := json.Marshal(c)
+	if err != nil {
+		// This is not expected, because c contains only strings and numbers.
+		return fmt.Appendf(line, `{"error":%q}`+"\n", err)
+	}
+	return append(append(line, text...), '\n')
+}
+
+// parseJSON returns the key, value, headers and timestamp in a line that AppendJSON wrote.
+func parseJSON(line []byte) (r *kgo.Record, err error) {
+	if !utf8.Valid(line) {
+		return nil, errors.New("the JSON text is not valid UTF-8; put binary data in value_base64")
+	}
+	var c recordJSON
+	switch err := strictjson.Decode(line, &c); {
+	case errors.Is(err, strictjson.ErrIncomplete):
+		return nil, fmt.Errorf("%w; write each record on one line, as jq -c does", err)
+	case err != nil:
+		return nil, err
+	case c.Value == nil && c.ValueBase64 == nil && !hasValueField(line):
+		// A null value deletes a key from a compacted topic, so it must be explicit.
+		return nil, errors.New(`the record has no value; write "value":null for a tombstone`)
+	}
+	r = new(kgo.Record)
+	if c.TimestampMs != nil {
+		r.Timestamp = time.UnixMilli(*c.TimestampMs)
+	}
+	if r.Key, err = fieldBytes("key", c.Key, c.KeyBase64); err != nil {
+		return nil, err
+	}
+	if r.Value, err = fieldBytes("value", c.Value, c.ValueBase64); err != nil {
+		return nil, err
+	}
+	for i, h := range c.Headers {
+		header, err := h.header()
+		if err != nil {
+			return nil, fmt.Errorf("headers[%d]: %w", i, err)
+		}
+		r.Headers = append(r.Headers, header)
+	}
+	return r, nil
+}
+
+// hasValueField reports whether a JSON object has the field "value", even if that is null.
+func hasValueField(object []byte) bool {
+	var fields struct{ Value json.RawMessage }
+	return json.Unmarshal(object, &fields) == nil && fields.Value != nil
+}
+
+func (h headerJSON) header() (kgo.RecordHeader, error) {
+	if h.NameBase64 != nil {
+		h.Name = nil
+	}
+	name, err := fieldBytes("name", h.Name, h.NameBase64)
+	if err != nil {
+		return kgo.RecordHeader{}, err
+	}
+	if name == nil {
+		return kgo.RecordHeader{}, errors.New("the header has no name")
+	}
+	value, err := fieldBytes("value", h.Value, h.ValueBase64)
+	return kgo.RecordHeader{Key: string(name), Value: value}, err
+}

@@ -1,0 +1,169 @@
+package stream
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bom"
+)
+
+// The formats of input lines.
+const (
+	// InputText honors a byte order mark, and accepts CRLF and empty lines at the end.
+	InputText = "text"
+	// InputRaw splits the input at line feeds and changes no other byte.
+	InputRaw = "raw"
+	// InputJSON is text whose lines AppendJSON wrote.
+	InputJSON = "json"
+)
+
+// Input describes how lines become records.
+type Input struct {
+	Format    string // InputText, InputRaw or InputJSON
+	Delimiter []byte // separates the key from the value; empty if the lines have no key
+	KeepEmpty bool   // empty lines at the end of text are records too
+	// Notify receives a remark for the user if the input may not be read as the user intended.
+	Notify func(remark string)
+}
+
+// Line is a record and its place in the input.
+type Line struct {
+	Record *kgo.Record
+	Number int // counted from 1
+	Bytes  int // approximate size in the input
+}
+
+// Records reads one record from each line of its input.
+type Records struct {
+	input    Input
+	lines    *Lines
+	encoding bom.Encoding
+	number   int  // the number of lines read
+	hasText  bool // whether a line that is not empty was read
+	empty    int  // the number of empty lines before ahead that are still to be returned
+	ahead    Line // a line that was read to find out whether empty lines are the last ones
+}
+
+// NewRecords returns a Records that reads from in. It may wait for the start of the input.
+func NewRecords(in io.Reader, input Input) *Records {
+	r := &Records{input: input}
+	if input.Format != InputRaw {
+		in, r.encoding = bom.NewReader(in)
+	}
+	r.lines = NewLines(in)
+	switch {
+	case input.Format != InputText:
+	case r.encoding == bom.UTF8:
+		input.Notify("removed the UTF-8 byte order mark; --input raw keeps it")
+	case r.encoding == bom.UTF16:
+		input.Notify("converting UTF-16 to UTF-8; --input raw sends the bytes unchanged")
+	case r.encoding == bom.Binary:
+		input.Notify("line 1 starts like UTF-16 but is not text, so the input is not converted")
+	}
+	return r
+}
+
+// Next returns the next record, or io.EOF after the last one. With any other error, the result has
+// the number of the line that caused it.
+func (r *Records) Next() (Line, error) {
+	for r.ahead.Record == nil {
+		line, err := r.read()
+		if errors.Is(err, io.EOF) && r.empty > 0 {
+			r.input.Notify(fmt.Sprintf("skipped the empty end of the input, from line %d; "+
+				"--input raw sends empty lines", r.number-r.empty+1))
+		}
+		switch {
+		case err != nil:
+			return line, err
+		case line.Record == nil:
+		case r.mayBeTrailing(line.Record):
+			r.empty++
+		default:
+			r.ahead = line
+		}
+	}
+	line := r.ahead
+	if r.empty > 0 {
+		line = Line{Record: &kgo.Record{Value: []byte{}}, Number: line.Number - r.empty, Bytes: 1}
+		r.empty--
+	} else {
+		r.ahead = Line{}
+	}
+	return line, nil
+}
+
+// mayBeTrailing reports whether record is an empty line that counts only if more text follows.
+// Input that has nothing but empty lines is taken literally.
+func (r *Records) mayBeTrailing(record *kgo.Record) bool {
+	if r.input.Format != InputText || r.input.KeepEmpty || len(r.input.Delimiter) > 0 {
+		return false
+	}
+	r.hasText = r.hasText || len(record.Value) > 0
+	return r.hasText && len(record.Value) == 0
+}
+
+// unmarkedUTF16 matches a line of ASCII characters in UTF-16 of either byte order.
+var unmarkedUTF16 = regexp.MustCompile(`^\x00?([\t\r -~]\x00){2,}$`)
+
+// read parses the next line. The result has no record if the line is to be skipped.
+func (r *Records) read() (Line, error) {
+	text, err := r.lines.Next()
+	line := Line{Number: r.number + 1, Bytes: len(text)}
+	if err != nil {
+		return line, err
+	}
+	r.number++
+	if r.encoding == bom.UTF16 {
+		line.Bytes = 2 * utf8.RuneCount(text)
+	}
+	text = bytes.TrimSuffix(text, []byte("\n"))
+	if r.number == 1 && r.input.Format != InputRaw && unmarkedUTF16.Match(text) {
+		r.input.Notify("line 1 looks like UTF-16 without a byte order mark, and is not converted; " +
+			"if the input is text, save it as UTF-8")
+	}
+	if r.input.Format != InputRaw {
+		text = bytes.TrimSuffix(text, []byte("\r"))
+	}
+	line.Record, err = r.parse(text)
+	return line, err
+}
+
+// parse returns the record in a line, or nil for a blank line where a record needs more than that.
+func (r *Records) parse(text []byte) (*kgo.Record, error) {
+	isJSON, delimiter := r.input.Format == InputJSON, r.input.Delimiter
+	if isJSON {
+		text = bytes.TrimPrefix(text, []byte("\ufeff")) // Concatenated files have several marks.
+	} else if len(delimiter) == 0 {
+		return &kgo.Record{Value: text}, nil
+	} else if key, value, ok := bytes.Cut(text, delimiter); ok {
+		return &kgo.Record{Key: key, Value: value}, nil
+	}
+	switch {
+	case len(bytes.TrimSpace(text)) == 0:
+		return nil, nil //nolint:nilnil // A blank line is no error.
+	case isJSON:
+		return parseJSON(text)
+	default:
+		return nil, fmt.Errorf("there is no %q between key and value", delimiter)
+	}
+}
+
+// ParseDelimiter decodes \t and \xNN in a key delimiter. Any other backslash is literal.
+func ParseDelimiter(text string) (delimiter []byte) {
+	for i := 0; i < len(text); i++ {
+		c := text[i]
+		if rest := text[i+1:]; c == '\\' && rest != "" && (rest[0] == 't' || rest[0] == 'x') {
+			if decoded, n, err := unescape(rest); err == nil {
+				c, i = decoded, i+n
+			}
+		}
+		delimiter = append(delimiter, c)
+	}
+	return delimiter
+}
