@@ -122,16 +122,26 @@ func (r *Records) read() (Line, error) {
 	if r.encoding == bom.UTF16 {
 		line.Bytes = 2 * utf8.RuneCount(text)
 	}
-	text = bytes.TrimSuffix(text, []byte("\n"))
-	if r.number == 1 && r.input.Format != InputRaw && unmarkedUTF16.Match(text) {
-		r.input.Notify("line 1 looks like UTF-16 without a byte order mark, and is not converted; " +
-			"if the input is text, save it as UTF-8")
-	}
+	text, terminated := bytes.CutSuffix(text, []byte("\n"))
 	if r.input.Format != InputRaw {
-		text = bytes.TrimSuffix(text, []byte("\r"))
+		if text = bytes.TrimSuffix(text, []byte("\r")); r.number == 1 {
+			r.inspectFirstLine(text, terminated)
+		}
 	}
 	line.Record, err = r.parse(text)
 	return line, err
+}
+
+// inspectFirstLine points out text that is left as it is, because it could also be binary data.
+func (r *Records) inspectFirstLine(text []byte, terminated bool) {
+	switch {
+	case unmarkedUTF16.Match(text):
+		r.input.Notify("line 1 looks like UTF-16 without a byte order mark, and is not converted; " +
+			"if the input is text, save it as UTF-8")
+	case !terminated && bytes.IndexByte(text, '\r') >= 0 && utf8.Valid(text):
+		r.input.Notify("line 1 is the whole input, because a carriage return alone does not end a " +
+			"line; save the input with LF or CRLF")
+	}
 }
 
 // parse returns the record in a line, or nil for a blank line where a record needs more than that.

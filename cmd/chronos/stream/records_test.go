@@ -34,6 +34,7 @@ func TestLinesBecomeRecords(t *testing.T) {
 		{text, "a\r\n\n\nb", "1:=a 2:= 3:= 4:=b", ""},
 		{text, "a\r\n\r\n\r\n", "1:=a", "from line 2"},
 		{text, "\n", "1:=", ""},
+		{text, "a\rb\r", "1:=a\rb", "a carriage return alone"},
 		{text, "\x00\xff\r\x01\n\ufeff\n", "1:=\x00\xff\r\x01 2:=\ufeff", ""},
 		{text, "\xff\xfe\x01\n", "1:=\xff\xfe\x01", "not converted"},
 		{text, "a\x00b\x00\n\x00", "1:=a\x00b\x00 2:=\x00", "without a byte order mark"},
