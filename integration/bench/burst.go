@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 const (
@@ -25,7 +27,7 @@ func (b *bench) runBurst(ctx context.Context, t *target) error {
 		due = time.Now().Add(l.lead)
 		topic, err := b.fillNew(ctx, t, fillSpec{
 			records: l.records, size: scheduleBytes,
-			headers: func() headerList { return dueHeader(due.UnixMilli()) },
+			headers: func() headerList { return load.DueHeader(due.UnixMilli()) },
 		})
 		if by := time.Since(due.Add(-burstQuiet)); err == nil && by > 0 {
 			err = cmp.Or[error](t.deleteTopic(ctx, topic), overrun{by})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -17,7 +18,7 @@ const (
 	// size follows the prefix.
 	cannedPrefix = "canned-"
 	// cannedBatchBytes is the approximate size of a canned batch. It matches the producers' batches.
-	cannedBatchBytes = clientBatchBytes
+	cannedBatchBytes = load.BatchBytes
 	// cannedEnd is the high watermark of every canned topic. No consumer reaches it.
 	cannedEnd = int64(1) << 40
 	// baseOffsetBytes is the size of the base offset, the only field that differs between batches.

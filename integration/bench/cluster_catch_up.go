@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -40,7 +41,7 @@ func (b *bench) runCatchUp(ctx context.Context, t *target) error {
 	if err := follower.Stop(); err != nil {
 		return err
 	}
-	missed := &producer{values: b.contents(catchUpRecordBytes), limit: b.cluster.missedMiB << 10}
+	missed := &load.Producer{Values: b.contents(catchUpRecordBytes), Limit: b.cluster.missedMiB << 10}
 	if err := fillEvenly(ctx, t, topic, missed); err != nil {
 		return err
 	}
@@ -99,5 +100,5 @@ func (b *bench) steadyDuring(
 		return 0, 0, cmp.Or(err, a.failure)
 	}
 	slices.Sort(a.took)
-	return quantile(a.took, 0.99), growth, nil
+	return load.Quantile(a.took, 0.99), growth, nil
 }

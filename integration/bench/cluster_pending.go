@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // The schedule around a failover. Records become due at a steady rate, so that deliveries are in
@@ -40,24 +42,24 @@ func newArrivals(l dueLoad, first time.Time, partitions int) *arrivals {
 	a := &arrivals{first: first.UnixMilli()}
 	a.due = slices.Repeat([]int64{first.Add(killAfter + probeAfter).UnixMilli()}, partitions)
 	for i := range l.records {
-		a.due = append(a.due, l.due(a.first, i))
+		a.due = append(a.due, load.DueTime(a.first, i, l.rate))
 	}
 	a.arrived, a.partition = make([]time.Time, len(a.due)), make([]int32, len(a.due))
 	return a
 }
 
 // producer returns a producer for the records. Each value holds a.first and the record's number.
-func (a *arrivals) producer() *producer {
+func (a *arrivals) producer() *load.Producer {
 	next := 0
-	p := &producer{limit: len(a.due), headers: func() headerList {
+	p := &load.Producer{Limit: len(a.due), Headers: func() headerList {
 		next++
-		return dueHeader(a.due[next-1])
+		return load.DueHeader(a.due[next-1])
 	}}
 	for i := range a.due {
 		value := make([]byte, scheduleBytes)
 		binary.BigEndian.PutUint64(value, uint64(a.first))
 		binary.BigEndian.PutUint64(value[8:], uint64(i))
-		p.values = append(p.values, value)
+		p.Values = append(p.Values, value)
 	}
 	return p
 }
@@ -109,7 +111,7 @@ func (b *bench) runPendingFailover(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	waiting := &producer{values: b.contents(scheduleBytes), headers: dueAhead(), limit: s.pending}
+	waiting := &load.Producer{Values: b.contents(scheduleBytes), Headers: dueAhead(), Limit: s.pending}
 	if err := fillEvenly(ctx, t, topic, waiting); err != nil {
 		return err
 	}

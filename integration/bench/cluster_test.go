@@ -11,7 +11,7 @@ import (
 func TestArrivalsCountLostDuplicatedAndEarly(t *testing.T) {
 	first := time.UnixMilli(1_800_000_000_000)
 	a := newArrivals(dueLoad{records: 3, rate: 1}, first, 1)
-	values, late := a.producer().values, first.Add(time.Minute)
+	values, late := a.producer().Values, first.Add(time.Minute)
 	a.observe(&kgo.Record{Value: values[0]}, first)
 	a.observe(&kgo.Record{Value: values[1]}, late)
 	a.observe(&kgo.Record{Value: values[1]}, late)

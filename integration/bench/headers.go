@@ -4,10 +4,11 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"math/rand/v2"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // The record headers that carry the due time, the schedule ID and the message ID.
@@ -24,11 +25,7 @@ const scheduleBytes = 100
 func dueAhead() func() headerList {
 	rng := rand.New(rand.NewPCG(2, 3))
 	from := time.Now().Add(time.Hour).UnixMilli()
-	return func() headerList { return dueHeader(from + rng.Int64N(24*3600*1000)) }
-}
-
-func dueHeader(ms int64) headerList {
-	return headerList{{Key: headerTs, Value: strconv.AppendInt(nil, ms, 10)}}
+	return func() headerList { return load.DueHeader(from + rng.Int64N(24*3600*1000)) }
 }
 
 // idBytes is the length of a schedule ID or message ID.

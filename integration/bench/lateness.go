@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // Produce rates, in records per second, that even a busy machine reaches. They determine the lead
@@ -36,14 +38,6 @@ func (b *bench) dueAt(rate int) dueLoad {
 // leadFor returns a lead time that suffices to produce the records at the given rate.
 func leadFor(records, rate int) time.Duration {
 	return time.Second + time.Duration(records)*time.Second/time.Duration(rate)
-}
-
-// due returns the due time of record i, in Unix milliseconds.
-func (l dueLoad) due(first int64, i int) int64 {
-	if l.rate == 0 {
-		return first
-	}
-	return first + int64(i)*1000/int64(l.rate)
 }
 
 // overrun is the error for a run whose records were not all produced within the lead time. Their
@@ -137,7 +131,7 @@ func (b *bench) fillDue(
 		records: l.records, size: scheduleBytes,
 		headers: func() headerList {
 			i++
-			return dueHeader(l.due(first, i-1))
+			return load.DueHeader(load.DueTime(first, i-1, l.rate))
 		},
 	})
 }

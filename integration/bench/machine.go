@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -35,19 +36,19 @@ func (b *bench) measureDisk() (fresh, overwrite float64, err error) {
 	for rest, all := memory.Bytes(), slices.Concat(b.contents(1024)...); len(rest) > 0; {
 		rest = rest[copy(rest, all):]
 	}
-	commit := slices.Repeat([][]byte{memory.Bytes()}, clientRequestBytes/vfs.HugeBytes)
-	if err := file.Allocate(0, diskCommits*clientRequestBytes); err != nil {
+	commit := slices.Repeat([][]byte{memory.Bytes()}, load.RequestBytes/vfs.HugeBytes)
+	if err := file.Allocate(0, diskCommits*load.RequestBytes); err != nil {
 		return 0, 0, err
 	}
 	for _, rate := range []*float64{&fresh, &overwrite} {
 		began := time.Now()
 		for i := range int64(diskCommits) {
-			err := errors.Join(file.WriteDirectAll(commit, i*clientRequestBytes), file.SyncData())
+			err := errors.Join(file.WriteDirectAll(commit, i*load.RequestBytes), file.SyncData())
 			if err != nil {
 				return 0, 0, fmt.Errorf("measure the disk: %w", err)
 			}
 		}
-		*rate = diskCommits * clientRequestBytes / time.Since(began).Seconds()
+		*rate = diskCommits * load.RequestBytes / time.Since(began).Seconds()
 	}
 	return fresh, overwrite, nil
 }

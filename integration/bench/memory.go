@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // Parameters of runManyProducers.
@@ -61,7 +63,7 @@ func (b *bench) runManyProducers(ctx context.Context, t *target, size int) error
 	if err != nil {
 		return err
 	}
-	producers := make([]*producer, loadedClients)
+	producers := make([]*load.Producer, loadedClients)
 	for i := range producers {
 		cl, err := t.client(kgo.DefaultProduceTopic(topic),
 			kgo.MaxBufferedBytes(loadedClientBytes),
@@ -70,22 +72,22 @@ func (b *bench) runManyProducers(ctx context.Context, t *target, size int) error
 			return err
 		}
 		defer cl.Close()
-		producers[i] = &producer{cl: cl, values: b.contents(size)}
-		producers[i].start(ctx)
+		producers[i] = &load.Producer{Client: cl, Values: b.contents(size)}
+		producers[i].Start(ctx)
 	}
 	if err := wait(ctx, max(2*time.Second, 2*b.length())); err != nil {
 		return err
 	}
 	for _, p := range producers {
-		p.stop.Store(true)
+		p.Stop()
 	}
 	// Count up to the last acknowledgement. With so many clients, the first can take seconds.
 	var records float64
 	for _, p := range producers {
-		if err := p.finish(ctx); err != nil {
+		if err := p.Finish(ctx); err != nil {
 			return err
 		}
-		records += p.count()
+		records += float64(p.Acked())
 	}
 	after, err := t.usage()
 	used := after.minus(before)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // produceCase describes the load of one idempotent producer with acks=all.
@@ -84,40 +86,40 @@ func (b *bench) measureProduce(ctx context.Context, t *target, topic string, c p
 	if err != nil {
 		return err
 	}
-	defer p.cl.Close()
+	defer p.Client.Close()
 	began := time.Now()
 	before, err := t.usage()
-	err = errors.Join(err, wait(ctx, b.warmUp()+b.length()), p.finish(ctx))
-	s := sample{records: p.count(), elapsed: time.Since(began)}
+	err = errors.Join(err, wait(ctx, b.warmUp()+b.length()), p.Finish(ctx))
+	s := sample{records: float64(p.Acked()), elapsed: time.Since(began)}
 	after, afterErr := t.usage()
 	s.used = after.minus(before)
 	b.recordThroughput(s)
 	return errors.Join(err, afterErr)
 }
 
-// startProducing starts a producer with a new client. The caller calls finish and closes the
+// startProducing starts a producer with a new client. The caller calls Finish and closes the
 // client.
 func (b *bench) startProducing(
 	ctx context.Context, t *target, topic string, c produceCase,
-) (*producer, error) {
+) (*load.Producer, error) {
 	cl, err := t.client(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(c.codec.kgo),
 		// Spread the records evenly over the partitions.
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	if err != nil {
 		return nil, err
 	}
-	p := &producer{cl: cl, values: b.contents(c.size)}
+	p := &load.Producer{Client: cl, Values: b.contents(c.size)}
 	if c.headers != nil {
-		p.headers = c.headers()
+		p.Headers = c.headers()
 	}
 	// Write to each partition before the measurement. The first record opens the partition's files,
 	// which would dominate a short run with many partitions.
-	first := &producer{cl: cl, values: p.values, headers: p.headers, limit: c.partitions}
-	first.run(ctx)
-	if err := first.finish(ctx); err != nil {
+	first := &load.Producer{Client: cl, Values: p.Values, Headers: p.Headers, Limit: c.partitions}
+	first.Run(ctx)
+	if err := first.Finish(ctx); err != nil {
 		cl.Close()
 		return nil, err
 	}
-	p.start(ctx)
+	p.Start(ctx)
 	return p, nil
 }

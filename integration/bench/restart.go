@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // Parameters for probing a restarted server.
@@ -77,7 +79,7 @@ func produceDue(ctx context.Context, t *target, topic, value string, after time.
 	}
 	defer cl.Close()
 	return cl.ProduceSync(ctx, &kgo.Record{
-		Value: []byte(value), Headers: dueHeader(time.Now().Add(after).UnixMilli()),
+		Value: []byte(value), Headers: load.DueHeader(time.Now().Add(after).UnixMilli()),
 	}).FirstErr()
 }
 
@@ -129,7 +131,7 @@ func (a *recovery) probe(
 		probe++
 		err := cl.ProduceSync(ctx, &kgo.Record{
 			Value:   []byte(strconv.Itoa(probe)),
-			Headers: dueHeader(time.Now().Add(probeLead).UnixMilli()),
+			Headers: load.DueHeader(time.Now().Add(probeLead).UnixMilli()),
 		}).FirstErr()
 		if err != nil {
 			return err

@@ -3,6 +3,8 @@ package main
 import (
 	"slices"
 	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // median returns the middle value, or the mean of the two middle values. The slice must not be
@@ -16,14 +18,6 @@ func median(values []float64) float64 {
 	return (sorted[n/2-1] + sorted[n/2]) / 2
 }
 
-// quantile returns the q-quantile of sorted values, or 0 if there are none.
-func quantile(sorted []time.Duration, q float64) time.Duration {
-	if len(sorted) == 0 {
-		return 0
-	}
-	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
-}
-
 // latencyStats summarizes the latency or lateness of the records of one run.
 type latencyStats struct {
 	records            int
@@ -35,8 +29,8 @@ type latencyStats struct {
 // summarize computes the statistics of a sorted, non-empty slice.
 func summarize(sorted []time.Duration) latencyStats {
 	return latencyStats{
-		records: len(sorted), min: sorted[0], p50: quantile(sorted, 0.5),
-		p99: quantile(sorted, 0.99), max: sorted[len(sorted)-1],
+		records: len(sorted), min: sorted[0], p50: load.Quantile(sorted, 0.5),
+		p99: load.Quantile(sorted, 0.99), max: sorted[len(sorted)-1],
 	}
 }
 

@@ -69,7 +69,7 @@ func (b *bench) runSustained(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	defer p.cl.Close()
+	defer p.Client.Close()
 	var total, window sample
 	var rates []float64
 	var written, inTopic int64
@@ -80,19 +80,20 @@ func (b *bench) runSustained(ctx context.Context, t *target) error {
 			if topic, err = t.newTopic(ctx, retainedTopic); err != nil {
 				break
 			}
-			p.topic.Store(new(topic))
+			p.SetTopic(topic)
 			if topics, inTopic = append(topics, topic), 0; len(topics) > 2 {
 				err = t.deleteTopic(ctx, topics[len(topics)-3])
 			}
 			continue
 		}
-		window, err = measureNow(ctx, t.usage, sustainedWindow, p.count)
+		window, err = measureNow(ctx, t.usage, sustainedWindow,
+			func() float64 { return float64(p.Acked()) })
 		rates = append(rates, window.rate())
-		total.records, total.elapsed = p.count(), time.Since(began)
+		total.records, total.elapsed = float64(p.Acked()), time.Since(began)
 		written = int64(total.records) * int64(c.size)
 		inTopic += int64(window.records) * int64(c.size)
 	}
-	if err = errors.Join(err, p.finish(ctx)); err != nil {
+	if err = errors.Join(err, p.Finish(ctx)); err != nil {
 		return err
 	}
 	fmt.Fprintf(b.out, "sustained writes: %s received %d GB in %.0f s\n", t.name, written/1e9,

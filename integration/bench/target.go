@@ -13,20 +13,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// Client limits and topic configuration keys. The client buffers enough for several full requests.
+// Topic configuration keys.
 const (
-	clientBufferedBytes = 64 << 20
-	clientBatchBytes    = 1_000_000
-	// clientRequestBytes limits the size of a request, so that several are in flight even with many
-	// partitions.
-	clientRequestBytes = 16 << 20
-	configSchedules    = "chronos.schedule.enable"
-	configDedup        = "chronos.dedup.enable"
-	configRetention    = "retention.ms"
-	configMinInSync    = "min.insync.replicas"
+	configSchedules = "chronos.schedule.enable"
+	configDedup     = "chronos.dedup.enable"
+	configRetention = "retention.ms"
+	configMinInSync = "min.insync.replicas"
 )
 
 // target is a running server: either one process, or a cluster with no process of its own.
@@ -77,17 +73,7 @@ func (t *target) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	for _, n := range t.nodes() {
 		seeds = append(seeds, n.addr)
 	}
-	all := []kgo.Opt{
-		kgo.SeedBrokers(seeds...),
-		kgo.ProducerBatchMaxBytes(clientBatchBytes),
-		kgo.ProducerLinger(0),
-		kgo.MaxBufferedBytes(clientBufferedBytes),
-		kgo.BrokerMaxWriteBytes(clientRequestBytes),
-		kgo.MaxBufferedRecords(1 << 20), // high enough that the byte limit applies
-		kgo.MetadataMinAge(50 * time.Millisecond),
-		kgo.FetchMaxBytes(64 << 20),
-		kgo.FetchMaxPartitionBytes(8 << 20),
-	}
+	all := append(load.ClientOptions(), kgo.SeedBrokers(seeds...))
 	cl, err := kgo.NewClient(append(all, opts...)...)
 	if err != nil {
 		return nil, fmt.Errorf("create a client: %w", err)

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
 )
 
 // timerArgument, as the first argument, makes this program run the timer server.
@@ -144,4 +146,14 @@ func timerLateness(t *target, l dueLoad) (latencyStats, error) {
 	}
 	slices.Sort(all)
 	return summarize(all), nil
+}
+
+// sleepUntil sleeps with the best precision that the system offers.
+func sleepUntil(t time.Time) error {
+	for d := time.Until(t); d > 0; d = time.Until(t) {
+		if err := load.Sleep(d); err != nil {
+			return err
+		}
+	}
+	return nil
 }
