@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/bench"
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/doctor"
@@ -40,7 +41,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),
 		commands.NewTxn(c), commands.NewClock(c), commands.NewCluster(c), doctor.New(c), logtool.New(),
-		profile.New(), newVersion())
+		profile.New(), bench.New(c), newVersion())
 	root.InitDefaultCompletionCmd("serve")
 	return root
 }

@@ -12,11 +12,12 @@ import (
 
 // Options configures a Bar.
 type Options struct {
-	Screen io.Writer
-	Clock  clock.Clock
-	Label  string // describes the work, such as "sending"
-	Total  int64  // the amount of work in bytes or records; no bar is shown if it is 0
-	Bytes  bool   // Total counts bytes, not records
+	Screen  io.Writer
+	Clock   clock.Clock
+	Label   string // describes the work, such as "sending"
+	Total   int64  // the amount of work in bytes or records; no bar is shown if it is 0
+	Bytes   bool   // Total counts bytes, not records
+	Seconds bool   // Total counts seconds, so the bar shows no rate
 }
 
 // showAfter is the delay before the bar first appears. For a shorter command, the bar would only
@@ -51,7 +52,7 @@ func New(o Options) *Bar {
 		progressbar.OptionSetWriter(o.Screen), progressbar.OptionSetDescription(o.Label),
 		progressbar.OptionShowCount(), progressbar.OptionShowBytes(o.Bytes),
 		progressbar.OptionSetPredictTime(true), progressbar.OptionClearOnFinish(),
-		progressbar.OptionSetItsString("records"), showRate(!o.Bytes))
+		progressbar.OptionSetItsString("records"), showRate(!o.Bytes && !o.Seconds))
 	b.mu.bar.StartWithoutRender()
 	return b
 }
