@@ -4,7 +4,7 @@
 // This package handles flags, signals and exit codes. root.go lists the commands. serve.go applies
 // the process-wide settings and runs the server, which is in package server.
 //
-// Package command and its subpackages implement the commands that talk to a running server. Package
+// Packages command and bench implement the commands that talk to a running server. Package
 // logtool implements the commands that read a data directory, and doctor can do either. The
 // commands share these packages:
 //   - remote sends requests to a server.

@@ -2,13 +2,11 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -90,9 +88,8 @@ type dialer func(opts ...kgo.Opt) (*kgo.Client, error)
 
 // addAddress adds the common flags to cmd, and returns the dialer that they configure.
 func addAddress(server *remote.Command, cmd *cobra.Command) dialer {
-	bootstrap := defaults.KafkaAddr
-	server.NewCommand(cmd).Flags().Var(flagvalue.Address(&bootstrap),
-		"bootstrap", "the server's --kafka-addr")
+	var bootstrap string
+	server.AddBootstrapFlags(server.NewCommand(cmd), &bootstrap)
 	return func(opts ...kgo.Opt) (*kgo.Client, error) {
 		return remote.NewKafkaClient(bootstrap, "chronos-bench", opts...)
 	}
@@ -123,7 +120,7 @@ func newProduce(c clock.Clock) *cobra.Command {
 	cmd.Flags().Var(flagvalue.Integer(&o.rate, 0, rateMax), "rate",
 		"records to send per second; 0 sends as fast as possible")
 	cmd.Flags().Var(flagvalue.Duration(&o.duration, 0, durationMax), "duration",
-		"how long to send; 0s means until --count is reached")
+		"how long to send, unless --count is reached first")
 	return cmd
 }
 
@@ -148,7 +145,7 @@ func newSchedule(c clock.Clock) *cobra.Command {
 	cmd.Flags().Var(flagvalue.Integer(&o.rate, 0, rateMax), "rate",
 		"records due per second; 0 makes all records due at once")
 	cmd.Flags().Var(flagvalue.Duration(&o.duration, 0, durationMax), "duration",
-		"time over which the records are due; 0s means until --count is reached")
+		"time over which the records are due, unless --count is reached first")
 	cmd.Flags().Var(flagvalue.Duration(&o.in, 0, durationMax), "in",
 		"time from the start until the first record is due")
 	return cmd
@@ -172,7 +169,8 @@ func newWorkload(c clock.Clock, o *options, work workload, cmd *cobra.Command) *
 			return err
 		}
 		result.Benchmark = cmd.Name()
-		return errors.Join(result.print(server.Printer(cmd), r.screen), result.verdict(o.timeout), err)
+		printErr := result.print(server.Printer(cmd), r.screen)
+		return joinErrors(result.verdict(o.timeout), joinErrors(printErr, err))
 	}
 	dial = addAddress(&server, cmd)
 	o.size, o.partitions, o.timeout = 100, 1, 30*time.Second
@@ -180,7 +178,7 @@ func newWorkload(c clock.Clock, o *options, work workload, cmd *cobra.Command) *
 	f.VarP(flagvalue.Text(&o.topic, "topic"), "topic", "t",
 		"an existing topic to use instead of a temporary one")
 	f.VarP(flagvalue.Integer(&o.count, 0, countMax), "count", "n",
-		"number of records; 0 lets the command choose")
+		"number of records (default: enough for a few seconds)")
 	f.Var(flagvalue.Size(&o.size, 1, sizeMax), "size", "size of each record's value")
 	f.Var(flagvalue.Integer(&o.partitions, 1, partitionsMax), "partitions",
 		"number of partitions of the temporary topic")

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -57,7 +59,7 @@ func (r *run) execute(ctx context.Context, work workload) (result *report, err e
 		if err := r.createTopic(ctx); err != nil {
 			return nil, err
 		}
-		defer func() { err = errors.Join(err, r.deleteTopic(ctx)) }()
+		defer func() { err = joinErrors(err, r.deleteTopic(ctx)) }()
 	}
 	result, err = work(r, ctx)
 	switch {
@@ -70,11 +72,19 @@ func (r *run) execute(ctx context.Context, work workload) (result *report, err e
 	}
 }
 
+// joinErrors is like errors.Join, but its message stays readable on one line.
+func joinErrors(a, b error) error {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
+	}
+	return fmt.Errorf("%w; %w", a, b)
+}
+
 func (r *run) connect(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	if err := client.Ping(ctx); err != nil {
-		return fmt.Errorf("%w; is the server running? --bootstrap must match its --kafka-addr", err)
+		return fmt.Errorf("%w; %w", err, remote.ErrNoBroker)
 	}
 	return nil
 }
