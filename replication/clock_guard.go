@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,6 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // clockName is the name of the clock state file in the data directory.
@@ -130,4 +133,25 @@ func (m *Manager) wakeSchedules() {
 			s.Wake()
 		}
 	}
+}
+
+// AwaitDeliveries waits until consumers can read every record that is due, except in paused topics.
+// It returns a lower bound of the next delivery's time, or entry.Never. It requires a single node,
+// and calls must not overlap.
+func (m *Manager) AwaitDeliveries(ctx context.Context) (next clock.UnixMs, err error) {
+	next = entry.Never
+	for _, p := range m.partitions() {
+		s := p.Schedule()
+		if s == nil {
+			continue
+		}
+		due, err := s.AwaitIdle(ctx)
+		if errors.Is(err, timer.ErrClosed) && p.Offline() == nil {
+			continue // The topic was deleted.
+		} else if err != nil {
+			return next, fmt.Errorf("partition %s has not delivered its due records: %w", p.Name(), err)
+		}
+		next = min(next, due)
+	}
+	return next, nil
 }

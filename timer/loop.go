@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"context"
 	"time"
 
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -74,4 +75,54 @@ func (s *Schedule) wakeAt() UnixMs {
 	s.step.Lock()
 	defer s.step.Unlock()
 	return s.step.wakeAt
+}
+
+// notIdle is below every staging offset.
+const notIdle Offset = -1
+
+// publishIdle tells AwaitIdle what a step has left to do.
+func (s *Schedule) publishIdle(nextDue UnixMs) {
+	st := &s.step
+	idleAt := st.applied.Staging
+	if st.rewinding || st.window.InFlight() > 0 || len(st.deferred.entries) > 0 {
+		idleAt = notIdle
+	}
+	if st.suspended {
+		nextDue = entry.Never
+	}
+	s.progress.Lock()
+	s.progress.idleAt, s.progress.nextDelivery = idleAt, nextDue
+	s.progress.Unlock()
+	select {
+	case s.stepped <- struct{}{}:
+	default:
+	}
+}
+
+// AwaitIdle waits until consumers can read every record that is staged and due at the time of the
+// call, and the recurring ones have their next due times. It returns a lower bound of the next
+// delivery's time, which is entry.Never if no record is pending or deliveries are suspended.
+//
+// The schedule must be a leader whose loop runs, and calls must not overlap. The error is ErrClosed
+// or the cause of ctx.
+func (s *Schedule) AwaitIdle(ctx context.Context) (next UnixMs, err error) {
+	now, end := s.wall(), s.stagingLog.End()
+	for isFirst := true; ; isFirst = false {
+		s.progress.Lock()
+		idleAt, next := s.progress.idleAt, s.progress.nextDelivery
+		s.progress.Unlock()
+		if idleAt >= end && next > now {
+			return next, nil
+		}
+		if isFirst {
+			s.wakeLoop() // Its timer does not notice a clock that has moved forward.
+		}
+		select {
+		case <-s.stepped:
+		case <-s.stop:
+			return entry.Never, ErrClosed
+		case <-ctx.Done():
+			return entry.Never, context.Cause(ctx)
+		}
+	}
 }

@@ -194,6 +194,7 @@ type Schedule struct {
 	stats       counters
 
 	wake    chan struct{} // wakes the loop; capacity 1
+	stepped chan struct{} // wakes AwaitIdle after a step; capacity 1
 	stop    chan struct{} // closed by Close
 	stopped chan struct{} // closed when the loop exits; nil without a loop
 	closing sync.Once
@@ -212,6 +213,10 @@ type Schedule struct {
 		low     entry.Key
 		pending int64
 		applied Offset
+		// idleAt is the applied staging offset if the last step left no delivery or command unfinished,
+		// and otherwise notIdle. nextDelivery is a lower bound of the next delivery's time.
+		idleAt       Offset
+		nextDelivery UnixMs
 	}
 	step struct { // the step lock, held for a whole step including I/O, and the state it guards
 		lockorder.Mutex[lockorder.ScheduleStep]
@@ -271,6 +276,7 @@ func Open(o Options) (*Schedule, error) {
 		stop:   make(chan struct{}),
 		fence:  newFence(),
 
+		stepped: make(chan struct{}, 1),
 		futures: newCommandFutures(),
 	}
 	s.lastMs.Store(int64(o.LastDeliveryMs))

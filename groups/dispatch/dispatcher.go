@@ -128,6 +128,21 @@ func (d *Dispatcher) Close() {
 	d.running.Wait()
 }
 
+// Refresh ends the retry backoffs that have passed, and sets the timers for the others again. Call
+// it after the wall clock has moved forward, which the timers do not notice.
+func (d *Dispatcher) Refresh() {
+	for _, g := range d.groups() {
+		g.mu.Lock()
+		at := d.now()
+		for _, q := range g.mu.queues {
+			if q.ledger != nil && g.refreshLocked(q, at) == nil {
+				g.reconcileLocked(q, at)
+			}
+		}
+		g.unlock()
+	}
+}
+
 func (d *Dispatcher) groups() []*group {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -2,7 +2,7 @@
 //
 // Every component that needs the time or a timer takes a [Clock] from its options. A server uses
 // [Real]. A test uses a [Manual] clock and advances it explicitly, so it can test a delay of thirty
-// days without sleeping.
+// days without sleeping. A server for the tests of applications uses an [Advanceable] clock.
 //
 // A broker makes its time-based decisions through a [Guard], the clock guard, which detects jumps
 // of the system clock. DESIGN.md has its rules. The package distinguishes four kinds of time:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -38,8 +39,9 @@ func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct
 		s.log.CloseUnused()
 	}
 	cfg := p.config.Load()
+	now := clock.Unadvanced(p.node.Clock).NowFor(durationOfMs(producers.ExpirationMs))
 	p.mu.Lock()
-	p.mu.producerState.Expire(p.node.Clock.NowFor(durationOfMs(producers.ExpirationMs)))
+	p.mu.producerState.Expire(now)
 	p.mu.Unlock()
 	if !p.isLeader.Load() { // The leader decides the log start offset.
 		return ignoreNotCheckpointed(p.advanceStartLocked(p.LogStart(), quit))
@@ -77,7 +79,7 @@ func (p *Partition) retentionPointLocked(c *metadata.TopicConfig, limit batch.Of
 	}
 	// Only durable deliveries may be settled. If a crash kept a settlement and lost its delivery, the
 	// record would be lost.
-	now := p.node.Clock.NowFor(durationOfMs(max(policy.Ms, 0)))
+	now := clock.Unadvanced(p.node.Clock).NowFor(durationOfMs(max(policy.Ms, 0)))
 	return p.log.RetentionPoint(policy, now, min(limit, p.durableEnd(progress.PartitionLog, p.log)))
 }
 

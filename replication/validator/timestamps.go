@@ -10,12 +10,26 @@ import (
 
 // CheckTimestamps checks a batch's earliest and latest timestamp against the server's time. After a
 // clock jump it is unknown whether the old or the new time is right, so timestamps that are valid
-// by either are accepted.
+// by either are accepted. The same applies to a clock that a test has advanced.
 func CheckTimestamps(
 	guard *clock.Guard, bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
 ) error {
 	err := checkTimestampsAt(bounds, cfg, now)
-	if err == nil || !guard.IsSkewed() {
+	if err == nil {
+		return nil
+	}
+	if c := clock.Unadvanced(guard); c != clock.Clock(guard) {
+		// One batch may have records with either time.
+		for _, ts := range bounds {
+			one := [2]clock.UnixMs{ts, ts}
+			err := checkTimestampsAt(one, cfg, now)
+			if err != nil && checkTimestampsAt(one, cfg, clock.ToMs(c.Now())) != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if !guard.IsSkewed() {
 		return err
 	}
 	s := guard.State()
