@@ -24,6 +24,9 @@ A flag can also be set by an environment variable (--tick-ms as CHRONOS_TICK_MS)
 YAML file given by --config (tick-ms: 1). The command line overrides the environment, and the
 environment overrides the file. An unknown name is an error.
 
+With --dev, the server is for tests: its data is in a temporary directory that is removed at exit,
+and chronos clock advance moves its clock forward.
+
 On SIGTERM or SIGINT, the server finishes the requests in progress and exits with code 0. A second
 signal stops it immediately. That is also safe, because acknowledged records are on disk.`
 
@@ -36,10 +39,7 @@ func newServe() *cobra.Command {
 		Example: "  chronos serve\n  chronos serve --data-dir /var/lib/chronosdb --num-partitions 4",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := config.ApplySources(cmd.Flags(), os.Environ()); err != nil {
-				return err
-			}
-			if err := c.Check(); err != nil {
+			if err := c.Resolve(cmd.Flags(), os.Environ()); err != nil {
 				return err
 			}
 			logger, err := newLogger(c.LogLevel, c.LogFormat)

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -24,7 +25,15 @@ behind the newest time in the data directory, or ahead of it by more than --max-
 No data is deleted by age during the pause. Deliveries resume automatically when the clock is
 corrected. If the clock is already correct, run chronos clock accept.`
 
-// clockCommand holds the state of chronos clock and its subcommand.
+const advanceHelp = `Move the clock of a server for tests (chronos serve --dev) forward.
+
+The clock stops at each due time on the way, so a daily record runs 14 times in 14 days. When the
+command returns, consumers can read every record that has become due, except in paused topics.
+
+Message IDs expire and the retry backoffs of share groups pass. Retention, group sessions, committed
+offsets and transactions keep to the real time. The clock cannot be moved back.`
+
+// clockCommand holds the state of chronos clock and its subcommands.
 type clockCommand struct{ remote.Command }
 
 // NewClock returns the chronos clock command.
@@ -34,7 +43,7 @@ func NewClock(c clock.Clock) *cobra.Command {
 		Use:     "clock",
 		Short:   "Show a server's clock, and whether a clock jump has paused deliveries",
 		Long:    clockHelp,
-		Example: "  chronos clock\n  chronos clock accept",
+		Example: "  chronos clock\n  chronos clock accept\n  chronos clock advance 14d",
 		Args:    cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
@@ -52,7 +61,32 @@ func NewClock(c clock.Clock) *cobra.Command {
 			return s.request(cmd, "POST", "/v1/clock/accept")
 		},
 	}))
+	cmd.AddCommand(s.NewHTTPCommand(&cobra.Command{
+		Use:     "advance DURATION",
+		Short:   "Move the clock of a --dev server forward, and deliver the records that become due",
+		Long:    advanceHelp,
+		Example: "  chronos clock advance 14d\n  chronos clock advance 1h30m",
+		Args:    cobra.ArbitraryArgs, // advance reports a wrong number of arguments.
+		RunE:    s.advance,
+	}))
 	return cmd
+}
+
+func (s *clockCommand) advance(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return usage.Errorf("clock advance takes one duration, as in: chronos clock advance 14d")
+	}
+	p := s.Printer(cmd)
+	d, err := batch.ParseDelay(args[0], p.Now)
+	if err != nil {
+		return usage.Errorf("the duration %v", err)
+	}
+	var resp httpapi.ClockResponse
+	body := httpapi.AdvanceRequest{By: d.String()}
+	if err := s.Client().Call(cmd.Context(), "POST", "/v1/clock/advance", body, &resp); err != nil {
+		return err
+	}
+	return p.Result(resp, "advanced the clock by %s to %s", flagvalue.SpanText(d), resp.Now)
 }
 
 func (s *clockCommand) request(cmd *cobra.Command, method, path string) error {
@@ -94,12 +128,17 @@ func printClock(p *output.Printer, a httpapi.ClockResponse, accepted bool) error
 	case a.Held:
 		deliveries = "wait: the clock has jumped ahead; set it right, or: chronos clock accept"
 	}
-	return p.Table([][]string{
+	rows := [][]string{
 		{"time", a.Now},
 		{"offset", clockOffset(a.OffsetMs)},
 		{"trusted", bound},
 		{"deliveries", deliveries},
-	})
+	}
+	if a.Dev {
+		advanced := flagvalue.SpanText(time.Duration(a.AdvancedMs) * time.Millisecond)
+		rows = append(rows, []string{"advanced", advanced + " (--dev)"})
+	}
+	return p.Table(rows)
 }
 
 // clockOffset describes how far the clock is ahead or behind.

@@ -18,6 +18,7 @@ type banner struct {
 	version    string
 
 	remoteWrites bool // the HTTP API accepts writes from other machines
+	dev          bool
 }
 
 func (b banner) print(w io.Writer) {
@@ -28,6 +29,9 @@ func (b banner) print(w io.Writer) {
 		"http://%s/v1/schedules\n", web, web, web)
 	fmt.Fprintf(w, "try: echo hello | kcat -b %s -P -t demo -H chronos-schedule-delay=10s && "+
 		"kcat -b %s -C -t demo -u\n", b.advertised, b.advertised)
+	if b.dev {
+		fmt.Fprintln(w, "--dev: data is not kept after exit; to skip ahead: chronos clock advance 14d")
+	}
 }
 
 // warnings returns a warning for each unauthenticated listener that other machines can reach, and

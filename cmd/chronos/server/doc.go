@@ -17,6 +17,8 @@
 // shares connect groups and transactions to partitions. Package httpserver serves health, metrics
 // and httpapi. Package process reads the resource limits of the machine.
 //
+// dev.go has the server for tests (--dev), whose clock Advance moves forward.
+//
 // For health checks, the readings files collect the state of each component. Package condition
 // assigns the severities, and package health repeats the check every few seconds and logs changes.
 // snapshot.go collects the values that package metrics exports to Prometheus.

@@ -153,6 +153,7 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	all, file := flagCases(t.TempDir()), ""
 	const ofTLS = "see TestBrokersWithCertificatesTalkTLS"
 	rows := map[string]string{"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS}
+	rows["dev"] = "see package chronostest"
 	for _, tc := range brokerFlagCases {
 		rows[tc.name] = tc.value
 	}

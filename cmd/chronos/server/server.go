@@ -82,6 +82,7 @@ type Server struct {
 	health    *health.Probes
 	registry  *prometheus.Registry
 	api       *httpapi.API
+	dev       *devMode // nil without Config.Dev
 
 	web          *httpserver.Server
 	peers        *peer.Network // nil on a single node, like broker
@@ -106,11 +107,14 @@ func newServer(o Options) *Server {
 	s := &Server{
 		o: o, logger: logger, clock: clock.Real(),
 		health: health.NewProbes(), registry: prometheus.NewRegistry(),
-		api: httpapi.New(httpapi.Options{
-			AllowRemoteWrites: o.Config.HTTPRemoteWrites, Logger: logger.Named("api"),
-		}),
 	}
 	s.config, s.closeOnce = &s.o.Config, sync.OnceValue(s.close)
+	api := httpapi.Options{AllowRemoteWrites: o.Config.HTTPRemoteWrites, Logger: logger.Named("api")}
+	if s.config.Dev {
+		s.enableDev()
+		api.DevClock = s
+	}
+	s.api = httpapi.New(api)
 	for addr, listener := range s.givenListeners() {
 		*addr = listener.Addr().String()
 	}
@@ -176,6 +180,9 @@ func (s *Server) open(ctx context.Context) error {
 		return err
 	}
 	began := s.clock.Now()
+	if err := s.createDevDir(); err != nil {
+		return err
+	}
 	if err := s.openWeb(); err != nil {
 		return err
 	}
@@ -350,7 +357,9 @@ func (s *Server) recovering(p replication.OpenProgress) {
 
 // storageFailed adds the data directory and the remedy to a fatal error, and reports it.
 func (s *Server) storageFailed(err error) {
-	if !errors.Is(err, cluster.ErrRefused) {
+	if s.dev != nil {
+		err = errors.Join(err, s.removeDevDir()) // OnFailure may end the process.
+	} else if !errors.Is(err, cluster.ErrRefused) {
 		err = fmt.Errorf("%w; check the disk, then start again: acknowledged writes will be recovered",
 			err)
 	}
@@ -413,7 +422,7 @@ func (s *Server) openFrontend() error {
 func (s *Server) announce(took time.Duration) {
 	b := banner{
 		kafka: s.kafka.Addr(), web: s.web.Addr(), dataDir: s.config.DataDir,
-		version: s.o.Version, remoteWrites: s.config.HTTPRemoteWrites,
+		version: s.o.Version, remoteWrites: s.config.HTTPRemoteWrites, dev: s.config.Dev,
 		advertised: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
 	}
 	b.print(s.o.Banner)
@@ -432,6 +441,9 @@ func (s *Server) announce(took time.Duration) {
 func (s *Server) close() error {
 	s.health.NotReady("draining")
 	s.api.Close()
+	if s.dev != nil {
+		s.dev.stop(errStopped)
+	}
 	if s.shares != nil {
 		s.shares.PrepareShutdown()
 	}
@@ -472,7 +484,7 @@ func (s *Server) close() error {
 	for _, listener := range s.givenListeners() {
 		_ = listener.Close() // It is still open only if the start failed before using it.
 	}
-	err := errors.Join(errs...)
+	err := errors.Join(append(errs, s.removeDevDir())...)
 	if err == nil && s.kafka != nil {
 		s.logger.Info("stopped")
 	}

@@ -22,6 +22,7 @@ import (
 type Config struct {
 	NodeID           int64
 	DataDir          string
+	Dev              bool   // use a temporary DataDir and a clock that can be advanced
 	KafkaAddr        string // host:port to listen on for Kafka clients
 	HTTPAddr         string // host:port to listen on for /health, /metrics and the HTTP API
 	HTTPRemoteWrites bool   // the HTTP API accepts writes from other machines
@@ -136,6 +137,9 @@ func (c *Config) Check() error {
 	if err := shares.Validate(); err != nil {
 		return usage.Errorf("%v; see the flags --group-share-...", err)
 	}
+	if c.Dev && c.Cluster.IsEnabled() {
+		return devClusterError("peer-addr")
+	}
 	return c.checkCluster()
 }
 
@@ -219,6 +223,7 @@ func (c *Config) registerScrub(f *pflag.FlagSet) {
 }
 
 func (c *Config) registerComponents(f *pflag.FlagSet) {
+	c.registerDev(f)
 	c.Cluster.register(f)
 	c.Groups.register(f)
 	c.Consumer.register(f)

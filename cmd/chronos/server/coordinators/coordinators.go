@@ -1,7 +1,10 @@
 package coordinators
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -29,7 +32,8 @@ type Coordinators struct {
 
 // Open starts both coordinators, which load their state in the background. o holds the group
 // settings and the memory account that both share; Open fills in the logs, topics, clock and
-// logger. The coordinators use the clock of replicas, and clk only times AwaitLoaded.
+// logger. The coordinators use the clock of replicas without its advances, and clk only times
+// AwaitLoaded and AwaitMarkers.
 func Open(
 	replicas *replication.Manager, o groups.Options, clk clock.Clock, logger *zap.Logger,
 ) (_ *Coordinators, err error) {
@@ -40,7 +44,8 @@ func Open(
 	}
 	o.Partitions, o.Clustered = offsets.partitions(), c.broker != nil
 	o.OpenLog = func(p int32) (coordinator.Log, error) { return offsetsLog{offsets.open(p)}, nil }
-	o.Topics, o.Clock, o.Logger = newTopicSource(replicas).current, replicas.Clock(), logger
+	o.Topics, o.Logger = newTopicSource(replicas).current, logger
+	o.Clock = clock.Unadvanced(replicas.Clock())
 	if c.Groups, err = groups.Open(o); err != nil {
 		return nil, err
 	}
@@ -57,7 +62,7 @@ func Open(
 		GroupPartition: func(groupID string) txn.TopicPartition {
 			return txn.TopicPartition{Topic: OffsetsTopic, Partition: c.Groups.PartitionFor(groupID)}
 		},
-		Memory: o.Memory, Clock: replicas.Clock(), Logger: logger,
+		Memory: o.Memory, Clock: o.Clock, Logger: logger,
 	})
 	if err != nil {
 		return nil, errors.Join(err, c.Groups.Close())
@@ -74,6 +79,29 @@ func (c *Coordinators) JoinCluster() {
 
 // CreateOffsetsTopic creates the offsets topic unless it exists.
 func (c *Coordinators) CreateOffsetsTopic() error { return c.offsetsTopic.create() }
+
+// markersPoll is the interval at which AwaitMarkers checks the transactions.
+const markersPoll = time.Millisecond
+
+// AwaitMarkers waits until no transaction is committing or aborting. A client gets the response to
+// its commit before the markers are written.
+func (c *Coordinators) AwaitMarkers(ctx context.Context) error {
+	filter := txn.ListFilter{States: []string{txn.PrepareCommit.String(), txn.PrepareAbort.String()}}
+	for {
+		ending, _, err := c.Transactions.List(filter)
+		if err != nil || len(ending) == 0 {
+			return err
+		}
+		pause := c.clock.NewTimer(markersPoll)
+		select {
+		case <-pause.C():
+		case <-ctx.Done():
+			pause.Stop()
+			return fmt.Errorf("transaction %q has not written its markers: %w",
+				ending[0].TransactionalID, context.Cause(ctx))
+		}
+	}
+}
 
 // Close stops both coordinators. The transaction coordinator stops first, because it writes markers
 // through the group coordinator.

@@ -28,6 +28,8 @@ type Options struct {
 	// AllowRemoteWrites also accepts commands from other machines.
 	AllowRemoteWrites bool
 	Logger            *zap.Logger // logs each command
+	// DevClock is nil unless the server runs with --dev.
+	DevClock DevClock
 }
 
 // API is the http.Handler for /v1/. It responds with 503 before Open and after Close.

@@ -271,6 +271,24 @@ paths:
         "200": { $ref: "#/components/responses/Clock" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/clock/advance:
+    post:
+      operationId: advanceClock
+      summary: Move the clock of a server for tests forward, and deliver the records that become due
+      description: >-
+        A server without --dev responds with 409. The clock stops at each due time on the way, so a
+        recurring record has all its runs. The response is sent when consumers can read the
+        deliveries. If the request fails partway, the problem says how far the clock has moved.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Advance" }
+            example: { by: 14d }
+      responses:
+        "200": { $ref: "#/components/responses/Clock" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/cluster:
     get:
       operationId: showCluster
@@ -746,6 +764,14 @@ components:
         at_start: { type: boolean, description: The jump was detected at startup; absent otherwise }
         max_jump_ms: { type: integer, description: The value of --max-clock-jump; 0 disables the check }
         accepted_ms: { type: integer, description: The jump that this request accepted; negative if the clock was behind }
+        dev: { type: boolean, description: The server runs with --dev; absent otherwise }
+        advanced_ms: { type: integer, description: "The sum of all advances, which now includes; absent if it is 0" }
+    Advance:
+      type: object
+      additionalProperties: false
+      required: [by]
+      properties:
+        by: { type: string, minLength: 1, description: "A duration, such as 90s, 14d or PT15M. 0s only waits for the due records" }
     Cluster:
       type: object
       required: [cluster]

@@ -48,6 +48,7 @@ var routes = []route{
 	{method: "POST", path: topicPath + "/resume", mutates: true, handle: resumeTopic},
 	{method: "GET", path: "/v1/clock", handle: showClock},
 	{method: "POST", path: "/v1/clock/accept", mutates: true, handle: acceptClock},
+	{method: "POST", path: "/v1/clock/advance", body: true, mutates: true, handle: advanceClock},
 	{method: "GET", path: "/v1/cluster", early: true, handle: showCluster},
 	{method: "POST", path: "/v1/cluster/upgrade", body: true, mutates: true, handle: upgradeCluster},
 	{
