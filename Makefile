@@ -21,7 +21,7 @@ cluster: build ## build and start three brokers on this machine, the first on 12
 test: ## run the quick tests; needs only Go, and lists what it skips
 	@.ci/test quick $(ARGS)
 
-test-all: test ## also run the long suites: simulations, crashes, Java, packages
+test-all: test ## also run the long suites: simulations, crashes, Java, quick starts, packages
 	@.ci/test long $(ARGS)
 
 race: ## run the tests under the race detector

@@ -85,12 +85,12 @@ var bans = []ban{
 	{
 		pkg: "os", name: regexp.MustCompile(`^Exit$`),
 		instead: "return an error",
-		allowed: []string{"cmd", "integration"},
+		allowed: []string{"cmd", "integration", "docs/examples"},
 	},
 	{
 		pkg: "fmt", name: regexp.MustCompile(`^Print(|f|ln)$`),
 		instead: "log with zap, or write to a writer that the caller gave",
-		allowed: []string{"cmd", "integration"},
+		allowed: []string{"cmd", "integration", "docs/examples"},
 	},
 }
 

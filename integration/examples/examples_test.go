@@ -1,0 +1,161 @@
+package examples
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+const root = "../.."
+
+// scriptMax bounds the commands of one page, including the download of the client.
+const scriptMax = 8 * time.Minute
+
+// quickStart describes one page and its directory in docs/examples.
+type quickStart struct {
+	language string
+	shown    []string // files that the page shows in full
+	probe    string   // command that fails if a required program is missing
+	debian   string   // packages that provide the required programs
+	check    string   // command that checks the types, unless the compiler does
+}
+
+var quickStarts = []quickStart{
+	{
+		language: "java",
+		shown:    []string{"src/main/java/example/QuickStart.java", "src/main/resources/application.properties", "pom.xml"},
+		probe:    "command -v javac && command -v mvn", debian: "default-jdk-headless maven",
+	},
+	{
+		language: "python", shown: []string{"quickstart.py"},
+		probe: "python3 -c 'import ensurepip'", debian: "python3-venv",
+		check: ".venv/bin/pip install --quiet --no-compile mypy==2.5.0 && .venv/bin/mypy --strict quickstart.py",
+	},
+	{
+		language: "node", shown: []string{"quickstart.js"},
+		probe: "command -v node && command -v npm", debian: "npm",
+		check: "npm run check",
+	},
+	{language: "go", shown: []string{"main.go"}, probe: "command -v go", debian: "golang"},
+}
+
+// colorReset is printed by Debian's Maven, even if the output is not a terminal.
+const colorReset = "\x1b[0m"
+
+var consoleBlock = regexp.MustCompile("(?s)```console\n(.*?) *```")
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+func (q quickStart) dir() string { return path.Join("docs/examples", q.language) }
+
+func (q quickStart) page() string { return "docs/quickstart-" + q.language + ".md" }
+
+func read(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestPagesShowTheSource(t *testing.T) {
+	for _, q := range quickStarts {
+		for _, file := range q.shown {
+			name := path.Join(q.dir(), file)
+			block := regexp.MustCompile("(?m)^```\\w+\n" + regexp.QuoteMeta(read(t, name)) + "```$")
+			if !block.MatchString(read(t, q.page())) {
+				t.Errorf("no code block of %s equals %s; copy the file into the page", q.page(), name)
+			}
+		}
+	}
+}
+
+// TestQuickStarts runs each page's commands. It repeats the last block, which starts the program,
+// because a second run must print the same lines.
+func TestQuickStarts(t *testing.T) {
+	for _, q := range quickStarts {
+		t.Run(q.language, func(t *testing.T) {
+			t.Parallel()
+			if err := exec.Command("sh", "-c", q.probe).Run(); err != nil {
+				harness.Missing(t, "%s: %v (Debian: apt-get install %s)", q.probe, err, q.debian)
+			}
+			blocks := consoleBlock.FindAllStringSubmatch(read(t, q.page()), -1)
+			if len(blocks) == 0 {
+				t.Fatalf("%s has no console block", q.page())
+			}
+			var script, want string
+			for _, block := range append(blocks, blocks[len(blocks)-1]) {
+				for line := range strings.Lines(block[1]) {
+					if text, isCommand := strings.CutPrefix(strings.TrimLeft(line, " "), "$ "); isCommand {
+						script += text
+					} else {
+						want += text
+					}
+				}
+			}
+			server, dir := harness.Start(t, harness.Options{}), copyExample(t, q)
+			if got := shell(t, server, dir, script); got != want {
+				t.Errorf("the commands of %s printed\n%s\nwant\n%s", q.page(), got, want)
+			}
+			list := `"$CHRONOS" schedule list --topic quickstart-reminders --http ` + server.HTTPAddr() + " 2>&1"
+			if got := shell(t, server, dir, list); got != "nothing is pending\n" {
+				t.Errorf("the program has not cancelled its reminder:\n%s", got)
+			}
+			if q.check != "" {
+				shell(t, server, filepath.Join(dir, q.dir()), q.check)
+			}
+		})
+	}
+}
+
+// copyExample returns a temporary directory with the example at its path in the repository. The
+// copy omits the files that Git ignores, such as a developer's node_modules.
+func copyExample(t *testing.T, q quickStart) string {
+	t.Helper()
+	dir := t.TempDir()
+	cmd := exec.Command("bash", "-o", "pipefail", "-c",
+		`git ls-files --cached --others --exclude-standard "$1" | tar -cf - -T - | tar -C "$2" -xf -`, "bash", q.dir(), dir)
+	cmd.Dir = root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("copy %s: %v\n%s", q.dir(), err, out)
+	}
+	return dir
+}
+
+// shell runs a script in dir against the server, and returns its standard output. Every command of
+// the script must succeed.
+func shell(t *testing.T, server *harness.Server, dir, script string) string {
+	t.Helper()
+	binary, err := harness.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), scriptMax)
+	defer cancel()
+	const prelude = `chronos() { "$CHRONOS" "$@" --bootstrap "$CHRONOS_BOOTSTRAP"; }` + "\n"
+	cmd := exec.CommandContext(ctx, "bash", "-ec", prelude+script)
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "CHRONOS="+binary, "CHRONOS_BOOTSTRAP="+server.Addr(),
+		"MAVEN_OPTS=-XX:TieredStopAtLevel=1 "+os.Getenv("MAVEN_OPTS")) // Short runs gain nothing from optimization.
+	// A timeout kills the script's programs too.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s\nfailed: %v\n%s%s", script, err, out, &stderr)
+	}
+	return strings.ReplaceAll(string(out), colorReset, "")
+}
