@@ -25,15 +25,10 @@ contents:
     dst: /etc/chronosdb/chronosdb.yaml
     type: config|noreplace
     file_info: {mode: 0644}
-  - src: README.md
-    dst: /usr/share/doc/chronosdb/README.md
-    file_info: {mode: 0644}
-  - src: docs/*.md
-    dst: /usr/share/doc/chronosdb/docs
-    file_info: {mode: 0644}
-  - src: LICENSE
-    dst: /usr/share/doc/chronosdb/copyright
-    file_info: {mode: 0644}
+  - src: ${MANUAL}
+    dst: /usr/share/doc/chronosdb
+    type: tree
+    expand: true
 
 scripts:
   postinstall: packaging/postinstall

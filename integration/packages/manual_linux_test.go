@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/links"
 )
 
-// manualLine returns the first line of docs/install.md that begins with start.
+// manualLine returns the first line of docs/install.md that begins with start, ignoring
+// indentation and a prompt.
 func manualLine(t *testing.T, start string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/install.md")
@@ -19,6 +21,7 @@ func manualLine(t *testing.T, start string) string {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(page)) {
+		line = strings.TrimPrefix(strings.TrimLeft(line, " "), "$ ")
 		if strings.HasPrefix(line, start) {
 			return strings.ReplaceAll(line, "amd64", runtime.GOARCH)
 		}
@@ -49,6 +52,38 @@ func TestManualInstalls(t *testing.T) {
 	s.shell("[ ! -e " + dataDir + " ] && ! getent passwd chronosdb")
 	sudo("tar")
 	s.command("/usr/local/bin/chronos", "version")
+}
+
+func TestArchiveHasTheManual(t *testing.T) {
+	if err := build(); err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	cmd := exec.Command("sh", "-ec", `tar -C "$2" -xf "$1"/*.tar.gz --strip-components 1`, "sh", dist, dir)
+	if err := run(cmd, commandMax, nil); err != nil {
+		t.Fatal(err)
+	}
+	checkManual(t, dir)
+}
+
+// checkManual checks that dir has the README and all of docs/, that every user can read them, and
+// that all links and anchors resolve within dir.
+func checkManual(t *testing.T, dir string) {
+	t.Helper()
+	names, err := exec.Command("git", "-C", "../..", "ls-files", "README.md", "LICENSE", "docs").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name := range strings.FieldsSeq(string(names)) {
+		if info, err := os.Stat(filepath.Join(dir, name)); err != nil {
+			t.Errorf("the manual is incomplete: %v", err)
+		} else if info.Mode() != 0o644 {
+			t.Errorf("%s has mode %v, want -rw-r--r--", name, info.Mode())
+		}
+	}
+	if err := links.Check(os.DirFS(dir)); err != nil {
+		t.Errorf("the manual in %s has dead links:\n%v", dir, err)
+	}
 }
 
 // TestMakeRun runs the README's first command, with free ports and a temporary data directory.

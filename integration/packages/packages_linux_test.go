@@ -27,6 +27,7 @@ const (
 const (
 	dataDir    = "/var/lib/chronosdb"
 	configFile = "/etc/chronosdb/chronosdb.yaml"
+	manualDir  = "/usr/share/doc/chronosdb"
 	newer      = "99.0.0"
 )
 
@@ -120,6 +121,7 @@ func newSystem(t *testing.T) *system {
 		t.Fatal(err)
 	}
 	s.write("/usr/bin/systemctl", string(double))
+	s.command("rm", "-rf", "/etc/dpkg/dpkg.cfg.d") // Container images tell dpkg to omit manuals.
 	s.command("mkdir", "-p", "/run/systemd/system")
 	t.Cleanup(func() { s.command("systemctl", "stop", "chronosdb") })
 	return s
@@ -236,6 +238,7 @@ func TestPackages(t *testing.T) {
 
 			out := install(first)
 			s.checkInstalled(out)
+			checkManual(t, filepath.Join(s.root, manualDir))
 			s.configure()
 			s.command("systemctl", "enable", "--now", "chronosdb")
 			s.chronos("echo remind | chronos produce reminders --in " + dueIn)
@@ -301,10 +304,11 @@ func (s *system) checkInstalled(out string) {
 	}
 }
 
-// checkRemoved checks that the binary is removed, that the data remains, and that out explains how
-// to delete the data.
+// checkRemoved checks that the binary and the manual are removed, that the data remains, and that out
+// explains how to delete the data.
 func (s *system) checkRemoved(out string) {
 	s.t.Helper()
+	s.shell("[ ! -e " + manualDir + " ]")
 	s.shell("[ ! -e /usr/bin/chronos ] && [ ! -e /run/chronosdb.enabled ] && [ -e " + dataDir + "/clean-stop ]")
 	if !strings.Contains(out, "rm -r "+dataDir) {
 		s.t.Errorf("the removal does not say how to delete the data:\n%s", out)
