@@ -11,8 +11,8 @@ import (
 )
 
 // TestGoInstall installs the server by its module path from a private clone, as the manual
-// describes, and starts it. Go accepts the module only if it has no replace directives and all its
-// file names are portable.
+// describes, and runs the README's first example. Go accepts the module only if it has no replace
+// directives and all its file names are portable.
 func TestGoInstall(t *testing.T) {
 	t.Parallel() // Run beside TestPackages, after the serial tests have compiled the dependencies.
 	root, err := harness.ModuleRoot()
@@ -41,7 +41,7 @@ func TestGoInstall(t *testing.T) {
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
-	checkStarts(t, bin)
+	checkFirstExample(t, bin)
 }
 
 func TestGoInstallInAClone(t *testing.T) {
@@ -52,24 +52,78 @@ func TestGoInstallInAClone(t *testing.T) {
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
-	checkStarts(t, bin)
+	startInstalled(t, bin)
 }
 
-// checkStarts starts and stops the server that is installed in the directory bin.
-func checkStarts(t *testing.T, bin string) {
+// startInstalled runs the server that is installed in the directory bin until the test ends, and
+// returns its Kafka address.
+func startInstalled(t *testing.T, bin string) string {
 	t.Helper()
-	addr, err := harness.FreeAddr()
+	kafka, err := harness.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	web, err := harness.FreeAddr()
 	if err != nil {
 		t.Fatal(err)
 	}
 	process, err := harness.Launch{
-		Binary: filepath.Join(bin, "chronos"), HTTPAddr: addr, AnyHealth: true,
-		Args: []string{"serve", "--data-dir", t.TempDir(), "--kafka-addr", "127.0.0.1:0", "--http-addr", addr},
+		Binary: filepath.Join(bin, "chronos"), HTTPAddr: web, AnyHealth: true,
+		Args: []string{"serve", "--data-dir", t.TempDir(), "--kafka-addr", kafka, "--http-addr", web},
 	}.Start()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := process.Stop(); err != nil {
+	t.Cleanup(func() {
+		if err := process.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return kafka
+}
+
+// examplePrelude points the README's commands at the test's server, makes the consumer exit after
+// one record, and saves the values that are produced and consumed.
+const examplePrelude = `
+chronos() {
+	case $1 in
+	produce) tee produced | ./chronos "$@" --bootstrap "$KAFKA" ;;
+	consume) ./chronos consume -n 1 "${@:2}" --bootstrap "$KAFKA" | tee consumed ;;
+	esac
+}
+`
+
+// checkFirstExample runs the README's first produce and consume commands with the binary in the
+// directory bin. The consumer must print the value that was produced.
+func checkFirstExample(t *testing.T, bin string) {
+	t.Helper()
+	script := examplePrelude + readmeCommand(t, "chronos produce") + readmeCommand(t, "chronos consume") +
+		`[ -s produced ]; grep -qFf produced consumed`
+	cmd := exec.Command("bash", "-exo", "pipefail", "-c", script)
+	cmd.Dir = bin
+	cmd.Env = append(os.Environ(), "KAFKA="+startInstalled(t, bin))
+	if err := run(cmd, commandMax, nil); err != nil {
 		t.Error(err)
 	}
+}
+
+// readmeCommand returns the first line in the README's code blocks that contains command, without
+// a prompt.
+func readmeCommand(t *testing.T, command string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	inBlock := false
+	for line := range strings.Lines(string(page)) {
+		line = strings.TrimLeft(line, " ")
+		if strings.HasPrefix(line, "```") {
+			inBlock = !inBlock
+		} else if inBlock && strings.Contains(line, command) {
+			return strings.TrimPrefix(line, "$ ")
+		}
+	}
+	t.Fatalf("README.md has no command %q", command)
+	return ""
 }
