@@ -1,201 +1,164 @@
 package integration
 
 import (
-	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// manualPageMax bounds how long the examples of one page may take; the README's demo waits for ten
-// seconds.
-const manualPageMax = 2 * time.Minute
+// manualPageMax bounds how long the commands of one page may take. The retries of the job queue take 71 s.
+const manualPageMax = 4 * time.Minute
 
-// manualPrelude defines shell functions that adapt the manual's commands to the test. They use the
-// test's server, make consumers exit after one record, and save "chronos serve" lines for
-// startServers. Commands that build, install or test do nothing; integration/packages covers some
-// of them.
+// manualPrelude stands in for a machine on which the package is installed and the service runs.
 const manualPrelude = `
-make() { :; }
-go() { :; }
-git() { :; }
-sudo() { :; }
-docker() { :; }
-journalctl() { :; }
-kafka-configs.sh() { :; } # integration/java runs Kafka's own tools
-chronos() {
-	case "$1 $2" in
-	serve*) echo "$*" >>served ;;
-	"doctor --data-dir") "$CHRONOS" "$@" ;;
-	schedule\ put) "$CHRONOS" "$@" --kafka "$KAFKA" ;;
-	schedule\ cancel) "$CHRONOS" "$@" --http "$HTTP" --yes ;;
-	schedule*|clock*|doctor*) "$CHRONOS" "$@" --http "$HTTP" ;;
-	share\ work) "$CHRONOS" share work --bootstrap "$KAFKA" "${@:3}" ;;
-	share\ config) "$CHRONOS" "$@" --bootstrap "$KAFKA" ;;
-	share*) "$CHRONOS" "$@" --http "$HTTP" ;;
-	consume*) "$CHRONOS" consume -n 1 "${@:2}" --bootstrap "$KAFKA" ;; # a later -n counts
-	*) "$CHRONOS" "$@" --bootstrap "$KAFKA" ;;
+systemctl() {
+	case $1 in
+	start)
+		chronos serve --data-dir /var/lib/chronosdb --kafka-addr 127.0.0.1:9092 --http-addr 127.0.0.1:8080 \
+			--journal-size 64MiB >>service.log 2>&1 &
+		service=$!
+		chronos cluster wait --bootstrap 127.0.0.1:9092 >>service.log 2>&1 ;;
+	stop) kill $service && wait $service ;;
+	*) return 1 ;;
 	esac
 }
-kcat() {
-	case " $* " in
-	*" -C "*) command kcat "$@" -c 1 ;;
-	*) command kcat "$@" ;;
+sudo() {
+	case $1 in
+	apt) systemctl stop && systemctl start ;; # An upgrade restarts the service. Package packages runs the real apt.
+	systemctl | chronos | mkdir | cp | mv) "$@" ;;
+	*) echo "the test does not run: sudo $1"; return 1 ;;
 	esac
 }
+export CHRONOS_BOOTSTRAP=127.0.0.1:9092
+systemctl start || { cat service.log; exit 1; }
+set -o pipefail
+trap 'failed=$?' ERR
 `
 
-// placeholders maps words in the examples that refer to objects missing from the test's server to
-// the expected error. That error shows that the command line and the connection are correct.
-var placeholders = map[string]string{
-	"3.1042.0":       "not pending: position 3.1042.0",
-	"billing":        "there is no group billing",
-	"billing-1":      "billing-1: TRANSACTIONAL_ID_NOT_FOUND",
-	"--start-offset": "topic orders: UNKNOWN_TOPIC_OR_PARTITION",
-}
-
-// failsOnPlaceholder reports whether a line failed only because it names one of the placeholders.
-func failsOnPlaceholder(line, output string) bool {
-	for word := range strings.FieldsSeq(line) {
-		if want, ok := placeholders[word]; ok && strings.Contains(output, want) {
-			return true
-		}
-	}
-	return false
-}
+// stepEnd follows the output of each step, and has the exit code of its last failed command.
+var stepEnd = regexp.MustCompile(`end of the step, exit code (\d+)\n`)
 
 // demoLine matches the output of the README's demo.
 var demoLine = regexp.MustCompile(`sent (\d\d:\d\d:\d\d), read (\d\d:\d\d:\d\d)`)
 
-// manualPages are README and the pages under docs/.
-func manualPages(t *testing.T) []string {
-	t.Helper()
-	root, err := harness.ModuleRoot()
-	if err != nil {
-		t.Fatal(err)
+// TestManual runs the commands of the README and of each page in docs, and compares their output with the page.
+func TestManual(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		harness.Skip(t, "each page needs a loopback address of its own, which only Linux offers without setup")
 	}
-	pages, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	if err != nil || len(pages) == 0 {
-		t.Fatalf("no pages under docs/: %v", err)
-	}
-	return append(pages, filepath.Join(root, "README.md"))
-}
-
-// shellExamples returns the lines of a page's shell blocks.
-func shellExamples(page string) []string {
-	var lines []string
-	inside := false
-	for line := range strings.Lines(strings.ReplaceAll(page, "\\\n", "")) {
-		line = strings.TrimSpace(line)
-		switch {
-		case strings.HasPrefix(line, "```"):
-			inside = line == "```sh"
-		case inside && line != "":
-			lines = append(lines, line)
+	for _, program := range []string{"bash", "kcat", "curl", "openssl"} {
+		if _, err := exec.LookPath(program); err != nil {
+			harness.Missing(t, "%s is not installed: %v", program, err)
 		}
 	}
-	return lines
-}
-
-// TestManualExamples runs the shell blocks of the README and the docs, except for the commands that
-// manualPrelude disables.
-func TestManualExamples(t *testing.T) {
-	t.Parallel()
-	for _, path := range manualPages(t) {
+	paths, err := filepath.Glob("../docs/*.md")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("no pages under docs/: %v", err)
+	}
+	for _, path := range append(paths, "../README.md") {
+		page, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		steps := manualSteps(string(page))
+		if len(steps) == 0 {
+			continue
+		}
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			t.Parallel()
-			page, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			lines := shellExamples(string(page))
-			if len(lines) == 0 {
-				return
-			}
-			if filepath.Base(path) == "work-queues.md" {
-				checkWorkQueue(t, string(page), lines)
-				return
-			}
-			out := runExamples(t, harness.Start(t, harness.Options{}), lines)
-			if filepath.Base(path) == "README.md" {
-				checkDemo(t, out)
+			switch filepath.Base(path) {
+			case "work-queues.md":
+				checkWorkQueue(t, string(page), steps)
+			case "README.md":
+				checkDemo(t, runManual(t, steps))
+			default:
+				runManual(t, steps)
 			}
 		})
 	}
 }
 
-// runExamples runs lines in one shell and returns their output. Each line that fails unexpectedly
-// fails the test.
-func runExamples(t *testing.T, server *harness.Server, lines []string) string {
+// manualHosts counts the loopback addresses that this process has given to pages.
+var manualHosts atomic.Int32
+
+// runManual runs steps in one shell beside a new server, checks their results, and returns all their output.
+//
+// The server has a loopback address of its own in place of 127.0.0.1, so that pages can run at the same time with
+// the ports that they name.
+func runManual(t *testing.T, steps []manualStep) string {
 	t.Helper()
-	bin, err := harness.Binary()
-	if err != nil {
-		t.Fatal(err)
+	dir, pid := t.TempDir(), os.Getpid()
+	host := fmt.Sprintf("127.%d.%d.%d", 100+pid/250%100, pid%250, 1+manualHosts.Add(1)%250)
+	script := manualPrelude
+	for _, s := range steps {
+		script += "failed=0\n" + s.command + "echo \"end of the step, exit code $failed\"\n"
 	}
-	stopped := harness.Start(t, harness.Options{})
-	stopped.Stop()
-	var script strings.Builder
-	script.WriteString(manualPrelude + ": >served\n")
-	for _, line := range lines {
-		script.WriteString(line + "\necho \"exit code $?\"\n")
+	out := runShell(t, dir, strings.NewReplacer(
+		"127.0.0.1", host, "/var/lib/chronosdb", dir+"/chronosdb", " /backup", " "+dir+"/backup").Replace(script))
+	out = strings.NewReplacer(host, "127.0.0.1", dir+"/chronosdb", "/var/lib/chronosdb", dir, "").Replace(out)
+	outputs, ends := stepEnd.Split(out, -1), stepEnd.FindAllStringSubmatch(out, -1)
+	if len(ends) != len(steps) {
+		t.Fatalf("%d of %d steps have ended:\n%s", len(ends), len(steps), out)
 	}
-	text := strings.NewReplacer("127.0.0.1:9092", server.Addr(), "/var/lib/chronosdb", stopped.DataDir()).
-		Replace(script.String())
-	ctx, cancel := context.WithTimeout(t.Context(), manualPageMax)
-	defer cancel()
-	var out bytes.Buffer
-	cmd := exec.CommandContext(ctx, "bash", "-c", text)
-	cmd.Dir = t.TempDir()
-	cmd.Env = append(os.Environ(), "CHRONOS="+bin, "KAFKA="+server.Addr(), "HTTP="+server.HTTPAddr())
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Run(); err != nil {
-		t.Fatalf("%v\n%s", err, out.String())
-	}
-	outputs := regexp.MustCompile(`exit code (\d+)\n`).Split(out.String(), -1)
-	codes := regexp.MustCompile(`exit code (\d+)\n`).FindAllStringSubmatch(out.String(), -1)
-	if len(codes) != len(lines) {
-		t.Fatalf("%d of %d lines were run:\n%s", len(codes), len(lines), out.String())
-	}
-	for i, line := range lines {
-		switch code := codes[i][1]; {
-		case code == "0", code == "1" && failsOnPlaceholder(line, outputs[i]):
-		default:
-			t.Errorf("%s\nends with %s:\n%s", line, code, outputs[i])
+	for i, s := range steps {
+		got := strings.Split(strings.TrimSuffix(outputs[i], "\n"), "\n")
+		if outputs[i] == "" {
+			got = nil
+		}
+		if code := ends[i][1]; code != "0" && !s.mayFail() {
+			t.Errorf("line %d: %sexits with %s:\n%s", s.line, s.command, code, outputs[i])
+		} else if s.isShown && !isOutputAsShown(got, s.output) {
+			t.Errorf("line %d: %sprints:\n%sbut the page shows:\n%s", s.line, s.command, outputs[i], strings.Join(s.output, "\n"))
 		}
 	}
-	startServers(t, filepath.Join(cmd.Dir, "served"))
-	return out.String()
+	return out
 }
 
-// startServers starts and stops a server for each command line in file. It appends flags for free
-// ports and a temporary directory, which override the earlier ones.
-func startServers(t *testing.T, file string) {
+// runShell runs a script in dir with chronos on the PATH, and returns its output. It then kills the processes that
+// the script has left running.
+func runShell(t *testing.T, dir, script string) string {
 	t.Helper()
-	lines, err := os.ReadFile(file)
+	out, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(string(lines)) {
-		launch, _, err := harness.ServeLaunch(t.TempDir())
-		if err != nil {
-			t.Fatal(err)
-		}
-		launch.Args = append(strings.Fields(line), launch.Args[1:]...)
-		process, err := launch.Start()
-		if err == nil {
-			err = process.Stop()
-		}
-		if err != nil {
-			t.Errorf("chronos %s%v", line, err)
-		}
+	defer out.Close()
+	bin := t.TempDir()
+	if err := os.Symlink(mustBinary(t), filepath.Join(bin, "chronos")); err != nil {
+		t.Fatal(err)
 	}
+	ctx, cancel := context.WithTimeout(t.Context(), manualPageMax)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-c", script)
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, out, out, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "XDG_CONFIG_HOME="+dir, "TMPDIR="+dir, "no_proxy=*")
+	runErr := cmd.Run()
+	if cmd.Process != nil {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // It fails if no process is left.
+	}
+	text, err := os.ReadFile(out.Name())
+	if runErr != nil || err != nil {
+		t.Fatalf("the shell ends with %v, %v:\n%s", runErr, err, text)
+	}
+	return string(text)
+}
+
+// runCommands runs shell commands against a server. Each of them must succeed.
+func runCommands(t *testing.T, server *harness.Server, commands string) {
+	t.Helper()
+	runShell(t, t.TempDir(), "set -e\nexport CHRONOS_BOOTSTRAP="+server.Addr()+"\n"+commands)
 }
 
 // checkDemo checks the output of the README's examples: a record is read ten seconds after it was

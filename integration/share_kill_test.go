@@ -115,9 +115,9 @@ func prepareJobs(t *testing.T, s *harness.Server, admin *kadm.Client) {
 			t.Fatal(err)
 		}
 	}
-	runExamples(t, s, []string{fmt.Sprintf("chronos share config %s --config share.auto.offset.reset=earliest"+
+	runCommands(t, s, fmt.Sprintf("chronos share config %s --config share.auto.offset.reset=earliest"+
 		" --config share.delivery.count.limit=%d --config chronos.share.retry.backoff.ms=20"+
-		" --config errors.deadletterqueue.topic.name=%s", jobTopic, jobLimit, jobDeadTopic)})
+		" --config errors.deadletterqueue.topic.name=%s", jobTopic, jobLimit, jobDeadTopic))
 }
 
 func wantAtLeast(what string, got, want int) error {

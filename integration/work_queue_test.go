@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -41,9 +40,6 @@ func work(ctx context.Context, addr string, send func(to []byte) error) error {
 	return nil
 }
 
-// shellTries matches the output of the manual's shell example.
-var shellTries = regexp.MustCompile(`(?s)try 1\n.*try 1\n.*try 2\n.*try 3\n.*try 4\n.*\nnobody\n.*sent back: 1 `)
-
 // retryWaits are the retry backoffs of the manual's job queue.
 var retryWaits = []time.Duration{time.Second, 10 * time.Second, time.Minute}
 
@@ -53,15 +49,19 @@ const retrySlack = 3 * time.Second
 // checkWorkQueue runs the manual's job queue example in the shell. At the same time it runs the
 // example on a second server with the function work, which must be identical to the code on the
 // page.
-func checkWorkQueue(t *testing.T, page string, lines []string) {
+func checkWorkQueue(t *testing.T, page string, steps []manualStep) {
 	source, err := os.ReadFile("work_queue_test.go")
 	_, code, _ := strings.Cut(page, "```go\n")
 	if code, _, _ = strings.Cut(code, "```"); err != nil || !strings.Contains(string(source), "\n\n"+code+"\n") {
 		t.Fatalf("the page's worker is not the one that is tested (%v):\n%s", err, code)
 	}
-	worker := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "chronos share work") })
 	other := harness.Start(t, harness.Options{})
-	runExamples(t, other, lines[:worker])
+	for _, s := range steps {
+		if strings.HasPrefix(s.command, "chronos share work") {
+			break
+		}
+		runCommands(t, other, s.command)
+	}
 	ctx, stop := context.WithCancel(t.Context())
 	tries, ended := map[string][]time.Time{}, make(chan error, 1)
 	go func() {
@@ -73,10 +73,8 @@ func checkWorkQueue(t *testing.T, page string, lines []string) {
 		})
 	}()
 	began := time.Now()
-	out := runExamples(t, harness.Start(t, harness.Options{}), lines)
-	if took := time.Since(began); took < 71*time.Second || strings.Count(out, "ann@example.org\n") != 1 ||
-		!shellTries.MatchString(out) {
-		t.Errorf("in %v the shell has printed:\n%s", took, out)
+	if runManual(t, steps); time.Since(began) < 71*time.Second {
+		t.Errorf("the retries in the shell took only %v", time.Since(began))
 	}
 	letterCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
