@@ -2,12 +2,14 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -26,7 +28,7 @@ systemctl() {
 	case $1 in
 	start)
 		chronos serve --data-dir /var/lib/chronosdb --kafka-addr 127.0.0.1:9092 --http-addr 127.0.0.1:8080 \
-			--journal-size 64MiB >>service.log 2>&1 &
+			>>service.log 2>&1 &
 		service=$!
 		chronos cluster wait --bootstrap 127.0.0.1:9092 >>service.log 2>&1 ;;
 	stop) kill $service && wait $service ;;
@@ -40,7 +42,8 @@ sudo() {
 	*) echo "the test does not run: sudo $1"; return 1 ;;
 	esac
 }
-export CHRONOS_BOOTSTRAP=127.0.0.1:9092
+trap 'kill -KILL $(jobs -p) 2>/dev/null; wait 2>/dev/null' EXIT
+export CHRONOS_BOOTSTRAP=127.0.0.1:9092 CHRONOS_JOURNAL_SIZE=64MiB
 systemctl start || { cat service.log; exit 1; }
 set -o pipefail
 trap 'failed=$?' ERR
@@ -96,7 +99,7 @@ var manualHosts atomic.Int32
 // runManual runs steps in one shell beside a new server, checks their results, and returns all their output.
 //
 // The server has a loopback address of its own in place of 127.0.0.1, so that pages can run at the same time with
-// the ports that they name.
+// the ports that they name. Daily jobs run half a day from now in place of 09:30, so that none falls due in the test.
 func runManual(t *testing.T, steps []manualStep) string {
 	t.Helper()
 	dir, pid := t.TempDir(), os.Getpid()
@@ -105,14 +108,20 @@ func runManual(t *testing.T, steps []manualStep) string {
 	for _, s := range steps {
 		script += "failed=0\n" + s.command + "echo \"end of the step, exit code $failed\"\n"
 	}
-	out := runShell(t, dir, strings.NewReplacer(
-		"127.0.0.1", host, "/var/lib/chronosdb", dir+"/chronosdb", " /backup", " "+dir+"/backup").Replace(script))
-	out = strings.NewReplacer(host, "127.0.0.1", dir+"/chronosdb", "/var/lib/chronosdb", dir, "").Replace(out)
+	cron := fmt.Sprintf("30 %d * * ", (time.Now().UTC().Hour()+12)%24)
+	out := runShell(t, dir, strings.NewReplacer("127.0.0.1", host, "30 9 * * ", cron,
+		"/var/lib/chronosdb", dir+"/chronosdb", " /backup", " "+dir+"/backup").Replace(script))
+	out = strings.NewReplacer(host, "127.0.0.1", cron, "30 9 * * ",
+		dir+"/chronosdb", "/var/lib/chronosdb", dir, "").Replace(out)
 	outputs, ends := stepEnd.Split(out, -1), stepEnd.FindAllStringSubmatch(out, -1)
 	if len(ends) != len(steps) {
 		t.Fatalf("%d of %d steps have ended:\n%s", len(ends), len(steps), out)
 	}
+	compared := 0
 	for i, s := range steps {
+		if s.isShown {
+			compared++
+		}
 		got := strings.Split(strings.TrimSuffix(outputs[i], "\n"), "\n")
 		if outputs[i] == "" {
 			got = nil
@@ -123,6 +132,7 @@ func runManual(t *testing.T, steps []manualStep) string {
 			t.Errorf("line %d: %sprints:\n%sbut the page shows:\n%s", s.line, s.command, outputs[i], strings.Join(s.output, "\n"))
 		}
 	}
+	t.Logf("compared %d commands, and ran %d sh blocks", compared, len(steps)-compared)
 	return out
 }
 
@@ -143,7 +153,9 @@ func runShell(t *testing.T, dir, script string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, out, out, &syscall.SysProcAttr{Setpgid: true}
-	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "XDG_CONFIG_HOME="+dir, "TMPDIR="+dir, "no_proxy=*")
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CHRONOS_") })
+	cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"), "HOME="+dir, "XDG_CONFIG_HOME="+dir,
+		"TMPDIR="+dir, "TZ=UTC", "no_proxy=*")
 	runErr := cmd.Run()
 	if cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // It fails if no process is left.
@@ -187,5 +199,20 @@ func checkDemo(t *testing.T, out string) {
 	took := (read.Sub(sent) + 24*time.Hour) % (24 * time.Hour)
 	if took < 10*time.Second || took > manualPageMax {
 		t.Errorf("the demo's record came %v after it was sent, want ten seconds", took)
+	}
+}
+
+// TestManualShowsTheChronostestExample checks that the test in docs/testing.md is the package's
+// runnable example.
+func TestManualShowsTheChronostestExample(t *testing.T) {
+	page, pageErr := os.ReadFile("../docs/testing.md")
+	source, err := os.ReadFile("chronostest/example_test.go")
+	if err = errors.Join(err, pageErr); err != nil {
+		t.Fatal(err)
+	}
+	_, body, _ := strings.Cut(string(page), "(t *testing.T) {\n")
+	body, _, _ = strings.Cut(body, "}\n```")
+	if body == "" || !strings.Contains(string(source), "\n\n"+body+"\t// Output:") {
+		t.Errorf("the page's test is not an example of package chronostest:\n%s", body)
 	}
 }

@@ -46,6 +46,11 @@ var retryWaits = []time.Duration{time.Second, 10 * time.Second, time.Minute}
 // retrySlack is how late a retry may be on a busy machine.
 const retrySlack = 3 * time.Second
 
+// awaitArchived waits until the group's start offset has passed the failed job. The group stores
+// that a moment after the dead-letter record becomes readable.
+const awaitArchived = `for _ in {1..500}; do chronos share describe mailer | grep -E '^mails +0 +2 ' && break; done
+`
+
 // checkWorkQueue runs the manual's job queue example in the shell. At the same time it runs the
 // example on a second server with the function work, which must be identical to the code on the
 // page.
@@ -72,6 +77,13 @@ func checkWorkQueue(t *testing.T, page string, steps []manualStep) {
 			return nil
 		})
 	}()
+	describe := slices.IndexFunc(steps, func(s manualStep) bool {
+		return strings.HasPrefix(s.command, "chronos share describe")
+	})
+	if describe < 0 {
+		t.Fatal("the page does not describe the group")
+	}
+	steps = slices.Insert(steps, describe, manualStep{line: steps[describe].line, command: awaitArchived})
 	began := time.Now()
 	if runManual(t, steps); time.Since(began) < 71*time.Second {
 		t.Errorf("the retries in the shell took only %v", time.Since(began))
