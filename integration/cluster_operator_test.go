@@ -105,8 +105,8 @@ func (d *clusterOperator) checkQueries(all []httpapi.Schedule) {
 	d.wantOutput(all[0].Position, "schedule list --topic orders")
 	d.wantOutput("base64:/Q==", "schedule get orders 0 "+all[0].Position)
 	d.wantOutput("24", "schedule count --by-due")
-	d.wantOutput("go on", "clock")
-	d.wantOutput("trusted already", "clock accept")
+	d.wantOutput("running", "clock")
+	d.wantOutput("already trusted", "clock accept")
 	d.wantOutput("all is well", "doctor")
 	d.wantOutput("rack-3", "cluster status")
 }

@@ -130,7 +130,7 @@ func TestOperatorsDay(t *testing.T) {
 	s := harness.Start(t, harness.Options{})
 	o := &operator{t: t, server: s}
 	createNamedTopic(t, s.Addr(), "orders", 1)
-	o.note("Nothing is pending.")
+	o.note("There are no pending records.")
 	o.run("list")
 	o.run("count")
 	for _, put := range [][]string{
@@ -156,7 +156,7 @@ func TestOperatorsDay(t *testing.T) {
 		o.run("cancel", "orders", "0", fifth)
 		o.run("move", "orders", "0", second, "--in", "P60D")
 	}
-	o.note("What was made due now is read by a consumer; then the server is killed.")
+	o.note("A consumer reads the record that was rescheduled for now; then the server is killed.")
 	o.run("now", "orders", "0", first)
 	o.read("orders", 1)
 	o.run("now", "orders", "0", first)

@@ -444,22 +444,22 @@ func testShareRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
 	d.work(job+"; exit 65", all...)
 	d.awaitDeadLetters(4)
 	d.want("5 dead-letter records left", "share", "redrive", d.group, "--dry-run")
-	d.want("sent back: 1 record from dlq."+d.topic+"; of other groups: 1; lost: 0; left: 3",
+	d.want("redriven: 1 record from dlq."+d.topic+"; from other groups: 1; lost: 0; remaining: 3",
 		"share", "redrive", d.group, "--limit", "1")
-	d.want("sent back: 3 records", "share", "redrive", d.group)
-	d.want("sent back: 0 records", "share", "redrive", d.group)
+	d.want("redriven: 3 records", "share", "redrive", d.group)
+	d.want("redriven: 0 records", "share", "redrive", d.group)
 	d.work(job+"; exit 65", all...)
 	d.awaitDeadLetters(8)
 	d.want(`"sent":4,"others":0,"lost":0,"left":0`, "share", "redrive", d.group, "-o", "json")
 	d.work(job, all...)
-	d.want("sent back: 0 records", "share", "redrive", d.group)
+	d.want("redriven: 0 records", "share", "redrive", d.group)
 
 	// Deleting the group simulates a crash before the redrive saved its progress.
 	d.await("lag 0", "share", "describe", d.group)
 	d.must("group", "delete", d.group)
 	d.must("share", "reset", d.group, "--topic", d.topic, "--to-latest")
 	d.configure(fmt.Sprint("errors.deadletterqueue.topic.name=dlq.", d.topic))
-	d.want("sent back: 8 records", "share", "redrive", d.group)
+	d.want("redriven: 8 records", "share", "redrive", d.group)
 	d.want("lag 0", "share", "describe", d.group)
 }
 
@@ -471,7 +471,7 @@ func testShareCompressedRedrive(t *testing.T, brokers []*harness.Server) {
 	produceSync(t, client, &kgo.Record{Topic: d.topic, Value: make([]byte, 2_000_000)})
 	d.work("echo $(wc -c); exit 65", "2000000")
 	d.awaitDeadLetters(1)
-	d.want("sent back: 1 record", "share", "redrive", d.group)
+	d.want("redriven: 1 record", "share", "redrive", d.group)
 	d.work("echo $(wc -c)", "2000000")
 }
 
@@ -491,7 +491,7 @@ func testShareRejectedRedrive(t *testing.T, brokers []*harness.Server) {
 	d.wantFailure("cannot redrive the record from offset 1 of "+d.topic+"-0;", "share", "redrive", d.group)
 	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=100000")
 	d.configure("share.delivery.count.limit=4")
-	d.want("left: 0", "share", "redrive", d.group)
+	d.want("remaining: 0", "share", "redrive", d.group)
 	d.work("echo $(wc -c)", "1", "2000", "3")
 	d.want("lag 0", "share", "describe", d.group)
 }
@@ -558,7 +558,7 @@ func testShareLargeRedrive(t *testing.T, brokers []*harness.Server) {
 	all := slices.Repeat([]string{fmt.Sprint(size)}, n)
 	d.work("echo $(wc -c); exit 65", all...)
 	d.awaitDeadLetters(n)
-	d.want("sent back: 12 records", "share", "redrive", d.group)
+	d.want("redriven: 12 records", "share", "redrive", d.group)
 	d.work("echo $(wc -c)", all...)
 	d.want("lag 0", "share", "describe", d.group)
 }

@@ -29,12 +29,12 @@ func testShareRedriveForOneGroup(t *testing.T, brokers []*harness.Server) {
 	d.awaitDeadLetters(2)
 
 	// The group forgets its progress, so the second batch has a duplicate that the broker removes.
-	d.want("sent back: 1 record", "share", "redrive", d.group, "--limit", "1")
+	d.want("redriven: 1 record", "share", "redrive", d.group, "--limit", "1")
 	d.await("Empty, 0 members, lag 1", "share", "describe", d.group)
 	d.must("group", "delete", d.group)
 	d.must("share", "reset", d.group, "--topic", d.topic, "--to-offset", "2")
 	d.configure("errors.deadletterqueue.topic.name=dlq." + d.topic)
-	d.want("sent back: 2 records", "share", "redrive", d.group)
+	d.want("redriven: 2 records", "share", "redrive", d.group)
 	d.work(reject, "a", "b")
 
 	// A plain consumer sees the redriven record. If it produces a copy with all headers, every group
@@ -52,7 +52,7 @@ func testShareRedriveForOneGroup(t *testing.T, brokers []*harness.Server) {
 	billing.await("lag 0", "share", "describe", billing.group)
 
 	d.await("2 dead-letter records left", "share", "redrive", d.group, "--dry-run")
-	d.want("sent back: 2 records", "share", "redrive", d.group, "--all-groups")
+	d.want("redriven: 2 records", "share", "redrive", d.group, "--all-groups")
 	billing.work(accept, "a", "b")
 	d.work(accept, "a", "b", "copy")
 }

@@ -1,8 +1,13 @@
 package main
 
 import (
+	"bufio"
+	"errors"
+	"io"
 	"net"
+	"os/exec"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -70,6 +75,9 @@ func TestOneAddressForAllCommands(t *testing.T) {
 	expect(t, home, "profile use down", 0, "down")
 	expect(t, home, "schedule list --profile up", 0, "by-variable")
 	expect(t, append(home, "CHRONOS_PROFILE=up"), "consume t --until end", 0, "hello")
+	expect(t, home, "bench produce -n 10 --profile up", 0, "0 lost")
+	expect(t, home, "profile delete down --dry-run -y", 0, "nothing was changed: --dry-run")
+	expect(t, home, "profile delete down --dry-run -o json", 0, `"dry_run":true`)
 	expect(t, home, "topic list", exitFailed, "(the address comes from profile down)")
 	expect(t, home, "cluster recover", exitFailed, "found a quorum; give the HTTP address with --http")
 	expect(t, home, "doctor", exitFailed, "give the HTTP address with --http")
@@ -99,4 +107,84 @@ func TestEveryRemoteCommandHasTheAddressFlags(t *testing.T) {
 		}
 	}
 	check(newRoot())
+}
+
+// lateBroker returns the address of a listener that closes every connection until backend is set,
+// and then forwards connections to that address.
+func lateBroker(t *testing.T, backend *atomic.Pointer[string]) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	forward := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		_ = to.Close()
+	}
+	// The goroutine ends when the cleanup closes the listener, and each forward when a peer exits.
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			if addr := backend.Load(); addr != nil {
+				if server, err := net.Dial("tcp", *addr); err == nil {
+					go forward(server, conn)
+					go forward(conn, server)
+					continue
+				}
+			}
+			_ = conn.Close()
+		}
+	}()
+	return listener.Addr().String()
+}
+
+// follow starts a command. The function await reads its standard output and error up to a line that
+// contains want.
+func follow(t *testing.T, args ...string) (await func(want string), cmd *exec.Cmd) {
+	t.Helper()
+	cmd = command(t, args...)
+	pipe, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	lines := bufio.NewScanner(pipe)
+	return func(want string) {
+		t.Helper()
+		var seen []string
+		for lines.Scan() {
+			if seen = append(seen, lines.Text()); strings.Contains(lines.Text(), want) {
+				return
+			}
+		}
+		t.Fatalf("%q ended without printing %q: %q", args, want, seen)
+	}, cmd
+}
+
+func TestWaitAndWatchRetryDiscovery(t *testing.T) {
+	var backend atomic.Pointer[string]
+	addr := lateBroker(t, &backend)
+	awaitWait, wait := follow(t, "cluster", "wait", "--bootstrap", addr)
+	awaitWatch, watch := follow(t, "cluster", "status", "--watch", "--bootstrap", addr)
+	awaitWait("waiting: cannot find the HTTP API")
+	awaitWatch("cannot find the HTTP API")
+
+	r := start(t, t.TempDir())
+	defer r.stop(t, syscall.SIGTERM)
+	backend.Store(&r.kafka)
+	awaitWait("the server is ready")
+	awaitWatch("single node")
+	if err := errors.Join(wait.Wait(), watch.Process.Signal(syscall.SIGTERM), watch.Wait()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestWaitAndWatchStopOnAUsageError(t *testing.T) {
+	for _, line := range []string{"cluster wait", "cluster status --watch"} {
+		expect(t, nil, line+" --profile missing", exitUsage, `there is no profile "missing"`)
+		expect(t, []string{"CHRONOS_BOOTSTRAP=SSL://127.0.0.1:1"}, line, exitUsage, "CHRONOS_BOOTSTRAP")
+	}
 }

@@ -52,8 +52,8 @@ func TestShorthandsAreConsistent(t *testing.T) {
 	}
 }
 
-// TestCommandsHaveTheCommonFlags checks for --topic on commands with a TOPIC argument, and for
-// --dry-run and --yes on destructive commands.
+// TestCommandsHaveTheCommonFlags checks for --topic on commands with a TOPIC argument, for
+// --dry-run and --yes on destructive commands, and for the flags of bench and profile.
 func TestCommandsHaveTheCommonFlags(t *testing.T) {
 	destructive := []string{"cancel", "move", "now", "reset", "redrive", "delete", "abort", "recover", "upgrade"}
 	eachCommand(newRoot(), func(cmd *cobra.Command) {
@@ -61,9 +61,14 @@ func TestCommandsHaveTheCommonFlags(t *testing.T) {
 		if strings.Contains(cmd.Use, "TOPIC") {
 			want = append(want, "topic")
 		}
-		// A profile is a local setting, and holds no data of a server.
-		if slices.Contains(destructive, cmd.Name()) && cmd.Parent().Name() != "profile" {
+		if slices.Contains(destructive, cmd.Name()) {
 			want = append(want, "dry-run", "yes")
+		}
+		if cmd.HasParent() && cmd.Parent().Name() == "bench" {
+			want = append(want, "topic", "count", "output", "bootstrap", "profile")
+		}
+		if cmd.HasParent() && cmd.Parent().Name() == "profile" {
+			want = append(want, "output")
 		}
 		for _, name := range want {
 			if cmd.Flags().Lookup(name) == nil {

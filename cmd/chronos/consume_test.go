@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -73,6 +74,10 @@ func TestProduceAndConsume(t *testing.T) {
 			t.Errorf("produce %v succeeded, want an error", line)
 		}
 	}
+	// The due time in a receipt comes from the server's real clock.
+	text := regexp.MustCompile(`, due \S+Z `).ReplaceAllString(s.Text.String(), ", due TIME ")
+	s.Text.Reset()
+	s.Text.WriteString(text)
 	s.Golden("consume.txt")
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("the server exits with %d", code)

@@ -82,3 +82,26 @@ func TestAdvanceIsRefusedWithoutDev(t *testing.T) {
 	defer s.stop(t, syscall.SIGTERM)
 	wantOutput(t, exitFailed, "chronos serve --dev", "clock", "advance", "14d", "--http", s.http)
 }
+
+func TestRelativeTimesFollowAnAdvance(t *testing.T) {
+	cmd := command(t, "serve", "--dev", "--kafka-addr=127.0.0.1:0", "--http-addr=127.0.0.1:0")
+	cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir())
+	s := startCommand(t, cmd)
+	defer s.stop(t, syscall.SIGTERM)
+	env := []string{"CHRONOS_BOOTSTRAP=" + s.kafka}
+	tomorrow := time.Now().Add(24 * time.Hour).UTC().Format(time.RFC3339)
+	expect(t, env, "clock advance 14d", 0, "advanced")
+	expect(t, env, "produce past --at "+tomorrow, 0, "(13d ago)")
+	expect(t, env, "schedule put -t past --at "+tomorrow, 0, ", 13d ago")
+	expect(t, env, "produce orders --in 60h", 0, "(in 2d12h)")
+
+	var one httpapi.Schedule
+	listed := wantOutput(t, 0, "position", "schedule", "list", "-t", "orders", "-o", "json", "--http", s.http)
+	if err := json.Unmarshal([]byte(listed), &one); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, env, "schedule list -t orders", 0, "Z  2d ")
+	expect(t, env, "schedule count -t orders", 0, "Z  2d")
+	expect(t, env, "schedule get orders 0 "+one.Position, 0, "Z, in 2d\n")
+	expect(t, env, "schedule cancel -t orders --dry-run", 0, "Z  2d ")
+}

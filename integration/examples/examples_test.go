@@ -109,7 +109,7 @@ func TestQuickStarts(t *testing.T) {
 				t.Errorf("the commands of %s printed\n%s\nwant\n%s", q.page(), got, want)
 			}
 			list := `"$CHRONOS" schedule list --topic quickstart-reminders --http ` + server.HTTPAddr() + " 2>&1"
-			if got := shell(t, server, dir, list); got != "nothing is pending\n" {
+			if got := shell(t, server, dir, list); got != "there are no pending records\n" {
 				t.Errorf("the program has not cancelled its reminder:\n%s", got)
 			}
 			if q.check != "" {

@@ -104,29 +104,29 @@ func printClock(p *output.Printer, a httpapi.ClockResponse, accepted bool) error
 		return p.Object(a)
 	}
 	if accepted {
-		text := "nothing was done: the clock is trusted already"
+		text := "nothing was done: the clock is already trusted"
 		switch jump := time.Duration(a.AcceptedMs) * time.Millisecond; {
 		case jump > 0:
-			text = fmt.Sprintf("accepted: the clock is %s ahead of the time that has passed; "+
-				"deliveries go on", flagvalue.ShortDuration(jump))
+			text = fmt.Sprintf("accepted: the clock is %s ahead of the elapsed time; "+
+				"deliveries have resumed", flagvalue.ShortDuration(jump))
 		case jump < 0:
 			text = fmt.Sprintf("accepted: the clock is %s behind the newest recorded time; "+
-				"deliveries go on", flagvalue.ShortDuration(-jump))
+				"deliveries have resumed", flagvalue.ShortDuration(-jump))
 		}
 		return p.Result(nil, "%s", text)
 	}
-	bound := "trusted always, as --max-clock-jump is 0"
+	bound := "always (--max-clock-jump is 0)"
 	if a.MaxJumpMs > 0 {
-		bound = flagvalue.ShortDuration(time.Duration(a.MaxJumpMs)*time.Millisecond) +
+		bound = "up to " + flagvalue.ShortDuration(time.Duration(a.MaxJumpMs)*time.Millisecond) +
 			" ahead (--max-clock-jump)"
 	}
-	deliveries := "go on"
+	deliveries := "running"
 	switch {
 	case a.Held && a.AtStart:
-		deliveries = "wait: the clock is far from the newest recorded time; set it right, or: " +
+		deliveries = "paused: the clock is far from the newest recorded time; correct it, or run: " +
 			"chronos clock accept"
 	case a.Held:
-		deliveries = "wait: the clock has jumped ahead; set it right, or: chronos clock accept"
+		deliveries = "paused: the clock has jumped ahead; correct it, or run: chronos clock accept"
 	}
 	rows := [][]string{
 		{"time", a.Now},

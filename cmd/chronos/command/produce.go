@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
@@ -229,8 +230,9 @@ func (o *produceCommand) run(
 		return err
 	}
 	err = o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s", countOf(s.sent, "record"))
-	_, lastAck := s.acknowledged()
-	o.printReceipt(cmd.ErrOrStderr(), s.sent, lastAck)
+	if o.in != "" || o.at != "" {
+		o.printReceipt(cmd.ErrOrStderr(), s.sent, s.lastAckOnServer(ctx))
+	}
 	return err
 }
 

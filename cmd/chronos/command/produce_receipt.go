@@ -1,19 +1,28 @@
 package command
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
+// lastAckOnServer returns the time of the latest acknowledgement by the server's clock, or by the
+// local clock if the server does not report its time.
+func (s *sender) lastAckOnServer(ctx context.Context) clock.UnixMs {
+	_, lastAck := s.acknowledged()
+	now := clock.ToMs(s.command.clock.Now())
+	return remote.ServerTime(ctx, s.client, s.topic, now) - (now - lastAck)
+}
+
 // printReceipt says when the records are due, so that a wrong unit or date is noticed. The produce
-// response has no due time, so the receipt uses the local time of the last acknowledgement. It
+// response has no due time, so the receipt uses the time of the last acknowledgement. It
 // prints nothing if neither --in nor --at is valid.
 func (o *produceCommand) printReceipt(w io.Writer, records int64, acknowledged clock.UnixMs) {
 	due, err := batch.ParseTime(o.at)
@@ -25,29 +34,14 @@ func (o *produceCommand) printReceipt(w io.Writer, records int64, acknowledged c
 	if err != nil || records == 0 {
 		return
 	}
-	distance, notice := "in "+roughSpan(due.Sub(acknowledged)), ""
+	distance, notice := "in "+output.Distance(int64(due-acknowledged)), ""
 	switch {
 	case due < acknowledged:
-		distance = roughSpan(acknowledged.Sub(due)) + " ago"
+		distance = output.Distance(int64(acknowledged-due)) + " ago"
 		notice = "warning: --at is in the past, so delivery is immediate\n"
 	case o.in != "" && strings.Trim(o.in, "0123456789") == "":
 		notice = "note: --in " + o.in + " has no unit, so it means milliseconds\n"
 	}
 	fmt.Fprintf(w, "scheduled: %s, due %s (%s)\n%s", countOf(records, "record"),
 		output.Timestamp(due), distance, notice)
-}
-
-// roughSpan formats d with less precision the longer it is, such as 10ms, 1h30m or 14d6h.
-func roughSpan(d time.Duration) string {
-	const day = 24 * time.Hour
-	switch hours := d.Round(time.Hour); {
-	case d < time.Minute:
-		return d.String()
-	case d < day:
-		return flagvalue.ShortDuration(d.Round(time.Second))
-	case hours%day == 0:
-		return flagvalue.SpanText(hours)
-	default:
-		return fmt.Sprintf("%dd%dh", hours/day, hours%day/time.Hour)
-	}
 }

@@ -93,7 +93,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 		total = min(total, r.limit)
 	}
 	r.bar = r.progress(cmd, progressbar.AtEnd, progressbar.Options{
-		Label: "sending back", Total: total,
+		Label: "redriving", Total: total,
 	})
 	err := r.send(ctx)
 	r.bar.Clear()
@@ -101,8 +101,9 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 		err = fmt.Errorf("%w; run the command again to send the remaining records", err)
 	}
 	return errors.Join(err, p.Result(r.sum,
-		"sent back: %s from %s; of other groups: %d; lost: %d; left: %d", countOf(r.sum.Sent, "record"),
-		output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost, r.sum.Left))
+		"redriven: %s from %s; from other groups: %d; lost: %d; remaining: %d",
+		countOf(r.sum.Sent, "record"), output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost,
+		r.sum.Left))
 }
 
 // send repeats step at the configured rate until no dead letters are left or the limit is reached.

@@ -84,7 +84,7 @@ func TestRedriveKeepsItsRate(t *testing.T) {
 }
 
 func TestRedriveRetriesTransientErrors(t *testing.T) {
-	for failures, want := range map[int]string{5: "sent back: 1000 records", 1000: "run the command again"} {
+	for failures, want := range map[int]string{5: "redriven: 1000 records", 1000: "run the command again"} {
 		s, c, run := shareTranscript(t)
 		addDeadLetters(s, 1000)
 		c.onTimer = func() {
@@ -111,7 +111,7 @@ func TestRedriveIsInterrupted(t *testing.T) {
 	}
 	err := run("redrive g")
 	text := s.Text.String()
-	if err != nil || !strings.Contains(text, "back: 100 ") || !strings.Contains(text, "back: 900 ") {
+	if err != nil || !strings.Contains(text, "redriven: 100 ") || !strings.Contains(text, "redriven: 900 ") {
 		t.Errorf("%v, and\n%s", err, text)
 	}
 }

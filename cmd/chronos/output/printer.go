@@ -132,3 +132,19 @@ func Timestamp(ms clock.UnixMs) string {
 	}
 	return time.UnixMilli(int64(ms)).UTC().Format("2006-01-02T15:04:05.000Z")
 }
+
+// Distance formats a positive number of milliseconds. It is rounded to seconds from one minute on,
+// and to hours from one day on.
+func Distance(ms int64) string {
+	const minute, hour, day = 60_000, 3_600_000, 86_400_000
+	switch hours := (ms + hour/2) / hour; {
+	case ms < minute:
+		return (time.Duration(ms) * time.Millisecond).String()
+	case ms < day:
+		return flagvalue.ShortDuration((time.Duration(ms) * time.Millisecond).Round(time.Second))
+	case hours%24 == 0:
+		return fmt.Sprintf("%dd", hours/24)
+	default:
+		return fmt.Sprintf("%dd%dh", hours/24, hours%24)
+	}
+}

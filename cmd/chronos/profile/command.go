@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
@@ -229,7 +230,10 @@ func (c *command) newDelete() *cobra.Command {
 			}
 			deleted := f.named(args[0])
 			if dryRun {
-				return c.printer(cmd).Result(deleted, "would delete profile %s", deleted.Name)
+				return c.printer(cmd).Result(struct {
+					named
+					DryRun bool `json:"dry_run"`
+				}{deleted, true}, "would delete profile %s\n%s", deleted.Name, commonflag.NothingChanged)
 			}
 			delete(f.Profiles, deleted.Name)
 			consequence := ""
@@ -242,7 +246,7 @@ func (c *command) newDelete() *cobra.Command {
 			return c.printer(cmd).Result(deleted, "deleted profile %s%s", deleted.Name, consequence)
 		},
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check that the profile exists, and change nothing")
-	cmd.Flags().BoolP("yes", "y", false, "accepted for scripts; the command does not ask")
+	commonflag.DryRun(cmd.Flags(), &dryRun)
+	commonflag.AcceptYes(cmd.Flags())
 	return cmd
 }

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,10 +10,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (
@@ -40,7 +44,16 @@ func newClient(transport http.RoundTripper) *http.Client {
 }
 
 // HTTPClient calls the HTTP API of a server.
-type HTTPClient struct{ addresses *addresses }
+type HTTPClient struct {
+	addresses *addresses
+	serverMs  atomic.Int64 // the server's time in the latest response that had one, or 0
+}
+
+// ServerTime returns the server's time at its latest response to this client, or fallback if the
+// server does not report it.
+func (c *HTTPClient) ServerTime(fallback clock.UnixMs) clock.UnixMs {
+	return cmp.Or(clock.UnixMs(c.serverMs.Load()), fallback)
+}
 
 // Client returns a client for the server that the flags, the environment or the profile select.
 func (c *Command) Client() *HTTPClient { return &HTTPClient{addresses: c.addresses} }
@@ -120,6 +133,9 @@ func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into a
 	}
 	if response.StatusCode != http.StatusOK {
 		return e.responseError(response, text)
+	}
+	if ms, err := strconv.ParseInt(response.Header.Get(httpapi.TimeHeader), 10, 64); err == nil {
+		c.serverMs.Store(ms)
 	}
 	if err := json.Unmarshal(text, into); err != nil {
 		return fmt.Errorf(

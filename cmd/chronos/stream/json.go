@@ -123,7 +123,9 @@ func parseJSON(line []byte) (r *kgo.Record, err error) {
 
 // hasValueField reports whether a JSON object has the field "value", even if that is null.
 func hasValueField(object []byte) bool {
-	var fields struct{ Value json.RawMessage }
+	var fields struct {
+		Value json.RawMessage `json:"value"`
+	}
 	return json.Unmarshal(object, &fields) == nil && fields.Value != nil
 }
 

@@ -73,7 +73,10 @@ func (s *scheduleCommand) applyBulk(
 		return err
 	}
 	p := s.Printer(cmd)
-	text := fmt.Sprintf("%s: %d of %d that match", o.done, m.sum.Done, m.sum.Matched)
+	text := fmt.Sprintf("%s: %d of %d matching record", o.done, m.sum.Done, m.sum.Matched)
+	if m.sum.Matched != 1 {
+		text += "s"
+	}
 	if m.sum.Unchanged > 0 {
 		text += fmt.Sprintf("; %d already had that due time", m.sum.Unchanged)
 	}

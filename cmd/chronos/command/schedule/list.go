@@ -88,6 +88,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 		if err := l.client.Call(ctx, "GET", query("/v1/schedules", l.params), nil, &page); err != nil {
 			return "", err
 		}
+		l.printer.Now = l.client.ServerTime(l.printer.Now)
 		l.limit -= len(page.Schedules)
 		for _, one := range page.Schedules {
 			if l.printer.JSON {
@@ -106,7 +107,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 		case l.printer.JSON:
 			return cursor, nil
 		case len(rows) == 1:
-			return cursor, l.printer.Result(nil, "nothing is pending")
+			return cursor, l.printer.Result(nil, "there are no pending records")
 		default:
 			return cursor, l.printer.Table(rows)
 		}
@@ -140,11 +141,13 @@ func (s *scheduleCommand) newGet() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var one httpapi.Schedule
 			args = withPartition(cmd, args)
-			err := s.Client().Call(cmd.Context(), "GET", schedulePath([3]string(args), ""), nil, &one)
+			client := s.Client()
+			err := client.Call(cmd.Context(), "GET", schedulePath([3]string(args), ""), nil, &one)
 			if err != nil {
 				return err
 			}
 			p := s.Printer(cmd)
+			p.Now = client.ServerTime(p.Now)
 			switch {
 			case raw:
 				return writeValue(cmd.OutOrStdout(), one)
@@ -238,20 +241,21 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 			if topic != "" {
 				params["topic"] = topic
 			}
-			p := s.Printer(cmd)
+			client, p := s.Client(), s.Printer(cmd)
 			if byDue {
 				var h httpapi.Histogram
 				path := query("/v1/schedules/histogram", params)
-				if err := s.Client().Call(cmd.Context(), "GET", path, nil, &h); err != nil {
+				if err := client.Call(cmd.Context(), "GET", path, nil, &h); err != nil {
 					return err
 				}
 				return printHistogram(p, h)
 			}
 			var c httpapi.Counts
 			path := query("/v1/schedules/count", params)
-			if err := s.Client().Call(cmd.Context(), "GET", path, nil, &c); err != nil {
+			if err := client.Call(cmd.Context(), "GET", path, nil, &c); err != nil {
 				return err
 			}
+			p.Now = client.ServerTime(p.Now)
 			return printCounts(p, c)
 		},
 	})

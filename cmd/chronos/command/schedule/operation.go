@@ -40,7 +40,7 @@ func (s *scheduleCommand) newNow() *cobra.Command {
 	return s.newOperation(operation{
 		use: "now", short: "Deliver pending records now",
 		example: "  chronos schedule now orders 0 3.1042.0",
-		method:  "POST", path: "/now", bulkPath: "/v1/schedules/move", done: "made due now",
+		method:  "POST", path: "/now", bulkPath: "/v1/schedules/move", done: "rescheduled for now",
 		doing: "deliver now",
 	})
 }

@@ -73,7 +73,9 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 		},
 	})
 	s.AddBootstrapFlags(cmd, &p.kafkaAddr)
-	p.register(cmd.Flags())
+	flags := cmd.Flags()
+	flags.VarPF(flags.Lookup("bootstrap").Value, "kafka", "", "alias of --bootstrap").Hidden = true
+	p.register(flags)
 	return cmd
 }
 
@@ -85,7 +87,6 @@ type put struct {
 }
 
 func (p *put) register(flags *pflag.FlagSet) {
-	flags.VarPF(flags.Lookup("bootstrap").Value, "kafka", "", "alias of --bootstrap").Hidden = true
 	flags.StringVarP(&p.topic, "topic", "t", "", "the topic")
 	flags.StringVarP(&p.key, "key", "k", "", "the key (default: none)")
 	flags.StringVar(&p.value, "value", "", "the value (default: read from standard input)")

@@ -2,9 +2,7 @@ package schedule
 
 import (
 	"fmt"
-	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -87,26 +85,10 @@ func dueText(due, now clock.UnixMs) string {
 	switch at := output.Timestamp(due); {
 	case due < now:
 		return fmt.Sprintf("%s, %s ago: this time is in the past, so the record is due now", at,
-			distance(int64(now-due)))
+			output.Distance(int64(now-due)))
 	case due == now:
 		return at + ", now"
 	default:
-		return at + ", in " + distance(int64(due-now))
-	}
-}
-
-// distance formats a positive number of milliseconds. It is rounded to seconds from one minute on,
-// and to hours from one day on.
-func distance(ms int64) string {
-	const minute, hour, day = 60_000, 3_600_000, 86_400_000
-	switch hours := (ms + hour/2) / hour; {
-	case ms < minute:
-		return (time.Duration(ms) * time.Millisecond).String()
-	case ms < day:
-		return flagvalue.ShortDuration((time.Duration(ms) * time.Millisecond).Round(time.Second))
-	case hours%24 == 0:
-		return fmt.Sprintf("%dd", hours/24)
-	default:
-		return fmt.Sprintf("%dd%dh", hours/24, hours%24)
+		return at + ", in " + output.Distance(int64(due-now))
 	}
 }

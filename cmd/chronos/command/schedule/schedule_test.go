@@ -227,7 +227,7 @@ func TestScheduleBulkResumes(t *testing.T) {
 	if err := s.run("cancel", "--topic", "orders", "--yes"); err != nil || len(s.Schedules.Pending()) != 0 {
 		t.Errorf("%v; %d left", err, len(s.Schedules.Pending()))
 	}
-	if text := s.Text.String(); !strings.Contains(text, "cancelled: 534 of 534 that match") {
+	if text := s.Text.String(); !strings.Contains(text, "cancelled: 534 of 534 matching records") {
 		t.Error(text)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"runtime"
+	"strconv"
 	"strings"
 	"time"
 
@@ -174,6 +175,9 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 		api: a, schedules: a.serving.schedules, shares: a.serving.shares, ctx: ctx, request: r,
 		query: query,
 	})
+	if !a.serving.isEarly {
+		w.Header().Set(TimeHeader, strconv.FormatInt(int64(a.serving.schedules.ClockState().Now), 10))
+	}
 	if errors.Is(err, context.Canceled) && a.closing.Err() != nil {
 		return nil, problemf(kindUnavailable, "the server is shutting down, and %s", outcomeUnknown)
 	}

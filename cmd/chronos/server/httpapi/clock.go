@@ -11,6 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
+// TimeHeader is the response header that holds the server's time in Unix milliseconds. Clients
+// compute the time until a record is due from it, because their own clocks may differ.
+const TimeHeader = "Chronos-Time-Ms"
+
 // DevClock is the backend that advances the clock. *server.Server implements it and documents the
 // methods.
 type DevClock interface {

@@ -10,7 +10,8 @@ info:
     4xx status has had no effect. Every write request can be retried. Times are Unix milliseconds;
     requests also accept RFC 3339 with a time zone. Later versions may add response fields, and
     values beyond those that x-extensible-enum lists. Clients must ignore unknown fields. The server
-    rejects a request with an unknown field.
+    rejects a request with an unknown field. A response about pending records has the server's time
+    in the Chronos-Time-Ms header.
 servers:
   - url: http://127.0.0.1:8080
 

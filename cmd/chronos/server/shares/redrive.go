@@ -150,8 +150,9 @@ func (n *Node) Redrive(ctx context.Context, group string, options Redrive) (Redr
 		r.Left, r.Until = r.Left+int64(max(end-from, 0)), append(r.Until, end)
 	}
 	if r.Sent > 0 && !r.allGroups && n.mayHaveOldBrokers() {
-		n.o.Logger.Warn("a broker of the first release would deliver these redriven records to all share"+
-			" groups; upgrade all brokers and run chronos cluster upgrade", zap.String("group", group))
+		n.o.Logger.Warn("a broker of an older version would deliver these redriven records to all"+
+			" share groups; upgrade all brokers and run chronos cluster upgrade",
+			zap.String("group", group))
 	}
 	return r.Redriven, err
 }
