@@ -98,7 +98,9 @@ four
 five
 '''`, "'''", "```")
 	want := []manualStep{
-		{3, "one \\\n  two\n", []string{"first", "", "second"}, true}, {8, "three\n", nil, true}, {17, "four\nfive\n", nil, false},
+		{3, "one \\\n  two\n", []string{"first", "", "second"}, true},
+		{8, "three\n", nil, true},
+		{17, "four\nfive\n", nil, false},
 	}
 	if got := manualSteps(page); !slices.EqualFunc(got, want, func(a, b manualStep) bool {
 		return a.line == b.line && a.command == b.command && slices.Equal(a.output, b.output) && a.isShown == b.isShown

@@ -129,7 +129,8 @@ func runManual(t *testing.T, steps []manualStep) string {
 		if code := ends[i][1]; code != "0" && !s.mayFail() {
 			t.Errorf("line %d: %sexits with %s:\n%s", s.line, s.command, code, outputs[i])
 		} else if s.isShown && !isOutputAsShown(got, s.output) {
-			t.Errorf("line %d: %sprints:\n%sbut the page shows:\n%s", s.line, s.command, outputs[i], strings.Join(s.output, "\n"))
+			t.Errorf("line %d: %sprints:\n%sbut the page shows:\n%s",
+				s.line, s.command, outputs[i], strings.Join(s.output, "\n"))
 		}
 	}
 	t.Logf("compared %d commands, and ran %d sh blocks", compared, len(steps)-compared)
