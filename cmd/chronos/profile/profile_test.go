@@ -80,7 +80,7 @@ func TestHandEditedFile(t *testing.T) {
 		"profiles: [":                     "line 1",
 		"\x00\x00":                        "control characters",
 		"hello":                           `line 1: want lines of the form "key: value"`,
-		"curent: a":                       `line 1: unknown key "curent"`,
+		"currnt: a":                       `line 1: unknown key "currnt"`,
 		"profiles:\n  a b:\n":             "line 2: invalid profile name",
 		a:                                 `line 2: profile "a" has no bootstrap addresses`,
 		a + "    bootstrap: x:y\n":        "line 3: bootstrap: want a port",

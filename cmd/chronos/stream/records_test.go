@@ -66,7 +66,7 @@ func TestJSONLines(t *testing.T) {
 		`{"value":"a","value_base64":""}`:   "1: give value or value_base64, not both",
 		`{"value":"a","key_base64":"?"}`:    "1: key_base64 is not standard base64",
 		`{"headers":[{"name":1}]}`:          "1: headers[0].name must be a string, not the number 1",
-		`{"headers":[{},{"nmae":"a"}]}`:     `1: unknown field "headers[1].nmae"; did you mean "name"?`,
+		`{"headers":[{},{"anme":"a"}]}`:     `1: unknown field "headers[1].anme"; did you mean "name"?`,
 		`{"value":"a","headers":[{}]}`:      "1: headers[0]: the header has no name",
 		"{\n  \"value\": \"a\"\n}":          "1: the JSON object is incomplete; write each record on one line",
 		"{\"value\":\"\xfc\"}":              "1: the JSON text is not valid UTF-8",

@@ -17,7 +17,7 @@ func TestNearest(t *testing.T) {
 func TestOnlyNearMissesAreSuggested(t *testing.T) {
 	names := []string{"in", "at", "from", "output", "due-from", "http", "help", "group", "move", "committed"}
 	for got, want := range map[string]string{
-		"hepl": "help", "form": "from", "grop": "group", "comited": "committed", "commit": "committed", "IN": "in",
+		"hepl": "help", "form": "from", "grop": "group", "comittd": "committed", "commit": "committed", "IN": "in",
 		"topic": "", "count": "", "dry-run": "", "version": "", "backup": "", "remove": "", "id": "", "put": "", "": "",
 	} {
 		if name := Nearest(got, names); name != want {
