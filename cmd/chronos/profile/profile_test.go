@@ -45,7 +45,7 @@ func TestCommands(t *testing.T) {
 			`{"name":"b","current":false,"bootstrap":["[::1]:9092"],"http":"z:2"}`,
 		},
 		{"use c", `Error: there is no profile "c"; the profiles are b, null`},
-		{"delete b --dry-run", "would delete profile b"},
+		{"delete b --dry-run", "would delete profile b\nnothing was changed: --dry-run"},
 		{"list", "NAME  CURRENT  BOOTSTRAP   HTTP\nb     no       [::1]:9092  z:2\nnull  yes      x:9092,y:1  -"},
 		{"delete null", "deleted profile null; no profile is current"},
 		{"use b", "the current profile is b"},

@@ -28,12 +28,15 @@ type flagCase struct {
 	shown       string // expected value in DescribeConfigs; empty if the flag is not listed
 }
 
+// boundHTTPAddr stands for the address of the HTTP listener, whose port the system chooses.
+const boundHTTPAddr = "the bound HTTP address"
+
 // flagCases returns a case for each flag of `chronos serve` on a single node.
 func flagCases(dir string) []flagCase {
 	return append([]flagCase{
 		{"data-dir", dir, "replicas.o.DataDir", dir, dir},
 		{"kafka-addr", "localhost:0", "config.KafkaAddr", "localhost:0", "PLAINTEXT://localhost:0"},
-		{"http-addr", "localhost:0", "config.HTTPAddr", "localhost:0", ""},
+		{"http-addr", "localhost:0", "config.HTTPAddr", "localhost:0", boundHTTPAddr},
 		{"http-allow-remote-writes", "true", "api.o.AllowRemoteWrites", true, ""},
 		{"http-max-connections", "9", "web.connections.max", 9, ""},
 		{"advertised-addr", "b.test:1", "kafka.o.Advertised", "b.test:1", "PLAINTEXT://b.test:1"},
@@ -194,6 +197,9 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	}
 	shown := brokerConfigsOf(t, s)
 	for _, tc := range all {
+		if tc.shown == boundHTTPAddr {
+			tc.shown = s.web.Addr().String()
+		}
 		found := false
 		for _, one := range shown {
 			if !strings.Contains(*one.Documentation, "(--"+tc.name+")") {
