@@ -138,7 +138,7 @@ func (c *Config) Check() error {
 		return usage.Errorf("%v; see the flags --group-share-...", err)
 	}
 	if c.Dev && c.Cluster.IsEnabled() {
-		return devClusterError("peer-addr")
+		return usage.Errorf("--dev runs a single node; remove either --dev or --peer-addr")
 	}
 	return c.checkCluster()
 }

@@ -1,7 +1,9 @@
 package config
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -35,6 +37,8 @@ func (c *Config) Resolve(flags *pflag.FlagSet, environ []string) error {
 	// --dev on the command line overrides a data directory from the other sources. The container
 	// image sets one in its environment.
 	overridesDataDir := c.Dev && !flags.Changed("data-dir")
+	from := origins{environ: environ, config: c}
+	flags.Visit(func(f *pflag.Flag) { from.commandLine = append(from.commandLine, f.Name) })
 	if err := ApplySources(flags, environ); err != nil {
 		return err
 	}
@@ -42,27 +46,30 @@ func (c *Config) Resolve(flags *pflag.FlagSet, environ []string) error {
 		return c.Check()
 	}
 	if flags.Changed("data-dir") && !overridesDataDir {
-		return usage.Errorf("--dev uses a temporary directory and keeps no data; " +
-			"remove either --dev or --data-dir")
+		err := from.conflict("uses a temporary directory and keeps no data", "data-dir")
+		if slices.Contains(from.commandLine, "data-dir") {
+			return err
+		}
+		return usage.Errorf("%v, or run chronos serve --dev, which overrides %s", err,
+			from.name("data-dir"))
 	}
-	if err := c.applyDev(flags); err != nil {
+	if err := c.applyDev(flags, from); err != nil {
 		return err
 	}
 	return c.Check()
 }
 
 // applyDev rejects the settings that cannot apply with --dev, and sets its defaults.
-func (c *Config) applyDev(flags *pflag.FlagSet) error {
+func (c *Config) applyDev(flags *pflag.FlagSet, from origins) error {
 	clusterFlags := pflag.NewFlagSet("cluster", pflag.ContinueOnError)
 	new(Cluster).register(clusterFlags)
 	for _, name := range usage.FlagNames(clusterFlags) {
 		if f := flags.Lookup(name); f.Value.String() != f.DefValue {
-			return devClusterError(name)
+			return from.conflict("runs a single node", name)
 		}
 	}
 	if flags.Changed("max-clock-jump") && c.MaxClockJump != 0 {
-		return usage.Errorf("--dev does not check the clock for jumps; " +
-			"remove either --dev or --max-clock-jump")
+		return from.conflict("does not check the clock for jumps", "max-clock-jump")
 	}
 	if !flags.Changed("journal-size") {
 		c.JournalBytes = devJournalBytes
@@ -80,6 +87,27 @@ func (c *Config) applyDev(flags *pflag.FlagSet) error {
 	return nil
 }
 
-func devClusterError(flag string) error {
-	return usage.Errorf("--dev runs a single node; remove either --dev or --%s", flag)
+// origins knows which source has set a flag.
+type origins struct {
+	commandLine []string // the names of the flags on the command line
+	environ     []string
+	config      *Config
+}
+
+// name returns the flag, variable or key with which the user has set a flag.
+func (o origins) name(flag string) string {
+	setsFlag := func(entry string) bool { return strings.HasPrefix(entry, envName(flag)+"=") }
+	switch {
+	case slices.Contains(o.commandLine, flag):
+		return "--" + flag
+	case slices.ContainsFunc(o.environ, setsFlag):
+		return envName(flag)
+	default:
+		return fmt.Sprintf("the key %q in %s", flag, o.config.ConfigFile)
+	}
+}
+
+// conflict returns the error for a flag that cannot apply because of what --dev does.
+func (o origins) conflict(does, flag string) error {
+	return usage.Errorf("%s %s; remove either %[1]s or %[3]s", o.name("dev"), does, o.name(flag))
 }

@@ -209,3 +209,26 @@ func isHeader(name string) bool {
 	return batch.IsControlHeader(header) || batch.IsServerHeader(bytes.ReplaceAll(bytes.ToLower(header),
 		[]byte("_"), []byte("-")))
 }
+
+func TestDevConflictsNameTheirSources(t *testing.T) {
+	file := writeConfig(t, "data-dir: data\n")
+	for _, test := range []struct{ args, environ, want string }{
+		{"", "CHRONOS_DEV=true CHRONOS_DATA_DIR=data", "remove either CHRONOS_DEV or CHRONOS_DATA_DIR, " +
+			"or run chronos serve --dev, which overrides CHRONOS_DATA_DIR"},
+		{"--data-dir=data", "CHRONOS_DEV=true", "remove either CHRONOS_DEV or --data-dir"},
+		{"--config=" + file, "CHRONOS_DEV=true", `which overrides the key "data-dir" in ` + file},
+		{"--dev", "CHRONOS_WEIGHT=5", "--dev runs a single node; remove either --dev or CHRONOS_WEIGHT"},
+		{"--dev", "CHRONOS_DEV=true CHRONOS_DATA_DIR=data", ""},
+	} {
+		c := Default()
+		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+		c.Register(flags)
+		if err := flags.Parse(strings.Fields(test.args)); err != nil {
+			t.Fatal(err)
+		}
+		err := c.Resolve(flags, strings.Fields(test.environ))
+		if (err == nil) != (test.want == "") || err != nil && !strings.HasSuffix(err.Error(), test.want) {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}
