@@ -37,6 +37,7 @@ func newRoot() *cobra.Command {
 	}
 	root.RunE = usage.HelpOrNearest
 	root.SetFlagErrorFunc(usage.CommandFlagError)
+	usage.SimplifyHelp(root)
 	c := clock.Real()
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -42,4 +43,20 @@ func TestUnrelatedNamesGetNoSuggestion(t *testing.T) {
 			t.Errorf("chronos %s: exit %d, %q; want %q", line, code, stderr, want)
 		}
 	}
+}
+
+func TestHelpHasNoGoTypesOrDoubledDefaults(t *testing.T) {
+	bad := regexp.MustCompile(`.*(--\S+ (u?int\d+|\w+(Slice|Array))\b|\(default \[\]|\(default.*\(default).*`)
+	var check func(*cobra.Command)
+	check = func(cmd *cobra.Command) {
+		for _, line := range bad.FindAllString(cmd.UsageString(), -1) {
+			t.Errorf("%s: %s", cmd.CommandPath(), line)
+		}
+		for _, sub := range cmd.Commands() {
+			check(sub)
+		}
+	}
+	check(newRoot())
+	expect(t, nil, "consume --help", 0, "--partition ints ")
+	expect(t, nil, "produce --help", 0, "retriable error (default 30)\n")
 }

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"path"
@@ -78,4 +79,37 @@ func flagHelp(flag *pflag.Flag) string {
 		line = fmt.Sprintf("%-*s %s", descriptionColumn-1, line, word)
 	}
 	return text.String() + line + "\n"
+}
+
+// plainTypes maps the Go type names that pflag prints to the words that the help uses.
+var plainTypes = map[string]string{
+	"int16": "int", "int32": "int", "uint16": "int", "int32Slice": "ints", "stringArray": "string",
+}
+
+// shownValue is a flag value whose type has another name in the help.
+type shownValue struct {
+	pflag.Value
+	name string
+}
+
+// Type implements pflag.Value.
+func (v shownValue) Type() string { return v.name }
+
+// SimplifyHelp makes the help of root and its subcommands use plain words for the types of flags,
+// and omit a default that is an empty list or that the flag's description already gives. It changes
+// the flags only when the help is printed, because pflag's getters check the type's name.
+func SimplifyHelp(root *cobra.Command) {
+	printUsage := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
+			name := flag.Value.Type()
+			if flag.DefValue == "[]" || strings.Contains(flag.Usage, "(default") {
+				flag.DefValue = ""
+			} else if plainTypes[name] == "" {
+				return
+			}
+			flag.Value = shownValue{flag.Value, cmp.Or(plainTypes[name], name)}
+		})
+		return printUsage(cmd)
+	})
 }
