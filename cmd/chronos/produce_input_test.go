@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -157,5 +158,29 @@ func TestProduceReceiptUsesTheServersClock(t *testing.T) {
 	}
 	if _, stderr := c.produce("a\n", "orders"); stderr != "" {
 		t.Errorf("an immediate record has the receipt %q", stderr)
+	}
+}
+
+func TestProduceSendsAnEmptyLineWhileThePipeIsOpen(t *testing.T) {
+	addr := start(t, t.TempDir()).kafka
+	expect(t, nil, "topic create live --bootstrap "+addr, 0, "created")
+	cmd := command(t, "produce", "live", "--bootstrap", addr)
+	pipe, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	_, err = pipe.Write([]byte("a\n\n"))
+	expect(t, nil, "consume live -n 2 -f [%s] --bootstrap "+addr, 0, "[a][]")
+	if err := errors.Join(err, pipe.Close(), cmd.Wait()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestEmptyTopicFlagIsRefused(t *testing.T) {
+	for _, line := range []string{"produce --topic= data.json", "consume --topic= orders", "consume -t orders,"} {
+		expect(t, nil, line+" --bootstrap "+deadBroker(t), exitUsage, "--topic is empty")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
@@ -81,5 +82,41 @@ func TestSchedulePut(t *testing.T) {
 		"--kafka", "127.0.0.1:1"); err == nil ||
 		!strings.Contains(err.Error(), "is the server running?") {
 		t.Error(err)
+	}
+}
+
+func TestSchedulePutPrintsOneLineOnStandardOutput(t *testing.T) {
+	addr := start(t, t.TempDir()).kafka
+	code, stdout, stderr := run(t, command(t, "schedule", "put", "-t", "orders", "--value", "x",
+		"--every", "1h", "--id", "report", "--bootstrap", addr))
+	rows := regexp.MustCompile(`^due .*, in 1h\nid +report\nrecurs .*\n$`)
+	if code != 0 || stdout != "accepted in orders-0\n" || !rows.MatchString(stderr) {
+		t.Errorf("exit %d, standard output %q, standard error %q", code, stdout, stderr)
+	}
+}
+
+func TestReceiptsOfIgnoredSchedules(t *testing.T) {
+	chronos := start(t, t.TempDir()).kafka
+	expect(t, nil, "topic create plain --config chronos.schedule.enable=false --bootstrap "+chronos, 0, "created")
+	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "plain"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	for addr, reason := range map[string]string{
+		chronos:                "the topic has chronos.schedule.enable=false",
+		kafka.ListenAddrs()[0]: "the server is not ChronosDB",
+	} {
+		for line, subject := range map[string]string{
+			"produce": "each record", "schedule put": "the record", "schedule put -o json": "the record",
+		} {
+			cmd := command(t, strings.Fields(line+" -t plain --in 1h --bootstrap "+addr)...)
+			cmd.Stdin = strings.NewReader("x")
+			want := "warning: " + subject + " is delivered at once, because " + reason + "\n"
+			if code, _, stderr := run(t, cmd); code != 0 || stderr != want {
+				t.Errorf("%s: exit %d, %q; want %q", line, code, stderr, want)
+			}
+		}
+		expect(t, nil, "consume plain --until end --bootstrap "+addr, 0, "x\nx\nx\n")
 	}
 }

@@ -58,6 +58,9 @@ func NewConsume(c clock.Clock) *cobra.Command {
 			"  chronos consume orders --from -10 -f '%T %k %s\\n'\n" +
 			"  chronos consume orders --from 2026-01-01T00:00:00Z -o json | jq .value",
 		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("topic") && len(o.topics) == 0 || slices.Contains(o.topics, "") {
+				return usage.Errorf("--topic is empty; give the name of a topic")
+			}
 			if len(args)+len(o.topics) == 0 {
 				return usage.Errorf("%s requires at least one TOPIC", cmd.CommandPath())
 			}

@@ -38,7 +38,7 @@ scheduling options. If the command exits with code 0, all records are durable.
 A FILE without --lines is sent byte for byte. Lines are read as --input says:
   text  A byte order mark at the start is removed, and UTF-16 text that has one is converted to
         UTF-8. A line ends with LF or CRLF. Empty lines after the last text are skipped, except
-        with --null. All other bytes are unchanged.
+        with --null or if a pipe stays open after them. All other bytes are unchanged.
   raw   A line ends with LF, and nothing is removed or converted. Use it for binary data.
   json  Each line is a record as chronos consume -o json prints it. The key, the value and all
         headers are kept, including the headers that a server added. The topic, partition and
@@ -73,6 +73,9 @@ func NewProduce(c clock.Clock) *cobra.Command {
 			"  chronos produce letters --at 2030-12-24T18:00:00+01:00 letter.json\n" +
 			"  chronos consume orders --until end -o json | chronos produce copy --input json",
 		Args: func(cmd *cobra.Command, args []string) error {
+			if o.flags.Changed("topic") && o.topic == "" {
+				return usage.Errorf("--topic is empty; give the name of a topic")
+			}
 			if len(args) > 0 || o.topic != "" {
 				return nil
 			}
@@ -231,7 +234,7 @@ func (o *produceCommand) run(
 	}
 	err = o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s", countOf(s.sent, "record"))
 	if o.in != "" || o.at != "" {
-		o.printReceipt(cmd.ErrOrStderr(), s.sent, s.lastAckOnServer(ctx))
+		s.printReceipt(ctx)
 	}
 	return err
 }
@@ -455,12 +458,13 @@ func isRegular(f *os.File) bool {
 
 // sendLines sends each line as a record. The parameter file is empty for standard input.
 func (s *sender) sendLines(ctx context.Context, in io.Reader, file string) error {
+	var live clock.Clock
 	if f, ok := in.(*os.File); !ok || !isRegular(f) {
-		in = &interruptible{ctx, in}
+		in, live = &interruptible{ctx, in}, s.command.clock
 	}
 	records := stream.NewRecords(in, stream.Input{
 		Format: s.command.input, Delimiter: stream.ParseDelimiter(s.command.delimiter),
-		KeepEmpty: s.command.null,
+		KeepEmpty: s.command.null, Clock: live,
 		Notify: func(remark string) {
 			if s.sent > 0 { // The bar is not drawn before the first record.
 				s.bar.Clear()

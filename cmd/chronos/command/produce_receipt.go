@@ -13,18 +13,23 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// lastAckOnServer returns the time of the latest acknowledgement by the server's clock, or by the
-// local clock if the server does not report its time.
-func (s *sender) lastAckOnServer(ctx context.Context) clock.UnixMs {
+// printReceipt says when the sent records are due, or why the server delivers them at once.
+func (s *sender) printReceipt(ctx context.Context) {
 	_, lastAck := s.acknowledged()
 	now := clock.ToMs(s.command.clock.Now())
-	return remote.ServerTime(ctx, s.client, s.topic, now) - (now - lastAck)
+	scheduling := remote.DescribeScheduling(ctx, s.client, s.topic, now)
+	if scheduling.Ignored == "" {
+		s.command.printDue(s.notices, s.sent, scheduling.ServerTime-(now-lastAck))
+	} else if s.sent > 0 {
+		fmt.Fprintf(s.notices, "warning: each record is delivered at once, because %s\n",
+			scheduling.Ignored)
+	}
 }
 
-// printReceipt says when the records are due, so that a wrong unit or date is noticed. The produce
+// printDue says when the records are due, so that a wrong unit or date is noticed. The produce
 // response has no due time, so the receipt uses the time of the last acknowledgement. It
 // prints nothing if neither --in nor --at is valid.
-func (o *produceCommand) printReceipt(w io.Writer, records int64, acknowledged clock.UnixMs) {
+func (o *produceCommand) printDue(w io.Writer, records int64, acknowledged clock.UnixMs) {
 	due, err := batch.ParseTime(o.at)
 	if o.in != "" {
 		var delay time.Duration

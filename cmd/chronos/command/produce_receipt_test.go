@@ -18,7 +18,7 @@ func TestProduceReceipt(t *testing.T) {
 			"warning: --at is in the past, so delivery is immediate\n"},
 	} {
 		var got strings.Builder
-		(&produceCommand{in: test.in, at: test.at}).printReceipt(&got, 2, now)
+		(&produceCommand{in: test.in, at: test.at}).printDue(&got, 2, now)
 		if got.String() != "scheduled: 2 records, due "+test.want {
 			t.Errorf("%+v prints %q", test, got.String())
 		}

@@ -22,9 +22,9 @@ const ProduceTimeout = 30 * time.Second
 type Accepted struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// ServerTime is the leader's time just before it accepted the record, or Message.Created if the
-	// leader does not report its time.
-	ServerTime clock.UnixMs `json:"-"`
+	// Scheduling is the leader's response just before it accepted the record. Its time is
+	// Message.Created if the leader does not report one.
+	Scheduling `json:"-"`
 }
 
 // Produce sends one record. It builds the request itself, because kgo's producer drops the server's
@@ -42,11 +42,11 @@ func Produce(ctx context.Context, addr string, m Message) (Accepted, error) {
 	if err := p.initProducerID(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, addr, err)
 	}
-	now := ServerTime(ctx, client.Broker(int(p.leader)), m.Topic, m.Created)
+	scheduling := DescribeScheduling(ctx, client.Broker(int(p.leader)), m.Topic, m.Created)
 	if err := p.sendToLeader(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, addr, err)
 	}
-	return Accepted{Topic: m.Topic, Partition: p.partition, ServerTime: now}, nil
+	return Accepted{Topic: m.Topic, Partition: p.partition, Scheduling: scheduling}, nil
 }
 
 // producer holds the state of one call to Produce.

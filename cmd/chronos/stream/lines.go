@@ -51,3 +51,6 @@ func (l *Lines) cut(n int) []byte {
 	l.left, l.seen = l.left[n:], 0
 	return line
 }
+
+// isReady reports whether Next can return without reading.
+func (l *Lines) isReady() bool { return l.err != nil || bytes.IndexByte(l.left, '\n') >= 0 }

@@ -2,15 +2,18 @@ package stream
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
+	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/bom"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // The formats of input lines.
@@ -23,11 +26,16 @@ const (
 	InputJSON = "json"
 )
 
+// holdMax limits how long empty lines wait for more input to show whether they are the last ones.
+const holdMax = 250 * time.Millisecond
+
 // Input describes how lines become records.
 type Input struct {
 	Format    string // InputText, InputRaw or InputJSON
 	Delimiter []byte // separates the key from the value; empty if the lines have no key
 	KeepEmpty bool   // empty lines at the end of text are records too
+	// Clock times holdMax. It is nil if the input never pauses, as with a regular file.
+	Clock clock.Clock
 	// Notify receives a remark for the user if the input may not be read as the user intended.
 	Notify func(remark string)
 }
@@ -46,8 +54,18 @@ type Records struct {
 	encoding bom.Encoding
 	number   int  // the number of lines read
 	hasText  bool // whether a line that is not empty was read
-	empty    int  // the number of empty lines before ahead that are still to be returned
-	ahead    Line // a line that was read to find out whether empty lines are the last ones
+	held     int  // the number of empty lines that may be the last ones
+	empty    int  // the number of empty lines that are records and are still to be returned
+	ahead    Line // the line after the empty ones, if it was read
+
+	hold    clock.Timer  // runs from the first wait for input after the held lines; otherwise nil
+	pending chan rawLine // the result of a read in progress; otherwise nil
+}
+
+// rawLine is a result of Lines.Next.
+type rawLine struct {
+	text []byte
+	err  error
 }
 
 // NewRecords returns a Records that reads from in. It may wait for the start of the input.
@@ -72,30 +90,77 @@ func NewRecords(in io.Reader, input Input) *Records {
 // Next returns the next record, or io.EOF after the last one. With any other error, the result has
 // the number of the line that caused it.
 func (r *Records) Next() (Line, error) {
-	for r.ahead.Record == nil {
-		line, err := r.read()
-		if errors.Is(err, io.EOF) && r.empty > 0 {
+	for r.empty == 0 && r.ahead.Record == nil {
+		raw, ok := r.await()
+		if !ok {
+			r.release()
+			break
+		}
+		line, err := r.decode(raw)
+		if errors.Is(err, io.EOF) && r.held > 0 {
 			r.input.Notify(fmt.Sprintf("skipped the empty end of the input, from line %d; "+
-				"--input raw sends empty lines", r.number-r.empty+1))
+				"--input raw sends empty lines", r.number-r.held+1))
 		}
 		switch {
 		case err != nil:
 			return line, err
 		case line.Record == nil:
 		case r.mayBeTrailing(line.Record):
-			r.empty++
+			r.held++
 		default:
 			r.ahead = line
+			r.release()
 		}
 	}
 	line := r.ahead
 	if r.empty > 0 {
-		line = Line{Record: &kgo.Record{Value: []byte{}}, Number: line.Number - r.empty, Bytes: 1}
+		after := cmp.Or(r.ahead.Number, r.number+1)
+		line = Line{Record: &kgo.Record{Value: []byte{}}, Number: after - r.empty, Bytes: 1}
 		r.empty--
 	} else {
 		r.ahead = Line{}
 	}
 	return line, nil
+}
+
+// release turns the held lines into records.
+func (r *Records) release() {
+	if r.hold != nil {
+		r.hold.Stop()
+	}
+	r.empty, r.held, r.hold = r.held, 0, nil
+}
+
+// await returns the next line of the input, or false if the held lines have waited for holdMax. In
+// that case the read continues, and the next call returns its result.
+func (r *Records) await() (rawLine, bool) {
+	if r.pending == nil {
+		if r.held == 0 || r.input.Clock == nil || r.lines.isReady() {
+			text, err := r.lines.Next()
+			return rawLine{text, err}, true
+		}
+		if r.hold == nil {
+			r.hold = r.input.Clock.NewTimer(holdMax)
+		}
+		result := make(chan rawLine, 1)
+		r.pending = result
+		// The goroutine ends when the input has a line, ends or fails.
+		go func() {
+			text, err := r.lines.Next()
+			result <- rawLine{text, err}
+		}()
+	}
+	var expired <-chan time.Time
+	if r.hold != nil {
+		expired = r.hold.C()
+	}
+	select {
+	case raw := <-r.pending:
+		r.pending = nil
+		return raw, true
+	case <-expired:
+		return rawLine{}, false
+	}
 }
 
 // mayBeTrailing reports whether record is an empty line that counts only if more text follows.
@@ -111,9 +176,9 @@ func (r *Records) mayBeTrailing(record *kgo.Record) bool {
 // unmarkedUTF16 matches a line of ASCII characters in UTF-16 of either byte order.
 var unmarkedUTF16 = regexp.MustCompile(`^\x00?([\t\r -~]\x00){2,}$`)
 
-// read parses the next line. The result has no record if the line is to be skipped.
-func (r *Records) read() (Line, error) {
-	text, err := r.lines.Next()
+// decode parses a line. The result has no record if the line is to be skipped.
+func (r *Records) decode(raw rawLine) (Line, error) {
+	text, err := raw.text, raw.err
 	line := Line{Number: r.number + 1, Bytes: len(text)}
 	if err != nil {
 		return line, err

@@ -6,6 +6,9 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // readAll describes each record of the input as "line:key=value", followed by the error if there is one.
@@ -33,6 +36,7 @@ func TestLinesBecomeRecords(t *testing.T) {
 	}{
 		{text, "a\r\n\n\nb", "1:=a 2:= 3:= 4:=b", ""},
 		{text, "a\r\n\r\n\r\n", "1:=a", "from line 2"},
+		{Input{Format: InputText, Clock: clock.NewManual(time.Unix(0, 0))}, "a\n\nb\n\n", "1:=a 2:= 3:=b", "from line 4"},
 		{text, "\n", "1:=", ""},
 		{text, "a\rb\r", "1:=a\rb", "a carriage return alone"},
 		{text, "\x00\xff\r\x01\n\ufeff\n", "1:=\x00\xff\r\x01 2:=\ufeff", ""},
@@ -51,6 +55,22 @@ func TestLinesBecomeRecords(t *testing.T) {
 		got, remarks := readAll(c.in, c.input)
 		if got != c.want || !strings.Contains(remarks, c.remark) || c.remark == "" && remarks != "" {
 			t.Errorf("%q gives %q and the remark %q, want %q and %q", c.in, got, remarks, c.want, c.remark)
+		}
+	}
+}
+
+func TestEmptyLinesOfAnOpenPipeBecomeRecords(t *testing.T) {
+	in, out := io.Pipe()
+	defer out.Close()
+	write := func(text string) { _, _ = io.WriteString(out, text) }
+	go write("a\n\n\nb")
+	r := NewRecords(in, Input{Format: InputText, Clock: clock.Real()})
+	for i, want := range []string{"a", "", "", "bc", ""} {
+		if want == "bc" {
+			go write("c\n\n")
+		}
+		if line, err := r.Next(); err != nil || line.Number != i+1 || string(line.Record.Value) != want {
+			t.Fatalf("got %+v and %v, want %q in line %d", line, err, want, i+1)
 		}
 	}
 }

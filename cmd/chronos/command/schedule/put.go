@@ -22,9 +22,9 @@ server validates these flags, and does not store a record that it rejects. The r
 
 A record with --id replaces the topic's pending record with the same schedule ID.
 
-The command prints the partition and the due time, by the server's clock. A number without a unit in
---in means milliseconds. The output is the same if the server drops the record as a duplicate of an
-earlier --message-id, or keeps an identical recurring record with the same --id.`
+The command prints the partition, and on standard error the due time by the server's clock. A number
+without a unit in --in means milliseconds. The output is the same if the server drops the record as
+a duplicate of an earlier --message-id, or keeps an identical recurring record with the same --id.`
 
 // putHeaders lists the flags of put that map to control headers, in the order that --help shows
 // them.
@@ -69,7 +69,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printReceipt(s.Printer(cmd), resp, m.Record)
+			return printReceipt(s.Printer(cmd), cmd.ErrOrStderr(), resp, m.Record)
 		},
 	})
 	s.AddBootstrapFlags(cmd, &p.kafkaAddr)

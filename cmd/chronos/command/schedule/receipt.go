@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
@@ -22,15 +23,22 @@ type receipt struct {
 	Recurrence *httpapi.Recurrence `json:"recurrence,omitempty"`
 }
 
-// printReceipt prints where a record was accepted and when it is due.
-func printReceipt(p *output.Printer, a remote.Accepted, record batch.RecordFields) error {
+// printReceipt prints where a record was accepted and when it is due. Scripts rely on a single line
+// from p, so all other lines go to notices.
+func printReceipt(
+	p *output.Printer, notices io.Writer, a remote.Accepted, record batch.RecordFields,
+) error {
+	if a.Ignored != "" {
+		defer fmt.Fprintf(notices, "warning: the record is delivered at once, because %s\n", a.Ignored)
+	}
 	r, err := newReceipt(a, record)
 	if err != nil {
 		// The server has accepted a schedule that this binary cannot evaluate, such as one in a time
 		// zone that it does not know. The command has succeeded all the same.
 		return p.Result(a, "accepted in %s-%d", a.Topic, a.Partition)
 	}
-	if err := p.Result(r, "accepted in %s-%d", a.Topic, a.Partition); err != nil || p.JSON {
+	err = p.Result(r, "accepted in %s-%d", a.Topic, a.Partition)
+	if err != nil || p.JSON || a.Ignored != "" {
 		return err
 	}
 	rows := [][]string{{"due", dueText(r.DueMs, a.ServerTime)}}
@@ -40,7 +48,8 @@ func printReceipt(p *output.Printer, a remote.Accepted, record batch.RecordField
 	if r.Recurrence != nil {
 		rows = append(rows, []string{"recurs", recurs(r.Recurrence)})
 	}
-	return p.Table(rows)
+	_ = (&output.Printer{Out: notices}).Table(rows) // The record is stored, even if this fails.
+	return nil
 }
 
 func newReceipt(a remote.Accepted, record batch.RecordFields) (receipt, error) {

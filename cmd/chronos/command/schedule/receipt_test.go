@@ -31,8 +31,9 @@ func TestReceipts(t *testing.T) {
 		}
 		fmt.Fprintf(&s.Text, "# %s\n", line)
 		for _, asJSON := range []bool{false, true} {
-			accepted := remote.Accepted{Topic: m.Topic, ServerTime: s.Due(0)}
-			if err := printReceipt(&output.Printer{Out: &s.Text, JSON: asJSON}, accepted, m.Record); err != nil {
+			accepted := remote.Accepted{Topic: m.Topic, Scheduling: remote.Scheduling{ServerTime: s.Due(0)}}
+			p := &output.Printer{Out: &s.Text, JSON: asJSON}
+			if err := printReceipt(p, &s.Text, accepted, m.Record); err != nil {
 				t.Fatal(err)
 			}
 		}
