@@ -83,6 +83,27 @@ func TestOneAddressForAllCommands(t *testing.T) {
 	expect(t, home, "doctor", exitFailed, "give the HTTP address with --http")
 }
 
+func TestClockConcernsOneBroker(t *testing.T) {
+	r := start(t, t.TempDir())
+	defer r.stop(t, syscall.SIGTERM)
+	list := deadBroker(t) + "," + r.kafka
+	for addrs, want := range map[string]string{
+		list: "note: this is the clock of the broker at " + r.kafka + "\n", r.kafka: "",
+	} {
+		if code, _, stderr := run(t, command(t, "clock", "--bootstrap", addrs)); code != 0 || stderr != want {
+			t.Errorf("clock --bootstrap %s: exit %d, %q; want %q", addrs, code, stderr, want)
+		}
+	}
+	env := []string{"CHRONOS_BOOTSTRAP=" + list}
+	expect(t, nil, "clock accept --bootstrap "+list, exitUsage, "name the broker")
+	expect(t, env, "clock accept", exitUsage, "comes from CHRONOS_BOOTSTRAP")
+	expect(t, env, "clock accept --bootstrap "+r.kafka, 0, "already trusted")
+	expect(t, env, "clock accept --http "+r.http, 0, "already trusted")
+	home := []string{"HOME=" + t.TempDir()}
+	expect(t, home, "profile set one --bootstrap "+list+" --http "+r.http, 0, "saved")
+	expect(t, home, "clock accept --profile one", 0, "already trusted")
+}
+
 func TestDoctorOnFilesIgnoresAddresses(t *testing.T) {
 	dir := t.TempDir()
 	start(t, dir).stop(t, syscall.SIGTERM)
@@ -169,7 +190,7 @@ func TestWaitAndWatchRetryDiscovery(t *testing.T) {
 	addr := lateBroker(t, &backend)
 	awaitWait, wait := follow(t, "cluster", "wait", "--bootstrap", addr)
 	awaitWatch, watch := follow(t, "cluster", "status", "--watch", "--bootstrap", addr)
-	awaitWait("waiting: cannot find the HTTP API")
+	awaitWait("waiting: the server is not reachable yet")
 	awaitWatch("cannot find the HTTP API")
 
 	r := start(t, t.TempDir())

@@ -23,7 +23,8 @@ would otherwise be delivered at once. The server also pauses them if, after a re
 behind the newest time in the data directory, or ahead of it by more than --max-downtime.
 
 No data is deleted by age during the pause. Deliveries resume automatically when the clock is
-corrected. If the clock is already correct, run chronos clock accept.`
+corrected. If the clock is already correct, run chronos clock accept. Each broker has its own clock,
+so in a cluster, name one broker with --bootstrap or --http.`
 
 const advanceHelp = `Move the clock of a server for tests (chronos serve --dev) forward.
 
@@ -58,6 +59,9 @@ func NewClock(c clock.Clock) *cobra.Command {
 		Example: "  chronos clock accept",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := s.RequireOneBroker(cmd); err != nil {
+				return err
+			}
 			return s.request(cmd, "POST", "/v1/clock/accept")
 		},
 	}))
@@ -93,6 +97,9 @@ func (s *clockCommand) request(cmd *cobra.Command, method, path string) error {
 	var resp httpapi.ClockResponse
 	if err := s.Client().Call(cmd.Context(), method, path, nil, &resp); err != nil {
 		return err
+	}
+	if broker := s.Client().ChosenBroker(); broker != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: this is the clock of the broker at %s\n", broker)
 	}
 	return printClock(s.Printer(cmd), resp, method == "POST")
 }

@@ -114,6 +114,16 @@ func (c *Command) Brokers() ([]string, error) {
 	return t.Bootstrap, err
 }
 
+// RequireOneBroker returns a usage error if the HTTP requests of cmd could go to several brokers.
+func (c *Command) RequireOneBroker(cmd *cobra.Command) error {
+	t, err := c.addresses.target()
+	if err != nil || t.HTTP != "" || len(t.Bootstrap) == 1 {
+		return err
+	}
+	return t.explain(usage.Errorf("%s concerns one broker, but there are %d bootstrap addresses; "+
+		"name the broker with --bootstrap HOST:PORT or --http", cmd.CommandPath(), len(t.Bootstrap)))
+}
+
 // AddBootstrapFlags adds --bootstrap and --profile to cmd, which uses the Kafka protocol and must
 // already have its RunE. Before cmd runs, *broker is set to the first reachable bootstrap address.
 // A Kafka client learns the other brokers from that one, and so never waits for a dead address.

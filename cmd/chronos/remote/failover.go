@@ -16,21 +16,21 @@ const (
 )
 
 // attempt is the outcome of trying the broker at one index of the bootstrap list.
-type attempt struct {
+type attempt[T any] struct {
 	index int
-	addr  string
+	value T
 	err   error
 }
 
-// firstSuccess calls try for the brokers in order, and returns the address that the first
+// firstSuccess calls try for the brokers in order, and returns the value that the first
 // successful call returns. It starts the next call as soon as a call fails or has used up
 // headStart. If all calls fail, the error gives the cause for each broker.
-func firstSuccess(
-	ctx context.Context, brokers []string, try func(context.Context, string) (string, error),
-) (string, error) {
+func firstSuccess[T any](
+	ctx context.Context, brokers []string, try func(context.Context, string) (T, error),
+) (none T, _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	outcomes := make(chan attempt, len(brokers))
+	outcomes := make(chan attempt[T], len(brokers))
 	causes := make([]error, len(brokers))
 	for started, failed := 0, 0; failed < len(brokers); {
 		if index := started; index < len(brokers) {
@@ -39,11 +39,11 @@ func firstSuccess(
 			go func() {
 				ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 				defer cancel()
-				addr, err := try(ctx, brokers[index])
+				value, err := try(ctx, brokers[index])
 				if err != nil && ctx.Err() != nil {
 					err = fmt.Errorf("no response within %s", attemptTimeout)
 				}
-				outcomes <- attempt{index, addr, err}
+				outcomes <- attempt[T]{index, value, err}
 			}()
 		}
 		timer := clock.Real().NewTimer(headStart)
@@ -52,18 +52,18 @@ func firstSuccess(
 		case outcome := <-outcomes:
 			timer.Stop()
 			if outcome.err == nil {
-				return outcome.addr, nil
+				return outcome.value, nil
 			}
 			failed++
 			causes[outcome.index] = fmt.Errorf("%s: %w", brokers[outcome.index], outcome.err)
 		}
 		if ctx.Err() != nil {
-			return "", context.Cause(ctx)
+			return none, context.Cause(ctx)
 		}
 	}
 	err := causes[0]
 	for _, next := range causes[1:] {
 		err = fmt.Errorf("%w; %w", err, next)
 	}
-	return "", err
+	return none, err
 }

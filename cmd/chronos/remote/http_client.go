@@ -61,7 +61,8 @@ func (c *Command) Client() *HTTPClient { return &HTTPClient{addresses: c.address
 // endpoint is an HTTP address and the way in which it was found.
 type endpoint struct {
 	target
-	addr string
+	addr   string
+	broker string // the bootstrap address that has reported addr, if any
 }
 
 func (e *endpoint) isDiscovered() bool { return e.HTTP == "" }
@@ -78,12 +79,25 @@ func (a *addresses) endpoint(ctx context.Context) (*endpoint, error) {
 	}
 	e := &endpoint{target: t, addr: t.HTTP}
 	if e.isDiscovered() {
-		if e.addr, err = firstSuccess(ctx, t.Bootstrap, discover); err != nil {
+		e, err = firstSuccess(ctx, t.Bootstrap, func(ctx context.Context, b string) (*endpoint, error) {
+			addr, err := discover(ctx, b)
+			return &endpoint{target: t, addr: addr, broker: b}, err
+		})
+		if err != nil {
 			return nil, t.explain(discoveryError(err))
 		}
 	}
 	a.chosen.Store(e)
 	return e, nil
+}
+
+// ChosenBroker returns the bootstrap address of the broker that has responded. It returns "" if
+// there was only one broker to ask.
+func (c *HTTPClient) ChosenBroker() string {
+	if e := c.addresses.chosen.Load(); e != nil && len(e.Bootstrap) > 1 {
+		return e.broker
+	}
+	return ""
 }
 
 // send sends a request to the endpoint, and explains a failed connection.
