@@ -189,11 +189,12 @@ func (d *clusterOperator) loseOneBroker() {
 	d.wantOutput("LEADER_NOT_AVAILABLE", "topic describe lone")
 	d.awaitSum("chronos_under_min_insync_partitions", 10)
 	for _, line := range []string{
-		"OK\ndegraded\n", fmt.Sprintf("broker %d is down, of 3", d.leader), "leaderless_partitions: no leader serves",
+		"OK\ndegraded\n", fmt.Sprintf("1 of 3 brokers is down: broker %d", d.leader),
+		"leaderless_partitions: no leader serves",
 	} {
 		awaitHealth(d.t, d.at, line)
 	}
-	awaitLog(d.t, d.at, " is down, of 3")
+	awaitLog(d.t, d.at, "1 of 3 brokers is down")
 	if out, ok := d.run("doctor"); ok || !strings.Contains(out, "near: brokers: ") {
 		d.t.Errorf("the doctor says: %s", out)
 	}
@@ -208,7 +209,7 @@ func (d *clusterOperator) loseQuorum() {
 	d.wantResponse(503, "has no reachable leader", "GET", "/v1/schedules/count?topic=orders", "")
 	d.wantResponse(503, "has no reachable leader", "POST", "/v1/topics/orders/pause", "")
 	d.wantResponse(503, "the metadata has no quorum", "GET", "/v1/schedules?topic=none", "")
-	awaitHealth(d.t, d.at, "are down, of 3")
+	awaitHealth(d.t, d.at, "2 of 3 brokers are down")
 }
 
 func pathOf(s httpapi.Schedule) string {

@@ -23,7 +23,7 @@ func clusterReadings(r *cluster.Report, serving time.Duration) []condition.Readi
 	for _, c := range problemConditions {
 		readings = append(readings, problemReading(c.name, c.summary, byName[c.name], all))
 	}
-	return append(readings, brokersReading(r), brokerDisksReading(r),
+	return append(readings, brokersReading(r, serving), brokerDisksReading(r),
 		catchingUpReading(r.CatchingUp, serving))
 }
 
@@ -88,9 +88,13 @@ func problemReading(name, summary string, groups []cluster.GroupReport, all int)
 	}
 }
 
+// heartbeatGrace is how long a broker waits after its start before it reports other brokers as
+// down. Until a peer has reconnected and sent a heartbeat, it looks the same as one that is down.
+const heartbeatGrace = 3 * time.Second
+
 // brokersReading reports the brokers that are down. The level is only Near while a majority is up,
 // because writes continue.
-func brokersReading(c *cluster.Report) condition.Reading {
+func brokersReading(c *cluster.Report, serving time.Duration) condition.Reading {
 	r := condition.Reading{
 		Name: "brokers",
 		Remedy: "start the brokers that are down, or repair the network; chronos cluster status shows " +
@@ -98,7 +102,7 @@ func brokersReading(c *cluster.Report) condition.Reading {
 			" is at risk",
 	}
 	down := c.Down()
-	if len(down) == 0 {
+	if len(down) == 0 || serving < heartbeatGrace {
 		return r
 	}
 	verb := "are"
@@ -106,7 +110,8 @@ func brokersReading(c *cluster.Report) condition.Reading {
 		verb = "is"
 	}
 	r.Level = condition.Near
-	r.Summary = fmt.Sprintf("%s %s down, of %d", cluster.NameBrokers(down), verb, len(c.Brokers))
+	r.Summary = fmt.Sprintf("%d of %d brokers %s down: %s", len(down), len(c.Brokers), verb,
+		cluster.NameBrokers(down))
 	if 2*len(down) >= len(c.Brokers) {
 		r.Level = condition.Failing
 	}

@@ -57,3 +57,19 @@ func TestHungBrokersAndCatchingUpAreConditions(t *testing.T) {
 		t.Errorf("later: %+v", active)
 	}
 }
+
+func TestBrokersAreDownOnlyAfterTheirHeartbeatsAreDue(t *testing.T) {
+	r := &cluster.Report{Self: 1}
+	for node := int32(1); node <= 3; node++ {
+		r.Brokers = append(r.Brokers, cluster.BrokerState{Broker: &metadata.Broker{Node: node}, IsAlive: node < 3})
+	}
+	for _, want := range []string{"1 of 3 brokers is down: broker 3", "2 of 3 brokers are down: brokers 2, 3"} {
+		if active := activeReadings(r, heartbeatGrace-time.Millisecond); len(active) > 0 {
+			t.Errorf("at the start: %+v", active)
+		}
+		if got := activeReadings(r, heartbeatGrace)["brokers"].Summary; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		r.Brokers[1].IsAlive = false
+	}
+}

@@ -131,3 +131,17 @@ func TestLiveSeesAServerThatIsStuck(t *testing.T) {
 		t.Errorf("after the timeout: %d %q", code, body)
 	}
 }
+
+func TestLogFieldsLeaveTheLogLevelAlone(t *testing.T) {
+	h := newTestProbes(t)
+	h.readings = []condition.Reading{{Name: "slow", Level: condition.Near, Summary: "it is slow"}}
+	h.clock.Advance(time.Second)
+	get(t, h.Probes, "/health")
+	lines := h.log.All()
+	if len(lines) != 1 {
+		t.Fatalf("the log has %v, want one line", lines)
+	}
+	if fields := lines[0].ContextMap(); fields["severity"] != "near" || fields["level"] != nil {
+		t.Errorf("the fields are %v", fields)
+	}
+}

@@ -127,7 +127,7 @@ func (w *Watcher) isStuck() bool {
 // write logs an entry at a log level that matches its event and severity.
 func (w *Watcher) write(line condition.LogEntry) {
 	level, text := zapcore.WarnLevel, line.Summary
-	fields := []zap.Field{zap.String("condition", line.Name), zap.Stringer("level", line.Level)}
+	fields := []zap.Field{zap.String("condition", line.Name), zap.Stringer("severity", line.Level)}
 	switch line.Event {
 	case condition.Cleared:
 		level, text = zapcore.InfoLevel, "resolved: "+line.Summary
