@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"net/http"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
@@ -15,11 +16,14 @@ func TestClusterWaitAcrossRestarts(t *testing.T) {
 	d.wantOutput("3 partitions", "topic create orders --partitions 3")
 	c.Broker(2).Kill()
 	d.wantFailure("timed out after 4s: broker 2 is down", "cluster wait --timeout 4s")
-	c.Broker(2).Spawn()
-	d.wantOutput("3 of 3 brokers are up; all replicas are in sync", "cluster wait")
-	c.Broker(2).AwaitUp()
+	startAndWait := func(node int32) {
+		c.Broker(node).Spawn()
+		d.wantOutput("3 of 3 brokers are up; all replicas are in sync", "cluster wait")
+		if code, body := c.Broker(node).Health(); code != http.StatusOK {
+			t.Fatalf("cluster wait returned before broker %d was ready: %d %s", node, code, body)
+		}
+	}
+	startAndWait(2)
 	c.Broker(1).Kill()
-	c.Broker(1).Spawn()
-	d.wantOutput("3 of 3 brokers are up; all replicas are in sync", "cluster wait")
-	c.Broker(1).AwaitUp()
+	startAndWait(1)
 }

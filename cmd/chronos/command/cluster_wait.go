@@ -120,7 +120,8 @@ func pollReady(ctx context.Context, s *remote.Command) (httpapi.ClusterResponse,
 }
 
 // awaitInSync polls until the cluster has been in sync for stableFor, and returns its last state.
-// It writes the reason for waiting to progress whenever that reason changes.
+// It writes the reason for waiting to progress whenever that reason changes. A server that is
+// starting cannot be reached, so the advice for that case appears only in the returned error.
 func awaitInSync(
 	parent context.Context, c clock.Clock, timeout time.Duration, progress io.Writer,
 	poll func(context.Context) (httpapi.ClusterResponse, error),
@@ -128,7 +129,7 @@ func awaitInSync(
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
 	defer c.AfterFunc(timeout, cancel).Stop()
-	reason := "the server has not responded"
+	reason, shown := "the server has not responded", ""
 	var wasInSync bool
 	var since time.Duration // when the first of the consecutive polls that were in sync ended
 	for {
@@ -148,10 +149,15 @@ func awaitInSync(
 		case wasInSync && (a.Cluster == nil || began-since >= stableFor):
 			return a, nil
 		case wasInSync:
-			reason = fmt.Sprintf("the replicas have been in sync for less than %s", stableFor)
-		case obstacle != reason:
-			reason = obstacle
-			fmt.Fprintln(progress, "waiting:", reason)
+			reason, shown = fmt.Sprintf("the replicas have been in sync for less than %s", stableFor), ""
+		default:
+			if reason = obstacle; errors.Is(err, remote.ErrUnreachable) {
+				obstacle = "the server is not reachable yet"
+			}
+			if obstacle != shown {
+				shown = obstacle
+				fmt.Fprintln(progress, "waiting:", shown)
+			}
 		}
 		if !sleep(ctx, c, waitInterval) {
 			break

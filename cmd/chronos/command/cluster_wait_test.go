@@ -3,12 +3,14 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -83,6 +85,22 @@ func TestClusterWait(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestClusterWaitKeepsAdviceForTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var progress strings.Builder
+		_, err := awaitInSync(t.Context(), bubbleClock{clock.Real(), time.Now()}, time.Minute, &progress,
+			func(context.Context) (httpapi.ClusterResponse, error) {
+				return httpapi.ClusterResponse{}, fmt.Errorf("refused; %w", remote.ErrUnreachable)
+			})
+		if got := progress.String(); got != "waiting: the server is not reachable yet\n" {
+			t.Errorf("progress: %q", got)
+		}
+		if err == nil || err.Error() != "timed out after 1m: refused; is the server running?" {
+			t.Errorf("returned %v", err)
+		}
+	})
 }
 
 // bubbleClock measures elapsed time with the fake clock of package synctest.

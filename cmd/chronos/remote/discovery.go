@@ -52,14 +52,17 @@ func (r *routeRecorder) OnBrokerConnect(
 	}
 }
 
+// ErrUnreachable is part of the error of an HTTP call that could not reach a server.
+var ErrUnreachable = errors.New("is the server running?")
+
 // unreachableError reports that a broker's Kafka port gave no response.
 type unreachableError struct{ error }
 
 // discoveryError adds the remedy to the error of a failed search for the HTTP API.
 func discoveryError(err error) error {
 	if errors.As(err, new(unreachableError)) {
-		err = fmt.Errorf("%w; is the server running? A broker opens its Kafka port only after it has "+
-			"recovered its data and found a quorum", err)
+		err = fmt.Errorf("%w; %w A broker opens its Kafka port only after it has "+
+			"recovered its data and found a quorum", err, ErrUnreachable)
 	}
 	return fmt.Errorf("cannot find the HTTP API: %w; give the HTTP address with --http", err)
 }

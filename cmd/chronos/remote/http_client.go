@@ -108,7 +108,7 @@ func (e *endpoint) send(request *http.Request) (*http.Response, error) {
 	}
 	response, err := client.Do(request)
 	if err != nil {
-		return nil, e.explain(fmt.Errorf("%w; is the server running?%s", cause(err), hint))
+		return nil, e.explain(fmt.Errorf("%w; %w%s", cause(err), ErrUnreachable, hint))
 	}
 	return response, nil
 }
