@@ -78,7 +78,7 @@ func (p *Printer) TimeUntil(at clock.UnixMs) string {
 	case d < 24*time.Hour:
 		return flagvalue.ShortDuration(d.Truncate(time.Second))
 	default:
-		return strconv.FormatInt(int64(d/(24*time.Hour)), 10) + "d"
+		return Distance(d.Truncate(time.Hour).Milliseconds())
 	}
 }
 

@@ -3,7 +3,10 @@ package output
 import (
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
+
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // TestNamesInTables checks that a name chosen by a client cannot control the terminal or break a
@@ -25,6 +28,17 @@ func TestNamesInTables(t *testing.T) {
 		}
 		if !utf8.ValidString(Cell(&c.name, nil)) || !utf8.ValidString(got) {
 			t.Errorf("%.40q is shown raw", c.name)
+		}
+	}
+}
+
+func TestTimeUntilShowsDaysAndHours(t *testing.T) {
+	const day = 24 * time.Hour
+	for d, want := range map[time.Duration]string{
+		day - time.Second: "23h59m59s", day: "1d", 14*day - time.Second: "13d23h", 14*day + time.Minute: "14d",
+	} {
+		if got := new(Printer).TimeUntil(clock.UnixMs(d.Milliseconds())); got != want {
+			t.Errorf("%v is shown as %s, want %s", d, got, want)
 		}
 	}
 }
