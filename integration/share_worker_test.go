@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -58,5 +59,42 @@ func (d *shareOperator) putInNewPartition(at *harness.Server, partition int32) {
 	})
 	if err != nil {
 		d.t.Fatal(err)
+	}
+}
+
+func TestShareWorkerNamesTheFinalAttempt(t *testing.T) {
+	t.Parallel()
+	d := newShareOperator(t, []*harness.Server{harness.Start(t, harness.Options{})}, "share.delivery.count.limit=4")
+	d.put("job")
+	out, err := d.command("share", "work", d.group, d.topic, "-n", "4", "--", "false").CombinedOutput()
+	if err != nil || strings.Count(string(out), "final") != 1 ||
+		!strings.Contains(string(out), "delivery 4: released (exit status 1); this was the final attempt\n") {
+		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
+// TestShareConfigWarnsOfAnUnusableDeadLetterTopic also follows the advice of each warning.
+func TestShareConfigWarnsOfAnUnusableDeadLetterTopic(t *testing.T) {
+	t.Parallel()
+	d := newShareOperator(t, []*harness.Server{harness.Start(t, harness.Options{})})
+	d.must("topic", "create", "dlq.plain")
+	for topic, want := range map[string]string{"dlq.missing": "does not exist", "dlq.plain": "does not accept"} {
+		warning := func() string {
+			var errOut strings.Builder
+			cmd := d.command("share", "config", d.group, "--config", "errors.deadletterqueue.topic.name="+topic)
+			cmd.Stderr = &errOut
+			if out, err := cmd.Output(); err != nil || string(out) != "changed: "+d.group+"\n" {
+				t.Fatalf("%v: %s%s", err, out, &errOut)
+			}
+			return errOut.String()
+		}
+		problem, advice, _ := strings.Cut(warning(), "; run chronos ")
+		if !strings.Contains(problem, topic+" "+want) {
+			t.Fatalf("the warning is %q, want %q", problem, want)
+		}
+		d.must(strings.Fields(advice)...)
+		if got := warning(); got != "" {
+			t.Errorf("after chronos %s: %s", advice, got)
+		}
 	}
 }

@@ -46,9 +46,9 @@ var retryWaits = []time.Duration{time.Second, 10 * time.Second, time.Minute}
 // retrySlack is how late a retry may be on a busy machine.
 const retrySlack = 3 * time.Second
 
-// awaitArchived waits until the group's start offset has passed the failed job. The group stores
-// that a moment after the dead-letter record becomes readable.
-const awaitArchived = `for _ in {1..500}; do chronos share describe mailer | grep -E '^mails +0 +2 ' && break; done
+// awaitArchived waits until the group's start offset has passed the failed and the redriven job. The
+// group archives the failed job a moment after the dead-letter record becomes readable.
+const awaitArchived = `for _ in {1..500}; do chronos share describe mailer | grep -E '^mails +0 +3 ' && break; done
 `
 
 // checkWorkQueue runs the manual's job queue example in the shell. At the same time it runs the

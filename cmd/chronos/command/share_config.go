@@ -2,14 +2,20 @@ package command
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const shareConfigHelp = `Set the configs of a share group, or show them if no change is given.
@@ -35,7 +41,8 @@ type shareChanged struct {
 
 func (s *shareCommand) newConfig() *cobra.Command {
 	var configs, defaults []string
-	cmd := s.newAdminCommand(&cobra.Command{
+	var cmd *cobra.Command
+	cmd = s.newAdminCommand(&cobra.Command{
 		Use:   "config GROUP",
 		Short: "Set or show the configs of a share group",
 		Long:  shareConfigHelp,
@@ -58,6 +65,9 @@ func (s *shareCommand) newConfig() *cobra.Command {
 		if err := admin.alterGroup(ctx, args[0], set, defaults); err != nil {
 			return err
 		}
+		if topic := set[metadata.ConfigDeadLetterTopic]; topic != nil && *topic != "" {
+			admin.checkDeadLetterTopic(ctx, cmd.ErrOrStderr(), *topic)
+		}
 		return p.Result(shareChanged{args[0]}, "changed: %s", output.Visible(&args[0], nil))
 	})
 	cmd.Flags().StringArrayVar(&configs, "config", nil,
@@ -65,6 +75,44 @@ func (s *shareCommand) newConfig() *cobra.Command {
 	cmd.Flags().StringArrayVar(&defaults, "default", nil,
 		"a config to reset to its default; may be repeated")
 	return cmd
+}
+
+// checkDeadLetterTopic prints a warning if a topic cannot take dead-letter records. It prints
+// nothing if the lookup fails, because the group's change has succeeded.
+func (c kafkaClient) checkDeadLetterTopic(ctx context.Context, errOut io.Writer, topic string) {
+	const enable = metadata.ConfigDeadLetterQueue + "=true"
+	all, err := c.DescribeTopicConfigs(ctx, topic)
+	if err != nil || len(all) != 1 {
+		return
+	}
+	var problem, verb string
+	switch {
+	case errors.Is(all[0].Err, kerr.UnknownTopicOrPartition):
+		problem, verb = "does not exist", "create"
+	case all[0].Err == nil && !slices.ContainsFunc(all[0].Configs, enablesDeadLetters):
+		problem, verb = "does not accept dead-letter records", "alter"
+	default:
+		return
+	}
+	name := output.Visible(&topic, nil)
+	fmt.Fprintf(errOut, "chronos: warning: topic %s %s; run chronos topic %s %s --config %s\n",
+		name, problem, verb, name, enable)
+}
+
+func enablesDeadLetters(c kadm.Config) bool {
+	return c.Key == metadata.ConfigDeadLetterQueue && strings.EqualFold(c.MaybeValue(), "true")
+}
+
+// deliveryLimit returns a group's share.delivery.count.limit, or 0 if the lookup fails.
+func (c kafkaClient) deliveryLimit(ctx context.Context, group string) int {
+	all, _ := c.shareConfigs(ctx, group) // A failed lookup returns no configs.
+	for _, one := range all {
+		limit, err := strconv.Atoi(one.Value)
+		if err == nil && one.Name == "share.delivery.count.limit" {
+			return limit
+		}
+	}
+	return 0
 }
 
 // configError converts an error code to an error, using the server's message if there is one.

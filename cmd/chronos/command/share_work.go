@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -90,6 +91,9 @@ func (s *shareCommand) newWork() *cobra.Command {
 			return s.workError(args[0], args[1], worker.Run(cmd.Context(), worker.Options{
 				Client: client, Clock: s.clock, Group: args[0], Topic: args[1], Command: args[2:],
 				Count: count, Signals: signals, Out: cmd.OutOrStdout(), Err: cmd.ErrOrStderr(),
+				DeliveryLimit: func(ctx context.Context) int {
+					return kafkaClient{kgo: client}.deliveryLimit(ctx, args[0])
+				},
 			}))
 		},
 	}

@@ -25,6 +25,11 @@ const (
 	// transientGrace is how long the errors of a leader change may persist before the worker logs
 	// them.
 	transientGrace = 10 * time.Second
+	// ambiguousDelivery is the delivery count of a second attempt, and also of a first attempt that
+	// was interrupted and repeated.
+	ambiguousDelivery = 2
+	// limitTimeout is how long the lookup of the delivery limit may delay the next job.
+	limitTimeout = time.Second
 )
 
 // Options configures a worker. All fields except Count are required.
@@ -34,6 +39,8 @@ type Options struct {
 	Group, Topic string
 	Command      []string // the program, validated by CheckCommand, and its arguments
 	Count        int64    // number of deliveries after which the worker stops, or 0 for no limit
+	// DeliveryLimit returns the group's delivery limit, or 0 if it cannot find out.
+	DeliveryLimit func(context.Context) int
 	// Signals stops the worker. The first signal lets the running job finish, and a second one kills
 	// it.
 	Signals <-chan os.Signal
@@ -248,7 +255,21 @@ func (w *worker) ackAndLog(
 			outcome, err)
 	case err != nil:
 		w.logf("%s: perhaps not %s, and the record may be redelivered: %v", j, outcome, err)
+	case status == kgo.AckRelease && w.isFinalAttempt(ctx, j):
+		w.logf("%s: %s (%s); this was the final attempt", j, outcome, reason)
 	case reason != "":
 		w.logf("%s: %s (%s)", j, outcome, reason)
 	}
+}
+
+// isFinalAttempt reports whether a job is known to have reached the group's delivery limit. It
+// looks the limit up each time, because an operator can change it.
+func (w *worker) isFinalAttempt(ctx context.Context, j *job) bool {
+	if j.delivery <= ambiguousDelivery {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, limitTimeout)
+	defer cancel()
+	limit := w.DeliveryLimit(ctx)
+	return limit > 0 && int(j.delivery) >= limit
 }
