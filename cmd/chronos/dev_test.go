@@ -93,15 +93,15 @@ func TestRelativeTimesFollowAnAdvance(t *testing.T) {
 	expect(t, env, "clock advance 14d", 0, "advanced")
 	expect(t, env, "produce past --at "+tomorrow, 0, "(13d ago)")
 	expect(t, env, "schedule put -t past --at "+tomorrow, 0, ", 13d ago")
-	expect(t, env, "produce orders --in 60h", 0, "(in 2d12h)")
+	expect(t, env, "produce orders --in 60h10m", 0, "(in 2d12h)")
 
 	var one httpapi.Schedule
 	listed := wantOutput(t, 0, "position", "schedule", "list", "-t", "orders", "-o", "json", "--http", s.http)
 	if err := json.Unmarshal([]byte(listed), &one); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, env, "schedule list -t orders", 0, "Z  2d ")
+	expect(t, env, "schedule list -t orders", 0, "Z  2d12h ")
 	expect(t, env, "schedule count -t orders", 0, "Z  2d")
-	expect(t, env, "schedule get orders 0 "+one.Position, 0, "Z, in 2d\n")
-	expect(t, env, "schedule cancel -t orders --dry-run", 0, "Z  2d ")
+	expect(t, env, "schedule get orders 0 "+one.Position, 0, "Z, in 2d12h\n")
+	expect(t, env, "schedule cancel -t orders --dry-run", 0, "Z  2d12h ")
 }
