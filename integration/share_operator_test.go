@@ -3,10 +3,10 @@ package integration
 import (
 	"bufio"
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"slices"
@@ -481,7 +481,7 @@ func testShareRejectedRedrive(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
 	for _, size := range []int{1, 2000, 3} {
 		value := make([]byte, size)
-		_, _ = rand.Read(value) // Compression must not make the record fit.
+		_, _ = rand.NewChaCha8([32]byte{}).Read(value) // Compression must not make the record fit.
 		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: value})
 	}
 	d.work("echo $(wc -c); exit 65", "1", "2000", "3")
