@@ -77,17 +77,18 @@ func (m *rawMember) renew(byFetch bool, first, last int64) string {
 	return m.do(r)
 }
 
-// TestShareLocksExpire checks that locks expire unless they are renewed.
+// TestShareLocksExpire checks that locks expire unless they are renewed. A renewal also keeps the records of
+// the same fetch, but not those that were fetched more than a second earlier.
 func TestShareLocksExpire(t *testing.T) {
 	t.Parallel()
 	stretched(t, renewSomeLocks)
 }
 
 func renewSomeLocks(t *testing.T, stretch time.Duration) (tooLate error) {
-	lock := 2 * stretch * time.Second
+	lock := 4 * stretch * time.Second
 	s := harness.Start(t, harness.Options{Args: []string{"--group-share-min-record-lock-duration", "1s"}})
 	q := newRawQueue(t, s.Addr(), "share.record.lock.duration.ms", fmt.Sprint(lock.Milliseconds()))
-	q.put(6)
+	q.put(2)
 	a, b := q.join("a"), q.join("b")
 	// The locks that must still hold were acquired or renewed in this round or the previous one.
 	round, before := time.Now(), time.Now()
@@ -99,19 +100,24 @@ func renewSomeLocks(t *testing.T, stretch time.Duration) (tooLate error) {
 			q.expect(what, got, want)
 		}
 	}
-	q.expect("a takes", a.acquire(6), "0-5#1")
+	q.expect("a takes", a.acquire(2), "0-1#1")
+	idle := b.waitingFetch(6)
+	idle.MaxWaitMillis = 1200
+	expect("b waits while the locks hold", b.do(idle), "ok")
+	q.put(6)
+	expect("a takes more", a.acquire(6), "2-7#1")
 	got := "ok"
 	for deadline := time.Now().Add(testMax); got == "ok" && time.Now().Before(deadline); {
 		round, before = time.Now(), round
-		expect("renewing", a.renew(false, 0, 1)+a.renew(true, 2, 3), "okok")
+		expect("renewing", a.renew(false, 2, 3)+a.renew(true, 4, 5), "okok")
 		r := b.waitingFetch(6)
 		r.MaxWaitMillis = 200
 		got = b.do(r)
 	}
-	expect("b gets", got, "4-5#2")
-	expect("accepting too late", a.ack(ackRange(4, 5, ackAccept)), notOwned)
-	expect("renewing too late", a.renew(false, 4, 5), notOwned)
-	expect("accepting in time", a.ack(ackRange(0, 3, ackAccept))+b.ack(ackRange(4, 5, ackAccept)), "okok")
+	expect("b gets", got, "0-1#2")
+	expect("accepting too late", a.ack(ackRange(0, 1, ackAccept)), notOwned)
+	expect("renewing too late", a.renew(false, 0, 1), notOwned)
+	expect("accepting in time", a.ack(ackRange(2, 7, ackAccept))+b.ack(ackRange(0, 1, ackAccept)), "okok")
 	return tooLate
 }
 
