@@ -81,7 +81,7 @@ func NewConsume(c clock.Clock) *cobra.Command {
 	addRecordCount(flags, &o.limit)
 	flags.StringVarP(&o.format, "format", "f", `%s\n`, "format string for each record")
 	flags.Int32SliceVarP(&o.partitions, "partition", "p", nil,
-		"read only these partitions (default: all)")
+		"read only these partitions; an empty list means all (default [])")
 	flags.BoolVar(&o.committed, "committed", false,
 		"use read_committed isolation: skip aborted records and wait for open transactions")
 	return cmd

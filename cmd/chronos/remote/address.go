@@ -128,8 +128,8 @@ func (c *Command) RequireOneBroker(cmd *cobra.Command) error {
 // already have its RunE. Before cmd runs, *broker is set to the first reachable bootstrap address.
 // A Kafka client learns the other brokers from that one, and so never waits for a dead address.
 func (c *Command) AddBootstrapFlags(cmd *cobra.Command, broker *string) {
-	c.addresses.register(cmd, "Kafka addresses of the brokers (default: "+profile.BootstrapEnv+
-		", the profile, or "+defaults.KafkaAddr+")")
+	c.addresses.register(cmd, "Kafka addresses of the brokers; also set by "+profile.BootstrapEnv+
+		" or a profile (default "+defaults.KafkaAddr+")")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := c.addresses.target()

@@ -48,7 +48,7 @@ func (c *Command) NewHTTPCommand(cmd *cobra.Command) *cobra.Command {
 	c.addresses.register(c.NewCommand(cmd), "Kafka addresses of brokers to ask for the HTTP address "+
 		"(default: "+profile.BootstrapEnv+" or the profile)")
 	cmd.Flags().Var(flagvalue.HTTPAddress(&c.addresses.http), "http",
-		"address of the HTTP API (default: ask a bootstrap broker if one is set, or "+
+		"address of the HTTP API; not needed if bootstrap brokers are set (default "+
 			defaults.HTTPAddr+")")
 	return cmd
 }
