@@ -287,11 +287,14 @@ func (b *Broker) correctEpoch(id metadata.ReplicaGroupID, l replicaLog, at log.O
 		return false
 	}
 	for _, peer := range b.peersIn(id) {
-		// After an error, the next attempt tries again or the replica is rebuilt.
-		isCorrected, _ := l.CorrectEpoch(at, func(from log.Offset) []byte {
+		isCorrected, err := l.CorrectEpoch(at, func(from log.Offset) []byte {
 			return b.fetchBatches([]int32{peer}, &batchesRequest{Group: id, Log: l.id, From: from})
 		})
-		if isCorrected {
+		if err != nil {
+			b.o.Logger.Warn("the corrupt leader epoch of a batch cannot be repaired now; the repair "+
+				"will be retried", zap.Uint32("group", uint32(id)), zap.String("dir", l.Dir()),
+				zap.Error(err))
+		} else if isCorrected {
 			b.o.Logger.Warn("the corrupt leader epoch of a batch was repaired from another replica; "+
 				"check the disk", zap.Uint32("group", uint32(id)), zap.String("dir", l.Dir()))
 			b.countRepair()
