@@ -9,6 +9,8 @@ import (
 	"testing/cryptotest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -34,6 +36,9 @@ type trio struct {
 	isolated *node                           // the broker that neither sends nor receives
 	stale    *node                           // receives only messages of trioGroup, so it misses metadata changes
 	adjust   func(*Options, *cluster.Limits) // changes the options of each start
+	// dropsPreVotes makes the network lose the pre-vote requests of trioGroup. Without it, two followers
+	// that restart in a row can both time out and elect a leader that the test does not expect.
+	dropsPreVotes bool
 }
 
 type trioFrame struct {
@@ -44,6 +49,18 @@ type trioFrame struct {
 // isOfTrioGroup reads the frame header, which cluster/FORMAT.md describes.
 func (f trioFrame) isOfTrioGroup() bool {
 	return f.data[1] == 1 && f.data[3+int(f.data[2])+2] == trioGroup
+}
+
+func (f trioFrame) isPreVote() bool {
+	if !f.isOfTrioGroup() {
+		return false
+	}
+	m, err := raftgroup.Decode(f.data[3+int(f.data[2])+3:])
+	if err != nil {
+		panic(err)
+	}
+	r, ok := m.Body.(*raftgroup.Raft)
+	return ok && r.Message.GetType() == raftpb.MsgPreVote
 }
 
 // trioNetwork is a cluster.Network in which the address of a broker is its index.
@@ -114,7 +131,7 @@ func startTrioBy(t *testing.T, seed uint64, spec TopicSpec, adjust func(*Options
 // open starts the broker of a node.
 func (c *trio) open(n *node) error {
 	send := func(f trioFrame) {
-		if n != c.isolated {
+		if n != c.isolated && !(c.dropsPreVotes && f.isPreVote()) {
 			c.network = append(c.network, f)
 		}
 	}
@@ -208,6 +225,7 @@ func (c *trio) await(n *node) {
 // elect waits until a broker that is not isolated is the leader, and returns it.
 func (c *trio) elect() *node {
 	c.t.Helper()
+	c.dropsPreVotes = false
 	c.until("a member leads", func() bool {
 		i := slices.IndexFunc(c.nodes, func(n *node) bool { return n != c.isolated && n.status().Leads })
 		if i >= 0 {
@@ -277,9 +295,11 @@ func (c *trio) cutPower(n *node, keep float64, rng *rand.Rand) {
 	}
 }
 
-// disturb injects a random fault into a follower, or runs one of its background jobs.
+// disturb injects a random fault into a follower, or runs one of its background jobs. The leader stays
+// the same until the next call of elect.
 func (c *trio) disturb(rng *rand.Rand) {
 	c.t.Helper()
+	c.dropsPreVotes = true
 	n := c.followers()[rng.IntN(2)]
 	switch rng.IntN(12) {
 	case 0:
@@ -315,4 +335,27 @@ func (c *trio) failOver(rng *rand.Rand) *node {
 	c.isolated = nil
 	c.until("the old leader follows", func() bool { return old.status().Term == c.leader.status().Term })
 	return c.leader
+}
+
+// TestDisturbedTrioKeepsItsLeader tests the harness. It restarts both followers in turn, before either
+// has heard from the leader.
+func TestDisturbedTrioKeepsItsLeader(t *testing.T) {
+	c, rng := startTrio(t), rand.New(rand.NewPCG(1, 1))
+	term := c.leader.status().Term
+	c.disturb(rng)
+	c.catchUp()
+	for _, n := range c.followers() {
+		c.cutPower(n, 1, rng)
+	}
+	for range 30 { // longer than any election timeout
+		for _, n := range c.followers() {
+			raftGroupOf(n.Manager).Tick()
+		}
+		for c.exchange() {
+		}
+	}
+	c.catchUp()
+	if s := c.leader.status(); !s.Leads || s.Term != term {
+		t.Fatalf("the leader of term %d was replaced: %+v", term, s)
+	}
 }
