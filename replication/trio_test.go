@@ -36,9 +36,10 @@ type trio struct {
 	isolated *node                           // the broker that neither sends nor receives
 	stale    *node                           // receives only messages of trioGroup, so it misses metadata changes
 	adjust   func(*Options, *cluster.Limits) // changes the options of each start
-	// dropsPreVotes makes the network lose the pre-vote requests of trioGroup. Without it, two followers
-	// that restart in a row can both time out and elect a leader that the test does not expect.
-	dropsPreVotes bool
+	// keepsLeader prevents the two leader changes that restarts of followers can cause. The network loses
+	// pre-votes, so two restarted followers cannot elect one of themselves. The leader gets no ticks while
+	// a follower starts beside an isolated one, so it does not step down for lack of a quorum.
+	keepsLeader bool
 }
 
 type trioFrame struct {
@@ -131,7 +132,7 @@ func startTrioBy(t *testing.T, seed uint64, spec TopicSpec, adjust func(*Options
 // open starts the broker of a node.
 func (c *trio) open(n *node) error {
 	send := func(f trioFrame) {
-		if n != c.isolated && !(c.dropsPreVotes && f.isPreVote()) {
+		if n != c.isolated && !(c.keepsLeader && f.isPreVote()) {
 			c.network = append(c.network, f)
 		}
 	}
@@ -193,8 +194,12 @@ func (c *trio) exchange() bool {
 }
 
 func (c *trio) tick() {
-	for i := range c.nodes {
-		c.brokers[i].Tick()
+	mayLackQuorum := c.keepsLeader && c.isolated != nil &&
+		slices.ContainsFunc(c.brokers[:], func(b *cluster.Broker) bool { return b.Member(trioGroup) == nil })
+	for i, n := range c.nodes {
+		if n != c.leader || !mayLackQuorum {
+			c.brokers[i].Tick()
+		}
 	}
 }
 
@@ -225,7 +230,6 @@ func (c *trio) await(n *node) {
 // elect waits until a broker that is not isolated is the leader, and returns it.
 func (c *trio) elect() *node {
 	c.t.Helper()
-	c.dropsPreVotes = false
 	c.until("a member leads", func() bool {
 		i := slices.IndexFunc(c.nodes, func(n *node) bool { return n != c.isolated && n.status().Leads })
 		if i >= 0 {
@@ -296,10 +300,10 @@ func (c *trio) cutPower(n *node, keep float64, rng *rand.Rand) {
 }
 
 // disturb injects a random fault into a follower, or runs one of its background jobs. The leader stays
-// the same until the next call of elect.
+// the same until the next call of failOver.
 func (c *trio) disturb(rng *rand.Rand) {
 	c.t.Helper()
-	c.dropsPreVotes = true
+	c.keepsLeader = true
 	n := c.followers()[rng.IntN(2)]
 	switch rng.IntN(12) {
 	case 0:
@@ -324,6 +328,7 @@ func (c *trio) disturb(rng *rand.Rand) {
 // the new leader.
 func (c *trio) failOver(rng *rand.Rand) *node {
 	c.t.Helper()
+	c.keepsLeader = false
 	for range rng.IntN(4) {
 		c.exchange()
 	}
