@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -19,8 +20,13 @@ func sharedAddress(a, b *metadata.Broker) (kind, addr, flag string) {
 	case a.Node == b.Node || mutant.On(mutant.AddressShared):
 	case a.PeerAddr == b.PeerAddr:
 		return "peer", a.PeerAddr, "--advertised-peer-addr"
-	case a.ClientAddr == b.ClientAddr:
-		return "client", a.ClientAddr, "--advertised-addr"
+	default:
+		for _, l := range b.Listeners() {
+			isSame := func(other metadata.Listener) bool { return other.Addr == l.Addr }
+			if slices.ContainsFunc(a.Listeners(), isSame) {
+				return "client", l.Addr, AdvertisingFlag(l.Name)
+			}
+		}
 	}
 	return "", "", ""
 }

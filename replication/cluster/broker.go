@@ -100,6 +100,8 @@ func New(o Options) *Broker {
 	}
 	o.Logger, o.Weight = cmp.Or(o.Logger, zap.NewNop()), cmp.Or(o.Weight, 100)
 	o.Limits.ReserveBytes = cmp.Or(o.Limits.ReserveBytes, 1<<20)
+	// An empty list becomes nil, so that it equals the list that is read back from the metadata.
+	o.Security.Listeners = append([]metadata.Listener(nil), o.Security.Listeners...)
 	b := &Broker{
 		o: o, token: rand.Text(), heartbeater: newLoop(), reconciler: newLoop(), maintainer: newLoop(),
 	}
@@ -241,12 +243,15 @@ func (b *Broker) triggerHeartbeat() {
 
 // AwaitReady waits until the broker has applied the current metadata. A new broker also waits until
 // its peers are registered and the metadata voters are promoted, so that the metadata survives one
-// failure.
+// failure. It returns ErrRefused if the cluster's feature level is too low for Options.Security.
 func (b *Broker) AwaitReady(ctx context.Context) error {
 	for isLogged := false; ; isLogged = true {
 		version, err := b.catchUp(ctx, b.now()+ticks(warnRounds))
 		if err == nil {
 			err = b.AwaitApplied(ctx, version)
+		}
+		if err == nil {
+			err = b.awaitListeners(ctx)
 		}
 		if err == nil && b.isNew {
 			// A timeout is not an error, because a peer may already have failed.

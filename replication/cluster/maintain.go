@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 
 	"go.uber.org/zap"
@@ -75,10 +76,10 @@ func (b *Broker) stopUnlessNeeded() {
 // planBrokerUpdate updates this broker's registration if its flags have changed.
 func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Command {
 	known, own := image.Broker(b.o.Node), b.registration(b.identity().Incarnation)
-	if known == nil || known.Incarnation != own.Incarnation {
+	if known == nil || known.Incarnation != own.Incarnation || !canRecord(image, own.Security) {
 		return nil
 	}
-	if own.Token = known.Token; own == *known {
+	if own.Token = known.Token; reflect.DeepEqual(&own, known) {
 		return nil
 	}
 	return []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: own}}}

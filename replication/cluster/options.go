@@ -34,6 +34,9 @@ type Options struct {
 	PeerAddr, ClientAddr string
 	Rack                 string
 	Weight               int32
+	// Security describes the other listeners and the authorization mode. ClientAddr may be empty if
+	// there are other listeners.
+	Security metadata.BrokerSecurity
 	// Peers lists the brokers that bootstrap a cluster together, including this one. Join lists
 	// addresses in an existing cluster. With neither, a new broker bootstraps a cluster alone.
 	Peers map[int32]string

@@ -34,8 +34,8 @@ func termAbove(term int32) int32 {
 func (b *Broker) registration(incarnation metadata.DiskIncarnation) metadata.Broker {
 	return metadata.Broker{
 		Node: b.o.Node, Incarnation: incarnation, Token: b.token, PeerAddr: b.o.PeerAddr,
-		ClientAddr: b.o.ClientAddr,
-		Rack:       b.o.Rack, Weight: b.o.Weight,
+		ClientAddr: b.o.ClientAddr, Security: b.o.Security,
+		Rack: b.o.Rack, Weight: b.o.Weight,
 	}
 }
 
@@ -113,6 +113,9 @@ func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 	b.recordJoinAttempt(joiner)
 	switch {
 	case isTooOld(image, req, resp):
+	case !canRecord(image, joiner.Security) && !b.Serves(): // The local metadata may be stale.
+	case !canRecord(image, joiner.Security):
+		resp.Rejection, resp.IsFinal = securityLevelText(image), true
 	case known != nil && known.Token == joiner.Token:
 		resp.Incarnation = known.Incarnation
 	case known != nil && b.isAlive(known.Node):

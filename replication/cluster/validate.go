@@ -84,9 +84,21 @@ func (id identity) validate() error {
 func validBroker(b *metadata.Broker) error {
 	return cmp.Or(
 		validRange("node id", b.Node, 0, math.MaxInt32), validToken(b.Token),
-		validWord("peer address", b.PeerAddr), validWord("client address", b.ClientAddr),
+		validWord("peer address", b.PeerAddr), validListeners(b),
 		validRange("length of the rack", len(b.Rack), 0, math.MaxInt16),
 		validRange("weight", b.Weight, 1, WeightMax))
+}
+
+// validListeners accepts unknown protocols and modes, which may come from a newer broker.
+func validListeners(b *metadata.Broker) error {
+	listeners := b.Listeners()
+	err := cmp.Or(validRange("number of client addresses", len(listeners), 1, ListenersMax),
+		validWord("authorization mode", b.Authorization()))
+	for _, l := range listeners {
+		err = cmp.Or(err, validWord("listener name", l.Name), validWord("protocol", l.Protocol),
+			validWord("client address", l.Addr))
+	}
+	return err
 }
 
 func (req *joinRequest) validate(identity) error {

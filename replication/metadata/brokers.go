@@ -29,12 +29,67 @@ type Broker struct {
 	Node        int32           `json:"node"`
 	Incarnation DiskIncarnation `json:"life"`
 	// Token is the token from the broker's join request. It identifies retries of that request.
-	Token      string `json:"token,omitempty"`
-	PeerAddr   string `json:"peer_addr"`
+	Token    string `json:"token,omitempty"`
+	PeerAddr string `json:"peer_addr"`
+	// ClientAddr is the advertised address of DefaultListener. It is empty if the broker has only
+	// other listeners.
 	ClientAddr string `json:"client_addr"`
 	Rack       string `json:"rack,omitempty"`
 	Weight     int32  `json:"weight"`
+	// Security is empty below feature level 3.
+	Security BrokerSecurity `json:"security,omitzero"`
 }
+
+// DefaultListener is the name of the listener that --kafka-addr configures.
+const DefaultListener = "default"
+
+// Listener is an endpoint on which a broker accepts Kafka clients.
+type Listener struct {
+	Name     string `json:"name"`
+	Protocol string `json:"protocol"` // Kafka's security protocol, in lower case
+	Addr     string `json:"addr"`     // advertised to clients
+}
+
+// BrokerSecurity describes how a broker admits clients. The zero value is a broker with a single
+// plaintext listener and no authorization.
+type BrokerSecurity struct {
+	// Protocol is the protocol of DefaultListener. It is empty for plaintext.
+	Protocol string `json:"protocol,omitempty"`
+	// Listeners holds the listeners other than DefaultListener.
+	Listeners []Listener `json:"listeners,omitempty"`
+	// Authorization is "audit" or "enforce". It is empty if authorization is off.
+	Authorization string `json:"authorization,omitempty"`
+}
+
+// IsZero reports whether no security setting is in use.
+func (s BrokerSecurity) IsZero() bool {
+	return s.Protocol == "" && len(s.Listeners) == 0 && s.Authorization == ""
+}
+
+// AddrOn returns the broker's advertised address on the named listener, or "" if the broker has no
+// such listener.
+func (b *Broker) AddrOn(listener string) string {
+	if listener == DefaultListener {
+		return b.ClientAddr
+	}
+	for _, l := range b.Security.Listeners {
+		if l.Name == listener {
+			return l.Addr
+		}
+	}
+	return ""
+}
+
+// Listeners returns all listeners of the broker. DefaultListener comes first if the broker has it.
+func (b *Broker) Listeners() (all []Listener) {
+	if b.ClientAddr != "" {
+		all = []Listener{{DefaultListener, cmp.Or(b.Security.Protocol, "plaintext"), b.ClientAddr}}
+	}
+	return append(all, b.Security.Listeners...)
+}
+
+// Authorization returns the broker's authorization mode: "off", "audit" or "enforce".
+func (b *Broker) Authorization() string { return cmp.Or(b.Security.Authorization, "off") }
 
 // Member identifies a broker's replica in a Raft group.
 type Member struct {

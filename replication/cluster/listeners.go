@@ -1,0 +1,52 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+const (
+	// ListenersMax limits the client listeners of a broker.
+	ListenersMax = 16
+	// securityLevel is the lowest feature level at which all brokers keep metadata.Broker.Security.
+	// An older version would drop the field, and would serve clients without checking ACLs.
+	securityLevel = 3
+)
+
+// AdvertisingFlag returns the flag that sets the advertised address of the named listener.
+func AdvertisingFlag(listener string) string {
+	if listener == metadata.DefaultListener {
+		return "--advertised-addr"
+	}
+	return "--advertised-listeners"
+}
+
+// canRecord reports whether the cluster's feature level allows a broker with these settings.
+func canRecord(image *metadata.Image, s metadata.BrokerSecurity) bool {
+	return s.IsZero() || image.Level() >= securityLevel
+}
+
+func securityLevelText(image *metadata.Image) string {
+	return fmt.Sprintf("--listeners, --kafka-protocol and --authorization need feature level %d, and "+
+		"the cluster is at level %d; start this broker without the security flags, upgrade all brokers, "+
+		"run chronos cluster upgrade, and then add the flags", securityLevel, image.Level())
+}
+
+// awaitListeners waits until the metadata has this broker's listeners. If the broker became a
+// leader earlier, the other brokers would respond to its clients with LISTENER_NOT_FOUND.
+func (b *Broker) awaitListeners(ctx context.Context) error {
+	if b.o.Security.IsZero() {
+		return nil
+	}
+	if image := b.store.Image(); !canRecord(image, b.o.Security) {
+		return fmt.Errorf("%w: %s", ErrRefused, securityLevelText(image))
+	}
+	b.maintainer.signal()
+	err := b.until(ctx, b.now()+ticksIn(changeTimeout), func() bool {
+		v := b.View()
+		return len(b.planBrokerUpdate(v.Image, v)) == 0
+	})
+	return timeoutAsNoQuorum(err, "cannot register this broker's listeners")
+}
