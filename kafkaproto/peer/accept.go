@@ -138,7 +138,7 @@ func (n *Network) exchangePreface(raw net.Conn) (net.Conn, error) {
 			return nil, checkPreface(got)
 		}
 		conn = tls.Server(&replayConn{raw, io.MultiReader(strings.NewReader(got), raw)},
-			n.Certificates().config)
+			n.o.TLS.config())
 		if got, err = readPreface(conn); hungUp(err) {
 			return nil, err
 		} else if err != nil {

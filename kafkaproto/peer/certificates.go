@@ -1,16 +1,14 @@
 package peer
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
@@ -23,30 +21,36 @@ type Files [3][]byte
 // Certificates are the TLS files of a broker. A Network reads them again while it runs, and uses
 // the last valid set for new connections.
 type Certificates struct {
-	read  func() (Files, error)
-	files Files // the contents in use; owned by the caller of reload
-	state atomic.Pointer[CertificateState]
+	files *certs.Reloader[*credentials]
 }
 
-// CertificateState describes the certificates in use. It is immutable.
-type CertificateState struct {
-	// Expires is the earliest expiry time in the chain from the broker's certificate to its CA.
-	// Subject identifies the certificate that expires then, and Flag is the flag that names its file.
-	Expires       time.Time
-	Subject, Flag string
-	// ReloadErr says why the files on disk are not in use; nil if they are.
-	ReloadErr error
-
-	config *tls.Config
+// credentials are the parsed Files.
+type credentials struct {
+	config      *tls.Config
+	authorities []*x509.Certificate
 }
+
+// CertificateState describes the chain from the broker's certificate to its CA.
+type CertificateState = certs.State
 
 // LoadCertificates calls read now, and keeps it for later reloads.
 func LoadCertificates(read func() (Files, error), now time.Time) (*Certificates, error) {
-	c := &Certificates{read: read}
-	if _, err := c.load(now); err != nil {
+	readNamed := func() ([]certs.File, error) {
+		f, err := read()
+		return []certs.File{
+			{Name: "--peer-cert", Text: f[0]},
+			{Name: "--peer-key", Text: f[1]},
+			{Name: "--peer-ca", Text: f[2]},
+		}, err
+	}
+	parse := func(f []certs.File, now time.Time) (*credentials, certs.State, error) {
+		return loadTLS(f[0].Text, f[1].Text, f[2].Text, now)
+	}
+	files, err := certs.NewReloader("peer", readNamed, parse, now)
+	if err != nil {
 		return nil, err
 	}
-	return c, nil
+	return &Certificates{files}, nil
 }
 
 // State returns the certificates in use, or nil if c is nil.
@@ -54,46 +58,23 @@ func (c *Certificates) State() *CertificateState {
 	if c == nil {
 		return nil
 	}
-	return c.state.Load()
+	return c.files.State()
 }
 
-// load reads the files and activates them if they have changed and are valid.
-func (c *Certificates) load(now time.Time) (isNew bool, err error) {
-	files, err := c.read()
-	if err != nil || c.State() != nil && slices.EqualFunc(files[:], c.files[:], bytes.Equal) {
-		return false, err
+// Authorities returns the certificates of --peer-ca that are in use, or nil if c is nil.
+func (c *Certificates) Authorities() []*x509.Certificate {
+	if c == nil {
+		return nil
 	}
-	for i, flag := range []string{"--peer-cert", "--peer-key", "--peer-ca"} {
-		// The complete blocks of a partly written file could be valid but lack a CA.
-		isTruncated := bytes.Count(files[i], []byte("-----BEGIN")) > bytes.Count(files[i],
-			[]byte("-----END"))
-		if isTruncated && c.State() != nil {
-			return false, fmt.Errorf("%s ends within a PEM block; write the whole file", flag)
-		}
-	}
-	state, err := loadTLS(files[0], files[1], files[2], now)
-	if err == nil {
-		c.files = files
-		c.state.Store(state)
-	}
-	return err == nil, err
+	return c.files.Value().authorities
 }
 
-// reload calls load, and records and logs the result.
+func (c *Certificates) config() *tls.Config { return c.files.Value().config }
+
 func (c *Certificates) reload(now time.Time, logger *zap.Logger) {
-	if mutant.On(mutant.CertificatesKept) {
-		return
+	if !mutant.On(mutant.CertificatesKept) {
+		c.files.Reload(now, logger)
 	}
-	isNew, err := c.load(now)
-	state := *c.State()
-	if isNew {
-		logger.Info("the peer certificates were reloaded", zap.Time("expires", state.Expires))
-	} else if err != nil && fmt.Sprint(state.ReloadErr) != err.Error() {
-		logger.Warn("the peer certificate files cannot be used; the old certificates stay in use",
-			zap.Error(err))
-	}
-	state.ReloadErr = err
-	c.state.Store(&state)
 }
 
 // reloadCertificates runs until Close.

@@ -25,7 +25,7 @@ func TestAChainExpiresWithItsFirstCertificate(t *testing.T) {
 			}))
 		}
 		unused := (*identity)(nil).issue(t, func(c *x509.Certificate) { signs(c); expired(c) })
-		state, err := loadTLS(slices.Concat(chain[3].cert, chain[2].cert), chain[3].key,
+		_, state, err := loadTLS(slices.Concat(chain[3].cert, chain[2].cert), chain[3].key,
 			slices.Concat(unused.cert, chain[1].cert), time.Now())
 		check(t, err)
 		if !state.Expires.Equal(soon) || state.Flag != flag || state.Subject != chain[short+1].parsed.Subject.String() {
@@ -41,7 +41,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	files.Store(&Files{old.cert, old.key, oldCA.cert})
 	certificates, err := LoadCertificates(func() (Files, error) { return *files.Load(), nil }, time.Now())
 	check(t, err)
-	before, stale := certificates.State().config, oldCA.issue(t, expired)
+	before, stale := certificates.config(), oldCA.issue(t, expired)
 	for want, bad := range map[string]Files{
 		"not the key":        {renewed.cert, old.key, newCA.cert},
 		"no complete PEM":    {nil, renewed.key, newCA.cert},
@@ -51,7 +51,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		files.Store(&bad)
 		certificates.reload(time.Now(), zap.NewNop())
 		s := certificates.State()
-		if s.config != before || s.ReloadErr == nil || !strings.Contains(s.ReloadErr.Error(), want) {
+		if certificates.config() != before || s.ReloadErr == nil || !strings.Contains(s.ReloadErr.Error(), want) {
 			t.Errorf("want the old certificates and %q, got %+v", want, s)
 		}
 	}
@@ -59,7 +59,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	c := clock.NewManual(time.Now())
 	a, b := start(t, Options{TLS: certificates, Clock: c}), start(t, Options{TLS: newCA.config(t, nil)})
 	files.Store(&Files{renewed.cert, renewed.key, newCA.cert})
-	for a.Certificates().config == before {
+	for a.o.TLS.config() == before {
 		advanceUntil(t, c, a.logged)
 	}
 	a.sendText(b.addr, "dialled")

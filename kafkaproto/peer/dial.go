@@ -78,7 +78,7 @@ func (n *Network) beforeConnect(resolved string, socket syscall.RawConn) error {
 func (n *Network) dialHandshake(raw net.Conn, addr string, t connID) (net.Conn, error) {
 	conn := raw
 	if n.o.TLS != nil {
-		config := n.Certificates().config.Clone()
+		config := n.o.TLS.config().Clone()
 		config.ServerName, _, _ = net.SplitHostPort(addr)
 		conn = tls.Client(raw, config)
 	}

@@ -88,7 +88,7 @@ func TestLoadTLS(t *testing.T) {
 		{nameless.cert, nameless.key, ca.cert, "--peer-cert", "subjectAltName"},
 		{server.cert, server.key, ca.cert, "--peer-cert", "clientAuth"},
 	} {
-		_, err := loadTLS(c.cert, c.key, c.ca, time.Now())
+		_, _, err := loadTLS(c.cert, c.key, c.ca, time.Now())
 		if c.want == "" {
 			check(t, err)
 		} else if err == nil || !strings.HasPrefix(err.Error(), c.flag) || !strings.Contains(err.Error(), c.want) {
@@ -100,7 +100,7 @@ func TestLoadTLS(t *testing.T) {
 func TestTLSRefusals(t *testing.T) {
 	ca := newAuthority(t)
 	good, foreign, outsider := ca.config(t, nil), newAuthority(t).config(t, nil), newAuthority(t).config(t, nil)
-	outsider.State().config.RootCAs = good.State().config.RootCAs
+	outsider.config().RootCAs = good.config().RootCAs
 	otherHost := ca.config(t, func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"b.invalid"} })
 	for name, c := range map[string]struct {
 		from, to         *Certificates

@@ -1,0 +1,117 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// ParseKeyPair parses a PEM certificate chain and its key. An error starts with certName or
+// keyName, which tell the user where the invalid file was given.
+func ParseKeyPair(
+	certName string, cert []byte, keyName string, key []byte,
+) (pair tls.Certificate, chain []*x509.Certificate, err error) {
+	if chain, err = ParseCertificates(cert); err != nil {
+		return pair, nil, fmt.Errorf("%s %w", certName, err)
+	}
+	if err := checkKey(key); err != nil {
+		return pair, nil, fmt.Errorf("%s %w", keyName, err)
+	}
+	if pair, err = tls.X509KeyPair(withoutBOM(cert), withoutBOM(key)); err != nil {
+		return pair, nil, fmt.Errorf("%s is not the key of the first certificate in %s (%w); "+
+			"give the key that the certificate was made for", keyName, certName, err)
+	}
+	return pair, chain, nil
+}
+
+// withoutBOM removes the byte order mark before each PEM block. Concatenated files may have
+// several.
+func withoutBOM(text []byte) []byte {
+	return bytes.ReplaceAll(text, []byte("\xef\xbb\xbf-----"), []byte("-----"))
+}
+
+// pemBlocks returns the blocks whose type ends in kind. tool is the openssl subcommand to suggest
+// for converting DER. Errors from pemBlocks, ParseCertificates and checkKey are worded to follow a
+// flag name.
+func pemBlocks(text []byte, kind, tool string) ([]*pem.Block, error) {
+	var blocks []*pem.Block
+	other := ""
+	for block, rest := pem.Decode(withoutBOM(text)); block != nil; block, rest = pem.Decode(rest) {
+		if strings.HasSuffix(block.Type, kind) {
+			blocks = append(blocks, block)
+		} else {
+			other = block.Type
+		}
+	}
+	switch {
+	case len(blocks) > 0:
+		return blocks, nil
+	case other != "":
+		return nil, fmt.Errorf("holds a %s and no %s; check which file goes with which flag",
+			other, kind)
+	case len(text) > 1 && text[0] == 0x30 && (text[1] >= 0x80 || int(text[1]) == len(text)-2):
+		return nil, fmt.Errorf("seems to be DER, not PEM; convert it with: "+
+			"openssl %s -inform DER -in FILE -out FILE.pem", tool)
+	case bytes.Contains(text, []byte("-\x00-\x00-\x00")):
+		return nil, errors.New("is saved as UTF-16; save it as UTF-8")
+	default:
+		return nil, fmt.Errorf("holds no complete PEM block; give a file with the lines -----BEGIN "+
+			"%s----- and -----END %[1]s-----", kind)
+	}
+}
+
+// ParseCertificates returns the certificates of a PEM file, at least one. An error is worded to
+// follow the name of the file or its flag.
+func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
+	blocks, err := pemBlocks(text, "CERTIFICATE", "x509")
+	if err != nil {
+		return nil, err
+	}
+	certs := make([]*x509.Certificate, len(blocks))
+	for i, block := range blocks {
+		if certs[i], err = x509.ParseCertificate(block.Bytes); err != nil {
+			return nil, fmt.Errorf("has a certificate, number %d, that cannot be read (%w); "+
+				"copy or issue it again", i+1, err)
+		}
+	}
+	return certs, nil
+}
+
+func checkKey(text []byte) error {
+	blocks, err := pemBlocks(text, "PRIVATE KEY", "pkey")
+	if err != nil {
+		return err
+	}
+	if strings.Contains(blocks[0].Type+blocks[0].Headers["Proc-Type"], "ENCRYPTED") {
+		return errors.New("is encrypted; remove the passphrase with: " +
+			"openssl pkey -in FILE -out PLAIN.pem")
+	}
+	return nil
+}
+
+// CheckDates returns an error that starts with flag if c is not valid at now.
+func CheckDates(flag string, c *x509.Certificate, now time.Time) error {
+	switch {
+	case now.After(c.NotAfter):
+		return fmt.Errorf("%s has the certificate %q, which expired at %s; renew it",
+			flag, c.Subject, c.NotAfter.Format(time.RFC3339))
+	case now.Before(c.NotBefore):
+		return fmt.Errorf("%s has the certificate %q, which is not valid before %s; check the clock "+
+			"of this machine", flag, c.Subject, c.NotBefore.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// Pool returns a pool that holds only certs.
+func Pool(certs []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range certs {
+		pool.AddCert(c)
+	}
+	return pool
+}

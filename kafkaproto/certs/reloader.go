@@ -1,0 +1,103 @@
+package certs
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+// File is the content of a PEM file.
+type File struct {
+	Name string // identifies the file in errors
+	Text []byte
+}
+
+// State describes the certificates in use. It is immutable.
+type State struct {
+	// Expires is the time of the first expiry that makes connections fail. Subject identifies the
+	// certificate that expires then, and Flag is the flag that names its file.
+	Expires       time.Time
+	Subject, Flag string
+	// ReloadErr says why the files on disk are not in use; nil if they are.
+	ReloadErr error
+}
+
+// Reloader holds the value that was parsed from the last valid version of some PEM files. Only one
+// goroutine at a time may call Reload. The other methods are safe for concurrent use.
+type Reloader[T any] struct {
+	kind    string
+	read    func() ([]File, error)
+	parse   func([]File, time.Time) (T, State, error)
+	current atomic.Pointer[version[T]]
+}
+
+type version[T any] struct {
+	files []File
+	value T
+	state State
+}
+
+// NewReloader reads and parses the files for the first time. kind is the word that precedes
+// "certificates" in log messages.
+func NewReloader[T any](
+	kind string, read func() ([]File, error), parse func([]File, time.Time) (T, State, error),
+	now time.Time,
+) (*Reloader[T], error) {
+	files, err := read()
+	if err != nil {
+		return nil, err
+	}
+	r := &Reloader[T]{kind: kind, read: read, parse: parse}
+	if err := r.activate(files, now); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Value returns the value in use.
+func (r *Reloader[T]) Value() T { return r.current.Load().value }
+
+// State describes the certificates in use.
+func (r *Reloader[T]) State() *State { return &r.current.Load().state }
+
+// Reload activates the files if they have changed and are valid. It logs each new error once.
+func (r *Reloader[T]) Reload(now time.Time, logger *zap.Logger) {
+	isNew, err := r.load(now)
+	v := *r.current.Load()
+	if isNew {
+		logger.Info("the "+r.kind+" certificates were reloaded", zap.Time("expires", v.state.Expires))
+	} else if err != nil && fmt.Sprint(v.state.ReloadErr) != err.Error() {
+		logger.Warn("the "+r.kind+" certificate files cannot be used; the old certificates stay in use",
+			zap.Error(err))
+	}
+	v.state.ReloadErr = err
+	r.current.Store(&v)
+}
+
+func (r *Reloader[T]) load(now time.Time) (isNew bool, err error) {
+	files, err := r.read()
+	sameText := func(a, b File) bool { return bytes.Equal(a.Text, b.Text) }
+	if err != nil || slices.EqualFunc(files, r.current.Load().files, sameText) {
+		return false, err
+	}
+	for _, f := range files {
+		// The complete blocks of a partly written file could be valid but lack a CA.
+		if bytes.Count(f.Text, []byte("-----BEGIN")) > bytes.Count(f.Text, []byte("-----END")) {
+			return false, fmt.Errorf("%s ends within a PEM block; write the whole file", f.Name)
+		}
+	}
+	err = r.activate(files, now)
+	return err == nil, err
+}
+
+func (r *Reloader[T]) activate(files []File, now time.Time) error {
+	value, state, err := r.parse(files, now)
+	if err == nil {
+		r.current.Store(&version[T]{files, value, state})
+	}
+	return err
+}
