@@ -72,5 +72,5 @@ func All() []Name {
 		RecoveryPointAhead, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
 		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
 	}, ofGroups, ofRecovery, ofReplicaFaults, ofIDs, ofHealth,
-		ofRepairs, ofShares, ofRestoredDisks, ofAddresses)
+		ofRepairs, ofShares, ofRestoredDisks, ofAddresses, ofSecurity)
 }

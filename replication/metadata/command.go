@@ -20,6 +20,8 @@ type Command struct {
 	SetGroupConfigs     *SetGroupConfigs     `json:"set_group_configs,omitempty"`
 	SetQuotas           *SetQuotas           `json:"set_quotas,omitempty"`
 	AllocateProducerIDs *AllocateProducerIDs `json:"take_ids,omitempty"`
+	SetCredentials      *SetCredentials      `json:"set_credentials,omitempty"`
+	ChangeACLs          *ChangeACLs          `json:"change_acls,omitempty"`
 
 	Bootstrap        *Bootstrap        `json:"found,omitempty"`
 	Proposal         *Proposal         `json:"proposal,omitempty"`

@@ -20,6 +20,14 @@ var (
 	ErrInvalidReplicaAssignment = errors.New("invalid replica assignment")
 	// ErrInvalidConfig means that a config name is unknown or its value is refused.
 	ErrInvalidConfig = errors.New("invalid config")
+	// ErrInvalidCredential means that a user name or a SCRAM credential is not acceptable.
+	ErrInvalidCredential = errors.New("invalid credential")
+	// ErrUnknownCredential means that the credential to delete does not exist.
+	ErrUnknownCredential = errors.New("no such credential")
+	// ErrUnknownMechanism means that a credential is for neither SCRAM-SHA-256 nor SCRAM-SHA-512.
+	ErrUnknownMechanism = errors.New("unknown SCRAM mechanism")
+	// ErrSecurityLimit means that a change exceeds a limit on users or ACLs.
+	ErrSecurityLimit = errors.New("limit exceeded")
 	// ErrCorruptCommand means that a stored command cannot be applied. It is corrupt, or a newer
 	// version wrote it.
 	ErrCorruptCommand = errors.New("corrupt or unsupported metadata command")

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // Image is one immutable state of the metadata. Nothing in it may be changed by a reader.
@@ -23,6 +24,11 @@ type Image struct {
 	nextProducerID batch.ProducerID
 	starts         int32 // the number of RaiseEpochs commands
 	partitions     int   // the total over all topics
+
+	acls           acl.Set
+	users          table[string, *User]
+	lastUserSerial int64
+	saltSecret     []byte
 
 	// The following fields are set only in a cluster.
 	level               int

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"regexp"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
@@ -19,6 +20,13 @@ const (
 	LogName      = "log"        // the directory of the command log
 )
 
+// secretFields matches the secrets in the JSON of a command or snapshot. It cannot match inside a
+// name, because JSON escapes the quotes there.
+var secretFields = regexp.MustCompile(`([{,]"(?:salt|stored_key|server_key|salt_secret)":)"[^"]*"`)
+
+// hideSecrets replaces the keys and salts of credentials, which allow guessing passwords offline.
+func hideSecrets(text []byte) []byte { return secretFields.ReplaceAll(text, []byte(`$1"hidden"`)) }
+
 // InspectSnapshot returns the JSON of a snapshot file, and the offset of the first command that it
 // does not cover.
 func InspectSnapshot(fsys vfs.FS, path string) (text []byte, applied batch.Offset, err error) {
@@ -31,7 +39,7 @@ func InspectSnapshot(fsys vfs.FS, path string) (text []byte, applied batch.Offse
 		return nil, 0, fmt.Errorf("metadata snapshot %s: %w", path, err)
 	}
 	text, _, _ = bytes.Cut(data, []byte("\n"))
-	return text, snap.Applied, nil
+	return hideSecrets(text), snap.Applied, nil
 }
 
 // InspectCommands calls fn with the offset and the JSON of each command in a batch.
@@ -49,7 +57,7 @@ func InspectCommands(b batch.Batch, fn func(o batch.Offset, text []byte) error) 
 		if _, err := decodeCommand(rec.Value); err != nil {
 			return fmt.Errorf("command at offset %d: %w", b.BaseOffset(), err)
 		}
-		if err := fn(b.BaseOffset()+batch.Offset(rec.OffsetDelta), rec.Value); err != nil {
+		if err := fn(b.BaseOffset()+batch.Offset(rec.OffsetDelta), hideSecrets(rec.Value)); err != nil {
 			return err
 		}
 	}

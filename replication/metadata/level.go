@@ -10,6 +10,9 @@ const FeatureLevel = RecoveryLevel
 // RecoveryLevel is the feature level that has the commands RaiseLevel and Recover.
 const RecoveryLevel = 3
 
+// SecurityLevel is the feature level that has users, ACLs and additional listeners.
+const SecurityLevel = 3
+
 // RaiseLevel raises the feature level. It is a command of its own because an older program stops at
 // an unknown command, but ignores an unknown field of a known one.
 type RaiseLevel struct {
@@ -34,7 +37,7 @@ func checkLevel(level int) error {
 }
 
 // LevelOf returns the feature level that a broker needs to apply the commands, and the name of a
-// config that requires it. The level is 0 if every version can apply them.
+// config or feature that requires it. The level is 0 if every version can apply them.
 func LevelOf(commands []Command) (level int, config string) {
 	require := func(defs []ConfigDef, name string) {
 		if def, ok := lookup(defs, name); ok && def.level > level {
@@ -60,6 +63,8 @@ func LevelOf(commands []Command) (level int, config string) {
 			requireSet(ConfigDefs, c.SetDefaults.Set)
 		case c.SetGroupConfigs != nil:
 			requireSet(GroupConfigDefs, c.SetGroupConfigs.Set)
+		case (c.SetCredentials != nil || c.ChangeACLs != nil) && level < SecurityLevel:
+			level, config = SecurityLevel, "changing users or ACLs"
 		}
 	}
 	return level, config

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/exactjson"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // snapshot is the JSON form of an Image, with the log offset that it covers.
@@ -22,6 +24,11 @@ type snapshot struct {
 	NextPartition  PartitionNumber   `json:"next_partition"`
 	NextProducerID batch.ProducerID  `json:"next_producer_id"`
 	Starts         int32             `json:"starts,omitempty"`
+
+	ACLs           []acl.Rule `json:"acls,omitempty"`
+	Users          []*User    `json:"users,omitempty"`
+	LastUserSerial int64      `json:"last_user_serial,omitempty"`
+	SaltSecret     []byte     `json:"salt_secret,omitempty"`
 
 	Level               int             `json:"level,omitempty"`
 	Version             Version         `json:"version,omitempty"`
@@ -67,6 +74,12 @@ func decodeSnapshot(p []byte) (s snapshot, err error) {
 
 // encodeImage returns the snapshot of an image that reflects the commands below applied.
 func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
+	level := image.level
+	if image.hasSecurity() {
+		// A single node has no feature level. Its snapshot states one so that an older program refuses
+		// to start, instead of dropping the users and ACLs.
+		level = max(level, SecurityLevel)
+	}
 	return encodeSnapshot(snapshot{
 		Applied:        applied,
 		ClusterID:      image.clusterID,
@@ -80,7 +93,10 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		NextProducerID: image.nextProducerID,
 		Starts:         image.starts,
 
-		Level: image.level, Version: image.version, LastIncarnation: image.lastIncarnation,
+		ACLs: slices.SortedFunc(image.acls.All(), acl.Compare), Users: image.Users(),
+		LastUserSerial: image.lastUserSerial, SaltSecret: image.saltSecret,
+
+		Level: level, Version: image.version, LastIncarnation: image.lastIncarnation,
 		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
 		RecoveryIncarnation: image.recoveryIncarnation,
 	})
@@ -122,6 +138,14 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	}
 	for _, t := range snap.Deleted {
 		image.deleted = image.deleted.with(t.ID, t)
+	}
+	image.acls = acl.NewSet(snap.ACLs...)
+	image.lastUserSerial, image.saltSecret = snap.LastUserSerial, snap.SaltSecret
+	for _, u := range snap.Users {
+		image.users = image.users.with(u.Name, u)
+	}
+	if len(snap.Brokers) == 0 {
+		snap.Level = 0 // This is a single node; see encodeImage.
 	}
 	image.level, image.version, image.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
 	image.recoveryIncarnation = snap.RecoveryIncarnation

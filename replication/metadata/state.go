@@ -33,6 +33,10 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyGroupConfigs(m, *c.SetGroupConfigs)
 	case c.SetQuotas != nil:
 		return applyQuotas(m, *c.SetQuotas)
+	case c.SetCredentials != nil:
+		return applyCredentials(m, *c.SetCredentials)
+	case c.ChangeACLs != nil:
+		return applyACLs(m, *c.ChangeACLs)
 	case c.RaiseEpochs != nil:
 		return applyRaise(m, *c.RaiseEpochs)
 	case c.AllocateProducerIDs != nil:

@@ -48,6 +48,8 @@ type Store struct {
 		applied, snapshotEnd batch.Offset
 		file                 appliedFile
 		failed               error // the first write error; the log's end is unknown after it
+		// snapshotHasSecurity is set if the snapshot of a single node has users or ACLs.
+		snapshotHasSecurity bool
 	}
 }
 
@@ -69,7 +71,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open metadata log: %w", err)
 	}
-	s.mu.log = l
+	s.mu.log, s.mu.snapshotHasSecurity = l, image.hasSecurity()
 	// Sync the commands that a crash left in the page cache before applying them. A command that was
 	// applied and then lost in another crash could cause a producer ID to be allocated twice.
 	if _, err := l.Flush(); err != nil {
@@ -230,7 +232,10 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	}
 	s.image.Store(image)
 	s.mu.applied = s.mu.log.End()
-	if s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery) {
+	// An older single node skips unknown commands, and only the snapshot can stop it. The first user
+	// or ACL therefore causes a snapshot. So does deleting the last one, which permits a downgrade.
+	if s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery) ||
+		image.hasSecurity() != s.mu.snapshotHasSecurity {
 		if err := s.snapshotLocked(); err != nil {
 			s.o.Logger.Warn("cannot write the metadata snapshot; the metadata log keeps growing",
 				zap.Error(err))
@@ -284,7 +289,11 @@ func (s *Store) snapshotLocked() error {
 	if err != nil {
 		return err
 	}
-	return s.replaceCommandsLocked(data, s.mu.applied)
+	err = s.replaceCommandsLocked(data, s.mu.applied)
+	if s.mu.snapshotEnd == s.mu.applied {
+		s.mu.snapshotHasSecurity = s.Image().hasSecurity()
+	}
+	return err
 }
 
 // replaceCommandsLocked writes a snapshot and then drops the commands that it covers. A crash

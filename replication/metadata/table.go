@@ -61,3 +61,10 @@ func (t table[K, V]) values() iter.Seq[V] {
 		}
 	}
 }
+
+func (t table[K, V]) len() (n int) {
+	for i := 0; t.shards != nil && i < tableShards; i++ {
+		n += len(t.shards[i])
+	}
+	return n
+}
