@@ -36,7 +36,7 @@ const modulePath = "github.com/chronosdb/chronosdb"
 // directories that the Makefile and a locally started server create.
 var topLevel = []string{
 	"cmd", "kafkaproto", "log", "timer", "groups", "replication", "integration", "docs",
-	"packaging", "Dockerfile", "go.mod", "go.sum", "Makefile", "README.md", "LICENSE",
+	"packaging", "Dockerfile", "go.mod", "go.sum", "Makefile", "README.md", "LICENSE", "SECURITY.md",
 	"bin", "data", "dist",
 }
 
@@ -72,7 +72,7 @@ var bans = []ban{
 			`Remove|RemoveAll|Rename|Mkdir|MkdirAll|Stat|Lstat|ReadDir|Truncate|Link|Symlink|Chmod|` +
 			`Chtimes|NewFile|CopyFS|DirFS)$`),
 		instead: "go through vfs.FS, so that the crash file system sees it",
-		allowed: []string{"log/vfs", "cmd", "integration"},
+		allowed: []string{"log/vfs", "cmd", "integration", "kafkaproto/audit"},
 	},
 	{
 		pkg: "sync", name: regexp.MustCompile(`^(RW)?Mutex$`),

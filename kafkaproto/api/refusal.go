@@ -285,7 +285,7 @@ func (c *call) logError(code int16, err error, about subject) int16 {
 		return code
 	}
 	c.s.o.ClientLog.Report(clientlog.Event{
-		Level: level, Message: "client request refused", Client: c.client(),
+		Level: level, Message: "client request refused", Client: c.logClient(),
 		API: c.s.rows[c.Key].name, Resource: c.logLocation(about, recordOf(err)),
 		Code: kerr.TypedErrorForCode(code).Message, Cause: err.Error(),
 	})
@@ -295,13 +295,13 @@ func (c *call) logError(code int16, err error, about subject) int16 {
 // notice logs that a request was accepted but may not do what the client expects. record is the
 // index of the affected record in its batch, or clientlog.None.
 func (c *call) notice(about subject, record int, message string) {
-	c.s.o.ClientLog.Notice(c.client(), c.logLocation(about, record), message)
+	c.s.o.ClientLog.Notice(c.logClient(), c.logLocation(about, record), message)
 }
 
 // logTopicChange logs that the client created, expanded or deleted a topic.
 func (c *call) logTopicChange(message string, topic *metadata.Topic) {
 	c.s.o.ClientLog.Report(clientlog.Event{
-		Level: zapcore.InfoLevel, Message: message, Client: c.client(), API: c.s.rows[c.Key].name,
+		Level: zapcore.InfoLevel, Message: message, Client: c.logClient(), API: c.s.rows[c.Key].name,
 		Resource: clientlog.Resource{Name: topic.Name, Partition: clientlog.None, Record: clientlog.None},
 	})
 }
@@ -321,7 +321,7 @@ func (c *call) logLocation(about subject, record int) clientlog.Resource {
 }
 
 // client identifies the sender of the request.
-func (c *call) client() clientlog.Client {
+func (c *call) logClient() clientlog.Client {
 	return clientlog.Client{ID: c.ClientID, Address: c.session.clientHost}
 }
 

@@ -3,15 +3,19 @@ package api
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/kafkaproto/audit"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // Options configures a Service. Replicas, Groups, Transactions and Shares are required.
@@ -39,6 +43,10 @@ type Options struct {
 	ClientLog *clientlog.Log
 	// FetchSessionSlots limits the number of fetch sessions; 0 means the default.
 	FetchSessionSlots int
+	// Authorizer checks the permissions of clients. nil allows everything.
+	Authorizer *authz.Authorizer
+	// AdminUser is the name of the user that --admin-password-file defines, or empty.
+	AdminUser string
 }
 
 // Service handles Kafka requests. It is safe for concurrent use by many connections.
@@ -92,6 +100,8 @@ type Session struct {
 	// Decode is called before a request is decoded, to reserve the bytes that the decoded form needs
 	// in addition to the frame. An error closes the connection. If Decode is nil, nothing is reserved.
 	Decode func(frameBytes int, bytes int64) error
+	// Client holds the principal, address and listener of the connection.
+	Client audit.Client
 
 	origin     *Origin
 	clientHost string
@@ -99,7 +109,11 @@ type Session struct {
 
 // NewSession returns the state for a new connection from clientHost.
 func NewSession(clientHost string) *Session {
-	return &Session{origin: NewOrigin(), clientHost: clientHost}
+	addr, _ := netip.ParseAddr(clientHost) // Without an address, only ACLs for all hosts match.
+	return &Session{
+		Client: audit.Client{Principal: acl.Anonymous, Addr: addr},
+		origin: NewOrigin(), clientHost: clientHost,
+	}
 }
 
 // call is the context of one request: its header and its connection.
@@ -107,6 +121,8 @@ type call struct {
 	s       *Service
 	ctx     context.Context // cancelled when the connection closes
 	session *Session
+	// client is a copy of Session.Client, because replies run on the writer goroutine.
+	client audit.Client
 	Header
 }
 
@@ -190,7 +206,9 @@ func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Re
 		return Response{Header: h}, malformed("%s version %d: %v", r.name, h.Version, err)
 	}
 	dedupRequest(request)
-	reply, err := r.handle(s, &call{s: s, ctx: ctx, session: session, Header: h}, request)
+	c := &call{s: s, ctx: ctx, session: session, client: session.Client, Header: h}
+	c.client.ClientID, c.client.API = h.ClientID, r.name
+	reply, err := s.dispatch(r, c, request)
 	if err != nil {
 		return Response{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)
 	}

@@ -45,7 +45,9 @@ type Event struct {
 	Level   zapcore.Level
 	Message string // the log message; constant for similar events
 	Client
-	API string
+	// Principal and Listener are set only in the events of the audit log.
+	Principal, Listener string
+	API                 string
 	Resource
 	Code  string // Kafka's name of the error
 	Cause string // a human-readable explanation
@@ -54,8 +56,9 @@ type Event struct {
 // sanitized returns e with truncated and escaped copies of its client-supplied strings, so that it
 // does not keep a request's memory alive.
 func (e Event) sanitized() Event {
-	e.ID, e.Address = sanitize(e.ID, nameBytesMax), sanitize(e.Address, nameBytesMax)
-	e.Name, e.Cause = sanitize(e.Name, nameBytesMax), sanitize(e.Cause, causeBytesMax)
+	e.ID, e.Address = Sanitize(e.ID, nameBytesMax), Sanitize(e.Address, nameBytesMax)
+	e.Name, e.Cause = Sanitize(e.Name, nameBytesMax), Sanitize(e.Cause, causeBytesMax)
+	e.Principal = Sanitize(e.Principal, nameBytesMax)
 	return e
 }
 
@@ -66,7 +69,9 @@ var seed = maphash.MakeSeed()
 func (e *Event) kind() uint64 {
 	var h maphash.Hash
 	h.SetSeed(seed)
-	for _, part := range [...]string{e.Message, e.ID, e.Address, e.API, e.Kind, e.Name, e.Code} {
+	for _, part := range [...]string{
+		e.Message, e.ID, e.Address, e.Principal, e.Listener, e.API, e.Kind, e.Name, e.Code,
+	} {
 		_, _ = h.WriteString(part) // Writing to a hash cannot fail.
 		_ = h.WriteByte(0)
 	}
@@ -108,9 +113,9 @@ func (e *Event) fields(times int64) []zap.Field {
 	return fields
 }
 
-// sanitize truncates client-supplied text to bytesMax bytes and escapes unprintable characters. The
+// Sanitize truncates client-supplied text to bytesMax bytes and escapes unprintable characters. The
 // log encoder adds the quotes.
-func sanitize(s string, bytesMax int) string {
+func Sanitize(s string, bytesMax int) string {
 	rest := ""
 	if len(s) > bytesMax {
 		cut := bytesMax

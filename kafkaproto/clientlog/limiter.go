@@ -16,6 +16,10 @@ const (
 	waitMax = 8
 )
 
+// DroppedMessage is the message of the event that counts the events which exceeded the limits.
+const DroppedMessage = "more client requests were refused, " +
+	"but the log rate limit dropped the details"
+
 // limiter decides which events are logged immediately and which are summarized. It has no clock:
 // its owner calls nextPeriod when a period ends.
 type limiter struct {
@@ -72,7 +76,7 @@ func (b *limiter) nextPeriod() {
 	if b.lost > 0 {
 		b.line(Event{
 			Level: zapcore.WarnLevel, Resource: NoResource,
-			Message: "more client requests were refused, but the log rate limit dropped the details",
+			Message: DroppedMessage,
 		}, b.lost)
 		b.lost = 0
 	}

@@ -156,8 +156,8 @@ func TestSanitize(t *testing.T) {
 		{"\xff", 1000, `\xff`},
 		{strings.Repeat("ä", 20), 21, strings.Repeat("ä", 10) + "..."},
 	} {
-		if got := sanitize(c.in, c.bytesMax); got != c.want {
-			t.Errorf("sanitize(%q, %d) = %q, want %q", c.in, c.bytesMax, got, c.want)
+		if got := Sanitize(c.in, c.bytesMax); got != c.want {
+			t.Errorf("Sanitize(%q, %d) = %q, want %q", c.in, c.bytesMax, got, c.want)
 		}
 	}
 }

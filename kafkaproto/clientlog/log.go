@@ -21,8 +21,9 @@ const (
 // Log is a rate-limited log of client events. It is safe for concurrent use. A nil Log discards all
 // events.
 type Log struct {
-	log   *zap.Logger
-	clock clock.Clock
+	levels zapcore.LevelEnabler
+	write  func(e Event, times int64)
+	clock  clock.Clock
 
 	queue     chan Event
 	dropped   atomic.Int64 // events dropped because the queue was full
@@ -34,15 +35,27 @@ type Log struct {
 
 // New returns a Log that writes to a logger. The caller closes it.
 func New(log *zap.Logger, c clock.Clock) *Log {
+	l := NewFunc(func(e Event, times int64) {
+		if checked := log.Check(e.Level, e.Message); checked != nil {
+			checked.Write(e.fields(times)...)
+		}
+	}, c)
+	l.levels = log.Core()
+	return l
+}
+
+// NewFunc returns a Log for events of all levels. Its goroutine calls write for each line, with the
+// number of events that the line represents. The caller closes the Log.
+func NewFunc(write func(e Event, times int64), c clock.Clock) *Log {
 	return &Log{
-		log: log, clock: c, queue: make(chan Event, queueMax),
+		levels: zapcore.DebugLevel, write: write, clock: c, queue: make(chan Event, queueMax),
 		stop: make(chan struct{}), ended: make(chan struct{}),
 	}
 }
 
 // Enabled reports whether events of the level are logged. Callers use it to skip building expensive
 // events.
-func (l *Log) Enabled(level zapcore.Level) bool { return l != nil && l.log.Core().Enabled(level) }
+func (l *Log) Enabled(level zapcore.Level) bool { return l != nil && l.levels.Enabled(level) }
 
 // Report logs e, either immediately or as part of a later summary. It never blocks.
 func (l *Log) Report(e Event) {
@@ -85,7 +98,7 @@ func (l *Log) Close() {
 
 func (l *Log) run() {
 	defer close(l.ended)
-	b := newLimiter(func(e Event, times int64) { l.write(e, times) })
+	b := newLimiter(l.write)
 	t := l.clock.NewTimer(period)
 	defer t.Stop()
 	for {
@@ -104,12 +117,5 @@ func (l *Log) run() {
 			b.close()
 			return
 		}
-	}
-}
-
-// write logs one line that represents the given number of events.
-func (l *Log) write(e Event, times int64) {
-	if checked := l.log.Check(e.Level, e.Message); checked != nil {
-		checked.Write(e.fields(times)...)
 	}
 }
