@@ -1,0 +1,118 @@
+package auth
+
+import (
+	"context"
+	"net/netip"
+	"runtime"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const (
+	// failureDelay is the time from the start of a check to the report of its failure. It hides how
+	// long the check took.
+	failureDelay = 100 * time.Millisecond
+	// throttleDelay is how long an attempt from a throttled address waits before it is checked.
+	throttleDelay = time.Second
+
+	coresPerSlot = 4
+	// After a failure, a slot of the pool stays unused for pauseFactor times the duration of the
+	// check. On two cores, failed logins therefore get a quarter of one core.
+	pauseFactor = 3
+	pauseMax    = 50 * time.Millisecond
+	// queueTimeMax limits the wait for a slot. The callers' connection limits bound the queue's length.
+	queueTimeMax = 8 * time.Second
+)
+
+// pool limits the CPU time of expensive checks. Both channels are semaphores.
+type pool struct {
+	slots     chan struct{}
+	throttled chan struct{} // an attempt from a throttled address acquires this first
+}
+
+func newPool() pool {
+	slots := max(1, runtime.GOMAXPROCS(0)/coresPerSlot)
+	return pool{slots: make(chan struct{}, slots), throttled: make(chan struct{}, 1)}
+}
+
+// attempt is one check of a client's credentials.
+type attempt struct {
+	clock     clock.Clock
+	pool      pool
+	throttled bool
+	began     time.Duration // when the check started, after any waiting
+}
+
+// attempt runs check under the rate limit of addr, counts the result, and delays a failure.
+func (a *Authenticator) attempt(
+	ctx context.Context, addr netip.Addr, check func(*attempt) (Identity, error),
+) (Identity, error) {
+	t := &attempt{clock: a.o.Clock, pool: a.pool}
+	if t.throttled = a.limiter.isThrottled(addr, t.clock.Elapsed()); t.throttled {
+		a.throttled.Add(1)
+		if !t.wait(ctx, throttleDelay) {
+			return a.count(Identity{}, unavailable("too many logins from this address have failed"))
+		}
+	}
+	t.began = t.clock.Elapsed()
+	id, err := a.count(check(t))
+	if err != nil && !FailureOf(err).Temporary {
+		a.limiter.addFailure(addr, t.clock.Elapsed())
+		t.wait(ctx, t.began+failureDelay-t.clock.Elapsed())
+	}
+	return id, err
+}
+
+// wait reports false if ctx ends before d has elapsed.
+func (t *attempt) wait(ctx context.Context, d time.Duration) bool {
+	if d <= 0 {
+		return true
+	}
+	timer := t.clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// compute runs work in a slot of the pool. work must not wait for the network.
+func (t *attempt) compute(ctx context.Context, work func() error) (err error) {
+	if !t.acquireSlot(ctx) {
+		return unavailable("too many logins are waiting")
+	}
+	t.began = t.clock.Elapsed()
+	defer func() {
+		release := func() { <-t.pool.slots }
+		if took := t.clock.Elapsed() - t.began; err != nil && took > 0 {
+			t.clock.AfterFunc(min(pauseFactor*took, pauseMax), release)
+		} else {
+			release()
+		}
+	}()
+	return work()
+}
+
+func (t *attempt) acquireSlot(ctx context.Context) bool {
+	timeout := t.clock.NewTimer(queueTimeMax)
+	defer timeout.Stop()
+	acquire := func(semaphore chan struct{}) bool {
+		select {
+		case semaphore <- struct{}{}:
+			return true
+		case <-timeout.C():
+		case <-ctx.Done():
+		}
+		return false
+	}
+	if t.throttled {
+		if !acquire(t.pool.throttled) {
+			return false
+		}
+		defer func() { <-t.pool.throttled }()
+	}
+	return acquire(t.pool.slots)
+}

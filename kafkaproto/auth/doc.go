@@ -1,0 +1,28 @@
+// Package auth finds out who a client is, from a password, an OAuth token or a certificate.
+//
+// One Authenticator serves the Kafka listeners and the HTTP API. It does not touch client sockets:
+// the caller passes SASL messages to an Exchange, and writes the audit line of a Failure. All work
+// runs on the caller's goroutine.
+//
+// # Passwords
+//
+// The metadata holds SCRAM credentials. PLAIN and HTTP passwords are checked against them, so there
+// is no second store. The credentials of the user admin are derived from a file, and exist only in
+// this broker's memory.
+//
+// A client cannot tell which users exist. An unknown user is checked against a decoy credential,
+// which has the salt format and the iterations that most stored users have. Every wrong password
+// gets the same message after the same time. Only a user whose salt format or iterations differ
+// from the majority's can be recognized, because SCRAM reveals both.
+//
+// # Floods
+//
+// Three limits apply, and none of them locks an account or bans an address:
+//
+//   - A failure is reported after failureDelay.
+//   - After failureBurst recent failures, each attempt from the address waits for throttleDelay
+//     before it is checked. A correct login waits too. Otherwise an attacker could take the lack
+//     of a quick response as a failure, and hang up.
+//   - Key derivations and signature checks run in a pool that has a quarter of the cores, and that
+//     pauses after each failure. Throttled addresses share a single place in its queue.
+package auth
