@@ -31,20 +31,27 @@ func (m *Manager) GetPending(topic string, index int32, p entry.Position) (pendi
 
 // CountPending counts the pending records of each partition. See pending.CountByPartition.
 func (m *Manager) CountPending(ctx context.Context, topic string) ([]pending.Count, error) {
+	return m.CountAllowedPending(ctx, topic, nil)
+}
+
+// CountAllowedPending is CountPending for a client that may see only some topics.
+func (m *Manager) CountAllowedPending(
+	ctx context.Context, topic string, allows pending.TopicFilter,
+) ([]pending.Count, error) {
 	if m.leaders != nil {
-		return m.leaders.CountByPartition(ctx, topic)
+		return m.leaders.CountByPartition(ctx, topic, allows)
 	}
-	return pending.CountByPartition(ctx, m, topic)
+	return pending.CountByPartition(ctx, allows.Restrict(m, topic), topic)
 }
 
 // PendingHistogram counts the pending records by time until due. See pending.CountByDue.
 func (m *Manager) PendingHistogram(
-	ctx context.Context, topic string, now timer.UnixMs,
+	ctx context.Context, topic string, allows pending.TopicFilter, now timer.UnixMs,
 ) (pending.Histogram, error) {
 	if m.leaders != nil {
-		return m.leaders.CountByDue(ctx, topic, now)
+		return m.leaders.CountByDue(ctx, topic, allows, now)
 	}
-	return pending.CountByDue(ctx, m, topic, now, pending.ScanMax)
+	return pending.CountByDue(ctx, allows.Restrict(m, topic), topic, now, pending.ScanMax)
 }
 
 // Execute runs an operator's command on one pending record. See pending.Execute.

@@ -187,7 +187,7 @@ func TestInvalidPendingRequests(t *testing.T) {
 	_, err5 := n.GetPending("t", 0, entry.Position{Epoch: 1, Offset: 99})
 	_, err6 := n.GetPending("none", 0, entry.Position{})
 	_, err7 := n.CountPending(ctx, "none")
-	_, err8 := n.PendingHistogram(ctx, "none", 0)
+	_, err8 := n.PendingHistogram(ctx, "none", nil, 0)
 	_, err9 := n.Execute(ctx, pending.Command{
 		Op: pending.Cancel, Topic: "t", Partition: 7,
 	})

@@ -116,7 +116,7 @@ func TestAPageReadsABoundedNumber(t *testing.T) {
 	cancel()
 	_, _, err1 := n.ListPending(ended, f)
 	_, err2 := n.CountPending(ended, "")
-	_, err3 := n.PendingHistogram(ended, "", 0)
+	_, err3 := n.PendingHistogram(ended, "", nil, 0)
 	for i, err := range []error{err1, err2, err3} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("call %d ignores the cancelled context: %v", i+1, err)

@@ -83,7 +83,7 @@ func (c *Cluster) List(ctx context.Context, f Filter) (records []Record, next st
 	if _, err := f.check(); err != nil {
 		return nil, "", err
 	}
-	pages, err := listOp.gather(ctx, c, scope{Topic: f.Topic, Partition: f.Partition},
+	pages, err := listOp.gather(ctx, c, f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition),
 		filterToWire(f))
 	if err != nil {
 		return nil, "", err
@@ -123,8 +123,10 @@ func callLeader[A any](
 
 // CountByPartition is the cluster-wide form of the function CountByPartition. With an error it also
 // returns the counts that did arrive.
-func (c *Cluster) CountByPartition(ctx context.Context, topic string) ([]Count, error) {
-	responses, err := countOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, topic)
+func (c *Cluster) CountByPartition(
+	ctx context.Context, topic string, allows TopicFilter,
+) ([]Count, error) {
+	responses, err := countOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), topic)
 	counts := slices.Concat(responses...)
 	slices.SortFunc(counts, func(a, b Count) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
@@ -135,9 +137,9 @@ func (c *Cluster) CountByPartition(ctx context.Context, topic string) ([]Count, 
 // CountByDue is the cluster-wide form of the function CountByDue. Each leader scans about ScanMax
 // entries at most.
 func (c *Cluster) CountByDue(
-	ctx context.Context, topic string, now timer.UnixMs,
+	ctx context.Context, topic string, allows TopicFilter, now timer.UnixMs,
 ) (Histogram, error) {
-	responses, err := histogramOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, now)
+	responses, err := histogramOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), now)
 	h := newHistogram()
 	for _, one := range responses {
 		h.Add(one)
@@ -180,7 +182,7 @@ func (c *Cluster) partitionsOf(topic string) int {
 // partitions is paused.
 func (c *Cluster) PauseNewPartitions(ctx context.Context, topic string, from int32) error {
 	isPaused := func() (bool, error) {
-		counts, err := c.CountByPartition(ctx, topic)
+		counts, err := c.CountByPartition(ctx, topic, nil)
 		if slices.ContainsFunc(counts, func(c Count) bool { return c.Paused && c.Partition < from }) {
 			return true, nil
 		}

@@ -52,11 +52,13 @@ type scope struct {
 	Topic     string `json:"Topic"`     // empty: all
 	Partition int32  `json:"Partition"` // -1: all
 	From      int32  `json:"From"`      // the first partition index to include
+	// Topics replaces Topic unless it is nil. An empty list selects nothing. See listedTopics.
+	Topics []string `json:"Topics,omitzero"`
 }
 
 // each calls visit for each partition of the image that is in the scope.
 func (s scope) each(image *metadata.Image, visit func(t *metadata.Topic, index int32)) error {
-	topics, err := topicsIn(image, s.Topic, s.Partition)
+	topics, err := s.topics(image)
 	for _, t := range topics {
 		for i := max(s.From, 0); int(i) < len(t.Partitions); i++ {
 			if s.Partition < 0 || i == s.Partition {

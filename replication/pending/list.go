@@ -39,6 +39,8 @@ type Filter struct {
 	// ForCommand is set if the records are listed in order to be cancelled or moved. List then fails
 	// with ErrUnavailable rather than miss an acknowledged record, as it also does for a filter by ID.
 	ForCommand bool `json:"ForOrder,omitempty"`
+	// Allows also applies to the cursors, which contain topic names.
+	Allows TopicFilter `json:"-"`
 }
 
 // List returns one page of pending records, sorted by topic, partition and due time. next is the
@@ -51,7 +53,7 @@ func List(
 	if err != nil {
 		return nil, "", err
 	}
-	parts, err := partitionsIn(n, f.Topic, f.Partition)
+	parts, err := partitionsIn(f.Allows.Restrict(n, f.Topic), f.Topic, f.Partition)
 	if err != nil {
 		return nil, "", err
 	}

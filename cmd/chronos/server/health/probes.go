@@ -48,10 +48,39 @@ func (p *Probes) UnreadyWhile(reason func() string) { p.unready.Store(&reason) }
 // Register adds the routes.
 func (p *Probes) Register(mux *http.ServeMux) {
 	mux.Handle("GET /health", p)
-	mux.HandleFunc("GET /health/ready", p.serveReady)
-	mux.HandleFunc("GET /health/live", p.serveLive)
+	mux.Handle("GET /health/ready", probe(p.readiness))
+	mux.Handle("GET /health/live", probe(p.liveness))
 	mux.HandleFunc("GET /health/details", p.serveDetails)
 }
+
+// StatusOnly returns a handler for the three probes that leaves out the reasons, which can name
+// topics, groups and files.
+func (p *Probes) StatusOnly() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /health", withoutReasons(p.health))
+	mux.Handle("GET /health/ready", withoutReasons(p.readiness))
+	mux.Handle("GET /health/live", withoutReasons(p.liveness))
+	return mux
+}
+
+// probe returns the result of a health route and the body of its response.
+type probe func() (ok bool, text string)
+
+func withoutReasons(full probe) probe {
+	return func() (bool, string) {
+		switch ok, text := full(); {
+		case !ok:
+			return false, wordUnavailable
+		case text == wordOK:
+			return true, wordOK
+		default:
+			return true, wordOK + "\n" + wordDegraded
+		}
+	}
+}
+
+// wordUnavailable replaces the reason of a failed probe.
+const wordUnavailable = "unavailable"
 
 // Keywords in the /health response of a server that is serving.
 const (
@@ -63,15 +92,17 @@ const (
 // "degraded" follows, and then one line for each condition, the most severe first. "OK" remains in
 // that case, so that a load balancer that matches it keeps routing clients here. "OK" is omitted
 // only if a condition is Stuck or the server is not serving.
-func (p *Probes) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+func (p *Probes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	probe(p.health).ServeHTTP(w, r)
+}
+
+func (p *Probes) health() (bool, string) {
 	if !p.ready.Load() {
-		writeProbe(w, false, *p.state.Load())
-		return
+		return false, *p.state.Load()
 	}
 	active := p.watcher.Load().Now().active
 	if len(active) == 0 {
-		writeProbe(w, true, wordOK)
-		return
+		return true, wordOK
 	}
 	text, serves := wordDegraded, active[0].Level < condition.Stuck
 	if serves {
@@ -80,7 +111,7 @@ func (p *Probes) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	for _, c := range active {
 		text += "\n" + Line(c)
 	}
-	writeProbe(w, serves, text)
+	return serves, text
 }
 
 // Line formats a condition as its name, summary and remedy.
@@ -88,43 +119,40 @@ func Line(c condition.Condition) string {
 	return fmt.Sprintf("%s: %s; %s", c.Name, c.Summary, c.Remedy)
 }
 
-// serveReady reports whether clients should be sent here, and another broker may be stopped.
-func (p *Probes) serveReady(w http.ResponseWriter, _ *http.Request) {
+// readiness reports whether clients should be sent here, and another broker may be stopped.
+func (p *Probes) readiness() (bool, string) {
 	if ready := p.ready.Load(); !ready {
-		writeProbe(w, false, *p.state.Load())
-		return
+		return false, *p.state.Load()
 	}
 	if unready := p.unready.Load(); unready != nil {
 		if reason := (*unready)(); reason != "" {
-			writeProbe(w, false, reason)
-			return
+			return false, reason
 		}
 	}
-	writeProbe(w, true, wordOK)
+	return true, wordOK
 }
 
-// serveLive serves the liveness probe, which fails only if the process should be restarted. It
+// liveness is the liveness probe, which fails only if the process should be restarted. It
 // never blocks, and it succeeds during a long recovery.
-func (p *Probes) serveLive(w http.ResponseWriter, _ *http.Request) {
+func (p *Probes) liveness() (bool, string) {
 	watcher := p.watcher.Load()
 	if watcher == nil || !p.ready.Load() {
-		writeProbe(w, true, wordOK)
-		return
+		return true, wordOK
 	}
 	if watcher.isStuck() {
-		writeProbe(w, false, "stuck: health checks no longer complete; restart the server")
-		return
+		return false, "stuck: health checks no longer complete; restart the server"
 	}
 	for _, c := range watcher.last.Load().active {
 		if c.Level == condition.Stuck {
-			writeProbe(w, false, Line(c))
-			return
+			return false, Line(c)
 		}
 	}
-	writeProbe(w, true, wordOK)
+	return true, wordOK
 }
 
-func writeProbe(w http.ResponseWriter, ok bool, text string) {
+// ServeHTTP implements http.Handler.
+func (p probe) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	ok, text := p()
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	if !ok {

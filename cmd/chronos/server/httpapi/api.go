@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,7 +14,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 const (
@@ -26,11 +29,14 @@ const (
 
 // Options configures an API.
 type Options struct {
-	// AllowRemoteWrites also accepts commands from other machines.
+	// AllowRemoteWrites also accepts anonymous commands from other machines. It has no effect if
+	// ACLs are enforced.
 	AllowRemoteWrites bool
 	Logger            *zap.Logger // logs each command
 	// DevClock is nil unless the server runs with --dev.
 	DevClock DevClock
+	// Gate identifies and authorizes clients. The default has authorization off.
+	Gate *httpauth.Gate
 }
 
 // API is the http.Handler for /v1/. It responds with 503 before Open and after Close.
@@ -55,6 +61,7 @@ type API struct {
 
 // New returns an API that does not serve yet.
 func New(o Options) *API {
+	o.Gate = cmp.Or(o.Gate, httpauth.New(httpauth.Options{}))
 	a := &API{o: o, mux: http.NewServeMux(), slots: make(chan struct{}, requestsMax)}
 	a.scans = make(chan struct{}, max(1, runtime.NumCPU()/2))
 	a.closing, a.close = context.WithCancel(context.Background())
@@ -118,6 +125,9 @@ func (a *API) serve(rt route) http.Handler {
 			if p.Status == http.StatusInternalServerError {
 				a.o.Logger.Error("a request failed", zap.String("path", r.URL.Path), zap.Error(err))
 			}
+			if p.Status == http.StatusUnauthorized {
+				httpauth.Challenge(w, r)
+			}
 			writeProblem(w, p)
 			return
 		}
@@ -129,16 +139,21 @@ func (a *API) serve(rt route) http.Handler {
 	})
 }
 
-// handle validates a request, applies the concurrency limits and calls the route's handler.
+// handle authenticates, validates and authorizes a request, and then runs it.
 func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, error) {
-	if err := a.guard(r, rt.mutates); err != nil {
+	caller, refusal := a.o.Gate.Identify(r)
+	if refusal != nil {
+		return nil, refusal
+	}
+	if err := a.guard(r, caller, rt.mutates); err != nil {
 		return nil, err
 	}
+	c := &call{api: a, request: r, writer: w, caller: caller}
 	if rt.document != nil {
-		return rt.document, nil
+		return rt.document, rt.check(c)
 	}
-	query, err := readQuery(r, rt.query)
-	if err != nil {
+	var err error
+	if c.query, err = readQuery(r, rt.query); err != nil {
 		return nil, err
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
@@ -147,7 +162,36 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	// A starting server has no ACLs yet, and a client would take a refusal as final.
+	a.serving.RLock()
+	err = a.checkServingLocked(rt)
+	isEarly := a.serving.isEarly
+	a.serving.RUnlock()
+	if err != nil {
+		return nil, err
+	}
+	switch err := rt.check(c); {
+	case err != nil && isEarly && !caller.IsAnonymous():
+		return nil, problemf(kindUnavailable, "%v; the broker has not loaded the current ACLs yet, so "+
+			"try again, or authenticate as a super user", err)
+	case err != nil:
+		return nil, err
+	}
+	return a.run(c, rt)
+}
+
+// checkServingLocked returns an error unless the route's backend is open.
+func (a *API) checkServingLocked(rt route) error {
+	if a.serving.schedules == nil || a.serving.isEarly && !rt.early {
+		return problemf(kindUnavailable,
+			"the server is starting or shutting down; /health shows the progress")
+	}
+	return nil
+}
+
+// run applies the concurrency limits and calls the route's handler.
+func (a *API) run(c *call, rt route) (any, error) {
+	ctx, cancel := context.WithTimeout(c.request.Context(), requestTimeout)
 	defer cancel()
 	defer context.AfterFunc(a.closing, cancel)()
 	if rt.scans { // Wait before taking a slot, so that queued scans do not block commands.
@@ -167,16 +211,18 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 	}
 	a.serving.RLock()
 	defer a.serving.RUnlock()
-	if a.serving.schedules == nil || a.serving.isEarly && !rt.early {
-		return nil, problemf(kindUnavailable,
-			"the server is starting or shutting down; /health shows the progress")
+	if err := a.checkServingLocked(rt); err != nil {
+		return nil, err
 	}
-	response, err := rt.handle(&call{
-		api: a, schedules: a.serving.schedules, shares: a.serving.shares, ctx: ctx, request: r,
-		query: query,
-	})
+	c.schedules, c.shares, c.ctx = a.serving.schedules, a.serving.shares, ctx
+	response, err := rt.handle(c)
+	if err == nil {
+		err = c.checkEmptyList()
+	} else if rt.mutates {
+		c.auditFailure(err)
+	}
 	if !a.serving.isEarly {
-		w.Header().Set(TimeHeader, strconv.FormatInt(int64(a.serving.schedules.ClockState().Now), 10))
+		c.writer.Header().Set(TimeHeader, strconv.FormatInt(int64(c.schedules.ClockState().Now), 10))
 	}
 	if errors.Is(err, context.Canceled) && a.closing.Err() != nil {
 		return nil, problemf(kindUnavailable, "the server is shutting down, and %s", outcomeUnknown)
@@ -201,12 +247,17 @@ type call struct {
 	shares    Shares
 	ctx       context.Context // ends on client disconnect, requestTimeout or Close
 	request   *http.Request
+	writer    http.ResponseWriter // only for headers
 	query     query
-}
+	caller    *httpauth.Caller
+	isAudited bool
 
-// audit logs an executed command with the client's address.
-func (c *call) audit(message string, fields ...zap.Field) {
-	c.api.o.Logger.Info(message, append(fields, zap.String("remote", c.request.RemoteAddr))...)
+	// The route's check sets the remaining fields.
+	operation  acl.Operation // the permission that the audit log names
+	resource   acl.Resource
+	allows     func(name string) bool // selects the topics or groups of a list; nil selects all
+	hasAllowed bool                   // allows has returned true
+	bulk       bulkBody
 }
 
 // writeJSON sends value as the response. It ignores write errors, which the client detects itself.

@@ -21,9 +21,11 @@ type Schedules interface {
 	GetPending(
 		topic string, partition int32, p entry.Position,
 	) (pending.Record, error)
-	CountPending(ctx context.Context, topic string) ([]pending.Count, error)
+	CountAllowedPending(
+		ctx context.Context, topic string, allows pending.TopicFilter,
+	) ([]pending.Count, error)
 	PendingHistogram(
-		ctx context.Context, topic string, now timer.UnixMs,
+		ctx context.Context, topic string, allows pending.TopicFilter, now timer.UnixMs,
 	) (pending.Histogram, error)
 	Execute(ctx context.Context, o pending.Command) (pending.Result, error)
 	PauseTopic(ctx context.Context, topic string, pause bool) error

@@ -24,22 +24,16 @@ type BulkResponse struct {
 	NextCursor string       `json:"next_cursor,omitempty"` // continues with the same filter
 }
 
-func cancelMany(c *call) (any, error) {
-	var body filterBody
-	if err := readBody(c.request, &body); err != nil {
-		return nil, err
-	}
-	return c.runBulk(body, pending.Cancel, 0)
+// bulkBody is the body of a bulk command. Only a move may have the fields of dueBody.
+type bulkBody struct {
+	filterBody
+	dueBody
 }
 
+func cancelMany(c *call) (any, error) { return c.runBulk(pending.Cancel, 0) }
+
 func moveMany(c *call) (any, error) {
-	var body struct {
-		filterBody
-		dueBody
-	}
-	if err := readBody(c.request, &body); err != nil {
-		return nil, err
-	}
+	body := c.bulk
 	// A relative duration would resolve to a later time for each page. Later pages would find the
 	// moved records again, and paging would never end.
 	if body.In != nil && body.Cursor != "" {
@@ -50,20 +44,14 @@ func moveMany(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.runBulk(body.filterBody, pending.Move, due)
+	return c.runBulk(pending.Move, due)
 }
 
-// runBulk applies a command to one page of the matching records. It requires a topic, so that a
-// forgotten filter does not affect every record on the server.
-func (c *call) runBulk(
-	body filterBody, op pending.Op, due timer.UnixMs,
-) (any, error) {
-	f, err := body.filter()
+// runBulk applies a command to one page of the records that match c.bulk.
+func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
+	f, err := c.bulk.filter()
 	if err != nil {
 		return nil, err
-	}
-	if f.Topic == "" {
-		return nil, invalidf("topic is required")
 	}
 	f.ForCommand = true
 	records, next, err := c.schedules.ListPending(c.ctx, f)

@@ -44,6 +44,16 @@ type Broker struct {
 	FeatureLevel int    `json:"feature_level,omitempty"`
 	// CatchingUp is set if the broker is up, but has not yet been in sync since it started.
 	CatchingUp bool `json:"catching_up,omitempty"`
+	// Listeners includes the listener "default" at KafkaAddr, unless KafkaAddr is empty.
+	Listeners     []Listener `json:"listeners,omitempty"`
+	Authorization string     `json:"authorization,omitempty"` // off, audit or enforce
+}
+
+// Listener is an endpoint on which a broker accepts Kafka clients.
+type Listener struct {
+	Name     string `json:"name"`
+	Protocol string `json:"protocol"` // Kafka's security protocol, in lower case
+	Addr     string `json:"addr"`     // advertised to clients
 }
 
 // ReplicaGroup describes a Raft group, which replicates a set of partitions.
@@ -114,6 +124,10 @@ func showCluster(c *call) (any, error) {
 func brokerOf(s cluster.BrokerState) Broker {
 	b := Broker{
 		Node: s.Node, State: StateDown, KafkaAddr: s.ClientAddr, PeerAddr: s.PeerAddr, Rack: s.Rack,
+		Authorization: s.Authorization(),
+	}
+	for _, l := range s.Listeners() {
+		b.Listeners = append(b.Listeners, Listener(l))
 	}
 	if s.IsAlive {
 		ahead := s.Ahead.Milliseconds()

@@ -49,7 +49,7 @@ func countSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := c.schedules.CountPending(c.ctx, topic)
+	all, err := c.schedules.CountAllowedPending(c.ctx, topic, c.allows)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func histogramOfSchedules(c *call) (any, error) {
 		return nil, err
 	}
 	now := c.now()
-	h, err := c.schedules.PendingHistogram(c.ctx, topic, now)
+	h, err := c.schedules.PendingHistogram(c.ctx, topic, c.allows, now)
 	if err != nil {
 		return nil, err
 	}

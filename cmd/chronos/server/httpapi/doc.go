@@ -7,6 +7,8 @@
 // response, not an error. Requests that cover many records process one bounded page and return a
 // cursor.
 //
-// There is no authentication. Commands are therefore accepted only from the local machine, unless
-// the operator allows remote writes, and never from a cross-origin web page. See guard.go.
+// Package httpauth identifies the caller, and each route declares the ACLs that it needs. See
+// check.go. If authorization is off, commands are accepted only from the local machine, unless the
+// operator allows remote writes. They are never accepted from a cross-origin web page. See
+// guard.go.
 package httpapi

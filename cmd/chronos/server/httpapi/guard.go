@@ -1,10 +1,10 @@
 package httpapi
 
 import (
-	"net"
 	"net/http"
-	"net/netip"
-	"strings"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 )
 
 // proxyHeaders are headers that proxies add. A request with any of them counts as remote, even over
@@ -26,10 +26,18 @@ var proxyHeaders = []string{
 //   - A web page can also point its own host name at 127.0.0.1, so that the browser treats this
 //     server as the same origin (DNS rebinding). That name appears in Host. Host must therefore be
 //     an IP address or localhost in every request over a local connection, and in every command
-//     from a browser.
-func (a *API) guard(r *http.Request, mutates bool) error {
-	loopback := isLoopbackRemote(r.RemoteAddr)
-	if loopback && !isAddressOrLocal(r.Host) {
+//     from a browser. Gate.CheckHost covers a browser's other requests. HTTPS and credentials rule
+//     out this attack.
+//
+// ACLs replace the first rule. The audit mode refuses nothing, so there the rule still applies to
+// anonymous clients. Securing a server would otherwise begin by letting everybody write.
+func (a *API) guard(r *http.Request, c *httpauth.Caller, mutates bool) error {
+	if refusal := a.o.Gate.CheckHost(r, c); refusal != nil {
+		return refusal
+	}
+	loopback := httpauth.IsLoopback(r)
+	mayBeRebound := c.IsAnonymous() && r.TLS == nil && !httpauth.IsAddressOrLocal(r.Host)
+	if mayBeRebound && loopback && !a.o.Gate.IsFromProxy(r) {
 		return problemf(kindForbidden,
 			"host %.100q is not allowed: over a local connection use 127.0.0.1 or localhost", r.Host)
 	}
@@ -39,11 +47,11 @@ func (a *API) guard(r *http.Request, mutates bool) error {
 	if http.NewCrossOriginProtection().Check(r) != nil {
 		return problemf(kindForbidden, "cross-origin write requests are not allowed")
 	}
-	if r.Header.Get("Origin") != "" && !isAddressOrLocal(r.Host) {
+	if r.Header.Get("Origin") != "" && mayBeRebound {
 		return problemf(kindForbidden, "host %.100q is not allowed, to prevent DNS rebinding: in a "+
 			"browser use the server's IP address", r.Host)
 	}
-	if a.o.AllowRemoteWrites {
+	if a.o.AllowRemoteWrites || !c.IsAnonymous() || a.o.Gate.Authorizer().Mode() == authz.Enforce {
 		return nil
 	}
 	if !loopback || isProxied(r) {
@@ -51,16 +59,11 @@ func (a *API) guard(r *http.Request, mutates bool) error {
 			"through a proxy; start the server with --http-allow-remote-writes to accept them from anyone "+
 			"who can connect")
 	}
-	if !isLoopbackHost(r.Host) {
+	if !httpauth.IsLoopbackHost(r.Host) {
 		return problemf(kindForbidden, "host %.100q is not a loopback address: over a local connection "+
 			"use 127.0.0.1 or localhost, or start the server with --http-allow-remote-writes", r.Host)
 	}
 	return nil
-}
-
-func isLoopbackRemote(remote string) bool {
-	addr, err := netip.ParseAddrPort(remote)
-	return err == nil && addr.Addr().Unmap().IsLoopback()
 }
 
 func isProxied(r *http.Request) bool {
@@ -70,30 +73,4 @@ func isProxied(r *http.Request) bool {
 		}
 	}
 	return !r.ProtoAtLeast(1, 1)
-}
-
-// hostName returns a Host header in lower case, without port or brackets.
-func hostName(host string) string {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	return strings.ToLower(strings.TrimSuffix(strings.TrimPrefix(host, "["), "]"))
-}
-
-// isAddressOrLocal reports whether host is an IP address or a localhost name. DNS cannot redirect
-// either.
-func isAddressOrLocal(host string) bool {
-	_, err := netip.ParseAddr(hostName(host))
-	return err == nil || isLocalName(host)
-}
-
-// isLoopbackHost reports whether host is a loopback address or a localhost name.
-func isLoopbackHost(host string) bool {
-	addr, err := netip.ParseAddr(hostName(host))
-	return err == nil && addr.Unmap().IsLoopback() || isLocalName(host)
-}
-
-func isLocalName(host string) bool {
-	name := hostName(host)
-	return name == "localhost" || strings.HasSuffix(name, ".localhost")
 }

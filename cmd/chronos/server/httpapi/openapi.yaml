@@ -4,21 +4,26 @@ info:
   version: "1"
   license: { name: Apache-2.0, identifier: Apache-2.0 }
   description: >-
-    Inspect and manage scheduled records, share groups and the cluster. There is no authentication.
-    Write requests are accepted only from the local machine, unless the server was started with
-    --http-allow-remote-writes, and never from a cross-origin web page. A request that fails with a
-    4xx status has had no effect. Every write request can be retried. Times are Unix milliseconds;
+    Inspect and manage scheduled records, share groups and the cluster.
+    If authorization is on, each operation needs the ACLs in its x-permission. A refusal is 401 for
+    an anonymous client or wrong credentials, and otherwise 403. If authorization is off,
+    write requests are accepted only from the local machine, unless the server was started with
+    --http-allow-remote-writes. They are never accepted from a cross-origin web page.
+    A request that fails with a 4xx status has had no effect, except for the work that its problem
+    reports. Every write request can be retried. Times are Unix milliseconds;
     requests also accept RFC 3339 with a time zone. Later versions may add response fields, and
     values beyond those that x-extensible-enum lists. Clients must ignore unknown fields. The server
     rejects a request with an unknown field. A response about pending records has the server's time
     in the Chronos-Time-Ms header.
 servers:
   - url: http://127.0.0.1:8080
+security: [{}, { password: [] }, { token: [] }, { certificate: [] }, { session: [] }]
 
 paths:
   /v1/openapi.yaml:
     get:
       operationId: getDescription
+      x-permission: None
       summary: Get this OpenAPI document
       responses:
         "200":
@@ -28,6 +33,7 @@ paths:
   /v1/schedules:
     get:
       operationId: listSchedules
+      x-permission: Read on the topic; without a topic, only the permitted topics are included
       summary: List pending records
       description: >-
         The server chooses the order, which is by due time within a partition. Filtering by key
@@ -84,6 +90,7 @@ paths:
   /v1/schedules/count:
     get:
       operationId: countSchedules
+      x-permission: Describe on the topic; without a topic, only the permitted topics are included
       summary: Count pending records by partition
       description: Reads counters instead of scanning records. next_due takes one index lookup.
       parameters:
@@ -109,6 +116,7 @@ paths:
   /v1/schedules/histogram:
     get:
       operationId: histogramOfSchedules
+      x-permission: Describe on the topic; without a topic, only the permitted topics are included
       summary: Count pending records by the time until they are due
       parameters:
         - { $ref: "#/components/parameters/topic" }
@@ -139,6 +147,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     get:
       operationId: getSchedule
+      x-permission: Read on the topic
       summary: Get one pending record with its payload
       responses:
         "200":
@@ -163,6 +172,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: cancelSchedule
+      x-permission: Write and Read on the topic
       summary: Cancel one pending record
       responses:
         "200": { $ref: "#/components/responses/Order" }
@@ -175,6 +185,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: moveSchedule
+      x-permission: Write and Read on the topic
       summary: Change the due time of one pending record
       requestBody:
         required: true
@@ -196,6 +207,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: deliverNow
+      x-permission: Write and Read on the topic
       summary: Make one pending record due now
       responses:
         "200": { $ref: "#/components/responses/Order" }
@@ -204,6 +216,7 @@ paths:
   /v1/schedules/cancel:
     post:
       operationId: cancelMany
+      x-permission: Write and Read on the topic
       summary: Cancel a topic's matching pending records, one page at a time
       requestBody:
         required: true
@@ -220,6 +233,7 @@ paths:
   /v1/schedules/move:
     post:
       operationId: moveMany
+      x-permission: Write and Read on the topic
       summary: Change the due time of a topic's matching pending records, one page at a time
       description: >-
         If the first request uses `in`, pass the `due_ms` of its response as `due` for later pages.
@@ -240,6 +254,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: pauseTopic
+      x-permission: Alter on the topic
       summary: Pause the scheduled deliveries of a topic
       responses:
         "200": { $ref: "#/components/responses/Topic" }
@@ -250,6 +265,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: resumeTopic
+      x-permission: Alter on the topic
       summary: Resume the deliveries of a topic; overdue records are delivered immediately
       responses:
         "200": { $ref: "#/components/responses/Topic" }
@@ -258,6 +274,7 @@ paths:
   /v1/clock:
     get:
       operationId: showClock
+      x-permission: Describe on the cluster
       summary: Show the server's clock, and whether a clock jump has paused deliveries
       responses:
         "200": { $ref: "#/components/responses/Clock" }
@@ -266,6 +283,7 @@ paths:
   /v1/clock/accept:
     post:
       operationId: acceptClock
+      x-permission: Alter on the cluster
       summary: Trust the current clock, and deliver the records that are due according to it
       description: If the clock is already trusted, nothing changes and accepted_ms is absent.
       responses:
@@ -275,6 +293,7 @@ paths:
   /v1/clock/advance:
     post:
       operationId: advanceClock
+      x-permission: Alter on the cluster
       summary: Move the clock of a server for tests forward, and deliver the records that become due
       description: >-
         A server without --dev responds with 409. The clock stops at each due time on the way, so a
@@ -293,6 +312,7 @@ paths:
   /v1/cluster:
     get:
       operationId: showCluster
+      x-permission: Describe on the cluster
       summary: Show the brokers, replica groups and partition health of the cluster
       description: Returns the responding broker's view. It contacts no other broker, so it works without a quorum.
       responses:
@@ -307,6 +327,7 @@ paths:
   /v1/cluster/upgrade:
     post:
       operationId: upgradeCluster
+      x-permission: Alter on the cluster
       summary: Raise the feature level of the cluster to that of this version
       description: >-
         Every broker that is not named as lost must run this version. Older versions cannot start
@@ -329,6 +350,7 @@ paths:
   /v1/cluster/recover:
     post:
       operationId: recoverCluster
+      x-permission: Alter on the cluster
       summary: Plan or carry out the recovery of replica groups that have lost their quorum
       description: >-
         Without plan_id, the request returns the plan and changes nothing. With the plan's ID, it
@@ -354,6 +376,7 @@ paths:
   /v1/shares:
     get:
       operationId: listShares
+      x-permission: Describe on the cluster lists all groups, and Describe on a group lists that group
       summary: List the share groups of all running brokers
       responses:
         "200":
@@ -369,6 +392,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     get:
       operationId: describeShare
+      x-permission: Describe on the group and on the topics of its members
       summary: Show a share group's members and its progress in each partition
       responses:
         "200":
@@ -400,6 +424,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: resetShare
+      x-permission: Read on the group and on each topic that is reset
       summary: Reset the start offsets of a share group that has no members
       description: >-
         All records from the new offsets on are delivered as if for the first time. If the request
@@ -427,6 +452,9 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: redriveShare
+      x-permission: >-
+        Read on the group and on its dead-letter topic. Each dead letter needs Write on its source
+        topic, and also Read if it does not contain the original record.
       summary: Redrive a share group's dead letters, one step at a time
       description: >-
         Appends the dead-lettered records to their source partitions as new records. The group
@@ -451,7 +479,72 @@ paths:
               example: { topic: dlq.mails, sent: 498, others: 2, lost: 0, left: 734, until: [1200, 34] }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/session:
+    get:
+      operationId: showSession
+      x-permission: None
+      summary: Show the caller's principal
+      description: If authorization is off, the server ignores credentials, and every caller is anonymous.
+      responses:
+        "200": { $ref: "#/components/responses/Session" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: logIn
+      x-permission: None
+      summary: Exchange a password or a token for a session cookie
+      description: >-
+        Only this broker knows the session. It ends after eight hours, when the password changes,
+        when the token expires, or when the broker stops. If authorization is off, the response is 409.
+      security: [{ password: [] }, { token: [] }]
+      responses:
+        "200": { $ref: "#/components/responses/Session" }
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: logOut
+      x-permission: None
+      summary: End the session, and delete its cookie
+      responses:
+        "200": { $ref: "#/components/responses/Session" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/acls/check:
+    get:
+      operationId: checkACLs
+      x-permission: Describe on the cluster
+      summary: Show whether a principal may perform an operation, and which ACL decides
+      parameters:
+        - { name: principal, in: query, required: true, description: "As in User:alice", schema: { type: string } }
+        - { name: host, in: query, description: An IP address; the caller's by default, schema: { type: string } }
+        - name: operation
+          in: query
+          required: true
+          description: One of Kafka's operations, such as Read or DescribeConfigs, in any letter case
+          schema: { type: string }
+        - name: resource_type
+          in: query
+          required: true
+          description: Topic, Group, Cluster or TransactionalId, in any letter case
+          schema: { type: string }
+        - { name: resource, in: query, description: The name; optional for the cluster, schema: { type: string } }
+      responses:
+        "200":
+          description: The verdict
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Verdict" }
+        default: { $ref: "#/components/responses/Problem" }
+
 components:
+  securitySchemes:
+    password: { type: http, scheme: basic, description: The user and password of SASL }
+    token: { type: http, scheme: bearer, bearerFormat: JWT, description: The token of OAUTHBEARER }
+    certificate: { type: mutualTLS, description: A certificate that --tls-client-ca has issued }
+    session:
+      type: apiKey
+      in: cookie
+      name: chronos_session
+      description: "The cookie from POST /v1/session. A write request also needs the header Chronos-Session: 1."
+
   parameters:
     groupInPath:
       name: group
@@ -572,8 +665,31 @@ components:
                 offset_ms: 31536000000
                 held: true
                 max_jump_ms: 60000
+    Session:
+      description: The caller's principal
+      content:
+        application/json:
+          schema: { $ref: "#/components/schemas/Session" }
+          example: { principal: "User:billing", super_user: false, authorization: enforce }
 
   schemas:
+    Session:
+      type: object
+      required: [principal, super_user, authorization]
+      properties:
+        principal: { type: string }
+        super_user: { type: boolean }
+        authorization: { $ref: "#/components/schemas/Authorization" }
+    Authorization:
+      type: string
+      description: The broker's authorization mode
+      x-extensible-enum: ["off", audit, enforce]
+    Verdict:
+      type: object
+      required: [allowed, reason]
+      properties:
+        allowed: { type: boolean }
+        reason: { type: string, description: "The deciding ACL, or why no ACL decides" }
     Moment:
       description: >-
         Unix milliseconds, or a date and time with a UTC offset, in RFC 3339 or the default format
@@ -868,7 +984,7 @@ components:
           type: string
           description: A broker in the state aside is starting or stopping, and accepts no clients
           x-extensible-enum: [up, aside, disk_hangs, down]
-        kafka_addr: { type: string }
+        kafka_addr: { type: string, description: The address of the listener named default; empty if it is off }
         peer_addr: { type: string }
         rack: { type: string }
         clock_ahead_ms:
@@ -876,6 +992,15 @@ components:
           description: How far the clock is ahead of the responding broker's, minus the network delay; absent if down
         feature_level: { type: integer, description: The highest level that the broker supports; absent if down }
         catching_up: { type: boolean, description: The broker is up but has not been in sync since it started }
+        listeners: { type: array, items: { $ref: "#/components/schemas/Listener" } }
+        authorization: { $ref: "#/components/schemas/Authorization" }
+    Listener:
+      type: object
+      required: [name, protocol, addr]
+      properties:
+        name: { type: string }
+        protocol: { type: string, x-extensible-enum: [plaintext, ssl, sasl_plaintext, sasl_ssl] }
+        addr: { type: string, description: The address that is advertised to clients }
     ReplicaGroup:
       type: object
       required: [group, state, leader, term, partitions, members]
@@ -935,6 +1060,9 @@ components:
         group: { type: string }
         group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
         state: { type: string, x-extensible-enum: [Empty, Stable] }
+        dead_letter_topic_hidden:
+          type: boolean
+          description: The group has a dead-letter topic, but the caller may not see its name
         dead_letter_topic: { type: string, description: Absent if none is configured }
         lag: { type: integer, description: The sum of the known partition lags }
         unknown_lag_partitions:
@@ -1058,6 +1186,7 @@ components:
             - urn:chronosdb:problem:unknown-group
             - urn:chronosdb:problem:has-members
             - urn:chronosdb:problem:refused
+            - urn:chronosdb:problem:unauthenticated
         title: { type: string }
         status: { type: integer }
         detail: { type: string, description: Human-readable cause and remedy }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/share"
@@ -62,10 +63,20 @@ var (
 	kindHasMembers   = problemKind{"has-members", "The group has members", http.StatusConflict}
 	kindRefused      = problemKind{"refused", "Conflict with the current state", http.StatusConflict}
 
+	kindUnauthenticated = problemKind{
+		"unauthenticated", "Authentication is required", http.StatusUnauthorized,
+	}
+
+	// refusalKinds gives the kind for each status of an httpauth.Refusal.
+	refusalKinds = map[int]problemKind{
+		http.StatusUnauthorized: kindUnauthenticated, http.StatusForbidden: kindForbidden,
+		http.StatusServiceUnavailable: kindUnavailable,
+	}
+
 	problemKinds = []problemKind{
 		kindInvalid, kindForbidden, kindUnknownPath, kindNotPending, kindUnknown, kindMethod,
 		kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
-		kindUnknownGroup, kindHasMembers, kindRefused,
+		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated,
 	}
 )
 
@@ -82,11 +93,14 @@ func invalidf(format string, args ...any) error { return problemf(kindInvalid, f
 // which may reveal internals such as file paths.
 func problemOf(err error) *Problem {
 	var p *Problem
+	var refusal *httpauth.Refusal
 	var large *http.MaxBytesError
 	var offline *partition.OfflineError
 	switch {
 	case errors.As(err, &p):
 		return p
+	case errors.As(err, &refusal):
+		return problemf(refusalKinds[refusal.Status], "%s", refusal.Message)
 	case errors.As(err, &large):
 		return problemf(kindTooLarge, "the body exceeds the limit of %d bytes", large.Limit)
 	case errors.Is(err, pending.ErrNotPending):

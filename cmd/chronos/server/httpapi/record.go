@@ -96,6 +96,7 @@ func listSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.Allows = c.allows
 	records, next, err := c.schedules.ListPending(c.ctx, f)
 	if err != nil {
 		return nil, err

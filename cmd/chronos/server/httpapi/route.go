@@ -3,6 +3,8 @@ package httpapi
 import (
 	_ "embed" // the description of the API
 	"net/http"
+
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // route is one endpoint of the API. A test checks that openapi.yaml has the same routes and
@@ -15,6 +17,7 @@ type route struct {
 	scans        bool     // scans many records, which is CPU-intensive
 	early        bool     // is also served by a broker that still waits for a quorum
 	document     document // static response that replaces handle
+	check        check    // required
 	handle       func(*call) (any, error)
 }
 
@@ -31,34 +34,86 @@ var filterQuery = []string{
 }
 
 var routes = []route{
-	{method: "GET", path: "/v1/openapi.yaml", document: openAPISpec},
-	{method: "GET", path: "/v1/schedules", query: filterQuery, scans: true, handle: listSchedules},
-	{method: "GET", path: "/v1/schedules/count", query: []string{"topic"}, handle: countSchedules},
+	{method: "GET", path: "/v1/openapi.yaml", check: anyone, document: openAPISpec},
+	{
+		method: "GET", path: "/v1/schedules", query: filterQuery, scans: true,
+		check: onQueriedTopics(acl.Read), handle: listSchedules,
+	},
+	{
+		method: "GET", path: "/v1/schedules/count", query: []string{"topic"},
+		check: onQueriedTopics(acl.Describe), handle: countSchedules,
+	},
 	{
 		method: "GET", path: "/v1/schedules/histogram", query: []string{"topic"}, scans: true,
-		handle: histogramOfSchedules,
+		check: onQueriedTopics(acl.Describe), handle: histogramOfSchedules,
 	},
-	{method: "GET", path: schedulePath, handle: getSchedule},
-	{method: "DELETE", path: schedulePath, mutates: true, handle: cancelSchedule},
-	{method: "POST", path: schedulePath + "/move", body: true, mutates: true, handle: moveSchedule},
-	{method: "POST", path: schedulePath + "/now", mutates: true, handle: deliverNow},
-	{method: "POST", path: "/v1/schedules/cancel", body: true, mutates: true, handle: cancelMany},
-	{method: "POST", path: "/v1/schedules/move", body: true, mutates: true, handle: moveMany},
-	{method: "POST", path: topicPath + "/pause", mutates: true, handle: pauseTopic},
-	{method: "POST", path: topicPath + "/resume", mutates: true, handle: resumeTopic},
-	{method: "GET", path: "/v1/clock", handle: showClock},
-	{method: "POST", path: "/v1/clock/accept", mutates: true, handle: acceptClock},
-	{method: "POST", path: "/v1/clock/advance", body: true, mutates: true, handle: advanceClock},
-	{method: "GET", path: "/v1/cluster", early: true, handle: showCluster},
-	{method: "POST", path: "/v1/cluster/upgrade", body: true, mutates: true, handle: upgradeCluster},
+	{method: "GET", path: schedulePath, check: onTopic(acl.Read), handle: getSchedule},
+	{
+		method: "DELETE", path: schedulePath, mutates: true,
+		check: onTopic(changesRecords...), handle: cancelSchedule,
+	},
+	{
+		method: "POST", path: schedulePath + "/move", body: true, mutates: true,
+		check: onTopic(changesRecords...), handle: moveSchedule,
+	},
+	{
+		method: "POST", path: schedulePath + "/now", mutates: true,
+		check: onTopic(changesRecords...), handle: deliverNow,
+	},
+	{
+		method: "POST", path: "/v1/schedules/cancel", body: true, mutates: true,
+		check: onBulkCancel, handle: cancelMany,
+	},
+	{
+		method: "POST", path: "/v1/schedules/move", body: true, mutates: true,
+		check: onBulkMove, handle: moveMany,
+	},
+	{
+		method: "POST", path: topicPath + "/pause", mutates: true,
+		check: onTopic(acl.Alter), handle: pauseTopic,
+	},
+	{
+		method: "POST", path: topicPath + "/resume", mutates: true,
+		check: onTopic(acl.Alter), handle: resumeTopic,
+	},
+	{method: "GET", path: "/v1/clock", check: onCluster(acl.Describe), handle: showClock},
+	{
+		method: "POST", path: "/v1/clock/accept", mutates: true,
+		check: onCluster(acl.Alter), handle: acceptClock,
+	},
+	{
+		method: "POST", path: "/v1/clock/advance", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: advanceClock,
+	},
+	{
+		method: "GET", path: "/v1/cluster", early: true,
+		check: onCluster(acl.Describe), handle: showCluster,
+	},
+	{
+		method: "POST", path: "/v1/cluster/upgrade", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: upgradeCluster,
+	},
 	{
 		method: "POST", path: "/v1/cluster/recover", body: true, mutates: true, early: true,
-		handle: recoverCluster,
+		check: onCluster(acl.Alter), handle: recoverCluster,
 	},
-	{method: "GET", path: "/v1/shares", handle: listShares},
-	{method: "GET", path: sharePath, handle: describeShare},
-	{method: "POST", path: sharePath + "/reset", body: true, mutates: true, handle: resetShare},
-	{method: "POST", path: sharePath + "/redrive", body: true, mutates: true, handle: redriveShare},
+	{method: "GET", path: "/v1/shares", check: onListedGroups, handle: listShares},
+	{method: "GET", path: sharePath, check: onGroup(acl.Describe), handle: describeShare},
+	{
+		method: "POST", path: sharePath + "/reset", body: true, mutates: true,
+		check: onGroup(acl.Read), handle: resetShare,
+	},
+	{
+		method: "POST", path: sharePath + "/redrive", body: true, mutates: true,
+		check: onGroup(acl.Read), handle: redriveShare,
+	},
+	{method: "GET", path: "/v1/session", early: true, check: anyone, handle: showSession},
+	{method: "POST", path: "/v1/session", mutates: true, early: true, check: anyone, handle: logIn},
+	{method: "DELETE", path: "/v1/session", mutates: true, early: true, check: anyone, handle: logOut},
+	{
+		method: "GET", path: "/v1/acls/check", query: verdictQuery,
+		check: onCluster(acl.Describe), handle: explainACLs,
+	},
 }
 
 // document is a static YAML response.

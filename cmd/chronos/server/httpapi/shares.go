@@ -4,12 +4,14 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -65,7 +67,9 @@ func listShares(c *call) (any, error) {
 	all, err := c.shares.List(c.ctx)
 	list := ShareList{Groups: []ShareListed{}}
 	for _, one := range all {
-		list.Groups = append(list.Groups, ShareListed{groupIDOf(one.Group), one.State})
+		if c.allows == nil || c.allows(one.Group) {
+			list.Groups = append(list.Groups, ShareListed{groupIDOf(one.Group), one.State})
+		}
 	}
 	return list, err
 }
@@ -79,6 +83,8 @@ type Share struct {
 	Partitions      []SharePartition `json:"partitions"`
 	// UnknownLagPartitions counts the partitions that Lag leaves out.
 	UnknownLagPartitions int `json:"unknown_lag_partitions"`
+	// HidesDeadLetterTopic is set if the group has a dead-letter topic that the caller may not see.
+	HidesDeadLetterTopic bool `json:"dead_letter_topic_hidden,omitempty"`
 }
 
 // ShareMember is a member of a share group.
@@ -131,14 +137,38 @@ func sharePartitionOf(p *shares.Partition) SharePartition {
 	return out
 }
 
+// hideTopics removes the topics that the caller may not describe. Like Kafka's ShareGroupDescribe,
+// it refuses the request if a member consumes such a topic.
+func (c *call) hideTopics(d *shares.Description) error {
+	for _, m := range d.Members {
+		for _, topic := range m.Topics {
+			if !c.mayUseTopic(acl.Describe, topic) {
+				return c.caller.Deny(
+					"not authorized: the request needs Describe on every topic of the group's members")
+			}
+		}
+	}
+	d.Partitions = slices.DeleteFunc(d.Partitions, func(p shares.Partition) bool {
+		return !c.sees(acl.Describe, acl.OfTopic(p.Topic))
+	})
+	return nil
+}
+
 func describeShare(c *call) (any, error) {
 	d, err := c.shares.Describe(c.ctx, c.group())
 	if err != nil {
 		return nil, err
 	}
+	if err := c.hideTopics(&d); err != nil {
+		return nil, err
+	}
 	s := Share{
 		ShareListed: ShareListed{groupIDOf(c.group()), d.State}, DeadLetterTopic: d.DeadLetterTopic,
 		Members: []ShareMember{}, Partitions: []SharePartition{},
+	}
+	if d.DeadLetterTopic != "" && !c.sees(acl.Describe, acl.OfTopic(d.DeadLetterTopic)) &&
+		!c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) {
+		s.DeadLetterTopic, s.HidesDeadLetterTopic = "", true
 	}
 	for _, m := range d.Members {
 		s.Members = append(s.Members,
@@ -228,9 +258,10 @@ func resetShare(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.May = c.mayUseTopic
 	moves, err := c.shares.Reset(c.ctx, c.group(), r)
 	if err != nil {
-		return nil, err
+		return nil, c.refusalOf(err)
 	}
 	a := ShareMoves{Moves: []ShareMove{}}
 	for _, m := range moves {
@@ -293,7 +324,9 @@ func redriveShare(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	options.May = c.mayUseTopic
 	r, err := c.shares.Redrive(c.ctx, c.group(), options)
+	err = c.refusalOf(err)
 	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until}
 	if a.Sent+a.Others+a.Lost == 0 {
 		return a, err

@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"crypto/tls"
 	"net"
 	"net/http"
 	"sync/atomic"
@@ -98,7 +99,11 @@ func (c *connections) admitLocked(incoming net.Conn) bool {
 		victim = incoming
 	}
 	delete(c.mu.open, victim)
-	_ = victim.Close() // The connection's goroutine then exits.
+	socket := victim
+	if encrypted, ok := victim.(*tls.Conn); ok {
+		socket = encrypted.NetConn() // Closing a TLS connection sends an alert, which may block.
+	}
+	_ = socket.Close() // The connection's goroutine then exits.
 	return victim != incoming
 }
 

@@ -2,6 +2,7 @@
 // limit.
 //
 // It routes /health to package health, /metrics to a Prometheus registry, and /v1 to the given
-// handler. It also ensures that an operator can connect when other clients hold all connections
-// (connections.go) or the process has run out of file descriptors (reserve.go).
+// handler. Each route declares the permission that it needs (route.go). The package also ensures
+// that an operator can connect when other clients hold all connections (connections.go) or the
+// process has run out of file descriptors (reserve.go).
 package httpserver

@@ -1,18 +1,19 @@
 package httpserver
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 )
 
 // Limits of the HTTP server. Probes, scrapes and operators send few and small requests.
@@ -32,6 +33,7 @@ type Server struct {
 	listener    net.Listener
 	server      *http.Server
 	connections *connections
+	handshakes  *handshakeLog
 	done        chan struct{} // closed when the serving goroutine has ended
 }
 
@@ -42,33 +44,32 @@ type Options struct {
 	API            http.Handler // serves /v1
 	ConnectionsMax int
 	Logger         *zap.Logger
+	// Gate identifies and authorizes clients. The default has authorization off.
+	Gate *httpauth.Gate
+	// TLS makes the server use HTTPS. It must not require a client certificate.
+	TLS *tls.Config
 }
 
 // Start serves on the listener in the background, and takes ownership of the listener.
 func Start(l net.Listener, o Options) *Server {
-	mux := http.NewServeMux()
-	o.Health.Register(mux)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{
-		MaxRequestsInFlight: scrapesMax,
-		ErrorLog:            zap.NewStdLog(o.Logger),
-	}))
-	mux.Handle("/v1/", o.API)
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprint(w, "ChronosDB: see /health, /metrics and /v1/openapi.yaml; "+
-			"Kafka clients connect to another port.\n")
-	})
-	l = reserveFDs(l)
+	o.Gate = cmp.Or(o.Gate, httpauth.New(httpauth.Options{}))
+	if l = reserveFDs(l); o.TLS != nil {
+		l = tls.NewListener(l, o.TLS) // The handshake must complete within headerTimeout.
+	}
+	errorLog := zap.NewStdLog(o.Logger)
+	handshakes := &handshakeLog{gate: o.Gate, others: errorLog.Writer()}
+	errorLog.SetOutput(handshakes)
 	open := newConnections(o.ConnectionsMax)
 	s := &Server{
-		listener: l, connections: open,
+		listener: l, connections: open, handshakes: handshakes,
 		server: &http.Server{
-			Handler:           mux,
+			Handler:           newMux(&o),
 			MaxHeaderBytes:    headerBytesMax,
 			ReadHeaderTimeout: headerTimeout,
 			ReadTimeout:       headerTimeout,
 			WriteTimeout:      writeTimeout,
 			IdleTimeout:       idleTimeout,
-			ErrorLog:          zap.NewStdLog(o.Logger),
+			ErrorLog:          errorLog,
 			ConnState:         open.onStateChange,
 		},
 		done: make(chan struct{}),
@@ -88,6 +89,9 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
 // Connections returns the number of open connections and the limit.
 func (s *Server) Connections() (open, limit int) { return s.connections.count(), s.connections.max }
+
+// FailedHandshakes returns the number of TLS handshakes that have failed.
+func (s *Server) FailedHandshakes() int64 { return s.handshakes.failed.Load() }
 
 // Close waits up to drainMax for requests in flight, and then stops the server.
 func (s *Server) Close() {

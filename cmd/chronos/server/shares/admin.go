@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -23,7 +24,13 @@ var (
 	ErrRefused = errors.New("operation rejected")
 	// ErrUnavailable means that a leader or a coordinator is currently unavailable.
 	ErrUnavailable = errors.New("temporarily unavailable")
+	// ErrNotAuthorized means that a TopicCheck has failed.
+	ErrNotAuthorized = errors.New("not authorized")
 )
+
+// TopicCheck reports whether the caller of an admin operation may perform op on a topic. It runs on
+// the broker that the caller has asked, before any RPC that reads or changes the topic.
+type TopicCheck func(op acl.Operation, topic string) bool
 
 // IsTransient reports whether a retry of the failed operation may succeed.
 func IsTransient(err error) bool {
@@ -186,6 +193,8 @@ type Reset struct {
 	Time   int64
 	Offset *batch.Offset
 	DryRun bool
+	// May is required. The caller needs Read on every selected topic.
+	May TopicCheck
 }
 
 // Move is one partition's start offset before and after a reset. From is -1 if the group had no
@@ -208,6 +217,9 @@ func (n *Node) handleReset(
 // and retries in the affected partitions. It creates the group if it does not exist and r names a
 // topic.
 func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error) {
+	if r.Topic != "" && !r.May(acl.Read, r.Topic) {
+		return nil, fmt.Errorf("%w: a reset needs Read on topic %.249q", ErrNotAuthorized, r.Topic)
+	}
 	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
 	isNew := errors.Is(err, share.ErrNotShareGroup) && !errors.Is(err, share.ErrOtherType)
 	if err != nil && (r.Topic == "" || !isNew) {
@@ -260,9 +272,15 @@ func (r *Reset) partitions(
 ) (keys []share.Partition, _ error) {
 	if r.Topic == "" {
 		for _, p := range known {
-			if image.TopicByID(metadata.TopicID(p.Partition.Topic)) != nil {
-				keys = append(keys, p.Partition)
+			topic := topicOf(image, p.Partition)
+			if topic == nil {
+				continue
 			}
+			if !r.May(acl.Read, topic.Name) { // The caller may not be allowed to learn the name.
+				return nil, fmt.Errorf("%w: a reset of the whole group needs Read on all of its topics; "+
+					"name a topic to reset only that topic", ErrNotAuthorized)
+			}
+			keys = append(keys, p.Partition)
 		}
 		if len(keys) == 0 {
 			return nil, fmt.Errorf("%w: the group has no state in any partition; name a topic", ErrRefused)

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
@@ -85,6 +86,10 @@ type Redrive struct {
 	Until []batch.Offset
 	// AllGroups delivers the records to every share group of their topic, not only to this one.
 	AllGroups bool
+	// May is required. The caller needs Read on the dead-letter topic. Any writer of that topic can
+	// forge the headers that name a dead letter's source, so each dead letter also needs Write on its
+	// source topic, and Read if the original record is fetched from there.
+	May TopicCheck
 }
 
 // Redriven is the result of a Redrive call.
@@ -107,6 +112,7 @@ type redriveRun struct {
 	Redriven
 	limit, steps int
 	allGroups    bool
+	may          TopicCheck
 }
 
 // Redrive appends a group's dead-lettered records to their source partitions as new records, and
@@ -123,6 +129,9 @@ func (n *Node) Redrive(ctx context.Context, group string, options Redrive) (Redr
 	case name == "":
 		return Redriven{}, fmt.Errorf("%w: group %s has no dead-letter topic; set %s to configure one",
 			ErrRefused, group, metadata.ConfigDeadLetterTopic)
+	case !options.May(acl.Read, name):
+		return Redriven{}, fmt.Errorf("%w: a redrive needs Read on the group's dead-letter topic",
+			ErrNotAuthorized)
 	case topic == nil:
 		return Redriven{}, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
 	}
@@ -136,7 +145,7 @@ func (n *Node) Redrive(ctx context.Context, group string, options Redrive) (Redr
 		return Redriven{}, fmt.Errorf("%w: not all partitions of %s have a leader", ErrUnavailable, name)
 	}
 	r := redriveRun{n: n, ctx: ctx, group: group, limit: min(options.Limit, RedriveMax)}
-	r.Topic, r.allGroups = name, options.AllGroups
+	r.Topic, r.allGroups, r.may = name, options.AllGroups, options.May
 	for i, key := range keys {
 		from, end := max(firsts[key], known.Redriven[key.Index]), ends[key]
 		if options.Until != nil {
@@ -157,7 +166,8 @@ func (n *Node) Redrive(ctx context.Context, group string, options Redrive) (Redr
 	return r.Redriven, err
 }
 
-// step redrives the dead letters of one read, and returns the offset at which to continue.
+// step redrives the dead letters of one read, and returns the offset at which to continue. At a
+// dead letter that the caller may not redrive, it commits the earlier ones and fails.
 func (r *redriveRun) step(key share.Partition, from, end batch.Offset) (batch.Offset, error) {
 	batches, err := readCall.atLeader(r.ctx, r.n, key, &readRequest{key, from, redriveReadBytes})
 	if err != nil {
@@ -186,7 +196,9 @@ func (r *redriveRun) step(key share.Partition, from, end batch.Offset) (batch.Of
 			case r.limit == 0 || s.bytes >= redriveBufferBytes:
 				next, isFull = offset, true
 			default:
-				s.add(record, deadletter.ID(r.group, key, offset))
+				if s.add(record, key, offset); s.denied != nil {
+					next, isFull = offset, true
+				}
 			}
 		}))
 		if isFull {
@@ -200,7 +212,7 @@ func (r *redriveRun) step(key share.Partition, from, end batch.Offset) (batch.Of
 		return from, err
 	}
 	r.Sent, r.Others, r.Lost = r.Sent+s.sent, r.Others+s.others, r.Lost+s.lost
-	return next, nil
+	return next, s.denied
 }
 
 // redriveStep buffers the records of one step, by destination partition.
@@ -210,6 +222,7 @@ type redriveStep struct {
 	sent, others, lost int64
 	bytes              int
 	noDedupTopic       string // a destination topic with deduplication disabled, if any
+	denied             error  // why the caller may not redrive the dead letter that ended the step
 	err                error
 }
 
@@ -220,13 +233,25 @@ type redriveRecord struct {
 	offset batch.Offset
 }
 
-// add buffers the original record of a dead letter under the message ID id, or counts the dead
-// letter in others or lost.
-func (s *redriveStep) add(record batch.Record, id string) {
+// add buffers the original record of the dead letter at the given offset, or counts the dead letter
+// in others or lost.
+func (s *redriveStep) add(record batch.Record, key share.Partition, offset batch.Offset) {
 	l, ok := deadletter.Read(record)
 	if !ok || l.Group != s.group {
 		s.others++
 		return
+	}
+	needs := []acl.Operation{acl.Write}
+	if l.Omitted != "" {
+		needs = append(needs, acl.Read)
+	}
+	for _, op := range needs { // This comes first, so that lost does not reveal which topics exist.
+		if !s.may(op, l.Topic) {
+			s.denied = fmt.Errorf("%w: the dead letter at offset %d of %s-%d needs %s on topic %.249q; "+
+				"check that it is genuine before you grant that", ErrNotAuthorized, offset, s.Topic,
+				key.Index, op, l.Topic)
+			return
+		}
 	}
 	s.limit--
 	topic := s.n.o.Replicas.Image().Topic(l.Topic)
@@ -247,7 +272,7 @@ func (s *redriveStep) add(record batch.Record, id string) {
 	}
 	to := keyOf(topic, l.Partition)
 	s.bytes += len(record.Key) + len(record.Value) + len(record.Headers.Bytes)
-	fields := deadletter.Copy(cloneRecord(record), id, s.n.now())
+	fields := deadletter.Copy(cloneRecord(record), deadletter.ID(s.group, key, offset), s.n.now())
 	if !s.allGroups {
 		fields.Headers = s.withGroupHeader(fields.Headers, topic)
 	}

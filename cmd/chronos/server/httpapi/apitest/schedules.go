@@ -139,8 +139,13 @@ func (s *Schedules) ListPending(
 	return page, "", nil
 }
 
+// selects reports whether a request for one topic, or for all allowed topics, includes name.
+func selects(topic string, allows pending.TopicFilter, name string) bool {
+	return name == topic || topic == "" && (allows == nil || allows(name))
+}
+
 func matches(f pending.Filter, r pending.Record) bool {
-	return (f.Topic == "" || r.Topic == f.Topic) &&
+	return selects(f.Topic, f.Allows, r.Topic) &&
 		(f.Partition < 0 || r.Partition == f.Partition) &&
 		(f.Key == nil || r.Key != nil && bytes.Equal(r.Key, f.Key)) &&
 		(f.ID == "" || r.ID == f.ID) &&
@@ -192,9 +197,9 @@ func (s *Schedules) GetPending(
 		pending.ErrNotPending, topic, partition, p)
 }
 
-// CountPending implements httpapi.Schedules.
-func (s *Schedules) CountPending(
-	ctx context.Context, topic string,
+// CountAllowedPending implements httpapi.Schedules.
+func (s *Schedules) CountAllowedPending(
+	ctx context.Context, topic string, allows pending.TopicFilter,
 ) ([]pending.Count, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,7 +208,7 @@ func (s *Schedules) CountPending(
 	}
 	counts := map[string]*pending.Count{}
 	for name, paused := range s.mu.topics {
-		if topic == "" || name == topic {
+		if selects(topic, allows, name) {
 			counts[name] = &pending.Count{Topic: name, Paused: paused}
 		}
 	}
@@ -227,7 +232,7 @@ func (s *Schedules) CountPending(
 
 // PendingHistogram implements httpapi.Schedules.
 func (s *Schedules) PendingHistogram(
-	ctx context.Context, topic string, now timer.UnixMs,
+	ctx context.Context, topic string, allows pending.TopicFilter, now timer.UnixMs,
 ) (pending.Histogram, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -238,7 +243,7 @@ func (s *Schedules) PendingHistogram(
 		{}, {Within: time.Second}, {Within: time.Minute}, {Within: time.Hour}, {Within: math.MaxInt64},
 	}}
 	for _, r := range s.mu.records {
-		if topic != "" && r.Topic != topic {
+		if !selects(topic, allows, r.Topic) {
 			continue
 		}
 		i := slices.IndexFunc(h.Buckets, func(b pending.Bucket) bool {

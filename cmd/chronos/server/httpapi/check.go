@@ -1,0 +1,134 @@
+package httpapi
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+)
+
+// check authorizes a request. It runs before the request takes a slot or sees a backend, so a
+// refusal delays nobody, and does not reveal whether a topic or group exists.
+type check func(*call) error
+
+// anyone is the check of a route that needs no permission.
+func anyone(*call) error { return nil }
+
+// onCluster requires an operation on the cluster.
+func onCluster(op acl.Operation) check {
+	return func(c *call) error { return c.require(acl.OfCluster(), op) }
+}
+
+// onTopic requires all of the operations on the topic in the path.
+func onTopic(ops ...acl.Operation) check {
+	return func(c *call) error { return c.require(acl.OfTopic(c.request.PathValue("topic")), ops...) }
+}
+
+// onGroup requires an operation on the group in the path. The handler checks the group's topics.
+func onGroup(op acl.Operation) check {
+	return func(c *call) error { return c.require(acl.OfGroup(c.group()), op) }
+}
+
+// onQueriedTopics requires an operation on the topic in the query. Without a topic, it restricts
+// the request to the topics on which the caller has that operation.
+func onQueriedTopics(op acl.Operation) check {
+	return func(c *call) error {
+		topic, err := c.topicQuery()
+		if topic != "" {
+			return c.require(acl.OfTopic(topic), op)
+		}
+		c.restrict(acl.Topic, op)
+		return err
+	}
+}
+
+// onListedGroups restricts a list of groups as Kafka's ListGroups does.
+func onListedGroups(c *call) error {
+	if !c.sees(acl.Describe, acl.OfCluster()) {
+		c.restrict(acl.Group, acl.Describe)
+	}
+	return nil
+}
+
+// changesRecords lists the operations that a cancel or move needs. Read is included because filters
+// and responses reveal records.
+var changesRecords = []acl.Operation{acl.Write, acl.Read}
+
+func onBulkCancel(c *call) error { return c.checkBulk(&c.bulk.filterBody) }
+
+func onBulkMove(c *call) error { return c.checkBulk(&c.bulk) }
+
+// checkBulk reads the body of a bulk command into all or part of c.bulk, and checks its topic. It
+// requires a topic, so that a forgotten filter does not affect every record on the server.
+func (c *call) checkBulk(into any) error {
+	if err := readBody(c.request, into); err != nil {
+		return err
+	}
+	if c.bulk.Topic == "" {
+		return invalidf("topic is required")
+	}
+	return c.require(acl.OfTopic(c.bulk.Topic), changesRecords...)
+}
+
+func (c *call) authorizer() *authz.Authorizer { return c.api.o.Gate.Authorizer() }
+
+// require checks operations on a resource that the request has named.
+func (c *call) require(r acl.Resource, ops ...acl.Operation) error {
+	c.operation, c.resource = ops[0], r
+	for _, op := range ops {
+		if !c.authorizer().Authorize(c.caller.Client, op, r) {
+			return c.caller.Deny(fmt.Sprintf("not authorized: the request needs %s on %s", op, nameOf(r)))
+		}
+	}
+	return nil
+}
+
+func nameOf(r acl.Resource) string {
+	if r.Type == acl.Cluster {
+		return "the cluster"
+	}
+	return fmt.Sprintf("%s %.249q", normalized(r.Type.String()), r.Name)
+}
+
+// sees is the check for a part of a response that may be left out. It writes no audit line.
+func (c *call) sees(op acl.Operation, r acl.Resource) bool {
+	return c.authorizer().Visible(c.caller.Client, op, r)
+}
+
+// mayUseTopic is a shares.TopicCheck.
+func (c *call) mayUseTopic(op acl.Operation, topic string) bool {
+	return c.authorizer().Authorize(c.caller.Client, op, acl.OfTopic(topic))
+}
+
+// refusalOf converts the failure of a shares.TopicCheck, and returns other errors unchanged.
+func (c *call) refusalOf(err error) error {
+	if errors.Is(err, shares.ErrNotAuthorized) {
+		return c.caller.Deny(err.Error())
+	}
+	return err
+}
+
+// restrict sets c.allows, unless the caller sees everything whatever the ACLs are. Such a request
+// needs no list of topics, so older brokers can serve it during an upgrade.
+func (c *call) restrict(t acl.ResourceType, op acl.Operation) {
+	if a := c.authorizer(); a.Mode() != authz.Enforce || a.IsSuperUser(c.caller.Principal) {
+		return
+	}
+	c.operation, c.resource = op, acl.Resource{Type: t, Name: acl.Wildcard}
+	c.allows = func(name string) bool {
+		ok := c.sees(op, acl.Resource{Type: t, Name: name})
+		c.hasAllowed = c.hasAllowed || ok
+		return ok
+	}
+}
+
+// checkEmptyList refuses a list or count in which an anonymous caller was allowed nothing. An
+// operator who has forgotten to authenticate would otherwise read that no record is pending.
+func (c *call) checkEmptyList() error {
+	if c.allows == nil || c.hasAllowed || !c.caller.IsAnonymous() {
+		return nil
+	}
+	return c.require(c.resource, c.operation)
+}

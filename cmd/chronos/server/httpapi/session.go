@@ -1,0 +1,35 @@
+package httpapi
+
+import (
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+)
+
+// Session says who the server takes the caller for.
+type Session struct {
+	Principal     string `json:"principal"`
+	IsSuperUser   bool   `json:"super_user"`
+	Authorization string `json:"authorization"` // off, audit or enforce
+}
+
+func (c *call) sessionOf(principal string) Session {
+	return Session{principal, c.authorizer().IsSuperUser(principal), c.authorizer().Mode().String()}
+}
+
+func showSession(c *call) (any, error) { return c.sessionOf(c.caller.Principal), nil }
+
+// logIn exchanges the password or token in the Authorization header for a session cookie.
+func logIn(c *call) (any, error) {
+	if c.authorizer().Mode() == authz.Off {
+		return nil, problemf(kindRefused, "authorization is off, so no login is needed")
+	}
+	if refusal := c.api.o.Gate.LogIn(c.writer, c.request, c.caller); refusal != nil {
+		return nil, refusal
+	}
+	return showSession(c)
+}
+
+func logOut(c *call) (any, error) {
+	c.api.o.Gate.LogOut(c.writer, c.request)
+	return c.sessionOf(acl.Anonymous), nil
+}

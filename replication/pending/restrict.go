@@ -1,0 +1,66 @@
+package pending
+
+import (
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// TopicFilter restricts a list or count of all topics to the topics for which it returns true. A
+// nil TopicFilter allows every topic. It does not apply to a request that names its topic. It is
+// called only on the goroutine of the request.
+type TopicFilter func(topic string) bool
+
+// Restrict returns the view of n that a request for the given topic, or for all topics, may use.
+func (allows TopicFilter) Restrict(n Node, topic string) Node {
+	if allows == nil || topic != "" {
+		return n
+	}
+	return restrictedNode{n, allows}
+}
+
+// restrictedNode is a Node that has only the partitions of the allowed topics.
+type restrictedNode struct {
+	Node
+	allows TopicFilter
+}
+
+// Partition implements Node.
+func (n restrictedNode) Partition(id metadata.TopicID, index int32) (*partition.Partition, error) {
+	if t := n.Image().TopicByID(id); t == nil || !n.allows(t.Name) {
+		return nil, metadata.ErrUnknownTopicID
+	}
+	return n.Node.Partition(id, index)
+}
+
+// listedTopics is the Topic of a scope that has a list of topics in its Topics field. It is not a
+// valid topic name. An older broker, which ignores the list, therefore reports an unknown topic
+// instead of responding for all topics. The text is part of the protocol and must not be reworded.
+const listedTopics = "(listed topics)"
+
+// scopeOf returns the scope of a list or count. A function cannot be sent to other brokers, so the
+// scope lists the allowed topics.
+func (allows TopicFilter) scopeOf(image *metadata.Image, topic string, index int32) scope {
+	if allows == nil || topic != "" {
+		return scope{Topic: topic, Partition: index}
+	}
+	s := scope{Topic: listedTopics, Partition: index, Topics: []string{}}
+	for _, t := range image.Topics() {
+		if allows(t.Name) {
+			s.Topics = append(s.Topics, t.Name)
+		}
+	}
+	return s
+}
+
+// topics returns the topics of the scope. It skips listed topics that have been deleted.
+func (s scope) topics(image *metadata.Image) (topics []*metadata.Topic, _ error) {
+	if s.Topics == nil {
+		return topicsIn(image, s.Topic, s.Partition)
+	}
+	for _, name := range s.Topics {
+		if t := image.Topic(name); t != nil {
+			topics = append(topics, t)
+		}
+	}
+	return topics, nil
+}
