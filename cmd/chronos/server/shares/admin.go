@@ -182,6 +182,29 @@ func (n *Node) Describe(ctx context.Context, group string) (Description, error) 
 	return d, nil
 }
 
+// SourceTopics returns the topics whose records a group may copy to its dead-letter topic: those
+// in which it has state, and those to which its members subscribe. A missing group has none.
+func (n *Node) SourceTopics(ctx context.Context, group string) (topics []string, _ error) {
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	if errors.Is(err, share.ErrNotShareGroup) {
+		return nil, nil
+	}
+	image := n.o.Replicas.Image()
+	for _, p := range known.Partitions {
+		if topic := topicOf(image, p.Partition); topic != nil {
+			topics = append(topics, topic.Name)
+		}
+	}
+	for _, m := range known.Members {
+		topics = append(topics, m.TopicNames...)
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics), err
+}
+
+// CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.
+func (n *Node) CreatesDeadLetterTopics() bool { return n.o.CreatesTopics }
+
 // Reset specifies new start offsets for a share group.
 type Reset struct {
 	// An empty Topic selects all partitions in which the group has state. A Partition of -1 selects
