@@ -38,12 +38,19 @@ func DialTimeout(addr string, timeout time.Duration) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
+	conn := NewConn(c)
+	conn.timeout = timeout
+	return conn, nil
+}
+
+// NewConn returns a Conn that uses an open connection, such as one with TLS.
+func NewConn(c net.Conn) *Conn {
 	return &Conn{
 		net:     c,
 		in:      bufio.NewReaderSize(c, 64<<10),
 		format:  kmsg.NewRequestFormatter(kmsg.FormatterClientID("harness")),
-		timeout: timeout,
-	}, nil
+		timeout: connTimeout,
+	}
 }
 
 // RoundTrip sends one request on a new connection and returns the response, of type R.

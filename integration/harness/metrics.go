@@ -15,10 +15,12 @@ var ErrNoMetric = errors.New("no such metric")
 type Metrics map[string]float64
 
 // Scrape reads /metrics of the server at addr, which is host:port.
-func Scrape(addr string) (Metrics, error) {
-	client := directClient(scrapeTimeout)
+func Scrape(addr string) (Metrics, error) { return Launch{HTTPAddr: addr}.scrape() }
+
+func (l Launch) scrape() (Metrics, error) {
+	client := l.client(scrapeTimeout)
 	defer client.CloseIdleConnections()
-	code, body, err := get(client, "http://"+addr+"/metrics")
+	code, body, err := get(client, "http://"+l.HTTPAddr+"/metrics")
 	if err != nil {
 		return nil, err
 	}

@@ -35,6 +35,8 @@ type Launch struct {
 	// Ready, if set, replaces the /health probe.
 	Ready    func() error
 	StopCode int // expected exit code after SIGTERM
+
+	transport http.RoundTripper // nil for plain HTTP
 }
 
 // Process is a running program in its own process group. It is not safe for concurrent use.
@@ -134,7 +136,7 @@ func (p *Process) Stop() error {
 
 // awaitHealth polls until the program is healthy or exits, or the deadline passes.
 func (p *Process) awaitHealth(deadline time.Time) error {
-	client := directClient(healthTimeout)
+	client := p.launch.client(healthTimeout)
 	defer client.CloseIdleConnections()
 	last := errors.New("no health probe was sent")
 	for time.Now().Before(deadline) {
@@ -174,6 +176,15 @@ func (p *Process) probeHealth(client *http.Client) error {
 // Network.
 func directClient(timeout time.Duration) *http.Client {
 	return &http.Client{Timeout: timeout, Transport: &http.Transport{}}
+}
+
+// client returns an HTTP client for the program's /health and /metrics.
+func (l Launch) client(timeout time.Duration) *http.Client {
+	client := directClient(timeout)
+	if l.transport != nil {
+		client.Transport = l.transport
+	}
+	return client
 }
 
 // get reads one small page.

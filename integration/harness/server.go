@@ -3,6 +3,8 @@ package harness
 import (
 	"fmt"
 	"os"
+	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -22,13 +24,14 @@ type Options struct {
 // Server is a chronos server that belongs to one test. It keeps its data directory and addresses
 // across restarts. Only the test's goroutine may call its methods, except for Addr and HTTPAddr.
 type Server struct {
-	tb       testing.TB
-	launch   Launch
-	process  *Process // nil while it is down
-	addr     string
-	dataDir  string
-	previous []string // logs of the runs before this one
-	isPaused bool
+	tb        testing.TB
+	launch    Launch
+	process   *Process // nil while it is down
+	addr      string
+	dataDir   string
+	previous  []string // logs of the runs before this one
+	isPaused  bool
+	listeners map[string]string // addresses by name; see ListenerAddr
 }
 
 // Start starts a server and stops it when the test ends. A failing test prints the end of the
@@ -81,6 +84,30 @@ func ServeLaunch(dataDir string, args ...string) (Launch, string, error) {
 
 // Addr returns the Kafka address.
 func (s *Server) Addr() string { return s.addr }
+
+// ListenerAddr returns the address for a further listener, and reserves it on first use.
+func (s *Server) ListenerAddr(name string) string {
+	s.tb.Helper()
+	if s.listeners == nil {
+		s.listeners = map[string]string{}
+	}
+	if s.listeners[name] == "" {
+		s.listeners[name] = mustFreeAddr(s.tb)
+	}
+	return s.listeners[name]
+}
+
+var listenerPlaceholder = regexp.MustCompile(`://\{\w+\}`)
+
+// AddArgs adds flags for the following starts. They override earlier flags of the same name. In a
+// listener such as apps=ssl://{apps}, the name in braces is replaced by its ListenerAddr.
+func (s *Server) AddArgs(args ...string) {
+	s.tb.Helper()
+	expand := func(found string) string { return "://" + s.ListenerAddr(strings.Trim(found, ":/{}")) }
+	for _, arg := range args {
+		s.launch.Args = append(s.launch.Args, listenerPlaceholder.ReplaceAllStringFunc(arg, expand))
+	}
+}
 
 // HTTPAddr returns the address of /health and /metrics.
 func (s *Server) HTTPAddr() string { return s.launch.HTTPAddr }
@@ -217,7 +244,7 @@ func (s *Server) Restart() {
 // Metrics scrapes /metrics.
 func (s *Server) Metrics() Metrics {
 	s.tb.Helper()
-	m, err := Scrape(s.launch.HTTPAddr)
+	m, err := s.launch.scrape()
 	if err != nil {
 		s.tb.Fatalf("scrape the server: %v", err)
 	}
@@ -227,7 +254,7 @@ func (s *Server) Metrics() Metrics {
 // Health requests /health once and returns the status code and body.
 func (s *Server) Health() (int, string) {
 	s.tb.Helper()
-	client := directClient(healthTimeout)
+	client := s.launch.client(healthTimeout)
 	defer client.CloseIdleConnections()
 	code, body, err := get(client, "http://"+s.launch.HTTPAddr+"/health")
 	if err != nil {
