@@ -117,7 +117,7 @@ func checkDisconnect(t *testing.T, sent func(id [16]byte) []byte) {
 		t.Fatal(err)
 	}
 	o := h.server.o
-	o.Listener = listener
+	o.Listeners = []Listener{{Listener: listener}}
 	server, err := NewServer(o)
 	if err != nil {
 		t.Fatal(err)

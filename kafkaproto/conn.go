@@ -1,6 +1,8 @@
 package kafkaproto
 
 import (
+	"cmp"
+	"container/list"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -8,6 +10,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +19,10 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/audit"
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (
@@ -25,17 +31,26 @@ const (
 	pendingMax = 64
 	// coalesceBytes is the amount of buffered responses at which the writer flushes.
 	coalesceBytes = 64 << 10
+	// clientIDBytesMax limits the part of a client ID that a connection keeps for log lines.
+	clientIDBytesMax = 1 << 10
 )
 
 // conn is a client connection. The package comment describes its reader and writer goroutines.
 type conn struct {
 	s        *Server
-	nc       net.Conn
+	listener *listener
+	nc       net.Conn        // the socket; if tls is set, requests and responses must go through tls
+	tls      *tlsStream      // nil without TLS; set before the first request
 	host     string          // the client's address, without the port
 	loopback bool            // whether host is a loopback address
 	ctx      context.Context // cancelled when the connection is aborted
 	cancel   context.CancelFunc
 	session  *api.Session // owned by the reader
+
+	anonymous  audit.Client                  // the client before authentication; constant
+	identity   atomic.Pointer[auth.Identity] // nil unless the client has authenticated
+	loginTimer clock.Timer                   // nil after the login; owned by the reader
+	loginEntry *list.Element                 // in connections.logins; guarded by Server.mu
 
 	// queue passes requests from the reader to the writer, in order. The reader creates it on first
 	// use and closes it. Most connections never need the queue or the writer goroutine.
@@ -57,7 +72,7 @@ type conn struct {
 	// throttledUntil is the server uptime at which quota throttling ends.
 	throttledUntil atomic.Int64
 	clientID       atomic.Pointer[string] // from the first request
-	forceClosed    atomic.Bool            // set by forceClose
+	forceClosed    atomic.Bool            // the cause of the close is already logged
 	closeOnce      sync.Once
 }
 
@@ -71,7 +86,7 @@ type pendingRequest struct {
 	changed chan struct{}
 }
 
-func newConn(s *Server, nc net.Conn) *conn {
+func newConn(s *Server, l *listener, nc net.Conn) *conn {
 	host, _, err := net.SplitHostPort(nc.RemoteAddr().String())
 	if err != nil {
 		host = nc.RemoteAddr().String()
@@ -80,6 +95,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	ctx, cancel := context.WithCancel(s.ctx)
 	c := &conn{
 		s:        s,
+		listener: l,
 		nc:       nc,
 		host:     host,
 		loopback: ip != nil && ip.IsLoopback(),
@@ -88,6 +104,8 @@ func newConn(s *Server, nc net.Conn) *conn {
 		session:  api.NewSession(host),
 		usage:    connUsage{freed: make(chan struct{}, 1)},
 	}
+	c.session.Listener, c.session.Client.Listener = l.index, l.Name
+	c.anonymous = c.session.Client
 	c.inbound.pause()
 	c.outbound.pause()
 	c.writer.init(c)
@@ -96,24 +114,45 @@ func newConn(s *Server, nc net.Conn) *conn {
 
 // serve handles requests until the connection ends.
 func (c *conn) serve() {
-	err := c.readLoop()
+	err := c.beginLogin()
+	if err == nil {
+		err = c.readLoop()
+	}
+	if failure := c.loginErrorOf(err); failure != nil && !c.forceClosed.Swap(true) {
+		c.auditLogin(failure, err)
+	}
 	if finishesPending(err) {
 		stop := c.watchPeer() // The reader has stopped and cannot detect a disconnect.
 		defer stop()
 	} else {
 		// The client has disconnected or broken the framing, so cancel its pending requests.
-		c.abort()
+		c.close()
 	}
 	if c.queue != nil {
 		close(c.queue)
 		<-c.written
 	}
 	c.writer.finish()
-	c.abort()
+	c.close()
+	if c.isLoggingIn() {
+		c.loginTimer.Stop()
+	}
+	if c.tls != nil {
+		c.tls.release()
+	}
 	c.report(err)
 }
 
-// abort closes the connection immediately. It is idempotent and safe for concurrent use.
+// close is like abort, but first ends TLS if no response is pending. Only the reader may call it.
+func (c *conn) close() {
+	if c.tls != nil && c.pending.Load() == 0 && c.ctx.Err() == nil {
+		c.tls.notifyClose()
+	}
+	c.abort()
+}
+
+// abort closes the connection immediately. It is idempotent and safe for concurrent use. It
+// closes the socket and not the TLS connection, whose alert could block.
 func (c *conn) abort() {
 	c.closeOnce.Do(func() {
 		c.cancel()
@@ -121,19 +160,24 @@ func (c *conn) abort() {
 	})
 }
 
-// forceClose closes the connection to free resources for other clients, and logs the cause. It
-// never blocks.
+// forceClose closes the connection from outside its reader, and logs the cause. It never blocks.
 func (c *conn) forceClose(cause error) {
-	if !c.forceClosed.Swap(true) {
+	defer c.abort()
+	if c.forceClosed.Swap(true) {
+		return
+	}
+	if failure, ok := errors.AsType[*api.LoginError](cause); ok {
+		c.auditLogin(failure, cause)
+	} else {
 		c.logClosed(zapcore.WarnLevel, cause)
-		c.abort()
 	}
 }
 
 // finishesPending reports whether earlier requests still get their responses after the reader has
 // stopped with err.
 func finishesPending(err error) bool {
-	return errors.Is(err, api.ErrRefused) || errors.Is(err, api.ErrMalformed) ||
+	_, isLogin := errors.AsType[*api.LoginError](err)
+	return isLogin || errors.Is(err, api.ErrRefused) || errors.Is(err, api.ErrMalformed) ||
 		errors.Is(err, errStopping)
 }
 
@@ -171,14 +215,19 @@ func (c *conn) logClosed(level zapcore.Level, err error) {
 		Level: level, Message: "connection closed", Resource: clientlog.NoResource,
 		Client: clientlog.Client{Address: c.host}, Cause: err.Error(),
 	}
-	if id := c.clientID.Load(); id != nil {
-		e.ID = *id
-	}
-	var reqErr *requestError
-	if errors.As(err, &reqErr) {
-		e.ID, e.API = reqErr.ClientID, c.s.metrics.names[reqErr.Key]
-	}
+	e.ID, e.API = c.senderOf(err)
 	c.s.clients.Report(e)
+}
+
+// senderOf returns the client ID and the API of the request that caused err, if they are known.
+func (c *conn) senderOf(err error) (clientID, apiName string) {
+	if id := c.clientID.Load(); id != nil {
+		clientID = *id
+	}
+	if request, ok := errors.AsType[*requestError](err); ok {
+		return cmp.Or(request.ClientID, clientID), c.s.metrics.names[request.Key]
+	}
+	return clientID, ""
 }
 
 // requestError wraps an error with the header of the request that caused it.
@@ -209,6 +258,7 @@ func (c *conn) readLoop() error {
 		if err := c.awaitQuota(); err != nil {
 			return err
 		}
+		in.limits, in.budget = c.nextFrameLimits()
 		frame, err := in.read(c.ctx)
 		if err != nil {
 			if c.s.stopping() {
@@ -219,6 +269,9 @@ func (c *conn) readLoop() error {
 		c.s.metrics.bytesIn.Add(int64(len(frame)) + lengthBytes)
 		if err := c.start(in, frame, c.s.o.Clock.Now()); err != nil {
 			return err
+		}
+		if failure := c.session.LoginError(); failure != nil {
+			return failure
 		}
 	}
 }
@@ -256,15 +309,18 @@ func (c *conn) start(in *frameReader, frame []byte, read time.Time) error {
 		response, err = c.s.api.Start(c.ctx, c.session, frame)
 		return err
 	})
+	if err == nil {
+		err = c.adoptIdentity()
+	}
 	if err != nil {
 		in.request.release()
 		// Do not recycle the frame: the failed handler may still reference it.
 		return &requestError{response.Header, err}
 	}
 	times.appended = c.s.o.Clock.Now()
-	c.throttle(c.s.api.Charge(&response, len(frame), times.appended.Sub(times.began)))
+	c.throttle(c.s.api.Charge(c.session, &response, len(frame), times.appended.Sub(times.began)))
 	if c.clientID.Load() == nil {
-		id := response.ClientID
+		id := strings.Clone(response.ClientID[:min(len(response.ClientID), clientIDBytesMax)])
 		c.clientID.Store(&id)
 	}
 	c.s.metrics.request(response.Key)
@@ -454,7 +510,7 @@ func (w *writer) send(out []byte) error {
 	if err != nil {
 		return err
 	}
-	if len(out) > writePartBytes {
+	if len(out) > writePartBytes || c.tls != nil {
 		n, err := w.sendLong(out, now)
 		return unreadError(err, len(out)-n)
 	}
@@ -502,7 +558,7 @@ func unreadError(err error, left int) error {
 // the deadline was last set. It returns the number of bytes written.
 func (w *writer) sendLong(out []byte, checked time.Time) (sent int, err error) {
 	c := w.c
-	err = writeWithProgress(c.nc, out, func(n int) {
+	progress := func(n int) {
 		sent += n
 		c.s.metrics.bytesOut.Add(int64(n))
 		now := c.s.o.Clock.Now()
@@ -512,7 +568,12 @@ func (w *writer) sendLong(out []byte, checked time.Time) (sent int, err error) {
 			// This fails only on a closed connection, which the next write reports.
 			_ = c.nc.SetWriteDeadline(now.Add(responseLagMax - c.outbound.lag(c.s.uptime(now))))
 		}
-	}, c.outbound.queued.Store)
+	}
+	if c.tls != nil {
+		err = c.tls.write(out, progress, c.outbound.queued.Store)
+	} else {
+		err = writeWithProgress(c.nc, out, progress, c.outbound.queued.Store)
+	}
 	return sent, err
 }
 

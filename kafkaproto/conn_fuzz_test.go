@@ -91,14 +91,14 @@ func fuzzConnection(t *testing.T, o Options, stream []byte, chunk int, hangUp bo
 	var logged bytes.Buffer
 	o.Logger = zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zapcore.EncoderConfig{}),
 		zapcore.Lock(zapcore.AddSync(&logged)), zap.DebugLevel))
-	o.Listener = newPipeListener()
+	o.Listeners = []Listener{{Listener: newPipeListener()}}
 	s, err := NewServer(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	client, end := net.Pipe()
 	server := &breakable{Conn: end}
-	s.admit(server)
+	s.admit(s.listeners[0], server)
 	requests := completeFrames(stream)
 	responded := make(chan struct{}, len(requests))
 	var both sync.WaitGroup

@@ -63,21 +63,35 @@ type framePeer interface {
 }
 
 // frameLimits holds the maximum frame sizes.
-type frameLimits struct{ produceBytes, otherBytes int }
+type frameLimits struct {
+	produceBytes, otherBytes int
+	headerless               bool // the frame is a SASL message, which has no minimum size
+}
 
 func newFrameReader(c *conn) *frameReader {
 	s := c.s
+	var in io.Reader = c.nc
+	if c.tls != nil {
+		in = c.tls.conn
+	}
 	return &frameReader{
-		in:       s.readers.get(c.nc),
-		idle:     s.readers.newIdleWaiter(c.nc),
+		in:       s.readers.get(in),
+		idle:     s.readers.newIdleWaiter(c.nc, in),
 		peer:     c,
-		limits:   frameLimits{s.o.MaxRequestBytes, OtherRequestBytesMax},
-		budget:   s.budget,
 		usage:    &c.usage,
 		transfer: &c.inbound,
 		buffers:  &s.buffers,
 		prealloc: preallocBytesMin,
 	}
+}
+
+// nextFrameLimits returns the limits and the memory budget for the connection's next frame.
+func (c *conn) nextFrameLimits() (frameLimits, *requestBudget) {
+	if c.isLoggingIn() {
+		limits := frameLimits{loginFrameBytesMax, loginFrameBytesMax, c.session.ExpectsBareToken()}
+		return limits, c.s.loginBudget
+	}
+	return frameLimits{c.s.o.MaxRequestBytes, OtherRequestBytesMax, false}, c.s.budget
 }
 
 func (c *conn) setReadTimeout(within time.Duration) {
@@ -142,7 +156,11 @@ func (r *frameReader) close() {
 
 // read reads one frame after awaitByte has succeeded. It charges the memory to r.request.
 func (r *frameReader) read(ctx context.Context) ([]byte, error) {
-	need := lengthBytes + api.HeaderBytesMin
+	header := api.HeaderBytesMin
+	if r.limits.headerless {
+		header = 0
+	}
+	need := lengthBytes + header
 	if r.in.Buffered() < need {
 		r.peer.setReadTimeout(frameLagMax)
 	}
@@ -153,14 +171,16 @@ func (r *frameReader) read(ctx context.Context) ([]byte, error) {
 		return nil, truncatedError(err, "frame length")
 	}
 	n := int(int32(binary.BigEndian.Uint32(head)))
-	if n < api.HeaderBytesMin || n > max(r.limits.produceBytes, r.limits.otherBytes) {
+	if n < header || n > max(r.limits.produceBytes, r.limits.otherBytes) {
 		return nil, fmt.Errorf("%w: length %d (%s); a request has %d to %d bytes", errFrame,
-			n, guessProtocol(head), api.HeaderBytesMin, r.limits.produceBytes)
+			n, guessProtocol(head), header, r.limits.produceBytes)
 	}
 	if head, err = r.in.Peek(need); err != nil {
 		return nil, truncatedError(err, "request header")
 	}
-	r.key = int16(binary.BigEndian.Uint16(head[lengthBytes:]))
+	if header > 0 {
+		r.key = int16(binary.BigEndian.Uint16(head[lengthBytes:]))
+	}
 	if limit := r.limits.of(r.key); n > limit {
 		return nil, fmt.Errorf("%w: length %d for API key %d, the limit is %d", errFrame,
 			n, r.key, limit)
@@ -218,7 +238,7 @@ func (r *frameReader) readLong(ctx context.Context, n int) (b []byte, err error)
 		}
 		got, err := r.in.Read(b[len(b):min(n, cap(b))])
 		b = b[:len(b)+got]
-		if err != nil {
+		if err != nil && len(b) < n { // TLS may return the last bytes together with io.EOF.
 			have := len(b)
 			r.buffers.put(b)
 			return nil, truncatedError(err, fmt.Sprintf("byte %d of a frame of %d", have, n))

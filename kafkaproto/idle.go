@@ -30,21 +30,18 @@ func (p *readerPool) get(in io.Reader) *bufio.Reader {
 // idleWaiter lets a connection wait for input without holding a read buffer.
 type idleWaiter struct {
 	pool *readerPool
-	nc   net.Conn
+	in   io.Reader
 	raw  syscall.RawConn
 }
 
-// newIdleWaiter returns nil if nc is not a socket.
-func (p *readerPool) newIdleWaiter(nc net.Conn) *idleWaiter {
-	s, ok := nc.(syscall.Conn)
-	if !ok {
+// newIdleWaiter returns nil if nc is not a socket. Requests are read from in, which is nc itself
+// or the TLS connection on top of it.
+func (p *readerPool) newIdleWaiter(nc net.Conn, in io.Reader) *idleWaiter {
+	raw := rawConnOf(nc)
+	if raw == nil {
 		return nil
 	}
-	raw, err := s.SyscallConn()
-	if err != nil {
-		return nil // The connection is closed, which the first read reports.
-	}
-	return &idleWaiter{pool: p, nc: nc, raw: raw}
+	return &idleWaiter{pool: p, in: in, raw: raw}
 }
 
 // putReader returns a read buffer to the pool and discards its content.
@@ -53,7 +50,8 @@ func (r *idleWaiter) putReader(in *bufio.Reader) {
 	r.pool.Put(in)
 }
 
-// wait blocks until the socket has data or an EOF to read, or until the read deadline.
+// wait blocks until the socket has data or an EOF to read, or until the read deadline. The
+// caller must first see a read time out, which proves that TLS holds no complete record.
 func (r *idleWaiter) wait() error {
 	return r.raw.Read(func(fd uintptr) (done bool) {
 		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
@@ -65,4 +63,4 @@ func (r *idleWaiter) wait() error {
 	})
 }
 
-func (r *idleWaiter) getReader() *bufio.Reader { return r.pool.get(r.nc) }
+func (r *idleWaiter) getReader() *bufio.Reader { return r.pool.get(r.in) }

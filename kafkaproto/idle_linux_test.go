@@ -22,7 +22,7 @@ func TestSignalDoesNotEndIdleWait(t *testing.T) {
 	defer func() { _ = silent.Close() }()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	thread, r := unix.Gettid(), new(readerPool).newIdleWaiter(silent)
+	thread, r := unix.Gettid(), new(readerPool).newIdleWaiter(silent, silent)
 	var isOver atomic.Bool
 	var signals sync.WaitGroup
 	defer signals.Wait()

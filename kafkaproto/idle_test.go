@@ -35,7 +35,7 @@ func TestIdleConnectionReleasesBuffer(t *testing.T) {
 	defer func() { _ = served.Close() }()
 	var pool readerPool
 	r := readerOf(nil)
-	r.in, r.idle, r.peer = pool.get(served), pool.newIdleWaiter(served), deadlinePeer{nc: served}
+	r.in, r.idle, r.peer = pool.get(served), pool.newIdleWaiter(served, served), deadlinePeer{nc: served}
 	frames := [][]byte{frameWith(3, 0), frameWith(3, 20), frameWith(produceKey, 100_000)}
 	for _, frame := range frames {
 		if err := r.awaitByte(releaseBufferAfter + time.Millisecond); !errors.Is(err, errIdle) || r.in != nil {

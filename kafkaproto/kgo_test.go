@@ -55,7 +55,8 @@ func startServer(t *testing.T) string {
 		t.Fatal(err)
 	}
 	s, err := kafkaproto.NewServer(kafkaproto.Options{
-		Listener: listener, Replicas: m, Groups: c, Transactions: x, Shares: apitest.Shares{},
+		Listeners: []kafkaproto.Listener{{Listener: listener}},
+		Replicas:  m, Groups: c, Transactions: x, Shares: apitest.Shares{},
 	})
 	if err != nil {
 		t.Fatal(err)

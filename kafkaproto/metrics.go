@@ -40,6 +40,8 @@ type Snapshot struct {
 	RequestMemoryBytes, ResponseMemoryBytes int64
 	// FetchSessions describes the fetch session cache.
 	FetchSessions api.FetchSessionStats
+	// Listeners is in the order of Options.Listeners.
+	Listeners []ListenerStats
 }
 
 // metrics are the live counters.
@@ -89,7 +91,7 @@ func (s *Server) Metrics() Snapshot {
 		Panics:              m.panics.Load(),
 		Throttled:           m.throttled.Load(),
 		ThrottledTime:       time.Duration(m.throttledNs.Load()),
-		RequestMemoryBytes:  s.budget.inUse(),
+		RequestMemoryBytes:  s.budget.inUse() + s.loginBudget.inUse(),
 		ResponseMemoryBytes: s.responses.inUse(),
 		FetchSessions:       s.api.FetchSessions(),
 	}
@@ -102,6 +104,9 @@ func (s *Server) Metrics() Snapshot {
 	}
 	for i := range snapshot.FetchLatency {
 		snapshot.FetchLatency[i] = m.stages.fetch[i].Snapshot()
+	}
+	for _, l := range s.listeners {
+		snapshot.Listeners = append(snapshot.Listeners, l.stats())
 	}
 	snapshot.ConnectionsMax = int64(s.o.ConnectionsMax)
 	s.mu.Lock()

@@ -2,8 +2,7 @@ package kafkaproto
 
 import (
 	"fmt"
-	"net"
-	"strconv"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -11,6 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/audit"
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 )
@@ -30,8 +33,20 @@ const (
 
 // Options configure a Server. Zero values mean the defaults.
 type Options struct {
-	// Listener accepts client connections. The server closes it.
-	Listener net.Listener
+	// Listeners accept client connections. They share the memory budgets and the connection limits.
+	Listeners []Listener
+	// TLS holds the certificates. It is required if a listener uses TLS.
+	TLS *certs.Store
+	// Authenticator checks credentials. It is required unless all listeners are plaintext.
+	Authenticator *auth.Authenticator
+	// Authorizer checks permissions. nil allows everything.
+	Authorizer *authz.Authorizer
+	// Audit records failed logins. It may be nil.
+	Audit *audit.Log
+	// MaxReauth limits the lifetime of a SASL session; 0 means no limit.
+	MaxReauth time.Duration
+	// AdminUser is api.Options.AdminUser.
+	AdminUser string
 	// Replicas, Groups, Transactions and Shares are the lower layers that serve the requests.
 	Replicas     *replication.Manager
 	Groups       *groups.Coordinator
@@ -42,9 +57,6 @@ type Options struct {
 	AwaitsShards    api.AwaitsShards
 	// CreateOffsetsTopic is api.Options.CreateOffsetsTopic.
 	CreateOffsetsTopic func() error
-	// Advertised is the "host:port" that clients are told to connect to. Empty means the
-	// listener's own address.
-	Advertised string
 	// MaxRequestBytes bounds a Produce request; all others are bounded by OtherRequestBytesMax.
 	MaxRequestBytes int
 	// NoAutoCreate disables automatic topic creation.
@@ -81,15 +93,27 @@ func (o *Options) EnsureDefaults() {
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
-	if o.Advertised == "" && o.Listener != nil {
-		o.Advertised = o.Listener.Addr().String()
+	o.Listeners = slices.Clone(o.Listeners)
+	for i := range o.Listeners {
+		o.Listeners[i].ensureDefaults()
 	}
 }
 
 // Validate returns an error that names an invalid option and its allowed values.
 func (o *Options) Validate() error {
-	if o.Listener == nil {
-		return fmt.Errorf("kafkaproto: Listener is nil; it must be open")
+	if len(o.Listeners) == 0 {
+		return fmt.Errorf("kafkaproto: Listeners is empty; at least one must be open")
+	}
+	for i, l := range o.Listeners {
+		if err := l.validate(o); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(o.Listeners[:i], func(e Listener) bool { return e.Name == l.Name }) {
+			return fmt.Errorf("kafkaproto: two listeners are named %q; rename one", l.Name)
+		}
+	}
+	if o.MaxReauth < 0 {
+		return fmt.Errorf("kafkaproto: MaxReauth is %v; use 0 or a positive value", o.MaxReauth)
 	}
 	if o.backend == nil &&
 		(o.Replicas == nil || o.Groups == nil || o.Transactions == nil || o.Shares == nil) {
@@ -117,35 +141,15 @@ func (o *Options) Validate() error {
 				f.name, f.value)
 		}
 	}
-	_, _, err := o.advertised()
-	return err
+	return nil
 }
 
 // maxRequestBytesMax is the upper limit of MaxRequestBytes. It equals Kafka's default
 // socket.request.max.bytes.
 const maxRequestBytesMax = 100 << 20
 
-// advertised splits the advertised address.
-func (o *Options) advertised() (host string, port int32, err error) {
-	host, text, err := net.SplitHostPort(o.Advertised)
-	if err != nil {
-		return "", 0, fmt.Errorf("kafkaproto: advertised address %q is not host:port: %w",
-			o.Advertised, err)
-	}
-	n, err := strconv.ParseUint(text, 10, 16)
-	if err != nil || n == 0 {
-		return "", 0, fmt.Errorf("kafkaproto: advertised address %q has no port from 1 to 65535",
-			o.Advertised)
-	}
-	return host, int32(n), nil
-}
-
 // apiOptions returns the options for api.NewService.
 func (o *Options) apiOptions() (api.Options, error) {
-	host, port, err := o.advertised()
-	if err != nil {
-		return api.Options{}, err
-	}
 	a := api.Options{}
 	if o.backend != nil {
 		a = *o.backend
@@ -155,7 +159,15 @@ func (o *Options) apiOptions() (api.Options, error) {
 		a.Stalls = o.Replicas.StallTimer()
 		a.Groups, a.Transactions, a.Shares = o.Groups, o.Transactions, o.Shares
 	}
-	a.AdvertisedHost, a.AdvertisedPort = host, port
+	for _, l := range o.Listeners {
+		described, err := l.describe()
+		if err != nil {
+			return api.Options{}, err
+		}
+		a.Listeners = append(a.Listeners, described)
+	}
+	a.Authenticator, a.MaxReauth = o.Authenticator, o.MaxReauth
+	a.Authorizer, a.AdminUser = o.Authorizer, o.AdminUser
 	a.CreateOffsetsTopic = o.CreateOffsetsTopic
 	a.AutoCreate = !o.NoAutoCreate
 	a.BrokerConfigs = o.BrokerConfigs

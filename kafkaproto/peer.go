@@ -50,11 +50,17 @@ func peerClosed(nc net.Conn) (closed bool) {
 // withFD calls f with the socket's file descriptor. It does nothing if nc is not a socket or is
 // already closed.
 func withFD(nc net.Conn, f func(fd uintptr)) {
-	s, ok := nc.(syscall.Conn)
-	if !ok {
-		return
-	}
-	if raw, err := s.SyscallConn(); err == nil {
+	if raw := rawConnOf(nc); raw != nil {
 		_ = raw.Control(f) // This fails if the connection is closed.
 	}
+}
+
+// rawConnOf returns nil if nc is not a socket.
+func rawConnOf(nc net.Conn) syscall.RawConn {
+	if s, ok := nc.(syscall.Conn); ok {
+		if raw, err := s.SyscallConn(); err == nil {
+			return raw
+		}
+	}
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -34,6 +35,11 @@ type Server struct {
 	readers   readerPool
 	metrics   *metrics
 	clients   *clientlog.Log // logs rejected requests; closed after the last connection
+
+	listeners   []*listener
+	loginBudget *requestBudget // replaces budget until a connection has logged in
+	// See handshakesMax, largeLoginsMax and readAheadBuffersMax.
+	handshakeSlots, largeLoginSlots, readAheadSlots slots
 
 	began  time.Time
 	ctx    context.Context // cancelled by Close, which aborts every connection
@@ -72,33 +78,60 @@ func NewServer(o Options) (*Server, error) {
 		metrics: newMetrics(service),
 		clients: options.ClientLog,
 		drain:   make(chan struct{}),
+
+		handshakeSlots:  make(slots, handshakesMax()),
+		largeLoginSlots: make(slots, largeLoginsMax),
+		readAheadSlots:  make(slots, readAheadBuffersMax),
+	}
+	for i := range o.Listeners {
+		s.listeners = append(s.listeners, newListener(&o, i))
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.budget = newRequestBudget(o.RequestMemoryBytes, o.Clock, s.evictSlow)
+	s.loginBudget = newRequestBudget(loginMemoryBytes, o.Clock, s.evictSlow)
 	s.responses = newResponseBudget(o.ResponseMemoryBytes, o.Clock, s.evictSlow)
 	s.mu.connections = newConnections(&s.o)
 	return s, nil
 }
 
-// Addr returns the listener's address.
-func (s *Server) Addr() net.Addr { return s.o.Listener.Addr() }
+// Addr returns the address of the first listener.
+func (s *Server) Addr() net.Addr { return s.listeners[0].socket().Addr() }
 
-// Serve accepts connections until Drain or Close, and then returns nil. An error means that the
-// listener was closed unexpectedly.
+// Serve accepts connections until Drain or Close, and then returns nil. An error means that a
+// listener was closed unexpectedly. The other listeners continue until Drain or Close.
 func (s *Server) Serve() error {
+	results := make(chan error, len(s.listeners))
+	s.mu.Lock()
+	if s.mu.draining {
+		s.mu.Unlock()
+		return nil
+	}
+	// Drain and Close end these goroutines and wait for them.
+	for _, l := range s.listeners {
+		s.done.Go(func() { results <- s.accept(l) })
+	}
+	if slices.ContainsFunc(s.listeners, func(l *listener) bool { return l.Protocol.UsesSASL() }) {
+		s.done.Go(s.closeDeletedUsers)
+	}
+	s.mu.Unlock()
+	return <-results
+}
+
+// accept admits the connections of one listener.
+func (s *Server) accept(l *listener) error {
 	retry := acceptRetryMin
 	for {
-		nc, err := s.o.Listener.Accept()
+		nc, err := l.socket().Accept()
 		if err == nil {
 			retry = acceptRetryMin
-			s.admit(nc)
+			s.admit(l, nc)
 			continue
 		}
 		if s.stopping() {
 			return nil
 		}
 		if errors.Is(err, net.ErrClosed) {
-			return fmt.Errorf("kafkaproto: listener %s is closed: %w", s.Addr(), err)
+			return fmt.Errorf("kafkaproto: listener %s is closed: %w", l.socket().Addr(), err)
 		}
 		s.log.Warn("accept failed", zap.Error(err), zap.Duration("retry_in", retry))
 		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
@@ -171,7 +204,7 @@ func (s *Server) Close() error {
 	return err
 }
 
-// stop closes the listener and stops the readers. It is idempotent.
+// stop closes the listeners and stops the readers. It is idempotent.
 func (s *Server) stop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,16 +213,21 @@ func (s *Server) stop() error {
 	}
 	s.mu.draining = true
 	close(s.drain)
-	err := s.o.Listener.Close()
+	var errs []error
+	for _, l := range s.listeners {
+		if err := l.socket().Close(); !errors.Is(err, net.ErrClosed) {
+			errs = append(errs, err)
+		}
+	}
+	for e := s.mu.logins.Front(); e != nil; e = e.Next() {
+		e.Value.(*conn).abort() // A login has no request that is worth completing.
+	}
 	for c := range s.mu.open {
 		// Wake the reader, which sees that drain is closed and exits. The call fails only on a connection
 		// that is already closed.
 		_ = c.nc.SetReadDeadline(longAgo)
 	}
-	if errors.Is(err, net.ErrClosed) {
-		return nil
-	}
-	return err
+	return errors.Join(errs...)
 }
 
 // abortAll aborts every connection without waiting.

@@ -152,20 +152,22 @@ func TestParkedFetchesCostNothing(t *testing.T) {
 }
 
 func TestOptions(t *testing.T) {
-	listener := newPipeListener()
+	at := func(advertised string) []Listener {
+		return []Listener{{Listener: newPipeListener(), Advertised: advertised}}
+	}
 	for name, c := range map[string]struct {
 		o    Options
 		want string
 	}{
-		"no listener":   {Options{}, "Listener is nil"},
-		"no backend":    {Options{Listener: listener}, "Replicas, Groups, Transactions and Shares"},
-		"no port":       {Options{Listener: listener, Advertised: "host"}, "not host:port"},
-		"port 0":        {Options{Listener: listener, Advertised: "host:0"}, "no port"},
-		"port name":     {Options{Listener: listener, Advertised: "host:kafka"}, "no port"},
-		"too small":     {Options{Listener: listener, MaxRequestBytes: 3}, "max-request-bytes"},
-		"too large":     {Options{Listener: listener, MaxRequestBytes: 1 << 30}, "max-request-bytes"},
-		"negative":      {Options{Listener: listener, ConnectionsMax: -1}, "ConnectionsMax"},
-		"little memory": {Options{Listener: listener, ResponseMemoryBytes: 5}, "ResponseMemoryBytes"},
+		"no listener":   {Options{}, "Listeners is empty"},
+		"no backend":    {Options{Listeners: at("")}, "Replicas, Groups, Transactions and Shares"},
+		"no port":       {Options{Listeners: at("host")}, "not host:port"},
+		"port 0":        {Options{Listeners: at("host:0")}, "no port"},
+		"port name":     {Options{Listeners: at("host:kafka")}, "no port"},
+		"too small":     {Options{Listeners: at(""), MaxRequestBytes: 3}, "max-request-bytes"},
+		"too large":     {Options{Listeners: at(""), MaxRequestBytes: 1 << 30}, "max-request-bytes"},
+		"negative":      {Options{Listeners: at(""), ConnectionsMax: -1}, "ConnectionsMax"},
+		"little memory": {Options{Listeners: at(""), ResponseMemoryBytes: 5}, "ResponseMemoryBytes"},
 	} {
 		if !strings.Contains(name, "backend") {
 			c.o.Replicas, c.o.Groups = new(replication.Manager), new(groups.Coordinator)
@@ -213,7 +215,7 @@ func TestRealListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := h.server.o
-	o.Listener, o.Advertised = listener, ""
+	o.Listeners = []Listener{{Listener: listener}}
 	server, err := NewServer(o)
 	if err != nil {
 		t.Fatal(err)

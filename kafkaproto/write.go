@@ -18,11 +18,7 @@ const writePartBytes = 256 << 10
 func writeWithProgress(
 	nc net.Conn, out []byte, progress func(n int), full func(queued int64),
 ) error {
-	if s, ok := nc.(syscall.Conn); ok {
-		raw, err := s.SyscallConn()
-		if err != nil {
-			return err
-		}
+	if raw := rawConnOf(nc); raw != nil {
 		return writeRaw(raw, out, progress, full)
 	}
 	for len(out) > 0 {

@@ -259,7 +259,7 @@ func TestDescribeConfigsDetails(t *testing.T) {
 	var err error
 	b.service, err = api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
-		AdvertisedHost: "h", AdvertisedPort: 1,
+		Listeners: listenerAt("h", 1),
 		BrokerConfigs: []api.BrokerConfig{
 			{Name: "log.segment.bytes", Value: "1234567", Type: metadata.ConfigInt, Set: true},
 		},

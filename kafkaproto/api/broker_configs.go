@@ -86,6 +86,20 @@ func (s *Service) synonymConfigs() (out []BrokerConfig) {
 	return out
 }
 
+// advertisedListeners returns the value of advertised.listeners. As in Kafka, names are in upper
+// case, and the default listener is named after its protocol.
+func (s *Service) advertisedListeners() string {
+	var all []string
+	for _, l := range s.o.Listeners {
+		name := strings.ToUpper(l.Name)
+		if l.Name == metadata.DefaultListener {
+			name = l.Protocol.KafkaName()
+		}
+		all = append(all, fmt.Sprintf("%s://%s:%d", name, l.Host, l.Port))
+	}
+	return strings.Join(all, ",")
+}
+
 // builtinConfigs returns the broker configs that this package derives itself, with their
 // single-node values. clusterConfigs overrides some of them.
 func (s *Service) builtinConfigs() []BrokerConfig {
@@ -98,8 +112,8 @@ func (s *Service) builtinConfigs() []BrokerConfig {
 	return []BrokerConfig{
 		{
 			Name: "advertised.listeners", Type: metadata.ConfigString, Set: true,
-			Value: fmt.Sprintf("PLAINTEXT://%s:%d", s.o.AdvertisedHost, s.o.AdvertisedPort),
-			Doc:   "The address advertised to clients (--advertised-addr).",
+			Value: s.advertisedListeners(),
+			Doc:   "The addresses advertised to clients (--advertised-addr, --advertised-listeners).",
 		},
 		{
 			Name: "auto.create.topics.enable", Type: metadata.ConfigBoolean,

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -27,51 +29,79 @@ func (s *Service) view() *cluster.View {
 	return s.o.Cluster.View()
 }
 
-func (s *Service) self() broker {
-	return broker{endpoint: endpoint{s.o.Replicas.NodeID(), s.o.AdvertisedHost, s.o.AdvertisedPort}}
+// self returns this broker with its address on the listener of c.
+func (s *Service) self(c *call) broker {
+	l := c.listener()
+	return broker{endpoint: endpoint{s.o.Replicas.NodeID(), l.Host, l.Port}}
 }
 
-// brokers returns the brokers that clients should connect to.
-func (s *Service) brokers(v *cluster.View) []broker {
+// brokers returns the brokers that the client should connect to.
+func (s *Service) brokers(c *call, v *cluster.View) []broker {
 	if v == nil {
-		return []broker{s.self()}
+		return []broker{s.self(c)}
 	}
 	var all []broker
-	for _, b := range v.ForClients() {
-		all = append(all, s.brokerOf(b.Broker))
+	for _, known := range v.ForClients() {
+		if b, ok := s.findBroker(c, v, known.Node); ok {
+			all = append(all, b)
+		}
 	}
 	return all
 }
 
-func (s *Service) brokerOf(known *metadata.Broker) broker {
-	b := s.self()
-	if known.Node != b.node {
-		host, text, _ := net.SplitHostPort(known.ClientAddr) // Validated by the advertising broker.
+// findBroker returns the broker with the given ID, even if it is down. Its address is that of the
+// listener with the same name as the listener of c. ok is false if it has no such listener.
+func (s *Service) findBroker(c *call, v *cluster.View, node int32) (_ broker, ok bool) {
+	b := s.self(c)
+	if v == nil {
+		return b, node == b.node
+	}
+	known := v.Broker(node)
+	if known == nil {
+		return broker{}, false
+	}
+	if node != b.node {
+		address := known.AddrOn(c.listener().Name)
+		if address == "" {
+			return broker{}, false
+		}
+		host, text, _ := net.SplitHostPort(address) // Validated by the advertising broker.
 		port, _ := strconv.ParseUint(text, 10, 16)
-		b.endpoint = endpoint{known.Node, host, int32(port)}
+		b.endpoint = endpoint{node, host, int32(port)}
 	}
 	if known.Rack != "" {
 		b.rack = &known.Rack
 	}
-	return b
+	return b, true
 }
 
-// findBroker returns the broker with the given ID, even if it is down.
-func (s *Service) findBroker(v *cluster.View, node int32) (_ broker, ok bool) {
-	if v == nil {
-		return s.self(), node == s.o.Replicas.NodeID()
+// hasListener reports whether the client can reach a broker through the listener that it uses.
+func (s *Service) hasListener(c *call, v *cluster.View, node int32) bool {
+	_, ok := s.findBroker(c, v, node)
+	return ok
+}
+
+// listenerNotFoundSince is the first version of Metadata that has LISTENER_NOT_FOUND.
+const listenerNotFoundSince = 6
+
+// missingListener logs and returns the error code for partitions whose leader lacks the client's
+// listener.
+func (c *call) missingListener(t *metadata.Topic, leader int32) int16 {
+	code := c.codeOf(refusef(kerr.ListenerNotFound,
+		"the leader, broker %d, has no listener named %s; give all brokers the same listeners",
+		leader, c.listener().Name), aboutTopic(t.Name, t.ID))
+	if c.Key == metadataKey && c.Version < listenerNotFoundSince {
+		return kerr.LeaderNotAvailable.Code
 	}
-	if b := v.Broker(node); b != nil {
-		return s.brokerOf(b.Broker), true
-	}
-	return broker{}, false
+	return code
 }
 
 // controller returns the broker to advertise as the controller: the metadata leader if it is alive
 // and serves clients, and otherwise this broker. Every broker accepts admin requests.
-func (s *Service) controller(v *cluster.View) int32 {
+func (s *Service) controller(c *call, v *cluster.View) int32 {
 	if v != nil {
-		if b := v.Broker(v.Controller()); b != nil && b.IsAlive && b.Serves {
+		b := v.Broker(v.Controller())
+		if b != nil && b.IsAlive && b.Serves && s.hasListener(c, v, b.Node) {
 			return b.Node
 		}
 	}
@@ -139,20 +169,22 @@ func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 
 // leaderHint returns the current leader of a partition, to redirect a client. ok is false if no
 // leader is known; the client must then refresh its metadata.
-func (s *Service) leaderHint(t *metadata.Topic, index int32) (leader broker, epoch int32, ok bool) {
+func (s *Service) leaderHint(
+	c *call, t *metadata.Topic, index int32,
+) (leader broker, epoch int32, ok bool) {
 	v := s.view()
 	p := placementOf(v, t, index)
-	leader, ok = s.findBroker(v, p.leader)
+	leader, ok = s.findBroker(c, v, p.leader)
 	return leader, p.epoch, ok
 }
 
 // preferredReadReplica returns an in-sync replica in the client's rack if this broker is the leader
 // and is in another rack. Otherwise it returns -1.
-func (s *Service) preferredReadReplica(t *metadata.Topic, index int32, rack string) int32 {
+func (s *Service) preferredReadReplica(c *call, t *metadata.Topic, index int32, rack string) int32 {
 	v := s.view()
 	inRack := func(node int32) bool {
 		b := v.Broker(node)
-		return b != nil && b.Rack == rack && b.Serves
+		return b != nil && b.Rack == rack && b.Serves && s.hasListener(c, v, node)
 	}
 	p := placementOf(v, t, index)
 	if i := slices.IndexFunc(p.inSync, inRack); i >= 0 && p.leader == v.Self && !inRack(v.Self) {

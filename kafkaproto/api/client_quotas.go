@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -10,13 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // AlterClientQuotas (key 49) sets or removes client quotas.
 //
 // Behavior:
-//   - Every client is the user ANONYMOUS, as in Kafka without authentication. IP entities must be
-//     numeric addresses; host names are not resolved.
+//   - A user entity is the name of a principal, without "User:". Clients that do not authenticate
+//     are the user ANONYMOUS. IP entities must be numeric addresses; host names are not resolved.
 //   - A successful response means that the change is durable. It applies from the next request.
 //   - The changes to one entity are atomic. A duplicate entity in a request, or a duplicate quota
 //     in an entity, gets INVALID_REQUEST.
@@ -34,6 +36,9 @@ func (s *Service) alterClientQuotas(c *call, r *kmsg.AlterClientQuotasRequest) (
 		}
 		for _, entry := range mergeByKey(r.Entries, entityName, keepLast) {
 			err := s.alterQuotas(&entry, occurrences[entityName(&entry)], r.ValidateOnly)
+			if err == nil && !r.ValidateOnly {
+				s.o.Authorizer.Changed(c.client, acl.AlterConfigs, acl.OfCluster(), describeQuotaChange(&entry))
+			}
 			to := kmsg.NewAlterClientQuotasResponseEntry()
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
 			for _, part := range mergeByKey(entry.Entity, partName, keepLast) {
@@ -45,6 +50,26 @@ func (s *Service) alterClientQuotas(c *call, r *kmsg.AlterClientQuotasRequest) (
 		}
 		return out, nil
 	}), nil
+}
+
+// describeQuotaChange returns the detail for the audit log.
+func describeQuotaChange(entry *kmsg.AlterClientQuotasRequestEntry) string {
+	var owner, changes []string
+	for _, part := range entry.Entity {
+		if part.Name == nil {
+			owner = append(owner, "the default "+part.Type)
+		} else {
+			owner = append(owner, part.Type+" "+*part.Name)
+		}
+	}
+	for _, op := range entry.Ops {
+		if op.Remove {
+			changes = append(changes, "removed "+op.Key)
+		} else {
+			changes = append(changes, "set "+op.Key+"="+strconv.FormatFloat(op.Value, 'f', -1, 64))
+		}
+	}
+	return fmt.Sprintf("quotas of %s: %s", strings.Join(owner, " and "), strings.Join(changes, ", "))
 }
 
 // partName returns the key that identifies a component within a quota entity.

@@ -31,13 +31,13 @@ func (s *Service) describeCluster(c *call, r *kmsg.DescribeClusterRequest) (Repl
 		return ready{Response: out}, nil
 	}
 	v := s.view()
-	out.ControllerID = s.controller(v)
-	serving := s.brokers(v)
+	out.ControllerID = s.controller(c, v)
+	serving := s.brokers(c, v)
 	for _, b := range serving {
 		out.Brokers = append(out.Brokers, describedBroker(b, false))
 	}
 	for i := 0; r.IncludeFencedBrokers && v != nil && i < len(v.Brokers); i++ {
-		if b := s.brokerOf(v.Brokers[i].Broker); !slices.Contains(serving, b) {
+		if b, ok := s.findBroker(c, v, v.Brokers[i].Node); ok && !slices.Contains(serving, b) {
 			out.Brokers = append(out.Brokers, describedBroker(b, true))
 		}
 	}

@@ -39,7 +39,7 @@ func (s *Service) describeQuorum(c *call, r *kmsg.DescribeQuorumRequest) (Reply,
 			}
 			out.Topics = append(out.Topics, topic)
 		}
-		for _, e := range s.quorumEndpoints() {
+		for _, e := range s.quorumEndpoints(c) {
 			node := kmsg.NewDescribeQuorumResponseNode()
 			node.NodeID = e.node
 			node.Listeners = []kmsg.DescribeQuorumResponseNodeListener{{
@@ -83,13 +83,15 @@ func (s *Service) quorumOf(
 
 // quorumEndpoints returns the client endpoints of all brokers, because those endpoints also accept
 // the requests that Kafka's controllers handle.
-func (s *Service) quorumEndpoints() (all []endpoint) {
+func (s *Service) quorumEndpoints(c *call) (all []endpoint) {
 	v := s.view()
 	if v == nil {
-		return []endpoint{s.self().endpoint}
+		return []endpoint{s.self(c).endpoint}
 	}
-	for _, b := range v.Brokers {
-		all = append(all, s.brokerOf(b.Broker).endpoint)
+	for _, known := range v.Brokers {
+		if b, ok := s.findBroker(c, v, known.Node); ok {
+			all = append(all, b.endpoint)
+		}
 	}
 	return all
 }

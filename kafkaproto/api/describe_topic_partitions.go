@@ -104,7 +104,7 @@ func (s *Service) describePartitions(
 			aboutTopic(name, [16]byte{}))
 		return to, false
 	}
-	all := s.describeTopic(topic)
+	all := s.describeTopic(c, topic)
 	to.TopicID, to.IsInternal, to.AuthorizedOperations = topic.ID, topic.Internal, topicOperations
 	end := min(first+limit, len(all.Partitions))
 	for i := first; i < end; i++ {

@@ -97,7 +97,7 @@ func (g *fetchPass) partition(
 	var state partition.FetchState
 	preferred := int32(-1)
 	if err == nil && g.f.rack != "" {
-		preferred = g.f.s.preferredReadReplica(topic, p.index, g.f.rack)
+		preferred = g.f.s.preferredReadReplica(g.f.call, topic, p.index, g.f.rack)
 	}
 	if err == nil {
 		state, err = g.read(p, topic, preferred >= 0)
@@ -156,7 +156,7 @@ func (g *fetchPass) refuse(
 	if !hint || g.f.version < fetchLeaderHint || topic == nil {
 		return
 	}
-	leader, epoch, ok := g.f.s.leaderHint(topic, out.index)
+	leader, epoch, ok := g.f.s.leaderHint(g.f.call, topic, out.index)
 	if !ok {
 		return
 	}

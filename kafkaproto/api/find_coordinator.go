@@ -102,7 +102,7 @@ func (s *Service) coordinator(
 	if errors.Is(err, cluster.ErrNoMetadataQuorum) {
 		*shared = err // Avoid repeating the wait for every remaining key.
 	}
-	b, ok := s.findBroker(s.view(), node)
+	b, ok := s.findBroker(c, s.view(), node)
 	if err == nil && !ok {
 		err = groups.ErrCoordinatorNotAvailable
 	}

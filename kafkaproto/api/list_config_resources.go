@@ -46,7 +46,7 @@ func (s *Service) listConfigResources(
 		if !slices.Contains(types, t) {
 			continue
 		}
-		for _, name := range s.resourceNames(kmsg.ConfigResourceType(t)) {
+		for _, name := range s.resourceNames(c, kmsg.ConfigResourceType(t)) {
 			out.ConfigResources = append(out.ConfigResources,
 				kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: t})
 		}
@@ -55,7 +55,7 @@ func (s *Service) listConfigResources(
 }
 
 // resourceNames returns the names of the config resources of type t.
-func (s *Service) resourceNames(t kmsg.ConfigResourceType) (names []string) {
+func (s *Service) resourceNames(c *call, t kmsg.ConfigResourceType) (names []string) {
 	image := s.o.Replicas.Image()
 	switch t {
 	case kmsg.ConfigResourceTypeTopic:
@@ -63,7 +63,7 @@ func (s *Service) resourceNames(t kmsg.ConfigResourceType) (names []string) {
 			names = append(names, topic.Name)
 		}
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
-		for _, b := range s.brokers(s.view()) {
+		for _, b := range s.brokers(c, s.view()) {
 			names = append(names, strconv.Itoa(int(b.node)))
 		}
 	case kmsg.ConfigResourceTypeGroupConfig:

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,7 +63,7 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 		out := kmsg.NewPtrMetadataResponse()
 		out.Version, out.AuthorizedOperations = c.Version, operationsOmitted
 		defer func() { // Runs last, so that the broker list includes every leader in the response.
-			if s.describeBrokers(out); len(out.Topics) == 0 { // typical of admin clients
+			if s.describeBrokers(c, out); len(out.Topics) == 0 { // typical of admin clients
 				out.ControllerID = s.respondingController(c, out.ControllerID)
 			}
 		}()
@@ -75,7 +76,7 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 		}
 		if r.Topics == nil || c.Version == 0 && len(r.Topics) == 0 {
 			for _, t := range s.o.Replicas.Image().Topics() {
-				out.Topics = append(out.Topics, s.describeTopic(t))
+				out.Topics = append(out.Topics, s.describeTopic(c, t))
 			}
 		} else {
 			s.appendTopics(c, out, r)
@@ -113,22 +114,22 @@ func (s *Service) mayCreate(r *kmsg.MetadataRequest) bool {
 }
 
 // describeBrokers fills in the cluster ID, the controller and the broker list.
-func (s *Service) describeBrokers(out *kmsg.MetadataResponse) {
+func (s *Service) describeBrokers(c *call, out *kmsg.MetadataResponse) {
 	v := s.view()
-	out.ClusterID, out.ControllerID = new(s.o.Replicas.Image().ClusterID()), s.controller(v)
+	out.ClusterID, out.ControllerID = new(s.o.Replicas.Image().ClusterID()), s.controller(c, v)
 	listed := map[int32]bool{-1: true}
 	add := func(b broker) {
 		to := kmsg.NewMetadataResponseBroker()
 		to.NodeID, to.Host, to.Port, to.Rack = b.node, b.host, b.port, b.rack
 		out.Brokers, listed[b.node] = append(out.Brokers, to), true
 	}
-	for _, b := range s.brokers(v) {
+	for _, b := range s.brokers(c, v) {
 		add(b)
 	}
 	for i := 0; v != nil && i < len(out.Topics); i++ {
 		for k := range out.Topics[i].Partitions {
 			if leader := out.Topics[i].Partitions[k].Leader; !listed[leader] {
-				if b, ok := s.findBroker(v, leader); ok {
+				if b, ok := s.findBroker(c, v, leader); ok {
 					add(b)
 				}
 			}
@@ -193,7 +194,7 @@ func (s *Service) appendTopics(
 			out.Topics = append(out.Topics, refused)
 			continue
 		}
-		out.Topics = append(out.Topics, s.describeTopic(topic))
+		out.Topics = append(out.Topics, s.describeTopic(c, topic))
 	}
 }
 
@@ -204,7 +205,7 @@ func (s *Service) topicByID(c *call, id [16]byte) kmsg.MetadataResponseTopic {
 		out.ErrorCode = c.codeOf(errUnknownTopicID, aboutTopic("", id))
 		return out
 	}
-	return s.describeTopic(topic)
+	return s.describeTopic(c, topic)
 }
 
 // autoCreator looks up the topics of one request and creates missing ones if allowed.
@@ -295,6 +296,7 @@ func newTopic(name *string, id [16]byte) kmsg.MetadataResponseTopic {
 type groupPlacement struct {
 	placement
 	outOfService []metadata.PartitionNumber // partitions offline on the leader; sorted
+	listenerCode int16                      // the error code if the leader lacks the listener
 }
 
 // isWritableLocally reports whether a partition of a single-node server accepts writes.
@@ -306,7 +308,7 @@ func (s *Service) isWritableLocally(id metadata.TopicID, index int32) bool {
 	return err == nil
 }
 
-func (s *Service) describeTopic(t *metadata.Topic) kmsg.MetadataResponseTopic {
+func (s *Service) describeTopic(c *call, t *metadata.Topic) kmsg.MetadataResponseTopic {
 	out := newTopic(kmsg.StringPtr(t.Name), t.ID)
 	out.IsInternal = t.Internal
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
@@ -320,6 +322,9 @@ func (s *Service) describeTopic(t *metadata.Topic) kmsg.MetadataResponseTopic {
 			if at.leader != -1 {
 				at.leader, at.outOfService = v.Writable(t.Partitions[i].Group)
 			}
+			if at.leader != -1 && !s.hasListener(c, v, at.leader) {
+				at.listenerCode, at.leader = c.missingListener(t, at.leader), -1
+			}
 			byGroup[t.Partitions[i].Group] = at
 		}
 		_, isOffline := slices.BinarySearch(at.outOfService, t.Partitions[i].Number)
@@ -331,7 +336,7 @@ func (s *Service) describeTopic(t *metadata.Topic) kmsg.MetadataResponseTopic {
 		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.leader, at.epoch
 		p.Replicas, p.ISR, p.OfflineReplicas = at.replicas, at.inSync, at.offline
 		if at.leader == -1 {
-			p.ErrorCode = kerr.LeaderNotAvailable.Code
+			p.ErrorCode = cmp.Or(at.listenerCode, kerr.LeaderNotAvailable.Code)
 		}
 	}
 	return out

@@ -168,7 +168,7 @@ func TestMetadataWithoutCreation(t *testing.T) {
 	b := newFixture(t)
 	service, err := api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
-		AdvertisedHost: "h", AdvertisedPort: 1,
+		Listeners: listenerAt("h", 1),
 	})
 	if err != nil {
 		t.Fatal(err)

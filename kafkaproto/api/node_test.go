@@ -90,7 +90,7 @@ func startNode(t testing.TB) *node {
 	n.realReplicas = cappedReplicas{api.ReplicasOf(m)}
 	n.service, err = api.NewService(api.Options{
 		Replicas: n.realReplicas, Groups: c, Transactions: x, Shares: apitest.Shares{},
-		AdvertisedHost: "broker.test", AdvertisedPort: 9092, AutoCreate: true,
+		Listeners: listenerAt("broker.test", 9092), AutoCreate: true,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -238,8 +238,8 @@ func (p *produceReply) refuse(at responseIndex, err error) {
 		return
 	}
 	image := s.o.Replicas.Image()
-	b, epoch, ok := s.leaderHint(cmp.Or(image.TopicByID(topic.TopicID), image.Topic(topic.Topic)),
-		out.Partition)
+	b, epoch, ok := s.leaderHint(p.call,
+		cmp.Or(image.TopicByID(topic.TopicID), image.Topic(topic.Topic)), out.Partition)
 	if !ok {
 		return
 	}

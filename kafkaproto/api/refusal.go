@@ -139,6 +139,9 @@ var codeLevels = []codeLevel{
 	{kafka: kerr.TransactionalIDAuthorizationFailed, level: levelClient},
 
 	// Features that require authentication.
+	{kafka: kerr.DelegationTokenAuthDisabled, level: levelClient},
+	{kafka: kerr.SaslAuthenticationFailed, level: levelClient},
+	{kafka: kerr.UnsupportedSaslMechanism, level: levelClient},
 	{kafka: kerr.IllegalSaslState, level: levelClient},
 	{kafka: kerr.SecurityDisabled, level: levelClient},
 	{kafka: kerr.DelegationTokenRequestNotAllowed, level: levelClient},
@@ -146,6 +149,7 @@ var codeLevels = []codeLevel{
 	{kafka: kerr.ResourceNotFound, level: levelClient},
 
 	// A failing or slow disk, too few replicas, and internal errors.
+	{kafka: kerr.ListenerNotFound, level: levelServer},
 	{kafka: kerr.NotEnoughReplicas, level: levelServer},
 	{kafka: kerr.RequestTimedOut, level: levelServer},
 	{kafka: kerr.KafkaStorageError, level: levelServer},

@@ -37,7 +37,7 @@ func newLogFixture(t *testing.T, level zapcore.Level) *logFixture {
 	var err error
 	b.service, err = api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
-		AdvertisedHost: "broker.test", AdvertisedPort: 9092, ClientLog: l.log,
+		Listeners: listenerAt("broker.test", 9092), ClientLog: l.log,
 	})
 	if err != nil {
 		t.Fatal(err)

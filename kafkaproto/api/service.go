@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
@@ -28,9 +29,8 @@ type Options struct {
 	Cluster Cluster
 	// CreateOffsetsTopic creates __consumer_offsets on a single node, unless it exists. It may be nil.
 	CreateOffsetsTopic func() error
-	// AdvertisedHost and AdvertisedPort are the address advertised to clients.
-	AdvertisedHost string
-	AdvertisedPort int32
+	// Listeners are the listeners of this broker. There is at least one.
+	Listeners []Listener
 	// Stalls reports whether the node's disk is stalled. It may be nil.
 	Stalls *vfs.StallTimer
 	// AutoCreate lets Metadata requests create unknown topics.
@@ -47,6 +47,10 @@ type Options struct {
 	Authorizer *authz.Authorizer
 	// AdminUser is the name of the user that --admin-password-file defines, or empty.
 	AdminUser string
+	// Authenticator checks credentials. It is required if a listener uses SASL.
+	Authenticator *auth.Authenticator
+	// MaxReauth limits the lifetime of a SASL session; 0 means no limit.
+	MaxReauth time.Duration
 }
 
 // Service handles Kafka requests. It is safe for concurrent use by many connections.
@@ -70,6 +74,9 @@ func (s *Service) FetchSessions() FetchSessionStats { return s.sessions.stats() 
 func NewService(o Options) (*Service, error) {
 	if o.Replicas == nil || o.Groups == nil || o.Transactions == nil || o.Shares == nil {
 		return nil, fmt.Errorf("api: Replicas, Groups, Transactions and Shares must all be set")
+	}
+	if len(o.Listeners) == 0 {
+		return nil, fmt.Errorf("api: Listeners is empty")
 	}
 	if o.Clock == nil {
 		o.Clock = clock.Real()
@@ -102,9 +109,13 @@ type Session struct {
 	Decode func(frameBytes int, bytes int64) error
 	// Client holds the principal, address and listener of the connection.
 	Client audit.Client
+	// Listener is the index in Options.Listeners of the listener that accepted the connection. It
+	// never changes, so replies may read it.
+	Listener int
 
 	origin     *Origin
 	clientHost string
+	login      login
 }
 
 // NewSession returns the state for a new connection from clientHost.
@@ -133,6 +144,8 @@ type Response struct {
 	reply Reply
 	// tagged is true if the response header ends with a tagged field section.
 	tagged bool
+	// headerless is true for a SASL message that follows SaslHandshake version 0.
+	headerless bool
 	// throttle is the throttle time that the request incurred.
 	throttle time.Duration
 }
@@ -162,6 +175,9 @@ func (a Response) ChangesTopics() bool {
 
 // AppendTo waits for the response and appends it to dst, without the length prefix.
 func (a Response) AppendTo(w *Waiter, dst []byte) ([]byte, error) {
+	if a.headerless {
+		return a.reply.AppendBody(w, dst)
+	}
 	c := uint32(a.CorrelationID)
 	dst = append(dst, byte(c>>24), byte(c>>16), byte(c>>8), byte(c))
 	if a.tagged {
@@ -177,9 +193,19 @@ func (a Response) AppendTo(w *Waiter, dst []byte) ([]byte, error) {
 //
 // After an error, the caller must respond to the earlier requests and then close the connection.
 // Start returns ErrMalformed for an undecodable request, and ErrRefused for an unsupported API or
-// version or a failed produce request with acks=0.
+// version or a failed produce request with acks=0. It returns a LoginError if the client must
+// authenticate first. After a response, the caller must check Session.LoginError.
 func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Response, error) {
+	if session.ExpectsBareToken() {
+		return s.startBareToken(ctx, session, frame)
+	}
 	h := parsePrefix(frame)
+	if err := s.checkLogin(session, h.Key); err != nil {
+		if session.login.exchange == nil { // Otherwise the frame may be a password without a header.
+			_, _ = h.parseRest(frame, false)
+		}
+		return Response{Header: h}, err
+	}
 	r, known := s.rows[h.Key]
 	if known && h.Key == apiVersionsKey && (h.Version < 0 || h.Version > r.max) {
 		// The body of an unknown ApiVersions version cannot be decoded, but KIP-511 requires a response.

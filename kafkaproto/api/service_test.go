@@ -48,7 +48,7 @@ func newFixture(t testing.TB, changes ...func(o *api.Options)) *fixture {
 	}
 	o := api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
-		AdvertisedHost: "broker.test", AdvertisedPort: 9092, AutoCreate: true,
+		Listeners: listenerAt("broker.test", 9092), AutoCreate: true,
 	}
 	for _, change := range changes {
 		change(&o)

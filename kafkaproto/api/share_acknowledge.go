@@ -84,7 +84,7 @@ func (s *Service) addAcknowledged(
 		}
 		p := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: o.Partition.Index}
 		p.ErrorCode, p.ErrorMessage = c.codeOf(o.AckErr, aboutShare(o.Partition)), textOf(o.AckErr)
-		p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leaders.hint(s, o.Partition, p.ErrorCode)
+		p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leaders.hint(c, o.Partition, p.ErrorCode)
 		t := &out.Topics[len(out.Topics)-1]
 		t.Partitions = append(t.Partitions, p)
 	}
@@ -109,12 +109,13 @@ type shareLeaders []broker
 
 // hint returns the leader and epoch of p, and adds the leader to l, if one of codes is a leadership
 // error and another broker leads p. Otherwise it returns -1, -1.
-func (l *shareLeaders) hint(s *Service, p share.Partition, codes ...int16) (node, epoch int32) {
+func (l *shareLeaders) hint(c *call, p share.Partition, codes ...int16) (node, epoch int32) {
 	if !slices.Contains(codes, kerr.NotLeaderForPartition.Code) &&
 		!slices.Contains(codes, kerr.FencedLeaderEpoch.Code) {
 		return -1, -1
 	}
-	b, epoch, ok := s.leaderHint(s.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)), p.Index)
+	s := c.s
+	b, epoch, ok := s.leaderHint(c, s.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)), p.Index)
 	if !ok || b.node == s.o.Replicas.NodeID() {
 		return -1, -1
 	}

@@ -138,7 +138,7 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 	if f.add(out, outcomes, records); len(records) == 0 {
 		return w.encode(dst, out)
 	}
-	w.Throttle(f.s.chargeQuota(metadata.QuotaFetched, f.call.ClientID, float64(len(records))))
+	w.Throttle(f.call.chargeQuota(metadata.QuotaFetched, float64(len(records))))
 	w.setThrottleTime(out)
 	return w.fit(out.AppendTo(w.Grow(dst, encodedBytes(out))), before), nil
 }
@@ -159,7 +159,7 @@ func (f *shareFetchReply) delayRefusal(w *Waiter) {
 // returns their batches.
 func (f *shareFetchReply) acquire(w *Waiter) (records []byte, err error) {
 	if limit, found := quota.Burst(f.s.o.Replicas.Image().Quotas(), metadata.QuotaFetched,
-		f.call.ClientID); found {
+		f.call.quotaClient()); found {
 		f.limits.MaxBytes = int(min(float64(f.limits.MaxBytes), limit))
 	}
 	found := f.shareCall.Poll(f.limits)
@@ -234,7 +234,7 @@ func (f *shareFetchReply) add(
 			ErrorCode: f.call.codeOf(o.Err, about), ErrorMessage: textOf(o.Err),
 			AcknowledgeErrorCode: f.call.codeOf(o.AckErr, about), AcknowledgeErrorMessage: textOf(o.AckErr),
 		}
-		p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leaders.hint(f.s, o.Partition,
+		p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leaders.hint(f.call, o.Partition,
 			p.ErrorCode, p.AcknowledgeErrorCode)
 		for _, r := range o.Acquired {
 			p.Records = records[o.From:o.To]

@@ -21,12 +21,18 @@ import (
 var errThrottled = refuse(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 
 // chargeQuota charges amount to a client's quota with the given name and returns the throttle time.
-func (s *Service) chargeQuota(name, clientID string, amount float64) time.Duration {
+func (s *Service) chargeQuota(name string, client quota.Client, amount float64) time.Duration {
 	all := s.o.Replicas.Image().Quotas()
 	if len(all) == 0 {
 		return 0
 	}
-	return s.quotas.Record(all, name, clientID, amount, s.uptime())
+	return s.quotas.Record(all, name, client, amount, s.uptime())
+}
+
+func (c *call) quotaClient() quota.Client { return quota.ClientOf(c.client.Principal, c.ClientID) }
+
+func (c *call) chargeQuota(name string, amount float64) time.Duration {
+	return c.s.chargeQuota(name, c.quotaClient(), amount)
 }
 
 // uptime returns the time since the service was created.
@@ -44,11 +50,18 @@ func (s *Service) Connected(address string) time.Duration {
 
 // Charge charges a request's frame size and first-stage processing time to the client's quotas. It
 // returns how long the connection must not be read. The response reports the same throttle time.
-func (s *Service) Charge(a *Response, frameBytes int, took time.Duration) time.Duration {
-	a.throttle = s.chargeQuota(metadata.QuotaRequestPercentage, a.ClientID, 100*took.Seconds())
+func (s *Service) Charge(
+	session *Session, a *Response, frameBytes int, took time.Duration,
+) time.Duration {
+	if s.o.Listeners[session.Listener].Protocol.UsesSASL() &&
+		(session.Identity() == nil || a.Key == saslAuthenticateKey) {
+		return 0 // Otherwise all logins would share the quota of ANONYMOUS, and pay for their delays.
+	}
+	client := quota.ClientOf(session.Client.Principal, a.ClientID)
+	a.throttle = s.chargeQuota(metadata.QuotaRequestPercentage, client, 100*took.Seconds())
 	if a.Key == produceKey {
 		a.throttle = max(a.throttle,
-			s.chargeQuota(metadata.QuotaProduced, a.ClientID, float64(frameBytes)))
+			s.chargeQuota(metadata.QuotaProduced, client, float64(frameBytes)))
 	}
 	return a.throttle
 }
@@ -84,7 +97,7 @@ func (f *fetchReply) limitToQuota() {
 	if len(all) == 0 {
 		return
 	}
-	if limit, found := quota.Burst(all, metadata.QuotaFetched, f.call.ClientID); found {
+	if limit, found := quota.Burst(all, metadata.QuotaFetched, f.call.quotaClient()); found {
 		f.maxBytes = int(min(float64(f.maxBytes), limit))
 		f.minBytes = min(f.minBytes, f.maxBytes)
 	}
@@ -95,9 +108,9 @@ func (f *fetchReply) limitToQuota() {
 func (f *fetchReply) chargeQuotas(w *Waiter, dst []byte, start int, began time.Time) []byte {
 	worked := w.Clock.Now().Sub(began) - w.parked + w.uncharged
 	w.uncharged = 0
-	w.Throttle(f.s.chargeQuota(metadata.QuotaRequestPercentage, f.call.ClientID, 100*worked.Seconds()))
+	w.Throttle(f.call.chargeQuota(metadata.QuotaRequestPercentage, 100*worked.Seconds()))
 	bytes := len(dst) - start + w.UnreadBytes()
-	w.Throttle(f.s.chargeQuota(metadata.QuotaFetched, f.call.ClientID, float64(bytes)))
+	w.Throttle(f.call.chargeQuota(metadata.QuotaFetched, float64(bytes)))
 	binary.BigEndian.PutUint32(dst[start:], uint32(throttleMs(w.throttle))) // the first field
 	return dst
 }
@@ -113,11 +126,11 @@ type mutationQuota struct {
 
 // charge counts partitions against the quota, or returns errThrottled if it is already exceeded.
 func (m mutationQuota) charge(partitions int) error {
-	throttle := m.c.s.chargeQuota(metadata.QuotaMutations, m.c.ClientID, 0)
+	throttle := m.c.chargeQuota(metadata.QuotaMutations, 0)
 	if throttle > 0 && m.c.Version >= m.since {
 		m.w.Throttle(throttle)
 		return errThrottled
 	}
-	m.w.Throttle(m.c.s.chargeQuota(metadata.QuotaMutations, m.c.ClientID, float64(partitions)))
+	m.w.Throttle(m.c.chargeQuota(metadata.QuotaMutations, float64(partitions)))
 	return nil
 }

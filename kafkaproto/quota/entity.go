@@ -1,9 +1,18 @@
 package quota
 
-import "github.com/chronosdb/chronosdb/replication/metadata"
+import (
+	"strings"
 
-// Anonymous is the user name of unauthenticated clients.
-const Anonymous = "ANONYMOUS"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// Client identifies the sender of a request. User is ANONYMOUS if it has not authenticated.
+type Client struct{ User, ID string }
+
+// ClientOf returns the Client for a principal such as "User:alice" and a client ID.
+func ClientOf(principal, id string) Client {
+	return Client{User: strings.TrimPrefix(principal, "User:"), ID: id}
+}
 
 // entity is the owner of a bucket: a client ID, all clients of a user, or an IP address.
 type entity struct{ user, client, address string }
@@ -11,12 +20,12 @@ type entity struct{ user, client, address string }
 // resolveClient returns the entity that a client's usage is charged to, and the rate of the named
 // quota. The rate is 0 if no quota applies.
 func resolveClient(
-	limits map[metadata.QuotaEntity]metadata.Quotas, name, client string,
+	limits map[metadata.QuotaEntity]metadata.Quotas, name string, client Client,
 ) (entity, float64) {
-	user, id := named(Anonymous), named(client)
+	user, id := named(client.User), named(client.ID)
 	byDefault := named("")
-	userAndClient, userOnly := entity{user: Anonymous, client: client}, entity{user: Anonymous}
-	clientOnly := entity{client: client}
+	userAndClient, userOnly := entity{user: client.User, client: client.ID}, entity{user: client.User}
+	clientOnly := entity{client: client.ID}
 	for _, at := range [...]struct {
 		owner  metadata.QuotaEntity
 		entity entity

@@ -58,7 +58,7 @@ func NewRegistry() *Registry {
 
 // Record adds amount to a client's usage of a quota, and returns the throttle time.
 func (b *Registry) Record(
-	limits Limits, quota, client string, amount float64, now time.Duration,
+	limits Limits, quota string, client Client, amount float64, now time.Duration,
 ) time.Duration {
 	owner, rate := resolveClient(limits, quota, client)
 	wait := b.record(bucketKey{quota, owner}, rate, amount, now)
@@ -92,7 +92,7 @@ func (b *Registry) refund(key bucketKey, amount float64) {
 
 // Burst returns how much of a quota a client with an empty bucket may use without being throttled.
 // found is false if no quota applies.
-func Burst(limits Limits, quota, client string) (amount float64, found bool) {
+func Burst(limits Limits, quota string, client Client) (amount float64, found bool) {
 	_, rate := resolveClient(limits, quota, client)
 	return rate * burst.Seconds(), rate > 0
 }

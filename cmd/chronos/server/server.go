@@ -380,7 +380,10 @@ func (s *Server) openFrontend() error {
 		return fmt.Errorf("%w; choose another address with --kafka-addr", err)
 	}
 	s.kafka, err = kafkaproto.NewServer(kafkaproto.Options{
-		Listener:           listener,
+		Listeners: []kafkaproto.Listener{{
+			Listener:   listener,
+			Advertised: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
+		}},
 		Replicas:           s.replicas,
 		Groups:             s.coordinators.Groups,
 		Transactions:       s.coordinators.Transactions,
@@ -388,7 +391,6 @@ func (s *Server) openFrontend() error {
 		CreateOffsetsTopic: s.coordinators.CreateOffsetsTopic,
 		FindCoordinator:    s.coordinators.Find,
 		AwaitsShards:       s.coordinators.AwaitsShards,
-		Advertised:         advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
 		MaxRequestBytes:    int(s.config.MaxRequestBytes),
 		ConnectionsMax:     int(s.config.MaxConnections),
 		PerAddressMax:      int(s.config.MaxPerAddress),
