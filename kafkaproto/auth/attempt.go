@@ -49,17 +49,17 @@ func (a *Authenticator) attempt(
 	ctx context.Context, addr netip.Addr, check func(*attempt) (Identity, error),
 ) (Identity, error) {
 	t := &attempt{clock: a.o.Clock, pool: a.pool}
-	if t.throttled = a.limiter.isThrottled(addr, t.clock.Elapsed()); t.throttled {
+	if t.throttled = a.limiter.isThrottled(addr, runningTime(t.clock)); t.throttled {
 		a.throttled.Add(1)
 		if !t.wait(ctx, throttleDelay) {
 			return a.count(Identity{}, unavailable("too many logins from this address have failed"))
 		}
 	}
-	t.began = t.clock.Elapsed()
+	t.began = runningTime(t.clock)
 	id, err := a.count(check(t))
 	if err != nil && !FailureOf(err).Temporary {
-		a.limiter.addFailure(addr, t.clock.Elapsed())
-		t.wait(ctx, t.began+failureDelay-t.clock.Elapsed())
+		a.limiter.addFailure(addr, runningTime(t.clock))
+		t.wait(ctx, t.began+failureDelay-runningTime(t.clock))
 	}
 	return id, err
 }
@@ -84,10 +84,10 @@ func (t *attempt) compute(ctx context.Context, work func() error) (err error) {
 	if !t.acquireSlot(ctx) {
 		return unavailable("too many logins are waiting")
 	}
-	t.began = t.clock.Elapsed()
+	t.began = runningTime(t.clock)
 	defer func() {
 		release := func() { <-t.pool.slots }
-		if took := t.clock.Elapsed() - t.began; err != nil && took > 0 {
+		if took := runningTime(t.clock) - t.began; err != nil && took > 0 {
 			t.clock.AfterFunc(min(pauseFactor*took, pauseMax), release)
 		} else {
 			release()
@@ -115,4 +115,10 @@ func (t *attempt) acquireSlot(ctx context.Context) bool {
 		defer func() { <-t.pool.throttled }()
 	}
 	return acquire(t.pool.slots)
+}
+
+// runningTime returns the monotonic time that the clock's timers use.
+func runningTime(c clock.Clock) time.Duration {
+	_, running := c.Read()
+	return running
 }

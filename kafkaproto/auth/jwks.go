@@ -44,7 +44,7 @@ type fetchedKeys struct {
 
 func newKeySet(o Options) *keySet {
 	s := &keySet{o: o, fetching: make(chan struct{}, 1)}
-	s.current.Store(&fetchedKeys{nextFetch: o.Clock.Elapsed()})
+	s.current.Store(&fetchedKeys{nextFetch: runningTime(o.Clock)})
 	return s
 }
 
@@ -58,7 +58,7 @@ func (s *keySet) find(ctx context.Context, id string) ([]crypto.PublicKey, error
 		case <-ctx.Done():
 			return nil, unavailable("the keys of the token issuer are being fetched")
 		}
-	} else if s.o.Clock.Elapsed() >= cached.staleAt {
+	} else if runningTime(s.o.Clock) >= cached.staleAt {
 		select {
 		case s.fetching <- struct{}{}:
 			s.refreshAndRelease(ctx)
@@ -87,12 +87,12 @@ func (f *fetchedKeys) matching(id string) (keys []crypto.PublicKey) {
 func (s *keySet) refreshAndRelease(ctx context.Context) {
 	defer func() { <-s.fetching }()
 	next := *s.current.Load()
-	if s.o.Clock.Elapsed() < next.nextFetch {
+	if runningTime(s.o.Clock) < next.nextFetch {
 		return
 	}
 	// Other logins depend on this fetch, so it continues if its own client disconnects.
 	keys, err := s.fetch(context.WithoutCancel(ctx))
-	now := s.o.Clock.Elapsed()
+	now := runningTime(s.o.Clock)
 	if err == nil {
 		next.keys, next.staleAt = keys, now+keysFreshFor
 	} else if next.err == nil {

@@ -27,13 +27,13 @@ func (a *Authenticator) Password(
 	if err != nil {
 		return a.count(Identity{}, err)
 	}
-	digest := mac(sha256.New, a.secret, "cache\x00"+acc.storedKeys()+password)
-	if hit, contested := a.verified.check(user, digest, a.o.Clock.Elapsed()); hit && !contested {
+	digest := mac(sha256.New, mac(sha256.New, a.secret, acc.storedKeys()), password)
+	if hit, contested := a.verified.check(user, digest, runningTime(a.o.Clock)); hit && !contested {
 		return a.count(acc.identity(Plain), nil)
 	}
 	return a.attempt(ctx, addr, func(t *attempt) (Identity, error) {
 		isCached := func() bool {
-			hit, _ := a.verified.check(user, digest, a.o.Clock.Elapsed())
+			hit, _ := a.verified.check(user, digest, runningTime(a.o.Clock))
 			return hit
 		}
 		if !isCached() {
@@ -56,7 +56,7 @@ func (a *Authenticator) verifyPassword(acc account, password string, digest []by
 		stored := a.credential(acc, m)
 		given, err := derive(stored, password)
 		if err == nil && hmac.Equal(given.StoredKey, stored.StoredKey) {
-			a.verified.add(acc.name, digest, a.o.Clock.Elapsed())
+			a.verified.add(acc.name, digest, runningTime(a.o.Clock))
 			return nil
 		}
 	}
