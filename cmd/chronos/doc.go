@@ -4,11 +4,12 @@
 // This package handles flags, signals and exit codes. root.go lists the commands. serve.go applies
 // the process-wide settings and runs the server, which is in package server.
 //
-// Packages command and bench implement the commands that talk to a running server. Package
-// logtool implements the commands that read a data directory, and doctor can do either. The
-// commands share these packages:
+// Packages command and bench implement the commands that talk to a running server, and security
+// those for certificates, users, ACLs and quotas. Package logtool implements the commands that read
+// a data directory, and doctor can check either. The commands share these packages:
 //   - remote sends requests to a server.
-//   - profile stores the addresses of clusters, and implements chronos profile.
+//   - profile stores the addresses and credentials of clusters, and implements chronos profile.
+//   - prompt asks for confirmations and passwords.
 //   - output prints results.
 //   - flagvalue parses flag values.
 //   - usage reports command-line errors.

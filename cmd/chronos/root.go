@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/doctor"
 	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
+	"github.com/chronosdb/chronosdb/cmd/chronos/security"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -43,6 +44,7 @@ func newRoot() *cobra.Command {
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),
 		commands.NewTxn(c), commands.NewClock(c), commands.NewCluster(c), doctor.New(c), logtool.New(),
 		profile.New(), bench.New(c), newVersion())
+	root.AddCommand(security.Commands(c)...)
 	root.InitDefaultCompletionCmd("serve")
 	return root
 }

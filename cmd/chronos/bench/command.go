@@ -88,10 +88,10 @@ type dialer func(opts ...kgo.Opt) (*kgo.Client, error)
 
 // addAddress adds the common flags to cmd, and returns the dialer that they configure.
 func addAddress(server *remote.Command, cmd *cobra.Command) dialer {
-	var bootstrap string
+	var bootstrap remote.Broker
 	server.AddBootstrapFlags(server.NewCommand(cmd), &bootstrap)
 	return func(opts ...kgo.Opt) (*kgo.Client, error) {
-		return remote.NewKafkaClient(bootstrap, "chronos-bench", opts...)
+		return bootstrap.NewClient("chronos-bench", opts...)
 	}
 }
 

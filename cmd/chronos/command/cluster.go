@@ -75,8 +75,8 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 			up, ahead, level = up+1, fmt.Sprintf("%+dms", *b.ClockAheadMs), strconv.Itoa(b.FeatureLevel)
 		}
 		brokers = append(brokers, []string{
-			nodeCell(b.Node), inWords(b.State), output.Graphic(b.KafkaAddr), output.Graphic(b.PeerAddr),
-			cmp.Or(output.Graphic(b.Rack), "-"), ahead, level,
+			nodeCell(b.Node), inWords(b.State), cmp.Or(output.Graphic(b.KafkaAddr), "-"),
+			output.Graphic(b.PeerAddr), cmp.Or(output.Graphic(b.Rack), "-"), ahead, level,
 		})
 	}
 	groups := [][]string{{"GROUP", "STATE", "LEADER", "TERM", "PARTITIONS", "MEMBERS"}}
@@ -100,6 +100,9 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 	}
 	if err == nil {
 		err = printSection(p, groups)
+	}
+	if err == nil {
+		err = printSecurity(p, a.Brokers)
 	}
 	if problems := problemRows(a.Groups); err == nil && len(problems) > 0 {
 		err = printSection(p, problems)

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/prompt"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -180,21 +180,9 @@ func confirmRecovery(
 	if plan.MayLose {
 		question = "Accept the loss and carry out this plan?"
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "\n%s [y/N] ", question)
-	// The command catches signals, so read in a goroutine to keep the prompt interruptible.
-	typed := make(chan string, 1)
-	// The goroutine ends when it has read a line. After a signal it ends with the process.
-	go func() {
-		line, _ := bufio.NewReader(in).ReadString('\n') // Without a line, nothing is confirmed.
-		typed <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case line := <-typed:
-		if line == "y" || line == "yes" {
-			r.AcceptLoss = plan.MayLose
-			return nil
-		}
-	case <-cmd.Context().Done():
+	if prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), "\n"+question) {
+		r.AcceptLoss = plan.MayLose
+		return nil
 	}
 	return errors.New("nothing was changed: the plan was not confirmed")
 }

@@ -60,9 +60,10 @@ func sleep(ctx context.Context, c clock.Clock, d time.Duration) bool {
 	}
 }
 
-func isUsageError(err error) bool {
+// isPermanent reports whether another poll would fail in the same way.
+func isPermanent(err error) bool {
 	var usageErr *usage.Error
-	return errors.As(err, &usageErr)
+	return errors.As(err, &usageErr) || remote.IsAccessError(err)
 }
 
 // pollCluster fetches the state of the cluster.
@@ -135,7 +136,7 @@ func awaitInSync(
 	for {
 		began := c.Elapsed()
 		a, err := poll(ctx)
-		if isUsageError(err) {
+		if isPermanent(err) {
 			return a, err
 		}
 		if ctx.Err() != nil {
@@ -228,7 +229,7 @@ func watchCluster(cmd *cobra.Command, s *remote.Command, c clock.Clock) error {
 	w := clusterWatch{errOut: cmd.ErrOrStderr(), redraws: isFile && output.IsTerminal(out)}
 	for ctx := cmd.Context(); ; {
 		a, err := pollCluster(ctx, s)
-		if isUsageError(err) {
+		if isPermanent(err) {
 			return err
 		}
 		if ctx.Err() != nil {

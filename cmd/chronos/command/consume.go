@@ -107,7 +107,7 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	if o.committed {
 		isolation = kgo.ReadCommitted()
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(o.bootstrap), kgo.ClientID("chronos-consume"),
+	client, err := o.bootstrap.NewStreamClient("chronos-consume",
 		kgo.ConsumePartitions(span.offsets()), kgo.FetchIsolationLevel(isolation),
 		kgo.KeepControlRecords(), kgo.FetchMaxWait(fetchWaitMax),
 		kgo.RequestRetries(remote.RequestRetries))
@@ -354,7 +354,7 @@ func (s *span) isOver(merge *stream.Merge) bool { return s.until != nil && merge
 func (o *consumeCommand) span(ctx context.Context, topics []string) (*span, error) {
 	ctx, cancel := context.WithTimeout(ctx, kafkaTimeout)
 	defer cancel()
-	client, err := remote.NewKafkaClient(o.bootstrap, "chronos-consume")
+	client, err := o.bootstrap.NewClient("chronos-consume")
 	if err != nil {
 		return nil, err
 	}

@@ -23,9 +23,9 @@ const kafkaTimeout = 30 * time.Second
 // kafkaCommand holds the state shared by commands that use the Kafka protocol. Subcommands can
 // share one value, because a process runs only one command.
 type kafkaCommand struct {
-	remote.Command             // provides the addresses, the output format and signal handling
-	bootstrap      string      // a reachable broker, set by AddBootstrapFlags
-	clock          clock.Clock // times progress bars and retries
+	remote.Command               // provides the addresses, the output format and signal handling
+	bootstrap      remote.Broker // a reachable broker, set by AddBootstrapFlags
+	clock          clock.Clock   // times progress bars and retries
 }
 
 func newKafkaCommand(c clock.Clock) kafkaCommand {
@@ -46,7 +46,7 @@ func (k *kafkaCommand) newAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), kafkaTimeout)
 		defer cancel()
-		client, err := remote.NewKafkaClient(k.bootstrap, "chronos-"+cmd.Parent().Name())
+		client, err := k.bootstrap.NewClient("chronos-" + cmd.Parent().Name())
 		if err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (k *kafkaCommand) withConnectHint(err error) error {
 	if err == nil || errors.As(err, &kafkaErr) || errors.As(err, &own) || errors.As(err, &usageErr) {
 		return err
 	}
-	return fmt.Errorf("%s: %w; %w", k.bootstrap, err, remote.ErrNoBroker)
+	return fmt.Errorf("%s: %w; %w", k.bootstrap.Addr, err, remote.ErrNoBroker)
 }
 
 // ignoreLeaderless returns nil if err reports only partitions without a leader. The response still

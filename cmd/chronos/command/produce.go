@@ -156,7 +156,7 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 		return nil, usage.Errorf("--partition is %d; partitions are numbered from 0", o.partition)
 	}
 	opts := []kgo.Opt{
-		kgo.SeedBrokers(o.bootstrap), kgo.ClientID("chronos-produce"), kgo.AllowAutoTopicCreation(),
+		kgo.AllowAutoTopicCreation(),
 		kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(remote.RequestRetries),
 		kgo.RecordRetries(int(o.retries)), kgo.MetadataMinAge(retryPause),
 	}
@@ -201,8 +201,8 @@ func (o *produceCommand) run(
 	if err != nil {
 		return err
 	}
-	largeClient, err := kgo.NewClient(append(opts,
-		kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
+	largeClient, err := o.bootstrap.NewStreamClient("chronos-produce",
+		append(opts, kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,8 @@ func (o *produceCommand) run(
 		return err
 	}
 	limit := batchBytesOf(ctx, kadm.NewClient(largeClient), topic)
-	client, err := kgo.NewClient(append(opts, kgo.ProducerBatchMaxBytes(max(limit, batchBytesMin)))...)
+	client, err := o.bootstrap.NewStreamClient("chronos-produce",
+		append(opts, kgo.ProducerBatchMaxBytes(max(limit, batchBytesMin)))...)
 	if err != nil {
 		return err
 	}

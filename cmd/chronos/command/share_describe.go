@@ -95,6 +95,8 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	deadLetters := "no dead-letter topic"
 	if d.DeadLetterTopic != "" {
 		deadLetters = "dead letters go to " + output.Graphic(d.DeadLetterTopic)
+	} else if d.HidesDeadLetterTopic {
+		deadLetters = "you lack the permission to see its dead-letter topic"
 	}
 	lag := fmt.Sprint(d.Lag)
 	if n := d.UnknownLagPartitions; n > 0 {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 )
@@ -71,7 +70,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 			if err := worker.CheckCommand(args[2]); err != nil {
 				return err
 			}
-			client, err := remote.NewKafkaClient(s.bootstrap, "chronos-share-work", worker.ClientOption())
+			client, err := s.bootstrap.NewClient("chronos-share-work", worker.ClientOption())
 			if err != nil {
 				return err
 			}

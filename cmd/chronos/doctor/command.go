@@ -74,7 +74,7 @@ func (d *command) examine(cmd *cobra.Command) (found health.Details, err error) 
 		return examineFiles(cmd.Context(), d.dataDir)
 	}
 	err = d.Client().Call(cmd.Context(), "GET", "/health/details", nil, &found)
-	if err != nil {
+	if err != nil && !remote.IsAccessError(err) {
 		err = fmt.Errorf("%w; to check the files of a stopped server, run chronos doctor --data-dir",
 			err)
 	}

@@ -45,7 +45,8 @@ func parseBroker(text string) (addr string, _ error) {
 		case name == "HTTP" || name == "HTTPS":
 			return "", errors.New("want a Kafka address; the address of the HTTP API belongs in --http")
 		case strings.Contains(name, "SSL") || strings.Contains(name, "SASL"):
-			return "", errors.New("TLS and SASL are not supported; want a PLAINTEXT listener")
+			return "", errors.New("want host:port without the protocol; TLS and SASL are settings of " +
+				"a profile, see chronos profile set --help")
 		}
 		text = strings.TrimSuffix(rest, "/")
 	}
@@ -64,19 +65,25 @@ func isBareHost(text string) bool {
 	return err == nil || !strings.Contains(text, ":")
 }
 
-// HTTPAddress returns a value for the address of a server's HTTP API, written as host:port or as
-// http://host:port.
+// HTTPAddress returns a value for the address of a server's HTTP API, written as host:port or as a
+// URL without a path. The value keeps the prefix https://, and drops http://.
 func HTTPAddress(target *string) *Value[string] {
 	v := Address(target)
 	v.Parse = func(text string) (addr string, _ error) {
-		if strings.HasPrefix(text, "https://") {
-			return "", fmt.Errorf("HTTPS is not supported; want host:port, such as %s", defaults.HTTPAddr)
-		}
-		text = strings.TrimSuffix(strings.TrimPrefix(text, "http://"), "/")
+		rest, isTLS := strings.CutPrefix(text, "https://")
+		text = strings.TrimSuffix(strings.TrimPrefix(rest, "http://"), "/")
 		if Address(&addr).Set(text) != nil {
 			return "", fmt.Errorf("want one host:port, such as %s", defaults.HTTPAddr)
+		}
+		if isTLS {
+			addr = "https://" + addr
 		}
 		return addr, nil
 	}
 	return v
+}
+
+// IsLoopback reports whether a host name or an IP address always stands for this machine.
+func IsLoopback(host string) bool {
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }

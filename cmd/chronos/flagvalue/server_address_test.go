@@ -29,7 +29,7 @@ func TestBrokersExplainsInvalidAddresses(t *testing.T) {
 		"9092":           "want host:port",
 		"PLAINTEXT://":   "want host:port",
 		"a:1,b:99999":    `address "b:99999": want a port`,
-		"SASL_SSL://a:1": "TLS and SASL are not supported",
+		"SASL_SSL://a:1": "TLS and SASL are settings of a profile",
 		"http://a:8080":  "belongs in --http",
 	} {
 		if err := Brokers(new([]string)).Set(text); err == nil || !strings.Contains(err.Error(), want) {
@@ -45,7 +45,7 @@ func TestHTTPAddress(t *testing.T) {
 			t.Errorf("%q gives %q (%v), want a:80", text, v, err)
 		}
 	}
-	for _, text := range []string{"", "8080", "a", "a:1,b:2", "https://a:80", "http://a:80/v1"} {
+	for _, text := range []string{"", "8080", "a", "a:1,b:2", "ftp://a:80", "http://a:80/v1"} {
 		err := HTTPAddress(new(string)).Set(text)
 		if err == nil || !strings.HasSuffix(err.Error(), "such as 127.0.0.1:8080") {
 			t.Errorf("%q gives the error %v, want an example with the HTTP port", text, err)

@@ -92,3 +92,19 @@ func exactPath(text string) string {
 	}
 	return text + "/."
 }
+
+// nameValue is a flag value that is taken exactly as it is given.
+type nameValue struct{ *Value[string] }
+
+// Name returns a value for the name of a user or a client. Unlike Text, it keeps quotes and spaces.
+// It rejects an empty name, which usually comes from an unset shell variable.
+func Name(target *string) nameValue { return nameValue{Text(target, "name")} }
+
+// Set stores a name.
+func (v nameValue) Set(text string) error {
+	if text == "" {
+		return errors.New("the name is empty")
+	}
+	*v.Target = text
+	return noControls(text)
+}

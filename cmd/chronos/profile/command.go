@@ -21,7 +21,7 @@ const (
 	NameEnv      = "CHRONOS_PROFILE"
 )
 
-const help = `Save the addresses of clusters under names, and choose the cluster that commands use.
+const help = `Save the addresses and credentials of clusters, and choose the one that commands use.
 
 A command takes its addresses from the first of these that is set:
 
@@ -34,6 +34,9 @@ A command takes its addresses from the first of these that is set:
 
 A command that needs the HTTP API and has only bootstrap addresses asks the first reachable broker
 for its HTTP address.
+
+A profile's credentials are sent only to the profile's own addresses. To use them with other
+addresses, pass --profile, or set CHRONOS_PROFILE together with CHRONOS_BOOTSTRAP.
 
 The profiles are stored in chronos/profiles.yaml in your configuration directory, which on Linux is
 $XDG_CONFIG_HOME or ~/.config.`
@@ -56,7 +59,7 @@ func (f *File) named(name string) named {
 func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "profile",
-		Short: "Manage the addresses of several clusters: set, use, list, delete",
+		Short: "Manage the addresses and credentials of clusters: set, use, list, delete",
 		Long:  help,
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
@@ -93,13 +96,17 @@ func (c *command) newSet() *cobra.Command {
 	var p Profile
 	cmd := &cobra.Command{
 		Use:   "set NAME --bootstrap LIST",
-		Short: "Create a profile, or replace all its addresses",
+		Short: "Create a profile, or replace all its settings",
 		Example: "  chronos profile set prod --bootstrap broker1:9092,broker2:9092,broker3:9092\n" +
-			"  chronos profile set docker --bootstrap localhost:19092 --http localhost:18080",
+			"  chronos profile set docker --bootstrap localhost:19092 --http localhost:18080\n" +
+			"  chronos profile set app --bootstrap kafka1 --ca ca.crt --user app --password-file pw",
 		Args: oneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(p.Bootstrap) == 0 {
 				return usage.Errorf("--bootstrap is required")
+			}
+			if err := p.prepare(); err != nil {
+				return usage.Errorf("%v", err)
 			}
 			var saved named
 			if err := update(func(f *File) error {
@@ -119,6 +126,8 @@ func (c *command) newSet() *cobra.Command {
 	cmd.Flags().Var(flagvalue.Brokers(&p.Bootstrap), "bootstrap", "Kafka addresses of the brokers")
 	cmd.Flags().Var(flagvalue.HTTPAddress(&p.HTTP), "http",
 		"address of the HTTP API (default: ask a bootstrap broker each time)")
+	cmd.Flags().SortFlags = false
+	cmd.Flags().AddFlagSet(p.flags())
 	return cmd
 }
 
@@ -147,7 +156,7 @@ func (c *command) newUse() *cobra.Command {
 			}); err != nil {
 				return err
 			}
-			noteOverride(cmd)
+			NoteOverride(cmd)
 			result := map[string]string{"current": name}
 			if none {
 				return c.printer(cmd).Result(result, "no profile is current")
@@ -159,8 +168,8 @@ func (c *command) newUse() *cobra.Command {
 	return cmd
 }
 
-// noteOverride tells the user if an environment variable takes precedence over the current profile.
-func noteOverride(cmd *cobra.Command) {
+// NoteOverride tells the user if an environment variable takes precedence over the current profile.
+func NoteOverride(cmd *cobra.Command) {
 	for _, name := range []string{BootstrapEnv, NameEnv} {
 		if strings.TrimSpace(os.Getenv(name)) != "" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s is set, and overrides the current profile\n", name)
@@ -181,7 +190,7 @@ func (c *command) newList() *cobra.Command {
 				return err
 			}
 			if f.Current != "" {
-				noteOverride(cmd)
+				NoteOverride(cmd)
 			}
 			return f.print(c.printer(cmd))
 		},
@@ -200,14 +209,22 @@ func (f *File) print(p *output.Printer) error {
 	if len(f.Profiles) == 0 {
 		return p.Result(nil, "there are no profiles; create one with chronos profile set")
 	}
-	rows := [][]string{{"NAME", "CURRENT", "BOOTSTRAP", "HTTP"}}
+	rows := [][]string{{"NAME", "CURRENT", "BOOTSTRAP", "HTTP", "SECURITY"}}
+	columns := len(rows[0]) - 1 // The last column appears only if a profile has such settings.
 	for _, name := range f.names() {
 		one, current := f.Profiles[name], "no"
 		if name == f.Current {
 			current = "yes"
 		}
-		rows = append(rows,
-			[]string{name, current, strings.Join(one.Bootstrap, ","), cmp.Or(one.HTTP, "-")})
+		if one.Security != (Security{}) {
+			columns = len(rows[0])
+		}
+		rows = append(rows, []string{
+			name, current, strings.Join(one.Bootstrap, ","), cmp.Or(one.HTTP, "-"), one.summary(),
+		})
+	}
+	for i := range rows {
+		rows[i] = rows[i][:columns]
 	}
 	return p.Table(rows)
 }
@@ -240,7 +257,7 @@ func (c *command) newDelete() *cobra.Command {
 			if deleted.Current {
 				f.Current, consequence = "", "; no profile is current"
 			}
-			if err := f.save(); err != nil {
+			if err := f.Save(); err != nil {
 				return err
 			}
 			return c.printer(cmd).Result(deleted, "deleted profile %s%s", deleted.Name, consequence)

@@ -1,5 +1,6 @@
-// Package profile stores the addresses of clusters under names, and implements chronos profile.
+// Package profile stores the addresses and credentials of clusters under names, and implements
+// chronos profile.
 //
-// All profiles are in one YAML file in the user's configuration directory. Package remote reads it
-// when neither a flag nor CHRONOS_BOOTSTRAP gives an address.
+// All profiles are in one YAML file in the user's configuration directory. The file holds the paths
+// of passwords, tokens and keys, and never their contents. Package remote selects the profile.
 package profile

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -28,11 +29,13 @@ const fileHeader = "# chronos profile rewrites this file, and does not keep comm
 // validName matches the names that a profile can have.
 var validName = regexp.MustCompile(`^[\pL\pN][\pL\pN._-]{0,63}$`)
 
-// Profile holds the addresses of one cluster.
+// Profile holds the addresses of one cluster, and the settings for connecting to it.
 type Profile struct {
 	Bootstrap []string `json:"bootstrap" yaml:"bootstrap"`
 	// HTTP is the address of the HTTP API. If it is empty, commands ask a bootstrap broker for it.
 	HTTP string `json:"http,omitempty" yaml:"http,omitempty"`
+
+	Security `yaml:",inline"`
 }
 
 // File is the content of the profile file.
@@ -68,6 +71,10 @@ func Load() (*File, error) {
 	}
 	if err != nil {
 		return nil, usage.Errorf("profile file %s: %v; correct or delete the file", path, err)
+	}
+	for name, p := range f.Profiles {
+		p.resolvePaths(filepath.Dir(path))
+		f.Profiles[name] = p
 	}
 	return f, nil
 }
@@ -130,6 +137,9 @@ func (f *File) readProfile(name, settings *yaml.Node) error {
 	if len(p.Bootstrap) == 0 {
 		return fmt.Errorf("line %d: profile %q has no bootstrap addresses", name.Line, name.Value)
 	}
+	if err := p.check(); err != nil {
+		return fmt.Errorf("line %d: profile %q: %w", name.Line, name.Value, err)
+	}
 	f.Profiles[name.Value] = p
 	return nil
 }
@@ -145,7 +155,12 @@ func (p *Profile) readEntry(key, value *yaml.Node) error {
 	case "http":
 		err = flagvalue.Optional(flagvalue.HTTPAddress(&p.HTTP)).Set(text)
 	default:
-		return fmt.Errorf("line %d: unknown key %q; want bootstrap or http", key.Line, key.Value)
+		flags := p.flags()
+		if flags.Lookup(key.Value) == nil {
+			return fmt.Errorf("line %d: unknown key %q; want one of bootstrap, http, %s", key.Line,
+				key.Value, strings.Join(usage.FlagNames(flags), ", "))
+		}
+		err = flags.Lookup(key.Value).Value.Set(text)
 	}
 	if err != nil {
 		return fmt.Errorf("line %d: %s: %w", key.Line, key.Value, err)
@@ -198,6 +213,18 @@ func checkName(name string) error {
 		"letters, digits, dots, hyphens or underscores", name)
 }
 
+// Add adds a profile and makes it current, in memory. It does not replace a different profile.
+func (f *File) Add(name string, p Profile) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	if old, exists := f.Profiles[name]; exists && !reflect.DeepEqual(old, p) {
+		return usage.Errorf("profile %s already exists with other settings", name)
+	}
+	f.Profiles[name], f.Current = p, name
+	return nil
+}
+
 // update loads the profile file, applies change, and saves the result.
 func update(change func(*File) error) error {
 	f, err := Load()
@@ -207,10 +234,11 @@ func update(change func(*File) error) error {
 	if err := change(f); err != nil {
 		return err
 	}
-	return f.save()
+	return f.Save()
 }
 
-func (f *File) save() error {
+// Save writes the profile file.
+func (f *File) Save() error {
 	if err := f.write(); err != nil {
 		return fmt.Errorf("save the profiles: %w; XDG_CONFIG_HOME or HOME must name a writable "+
 			"directory", err)

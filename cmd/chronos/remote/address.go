@@ -1,10 +1,12 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,15 +34,38 @@ type addresses struct {
 
 func newAddresses() *addresses {
 	a := new(addresses)
-	a.target = sync.OnceValues(a.resolve)
+	a.target = sync.OnceValues(func() (target, error) {
+		t, err := a.resolve()
+		if err == nil {
+			err = t.credentials.load()
+		}
+		return t, err
+	})
 	return a
 }
 
 // target holds the addresses of the selected server. They all come from one source, because two
 // sources could name different clusters.
 type target struct {
-	profile.Profile
-	source string // names the variable or profile; empty for flags and defaults
+	Bootstrap   []string
+	HTTP        string
+	source      string // names the variable or profile; empty for flags and defaults
+	chosenBy    string // names the flag, variable or command that has selected the profile
+	credentials credentials
+}
+
+func (t target) broker(addr string) Broker {
+	return Broker{Addr: addr, credentials: &t.credentials}
+}
+
+// contains reports whether all addresses of other are addresses of t.
+func (t target) contains(other target) bool {
+	for _, addr := range other.Bootstrap {
+		if !slices.ContainsFunc(t.Bootstrap, func(b string) bool { return strings.EqualFold(b, addr) }) {
+			return false
+		}
+	}
+	return other.HTTP == "" || strings.EqualFold(other.HTTP, t.HTTP)
 }
 
 // explain adds the source of the addresses to err, unless the user can see it on the command line.
@@ -54,36 +79,46 @@ func (t target) explain(err error) error {
 func (a *addresses) register(cmd *cobra.Command, bootstrapUsage string) {
 	cmd.Flags().Var(flagvalue.Brokers(&a.bootstrap), "bootstrap", bootstrapUsage)
 	cmd.Flags().Var(flagvalue.Text(&a.profile, "name"), "profile",
-		"use the addresses of this profile; see chronos profile --help")
+		"use the addresses and credentials of this profile; see chronos profile --help")
 	_ = cmd.RegisterFlagCompletionFunc("profile", profile.Complete) // The flag exists.
 }
 
-// resolve returns the addresses from the source with the highest precedence. It reads the profile
-// file only if it needs a profile, so flags and CHRONOS_BOOTSTRAP work even if the file is corrupt.
-func (a *addresses) resolve() (t target, err error) {
-	if a.profile != "" { // A misspelled name is reported even if other flags override the profile.
-		if t, err = fromProfile(a.profile, "--profile"); err != nil {
-			return t, err
-		}
-	}
-	list, name := strings.TrimSpace(os.Getenv(profile.BootstrapEnv)), os.Getenv(profile.NameEnv)
-	switch {
+// resolve returns the addresses from the source with the highest precedence, and the credentials
+// that may be sent to them. Flags and CHRONOS_BOOTSTRAP work even if the profile file is corrupt.
+func (a *addresses) resolve() (t target, _ error) {
+	saved, err := a.selectedProfile()
+	isNamed := a.profile != ""
+	switch list := strings.TrimSpace(os.Getenv(profile.BootstrapEnv)); {
+	case isNamed && err != nil: // A misspelled name is reported even if flags override the profile.
+		return t, err
 	case len(a.bootstrap) > 0 || a.http != "":
-		return target{Profile: profile.Profile{Bootstrap: a.bootstrap, HTTP: a.http}}, nil
-	case a.profile != "":
-		return t, nil
-	case list != "":
-		t.source = profile.BootstrapEnv
+		t.Bootstrap, t.HTTP = a.bootstrap, a.http
+	case isNamed || list == "":
+		return saved, err
+	default:
+		t.source, isNamed = profile.BootstrapEnv, saved.chosenBy == profile.NameEnv
 		if err := flagvalue.Brokers(&t.Bootstrap).Set(list); err != nil {
 			return t, usage.Errorf("environment variable %s=%q: %v", t.source, list, err)
 		}
-		return t, nil
-	default:
-		if err := flagvalue.Optional(flagvalue.Text(&name, "name")).Set(name); err != nil {
-			return t, usage.Errorf("environment variable %s=%q: %v", profile.NameEnv, name, err)
-		}
-		return fromProfile(name, profile.NameEnv)
 	}
+	if isNamed || saved.contains(t) {
+		t.credentials = saved.credentials
+	} else if saved.credentials.Security != (profile.Security{}) {
+		t.credentials.withheld = saved.credentials.profile
+	}
+	return t, nil
+}
+
+// selectedProfile returns the profile that --profile, CHRONOS_PROFILE or the profile file selects.
+func (a *addresses) selectedProfile() (target, error) {
+	if a.profile != "" {
+		return fromProfile(a.profile, "--profile")
+	}
+	name := os.Getenv(profile.NameEnv)
+	if err := flagvalue.Optional(flagvalue.Text(&name, "name")).Set(name); err != nil {
+		return target{}, usage.Errorf("environment variable %s=%q: %v", profile.NameEnv, name, err)
+	}
+	return fromProfile(name, profile.NameEnv)
 }
 
 // fromProfile returns the addresses of the profile that chosenBy names. If name is empty, it
@@ -100,11 +135,14 @@ func fromProfile(name, chosenBy string) (t target, err error) {
 		t.Bootstrap, t.HTTP = []string{defaults.KafkaAddr}, defaults.HTTPAddr
 		return t, nil
 	}
-	if t.Profile, err = file.Find(name); err != nil {
+	p, err := file.Find(name)
+	if err != nil {
 		return t, fmt.Errorf("%w (the name comes from %s)", err, chosenBy)
 	}
-	t.source = "profile " + name
-	return t, nil
+	return target{
+		Bootstrap: p.Bootstrap, HTTP: p.HTTP, source: "profile " + name, chosenBy: chosenBy,
+		credentials: credentials{Security: p.Security, profile: name},
+	}, nil
 }
 
 // Brokers returns the bootstrap addresses that the flags, the environment, the current profile or
@@ -127,7 +165,7 @@ func (c *Command) RequireOneBroker(cmd *cobra.Command) error {
 // AddBootstrapFlags adds --bootstrap and --profile to cmd, which uses the Kafka protocol and must
 // already have its RunE. Before cmd runs, *broker is set to the first reachable bootstrap address.
 // A Kafka client learns the other brokers from that one, and so never waits for a dead address.
-func (c *Command) AddBootstrapFlags(cmd *cobra.Command, broker *string) {
+func (c *Command) AddBootstrapFlags(cmd *cobra.Command, broker *Broker) {
 	c.addresses.register(cmd, "Kafka addresses of the brokers; also set by "+profile.BootstrapEnv+
 		" or a profile (default "+defaults.KafkaAddr+")")
 	run := cmd.RunE
@@ -136,8 +174,8 @@ func (c *Command) AddBootstrapFlags(cmd *cobra.Command, broker *string) {
 		if err != nil {
 			return err
 		}
-		if *broker, err = reachableBroker(cmd.Context(), t.Bootstrap); err == nil {
-			err = run(cmd, args)
+		if *broker, err = t.reachableBroker(cmd.Context()); err == nil {
+			err = broker.run(cmd, func() error { return run(cmd, args) })
 		}
 		if errors.Is(err, ErrNoBroker) {
 			return t.explain(err)
@@ -146,22 +184,44 @@ func (c *Command) AddBootstrapFlags(cmd *cobra.Command, broker *string) {
 	}
 }
 
-// reachableBroker returns the first of brokers that responds. It returns a single address without
-// a check, because the command's own requests report a failure.
-func reachableBroker(ctx context.Context, brokers []string) (string, error) {
-	if len(brokers) == 1 {
-		return brokers[0], nil
+// run calls the body of a command that uses b, and explains failures of TLS, SASL and ACLs.
+func (b *Broker) run(cmd *cobra.Command, body func() error) error {
+	ctx, abort := context.WithCancelCause(cmd.Context())
+	defer abort(nil)
+	cmd.SetContext(ctx)
+	b.abort = abort
+	switch err := body(); {
+	case IsAccessError(context.Cause(ctx)):
+		return context.Cause(ctx)
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrNoBroker):
+		return cmp.Or(b.diagnose(ctx, err), err)
+	default:
+		return b.credentials.explainDenial(err)
 	}
-	broker, err := firstSuccess(ctx, brokers, func(ctx context.Context, addr string) (string, error) {
-		client, err := NewKafkaClient(addr, "chronos-bootstrap")
+}
+
+// reachableBroker returns the first bootstrap broker that responds. It returns a single broker
+// without a check, because the command's own requests report a failure.
+func (t target) reachableBroker(ctx context.Context) (Broker, error) {
+	if len(t.Bootstrap) == 1 {
+		return t.broker(t.Bootstrap[0]), nil
+	}
+	b, err := firstSuccess(ctx, t.Bootstrap, func(ctx context.Context, addr string) (Broker, error) {
+		b := t.broker(addr)
+		client, err := b.NewClient("chronos-bootstrap")
 		if err != nil {
-			return "", err
+			return b, err
 		}
 		defer client.Close()
-		return addr, client.Ping(ctx)
+		if err := client.Ping(ctx); err != nil {
+			return b, cmp.Or(b.diagnose(ctx, err), err)
+		}
+		return b, nil
 	})
-	if err != nil {
-		return "", fmt.Errorf("%w; %w", err, ErrNoBroker)
+	if err != nil && !IsAccessError(err) {
+		err = fmt.Errorf("%w; %w", err, ErrNoBroker)
 	}
-	return broker, nil
+	return b, err
 }

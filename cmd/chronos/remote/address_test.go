@@ -49,7 +49,7 @@ func TestPrecedenceOfAddresses(t *testing.T) {
 			t.Fatal(err)
 		}
 		found, err := command.addresses.target()
-		got := fmt.Sprint(found.Profile)
+		got := fmt.Sprintf("{%v %s}", found.Bootstrap, found.HTTP)
 		if err != nil {
 			got = err.Error()
 		}

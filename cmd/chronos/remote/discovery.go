@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -60,6 +62,9 @@ type unreachableError struct{ error }
 
 // discoveryError adds the remedy to the error of a failed search for the HTTP API.
 func discoveryError(err error) error {
+	if IsAccessError(err) {
+		return err
+	}
 	if errors.As(err, new(unreachableError)) {
 		err = fmt.Errorf("%w; %w A broker opens its Kafka port only after it has "+
 			"recovered its data and found a quorum", err, ErrUnreachable)
@@ -67,32 +72,50 @@ func discoveryError(err error) error {
 	return fmt.Errorf("cannot find the HTTP API: %w; give the HTTP address with --http", err)
 }
 
-// discover asks the broker at a Kafka address for the address of its HTTP API.
-func discover(ctx context.Context, broker string) (string, error) {
+// discover asks the broker at a Kafka address for its HTTP API.
+func (t target) discover(ctx context.Context, kafkaAddr string) (*endpoint, error) {
 	var recorder routeRecorder
-	client, err := NewKafkaClient(broker, "chronos-bootstrap", kgo.WithHooks(&recorder))
+	broker := t.broker(kafkaAddr)
+	client, err := broker.NewClient("chronos-bootstrap", kgo.WithHooks(&recorder))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	defer client.Close()
-	listener, identity, err := describeListener(ctx, client.SeedBrokers()[0])
-	if err != nil {
-		return "", err
+	l, err := describeListener(ctx, client.SeedBrokers()[0])
+	if failed, ok := errors.AsType[unreachableError](err); ok {
+		return nil, cmp.Or(broker.diagnose(ctx, failed.error), err)
+	} else if err != nil {
+		return nil, err
 	}
-	addr, err := recorder.Load().httpAddr(listener)
-	if err != nil {
-		return "", err
+	e := &endpoint{target: t, isTLS: l.isTLS, reportedBy: kafkaAddr}
+	if e.addr, err = recorder.Load().httpAddr(l.addr); err != nil {
+		return nil, err
 	}
-	return addr, checkIdentity(ctx, addr, identity)
+	// HTTPS has the same certificate as the Kafka port, so it must be valid for the same host. The
+	// transport uses no proxy, so that it takes the same route as the Kafka connection.
+	config := t.credentials.tls.Clone()
+	config.ServerName, _, _ = net.SplitHostPort(kafkaAddr)
+	e.client = newClient(&http.Transport{TLSClientConfig: config})
+	if err := e.checkIdentity(ctx, l.identity); err != nil {
+		e.client.CloseIdleConnections()
+		return nil, err
+	}
+	return e, nil
 }
 
-// describeListener returns the address on which a broker's HTTP API listens, and the identity that
-// the API reports.
-func describeListener(ctx context.Context, broker *kgo.Broker) (netip.AddrPort, string, error) {
+// httpListener is a broker's description of its HTTP API.
+type httpListener struct {
+	addr     netip.AddrPort
+	isTLS    bool
+	identity string // the value of httpapi.IdentityHeader in the API's responses
+}
+
+// describeListener asks for the broker config that describes the HTTP API. It needs no ACL.
+func describeListener(ctx context.Context, broker *kgo.Broker) (l httpListener, _ error) {
 	cluster, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).
 		RequestWith(ctx, broker)
 	if err != nil {
-		return netip.AddrPort{}, "", unreachableError{err}
+		return l, unreachableError{err}
 	}
 	// Metadata does not say which broker has responded, but a broker describes only its own configs.
 	request := kmsg.NewPtrDescribeConfigsRequest()
@@ -104,40 +127,43 @@ func describeListener(ctx context.Context, broker *kgo.Broker) (netip.AddrPort, 
 	}
 	response, err := request.RequestWith(ctx, broker)
 	if err != nil {
-		return netip.AddrPort{}, "", fmt.Errorf("describe the broker's configs: %w", err)
+		return l, fmt.Errorf("describe the broker's configs: %w", err)
 	}
 	for _, resource := range response.Resources {
 		for _, c := range resource.Configs {
 			if c.Name != httpapi.ListenerConfig || c.Value == nil || cluster.ClusterID == nil {
 				continue
 			}
-			listener, err := netip.ParseAddrPort(*c.Value)
-			if err != nil {
-				return listener, "", fmt.Errorf("broker config %s: %w", c.Name, err)
+			addr, isTLS := strings.CutPrefix(*c.Value, "https://")
+			if l.addr, err = netip.ParseAddrPort(addr); err != nil {
+				return l, fmt.Errorf("broker config %s: %w", c.Name, err)
 			}
-			return listener, httpapi.Identity(*cluster.ClusterID, resource.ResourceName), nil
+			l.isTLS, l.identity = isTLS, httpapi.Identity(*cluster.ClusterID, resource.ResourceName)
+			return l, nil
 		}
 	}
-	return netip.AddrPort{}, "", errors.New(
+	return l, errors.New(
 		"the broker does not report an HTTP address, so it may run an older version")
 }
 
-// checkIdentity verifies that addr leads to the broker that has reported it. Behind a tunnel or a
-// container's port mapping, the same port can belong to another server.
-func checkIdentity(ctx context.Context, addr, identity string) error {
+// checkIdentity verifies that e leads to the broker that has reported it. Behind a tunnel or a
+// container's port mapping, the same port can belong to another server. The request therefore has
+// no password or token.
+func (e *endpoint) checkIdentity(ctx context.Context, identity string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodHead,
-		"http://"+addr+"/v1/openapi.yaml", http.NoBody)
+		e.url("/v1/openapi.yaml"), http.NoBody)
 	if err != nil {
 		return err
 	}
-	response, err := directClient.Do(request)
+	response, err := e.client.Do(request)
 	if err != nil {
-		return fmt.Errorf("the broker's HTTP API is unreachable: %w", cause(err))
+		return cmp.Or(e.credentials.classify(e.addr, cause(err)),
+			fmt.Errorf("the broker's HTTP API is unreachable: %w", cause(err)))
 	}
 	_ = response.Body.Close() // Only a header is needed.
 	if response.Header.Get(httpapi.IdentityHeader) != identity {
 		return fmt.Errorf("the broker reports the HTTP address %s, but another server responds "+
-			"there; the broker may be behind a tunnel or a port mapping", addr)
+			"there; the broker may be behind a tunnel or a port mapping", e.addr)
 	}
 	return nil
 }

@@ -7,6 +7,9 @@
 // address.go selects the server from the flags, the environment and the profiles. A command that
 // needs the HTTP API and has only Kafka addresses asks a broker for it (discovery.go).
 //
-// The package defines no commands itself. It imports profile, output, flagvalue, usage, defaults,
-// log/batch, and httpapi for the response types.
+// Every Kafka and HTTP client of the commands is created here, with the profile's TLS settings and
+// login (credentials.go). access_error.go explains their failures.
+//
+// The package defines no commands itself. It imports profile, prompt, output, flagvalue, usage,
+// defaults, log/batch, and httpapi for the response types.
 package remote

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -24,7 +25,8 @@ type attempt[T any] struct {
 
 // firstSuccess calls try for the brokers in order, and returns the value that the first
 // successful call returns. It starts the next call as soon as a call fails or has used up
-// headStart. If all calls fail, the error gives the cause for each broker.
+// headStart. If all calls fail, the error gives the cause for each broker, or is the first
+// accessError, which would usually be the same for all brokers.
 func firstSuccess[T any](
 	ctx context.Context, brokers []string, try func(context.Context, string) (T, error),
 ) (none T, _ error) {
@@ -64,6 +66,9 @@ func firstSuccess[T any](
 	err := causes[0]
 	for _, next := range causes[1:] {
 		err = fmt.Errorf("%w; %w", err, next)
+	}
+	if refused, ok := errors.AsType[*accessError](err); ok {
+		return none, refused
 	}
 	return none, err
 }

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -25,14 +26,6 @@ const (
 	// responseBytesMax limits the size of a response. It leaves room for the payload of one record in
 	// base64.
 	responseBytesMax = 256 << 20
-)
-
-var (
-	// givenClient sends requests to an address that the user has given. It honors HTTP_PROXY.
-	givenClient = newClient(http.DefaultTransport)
-	// directClient sends requests to an address that a broker has reported. It uses no proxy, so that
-	// it takes the same route as the Kafka connection.
-	directClient = newClient(&http.Transport{})
 )
 
 func newClient(transport http.RoundTripper) *http.Client {
@@ -61,8 +54,26 @@ func (c *Command) Client() *HTTPClient { return &HTTPClient{addresses: c.address
 // endpoint is an HTTP address and the way in which it was found.
 type endpoint struct {
 	target
-	addr   string
-	broker string // the bootstrap address that has reported addr, if any
+	addr       string
+	isTLS      bool
+	reportedBy string // the bootstrap address that has reported addr, if any
+	client     *http.Client
+}
+
+// givenEndpoint returns the endpoint for an address that the user has given. It honors HTTP_PROXY
+// and HTTPS_PROXY.
+func (t target) givenEndpoint() *endpoint {
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.TLSClientConfig = t.credentials.tls.Clone()
+	addr, isTLS := strings.CutPrefix(t.HTTP, "https://")
+	return &endpoint{target: t, addr: addr, isTLS: isTLS, client: newClient(transport)}
+}
+
+func (e *endpoint) url(path string) string {
+	if e.isTLS {
+		return "https://" + e.addr + path
+	}
+	return "http://" + e.addr + path
 }
 
 func (e *endpoint) isDiscovered() bool { return e.HTTP == "" }
@@ -77,15 +88,11 @@ func (a *addresses) endpoint(ctx context.Context) (*endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &endpoint{target: t, addr: t.HTTP}
-	if e.isDiscovered() {
-		e, err = firstSuccess(ctx, t.Bootstrap, func(ctx context.Context, b string) (*endpoint, error) {
-			addr, err := discover(ctx, b)
-			return &endpoint{target: t, addr: addr, broker: b}, err
-		})
-		if err != nil {
-			return nil, t.explain(discoveryError(err))
-		}
+	var e *endpoint
+	if t.HTTP != "" {
+		e = t.givenEndpoint()
+	} else if e, err = firstSuccess(ctx, t.Bootstrap, t.discover); err != nil {
+		return nil, t.explain(discoveryError(err))
 	}
 	a.chosen.Store(e)
 	return e, nil
@@ -95,20 +102,24 @@ func (a *addresses) endpoint(ctx context.Context) (*endpoint, error) {
 // there was only one broker to ask.
 func (c *HTTPClient) ChosenBroker() string {
 	if e := c.addresses.chosen.Load(); e != nil && len(e.Bootstrap) > 1 {
-		return e.broker
+		return e.reportedBy
 	}
 	return ""
 }
 
 // send sends a request to the endpoint, and explains a failed connection.
 func (e *endpoint) send(request *http.Request) (*http.Response, error) {
-	client, hint := givenClient, " --http must match its --http-addr"
-	if e.isDiscovered() {
-		client, hint = directClient, ""
+	if err := e.credentials.authenticate(request); err != nil {
+		return nil, err
 	}
-	response, err := client.Do(request)
+	hint := " --http must match its --http-addr"
+	if e.isDiscovered() {
+		hint = ""
+	}
+	response, err := e.client.Do(request)
 	if err != nil {
-		return nil, e.explain(fmt.Errorf("%w; %w%s", cause(err), ErrUnreachable, hint))
+		return nil, cmp.Or(e.credentials.classify(e.addr, cause(err)),
+			e.explain(fmt.Errorf("%w; %w%s", cause(err), ErrUnreachable, hint)))
 	}
 	return response, nil
 }
@@ -128,7 +139,7 @@ func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into a
 	if err != nil {
 		return err
 	}
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+e.addr+path, sent)
+	request, err := http.NewRequestWithContext(ctx, method, e.url(path), sent)
 	if err != nil {
 		return err
 	}
@@ -137,6 +148,7 @@ func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into a
 	}
 	response, err := e.send(request)
 	if err != nil {
+		e.client.CloseIdleConnections()
 		c.addresses.chosen.Store(nil)
 		return err
 	}
@@ -167,16 +179,33 @@ func cause(err error) error {
 	return err
 }
 
+// withRemedy adds advice to a response that refuses access.
+func (e *endpoint) withRemedy(p *httpapi.Problem) error {
+	isAnonymous := !e.credentials.UsesSASL() && e.credentials.Cert == ""
+	if p.Status == http.StatusUnauthorized {
+		p.Detail += "; " + e.credentials.loginRemedy()
+	} else if p.Status == http.StatusForbidden && e.isDiscovered() && isAnonymous {
+		p.Detail = fmt.Sprintf("the broker at %s says: %s; or run the command on a broker's machine, "+
+			"with only that broker in --bootstrap", e.addr, p.Detail)
+	}
+	return p
+}
+
 // responseError converts a response with a status other than 200 to an error.
 func (e *endpoint) responseError(response *http.Response, text []byte) error {
 	var p httpapi.Problem
-	if strings.HasPrefix(response.Header.Get("Content-Type"), "application/problem+json") &&
-		json.Unmarshal(text, &p) == nil && p.Detail != "" {
-		if p.Status == http.StatusForbidden && e.isDiscovered() {
-			p.Detail = fmt.Sprintf("the broker at %s says: %s; or run the command on a broker's machine, "+
-				"with only that broker in --bootstrap", e.addr, p.Detail)
-		}
-		return &p
+	kind := response.Header.Get("Content-Type")
+	if strings.HasPrefix(kind, "application/problem+json") && json.Unmarshal(text, &p) == nil &&
+		p.Detail != "" {
+		return e.withRemedy(&p)
+	}
+	if p.Status = response.StatusCode; IsAccessError(&p) && strings.HasPrefix(kind, "text/plain") {
+		p.Detail = output.Graphic(fmt.Sprintf("%.500s", text)) // The health routes respond in text.
+		return e.withRemedy(&p)
+	}
+	if !e.isTLS && response.StatusCode == http.StatusBadRequest &&
+		bytes.Contains(text, []byte("HTTPS")) {
+		return accessErrorf("%s requires HTTPS; write the address as https://%[1]s", e.addr)
 	}
 	return fmt.Errorf("%s responded with %s; is that the --http-addr of a server of this version?",
 		e.addr, response.Status)

@@ -1,9 +1,14 @@
 package remote
 
 import (
+	"context"
+	"net"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
 )
 
 // metadataRetry is the backoff between retries, for example of a metadata request for a topic that
@@ -14,11 +19,49 @@ const metadataRetry = 50 * time.Millisecond
 // refused.
 const RequestRetries = 3
 
-// NewKafkaClient returns a client with few retries and a short backoff, so that a command fails
-// quickly.
-func NewKafkaClient(addr, id string, more ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(addr), kgo.ClientID(id), kgo.RequestRetries(RequestRetries),
+// Broker is a bootstrap address, together with the credentials for its cluster.
+type Broker struct {
+	Addr        string
+	credentials *credentials
+	abort       context.CancelCauseFunc // ends the command; nil while the broker is only being tried
+}
+
+// Security returns the settings with which clients connect.
+func (b Broker) Security() profile.Security { return b.credentials.Security }
+
+// NewClient returns a client with few retries and a short backoff, so that a command fails quickly.
+func (b Broker) NewClient(id string, more ...kgo.Opt) (*kgo.Client, error) {
+	return b.NewStreamClient(id, append([]kgo.Opt{
+		kgo.RequestRetries(RequestRetries),
 		kgo.RetryBackoffFn(func(int) time.Duration { return metadataRetry }),
 	}, more...)...)
+}
+
+// NewStreamClient returns a client with kgo's default retries, which outlast a broker's restart.
+func (b Broker) NewStreamClient(id string, more ...kgo.Opt) (*kgo.Client, error) {
+	opts := []kgo.Opt{kgo.SeedBrokers(b.Addr), kgo.ClientID(id)}
+	if b.credentials.UsesTLS() {
+		opts = append(opts, kgo.DialTLSConfig(b.credentials.tls))
+	}
+	if b.credentials.UsesSASL() {
+		opts = append(opts, kgo.SASL(b.credentials.mechanisms()...))
+	}
+	if b.abort != nil {
+		opts = append(opts, kgo.WithHooks(accessWatcher(b)))
+	}
+	return kgo.NewClient(append(opts, more...)...)
+}
+
+// accessWatcher is a kgo hook that ends the command when TLS or a login fails. A consumer would
+// otherwise retry silently forever, for example after its user was deleted.
+type accessWatcher Broker
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (w accessWatcher) OnBrokerConnect(
+	broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error,
+) {
+	addr := net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
+	if err := w.credentials.classify(addr, err); err != nil {
+		w.abort(err)
+	}
 }

@@ -29,22 +29,22 @@ type Accepted struct {
 
 // Produce sends one record. It builds the request itself, because kgo's producer drops the server's
 // error message for a rejected record. It obtains a producer ID, so that retries are idempotent.
-func Produce(ctx context.Context, addr string, m Message) (Accepted, error) {
-	client, err := NewKafkaClient(addr, "chronos-schedule-put")
+func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
+	client, err := broker.NewClient("chronos-schedule-put")
 	if err != nil {
 		return Accepted{}, err
 	}
 	defer client.Close()
 	p := producer{client: client, message: m}
 	if err := p.locate(ctx); err != nil {
-		return Accepted{}, p.withConnectHint(ctx, addr, err)
+		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
 	if err := p.initProducerID(ctx); err != nil {
-		return Accepted{}, p.withConnectHint(ctx, addr, err)
+		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
 	scheduling := DescribeScheduling(ctx, client.Broker(int(p.leader)), m.Topic, m.Created)
 	if err := p.sendToLeader(ctx); err != nil {
-		return Accepted{}, p.withConnectHint(ctx, addr, err)
+		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
 	return Accepted{Topic: m.Topic, Partition: p.partition, Scheduling: scheduling}, nil
 }

@@ -112,6 +112,8 @@ func (w *worker) work(ctx context.Context) error {
 			done++
 		case ctx.Err() != nil:
 			return ctx.Err()
+		case hasCode(err, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed):
+			return err
 		case heartbeatErr != nil:
 			w.backOff(heartbeatErr)
 		case err != nil:

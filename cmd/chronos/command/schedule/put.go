@@ -65,14 +65,14 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), remote.ProduceTimeout)
 			defer cancel()
 			m.Created = s.Printer(cmd).Now
-			resp, err := remote.Produce(ctx, p.kafkaAddr, m)
+			resp, err := remote.Produce(ctx, p.broker, m)
 			if err != nil {
 				return err
 			}
 			return printReceipt(s.Printer(cmd), cmd.ErrOrStderr(), resp, m.Record)
 		},
 	})
-	s.AddBootstrapFlags(cmd, &p.kafkaAddr)
+	s.AddBootstrapFlags(cmd, &p.broker)
 	flags := cmd.Flags()
 	flags.VarPF(flags.Lookup("bootstrap").Value, "kafka", "", "alias of --bootstrap").Hidden = true
 	p.register(flags)
@@ -81,9 +81,10 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 
 // put holds the flags of chronos schedule put.
 type put struct {
-	kafkaAddr, topic, key, value string
-	partition                    int32
-	headers                      []string // the record's own headers, as name=value
+	broker            remote.Broker
+	topic, key, value string
+	partition         int32
+	headers           []string // the record's own headers, as name=value
 }
 
 func (p *put) register(flags *pflag.FlagSet) {

@@ -1,0 +1,70 @@
+package prompt
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"golang.org/x/term"
+)
+
+// ErrNoTerminal reports that the process has no terminal at which to ask.
+var ErrNoTerminal = errors.New("there is no terminal to ask for the password")
+
+// Confirm prints a question to out, and reports whether the next line of in agrees.
+func Confirm(ctx context.Context, in io.Reader, out io.Writer, question string) bool {
+	fmt.Fprintf(out, "%s [y/N] ", question)
+	// Without a line, nothing is confirmed.
+	line, _ := await(ctx, func() ([]byte, error) { return bufio.NewReader(in).ReadBytes('\n') })
+	line = strings.ToLower(strings.TrimSpace(line))
+	return line == "y" || line == "yes"
+}
+
+// Password reads a line from the terminal without showing it. It does not use the standard input,
+// which may hold the command's records.
+func Password(question string) (string, error) {
+	tty, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
+	if err != nil {
+		return "", ErrNoTerminal
+	}
+	defer func() { _ = tty.Close() }() // Nothing is buffered.
+	fd := int(tty.Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return "", ErrNoTerminal
+	}
+	// An uncaught signal would end the process while the terminal's echo is off.
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
+	fmt.Fprintf(tty, "%s: ", question)
+	password, err := await(ctx, func() ([]byte, error) { return term.ReadPassword(fd) })
+	fmt.Fprintln(tty)
+	if err = errors.Join(err, term.Restore(fd, state)); err == nil && password == "" {
+		err = errors.New("the password is empty")
+	}
+	return password, err
+}
+
+// await returns the result of read, unless ctx ends first.
+func await(ctx context.Context, read func() ([]byte, error)) (string, error) {
+	var line []byte
+	done := make(chan error, 1)
+	// The goroutine ends when it has read a line. After a signal it ends with the process.
+	go func() {
+		var err error
+		line, err = read()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return string(line), err
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+}
