@@ -147,6 +147,24 @@ func TestPendingIsListedInPages(t *testing.T) {
 	}
 }
 
+func TestPendingIsRestrictedToAllowedTopics(t *testing.T) {
+	n := stageMany(t)
+	for topic, want := range map[string]int64{"a": 30, "t": 1, "none": 0} {
+		allows := func(name string) bool { return name == topic }
+		listed := n.list(pending.Filter{Partition: -1, Allows: allows}, 7)
+		counts, countErr := n.CountAllowedPending(t.Context(), "", allows)
+		h, err := n.PendingHistogram(t.Context(), "", allows, 0)
+		counted := int64(0)
+		for _, c := range counts {
+			counted += c.Pending
+		}
+		if int64(len(listed)) != want || counted != want || h.Pending != want || countErr != nil || err != nil {
+			t.Errorf("topic %s: listed %d, counted %d (%v), histogram %d (%v); want %d",
+				topic, len(listed), counted, countErr, h.Pending, err, want)
+		}
+	}
+}
+
 func TestPendingIsCounted(t *testing.T) {
 	n := stageMany(t)
 	now := clock.ToMs(n.clock.Now())

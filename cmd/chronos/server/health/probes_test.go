@@ -101,6 +101,11 @@ func TestHealthListsActiveConditions(t *testing.T) {
 		if code, body := get(t, h.Probes, "/health/live"); code != want.live {
 			t.Errorf("after %v /health/live: %d %q", want.after, code, body)
 		}
+		brief := httptest.NewRecorder()
+		h.StatusOnly().ServeHTTP(brief, httptest.NewRequest("GET", "/health", nil))
+		if text := map[int]string{200: "OK\ndegraded\n", 503: "unavailable\n"}[want.health]; brief.Body.String() != text {
+			t.Errorf("after %v /health without reasons: %q, want %q", want.after, brief.Body, text)
+		}
 		if n := h.log.Len(); n != want.log {
 			t.Errorf("after %v the log has %d lines: %v", want.after, n, h.log.All())
 		}
