@@ -259,4 +259,12 @@ var detectors = []detector{
 	{mutant.LostLogReportsEmpty, explorer, "TestATornWriteBesideALostRaftLog"},
 	{mutant.RecoveryNeedsRaftLog, explorer, "TestATornWriteBesideALostRaftLog"},
 	{mutant.LostLogIndispensable, explorer, "TestALostRaftLogBesideAReplicaBeyondRepair"},
+	{mutant.AllowBeatsDeny, "replication/metadata/acl", "TestModel"},
+	{mutant.AllowWithoutRule, "replication/metadata/acl", "TestModel"},
+	{mutant.ACLHostIgnored, "replication/metadata/acl", "TestModel"},
+	{mutant.LiteralMatchesPrefix, "replication/metadata/acl", "TestModel"},
+	{mutant.LongestPrefixOnly, "replication/metadata/acl", "TestModel"},
+	{mutant.DenyImplies, "replication/metadata/acl", "TestModel"},
+	{mutant.AuditModeGrants, "kafkaproto/authz", "TestModes"},
+	{mutant.DenialUnaudited, "kafkaproto/authz", "TestModes"},
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -160,6 +161,11 @@ var mappings = []mapping{
 	{metadata.ErrInvalidReplicaAssignment, kerr.InvalidReplicaAssignment},
 	{metadata.ErrInvalidConfig, kerr.InvalidConfig},
 	{metadata.ErrInvalidQuota, kerr.InvalidRequest},
+	{metadata.ErrInvalidCredential, kerr.UnacceptableCredential},
+	{metadata.ErrUnknownCredential, kerr.ResourceNotFound},
+	{metadata.ErrUnknownMechanism, kerr.UnsupportedSaslMechanism},
+	{metadata.ErrSecurityLimit, kerr.PolicyViolation},
+	{acl.ErrInvalid, kerr.InvalidRequest},
 	{metadata.ErrCorruptCommand, kerr.KafkaStorageError},
 	{metadata.ErrCorruptSnapshot, kerr.KafkaStorageError},
 	{metadata.ErrClosed, kerr.NotController},

@@ -146,6 +146,8 @@ var codeLevels = []codeLevel{
 	{kafka: kerr.SecurityDisabled, level: levelClient},
 	{kafka: kerr.DelegationTokenRequestNotAllowed, level: levelClient},
 	{kafka: kerr.DuplicateResource, level: levelClient},
+	{kafka: kerr.UnacceptableCredential, level: levelClient},
+	{kafka: kerr.UnsupportedSaslMechanism, level: levelClient},
 	{kafka: kerr.ResourceNotFound, level: levelClient},
 
 	// A failing or slow disk, too few replicas, and internal errors.

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -55,6 +56,10 @@ type Replicas interface {
 	Partition(id metadata.TopicID, index int32) (Partition, error)
 	// ChangeQuotas durably changes individual client quotas.
 	ChangeQuotas(change metadata.SetQuotas, validateOnly bool) error
+	// ChangeACLs durably applies the change that plan returns. It may call plan more than once.
+	ChangeACLs(plan func(acl.Set) metadata.ChangeACLs) error
+	// SetCredentials durably changes the credentials of a user.
+	SetCredentials(change metadata.SetCredentials) error
 	// MetadataEnd returns the end offset of the metadata log.
 	MetadataEnd() batch.Offset
 	// NextProducerID allocates a producer ID that has never been used.
@@ -103,6 +108,10 @@ type Image interface {
 	Starts() int32
 	// Quotas returns the client quotas by entity.
 	Quotas() map[metadata.QuotaEntity]metadata.Quotas
+	ACLs() acl.Set
+	// User returns nil for an unknown user. Users is ordered by name.
+	User(name string) *metadata.User
+	Users() []*metadata.User
 }
 
 // Partition is the subset of partition.Partition that this package uses.

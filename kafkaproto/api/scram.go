@@ -1,61 +1,119 @@
 package api
 
 import (
+	"fmt"
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// DescribeUserScramCredentials (key 50) finds no credentials, because the server stores none. A
-// named user gets RESOURCE_NOT_FOUND, and a duplicate user gets DUPLICATE_RESOURCE.
+// DescribeUserScramCredentials (key 50) lists the mechanisms and iterations of the named users, or
+// of all stored users if the request names none. With authorization off it finds no user.
 func (s *Service) describeUserSCRAMCredentials(
 	c *call, r *kmsg.DescribeUserSCRAMCredentialsRequest,
 ) (Reply, error) {
-	out := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
-	out.Version = c.Version
-	type user = kmsg.DescribeUserSCRAMCredentialsRequestUser
-	twice := map[string]bool{}
-	r.Users = mergeByKey(r.Users, func(u *user) string { return u.Name },
-		func(u, _ *user) { twice[u.Name] = true })
-	for _, u := range r.Users {
-		err := refusef(kerr.ResourceNotFound,
-			"Attempt to describe a user credential that does not exist: %s", u.Name)
-		if twice[u.Name] {
-			err = refusef(kerr.DuplicateResource, "user %s is named more than once", u.Name)
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
+		type user = kmsg.DescribeUserSCRAMCredentialsRequestUser
+		type info = kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo
+		image, isOn := s.o.Replicas.Image(), s.o.Authorizer.Mode() != authz.Off
+		twice := map[string]bool{}
+		r.Users = mergeByKey(r.Users, func(u *user) string { return u.Name },
+			func(u, _ *user) { twice[u.Name] = true })
+		if len(r.Users) == 0 && isOn {
+			for _, u := range image.Users() {
+				r.Users = append(r.Users, user{Name: u.Name})
+			}
 		}
-		to := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-		to.User, to.ErrorCode, to.ErrorMessage = u.Name, c.codeOf(err, aboutAll), textOf(err)
-		out.Results = append(out.Results, to)
-	}
-	return ready{out, int64(len(r.Users)) * elementBytes}, nil
+		out := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
+		out.Version = c.Version
+		for _, u := range r.Users {
+			to := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: u.Name}
+			var err error
+			switch stored := image.User(u.Name); {
+			case twice[u.Name]:
+				err = refusef(kerr.DuplicateResource, "user %s is named more than once", u.Name)
+			case stored == nil || !isOn:
+				err = refusef(kerr.ResourceNotFound,
+					"Attempt to describe a user credential that does not exist: %s", u.Name)
+			default:
+				for _, credential := range stored.Credentials {
+					to.CredentialInfos = append(to.CredentialInfos,
+						info{Mechanism: int8(credential.Mechanism), Iterations: credential.Iterations})
+				}
+			}
+			if err != nil {
+				to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
+			}
+			out.Results = append(out.Results, to)
+		}
+		return out, nil
+	}), nil
 }
 
-// AlterUserScramCredentials (key 51) always fails, because the server does not authenticate
-// clients. A user with a deletion gets RESOURCE_NOT_FOUND, and other users get SECURITY_DISABLED.
+// AlterUserScramCredentials (key 51) sets and deletes credentials. The changes of one user are
+// atomic. Unlike in Kafka, one request may change both mechanisms of a user, so that an old password
+// cannot stay valid for one of them.
 func (s *Service) alterUserSCRAMCredentials(
 	c *call, r *kmsg.AlterUserSCRAMCredentialsRequest,
 ) (Reply, error) {
-	out := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
-	out.Version = c.Version
-	var users []string
-	for i := range r.Deletions {
-		users = append(users, r.Deletions[i].Name)
-	}
-	users = distinct(users)
-	deleted := len(users)
-	for i := range r.Upsertions {
-		users = append(users, r.Upsertions[i].Name)
-	}
-	missing := refusef(kerr.ResourceNotFound, "there is no SCRAM credential to delete")
-	off := refusef(kerr.SecurityDisabled,
-		"this server does not authenticate clients and stores no SCRAM credentials")
-	for i, user := range distinct(users) {
-		err := off
-		if i < deleted {
-			err = missing
+	return topicChange{func(*Waiter) (kmsg.Response, error) {
+		out := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
+		out.Version = c.Version
+		for _, change := range credentialChangesOf(r) {
+			if err := c.ctx.Err(); err != nil {
+				return nil, err
+			}
+			to := kmsg.AlterUserSCRAMCredentialsResponseResult{User: change.Name}
+			if err := s.setCredentials(c, change); err != nil {
+				to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
+			}
+			out.Results = append(out.Results, to)
 		}
-		to := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
-		to.User, to.ErrorCode, to.ErrorMessage = user, c.codeOf(err, aboutAll), textOf(err)
-		out.Results = append(out.Results, to)
+		return out, nil
+	}}, nil
+}
+
+// credentialChangesOf groups the entries of a request by user.
+func credentialChangesOf(r *kmsg.AlterUserSCRAMCredentialsRequest) []metadata.SetCredentials {
+	type change = metadata.SetCredentials
+	var all []change
+	for _, d := range r.Deletions {
+		mechanism := metadata.Mechanism(d.Mechanism)
+		all = append(all, change{Name: d.Name, Delete: []metadata.Mechanism{mechanism}})
 	}
-	return ready{out, int64(len(users)) * elementBytes}, nil
+	for _, u := range r.Upsertions {
+		all = append(all, change{Name: u.Name, Set: []metadata.Credential{
+			metadata.NewCredential(metadata.Mechanism(u.Mechanism), u.Iterations, u.Salt, u.SaltedPassword),
+		}})
+	}
+	return mergeByKey(all, func(c *change) string { return c.Name }, func(to, from *change) {
+		to.Set, to.Delete = append(to.Set, from.Set...), append(to.Delete, from.Delete...)
+	})
+}
+
+func (s *Service) setCredentials(c *call, change metadata.SetCredentials) error {
+	var set []metadata.Mechanism
+	for _, credential := range change.Set {
+		set = append(set, credential.Mechanism)
+	}
+	switch isOff := s.o.Authorizer.Mode() == authz.Off; {
+	case isOff && len(change.Delete) > 0:
+		return refusef(kerr.ResourceNotFound, "there is no SCRAM credential to delete")
+	case isOff:
+		return refusef(kerr.SecurityDisabled,
+			"users can be changed only on a server with --authorization audit or enforce")
+	case change.Name != "" && change.Name == s.o.AdminUser:
+		return refusef(kerr.UnacceptableCredential,
+			"--admin-password-file defines user %s; edit that file to change the password", change.Name)
+	case len(distinct(slices.Concat(set, change.Delete))) < len(set)+len(change.Delete):
+		return refusef(kerr.DuplicateResource, "a credential of user %s is changed twice", change.Name)
+	}
+	err := s.o.Replicas.SetCredentials(change)
+	c.auditSecurityChange(fmt.Sprintf("change credentials of user %s: set %v, delete %v",
+		change.Name, set, change.Delete), err)
+	return err
 }

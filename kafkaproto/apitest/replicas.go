@@ -38,6 +38,7 @@ type Replicas struct {
 		groups   map[string]*metadata.Group
 		defaults map[string]string
 		quotas   map[metadata.QuotaEntity]metadata.Quotas
+		security *metadata.Image // holds only users and ACLs
 	}
 }
 
@@ -48,6 +49,7 @@ func NewReplicas() *Replicas {
 	r.mu.parts = map[metadata.TopicID][]*Partition{}
 	r.mu.groups = map[string]*metadata.Group{}
 	r.mu.quotas = map[metadata.QuotaEntity]metadata.Quotas{}
+	r.mu.security = new(metadata.Image)
 	r.mu.next = 1000
 	return r
 }
@@ -59,6 +61,7 @@ type image struct {
 
 	defaults map[string]string
 	quotas   map[metadata.QuotaEntity]metadata.Quotas
+	security *metadata.Image
 }
 
 func (m image) ClusterID() string { return ClusterID }
@@ -103,6 +106,7 @@ func (r *Replicas) Image() api.Image {
 	defer r.mu.Unlock()
 	m := image{
 		groups: maps.Clone(r.mu.groups), defaults: maps.Clone(r.mu.defaults), quotas: r.mu.quotas,
+		security: r.mu.security,
 	}
 	for _, t := range r.mu.topics {
 		m.topics = append(m.topics, t)

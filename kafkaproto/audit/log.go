@@ -29,7 +29,7 @@ type Verdict string
 
 // These are the verdicts. WouldDeny is a denial that the audit mode did not enforce.
 const (
-	Allowed     Verdict = "allowed"
+	allowed     Verdict = "allowed"
 	Denied      Verdict = "denied"
 	WouldDeny   Verdict = "would_deny"
 	loginFailed Verdict = "login_failed"
@@ -98,9 +98,9 @@ func (l *Log) Denial(c Client, v Verdict, op acl.Operation, res acl.Resource, ru
 
 // Change records a change or an operator's command. detail must contain neither a secret nor the
 // contents of a record.
-func (l *Log) Change(c Client, v Verdict, op acl.Operation, res acl.Resource, rule, detail string) {
+func (l *Log) Change(c Client, op acl.Operation, res acl.Resource, rule, detail string) {
 	if l != nil {
-		e := eventOf(c, v, rule)
+		e := eventOf(c, allowed, rule)
 		e.Code, e.Kind, e.Name = op.String(), res.Type.String(), res.Name
 		l.write(appendText(l.fields(e), "detail", detail))
 	}

@@ -130,7 +130,7 @@ func (a *Authorizer) Explain(
 func (a *Authorizer) Changed(c audit.Client, op acl.Operation, res acl.Resource, detail string) {
 	if a != nil && a.o.Audit != nil {
 		_, reason := a.Explain(c, op, res)
-		a.o.Audit.Change(c, audit.Allowed, op, res, reason, detail)
+		a.o.Audit.Change(c, op, res, reason, detail)
 	}
 }
 

@@ -10,9 +10,9 @@ const (
 	// ACLsMax limits the number of ACLs, and aclBytesMax the total length of their strings.
 	ACLsMax     = 100_000
 	aclBytesMax = 32 << 20
-	// aclChangesMax limits the ACLs in one command, as Kafka's controller does. aclChangeBytesMax
+	// ACLChangesMax limits the ACLs in one command, as Kafka's controller does. aclChangeBytesMax
 	// keeps the command below maxCommandBytes even if JSON escapes every byte.
-	aclChangesMax     = 10_000
+	ACLChangesMax     = 10_000
 	aclChangeBytesMax = 2 << 20
 )
 
@@ -40,9 +40,9 @@ func (c *ChangeACLs) Check() error {
 			size += r.Size()
 		}
 	}
-	if len(c.Create)+len(c.Delete) > aclChangesMax || size > aclChangeBytesMax {
+	if len(c.Create)+len(c.Delete) > ACLChangesMax || size > aclChangeBytesMax {
 		return fmt.Errorf("%w: one request may change %d ACLs with %d MiB of names; split the request",
-			ErrSecurityLimit, aclChangesMax, aclChangeBytesMax>>20)
+			ErrSecurityLimit, ACLChangesMax, aclChangeBytesMax>>20)
 	}
 	return nil
 }
