@@ -4,80 +4,140 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
+	"strings"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
+	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/kafkaproto/certs"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
-// banner is the start-up text on the terminal. It shows the listen addresses, the data directory
-// and a command to try. Warnings about unsafe settings go to the log instead.
+// banner is the start-up text on the terminal. It shows the listen addresses, the data directory,
+// and either the effective security or a command to try. Warnings about unsafe settings go to the
+// log instead.
 type banner struct {
-	kafka      net.Addr
-	web        net.Addr
-	advertised string
-	dataDir    string
-	version    string
-
-	remoteWrites bool // the HTTP API accepts writes from other machines
-	dev          bool
+	config  *config.Config
+	kafka   []endpoint
+	web     net.Addr
+	tls     *certs.Store // nil without TLS
+	version string
 }
 
 func (b banner) print(w io.Writer) {
 	fmt.Fprintf(w, "%s\n", b.version)
-	fmt.Fprintf(w, "Kafka clients: %s   data: %s\n", b.kafka, b.dataDir)
-	web := advertisedFor("", b.web.String(), b.web)
-	fmt.Fprintf(w, "health, metrics and schedules: http://%s/health http://%s/metrics "+
-		"http://%s/v1/schedules\n", web, web, web)
-	fmt.Fprintf(w, "try: echo hello | kcat -b %s -P -t demo -H chronos-schedule-delay=10s && "+
-		"kcat -b %s -C -t demo -u\n", b.advertised, b.advertised)
-	if b.dev {
+	fmt.Fprintf(w, "Kafka clients: %s   data: %s\n", b.kafka[0].bound, b.config.DataDir)
+	fmt.Fprintf(w, "health, metrics and schedules: %s/health %[1]s/metrics %[1]s/v1/schedules\n",
+		b.config.Security.HTTPProtocol+"://"+advertisedFor("", b.web.String(), b.web))
+	if b.config.UsesSecurity() {
+		for _, e := range b.kafka {
+			fmt.Fprintf(w, "listener %s: %s://%s, advertised as %s; %s\n", e.Name, e.Protocol, e.bound,
+				e.advertised(), securityText(e.Listener))
+		}
+		fmt.Fprintf(w, "authorization: %s\n", b.authorizationText())
+	} else {
+		fmt.Fprintf(w, "try: echo hello | kcat -b %s -P -t demo -H chronos-schedule-delay=10s && "+
+			"kcat -b %[1]s -C -t demo -u\n", b.kafka[0].advertised())
+	}
+	if b.config.Dev {
 		fmt.Fprintln(w, "--dev: data is not kept after exit; to skip ahead: chronos clock advance 14d")
 	}
 }
 
-// warnings returns a warning for each unauthenticated listener that other machines can reach, and
-// for a loopback address that is advertised to remote clients.
-func (b banner) warnings() []string {
-	var all []string
-	if !httpserver.IsLoopback(b.kafka) {
-		all = append(all, fmt.Sprintf("%s is open to other machines and there is no authentication "+
-			"yet: anyone who can connect can read and write every topic", b.kafka))
-		if host, _, err := net.SplitHostPort(b.advertised); err == nil && isLocalHost(host) {
+func securityText(l config.Listener) string {
+	text := "not encrypted; "
+	if l.Protocol.UsesTLS() {
+		text = "encrypted; "
+	}
+	switch {
+	case l.Protocol.UsesSASL():
+		return text + "login with " + strings.Join(l.Mechanisms, ", ")
+	case l.Authenticates:
+		return text + "login with a client certificate"
+	}
+	return text + "clients are " + acl.Anonymous
+}
+
+func (b banner) authorizationText() string {
+	mode, supers := b.config.Authorization(), b.config.Security.SuperUserList()
+	switch {
+	case mode == authz.Off:
+		return "off; every client may do everything"
+	case len(supers) == 0:
+		return mode.String() + "; no super users"
+	}
+	return mode.String() + "; super users: " + strings.Join(supers, "; ")
+}
+
+// warnings describes the settings that leave the server unprotected or that will make clients fail.
+func (b banner) warnings() (all []string) {
+	for _, e := range b.kafka {
+		all = append(all, b.exposureWarning(e))
+		advertised, flag := e.advertised(), cluster.AdvertisingFlag(e.Name)
+		if !httpserver.IsLoopback(e.bound) && config.IsLoopback(advertised) {
 			all = append(all, fmt.Sprintf("the advertised address %s is a loopback address, which clients "+
-				"on other machines cannot use; set --advertised-addr to an address of this machine",
-				b.advertised))
+				"on other machines cannot use; set %s to an address of this machine", advertised, flag))
+		}
+		if host, _, _ := net.SplitHostPort(advertised); e.Protocol.UsesTLS() && !b.tls.Covers(host) {
+			all = append(all, fmt.Sprintf("no certificate in --tls-cert is valid for the host %s, which "+
+				"the listener %s advertises, so clients will reject it; issue a certificate for that host, "+
+				"or correct %s", host, e.Name, flag))
 		}
 	}
-	if !httpserver.IsLoopback(b.web) {
+	all = append(all, b.httpWarning())
+	if b.config.Authorization() == authz.Audit {
+		all = append(all, "--authorization audit logs denials but allows the requests; set "+
+			"--authorization enforce once the audit log has no more denials")
+	}
+	if slices.Contains(b.config.Security.SuperUserList(), acl.Anonymous) {
+		all = append(all, "--super-users has "+acl.Anonymous+", so a client without credentials may do "+
+			"everything, also through the HTTP API")
+	}
+	return slices.DeleteFunc(all, func(warning string) bool { return warning == "" })
+}
+
+// exposureWarning describes what other machines can do to a Kafka listener, or returns "".
+func (b banner) exposureWarning(e endpoint) string {
+	const anyone = "%s is open to other machines and there is no authentication: anyone who can " +
+		"connect "
+	switch {
+	case httpserver.IsLoopback(e.bound):
+	case e.Protocol == api.SASLPlaintext:
+		return fmt.Sprintf("%s is open to other machines and is not encrypted: anyone on the network "+
+			"can read its records and logins", e.bound)
+	case e.Authenticates:
+	case b.config.Authorization() == authz.Enforce:
+		return fmt.Sprintf(anyone+"has the permissions of %s", e.bound, acl.Anonymous)
+	case b.config.UsesSecurity():
+		return fmt.Sprintf(anyone+"can read and write every topic", e.bound)
+	default:
+		return fmt.Sprintf(anyone+"can read and write every topic; to secure the server, run chronos "+
+			"secure ./sec --host HOST, and then chronos serve --config ./sec/HOST/chronosdb.yaml", e.bound)
+	}
+	return ""
+}
+
+// httpWarning is like exposureWarning for the HTTP listener.
+func (b banner) httpWarning() string {
+	switch s := &b.config.Security; {
+	case httpserver.IsLoopback(b.web):
+	case b.config.Authorization() != authz.Enforce:
 		may := "read metrics and scheduled records"
-		if b.remoteWrites {
+		if b.config.HTTPRemoteWrites {
 			may += ", cancel and move records, and pause deliveries"
 		}
-		all = append(all, fmt.Sprintf("%s is open to other machines and there is no authentication "+
-			"yet: anyone who can connect can %s", b.web, may))
+		return fmt.Sprintf("%s is open to other machines and there is no authentication: anyone who "+
+			"can connect can %s", b.web, may)
+	case s.UsesHTTPS():
+	case s.Insecure:
+		return fmt.Sprintf("%s accepts passwords and tokens from other machines without encryption; "+
+			"set --http-protocol https", b.web)
+	case s.HTTPProxies == "":
+		return fmt.Sprintf("%s is not encrypted, so it refuses credentials from other machines; set "+
+			"--http-protocol https", b.web)
 	}
-	return all
-}
-
-// advertisedFor returns the address to advertise to clients. Unless an address is configured, it
-// combines the listen host with the bound port. A wildcard host becomes 127.0.0.1, which works only
-// for local clients; banner.warnings reports that case.
-func advertisedFor(configured, listen string, bound net.Addr) string {
-	if configured != "" {
-		return configured
-	}
-	host, _, err := net.SplitHostPort(listen)
-	_, port, err2 := net.SplitHostPort(bound.String())
-	if err != nil || err2 != nil {
-		return bound.String()
-	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host = "127.0.0.1"
-	}
-	return net.JoinHostPort(host, port)
-}
-
-// isLocalHost reports whether host is "localhost" or a loopback address.
-func isLocalHost(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return ""
 }

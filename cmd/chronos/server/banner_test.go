@@ -4,6 +4,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 )
 
 func tcp(t *testing.T, text string) net.Addr {
@@ -58,11 +60,11 @@ func TestBannerWarns(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := banner{kafka: tcp(t, test.bound), web: tcp(t, test.web), dataDir: "./data"}
-			b.remoteWrites = test.remoteWrites
-			b.advertised = advertisedFor(test.configured, test.listen, b.kafka)
-			if b.advertised != test.advertised {
-				t.Errorf("advertised %s, want %s", b.advertised, test.advertised)
+			c := config.Default()
+			c.KafkaAddr, c.AdvertisedAddr, c.HTTPRemoteWrites = test.listen, test.configured, test.remoteWrites
+			b := banner{config: &c, kafka: []endpoint{{c.Listeners()[0], tcp(t, test.bound)}}, web: tcp(t, test.web)}
+			if got := b.kafka[0].advertised(); got != test.advertised {
+				t.Errorf("advertised %s, want %s", got, test.advertised)
 			}
 			got := b.warnings()
 			if len(got) != len(test.warnings) {
@@ -78,7 +80,7 @@ func TestBannerWarns(t *testing.T) {
 			if strings.Contains(out.String(), "http://[::]") || strings.Contains(out.String(), "http://0.0.0.0") {
 				t.Errorf("a link has a wildcard address:\n%s", out.String())
 			}
-			for _, part := range []string{test.bound, "./data", "/health", "kcat -b " + b.advertised} {
+			for _, part := range []string{test.bound, "./data", "/health", "kcat -b " + test.advertised} {
 				if !strings.Contains(out.String(), part) {
 					t.Errorf("the banner does not say %q:\n%s", part, out.String())
 				}

@@ -15,9 +15,13 @@ import (
 func (s *Server) publishHTTP() api.BrokerConfig {
 	identity := httpapi.Identity(s.replicas.ClusterID(), strconv.Itoa(int(s.replicas.NodeID())))
 	s.identity.Store(&identity)
+	addr, isHTTPS := s.web.Addr().String(), s.config.Security.UsesHTTPS()
+	if isHTTPS {
+		addr = "https://" + addr
+	}
 	return api.BrokerConfig{
-		Name: httpapi.ListenerConfig, Type: metadata.ConfigString, Value: s.web.Addr().String(),
-		Set: s.config.HTTPAddr != defaults.HTTPAddr,
+		Name: httpapi.ListenerConfig, Type: metadata.ConfigString, Value: addr,
+		Set: s.config.HTTPAddr != defaults.HTTPAddr || isHTTPS,
 		Doc: "The address on which the HTTP API listens (--http-addr).",
 	}
 }

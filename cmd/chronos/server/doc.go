@@ -10,12 +10,13 @@
 //	defer s.Close() // Until then, clients can connect to s.KafkaAddr().
 //
 // Start opens the HTTP listener first, so that /health can report the progress of recovery. It then
-// opens the peer network, storage, the coordinators, share groups and the Kafka listener. Close
+// opens the peer network, storage, the coordinators, share groups and the Kafka listeners. Close
 // transfers a broker's leaderships, drains requests and closes the components in reverse order.
 //
 // Package config builds the settings from flags, environment and file. Packages coordinators and
 // shares connect groups and transactions to partitions. Package httpserver serves health, metrics
-// and httpapi. Package process reads the resource limits of the machine.
+// and httpapi. Package process reads the resource limits of the machine. Package access holds the
+// certificates, the authenticator, the authorizer and the audit log, which all listeners share.
 //
 // dev.go has the server for tests (--dev), whose clock Advance moves forward.
 //

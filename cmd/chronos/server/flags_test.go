@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -157,7 +158,7 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	const ofTLS = "see TestBrokersWithCertificatesTalkTLS"
 	rows := map[string]string{"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS}
 	rows["dev"] = "see package chronostest"
-	for _, tc := range brokerFlagCases {
+	for _, tc := range slices.Concat(brokerFlagCases, securityFlagCases) {
 		rows[tc.name] = tc.value
 	}
 	for _, tc := range all {

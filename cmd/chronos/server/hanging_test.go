@@ -25,6 +25,9 @@ import (
 func (s *Server) openAdmin(t *testing.T) *kadm.Client {
 	t.Helper()
 	s.config.HTTPAddr = "127.0.0.1:0"
+	if err := s.openAccess(); err != nil {
+		t.Fatal(err)
+	}
 	if err := s.openWeb(); err != nil {
 		t.Fatal(err)
 	}

@@ -2,23 +2,22 @@ package server
 
 import (
 	"fmt"
-	"net"
-	"time"
+	"maps"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
-	"github.com/chronosdb/chronosdb/kafkaproto/peer"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// certificateWarnPeriod is how long before its expiry a certificate is reported.
-const certificateWarnPeriod = 14 * 24 * time.Hour
-
-// peerReadings returns the health readings for a broker's addresses and certificates.
+// peerReadings returns the health readings for a broker's addresses, settings and certificates.
 func (s *Server) peerReadings() []condition.Reading {
 	return []condition.Reading{
 		addressesReading(s.broker.AddressConflicts(), s.broker.View().Brokers),
 		otherClusterReading(s.broker.Foreign()),
-		certificateReading(s.peers.Certificates(), s.clock.Now()),
+		securitySettingsReading(s.broker.View().Brokers),
+		certificateReading("peer_certificate", "between brokers", s.peers.Certificates(), s.clock.Now()),
 	}
 }
 
@@ -38,28 +37,28 @@ func addressesReading(
 		r.Remedy = "restart one of them with its own " + c.Flag
 		return r
 	}
-	var local, remote *cluster.BrokerState
-	for i, b := range brokers {
-		if isLocalAddr(b.ClientAddr) {
-			local = &brokers[i]
-		} else {
-			remote = &brokers[i]
+	// These maps are keyed by listener name. A listener for local tools may be on loopback everywhere.
+	locals, remotes := map[string]*metadata.Broker{}, map[string]*metadata.Broker{}
+	for _, b := range brokers {
+		for _, l := range b.Listeners() {
+			if config.IsLoopback(l.Addr) {
+				locals[l.Name] = b.Broker
+			} else {
+				remotes[l.Name] = b.Broker
+			}
 		}
 	}
-	if local != nil && remote != nil {
-		r.Level = condition.Near
-		r.Summary = fmt.Sprintf("broker %d advertises the address %s, which clients on other machines"+
-			" cannot reach, while broker %d advertises %s", local.Node, local.ClientAddr, remote.Node,
-			remote.ClientAddr)
-		r.Remedy = fmt.Sprintf("restart broker %d with a --kafka-addr or an --advertised-addr that all"+
-			" clients can reach", local.Node)
+	for _, name := range slices.Sorted(maps.Keys(locals)) {
+		if local, remote := locals[name], remotes[name]; remote != nil {
+			r.Level = condition.Near
+			r.Summary = fmt.Sprintf("broker %d advertises the address %s, which clients on other machines"+
+				" cannot reach, while broker %d advertises %s", local.Node, local.AddrOn(name), remote.Node,
+				remote.AddrOn(name))
+			r.Remedy = fmt.Sprintf("restart broker %d with an address in %s that all clients can reach",
+				local.Node, cluster.AdvertisingFlag(name))
+		}
 	}
 	return r
-}
-
-func isLocalAddr(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr)
-	return isLocalHost(host)
 }
 
 // otherClusterReading reports contact with a broker of another cluster. The level is Failing only
@@ -72,30 +71,6 @@ func otherClusterReading(f *cluster.Foreign) condition.Reading {
 		if f.IsSecond {
 			r.Level = condition.Failing
 		}
-	}
-	return r
-}
-
-// certificateReading reports a peer certificate that has expired, expires soon or cannot be
-// reloaded. c is nil for a broker without TLS.
-func certificateReading(c *peer.CertificateState, now time.Time) condition.Reading {
-	r := condition.Reading{
-		Name:   "peer_certificate",
-		Remedy: "replace the certificate files; the broker reloads them without a restart",
-	}
-	if c == nil {
-		return r
-	}
-	which := fmt.Sprintf("the certificate %q in %s", c.Subject, c.Flag)
-	switch left, end := c.Expires.Sub(now), c.Expires.UTC().Format(time.RFC3339); {
-	case left < 0:
-		r.Level = condition.Failing
-		r.Summary = fmt.Sprintf("%s expired at %s, so new connections between brokers fail", which, end)
-	case left < certificateWarnPeriod || c.ReloadErr != nil:
-		r.Level, r.Summary = condition.Near, fmt.Sprintf("%s expires at %s", which, end)
-	}
-	if c.ReloadErr != nil {
-		r.Summary += fmt.Sprintf(", and the files on disk cannot be used: %v", c.ReloadErr)
 	}
 	return r
 }

@@ -17,7 +17,7 @@ import (
 func TestPeerReadings(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	certificate := func(left time.Duration, err error) condition.Reading {
-		return certificateReading(&peer.CertificateState{Expires: now.Add(left), Flag: "--peer-ca", ReloadErr: err}, now)
+		return certificateReading("peer_certificate", "between brokers", &peer.CertificateState{Expires: now.Add(left), Flag: "--peer-ca", ReloadErr: err}, now)
 	}
 	advertising := func(addrs ...string) condition.Reading {
 		var brokers []cluster.BrokerState

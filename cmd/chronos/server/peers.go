@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
@@ -14,10 +15,6 @@ func (s *Server) openPeers() error {
 	c := &s.config.Cluster
 	if !c.IsEnabled() {
 		return nil
-	}
-	certificates, err := c.LoadTLS(s.clock.Now())
-	if err != nil {
-		return err
 	}
 	listener, err := listen(s.o.PeerListener, c.PeerAddr)
 	if err != nil {
@@ -32,20 +29,19 @@ func (s *Server) openPeers() error {
 	}
 	logger := s.logger.Named("cluster")
 	s.peers = peer.New(peer.Options{
-		Listener: listener, TLS: certificates, AllowPlaintext: c.AllowPlaintext, Clock: s.o.Clock,
+		Listener: listener, TLS: s.peerTLS, AllowPlaintext: c.AllowPlaintext, Clock: s.o.Clock,
 		Logger: logger,
 	})
-	clientAddr := advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr,
-		address(s.config.KafkaAddr))
-	if s.config.AdvertisedAddr == "" && isLocalAddr(clientAddr) &&
-		!isLocalAddr(s.config.AdvertisedPeerAddr()) {
+	clientAddr, security := registrationOf(s.config)
+	if s.config.AdvertisedAddr == "" && config.IsLoopback(clientAddr) &&
+		!config.IsLoopback(s.config.AdvertisedPeerAddr()) {
 		logger.Warn(fmt.Sprintf("other brokers reach this one at %s, but it advertises %s to clients,"+
 			" which works only on this machine; set --kafka-addr or --advertised-addr",
 			s.config.AdvertisedPeerAddr(), clientAddr))
 	}
 	s.broker = cluster.New(cluster.Options{
 		Node: int32(s.config.NodeID), PeerAddr: s.config.AdvertisedPeerAddr(), ClientAddr: clientAddr,
-		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(),
+		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(), Security: security,
 		AcceptLoss: c.AcceptLoss, Network: s.peers, Clock: s.o.Clock, Logger: logger,
 	})
 	s.peers.Identify(s.broker)
@@ -64,11 +60,11 @@ func (a address) String() string { return string(a) }
 
 // awaitCluster lets the coordinators track partition leadership, and then waits until the broker is
 // ready for clients. It does nothing on a single node.
-func (s *Server) awaitCluster(ctx context.Context) {
+func (s *Server) awaitCluster(ctx context.Context) error {
 	if s.broker == nil {
-		return
+		return nil
 	}
 	s.coordinators.JoinCluster()
 	s.health.NotReady("waiting for a quorum of brokers")
-	_ = s.broker.AwaitReady(ctx) // This fails only when ctx ends, which the caller checks.
+	return s.broker.AwaitReady(ctx)
 }

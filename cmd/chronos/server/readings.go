@@ -44,6 +44,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		f := sampler.Get()
 		f.Others = append([]condition.Reading{stallReading(stalls.Stall())}, f.Others...)
 		f.Others = append(f.Others, s.shares.Readings()...)
+		f.Others = append(f.Others, s.securityReadings()...)
 		if r := s.replicas.ClusterReport(); r != nil {
 			_, now := s.clock.Read()
 			f.Others = append(f.Others, clusterReadings(r, now-began)...)

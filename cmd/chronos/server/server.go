@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/access"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
@@ -83,10 +84,14 @@ type Server struct {
 	closeOnce func() error
 	health    *health.Probes
 	registry  *prometheus.Registry
-	api       *httpapi.API
 	identity  atomic.Pointer[string] // nil until publishHTTP has run
 	dev       *devMode               // nil without Config.Dev
 
+	access       *access.Control
+	stopReloads  func() // nil without security settings
+	peerTLS      *peer.Certificates
+	endpoints    []endpoint
+	api          *httpapi.API
 	web          *httpserver.Server
 	peers        *peer.Network // nil on a single node, like broker
 	broker       *cluster.Broker
@@ -112,12 +117,9 @@ func newServer(o Options) *Server {
 		health: health.NewProbes(), registry: prometheus.NewRegistry(),
 	}
 	s.config, s.closeOnce = &s.o.Config, sync.OnceValue(s.close)
-	api := httpapi.Options{AllowRemoteWrites: o.Config.HTTPRemoteWrites, Logger: logger.Named("api")}
 	if s.config.Dev {
 		s.enableDev()
-		api.DevClock = s
 	}
-	s.api = httpapi.New(api)
 	for addr, listener := range s.givenListeners() {
 		*addr = listener.Addr().String()
 	}
@@ -157,7 +159,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	return s, nil
 }
 
-// KafkaAddr returns the address on which the server accepts Kafka clients.
+// KafkaAddr returns the address of the server's first listener for Kafka clients.
 func (s *Server) KafkaAddr() net.Addr { return s.kafka.Addr() }
 
 // HTTPAddr returns the address of /health, /metrics and /v1.
@@ -186,6 +188,9 @@ func (s *Server) open(ctx context.Context) error {
 	if err := s.createDevDir(); err != nil {
 		return err
 	}
+	if err := s.openAccess(); err != nil {
+		return err
+	}
 	if err := s.openWeb(); err != nil {
 		return err
 	}
@@ -198,7 +203,9 @@ func (s *Server) open(ctx context.Context) error {
 	if s.broker != nil {
 		s.api.OpenEarly(s.replicas)
 	}
-	s.awaitCluster(ctx)
+	if err := s.awaitCluster(ctx); err != nil {
+		return err
+	}
 	s.openShares()
 	if s.config.FsyncMode == log.Periodic.String() {
 		s.coordinators.AbortOrphans(ctx)
@@ -213,8 +220,47 @@ func (s *Server) open(ctx context.Context) error {
 	return nil
 }
 
-// openWeb starts the HTTP server. It runs first, so that /health can report the progress of
-// recovery.
+// openAccess loads the certificates and the admin password, and starts to reload them. It runs
+// before any port is opened.
+func (s *Server) openAccess() (err error) {
+	if s.peerTLS, err = s.config.Cluster.LoadTLS(s.clock.Now()); err != nil {
+		return err
+	}
+	s.access, err = access.Open(access.Options{
+		Config: s.config, PeerCAs: s.peerTLS.Authorities, Clock: s.clock, Logger: s.logger,
+	})
+	if err == nil && s.config.UsesSecurity() {
+		s.stopReloads = s.repeat(access.ReloadInterval, s.access.Reload)
+	}
+	return err
+}
+
+// repeat calls job after each interval, until stop is called.
+func (s *Server) repeat(interval time.Duration, job func()) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done, timer := make(chan struct{}), s.clock.NewTimer(interval)
+	// stop ends this goroutine and waits for it.
+	go func() {
+		defer close(done)
+		defer timer.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-timer.C():
+				job()
+				timer.Reset(interval)
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// openWeb starts the HTTP server. It runs before storage is opened, so that /health can report the
+// progress of recovery.
 func (s *Server) openWeb() error {
 	s.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -227,7 +273,16 @@ func (s *Server) openWeb() error {
 		}
 		return fmt.Errorf("%w; choose another address with --http-addr", err)
 	}
+	gate := s.access.NewGate()
+	api := httpapi.Options{
+		Gate: gate, AllowRemoteWrites: s.config.HTTPRemoteWrites, Logger: s.logger.Named("api"),
+	}
+	if s.config.Dev {
+		api.DevClock = s
+	}
+	s.api = httpapi.New(api)
 	s.web = httpserver.Start(listener, httpserver.Options{
+		Gate: gate, TLS: s.access.HTTPS(),
 		Health: s.health, Metrics: s.registry, API: http.HandlerFunc(s.serveAPI),
 		ConnectionsMax: httpserver.ConnectionsFor(s.config.HTTPConnections),
 		Logger:         s.logger.Named("http"),
@@ -372,18 +427,24 @@ func (s *Server) storageFailed(err error) {
 	}
 }
 
-// openFrontend starts the Kafka listener. It runs last, so that during a long recovery clients get
+// openFrontend starts the Kafka listeners. It runs last, so that during a long recovery clients get
 // a refused connection and retry instead of waiting for a response.
 func (s *Server) openFrontend() error {
-	listener, err := listen(s.o.KafkaListener, s.config.KafkaAddr)
+	if err := s.access.UseMetadata(s.replicas.Image); err != nil {
+		return err
+	}
+	listeners, err := s.listenForClients()
 	if err != nil {
-		return fmt.Errorf("%w; choose another address with --kafka-addr", err)
+		return err
 	}
 	s.kafka, err = kafkaproto.NewServer(kafkaproto.Options{
-		Listeners: []kafkaproto.Listener{{
-			Listener:   listener,
-			Advertised: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
-		}},
+		Listeners:          listeners,
+		TLS:                s.access.TLS,
+		Authenticator:      s.access.Authenticator,
+		Authorizer:         s.access.Authorizer,
+		Audit:              s.access.Audit,
+		AdminUser:          s.config.Security.AdminUser(),
+		MaxReauth:          s.config.Security.MaxReauth,
 		Replicas:           s.replicas,
 		Groups:             s.coordinators.Groups,
 		Transactions:       s.coordinators.Transactions,
@@ -400,10 +461,11 @@ func (s *Server) openFrontend() error {
 		Logger:             s.logger,
 	})
 	if err != nil {
-		return errors.Join(err, listener.Close())
+		closeListeners(listeners)
+		return err
 	}
 	if s.broker == nil {
-		s.stopTicking = s.tickStallTimer()
+		s.stopTicking = s.repeat(stallTick, func() { s.replicas.StallTimer().Tick(stallTick) })
 	}
 	s.watcher = s.startWatcher()
 	s.registry.MustRegister(newExporter(s))
@@ -412,7 +474,7 @@ func (s *Server) openFrontend() error {
 	go func() {
 		defer close(s.served)
 		if err := s.kafka.Serve(); err != nil {
-			s.serveErr = fmt.Errorf("clients can no longer connect to %s: %w", s.kafka.Addr(), err)
+			s.serveErr = fmt.Errorf("clients can no longer connect: %w", err)
 		}
 	}()
 	if s.broker != nil {
@@ -427,15 +489,14 @@ func (s *Server) openFrontend() error {
 // announce prints the banner and logs that the server is serving.
 func (s *Server) announce(took time.Duration) {
 	b := banner{
-		kafka: s.kafka.Addr(), web: s.web.Addr(), dataDir: s.config.DataDir,
-		version: s.o.Version, remoteWrites: s.config.HTTPRemoteWrites, dev: s.config.Dev,
-		advertised: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
+		config: s.config, kafka: s.endpoints, web: s.web.Addr(), tls: s.access.TLS, version: s.o.Version,
 	}
 	b.print(s.o.Banner)
 	s.logger.Info("serving",
 		zap.String("version", s.o.Version), zap.String("data_dir", s.config.DataDir),
-		zap.String("kafka_addr", b.kafka.String()), zap.String("http_addr", b.web.String()),
-		zap.String("advertised_addr", b.advertised), zap.String("cluster_id", s.replicas.ClusterID()),
+		zap.String("kafka_addr", s.KafkaAddr().String()), zap.String("http_addr", b.web.String()),
+		zap.String("advertised_addr", s.endpoints[0].advertised()),
+		zap.String("cluster_id", s.replicas.ClusterID()),
 		zap.String("fsync_mode", s.config.FsyncMode), zap.Duration("took", took))
 	for _, warning := range b.warnings() {
 		s.logger.Warn(warning)
@@ -446,7 +507,9 @@ func (s *Server) announce(took time.Duration) {
 // been closed.
 func (s *Server) close() error {
 	s.health.NotReady("draining")
-	s.api.Close()
+	if s.api != nil {
+		s.api.Close()
+	}
 	if s.dev != nil {
 		s.dev.stop(errStopped)
 	}
@@ -486,6 +549,12 @@ func (s *Server) close() error {
 	}
 	if s.web != nil {
 		s.web.Close()
+	}
+	if s.stopReloads != nil {
+		s.stopReloads()
+	}
+	if s.access != nil {
+		s.access.Close()
 	}
 	for _, listener := range s.givenListeners() {
 		_ = listener.Close() // It is still open only if the start failed before using it.

@@ -12,7 +12,7 @@ func newExporter(s *Server) *metrics.Exporter {
 		replicas := s.replicas.Metrics()
 		return metrics.Snapshot{
 			Node:    int32(s.config.NodeID),
-			Address: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
+			Address: s.endpoints[0].advertised(),
 			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.coordinators.Groups.Metrics(),
 			Transactions: s.coordinators.Transactions.Metrics(), Memory: s.memory.Metrics(),
 			Shares:  s.shares.Metrics(),
@@ -23,6 +23,10 @@ func newExporter(s *Server) *metrics.Exporter {
 	return metrics.New(func() metrics.Snapshot {
 		all, seen := sampler.Get(), s.watcher.Now()
 		all.Levels, all.Limits, all.Disk, all.Stall = seen.Levels, seen.Limits, seen.Disk, stalls.Stall()
+		all.Security = metrics.Security{
+			TLS: s.access.TLS.State(), Authentications: s.access.Authenticator.Stats(),
+			Denials: s.access.Authorizer.Denials(), FailedHandshakes: s.web.FailedHandshakes(),
+		}
 		if s.broker != nil {
 			all.Cluster, all.Peers = s.replicas.ClusterReport(), s.peers.Stats()
 			all.Certificates = s.peers.Certificates()

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"fmt"
 	"time"
 
@@ -12,30 +11,6 @@ import (
 // stallTick is how often a single node checks whether its disk hangs. A broker checks as part of
 // its cluster tick.
 const stallTick = time.Second
-
-// tickStallTimer ticks the stall timer of a single node until stop is called.
-func (s *Server) tickStallTimer() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	done, timer := make(chan struct{}), s.clock.NewTimer(stallTick)
-	// stop ends this goroutine and waits for it.
-	go func() {
-		defer close(done)
-		defer timer.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-timer.C():
-				s.replicas.StallTimer().Tick(stallTick)
-				timer.Reset(stallTick)
-			}
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
-}
 
 // stallReading reports this server's own disk. stall is how long it has been hanging, or 0.
 func stallReading(stall time.Duration) condition.Reading {

@@ -24,7 +24,7 @@ func TestASingleNodeReportsAHungDisk(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if err := errors.Join(s.openWeb(), s.openStorage(t.Context())); err != nil {
+	if err := errors.Join(s.openAccess(), s.openWeb(), s.openStorage(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	s.openShares()

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -14,11 +15,7 @@ import (
 func (c *Config) BrokerConfigs() []api.BrokerConfig {
 	d := Default()
 	return slices.Concat(c.topicBrokerConfigs(), c.Groups.brokerConfigs(), c.Consumer.brokerConfigs(),
-		c.Share.brokerConfigs(), []api.BrokerConfig{
-			{
-				Name: "listeners", Type: metadata.ConfigString, Value: "PLAINTEXT://" + c.KafkaAddr,
-				Set: c.KafkaAddr != d.KafkaAddr, Doc: "The listen address for Kafka clients (--kafka-addr).",
-			},
+		c.Share.brokerConfigs(), c.listenerConfigs(), []api.BrokerConfig{
 			{
 				Name: "log.dirs", Type: metadata.ConfigString, Value: c.DataDir, Set: c.DataDir != d.DataDir,
 				Doc: "The data directory (--data-dir).",
@@ -118,6 +115,48 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 				Doc: "Disk space for the commit journal (--journal-size).",
 			},
 		})
+}
+
+// listenerConfigs describes the listeners. As in Kafka, their names are in upper case, and the
+// default listener is named after its protocol.
+func (c *Config) listenerConfigs() []api.BrokerConfig {
+	var addrs, protocols, mechanisms []string
+	for _, l := range c.Listeners() {
+		name := strings.ToUpper(l.Name)
+		if l.IsDefault() {
+			name = l.Protocol.KafkaName()
+		}
+		addrs = append(addrs, name+"://"+l.Addr)
+		protocols = append(protocols, name+":"+l.Protocol.KafkaName())
+		mechanisms = append(mechanisms, l.Mechanisms...)
+	}
+	listeners := api.BrokerConfig{
+		Name: "listeners", Type: metadata.ConfigString, Value: strings.Join(addrs, ","),
+		Set: c.KafkaAddr != Default().KafkaAddr || c.UsesSecurity(),
+		Doc: "The listen addresses for Kafka clients (--kafka-addr), including --listeners.",
+	}
+	if !c.UsesSecurity() {
+		return []api.BrokerConfig{listeners}
+	}
+	slices.Sort(mechanisms)
+	return []api.BrokerConfig{
+		listeners,
+		{
+			Name: "listener.security.protocol.map", Type: metadata.ConfigString, Set: true,
+			Value: strings.Join(protocols, ","),
+			Doc:   "The security protocol of each listener (--kafka-protocol, --listeners).",
+		},
+		{
+			Name: "sasl.enabled.mechanisms", Type: metadata.ConfigList,
+			Value: strings.Join(slices.Compact(mechanisms), ","), Set: c.Security.Mechanisms != "",
+			Doc: "The SASL mechanisms that at least one listener offers (--sasl-mechanisms).",
+		},
+		{
+			Name: "connections.max.reauth.ms", Type: metadata.ConfigLong, Set: c.Security.MaxReauth != 0,
+			Value: strconv.FormatInt(c.Security.MaxReauth.Milliseconds(), 10),
+			Doc:   "The time after which a SASL client must authenticate again (--max-reauth).",
+		},
+	}
 }
 
 // bytesPerSecond formats a rate limit as Kafka does: as a double, whose maximum means unlimited.

@@ -34,25 +34,23 @@ const weightDefault = 100
 func (c *Cluster) IsEnabled() bool { return c.PeerAddr != "" }
 
 func (c *Cluster) register(f *pflag.FlagSet) {
-	text := func(target *string, kind string) pflag.Value {
-		return flagvalue.Optional(flagvalue.Text(target, kind))
-	}
 	f.Var(flagvalue.Optional(flagvalue.Address(&c.PeerAddr)), "peer-addr",
 		"listen address for other brokers; permanently makes this server a broker of a cluster")
-	f.Var(text(&c.Peers, brokersKind), "peers",
+	f.Var(optionalText(&c.Peers, brokersKind), "peers",
 		"brokers that bootstrap a cluster together, as 1@host:9093,2@host:9093,3@host:9093")
-	f.Var(text(&c.Join, brokersKind), "join",
+	f.Var(optionalText(&c.Join, brokersKind), "join",
 		"peer addresses of brokers in an existing cluster to join")
 	f.Var(flagvalue.Advertised(&c.AdvertisedPeerAddr), "advertised-peer-addr",
 		"address advertised to other brokers (default: its entry in --peers, or --peer-addr)")
-	f.Var(text(&c.Rack, "name"), "rack",
+	f.Var(optionalText(&c.Rack, "name"), "rack",
 		"rack or zone of this broker; replicas are spread across racks, and consumers with the\nsame "+
 			"client.rack fetch from this broker")
 	f.Var(flagvalue.Integer(&c.Weight, 1, cluster.WeightMax), "weight",
 		"relative weight of this broker in the placement of new partitions")
-	f.Var(text(&c.Cert, "file"), "peer-cert", "this broker's certificate for mutual TLS, in PEM")
-	f.Var(text(&c.Key, "file"), "peer-key", "private key for --peer-cert, in PEM")
-	f.Var(text(&c.CA, "file"), "peer-ca",
+	f.Var(optionalText(&c.Cert, "file"), "peer-cert",
+		"this broker's certificate for mutual TLS, in PEM")
+	f.Var(optionalText(&c.Key, "file"), "peer-key", "private key for --peer-cert, in PEM")
+	f.Var(optionalText(&c.CA, "file"), "peer-ca",
 		"CA certificate that signs the brokers' certificates, in PEM")
 	f.Var(flagvalue.Boolean(&c.AllowPlaintext), "peer-allow-plaintext",
 		"connect to brokers on other machines without TLS; anyone who can reach --peer-addr\ncan then "+
@@ -132,7 +130,6 @@ func (c *Config) checkCluster() error {
 	for _, addr := range k.JoinList() {
 		err = cmp.Or(err, checkReachable("--join", addr))
 	}
-	_, clientPort, _ := net.SplitHostPort(c.KafkaAddr)
 	switch {
 	case err != nil:
 		return err
@@ -144,9 +141,6 @@ func (c *Config) checkCluster() error {
 			"--peers bootstraps a new cluster and --join joins an existing one; give only one of them")
 	case len(peers) > 0 && peers[int32(c.NodeID)] == "":
 		return usage.Errorf("--peers does not list this broker, whose --node-id is %d", c.NodeID)
-	case clientPort == "0" && c.AdvertisedAddr == "":
-		return usage.Errorf(
-			"--kafka-addr needs a fixed port in a cluster, because other brokers advertise it to clients")
 	case (k.Cert == "") != (k.Key == "") || (k.Cert == "") != (k.CA == ""):
 		return usage.Errorf("--peer-cert, --peer-key and --peer-ca go together; give all three")
 	case checkReachable("", c.AdvertisedPeerAddr()) != nil:

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -23,7 +24,7 @@ type Config struct {
 	NodeID           int64
 	DataDir          string
 	Dev              bool   // use a temporary DataDir and a clock that can be advanced
-	KafkaAddr        string // host:port to listen on for Kafka clients
+	KafkaAddr        string // host:port to listen on for Kafka clients, or Off
 	HTTPAddr         string // host:port to listen on for /health, /metrics and the HTTP API
 	HTTPRemoteWrites bool   // the HTTP API accepts writes from other machines
 	HTTPConnections  int64  // maximum number of open HTTP connections
@@ -50,6 +51,7 @@ type Config struct {
 	MaxRequestBytes  int64         // limit for Produce; other requests are limited to 1 MiB
 	Groups           Groups
 	Cluster          Cluster
+	Security         Security
 	MaxConnections   int64 // limit on Kafka connections; the longest-idle one is evicted
 	MaxPerAddress    int64 // limit on Kafka connections per remote IP; 0 is unlimited
 	Consumer         Consumer
@@ -91,7 +93,7 @@ const (
 )
 
 // Default returns the default settings. The server listens only on loopback addresses, because
-// there is no authentication yet.
+// clients are not authenticated by default.
 func Default() Config {
 	return Config{
 		NodeID:           1,
@@ -119,6 +121,7 @@ func Default() Config {
 		MaxRequestBytes:  kafkaproto.MaxRequestBytesDefault,
 		Groups:           defaultGroups(),
 		Cluster:          Cluster{Weight: weightDefault},
+		Security:         defaultSecurity(),
 		MaxConnections:   kafkaproto.ConnectionsMaxDefault,
 		Consumer:         defaultConsumer(),
 		Share:            defaultShare(),
@@ -140,7 +143,7 @@ func (c *Config) Check() error {
 	if c.Dev && c.Cluster.IsEnabled() {
 		return usage.Errorf("--dev runs a single node; remove either --dev or --peer-addr")
 	}
-	return c.checkCluster()
+	return cmp.Or(c.checkCluster(), c.checkSecurity())
 }
 
 // Register adds a flag for each field of c, with the field's current value as the default. --help
@@ -149,7 +152,8 @@ func (c *Config) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	f.Var(flagvalue.Directory(&c.DataDir), "data-dir",
 		"directory that holds the logs; created if missing")
-	f.Var(flagvalue.Address(&c.KafkaAddr), "kafka-addr", "listen address for Kafka clients")
+	f.Var(addressOrOff(&c.KafkaAddr), "kafka-addr",
+		"listen address for Kafka clients; off leaves only --listeners")
 	f.Var(flagvalue.Address(&c.HTTPAddr), "http-addr", "listen address for /health, /metrics and /v1")
 	f.Var(flagvalue.Boolean(&c.HTTPRemoteWrites), "http-allow-remote-writes",
 		"accept HTTP writes (such as cancel, move, pause and clock accept) from other machines;\na "+
@@ -224,6 +228,7 @@ func (c *Config) registerScrub(f *pflag.FlagSet) {
 
 func (c *Config) registerComponents(f *pflag.FlagSet) {
 	c.registerDev(f)
+	c.Security.register(f)
 	c.Cluster.register(f)
 	c.Groups.register(f)
 	c.Consumer.register(f)

@@ -18,6 +18,13 @@ var HelpSections = []usage.Section{
 		"fsync-*", "segment-size", "journal-size", "scrub-*",
 	}},
 	{Title: "Retention and compaction", Flags: []string{"retention-*", "compaction-*"}},
+	{Title: "Listeners and TLS", Flags: []string{
+		"kafka-protocol", "listeners", "advertised-listeners", "http-protocol", "tls-*", "insecure",
+	}},
+	{Title: "Authentication and authorization", Flags: []string{
+		"admin-password-file", "sasl-mechanisms", "max-reauth", "oauth-*", "authorization",
+		"super-users", "http-proxies", "audit-log",
+	}},
 	{Title: "Connections and requests", Flags: []string{
 		"max-connections*", "max-request-bytes", "http-*",
 	}},

@@ -63,12 +63,21 @@ func applyEnv(flags *pflag.FlagSet, environ []string) error {
 		if flag == nil || envName(flag.Name) != name {
 			return unknownVariable(flags, name)
 		}
+		if isPEM(value) {
+			return usage.Errorf("environment variable %s %s", name, pemAdvice)
+		}
 		if err := setUnlessChanged(flags, flag, value); err != nil {
 			return usage.Errorf("environment variable %s=%q: %v", name, value, err)
 		}
 	}
 	return nil
 }
+
+const pemAdvice = "holds PEM text; save the text in a file, and give the path of that file"
+
+// isPEM reports whether a value is the content of a PEM file. No error may quote such a value,
+// because it can be a private key.
+func isPEM(value string) bool { return strings.Contains(value, "-----BEGIN ") }
 
 // unknownVariable returns the error for a CHRONOS_ variable that names no flag.
 func unknownVariable(flags *pflag.FlagSet, name string) error {

@@ -14,6 +14,13 @@ import (
 const (
 	brokersKind = "list"
 	pairsKind   = "name=value ..."
+
+	listenersKind  = "name=protocol://host:port,..."
+	advertisedKind = "name=host:port,..."
+	filesKind      = "file,..."
+	rulesKind      = "rules"
+	principalsKind = "principal;..."
+	networksKind   = "cidr,..."
 )
 
 // collection describes how a flag that takes several values spells a YAML list or map.
@@ -28,6 +35,13 @@ var collections = map[string]collection{
 	flagvalue.ListKind: {",", "", "a single value or a list of names, such as [a, b]"},
 	brokersKind:        {",", "@", "a list of brokers, such as [1@host1:9093, 2@host2:9093]"},
 	pairsKind:          {" ", "=", "a map of topic configs, such as {retention.ms: 86400000}"},
+
+	listenersKind:  {",", "=", `a list of listeners, such as ["apps=sasl_ssl://0.0.0.0:9094"]`},
+	advertisedKind: {",", "=", `a list of addresses, such as ["apps=host1:9094"]`},
+	filesKind:      {",", "", "a path or a list of paths"},
+	rulesKind:      {",", "", "a rule or a list of rules"},
+	principalsKind: {";", "", `a list of principals, such as ["User:alice", "User:bob"]`},
+	networksKind:   {",", "", "a list of addresses or networks, such as [10.0.0.0/24]"},
 }
 
 // item is a part of a flag's text, with its line in the file.
@@ -53,6 +67,9 @@ func applyValue(flags *pflag.FlagSet, path string, key, value *yaml.Node) error 
 		}
 	}
 	whole := item{joinItems(items, c.separator), key.Line}
+	if isPEM(whole.text) {
+		return usage.Errorf("%s:%d: key %q %s", path, key.Line, key.Value, pemAdvice)
+	}
 	err := setUnlessChanged(flags, flag, whole.text)
 	if err == nil {
 		return nil

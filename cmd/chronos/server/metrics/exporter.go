@@ -37,6 +37,7 @@ type Snapshot struct {
 	Cluster      *cluster.Report // nil on a single node
 	Peers        peer.Stats
 	Certificates *peer.CertificateState // nil without TLS between brokers
+	Security     Security
 }
 
 // Exporter is a prometheus.Collector that converts a Snapshot to metrics. It stores no values: the

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
@@ -85,6 +86,7 @@ func fullSnapshot() Snapshot {
 			}, {Topic: replication.OtherTopics}},
 		},
 	}
+	s.Security.TLS, s.Kafka.Listeners = &certs.State{}, []kafkaproto.ListenerStats{{Name: "default"}}
 	s.Certificates = &peer.CertificateState{}
 	s.Cluster = &cluster.Report{
 		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true}},
