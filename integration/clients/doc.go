@@ -7,4 +7,7 @@
 //
 // make clients runs the tests against three brokers, and kills a broker wherever a test calls kill.
 // It then kills brokers at arbitrary moments while a worker program of each library runs.
+//
+// The tests in the directory secure connect these clients, franz-go, kcat and kafkajs through TLS
+// and each authentication mechanism.
 package clients

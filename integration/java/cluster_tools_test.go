@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,8 @@ type toolbox struct {
 	*harness.Cluster
 	in  io.Writer
 	out *bufio.Scanner
+	// connection has the arguments with which a tool connects, if it does not use broker 1.
+	connection string
 }
 
 // TestKafkaToolsOnACluster checks that Kafka's tools behave as docs/cluster.md describes. Each step
@@ -50,11 +53,12 @@ func TestKafkaToolsOnACluster(t *testing.T) {
 	}
 }
 
-func startTools(t *testing.T) *toolbox {
+func startTools(t *testing.T, jvmOptions ...string) *toolbox {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), programMax)
 	cmd := exec.CommandContext(ctx, "java", "-cp", filepath.Join(programs.dir, "classes")+":"+libraries(), shortLived,
 		"-Djava.io.tmpdir="+t.TempDir(), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "com.chronosdb.clients.Tools")
+	cmd.Args = slices.Insert(cmd.Args, 1, jvmOptions...)
 	cmd.Stderr = t.Output()
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
@@ -73,9 +77,13 @@ func startTools(t *testing.T) *toolbox {
 func (b *toolbox) try(t *testing.T, status, command string, patterns ...string) error {
 	t.Helper()
 	class, args, _ := strings.Cut(command, " ")
-	line := fmt.Sprintln(class, "--bootstrap-server", b.Broker(1).Addr(), args)
+	connection := b.connection
+	if connection == "" {
+		connection = "--bootstrap-server " + b.Broker(1).Addr()
+	}
+	line := fmt.Sprintln(class, connection, args)
 	if class == "ClusterTool" { // This tool takes its subcommand first.
-		line = fmt.Sprintln(command, "--bootstrap-server", b.Broker(1).Addr())
+		line = fmt.Sprintln(command, connection)
 	}
 	if _, err := io.WriteString(b.in, line); err != nil {
 		t.Fatal(err)
