@@ -101,11 +101,16 @@ func (a *Authorizer) Holds(c audit.Client, op acl.Operation, res acl.Resource) b
 	return allowed
 }
 
+// HoldsSome is like Holds, for at least one resource of a type.
+func (a *Authorizer) HoldsSome(c audit.Client, op acl.Operation, t acl.ResourceType) bool {
+	return a.Mode() == Off || a.IsSuperUser(c.Principal) ||
+		a.o.ACLs().AllowsSome(c.Principal, c.Addr, op, t)
+}
+
 // AuthorizeIdempotentWrite checks that a client may write to some topic, or has IdempotentWrite on
 // the cluster.
 func (a *Authorizer) AuthorizeIdempotentWrite(c audit.Client) bool {
-	return a.Mode() == Off || a.o.ACLs().AllowsSome(c.Principal, c.Addr, acl.Write, acl.Topic) ||
-		a.Authorize(c, acl.IdempotentWrite, acl.OfCluster())
+	return a.HoldsSome(c, acl.Write, acl.Topic) || a.Authorize(c, acl.IdempotentWrite, acl.OfCluster())
 }
 
 // Operations returns Kafka's bit field of the operations that a client may perform on a resource.
