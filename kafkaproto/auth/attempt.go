@@ -42,6 +42,9 @@ type attempt struct {
 	pool      pool
 	throttled bool
 	began     time.Duration // when the check started, after any waiting
+	// leftQueue means that the attempt ended without getting a slot. That counts against the address,
+	// because having to queue tells the client that its password is not the cached one.
+	leftQueue bool
 }
 
 // attempt runs check under the rate limit of addr, counts the result, and delays a failure.
@@ -57,7 +60,7 @@ func (a *Authenticator) attempt(
 	}
 	t.began = runningTime(t.clock)
 	id, err := a.count(check(t))
-	if err != nil && !FailureOf(err).Temporary {
+	if err != nil && (t.leftQueue || !FailureOf(err).Temporary) {
 		a.limiter.addFailure(addr, runningTime(t.clock))
 		t.wait(ctx, t.began+failureDelay-runningTime(t.clock))
 	}
@@ -81,7 +84,7 @@ func (t *attempt) wait(ctx context.Context, d time.Duration) bool {
 
 // compute runs work in a slot of the pool. work must not wait for the network.
 func (t *attempt) compute(ctx context.Context, work func() error) (err error) {
-	if !t.acquireSlot(ctx) {
+	if t.leftQueue = !t.acquireSlot(ctx); t.leftQueue {
 		return unavailable("too many logins are waiting")
 	}
 	t.began = runningTime(t.clock)

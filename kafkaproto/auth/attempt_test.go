@@ -80,3 +80,23 @@ func TestLimiterGroupsAndBoundsAddresses(t *testing.T) {
 		t.Errorf("the limiter holds %d addresses", len(l.forgottenAt))
 	}
 }
+
+func TestHangingUpDoesNotAvoidTheRateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, err := New(Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.pool.slots = nil // No slot ever becomes free.
+		ctx, hangUp := context.WithCancel(t.Context())
+		hangUp()
+		for range failureBurst + 2 {
+			if _, err := a.Password(ctx, netip.IPv6Loopback(), "alice", "guess"); err == nil || !FailureOf(err).Temporary {
+				t.Fatalf("got %#v", err)
+			}
+		}
+		if s := a.Stats(); s.Throttled != 1 {
+			t.Errorf("got %+v", s)
+		}
+	})
+}
