@@ -2,7 +2,8 @@
 # dashes; `systemctl restart chronosdb` makes a change count.
 data-dir: /var/lib/chronosdb
 
-# There is no authentication: let other machines in only on a network that you trust.
+# These settings let other machines in without authentication, so use them only on a network that
+# you trust. `chronos secure` writes a configuration with TLS, passwords and ACLs.
 # kafka-addr: 0.0.0.0:9092
 # advertised-addr: this-machine.example:9092
 # http-addr: 127.0.0.1:8080
