@@ -240,3 +240,22 @@ func TestStringsOfClientsKeepTheirBytes(t *testing.T) {
 		}
 	})
 }
+
+func TestListenersAreRegisteredBeforeABrokerServes(t *testing.T) {
+	withNetwork(t, func(s *simNetwork) {
+		withListener := func(node int32, addr string) cluster.Options {
+			o := flags(node, int(node), 1)
+			o.ClientAddr, o.Security.Listeners = "", []metadata.Listener{{Name: "apps", Protocol: "ssl", Addr: addr}}
+			return o
+		}
+		b := s.grow(3)
+		s.stop(b[2])
+		returned := s.start(withListener(3, clientAt(13)), b[2])
+		s.must(nil, s.outcome(returned))
+		if got := returned.View().Broker(3); got.AddrOn("apps") != clientAt(13) || got.ClientAddr != "" {
+			s.t.Errorf("the broker serves with the registration %+v", got.Broker)
+		}
+		s.wantRejected(s.start(withListener(4, clientAt(13)), nil), "its own --advertised-listeners")
+		s.must(nil, s.outcome(s.start(withListener(5, clientAt(15)), nil))) // Absent addresses do not conflict.
+	})
+}

@@ -24,6 +24,8 @@ A flag can also be set by an environment variable (--tick-ms as CHRONOS_TICK_MS)
 YAML file given by --config (tick-ms: 1). The command line overrides the environment, and the
 environment overrides the file. An unknown name is an error.
 
+To admit other machines safely, let chronos secure write a configuration with TLS and ACLs.
+
 With --dev, the server is for tests: its data is in a temporary directory that is removed at exit,
 and chronos clock advance moves its clock forward.
 

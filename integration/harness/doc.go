@@ -2,8 +2,8 @@
 //
 // It starts servers in their own process groups, kills them with SIGKILL, stops them with SIGTERM,
 // restarts them with the same data and ports, and scrapes their metrics. It also sends raw Kafka
-// frames for tests in which a client library would hide the wire format. It uses server code only to
-// issue certificates, so tests can depend only on behavior that a client can observe.
+// frames for tests in which a client library would hide the wire format. It uses server code only
+// to issue certificates, so tests can depend only on behavior that a client can observe.
 //
 // CHRONOS_BIN names a binary to test instead of building ./cmd/chronos. CHRONOS_REQUIRE_CLIENTS=1
 // turns each skip for a missing tool into a failure.

@@ -15,9 +15,10 @@ var ErrNoMetric = errors.New("no such metric")
 type Metrics map[string]float64
 
 // Scrape reads /metrics of the server at addr, which is host:port.
-func Scrape(addr string) (Metrics, error) { return Launch{HTTPAddr: addr}.scrape() }
+func Scrape(addr string) (Metrics, error) { return Launch{HTTPAddr: addr}.Scrape() }
 
-func (l Launch) scrape() (Metrics, error) {
+// Scrape reads /metrics of the launched server.
+func (l Launch) Scrape() (Metrics, error) {
 	client := l.client(scrapeTimeout)
 	defer client.CloseIdleConnections()
 	code, body, err := get(client, "http://"+l.HTTPAddr+"/metrics")

@@ -124,7 +124,12 @@ func (s *Security) StartCluster(size int, args ...string) *Cluster {
 
 // UseHTTPS makes Up, Health and Metrics use HTTPS and log in as Admin.
 func (s *Server) UseHTTPS(config *tls.Config, adminPassword string) {
-	s.launch.transport = adminTransport{&http.Transport{TLSClientConfig: config}, adminPassword}
+	s.launch.UseHTTPS(config, adminPassword)
+}
+
+// UseHTTPS makes the health probe and Scrape use HTTPS and log in as Admin.
+func (l *Launch) UseHTTPS(config *tls.Config, adminPassword string) {
+	l.transport = adminTransport{&http.Transport{TLSClientConfig: config}, adminPassword}
 }
 
 // adminTransport sends each request over HTTPS, with the credentials of Admin.

@@ -244,7 +244,7 @@ func (s *Server) Restart() {
 // Metrics scrapes /metrics.
 func (s *Server) Metrics() Metrics {
 	s.tb.Helper()
-	m, err := s.launch.scrape()
+	m, err := s.launch.Scrape()
 	if err != nil {
 		s.tb.Fatalf("scrape the server: %v", err)
 	}

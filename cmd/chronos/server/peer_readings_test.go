@@ -17,7 +17,8 @@ import (
 func TestPeerReadings(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	certificate := func(left time.Duration, err error) condition.Reading {
-		return certificateReading("peer_certificate", "between brokers", &peer.CertificateState{Expires: now.Add(left), Flag: "--peer-ca", ReloadErr: err}, now)
+		return certificateReading("peer_certificate", "between brokers",
+			&peer.CertificateState{Expires: now.Add(left), Flag: "--peer-ca", ReloadErr: err}, now)
 	}
 	advertising := func(addrs ...string) condition.Reading {
 		var brokers []cluster.BrokerState
@@ -32,7 +33,7 @@ func TestPeerReadings(t *testing.T) {
 		level condition.Level
 		what  string
 	}{
-		{certificateReading(nil, now), condition.Fine, ""},
+		{certificateReading("peer_certificate", "between brokers", nil, now), condition.Fine, ""},
 		{certificate(2*certificateWarnPeriod, nil), condition.Fine, ""},
 		{certificate(time.Hour, nil), condition.Near, "--peer-ca expires at 2001-09-09T02:46:40Z"},
 		{certificate(-time.Second, nil), condition.Failing, "expired"},

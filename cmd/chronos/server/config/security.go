@@ -124,7 +124,7 @@ func (s *Security) CertFiles() []string { return splitAt(s.Certs, ",") }
 // KeyFiles returns the paths in --tls-key.
 func (s *Security) KeyFiles() []string { return splitAt(s.Keys, ",") }
 
-// AdminUser returns the name of the user that --admin-password-file creates, or "" without the flag.
+// AdminUser returns the user that --admin-password-file creates, or "" without the flag.
 func (s *Security) AdminUser() string {
 	if s.AdminPasswordFile == "" {
 		return ""
