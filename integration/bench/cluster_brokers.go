@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -32,15 +31,6 @@ func freeAddrs(n int) (addrs []string, err error) {
 		addrs = append(addrs, addr)
 	}
 	return addrs, nil
-}
-
-// votersOf formats addresses as "1@addr,2@addr", which both chronos and Kafka accept.
-func votersOf(addrs []string) string {
-	voters := make([]string, len(addrs))
-	for i, addr := range addrs {
-		voters[i] = fmt.Sprintf("%d@%s", i+1, addr)
-	}
-	return strings.Join(voters, ",")
 }
 
 // startCluster starts all brokers concurrently, because none becomes ready without a quorum.

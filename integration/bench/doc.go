@@ -32,6 +32,8 @@
 //   - The timer server wakes at each due time, syncs, and sends. It is the lower bound for
 //     lateness, which is the time from a scheduled record's due time to its arrival at a consumer.
 //
+// In the secure rows, the servers require TLS and SCRAM, and enforce ACLs (security.go).
+//
 // # Comparing two binaries
 //
 // With -against, each round runs this binary once and the other binary twice, each on an empty data

@@ -13,6 +13,7 @@ const (
 	suitePeers   = "peers/"   // one node, compared with Kafka and NATS
 	suiteNode    = "node/"    // the remaining workloads on one node
 	suiteCluster = "cluster/" // three brokers
+	suiteSecure  = "secure/"  // one node with TLS, SCRAM and ACLs
 )
 
 // clusterPartitions makes each of three brokers the leader of two partitions.
@@ -61,6 +62,7 @@ func (b *bench) rows() (all []row) {
 	add(suitePeers, b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
+	add(suiteSecure, b.secureRows())
 	return all
 }
 
@@ -150,6 +152,21 @@ func (b *bench) peerScheduleRows() []row {
 		{
 			name: formatCount(float64(pending)) + " pending", with: nats, fresh: true,
 			run: bind(b.runPendingPeak, pending),
+		},
+	}
+}
+
+// secureRows measures against Kafka with the same security, and against chronos without ACL checks.
+func (b *bench) secureRows() []row {
+	const aclCostMax = 0.02
+	with := []string{noACLsName, kafkaName}
+	goals := []goal{relative(metricRate, 1, kafkaName), relative(metricRate, 1-aclCostMax, noACLsName)}
+	return []row{
+		b.produceRow(plainCase(1024, 1), with, goals...), b.consumeRow(1024, with, goals...),
+		{
+			// ACLs are checked for each request, so small requests without a disk show their cost best.
+			name: "single records on tmpfs", run: b.runSync, with: []string{noACLsName},
+			fresh: true, tmpfs: true, goals: []goal{relative(metricP50, 1+aclCostMax, noACLsName)},
 		},
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/integration/apachekafka"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -18,6 +19,7 @@ const (
 	otherName      = "other"       // the binary given by -against
 	otherAgainName = "other again" // the same, to measure the noise
 	singleName     = "one node"    // the binary under test as a single node, in cluster rows
+	noACLsName     = "ACLs off"    // the binary under test with TLS and SCRAM only
 	periodicName   = "chronos periodic"
 	kafkaName      = "Kafka default"
 	kafkaSyncName  = "Kafka flush"
@@ -52,6 +54,7 @@ var servers = []server{
 	{otherName, kindChronos, true},
 	{otherAgainName, kindChronos, true},
 	{singleName, kindChronos, true},
+	{noACLsName, kindChronos, true},
 	{kafkaName, kindKafka, false},
 	{kafkaSyncName, kindKafka, true},
 	{natsName, kindNATS, false},
@@ -96,7 +99,15 @@ func (b *bench) start(s server, r row) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t, t.start()
+	if err := t.start(); err != nil {
+		return nil, err
+	}
+	if t.security != nil && s.name != noACLsName {
+		if err := t.createACLs(); err != nil {
+			return nil, errors.Join(err, killAndRemove(t))
+		}
+	}
+	return t, nil
 }
 
 // prepare creates the data directory and the command line of one node. Node IDs start at 1, and
@@ -108,6 +119,11 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 		return nil, err
 	}
 	t := &target{server: s, addr: addrs[0], web: addrs[1], dir: dir}
+	if r.suite == suiteSecure {
+		if t.security, err = newSecurity(b.dir); err != nil {
+			return nil, err
+		}
+	}
 	l := &t.launch
 	l.HTTPAddr = t.web
 	switch s.kind {
@@ -121,7 +137,11 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 			l.Args = append(l.Args, "--fsync-mode", "periodic")
 		}
 		if len(peers) > 1 {
-			l.Args = append(l.Args, harness.BrokerArgs(node, peers[node-1], "--peers", votersOf(peers))...)
+			voters := apachekafka.Voters(peers)
+			l.Args = append(l.Args, harness.BrokerArgs(node, peers[node-1], "--peers", voters)...)
+		}
+		if t.security != nil {
+			l.Args = append(l.Args, t.security.serveArgs(s)...)
 		}
 	case kindKafka:
 		err = b.prepareKafka(t, node, peers)

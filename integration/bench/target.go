@@ -25,6 +25,9 @@ const (
 	configMinInSync = "min.insync.replicas"
 )
 
+// topicPrefix starts the names of the topics that newTopic creates.
+const topicPrefix = "bench-"
+
 // target is a running server: either one process, or a cluster with no process of its own.
 type target struct {
 	*harness.Process
@@ -34,6 +37,8 @@ type target struct {
 	web     string    // HTTP address
 	dir     string    // data directory
 	brokers []*target // a cluster's brokers, indexed by node ID minus 1
+
+	security *security // nil for plaintext
 
 	topic     int    // number of topics created so far
 	longTopic string // the topic that the long log rows keep growing
@@ -74,6 +79,9 @@ func (t *target) client(opts ...kgo.Opt) (*kgo.Client, error) {
 		seeds = append(seeds, n.addr)
 	}
 	all := append(load.ClientOptions(), kgo.SeedBrokers(seeds...))
+	if t.security != nil {
+		all = append(all, t.security.clientOptions()...)
+	}
 	cl, err := kgo.NewClient(append(all, opts...)...)
 	if err != nil {
 		return nil, fmt.Errorf("create a client: %w", err)
@@ -125,7 +133,7 @@ func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 
 // topicName returns the name of the most recently created topic.
 func (t *target) topicName(partitions int) string {
-	return fmt.Sprintf("bench-%d%s%d", t.topic, partitionsMark, partitions)
+	return fmt.Sprintf("%s%d%s%d", topicPrefix, t.topic, partitionsMark, partitions)
 }
 
 // deleteTopic deletes a topic, so that every run starts with the same free space.

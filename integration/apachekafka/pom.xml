@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The jars of the Kafka broker that the benchmark compares with. ../kafka.go fetches and starts them. -->
+<!-- The jars of the Kafka broker that ChronosDB is compared with. node.go fetches and starts them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>com.chronosdb</groupId>

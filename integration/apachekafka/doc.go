@@ -1,0 +1,3 @@
+// Package apachekafka runs Apache Kafka for the benchmark and the tests that compare ChronosDB with
+// it. It needs Maven and Java 17. pom.xml sets Kafka's version.
+package apachekafka
