@@ -216,9 +216,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 	}
 	c.schedules, c.shares, c.ctx = a.serving.schedules, a.serving.shares, ctx
 	response, err := rt.handle(c)
-	if err == nil {
-		err = c.checkEmptyList()
-	} else if rt.mutates {
+	if err != nil && rt.mutates {
 		c.auditFailure(err)
 	}
 	if !a.serving.isEarly {
@@ -253,11 +251,10 @@ type call struct {
 	isAudited bool
 
 	// The route's check sets the remaining fields.
-	operation  acl.Operation // the permission that the audit log names
-	resource   acl.Resource
-	allows     func(name string) bool // selects the topics or groups of a list; nil selects all
-	hasAllowed bool                   // allows has returned true
-	bulk       bulkBody
+	operation acl.Operation // the permission that the audit log names
+	resource  acl.Resource
+	allows    func(name string) bool // selects the topics or groups of a list; nil selects all
+	bulk      bulkBody
 }
 
 // writeJSON sends value as the response. It ignores write errors, which the client detects itself.

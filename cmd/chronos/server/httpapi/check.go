@@ -36,20 +36,22 @@ func onGroup(op acl.Operation) check {
 func onQueriedTopics(op acl.Operation) check {
 	return func(c *call) error {
 		topic, err := c.topicQuery()
+		if err != nil {
+			return err
+		}
 		if topic != "" {
 			return c.require(acl.OfTopic(topic), op)
 		}
-		c.restrict(acl.Topic, op)
-		return err
+		return c.restrict(acl.Topic, op)
 	}
 }
 
 // onListedGroups restricts a list of groups as Kafka's ListGroups does.
 func onListedGroups(c *call) error {
-	if !c.sees(acl.Describe, acl.OfCluster()) {
-		c.restrict(acl.Group, acl.Describe)
+	if c.authorizer().Holds(c.caller.Client, acl.Describe, acl.OfCluster()) {
+		return nil
 	}
-	return nil
+	return c.restrict(acl.Group, acl.Describe)
 }
 
 // changesRecords lists the operations that a cancel or move needs. Read is included because filters
@@ -112,23 +114,16 @@ func (c *call) refusalOf(err error) error {
 
 // restrict sets c.allows, unless the caller sees everything whatever the ACLs are. Such a request
 // needs no list of topics, so older brokers can serve it during an upgrade.
-func (c *call) restrict(t acl.ResourceType, op acl.Operation) {
-	if a := c.authorizer(); a.Mode() != authz.Enforce || a.IsSuperUser(c.caller.Principal) {
-		return
+//
+// It refuses an anonymous caller who may see nothing. An operator who has forgotten to authenticate
+// would otherwise read that no record is pending.
+func (c *call) restrict(t acl.ResourceType, op acl.Operation) error {
+	a := c.authorizer()
+	if a.Mode() == authz.Enforce && !a.IsSuperUser(c.caller.Principal) {
+		c.allows = func(name string) bool { return c.sees(op, acl.Resource{Type: t, Name: name}) }
 	}
-	c.operation, c.resource = op, acl.Resource{Type: t, Name: acl.Wildcard}
-	c.allows = func(name string) bool {
-		ok := c.sees(op, acl.Resource{Type: t, Name: name})
-		c.hasAllowed = c.hasAllowed || ok
-		return ok
+	if c.caller.IsAnonymous() && !a.HoldsSome(c.caller.Client, op, t) {
+		return c.require(acl.Resource{Type: t, Name: acl.Wildcard}, op)
 	}
-}
-
-// checkEmptyList refuses a list or count in which an anonymous caller was allowed nothing. An
-// operator who has forgotten to authenticate would otherwise read that no record is pending.
-func (c *call) checkEmptyList() error {
-	if c.allows == nil || c.hasAllowed || !c.caller.IsAnonymous() {
-		return nil
-	}
-	return c.require(c.resource, c.operation)
+	return nil
 }

@@ -223,7 +223,7 @@ func TestRemoteWritesByMode(t *testing.T) {
 		if test.mode == authz.Audit {
 			x.expect(x.as("", "GET /v1/schedules"), 200, "orders")
 			x.expect(x.as("", "POST /v1/topics/orders/pause"), 200)
-			wantTexts(t, x.CloseAudit(), "resource=Topic:orders verdict=would_deny")
+			wantTexts(t, x.CloseAudit(), "resource=Topic:orders verdict=would_deny", "resource=Topic:* verdict=would_deny")
 		}
 	}
 }

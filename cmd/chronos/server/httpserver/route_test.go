@@ -113,7 +113,9 @@ func TestHTTPS(t *testing.T) {
 	s := apitest.NewSecurity(t, authz.Enforce)
 	s.SetACLs(apitest.Allow("CN=robot", acl.Describe, acl.OfCluster()))
 	o := secureOptions(s)
-	o.TLS = &tls.Config{Certificates: []tls.Certificate{own}, ClientCAs: ca.Pool(), ClientAuth: tls.VerifyClientCertIfGiven}
+	o.TLS = &tls.Config{
+		Certificates: []tls.Certificate{own}, ClientCAs: ca.Pool(), ClientAuth: tls.VerifyClientCertIfGiven,
+	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
