@@ -34,6 +34,9 @@ type HeartbeatRequest struct {
 	// TopicRegex is an RE2 regular expression that must match the whole topic name. An empty string
 	// removes it.
 	TopicRegex *string
+	// CanDescribe limits a regular expression to the topics that the client may describe. It is nil
+	// if ACLs are not enforced.
+	CanDescribe func(topic string) bool
 	// Assignor is the member's preferred assignor. The group uses the assignor with the most votes.
 	Assignor *string
 	// Owned lists the partitions that the member currently owns.

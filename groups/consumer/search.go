@@ -38,6 +38,8 @@ type Search struct {
 	own    string   // the heartbeat's new regular expression, if any
 	wanted []string // all expressions to match, starting with own
 	found  map[string][]assignor.Topic
+
+	canDescribe func(topic string) bool // see HeartbeatRequest
 }
 
 // Search returns the search to run before a heartbeat, or nil if none is needed. It covers the
@@ -56,7 +58,7 @@ func (g *Group) Search(at Moment, r *HeartbeatRequest) *Search {
 	}
 	if g != nil && g.topicsVersion != at.Topics.Version() {
 		for _, s := range g.subscriptions {
-			if s.regex != "" && s.version != at.Topics.Version() &&
+			if s.regex != "" && s.version != at.Topics.Version() && g.mayRefresh(r, s.regex) &&
 				at.Now.Sub(s.searchedAt) >= regexRefreshInterval {
 				s.searchedAt = at.Now // keeps other heartbeats from repeating this search
 				wanted = append(wanted, s.regex)
@@ -66,7 +68,21 @@ func (g *Group) Search(at Moment, r *HeartbeatRequest) *Search {
 	if wanted == nil {
 		return nil
 	}
-	return &Search{topics: at.Topics, own: own, wanted: wanted}
+	return &Search{topics: at.Topics, own: own, wanted: wanted, canDescribe: r.CanDescribe}
+}
+
+// mayRefresh reports whether a heartbeat may repeat the search for regex. With ACLs the result
+// depends on the client, so only a client that subscribes to regex may. Otherwise a member with
+// fewer permissions would take topics away from the other subscriptions.
+func (g *Group) mayRefresh(r *HeartbeatRequest, regex string) bool {
+	if r.CanDescribe == nil {
+		return true
+	}
+	if r.TopicRegex != nil {
+		return *r.TopicRegex == regex
+	}
+	m := g.members[r.MemberID]
+	return m != nil && m.subscription.regex == regex
 }
 
 func (g *Group) hasSubscription(names []string, regex string) bool {
@@ -115,7 +131,7 @@ func (s *Search) match(
 	}
 	names := 0
 	for name, topic := range s.topics.All() {
-		if pattern.MatchString(name) {
+		if pattern.MatchString(name) && (s.canDescribe == nil || s.canDescribe(name)) {
 			found = append(found, topic)
 		}
 		if names++; names%searchStride == 0 && c.Elapsed() > until {

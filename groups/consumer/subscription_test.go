@@ -102,6 +102,27 @@ func TestRegex(t *testing.T) {
 	a.want(4, 0)
 }
 
+// A regular expression follows the permissions of its subscriber, not those of other members.
+func TestRegexMatchesOnlyDescribedTopics(t *testing.T) {
+	w := newHarness(t)
+	w.topics.set("payments", 2)
+	a, b := w.client("a"), w.client("b", "other")
+	a.regex = ptr(".*")
+	beat := func(r HeartbeatRequest, visible string, want int) {
+		t.Helper()
+		r.CanDescribe = func(topic string) bool { return topic == visible }
+		wantErr(t, w.beat(r).Err, nil)
+		if got := w.g.members["a"].target; got.Count() != want {
+			t.Fatalf("the target is %v, want %d partitions", got, want)
+		}
+	}
+	beat(a.request(), "orders", 4)
+	w.topics.version++ // as after a change of ACLs
+	w.now = w.now.Add(regexRefreshInterval)
+	beat(b.request(), "other", 4)
+	beat(HeartbeatRequest{MemberID: "a", MemberEpoch: 1, RebalanceTimeout: -1}, "payments", 2)
+}
+
 // A rejected client happens to trigger each search. Its results must still be applied.
 func TestRejectedHeartbeatAppliesSearch(t *testing.T) {
 	w := newHarness(t)

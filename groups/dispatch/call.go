@@ -30,6 +30,11 @@ const (
 type Request struct {
 	Group, Member string
 	Epoch         int32 // share session epoch
+	// Principal owns the session that the request opens. No other principal can use that session.
+	Principal string
+	// Authorize returns an error if the client may not read a partition. It is called again whenever
+	// the request looks for records, and must not block. nil allows all partitions.
+	Authorize func(share.Partition) error
 	// Connection identifies the client connection, and is cancelled when the connection closes.
 	Connection context.Context
 	// IsFetch is true for a ShareFetch, which adds Partitions to the session and removes Forgotten.
@@ -100,6 +105,7 @@ type Call struct {
 
 	g                  *group
 	session            *session
+	authorize          func(share.Partition) error
 	outcomes           []Outcome
 	index              map[share.Partition]int // index into outcomes
 	isFetch, isClosing bool
@@ -120,7 +126,10 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	}
 	c := &Call{
 		Lock: d.o.Host.Settings(r.Group).Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
-		isClosing: r.Epoch == CloseEpoch,
+		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize,
+	}
+	if c.authorize == nil {
+		c.authorize = func(share.Partition) error { return nil }
 	}
 	if c.g = d.lock(r.Group); c.g == nil {
 		return nil, fmt.Errorf("%w: the server is shutting down", ErrNoSession)
@@ -138,7 +147,9 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	}
 	for i := range r.Partitions {
 		o, acks := c.outcome(r.Partitions[i].Partition), r.Partitions[i].Acks
-		if len(acks) > 0 {
+		if err := c.authorize(o.Partition); err != nil {
+			c.deny(o, err, len(acks) > 0)
+		} else if len(acks) > 0 {
 			c.isUrgent = true
 			if o.AckErr = ledger.CheckAcks(acks, r.MayRenew); o.AckErr == nil {
 				o.acked, o.AckErr = c.acknowledgeLocked(o.Partition, acks, at)
@@ -151,6 +162,18 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 		g.forgetLocked(c.session, r.Forgotten, at)
 	}
 	return c, nil
+}
+
+// deny reports that the client may not read a partition of its request. The partition stays in the
+// session, so that fetching resumes if the client is granted access.
+func (c *Call) deny(o *Outcome, err error, hasAcks bool) {
+	c.isUrgent = true
+	if c.isFetch && !c.isClosing {
+		o.Err = err
+	}
+	if hasAcks || !c.isFetch {
+		o.AckErr = err
+	}
 }
 
 // outcome returns the Outcome of p, creating it if needed. The pointer is valid until the next call

@@ -107,7 +107,11 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 		if !p.isFetched {
 			continue
 		}
-		if err := g.attachLocked(p, at); err != nil {
+		err := c.authorize(p.partition)
+		if err == nil {
+			err = g.attachLocked(p, at)
+		}
+		if err != nil {
 			c.outcome(p.partition).Err, c.isUrgent = err, true
 			continue
 		}
@@ -163,7 +167,8 @@ func (c *Call) Acquire(buffer []byte, grow Grow, l Limits) []byte {
 	c.g.unlock()
 	a := acquisition{c: c, demand: c.demand(l), buffer: buffer, grow: grow, maxBytes: l.MaxBytes}
 	for _, q := range queues {
-		if a.demand.Records > 0 && (len(a.buffer) < a.maxBytes || len(a.buffer) == 0) {
+		if a.demand.Records > 0 && (len(a.buffer) < a.maxBytes || len(a.buffer) == 0) &&
+			c.authorize(q.partition) == nil {
 			a.acquireFrom(q)
 		}
 	}

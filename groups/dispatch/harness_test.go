@@ -392,6 +392,8 @@ type member struct {
 	connection context.Context
 	hangUp     context.CancelFunc
 	isCalling  bool
+	principal  string
+	authorize  func(share.Partition) error
 }
 
 func (w *harness) member(id string, n *node) *member {
@@ -438,7 +440,7 @@ func grow(p []byte, n int) []byte { return slices.Grow(p, n) }
 func (m *member) begin(a request, then func(result)) {
 	r := dispatch.Request{
 		Group: groupID, Member: m.id, Epoch: m.epoch, Connection: m.connection, MayRenew: true,
-		IsFetch: a.limits.Records > 0,
+		IsFetch: a.limits.Records > 0, Principal: m.principal, Authorize: m.authorize,
 	}
 	for i, p := range m.w.parts {
 		r.Partitions = append(r.Partitions, dispatch.RequestPartition{Partition: p.key, Acks: a.acks[i]})

@@ -33,9 +33,10 @@ const (
 // for an exception). Its records then become available to other members. group.mu guards all
 // fields.
 type session struct {
-	member string
-	owner  ledger.Owner
-	epoch  int32 // expected in the next request
+	member    string
+	principal string
+	owner     ledger.Owner
+	epoch     int32 // expected in the next request
 	// connections maps each connection to the function that unregisters its disconnect callback.
 	connections map[context.Context]func() bool
 	partitions  map[share.Partition]*sessionPartition
@@ -88,11 +89,14 @@ func (g *group) sessionForLocked(r *Request) (s *session, err error) {
 	switch {
 	case r.Epoch == OpenEpoch && !r.IsFetch:
 		return nil, fmt.Errorf("%w: only a fetch can open a session", ErrSessionEpoch)
+	case s != nil && s.principal != r.Principal && r.Epoch == OpenEpoch:
+		// Opening would end the other principal's session and release its records.
+		return nil, fmt.Errorf("%w for member %q; use another member ID", ErrNoSession, r.Member)
 	case r.Epoch == OpenEpoch:
 		if s, err = g.openLocked(s, r); err != nil {
 			return nil, err
 		}
-	case s == nil:
+	case s == nil || s.principal != r.Principal:
 		return nil, fmt.Errorf("%w for member %q; open a session with epoch 0", ErrNoSession, r.Member)
 	case r.Epoch != s.epoch && r.Epoch != CloseEpoch:
 		return nil, fmt.Errorf("%w: got %d, but member %q is at epoch %d", ErrSessionEpoch, r.Epoch,
@@ -131,7 +135,7 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 	g.mu.lastOwner = g.mu.lastOwner%math.MaxUint32 + 1
 	rotation := rand.New(rand.NewPCG(g.d.opened.Add(1), 0)).IntN(sessionPartitionsMax)
 	s := &session{
-		member: r.Member, owner: g.mu.lastOwner, rotation: rotation,
+		member: r.Member, principal: r.Principal, owner: g.mu.lastOwner, rotation: rotation,
 		connections: map[context.Context]func() bool{},
 		partitions:  map[share.Partition]*sessionPartition{},
 	}

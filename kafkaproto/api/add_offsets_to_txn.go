@@ -30,3 +30,7 @@ func (s *Service) addOffsetsToTxn(c *call, r *kmsg.AddOffsetsToTxnRequest) (Repl
 	})
 	return p, nil
 }
+
+func authorizeAddOffsetsToTxn(c *call, r *kmsg.AddOffsetsToTxnRequest) error {
+	return c.authorizeTxnOffsets(r.TransactionalID, r.Group)
+}

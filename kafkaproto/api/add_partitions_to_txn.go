@@ -7,6 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // addBatched is the first version with several transactions in one request.
@@ -56,6 +58,13 @@ func (s *Service) addPartitionsToTxn(c *call, r *kmsg.AddPartitionsToTxnRequest)
 	return p, nil
 }
 
+func authorizeAddPartitionsToTxn(c *call, r *kmsg.AddPartitionsToTxnRequest) error {
+	if c.Version >= addBatched {
+		return c.authorize(acl.ClusterAction, acl.OfCluster())
+	}
+	return c.authorize(acl.Write, acl.OfTransactionalID(r.TransactionalID))
+}
+
 // txnAddition is one transaction of a request, with an error code for each of its partitions.
 type txnAddition struct {
 	transaction *kmsg.AddPartitionsToTxnRequestTransaction
@@ -85,9 +94,13 @@ func (c *call) newAddition(
 	a := txnAddition{transaction: t}
 	for _, topic := range t.Topics {
 		last := lastIndex(topic.Partitions, identity)
-		found, err := f.findAtCoordinator(false, topic.Topic, [16]byte{}, last)
+		var found *metadata.Topic
+		var err error
+		if c.Version < addBatched { // Later versions need ClusterAction instead.
+			err = c.authorize(acl.Write, acl.OfTopic(topic.Topic))
+		}
 		if err == nil {
-			found, err = writableTopic(f.image, false, topic.Topic, [16]byte{})
+			found, err = writable(f.findAtCoordinator(false, topic.Topic, [16]byte{}, last))
 		}
 		for _, index := range topic.Partitions {
 			at := aboutPartition(topic.Topic, [16]byte{}, index)

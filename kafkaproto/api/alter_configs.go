@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // AlterConfigs (key 33) replaces all configs of topics or groups.
@@ -47,7 +47,7 @@ func (s *Service) alterConfigs(c *call, r *kmsg.AlterConfigsRequest) (Reply, err
 				alterations[i].ops = append(alterations[i].ops, configOp{name: f.Name, value: f.Value})
 			}
 		}
-		for i, err := range s.alterAll(c.ctx, alterations) {
+		for i, err := range s.alterAll(c, alterations) {
 			to := kmsg.NewAlterConfigsResponseResource()
 			to.ResourceType, to.ResourceName = alterations[i].resource.kind, alterations[i].resource.name
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, alterations[i].resource.subject()), textOf(err)
@@ -65,6 +65,21 @@ type alteration struct {
 	validateOnly bool
 }
 
+// describe returns the changes for the audit log. No config that can be changed is a secret.
+func (a alteration) describe() string {
+	changes := make([]string, len(a.ops))
+	for i, op := range a.ops {
+		changes[i] = strings.ToLower(op.op.String()) + " " + op.name
+		if op.value != nil {
+			changes[i] += "=" + *op.value
+		}
+	}
+	if a.replace {
+		changes = append(changes, "delete all other configs")
+	}
+	return strings.Join(changes, "; ")
+}
+
 // configOp is a change to one config. The zero value of op is SET.
 type configOp struct {
 	name  string
@@ -74,12 +89,12 @@ type configOp struct {
 
 // alterAll applies the alterations and returns an error, or nil, for each. A resource that appears
 // twice is not changed at all.
-func (s *Service) alterAll(ctx context.Context, alterations []alteration) []error {
+func (s *Service) alterAll(c *call, alterations []alteration) []error {
 	counts := map[configResource]int{}
 	for i := range alterations {
 		counts[alterations[i].resource]++
 	}
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.catchUp(c.ctx); err != nil {
 		return slices.Repeat([]error{err}, len(alterations))
 	}
 	errs := make([]error, len(alterations))
@@ -88,14 +103,20 @@ func (s *Service) alterAll(ctx context.Context, alterations []alteration) []erro
 			errs[i] = refusef(kerr.InvalidRequest, "Each resource must appear at most once.")
 			continue
 		}
-		errs[i] = s.alterResource(a)
+		detail := a.describe() // alterBroker rewrites the operations.
+		if errs[i] = s.alterResource(c, a); !a.validateOnly {
+			c.auditChange(errs[i], acl.AlterConfigs, a.resource.inACLs(), detail)
+		}
 	}
 	return errs
 }
 
 // alterResource applies all changes to one resource atomically.
-func (s *Service) alterResource(a alteration) error {
+func (s *Service) alterResource(c *call, a alteration) error {
 	if err := checkOps(a.ops); err != nil {
+		return err
+	}
+	if err := c.authorize(acl.AlterConfigs, a.resource.inACLs()); err != nil {
 		return err
 	}
 	switch a.resource.kind {
@@ -112,7 +133,7 @@ func (s *Service) alterResource(a alteration) error {
 		if a.resource.name == "" {
 			return refusef(kerr.InvalidRequest, "Default group resources are not allowed.")
 		}
-		return s.o.Replicas.ChangeGroupConfigs(a.resource.name, a.change(), a.validateOnly)
+		return s.o.Replicas.ChangeGroupConfigs(a.resource.name, c.guardDeadLetters(a), a.validateOnly)
 	case kmsg.ConfigResourceTypeBroker:
 		return s.alterBroker(a)
 	default:

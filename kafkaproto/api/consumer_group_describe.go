@@ -1,11 +1,14 @@
 package api
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // Member types: a member uses either the classic protocol or the consumer protocol (KIP-848).
@@ -20,7 +23,7 @@ const memberTypeClassic, memberTypeConsumer = 0, 1
 //   - The connection is closed if the response would exceed 64 MiB.
 //
 // Version notes:
-//   - v0: authorized operations (all are allowed)
+//   - v0: authorized operations
 //   - v1: the type of each member
 func (s *Service) consumerGroupDescribe(
 	c *call, r *kmsg.ConsumerGroupDescribeRequest,
@@ -32,13 +35,14 @@ func (s *Service) consumerGroupDescribe(
 		for _, id := range r.Groups {
 			g := kmsg.NewConsumerGroupDescribeResponseGroup()
 			g.Group = id
-			d, err := s.o.Groups.DescribeConsumers(id)
+			image := s.o.Replicas.Image()
+			d, err := c.consumerGroup(image, id)
 			if err != nil {
 				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(id)), textOf(err)
 			} else {
-				size.add(describeConsumers(s.o.Replicas.Image(), &g, &d))
+				size.add(describeConsumers(image, &g, &d))
 				if r.IncludeAuthorizedOperations {
-					g.AuthorizedOperations = groupOperations
+					g.AuthorizedOperations = c.operations(acl.OfGroup(id))
 				}
 			}
 			size.add(elementBytes + len(id))
@@ -49,6 +53,18 @@ func (s *Service) consumerGroupDescribe(
 		}
 		return out, nil
 	}), nil
+}
+
+// consumerGroup returns a group if the client may describe it and all its assigned topics.
+func (c *call) consumerGroup(image Image, id string) (d consumer.Description, err error) {
+	if err = c.authorize(acl.Describe, acl.OfGroup(id)); err == nil {
+		d, err = c.s.o.Groups.DescribeConsumers(id)
+	}
+	for i := 0; i < len(d.Members) && err == nil; i++ {
+		m := &d.Members[i]
+		err = c.authorizeAssignment(image, slices.Concat(m.Assignment, m.TargetAssignment))
+	}
+	return d, err
 }
 
 // describeConsumers fills in g from d and returns its approximate size in bytes.

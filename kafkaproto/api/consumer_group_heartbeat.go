@@ -50,6 +50,9 @@ func (s *Service) consumerGroupHeartbeat(
 		ClientID:         c.ClientID,
 		ClientHost:       "/" + c.session.clientHost,
 	}
+	if s.enforces() {
+		in.CanDescribe = c.mayDescribeTopic
+	}
 	if r.Topics != nil {
 		in.Owned = make([]assignor.TopicPartitions, len(r.Topics))
 		for i, t := range r.Topics {
@@ -58,6 +61,10 @@ func (s *Service) consumerGroupHeartbeat(
 	}
 	s.o.Groups.ConsumerHeartbeat(r.Group, in, respond)
 	return p, nil
+}
+
+func authorizeConsumerGroupHeartbeat(c *call, r *kmsg.ConsumerGroupHeartbeatRequest) error {
+	return c.authorizeMember(r.Group, r.SubscribedTopicNames)
 }
 
 // checkConsumerHeartbeat validates the fields that the group cannot: the group ID, and the member

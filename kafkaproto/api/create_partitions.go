@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // CreatePartitions (key 37) adds partitions to topics.
@@ -65,6 +66,10 @@ func (s *Service) growTopic(
 	if occurrences > 1 {
 		return refusef(kerr.InvalidRequest, "Duplicate topic name.")
 	}
+	c := quota.c
+	if err := c.authorize(acl.Alter, acl.OfTopic(t.Topic)); err != nil {
+		return err
+	}
 	topic := s.o.Replicas.Image().Topic(t.Topic)
 	if topic == nil {
 		return fmt.Errorf("%w: topic %s", errUnknownTopic, t.Topic)
@@ -85,10 +90,13 @@ func (s *Service) growTopic(
 			return err
 		}
 	}
-	c := quota.c
 	grown, err := s.o.Replicas.AddPartitions(ctx, spec, validateOnly)
 	if errors.Is(err, metadata.ErrUnknownTopicID) { // The topic was deleted concurrently.
 		return fmt.Errorf("%w: topic %s", errUnknownTopic, t.Topic)
+	}
+	if !validateOnly {
+		c.auditChange(err, acl.Alter, acl.OfTopic(t.Topic),
+			fmt.Sprintf("partition count raised to %d", t.Count))
 	}
 	if err == nil && !validateOnly {
 		c.logTopicChange("partitions added to topic", grown)

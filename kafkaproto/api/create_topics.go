@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // CreateTopics (key 19) creates topics.
@@ -52,7 +54,7 @@ func (s *Service) createTopics(c *call, r *kmsg.CreateTopicsRequest) (Reply, err
 				to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutTopic(t.Topic, [16]byte{})), textOf(err)
 				to.NumPartitions, to.ReplicationFactor = -1, -1
 			} else {
-				s.describeCreated(&to, topic, result.ReplicationFactor)
+				s.describeCreated(c, &to, topic, result.ReplicationFactor)
 				if !r.ValidateOnly {
 					c.logTopicChange("topic created", topic)
 				}
@@ -96,7 +98,7 @@ func (s *Service) createEach(
 	for i := range r.Topics {
 		spec, err := replication.TopicSpec{}, tooMany
 		if err == nil {
-			spec, err = checkTopic(r, &r.Topics[i], occurrences[r.Topics[i].Topic])
+			spec, err = checkTopic(quota.c, &r.Topics[i], occurrences[r.Topics[i].Topic])
 		}
 		isNew := s.o.Replicas.Image().Topic(r.Topics[i].Topic) == nil
 		if err == nil && isNew && !r.ValidateOnly {
@@ -109,17 +111,34 @@ func (s *Service) createEach(
 		specs, indexes = append(specs, spec), append(indexes, i)
 	}
 	for i, one := range s.o.Replicas.CreateTopicsContext(ctx, specs, r.ValidateOnly) {
-		one.Err = explainTimeout(ctx, one.Err)
+		one.Err = s.hideCollision(specs[i].Name, explainTimeout(ctx, one.Err))
+		if !r.ValidateOnly {
+			quota.c.auditTopic(one.Err, acl.Create, specs[i].Name, "topic created")
+		}
 		results[indexes[i]] = one
 	}
 	return results
 }
 
+// hideCollision removes the other topic's name from the error for a name collision, because the
+// client may not be allowed to describe that topic.
+func (s *Service) hideCollision(name string, err error) error {
+	if s.enforces() && errors.Is(err, metadata.ErrInvalidTopic) &&
+		metadata.ValidTopicName(name) == nil {
+		return fmt.Errorf("%w: %s collides with another topic: they differ only in '.' and '_'",
+			metadata.ErrInvalidTopic, name)
+	}
+	return err
+}
+
 func checkTopic(
-	r *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic, occurrences int,
+	c *call, t *kmsg.CreateTopicsRequestTopic, occurrences int,
 ) (spec replication.TopicSpec, err error) {
 	if occurrences > 1 {
 		return spec, fmt.Errorf("%w: duplicate topic name %s", errInvalidRequest, t.Topic)
+	}
+	if err := c.authorizeCreation(t.Topic); err != nil {
+		return spec, err
 	}
 	if isReserved(t.Topic) {
 		return spec, fmt.Errorf("%w: %s is reserved for internal use", errInvalidTopic, t.Topic)
@@ -170,9 +189,14 @@ func topicConfigsOf(t *kmsg.CreateTopicsRequestTopic) (map[string]string, error)
 }
 
 func (s *Service) describeCreated(
-	out *kmsg.CreateTopicsResponseTopic, t *metadata.Topic, factor int,
+	c *call, out *kmsg.CreateTopicsResponseTopic, t *metadata.Topic, factor int,
 ) {
 	out.TopicID = t.ID
+	if !c.may(acl.DescribeConfigs, acl.OfTopic(t.Name)) {
+		out.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
+		out.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
+		return
+	}
 	out.NumPartitions = int32(len(t.Partitions))
 	if len(t.Partitions) > 0 {
 		out.ReplicationFactor = int16(max(1, factor))

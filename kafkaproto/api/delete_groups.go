@@ -1,6 +1,10 @@
 package api
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+)
 
 // DeleteGroups (key 42) deletes empty groups and their offsets.
 //
@@ -24,7 +28,15 @@ func (s *Service) deleteGroups(c *call, r *kmsg.DeleteGroupsRequest) (Reply, err
 		results := make([]chan error, len(out.Groups))
 		for i := range out.Groups {
 			results[i] = make(chan error, 1)
-			s.o.Groups.DeleteGroup(out.Groups[i].Group, func(err error) { results[i] <- err })
+			group := acl.OfGroup(out.Groups[i].Group)
+			if err := c.authorize(acl.Delete, group); err != nil {
+				results[i] <- err
+				continue
+			}
+			s.o.Groups.DeleteGroup(group.Name, func(err error) {
+				c.auditChange(err, acl.Delete, group, "group deleted")
+				results[i] <- err
+			})
 		}
 		for i := range out.Groups {
 			select {

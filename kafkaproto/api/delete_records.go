@@ -2,11 +2,13 @@ package api
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // DeleteRecords (key 21) advances the log start offset of partitions.
@@ -38,7 +40,7 @@ func (s *Service) deleteRecords(c *call, r *kmsg.DeleteRecordsRequest) (Reply, e
 			for _, p := range from.Partitions {
 				part := kmsg.NewDeleteRecordsResponseTopicPartition()
 				part.Partition = p.Partition
-				low, err := s.deleteBelow(ctx, image, from.Topic, p)
+				low, err := s.deleteBelow(ctx, c, image, from.Topic, p)
 				if err != nil {
 					low = -1
 				}
@@ -53,9 +55,9 @@ func (s *Service) deleteRecords(c *call, r *kmsg.DeleteRecordsRequest) (Reply, e
 }
 
 func (s *Service) deleteBelow(
-	ctx context.Context, image Image, name string, p kmsg.DeleteRecordsRequestTopicPartition,
+	ctx context.Context, c *call, image Image, name string, p kmsg.DeleteRecordsRequestTopicPartition,
 ) (batch.Offset, error) {
-	topic, err := findTopic(image, false, name, [16]byte{})
+	topic, err := c.authorizedTopic(acl.Delete, image, false, name, [16]byte{})
 	if err != nil {
 		return 0, err
 	}
@@ -67,5 +69,8 @@ func (s *Service) deleteBelow(
 	if err != nil {
 		return 0, err
 	}
-	return partition.DeleteRecords(ctx, batch.Offset(p.Offset))
+	low, err := partition.DeleteRecords(ctx, batch.Offset(p.Offset))
+	c.auditChange(err, acl.Delete, acl.OfTopic(name),
+		fmt.Sprintf("records of partition %d deleted before offset %d", p.Partition, p.Offset))
+	return low, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // DeleteTopics (key 20) deletes topics with all their data, including undelivered scheduled
@@ -39,16 +40,20 @@ func (s *Service) deleteTopics(c *call, r *kmsg.DeleteTopicsRequest) (Reply, err
 		ctx, cancel := s.withAdminTimeout(c.ctx, r.TimeoutMillis)
 		defer cancel()
 		syncErr := s.catchUp(ctx)
-		requested, found := s.findDeleteTargets(requested)
+		requested, found := s.findDeleteTargets(c, requested)
 		for i := range requested {
 			to := kmsg.NewDeleteTopicsResponseTopic()
 			to.Topic, to.TopicID = requested[i].Topic, requested[i].TopicID
 			err := cmp.Or(syncErr, found[i].err)
+			if t := found[i].topic; t != nil && isDenial(err) && c.mayDescribeTopic(t.Name) {
+				to.Topic = new(t.Name)
+			}
 			if err == nil {
 				to.TopicID = found[i].topic.ID
 				to.Topic = kmsg.StringPtr(found[i].topic.Name)
 				if err = (mutationQuota{c, w, 5}).charge(len(found[i].topic.Partitions)); err == nil {
 					err = s.deleteTopic(ctx, found[i].topic)
+					c.auditTopic(err, acl.Delete, *to.Topic, "topic deleted")
 				}
 				if err == nil {
 					c.logTopicChange("topic deleted", found[i].topic)
@@ -71,7 +76,7 @@ type deleteTarget struct {
 // findDeleteTargets resolves all topics of a request before any is deleted. It returns the
 // deduplicated request entries and the target of each.
 func (s *Service) findDeleteTargets(
-	all []kmsg.DeleteTopicsRequestTopic,
+	c *call, all []kmsg.DeleteTopicsRequestTopic,
 ) (requested []kmsg.DeleteTopicsRequestTopic, found []deleteTarget) {
 	key := func(t *kmsg.DeleteTopicsRequestTopic) topicKey {
 		return topicKey{orEmpty(t.Topic), t.TopicID}
@@ -85,21 +90,22 @@ func (s *Service) findDeleteTargets(
 	found = make([]deleteTarget, len(requested))
 	times := map[metadata.TopicID]int{}
 	for i := range requested {
-		found[i].topic, found[i].err = findDeleteTarget(image, &requested[i])
+		found[i].topic, found[i].err = findDeleteTarget(c, image, &requested[i])
 		if found[i].err == nil {
 			times[found[i].topic.ID] += occurrences[key(&requested[i])]
 		}
 	}
 	for i := range found {
-		if t := found[i].topic; t != nil && times[t.ID] > 1 {
+		if t := found[i].topic; found[i].err == nil && times[t.ID] > 1 {
 			found[i].err = fmt.Errorf("%w: topic %s appears twice in the request", errInvalidRequest, t.Name)
 		}
 	}
 	return requested, found
 }
 
+// findDeleteTarget returns the topic to delete. It also returns the topic if Delete is denied.
 func findDeleteTarget(
-	image Image, t *kmsg.DeleteTopicsRequestTopic,
+	c *call, image Image, t *kmsg.DeleteTopicsRequestTopic,
 ) (*metadata.Topic, error) {
 	byID := t.TopicID != [16]byte{}
 	if byID && t.Topic != nil {
@@ -108,11 +114,17 @@ func findDeleteTarget(
 	if !byID && t.Topic == nil {
 		return nil, fmt.Errorf("%w: neither topic name nor id were specified", errInvalidRequest)
 	}
-	name := ""
-	if t.Topic != nil {
-		name = *t.Topic
+	topic, err := findTopic(image, byID, orEmpty(t.Topic), t.TopicID)
+	if c.holdsOnCluster(acl.Delete) {
+		return topic, err
 	}
-	return findTopic(image, byID, name, t.TopicID)
+	if !byID {
+		err = cmp.Or(c.authorize(acl.Describe, acl.OfTopic(*t.Topic)), err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return topic, c.authorize(acl.Delete, acl.OfTopic(topic.Name))
 }
 
 func (s *Service) deleteTopic(ctx context.Context, t *metadata.Topic) error {

@@ -5,6 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // Endpoint types that a client can request (org.apache.kafka.common.message).
@@ -42,7 +44,7 @@ func (s *Service) describeCluster(c *call, r *kmsg.DescribeClusterRequest) (Repl
 		}
 	}
 	if r.IncludeClusterAuthorizedOperations {
-		out.ClusterAuthorizedOperations = clusterOperations
+		out.ClusterAuthorizedOperations = c.operations(acl.OfCluster())
 	}
 	return ready{Response: out}, nil
 }

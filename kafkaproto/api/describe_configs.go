@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // configTypes maps the config types of package metadata to those of the protocol.
@@ -46,9 +47,9 @@ func (s *Service) describeConfigs(c *call, r *kmsg.DescribeConfigsRequest) (Repl
 			from := &r.Resources[i]
 			to := kmsg.NewDescribeConfigsResponseResource()
 			to.ResourceType, to.ResourceName = from.ResourceType, from.ResourceName
-			all, err := s.configsOf(&f, from)
+			all, err := s.configsOf(c, &f, from)
 			if err == nil && from.ResourceType == kmsg.ConfigResourceTypeTopic {
-				all = append(all, s.topicState(c.ctx, from.ResourceName, from.ConfigNames)...)
+				all = append(all, s.topicState(c, from.ResourceName, from.ConfigNames)...)
 			}
 			about := configResource{from.ResourceType, from.ResourceName}.subject()
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, about), textOf(err)
@@ -77,6 +78,18 @@ func (r configResource) subject() subject {
 	return subject{kind: strings.ToLower(r.kind.String()), name: r.name, partition: clientlog.None}
 }
 
+// inACLs returns the resource whose ACLs protect the configs.
+func (r configResource) inACLs() acl.Resource {
+	switch r.kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return acl.OfTopic(r.name)
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return acl.OfGroup(r.name)
+	default:
+		return acl.OfCluster()
+	}
+}
+
 // configEntry is one config as it is reported to clients.
 type configEntry struct {
 	name, value, doc string
@@ -87,8 +100,14 @@ type configEntry struct {
 }
 
 func (s *Service) configsOf(
-	f *topicFinder, r *kmsg.DescribeConfigsRequestResource,
+	c *call, f *topicFinder, r *kmsg.DescribeConfigsRequestResource,
 ) ([]configEntry, error) {
+	resource := configResource{r.ResourceType, r.ResourceName}
+	if !asksOnlyForHTTPAddress(r) {
+		if err := c.authorize(acl.DescribeConfigs, resource.inACLs()); err != nil {
+			return nil, err
+		}
+	}
 	switch r.ResourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		if err := metadata.ValidTopicName(r.ResourceName); err != nil {
@@ -117,6 +136,13 @@ func (s *Service) configsOf(
 		return nil, fmt.Errorf("%w: configs of %v resources are not supported by this version",
 			errInvalidRequest, r.ResourceType)
 	}
+}
+
+// asksOnlyForHTTPAddress reports whether r asks only where the broker's HTTP API is. Like the
+// addresses in a Metadata response, that needs no permission: every user's commands must find it.
+func asksOnlyForHTTPAddress(r *kmsg.DescribeConfigsRequestResource) bool {
+	return r.ResourceType == kmsg.ConfigResourceTypeBroker &&
+		slices.Equal(r.ConfigNames, []string{"chronos.http.listener"})
 }
 
 // topicConfigs returns the configs of a topic with the given replication factor.

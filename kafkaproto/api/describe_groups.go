@@ -6,13 +6,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // describeGroupNotFound is the first version that returns an error for an unknown group.
 const describeGroupNotFound = 6
-
-// groupOperations is the authorized-operations bit mask for a group; see topicOperations.
-const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
 // DescribeGroups (key 15) returns the state and members of groups.
 //
@@ -23,7 +21,7 @@ const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 //   - The connection is closed if the response would exceed 64 MiB.
 //
 // Version notes:
-//   - v3: authorized operations (all are allowed)
+//   - v3: authorized operations
 //   - v4: static members; v5: flexible; v6: GROUP_ID_NOT_FOUND, and error messages
 func (s *Service) describeGroups(c *call, r *kmsg.DescribeGroupsRequest) (Reply, error) {
 	return deferredReply(func(*Waiter) (kmsg.Response, error) {
@@ -33,7 +31,7 @@ func (s *Service) describeGroups(c *call, r *kmsg.DescribeGroupsRequest) (Reply,
 		for _, id := range r.Groups {
 			g := s.describeGroup(c, id)
 			if r.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-				g.AuthorizedOperations = groupOperations
+				g.AuthorizedOperations = c.operations(acl.OfGroup(id))
 			}
 			for i := range g.Members {
 				m := &g.Members[i]
@@ -53,7 +51,11 @@ func (s *Service) describeGroups(c *call, r *kmsg.DescribeGroupsRequest) (Reply,
 func (s *Service) describeGroup(c *call, id string) kmsg.DescribeGroupsResponseGroup {
 	out := kmsg.NewDescribeGroupsResponseGroup()
 	out.Group = id
-	d, err := s.o.Groups.Describe(id)
+	var d groups.Description
+	err := c.authorize(acl.Describe, acl.OfGroup(id))
+	if err == nil {
+		d, err = s.o.Groups.Describe(id)
+	}
 	if errors.Is(err, groups.ErrGroupNotFound) {
 		out.State = groups.Dead.String()
 		if c.Version < describeGroupNotFound {

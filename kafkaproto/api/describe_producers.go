@@ -3,6 +3,8 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
@@ -26,7 +28,7 @@ func (s *Service) describeProducers(c *call, r *kmsg.DescribeProducersRequest) (
 			to := kmsg.NewDescribeProducersResponseTopic()
 			to.Topic = from.Topic
 			for _, index := range from.Partitions {
-				known, err := s.producersOf(image, from.Topic, index)
+				known, err := s.producersOf(c, image, from.Topic, index)
 				part := kmsg.NewDescribeProducersResponseTopicPartition()
 				part.Partition = index
 				about := aboutPartition(from.Topic, [16]byte{}, index)
@@ -47,9 +49,12 @@ func (s *Service) describeProducers(c *call, r *kmsg.DescribeProducersRequest) (
 }
 
 func (s *Service) producersOf(
-	image Image, name string, index int32,
+	c *call, image Image, name string, index int32,
 ) ([]producers.Info, error) {
-	topic, err := findNamedTopic(image, name)
+	if err := metadata.ValidTopicName(name); err != nil {
+		return nil, err
+	}
+	topic, err := c.authorizedTopic(acl.Read, image, false, name, [16]byte{})
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // describedPartitionsMax is Kafka's max.request.partition.size.limit.
@@ -33,7 +33,9 @@ func (s *Service) describeTopicPartitions(
 	}
 	if len(names) == 0 {
 		for _, t := range image.Topics() {
-			names = append(names, t.Name)
+			if c.mayDescribeTopic(t.Name) {
+				names = append(names, t.Name)
+			}
 		}
 	}
 	slices.Sort(names)
@@ -62,7 +64,7 @@ func (s *Service) describeTopicPartitions(
 			out.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name}
 			break
 		}
-		to, more := s.describePartitions(c, image.Topic(name), name, first, left)
+		to, more := s.describePartitions(c, image, name, first, left)
 		out.Topics = append(out.Topics, to)
 		left -= len(to.Partitions)
 		held += int64(1+len(to.Partitions)) * elementBytes
@@ -95,17 +97,18 @@ func checkCursor(r *kmsg.DescribeTopicPartitionsRequest) error {
 // describePartitions describes up to limit partitions of a topic, starting at index first. more
 // reports whether further partitions remain.
 func (s *Service) describePartitions(
-	c *call, topic *metadata.Topic, name string, first, limit int,
+	c *call, image Image, name string, first, limit int,
 ) (to kmsg.DescribeTopicPartitionsResponseTopic, more bool) {
 	to = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	to.Topic, to.AuthorizedOperations = &name, operationsOmitted
-	if topic == nil {
-		to.ErrorCode = c.codeOf(fmt.Errorf("%w: topic %s", errUnknownTopic, name),
-			aboutTopic(name, [16]byte{}))
+	topic, err := c.authorizedTopic(acl.Describe, image, false, name, [16]byte{})
+	if err != nil {
+		to.ErrorCode = c.codeOf(err, aboutTopic(name, [16]byte{}))
 		return to, false
 	}
 	all := s.describeTopic(c, topic)
-	to.TopicID, to.IsInternal, to.AuthorizedOperations = topic.ID, topic.Internal, topicOperations
+	to.TopicID, to.IsInternal = topic.ID, topic.Internal
+	to.AuthorizedOperations = c.operations(acl.OfTopic(name))
 	end := min(first+limit, len(all.Partitions))
 	for i := first; i < end; i++ {
 		p, of := kmsg.NewDescribeTopicPartitionsResponseTopicPartition(), &all.Partitions[i]

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // DescribeTransactions (key 65) returns the state of transactional IDs.
@@ -18,8 +19,12 @@ func (s *Service) describeTransactions(
 		out := kmsg.NewPtrDescribeTransactionsResponse()
 		out.Version = c.Version
 		for _, id := range r.TransactionalIDs {
-			d, err := s.o.Transactions.Describe(id)
-			t := describedTransaction(&d)
+			var d txn.Description
+			err := c.authorize(acl.Describe, acl.OfTransactionalID(id))
+			if err == nil {
+				d, err = s.o.Transactions.Describe(id)
+			}
+			t := describedTransaction(c, &d)
 			t.TransactionalID, t.ErrorCode = id, c.codeOf(err, aboutTransaction(id))
 			out.TransactionStates = append(out.TransactionStates, t)
 		}
@@ -28,7 +33,7 @@ func (s *Service) describeTransactions(
 }
 
 func describedTransaction(
-	d *txn.Description,
+	c *call, d *txn.Description,
 ) kmsg.DescribeTransactionsResponseTransactionState {
 	t := kmsg.NewDescribeTransactionsResponseTransactionState()
 	if d.TransactionalID == "" {
@@ -38,6 +43,9 @@ func describedTransaction(
 	t.StartTimestamp = int64(d.StartedAt)
 	t.ProducerID, t.ProducerEpoch = int64(d.Producer.ID), int16(d.Producer.Epoch)
 	for _, tp := range d.Partitions { // sorted, so the partitions of a topic are adjacent
+		if !c.mayDescribeTopic(tp.Topic) {
+			continue
+		}
 		if n := len(t.Topics); n == 0 || t.Topics[n-1].Topic != tp.Topic {
 			topic := kmsg.NewDescribeTransactionsResponseTransactionStateTopic()
 			topic.Topic = tp.Topic

@@ -14,6 +14,10 @@
 //     connection. In this stage a produce request waits for durability and a fetch waits for data.
 //     A waiting request is "parked": it blocks on channels and never polls.
 //
+// Each row of the table declares the ACL check that can refuse a whole request (access.go), and the
+// handler checks the individual topics and groups (authorize.go). Verdicts are never cached, so a
+// revoked permission also ends for open sessions and parked requests.
+//
 // The package reaches the lower layers through small interfaces: Replicas, Partition, Cluster,
 // Groups, Transactions and Shares. Those layers do not know Kafka's error codes. A single table in
 // errors.go maps their errors to codes, and refusal.go logs each rejected request.

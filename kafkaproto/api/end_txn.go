@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // endBumpsEpoch is the first version in which every commit or abort bumps the producer epoch.
@@ -39,4 +40,8 @@ func (s *Service) endTxn(c *call, r *kmsg.EndTxnRequest) (Reply, error) {
 		p.resolve(out)
 	})
 	return p, nil
+}
+
+func authorizeEndTxn(c *call, r *kmsg.EndTxnRequest) error {
+	return c.authorize(acl.Write, acl.OfTransactionalID(r.TransactionalID))
 }

@@ -22,7 +22,7 @@ type fetchContext struct {
 func (f *fetchReply) resolveSession(w *Waiter) {
 	c := &f.context
 	if c.epoch == sessionInitialEpoch || c.epoch == sessionFinalEpoch {
-		if c.id != noSession {
+		if c.id != noSession && f.ownSession() != nil {
 			f.s.sessions.remove(c.id) // A full fetch closes the session that it names.
 		}
 		c.opens = c.epoch == sessionInitialEpoch && len(f.partitions) > 0 && f.isCacheable()
@@ -31,6 +31,15 @@ func (f *fetchReply) resolveSession(w *Waiter) {
 	if f.err = f.resume(w); f.err != nil {
 		f.topics, f.partitions = nil, nil
 	}
+}
+
+// ownSession returns the session that the request names, or nil if the client's principal has no
+// such session.
+func (f *fetchReply) ownSession() *fetchSession {
+	if s := f.s.sessions.find(f.context.id); s != nil && s.principal == f.call.client.Principal {
+		return s
+	}
+	return nil
 }
 
 // isCacheable reports whether the request's topics may be stored in a session. An invalid topic
@@ -44,7 +53,7 @@ func (f *fetchReply) isCacheable() bool {
 // resume applies an incremental fetch to its session, like Kafka's FetchManager.newContext.
 func (f *fetchReply) resume(w *Waiter) error {
 	c := &f.context
-	s := f.s.sessions.find(c.id)
+	s := f.ownSession()
 	if s == nil {
 		return errSessionNotFound
 	}
@@ -136,8 +145,8 @@ func (f *fetchReply) updateSession() (id int32, err error) {
 		return s.id, nil
 	case c.opens:
 		now := f.s.o.Clock.Now()
-		s := f.s.sessions.create(f.version >= fetchTopicIDs, len(f.partitions), now,
-			func(s *fetchSession) {
+		s := f.s.sessions.create(f.call.client.Principal, f.version >= fetchTopicIDs, len(f.partitions),
+			now, func(s *fetchSession) {
 				f.eachRequested(func(key sessionKey, read partition.FetchRead) { s.setLocked(key, read) })
 				f.eachOutcome(s.recordSentLocked)
 			})

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -62,7 +63,7 @@ func gather(f *fetchReply, w *Waiter, dst []byte) *fetchPass {
 // topic encodes one topic and returns how many of its partitions the response lists. A topic
 // without listed partitions is omitted.
 func (g *fetchPass) topic(t *fetchTopic, partitions []fetchPartition) (listed int) {
-	topic, err := findTopic(g.image, g.f.version >= fetchTopicIDs, t.name, t.id)
+	topic, err := g.find(t)
 	at := len(g.e.dst)
 	length := g.e.topic(t.name, t.id, t.count)
 	for i := range partitions {
@@ -81,6 +82,19 @@ func (g *fetchPass) topic(t *fetchTopic, partitions []fetchPartition) (listed in
 	}
 	g.e.endTopic(length, listed)
 	return listed
+}
+
+// find looks up a topic and checks that the client may read it. Every pass checks again, so that a
+// parked fetch or a session returns no records after a revocation.
+func (g *fetchPass) find(t *fetchTopic) (*metadata.Topic, error) {
+	c, byID := g.f.call, g.f.version >= fetchTopicIDs
+	if !g.f.follower {
+		return c.authorizedTopic(acl.Read, g.image, byID, t.name, t.id)
+	}
+	if err := c.authorize(acl.ClusterAction, acl.OfCluster()); err != nil {
+		return nil, refusef(kerr.TopicAuthorizationFailed, "fetch with a replica ID: %v", err)
+	}
+	return findTopic(g.image, byID, t.name, t.id)
 }
 
 // partition reads and encodes one partition. An incremental fetch omits an unchanged partition.

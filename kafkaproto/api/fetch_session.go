@@ -46,9 +46,10 @@ type sentState struct {
 
 // fetchSession is the cached fetch state of one consumer. It is not tied to a connection.
 type fetchSession struct {
-	id      int32 // assigned on insertion into the cache
-	usesIDs bool  // requests identify topics by ID
-	created time.Time
+	id        int32  // assigned on insertion into the cache
+	usesIDs   bool   // requests identify topics by ID
+	principal string // the only principal that can use or close the session
+	created   time.Time
 
 	// These fields are guarded by the cache's mutex.
 	lruElem  *list.Element // entry in the cache's LRU list

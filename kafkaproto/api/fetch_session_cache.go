@@ -61,9 +61,10 @@ func (c *fetchSessions) stats() FetchSessionStats {
 // insertion it calls fill with only the session's lock held, so that filling a large session does
 // not block other sessions.
 func (c *fetchSessions) create(
-	usesIDs bool, size int, now time.Time, fill func(s *fetchSession),
+	principal string, usesIDs bool, size int, now time.Time, fill func(s *fetchSession),
 ) *fetchSession {
 	s := newFetchSession(usesIDs, now)
+	s.principal = principal
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.insert(s, size, now) {

@@ -73,7 +73,7 @@ func (m *cacheModel) step() string {
 		for room && (len(m.sessions) >= 4 || m.partitions()+size > 60) {
 			room = m.evict(size)
 		}
-		s := m.c.create(false, size, m.now, func(*fetchSession) {})
+		s := m.c.create("", false, size, m.now, func(*fetchSession) {})
 		if (s != nil) != room {
 			return fmt.Sprintf("created %v, want %v", s != nil, room)
 		}
@@ -138,7 +138,7 @@ func TestFetchSessionCacheModel(t *testing.T) {
 func TestFetchSessionFilledWithoutCacheLock(t *testing.T) {
 	c := newFetchSessions(4, 60)
 	filled := false
-	c.create(false, 5, time.Unix(1000, 0), func(s *fetchSession) {
+	c.create("", false, 5, time.Unix(1000, 0), func(s *fetchSession) {
 		filled = true
 		if !c.mu.TryLock() {
 			t.Fatal("the cache is locked")
@@ -151,7 +151,7 @@ func TestFetchSessionFilledWithoutCacheLock(t *testing.T) {
 	if !filled {
 		t.Error("the session was not filled")
 	}
-	if c.create(false, 61, time.Unix(1000, 0), func(*fetchSession) { t.Error("filled without a slot") }) != nil {
+	if c.create("", false, 61, time.Unix(1000, 0), func(*fetchSession) { t.Error("filled without a slot") }) != nil {
 		t.Error("created a session that exceeds the cache's partition limit")
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // Kinds of coordinators.
@@ -49,7 +51,7 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 		out := kmsg.NewPtrFindCoordinatorResponse()
 		out.Version = c.Version
 		err := checkCoordinator(r)
-		if r.CoordinatorType == coordinatorGroup {
+		if mayFindGroup(c, r) {
 			s.createOffsetsTopic()
 		}
 		if c.Version < 4 {
@@ -63,6 +65,27 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 		}
 		return out, nil
 	}), nil
+}
+
+// mayFindGroup reports whether the request names a group that the client may describe.
+func mayFindGroup(c *call, r *kmsg.FindCoordinatorRequest) bool {
+	keys := r.CoordinatorKeys
+	if c.Version < 4 {
+		keys = []string{r.CoordinatorKey}
+	}
+	return r.CoordinatorType == coordinatorGroup &&
+		slices.ContainsFunc(keys, func(key string) bool { return c.may(acl.Describe, acl.OfGroup(key)) })
+}
+
+func authorizeCoordinator(c *call, key string, kind int8) error {
+	switch kind {
+	case coordinatorGroup:
+		return c.authorize(acl.Describe, acl.OfGroup(key))
+	case coordinatorTransaction:
+		return c.authorize(acl.Describe, acl.OfTransactionalID(key))
+	default:
+		return c.authorize(acl.ClusterAction, acl.OfCluster())
+	}
 }
 
 // createOffsetsTopic creates __consumer_offsets on a single node. A failure does not fail the
@@ -93,6 +116,9 @@ func (s *Service) coordinator(
 	out := kmsg.NewFindCoordinatorResponseCoordinator()
 	out.Key = key
 	node, err := s.o.Replicas.NodeID(), *shared
+	if err == nil {
+		err = authorizeCoordinator(c, key, kind)
+	}
 	if err == nil && kind == coordinatorShare {
 		key, err = groupOfShareKey(key)
 	}

@@ -17,6 +17,7 @@ func TestGroupConfigs(t *testing.T) {
 	var err error
 	b.service, err = api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
+		Listeners: listenerAt("broker.test", 9092),
 		BrokerConfigs: []api.BrokerConfig{{
 			Name: "group.consumer.heartbeat.interval.ms", Value: "6000", Type: metadata.ConfigInt, Set: true,
 		}},

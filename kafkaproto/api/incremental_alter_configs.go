@@ -40,7 +40,7 @@ func (s *Service) incrementalAlterConfigs(
 				})
 			}
 		}
-		for i, err := range s.alterAll(c.ctx, alterations) {
+		for i, err := range s.alterAll(c, alterations) {
 			to := kmsg.NewIncrementalAlterConfigsResponseResource()
 			to.ResourceType, to.ResourceName = alterations[i].resource.kind, alterations[i].resource.name
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, alterations[i].resource.subject()), textOf(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // InitProducerId (key 22) assigns a producer ID to an idempotent or transactional producer.
@@ -56,4 +57,14 @@ func (s *Service) initProducerID(c *call, r *kmsg.InitProducerIDRequest) (Reply,
 		Expected:        producerOf(r.ProducerID, r.ProducerEpoch),
 	}, func(a txn.Response) { p.resolve(responseFor(a)) })
 	return p, nil
+}
+
+func authorizeInitProducerID(c *call, r *kmsg.InitProducerIDRequest) error {
+	if r.TransactionalID != nil {
+		return c.authorize(acl.Write, acl.OfTransactionalID(*r.TransactionalID))
+	}
+	if !c.s.o.Authorizer.AuthorizeIdempotentWrite(c.client) {
+		return fmt.Errorf("%w, or Write on a topic", c.deny(acl.IdempotentWrite, acl.OfCluster()))
+	}
+	return nil
 }

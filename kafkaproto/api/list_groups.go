@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // ListGroups (key 16) lists the groups that this node coordinates.
@@ -20,7 +21,11 @@ func (s *Service) listGroups(c *call, r *kmsg.ListGroupsRequest) (Reply, error) 
 		}
 		all, err := s.o.Groups.List(groups.ListFilter{States: r.StatesFilter, Types: r.TypesFilter})
 		out.ErrorCode = c.codeOf(err, aboutAll)
+		seesAll := c.holdsOnCluster(acl.Describe)
 		for _, g := range all {
+			if !seesAll && !c.may(acl.Describe, acl.OfGroup(g.GroupID)) {
+				continue
+			}
 			to := kmsg.NewListGroupsResponseGroup()
 			to.Group, to.ProtocolType = g.GroupID, g.ProtocolType
 			to.GroupState, to.GroupType = g.State, g.Type

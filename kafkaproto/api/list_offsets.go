@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -47,13 +48,13 @@ func (s *Service) listOffsets(c *call, r *kmsg.ListOffsetsRequest) (Reply, error
 		requested := countPartitions(r)
 		for i := range r.Topics {
 			t := &r.Topics[i]
-			topic, topicErr := findTopic(image, false, t.Topic, [16]byte{})
+			topic, topicErr := c.authorizedTopic(acl.Describe, image, false, t.Topic, [16]byte{})
 			to := kmsg.NewListOffsetsResponseTopic()
 			to.Topic = t.Topic
 			for j := range t.Partitions {
 				p := &t.Partitions[j]
 				err := topicErr
-				if requested[topicPartition{t.Topic, p.Partition}] > 1 {
+				if requested[topicPartition{t.Topic, p.Partition}] > 1 && !isDenial(err) {
 					err = fmt.Errorf("%w: partition %d appears twice in the request", errInvalidRequest,
 						p.Partition)
 				}

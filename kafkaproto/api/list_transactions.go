@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // ListTransactions (key 66) lists the transactional IDs that this node coordinates.
@@ -38,6 +39,9 @@ func (s *Service) listTransactions(c *call, r *kmsg.ListTransactionsRequest) (Re
 		all, unknown, err := s.o.Transactions.List(f)
 		out.ErrorCode, out.UnknownStateFilters = c.codeOf(err, aboutAll), unknown
 		for _, l := range all {
+			if !c.may(acl.Describe, acl.OfTransactionalID(l.TransactionalID)) {
+				continue
+			}
 			t := kmsg.NewListTransactionsResponseTransactionState()
 			t.TransactionalID, t.ProducerID = l.TransactionalID, int64(l.Producer.ID)
 			t.TransactionState = l.State.String()

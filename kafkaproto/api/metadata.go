@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // autoCreateMax limits the topics that one request may auto-create. Further topics get
@@ -24,15 +24,6 @@ const autoCreateMax = 100
 
 var errManyTopics = fmt.Errorf("%w: one request can auto-create at most %d topics", errRetryLater,
 	autoCreateMax)
-
-// Authorized-operations bit masks. Every operation is allowed, so a mask has a bit for each
-// operation that Kafka defines for the resource (org.apache.kafka.common.acl.AclOperation).
-const (
-	topicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
-	clusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
-	// operationsOmitted means that the client did not request authorized operations.
-	operationsOmitted = math.MinInt32
-)
 
 // Metadata (key 3) returns the brokers, and topics with their IDs, partitions and leaders.
 //
@@ -51,7 +42,7 @@ const (
 //
 // Version notes:
 //   - v1: controller, internal; v2: cluster ID; v5: offline replicas; v7: leader epoch
-//   - v8: authorized operations (all are allowed)
+//   - v8: authorized operations
 //   - v9: flexible; v10: topic IDs in the response; v12: in the request; v13: top-level error
 func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 	// The reply is deferred because it may create topics, and because a client expects to see the
@@ -68,7 +59,7 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 			}
 		}()
 		if r.IncludeClusterAuthorizedOperations {
-			out.AuthorizedOperations = clusterOperations
+			out.AuthorizedOperations = c.operations(acl.OfCluster())
 		}
 		if err := checkMetadata(r); err != nil {
 			refuseMetadata(c, out, r, err)
@@ -76,14 +67,16 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 		}
 		if r.Topics == nil || c.Version == 0 && len(r.Topics) == 0 {
 			for _, t := range s.o.Replicas.Image().Topics() {
-				out.Topics = append(out.Topics, s.describeTopic(c, t))
+				if c.mayDescribeTopic(t.Name) {
+					out.Topics = append(out.Topics, s.describeTopic(c, t))
+				}
 			}
 		} else {
 			s.appendTopics(c, out, r)
 		}
 		for i := range out.Topics {
 			if r.IncludeTopicAuthorizedOperations && out.Topics[i].ErrorCode == 0 {
-				out.Topics[i].AuthorizedOperations = topicOperations
+				out.Topics[i].AuthorizedOperations = c.operations(acl.OfTopic(*out.Topics[i].Topic))
 			}
 		}
 		return out, nil
@@ -190,7 +183,7 @@ func (s *Service) appendTopics(
 		if err != nil {
 			refused := newTopic(t.Topic, [16]byte{})
 			refused.ErrorCode = c.codeOf(err, aboutTopic(*t.Topic, [16]byte{}))
-			refused.IsInternal = isReserved(*t.Topic)
+			refused.IsInternal = isReserved(*t.Topic) && !isDenial(err)
 			out.Topics = append(out.Topics, refused)
 			continue
 		}
@@ -199,10 +192,10 @@ func (s *Service) appendTopics(
 }
 
 func (s *Service) topicByID(c *call, id [16]byte) kmsg.MetadataResponseTopic {
-	topic := s.o.Replicas.Image().TopicByID(id)
-	if topic == nil {
+	topic, err := c.authorizedTopic(acl.Describe, s.o.Replicas.Image(), true, "", id)
+	if err != nil {
 		out := newTopic(nil, id)
-		out.ErrorCode = c.codeOf(errUnknownTopicID, aboutTopic("", id))
+		out.ErrorCode = c.codeOf(err, aboutTopic("", id))
 		return out
 	}
 	return s.describeTopic(c, topic)
@@ -217,10 +210,9 @@ type autoCreator struct {
 	failed  map[string]error // creation errors by topic name
 }
 
-// isMissing reports whether name is a valid, unreserved name of a topic that does not exist.
+// isMissing reports whether a topic does not exist, and the client may know that.
 func (c *autoCreator) isMissing(name string) bool {
-	return c.s.o.Replicas.Image().Topic(name) == nil && metadata.ValidTopicName(name) == nil &&
-		!isReserved(name)
+	return c.s.o.Replicas.Image().Topic(name) == nil && c.call.mayDescribeTopic(name)
 }
 
 // createMissing creates the missing topics of a request in a single call.
@@ -235,6 +227,10 @@ func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 		if _, dup := c.failed[*name]; dup {
 			continue
 		}
+		c.failed[*name] = c.call.authorizeCreation(*name)
+		if c.failed[*name] != nil || metadata.ValidTopicName(*name) != nil || isReserved(*name) {
+			continue
+		}
 		c.failed[*name] = errManyTopics
 		if len(specs) < autoCreateMax {
 			specs = append(specs, replication.TopicSpec{
@@ -247,6 +243,7 @@ func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 	}
 	for i, result := range c.s.o.Replicas.CreateTopicsContext(context.Background(), specs, false) {
 		c.failed[specs[i].Name] = result.Err
+		c.call.auditTopic(result.Err, acl.Create, specs[i].Name, "topic auto-created")
 		if errors.Is(result.Err, cluster.ErrNoMetadataQuorum) ||
 			errors.Is(result.Err, cluster.ErrNoQuorum) {
 			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errRetryLater, result.Err)
@@ -258,13 +255,13 @@ func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 }
 
 func (c *autoCreator) find(name string) (*metadata.Topic, error) {
+	if err := c.call.authorize(acl.Describe, acl.OfTopic(name)); err != nil {
+		return nil, err
+	}
 	if topic := c.s.o.Replicas.Image().Topic(name); topic != nil {
 		return topic, nil // Another client may have created it first.
 	}
-	if err := metadata.ValidTopicName(name); err != nil {
-		return nil, err
-	}
-	if err := c.failed[name]; err != nil {
+	if err := cmp.Or(c.failed[name], metadata.ValidTopicName(name)); err != nil {
 		return nil, err
 	}
 	if c.refused && !isReserved(name) {

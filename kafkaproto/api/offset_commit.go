@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -90,7 +91,7 @@ func (s *Service) newCommitBuilder(c *call, byID bool) commitBuilder {
 }
 
 func (m *commitBuilder) addTopic(name string, id [16]byte, last int32) {
-	topic, err := m.finder.findAtCoordinator(m.byID, name, id, last)
+	topic, err := m.c.authorizedAtCoordinator(acl.Read, &m.finder, m.byID, name, id, last)
 	m.topic, m.code = topic, m.c.codeOf(err, aboutTopic(name, id))
 	if m.code == kerr.CoordinatorLoadInProgress.Code && m.c.Key == int16(kmsg.TxnOffsetCommit) {
 		m.code = txnCommitCode(err, m.c.Version)

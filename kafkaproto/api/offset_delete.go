@@ -1,9 +1,12 @@
 package api
 
 import (
+	"fmt"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // OffsetDelete (key 47) deletes committed offsets of a group.
@@ -23,8 +26,9 @@ func (s *Service) offsetDelete(c *call, r *kmsg.OffsetDeleteRequest) (Reply, err
 		var codes codeSlots
 		for i := range r.Topics {
 			t := &r.Topics[i]
-			topic, err := f.findAtCoordinator(false, t.Topic, [16]byte{}, lastIndex(t.Partitions,
-				func(p *kmsg.OffsetDeleteRequestTopicPartition) int32 { return p.Partition }))
+			last := lastIndex(t.Partitions,
+				func(p *kmsg.OffsetDeleteRequestTopicPartition) int32 { return p.Partition })
+			topic, err := c.authorizedAtCoordinator(acl.Read, &f, false, t.Topic, [16]byte{}, last)
 			to := deletedTopic(t, c.codeOf(err, aboutTopic(t.Topic, [16]byte{})))
 			out.Topics = append(out.Topics, to)
 			if err != nil {
@@ -39,7 +43,10 @@ func (s *Service) offsetDelete(c *call, r *kmsg.OffsetDeleteRequest) (Reply, err
 			in.Topics = append(in.Topics, known)
 		}
 		done := make(chan groups.CommitResponse, 1)
-		s.o.Groups.DeleteOffsets(in, func(a groups.CommitResponse) { done <- a })
+		s.o.Groups.DeleteOffsets(in, func(a groups.CommitResponse) {
+			auditDeletedOffsets(c, in.GroupID, a)
+			done <- a
+		})
 		select {
 		case a := <-done:
 			codes.fill(c, a)
@@ -51,6 +58,21 @@ func (s *Service) offsetDelete(c *call, r *kmsg.OffsetDeleteRequest) (Reply, err
 			return nil, w.Ctx.Err()
 		}
 	}), nil
+}
+
+func auditDeletedOffsets(c *call, group string, a groups.CommitResponse) {
+	for _, t := range a.Topics {
+		var deleted []int32
+		for _, p := range t.Partitions {
+			if p.Err == nil {
+				deleted = append(deleted, p.Partition)
+			}
+		}
+		if len(deleted) > 0 {
+			c.auditChange(a.Err, acl.Delete, acl.OfGroup(group),
+				fmt.Sprintf("offsets of topic %s deleted in partitions %v", t.Topic, deleted))
+		}
+	}
 }
 
 // deletedTopic builds a response topic with the same error code for all its partitions.

@@ -3,11 +3,13 @@ package api
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // The OffsetFetch versions that introduced each change.
@@ -67,7 +69,10 @@ func (s *Service) fetchOneGroup(
 		t := &r.Topics[i]
 		in.Topics = append(in.Topics, groups.FetchTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	a := s.o.Groups.Fetch(in)
+	a := groups.FetchResponse{Err: c.authorize(acl.Describe, acl.OfGroup(r.Group))}
+	if a.Err == nil {
+		a = c.fetchOffsets(in)
+	}
 	if a.Err != nil && r.Version >= offsetFetchAll {
 		out.ErrorCode = c.logError(offsetFetchCode(a.Err), a.Err, aboutGroup(r.Group))
 		return nil
@@ -90,6 +95,26 @@ func (s *Service) fetchOneGroup(
 		out.Topics = append(out.Topics, to)
 	}
 	return size.check()
+}
+
+// fetchOffsets returns the offsets of the topics that the client may describe. Any other topic gets
+// a denial if the request names it, and is omitted otherwise.
+func (c *call) fetchOffsets(in groups.FetchRequest) groups.FetchResponse {
+	a := c.s.o.Groups.Fetch(in)
+	if in.Topics == nil {
+		a.Topics = slices.DeleteFunc(a.Topics,
+			func(t groups.FetchTopicResult) bool { return !c.mayDescribeTopic(t.Topic) })
+		return a
+	}
+	for _, t := range a.Topics {
+		err := c.authorize(acl.Describe, acl.OfTopic(t.Topic))
+		for i := 0; err != nil && i < len(t.Partitions); i++ {
+			t.Partitions[i] = groups.FetchedOffset{
+				Partition: t.Partitions[i].Partition, Offset: -1, LeaderEpoch: -1, Err: err,
+			}
+		}
+	}
+	return a
 }
 
 // offsetFetchCode returns the group-level error code for err. Java clients before 3.9 do not expect
@@ -121,6 +146,10 @@ func (s *Service) fetchGroup(
 ) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group = g.Group
+	if err := c.authorize(acl.Describe, acl.OfGroup(g.Group)); err != nil {
+		out.ErrorCode = c.codeOf(err, aboutGroup(g.Group))
+		return out
+	}
 	byID := r.Version >= offsetTopicIDs
 	f := s.newFinder(c.ctx)
 	in := groups.FetchRequest{
@@ -150,7 +179,7 @@ func (s *Service) fetchGroup(
 			Topic: topic.Name, TopicID: t.TopicID, Partitions: t.Partitions,
 		})
 	}
-	a := s.o.Groups.Fetch(in)
+	a := c.fetchOffsets(in)
 	if a.Err != nil {
 		out.ErrorCode = c.logError(offsetFetchCode(a.Err), a.Err, aboutGroup(g.Group))
 		out.Topics = nil

@@ -1,10 +1,13 @@
 package api
 
 import (
+	"cmp"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // OffsetForLeaderEpoch (key 23) returns the end offset of a leader epoch, so that a client can
@@ -27,6 +30,9 @@ func (s *Service) offsetForLeaderEpoch(
 		for i := range r.Topics {
 			t := &r.Topics[i]
 			topic, topicErr := findTopic(image, false, t.Topic, [16]byte{})
+			if !c.holdsOnCluster(acl.ClusterAction) {
+				topicErr = cmp.Or(c.authorize(acl.Describe, acl.OfTopic(t.Topic)), topicErr)
+			}
 			to := kmsg.NewOffsetForLeaderEpochResponseTopic()
 			to.Topic = t.Topic
 			for j := range t.Partitions {

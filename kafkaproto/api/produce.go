@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
@@ -56,13 +57,19 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 		batches += len(r.Topics[i].Partitions)
 	}
 	p.acks = make([]indexedAck, 0, batches)
-	checks, txnErr := s.joinTxn(c, image, r)
+	var checks []txnCheck
+	var txnErr error
+	denied := c.authorizeTxnBatches(r)
+	if denied == nil {
+		checks, txnErr = s.joinTxn(c, image, r)
+	}
+	byID := c.Version >= produceTopicIDs
 	for i := range r.Topics {
 		t, out := &r.Topics[i], &p.response.Topics[i]
 		out.Topic, out.TopicID = t.Topic, t.TopicID
 		out.Partitions = make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
-		topic, topicErr := writableTopic(image, c.Version >= produceTopicIDs, t.Topic, t.TopicID)
-		if topicErr == nil {
+		topic, topicErr := writable(c.authorizedTopic(acl.Write, image, byID, t.Topic, t.TopicID))
+		if topicErr = cmp.Or(denied, topicErr); topicErr == nil {
 			topicErr = cmp.Or(checkAcks(r.Acks), txnErr)
 		}
 		for j := range t.Partitions {
@@ -106,11 +113,8 @@ func produceTimeout(ms int32) time.Duration {
 	return max(time.Duration(ms)*time.Millisecond, produceTimeoutMin)
 }
 
-// writableTopic finds a topic that clients may write to.
-func writableTopic(
-	image Image, byID bool, name string, id [16]byte,
-) (*metadata.Topic, error) {
-	topic, err := findTopic(image, byID, name, id)
+// writable passes on the result of a topic lookup, unless the topic is closed to clients' writes.
+func writable(topic *metadata.Topic, err error) (*metadata.Topic, error) {
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
@@ -37,6 +38,31 @@ type txnCheck struct {
 	refusal error
 }
 
+func isTransactional(raw batch.Batch) bool {
+	return len(raw) >= batch.HeaderBytes && raw.IsTransactional()
+}
+
+// authorizeTxnBatches checks the transactional ID of a request that has a transactional batch. The
+// batches decide, because a client could otherwise avoid the check by omitting the ID.
+func (c *call) authorizeTxnBatches(r *kmsg.ProduceRequest) error {
+	if r.TransactionID == nil && !c.s.enforces() {
+		return nil // The partition still rejects each transactional batch.
+	}
+	for i := range r.Topics {
+		for k := range r.Topics[i].Partitions {
+			if !isTransactional(r.Topics[i].Partitions[k].Records) {
+				continue
+			}
+			if r.TransactionID == nil {
+				return refuse(kerr.TransactionalIDAuthorizationFailed,
+					"the request has a transactional batch but no transactional ID: set transactional.id")
+			}
+			return c.authorize(acl.Write, acl.OfTransactionalID(*r.TransactionID))
+		}
+	}
+	return nil
+}
+
 // joinTxn ensures that the partitions of a transactional request belong to the transaction, and
 // returns a txnCheck for each. It calls the coordinator at most once.
 func (s *Service) joinTxn(c *call, image Image, r *kmsg.ProduceRequest) ([]txnCheck, error) {
@@ -46,11 +72,14 @@ func (s *Service) joinTxn(c *call, image Image, r *kmsg.ProduceRequest) ([]txnCh
 	j := txnJoin{producer: txn.NoProducer}
 	for i := range r.Topics {
 		t := &r.Topics[i]
-		topic, err := writableTopic(image, c.Version >= produceTopicIDs, t.Topic, t.TopicID)
+		topic, err := writable(findTopic(image, c.Version >= produceTopicIDs, t.Topic, t.TopicID))
+		if err == nil && !c.may(acl.Write, acl.OfTopic(topic.Name)) {
+			err = c.deny(acl.Write, acl.OfTopic(topic.Name))
+		}
 		for k := range t.Partitions {
 			var partition Partition
-			var check txnCheck
-			if err == nil { // produce reports topic errors itself
+			check := txnCheck{refusal: err} // A denial stands even if Write is granted before the append.
+			if err == nil {
 				partition, check.refusal = s.o.Replicas.Partition(topic.ID, t.Partitions[k].Partition)
 			}
 			if partition != nil && c.Version < produceAdds {
@@ -58,7 +87,7 @@ func (s *Service) joinTxn(c *call, image Image, r *kmsg.ProduceRequest) ([]txnCh
 			}
 			j.checks = append(j.checks, check)
 			raw := batch.Batch(t.Partitions[k].Records)
-			if partition == nil || len(raw) < batch.HeaderBytes || !raw.IsTransactional() {
+			if partition == nil || !isTransactional(raw) {
 				continue
 			}
 			at := txn.TopicPartition{Topic: topic.Name, Partition: t.Partitions[k].Partition}

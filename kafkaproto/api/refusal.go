@@ -136,6 +136,11 @@ var codeLevels = []codeLevel{
 	{kafka: kerr.GroupSubscribedToTopic, level: levelClient},
 	{kafka: kerr.InvalidTransactionTimeout, level: levelClient},
 	{kafka: kerr.TransactionalIDNotFound, level: levelClient},
+
+	// Denials by the ACLs.
+	{kafka: kerr.TopicAuthorizationFailed, level: levelClient},
+	{kafka: kerr.GroupAuthorizationFailed, level: levelClient},
+	{kafka: kerr.ClusterAuthorizationFailed, level: levelClient},
 	{kafka: kerr.TransactionalIDAuthorizationFailed, level: levelClient},
 
 	// Features that require authentication.
@@ -147,7 +152,6 @@ var codeLevels = []codeLevel{
 	{kafka: kerr.DelegationTokenRequestNotAllowed, level: levelClient},
 	{kafka: kerr.DuplicateResource, level: levelClient},
 	{kafka: kerr.UnacceptableCredential, level: levelClient},
-	{kafka: kerr.UnsupportedSaslMechanism, level: levelClient},
 	{kafka: kerr.ResourceNotFound, level: levelClient},
 
 	// A failing or slow disk, too few replicas, and internal errors.

@@ -9,8 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // ShareAcknowledge (key 79) lets a share group member accept, release or reject its acquired
@@ -42,8 +44,8 @@ func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Re
 			in.Partitions = append(in.Partitions, part)
 		}
 	}
-	shareCall, err := s.beginShare(&in)
-	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
+	shareCall, err := s.beginShare(c, &in)
+	return acknowledgeReply{func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrShareAcknowledgeResponse()
 		out.Version = c.Version
 		var outcomes []dispatch.Outcome
@@ -57,8 +59,12 @@ func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Re
 		}
 		s.addAcknowledged(c, out, outcomes)
 		return out, nil
-	}), nil
+	}}, nil
 }
+
+// acknowledgeReply waits for acknowledgements that are already applied. It is a distinct type so
+// that dispatch does not authorize it again.
+type acknowledgeReply struct{ deferredReply }
 
 func ackOf(first, last int64, types []int8) ledger.Ack {
 	return ledger.Ack{First: batch.Offset(first), Last: batch.Offset(last), Types: types}
@@ -66,10 +72,17 @@ func ackOf(first, last int64, types []int8) ledger.Ack {
 
 // beginShare merges the acknowledgements of duplicate partitions and passes the request to the
 // dispatcher.
-func (s *Service) beginShare(in *dispatch.Request) (*dispatch.Call, error) {
+func (s *Service) beginShare(c *call, in *dispatch.Request) (*dispatch.Call, error) {
 	in.Partitions = mergeByKey(in.Partitions,
 		func(n *dispatch.RequestPartition) share.Partition { return n.Partition },
 		func(first, dup *dispatch.RequestPartition) { first.Acks = append(first.Acks, dup.Acks...) })
+	in.Principal = c.client.Principal
+	if s.o.Authorizer.Mode() != authz.Off {
+		in.Authorize = func(p share.Partition) error {
+			_, err := c.authorizedTopic(acl.Read, s.o.Replicas.Image(), true, "", p.Topic)
+			return err
+		}
+	}
 	return s.o.Shares.Begin(in)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // The acquire modes of KIP-1206: max_records is either a soft or a strict limit.
@@ -72,7 +73,7 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 			in.Forgotten = append(in.Forgotten, share.Partition{Topic: t.TopicID, Index: index})
 		}
 	}
-	f.shareCall, f.err = s.beginShare(&in)
+	f.shareCall, f.err = s.beginShare(c, &in)
 	f.partitions = len(in.Partitions)
 	return f, nil
 }
@@ -167,6 +168,9 @@ func (f *shareFetchReply) acquire(w *Waiter) (records []byte, err error) {
 	timeout := w.arm(min(f.wait, cmp.Or(found.Timeout, f.wait)))
 	defer w.disarm()
 	for ; ; found = f.shareCall.Poll(f.limits) {
+		if !f.call.may(acl.Read, acl.OfGroup(f.group)) {
+			return nil, nil // Read was revoked during the wait. The next request gets the denial.
+		}
 		isLast := expired || found.IsUrgent
 		if found.HasEnough || found.HasSome && isLast {
 			if records, err = f.read(w); len(records) > 0 || err != nil {

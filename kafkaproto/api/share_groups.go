@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // Shares is the part of share groups that runs on the partition leaders.
@@ -21,6 +22,11 @@ type Shares interface {
 	// FillLeaderEpochs requests the leader epoch of each start offset from the partition leaders. It
 	// fails if any leader does not respond.
 	FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart) error
+	// SourceTopics asks a group's coordinator for the topics that the group has state for or
+	// subscribes to. An unknown group has none.
+	SourceTopics(ctx context.Context, group string) ([]string, error)
+	// CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.
+	CreatesDeadLetterTopics() bool
 }
 
 // ShareGroupHeartbeat (key 76) keeps a share group member (KIP-932) alive, updates its subscription
@@ -44,6 +50,10 @@ func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatReques
 		s.o.Groups.ShareHeartbeat(group, in, respond)
 	}
 	return p, nil
+}
+
+func authorizeShareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatRequest) error {
+	return c.authorizeMember(r.GroupID, r.SubscribedTopicNames)
 }
 
 func shareHeartbeat(c *call, group, member string, a share.HeartbeatResponse) kmsg.Response {
@@ -82,12 +92,17 @@ func (s *Service) shareGroupDescribe(c *call, r *kmsg.ShareGroupDescribeRequest)
 		for _, id := range r.GroupIDs {
 			g := kmsg.NewShareGroupDescribeResponseGroup()
 			g.GroupID = id
-			if d, err := s.o.Groups.DescribeShares(id); err != nil {
+			image := s.o.Replicas.Image()
+			d, err := c.shareGroup(id)
+			for i := 0; i < len(d.Members) && err == nil; i++ {
+				err = c.authorizeAssignment(image, d.Members[i].Assignment)
+			}
+			if err != nil {
 				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(id)), textOf(err)
 			} else {
-				describeShares(s.o.Replicas.Image(), &g, &d, &size)
+				describeShares(image, &g, &d, &size)
 				if r.IncludeAuthorizedOperations {
-					g.AuthorizedOperations = groupOperations
+					g.AuthorizedOperations = c.operations(acl.OfGroup(id))
 				}
 			}
 			size.add(elementBytes + len(id))
@@ -98,6 +113,14 @@ func (s *Service) shareGroupDescribe(c *call, r *kmsg.ShareGroupDescribeRequest)
 		}
 		return out, nil
 	}), nil
+}
+
+// shareGroup returns a share group if the client may describe it.
+func (c *call) shareGroup(id string) (share.Description, error) {
+	if err := c.authorize(acl.Describe, acl.OfGroup(id)); err != nil {
+		return share.Description{}, err
+	}
+	return c.s.o.Groups.DescribeShares(id)
 }
 
 func describeShares(

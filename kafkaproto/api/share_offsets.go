@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // shareLagSince is the first version of DescribeShareGroupOffsets that reports the lag.
@@ -43,11 +45,11 @@ func (s *Service) describeShareGroupOffsets(
 		for _, requested := range r.Groups {
 			g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
 			g.GroupID = requested.GroupID
-			d, err := s.o.Groups.DescribeShares(requested.GroupID)
+			d, err := c.shareGroup(requested.GroupID)
 			if err != nil && !errors.Is(err, share.ErrNotShareGroup) {
 				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(requested.GroupID)), textOf(err)
 			} else {
-				g.Topics = s.shareOffsets(s.shareLags(w.Ctx, c, requested.GroupID, &d), requested.Topics)
+				g.Topics = s.shareOffsets(c, s.shareLags(w.Ctx, c, requested.GroupID, &d), requested.Topics)
 			}
 			for _, t := range g.Topics {
 				size.add(len(t.Topic) + scalarBytes*len(t.Partitions))
@@ -85,25 +87,28 @@ func (s *Service) shareLags(
 }
 
 func (s *Service) shareOffsets(
-	lags map[share.Partition]groups.ShareLag,
+	c *call, lags map[share.Partition]groups.ShareLag,
 	requested []kmsg.DescribeShareGroupOffsetsRequestGroupTopic,
 ) (out []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
 	image := s.o.Replicas.Image()
 	if requested == nil {
-		requested = requestTopicsFor(image, slices.SortedFunc(maps.Keys(lags), share.Partition.Compare))
+		requested = requestTopicsFor(c, image,
+			slices.SortedFunc(maps.Keys(lags), share.Partition.Compare))
 	}
 	for _, t := range requested {
 		to := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopic()
 		to.Topic = t.Topic
-		topic := image.Topic(t.Topic)
-		if topic != nil {
+		topic, denied := image.Topic(t.Topic), c.authorize(acl.Describe, acl.OfTopic(t.Topic))
+		code, text := c.codeOf(denied, aboutTopic(t.Topic, [16]byte{})), textOf(denied)
+		if topic != nil && denied == nil {
 			to.TopicID = topic.ID
 		}
 		for _, index := range t.Partitions {
 			p := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopicPartition()
 			p.Partition, p.StartOffset, p.LeaderEpoch = index, -1, -1
+			p.ErrorCode, p.ErrorMessage = code, text
 			key := share.Partition{Topic: to.TopicID, Index: index}
-			if l, ok := lags[key]; ok {
+			if l, ok := lags[key]; ok && denied == nil {
 				if p.StartOffset, p.Lag = int64(l.Start), l.Lag; l.Start >= 0 {
 					p.LeaderEpoch = placementOf(s.view(), topic, index).epoch
 				}
@@ -116,13 +121,13 @@ func (s *Service) shareOffsets(
 }
 
 // requestTopicsFor converts keys, which must be sorted by topic, to request topics. It skips
-// deleted topics.
+// deleted topics, and topics that the client may not describe.
 func requestTopicsFor(
-	image Image, keys []share.Partition,
+	c *call, image Image, keys []share.Partition,
 ) (all []kmsg.DescribeShareGroupOffsetsRequestGroupTopic) {
 	for _, key := range keys {
 		topic := image.TopicByID(metadata.TopicID(key.Topic))
-		if topic == nil {
+		if topic == nil || !c.mayDescribeTopic(topic.Name) {
 			continue
 		}
 		if len(all) == 0 || all[len(all)-1].Topic != topic.Name {
@@ -163,6 +168,7 @@ func (s *Service) alterShareGroupOffsets(
 		out := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 		out.Version = c.Version
 		f := s.newFinder(c.ctx)
+		group := r.GroupID
 		var starts []groups.ShareStart
 		for i := range r.Topics {
 			to, more := alteredShares(c, &f, &r.Topics[i])
@@ -176,7 +182,10 @@ func (s *Service) alterShareGroupOffsets(
 				reply(err)
 				return
 			}
-			s.o.Groups.ResetShares(r.GroupID, starts, reply)
+			s.o.Groups.ResetShares(group, starts, func(err error) {
+				auditReset(c, f.image, group, starts, err)
+				reply(err)
+			})
 		})
 		if refusal != nil {
 			out.ErrorCode, out.ErrorMessage = c.codeOf(refusal, aboutGroup(r.GroupID)), textOf(refusal)
@@ -186,12 +195,25 @@ func (s *Service) alterShareGroupOffsets(
 	}), nil
 }
 
+func auditReset(c *call, image Image, group string, starts []groups.ShareStart, outcome error) {
+	var offsets []string
+	for _, start := range starts {
+		if topic := image.TopicByID(metadata.TopicID(start.Partition.Topic)); topic != nil {
+			offsets = append(offsets,
+				fmt.Sprintf("%s-%d=%d", topic.Name, start.Partition.Index, start.Offset))
+		}
+	}
+	c.auditChange(outcome, acl.Read, acl.OfGroup(group),
+		"start offsets reset: "+strings.Join(offsets, ", "))
+}
+
 func alteredShares(
 	c *call, f *topicFinder, t *kmsg.AlterShareGroupOffsetsRequestTopic,
 ) (out kmsg.AlterShareGroupOffsetsResponseTopic, starts []groups.ShareStart) {
 	out.Topic = t.Topic
-	topic, missing := f.findAtCoordinator(false, t.Topic, [16]byte{}, lastIndex(t.Partitions,
-		func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition }))
+	last := lastIndex(t.Partitions,
+		func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition })
+	topic, missing := c.authorizedAtCoordinator(acl.Read, f, false, t.Topic, [16]byte{}, last)
 	if missing == nil {
 		out.TopicID = topic.ID
 	}
@@ -234,14 +256,15 @@ func (s *Service) deleteShareGroupOffsets(
 		d, refusal := s.o.Groups.DescribeShares(r.GroupID)
 		f := s.newFinder(c.ctx)
 		var ids []assignor.TopicID
+		var names []string
 		for i := 0; i < len(r.Topics) && refusal == nil; i++ {
 			to := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: r.Topics[i].Topic}
-			topic, err := f.findAtCoordinator(false, to.Topic, [16]byte{}, -1)
+			topic, err := c.authorizedAtCoordinator(acl.Read, &f, false, to.Topic, [16]byte{}, -1)
 			if err == nil {
 				to.TopicID = topic.ID
 				if slices.ContainsFunc(d.Partitions,
 					func(p share.Progress) bool { return p.Partition.Topic == to.TopicID }) {
-					ids = append(ids, to.TopicID)
+					ids, names = append(ids, to.TopicID), append(names, to.Topic)
 				} else {
 					err = refusef(kerr.UnknownTopicOrPartition, "There is no offset information to delete.")
 				}
@@ -252,7 +275,13 @@ func (s *Service) deleteShareGroupOffsets(
 		var err error
 		if refusal == nil {
 			refusal, err = awaitOutcome(w, func(reply func(error)) {
-				s.o.Groups.RemoveShares(r.GroupID, ids, reply)
+				s.o.Groups.RemoveShares(r.GroupID, ids, func(err error) {
+					if len(names) > 0 {
+						c.auditChange(err, acl.Delete, acl.OfGroup(r.GroupID),
+							"share state deleted for topics "+strings.Join(names, ", "))
+					}
+					reply(err)
+				})
 			})
 		}
 		if refusal != nil {

@@ -1,20 +1,21 @@
 package api
 
 import (
-	"context"
 	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // topicState returns the state of a topic's scheduled deliveries as read-only configs. It computes
 // only the entries in names: counting takes a request to each partition leader, and tools that copy
 // or compare all configs of a topic must not see values that change by themselves. The counts are
-// omitted if a partition is unavailable.
-func (s *Service) topicState(ctx context.Context, topic string, names []string) []configEntry {
+// omitted if a partition is unavailable, or if the client lacks Describe, which the HTTP API
+// requires for the same counts.
+func (s *Service) topicState(c *call, topic string, names []string) []configEntry {
 	var out []configEntry
 	add := func(name string, value int64, doc string) {
 		out = append(out, configEntry{
@@ -30,7 +31,10 @@ func (s *Service) topicState(ctx context.Context, topic string, names []string) 
 		!slices.Contains(names, metadata.StatePaused) {
 		return out
 	}
-	counts, err := s.o.Replicas.CountPending(ctx, topic)
+	if c.authorize(acl.Describe, acl.OfTopic(topic)) != nil {
+		return out
+	}
+	counts, err := s.o.Replicas.CountPending(c.ctx, topic)
 	if err != nil {
 		return out
 	}

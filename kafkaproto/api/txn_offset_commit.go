@@ -78,6 +78,10 @@ func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Repl
 	return p, nil
 }
 
+func authorizeTxnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) error {
+	return c.authorizeTxnOffsets(r.TransactionalID, r.Group)
+}
+
 // joinGroupPartition ensures that the group's offsets partition is in the transaction. In old
 // versions the producer epoch does not distinguish consecutive transactions, so it first takes a
 // guard that keeps the offsets from being written after the transaction's marker.

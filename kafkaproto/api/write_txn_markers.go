@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // txnMarkersMax limits the markers in one request, because each appends a batch to its partition.
@@ -45,7 +46,7 @@ func (s *Service) writeTxnMarkers(c *call, r *kmsg.WriteTxnMarkersRequest) (Repl
 	// The reply is deferred because a commit first stages the transaction's scheduled records, which
 	// can be slow.
 	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
-		out, written := s.writeMarkers(r)
+		out, written := s.writeMarkers(c, r)
 		out.Version = c.Version
 		for i := range written {
 			if err := written[i].wait(w.Ctx, c); err != nil {
@@ -56,10 +57,22 @@ func (s *Service) writeTxnMarkers(c *call, r *kmsg.WriteTxnMarkersRequest) (Repl
 	}), nil
 }
 
+func authorizeWriteTxnMarkers(c *call, _ *kmsg.WriteTxnMarkersRequest) error {
+	return c.authorize(markerOperation(c), acl.OfCluster())
+}
+
+// markerOperation selects one of the two operations on the cluster that allow writing markers.
+func markerOperation(c *call) acl.Operation {
+	if c.holdsOnCluster(acl.ClusterAction) {
+		return acl.ClusterAction
+	}
+	return acl.Alter
+}
+
 // writeMarkers starts all marker writes. The response is complete once the caller has waited for
 // each.
 func (s *Service) writeMarkers(
-	r *kmsg.WriteTxnMarkersRequest,
+	c *call, r *kmsg.WriteTxnMarkersRequest,
 ) (out *kmsg.WriteTxnMarkersResponse, written []markerWrite) {
 	out = kmsg.NewPtrWriteTxnMarkersResponse()
 	for i := range r.Markers {
@@ -75,6 +88,9 @@ func (s *Service) writeMarkers(
 				topic.Partitions[k].Partition = index
 				at := txn.TopicPartition{Topic: from.Topic, Partition: index}
 				pending, err := s.writeMarker(at, m)
+				c.auditChange(err, markerOperation(c), acl.OfCluster(), fmt.Sprintf(
+					"transaction marker for producer %d in %s-%d: commit=%t",
+					m.ProducerID, at.Topic, index, m.Committed))
 				written = append(written, markerWrite{at, pending, err, &topic.Partitions[k].ErrorCode})
 			}
 			to.Topics = append(to.Topics, topic)

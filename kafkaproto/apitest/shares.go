@@ -14,7 +14,21 @@ import (
 
 // Shares is a fake api.Shares that rejects every session. Share sessions are tested against a real
 // server.
-type Shares struct{}
+type Shares struct {
+	// Sources and SourcesErr are the results of SourceTopics for every group.
+	Sources    []string
+	SourcesErr error
+	// Creates is the result of CreatesDeadLetterTopics.
+	Creates bool
+}
+
+// SourceTopics implements api.Shares.
+func (s Shares) SourceTopics(context.Context, string) ([]string, error) {
+	return s.Sources, s.SourcesErr
+}
+
+// CreatesDeadLetterTopics implements api.Shares.
+func (s Shares) CreatesDeadLetterTopics() bool { return s.Creates }
 
 // Begin implements api.Shares.
 func (Shares) Begin(*dispatch.Request) (*dispatch.Call, error) {
