@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,7 +41,7 @@ func flagCases(dir string) []flagCase {
 		{"http-addr", "localhost:0", "config.HTTPAddr", "localhost:0", boundHTTPAddr},
 		{"http-allow-remote-writes", "true", "api.o.AllowRemoteWrites", true, ""},
 		{"http-max-connections", "9", "web.connections.max", 9, ""},
-		{"advertised-addr", "b.test:1", "kafka.o.Advertised", "b.test:1", "PLAINTEXT://b.test:1"},
+		{"advertised-addr", "b.test:1", "kafka.o.Listeners.0.Advertised", "b.test:1", "PLAINTEXT://b.test:1"},
 		{"node-id", "7", "replicas.o.NodeID", 7, "7"},
 		{"auto-create-topics", "false", "kafka.o.NoAutoCreate", true, "false"},
 		{"num-partitions", "3", "replicas.o.NumPartitions", 3, "3"},
@@ -203,7 +204,7 @@ func TestEveryFlagIsUsed(t *testing.T) {
 		}
 		found := false
 		for _, one := range shown {
-			if !strings.Contains(*one.Documentation, "(--"+tc.name+")") {
+			if !regexp.MustCompile(`\(--` + tc.name + `[,)]`).MatchString(*one.Documentation) {
 				continue
 			}
 			found = true

@@ -133,7 +133,7 @@ func (c *Config) listenerConfigs() []api.BrokerConfig {
 	listeners := api.BrokerConfig{
 		Name: "listeners", Type: metadata.ConfigString, Value: strings.Join(addrs, ","),
 		Set: c.KafkaAddr != Default().KafkaAddr || c.UsesSecurity(),
-		Doc: "The listen addresses for Kafka clients (--kafka-addr), including --listeners.",
+		Doc: "The listen addresses for Kafka clients (--kafka-addr, --listeners).",
 	}
 	if !c.UsesSecurity() {
 		return []api.BrokerConfig{listeners}
