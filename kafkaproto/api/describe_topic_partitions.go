@@ -102,13 +102,15 @@ func (s *Service) describePartitions(
 	to = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	to.Topic, to.AuthorizedOperations = &name, operationsOmitted
 	topic, err := c.authorizedTopic(acl.Describe, image, false, name, [16]byte{})
+	if s.reportsOperations(codeOf(err)) {
+		to.AuthorizedOperations = c.operations(acl.OfTopic(name))
+	}
 	if err != nil {
 		to.ErrorCode = c.codeOf(err, aboutTopic(name, [16]byte{}))
 		return to, false
 	}
 	all := s.describeTopic(c, topic)
 	to.TopicID, to.IsInternal = topic.ID, topic.Internal
-	to.AuthorizedOperations = c.operations(acl.OfTopic(name))
 	end := min(first+limit, len(all.Partitions))
 	for i := first; i < end; i++ {
 		p, of := kmsg.NewDescribeTopicPartitionsResponseTopicPartition(), &all.Partitions[i]

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -75,7 +76,7 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 			s.appendTopics(c, out, r)
 		}
 		for i := range out.Topics {
-			if r.IncludeTopicAuthorizedOperations && out.Topics[i].ErrorCode == 0 {
+			if r.IncludeTopicAuthorizedOperations && s.reportsOperations(out.Topics[i].ErrorCode) {
 				out.Topics[i].AuthorizedOperations = c.operations(acl.OfTopic(*out.Topics[i].Topic))
 			}
 		}
@@ -85,6 +86,13 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 		return topicChange{reply}, nil
 	}
 	return reply, nil
+}
+
+// reportsOperations reports whether a topic with the given error code has authorized operations.
+// With ACLs a missing topic has them too, as in Kafka, so that a client can tell if it may create
+// the topic.
+func (s *Service) reportsOperations(code int16) bool {
+	return code == 0 || code == kerr.UnknownTopicOrPartition.Code && s.o.Authorizer.Mode() != authz.Off
 }
 
 // createsTopics reports whether both the server and the request allow topic auto-creation.
