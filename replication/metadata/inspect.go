@@ -27,6 +27,15 @@ var secretFields = regexp.MustCompile(`([{,]"(?:salt|stored_key|server_key|salt_
 // hideSecrets replaces the keys and salts of credentials, which allow guessing passwords offline.
 func hideSecrets(text []byte) []byte { return secretFields.ReplaceAll(text, []byte(`$1"hidden"`)) }
 
+// HideCredentials hides the keys and salts in a record's value if it holds a command that sets
+// credentials. It is for tools that cannot tell whether a segment belongs to the metadata log.
+func HideCredentials(value []byte) []byte {
+	if bytes.Contains(value, []byte(`{"set_credentials":{`)) {
+		return hideSecrets(value)
+	}
+	return value
+}
+
 // InspectSnapshot returns the JSON of a snapshot file, and the offset of the first command that it
 // does not cover.
 func InspectSnapshot(fsys vfs.FS, path string) (text []byte, applied batch.Offset, err error) {

@@ -139,6 +139,8 @@ func (d *dumper) recordsOf(b batch.Batch) error {
 		if err != nil || !ok {
 			return err
 		}
+		// A relative path or a copy does not show that a segment belongs to the metadata log.
+		rec.Value = metadata.HideCredentials(rec.Value)
 		fields := append([]dumpField{
 			kv("offset", b.BaseOffset()+batch.Offset(rec.OffsetDelta)),
 			kv("time", output.Timestamp(b.Timestamp(rec))),
