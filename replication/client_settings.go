@@ -2,9 +2,13 @@ package replication
 
 import (
 	"cmp"
+	"crypto/rand"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
+
+// This file changes the settings that apply to clients: group configs, quotas, ACLs and users.
 
 // ChangeGroupConfigs durably changes the configs of a group, which need not exist. With
 // validateOnly, the change is only validated. An invalid change returns a *metadata.ConfigError.
@@ -42,6 +46,28 @@ func (m *Manager) GroupConfig(id string) metadata.GroupConfig {
 func (m *Manager) ChangeQuotas(change metadata.SetQuotas, validateOnly bool) error {
 	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
 		c := metadata.Command{SetQuotas: &change}
+		_, _, err := metadata.Apply(image, c)
+		return c, err
+	}, nil)
+}
+
+// ChangeACLs durably applies the change that plan returns for the latest ACLs. It calls plan again
+// if another broker's change commits first.
+func (m *Manager) ChangeACLs(plan func(acl.Set) metadata.ChangeACLs) error {
+	return m.change(false, func(image *metadata.Image) (metadata.Command, error) {
+		c := metadata.Command{ChangeACLs: new(plan(image.ACLs()))}
+		_, _, err := metadata.Apply(image, c)
+		return c, err
+	}, nil)
+}
+
+// SetCredentials durably changes the credentials of a user.
+func (m *Manager) SetCredentials(change metadata.SetCredentials) error {
+	return m.change(false, func(image *metadata.Image) (metadata.Command, error) {
+		c := metadata.Command{SetCredentials: new(change)}
+		if image.SaltSecret() == nil {
+			c.SetCredentials.SaltSecret = []byte(rand.Text())
+		}
 		_, _, err := metadata.Apply(image, c)
 		return c, err
 	}, nil)
