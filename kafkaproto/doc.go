@@ -9,6 +9,9 @@
 // no other request is in flight, the reader writes it directly. Requests can thus be pipelined, and
 // the server stops reading from a client that does not read its responses.
 //
+// Each listener has its own security protocol. A connection that needs TLS or SASL first logs in,
+// under stricter limits (login.go).
+//
 // Every resource that a client can hold has a limit:
 //   - MaxRequestBytes and OtherRequestBytesMax limit the size of one frame.
 //   - The budgets in budget.go and responses.go limit the total memory of requests and responses.

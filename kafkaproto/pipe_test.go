@@ -109,7 +109,7 @@ func newHarness(t *testing.T, o Options) *harness {
 		t: t, replicas: apitest.NewReplicas(), groups: &apitest.Groups{},
 		listener: newPipeListener(), served: make(chan error, 1),
 	}
-	o.Listeners = []Listener{{Listener: h.listener}}
+	o.Listeners = append([]Listener{{Listener: h.listener}}, o.Listeners...)
 	if o.backend == nil {
 		o.backend = &api.Options{
 			Replicas: h.replicas, Groups: h.groups, Transactions: &apitest.Transactions{}, Shares: apitest.Shares{},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
@@ -152,6 +153,7 @@ func TestParkedFetchesCostNothing(t *testing.T) {
 }
 
 func TestOptions(t *testing.T) {
+	speaking := func(p api.Protocol) []Listener { return []Listener{{Listener: newPipeListener(), Protocol: p}} }
 	at := func(advertised string) []Listener {
 		return []Listener{{Listener: newPipeListener(), Advertised: advertised}}
 	}
@@ -159,15 +161,18 @@ func TestOptions(t *testing.T) {
 		o    Options
 		want string
 	}{
-		"no listener":   {Options{}, "Listeners is empty"},
-		"no backend":    {Options{Listeners: at("")}, "Replicas, Groups, Transactions and Shares"},
-		"no port":       {Options{Listeners: at("host")}, "not host:port"},
-		"port 0":        {Options{Listeners: at("host:0")}, "no port"},
-		"port name":     {Options{Listeners: at("host:kafka")}, "no port"},
-		"too small":     {Options{Listeners: at(""), MaxRequestBytes: 3}, "max-request-bytes"},
-		"too large":     {Options{Listeners: at(""), MaxRequestBytes: 1 << 30}, "max-request-bytes"},
-		"negative":      {Options{Listeners: at(""), ConnectionsMax: -1}, "ConnectionsMax"},
-		"little memory": {Options{Listeners: at(""), ResponseMemoryBytes: 5}, "ResponseMemoryBytes"},
+		"no listener":    {Options{}, "Listeners is empty"},
+		"no backend":     {Options{Listeners: at("")}, "Replicas, Groups, Transactions and Shares"},
+		"same name":      {Options{Listeners: append(at(""), at("")...)}, "two listeners"},
+		"no certificate": {Options{Listeners: speaking(api.SSL)}, "needs TLS certificates"},
+		"no users":       {Options{Listeners: speaking(api.SASLPlaintext)}, "needs an Authenticator"},
+		"no port":        {Options{Listeners: at("host")}, "not host:port"},
+		"port 0":         {Options{Listeners: at("host:0")}, "no port"},
+		"port name":      {Options{Listeners: at("host:kafka")}, "no port"},
+		"too small":      {Options{Listeners: at(""), MaxRequestBytes: 3}, "max-request-bytes"},
+		"too large":      {Options{Listeners: at(""), MaxRequestBytes: 1 << 30}, "max-request-bytes"},
+		"negative":       {Options{Listeners: at(""), ConnectionsMax: -1}, "ConnectionsMax"},
+		"little memory":  {Options{Listeners: at(""), ResponseMemoryBytes: 5}, "ResponseMemoryBytes"},
 	} {
 		if !strings.Contains(name, "backend") {
 			c.o.Replicas, c.o.Groups = new(replication.Manager), new(groups.Coordinator)

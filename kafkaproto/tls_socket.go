@@ -1,6 +1,7 @@
 package kafkaproto
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net"
@@ -12,8 +13,6 @@ import (
 )
 
 const (
-	// recordBytes is the most plaintext that one TLS record holds.
-	recordBytes = 16 << 10
 	// readAheadBytes is the most that one system call reads from a busy TLS connection.
 	readAheadBytes = 256 << 10
 	// readAheadBuffersMax limits the read-ahead buffers of all connections. A connection that gets
@@ -32,9 +31,10 @@ type tlsSocket struct {
 
 	// The reader owns these fields.
 	login  *tlsLogin // nil once the client has authenticated
-	isBusy bool      // the last read suggests that more bytes are waiting
-	ahead  []byte    // the read-ahead buffer; nil whenever unread is empty
-	unread []byte    // the part of ahead that crypto/tls has not read yet
+	cursor recordCursor
+	isBusy bool   // the last read suggests that more bytes are waiting
+	ahead  []byte // the read-ahead buffer; nil whenever unread is empty
+	unread []byte // the part of ahead that crypto/tls has not read yet
 
 	// isEstablished is set after the handshake, before the writer goroutine exists.
 	isEstablished bool
@@ -51,7 +51,9 @@ type tlsSocket struct {
 // relies on.
 func (t *tlsSocket) Read(p []byte) (int, error) {
 	if t.login != nil {
-		return t.login.read(p, !t.isEstablished)
+		n, err := t.login.read(p, !t.isEstablished)
+		t.cursor.skip(p[:n])
+		return n, err
 	}
 	if t.ahead == nil && t.isBusy && t.raw != nil {
 		if err := t.readAhead(); err != nil {
@@ -59,11 +61,14 @@ func (t *tlsSocket) Read(p []byte) (int, error) {
 		}
 	}
 	if t.ahead == nil {
+		p = p[:min(len(p), cmp.Or(t.cursor.left, readBufferBytes))]
 		n, err := t.Conn.Read(p)
-		t.isBusy = n == len(p) || n >= recordBytes
+		t.cursor.skip(p[:n])
+		t.isBusy = n == len(p)
 		return n, err
 	}
-	n := copy(p, t.unread)
+	n := t.cursor.advance(t.unread[:min(len(p), len(t.unread))])
+	copy(p, t.unread[:n])
 	if t.unread = t.unread[n:]; len(t.unread) == 0 {
 		t.releaseAhead()
 	}

@@ -67,7 +67,7 @@ type login struct {
 	exchange        *auth.Exchange // set from SaslHandshake until the exchange ends
 	isBare          bool           // the messages of exchange have no Kafka header
 	identity        *auth.Identity
-	endsAt          time.Duration // Clock.Elapsed at the end of the session; 0 if it has none
+	endsAt          time.Duration // the uptime at the end of the session; 0 if it has none
 	err             *LoginError   // once set, no request is served
 }
 
@@ -104,7 +104,7 @@ func (s *Service) checkLogin(session *Session, key int16) error {
 				"unexpected request before authentication; set security.protocol=%s",
 				listener.Protocol.KafkaName())}
 		}
-	case l.endsAt != 0 && s.o.Clock.Elapsed() >= l.endsAt:
+	case l.endsAt != 0 && s.uptime() >= l.endsAt:
 		l.err = &LoginError{
 			Kind: SessionEnded, Cause: "the session has expired, and the client did not re-authenticate",
 		}
@@ -151,5 +151,5 @@ func (s *Service) sessionEnd(id auth.Identity) time.Duration {
 	if lifetime == 0 {
 		return 0
 	}
-	return s.o.Clock.Elapsed() + min(lifetime, sessionLifetimeMax)
+	return s.uptime() + min(lifetime, sessionLifetimeMax)
 }

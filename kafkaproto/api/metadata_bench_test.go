@@ -35,7 +35,7 @@ func (r staticReplicas) NodeID() int32      { return r.view.Self }
 
 // largeView builds a view with n brokers that each lead four Raft groups, and n topics whose n
 // partitions are in distinct Raft groups.
-func largeView(b *testing.B, n int) *cluster.View {
+func largeView(b testing.TB, n int) *cluster.View {
 	store, err := metadata.OpenStore(metadata.StoreOptions{
 		FS: vfs.NewCrash(0), Dir: "/meta", Clock: clock.Real(), Logger: zap.NewNop(),
 	})
@@ -82,6 +82,7 @@ func largeView(b *testing.B, n int) *cluster.View {
 func BenchmarkMetadataOfManyBrokers(b *testing.B) {
 	v := largeView(b, 1000)
 	s := &Service{o: Options{Replicas: staticReplicas{view: v}, Cluster: staticCluster{view: v}}}
+	s.o.Listeners = []Listener{{Name: metadata.DefaultListener}}
 	b.Run("one topic", func(b *testing.B) {
 		benchMetadata(b, s, []kmsg.MetadataRequestTopic{{Topic: new("topic-0")}})
 	})
@@ -97,7 +98,7 @@ func benchMetadata(b *testing.B, s *Service, topics []kmsg.MetadataRequestTopic)
 	beganErr := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &began)
 	for b.Loop() {
 		r := &kmsg.MetadataRequest{Version: 12, Topics: topics}
-		reply, err := s.metadata(&call{s: s, Header: Header{Version: r.Version}}, r)
+		reply, err := s.metadata(&call{s: s, session: &Session{}, Header: Header{Version: r.Version}}, r)
 		if err != nil {
 			b.Fatal(err)
 		}

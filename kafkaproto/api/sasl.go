@@ -82,7 +82,7 @@ func (s *Service) saslAuthenticate(c *call, r *kmsg.SASLAuthenticateRequest) (Re
 		out.ErrorCode, out.ErrorMessage = kerr.SaslAuthenticationFailed.Code, new(err.Error())
 	case l.exchange == nil && l.endsAt != 0:
 		// A lifetime of 0 would tell the client that the session never ends.
-		out.SessionLifetimeMillis = max(1, (l.endsAt - s.o.Clock.Elapsed()).Milliseconds())
+		out.SessionLifetimeMillis = max(1, (l.endsAt - s.uptime()).Milliseconds())
 	}
 	return ready{Response: out}, nil
 }
