@@ -18,7 +18,7 @@ func connections() []scenario {
 				hello := frame(kmsg.NewPtrApiVersionsRequest())
 				return func(ctx context.Context, _ int) error {
 					for range floodEach {
-						s := c.connect(ctx, c.addr)
+						s := c.connect(ctx)
 						if s == nil {
 							continue
 						}
@@ -39,7 +39,7 @@ func connections() []scenario {
 			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
 				return func(ctx context.Context, _ int) error {
 					for ctx.Err() == nil {
-						s := c.connect(ctx, c.addr)
+						s := c.connect(ctx)
 						if s == nil {
 							pause(ctx, reconnectBackoff)
 							continue
@@ -57,8 +57,9 @@ func connections() []scenario {
 			setup: func(_ context.Context, c *noisyClients) (clientFunc, error) {
 				return func(ctx context.Context, _ int) error {
 					for ; ctx.Err() == nil; pause(ctx, reconnectBackoff) {
-						s := c.connect(ctx, c.web)
-						if s == nil {
+						s, err := dial(ctx, nil, c.launch.HTTPAddr)
+						if err != nil {
+							c.countRefusal(ctx)
 							continue
 						}
 						c.count("connections opened")

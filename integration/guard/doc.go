@@ -7,6 +7,9 @@
 //
 //	make guard ARGS='-run stalled -for 10s'
 //
+// With -secure, every server requires TLS and SASL, serves HTTPS and enforces ACLs. The victim logs
+// in with SCRAM, and the probe and the noisy clients with PLAIN.
+//
 // A scenario fails if the victim or the probe slows down too much, if a record is lost, duplicated
 // or reordered, or if the server exits. It is aborted and fails if the server exceeds its memory
 // limit.

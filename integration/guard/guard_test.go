@@ -14,12 +14,16 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // TestScenarios runs a few scenarios briefly. It checks availability and the records, but not
 // latency, because other tests run concurrently.
 func TestScenarios(t *testing.T) {
-	for _, name := range []string{"unread-fetches", "odd-names", "false-counts", "broken-batches"} {
+	for name, secure := range map[string]bool{
+		"unread-fetches": false, "odd-names": false, "false-counts": false, "broken-batches": false,
+		"http-nonsense": true, "frames-before-login": true,
+	} {
 		t.Run(name, func(t *testing.T) {
 			chosen, err := choose("^" + name + "$")
 			if err != nil {
 				t.Fatal(err)
 			}
+			chosen[0].secure = secure
 			o := chosen[0].run(t.Context(), time.Second)
 			t.Log(o.line(name))
 			if o.broken != nil {
@@ -46,9 +50,8 @@ func TestMemoryBound(t *testing.T) {
 // their scenarios would pass without testing anything.
 func TestDuplicateEntries(t *testing.T) {
 	s := harness.Start(t, harness.Options{})
-	c := newNoisyClients(s.Addr(), s.HTTPAddr())
 	for _, l := range slices.Concat(costlyLists(), otherLists()) {
-		connection, err := dial(t.Context(), c.addr)
+		connection, err := dial(t.Context(), nil, s.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +64,7 @@ func TestDuplicateEntries(t *testing.T) {
 // TestPartitions runs the 20,000-partition scenario at a small scale.
 func TestPartitions(t *testing.T) {
 	e := scaleTest{topics: 2, partitions: 10, files: 300, soon: time.Second}
-	if err := e.run(t.Context(), t.Output()); err != nil {
+	if err := e.run(t.Context(), t.Output(), false); err != nil {
 		t.Error(err)
 	}
 }

@@ -25,10 +25,11 @@ func main() {
 	duration := flag.Duration("for", 8*time.Second,
 		"how long the misbehaving clients of a scenario run")
 	list := flag.Bool("list", false, "list the scenarios without running them")
+	secure := flag.Bool("secure", false, "run every scenario through TLS and SASL, with ACLs enforced")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := guard(ctx, *pattern, *binary, *duration, *list)
+	err := guard(ctx, *pattern, *binary, *duration, *list, *secure)
 	if cleanErr := harness.RemoveBinary(); err == nil {
 		err = cleanErr
 	}
@@ -40,7 +41,7 @@ func main() {
 
 // guard runs or lists the scenarios that match pattern.
 func guard(
-	ctx context.Context, pattern, binary string, duration time.Duration, list bool,
+	ctx context.Context, pattern, binary string, duration time.Duration, list, secure bool,
 ) error {
 	chosen, err := choose(pattern)
 	if err != nil {
@@ -64,6 +65,7 @@ func guard(
 	fmt.Println(heading)
 	failed := 0
 	for _, r := range chosen {
+		r.secure = r.secure || secure
 		line, err := r.result(ctx, duration)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -86,7 +88,7 @@ func (r scenario) result(ctx context.Context, duration time.Duration) (string, e
 		return o.line(r.name), o.err()
 	}
 	fmt.Println(r.name)
-	err := r.steps(ctx, os.Stdout)
+	err := r.steps(ctx, os.Stdout, r.secure)
 	return fmt.Sprintf("%-*s %s", nameColumns, r.name, verdict(err)), err
 }
 

@@ -50,7 +50,7 @@ func falseCounts() scenario {
 // sendPatched overwrites a copy of request with patch at position at, and sends it on a new
 // connection.
 func (c *noisyClients) sendPatched(ctx context.Context, request []byte, at int, patch []byte) {
-	s := c.connect(ctx, c.addr)
+	s := c.connect(ctx)
 	if s == nil {
 		return
 	}

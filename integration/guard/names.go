@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // oddNames returns the scenario with names that could break terminals, web pages and tables.
@@ -35,7 +33,7 @@ func oddNames() scenario {
 			}, nil
 		},
 		after: func(_ context.Context, c *noisyClients) error {
-			if _, err := harness.Scrape(c.web); err != nil {
+			if _, err := c.launch.Scrape(); err != nil {
 				return fmt.Errorf("metrics after odd names: %w", err)
 			}
 			return nil

@@ -18,7 +18,7 @@ const reconnectBackoff = 500 * time.Millisecond
 
 // noisyClients is the shared state of a scenario's misbehaving clients.
 type noisyClients struct {
-	addr, web  string // the server's Kafka and HTTP addresses
+	target
 	httpClient *http.Client
 
 	mu struct {
@@ -27,10 +27,12 @@ type noisyClients struct {
 	}
 }
 
-func newNoisyClients(addr, web string) *noisyClients {
+func newNoisyClients(server target) *noisyClients {
 	const idleConnsMax = 100
-	c := &noisyClients{addr: addr, web: web}
-	c.httpClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: idleConnsMax}}
+	c := &noisyClients{target: server}
+	c.httpClient = &http.Client{
+		Transport: &http.Transport{MaxIdleConnsPerHost: idleConnsMax, TLSClientConfig: server.tls},
+	}
 	c.mu.counts = map[string]int{}
 	return c
 }
@@ -54,20 +56,26 @@ func (c *noisyClients) summary() string {
 	return strings.Join(parts, ", ")
 }
 
-// connect dials addr. If that fails, it counts the failure and returns nil.
-func (c *noisyClients) connect(ctx context.Context, addr string) *conn {
-	s, err := dial(ctx, addr)
-	if err != nil && ctx.Err() == nil {
-		c.count("connections refused")
+// connect opens a Kafka connection. If that fails, it counts the failure and returns nil.
+func (c *noisyClients) connect(ctx context.Context) *conn {
+	s, err := c.open(ctx)
+	if err != nil {
+		c.countRefusal(ctx)
 	}
 	return s
+}
+
+func (c *noisyClients) countRefusal(ctx context.Context) {
+	if ctx.Err() == nil {
+		c.count("connections refused")
+	}
 }
 
 // sendLoop sends the frames that next returns and reads each response. If the server closes the
 // connection, it reconnects and continues with the next frame.
 func (c *noisyClients) sendLoop(ctx context.Context, next func(n int) []byte) error {
 	for n := 0; ctx.Err() == nil; pause(ctx, reconnectBackoff) {
-		s := c.connect(ctx, c.addr)
+		s := c.connect(ctx)
 		if s == nil {
 			continue
 		}
@@ -88,10 +96,9 @@ func (c *noisyClients) sendLoop(ctx context.Context, next func(n int) []byte) er
 
 // dialKafka returns a connection for typed requests, which closes when ctx ends.
 func (c *noisyClients) dialKafka(ctx context.Context) (*harness.Conn, error) {
-	s, err := harness.Dial(c.addr)
+	s, err := c.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	context.AfterFunc(ctx, func() { _ = s.Close() }) // unsent data does not matter
-	return s, nil
+	return harness.NewConn(s), nil
 }

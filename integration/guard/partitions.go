@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -34,8 +33,7 @@ type scaleTest struct {
 	files              int
 	soon               time.Duration // delay of the records that are due soon
 
-	launch  harness.Launch
-	addr    string
+	target
 	process *harness.Process
 	client  *kgo.Client     // creates topics and produces
 	rounds  int             // calls of write so far
@@ -54,24 +52,23 @@ func partitionsScenario() scenario {
 }
 
 // run executes the steps in order and prints the duration and peak memory of each.
-func (e *scaleTest) run(ctx context.Context, out io.Writer) (err error) {
+func (e *scaleTest) run(ctx context.Context, out io.Writer, secure bool) (err error) {
 	dir, err := os.MkdirTemp("", "chronos-guard-")
 	if err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	data := filepath.Join(dir, "data")
-	if e.launch, e.addr, err = harness.ServeLaunch(data, "--log-level", "warn",
-		"--log-format", "console"); err != nil {
+	if e.target, err = newTarget(dir, e.files, secure); err != nil {
 		return err
 	}
-	e.launch = withFDLimit(e.launch, e.files)
 	if err := e.start(ctx); err != nil {
 		return err
 	}
 	defer func() { e.process.Kill() }()
-	if e.client, err = kgo.NewClient(kgo.SeedBrokers(e.addr),
-		kgo.RecordPartitioner(kgo.ManualPartitioner())); err != nil {
+	if err := e.createUser(ctx); err != nil {
+		return err
+	}
+	if e.client, err = e.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner())); err != nil {
 		return fmt.Errorf("make a client: %w", err)
 	}
 	defer e.client.Close()
@@ -163,7 +160,7 @@ func (e *scaleTest) write(ctx context.Context) error {
 
 // count checks that the number of pending records equals the number of partitions.
 func (e *scaleTest) count(context.Context) error {
-	metrics, err := harness.Scrape(e.launch.HTTPAddr)
+	metrics, err := e.launch.Scrape()
 	if err != nil {
 		return err
 	}
@@ -181,7 +178,7 @@ func (e *scaleTest) read(ctx context.Context) error {
 	for i := range names {
 		names[i] = topicName(int32(i))
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(e.addr), kgo.ConsumeTopics(names...),
+	cl, err := e.newClient(kgo.ConsumeTopics(names...),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		return fmt.Errorf("make a consumer: %w", err)

@@ -16,7 +16,7 @@ const (
 
 // probe measures how long a new client waits for its first response.
 type probe struct {
-	addr string
+	target
 
 	mu struct {
 		sync.Mutex
@@ -44,7 +44,7 @@ func (n *probe) run(ctx context.Context) {
 func (n *probe) try(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	c, err := dial(ctx, n.addr)
+	c, err := n.open(ctx)
 	if err != nil {
 		return false
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -44,7 +43,8 @@ type scenario struct {
 	memoryMB int64 // limit of the server's resident memory; 0 means memoryDefaultMB
 	files    int   // the server's file descriptor limit; 0 keeps the system's
 	// steps, if set, replaces the normal run. It has no victim and prints its own timings.
-	steps  func(ctx context.Context, out io.Writer) error
+	steps  func(ctx context.Context, out io.Writer, secure bool) error
+	secure bool // the server requires TLS and SASL, and enforces ACLs
 	strict bool // limit the victim's p99 by slowerMax alone, without victimFloor
 	finish bool // wait up to finishMax for the clients to run to completion
 }
@@ -79,24 +79,26 @@ func (t *trial) run(ctx context.Context) (err error) {
 		return fmt.Errorf("create the data directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	launch, addr, err := harness.ServeLaunch(filepath.Join(dir, "data"), "--log-level", "warn",
-		"--log-format", "console")
+	server, err := newTarget(dir, t.scenario.files, t.scenario.secure)
 	if err != nil {
 		return err
 	}
-	if t.process, err = withFDLimit(launch, t.scenario.files).Start(); err != nil {
+	if t.process, err = server.launch.Start(); err != nil {
 		return err
 	}
 	defer t.process.Kill()
+	if err := server.createUser(ctx); err != nil {
+		return err
+	}
 	ctx, end := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer end(nil)
 	watching.Go(func() { end(t.watch(ctx)) }) // exits when ctx ends, or cancels ctx
-	t.noisy = newNoisyClients(addr, launch.HTTPAddr)
+	t.noisy = newNoisyClients(server)
 	defer t.noisy.httpClient.CloseIdleConnections()
-	t.probe = &probe{addr: addr}
-	if t.victim, err = newVictim(ctx, addr); err == nil {
+	t.probe = &probe{target: server}
+	if t.victim, err = newVictim(ctx, server); err == nil {
 		defer t.victim.close()
 		err = t.measure(ctx)
 	}

@@ -78,7 +78,7 @@ func partialRequest(
 	return func(_ context.Context, c *noisyClients) (clientFunc, error) {
 		return func(ctx context.Context, _ int) error {
 			for ; ctx.Err() == nil; pause(ctx, reconnectBackoff) {
-				s := c.connect(ctx, c.addr)
+				s := c.connect(ctx)
 				if s == nil {
 					continue
 				}

@@ -78,7 +78,7 @@ func (c *noisyClients) createWide(ctx context.Context, i int) error {
 	if i > 0 {
 		return c.createNarrow(ctx)
 	}
-	s := c.connect(ctx, c.addr)
+	s := c.connect(ctx)
 	if s == nil {
 		return nil
 	}

@@ -60,7 +60,7 @@ func unread() []scenario {
 // sendUnread returns a client that sends request and never reads the response.
 func (c *noisyClients) sendUnread(request []byte) clientFunc {
 	return func(ctx context.Context, _ int) error {
-		s := c.connect(ctx, c.addr)
+		s := c.connect(ctx)
 		if s == nil {
 			return nil
 		}

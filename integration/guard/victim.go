@@ -47,10 +47,10 @@ type victim struct {
 	}
 }
 
-func newVictim(ctx context.Context, addr string) (*victim, error) {
+func newVictim(ctx context.Context, server target) (*victim, error) {
 	v := &victim{read: make(chan struct{}, 1)}
 	var err error
-	v.producer, err = kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(victimTopic),
+	v.producer, err = server.newClient(kgo.DefaultProduceTopic(victimTopic),
 		kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.MaxBufferedRecords(bufferedMax))
 	if err != nil {
@@ -60,7 +60,7 @@ func newVictim(ctx context.Context, addr string) (*victim, error) {
 		v.producer.Close()
 		return nil, fmt.Errorf("create the victim's topic: %w", err)
 	}
-	v.consumer, err = kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(victimTopic),
+	v.consumer, err = server.newClient(kgo.ConsumeTopics(victimTopic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		v.producer.Close()

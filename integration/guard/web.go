@@ -113,12 +113,18 @@ type httpRequest struct {
 
 // send sends the request, discards the response body and returns the status code.
 func (c *noisyClients) send(ctx context.Context, o httpRequest) (int, error) {
-	r, err := http.NewRequestWithContext(ctx, o.method, "http://"+c.web+o.path,
+	r, err := http.NewRequestWithContext(ctx, o.method, "http://"+c.launch.HTTPAddr+o.path,
 		bytes.NewReader(o.body))
 	if err != nil {
 		return 0, fmt.Errorf("make a request: %w", err)
 	}
 	r.Host = o.host
+	if c.tls != nil {
+		r.URL.Scheme = "https"
+		if o.host == "" { // The server checks the host only of anonymous requests.
+			r.SetBasicAuth(user, password)
+		}
+	}
 	resp, err := c.httpClient.Do(r)
 	if err != nil {
 		return 0, fmt.Errorf("%s %s: %w", o.method, o.path, err)
