@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 )
 
@@ -28,7 +29,7 @@ const asCommand = "CHRONOS_TEST_AS_COMMAND"
 func TestMain(m *testing.M) {
 	switch os.Getenv(asCommand) {
 	case "":
-		os.Exit(m.Run())
+		commandtest.Main(m)
 	case "storage-failure":
 		exitWithError(fmt.Errorf("data directory ./data: fdatasync of segment 7:\n%w", syscall.EIO))
 	case "in-the-past":

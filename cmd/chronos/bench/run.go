@@ -101,7 +101,7 @@ func (r *run) createTopic(ctx context.Context) error {
 		"cleanup.policy": new("delete"), "chronos.schedule.enable": new("true"),
 	}
 	created, err := r.admin.CreateTopic(ctx, int32(r.partitions), int16(r.replicas), configs, name)
-	if err != nil && created.ErrMessage != "" {
+	if err != nil && created.ErrMessage != "" && !errors.Is(err, kerr.TopicAuthorizationFailed) {
 		err = errors.New(output.Graphic(created.ErrMessage))
 	}
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 )
 
+func TestMain(m *testing.M) { commandtest.Main(m) }
+
 func TestClockCommand(t *testing.T) {
 	s := commandtest.New(t)
 	run := func(line ...string) error { return s.Run(NewClock(s.Clock), line...) }

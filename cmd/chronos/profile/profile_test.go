@@ -112,3 +112,42 @@ func TestAccountWithoutHomeHasNoProfiles(t *testing.T) {
 		}
 	}
 }
+
+func TestCredentials(t *testing.T) {
+	path := isolate(t)
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{"pw": "hunter2\n", "empty": "\n", "two": "hunter2\nmore"} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for flags, want := range map[string]string{
+		"--user u --password-file pw --tls --insecure --mechanism plain --http HTTPS://x:2": "saved",
+
+		"--password-file pw":             "require --user",
+		"--user u --token-file pw":       "cannot be used together",
+		"--user u --password-file none":  "no such file",
+		"--user u --password-file empty": "is empty",
+		"--user u --password-file two":   "one line",
+		"--ca pw":                        "no certificate in PEM",
+		"--cert pw":                      "its unencrypted key",
+	} {
+		if got := run("set a --bootstrap x " + flags); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+			t.Errorf("%s printed %q, want %q", flags, got, want)
+		}
+	}
+	file, _ := filepath.Abs("pw")
+	want := `"http":"https://x:2","tls":true,"user":"u","password_file":"` + file + `","mechanism":"PLAIN","insecure":true`
+	saved, _ := os.ReadFile(path)
+	if got := run("list -o json"); !strings.Contains(got, want) || bytes.Contains(saved, []byte("hunter2")) {
+		t.Errorf("the profile is %s, want %s; the file is\n%s", got, want, saved)
+	}
+}
+
+func TestSecretAsEditorsSaveIt(t *testing.T) {
+	for _, text := range []string{"a b", "\ufeffa b\r\n", "\xff\xfea\x00 \x00b\x00\r\x00\n\x00"} {
+		if got, err := ReadSecret(strings.NewReader(text)); got != "a b" || err != nil {
+			t.Errorf("%q gives %q (%v)", text, got, err)
+		}
+	}
+}

@@ -101,6 +101,7 @@ func fakeAPI(t *testing.T, clusterID string, status int) (*httptest.Server, *ato
 
 // poster returns a function that sends a write request to the API that the brokers report.
 func poster(t *testing.T, brokers ...string) func() error {
+	isolate(t)
 	c := New(clock.Real())
 	c.addresses.bootstrap = brokers
 	return func() error { return c.Client().Call(t.Context(), "POST", "/v1/clock/accept", nil, new(any)) }

@@ -23,7 +23,7 @@ import (
 
 const quotaHelp = `Manage Kafka's quotas. Each broker enforces them separately.
 
-A quota belongs to a user, a client ID, both together, or an IP address. A default applies to each
+A quota belongs to an entity: a user, a client ID, both, or an IP address. A default applies to each
 user, client ID or address that has no quota of its own.`
 
 // quotaKind connects a flag with Kafka's name of a quota.
@@ -57,6 +57,9 @@ func (k quotaKind) parse(text string) (float64, error) {
 }
 
 func (k quotaKind) format(value float64) string {
+	if k.isBytes && math.Mod(value, 1e6) == 0 { // FormatSize would show 16MB as 15625KiB.
+		return fmt.Sprintf("%.0fMB", value/1e6)
+	}
 	if k.isBytes && value <= quotaMax {
 		return flagvalue.FormatSize(int64(value))
 	}
@@ -65,7 +68,7 @@ func (k quotaKind) format(value float64) string {
 
 var entityTypes = [...]string{metadata.QuotaUser, metadata.QuotaClientID, metadata.QuotaIP}
 
-// entityFlags holds the flags that select the subject of a quota.
+// entityFlags holds the flags that select the entity of a quota.
 type entityFlags [len(entityTypes)]struct {
 	name      string
 	isDefault bool
@@ -96,7 +99,7 @@ func (f *entityFlags) entity() (_ map[string]*string, err error) {
 		}
 	}
 	if len(entity) == 0 {
-		return nil, usage.Errorf("name the subject of the quota with --user, --client-id, --ip, or " +
+		return nil, usage.Errorf("name the entity of the quota with --user, --client-id, --ip, or " +
 			"a flag such as --default-user")
 	}
 	return entity, err
@@ -109,7 +112,7 @@ type entityQuotas struct {
 	Quotas map[string]float64 `json:"quotas"`
 }
 
-func (q entityQuotas) subject() string {
+func (q entityQuotas) name() string {
 	var words []string
 	for _, kind := range entityTypes {
 		if name, ok := q.Entity[kind]; name != nil {
@@ -131,14 +134,14 @@ func (q entityQuotas) values() string {
 	return strings.Join(words, ", ")
 }
 
-func (q entityQuotas) row() []string { return []string{q.subject(), q.values()} }
+func (q entityQuotas) row() []string { return []string{q.name(), q.values()} }
 
 func (c *command) newQuotaSet() *cobra.Command {
 	var flags entityFlags
 	q := entityQuotas{Quotas: map[string]float64{}}
 	cmd := c.newAdminCommand(&cobra.Command{
 		Use:   "set",
-		Short: "Set quotas; the subject's other quotas stay",
+		Short: "Set quotas; the entity's other quotas stay",
 		Example: "  chronos quota set --user billing --produce-rate 10MB --fetch-rate 20MB\n" +
 			"  chronos quota set --default-ip --connection-rate 100",
 		Args: func(cmd *cobra.Command, args []string) (err error) {
@@ -151,7 +154,7 @@ func (c *command) newQuotaSet() *cobra.Command {
 		if err := a.alterQuotas(cmd.Context(), q, false); err != nil {
 			return err
 		}
-		return c.Printer(cmd).Result(q, "set for %s: %s", q.subject(), q.values())
+		return c.Printer(cmd).Result(q, "set for %s: %s", q.name(), q.values())
 	})
 	flags.register(cmd.Flags())
 	for _, k := range quotaKinds {
@@ -174,7 +177,7 @@ func (c *command) newQuotaList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		slices.SortFunc(all, func(a, b entityQuotas) int { return cmp.Compare(a.subject(), b.subject()) })
+		slices.SortFunc(all, func(a, b entityQuotas) int { return cmp.Compare(a.name(), b.name()) })
 		return printList(c.Printer(cmd), all, "there are no quotas; set one with chronos quota set",
 			"ENTITY", "QUOTAS")
 	})
@@ -184,7 +187,7 @@ func (c *command) newQuotaDelete() *cobra.Command {
 	var flags entityFlags
 	cmd := c.newAdminCommand(&cobra.Command{
 		Use:   "delete [QUOTA...]",
-		Short: "Delete the named quotas of one subject, or all its quotas",
+		Short: "Delete the named quotas of one entity, or all its quotas",
 		Example: "  chronos quota delete --user billing fetch-rate\n" +
 			"  chronos quota delete --default-ip",
 	}, func(cmd *cobra.Command, a admin, args []string) error {
@@ -203,12 +206,12 @@ func (c *command) newQuotaDelete() *cobra.Command {
 		}
 		maps.DeleteFunc(q.Quotas, func(key string, _ float64) bool { return len(keys) > 0 && !keys[key] })
 		if len(q.Quotas) == 0 {
-			return fmt.Errorf("%s has no such quota; run chronos quota list to see the quotas", q.subject())
+			return fmt.Errorf("%s has no such quota; run chronos quota list to see the quotas", q.name())
 		}
 		if err := a.alterQuotas(cmd.Context(), q, true); err != nil {
 			return err
 		}
-		return c.Printer(cmd).Result(q, "%s for %s: %s%s", c.deletedWord(), q.subject(), q.values(),
+		return c.Printer(cmd).Result(q, "%s for %s: %s%s", c.deletedWord(), q.name(), q.values(),
 			c.dryRunNote())
 	})
 	flags.register(cmd.Flags())

@@ -230,8 +230,7 @@ func (s *setup) config(index int) string {
 
 // startSteps tells the user how to start the brokers on hosts.
 func (s *setup) startSteps(hosts ...string) string {
-	text := "Copy each broker's directory to the same path on its machine, if that is another " +
-		"one. Then run:"
+	text := "If a broker runs on another machine, copy its directory to the same path there. Run:"
 	if s.InstallDir != "" {
 		text = "Copy each broker's files to " + s.InstallDir + " on its machine, readable by the " +
 			"server's account. Then run:"

@@ -16,6 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
+func TestMain(m *testing.M) { commandtest.Main(m) }
+
 // scheduleTranscript is a transcript of "chronos schedule" commands.
 type scheduleTranscript struct{ *commandtest.Transcript }
 
