@@ -184,7 +184,7 @@ func (c *command) newUserDelete() *cobra.Command {
 				return err
 			}
 			if err := a.deleteUser(ctx, user, mechanisms); err != nil {
-				return err
+				return fmt.Errorf("the user may still be able to log in: %w", err)
 			}
 		}
 		lines := slices.Concat([]string{c.deletedWord() + ": user " + visible(user)},

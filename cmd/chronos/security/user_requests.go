@@ -55,41 +55,31 @@ func (a admin) mechanismsOf(ctx context.Context, user string) ([]metadata.Mechan
 	}
 }
 
-// setPassword stores the password for both SCRAM mechanisms. That takes two requests, because Kafka
-// allows only one change of a user in each.
+// setPassword stores the password for both SCRAM mechanisms. Unlike Kafka, the server accepts both
+// in one request, so a failure cannot leave the old password valid for one of them.
 func (a admin) setPassword(ctx context.Context, user, password string) error {
-	for i, m := range []metadata.Mechanism{metadata.SCRAMSHA256, metadata.SCRAMSHA512} {
+	r := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+	for _, m := range []metadata.Mechanism{metadata.SCRAMSHA256, metadata.SCRAMSHA512} {
 		salt := make([]byte, auth.SaltBytes)
 		_, _ = rand.Read(salt) // Read never fails.
 		salted, err := pbkdf2.Key(m.Hash(), password, salt, auth.Iterations, m.Hash()().Size())
 		if err != nil {
 			return err
 		}
-		err = a.alterUser(ctx, &kmsg.AlterUserSCRAMCredentialsRequest{
-			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
-				Name: user, Mechanism: int8(m), Iterations: auth.Iterations, Salt: salt,
-				SaltedPassword: salted,
-			}},
+		r.Upsertions = append(r.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			Name: user, Mechanism: int8(m), Iterations: auth.Iterations, Salt: salt, SaltedPassword: salted,
 		})
-		if err != nil && i > 0 {
-			return fmt.Errorf("the password is set for one mechanism only, so run chronos user password "+
-				"%s: %w", visible(user), err)
-		} else if err != nil {
-			return err
-		}
 	}
-	return nil
+	return a.alterUser(ctx, r)
 }
 
 func (a admin) deleteUser(ctx context.Context, user string, all []metadata.Mechanism) error {
+	r := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	for _, m := range all {
-		if err := a.alterUser(ctx, &kmsg.AlterUserSCRAMCredentialsRequest{
-			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: user, Mechanism: int8(m)}},
-		}); err != nil {
-			return fmt.Errorf("the user may still be able to log in, so run the command again: %w", err)
-		}
+		r.Deletions = append(r.Deletions,
+			kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: user, Mechanism: int8(m)})
 	}
-	return nil
+	return a.alterUser(ctx, r)
 }
 
 func (a admin) alterUser(ctx context.Context, r *kmsg.AlterUserSCRAMCredentialsRequest) error {
