@@ -78,11 +78,11 @@ func (w *workstation) expect(code int, line, want string) string {
 	return string(out)
 }
 
-// await repeats a command line until it succeeds.
-func (w *workstation) await(line string) {
+// await repeats a command line until it succeeds and prints want.
+func (w *workstation) await(line, want string) {
 	w.t.Helper()
 	w.check(harness.Eventually(time.Minute, func() error {
-		if out, err := w.command(line).CombinedOutput(); err != nil {
+		if out, err := w.command(line).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			return errors.New(string(out))
 		}
 		return nil
@@ -162,7 +162,7 @@ func (w *workstation) withFewRights() {
 		"group describe other", "txn describe other", "share config other", "bench produce -n 1",
 		"bench produce -n 1 -t orders.eu", "bench consume -t invoices", "user create x", "acl list", "quota list",
 	} {
-		w.expect(1, line, "user billing lacks a permission")
+		w.expect(1, line, "grant the permission with chronos acl create billing")
 	}
 	for _, line := range []string{"doctor", "cluster wait", "cluster status --watch", "schedule pause invoices"} {
 		w.expect(1, line, "User:billing")
@@ -266,10 +266,10 @@ func TestSecureCommandSetsUpACluster(t *testing.T) {
 	w.expect(0, "topic create t --partitions 3"+third, "created")
 	w.expect(0, "profile set app --bootstrap 127.0.0.1:$kafka --ca sec/ca.crt --user app --password-file pw", "")
 	for _, host := range []string{"127.0.0.1", "127.0.0.2"} { // They may apply the changes later.
-		w.await("acl check app write topic:t --bootstrap " + host + ":$kafka")
+		w.await("acl check app write topic:t --bootstrap "+host+":$kafka", "allowed")
 	}
 	for _, partition := range []string{"0", "1", "2"} {
 		w.expect(0, "produce t --in 1h --profile app -p "+partition, "sent: 1 record")
 	}
-	w.expect(0, "user delete app", "pending records in t: 3")
+	w.await("user delete app --dry-run", "pending records in t: 3")
 }

@@ -14,8 +14,7 @@ import (
 	"golang.org/x/term"
 )
 
-// ErrNoTerminal reports that the process has no terminal at which to ask.
-var ErrNoTerminal = errors.New("there is no terminal to ask for the password")
+var errNoTerminal = errors.New("there is no terminal to ask for the password")
 
 // Confirm prints a question to out, and reports whether the next line of in agrees.
 func Confirm(ctx context.Context, in io.Reader, out io.Writer, question string) bool {
@@ -31,13 +30,13 @@ func Confirm(ctx context.Context, in io.Reader, out io.Writer, question string) 
 func Password(question string) (string, error) {
 	tty, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
 	if err != nil {
-		return "", ErrNoTerminal
+		return "", errNoTerminal
 	}
 	defer func() { _ = tty.Close() }() // Nothing is buffered.
 	fd := int(tty.Fd())
 	state, err := term.GetState(fd)
 	if err != nil {
-		return "", ErrNoTerminal
+		return "", errNoTerminal
 	}
 	// An uncaught signal would end the process while the terminal's echo is off.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)

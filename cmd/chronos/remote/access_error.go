@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -155,24 +154,16 @@ func (b Broker) probe(ctx context.Context, useTLS bool) (hasSASL bool, _ error) 
 	return err == nil && response.ErrorCode != kerr.IllegalSaslState.Code, err
 }
 
-// denialCode matches the names of Kafka's authorization errors. Commands reword the errors of
-// responses but keep these names, so the text is the only thing that all denials share.
-var denialCode = regexp.MustCompile(`(TOPIC|GROUP|CLUSTER|TRANSACTIONAL_ID)_AUTHORIZATION_FAILED`)
-
-// explainDenial adds the remedy to an error that reports a missing ACL.
+// explainDenial adds the remedy to an error that reports a missing ACL. It looks at the text,
+// because commands reword the errors of responses and keep only the names of Kafka's codes.
 func (c *credentials) explainDenial(err error) error {
-	match := denialCode.FindStringSubmatch(err.Error())
-	if match == nil {
+	switch {
+	case !strings.Contains(err.Error(), "_AUTHORIZATION_FAILED"):
 		return err
+	case c.isAnonymous():
+		return fmt.Errorf("%w; you are not logged in; %s", err, c.loginRemedy())
+	default:
+		return fmt.Errorf("%w; an administrator can grant the permission with chronos acl create %s",
+			err, cmp.Or(c.User, "USER"))
 	}
-	resource := strings.ToLower(strings.ReplaceAll(match[1], "_", " "))
-	if !c.UsesSASL() && c.Cert == "" {
-		return fmt.Errorf("%w (you are not logged in; %s)", err, c.loginRemedy())
-	}
-	who := "the principal that chronos whoami shows"
-	if c.User != "" {
-		who = "user " + c.User
-	}
-	return fmt.Errorf("%w (%s lacks a permission on the %s; an administrator can grant it with "+
-		"chronos acl create)", err, who, resource)
 }

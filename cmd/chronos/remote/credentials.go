@@ -41,16 +41,19 @@ func (c *credentials) load() (err error) {
 	case c.PasswordFile != "":
 		c.password, err = profile.ReadSecretFile(c.PasswordFile)
 	case c.User != "":
-		c.password, err = prompt.Password("Password of " + c.User)
+		if c.password, err = prompt.Password("Password of " + c.User); err != nil {
+			return usage.Errorf("%v; to avoid the prompt, set profile %s again with --password-file", err,
+				c.profile)
+		}
 	}
-	if errors.Is(err, prompt.ErrNoTerminal) {
-		return usage.Errorf("profile %s: %v; set the profile again with --password-file", c.profile, err)
-	} else if err != nil {
+	if err != nil {
 		return usage.Errorf("profile %s: %v; correct the profile, or choose another with chronos "+
 			"profile use", c.profile, err)
 	}
 	return nil
 }
+
+func (c *credentials) isAnonymous() bool { return !c.UsesSASL() && c.Cert == "" }
 
 // token reads the token file. It is read for each login, because tokens expire and are replaced.
 func (c *credentials) token() (string, error) {

@@ -181,10 +181,9 @@ func cause(err error) error {
 
 // withRemedy adds advice to a response that refuses access.
 func (e *endpoint) withRemedy(p *httpapi.Problem) error {
-	isAnonymous := !e.credentials.UsesSASL() && e.credentials.Cert == ""
 	if p.Status == http.StatusUnauthorized {
 		p.Detail += "; " + e.credentials.loginRemedy()
-	} else if p.Status == http.StatusForbidden && e.isDiscovered() && isAnonymous {
+	} else if p.Status == http.StatusForbidden && e.isDiscovered() && e.credentials.isAnonymous() {
 		p.Detail = fmt.Sprintf("the broker at %s says: %s; or run the command on a broker's machine, "+
 			"with only that broker in --bootstrap", e.addr, p.Detail)
 	}

@@ -134,6 +134,20 @@ func (q entityQuotas) values() string {
 	return strings.Join(words, ", ")
 }
 
+func (q entityQuotas) check() error {
+	_, isIP := q.Entity[metadata.QuotaIP]
+	for key := range q.Quotas {
+		if isIP != (key == metadata.QuotaConnections) {
+			return usage.Errorf("--connection-rate is for IP addresses, and the other quotas are for " +
+				"users and client IDs")
+		}
+	}
+	if len(q.Quotas) == 0 {
+		return usage.Errorf("chronos quota set requires a quota, such as --produce-rate 10MB")
+	}
+	return nil
+}
+
 func (q entityQuotas) row() []string { return []string{q.name(), q.values()} }
 
 func (c *command) newQuotaSet() *cobra.Command {
@@ -145,10 +159,8 @@ func (c *command) newQuotaSet() *cobra.Command {
 		Example: "  chronos quota set --user billing --produce-rate 10MB --fetch-rate 20MB\n" +
 			"  chronos quota set --default-ip --connection-rate 100",
 		Args: func(cmd *cobra.Command, args []string) (err error) {
-			if q.Entity, err = flags.entity(); err == nil && len(q.Quotas) == 0 {
-				err = usage.Errorf("chronos quota set requires a quota, such as --produce-rate 10MB")
-			}
-			return cmp.Or(usage.NoArguments(cmd, args), err)
+			q.Entity, err = flags.entity()
+			return cmp.Or(usage.NoArguments(cmd, args), err, q.check())
 		},
 	}, func(cmd *cobra.Command, a admin, _ []string) error {
 		if err := a.alterQuotas(cmd.Context(), q, false); err != nil {

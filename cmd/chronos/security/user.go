@@ -61,6 +61,9 @@ func (c *command) newUserCreate() *cobra.Command {
 		if err := errors.Join(err, checkEffects(rules)); err != nil {
 			return err
 		}
+		if strings.Contains(user, ":") {
+			return usage.Errorf("a user with a colon in its name cannot log in to HTTP; choose another name")
+		}
 		if len(rules) == 0 && cmd.Flags().Changed("host") {
 			return usage.Errorf("--host limits ACLs and not logins, so it requires a flag such as --read")
 		}
