@@ -21,7 +21,7 @@ const (
 	// check. On two cores, failed logins therefore get a quarter of one core.
 	pauseFactor = 3
 	pauseMax    = 50 * time.Millisecond
-	// queueTimeMax limits the wait for a slot. The callers' connection limits bound the queue's length.
+	// queueTimeMax limits the wait for a slot. The callers' connection limits bound the queue.
 	queueTimeMax = 8 * time.Second
 )
 

@@ -31,7 +31,8 @@ var subjects = map[string]pkix.RDNSequence{
 	"CN=ü":                     {cn(asn1.RawValue{Tag: asn1.TagBMPString, Bytes: []byte{0, 0xfc}})},
 	"O=ü":                      {org(asn1.RawValue{Tag: asn1.TagT61String, Bytes: []byte{0xfc}})},
 	"2.5.4.5=#130137":          {field("7", 2, 5, 4, 5)},
-	"UID=u,DC=d":               {field("d", 0, 9, 2342, 19200300, 100, 1, 25), field("u", 0, 9, 2342, 19200300, 100, 1, 1)},
+
+	"UID=u,DC=d": {field("d", 0, 9, 2342, 19200300, 100, 1, 25), field("u", 0, 9, 2342, 19200300, 100, 1, 1)},
 	"1.2.840.113549.1.9.1=#1603614062": {
 		field(asn1.RawValue{Tag: asn1.TagIA5String, Bytes: []byte("a@b")}, 1, 2, 840, 113549, 1, 9, 1),
 	},

@@ -46,8 +46,11 @@ type Store struct {
 	files *Reloader[*configs]
 }
 
-// configs has the TLS configuration for each ClientPolicy.
-type configs [RequiredClientCert + 1]*tls.Config
+// configs are the parsed files of a Store.
+type configs struct {
+	byPolicy  [RequiredClientCert + 1]*tls.Config
+	clientCAs []*x509.Certificate
+}
 
 // Open reads and checks the files. An error names the flag and the file to change.
 func Open(o Options) (*Store, error) {
@@ -85,7 +88,7 @@ func (s *Store) HasClientCA() bool { return s != nil && s.o.ClientCAFile != "" }
 
 // Covers reports whether one of the certificates is valid for a host name or IP address.
 func (s *Store) Covers(host string) bool {
-	pairs := s.files.Value()[NoClientCert].Certificates
+	pairs := s.files.Value().byPolicy[NoClientCert].Certificates
 	return slices.ContainsFunc(pairs, func(pair tls.Certificate) bool {
 		return pair.Leaf.VerifyHostname(host) == nil
 	})
@@ -95,7 +98,7 @@ func (s *Store) Covers(host string) bool {
 // Changing its fields has no effect on handshakes.
 func (s *Store) ServerConfig(policy ClientPolicy) *tls.Config {
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		return s.files.Value()[policy], nil
+		return s.files.Value().byPolicy[policy], nil
 	}}
 }
 
@@ -138,7 +141,7 @@ func (s *Store) parse(files []File, now time.Time) (_ *configs, state State, _ e
 		state.noteExpiry("--tls-cert", slices.MinFunc(chain, byExpiry))
 		base.Certificates, chains = append(base.Certificates, pair), append(chains, chain)
 	}
-	all := &configs{base, base.Clone(), base.Clone()}
+	all := &configs{byPolicy: [...]*tls.Config{base, base.Clone(), base.Clone()}}
 	if s.HasClientCA() {
 		authorities, err := s.parseClientCA(files[len(files)-1], now)
 		if err != nil {
@@ -146,7 +149,8 @@ func (s *Store) parse(files []File, now time.Time) (_ *configs, state State, _ e
 		}
 		// While a CA is being replaced, the file also holds the old CA, whose expiry is expected.
 		state.noteExpiry("--tls-client-ca", slices.MaxFunc(authorities, byExpiry))
-		optional, required := all[OptionalClientCert], all[RequiredClientCert]
+		all.clientCAs = authorities
+		optional, required := all.byPolicy[OptionalClientCert], all.byPolicy[RequiredClientCert]
 		optional.ClientAuth, optional.ClientCAs = tls.VerifyClientCertIfGiven, Pool(authorities)
 		required.ClientAuth, required.ClientCAs = tls.RequireAndVerifyClientCert, Pool(authorities)
 	}
@@ -180,20 +184,35 @@ func (s *Store) parseClientCA(file File, now time.Time) ([]*x509.Certificate, er
 	if err != nil {
 		return nil, fmt.Errorf("%s %w", file.Name, err)
 	}
-	for _, c := range authorities {
-		for _, peerCA := range s.peerCAs() {
-			sameKey := bytes.Equal(c.RawSubjectPublicKeyInfo, peerCA.RawSubjectPublicKeyInfo)
-			if sameKey || c.CheckSignatureFrom(peerCA) == nil {
-				return nil, fmt.Errorf("%s has the authority %q, which --peer-ca also trusts, so every "+
-					"client could act as a broker; use a separate authority for --peer-ca", file.Name, c.Subject)
-			}
-		}
+	if err := checkSeparate(file.Name, authorities, s.peerCAs()); err != nil {
+		return nil, err
 	}
 	isValid := func(c *x509.Certificate) bool { return CheckDates(file.Name, c, now) == nil }
 	if !slices.ContainsFunc(authorities, isValid) {
 		return nil, CheckDates(file.Name, authorities[0], now)
 	}
 	return authorities, nil
+}
+
+// CheckPeerCAs returns an error if peerCAs would accept the certificates of clients. s may be nil.
+func (s *Store) CheckPeerCAs(peerCAs []*x509.Certificate) error {
+	if s == nil {
+		return nil
+	}
+	return checkSeparate("--tls-client-ca", s.files.Value().clientCAs, peerCAs)
+}
+
+func checkSeparate(name string, clientCAs, peerCAs []*x509.Certificate) error {
+	for _, c := range clientCAs {
+		for _, peerCA := range peerCAs {
+			sameKey := bytes.Equal(c.RawSubjectPublicKeyInfo, peerCA.RawSubjectPublicKeyInfo)
+			if sameKey || c.CheckSignatureFrom(peerCA) == nil {
+				return fmt.Errorf("%s has the authority %q, which --peer-ca also trusts, so every "+
+					"client could act as a broker; use a separate authority for --peer-ca", name, c.Subject)
+			}
+		}
+	}
+	return nil
 }
 
 func (s *Store) passesAsPeer(chain []*x509.Certificate, now time.Time) bool {

@@ -21,7 +21,8 @@ type Files [3][]byte
 // Certificates are the TLS files of a broker. A Network reads them again while it runs, and uses
 // the last valid set for new connections.
 type Certificates struct {
-	files *certs.Reloader[*credentials]
+	files   *certs.Reloader[*credentials]
+	clients *certs.Store // may be nil
 }
 
 // credentials are the parsed Files.
@@ -43,14 +44,28 @@ func LoadCertificates(read func() (Files, error), now time.Time) (*Certificates,
 			{Name: "--peer-ca", Text: f[2]},
 		}, err
 	}
+	c := &Certificates{}
 	parse := func(f []certs.File, now time.Time) (*credentials, certs.State, error) {
-		return loadTLS(f[0].Text, f[1].Text, f[2].Text, now)
+		loaded, state, err := loadTLS(f[0].Text, f[1].Text, f[2].Text, now)
+		if err == nil {
+			err = c.clients.CheckPeerCAs(loaded.authorities)
+		}
+		return loaded, state, err
 	}
 	files, err := certs.NewReloader("peer", readNamed, parse, now)
 	if err != nil {
 		return nil, err
 	}
-	return &Certificates{files}, nil
+	c.files = files
+	return c, nil
+}
+
+// ExcludeClients makes a reload refuse a --peer-ca that trusts a client CA of the store. It must be
+// called before a Network uses c. Both c and clients may be nil.
+func (c *Certificates) ExcludeClients(clients *certs.Store) {
+	if c != nil {
+		c.clients = clients
+	}
 }
 
 // State returns the certificates in use, or nil if c is nil.

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -41,11 +42,19 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	files.Store(&Files{old.cert, old.key, oldCA.cert})
 	certificates, err := LoadCertificates(func() (Files, error) { return *files.Load(), nil }, time.Now())
 	check(t, err)
+	clientCA := newAuthority(t)
+	clients, err := certs.Open(certs.Options{
+		CertFiles: []string{"pem"}, KeyFiles: []string{"pem"}, ClientCAFile: "pem",
+		ReadFile: func(string) ([]byte, error) { return slices.Concat(clientCA.cert, clientCA.key), nil },
+	})
+	check(t, err)
+	certificates.ExcludeClients(clients)
 	before, stale := certificates.config(), oldCA.issue(t, expired)
 	for want, bad := range map[string]Files{
 		"not the key":        {renewed.cert, old.key, newCA.cert},
 		"no complete PEM":    {nil, renewed.key, newCA.cert},
 		"within a PEM block": {renewed.cert, renewed.key, slices.Concat(newCA.cert, oldCA.cert[:100])},
+		"act as a broker":    {old.cert, old.key, slices.Concat(oldCA.cert, clientCA.cert)},
 		"expired":            {stale.cert, stale.key, oldCA.cert},
 	} {
 		files.Store(&bad)
