@@ -11,6 +11,18 @@ type difference struct {
 
 var differences = []difference{
 	{
+		scenarios: "AlterShareGroupOffsets",
+		kafka:     ` #\w+( \[!TOPIC_AUTHORIZATION_FAILED)`,
+		chronos:   "$1",
+		reason:    "The ID of a refused topic would reveal that the topic exists.",
+	},
+	{
+		scenarios: "ListPartitionReassignments|DescribeUserScramCredentials",
+		kafka:     `^(!CLUSTER_AUTHORIZATION_FAILED) .*`,
+		chronos:   "$1",
+		reason:    "The refusal is the same. Kafka also adds an item without data for each item of the request.",
+	},
+	{
 		scenarios: "Metadata with auto-creation",
 		kafka:     `a-new !UNKNOWN_TOPIC_OR_PARTITION`,
 		chronos:   "a-new [ok]",

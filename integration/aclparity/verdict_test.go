@@ -24,9 +24,9 @@ var (
 // ignoredFields are not data, even in a refused item.
 var ignoredFields = strings.Fields("Version ErrorMessage AcknowledgeErrorMessage ThrottleMillis Partition Entity")
 
-// unrelatedName matches the internal topics, which differ between the servers, and the resources
+// unrelatedName matches the internal topic that only Kafka has, and the resources
 // that other trials created. Lists omit those items.
-var unrelatedName = regexp.MustCompile(`^__|^\S*new\d`)
+var unrelatedName = regexp.MustCompile(`^__share_group_state|^\S*new\d`)
 
 // verdict reduces a response to what authorization decides. An item with an error has "!" and the
 // error's name, and "#a" is the ID of topic a. A refused item has "+Field" for each field with data.
@@ -82,6 +82,10 @@ func (b *broker) describeItems(v reflect.Value) (items []string) {
 	// Only the results for ACLs are identified by their position.
 	if !strings.HasSuffix(v.Type().Elem().Name(), "ACLsResponseResult") {
 		slices.Sort(items)
+	}
+	// The partition counts of the internal topics differ between the servers.
+	if strings.HasSuffix(v.Type().Elem().Name(), "Partition") {
+		items = slices.Compact(items)
 	}
 	return slices.DeleteFunc(items, unrelatedName.MatchString)
 }
