@@ -10,7 +10,7 @@ import (
 // in a pooled buffer of 256 KiB, which stays in the CPU cache.
 const encryptBytes = 15 * recordBytes
 
-// tlsStream is the plaintext side of a TLS connection. It is deliberately not a net.Conn: deadlines,
+// tlsStream is the plaintext side of a TLS connection. It is not a net.Conn, because deadlines,
 // disconnects and closing concern only the socket.
 type tlsStream struct {
 	conn   *tls.Conn

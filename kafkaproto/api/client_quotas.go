@@ -36,8 +36,8 @@ func (s *Service) alterClientQuotas(c *call, r *kmsg.AlterClientQuotasRequest) (
 		}
 		for _, entry := range mergeByKey(r.Entries, entityName, keepLast) {
 			err := s.alterQuotas(&entry, occurrences[entityName(&entry)], r.ValidateOnly)
-			if err == nil && !r.ValidateOnly {
-				s.o.Authorizer.Changed(c.client, acl.AlterConfigs, acl.OfCluster(), describeQuotaChange(&entry))
+			if !r.ValidateOnly {
+				c.auditChange(err, acl.AlterConfigs, acl.OfCluster(), describeQuotaChange(&entry))
 			}
 			to := kmsg.NewAlterClientQuotasResponseEntry()
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)

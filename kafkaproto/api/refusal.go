@@ -146,6 +146,7 @@ var codeLevels = []codeLevel{
 	// Features that require authentication.
 	{kafka: kerr.DelegationTokenAuthDisabled, level: levelClient},
 	{kafka: kerr.SaslAuthenticationFailed, level: levelClient},
+	{kafka: kerr.UnsupportedSaslMechanism, level: levelClient},
 	{kafka: kerr.IllegalSaslState, level: levelClient},
 	{kafka: kerr.SecurityDisabled, level: levelClient},
 	{kafka: kerr.DelegationTokenRequestNotAllowed, level: levelClient},
