@@ -97,7 +97,7 @@ func (s *Service) dispatch(r row, c *call, request kmsg.Request) (Reply, error) 
 		}), nil
 	}
 	if r.access.isCommand {
-		c.auditChange(nil, acl.Alter, acl.OfCluster(), "requested")
+		c.auditChange(nil, acl.Alter, acl.OfCluster(), "requested: "+describeCommand(request))
 	}
 	reply, err := r.handle(s, c, request)
 	if !s.enforces() && !r.access.isStrict {

@@ -209,19 +209,22 @@ func TestDenialRevealsNothingAboutTopic(t *testing.T) {
 
 func TestChangesAreAudited(t *testing.T) {
 	for key, detail := range map[kmsg.Key]string{
-		kmsg.CreateTopics:            "topic created",
-		kmsg.DeleteTopics:            "topic deleted",
-		kmsg.CreatePartitions:        "partition count raised to 3",
-		kmsg.DeleteRecords:           "records of partition 1 deleted",
-		kmsg.AlterConfigs:            "set retention.ms=5; delete all other configs",
-		kmsg.IncrementalAlterConfigs: "set retention.ms=5; delete segment.ms",
-		kmsg.AlterClientQuotas:       "producer_byte_rate",
-		kmsg.DeleteGroups:            "group deleted",
-		kmsg.OffsetDelete:            "offsets of topic t deleted in partitions [0]",
-		kmsg.AlterShareGroupOffsets:  "start offsets reset: t-1=1",
-		kmsg.DeleteShareGroupOffsets: "share state deleted for topics t",
-		kmsg.WriteTxnMarkers:         "transaction marker for producer 5 in t-1",
-		kmsg.ElectLeaders:            "requested",
+		kmsg.CreateTopics:              "topic created",
+		kmsg.DeleteTopics:              "topic deleted",
+		kmsg.CreatePartitions:          "partition count raised to 3",
+		kmsg.DeleteRecords:             "records of partition 1 deleted",
+		kmsg.AlterConfigs:              "set retention.ms=5; delete all other configs",
+		kmsg.IncrementalAlterConfigs:   "set retention.ms=5; delete segment.ms",
+		kmsg.AlterClientQuotas:         "producer_byte_rate",
+		kmsg.DeleteGroups:              "group deleted",
+		kmsg.OffsetDelete:              "offsets of topic t deleted in partitions [0]",
+		kmsg.AlterShareGroupOffsets:    "start offsets reset: t-1=1",
+		kmsg.DeleteShareGroupOffsets:   "share state deleted for topics t",
+		kmsg.WriteTxnMarkers:           "transaction marker for producer 5 in t-1",
+		kmsg.ElectLeaders:              "requested: t [0 1]",
+		kmsg.AlterPartitionAssignments: "t-0 to brokers [7]",
+		kmsg.AlterReplicaLogDirs:       "t [0 1] to /elsewhere",
+		kmsg.RemoveRaftVoter:           "voter 8",
 	} {
 		for _, run := range []string{"allowed", "denied", "validate only"} {
 			b := newACLFixture(t, authz.Enforce)

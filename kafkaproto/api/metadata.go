@@ -327,7 +327,7 @@ func (s *Service) describeTopic(c *call, t *metadata.Topic) kmsg.MetadataRespons
 			if at.leader != -1 {
 				at.leader, at.outOfService = v.Writable(t.Partitions[i].Group)
 			}
-			if at.leader != -1 && !s.hasListener(c, v, at.leader) {
+			if v.Broker(at.leader) != nil && !s.hasListener(c, v, at.leader) {
 				at.listenerCode, at.leader = c.missingListener(t, at.leader), -1
 			}
 			byGroup[t.Partitions[i].Group] = at
