@@ -7,13 +7,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-const (
-	// ListenersMax limits the client listeners of a broker.
-	ListenersMax = 16
-	// securityLevel is the lowest feature level at which all brokers keep metadata.Broker.Security.
-	// An older version would drop the field, and would serve clients without checking ACLs.
-	securityLevel = 3
-)
+// ListenersMax limits the client listeners of a broker.
+const ListenersMax = 16
 
 // AdvertisingFlag returns the flag that sets the advertised address of the named listener.
 func AdvertisingFlag(listener string) string {
@@ -23,15 +18,16 @@ func AdvertisingFlag(listener string) string {
 	return "--advertised-listeners"
 }
 
-// canRecord reports whether the cluster's feature level allows a broker with these settings.
+// canRecord reports whether the cluster's feature level allows a broker with these settings. An
+// older broker would drop them from the metadata, and would serve clients without checking ACLs.
 func canRecord(image *metadata.Image, s metadata.BrokerSecurity) bool {
-	return s.IsZero() || image.Level() >= securityLevel
+	return s.IsZero() || image.Level() >= metadata.SecurityLevel
 }
 
 func securityLevelText(image *metadata.Image) string {
 	return fmt.Sprintf("--listeners, --kafka-protocol and --authorization need feature level %d, and "+
 		"the cluster is at level %d; start this broker without the security flags, upgrade all brokers, "+
-		"run chronos cluster upgrade, and then add the flags", securityLevel, image.Level())
+		"run chronos cluster upgrade, and then add the flags", metadata.SecurityLevel, image.Level())
 }
 
 // awaitListeners waits until the metadata has this broker's listeners. If the broker became a

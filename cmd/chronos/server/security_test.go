@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
@@ -130,6 +132,24 @@ func TestSecurityWarnings(t *testing.T) {
 		// Without further flags, the only warning is about the advertised loopback address.
 		if got := b.warnings(); !strings.Contains(strings.Join(got, "\n"), want) || want == "" && len(got) != 1 {
 			t.Errorf("%s: got %q, want %q", line, got, want)
+		}
+	}
+}
+
+func TestASuperUserWithoutCredentialsIsReported(t *testing.T) {
+	const passwordsOnly = "--tls-client-ca= --oauth-issuer= "
+	for line, want := range map[string]int{
+		passwordsOnly: 0, "--admin-password-file=": 0, passwordsOnly + "--admin-password-file=": 1,
+	} {
+		s := secureServer(t, line)
+		core, logs := observer.New(zap.WarnLevel)
+		s.logger = zap.New(core)
+		if err := s.openAccess(); err != nil {
+			t.Fatal(err)
+		}
+		err := s.access.UseMetadata(func() *metadata.Image { return &metadata.Image{} })
+		if got := logs.FilterMessageSnippet("no super user can log in").Len(); err != nil || got != want {
+			t.Errorf("%s: %d warnings, %v", line, got, err)
 		}
 	}
 }

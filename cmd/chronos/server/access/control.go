@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -142,7 +144,20 @@ func (c *Control) UseMetadata(current func() *metadata.Image) error {
 			"--authorization off", c.o.Config.DataDir)
 	}
 	c.current.Store(&current)
+	if c.Authorizer.Mode() != authz.Off && !c.hasUsableSuperUser() {
+		c.o.Logger.Warn("no super user can log in to create users and ACLs; add " +
+			"--admin-password-file, because --super-users does not create a user")
+	}
 	return nil
+}
+
+// hasUsableSuperUser reports whether some super user has a way to log in.
+func (c *Control) hasUsableSuperUser() bool {
+	s := &c.o.Config.Security
+	return slices.ContainsFunc(s.SuperUserList(), func(principal string) bool {
+		return s.AdminPasswordFile != "" || s.ClientCA != "" || s.OAuth.Issuer != "" ||
+			principal == acl.Anonymous || c.image().User(strings.TrimPrefix(principal, "User:")) != nil
+	})
 }
 
 func (c *Control) image() *metadata.Image {
