@@ -230,6 +230,7 @@ func (s *Server) openAccess() (err error) {
 		Config: s.config, PeerCAs: s.peerTLS.Authorities, Clock: s.clock, Logger: s.logger,
 	})
 	if err == nil && s.config.UsesSecurity() {
+		s.peerTLS.ExcludeClients(s.access.TLS)
 		s.stopReloads = s.repeat(access.ReloadInterval, s.access.Reload)
 	}
 	return err
