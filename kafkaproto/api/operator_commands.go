@@ -9,10 +9,20 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
+// describedTargetsMax limits the targets in one description. Its memory is outside the request
+// budget, and the audit log truncates a long text anyway.
+const describedTargetsMax = 500
+
 // describeCommand names the targets of an operatorCommand request for the audit log.
 func describeCommand(request kmsg.Request) string {
 	var targets []string
-	add := func(format string, args ...any) { targets = append(targets, fmt.Sprintf(format, args...)) }
+	add := func(format string, args ...any) {
+		if len(targets) < describedTargetsMax {
+			targets = append(targets, fmt.Sprintf(format, args...))
+		} else if len(targets) == describedTargetsMax {
+			targets = append(targets, "and more")
+		}
+	}
 	switch r := request.(type) {
 	case *kmsg.UnregisterBrokerRequest:
 		add("broker %d", r.BrokerID)
