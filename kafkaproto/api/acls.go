@@ -138,7 +138,7 @@ func deletedACL(r acl.Rule) kmsg.DeleteACLsResponseResultMatchingACL {
 	}
 }
 
-// auditSecurityChange audits a change of users or ACLs. It also audits a change that failed, because
+// auditSecurityChange audits a change of users or ACLs. It also audits a failed change, because
 // one that timed out can still take effect.
 func (c *call) auditSecurityChange(detail string, err error) {
 	if err != nil {

@@ -55,7 +55,7 @@ func (s *Service) describeUserSCRAMCredentials(
 }
 
 // AlterUserScramCredentials (key 51) sets and deletes credentials. The changes of one user are
-// atomic. Unlike in Kafka, one request may change both mechanisms of a user, so that an old password
+// atomic. Unlike in Kafka, one request may change both mechanisms of a user, so an old password
 // cannot stay valid for one of them.
 func (s *Service) alterUserSCRAMCredentials(
 	c *call, r *kmsg.AlterUserSCRAMCredentialsRequest,

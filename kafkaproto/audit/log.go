@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
-// textBytesMax limits each client-supplied text in the line of a change. It exceeds the longest ACL.
+// textBytesMax limits each client-supplied text in the line of a change. Every ACL fits.
 const textBytesMax = 8192
 
 // Client identifies the sender of a request.
