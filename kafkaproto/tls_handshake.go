@@ -22,8 +22,8 @@ const (
 var errHandshake = errors.New("TLS handshake failed")
 
 // handshakesMax returns how many handshakes may compute at the same time. The other half of the
-// cores stays available to established connections.
-func handshakesMax() int { return max(1, runtime.GOMAXPROCS(0)/2) }
+// cores stays available to established connections. The server sets GOMAXPROCS above the core count.
+func handshakesMax() int { return max(1, min(runtime.GOMAXPROCS(0), runtime.NumCPU())/2) }
 
 // tlsLogin limits the CPU time and memory of a TLS connection until its client has authenticated.
 // The reader owns it.
