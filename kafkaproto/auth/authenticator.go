@@ -95,7 +95,7 @@ func (a *Authenticator) Certificate(leaf *x509.Certificate) (Identity, error) {
 	return a.count(a.external(name, MutualTLS))
 }
 
-// external returns the identity for a name that a CA or a token issuer has vouched for.
+// external returns the identity for a name from a verified certificate or token.
 func (a *Authenticator) external(name, mechanism string) (Identity, error) {
 	switch {
 	case IsReserved(name) || a.isAdmin(name):
