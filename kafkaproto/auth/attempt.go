@@ -18,8 +18,8 @@ const (
 
 	coresPerSlot = 4
 	// After a failure, a slot of the pool stays unused for pauseFactor times the duration of the
-	// check. On two cores, failed logins therefore get a tenth of one core.
-	pauseFactor = 9
+	// check. On two cores, failed logins therefore get a quarter of one core.
+	pauseFactor = 3
 	pauseMax    = 50 * time.Millisecond
 	// queueTimeMax limits the wait for a slot. The callers' connection limits bound the queue.
 	queueTimeMax = 8 * time.Second
