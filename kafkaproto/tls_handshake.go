@@ -22,7 +22,7 @@ const (
 var errHandshake = errors.New("TLS handshake failed")
 
 // handshakesMax returns how many handshakes may compute at the same time. The other half of the
-// cores stays available to established connections. The server sets GOMAXPROCS above the core count.
+// cores stays available to established connections. GOMAXPROCS can exceed the number of cores.
 func handshakesMax() int { return max(1, min(runtime.GOMAXPROCS(0), runtime.NumCPU())/2) }
 
 // tlsLogin limits the CPU time and memory of a TLS connection until its client has authenticated.
