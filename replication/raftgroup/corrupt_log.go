@@ -50,8 +50,18 @@ func openDespiteCorruption(o Options) (*Group, error) {
 	return g, nil
 }
 
+// lostLogCopying is the value of Group.copying that createStale stores. The first snapshot of a new
+// member has a higher index, because it includes the entry that added the member.
+const lostLogCopying = 1
+
 // hasLostRaftLog reports whether this member's Raft log is one that createStale has written.
 func (g *Group) hasLostRaftLog() bool {
+	return g.isStaleWithoutVoters() && g.copying == lostLogCopying
+}
+
+// isStaleWithoutVoters reports whether this member has lost its Raft log, or was restored from a
+// backup that precedes its first snapshot.
+func (g *Group) isStaleWithoutVoters() bool {
 	return g.health.fault == StaleDisk && len(g.marks.applied.members.Voters) == 0
 }
 
@@ -59,7 +69,7 @@ func (g *Group) hasLostRaftLog() bool {
 func (g *Group) createStale() error {
 	g.marks.resetTo(initialSnapshot(nil))
 	// As during a snapshot transfer, the partitions hold records that no mark covers.
-	g.health.fault, g.copying = StaleDisk, 1
+	g.health.fault, g.copying = StaleDisk, lostLogCopying
 	r := g.newRecord()
 	r.base = g.marks.base
 	if _, err := g.raftLog.write(r); err != nil {

@@ -27,6 +27,10 @@ func TestSimulation(t *testing.T) {
 // TestFewSimulations runs a fixed set of seeds, in which every kind of event must occur.
 func TestFewSimulations(t *testing.T) { simulateAll(t, seeds.First(50), 0) }
 
+// TestTornWriteBesideAnEarlyBackup repeats a history in which a voter is restored from a backup that precedes its
+// first snapshot. That voter has not lost its Raft log, so it must respond to a member with a torn write.
+func TestTornWriteBesideAnEarlyBackup(t *testing.T) { simulate(t, 3184549244522722249) }
+
 // simulateAll runs one simulation for each seed. It checks that each kind of event has occurred often enough, unless
 // fewer than smallestDemand events of that kind are required.
 func simulateAll(t *testing.T, all iter.Seq[uint64], smallestDemand float64) {

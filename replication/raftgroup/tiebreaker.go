@@ -49,7 +49,7 @@ func (g *Group) isReachable(id MemberID) bool { return id == g.o.ID || g.peer(id
 // knownMembers returns the applied configuration. A member that has lost its Raft log has none, and
 // uses the desired voters instead.
 func (g *Group) knownMembers() *RaftSnapshot {
-	if g.hasLostRaftLog() && g.desired != nil && !mutant.On(mutant.LostLogIndispensable) {
+	if g.isStaleWithoutVoters() && g.desired != nil && !mutant.On(mutant.LostLogIndispensable) {
 		return initialSnapshot(g.desired.voters)
 	}
 	return g.marks.applied
