@@ -46,7 +46,8 @@ type Result struct {
 	Output  Tail
 	// RetryAfter is the shortest time before the next attempt.
 	RetryAfter time.Duration
-	// WasAborted means that the handler gave up because its context had ended.
+	// WasAborted means that the handler gave up because its context had ended, or because LockEnd
+	// had passed.
 	WasAborted bool
 	// MayBeOutage means that the next job could well fail in the same way. See brake.
 	MayBeOutage bool
@@ -177,6 +178,8 @@ func (w *worker) handle(j *job) Result {
 	return result
 }
 
+// handleResult runs after expireLocks, so j.lost is set if the handler has given up at the end of
+// the current lease.
 func (w *worker) handleResult(j *job, result Result) {
 	w.stop(result.Fatal)
 	if result.WasAborted && j.lost != nil {

@@ -90,7 +90,9 @@ func (r *Runner) Handle(ctx context.Context, j *worker.Job) worker.Result {
 		result.Fatal = fmt.Errorf("%w: %w", ErrCannotStart, err)
 		return result
 	}
-	r.supervise(ctx, j, cmd, guarded)
+	lockEnd := r.supervise(ctx, j, cmd, guarded)
+	// The watchdog may kill the command before the worker has noticed the end of the lock.
+	isLockOver := r.watchdog.clock.Elapsed() >= lockEnd
 	state := cmd.ProcessState
 	tail, outputErr := output.finish(ctx, r.watchdog.clock)
 	if outputErr != nil && !errors.Is(outputErr, errRelayDied) && !r.outputs.isDirect.Swap(true) {
@@ -98,7 +100,7 @@ func (r *Runner) Handle(ctx context.Context, j *worker.Job) worker.Result {
 			"reasons for their failures do not include it", j, outputErr)
 	}
 	result.Summary, result.Output = state.String(), tail
-	result.WasAborted = !state.Exited() && ctx.Err() != nil
+	result.WasAborted = !state.Exited() && (isLockOver || ctx.Err() != nil)
 	switch {
 	case state.Success() && outputErr != nil: // The command could not see the error.
 		result.Summary = "the output was lost: " + outputErr.Error()
@@ -127,10 +129,11 @@ func (r *Runner) start(
 	return cmd, output, err
 }
 
-// supervise waits until the command has ended, and kills its process group when ctx ends.
+// supervise waits until the command has ended, and kills its process group when ctx ends. It
+// returns the last deadline that it has given to the watchdog.
 func (r *Runner) supervise(
 	ctx context.Context, j *worker.Job, cmd *exec.Cmd, guarded chan<- struct{},
-) {
+) time.Duration {
 	group, ended := processGroup(cmd.Process.Pid), make(chan struct{})
 	guard := func(lockEnd time.Duration) {
 		if err := r.watchdog.watch(group, lockEnd); err != nil {
@@ -138,7 +141,8 @@ func (r *Runner) supervise(
 				"the command may keep running if this worker is killed: %v", err)
 		}
 	}
-	guard(<-j.LockEnd)
+	lockEnd := <-j.LockEnd
+	guard(lockEnd)
 	defer r.watchdog.forget(group)
 	close(guarded)
 	// The goroutine ends when the process exits, and the loop below waits for that.
@@ -148,7 +152,7 @@ func (r *Runner) supervise(
 	}()
 	for aborted := ctx.Done(); ; {
 		select {
-		case lockEnd := <-j.LockEnd:
+		case lockEnd = <-j.LockEnd:
 			guard(lockEnd)
 		case <-aborted:
 			aborted = nil
@@ -157,7 +161,7 @@ func (r *Runner) supervise(
 			if !cmd.ProcessState.Exited() {
 				group.kill() // Its children must not run concurrently with the next attempt.
 			}
-			return
+			return lockEnd
 		}
 	}
 }

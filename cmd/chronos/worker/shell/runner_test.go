@@ -340,3 +340,21 @@ func TestMissingProgramIsFatal(t *testing.T) {
 		}
 	}
 }
+
+// TestKillAtTheEndOfTheLockIsAnAbort never cancels the job, like a worker that gets the CPU later
+// than its watchdog. A command that ends in another way has a result of its own.
+func TestKillAtTheEndOfTheLockIsAnAbort(t *testing.T) {
+	read, write := newPipe(t)
+	r, j := newRunner(t, "cat; exec sleep 600", write, write), newJob(0)
+	go func() {
+		_, _ = bufio.NewReader(read).ReadString('\n')
+		j.LockEnd <- clock.Real().Elapsed()
+	}()
+	if got := r.Handle(t.Context(), j); got.Summary != "signal: killed" || !got.WasAborted {
+		t.Errorf("killed by the watchdog: %+v", got)
+	}
+	got := newRunner(t, "kill -9 $$", write, write).Handle(t.Context(), newJob(1))
+	if got.Summary != "signal: killed" || got.WasAborted {
+		t.Errorf("killed by something else: %+v", got)
+	}
+}
