@@ -142,7 +142,7 @@ func (f *fixture) logIn(user string, r *http.Request) (header, attributes string
 func TestSessionCookie(t *testing.T) {
 	f := newFixture(t)
 	for addr, secure := range map[string]string{local: "", proxy: "Secure; "} {
-		want := fmt.Sprintf("Path=/; Max-Age=28800; HttpOnly; %sSameSite=Strict", secure)
+		want := fmt.Sprintf("Max-Age=28800; HttpOnly; %sSameSite=Strict", secure)
 		if _, got := f.logIn("admin", from(addr, "X-Forwarded-Proto: https")); got != want {
 			t.Errorf("from %s: got %s, want %s", addr, got, want)
 		}

@@ -118,9 +118,12 @@ func (g *Gate) LogOut(w http.ResponseWriter, r *http.Request) {
 	g.setCookie(w, r, "", -1)
 }
 
+// setCookie sets no Path, so a browser limits the cookie to the directory of the login request:
+// /v1, after any prefix that a proxy has stripped. Other applications and clusters behind the same
+// proxy then neither receive nor overwrite the cookie.
 func (g *Gate) setCookie(w http.ResponseWriter, r *http.Request, value string, seconds int) {
 	http.SetCookie(w, &http.Cookie{
-		Name: SessionCookie, Value: value, Path: "/", MaxAge: seconds,
+		Name: SessionCookie, Value: value, MaxAge: seconds,
 		HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: g.isHTTPS(r),
 	})
 }
