@@ -30,8 +30,9 @@ type banner struct {
 func (b banner) print(w io.Writer) {
 	fmt.Fprintf(w, "%s\n", b.version)
 	fmt.Fprintf(w, "Kafka clients: %s   data: %s\n", b.kafka[0].bound, b.config.DataDir)
-	fmt.Fprintf(w, "health, metrics and schedules: %s/health %[1]s/metrics %[1]s/v1/schedules\n",
-		b.config.Security.HTTPProtocol+"://"+advertisedFor("", b.web.String(), b.web))
+	web := b.config.Security.HTTPProtocol + "://" + advertisedFor("", b.web.String(), b.web)
+	fmt.Fprintf(w, "health, metrics and schedules: %s/health %[1]s/metrics %[1]s/v1/schedules\n", web)
+	fmt.Fprintf(w, "console: %s/\n", web)
 	if b.config.UsesSecurity() {
 		for _, e := range b.kafka {
 			fmt.Fprintf(w, "listener %s: %s://%s, advertised as %s; %s\n", e.Name, e.Protocol, e.bound,

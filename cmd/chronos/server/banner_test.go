@@ -80,7 +80,7 @@ func TestBannerWarns(t *testing.T) {
 			if strings.Contains(out.String(), "http://[::]") || strings.Contains(out.String(), "http://0.0.0.0") {
 				t.Errorf("a link has a wildcard address:\n%s", out.String())
 			}
-			for _, part := range []string{test.bound, "./data", "/health", "kcat -b " + test.advertised} {
+			for _, part := range []string{test.bound, "./data", "/health", "console: http://", "kcat -b " + test.advertised} {
 				if !strings.Contains(out.String(), part) {
 					t.Errorf("the banner does not say %q:\n%s", part, out.String())
 				}

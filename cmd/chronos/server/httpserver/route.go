@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/console"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -26,8 +27,10 @@ func routes(o *Options) []route {
 		MaxRequestsInFlight: scrapesMax,
 		ErrorLog:            zap.NewStdLog(o.Logger),
 	})
+	pages := console.Handler(http.HandlerFunc(serveIndex))
 	return []route{
-		{"GET /{$}", unchecked, http.HandlerFunc(serveIndex)},
+		{"GET /{$}", unchecked, pages},
+		{"GET " + console.FilesPath, unchecked, pages},
 		{"GET /health", reasonsNeedDescribe, probes},
 		{"GET /health/live", reasonsNeedDescribe, probes},
 		{"GET /health/ready", reasonsNeedDescribe, probes},
@@ -45,9 +48,10 @@ func newMux(o *Options) *http.ServeMux {
 	return mux
 }
 
+// serveIndex answers a request for / from a client that is not a browser.
 func serveIndex(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprint(w, "ChronosDB: see /health, /metrics and /v1/openapi.yaml; "+
-		"Kafka clients connect to another port.\n")
+		"Kafka clients connect to another port. Open this address in a browser for the console.\n")
 }
 
 func unchecked(_ *Options, next http.Handler) http.Handler { return next }

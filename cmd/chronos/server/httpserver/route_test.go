@@ -39,6 +39,7 @@ func TestRouteMatrix(t *testing.T) {
 		namesTopic                 bool
 	}{
 		"GET /{$}":            {200, 200, 200, false},
+		"GET /console/":       {404, 404, 404, false},
 		"GET /health":         {503, 503, 503, true},
 		"GET /health/ready":   {503, 503, 503, true},
 		"GET /health/live":    {200, 200, 200, false},

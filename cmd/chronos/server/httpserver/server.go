@@ -27,8 +27,8 @@ const (
 	scrapesMax     = 4
 )
 
-// Server serves /health, /metrics and /v1. It starts before recovery, so that a probe can
-// distinguish a recovering server from a dead one.
+// Server serves the console, /health, /metrics and /v1. It starts before recovery, so that a probe
+// can distinguish a recovering server from a dead one.
 type Server struct {
 	listener    net.Listener
 	server      *http.Server
