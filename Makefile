@@ -3,6 +3,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
 .PHONY: bench-cluster race-peers bench-jobs profile locks cluster test-all clients faults
+.PHONY: demo screenshots
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
@@ -18,10 +19,18 @@ run: build ## build and start the server on 127.0.0.1:9092
 cluster: build ## build and start three brokers on this machine, the first on 127.0.0.1:9092
 	@exec packaging/cluster $(ARGS)
 
+demo: build ## start three brokers with the data of an online shop, and print the console's URL
+	@.ci/console install
+	@exec node integration/console/demo/main.js run $(ARGS)
+
+screenshots: build ## save the console's pages with that data in bin/screenshots; needs Chromium
+	@.ci/console install
+	@exec node integration/console/demo/main.js shoot $(ARGS)
+
 test: ## run the quick tests; needs only Go, and lists what it skips
 	@.ci/test quick $(ARGS)
 
-test-all: test ## also run the long suites: simulations, crashes, Java, quick starts, packages
+test-all: test ## also run the long suites: simulations, crashes, Java, quick starts, packages, browser
 	@.ci/test long $(ARGS)
 
 race: ## run the tests under the race detector

@@ -1,0 +1,60 @@
+// Saves screenshots of the console's pages.
+
+import path from 'node:path';
+import { chromium } from '@playwright/test';
+import { launchOptions, logIn, open, overflow, Watch } from '../support/browser.js';
+
+/** Maps the name of each screenshot to its route. */
+export const pages = {
+  overview: '#/',
+  timeline: '#/timeline',
+  pending: '#/pending',
+  'pending-new': '#/pending/new',
+  queues: '#/queues',
+  queue: '#/queues/emails',
+  topics: '#/topics',
+  topic: '#/topics/orders',
+  groups: '#/groups',
+  group: '#/groups/fulfilment',
+  cluster: '#/cluster',
+  security: '#/security',
+};
+
+const viewports = [
+  { width: 1280, height: 800 },
+  { width: 360, height: 740 },
+];
+
+/**
+ * Saves each page as NAME-WIDTH-THEME.png, and returns the problems that the pages had.
+ * @param {{url: string, admin: import('../support/servers.js').User | null}} site
+ * @param {string[][]} shots pairs of a name and a route
+ * @param {string} dir
+ */
+export async function takeScreenshots(site, shots, dir) {
+  const browser = await chromium.launch(launchOptions);
+  const context = await browser.newContext({ locale: 'en-US', reducedMotion: 'reduce' });
+  const watch = new Watch();
+  watch.sites.push(site.url);
+  await watch.attach(context);
+  const page = await context.newPage();
+  if (site.admin) await logIn(page, site, site.admin);
+  const problems = [];
+  for (const [name, route] of shots) {
+    for (const viewport of viewports) {
+      await page.setViewportSize(viewport);
+      // A page that never finishes loading is still worth a look.
+      await open(page, site, route).catch((error) => watch.problems.push(error.message));
+      for (const colorScheme of /** @type {const} */ (['light', 'dark'])) {
+        await page.emulateMedia({ colorScheme });
+        const file = path.join(dir, `${name}-${viewport.width}-${colorScheme}.png`);
+        await page.screenshot({ path: file, fullPage: true, animations: 'disabled' });
+      }
+      const pixels = await overflow(page);
+      if (pixels > 0) watch.problems.push(`${pixels} pixels of horizontal overflow`);
+      problems.push(...watch.problems.splice(0).map((p) => `${name} at ${viewport.width}: ${p}`));
+    }
+  }
+  await browser.close();
+  return problems;
+}
