@@ -138,6 +138,9 @@ func (m *Manager) Metrics() Metrics {
 	return s
 }
 
+// Activity returns the node's record counts. Unlike Metrics, it visits no partition.
+func (m *Manager) Activity() partition.Activity { return m.node.Activity() }
+
 // countedSchedule returns a partition's schedule, or nil. In a cluster only the leader counts
 // pending records, so that a sum over all brokers counts each record once.
 func (m *Manager) countedSchedule(p *partition.Partition) *timer.Schedule {

@@ -190,6 +190,7 @@ func (s *Schedule) recordSent(d *delivery, end Offset) {
 	st.retryAt, st.backoff = 0, 0
 	s.lastMs.Store(int64(d.stamp))
 	s.stats.delivered.Add(int64(len(d.entries)))
+	s.o.Totals.delivered.Add(int64(len(d.entries)))
 	for i := range d.entries {
 		if d.entries[i].Flags.Has(entry.DueNow) {
 			st.dueNow.Done(d.entries[i].Offset)

@@ -58,8 +58,34 @@ type counters struct {
 	latenessSumMicros                   atomic.Int64
 }
 
-// observe adds one sample to the lateness histogram.
-func (c *counters) observe(late time.Duration) {
+// Lateness is a histogram like Stats.LatenessCount.
+type Lateness [len(LatenessBucketsMs) + 1]int64
+
+// Totals sums the deliveries of several schedules, so that a reader need not visit each of them. It
+// is safe for concurrent use.
+type Totals struct {
+	delivered atomic.Int64
+	lateness  [len(Lateness{})]atomic.Int64
+}
+
+// Load returns the sums of Stats.Delivered and Stats.LatenessCount.
+func (t *Totals) Load() (delivered int64, late Lateness) {
+	for i := range late {
+		late[i] = t.lateness[i].Load()
+	}
+	return t.delivered.Load(), late
+}
+
+func (t *Totals) addLateness(late *Lateness) {
+	for i, n := range late {
+		if n > 0 {
+			t.lateness[i].Add(n)
+		}
+	}
+}
+
+// observe adds one sample to the lateness histogram, and returns its bucket.
+func (c *counters) observe(late time.Duration) int {
 	ms := float64(late) / float64(time.Millisecond)
 	i := 0
 	for i < len(LatenessBucketsMs) && ms > LatenessBucketsMs[i] {
@@ -67,6 +93,7 @@ func (c *counters) observe(late time.Duration) {
 	}
 	c.lateness[i].Add(1)
 	c.latenessSumMicros.Add(late.Microseconds())
+	return i
 }
 
 // rebuilt counts an index rebuild.

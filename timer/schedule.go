@@ -102,12 +102,16 @@ type Options struct {
 	// Follow supplies the committed offsets, and Lead starts the deliveries.
 	Replicated bool
 
+	Totals *Totals // optional; several schedules may share it
 	Logger *zap.Logger
 	Manual bool // no loop: the caller calls Step
 }
 
 // EnsureDefaults sets unset fields to their defaults.
 func (o *Options) EnsureDefaults() {
+	if o.Totals == nil {
+		o.Totals = &Totals{}
+	}
 	if o.TickMs == 0 {
 		o.TickMs = TickMsDefault
 	}

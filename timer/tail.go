@@ -188,6 +188,7 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 	}
 	now := s.o.Clock.Now()
 	var failed error
+	var late Lateness // Other schedules share the totals, so those are not updated for each record.
 	st.window.Commit(highWatermark, func(f window.Sent) {
 		if f.Flags.Has(entry.HasOptions) || len(st.inFlight) > 0 && st.inFlight[f.Position] != nil {
 			failed = errors.Join(failed, s.commitTracked(f.Key))
@@ -198,9 +199,10 @@ func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 			st.dueNowUncommitted.Done(f.Offset)
 		}
 		if f.LateFrom != window.NoLateness {
-			s.stats.observe(now.Sub(f.LateFrom.Time()))
+			late[s.stats.observe(now.Sub(f.LateFrom.Time()))]++
 		}
 	})
+	s.o.Totals.addLateness(&late)
 	st.applied.PartitionLog = max(st.applied.PartitionLog, highWatermark)
 	return failed
 }

@@ -261,7 +261,7 @@ func (p *Partition) appendNewLocked(b batch.Batch, st *appendState, gate *produc
 	}
 	p.trackRecordsLocked(st, &w)
 	ack := p.trackProducerLocked(b, st, &w, gate)
-	p.traffic.appended(len(b), b.Count())
+	p.countProduced(b, w.info.Pending())
 	reached := p.queueBatchAckLocked(ack, st.kind, &w)
 	reached = append(reached, p.appendedLocked(st.kind, len(w.stored), w.end)...)
 	if len(reached) == 0 && st.isOneCommit(b) {

@@ -61,6 +61,7 @@ type Node struct {
 	RequestPropagation func(*Partition) // requests a call of Propagate
 
 	rejected  rejections
+	activity  activity
 	canceller atomic.Pointer[JobCanceller]
 }
 

@@ -309,6 +309,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		OnRebuild:      spec.reportRead,
 		OnFailure:      p.scheduleFailed,
 		Replicated:     p.isReplica(),
+		Totals:         &p.node.activity.deliveries,
 		Logger:         p.Logger(), Manual: p.node.Manual,
 	})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
@@ -88,6 +89,42 @@ func (t *Traffic) Add(o Traffic) {
 func (p *Partition) CountFetched(bytes, records int) {
 	p.traffic.bytesOut.Add(int64(bytes))
 	p.traffic.recordsOut.Add(int64(records))
+	if records > 0 {
+		p.node.activity.consumed.Add(int64(records))
+	}
+}
+
+// countProduced counts a producer's batch, of which some records become pending.
+func (p *Partition) countProduced(b batch.Batch, scheduled int64) {
+	p.traffic.appended(len(b), b.Count())
+	p.node.activity.produced.Add(int64(b.Count()))
+	if scheduled > 0 {
+		p.node.activity.scheduled.Add(scheduled)
+	}
+}
+
+// activity holds the counters behind Activity. Like traffic, they are updated once for each batch.
+type activity struct {
+	produced, scheduled, consumed atomic.Int64
+	deliveries                    timer.Totals
+}
+
+// Activity counts the records of all partitions of a node since startup. Only a leader counts a
+// record, and the coordinators' own records are left out.
+type Activity struct {
+	Produced  int64          `json:"Produced,omitempty"`
+	Scheduled int64          `json:"Scheduled,omitempty"` // the part of Produced that became pending
+	Delivered int64          `json:"Delivered,omitempty"`
+	Consumed  int64          `json:"Consumed,omitempty"` // sent in Fetch and ShareFetch responses
+	Lateness  timer.Lateness `json:"Lateness,omitzero"`
+}
+
+// Activity reads a few counters, however many partitions the node has.
+func (n *Node) Activity() Activity {
+	a := Activity{Scheduled: n.activity.scheduled.Load(), Consumed: n.activity.consumed.Load()}
+	a.Produced = n.activity.produced.Load()
+	a.Delivered, a.Lateness = n.activity.deliveries.Load()
+	return a
 }
 
 // DiskBytes is the size of both logs.

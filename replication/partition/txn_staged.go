@@ -418,7 +418,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		reached = p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})
 	}
 	p.mu.producerState.Accept(b, entry, false, now)
-	p.traffic.appended(len(b), b.Count())
+	p.countProduced(b, info.Pending())
 	reached = append(reached, p.appendedLocked(progress.Staging, len(stored), end)...)
 	return attempt{ack: entry.Ack, next: stepAnnounce, kind: progress.Staging, reached: reached}
 }
