@@ -22,5 +22,6 @@
 //
 // For health checks, the readings files collect the state of each component. Package condition
 // assigns the severities, and package health repeats the check every few seconds and logs changes.
-// snapshot.go collects the values that package metrics exports to Prometheus.
+// snapshot.go collects the values that package metrics exports to Prometheus. Package
+// overview combines the health, traffic and pending records of all brokers for the web console.
 package server

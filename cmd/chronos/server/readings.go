@@ -85,28 +85,33 @@ func (s *Server) limits() []condition.Limit {
 	shareStats := s.shares.Metrics()
 	return []condition.Limit{
 		{
-			Name: "connections", Used: clients.Connections, Max: clients.ConnectionsMax,
+			Name: "connections", Title: "Kafka connections",
+			Used: clients.Connections, Max: clients.ConnectionsMax,
 			Suffix: "Kafka connections are open",
 			Remedy: "look for clients that open connections and do not close them, or raise " +
 				"--max-connections",
 		},
 		{
-			Name: "http_connections", Used: int64(webOpen), Max: int64(webMax),
+			Name: "http_connections", Title: "HTTP connections",
+			Used: int64(webOpen), Max: int64(webMax),
 			Suffix: "HTTP connections are open",
 			Remedy: "look for clients that leave HTTP connections open, or raise --http-max-connections",
 		},
 		{
-			Name: "partitions", Used: int64(s.replicas.Image().Partitions()), Max: s.config.MaxPartitions,
+			Name: "partitions", Title: "Partitions",
+			Used: int64(s.replicas.Image().Partitions()), Max: s.config.MaxPartitions,
 			Suffix: "partitions exist",
 			Remedy: "delete unused topics, or raise --max-partitions",
 		},
 		{
-			Name: "coordinator_memory", Used: coordinators.Used.Total(), Max: coordinators.Limit,
+			Name: "coordinator_memory", Title: "Memory for groups and transactions",
+			Used: coordinators.Used.Total(), Max: coordinators.Limit,
 			Bytes: true, Suffix: "of memory for groups, offsets and transactional IDs are in use",
 			Remedy: "delete unused groups, or raise --coordinator-memory",
 		},
 		{
-			Name: "share_sessions", Used: shareStats.Sessions, Max: shareStats.SessionsMax,
+			Name: "share_sessions", Title: "Share sessions",
+			Used: shareStats.Sessions, Max: shareStats.SessionsMax,
 			Suffix: "share sessions are open",
 			Remedy: "run fewer share group members, or raise --group-share-max-share-sessions",
 		},

@@ -26,6 +26,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups"
@@ -102,6 +103,7 @@ type Server struct {
 	shares       *shares.Node
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
+	overview     *overview.Node
 	refused      struct{ space, fds growthTracker } // used only by collectHealth
 	stopTicking  func()                             // stops the stall timer; nil on a broker
 	served       chan struct{}                      // closed when kafka.Serve has returned
@@ -471,6 +473,7 @@ func (s *Server) openFrontend() error {
 		s.stopTicking = s.repeat(stallTick, func() { s.replicas.StallTimer().Tick(stallTick) })
 	}
 	s.watcher = s.startWatcher()
+	s.openOverview()
 	s.registry.MustRegister(newExporter(s))
 	s.served = make(chan struct{})
 	// close stops this goroutine through Drain and waits for it.
@@ -527,6 +530,7 @@ func (s *Server) close() error {
 		s.broker.Leave(context.Background())
 	}
 	if s.watcher != nil {
+		s.overview.Close()
 		s.watcher.Close()
 	}
 	if s.stopTicking != nil {

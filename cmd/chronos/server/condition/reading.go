@@ -50,6 +50,7 @@ type Reading struct {
 // Limit is the current and the maximum usage of a resource.
 type Limit struct {
 	Name      string // name of the condition
+	Title     string // names the resource for people: "Kafka connections"
 	Used, Max int64  // a Max of 0 means unlimited
 	Bytes     bool   // Used and Max are sizes, not counts
 	Refused   bool   // a shortage has just caused a rejection, regardless of Used
@@ -104,6 +105,15 @@ const (
 	nearFreeBytesMax = 10 << 30
 	fullFreeBytes    = 2 << 20
 )
+
+// Limit returns the disk space in the form of the other limits. Its thresholds do not apply.
+func (s Space) Limit() Limit {
+	r := s.Reading()
+	return Limit{
+		Name: r.Name, Title: "Disk space", Used: s.Total - s.Free, Max: s.Total, Bytes: true,
+		Remedy: r.Remedy,
+	}
+}
 
 // Reading compares the usage with the thresholds.
 func (s Space) Reading() Reading {

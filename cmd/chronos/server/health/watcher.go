@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -97,6 +98,18 @@ func (w *Watcher) run(ctx context.Context) {
 func (w *Watcher) Now() *Result {
 	w.refresh(resultMaxAge)
 	return w.last.Load()
+}
+
+// Latest returns the last check's inputs, and its active conditions with their current durations.
+// It runs no check and never blocks, so the result may be watchInterval old.
+func (w *Watcher) Latest() (Stats, []condition.Condition) {
+	last := w.last.Load()
+	_, now := w.clock.Read()
+	active := slices.Clone(last.active)
+	for i := range active {
+		active[i].Duration += now - last.at
+	}
+	return last.Stats, active
 }
 
 // refresh runs a check unless the last result is younger than maxAge.

@@ -56,6 +56,7 @@ type API struct {
 		lockorder.RWMutex[lockorder.HTTPServing]
 		schedules Schedules // nil before the API opens and after Close
 		shares    Shares
+		overviews Overviews
 		records   Records
 		quota     ProduceQuota
 		isEarly   bool // only the early routes are served
@@ -223,6 +224,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 		return nil, err
 	}
 	c.schedules, c.shares, c.ctx = a.serving.schedules, a.serving.shares, ctx
+	c.overviews = a.serving.overviews
 	c.records, c.quota = a.serving.records, a.serving.quota
 	response, err := rt.handle(c)
 	if err != nil && rt.mutates && !rt.produces {
@@ -252,6 +254,7 @@ type call struct {
 	api       *API
 	schedules Schedules
 	shares    Shares
+	overviews Overviews
 	records   Records
 	quota     ProduceQuota
 	ctx       context.Context // ends on client disconnect, requestTimeout or Close

@@ -39,6 +39,8 @@ type Schedules interface {
 // Shares is the backend for share groups. *shares.Node implements it and documents the methods.
 type Shares interface {
 	List(ctx context.Context) ([]shares.Listed, error)
+	Survey(ctx context.Context) (all []shares.Listed, unreachable []int32)
+	Count(context.Context, []shares.CountQuery) (all map[string]*shares.Counts, unreachable []int32)
 	Describe(ctx context.Context, group string) (shares.Description, error)
 	Reset(ctx context.Context, group string, r shares.Reset) ([]shares.Move, error)
 	Redrive(ctx context.Context, group string, order shares.Redrive) (shares.Redriven, error)

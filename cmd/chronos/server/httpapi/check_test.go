@@ -29,6 +29,7 @@ func newSecureNode(t *testing.T, mode authz.Mode) secureNode {
 	x.Insecure = true
 	x.api = httpapi.New(httpapi.Options{Logger: zap.NewNop(), Gate: httpauth.New(x.Options)})
 	x.api.UseRecords(apitest.Records(apitest.AcceptAll), apitest.NoQuota)
+	x.api.UseOverview(newOverviews())
 	x.api.Open(x.schedules, x.shares)
 	return x
 }
@@ -115,6 +116,8 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/cluster":                 {"", describe, 200, 403, 401},
 		"POST /v1/cluster/upgrade":        {" {}", alter, 409, 403, 401},
 		"POST /v1/cluster/recover":        {" {}", alter, 409, 403, 401},
+		"GET /v1/overview":                {"", describe, 200, 200, 401},
+		"GET /v1/brokers":                 {"", describe, 200, 403, 401},
 		"GET /v1/shares":                  {"", describe, 200, 200, 401},
 		"GET /v1/shares/{group}":          {"", grant(idle, acl.Describe), 200, 403, 401},
 		"POST /v1/shares/{group}/reset":   {` {"to":"latest"}`, grant(idle, acl.Read), 200, 403, 401},

@@ -51,6 +51,7 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 	}
 	x.shares.Fill()
 	x.api.UseRecords(apitest.Records(apitest.AcceptAll), apitest.NoQuota)
+	x.api.UseOverview(newOverviews())
 	x.api.Open(x.schedules, x.shares)
 	return x
 }

@@ -452,11 +452,57 @@ paths:
               schema: { $ref: "#/components/schemas/RecoveryPlan" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/overview:
+    get:
+      operationId: showOverview
+      x-permission: Describe on a topic shows that topic, and Describe on the cluster shows health, traffic and limits
+      summary: Summarize the pending records, health, traffic and limits of the whole cluster
+      description: >-
+        The response is cheap enough to poll. Health and limits may be 5 seconds old. With thousands of
+        partitions, the pending counts may be 10 seconds old.
+      responses:
+        "200":
+          description: The summary
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Overview" }
+              example:
+                now_ms: 1795543200000
+                version: 1.0.0
+                pending: 12
+                topics_with_pending: 1
+                topics: [{ topic: orders, pending: 12, next_due_ms: 1795543260000, paused: false }]
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/brokers:
+    get:
+      operationId: listBrokers
+      x-permission: Describe on the cluster
+      summary: List the brokers with their partitions, disks and certificates
+      responses:
+        "200":
+          description: The brokers, sorted by node ID. A single node lists itself
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/BrokerList" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/shares:
     get:
       operationId: listShares
       x-permission: Describe on the cluster lists all groups, and Describe on a group lists that group
       summary: List the share groups of all running brokers
+      description: >-
+        Without parameters, the response has all groups. With any parameter it is a page, and a
+        broker that does not respond makes it partial instead of failing the request.
+      parameters:
+        - name: counts
+          in: query
+          description: Adds members, topics and jobs to each group that the caller may describe
+          schema: { type: boolean, default: false }
+        - { name: search, in: query, description: "Only groups whose ID contains this text, in any letter case", schema: { type: string } }
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
       responses:
         "200":
           description: The groups, sorted by ID
@@ -1384,10 +1430,146 @@ components:
               behind_marks:
                 type: integer
                 description: Replication lag in Raft entries; 0 if the member is in sync or the lag is unknown
+    UnreachableBrokers:
+      type: array
+      description: The brokers that are down, slow or of an older version. The response lacks their part. Absent if there are none
+      items: { type: integer }
+    Overview:
+      type: object
+      required: [now_ms, version, pending, topics_with_pending, topics]
+      properties:
+        now_ms: { type: integer }
+        version: { type: string, description: The version of the responding broker }
+        pending: { type: integer, description: The pending records of all topics that the caller may describe }
+        topics_with_pending: { type: integer }
+        topics:
+          type: array
+          description: The 10 topics with the most pending records, and then paused topics, up to 20 in all
+          items:
+            type: object
+            required: [topic, pending, paused]
+            properties:
+              topic: { type: string }
+              pending: { type: integer }
+              next_due_ms: { type: integer, description: Absent if no record waits }
+              paused: { type: boolean }
+        health:
+          type: object
+          description: Absent without Describe on the cluster, like traffic and limits
+          required: [status, conditions]
+          properties:
+            status:
+              type: string
+              description: The status is unready if no broker is ready
+              x-extensible-enum: [ok, degraded, unready]
+            conditions:
+              type: array
+              description: The most severe first
+              items:
+                type: object
+                required: [name, level, what, do, seconds]
+                properties:
+                  name: { type: string }
+                  broker: { type: integer, description: "Absent on a single node, and for a condition of the whole cluster" }
+                  level: { type: string, x-extensible-enum: [near, failing, stuck] }
+                  what: { type: string }
+                  do: { type: string, description: The remedy }
+                  seconds: { type: integer, description: How long the condition has been active }
+        traffic:
+          type: object
+          required: [step_ms, points]
+          properties:
+            step_ms: { type: integer }
+            points:
+              type: array
+              description: >-
+                The last 10 minutes, oldest first, in records per second and summed over the brokers.
+                A broker forgets its traffic when it restarts
+              items:
+                type: object
+                required: [at_ms, produced, scheduled, delivered, consumed]
+                properties:
+                  at_ms: { type: integer, description: The end of the step }
+                  produced: { type: number, description: "Records accepted from producers, including dead letters and redriven jobs" }
+                  scheduled: { type: number, description: The part of produced that became pending }
+                  delivered: { type: number, description: Scheduled records that were appended when due }
+                  consumed: { type: number, description: Records sent to consumers and share consumers }
+                  lateness_p50_ms: { type: number, description: Interpolated in a histogram that ends at 60 s; absent in a step without deliveries }
+                  lateness_p99_ms: { type: number }
+        limits:
+          type: array
+          description: The 8 fullest limits, the fullest first. Each is listed for the broker on which it is fullest
+          items:
+            type: object
+            required: [name, used, limit, unit, do]
+            properties:
+              name: { type: string, description: "Plain words, such as Disk space" }
+              broker: { type: integer, description: "Absent on a single node, and for a limit of the whole cluster" }
+              used: { type: integer }
+              limit: { type: integer }
+              unit: { type: string, x-extensible-enum: [bytes, count] }
+              do: { type: string, description: The remedy if the limit is close }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+    BrokerList:
+      type: object
+      required: [brokers]
+      properties:
+        brokers: { type: array, items: { $ref: "#/components/schemas/BrokerDetail" } }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+    BrokerDetail:
+      type: object
+      description: An unreachable broker has no version, started_ms, disk or certificates
+      required: [node, state, controller, kafka_addr, leaders, replicas, out_of_sync, certificates]
+      properties:
+        node: { type: integer }
+        state: { type: string, description: As in Broker, x-extensible-enum: [up, aside, disk_hangs, down] }
+        controller: { type: boolean }
+        kafka_addr: { type: string }
+        rack: { type: string }
+        version: { type: string }
+        started_ms: { type: integer, description: When the broker began to serve clients }
+        leaders: { type: integer, description: The partitions that it leads }
+        replicas: { type: integer, description: The partitions of which it has a replica }
+        out_of_sync: { type: integer, description: Its replicas outside the ISR }
+        disk:
+          type: object
+          required: [total_bytes, free_bytes, data_bytes]
+          properties:
+            total_bytes: { type: integer }
+            free_bytes: { type: integer }
+            data_bytes: { type: integer, description: The size of its partition logs and staging logs }
+        certificates:
+          type: array
+          description: For each use of TLS, the certificate that expires first
+          items:
+            type: object
+            required: [use, subject, expires_ms]
+            properties:
+              use: { type: string, description: "Plain words, such as Client connections" }
+              subject: { type: string }
+              expires_ms: { type: integer }
+    JobCounts:
+      type: object
+      description: The jobs of a share group in the topics that the caller may describe
+      required: [ready, running, retrying, blocked]
+      properties:
+        ready: { type: integer, description: Includes the offsets that no member has received yet }
+        running: { type: integer }
+        retrying: { type: integer, description: Jobs in their retry backoff }
+        blocked: { type: integer, description: Jobs that wait for an earlier job with the same key }
+        dead:
+          type: integer
+          description: >-
+            Dead jobs that were neither redriven nor dropped. Absent if the caller lacks Read on the
+            dead-letter topic, or if a partition of that topic has no leader
+        dead_is_estimate: { type: boolean, description: "The server has not read all dead letters, or their topic is compacted" }
+        partial: { type: boolean, description: "A partition's leader has not responded, so ready is a lower bound" }
     ShareList:
       type: object
       required: [groups]
       properties:
+        next_cursor: { type: string, description: Absent on the last page }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
         groups:
           type: array
           items:
@@ -1402,10 +1584,14 @@ components:
               limits:
                 description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
                 $ref: "#/components/schemas/ShareLimits"
+              members: { type: integer, description: "Only with counts, like topics and jobs" }
+              topics: { type: array, items: { type: string }, description: The topics in which the group has state or subscribers }
+              jobs: { $ref: "#/components/schemas/JobCounts" }
     Share:
       type: object
       required: [state, lag, members, partitions]
       properties:
+        jobs: { $ref: "#/components/schemas/JobCounts" }
         group: { type: string }
         group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
         state: { type: string, x-extensible-enum: [Empty, Stable] }

@@ -115,7 +115,9 @@ var routes = []route{
 		method: "POST", path: "/v1/cluster/recover", body: true, mutates: true, early: true,
 		check: onCluster(acl.Alter), handle: recoverCluster,
 	},
-	{method: "GET", path: "/v1/shares", check: onListedGroups, handle: listShares},
+	{method: "GET", path: "/v1/overview", check: onOverview, handle: showOverview},
+	{method: "GET", path: "/v1/brokers", check: onCluster(acl.Describe), handle: listBrokers},
+	{method: "GET", path: "/v1/shares", query: sharesQuery, check: onListedGroups, handle: listShares},
 	{method: "GET", path: sharePath, check: onGroup(acl.Describe), handle: describeShare},
 	{
 		method: "POST", path: sharePath + "/reset", body: true, mutates: true,

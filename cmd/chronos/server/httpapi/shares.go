@@ -61,9 +61,12 @@ func groupIDOf(id string) GroupID {
 	return GroupID{o.Text, o.Base64}
 }
 
-// ShareList lists all share groups, sorted by ID.
+// ShareList lists all share groups, or a page of them, sorted by ID.
 type ShareList struct {
 	Groups []ShareListed `json:"groups"`
+	// Only a page has these fields.
+	NextCursor  string  `json:"next_cursor,omitempty"`
+	Unreachable []int32 `json:"unreachable,omitempty"`
 }
 
 // ShareListed is an entry of a ShareList.
@@ -74,6 +77,10 @@ type ShareListed struct {
 	Blocked int64  `json:"blocked,omitempty"` // sum of the partitions
 	// Limits is nil if the group has none, or if the caller may not read its configs.
 	Limits *ShareLimits `json:"limits,omitempty"`
+	// A list has these fields on request. Share has Jobs, and replaces the count with a list.
+	Jobs        *JobCounts `json:"jobs,omitempty"`
+	MemberCount *int       `json:"members,omitempty"`
+	Topics      []string   `json:"topics,omitzero"`
 }
 
 func (c *call) shareListed(group, state string, s *shares.Settings) ShareListed {
@@ -85,12 +92,18 @@ func (c *call) shareListed(group, state string, s *shares.Settings) ShareListed 
 }
 
 func listShares(c *call) (any, error) {
+	if len(c.query) > 0 {
+		return pageOfShares(c)
+	}
 	all, err := c.shares.List(c.ctx)
+	return c.shareList(slices.DeleteFunc(all, func(l shares.Listed) bool {
+		return c.allows != nil && !c.allows(l.Group)
+	})), err
+}
+
+func (c *call) shareList(all []shares.Listed) ShareList {
 	list := ShareList{Groups: []ShareListed{}}
 	for _, one := range all {
-		if c.allows != nil && !c.allows(one.Group) {
-			continue
-		}
 		listed := c.shareListed(one.Group, one.State, &one.Settings)
 		for topic, blocked := range one.Blocked {
 			if c.seesTopic(acl.Describe, topic) {
@@ -99,7 +112,7 @@ func listShares(c *call) (any, error) {
 		}
 		list.Groups = append(list.Groups, listed)
 	}
-	return list, err
+	return list
 }
 
 // Share is one share group.
@@ -212,6 +225,7 @@ func describeShare(c *call) (any, error) {
 		}
 		s.Partitions = append(s.Partitions, sharePartitionOf(&p))
 	}
+	s.Jobs = c.describedJobs(&d)
 	return s, nil
 }
 

@@ -19,13 +19,15 @@ func Limits(dataDir string) []condition.Limit {
 	memory := readMemory().needed()
 	all := []condition.Limit{
 		{
-			Name: "go_memory", Used: memory, Max: goMemoryLimit(), Bytes: true,
+			Name: "go_memory", Title: "Memory (GOMEMLIMIT)",
+			Used: memory, Max: goMemoryLimit(), Bytes: true,
 			Suffix: "of GOMEMLIMIT are in use after garbage collection",
 			Remedy: "raise GOMEMLIMIT: near the limit, the garbage collector uses up to half of the CPU " +
 				"time",
 		},
 		{
-			Name: "container_memory", Used: memory, Max: containerMemory(), Bytes: true,
+			Name: "container_memory", Title: "Container memory",
+			Used: memory, Max: containerMemory(), Bytes: true,
 			Suffix: "of the container's memory are in use after garbage collection",
 			Remedy: "give the container more memory: the kernel's OOM killer ends a process that exceeds " +
 				"the " +
@@ -34,7 +36,8 @@ func Limits(dataDir string) []condition.Limit {
 	}
 	if fds, ok := readFDs(); ok {
 		all = append(all, condition.Limit{
-			Name: FDCondition, Used: fds.open, Max: fds.limit, Suffix: "file descriptors are open",
+			Name: FDCondition, Title: "File descriptors",
+			Used: fds.open, Max: fds.limit, Suffix: "file descriptors are open",
 			Remedy: "raise the limit with ulimit -n, or LimitNOFILE of the systemd unit",
 		})
 	}
@@ -51,7 +54,8 @@ func DiskInodes(dataDir string) (l condition.Limit, ok bool) {
 		return l, false
 	}
 	return condition.Limit{
-		Name: inodeCondition, Used: int64(volume.Files - volume.Ffree), Max: int64(volume.Files),
+		Name: inodeCondition, Title: "Inodes",
+		Used: int64(volume.Files - volume.Ffree), Max: int64(volume.Files),
 		Suffix: "inodes are in use",
 		Remedy: "delete files on the data directory's file system, or recreate it with more inodes",
 	}, true

@@ -59,6 +59,8 @@ type Listed struct {
 	Group, State string
 	Settings     Settings
 	Blocked      map[string]int64 // the blocked jobs, by topic
+
+	DeadLetterTopic string // empty if none is configured
 }
 
 type listedGroup struct {
@@ -109,19 +111,28 @@ func (n *Node) runningNodes() []int32 {
 }
 
 // List returns the share groups of all running brokers, sorted by ID.
-func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
+func (n *Node) List(ctx context.Context) ([]Listed, error) {
+	var all []listedGroup
 	for _, node := range n.runningNodes() {
 		some, err := listCall.at(ctx, n, node, "", &none{})
 		if err != nil {
 			return nil, err
 		}
-		for _, l := range some {
-			all = append(all, Listed{string(l.Group), l.State, n.settingsOf(string(l.Group)), l.Blocked})
-		}
+		all = append(all, some...)
+	}
+	return n.listed(all), nil
+}
+
+// listed sorts the groups that the coordinators have sent, and adds their configs.
+func (n *Node) listed(sent []listedGroup) (all []Listed) {
+	for _, l := range sent {
+		group := string(l.Group)
+		all = append(all,
+			Listed{group, l.State, n.settingsOf(group), l.Blocked, n.config(group).DeadLetterTopic})
 	}
 	slices.SortFunc(all, func(a, b Listed) int { return strings.Compare(a.Group, b.Group) })
 	// A group whose coordinator is moving can be listed by two brokers.
-	return slices.CompactFunc(all, func(a, b Listed) bool { return a.Group == b.Group }), nil
+	return slices.CompactFunc(all, func(a, b Listed) bool { return a.Group == b.Group })
 }
 
 // describeRequest has options that avoid transferring the share states, which may be large. An
@@ -141,10 +152,12 @@ type describeResponse struct {
 	Redrives map[int32]deadletter.Progress `json:"Redrives,omitempty"`
 }
 
-func (n *Node) partitionStats(
-	ctx context.Context, group string, d *share.Description,
-) (all []Partition) {
-	for _, m := range n.measureOne(ctx, group, d) {
+func (n *Node) partitionStats(ctx context.Context, group string, d *share.Description) []Partition {
+	return partitionsIn(n.measureOne(ctx, group, d))
+}
+
+func partitionsIn(measured []measurement) (all []Partition) {
+	for _, m := range measured {
 		all = append(all, m.Partition)
 	}
 	return all

@@ -48,6 +48,7 @@ type Node struct {
 	monitor   *monitor
 	transfers *transfers
 	canceller *canceller
+	tallies   tallies
 	// holdingShards caches a result of shardsFor.
 	holdingShards atomic.Pointer[holdingShards]
 }

@@ -94,13 +94,18 @@ func (e *olderBrokerError) Unwrap() error { return e.error }
 func (c call[Q, A]) atCoordinator(
 	ctx context.Context, n *Node, group string, q *Q,
 ) (a A, err error) {
-	node := n.o.Replicas.NodeID()
-	if n.o.Replicas.Broker() != nil {
-		if node, err = n.o.Coordinator(group); err != nil {
-			return a, err
-		}
+	node, err := n.coordinatorOf(group)
+	if err != nil {
+		return a, err
 	}
 	return c.at(ctx, n, node, group, q)
+}
+
+func (n *Node) coordinatorOf(group string) (int32, error) {
+	if n.o.Replicas.Broker() == nil {
+		return n.o.Replicas.NodeID(), nil
+	}
+	return n.o.Coordinator(group)
 }
 
 func (c call[Q, A]) atLeader(ctx context.Context, n *Node, p share.Partition, q *Q) (A, error) {
@@ -148,7 +153,7 @@ func (n *Node) serve() {
 	for _, c := range []interface{ serve(*Node) }{
 		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
 		redrivenCall, progressCall, holdsCall, visitCall, reportCall, redrivesCall, jobsCall,
-		changeJobCall, busyCall, cancelCall,
+		changeJobCall, busyCall, cancelCall, countCall,
 	} {
 		c.serve(n)
 	}

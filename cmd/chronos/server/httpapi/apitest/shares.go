@@ -115,7 +115,7 @@ func (s *Shares) List(context.Context) (all []shares.Listed, _ error) {
 	for _, id := range slices.Sorted(maps.Keys(s.mu.groups)) {
 		g := s.mu.groups[id]
 		listed := shares.Listed{Group: id, State: g.State, Settings: g.Settings}
-		listed.Blocked = map[string]int64{}
+		listed.Blocked, listed.DeadLetterTopic = map[string]int64{}, g.DeadLetterTopic
 		for _, p := range g.Partitions {
 			listed.Blocked[p.Topic] += p.Blocked
 		}

@@ -1,0 +1,192 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+)
+
+// This file has the summaries that pages poll. They are partial if a broker does not respond.
+
+// Overviews is the backend for the overview and the brokers. *overview.Node implements it.
+type Overviews interface {
+	Gather(context.Context, overview.Parts) *overview.Gathered
+}
+
+// UseOverview sets the backend for the overview and the brokers. It must be called before Open.
+func (a *API) UseOverview(o Overviews) {
+	a.serving.Lock()
+	defer a.serving.Unlock()
+	a.serving.overviews = o
+}
+
+// onOverview restricts the overview to the topics that the caller may describe. It refuses an
+// anonymous caller who may describe neither a topic nor the cluster.
+func onOverview(c *call) error {
+	if !c.authorizer().Holds(c.caller.Client, acl.Describe, acl.OfCluster()) {
+		return c.restrict(acl.Topic, acl.Describe)
+	}
+	c.allows = func(topic string) bool { return c.seesTopic(acl.Describe, topic) }
+	return nil
+}
+
+func showOverview(c *call) (any, error) {
+	seesCluster := c.sees(acl.Describe, acl.OfCluster())
+	g := c.overviews.Gather(c.ctx, overview.Parts{Topics: true, Traffic: seesCluster})
+	return g.Overview(c.allows, seesCluster), nil
+}
+
+func listBrokers(c *call) (any, error) {
+	return c.overviews.Gather(c.ctx, overview.Parts{}).Brokers(c.schedules.ClusterReport(),
+		func(s cluster.BrokerState) string { return brokerOf(s).State }), nil
+}
+
+// JobCounts counts the jobs of a share group in the topics that the caller may describe.
+type JobCounts struct {
+	Ready    int64 `json:"ready"` // includes the undelivered offsets
+	Running  int64 `json:"running"`
+	Retrying int64 `json:"retrying"`
+	Blocked  int64 `json:"blocked"`
+	// Dead is nil if the caller may not read the dead-letter topic, or if that topic is unavailable.
+	Dead           *int64 `json:"dead,omitempty"`
+	DeadIsEstimate bool   `json:"dead_is_estimate,omitempty"`
+	// IsPartial means that Ready leaves out a partition whose leader has not responded.
+	IsPartial bool `json:"partial,omitempty"`
+}
+
+func (c *call) jobCounts(
+	topics map[string]shares.TopicCounts, letters *shares.LetterCount,
+) *JobCounts {
+	j, unwritten := &JobCounts{}, int64(0)
+	for name, t := range topics {
+		if c.seesTopic(acl.Describe, name) {
+			j.Ready, j.Running = j.Ready+t.Ready+t.Undelivered, j.Running+t.Acquired
+			j.Retrying, j.Blocked = j.Retrying+t.Waiting, j.Blocked+t.Blocked
+			unwritten, j.IsPartial = unwritten+t.Dead, j.IsPartial || t.IsPartial
+		}
+	}
+	if letters != nil {
+		j.Dead, j.DeadIsEstimate = new(unwritten+letters.Count), letters.IsEstimate
+	}
+	return j
+}
+
+// describedJobs counts the jobs of a group that has just been described.
+func (c *call) describedJobs(d *shares.Description) *JobCounts {
+	var letters *shares.LetterCount
+	if d.DeadLetterTopic == "" {
+		letters = &shares.LetterCount{}
+	} else if c.seesTopic(acl.Read, d.DeadLetterTopic) {
+		q := shares.CountQuery{Group: []byte(c.group()), DeadLetters: true}
+		all, _ := c.shares.Count(c.ctx, []shares.CountQuery{q})
+		if counts := all[c.group()]; counts != nil {
+			letters = counts.DeadLetters
+		}
+	}
+	return c.jobCounts(shares.CountByTopic(d.Partitions), letters)
+}
+
+// sharesQuery lists the query parameters of a page of share groups.
+var sharesQuery = []string{"counts", "search", "limit", "cursor"}
+
+// sharePage selects a page of share groups.
+type sharePage struct {
+	hasCounts bool
+	search    string // in lower case
+	limit     int
+	after     string // the last group of the previous page
+}
+
+func (q query) sharePage() (p sharePage, err error) {
+	text := func(name string) (t *string) {
+		if err == nil {
+			t, err = q.text(name, name == "search")
+		}
+		return t
+	}
+	counts, search, cursor := text("counts"), text("search"), text("cursor")
+	p.limit = int(*cmp.Or(int32Param(text("limit"), "limit", &err), new(int32(limitDefault))))
+	if err != nil {
+		return p, err
+	}
+	if p.limit < 1 || p.limit > limitMax {
+		return p, invalidf("limit is %d; want 1 to %d", p.limit, limitMax)
+	}
+	if search != nil {
+		p.search = strings.ToLower(*search)
+	}
+	if counts != nil {
+		if p.hasCounts, err = strconv.ParseBool(*counts); err != nil {
+			return p, invalidf("counts is %.40q; want true or false", *counts)
+		}
+	}
+	if cursor != nil {
+		after, err := base64.RawURLEncoding.DecodeString(*cursor)
+		if p.after = string(after); err != nil {
+			return p, shares.ErrBadCursor
+		}
+	}
+	return p, nil
+}
+
+// pageOfShares serves a list of share groups that has any query parameter.
+func pageOfShares(c *call) (any, error) {
+	p, err := c.query.sharePage()
+	if err != nil {
+		return nil, err
+	}
+	all, unreachable := c.shares.Survey(c.ctx)
+	all = slices.DeleteFunc(all, func(l shares.Listed) bool {
+		return l.Group <= p.after || !strings.Contains(strings.ToLower(l.Group), p.search) ||
+			c.allows != nil && !c.allows(l.Group)
+	})
+	page := all[:min(len(all), p.limit)]
+	list := c.shareList(page)
+	if list.Unreachable = unreachable; len(page) < len(all) {
+		list.NextCursor = base64.RawURLEncoding.EncodeToString([]byte(page[len(page)-1].Group))
+	}
+	if p.hasCounts {
+		c.addCounts(&list, page)
+	}
+	return list, nil
+}
+
+// addCounts adds the counts of the groups that describeShare would show to the caller.
+func (c *call) addCounts(list *ShareList, page []shares.Listed) {
+	var queries []shares.CountQuery
+	for _, l := range page {
+		if c.sees(acl.Describe, acl.OfGroup(l.Group)) {
+			queries = append(queries, shares.CountQuery{
+				Group: []byte(l.Group), Unfinished: true,
+				DeadLetters: l.DeadLetterTopic == "" || c.seesTopic(acl.Read, l.DeadLetterTopic),
+			})
+		}
+	}
+	all, unreachable := c.shares.Count(c.ctx, queries)
+	list.Unreachable = sortedSet(append(list.Unreachable, unreachable...))
+	isHidden := func(topic string) bool { return !c.seesTopic(acl.Describe, topic) }
+	for i, l := range page {
+		counts := all[l.Group]
+		if counts == nil || slices.ContainsFunc(counts.Subscribed, isHidden) {
+			continue
+		}
+		topics := slices.AppendSeq(append([]string{}, counts.Subscribed...), maps.Keys(counts.Topics))
+		g := &list.Groups[i]
+		g.MemberCount, g.Topics = &counts.Members, slices.DeleteFunc(sortedSet(topics), isHidden)
+		g.Jobs = c.jobCounts(counts.Topics, counts.DeadLetters)
+	}
+}
+
+func sortedSet[T int32 | string](all []T) []T {
+	slices.Sort(all)
+	return slices.Compact(all)
+}

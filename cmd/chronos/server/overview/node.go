@@ -1,0 +1,210 @@
+package overview
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+)
+
+// peerTimeout limits the wait for the reports of other brokers.
+const peerTimeout = time.Second
+
+// Options configures a Node. All fields are required, and the functions must not block.
+type Options struct {
+	Replicas           *replication.Manager
+	Clock              clock.Clock // the system clock, even on a test server
+	Version, KafkaAddr string
+
+	// Health returns the inputs of the last health check, and the active conditions.
+	Health func() (health.Stats, []condition.Condition)
+	// Unready returns why the broker fails its readiness probe, or "".
+	Unready func() string
+	// IsOfCluster reports whether a condition describes the cluster instead of this broker.
+	IsOfCluster  func(name string) bool
+	Certificates func() []Certificate
+}
+
+// Parts selects the optional parts of a Report.
+type Parts struct {
+	Topics  bool `json:"Topics"`
+	Traffic bool `json:"Traffic"`
+}
+
+// Report is what one broker knows about itself.
+type Report struct {
+	Node         int32         `json:"Node"`
+	Version      string        `json:"Version"`
+	StartedMs    int64         `json:"StartedMs"`
+	Unready      string        `json:"Unready,omitempty"`
+	Conditions   []Condition   `json:"Conditions,omitempty"`
+	Limits       []Limit       `json:"Limits,omitempty"`
+	Disk         *Disk         `json:"Disk,omitempty"`
+	Certificates []Certificate `json:"Certificates,omitempty"`
+	Topics       []Topic       `json:"Topics,omitempty"` // of the partitions that the broker leads
+	Samples      []sample      `json:"Samples,omitempty"`
+}
+
+// Gathered holds the reports of all brokers that have responded.
+type Gathered struct {
+	Reports     []Report // The first is from the broker that has gathered them.
+	Unreachable []int32  // the other brokers, in ascending order
+	Now         clock.UnixMs
+	SystemTime  time.Time // differs from Now on a test server
+
+	// A single node has no cluster report, so Brokers needs these fields.
+	KafkaAddr  string
+	Partitions int
+}
+
+var reportMethod = cluster.Method[Parts, Report]{Name: "report for overview", Timeout: peerTimeout}
+
+// Node makes and gathers the reports on one server. It is safe for concurrent use.
+type Node struct {
+	o       Options
+	started time.Time
+	census  *health.Sampler[census]
+	stop    context.CancelFunc
+	done    sync.WaitGroup
+
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		ring ring
+	}
+}
+
+// Open starts to record the traffic. In a cluster, it registers the RPC handler.
+func Open(o Options) *Node {
+	ctx, cancel := context.WithCancel(context.Background())
+	n, cache := &Node{o: o, started: o.Clock.Now(), stop: cancel}, &censusCache{}
+	n.census = health.NewSampler(func() census { return cache.get(&n.o) }, o.Clock,
+		o.Replicas.StallTimer().Stalled)
+	n.mu.ring.open = stepAt(n.started)
+	if b := o.Replicas.Broker(); b != nil {
+		reportMethod.Serve(b, func(_ context.Context, p *Parts) (Report, error) {
+			return n.report(*p), nil
+		})
+	}
+	// Close stops this goroutine and waits for it.
+	n.done.Go(func() { n.record(ctx) })
+	return n
+}
+
+// Close stops the recording of traffic.
+func (n *Node) Close() {
+	n.stop()
+	n.done.Wait()
+}
+
+// record takes a sample at the end of each step.
+func (n *Node) record(ctx context.Context) {
+	t := n.o.Clock.NewTimer(0)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C():
+		}
+		n.mu.Lock()
+		now := n.advanceLocked()
+		n.mu.Unlock()
+		t.Reset(stepAt(now).end().Sub(now))
+	}
+}
+
+// advanceLocked reads the time under the lock, so that concurrent callers cannot reopen a step.
+func (n *Node) advanceLocked() time.Time {
+	now := n.o.Clock.Now()
+	n.mu.ring.advance(stepAt(now), n.o.Replicas.Activity())
+	return now
+}
+
+func (n *Node) samples() []sample {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.advanceLocked() // The timer may be late.
+	return n.mu.ring.recent()
+}
+
+func (n *Node) report(parts Parts) Report {
+	stats, active := n.o.Health()
+	c := n.census.Get()
+	r := Report{
+		Node: n.o.Replicas.NodeID(), Version: n.o.Version, StartedMs: n.started.UnixMilli(),
+		Unready: n.o.Unready(), Certificates: n.o.Certificates(),
+	}
+	about := func(name string) *int32 {
+		if n.o.Replicas.Broker() == nil || n.o.IsOfCluster(name) {
+			return nil
+		}
+		return new(r.Node)
+	}
+	for _, one := range active {
+		r.Conditions = append(r.Conditions, Condition{
+			Name: one.Name, Broker: about(one.Name), Level: one.Level, Summary: one.Summary,
+			Remedy: one.Remedy, Seconds: int64(one.Duration.Seconds()),
+		})
+	}
+	for _, l := range append([]condition.Limit{stats.Disk.Limit()}, stats.Limits...) {
+		one := Limit{l.Title, about(l.Name), l.Used, l.Max, unitCount, l.Remedy}
+		if l.Bytes {
+			one.Unit = unitBytes
+		}
+		r.Limits = append(r.Limits, one)
+	}
+	r.Limits = append(r.Limits, c.fullest)
+	r.Limits = slices.DeleteFunc(r.Limits, func(l Limit) bool { return l.Limit <= 0 })
+	if stats.Disk.Total > 0 {
+		r.Disk = &Disk{stats.Disk.Total, stats.Disk.Free, c.dataBytes}
+	}
+	if parts.Topics {
+		r.Topics = c.topics
+	}
+	if parts.Traffic {
+		r.Samples = n.samples()
+	}
+	return r
+}
+
+// Gather returns the reports of all brokers. A broker that is down, slow or of an older version
+// counts as unreachable.
+func (n *Node) Gather(ctx context.Context, parts Parts) *Gathered {
+	m := n.o.Replicas
+	g := &Gathered{
+		Now: m.ClockState().Now, SystemTime: n.o.Clock.Now(), KafkaAddr: n.o.KafkaAddr,
+		Partitions: m.Image().Partitions(),
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	var others []cluster.BrokerState
+	if b := m.Broker(); b != nil {
+		others = slices.DeleteFunc(slices.Clone(b.View().Brokers),
+			func(s cluster.BrokerState) bool { return s.Node == m.NodeID() })
+	}
+	reports, errs := make([]Report, len(others)), make([]error, len(others))
+	var calls sync.WaitGroup
+	for i, other := range others {
+		if errs[i] = cluster.ErrNoResponse; other.IsAlive {
+			// The goroutine ends with ctx, and calls.Wait below waits for it.
+			calls.Go(func() { reports[i], errs[i] = reportMethod.Call(ctx, m.Broker(), other.Node, &parts) })
+		}
+	}
+	g.Reports = []Report{n.report(parts)}
+	calls.Wait()
+	for i, other := range others {
+		if errs[i] != nil {
+			g.Unreachable = append(g.Unreachable, other.Node)
+		} else {
+			g.Reports = append(g.Reports, reports[i])
+		}
+	}
+	return g
+}
