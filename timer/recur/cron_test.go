@@ -2,6 +2,7 @@ package recur
 
 import (
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -249,5 +250,30 @@ func TestNextCountsTheSecondItselfAsPast(t *testing.T) {
 	}
 	if got, _ := c.Next(old); got != old+86_400_000 {
 		t.Errorf("at it: %d, want %d", got, old+86_400_000)
+	}
+}
+
+func TestNamesParseInEveryLetterCase(t *testing.T) {
+	forms := map[string]string{
+		"0 10 * NAME *":     "jan feb mar apr may jun jul aug sep oct nov dec",
+		"0 10 * * NAME":     "sun mon tue wed thu fri sat",
+		"0 10 * * sun-NAME": "mon tue wed thu fri sat",
+		"0 10 * * NAME,sun": "mon tue wed thu fri sat",
+		"0 0 10 ? * NAME#2": "sun mon tue wed thu fri sat",
+		"0 0 10 ? * NAMEL":  "sun mon tue wed thu fri sat",
+	}
+	for form, names := range forms {
+		for _, name := range strings.Fields(names) {
+			want, err := Parse(strings.Replace(form, "NAME", name, 1), "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, spelling := range []string{strings.ToUpper(name), strings.ToUpper(name[:1]) + name[1:]} {
+				text := strings.Replace(form, "NAME", spelling, 1)
+				if got, err := Parse(text, ""); err != nil || !reflect.DeepEqual(got, want) {
+					t.Errorf("%q is %+v, %v; want %+v", text, got, err, want)
+				}
+			}
+		}
 	}
 }

@@ -60,7 +60,8 @@ func splitText(text string) (fields []string, problem string) {
 	if problem := quartzProblem(fields[len(fields)-dayFromEnd], fields[last]); problem != "" {
 		return nil, problem
 	}
-	fields[last] = withParserSpelling(fields[last])
+	// The parser takes any capital H for a request to hash the field, even the one in THU.
+	fields[last] = strings.ReplaceAll(withParserSpelling(fields[last]), "H", "h")
 	return fields, ""
 }
 
