@@ -1,0 +1,532 @@
+# Cases for `promtool test rules`. Samples are one minute apart. Each case compares all alerts that are
+# firing, so a second alert for the same problem fails it. TestAlertRules checks that every alert has
+# a firing case and a quiet case, whose names begin with the alert's.
+rule_files: [../../packaging/prometheus-alerts.yaml]
+
+tests:
+  - name: ChronosDBDown fires for a single node, whatever its job is called
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1 1 0x60}
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5 5 stale}
+    promql_expr_test:
+      - {expr: &firing 'count without (alertstate) (ALERTS{alertstate="firing"})', eval_time: 3m, exp_samples: []}
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDown", severity="critical", job="c"}'}
+      - expr: *firing
+        eval_time: 60m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDown", severity="critical", job="c"}'}
+
+  - name: ChronosDBDown fires once for a cluster that has never started
+    interval: 1m
+    input_series:
+      - {series: 'up{job="chronosdb", instance="1"}', values: 0x20}
+      - {series: 'up{job="chronosdb", instance="2"}', values: 0x20}
+      - {series: 'up{job="chronosdb", instance="3"}', values: 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDown", severity="critical", job="chronosdb"}'}
+
+  - name: ChronosDBDown is quiet for a restart and for other jobs
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1 0 0 1x10}
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5 stale _ 5x10}
+      - {series: 'up{job="node", instance="1"}', values: 0x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+
+  - name: ChronosDBBrokerDown fires alone for a stopped broker
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1 0x10}
+      - {series: 'up{job="c", instance="2"}', values: 1x11}
+      - {series: 'chronos_partitions{job="c", instance="2"}', values: 5x11}
+      - {series: 'chronos_cluster_brokers{job="c", instance="2", state="down"}', values: 0 1x10}
+      - {series: 'chronos_condition{job="c", instance="2", condition="brokers"}', values: 0 1x10}
+      - {series: 'chronos_under_replicated_partitions{job="c", instance="2"}', values: 0 5x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBBrokerDown", severity="warning", job="c", instance="1"}'}
+
+  - name: ChronosDBBrokerDown is quiet for a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1 0x2 1x6}
+      - {series: 'up{job="c", instance="2"}', values: 1x3 0x2 1x3}
+      - {series: 'up{job="c", instance="3"}', values: 1x6 0x2 1}
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5 stale _ _ 5x6}
+      - {series: 'chronos_partitions{job="c", instance="3"}', values: 5x6 stale _ _ 5}
+      - {series: 'chronos_cluster_brokers{job="c", instance="1", state="down"}', values: 0 stale _ _ 1x5 0}
+      - {series: 'chronos_cluster_brokers{job="c", instance="3", state="down"}', values: 0 1x5 stale _ _ 0}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - {expr: *firing, eval_time: 6m, exp_samples: []}
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+
+  - name: ChronosDBStartIsSlow fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1x20}
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBStartIsSlow", severity="warning", job="c", instance="1"}'}
+
+  - name: ChronosDBStartIsSlow is quiet for a recovery of ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1x20}
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5 stale _x9 5x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
+  - name: ChronosDBConditionFailing fires for each server, but once for a cluster
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="disk_space"}', values: 2 3x5}
+      - {series: 'chronos_condition{job="c", instance="1", condition="metadata_quorum"}', values: 2x5}
+      - {series: 'chronos_condition{job="c", instance="2", condition="metadata_quorum"}', values: 2x5}
+      - {series: 'chronos_condition{job="c", instance="3", condition="metadata_quorum"}', values: 2x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBConditionFailing", severity="critical", job="c", instance="1", condition="disk_space"}'}
+          - {value: 1, labels: '{alertname="ChronosDBConditionFailing", severity="critical", job="c", condition="metadata_quorum"}'}
+    alert_rule_test:
+      - alertname: ChronosDBConditionFailing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: c, instance: "1", condition: disk_space}
+            exp_annotations:
+              summary: The health condition disk_space is failing on 1.
+              remedy: Run "chronos doctor", which prints the cause and what to do.
+          - exp_labels: {severity: critical, job: c, condition: metadata_quorum}
+            exp_annotations:
+              summary: The health condition metadata_quorum is failing on c.
+              remedy: Run "chronos doctor", which prints the cause and what to do.
+
+  - name: ChronosDBConditionFailing is quiet for a brief failure and a warning
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="metadata_quorum"}', values: 0 2 2 0x5}
+      - {series: 'chronos_condition{job="c", instance="1", condition="disk_space"}', values: 1x8}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+
+  - name: ChronosDBConditionWarning fires for each server, but once for a cluster
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="disk_space"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_retention"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="2", condition="share_retention"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="3", condition="share_retention"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBConditionWarning", severity="warning", job="c", instance="1", condition="disk_space"}'}
+          - {value: 1, labels: '{alertname="ChronosDBConditionWarning", severity="warning", job="c", condition="share_retention"}'}
+
+  - name: ChronosDBConditionWarning is quiet while a broker catches up
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="catching_up"}', values: 1x10 0x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
+  - name: ChronosDBCertificateExpiring fires
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="tls_certificate"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="1", condition="peer_certificate"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBCertificateExpiring", severity="warning", job="c", instance="1", condition="tls_certificate"}'}
+          - {value: 1, labels: '{alertname="ChronosDBCertificateExpiring", severity="warning", job="c", instance="1", condition="peer_certificate"}'}
+
+  - name: ChronosDBCertificateExpiring is quiet while the files are replaced
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="tls_certificate"}', values: 0 1 1 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
+  - name: ChronosDBPartitionsOffline fires
+    interval: 1m
+    input_series:
+      - {series: 'chronos_offline_partitions{job="c", instance="1"}', values: 2x5}
+      - {series: 'chronos_condition{job="c", instance="1", condition="offline_partitions"}', values: 2x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBPartitionsOffline", severity="critical", job="c", instance="1"}'}
+
+  - name: ChronosDBPartitionsOffline is quiet for a partition that is repaired at once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_offline_partitions{job="c", instance="1"}', values: 0 1 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+
+  - name: ChronosDBDiskHangs fires for the broker with the disk
+    interval: 1m
+    input_series:
+      - {series: 'chronos_disk_stall_seconds{job="c", instance="1"}', values: 10+60x20}
+      - {series: 'chronos_condition{job="c", instance="1", condition="disk_stall"}', values: 2x20}
+      - {series: 'chronos_condition{job="c", instance="2", condition="broker_disks"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDiskHangs", severity="critical", job="c", instance="1"}'}
+
+  - name: ChronosDBDiskHangs is quiet for one slow write
+    interval: 1m
+    input_series:
+      - {series: 'chronos_disk_stall_seconds{job="c", instance="1"}', values: 0 8 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+
+  - name: ChronosDBDiskErrors fires for read errors, repairs and corruption
+    interval: 1m
+    input_series:
+      - {series: 'chronos_disk_read_errors_total{job="c", instance="1"}', values: 0 1x20}
+      - {series: 'chronos_repairs_total{job="c", instance="1"}', values: 0 1x20}
+      - {series: 'chronos_repairs_total{job="c", instance="2"}', values: 0 1x20}
+      - {series: 'chronos_scrub_corrupt_segments{job="c", instance="3"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="3", condition="corruption"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDiskErrors", severity="warning", job="c", instance="1"}'}
+          - {value: 1, labels: '{alertname="ChronosDBDiskErrors", severity="warning", job="c", instance="2"}'}
+          - {value: 1, labels: '{alertname="ChronosDBDiskErrors", severity="warning", job="c", instance="3"}'}
+
+  - name: ChronosDBDiskErrors is quiet for old errors and a restart
+    interval: 1m
+    input_series:
+      - {series: 'chronos_disk_read_errors_total{job="c", instance="1"}', values: 3x5 0x5}
+      - {series: 'chronos_scrub_corrupt_segments{job="c", instance="1"}', values: 0x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+
+  - name: ChronosDBClockJumped fires alone
+    interval: 1m
+    input_series:
+      - {series: 'chronos_clock_jump_seconds{job="c", instance="1"}', values: 3600x10}
+      - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 20+60x10}
+      - {series: 'chronos_condition{job="c", instance="1", condition="clock"}', values: 2x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBClockJumped", severity="critical", job="c", instance="1"}'}
+
+  - name: ChronosDBClockJumped is quiet for a clock that is corrected at once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_clock_jump_seconds{job="c", instance="1"}', values: 0 3600 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+
+  - name: ChronosDBDeliveriesOverdue fires although another broker has a paused partition
+    interval: 1m
+    input_series:
+      - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 20+60x10}
+      - {series: 'chronos_paused_partitions{job="c", instance="1"}', values: 0x10}
+      - {series: 'chronos_clock_jump_seconds{job="c", instance="1"}', values: 0x10}
+      - {series: 'chronos_overdue_seconds{job="c", instance="2"}', values: 20+60x10}
+      - {series: 'chronos_paused_partitions{job="c", instance="2"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDeliveriesOverdue", severity="critical", job="c", instance="1"}'}
+
+  - name: ChronosDBDeliveriesOverdue is quiet for a pause, its resume, and a restart
+    interval: 1m
+    input_series:
+      - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 20+60x10 300 40 0x10}
+      - {series: 'chronos_paused_partitions{job="c", instance="1"}', values: 1x10 0x12}
+      - {series: 'chronos_overdue_seconds{job="c", instance="2"}', values: 0 stale _ 170 60 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - {expr: *firing, eval_time: 12m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
+  - name: ChronosDBDeliveriesLate fires once, with either spelling of the bound
+    interval: 1m
+    input_series:
+      - {series: 'chronos_lateness_seconds_bucket{job="c", instance="1", le="1"}', values: 0+90x20}
+      - {series: 'chronos_lateness_seconds_count{job="c", instance="1"}', values: 0+100x20}
+      - {series: 'chronos_lateness_seconds_bucket{job="c", instance="2", le="1.0"}', values: 0+100x20}
+      - {series: 'chronos_lateness_seconds_bucket{job="c", instance="2", le="10"}', values: 0+100x20}
+      - {series: 'chronos_lateness_seconds_count{job="c", instance="2"}', values: 0+100x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDeliveriesLate", severity="warning", job="c"}'}
+    alert_rule_test:
+      - alertname: ChronosDBDeliveriesLate
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: c}
+            exp_annotations:
+              summary: 5% of the scheduled records of c are delivered more than a second late.
+              remedy: Check the servers' CPU and the latency of their disks. If many records have the same due time, spread them out.
+
+  - name: ChronosDBDeliveriesLate is quiet for the backlog after a resume, and without deliveries
+    interval: 1m
+    input_series:
+      - {series: 'chronos_lateness_seconds_bucket{job="c", instance="1", le="1"}', values: 0+100x30}
+      - {series: 'chronos_lateness_seconds_count{job="c", instance="1"}', values: 0 100 90200+100x28}
+      - {series: 'chronos_lateness_seconds_bucket{job="idle", instance="1", le="1"}', values: 0x30}
+      - {series: 'chronos_lateness_seconds_count{job="idle", instance="1"}', values: 0x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 17m, exp_samples: []}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+
+  - name: ChronosDBConsumerLag fires for the sum over the topics
+    interval: 1m
+    input_series:
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="c", instance="1", consumergroup="g", topic="a"}', values: 60000x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="c", instance="1", consumergroup="g", topic="b"}', values: 60000x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBConsumerLag", severity="warning", job="c", consumergroup="g"}'}
+
+  - name: ChronosDBConsumerLag is quiet for a group that two brokers report, and for Kafka
+    interval: 1m
+    input_series:
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="c", instance="1", consumergroup="g", topic="a"}', values: 60000x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="c", instance="2", consumergroup="g", topic="a"}', values: 60000x20}
+      - {series: 'kafka_consumergroup_lag_sum{job="kafka", instance="1", consumergroup="g", topic="a"}', values: 900000x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
+  - name: ChronosDBDeadLettersStuck fires once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_dead_records{job="c", instance="1", group="g"}', values: 3x5}
+      - {series: 'chronos_share_dead_records{job="c", instance="1", group="h"}', values: 0x5}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_dead_letters"}', values: 2x5}
+      - {series: 'chronos_condition{job="c", instance="2", condition="share_dead_letters"}', values: 2x5}
+      - {series: 'chronos_condition{job="c", instance="3", condition="share_dead_letters"}', values: 2x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBDeadLettersStuck", severity="critical", job="c", group="g"}'}
+
+  - name: ChronosDBDeadLettersStuck is quiet while dead letters make progress
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_dead_records{job="c", instance="1", group="g"}', values: 3x5}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_dead_letters"}', values: 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+
+  - name: ChronosDBQueueFull fires once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_full_partitions{job="c", instance="1", group="g"}', values: 1x10}
+      - {series: 'chronos_share_full_partitions{job="c", instance="2", group="g"}', values: 1x10}
+      - {series: 'chronos_share_full_partitions{job="c", instance="3", group="g"}', values: 1x10}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_unfinished_jobs"}', values: 2x10}
+      - {series: 'chronos_condition{job="c", instance="2", condition="share_unfinished_jobs"}', values: 2x10}
+      - {series: 'chronos_condition{job="c", instance="3", condition="share_unfinished_jobs"}', values: 2x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBQueueFull", severity="critical", job="c", group="g"}'}
+
+  - name: ChronosDBQueueFull is quiet for a burst
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_full_partitions{job="c", instance="1", group="g"}', values: 0 1x3 0x6}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+
+  - name: ChronosDBJobsDropped fires once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_dropped_jobs"}', values: 0 1x20}
+      - {series: 'chronos_condition{job="c", instance="2", condition="share_dropped_jobs"}', values: 0 1x20}
+      - {series: 'chronos_condition{job="c", instance="3", condition="share_dropped_jobs"}', values: 0 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBJobsDropped", severity="warning", job="c"}'}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBJobsDropped", severity="warning", job="c"}'}
+
+  - name: ChronosDBJobsDropped is quiet for drops that a user has asked for
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_dropped_records_total{job="c", instance="1", group="g", reason="expired"}', values: 0+1x5}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_dropped_jobs"}', values: 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+
+  - name: ChronosDBJobsDeadLettered fires once, and also for a new series
+    interval: 1m
+    input_series:
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5x30}
+      - {series: 'chronos_share_dead_letters_total{job="c", instance="1", group="g"}', values: 0x14 1x15}
+      - {series: 'chronos_share_dead_letters_total{job="c", instance="2", group="g"}', values: 0x14 1x15}
+      - {series: 'chronos_share_dead_letters_total{job="c", instance="1", group="h"}', values: _x15 4x15}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m, exp_samples: []}
+      - expr: *firing
+        eval_time: 17m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBJobsDeadLettered", severity="warning", job="c", group="g"}'}
+          - {value: 1, labels: '{alertname="ChronosDBJobsDeadLettered", severity="warning", job="c", group="h"}'}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+
+  - name: ChronosDBJobsDeadLettered is quiet for a restart and a gap in the scrapes
+    interval: 1m
+    input_series:
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5 _x20 5x10}
+      - {series: 'chronos_share_dead_letters_total{job="c", instance="1", group="g"}', values: 7 _x20 7x5 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 22m, exp_samples: []}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+
+  - name: ChronosDBQueueLagUnknown fires
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_unknown_lag_partitions{job="c", instance="1", group="g"}', values: 2x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBQueueLagUnknown", severity="warning", job="c", group="g"}'}
+
+  - name: ChronosDBQueueLagUnknown is quiet for an election
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_unknown_lag_partitions{job="c", instance="1", group="g"}', values: 0 2 0x8}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+
+  - name: ChronosDBPartitionsUnwritable fires once, and counts each partition once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_cluster_unwritable_partitions{job="c", instance="1", cause="no_leader"}', values: 4 0 4 0}
+      - {series: 'chronos_cluster_unwritable_partitions{job="c", instance="2", cause="no_leader"}', values: 4 0 4 0}
+      - {series: 'chronos_cluster_unwritable_partitions{job="c", instance="3", cause="no_leader"}', values: 4 0 4 0}
+      - {series: 'chronos_cluster_unwritable_partitions{job="c", instance="1", cause="too_few_in_sync"}', values: 0 4 0 4}
+      - {series: 'chronos_cluster_unwritable_partitions{job="c", instance="2", cause="too_few_in_sync"}', values: 0 4 0 4}
+      - {series: 'chronos_cluster_unwritable_partitions{job="c", instance="3", cause="too_few_in_sync"}', values: 0 4 0 4}
+      - {series: 'chronos_condition{job="c", instance="1", condition="leaderless_partitions"}', values: 2x3}
+      - {series: 'chronos_condition{job="c", instance="1", condition="unwritable_partitions"}', values: 2x3}
+      - {series: 'chronos_condition{job="c", instance="1", condition="insync_replicas"}', values: 2x3}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBPartitionsUnwritable", severity="critical", job="c"}'}
+    alert_rule_test:
+      - alertname: ChronosDBPartitionsUnwritable
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: c}
+            exp_annotations:
+              summary: "Partitions of c cannot take writes: 4."
+              remedy: Run "chronos cluster status", which prints the cause and what to do.
+
+  - name: ChronosDBPartitionsUnwritable is quiet for a slow election
+    interval: 1m
+    input_series:
+      - {series: 'chronos_cluster_unwritable_partitions{job="c", instance="1", cause="no_leader"}', values: 0 4 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+
+  - name: ChronosDBBrokerUnreachable fires once for a broken link
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1x20}
+      - {series: 'up{job="c", instance="2"}', values: 1x20}
+      - {series: 'up{job="c", instance="3"}', values: 1x20}
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5x20}
+      - {series: 'chronos_partitions{job="c", instance="2"}', values: 5x20}
+      - {series: 'chronos_partitions{job="c", instance="3"}', values: 5x20}
+      - {series: 'chronos_cluster_brokers{job="c", instance="1", state="down"}', values: 1x20}
+      - {series: 'chronos_cluster_brokers{job="c", instance="2", state="down"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="1", condition="brokers"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBBrokerUnreachable", severity="warning", job="c"}'}
+
+  - name: ChronosDBBrokerUnreachable is quiet for lost heartbeats
+    interval: 1m
+    input_series:
+      - {series: 'up{job="c", instance="1"}', values: 1x10}
+      - {series: 'chronos_partitions{job="c", instance="1"}', values: 5x10}
+      - {series: 'chronos_cluster_brokers{job="c", instance="1", state="down"}', values: 0 1 1 0x8}
+      - {series: 'chronos_cluster_brokers{job="c", instance="1", state="up"}', values: 3 2 2 3x8}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+
+  - name: ChronosDBPartitionsUnderReplicated fires once, also if the leader changes
+    interval: 1m
+    input_series:
+      - {series: 'chronos_under_replicated_partitions{job="c", instance="1"}', values: 4x9 0x10}
+      - {series: 'chronos_under_replicated_partitions{job="c", instance="2"}', values: 0x9 4x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBPartitionsUnderReplicated", severity="warning", job="c"}'}
+
+  - name: ChronosDBPartitionsUnderReplicated is quiet for a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'chronos_under_replicated_partitions{job="c", instance="1"}', values: 0 4x10 0x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
