@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
@@ -49,7 +50,7 @@ func (s *aclSelection) parse(cmd *cobra.Command, args []string) (err error) {
 	if len(args) == 0 {
 		return usage.Errorf("%s requires a USER", cmd.CommandPath())
 	}
-	if s.user, err = parseUser(args[0]); err != nil {
+	if s.user, err = accounts.ParseUser(args[0]); err != nil {
 		return err
 	}
 	s.hasOperations = len(args) > 1
@@ -82,7 +83,7 @@ func (c *command) newACLCreate() *cobra.Command {
 			return checkEffects(s.named)
 		},
 	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		if err := a.createACLs(cmd.Context(), s.named); err != nil {
+		if err := a.accounts().CreateACLs(cmd.Context(), s.named); err != nil {
 			return err
 		}
 		return c.Printer(cmd).Result(map[string]any{"acls": listACLs(s.named)}, "%s",
@@ -109,12 +110,12 @@ func (c *command) newACLList() *cobra.Command {
 			if err != nil || len(args) == 0 {
 				return err
 			}
-			user, err := parseUser(args[0])
+			user, err := accounts.ParseUser(args[0])
 			principal = new(userPrefix + user)
 			return cmp.Or(err, oneArgument("USER at most")(cmd, args))
 		},
 	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		rules, err := a.describeACLs(cmd.Context(), principal)
+		rules, err := a.accounts().DescribeACLs(cmd.Context(), principal)
 		if err != nil {
 			return err
 		}
@@ -153,7 +154,7 @@ func (c *command) newACLDelete() *cobra.Command {
 			"  chronos acl delete billing --all --dry-run",
 		Args: s.parse,
 	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		stored, err := a.describeACLs(cmd.Context(), new(userPrefix+s.user))
+		stored, err := a.accounts().DescribeACLs(cmd.Context(), new(userPrefix+s.user))
 		if err != nil {
 			return err
 		}
@@ -166,7 +167,7 @@ func (c *command) newACLDelete() *cobra.Command {
 			if err := s.confirm(cmd, rules); err != nil {
 				return err
 			}
-			if err := a.deleteACLs(cmd.Context(), rules); err != nil {
+			if err := a.accounts().DeleteACLs(cmd.Context(), rules); err != nil {
 				return err
 			}
 		}
@@ -271,7 +272,7 @@ func checkQuery(args []string, host string) (string, error) {
 	if len(args) != 3 {
 		return "", usage.Errorf("chronos acl check requires USER OPERATION RESOURCE")
 	}
-	user, userErr := parseUser(args[0])
+	user, userErr := accounts.ParseUser(args[0])
 	op, opErr := parseOperation(args[1])
 	r, err := parseResource(args[2])
 	if err := cmp.Or(userErr, opErr, err); err != nil {

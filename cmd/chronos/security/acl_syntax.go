@@ -3,27 +3,18 @@ package security
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
-const userPrefix = "User:"
-
-// resourceWords has the name of each resource type on the command line.
-var resourceWords = map[acl.ResourceType]string{
-	acl.Topic: "topic", acl.Group: "group", acl.Cluster: "cluster", acl.User: "user",
-	acl.TransactionalID: "transactional-id", acl.DelegationToken: "delegation-token",
-}
-
-var topicCharacters = regexp.MustCompile(`^[a-zA-Z0-9._-]+$`)
+const userPrefix = accounts.UserPrefix
 
 // sameWord ignores letter case, hyphens and underscores, in which Kafka's tools differ.
 func sameWord(a, b string) bool {
@@ -31,22 +22,10 @@ func sameWord(a, b string) bool {
 	return strings.EqualFold(r.Replace(a), r.Replace(b))
 }
 
-// parseUser returns the name of a user that may be written as a principal.
-func parseUser(text string) (string, error) {
-	name := text
-	if kind, rest, ok := strings.Cut(text, ":"); ok && strings.EqualFold(kind+":", userPrefix) {
-		name = rest
-	}
-	if name == "" || name != strings.TrimFunc(name, flagvalue.Invisible) {
-		return "", usage.Errorf("the user name %q is empty, or has white space at an end", text)
-	}
-	return name, nil
-}
-
 // parseResource returns a rule that has only its resource pattern set.
 func parseResource(text string) (acl.Rule, error) {
 	word, name, hasName := strings.Cut(text, ":")
-	for t, known := range resourceWords {
+	for t, known := range accounts.ResourceWords {
 		switch {
 		case !sameWord(word, known):
 		case t == acl.Cluster && (!hasName || name == acl.ClusterName):
@@ -67,7 +46,7 @@ func parsePattern(t acl.ResourceType, name string) (acl.Rule, error) {
 	r := acl.Rule{Type: t, Name: name, Pattern: acl.Literal}
 	if name == "" {
 		return r, usage.Errorf("the name of a %s is empty; to match all names, write '*'",
-			resourceWords[t])
+			accounts.ResourceWords[t])
 	}
 	if stem, ok := strings.CutSuffix(name, `\*`); ok {
 		r.Name = stem + "*"
@@ -79,7 +58,7 @@ func parsePattern(t acl.ResourceType, name string) (acl.Rule, error) {
 
 // formatResource is the inverse of parseResource.
 func formatResource(r acl.Rule) string {
-	word := cmp.Or(resourceWords[r.Type], r.Type.String())
+	word := cmp.Or(accounts.ResourceWords[r.Type], r.Type.String())
 	switch stem, hasStar := strings.CutSuffix(r.Name, "*"); {
 	case r.Type == acl.Cluster:
 		return word
@@ -99,39 +78,14 @@ func parseOperation(text string) (acl.Operation, error) {
 			return op, nil
 		}
 	}
-	return 0, usage.Errorf("unknown operation %q; want one of %s", text, formatOperations(all))
-}
-
-func formatOperations(all []acl.Operation) string {
-	return strings.ReplaceAll(strings.Trim(fmt.Sprint(all), "[]"), " ", ", ")
-}
-
-// checkEffect rejects a rule that no request can match. Kafka's API accepts such a rule, so the
-// check does not apply to deletions.
-func checkEffect(r acl.Rule) error {
-	isWildcard := r.Name == acl.Wildcard && r.Pattern == acl.Literal
-	_, notAddr := netip.ParseAddr(r.Host)
-	_, notRange := netip.ParsePrefix(r.Host)
-	switch {
-	case r.Type == acl.Topic && !isWildcard && !topicCharacters.MatchString(r.Name):
-		return usage.Errorf("%q matches no topic; want one name, a prefix followed by *, or * alone",
-			formatResource(r))
-	case r.Operation != acl.All && !slices.Contains(r.Type.Operations(), r.Operation):
-		return usage.Errorf("%s does not apply to a %s; want one of %s", r.Operation,
-			resourceWords[r.Type], formatOperations(r.Type.Operations()))
-	case r.Host != acl.Wildcard && notAddr != nil && notRange != nil:
-		return usage.Errorf("--host %q matches no client; want an IP address or a CIDR range", r.Host)
-	}
-	if err := r.Check(); err != nil {
-		return usage.Errorf("%v", err)
-	}
-	return nil
+	return 0, usage.Errorf("unknown operation %q; want one of %s", text,
+		accounts.FormatOperations(all))
 }
 
 func checkEffects(rules []acl.Rule) error {
 	for _, r := range rules {
-		if err := checkEffect(r); err != nil {
-			return err
+		if err := accounts.CheckEffect(r); err != nil {
+			return usage.Errorf("%v", err)
 		}
 	}
 	return nil
@@ -166,7 +120,7 @@ type grants struct {
 func (g *grants) register(flags *pflag.FlagSet) {
 	for i, role := range roles {
 		flags.StringArrayVar(&g.names[i], role.flag, nil,
-			role.usage+" ("+formatOperations(role.operations)+"); may be repeated")
+			role.usage+" ("+accounts.FormatOperations(role.operations)+"); may be repeated")
 	}
 	flags.BoolVar(&g.monitor, "monitor", false,
 		"read the metrics, the health and the ACLs (Describe on the cluster)")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -74,7 +75,7 @@ func (c *command) newCertIssue() *cobra.Command {
 }
 
 func (s *certCommand) runForClient(p *output.Printer) error {
-	name, err := parseUser(s.user)
+	name, err := accounts.ParseUser(s.user)
 	switch {
 	case err != nil:
 		return err

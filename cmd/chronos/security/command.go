@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
@@ -22,7 +23,7 @@ import (
 const (
 	// requestTimeout limits one request. A whole command has no limit, because it may prompt.
 	requestTimeout = 30 * time.Second
-	// requestItemsMax limits the ACLs or topics in one request, which may not exceed 1 MiB.
+	// requestItemsMax limits the topics in one request, which may not exceed 1 MiB.
 	requestItemsMax = 250
 )
 
@@ -84,6 +85,10 @@ func (a admin) Request(ctx context.Context, request kmsg.Request) (kmsg.Response
 		return nil, fmt.Errorf("%s: %w; %w", a.addr, err, remote.ErrNoBroker)
 	}
 	return response, nil
+}
+
+func (a admin) accounts() accounts.Client {
+	return accounts.Client{Broker: a, ErrorOf: responseError}
 }
 
 // newAdminCommand adds the common flags to cmd, and makes cmd call run with a new Kafka client.

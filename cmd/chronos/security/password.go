@@ -73,7 +73,7 @@ func (s *passwordSource) apply(cmd *cobra.Command, a admin, user string) (toPrin
 	if err != nil {
 		return "", usage.Errorf("%v", err)
 	}
-	if err := a.setPassword(cmd.Context(), user, password); err != nil {
+	if err := a.accounts().SetPassword(cmd.Context(), user, password); err != nil {
 		if s.saveTo != "" {
 			_ = os.Remove(s.saveTo) // The file would only block the next attempt.
 		}

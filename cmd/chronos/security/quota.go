@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -92,7 +93,7 @@ func (f *entityFlags) entity() (_ map[string]*string, err error) {
 		case f[i].isDefault:
 			entity[kind] = nil
 		case name != "" && kind == metadata.QuotaUser:
-			name, err = parseUser(name)
+			name, err = accounts.ParseUser(name)
 			entity[kind] = &name
 		case name != "":
 			entity[kind] = &name

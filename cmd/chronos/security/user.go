@@ -1,6 +1,7 @@
 package security
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,8 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -24,9 +28,24 @@ password from --admin-password-file.`
 func oneUser(user *string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) (err error) {
 		if err = oneArgument("NAME")(cmd, args); err == nil {
-			*user, err = parseUser(args[0])
+			*user, err = accounts.ParseUser(args[0])
 		}
 		return err
+	}
+}
+
+// mechanismsOf returns the mechanisms of a user that must exist.
+func (a admin) mechanismsOf(ctx context.Context, user string) ([]metadata.Mechanism, error) {
+	users, err := a.accounts().DescribeUsers(ctx, user)
+	switch {
+	case err != nil || users[user] != nil:
+		return users[user], err
+	case user == auth.AdminUser:
+		return nil, fmt.Errorf("%s is not a stored user; its password is in each broker's "+
+			"--admin-password-file", user)
+	default:
+		return nil, fmt.Errorf("there is no user %s; run chronos user list to see the users",
+			visible(user))
 	}
 }
 
@@ -67,7 +86,7 @@ func (c *command) newUserCreate() *cobra.Command {
 		if len(rules) == 0 && cmd.Flags().Changed("host") {
 			return usage.Errorf("--host limits ACLs and not logins, so it requires a flag such as --read")
 		}
-		if existing, err := a.describeUsers(cmd.Context(), user); err != nil {
+		if existing, err := a.accounts().DescribeUsers(cmd.Context(), user); err != nil {
 			return err
 		} else if len(existing) > 0 {
 			return fmt.Errorf("user %s already exists; use chronos user password or chronos acl create "+
@@ -77,7 +96,7 @@ func (c *command) newUserCreate() *cobra.Command {
 		if saved.Password, err = source.apply(cmd, a, user); err != nil {
 			return err
 		}
-		if err := a.createACLs(cmd.Context(), rules); err != nil {
+		if err := a.accounts().CreateACLs(cmd.Context(), rules); err != nil {
 			return fmt.Errorf("user %s was created without all its ACLs, so delete it and try again: %w",
 				visible(user), err)
 		}
@@ -108,7 +127,7 @@ func (c *command) newUserList() *cobra.Command {
 		Example: "  chronos user list",
 		Args:    usage.NoArguments,
 	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		users, err := a.describeUsers(cmd.Context())
+		users, err := a.accounts().DescribeUsers(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -170,11 +189,11 @@ func (c *command) newUserDelete() *cobra.Command {
 			return fmt.Errorf("you are logged in as %s; delete that user with the profile of another "+
 				"administrator", visible(user))
 		}
-		rules, err := a.describeACLs(ctx, new(userPrefix+user))
+		rules, err := a.accounts().DescribeACLs(ctx, new(userPrefix+user))
 		if err != nil {
 			return err
 		}
-		public, err := a.describeACLs(ctx, new(acl.Everyone))
+		public, err := a.accounts().DescribeACLs(ctx, new(acl.Everyone))
 		if err != nil {
 			return err
 		}
@@ -183,10 +202,10 @@ func (c *command) newUserDelete() *cobra.Command {
 			rules = nil
 		}
 		if !c.dryRun { // The user goes last, so that the command can be repeated after a failure.
-			if err := a.deleteACLs(ctx, rules); err != nil {
+			if err := a.accounts().DeleteACLs(ctx, rules); err != nil {
 				return err
 			}
-			if err := a.deleteUser(ctx, user, mechanisms); err != nil {
+			if err := a.accounts().DeleteUser(ctx, user, mechanisms); err != nil {
 				return fmt.Errorf("the user may still be able to log in: %w", err)
 			}
 		}
