@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
@@ -100,6 +101,11 @@ func (s *Server) Addr() net.Addr { return s.listeners[0].socket().Addr() }
 // ChargeProduced lets another protocol share the produce quotas. See api.Service.ChargeProduced.
 func (s *Server) ChargeProduced(principal, clientID string, bytes int) time.Duration {
 	return s.api.ChargeProduced(principal, clientID, bytes)
+}
+
+// Do lets another protocol use the Kafka APIs. See api.Service.Do.
+func (s *Server) Do(ctx context.Context, r api.DirectRequest) (kmsg.Response, error) {
+	return s.api.Do(ctx, r)
 }
 
 // Serve accepts connections until Drain or Close, and then returns nil. An error means that a

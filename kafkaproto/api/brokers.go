@@ -78,7 +78,7 @@ func (s *Service) findBroker(c *call, v *cluster.View, node int32) (_ broker, ok
 // hasListener reports whether the client can reach a broker through the listener that it uses.
 func (s *Service) hasListener(c *call, v *cluster.View, node int32) bool {
 	_, ok := s.findBroker(c, v, node)
-	return ok
+	return ok || c.session.isDirect
 }
 
 // listenerNotFoundSince is the first version of Metadata that has LISTENER_NOT_FOUND.

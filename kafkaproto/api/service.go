@@ -116,6 +116,7 @@ type Session struct {
 	origin     *Origin
 	clientHost string
 	login      login
+	isDirect   bool // the session has no connection; see Service.Do
 }
 
 // NewSession returns the state for a new connection from clientHost.
@@ -218,20 +219,12 @@ func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Re
 	request := kmsg.RequestForKey(h.Key)
 	request.SetVersion(h.Version)
 	body, err := h.parseRest(frame, request.IsFlexible())
+	if err == nil {
+		err = r.decode(request, body, session, len(frame))
+	}
 	if err != nil {
 		return Response{Header: h}, err
 	}
-	bytes, err := r.checkShape(h.Version, request.IsFlexible(), body)
-	if err == nil && session.Decode != nil {
-		err = session.Decode(len(frame), bytes)
-	}
-	if err != nil {
-		return Response{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)
-	}
-	if err := request.ReadFrom(body); err != nil {
-		return Response{Header: h}, malformed("%s version %d: %v", r.name, h.Version, err)
-	}
-	dedupRequest(request)
 	c := &call{s: s, ctx: ctx, session: session, client: session.Client, Header: h}
 	c.client.ClientID, c.client.API = h.ClientID, r.name
 	reply, err := s.dispatch(r, c, request)
@@ -245,6 +238,23 @@ func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Re
 		// exception, because clients must parse it before they know the supported versions (KIP-511).
 		tagged: h.Key != apiVersionsKey && request.IsFlexible(),
 	}, nil
+}
+
+// decode checks the body of a request and reads it into request, which has its version.
+func (r *row) decode(request kmsg.Request, body []byte, session *Session, frameBytes int) error {
+	version := request.GetVersion()
+	bytes, err := r.checkShape(version, request.IsFlexible(), body)
+	if err == nil && session.Decode != nil {
+		err = session.Decode(frameBytes, bytes)
+	}
+	if err != nil {
+		return fmt.Errorf("%s version %d: %w", r.name, version, err)
+	}
+	if err := request.ReadFrom(body); err != nil {
+		return malformed("%s version %d: %v", r.name, version, err)
+	}
+	dedupRequest(request)
+	return nil
 }
 
 func nameOf(key int16) string {
