@@ -336,6 +336,17 @@ func (p *Partition) epochAt(offset batch.Offset) (batch.LeaderEpoch, error) {
 	return epoch, nil
 }
 
+// TimesAt returns the first and the largest timestamp of the batch at an offset. It reads only
+// batch headers. ok is false if compaction has removed the batch or hidden its first timestamp.
+func (p *Partition) TimesAt(offset batch.Offset) (first, largest clock.UnixMs, ok bool, err error) {
+	err = p.log.Headers(offset, offset+1, func(h batch.Batch, _ int) error {
+		_, hasHorizon := h.DeleteHorizon()
+		first, largest, ok = h.Timestamp(batch.Record{}), h.MaxTimestamp(), h.Count() > 0 && !hasHorizon
+		return nil
+	})
+	return first, largest, ok, p.readError(err)
+}
+
 // ReadAll passes every batch from an offset up to the high watermark to fn.
 func (p *Partition) ReadAll(from batch.Offset, fn func(b batch.Batch) error) error {
 	return p.log.Batches(from, p.HighWatermark(), fn)

@@ -5,7 +5,10 @@ import (
 	"strconv"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -24,6 +27,19 @@ func (s *Server) publishHTTP() api.BrokerConfig {
 		Set: s.config.HTTPAddr != defaults.HTTPAddr || isHTTPS,
 		Doc: "The address on which the HTTP API listens (--http-addr).",
 	}
+}
+
+// openKafkaForHTTP gives the HTTP API the backends that do the work of a Kafka client.
+func (s *Server) openKafkaForHTTP() {
+	s.api.UseRecords(ingest.Open(ingest.Options{
+		Replicas: s.replicas, CreatesTopics: s.config.AutoCreateTopics, Clock: s.clock,
+		Logger: s.logger.Named("api"),
+	}), s.kafka.ChargeProduced)
+	s.api.UseAdmin(admin.Open(admin.Options{
+		Replicas: s.replicas, Kafka: s.kafka.Do, Authorizer: s.access.Authorizer, Clock: s.clock,
+		OffsetsTopic: coordinators.OffsetsTopic,
+		Coordinator:  func(group string) (int32, error) { return s.coordinators.Find(group, false) },
+	}))
 }
 
 // serveAPI serves a request of the HTTP API, and adds the server's identity to the response.

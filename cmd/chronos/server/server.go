@@ -25,7 +25,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
@@ -483,10 +482,7 @@ func (s *Server) openFrontend() error {
 			s.serveErr = fmt.Errorf("clients can no longer connect: %w", err)
 		}
 	}()
-	s.api.UseRecords(ingest.Open(ingest.Options{
-		Replicas: s.replicas, CreatesTopics: s.config.AutoCreateTopics, Clock: s.clock,
-		Logger: s.logger.Named("api"),
-	}), s.kafka.ChargeProduced)
+	s.openKafkaForHTTP()
 	if s.broker != nil {
 		s.broker.Serve()
 	}

@@ -1,11 +1,11 @@
 package httpapi
 
 import (
-	"fmt"
 	"net/netip"
 	"net/url"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -33,12 +33,14 @@ func explainACLs(c *call) (any, error) {
 		}
 		client.Addr = addr.Unmap().WithZone("")
 	}
-	op, err := enumParam(q, "operation", acl.Read, acl.IdempotentWrite)
+	op, err := admin.ParseEnum("operation", q.Get("operation"), acl.Read, acl.IdempotentWrite)
 	if err != nil {
 		return nil, err
 	}
 	r := acl.Resource{Name: q.Get("resource")}
-	switch r.Type, err = enumParam(q, "resource_type", acl.Topic, acl.TransactionalID); {
+	r.Type, err = admin.ParseEnum("resource_type", q.Get("resource_type"), acl.Topic,
+		acl.TransactionalID)
+	switch {
 	case err != nil:
 		return nil, err
 	case r.Type == acl.Cluster && r.Name != "" && r != acl.OfCluster():
@@ -50,24 +52,4 @@ func explainACLs(c *call) (any, error) {
 	}
 	allowed, reason := c.authorizer().Explain(client, op, r)
 	return Verdict{allowed, reason}, nil
-}
-
-// enumParam parses a required parameter that names one of the values from first to last.
-func enumParam[E interface {
-	~int8
-	fmt.Stringer
-}](q url.Values, name string, first, last E) (E, error) {
-	var known []string
-	for e := first; e <= last; e++ {
-		if normalized(e.String()) == normalized(q.Get(name)) {
-			return e, nil
-		}
-		known = append(known, e.String())
-	}
-	return 0, invalidf("%s is %.40q; want one of %s", name, q.Get(name), strings.Join(known, ", "))
-}
-
-// normalized makes spellings such as DescribeConfigs and DESCRIBE_CONFIGS equal.
-func normalized(name string) string {
-	return strings.ToLower(strings.NewReplacer("-", "", "_", "").Replace(name))
 }

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -59,6 +60,7 @@ type API struct {
 		overviews Overviews
 		records   Records
 		quota     ProduceQuota
+		admin     *admin.Node
 		isEarly   bool // only the early routes are served
 	}
 	closing context.Context // cancelled when Close begins
@@ -269,6 +271,7 @@ type call struct {
 	resource  acl.Resource
 	allows    func(name string) bool // selects the topics or groups of a list; nil selects all
 	bulk      bulkBody
+	newTopic  admin.NewTopic
 }
 
 // writeJSON sends value as the response. It ignores write errors, which the client detects itself.

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -91,7 +92,7 @@ func nameOf(r acl.Resource) string {
 	if r.Type == acl.Cluster {
 		return "the cluster"
 	}
-	return fmt.Sprintf("%s %.249q", normalized(r.Type.String()), r.Name)
+	return fmt.Sprintf("%s %.249q", strings.ToLower(r.Type.String()), r.Name)
 }
 
 // sees is the check for a part of a response that may be left out. It writes no audit line.

@@ -133,10 +133,31 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/shares/{group}/limits":  {"", grant(idle, acl.DescribeConfigs), 200, 403, 401},
 		"POST /v1/shares/{group}/limits": {` {"rate_limit":5}`, grant(idle, acl.AlterConfigs), 200, 403, 401},
 
+		// This node has no Kafka APIs, so the handlers respond with 503. TestHTTPAdminPermissions in package
+		// integration shows that the permissions suffice on a real server, and that changes are audited.
+		"GET /v1/topics":                  {"", grant(orders, acl.Describe), 503, 503, 401},
+		"POST /v1/topics":                 {` {"topic":"orders"}`, grant(orders, acl.Create), 503, 403, 401},
+		"GET /v1/topics/{topic}":          {"", grant(orders, acl.Describe), 503, 403, 401},
+		"DELETE /v1/topics/{topic}":       {"", grant(orders, acl.Delete), 503, 403, 401},
+		"GET /v1/topics/{topic}/configs":  {"", grant(orders, acl.DescribeConfigs), 503, 403, 401},
+		"POST /v1/topics/{topic}/configs": {" {}", grant(orders, acl.AlterConfigs), 503, 403, 401},
+		"GET /v1/topics/{topic}/records":  {"", grant(orders, acl.Read), 503, 403, 401},
+		"GET /v1/groups":                  {"", describe, 503, 503, 401},
+		"GET /v1/groups/{group}":          {"", grant(idle, acl.Describe), 503, 403, 401},
+		"POST /v1/groups/{group}/reset":   {` {"to":"latest"}`, grant(idle, acl.Read), 503, 403, 401},
+		"GET /v1/users":                   {"", describe, 503, 403, 401},
+		"POST /v1/users":                  {" {}", alter, 503, 403, 401},
+		"DELETE /v1/users/{user}":         {"", alter, 503, 403, 401},
+		"GET /v1/acls":                    {"", describe, 503, 403, 401},
+		"POST /v1/acls":                   {" {}", alter, 503, 403, 401},
+		"POST /v1/acls/delete":            {" {}", alter, 503, 403, 401},
+
+		"GET /v1/topics/{topic}/records/{partition}/{offset}": {"", grant(orders, acl.Read), 503, 403, 401},
+
 		"GET /v1/acls/check": {"?principal=User:a&operation=Alter&resource_type=Cluster", describe, 200, 403, 401},
 	}
 	fill := strings.NewReplacer("{topic}", "orders", "{partition}", "0", "{position}", "3.0.0", "{group}", "idle",
-		"{offset}", "2")
+		"{offset}", "2", "{user}", "bob")
 	for _, pattern := range httpapi.Patterns() {
 		t.Run(pattern, func(t *testing.T) {
 			row, ok := matrix[pattern]
@@ -147,7 +168,11 @@ func TestRouteMatrix(t *testing.T) {
 			before := x.state()
 			x.expect(x.as("alice", line), row.denied)
 			for _, need := range row.needs {
-				x.SetACLs(allBut(need)...)
+				rules := allBut(need)
+				if need.Operation == acl.Create || need.Operation == acl.Delete { // The cluster's ACL would do too.
+					rules = append(rules, allBut(apitest.Allow("alice", need.Operation, acl.OfCluster()))...)
+				}
+				x.SetACLs(rules...)
 				x.expect(x.as("alice", line), row.denied, "!Deny")
 			}
 			x.SetACLs(row.needs...)
@@ -280,7 +305,8 @@ func TestFailedCommandIsAudited(t *testing.T) {
 
 func TestSessionRoutes(t *testing.T) {
 	x := newSecureNode(t, authz.Enforce)
-	const admin = `{"principal":"User:admin","super_user":true,"authorization":"enforce"}`
+	const admin = `{"principal":"User:admin","super_user":true,"authorization":"enforce",` +
+		`"cluster_operations":["Describe","Alter","Create"]}`
 	login := x.expect(x.as("admin", "POST /v1/session"), 200, admin)
 	httpapi.CheckSchema(t, "Session", login.Body.Bytes())
 	withCookie := func(line string) *http.Request {
@@ -297,8 +323,12 @@ func TestSessionRoutes(t *testing.T) {
 	wantTexts(t, fmt.Sprint(x.expect(withCookie("GET /v1/clock"), 401).Header()), "!Basic")
 	wantTexts(t, fmt.Sprint(x.expect(x.as("", "GET /v1/clock"), 401).Header()), "Basic")
 
+	x.SetACLs(grant(acl.OfCluster(), acl.Alter)...)
+	x.expect(x.as("alice", "GET /v1/session"), 200, `"cluster_operations":["Describe","Alter"]`)
+	x.expect(x.as("alice", "DELETE /v1/session"), 200, `"cluster_operations":[]`)
+
 	open := newSecureNode(t, authz.Off)
-	open.expect(open.as("admin", "GET /v1/session"), 200, acl.Anonymous, `"off"`)
+	open.expect(open.as("admin", "GET /v1/session"), 200, acl.Anonymous, `"off"`, `["Describe","Alter","Create"]`)
 	open.expect(open.as("admin", "POST /v1/session"), 409)
 }
 

@@ -273,9 +273,152 @@ paths:
         "200": { $ref: "#/components/responses/Many" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/topics:
+    get:
+      operationId: listTopics
+      x-permission: Describe on each listed topic; bytes needs Describe on the cluster
+      summary: List the topics by name
+      parameters:
+        - { $ref: "#/components/parameters/nameSearch" }
+        - name: internal
+          in: query
+          description: Also list the internal topics
+          schema: { type: boolean, default: false }
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: One page of topics
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/TopicPage" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: createTopic
+      x-permission: Create on the topic or on the cluster
+      summary: Create a topic
+      description: >-
+        The rules are those of Kafka's CreateTopics. If the topic exists, the response is 409.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/NewTopic" }
+            example: { topic: orders, partitions: 3, configs: { retention.ms: "86400000" } }
+      responses:
+        "200":
+          description: The topic, which is durable and ready
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/TopicSummary" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/topics/{topic}:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+    get:
+      operationId: describeTopic
+      x-permission: Describe on the topic; bytes needs Describe on the cluster
+      summary: Show a topic and its partitions
+      parameters:
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: The topic with one page of its partitions
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/TopicDetail" }
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: deleteTopic
+      x-permission: Delete on the topic or on the cluster
+      summary: Delete a topic with its records, including the pending ones
+      responses:
+        "200":
+          description: The topic is deleted
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/DeletedTopic" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/topics/{topic}/configs:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+    get:
+      operationId: showTopicConfigs
+      x-permission: DescribeConfigs on the topic
+      summary: Show the configs of a topic
+      responses:
+        "200":
+          description: The configs by name
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/TopicConfigs" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: changeTopicConfigs
+      x-permission: AlterConfigs on the topic
+      summary: Change configs of a topic
+      description: >-
+        Either all changes apply or none does. The list is empty if an ACL denies DescribeConfigs.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ConfigChange" }
+            example: { set: { retention.ms: "86400000", cleanup.policy: null } }
+      responses:
+        "200":
+          description: The configs after the change, which is durable
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/TopicConfigs" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/topics/{topic}/records:
     parameters:
       - { $ref: "#/components/parameters/topicInPath" }
+    get:
+      operationId: listRecords
+      x-permission: Read on the topic
+      summary: Read committed records, merged over the partitions by timestamp
+      description: >-
+        Give at most one of from, last, offset, time and cursor. Without any, the page begins at the
+        earliest record. The records of one partition stay in the order of their offsets. Keys and
+        values are cut to 1 KiB, and headers are left out. The request does not wait for records; to
+        follow a topic, poll with the cursor. If the offsets of all partitions do not fit into a cursor,
+        the response is 400 and asks for a partition.
+      parameters:
+        - name: partition
+          in: query
+          description: Read only this partition
+          schema: { type: integer, minimum: 0 }
+        - { $ref: "#/components/parameters/limit" }
+        - name: from
+          in: query
+          description: Begin at the earliest record
+          schema: { type: string, enum: [earliest] }
+        - name: last
+          in: query
+          description: Return this many of the newest records, whatever limit is, and a cursor at the end
+          schema: { type: integer, minimum: 1, maximum: 1000 }
+        - name: offset
+          in: query
+          description: Begin at this offset; requires partition
+          schema: { type: integer, minimum: 0 }
+        - name: time
+          in: query
+          description: Begin at the first record of each partition with this timestamp or a later one
+          schema: { $ref: "#/components/schemas/Moment" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: One page of records, oldest first
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RecordPage" }
+        default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: produceRecords
       x-permission: Write on the topic; to auto-create it, also Create on the topic or on the cluster
@@ -326,6 +469,23 @@ paths:
                 receipts:
                   - { partition: 2, offset: 1042, duplicate: false }
                   - { partition: 0, due: "2026-11-24T18:00:00.000Z", due_ms: 1795543200000, duplicate: false }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/topics/{topic}/records/{partition}/{offset}:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+      - { $ref: "#/components/parameters/partitionInPath" }
+      - { $ref: "#/components/parameters/offsetInPath" }
+    get:
+      operationId: showRecord
+      x-permission: Read on the topic
+      summary: Show one committed record with its headers
+      responses:
+        "200":
+          description: The record. Its key, its value and its headers are each cut to 8 MiB
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LogRecord" }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/topics/{topic}/pause:
@@ -756,6 +916,197 @@ paths:
         "200": { $ref: "#/components/responses/ShareSettings" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/groups:
+    get:
+      operationId: listGroups
+      x-permission: Describe on the cluster, or on each listed group
+      summary: List the consumer groups by ID
+      description: >-
+        Share groups are not listed. Without Describe on a group, its entry has no members, topics or
+        lag.
+      parameters:
+        - { $ref: "#/components/parameters/nameSearch" }
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: One page of groups, which ends early if they have very many partitions
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/GroupPage" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/groups/{group}:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    get:
+      operationId: describeGroup
+      x-permission: Describe on the group; only topics with Describe are shown
+      summary: Show the members and the lag of a consumer group
+      description: >-
+        If the group's coordinator is unreachable, the state is Unknown and the lists are empty.
+      parameters:
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: The group with one page of its partitions
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ConsumerGroup" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/groups/{group}/reset:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: resetGroup
+      x-permission: Read on the group and on each topic that is reset
+      summary: Reset the committed offsets of a consumer group
+      description: >-
+        While the group has members, only a dry run works. If the request names a topic, a missing group
+        is created.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Reset" }
+            example: { topic: orders, to: earliest, dry_run: true }
+      responses:
+        "200":
+          description: The changes, which are durable unless this was a dry run
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ShareMoves" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/users:
+    get:
+      operationId: listUsers
+      x-permission: Describe on the cluster
+      summary: List the stored users by name
+      parameters:
+        - { $ref: "#/components/parameters/nameSearch" }
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: One page of users, which is empty if authorization is off
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/UserPage" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: saveUser
+      x-permission: Alter on the cluster, in the audit mode too
+      summary: Create a user, or change its password
+      description: >-
+        If authorization is off, the response is 409.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/UserPassword" }
+            example: { user: billing, password: correct horse battery staple }
+      responses:
+        "200":
+          description: The password is durable
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/SavedUser" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/users/{user}:
+    parameters:
+      - { name: user, in: path, required: true, description: Percent-encoded like a group ID, schema: { type: string } }
+    delete:
+      operationId: deleteUser
+      x-permission: Alter and Describe on the cluster; Alter in the audit mode too
+      summary: Delete a user and its Allow ACLs
+      description: >-
+        Deny ACLs and quotas stay, and the user's pending records are still delivered. Callers cannot
+        delete themselves.
+      responses:
+        "200":
+          description: The user is deleted
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/DeletedUser" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/acls:
+    get:
+      operationId: listACLs
+      x-permission: Describe on the cluster
+      summary: List the ACLs by principal
+      description: >-
+        The search covers the principal and the resource. If authorization is off, the response is 409.
+      parameters:
+        - { $ref: "#/components/parameters/nameSearch" }
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: One page of ACLs
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ACLPage" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: createACLs
+      x-permission: Alter on the cluster, in the audit mode too
+      summary: Create ACLs, either all or none
+      description: >-
+        An ACL that can match no request is invalid.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ACLs" }
+            example:
+              acls:
+                - principal: "User:billing"
+                  host: "*"
+                  permission: Allow
+                  operation: Read
+                  resource_type: Topic
+                  resource: orders
+                  pattern: Literal
+      responses:
+        "200":
+          description: The ACLs are durable
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/CreatedACLs" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/acls/delete:
+    post:
+      operationId: deleteACLs
+      x-permission: Alter on the cluster, in the audit mode too
+      summary: Delete exactly the given ACLs, either all or none
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ACLs" }
+            example:
+              acls:
+                - principal: "User:billing"
+                  host: "*"
+                  permission: Allow
+                  operation: Read
+                  resource_type: Topic
+                  resource: orders
+                  pattern: Literal
+      responses:
+        "200":
+          description: The deletion is durable
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/DeletedACLs" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/session:
     get:
       operationId: showSession
@@ -877,6 +1228,11 @@ components:
       in: query
       description: The next_cursor of the previous page; the other parameters must stay the same
       schema: { type: string }
+    nameSearch:
+      name: search
+      in: query
+      description: Only names that contain this text, in any letter case
+      schema: { type: string }
     topicInPath: { name: topic, in: path, required: true, schema: { type: string } }
     partitionInPath:
       name: partition
@@ -971,20 +1327,279 @@ components:
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Session" }
-          example: { principal: "User:billing", super_user: false, authorization: enforce }
+          example: { principal: "User:billing", super_user: false, authorization: enforce, cluster_operations: [] }
 
   schemas:
     Session:
       type: object
-      required: [principal, super_user, authorization]
+      required: [principal, super_user, authorization, cluster_operations]
       properties:
         principal: { type: string }
         super_user: { type: boolean }
+        cluster_operations:
+          type: array
+          description: What the caller may do on the cluster. It has all three unless ACLs are enforced
+          items: { type: string, x-extensible-enum: [Describe, Alter, Create] }
         authorization: { $ref: "#/components/schemas/Authorization" }
     Authorization:
       type: string
       description: The broker's authorization mode
       x-extensible-enum: ["off", audit, enforce]
+    UnreachableBrokers:
+      type: array
+      description: The brokers whose part of the response is missing; absent if there are none
+      items: { type: integer }
+    TopicPage:
+      type: object
+      required: [topics, total]
+      properties:
+        topics: { type: array, items: { $ref: "#/components/schemas/TopicSummary" } }
+        total: { type: integer, description: The matching topics on all pages }
+        next_cursor: { type: string, description: Absent on the last page }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+    TopicSummary:
+      type: object
+      description: The optional sums are absent unless the leaders of all partitions have responded
+      required: [topic, partitions, replication_factor, internal, paused, under_replicated, offline]
+      properties:
+        topic: { type: string }
+        partitions: { type: integer }
+        replication_factor: { type: integer }
+        internal: { type: boolean }
+        paused: { type: boolean, description: Scheduled deliveries are paused in some partition }
+        pending: { type: integer }
+        records: { type: integer, description: "The sum of end minus start, which includes markers and compacted offsets" }
+        bytes: { type: integer, description: "Disk use on the leaders, including pending records" }
+        under_replicated: { type: integer, description: Partitions with a leader and a replica out of sync }
+        offline: { type: integer, description: Partitions without a leader }
+    NewTopic:
+      type: object
+      additionalProperties: false
+      required: [topic]
+      properties:
+        topic: { type: string, minLength: 1 }
+        partitions: { type: integer, description: Defaults to the server's --num-partitions }
+        replication_factor: { type: integer, description: Defaults to that of the cluster }
+        configs: { type: object, additionalProperties: { type: string } }
+    DeletedTopic:
+      type: object
+      required: [topic]
+      properties:
+        topic: { type: string }
+    TopicDetail:
+      type: object
+      required: [summary, partitions]
+      properties:
+        summary: { $ref: "#/components/schemas/TopicSummary" }
+        partitions: { type: array, items: { $ref: "#/components/schemas/TopicPartition" } }
+        next_cursor: { type: string, description: Absent on the last page }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+    TopicPartition:
+      type: object
+      description: The optional fields are absent unless the leader has responded
+      required: [partition, leader, replicas, in_sync]
+      properties:
+        partition: { type: integer }
+        leader: { type: integer, description: "The broker, or -1 if there is none" }
+        replicas: { type: array, items: { type: integer } }
+        in_sync: { type: array, items: { type: integer } }
+        start: { type: integer, description: The log start offset }
+        end: { type: integer, description: The high watermark }
+        bytes: { type: integer }
+        pending: { type: integer }
+    TopicConfigs:
+      type: object
+      required: [configs]
+      properties:
+        configs: { type: array, items: { $ref: "#/components/schemas/TopicConfig" } }
+    TopicConfig:
+      type: object
+      required: [name, value, is_default, read_only]
+      properties:
+        name: { type: string }
+        value: { type: [string, "null"] }
+        is_default: { type: boolean, description: The topic does not override the server's value }
+        read_only: { type: boolean }
+        description: { type: string }
+    ConfigChange:
+      type: object
+      additionalProperties: false
+      required: [set]
+      properties:
+        set:
+          type: object
+          description: The new values by name; null restores the default
+          minProperties: 1
+          additionalProperties: { type: [string, "null"] }
+    RecordPage:
+      type: object
+      required: [records, next_cursor, at_end]
+      properties:
+        records: { type: array, items: { $ref: "#/components/schemas/LogRecord" } }
+        next_cursor: { type: string, description: "Continues after this page, even at the end" }
+        at_end: { type: boolean, description: The available partitions have no records beyond the cursor }
+        limited:
+          type: boolean
+          description: >-
+            A broker has stopped reading at its limit of time or bytes. The cursor skips nothing, but a
+            later page may have older records. With last, some of the newest records may be missing.
+        unavailable_partitions: { type: integer, description: Partitions that could not be read; the cursor keeps their positions }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+    LogRecord:
+      type: object
+      required: [partition, offset, timestamp_ms, bytes]
+      properties:
+        partition: { type: integer }
+        offset: { type: integer }
+        timestamp_ms: { type: integer }
+        bytes: { type: integer, description: Size of the whole key and value }
+        key: { type: string, description: Absent if the key is null }
+        key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
+        value: { type: string, description: Absent if the value is null }
+        value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
+        headers:
+          type: array
+          description: Absent in a page
+          items:
+            type: object
+            required: [name]
+            properties:
+              name: { type: string }
+              value: { type: string }
+              value_base64: { type: string }
+        truncated: { type: boolean, description: "The key, the value or the list of headers is cut" }
+    GroupPage:
+      type: object
+      required: [groups]
+      properties:
+        groups: { type: array, items: { $ref: "#/components/schemas/GroupSummary" } }
+        next_cursor: { type: string, description: Absent on the last page }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+    GroupSummary:
+      type: object
+      required: [state, type, members, topics]
+      properties:
+        group: { type: string }
+        group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
+        state: { type: string, description: "As in Kafka, such as Stable or Empty" }
+        type:
+          type: string
+          description: The group's protocol
+          x-extensible-enum: [classic, consumer, unknown]
+        members: { type: integer }
+        topics: { type: array, items: { type: string } }
+        lag: { type: integer, description: Absent unless the lag of every partition is known }
+    ConsumerGroup:
+      type: object
+      required: [state, type, lag, members, partitions]
+      properties:
+        group: { type: string }
+        group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
+        state: { type: string, description: "As in Kafka, such as Stable or Empty" }
+        type:
+          type: string
+          description: The group's protocol
+          x-extensible-enum: [classic, consumer, unknown]
+        lag: { type: integer, description: The sum of the known lags on all pages }
+        unknown_lag_partitions: { type: integer, description: The partitions that lag leaves out }
+        members: { type: array, items: { $ref: "#/components/schemas/GroupMember" } }
+        partitions: { type: array, items: { $ref: "#/components/schemas/GroupPartition" } }
+        next_cursor: { type: string, description: Absent on the last page }
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+    GroupMember:
+      type: object
+      required: [member_id, client_id, client_host, partitions]
+      properties:
+        member_id: { type: string }
+        client_id: { type: string }
+        client_host: { type: string }
+        partitions: { type: integer, description: The number of assigned partitions }
+    GroupPartition:
+      type: object
+      required: [topic, partition]
+      properties:
+        topic: { type: string }
+        partition: { type: integer }
+        committed: { type: integer, description: Absent before the first commit }
+        end: { type: integer, description: The high watermark; absent unless the leader has responded }
+        lag: { type: integer, description: The offsets up to end that are neither committed nor deleted }
+        client_id: { type: string, description: Of the member that has the partition }
+    UserPage:
+      type: object
+      required: [users]
+      properties:
+        users: { type: array, items: { $ref: "#/components/schemas/User" } }
+        next_cursor: { type: string, description: Absent on the last page }
+    User:
+      type: object
+      required: [user, mechanisms, super_user]
+      properties:
+        user: { type: string }
+        mechanisms: { type: array, items: { type: string } }
+        super_user: { type: boolean }
+    UserPassword:
+      type: object
+      additionalProperties: false
+      required: [user, password]
+      properties:
+        user: { type: string, minLength: 1 }
+        password: { type: string, minLength: 1, description: One line without control characters }
+    SavedUser:
+      type: object
+      required: [user, created]
+      properties:
+        user: { type: string }
+        created: { type: boolean, description: The user did not exist before }
+    DeletedUser:
+      type: object
+      required: [user, deleted_acls]
+      properties:
+        user: { type: string }
+        deleted_acls: { type: integer }
+    ACLPage:
+      type: object
+      required: [acls]
+      properties:
+        acls: { type: array, items: { $ref: "#/components/schemas/ACL" } }
+        next_cursor: { type: string, description: Absent on the last page }
+    ACL:
+      type: object
+      required: &aclRequired [principal, host, permission, operation, resource_type, resource, pattern]
+      properties: &aclProperties
+        principal: { type: string, description: "As in User:alice; User:* is everyone" }
+        host: { type: string, description: "An IP address, a CIDR range, or * for all" }
+        permission:
+          type: string
+          x-extensible-enum: [Allow, Deny]
+        operation: { type: string, description: "One of Kafka's operations, such as Read, DescribeConfigs or All" }
+        resource_type:
+          type: string
+          x-extensible-enum: [Topic, Group, Cluster, TransactionalId, DelegationToken, User]
+        resource: { type: string, description: "A name, a prefix, or * for all; kafka-cluster or empty for the cluster" }
+        resource_base64: { type: string, description: Overrides resource if the name is not valid UTF-8 }
+        pattern:
+          type: string
+          x-extensible-enum: [Literal, Prefixed]
+    ACLs:
+      type: object
+      additionalProperties: false
+      required: [acls]
+      properties:
+        acls:
+          type: array
+          minItems: 1
+          maxItems: 250
+          items: { type: object, additionalProperties: false, required: *aclRequired, properties: *aclProperties }
+    CreatedACLs:
+      type: object
+      required: [created]
+      properties:
+        created: { type: integer, description: The ACLs that did not exist before }
+    DeletedACLs:
+      type: object
+      required: [deleted]
+      properties:
+        deleted: { type: integer, description: The ACLs that existed }
     Verdict:
       type: object
       required: [allowed, reason]
@@ -1870,6 +2485,8 @@ components:
             - urn:chronosdb:problem:unknown-job
             - urn:chronosdb:problem:job-state
             - urn:chronosdb:problem:search-limit
+            - urn:chronosdb:problem:unknown-record
+            - urn:chronosdb:problem:unknown-user
             - urn:chronosdb:problem:unknown-group
             - urn:chronosdb:problem:has-members
             - urn:chronosdb:problem:refused

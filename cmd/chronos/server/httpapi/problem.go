@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
@@ -63,13 +64,16 @@ var (
 	kindTimedOut    = problemKind{"timed-out", "Request timeout", http.StatusServiceUnavailable}
 	kindInternal    = problemKind{"internal", "Internal server error", http.StatusInternalServerError}
 
-	kindUnknownGroup = problemKind{"unknown-group", "No such share group", http.StatusNotFound}
+	kindUnknownGroup = problemKind{"unknown-group", "No such group", http.StatusNotFound}
 	kindHasMembers   = problemKind{"has-members", "The group has members", http.StatusConflict}
 	kindRefused      = problemKind{"refused", "Conflict with the current state", http.StatusConflict}
 
 	kindUnknownJob  = problemKind{"unknown-job", "No such job", http.StatusNotFound}
 	kindJobState    = problemKind{"job-state", "The job cannot be changed now", http.StatusConflict}
 	kindSearchLimit = problemKind{"search-limit", "Too many dead letters", http.StatusConflict}
+
+	kindUnknownRecord = problemKind{"unknown-record", "No such record", http.StatusNotFound}
+	kindUnknownUser   = problemKind{"unknown-user", "No such user", http.StatusNotFound}
 
 	kindUnauthenticated = problemKind{
 		"unauthenticated", "Authentication is required", http.StatusUnauthorized,
@@ -86,7 +90,7 @@ var (
 	problemKinds = []problemKind{
 		kindInvalid, kindForbidden, kindUnknownPath, kindNotPending, kindUnknown, kindMethod,
 		kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
-		kindUnknownJob, kindJobState, kindSearchLimit,
+		kindUnknownJob, kindJobState, kindSearchLimit, kindUnknownRecord, kindUnknownUser,
 		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
 	}
 )
@@ -105,6 +109,7 @@ func invalidf(format string, args ...any) error { return problemf(kindInvalid, f
 func problemOf(err error) *Problem {
 	var p *Problem
 	var refusal *httpauth.Refusal
+	var failure *admin.Error
 	var large *http.MaxBytesError
 	var offline *partition.OfflineError
 	switch {
@@ -112,6 +117,8 @@ func problemOf(err error) *Problem {
 		return p
 	case errors.As(err, &refusal):
 		return problemf(refusalKinds[refusal.Status], "%s", refusal.Message)
+	case errors.As(err, &failure):
+		return problemf(adminKinds[failure.Kind], "%v", err)
 	case errors.As(err, &large):
 		return problemf(kindTooLarge, "the body exceeds the limit of %d bytes", large.Limit)
 	case errors.Is(err, ingest.ErrInvalid):

@@ -83,6 +83,38 @@ var routes = []route{
 		check: onBulkMove, handle: moveMany,
 	},
 	{
+		method: "GET", path: "/v1/topics", query: []string{"search", "internal", "limit", "cursor"},
+		check: onQueriedTopics(acl.Describe), handle: viaAdmin(listTopics),
+	},
+	{
+		method: "POST", path: "/v1/topics", body: true, mutates: true,
+		check: onNewTopic, handle: viaAdmin(createTopic),
+	},
+	{
+		method: "GET", path: topicPath, query: pageQuery,
+		check: onTopic(acl.Describe), handle: viaAdmin(describeTopic),
+	},
+	{
+		method: "DELETE", path: topicPath, mutates: true,
+		check: onDeletedTopic, handle: viaAdmin(deleteTopic),
+	},
+	{
+		method: "GET", path: topicPath + "/configs",
+		check: onTopic(acl.DescribeConfigs), handle: viaAdmin(showConfigs),
+	},
+	{
+		method: "POST", path: topicPath + "/configs", body: true, mutates: true,
+		check: onTopic(acl.AlterConfigs), handle: viaAdmin(changeConfigs),
+	},
+	{
+		method: "GET", path: topicPath + "/records", query: recordsQuery,
+		check: onTopic(acl.Read), handle: viaAdmin(listRecords),
+	},
+	{
+		method: "GET", path: topicPath + "/records/{partition}/{offset}",
+		check: onTopic(acl.Read), handle: viaAdmin(showRecord),
+	},
+	{
 		method: "POST", path: topicPath + "/records", body: true, mutates: true, produces: true,
 		check: onTopic(acl.Write), handle: produceRecords,
 	},
@@ -158,6 +190,42 @@ var routes = []route{
 	{
 		method: "POST", path: sharePath + "/limits", body: true, mutates: true,
 		check: onGroup(acl.AlterConfigs), handle: changeShareLimits,
+	},
+	{
+		method: "GET", path: "/v1/groups", query: searchQuery,
+		check: onListedGroups, handle: viaAdmin(listGroups),
+	},
+	{
+		method: "GET", path: groupsPrefix + "{group}", query: pageQuery,
+		check: onGroup(acl.Describe), handle: viaAdmin(describeGroup),
+	},
+	{
+		method: "POST", path: groupsPrefix + "{group}/reset", body: true, mutates: true,
+		check: onGroup(acl.Read), handle: viaAdmin(resetGroup),
+	},
+	{
+		method: "GET", path: "/v1/users", query: searchQuery,
+		check: onCluster(acl.Describe), handle: viaAdmin(listUsers),
+	},
+	{
+		method: "POST", path: "/v1/users", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: viaAdmin(saveUser),
+	},
+	{
+		method: "DELETE", path: usersPrefix + "{user}", mutates: true,
+		check: onCluster(acl.Alter), handle: viaAdmin(deleteUser),
+	},
+	{
+		method: "GET", path: "/v1/acls", query: searchQuery,
+		check: onCluster(acl.Describe), handle: viaAdmin(listACLs),
+	},
+	{
+		method: "POST", path: "/v1/acls", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: viaAdmin(createACLs),
+	},
+	{
+		method: "POST", path: "/v1/acls/delete", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: viaAdmin(deleteACLs),
 	},
 	{method: "GET", path: "/v1/session", early: true, check: anyone, handle: showSession},
 	{method: "POST", path: "/v1/session", mutates: true, early: true, check: anyone, handle: logIn},

@@ -10,10 +10,20 @@ type Session struct {
 	Principal     string `json:"principal"`
 	IsSuperUser   bool   `json:"super_user"`
 	Authorization string `json:"authorization"` // off, audit or enforce
+	// ClusterOperations lists which of Describe, Alter and Create the caller may do on the cluster.
+	ClusterOperations []string `json:"cluster_operations"`
 }
 
 func (c *call) sessionOf(principal string) Session {
-	return Session{principal, c.authorizer().IsSuperUser(principal), c.authorizer().Mode().String()}
+	a, client := c.authorizer(), c.caller.Client
+	client.Principal = principal
+	s := Session{principal, a.IsSuperUser(principal), a.Mode().String(), []string{}}
+	for _, op := range []acl.Operation{acl.Describe, acl.Alter, acl.Create} {
+		if a.Visible(client, op, acl.OfCluster()) {
+			s.ClusterOperations = append(s.ClusterOperations, op.String())
+		}
+	}
+	return s
 }
 
 func showSession(c *call) (any, error) { return c.sessionOf(c.caller.Principal), nil }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/url"
@@ -34,10 +35,12 @@ func pathSegment(name string) string {
 	return url.PathEscape(name)
 }
 
-// keepGroupEscaped makes the router see a share group's ID in its escaped form. ServeMux would
-// otherwise treat the ID "/" as a trailing slash.
+// keepGroupEscaped makes the router see a group's ID or a user's name in its escaped form. ServeMux
+// would otherwise treat the name "/" as a trailing slash.
 func keepGroupEscaped(r *http.Request) *http.Request {
-	if path := r.URL.EscapedPath(); strings.HasPrefix(path, sharesPrefix) {
+	path := r.URL.EscapedPath()
+	if strings.HasPrefix(path, sharesPrefix) || strings.HasPrefix(path, groupsPrefix) ||
+		strings.HasPrefix(path, usersPrefix) {
 		r = r.Clone(r.Context())
 		r.URL.Path, r.URL.RawPath = path, ""
 	}
@@ -305,7 +308,12 @@ type ShareMove struct {
 	To        int64  `json:"to"`
 }
 
-func resetShare(c *call) (any, error) {
+func resetShare(c *call) (any, error) { return c.reset(c.shares.Reset, "share group reset") }
+
+// reset serves the reset of a share group or a consumer group.
+func (c *call) reset(
+	apply func(context.Context, string, shares.Reset) ([]shares.Move, error), message string,
+) (any, error) {
 	var body resetBody
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
@@ -315,7 +323,7 @@ func resetShare(c *call) (any, error) {
 		return nil, err
 	}
 	r.May = c.mayUseTopic
-	moves, err := c.shares.Reset(c.ctx, c.group(), r)
+	moves, err := apply(c.ctx, c.group(), r)
 	if err != nil {
 		return nil, c.refusalOf(err)
 	}
@@ -324,7 +332,7 @@ func resetShare(c *call) (any, error) {
 		a.Moves = append(a.Moves, ShareMove{m.Topic, m.Index, ifKnown(int64(m.From)), int64(m.To)})
 	}
 	if !r.DryRun {
-		c.audit("share group reset", zap.String("group", c.group()), zap.String("topic", r.Topic),
+		c.audit(message, zap.String("group", c.group()), zap.String("topic", r.Topic),
 			zap.Int("partitions", len(moves)))
 	}
 	return a, nil

@@ -1,0 +1,182 @@
+package admin
+
+import (
+	"context"
+	"errors"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// surveyMethod asks a broker for the state of the partitions that it leads.
+var surveyMethod = cluster.Method[surveyRequest, surveyResponse]{
+	Name: "survey partitions for HTTP", Timeout: changeWait,
+}
+
+type surveyRequest struct {
+	Topics []surveyedTopic `json:"Topics"`
+	Time   int64           `json:"Time"` // the ListOffsets timestamp for partitionState.At
+}
+
+type surveyedTopic struct {
+	ID      metadata.TopicID `json:"ID"`
+	Indexes []int32          `json:"Indexes"`
+}
+
+type surveyResponse struct {
+	// States is in the order of the request. It has nil for a partition that the broker cannot serve.
+	States []*partitionState `json:"States"`
+}
+
+type partitionState struct {
+	Start    batch.Offset `json:"Start,omitempty"`
+	End      batch.Offset `json:"End,omitempty"` // the high watermark
+	At       batch.Offset `json:"At,omitempty"`
+	Bytes    int64        `json:"Bytes,omitempty"`
+	Pending  int64        `json:"Pending,omitempty"`
+	IsPaused bool         `json:"IsPaused,omitempty"`
+}
+
+// partitionID names a partition of a topic in the metadata.
+type partitionID struct {
+	topic *metadata.Topic
+	index int32
+}
+
+func partitionsOf(t *metadata.Topic) []partitionID {
+	all := make([]partitionID, len(t.Partitions))
+	for i := range all {
+		all[i] = partitionID{t, int32(i)}
+	}
+	return all
+}
+
+// led returns a partition that this broker leads.
+func (n *Node) led(id metadata.TopicID, index int32) (*partition.Partition, error) {
+	if n.broker != nil {
+		return n.broker.LeaderPartition(id, index)
+	}
+	return n.o.Replicas.Partition(id, index)
+}
+
+// offsetAt returns the offset for a ListOffsets timestamp, or the end if no record is that late.
+func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offset, error) {
+	end, err := p.OffsetForTime(partition.LatestTimestamp, isCommitted)
+	switch {
+	case err != nil || time == partition.LatestTimestamp:
+		return end.Offset, err
+	case time == partition.EarliestTimestamp:
+		return p.LogStart(), nil // OffsetForTime would read the disk for the leader epoch.
+	}
+	found, err := p.OffsetForTime(time, isCommitted)
+	if found.Offset < 0 {
+		return end.Offset, err
+	}
+	return found.Offset, err
+}
+
+// survey runs at the leader.
+func (n *Node) survey(ctx context.Context, q *surveyRequest) (response surveyResponse, _ error) {
+	for _, t := range q.Topics {
+		for _, index := range t.Indexes {
+			if err := ctx.Err(); err != nil {
+				return surveyResponse{}, err
+			}
+			response.States = append(response.States, n.stateOf(t.ID, index, q.Time))
+		}
+	}
+	return response, nil
+}
+
+func (n *Node) stateOf(id metadata.TopicID, index int32, time int64) *partitionState {
+	p, err := n.led(id, index)
+	if err != nil {
+		return nil
+	}
+	s := &partitionState{Start: p.LogStart(), Bytes: p.DiskBytes(), IsPaused: p.IsPaused()}
+	if s.At, err = offsetAt(p, time, false); err != nil {
+		return nil
+	}
+	if s.End = p.HighWatermark(); p.Schedule() != nil {
+		s.Pending = p.Schedule().Pending()
+	}
+	return s
+}
+
+// byLeader groups partitions by their leaders. It leaves out those that have none, and records
+// which of their brokers are down.
+func (c *Client) byLeader(all []partitionID) map[int32][]partitionID {
+	if c.n.broker == nil {
+		return map[int32][]partitionID{c.local().node: all}
+	}
+	view, led := c.n.broker.View(), map[int32][]partitionID{}
+	for _, p := range all {
+		if leader := view.LeaderOf(p.topic, p.index).Node; leader != cluster.NoNode {
+			led[leader] = append(led[leader], p)
+		} else if group := view.Image.ReplicaGroup(p.topic.Partitions[p.index].Group); group != nil {
+			for _, node := range group.Nodes() {
+				if !view.IsAlive(node) {
+					c.giveUp(node)
+				}
+			}
+		}
+	}
+	return led
+}
+
+// survey returns the states of those partitions whose leaders respond.
+func (c *Client) survey(
+	ctx context.Context, all []partitionID, time int64,
+) (map[partitionID]*partitionState, error) {
+	led := c.byLeader(all)
+	responses := inParallel(led, func(node int32, some []partitionID) (response surveyResponse) {
+		q := &surveyRequest{Time: time}
+		for i, p := range some {
+			if i == 0 || some[i-1].topic != p.topic {
+				q.Topics = append(q.Topics, surveyedTopic{ID: p.topic.ID})
+			}
+			last := &q.Topics[len(q.Topics)-1]
+			last.Indexes = append(last.Indexes, p.index)
+		}
+		if node == c.local().node { // A failure leaves the states unknown.
+			response, _ = c.n.survey(ctx, q)
+		} else {
+			response, _ = callPeer(ctx, c, surveyMethod, node, q)
+		}
+		return response
+	})
+	states := make(map[partitionID]*partitionState, len(all))
+	for node, response := range responses {
+		for i := range min(len(response.States), len(led[node])) {
+			states[led[node][i]] = response.States[i]
+		}
+	}
+	return states, ctx.Err()
+}
+
+// topic finds a topic. It catches up with the metadata before it reports that there is none.
+func (c *Client) topic(ctx context.Context, name string) (*metadata.Topic, error) {
+	t := c.n.o.Replicas.Image().Topic(name)
+	if t == nil && c.n.broker != nil {
+		syncing, cancel := context.WithTimeout(ctx, c.wait)
+		defer cancel()
+		if err := c.n.broker.Sync(syncing); errors.Is(err, context.Canceled) {
+			return nil, err // After any other error, the local metadata is the best answer.
+		}
+		t = c.n.o.Replicas.Image().Topic(name)
+	}
+	if t == nil {
+		return nil, errorf(UnknownTopic, "there is no topic %.249q", name)
+	}
+	return t, nil
+}
+
+func findPartition(t *metadata.Topic, index int32) (partitionID, error) {
+	if int(index) >= len(t.Partitions) {
+		return partitionID{}, errorf(UnknownTopic, "topic %s has no partition %d; its last one is %d",
+			t.Name, index, len(t.Partitions)-1)
+	}
+	return partitionID{t, index}, nil
+}
