@@ -1345,10 +1345,6 @@ components:
       type: string
       description: The broker's authorization mode
       x-extensible-enum: ["off", audit, enforce]
-    UnreachableBrokers:
-      type: array
-      description: The brokers whose part of the response is missing; absent if there are none
-      items: { type: integer }
     TopicPage:
       type: object
       required: [topics, total]
