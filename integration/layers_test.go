@@ -23,9 +23,9 @@ var layers = map[string]int{
 	"log/compression": 0, "log/bufpool": 0, "log/exactjson": 0,
 
 	"log/batch": 1, "log/journal": 1, "timer/wheel": 1, "timer/recur": 1, "timer/varint": 1,
-	"log": 2,
+	"log": 2, "timer/entry": 2,
 
-	"timer/entry":   3,
+	"timer/dues":    3,
 	"timer/staging": 4, "timer/index": 4, "timer/window": 4, "timer/dedup": 4, "timer/idfilter": 4,
 	"timer/timertest": 4,
 	"timer":           5,
@@ -73,7 +73,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // purePackages contain only decision logic: they start no goroutines and take the time as an
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
-	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint",
+	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",
 	"replication/metadata/acl",

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -26,6 +27,8 @@ const (
 	OfflineMetricsMax = 100
 	// metricsScanMax bounds the index entries that one call of Metrics scans.
 	metricsScanMax = 50_000
+	// metricsSummaryTimeout bounds the time that one call spends on summaries that a crash has lost.
+	metricsSummaryTimeout = 500 * time.Millisecond
 )
 
 // Metrics is a snapshot of a node's gauges and counters.
@@ -109,19 +112,29 @@ func (m *Manager) Metrics() Metrics {
 		s.Journal = m.journal.Stats()
 	}
 	topics, others := m.topicParts(&s)
-	c := pending.NewHistogramBuilder(s.Clock.Now, metricsScanMax, pending.ScanMax)
+	var schedules []*timer.Schedule
 	for _, t := range topics {
 		for _, p := range t.parts {
-			c.Expect(m.countedSchedule(p))
+			if schedule := m.countedSchedule(p); schedule != nil {
+				schedules = append(schedules, schedule)
+			}
 		}
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), metricsSummaryTimeout)
+	defer cancel()
+	c := pending.NewHistogramBuilder(ctx, schedules, s.Clock.Now, metricsScanMax)
 	for _, t := range topics {
 		one := TopicMetrics{Topic: t.topic.Name, Traffic: t.past}
 		for _, p := range t.parts {
 			schedule := m.countedSchedule(p)
-			addMetrics(&s, &one, p, schedule != nil)
+			if addMetrics(&s, &one, p, schedule != nil); schedule == nil {
+				continue
+			}
 			// A failed index leaves nothing to count, and its error is reported elsewhere.
 			_ = c.Add(schedule, &one.Due)
+			if due, ok, _ := schedule.FirstDue(); ok && (!s.HasNextDue || due < s.NextDue) {
+				s.NextDue, s.HasNextDue = due, true
+			}
 		}
 		if t.hasSeries {
 			s.Topics = append(s.Topics, one)
@@ -134,7 +147,6 @@ func (m *Manager) Metrics() Metrics {
 	}
 	s.Pending = s.Schedules.Pending
 	s.RejectedInvalid, s.RejectedLimit = m.node.Rejected()
-	s.NextDue, s.HasNextDue = c.FirstDue()
 	return s
 }
 

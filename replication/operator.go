@@ -21,6 +21,33 @@ func (m *Manager) ListPending(
 	return pending.List(ctx, m, f)
 }
 
+// BrowsePending is like ListPending, but returns a partial page if a broker does not respond.
+func (m *Manager) BrowsePending(ctx context.Context, f pending.Filter) (pending.Page, error) {
+	if m.leaders != nil {
+		return m.leaders.Browse(ctx, f)
+	}
+	records, next, err := pending.List(ctx, m, f)
+	return pending.Page{Records: records, Next: next}, err
+}
+
+// MatchPending counts the pending records that match a filter. See pending.Match.
+func (m *Manager) MatchPending(ctx context.Context, f pending.Filter) (pending.Matches, error) {
+	if m.leaders != nil {
+		return m.leaders.Match(ctx, f)
+	}
+	return pending.Match(ctx, m, f)
+}
+
+// PendingTimeline counts the pending records by topic and due time. See pending.CountByTime.
+func (m *Manager) PendingTimeline(
+	ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
+) (pending.Timeline, error) {
+	if m.leaders != nil {
+		return m.leaders.CountByTime(ctx, topic, allows, r)
+	}
+	return pending.CountByTime(ctx, allows.Restrict(m, topic), topic, r)
+}
+
 // GetPending returns one record with its payload: see pending.Get.
 func (m *Manager) GetPending(topic string, index int32, p entry.Position) (pending.Record, error) {
 	if m.leaders != nil {

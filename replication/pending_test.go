@@ -173,7 +173,7 @@ func TestNextDueIsExact(t *testing.T) {
 }
 
 // TestHistogramEstimatesTheRest checks that the earliest records are counted exactly, and the
-// others are estimated from the index.
+// others are estimated from the sample.
 func TestHistogramEstimatesTheRest(t *testing.T) {
 	n := startNode(t)
 	const records = 40_000
@@ -182,13 +182,13 @@ func TestHistogramEstimatesTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := clock.ToMs(n.clock.Now())
-	exact, err := pending.CountByDue(context.Background(), n, "", now, pending.ScanMax)
-	if err != nil || exact.Estimated != 0 {
-		t.Fatalf("%+v, %v", exact, err)
-	}
 	got, err := pending.CountByDue(context.Background(), n, "t", now, 1000)
 	if err != nil || got.Estimated != records-1000 || got.Pending != records {
 		t.Fatalf("%+v, %v", got, err)
+	}
+	exact, err := pending.CountByDue(context.Background(), n, "", now, pending.ScanMax)
+	if err != nil || exact.Estimated != 0 {
+		t.Fatalf("%+v, %v", exact, err)
 	}
 	sum := int64(0)
 	for i, b := range got.Buckets {

@@ -28,13 +28,14 @@ type applier struct {
 
 	add []entry.Entry
 	// internalFlags counts how often entryDropped or entryStays was set on an entry of add.
-	internalFlags int
-	update        map[entry.Position]entry.Entry    // indexed entries whose flags change
-	remove        []entry.Key                       // keys to delete from the index
-	removed       map[entry.Position]bool           // removals that get has to see
-	freed         int64                             // total size of the records in remove
-	ids           map[string]idChange               // buffered changes of schedule IDs
-	overrides     map[entry.Position]index.Override // due-time overrides, by first position
+	internalFlags   int
+	update          map[entry.Position]entry.Entry    // indexed entries whose flags change
+	remove          []entry.Key                       // keys to delete from the index
+	removeRecurring []entry.Key                       // the recurring records in remove
+	removed         map[entry.Position]bool           // removals that get has to see
+	freed           int64                             // total size of the records in remove
+	ids             map[string]idChange               // buffered changes of schedule IDs
+	overrides       map[entry.Position]index.Override // due-time overrides, by first position
 	// added locates the entries in add that have schedule options or were moved.
 	added   map[entry.Position]int
 	count   outcomeCounts
@@ -315,6 +316,9 @@ func (ap *applier) drop(e entry.Entry) {
 	ap.freed += int64(e.Length)
 	ap.remove = append(ap.remove, e.Key)
 	ap.removed[e.Position] = true
+	if e.Flags.Has(entry.Recurs) {
+		ap.removeRecurring = append(ap.removeRecurring, e.Key)
+	}
 }
 
 // commitPlain removes an entry without schedule options whose delivery has committed.
@@ -367,8 +371,8 @@ func (ap *applier) length() int {
 	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.ids) + len(ap.overrides)
 }
 
-// moveTo moves the buffered operations into c, updates the pending counts in a, and empties the
-// buffer.
+// moveTo moves the buffered operations into the empty change c, updates the pending counts in a,
+// and empties the buffer.
 func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 	stays := 0
 	if ap.internalFlags > 0 {
@@ -394,6 +398,8 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 	a.PendingBytes -= ap.freed
 	c.Add = append(c.Add, ap.add...)
 	c.Remove = append(c.Remove, ap.remove...)
+	c.Rekeyed, c.RemoveRecurring = stays, append(c.RemoveRecurring, ap.removeRecurring...)
+	ap.removeRecurring = ap.removeRecurring[:0]
 	for _, e := range ap.update {
 		c.Update = append(c.Update, e)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/timer/dues"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -308,6 +309,37 @@ func (w *fixture) dump() (entries []entry.Entry) {
 	return entries
 }
 
+// checkSummary verifies that the summary has followed every change of the index entries.
+func (w *fixture) checkSummary(entries []entry.Entry) {
+	w.t.Helper()
+	summary := w.s.Summary()
+	w.must(summary.Complete(context.Background()))
+	q := dues.Query{Edges: []UnixMs{w.s.wall(), w.s.wall() + 1000, entry.Never - 1}, From: dues.Earliest, Limit: 1 << 30}
+	want, first, recurring := dues.NewTally(q.Edges), entry.MaxKey, []UnixMs(nil)
+	for _, e := range entries {
+		want.Counts[slices.IndexFunc(q.Edges, func(edge UnixMs) bool { return e.Due < edge })]++
+		if dues.AwaitsDelivery(e.Flags) {
+			first = entry.Min(first, e.Key)
+		}
+		if e.Flags.Has(entry.Recurs) {
+			recurring = append(recurring, e.Due)
+		}
+	}
+	got := dues.NewTally(q.Edges)
+	w.must(summary.Tally(&q, 0, &got))
+	gotFirst, err := summary.First(entry.MinKey)
+	w.must(err)
+	var gotRecurring []UnixMs
+	for due := summary.Next(dues.Earliest, true); due != entry.Never; due = summary.Next(due+1, true) {
+		gotRecurring = append(gotRecurring, due)
+	}
+	if recurring = slices.Compact(recurring); !slices.Equal(got.Counts, want.Counts) || gotFirst != first ||
+		!slices.Equal(gotRecurring, recurring) {
+		w.t.Fatalf("the summary has counts %v, first entry %v and recurring records at %v; want %v, %v, %v",
+			got.Counts, gotFirst, gotRecurring, want.Counts, first, recurring)
+	}
+}
+
 // checkIndex verifies that the index equals an index rebuilt from the logs.
 func (w *fixture) checkIndex() {
 	w.t.Helper()
@@ -326,6 +358,7 @@ func (w *fixture) checkIndex() {
 	if len(got) > 0 && got[0].Key.Less(low) {
 		w.t.Fatalf("low bound %v is above the first entry %v", low, got[0].Key)
 	}
+	w.checkSummary(got)
 	other := &fixture{
 		t: w.t, fs: w.fs, clock: w.clock, opts: w.opts,
 		staging: w.staging, partitionLog: w.partitionLog, index: w.index,

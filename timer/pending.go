@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/dues"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -31,36 +32,40 @@ func (s *Schedule) ScanPending(from entry.Key, limit int, fn func(e entry.Entry)
 	})
 }
 
-// firstScanMax limits the entries that FirstDue examines.
-const firstScanMax = 1024
-
 // FirstDue returns the earliest due time among the undelivered records. NextDue is only a lower
-// bound after a restart, a cancellation or a move. FirstDue therefore reads the index, usually just
-// one entry.
+// bound after a restart, a cancellation or a move.
 func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 	next, ok := s.NextDue()
 	if !ok || s.Pending() == 0 {
 		return 0, false, nil
 	}
-	from := entry.FirstKeyAt(next)
-	if low := s.Low(); from.Less(low) {
-		from = low
+	from := entry.MinKey
+	if s.stats.inFlight.Load() > 0 {
+		from = entry.FirstKeyAt(next)
 	}
-	found := false
-	err = s.ScanPending(from, firstScanMax, func(e entry.Entry) bool {
-		due, found = e.Due, !e.Flags.Has(entry.Committed)
-		return !found
-	})
-	if err != nil || found {
-		return due, found, err
+	first, err := s.Summary().First(from)
+	if first == entry.MaxKey {
+		return next, err == nil, err // The entry was added or removed concurrently.
 	}
-	return next, true, nil // The entry was added or removed concurrently.
+	return first.Due, err == nil, err
 }
 
-// IndexBytes estimates the size of the entries in [from, to) in the index files, without reading
-// them. Unflushed entries are not counted.
-func (s *Schedule) IndexBytes(from, to entry.Key) (uint64, error) {
-	return s.index.EntryBytes(s.partition, from, to)
+// Summary returns the summary of the due times in the index. It includes deliveries in flight.
+func (s *Schedule) Summary() *index.Summary { return s.index.Summary(s.partition) }
+
+// Tally adds the pending records to t, without the deliveries in flight.
+func (s *Schedule) Tally(q *dues.Query, t *dues.Tally) error {
+	return s.Summary().Tally(q, s.stats.inFlight.Load(), t)
+}
+
+// Scheduled returns the time for which the next run of a pending record was scheduled, before an
+// operator moved it.
+func (s *Schedule) Scheduled(e entry.Entry) (UnixMs, error) {
+	ov, ok, err := s.index.Override(s.partition, e.First())
+	if !ok || ov.Key != e.Key {
+		return e.Due, err
+	}
+	return ov.Scheduled, err
 }
 
 // lookupTries limits the attempts to look up an entry whose key changes concurrently.

@@ -16,7 +16,8 @@ import (
 )
 
 // Cluster runs the operations of this package on the leaders of all affected partitions. A
-// partition without a leader causes ErrUnavailable, and is never silently skipped.
+// partition without a leader is never silently skipped. It causes ErrUnavailable, or the result
+// lists unreachable brokers.
 type Cluster struct {
 	broker       *cluster.Broker
 	node         Node
@@ -24,10 +25,19 @@ type Cluster struct {
 }
 
 var (
-	listOp = fanOut[wireFilter, wirePage]{
-		"list pending", func(ctx context.Context, n *leaderView, f wireFilter) (wirePage, error) {
-			records, next, err := List(ctx, n, f.filter())
-			return pageToWire(records, next), err
+	listOp = fanOut[wireFilter, wirePage]{"list pending", listAsLeader}
+	// browseOp is listOp for a filter with Recurring or ByDue. An older broker refuses it.
+	browseOp = fanOut[wireFilter, wirePage]{"browse pending", listAsLeader}
+	matchOp  = fanOut[wireFilter, wireMatches]{
+		"count matching pending",
+		func(ctx context.Context, n *leaderView, f wireFilter) (wireMatches, error) {
+			return matchByPartition(ctx, n, f.filter())
+		},
+	}
+	timelineOp = fanOut[timelineRequest, timelinePart]{
+		"count pending by time",
+		func(ctx context.Context, n *leaderView, q timelineRequest) (timelinePart, error) {
+			return q.count(ctx, n, "")
 		},
 	}
 	getOp = fanOut[Command, wireRecord]{
@@ -64,11 +74,19 @@ var (
 	}
 )
 
+func listAsLeader(ctx context.Context, n *leaderView, f wireFilter) (wirePage, error) {
+	records, next, err := List(ctx, n, f.filter())
+	return pageToWire(records, next), err
+}
+
 // NewCluster registers the RPC handlers with which a broker serves the partitions that it leads.
 // pausesAtOnce bounds the partitions that are paused concurrently.
 func NewCluster(b *cluster.Broker, n Node, pausesAtOnce int) *Cluster {
 	c := &Cluster{b, n, pausesAtOnce}
 	listOp.serve(c)
+	browseOp.serve(c)
+	matchOp.serve(c)
+	timelineOp.serve(c)
 	getOp.serve(c)
 	countOp.serve(c)
 	histogramOp.serve(c)
@@ -83,12 +101,61 @@ func (c *Cluster) List(ctx context.Context, f Filter) (records []Record, next st
 	if _, err := f.check(); err != nil {
 		return nil, "", err
 	}
-	pages, err := listOp.gather(ctx, c, f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition),
+	op := listOp
+	if f.Recurring || f.ByDue {
+		op = browseOp
+	}
+	pages, err := op.gather(ctx, c, f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition),
 		filterToWire(f))
 	if err != nil {
 		return nil, "", err
 	}
 	return mergePages(&f, pages)
+}
+
+// Browse is like List, but leaves out the partitions whose leaders do not respond quickly.
+func (c *Cluster) Browse(ctx context.Context, f Filter) (page Page, _ error) {
+	if _, err := f.check(); err != nil {
+		return page, err
+	}
+	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
+	pages, unreachable, err := browseOp.gatherSome(ctx, c, s, filterToWire(f), nil)
+	if page.Unreachable = unreachable; err == nil {
+		page.Records, page.Next, err = mergePages(&f, pages)
+	}
+	return page, err
+}
+
+// Match is the cluster-wide form of the function Match.
+func (c *Cluster) Match(ctx context.Context, f Filter) (Matches, error) {
+	f.ByDue = false
+	if _, err := f.check(); err != nil {
+		return Matches{}, err
+	}
+	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
+	responses, unreachable, err := matchOp.gatherSome(ctx, c, s, filterToWire(f), nil)
+	if err != nil {
+		return Matches{}, err
+	}
+	m, err := mergeMatches(responses)
+	m.Unreachable = unreachable
+	return m, err
+}
+
+// CountByTime is the cluster-wide form of the function CountByTime.
+func (c *Cluster) CountByTime(
+	ctx context.Context, topic string, allows TopicFilter, r TimeRange,
+) (Timeline, error) {
+	q, s := timelineRequest{Range: r}, allows.scopeOf(c.node.Image(), topic, -1)
+	parts, unreachable, err := timelineOp.gatherSome(ctx, c, s, q, nil)
+	largest, isComplete := largestTopics(parts)
+	if err == nil && !isComplete {
+		q.Topics = largest
+		parts, unreachable, err = timelineOp.gatherSome(ctx, c, s, q, unreachable)
+	}
+	t := mergeTimeline(r, parts, largest)
+	t.Unreachable = unreachable
+	return t, err
 }
 
 // Get runs the function Get on the partition's leader.

@@ -19,6 +19,7 @@ type cursor struct {
 	partition int32
 	key       entry.Key // the first value that has not been scanned
 	byID      bool      // the list is sorted by id instead of key
+	byDue     bool      // the list is sorted by key.Due first, and then like any other
 	id        string    // the first value that has not been scanned
 }
 
@@ -26,6 +27,7 @@ type cursor struct {
 const (
 	cursorByKey = 1 // partition, key, topic
 	cursorByID  = 2 // partition, length of the topic, topic, ID
+	cursorByDue = 3 // like cursorByKey
 )
 
 // compare returns -1, 0 or 1 if the cursor is before, in or after a partition.
@@ -50,6 +52,9 @@ func (c *cursor) text() string {
 		return base64.RawURLEncoding.EncodeToString(append(b, c.id...))
 	}
 	b := be.AppendUint32([]byte{cursorByKey}, uint32(c.partition))
+	if c.byDue {
+		b[0] = cursorByDue
+	}
 	b = be.AppendUint64(b, uint64(c.key.Due))
 	b = be.AppendUint32(b, uint32(c.key.Epoch))
 	b = be.AppendUint64(b, uint64(c.key.Offset))
@@ -68,8 +73,8 @@ func parseCursor(text string) (c cursor, err error) {
 	switch {
 	case err != nil || len(b) <= head:
 		return c, badCursor(text)
-	case b[0] == cursorByKey && len(b) > fixed:
-		c.partition = int32(be.Uint32(b[1:]))
+	case (b[0] == cursorByKey || b[0] == cursorByDue) && len(b) > fixed:
+		c.partition, c.byDue = int32(be.Uint32(b[1:])), b[0] == cursorByDue
 		c.key.Due = timer.UnixMs(be.Uint64(b[5:]))
 		c.key.Epoch = batch.LeaderEpoch(be.Uint32(b[13:]))
 		c.key.Offset = timer.Offset(be.Uint64(b[17:]))

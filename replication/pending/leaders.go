@@ -20,6 +20,8 @@ import (
 const (
 	// leaderTimeout bounds the wait for a partition to get a leader. It is longer than an election.
 	leaderTimeout = 4 * time.Second
+	// partialTimeout bounds the wait for the leaders if a partial result will do.
+	partialTimeout = time.Second
 	// requestTimeout bounds a leader's work on one request.
 	requestTimeout = 15 * time.Second
 )
@@ -93,14 +95,9 @@ func (e fanOut[Q, A]) method() cluster.Method[request[Q], A] {
 // gather calls the leaders of all partitions in a scope. Each partition is covered by exactly one
 // response. With an error it also returns the responses that did arrive.
 func (e fanOut[Q, A]) gather(ctx context.Context, c *Cluster, s scope, body Q) ([]A, error) {
-	g := gathering[Q, A]{fanOut: e, b: c.broker, request: request[Q]{Scope: s, Body: body}}
-	if g.plan(c.node.Image()) != nil { // Another broker may have just created the topic.
-		if err := c.sync(ctx); err != nil {
-			return nil, err
-		}
-		if err := g.plan(c.node.Image()); err != nil {
-			return nil, err
-		}
+	g, err := e.begin(ctx, c, s, body)
+	if err != nil {
+		return nil, err
 	}
 	if err := c.broker.Retry(ctx, leaderTimeout, func() bool { return g.round(ctx) }); err != nil {
 		return g.responses, err
@@ -111,6 +108,65 @@ func (e fanOut[Q, A]) gather(ctx context.Context, c *Cluster, s scope, body Q) (
 			"see which brokers are down", ErrUnavailable, g.remaining[first])
 	}
 	return g.responses, g.err
+}
+
+// gatherSome is like gather, but waits only for partialTimeout, and does not call the brokers in
+// skip. unreachable lists the brokers because of which partitions are missing.
+func (e fanOut[Q, A]) gatherSome(
+	ctx context.Context, c *Cluster, s scope, body Q, skip []int32,
+) (responses []A, unreachable []int32, _ error) {
+	g, err := e.begin(ctx, c, s, body)
+	if err != nil {
+		return nil, nil, err
+	}
+	g.isPartial, g.skipped = true, slices.Clone(skip)
+	short, cancel := context.WithTimeout(ctx, partialTimeout)
+	defer cancel()
+	err = c.broker.Retry(short, partialTimeout, func() bool { return g.round(short) })
+	if short.Err() != nil {
+		err = ctx.Err()
+	}
+	if err = cmp.Or(g.err, err); err != nil {
+		return nil, nil, err
+	}
+	for id := range g.remaining {
+		unreachable = append(unreachable, c.blamedFor(id)...)
+	}
+	slices.Sort(unreachable)
+	return g.responses, slices.Compact(unreachable), nil
+}
+
+// blamedFor returns the leader of a Raft group that has not responded. If the group has no working
+// leader, it returns the members that are down, or else all members.
+func (c *Cluster) blamedFor(id metadata.ReplicaGroupID) []int32 {
+	view := c.broker.View()
+	leader := view.Leadership(id).Node
+	if leader != cluster.NoNode && !view.LacksQuorum(id) {
+		return []int32{leader}
+	}
+	var members []int32
+	if g := view.Image.ReplicaGroup(id); g != nil {
+		for _, m := range g.Members {
+			members = append(members, m.Node)
+		}
+	}
+	if down := slices.DeleteFunc(slices.Clone(members), view.IsAlive); len(down) > 0 {
+		return down
+	}
+	return members
+}
+
+func (e fanOut[Q, A]) begin(
+	ctx context.Context, c *Cluster, s scope, body Q,
+) (*gathering[Q, A], error) {
+	g := &gathering[Q, A]{fanOut: e, b: c.broker, request: request[Q]{Scope: s, Body: body}}
+	if g.plan(c.node.Image()) == nil {
+		return g, nil
+	}
+	if err := c.sync(ctx); err != nil { // Another broker may have just created the topic.
+		return nil, err
+	}
+	return g, g.plan(c.node.Image())
 }
 
 // gathering is the state of one call of gather.
@@ -124,6 +180,9 @@ type gathering[Q, A any] struct {
 	responses      []A
 	err            error // the first permanent error
 	wasInterrupted bool  // an earlier call had an unknown outcome
+
+	isPartial bool    // a partial result will do
+	skipped   []int32 // the brokers that are not called any more
 }
 
 func (g *gathering[Q, A]) plan(image *metadata.Image) error {
@@ -140,8 +199,9 @@ func (g *gathering[Q, A]) plan(image *metadata.Image) error {
 func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 	view, groups := g.b.View(), map[int32][]metadata.ReplicaGroupID{}
 	for _, id := range slices.Sorted(maps.Keys(g.remaining)) {
-		node := view.Leadership(id).Node
-		groups[node] = append(groups[node], id)
+		if node := view.Leadership(id).Node; !slices.Contains(g.skipped, node) {
+			groups[node] = append(groups[node], id)
+		}
 	}
 	nodes := slices.Sorted(maps.Keys(groups))
 	calls := make([]*cluster.Call[A], len(nodes))
@@ -152,7 +212,7 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 	}
 	isOver = true
 	for i, call := range calls {
-		response, err := call.Wait(ctx)
+		response, err := awaitCall(ctx, call)
 		asked := groups[nodes[i]]
 		switch e, isEffect := any(response).(effect); {
 		case err == nil && isEffect && !e.isDone() && g.wasInterrupted:
@@ -164,6 +224,12 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 			for _, id := range asked {
 				delete(g.remaining, id)
 			}
+		case g.isPartial &&
+			(ctx.Err() != nil || call.IsRefusedByOlderVersion() || errors.Is(err, ErrUnavailable)):
+			g.skipped = append(g.skipped, nodes[i])
+		case g.name == browseOp.name && call.IsRefusedByOlderVersion():
+			g.err = fmt.Errorf("%w: broker %d runs an older version of chronos, which cannot select "+
+				"recurring records; upgrade that broker", ErrUnavailable, nodes[i])
 		case errors.Is(err, errRetry), errors.Is(err, cluster.ErrNoResponse):
 			g.wasInterrupted = g.wasInterrupted || nodes[i] != cluster.NoNode
 			for _, id := range asked {
@@ -174,6 +240,17 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 		}
 	}
 	return isOver || g.err != nil
+}
+
+// awaitCall waits for a response. It also returns one that has arrived while the caller was waiting
+// for another broker until the end of ctx.
+func awaitCall[A any](ctx context.Context, call *cluster.Call[A]) (A, error) {
+	select {
+	case <-call.Done():
+		return call.Wait(context.WithoutCancel(ctx))
+	default:
+		return call.Wait(ctx)
+	}
 }
 
 // serve registers the RPC handler of the operation.

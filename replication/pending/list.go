@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
@@ -21,6 +22,9 @@ const (
 	// record.
 	pageScanMax      = 10_000
 	pageScanBytesMax = 64 << 20
+	// pageEntriesMax bounds the index entries that one page examines without reading their records. A
+	// seek in the index costs as much as seekEntries entries.
+	pageEntriesMax, seekEntries = 1_000_000, 100
 )
 
 // Filter selects pending records.
@@ -39,29 +43,60 @@ type Filter struct {
 	// ForCommand is set if the records are listed in order to be cancelled or moved. List then fails
 	// with ErrUnavailable rather than miss an acknowledged record, as it also does for a filter by ID.
 	ForCommand bool `json:"ForOrder,omitempty"`
+	// Recurring selects only recurring records. ByDue sorts the records of all partitions by due time.
+	// An older broker would ignore both, so it must never get such a filter. See browseOp.
+	Recurring bool `json:"Recurring,omitempty"`
+	ByDue     bool `json:"ByDue,omitempty"`
 	// Allows also applies to the cursors, which contain topic names.
 	Allows TopicFilter `json:"-"`
 }
 
-// List returns one page of pending records, sorted by topic, partition and due time. next is the
-// cursor of the following page, or empty at the end. A page reads at most pageScanMax records, so
-// it can be short or empty without being the last.
+// Page is one page of a list.
+type Page struct {
+	Records []Record
+	Next    string // the cursor of the following page, or empty at the end
+	// Unreachable lists the brokers whose partitions are missing from the page.
+	Unreachable []int32
+}
+
+// List returns one page of pending records, sorted by topic, partition and due time unless the
+// filter has ByDue. next is the cursor of the following page, or empty at the end. A page reads at
+// most pageScanMax records, so it can be short or empty without being the last.
 func List(
 	ctx context.Context, n Node, f Filter,
 ) (records []Record, next string, err error) {
+	l := newLister(ctx, &f)
+	next, err = l.run(n)
+	return l.records, next, err
+}
+
+func newLister(ctx context.Context, f *Filter) *lister {
+	return &lister{
+		ctx: ctx, f: f, reads: pageScanMax, bytes: pageScanBytesMax, entries: pageEntriesMax,
+	}
+}
+
+// run fills the page, and returns the cursor of the following one.
+func (l *lister) run(n Node) (next string, _ error) {
+	f := l.f
 	after, err := f.check()
 	if err != nil {
-		return nil, "", err
+		return "", err
 	}
 	parts, err := partitionsIn(f.Allows.Restrict(n, f.Topic), f.Topic, f.Partition)
 	if err != nil {
-		return nil, "", err
+		return "", err
 	}
-	l := lister{ctx: ctx, f: &f, reads: pageScanMax, bytes: pageScanBytesMax}
-	indexCtx, cancel := f.withTimeout(ctx)
+	if f.Recurring {
+		completeSummaries(l.ctx, schedulesOf(parts))
+	}
+	indexCtx, cancel := f.withTimeout(l.ctx)
 	defer cancel()
+	if f.ByDue {
+		return l.listByDue(indexCtx, parts, after)
+	}
 	for _, part := range parts {
-		begin := cursor{topic: part.Topic(), partition: part.Index(), byID: f.IDPrefix != ""}
+		begin := cursor{topic: part.Topic(), partition: part.Index(), byID: f.isByID()}
 		begin.key, begin.id = f.first()
 		switch c := after.compare(part); {
 		case c > 0:
@@ -70,18 +105,21 @@ func List(
 			begin = after
 		}
 		if err := f.updateIndex(indexCtx, part); err != nil {
-			return nil, "", err
+			return "", err
 		}
 		full, err := l.list(part, begin)
 		if err != nil {
-			return nil, "", err
+			return "", err
 		}
 		if full {
-			return l.records, l.next.text(), nil
+			return l.next.text(), nil
 		}
 	}
-	return l.records, "", nil
+	return "", nil
 }
+
+// isByID reports whether each partition's records are sorted by ID.
+func (f *Filter) isByID() bool { return f.IDPrefix != "" && !f.ByDue }
 
 // check validates the filter and decodes its cursor.
 func (f *Filter) check() (after cursor, err error) {
@@ -93,7 +131,7 @@ func (f *Filter) check() (after cursor, err error) {
 		return after, fmt.Errorf("%w: give an id or a prefix of ids, not both", ErrBadFilter)
 	}
 	after, err = parseCursor(f.Cursor)
-	if err == nil && f.Cursor != "" && after.byID != (f.IDPrefix != "") {
+	if err == nil && f.Cursor != "" && (after.byID != f.isByID() || after.byDue != f.ByDue) {
 		err = badCursor(f.Cursor)
 	}
 	return after, err
@@ -112,6 +150,12 @@ func (f *Filter) isDue(due timer.UnixMs) bool {
 	return (f.DueFrom == 0 && f.DueTo == 0 || due >= f.DueFrom) && (f.DueTo == 0 || due < f.DueTo)
 }
 
+// mayMatch reports whether a record may match the filter, as far as its index entry tells.
+func (f *Filter) mayMatch(e entry.Entry) bool {
+	return f.isDue(e.Due) && (!f.Recurring || e.Flags.Has(entry.Recurs)) &&
+		(f.IDPrefix == "" || e.Flags.Has(entry.HasID))
+}
+
 // lister builds one page.
 type lister struct {
 	ctx     context.Context
@@ -121,7 +165,12 @@ type lister struct {
 
 	reads    int // the remaining budget in records
 	bytes    int // the remaining budget in bytes
+	entries  int // the remaining budget in index entries
 	keyBytes int // the total size of the page's keys
+
+	// counts replaces records if isCounting is set.
+	isCounting bool
+	counts     []partitionMatches
 }
 
 // pageKeyBytesMax ends a page early: keys may be as large as records.
@@ -129,7 +178,8 @@ const pageKeyBytesMax = 4 << 20
 
 // isFull reports whether the page has reached one of its limits.
 func (l *lister) isFull() bool {
-	return len(l.records) == l.f.Limit || l.keyBytes >= pageKeyBytesMax || l.reads <= 0 || l.bytes <= 0
+	return len(l.records) == l.f.Limit || l.keyBytes >= pageKeyBytesMax || l.reads <= 0 ||
+		l.bytes <= 0 || l.entries <= 0
 }
 
 // list adds a partition's records, starting at a cursor. full is set if the page ended before the
@@ -140,40 +190,31 @@ func (l *lister) list(part *partition.Partition, from cursor) (full bool, err er
 		return l.listByID(part, from)
 	case l.f.IDPrefix != "":
 		return l.listByPrefix(part, from)
+	case l.isCounting && l.f.Key == nil && !l.f.Recurring && l.f.DueFrom == 0 && l.f.DueTo == 0:
+		l.count(part, part.Schedule().Pending())
+		return false, nil
 	}
-	for {
+	s := source{part: part, next: from.key}
+	for l.skip(&s); !s.isAtEnd(); {
 		if l.isFull() {
 			l.next = from
+			l.next.key = s.key()
 			return true, nil
 		}
-		limit := min(l.f.Limit-len(l.records), l.reads)
-		if l.f.Key != nil {
-			limit = min(LimitMax, l.reads) // Most records will not match the key.
+		limit := l.f.Limit - len(l.records)
+		if l.f.Key != nil || l.isCounting {
+			limit = 4 * LimitMax // Most records do not end up in the page.
 		}
-		var entries []entry.Entry
-		over := false
-		err := part.Schedule().ScanPending(from.key, limit, func(e entry.Entry) bool {
-			over = l.f.DueTo != 0 && e.Due >= l.f.DueTo
-			if over {
-				return false
-			}
-			entries = append(entries, e)
-			return true
-		})
-		if err != nil {
-			return false, part.ScheduleError(err)
+		if err := l.fill(&s, limit); err != nil {
+			return false, err
 		}
-		seen, err := l.add(part, entries)
+		seen, err := l.add(part, s.entries)
 		if err != nil {
 			return false, err
 		}
-		if seen > 0 {
-			from.key = entries[seen-1].Key.After()
-		}
-		if seen == len(entries) && (seen < limit || over) {
-			return false, nil
-		}
+		s.entries = s.entries[seen:]
 	}
+	return false, nil
 }
 
 // listByID adds the records that have the filter's ID.
@@ -182,17 +223,26 @@ func (l *lister) listByID(part *partition.Partition, from cursor) (full bool, er
 	if err != nil {
 		return false, part.ScheduleError(err)
 	}
-	entries = slices.DeleteFunc(entries, func(e entry.Entry) bool {
-		return e.Key.Less(from.key) || !l.f.isDue(e.Due)
-	})
-	slices.SortFunc(entries, func(a, b entry.Entry) int { return a.Key.Compare(b.Key) })
-	seen, err := l.add(part, entries)
+	entries = l.f.sorted(entries, from.key)
+	seen := 0
+	if !l.isFull() {
+		seen, err = l.add(part, entries)
+	}
 	if err != nil || seen == len(entries) {
 		return false, err
 	}
 	l.next = from
 	l.next.key = entries[seen].Key
 	return true, nil
+}
+
+// sorted sorts the entries that may match the filter and are not below from, and drops the others.
+func (f *Filter) sorted(entries []entry.Entry, from entry.Key) []entry.Entry {
+	entries = slices.DeleteFunc(entries, func(e entry.Entry) bool {
+		return e.Key.Less(from) || !f.mayMatch(e)
+	})
+	entry.Sort(entries)
+	return entries
 }
 
 // listByPrefix adds the records whose IDs have the filter's prefix, starting at the cursor's ID.
@@ -216,9 +266,12 @@ func (l *lister) listByPrefix(part *partition.Partition, from cursor) (full bool
 				return false, part.ScheduleError(err)
 			}
 			from.id = id + "\x00" // the smallest ID after id
-			if !ok || !l.f.isDue(e.Due) {
+			if !ok || !l.f.mayMatch(e) {
 				l.reads--
 				continue
+			}
+			if l.isCounting && l.f.Key == nil {
+				l.reads-- // for the lookup
 			}
 			if _, err := l.add(part, []entry.Entry{e}); err != nil {
 				return false, err
@@ -231,14 +284,18 @@ func (l *lister) listByPrefix(part *partition.Partition, from cursor) (full bool
 }
 
 // add reads the records of the entries and adds those that match, until the page is full. It
-// returns the number of entries that it has processed.
+// returns the number of entries that it has processed, which includes the first.
 func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int, err error) {
 	if len(entries) == 0 {
 		return 0, nil
 	}
+	if l.isCounting && l.f.Key == nil {
+		l.count(part, int64(len(entries)))
+		return len(entries), l.ctx.Err()
+	}
 	delivering := part.Schedule().Delivering(entries)
 	for i, e := range entries {
-		if l.isFull() {
+		if i > 0 && l.isFull() {
 			return i, nil
 		}
 		if err := l.ctx.Err(); err != nil {
@@ -254,6 +311,13 @@ func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int
 			return i, err
 		}
 		if l.f.Key != nil && (staged.Record.Key == nil || !bytes.Equal(l.f.Key, r.Key)) {
+			continue
+		}
+		if !strings.HasPrefix(r.ID, l.f.IDPrefix) {
+			continue
+		}
+		if l.isCounting {
+			l.count(part, 1)
 			continue
 		}
 		if delivering[i] {

@@ -46,12 +46,15 @@ func mergePages(f *Filter, pages []wirePage) (records []Record, next string, err
 func (f *Filter) cursorAt(r *Record) cursor {
 	return cursor{
 		topic: r.Topic, partition: r.Partition, key: entry.Key{Due: r.Due, Position: r.Position},
-		byID: f.IDPrefix != "", id: r.ID,
+		byID: f.isByID(), byDue: f.ByDue, id: r.ID,
 	}
 }
 
 // compareCursors defines the sort order of a list.
 func compareCursors(a, b cursor) int {
+	if a.byDue && a.key.Due != b.key.Due {
+		return cmp.Compare(a.key.Due, b.key.Due)
+	}
 	within := a.key.Compare(b.key)
 	if a.byID {
 		within = strings.Compare(a.id, b.id)

@@ -2,6 +2,7 @@ package pending
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,21 @@ type Record struct {
 	// Only a recurring record has these options. Due includes the offset of the jitter.
 	Overlap batch.Overlap  `json:"Overlap,omitempty"`
 	Jitter  staging.Jitter `json:"Jitter,omitzero"`
+	// Scheduled is the time from which the next run is computed, if a move has changed Due.
+	Scheduled timer.UnixMs `json:"Scheduled,omitempty"`
+}
+
+// Recurs reports whether r is a recurring record.
+func (r *Record) Recurs() bool { return r.Cron != "" || r.Every > 0 }
+
+// NextRuns returns the next few due times, beginning with r.Due.
+func (r *Record) NextRuns(now timer.UnixMs) []timer.UnixMs {
+	rule := staging.Recurrence{
+		Cron: r.Cron, Tz: r.Tz, Every: r.Every, Count: r.Count, Until: cmp.Or(r.Until, entry.Never),
+		Jitter: r.Jitter,
+	}
+	return rule.Runs(r.Position.Occurrence, r.Due, cmp.Or(r.Scheduled, r.Due), now,
+		cmp.Or(r.Expire, entry.Never))
 }
 
 // errNoLongerPending means that a record was delivered or cancelled, and removed from the staging
@@ -77,6 +93,15 @@ func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, err
 	}
 	if options.Recur.HasUntil() {
 		r.Until = options.Recur.Until
+	}
+	switch {
+	case !r.Recurs():
+	case e.Occurrence == 0 && staged.Decision.Due != e.Due:
+		r.Scheduled = staged.Decision.Due
+	case e.Flags.Has(entry.Moved):
+		if r.Scheduled, err = part.Schedule().Scheduled(e); err != nil {
+			return Record{}, staged, part.ScheduleError(err)
+		}
 	}
 	return r, staged, nil
 }

@@ -9,6 +9,8 @@
 // rescheduled records to keys (Override). It also offers an auxiliary keyspace (Aux), in which
 // package dedup stores message IDs.
 //
+// A Summary of each partition answers operators' queries about due times from memory.
+//
 // timer/DESIGN.md covers full disks, corruption and compaction backlogs. timer/FORMAT.md describes
 // the keys.
 package index

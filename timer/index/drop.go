@@ -5,7 +5,9 @@ import "github.com/cockroachdb/pebble/v2"
 // Drop deletes all data of the partition except its auxiliary keyspace.
 func (ix *Pebble) Drop(p PartitionNumber) error {
 	ix.filters.drop(p)
-	return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides)
+	return ix.Summary(p).reset(func() error {
+		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary)
+	})
 }
 
 // Purge deletes all data of a deleted partition, including its auxiliary keyspace. It does no
@@ -15,7 +17,8 @@ func (ix *Pebble) Purge(p PartitionNumber) error {
 		return err
 	}
 	ix.filters.drop(p)
-	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux)
+	ix.summaries.remove(p)
+	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary)
 }
 
 // dropUsed deletes the partition's keys in the given keyspaces, skipping empty ones. After each

@@ -41,6 +41,12 @@ type Change struct {
 	// RemoveFrom and RemoveTo additionally delete the key range [RemoveFrom, RemoveTo), which may be
 	// empty.
 	RemoveFrom, RemoveTo entry.Key
+	// The next three fields only serve the Summary. Rekeyed is the number of entries at the start of
+	// Update that have a new key. RemoveRecurring repeats the removed keys of recurring records.
+	// merged has the keys that MergeRemovals has taken out of Remove.
+	Rekeyed         int
+	RemoveRecurring []entry.Key
+	merged          []entry.Key
 	// Applied is stored unless it is nil. A rebuild omits it until the last change, so that an
 	// incomplete index is rebuilt again.
 	Applied *Applied
@@ -50,7 +56,7 @@ type Change struct {
 func (c *Change) Reset() {
 	*c = Change{
 		Add: c.Add[:0], Update: c.Update[:0], Remove: c.Remove[:0], IDs: c.IDs[:0],
-		Overrides: c.Overrides[:0],
+		Overrides: c.Overrides[:0], RemoveRecurring: c.RemoveRecurring[:0],
 	}
 }
 
@@ -115,9 +121,8 @@ type Index interface {
 	// ListIDs returns up to limit schedule IDs that have the prefix, in ascending order starting at
 	// from.
 	ListIDs(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)
-	// EntryBytes estimates the disk space of the entries in [from, to) without reading them. Unflushed
-	// entries are not counted.
-	EntryBytes(p PartitionNumber, from, to entry.Key) (uint64, error)
+	// Summary returns the summary of the partition's due times. It is valid after Load or Drop.
+	Summary(p PartitionNumber) *Summary
 	// Override returns the due-time override of the record with the given first position, if it has
 	// one.
 	Override(p PartitionNumber, first entry.Position) (ov Override, ok bool, err error)
@@ -151,11 +156,12 @@ func (c *Change) MergeRemovals(from, to entry.Key) {
 	if len(c.Remove) < rangeRemovesMin || !from.Less(to) {
 		return
 	}
-	kept := c.Remove[:0]
-	for _, k := range c.Remove {
+	kept := 0
+	for i, k := range c.Remove {
 		if !k.Less(to) {
-			kept = append(kept, k)
+			c.Remove[kept], c.Remove[i] = k, c.Remove[kept]
+			kept++
 		}
 	}
-	c.Remove, c.RemoveFrom, c.RemoveTo = kept, from, to
+	c.Remove, c.merged, c.RemoveFrom, c.RemoveTo = c.Remove[:kept], c.Remove[kept:], from, to
 }

@@ -18,6 +18,7 @@ const (
 	spaceIDs       byte = 3 // partition, schedule ID -> entry key
 	spaceOverrides byte = 4 // partition, epoch, offset -> Override
 	spaceAux       byte = 5 // partition, any bytes -> see Aux
+	spaceSummary   byte = 6 // partition -> stamp, dues.Summary
 )
 
 const (

@@ -4,8 +4,6 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file has the queries for operators and metrics.
@@ -31,15 +29,6 @@ func (ix *Pebble) ListIDs(
 		ids = append(ids, id)
 	}
 	return ids, ix.handleError("scan schedule IDs", it.Close())
-}
-
-// EntryBytes implements Index.
-func (ix *Pebble) EntryBytes(p PartitionNumber, from, to entry.Key) (uint64, error) {
-	if err := ix.check(); err != nil {
-		return 0, err
-	}
-	n, err := ix.db.EstimateDiskUsage(appendEntryKey(nil, p, from), appendEntryKey(nil, p, to))
-	return n, ix.handleError("estimate", err)
 }
 
 // DiskBytes returns how much disk space the index takes.

@@ -58,10 +58,11 @@ type Pebble struct {
 	logger *zap.Logger
 	lock   io.Closer // directory lock, held across all attempts to open
 
-	backlog  backlog
-	filters  idFilters
-	database *database  // does not change after Open
-	db       *pebble.DB // same as database.db
+	backlog   backlog
+	filters   idFilters
+	summaries summaries
+	database  *database  // does not change after Open
+	db        *pebble.DB // same as database.db
 
 	serving   chan struct{} // closed when Open succeeds
 	closing   chan struct{} // closed by Interrupt
@@ -80,6 +81,7 @@ func Open(fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
 		serving: make(chan struct{}), closing: make(chan struct{}),
 		filters: idFilters{readsMin: idReadsMin},
 	}
+	ix.summaries.mu.of = map[PartitionNumber]*Summary{}
 	if err := fs.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("create schedule index %s: %w", dir, err)
 	}
@@ -203,7 +205,10 @@ func (ix *Pebble) Load(p PartitionNumber) (Applied, bool, error) {
 		return Applied{}, false, ix.handleError("load", err)
 	}
 	a, ok := appliedOf(v)
-	return a, ok, ix.handleError("load", closer.Close())
+	if err := closer.Close(); err != nil || !ok {
+		return a, ok, ix.handleError("load", err)
+	}
+	return a, true, ix.Summary(p).load(&a)
 }
 
 // Get implements Index.
@@ -332,11 +337,11 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 		}
 	}
 	if len(c.IDs) == 0 {
-		return ix.handleError("commit", ix.commit(b))
+		return ix.handleError("commit", ix.Summary(p).commit(b, c))
 	}
 	filter := ix.filters.of(p, true)
 	filter.update(c.IDs)
-	if err := ix.commit(b); err != nil || !filter.needsBuild() {
+	if err := ix.Summary(p).commit(b, c); err != nil || !filter.needsBuild() {
 		return ix.handleError("commit", err)
 	}
 	return ix.readIDs(filter, p, max(ix.filters.readsMin, idReadsPer*len(c.IDs)))
@@ -491,7 +496,10 @@ func (ix *Pebble) Close() error {
 		return ix.check()
 	}
 	ix.Interrupt()
-	err := ix.Flush()
+	err := ix.storeSummaries()
+	if err == nil {
+		err = ix.Flush()
+	}
 	ix.closed.Store(true)
 	if err == nil {
 		err = ix.database.guard(ix.db.Close)

@@ -106,6 +106,25 @@ func (r Recurrence) Next(n entry.Occurrence, before, now UnixMs) (due UnixMs, ok
 	return due + offset, ok && due <= r.Until, nil
 }
 
+// runsMax is the number of due times that Runs returns at most.
+const runsMax = 5
+
+// Runs returns the next due times of a record, if each run is delivered on time but not before now.
+// The first is occurrence n, which is due at due and was scheduled for scheduled. A later run that
+// is due after expire is left out.
+func (r Recurrence) Runs(n entry.Occurrence, due, scheduled, now, expire UnixMs) []UnixMs {
+	runs := []UnixMs{due}
+	for r.recurs() && len(runs) < runsMax {
+		n++
+		next, ok, err := r.Next(n, scheduled, max(due, now))
+		if err != nil || !ok || next > expire { // A schedule also ends the recurrence after an error.
+			break
+		}
+		runs, due, scheduled = append(runs, next), next, next
+	}
+	return runs
+}
+
 // These bits in the first byte of the encoded options indicate which fields follow, in this order.
 const (
 	optID byte = 1 << iota

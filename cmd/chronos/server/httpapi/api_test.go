@@ -66,6 +66,7 @@ func TestGetShowsBytesAsTheyAre(t *testing.T) {
 	const want = `{"topic":"orders","partition":0,"position":"1.2.3","state":"pending",` +
 		`"due":"2026-11-24T17:00:00.000Z","due_ms":1795539600000,"appended_ms":0,"created_ms":0,` +
 		`"id_base64":"/g==","key_base64":"/wA=","recurrence":{"cron":"0 9 * * *","tz":"Europe/Berlin","count":4},` +
+		`"next_runs_ms":[1795539600000],` +
 		`"bytes":0,"value":"<a> & \"é\"","headers":[{"name":"null"},{"name":"raw","value_base64":"gA=="},` +
 		`{"name":"e","value":""}]}` + "\n"
 	if got := w.Body.String(); got != want {

@@ -19,6 +19,11 @@ type Schedules interface {
 	ListPending(
 		context.Context, pending.Filter,
 	) (page []pending.Record, next string, err error)
+	BrowsePending(context.Context, pending.Filter) (pending.Page, error)
+	MatchPending(context.Context, pending.Filter) (pending.Matches, error)
+	PendingTimeline(
+		ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
+	) (pending.Timeline, error)
 	GetPending(
 		topic string, partition int32, p entry.Position,
 	) (pending.Record, error)

@@ -87,6 +87,7 @@ type filterBody struct {
 	Prefix64  *string    `json:"id_prefix_base64"`
 	DueFrom   *timestamp `json:"due_from"`
 	DueTo     *timestamp `json:"due_to"`
+	Recurring *bool      `json:"recurring"`
 	Limit     *int32     `json:"limit"`
 	Cursor    string     `json:"cursor"`
 }
@@ -114,6 +115,9 @@ func (b filterBody) filter() (f pending.Filter, err error) {
 	}
 	if err := b.ids(&f); err != nil {
 		return f, err
+	}
+	if f.Recurring = b.Recurring != nil; f.Recurring && !*b.Recurring {
+		return f, invalidf("recurring is false; set it to true, or leave it out to match all records")
 	}
 	if b.DueFrom != nil {
 		f.DueFrom = timer.UnixMs(*b.DueFrom)

@@ -35,7 +35,7 @@ type CancelledJobs struct {
 
 // cancelJobs returns nil unless f selects by nothing but a schedule ID and a place.
 func (c *call) cancelJobs(f *pending.Filter, isDryRun bool) (*CancelledJobs, error) {
-	if f.ID == "" || f.Key != nil || f.DueFrom != 0 || f.DueTo != 0 {
+	if f.ID == "" || f.Key != nil || f.DueFrom != 0 || f.DueTo != 0 || f.Recurring {
 		return nil, nil //nolint:nilnil // The response then has no counts.
 	}
 	jobs, err := c.shares.CancelJobs(c.ctx, shares.JobCancellation{

@@ -18,7 +18,7 @@ type restricted interface {
 }
 
 func (b filterBody) restrictions() []string {
-	fields := []string{"partition", "due_from", "due_to", "limit"}
+	fields := []string{"partition", "due_from", "due_to", "recurring", "limit"}
 	if b.Key == nil && b.KeyBase64 == nil {
 		fields = append(fields, "key", "key_base64")
 	}

@@ -37,7 +37,8 @@ paths:
       x-permission: Read on the topic; without a topic, only the permitted topics are included
       summary: List pending records
       description: >-
-        The server chooses the order, which is by due time within a partition. Filtering by key
+        Without the parameter order, the server chooses the order, which is by due time within a
+        partition. With order or recurring, a page is partial if a broker does not respond. Filtering by key
         requires reading the records, so one page scans at most 10,000 records or 64 MiB, and its
         cursor continues from there.
       parameters:
@@ -51,6 +52,8 @@ paths:
         - { $ref: "#/components/parameters/id_prefix_base64" }
         - { $ref: "#/components/parameters/due_from" }
         - { $ref: "#/components/parameters/due_to" }
+        - { $ref: "#/components/parameters/recurring" }
+        - { $ref: "#/components/parameters/order" }
         - { $ref: "#/components/parameters/limit" }
         - { $ref: "#/components/parameters/cursor" }
       responses:
@@ -126,7 +129,7 @@ paths:
           description: >-
             Buckets relative to the current time. The first bucket counts overdue records. The
             earliest million records are counted exactly. The distribution of the rest is estimated
-            from the size of the index, and each bucket reports its estimated part.
+            from a sample, and each bucket reports its estimated part.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Histogram" }
@@ -139,6 +142,98 @@ paths:
                   - { within_ms: 1000, pending: 2, estimated: 0 }
                   - { within_ms: 60000, pending: 40, estimated: 0 }
                   - { within_ms: null, pending: 1000, estimated: 0 }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/timeline:
+    get:
+      operationId: timelineOfSchedules
+      x-permission: Describe on the topic; without a topic, only the permitted topics are included
+      summary: Count pending records by topic and due time
+      description: >-
+        Bucket i has the records that are due from from + i * step_ms, and before the next bucket. A recurring record
+        counts once, at its next run. The counts are exact up to a million pending records. Beyond that, a wide range
+        is estimated from a sample, and a bucket with a count above 0 still has a record.
+      parameters:
+        - { $ref: "#/components/parameters/topic" }
+        - name: from
+          in: query
+          description: The start of the first bucket; the default is the server's time
+          schema: { $ref: "#/components/schemas/Moment" }
+        - { name: step_ms, in: query, description: The length of a bucket, schema: { type: integer, minimum: 1, default: 60000 } }
+        - { name: buckets, in: query, schema: { type: integer, minimum: 1, maximum: 240, default: 60 } }
+      responses:
+        "200":
+          description: The counts
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Timeline" }
+              example:
+                now_ms: 1795539600000
+                from_ms: 1795539600000
+                step_ms: 3600000
+                pending: 1042
+                before: 0
+                after: 1000
+                estimated: false
+                first_due_ms: 1795539660000
+                last_due_ms: 1798131600000
+                series: [{ topic: orders, total: 42, counts: [2, 0, 40] }]
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/matches:
+    get:
+      operationId: countMatches
+      x-permission: Read on the topic; without a topic, only the permitted topics are included
+      summary: Count the pending records that match a filter
+      description: >-
+        Counts what a list or a bulk command with the same filter would reach. One request examines up to a million
+        index entries, or 10,000 records for a filter by key or ID prefix. Follow the cursor and add up the pages.
+        The parameters order and limit have no effect.
+      parameters:
+        - { $ref: "#/components/parameters/topic" }
+        - { $ref: "#/components/parameters/partition" }
+        - { $ref: "#/components/parameters/key" }
+        - { $ref: "#/components/parameters/key_base64" }
+        - { $ref: "#/components/parameters/id" }
+        - { $ref: "#/components/parameters/id_base64" }
+        - { $ref: "#/components/parameters/id_prefix" }
+        - { $ref: "#/components/parameters/id_prefix_base64" }
+        - { $ref: "#/components/parameters/due_from" }
+        - { $ref: "#/components/parameters/due_to" }
+        - { $ref: "#/components/parameters/recurring" }
+        - { $ref: "#/components/parameters/order" }
+        - { $ref: "#/components/parameters/limit" }
+        - { $ref: "#/components/parameters/cursor" }
+      responses:
+        "200":
+          description: One page of the count
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Matches" }
+              example: { matched: 1042 }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/preview:
+    post:
+      operationId: previewSchedule
+      x-permission: None for an authenticated client; an anonymous client needs Describe on some topic
+      summary: Compute the first runs of a schedule
+      description: >-
+        Nothing is stored. The schedule is checked as if a record had it, except for the limits of a topic.
+        With jitter, the runs are one possible outcome.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/NewSchedule" }
+            example: { cron: 30 9 * * MON-FRI, tz: Europe/Berlin, count: 2 }
+      responses:
+        "200":
+          description: The runs
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Preview" }
+              example: { runs_ms: [1795595400000, 1795681800000] }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/schedules/jobs:
@@ -1218,6 +1313,16 @@ components:
       in: query
       description: Only records due before this time
       schema: { $ref: "#/components/schemas/Moment" }
+    recurring:
+      name: recurring
+      in: query
+      description: With true, only recurring records. The value false is refused
+      schema: { type: boolean }
+    order:
+      name: order
+      in: query
+      description: Sorts the records of all topics and partitions by due time
+      schema: { type: string, enum: [due] }
     limit:
       name: limit
       in: query
@@ -1615,6 +1720,10 @@ components:
       properties:
         schedules: { type: array, items: { $ref: "#/components/schemas/Schedule" } }
         next_cursor: { type: string, description: Absent on the last page }
+        unreachable:
+          type: array
+          items: { type: integer }
+          description: The brokers whose partitions are missing, because they are down, slow or of an older version
     Schedule:
       type: object
       required: [topic, partition, position, state, due_ms, appended_ms, created_ms, bytes]
@@ -1655,6 +1764,11 @@ components:
               description: What a share group does with a run while an earlier run is unfinished. Absent for allow.
             jitter_ms: { type: integer, description: Length of the jitter window }
             jitter_offset_ms: { type: integer, description: The delay within that window that due_ms and every later run include }
+        next_runs_ms:
+          type: array
+          maxItems: 5
+          items: { type: integer }
+          description: The next due times of a recurring record, beginning with due_ms
         bytes: { type: integer, description: Size of key and value }
         value: { type: string, description: "Absent in lists, and if the value is null" }
         value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
@@ -1701,24 +1815,31 @@ components:
           minLength: 1
           maxLength: 255
           description: The record's message ID. The topic must have deduplication on
-        schedule:
-          type: object
-          additionalProperties: false
-          minProperties: 1
-          description: Each field sets a chronos-schedule- header, and follows that header's rules
-          properties:
-            in: { $ref: "#/components/schemas/Duration" }
-            due: { $ref: "#/components/schemas/Moment" }
-            jitter: { type: string, description: "A duration, over which the due time is spread at random" }
-            expire: { $ref: "#/components/schemas/Moment" }
-            id: { type: string, description: The record replaces the pending record with this schedule ID }
-            cancel: { type: string, description: Cancels the pending record with this schedule ID }
-            cron: { type: string }
-            every: { type: string, description: A duration of 100ms or more }
-            tz: { type: string, description: An IANA time zone }
-            count: { type: [integer, string], minimum: 1 }
-            until: { $ref: "#/components/schemas/Moment" }
-            overlap: { type: string, description: "allow, wait or skip" }
+        schedule: { $ref: "#/components/schemas/NewSchedule" }
+    NewSchedule:
+      type: object
+      additionalProperties: false
+      minProperties: 1
+      description: Each field sets a chronos-schedule- header, and follows that header's rules
+      properties:
+        in: { $ref: "#/components/schemas/Duration" }
+        due: { $ref: "#/components/schemas/Moment" }
+        jitter: { type: string, description: "A duration, over which the due time is spread at random" }
+        expire: { $ref: "#/components/schemas/Moment" }
+        id: { type: string, description: The record replaces the pending record with this schedule ID }
+        cancel: { type: string, description: Cancels the pending record with this schedule ID }
+        cron: { type: string }
+        every: { type: string, description: A duration of 100ms or more }
+        tz: { type: string, description: An IANA time zone }
+        count: { type: [integer, string], minimum: 1 }
+        until: { $ref: "#/components/schemas/Moment" }
+        overlap: { type: string, description: "allow, wait or skip" }
+    Preview:
+      type: object
+      required: [runs_ms]
+      properties:
+        runs_ms: { type: array, maxItems: 5, items: { type: integer }, description: Empty for a cancellation }
+        warnings: { type: array, items: { type: string } }
     Produced:
       type: object
       required: [receipts]
@@ -1762,6 +1883,45 @@ components:
                 description: The earliest due time among the records that are not already being delivered
               paused: { type: boolean }
         more: { type: boolean, description: The list of partitions is truncated }
+    Timeline:
+      type: object
+      required: [now_ms, from_ms, step_ms, pending, before, after, estimated, series]
+      properties:
+        now_ms: { type: integer, description: The server's time }
+        from_ms: { type: integer }
+        step_ms: { type: integer }
+        pending: { type: integer, description: "Exact total, equal to before, after and the totals of the series" }
+        before: { type: integer, description: Records that are due before from_ms }
+        after: { type: integer, description: Records that are due after the last bucket }
+        estimated: { type: boolean, description: Some of the numbers other than pending are estimates }
+        first_due_ms: { type: integer, description: "The earliest due time, also outside of the range" }
+        last_due_ms: { type: integer, description: "The latest due time, also outside of the range" }
+        series:
+          type: array
+          description: >-
+            The 6 topics with the most records in the range, largest first. If other topics have records in the range,
+            one series without a topic follows for them
+          items:
+            type: object
+            required: [total, counts]
+            properties:
+              topic: { type: string }
+              total: { type: integer }
+              counts: { type: array, items: { type: integer }, description: One number for each bucket }
+        unreachable:
+          type: array
+          items: { type: integer }
+          description: The brokers whose partitions are missing, because they are down, slow or of an older version
+    Matches:
+      type: object
+      required: [matched]
+      properties:
+        matched: { type: integer, description: The matching records of this page }
+        next_cursor: { type: string, description: Absent on the last page }
+        unreachable:
+          type: array
+          items: { type: integer }
+          description: The brokers whose partitions are missing, because they are down, slow or of an older version
     Histogram:
       type: object
       required: [now_ms, pending, estimated, buckets]
@@ -1806,6 +1966,7 @@ components:
         id_prefix_base64: { type: string }
         due_from: { $ref: "#/components/schemas/Moment" }
         due_to: { $ref: "#/components/schemas/Moment" }
+        recurring: { type: boolean, description: "With true, only recurring records. The value false is refused" }
         limit: { type: integer, minimum: 1, maximum: 1000, default: 100 }
         cursor: { type: string }
     MoveMany:
@@ -1826,6 +1987,7 @@ components:
         id_prefix_base64: { type: string }
         due_from: { $ref: "#/components/schemas/Moment" }
         due_to: { $ref: "#/components/schemas/Moment" }
+        recurring: { type: boolean, description: "With true, only recurring records. The value false is refused" }
         limit: { type: integer, minimum: 1, maximum: 1000, default: 100 }
         cursor: { type: string }
         due: { $ref: "#/components/schemas/Moment" }

@@ -45,7 +45,7 @@ func (q query) text(name string, mayBeEmpty bool) (*string, error) {
 	return &all[0], nil
 }
 
-// filter parses the parameters listed in filterQuery.
+// filter parses the parameters listed in filterQuery, except for order.
 func (q query) filter() (f filterBody, err error) {
 	text := func(name string) (p *string) {
 		if err == nil {
@@ -62,6 +62,12 @@ func (q query) filter() (f filterBody, err error) {
 	f.Prefix, f.Prefix64 = text("id_prefix"), text("id_prefix_base64")
 	f.DueFrom = timeParam(text("due_from"), "due_from", &err)
 	f.DueTo = timeParam(text("due_to"), "due_to", &err)
+	if t := text("recurring"); t != nil {
+		isSet, parseErr := strconv.ParseBool(*t)
+		if f.Recurring = &isSet; parseErr != nil {
+			err = invalidf("recurring is %.40q; set it to true, or leave it out", *t)
+		}
+	}
 	f.Limit = int32Param(text("limit"), "limit", &err)
 	if t := text("cursor"); t != nil {
 		f.Cursor = *t

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -28,7 +29,8 @@ type Schedule struct {
 	Key       *string `json:"key,omitempty"`
 	KeyBase64 *string `json:"key_base64,omitempty"`
 
-	Recurrence *Recurrence `json:"recurrence,omitempty"`
+	Recurrence *Recurrence    `json:"recurrence,omitempty"`
+	NextRunsMs []timer.UnixMs `json:"next_runs_ms,omitempty"` // begins with DueMs
 
 	Bytes       int32    `json:"bytes"` // size of key and value
 	Value       *string  `json:"value,omitempty"`
@@ -58,11 +60,12 @@ type Header struct {
 
 // Page is one page of a list of pending records.
 type Page struct {
-	Schedules  []Schedule `json:"schedules"`
-	NextCursor string     `json:"next_cursor,omitempty"` // absent on the last page
+	Schedules   []Schedule `json:"schedules"`
+	NextCursor  string     `json:"next_cursor,omitempty"` // absent on the last page
+	Unreachable []int32    `json:"unreachable,omitempty"`
 }
 
-func scheduleOf(r pending.Record) Schedule {
+func scheduleOf(r pending.Record, now timer.UnixMs) Schedule {
 	key := octetsOf(r.Key)
 	s := Schedule{
 		Topic: r.Topic, Partition: r.Partition, Position: r.Position.String(), State: r.State,
@@ -73,7 +76,8 @@ func scheduleOf(r pending.Record) Schedule {
 		id := octetsOf([]byte(r.ID))
 		s.ID, s.IDBase64 = id.Text, id.Base64
 	}
-	if r.Cron != "" || r.Every > 0 {
+	if r.Recurs() {
+		s.NextRunsMs = r.NextRuns(now)
 		s.Recurrence = &Recurrence{
 			Cron: r.Cron, Tz: r.Tz, EveryMs: r.Every.Milliseconds(), Count: r.Count, UntilMs: r.Until,
 			JitterMs: r.Jitter.Window.Milliseconds(), JitterOffsetMs: r.Jitter.Offset.Milliseconds(),
@@ -94,24 +98,41 @@ func headersOf(all []batch.Header) []Header {
 	return headers
 }
 
-// listSchedules returns one page of pending records.
-func listSchedules(c *call) (any, error) {
+// listFilter parses the parameters listed in filterQuery.
+func (c *call) listFilter() (f pending.Filter, err error) {
 	body, err := c.query.filter()
 	if err != nil {
-		return nil, err
+		return f, err
 	}
-	f, err := body.filter()
-	if err != nil {
-		return nil, err
+	if f, err = body.filter(); err != nil {
+		return f, err
+	}
+	order, err := c.query.text("order", false)
+	if f.ByDue = order != nil; f.ByDue && !strings.EqualFold(*order, "due") {
+		return f, invalidf("order is %.40q; set it to due, or leave it out", *order)
 	}
 	f.Allows = c.allows
-	records, next, err := c.schedules.ListPending(c.ctx, f)
+	return f, err
+}
+
+// listSchedules returns one page of pending records.
+func listSchedules(c *call) (any, error) {
+	f, err := c.listFilter()
 	if err != nil {
 		return nil, err
 	}
-	page := Page{Schedules: make([]Schedule, 0, len(records)), NextCursor: next}
-	for _, r := range records {
-		page.Schedules = append(page.Schedules, scheduleOf(r))
+	var found pending.Page
+	if f.ByDue || f.Recurring {
+		found, err = c.schedules.BrowsePending(c.ctx, f)
+	} else { // Older clients do not know of partial pages.
+		found.Records, found.Next, err = c.schedules.ListPending(c.ctx, f)
+	}
+	if err != nil {
+		return nil, err
+	}
+	page, now := Page{[]Schedule{}, found.Next, found.Unreachable}, c.now()
+	for _, r := range found.Records {
+		page.Schedules = append(page.Schedules, scheduleOf(r, now))
 	}
 	return page, nil
 }
@@ -126,7 +147,7 @@ func getSchedule(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := scheduleOf(r)
+	s := scheduleOf(r, c.now())
 	value := octetsOf(r.Value)
 	s.Value, s.ValueBase64 = value.Text, value.Base64
 	s.Headers = headersOf(r.Headers)

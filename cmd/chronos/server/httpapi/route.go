@@ -39,7 +39,7 @@ const (
 // filterQuery lists the query parameters that select records.
 var filterQuery = []string{
 	"topic", "partition", "key", "key_base64", "id", "id_base64", "id_prefix", "id_prefix_base64",
-	"due_from", "due_to", "limit", "cursor",
+	"due_from", "due_to", "recurring", "order", "limit", "cursor",
 }
 
 var routes = []route{
@@ -55,6 +55,18 @@ var routes = []route{
 	{
 		method: "GET", path: "/v1/schedules/histogram", query: []string{"topic"}, scans: true,
 		check: onQueriedTopics(acl.Describe), handle: histogramOfSchedules,
+	},
+	{
+		method: "GET", path: "/v1/schedules/timeline", query: timelineQuery, scans: true,
+		check: onQueriedTopics(acl.Describe), handle: timelineOfSchedules,
+	},
+	{
+		method: "GET", path: "/v1/schedules/matches", query: filterQuery, scans: true,
+		check: onQueriedTopics(acl.Read), handle: countMatches,
+	},
+	{
+		method: "POST", path: "/v1/schedules/preview", body: true,
+		check: onQueriedTopics(acl.Describe), handle: previewSchedule,
 	},
 	{
 		method: "GET", path: "/v1/schedules/jobs",

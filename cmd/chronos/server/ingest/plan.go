@@ -122,17 +122,25 @@ func (t *target) check(r *Record, alone batch.Batch) (c batch.Control, err error
 	if err := t.checkOptions(r); err != nil {
 		return c, err
 	}
-	c, err = t.parseControl(alone)
-	if refusal, ok := errors.AsType[*batch.ControlError](err); ok && r.options[refusal.Header] != "" {
-		return c, invalidf("%s: %s", r.options[refusal.Header], refusal.Reason)
-	} else if ok {
-		return c, r.errorf(ErrInvalid, "%v", refusal)
+	if c, err = t.parseControl(alone); err != nil {
+		return c, r.explain(err)
 	}
-	if err == nil && r.idempotencyKey != "" && c.MessageID == nil {
+	if r.idempotencyKey != "" && c.MessageID == nil {
 		return c, r.errorf(ErrInvalid, "the header %s marks the record as forwarded, so its idempotency "+
 			"key would have no effect; remove the header", batch.HeaderMessageAccepted)
 	}
-	return c, err
+	return c, nil
+}
+
+// explain converts the refusal of a control header into an error that names the record's option.
+func (r *Record) explain(err error) error {
+	switch refusal, ok := errors.AsType[*batch.ControlError](err); {
+	case ok && r.options[refusal.Header] != "":
+		return invalidf("%s: %s", r.options[refusal.Header], refusal.Reason)
+	case ok:
+		return r.errorf(ErrInvalid, "%v", refusal)
+	}
+	return err
 }
 
 // checkOptions refuses options that the topic would store as ordinary headers, without an effect.

@@ -23,7 +23,9 @@ import (
 
 // Schedules is an in-memory httpapi.Schedules. Each topic has one partition.
 type Schedules struct {
-	Report *cluster.Report // nil for a single node
+	// Unreachable is copied into every result that can be partial.
+	Unreachable []int32
+	Report      *cluster.Report // nil for a single node
 
 	clock clock.Clock
 	mu    struct {
@@ -139,6 +141,44 @@ func (s *Schedules) ListPending(
 	return page, "", nil
 }
 
+// BrowsePending implements httpapi.Schedules. It sorts by due time only within a page.
+func (s *Schedules) BrowsePending(ctx context.Context, f pending.Filter) (pending.Page, error) {
+	records, next, err := s.ListPending(ctx, f)
+	if f.ByDue {
+		slices.SortStableFunc(records, func(a, b pending.Record) int { return cmp.Compare(a.Due, b.Due) })
+	}
+	return pending.Page{Records: records, Next: next, Unreachable: s.Unreachable}, err
+}
+
+// MatchPending implements httpapi.Schedules.
+func (s *Schedules) MatchPending(ctx context.Context, f pending.Filter) (pending.Matches, error) {
+	records, next, err := s.ListPending(ctx, f)
+	return pending.Matches{Matched: int64(len(records)), Next: next, Unreachable: s.Unreachable}, err
+}
+
+// PendingTimeline implements httpapi.Schedules. All topics share one series.
+func (s *Schedules) PendingTimeline(
+	ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
+) (pending.Timeline, error) {
+	records, _, err := s.ListPending(ctx,
+		pending.Filter{Topic: topic, Partition: -1, Allows: allows, Limit: math.MaxInt})
+	t := pending.Timeline{Pending: int64(len(records)), Unreachable: s.Unreachable}
+	series := pending.Series{Topic: topic, Counts: make([]int64, r.Buckets)}
+	for _, one := range records {
+		switch bucket := int64(one.Due-r.From) / r.StepMs; {
+		case one.Due < r.From:
+			t.Before++
+		case bucket >= int64(r.Buckets):
+			t.After++
+		default:
+			series.Counts[bucket]++
+			series.Total++
+		}
+	}
+	t.Series = append(t.Series, series)
+	return t, err
+}
+
 // selects reports whether a request for one topic, or for all allowed topics, includes name.
 func selects(topic string, allows pending.TopicFilter, name string) bool {
 	return name == topic || topic == "" && (allows == nil || allows(name))
@@ -149,7 +189,7 @@ func matches(f pending.Filter, r pending.Record) bool {
 		(f.Partition < 0 || r.Partition == f.Partition) &&
 		(f.Key == nil || r.Key != nil && bytes.Equal(r.Key, f.Key)) &&
 		(f.ID == "" || r.ID == f.ID) &&
-		strings.HasPrefix(r.ID, f.IDPrefix) &&
+		strings.HasPrefix(r.ID, f.IDPrefix) && (!f.Recurring || r.Recurs()) &&
 		r.Due >= f.DueFrom && (f.DueTo == 0 || r.Due < f.DueTo)
 }
 

@@ -1,0 +1,81 @@
+package pending
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// Matches is one page of a count of the records that match a filter.
+type Matches struct {
+	Matched int64
+	Next    string // the cursor of the following page, or empty at the end
+	// Unreachable lists the brokers whose partitions are missing from the count.
+	Unreachable []int32
+}
+
+// wireMatches is one node's page of a count.
+type wireMatches struct {
+	Partitions []partitionMatches `json:"Partitions"`
+	Next       string             `json:"Next"`
+}
+
+type partitionMatches struct {
+	Topic     string `json:"Topic"`
+	Partition int32  `json:"Partition"`
+	Matched   int64  `json:"Matched"`
+}
+
+// Match counts the records that List would return, as far as the read limits of one page allow. It
+// reads the records only for a filter by key. It ignores the filter's order and limit.
+func Match(ctx context.Context, n Node, f Filter) (Matches, error) {
+	page, err := matchByPartition(ctx, n, f)
+	if err != nil {
+		return Matches{}, err
+	}
+	return mergeMatches([]wireMatches{page})
+}
+
+func matchByPartition(ctx context.Context, n Node, f Filter) (wireMatches, error) {
+	f.ByDue, f.Limit = false, LimitMax
+	l := newLister(ctx, &f)
+	l.isCounting = true
+	next, err := l.run(n)
+	return wireMatches{l.counts, next}, err
+}
+
+// count adds n matches in a partition.
+func (l *lister) count(part *partition.Partition, n int64) {
+	last := len(l.counts) - 1
+	if last >= 0 && l.counts[last].Partition == part.Index() && l.counts[last].Topic == part.Topic() {
+		l.counts[last].Matched += n
+	} else if n > 0 {
+		l.counts = append(l.counts, partitionMatches{part.Topic(), part.Index(), n})
+	}
+}
+
+// mergeMatches adds up the leaders' pages until the earliest of their cursors. The next page counts
+// the partitions after that cursor again.
+func mergeMatches(pages []wireMatches) (m Matches, _ error) {
+	var end cursor
+	for _, page := range pages {
+		c, err := parseCursor(page.Next)
+		if err != nil {
+			return m, err
+		}
+		if page.Next != "" && (m.Next == "" || compareCursors(c, end) < 0) {
+			end, m.Next = c, page.Next
+		}
+	}
+	for _, page := range pages {
+		for _, p := range page.Partitions {
+			order := cmp.Or(strings.Compare(p.Topic, end.topic), cmp.Compare(p.Partition, end.partition))
+			if m.Next == "" || order <= 0 {
+				m.Matched += p.Matched
+			}
+		}
+	}
+	return m, nil
+}

@@ -1,0 +1,120 @@
+package replication_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
+)
+
+// fillModel creates the model's topics with random records. Each partition has a single replica, so
+// its leader is known and never changes.
+func (all *threeBrokers) fillModel(ctx context.Context, t *testing.T) replication.PendingModel {
+	t.Helper()
+	m := replication.PendingModel{Rand: rand.New(rand.NewPCG(1, 0)), Now: clock.ToMs(time.Now())}
+	for i := range replication.ModelTopics {
+		topic, err := all[0].m.CreateTopic(
+			replication.TopicSpec{Name: fmt.Sprint("m", i), Partitions: 2, ReplicationFactor: 1}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for index := range int32(2) {
+			var p *partition.Partition
+			awaitView(ctx, t, all[0], func() bool {
+				return slices.ContainsFunc(all[:], func(b *peerBroker) bool {
+					p, err = b.LeaderPartition(topic.ID, index)
+					return err == nil
+				})
+			})
+			for range 1 + m.Rand.IntN(20) {
+				key, headers := replication.ModelRecord(m.Rand)
+				f := batch.RecordFields{TimestampMs: m.Now, Key: []byte(key)}
+				for pair := range slices.Chunk(headers, 2) {
+					if pair[0] == batch.HeaderScheduleID { // A replacement in another partition would take time.
+						pair[1] += strings.Repeat("x", int(index))
+					}
+					f.Headers = append(f.Headers, batch.Header{Key: pair[0], Value: []byte(pair[1])})
+				}
+				b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: m.Now}.NoProducer())
+				appendErr := b.Append(f)
+				raw, buildErr := b.Build(nil)
+				ack, err := p.Append(ctx, raw, partition.AppendOptions{AllReplicas: true})
+				if err := errors.Join(appendErr, buildErr, err); err != nil {
+					t.Fatal(err)
+				}
+				<-ack.Done()
+			}
+		}
+	}
+	awaitView(ctx, t, all[0], func() bool {
+		var err error
+		m.Records, _, err = all[0].m.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1000, ForCommand: true})
+		return err == nil && all[1].Sync(ctx) == nil && all[2].Sync(ctx) == nil
+	})
+	return m
+}
+
+// TestPendingQueriesSpanTheCluster checks the model through every broker. It then makes one broker
+// act like an older version, and finally isolates it.
+func TestPendingQueriesSpanTheCluster(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	all := startThreeBrokers(ctx, t)
+	m := all.fillModel(ctx, t)
+	for i := range 45 {
+		m.Check(ctx, t, all[i%3].m)
+	}
+	asked, lost := all[0], all[2]
+	left := int64(0)
+	for _, r := range m.Records {
+		if asked.View().LeaderOf(asked.m.Image().Topic(r.Topic), r.Partition).Node != lost.Node() {
+			left++
+		}
+	}
+	if left == 0 || left == int64(len(m.Records)) {
+		t.Fatalf("the other brokers have %d of %d records", left, len(m.Records))
+	}
+	f := pending.Filter{Partition: -1, Limit: 1000, ByDue: true}
+	wantPartial := func() {
+		t.Helper()
+		awaitView(ctx, t, asked, func() bool { // On a busy machine, another broker may be slow too.
+			page, listErr := asked.m.BrowsePending(ctx, f)
+			matches, matchErr := asked.m.MatchPending(ctx, f)
+			timeline, err := asked.m.PendingTimeline(ctx, "", nil, pending.TimeRange{StepMs: 1, Buckets: 1})
+			unreachable := slices.Concat(page.Unreachable, matches.Unreachable, timeline.Unreachable)
+			if err := errors.Join(listErr, matchErr, err); err != nil || len(unreachable) < 3 {
+				t.Fatalf("the unreachable brokers are %v: %v", unreachable, err)
+			}
+			isOnlyLost := slices.Equal(unreachable, []int32{3, 3, 3})
+			if isOnlyLost && (int64(len(page.Records)) != left || matches.Matched != left || timeline.Pending != left) {
+				t.Fatalf("listed %d, counted %+v and %+v; want %d", len(page.Records), matches, timeline, left)
+			}
+			return isOnlyLost
+		})
+	}
+
+	for _, name := range []string{"browse pending", "count matching pending", "count pending by time"} {
+		cluster.Method[any, any]{Name: name}.Serve(lost.Broker, func(context.Context, *any) (any, error) {
+			return nil, errors.New("it starts, stops or is busy, and takes no " + name)
+		})
+	}
+	wantPartial()
+	// The older broker would ignore Recurring, and a bulk command would then reach all its records.
+	_, _, err := asked.m.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Recurring: true, ForCommand: true})
+	if !errors.Is(err, pending.ErrUnavailable) || !strings.Contains(err.Error(), "broker 3 runs an older version") {
+		t.Errorf("a list for a command returned %v", err)
+	}
+	lost.isDead.Store(true)
+	wantPartial()
+}

@@ -1,0 +1,59 @@
+package dues
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+func recurring(n int) (entries []entry.Entry, keys []entry.Key) {
+	for i := range n {
+		k := entry.Key{Due: UnixMs(10 * i), Position: entry.Position{Offset: entry.Offset(i)}}
+		entries, keys = append(entries, entry.Entry{Key: k, Flags: entry.Recurs}), append(keys, k)
+	}
+	return entries, keys
+}
+
+func TestManyRecurringRecordsAreNotKept(t *testing.T) {
+	s := New(1, 0, entry.MinKey)
+	entries, keys := recurring(recurringMax + 1)
+	if s.Add(entries); s.Next(1, true) != 1 || len(s.recurring.all()) != 0 {
+		t.Fatalf("the next is at %d, and %d are kept", s.Next(1, true), len(s.recurring.all()))
+	}
+	s.Remove(keys[3:])
+	s.RemoveRecurring(keys[3:])
+	if _, ok := s.Unread(); !ok {
+		t.Fatal("the summary does not ask for the remaining records")
+	}
+	if s.Read(entries[:3], true); s.Next(1, true) != 10 || s.Next(21, true) != entry.Never {
+		t.Errorf("the next are at %d and %d", s.Next(1, true), s.Next(21, true))
+	}
+}
+
+func TestWindowWithoutReadersIsDropped(t *testing.T) {
+	s := New(1, 0, entry.MinKey)
+	entries, _ := recurring(windowChangesMin + 1)
+	q := Query{Edges: []UnixMs{1 << 40}, From: Earliest, Limit: 1000}
+	s.EndScan(s.BeginScan(&q, true))
+	if s.Add(entries[1:]); s.windows[0] == nil {
+		t.Fatal("the window was dropped early")
+	}
+	if s.Add(entries[:1]); s.Window(&q) != nil {
+		t.Fatal("the window was kept")
+	}
+}
+
+func TestRestoreRefusesDamagedBytes(t *testing.T) {
+	s := New(1, 0, entry.MinKey)
+	entries, _ := recurring(200)
+	s.Add(entries)
+	stored := s.Append(nil)
+	for n := range len(stored) + 1 {
+		got := New(1, 200, entry.MinKey)
+		got.Restore(stored[:n])
+		if got.IsComplete() != (n == len(stored)) || got.IsComplete() && !reflect.DeepEqual(got, s) {
+			t.Fatalf("%d of %d bytes give %+v", n, len(stored), got)
+		}
+	}
+}
