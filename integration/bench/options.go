@@ -30,6 +30,10 @@ type options struct {
 		burst, batches int
 	}
 	cluster struct{ partitions, beside, idle, pending, missedMiB int }
+	console struct {
+		pending, partitions int
+		keep                string
+	}
 }
 
 func (o *options) register(f *flag.FlagSet) {
@@ -69,6 +73,10 @@ func (o *options) register(f *flag.FlagSet) {
 	f.IntVar(&c.idle, "idle-partitions", 10_000, "partitions in the cluster/idle row")
 	f.IntVar(&c.pending, "cluster-pending", 200_000, "records pending when a leader is killed")
 	f.IntVar(&c.missedMiB, "missed-mib", 1024, "MiB that a follower has to catch up on")
+	f.IntVar(&o.console.pending, "console-pending", 10_000_000, "pending records in the console row")
+	f.IntVar(&o.console.partitions, "console-partitions", 5000, "partitions in the console row")
+	f.StringVar(&o.console.keep, "console-keep", "",
+		"move the console row's data directory to this new `path` on the same disk")
 }
 
 // parse sets the options from command-line arguments and validates them.
@@ -91,6 +99,8 @@ func (o *options) parse(args []string) error {
 		s.length, s.spread = min(s.length, time.Second), min(s.spread, 2*time.Second)
 		c.partitions, c.beside, c.idle = min(c.partitions, 60), min(c.beside, 100), min(c.idle, 100)
 		c.pending, c.missedMiB = min(c.pending, 10_000), min(c.missedMiB, 16)
+		o.console.pending = min(o.console.pending, 100_000)
+		o.console.partitions = min(o.console.partitions, 100)
 	}
 	switch {
 	case f.NArg() != 0:
@@ -101,6 +111,8 @@ func (o *options) parse(args []string) error {
 	case c.partitions < clusterPartitions:
 		return fmt.Errorf("-partitions must be at least %d, so that every broker is a leader",
 			clusterPartitions)
+	case min(o.console.pending, o.console.partitions) < consoleTopics:
+		return fmt.Errorf("-console-pending and -console-partitions must be at least %d", consoleTopics)
 	case o.against != "" && (o.profile != "" || o.plot != ""):
 		return errors.New("-against cannot be combined with -profile or -plot")
 	}

@@ -15,6 +15,7 @@ const (
 	suiteCluster = "cluster/" // three brokers
 	suiteSecure  = "secure/"  // one node with TLS, SCRAM and ACLs
 	suiteJobs    = "jobs/"    // one node as a job queue, compared with BullMQ and asynq
+	suiteConsole = "console/" // the requests of the web console
 )
 
 // clusterPartitions makes each of three brokers the leader of two partitions.
@@ -65,6 +66,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteSecure, b.secureRows())
 	add(suiteJobs, b.jobRows())
+	add(suiteConsole, b.consoleRows())
 	return all
 }
 
