@@ -12,11 +12,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// A census is reused for reuseFactor times as long as it took, up to reuseMax. A small server
-// therefore always has current numbers, and a large one spends 0.2 % of a core on them.
+// A census is reused for reuseFactor times as long as it took, so that it takes 0.2 % of a core.
+// The limits keep the numbers of a small server current, even if a busy machine delays its census.
 const (
-	reuseFactor = 500
-	reuseMax    = 10 * time.Second
+	reuseFactor          = 500
+	reusePerPartitionMax = 2 * time.Millisecond
+	reuseMax             = 10 * time.Second
 )
 
 // census is the result of a visit to each partition of a broker.
@@ -48,7 +49,8 @@ func (c *censusCache) get(o *Options) census {
 		c.addTopic(o.Replicas, t)
 	}
 	_, now := o.Clock.Read()
-	c.expires = now + min(reuseFactor*(now-began), reuseMax)
+	c.expires = now + min(reuseFactor*(now-began), reuseMax,
+		time.Duration(image.Partitions())*reusePerPartitionMax)
 	return c.census
 }
 
