@@ -270,7 +270,7 @@ func TestNamesParseInEveryLetterCase(t *testing.T) {
 			}
 			for _, spelling := range []string{strings.ToUpper(name), strings.ToUpper(name[:1]) + name[1:]} {
 				text := strings.Replace(form, "NAME", spelling, 1)
-				if got, err := Parse(text, ""); err != nil || !reflect.DeepEqual(got, want) {
+				if got, err := Parse(Normalize(text), ""); err != nil || !reflect.DeepEqual(got, want) {
 					t.Errorf("%q is %+v, %v; want %+v", text, got, err, want)
 				}
 			}

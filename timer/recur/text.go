@@ -60,9 +60,14 @@ func splitText(text string) (fields []string, problem string) {
 	if problem := quartzProblem(fields[len(fields)-dayFromEnd], fields[last]); problem != "" {
 		return nil, problem
 	}
-	// The parser takes any capital H for a request to hash the field, even the one in THU.
-	fields[last] = strings.ReplaceAll(withParserSpelling(fields[last]), "H", "h")
+	fields[last] = withParserSpelling(fields[last])
 	return fields, ""
+}
+
+// Normalize returns the spelling of a producer's expression that Parse accepts in every version.
+// The parser takes any capital H for a request to hash the field, even the one in THU.
+func Normalize(text string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(text, "THU", "Thu"), "H", "h")
 }
 
 // fieldProblem returns the reason to reject a field, or "". fromEnd is 1 for the last field.

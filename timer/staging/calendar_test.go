@@ -109,3 +109,11 @@ func TestCalendarDayIntervalEndTime(t *testing.T) {
 		t.Errorf("an unknown zone: %v", err)
 	}
 }
+
+// An older broker must be able to parse the stored expression, and it refuses THU in capitals.
+func TestThursdayIsStoredInASpellingThatAllVersionsParse(t *testing.T) {
+	_, options, err := stageOne(t, Plan{Now: 1_800_000_000_000}, header(batch.HeaderScheduleCron, "0 10 * * MON-THU"))
+	if want := "0 10 * * MON-Thu"; err != nil || options.Recur.Cron != want {
+		t.Errorf("the stored expression is %q, %v; want %q", options.Recur.Cron, err, want)
+	}
+}

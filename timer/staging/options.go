@@ -275,7 +275,8 @@ func optionsFrom(c *batch.Control, find func(id string) []SupersededRef) Schedul
 	if c.HasExpire {
 		opts.Expire = c.Expire
 	}
-	opts.Recur.Cron, opts.Recur.Tz, opts.Recur.Every = string(c.Cron), string(c.Tz), c.Every
+	opts.Recur.Cron = recur.Normalize(string(c.Cron))
+	opts.Recur.Tz, opts.Recur.Every = string(c.Tz), c.Every
 	opts.Recur.Count, opts.Recur.Overlap = c.Count, c.Overlap
 	if c.HasUntil {
 		opts.Recur.Until = c.Until
