@@ -1,0 +1,195 @@
+// Form fields, and the forms that filter a list.
+
+import { get, messageOf } from './api.js';
+import { find, h, patch } from './dom.js';
+import { go, withQuery } from './location.js';
+import { printable } from './text.js';
+import { fromInput, toInput, zone } from './time.js';
+import { notice } from './widgets.js';
+
+/** @typedef {import('./dom.js').Child} Child */
+/** @typedef {import('./dom.js').Props} Props */
+/**
+ * Returns the text of a form's field, or "" if there is no such field.
+ * @typedef {(name: string) => string} Values
+ */
+
+/**
+ * Labels a control.
+ * @param {string} label
+ * @param {HTMLElement} control
+ * @param {Child} [hint]
+ */
+export function field(label, control, hint) {
+  const hintID = `hint-${control.getAttribute('name')}`;
+  if (hint) control.setAttribute('aria-describedby', hintID);
+  return h(
+    'div',
+    { class: 'field' },
+    h('label', {}, h('span', {}, label), control),
+    hint && h('p', { id: hintID, class: 'hint' }, hint),
+  );
+}
+
+/**
+ * @param {string} name
+ * @param {Props} props
+ */
+export function input(name, props = {}) {
+  const plain = { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
+  return h('input', { name, ...plain, ...props });
+}
+
+/**
+ * @param {string} name
+ * @param {readonly (string | [value: string, label: string])[]} options
+ * @param {string} [selected]
+ * @param {Props} props
+ */
+export function select(name, options, selected, props = {}) {
+  const pairs = options.map((one) => (typeof one === 'string' ? [one, one] : one));
+  return h(
+    'select',
+    { name, ...props },
+    pairs.map(([value, label]) => h('option', { value, selected: value === selected }, label)),
+  );
+}
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {boolean} checked
+ */
+export function checkbox(label, name, checked) {
+  return h('label', { class: 'checkbox' }, h('input', { type: 'checkbox', name, checked }), label);
+}
+
+/**
+ * Returns a field for a time in the reader's zone. Values gives it as Unix milliseconds.
+ * @param {string} label
+ * @param {string} name
+ * @param {number} [ms]
+ * @param {Props} props
+ */
+export function timeField(label, name, ms, props = {}) {
+  const value = ms === undefined ? '' : toInput(ms);
+  const step = value.includes('.') ? 'any' : 1;
+  const range = { type: 'datetime-local', max: '9999-12-30T23:59', step };
+  return field(`${label} (${zone()})`, input(name, { ...range, value, 'data-ms': ms, ...props }));
+}
+
+/**
+ * Returns a field that suggests the names of topics.
+ * @param {string} [value]
+ * @param {Props} props
+ */
+export function topicField(value, props = {}) {
+  const suggest = async (/** @type {Event} */ event) => {
+    const control = /** @type {HTMLInputElement} */ (event.currentTarget);
+    const search = control.value;
+    // Suggestions are optional, and the page reports a lost connection by itself.
+    const page = await get('/v1/topics', { search, limit: 20 }).catch(() => undefined);
+    if (!page || !control.list || control.value !== search) return;
+    patch(
+      control.list,
+      page.topics.map(({ topic }) => h('option', { value: topic })),
+    );
+  };
+  const list = 'topic-names';
+  const control = input('topic', { value, list, onfocus: suggest, oninput: suggest, ...props });
+  const result = field('Topic', control);
+  result.append(h('datalist', { id: list, 'data-own': true }));
+  return result;
+}
+
+/**
+ * @param {HTMLFormElement} form
+ * @returns {Values}
+ */
+export function valuesOf(form) {
+  const data = new FormData(form);
+  return (name) => {
+    const control = form.elements.namedItem(name);
+    const value = String(data.get(name) ?? '');
+    // FormData may change the line ends of a text area.
+    if (control instanceof HTMLTextAreaElement) return control.value;
+    if (!(control instanceof HTMLInputElement) || control.type !== 'datetime-local') return value;
+    // An unchanged field keeps its time, even in the hour that repeats when the clocks go back.
+    const isUnchanged = fromInput(value) === fromInput(control.defaultValue);
+    return (isUnchanged && control.dataset['ms']) || String(fromInput(value) ?? '');
+  };
+}
+
+/** @param {Event} event */
+export const formOf = (event) => /** @type {HTMLFormElement} */ (event.currentTarget);
+
+/**
+ * Returns the place in which submitting shows an error.
+ */
+export const errorSlot = () => h('div', { class: 'error-slot', role: 'alert', 'data-own': true });
+
+/**
+ * Returns a submit handler that runs an action once at a time, and shows its error in the form's
+ * errorSlot.
+ * @param {(values: Values) => Promise<void>} action
+ */
+export function submitting(action) {
+  return async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    const form = formOf(event);
+    if (form.ariaBusy === 'true') return;
+    const slot = find('.error-slot', form);
+    form.ariaBusy = 'true';
+    patch(slot, undefined);
+    try {
+      await action(valuesOf(form));
+    } catch (error) {
+      patch(slot, notice('bad', 'error', printable(messageOf(error), 1000)));
+    } finally {
+      form.ariaBusy = null;
+    }
+  };
+}
+
+/**
+ * Returns a form that puts its fields into the URL's query.
+ * @param {string} label of the submit button
+ * @param {Child[]} fields
+ */
+export function filters(label, ...fields) {
+  const onsubmit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    const form = formOf(event);
+    const values = valuesOf(form);
+    const names = [...form.querySelectorAll('[name]')].map((e) => e.getAttribute('name') ?? '');
+    go(withQuery(Object.fromEntries(names.map((name) => [name, values(name)]))));
+  };
+  const submit = h('button', { class: 'button' }, label);
+  return h('form', { class: 'filters', 'data-key': 'filters', onsubmit }, ...fields, submit);
+}
+
+/**
+ * Returns the filter of a list that is searched by name.
+ * @param {string | undefined} value
+ * @param {Child[]} more
+ */
+export function searchFilter(value, ...more) {
+  return filters('Search', field('Name', input('search', { type: 'search', value })), ...more);
+}
+
+/**
+ * Splits text into pairs, one for each line that is not blank.
+ * @param {string} text
+ * @param {string} what names a line in an error
+ * @returns {[string, string][]}
+ */
+export function pairsOf(text, what) {
+  const lines = text.split('\n').filter((line) => line.trim() !== '');
+  return lines.map((line) => {
+    const [, name, value] = /^\s*([^=:]+?)\s*[=:]\s*(.*?)\s*$/.exec(line) ?? [];
+    if (name === undefined || value === undefined) {
+      throw new Error(`the ${what} "${printable(line)}" must have the form name=value`);
+    }
+    return [name, value];
+  });
+}

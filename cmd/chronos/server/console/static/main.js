@@ -1,0 +1,147 @@
+// Loads the page that the URL names, refreshes it, and recovers when the server has been away.
+
+import { Problem, get, messageOf } from './lib/api.js';
+import { closeDialogs } from './lib/dialog.js';
+import { find, h, patch } from './lib/dom.js';
+import { current, href, refreshEvent } from './lib/location.js';
+import { live, relaxed } from './lib/page.js';
+import { printable } from './lib/text.js';
+import { empty, linkButton, notice, row } from './lib/widgets.js';
+import { loginPage } from './pages/login.js';
+import { resolve } from './routes.js';
+import { closeMenu, layOut, showSidebar } from './shell.js';
+
+/** @typedef {import('./lib/page.js').View} View */
+/** @typedef {import('./lib/page.js').Context} Context */
+
+/** The wait for a refresh is at least this many times as long as the last refresh took. */
+const slownessFactor = 5;
+const refreshMsMax = 30_000;
+
+const main = find('main');
+
+/** Identifies the reader's stay at the current URL. */
+let visit = {};
+/** Counts the loads, so that a slow one cannot overwrite a later one. */
+let loads = 0;
+let timer = 0;
+/**
+ * What the main element shows. The identity changes with the path, the user and the kind of view.
+ * @type {{visit: object, identity: string, refreshMs?: number | undefined} | undefined}
+ */
+let shown;
+
+/**
+ * @param {View} view
+ * @param {string} identity
+ */
+function show(view, identity) {
+  const isNewPage = shown?.identity !== identity;
+  if (isNewPage) main.replaceChildren();
+  patch(main, layOut(view));
+  document.title = `${printable(view.title, 60)} · ChronosDB`;
+  if (isNewPage && shown) {
+    window.scrollTo(0, 0);
+    find('h1').focus({ preventScroll: true });
+  } else if (shown?.visit !== visit) {
+    // The filters must show the new URL's values, not what the reader typed for the old one.
+    main.querySelectorAll('form').forEach((form) => form.matches('.filters') && form.reset());
+  }
+  shown = { visit, identity, refreshMs: view.refreshMs };
+}
+
+/**
+ * Returns the view for a request that the server has refused.
+ * @param {unknown} error
+ * @returns {View}
+ */
+function failureView(error) {
+  const status = error instanceof Problem ? error.status : 0;
+  const title = { 403: 'Not allowed', 404: 'Not found' }[status] ?? 'This page cannot be shown';
+  const { segments, query } = current();
+  const ways = row(
+    Object.keys(query).length > 0 && linkButton('Clear the filters', href(segments)),
+    linkButton('Go to the overview', '#/'),
+  );
+  const body = h('div', { class: 'card' }, empty(printable(messageOf(error), 1000)), ways);
+  return { title, body, refreshMs: relaxed };
+}
+
+/** @param {unknown} error */
+function isTemporary(error) {
+  return error instanceof Problem && [0, 429, 503, 504].includes(error.status);
+}
+
+/**
+ * Returns the current page's view and its kind. It throws only temporary errors.
+ * @param {Context['session']} session
+ * @returns {Promise<[View, string]>}
+ */
+async function viewOf(session) {
+  const { segments, query } = current();
+  const { page, params } = resolve(segments);
+  const context = { params, query, session, visit };
+  try {
+    return [await page(context), 'page'];
+  } catch (error) {
+    if (isTemporary(error)) throw error;
+    if (!(error instanceof Problem)) reportError(error);
+    const needsLogin = error instanceof Problem && error.status === 401;
+    return needsLogin ? [await loginPage(context), 'login'] : [failureView(error), 'failure'];
+  }
+}
+
+/** @param {unknown} [error] */
+function showConnection(error) {
+  const isAway = error instanceof Problem && error.status === 0;
+  const cause = isAway ? 'The server cannot be reached.' : printable(messageOf(error), 500);
+  const text = [h('strong', {}, cause), ' The console keeps trying, and continues by itself.'];
+  patch(find('#connection'), error !== undefined && notice('bad', 'connection', text));
+}
+
+/**
+ * Loads the current page, and plans the next load.
+ * @param {boolean} isPeriodic
+ */
+async function load(isPeriodic) {
+  clearTimeout(timer);
+  const [number, start] = [++loads, performance.now()];
+  let waitMs = live;
+  try {
+    // This request also notices a lost server or an ended session on a page that does not refresh.
+    const session = await get('/v1/session');
+    const prefix = `${session.principal} ${current().path} `;
+    const isCurrent = shown?.visit === visit && shown.identity.startsWith(prefix);
+    if (!isPeriodic || !isCurrent || shown?.refreshMs) {
+      const [view, kind] = await viewOf(session);
+      if (number !== loads) return;
+      showSidebar(session);
+      show(view, prefix + kind);
+    }
+    if (number !== loads) return;
+    showConnection();
+    const slowMs = slownessFactor * (performance.now() - start);
+    waitMs = Math.min(refreshMsMax, Math.max(shown?.refreshMs ?? relaxed, slowMs));
+  } catch (error) {
+    if (number !== loads) return;
+    if (!(error instanceof Problem)) reportError(error);
+    showConnection(error);
+    if (shown?.visit !== visit)
+      show({ title: 'Waiting for the server', body: [], refreshMs: live }, '');
+  }
+  main.ariaBusy = null;
+  if (!document.hidden) timer = window.setTimeout(() => load(true), waitMs);
+}
+
+window.addEventListener('hashchange', () => {
+  visit = {};
+  main.ariaBusy = 'true';
+  closeDialogs();
+  closeMenu();
+  load(false);
+});
+window.addEventListener(refreshEvent, () => load(false));
+document.addEventListener('visibilitychange', () => document.hidden || load(true));
+
+showSidebar(undefined);
+load(false);

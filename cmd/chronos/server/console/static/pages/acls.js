@@ -1,0 +1,130 @@
+// The ACLs.
+
+import { get, pageSize, post } from '../lib/api.js';
+import { ask } from '../lib/dialog.js';
+import { h } from '../lib/dom.js';
+import { checkbox, field, input, searchFilter, select } from '../lib/forms.js';
+import { icon } from '../lib/icons.js';
+import { plural } from '../lib/numbers.js';
+import { printable, userText } from '../lib/text.js';
+import * as ui from '../lib/widgets.js';
+import { isAdministrator, securityHead } from './users.js';
+
+/** @typedef {import('../lib/api.js').Schemas['ACL']} ACL */
+
+const resourceTypes = ['Topic', 'Group', 'Cluster', 'TransactionalId'];
+const operations = 'Read Write Create Delete Describe Alter DescribeConfigs AlterConfigs All'.split(
+  ' ',
+);
+
+/** Kafka's name for the cluster resource. */
+const clusterName = 'kafka-cluster';
+
+/** @param {import('../lib/forms.js').Values} values */
+function aclsOf(values) {
+  const principal = values('principal').trim();
+  const type = values('type');
+  const common = {
+    principal: `User:${principal.replace(/^user:/i, '')}`,
+    host: values('host').trim() || '*',
+    permission: values('permission'),
+    resource_type: type,
+    ...(type === 'Cluster'
+      ? { resource: clusterName, pattern: 'Literal' }
+      : { resource: values('resource').trim(), pattern: values('pattern') }),
+  };
+  if (!common.resource) throw new Error('enter the name of the resource, or * for all');
+  const chosen = operations.filter((operation) => values(operation) !== '');
+  if (chosen.length === 0) throw new Error('choose at least one operation');
+  return chosen.map((operation) => ({ ...common, operation }));
+}
+
+function addACLs() {
+  const patterns = Object.entries({
+    Literal: 'Exactly this name',
+    Prefixed: 'Names with this prefix',
+  });
+  ask({
+    title: 'Add ACLs',
+    body: [
+      ui.columns(
+        field('User', input('principal', { required: true }), '* means every user.'),
+        field('Permission', select('permission', ['Allow', 'Deny'])),
+        field('Resource type', select('type', resourceTypes)),
+        field('Resource name', input('resource'), '* means all. The cluster needs no name.'),
+        field('Match', select('pattern', patterns)),
+        field('Client address', input('host', { placeholder: 'Any' })),
+      ),
+      h(
+        'fieldset',
+        { class: 'radios' },
+        h('legend', {}, 'Operations'),
+        operations.map((operation) => checkbox(operation, operation, false)),
+      ),
+    ],
+    confirm: 'Add ACLs',
+    async run(values) {
+      const { created } = await post('/v1/acls', {}, { acls: aclsOf(values) });
+      return `Added ${plural(created, 'ACL')}.`;
+    },
+  });
+}
+
+/** @param {ACL} acl */
+function sentenceOf({ permission, principal, operation, resource_type: type, resource, pattern }) {
+  const name = `${printable(resource, 60)}${pattern === 'Prefixed' ? '*' : ''}`;
+  return `${permission} ${printable(principal, 60)} to ${operation} ${type} ${name}`;
+}
+
+/** @param {ACL} acl */
+function deleteButton(acl) {
+  const confirm = () =>
+    ask({
+      title: 'Delete this ACL?',
+      body: h('p', {}, sentenceOf(acl)),
+      confirm: 'Delete ACL',
+      danger: true,
+      async run() {
+        const { deleted } = await post('/v1/acls/delete', {}, { acls: [acl] });
+        return `Deleted ${plural(deleted, 'ACL')}.`;
+      },
+    });
+  return ui.row(ui.button('Delete', confirm, 'small danger', `Delete: ${sentenceOf(acl)}`));
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function aclsPage({ query: { search, cursor }, session }) {
+  const page = await get('/v1/acls', { search, cursor, limit: pageSize });
+  const resource = (/** @type {ACL} */ acl) =>
+    ui.row(
+      ui.muted(acl.resource_type),
+      userText(acl.resource),
+      acl.pattern === 'Prefixed' && ui.badge('Prefix'),
+    );
+  const list = ui.table(page.acls, (acl) => JSON.stringify(acl), [
+    ['Principal', (acl) => userText(acl.principal)],
+    ['Permission', (acl) => ui.badge(acl.permission, acl.permission === 'Allow' ? 'good' : 'bad')],
+    ['Operation', (acl) => acl.operation],
+    ['Resource', resource],
+    ['Client address', (acl) => (acl.host === '*' ? ui.muted('Any') : userText(acl.host))],
+    isAdministrator(session) && ['Actions', deleteButton, 'actions'],
+  ]);
+  const none = search
+    ? ui.empty('No ACL matches.')
+    : ui.empty(
+        'There are no ACLs.',
+        'Add one here, or in a terminal:',
+        'chronos acl create billing read topic:orders',
+      );
+  return {
+    title: 'Security',
+    summary:
+      'A request needs an ACL that allows it, and none that denies it. Super users need none.',
+    actions: isAdministrator(session) && ui.button([icon('plus'), 'Add ACLs'], addACLs, 'primary'),
+    body: [
+      securityHead(session, 'acls'),
+      searchFilter(search),
+      ui.card('ACLs', false, page.acls.length > 0 ? list : none, ui.pager(page.next_cursor)),
+    ],
+  };
+}

@@ -1,0 +1,164 @@
+// The brokers, their disks and certificates, and the replicas that need attention.
+
+import { get } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { count, day, plural, size } from '../lib/numbers.js';
+import { relaxed } from '../lib/page.js';
+import { userText } from '../lib/text.js';
+import { now, relative, time } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+
+/** @typedef {import('../lib/api.js').Schemas} Schemas */
+/** @typedef {Schemas['BrokerDetail']} Broker */
+
+/** A certificate is marked this long before it expires. */
+const renewalMs = 30 * day;
+
+/** The page shows this many replica groups that have a problem. */
+const problemsMax = 50;
+
+/** @type {Record<string, [label: string, tone: ui.Tone]>} */
+const states = {
+  up: ['Up', 'good'],
+  down: ['Down', 'bad'],
+  aside: ['Starting or stopping', 'warn'],
+  disk_hangs: ['Disk hangs', 'bad'],
+  disk_full: ['Disk full', 'bad'],
+  clock_off: ['Clock is wrong', 'bad'],
+  damaged: ['Corrupt', 'bad'],
+  behind: ['Behind', 'warn'],
+  copying: ['Copying', 'warn'],
+  ok: ['OK', 'good'],
+  under_replicated: ['Under-replicated', 'warn'],
+  at_risk: ['At risk', 'warn'],
+  unwritable: ['Unwritable', 'bad'],
+  offline: ['Offline', 'bad'],
+};
+
+/** @param {string} state */
+const stateBadge = (state) => ui.badge(...(states[state] ?? [state, 'plain']));
+
+/** @param {Broker} broker */
+function diskOf({ disk }) {
+  if (!disk) return ui.muted('–');
+  const used = 1 - disk.free_bytes / disk.total_bytes;
+  return ui.stacked(
+    ui.measured(`${Math.round(100 * used)} %`, ui.usage(used)),
+    `${size(disk.data_bytes)} of data, ${size(disk.free_bytes)} free`,
+  );
+}
+
+/** @param {Broker[]} brokers */
+function brokersCard(brokers) {
+  const name = (/** @type {Broker} */ b) =>
+    ui.stacked(h('strong', {}, `Broker ${b.node}`), [b.kafka_addr, b.rack && `, rack ${b.rack}`]);
+  const version = (/** @type {Broker} */ b) =>
+    ui.stacked(b.version ?? '–', b.started_ms && `started ${relative(b.started_ms)}`);
+  const list = ui.table(brokers, (b) => b.node, [
+    ['Broker', name],
+    ['State', (b) => ui.row(stateBadge(b.state), b.controller && ui.badge('Controller', 'info'))],
+    ['Leaders', (b) => count(b.leaders), 'number'],
+    ['Replicas', (b) => count(b.replicas), 'number'],
+    ['Out of sync', (b) => ui.flagged(b.out_of_sync, 'warn'), 'number'],
+    ['Disk', diskOf, 'wide'],
+    ['Version', version],
+  ]);
+  return ui.card('Brokers', false, list);
+}
+
+/** @param {Schemas['ReplicaGroup'][]} groups */
+function replicasCard(groups) {
+  const troubled = groups.filter((g) => g.state !== 'ok' || g.members.some((m) => !m.in_sync));
+  const outOfSync = (/** @type {Schemas['ReplicaGroup']} */ { members }) =>
+    ui.lines(
+      members.filter((m) => !m.in_sync).map((m) => [`Broker ${m.node} `, stateBadge(m.state)]),
+    );
+  const list = ui.table(troubled.slice(0, problemsMax), (g) => g.group, [
+    [
+      'Raft group',
+      (g) => (g.group === 0 ? 'Metadata' : ui.stacked(g.group, plural(g.partitions, 'partition'))),
+    ],
+    ['State', (g) => stateBadge(g.state)],
+    ['Leader', (g) => (g.leader < 0 ? ui.muted('None') : `Broker ${g.leader}`)],
+    ['Out of sync', outOfSync],
+    [
+      'Cause and remedy',
+      ({ problem: p }) => (p ? ui.stacked(p.what, p.do) : ui.muted('Writes continue.')),
+      'wide',
+    ],
+  ]);
+  return ui.card(
+    'Replicas out of sync',
+    troubled.length > problemsMax && ui.muted(`first ${problemsMax} of ${troubled.length} groups`),
+    troubled.length > 0 ? list : ui.empty('All replicas are in sync.'),
+  );
+}
+
+/** @param {Broker[]} brokers */
+function certificatesCard(brokers) {
+  const all = brokers
+    .flatMap(({ node, certificates }) => certificates.map((one) => ({ node, ...one })))
+    .sort((a, b) => a.expires_ms - b.expires_ms);
+  const validity = (/** @type {number} */ left) =>
+    left < 0
+      ? ui.badge('Expired', 'bad')
+      : left < renewalMs
+        ? ui.badge('Expires soon', 'warn')
+        : ui.badge('Valid', 'good');
+  const list = ui.table(all, (c) => `${c.node} ${c.use} ${c.subject}`, [
+    ['Broker', (c) => `Broker ${c.node}`],
+    ['Use', (c) => c.use],
+    ['Subject', (c) => userText(c.subject)],
+    ['Expires', (c) => time(c.expires_ms)],
+    ['State', (c) => validity(c.expires_ms - now())],
+  ]);
+  const none = ui.empty(
+    'TLS is off.',
+    'To turn it on, start with this command:',
+    'chronos secure ./sec --host localhost',
+  );
+  return ui.card('Certificates', false, all.length > 0 ? list : none);
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function clusterPage() {
+  const [cluster, list] = await Promise.all([get('/v1/cluster'), get('/v1/brokers')]);
+  const { brokers } = list;
+  const { partitions, groups } = cluster;
+  const up = brokers.filter((broker) => broker.state === 'up').length;
+  return {
+    title: 'Cluster',
+    summary: cluster.cluster
+      ? `Cluster ${cluster.cluster_id} at feature level ${cluster.feature_level}, seen through broker ${cluster.asked}`
+      : 'This server runs as a single node, so its records are not replicated.',
+    body: [
+      ui.partial(list),
+      partitions &&
+        ui.figures([
+          {
+            label: 'Brokers',
+            value: `${up} of ${brokers.length}`,
+            note: 'are up',
+            tone: up < brokers.length && 'bad',
+          },
+          { label: 'Partitions', value: count(partitions.all), note: 'including internal ones' },
+          {
+            label: 'Under-replicated',
+            value: count(partitions.under_replicated),
+            note: `${count(partitions.at_risk)} at risk`,
+            tone: partitions.under_replicated > 0 && 'warn',
+          },
+          {
+            label: 'Offline',
+            value: count(partitions.offline),
+            note: `${count(partitions.unwritable)} unwritable`,
+            tone: partitions.offline + partitions.unwritable > 0 && 'bad',
+          },
+        ]),
+      brokersCard(brokers),
+      groups && replicasCard(groups),
+      certificatesCard(brokers),
+    ],
+    refreshMs: relaxed,
+  };
+}

@@ -1,0 +1,168 @@
+// One job of a share group, and the changes to it.
+
+import { Problem, get, post, remove } from '../lib/api.js';
+import { act, ask } from '../lib/dialog.js';
+import { h } from '../lib/dom.js';
+import { go, href } from '../lib/location.js';
+import { relaxed } from '../lib/page.js';
+import { payload } from '../lib/payload.js';
+import { dataOf, printable, userText } from '../lib/text.js';
+import { time } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+
+/** @typedef {import('../lib/api.js').Schemas} Schemas */
+/** @typedef {Schemas['Job']} Job */
+/** @typedef {import('../lib/text.js').Data} Data */
+
+const path = '/v1/shares/{group}/jobs/{topic}/{partition}/{offset}';
+
+/** @type {Record<string, [label: string, tone: ui.Tone]>} */
+export const jobStates = {
+  ready: ['Ready', 'plain'],
+  acquired: ['Running', 'info'],
+  waiting: ['Retrying', 'warn'],
+  blocked: ['Blocked', 'plain'],
+  dead: ['Dead', 'bad'],
+};
+
+/** @param {Job} job */
+export const stateBadge = ({ state }) => ui.badge(...(jobStates[state] ?? [state, 'plain']));
+
+/** @param {{topic: string, partition: number, offset: number}} job */
+export const jobName = ({ topic, partition, offset }) => `${topic}/${partition}/${offset}`;
+
+/** @param {Job} job */
+export const failureOf = (job) => job.failure ?? job.dead_letter?.message;
+
+/** @param {Job} job */
+const deadLetterOf = ({ dead_letter: letter }) => letter && `${letter.partition}.${letter.offset}`;
+
+/**
+ * @param {Data} group
+ * @param {Job} job
+ */
+export function jobHref(group, job) {
+  const segments = ['queues', group, job.topic, job.partition, job.offset];
+  return href(segments, { dead_letter: deadLetterOf(job) });
+}
+
+/**
+ * Returns the buttons for what the job's state allows.
+ * @param {Data} group
+ * @param {Job} job
+ * @param {boolean} isInList
+ */
+export function jobButtons(group, job, isInList) {
+  const { topic, partition, offset, state } = job;
+  const params = { group, topic, partition, offset, dead_letter: deadLetterOf(job) };
+  const name = jobName(job);
+  const finish = (/** @type {Schemas['JobChange']} */ { done, reason }) => {
+    if (!done) throw new Error(`the job was not changed: ${reason}`);
+    if (!isInList) go(href(['queues', group]));
+  };
+  const retry = act(async () => {
+    finish(await post(`${path}/retry`, params));
+    const copy = state === 'dead' ? ' as a new job at the end of its topic' : '';
+    return `Job ${name} is ready for a worker${copy}.`;
+  });
+  const drop = () =>
+    ask({
+      title: `Drop job ${name}?`,
+      body: h(
+        'p',
+        {},
+        'No worker will get this job, and no redrive sends it. This cannot be undone.',
+      ),
+      confirm: 'Drop job',
+      danger: true,
+      async run() {
+        finish(await remove(path, params));
+        return `Job ${name} is dropped.`;
+      },
+    });
+  const isSettled = state === 'dead' ? job.dead_letter !== undefined : state !== 'acquired';
+  const canRetry = isSettled && (state === 'dead' || state === 'waiting');
+  if (isInList) {
+    return [
+      canRetry && ui.button('Retry', retry, 'small', `Retry ${name}`),
+      isSettled && ui.button('Drop', drop, 'small danger', `Drop ${name}`),
+    ];
+  }
+  return [
+    canRetry && ui.button('Retry now', retry, 'primary'),
+    isSettled && ui.button('Drop job', drop, 'danger'),
+  ];
+}
+
+/** @param {Job} job */
+function details(job) {
+  const { topic, owner, dead_letter: letter } = job;
+  const id = dataOf(job.id, job.id_base64);
+  return ui.facts({
+    Attempts: job.attempts,
+    'Next attempt': job.next_attempt_ms && time(job.next_attempt_ms),
+    Worker: owner && ui.stacked(userText(owner.client_id ?? owner.member_id), owner.client_host),
+    'Lock ends': job.lock_end_ms && time(job.lock_end_ms),
+    'Dead since': letter && time(letter.at_ms),
+    'Dead letter':
+      letter &&
+      ui.link(href(['topics', letter.topic, letter.partition, letter.offset]), jobName(letter)),
+    Topic: ui.link(href(['topics', topic]), topic),
+    Key: userText(dataOf(job.key, job.key_base64), 1000),
+    'Schedule ID': id && userText(id, 1000),
+    Created: job.timestamp_ms && time(job.timestamp_ms),
+    Expires: job.deadline_ms && time(job.deadline_ms),
+  });
+}
+
+/** @param {Job} job */
+function failureCard(job) {
+  const reasons = [...new Set([job.failure, job.dead_letter?.message])]
+    .filter(Boolean)
+    .join('\n\n');
+  const props = {
+    class: 'payload failure',
+    tabindex: 0,
+    role: 'group',
+    'aria-label': 'Last failure',
+  };
+  return (
+    reasons && ui.card('Last failure', false, h('pre', props, printable(reasons, 10_000, true)))
+  );
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function jobPage({ params: [group = '', topic, partition, offset], query }) {
+  /** @type {[Data, string][]} */
+  const parents = [
+    ['Queues', href(['queues'])],
+    [group, href(['queues', group])],
+  ];
+  try {
+    const job = await get(path, {
+      group,
+      topic,
+      partition,
+      offset,
+      dead_letter: query['dead_letter'],
+    });
+    const deleted = 'Retention or compaction has deleted the record of this job.';
+    return {
+      title: `Job ${jobName(job)}`,
+      parents,
+      badges: stateBadge(job),
+      actions: jobButtons(group, job, false),
+      body: [
+        failureCard(job) || false,
+        ui.card('Details', false, details(job)),
+        job.record_deleted ? ui.notice('warn', 'deleted', deleted) : payload(job),
+      ],
+      refreshMs: relaxed,
+    };
+  } catch (error) {
+    if (!(error instanceof Problem) || error.kind !== 'unknown-job') throw error;
+    const text = 'It has succeeded, or it was dropped or redriven.';
+    const body = h('div', { class: 'card' }, ui.empty('This job is not in the queue.', text));
+    return { title: 'Job not in the queue', parents, body };
+  }
+}

@@ -1,0 +1,60 @@
+// The login form. It also stands in for any page that needs a login, so the URL stays as it is.
+
+import { post } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { errorSlot, field, input, submitting } from '../lib/forms.js';
+import { current, go, refresh, withQuery } from '../lib/location.js';
+import { base64Of } from '../lib/text.js';
+import { empty, link } from '../lib/widgets.js';
+
+/** @type {import('../lib/page.js').Page} */
+export async function loginPage({ query, session }) {
+  if (session.authorization === 'off') {
+    const text = 'To turn on TLS, users and ACLs, start with this command:';
+    const body = empty(
+      'This server does not ask for a login.',
+      text,
+      'chronos secure ./sec --host localhost',
+    );
+    return { title: 'Log in', body: h('div', { class: 'card' }, body) };
+  }
+  const usesToken = query['login'] === 'token';
+  const onsubmit = submitting(async (values) => {
+    const token = values('token')
+      .trim()
+      .replace(/^bearer\s+/i, '');
+    if (/[^!-~]/.test(token)) throw new Error('a token has no spaces or special characters');
+    const Authorization = usesToken
+      ? `Bearer ${token}`
+      : `Basic ${base64Of(`${values('user').trim()}:${values('password')}`)}`;
+    await post('/v1/session', {}, undefined, { Authorization });
+    if (current().path === 'login') go('#/');
+    else refresh();
+  });
+  const secret = { type: 'password', required: true };
+  const fields = usesToken
+    ? field(
+        'Token',
+        input('token', secret),
+        'The token that your Kafka clients use for OAUTHBEARER.',
+      )
+    : [
+        field('User', input('user', { required: true, autocomplete: 'username' })),
+        field('Password', input('password', { ...secret, autocomplete: 'current-password' })),
+      ];
+  const other = usesToken
+    ? link(withQuery({ login: '' }), 'Use a password instead')
+    : link(withQuery({ login: 'token' }), 'Use a token instead');
+  return {
+    title: 'Log in',
+    summary: 'Use the same credentials as for a Kafka client. Your ACLs decide what you can see.',
+    body: h(
+      'form',
+      { class: 'card form login', onsubmit, 'data-key': usesToken ? 'token' : 'password' },
+      fields,
+      errorSlot(),
+      h('button', { class: 'button primary' }, 'Log in'),
+      other,
+    ),
+  };
+}

@@ -1,0 +1,163 @@
+// The overview: health, traffic, lateness, pending records and limits.
+
+import { get } from '../lib/api.js';
+import { lineChart } from '../lib/charts.js';
+import { h } from '../lib/dom.js';
+import { href } from '../lib/location.js';
+import { compact, count, duration, plural, second, size, sum } from '../lib/numbers.js';
+import { live } from '../lib/page.js';
+import { printable } from '../lib/text.js';
+import { dateTime, relative } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+import { noPendingRecords, scheduleButton } from './pending_actions.js';
+
+/** @typedef {import('../lib/api.js').Schemas['Overview']} Overview */
+/** @typedef {NonNullable<Overview['traffic']>} Traffic */
+/** @typedef {Traffic['points'][number]} Point */
+
+/** The charts cover at least this much time, so that a new server's first points are not wide. */
+const chartMsMin = 60_000;
+
+/** The headline figures cover this much time. */
+const recentMs = 10_000;
+
+/** @param {NonNullable<Overview['health']>} health */
+function healthBadge({ status }) {
+  if (status === 'ok') return ui.badge('Healthy', 'good');
+  return status === 'degraded' ? ui.badge('Needs attention', 'warn') : ui.badge('Not ready', 'bad');
+}
+
+/** @param {NonNullable<Overview['health']>['conditions'][number]} condition */
+function conditionNotice({ name, broker, what, do: remedy, seconds }) {
+  const where = broker === undefined ? '' : ` on broker ${broker}`;
+  const since = seconds > 0 ? ` for ${duration(seconds * second)}` : '';
+  return ui.notice(
+    'warn',
+    `${name} ${broker}`,
+    h('p', {}, h('strong', {}, printable(what, 1000))),
+    h('p', {}, 'What to do: ', printable(remedy, 1000)),
+    h('p', { class: 'hint' }, `${name}${where}${since}`),
+  );
+}
+
+/**
+ * @param {Traffic} traffic
+ * @param {number} now
+ * @param {string} label
+ * @param {[name: string, color: number, field: keyof Point][]} lines
+ */
+function chartOf({ step_ms: step, points }, now, label, lines) {
+  const last = points.at(-1)?.at_ms ?? now;
+  const from = Math.min(points[0]?.at_ms ?? now, last - chartMsMin);
+  const steps = Math.round((last - from) / step) + 1;
+  const byStep = new Map(points.map((point) => [Math.round((point.at_ms - from) / step), point]));
+  const series = lines.map(([name, color, field]) => ({
+    name,
+    color,
+    values: Array.from({ length: steps }, (_, i) => byStep.get(i)?.[field]),
+  }));
+  return { label, from, step, steps, series };
+}
+
+/**
+ * @param {Traffic} traffic
+ * @param {number} now
+ */
+function charts(traffic, now) {
+  const records = chartOf(traffic, now, 'Records per second', [
+    ['Produced', 0, 'produced'],
+    ['Delivered when due', 1, 'delivered'],
+    ['Consumed', 2, 'consumed'],
+  ]);
+  const lateness = chartOf(traffic, now, 'Lateness of deliveries', [
+    ['Median', 1, 'lateness_p50_ms'],
+    ['99th percentile', 3, 'lateness_p99_ms'],
+  ]);
+  return ui.columns(
+    ui.card('Records in and out', ui.muted('per second'), lineChart(records, compact)),
+    ui.card('Lateness', ui.muted('from due time to delivery'), lineChart(lateness, duration)),
+  );
+}
+
+/** @param {Overview} overview */
+function headlines({ pending, topics_with_pending: topics, traffic }) {
+  const recent = traffic?.points.slice(-Math.ceil(recentMs / traffic.step_ms)) ?? [];
+  const rate = (/** @type {'produced' | 'scheduled' | 'delivered' | 'consumed'} */ field) =>
+    compact(sum(recent.map((point) => point[field])) / Math.max(1, recent.length));
+  const lateness = recent.flatMap((point) => point.lateness_p99_ms ?? []);
+  return ui.figures([
+    { label: 'Pending records', value: count(pending), note: `in ${plural(topics, 'topic')}` },
+    traffic && {
+      label: 'Produced',
+      value: `${rate('produced')}/s`,
+      note: `${rate('scheduled')}/s are scheduled`,
+    },
+    traffic && {
+      label: 'Delivered',
+      value: `${rate('delivered')}/s`,
+      note: 'records that were due',
+    },
+    traffic && {
+      label: 'Lateness',
+      value: lateness.length > 0 ? duration(Math.max(...lateness)) : '–',
+      note: lateness.length > 0 ? '99th percentile' : 'no recent deliveries',
+    },
+  ]);
+}
+
+/** @param {Overview} overview */
+function pendingByTopic({ topics }) {
+  const most = Math.max(...topics.map((one) => one.pending));
+  const nextDue = (/** @type {number | undefined} */ ms) =>
+    ms === undefined ? ui.muted('–') : h('span', { title: dateTime(ms) }, relative(ms));
+  const list = ui.table(topics, (one) => one.topic, [
+    ['Topic', ({ topic }) => ui.link(href(['pending'], { topic }), topic)],
+    ['Pending', (one) => ui.measured(count(one.pending), ui.bar(one.pending / most)), 'wide'],
+    ['Next due', (x) => (x.paused ? ui.badge('Paused', 'warn') : nextDue(x.next_due_ms)), 'number'],
+  ]);
+  const more = ui.link(href(['timeline']), 'Timeline');
+  return ui.card('Pending by topic', more, topics.length > 0 ? list : noPendingRecords());
+}
+
+/** A limit is close, and its remedy is shown, from this fraction on. */
+const closeFraction = 0.75;
+
+/** @param {NonNullable<Overview['limits']>} limits */
+function limitsCard(limits) {
+  const items = limits.map(({ name, broker, used, limit, unit, do: remedy }) => {
+    const format = unit === 'bytes' ? size : count;
+    return h(
+      'li',
+      {},
+      h('span', {}, name, broker !== undefined && ui.muted(` broker ${broker}`)),
+      ui.muted(`${format(used)} of ${format(limit)}`),
+      ui.usage(used / limit),
+      used / limit >= closeFraction && h('p', { class: 'hint' }, 'What to do: ', remedy),
+    );
+  });
+  const close = limits.filter(({ used, limit }) => used / limit >= closeFraction).length;
+  const state = close > 0 ? ui.badge(`${close} close`, 'warn') : ui.muted('none is close');
+  return ui.card('Limits', state, h('ul', { class: 'limits' }, items));
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function overviewPage() {
+  const overview = await get('/v1/overview');
+  const { health, traffic, limits } = overview;
+  return {
+    title: 'Overview',
+    badges: health && healthBadge(health),
+    summary: health
+      ? overview.version
+      : 'Health, traffic and limits are hidden, because they need Describe on the cluster.',
+    actions: scheduleButton(),
+    body: [
+      ui.partial(overview),
+      health?.conditions.map(conditionNotice),
+      headlines(overview),
+      traffic && charts(traffic, overview.now_ms),
+      ui.columns(pendingByTopic(overview), limits && limitsCard(limits)),
+    ],
+    refreshMs: live,
+  };
+}

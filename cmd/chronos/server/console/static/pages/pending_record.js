@@ -1,0 +1,121 @@
+// One pending record, and the changes to it.
+
+import { Problem, get, post, remove } from '../lib/api.js';
+import { ask } from '../lib/dialog.js';
+import { h } from '../lib/dom.js';
+import { go, href } from '../lib/location.js';
+import { count, duration } from '../lib/numbers.js';
+import { relaxed } from '../lib/page.js';
+import { payload } from '../lib/payload.js';
+import { dataOf, printable, userText } from '../lib/text.js';
+import { dateTime, relative, time } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+import { dueFields, dueOf, nameOf, recurrenceOf } from './pending_actions.js';
+
+/** @typedef {import('../lib/api.js').Schemas} Schemas */
+
+const path = '/v1/schedules/{topic}/{partition}/{position}';
+
+/** @param {Schemas['Order']} result */
+function checked(result) {
+  if (!result.done) throw new Error(`the record was not changed: ${result.reason}`);
+  return result;
+}
+
+/** @param {Schemas['Schedule']} record */
+function buttons({ topic, partition, position, due_ms: due, recurrence }) {
+  const params = { topic, partition, position };
+  const dueNow = `The record is due on ${dateTime(due)}, ${relative(due)}.`;
+  const move = () =>
+    ask({
+      title: 'Move this record',
+      body: [h('p', {}, dueNow), dueFields()],
+      confirm: 'Move',
+      async run(values) {
+        const { due_ms: moved = due } = checked(await post(`${path}/move`, params, dueOf(values)));
+        go(href(['pending'], { topic }));
+        return `The record is now due on ${dateTime(moved)}, ${relative(moved)}.`;
+      },
+    });
+  const deliver = () =>
+    ask({
+      title: 'Deliver this record now?',
+      body: h('p', {}, `${dueNow} Consumers will see it at once, unless the topic is paused.`),
+      confirm: 'Deliver now',
+      async run() {
+        checked(await post(`${path}/now`, params));
+        go(href(['topics', topic]));
+        return 'The record is due now.';
+      },
+    });
+  const effect = recurrence ? 'This run and all later runs' : 'The record';
+  const cancel = () =>
+    ask({
+      title: 'Cancel this record?',
+      body: h('p', {}, `${effect} will never be delivered. This cannot be undone.`),
+      confirm: 'Cancel record',
+      danger: true,
+      async run() {
+        checked(await remove(path, params));
+        go(href(['pending'], { topic }));
+        return 'The record is cancelled.';
+      },
+    });
+  return [
+    ui.button('Move', move),
+    ui.button('Deliver now', deliver),
+    ui.button('Cancel record', cancel, 'danger'),
+  ];
+}
+
+/** @param {Schemas['Schedule']} record */
+function details(record) {
+  const { topic, recurrence, next_runs_ms: runs } = record;
+  return ui.facts({
+    Due: time(record.due_ms),
+    Topic: ui.link(href(['topics', topic]), topic),
+    Partition: record.partition,
+    Key: userText(dataOf(record.key, record.key_base64), 1000),
+    'Schedule ID': userText(dataOf(record.id, record.id_base64), 1000),
+    Accepted: time(record.appended_ms),
+    Expires: record.expire_ms && time(record.expire_ms),
+    Repeats: recurrence && recurrenceOf(recurrence),
+    'Maximum runs': recurrence?.count && count(recurrence.count),
+    Until: recurrence?.until_ms && time(recurrence.until_ms),
+    Overlap: recurrence?.overlap,
+    Jitter: recurrence?.jitter_ms && duration(recurrence.jitter_ms),
+    'Next runs': runs && ui.lines(runs.map(time)),
+  });
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function pendingRecordPage({ params: [name = '', partition, position] }) {
+  const topic = printable(name, 300);
+  /** @type {[string, string][]} */
+  const parents = [
+    ['Pending records', href(['pending'])],
+    [topic, href(['pending'], { topic })],
+  ];
+  try {
+    const record = await get(path, { topic, partition, position });
+    const isPending = record.state === 'pending';
+    return {
+      title: nameOf(record),
+      parents,
+      badges: isPending ? ui.badge('Pending', 'info') : ui.badge('Delivering', 'good'),
+      actions: isPending && buttons(record),
+      body: [ui.card('Details', false, details(record)), payload(record)],
+      refreshMs: relaxed,
+    };
+  } catch (error) {
+    if (!(error instanceof Problem) || error.kind !== 'not-pending') throw error;
+    const text =
+      'It was delivered, moved or cancelled. Each run of a recurring record has its own page.';
+    const ways = ui.row(
+      ui.linkButton('Read the delivered records', href(['topics', topic])),
+      ui.linkButton('List the pending records', href(['pending'], { topic })),
+    );
+    const body = h('div', { class: 'card' }, ui.empty('This record is not pending.', text), ways);
+    return { title: 'Not pending', parents, body };
+  }
+}

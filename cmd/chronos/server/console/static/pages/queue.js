@@ -1,0 +1,189 @@
+// One share group: its jobs, workers and limits.
+
+import { get, pageSize, search } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { field, filters, input } from '../lib/forms.js';
+import { href, withQuery } from '../lib/location.js';
+import { count } from '../lib/numbers.js';
+import { relaxed } from '../lib/page.js';
+import { dataOf, shellWord, userText } from '../lib/text.js';
+import { time } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge } from './job.js';
+import { limitsButton, pauseButton, prioritiesOf, redriveButton } from './queue_actions.js';
+import { deadCount, queueBadge } from './queues.js';
+
+/** @typedef {import('../lib/api.js').Schemas} Schemas */
+/** @typedef {import('../lib/text.js').Data} Data */
+
+/** The page shows this many workers. */
+const workersMax = 50;
+
+/** @param {Schemas['Share']} share */
+function headlines({ jobs }) {
+  return ui.figures([
+    { label: 'Ready', value: count(jobs?.ready), note: 'waiting for a worker' },
+    { label: 'Running', value: count(jobs?.running), note: 'held by a worker' },
+    { label: 'Retrying', value: count(jobs?.retrying), note: 'waiting for the next attempt' },
+    !!jobs?.blocked && {
+      label: 'Blocked',
+      value: count(jobs.blocked),
+      note: 'waiting for their key',
+    },
+    { label: 'Dead', value: deadCount(jobs), note: 'failed for good', tone: !!jobs?.dead && 'bad' },
+  ]);
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Job'][]} jobs
+ */
+function jobList(group, jobs) {
+  const when = (/** @type {Schemas['Job']} */ job) =>
+    time(job.dead_letter?.at_ms ?? job.next_attempt_ms ?? job.timestamp_ms);
+  const name = (/** @type {Schemas['Job']} */ job) => {
+    const key = dataOf(job.key, job.key_base64);
+    return ui.stacked(ui.link(jobHref(group, job), jobName(job)), key && userText(key, 40));
+  };
+  return ui.table(jobs, (job) => jobHref(group, job), [
+    ['Job', name],
+    ['State', stateBadge],
+    ['Attempts', (job) => job.attempts, 'number'],
+    ['Time', when],
+    ['Last failure', (job) => userText(failureOf(job)?.replace(/\s+/g, ' '), 100), 'wide'],
+    ['Actions', (job) => ui.row(jobButtons(group, job, true)), 'actions'],
+  ]);
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ * @param {Schemas['JobPage']} page
+ * @param {Record<string, string>} query
+ */
+function jobsCard(group, share, page, { state = '', key }) {
+  /** @type {[string, string][]} */
+  const states = [
+    ['', 'All'],
+    ...Object.entries(jobStates).map(
+      ([name, [label]]) => /** @type {[string, string]} */ ([name, label]),
+    ),
+  ];
+  const tabs = ui.choice(
+    'State of the jobs',
+    states.map(([name, label]) => [label, withQuery({ state: name }), name === state]),
+  );
+  const topic = shellWord(share.partitions[0]?.topic ?? 'TOPIC', 'TOPIC');
+  const none = page.next_cursor
+    ? ui.empty('No match so far.', 'The next page continues the search.')
+    : state || key
+      ? ui.empty('No job matches.')
+      : ui.empty(
+          'All jobs are finished.',
+          'This adds a job:',
+          `echo hello | chronos produce ${topic}`,
+        );
+  const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
+  return ui.card(
+    'Jobs',
+    tabs,
+    ui.padded(filters('Filter', field('Key', input('key', { value: key })))),
+    page.jobs.length > 0 ? jobList(group, page.jobs) : none,
+    page.dead_letters_hidden && ui.padded(ui.muted(hidden)),
+    ui.pager(page.next_cursor),
+  );
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ */
+function workersCard(group, { members, partitions }) {
+  const list = ui.table(members.slice(0, workersMax), (m) => m.member_id, [
+    ['Client', (m) => userText(m.client_id, 60)],
+    ['Host', (m) => m.client_host.replace(/^\//, '')],
+    ['Partitions', (m) => count(m.partitions), 'number'],
+  ]);
+  const topic = shellWord(partitions[0]?.topic ?? 'TOPIC', 'TOPIC');
+  const command = `chronos share work ${shellWord(group, 'GROUP')} ${topic} -- cat`;
+  const none = ui.empty('No worker is connected.', 'This worker prints each job:', command);
+  const note = members.length > workersMax && ui.muted(`first ${workersMax} of ${members.length}`);
+  return ui.card('Workers', note, members.length > 0 ? list : none);
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ */
+function settingsCard(
+  group,
+  { limits, dead_letter_topic: dead, dead_letter_topic_hidden: hidden },
+) {
+  const noLimit = () => ui.muted('No limit');
+  return ui.card(
+    'Limits',
+    limitsButton(group),
+    ui.facts({
+      Rate: limits && limits.rate_limit !== '0' ? limits.rate_limit : noLimit(),
+      'Jobs at once': limits?.concurrency_limit ? count(limits.concurrency_limit) : noLimit(),
+      'Order by key': limits?.key_ordering ? 'One job at a time for each key' : ui.muted('Off'),
+      Priorities: limits?.priorities.length ? prioritiesOf(limits) : ui.muted('None'),
+      'Dead letters': dead
+        ? ui.link(href(['topics', dead]), dead)
+        : ui.muted(
+            hidden ? 'Hidden by your ACLs' : 'None, so a job that fails for good is dropped',
+          ),
+    }),
+  );
+}
+
+/** @param {Schemas['Share']} share */
+function warnings({ partitions, unknown_lag_partitions: unknown }) {
+  const [drop] = partitions
+    .flatMap(({ topic, partition, last_drop: last }) => (last ? { topic, partition, ...last } : []))
+    .sort((a, b) => b.at_ms - a.at_ms);
+  const incomplete =
+    'The leaders of some partitions did not respond, so the counts may be too low.';
+  return [
+    !!unknown && ui.notice('warn', 'unknown', incomplete),
+    drop &&
+      ui.notice(
+        'warn',
+        'drop',
+        h(
+          'p',
+          {},
+          `Job ${jobName(drop)} was dropped without a dead letter. Reason: ${drop.reason}.`,
+        ),
+        h('p', { class: 'hint' }, time(drop.at_ms)),
+      ),
+  ];
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function queuePage({ params: [group = ''], query }) {
+  const { state, key, cursor = '' } = query;
+  const fetchJobs = (/** @type {string} */ cursor) =>
+    get('/v1/shares/{group}/jobs', { group, state, key, cursor, limit: pageSize / 2 });
+  const [share, page] = await Promise.all([
+    get('/v1/shares/{group}', { group }),
+    search(cursor, fetchJobs, (found) => found.jobs),
+  ]);
+  return {
+    title: group,
+    parents: [['Queues', href(['queues'])]],
+    badges: queueBadge(share),
+    actions: [
+      !!share.jobs?.dead && redriveButton(group),
+      pauseButton(group, share.paused ?? false),
+    ],
+    body: [
+      warnings(share),
+      headlines(share),
+      jobsCard(group, share, page, query),
+      ui.columns(workersCard(group, share), settingsCard(group, share)),
+    ],
+    // A search by key reads many records, so it is not repeated by itself.
+    ...(key ? {} : { refreshMs: relaxed }),
+  };
+}

@@ -1,0 +1,88 @@
+// The list of topics, and the dialog that creates one.
+
+import { get, pageSize, post } from '../lib/api.js';
+import { ask } from '../lib/dialog.js';
+import { h } from '../lib/dom.js';
+import { checkbox, field, input, pairsOf, searchFilter } from '../lib/forms.js';
+import { icon } from '../lib/icons.js';
+import { go, href } from '../lib/location.js';
+import { count, plural, size } from '../lib/numbers.js';
+import { relaxed } from '../lib/page.js';
+import * as ui from '../lib/widgets.js';
+
+/** @param {import('../lib/api.js').Schemas['TopicSummary']} summary */
+export function topicBadges({ internal, paused, under_replicated: behind, offline }) {
+  return [
+    internal && ui.badge('Internal'),
+    paused && ui.badge('Paused', 'warn'),
+    behind > 0 && ui.badge(`${count(behind)} under-replicated`, 'warn'),
+    offline > 0 && ui.badge(`${count(offline)} offline`, 'bad'),
+  ];
+}
+
+function createTopic() {
+  const number = { type: 'number', min: 1, placeholder: "The server's default" };
+  const configs = h('textarea', { name: 'configs', rows: 3, class: 'code', spellcheck: 'false' });
+  ask({
+    title: 'Create a topic',
+    body: [
+      field(
+        'Name',
+        input('name', { required: true }),
+        'Letters, digits, dots, dashes and underscores.',
+      ),
+      field('Partitions', input('partitions', number)),
+      field('Replication factor', input('replicas', number)),
+      field('Configs', configs, 'One on each line, such as retention.ms=86400000.'),
+    ],
+    confirm: 'Create',
+    async run(values) {
+      const wanted = {
+        topic: values('name').trim(),
+        partitions: Number(values('partitions')) || undefined,
+        replication_factor: Number(values('replicas')) || undefined,
+        configs: Object.fromEntries(pairsOf(values('configs'), 'config')),
+      };
+      const { topic, partitions } = await post('/v1/topics', {}, wanted);
+      go(href(['topics', topic]));
+      return `Created ${topic} with ${plural(partitions, 'partition')}.`;
+    },
+  });
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function topicsPage({ query: { search, internal, cursor } }) {
+  const params = { search, internal: internal && true, cursor, limit: pageSize };
+  const page = await get('/v1/topics', params);
+  const list = ui.table(page.topics, (t) => t.topic, [
+    ['Topic', (t) => ui.row(ui.link(href(['topics', t.topic]), t.topic), topicBadges(t))],
+    ['Partitions', (t) => count(t.partitions), 'number'],
+    ['Replicas', (t) => t.replication_factor, 'number'],
+    ['Records', (t) => count(t.records), 'number'],
+    [
+      'Pending',
+      ({ topic, pending }) =>
+        pending ? ui.link(href(['pending'], { topic }), count(pending)) : ui.muted(count(pending)),
+      'number',
+    ],
+    ['Size', (t) => size(t.bytes), 'number'],
+  ]);
+  const none = search
+    ? ui.empty('No topic matches.')
+    : ui.empty(
+        'There are no topics.',
+        'Create one here, or in a terminal:',
+        'chronos topic create demo',
+      );
+  return {
+    title: 'Topics',
+    summary: plural(page.total, search ? 'matching topic' : 'topic'),
+    actions: ui.button([icon('plus'), 'Create a topic'], createTopic, 'primary'),
+    body: [
+      ui.partial(page),
+      searchFilter(search, checkbox('Include internal topics', 'internal', !!internal)),
+      ui.card('By name', false, page.topics.length > 0 ? list : none, ui.pager(page.next_cursor)),
+    ],
+    refreshMs: relaxed,
+  };
+}

@@ -1,0 +1,131 @@
+// The users who log in with a password.
+
+import { get, pageSize, post, remove } from '../lib/api.js';
+import { ask } from '../lib/dialog.js';
+import { h } from '../lib/dom.js';
+import { field, input, searchFilter } from '../lib/forms.js';
+import { icon } from '../lib/icons.js';
+import { href } from '../lib/location.js';
+import { printable, userText } from '../lib/text.js';
+import * as ui from '../lib/widgets.js';
+
+/** @typedef {import('../lib/api.js').Schemas['Session']} Session */
+
+/** @param {Session} session */
+export const isAdministrator = (session) => session.cluster_operations.includes('Alter');
+
+/**
+ * Returns the top of both security pages.
+ * @param {Session} session
+ * @param {'users' | 'acls'} tab
+ */
+export function securityHead({ authorization }, tab) {
+  const warning = {
+    off: 'Authorization is off, so every client may do everything. To turn it on, see "chronos secure --help".',
+    audit:
+      'Authorization is in audit mode. The server logs what the ACLs would deny, and allows it.',
+  }[authorization];
+  return [
+    warning && ui.notice('warn', 'mode', warning),
+    ui.choice(
+      'Parts of security',
+      [
+        ['Users', href(['security']), tab === 'users'],
+        ['ACLs', href(['security', 'acls']), tab === 'acls'],
+      ],
+      'tabs',
+    ),
+  ];
+}
+
+/** @param {string} [existing] the user whose password changes, or undefined for a new user */
+function setPassword(existing) {
+  const secret = { type: 'password', required: true, autocomplete: 'new-password' };
+  ask({
+    title:
+      existing === undefined ? 'Add a user' : `Change the password of ${printable(existing, 40)}`,
+    body: [
+      existing === undefined &&
+        field(
+          'User',
+          input('user', { required: true }),
+          'A new user may do nothing until an ACL allows it.',
+        ),
+      field('Password', input('password', secret)),
+      field('Repeat the password', input('repeated', secret)),
+    ],
+    confirm: existing === undefined ? 'Add user' : 'Change password',
+    async run(values) {
+      const [user, password] = [existing ?? values('user').trim(), values('password')];
+      if (password !== values('repeated')) throw new Error('the two passwords are different');
+      if (existing === undefined) {
+        // The request would replace the password of an existing user without a word.
+        const { users } = await get('/v1/users', { search: user, limit: 1000 });
+        if (users.some((one) => one.user === user)) throw new Error('this user exists already');
+      }
+      await post('/v1/users', {}, { user, password });
+      return existing === undefined ? `Added ${user}.` : `Changed the password of ${user}.`;
+    },
+  });
+}
+
+/** @param {string} user */
+function deleteUser(user) {
+  ask({
+    title: `Delete ${printable(user, 40)}?`,
+    body: h(
+      'p',
+      {},
+      'The user can no longer log in with a password. The Allow ACLs of the user are deleted too.',
+    ),
+    confirm: 'Delete user',
+    danger: true,
+    async run() {
+      await remove('/v1/users/{user}', { user });
+      return `Deleted ${user}.`;
+    },
+  });
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function usersPage({ query: { search, cursor }, session }) {
+  const page = await get('/v1/users', { search, cursor, limit: pageSize });
+  const buttons = (/** @type {{user: string}} */ { user }) =>
+    ui.row(
+      ui.button(
+        'Change password',
+        () => setPassword(user),
+        'small',
+        `Change password of ${printable(user)}`,
+      ),
+      ui.button('Delete', () => deleteUser(user), 'small danger', `Delete ${printable(user)}`),
+    );
+  const list = ui.table(page.users, (u) => u.user, [
+    ['User', (u) => ui.row(userText(u.user), u.super_user && ui.badge('Super user', 'info'))],
+    ['Mechanisms', (u) => u.mechanisms.join(', ')],
+    [
+      'Permissions',
+      (u) => ui.link(href(['security', 'acls'], { search: `User:${u.user}` }), 'Show ACLs'),
+    ],
+    isAdministrator(session) && ['Actions', buttons, 'actions'],
+  ]);
+  const none = search
+    ? ui.empty('No user matches.')
+    : ui.empty(
+        'There are no users.',
+        'Add one here, or in a terminal:',
+        'chronos user create billing --write invoices',
+      );
+  return {
+    title: 'Security',
+    summary: 'Users and ACLs apply to Kafka clients, the HTTP API and this console.',
+    actions:
+      isAdministrator(session) &&
+      ui.button([icon('plus'), 'Add a user'], () => setPassword(), 'primary'),
+    body: [
+      securityHead(session, 'users'),
+      searchFilter(search),
+      ui.card('Users', false, page.users.length > 0 ? list : none, ui.pager(page.next_cursor)),
+    ],
+  };
+}
