@@ -111,5 +111,9 @@ export function layOut({ title, parents, badges, summary, actions, body }) {
     row(h('h1', { tabindex: -1 }, userText(title)), badges),
     summary && h('p', { class: 'muted' }, summary),
   );
-  return [h('div', { class: 'page-head', 'data-key': 'head' }, heading, row(actions)), body];
+  return [
+    h('div', { class: 'page-head', 'data-key': 'head' }, heading, row(actions)),
+    body,
+    h('footer', { 'data-key': 'zone' }, `Times are in ${zone()}.`),
+  ];
 }

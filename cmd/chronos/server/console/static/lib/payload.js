@@ -4,7 +4,7 @@ import { h } from './dom.js';
 import { current, withQuery } from './location.js';
 import { size } from './numbers.js';
 import { bytesOf, dataOf, hex, printable, userText } from './text.js';
-import { button, card, choice, empty, muted, padded, row, table } from './widgets.js';
+import { button, card, choice, columns, empty, muted, padded, row, table } from './widgets.js';
 
 /** @typedef {import('./text.js').Data} Data */
 /** @typedef {{value?: string, value_base64?: string}} HasValue */
@@ -98,16 +98,20 @@ function valueCard(record) {
 }
 
 /**
- * Returns the cards with a record's value and headers.
+ * Returns the cards with a record's details, value and headers.
  * @param {HasValue & {headers?: (HasValue & {name: string})[]}} record
+ * @param {import('./dom.js').Child} details
  */
-export function payload(record) {
+export function payload(record, details) {
   const { headers = [] } = record;
   const shown = headers.slice(0, headersMax).map((header, index) => ({ ...header, index }));
   const list = table(shown, (header) => header.index, [
-    ['Name', (header) => userText(header.name)],
-    ['Value', (x) => userText(dataOf(x.value, x.value_base64), headerCharactersMax), 'wide'],
+    ['Name', (header) => userText(header.name), 'wide'],
+    ['Value', (x) => userText(dataOf(x.value, x.value_base64), headerCharactersMax), 'widest'],
   ]);
   const note = headers.length > headersMax && muted(`first ${headersMax} of ${headers.length}`);
-  return [valueCard(record), headers.length > 0 && card('Headers', note, list)];
+  return [
+    columns(card('Details', false, details), valueCard(record)),
+    headers.length > 0 && card('Headers', note, list),
+  ];
 }

@@ -159,7 +159,7 @@ export function usage(fraction) {
 
 /**
  * @template Row
- * @typedef {[title: string, cell: (row: Row) => Child, style?: 'number' | 'wide' | 'actions']} Column
+ * @typedef {[title: string, cell: (row: Row) => Child, style?: 'number' | 'wide' | 'widest' | 'actions']} Column
  */
 
 /**

@@ -4,7 +4,7 @@ import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, day, plural, size } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
-import { userText } from '../lib/text.js';
+import { printable, userText } from '../lib/text.js';
 import { now, relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 
@@ -38,6 +38,12 @@ const states = {
 /** @param {string} state */
 const stateBadge = (state) => ui.badge(...(states[state] ?? [state, 'plain']));
 
+/**
+ * Returns a version without the program's name and the details of its build.
+ * @param {string | undefined} version
+ */
+export const releaseOf = (version) => version?.replace(/^chronos |,.*/g, '') || '–';
+
 /** @param {Broker} broker */
 function diskOf({ disk }) {
   if (!disk) return ui.muted('–');
@@ -51,16 +57,19 @@ function diskOf({ disk }) {
 /** @param {Broker[]} brokers */
 function brokersCard(brokers) {
   const name = (/** @type {Broker} */ b) =>
-    ui.stacked(h('strong', {}, `Broker ${b.node}`), [b.kafka_addr, b.rack && `, rack ${b.rack}`]);
+    ui.stacked(h('strong', {}, `Broker ${b.node}`), [
+      h('span', { class: 'unbroken' }, printable(b.kafka_addr, 32)),
+      b.rack && `, rack ${b.rack}`,
+    ]);
   const version = (/** @type {Broker} */ b) =>
-    ui.stacked(b.version ?? '–', b.started_ms && `started ${relative(b.started_ms)}`);
+    ui.stacked(releaseOf(b.version), b.started_ms && `started ${relative(b.started_ms)}`);
   const list = ui.table(brokers, (b) => b.node, [
     ['Broker', name],
     ['State', (b) => ui.row(stateBadge(b.state), b.controller && ui.badge('Controller', 'info'))],
     ['Leaders', (b) => count(b.leaders), 'number'],
     ['Replicas', (b) => count(b.replicas), 'number'],
     ['Out of sync', (b) => ui.flagged(b.out_of_sync, 'warn'), 'number'],
-    ['Disk', diskOf, 'wide'],
+    ['Disk', diskOf],
     ['Version', version],
   ]);
   return ui.card('Brokers', false, list);

@@ -175,7 +175,7 @@ export async function groupPage({ params: [group = ''], query: { cursor } }) {
     body: [
       ui.partial(detail),
       ui.figures([
-        { label: 'Lag', value: count(detail.lag), note: 'records that are not committed' },
+        { label: 'Lag', value: count(detail.lag), note: 'records behind the end' },
         { label: 'Members', value: count(members.length), note: `${detail.type} protocol` },
       ]),
       ui.card(

@@ -104,6 +104,7 @@ function details(job) {
     Worker: owner && ui.stacked(userText(owner.client_id ?? owner.member_id), owner.client_host),
     'Lock ends': job.lock_end_ms && time(job.lock_end_ms),
     'Dead since': letter && time(letter.at_ms),
+    'Dead because': letter && job.failure && userText(letter.message, 1000),
     'Dead letter':
       letter &&
       ui.link(href(['topics', letter.topic, letter.partition, letter.offset]), jobName(letter)),
@@ -117,18 +118,14 @@ function details(job) {
 
 /** @param {Job} job */
 function failureCard(job) {
-  const reasons = [...new Set([job.failure, job.dead_letter?.message])]
-    .filter(Boolean)
-    .join('\n\n');
+  const reason = failureOf(job);
   const props = {
     class: 'payload failure',
     tabindex: 0,
     role: 'group',
     'aria-label': 'Last failure',
   };
-  return (
-    reasons && ui.card('Last failure', false, h('pre', props, printable(reasons, 10_000, true)))
-  );
+  return reason && ui.card('Last failure', false, h('pre', props, printable(reason, 10_000, true)));
 }
 
 /** @type {import('../lib/page.js').Page} */
@@ -154,8 +151,9 @@ export async function jobPage({ params: [group = '', topic, partition, offset], 
       actions: jobButtons(group, job, false),
       body: [
         failureCard(job) || false,
-        ui.card('Details', false, details(job)),
-        job.record_deleted ? ui.notice('warn', 'deleted', deleted) : payload(job),
+        job.record_deleted
+          ? [ui.notice('warn', 'deleted', deleted), ui.card('Details', false, details(job))]
+          : payload(job, details(job)),
       ],
       refreshMs: relaxed,
     };

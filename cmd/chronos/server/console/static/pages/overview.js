@@ -9,6 +9,7 @@ import { live } from '../lib/page.js';
 import { printable } from '../lib/text.js';
 import { dateTime, relative } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { releaseOf } from './cluster.js';
 import { noPendingRecords, scheduleButton } from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas['Overview']} Overview */
@@ -122,21 +123,27 @@ function pendingByTopic({ topics }) {
 /** A limit is close, and its remedy is shown, from this fraction on. */
 const closeFraction = 0.75;
 
+/** The page shows this many of the fullest limits, and all that are close. */
+const limitsShown = 6;
+
 /** @param {NonNullable<Overview['limits']>} limits */
 function limitsCard(limits) {
-  const items = limits.map(({ name, broker, used, limit, unit, do: remedy }) => {
-    const format = unit === 'bytes' ? size : count;
-    return h(
-      'li',
-      {},
-      h('span', {}, name, broker !== undefined && ui.muted(` broker ${broker}`)),
-      ui.muted(`${format(used)} of ${format(limit)}`),
-      ui.usage(used / limit),
-      used / limit >= closeFraction && h('p', { class: 'hint' }, 'What to do: ', remedy),
-    );
-  });
   const close = limits.filter(({ used, limit }) => used / limit >= closeFraction).length;
-  const state = close > 0 ? ui.badge(`${close} close`, 'warn') : ui.muted('none is close');
+  const items = limits
+    .slice(0, Math.max(close, limitsShown))
+    .map(({ name, broker, used, limit, unit, do: remedy }) => {
+      const format = unit === 'bytes' ? size : count;
+      return h(
+        'li',
+        {},
+        h('span', {}, name, broker !== undefined && ui.muted(` on broker ${broker}`)),
+        ui.muted(`${format(used)} of ${format(limit)}`),
+        ui.usage(used / limit),
+        used / limit >= closeFraction && h('p', { class: 'hint' }, 'What to do: ', remedy),
+      );
+    });
+  const state =
+    close > 0 ? ui.badge(`${close} nearly reached`, 'warn') : ui.muted('none is nearly reached');
   return ui.card('Limits', state, h('ul', { class: 'limits' }, items));
 }
 
@@ -148,7 +155,7 @@ export async function overviewPage() {
     title: 'Overview',
     badges: health && healthBadge(health),
     summary: health
-      ? overview.version
+      ? `ChronosDB ${releaseOf(overview.version)}`
       : 'Health, traffic and limits are hidden, because they need Describe on the cluster.',
     actions: scheduleButton(),
     body: [

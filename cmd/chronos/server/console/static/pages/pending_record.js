@@ -104,7 +104,7 @@ export async function pendingRecordPage({ params: [name = '', partition, positio
       parents,
       badges: isPending ? ui.badge('Pending', 'info') : ui.badge('Delivering', 'good'),
       actions: isPending && buttons(record),
-      body: [ui.card('Details', false, details(record)), payload(record)],
+      body: payload(record, details(record)),
       refreshMs: relaxed,
     };
   } catch (error) {

@@ -1,6 +1,6 @@
 // One share group: its jobs, workers and limits.
 
-import { get, pageSize, search } from '../lib/api.js';
+import { get, search } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { field, filters, input } from '../lib/forms.js';
 import { href, withQuery } from '../lib/location.js';
@@ -16,6 +16,9 @@ import { deadCount, queueBadge } from './queues.js';
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
 
+/** The list of jobs is short, so that the workers and the limits are not far below. */
+const jobsPageSize = 15;
+
 /** The page shows this many workers. */
 const workersMax = 50;
 
@@ -30,7 +33,12 @@ function headlines({ jobs }) {
       value: count(jobs.blocked),
       note: 'waiting for their key',
     },
-    { label: 'Dead', value: deadCount(jobs), note: 'failed for good', tone: !!jobs?.dead && 'bad' },
+    {
+      label: 'Dead',
+      value: deadCount(jobs),
+      note: 'rejected, or out of attempts',
+      tone: !!jobs?.dead && 'bad',
+    },
   ]);
 }
 
@@ -130,9 +138,7 @@ function settingsCard(
       Priorities: limits?.priorities.length ? prioritiesOf(limits) : ui.muted('None'),
       'Dead letters': dead
         ? ui.link(href(['topics', dead]), dead)
-        : ui.muted(
-            hidden ? 'Hidden by your ACLs' : 'None, so a job that fails for good is dropped',
-          ),
+        : ui.muted(hidden ? 'Hidden by your ACLs' : 'None, so dead jobs are dropped'),
     }),
   );
 }
@@ -164,7 +170,7 @@ function warnings({ partitions, unknown_lag_partitions: unknown }) {
 export async function queuePage({ params: [group = ''], query }) {
   const { state, key, cursor = '' } = query;
   const fetchJobs = (/** @type {string} */ cursor) =>
-    get('/v1/shares/{group}/jobs', { group, state, key, cursor, limit: pageSize / 2 });
+    get('/v1/shares/{group}/jobs', { group, state, key, cursor, limit: jobsPageSize });
   const [share, page] = await Promise.all([
     get('/v1/shares/{group}', { group }),
     search(cursor, fetchJobs, (found) => found.jobs),

@@ -31,7 +31,10 @@ export async function queuesPage({ query: { search, cursor } }) {
     [
       'Queue',
       ({ name, topics = [] }) =>
-        ui.stacked(ui.link(href(['queues', name]), userText(name)), printable(topics.join(', '))),
+        ui.stacked(
+          ui.link(href(['queues', name]), userText(name)),
+          topics.some((topic) => topic !== name) && printable(topics.join(', ')),
+        ),
     ],
     ['State', queueBadge],
     ['Workers', (g) => count(g.members), 'number'],

@@ -64,7 +64,7 @@ function list(topic, records) {
     ],
     ['Timestamp', (r) => time(r.timestamp_ms)],
     ['Key', (r) => userText(dataOf(r.key, r.key_base64), 40)],
-    ['Value', (r) => h('code', {}, userText(dataOf(r.value, r.value_base64), 140)), 'wide'],
+    ['Value', (r) => h('code', {}, userText(dataOf(r.value, r.value_base64), 100)), 'widest'],
   ]);
 }
 
@@ -151,6 +151,6 @@ export async function recordPage({ params: [name = '', partition, offset] }) {
       ['Topics', href(['topics'])],
       [topic, href(['topics', topic])],
     ],
-    body: [ui.card('Details', false, details), payload(record)],
+    body: payload(record, details),
   };
 }

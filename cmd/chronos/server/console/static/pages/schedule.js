@@ -105,7 +105,7 @@ function whenFields() {
     return h('label', { class: 'checkbox' }, radio, label);
   });
   const cronHint = 'Minute, hour, day of month, month and day of week. Seconds may come first.';
-  const idHint = 'A new record with the same ID replaces this one. A recurring record needs one.';
+  const idHint = 'A new record with the same ID replaces this one.';
   return [
     h(
       'fieldset',

@@ -9,7 +9,7 @@ import { icon } from '../lib/icons.js';
 import { go, href, integerOf, withQuery } from '../lib/location.js';
 import { count, day, duration, hour, minute, plural, second, sum, year } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
-import { dateTime, earliestTime, latestTime, now, time, zone } from '../lib/time.js';
+import { dateTime, earliestTime, latestTime, now, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { noPendingRecords, recordLink, recurrenceOf, scheduleButton } from './pending_actions.js';
 
@@ -148,7 +148,7 @@ function recurringCard({ schedules, next_cursor: next }) {
       ? h(
           'span',
           { class: 'runs' },
-          runs.slice(1).map((ms) => h('span', {}, dateTime(ms))),
+          runs.slice(1).map((ms) => h('span', {}, dateTime(ms).replace(/:00$/, ''))),
         )
       : ui.muted('This is the last run.');
   const list = ui.table(schedules, (s) => `${s.topic} ${s.partition} ${s.position}`, [
@@ -180,7 +180,7 @@ export async function timelinePage({ query }) {
   ]);
   return {
     title: 'Timeline',
-    summary: `Drag to zoom in. Click a bar to list its records. Times are in ${zone()}.`,
+    summary: 'Drag across the chart to zoom in. Click a bar to list its records.',
     actions: scheduleButton(topic),
     body: [
       ui.partial(timeline),

@@ -95,7 +95,7 @@ async function configsTab(topic) {
   const { configs } = await get('/v1/topics/{topic}/configs', { topic });
   configs.sort((a, b) => Number(a.is_default) - Number(b.is_default) || (a.name < b.name ? -1 : 1));
   const list = ui.table(configs, (c) => c.name, [
-    ['Name', (c) => ui.stacked(h('code', {}, c.name), c.description), 'wide'],
+    ['Name', (c) => ui.stacked(h('code', {}, c.name), c.description), 'widest'],
     ['Value', (c) => ui.stacked(userText(c.value ?? undefined), inUnits(c))],
     ['Source', (c) => (c.is_default ? ui.muted('Default') : ui.badge('This topic', 'info'))],
     ['Actions', (c) => (c.read_only ? ui.muted('Read-only') : configButtons(topic, c)), 'actions'],
