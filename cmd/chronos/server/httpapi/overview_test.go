@@ -17,9 +17,9 @@ import (
 func newOverviews() *apitest.Overviews {
 	return &apitest.Overviews{
 		Now: clock.ToMs(epoch), SystemTime: epoch, Unreachable: []int32{3},
+		Topics: []overview.Topic{{Topic: "orders", Pending: 3, NextDueMs: 5}, {Topic: "parcels", Pending: 1}},
 		Reports: []overview.Report{{
 			Node: 1, Version: "1.2.3", StartedMs: 1, Disk: &overview.Disk{},
-			Topics:       []overview.Topic{{Topic: "orders", Pending: 3, NextDueMs: 5}, {Topic: "parcels", Pending: 1}},
 			Conditions:   []overview.Condition{{Name: "clock", Broker: new(int32(1)), Level: condition.Failing}},
 			Limits:       []overview.Limit{{Name: "Disk space", Broker: new(int32(1)), Limit: 9, Unit: "bytes"}},
 			Certificates: []overview.Certificate{{}},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -22,6 +23,7 @@ const (
 
 // census is the result of a visit to each partition of a broker.
 type census struct {
+	id int64 // random and positive, or 0 if the disk has hung since before the first census
 	// topics covers the partitions that the broker leads, so that a sum over all brokers counts each
 	// record once. It has only the topics that are paused or have pending records.
 	topics    []Topic
@@ -44,7 +46,7 @@ func (c *censusCache) get(o *Options) census {
 	if began < c.expires && image == c.image && slices.Equal(led, c.led) {
 		return c.census
 	}
-	c.census, c.image, c.led = census{}, image, led
+	c.census, c.image, c.led = census{id: 1 + rand.Int64N(math.MaxInt64)}, image, led
 	for t := range image.EachTopic() {
 		c.addTopic(o.Replicas, t)
 	}
@@ -68,7 +70,7 @@ func ledGroups(m *replication.Manager) (led []metadata.ReplicaGroupID) {
 }
 
 func (c *census) addTopic(m *replication.Manager, t *metadata.Topic) {
-	sum, most := Topic{Topic: t.Name}, int64(0)
+	sum, most, maxPending := Topic{Topic: t.Name}, int64(0), int64(0)
 	var waiting []*timer.Schedule
 	for i := range t.Partitions {
 		p, err := m.Partition(t.ID, int32(i))
@@ -80,6 +82,7 @@ func (c *census) addTopic(m *replication.Manager, t *metadata.Topic) {
 			sum.Paused = sum.Paused || s.IsPaused()
 			if pending := s.Pending(); pending > 0 {
 				sum.Pending, most, waiting = sum.Pending+pending, max(most, pending), append(waiting, s)
+				maxPending = p.Config().ScheduleMaxPending
 			}
 		}
 	}
@@ -88,7 +91,7 @@ func (c *census) addTopic(m *replication.Manager, t *metadata.Topic) {
 	}
 	sum.NextDueMs = firstDue(waiting)
 	c.topics = append(c.topics, sum)
-	limit := Limit{Used: most, Limit: m.ConfigOf(t).ScheduleMaxPending, Unit: unitCount}
+	limit := Limit{Used: most, Limit: maxPending, Unit: unitCount}
 	if limit.Limit < math.MaxInt64 && limit.ratio() > c.fullest.ratio() {
 		limit.Name = "Pending records in a partition"
 		limit.Remedy = fmt.Sprintf("cancel pending records of topic %s, or raise its %s", t.Name,

@@ -10,5 +10,6 @@
 //   - Health and limits are the last result of the periodic health check.
 //   - The traffic comes from a ring that samples a few node-wide counters (traffic.go).
 //   - Pending records and log sizes need a visit to each partition. Its result is reused for so
-//     long that the visits take a small, fixed share of a core (census.go).
+//     long that the visits take a small, fixed share of a core (census.go). A broker
+//     sends each result only once to each broker that asks (topics.go).
 package overview

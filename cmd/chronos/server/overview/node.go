@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
@@ -38,6 +39,13 @@ type Parts struct {
 	Traffic bool `json:"Traffic"`
 }
 
+// request asks for a Report.
+type request struct {
+	Parts
+	// KnownCensus is the broker's census whose topics the sender already has, or 0.
+	KnownCensus int64 `json:"KnownCensus,omitempty"`
+}
+
 // Report is what one broker knows about itself.
 type Report struct {
 	Node         int32         `json:"Node"`
@@ -48,6 +56,7 @@ type Report struct {
 	Limits       []Limit       `json:"Limits,omitempty"`
 	Disk         *Disk         `json:"Disk,omitempty"`
 	Certificates []Certificate `json:"Certificates,omitempty"`
+	Census       int64         `json:"Census,omitempty"` // identifies the value of Topics
 	Topics       []Topic       `json:"Topics,omitempty"` // of the partitions that the broker leads
 	Samples      []sample      `json:"Samples,omitempty"`
 }
@@ -56,6 +65,7 @@ type Report struct {
 type Gathered struct {
 	Reports     []Report // The first is from the broker that has gathered them.
 	Unreachable []int32  // the other brokers, in ascending order
+	Topics      []Topic  // summed over the reports, the most records first; must not be modified
 	Now         clock.UnixMs
 	SystemTime  time.Time // differs from Now on a test server
 
@@ -64,13 +74,16 @@ type Gathered struct {
 	Partitions int
 }
 
-var reportMethod = cluster.Method[Parts, Report]{Name: "report for overview", Timeout: peerTimeout}
+var reportMethod = cluster.Method[request, Report]{
+	Name: "report for overview", Timeout: peerTimeout,
+}
 
 // Node makes and gathers the reports on one server. It is safe for concurrent use.
 type Node struct {
 	o       Options
 	started time.Time
 	census  *health.Sampler[census]
+	sums    atomic.Pointer[topicSums] // of the last Gather with topics
 	stop    context.CancelFunc
 	done    sync.WaitGroup
 
@@ -86,10 +99,11 @@ func Open(o Options) *Node {
 	n, cache := &Node{o: o, started: o.Clock.Now(), stop: cancel}, &censusCache{}
 	n.census = health.NewSampler(func() census { return cache.get(&n.o) }, o.Clock,
 		o.Replicas.StallTimer().Stalled)
+	n.sums.Store(&topicSums{})
 	n.mu.ring.open = stepAt(n.started)
 	if b := o.Replicas.Broker(); b != nil {
-		reportMethod.Serve(b, func(_ context.Context, p *Parts) (Report, error) {
-			return n.report(*p), nil
+		reportMethod.Serve(b, func(_ context.Context, q *request) (Report, error) {
+			return n.report(q), nil
 		})
 	}
 	// Close stops this goroutine and waits for it.
@@ -134,7 +148,7 @@ func (n *Node) samples() []sample {
 	return n.mu.ring.recent()
 }
 
-func (n *Node) report(parts Parts) Report {
+func (n *Node) report(q *request) Report {
 	stats, active := n.o.Health()
 	c := n.census.Get()
 	r := Report{
@@ -165,10 +179,10 @@ func (n *Node) report(parts Parts) Report {
 	if stats.Disk.Total > 0 {
 		r.Disk = &Disk{stats.Disk.Total, stats.Disk.Free, c.dataBytes}
 	}
-	if parts.Topics {
+	if r.Census = c.id; q.Topics && q.KnownCensus != c.id {
 		r.Topics = c.topics
 	}
-	if parts.Traffic {
+	if q.Traffic {
 		r.Samples = n.samples()
 	}
 	return r
@@ -190,14 +204,16 @@ func (n *Node) Gather(ctx context.Context, parts Parts) *Gathered {
 			func(s cluster.BrokerState) bool { return s.Node == m.NodeID() })
 	}
 	reports, errs := make([]Report, len(others)), make([]error, len(others))
+	sums := n.sums.Load()
 	var calls sync.WaitGroup
 	for i, other := range others {
 		if errs[i] = cluster.ErrNoResponse; other.IsAlive {
+			q := &request{parts, sums.censuses[other.Node]}
 			// The goroutine ends with ctx, and calls.Wait below waits for it.
-			calls.Go(func() { reports[i], errs[i] = reportMethod.Call(ctx, m.Broker(), other.Node, &parts) })
+			calls.Go(func() { reports[i], errs[i] = reportMethod.Call(ctx, m.Broker(), other.Node, q) })
 		}
 	}
-	g.Reports = []Report{n.report(parts)}
+	g.Reports = []Report{n.report(&request{Parts: parts})}
 	calls.Wait()
 	for i, other := range others {
 		if errs[i] != nil {
@@ -205,6 +221,11 @@ func (n *Node) Gather(ctx context.Context, parts Parts) *Gathered {
 		} else {
 			g.Reports = append(g.Reports, reports[i])
 		}
+	}
+	if parts.Topics {
+		sums = sums.with(g.Reports)
+		n.sums.Store(sums)
+		g.Topics = sums.sums
 	}
 	return g
 }

@@ -78,11 +78,14 @@ func (g *Gathered) Overview(seesTopic func(name string) bool, seesCluster bool) 
 	o := &Overview{
 		NowMs: g.Now, Version: g.Reports[0].Version, Topics: []Topic{}, Unreachable: g.Unreachable,
 	}
-	for i, t := range g.topics(seesTopic) {
+	for _, t := range g.Topics {
+		if seesTopic != nil && !seesTopic(t.Topic) {
+			continue
+		}
 		if o.Pending += t.Pending; t.Pending > 0 {
 			o.TopicsWithPending++
 		}
-		if i < busiestTopicsMax || t.Paused && len(o.Topics) < topicsMax {
+		if len(o.Topics) < busiestTopicsMax || t.Paused && len(o.Topics) < topicsMax {
 			o.Topics = append(o.Topics, t)
 		}
 	}
@@ -90,28 +93,6 @@ func (g *Gathered) Overview(seesTopic func(name string) bool, seesCluster bool) 
 		o.Health, o.Traffic, o.Limits = g.health(), g.traffic(), g.limits()
 	}
 	return o
-}
-
-// topics sums each visible topic over the brokers. The topic with the most records comes first.
-func (g *Gathered) topics(sees func(name string) bool) (all []Topic) {
-	at := map[string]int{}
-	for _, r := range g.Reports {
-		for _, t := range r.Topics {
-			i, ok := at[t.Topic]
-			if !ok {
-				at[t.Topic], all = len(all), append(all, t)
-				continue
-			}
-			sum := &all[i]
-			sum.Pending, sum.Paused = sum.Pending+t.Pending, sum.Paused || t.Paused
-			sum.NextDueMs = earlier(sum.NextDueMs, t.NextDueMs)
-		}
-	}
-	all = slices.DeleteFunc(all, func(t Topic) bool { return sees != nil && !sees(t.Topic) })
-	slices.SortFunc(all, func(a, b Topic) int {
-		return cmp.Or(cmp.Compare(b.Pending, a.Pending), cmp.Compare(a.Topic, b.Topic))
-	})
-	return all
 }
 
 // health lists a condition of the cluster once, in its most severe form. The cluster is unready

@@ -10,13 +10,15 @@ import (
 )
 
 func TestTopicsAreSummedAndCut(t *testing.T) {
-	g := Gathered{Reports: make([]Report, 2)}
+	g := Gathered{Reports: []Report{{Node: 1, Census: 5}, {Node: 2, Census: 6}}}
 	for i := range 40 {
 		name := fmt.Sprintf("t%02d", i)
 		g.Reports[0].Topics = append(g.Reports[0].Topics, Topic{Topic: name, Pending: int64(i), NextDueMs: 9})
 		g.Reports[1].Topics = append(g.Reports[1].Topics, Topic{Topic: name, Paused: i%2 == 0})
 	}
 	g.Reports[1].Topics[37] = Topic{Topic: "t37", Pending: 100, NextDueMs: 7}
+	sums := (&topicSums{}).with(g.Reports)
+	g.Topics = sums.sums
 	o := g.Overview(func(name string) bool { return name != "t39" }, false)
 	var names string
 	for _, topic := range o.Topics {
@@ -29,6 +31,14 @@ func TestTopicsAreSummedAndCut(t *testing.T) {
 	}
 	if g.Reports[0].Topics[37].Pending != 37 {
 		t.Error("the sum has changed a report, whose topics are shared with later requests")
+	}
+	if sums.with([]Report{{Node: 1, Census: 5}, {Node: 2, Census: 6}}) != sums {
+		t.Error("the same censuses were summed again")
+	}
+	for _, reports := range [][]Report{{{Node: 2, Census: 6}}, {{Node: 1, Census: 7}, {Node: 2, Census: 6}}} {
+		if got := sums.with(reports).sums; len(got) != 40 || got[0] != g.Reports[1].Topics[37] {
+			t.Errorf("without the topics of broker 1, the sums are %v", got)
+		}
 	}
 }
 
