@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"reflect"
 	"slices"
@@ -68,12 +69,20 @@ func explain(path string, value json.RawMessage, t reflect.Type) error {
 		t = t.Elem()
 	}
 	var elements []json.RawMessage
+	var entries map[string]json.RawMessage
 	switch {
 	case reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]()):
 		return fmt.Errorf("%s: %w", path, err)
 	case t.Kind() == reflect.Struct && value[0] == '{':
 		if err := explainFields(path, value, t); err != nil {
 			return err
+		}
+	case t.Kind() == reflect.Map && json.Unmarshal(value, &entries) == nil:
+		for _, name := range slices.Sorted(maps.Keys(entries)) {
+			entry := fmt.Sprintf("%s.%.*s", path, shownRunesMax, name)
+			if err := explain(entry, entries[name], t.Elem()); err != nil {
+				return err
+			}
 		}
 	case t.Kind() == reflect.Slice && json.Unmarshal(value, &elements) == nil:
 		for i, element := range elements {
