@@ -126,9 +126,9 @@ func (b banner) httpWarning() string {
 	switch s := &b.config.Security; {
 	case httpserver.IsLoopback(b.web):
 	case b.config.Authorization() != authz.Enforce:
-		may := "read metrics and scheduled records"
+		may := "read metrics and the records of every topic"
 		if b.config.HTTPRemoteWrites {
-			may += ", cancel and move records, and pause deliveries"
+			may += ", produce, cancel and move records, and create and delete topics"
 		}
 		return fmt.Sprintf("%s is open to other machines and there is no authentication: anyone who "+
 			"can connect can %s", b.web, may)

@@ -47,7 +47,7 @@ func TestBannerWarns(t *testing.T) {
 		},
 		"remote HTTP writes": {
 			listen: "127.0.0.1:9092", bound: "127.0.0.1:9092", web: "192.0.2.7:8080", remoteWrites: true,
-			advertised: "127.0.0.1:9092", warnings: []string{"can read metrics and scheduled records, cancel"},
+			advertised: "127.0.0.1:9092", warnings: []string{"the records of every topic, produce, cancel"},
 		},
 		"every interface, advertised as localhost": {
 			listen: "0.0.0.0:9092", configured: "localhost:9092", bound: "0.0.0.0:9092",
