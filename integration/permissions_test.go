@@ -33,6 +33,7 @@ func TestPermissionsAcrossBrokers(t *testing.T) {
 		{"dead jobs", aclCluster.testDeadJobs},
 		{"control headers", aclCluster.testControlHeaders},
 		{"produce", aclCluster.testProduce},
+		{"topics, groups and users", aclCluster.testHTTPAdmin},
 		{"recovery", aclCluster.testRecovery}, // last, because it destroys two brokers
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(aclCluster{c.Cluster, t, c.admin, c.security}) })

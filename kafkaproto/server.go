@@ -103,6 +103,11 @@ func (s *Server) ChargeProduced(principal, clientID string, bytes int) time.Dura
 	return s.api.ChargeProduced(principal, clientID, bytes)
 }
 
+// ChargeFetched lets another protocol share the fetch quotas.
+func (s *Server) ChargeFetched(principal, clientID string, bytes int) time.Duration {
+	return s.api.ChargeFetched(principal, clientID, bytes)
+}
+
 // Do lets another protocol use the Kafka APIs. See api.Service.Do.
 func (s *Server) Do(ctx context.Context, r api.DirectRequest) (kmsg.Response, error) {
 	return s.api.Do(ctx, r)

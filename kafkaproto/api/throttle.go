@@ -72,6 +72,11 @@ func (s *Service) ChargeProduced(principal, clientID string, bytes int) time.Dur
 	return s.chargeQuota(metadata.QuotaProduced, quota.ClientOf(principal, clientID), float64(bytes))
 }
 
+// ChargeFetched is ChargeProduced for the fetch quota.
+func (s *Service) ChargeFetched(principal, clientID string, bytes int) time.Duration {
+	return s.chargeQuota(metadata.QuotaFetched, quota.ClientOf(principal, clientID), float64(bytes))
+}
+
 // Throttle raises the throttle time of the current response to at least d.
 func (w *Waiter) Throttle(d time.Duration) { w.throttle = max(w.throttle, d) }
 

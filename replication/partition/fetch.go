@@ -337,11 +337,13 @@ func (p *Partition) epochAt(offset batch.Offset) (batch.LeaderEpoch, error) {
 }
 
 // TimesAt returns the first and the largest timestamp of the batch at an offset. It reads only
-// batch headers. ok is false if compaction has removed the batch or hidden its first timestamp.
+// batch headers. ok is false for a transaction marker, whose time is not a producer's, and if
+// compaction has removed the records or hidden the first timestamp.
 func (p *Partition) TimesAt(offset batch.Offset) (first, largest clock.UnixMs, ok bool, err error) {
 	err = p.log.Headers(offset, offset+1, func(h batch.Batch, _ int) error {
 		_, hasHorizon := h.DeleteHorizon()
-		first, largest, ok = h.Timestamp(batch.Record{}), h.MaxTimestamp(), h.Count() > 0 && !hasHorizon
+		first, largest = h.Timestamp(batch.Record{}), h.MaxTimestamp()
+		ok = h.Count() > 0 && !hasHorizon && !h.IsControl()
 		return nil
 	})
 	return first, largest, ok, p.readError(err)

@@ -37,8 +37,8 @@ func (s *Server) openKafkaForHTTP() {
 	}), s.kafka.ChargeProduced)
 	s.api.UseAdmin(admin.Open(admin.Options{
 		Replicas: s.replicas, Kafka: s.kafka.Do, Authorizer: s.access.Authorizer, Clock: s.clock,
-		OffsetsTopic: coordinators.OffsetsTopic,
-		Coordinator:  func(group string) (int32, error) { return s.coordinators.Find(group, false) },
+		OffsetsTopic: coordinators.OffsetsTopic, ChargeFetched: s.kafka.ChargeFetched,
+		Coordinator: func(group string) (int32, error) { return s.coordinators.Find(group, false) },
 	}))
 }
 

@@ -45,6 +45,8 @@ type Options struct {
 	// Kafka runs a request on this broker.
 	Kafka      func(context.Context, api.DirectRequest) (kmsg.Response, error)
 	Authorizer *authz.Authorizer
+	// ChargeFetched charges bytes to a client's fetch quota, and returns how long it must wait.
+	ChargeFetched func(principal, clientID string, bytes int) time.Duration
 	// Coordinator returns the broker that coordinates a group. It creates OffsetsTopic if necessary.
 	Coordinator  func(group string) (int32, error)
 	OffsetsTopic string

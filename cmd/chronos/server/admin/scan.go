@@ -142,9 +142,10 @@ func (n *Node) scan(ctx context.Context, q *scanRequest) (scanResponse, error) {
 	case <-ctx.Done():
 		return scanResponse{}, ctx.Err()
 	}
-	s.deadline = s.clock.Elapsed() + scanTime
+	s.deadline = s.clock.Elapsed() + scanTime/2 // Slow lookups must leave time for the records.
 	spans = append(spans, s.findTime(toFind)...)
 	s.sort(spans)
+	s.deadline += scanTime / 2
 	for _, one := range spans {
 		if one.rank > s.worstRank() || ctx.Err() != nil || !s.mayRead() {
 			s.HasMore = !q.IsLast

@@ -136,7 +136,7 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/shares/{group}/limits":  {"", grant(idle, acl.DescribeConfigs), 200, 403, 401},
 		"POST /v1/shares/{group}/limits": {` {"rate_limit":5}`, grant(idle, acl.AlterConfigs), 200, 403, 401},
 
-		// This node has no Kafka APIs, so the handlers respond with 503. TestHTTPAdminPermissions in package
+		// This node has no Kafka APIs, so the handlers respond with 503. TestPermissionsAcrossBrokers in package
 		// integration shows that the permissions suffice on a real server, and that changes are audited.
 		"GET /v1/topics":                  {"", grant(orders, acl.Describe), 503, 503, 401},
 		"POST /v1/topics":                 {` {"topic":"orders"}`, grant(orders, acl.Create), 503, 403, 401},

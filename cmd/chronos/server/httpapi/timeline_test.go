@@ -24,14 +24,18 @@ func TestTimelineAndFilters(t *testing.T) {
 	x.schedules.Unreachable = []int32{2}
 	for _, c := range []struct{ target, component, want string }{
 		{"/timeline?buckets=3", "Timeline", `"before":0,"after":3,"estimated":false`},
-		{fmt.Sprintf("/timeline?topic=orders&from=%d&step_ms=120000&buckets=2", now+60_001), "Timeline",
-			`"series":[{"topic":"orders","total":4,"counts":[2,2]}],"unreachable":[2]`},
+		{
+			fmt.Sprintf("/timeline?topic=orders&from=%d&step_ms=120000&buckets=2", now+60_001), "Timeline",
+			`"series":[{"topic":"orders","total":4,"counts":[2,2]}],"unreachable":[2]`,
+		},
 		{"/timeline?from=-5&step_ms=31536000000&buckets=240", "Timeline", `"total":6`},
 		{"/timeline?from=2099-01-01T00:00:00Z", "Timeline", `"before":6`},
 		{"/matches?key=key-0", "Matches", `{"matched":3,"unreachable":[2]}`},
 		{"?order=DUE", "Page", `{"schedules":[{"topic":"parcels"`},
-		{"?recurring=true", "Page",
-			fmt.Sprintf(`"next_runs_ms":[%d,%d,%d],"bytes":0}],"unreachable":[2]`, now+1000, now+2000, now+3000)},
+		{
+			"?recurring=true", "Page",
+			fmt.Sprintf(`"next_runs_ms":[%d,%d,%d],"bytes":0}],"unreachable":[2]`, now+1000, now+2000, now+3000),
+		},
 	} {
 		w := x.do(request("GET", "/v1/schedules"+c.target, ""))
 		httpapi.CheckSchema(t, c.component, w.Body.Bytes())
