@@ -25,9 +25,13 @@ let visit = {};
 /** Counts the loads, so that a slow one cannot overwrite a later one. */
 let loads = 0;
 let timer = 0;
+/** Whether a load was needed but has not completed, so that the next one must not be skipped. */
+let isStale = false;
+/** @type {string | undefined} */
+let principal;
 /**
  * What the main element shows. The identity changes with the path, the user and the kind of view.
- * @type {{visit: object, identity: string, refreshMs?: number | undefined} | undefined}
+ * @type {{visit: object, identity: string, cursor: string, refreshMs?: number | undefined} | undefined}
  */
 let shown;
 
@@ -37,6 +41,7 @@ let shown;
  */
 function show(view, identity) {
   const isNewPage = shown?.identity !== identity;
+  const { cursor = '' } = current().query;
   if (isNewPage) main.replaceChildren();
   patch(main, layOut(view));
   document.title = `${printable(view.title, 60)} · ChronosDB`;
@@ -46,8 +51,24 @@ function show(view, identity) {
   } else if (shown?.visit !== visit) {
     // The filters must show the new URL's values, not what the reader typed for the old one.
     main.querySelectorAll('form').forEach((form) => form.matches('.filters') && form.reset());
+    // The reader has turned the page at the end of a list, and continues at its start.
+    const list = cursor !== shown?.cursor && main.querySelector('.pager')?.parentElement;
+    if (list && list.getBoundingClientRect().top < 0) list.scrollIntoView();
   }
-  shown = { visit, identity, refreshMs: view.refreshMs };
+  shown = { visit, identity, cursor, refreshMs: view.refreshMs };
+}
+
+/**
+ * Forgets what the previous user has seen, if the user has changed.
+ * @param {Context['session']} session
+ */
+function noteUser(session) {
+  if (principal !== undefined && principal !== session.principal) {
+    visit = {};
+    closeDialogs();
+    find('#toast').replaceChildren();
+  }
+  principal = session.principal;
 }
 
 /**
@@ -107,27 +128,28 @@ async function load(isPeriodic) {
   clearTimeout(timer);
   const [number, start] = [++loads, performance.now()];
   let waitMs = live;
+  isStale ||= !isPeriodic;
   try {
     // This request also notices a lost server or an ended session on a page that does not refresh.
     const session = await get('/v1/session');
-    const prefix = `${session.principal} ${current().path} `;
-    const isCurrent = shown?.visit === visit && shown.identity.startsWith(prefix);
-    if (!isPeriodic || !isCurrent || shown?.refreshMs) {
+    if (number !== loads) return;
+    noteUser(session);
+    if (isStale || shown?.visit !== visit || shown.refreshMs) {
       const [view, kind] = await viewOf(session);
       if (number !== loads) return;
       showSidebar(session);
-      show(view, prefix + kind);
+      show(view, `${principal} ${current().path} ${kind}`);
+      isStale = false;
     }
-    if (number !== loads) return;
     showConnection();
     const slowMs = slownessFactor * (performance.now() - start);
     waitMs = Math.min(refreshMsMax, Math.max(shown?.refreshMs ?? relaxed, slowMs));
   } catch (error) {
     if (number !== loads) return;
     if (!(error instanceof Problem)) reportError(error);
+    isStale = true;
     showConnection(error);
-    if (shown?.visit !== visit)
-      show({ title: 'Waiting for the server', body: [], refreshMs: live }, '');
+    if (shown?.visit !== visit) show({ title: 'Waiting for the server', body: [] }, '');
   }
   main.ariaBusy = null;
   if (!document.hidden) timer = window.setTimeout(() => load(true), waitMs);

@@ -167,8 +167,11 @@ function explorer(chart, open, zoom) {
     const lines = series.map((s) => [s, count(sum(s.values.slice(first, last + 1).map(Number)))]);
     const present = lines.filter(([, value]) => value !== '0');
     highlight(plot, chart, [first, last], titleOf(first, last), present);
-    Object.assign(plot, { ariaValueNow: String(last), ariaValueText: speak(last) });
+    const [ariaValueNow, ariaValueMax] = [String(last), String(steps - 1)];
+    Object.assign(plot, { ariaValueNow, ariaValueMax, ariaValueText: speak(last) });
   };
+  const selected = (/** @type {HTMLElement} */ plot) =>
+    Math.min(steps - 1, Number(plot.ariaValueNow));
   /** Returns the steps between the start of a drag and the pointer. */
   const dragged = (/** @type {PointerEvent} */ event) => {
     const start = Number(plotOf(event).dataset['drag'] ?? event.clientX);
@@ -183,6 +186,9 @@ function explorer(chart, open, zoom) {
     'aria-valuemax': steps - 1,
     'aria-valuenow': 0,
     'aria-valuetext': speak(0),
+    onpatch(/** @type {HTMLElement} */ plot) {
+      if (plot.dataset['drag'] === undefined) show(plot, selected(plot));
+    },
     onpointerdown(/** @type {PointerEvent} */ event) {
       if (event.button !== 0) return;
       plotOf(event).dataset['drag'] = String(event.clientX);
@@ -198,7 +204,7 @@ function explorer(chart, open, zoom) {
     },
     onkeydown(/** @type {KeyboardEvent} */ event) {
       if (event.altKey || event.ctrlKey || event.metaKey) return;
-      const i = Math.min(steps - 1, Number(plotOf(event).ariaValueNow));
+      const i = selected(plotOf(event));
       const [back, forward] = [Math.max(0, i - 1), Math.min(steps - 1, i + 1)];
       const arrows = { ArrowLeft: back, ArrowDown: back, ArrowRight: forward, ArrowUp: forward };
       const next = { ...arrows, Home: 0, End: steps - 1 }[event.key];

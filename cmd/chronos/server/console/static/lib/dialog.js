@@ -66,6 +66,7 @@ export function act(action) {
  * @param {Dialog} options
  */
 export function ask({ title, body, confirm, danger, run }) {
+  closeDialogs(); // A double click asks twice if the question needs a request first.
   const status = h('p', { class: 'muted', role: 'status' });
   const dialog = h('dialog', { 'aria-label': title });
   /** @type {Progress} */

@@ -11,6 +11,7 @@ const handlers = /** @type {const} */ ([
   'oninput',
   'onsubmit',
   'onkeydown',
+  'onfocus',
   'onblur',
   'onpointerdown',
   'onpointermove',
@@ -104,7 +105,11 @@ function patchNode(old, wanted) {
   const source = /** @type {HTMLElement} */ (wanted);
   for (const name of handlers) Object.assign(old, { [name]: source[name] });
   // Event handlers control an element with data-own, and one with data-busy while it has that.
-  if (old.className === source.className && old.matches('[data-own], [data-busy]')) return;
+  // Its property onpatch may bring it up to date.
+  if (old.className === source.className && old.matches('[data-own], [data-busy]')) {
+    Reflect.get(source, 'onpatch')?.(old);
+    return;
+  }
   for (const name of old.getAttributeNames()) {
     if (!source.hasAttribute(name)) old.removeAttribute(name);
   }
@@ -112,6 +117,23 @@ function patchNode(old, wanted) {
     if (old.getAttribute(name) !== value) setAttribute(old, name, value);
   }
   patchChildren(old, source);
+}
+
+/**
+ * Moves a node to the place of an earlier sibling, and returns the node that then follows it.
+ * @param {ChildNode} node
+ * @param {ChildNode | null} place
+ */
+function moveUp(node, place) {
+  if (node !== place && !node.contains(document.activeElement)) {
+    place?.before(node);
+    return place;
+  }
+  // A node loses the focus when it is moved, so the siblings move instead.
+  const between = [];
+  for (let one = place; one && one !== node; one = one.nextSibling) between.push(one);
+  node.after(...between);
+  return node.nextSibling;
 }
 
 /**
@@ -137,8 +159,7 @@ function patchChildren(parent, source) {
     if (key !== undefined) keyed.delete(key);
     if (old?.nodeName === node.nodeName) {
       patchNode(old, node);
-      if (old === next) next = old.nextSibling;
-      else parent.insertBefore(old, next);
+      next = moveUp(old, next);
       continue;
     }
     parent.insertBefore(node, next);

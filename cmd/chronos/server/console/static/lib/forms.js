@@ -1,11 +1,11 @@
 // Form fields, and the forms that filter a list.
 
-import { get, messageOf } from './api.js';
+import { Problem, get, messageOf } from './api.js';
 import { find, h, patch } from './dom.js';
-import { go, withQuery } from './location.js';
+import { current, go, href, withQuery } from './location.js';
 import { printable } from './text.js';
-import { fromInput, toInput, zone } from './time.js';
-import { notice } from './widgets.js';
+import { earliestTime, fromInput, toInput, zone } from './time.js';
+import { link, notice } from './widgets.js';
 
 /** @typedef {import('./dom.js').Child} Child */
 /** @typedef {import('./dom.js').Props} Props */
@@ -74,7 +74,12 @@ export function checkbox(label, name, checked) {
 export function timeField(label, name, ms, props = {}) {
   const value = ms === undefined ? '' : toInput(ms);
   const step = value.includes('.') ? 'any' : 1;
-  const range = { type: 'datetime-local', max: '9999-12-30T23:59', step };
+  const range = {
+    type: 'datetime-local',
+    min: toInput(earliestTime),
+    max: '9999-12-30T23:59',
+    step,
+  };
   return field(`${label} (${zone()})`, input(name, { ...range, value, 'data-ms': ms, ...props }));
 }
 
@@ -137,7 +142,8 @@ export function submitting(action) {
   return async (/** @type {Event} */ event) => {
     event.preventDefault();
     const form = formOf(event);
-    if (form.ariaBusy === 'true') return;
+    // A form that has led to another page stays visible until that page has loaded.
+    if (form.closest('[aria-busy="true"]')) return;
     const slot = find('.error-slot', form);
     form.ariaBusy = 'true';
     patch(slot, undefined);
@@ -166,6 +172,17 @@ export function filters(label, ...fields) {
   };
   const submit = h('button', { class: 'button' }, label);
   return h('form', { class: 'filters', 'data-key': 'filters', onsubmit }, ...fields, submit);
+}
+
+/**
+ * Returns the notice for a filter that was refused, so that the reader can correct the filter. It
+ * throws any other error.
+ * @param {unknown} error
+ */
+export function refusedFilter(error) {
+  if (!(error instanceof Problem) || ![400, 404].includes(error.status)) throw error;
+  const clear = link(href(current().segments), 'Clear the filters');
+  return notice('warn', 'refused', printable(messageOf(error), 500), ' ', clear);
 }
 
 /**

@@ -85,6 +85,18 @@ export function partsOf(ms) {
 }
 
 /**
+ * Returns a text such as " UTC+2" for a time that the clock shows twice, and "" for any other.
+ * @param {number} ms
+ */
+function offsetIfRepeated(ms) {
+  const shift = offsetAt(ms - day) - offsetAt(ms + day);
+  if (shift <= 0 || ![ms - shift, ms + shift].map(toWall).includes(toWall(ms))) return '';
+  const minutes = Math.abs(offsetAt(ms)) / 60_000;
+  const rest = minutes % 60 === 0 ? '' : `:${minutes % 60}`;
+  return ` UTC${offsetAt(ms) < 0 ? '-' : '+'}${Math.floor(minutes / 60)}${rest}`;
+}
+
+/**
  * Formats a time, such as "Tue 3 Nov 09:30:00". It names the year unless that is the current one.
  * @param {number} ms
  */
@@ -92,7 +104,8 @@ export function dateTime(ms) {
   if (ms < 0) return 'no timestamp';
   if (ms > latestTime) return 'after the year 9999';
   const { weekday, date, year, clock } = partsOf(ms);
-  return `${weekday} ${date}${year === partsOf(now()).year ? '' : ` ${year}`} ${clock}`;
+  const otherYear = year === partsOf(now()).year ? '' : ` ${year}`;
+  return `${weekday} ${date}${otherYear} ${clock}${offsetIfRepeated(ms)}`;
 }
 
 /**

@@ -197,11 +197,16 @@ export function table(rows, keyOf, all) {
 export function pager(next) {
   const isFirst = !current().query['cursor'];
   if (isFirst && !next) return false;
+  // The keys keep the focus on the link that the reader has used.
+  const to = (/** @type {string | undefined} */ cursor, /** @type {Child[]} */ ...label) => {
+    const key = cursor ? 'next' : 'first';
+    return h('a', { href: withQuery({ cursor }), class: 'button small', 'data-key': key }, label);
+  };
   return h(
     'div',
-    { class: 'pager' },
-    !isFirst && linkButton('First page', withQuery({}), 'small'),
-    next && linkButton(['Next page', icon('right')], withQuery({ cursor: next }), 'small'),
+    { class: 'pager', 'data-key': 'pager' },
+    !isFirst && to(undefined, 'First page'),
+    next && to(next, 'Next page', icon('right')),
   );
 }
 
