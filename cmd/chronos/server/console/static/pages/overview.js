@@ -29,11 +29,11 @@ function healthBadge({ status }) {
 }
 
 /** @param {NonNullable<Overview['health']>['conditions'][number]} condition */
-function conditionNotice({ name, broker, what, do: remedy, seconds }) {
+function conditionNotice({ name, broker, level, what, do: remedy, seconds }) {
   const where = broker === undefined ? '' : ` on broker ${broker}`;
   const since = seconds > 0 ? ` for ${duration(seconds * second)}` : '';
   return ui.notice(
-    'warn',
+    level === 'near' ? 'warn' : 'bad',
     `${name} ${broker}`,
     h('p', {}, h('strong', {}, printable(what, 1000))),
     h('p', {}, 'What to do: ', printable(remedy, 1000)),

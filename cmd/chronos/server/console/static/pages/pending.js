@@ -1,20 +1,21 @@
 // The list of pending records, and the changes to all records that match its filter.
 
-import { get, post, search, pageSize } from '../lib/api.js';
+import { Problem, get, post, search, pageSize } from '../lib/api.js';
 import { act, ask } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
-import { field, filters, input, timeField, topicField } from '../lib/forms.js';
+import { field, filters, input, refusedFilter, timeField, topicField } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { href, integerOf, withQuery } from '../lib/location.js';
-import { count, plural, size } from '../lib/numbers.js';
+import { count, plural, second, size } from '../lib/numbers.js';
 import { live, relaxed } from '../lib/page.js';
 import { dataOf, userText } from '../lib/text.js';
-import { dateTime, time } from '../lib/time.js';
+import { dateTime, now, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import * as actions from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {ReturnType<typeof filterOf>} Filter */
+/** @typedef {Awaited<ReturnType<typeof countMatches>>} Matches */
 
 /** A bulk change reaches this many records in one request. */
 const batchSize = 1000;
@@ -33,17 +34,24 @@ function filterOf(query) {
   };
 }
 
-/** @param {Filter} filter */
+/**
+ * Counts the matches, and reports whether a change to them takes several requests.
+ * @param {Filter & {recurring?: true}} filter
+ */
 async function countMatches(filter) {
-  let [matched, cursor] = [0, ''];
-  for (let n = 0; n < countRequestsMax; n++) {
+  let [matched, cursor, isPartial, requests] = [0, '', false, 0];
+  do {
     const page = await get('/v1/schedules/matches', { ...filter, cursor });
     matched += page.matched;
-    if (!page.next_cursor && matched === 0) throw new Error('no pending record matches the filter');
-    if (!page.next_cursor) return plural(matched, 'record');
-    cursor = page.next_cursor;
-  }
-  return `at least ${plural(matched, 'record')}`;
+    cursor = page.next_cursor ?? '';
+    isPartial ||= Boolean(page.unreachable?.length);
+  } while (++requests < countRequestsMax && cursor);
+  isPartial ||= cursor !== '';
+  return {
+    records: `${isPartial ? 'at least ' : ''}${plural(matched, 'record')}`,
+    isEmpty: matched === 0 && !isPartial,
+    isPaged: matched > batchSize || requests > 1,
+  };
 }
 
 /** @param {Filter} filter */
@@ -64,25 +72,30 @@ function describe({ topic, key, id_prefix: id, due_from: from, due_to: to }) {
  * @param {(previous: Schemas['Many'] | undefined) => Promise<Schemas['Many']>} step
  */
 async function changeAll(verb, progress, step) {
-  let [done, late] = [0, 0];
+  let [done, unchanged, late] = [0, 0, 0];
   /** @type {Schemas['Many'] | undefined} */
   let page;
   do {
     page = await step(page);
-    done += page.done + page.unchanged;
+    done += page.done;
+    unchanged += page.unchanged;
     late += page.not_pending;
     progress.show(`${verb} ${plural(done, 'record')} so far. Close stops the change.`);
   } while (page.next_cursor && !progress.isStopped());
   return [
     `${verb} ${plural(done, 'record')}.`,
+    // A later page finds moved records again, so the number of unchanged ones says little.
+    done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
     late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
     page.next_cursor ? ' The change was stopped before it reached the others.' : '',
   ].join('');
 }
 
-/** @param {Filter} filter */
-async function cancelAll(filter) {
-  const records = await countMatches(filter);
+/**
+ * @param {Filter} filter
+ * @param {Matches} matches
+ */
+function cancelAll(filter, { records }) {
   const warning =
     'They will never be delivered, and recurring records stop. This cannot be undone.';
   ask({
@@ -99,21 +112,41 @@ async function cancelAll(filter) {
 }
 
 /**
+ * Throws if a release over several requests could deliver a recurring record more than once. The
+ * server goes through the records by due time, so a later request would find the next run of a
+ * record that an earlier one has released. With an ID prefix, it goes through them by ID.
  * @param {Filter} filter
+ */
+async function refuseRepeatedRuns(filter) {
+  if (filter.id_prefix || (await countMatches({ ...filter, recurring: true })).isEmpty) return;
+  throw new Error(
+    'recurring records match, and a change of this size could deliver them more than once; ' +
+      `filter by ID, or by a range of due times with at most ${plural(batchSize, 'record')}`,
+  );
+}
+
+/**
+ * @param {Filter} filter
+ * @param {Matches} matches
  * @param {boolean} isNow whether the records become due at once
  */
-async function moveAll(filter, isNow) {
-  const records = await countMatches(filter);
+function moveAll(filter, { records, isPaged }, isNow) {
+  let isChecked = false;
   const label = isNow ? `Deliver ${records} now` : `Move ${records}`;
   ask({
     title: `${label}?`,
     body: [describe(filter), !isNow && actions.dueFields()],
     confirm: label,
     run: (values, progress) =>
-      changeAll(isNow ? 'Released' : 'Moved', progress, (previous) => {
+      changeAll(isNow ? 'Released' : 'Moved', progress, async (previous) => {
         const first = isNow ? { in: '0s' } : actions.dueOf(values);
         // All pages get the same due time, even if the reader has entered a delay.
         const due = previous?.due_ms === undefined ? first : { due: previous.due_ms };
+        const isDue = isNow || ('due' in due && due.due <= now() + second);
+        if (isDue && (isPaged || previous) && !isChecked) {
+          await refuseRepeatedRuns(filter);
+          isChecked = true;
+        }
         const page = { limit: batchSize, cursor: previous?.next_cursor };
         return post('/v1/schedules/move', {}, { ...filter, ...due, ...page });
       }),
@@ -123,22 +156,21 @@ async function moveAll(filter, isNow) {
 /** @param {Filter} filter */
 function bulkButtons(filter) {
   if (!filter.topic) return ui.muted('Filter by topic to change many records at once.');
+  const counting = (/** @type {(matches: Matches) => void} */ confirm) =>
+    act(async () => {
+      const place = location.hash;
+      const matches = await countMatches(filter);
+      if (location.hash !== place) return; // The reader has left the page meanwhile.
+      if (matches.isEmpty) throw new Error('no pending record matches the filter');
+      confirm(matches);
+    });
+  const move = counting((matches) => moveAll(filter, matches, false));
+  const deliver = counting((matches) => moveAll(filter, matches, true));
+  const cancel = counting((matches) => cancelAll(filter, matches));
   return ui.row(
-    ui.button(
-      'Move all',
-      act(() => moveAll(filter, false)),
-      'small',
-    ),
-    ui.button(
-      'Deliver all now',
-      act(() => moveAll(filter, true)),
-      'small',
-    ),
-    ui.button(
-      'Cancel all',
-      act(() => cancelAll(filter)),
-      'small danger',
-    ),
+    ui.button('Move all', move, 'small'),
+    ui.button('Deliver all now', deliver, 'small'),
+    ui.button('Cancel all', cancel, 'small danger'),
   );
 }
 
@@ -172,10 +204,19 @@ function nothingFound({ topic, ...rest }, page) {
   return ui.empty('No pending record matches.', ui.link(href(['pending']), 'Clear the filters'));
 }
 
-/** @type {import('../lib/page.js').Page} */
-export async function pendingPage({ query }) {
-  const filter = filterOf(query);
+/**
+ * Returns the parts of the view that depend on the records.
+ * @param {Filter} filter
+ * @param {Record<string, string>} query
+ */
+async function results(filter, query) {
   const { topic } = filter;
+  for (const name of /** @type {const} */ (['due_from', 'due_to'])) {
+    // If the bound were ignored, a bulk change would reach more records than the reader expects.
+    if (query[name] && filter[name] === undefined) {
+      throw new Problem(400, 'invalid', `the address has a ${name} that is not Unix milliseconds`);
+    }
+  }
   const fetchPage = (/** @type {string} */ cursor) =>
     get('/v1/schedules', { ...filter, order: 'due', limit: pageSize, cursor });
   const [page, counts] = await Promise.all([
@@ -187,7 +228,6 @@ export async function pendingPage({ query }) {
   // A search by key or ID reads many records, so it is not repeated by itself.
   const isSearch = filter.key !== undefined || filter.id_prefix !== undefined;
   return {
-    title: 'Pending records',
     badges: isPaused && ui.badge('Paused', 'warn'),
     summary:
       topic && counts
@@ -196,14 +236,6 @@ export async function pendingPage({ query }) {
     actions: [topic && actions.pauseButton(topic, isPaused), actions.scheduleButton(topic)],
     body: [
       ui.partial(page),
-      filters(
-        'Filter',
-        topicField(topic, { placeholder: 'All topics' }),
-        field('Key', input('key', { value: filter.key })),
-        field('ID starts with', input('id', { value: filter.id_prefix })),
-        timeField('Due from', 'due_from', filter.due_from),
-        timeField('Due before', 'due_to', filter.due_to),
-      ),
       ui.card(
         'Earliest first',
         hasRecords && bulkButtons(filter),
@@ -213,4 +245,22 @@ export async function pendingPage({ query }) {
     ],
     ...(isSearch ? {} : { refreshMs: topic ? live : relaxed }),
   };
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function pendingPage({ query }) {
+  const filter = filterOf(query);
+  const view = await results(filter, query).catch((error) => ({
+    body: refusedFilter(error),
+    refreshMs: relaxed,
+  }));
+  const form = filters(
+    'Filter',
+    topicField(filter.topic, { placeholder: 'All topics' }),
+    field('Key', input('key', { value: filter.key })),
+    field('ID starts with', input('id', { value: filter.id_prefix })),
+    timeField('Due from', 'due_from', filter.due_from),
+    timeField('Due before', 'due_to', filter.due_to),
+  );
+  return { ...view, title: 'Pending records', body: [form, view.body] };
 }

@@ -110,7 +110,8 @@ export async function pendingRecordPage({ params: [name = '', partition, positio
   } catch (error) {
     if (!(error instanceof Problem) || error.kind !== 'not-pending') throw error;
     const text =
-      'It was delivered, moved or cancelled. Each run of a recurring record has its own page.';
+      'It was delivered, cancelled or replaced, or it has expired. ' +
+      'Each run of a recurring record has its own page.';
     const ways = ui.row(
       ui.linkButton('Read the delivered records', href(['topics', topic])),
       ui.linkButton('List the pending records', href(['pending'], { topic })),

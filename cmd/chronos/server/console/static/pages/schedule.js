@@ -1,10 +1,10 @@
 // The form that schedules a record. It previews the first runs while the reader types.
 
-import { messageOf, post } from '../lib/api.js';
+import { Problem, messageOf, post } from '../lib/api.js';
 import { toast } from '../lib/dialog.js';
 import { find, h, patch } from '../lib/dom.js';
 import * as forms from '../lib/forms.js';
-import { go, href } from '../lib/location.js';
+import { go, href, refresh } from '../lib/location.js';
 import { printable } from '../lib/text.js';
 import { dateTime, relative, time, zone, zones } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
@@ -40,23 +40,37 @@ function scheduleOf(values) {
   return { id, ...repeats, count: text('count') };
 }
 
-/** @param {forms.Values} values */
+/**
+ * Returns undefined if the server does not respond.
+ * @param {forms.Values} values
+ */
 async function previewOf(values) {
   try {
     const schedule = scheduleOf(values);
     if (!schedule) return ui.muted('The record is appended at once.');
-    const { runs_ms: runs } = await post('/v1/schedules/preview', {}, schedule);
-    return runs.length > 0 ? ui.lines(runs.map(time)) : ui.muted('This schedule has no runs.');
+    const { runs_ms: runs, warnings = [] } = await post('/v1/schedules/preview', {}, schedule);
+    return [
+      runs.length > 0 ? ui.lines(runs.map(time)) : ui.muted('This schedule has no runs.'),
+      warnings.map((text) => ui.notice('warn', text, printable(messageOf(text), 500))),
+    ];
   } catch (error) {
+    if (error instanceof Problem && error.status === 0) return undefined;
     return ui.notice('warn', 'error', printable(messageOf(error), 500));
   }
 }
 
 let previewTimer = 0;
 
-/** @param {Event} event */
-function update(event) {
-  const form = forms.formOf(event);
+const timeField = () => forms.timeField('Time', 'due');
+const previewTitle = () => `Due in ${zone()}`;
+const noPreview = () => ui.muted('The preview needs the server.');
+
+/**
+ * Shows the fields of the chosen mode, and the preview of their values.
+ * @param {HTMLFormElement} form
+ * @param {() => void} [onAway] is called if the server does not respond
+ */
+function update(form, onAway) {
   const mode = forms.valuesOf(form)('mode');
   for (const group of form.querySelectorAll('fieldset')) {
     const shownIn = group.dataset['modes']?.split(' ');
@@ -65,13 +79,32 @@ function update(event) {
   clearTimeout(previewTimer);
   const own = (previewTimer = window.setTimeout(async () => {
     const preview = await previewOf(forms.valuesOf(form));
-    if (own === previewTimer) patch(find('.preview', form), preview);
+    if (own !== previewTimer) return;
+    patch(find('.preview', form), preview ?? noPreview());
+    if (!preview) onAway?.();
   }, typingPauseMs));
+}
+
+/** @param {Event} event */
+function oninput(event) {
+  const isSchedule = event.target instanceof Element && event.target.closest('fieldset');
+  if (isSchedule) update(forms.formOf(event), refresh);
+}
+
+/**
+ * Keeps what the reader has typed, after the zone has changed or the server has come back.
+ * @param {HTMLFormElement} form
+ */
+function onpatch(form) {
+  patch(find('[data-modes="due"]', form), timeField());
+  patch(find('.preview-box h3', form), previewTitle());
+  update(form);
 }
 
 /** @param {forms.Values} values */
 async function submit(values) {
   const topic = values('topic').trim();
+  if (!topic) throw new Error('enter a topic');
   const headers = forms.pairsOf(values('headers'), 'header');
   const record = {
     value: values('value'),
@@ -114,7 +147,7 @@ function whenFields() {
       radios,
     ),
     only('in', field('Delay', input('in', { value: '10m' }), 'For example 90s, 1h30m or 14d.')),
-    only('due', forms.timeField('Time', 'due')),
+    only('due', timeField()),
     only(
       'cron',
       field(
@@ -145,9 +178,10 @@ export async function schedulePage({ query }) {
     field('Value', area('value', 8)),
     field('Headers', area('headers', 2), 'One name=value on each line.'),
   );
+  const handlers = { onsubmit: forms.submitting(submit), oninput, onpatch };
   const form = h(
     'form',
-    { class: 'stack', onsubmit: forms.submitting(submit), oninput: update, 'data-own': true },
+    { class: 'stack', 'data-key': `form ${query['topic']}`, 'data-own': true, ...handlers },
     ui.columns(
       ui.card('Record', false, record),
       ui.card('When', false, h('div', { class: 'form' }, whenFields())),
@@ -158,10 +192,10 @@ export async function schedulePage({ query }) {
   const preview = h(
     'div',
     { class: 'preview', role: 'status' },
-    await previewOf(forms.valuesOf(form)),
+    (await previewOf(forms.valuesOf(form))) ?? noPreview(),
   );
   find('.radios', form).parentElement?.append(
-    h('div', { class: 'preview-box' }, h('h3', {}, `Due in ${zone()}`), preview),
+    h('div', { class: 'preview-box' }, h('h3', {}, previewTitle()), preview),
   );
   return {
     title: 'Schedule a record',

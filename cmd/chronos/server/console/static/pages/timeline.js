@@ -4,7 +4,7 @@ import { get, ifAllowed, search } from '../lib/api.js';
 import { roundDown, timeStep } from '../lib/axes.js';
 import { histogram, isNarrow, legend } from '../lib/charts.js';
 import { h } from '../lib/dom.js';
-import { filters, topicField } from '../lib/forms.js';
+import { filters, refusedFilter, topicField } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { go, href, integerOf, withQuery } from '../lib/location.js';
 import { count, day, duration, hour, minute, plural, second, sum, year } from '../lib/numbers.js';
@@ -165,9 +165,12 @@ function recurringCard({ schedules, next_cursor: next }) {
   return ui.card('Recurring records', false, schedules.length > 0 ? list : none, ui.pager(next));
 }
 
-/** @type {import('../lib/page.js').Page} */
-export async function timelinePage({ query }) {
-  const { topic, cursor = '' } = query;
+/**
+ * @param {string | undefined} topic
+ * @param {Record<string, string>} query
+ */
+async function results(topic, query) {
+  const { cursor = '' } = query;
   const [from, to] = [integerOf(query['from']), integerOf(query['to'])];
   const isFixed = from !== undefined && to !== undefined;
   const [preset, , span = day] = presets.find(([name]) => name === (query['range'] ?? '1d')) ?? [];
@@ -179,12 +182,8 @@ export async function timelinePage({ query }) {
     ifAllowed(search(cursor, recurring, (found) => found.schedules)),
   ]);
   return {
-    title: 'Timeline',
-    summary: 'Drag across the chart to zoom in. Click a bar to list its records.',
-    actions: scheduleButton(topic),
     body: [
       ui.partial(timeline),
-      filters('Filter', topicField(topic, { placeholder: 'All topics' })),
       ui.card(
         'Due times',
         controls(range, isFixed ? undefined : preset, timeline),
@@ -193,5 +192,21 @@ export async function timelinePage({ query }) {
       page && recurringCard(page),
     ],
     refreshMs: range.to - range.from <= 2 * minute ? relaxed : 2 * relaxed,
+  };
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function timelinePage({ query }) {
+  const topic = query['topic']?.trim() || undefined;
+  const { body, refreshMs } = await results(topic, query).catch((error) => ({
+    body: refusedFilter(error),
+    refreshMs: relaxed,
+  }));
+  return {
+    title: 'Timeline',
+    summary: 'Drag across the chart to zoom in. Click a bar to list its records.',
+    actions: scheduleButton(topic),
+    body: [filters('Filter', topicField(topic, { placeholder: 'All topics' })), body],
+    refreshMs,
   };
 }
