@@ -1,6 +1,9 @@
 package httpapi
 
 import (
+	"strconv"
+	"strings"
+
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
@@ -90,16 +93,18 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		return nil, err
 	}
 	f.ForCommand = true
+	bulk := bulkCommand{call: c, op: op, due: due}
+	f.Cursor, bulk.movedSince = splitBulkCursor(f.Cursor)
 	records, next, err := c.schedules.ListPending(c.ctx, f)
 	if err != nil {
 		return nil, err
 	}
-	bulk := bulkCommand{call: c, op: op, due: due}
 	err = bulk.run(records)
 	response := bulk.counts.BulkResponse
-	response.Matched, response.DueMs = len(records), due
+	response.DueMs = due
 	fields := []zap.Field{
-		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
+		zap.String("topic", f.Topic), zap.Int("matched", response.Matched),
+		zap.Int("done", response.Done),
 	}
 	// The jobs come last, so that a record that was delivered meanwhile counts as a job.
 	if err == nil && op == pending.Cancel && next == "" {
@@ -114,11 +119,13 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	if err != nil {
 		// The page is incomplete, so return the cursor that repeats it.
 		p := *problemOf(err)
-		response.NextCursor = f.Cursor
+		response.NextCursor = bulk.cursor(f.Cursor)
 		p.Progress = &response
 		return nil, &p
 	}
-	response.NextCursor = next
+	if next != "" {
+		response.NextCursor = bulk.cursor(next)
+	}
 	return response, nil
 }
 
@@ -127,11 +134,41 @@ type bulkCommand struct {
 	call *call
 	op   pending.Op
 	due  timer.UnixMs
+	// movedSince is the earliest scheduled time of the recurring records that earlier pages have
+	// moved, or 0. Once such a record is delivered, its next run appears on a later page. Moving that
+	// run too would use up all runs, and paging would never end.
+	movedSince timer.UnixMs
 
 	counts struct {
 		lockorder.Mutex[lockorder.Leaf]
 		BulkResponse
+		movedSince timer.UnixMs // the same for this page
 	}
+}
+
+// cursor returns the cursor of a list, with movedSince for the next page appended after a dot.
+func (m *bulkCommand) cursor(list string) string {
+	if since := earliest(m.movedSince, m.counts.movedSince); since != 0 {
+		return list + "." + strconv.FormatInt(int64(since), 10)
+	}
+	return list
+}
+
+// splitBulkCursor reverses bulkCommand.cursor. It leaves an invalid cursor for the list to reject.
+func splitBulkCursor(cursor string) (list string, movedSince timer.UnixMs) {
+	list, suffix, _ := strings.Cut(cursor, ".")
+	if ms, err := strconv.ParseInt(suffix, 10, 64); err == nil && ms > 0 {
+		return list, timer.UnixMs(ms)
+	}
+	return cursor, 0
+}
+
+// earliest returns the earlier of two times, where 0 means none.
+func earliest(a, b timer.UnixMs) timer.UnixMs {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
 }
 
 // isAtTarget reports whether a move would be redundant because the record already has the target
@@ -147,6 +184,12 @@ func (m *bulkCommand) run(records []pending.Record) error {
 	group, ctx := errgroup.WithContext(m.call.ctx)
 	group.SetLimit(bulkConcurrency)
 	for _, r := range records {
+		if m.movedSince != 0 && r.FollowsRunSince(m.movedSince) {
+			continue
+		}
+		m.counts.Lock()
+		m.counts.Matched++
+		m.counts.Unlock()
 		if m.isAtTarget(r) {
 			m.counts.Lock()
 			m.counts.Unchanged++
@@ -166,6 +209,9 @@ func (m *bulkCommand) run(records []pending.Record) error {
 			}
 			m.counts.Lock()
 			defer m.counts.Unlock()
+			if result.Done && m.op == pending.Move && r.Recurs() {
+				m.counts.movedSince = earliest(m.counts.movedSince, r.ScheduledFor())
+			}
 			if result.Done {
 				m.counts.Done++
 			} else {
