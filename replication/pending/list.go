@@ -194,7 +194,7 @@ func (l *lister) list(part *partition.Partition, from cursor) (full bool, err er
 		l.count(part, part.Schedule().Pending())
 		return false, nil
 	}
-	s := source{part: part, next: from.key}
+	s, listed := source{part: part, next: from.key}, len(l.records)
 	for l.skip(&s); !s.isAtEnd(); {
 		if l.isFull() {
 			l.next = from
@@ -213,6 +213,12 @@ func (l *lister) list(part *partition.Partition, from cursor) (full bool, err er
 			return false, err
 		}
 		s.entries = s.entries[seen:]
+	}
+	// A full page has a cursor even at the end. A client can use it to list records that come later.
+	if n := len(l.records); n == l.f.Limit && n > listed {
+		l.next = from
+		l.next.key = entry.Key{Due: l.records[n-1].Due, Position: l.records[n-1].Position}.After()
+		return true, nil
 	}
 	return false, nil
 }
