@@ -6,8 +6,9 @@ import { h } from '../lib/dom.js';
 import { checkbox, field, input, searchFilter, select } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { plural } from '../lib/numbers.js';
-import { printable, userText } from '../lib/text.js';
+import { dataOf, printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
+import { withoutAuthorization } from './login.js';
 import { isAdministrator, securityHead } from './users.js';
 
 /** @typedef {import('../lib/api.js').Schemas['ACL']} ACL */
@@ -20,6 +21,18 @@ const operations = 'Read Write Create Delete Describe Alter DescribeConfigs Alte
 /** Kafka's name for the cluster resource. */
 const clusterName = 'kafka-cluster';
 
+/**
+ * Reads a * as the command does. Kafka would take it literally in a prefix or after a name, and
+ * such a Deny would protect nothing.
+ * @param {string} name
+ * @param {string} pattern
+ */
+function patternOf(name, pattern) {
+  if (name === '*') return { resource: name, pattern: 'Literal' };
+  if (name.endsWith('*')) return { resource: name.slice(0, -1), pattern: 'Prefixed' };
+  return { resource: name, pattern };
+}
+
 /** @param {import('../lib/forms.js').Values} values */
 function aclsOf(values) {
   const principal = values('principal').trim();
@@ -31,7 +44,7 @@ function aclsOf(values) {
     resource_type: type,
     ...(type === 'Cluster'
       ? { resource: clusterName, pattern: 'Literal' }
-      : { resource: values('resource').trim(), pattern: values('pattern') }),
+      : patternOf(values('resource').trim(), values('pattern'))),
   };
   if (!common.resource) throw new Error('enter the name of the resource, or * for all');
   const chosen = operations.filter((operation) => values(operation) !== '');
@@ -71,9 +84,14 @@ function addACLs() {
 }
 
 /** @param {ACL} acl */
-function sentenceOf({ permission, principal, operation, resource_type: type, resource, pattern }) {
-  const name = `${printable(resource, 60)}${pattern === 'Prefixed' ? '*' : ''}`;
-  return `${permission} ${printable(principal, 60)} to ${operation} ${type} ${name}`;
+const resourceOf = (acl) => dataOf(acl.resource, acl.resource_base64) ?? '';
+
+/** @param {ACL} acl */
+function sentenceOf(acl) {
+  const { permission, principal, operation, resource_type: type, pattern, host } = acl;
+  const name = `${printable(resourceOf(acl), 60)}${pattern === 'Prefixed' ? '*' : ''}`;
+  const from = host === '*' ? '' : ` from ${printable(host, 60)}`;
+  return `${permission} ${printable(principal, 60)} to ${operation} ${type} ${name}${from}`;
 }
 
 /** @param {ACL} acl */
@@ -94,11 +112,12 @@ function deleteButton(acl) {
 
 /** @type {import('../lib/page.js').Page} */
 export async function aclsPage({ query: { search, cursor }, session }) {
+  if (session.authorization === 'off') return withoutAuthorization('Security');
   const page = await get('/v1/acls', { search, cursor, limit: pageSize });
   const resource = (/** @type {ACL} */ acl) =>
     ui.row(
       ui.muted(acl.resource_type),
-      userText(acl.resource),
+      userText(resourceOf(acl)),
       acl.pattern === 'Prefixed' && ui.badge('Prefix'),
     );
   const list = ui.table(page.acls, (acl) => JSON.stringify(acl), [

@@ -152,7 +152,7 @@ function previewReset(group, hasMembers) {
 /** @type {import('../lib/page.js').Page} */
 export async function groupPage({ params: [group = ''], query: { cursor } }) {
   const detail = await get('/v1/groups/{group}', { group, cursor, limit: pageSize });
-  const { members, partitions } = detail;
+  const { members, partitions, unknown_lag_partitions: isPartial } = detail;
   const offsets = ui.table(partitions, (p) => `${p.topic} ${p.partition}`, [
     ['Topic', ({ topic }) => ui.link(href(['topics', topic]), topic)],
     ['Partition', (p) => p.partition, 'number'],
@@ -175,7 +175,11 @@ export async function groupPage({ params: [group = ''], query: { cursor } }) {
     body: [
       ui.partial(detail),
       ui.figures([
-        { label: 'Lag', value: count(detail.lag), note: 'records behind the end' },
+        {
+          label: 'Lag',
+          value: `${isPartial ? 'at least ' : ''}${count(detail.lag)}`,
+          note: 'records behind the end',
+        },
         { label: 'Members', value: count(members.length), note: `${detail.type} protocol` },
       ]),
       ui.card(

@@ -7,17 +7,22 @@ import { current, go, refresh, withQuery } from '../lib/location.js';
 import { base64Of } from '../lib/text.js';
 import { empty, link } from '../lib/widgets.js';
 
+/**
+ * Returns what a page about security shows on a server without authorization.
+ * @param {string} title
+ */
+export function withoutAuthorization(title) {
+  const body = empty(
+    'Authorization is off, so this server has no logins, users or ACLs.',
+    'To turn on TLS, users and ACLs, start with this command:',
+    'chronos secure ./sec --host localhost',
+  );
+  return { title, body: h('div', { class: 'card' }, body) };
+}
+
 /** @type {import('../lib/page.js').Page} */
 export async function loginPage({ query, session }) {
-  if (session.authorization === 'off') {
-    const text = 'To turn on TLS, users and ACLs, start with this command:';
-    const body = empty(
-      'This server does not ask for a login.',
-      text,
-      'chronos secure ./sec --host localhost',
-    );
-    return { title: 'Log in', body: h('div', { class: 'card' }, body) };
-  }
+  if (session.authorization === 'off') return withoutAuthorization('Log in');
   const usesToken = query['login'] === 'token';
   const onsubmit = submitting(async (values) => {
     const token = values('token')

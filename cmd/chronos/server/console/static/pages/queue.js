@@ -1,6 +1,6 @@
 // One share group: its jobs, workers and limits.
 
-import { get, search } from '../lib/api.js';
+import { get, ifAllowed, search } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { field, filters, input } from '../lib/forms.js';
 import { href, withQuery } from '../lib/location.js';
@@ -11,7 +11,7 @@ import { time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge } from './job.js';
 import { limitsButton, pauseButton, prioritiesOf, redriveButton } from './queue_actions.js';
-import { deadCount, queueBadge } from './queues.js';
+import { deadCount, queueBadge, readyCount } from './queues.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
@@ -25,7 +25,7 @@ const workersMax = 50;
 /** @param {Schemas['Share']} share */
 function headlines({ jobs }) {
   return ui.figures([
-    { label: 'Ready', value: count(jobs?.ready), note: 'waiting for a worker' },
+    { label: 'Ready', value: readyCount(jobs), note: 'waiting for a worker' },
     { label: 'Running', value: count(jobs?.running), note: 'held by a worker' },
     { label: 'Retrying', value: count(jobs?.retrying), note: 'waiting for the next attempt' },
     !!jobs?.blocked && {
@@ -120,13 +120,26 @@ function workersCard(group, { members, partitions }) {
 }
 
 /**
+ * Whether the reader may see the limits. A visit asks only once, because each denial is audited.
+ * @type {WeakMap<object, boolean>}
+ */
+const limitsAreVisible = new WeakMap();
+
+/**
  * @param {Data} group
  * @param {Schemas['Share']} share
+ * @param {object} visit
  */
-function settingsCard(
-  group,
-  { limits, dead_letter_topic: dead, dead_letter_topic_hidden: hidden },
-) {
+async function settingsCard(group, share, visit) {
+  const { limits, dead_letter_topic: dead, dead_letter_topic_hidden: hidden } = share;
+  // The description of a group has no limits if there are none, and also if they are hidden.
+  if (!limits && !limitsAreVisible.has(visit)) {
+    limitsAreVisible.set(visit, !!(await ifAllowed(get('/v1/shares/{group}/limits', { group }))));
+  }
+  if (!limits && !limitsAreVisible.get(visit)) {
+    const text = 'They need DescribeConfigs on the group.';
+    return ui.card('Limits', false, ui.empty('The limits are hidden.', text));
+  }
   const noLimit = () => ui.muted('No limit');
   return ui.card(
     'Limits',
@@ -167,7 +180,7 @@ function warnings({ partitions, unknown_lag_partitions: unknown }) {
 }
 
 /** @type {import('../lib/page.js').Page} */
-export async function queuePage({ params: [group = ''], query }) {
+export async function queuePage({ params: [group = ''], query, visit }) {
   const { state, key, cursor = '' } = query;
   const fetchJobs = (/** @type {string} */ cursor) =>
     get('/v1/shares/{group}/jobs', { group, state, key, cursor, limit: jobsPageSize });
@@ -187,7 +200,7 @@ export async function queuePage({ params: [group = ''], query }) {
       warnings(share),
       headlines(share),
       jobsCard(group, share, page, query),
-      ui.columns(workersCard(group, share), settingsCard(group, share)),
+      ui.columns(workersCard(group, share), await settingsCard(group, share, visit)),
     ],
     // A search by key reads many records, so it is not repeated by itself.
     ...(key ? {} : { refreshMs: relaxed }),

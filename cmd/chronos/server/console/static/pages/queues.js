@@ -19,6 +19,9 @@ export function queueBadge({ paused, state }) {
 /** @param {Schemas['JobCounts'] | undefined} jobs */
 export const deadCount = (jobs) => `${jobs?.dead_is_estimate ? 'about ' : ''}${count(jobs?.dead)}`;
 
+/** @param {Schemas['JobCounts'] | undefined} jobs */
+export const readyCount = (jobs) => `${jobs?.partial ? 'at least ' : ''}${count(jobs?.ready)}`;
+
 /** @type {import('../lib/page.js').Page} */
 export async function queuesPage({ query: { search, cursor } }) {
   const page = await get('/v1/shares', { counts: true, search, cursor, limit: pageSize });
@@ -38,7 +41,7 @@ export async function queuesPage({ query: { search, cursor } }) {
     ],
     ['State', queueBadge],
     ['Workers', (g) => count(g.members), 'number'],
-    ['Ready', (g) => count(g.jobs?.ready), 'number'],
+    ['Ready', (g) => readyCount(g.jobs), 'number'],
     ['Running', (g) => count(g.jobs?.running), 'number'],
     ['Retrying', (g) => ui.flagged(g.jobs?.retrying, 'warn'), 'number'],
     ['Dead', dead, 'number'],

@@ -4,7 +4,7 @@ import { Problem, get, messageOf, pageSize } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { field, filters, input, timeField } from '../lib/forms.js';
 import { href, integerOf, withQuery } from '../lib/location.js';
-import { size } from '../lib/numbers.js';
+import { plural, size } from '../lib/numbers.js';
 import { payload } from '../lib/payload.js';
 import { dataOf, printable, shellWord, userText } from '../lib/text.js';
 import { time } from '../lib/time.js';
@@ -29,12 +29,22 @@ const isAtNewest = (query) => !['from', 'offset', 'time', 'cursor'].some((name) 
 export const isFollowing = (query) => isAtNewest(query) && query['follow'] !== 'off';
 
 /**
- * @param {string} topic
+ * Shows why the server has refused a part of a page, so that the other parts stay useful. It throws
+ * any other error.
+ * @param {unknown} error
+ */
+export function refusalOf(error) {
+  if (!(error instanceof Problem) || ![400, 403, 404].includes(error.status)) throw error;
+  return ui.padded(ui.notice('warn', 'error', printable(messageOf(error), 500)));
+}
+
+/**
+ * @param {Schemas['TopicSummary']} summary
  * @param {import('../lib/page.js').Context} context
  * @returns {Promise<Schemas['RecordPage']>}
  */
-async function read(topic, { query, visit }) {
-  const { partition, from, offset, time, cursor } = query;
+async function read({ topic, partitions }, { query, visit }) {
+  const { partition = partitions === 1 ? 0 : undefined, from, offset, time, cursor } = query;
   const fetchPage = (/** @type {import('../lib/api.js').Params} */ start) =>
     get('/v1/topics/{topic}/records', { topic, partition, limit: pageSize, ...start });
   const known = pages.get(visit);
@@ -68,14 +78,22 @@ function list(topic, records) {
   ]);
 }
 
+/** @param {Schemas['RecordPage']} page */
+function gaps({ unavailable_partitions: unavailable, limited }) {
+  const text = unavailable
+    ? `The records of ${plural(unavailable, 'partition')} cannot be read at the moment.`
+    : 'The server has reached its limit for one read, so this page may lack records.';
+  return !!(unavailable || limited) && ui.notice('warn', 'gaps', text);
+}
+
 /**
- * @param {string} topic
+ * @param {Schemas['TopicSummary']} summary
  * @param {import('../lib/page.js').Context} context
  */
-async function results(topic, context) {
-  const { query } = context;
+async function results(summary, context) {
+  const [{ topic }, { query }] = [summary, context];
   try {
-    const page = await read(topic, context);
+    const page = await read(summary, context);
     pages.set(context.visit, page);
     const records = isAtNewest(query) ? page.records.toReversed() : page.records;
     const command = `echo hello | chronos produce ${shellWord(topic, 'TOPIC')}`;
@@ -87,23 +105,34 @@ async function results(topic, context) {
         )
       : ui.empty('There are no records from here on.');
     return [
-      ui.partial(page),
+      gaps(page),
       records.length > 0 ? list(topic, records) : none,
       !isAtNewest(query) && ui.pager(page.at_end ? undefined : page.next_cursor),
     ];
   } catch (error) {
-    // The rest of the page stays useful to a reader who may not read, or who has a wrong offset.
-    if (!(error instanceof Problem) || ![400, 403, 404].includes(error.status)) throw error;
+    const refusal = refusalOf(error);
     pages.delete(context.visit);
-    return ui.padded(ui.notice('warn', 'error', printable(messageOf(error), 500)));
+    return refusal;
   }
 }
 
 /**
- * @param {string} topic
+ * Returns the props of a field that excludes another one.
+ * @param {string} other
+ */
+function replacing(other) {
+  const oninput = (/** @type {Event} */ event) => {
+    const { form } = /** @type {HTMLInputElement} */ (event.currentTarget);
+    Object.assign(form?.elements.namedItem(other) ?? {}, { value: '' });
+  };
+  return { oninput };
+}
+
+/**
+ * @param {Schemas['TopicSummary']} summary
  * @param {import('../lib/page.js').Context} context
  */
-export async function recordsTab(topic, context) {
+export async function recordsTab(summary, context) {
   const { query } = context;
   const start = { offset: '', time: '', follow: '' };
   const number = { type: 'number', min: 0 };
@@ -128,10 +157,13 @@ export async function recordsTab(topic, context) {
       'Partition',
       input('partition', { ...number, value: query['partition'], placeholder: 'All' }),
     ),
-    field('From offset', input('offset', { ...number, value: query['offset'] })),
-    timeField('Or from time', 'time', integerOf(query['time'])),
+    field(
+      'From offset',
+      input('offset', { ...number, value: query['offset'], ...replacing('time') }),
+    ),
+    timeField('Or from time', 'time', integerOf(query['time']), replacing('offset')),
   );
-  return ui.card('Records', tools, ui.padded(form), await results(topic, context));
+  return ui.card('Records', tools, ui.padded(form), await results(summary, context));
 }
 
 /** @type {import('../lib/page.js').Page} */
@@ -145,12 +177,14 @@ export async function recordPage({ params: [name = '', partition, offset] }) {
     Key: userText(dataOf(record.key, record.key_base64), 1000),
     Size: size(record.bytes),
   });
+  const cut =
+    'This record is too large for the HTTP API, so it is cut. Read it with chronos consume.';
   return {
     title: `Offset ${record.offset}`,
     parents: [
       ['Topics', href(['topics'])],
       [topic, href(['topics', topic])],
     ],
-    body: payload(record, details),
+    body: [record.truncated && ui.notice('warn', 'cut', cut), payload(record, details)],
   };
 }

@@ -10,7 +10,7 @@ import { live, relaxed } from '../lib/page.js';
 import { printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
 import { pauseButton, scheduleButton } from './pending_actions.js';
-import { isFollowing, recordsTab } from './records.js';
+import { isFollowing, recordsTab, refusalOf } from './records.js';
 import { topicBadges } from './topics.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -91,21 +91,25 @@ function inUnits({ name, value }) {
 }
 
 /** @param {string} topic */
-async function configsTab(topic) {
+async function configList(topic) {
   const { configs } = await get('/v1/topics/{topic}/configs', { topic });
   configs.sort((a, b) => Number(a.is_default) - Number(b.is_default) || (a.name < b.name ? -1 : 1));
-  const list = ui.table(configs, (c) => c.name, [
+  return ui.table(configs, (c) => c.name, [
     ['Name', (c) => ui.stacked(h('code', {}, c.name), c.description), 'widest'],
     ['Value', (c) => ui.stacked(userText(c.value ?? undefined), inUnits(c))],
     ['Source', (c) => (c.is_default ? ui.muted('Default') : ui.badge('This topic', 'info'))],
     ['Actions', (c) => (c.read_only ? ui.muted('Read-only') : configButtons(topic, c)), 'actions'],
   ]);
+}
+
+/** @param {string} topic */
+async function configsTab(topic) {
   const deletion = ui.button(
     'Delete topic',
     act(() => deleteTopic(topic)),
     'small danger',
   );
-  return ui.card('Configs', deletion, list);
+  return ui.card('Configs', deletion, await configList(topic).catch(refusalOf));
 }
 
 /** @param {string} topic */
@@ -172,7 +176,7 @@ export async function topicPage(context) {
       ),
       tab === 'partitions' && partitionsTab(detail),
       tab === 'configs' && (await configsTab(topic)),
-      tab === '' && (await recordsTab(topic, context)),
+      tab === '' && (await recordsTab(summary, context)),
     ],
     refreshMs: tab === '' && isFollowing(query) ? live : relaxed,
   };

@@ -8,6 +8,7 @@ import { icon } from '../lib/icons.js';
 import { href } from '../lib/location.js';
 import { printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
+import { withoutAuthorization } from './login.js';
 
 /** @typedef {import('../lib/api.js').Schemas['Session']} Session */
 
@@ -20,13 +21,10 @@ export const isAdministrator = (session) => session.cluster_operations.includes(
  * @param {'users' | 'acls'} tab
  */
 export function securityHead({ authorization }, tab) {
-  const warning = {
-    off: 'Authorization is off, so every client may do everything. To turn it on, see "chronos secure --help".',
-    audit:
-      'Authorization is in audit mode. The server logs what the ACLs would deny, and allows it.',
-  }[authorization];
+  const audit =
+    'Authorization is in audit mode. The server logs what the ACLs would deny, and allows it.';
   return [
-    warning && ui.notice('warn', 'mode', warning),
+    authorization === 'audit' && ui.notice('warn', 'mode', audit),
     ui.choice(
       'Parts of security',
       [
@@ -56,15 +54,21 @@ function setPassword(existing) {
     ],
     confirm: existing === undefined ? 'Add user' : 'Change password',
     async run(values) {
-      const [user, password] = [existing ?? values('user').trim(), values('password')];
+      // The server takes User:NAME for NAME, so the check below must do the same.
+      const user =
+        existing ??
+        values('user')
+          .trim()
+          .replace(/^User:/i, '');
+      const password = values('password');
       if (password !== values('repeated')) throw new Error('the two passwords are different');
       if (existing === undefined) {
         // The request would replace the password of an existing user without a word.
         const { users } = await get('/v1/users', { search: user, limit: 1000 });
         if (users.some((one) => one.user === user)) throw new Error('this user exists already');
       }
-      await post('/v1/users', {}, { user, password });
-      return existing === undefined ? `Added ${user}.` : `Changed the password of ${user}.`;
+      const { created } = await post('/v1/users', {}, { user, password });
+      return created ? `Added ${user}.` : `Changed the password of ${user}.`;
     },
   });
 }
@@ -89,6 +93,7 @@ function deleteUser(user) {
 
 /** @type {import('../lib/page.js').Page} */
 export async function usersPage({ query: { search, cursor }, session }) {
+  if (session.authorization === 'off') return withoutAuthorization('Security');
   const page = await get('/v1/users', { search, cursor, limit: pageSize });
   const buttons = (/** @type {{user: string}} */ { user }) =>
     ui.row(
