@@ -94,7 +94,8 @@ export const test = extend({
 
 /** Returns axe's findings for the page as it is now. @param {Page} page */
 export async function axeFindings(page) {
-  await page.evaluate(axe.source); // Unlike a script element, this is not subject to the CSP.
+  // Unlike a script element, evaluate is not subject to the CSP.
+  if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source);
   /** @type {axe.AxeResults} */
   const { violations } = await page.evaluate(`axe.run({ resultTypes: ['violations'] })`);
   return violations.flatMap(({ id, nodes }) =>

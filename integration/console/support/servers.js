@@ -176,7 +176,7 @@ export class Deployment {
   #programs = new Set();
   /** @type {NodeJS.ProcessEnv} */
   #env = {
-    PATH: process.env.PATH,
+    PATH: `${this.dir}/bin:${process.env.PATH}`,
     HOME: this.dir,
     XDG_CONFIG_HOME: this.dir,
   };
@@ -200,6 +200,8 @@ export class Deployment {
     if (!fs.existsSync(binary)) {
       throw new Error(`${binary} does not exist; run make build, or set CHRONOS_BIN`);
     }
+    fs.mkdirSync(path.join(this.dir, 'bin'));
+    fs.symlinkSync(binary, path.join(this.dir, 'bin/chronos'));
     await (secure ? this.#configureSecure(brokers, plainHTTP) : this.#configureOpen(brokers));
     for (const broker of this.brokers) broker.flags.push('--journal-size=64MiB', ...flags);
     await this.start();
@@ -291,6 +293,14 @@ export class Deployment {
     const code = await program.ended;
     if (code !== 0) throw new Error(`chronos ${args.join(' ')}: exit ${code}\n${program.output}`);
     return Buffer.concat(chunks).toString();
+  }
+
+  /** Like chronos, for a shell's command line. @param {string} line */
+  async shell(line) {
+    const program = this.spawn('sh', ['-c', line]);
+    program.child.stdin.end();
+    const code = await program.ended;
+    if (code !== 0) throw new Error(`${line}: exit ${code}\n${program.output}`);
   }
 
   /** Broker.api of the first broker. @param {Parameters<Broker['request']>} args */
