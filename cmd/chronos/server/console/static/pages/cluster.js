@@ -77,7 +77,10 @@ function brokersCard(brokers) {
 
 /** @param {Schemas['ReplicaGroup'][]} groups */
 function replicasCard(groups) {
-  const troubled = groups.filter((g) => g.state !== 'ok' || g.members.some((m) => !m.in_sync));
+  // A group with a single replica is always at risk, although that replica is in sync.
+  const troubled = groups.filter(
+    (g) => !['ok', 'at_risk'].includes(g.state) || g.members.some((m) => !m.in_sync),
+  );
   const outOfSync = (/** @type {Schemas['ReplicaGroup']} */ { members }) =>
     ui.lines(
       members.filter((m) => !m.in_sync).map((m) => [`Broker ${m.node} `, stateBadge(m.state)]),
