@@ -12,6 +12,7 @@ import * as ui from '../lib/widgets.js';
 import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge } from './job.js';
 import { limitsButton, pauseButton, prioritiesOf, redriveButton } from './queue_actions.js';
 import { deadCount, queueBadge, readyCount } from './queues.js';
+import { refusalOf } from './records.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
@@ -68,19 +69,9 @@ function jobList(group, jobs) {
  * @param {Schemas['Share']} share
  * @param {Schemas['JobPage']} page
  * @param {Record<string, string>} query
+ * @returns {import('../lib/dom.js').Child}
  */
-function jobsCard(group, share, page, { state = '', key }) {
-  /** @type {[string, string][]} */
-  const states = [
-    ['', 'All'],
-    ...Object.entries(jobStates).map(
-      ([name, [label]]) => /** @type {[string, string]} */ ([name, label]),
-    ),
-  ];
-  const tabs = ui.choice(
-    'State of the jobs',
-    states.map(([name, label]) => [label, withQuery({ state: name }), name === state]),
-  );
+function foundJobs(group, share, page, { state, key }) {
   const topic = shellWord(share.partitions[0]?.topic ?? 'TOPIC', 'TOPIC');
   const none = page.next_cursor
     ? ui.empty('No match so far.', 'The next page continues the search.')
@@ -92,14 +83,31 @@ function jobsCard(group, share, page, { state = '', key }) {
           `echo hello | chronos produce ${topic}`,
         );
   const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
-  return ui.card(
-    'Jobs',
-    tabs,
-    ui.padded(filters('Filter', field('Key', input('key', { value: key })))),
+  return [
     page.jobs.length > 0 ? jobList(group, page.jobs) : none,
     page.dead_letters_hidden && ui.padded(ui.muted(hidden)),
     ui.pager(page.next_cursor),
+  ];
+}
+
+/**
+ * @param {Record<string, string>} query
+ * @param {import('../lib/dom.js').Child} content
+ */
+function jobsCard({ state = '', key }, content) {
+  /** @type {[string, string][]} */
+  const states = [
+    ['', 'All'],
+    ...Object.entries(jobStates).map(
+      ([name, [label]]) => /** @type {[string, string]} */ ([name, label]),
+    ),
+  ];
+  const tabs = ui.choice(
+    'State of the jobs',
+    states.map(([name, label]) => [label, withQuery({ state: name }), name === state]),
   );
+  const form = filters('Filter', field('Key', input('key', { value: key })));
+  return ui.card('Jobs', tabs, ui.padded(form), content);
 }
 
 /**
@@ -186,8 +194,9 @@ export async function queuePage({ params: [group = ''], query, visit }) {
     get('/v1/shares/{group}/jobs', { group, state, key, cursor, limit: jobsPageSize });
   const [share, page] = await Promise.all([
     get('/v1/shares/{group}', { group }),
-    search(cursor, fetchJobs, (found) => found.jobs),
+    search(cursor, fetchJobs, (found) => found.jobs).catch(refusalOf),
   ]);
+  const isRefused = page instanceof Node;
   return {
     title: group,
     parents: [['Queues', href(['queues'])]],
@@ -199,10 +208,10 @@ export async function queuePage({ params: [group = ''], query, visit }) {
     body: [
       warnings(share),
       headlines(share),
-      jobsCard(group, share, page, query),
+      jobsCard(query, isRefused ? page : foundJobs(group, share, page, query)),
       ui.columns(workersCard(group, share), await settingsCard(group, share, visit)),
     ],
     // A search by key reads many records, so it is not repeated by itself.
-    ...(key ? {} : { refreshMs: relaxed }),
+    ...(key && !isRefused ? {} : { refreshMs: relaxed }),
   };
 }

@@ -29,12 +29,12 @@ const isAtNewest = (query) => !['from', 'offset', 'time', 'cursor'].some((name) 
 export const isFollowing = (query) => isAtNewest(query) && query['follow'] !== 'off';
 
 /**
- * Shows why the server has refused a part of a page, so that the other parts stay useful. It throws
+ * Shows why the server cannot give a part of a page, so that the other parts stay useful. It throws
  * any other error.
  * @param {unknown} error
  */
 export function refusalOf(error) {
-  if (!(error instanceof Problem) || ![400, 403, 404].includes(error.status)) throw error;
+  if (!(error instanceof Problem) || ![400, 403, 404, 503].includes(error.status)) throw error;
   return ui.padded(ui.notice('warn', 'error', printable(messageOf(error), 500)));
 }
 
