@@ -7,6 +7,9 @@ import { produce, seedGroup, seedQueue, seedTopic } from '../support/seeds.js';
 
 /** @typedef {import('@playwright/test').Page} Page */
 
+// A sweep runs axe dozens of times, which takes minutes on a loaded machine.
+test.slow();
+
 /** Axe checks the widest layout in one theme, and the narrowest in the other. */
 const looks = /** @type {const} */ ([[360, 'dark'], [768], [1000], [1280, 'light']]);
 
