@@ -12,13 +12,15 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
 const (
 	// consoleTopics is the number of topics among which the console row divides its partitions.
-	consoleTopics = 50
+	consoleTopics    = 50
+	consoleProducers = 10
 	// The records are due from consoleLead on, at random times within consoleSpan. The lead keeps
 	// their number constant during the row.
 	consoleLead, consoleSpan = time.Hour, 30 * 24 * time.Hour
@@ -99,24 +101,30 @@ func (b *bench) runConsole(ctx context.Context, t *target) error {
 
 func (b *bench) fillConsole(ctx context.Context, t *target, first time.Time) error {
 	partitions, records := b.console.partitions/consoleTopics, b.console.pending/consoleTopics
+	assign := func(i int, r *kgo.Record) {
+		due := first.Add(rand.N(consoleSpan)).UnixMilli()
+		r.Partition = int32(i % partitions)
+		r.Headers = headerList{{Key: headerTs, Value: strconv.AppendInt(nil, due, 10)}}
+		if rand.N(consoleRecurringEvery) == 0 {
+			r.Headers = append(r.Headers,
+				kgo.RecordHeader{Key: batch.HeaderScheduleEvery, Value: []byte(consoleSpan.String())})
+		}
+	}
+	b.contents(scheduleBytes) // The producers must not generate the values concurrently.
+	// A connection creates the files of one partition at a time, so several topics fill at once.
+	var producers errgroup.Group
+	producers.SetLimit(consoleProducers)
 	for range consoleTopics {
 		topic, err := t.newTopic(ctx, topicSpec{partitions: partitions, schedules: true})
 		if err != nil {
-			return err
+			return errors.Join(err, producers.Wait())
 		}
-		assign := func(i int, r *kgo.Record) {
-			due := first.Add(rand.N(consoleSpan)).UnixMilli()
-			r.Partition = int32(i % partitions)
-			r.Headers = headerList{{Key: headerTs, Value: strconv.AppendInt(nil, due, 10)}}
-			if rand.N(consoleRecurringEvery) == 0 {
-				r.Headers = append(r.Headers,
-					kgo.RecordHeader{Key: batch.HeaderScheduleCron, Value: []byte("0 9 1 * *")})
-			}
-		}
-		err = b.fill(ctx, t, topic, fillSpec{records: records, size: scheduleBytes, assign: assign})
-		if err != nil {
-			return err
-		}
+		producers.Go(func() error {
+			return b.fill(ctx, t, topic, fillSpec{records: records, size: scheduleBytes, assign: assign})
+		})
+	}
+	if err := producers.Wait(); err != nil {
+		return err
 	}
 	return b.awaitPending(ctx, t, records*consoleTopics)
 }
