@@ -51,7 +51,7 @@ func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 }
 
 // Summary returns the summary of the due times in the index. It includes deliveries in flight.
-func (s *Schedule) Summary() *index.Summary { return s.index.Summary(s.partition) }
+func (s *Schedule) Summary() *index.Summary { return s.summary }
 
 // Tally adds the pending records to t, without the deliveries in flight.
 func (s *Schedule) Tally(q *dues.Query, t *dues.Tally) error {

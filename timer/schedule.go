@@ -181,8 +181,9 @@ type storage struct {
 // The first non-transient error fails the schedule permanently.
 type Schedule struct {
 	storage
-	o      Options
-	logger *zap.Logger
+	o       Options
+	logger  *zap.Logger
+	summary *index.Summary
 
 	quotedIDs atomic.Bool // set when the index is recovered
 
@@ -280,6 +281,7 @@ func Open(o Options) (*Schedule, error) {
 		stop:   make(chan struct{}),
 		fence:  newFence(),
 
+		summary: o.Index.Summary(o.Partition),
 		stepped: make(chan struct{}, 1),
 		futures: newCommandFutures(),
 	}

@@ -51,6 +51,9 @@ func (p *Partition) IsPaused() bool {
 // have a schedule. See timer.Schedule.UpdateIndex.
 func (p *Partition) UpdateIndex(ctx context.Context, id string) error {
 	s := p.staging.Load()
+	if _, applied := s.schedule.Progress(); int64(applied) >= p.hw[progress.Staging].Load() {
+		return nil // This is the usual case, and a count visits thousands of partitions.
+	}
 	if p.node.FsyncMode == log.Periodic && int64(s.log.FlushedEnd()) < p.hw[progress.Staging].Load() {
 		// The schedule index applies only durable batches, and the next fsync may be a long time away.
 		if err := p.flushLogs(); err != nil {

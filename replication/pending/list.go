@@ -24,7 +24,7 @@ const (
 	pageScanBytesMax = 64 << 20
 	// pageEntriesMax bounds the index entries that one page examines without reading their records. A
 	// seek in the index costs as much as seekEntries entries.
-	pageEntriesMax, seekEntries = 1_000_000, 100
+	pageEntriesMax, seekEntries = 500_000, 100
 )
 
 // Filter selects pending records.
@@ -160,6 +160,7 @@ func (f *Filter) mayMatch(e entry.Entry) bool {
 type lister struct {
 	ctx     context.Context
 	f       *Filter
+	source  source // of the current partition, unless the list is by due time
 	records []Record
 	next    cursor // where the next page begins, if this one is full
 
@@ -190,12 +191,13 @@ func (l *lister) list(part *partition.Partition, from cursor) (full bool, err er
 		return l.listByID(part, from)
 	case l.f.IDPrefix != "":
 		return l.listByPrefix(part, from)
-	case l.isCounting && l.f.Key == nil && !l.f.Recurring && l.f.DueFrom == 0 && l.f.DueTo == 0:
+	case l.isCounting && l.matchesAll(part, from.key):
 		l.count(part, part.Schedule().Pending())
 		return false, nil
 	}
-	s, listed := source{part: part, next: from.key}, len(l.records)
-	for l.skip(&s); !s.isAtEnd(); {
+	s, listed := &l.source, len(l.records)
+	*s = source{part: part, next: from.key, buffer: s.buffer}
+	for l.skip(s); !s.isAtEnd(); {
 		if l.isFull() {
 			l.next = from
 			l.next.key = s.key()
@@ -205,7 +207,7 @@ func (l *lister) list(part *partition.Partition, from cursor) (full bool, err er
 		if l.f.Key != nil || l.isCounting {
 			limit = 4 * LimitMax // Most records do not end up in the page.
 		}
-		if err := l.fill(&s, limit); err != nil {
+		if err := l.fill(s, limit); err != nil {
 			return false, err
 		}
 		seen, err := l.add(part, s.entries)

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer/dues"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // Matches is one page of a count of the records that match a filter.
@@ -44,6 +46,17 @@ func matchByPartition(ctx context.Context, n Node, f Filter) (wireMatches, error
 	l.isCounting = true
 	next, err := l.run(n)
 	return wireMatches{l.counts, next}, err
+}
+
+// matchesAll reports whether all of a partition's records are known to match the filter and to be
+// at or after a key. The filter has no ID.
+func (l *lister) matchesAll(part *partition.Partition, from entry.Key) bool {
+	if l.f.Key != nil || l.f.Recurring {
+		return false
+	}
+	summary := part.Schedule().Summary()
+	first := entry.FirstKeyAt(summary.Next(dues.Earliest, false))
+	return !first.Less(from) && (l.f.DueTo == 0 || summary.Next(l.f.DueTo, false) == entry.Never)
 }
 
 // count adds n matches in a partition.

@@ -27,13 +27,13 @@ const (
 // countPlan says which records of each schedule are counted, and which are estimated.
 type countPlan struct {
 	query dues.Query
-	// unscanned has the schedules of which no record is counted.
-	unscanned map[*timer.Schedule]bool
+	// scannedMax, unless it is 0, is the size of the largest schedule whose index is read.
+	scannedMax int64
 }
 
 func (p *countPlan) count(s *timer.Schedule, t *dues.Tally) error {
 	q := p.query
-	if p.unscanned[s] {
+	if p.scannedMax > 0 && s.Pending() > p.scannedMax {
 		q.Limit = 0
 	}
 	return s.Tally(&q, t)
@@ -115,10 +115,7 @@ func planRange(ctx context.Context, schedules []*timer.Schedule, edges []timer.U
 	for i, s := range schedules {
 		l.sizes[i] = s.Pending()
 	}
-	limit := max(int64(l.share(crowdedScanMax/4)), smallPartitionMax)
-	p.query.From, p.unscanned = dues.Earliest, map[*timer.Schedule]bool{}
-	for i, s := range schedules {
-		p.unscanned[s] = l.sizes[i] > limit
-	}
+	p.query.From = dues.Earliest
+	p.scannedMax = max(int64(l.share(crowdedScanMax/4)), smallPartitionMax)
 	return p
 }

@@ -11,6 +11,7 @@ import (
 type source struct {
 	part    *partition.Partition
 	entries []entry.Entry // read, and not used yet
+	buffer  []entry.Entry // the memory of entries
 	next    entry.Key     // the lowest key that has not been read, or entry.MaxKey
 }
 
@@ -41,7 +42,7 @@ func (l *lister) fill(s *source, limit int) error {
 		return nil
 	}
 	from, misses := s.next, 0
-	s.entries, s.next = make([]entry.Entry, 0, min(limit, seekEntries)), entry.MaxKey
+	s.entries, s.next = s.buffer[:0], entry.MaxKey
 	l.entries -= seekEntries
 	err := s.part.Schedule().ScanPending(from, math.MaxInt, func(e entry.Entry) bool {
 		switch l.entries--; {
@@ -60,6 +61,7 @@ func (l *lister) fill(s *source, limit int) error {
 	if err != nil {
 		return s.part.ScheduleError(err)
 	}
+	s.buffer = s.entries
 	l.skip(s)
 	return l.ctx.Err()
 }

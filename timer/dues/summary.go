@@ -51,6 +51,7 @@ func New(seed uint64, count int64, low entry.Key) Summary {
 		return Summary{
 			seed: seed, unread: entry.MaxKey, low: entry.MinKey,
 			first: entry.MaxKey, isFirstExact: true, last: Earliest, isLastExact: true,
+			windows: [2]*Window{{from: Earliest, to: entry.Never, isFilled: true}},
 		}
 	}
 	return Summary{seed: seed, count: count, unread: low, low: low, first: low, last: entry.Never}

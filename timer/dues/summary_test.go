@@ -18,8 +18,8 @@ func recurring(n int) (entries []entry.Entry, keys []entry.Key) {
 func TestManyRecurringRecordsAreNotKept(t *testing.T) {
 	s := New(1, 0, entry.MinKey)
 	entries, keys := recurring(recurringMax + 1)
-	if s.Add(entries); s.Next(1, true) != 1 || len(s.recurring.all()) != 0 {
-		t.Fatalf("the next is at %d, and %d are kept", s.Next(1, true), len(s.recurring.all()))
+	if s.Add(entries); s.Next(99_999, true) != 99_999 || len(s.recurring.all()) != 0 {
+		t.Fatalf("the next is at %d, and %d are kept", s.Next(99_999, true), len(s.recurring.all()))
 	}
 	s.Remove(keys[3:])
 	s.RemoveRecurring(keys[3:])
@@ -31,16 +31,17 @@ func TestManyRecurringRecordsAreNotKept(t *testing.T) {
 	}
 }
 
-func TestWindowWithoutReadersIsDropped(t *testing.T) {
+func TestWindowsWithoutReadersShrinkToTheHead(t *testing.T) {
 	s := New(1, 0, entry.MinKey)
-	entries, _ := recurring(windowChangesMin + 1)
-	q := Query{Edges: []UnixMs{1 << 40}, From: Earliest, Limit: 1000}
-	s.EndScan(s.BeginScan(&q, true))
-	if s.Add(entries[1:]); s.windows[0] == nil {
-		t.Fatal("the window was dropped early")
+	later := Query{Edges: []UnixMs{5, 1 << 40}, From: 5, Limit: 1 << 20}
+	s.EndScan(s.BeginScan(&later, true))
+	entries, _ := recurring(10 * HeadMax)
+	if s.Add(entries); s.Window(&later) != nil {
+		t.Fatal("a window was kept")
 	}
-	if s.Add(entries[:1]); s.Window(&q) != nil {
-		t.Fatal("the window was kept")
+	soon := Query{Edges: []UnixMs{entries[HeadMax].Due}, From: Earliest, Limit: 1 << 20}
+	if w := s.Window(&soon); w == nil || len(w.dues.all()) != HeadMax {
+		t.Fatalf("the head is %+v", w)
 	}
 }
 
@@ -48,6 +49,7 @@ func TestRestoreRefusesDamagedBytes(t *testing.T) {
 	s := New(1, 0, entry.MinKey)
 	entries, _ := recurring(200)
 	s.Add(entries)
+	s.DropWindows()
 	stored := s.Append(nil)
 	for n := range len(stored) + 1 {
 		got := New(1, 200, entry.MinKey)

@@ -1,10 +1,18 @@
 package dues
 
-import "github.com/chronosdb/chronosdb/timer/entry"
+import (
+	"slices"
+
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
 
 // A window is dropped when it has more unmerged changes than entries, within these bounds. Reading
 // it again is then about as cheap as merging, and writers do not keep up a window without readers.
-const windowChangesMin, windowChangesMax = 256, 32_768
+const windowChangesMin, windowChangesMax = 64, 32_768
+
+// HeadMax is the number of the earliest due times that remain of a dropped window. Most queries ask
+// about the near future, and then need no scan even if they are the first.
+const HeadMax = 128
 
 // Window has the due times of all entries in [from, to). It spares a repeated query the scan of the
 // index.
@@ -17,6 +25,20 @@ type Window struct {
 
 func (w *Window) isUsable() bool { return w != nil && w.isFilled }
 
+// head returns the part of a window that is always worth keeping, or nil.
+func (w *Window) head() *Window {
+	if !w.isUsable() || w.from != Earliest {
+		return nil
+	}
+	dues, to := w.dues.all(), w.to
+	if len(dues) > HeadMax {
+		to = dues[HeadMax]
+	}
+	head := &Window{from: Earliest, to: to, isFilled: true}
+	head.dues.sorted = slices.Clone(dues[:below(dues, to)])
+	return head
+}
+
 func (s *Summary) noteInWindows(due UnixMs, delta int64) {
 	for i, w := range &s.windows {
 		if w == nil || due < w.from || due >= w.to {
@@ -24,7 +46,7 @@ func (s *Summary) noteInWindows(due UnixMs, delta int64) {
 		}
 		w.dues.note(due, delta)
 		if w.dues.changes() > min(max(len(w.dues.sorted), windowChangesMin), windowChangesMax) {
-			s.windows[i] = nil
+			s.windows[i] = w.head()
 		}
 	}
 }
@@ -42,26 +64,26 @@ func (q *Query) end() UnixMs { return q.Edges[len(q.Edges)-1] }
 
 // Window returns a window that is good enough for a query, or nil if the caller must read one.
 func (s *Summary) Window(q *Query) *Window {
-	if s.Next(q.From, false) >= q.end() && s.low.Due >= q.From {
-		return &Window{from: Earliest, to: q.end()}
-	}
 	for _, w := range s.windows {
 		if !w.isUsable() || w.from > q.From || w.to < q.From {
 			continue
 		}
 		dues := w.dues.all()
-		if w.to >= q.end() || len(dues)-below(dues, q.From)+w.atEnd > q.Limit/2 {
+		if w.to >= q.end() || len(dues)-below(dues, q.From)+w.atEnd >= (q.Limit+1)/2 {
 			return w
 		}
 	}
-	if q.Limit == 0 {
+	switch {
+	case s.count == 0 || s.low.Due >= q.end():
+		return &Window{from: Earliest, to: q.end()}
+	case q.Limit == 0:
 		return &Window{from: Earliest, to: Earliest}
 	}
 	return nil
 }
 
-// DropWindows frees the windows.
-func (s *Summary) DropWindows() { s.windows = [2]*Window{} }
+// DropWindows frees the windows, except for the earliest due times.
+func (s *Summary) DropWindows() { s.windows = [2]*Window{s.windows[0].head()} }
 
 // Scan reads a window from the index.
 type Scan struct {

@@ -121,7 +121,8 @@ type Index interface {
 	// ListIDs returns up to limit schedule IDs that have the prefix, in ascending order starting at
 	// from.
 	ListIDs(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)
-	// Summary returns the summary of the partition's due times. It is valid after Load or Drop.
+	// Summary returns the summary of the partition's due times. It is valid after Load or Drop, and
+	// stays the same object until the partition is deleted.
 	Summary(p PartitionNumber) *Summary
 	// Override returns the due-time override of the record with the given first position, if it has
 	// one.

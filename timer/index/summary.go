@@ -233,6 +233,10 @@ func (s *Summary) Complete(ctx context.Context) error {
 		if s.leave(); err != nil {
 			return err
 		}
+		if len(chunk) < summaryChunk { // Also fill the head of the windows.
+			q := dues.Query{Edges: []UnixMs{entry.Never - 1}, From: dues.Earliest, Limit: dues.HeadMax}
+			return s.Tally(&q, 0, new(dues.NewTally(q.Edges)))
+		}
 	}
 }
 
@@ -323,6 +327,10 @@ func (s *Summary) Tally(q *dues.Query, skip int64, t *dues.Tally) error {
 	if w != nil {
 		return nil
 	}
+	return s.scanAndTally(new(*q), skip, t) // Only a scan needs the query on the heap.
+}
+
+func (s *Summary) scanAndTally(q *dues.Query, skip int64, t *dues.Tally) error {
 	keep := s.tryEnter()
 	var scan *dues.Scan
 	s.locked(func() { scan = s.mu.BeginScan(q, keep) })

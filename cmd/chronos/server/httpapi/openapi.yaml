@@ -186,7 +186,7 @@ paths:
       x-permission: Read on the topic; without a topic, only the permitted topics are included
       summary: Count the pending records that match a filter
       description: >-
-        Counts what a list or a bulk command with the same filter would reach. One request examines up to a million
+        Counts what a list or a bulk command with the same filter would reach. One request examines up to 500,000
         index entries, or 10,000 records for a filter by key or ID prefix. Follow the cursor and add up the pages.
         The parameters order and limit have no effect.
       parameters:
