@@ -143,23 +143,29 @@ func (b *bench) timeRequest(ctx context.Context, t *target, name, path string, t
 	return err
 }
 
-// pollConsole records the share of a core that the server uses without a page, and what an open
-// page adds to it.
+// pollConsole polls as an open page does. It records the share of a core that the server uses
+// during the requests, and in all. Thousands of idle schedules use more than the page, and vary so
+// much that a comparison with an idle server would show nothing.
 func (b *bench) pollConsole(ctx context.Context, t *target, overview, timeline string) error {
 	length := max(24*b.length(), timelinePoll).Truncate(timelinePoll)
-	idle, idleErr := busiestCPU(t, func() error { return wait(ctx, length) })
-	busy, err := busiestCPU(t, func() (err error) {
+	var inRequests time.Duration
+	poll := func(path string) error {
+		cpu, err := busiestCPU(t, func() error { return t.get(ctx, path) })
+		inRequests += cpu
+		return err
+	}
+	all, err := busiestCPU(t, func() (err error) {
 		for at := time.Duration(0); at < length && err == nil; at += overviewPoll {
 			if at%timelinePoll == 0 {
-				err = t.get(ctx, timeline)
+				err = poll(timeline)
 			}
-			err = errors.Join(err, t.get(ctx, overview), wait(ctx, overviewPoll))
+			err = errors.Join(err, poll(overview), wait(ctx, overviewPoll))
 		}
 		return err
 	})
-	b.record("CPU without a page", idle.Seconds()/length.Seconds(), unitPercent)
-	b.record(metricPolling, max(busy-idle, 0).Seconds()/length.Seconds(), unitPercent)
-	return errors.Join(idleErr, err)
+	b.record(metricPolling, inRequests.Seconds()/length.Seconds(), unitPercent)
+	b.record("CPU of the whole server", all.Seconds()/length.Seconds(), unitPercent)
+	return err
 }
 
 // get requests a path under /v1/, and discards the response.

@@ -69,7 +69,7 @@ func (s *Summary) Window(q *Query) *Window {
 			continue
 		}
 		dues := w.dues.all()
-		if w.to >= q.end() || len(dues)-below(dues, q.From)+w.atEnd >= (q.Limit+1)/2 {
+		if w.to >= q.end() || len(dues)-below(dues, q.From)+w.atEnd >= q.Limit-q.Limit/2 {
 			return w
 		}
 	}
