@@ -173,7 +173,7 @@ func TestPendingIsCounted(t *testing.T) {
 		counts[2].NextDue != now+60_000 {
 		t.Fatalf("counts %+v, %v", counts, err)
 	}
-	for _, scans := range []int{0, 3, 8, pending.ScanMax} { // A later count may reuse what an earlier one read.
+	for _, scans := range []int{0, 3, 8, pending.ScanMax} { // The summaries know so few records without a scan.
 		h, err := pending.CountByDue(context.Background(), n, "", now, scans)
 		if err != nil {
 			t.Fatal(err)
@@ -182,11 +182,11 @@ func TestPendingIsCounted(t *testing.T) {
 		for _, b := range h.Buckets {
 			sum, estimated = sum+b.Pending, estimated+b.Estimated
 		}
-		if sum != 31 || h.Pending != 31 || estimated != h.Estimated || (h.Estimated == 0) != (scans > 31) {
+		if sum != 31 || h.Pending != 31 || estimated != h.Estimated || h.Estimated != 0 {
 			t.Fatalf("histogram %+v of %d", h, scans)
 		}
 		// 1000 ms is within a second, 1001 to 1006 and 60000 ms are within a minute.
-		if h.Estimated == 0 && (h.Buckets[1].Pending != 2+3 || h.Buckets[2].Pending != 26) {
+		if h.Buckets[1].Pending != 2+3 || h.Buckets[2].Pending != 26 {
 			t.Fatalf("histogram %+v", h)
 		}
 	}
