@@ -100,16 +100,9 @@ test('a bulk delivery runs each recurring record once', async ({ page, server })
       .toEqual([]);
     await route.continue();
   });
-  const deliverAll = async (/** @type {string} */ query) => {
-    await s.visit(page, `#/pending?${query}`);
-    await button(page, 'Deliver all now').click();
-    await button(page, 'Deliver 1,100 records now').click();
-  };
-  await open(page, server);
-  await deliverAll('topic=jobs');
-  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('filter by ID');
-  expect(await s.delivered(server, 'jobs')).toEqual([]);
-  await deliverAll('topic=jobs&id=job');
+  await open(page, server, '#/pending?topic=jobs');
+  await button(page, 'Deliver all now').click();
+  await button(page, 'Deliver 1,100 records now').click();
   await expect(report(page)).toContainText('Released 1,100 records.');
   await expect
     .poll(async () => (await s.delivered(server, 'jobs')).sort())

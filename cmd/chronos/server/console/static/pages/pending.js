@@ -6,10 +6,10 @@ import { h } from '../lib/dom.js';
 import { field, filters, input, refusedFilter, timeField, topicField } from '../lib/forms.js';
 import { icon } from '../lib/icons.js';
 import { href, integerOf, withQuery } from '../lib/location.js';
-import { count, plural, second, size } from '../lib/numbers.js';
+import { count, plural, size } from '../lib/numbers.js';
 import { live, relaxed } from '../lib/page.js';
 import { dataOf, userText } from '../lib/text.js';
-import { dateTime, now, time } from '../lib/time.js';
+import { dateTime, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import * as actions from './pending_actions.js';
 
@@ -34,10 +34,7 @@ function filterOf(query) {
   };
 }
 
-/**
- * Counts the matches, and reports whether a change to them takes several requests.
- * @param {Filter & {recurring?: true}} filter
- */
+/** @param {Filter} filter */
 async function countMatches(filter) {
   let [matched, cursor, isPartial, requests] = [0, '', false, 0];
   do {
@@ -50,7 +47,6 @@ async function countMatches(filter) {
   return {
     records: `${isPartial ? 'at least ' : ''}${plural(matched, 'record')}`,
     isEmpty: matched === 0 && !isPartial,
-    isPaged: matched > batchSize || requests > 1,
   };
 }
 
@@ -112,41 +108,21 @@ function cancelAll(filter, { records }) {
 }
 
 /**
- * Throws if a release over several requests could deliver a recurring record more than once. The
- * server goes through the records by due time, so a later request would find the next run of a
- * record that an earlier one has released. With an ID prefix, it goes through them by ID.
- * @param {Filter} filter
- */
-async function refuseRepeatedRuns(filter) {
-  if (filter.id_prefix || (await countMatches({ ...filter, recurring: true })).isEmpty) return;
-  throw new Error(
-    'recurring records match, and a change of this size could deliver them more than once; ' +
-      `filter by ID, or by a range of due times with at most ${plural(batchSize, 'record')}`,
-  );
-}
-
-/**
  * @param {Filter} filter
  * @param {Matches} matches
  * @param {boolean} isNow whether the records become due at once
  */
-function moveAll(filter, { records, isPaged }, isNow) {
-  let isChecked = false;
+function moveAll(filter, { records }, isNow) {
   const label = isNow ? `Deliver ${records} now` : `Move ${records}`;
   ask({
     title: `${label}?`,
     body: [describe(filter), !isNow && actions.dueFields()],
     confirm: label,
     run: (values, progress) =>
-      changeAll(isNow ? 'Released' : 'Moved', progress, async (previous) => {
+      changeAll(isNow ? 'Released' : 'Moved', progress, (previous) => {
         const first = isNow ? { in: '0s' } : actions.dueOf(values);
         // All pages get the same due time, even if the reader has entered a delay.
         const due = previous?.due_ms === undefined ? first : { due: previous.due_ms };
-        const isDue = isNow || ('due' in due && due.due <= now() + second);
-        if (isDue && (isPaged || previous) && !isChecked) {
-          await refuseRepeatedRuns(filter);
-          isChecked = true;
-        }
         const page = { limit: batchSize, cursor: previous?.next_cursor };
         return post('/v1/schedules/move', {}, { ...filter, ...due, ...page });
       }),
