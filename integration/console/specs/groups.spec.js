@@ -32,6 +32,14 @@ test('a group shows its lag, and is reset only after a preview', async ({ page, 
     expect(await offsets()).toEqual([4, 4]);
   });
 
+  await test.step('a preview names the partitions that it cannot count', async () => {
+    await seedTopic(server, 'refunds', 1, 3);
+    await preview({ Topic: 'refunds', 'Reset to': { option: 'The end' } });
+    await expect(dialog).toContainText('leaves out 1 partition without a committed offset');
+    await expect(dialog).toContainText('also skip the records that arrive');
+    await ui.confirm(page, 'Close');
+  });
+
   await test.step('bad input gets a message', async () => {
     await ui.button(page, 'Reset offsets').click();
     await ui.submit(page, 'Preview', { Topic: 'missing' });

@@ -37,7 +37,8 @@ export async function groupsPage({ query: { search, cursor } }) {
     ['Group', (g) => ui.link(href(['groups', g.name]), userText(g.name))],
     ['State', stateBadge],
     ['Topics', (g) => printable(g.topics.join(', '))],
-    ['Members', (g) => count(g.members), 'number'],
+    // A stable group has members, so 0 means that the reader may not describe it.
+    ['Members', (g) => (g.state === 'Stable' && !g.members ? '–' : count(g.members)), 'number'],
     ['Lag', (g) => lagBar(g.lag, groups), 'wide'],
   ]);
   const none = search
@@ -77,7 +78,7 @@ function resetOf(values) {
 
 /**
  * @param {Data} group
- * @param {object} reset
+ * @param {ReturnType<typeof resetOf>} reset
  * @param {Schemas['ShareMoves']['moves']} moves
  * @param {boolean} hasMembers
  */
@@ -86,10 +87,16 @@ function confirmReset(group, reset, moves, hasMembers) {
   const again = plural(-sum(changes.filter((n) => n < 0)) || 0, 'record');
   const skipped = plural(sum(changes.filter((n) => n > 0)), 'record');
   const partitions = plural(moves.length, 'partition');
+  const uncounted = moves.filter(({ from }) => typeof from !== 'number').length;
   ask({
     title: `Reset ${partitions}?`,
     body: [
       h('p', {}, `The group will read ${again} again, and skip ${skipped}.`),
+      uncounted > 0 &&
+        h('p', {}, `That leaves out ${plural(uncounted, 'partition')} without a committed offset.`),
+      'to' in reset &&
+        reset.to === 'latest' &&
+        h('p', {}, 'It will also skip the records that arrive until you confirm.'),
       hasMembers &&
         ui.notice('warn', 'members', 'Stop the members of the group before you reset it.'),
       ui.table(moves.slice(0, rowsMax), (m) => `${m.topic} ${m.partition}`, [
@@ -167,9 +174,15 @@ export async function groupPage({ params: [group = ''], query: { cursor } }) {
     ['Host', (m) => m.client_host.replace(/^\//, '')],
     ['Partitions', (m) => count(m.partitions), 'number'],
   ]);
+  /** @type {[Data, string][]} */
+  const parents = [['Consumer groups', href(['groups'])]];
+  if (detail.state === 'Unknown') {
+    const text = "The group's coordinator did not respond, so its lag and members are unknown.";
+    return { title: group, parents, body: ui.notice('warn', 'unknown', text), refreshMs: relaxed };
+  }
   return {
     title: group,
-    parents: [['Consumer groups', href(['groups'])]],
+    parents,
     badges: stateBadge(detail),
     actions: ui.button('Reset offsets', () => previewReset(group, members.length > 0)),
     body: [

@@ -42,7 +42,10 @@ async function redrive(group) {
   // Without until, a job that fails again at once would be redriven forever.
   const { until } = await post(path, { group }, { dry_run: true });
   const { jobs } = await get('/v1/shares/{group}', { group });
-  const dead = `${jobs?.dead_is_estimate ? 'about ' : ''}${plural(jobs?.dead ?? 0, 'dead job')}`;
+  const dead =
+    jobs?.dead === undefined
+      ? 'all dead jobs'
+      : `${jobs.dead_is_estimate ? 'about ' : ''}${plural(jobs.dead, 'dead job')}`;
   ask({
     title: `Redrive ${dead}?`,
     body: h('p', {}, 'Each job returns to the end of its topic, and gets all its attempts again.'),

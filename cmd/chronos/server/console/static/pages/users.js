@@ -22,7 +22,8 @@ export const isAdministrator = (session) => session.cluster_operations.includes(
  */
 export function securityHead({ authorization }, tab) {
   const audit =
-    'Authorization is in audit mode. The server logs what the ACLs would deny, and allows it.';
+    'Authorization is in audit mode. The server logs what the ACLs would deny, and allows it.' +
+    ' Changes of users and ACLs still need Alter on the cluster.';
   return [
     authorization === 'audit' && ui.notice('warn', 'mode', audit),
     ui.choice(
@@ -81,6 +82,7 @@ function deleteUser(user) {
       'p',
       {},
       'The user can no longer log in with a password. The Allow ACLs of the user are deleted too.',
+      ' Records that the user has scheduled are still delivered, and recurring ones continue.',
     ),
     confirm: 'Delete user',
     danger: true,
