@@ -111,6 +111,14 @@ func (c *Client) giveUp(node int32) {
 	c.mu.unreachable[node] = true
 }
 
+// outage returns the reason why a partition has given this client no response.
+func (c *Client) outage() string {
+	if c.partial().Unreachable != nil {
+		return "its leader has not responded, or runs an older version of chronos"
+	}
+	return "it has no leader, or its leader is busy"
+}
+
 // callPeer calls another broker, unless that broker is down or has already failed this client.
 func callPeer[Q, A any](
 	ctx context.Context, c *Client, m cluster.Method[Q, A], node int32, q *Q,

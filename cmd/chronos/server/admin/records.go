@@ -221,7 +221,7 @@ func (c *Client) Record(
 		return logRecordOf(&result.Records[0]), nil
 	case result.Unavailable > 0 || result.IsLimited:
 		return LogRecord{}, errorf(Unavailable,
-			"partition %s-%d has no leader that can read it now; try again", topic, index)
+			"partition %s-%d cannot be read now, because %s; try again", topic, index, c.outage())
 	}
 	return LogRecord{}, errorf(UnknownRecord, "partition %s-%d has no committed record at offset %d; "+
 		"retention or compaction may have removed it", topic, index, offset)

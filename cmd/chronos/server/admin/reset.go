@@ -47,8 +47,8 @@ func (c *Client) Reset(ctx context.Context, id string, r shares.Reset) ([]shares
 	for i, p := range selected {
 		s := states[p]
 		if s == nil {
-			return nil, errorf(Unavailable, "partition %s-%d has no leader that responds, so nothing was "+
-				"changed; try again", p.topic.Name, p.index)
+			return nil, errorf(Unavailable, "the offsets of partition %s-%d are unknown, because %s; "+
+				"nothing was changed, so try again", p.topic.Name, p.index, c.outage())
 		}
 		moves[i] = shares.Move{Topic: p.topic.Name, Index: p.index, From: -1, To: s.At}
 		if r.Offset != nil {
