@@ -53,32 +53,14 @@ type Record struct {
 // Recurs reports whether r is a recurring record.
 func (r *Record) Recurs() bool { return r.Cron != "" || r.Every > 0 }
 
-// ScheduledFor returns the time of this run before any move.
-func (r *Record) ScheduledFor() timer.UnixMs { return cmp.Or(r.Scheduled, r.Due) }
-
-func (r *Record) rule() staging.Recurrence {
-	return staging.Recurrence{
+// NextRuns returns the next few due times, beginning with r.Due.
+func (r *Record) NextRuns(now timer.UnixMs) []timer.UnixMs {
+	rule := staging.Recurrence{
 		Cron: r.Cron, Tz: r.Tz, Every: r.Every, Count: r.Count, Until: cmp.Or(r.Until, entry.Never),
 		Jitter: r.Jitter,
 	}
-}
-
-// NextRuns returns the next few due times, beginning with r.Due.
-func (r *Record) NextRuns(now timer.UnixMs) []timer.UnixMs {
-	return r.rule().Runs(r.Position.Occurrence, r.Due, r.ScheduledFor(), now,
+	return rule.Runs(r.Position.Occurrence, r.Due, cmp.Or(r.Scheduled, r.Due), now,
 		cmp.Or(r.Expire, entry.Never))
-}
-
-// FollowsRunSince reports whether the previous run of r was scheduled for since or later.
-func (r *Record) FollowsRunSince(since timer.UnixMs) bool {
-	switch {
-	case !r.Recurs() || r.Position.Occurrence == 0:
-		return false
-	case r.Cron == "":
-		return r.ScheduledFor()-timer.UnixMs(r.Every.Milliseconds()) >= since
-	}
-	run, ok, err := r.rule().Next(r.Position.Occurrence, since-1, since-1)
-	return err == nil && ok && run < r.ScheduledFor()
 }
 
 // errNoLongerPending means that a record was delivered or cancelled, and removed from the staging

@@ -151,6 +151,68 @@ func TestBulkMoveToThePastMovesOnce(t *testing.T) {
 	}
 }
 
+// TestBulkMoveReleasesOneRun delivers the released runs between the pages, so that later pages find the next runs. One
+// page fails halfway, and is repeated with the cursor of its error.
+func TestBulkMoveReleasesOneRun(t *testing.T) {
+	x := newNode(t, 0, false)
+	now := x.schedules.ClockState().Now
+	add := func(at entry.Position) {
+		x.schedules.Add(pending.Record{
+			Topic: "orders", Position: at, Every: time.Hour, Due: now.Add(time.Duration(at.Occurrence+1) * time.Hour),
+		})
+	}
+	for i := range batch.Offset(10) {
+		add(entry.Position{Offset: i * i})
+	}
+	for page, cursor := 0, ""; page == 0 || cursor != ""; page++ {
+		if page > 20 {
+			t.Fatal("paging does not end")
+		}
+		var a httpapi.BulkResponse
+		body := fmt.Sprintf(`{"topic":"orders","due":%d,"limit":3,"cursor":%q}`, now, cursor)
+		if page == 1 {
+			x.schedules.FailAfter(2, partition.ErrStorage)
+			a = *x.mustFail(request("POST", "/v1/schedules/move", body)).Progress
+			x.schedules.FailAfter(0, nil)
+		} else {
+			x.mustSucceed("POST", "/v1/schedules/move", body, &a)
+		}
+		cursor = a.NextCursor
+		for _, r := range x.schedules.Pending() {
+			if r.Due <= now {
+				x.mustSucceed("DELETE", "/v1/schedules/orders/0/"+r.Position.String(), "", new(any))
+				r.Position.Occurrence++
+				add(r.Position)
+			}
+		}
+	}
+	if got := x.due(); !slices.Equal(got, slices.Repeat([]int{120}, 10)) {
+		t.Errorf("due %v, want the second run of each record", got)
+	}
+}
+
+// TestBulkMoveReachesRecordsThatHaveRun begins with a run that was postponed. The other records have run since its
+// scheduled time, but not because of this move.
+func TestBulkMoveReachesRecordsThatHaveRun(t *testing.T) {
+	x := newNode(t, 0, false)
+	now := x.schedules.ClockState().Now
+	for i, scheduled := range []clock.UnixMs{now.Add(-3 * time.Hour), 0, 0} {
+		x.schedules.Add(pending.Record{
+			Topic: "orders", Position: entry.Position{Offset: batch.Offset(i), Occurrence: 5}, Every: time.Hour,
+			Due: now.Add(10 * time.Minute), Scheduled: scheduled,
+		})
+	}
+	for page, cursor := 0, ""; page == 0 || cursor != ""; page++ {
+		var a httpapi.BulkResponse
+		x.mustSucceed("POST", "/v1/schedules/move",
+			fmt.Sprintf(`{"topic":"orders","due":%d,"limit":1,"cursor":%q}`, now.Add(time.Minute), cursor), &a)
+		cursor = a.NextCursor
+	}
+	if got := x.due(); !slices.Equal(got, []int{1, 1, 1}) {
+		t.Errorf("due %v, want all records moved", got)
+	}
+}
+
 func TestCancelManyByFilter(t *testing.T) {
 	x := newNode(t, 10, false)
 	cursor := ""

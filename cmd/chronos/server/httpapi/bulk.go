@@ -1,8 +1,8 @@
 package httpapi
 
 import (
-	"strconv"
-	"strings"
+	"slices"
+	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
@@ -16,6 +16,10 @@ import (
 // bulkConcurrency is the number of records that a bulk command changes concurrently, so that the
 // changes share fsyncs.
 const bulkConcurrency = 64
+
+// bulkDurationMax is longer than any bulk move. Records that it moves further ahead are not
+// delivered before it ends.
+const bulkDurationMax = time.Hour
 
 // BulkResponse is the result of a bulk cancel or move for one page of records.
 type BulkResponse struct {
@@ -92,19 +96,30 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.ForCommand = true
-	bulk := bulkCommand{call: c, op: op, due: due}
-	f.Cursor, bulk.movedSince = splitBulkCursor(f.Cursor)
+	cursor, err := pending.ParseMoveCursor(f.Cursor)
+	if err != nil {
+		return nil, err
+	}
+	f.ForCommand, f.Cursor = true, cursor.List
 	records, next, err := c.schedules.ListPending(c.ctx, f)
 	if err != nil {
 		return nil, err
 	}
+	// A list by ID has each record once, whenever its next run is due.
+	mayMeetNextRuns := op == pending.Move && f.IDPrefix == "" && due < c.now().Add(bulkDurationMax)
+	after := pending.MoveCursor{List: next}
+	if mayMeetNextRuns {
+		if after, err = cursor.After(records, next); err != nil {
+			return nil, err
+		}
+	}
+	records = slices.DeleteFunc(records, func(r pending.Record) bool { return cursor.HasSeen(&r) })
+	bulk := bulkCommand{call: c, op: op, due: due}
 	err = bulk.run(records)
 	response := bulk.counts.BulkResponse
-	response.DueMs = due
+	response.Matched, response.DueMs = len(records), due
 	fields := []zap.Field{
-		zap.String("topic", f.Topic), zap.Int("matched", response.Matched),
-		zap.Int("done", response.Done),
+		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
 	}
 	// The jobs come last, so that a record that was delivered meanwhile counts as a job.
 	if err == nil && op == pending.Cancel && next == "" {
@@ -119,13 +134,14 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	if err != nil {
 		// The page is incomplete, so return the cursor that repeats it.
 		p := *problemOf(err)
-		response.NextCursor = bulk.cursor(f.Cursor)
+		if mayMeetNextRuns {
+			cursor = cursor.With(bulk.counts.changed)
+		}
+		response.NextCursor = cursor.String()
 		p.Progress = &response
 		return nil, &p
 	}
-	if next != "" {
-		response.NextCursor = bulk.cursor(next)
-	}
+	response.NextCursor = after.String()
 	return response, nil
 }
 
@@ -134,41 +150,12 @@ type bulkCommand struct {
 	call *call
 	op   pending.Op
 	due  timer.UnixMs
-	// movedSince is the earliest scheduled time of the recurring records that earlier pages have
-	// moved, or 0. Once such a record is delivered, its next run appears on a later page. Moving that
-	// run too would use up all runs, and paging would never end.
-	movedSince timer.UnixMs
 
 	counts struct {
 		lockorder.Mutex[lockorder.Leaf]
 		BulkResponse
-		movedSince timer.UnixMs // the same for this page
+		changed []pending.Record
 	}
-}
-
-// cursor returns the cursor of a list, with movedSince for the next page appended after a dot.
-func (m *bulkCommand) cursor(list string) string {
-	if since := earliest(m.movedSince, m.counts.movedSince); since != 0 {
-		return list + "." + strconv.FormatInt(int64(since), 10)
-	}
-	return list
-}
-
-// splitBulkCursor reverses bulkCommand.cursor. It leaves an invalid cursor for the list to reject.
-func splitBulkCursor(cursor string) (list string, movedSince timer.UnixMs) {
-	list, suffix, _ := strings.Cut(cursor, ".")
-	if ms, err := strconv.ParseInt(suffix, 10, 64); err == nil && ms > 0 {
-		return list, timer.UnixMs(ms)
-	}
-	return cursor, 0
-}
-
-// earliest returns the earlier of two times, where 0 means none.
-func earliest(a, b timer.UnixMs) timer.UnixMs {
-	if a == 0 || b == 0 {
-		return max(a, b)
-	}
-	return min(a, b)
 }
 
 // isAtTarget reports whether a move would be redundant because the record already has the target
@@ -184,12 +171,6 @@ func (m *bulkCommand) run(records []pending.Record) error {
 	group, ctx := errgroup.WithContext(m.call.ctx)
 	group.SetLimit(bulkConcurrency)
 	for _, r := range records {
-		if m.movedSince != 0 && r.FollowsRunSince(m.movedSince) {
-			continue
-		}
-		m.counts.Lock()
-		m.counts.Matched++
-		m.counts.Unlock()
 		if m.isAtTarget(r) {
 			m.counts.Lock()
 			m.counts.Unchanged++
@@ -209,11 +190,9 @@ func (m *bulkCommand) run(records []pending.Record) error {
 			}
 			m.counts.Lock()
 			defer m.counts.Unlock()
-			if result.Done && m.op == pending.Move && r.Recurs() {
-				m.counts.movedSince = earliest(m.counts.movedSince, r.ScheduledFor())
-			}
 			if result.Done {
 				m.counts.Done++
+				m.counts.changed = append(m.counts.changed, r)
 			} else {
 				m.counts.NotPending++
 			}
