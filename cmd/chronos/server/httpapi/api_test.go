@@ -452,3 +452,25 @@ func TestClosedServesNothing(t *testing.T) {
 		t.Errorf("openapi.yaml: status %d", w.Code)
 	}
 }
+
+// A cursor can name only so many recurring records. That must not stop a move whose records are not due yet.
+func TestBulkMoveOfMoreRecurringRecordsThanACursorHolds(t *testing.T) {
+	x := newNode(t, 0, false)
+	now := x.schedules.ClockState().Now
+	const records = 4000
+	for i := range batch.Offset(records) {
+		x.schedules.Add(pending.Record{
+			Topic: "orders", Position: entry.Position{Offset: i << 50}, Every: time.Hour, Due: now.Add(time.Hour),
+		})
+	}
+	moved := 0
+	for page, cursor := 0, ""; page == 0 || cursor != ""; page++ {
+		var a httpapi.BulkResponse
+		x.mustSucceed("POST", "/v1/schedules/move",
+			fmt.Sprintf(`{"topic":"orders","due":%d,"limit":1000,"cursor":%q}`, now.Add(10*time.Minute), cursor), &a)
+		cursor, moved = a.NextCursor, moved+a.Done
+	}
+	if moved != records {
+		t.Errorf("moved %d of %d records", moved, records)
+	}
+}

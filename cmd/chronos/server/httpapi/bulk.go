@@ -109,8 +109,12 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	mayMeetNextRuns := op == pending.Move && f.IDPrefix == "" && due < c.now().Add(bulkDurationMax)
 	after := pending.MoveCursor{List: next}
 	if mayMeetNextRuns {
-		if after, err = cursor.After(records, next); err != nil {
+		switch tracked, err := cursor.After(records, next); {
+		case err == nil:
+			after = tracked
+		case due <= c.now().Add(requestTimeout):
 			return nil, err
+		default: // No moved record is delivered yet, so the full cursor can start again.
 		}
 	}
 	records = slices.DeleteFunc(records, func(r pending.Record) bool { return cursor.HasSeen(&r) })
