@@ -34,7 +34,7 @@ test('a bulk change counts first, and changes each match once', async ({ page, s
   await test.step('a delay gives all records one due time', async () => {
     const start = Date.now();
     await button(page, 'Move all').click();
-    await dialog.getByLabel('In', { exact: true }).fill('2d');
+    await dialog.getByLabel('Delay', { exact: true }).fill('2d');
     await button(dialog, 'Move 2,300 records').click();
     await expect(dialog).toBeHidden();
     const { count, dues } = await dueTimes('a-');

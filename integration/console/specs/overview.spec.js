@@ -7,7 +7,7 @@ test('the overview goes from its first command to figures and charts', async ({ 
   await open(page, server);
   await expect(page).toHaveTitle('Overview · ChronosDB');
   await expect(fact(page, 'Pending records')).toHaveText('0 in 0 topics');
-  await expect(fact(page, 'Lateness')).toHaveText('– no recent deliveries');
+  await expect(fact(page, 'Lateness')).toHaveText('– no deliveries in 10 s');
   await expect(page.getByRole('main')).not.toContainText(/NaN|undefined|Infinity/);
 
   const command = await page.getByText('echo hello | chronos').innerText();

@@ -152,13 +152,13 @@ test('one record is moved, cancelled or delivered, and a topic is paused', async
       ['1h', at, 'but not both'],
       ['soon', '', 'soon'],
     ]) {
-      await dialog.getByLabel('In', { exact: true }).fill(delay);
+      await dialog.getByLabel('Delay', { exact: true }).fill(delay);
       await dialog.getByLabel('Or at').fill(time);
       await button(dialog, 'Move').click();
       await expect(dialog.getByRole('alert')).toContainText(error);
     }
     expect(await state()).toEqual(before);
-    await dialog.getByLabel('In', { exact: true }).clear();
+    await dialog.getByLabel('Delay', { exact: true }).clear();
     await dialog.getByLabel('Or at').fill(at);
     await follow(button(dialog, 'Move'));
     await expect(report(page)).toContainText(`15 Jan ${year} 13:00:00`);

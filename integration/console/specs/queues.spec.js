@@ -14,7 +14,9 @@ test('a queue shows its jobs in every state, and retries, drops and redrives the
   const jobs = ui.rows(ui.card(page, 'Jobs'));
 
   await test.step('counts and states', async () => {
-    await open(page, server, '#/queues');
+    await open(page, server);
+    await expect(ui.fact(page, 'Dead jobs')).toHaveText(/^4 /);
+    await ui.link(page, 'Show the queues').click();
     await expect(ui.cells(page, 'mails')).toHaveText([/mails/, 'Active', '1', '2', '1', '1', '4']);
     await ui.link(page, 'mails').click();
     await expect(jobs).toHaveCount(9);

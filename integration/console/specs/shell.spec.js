@@ -94,7 +94,7 @@ test('times are read and shown in the chosen zone, also when the clocks change',
     await page.getByRole('radio', { name: 'At a time' }).check();
     await page.getByLabel('Time (Europe/Berlin)').fill(`${dateOf(spring)}T01:30`);
     await zone.selectOption('America/New_York');
-    await expect(page.getByRole('heading', { name: 'Due in America/New_York' })).toBeVisible();
+    await expect(page.getByRole('heading', { name: 'Preview (America/New_York)' })).toBeVisible();
     const time = preview.getByRole('time');
     await expect(time).toHaveAttribute('datetime', `${dateOf(spring)}T06:30:00.000Z`);
     await page.getByLabel('Time (America/New_York)').fill(`${dateOf(spring)}T02:30`);

@@ -87,8 +87,9 @@ export function timeField(label, name, ms, props = {}) {
  * Returns a field that suggests the names of topics.
  * @param {string} [value]
  * @param {Props} props
+ * @param {string} [hint]
  */
-export function topicField(value, props = {}) {
+export function topicField(value, props = {}, hint) {
   const suggest = async (/** @type {Event} */ event) => {
     const control = /** @type {HTMLInputElement} */ (event.currentTarget);
     const search = control.value;
@@ -102,7 +103,7 @@ export function topicField(value, props = {}) {
   };
   const list = 'topic-names';
   const control = input('topic', { value, list, onfocus: suggest, oninput: suggest, ...props });
-  const result = field('Topic', control);
+  const result = field('Topic', control, hint);
   result.append(h('datalist', { id: list, 'data-own': true }));
   return result;
 }

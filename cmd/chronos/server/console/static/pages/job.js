@@ -62,8 +62,9 @@ export function jobButtons(group, job, isInList) {
   };
   const retry = act(async () => {
     finish(await post(`${path}/retry`, params));
-    const copy = state === 'dead' ? ' as a new job at the end of its topic' : '';
-    return `Job ${name} is ready for a worker${copy}.`;
+    return state === 'dead'
+      ? `Job ${name} was queued again, as a new job. When a worker finishes it, it counts as succeeded.`
+      : `Job ${name} is ready for a worker.`;
   });
   const drop = () =>
     ask({
@@ -104,7 +105,7 @@ function details(job) {
     Worker: owner && ui.stacked(userText(owner.client_id ?? owner.member_id), owner.client_host),
     'Lock ends': job.lock_end_ms && time(job.lock_end_ms),
     'Dead since': letter && time(letter.at_ms),
-    'Dead because': letter && job.failure && userText(letter.message, 1000),
+
     'Dead letter':
       letter &&
       ui.link(href(['topics', letter.topic, letter.partition, letter.offset]), jobName(letter)),
@@ -143,11 +144,13 @@ export async function jobPage({ params: [group = '', topic, partition, offset], 
       offset,
       dead_letter: query['dead_letter'],
     });
+    const key = dataOf(job.key, job.key_base64);
     const deleted = 'Retention or compaction has deleted the record of this job.';
     return {
       title: `Job ${jobName(job)}`,
       parents,
       badges: stateBadge(job),
+      summary: key && ['Key ', userText(key)],
       actions: jobButtons(group, job, false),
       body: [
         failureCard(job) || false,

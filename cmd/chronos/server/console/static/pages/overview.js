@@ -1,9 +1,9 @@
 // The overview: health, traffic, lateness, pending records and limits.
 
-import { get } from '../lib/api.js';
+import { get, pageSize } from '../lib/api.js';
 import { lineChart } from '../lib/charts.js';
 import { h } from '../lib/dom.js';
-import { href } from '../lib/location.js';
+import { current, href, refresh } from '../lib/location.js';
 import { compact, count, duration, plural, second, size, sum } from '../lib/numbers.js';
 import { live } from '../lib/page.js';
 import { printable } from '../lib/text.js';
@@ -22,8 +22,40 @@ const chartMsMin = 60_000;
 /** The headline figures cover this much time. */
 const recentMs = 10_000;
 
-/** @param {NonNullable<Overview['health']>} health */
-function healthBadge({ status }) {
+/** The dead jobs are counted this often, because that asks every share group. */
+const queuesMs = 30_000;
+
+/** @type {WeakMap<object, {askedAt: number, dead?: number, isPartial?: boolean}>} */
+const queueCounts = new WeakMap();
+
+/**
+ * Returns the latest count of dead jobs. It renews the count in the background, so that a slow
+ * share group does not delay the page.
+ * @param {object} visit
+ */
+function deadJobs(visit) {
+  const known = queueCounts.get(visit) ?? { askedAt: -Infinity };
+  queueCounts.set(visit, known);
+  if (performance.now() - known.askedAt < queuesMs) return known;
+  known.askedAt = performance.now();
+  get('/v1/shares', { counts: true, limit: pageSize }).then(
+    ({ groups, next_cursor: more, unreachable }) => {
+      const isFirst = known.dead === undefined;
+      known.dead = sum(groups.map((group) => group.jobs?.dead ?? 0));
+      known.isPartial =
+        !!(more || unreachable) || groups.some((group) => group.jobs?.dead === undefined);
+      if (isFirst && current().path === '') refresh();
+    },
+    () => delete known.dead, // The page of the queues reports the cause.
+  );
+  return known;
+}
+
+/** @param {Overview} overview */
+function healthBadge({ health, unreachable }) {
+  if (!health) return false;
+  const { status } = health;
+  if (status === 'ok' && unreachable) return ui.badge('Partly unknown', 'warn');
   if (status === 'ok') return ui.badge('Healthy', 'good');
   return status === 'degraded' ? ui.badge('Needs attention', 'warn') : ui.badge('Not ready', 'bad');
 }
@@ -80,8 +112,11 @@ function charts(traffic, now) {
   );
 }
 
-/** @param {Overview} overview */
-function headlines({ pending, topics_with_pending: topics, traffic }) {
+/**
+ * @param {Overview} overview
+ * @param {ReturnType<typeof deadJobs>} queues
+ */
+function headlines({ pending, topics_with_pending: topics, traffic }, { dead, isPartial }) {
   const recent = traffic?.points.slice(-Math.ceil(recentMs / traffic.step_ms)) ?? [];
   const rate = (/** @type {'produced' | 'scheduled' | 'delivered' | 'consumed'} */ field) =>
     compact(sum(recent.map((point) => point[field])) / Math.max(1, recent.length));
@@ -101,7 +136,13 @@ function headlines({ pending, topics_with_pending: topics, traffic }) {
     traffic && {
       label: 'Lateness',
       value: lateness.length > 0 ? duration(Math.max(...lateness)) : '–',
-      note: lateness.length > 0 ? '99th percentile' : 'no recent deliveries',
+      note: lateness.length > 0 ? '99th percentile' : `no deliveries in ${duration(recentMs)}`,
+    },
+    {
+      label: 'Dead jobs',
+      value: `${count(dead)}${dead !== undefined && isPartial ? '+' : ''}`,
+      note: ui.link(href(['queues']), 'Show the queues'),
+      tone: !!dead && 'bad',
     },
   ]);
 }
@@ -148,12 +189,13 @@ function limitsCard(limits) {
 }
 
 /** @type {import('../lib/page.js').Page} */
-export async function overviewPage() {
+export async function overviewPage({ visit }) {
+  const queues = deadJobs(visit);
   const overview = await get('/v1/overview');
   const { health, traffic, limits } = overview;
   return {
     title: 'Overview',
-    badges: health && healthBadge(health),
+    badges: healthBadge(overview),
     summary: health
       ? `ChronosDB ${releaseOf(overview.version)}`
       : 'Health, traffic and limits are hidden, because they need Describe on the cluster.',
@@ -161,7 +203,7 @@ export async function overviewPage() {
     body: [
       ui.partial(overview),
       health?.conditions.map(conditionNotice),
-      headlines(overview),
+      headlines(overview, queues),
       traffic && charts(traffic, overview.now_ms),
       ui.columns(pendingByTopic(overview), limits && limitsCard(limits)),
     ],

@@ -171,12 +171,8 @@ function list(records) {
  */
 function nothingFound({ topic, ...rest }, page) {
   if (page.next_cursor) return ui.empty('No match so far.', 'The next page continues the search.');
-  if (Object.values(rest).every((value) => value === undefined)) {
-    return [
-      actions.noPendingRecords(topic),
-      topic && ui.row(ui.linkButton('Read the delivered records', href(['topics', topic]))),
-    ];
-  }
+  if (Object.values(rest).every((value) => value === undefined))
+    return actions.noPendingRecords(topic);
   return ui.empty('No pending record matches.', ui.link(href(['pending']), 'Clear the filters'));
 }
 

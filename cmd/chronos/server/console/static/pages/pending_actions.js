@@ -22,7 +22,16 @@ export function scheduleButton(topic) {
 export function noPendingRecords(topic) {
   return ui.empty(
     'No records are pending.',
-    [ui.link(href(['pending', 'new'], { topic }), 'Schedule a record'), ' here, or in a terminal:'],
+    [
+      !!topic && [
+        'A record moves to its topic when it is due. ',
+        ui.link(href(['topics', topic]), 'Read the delivered records'),
+        '.',
+        h('br'),
+      ],
+      ui.link(href(['pending', 'new'], { topic }), 'Schedule a record'),
+      ' here, or in a terminal:',
+    ],
     `echo hello | chronos produce ${shellWord(topic || 'demo', 'TOPIC')} --in 10m`,
   );
 }
@@ -33,7 +42,7 @@ export function noPendingRecords(topic) {
  */
 export function nameOf(record) {
   const names = [dataOf(record.id, record.id_base64), dataOf(record.key, record.key_base64)];
-  return names.find((name) => name?.length) ?? `Record ${record.position}`;
+  return names.find((name) => name?.length) ?? `Unnamed record ${record.position}`;
 }
 
 /** @param {Schedule} record */
@@ -74,7 +83,11 @@ export function pauseButton(topic, isPaused) {
 /** Returns the fields for a new due time. */
 export function dueFields() {
   return [
-    field('In', input('in', { placeholder: '1h30m' }), 'A delay from now, such as 90s, 2h or 7d.'),
+    field(
+      'Delay',
+      input('in', { placeholder: '1h30m' }),
+      'Counted from now, such as 90s, 2h or 7d.',
+    ),
     timeField('Or at', 'due'),
   ];
 }

@@ -4,7 +4,7 @@ import { get, ifAllowed, search } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { field, filters, input } from '../lib/forms.js';
 import { href, withQuery } from '../lib/location.js';
-import { count } from '../lib/numbers.js';
+import { count, sum } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
 import { dataOf, shellWord, userText } from '../lib/text.js';
 import { time } from '../lib/time.js';
@@ -20,15 +20,17 @@ import { refusalOf } from './records.js';
 /** The list of jobs is short, so that the workers and the limits are not far below. */
 const jobsPageSize = 15;
 
-/** The page shows this many workers. */
+/** The page shows this many workers and topics. */
 const workersMax = 50;
+const topicsMax = 10;
 
 /** @param {Schemas['Share']} share */
-function headlines({ jobs }) {
+function headlines({ jobs, partitions }) {
+  const accepted = sum(partitions.map((partition) => partition.accepted ?? 0));
   return ui.figures([
     { label: 'Ready', value: readyCount(jobs), note: 'waiting for a worker' },
     { label: 'Running', value: count(jobs?.running), note: 'held by a worker' },
-    { label: 'Retrying', value: count(jobs?.retrying), note: 'waiting for the next attempt' },
+    { label: 'Retrying', value: count(jobs?.retrying), note: 'waiting for a retry' },
     !!jobs?.blocked && {
       label: 'Blocked',
       value: count(jobs.blocked),
@@ -37,9 +39,10 @@ function headlines({ jobs }) {
     {
       label: 'Dead',
       value: deadCount(jobs),
-      note: 'rejected, or out of attempts',
+      note: 'will not be retried',
       tone: !!jobs?.dead && 'bad',
     },
+    { label: 'Succeeded', value: count(accepted), note: 'accepted by a worker' },
   ]);
 }
 
@@ -76,10 +79,10 @@ function foundJobs(group, share, page, { state, key }) {
   const none = page.next_cursor
     ? ui.empty('No match so far.', 'The next page continues the search.')
     : state || key
-      ? ui.empty('No job matches.')
+      ? ui.empty('No job matches.', 'Jobs that have succeeded are counted, but not listed.')
       : ui.empty(
           'All jobs are finished.',
-          'This adds a job:',
+          'Jobs that have succeeded are counted, but not listed. This command adds a job:',
           `echo hello | chronos produce ${topic}`,
         );
   const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
@@ -187,6 +190,22 @@ function warnings({ partitions, unknown_lag_partitions: unknown }) {
   ];
 }
 
+/** @param {Schemas['Share']} share */
+function topicsOf({ partitions }) {
+  const all = [...new Set(partitions.map(({ topic }) => topic))];
+  const links = all
+    .slice(0, topicsMax)
+    .map((topic, i) => [i > 0 && ', ', ui.link(href(['topics', topic]), topic)]);
+  return (
+    all.length > 0 && [
+      'The jobs are the records of ',
+      links,
+      all.length > topicsMax && ' and more',
+      '.',
+    ]
+  );
+}
+
 /** @type {import('../lib/page.js').Page} */
 export async function queuePage({ params: [group = ''], query, visit }) {
   const { state, key, cursor = '' } = query;
@@ -201,6 +220,7 @@ export async function queuePage({ params: [group = ''], query, visit }) {
     title: group,
     parents: [['Queues', href(['queues'])]],
     badges: queueBadge(share),
+    summary: topicsOf(share),
     actions: [
       !!share.jobs?.dead && redriveButton(group),
       pauseButton(group, share.paused ?? false),

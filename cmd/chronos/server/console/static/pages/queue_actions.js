@@ -48,7 +48,11 @@ async function redrive(group) {
       : `${jobs.dead_is_estimate ? 'about ' : ''}${plural(jobs.dead, 'dead job')}`;
   ask({
     title: `Redrive ${dead}?`,
-    body: h('p', {}, 'Each job returns to the end of its topic, and gets all its attempts again.'),
+    body: h(
+      'p',
+      {},
+      'This retries all dead jobs. Each returns to the end of its topic, and gets all its attempts again.',
+    ),
     confirm: `Redrive ${dead}`,
     async run(_, progress) {
       let [sent, lost, left] = [0, 0, 0];

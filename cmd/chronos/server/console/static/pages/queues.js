@@ -57,7 +57,8 @@ export async function queuesPage({ query: { search, cursor } }) {
       );
   return {
     title: 'Queues',
-    summary: 'A queue is a share group. Each job goes to one worker, and is retried if it fails.',
+    summary:
+      'Each job goes to one worker, and is retried if it fails. Kafka calls a queue a share group.',
     body: [
       ui.partial(page),
       searchFilter(search),

@@ -62,7 +62,7 @@ async function previewOf(values) {
 let previewTimer = 0;
 
 const timeField = () => forms.timeField('Time', 'due');
-const previewTitle = () => `Due in ${zone()}`;
+const previewTitle = () => `Preview (${zone()})`;
 const noPreview = () => ui.muted('The preview needs the server.');
 
 /**
@@ -170,10 +170,11 @@ function whenFields() {
 export async function schedulePage({ query }) {
   const area = (/** @type {string} */ name, /** @type {number} */ rows) =>
     h('textarea', { name, rows, class: 'code', spellcheck: 'false' });
+  const topicHint = 'A new name creates a topic, unless the server has turned that off.';
   const record = h(
     'div',
     { class: 'form' },
-    forms.topicField(query['topic'], { required: true }),
+    forms.topicField(query['topic'], { required: true }, topicHint),
     field('Key', input('key', { placeholder: 'Optional' })),
     field('Value', area('value', 8)),
     field('Headers', area('headers', 2), 'One name=value on each line.'),
