@@ -10,8 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"text/tabwriter"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
@@ -23,6 +26,9 @@ const testMax = 3 * time.Minute
 // triesMax is the number of runs that a test gets to detect a fault. Some faults depend on
 // goroutine scheduling, which the seed does not control, so about one run in ten misses them.
 const triesMax = 5
+
+// testsAtOnce is small, because some tests run whole clusters.
+const testsAtOnce = 2
 
 // verdict is the result of one test run.
 type verdict string
@@ -56,7 +62,7 @@ func run(ctx context.Context, only string) (survivors int, err error) {
 		return 0, err
 	}
 	defer os.RemoveAll(bin)
-	r := &runner{bin: bin, verbose: only != "", baseline: make(map[detector]verdict)}
+	r := &runner{bin: bin, verbose: only != ""}
 	faults := mutant.All()
 	if only != "" {
 		faults = []mutant.Name{mutant.Name(only)}
@@ -66,22 +72,22 @@ func run(ctx context.Context, only string) (survivors int, err error) {
 	}
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "fault\ttest\twithout it\twith it\t")
+	var rows []detector
 	for _, fault := range faults {
-		rows := detectorsFor(fault)
-		if len(rows) == 0 {
+		found := detectorsFor(fault)
+		if rows = append(rows, found...); len(found) == 0 {
 			fmt.Fprintf(table, "%s\tno test is named in integration/mutants/table.go\t\t\t%s\n",
 				fault, survives)
 			survivors++
 		}
-		for _, h := range rows {
-			line, noticed := r.try(ctx, h)
-			fmt.Fprintln(table, line)
-			if !noticed {
-				survivors++
-			}
-		}
-		if err := ctx.Err(); err != nil {
-			return survivors, err
+	}
+	lines, noticed := r.tryAll(ctx, rows)
+	if err := ctx.Err(); err != nil {
+		return survivors, err
+	}
+	for i, line := range lines {
+		if fmt.Fprintln(table, line); !noticed[i] {
+			survivors++
 		}
 	}
 	if err := table.Flush(); err != nil {
@@ -101,7 +107,7 @@ func detectorsFor(fault mutant.Name) []detector {
 type runner struct {
 	bin      string // directory of the binaries
 	verbose  bool
-	baseline map[detector]verdict // keyed with an empty fault
+	baseline sync.Map // from a detector without its fault to a func() verdict that runs it once
 }
 
 // build compiles the server, and a test binary for each package that has a detector for one of the
@@ -131,20 +137,37 @@ func (r *runner) testBinary(dir string) string {
 
 func (r *runner) server() string { return filepath.Join(r.bin, "chronos") }
 
+// tryAll tries the rows, testsAtOnce at a time, and returns their results in the same order.
+func (r *runner) tryAll(ctx context.Context, rows []detector) (lines []string, noticed []bool) {
+	lines, noticed = make([]string, len(rows)), make([]bool, len(rows))
+	var group errgroup.Group
+	group.SetLimit(testsAtOnce)
+	for i, h := range rows {
+		// group.Wait below waits for this goroutine.
+		group.Go(func() error {
+			if ctx.Err() == nil {
+				lines[i], noticed[i] = r.try(ctx, h)
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // No goroutine returns an error.
+	return lines, noticed
+}
+
 // try runs one test without and with its fault, and returns its line of the result table.
 func (r *runner) try(ctx context.Context, h detector) (line string, noticed bool) {
 	plain := h
 	plain.fault = ""
-	before, known := r.baseline[plain]
-	if !known {
-		var out []byte
-		before, out = r.test(ctx, plain)
-		r.baseline[plain] = before
-		if before != passed {
+	baseline, _ := r.baseline.LoadOrStore(plain, sync.OnceValue(func() verdict {
+		result, out := r.test(ctx, plain)
+		if result != passed {
 			// The test may have found a real bug, and its output has the seed.
 			dumpOutput(plain, out)
 		}
-	}
+		return result
+	}))
+	before := baseline.(func() verdict)()
 	after, out := r.test(ctx, h)
 	for try := 1; after == passed && try < triesMax; try++ {
 		after, out = r.test(ctx, h)

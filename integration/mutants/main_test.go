@@ -25,7 +25,7 @@ func TestOutcomes(t *testing.T) {
 		{"crashed", "panic: seed 42", "--- FAIL: TestX (0.00s)", noBaseline, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := &runner{bin: t.TempDir(), baseline: map[detector]verdict{}}
+			r := &runner{bin: t.TempDir()}
 			script := "#!/bin/sh\nif [ -z \"$CHRONOS_MUTANT\" ]; then echo '" + c.without +
 				"'; else echo '" + c.with + "'; fi\n"
 			if err := os.WriteFile(r.testBinary("."), []byte(script), 0o700); err != nil {
