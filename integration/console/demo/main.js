@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Deployment, repository } from '../support/servers.js';
 import { startPreview } from './preview.js';
-import { pages, takeScreenshots } from './screenshots.js';
+import { pages, takeManualImages, takeScreenshots } from './screenshots.js';
 import { fill, keepBusy } from './shop.js';
 
 const usage = `Usage:
@@ -19,6 +19,7 @@ const usage = `Usage:
   --files DIR           serve the console's files from DIR, so that an edit needs no build
   --out DIR             shoot: where to save the images (default: bin/screenshots)
   --warm SECONDS        shoot: how long traffic first fills the charts (default: 60)
+  --manual              shoot: only replace the images in docs/images
   --url URL             shoot: use a demo that is running, instead of starting one
   --password-file FILE  shoot: the password of admin at that URL
 
@@ -37,6 +38,7 @@ function parse() {
       options: {
         single: { type: 'boolean' },
         open: { type: 'boolean' },
+        manual: { type: 'boolean' },
         files: { type: 'string' },
         out: { type: 'string', default: path.join(repository, 'bin/screenshots') },
         warm: { type: 'string', default: '60' },
@@ -93,6 +95,13 @@ async function shoot(names) {
     return [name, route || Reflect.get(pages, name) || refuse(`no page is called "${name}"`)];
   });
   const { url, admin } = await siteToShoot();
+  if (flags.manual) {
+    await takeManualImages(
+      { url: await withFiles(url), admin },
+      path.join(repository, 'docs/images'),
+    );
+    process.exit(0);
+  }
   const problems = await takeScreenshots({ url: await withFiles(url), admin }, shots, flags.out);
   for (const problem of problems) console.error(problem);
   console.log(`screenshots: ${flags.out}`);

@@ -18,6 +18,9 @@ export const pages = {
   group: '#/groups/fulfilment',
   cluster: '#/cluster',
   security: '#/security',
+  acls: '#/security/acls',
+  partitions: '#/topics/orders?tab=partitions',
+  configs: '#/topics/orders?tab=configs',
 };
 
 const viewports = [
@@ -57,4 +60,35 @@ export async function takeScreenshots(site, shots, dir) {
   }
   await browser.close();
   return problems;
+}
+
+/**
+ * Saves the images of the README and the manual.
+ * @param {{url: string, admin: import('../support/servers.js').User | null}} site
+ * @param {string} dir
+ */
+export async function takeManualImages(site, dir) {
+  const browser = await chromium.launch(launchOptions);
+  const page = await browser.newPage({ locale: 'en-US', timezoneId: 'Europe/Berlin' });
+  if (site.admin) await logIn(page, site, site.admin);
+  const save = async (/** @type {string} */ name, /** @type {number} */ height) => {
+    await page.setViewportSize({ width: 1280, height });
+    await page.screenshot({ path: path.join(dir, `${name}.png`), animations: 'disabled' });
+  };
+  // The shop's peak of the next hours would dwarf its daily rhythm.
+  const hour = 3_600_000;
+  const from = Date.now() + 8 * hour;
+  await open(page, site, `#/timeline?from=${from}&to=${from + 72 * hour}`);
+  await save('timeline', 620);
+  await open(page, site, '#/');
+  await page.getByText(/^\d+ Show the queues/).waitFor();
+  await save('overview', 940);
+  await open(page, site, '#/queues/webhooks?state=dead');
+  await save('queue', 700);
+  await open(page, site, '#/pending/new?topic=reports');
+  await page.getByLabel('Value').fill('{"report": "daily-sales"}');
+  await page.getByLabel('Cron', { exact: true }).check();
+  await page.getByRole('status').getByRole('listitem').nth(4).waitFor();
+  await save('schedule', 860);
+  await browser.close();
 }
