@@ -21,7 +21,7 @@ const cleanupTime = 30 * time.Second
 func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestConsole(t *testing.T) {
-	for _, program := range []string{"npm", cmp.Or(os.Getenv("CHRONOS_CHROMIUM"), "/usr/bin/chromium")} {
+	for _, program := range []string{"npm", cmp.Or(os.Getenv("CHRONOS_TEST_CHROMIUM"), "/usr/bin/chromium")} {
 		if _, err := exec.LookPath(program); err != nil {
 			harness.Missing(t, "%s is missing; install the Debian packages npm and chromium", program)
 		}

@@ -5,7 +5,7 @@
 
 /** Playwright drives the distribution's Chromium, and downloads no browser. */
 export const launchOptions = {
-  executablePath: process.env.CHRONOS_CHROMIUM || '/usr/bin/chromium',
+  executablePath: process.env.CHRONOS_TEST_CHROMIUM || '/usr/bin/chromium',
 };
 
 /** Waits until the page has finished loading. @param {Page} page */
