@@ -19,11 +19,6 @@ const (
 	tick = 100 * time.Millisecond
 	// LagMax is how long a replica may lag before it leaves the ISR.
 	LagMax = time.Duration(raftgroup.LagTicks) * tick
-	// BrokersMax limits the cluster size, because every broker is a member of the metadata Raft group.
-	BrokersMax = raftgroup.MembersMax / 2
-	// GroupsMax limits the number of Raft groups. Each costs a goroutine and a Raft log on its
-	// brokers.
-	GroupsMax = 256
 )
 
 // Options configures a broker's identity and how it finds its cluster.

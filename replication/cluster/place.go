@@ -48,15 +48,20 @@ func (b *Broker) Place(
 	} else {
 		groups, err = p.byHashing(req, b.View())
 	}
-	if err == nil && len(image.ReplicaGroups())+len(p.created) > GroupsMax {
-		err = fmt.Errorf("%w: each distinct list of brokers needs a replica group, and the limit is "+
-			"%d; reuse the lists of other partitions, or omit the assignment",
-			metadata.ErrInvalidReplicaAssignment, GroupsMax)
+	if err != nil || len(p.created) == 0 {
+		return groups, nil, err
 	}
-	if len(p.created) > 0 {
-		before = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.created}}}
+	create := metadata.Command{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.created}}
+	after, _, err := metadata.Apply(image, create)
+	if err != nil {
+		return nil, nil, err
 	}
-	return groups, before, err
+	if err := checkGroupGrowth(image, after); err != nil {
+		return nil, nil, fmt.Errorf("%w: each distinct list of brokers needs a replica group, so reuse "+
+			"the lists of other partitions or omit the assignment: %w",
+			metadata.ErrInvalidReplicaAssignment, err)
+	}
+	return groups, []metadata.Command{create}, nil
 }
 
 // placer holds the state of one call to Place.

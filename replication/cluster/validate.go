@@ -123,7 +123,7 @@ func (n *brokerStatus) validate(from identity) error {
 		validToken(n.Token), validNodes("reachable brokers", n.Reachable),
 		validRange("metadata version", n.Version, 0, math.MaxInt64),
 		validRange("feature level", n.Level, 0, math.MaxInt32),
-		validRange("number of groups", len(n.Groups), 0, GroupsMax),
+		validRange("number of groups", len(n.Groups), 0, BrokersMax*GroupsMax),
 		validRange("number of addresses", len(n.Addrs), 0, trackedMax))
 	for _, addr := range n.Addrs {
 		err = cmp.Or(err, validWord("peer address", addr))
@@ -138,7 +138,6 @@ func (n *brokerStatus) validate(from identity) error {
 
 func (m *MemberState) validate() error {
 	return cmp.Or(
-		validRange("group id", m.Group, 0, GroupsMax-1),
 		validRange("term", m.Term, 0, raftgroup.Term(math.MaxInt32)), // Leader epochs are int32.
 		validRange("leader", m.Leader, NoNode, math.MaxInt32),
 		validRange("last index", m.Last, 0, raftgroup.Index(math.MaxInt64)),

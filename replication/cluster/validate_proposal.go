@@ -28,13 +28,14 @@ func validProposal(image *metadata.Image, p *metadata.Proposal) error {
 	if _, _, err := metadata.Apply(image, metadata.Command{Proposal: p}); err != nil {
 		return err
 	}
+	before := image
 	err := validRange("length of the proposal id", len(p.ID), 0, wordBytesMax)
 	for i := 0; err == nil && i < len(p.Commands) && !mutant.On(mutant.ProposalUnchecked); i++ {
 		if err = validCommand(image, p.Commands[i]); err == nil {
 			image, _, err = metadata.Apply(image, p.Commands[i])
 		}
 	}
-	if err = cmp.Or(err, validMembership(image)); err != nil {
+	if err = cmp.Or(err, validMembership(image), checkProposalGroups(before, image, p)); err != nil {
 		return fmt.Errorf("invalid metadata change: %w", err)
 	}
 	return nil
@@ -105,7 +106,7 @@ func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 			replicas = 0 // No partition may be placed there.
 		}
 		err := cmp.Or(
-			validRange("id", g.ID, 0, min(next, GroupsMax-1)),
+			validRange("id", g.ID, 0, next),
 			validRange("replica count", g.ReplicationFactor, 0, replicas),
 			validRange("first term", g.AdoptTerm, 0, math.MaxInt32-termGap),
 			validMembers(image, g.Members), validMembers(image, g.InitialMembers))

@@ -70,7 +70,6 @@ func TestWhichFramesAreRefused(t *testing.T) {
 		"peer address":              {frameHeartbeat, &brokerStatus{Token: "t"}},
 		"term":                      {frameHeartbeat, heartbeat(MemberState{Term: 1 << 31})},
 		"leader":                    {frameHeartbeat, heartbeat(MemberState{Leader: -2})},
-		"group id":                  {frameHeartbeat, heartbeat(MemberState{Group: GroupsMax})},
 		"in-sync":                   {frameHeartbeat, heartbeat(MemberState{InSync: []int32{1, 1}})},
 		"token":                     {frameJoinRequest, &joinRequest{}},
 		"with disk incarnation 1":   {frameJoinResponse, &joinResponse{Incarnation: firstIncarnation}},

@@ -17,6 +17,9 @@ const SecurityLevel = 3
 // groups, and the overlap policy, jitter and cron extensions of recurring records.
 const QueueLevel = 3
 
+// ScaleLevel is the feature level that allows more than 24 brokers, and more than 256 Raft groups.
+const ScaleLevel = 3
+
 // RaiseLevel raises the feature level. It is a command of its own because an older program stops at
 // an unknown command, but ignores an unknown field of a known one.
 type RaiseLevel struct {

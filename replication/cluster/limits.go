@@ -1,0 +1,78 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
+)
+
+// This file limits the size of a cluster. Below metadata.ScaleLevel the limits are those that an
+// older broker enforces on the heartbeats and Raft logs of its peers.
+
+const (
+	// BrokersMax limits the cluster size, because every broker is a member of the metadata Raft group.
+	BrokersMax = raftgroup.MembersMax / 2
+	// GroupsMax limits the Raft groups on one broker, including the metadata Raft group. Each costs a
+	// goroutine, a Raft log and idle traffic. Below metadata.ScaleLevel it limits the whole cluster.
+	GroupsMax = 256
+)
+
+// ErrTooManyGroups means that a change would exceed GroupsMax. Nothing was changed.
+var ErrTooManyGroups = errors.New("too many replica groups")
+
+// CheckGroupLimit returns an error that wraps ErrTooManyGroups if image, the result of a planned
+// change, has more Raft groups than the cluster's feature level allows.
+func CheckGroupLimit(image *metadata.Image) error { return checkGroupGrowth(nil, image) }
+
+// checkGroupGrowth is CheckGroupLimit, except that a broker may keep the Raft groups that it has in
+// before, which may be nil.
+func checkGroupGrowth(before, image *metadata.Image) error {
+	if image.Level() < metadata.ScaleLevel {
+		if !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
+			return g.ID >= GroupsMax
+		}) {
+			return nil
+		}
+		return fmt.Errorf("%w: a cluster at feature level %d can have %d in total; to allow %d on each "+
+			"broker, upgrade all brokers and run chronos cluster upgrade", ErrTooManyGroups,
+			image.Level(), GroupsMax, GroupsMax)
+	}
+	hosted := groupsByBroker(image)
+	for _, b := range image.Brokers() {
+		if n := hosted[b.Node]; n > GroupsMax && (before == nil || n > groupsByBroker(before)[b.Node]) {
+			return fmt.Errorf("%w: broker %d would be in %d, and the limit is %d on each broker",
+				ErrTooManyGroups, b.Node, n, GroupsMax)
+		}
+	}
+	return nil
+}
+
+// groupsByBroker counts the Raft members that each broker hosts.
+func groupsByBroker(image *metadata.Image) map[int32]int {
+	hosted := map[int32]int{}
+	for _, b := range image.Brokers() {
+		hosted[b.Node] = 1 // Every broker is a voter or a learner of the metadata Raft group.
+	}
+	for _, g := range image.ReplicaGroups() {
+		if g.ID == metadata.MetadataGroup {
+			continue
+		}
+		for _, m := range g.Members {
+			hosted[m.Node]++
+		}
+	}
+	return hosted
+}
+
+// checkProposalGroups applies the limit on Raft groups to a proposal that leads from before to
+// after. A registration and a recovery may exceed the limit, because they restore lost replicas.
+func checkProposalGroups(before, after *metadata.Image, p *metadata.Proposal) error {
+	if after.Level() >= metadata.ScaleLevel && slices.ContainsFunc(p.Commands,
+		func(c metadata.Command) bool { return c.SetBroker != nil || c.Recover != nil }) {
+		return nil
+	}
+	return checkGroupGrowth(before, after)
+}

@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+func mustApply(t *testing.T, image *metadata.Image, commands ...metadata.Command) *metadata.Image {
+	t.Helper()
+	for _, c := range commands {
+		var err error
+		if image, _, err = metadata.Apply(image, c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return image
+}
+
+// clusterAt returns the image of a cluster that has no Raft group except that of the metadata.
+func clusterAt(t *testing.T, level int, brokers int32) *metadata.Image {
+	first := modelBroker(1)
+	first.Incarnation = firstIncarnation
+	bootstrap := planBootstrap(&metadata.Image{}, first)
+	bootstrap.Level = level
+	image := mustApply(t, &metadata.Image{}, metadata.Command{Bootstrap: &bootstrap})
+	for node := int32(2); node <= brokers; node++ {
+		commands, _ := planRegistration(image, modelBroker(node))
+		image = mustApply(t, image, commands...)
+	}
+	return image
+}
+
+// groupsOn returns a command that creates n Raft groups whose only member is on node.
+func groupsOn(image *metadata.Image, node int32, n int) metadata.Command {
+	p := &placer{image: image}
+	for range n {
+		p.makeGroup([]int32{node}, 0)
+	}
+	return metadata.Command{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.created}}
+}
+
+func validNext(image *metadata.Image, commands ...metadata.Command) error {
+	return validProposal(image, &metadata.Proposal{After: image.Version(), Commands: commands})
+}
+
+func TestTheLimitOnGroupsIsPerBrokerFromLevel3(t *testing.T) {
+	for _, c := range []struct {
+		level int
+		node  int32
+		want  string
+	}{{2, 2, "run chronos cluster upgrade"}, {3, 1, "broker 1 would be in 257"}, {3, 2, ""}} {
+		image := clusterAt(t, c.level, 2)
+		full := groupsOn(image, 1, GroupsMax-1)
+		if err := validNext(image, full); err != nil {
+			t.Fatal(err)
+		}
+		image = mustApply(t, image, full)
+		more := groupsOn(image, c.node, 1)
+		for i, err := range []error{validNext(image, more), CheckGroupLimit(mustApply(t, image, more))} {
+			if errors.Is(err, ErrTooManyGroups) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%+v, check %d: %v", c, i, err)
+			}
+		}
+	}
+}
+
+func TestAnAssignmentBeyondTheLimitOnGroupsIsRefused(t *testing.T) {
+	image := clusterAt(t, 3, 4)
+	image = mustApply(t, image, groupsOn(image, 1, GroupsMax-1))
+	for first, isRefused := range map[int32]bool{1: true, 4: false} {
+		_, before, err := new(Broker).Place(image, PlacementRequest{Assignment: [][]int32{{first, 2, 3}}})
+		if errors.Is(err, metadata.ErrInvalidReplicaAssignment) != isRefused || (len(before) == 0) != isRefused {
+			t.Errorf("the list starts with broker %d: %d commands, %v", first, len(before), err)
+		}
+	}
+}
+
+// A recovery can leave a broker with more Raft groups than the limit.
+func TestABrokerBeyondTheLimitOnGroupsBlocksNoOtherChange(t *testing.T) {
+	image := clusterAt(t, 3, 2)
+	image = mustApply(t, image, groupsOn(image, 1, GroupsMax+5))
+	if err := validNext(image, groupsOn(image, 2, 1)); err != nil {
+		t.Error(err)
+	}
+	if err := validNext(image, groupsOn(image, 1, 1)); !errors.Is(err, ErrTooManyGroups) {
+		t.Errorf("one more Raft group on the full broker: %v", err)
+	}
+}
