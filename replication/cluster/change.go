@@ -239,7 +239,7 @@ func (b *Broker) onApplied(p *metadata.Proposal) {
 // earlier, as a stopping server does, ends the wait. The wait for other brokers uses only part of
 // the remaining time, because the request may have more topics.
 func (b *Broker) AwaitPropagation(ctx context.Context, older, image *metadata.Image) error {
-	firstNew := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
+	firstNew := older.NextReplicaGroup()
 	err := b.AwaitApplied(ctx, image.Version())
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = b.AwaitApplied(context.WithoutCancel(ctx), image.Version())

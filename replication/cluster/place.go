@@ -71,7 +71,9 @@ type placer struct {
 	created []metadata.ReplicaGroup
 }
 
-func (p *placer) nextID() uint32 { return uint32(len(p.image.ReplicaGroups()) + len(p.created)) }
+func (p *placer) nextID() uint32 {
+	return uint32(p.image.NextReplicaGroup()) + uint32(len(p.created))
+}
 
 // makeGroup plans a new Raft group on nodes. replicas is its target replication factor, or 0 for an
 // explicit assignment, which keeps the Raft group out of automatic placement.

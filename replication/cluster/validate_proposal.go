@@ -97,13 +97,16 @@ func validSetBroker(image *metadata.Image, b *metadata.Broker) error {
 	return cmp.Or(validBroker(b), validIncarnation(image, b.Incarnation, image.NextIncarnation()))
 }
 
-// validGroups checks the fields of Raft groups, and that their IDs have no gaps.
+// validGroups checks the fields of Raft groups, and that new ones get the next IDs.
 func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
-	next := metadata.ReplicaGroupID(len(image.ReplicaGroups()))
+	next := image.NextReplicaGroup()
 	for i := range groups {
 		g, replicas := &groups[i], replicasMax
 		if g.ID == metadata.MetadataGroup {
 			replicas = 0 // No partition may be placed there.
+		}
+		if g.ID < image.NextReplicaGroup() && image.ReplicaGroup(g.ID) == nil {
+			return fmt.Errorf("group %d has been deleted", g.ID)
 		}
 		err := cmp.Or(
 			validRange("id", g.ID, 0, next),

@@ -110,6 +110,14 @@ type ReplicaGroup struct {
 	// InitialMembers is the membership with which every member bootstraps the group. Members must not
 	// be used for that: replicas that started from different lists could form two quorums.
 	InitialMembers []Member `json:"first"`
+	// Joining lists the learners that copy the partitions and will then become Members.
+	Joining []Member `json:"joining,omitempty"`
+	// Leaving lists former members and cancelled learners. They run until the Raft group has committed
+	// their removal.
+	Leaving []Member `json:"leaving,omitempty"`
+	// IsTemporary is set on a Raft group that was split off to move its partitions. It gets no new
+	// partitions, and is merged into a Raft group on the same brokers after the move.
+	IsTemporary bool `json:"temporary,omitempty"`
 	// AdoptTerm, if not 0, is the Raft term in which the sole initial member starts the group from its
 	// existing logs.
 	AdoptTerm int32 `json:"adopts_at,omitempty"`
@@ -129,6 +137,11 @@ func (g *ReplicaGroup) MemberOn(node int32) (Member, bool) {
 		return Member{}, false
 	}
 	return g.Members[i], true
+}
+
+// AllMembers returns every member that runs: Members, Joining and Leaving.
+func (g *ReplicaGroup) AllMembers() []Member {
+	return slices.Concat(g.Members, g.Joining, g.Leaving)
 }
 
 // Nodes returns the broker IDs of the members, in order.
@@ -232,9 +245,10 @@ func applyReplicaGroups(m *Image, c SetReplicaGroups) (*Image, Result, error) {
 		if g.Partitions = 0; m.replicaGroups[g.ID] != nil {
 			g.Partitions = m.replicaGroups[g.ID].Partitions
 		}
-		for _, member := range g.Members {
+		for _, member := range g.AllMembers() {
 			next.lastIncarnation = max(next.lastIncarnation, member.Incarnation)
 		}
+		next.nextReplicaGroup = max(next.nextReplicaGroup, g.ID+1)
 		next.replicaGroups[g.ID] = &g
 	}
 	return next, Result{}, nil
@@ -287,6 +301,9 @@ func (m *Image) Version() Version { return m.version }
 
 // NextIncarnation returns an unused disk incarnation.
 func (m *Image) NextIncarnation() DiskIncarnation { return m.lastIncarnation + 1 }
+
+// NextReplicaGroup returns an unused Raft group ID. The ID of a deleted group is not reused.
+func (m *Image) NextReplicaGroup() ReplicaGroupID { return m.nextReplicaGroup }
 
 // NextPartition returns the number that the next new partition gets.
 func (m *Image) NextPartition() PartitionNumber { return m.nextPartition }

@@ -29,6 +29,8 @@ type Command struct {
 	SetReplicaGroups *SetReplicaGroups `json:"set_replica_groups,omitempty"`
 	RaiseLevel       *RaiseLevel       `json:"raise_level,omitempty"`
 	Recover          *Recover          `json:"recover,omitempty"`
+
+	SetOperation *SetOperation `json:"set_operation,omitempty"`
 }
 
 // FormatCluster sets the cluster ID and the node ID of a new data directory.

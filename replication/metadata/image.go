@@ -37,6 +37,9 @@ type Image struct {
 	recoveryIncarnation DiskIncarnation // the first incarnation after the last Recover, or 0
 	brokers             map[int32]*Broker
 	replicaGroups       map[ReplicaGroupID]*ReplicaGroup
+	nextReplicaGroup    ReplicaGroupID
+	operations          []*Operation // sorted by ID
+	lastOperation       OperationID
 }
 
 func newImage() *Image {

@@ -20,6 +20,10 @@ const QueueLevel = 3
 // ScaleLevel is the feature level that allows more than 24 brokers, and more than 256 Raft groups.
 const ScaleLevel = 3
 
+// OperationsLevel is the feature level at which replicas can move, and brokers can be drained and
+// removed.
+const OperationsLevel = 3
+
 // RaiseLevel raises the feature level. It is a command of its own because an older program stops at
 // an unknown command, but ignores an unknown field of a known one.
 type RaiseLevel struct {
@@ -72,6 +76,8 @@ func LevelOf(commands []Command) (level int, config string) {
 			requireSet(GroupConfigDefs, c.SetGroupConfigs.Set)
 		case (c.SetCredentials != nil || c.ChangeACLs != nil) && level < SecurityLevel:
 			level, config = SecurityLevel, "changing users or ACLs"
+		case c.SetOperation != nil && level < OperationsLevel:
+			level, config = OperationsLevel, "moving replicas"
 		}
 	}
 	return level, config

@@ -36,6 +36,11 @@ type snapshot struct {
 	RecoveryIncarnation DiskIncarnation `json:"recovery_life,omitempty"`
 	Brokers             []*Broker       `json:"brokers,omitempty"`
 	ReplicaGroups       []*ReplicaGroup `json:"replica_groups,omitempty"`
+	// NextReplicaGroup is omitted below OperationsLevel, where the IDs have no gaps.
+	NextReplicaGroup ReplicaGroupID `json:"next_replica_group,omitempty"`
+
+	Operations    []*Operation `json:"operations,omitempty"`
+	LastOperation OperationID  `json:"last_operation,omitempty"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -80,6 +85,10 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		// to start, instead of dropping the users and ACLs.
 		level = max(level, SecurityLevel)
 	}
+	var nextReplicaGroup ReplicaGroupID
+	if image.level >= OperationsLevel {
+		nextReplicaGroup = image.nextReplicaGroup
+	}
 	return encodeSnapshot(snapshot{
 		Applied:        applied,
 		ClusterID:      image.clusterID,
@@ -98,7 +107,9 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 
 		Level: level, Version: image.version, LastIncarnation: image.lastIncarnation,
 		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
-		RecoveryIncarnation: image.recoveryIncarnation,
+		RecoveryIncarnation: image.recoveryIncarnation, NextReplicaGroup: nextReplicaGroup,
+
+		Operations: image.operations, LastOperation: image.lastOperation,
 	})
 }
 
@@ -144,17 +155,24 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	for _, u := range snap.Users {
 		image.users = image.users.with(u.Name, u)
 	}
+	image.restoreCluster(&snap)
+	return image, snap.Applied, nil
+}
+
+// restoreCluster sets the fields that only a cluster has.
+func (m *Image) restoreCluster(snap *snapshot) {
 	if len(snap.Brokers) == 0 {
 		snap.Level = 0 // This is a single node; see encodeImage.
 	}
-	image.level, image.version, image.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
-	image.recoveryIncarnation = snap.RecoveryIncarnation
-	image.brokers, image.replicaGroups = map[int32]*Broker{}, map[ReplicaGroupID]*ReplicaGroup{}
+	m.level, m.version, m.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
+	m.recoveryIncarnation = snap.RecoveryIncarnation
+	m.brokers, m.replicaGroups = map[int32]*Broker{}, map[ReplicaGroupID]*ReplicaGroup{}
 	for _, b := range snap.Brokers {
-		image.brokers[b.Node] = b
+		m.brokers[b.Node] = b
 	}
 	for _, g := range snap.ReplicaGroups {
-		image.replicaGroups[g.ID] = g
+		m.replicaGroups[g.ID] = g
+		m.nextReplicaGroup = max(m.nextReplicaGroup, snap.NextReplicaGroup, g.ID+1)
 	}
-	return image, snap.Applied, nil
+	m.operations, m.lastOperation = snap.Operations, snap.LastOperation
 }

@@ -41,6 +41,14 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyRaise(m, *c.RaiseEpochs)
 	case c.AllocateProducerIDs != nil:
 		return applyAllocateProducerIDs(m, *c.AllocateProducerIDs)
+	default:
+		return applyClusterCommand(m, c)
+	}
+}
+
+// applyClusterCommand applies the commands that only a cluster has.
+func applyClusterCommand(m *Image, c Command) (*Image, Result, error) {
+	switch {
 	case c.Bootstrap != nil:
 		return applyBootstrap(m, *c.Bootstrap)
 	case c.Proposal != nil:
@@ -51,6 +59,8 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyReplicaGroups(m, *c.SetReplicaGroups)
 	case c.RaiseLevel != nil:
 		return applyRaiseLevel(m, *c.RaiseLevel)
+	case c.SetOperation != nil:
+		return applyOperation(m, *c.SetOperation)
 	case c.Recover != nil:
 		return applyRecover(m, *c.Recover)
 	default:
