@@ -14,14 +14,6 @@ import (
 // This file has the dry runs of topic delete and group delete. The Kafka requests that delete have
 // no validate-only mode, so a dry run describes what they would delete.
 
-// endDryRun tells the user that nothing was changed. JSON objects say that in a field.
-func endDryRun(p *output.Printer) error {
-	if p.JSON {
-		return nil
-	}
-	return p.Result(nil, commonflag.NothingChanged)
-}
-
 // topicToDelete is the JSON output of chronos topic delete --dry-run for one topic.
 type topicToDelete struct {
 	DryRun     bool   `json:"dry_run"`
@@ -47,18 +39,18 @@ func (c kafkaClient) previewTopicDeletion(
 			continue
 		}
 		one := topicToDelete{true, d.Topic, len(d.Partitions), retainedOffsets(d.Partitions), d.pending}
-		text := countOf(int64(one.Partitions), "partition")
+		text := output.CountOf(int64(one.Partitions), "partition")
 		if one.Records != nil {
-			text += ", " + countOf(*one.Records, "record")
+			text += ", " + output.CountOf(*one.Records, "record")
 		}
 		if one.Pending != nil {
-			text += ", " + countOf(*one.Pending, "pending record")
+			text += ", " + output.CountOf(*one.Pending, "pending record")
 		}
 		if err := p.Result(one, "would delete: %s, %s", name, text); err != nil {
 			return err
 		}
 	}
-	return errors.Join(append(rejected, endDryRun(p))...)
+	return errors.Join(append(rejected, commonflag.EndDryRun(p))...)
 }
 
 // retainedOffsets returns the number of offsets in the partitions, or nil if one is unavailable.
@@ -101,5 +93,5 @@ func (c kafkaClient) previewGroupDeletion(
 			}
 		}
 	}
-	return errors.Join(append(rejected, endDryRun(p))...)
+	return errors.Join(append(rejected, commonflag.EndDryRun(p))...)
 }

@@ -162,7 +162,7 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 			strconv.FormatInt(m.Lag, 10),
 		})
 	}
-	if err := printSection(p, rows); err != nil {
+	if err := p.Section(rows); err != nil {
 		return err
 	}
 	rows = [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}}
@@ -176,19 +176,7 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 		}
 		rows = append(rows, row)
 	}
-	return printSection(p, rows)
-}
-
-// printSection prints an empty line and a table. It prints nothing if the table has only a header
-// row.
-func printSection(p *output.Printer, rows [][]string) error {
-	if len(rows) == 1 {
-		return nil
-	}
-	if err := p.Result(nil, ""); err != nil {
-		return err
-	}
-	return p.Table(rows)
+	return p.Section(rows)
 }
 
 // offsetCell formats an optional offset, using a dash for nil.

@@ -238,7 +238,8 @@ func (o *produceCommand) run(
 	if err := s.finish(ctx, s.sendAll(sending, cmd.InOrStdin(), files)); err != nil {
 		return err
 	}
-	err = o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s", countOf(s.sent, "record"))
+	err = o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s",
+		output.CountOf(s.sent, "record"))
 	if o.in != "" || o.at != "" || o.jitter != "" {
 		s.printReceipt(ctx)
 	}
@@ -337,10 +338,11 @@ func (s *sender) finish(ctx context.Context, inputErr error) error {
 	acks, _ := s.acknowledged()
 	if failed := s.failure(); failed != nil {
 		// Records after the failed one may be stored too, in other batches or partitions.
-		return fmt.Errorf("%w; sent in total: %s", s.explain(ctx, failed), countOf(acks, "record"))
+		return fmt.Errorf("%w; sent in total: %s", s.explain(ctx, failed),
+			output.CountOf(acks, "record"))
 	}
 	if inputErr != nil {
-		return commandErrorf("%s; sent before it: %s", inputErr, countOf(acks, "record"))
+		return commandErrorf("%s; sent before it: %s", inputErr, output.CountOf(acks, "record"))
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func (o *produceCommand) printDue(w io.Writer, records int64, acknowledged clock
 		when = fmt.Sprintf("%s (%s ago)", output.Timestamp(due), output.Distance(int64(acknowledged-due)))
 		notice = "warning: --at is in the past, so delivery is immediate\n"
 	}
-	fmt.Fprintf(w, "scheduled: %s, due %s\n%s", countOf(records, "record"), when, notice)
+	fmt.Fprintf(w, "scheduled: %s, due %s\n%s", output.CountOf(records, "record"), when, notice)
 }
 
 // jitterWindow returns the window that --jitter or --header sets, or 0.

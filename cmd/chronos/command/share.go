@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/sharejob"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -92,7 +93,7 @@ func (s *shareCommand) withRetries(ctx context.Context, try func() error) error 
 
 // pause waits for d. It returns errInterrupted if a signal cancels ctx before or during the wait.
 func (s *shareCommand) pause(ctx context.Context, d time.Duration) error {
-	if d > 0 && !sleep(ctx, s.clock, d) || ctx.Err() != nil {
+	if d > 0 && !remote.Pause(ctx, s.clock, d) || ctx.Err() != nil {
 		return errInterrupted
 	}
 	return nil

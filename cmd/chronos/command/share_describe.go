@@ -140,7 +140,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	}
 	lag := fmt.Sprint(d.Lag)
 	if n := d.UnknownLagPartitions; n > 0 {
-		lag = fmt.Sprintf("%d or more (unknown in %s)", d.Lag, countOf(int64(n), "partition"))
+		lag = fmt.Sprintf("%d or more (unknown in %s)", d.Lag, output.CountOf(int64(n), "partition"))
 	}
 	state, limits := d.State, ""
 	if d.Paused {
@@ -150,7 +150,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 		limits = "\nlimits: " + limitsText(d.Limits)
 	}
 	err := p.Result(d, "%s: %s, %s, lag %s; %s%s", output.Visible(&group, nil), state,
-		countOf(int64(len(d.Members)), "member"), lag, deadLetters, limits)
+		output.CountOf(int64(len(d.Members)), "member"), lag, deadLetters, limits)
 	if err != nil || p.JSON {
 		return err
 	}

@@ -122,7 +122,7 @@ func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 		*r.sum.Matched += *cmp.Or(a.Matched, new(int64))
 	}
 	return p.Result(r.sum, "would redrive: %s from %s\nnothing was sent: --dry-run",
-		countOf(*r.sum.Matched, "record"), output.Graphic(r.sum.Topic))
+		output.CountOf(*r.sum.Matched, "record"), output.Graphic(r.sum.Topic))
 }
 
 func (r *redrive) run(cmd *cobra.Command, args []string) error {
@@ -146,7 +146,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	}
 	if r.dryRun {
 		return p.Result(r.sum, "%s left to process in %s, including any of other groups\n"+
-			"nothing was sent: --dry-run", countOf(r.sum.Left, "dead-letter record"),
+			"nothing was sent: --dry-run", output.CountOf(r.sum.Left, "dead-letter record"),
 			output.Graphic(r.sum.Topic))
 	}
 	total := r.sum.Left
@@ -163,7 +163,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	}
 	return errors.Join(err, p.Result(r.sum,
 		"redriven: %s from %s; from other groups: %d; lost: %d; remaining: %d",
-		countOf(r.sum.Sent, "record"), output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost,
+		output.CountOf(r.sum.Sent, "record"), output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost,
 		r.sum.Left))
 }
 

@@ -103,7 +103,8 @@ func (t *topicCommand) newCreate() *cobra.Command {
 				continue
 			}
 			if err := p.Result(topicDone{one.Topic, one.NumPartitions}, "created: %s, %s",
-				output.Visible(&one.Topic, nil), countOf(int64(one.NumPartitions), "partition")); err != nil {
+				output.Visible(&one.Topic, nil),
+				output.CountOf(int64(one.NumPartitions), "partition")); err != nil {
 				return err
 			}
 		}
@@ -115,14 +116,6 @@ func (t *topicCommand) newCreate() *cobra.Command {
 		"replication factor; -1 is the server's default")
 	cmd.Flags().StringArrayVar(&configs, "config", nil, "a config, as name=value; may be repeated")
 	return cmd
-}
-
-// countOf formats a count with a singular or plural noun.
-func countOf(n int64, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return strconv.FormatInt(n, 10) + " " + what + "s"
 }
 
 // parseConfigs parses the name=value pairs of --config.

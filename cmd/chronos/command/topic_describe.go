@@ -169,7 +169,7 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 		configs = []string{"the defaults"}
 	}
 	err := p.Result(nil, "%s: %s; configs: %s", output.Visible(&d.Topic, nil),
-		countOf(int64(len(d.Partitions)), "partition"), strings.Join(configs, ", "))
+		output.CountOf(int64(len(d.Partitions)), "partition"), strings.Join(configs, ", "))
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 func nodesCell(nodes []int32) string {
 	cells := make([]string, len(nodes))
 	for i, node := range nodes {
-		cells[i] = nodeCell(node)
+		cells[i] = output.NodeCell(node)
 	}
 	return cmp.Or(strings.Join(cells, ","), "-")
 }

@@ -208,7 +208,7 @@ and start offset.`,
 			}
 		}
 		if dryRun {
-			rejected = append(rejected, endDryRun(p))
+			rejected = append(rejected, commonflag.EndDryRun(p))
 		}
 		return errors.Join(rejected...)
 	})

@@ -6,11 +6,20 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
 // NothingChanged is the last line of the text output of a dry run.
 const NothingChanged = "nothing was changed: --dry-run"
+
+// EndDryRun tells the user that nothing was changed. JSON objects say that in a field.
+func EndDryRun(p *output.Printer) error {
+	if p.JSON {
+		return nil
+	}
+	return p.Result(nil, NothingChanged)
+}
 
 // TopicArgument adds -t/--topic to cmd as another way to give its TOPIC argument, which has the
 // given index. The Args and RunE functions of cmd must already be set. They receive the values of

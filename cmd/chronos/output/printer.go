@@ -64,6 +64,25 @@ func (p *Printer) Table(rows [][]string) error {
 	return nil
 }
 
+// Section prints an empty line and a table, unless the table has only its heading.
+func (p *Printer) Section(rows [][]string) error {
+	if len(rows) == 1 {
+		return nil
+	}
+	if err := p.Result(nil, ""); err != nil {
+		return err
+	}
+	return p.Table(rows)
+}
+
+// CountOf formats a number with its noun, such as "1 record" or "2 records".
+func CountOf(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return strconv.FormatInt(n, 10) + " " + noun + "s"
+}
+
 // Value prints a record's value below its other fields. The value is given as in Visible.
 func (p *Printer) Value(text, base64 *string) error {
 	switch {
@@ -110,6 +129,14 @@ func Cell(text, base64 *string) string { return shortened(Visible(text, base64),
 
 // NameCell formats the name of a topic, group or transaction for a table cell.
 func NameCell(name string) string { return shortened(Visible(&name, nil), nameRunesMax) }
+
+// NodeCell formats a node ID. A negative ID means none and is shown as "-".
+func NodeCell(node int32) string {
+	if node < 0 {
+		return "-"
+	}
+	return strconv.Itoa(int(node))
+}
 
 // Visible formats client data so that it cannot control the terminal, quoting it if necessary. The
 // data is given either as text or in base64. The result is empty if both are nil.

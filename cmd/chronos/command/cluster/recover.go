@@ -1,4 +1,4 @@
-package command
+package cluster
 
 import (
 	"errors"
@@ -60,12 +60,12 @@ func lostFlag(cmd *cobra.Command, lost *[]int32) {
 func nodeList(nodes []int32) string {
 	words := make([]string, len(nodes))
 	for i, node := range nodes {
-		words[i] = nodeCell(node)
+		words[i] = output.NodeCell(node)
 	}
 	return strings.Join(words, ", ")
 }
 
-func newClusterUpgrade(s *remote.Command) *cobra.Command {
+func newUpgrade(s *remote.Command) *cobra.Command {
 	var r httpapi.UpgradeRequest
 	cmd := &cobra.Command{
 		Use:     "upgrade",
@@ -111,7 +111,7 @@ func printUpgradePlan(p *output.Printer, u httpapi.Upgraded, lost []int32) error
 	return p.Result(upgradePlan{true, u, lost}, "%s\n%s", text, commonflag.NothingChanged)
 }
 
-func newClusterRecover(s *remote.Command) *cobra.Command {
+func newRecover(s *remote.Command) *cobra.Command {
 	var r httpapi.RecoveryRequest
 	yes, dryRun := false, false
 	cmd := &cobra.Command{
@@ -137,7 +137,7 @@ func newClusterRecover(s *remote.Command) *cobra.Command {
 				return err
 			}
 			if dryRun {
-				return endDryRun(p)
+				return commonflag.EndDryRun(p)
 			}
 			if err := confirmRecovery(cmd, &plan, &r, yes); err != nil {
 				return err
@@ -227,7 +227,7 @@ func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
 	err := p.Table(summary)
 	for _, rows := range [][][]string{groups, partitions} {
 		if err == nil && len(rows) > 1 {
-			err = printSection(p, rows)
+			err = p.Section(rows)
 		}
 	}
 	if err == nil && plan.MayLose {
@@ -239,7 +239,7 @@ func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
 
 func groupRecoveryRow(g httpapi.GroupRecovery) []string {
 	row := []string{
-		fmt.Sprint(g.Group), "broker " + nodeCell(g.Source), strconv.Itoa(len(g.Partitions)), "-",
+		fmt.Sprint(g.Group), "broker " + output.NodeCell(g.Source), strconv.Itoa(len(g.Partitions)), "-",
 		"all kept",
 	}
 	if g.Group == 0 {

@@ -1,4 +1,4 @@
-package command
+package cluster
 
 import (
 	"cmp"
@@ -27,21 +27,7 @@ unreachable. It redraws a terminal. In a file or pipe it prints the status whene
 
 The exit code is 0 whenever the broker responds. Use chronos doctor for a health check.`
 
-// NewCluster returns the chronos cluster command.
-func NewCluster(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "cluster",
-		Short: "Inspect and operate a cluster: status, wait, upgrade, recover",
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
-	s := remote.New(c)
-	cmd.AddCommand(newClusterStatus(&s, c), newClusterWait(&s, c), newClusterUpgrade(&s),
-		newClusterRecover(&s))
-	return cmd
-}
-
-func newClusterStatus(s *remote.Command, c clock.Clock) *cobra.Command {
+func newStatus(s *remote.Command, c clock.Clock) *cobra.Command {
 	watch := false
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     "status",
@@ -75,7 +61,7 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 			up, ahead, level = up+1, fmt.Sprintf("%+dms", *b.ClockAheadMs), strconv.Itoa(b.FeatureLevel)
 		}
 		brokers = append(brokers, []string{
-			nodeCell(b.Node), inWords(b.State), cmp.Or(output.Graphic(b.KafkaAddr), "-"),
+			output.NodeCell(b.Node), inWords(b.State), cmp.Or(output.Graphic(b.KafkaAddr), "-"),
 			output.Graphic(b.PeerAddr), cmp.Or(output.Graphic(b.Rack), "-"), ahead, level,
 		})
 	}
@@ -86,7 +72,7 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 			name, partitions = "metadata", "-"
 		}
 		groups = append(groups, []string{
-			name, inWords(g.State), nodeCell(g.Leader), fmt.Sprint(g.Term), partitions,
+			name, inWords(g.State), output.NodeCell(g.Leader), fmt.Sprint(g.Term), partitions,
 			membersCell(g.Members),
 		})
 	}
@@ -96,16 +82,16 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 		{"partitions", partitionsCell(a.Partitions)},
 	})
 	if err == nil {
-		err = printSection(p, brokers)
+		err = p.Section(brokers)
 	}
 	if err == nil {
-		err = printSection(p, groups)
+		err = p.Section(groups)
 	}
 	if err == nil {
 		err = printSecurity(p, a.Brokers)
 	}
 	if problems := problemRows(a.Groups); err == nil && len(problems) > 0 {
-		err = printSection(p, problems)
+		err = p.Section(problems)
 	}
 	return err
 }
@@ -135,13 +121,6 @@ func inWords(state string) string {
 	return cmp.Or(stateWords[state], strings.ReplaceAll(state, "_", " "))
 }
 
-func nodeCell(node int32) string {
-	if node < 0 {
-		return "-"
-	}
-	return strconv.Itoa(int(node))
-}
-
 func membersCell(members []httpapi.Member) string {
 	cells := make([]string, len(members))
 	for i, m := range members {
@@ -152,7 +131,7 @@ func membersCell(members []httpapi.Member) string {
 		if m.BehindMarks > 0 {
 			notes = append(notes, fmt.Sprintf("lag %d", m.BehindMarks))
 		}
-		if cells[i] = nodeCell(m.Node); len(notes) > 0 {
+		if cells[i] = output.NodeCell(m.Node); len(notes) > 0 {
 			cells[i] += " (" + strings.Join(notes, ", ") + ")"
 		}
 	}

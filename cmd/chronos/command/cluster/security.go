@@ -1,4 +1,4 @@
-package command
+package cluster
 
 import (
 	"cmp"
@@ -30,12 +30,12 @@ func printSecurity(p *output.Printer, brokers []httpapi.Broker) error {
 		mode := cmp.Or(output.Graphic(b.Authorization), openAuthorization)
 		modes[mode], listeners[list] = true, true
 		isOpen = isOpen && mode == openAuthorization && list == openListeners
-		rows = append(rows, []string{nodeCell(b.Node), mode, list})
+		rows = append(rows, []string{output.NodeCell(b.Node), mode, list})
 	}
 	if isOpen {
 		return nil
 	}
-	err := printSection(p, rows)
+	err := p.Section(rows)
 	if err == nil && len(listeners) > 1 {
 		err = p.Result(nil, "warning: the listeners differ, so some clients cannot reach every broker; "+
 			"give all brokers the same listener names and protocols")

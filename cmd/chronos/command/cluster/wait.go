@@ -1,4 +1,4 @@
-package command
+package cluster
 
 import (
 	"bytes"
@@ -48,18 +48,6 @@ const (
 	clearScreen = "\x1b[H\x1b[2J"
 )
 
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, c clock.Clock, d time.Duration) bool {
-	timer := c.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // isPermanent reports whether another poll would fail in the same way.
 func isPermanent(err error) bool {
 	var usageErr *usage.Error
@@ -74,7 +62,7 @@ func pollCluster(ctx context.Context, s *remote.Command) (a httpapi.ClusterRespo
 	return a, err
 }
 
-func newClusterWait(s *remote.Command, c clock.Clock) *cobra.Command {
+func newWait(s *remote.Command, c clock.Clock) *cobra.Command {
 	timeout := waitDefault
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     "wait",
@@ -160,7 +148,7 @@ func awaitInSync(
 				fmt.Fprintln(progress, "waiting:", shown)
 			}
 		}
-		if !sleep(ctx, c, waitInterval) {
+		if !remote.Pause(ctx, c, waitInterval) {
 			break
 		}
 	}
@@ -235,7 +223,7 @@ func watchCluster(cmd *cobra.Command, s *remote.Command, c clock.Clock) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := w.show(s.Printer(cmd), a, err); err != nil || !sleep(ctx, c, watchInterval) {
+		if err := w.show(s.Printer(cmd), a, err); err != nil || !remote.Pause(ctx, c, watchInterval) {
 			return err
 		}
 	}

@@ -1,0 +1,27 @@
+package cluster
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+var errInterrupted = errors.New("interrupted")
+
+// New returns the chronos cluster command.
+func New(c clock.Clock) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Inspect and operate a cluster: status, wait, upgrade, recover",
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
+		RunE:  usage.HelpOrNearest,
+	}
+	s := remote.New(c)
+	cmd.AddCommand(newStatus(&s, c), newWait(&s, c))
+	cmd.AddCommand(newUpgrade(&s), newRecover(&s))
+	return cmd
+}

@@ -1,0 +1,2 @@
+// Package cluster implements chronos cluster. Its commands use the HTTP API.
+package cluster
