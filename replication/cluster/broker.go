@@ -72,6 +72,9 @@ type Broker struct {
 	proposing                              atomic.Pointer[proposing]
 	transferHook                           atomic.Pointer[TransferHook]
 
+	steering        Steering
+	steeringFailure string // the last error that the maintenance loop has logged for it
+
 	loops, running sync.WaitGroup // goroutines started by Start and by spawn
 
 	mu struct {
@@ -192,6 +195,9 @@ func (b *Broker) Tick() {
 		b.needsHeartbeat.Store(true)
 	}
 	b.heartbeater.signal()
+	if b.isSteering() {
+		b.maintainer.signal()
+	}
 	if now%10 == 0 { // Once a second, let the loops retry failed work.
 		b.reconciler.signal()
 		b.maintainer.signal()

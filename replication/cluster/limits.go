@@ -25,11 +25,11 @@ var ErrTooManyGroups = errors.New("too many replica groups")
 
 // CheckGroupLimit returns an error that wraps ErrTooManyGroups if image, the result of a planned
 // change, has more Raft groups than the cluster's feature level allows.
-func CheckGroupLimit(image *metadata.Image) error { return checkGroupGrowth(nil, image) }
+func CheckGroupLimit(image *metadata.Image) error { return CheckGroupGrowth(nil, image) }
 
-// checkGroupGrowth is CheckGroupLimit, except that a broker may keep the Raft groups that it has in
+// CheckGroupGrowth is CheckGroupLimit, except that a broker may keep the Raft groups that it has in
 // before, which may be nil.
-func checkGroupGrowth(before, image *metadata.Image) error {
+func CheckGroupGrowth(before, image *metadata.Image) error {
 	if image.Level() < metadata.ScaleLevel {
 		if !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			return g.ID >= GroupsMax
@@ -40,9 +40,9 @@ func checkGroupGrowth(before, image *metadata.Image) error {
 			"broker, upgrade all brokers and run chronos cluster upgrade", ErrTooManyGroups,
 			image.Level(), GroupsMax, GroupsMax)
 	}
-	hosted := groupsByBroker(image)
+	hosted := GroupsByBroker(image)
 	for _, b := range image.Brokers() {
-		if n := hosted[b.Node]; n > GroupsMax && (before == nil || n > groupsByBroker(before)[b.Node]) {
+		if n := hosted[b.Node]; n > GroupsMax && (before == nil || n > GroupsByBroker(before)[b.Node]) {
 			return fmt.Errorf("%w: broker %d would be in %d, and the limit is %d on each broker",
 				ErrTooManyGroups, b.Node, n, GroupsMax)
 		}
@@ -50,8 +50,8 @@ func checkGroupGrowth(before, image *metadata.Image) error {
 	return nil
 }
 
-// groupsByBroker counts the Raft members that each broker hosts.
-func groupsByBroker(image *metadata.Image) map[int32]int {
+// GroupsByBroker counts the Raft members that each broker hosts.
+func GroupsByBroker(image *metadata.Image) map[int32]int {
 	hosted := map[int32]int{}
 	for _, b := range image.Brokers() {
 		hosted[b.Node] = 1 // Every broker is a voter or a learner of the metadata Raft group.
@@ -74,5 +74,5 @@ func checkProposalGroups(before, after *metadata.Image, p *metadata.Proposal) er
 		func(c metadata.Command) bool { return c.SetBroker != nil || c.Recover != nil }) {
 		return nil
 	}
-	return checkGroupGrowth(before, after)
+	return CheckGroupGrowth(before, after)
 }

@@ -48,6 +48,7 @@ func (b *Broker) maintain() {
 				zap.Uint32("group", uint32(commands[0].SetReplicaGroups.Groups[0].ID)))
 		}
 	}
+	b.steer()
 }
 
 // stopUnlessNeeded stops a broker whose metadata replica is corrupt or stale, so that the operator

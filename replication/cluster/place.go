@@ -24,8 +24,8 @@ func (v *View) DefaultReplicationFactor() int {
 	return defaultReplicas
 }
 
-// replicasMax is the maximum number of voters in a Raft group.
-const replicasMax = 9
+// ReplicasMax is the maximum number of voters in a Raft group.
+const ReplicasMax = 9
 
 // PlacementRequest describes new partitions of a topic.
 type PlacementRequest struct {
@@ -42,7 +42,10 @@ type PlacementRequest struct {
 func (b *Broker) Place(
 	image *metadata.Image, req PlacementRequest,
 ) (groups []metadata.ReplicaGroupID, before []metadata.Command, err error) {
-	p := &placer{image: image, brokers: placementBrokers(image.Brokers())}
+	staying := slices.DeleteFunc(image.Brokers(), func(known *metadata.Broker) bool {
+		return image.IsBeingRemoved(known.Node)
+	})
+	p := &placer{image: image, brokers: placementBrokers(staying)}
 	if len(req.Assignment) > 0 {
 		groups, err = p.byAssignment(req.Assignment)
 	} else {
@@ -56,7 +59,7 @@ func (b *Broker) Place(
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkGroupGrowth(image, after); err != nil {
+	if err := CheckGroupGrowth(image, after); err != nil {
 		return nil, nil, fmt.Errorf("%w: each distinct list of brokers needs a replica group, so reuse "+
 			"the lists of other partitions or omit the assignment: %w",
 			metadata.ErrInvalidReplicaAssignment, err)
@@ -89,11 +92,11 @@ func (p *placer) makeGroup(nodes []int32, replicas int) metadata.ReplicaGroupID 
 // 3, because two voters lose their quorum when either fails.
 func (p *placer) replicasFor(requested int, kind error) (int, error) {
 	switch n := len(p.brokers); {
-	case requested < 1 || requested > min(n, replicasMax):
+	case requested < 1 || requested > min(n, ReplicasMax):
 		return 0, fmt.Errorf("%w: %d; there are %d brokers, and a partition can have 1 to %d replicas",
 			kind,
 			requested,
-			n, replicasMax)
+			n, ReplicasMax)
 	case requested == 2 && n == 2:
 		return 0, fmt.Errorf("%w: replication factor 2 loses its quorum when either broker fails, and "+
 			"the cluster has only two brokers; use 1, or the default, which grows to 3 when a third "+
@@ -123,7 +126,9 @@ func (p *placer) byHashing(
 			return nil, err
 		}
 	}
-	pool := poolOf(p.image, replicas)
+	pool := slices.DeleteFunc(poolOf(p.image, replicas), func(g placement.Group) bool {
+		return !p.acceptsPartitions(p.image.ReplicaGroup(metadata.ReplicaGroupID(g.ID)))
+	})
 	for _, g := range placement.MoreGroups(pool, replicas, p.brokers, p.nextID()) {
 		p.makeGroup(g.Members, replicas)
 		pool = append(pool, g)
@@ -136,6 +141,13 @@ func (p *placer) byHashing(
 			" cluster status shows which brokers to start or repair", ErrNoQuorum, replicas)
 	}
 	return spread(req.Topic, has, req.Count, pool, p.brokers), nil
+}
+
+// acceptsPartitions reports whether a Raft group may get new partitions. An empty group on a broker
+// that is being removed is about to be deleted.
+func (p *placer) acceptsPartitions(g *metadata.ReplicaGroup) bool {
+	return !g.IsTemporary &&
+		(g.Partitions > 0 || !slices.ContainsFunc(g.Nodes(), p.image.IsBeingRemoved))
 }
 
 // canPlaceIn reports whether a Raft group accepts writes, or will after an election. The caller
@@ -167,7 +179,7 @@ func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
 func (p *placer) byAssignment(lists [][]int32) (groups []metadata.ReplicaGroupID, err error) {
 	known := map[string]metadata.ReplicaGroupID{}
 	for _, g := range p.image.ReplicaGroups()[1:] {
-		if len(g.Members) >= g.ReplicationFactor {
+		if len(g.Members) >= g.ReplicationFactor && p.acceptsPartitions(g) && !isMoving(p.image, g.ID) {
 			known[fmt.Sprint(g.Nodes())] = g.ID
 		}
 	}
@@ -200,6 +212,9 @@ func (p *placer) checkList(index int, list []int32, length int) error {
 	for i, node := range list {
 		if p.image.Broker(node) == nil {
 			return refuse("there is no broker %d", node)
+		}
+		if p.image.IsBeingRemoved(node) {
+			return refuse("broker %d is being removed", node)
 		}
 		if slices.Contains(list[:i], node) {
 			return refuse("contains broker %d twice", node)

@@ -72,6 +72,9 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 		err = cmp.Or(err,
 			validRange("disk incarnation", image.NextIncarnation(), firstIncarnation, incarnationMax/2))
 	}
+	if c.SetOperation != nil {
+		err = cmp.Or(err, validOperation(image, &c.SetOperation.Operation))
+	}
 	if c.SetBroker != nil {
 		err = cmp.Or(err, validSetBroker(image, &c.SetBroker.Broker))
 	}
@@ -101,7 +104,7 @@ func validSetBroker(image *metadata.Image, b *metadata.Broker) error {
 func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 	next := image.NextReplicaGroup()
 	for i := range groups {
-		g, replicas := &groups[i], replicasMax
+		g, replicas := &groups[i], ReplicasMax
 		if g.ID == metadata.MetadataGroup {
 			replicas = 0 // No partition may be placed there.
 		}
@@ -122,7 +125,7 @@ func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 }
 
 func validMembers(image *metadata.Image, members []metadata.Member) error {
-	err := cmp.Or(validRange("number of members", len(members), 1, replicasMax),
+	err := cmp.Or(validRange("number of members", len(members), 1, ReplicasMax),
 		validNodes("members", (&metadata.ReplicaGroup{Members: members}).Nodes()))
 	for _, m := range members {
 		err = cmp.Or(err, validIncarnation(image, m.Incarnation, firstIncarnation))
