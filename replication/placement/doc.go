@@ -1,6 +1,7 @@
 // Package placement chooses the brokers of a Raft group (Fill, MoreGroups, Widen) and the Raft
 // group of a new partition (Spread). A pool is the set of Raft groups that have one replication
 // factor. The package uses weighted rendezvous hashing with rack awareness and bounded loads.
+// It also plans how existing partitions move (PlanBalance, PlanRemoval, PlanReplicas).
 //
 // The functions only make proposals. The caller stores the results in the metadata, so nothing
 // moves by itself. The results do not depend on the order of the inputs, and the inputs are not
@@ -24,4 +25,23 @@
 // Only the load of leaders is bounded, which makes more leaders change than the ideal. The load of
 // replicas varies more, because a broker is in only about a dozen Raft groups, and because a rack
 // with few brokers still holds a replica of every partition.
+//
+// # Plans
+//
+// A plan works on pieces: Raft groups, and the parts that it splits off them. PlanBalance repeats
+// five steps until nothing changes: split, mend racks, level replicas, level leaders, and undo the
+// splits whose parts have stayed together.
+//
+// These figures are for 2,000 partitions of log-normal size and traffic, with three replicas. The
+// cluster grows from left to right, with one PlanBalance for each column. They are the means of ten
+// seeds, from go test -v -run TestGrowth ./replication/placement:
+//
+//	brokers                                         3     4     6    12    50
+//	bytes stored, fullest broker / mean          1.00  1.02  1.03  1.02  1.02
+//	bytes written, busiest leader / mean         1.02  1.03  1.05  1.06  1.12
+//	bytes copied / bytes that the brokers lack      -  0.98  1.00  1.00  1.00
+//	Raft groups                                     7    12    21    45   190
+//
+// For 250 brokers and 100,000 partitions, PlanBalance takes 0.4 to 1.3 s on one core of an AMD
+// EPYC, and the other plans take less than 50 ms (go test -bench Plans).
 package placement
