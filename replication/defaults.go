@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 
@@ -69,31 +70,87 @@ func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID)
 	return err
 }
 
-// ChangeDefaults durably changes the default configs of all topics. The change applies from the
-// next append or background check. It is rejected if it conflicts with a topic's own configs. With
+// BrokerChange is an atomic change of dynamic broker configs.
+type BrokerChange struct {
+	// Defaults changes the default configs of all topics. It may be nil.
+	Defaults ConfigChange
+	// Configs changes the metadata.BrokerConfigDefs of Node, which may be metadata.AllBrokers. It may
+	// be nil.
+	Configs ConfigChange
+	Node    int32
+}
+
+// ChangeBroker durably changes dynamic broker configs. New topic defaults apply from the next
+// append or background check, and are rejected if they conflict with a topic's own configs. With
 // validateOnly, the change is only validated.
-func (m *Manager) ChangeDefaults(change ConfigChange, validateOnly bool) error {
-	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
-		set, err := change(image.Defaults())
-		c := metadata.Command{SetDefaults: &metadata.SetDefaults{Set: set}}
+func (m *Manager) ChangeBroker(change BrokerChange, validateOnly bool) error {
+	plan := func(image *metadata.Image) ([]metadata.Command, error) {
+		defaults, err := m.planDefaults(image, change.Defaults)
 		if err != nil {
-			return c, err
+			return nil, err
 		}
-		next, _, err := metadata.Apply(image, c)
-		if err != nil {
-			return c, err
+		configs, err := planBrokerConfigs(image, change)
+		return append(defaults, configs...), err
+	}
+	if m.broker != nil {
+		return m.changeCluster(context.Background(), validateOnly, plan)
+	}
+	m.admin.Lock()
+	defer m.admin.Unlock()
+	commands, err := plan(m.store.Image())
+	if err != nil || validateOnly || len(commands) == 0 {
+		return err
+	}
+	if _, err := m.proposeAll(commands); err != nil { // plan has ruled out a rejection.
+		return err
+	}
+	for _, t := range m.store.Image().Topics() {
+		m.configure(t)
+	}
+	m.image.Store(m.store.Image())
+	return nil
+}
+
+func (m *Manager) planDefaults(
+	image *metadata.Image, change ConfigChange,
+) ([]metadata.Command, error) {
+	if change == nil {
+		return nil, nil
+	}
+	set, err := change(image.Defaults())
+	if err != nil {
+		return nil, err
+	}
+	c := metadata.Command{SetDefaults: &metadata.SetDefaults{Set: set}}
+	next, _, err := metadata.Apply(image, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range next.Topics() {
+		if err := m.checkChange(image, next, t.ID); err != nil {
+			return nil, fmt.Errorf("topic %s: %w", t.Name, err)
 		}
-		for _, t := range next.Topics() {
-			if err := m.checkChange(image, next, t.ID); err != nil {
-				return c, fmt.Errorf("topic %s: %w", t.Name, err)
-			}
-		}
-		return c, nil
-	}, func(metadata.Result) {
-		for _, t := range m.store.Image().Topics() {
-			m.configure(t)
-		}
-	})
+	}
+	return []metadata.Command{c}, nil
+}
+
+// planBrokerConfigs returns no command if nothing changes. Kafka's reassignment tool always deletes
+// the throttles when it finishes, and that must succeed at every feature level.
+func planBrokerConfigs(image *metadata.Image, change BrokerChange) ([]metadata.Command, error) {
+	if change.Configs == nil {
+		return nil, nil
+	}
+	current := image.BrokerConfigs(change.Node)
+	set, err := change.Configs(current)
+	if err != nil {
+		return nil, err
+	}
+	c := metadata.Command{SetBrokerConfigs: &metadata.SetBrokerConfigs{Node: change.Node, Set: set}}
+	next, _, err := metadata.Apply(image, c)
+	if err != nil || maps.Equal(next.BrokerConfigs(change.Node), current) {
+		return nil, err
+	}
+	return []metadata.Command{c}, nil
 }
 
 // configure applies a topic's effective config to its partitions.

@@ -12,9 +12,7 @@ import (
 func TestDefaultsOfTopics(t *testing.T) {
 	n := startWide(t, 2)
 	set := func(name string, value *string) error {
-		return n.ChangeDefaults(func(map[string]string) (map[string]*string, error) {
-			return map[string]*string{name: value}, nil
-		}, false)
+		return n.ChangeBroker(BrokerChange{Defaults: setting(map[string]*string{name: value})}, false)
 	}
 	retention := func() int64 { return n.at(1).Config().RetentionMs }
 	own := retention()
@@ -65,7 +63,7 @@ func TestConflictingStartupDefault(t *testing.T) {
 			c.MaxCompactionLagMs)
 	}
 	seven := map[string]*string{metadata.ConfigRetentionMs: new("7000")}
-	err = n.ChangeDefaults(func(map[string]string) (map[string]*string, error) { return seven, nil }, false)
+	err = n.ChangeBroker(BrokerChange{Defaults: setting(seven)}, false)
 	if err != nil || n.at(0).Config().RetentionMs != 7000 {
 		t.Errorf("another default: %v", err)
 	}
@@ -75,5 +73,32 @@ func TestConflictingStartupDefault(t *testing.T) {
 	wrong := map[string]*string{metadata.ConfigMinCompactionLag: new("30")}
 	if err := n.SetConfigs(n.topic.ID, wrong); !errors.Is(err, metadata.ErrInvalidConfig) {
 		t.Errorf("a config that conflicts with the topic's other configs: %v", err)
+	}
+}
+
+func setting(set map[string]*string) ConfigChange {
+	return func(map[string]string) (map[string]*string, error) { return set, nil }
+}
+
+// TestBrokerChangeIsAtomicAndDurable changes a topic default and a throttle together.
+func TestBrokerChangeIsAtomicAndDurable(t *testing.T) {
+	n := startWide(t, 1)
+	change := func(retention, rate string) error {
+		return n.ChangeBroker(BrokerChange{
+			Defaults: setting(map[string]*string{metadata.ConfigRetentionMs: &retention}),
+			Configs:  setting(map[string]*string{metadata.ConfigReceiveRate: &rate}), Node: n.NodeID(),
+		}, false)
+	}
+	if err := change("5000", "77"); err != nil {
+		t.Fatal(err)
+	}
+	for _, err := range []error{change("6000", "fast"), change("long", "88")} {
+		if !errors.Is(err, metadata.ErrInvalidConfig) {
+			t.Errorf("an invalid value gives %v", err)
+		}
+	}
+	n.powerCut()
+	if rate, _ := n.Image().ReceiveRate(n.NodeID()); rate != 77 || n.at(0).Config().RetentionMs != 5000 {
+		t.Errorf("the rate is %d, and the retention is %d", rate, n.at(0).Config().RetentionMs)
 	}
 }

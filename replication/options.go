@@ -54,7 +54,7 @@ type Options struct {
 	DedupTTL time.Duration
 	// NumPartitions is the default partition count of a new topic; default 1.
 	NumPartitions int32
-	// TopicDefaults holds the startup defaults of topic configs, by config name. ChangeDefaults and a
+	// TopicDefaults holds the startup defaults of topic configs, by config name. ChangeBroker and a
 	// topic's own configs override them.
 	TopicDefaults map[string]string
 	// PartitionsMax limits the total number of partitions, and thus of topics; default

@@ -203,7 +203,10 @@ func (b *toolbox) moves(t *testing.T) {
 	b.wantOutput(t, reassign+"--execute"+planOf(t, "3,1,2"), "Successfully started")
 	b.wantOutput(t, reassign+"--verify"+planOf(t, "3,1,2"), "is completed")
 	b.wantFailure(t, reassign+"--execute"+planOf(t, "1,2,3"), "cannot be reassigned individually")
-	b.wantFailure(t, reassign+"--execute --throttle 1000000"+planOf(t, "3,1,2"), "cannot be throttled")
+	const brokerConfigs = "ConfigCommand --describe --entity-type brokers --entity-name 3"
+	b.wantOutput(t, reassign+"--execute --throttle 1000000"+planOf(t, "3,1,2"), "throttle limit was set to 1000000")
+	b.wantOutput(t, brokerConfigs, "leader.replication.throttled.rate=1000000")
+	b.wantOutput(t, reassign+"--verify"+planOf(t, "3,1,2"), "Clearing broker-level throttles")
 	b.wantOutput(t, reassign+"--list", "No partition reassignments found")
 }
 

@@ -2,7 +2,6 @@ package api
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,10 +22,12 @@ import (
 //     consumer.heartbeat.interval.ms, bounded by the server's group.consumer.* settings.
 //   - The changes to one resource are atomic. A duplicate resource in a request, or a duplicate
 //     config in a resource, gets INVALID_REQUEST.
-//   - On a broker resource (this broker's ID, or the empty name for all brokers), only topic config
-//     defaults such as log.retention.ms can be changed. They apply immediately to topics without an
-//     override. All other broker configs get INVALID_REQUEST, like Kafka's read-only configs.
-//   - In a cluster, these defaults can only be changed for all brokers together.
+//   - On a broker resource (a broker's ID, or the empty name for all brokers), the replication
+//     throttles and topic config defaults such as log.retention.ms can be changed. The defaults
+//     apply immediately to topics without an override. All other broker configs get
+//     INVALID_REQUEST, like Kafka's read-only configs.
+//   - In a cluster, these defaults can only be changed for all brokers together. Unlike in Kafka,
+//     any broker accepts the throttles of any other, so they can be set while that one is down.
 //   - validate_only reports the result without changing anything.
 //
 // Version notes:
@@ -103,9 +104,8 @@ func (s *Service) alterAll(c *call, alterations []alteration) []error {
 			errs[i] = refusef(kerr.InvalidRequest, "Each resource must appear at most once.")
 			continue
 		}
-		detail := a.describe() // alterBroker rewrites the operations.
 		if errs[i] = s.alterResource(c, a); !a.validateOnly {
-			c.auditChange(errs[i], acl.AlterConfigs, a.resource.inACLs(), detail)
+			c.auditChange(errs[i], acl.AlterConfigs, a.resource.inACLs(), a.describe())
 		}
 	}
 	return errs
@@ -165,37 +165,40 @@ func checkOps(ops []configOp) error {
 	return nil
 }
 
-// replicationRates are Kafka's reassignment throttles. They cannot be set, because reassignment is
-// not supported. Deleting them must succeed, because Kafka's reassignment tool always deletes them
-// when it finishes.
-var replicationRates = []string{
-	"leader.replication.throttled.rate", "follower.replication.throttled.rate",
-	"replica.alter.log.dirs.io.max.bytes.per.second",
-}
-
-// alterBroker changes topic config defaults. The resource name is empty for all brokers; a
-// single-node server also accepts its own ID. Other broker configs are command-line flags.
+// alterBroker changes the replication throttles and the topic config defaults. Other broker configs
+// are command-line flags.
 func (s *Service) alterBroker(a alteration) error {
-	if own := strconv.Itoa(int(s.o.Replicas.NodeID())); a.resource.name != "" &&
-		a.resource.name != own {
-		return refusef(kerr.InvalidRequest,
-			"Unexpected broker id, expected %s, but received %s", own, a.resource.name)
+	node, ok := s.brokerNamed(a.resource.name)
+	if !ok {
+		return refusef(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s",
+			s.o.Replicas.NodeID(), a.resource.name)
 	}
-	a.ops = slices.DeleteFunc(a.ops, func(op configOp) bool {
-		return op.op == kmsg.IncrementalAlterConfigOpDelete && slices.Contains(replicationRates, op.name)
-	})
-	isRate := func(op configOp) bool { return slices.Contains(replicationRates, op.name) }
-	if s.o.Cluster != nil && slices.ContainsFunc(a.ops, isRate) {
-		return refusef(kerr.InvalidRequest,
-			"replication between brokers cannot be throttled; leave out --throttle")
-	}
-	if a.resource.name != "" && s.o.Cluster != nil {
-		if len(a.ops) == 0 {
-			return nil
+	throttles, defaults := a, a
+	throttles.ops, defaults.ops = nil, nil
+	for _, op := range a.ops {
+		if metadata.IsBrokerConfig(op.name) {
+			throttles.ops = append(throttles.ops, op)
+		} else {
+			defaults.ops = append(defaults.ops, op)
 		}
+	}
+	change := replication.BrokerChange{Node: node, Configs: throttles.change()}
+	switch hasDefaults := node == metadata.AllBrokers || s.o.Cluster == nil; {
+	case hasDefaults && (len(defaults.ops) > 0 || a.replace):
+		if err := defaults.renameToTopicConfigs(); err != nil {
+			return err
+		}
+		change.Defaults = defaults.change()
+	case len(defaults.ops) > 0:
 		return refusef(kerr.InvalidRequest, "configs cannot be changed for broker %s alone; change the "+
 			"cluster-wide defaults (--entity-default), or a flag of chronos serve", a.resource.name)
 	}
+	return s.o.Replicas.ChangeBroker(change, a.validateOnly)
+}
+
+// renameToTopicConfigs rewrites operations on broker configs as operations on the topic configs
+// whose defaults they set.
+func (a alteration) renameToTopicConfigs() error {
 	var readOnly []string
 	for i := range a.ops {
 		op, text := &a.ops[i], ""
@@ -213,13 +216,11 @@ func (s *Service) alterBroker(a alteration) error {
 	}
 	if len(readOnly) > 0 {
 		return refusef(kerr.InvalidRequest,
-			"Cannot update these configs dynamically: %s. Only topic config defaults can be changed at "+
-				"run time; other settings are flags of chronos serve", strings.Join(readOnly, ", "))
+			"Cannot update these configs dynamically: %s. Only topic config defaults and replication "+
+				"throttles can be changed at run time; other settings are flags of chronos serve",
+			strings.Join(readOnly, ", "))
 	}
-	if err := checkOps(a.ops); err != nil { // Two synonyms may resolve to the same config.
-		return err
-	}
-	return s.o.Replicas.ChangeDefaults(a.change(), a.validateOnly)
+	return checkOps(a.ops) // Two synonyms may resolve to the same config.
 }
 
 // change returns a function that computes the updates to a resource's current config overrides.

@@ -32,7 +32,7 @@ const transactionTimeoutMax = 15 * time.Minute
 
 // brokerConfigs returns all broker configs, sorted by name. In increasing order of precedence, the
 // sources are synonymConfigs, builtinConfigs, clusterConfigs, Options.BrokerConfigs and the
-// dynamically changed defaults.
+// dynamically changed defaults and throttles.
 func (s *Service) brokerConfigs() []configEntry {
 	byName := map[string]BrokerConfig{}
 	for _, list := range [][]BrokerConfig{
@@ -42,7 +42,7 @@ func (s *Service) brokerConfigs() []configEntry {
 			byName[c.Name] = c
 		}
 	}
-	changed := s.changedDefaults()
+	changed := append(s.changedDefaults(), s.throttlesOf(s.o.Replicas.NodeID())...)
 	out := make([]configEntry, 0, len(byName)+len(changed))
 	for _, c := range changed {
 		delete(byName, c.name)
@@ -63,6 +63,41 @@ func (s *Service) brokerConfigs() []configEntry {
 		out = append(out, shown)
 	}
 	slices.SortFunc(out, func(a, b configEntry) int { return strings.Compare(a.name, b.name) })
+	return out
+}
+
+// brokerNamed returns the node that a broker resource names. The empty name is metadata.AllBrokers.
+func (s *Service) brokerNamed(name string) (node int32, exists bool) {
+	if name == "" {
+		return metadata.AllBrokers, true
+	}
+	id, err := strconv.ParseInt(name, 10, 32)
+	if node = int32(id); err != nil || id < 0 || name != strconv.FormatInt(id, 10) {
+		return node, false
+	}
+	v := s.view()
+	return node, node == s.o.Replicas.NodeID() || v != nil && v.Broker(node) != nil
+}
+
+// throttlesOf returns the replication throttles that apply to a broker, or to metadata.AllBrokers.
+func (s *Service) throttlesOf(node int32) (out []configEntry) {
+	image := s.o.Replicas.Image()
+	for i := range metadata.BrokerConfigDefs {
+		def := &metadata.BrokerConfigDefs[i]
+		var all []configSynonym
+		if value, ok := image.BrokerConfigs(node)[def.Name]; ok && node != metadata.AllBrokers {
+			all = append(all, configSynonym{def.Name, value, kmsg.ConfigSourceDynamicBrokerConfig})
+		}
+		if value, ok := image.BrokerConfigs(metadata.AllBrokers)[def.Name]; ok {
+			all = append(all, configSynonym{def.Name, value, kmsg.ConfigSourceDynamicDefaultBrokerConfig})
+		}
+		if len(all) > 0 {
+			out = append(out, configEntry{
+				name: def.Name, value: all[0].value, doc: def.Doc, kind: def.Type, source: all[0].source,
+				synonyms: all,
+			})
+		}
+	}
 	return out
 }
 

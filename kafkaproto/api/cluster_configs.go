@@ -76,8 +76,6 @@ func (s *Service) withMinInSync(all []configEntry) []configEntry {
 	return all
 }
 
-const noThrottle = "Accepted without effect: replication is not throttled."
-
 // clusterDocs overrides the config descriptions in package metadata that assume a single node.
 var clusterDocs = map[string]string{
 	metadata.ConfigMinInsyncReplicas: "How many in-sync replicas (ISR) a write with " +
@@ -85,8 +83,6 @@ var clusterDocs = map[string]string{
 		"this setting. The default is 2, or 1 for a topic with one replica.",
 	metadata.ConfigUncleanElection: "Whether a replica outside the ISR may become " +
 		"leader. Accepted without effect: an election always needs a quorum.",
-	"follower.replication.throttled.replicas": noThrottle,
-	"leader.replication.throttled.replicas":   noThrottle,
 }
 
 func (s *Service) docOf(def *metadata.ConfigDef) string {

@@ -3,7 +3,6 @@ package api
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -31,7 +30,8 @@ var configTypes = map[metadata.ConfigType]kmsg.ConfigType{
 //     Hidden configs are reported only if set. The group need not exist.
 //   - A broker reports the settings that tools expect, most of them read-only. The empty broker
 //     name selects the cluster-wide defaults that were changed. As in Kafka, a broker describes
-//     only itself.
+//     only itself, unless the request names nothing but replication throttles. A throttle is
+//     reported only if it is set.
 //   - A null or empty list of names selects all configs, as in Kafka. Unknown names are ignored.
 //   - A topic also reports the state of its deliveries if the request names it; see topicState.
 //   - Other resource types get INVALID_REQUEST.
@@ -124,17 +124,27 @@ func (s *Service) configsOf(
 		}
 		return s.groupConfigs(s.o.Replicas.Image().Group(r.ResourceName)), nil
 	case kmsg.ConfigResourceTypeBroker:
-		if r.ResourceName == "" {
-			return s.withMinInSync(s.changedDefaults()), nil
-		}
-		if own := strconv.Itoa(int(s.o.Replicas.NodeID())); r.ResourceName != own {
-			return nil, fmt.Errorf("%w: unexpected broker id, expected %s or empty string, "+
-				"but received %s", errInvalidRequest, own, r.ResourceName)
-		}
-		return s.withMinInSync(s.brokerConfigs()), nil
+		return s.configsOfBroker(r)
 	default:
 		return nil, fmt.Errorf("%w: configs of %v resources are not supported by this version",
 			errInvalidRequest, r.ResourceType)
+	}
+}
+
+func (s *Service) configsOfBroker(r *kmsg.DescribeConfigsRequestResource) ([]configEntry, error) {
+	own := s.o.Replicas.NodeID()
+	asksForThrottles := len(r.ConfigNames) > 0 &&
+		!slices.ContainsFunc(r.ConfigNames, func(n string) bool { return !metadata.IsBrokerConfig(n) })
+	switch node, ok := s.brokerNamed(r.ResourceName); {
+	case ok && node == metadata.AllBrokers:
+		return s.withMinInSync(append(s.changedDefaults(), s.throttlesOf(node)...)), nil
+	case ok && node == own:
+		return s.withMinInSync(s.brokerConfigs()), nil
+	case ok && asksForThrottles:
+		return s.throttlesOf(node), nil
+	default:
+		return nil, fmt.Errorf("%w: unexpected broker id, expected %d or empty string, "+
+			"but received %s", errInvalidRequest, own, r.ResourceName)
 	}
 }
 

@@ -46,8 +46,8 @@ type Replicas interface {
 	DeleteTopicContext(ctx context.Context, id metadata.TopicID) error
 	// ChangeConfigs durably changes a topic's configs.
 	ChangeConfigs(id metadata.TopicID, change replication.ConfigChange, validateOnly bool) error
-	// ChangeDefaults durably changes the defaults of topic configs.
-	ChangeDefaults(change replication.ConfigChange, validateOnly bool) error
+	// ChangeBroker durably changes the defaults of topic configs and the replication throttles.
+	ChangeBroker(change replication.BrokerChange, validateOnly bool) error
 	// ChangeGroupConfigs durably changes a group's configs.
 	ChangeGroupConfigs(id string, change replication.ConfigChange, validateOnly bool) error
 	// LogDir describes the data directory and the partitions for which wanted returns true.
@@ -104,6 +104,8 @@ type Image interface {
 	Groups() []*metadata.Group
 	// Defaults returns the topic config defaults that were changed dynamically.
 	Defaults() map[string]string
+	// BrokerConfigs returns the throttles that are set for a broker, or for metadata.AllBrokers.
+	BrokerConfigs(node int32) map[string]string
 	// Starts returns how many times the leading node has started.
 	Starts() int32
 	// Quotas returns the client quotas by entity.

@@ -73,7 +73,7 @@ func TestDefaultsOfTopicsCanBeChanged(t *testing.T) {
 		t.Errorf("cannot delete the replication throttle: code %d", code)
 	}
 	for name, want := range map[string]int16{
-		"leader.replication.throttled.rate": kerr.InvalidRequest.Code,
+		"leader.replication.throttled.rate": kerr.InvalidConfig.Code,
 		"listeners":                         kerr.InvalidRequest.Code, "log.local.retention.ms": kerr.InvalidConfig.Code,
 		"no.such": kerr.InvalidRequest.Code, "log.retention.ms": kerr.InvalidConfig.Code,
 	} {

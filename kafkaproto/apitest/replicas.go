@@ -37,6 +37,7 @@ type Replicas struct {
 		nextID   byte
 		groups   map[string]*metadata.Group
 		defaults map[string]string
+		brokers  map[int32]map[string]string
 		quotas   map[metadata.QuotaEntity]metadata.Quotas
 		security *metadata.Image // holds only users and ACLs
 	}
@@ -48,6 +49,7 @@ func NewReplicas() *Replicas {
 	r.mu.topics = map[string]*metadata.Topic{}
 	r.mu.parts = map[metadata.TopicID][]*Partition{}
 	r.mu.groups = map[string]*metadata.Group{}
+	r.mu.brokers = map[int32]map[string]string{}
 	r.mu.quotas = map[metadata.QuotaEntity]metadata.Quotas{}
 	r.mu.security = new(metadata.Image)
 	r.mu.next = 1000
@@ -60,6 +62,7 @@ type image struct {
 	groups map[string]*metadata.Group
 
 	defaults map[string]string
+	brokers  map[int32]map[string]string
 	quotas   map[metadata.QuotaEntity]metadata.Quotas
 	security *metadata.Image
 }
@@ -71,6 +74,8 @@ func (m image) Topics() []*metadata.Topic { return m.topics }
 func (m image) Group(id string) *metadata.Group { return m.groups[id] }
 
 func (m image) Defaults() map[string]string { return m.defaults }
+
+func (m image) BrokerConfigs(node int32) map[string]string { return m.brokers[node] }
 
 func (image) Starts() int32 { return 1 }
 
@@ -106,7 +111,7 @@ func (r *Replicas) Image() api.Image {
 	defer r.mu.Unlock()
 	m := image{
 		groups: maps.Clone(r.mu.groups), defaults: maps.Clone(r.mu.defaults), quotas: r.mu.quotas,
-		security: r.mu.security,
+		security: r.mu.security, brokers: maps.Clone(r.mu.brokers),
 	}
 	for _, t := range r.mu.topics {
 		m.topics = append(m.topics, t)
@@ -293,20 +298,30 @@ func changed(configs map[string]string, set map[string]*string) map[string]strin
 	return next
 }
 
-// ChangeDefaults implements api.Replicas.
-func (r *Replicas) ChangeDefaults(change replication.ConfigChange, validateOnly bool) error {
+// ChangeBroker implements api.Replicas.
+func (r *Replicas) ChangeBroker(change replication.BrokerChange, validateOnly bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	set, err := change(r.mu.defaults)
-	if err != nil {
+	defaults := r.mu.defaults
+	if change.Defaults != nil {
+		set, err := change.Defaults(defaults)
+		if err != nil {
+			return err
+		}
+		defaults = changed(defaults, set)
+	}
+	if _, err := metadata.ParseConfigs(defaults); err != nil {
 		return err
 	}
-	next := changed(r.mu.defaults, set)
-	if _, err := metadata.ParseConfigs(next); err != nil || validateOnly {
-		return err
+	configs := r.mu.brokers[change.Node]
+	set, err := change.Configs(configs)
+	if err == nil {
+		configs, err = (&metadata.SetBrokerConfigs{Set: set}).ApplyTo(configs)
 	}
-	r.mu.defaults = next
-	return nil
+	if err == nil && !validateOnly {
+		r.mu.defaults, r.mu.brokers[change.Node] = defaults, configs
+	}
+	return err
 }
 
 // MetadataEnd implements api.Replicas. It returns the number of topics.

@@ -200,6 +200,7 @@ func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 				err.Error())
 		}
 	}
+	next.dropOrphanedConfigs()
 	return next, Result{}, nil
 }
 

@@ -22,6 +22,7 @@ type Command struct {
 	AllocateProducerIDs *AllocateProducerIDs `json:"take_ids,omitempty"`
 	SetCredentials      *SetCredentials      `json:"set_credentials,omitempty"`
 	ChangeACLs          *ChangeACLs          `json:"change_acls,omitempty"`
+	SetBrokerConfigs    *SetBrokerConfigs    `json:"set_broker_configs,omitempty"`
 
 	Bootstrap        *Bootstrap        `json:"found,omitempty"`
 	Proposal         *Proposal         `json:"proposal,omitempty"`

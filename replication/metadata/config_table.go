@@ -71,7 +71,7 @@ const (
 	// noTiers ends the description of each config for tiered storage.
 	noTiers = " Accepted without effect: there is no tiered storage."
 	// noReplicas ends the description of the throttle configs that reassignment tools set temporarily.
-	noReplicas = " Accepted without effect: this config does not throttle replication."
+	noReplicas = " Accepted without effect: the brokers' rates apply to all copies of replicas."
 )
 
 // ConfigDefs is the table of topic configs, ordered by name. Parsing, validation, CreateTopics and

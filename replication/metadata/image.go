@@ -20,6 +20,7 @@ type Image struct {
 	groups         map[string]*Group      // the groups that have configs, by ID
 	defaults       map[string]string      // the defaults for topic configs
 	quotas         map[QuotaEntity]Quotas
+	brokerConfigs  map[int32]map[string]string // by node ID, or AllBrokers
 	nextPartition  PartitionNumber
 	nextProducerID batch.ProducerID
 	starts         int32 // the number of RaiseEpochs commands

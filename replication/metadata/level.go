@@ -74,6 +74,8 @@ func LevelOf(commands []Command) (level int, config string) {
 			requireSet(ConfigDefs, c.SetDefaults.Set)
 		case c.SetGroupConfigs != nil:
 			requireSet(GroupConfigDefs, c.SetGroupConfigs.Set)
+		case c.SetBrokerConfigs != nil && level < ThrottleLevel:
+			level, config = ThrottleLevel, "throttling replication"
 		case (c.SetCredentials != nil || c.ChangeACLs != nil) && level < SecurityLevel:
 			level, config = SecurityLevel, "changing users or ACLs"
 		case c.SetOperation != nil && level < OperationsLevel:

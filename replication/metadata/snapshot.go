@@ -25,6 +25,8 @@ type snapshot struct {
 	NextProducerID batch.ProducerID  `json:"next_producer_id"`
 	Starts         int32             `json:"starts,omitempty"`
 
+	BrokerConfigs map[int32]map[string]string `json:"broker_configs,omitempty"`
+
 	ACLs           []acl.Rule `json:"acls,omitempty"`
 	Users          []*User    `json:"users,omitempty"`
 	LastUserSerial int64      `json:"last_user_serial,omitempty"`
@@ -89,6 +91,9 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 	if image.level >= OperationsLevel {
 		nextReplicaGroup = image.nextReplicaGroup
 	}
+	if len(image.brokerConfigs) > 0 {
+		level = max(level, ThrottleLevel)
+	}
 	return encodeSnapshot(snapshot{
 		Applied:        applied,
 		ClusterID:      image.clusterID,
@@ -101,6 +106,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		NextPartition:  image.nextPartition,
 		NextProducerID: image.nextProducerID,
 		Starts:         image.starts,
+		BrokerConfigs:  image.brokerConfigs,
 
 		ACLs: slices.SortedFunc(image.acls.All(), acl.Compare), Users: image.Users(),
 		LastUserSerial: image.lastUserSerial, SaltSecret: image.saltSecret,
@@ -146,6 +152,9 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 		if err := image.restoreQuotas(q); err != nil {
 			return nil, 0, fmt.Errorf("quotas: %w", err)
 		}
+	}
+	if err := image.restoreBrokerConfigs(snap.BrokerConfigs); err != nil {
+		return nil, 0, err
 	}
 	for _, t := range snap.Deleted {
 		image.deleted = image.deleted.with(t.ID, t)

@@ -31,6 +31,8 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyDefaults(m, *c.SetDefaults)
 	case c.SetGroupConfigs != nil:
 		return applyGroupConfigs(m, *c.SetGroupConfigs)
+	case c.SetBrokerConfigs != nil:
+		return applyBrokerConfigs(m, *c.SetBrokerConfigs)
 	case c.SetQuotas != nil:
 		return applyQuotas(m, *c.SetQuotas)
 	case c.SetCredentials != nil:
