@@ -72,5 +72,5 @@ func All() []Name {
 		RecoveryPointAhead, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
 		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
 	}, ofSchedules, ofJobs, ofGroups, ofRecovery, ofReplicaFaults, ofIDs, ofHealth,
-		ofRepairs, ofShares, ofQueues, ofRestoredDisks, ofAddresses, ofSecurity)
+		ofRegroups, ofRepairs, ofShares, ofQueues, ofRestoredDisks, ofAddresses, ofSecurity)
 }

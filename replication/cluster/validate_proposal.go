@@ -78,6 +78,7 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 	if c.SetBroker != nil {
 		err = cmp.Or(err, validSetBroker(image, &c.SetBroker.Broker))
 	}
+	err = cmp.Or(err, validRegroup(c))
 	if c.SetReplicaGroups != nil {
 		err = cmp.Or(err, validGroups(image, c.SetReplicaGroups.Groups))
 	}

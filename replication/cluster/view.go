@@ -95,6 +95,8 @@ type View struct {
 	// goals holds the Raft groups in which this broker has not caught up. It is nil until the broker
 	// serves.
 	goals map[metadata.ReplicaGroupID]catchUpGoal
+	// seals holds the Raft groups that are sealed, or have recently come out of a regroup.
+	seals map[metadata.ReplicaGroupID]sealTimes
 }
 
 // BrokerState is one broker in a View.
@@ -334,6 +336,7 @@ func (v *View) carryOver(older *View) {
 	v.trackLeaderless(older)
 	v.trackImpaired(older)
 	v.trackCatchUp(older)
+	v.trackSeals(older)
 }
 
 // trackLeaderless records since when each Raft group has had no leader.

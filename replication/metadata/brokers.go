@@ -121,6 +121,8 @@ type ReplicaGroup struct {
 	// AdoptTerm, if not 0, is the Raft term in which the sole initial member starts the group from its
 	// existing logs.
 	AdoptTerm int32 `json:"adopts_at,omitempty"`
+	// Origin is set by the regroup that has created the group, and never changes.
+	Origin Origin `json:"origin,omitempty"`
 	// IsForced is set if a disaster recovery has made the sole initial member the only voter, in the
 	// term AdoptTerm. The member keeps its logs.
 	IsForced bool `json:"forced,omitempty"`
@@ -243,9 +245,7 @@ func applyReplicaGroups(m *Image, c SetReplicaGroups) (*Image, Result, error) {
 			return m, Result{}, fmt.Errorf("%w: replica group %d has no member", ErrInvalidReplicaAssignment,
 				g.ID)
 		}
-		if g.Partitions = 0; m.replicaGroups[g.ID] != nil {
-			g.Partitions = m.replicaGroups[g.ID].Partitions
-		}
+		next.supersede(&g)
 		for _, member := range g.AllMembers() {
 			next.lastIncarnation = max(next.lastIncarnation, member.Incarnation)
 		}

@@ -31,6 +31,11 @@ type Command struct {
 	RaiseLevel       *RaiseLevel       `json:"raise_level,omitempty"`
 	Recover          *Recover          `json:"recover,omitempty"`
 
+	Seal                *Seal                `json:"seal,omitempty"`
+	Unseal              *Unseal              `json:"unseal,omitempty"`
+	Regroup             *Regroup             `json:"regroup,omitempty"`
+	DeleteReplicaGroups *DeleteReplicaGroups `json:"delete_replica_groups,omitempty"`
+
 	SetOperation *SetOperation `json:"set_operation,omitempty"`
 }
 

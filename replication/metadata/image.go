@@ -41,6 +41,7 @@ type Image struct {
 	nextReplicaGroup    ReplicaGroupID
 	operations          []*Operation // sorted by ID
 	lastOperation       OperationID
+	seals               []*Seal
 }
 
 func newImage() *Image {

@@ -80,6 +80,9 @@ func LevelOf(commands []Command) (level int, config string) {
 			level, config = SecurityLevel, "changing users or ACLs"
 		case c.SetOperation != nil && level < OperationsLevel:
 			level, config = OperationsLevel, "moving replicas"
+		case (c.Seal != nil || c.Unseal != nil || c.DeleteReplicaGroups != nil) &&
+			level < OperationsLevel:
+			level, config = OperationsLevel, "splitting, merging or deleting replica groups"
 		}
 	}
 	return level, config

@@ -43,6 +43,7 @@ type snapshot struct {
 
 	Operations    []*Operation `json:"operations,omitempty"`
 	LastOperation OperationID  `json:"last_operation,omitempty"`
+	Seals         []*Seal      `json:"seals,omitempty"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -115,7 +116,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
 		RecoveryIncarnation: image.recoveryIncarnation, NextReplicaGroup: nextReplicaGroup,
 
-		Operations: image.operations, LastOperation: image.lastOperation,
+		Operations: image.operations, LastOperation: image.lastOperation, Seals: image.seals,
 	})
 }
 
@@ -184,4 +185,5 @@ func (m *Image) restoreCluster(snap *snapshot) {
 		m.nextReplicaGroup = max(m.nextReplicaGroup, snap.NextReplicaGroup, g.ID+1)
 	}
 	m.operations, m.lastOperation = snap.Operations, snap.LastOperation
+	m.seals = snap.Seals
 }

@@ -63,6 +63,14 @@ func applyClusterCommand(m *Image, c Command) (*Image, Result, error) {
 		return applyRaiseLevel(m, *c.RaiseLevel)
 	case c.SetOperation != nil:
 		return applyOperation(m, *c.SetOperation)
+	case c.Seal != nil:
+		return applySeal(m, *c.Seal)
+	case c.Unseal != nil:
+		return applyUnseal(m, *c.Unseal)
+	case c.Regroup != nil:
+		return applyRegroup(m, *c.Regroup)
+	case c.DeleteReplicaGroups != nil:
+		return applyDeleteReplicaGroups(m, *c.DeleteReplicaGroups)
 	case c.Recover != nil:
 		return applyRecover(m, *c.Recover)
 	default:
