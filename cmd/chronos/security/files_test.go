@@ -78,6 +78,8 @@ func TestRefusedCommandsChangeNoFile(t *testing.T) {
 		"secure new --host b:9092":              "without a scheme or a port",
 		"secure new --host ../b":                "want the host name",
 		"secure new --host 0.0.0.0":             "want the host name",
+		"secure new --host *.b":                 "cannot be a wildcard",
+		"secure new --host b,*.*.b":             "want the host name",
 		"secure new --host b --host B":          "given twice",
 		"secure new --host b --host localhost":  "only one is on loopback",
 		"secure new --host b --kafka-port 9093": "must differ",
@@ -101,7 +103,7 @@ func TestRefusedCommandsChangeNoFile(t *testing.T) {
 
 func TestRenewalKeepsKeysAndNames(t *testing.T) {
 	isolate(t)
-	expect(t, "secure sec --host a,192.0.2.1 --days 1", "current profile")
+	expect(t, "secure sec --host a,192.0.2.1,*.pods.a --days 1", "current profile")
 	expect(t, "cert issue sec --user robot --days 1", "wrote")
 	before := snapshot(t)
 	expect(t, "cert issue sec --host a --renew", "without a restart")
@@ -115,6 +117,7 @@ func TestRenewalKeepsKeysAndNames(t *testing.T) {
 		{"a/server.crt", "a/server.key", "ca.crt", "192.0.2.1", x509.ExtKeyUsageServerAuth, true},
 		{"a/server.crt", "a/server.key", "ca.crt", "", x509.ExtKeyUsageClientAuth, false},
 		{"a/peer.crt", "a/peer.key", "peer-ca.crt", "a", x509.ExtKeyUsageClientAuth, true},
+		{"a/peer.crt", "a/peer.key", "peer-ca.crt", "b-7.pods.a", x509.ExtKeyUsageServerAuth, true},
 		{"clients/robot.pem", "clients/robot.key", "ca.crt", "", x509.ExtKeyUsageClientAuth, true},
 		{"clients/robot.crt", "clients/robot.key", "peer-ca.crt", "", x509.ExtKeyUsageAny, false},
 	} {

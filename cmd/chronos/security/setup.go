@@ -94,12 +94,18 @@ func (s *setup) authority(stem string) (*certs.Authority, error) {
 
 var hostName = regexp.MustCompile(`^\w[\w-]*(\.[\w-]+)*$`)
 
-// parseHost returns the names of one broker. The first is its advertised host.
+// parseHost returns the names of one broker. The first is its advertised host. The others may
+// be wildcards, so that the pods of a StatefulSet can share a certificate.
 func parseHost(text string) (names []string, _ error) {
 	for word := range strings.SplitSeq(text, ",") {
 		name := strings.ToLower(strings.TrimSuffix(strings.TrimFunc(word, flagvalue.Invisible), "."))
 		ip := net.ParseIP(strings.Trim(name, "[]"))
-		if ip.IsUnspecified() || ip == nil && !hostName.MatchString(name) {
+		domain, isWildcard := strings.CutPrefix(name, "*.")
+		if isWildcard && len(names) == 0 {
+			return nil, usage.Errorf("--host %q: the first name is advertised, so it cannot be a "+
+				"wildcard; write --host NAME,%s", word, name)
+		}
+		if ip.IsUnspecified() || ip == nil && !hostName.MatchString(domain) {
 			return nil, usage.Errorf("--host %q: want the host name or IP address at which clients "+
 				"reach the broker, without a scheme or a port", word)
 		} else if ip != nil {
