@@ -263,7 +263,7 @@ func (b *Broker) decideJoin(
 			inUse = fmt.Errorf("%w: %s", errInUse, resp.Rejection)
 		}
 	}
-	if cluster != "" || len(b.o.Join) > 0 || len(b.awaited(responses)) > 0 {
+	if cluster != "" || b.onlyJoins() || len(b.awaited(responses)) > 0 {
 		return Rejoined, identity{}, inUse
 	}
 	otherBootstraps := slices.ContainsFunc(nodes, func(node int32) bool {
@@ -273,6 +273,12 @@ func (b *Broker) decideJoin(
 		return Rejoined, identity{}, nil
 	}
 	return MustBootstrap, identity{}, nil
+}
+
+// onlyJoins reports whether the flags forbid this broker to bootstrap a cluster. The brokers in
+// --peers do not wait for a broker that is not listed, so it must not compete with them.
+func (b *Broker) onlyJoins() bool {
+	return len(b.o.Join) > 0 || len(b.o.Peers) > 0 && b.o.Peers[b.o.Node] == ""
 }
 
 // clusterAmong returns the highest cluster ID in the responses, or "" if there is none.
@@ -316,9 +322,9 @@ func (b *Broker) logJoinWait(responses map[int32]*joinResponse) {
 	case len(b.discovered()) > 0:
 		b.o.Logger.Warn("brokers of a cluster contacted this broker but no longer respond; nothing is "+
 			"written until they do", zap.Strings("peers", b.discovered()))
-	case len(b.o.Join) > 0:
+	case b.onlyJoins():
 		b.o.Logger.Warn("no broker of a cluster responds; nothing is written until one does",
-			zap.Strings("join", b.o.Join))
+			zap.Strings("join", b.seeds()))
 	default:
 		b.o.Logger.Warn(
 			"waiting for all of --peers before bootstrapping a new cluster; nothing is written until then",

@@ -32,8 +32,9 @@ type Options struct {
 	// Security describes the other listeners and the authorization mode. ClientAddr may be empty if
 	// there are other listeners.
 	Security metadata.BrokerSecurity
-	// Peers lists the brokers that bootstrap a cluster together, including this one. Join lists
-	// addresses in an existing cluster. With neither, a new broker bootstraps a cluster alone.
+	// Peers lists the brokers that bootstrap a cluster together. A broker that is not listed joins
+	// them. Join lists addresses in an existing cluster. With neither, a new broker bootstraps a
+	// cluster alone.
 	Peers map[int32]string
 	Join  []string
 	// AcceptLoss lets an empty disk replace a disk on which some Raft group still depends.

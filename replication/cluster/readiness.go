@@ -66,3 +66,24 @@ func (v *View) IsReady() bool {
 	self := v.Broker(v.Self)
 	return self != nil && self.Serves && len(v.CatchingUp()) == 0
 }
+
+// OutOfSync returns the sorted Raft groups in which this broker is a member that the others cannot
+// rely on now. Unlike CatchingUp, it also reports a broker that falls behind or is cut off later.
+func (v *View) OutOfSync() (groups []metadata.ReplicaGroupID) {
+	for _, g := range v.Image.ReplicaGroups() {
+		if _, isMember := g.MemberOn(v.Self); isMember && v.isBehindIn(g) {
+			groups = append(groups, g.ID)
+		}
+	}
+	return groups
+}
+
+// isBehindIn reports whether this broker is missing from the ISR of g, or cannot hear the brokers
+// that would tell it so. An election among reachable brokers does not count.
+func (v *View) isBehindIn(g *metadata.ReplicaGroup) bool {
+	l := v.Leadership(g.ID)
+	if l.IsConfirmed {
+		return !slices.Contains(l.InSync, v.Self)
+	}
+	return !v.isMajorityAlive(g) || l.Node != NoNode && !v.IsAlive(l.Node)
+}

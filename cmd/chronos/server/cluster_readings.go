@@ -149,7 +149,11 @@ func catchingUpReading(groups []metadata.ReplicaGroupID, serving time.Duration) 
 }
 
 func catchingUpText(groups []metadata.ReplicaGroupID) string {
-	const text = "catching up: this broker is not in sync yet"
+	return withGroups("catching up: this broker is not in sync yet", groups)
+}
+
+// withGroups appends the Raft groups that text is about.
+func withGroups(text string, groups []metadata.ReplicaGroupID) string {
 	switch len(groups) {
 	case 0:
 		return text

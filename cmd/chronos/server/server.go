@@ -488,6 +488,7 @@ func (s *Server) openFrontend() error {
 	}
 	s.api.Open(s.replicas, s.shares)
 	s.health.UnreadyWhile(s.unready)
+	s.health.OutOfSyncWhile(s.outOfSync)
 	s.health.Ready(s.watcher)
 	return nil
 }

@@ -42,3 +42,14 @@ func (s *Server) unready() string {
 	}
 	return ""
 }
+
+// outOfSync returns the reason why no other broker should be stopped now, or "" if there is none.
+func (s *Server) outOfSync() string {
+	if s.broker == nil {
+		return ""
+	}
+	if groups := s.broker.View().OutOfSync(); len(groups) > 0 {
+		return withGroups("out of sync: this broker lags or is cut off", groups)
+	}
+	return ""
+}

@@ -3,8 +3,10 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,7 +39,8 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Optional(flagvalue.Address(&c.PeerAddr)), "peer-addr",
 		"listen address for other brokers; permanently makes this server a broker of a cluster")
 	f.Var(optionalText(&c.Peers, brokersKind), "peers",
-		"brokers that bootstrap a cluster together, as 1@host:9093,2@host:9093,3@host:9093")
+		"brokers that bootstrap a cluster together, as 1@host:9093,2@host:9093,3@host:9093;\na broker "+
+			"that is not listed joins them")
 	f.Var(optionalText(&c.Join, brokersKind), "join",
 		"peer addresses of brokers in an existing cluster to join")
 	f.Var(flagvalue.Advertised(&c.AdvertisedPeerAddr), "advertised-peer-addr",
@@ -139,8 +142,10 @@ func (c *Config) checkCluster() error {
 	case len(peers) > 0 && k.Join != "":
 		return usage.Errorf(
 			"--peers bootstraps a new cluster and --join joins an existing one; give only one of them")
-	case len(peers) > 0 && peers[int32(c.NodeID)] == "":
-		return usage.Errorf("--peers does not list this broker, whose --node-id is %d", c.NodeID)
+	case len(peers) > 0 && peers[int32(c.NodeID)] == "" &&
+		slices.Contains(slices.Collect(maps.Values(peers)), c.AdvertisedPeerAddr()):
+		return usage.Errorf("--peers lists this broker's address %s with another ID than its "+
+			"--node-id %d; correct one of them", c.AdvertisedPeerAddr(), c.NodeID)
 	case (k.Cert == "") != (k.Key == "") || (k.Cert == "") != (k.CA == ""):
 		return usage.Errorf("--peer-cert, --peer-key and --peer-ca go together; give all three")
 	case checkReachable("", c.AdvertisedPeerAddr()) != nil:

@@ -29,3 +29,20 @@ func TestOnlyBrokersRejectPeriodicFsync(t *testing.T) {
 		}
 	}
 }
+
+func TestABrokerNeedNotBeInPeers(t *testing.T) {
+	for flags, want := range map[string]string{
+		"--peer-addr 127.0.0.1:4":                                "",
+		"--peer-addr 0.0.0.0:9093 --advertised-peer-addr d:9093": "",
+		"--peer-addr 0.0.0.0:9093":                               "set --advertised-peer-addr",
+		"--peer-addr 127.0.0.1:2":                                "address 127.0.0.1:2 with another ID than its --node-id 4",
+	} {
+		c, err := configure(t, strings.Fields(flags+" --node-id 4 --peers 1@127.0.0.1:1,2@127.0.0.1:2"), nil)
+		if err != nil {
+			t.Fatalf("%s: %v", flags, err)
+		}
+		if err := c.Check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got error %v, want %q", flags, err, want)
+		}
+	}
+}

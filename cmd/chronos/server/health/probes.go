@@ -20,6 +20,7 @@ type Probes struct {
 	state   atomic.Pointer[string]        // why the server is not ready
 	watcher atomic.Pointer[Watcher]       // nil until Ready is called
 	unready atomic.Pointer[func() string] // see UnreadyWhile
+	behind  atomic.Pointer[func() string] // see OutOfSyncWhile
 }
 
 // NewProbes returns Probes in the state "starting".
@@ -41,24 +42,29 @@ func (p *Probes) Ready(w *Watcher) {
 	p.ready.Store(true)
 }
 
-// UnreadyWhile makes /health/ready, and only that route, respond with 503 while reason returns a
+// UnreadyWhile makes /health/ready and /health/synced respond with 503 while reason returns a
 // text. reason must not block.
 func (p *Probes) UnreadyWhile(reason func() string) { p.unready.Store(&reason) }
+
+// OutOfSyncWhile is like UnreadyWhile, but affects only /health/synced.
+func (p *Probes) OutOfSyncWhile(reason func() string) { p.behind.Store(&reason) }
 
 // Register adds the routes.
 func (p *Probes) Register(mux *http.ServeMux) {
 	mux.Handle("GET /health", p)
 	mux.Handle("GET /health/ready", probe(p.readiness))
+	mux.Handle("GET /health/synced", probe(p.synced))
 	mux.Handle("GET /health/live", probe(p.liveness))
 	mux.HandleFunc("GET /health/details", p.serveDetails)
 }
 
-// StatusOnly returns a handler for the three probes that leaves out the reasons, which can name
+// StatusOnly returns a handler for the probes that leaves out the reasons, which can name
 // topics, groups and files.
 func (p *Probes) StatusOnly() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /health", withoutReasons(p.health))
 	mux.Handle("GET /health/ready", withoutReasons(p.readiness))
+	mux.Handle("GET /health/synced", withoutReasons(p.synced))
 	mux.Handle("GET /health/live", withoutReasons(p.liveness))
 	return mux
 }
@@ -119,14 +125,28 @@ func Line(c condition.Condition) string {
 	return fmt.Sprintf("%s: %s; %s", c.Name, c.Summary, c.Remedy)
 }
 
-// readiness reports whether clients should be sent here, and another broker may be stopped.
+// readiness reports whether clients should be sent here, and a restart is complete.
 func (p *Probes) readiness() (bool, string) {
 	if ready := p.ready.Load(); !ready {
 		return false, *p.state.Load()
 	}
-	if unready := p.unready.Load(); unready != nil {
-		if reason := (*unready)(); reason != "" {
-			return false, reason
+	return passesWithout(p.unready.Load())
+}
+
+// synced reports whether the server is ready and still in sync, so that another broker may be
+// stopped.
+func (p *Probes) synced() (bool, string) {
+	if ok, text := p.readiness(); !ok {
+		return false, text
+	}
+	return passesWithout(p.behind.Load())
+}
+
+// passesWithout returns the result of a probe that fails if reason, which may be nil, has a text.
+func passesWithout(reason *func() string) (bool, string) {
+	if reason != nil {
+		if text := (*reason)(); text != "" {
+			return false, text
 		}
 	}
 	return true, wordOK

@@ -44,3 +44,22 @@ func TestAServerThatServesCanBeUnready(t *testing.T) {
 		t.Errorf("/health/ready afterwards: %d %q", code, body)
 	}
 }
+
+func TestOnlySyncedFailsOnABrokerThatFallsBehind(t *testing.T) {
+	h, unready, behind := newTestProbes(t), "", ""
+	h.UnreadyWhile(func() string { return unready })
+	h.OutOfSyncWhile(func() string { return behind })
+	if code, body := get(t, h.Probes, "/health/synced"); code != 200 {
+		t.Errorf("in sync: %d %q", code, body)
+	}
+	behind = "it lags"
+	for path, want := range map[string]int{"/health/synced": 503, "/health/ready": 200, "/health": 200} {
+		if code, body := get(t, h.Probes, path); code != want {
+			t.Errorf("%s: %d %q", path, code, body)
+		}
+	}
+	unready, behind = "the disk hangs", ""
+	if code, body := get(t, h.Probes, "/health/synced"); code != 503 || body != unready {
+		t.Errorf("in sync, but not ready: %d %q", code, body)
+	}
+}

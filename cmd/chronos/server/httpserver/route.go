@@ -34,6 +34,7 @@ func routes(o *Options) []route {
 		{"GET /health", reasonsNeedDescribe, probes},
 		{"GET /health/live", reasonsNeedDescribe, probes},
 		{"GET /health/ready", reasonsNeedDescribe, probes},
+		{"GET /health/synced", reasonsNeedDescribe, probes},
 		{"GET /health/details", needsDescribe, probes},
 		{"GET /metrics", needsDescribe, metrics},
 		{"/v1/", unchecked, o.API}, // Each route of the API has a check of its own.
