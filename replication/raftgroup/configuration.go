@@ -15,10 +15,9 @@ import (
 // configurationAfter returns the Raft configuration that results from applying list to members. It
 // returns an error for an invalid configuration or change, on which the Raft library would panic.
 func configurationAfter(members *pb.ConfState, list []*mark) (*pb.ConfState, error) {
-	c := confchange.Changer{Tracker: tracker.MakeProgressTracker(inflightMax, 0)}
+	c, err := changerOf(members)
 	t := &c.Tracker
-	var err error
-	if t.Config, t.Progress, err = confchange.Restore(c, members); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("invalid members: %w", err)
 	}
 	for _, m := range list {
@@ -46,6 +45,28 @@ func configurationAfter(members *pb.ConfState, list []*mark) (*pb.ConfState, err
 		return nil, fmt.Errorf("%d members exceed the limit of %d", len(t.Progress), peersMax)
 	}
 	return t.ConfState(), nil
+}
+
+// changerOf returns a Changer that starts from members. It adds the learners itself, because
+// confchange.Restore copies the whole configuration for each of them.
+func changerOf(members *pb.ConfState) (c confchange.Changer, err error) {
+	c.Tracker = tracker.MakeProgressTracker(inflightMax, 0)
+	t := &c.Tracker
+	t.Config, t.Progress, err = confchange.Restore(c, &pb.ConfState{
+		Voters: members.Voters, VotersOutgoing: members.VotersOutgoing,
+		LearnersNext: members.LearnersNext, AutoLeave: members.AutoLeave,
+	})
+	if err != nil || len(members.Learners) == 0 {
+		return c, err
+	}
+	t.Learners = map[uint64]struct{}{}
+	for _, id := range members.Learners {
+		if id == 0 || t.Progress[id] != nil || len(members.Voters) == 0 {
+			return c, fmt.Errorf("member %d cannot be a learner", id)
+		}
+		t.Learners[id], t.Progress[id] = struct{}{}, &tracker.Progress{IsLearner: true}
+	}
+	return c, nil
 }
 
 // decidingVoters returns a set of voters of which a majority must store the next entry for it to

@@ -15,7 +15,7 @@ const (
 	// votersMax limits the voters of a Raft group.
 	votersMax = 9
 	// MembersMax limits the sum of voters and permanent learners.
-	MembersMax = 48
+	MembersMax = 500
 )
 
 // membership is the desired membership of a Raft group.

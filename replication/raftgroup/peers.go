@@ -63,12 +63,25 @@ func (g *Group) peer(id MemberID) *peer {
 	return g.peers[id]
 }
 
+// isBystander reports whether a member is a learner that is not due for promotion.
+func (g *Group) isBystander(id MemberID) bool {
+	return slices.Contains(g.marks.applied.members.Learners, uint64(id)) &&
+		(g.desired == nil || !slices.Contains(g.desired.voters, id))
+}
+
 // sendHellos sends a Hello to every peer. A removed member continues until it gets a RemovalNotice.
+//
+// Bystanders send each other nothing, so their traffic and the Raft log lengths that they persist
+// do not grow with their number. Neither of them has a vote that the other would have to witness.
 func (g *Group) sendHellos() {
 	if g.health.fault == Removed {
 		return
 	}
-	for _, id := range g.marks.applied.all() {
+	peers := g.marks.applied.all()
+	if g.isBystander(g.o.ID) {
+		peers = slices.DeleteFunc(peers, g.isBystander)
+	}
+	for _, id := range peers {
 		if id != g.o.ID {
 			g.send(id, &Hello{
 				Applied: min(g.marks.applied.index, g.durableCommit), SentAt: g.o.Now(),

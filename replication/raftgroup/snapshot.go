@@ -14,9 +14,10 @@ const (
 	// termsMax limits the term history in a snapshot. The receiver of a snapshot truncates its marks
 	// of older terms unless it knows them to be committed.
 	termsMax = 256
-	// removedMax limits the removed members in a snapshot. A member that has dropped off the list
-	// never gets a RemovalNotice.
-	removedMax = 64
+	// removedKept is how many removed members a snapshot lists, or as many as the Raft group has
+	// members if that is more. A member that has dropped off the list never gets a RemovalNotice. An
+	// older version, whose Raft groups are smaller, rejects a longer list.
+	removedKept = 64
 )
 
 // RaftSnapshot is the result of applying all marks up to an index: the membership, and each
@@ -91,7 +92,8 @@ func (s *RaftSnapshot) apply(m *mark) {
 	s.members = m.members
 	for _, id := range before {
 		if !s.has(id) {
-			s.removed = appendBounded(s.removed, removedMember{id, s.index}, removedMax)
+			s.removed = appendBounded(s.removed, removedMember{id, s.index},
+				max(removedKept, len(before)))
 		}
 	}
 }
@@ -110,7 +112,12 @@ func (s *RaftSnapshot) all() []MemberID {
 
 func (s *RaftSnapshot) voters() []MemberID   { return memberIDs(s.members.Voters) }
 func (s *RaftSnapshot) learners() []MemberID { return memberIDs(s.members.Learners) }
-func (s *RaftSnapshot) has(id MemberID) bool { return slices.Contains(s.all(), id) }
+
+func (s *RaftSnapshot) has(id MemberID) bool {
+	return slices.ContainsFunc(s.memberLists(), func(ids *[]uint64) bool {
+		return slices.Contains(*ids, uint64(id))
+	})
+}
 
 // isJoint reports whether the configuration is joint.
 func (s *RaftSnapshot) isJoint() bool { return len(s.members.VotersOutgoing) > 0 }

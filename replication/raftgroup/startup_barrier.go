@@ -16,6 +16,9 @@ import (
 // them would lengthen the Raft log and hide the loss. The wait ends after barrierTicks, so that a
 // peer that is down does not block the others.
 //
+// A learner also waits for the other learners, although they normally send it nothing. Its disk may
+// predate its promotion, and a peer that was promoted with it may be the only witness of its votes.
+//
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 
 // startupBarrier tracks the peers that have sent no message since startup.
@@ -34,6 +37,12 @@ const heldMax = 2 * MembersMax
 func (g *Group) initBarrier() {
 	if !mutant.On(mutant.BarrierSkipped) {
 		g.barrier.unheard = without(g.marks.possibleMembers(), []MemberID{g.o.ID})
+	}
+	if mutant.On(mutant.LearnerAwaitsOnlyVoters) {
+		voters := g.marks.decidingVoters()
+		if !slices.Contains(voters, g.o.ID) {
+			g.barrier.unheard = voters
+		}
 	}
 }
 

@@ -41,7 +41,8 @@ func (g *Group) isFaulty(id MemberID) bool {
 	if id == g.o.ID {
 		return g.health.fault >= Corrupt
 	}
-	return g.peer(id).condition >= Corrupt
+	p := g.peers[id]
+	return p != nil && p.condition >= Corrupt
 }
 
 func (g *Group) isReachable(id MemberID) bool { return id == g.o.ID || g.peer(id).isAlive(g.now) }

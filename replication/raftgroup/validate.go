@@ -144,7 +144,7 @@ func (g *Group) validatePosition(id PartitionID, at Position) error {
 
 // validateSnapshot checks the snapshot in a SnapshotResponse.
 func (g *Group) validateSnapshot(s *RaftSnapshot) error {
-	if s.index > indexMax || s.term() == 0 || len(s.terms) > termsMax || len(s.removed) > removedMax {
+	if s.index > indexMax || s.term() == 0 || len(s.terms) > termsMax || len(s.removed) > peersMax {
 		return invalid("snapshot has index %d, %d terms and %d removed members", s.index, len(s.terms),
 			len(s.removed))
 	}
