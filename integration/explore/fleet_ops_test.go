@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -251,7 +252,14 @@ func (o *scenario) cutLinks() {
 }
 
 // isOfMetadata reads the head of a frame: see replication/cluster/FORMAT.md.
-func (f *frame) isOfMetadata() bool { return f.data[1] == 1 && f.data[3+int(f.data[2])+2] == 0 }
+func (f *frame) isOfMetadata() bool {
+	rest := f.data[3+int(f.data[2]):]
+	for range 2 { // the sender's node ID and disk incarnation
+		_, n := binary.Uvarint(rest)
+		rest = rest[n:]
+	}
+	return f.data[1] == 1 && rest[0] == 0
+}
 
 func (o *scenario) startOne() {
 	for _, m := range o.machines {

@@ -16,7 +16,7 @@ import (
 
 const (
 	acceptedMax    = queuesMax
-	handshakesMax  = 128
+	handshakesMax  = addressesMax // all brokers dial one that has just started
 	prefaceTimeout = 5 * time.Second
 	acceptPause    = 50 * time.Millisecond
 	lingerBytes    = 64 << 10 // the most that is read and discarded from a rejected connection

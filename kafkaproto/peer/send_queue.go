@@ -12,8 +12,10 @@ const (
 	bulkBytesMax   = 64 << 20 // per queue; an empty queue accepts a frame of any size
 	urgentBytesMax = 8 << 20
 	queueFramesMax = 16 << 10
-	addressesMax   = 256 // each has an urgent and a bulk queue
-	queuesMax      = 2 * addressesMax
+	// addressesMax leaves room for a former address of each broker in the largest cluster. Each
+	// address has an urgent and a bulk queue.
+	addressesMax = 512
+	queuesMax    = 2 * addressesMax
 
 	// An idle queue without a connection is removed after idleMax. A connected queue stays until it is
 	// evicted, because its connection detects when the peer goes down.

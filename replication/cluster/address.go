@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -17,8 +16,12 @@ import (
 // reconnects a broker whose address has changed. This file makes sure that such a heartbeat
 // arrives.
 
-// searchTicks is the interval between searches for missing brokers.
-const searchTicks ticks = 5
+const (
+	// searchTicks is the interval between searches for missing brokers.
+	searchTicks ticks = 5
+	// reportedAddrsMax limits the addresses of other brokers in one heartbeat.
+	reportedAddrsMax = 8
+)
 
 // contacts tracks brokers that are not, or not yet, members of this broker's cluster.
 type contacts struct {
@@ -46,72 +49,99 @@ func (b *Broker) addrOf(node int32) string {
 	return b.o.Peers[node]
 }
 
-// search sends a heartbeat to every other address at which a missing broker might be: the seeds,
-// the address in the metadata, and the addresses that other brokers report. It also sets own.Addrs.
-// Only the heartbeat loop calls it.
-func (b *Broker) search(own *brokerStatus, all map[int32]*brokerStatus, now ticks) {
-	alive := maps.Clone(all)
-	maps.DeleteFunc(alive, func(_ int32, n *brokerStatus) bool { return now >= n.aliveUntil })
-	own.Addrs = addrsToReport(alive)
+// search returns every other address at which a missing broker might be: the seeds, the address in
+// the metadata, and the addresses that other brokers report. Only the heartbeat loop calls it.
+func (b *Broker) search(all map[int32]*brokerStatus, now ticks) []string {
 	if now < b.contacts.nextSearch || mutant.On(mutant.MovedNotSought) {
-		return
+		return nil
 	}
 	b.contacts.nextSearch = now + searchTicks
-	missing := b.missingBrokers()
-	if len(missing) == 0 && len(alive) > 0 {
-		return
+	image, missing, addrs := b.store.Image(), b.missingBrokers(), b.seeds()
+	isAlone := true
+	for _, n := range all {
+		if !n.isAlive(now) {
+			continue
+		}
+		isAlone = false
+		for node, addr := range n.Addrs {
+			if _, isMissing := slices.BinarySearch(missing, node); isMissing {
+				addrs = append(addrs, addr)
+			}
+		}
 	}
-	image, addrs := b.store.Image(), b.seeds()
+	if len(missing) == 0 && !isAlone {
+		return nil
+	}
 	for _, node := range missing {
 		if known := image.Broker(node); known != nil {
 			addrs = append(addrs, known.PeerAddr)
 		}
-		for _, n := range alive {
-			addrs = append(addrs, n.Addrs[node])
-		}
 	}
 	slices.Sort(addrs)
-	for _, addr := range slices.Compact(addrs) {
-		if addr != b.o.PeerAddr && len(b.nodesAt(addr)) == 0 {
-			b.sendJSON(addr, frameHeartbeat, own)
-		}
-	}
+	return slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool {
+		return addr == b.o.PeerAddr || len(b.nodesAt(addr)) > 0
+	})
 }
 
 // addrsToReport returns the addresses of live brokers from which some other live broker gets no
-// heartbeats. The result is empty in a healthy cluster.
-func addrsToReport(alive map[int32]*brokerStatus) map[int32]string {
-	addrs := map[int32]string{}
-	for other, n := range alive {
-		for node, missed := range alive {
-			if node != other && !slices.Contains(n.Reachable, node) {
-				addrs[node] = missed.PeerAddr
-			}
+// heartbeats. The result is empty in a healthy cluster. A broker that has just started misses all
+// others, so each heartbeat has only a part of the addresses, which turn selects.
+func addrsToReport(all map[int32]*brokerStatus, alive []int32, turn int) map[int32]string {
+	isMissed := make([]bool, len(alive))
+	for _, other := range alive {
+		n := all[other]
+		for i, node := range alive {
+			isMissed[i] = isMissed[i] || node != other && !n.reaches(node)
 		}
+	}
+	var missed []int32
+	for i, node := range alive {
+		if isMissed[i] {
+			missed = append(missed, node)
+		}
+	}
+	addrs := map[int32]string{}
+	for _, node := range takeTurn(missed, reportedAddrsMax, turn) {
+		addrs[node] = all[node].PeerAddr
 	}
 	return addrs
 }
 
-// nodesAt returns the other brokers that are believed to be at addr.
+// takeTurn returns at most n items of list. Successive turns go through the whole list.
+func takeTurn[T any](list []T, n, turn int) []T {
+	if len(list) <= n {
+		return list
+	}
+	first := turn % len(list) * n % len(list)
+	return slices.Concat(list[first:], list[:first])[:n]
+}
+
+// nodesAt returns the other brokers that are believed to be at addr, in order.
 func (b *Broker) nodesAt(addr string) (nodes []int32) {
+	add := func(node int32, at string) {
+		if at == addr && node != b.o.Node {
+			nodes = append(nodes, node)
+		}
+	}
 	if !b.isOpen.Load() {
 		for node, at := range b.o.Peers {
-			if at == addr && node != b.o.Node {
-				nodes = append(nodes, node)
-			}
+			add(node, at)
 		}
 		return nodes
 	}
+	image := b.store.Image()
 	b.mu.Lock()
-	nodes = slices.Collect(maps.Keys(b.mu.statuses))
-	b.mu.Unlock()
-	for _, known := range b.store.Image().Brokers() {
-		nodes = append(nodes, known.Node)
+	defer b.mu.Unlock()
+	for node, n := range b.mu.statuses {
+		add(node, n.PeerAddr)
+	}
+	for known := range image.EachBroker() {
+		if b.mu.statuses[known.Node] == nil { // The order of precedence is that of addrOf.
+			add(known.Node, cmp.Or(b.o.Peers[known.Node], known.PeerAddr))
+		}
 	}
 	slices.Sort(nodes)
-	return slices.DeleteFunc(slices.Compact(nodes), func(node int32) bool {
-		return node == b.o.Node || b.addrOf(node) != addr
-	})
+	return nodes
 }
 
 // introduction is a one-way handshake that identifies a broker. It is sent on each connection that

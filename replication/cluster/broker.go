@@ -41,6 +41,7 @@ type Broker struct {
 	calls  calls
 
 	contacts contacts
+	pace     heartbeatPace
 
 	elections atomic.Int64 // elections won, counted by the heartbeat loop
 
@@ -192,7 +193,7 @@ func (b *Broker) Tick() {
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Group().Tick() })
 	now := ticks(b.ticks.Add(1))
 	if now%heartbeatTicks == 0 {
-		b.needsHeartbeat.Store(true)
+		b.pace.isPeriodicDue.Store(true)
 	}
 	b.heartbeater.signal()
 	if b.isSteering() {
@@ -209,27 +210,14 @@ func (b *Broker) Tick() {
 // heartbeat sends this broker's status to all others if it is due, publishes a new View, fails RPCs
 // that have timed out or whose target is unreachable, and wakes goroutines that wait on Changed.
 func (b *Broker) heartbeat() {
-	isDue := b.needsHeartbeat.Swap(false)
+	if !b.pace.mayRun(b.now(), b.store.Image().BrokerCount()) {
+		return
+	}
 	now, own := b.now(), b.localStatus()
 	b.mu.Lock()
 	all := maps.Clone(b.mu.statuses)
 	b.mu.Unlock()
-	if isDue {
-		own.Reachable = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(node int32) bool {
-			return now >= all[node].aliveUntil
-		})
-		b.search(own, all, now)
-		nodes := slices.Collect(maps.Keys(all))
-		for _, known := range b.store.Image().Brokers() {
-			nodes = append(nodes, known.Node)
-		}
-		slices.Sort(nodes)
-		for _, node := range slices.Compact(nodes) {
-			if node != b.o.Node {
-				b.sendJSON(b.addrOf(node), frameHeartbeat, own)
-			}
-		}
-	}
+	b.sendHeartbeats(own, all, now)
 	all[b.o.Node] = own
 	view := viewOf(b.applied.Load(), b.o.Node, all, now)
 	view.carryOver(b.View())

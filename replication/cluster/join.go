@@ -39,6 +39,8 @@ const (
 	// listenRounds is how long an empty broker listens before it bootstraps a cluster. That is
 	// enough for a peer to time out a dial to the machine that was down, redial and send a heartbeat.
 	listenRounds = 30
+	// joinRequestsMax limits the join requests of one round. Further addresses take turns.
+	joinRequestsMax = smallBrokersMax
 	// clockSkewMax is how far a new broker's clock may be from the nearest clock of another broker.
 	clockSkewMax = 10 * time.Second
 )
@@ -125,7 +127,8 @@ func (b *Broker) Join(ctx context.Context, disk Disk, hasData bool) (JoinResult,
 			// broker.
 			b.sendJSON(b.o.PeerAddr, frameJoinRequest, &joinRequest{Broker: b.registration(0)})
 		}
-		if err := b.sendJoinRequests(ctx, !hasData && clusterAmong(responses) != ""); err != nil {
+		register := !hasData && clusterAmong(responses) != ""
+		if err := b.sendJoinRequests(ctx, round, register); err != nil {
 			return 0, err
 		}
 	}
@@ -165,15 +168,15 @@ func (b *Broker) discovered() []string {
 	return slices.Sorted(maps.Values(b.contacts.discovered))
 }
 
-// sendJoinRequests sends one round of requests to all seeds and discovered brokers, then pauses.
-func (b *Broker) sendJoinRequests(ctx context.Context, register bool) error {
+// sendJoinRequests sends one round of requests to the seeds and discovered brokers, then pauses.
+func (b *Broker) sendJoinRequests(ctx context.Context, round int, register bool) error {
 	isNamed := len(b.o.Join) > 0
 	for node, resp := range b.joinResponses() {
 		isNamed = isNamed || b.o.Peers[node] != "" && resp.clusterID != ""
 	}
 	addrs := append(b.seeds(), b.discovered()...)
 	slices.Sort(addrs)
-	for _, addr := range slices.Compact(addrs) {
+	for _, addr := range takeTurn(slices.Compact(addrs), joinRequestsMax, int(b.o.Node)+round) {
 		b.sendJSON(addr, frameJoinRequest, &joinRequest{
 			Broker: b.registration(0), Register: register, AcceptsLoss: b.o.AcceptLoss,
 			Level:        metadata.FeatureLevel,
@@ -203,7 +206,7 @@ func (b *Broker) checkRejoin(ctx context.Context, self identity) error {
 	}
 	foreign := ""
 	for round := 0; round < rejoinRounds && len(b.seeds()) > 0; round++ {
-		if err := b.sendJoinRequests(ctx, false); err != nil {
+		if err := b.sendJoinRequests(ctx, round, false); err != nil {
 			return err
 		}
 		for _, resp := range b.joinResponses() {

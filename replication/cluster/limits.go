@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -14,11 +15,32 @@ import (
 
 const (
 	// BrokersMax limits the cluster size, because every broker is a member of the metadata Raft group.
+	// A disk that replaces another adds a member for a while.
 	BrokersMax = raftgroup.MembersMax / 2
+	// smallBrokersMax replaces BrokersMax below metadata.ScaleLevel.
+	smallBrokersMax = 24
 	// GroupsMax limits the Raft groups on one broker, including the metadata Raft group. Each costs a
 	// goroutine, a Raft log and idle traffic. Below metadata.ScaleLevel it limits the whole cluster.
 	GroupsMax = 256
 )
+
+// hasSmallLimits reports whether an older broker may still be part of the cluster.
+func hasSmallLimits(image *metadata.Image) bool {
+	return image.Level() < metadata.ScaleLevel && !mutant.On(mutant.LimitsIgnoreLevel)
+}
+
+// checkRoomForBroker returns an error if the cluster cannot have one more broker.
+func checkRoomForBroker(image *metadata.Image) error {
+	switch n := image.BrokerCount(); {
+	case n >= BrokersMax:
+		return fmt.Errorf("the cluster already has the maximum of %d brokers", BrokersMax)
+	case n >= smallBrokersMax && hasSmallLimits(image):
+		return fmt.Errorf("the cluster already has the maximum of %d brokers for feature level %d; to "+
+			"allow %d, upgrade all brokers and run chronos cluster upgrade", smallBrokersMax,
+			image.Level(), BrokersMax)
+	}
+	return nil
+}
 
 // ErrTooManyGroups means that a change would exceed GroupsMax. Nothing was changed.
 var ErrTooManyGroups = errors.New("too many replica groups")
@@ -30,7 +52,7 @@ func CheckGroupLimit(image *metadata.Image) error { return CheckGroupGrowth(nil,
 // CheckGroupGrowth is CheckGroupLimit, except that a broker may keep the Raft groups that it has in
 // before, which may be nil.
 func CheckGroupGrowth(before, image *metadata.Image) error {
-	if image.Level() < metadata.ScaleLevel {
+	if hasSmallLimits(image) {
 		if !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			return g.ID >= GroupsMax
 		}) {
@@ -53,14 +75,14 @@ func CheckGroupGrowth(before, image *metadata.Image) error {
 // GroupsByBroker counts the Raft members that each broker hosts.
 func GroupsByBroker(image *metadata.Image) map[int32]int {
 	hosted := map[int32]int{}
-	for _, b := range image.Brokers() {
+	for b := range image.EachBroker() {
 		hosted[b.Node] = 1 // Every broker is a voter or a learner of the metadata Raft group.
 	}
 	for _, g := range image.ReplicaGroups() {
 		if g.ID == metadata.MetadataGroup {
 			continue
 		}
-		for _, m := range g.Members {
+		for _, m := range g.AllMembers() {
 			hosted[m.Node]++
 		}
 	}

@@ -46,7 +46,7 @@ func validNext(image *metadata.Image, commands ...metadata.Command) error {
 	return validProposal(image, &metadata.Proposal{After: image.Version(), Commands: commands})
 }
 
-func TestTheLimitOnGroupsIsPerBrokerFromLevel3(t *testing.T) {
+func TestGroupsAreLimitedPerBrokerFromLevel3(t *testing.T) {
 	for _, c := range []struct {
 		level int
 		node  int32
@@ -87,5 +87,29 @@ func TestABrokerBeyondTheLimitOnGroupsBlocksNoOtherChange(t *testing.T) {
 	}
 	if err := validNext(image, groupsOn(image, 1, 1)); !errors.Is(err, ErrTooManyGroups) {
 		t.Errorf("one more Raft group on the full broker: %v", err)
+	}
+}
+
+func TestTheLimitOnBrokersRisesWithLevel3(t *testing.T) {
+	for _, c := range []struct {
+		level   int
+		brokers int32
+		want    string
+	}{
+		{2, smallBrokersMax - 1, ""},
+		{2, smallBrokersMax, "run chronos cluster upgrade"},
+		{3, BrokersMax - 1, ""},
+		{3, BrokersMax, "maximum of 250 brokers"},
+	} {
+		image := clusterAt(t, c.level, c.brokers)
+		added, _ := planRegistration(image, modelBroker(c.brokers+1))
+		if err := validNext(image, added...); (err != nil) != (c.want != "") ||
+			err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+		replaced, _ := planRegistration(image, modelBroker(2))
+		if err := validNext(image, replaced...); err != nil {
+			t.Errorf("%+v: a new disk for a registered broker: %v", c, err)
+		}
 	}
 }

@@ -159,7 +159,7 @@ func (m *model) statuses() map[int32]*brokerStatus {
 		}
 	}
 	for i, node := range alive {
-		all[node].Reachable = slices.Concat(alive[:i], alive[i+1:])
+		all[node].setReachable(image.Level(), slices.Concat(alive[:i], alive[i+1:]))
 	}
 	for _, g := range image.ReplicaGroups() {
 		l, members := m.truth[g.ID], g.Nodes()
@@ -212,6 +212,7 @@ func (m *model) receive(frames [][]byte) {
 // real broker's heartbeat has no Raft groups.
 func (m *model) makeView() *View {
 	m.b.needsHeartbeat.Store(false)
+	m.b.pace.runs = 0
 	m.b.heartbeat()
 	return m.b.View()
 }

@@ -110,6 +110,7 @@ func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Bootstr
 func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 	image, joiner := b.store.Image(), &req.Broker
 	known, taken := image.Broker(joiner.Node), b.addressTaken(image, joiner)
+	noRoom := checkRoomForBroker(image)
 	b.recordJoinAttempt(joiner)
 	switch {
 	case isTooOld(image, req, resp):
@@ -130,9 +131,9 @@ func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 			image.ClusterID(), joiner.PeerAddr, joiner.Node)
 	case taken != "":
 		resp.Rejection = taken
-	case known == nil && len(image.Brokers()) >= BrokersMax:
-		resp.Rejection, resp.IsFinal = fmt.Sprintf("the cluster already has the maximum of %d brokers",
-			BrokersMax), true
+	case known == nil && noRoom != nil && !b.Serves(): // The local metadata may be stale.
+	case known == nil && noRoom != nil:
+		resp.Rejection, resp.IsFinal = noRoom.Error(), true
 	case known != nil && b.now() < silenceTicks: // Too soon after startup to know that it is down.
 	case known != nil && !req.AcceptsLoss && isDiskNeeded(image, b.View(), known.Node, resp):
 	case b.isRegistering.CompareAndSwap(false, true):

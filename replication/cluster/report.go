@@ -203,8 +203,10 @@ func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 // the heartbeat has no data yet, and counts as Copying.
 func (v *View) memberState(node int32, id metadata.ReplicaGroupID) MemberState {
 	if s := v.Broker(node); s != nil {
-		if i := slices.IndexFunc(s.Members, func(m MemberState) bool { return m.Group == id }); i >= 0 {
-			return s.Members[i]
+		for i := range s.Members { // slices.IndexFunc would copy each state, many times for each view.
+			if s.Members[i].Group == id {
+				return s.Members[i]
+			}
 		}
 	}
 	return MemberState{Condition: raftgroup.Copying}

@@ -75,11 +75,11 @@ func (m *model) steady() {
 	})
 	m.measure("one second of heartbeats: sending", 3, func() {
 		for range rounds {
+			var addrs []string
 			for node := range all {
-				if node != m.b.o.Node {
-					m.b.sendJSON(m.b.addrOf(node), frameHeartbeat, all[m.b.o.Node])
-				}
+				addrs = append(addrs, m.b.addrOf(node))
 			}
+			m.b.broadcast(addrs, all[m.b.o.Node])
 		}
 	})
 	m.measure("building one view", 20, func() { m.makeView() })

@@ -121,6 +121,7 @@ func (n *brokerStatus) validate(from identity) error {
 	err := cmp.Or(
 		validWord("cluster id", from.ClusterID), validWord("peer address", n.PeerAddr),
 		validToken(n.Token), validNodes("reachable brokers", n.Reachable),
+		validRange("number of runs of reachable brokers", len(n.ReachableRuns), 0, trackedMax),
 		validRange("metadata version", n.Version, 0, math.MaxInt64),
 		validRange("feature level", n.Level, 0, math.MaxInt32),
 		validRange("number of groups", len(n.Groups), 0, BrokersMax*GroupsMax),

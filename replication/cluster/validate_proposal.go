@@ -95,8 +95,8 @@ func validSetBroker(image *metadata.Image, b *metadata.Broker) error {
 	switch known := image.Broker(b.Node); {
 	case known != nil && known.Incarnation == b.Incarnation:
 		return validBroker(b)
-	case known == nil && len(image.Brokers()) >= BrokersMax:
-		return fmt.Errorf("the cluster has %d brokers already", BrokersMax)
+	case known == nil && checkRoomForBroker(image) != nil:
+		return checkRoomForBroker(image)
 	}
 	return cmp.Or(validBroker(b), validIncarnation(image, b.Incarnation, image.NextIncarnation()))
 }

@@ -39,7 +39,12 @@ type brokerStatus struct {
 	DiskHangs    bool             `json:"DiskHangs,omitempty"`
 	IsCatchingUp bool             `json:"IsCatchingUp,omitempty"` // serves, but is not ready
 	Reachable    []int32          `json:"Hears"`                  // brokers whose heartbeats arrive
-	// Addrs has the peer addresses of the brokers in Reachable that some other broker cannot reach.
+	// ReachableRuns has the first and last of further consecutive node IDs whose heartbeats arrive.
+	// Both lists are sorted.
+	ReachableRuns [][2]int32 `json:"HearsRuns,omitempty"`
+	// IsPeriodic is set if no change of status has triggered this heartbeat.
+	IsPeriodic bool `json:"IsPeriodic,omitempty"`
+	// Addrs has the peer addresses of reachable brokers that some other broker cannot reach.
 	Addrs map[int32]string `json:"Addrs,omitempty"`
 
 	// The recipient sets the remaining fields. The sender counts as alive until aliveUntil.
@@ -76,9 +81,9 @@ type MemberState struct {
 // View is an immutable picture of the cluster as one broker sees it: the applied metadata, the live
 // brokers, and the leader and ISR of each Raft group.
 //
-// The heartbeat loop builds a new View on every tick and after incoming heartbeats. Views are not
-// agreed by consensus, so they can be stale and can differ between brokers. A caller that needs
-// proof of leadership must use a Raft read index.
+// The heartbeat loop builds a new View on every tick, and when a heartbeat reports a change. Views
+// are not agreed by consensus, so they can be stale and can differ between brokers. A caller that
+// needs proof of leadership must use a Raft read index.
 type View struct {
 	// Image is the metadata that this broker has applied.
 	Image      *metadata.Image
@@ -237,9 +242,10 @@ func (b *Broker) handleHeartbeat(from metadata.Member, n *brokerStatus) {
 		b.reportDown(from.Node)
 	}
 	if prev == nil || prev.Token != n.Token || prev.aliveUntil <= b.now() {
-		b.needsHeartbeat.Store(true) // Send a heartbeat to the new broker immediately.
+		b.triggerHeartbeat() // Send a heartbeat to the new broker immediately.
+	} else if !n.IsPeriodic { // Otherwise the view of the next tick is soon enough.
+		b.heartbeater.signal()
 	}
-	b.heartbeater.signal()
 }
 
 // Gone reports that no process listens at addr any more. It only speeds up failure detection, which
@@ -276,23 +282,6 @@ func (b *Broker) routeTo(node int32) int32 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return routeAmong(b.mu.statuses, b.o.Node, node, b.now())
-}
-
-func routeAmong(all map[int32]*brokerStatus, self, node int32, now ticks) int32 {
-	isAlive := func(n *brokerStatus) bool { return n != nil && now < n.aliveUntil }
-	if n := all[node]; node == self || isAlive(n) && slices.Contains(n.Reachable, self) {
-		return node
-	}
-	via := NoNode
-	for other, n := range all {
-		if isAlive(n) && slices.Contains(n.Reachable, self) && slices.Contains(n.Reachable, node) {
-			via = max(via, other)
-		}
-	}
-	if via == NoNode && isAlive(all[node]) {
-		return node
-	}
-	return via
 }
 
 // viewOf builds a view from the last heartbeat of each broker.

@@ -3,6 +3,7 @@ package metadata
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -318,6 +319,12 @@ func (m *Image) Brokers() []*Broker {
 		return cmp.Compare(a.Node, b.Node)
 	})
 }
+
+// EachBroker iterates over the registered brokers in no particular order.
+func (m *Image) EachBroker() iter.Seq[*Broker] { return maps.Values(m.brokers) }
+
+// BrokerCount returns the number of registered brokers.
+func (m *Image) BrokerCount() int { return len(m.brokers) }
 
 // ReplicaGroup returns the group of that ID, or nil.
 func (m *Image) ReplicaGroup(id ReplicaGroupID) *ReplicaGroup { return m.replicaGroups[id] }
