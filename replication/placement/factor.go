@@ -6,10 +6,10 @@ import (
 )
 
 // PlanReplicas changes the replication factor of a topic to factor, which must be positive. It
-// returns one move for the topic's partitions in each Raft group that has another factor. A move
-// either only adds replicas or only drops them, and it keeps the preferred leader unless that is
-// down. Where racks allow, it reuses the members of a group that has the new factor, so that the
-// two groups can be merged. The error wraps ErrTooFewBrokers.
+// returns one move for the topic's partitions in each Raft group that has another factor or is a
+// user's list. A move never both adds and drops replicas, and it keeps the preferred leader unless
+// that is down. Where racks allow, it reuses the members of a group that has the new factor, so
+// that the two groups can be merged. The error wraps ErrTooFewBrokers.
 func PlanReplicas(c Cluster, topic [16]byte, factor int) ([]Move, error) {
 	l := newLayout(c)
 	var lists [][]*host
@@ -22,8 +22,7 @@ func PlanReplicas(c Cluster, topic [16]byte, factor int) ([]Move, error) {
 	for _, whole := range l.pieces {
 		p := whole.with(slices.DeleteFunc(slices.Clone(whole.partitions),
 			func(part *PartitionLoad) bool { return part.Topic != topic }))
-		if len(p.partitions) == 0 ||
-			len(p.from) == factor && (p.isUsersList() || p.group.ReplicationFactor == factor) {
+		if len(p.partitions) == 0 || len(p.from) == factor && p.group.ReplicationFactor == factor {
 			continue
 		}
 		if p.to = l.resize(p, factor); len(p.to) < factor {
