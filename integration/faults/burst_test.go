@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
+	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
 const (
@@ -21,37 +22,38 @@ const (
 // as the first are delivered.
 func killInBurst(w *world) {
 	const topic = "burst"
-	w.create(topic)
-	due, cl := time.Now().Add(burstLead+time.Duration(*timers)*burstEach), w.client()
+	w.Create(topic)
+	due, cl := time.Now().Add(burstLead+time.Duration(*timers)*burstEach), w.Client()
 	var writes []history.Write
 	var records []*kgo.Record
 	for n := range *timers {
 		// Partition 0 gets three of every eight records, so that its deliveries last long enough to
 		// interrupt.
 		write := history.Write{Key: history.Key{Number: n}, Partition: max(0, int32(n%8)-2), DueMs: due.UnixMilli()}
-		writes, records = append(writes, write), append(records, recordOf(topic, write.Partition, write.Key, write.DueMs))
+		writes = append(writes, write)
+		records = append(records, workload.RecordOf(topic, write.Partition, write.Key, write.DueMs))
 		if len(records) == burstChunk || n == *timers-1 {
-			w.produceAll(cl, records)
+			w.ProduceAll(cl, records)
 			records = nil
 		}
 	}
 	node := w.Leader(topic, 0)
-	w.logStep("%d records are due in %s", *timers, time.Until(due).Round(time.Millisecond))
+	w.LogStep("%d records are due in %s", *timers, time.Until(due).Round(time.Millisecond))
 	time.Sleep(time.Until(due))
 	var shown int64
 	for shown == 0 && time.Since(due) < *timeout {
-		shown = endsOf(w.Broker(node).Addr(), topic, partitionEpoch{0, -1})[0]
+		shown, _ = workload.HighWatermark(w.Broker(node).Addr(), topic)
 	}
 	w.checkPeakMemory(node)
-	w.logStep("broker %d is killed, with %d of %d delivered in partition 0", node, shown, *timers*3/8)
+	w.LogStep("broker %d is killed, with %d of %d delivered in partition 0", node, shown, *timers*3/8)
 	w.Broker(node).Kill()
-	w.awaitProgress()
+	w.AwaitProgress()
 	w.Broker(node).Up()
-	w.awaitHealthy()
-	_, reads := w.awaitWritten(topic, writes)
-	w.check(oracleError("D", history.Duplicate(reads)), oracleError("P", history.Phantom(writes, reads)),
-		oracleError("S", history.Early(reads)), oracleError("O", history.OutOfOrder(reads)))
-	w.Logf("the burst, %s", lateness(reads))
+	w.AwaitHealthy()
+	_, reads := w.AwaitWritten(topic, writes)
+	w.Check(workload.OracleError("D", history.Duplicate(reads)), workload.OracleError("P", history.Phantom(writes, reads)),
+		workload.OracleError("S", history.Early(reads)), workload.OracleError("O", history.OutOfOrder(reads)))
+	w.Logf("the burst, %s", workload.Lateness(reads))
 	for _, node := range nodes {
 		w.checkPeakMemory(node)
 	}

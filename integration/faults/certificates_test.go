@@ -13,16 +13,16 @@ import (
 func (w *world) certificates() []string {
 	const year = 365 * 24 * time.Hour
 	dir := w.TempDir()
-	write := func(name string, text []byte) { w.must(os.WriteFile(filepath.Join(dir, name), text, 0o600)) }
+	write := func(name string, text []byte) { w.Must(os.WriteFile(filepath.Join(dir, name), text, 0o600)) }
 	authority, err := certs.NewAuthority("authority", time.Now(), year)
-	w.must(err)
+	w.Must(err)
 	write("ca", authority.Cert)
 	for _, node := range nodes {
 		pair, err := authority.Issue(certs.Request{
 			Usage: certs.Peer, Name: fmt.Sprint("broker ", node), Hosts: []string{w.network.Host(node)},
 			Now: time.Now(), ValidFor: year,
 		})
-		w.must(err)
+		w.Must(err)
 		write(fmt.Sprint("cert", node), pair.Cert)
 		write(fmt.Sprint("key", node), pair.Key)
 	}

@@ -40,11 +40,11 @@ func TestClients(t *testing.T) {
 		}}},
 	}
 	for _, k := range workers {
-		w.create(k.name)
-		w.create(k.name + "-txn")
+		w.Create(k.name)
+		w.Create(k.name + "-txn")
 		var err error
 		k.Process, err = k.launch.Spawn()
-		w.must(err)
+		w.Must(err)
 		t.Cleanup(k.Kill)
 	}
 	w.awaitWorkers(workers)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/workload"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -32,7 +33,7 @@ func (w *world) files(node int32, patterns ...string) (paths []string) {
 	w.Helper()
 	for _, pattern := range patterns {
 		found, err := filepath.Glob(filepath.Join(w.Broker(node).DataDir(), pattern))
-		w.must(err)
+		w.Must(err)
 		paths = append(paths, slices.DeleteFunc(found, func(path string) bool {
 			info, err := os.Stat(path)
 			return err != nil || info.Size() == 0
@@ -47,16 +48,16 @@ func (w *world) files(node int32, patterns ...string) (paths []string) {
 // segments returns a glob pattern for the partition log segments of the events topic.
 func (w *world) segments(partition string) string {
 	w.Helper()
-	m, err := harness.Metadata(w.Broker(w.Controller()).Addr(), events)
-	w.must(err)
+	m, err := harness.Metadata(w.Broker(w.Controller()).Addr(), workload.Events)
+	w.Must(err)
 	return fmt.Sprintf("topics/%s-%s/*.log", metadata.TopicID(m.Topics[0].TopicID), partition)
 }
 
 func (w *world) edit(path string, change func(data []byte) []byte) {
 	w.Helper()
 	data, err := os.ReadFile(path)
-	w.must(err)
-	w.must(os.WriteFile(path, change(data), 0o600))
+	w.Must(err)
+	w.Must(os.WriteFile(path, change(data), 0o600))
 }
 
 // batchesIn splits a segment into batches and returns the position after the last one. Preallocated
@@ -77,9 +78,9 @@ func batchesIn(data []byte) (batches [][]byte, end int) {
 func tearTail(w *world) {
 	pattern := w.segments("*")
 	// Restart first, because until then most records are only in the journal.
-	node := w.Leader(events, 0)
+	node := w.Leader(workload.Events, 0)
 	w.Broker(node).Restart()
-	w.awaitHealthy()
+	w.AwaitHealthy()
 	for range *rounds {
 		w.Broker(node).Kill()
 		var kept []int
@@ -94,9 +95,9 @@ func tearTail(w *world) {
 				return data[:end-size+kept[len(kept)-1]]
 			})
 		}
-		w.logStep("broker %d is killed, and its last batches are truncated to %v bytes", node, kept)
+		w.LogStep("broker %d is killed, and its last batches are truncated to %v bytes", node, kept)
 		w.Broker(node).Up()
-		w.awaitHealthy()
+		w.AwaitHealthy()
 	}
 }
 
@@ -105,9 +106,9 @@ func tearTail(w *world) {
 func (w *world) corruptSegment(node int32, corrupt func(data []byte)) {
 	w.Helper()
 	pattern := w.segments("0*")
-	w.await(func() error {
-		if r, err := w.readReplica(node, events, 0); err != nil || len(r.raw) < 3*blockBytes {
-			return errors.Join(fmt.Errorf("partition 0 has only %d bytes", len(r.raw)), err)
+	w.Await(func() error {
+		if r, err := w.ReadReplica(node, workload.Events, 0); err != nil || len(r.Raw) < 3*blockBytes {
+			return errors.Join(fmt.Errorf("partition 0 has only %d bytes", len(r.Raw)), err)
 		}
 		return nil
 	})
@@ -116,7 +117,7 @@ func (w *world) corruptSegment(node int32, corrupt func(data []byte)) {
 		corrupt(data)
 		return data
 	})
-	w.logStep("partition 0 is corrupt at broker %d", node)
+	w.LogStep("partition 0 is corrupt at broker %d", node)
 	w.Broker(node).Up()
 }
 
@@ -131,53 +132,53 @@ func (w *world) flipInBatch(data []byte) {
 func (w *world) awaitRebuild(node int32) {
 	w.Helper()
 	started := time.Now()
-	w.await(func() error {
-		_, err := w.readReplica(node, events, 0)
+	w.Await(func() error {
+		_, err := w.ReadReplica(node, workload.Events, 0)
 		return err
 	})
-	w.await(func() error {
+	w.Await(func() error {
 		if !strings.Contains(w.Broker(node).Logs(), rebuildLog) {
 			return fmt.Errorf("broker %d serves the partition, but its log lacks: %s", node, rebuildLog)
 		}
 		return nil
 	})
-	w.logStep("broker %d has rebuilt its replica after %s", node, time.Since(started).Round(time.Millisecond))
+	w.LogStep("broker %d has rebuilt its replica after %s", node, time.Since(started).Round(time.Millisecond))
 }
 
 func zeroBlock(w *world) {
-	node := w.Leader(events, 0)
+	node := w.Leader(workload.Events, 0)
 	w.corruptSegment(node, func(data []byte) { clear(data[blockBytes : 2*blockBytes]) })
 	w.awaitRebuild(node)
-	w.awaitHealthy()
+	w.AwaitHealthy()
 	w.killAndRestart(othersThan(node)[0])
 }
 
 // flipThenLead corrupts the replica that regains the leadership after its restart. A consumer must
 // still get all records.
 func flipThenLead(w *world) {
-	node := w.Leader(events, 0)
+	node := w.Leader(workload.Events, 0)
 	w.corruptSegment(node, w.flipInBatch)
-	w.await(func() error {
-		if leader := w.Leader(events, 0); leader != node && !strings.Contains(w.Broker(node).Logs(), rebuildLog) {
+	w.Await(func() error {
+		if leader := w.Leader(workload.Events, 0); leader != node && !strings.Contains(w.Broker(node).Logs(), rebuildLog) {
 			return fmt.Errorf("broker %d leads, not %d", leader, node)
 		}
 		return nil
 	})
-	w.must(oracleError("V", w.reread(*timeout)))
+	w.Must(workload.OracleError("V", w.reread(*timeout)))
 	w.awaitRebuild(node)
 }
 
 // flipAndKill corrupts one replica and kills another, which leaves one intact replica running. The
 // partition may be unavailable meanwhile, but all replicas must end up with the intact data.
 func flipAndKill(w *world) {
-	killed := w.Leader(events, 0)
+	killed := w.Leader(workload.Events, 0)
 	corrupted := othersThan(killed)[0]
 	w.corruptSegment(corrupted, w.flipInBatch)
 	w.AwaitInSync()
 	w.Broker(killed).Kill()
-	_, err := w.readReplica(corrupted, events, 0)
-	w.logStep("broker %d is killed; a fetch from broker %d returns: %v", killed, corrupted, err)
-	w.logStep("a consumer from the start: %v", w.reread(*hold))
+	_, err := w.ReadReplica(corrupted, workload.Events, 0)
+	w.LogStep("broker %d is killed; a fetch from broker %d returns: %v", killed, corrupted, err)
+	w.LogStep("a consumer from the start: %v", w.reread(*hold))
 	if strings.Contains(w.Broker(corrupted).Logs(), rebuildLog) {
 		w.Errorf("L: broker %d logged '%s' while only one other replica was running", corrupted, rebuildLog)
 	}
@@ -188,22 +189,20 @@ func flipAndKill(w *world) {
 // reread consumes partition 0 of events up to the committed offset of the readers group. The
 // tracker checks each record.
 func (w *world) reread(within time.Duration) error {
-	w.tracker.Lock()
-	end := w.tracker.committed[0]
-	w.tracker.Unlock()
-	cl := w.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{events: {0: kgo.NewOffset().AtStart()}}))
+	end := w.Tracker.Committed()[0]
+	cl := w.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{workload.Events: {0: kgo.NewOffset().AtStart()}}))
 	defer cl.Close()
 	defer time.AfterFunc(within, cl.Close).Stop()
 	for next := int64(0); next < end; {
-		fetches := cl.PollFetches(w.others.ctx)
+		fetches := cl.PollFetches(w.Ctx)
 		if fetches.IsClientClosed() {
 			return fmt.Errorf("it has read %d of %d records after %s", next, end, within)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if r.Offset != next {
-				w.tracker.violation("L: a consumer got offset %d, want %d", r.Offset, next)
+				w.Tracker.Violation("L: a consumer got offset %d, want %d", r.Offset, next)
 			}
-			w.tracker.recordRead(r)
+			w.Tracker.RecordRead(r)
 			next = r.Offset + 1
 		})
 	}
@@ -213,7 +212,7 @@ func (w *world) reread(within time.Duration) error {
 // flipInOtherFiles flips a bit in all files of one class at a time. The broker must rebuild derived
 // files. For the other classes it may refuse to start, and the test then wipes its disk.
 func flipInOtherFiles(w *world) {
-	node := w.Leader(events, 0)
+	node := w.Leader(workload.Events, 0)
 	for _, class := range []struct {
 		patterns  []string
 		isDerived bool
@@ -230,7 +229,7 @@ func flipInOtherFiles(w *world) {
 		for _, path := range w.files(node, class.patterns...) {
 			w.edit(path, flipInMiddle)
 		}
-		w.logStep("flipped in %q at broker %d", class.patterns, node)
+		w.LogStep("flipped in %q at broker %d", class.patterns, node)
 		// A broker that finds its schedule index corrupt exits, and rebuilds the index at the next start.
 		if starts := w.staysUp(s); !starts && !w.staysUp(s) {
 			if class.isDerived {
@@ -239,7 +238,7 @@ func flipInOtherFiles(w *world) {
 			s.Wipe()
 			s.Up()
 		}
-		w.awaitHealthy()
+		w.AwaitHealthy()
 	}
 }
 
@@ -252,7 +251,7 @@ func (w *world) staysUp(s *harness.Server) bool {
 		select {
 		case <-s.Process().Exited():
 			s.AwaitExit(*timeout)
-		case <-time.After(requestTimeout):
+		case <-time.After(workload.RequestTimeout):
 			return true
 		}
 	} else if !errors.Is(err, harness.ErrExited) {

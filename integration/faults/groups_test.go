@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
 // This file has the scenarios for consumer groups and coordinators.
@@ -23,26 +23,27 @@ import (
 // loseCoordinators kills the coordinator of the readers group during commits and during a
 // rebalance. It then kills the copier's transaction coordinator.
 func loseCoordinators(w *world) {
-	coordinator := func() int32 { return w.Coordinator(harness.GroupCoordinator, readers) }
-	member, generation := w.reader.GroupMetadata()
+	coordinator := func() int32 { return w.Coordinator(harness.GroupCoordinator, workload.Readers) }
+	member, generation := w.Reader.GroupMetadata()
 	w.killAndRestart(coordinator())
-	if now, _ := w.reader.GroupMetadata(); now != member {
+	if now, _ := w.Reader.GroupMetadata(); now != member {
 		w.Errorf("G: the member %s has not survived its coordinator, and is %s now", member, now)
 	}
 	node := coordinator()
-	joiner := w.addReader()
-	time.Sleep(upTo(w, 2*commitEvery))
-	w.logStep("broker %d is killed while a member joins", node)
+	joiner := w.AddReader()
+	time.Sleep(upTo(w, 2*workload.CommitEvery))
+	w.LogStep("broker %d is killed while a member joins", node)
 	w.Broker(node).Kill()
-	w.await(func() error {
+	w.Await(func() error {
 		if _, now := joiner.GroupMetadata(); now <= generation {
 			return fmt.Errorf("V: the new member has the generation %d, after %d", now, generation)
 		}
 		return nil
 	})
 	stale := &kmsg.OffsetCommitRequest{
-		Version: 8, Group: readers, MemberID: member, Generation: generation, Topics: []kmsg.OffsetCommitRequestTopic{
-			{Topic: events, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
+		Version: 8, Group: workload.Readers, MemberID: member, Generation: generation,
+		Topics: []kmsg.OffsetCommitRequestTopic{
+			{Topic: workload.Events, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
 		},
 	}
 	if _, err := w.sendWithRetries(coordinator, stale); !errors.Is(err, kerr.IllegalGeneration) &&
@@ -50,8 +51,8 @@ func loseCoordinators(w *world) {
 		w.Errorf("G: a commit with a stale generation returned %v", err)
 	}
 	w.Broker(node).Up()
-	w.awaitHealthy()
-	w.killAndRestart(w.Coordinator(harness.TxnCoordinator, copier))
+	w.AwaitHealthy()
+	w.killAndRestart(w.Coordinator(harness.TxnCoordinator, workload.Copier))
 }
 
 const (
@@ -67,9 +68,10 @@ func consume(addrs []string, path string) {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	var cl *kgo.Client
 	if err == nil {
-		cl, err = kgo.NewClient(clientOptions(addrs, memberOptions(churnGroup, kgo.BlockRebalanceOnPoll())...)...)
+		member := workload.MemberOptions(churnGroup, kgo.BlockRebalanceOnPoll())
+		cl, err = kgo.NewClient(workload.ClientOptions(addrs, member...)...)
 	}
-	for ctx := context.Background(); err == nil; time.Sleep(commitEvery) {
+	for ctx := context.Background(); err == nil; time.Sleep(workload.CommitEvery) {
 		var lines []byte
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) { lines = fmt.Appendln(lines, r.Partition, r.Offset) })
 		if _, err = file.Write(lines); err == nil {
@@ -85,41 +87,39 @@ func consume(addrs []string, path string) {
 // were reassigned.
 func loseConsumers(w *world) {
 	path := filepath.Join(w.TempDir(), "read")
-	w.must(os.WriteFile(path, nil, 0o600))
+	w.Must(os.WriteFile(path, nil, 0o600))
 	self, err := os.Executable()
-	w.must(err)
+	w.Must(err)
 	launch := harness.Launch{
 		Binary: self, Args: []string{path}, Env: []string{consumerEnv + "=" + strings.Join(w.Addrs(), ",")},
 	}
 	start := func() *harness.Process {
 		p, err := launch.Spawn()
-		w.must(err)
+		w.Must(err)
 		return p
 	}
 	frozen, killed := start(), start()
 	defer func() { frozen.Kill(); killed.Kill() }()
 	floors := map[int32]int64{}
 	catchUp := func() {
-		w.tracker.Lock()
-		goals := maps.Clone(w.tracker.committed)
-		w.tracker.Unlock()
-		w.await(func() error { return w.checkChurnGroup(path, floors, goals) })
+		goals := w.Tracker.Committed()
+		w.Await(func() error { return w.checkChurnGroup(path, floors, goals) })
 	}
-	w.awaitProgress()
+	w.AwaitProgress()
 	catchUp()
 	started := time.Now()
-	w.must(syscall.Kill(frozen.Pid(), syscall.SIGSTOP))
+	w.Must(syscall.Kill(frozen.Pid(), syscall.SIGSTOP))
 	for range *rounds {
 		killed.Kill()
 		killed = start()
-		time.Sleep(upTo(w, ahead))
+		time.Sleep(upTo(w, workload.Ahead))
 	}
-	w.awaitProgress()
+	w.AwaitProgress()
 	catchUp()
-	w.logStep("the group has caught up after %s", time.Since(started).Round(time.Millisecond))
-	w.must(syscall.Kill(frozen.Pid(), syscall.SIGCONT))
+	w.LogStep("the group has caught up after %s", time.Since(started).Round(time.Millisecond))
+	w.Must(syscall.Kill(frozen.Pid(), syscall.SIGCONT))
 	for range 2 {
-		w.awaitProgress()
+		w.AwaitProgress()
 		catchUp()
 	}
 }
@@ -127,17 +127,17 @@ func loseConsumers(w *world) {
 // checkChurnGroup fails the test if a committed offset decreased or skipped a record. It returns an
 // error while any offset is below its goal.
 func (w *world) checkChurnGroup(path string, floors, goals map[int32]int64) error {
-	reported, err := w.offsetsOf(churnGroup)
+	reported, err := w.OffsetsOf(churnGroup)
 	if err != nil {
 		return err
 	}
 	text, err := os.ReadFile(path)
-	w.must(err)
+	w.Must(err)
 	read := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		read[line] = true
 	}
-	for partition := range int32(partitions) {
+	for partition := range int32(workload.Partitions) {
 		if reported[partition] < floors[partition] {
 			w.Fatalf("G: the offsets are %v, after %v", reported, floors)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
+	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
 // This file has the scenarios with network partitions between brokers. Clients can always reach all
@@ -24,32 +25,32 @@ const electionsMax = 3
 func (w *world) holdCut() {
 	w.Helper()
 	started := time.Now()
-	w.awaitSuccess()
-	before := w.epochs.newest()
+	w.AwaitSuccess()
+	before := w.NewestEpochs()
 	time.Sleep(*hold)
-	w.awaitProgress()
-	after := w.epochs.newest()
+	w.AwaitProgress()
+	after := w.NewestEpochs()
 	for partition := range after {
 		if after[partition] > before[partition]+electionsMax {
 			w.Errorf("V: elections do not end: the epochs have gone from %v to %v", before, after)
 			break
 		}
 	}
-	w.logStep("healed after %s, at the epochs %v", time.Since(started).Round(time.Millisecond), after)
+	w.LogStep("healed after %s, at the epochs %v", time.Since(started).Round(time.Millisecond), after)
 	w.network.Heal()
-	w.awaitHealthy()
+	w.AwaitHealthy()
 }
 
 func cutOffLeader(w *world) {
-	node := w.Leader(events, 0)
+	node := w.Leader(workload.Events, 0)
 	conn := w.dial(node)
-	w.logStep("broker %d is cut off", node)
+	w.LogStep("broker %d is cut off", node)
 	w.network.Cut(node, othersThan(node)...)
 	if err := w.sendStray(conn)(); err == nil {
 		w.Errorf("L: broker %d acknowledged a record without a quorum", node)
 	}
-	w.await(func() error {
-		if ends := endsOf(w.Broker(node).Addr(), events, partitionEpoch{0, -1}); len(ends) > 0 {
+	w.Await(func() error {
+		if _, ok := workload.HighWatermark(w.Broker(node).Addr(), workload.Events); ok {
 			return fmt.Errorf("broker %d still responds as the leader", node)
 		}
 		return nil
@@ -58,13 +59,13 @@ func cutOffLeader(w *world) {
 }
 
 func muteOneWay(w *world) {
-	leader := w.Leader(events, 0)
-	w.logStep("the leader %d does not reach %d", leader, othersThan(leader)[0])
+	leader := w.Leader(workload.Events, 0)
+	w.LogStep("the leader %d does not reach %d", leader, othersThan(leader)[0])
 	w.network.Mute(leader, othersThan(leader)[0])
 	w.holdCut()
 
 	controller := w.Controller()
-	w.logStep("no broker can reach %d, the metadata leader", controller)
+	w.LogStep("no broker can reach %d, the metadata leader", controller)
 	for _, node := range othersThan(controller) {
 		w.network.Mute(node, controller)
 	}
@@ -75,15 +76,15 @@ func muteOneWay(w *world) {
 	}}
 	_, err := w.sendWithRetries(func() int32 { return othersThan(controller)[0] }, create)
 	if !errors.Is(err, kerr.TopicAlreadyExists) {
-		w.must(err)
+		w.Must(err)
 	}
 	w.holdCut()
 }
 
 // bridge cuts the link between two brokers, while the third can reach both.
 func bridge(w *world) {
-	leader := w.Leader(events, 0)
-	w.logStep("the link between brokers %d and %d is cut", leader, othersThan(leader)[0])
+	leader := w.Leader(workload.Events, 0)
+	w.LogStep("the link between brokers %d and %d is cut", leader, othersThan(leader)[0])
 	w.network.Cut(leader, othersThan(leader)[0])
 	w.holdCut()
 }
@@ -95,38 +96,35 @@ func recreateTopic(w *world) {
 	const topic, old, fresh = "remade", 0, 1
 	fill := func(producer int, dueMs int64) (writes []history.Write) {
 		var records []*kgo.Record
-		for n := range 4 * partitions {
-			write := history.Write{Key: history.Key{Producer: producer, Number: n}, Partition: int32(n % partitions)}
-			write.DueMs = dueMs * int64(n/partitions%2)
-			writes, records = append(writes, write), append(records, recordOf(topic, write.Partition, write.Key, write.DueMs))
+		for n := range 4 * workload.Partitions {
+			write := history.Write{Key: history.Key{Producer: producer, Number: n}, Partition: int32(n % workload.Partitions)}
+			write.DueMs = dueMs * int64(n/workload.Partitions%2)
+			writes = append(writes, write)
+			records = append(records, workload.RecordOf(topic, write.Partition, write.Key, write.DueMs))
 		}
-		w.produceAll(w.client(), records)
+		w.ProduceAll(w.Client(), records)
 		return writes
 	}
-	w.create(topic)
+	w.Create(topic)
 	node := w.Leader(topic, 0)
-	fill(old, dueIn(*hold))
-	w.logStep("broker %d is cut off", node)
+	fill(old, workload.DueIn(*hold))
+	w.LogStep("broker %d is cut off", node)
 	w.network.Cut(node, othersThan(node)...)
 	w.delete(topic)
-	w.create(topic)
-	late := harness.PlainBatch(dueIn(0), harness.Record(valueOf(history.Key{Producer: old, Number: -1}, 0)))
+	w.Create(topic)
+	value := workload.ValueOf(history.Key{Producer: old, Number: -1}, 0)
+	late := harness.PlainBatch(workload.DueIn(0), harness.Record(value))
 	resp, err := w.dial(node).Do(w.produceRequest(topic, late))
-	w.must(err)
+	w.Must(err)
 	if resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0 {
 		w.Errorf("L: broker %d acknowledges a record of a topic that is deleted", node)
 	}
-	w.logStep("the topic is recreated")
+	w.LogStep("the topic is recreated")
 	w.network.Heal()
-	w.awaitHealthy()
-	writes := fill(fresh, dueIn(ahead))
-	_, reads := w.awaitWritten(topic, writes)
-	w.check(oracleError("P", history.Phantom(writes, reads)), oracleError("D", history.Duplicate(reads)))
+	w.AwaitHealthy()
+	writes := fill(fresh, workload.DueIn(workload.Ahead))
+	_, reads := w.AwaitWritten(topic, writes)
+	w.Check(workload.OracleError("P", history.Phantom(writes, reads)), workload.OracleError("D", history.Duplicate(reads)))
 }
 
 // produceAll produces the records and fails the test unless all are acknowledged.
-func (w *world) produceAll(cl *kgo.Client, records []*kgo.Record) {
-	w.Helper()
-	defer time.AfterFunc(*timeout, cl.Close).Stop()
-	w.must(oracleError("V", cl.ProduceSync(w.others.ctx, records...).FirstErr()))
-}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/workload"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -38,43 +39,43 @@ func (w *world) topicsAt(node int32) (map[string][16]byte, error) {
 // loseController kills and then freezes the metadata leader while topics are being created, each
 // twice. A topic that a broker has listed must never disappear or change its ID.
 func loseController(w *world) {
-	makers, made, shown := newLoopGroup(), 0, map[int32]map[string][16]byte{}
-	defer makers.stop()
-	makers.repeat(commitEvery, func(n int) {
+	makers, made, shown := workload.NewLoopGroup(), 0, map[int32]map[string][16]byte{}
+	defer makers.Stop()
+	makers.Repeat(workload.CommitEvery, func(n int) {
 		started, topic := time.Now(), fmt.Sprint("made-", n)
-		if err := errors.Join(w.tryCreate(topic, 1), w.tryCreate(topic, 1)); err != nil {
-			w.tracker.violation("V: cannot create %s: %v", topic, err)
+		if err := errors.Join(w.TryCreate(topic, 1), w.TryCreate(topic, 1)); err != nil {
+			w.Tracker.Violation("V: cannot create %s: %v", topic, err)
 		}
 		made++
-		w.tracker.succeed(creations, started)
+		w.Tracker.Succeed(creations, started)
 	})
 	for _, node := range nodes {
 		before := map[string][16]byte{}
 		shown[node] = before
-		makers.repeat(watchEvery, func(int) {
+		makers.Repeat(workload.WatchEvery, func(int) {
 			now, err := w.topicsAt(node)
 			for topic, id := range before {
 				if err == nil && now[topic] != id {
-					w.tracker.violation("H: broker %d had %s as %x, and has it as %x", node, topic, id, now[topic])
+					w.Tracker.Violation("H: broker %d had %s as %x, and has it as %x", node, topic, id, now[topic])
 				}
 			}
 			maps.Copy(before, now)
 		})
 	}
-	w.awaitSuccess(creations)
+	w.AwaitSuccess(creations)
 	s := w.Broker(w.Controller())
-	w.logStep("broker %d is killed", w.Controller())
+	w.LogStep("broker %d is killed", w.Controller())
 	s.Kill()
-	w.awaitSuccess(creations)
+	w.AwaitSuccess(creations)
 	s.Up()
-	w.awaitHealthy()
+	w.AwaitHealthy()
 	s = w.Broker(w.Controller())
-	w.logStep("broker %d is frozen", w.Controller())
+	w.LogStep("broker %d is frozen", w.Controller())
 	s.Pause()
-	w.awaitSuccess(creations)
+	w.AwaitSuccess(creations)
 	s.Resume()
-	w.awaitSuccess(creations)
-	makers.stop()
+	w.AwaitSuccess(creations)
+	makers.Stop()
 	all := w.awaitSameTopics()
 	for n := range made {
 		topic := fmt.Sprint("made-", n)
@@ -84,12 +85,12 @@ func loseController(w *world) {
 			}
 		}
 	}
-	w.Logf("%d topics; longest wait: %s", made, w.tracker.progressOf(creations).longest.Round(time.Millisecond))
+	w.Logf("%d topics; longest wait: %s", made, w.Tracker.Longest(creations))
 }
 
 func (w *world) awaitSameTopics() (first map[string][16]byte) {
 	w.Helper()
-	w.await(func() (err error) {
+	w.Await(func() (err error) {
 		first, err = w.topicsAt(nodes[0])
 		for _, node := range nodes[1:] {
 			if other, failed := w.topicsAt(node); err != nil || !maps.Equal(first, other) {
@@ -109,21 +110,21 @@ var counters = []string{"retention.bytes", "chronos.schedule.max.pending"}
 // needs a snapshot. It then kills the broker at various points during startup.
 func killInSnapshot(w *world) {
 	const kept, deleted, created, killWithin = "counted", "gone", "born", 400 * time.Millisecond
-	w.create(kept)
-	w.create(deleted)
+	w.Create(kept)
+	w.Create(deleted)
 	w.count(kept, 1)
 	node := othersThan(w.Controller())[0]
 	s := w.Broker(node)
 	w.awaitCount(node, kept, 1)
 	s.Kill()
 	w.delete(deleted)
-	w.create(created)
+	w.Create(created)
 	last := metadata.SnapshotEvery + 10
 	for n := 2; n <= last; n++ {
 		w.count(kept, n)
 	}
 	for _, other := range othersThan(node) {
-		w.await(func() error {
+		w.Await(func() error {
 			first := filepath.Join(w.Broker(other).DataDir(), "metadata/log", fmt.Sprintf("%020d.log", 0))
 			if _, err := os.Stat(first); err == nil {
 				return fmt.Errorf("broker %d has kept its first commands, so no snapshot is needed", other)
@@ -131,7 +132,7 @@ func killInSnapshot(w *world) {
 			return nil
 		})
 	}
-	w.logStep("broker %d has missed %d commands", node, last)
+	w.LogStep("broker %d has missed %d commands", node, last)
 	w.killAtSnapshot(s)
 	for range *rounds {
 		s.Spawn()
@@ -154,7 +155,7 @@ func (w *world) killAtSnapshot(s *harness.Server) {
 		_, noDraft := os.Stat(path + ".tmp")
 		if now, _ := os.ReadFile(path); noDraft == nil || string(now) != string(old) {
 			s.Kill()
-			w.logStep("killed; the snapshot was already renamed: %t", noDraft != nil)
+			w.LogStep("killed; the snapshot was already renamed: %t", noDraft != nil)
 			return
 		}
 	}
@@ -164,8 +165,8 @@ func (w *world) killAtSnapshot(s *harness.Server) {
 func (w *world) count(topic string, n int) {
 	w.Helper()
 	value := strconv.Itoa(n)
-	w.must(w.retryAdmin(nil, func(ctx context.Context) error {
-		results, err := w.admin.AlterTopicConfigs(ctx,
+	w.Must(w.RetryAdmin(nil, func(ctx context.Context) error {
+		results, err := w.Admin.AlterTopicConfigs(ctx,
 			[]kadm.AlterConfig{{Name: counters[0], Value: &value}, {Name: counters[1], Value: &value}}, topic)
 		if err != nil {
 			return err
@@ -180,8 +181,8 @@ func (w *world) awaitCount(node int32, topic string, n int) {
 	req.Version, req.Resources = 4, []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: counters},
 	}
-	w.await(func() error {
-		resp, err := harness.RoundTrip[*kmsg.DescribeConfigsResponse](w.Broker(node).Addr(), req, requestTimeout)
+	w.Await(func() error {
+		resp, err := harness.RoundTrip[*kmsg.DescribeConfigsResponse](w.Broker(node).Addr(), req, workload.RequestTimeout)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
+	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
 // This file has the scenarios with duplicate, late and reordered requests. They use raw protocol
@@ -23,7 +24,7 @@ const (
 // error.
 func (w *world) sendWithRetries(find func() int32, req kmsg.Request) (resp kmsg.Response, codeErr error) {
 	w.Helper()
-	w.await(func() (err error) {
+	w.Await(func() (err error) {
 		if resp, err = harness.RoundTrip[kmsg.Response](w.Broker(find()).Addr(), req, *timeout); err != nil {
 			return err
 		}
@@ -62,7 +63,7 @@ func (w *world) initProducer(find func() int32, id *string) *kmsg.InitProducerID
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 4, id, 600_000
 	resp, err := w.sendWithRetries(find, req)
-	w.must(err)
+	w.Must(err)
 	return resp.(*kmsg.InitProducerIDResponse)
 }
 
@@ -71,25 +72,25 @@ func (w *world) initProducer(find func() int32, id *string) *kmsg.InitProducerID
 // staging log.
 func repeatBatches(w *world) {
 	const window, acked = 5, 3
-	w.create(rawName)
+	w.Create(rawName)
 	producer := w.initProducer(w.Controller, nil)
 	var writes []history.Write
 	for _, isKill := range []bool{true, false} {
 		var requests []*kmsg.ProduceRequest
 		for range window {
 			write := history.Write{Key: history.Key{Number: len(writes)}}
-			r := harness.Record(valueOf(write.Key, 0))
+			r := harness.Record(workload.ValueOf(write.Key, 0))
 			if write.Number%2 == 1 {
-				write.DueMs = dueIn(ahead)
-				r = harness.Record(valueOf(write.Key, write.DueMs), headerTs, strconv.FormatInt(write.DueMs, 10))
+				write.DueMs = workload.DueIn(workload.Ahead)
+				r = harness.Record(workload.ValueOf(write.Key, write.DueMs), workload.HeaderTs, strconv.FormatInt(write.DueMs, 10))
 			}
-			b := harness.PlainBatch(dueIn(0), r)
+			b := harness.PlainBatch(workload.DueIn(0), r)
 			b.ProducerID, b.Epoch, b.Sequence = producer.ProducerID, producer.ProducerEpoch, int32(write.Number)
 			writes, requests = append(writes, write), append(requests, w.produceRequest(rawName, b))
 		}
 		for _, req := range requests[:acked] {
 			_, err := w.sendWithRetries(w.rawLeader, req)
-			w.must(err)
+			w.Must(err)
 		}
 		if _, err := w.sendWithRetries(w.rawLeader, requests[window-1]); !errors.Is(err, kerr.OutOfOrderSequenceNumber) {
 			w.Errorf("O: an out-of-order batch returned %v", err)
@@ -100,7 +101,7 @@ func repeatBatches(w *world) {
 			s.Pause()
 		}
 		for _, req := range requests[acked:] {
-			w.must(conn.Send(req))
+			w.Must(conn.Send(req))
 		}
 		back := s.Resume
 		if isKill {
@@ -109,28 +110,28 @@ func repeatBatches(w *world) {
 		}
 		for _, i := range []int{2, 0, 3, 1, 4, 4, 3, 0} {
 			_, err := w.sendWithRetries(w.rawLeader, requests[i])
-			w.must(oracleError("D", err))
+			w.Must(workload.OracleError("D", err))
 		}
 		back()
-		w.awaitHealthy()
+		w.AwaitHealthy()
 	}
-	_, reads := w.awaitWritten(rawName, writes)
+	_, reads := w.AwaitWritten(rawName, writes)
 	for i := range reads {
-		w.check(oracleError("P", history.Phantom(writes, reads[i:i+1])))
+		w.Check(workload.OracleError("P", history.Phantom(writes, reads[i:i+1])))
 		reads[i].Producer = reads[i].Number % 2 // Plain records overtake scheduled ones.
 	}
-	w.check(oracleError("D", history.Duplicate(reads)), oracleError("O", history.OutOfOrder(reads)))
+	w.Check(workload.OracleError("D", history.Duplicate(reads)), workload.OracleError("O", history.OutOfOrder(reads)))
 }
 
 // repeatTransaction resends the requests of a committed transaction during the next transaction.
 // After a failover, the coordinator and the leader know the first transaction only from their logs.
 // The second transaction aborts, and none of its records may be visible (KIP-890).
 func repeatTransaction(w *world) {
-	w.create(rawName)
+	w.Create(rawName)
 	coordinator := func() int32 { return w.Coordinator(harness.TxnCoordinator, rawName) }
 	producer := w.initProducer(coordinator, new(rawName))
 	produce := func(number int, epoch int16, sequence int32) kmsg.Request {
-		b := harness.PlainBatch(dueIn(0), harness.Record(valueOf(history.Key{Number: number}, 0)))
+		b := harness.PlainBatch(workload.DueIn(0), harness.Record(workload.ValueOf(history.Key{Number: number}, 0)))
 		b.ProducerID, b.Epoch, b.Sequence, b.Attributes = producer.ProducerID, epoch, sequence, transactionalBit
 		req := w.produceRequest(rawName, b)
 		req.Version, req.TransactionID = 12, new(rawName)
@@ -144,7 +145,7 @@ func repeatTransaction(w *world) {
 	mustSend := func(find func() int32, req kmsg.Request) kmsg.Response {
 		w.Helper()
 		resp, err := w.sendWithRetries(find, req)
-		w.must(err)
+		w.Must(err)
 		return resp
 	}
 	first := producer.ProducerEpoch
@@ -167,12 +168,12 @@ func repeatTransaction(w *world) {
 			}
 		}
 		s.Up()
-		w.awaitHealthy()
+		w.AwaitHealthy()
 	}
 	third := mustSend(coordinator, end(second, false)).(*kmsg.EndTxnResponse).ProducerEpoch
 	mustSend(w.rawLeader, produce(3, third, 0))
 	mustSend(coordinator, end(third, true))
 	writes := []history.Write{{Key: history.Key{Number: 0}}, {Key: history.Key{Number: 3}}}
-	_, reads := w.awaitWritten(rawName, writes)
-	w.check(oracleError("P", history.Phantom(writes, reads)), oracleError("D", history.Duplicate(reads)))
+	_, reads := w.AwaitWritten(rawName, writes)
+	w.Check(workload.OracleError("P", history.Phantom(writes, reads)), workload.OracleError("D", history.Duplicate(reads)))
 }

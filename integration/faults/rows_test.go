@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
 var (
@@ -78,28 +79,29 @@ func TestRows(t *testing.T) {
 // open transaction with offsets and no client.
 func TestCopierAbortsOpenTransaction(t *testing.T) {
 	w := newWorld(t, loopback)
-	former := w.initProducer(func() int32 { return w.Coordinator(harness.TxnCoordinator, copier) }, new(copier))
+	former := w.initProducer(func() int32 { return w.Coordinator(harness.TxnCoordinator, workload.Copier) },
+		new(workload.Copier))
 	_, err := w.sendWithRetries(func() int32 {
-		return w.Coordinator(harness.GroupCoordinator, copier)
+		return w.Coordinator(harness.GroupCoordinator, workload.Copier)
 	}, &kmsg.TxnOffsetCommitRequest{
-		Version: 5, TransactionalID: copier, Group: copier, Generation: -1,
+		Version: 5, TransactionalID: workload.Copier, Group: workload.Copier, Generation: -1,
 		ProducerID: former.ProducerID, ProducerEpoch: former.ProducerEpoch,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{
-			{Topic: events, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
+			{Topic: workload.Events, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
 		},
 	})
-	w.must(err)
-	defer w.end()
-	w.startLoad()
-	w.awaitProgress()
+	w.Must(err)
+	defer w.End()
+	w.StartLoad()
+	w.AwaitProgress()
 }
 
 // runScenario starts the workload, injects a fault and verifies the result.
 func (w *world) runScenario(fault func(*world)) {
-	defer w.end()
-	w.startLoad()
-	w.awaitProgress()
-	w.tracker.resetLatencies()
+	defer w.End()
+	w.StartLoad()
+	w.AwaitProgress()
+	w.Tracker.ResetLatencies()
 	fault(w)
-	w.verify()
+	w.Verify()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
 // suitesMax is the test timeout of the client suites, after which they print their stacks.
@@ -24,11 +25,11 @@ func (w *world) runSuites(binary string) {
 	cmd := exec.CommandContext(w.Context(), binary, "-test.timeout", suitesMax.String(), "-clients.kills",
 		"-clients.bootstrap", w.Addrs()[1])
 	results, err := cmd.StdinPipe()
-	w.must(err)
+	w.Must(err)
 	out, err := cmd.StdoutPipe()
-	w.must(err)
+	w.Must(err)
 	cmd.Stderr = cmd.Stdout
-	w.must(cmd.Start())
+	w.Must(cmd.Start())
 	roles := map[string]func(topic string) int32{
 		"metadata":    func(string) int32 { return w.Controller() },
 		"leader":      func(topic string) int32 { return w.Leader(topic, 0) },
@@ -46,19 +47,19 @@ func (w *world) runSuites(binary string) {
 		var role, topic string
 		if request != "revive" {
 			_, err := fmt.Sscanf(request, "kill %s %s", &role, &topic)
-			w.must(err)
+			w.Must(err)
 			node := roles[role](topic)
-			w.logStep("broker %d is killed, with the %s of %s", node, role, topic)
+			w.LogStep("broker %d is killed, with the %s of %s", node, role, topic)
 			w.Broker(node).Kill()
 			kills[role]++
 			w.awaitStable()
 		}
 		_, err := fmt.Fprintln(results, w.Broker(w.living()[0]).Addr())
-		w.must(err)
+		w.Must(err)
 	}
-	w.must(lines.Err())
-	w.check(cmd.Wait())
-	if w.logStep("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
+	w.Must(lines.Err())
+	w.Check(cmd.Wait())
+	if w.LogStep("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
 		w.Error("not each kind of leader was killed")
 	}
 	w.reviveAll()
@@ -83,7 +84,7 @@ func (w *world) reviveAll() {
 func (w *world) awaitStable() {
 	w.Helper()
 	living := w.living()
-	w.await(func() error {
+	w.Await(func() error {
 		for _, node := range living {
 			if err := checkStable(w.Broker(node).Addr(), living); err != nil {
 				return fmt.Errorf("V: broker %d: %w", node, err)
@@ -96,7 +97,8 @@ func (w *world) awaitStable() {
 // checkStable checks that a broker has loaded its groups, lists only live brokers, and reports each
 // live preferred replica as the leader.
 func checkStable(addr string, living []int32) error {
-	groups, err := harness.RoundTrip[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(), requestTimeout)
+	groups, err := harness.RoundTrip[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(),
+		workload.RequestTimeout)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
+	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
 // worker is a program that uses one client library and runs until it is killed. Its name is also
@@ -75,7 +76,7 @@ func (w *world) awaitWorkers(workers []*worker) {
 		before[k] = k.reported()
 	}
 	for _, k := range workers {
-		w.await(func() error {
+		w.Await(func() error {
 			select {
 			case <-k.Exited():
 				w.Fatalf("V: %s has ended: %q", k.name, k.errorLines())
@@ -87,7 +88,7 @@ func (w *world) awaitWorkers(workers []*worker) {
 					return fmt.Errorf("V: %s prints no new '%s' lines: %q", k.name, word, k.errorLines())
 				}
 			}
-			return oracleError("G: "+k.name, history.Lost(numbered(before[k]["acked"]), readsNumbered(now["read"])))
+			return workload.OracleError("G: "+k.name, history.Lost(numbered(before[k]["acked"]), readsNumbered(now["read"])))
 		})
 	}
 }
@@ -111,20 +112,20 @@ func (w *world) killUnderWorkers(workers []*worker) {
 				node = holder
 			}
 		}
-		w.logStep("broker %d is killed, with %s", node, strings.Join(held[node], ", "))
+		w.LogStep("broker %d is killed, with %s", node, strings.Join(held[node], ", "))
 		w.Broker(node).Kill()
 		maps.DeleteFunc(roles, func(role string, _ func() int32) bool { return slices.Contains(held[node], role) })
 		w.awaitWorkers(workers)
 		w.Broker(node).Up()
-		w.awaitHealthy()
+		w.AwaitHealthy()
 	}
 }
 
 // verifyWorker kills a worker and compares its topics with its output.
 func (w *world) verifyWorker(k *worker) {
 	w.Helper()
-	w.await(func() error {
-		reported, err := w.admin.FetchOffsets(w.others.ctx, k.name)
+	w.Await(func() error {
+		reported, err := w.Admin.FetchOffsets(w.Ctx, k.name)
 		if err != nil || len(reported[k.name]) == 0 {
 			return errors.Join(fmt.Errorf("G: %s has committed nothing", k.name), err)
 		}
@@ -137,9 +138,9 @@ func (w *world) verifyWorker(k *worker) {
 	}
 	plain, committed := w.awaitNumbers(k.name, reported["acked"]), w.awaitNumbers(k.name+"-txn", reported["committed"])
 	if !k.mayRepeat {
-		w.check(oracleError("D: "+k.name, history.Duplicate(plain)))
+		w.Check(workload.OracleError("D: "+k.name, history.Duplicate(plain)))
 	}
-	w.check(oracleError("D: transactions of "+k.name, history.Duplicate(committed)))
+	w.Check(workload.OracleError("D: transactions of "+k.name, history.Duplicate(committed)))
 	for _, r := range committed {
 		if slices.Contains(reported["aborted"], r.Number) {
 			w.Errorf("P: %s has aborted transaction %d, which is read", k.name, r.Number)
@@ -153,13 +154,13 @@ func (w *world) verifyWorker(k *worker) {
 // records.
 func (w *world) awaitNumbers(topic string, want []int) (reads []history.Read) {
 	w.Helper()
-	w.await(func() error {
-		records, err := w.readAll(topic)
+	w.Await(func() error {
+		records, err := w.ReadAll(topic)
 		if err != nil {
 			return err
 		}
 		reads = readsNumbered(w.numbersOf(records))
-		return oracleError("L: "+topic, history.Lost(numbered(want), reads))
+		return workload.OracleError("L: "+topic, history.Lost(numbered(want), reads))
 	})
 	return reads
 }
@@ -167,7 +168,7 @@ func (w *world) awaitNumbers(topic string, want []int) (reads []history.Read) {
 func (w *world) numbersOf(records []*kgo.Record) (numbers []int) {
 	for _, r := range records {
 		n, err := strconv.Atoi(string(r.Value))
-		w.must(oracleError("P", err))
+		w.Must(workload.OracleError("P", err))
 		numbers = append(numbers, n)
 	}
 	return numbers

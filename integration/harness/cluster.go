@@ -12,6 +12,7 @@ type Cluster struct {
 	tb        testing.TB
 	Brokers   []*Server
 	PeerAddrs []string
+	forgotten []int32
 }
 
 // StartCluster bootstraps a cluster of size brokers, and stops them when the test ends. In args,
@@ -44,6 +45,10 @@ func (c *Cluster) bootstrapArgs(node int, args []string) []string {
 		peers = append(peers, fmt.Sprintf("%d@%s", i+1, addr))
 	}
 	own := BrokerArgs(node, c.PeerAddrs[node-1], "--peers", strings.Join(peers, ","))
+	return append(own, argsOf(node, args)...)
+}
+
+func argsOf(node int, args []string) (own []string) {
 	for _, arg := range args {
 		own = append(own, strings.ReplaceAll(arg, "{n}", fmt.Sprint(node)))
 	}
@@ -64,20 +69,42 @@ func Grow(tb testing.TB, single *Server) *Cluster {
 	return c
 }
 
-// Join starts one more broker.
+// Join starts one more broker. In args, {n} is replaced by its node ID.
 func (c *Cluster) Join(args ...string) *Server {
 	c.tb.Helper()
 	addr := mustFreeAddr(c.tb)
-	args = slices.Concat(BrokerArgs(len(c.Brokers)+1, addr, "--join", c.PeerAddrs[0]), args)
-	s := Start(c.tb, Options{Args: args})
+	node := len(c.Brokers) + 1
+	own := BrokerArgs(node, addr, "--join", c.PeerAddrs[c.Nodes()[0]-1])
+	s := Start(c.tb, Options{Args: append(own, argsOf(node, args)...)})
 	c.Brokers, c.PeerAddrs = append(c.Brokers, s), append(c.PeerAddrs, addr)
 	return s
+}
+
+// Forget makes the other methods ignore a broker that is being removed from the cluster. It stays
+// in Brokers and Addrs.
+func (c *Cluster) Forget(node int32) { c.forgotten = append(c.forgotten, node) }
+
+// Nodes returns the node IDs of the brokers, except the forgotten ones.
+func (c *Cluster) Nodes() (nodes []int32) {
+	for i := range int32(len(c.Brokers)) {
+		if !slices.Contains(c.forgotten, i+1) {
+			nodes = append(nodes, i+1)
+		}
+	}
+	return nodes
+}
+
+func (c *Cluster) members() (all []*Server) {
+	for _, node := range c.Nodes() {
+		all = append(all, c.Broker(node))
+	}
+	return all
 }
 
 // UpAll starts all stopped brokers concurrently, because none becomes ready without a quorum.
 func (c *Cluster) UpAll() {
 	c.tb.Helper()
-	down := slices.DeleteFunc(slices.Clone(c.Brokers), func(s *Server) bool {
+	down := slices.DeleteFunc(c.members(), func(s *Server) bool {
 		return s.process != nil
 	})
 	for _, s := range down {

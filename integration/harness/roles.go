@@ -101,7 +101,7 @@ func (c *Cluster) awaitMajority(what string, query func(addr string) (int32, err
 				continue
 			}
 			votes[named]++
-			if 2*votes[named] > len(c.Brokers) && named > 0 && c.Broker(named).isRunning() {
+			if 2*votes[named] > len(c.Nodes()) && named > 0 && c.Broker(named).isRunning() {
 				node = named
 				return nil
 			}
@@ -133,7 +133,7 @@ func (c *Cluster) AwaitPreferred() {
 func (c *Cluster) awaitInSync(leaderOK func(*kmsg.MetadataResponseTopicPartition) bool) {
 	c.tb.Helper()
 	err := Eventually(agreeMax, func() error {
-		for _, s := range c.Brokers {
+		for _, s := range c.members() {
 			s.mustBeUp()
 			if err := allInSync(s.addr, leaderOK); err != nil {
 				return err
@@ -163,7 +163,7 @@ func allInSync(addr string, leaderOK func(*kmsg.MetadataResponseTopicPartition) 
 }
 
 func (c *Cluster) running() (all []*Server) {
-	for _, s := range c.Brokers {
+	for _, s := range c.members() {
 		if s.isRunning() {
 			all = append(all, s)
 		}

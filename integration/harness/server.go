@@ -109,6 +109,9 @@ func (s *Server) AddArgs(args ...string) {
 	}
 }
 
+// UseBinary sets the program for the following starts.
+func (s *Server) UseBinary(path string) { s.launch.Binary = path }
+
 // HTTPAddr returns the address of /health and /metrics.
 func (s *Server) HTTPAddr() string { return s.launch.HTTPAddr }
 

@@ -1,9 +1,8 @@
-package faults
+package workload
 
 import (
 	"context"
 	"errors"
-	"maps"
 	"sync"
 	"time"
 
@@ -14,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-const watchEvery = 100 * time.Millisecond
+// WatchEvery is the pause between two checks of a broker.
+const WatchEvery = 100 * time.Millisecond
 
 type partitionEpoch struct{ partition, epoch int32 }
 
@@ -26,8 +26,10 @@ type epochHistory struct {
 	ends    map[partitionEpoch]int64
 }
 
-// newest returns the highest epoch of each partition.
-func (r *epochHistory) newest() (epochs [partitions]int32) {
+// NewestEpochs returns the highest leader epoch that a broker has reported for each partition of
+// Events.
+func (w *World) NewestEpochs() (epochs [Partitions]int32) {
+	r := &w.epochs
 	r.Lock()
 	defer r.Unlock()
 	for at := range r.leaders {
@@ -49,18 +51,24 @@ func (r *epochHistory) floor(at partitionEpoch) (end int64) {
 	return end
 }
 
-func (w *world) startWatchers() {
+func (w *World) startWatchers() {
 	w.epochs.leaders, w.epochs.ends = map[partitionEpoch]int32{}, map[partitionEpoch]int64{}
-	for i, addr := range w.Addrs() {
-		w.others.repeat(watchEvery, func(int) { w.watchBroker(int32(i+1), addr) })
+	for _, node := range w.Nodes() {
+		w.Watch(node)
 	}
-	w.others.repeat(watchEvery, func(int) { w.watchOffsets() })
+	w.others.Repeat(WatchEvery, func(int) { w.watchOffsets() })
+}
+
+// Watch applies oracle H to a broker. StartLoad does so for the brokers that exist then.
+func (w *World) Watch(node int32) {
+	addr := w.Broker(node).Addr()
+	w.others.Repeat(WatchEvery, func(int) { w.watchBroker(node, addr) })
 }
 
 // watchBroker checks a broker's leaders and high watermarks during the workload (oracle H). A
 // missing response is not a violation.
-func (w *world) watchBroker(node int32, addr string) {
-	m, err := harness.Metadata(addr, events)
+func (w *World) watchBroker(node int32, addr string) {
+	m, err := harness.Metadata(addr, Events)
 	if err != nil {
 		return
 	}
@@ -73,7 +81,8 @@ func (w *world) watchBroker(node int32, addr string) {
 		at := partitionEpoch{p.Partition, p.LeaderEpoch}
 		w.epochs.Lock()
 		if was, ok := w.epochs.leaders[at]; ok && was != p.Leader {
-			w.tracker.violation("H: %+v has had the leader %d, and broker %d names %d", at, was, node, p.Leader)
+			w.Tracker.Violation("H: %+v has had the leader %d, and broker %d names %d", at, was, node,
+				p.Leader)
 		}
 		w.epochs.leaders[at] = p.Leader
 		w.epochs.Unlock()
@@ -81,16 +90,23 @@ func (w *world) watchBroker(node int32, addr string) {
 			led, floors[p.Partition] = append(led, at), w.epochs.floor(at)
 		}
 	}
-	ends := endsOf(addr, events, led...)
+	ends := endsOf(addr, Events, led...)
 	for _, at := range led {
 		end, ok := ends[at.partition]
 		if ok && end < floors[at.partition] {
-			w.tracker.violation("H: broker %d says that %+v ends at %d, after %d", node, at, end, floors[at.partition])
+			w.Tracker.Violation("H: broker %d says that %+v ends at %d, after %d", node, at, end,
+				floors[at.partition])
 		}
 		w.epochs.Lock()
 		w.epochs.ends[at] = max(w.epochs.ends[at], end)
 		w.epochs.Unlock()
 	}
+}
+
+// HighWatermark returns what a broker reports for partition 0 of a topic, in any leader epoch.
+func HighWatermark(addr, topic string) (offset int64, ok bool) {
+	offset, ok = endsOf(addr, topic, partitionEpoch{0, -1})[0]
+	return offset, ok
 }
 
 // endsOf returns the high watermarks that a broker reports, by partition. The epoch -1 matches any
@@ -104,8 +120,8 @@ func endsOf(addr, topic string, of ...partitionEpoch) map[int32]int64 {
 		})
 	}
 	ends := map[int32]int64{}
-	if resp, err := harness.RoundTrip[*kmsg.ListOffsetsResponse](addr, req, requestTimeout); err == nil &&
-		len(resp.Topics) > 0 {
+	resp, err := harness.RoundTrip[*kmsg.ListOffsetsResponse](addr, req, RequestTimeout)
+	if err == nil && len(resp.Topics) > 0 {
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode == 0 {
 				ends[p.Partition] = p.Offset
@@ -116,25 +132,24 @@ func endsOf(addr, topic string, of ...partitionEpoch) map[int32]int64 {
 }
 
 // watchOffsets checks the committed offsets of the readers group during the workload (oracle G).
-func (w *world) watchOffsets() {
-	w.tracker.Lock()
-	floors := maps.Clone(w.tracker.committed)
-	w.tracker.Unlock()
-	reported, err := w.offsetsOf(readers)
-	for partition := int32(0); err == nil && partition < partitions; partition++ {
+func (w *World) watchOffsets() {
+	floors := w.Tracker.Committed()
+	reported, err := w.OffsetsOf(Readers)
+	for partition := int32(0); err == nil && partition < Partitions; partition++ {
 		if reported[partition] < floors[partition] {
-			w.tracker.violation("G: the offset of partition %d is %d, after %d", partition, reported[partition],
+			w.Tracker.Violation("G: the offset of partition %d is %d, after %d", partition,
+				reported[partition],
 				floors[partition])
 		}
-		w.tracker.commit(partition, reported[partition])
+		w.Tracker.commit(partition, reported[partition])
 	}
 }
 
-// offsetsOf returns a group's committed offsets in the events topic, by partition.
-func (w *world) offsetsOf(group string) (map[int32]int64, error) {
-	ctx, cancel := context.WithTimeout(w.others.ctx, 3*requestTimeout)
+// OffsetsOf returns a group's committed offsets in the events topic, by partition.
+func (w *World) OffsetsOf(group string) (map[int32]int64, error) {
+	ctx, cancel := context.WithTimeout(w.Ctx, 3*RequestTimeout)
 	defer cancel()
-	reported, err := w.admin.FetchOffsets(ctx, group)
+	reported, err := w.Admin.FetchOffsets(ctx, group)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, nil
 	}

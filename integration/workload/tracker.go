@@ -1,7 +1,8 @@
-package faults
+package workload
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,12 +24,16 @@ const (
 	kinds
 )
 
+// The control headers.
 const (
-	headerTs, headerID, headerCancel = "chronos-schedule-ts", "chronos-schedule-id", "chronos-schedule-cancel"
-	headerMessageID                  = "chronos-message-id"
-	// violationsMax limits the number of violations that are kept for the report.
-	violationsMax = 20
+	HeaderTs        = "chronos-schedule-ts"
+	HeaderID        = "chronos-schedule-id"
+	HeaderCancel    = "chronos-schedule-cancel"
+	HeaderMessageID = "chronos-message-id"
 )
+
+// violationsMax limits the number of violations that are kept for the report.
+const violationsMax = 20
 
 // entry is the producer's view of one record.
 type entry struct {
@@ -54,8 +59,8 @@ type progress struct {
 	newest  time.Time     // latest start time of a successful operation
 }
 
-// tracker records the responses that the clients received, for the oracles to check.
-type tracker struct {
+// Tracker records the responses that the clients received, for the oracles to check.
+type Tracker struct {
 	sync.Mutex
 	next       [kinds]int
 	entries    map[history.Key]*entry
@@ -66,15 +71,16 @@ type tracker struct {
 	violations []string
 }
 
-func newTracker() *tracker {
-	return &tracker{
-		entries: map[history.Key]*entry{}, seen: map[recordKey]history.Read{}, committed: map[int32]int64{},
-		aborted: map[int]bool{}, progress: map[string]*progress{},
+func newTracker() *Tracker {
+	return &Tracker{
+		entries: map[history.Key]*entry{}, seen: map[recordKey]history.Read{},
+		committed: map[int32]int64{},
+		aborted:   map[int]bool{}, progress: map[string]*progress{},
 	}
 }
 
 // add registers a record before it is sent, and returns its key.
-func (b *tracker) add(kind int, dueMs int64, partitions ...int32) history.Key {
+func (b *Tracker) add(kind int, dueMs int64, partitions ...int32) history.Key {
 	b.Lock()
 	defer b.Unlock()
 	key := history.Key{Producer: kind, Number: b.next[kind]}
@@ -83,14 +89,14 @@ func (b *tracker) add(kind int, dueMs int64, partitions ...int32) history.Key {
 	return key
 }
 
-func (b *tracker) change(key history.Key, change func(*entry)) {
+func (b *Tracker) change(key history.Key, change func(*entry)) {
 	b.Lock()
 	defer b.Unlock()
 	change(b.entries[key])
 }
 
-// succeed records a successful operation of the given kind.
-func (b *tracker) succeed(work string, started time.Time) {
+// Succeed records a successful operation of the given kind.
+func (b *Tracker) Succeed(work string, started time.Time) {
 	b.Lock()
 	defer b.Unlock()
 	if b.progress[work] == nil {
@@ -103,7 +109,28 @@ func (b *tracker) succeed(work string, started time.Time) {
 	}
 }
 
-func (b *tracker) progressOf(work string) progress {
+// AddStray registers a record for partition 0 of Events that the caller sends itself. It returns
+// the record's value, and the function to call if a broker acknowledges the record.
+func (b *Tracker) AddStray() (value string, onAck func(offset int64)) {
+	key := b.add(stray, 0, 0)
+	return ValueOf(key, 0), func(offset int64) {
+		b.change(key, func(e *entry) { e.isAcked, e.offset = true, offset })
+	}
+}
+
+// Committed returns the highest known committed offsets of the group Readers, by partition.
+func (b *Tracker) Committed() map[int32]int64 {
+	b.Lock()
+	defer b.Unlock()
+	return maps.Clone(b.committed)
+}
+
+// Longest returns the highest latency of the operations of one kind.
+func (b *Tracker) Longest(work string) time.Duration {
+	return b.progressOf(work).longest.Round(time.Millisecond)
+}
+
+func (b *Tracker) progressOf(work string) progress {
 	b.Lock()
 	defer b.Unlock()
 	if p := b.progress[work]; p != nil {
@@ -112,20 +139,22 @@ func (b *tracker) progressOf(work string) progress {
 	return progress{}
 }
 
-func (b *tracker) violation(format string, args ...any) {
+// Violation records a failure for End to report. Any goroutine may call it.
+func (b *Tracker) Violation(format string, args ...any) {
 	b.Lock()
 	defer b.Unlock()
 	b.violationLocked(format, args...)
 }
 
-func (b *tracker) violationLocked(format string, args ...any) {
+func (b *Tracker) violationLocked(format string, args ...any) {
 	if len(b.violations) < violationsMax {
-		b.violations = append(b.violations, fmt.Sprintf(format, args...)+time.Now().Format(" (at 15:04:05.000)"))
+		b.violations = append(b.violations,
+			fmt.Sprintf(format, args...)+time.Now().Format(" (at 15:04:05.000)"))
 	}
 }
 
-// recordRead records a consumed record, and checks it against an earlier read of the same offset.
-func (b *tracker) recordRead(r *kgo.Record) {
+// RecordRead records a consumed record, and checks it against an earlier read of the same offset.
+func (b *Tracker) RecordRead(r *kgo.Record) {
 	read, at := readOf(r), recordKey{r.Partition, r.Offset}
 	read.ArrivedMs = time.Now().UnixMilli()
 	b.Lock()
@@ -138,17 +167,18 @@ func (b *tracker) recordRead(r *kgo.Record) {
 }
 
 // commit records an offset that the coordinator of the readers group has acknowledged or returned.
-func (b *tracker) commit(partition int32, offset int64) {
+func (b *Tracker) commit(partition int32, offset int64) {
 	b.Lock()
 	defer b.Unlock()
 	b.committed[partition] = max(b.committed[partition], offset)
 	if _, ok := b.seen[recordKey{partition, offset - 1}]; offset > 0 && !ok {
-		b.violationLocked("G: offset %d of partition %d is committed, but no consumer has read that far", offset, partition)
+		b.violationLocked("G: offset %d of partition %d is committed, but no consumer has read that far",
+			offset, partition)
 	}
 }
 
-// valueOf encodes the data that the oracles need as a record value. readOf decodes it.
-func valueOf(key history.Key, dueMs int64) string {
+// ValueOf encodes the data that the oracles need as a record value. readOf decodes it.
+func ValueOf(key history.Key, dueMs int64) string {
 	return fmt.Sprintf("%d %d %d %s", key.Producer, key.Number, dueMs, strings.Repeat(".", 40))
 }
 
@@ -162,11 +192,14 @@ func readOf(r *kgo.Record) history.Read {
 	return read
 }
 
-// recordOf returns a record, scheduled unless dueMs is 0, with more headers as name, value, name, value.
-func recordOf(topic string, partition int32, key history.Key, dueMs int64, headers ...string) *kgo.Record {
-	r := &kgo.Record{Topic: topic, Partition: partition, Value: []byte(valueOf(key, dueMs))}
+// RecordOf returns a record, scheduled unless dueMs is 0, with more headers as name, value, name,
+// value.
+func RecordOf(
+	topic string, partition int32, key history.Key, dueMs int64, headers ...string,
+) *kgo.Record {
+	r := &kgo.Record{Topic: topic, Partition: partition, Value: []byte(ValueOf(key, dueMs))}
 	if dueMs != 0 {
-		headers = append(headers, headerTs, strconv.FormatInt(dueMs, 10))
+		headers = append(headers, HeaderTs, strconv.FormatInt(dueMs, 10))
 	}
 	for i := 0; i < len(headers); i += 2 {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: headers[i], Value: []byte(headers[i+1])})
@@ -174,10 +207,11 @@ func recordOf(topic string, partition int32, key history.Key, dueMs int64, heade
 	return r
 }
 
-func dueIn(d time.Duration) int64 { return time.Now().Add(d).UnixMilli() }
+// DueIn returns the time after d, in Unix milliseconds.
+func DueIn(d time.Duration) int64 { return time.Now().Add(d).UnixMilli() }
 
-// resetLatencies excludes the clients' startup from the reported latencies.
-func (b *tracker) resetLatencies() {
+// ResetLatencies excludes the clients' startup from the reported latencies.
+func (b *Tracker) ResetLatencies() {
 	b.Lock()
 	defer b.Unlock()
 	for _, p := range b.progress {
