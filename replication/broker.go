@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -37,6 +38,46 @@ func (m *Manager) CheckQueueLevel() error {
 	if level := m.Image().Level(); m.broker != nil && level < metadata.QueueLevel {
 		return fmt.Errorf("needs feature level %d, and the cluster is at level %d; upgrade all brokers,"+
 			" then run chronos cluster upgrade", metadata.QueueLevel, level)
+	}
+	return nil
+}
+
+// checkMembership rejects periodic fsync mode on a broker. It also refuses to open a broker's data
+// directory as a single node, because the tails of its logs may be uncommitted, and the other
+// replicas may have advanced.
+func (m *Manager) checkMembership() error {
+	if m.broker != nil {
+		if m.o.FsyncMode == log.Periodic {
+			return errors.New("a broker in a cluster must sync writes before it acknowledges them; use an " +
+				"fsync mode other than periodic")
+		}
+		return nil
+	}
+	path := m.o.FS.PathJoin(m.o.DataDir, datadir.Broker)
+	_, err := m.o.FS.Stat(path)
+	if err == nil {
+		return fmt.Errorf("%w: %s belongs to a broker of a cluster; start it with its --peer-addr",
+			ErrOtherNode, m.o.DataDir)
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("stat %s: %w", path, err)
+	}
+	return nil
+}
+
+func (m *Manager) disk() cluster.Disk {
+	return cluster.Disk{
+		FS: m.o.FS, Dir: m.o.DataDir, CleanShutdown: m.cleanShutdown, Scrub: m.scrubber,
+	}
+}
+
+// corruptionOf returns an ErrCorrupt error if offline means that the replica's data is corrupt or
+// missing, and otherwise nil. Other errors must not be reported to the Raft group, which would
+// consider the replica lost and have the member replaced.
+func corruptionOf(offline error) error {
+	is := func(target error) bool { return errors.Is(offline, target) }
+	if is(log.ErrCorrupt) || is(datadir.ErrInconsistent) || is(fs.ErrNotExist) {
+		return fmt.Errorf("%w: %w", log.ErrCorrupt, offline)
 	}
 	return nil
 }
@@ -143,6 +184,7 @@ func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 		}
 	}
 	slices.SortFunc(topics, byAge)
+	hasClosed := h.closeDeparted(topics)
 	slots, todo := make([][]slot, len(topics)), []openTask(nil)
 	for i, t := range topics {
 		slots[i], todo = h.planSlots(t, todo)
@@ -170,6 +212,9 @@ func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 	removed := h.publish(image, topics, slots)
 	for _, t := range topics {
 		h.configure(t)
+	}
+	if hasClosed || isAll && !mutant.On(mutant.LeftoversUnswept) {
+		err = errors.Join(err, h.removeDeparted(image))
 	}
 	return errors.Join(err, h.removeDeleted(image, old, removed))
 }
@@ -204,10 +249,10 @@ func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask
 }
 
 // closeReplaced closes a partition whose Raft group member is replaced by next. If the replica is
-// removed or rebuilt, its files are discarded. Otherwise next reopens the same files, so all data
+// rebuilt, its files are discarded. Otherwise next reopens the same files, so all data
 // in the commit journal must be written back to them first.
 func (h *host) closeReplaced(s slot, next *cluster.Member) {
-	if next == nil || next.RebuildIncarnation() != s.member.RebuildIncarnation() {
+	if next.RebuildIncarnation() != s.member.RebuildIncarnation() {
 		h.closeDeleted([]slot{s})
 	} else if err := s.partition.Close(); err != nil && s.offline == nil ||
 		errors.Is(err, log.ErrFailed) {

@@ -71,6 +71,6 @@ func All() []Name {
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
 		RecoveryPointAhead, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
 		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
-	}, ofSchedules, ofJobs, ofGroups, ofRecovery, ofScale, ofReplicaFaults, ofIDs, ofHealth,
+	}, ofSchedules, ofJobs, ofGroups, ofMembers, ofRecovery, ofScale, ofReplicaFaults, ofIDs, ofHealth,
 		ofRegroups, ofRepairs, ofShares, ofQueues, ofRestoredDisks, ofAddresses, ofSecurity)
 }

@@ -213,8 +213,11 @@ func (b *Broker) heartbeat() {
 	if !b.pace.mayRun(b.now(), b.store.Image().BrokerCount()) {
 		return
 	}
-	now, own := b.now(), b.localStatus()
+	now, own, image := b.now(), b.localStatus(), b.store.Image()
 	b.mu.Lock()
+	maps.DeleteFunc(b.mu.statuses, func(node int32, n *brokerStatus) bool {
+		return isForgotten(image, node) && image.IsBanned(n.disk)
+	})
 	all := maps.Clone(b.mu.statuses)
 	b.mu.Unlock()
 	b.sendHeartbeats(own, all, now)
@@ -268,7 +271,7 @@ func (b *Broker) AwaitReady(ctx context.Context) error {
 // desired voters.
 func (b *Broker) isFormed() bool {
 	image, s := b.applied.Load(), b.meta.Status()
-	for node := range b.o.Peers {
+	for _, node := range b.configuredPeers() {
 		if image.Broker(node) == nil {
 			return false
 		}
@@ -280,7 +283,7 @@ func (b *Broker) isFormed() bool {
 
 // missingBrokers returns the configured or registered brokers that are not alive.
 func (b *Broker) missingBrokers() []int32 {
-	nodes := slices.Collect(maps.Keys(b.o.Peers))
+	nodes := b.configuredPeers()
 	for _, known := range b.store.Image().Brokers() {
 		nodes = append(nodes, known.Node)
 	}
@@ -312,7 +315,7 @@ func (b *Broker) isNotServing(id metadata.ReplicaGroupID) bool {
 // TransferHook is raftgroup.Options.PrepareTransfer for all Raft groups of a broker.
 type TransferHook func(id metadata.ReplicaGroupID, term raftgroup.Term) (isReady bool)
 
-// SetTransferHook lets a hook delay each return of leadership to a preferred leader.
+// SetTransferHook lets a hook delay each planned transfer of leadership.
 func (b *Broker) SetTransferHook(hook TransferHook) { b.transferHook.Store(&hook) }
 
 // leaveTimeout limits how long Leave waits.

@@ -36,7 +36,10 @@ func (v *View) keepEpochs(older *View) {
 	}
 	v.lowerSince = map[metadata.ReplicaGroupID]ticks{}
 	for _, g := range v.Image.ReplicaGroups() {
-		l, floor := v.Leadership(g.ID), max(older.leaders[g.ID].Term, v.majorityTerm(g))
+		// While members leave, a majority of the remaining ones may not be a quorum yet.
+		reached := min(v.majorityTerm(g.ID, g.Members),
+			v.majorityTerm(g.ID, slices.Concat(g.Members, g.Leaving)))
+		l, floor := v.Leadership(g.ID), max(older.leaders[g.ID].Term, reached)
 		if l.Term >= floor && (l.Node != NoNode || mutant.On(mutant.CandidateTermShown)) {
 			continue
 		}
@@ -55,12 +58,12 @@ func (v *View) keepEpochs(older *View) {
 	}
 }
 
-// majorityTerm returns the highest term that a majority of g's members report having reached.
-func (v *View) majorityTerm(g *metadata.ReplicaGroup) raftgroup.Term {
-	terms := make([]raftgroup.Term, len(g.Members))
-	for i, m := range g.Members {
+// majorityTerm returns the highest term that a majority of members report having reached.
+func (v *View) majorityTerm(id metadata.ReplicaGroupID, members []metadata.Member) raftgroup.Term {
+	terms := make([]raftgroup.Term, len(members))
+	for i, m := range members {
 		if v.IsAlive(m.Node) {
-			terms[i] = v.memberState(m.Node, g.ID).Term
+			terms[i] = v.memberState(m.Node, id).Term
 		}
 	}
 	if slices.Sort(terms); len(terms) == 0 {

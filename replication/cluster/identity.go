@@ -54,6 +54,9 @@ func (b *Broker) member() metadata.Member {
 // banReason returns the reason why a disk may no longer participate, or "" if it may.
 func banReason(image *metadata.Image, disk metadata.Member) string {
 	switch known := image.Broker(disk.Node); {
+	case image.IsBanned(disk):
+		return fmt.Sprintf("broker %d was removed from the cluster; to add it again, move its data"+
+			" directory away, and start it with an empty one and --join", disk.Node)
 	case image.IsRemoved(disk) && (known == nil || known.Incarnation >= image.RecoveryIncarnation()) &&
 		!mutant.On(mutant.RemovedBrokerReturns):
 		return fmt.Sprintf("broker %d was declared lost and removed from the cluster; move its data"+

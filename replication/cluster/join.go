@@ -189,7 +189,7 @@ func (b *Broker) sendJoinRequests(ctx context.Context, round int, register bool)
 // seeds returns the configured addresses of other brokers.
 func (b *Broker) seeds() []string {
 	seeds := slices.Clone(b.o.Join)
-	for _, node := range slices.Sorted(maps.Keys(b.o.Peers)) {
+	for _, node := range b.configuredPeers() {
 		if node != b.o.Node {
 			seeds = append(seeds, b.o.Peers[node])
 		}

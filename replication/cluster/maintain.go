@@ -19,9 +19,16 @@ type maintenance struct {
 	isStayLogged bool
 }
 
-// maintain proposes automatic metadata changes: updating this broker's registration, rebuilding its
-// lost replicas, and purging deleted topics. A failed change is planned again on the next run.
+// maintenancePlan returns the commands of one automatic metadata change, if it is due.
+type maintenancePlan func(*metadata.Image, *View) []metadata.Command
+
+// maintain proposes automatic metadata changes: updating this broker's registration, rebuilding
+// lost replicas, purging deleted topics, and removing brokers that have left the metadata Raft
+// group. A failed change is planned again on the next run.
 func (b *Broker) maintain() {
+	if b.meta.Status().Condition == raftgroup.Removed {
+		return // The broker stops once a peer rejects its heartbeat, which gives the reason.
+	}
 	if b.meta.needsRebuild() {
 		b.stopUnlessNeeded()
 		return
@@ -31,24 +38,37 @@ func (b *Broker) maintain() {
 	if v.Controller() == NoNode {
 		return
 	}
-	for _, plan := range []func(*metadata.Image, *View) []metadata.Command{
-		b.planBrokerUpdate, b.planRebuild, planPurges,
+	for _, plan := range []maintenancePlan{
+		b.planBrokerUpdate, b.planRebuild, b.planReadmission, planPurges, ifController(planDepartures),
 	} {
 		if len(plan(b.store.Image(), v)) == 0 {
 			continue
 		}
 		var commands []metadata.Command
+		members := *b.members.Load()
 		_, err := b.Change(b.ctx, func(image *metadata.Image) ([]metadata.Command, error) {
 			commands = plan(image, b.View())
 			return commands, nil
 		})
 		if err == nil && len(commands) > 0 && commands[0].SetReplicaGroups != nil {
-			b.o.Logger.Warn("discarding this broker's corrupt or stale replica of a replica group and "+
-				"rebuilding it from the leader",
-				zap.Uint32("group", uint32(commands[0].SetReplicaGroups.Groups[0].ID)))
+			g := &commands[0].SetReplicaGroups.Groups[0]
+			if m := members[g.ID]; m != nil && !slices.Contains(g.AllMembers(), m.self) {
+				b.o.Logger.Warn("discarding this broker's corrupt or stale replica of a replica group and "+
+					"rebuilding it from the leader", zap.Uint32("group", uint32(g.ID)))
+			}
 		}
 	}
 	b.steer()
+}
+
+// ifController returns a plan that only the controller makes.
+func ifController(plan maintenancePlan) maintenancePlan {
+	return func(image *metadata.Image, v *View) []metadata.Command {
+		if v.Controller() != v.Self {
+			return nil
+		}
+		return plan(image, v)
+	}
 }
 
 // stopUnlessNeeded stops a broker whose metadata replica is corrupt or stale, so that the operator
@@ -91,7 +111,8 @@ func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Com
 func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
-		if m == nil || !m.mayBeDropped() || !slices.Contains(g.Members, m.self) {
+		if m == nil || !m.mayBeDropped() ||
+			!slices.Contains(g.Members, m.self) && !slices.Contains(g.Joining, m.self) {
 			continue
 		}
 		if awaitsForce(g, m.Status()) {
@@ -99,9 +120,8 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 		}
 		if v.hasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) ||
 			mutant.On(mutant.RebuildWithoutPeers) {
-			rebuilt := withMember(g, metadata.Member{Node: b.o.Node, Incarnation: image.NextIncarnation()})
-			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{rebuilt}}
-			return []metadata.Command{{SetReplicaGroups: set}}
+			rebuilt := metadata.Member{Node: b.o.Node, Incarnation: image.NextIncarnation()}
+			return setGroups(withMember(g, rebuilt))
 		}
 	}
 	return nil

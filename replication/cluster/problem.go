@@ -243,7 +243,12 @@ func leaderText(c Cause, leader int32) string {
 func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Problem {
 	var texts []string
 	var found []Cause
-	for _, node := range slices.Sorted(slices.Values(g.Nodes())) {
+	// A leaving member may still be a voter. If it is removed or closed, it is not a cause.
+	_, leaving := split(g.Leaving, func(m metadata.Member) bool {
+		return v.IsAlive(m.Node) && (v.memberCause(m.Node, g.ID) == CauseCopying ||
+			v.memberState(m.Node, g.ID).Condition == raftgroup.Removed)
+	})
+	for _, node := range nodesOf(memberIDs(slices.Concat(g.Members, leaving))) {
 		if c := v.memberCause(node, g.ID); c != CauseNone {
 			texts, found = append(texts, v.memberCauseText(c, node, g.ID)), append(found, c)
 		}

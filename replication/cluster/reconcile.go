@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strconv"
 
 	"go.uber.org/zap"
 
@@ -122,11 +123,11 @@ func (b *Broker) reconcile() {
 
 // applyImage brings members and partitions in line with image, as far as errors allow.
 func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
-	hasNew, err := b.makeMembers(image)
+	hasChanged, err := b.makeMembers(image)
 	if err != nil {
 		return err
 	}
-	err = b.host.ApplyImage(image, isAll || hasNew)
+	err = b.host.ApplyImage(image, isAll || hasChanged)
 	if err != nil && !b.isOpen.Load() && !log.IsReadError(err) {
 		return err // At startup, a Raft group would treat a missing partition as lost.
 	}
@@ -141,6 +142,9 @@ func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
 			errs = append(errs, b.setMembership(r, g, image))
 		}
 	}
+	if isAll || hasChanged {
+		errs = append(errs, b.removeUnlistedRaftLogs(image))
+	}
 	b.applyFailed.Store(err != nil)
 	b.applied.Store(image)
 	b.maintainer.signal()
@@ -148,20 +152,28 @@ func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
 	return errors.Join(errs...)
 }
 
-// makeMembers creates a Member for each Raft group that image assigns to this broker, and reports
-// whether any is new. It closes members that have been replaced or must be reopened.
-func (b *Broker) makeMembers(image *metadata.Image) (hasNew bool, err error) {
+// makeMembers creates a Member for each Raft group that image assigns to this broker. It closes
+// members that have left, have been replaced or must be reopened, and reports whether any member
+// has changed.
+func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error) {
 	self := b.identity()
 	if why := banReason(image, b.member()); why != "" {
 		return false, fmt.Errorf("%w: %s", ErrRefused, why)
 	}
 	members := maps.Clone(*b.members.Load())
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		if _, ok := b.ownMember(image.ReplicaGroup(id)); !ok {
+			delete(b.reconciling.desired, &members[id].runner)
+			err, hasChanged = errors.Join(err, members[id].Close()), true
+			delete(members, id)
+		}
+	}
 	for _, g := range image.ReplicaGroups() {
-		own, ok := g.MemberOn(self.Node)
+		own, ok := b.ownMember(g)
 		old := members[g.ID]
-		// An image that predates this disk's registration lists the previous incarnation.
-		if !ok || own.Incarnation < self.Incarnation || g.ID == metadata.MetadataGroup || old != nil &&
-			old.self == own && !old.repair.reopens.Load() {
+		if !ok || g.ID == metadata.MetadataGroup || old != nil && old.self == own &&
+			!old.repair.reopens.Load() ||
+			mutant.On(mutant.LeaverNotOpened) && slices.Contains(g.Leaving, own) {
 			continue
 		}
 		m := NewMember(b.node)
@@ -172,10 +184,19 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasNew bool, err error) {
 		if m.self, m.onStatus = own, b.triggerHeartbeat; own.Incarnation != self.Incarnation {
 			m.rebuild = own.Incarnation
 		}
-		members[g.ID], hasNew = m, true
+		members[g.ID], hasChanged = m, true
 	}
 	b.members.Store(&members)
-	return hasNew, err
+	return hasChanged, err
+}
+
+// ownMember returns the member that this disk has in g, which is nil for a deleted Raft group.
+func (b *Broker) ownMember(g *metadata.ReplicaGroup) (own metadata.Member, ok bool) {
+	if g != nil {
+		own, ok = g.ReplicaOn(b.o.Node)
+	}
+	// An image that predates this disk's registration lists the previous incarnation.
+	return own, ok && own.Incarnation >= b.identity().Incarnation
 }
 
 // openMember opens a member's Raft group, unless it is open or still waits for a partition.
@@ -227,18 +248,36 @@ func (b *Broker) removeOldRaftLogs(
 	return err
 }
 
-// setMembership passes the desired membership to a Raft group if it has changed.
-func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
-	var learners []raftgroup.MemberID
-	if g.ID == metadata.MetadataGroup {
-		for _, known := range image.Brokers() {
-			learners = append(learners, memberID(known.Member()))
+// removeUnlistedRaftLogs removes the Raft logs of the groups that this broker has left, and of
+// deleted groups.
+func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
+	if image.Level() < metadata.OperationsLevel {
+		return nil
+	}
+	dir := b.disk.FS.PathJoin(b.disk.Dir, datadir.Groups)
+	names, err := b.disk.FS.List(dir)
+	for _, name := range names {
+		number, parseErr := strconv.ParseUint(datadir.WithoutIncarnation(name), 10, 32)
+		id := metadata.ReplicaGroupID(number)
+		if parseErr == nil && id < image.NextReplicaGroup() && b.runnerOf(id) == nil &&
+			datadir.IncarnationOf(name) < image.NextIncarnation() {
+			err = errors.Join(err, b.disk.FS.RemoveAll(b.disk.FS.PathJoin(dir, name)))
 		}
 	}
-	text := fmt.Sprint(g.Members, learners)
+	if err != nil {
+		return fmt.Errorf("%w: remove the Raft logs of former replicas: %v", partition.ErrStorage,
+			err.Error())
+	}
+	return nil
+}
+
+// setMembership passes the desired membership to a Raft group if it has changed.
+func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
+	desired := desiredMembership(image, g)
+	text := fmt.Sprint(desired)
 	if b.reconciling.desired[r] == text {
 		return nil
 	}
 	b.reconciling.desired[r] = text
-	return r.Group().SetMembership(memberIDs(g.Members), learners...)
+	return r.Group().SetMembership(desired)
 }

@@ -51,7 +51,10 @@ func (d *decision) commands(image *metadata.Image) ([]metadata.Command, error) {
 		set.Groups = append(set.Groups, g)
 	}
 	image, _, _ = metadata.Apply(image, metadata.Command{SetReplicaGroups: set})
-	widen(image, set.Groups)
+	w := newWidener(image)
+	for i := range set.Groups {
+		w.widen(&set.Groups[i])
+	}
 	return []metadata.Command{removal, {SetReplicaGroups: set}}, nil
 }
 
@@ -62,10 +65,17 @@ func (d *decision) shrink(
 	image *metadata.Image, old *metadata.ReplicaGroup,
 ) (metadata.ReplicaGroup, error) {
 	g, stuck := *old, d.Groups[old.ID]
-	g.Members, g.IsForced = slices.DeleteFunc(slices.Clone(old.Members), image.IsRemoved), false
+	g.IsForced = false
+	_, g.Members = split(old.Members, image.IsRemoved)
+	_, g.Joining = split(old.Joining, image.IsRemoved)
+	_, g.Leaving = split(old.Leaving, image.IsRemoved)
 	if g.ID != metadata.MetadataGroup && g.ReplicationFactor == 0 &&
 		len(g.Members) < len(old.Members) {
 		g.ReplicationFactor = len(old.Members) // Keep the replication factor of an explicit assignment.
+	}
+	if stuck == nil && len(g.Members) == 0 { // The new members were lost before they could vote.
+		n := min(len(g.Leaving), len(old.Members))
+		g.Members, g.Leaving = g.Leaving[:n:n], g.Leaving[n:]
 	}
 	if stuck == nil && len(g.Members) > 0 {
 		return g, nil
@@ -73,10 +83,22 @@ func (d *decision) shrink(
 	if stuck == nil || old.AdoptTerm >= d.Term {
 		return g, errMetadataChanged
 	}
+	err := d.restart(image, &g, old)
+	return g, err
+}
+
+// restart makes a stuck Raft group begin again from its source. g is old without its lost members.
+// Joining and leaving members are dropped unless one of them is the source.
+func (d *decision) restart(image *metadata.Image, g, old *metadata.ReplicaGroup) error {
+	stuck := d.Groups[g.ID]
 	source := stuck.Source
+	g.Joining, g.Leaving = nil, nil
 	if g.IsForced = source.Incarnation != 0; !g.IsForced && len(g.Members) == 0 {
-		g.Members = membersOn(image, &g,
-			placement.Fill(uint32(g.ID), nil, 1, placementBrokers(image.Brokers())))
+		brokers := stayingBrokers(image)
+		if len(brokers) == 0 {
+			brokers = placementBrokers(image.Brokers())
+		}
+		admit(image, g, placement.Fill(uint32(g.ID), nil, 1, brokers))
 	}
 	for i, m := range g.Members {
 		if !g.IsForced || slices.Contains(stuck.Rebuilt, m.Node) {
@@ -89,30 +111,13 @@ func (d *decision) shrink(
 	case slices.Contains(g.Members, source):
 	case g.ID == metadata.MetadataGroup: // The source was a learner.
 		g.Members = append(g.Members, source)
+	case !slices.Contains(old.Joining, source) && !slices.Contains(old.Leaving, source):
+		return errMetadataChanged
+	case len(g.Members) < len(old.Members):
+		g.Members = append(g.Members, source)
 	default:
-		return g, errMetadataChanged
+		g.Leaving = []metadata.Member{source} // It leads until the members have caught up.
 	}
 	g.InitialMembers, g.AdoptTerm = []metadata.Member{source}, d.Term
-	return g, nil
-}
-
-// widen adds members to the Raft groups that have too few.
-func widen(image *metadata.Image, groups []metadata.ReplicaGroup) {
-	brokers, pools := placementBrokers(image.Brokers()), map[int][]placement.Group{}
-	for i := range groups {
-		g := &groups[i]
-		if pools[g.ReplicationFactor] == nil {
-			pools[g.ReplicationFactor] = poolOf(image, g.ReplicationFactor)
-		}
-		switch pool := pools[g.ReplicationFactor]; {
-		case g.ID == metadata.MetadataGroup:
-			voters := min((len(brokers)-1)/2*2+1, metadataVotersMax)
-			g.Members = membersOn(image, g, placement.Fill(0, g.Nodes(), voters, brokers))
-		case len(g.Members) < g.ReplicationFactor:
-			one := &pool[slices.IndexFunc(pool,
-				func(p placement.Group) bool { return p.ID == uint32(g.ID) })]
-			one.Members = placement.Widen(*one, pool, g.ReplicationFactor, brokers)
-			g.Members = membersOn(image, g, one.Members)
-		}
-	}
+	return nil
 }

@@ -128,9 +128,13 @@ func (c *clusterSurvey) findStuck() {
 			continue
 		}
 		s := &stuckGroup{ReplicaGroup: g, summaries: c.summariesOf(g.ID)}
+		listed := memberIDs(g.AllMembers())
+		if mutant.On(mutant.RecoveryIgnoresLeavers) {
+			listed = memberIDs(g.Members)
+		}
 		maps.DeleteFunc(s.summaries, func(_ int32, summary *raftgroup.Summary) bool {
 			// Ignore a member that is about to be rebuilt.
-			return !slices.Contains(memberIDs(g.Members), summary.Member)
+			return !slices.Contains(listed, summary.Member)
 		})
 		if workingLeader(s.summaries) == NoNode && c.isImpaired(s) {
 			c.stuck = append(c.stuck, s)
@@ -144,7 +148,10 @@ func (c *clusterSurvey) isImpaired(s *stuckGroup) bool {
 	if slices.ContainsFunc(s.Nodes(), func(node int32) bool { return c.brokers[node] == nil }) {
 		return true
 	}
-	hasReplica := len(s.summaries) < len(s.Members) // Some broker has yet to open the group.
+	// Some member may have yet to open the group.
+	hasReplica := slices.ContainsFunc(s.Nodes(), func(node int32) bool {
+		return s.summaries[node] == nil
+	})
 	for _, summary := range s.summaries {
 		voters := slices.Concat(summary.Quorums...)
 		// Restored voters elect no leader while a learner has applied an entry that they all lack.

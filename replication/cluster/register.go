@@ -163,15 +163,16 @@ func isTooOld(image *metadata.Image, req *joinRequest, resp *joinResponse) bool 
 func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse) bool {
 	const instead = "; start it with its old data directory, or, if that is lost, with --accept-loss"
 	for _, g := range image.ReplicaGroups() {
-		switch _, isMember := g.MemberOn(node); {
-		case !isMember || mutant.On(mutant.ReplacedAlone):
-		case len(g.Members) == 1 && g.Partitions > 0:
+		own, isMember := g.ReplicaOn(node)
+		switch replicas := len(g.AllMembers()); {
+		case !isMember || slices.Contains(g.Joining, own) || mutant.On(mutant.ReplacedAlone):
+		case replicas == 1 && g.Partitions > 0:
 			resp.Rejection = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node,
 				g.Partitions,
 				instead)
 			resp.IsFinal = true
 			return true
-		case len(g.Members) > 1 && !v.hasQuorumWithout(g, node):
+		case replicas > 1 && !v.hasQuorumWithout(g, node):
 			resp.Delay = fmt.Sprintf("without its old disk, replica group %d has no quorum of in-sync "+
 				"replicas. If they do not return%s", g.ID, instead)
 		}
@@ -222,44 +223,67 @@ func planRegistration(
 	joiner.Incarnation = image.NextIncarnation()
 	commands = []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: joiner}}}
 	image, _, _ = metadata.Apply(image, commands[0])
-	brokers, set := placementBrokers(image.Brokers()), &metadata.SetReplicaGroups{}
-	pools := map[int][]placement.Group{}
+	set, w := &metadata.SetReplicaGroups{}, newWidener(image)
 	for _, old := range image.ReplicaGroups() {
 		g := withMember(old, joiner.Member())
-		if len(g.Members) == 1 && g.Members[0] != old.Members[0] {
+		if len(g.AllMembers()) == 1 && g.Members[0] != old.Members[0] {
 			g.InitialMembers, g.AdoptTerm = g.Members, termAbove(g.AdoptTerm)
 			lost = append(lost, g.ID)
 		}
-		if pools[g.ReplicationFactor] == nil {
-			pools[g.ReplicationFactor] = poolOf(image, g.ReplicationFactor)
+		if !g.IsChanging() || g.ID == metadata.MetadataGroup { // Otherwise a move decides its size.
+			_, wasMember := g.MemberOn(joiner.Node)
+			if w.widen(&g); !wasMember {
+				g = withMember(&g, joiner.Member()) // The incarnation of a new disk is fresh too.
+			}
 		}
-		switch pool := pools[g.ReplicationFactor]; {
-		case g.ID == metadata.MetadataGroup:
-			voters := min((len(brokers)-1)/2*2+1, metadataVotersMax)
-			g.Members = membersOn(image, &g, placement.Fill(0, g.Nodes(), voters, brokers))
-		case len(g.Members) < g.ReplicationFactor:
-			one := &pool[slices.IndexFunc(pool,
-				func(p placement.Group) bool { return p.ID == uint32(g.ID) })]
-			one.Members = placement.Widen(*one, pool, g.ReplicationFactor, brokers)
-			g.Members = membersOn(image, &g, one.Members)
-		}
-		if !slices.Equal(g.Members, old.Members) {
+		if !slices.Equal(g.AllMembers(), old.AllMembers()) {
 			set.Groups = append(set.Groups, g)
 		}
 	}
 	return append(commands, metadata.Command{SetReplicaGroups: set}), lost
 }
 
-// metadataVotersMax limits the metadata Raft group, which has 1, 3 or 5 voters.
-const metadataVotersMax = 5
+// widener adds members to Raft groups that have too few, and spreads their preferred leaders.
+type widener struct {
+	image   *metadata.Image
+	brokers []placement.Broker
+	pools   map[int][]placement.Group // by replication factor
+}
 
-// withMember returns a copy of old in which m replaces the member on the same broker.
+func newWidener(image *metadata.Image) *widener {
+	return &widener{image, stayingBrokers(image), map[int][]placement.Group{}}
+}
+
+func (w *widener) widen(g *metadata.ReplicaGroup) {
+	if g.ID == metadata.MetadataGroup {
+		admit(w.image, g, placement.Fill(0, g.Nodes(), metadataVoters(len(w.brokers)), w.brokers))
+		return
+	}
+	if len(g.Members) >= g.ReplicationFactor {
+		return
+	}
+	if w.pools[g.ReplicationFactor] == nil {
+		w.pools[g.ReplicationFactor] = poolOf(w.image, g.ReplicationFactor)
+	}
+	pool := w.pools[g.ReplicationFactor]
+	one := &placement.Group{ID: uint32(g.ID), Members: g.Nodes()}
+	if i := slices.IndexFunc(pool, func(p placement.Group) bool { return p.ID == one.ID }); i >= 0 {
+		one = &pool[i]
+	}
+	one.Members = placement.Widen(*one, pool, g.ReplicationFactor, w.brokers)
+	admit(w.image, g, one.Members)
+}
+
+// withMember returns a copy of old in which m replaces the member on the same broker. A leaving
+// member is not replaced.
 func withMember(old *metadata.ReplicaGroup, m metadata.Member) metadata.ReplicaGroup {
 	g := *old
-	g.Members = slices.Clone(old.Members)
-	for i := range g.Members {
-		if g.Members[i].Node == m.Node {
-			g.Members[i] = m
+	g.Members, g.Joining = slices.Clone(old.Members), slices.Clone(old.Joining)
+	for _, list := range [][]metadata.Member{g.Members, g.Joining} {
+		for i := range list {
+			if list[i].Node == m.Node {
+				list[i] = m
+			}
 		}
 	}
 	return g

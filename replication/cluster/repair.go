@@ -99,11 +99,18 @@ func (b *Broker) repair() {
 		case b.now() < w.retryAt:
 		case r.Status().Condition <= raftgroup.Corrupt:
 			b.repairMember(id, r, w, &report)
-		case id != metadata.MetadataGroup:
+		case id != metadata.MetadataGroup && !b.isLeaving(id): // A leaving member is not rebuilt.
 			b.verifySourceOfStale(id, r, w)
 		}
 	})
 	maps.DeleteFunc(b.repairs.work, func(r *runner, _ *repairWork) bool { return !open[r] })
+}
+
+// isLeaving reports whether the local member of a Raft group is leaving it.
+func (b *Broker) isLeaving(id metadata.ReplicaGroupID) bool {
+	g := b.store.Image().ReplicaGroup(id)
+	own, ok := b.ownMember(g)
+	return !ok || slices.Contains(g.Leaving, own)
 }
 
 // verifySourceOfStale allows the rebuild of a member that is worse than Corrupt (StaleDisk or

@@ -83,7 +83,7 @@ func (b *Broker) fetchBatches(nodes []int32, q *batchesRequest) []byte {
 // peersIn returns the other live brokers of a Raft group.
 func (b *Broker) peersIn(id metadata.ReplicaGroupID) (nodes []int32) {
 	if g := b.store.Image().ReplicaGroup(id); g != nil {
-		for _, m := range g.Members {
+		for _, m := range slices.Concat(g.Members, g.Leaving) {
 			if m.Node != b.o.Node && b.isAlive(m.Node) {
 				nodes = append(nodes, m.Node)
 			}

@@ -43,11 +43,17 @@ type MemberReport struct {
 	Node              int32
 	IsAlive, IsInSync bool
 	DiskHangs         bool
-	Condition         raftgroup.Condition // from the member's last heartbeat
+	// IsJoining and IsLeaving are set during a move. The Raft group is fully replicated without such
+	// a member.
+	IsJoining, IsLeaving bool
+	Condition            raftgroup.Condition // from the member's last heartbeat
 	// Behind is the member's lag in Raft entries, or 0 if that is unknown. It is also 0 for an in-sync
 	// member, because its heartbeat and the leader's are sent at different times.
 	Behind int64
 }
+
+// IsOutOfSync reports whether the member should be in the ISR and is not.
+func (m MemberReport) IsOutOfSync() bool { return !m.IsInSync && !m.IsJoining && !m.IsLeaving }
 
 // IsLeaderless reports whether there is no leader, or one that is known not to have committed yet.
 func (g *GroupReport) IsLeaderless() bool { return g.Node == NoNode || g.isUnconfirmed }
@@ -55,7 +61,7 @@ func (g *GroupReport) IsLeaderless() bool { return g.Node == NoNode || g.isUncon
 // IsUnderReplicated reports whether there is a leader and some member is not in sync.
 func (g *GroupReport) IsUnderReplicated() bool {
 	return !g.IsLeaderless() &&
-		slices.ContainsFunc(g.Members, func(m MemberReport) bool { return !m.IsInSync })
+		slices.ContainsFunc(g.Members, MemberReport.IsOutOfSync)
 }
 
 // Problems returns the groups that have a lasting Problem.
@@ -177,16 +183,18 @@ func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 		LacksQuorum: v.LacksQuorum(g.ID), isUnconfirmed: v.leaderCause(g.ID) == CauseUnconfirmed,
 	}
 	leader, alive := v.memberState(r.Node, g.ID), 0
-	for _, node := range g.Nodes() {
+	for _, member := range g.AllMembers() {
+		node := member.Node
 		state := v.memberState(node, g.ID)
 		m := MemberReport{
 			Node: node, IsAlive: v.IsAlive(node), DiskHangs: v.Hangs(node), Condition: state.Condition,
+			IsJoining: slices.Contains(g.Joining, member), IsLeaving: slices.Contains(g.Leaving, member),
 		}
 		// The leader may notice a failed member slightly later than this broker does.
 		m.IsInSync = m.IsAlive && !m.DiskHangs && r.Node != NoNode && slices.Contains(r.InSync, node)
 		if m.IsInSync {
 			alive++
-		} else if state.Term != 0 {
+		} else if state.Term != 0 && !m.IsJoining && !m.IsLeaving {
 			m.Behind = max(0, int64(leader.Last)-int64(state.Last))
 		}
 		r.Members = append(r.Members, m)

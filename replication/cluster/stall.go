@@ -122,6 +122,9 @@ func (b *Broker) addLeaderState(state *MemberState, s *raftgroup.Status) {
 	}
 	b.leading[state.Group] = l
 	state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
+	if state.Removed = membersOf(s.Removed); state.Group != metadata.MetadataGroup {
+		state.CaughtUp = membersOf(s.CaughtUp)
+	}
 	state.CommitsNothing = now-l.progressAt >= commitTimeout
 	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
 	// A member avoids leadership while its reads fail, and keeps leading only if no other member can.

@@ -45,9 +45,12 @@ func validProposal(image *metadata.Image, p *metadata.Proposal) error {
 // initial members of a Raft group are exempt, because a recovery may have removed them.
 func validMembership(image *metadata.Image) error {
 	for _, g := range image.ReplicaGroups() {
-		for _, m := range g.Members {
+		for _, m := range g.AllMembers() {
 			if image.Broker(m.Node) == nil {
 				return fmt.Errorf("group %d: there is no broker %d", g.ID, m.Node)
+			}
+			if g.ID != metadata.MetadataGroup && image.IsLeavingMetadata(m.Node) {
+				return fmt.Errorf("group %d: broker %d is being removed", g.ID, m.Node)
 			}
 		}
 	}
@@ -79,10 +82,25 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 		err = cmp.Or(err, validSetBroker(image, &c.SetBroker.Broker))
 	}
 	err = cmp.Or(err, validRegroup(c))
+	if c.SetDrained != nil {
+		err = cmp.Or(err, validRegistered(image, c.SetDrained.Node))
+	}
+	if c.RemoveBrokers != nil {
+		err = cmp.Or(err, validRegistered(image, c.RemoveBrokers.Nodes...))
+	}
 	if c.SetReplicaGroups != nil {
 		err = cmp.Or(err, validGroups(image, c.SetReplicaGroups.Groups))
 	}
 	return err
+}
+
+func validRegistered(image *metadata.Image, nodes ...int32) error {
+	for _, node := range nodes {
+		if image.Broker(node) == nil {
+			return UnknownBrokerError(image, node)
+		}
+	}
+	return nil
 }
 
 func validIncarnation(image *metadata.Image, incarnation, minimum metadata.DiskIncarnation) error {
@@ -116,7 +134,7 @@ func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 			validRange("id", g.ID, 0, next),
 			validRange("replica count", g.ReplicationFactor, 0, replicas),
 			validRange("first term", g.AdoptTerm, 0, math.MaxInt32-termGap),
-			validMembers(image, g.Members), validMembers(image, g.InitialMembers))
+			validMembers(image, g.Members), validMembers(image, g.InitialMembers), validChange(image, g))
 		if err != nil {
 			return fmt.Errorf("group %d: %w", g.ID, err)
 		}
@@ -129,6 +147,21 @@ func validMembers(image *metadata.Image, members []metadata.Member) error {
 	err := cmp.Or(validRange("number of members", len(members), 1, ReplicasMax),
 		validNodes("members", (&metadata.ReplicaGroup{Members: members}).Nodes()))
 	for _, m := range members {
+		err = cmp.Or(err, validIncarnation(image, m.Incarnation, firstIncarnation))
+	}
+	return err
+}
+
+// validChange checks the joining and leaving members of a Raft group.
+func validChange(image *metadata.Image, g *metadata.ReplicaGroup) error {
+	all, joiningMax := g.AllMembers(), ReplicasMax
+	if g.ID == metadata.MetadataGroup {
+		joiningMax = 0 // Every broker is a learner there already.
+	}
+	err := cmp.Or(validRange("number of joining members", len(g.Joining), 0, joiningMax),
+		validRange("number of replicas", len(all), 1, leavingMax+3*ReplicasMax),
+		validNodes("replicas", (&metadata.ReplicaGroup{Members: all}).Nodes()))
+	for _, m := range all {
 		err = cmp.Or(err, validIncarnation(image, m.Incarnation, firstIncarnation))
 	}
 	return err

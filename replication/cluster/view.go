@@ -53,6 +53,7 @@ type brokerStatus struct {
 	// that still report it as their leader are ignored.
 	downUntil ticks
 	aheadMs   int64
+	disk      metadata.Member // the sender
 }
 
 // MemberState describes one Raft member in a heartbeat.
@@ -67,6 +68,9 @@ type MemberState struct {
 	Last   raftgroup.Index `json:"Last"`
 	Voters []int32         `json:"Voters,omitempty"`
 	InSync []int32         `json:"InSync,omitempty"`
+	// CaughtUp and Removed are the fields of the same names in a leader's raftgroup.Status.
+	CaughtUp []metadata.Member `json:"CaughtUp,omitempty"`
+	Removed  []metadata.Member `json:"Removed,omitempty"`
 	// AwaitsVoters are the brokers that must respond before this member votes again.
 	AwaitsVoters []int32 `json:"AwaitsVoters,omitempty"`
 	// CommitsNothing is set by a leader that has committed no outstanding entry for commitTimeout.
@@ -114,6 +118,8 @@ type BrokerState struct {
 	// IsCatchingUp is set from when a broker starts to serve until it is ready. Only the broker itself
 	// can tell, because the ISR may still refer to its previous process.
 	IsCatchingUp bool
+	// IsDrained and IsBeingRemoved are from the metadata.
+	IsDrained, IsBeingRemoved bool
 	// Version is the broker's applied metadata version. IsReconciled means that applying it had no
 	// errors.
 	Version      metadata.Version
@@ -227,6 +233,7 @@ func (b *Broker) handleHeartbeat(from metadata.Member, n *brokerStatus) {
 			&joinResponse{Token: n.Token, Rejection: why, IsFinal: true})
 		return
 	}
+	n.disk = from
 	n.aliveUntil, n.aheadMs = b.now()+silenceTicks, int64(n.SentAt-clock.ToMs(b.o.Clock.Now()))
 	b.mu.Lock()
 	prev := b.mu.statuses[from.Node]
@@ -291,6 +298,7 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*brokerStatus, now 
 	}
 	for _, known := range image.Brokers() {
 		s := BrokerState{Broker: known}
+		s.IsDrained, s.IsBeingRemoved = image.IsDrained(known.Node), image.IsBeingRemoved(known.Node)
 		if n := all[known.Node]; n != nil {
 			s.IsAlive, s.Serves, s.Version, s.Members = now < n.aliveUntil, n.Serves, n.Version, n.Groups
 			s.IsReconciled, s.Level, s.DiskHangs = n.IsReconciled, n.Level, n.DiskHangs
@@ -302,6 +310,9 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*brokerStatus, now 
 	for _, n := range all {
 		for i := 0; now < n.aliveUntil && i < len(n.Groups); i++ {
 			m := &n.Groups[i]
+			if m.Condition == raftgroup.Removed {
+				continue // It no longer learns who leads.
+			}
 			l := Leadership{Node: m.Leader, Term: m.Term, IsConfirmed: m.Leads, InSync: m.InSync}
 			// Trust a follower's report of a leader that this broker cannot reach, unless that leader is
 			// known to be down or hung. A member whose own disk hangs may report a stale leader.

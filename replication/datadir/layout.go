@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -34,6 +35,14 @@ func PartitionDir(id metadata.TopicID, index int32) string {
 	return fmt.Sprintf("%s-%d", id, index)
 }
 
+// ParsePartitionDir reverses PartitionDir. The name may have the suffix of WithIncarnation.
+func ParsePartitionDir(name string) (id metadata.TopicID, index int32, ok bool) {
+	topic, number, _ := strings.Cut(WithoutIncarnation(name), "-")
+	n, err := strconv.ParseUint(number, 10, 31)
+	ok = err == nil && id.UnmarshalText([]byte(topic)) == nil
+	return id, int32(n), ok
+}
+
 // WithIncarnation returns the directory name for a rebuilt replica, which has its own incarnation.
 // An incarnation of 0 adds no suffix. The commit journal identifies logs by name, so a rebuilt log
 // must not reuse the name of the old one.
@@ -48,4 +57,11 @@ func WithIncarnation(dir string, incarnation metadata.DiskIncarnation) string {
 func WithoutIncarnation(dir string) string {
 	stem, _, _ := strings.Cut(dir, ".")
 	return stem
+}
+
+// IncarnationOf returns the incarnation in a name from WithIncarnation, or 0 if it has none.
+func IncarnationOf(dir string) metadata.DiskIncarnation {
+	_, suffix, _ := strings.Cut(dir, ".")
+	incarnation, _ := strconv.ParseUint(suffix, 10, 32) // The result is 0 without a number.
+	return metadata.DiskIncarnation(incarnation)
 }

@@ -76,7 +76,7 @@ func suffixesOf(
 		return suffixes
 	}
 	for _, g := range image.ReplicaGroups() {
-		switch m, ok := g.MemberOn(self.Node); {
+		switch m, ok := g.ReplicaOn(self.Node); {
 		case g.ID == metadata.MetadataGroup, ok && m.Incarnation == self.Incarnation:
 			suffixes[g.ID] = 0
 		case ok && m.Incarnation > self.Incarnation:

@@ -147,6 +147,14 @@ func (g *ReplicaGroup) AllMembers() []Member {
 	return slices.Concat(g.Members, g.Joining, g.Leaving)
 }
 
+// ReplicaOn returns the member on the given broker, even if it is joining or leaving.
+func (g *ReplicaGroup) ReplicaOn(node int32) (Member, bool) {
+	return (&ReplicaGroup{Members: g.AllMembers()}).MemberOn(node)
+}
+
+// IsChanging reports whether a member is joining or leaving.
+func (g *ReplicaGroup) IsChanging() bool { return len(g.Joining)+len(g.Leaving) > 0 }
+
 // Nodes returns the broker IDs of the members, in order.
 func (g *ReplicaGroup) Nodes() []int32 {
 	nodes := make([]int32, len(g.Members))
@@ -182,6 +190,11 @@ type SetBroker struct {
 // SetReplicaGroups creates Raft groups or changes their desired membership.
 type SetReplicaGroups struct {
 	Groups []ReplicaGroup `json:"groups"`
+}
+
+func (c *SetReplicaGroups) movesReplicas() bool {
+	return c != nil &&
+		slices.ContainsFunc(c.Groups, func(g ReplicaGroup) bool { return g.IsChanging() })
 }
 
 func applyProposal(m *Image, c Proposal) (*Image, Result, error) {

@@ -36,7 +36,9 @@ type Command struct {
 	Regroup             *Regroup             `json:"regroup,omitempty"`
 	DeleteReplicaGroups *DeleteReplicaGroups `json:"delete_replica_groups,omitempty"`
 
-	SetOperation *SetOperation `json:"set_operation,omitempty"`
+	SetOperation  *SetOperation  `json:"set_operation,omitempty"`
+	SetDrained    *SetDrained    `json:"set_drained,omitempty"`
+	RemoveBrokers *RemoveBrokers `json:"remove_brokers,omitempty"`
 }
 
 // FormatCluster sets the cluster ID and the node ID of a new data directory.

@@ -42,6 +42,9 @@ type Image struct {
 	operations          []*Operation // sorted by ID
 	lastOperation       OperationID
 	seals               []*Seal
+	drained             []int32 // sorted
+	// removed has the first incarnation after the last removal of each node ID.
+	removed map[int32]DiskIncarnation
 }
 
 func newImage() *Image {

@@ -78,11 +78,13 @@ func LevelOf(commands []Command) (level int, config string) {
 			level, config = ThrottleLevel, "throttling replication"
 		case (c.SetCredentials != nil || c.ChangeACLs != nil) && level < SecurityLevel:
 			level, config = SecurityLevel, "changing users or ACLs"
-		case c.SetOperation != nil && level < OperationsLevel:
+		case (c.SetOperation != nil || c.SetReplicaGroups.movesReplicas()) && level < OperationsLevel:
 			level, config = OperationsLevel, "moving replicas"
 		case (c.Seal != nil || c.Unseal != nil || c.DeleteReplicaGroups != nil) &&
 			level < OperationsLevel:
 			level, config = OperationsLevel, "splitting, merging or deleting replica groups"
+		case (c.SetDrained != nil || c.RemoveBrokers != nil) && level < OperationsLevel:
+			level, config = OperationsLevel, "draining or removing a broker"
 		}
 	}
 	return level, config

@@ -116,10 +116,24 @@ func (m *Image) Operation(id OperationID) *Operation {
 // NextOperation returns an unused operation ID.
 func (m *Image) NextOperation() OperationID { return m.lastOperation + 1 }
 
-// IsBeingRemoved reports whether a running operation will remove the broker. Such a broker gets no
-// new replicas.
+// IsBeingRemoved reports whether a running operation will remove the broker, or the broker is
+// already leaving the metadata Raft group, which cannot be cancelled. Such a broker gets no new
+// replicas.
 func (m *Image) IsBeingRemoved(node int32) bool {
-	return slices.ContainsFunc(m.operations, func(o *Operation) bool {
+	return m.IsLeavingMetadata(node) || slices.ContainsFunc(m.operations, func(o *Operation) bool {
 		return o.IsRunning() && !o.IsCancelled && slices.Contains(o.Brokers, node)
 	})
+}
+
+// cancelOperations ends all running operations. Commands carry no time, so each counts as ended
+// when it started. m must not be shared yet.
+func (m *Image) cancelOperations() {
+	m.operations = slices.Clone(m.operations)
+	for i, old := range m.operations {
+		if old.IsRunning() {
+			o := *old
+			o.IsCancelled, o.EndedAt, o.Moves = true, max(o.StartedAt, 1), nil
+			m.operations[i] = &o
+		}
+	}
 }

@@ -44,6 +44,9 @@ type snapshot struct {
 	Operations    []*Operation `json:"operations,omitempty"`
 	LastOperation OperationID  `json:"last_operation,omitempty"`
 	Seals         []*Seal      `json:"seals,omitempty"`
+
+	Drained []int32                   `json:"drained,omitempty"`
+	Removed map[int32]DiskIncarnation `json:"removed,omitempty"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -117,6 +120,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		RecoveryIncarnation: image.recoveryIncarnation, NextReplicaGroup: nextReplicaGroup,
 
 		Operations: image.operations, LastOperation: image.lastOperation, Seals: image.seals,
+		Drained: image.drained, Removed: image.removed,
 	})
 }
 
@@ -186,4 +190,5 @@ func (m *Image) restoreCluster(snap *snapshot) {
 	}
 	m.operations, m.lastOperation = snap.Operations, snap.LastOperation
 	m.seals = snap.Seals
+	m.drained, m.removed = snap.Drained, snap.Removed
 }

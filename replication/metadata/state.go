@@ -71,6 +71,10 @@ func applyClusterCommand(m *Image, c Command) (*Image, Result, error) {
 		return applyRegroup(m, *c.Regroup)
 	case c.DeleteReplicaGroups != nil:
 		return applyDeleteReplicaGroups(m, *c.DeleteReplicaGroups)
+	case c.SetDrained != nil:
+		return applyDrained(m, *c.SetDrained)
+	case c.RemoveBrokers != nil:
+		return applyRemoveBrokers(m, *c.RemoveBrokers)
 	case c.Recover != nil:
 		return applyRecover(m, *c.Recover)
 	default:

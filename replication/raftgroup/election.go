@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Raft replaces a silent leader with an arbitrary voter after one to two seconds. This file speeds
@@ -56,6 +58,30 @@ func (g *Group) campaignEarly() {
 		c.next = g.now + 1
 		_ = g.raft.Campaign() // Only a member that is not a voter cannot campaign.
 	}
+}
+
+// handOver is transferToAny for a planned transfer, which waits for Options.PrepareTransfer.
+func (g *Group) handOver(voters []MemberID) (found bool) {
+	if !slices.ContainsFunc(voters, g.canTakeOver) {
+		return false
+	}
+	if prepare := g.o.PrepareTransfer; prepare == nil || !g.leader.leads || prepare(g.leader.term) {
+		g.transferToAny(voters)
+	}
+	return true
+}
+
+// handOverIfDrained transfers the leadership of a drained member to a desired voter that is not
+// drained, and reports whether one can take over.
+func (g *Group) handOverIfDrained() (found bool) {
+	d := g.desired
+	if d == nil || !slices.Contains(d.drained, g.o.ID) || g.isChanging() ||
+		mutant.On(mutant.DrainedLeaderStays) {
+		return false
+	}
+	return g.handOver(slices.DeleteFunc(g.successors(g.o.ID), func(id MemberID) bool {
+		return slices.Contains(d.drained, id) || !slices.Contains(d.voters, id)
+	}))
 }
 
 // transferToPreferred transfers leadership to the preferred leader once that member has been

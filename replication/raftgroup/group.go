@@ -96,6 +96,10 @@ type Status struct {
 	Voters, Learners []MemberID
 	// InSync is the ISR: the voters that have recently been caught up. Only the leader sets it.
 	InSync []MemberID
+	// CaughtUp lists the learners that could be promoted. Removed lists the members of the desired
+	// Membership, leaving or not, that the Raft group has durably removed, and the leaving ones that
+	// it never had. Only the leader sets them.
+	CaughtUp, Removed []MemberID
 	// Changing is true during a joint configuration.
 	Changing bool
 	// Lost lists the peers that report Corrupt or StaleDisk.
@@ -133,6 +137,7 @@ func (g *Group) publish() {
 		Voters: applied.voters(), Learners: applied.learners(), Changing: applied.isJoint(),
 		InSync: g.leader.inSync, IsDispensable: g.isDispensable(), WrongEpoch: g.health.wrongEpoch,
 	}
+	status.CaughtUp, status.Removed = g.leader.members.caughtUp, g.leader.members.removed
 	if status.Term != g.durableVote.term && !mutant.On(mutant.TermPublishedEarly) {
 		// Clients remember the highest leader epoch that they have seen, and ignore lower ones.
 		status.Term, status.Leader = g.durableVote.term, 0

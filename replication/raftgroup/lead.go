@@ -52,6 +52,7 @@ type leaderState struct {
 	// lastAtPrevTick is the last index at the previous tick. A follower at that index is in sync.
 	lastAtPrevTick Index
 	inSync         []MemberID // shared with Status, so never modified in place
+	members        memberProgress
 }
 
 func (g *Group) isLeader() bool { return g.raft.BasicStatus().RaftState == raft.StateLeader }
@@ -247,11 +248,12 @@ func (g *Group) tickLeader() {
 	}
 	if g.condition() != Healthy {
 		g.transferToAny(g.successors(g.o.ID))
-	} else if g.o.PreferLeaders {
+	} else if g.o.PreferLeaders && !g.handOverIfDrained() {
 		g.transferToPreferred()
 	}
 	if st.leads {
 		g.updateISR()
+		st.members = g.trackMembers()
 	}
 	st.lastAtPrevTick = g.marks.last()
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
@@ -268,14 +270,16 @@ func (g *Group) tickLeader() {
 // reports whether there is one. Attempts are spaced out so that marks commit between them. A
 // transferee that receives no messages then falls behind and is not chosen again.
 func (g *Group) transferToAny(voters []MemberID) (found bool) {
-	i := slices.IndexFunc(voters, func(id MemberID) bool {
-		return id != g.o.ID && g.isCaughtUp(id) && g.peer(id).condition == Healthy
-	})
+	i := slices.IndexFunc(voters, g.canTakeOver)
 	if i >= 0 && g.now >= g.leader.nextTransferAt {
 		g.leader.nextTransferAt = g.now + transferTicks
 		g.raft.TransferLeader(uint64(voters[i]))
 	}
 	return i >= 0
+}
+
+func (g *Group) canTakeOver(id MemberID) bool {
+	return id != g.o.ID && g.isCaughtUp(id) && g.peer(id).condition == Healthy
 }
 
 // isCaughtUp reports whether a member is alive and has the commit index of the previous tick.

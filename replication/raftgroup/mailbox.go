@@ -3,7 +3,6 @@ package raftgroup
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/lockorder"
@@ -86,12 +85,11 @@ func (g *Group) Receive(m *Message) {
 // Tick advances the logical clock. Safety does not depend on how often it is called.
 func (g *Group) Tick() { g.post(func(in *input) { in.ticks++ }) }
 
-// SetMembership sets the desired voters and permanent learners. The leader moves the Raft group
-// toward them, and lets new members catch up before they vote. The setting is neither persisted nor
-// replicated, so it must be made on every member after every startup.
-func (g *Group) SetMembership(voters []MemberID, learners ...MemberID) error {
-	m := &membership{voters: slices.Compact(slices.Sorted(slices.Values(voters))), ranks: voters}
-	m.learners = without(slices.Compact(slices.Sorted(slices.Values(learners))), voters)
+// SetMembership sets the desired members. The leader moves the Raft group toward them, and lets new
+// members catch up before they vote. The setting is neither persisted nor replicated, so it must be
+// made on every member after every startup.
+func (g *Group) SetMembership(desired Membership) error {
+	voters, m := desired.Voters, newMembership(desired)
 	if len(m.voters) == 0 || len(m.voters) > votersMax || m.voters[0] == 0 {
 		return fmt.Errorf("invalid voters %v: a replica group needs 1 to %d voters with positive IDs",
 			voters,

@@ -18,12 +18,38 @@ const (
 	MembersMax = 500
 )
 
-// membership is the desired membership of a Raft group.
+// Membership is the desired membership of a Raft group, as one version of the metadata has it.
+type Membership struct {
+	// Voters is in order of leader preference. Learners copy the partitions and do not vote.
+	Voters, Learners []MemberID
+	// Leaving lists members that are no longer wanted. Status.Removed tells when they may stop.
+	Leaving []MemberID
+	// Drained lists members that lead only while no other voter can take over.
+	Drained []MemberID
+	// IssuedBelow exceeds every ID that this version of the metadata has issued. A member with a
+	// lower ID is removed unless it is a voter or learner here. A member with a higher ID shows that
+	// the Membership is outdated. With 0, only Options.Replaces allows a removal.
+	IssuedBelow MemberID
+}
+
+// membership is a Membership in the form that the Raft goroutine uses.
 type membership struct {
 	voters, learners []MemberID // sorted
-	ranks            []MemberID // the voters in order of leader preference
+	ranks            []MemberID // the voters in order of leader preference, drained ones last
+	leaving, drained []MemberID
+	issuedBelow      MemberID
 	// matchedBy caches the configuration that was last found to match.
 	matchedBy *pb.ConfState
+}
+
+func newMembership(m Membership) *membership {
+	preferred := without(m.Voters, m.Drained)
+	return &membership{
+		voters:   slices.Compact(slices.Sorted(slices.Values(m.Voters))),
+		learners: without(slices.Compact(slices.Sorted(slices.Values(m.Learners))), m.Voters),
+		ranks:    append(preferred, without(m.Voters, preferred)...),
+		leaving:  m.Leaving, drained: m.Drained, issuedBelow: m.IssuedBelow,
+	}
 }
 
 // isChanging reports whether a membership change is in progress. No marks are proposed meanwhile.
@@ -87,9 +113,17 @@ func (g *Group) isStaleMembership(all []MemberID) bool {
 	}
 	dropped := slices.Concat(without(s.voters(), g.desired.voters), without(s.learners(), all))
 	return g.o.Replaces != nil && !mutant.On(mutant.StaleMembershipApplied) &&
-		slices.ContainsFunc(dropped, func(old MemberID) bool {
-			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Replaces(id, old) })
-		})
+		slices.ContainsFunc(dropped, func(old MemberID) bool { return !g.isRetired(old, all) })
+}
+
+// isRetired reports whether the metadata knows a member and no longer wants it. all lists the
+// members that it wants. A voter that it wants as a learner has been promoted by newer metadata.
+func (g *Group) isRetired(old MemberID, all []MemberID) bool {
+	if slices.Contains(all, old) {
+		return mutant.On(mutant.VoterDemoted)
+	}
+	return old < g.desired.issuedBelow || mutant.On(mutant.UnissuedMemberRemoved) ||
+		slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Replaces(id, old) })
 }
 
 // changeVoters adds promotions and removals to change, provided that the new voters and a majority
@@ -107,8 +141,10 @@ func (g *Group) changeVoters(change *pb.ConfChangeV2) {
 	}
 	if slices.Contains(removing, g.o.ID) {
 		// The leader is being removed. Transferring leadership first is faster than an election. If no
-		// remaining voter can take over, only add the new voters for now.
-		if g.transferToAny(without(voters, removing)) {
+		// remaining voter can take over, or the preferred one is still a learner, only add the new
+		// voters for now.
+		awaitsPreferred := g.o.PreferLeaders && slices.Contains(adding, g.desired.ranks[0])
+		if !awaitsPreferred && g.handOver(without(g.successors(g.o.ID), removing)) {
 			return
 		}
 		removing = nil
@@ -164,6 +200,34 @@ func (g *Group) isRemovalDurable(id MemberID) bool {
 		}
 		return g.peer(voter).applied >= at
 	})
+}
+
+// memberProgress is what a leader reports about a change of members. See Status.
+type memberProgress struct{ caughtUp, removed []MemberID }
+
+// trackMembers finds the learners that have caught up, and the members that have been removed.
+func (g *Group) trackMembers() (p memberProgress) {
+	s, d := g.marks.applied, g.desired
+	if d == nil || g.isChanging() {
+		return p
+	}
+	if len(s.members.Learners) <= 2*votersMax { // The metadata Raft group may have hundreds.
+		p.caughtUp = slices.DeleteFunc(s.learners(), func(id MemberID) bool { return !g.isCaughtUp(id) })
+	}
+	listed := d.leaving
+	if d.matchedBy != s.members {
+		listed = slices.Concat(d.leaving, d.voters, d.learners)
+	}
+	if len(listed) == 0 {
+		return p
+	}
+	for _, id := range without(listed, s.all()) {
+		// A joiner may be cancelled before it has been added.
+		if _, was := s.removedAt(id); g.isRemovalDurable(id) || !was && slices.Contains(d.leaving, id) {
+			p.removed = append(p.removed, id)
+		}
+	}
+	return p
 }
 
 // without returns the elements of ids that are not in others.

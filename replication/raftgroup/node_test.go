@@ -93,7 +93,7 @@ func (n *node) open() error {
 		PreferLeaders: n.w.prefers, PeerKind: n.w.peerKind,
 	})
 	if err == nil && n.w.desired != nil {
-		err = n.SetMembership(n.w.desired)
+		err = n.SetMembership(Membership{Voters: n.w.desired})
 	}
 	n.setFull(n.isFull)
 	return err

@@ -69,12 +69,13 @@ type Options struct {
 	AdoptsAt Term
 	// PreferLeaders makes the order of the voters in SetMembership the order of leader preference.
 	PreferLeaders bool
-	// PrepareTransfer, if not nil, is called at each tick when leadership is about to return to the
-	// preferred member. The transfer waits until it returns true. It must not block.
+	// PrepareTransfer, if not nil, is called repeatedly before a planned transfer of leadership: to
+	// the preferred member, or away from a drained or leaving one. The transfer waits until it returns
+	// true. It must not block.
 	PrepareTransfer func(term Term) (isReady bool)
 	// Replaces, if not nil, reports whether one member is the replacement of another. A member is then
-	// removed or demoted only in favor of its replacement. A desired membership that drops it
-	// otherwise must predate that member, and is ignored.
+	// removed only in favor of its replacement, or by Membership.IssuedBelow, and is never demoted. A
+	// desired membership that drops it otherwise must predate that member, and is ignored.
 	Replaces func(later, earlier MemberID) bool
 	// SurvivesCorruptLog lets Open replace a corrupt Raft log with a new one marked StaleDisk. The
 	// commit journal must hold no entries of that log, which is true until this process first opens

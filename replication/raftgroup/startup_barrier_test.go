@@ -79,7 +79,7 @@ func TestStaleDiskIgnoresDeposedLeader(t *testing.T) {
 func TestStaleDiskDoesNotElectItself(t *testing.T) {
 	withLeader(t, 1, func(w *world, n *node) {
 		learner := w.add(nil)
-		w.must(n, n.SetMembership([]MemberID{1}, learner.id))
+		w.must(n, n.SetMembership(Membership{Voters: []MemberID{1}, Learners: []MemberID{learner.id}}))
 		w.until("the learner has caught up", func() bool { return learner.Status().Applied == n.Status().Last })
 		w.runTicks(barrierTicks)
 		old := n.fs.CrashClone(1, w.rng)
@@ -88,7 +88,7 @@ func TestStaleDiskDoesNotElectItself(t *testing.T) {
 		w.cutPower(n, 1)
 		n.fs, w.prefers = old, true
 		w.must(n, n.open())
-		w.must(n, n.SetMembership([]MemberID{1}, learner.id))
+		w.must(n, n.SetMembership(Membership{Voters: []MemberID{1}, Learners: []MemberID{learner.id}}))
 		w.isolate(1)
 		w.runTicks(barrierTicks / 2)
 		w.drops = nil

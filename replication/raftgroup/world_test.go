@@ -177,7 +177,7 @@ func (w *world) want(voters ...MemberID) {
 	w.tracef("desired voters are %v", voters)
 	w.desired = slices.Sorted(slices.Values(voters))
 	for _, n := range w.up() {
-		w.must(n, n.SetMembership(voters))
+		w.must(n, n.SetMembership(Membership{Voters: voters}))
 	}
 }
 

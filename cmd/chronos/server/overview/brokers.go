@@ -86,7 +86,7 @@ func (d *BrokerDetail) count(g *cluster.GroupReport) {
 		if m.Node != d.Node {
 			continue
 		}
-		if d.Replicas += g.Partitions; !m.IsInSync {
+		if d.Replicas += g.Partitions; m.IsOutOfSync() {
 			d.OutOfSync += g.Partitions
 		}
 	}

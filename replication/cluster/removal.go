@@ -1,0 +1,128 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/placement"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
+)
+
+// This file plans the last steps of a broker's removal, after its replicas have been moved. A
+// learner of the metadata Raft group is removed at once. A voter is first replaced, and runs until
+// the Raft group has removed it.
+
+// NextRemoval returns the next commands that remove brokers, or none while it must wait. It leaves
+// out a broker that a data Raft group still lists. The caller repeats the call until image.Broker
+// returns nil for all nodes.
+func (v *View) NextRemoval(image *metadata.Image, nodes []int32) []metadata.Command {
+	if commands := planDepartures(image, v); len(commands) > 0 {
+		return commands
+	}
+	nodes = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(nodes))),
+		func(node int32) bool { return image.Broker(node) == nil || hasReplicas(image, node) })
+	g := image.ReplicaGroup(metadata.MetadataGroup)
+	learners := slices.DeleteFunc(slices.Clone(nodes), func(node int32) bool {
+		_, votes := g.ReplicaOn(node)
+		return votes
+	})
+	if len(learners) > 0 {
+		return []metadata.Command{{RemoveBrokers: &metadata.RemoveBrokers{Nodes: learners}}}
+	}
+	kept := slices.DeleteFunc(g.Nodes(), func(node int32) bool { return slices.Contains(nodes, node) })
+	if len(kept) == len(g.Members) {
+		return nil
+	}
+	staying := slices.DeleteFunc(stayingBrokers(image), func(b placement.Broker) bool {
+		return slices.Contains(nodes, b.ID)
+	})
+	voters := metadataVoters(len(staying))
+	staying = slices.DeleteFunc(staying, func(b placement.Broker) bool { return !v.canVote(b.ID) })
+	if next, ok := v.NextMembers(image, g, placement.Fill(0, kept, voters, staying)); ok {
+		return setGroups(next)
+	}
+	return nil
+}
+
+// changeMetadataVoters makes target the voters of the metadata Raft group once a majority of them
+// could vote. Every broker is a learner already, so none has to join.
+func (v *View) changeMetadataVoters(
+	image *metadata.Image, g *metadata.ReplicaGroup, target []int32,
+) {
+	_, unwanted := split(g.Members, func(m metadata.Member) bool {
+		return slices.Contains(target, m.Node)
+	})
+	absent := slices.DeleteFunc(slices.Clone(target), v.canVote)
+	isNeeded := func(m metadata.Member) bool { return hasReplicas(image, m.Node) }
+	isNew := func(node int32) bool { return !slices.Contains(g.Nodes(), node) }
+	if 2*len(absent) >= len(target) || slices.ContainsFunc(absent, isNew) ||
+		slices.ContainsFunc(unwanted, isNeeded) {
+		return
+	}
+	admit(image, g, target)
+	g.Leaving = append(g.Leaving, unwanted...)
+}
+
+// canVote reports whether a broker is running with a usable replica of the metadata.
+func (v *View) canVote(node int32) bool {
+	state := v.memberState(node, metadata.MetadataGroup)
+	return v.IsAlive(node) && !v.Hangs(node) && state.Last > 0 && state.Condition < raftgroup.Copying
+}
+
+// planDepartures removes the brokers that have left the metadata Raft group. They cannot follow the
+// metadata any more, so the controller removes them even if their operation has been cancelled.
+func planDepartures(image *metadata.Image, v *View) []metadata.Command {
+	old := image.ReplicaGroup(metadata.MetadataGroup)
+	if old == nil {
+		return nil
+	}
+	g := *old
+	var gone []metadata.Member
+	gone, g.Leaving = split(old.Leaving, func(m metadata.Member) bool {
+		return v.hasLeft(image, g.ID, m) || mutant.On(mutant.VoterBannedEarly)
+	})
+	if len(gone) == 0 {
+		return nil
+	}
+	removal := &metadata.RemoveBrokers{Nodes: (&metadata.ReplicaGroup{Members: gone}).Nodes()}
+	return append(setGroups(g), metadata.Command{RemoveBrokers: removal})
+}
+
+// hasReplicas reports whether a data Raft group lists a broker.
+func hasReplicas(image *metadata.Image, node int32) bool {
+	return slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
+		_, has := g.ReplicaOn(node)
+		return has && g.ID != metadata.MetadataGroup
+	})
+}
+
+// stayingBrokers returns the brokers that may get new replicas.
+func stayingBrokers(image *metadata.Image) []placement.Broker {
+	return placementBrokers(slices.DeleteFunc(image.Brokers(), func(b *metadata.Broker) bool {
+		return image.IsBeingRemoved(b.Node) && !mutant.On(mutant.WidenedOntoRemoved)
+	}))
+}
+
+// metadataVotersMax limits the voters of the metadata Raft group.
+const metadataVotersMax = 5
+
+// metadataVoters returns the odd number of voters to which the metadata Raft group grows. A removal
+// can leave it with one more, because a voter is never demoted.
+func metadataVoters(brokers int) int { return min((brokers-1)/2*2+1, metadataVotersMax) }
+
+// configuredPeers returns the node IDs in Options.Peers, except those that have been removed.
+func (b *Broker) configuredPeers() (nodes []int32) {
+	for node := range b.o.Peers {
+		if !b.isOpen.Load() || !isForgotten(b.store.Image(), node) {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
+// isForgotten reports whether a broker must no longer look for a node ID.
+func isForgotten(image *metadata.Image, node int32) bool {
+	return image.WasRemoved(node) && !mutant.On(mutant.RemovedBrokerSought)
+}
