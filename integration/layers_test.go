@@ -35,7 +35,7 @@ var layers = map[string]int{
 	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
 	"replication/raftgroup": 7,
 	"replication/partition": 8, "replication/inspect": 8,
-	"replication/cluster": 9, "replication/pending": 9,
+	"replication/cluster": 9, "replication/pending": 9, "replication/reassign": 9,
 	"replication": 10, "groups": 10,
 
 	"kafkaproto":  11,

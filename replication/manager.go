@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
@@ -48,10 +49,11 @@ type Manager struct {
 	propagator    *worker // propagates cancellations and replacements
 	reopener      *reopener
 	scrubber      *scrub.Scrubber
-	broker        *cluster.Broker  // nil on a single node
-	leaders       *pending.Cluster // routes admin operations; nil on a single node
-	cleanShutdown bool             // the previous run closed every log; constant after Open
-	opened        bool             // Open has succeeded; constant after Open
+	broker        *cluster.Broker   // nil on a single node
+	leaders       *pending.Cluster  // routes admin operations; nil on a single node
+	reassigner    *reassign.Service // nil on a single node
+	cleanShutdown bool              // the previous run closed every log; constant after Open
+	opened        bool              // Open has succeeded; constant after Open
 
 	retentionGuard atomic.Pointer[RetentionGuard]
 

@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -138,3 +139,6 @@ func (m *Manager) ClusterReport() *cluster.Report {
 		return int(m.ConfigOf(t).MinInsyncReplicas)
 	})
 }
+
+// Reassigner returns the service that moves replicas between brokers, or nil on a single node.
+func (m *Manager) Reassigner() *reassign.Service { return m.reassigner }

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -157,6 +158,7 @@ func (m *Manager) serve() {
 	}
 	if m.opened = true; m.broker != nil {
 		m.leaders = pending.NewCluster(m.broker, m, m.pausesAtOnce())
+		m.reassigner = reassign.New(m.broker, m, m.o.Clock)
 		m.broker.Start()
 		return
 	}

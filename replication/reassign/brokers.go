@@ -1,0 +1,128 @@
+package reassign
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/placement"
+)
+
+// This file has the requests that concern the whole cluster. Their plans depend on the load of every
+// broker, so they overlap with any other operation.
+
+// metadataReplicasMin is the number of brokers below which the metadata survives no failure.
+const metadataReplicasMin = 3
+
+// Remove moves all replicas off some brokers, which may be down, and then removes and bans them.
+func (s *Service) Remove(ctx context.Context, brokers []int32, isDryRun bool) (*Plan, error) {
+	nodes := slices.Sorted(slices.Values(brokers))
+	plan := func(l *layout, c placement.Cluster) ([]placement.Move, *metadata.Operation, error) {
+		if err := checkBrokers(l.image, brokers, ErrRefused); err != nil {
+			return nil, nil, err
+		}
+		if same, err := checkAlone(l.image, metadata.OperationRemove, nodes); same != nil || err != nil {
+			return nil, same, err
+		}
+		if err := checkRemovable(l, s.broker.View(), nodes); err != nil {
+			return nil, nil, err
+		}
+		moves, err := placement.PlanRemoval(c, nodes)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
+		}
+		return moves, nil, nil
+	}
+	return s.start(ctx, request{metadata.OperationRemove, nodes, isDryRun, plan})
+}
+
+// Balance spreads the replicas and the leaders over the brokers that are up.
+func (s *Service) Balance(ctx context.Context, isDryRun bool) (*Plan, error) {
+	plan := func(l *layout, c placement.Cluster) ([]placement.Move, *metadata.Operation, error) {
+		if same, err := checkAlone(l.image, metadata.OperationBalance, nil); same != nil || err != nil {
+			return nil, same, err
+		}
+		return placement.PlanBalance(c), nil, nil
+	}
+	return s.start(ctx, request{metadata.OperationBalance, nil, isDryRun, plan})
+}
+
+// checkAlone returns an error if an operation is running, unless it is the requested one.
+func checkAlone(
+	image *metadata.Image, kind metadata.OperationKind, brokers []int32,
+) (same *metadata.Operation, _ error) {
+	all := running(image)
+	for _, o := range all {
+		if o.Kind == kind && slices.Equal(o.Brokers, brokers) {
+			return o, nil
+		}
+	}
+	if len(all) > 0 {
+		return nil, overlapError(all[0], "has not finished")
+	}
+	return nil, nil
+}
+
+// checkBrokers returns an error that wraps kind unless nodes lists distinct, registered brokers.
+func checkBrokers(image *metadata.Image, nodes []int32, kind error) error {
+	if len(nodes) == 0 {
+		return fmt.Errorf("%w: the list of brokers is empty", kind)
+	}
+	for i, node := range nodes {
+		if image.Broker(node) == nil {
+			var known []int32
+			for _, b := range image.Brokers() {
+				known = append(known, b.Node)
+			}
+			return &unknownBrokerError{node, known, kind}
+		}
+		if slices.Contains(nodes[:i], node) {
+			return fmt.Errorf("%w: broker %d is listed twice; list each broker once", kind, node)
+		}
+	}
+	return nil
+}
+
+// unknownBrokerError matches both cluster.ErrUnknownBroker and the error of the request's kind.
+type unknownBrokerError struct {
+	node  int32
+	known []int32
+	kind  error
+}
+
+// Error implements error.
+func (e *unknownBrokerError) Error() string {
+	return fmt.Sprintf("there is no broker %d; the cluster has the brokers %v", e.node, e.known)
+}
+
+// Unwrap returns the errors that e matches.
+func (e *unknownBrokerError) Unwrap() []error { return []error{cluster.ErrUnknownBroker, e.kind} }
+
+// checkRemovable refuses a removal that would leave too few brokers, or that could never finish.
+func checkRemovable(l *layout, v *cluster.View, nodes []int32) error {
+	left := len(l.image.Brokers()) - len(nodes)
+	for _, g := range l.image.ReplicaGroups()[1:] {
+		if g.Partitions == 0 || !hasAny(g, nodes) {
+			continue
+		}
+		name := l.nameOf(l.partitions[g.ID][0])
+		if len(g.Members) > left {
+			return fmt.Errorf("%w: partition %s has %d replicas, and the number of brokers would fall to "+
+				"%d; add a broker first, or lower the replication factor with chronos topic replicas",
+				ErrRefused, name, len(g.Members), left)
+		}
+		if v.LacksQuorum(g.ID) {
+			return fmt.Errorf("%w: partition %s cannot be copied, because too many of its brokers %v are "+
+				"down; start them, or run chronos cluster recover if their disks are lost",
+				ErrRefused, name, g.Nodes())
+		}
+	}
+	voters := len(l.image.ReplicaGroup(metadata.MetadataGroup).Members)
+	if needed := min(voters, metadataReplicasMin); left < needed {
+		return fmt.Errorf("%w: the metadata needs %d replicas, and the number of brokers would fall to "+
+			"%d; add a broker first", ErrRefused, needed, left)
+	}
+	return nil
+}

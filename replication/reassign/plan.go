@@ -1,0 +1,224 @@
+package reassign
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/placement"
+)
+
+// Plan is the response to a request.
+type Plan struct {
+	// Operation is 0 for a dry run, and if there is nothing to do.
+	Operation metadata.OperationID
+	Kind      metadata.OperationKind
+	Brokers   []int32
+	// IsResumed is set if the same request is already running as Operation. Moves then has its
+	// unfinished moves, and nothing was changed.
+	IsResumed bool
+	Moves     []PlannedMove
+	Bytes     int64
+	// Before and After are the loads of the brokers.
+	Before, After []placement.BrokerLoad
+}
+
+// PlannedMove is one move of a Plan.
+type PlannedMove struct {
+	Group      metadata.ReplicaGroupID
+	Partitions []TopicPartition
+	// IsSplit is set if the partitions leave their Raft group first.
+	IsSplit  bool
+	From, To []int32
+	Bytes    int64
+}
+
+// request is what distinguishes the kinds of operations.
+type request struct {
+	kind     metadata.OperationKind
+	brokers  []int32
+	isDryRun bool
+	// plan returns the moves, or else the running operation that already does the same.
+	plan func(l *layout, c placement.Cluster) ([]placement.Move, *metadata.Operation, error)
+}
+
+// start plans a request on the latest image, and stores the plan as an operation.
+func (s *Service) start(ctx context.Context, r request) (plan *Plan, _ error) {
+	measured := s.measure(ctx)
+	err := s.change(ctx, func(image *metadata.Image) ([]metadata.Command, error) {
+		if err := s.checkLevel(image); err != nil {
+			return nil, err
+		}
+		l := s.layouts.of(image)
+		c := describe(l, s.broker.View(), measured, r.brokers)
+		moves, same, err := r.plan(l, c)
+		if err != nil {
+			return nil, err
+		}
+		if same != nil {
+			plan = present(l, c, r, unfinishedMoves(l, same))
+			plan.Operation, plan.IsResumed = same.ID, true
+			return nil, nil
+		}
+		if err := checkGroupCount(l, moves); err != nil {
+			return nil, err
+		}
+		if plan = present(l, c, r, moves); r.isDryRun || len(moves)+len(r.brokers) == 0 {
+			return nil, nil
+		}
+		o := s.newOperation(image, r.kind, moves)
+		o.Brokers, plan.Operation = r.brokers, o.ID
+		return []metadata.Command{setOperation(o)}, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return plan, nil
+}
+
+func (s *Service) newOperation(
+	image *metadata.Image, kind metadata.OperationKind, moves []placement.Move,
+) metadata.Operation {
+	o := metadata.Operation{
+		ID: image.NextOperation(), Kind: kind, Moves: storedMoves(moves), PlannedMoves: len(moves),
+		StartedAt: s.now(),
+	}
+	for _, m := range moves {
+		o.PlannedBytes += m.Bytes
+	}
+	return o
+}
+
+// describe returns the planner's picture of the cluster. The brokers in removed get no replicas,
+// and their empty Raft groups are left out, because the controller deletes those.
+func describe(l *layout, v *cluster.View, measured sizes, removed []int32) (c placement.Cluster) {
+	for _, b := range l.image.Brokers() {
+		one := placement.Broker{ID: b.Node, Rack: b.Rack, Weight: b.Weight}
+		if v.IsAlive(b.Node) && !l.image.IsBeingRemoved(b.Node) && !slices.Contains(removed, b.Node) {
+			c.Brokers = append(c.Brokers, one)
+		} else {
+			c.Others = append(c.Others, one)
+		}
+		if l.image.IsDrained(b.Node) {
+			c.NoLeaders = append(c.NoLeaders, b.Node)
+		}
+	}
+	for _, g := range l.image.ReplicaGroups()[1:] {
+		if g.Partitions == 0 && (hasAny(g, removed) || isUnneeded(l.image, g)) {
+			continue
+		}
+		load := placement.GroupLoad{
+			ID: uint32(g.ID), Members: g.Nodes(), ReplicationFactor: g.ReplicationFactor,
+		}
+		for _, number := range l.partitions[g.ID] {
+			load.Partitions = append(load.Partitions, placement.PartitionLoad{
+				Number: uint64(number), Topic: l.places[number].topic.ID,
+				Bytes: measured[number].Bytes, Written: measured[number].Written,
+			})
+		}
+		c.Groups = append(c.Groups, load)
+	}
+	return c
+}
+
+func convert[To, From ~uint64](numbers []From) (converted []To) {
+	for _, number := range numbers {
+		converted = append(converted, To(number))
+	}
+	return converted
+}
+
+func storedMoves(moves []placement.Move) (stored []metadata.Move) {
+	for _, m := range moves {
+		one := metadata.Move{To: m.To, ReplicationFactor: m.ReplicationFactor, Bytes: m.Bytes}
+		if one.Partitions = convert[metadata.PartitionNumber](m.Partitions); one.Partitions == nil {
+			one.Group = metadata.ReplicaGroupID(m.Group)
+		}
+		stored = append(stored, one)
+	}
+	return stored
+}
+
+// unfinishedMoves converts the moves of a running operation back to the planner's form.
+func unfinishedMoves(l *layout, o *metadata.Operation) (moves []placement.Move) {
+	for _, g := range l.image.ReplicaGroups() {
+		for _, t := range l.tasks[g.ID] {
+			if m := t.move(); t.operation == o {
+				moves = append(moves, placement.Move{
+					Group: uint32(g.ID), Partitions: convert[uint64](t.partitions), From: g.Nodes(),
+					To: m.To, ReplicationFactor: m.ReplicationFactor,
+					Bytes: m.Bytes - withoutPartitions(*m, t.partitions).Bytes,
+				})
+			}
+		}
+	}
+	return moves
+}
+
+func present(l *layout, c placement.Cluster, r request, moves []placement.Move) *Plan {
+	plan := &Plan{
+		Kind: r.kind, Brokers: r.brokers, Before: placement.Loads(c, nil), After: placement.Loads(c, moves),
+	}
+	splitOff := map[uint32][]metadata.PartitionNumber{}
+	for _, m := range moves {
+		splitOff[m.Group] = append(splitOff[m.Group], convert[metadata.PartitionNumber](m.Partitions)...)
+	}
+	for _, m := range moves {
+		id, numbers := metadata.ReplicaGroupID(m.Group), convert[metadata.PartitionNumber](m.Partitions)
+		isSplit := numbers != nil && len(numbers) < len(l.partitions[id])
+		if numbers == nil {
+			numbers = without(l.partitions[id], splitOff[m.Group])
+		}
+		plan.Moves = append(plan.Moves, PlannedMove{id, l.namesOf(numbers), isSplit, m.From, m.To, m.Bytes})
+		plan.Bytes += m.Bytes
+	}
+	return plan
+}
+
+// spareGroups is the number of Raft groups on each broker that no plan may use up, because a move
+// needs temporary groups.
+const spareGroups = 8
+
+// checkGroupCount refuses moves whose distinct replica lists would need too many Raft groups.
+func checkGroupCount(l *layout, moves []placement.Move) error {
+	keyOf := func(nodes []int32, factor int) string { return fmt.Sprint(nodes, factor) }
+	hosted, known := map[int32]int{}, map[string]bool{}
+	add := func(nodes []int32, factor int) {
+		known[keyOf(nodes, factor)] = true
+		for _, node := range nodes {
+			hosted[node]++
+		}
+	}
+	for _, g := range l.image.ReplicaGroups()[1:] {
+		if !g.IsTemporary {
+			add(g.Nodes(), g.ReplicationFactor)
+		}
+	}
+	for _, o := range running(l.image) {
+		for _, m := range o.Moves {
+			if !known[keyOf(m.To, m.ReplicationFactor)] {
+				add(m.To, m.ReplicationFactor)
+			}
+		}
+	}
+	for _, m := range moves {
+		targets := without(m.To, m.From)
+		if m.Partitions != nil && known[keyOf(m.To, m.ReplicationFactor)] {
+			continue
+		} else if m.Partitions != nil {
+			targets = m.To
+		}
+		add(targets, m.ReplicationFactor)
+		known[keyOf(m.To, m.ReplicationFactor)] = true
+		for _, node := range targets {
+			if hosted[node] > cluster.GroupsMax-spareGroups {
+				return fmt.Errorf("%w: broker %d would be in more than %d replica groups, because each "+
+					"distinct list of replicas needs one; use fewer distinct lists, or add brokers",
+					metadata.ErrInvalidReplicaAssignment, node, cluster.GroupsMax-spareGroups)
+			}
+		}
+	}
+	return nil
+}
