@@ -139,18 +139,20 @@ type Reassignment struct {
 	Replicas, Adding, Removing []int32
 }
 
-// Reassignments returns the partitions whose replica list is not yet the target of their move.
+// Reassignments returns the partitions whose move has not reached its target. A move stays listed
+// while its former members still vote, because a user may stop those brokers once it is gone.
 func Reassignments(image *metadata.Image) map[metadata.PartitionNumber]Reassignment {
 	if len(running(image)) == 0 {
 		return nil
 	}
 	l, all := newLayout(image), map[metadata.PartitionNumber]Reassignment{}
 	for id := range l.tasks {
-		has := image.ReplicaGroup(id).Nodes()
+		g := image.ReplicaGroup(id)
+		has := g.Nodes()
 		for _, number := range l.partitions[id] {
-			if t, ok := l.taskOf(number); ok && !slices.Equal(has, t.move().To) {
+			if t, ok := l.taskOf(number); ok && (!slices.Equal(has, t.move().To) || !isSettled(g)) {
 				to := t.move().To
-				removing := without(has, to)
+				removing := without(slices.Concat(has, nodesOf(g.Leaving)), to)
 				all[number] = Reassignment{slices.Concat(to, removing), without(to, has), removing}
 			}
 		}
