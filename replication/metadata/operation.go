@@ -76,11 +76,14 @@ func applyOperation(m *Image, c SetOperation) (*Image, Result, error) {
 	slices.SortFunc(all, func(a, b *Operation) int { return cmp.Compare(a.ID, b.ID) })
 	next.lastOperation = max(m.lastOperation, c.Operation.ID)
 
-	ended := slices.DeleteFunc(slices.Clone(all), (*Operation).IsRunning)
+	// The operation of this command always stays, because the controller's clock may be behind.
+	ended := slices.DeleteFunc(slices.Clone(all), func(o *Operation) bool {
+		return o.IsRunning() || o == &c.Operation
+	})
 	slices.SortStableFunc(ended, func(a, b *Operation) int {
 		return cmp.Compare(a.EndedAt, b.EndedAt)
 	})
-	forgotten := ended[:max(len(ended)-endedOperationsMax, 0)]
+	forgotten := ended[:max(len(ended)+1-endedOperationsMax, 0)]
 	next.operations = slices.DeleteFunc(all, func(o *Operation) bool {
 		return slices.Contains(forgotten, o)
 	})

@@ -72,11 +72,7 @@ func checkBrokers(image *metadata.Image, nodes []int32, kind error) error {
 	}
 	for i, node := range nodes {
 		if image.Broker(node) == nil {
-			var known []int32
-			for _, b := range image.Brokers() {
-				known = append(known, b.Node)
-			}
-			return &unknownBrokerError{node, known, kind}
+			return &unknownBrokerError{cluster.UnknownBrokerError(image, node), kind}
 		}
 		if slices.Contains(nodes[:i], node) {
 			return fmt.Errorf("%w: broker %d is listed twice; list each broker once", kind, node)
@@ -86,19 +82,13 @@ func checkBrokers(image *metadata.Image, nodes []int32, kind error) error {
 }
 
 // unknownBrokerError matches both cluster.ErrUnknownBroker and the error of the request's kind.
-type unknownBrokerError struct {
-	node  int32
-	known []int32
-	kind  error
-}
+type unknownBrokerError struct{ cause, kind error }
 
 // Error implements error.
-func (e *unknownBrokerError) Error() string {
-	return fmt.Sprintf("there is no broker %d; the cluster has the brokers %v", e.node, e.known)
-}
+func (e *unknownBrokerError) Error() string { return e.cause.Error() }
 
 // Unwrap returns the errors that e matches.
-func (e *unknownBrokerError) Unwrap() []error { return []error{cluster.ErrUnknownBroker, e.kind} }
+func (e *unknownBrokerError) Unwrap() []error { return []error{e.cause, e.kind} }
 
 // checkRemovable refuses a removal that would leave too few brokers, or that could never finish.
 func checkRemovable(l *layout, v *cluster.View, nodes []int32) error {

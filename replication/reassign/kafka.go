@@ -150,7 +150,7 @@ func Reassignments(image *metadata.Image) map[metadata.PartitionNumber]Reassignm
 		g := image.ReplicaGroup(id)
 		has := g.Nodes()
 		for _, number := range l.partitions[id] {
-			if t, ok := l.taskOf(number); ok && (!slices.Equal(has, t.move().To) || !isSettled(g)) {
+			if t, ok := l.taskOf(number); ok && (!slices.Equal(has, t.move().To) || g.IsChanging()) {
 				to := t.move().To
 				removing := without(slices.Concat(has, nodesOf(g.Leaving)), to)
 				all[number] = Reassignment{slices.Concat(to, removing), without(to, has), removing}

@@ -150,9 +150,6 @@ func nodesOf(members []metadata.Member) []int32 {
 	return (&metadata.ReplicaGroup{Members: members}).Nodes()
 }
 
-// isSettled reports whether no member joins or leaves a Raft group.
-func isSettled(g *metadata.ReplicaGroup) bool { return len(g.Joining)+len(g.Leaving) == 0 }
-
 // hasAny reports whether one of the brokers has a member of any kind in a Raft group.
 func hasAny(g *metadata.ReplicaGroup, nodes []int32) bool {
 	return slices.ContainsFunc(g.AllMembers(), func(m metadata.Member) bool {

@@ -43,7 +43,7 @@ func (s *Service) steer(image *metadata.Image, v *cluster.View) *step {
 func needsSteering(image *metadata.Image) bool {
 	return image.Level() >= metadata.OperationsLevel && (len(running(image)) > 0 ||
 		slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
-			return g.IsTemporary || !isSettled(g) || isUnneeded(image, g)
+			return g.IsTemporary || g.IsChanging() || isUnneeded(image, g)
 		}))
 }
 
@@ -64,13 +64,8 @@ func nextStep(l *layout, v *cluster.View, now clock.UnixMs) *step {
 			s.steerGroup(g)
 		}
 	}
-	isRemoving := false
 	for _, o := range running(l.image) {
-		isRemoving = isRemoving || o.Kind == metadata.OperationRemove
 		s.steerOperation(o)
-	}
-	if g := s.next.ReplicaGroup(metadata.MetadataGroup); !isRemoving && !isSettled(g) {
-		s.changeMembers(g, g.Nodes(), g.ReplicationFactor) // A removal was cancelled at its end.
 	}
 	return s
 }

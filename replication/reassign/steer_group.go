@@ -39,7 +39,7 @@ func (s *step) steerGroup(g *metadata.ReplicaGroup) {
 		s.moveAlone(g, partial[0])
 	case len(partial) == 0 && len(whole) == 1:
 		s.move(g, whole[0])
-	case !isSettled(g): // A cancellation, or a change of members that stands in the way of a split.
+	case g.IsChanging(): // A cancellation, or a change of members that stands in the way of a split.
 		s.changeMembers(g, g.Nodes(), g.ReplicationFactor)
 	case len(partial) > 0:
 		s.split(g, partial)
@@ -104,7 +104,7 @@ func (s *step) moveAlone(g *metadata.ReplicaGroup, t task) {
 // move advances the change of members that takes a Raft group to a move's target.
 func (s *step) move(g *metadata.ReplicaGroup, t task) {
 	m := t.move()
-	if !slices.Equal(g.Nodes(), m.To) || !isSettled(g) {
+	if !slices.Equal(g.Nodes(), m.To) || g.IsChanging() {
 		s.wait(t.operation, s.changeMembers(g, m.To, m.ReplicationFactor))
 		return
 	}
@@ -195,7 +195,7 @@ func (s *step) merge(g *metadata.ReplicaGroup) {
 	for _, other := range s.next.ReplicaGroups()[1:] {
 		switch {
 		case other.ReplicationFactor != g.ReplicationFactor || !slices.Equal(other.Nodes(), g.Nodes()):
-		case len(s.tasks[other.ID]) > 0 || !isSettled(other):
+		case len(s.tasks[other.ID]) > 0 || other.IsChanging():
 		case other.IsTemporary && !s.next.IsSealed(other.ID):
 			temporary = append(temporary, other.ID)
 		case !other.IsTemporary && (into == nil || other.Partitions < into.Partitions):
