@@ -1,0 +1,31 @@
+{{- if .Values.serviceMonitor.enabled -}}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "chronosdb.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- toYaml (merge (include "chronosdb.labels" . | fromYaml) .Values.serviceMonitor.labels) | nindent 4 }}
+spec:
+  selector:
+    matchLabels: {{- include "chronosdb.selector" . | nindent 6 }}
+      app.kubernetes.io/component: brokers
+  endpoints:
+    - port: http
+      interval: {{ .Values.serviceMonitor.interval }}
+      # The alert rules need one job for each cluster, with a name that begins with chronosdb.
+      relabelings:
+        - action: replace
+          targetLabel: job
+          replacement: chronosdb/{{ .Release.Namespace }}/{{ .Release.Name }}
+      {{- if .Values.security.enabled }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ include "chronosdb.host" . }}
+        ca:
+          secret: {name: {{ include "chronosdb.secret" (list . "tls") | quote }}, key: ca.crt}
+      basicAuth:
+        username: {name: {{ quote .Values.serviceMonitor.userSecret }}, key: username}
+        password: {name: {{ quote .Values.serviceMonitor.userSecret }}, key: password}
+      {{- end }}
+{{- end }}

@@ -1,0 +1,158 @@
+{{- include "chronosdb.check" . }}
+{{- $name := include "chronosdb.name" . }}
+{{- $domain := include "chronosdb.podDomain" . }}
+{{- $isExternal := ne .Values.external.type "None" }}
+{{- $secrets := .Values.security.enabled | ternary (list "tls" "peer" "admin") list }}
+{{- $scheme := .Values.security.enabled | ternary "HTTPS" "HTTP" }}
+{{- /* The first three pods bootstrap the cluster and later pods join them, so scaling restarts no pod. */}}
+{{- $peers := list }}
+{{- range $id := until (int (min 3 .Values.replicas)) }}
+  {{- $peers = append $peers (printf "%d@%s-%d.%s:9093" $id $name $id $domain) }}
+{{- end -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "chronosdb.labels" . | nindent 4 }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-brokers
+  # No broker becomes ready alone, so the pods must start together.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "chronosdb.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- toYaml (merge (include "chronosdb.selector" . | fromYaml) .Values.podLabels) | nindent 8 }}
+      annotations:
+        {{- /* A broker reads its file only at a start, so a change of the file must restart the pods. */}}
+        {{- $settings := list .Values.config (pick .Values.external "type" "host" "port" "firstNodePort") }}
+        {{- toYaml (merge (dict "checksum/config" (toJson $settings | sha256sum)) .Values.podAnnotations) | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 60
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+      {{- with get $.Values $key }}
+      {{ $key }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "chronosdb.selector" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "chronosdb.selector" . | nindent 20 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "chronosdb.selector" . | nindent 14 }}
+      containers:
+        - name: chronosdb
+          image: {{ .Values.image | quote }}
+          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          # The image has no shell. Kubernetes itself replaces $(POD_NAME).
+          args:
+            - serve
+            - --config=/config/chronos/{{ $isExternal | ternary "$(POD_NAME)" "chronosdb" }}.yaml
+            - --data-dir=/data
+            - --kafka-addr=0.0.0.0:9092
+            - --advertised-addr=$(POD_NAME).{{ $domain }}:9092
+            - --http-addr=0.0.0.0:8080
+            - --peer-addr=0.0.0.0:9093
+            - --advertised-peer-addr=$(POD_NAME).{{ $domain }}:9093
+            - --peers={{ join "," $peers }}
+            {{- if .Values.security.enabled }}
+            - --peer-cert=/secrets/peer/tls.crt
+            - --peer-key=/secrets/peer/tls.key
+            - --peer-ca=/secrets/peer/ca.crt
+            - --kafka-protocol=sasl_ssl
+            - --http-protocol=https
+            - --tls-cert=/secrets/tls/tls.crt
+            - --tls-key=/secrets/tls/tls.key
+            - --admin-password-file=/secrets/admin/password
+            {{- else }}
+            - --peer-allow-plaintext
+            {{- end }}
+            {{- if $isExternal }}
+            - --listeners=external=sasl_ssl://0.0.0.0:9094
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: CHRONOS_NODE_ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            {{- with get (dict "zone" "metadata.labels['topology.kubernetes.io/zone']" "node" "spec.nodeName") .Values.rack }}
+            - name: CHRONOS_RACK
+              valueFrom: {fieldRef: {fieldPath: {{ quote . }}}}
+            {{- end }}
+            - name: XDG_CONFIG_HOME # Commands read chronos/profiles.yaml below it.
+              value: /config
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: peer, containerPort: 9093}
+            - {name: http, containerPort: 8080}
+            {{- if $isExternal }}
+            - {name: external, containerPort: 9094}
+            {{- end }}
+          # This route succeeds during a long recovery too, so no startup probe is needed.
+          livenessProbe:
+            httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Rolling updates and the disruption budget wait for this probe. Three failures outlast an election.
+          readinessProbe:
+            httpGet: {path: /health/synced, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: config, mountPath: /config/chronos, readOnly: true}
+            {{- range $secrets }}
+            - {name: {{ . }}, mountPath: /secrets/{{ . }}, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ $name }}}
+        {{- range $secrets }}
+        - name: {{ . }}
+          secret:
+            secretName: {{ include "chronosdb.secret" (list $ .) | quote }}
+            defaultMode: 288 # 0440
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size | quote }}
