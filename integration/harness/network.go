@@ -48,7 +48,7 @@ func NewNetwork(tb testing.TB, size int) *Network {
 	n.ip("addr add %s/24 dev %s", n.Host(testHost), n.name)
 	n.ip("link set dev %s up", n.name)
 	for node := int32(1); int(node) <= size; node++ {
-		namespace := n.namespace(node)
+		namespace := n.Namespace(node)
 		n.ip("netns add %s", namespace)
 		tb.Cleanup(func() { n.ip("netns del %s", namespace) })
 		n.ip("-n %s link add name port%d type veth peer name eth0 netns %s", n.name, node, namespace)
@@ -86,7 +86,8 @@ func freeSubnet(tb testing.TB) string {
 // Host returns the address of a node.
 func (n *Network) Host(node int32) string { return fmt.Sprintf("%s.%d", n.subnet, node) }
 
-func (n *Network) namespace(node int32) string { return fmt.Sprintf("%s-%d", n.name, node) }
+// Namespace returns the name of a node's network namespace.
+func (n *Network) Namespace(node int32) string { return fmt.Sprintf("%s-%d", n.name, node) }
 
 // StartCluster is like the package-level StartCluster, but runs each broker in its namespace. args
 // must include certificates or --peer-allow-plaintext.
@@ -101,7 +102,7 @@ func (n *Network) StartCluster(args ...string) *Cluster {
 		s.addr, s.launch.HTTPAddr = net.JoinHostPort(host, kafkaPort), net.JoinHostPort(host, httpPort)
 		// ip execs the server, so signals to this process ID reach the server.
 		s.launch.Args = append([]string{
-			"netns", "exec", n.namespace(int32(i + 1)), s.launch.Binary, "serve", "--data-dir", s.dataDir,
+			"netns", "exec", n.Namespace(int32(i + 1)), s.launch.Binary, "serve", "--data-dir", s.dataDir,
 			"--kafka-addr", s.addr, "--http-addr", s.launch.HTTPAddr,
 		}, c.bootstrapArgs(i+1, args)...)
 		s.launch.Binary = "ip"
@@ -139,7 +140,7 @@ func (n *Network) Heal() {
 
 func (n *Network) rule(verb string, from, to int32) {
 	n.tb.Helper()
-	n.ip("-n %s rule %s to %s ipproto tcp dport %s table %s", n.namespace(from), verb, n.Host(to),
+	n.ip("-n %s rule %s to %s ipproto tcp dport %s table %s", n.Namespace(from), verb, n.Host(to),
 		peerPort, blackholeTable)
 }
 

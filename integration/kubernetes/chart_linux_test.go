@@ -1,0 +1,153 @@
+package kubernetes
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+const (
+	chart = "../../packaging/helm/chronosdb"
+	// patience bounds each command and each wait. Only a broken cluster should reach it.
+	patience = 2 * time.Minute
+)
+
+func TestMain(m *testing.M) { harness.Main(m, removeImage) }
+
+func need(t *testing.T, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			harness.Missing(t, "%s is not installed; run PATH=$(.ci/kubernetes):$PATH", program)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func await(t *testing.T, what string, try func() error) {
+	t.Helper()
+	began := time.Now()
+	if err := harness.Eventually(patience, try); err != nil {
+		t.Fatalf("%s: %v", what, err)
+	}
+	t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
+}
+
+// home is the home and working directory of a test's commands. They inherit no variable but PATH,
+// so they cannot find a real cluster or a real Docker engine.
+type home string
+
+func (h home) run(program string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir = string(h)
+	cmd.Env = []string{
+		"PATH=" + filepath.Dir(imageBinary()) + ":" + os.Getenv("PATH"), "HOME=" + string(h),
+		"KUBECONFIG=" + h.path("kubeconfig"), "DOCKER_HOST=unix://" + h.path("no-engine"),
+	}
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%s %s: %w\n%s%s", program, strings.Join(args, " "), err, out, &stderr)
+	}
+	return string(out), err
+}
+
+func (h home) path(name string) string { return filepath.Join(string(h), name) }
+
+func absolute(t *testing.T, path string) string {
+	t.Helper()
+	path, err := filepath.Abs(path)
+	must(t, err)
+	return path
+}
+
+func valuesFiles(t *testing.T) []string {
+	t.Helper()
+	files, err := filepath.Glob(absolute(t, "testdata/*.yaml"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no values files: %v", err)
+	}
+	return files
+}
+
+func TestTheChartPassesLint(t *testing.T) {
+	t.Parallel()
+	need(t, "helm")
+	for _, file := range append(valuesFiles(t), absolute(t, chart+"/values.yaml")) {
+		_, err := home(t.TempDir()).run("helm", "lint", "--strict", absolute(t, chart), "--values", file)
+		must(t, err)
+	}
+}
+
+func TestBadValuesAreRefused(t *testing.T) {
+	t.Parallel()
+	need(t, "helm")
+	const nodePort, balancer = "external.type=NodePort,external.host=a", "external.type=LoadBalancer,external.host=a"
+	h := home(t.TempDir())
+	for _, c := range []struct{ release, values, want string }{
+		{"a", "image=", "image is required"},
+		{"1a", "", "choose a release name"},
+		{"a.b", "", "choose a release name"},
+		{strings.Repeat("a", 41), "", "choose a release name"},
+		{"a", "replicas=2", "set 3 or more"},
+		{"a", "replicas=0", "replicas"},
+		{"a", "replica=5", "replica"},
+		{"a", "storage.size=20GB", "size"},
+		{"a", "security.enabled=no", "enabled"},
+		{"a", "config.peers=1@a:1", "controls the flag --peers"},
+		{"a", "env[0].name=CHRONOS_NODE_ID", "controls the flag --node-id"},
+		{"a", nodePort + ",config.listeners=x", "controls the flag --listeners"},
+		{"a", `podLabels.app\.kubernetes\.io/name=x`, "remove it from podLabels"},
+		{"a", "external.host=a", "external.host has no effect"},
+		{"a", "external.type=NodePort", "set it to the host name"},
+		{"a", nodePort + ":9094", "without a scheme or a port"},
+		{"a", nodePort + ",security.enabled=false", "external access without security"},
+		{"a", nodePort + ",external.firstNodePort=65534", "above 65535"},
+		{"a", nodePort + ",external.sourceRanges[0]=192.0.2.0/24", "protects only load balancers"},
+		{"a", balancer, "must contain {id}"},
+		{"a", "security.peerSecret=a-chronosdb-tls", "a CA and a Secret of their own"},
+		{"a", "serviceMonitor.enabled=true", "Prometheus needs a login"},
+	} {
+		_, err := h.run("helm", "template", c.release, absolute(t, chart), "--set", "image=x", "--set", c.values)
+		if _, message, _ := strings.Cut(fmt.Sprint(err), "\nError:"); !strings.Contains(message, c.want) {
+			t.Errorf("%s with %s: got %v, want %q", c.release, c.values, err, c.want)
+		}
+	}
+}
+
+// checkManifests has the API server validate the chart with each values file. The namespace warns
+// about a pod template that violates the restricted Pod Security Standard.
+func checkManifests(t *testing.T, p *controlPlane) {
+	p.addNamespace(t, "valid")
+	_, err := p.run("kubectl", "create", "--filename", absolute(t, "testdata/servicemonitors.json"))
+	must(t, err)
+	await(t, "the API server knows ServiceMonitors", func() error {
+		_, err := p.run("kubectl", "get", "servicemonitors")
+		return err
+	})
+	for _, file := range valuesFiles(t) {
+		// The name has the greatest length that the chart accepts.
+		text, err := p.run("helm", "template", strings.Repeat("a", 40), absolute(t, chart), "-n", "valid", "-f", file)
+		must(t, err)
+		must(t, os.WriteFile(p.path("rendered.yaml"), []byte(text), 0o600))
+		_, err = p.run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors",
+			"--filename", "rendered.yaml")
+		must(t, err)
+	}
+}
