@@ -55,13 +55,14 @@ type API struct {
 	// Each request holds the read lock while it runs, so that Close can wait for all requests.
 	serving struct {
 		lockorder.RWMutex[lockorder.HTTPServing]
-		schedules Schedules // nil before the API opens and after Close
-		shares    Shares
-		overviews Overviews
-		records   Records
-		quota     ProduceQuota
-		admin     *admin.Node
-		isEarly   bool // only the early routes are served
+		schedules  Schedules // nil before the API opens and after Close
+		shares     Shares
+		overviews  Overviews
+		records    Records
+		quota      ProduceQuota
+		admin      *admin.Node
+		operations Operations // nil on a single node
+		isEarly    bool       // only the early routes are served
 	}
 	closing context.Context // cancelled when Close begins
 	close   context.CancelFunc
@@ -226,7 +227,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 		return nil, err
 	}
 	c.schedules, c.shares, c.ctx = a.serving.schedules, a.serving.shares, ctx
-	c.overviews = a.serving.overviews
+	c.overviews, c.operations = a.serving.overviews, a.serving.operations
 	c.records, c.quota = a.serving.records, a.serving.quota
 	response, err := rt.handle(c)
 	if err != nil && rt.mutates && !rt.produces {
@@ -253,18 +254,19 @@ func (a *API) scanWaitError() error {
 
 // call is the state of one request in flight.
 type call struct {
-	api       *API
-	schedules Schedules
-	shares    Shares
-	overviews Overviews
-	records   Records
-	quota     ProduceQuota
-	ctx       context.Context // ends on client disconnect, requestTimeout or Close
-	request   *http.Request
-	writer    http.ResponseWriter // only for headers
-	query     query
-	caller    *httpauth.Caller
-	isAudited bool
+	api        *API
+	schedules  Schedules
+	shares     Shares
+	overviews  Overviews
+	operations Operations
+	records    Records
+	quota      ProduceQuota
+	ctx        context.Context // ends on client disconnect, requestTimeout or Close
+	request    *http.Request
+	writer     http.ResponseWriter // only for headers
+	query      query
+	caller     *httpauth.Caller
+	isAudited  bool
 
 	// The route's check sets the remaining fields.
 	operation acl.Operation // the permission that the audit log names
@@ -291,3 +293,15 @@ func writeJSON(w http.ResponseWriter, status int, mediaType string, value any) {
 	w.WriteHeader(status)
 	_, _ = w.Write(body.Bytes())
 }
+
+// A command that has only Kafka addresses finds the HTTP API through these two names.
+const (
+	// ListenerConfig is the read-only broker config that holds the HTTP listener's bound address.
+	ListenerConfig = "chronos.http.listener"
+	// IdentityHeader is the response header that holds the server's Identity, once the server
+	// accepts Kafka clients.
+	IdentityHeader = "Chronos-Broker"
+)
+
+// Identity returns the value of IdentityHeader for a broker or a single node.
+func Identity(clusterID, nodeID string) string { return clusterID + "/" + nodeID }

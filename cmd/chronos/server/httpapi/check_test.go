@@ -30,6 +30,7 @@ func newSecureNode(t *testing.T, mode authz.Mode) secureNode {
 	x.api = httpapi.New(httpapi.Options{Logger: zap.NewNop(), Gate: httpauth.New(x.Options)})
 	x.api.UseRecords(apitest.Records(apitest.AcceptAll), apitest.NoQuota)
 	x.api.UseOverview(newOverviews())
+	x.api.UseOperations(x.operations)
 	x.api.Open(x.schedules, x.shares)
 	return x
 }
@@ -119,6 +120,14 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/cluster":                 {"", describe, 200, 403, 401},
 		"POST /v1/cluster/upgrade":        {" {}", alter, 409, 403, 401},
 		"POST /v1/cluster/recover":        {" {}", alter, 409, 403, 401},
+		"GET /v1/cluster/drain":           {"?broker=2", describe, 200, 403, 401},
+		"POST /v1/cluster/drain":          {` {"broker":2}`, alter, 200, 403, 401},
+		"POST /v1/cluster/remove":         {` {"brokers":[2]}`, alter, 200, 403, 401},
+		"POST /v1/cluster/balance":        {" {}", alter, 200, 403, 401},
+		"POST /v1/cluster/move":           {` {"topic":"orders","partitions":[0],"to":[1]}`, alter, 200, 403, 401},
+		"POST /v1/cluster/replicas":       {` {"topic":"orders","replication_factor":3}`, alter, 200, 403, 401},
+		"POST /v1/cluster/cancel":         {" {}", alter, 200, 403, 401},
+		"GET /v1/cluster/operations":      {"", describe, 200, 403, 401},
 		"GET /v1/overview":                {"", describe, 200, 200, 401},
 		"GET /v1/brokers":                 {"", describe, 200, 403, 401},
 		"GET /v1/shares":                  {"", describe, 200, 200, 401},
@@ -204,7 +213,7 @@ func TestRouteMatrix(t *testing.T) {
 }
 
 func (x secureNode) state() string {
-	text := ""
+	text := fmt.Sprint(x.operations.Changes())
 	for _, line := range []string{
 		"GET /v1/schedules", "GET /v1/schedules/count", "GET /v1/shares/idle", "GET /v1/shares/idle/jobs",
 		`POST /v1/shares/idle/redrive {"dry_run":true}`,

@@ -44,6 +44,9 @@ type Broker struct {
 	FeatureLevel int    `json:"feature_level,omitempty"`
 	// CatchingUp is set if the broker is up, but has not yet been in sync since it started.
 	CatchingUp bool `json:"catching_up,omitempty"`
+	// IsDrained and IsBeingRemoved are set for a broker that gives up its leaderships.
+	IsDrained      bool `json:"drained,omitempty"`
+	IsBeingRemoved bool `json:"removing,omitempty"`
 	// Listeners includes the listener "default" at KafkaAddr, unless KafkaAddr is empty.
 	Listeners     []Listener `json:"listeners,omitempty"`
 	Authorization string     `json:"authorization,omitempty"` // off, audit or enforce
@@ -81,6 +84,9 @@ type Member struct {
 	InSync      bool   `json:"in_sync"`
 	State       string `json:"state"`
 	BehindMarks int64  `json:"behind_marks"`
+	// IsJoining and IsLeaving are set while an operation adds or removes the replica.
+	IsJoining bool `json:"joining,omitempty"`
+	IsLeaving bool `json:"leaving,omitempty"`
 }
 
 // States that API clients compare against.
@@ -171,7 +177,9 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 		case m.Condition == raftgroup.Healthy && !m.IsInSync && g.IsConfirmed:
 			state = "behind"
 		}
-		one.Members = append(one.Members, Member{m.Node, m.IsInSync, state, m.Behind})
+		one.Members = append(one.Members, Member{
+			Node: m.Node, InSync: m.IsInSync, State: state, BehindMarks: m.Behind,
+		})
 	}
 	return one
 }

@@ -24,11 +24,12 @@ var epoch = time.Date(2026, 11, 24, 17, 0, 0, 0, time.UTC)
 
 // node is an API with in-memory backends.
 type node struct {
-	t         *testing.T
-	api       *httpapi.API
-	schedules *apitest.Schedules
-	shares    *apitest.Shares
-	clock     *clock.Manual
+	t          *testing.T
+	api        *httpapi.API
+	schedules  *apitest.Schedules
+	shares     *apitest.Shares
+	operations *apitest.Operations
+	clock      *clock.Manual
 }
 
 // newNode returns a node with the topics "orders" and "parcels". "orders" has n pending records,
@@ -52,6 +53,8 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 	x.shares.Fill()
 	x.api.UseRecords(apitest.Records(apitest.AcceptAll), apitest.NoQuota)
 	x.api.UseOverview(newOverviews())
+	x.operations = apitest.NewOperations()
+	x.api.UseOperations(x.operations)
 	x.api.Open(x.schedules, x.shares)
 	return x
 }

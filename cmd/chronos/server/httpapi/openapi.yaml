@@ -707,6 +707,146 @@ paths:
               schema: { $ref: "#/components/schemas/RecoveryPlan" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/cluster/drain:
+    get:
+      operationId: showDrain
+      x-permission: Describe on the cluster
+      summary: Show whether a broker is drained, and which replica groups it leads
+      parameters:
+        - { name: broker, in: query, required: true, schema: { type: integer, minimum: 0 } }
+      responses:
+        "200": { $ref: "#/components/responses/Drain" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: drainBroker
+      x-permission: Alter on the cluster
+      summary: Make a broker give up its leaderships, or let it lead again
+      description: >-
+        The broker keeps its replicas, and stays drained through restarts. The response does not wait for
+        the leaderships to move. Needs feature level 3.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/DrainRequest" }
+            example: { broker: 2 }
+      responses:
+        "200": { $ref: "#/components/responses/Drain" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/cluster/remove:
+    post:
+      operationId: removeBrokers
+      x-permission: Alter on the cluster
+      summary: Move all replicas off some brokers, and remove the brokers permanently
+      description: >-
+        The brokers may be running or down. The request is refused if fewer brokers than replicas would
+        remain. Needs feature level 3.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RemoveRequest" }
+            example: { brokers: [2] }
+      responses:
+        "200": { $ref: "#/components/responses/OperationPlan" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/cluster/balance:
+    post:
+      operationId: balanceCluster
+      x-permission: Alter on the cluster
+      summary: Spread replicas and leaderships evenly over the brokers and racks
+      description: >-
+        Partitions whose replicas a user has chosen do not move. Needs feature level 3.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/BalanceRequest" }
+            example: { dry_run: true }
+      responses:
+        "200": { $ref: "#/components/responses/OperationPlan" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/cluster/move:
+    post:
+      operationId: movePartitions
+      x-permission: Alter on the cluster
+      summary: Move partitions of a topic to the given brokers
+      description: >-
+        The request is refused if a running operation moves one of the partitions elsewhere. Needs
+        feature level 3.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PartitionMoveRequest" }
+            example: { topic: orders, partitions: [3], to: [4, 5, 6] }
+      responses:
+        "200": { $ref: "#/components/responses/OperationPlan" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/cluster/replicas:
+    post:
+      operationId: changeReplicas
+      x-permission: Alter on the cluster
+      summary: Change the replication factor of a topic
+      description: >-
+        The cluster chooses the brokers. Needs feature level 3.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ReplicasRequest" }
+            example: { topic: orders, replication_factor: 5 }
+      responses:
+        "200": { $ref: "#/components/responses/OperationPlan" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/cluster/cancel:
+    post:
+      operationId: cancelOperations
+      x-permission: Alter on the cluster
+      summary: Cancel one running operation, or all
+      description: >-
+        Finished moves stay, and the others return to their old replicas.
+        The status is 409 if there is nothing to cancel.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CancelRequest" }
+            example: { operation: 7 }
+      responses:
+        "200":
+          description: The IDs of the cancelled operations
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/CancelledOperations" }
+              example: { cancelled: [7] }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/cluster/operations:
+    get:
+      operationId: listOperations
+      x-permission: Describe on the cluster
+      summary: List the running operations and the last 16 that have ended, with their progress
+      description: >-
+        The route works without a quorum. An operation that another broker has just started may be
+        missing for a moment. The status is 409 on a single node.
+      responses:
+        "200":
+          description: The operations, sorted by ID
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/OperationList" }
+              example:
+                operations:
+                  - { id: 7, kind: remove, brokers: [2], state: running, started_ms: 1795543200000, moves: 6,
+                      moves_done: 2, bytes: 6000000000, bytes_done: 2500000000, time_left_ms: 70000 }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/overview:
     get:
       operationId: showOverview
@@ -1406,6 +1546,20 @@ components:
             group: mailers
             paused: false
             limits: { key_ordering: true, rate_limit: 100/s, concurrency_limit: 0, priorities: [] }
+
+    Drain:
+      description: Whether the broker is drained, and what it leads now
+      content:
+        application/json:
+          schema: { $ref: "#/components/schemas/Drain" }
+          example: { broker: 2, drained: true, dry_run: false, leads: [{ group: 3, partitions: 40, successor: 1 }] }
+    OperationPlan:
+      description: >-
+        The plan. The operation is durable, and continues without the client; /v1/cluster/operations shows its
+        progress. If the same request is already running, the response has that operation's ID
+      content:
+        application/json:
+          schema: { $ref: "#/components/schemas/OperationPlan" }
 
     Clock:
       description: The state of the server's clock
@@ -2138,6 +2292,140 @@ components:
                 type: array
                 description: Survivors that have records which the source lacks
                 items: { type: integer }
+    NodeIDs: { type: array, items: { type: integer, minimum: 0 } }
+    PlanOnly: { type: boolean, description: Return the plan and change nothing }
+    Stale:
+      type: boolean
+      description: The responding broker knows of no controller, so the response may be outdated. Ask another broker
+    PartitionNames:
+      type: array
+      description: At most 20 partitions
+      items:
+        type: object
+        required: [topic, partition]
+        properties:
+          topic: { type: string }
+          partition: { type: integer }
+    DrainRequest:
+      type: object
+      additionalProperties: false
+      required: [broker]
+      properties:
+        broker: { type: integer, minimum: 0 }
+        undo: { type: boolean, description: Let the broker lead again }
+        dry_run: { $ref: "#/components/schemas/PlanOnly" }
+    Drain:
+      type: object
+      required: [broker, drained, dry_run, leads]
+      properties:
+        broker: { type: integer }
+        drained: { type: boolean, description: A dry run does not change this state }
+        dry_run: { type: boolean }
+        stale: { $ref: "#/components/schemas/Stale" }
+        leads:
+          type: array
+          items:
+            type: object
+            required: [group, partitions, successor]
+            properties:
+              group: { type: integer, description: 0 is the metadata group }
+              partitions: { type: integer }
+              successor: { type: integer, description: A broker that can take over; -1 if there is none }
+              names: { $ref: "#/components/schemas/PartitionNames", description: Only for a group without a successor }
+    RemoveRequest:
+      type: object
+      additionalProperties: false
+      required: [brokers]
+      properties:
+        brokers: { $ref: "#/components/schemas/NodeIDs" }
+        dry_run: { $ref: "#/components/schemas/PlanOnly" }
+    BalanceRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        dry_run: { $ref: "#/components/schemas/PlanOnly" }
+    PartitionMoveRequest:
+      type: object
+      additionalProperties: false
+      required: [topic, partitions, to]
+      properties:
+        topic: { type: string }
+        partitions: { type: array, items: { type: integer, minimum: 0 } }
+        to: { $ref: "#/components/schemas/NodeIDs", description: "The new replicas, the preferred leader first" }
+        dry_run: { $ref: "#/components/schemas/PlanOnly" }
+    ReplicasRequest:
+      type: object
+      additionalProperties: false
+      required: [topic, replication_factor]
+      properties:
+        topic: { type: string }
+        replication_factor: { type: integer, minimum: 1 }
+        dry_run: { $ref: "#/components/schemas/PlanOnly" }
+    CancelRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        operation: { type: integer, minimum: 1, description: "Without it, all running operations are cancelled" }
+    CancelledOperations:
+      type: object
+      required: [cancelled]
+      properties:
+        cancelled: { type: array, items: { type: integer } }
+    OperationKind: { type: string, x-extensible-enum: [remove, balance, move, replicas] }
+    OperationPlan:
+      type: object
+      required: [kind, brokers, dry_run, resumed, bytes, moves, before, after]
+      properties:
+        operation: { type: integer, description: "The ID; absent if no operation runs, as after a dry run" }
+        kind: { $ref: "#/components/schemas/OperationKind" }
+        brokers: { $ref: "#/components/schemas/NodeIDs", description: The brokers to remove }
+        dry_run: { type: boolean }
+        resumed: { type: boolean, description: "The same request was already running, and nothing was changed" }
+        bytes: { type: integer, description: The estimated amount to copy }
+        moves: { type: array, items: { $ref: "#/components/schemas/PlannedMove" } }
+        before: { type: array, items: { $ref: "#/components/schemas/BrokerLoad" } }
+        after: { type: array, items: { $ref: "#/components/schemas/BrokerLoad" } }
+    PlannedMove:
+      type: object
+      required: [group, split, partition_count, partitions, from, to, bytes]
+      properties:
+        group: { type: integer }
+        split: { type: boolean, description: The partitions leave this replica group }
+        partition_count: { type: integer }
+        partitions: { $ref: "#/components/schemas/PartitionNames" }
+        from: { $ref: "#/components/schemas/NodeIDs" }
+        to: { $ref: "#/components/schemas/NodeIDs", description: The preferred leader comes first }
+        bytes: { type: integer, description: The estimated amount to copy to all new replicas together }
+    BrokerLoad:
+      type: object
+      required: [broker, replicas, leaders, bytes]
+      properties:
+        broker: { type: integer }
+        replicas: { type: integer, description: Partitions with a replica on the broker }
+        leaders: { type: integer, description: Partitions whose preferred leader is the broker }
+        bytes: { type: integer, description: The size of the broker's replicas }
+    OperationList:
+      type: object
+      required: [operations]
+      properties:
+        operations: { type: array, items: { $ref: "#/components/schemas/Operation" } }
+        stale: { $ref: "#/components/schemas/Stale" }
+    Operation:
+      type: object
+      required: [id, kind, brokers, state, started_ms, moves, moves_done, bytes, bytes_done]
+      properties:
+        id: { type: integer }
+        kind: { $ref: "#/components/schemas/OperationKind" }
+        brokers: { $ref: "#/components/schemas/NodeIDs", description: The brokers to remove }
+        state: { type: string, x-extensible-enum: [running, done, cancelled] }
+        started_ms: { type: integer }
+        ended_ms: { type: integer, description: Absent until the operation is done or cancelled }
+        moves: { type: integer }
+        moves_done: { type: integer }
+        bytes: { type: integer, description: The estimated amount to copy }
+        bytes_done: { type: integer }
+        time_left_ms: { type: integer, description: An estimate; absent if it is unknown }
+        waits_for: { type: string, description: Why the operation is not advancing; absent if it is }
     Broker:
       type: object
       required: [node, state, kafka_addr, peer_addr]
@@ -2155,6 +2443,8 @@ components:
           description: How far the clock is ahead of the responding broker's, minus the network delay; absent if down
         feature_level: { type: integer, description: The highest level that the broker supports; absent if down }
         catching_up: { type: boolean, description: The broker is up but has not been in sync since it started }
+        drained: { type: boolean, description: The broker leads only what no other broker can lead }
+        removing: { type: boolean, description: A running operation removes the broker }
         listeners: { type: array, items: { $ref: "#/components/schemas/Listener" } }
         authorization: { $ref: "#/components/schemas/Authorization" }
     Listener:
@@ -2203,6 +2493,8 @@ components:
               behind_marks:
                 type: integer
                 description: Replication lag in Raft entries; 0 if the member is in sync or the lag is unknown
+              joining: { type: boolean, description: An operation is adding the replica }
+              leaving: { type: boolean, description: An operation is removing the replica }
     UnreachableBrokers:
       type: array
       description: The brokers that are down, slow or of an older version. The response lacks their part. Absent if there are none
@@ -2650,6 +2942,7 @@ components:
             - urn:chronosdb:problem:refused
             - urn:chronosdb:problem:unauthenticated
             - urn:chronosdb:problem:throttled
+            - urn:chronosdb:problem:unknown-broker
         title: { type: string }
         status: { type: integer }
         detail: { type: string, description: Human-readable cause and remedy }

@@ -73,6 +73,7 @@ var (
 	kindSearchLimit = problemKind{"search-limit", "Too many dead letters", http.StatusConflict}
 
 	kindUnknownRecord = problemKind{"unknown-record", "No such record", http.StatusNotFound}
+	kindUnknownBroker = problemKind{"unknown-broker", "No such broker", http.StatusNotFound}
 	kindUnknownUser   = problemKind{"unknown-user", "No such user", http.StatusNotFound}
 
 	kindUnauthenticated = problemKind{
@@ -92,6 +93,7 @@ var (
 		kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
 		kindUnknownJob, kindJobState, kindSearchLimit, kindUnknownRecord, kindUnknownUser,
 		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
+		kindUnknownBroker,
 	}
 )
 

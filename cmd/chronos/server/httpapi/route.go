@@ -159,6 +159,38 @@ var routes = []route{
 		method: "POST", path: "/v1/cluster/recover", body: true, mutates: true, early: true,
 		check: onCluster(acl.Alter), handle: recoverCluster,
 	},
+	{
+		method: "GET", path: "/v1/cluster/drain", query: []string{"broker"},
+		check: onCluster(acl.Describe), handle: onBroker(showDrain),
+	},
+	{
+		method: "POST", path: "/v1/cluster/drain", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: onBroker(drainBroker),
+	},
+	{
+		method: "POST", path: "/v1/cluster/remove", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: onBroker(removeBrokers),
+	},
+	{
+		method: "POST", path: "/v1/cluster/balance", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: onBroker(balanceCluster),
+	},
+	{
+		method: "POST", path: "/v1/cluster/move", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: onBroker(movePartitions),
+	},
+	{
+		method: "POST", path: "/v1/cluster/replicas", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: onBroker(changeReplicas),
+	},
+	{
+		method: "POST", path: "/v1/cluster/cancel", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: onBroker(cancelOperations),
+	},
+	{
+		method: "GET", path: "/v1/cluster/operations",
+		check: onCluster(acl.Describe), handle: onBroker(listOperations),
+	},
 	{method: "GET", path: "/v1/overview", check: onOverview, handle: showOverview},
 	{method: "GET", path: "/v1/brokers", check: onCluster(acl.Describe), handle: listBrokers},
 	{method: "GET", path: "/v1/shares", query: sharesQuery, check: onListedGroups, handle: listShares},
