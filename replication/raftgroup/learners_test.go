@@ -13,7 +13,7 @@ func (w *world) addLearners(count int, voters ...MemberID) (learners []MemberID)
 		learners = append(learners, w.add(nil).id)
 	}
 	for _, n := range w.up() {
-		w.must(n, n.SetMembership(voters, learners...))
+		w.must(n, n.SetMembership(Membership{Voters: voters, Learners: learners}))
 	}
 	w.until("all members know the learners", func() bool {
 		return !slices.ContainsFunc(w.nodes, func(n *node) bool {
@@ -52,7 +52,7 @@ func TestLearnersTalkOnlyToVotersUntilOneIsPromoted(t *testing.T) {
 			w.fail("a voter gets messages from %v", got)
 		}
 		for _, n := range w.up() {
-			w.must(n, n.SetMembership([]MemberID{1, 2, 3, 4}, 5, 6))
+			w.must(n, n.SetMembership(Membership{Voters: []MemberID{1, 2, 3, 4}, Learners: []MemberID{5, 6}}))
 		}
 		w.until("4 votes", func() bool { return len(w.node(5).Status().Voters) == 4 })
 		if got := w.sendersTo(4); !slices.Equal(got, []MemberID{1, 2, 3, 5, 6}) {
