@@ -55,7 +55,10 @@ func TestShorthandsAreConsistent(t *testing.T) {
 // TestCommandsHaveTheCommonFlags checks for --topic on commands with a TOPIC argument, for
 // --dry-run and --yes on destructive commands, and for the flags of bench and profile.
 func TestCommandsHaveTheCommonFlags(t *testing.T) {
-	destructive := []string{"cancel", "move", "now", "reset", "redrive", "delete", "abort", "recover", "upgrade"}
+	destructive := []string{
+		"cancel", "move", "now", "reset", "redrive", "delete", "abort", "recover", "upgrade",
+		"drain", "balance", "replicas",
+	}
 	eachCommand(newRoot(), func(cmd *cobra.Command) {
 		var want []string
 		if strings.Contains(cmd.Use, "TOPIC") {

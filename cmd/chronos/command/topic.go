@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
 	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -21,7 +22,8 @@ import (
 
 const topicHelp = `Create, inspect and delete topics, and change their partitions and configs.
 
-The command uses the Kafka protocol (--bootstrap), so it works with any Kafka broker.
+The command uses the Kafka protocol (--bootstrap), so it works with any Kafka broker. Only move and
+replicas use the HTTP API.
 
 Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
 line is invalid.`
@@ -33,7 +35,7 @@ type topicCommand struct{ kafkaCommand }
 func NewTopic(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "topic",
-		Short: "Manage topics: create, list, describe, alter, delete",
+		Short: "Manage topics: create, list, describe, alter, delete, move, replicas",
 		Long:  topicHelp,
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
@@ -43,6 +45,7 @@ func NewTopic(c clock.Clock) *cobra.Command {
 		cmd.AddCommand(commonflag.TopicArgument(sub, 0))
 	}
 	cmd.AddCommand(t.newList())
+	cmd.AddCommand(cluster.TopicCommands(c)...)
 	return cmd
 }
 

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -22,8 +24,8 @@ By default the command queries a running server, which gives the most complete r
 that does not start, --data-dir checks the free disk space and reads every file, as
 "chronos log verify" does. The command changes nothing.
 
-It prints one line per problem, most severe first, and then a note for each paused topic. A paused
-topic does not count as a problem.
+It prints one line per problem, most severe first, and then a note for each paused topic, drained
+broker and running operation. A note does not count as a problem.
 
 Exit codes: 0 if there are no problems, 1 if there are problems or the server is unreachable, 2 if
 the command line is invalid.`
@@ -51,6 +53,7 @@ func New(c clock.Clock) *cobra.Command {
 			r := report{Details: found}
 			if d.dataDir == "" {
 				r.PausedTopics = d.Client().PausedTopics(cmd.Context(), "")
+				r.addCluster(cmd.Context(), d.Client())
 			}
 			if err := r.print(d.Printer(cmd)); err != nil || found.Status == health.StatusOK {
 				return err
@@ -87,7 +90,32 @@ var errUnhealthy = errors.New("problems were found")
 // report is the output of chronos doctor.
 type report struct {
 	health.Details
-	PausedTopics []string `json:"paused_topics,omitempty"`
+	PausedTopics   []string              `json:"paused_topics,omitempty"`
+	DrainedBrokers []int32               `json:"drained_brokers,omitempty"`
+	Operations     []operations.Progress `json:"operations,omitempty"` // the running ones
+}
+
+// addCluster adds the states of a cluster that an operator has chosen, and may have forgotten.
+func (r *report) addCluster(ctx context.Context, client *remote.HTTPClient) {
+	c := client.Cluster(ctx)
+	if c == nil {
+		return
+	}
+	for _, b := range c.Brokers {
+		if b.IsDrained {
+			r.DrainedBrokers = append(r.DrainedBrokers, b.Node)
+		}
+	}
+	r.Operations = client.RunningOperations(ctx)
+}
+
+func operationNote(o operations.Progress) string {
+	note := fmt.Sprintf("note: operation %d (%s) has finished %d of %s", o.ID, o.Kind, o.MovesDone,
+		output.CountOf(int64(o.Moves), "move"))
+	if o.WaitsFor != "" {
+		note += ", and is waiting: " + o.WaitsFor
+	}
+	return output.Graphic(note) + "; watch it with: chronos cluster operations --watch"
 }
 
 func (r *report) print(p *output.Printer) error {
@@ -103,6 +131,13 @@ func (r *report) print(p *output.Printer) error {
 	}
 	for _, topic := range r.PausedTopics {
 		lines = append(lines, remote.PausedNote(topic))
+	}
+	for _, node := range r.DrainedBrokers {
+		lines = append(lines, fmt.Sprintf("note: broker %d is drained; let it lead again with: "+
+			"chronos cluster drain %[1]d --undo", node))
+	}
+	for _, o := range r.Operations {
+		lines = append(lines, operationNote(o))
 	}
 	return p.Result(r, "%s", strings.Join(lines, "\n"))
 }

@@ -316,3 +316,19 @@ func splitAddress(text string) (host string, port int, err error) {
 func notInHost(r rune) bool {
 	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-._:%", r)
 }
+
+// RoundedSize formats a size in binary units, with about three digits.
+func RoundedSize(n int64) string {
+	const units = "KMGTPE"
+	if n < 1<<10 {
+		return fmt.Sprintf("%d B", n)
+	}
+	value, unit := float64(n)/(1<<10), 0
+	for value >= 1000 && unit < len(units)-1 {
+		value, unit = value/(1<<10), unit+1
+	}
+	if value < 10 {
+		return fmt.Sprintf("%.1f %ciB", value, units[unit])
+	}
+	return fmt.Sprintf("%.0f %ciB", value, units[unit])
+}

@@ -29,7 +29,8 @@ type addresses struct {
 
 	// target calls resolve once, so a running command keeps its cluster if the profile file changes.
 	target func() (target, error)
-	chosen atomic.Pointer[endpoint] // nil before the first HTTP request and after a failed one
+	chosen atomic.Pointer[endpoint]     // nil before the first HTTP request and after a failed one
+	others atomic.Pointer[otherBrokers] // nil unless HTTPClient.LearnBrokers has set it
 }
 
 func newAddresses() *addresses {

@@ -87,7 +87,7 @@ func (t target) discover(ctx context.Context, kafkaAddr string) (*endpoint, erro
 	} else if err != nil {
 		return nil, err
 	}
-	e := &endpoint{target: t, isTLS: l.isTLS, reportedBy: kafkaAddr}
+	e := &endpoint{target: t, isTLS: l.isTLS, reportedBy: kafkaAddr, identity: l.identity}
 	if e.addr, err = recorder.Load().httpAddr(l.addr); err != nil {
 		return nil, err
 	}

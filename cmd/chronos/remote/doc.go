@@ -5,7 +5,9 @@
 // error message if the record is rejected.
 //
 // address.go selects the server from the flags, the environment and the profiles. A command that
-// needs the HTTP API and has only Kafka addresses asks a broker for it (discovery.go).
+// needs the HTTP API and has only Kafka addresses asks a broker for it (discovery.go). A
+// command that watches for a long time also moves on to brokers that the user has not named
+// (roam.go).
 //
 // Every Kafka and HTTP client of the commands is created here, with the profile's TLS settings and
 // login (credentials.go). access_error.go explains their failures.

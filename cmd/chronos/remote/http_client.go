@@ -57,6 +57,7 @@ type endpoint struct {
 	addr       string
 	isTLS      bool
 	reportedBy string // the bootstrap address that has reported addr, if any
+	identity   string // known only for an address that a broker has reported
 	client     *http.Client
 }
 
@@ -89,7 +90,12 @@ func (a *addresses) endpoint(ctx context.Context) (*endpoint, error) {
 		return nil, err
 	}
 	var e *endpoint
-	if t.HTTP != "" {
+	others := a.others.Load()
+	if addr := others.next(); addr != "" {
+		if e, err = others.discover(ctx, t, addr); err != nil {
+			return nil, err
+		}
+	} else if t.HTTP != "" {
 		e = t.givenEndpoint()
 	} else if e, err = firstSuccess(ctx, t.Bootstrap, t.discover); err != nil {
 		return nil, t.explain(discoveryError(err))
@@ -148,8 +154,7 @@ func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into a
 	}
 	response, err := e.send(request)
 	if err != nil {
-		e.client.CloseIdleConnections()
-		c.addresses.chosen.Store(nil)
+		c.LeaveBroker()
 		return err
 	}
 	defer func() { _ = response.Body.Close() }() // Read errors are handled below.

@@ -486,6 +486,9 @@ func (s *Server) openFrontend() error {
 	if s.broker != nil {
 		s.broker.Serve()
 	}
+	if s.broker != nil {
+		s.api.UseOperations(s.operations())
+	}
 	s.api.Open(s.replicas, s.shares)
 	s.health.UnreadyWhile(s.unready)
 	s.health.OutOfSyncWhile(s.outOfSync)

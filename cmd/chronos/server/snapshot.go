@@ -29,7 +29,7 @@ func newExporter(s *Server) *metrics.Exporter {
 		}
 		if s.broker != nil {
 			all.Cluster, all.Peers = s.replicas.ClusterReport(), s.peers.Stats()
-			all.Certificates = s.peers.Certificates()
+			all.Certificates, all.Operations = s.peers.Certificates(), s.operationsProgress()
 		}
 		return all
 	})

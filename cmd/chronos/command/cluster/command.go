@@ -16,12 +16,15 @@ var errInterrupted = errors.New("interrupted")
 func New(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Inspect and operate a cluster: status, wait, upgrade, recover",
+		Short: "Inspect and operate a cluster: status, drain, remove, balance, upgrade and more",
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	s := remote.New(c)
 	cmd.AddCommand(newStatus(&s, c), newWait(&s, c))
+	start := &starter{Command: &s, clock: c}
+	cmd.AddCommand(start.newDrain(), start.newRemove(), start.newBalance(), newOperations(&s, c),
+		newCancel(&s))
 	cmd.AddCommand(newUpgrade(&s), newRecover(&s))
 	return cmd
 }

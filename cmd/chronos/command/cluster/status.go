@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,16 +12,18 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const clusterStatusHelp = `Show the brokers and replica groups of a cluster, as seen by the broker
-at --http. That broker contacts no other broker, so it responds even without a quorum.
+at --http. That broker responds even without a quorum.
 
 A replica group is at risk if one more broker failure would cost it its quorum, and offline if it
 has no leader. The lag of a member is counted in entries of the group's Raft log. For each group
-that cannot accept writes, the last lines give the cause and the remedy.
+that cannot accept writes, the last lines give the cause and the remedy. Running operations
+follow the replica groups, and the replicas that they move are marked as joining or leaving.
 
 With --watch, the command polls every second until it is interrupted, also while the broker is
 unreachable. It redraws a terminal. In a file or pipe it prints the status whenever it changes.
@@ -43,14 +46,27 @@ func newStatus(s *remote.Command, c clock.Clock) *cobra.Command {
 			if err := s.Client().Call(cmd.Context(), "GET", "/v1/cluster", nil, &resp); err != nil {
 				return err
 			}
-			return printCluster(s.Printer(cmd), resp)
+			return printCluster(s.Printer(cmd), withOperations(cmd.Context(), s, resp))
 		},
 	})
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep showing the status as it changes")
 	return cmd
 }
 
-func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
+// status is the output of chronos cluster status.
+type status struct {
+	httpapi.ClusterResponse
+	Operations []operations.Progress `json:"operations,omitempty"` // the running ones
+}
+
+func withOperations(ctx context.Context, s *remote.Command, a httpapi.ClusterResponse) status {
+	if a.Cluster == nil {
+		return status{ClusterResponse: a}
+	}
+	return status{a, s.Client().RunningOperations(ctx)}
+}
+
+func printCluster(p *output.Printer, a status) error {
 	if p.JSON || a.Cluster == nil {
 		return p.Result(a, "this server is a single node, not part of a cluster")
 	}
@@ -61,7 +77,7 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 			up, ahead, level = up+1, fmt.Sprintf("%+dms", *b.ClockAheadMs), strconv.Itoa(b.FeatureLevel)
 		}
 		brokers = append(brokers, []string{
-			output.NodeCell(b.Node), inWords(b.State), cmp.Or(output.Graphic(b.KafkaAddr), "-"),
+			output.NodeCell(b.Node), brokerStateCell(b), cmp.Or(output.Graphic(b.KafkaAddr), "-"),
 			output.Graphic(b.PeerAddr), cmp.Or(output.Graphic(b.Rack), "-"), ahead, level,
 		})
 	}
@@ -86,6 +102,9 @@ func printCluster(p *output.Printer, a httpapi.ClusterResponse) error {
 	}
 	if err == nil {
 		err = p.Section(groups)
+	}
+	if err == nil {
+		err = p.Section(operationRows(a.Operations))
 	}
 	if err == nil {
 		err = printSecurity(p, a.Brokers)
@@ -121,11 +140,30 @@ func inWords(state string) string {
 	return cmp.Or(stateWords[state], strings.ReplaceAll(state, "_", " "))
 }
 
+func brokerStateCell(b httpapi.Broker) string {
+	state := inWords(b.State)
+	if b.IsDrained {
+		state += ", drained"
+	}
+	if b.IsBeingRemoved {
+		state += ", being removed"
+	}
+	return state
+}
+
 func membersCell(members []httpapi.Member) string {
 	cells := make([]string, len(members))
 	for i, m := range members {
 		var notes []string
-		if m.State != httpapi.StateOK && (m.State != "behind" || m.BehindMarks == 0) {
+		if m.IsJoining {
+			notes = append(notes, "joining")
+		}
+		if m.IsLeaving {
+			notes = append(notes, "leaving")
+		}
+		// A moving replica is expected to lack records.
+		isExpected := (m.IsJoining || m.IsLeaving) && (m.State == "behind" || m.State == "copying")
+		if m.State != httpapi.StateOK && !isExpected && (m.State != "behind" || m.BehindMarks == 0) {
 			notes = append(notes, inWords(m.State))
 		}
 		if m.BehindMarks > 0 {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +29,8 @@ the steps of a rolling restart. On a single node, wait until the server is ready
 
 The command keeps trying while brokers restart or refuse connections, and prints what it is waiting
 for on standard error. A cluster must stay in sync for 3 seconds, because brokers need up to 2
-seconds to notice that another broker has failed.
+seconds to notice that another broker has failed. The command does not wait for the copies of a
+move, which chronos cluster operations --watch does.
 
 Exit codes: 0 when the cluster is in sync, 1 after --timeout or a signal, 2 if the command line is
 invalid.`
@@ -172,6 +174,8 @@ func obstacleOf(a httpapi.ClusterResponse, err error) string {
 	var reasons []string
 	for _, b := range a.Brokers {
 		switch {
+		case b.State == httpapi.StateDown && b.IsBeingRemoved:
+			reasons = append(reasons, fmt.Sprintf("broker %d is down, and is being removed", b.Node))
 		case b.State == httpapi.StateDown:
 			reasons = append(reasons, fmt.Sprintf("broker %d is down", b.Node))
 		case b.State != "up":
@@ -194,9 +198,13 @@ func obstacleOf(a httpapi.ClusterResponse, err error) string {
 }
 
 // isInSync reports whether a replica group accepts writes and has all its members in the ISR. A
-// group of one or two members is always at risk, so that state does not count.
+// group of one or two members is always at risk, so that state does not count. Neither do
+// joining and leaving members, because the group is fully replicated without them.
 func isInSync(g httpapi.ReplicaGroup) bool {
 	for _, m := range g.Members {
+		if m.IsJoining || m.IsLeaving {
+			continue
+		}
 		if !m.InSync || m.State == "copying" || m.State == "damaged" {
 			return false
 		}
@@ -223,14 +231,15 @@ func watchCluster(cmd *cobra.Command, s *remote.Command, c clock.Clock) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := w.show(s.Printer(cmd), a, err); err != nil || !remote.Pause(ctx, c, watchInterval) {
+		err = w.show(s.Printer(cmd), withOperations(ctx, s, a), err)
+		if err != nil || !remote.Pause(ctx, c, watchInterval) {
 			return err
 		}
 	}
 }
 
 // show prints the result of one poll, unless it would repeat the previous result in a file or pipe.
-func (w *clusterWatch) show(p *output.Printer, a httpapi.ClusterResponse, failure error) error {
+func (w *clusterWatch) show(p *output.Printer, a status, failure error) error {
 	current, err := fingerprint(a, failure)
 	redraws := w.redraws && !p.JSON
 	if err != nil || current == w.last && !redraws {
@@ -260,8 +269,8 @@ func (w *clusterWatch) show(p *output.Printer, a httpapi.ClusterResponse, failur
 }
 
 // fingerprint returns the text of a poll's result without the clock offsets, which differ from one
-// heartbeat to the next.
-func fingerprint(a httpapi.ClusterResponse, failure error) (string, error) {
+// heartbeat to the next. It also leaves out the estimates of operations.
+func fingerprint(a status, failure error) (string, error) {
 	if failure != nil {
 		return output.Graphic(usage.OneLine(failure)), nil
 	}
@@ -275,6 +284,10 @@ func fingerprint(a httpapi.ClusterResponse, failure error) (string, error) {
 			steady.Brokers = append(steady.Brokers, b)
 		}
 		a.Cluster = &steady
+	}
+	a.Operations = slices.Clone(a.Operations)
+	for i := range a.Operations {
+		a.Operations[i].BytesDone, a.Operations[i].TimeLeftMs = 0, nil
 	}
 	var text strings.Builder
 	err := printCluster(&output.Printer{Out: &text}, a)

@@ -125,9 +125,10 @@ func TestWatchPrintsChangesOrRedraws(t *testing.T) {
 	} {
 		var out, errOut strings.Builder
 		w, p := clusterWatch{errOut: &errOut, redraws: test.redraws}, &output.Printer{Out: &out, JSON: test.json}
-		err := errors.Join(w.show(p, clusterWith(nil), nil), w.show(p, jitter, nil), w.show(p, changed, nil),
-			w.show(p, httpapi.ClusterResponse{}, refused), w.show(p, httpapi.ClusterResponse{}, refused),
-			w.show(p, changed, nil))
+		show := func(a httpapi.ClusterResponse, err error) error { return w.show(p, status{ClusterResponse: a}, err) }
+		err := errors.Join(show(clusterWith(nil), nil), show(jitter, nil), show(changed, nil),
+			show(httpapi.ClusterResponse{}, refused), show(httpapi.ClusterResponse{}, refused),
+			show(changed, nil))
 		if err != nil || strings.Count(out.String(), "brokers") != test.states ||
 			strings.Count(out.String(), clearScreen) != test.clears ||
 			strings.Count(errOut.String(), "refused") != test.failures {

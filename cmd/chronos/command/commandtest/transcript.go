@@ -33,12 +33,13 @@ var updateGolden = flag.Bool("golden.update", false,
 // Transcript runs commands against the server at Addr, and records each command line and its output
 // in Text.
 type Transcript struct {
-	T         *testing.T
-	Clock     clock.Clock
-	Schedules *apitest.Schedules
-	Shares    *apitest.Shares
-	Addr      string
-	Text      bytes.Buffer
+	T          *testing.T
+	Clock      clock.Clock
+	Schedules  *apitest.Schedules
+	Shares     *apitest.Shares
+	Operations *apitest.Operations
+	Addr       string
+	Text       bytes.Buffer
 }
 
 // New returns a Transcript with a manual clock at a fixed date, and an in-memory HTTP API that has
@@ -50,6 +51,8 @@ func New(t *testing.T) *Transcript {
 	}
 	s.Schedules, s.Shares = apitest.New(s.Clock, "orders", "parcels"), apitest.NewShares()
 	api := httpapi.New(httpapi.Options{Logger: zap.NewNop()})
+	s.Operations = apitest.NewOperations()
+	api.UseOperations(s.Operations)
 	api.Open(s.Schedules, s.Shares)
 	server := httptest.NewServer(api)
 	t.Cleanup(server.Close)
@@ -75,7 +78,7 @@ func (s *Transcript) Run(root *cobra.Command, line ...string) error {
 	root.SetFlagErrorFunc(usage.CommandFlagError)
 	args := line
 	switch root.Name() {
-	case "clock":
+	case "clock", "cluster":
 		args = append(slices.Clone(line), "--http", s.Addr)
 	case "consume", "group", "produce", "queue", "topic", "txn":
 		args = append(slices.Clone(line), "--bootstrap", s.Addr)
@@ -93,6 +96,9 @@ func (s *Transcript) Run(root *cobra.Command, line ...string) error {
 			address = "--bootstrap"
 		}
 		args = append([]string{line[0], address, s.Addr}, line[1:]...)
+	}
+	if len(line) > 0 && root.Name() == "topic" && (line[0] == "move" || line[0] == "replicas") {
+		args = append(slices.Clone(line), "--http", s.Addr)
 	}
 	root.SetArgs(args)
 	root.SetOut(&s.Text)

@@ -1,6 +1,10 @@
 package condition
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+)
 
 // Level is the severity of a condition. The metric chronos_condition exports the numeric values, so
 // they must not change.
@@ -78,7 +82,7 @@ func (l Limit) Reading() Reading {
 	percent := 100 * l.Ratio()
 	text := func(n int64) string { return fmt.Sprint(n) }
 	if l.Bytes {
-		text = bytesText
+		text = flagvalue.RoundedSize
 	}
 	return Reading{
 		Name:      l.Name,
@@ -125,7 +129,7 @@ func (s Space) Reading() Reading {
 		Level:     levelOf(known && s.Free < near, full),
 		HoldLevel: levelOf(known && s.Free < near+near/4, full || known && s.Free < 4*fullFreeBytes),
 		Summary: fmt.Sprintf("the disk is nearly full: %s of %s are free",
-			bytesText(s.Free), bytesText(s.Total)),
+			flagvalue.RoundedSize(s.Free), flagvalue.RoundedSize(s.Total)),
 		Remedy: "free space on the disk of the data directory, or shorten topic retention; a full disk " +
 			"rejects writes until space is available, but loses no records",
 	}
@@ -133,10 +137,11 @@ func (s Space) Reading() Reading {
 	case s.Refused && s.Free >= fullFreeBytes:
 		r.Summary = fmt.Sprintf(
 			"records were just rejected for lack of disk space, although %s of %s are "+
-				"free; a disk quota may be exhausted", bytesText(s.Free), bytesText(s.Total))
+				"free; a disk quota may be exhausted", flagvalue.RoundedSize(s.Free),
+			flagvalue.RoundedSize(s.Total))
 	case full:
 		r.Summary = fmt.Sprintf("the disk is full and records are refused: %s of %s are free",
-			bytesText(s.Free), bytesText(s.Total))
+			flagvalue.RoundedSize(s.Free), flagvalue.RoundedSize(s.Total))
 	}
 	return r
 }
@@ -150,20 +155,4 @@ func levelOf(near, reached bool) Level {
 	default:
 		return Fine
 	}
-}
-
-// bytesText formats a size in binary units, with about three digits.
-func bytesText(n int64) string {
-	const units = "KMGTPE"
-	if n < 1<<10 {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, unit := float64(n)/(1<<10), 0
-	for value >= 1000 && unit < len(units)-1 {
-		value, unit = value/(1<<10), unit+1
-	}
-	if value < 10 {
-		return fmt.Sprintf("%.1f %ciB", value, units[unit])
-	}
-	return fmt.Sprintf("%.0f %ciB", value, units[unit])
 }

@@ -55,17 +55,6 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-func TestBytesText(t *testing.T) {
-	for n, want := range map[int64]string{
-		0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 9 << 20: "9.0 MiB", 999 << 20: "999 MiB",
-		1001 << 20: "1.0 GiB", 1 << 62: "4.0 EiB",
-	} {
-		if got := bytesText(n); got != want {
-			t.Errorf("%d is shown as %s, want %s", n, got, want)
-		}
-	}
-}
-
 func TestLevelsHaveNames(t *testing.T) {
 	for level := Fine; level <= Stuck; level++ {
 		text, err := json.Marshal(level)

@@ -130,7 +130,7 @@ func showCluster(c *call) (any, error) {
 func brokerOf(s cluster.BrokerState) Broker {
 	b := Broker{
 		Node: s.Node, State: StateDown, KafkaAddr: s.ClientAddr, PeerAddr: s.PeerAddr, Rack: s.Rack,
-		Authorization: s.Authorization(),
+		Authorization: s.Authorization(), IsDrained: s.IsDrained, IsBeingRemoved: s.IsBeingRemoved,
 	}
 	for _, l := range s.Listeners() {
 		b.Listeners = append(b.Listeners, Listener(l))
@@ -179,6 +179,7 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 		}
 		one.Members = append(one.Members, Member{
 			Node: m.Node, InSync: m.IsInSync, State: state, BehindMarks: m.Behind,
+			IsJoining: m.IsJoining, IsLeaving: m.IsLeaving,
 		})
 	}
 	return one

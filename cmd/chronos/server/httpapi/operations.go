@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 )
 
 // Operations is the backend that drains and removes brokers and moves replicas. *operations.Node
@@ -104,10 +105,14 @@ func onBroker(handle func(*call) (any, error)) func(*call) (any, error) {
 
 func operationProblem(err error) error {
 	switch {
+	case errors.Is(err, cluster.ErrUnknownBroker):
+		return problemf(kindUnknownBroker, "%v", err)
 	case errors.Is(err, metadata.ErrInvalidReplicaAssignment),
 		errors.Is(err, metadata.ErrInvalidReplicationFactor):
 		return problemf(kindInvalid, "%v", err)
-	case errors.Is(err, metadata.ErrInvalidConfig), errors.Is(err, cluster.ErrTooManyGroups):
+	case errors.Is(err, metadata.ErrInvalidConfig), errors.Is(err, cluster.ErrTooManyGroups),
+		errors.Is(err, reassign.ErrRefused), errors.Is(err, reassign.ErrOverlap),
+		errors.Is(err, reassign.ErrNothingRunning):
 		return problemf(kindRefused, "%v", err)
 	case errors.Is(err, cluster.ErrNoMetadataQuorum), errors.Is(err, cluster.ErrNoResponse),
 		errors.Is(err, cluster.ErrNoQuorum):

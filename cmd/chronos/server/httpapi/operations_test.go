@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 )
 
 // operationRequests has a valid request for each route, with the schema of its response.
@@ -92,6 +93,10 @@ func TestRefusedOperationsKeepTheirMessages(t *testing.T) {
 		metadata.ErrInvalidReplicationFactor: http.StatusBadRequest,
 		metadata.ErrUnknownTopic:             http.StatusNotFound,
 		metadata.ErrInvalidConfig:            http.StatusConflict,
+		cluster.ErrUnknownBroker:             http.StatusNotFound,
+		reassign.ErrRefused:                  http.StatusConflict,
+		reassign.ErrOverlap:                  http.StatusConflict,
+		reassign.ErrNothingRunning:           http.StatusConflict,
 		cluster.ErrTooManyGroups:             http.StatusConflict,
 		cluster.ErrNoMetadataQuorum:          http.StatusServiceUnavailable,
 	} {

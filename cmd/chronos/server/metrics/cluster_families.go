@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -41,6 +42,31 @@ var clusterFamilies = []family{
 	{
 		"chronos_cluster_hung_disks", "Brokers that report a hung disk.", prometheus.GaugeValue, "",
 		clusterValue(func(s Snapshot) int64 { return int64(len(s.Cluster.Hung())) }),
+	},
+	{
+		"chronos_cluster_drained_brokers", "Brokers that are drained.", prometheus.GaugeValue, "",
+		clusterValue(func(s Snapshot) (drained int64) {
+			for _, b := range s.Cluster.Brokers {
+				if b.IsDrained {
+					drained++
+				}
+			}
+			return drained
+		}),
+	},
+	{
+		"chronos_cluster_operations_running", "Removals, balances and moves of partitions that are " +
+			"running in the whole cluster.", prometheus.GaugeValue, "",
+		clusterValue(func(s Snapshot) int64 { return int64(len(operations.Running(s.Operations))) }),
+	},
+	{
+		"chronos_cluster_operations_remaining_bytes", "Estimated bytes that the running operations " +
+			"still have to copy.", prometheus.GaugeValue, "", clusterValue(func(s Snapshot) (left int64) {
+			for _, o := range operations.Running(s.Operations) {
+				left += o.Bytes - o.BytesDone
+			}
+			return left
+		}),
 	},
 	{
 		"chronos_cluster_clock_ahead_seconds", "How far another broker's clock is ahead of this " +

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/memory"
@@ -35,6 +36,7 @@ type Snapshot struct {
 	Stall        time.Duration   // how long that disk has been hanging
 	Now          clock.UnixMs
 	Cluster      *cluster.Report // nil on a single node
+	Operations   []operations.Progress
 	Peers        peer.Stats
 	Certificates *peer.CertificateState // nil without TLS between brokers
 	Security     Security

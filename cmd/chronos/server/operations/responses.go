@@ -1,5 +1,11 @@
 package operations
 
+import (
+	"slices"
+
+	"github.com/chronosdb/chronosdb/replication/reassign"
+)
+
 // PartitionsMax limits the partitions that a response names for one Raft group.
 const PartitionsMax = 20
 
@@ -75,9 +81,9 @@ type List struct {
 
 // The states of an operation.
 const (
-	StateRunning   = "running"
-	StateDone      = "done"
-	StateCancelled = "cancelled"
+	StateRunning   = reassign.StateRunning
+	StateDone      = reassign.StateDone
+	StateCancelled = reassign.StateCancelled
 )
 
 // Progress says how far an operation is.
@@ -98,3 +104,8 @@ type Progress struct {
 
 // HasEnded reports whether the operation is done or cancelled.
 func (p Progress) HasEnded() bool { return p.State == StateDone || p.State == StateCancelled }
+
+// Running returns the operations that have not ended.
+func Running(all []Progress) []Progress {
+	return slices.DeleteFunc(slices.Clone(all), Progress.HasEnded)
+}

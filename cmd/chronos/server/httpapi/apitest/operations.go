@@ -65,7 +65,7 @@ func (o *Operations) record(isDryRun bool, change ...any) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !isDryRun && o.Err == nil {
-		o.mu.changes = append(o.mu.changes, fmt.Sprint(change))
+		o.mu.changes = append(o.mu.changes, fmt.Sprintf("%v", change))
 	}
 }
 

@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+const removeHelp = `Copy all replicas of some brokers to the other brokers, and then remove them.
+
+A broker may be running or down. A removed broker stops, and cannot return with its data directory.
+The command is refused if fewer brokers than replicas would remain. At a terminal it asks for
+confirmation.` + operationHelp
+
+const balanceHelp = `Spread the replicas and leaderships evenly over the brokers and racks.
+
+Run it after you have added brokers. Brokers that are down get no replicas. Partitions whose
+replicas you have chosen yourself do not move.` + operationHelp
+
+func (s *starter) newRemove() *cobra.Command {
+	yes := false
+	cmd := &cobra.Command{
+		Use:     "remove BROKER...",
+		Short:   "Move all replicas off brokers, and remove the brokers permanently",
+		Long:    removeHelp,
+		Example: "  chronos cluster remove 4 --dry-run\n  chronos cluster remove 4 5",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			nodes, err := brokerArguments(cmd, args)
+			if err != nil {
+				return err
+			}
+			o := order{path: "/v1/cluster/remove", body: func(isDryRun bool) any {
+				return httpapi.RemoveRequest{Brokers: nodes, DryRun: isDryRun}
+			}}
+			if !yes {
+				o.question = "Remove " + nameBrokers(nodes) + " permanently?"
+			}
+			return s.start(cmd, o)
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	return s.addFlags(cmd)
+}
+
+func (s *starter) newBalance() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "balance",
+		Short:   "Spread the replicas and leaderships evenly over the brokers",
+		Long:    balanceHelp,
+		Example: "  chronos cluster balance --dry-run\n  chronos cluster balance",
+		Args:    usage.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return s.start(cmd, order{
+				path: "/v1/cluster/balance", nothingToDo: "no move would improve the balance",
+				body: func(isDryRun bool) any { return httpapi.BalanceRequest{DryRun: isDryRun} },
+			})
+		},
+	}
+	commonflag.AcceptYes(cmd.Flags())
+	return s.addFlags(cmd)
+}

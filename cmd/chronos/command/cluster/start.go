@@ -1,0 +1,107 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/prompt"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// operationHelp ends the help of each command that starts an operation.
+const operationHelp = `
+
+The command shows its plan and then the progress. The cluster does the work, so Ctrl-C only stops
+the watching. Run the same command again to watch the running operation, or stop the operation with
+chronos cluster cancel. chronos cluster throttle limits the speed of copies.
+
+Exit codes: 0 when the operation is done, or has started with --no-wait; 1 if it is refused or
+cancelled, or if the watching ends early; 2 if the command line is invalid.`
+
+// starter holds the flags of a command that starts an operation.
+type starter struct {
+	*remote.Command
+	clock          clock.Clock
+	dryRun, noWait bool
+}
+
+func (s *starter) addFlags(cmd *cobra.Command) *cobra.Command {
+	commonflag.DryRun(cmd.Flags(), &s.dryRun)
+	cmd.Flags().BoolVar(&s.noWait, "no-wait", false, "exit as soon as the cluster has the request")
+	return s.NewHTTPCommand(cmd)
+}
+
+// order describes the request of a command that starts an operation.
+type order struct {
+	path        string
+	body        func(isDryRun bool) any
+	nothingToDo string // explains an empty plan
+	question    string // if it is set, a user at a terminal must agree to the plan
+}
+
+// start sends an order, prints the plan, and follows the operation.
+func (s *starter) start(cmd *cobra.Command, o order) error {
+	w, p := newWatcher(cmd, s.Command, s.clock), s.Printer(cmd)
+	in, isFile := cmd.InOrStdin().(*os.File)
+	asks := o.question != "" && !s.dryRun && isFile && output.IsTerminal(in)
+	plan, err := s.send(cmd, o, s.dryRun || asks)
+	switch {
+	case err != nil:
+		return err
+	case len(plan.Moves)+len(plan.Brokers) == 0 && plan.Operation == 0:
+		return p.Result(plan, "nothing to do: %s", o.nothingToDo)
+	case !p.JSON:
+		err = printPlan(p, plan)
+	case asks:
+		err = printPlan(&output.Printer{Out: cmd.ErrOrStderr()}, plan)
+	}
+	if err == nil && asks && !plan.IsResumed {
+		if !prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), o.question) {
+			return errors.New("nothing was changed: the plan was not confirmed")
+		}
+		plan, err = s.send(cmd, o, false)
+	}
+	if err == nil {
+		err = s.printStart(p, plan)
+	}
+	if err != nil || s.dryRun || s.noWait {
+		return err
+	}
+	return w.follow(cmd.Context(), p, plan.Operation)
+}
+
+func (s *starter) send(cmd *cobra.Command, o order, isDryRun bool) (*operations.Plan, error) {
+	plan := new(operations.Plan)
+	err := s.Client().Call(cmd.Context(), "POST", o.path, o.body(isDryRun), plan)
+	if _, hasResponded := errors.AsType[*httpapi.Problem](err); !hasResponded && !isDryRun &&
+		err != nil && cmd.Context().Err() != nil {
+		err = fmt.Errorf("%w; chronos cluster operations shows whether the operation has started",
+			errInterrupted)
+	}
+	return plan, err
+}
+
+// printStart says what has become of a plan.
+func (s *starter) printStart(p *output.Printer, plan *operations.Plan) error {
+	text := fmt.Sprintf("operation %d has started", plan.Operation)
+	if plan.IsResumed {
+		text = fmt.Sprintf("operation %d is already running", plan.Operation)
+	}
+	switch {
+	case s.dryRun && plan.IsResumed:
+		text += "\n" + commonflag.NothingChanged
+	case s.dryRun:
+		text = commonflag.NothingChanged
+	case s.noWait:
+		text += fmt.Sprintf("; watch it with: chronos cluster operations %d --watch", plan.Operation)
+	}
+	return p.Result(plan, "%s", text)
+}

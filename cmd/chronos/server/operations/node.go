@@ -1,0 +1,162 @@
+package operations
+
+import (
+	"context"
+
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/placement"
+	"github.com/chronosdb/chronosdb/replication/reassign"
+)
+
+// Node serves the requests on one broker. It is safe for concurrent use.
+type Node struct {
+	Broker     *cluster.Broker
+	Reassigner *reassign.Service
+}
+
+// Drain sets whether a broker avoids leadership. The response has the Raft groups that the broker
+// led before, because those are the plan.
+func (n *Node) Drain(ctx context.Context, broker int32, isDrained, isDryRun bool) (*Drain, error) {
+	if isDryRun {
+		v := n.Broker.View()
+		set := metadata.Command{SetDrained: &metadata.SetDrained{Node: broker, IsDrained: isDrained}}
+		if err := v.CheckLevel(v.Image, []metadata.Command{set}); err != nil {
+			return nil, err
+		}
+	}
+	d, err := n.Leads(broker)
+	if err != nil {
+		return nil, err
+	}
+	if d.IsDryRun = isDryRun; isDryRun {
+		return d, nil
+	}
+	d.IsDrained = isDrained
+	return d, n.Broker.Drain(ctx, broker, isDrained)
+}
+
+// Leads returns the Raft groups that a broker leads.
+func (n *Node) Leads(broker int32) (*Drain, error) {
+	v := n.Broker.View()
+	if v.Image.Broker(broker) == nil {
+		return nil, cluster.UnknownBrokerError(v.Image, broker)
+	}
+	d := &Drain{
+		Broker: broker, IsDrained: v.Image.IsDrained(broker), Leads: []LedGroup{}, IsStale: isStale(v),
+	}
+	stuck := map[metadata.ReplicaGroupID]int{} // the index in d.Leads
+	for i, g := range v.LedBy(broker) {
+		d.Leads = append(d.Leads,
+			LedGroup{Group: uint32(g.ID), Partitions: g.Partitions, Successor: g.Successor})
+		if g.Successor == cluster.NoNode {
+			stuck[g.ID] = i
+		}
+	}
+	if len(stuck) == 0 {
+		return d, nil
+	}
+	for _, t := range v.Image.Topics() {
+		for index := range t.Partitions {
+			if i, ok := stuck[t.Partitions[index].Group]; ok && len(d.Leads[i].Names) < PartitionsMax {
+				d.Leads[i].Names = append(d.Leads[i].Names, Partition{t.Name, int32(index)})
+			}
+		}
+	}
+	return d, nil
+}
+
+func isStale(v *cluster.View) bool { return v.Controller() == cluster.NoNode }
+
+// Remove moves all replicas off some brokers, and then removes the brokers.
+func (n *Node) Remove(ctx context.Context, brokers []int32, isDryRun bool) (*Plan, error) {
+	plan, err := n.Reassigner.Remove(ctx, brokers, isDryRun)
+	return planOf(plan, isDryRun), err
+}
+
+// Balance spreads the replicas and the leaders over the brokers.
+func (n *Node) Balance(ctx context.Context, isDryRun bool) (*Plan, error) {
+	plan, err := n.Reassigner.Balance(ctx, isDryRun)
+	return planOf(plan, isDryRun), err
+}
+
+// Move moves some partitions of a topic to the brokers in to.
+func (n *Node) Move(
+	ctx context.Context, topic string, partitions, to []int32, isDryRun bool,
+) (*Plan, error) {
+	targets := make([]reassign.Target, len(partitions))
+	for i, index := range partitions {
+		targets[i].Topic, targets[i].Index, targets[i].Replicas = topic, index, to
+	}
+	plan, err := n.Reassigner.Move(ctx, targets, isDryRun)
+	return planOf(plan, isDryRun), err
+}
+
+// SetReplicationFactor gives each partition of a topic that number of replicas.
+func (n *Node) SetReplicationFactor(
+	ctx context.Context, topic string, factor int, isDryRun bool,
+) (*Plan, error) {
+	plan, err := n.Reassigner.SetReplicationFactor(ctx, topic, factor, isDryRun)
+	return planOf(plan, isDryRun), err
+}
+
+// planOf returns nil if p is nil.
+func planOf(p *reassign.Plan, isDryRun bool) *Plan {
+	if p == nil {
+		return nil
+	}
+	plan := &Plan{
+		Operation: int64(p.Operation), Kind: string(p.Kind), Brokers: append([]int32{}, p.Brokers...),
+		IsDryRun: isDryRun, IsResumed: p.IsResumed, Bytes: p.Bytes, Moves: []Move{},
+		Before: loadsOf(p.Before), After: loadsOf(p.After),
+	}
+	for _, m := range p.Moves {
+		move := Move{
+			Group: uint32(m.Group), IsSplit: m.IsSplit, PartitionCount: len(m.Partitions),
+			Partitions: []Partition{}, From: m.From, To: m.To, Bytes: m.Bytes,
+		}
+		for _, one := range m.Partitions[:min(len(m.Partitions), PartitionsMax)] {
+			move.Partitions = append(move.Partitions, Partition(one))
+		}
+		plan.Moves = append(plan.Moves, move)
+	}
+	return plan
+}
+
+func loadsOf(loads []placement.BrokerLoad) []BrokerLoad {
+	all := make([]BrokerLoad, len(loads))
+	for i, l := range loads {
+		all[i] = BrokerLoad{Broker: l.ID, Replicas: l.Replicas, Leaders: l.Leaders, Bytes: l.Bytes}
+	}
+	return all
+}
+
+// Cancel cancels a running operation, or all of them if id is 0.
+func (n *Node) Cancel(ctx context.Context, id int64) (c Cancelled, _ error) {
+	ids, err := n.Reassigner.Cancel(ctx, metadata.OperationID(id))
+	for _, id := range ids {
+		c.Operations = append(c.Operations, int64(id))
+	}
+	return c, err
+}
+
+// List returns the running operations and those that have ended last. It needs no quorum.
+func (n *Node) List(ctx context.Context) (List, error) {
+	list := List{Operations: []Progress{}, IsStale: isStale(n.Broker.View())}
+	all, err := n.Reassigner.Progress(ctx)
+	for _, p := range all {
+		one := Progress{
+			ID: int64(p.ID), Kind: string(p.Kind), Brokers: append([]int32{}, p.Brokers...),
+			State: p.State, StartedMs: p.StartedAt.UnixMilli(), Moves: p.Moves, MovesDone: p.MovesDone,
+			Bytes: p.Bytes, BytesDone: p.BytesDone, WaitsFor: p.WaitsFor,
+		}
+		if one.HasEnded() {
+			one.EndedMs = p.EndedAt.UnixMilli()
+		}
+		if p.TimeLeft >= 0 {
+			one.TimeLeftMs = new(p.TimeLeft.Milliseconds())
+		}
+		list.Operations = append(list.Operations, one)
+	}
+	return list, err
+}
