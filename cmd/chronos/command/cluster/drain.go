@@ -135,12 +135,14 @@ func (w *watcher) awaitDrain(ctx context.Context, node int32) (d operations.Drai
 			advancedAt = w.clock.Elapsed()
 		}
 		count, _ := remaining(&d)
-		return observation{
-			isOver: d.IsDrained && !isAdvancing && count == 0 || w.clock.Elapsed()-advancedAt >= stableFor,
-			share:  -1,
-			text: fmt.Sprintf("waiting: broker %d still leads %s", node,
-				output.CountOf(int64(len(d.Leads)), "replica group")),
-		}, err
+		text := fmt.Sprintf("waiting: broker %d still leads %s", node,
+			output.CountOf(int64(len(d.Leads)), "replica group"))
+		if !d.IsDrained {
+			text = fmt.Sprintf("waiting: broker %d does not show as drained", node)
+		}
+		isDone := d.IsDrained && !isAdvancing && count == 0
+		isStuck := w.clock.Elapsed()-advancedAt >= stableFor
+		return observation{isOver: isDone || isStuck, share: -1, text: text}, err
 	})
 	return d, err
 }

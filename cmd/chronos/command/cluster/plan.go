@@ -52,7 +52,7 @@ func moveRows(moves []operations.Move) [][]string {
 		}
 		group := groupCell(m.Group)
 		if m.IsSplit {
-			group = "part of " + group
+			group += " (split)"
 		}
 		rows = append(rows, []string{
 			group, partitions, replicasCell(m.From), replicasCell(m.To), flagvalue.RoundedSize(m.Bytes),
