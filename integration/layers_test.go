@@ -31,7 +31,7 @@ var layers = map[string]int{
 	"timer":           5,
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
-	"replication/placement": 6, "replication/scrub": 6,
+	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
 	"replication/raftgroup": 7,
 	"replication/partition": 8, "replication/inspect": 8,
@@ -76,7 +76,7 @@ var purePackages = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",
-	"replication/metadata/acl",
+	"replication/metadata/acl", "replication/throttle",
 }
 
 // packageFilesMax limits the non-test files of a package, so that a reader can keep the package in

@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 
 // Broker is the local node's part of a cluster. It owns the local members of all Raft groups,
@@ -42,6 +43,7 @@ type Broker struct {
 
 	contacts contacts
 	pace     heartbeatPace
+	throttle throttle.Throttle
 
 	elections atomic.Int64 // elections won, counted by the heartbeat loop
 
@@ -190,6 +192,7 @@ func (b *Broker) Tick() {
 	if b.stalls != nil {
 		b.stalls.Tick(tick)
 	}
+	b.tickThrottle()
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Group().Tick() })
 	now := ticks(b.ticks.Add(1))
 	if now%heartbeatTicks == 0 {

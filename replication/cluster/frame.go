@@ -200,8 +200,7 @@ func (b *Broker) handleFrame(
 		return fmt.Errorf("broker %d sent a Raft message that claims to be from broker %d", from,
 			nodeOf(m.From))
 	}
-	// Only the buffer of a Raft body is reused, because parts of other bodies may be retained.
-	if _, isRaft := m.Body.(*raftgroup.Raft); isRaft && buffer != nil {
+	if m.CopiesItsBytes() && buffer != nil {
 		m.Buffers = []*bufpool.Ref{buffer}
 	}
 	if r := b.runnerOf(id); r != nil && r.Group() != nil {

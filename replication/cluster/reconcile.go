@@ -72,7 +72,7 @@ func (b *Broker) groupOptions(
 		MuteClockLog:  id != metadata.MetadataGroup,
 		Logger:        b.o.Logger.With(zap.Uint32("group", uint32(id))),
 		PeerKind:      func(peer raftgroup.MemberID) raftgroup.PeerKind { return b.peerKind(id, peer) },
-		CheckPosition: checkPosition,
+		CheckPosition: checkPosition, Throttle: b.throttleOf(id),
 		PrepareTransfer: func(term raftgroup.Term) bool {
 			hook := b.transferHook.Load()
 			return hook == nil || (*hook)(id, term)

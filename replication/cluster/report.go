@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 
 // Report summarizes a View for operators.
@@ -16,6 +17,8 @@ type Report struct {
 	Groups           []GroupReport // sorted by ID, so the metadata comes first
 	// Elections counts the Raft leaderships that this broker has gained since startup.
 	Elections int64
+	// Sent and Received describe this broker's copies of replicas.
+	Sent, Received throttle.Stats
 	// CatchingUp lists the Raft groups that keep this broker from being ready after startup.
 	CatchingUp []metadata.ReplicaGroupID
 }
@@ -138,6 +141,7 @@ func (t *Stats) add(g *GroupReport) {
 func (b *Broker) Report(minInSync func(t *metadata.Topic) int) *Report {
 	r := b.View().report(minInSync)
 	r.Elections = b.elections.Load()
+	r.Sent, r.Received = b.throttle.Send.Stats(), b.throttle.Receive.Stats()
 	return r
 }
 

@@ -228,7 +228,9 @@ func FuzzDecode(f *testing.F) {
 	for _, body := range []Body{
 		marks, &Hello{SentAt: -1}, &RemovalNotice{}, &SnapshotRequest{}, &SnapshotResponse{Snapshot: sampleRecord().base},
 		&ChunkRequest{},
+		&ChunkRequest{IsPaced: true, Allowance: 5},
 		&Chunk{Batches: []byte("abc")},
+		&Chunk{Pace: &Pace{IsHeld: true, Priority: 2, Written: 9}},
 	} {
 		m := &Message{Version: formatVersion, From: 1, To: 2, Body: body}
 		parts, _ := m.Encode(nil)

@@ -80,6 +80,7 @@ type Group struct {
 	// is the in-memory progress of that transfer.
 	copying Index
 	fetch   *fetch
+	pacing  pacing
 }
 
 // Status is a point-in-time description of a member.
@@ -149,7 +150,7 @@ func (g *Group) publish() {
 		if (p.condition == Corrupt || p.condition == StaleDisk) && applied.has(id) {
 			status.Lost = append(status.Lost, id)
 		}
-		status.IsSource = status.IsSource || g.now < p.copyingUntil
+		status.IsSource = status.IsSource || g.now < p.served.until
 	}
 	slices.Sort(status.Lost)
 	g.mailbox.mu.Lock()
@@ -285,6 +286,7 @@ func (g *Group) tick() error {
 			return err
 		}
 	}
+	g.tickSource()
 	return g.tickFetch()
 }
 

@@ -172,6 +172,7 @@ func (g *Group) propose() {
 	appended, bytes := g.mailbox.takeAppended(st.unmarked)
 	slices.Sort(appended)
 	st.unmarked, st.unmarkedBytes = slices.Compact(appended), st.unmarkedBytes+bytes
+	g.pacing.written += bytes
 	if len(st.unmarked) == 0 {
 		return
 	}
@@ -216,6 +217,7 @@ func (g *Group) deltasOf(partitions []PartitionID) []partitionDelta {
 
 // onApplied updates the leader's state for an applied mark, and logs membership changes.
 func (g *Group) onApplied(m *mark) {
+	g.reportCommit(m)
 	g.leader.progressAt = g.now
 	if g.leader.leads && m.term() == g.leader.term {
 		g.mailbox.release(m.batchBytes)

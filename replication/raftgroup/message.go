@@ -6,6 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/bufpool"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 
 // This file defines the messages between members. A mark is a Raft entry that holds the new end
@@ -31,6 +32,19 @@ type Message struct {
 func (m *Message) Release() {
 	for _, buffer := range m.Buffers {
 		buffer.Release()
+	}
+}
+
+// CopiesItsBytes reports whether a member retains no part of the received message after Release,
+// so that its buffer may be reused.
+func (m *Message) CopiesItsBytes() bool {
+	switch body := m.Body.(type) {
+	case *Raft:
+		return true
+	case *Chunk:
+		return len(body.Batches) > 0 // Otherwise it has a producer snapshot.
+	default:
+		return false
 	}
 }
 
@@ -82,6 +96,10 @@ type ChunkRequest struct {
 	Term      Term
 	Partition PartitionID
 	From, To  Ends
+	// IsPaced is set if the source is of the kind PeerCurrent. Only then is Allowance sent: the bytes
+	// that the receiver's throttle admits now. With 0, the request only asks for the Pace.
+	IsPaced   bool
+	Allowance int64
 }
 
 // Chunk is the response to a ChunkRequest. It holds batches of one log, or the producer snapshot if
@@ -93,6 +111,17 @@ type Chunk struct {
 	Snapshot ProducerSnapshot
 	// Logs describes the source's logs after the read, indexed by progress.LogKind.
 	Logs [2]SourceLog
+	// Pace is set if the request was paced.
+	Pace *Pace
+}
+
+// Pace is what the receiver's throttle needs to know from the leader.
+type Pace struct {
+	// IsHeld means that a throttle admits no bytes now. The Chunk then has only Serial and Pace.
+	IsHeld   bool
+	Priority throttle.Priority
+	// Written counts the bytes that clients have written through this leader since it started.
+	Written int64
 }
 
 // SourceLog describes which data a log on the source has deleted or compacted.

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 
 const (
@@ -36,6 +37,7 @@ type node struct {
 	crashed   *vfs.Crash // the disk after a power failure that world.must has yet to handle
 	committer *log.Committer
 	parts     []*replica
+	throttle  *throttle.Throttle // nil unless world.rates is set
 
 	isGone     bool // permanently down
 	isFull     bool
@@ -86,17 +88,28 @@ func (n *node) open() error {
 		}
 		n.parts = append(n.parts, r)
 	}
+	if n.w.rates != nil {
+		n.throttle = new(throttle.Throttle)
+	}
 	n.Group, err = Open(Options{
 		ID: n.id, InitialVoters: n.first, Dir: "/d/group", Log: o, Committer: n.committer, Host: n, Transport: n.w,
 		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Replaces: n.w.replaces,
 		MarkBytes: n.w.markBytes, MessageBytes: 4 << 10, ReserveBytes: 16 << 10, BacklogBytes: 32 << 10,
-		PreferLeaders: n.w.prefers, PeerKind: n.w.peerKind,
+		PreferLeaders: n.w.prefers, PeerKind: n.w.peerKind, Throttle: n.throttle,
 	})
 	if err == nil && n.w.desired != nil {
 		err = n.SetMembership(Membership{Voters: n.w.desired})
 	}
 	n.setFull(n.isFull)
 	return err
+}
+
+// Tick ticks the throttle and the member, as a broker does.
+func (n *node) Tick() {
+	if n.throttle != nil {
+		n.throttle.Tick(n.w.rates.send, n.w.rates.receive)
+	}
+	n.Group.Tick()
 }
 
 // setFull sets whether the partitions' logs fail to allocate disk space.

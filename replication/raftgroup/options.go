@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 
 // This file has a member's timeouts and options. A mark is a Raft entry that holds the new end
@@ -83,8 +84,11 @@ type Options struct {
 	SurvivesCorruptLog bool
 	// HasBadSector means that a read in Dir keeps failing. A read error then counts as corruption.
 	HasBadSector bool
-	// PeerKind, if not nil, reports whether a peer supports LastEntryRequest. By default all peers do.
+	// PeerKind, if not nil, reports whether a peer supports LastEntryRequest and paced chunks. By
+	// default all peers do.
 	PeerKind func(id MemberID) PeerKind
+	// Throttle, if not nil, limits the snapshot transfers that this member sends and receives.
+	Throttle *throttle.Throttle
 	// CheckPosition, if not nil, validates a position with bounds that a peer has sent.
 	CheckPosition func(at Position) error
 	// MuteClockLog suppresses log lines about clock skew, which another local Raft group reports.

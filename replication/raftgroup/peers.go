@@ -28,9 +28,7 @@ type peer struct {
 	condition    Condition
 	count        Offset // its highest reported Raft log length (Message.Count)
 	applied      Index
-	// chunkPartition and chunkFrom identify the peer's last ChunkRequest.
-	chunkPartition PartitionID
-	chunkFrom      Ends
+	served       servedCopy
 
 	// ahead holds samples of the local receive time minus the peer's send time. Each is an upper bound
 	// on how far the local clock is ahead. theirAheadMs is the peer's bound for the opposite

@@ -66,10 +66,19 @@ type simulation struct {
 
 func simulate(t *testing.T, seed uint64) map[string]int {
 	t.Helper()
+	return simulateWith(t, seed, nil)
+}
+
+func simulateWith(t *testing.T, seed uint64, limits *rates) map[string]int {
+	t.Helper()
 	return inWorld(t, seed, []int{3, 3, 3, 5, 1}[seed%5], func(w *world) {
 		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, faultInterval: 40 << w.rng.IntN(3)}
 		w.noFaults, w.markBytes = false, []int{4 << 10, 16 << 10, 1 << 20}[w.rng.IntN(3)]
-		w.prefers = seed%3 == 0
+		if w.prefers, w.rates = seed%3 == 0, limits; limits != nil {
+			for _, n := range w.up() {
+				w.restart(n)
+			}
+		}
 		w.want(w.nodes[0].first...)
 		for range 4000 {
 			s.step()

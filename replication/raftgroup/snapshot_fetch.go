@@ -36,6 +36,12 @@ type fetch struct {
 	// resetLogs holds the logs that this transfer has emptied, each with the source log's rewrite
 	// count at that time.
 	resetLogs map[logName]int64
+
+	pace fetchPace
+	// syncing is the end of an earlier chunk that a group commit is syncing. unsyncedBytes is the size
+	// of the chunks after it.
+	syncing       []syncTarget
+	unsyncedBytes int
 }
 
 type logName struct {
@@ -80,6 +86,8 @@ func (g *Group) tickFetch() error {
 	switch f := g.fetch; {
 	case f == nil:
 	case f.snapshot != nil && len(f.todo) > 0 && g.o.Host.IsDeleted(f.todo[0]):
+		return g.handleError(g.requestChunk())
+	case f.pace.isHeld:
 		return g.handleError(g.requestChunk())
 	case g.now-f.sentAt < f.timeout:
 	case f.outstanding != nil:
@@ -151,6 +159,7 @@ func (g *Group) handleSnapshotResponse(from MemberID, resp *SnapshotResponse) er
 	}
 	f := g.fetch
 	g.copying, f.snapshot, f.todo, f.needsPass = s.index, s, sortedKeys(s.positions), false
+	f.pace.beginPass(g.now)
 	g.write.onDurable = func() error { return g.handleError(g.requestChunk()) }
 	return g.restartRaft() // Abandon any campaign, because votes may be in flight.
 }
@@ -165,13 +174,13 @@ func (g *Group) lastShared(s *RaftSnapshot) Index {
 	return i
 }
 
-// requestChunk syncs the partitions that are complete and requests a chunk of the next one.
+// requestChunk requests a chunk of the first partition that is not complete.
 func (g *Group) requestChunk() error {
 	f := g.fetch
 	if f == nil {
 		return nil
 	}
-	f.serial, f.sentAt, f.outstanding = f.serial+1, g.now, nil
+	f.serial, f.sentAt, f.outstanding, f.pace.isHeld = f.serial+1, g.now, nil, false
 	for ; len(f.todo) > 0; f.todo = f.todo[1:] {
 		id := f.todo[0]
 		if g.o.Host.IsDeleted(id) {
@@ -183,14 +192,13 @@ func (g *Group) requestChunk() error {
 		}
 		from, to := endsOf(r), f.snapshot.positions[id].Ends
 		if from != to || r.IsBlank() {
-			g.sendRequest(&ChunkRequest{Serial: f.serial, Term: f.term, Partition: id, From: from, To: to})
+			req := &ChunkRequest{Serial: f.serial, Term: f.term, Partition: id, From: from, To: to}
+			req.IsPaced, req.Allowance = g.paceAsReceiver()
+			g.sendRequest(req)
 			return nil
 		}
-		if err := flush(r); err != nil {
-			return err
-		}
 	}
-	if f.needsPass {
+	if f.needsPass = f.needsPass || g.hasBacklog(); f.needsPass {
 		g.requestSnapshot()
 	}
 	return nil
@@ -214,6 +222,9 @@ func (g *Group) handleChunk(from MemberID, chunk *Chunk) error {
 	if !g.acceptResponse(from, chunk.Serial) || f.snapshot == nil || len(f.todo) == 0 {
 		return nil
 	}
+	if g.chargeChunk(chunk); f.pace.isHeld {
+		return nil // tickFetch asks again.
+	}
 	id := f.todo[0]
 	r, err := g.replica(id)
 	if err != nil {
@@ -234,11 +245,7 @@ func (g *Group) handleChunk(from MemberID, chunk *Chunk) error {
 		if err := g.appendTo(r, chunk.Kind, chunk.Batches, chunk.Logs[chunk.Kind].GapsBelow); err != nil {
 			return err
 		}
-		// The next chunk is requested immediately, but is not handled until this one is durable.
-		r.AddToCommit()
-		g.raftLog.participant.Dirty()
-		l := r.Log(chunk.Kind)
-		g.write = &readyWrite{isWritten: true, targets: []syncTarget{{l, l.End(), id}}}
+		g.syncChunk(id, r, chunk)
 	case endsOf(r) != to || !to.Covers(chunk.Snapshot.Ends):
 		return g.deferPartition()
 	default:
@@ -250,6 +257,25 @@ func (g *Group) handleChunk(from MemberID, chunk *Chunk) error {
 		}
 	}
 	return g.requestChunk()
+}
+
+// syncChunk requests a group commit for a chunk that has been appended. The member handles further
+// chunks while that commit runs, up to about one message of unsynced bytes behind one that is being
+// synced. Only the end of a staging log is awaited at once, so that no crash leaves a delivery
+// without its staged record.
+func (g *Group) syncChunk(id PartitionID, r Replica, chunk *Chunk) {
+	f, l := g.fetch, r.Log(chunk.Kind)
+	r.AddToCommit()
+	g.raftLog.participant.Dirty()
+	end := []syncTarget{{l, l.End(), id}}
+	switch f.unsyncedBytes += len(chunk.Batches); {
+	case chunk.Kind == progress.Staging && l.End() >= f.snapshot.positions[id].Ends[chunk.Kind]:
+		g.write = &readyWrite{isWritten: true, targets: end}
+		f.syncing, f.unsyncedBytes = nil, 0
+	case f.unsyncedBytes >= g.o.MessageBytes/2:
+		g.write = &readyWrite{isWritten: true, targets: f.syncing}
+		f.syncing, f.unsyncedBytes = end, 0
+	}
 }
 
 // deferPartition leaves the current partition to the next pass, because the source has deleted or
@@ -285,6 +311,7 @@ func (f *fetch) resetStaleLogs(id PartitionID, r Replica, chunk *Chunk) (emptied
 		if !missesCompacted && !lacksPrefix && ends[kind] >= source.First {
 			continue
 		}
+		f.syncing = nil // It may be an offset of this log, which would never be reached.
 		if err := r.Reset(kind, source.First); err != nil {
 			return emptied, err
 		}
@@ -299,7 +326,25 @@ func (g *Group) finishFetch() error {
 	if f == nil || f.snapshot == nil || len(f.todo) > 0 || f.needsPass || !g.isIdle() {
 		return nil
 	}
-	return g.installSnapshot()
+	w := &readyWrite{isWritten: true}
+	for _, id := range sortedKeys(f.snapshot.positions) {
+		r := g.o.Host.Replica(id)
+		for _, kind := range kinds {
+			if r == nil || r.Log(kind) == nil {
+				continue
+			}
+			if target := (syncTarget{r.Log(kind), r.Log(kind).End(), id}); g.awaitsSync(target) {
+				r.AddToCommit()
+				w.targets = append(w.targets, target)
+			}
+		}
+	}
+	if len(w.targets) == 0 || mutant.On(mutant.SnapshotBeforeBatches) {
+		return g.installSnapshot()
+	}
+	g.raftLog.participant.Dirty()
+	g.write = w
+	return nil
 }
 
 // installSnapshot replaces all marks with the fetched Raft snapshot. Raft must have no pending
@@ -316,6 +361,7 @@ func (g *Group) installSnapshot() error {
 	}
 	g.marks.resetTo(f.snapshot)
 	g.durable, g.copying, g.fetch = f.snapshot.index, 0, nil
+	g.receiveLimiter().End(&g.pacing.place)
 	g.replicas.queueAllCommits(f.snapshot)
 	if !g.tiebreak.lacksBatches {
 		g.o.Logger.Info("snapshot transfer completed", zap.Uint64("up_to_mark", uint64(f.snapshot.index)))

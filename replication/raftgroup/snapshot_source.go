@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/bufpool"
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
@@ -44,13 +45,22 @@ func (g *Group) handleSnapshotRequest(requester MemberID, req *SnapshotRequest) 
 	return nil
 }
 
-// handleChunkRequest responds with the next batches of a partition, staging log first.
+// handleChunkRequest responds with the next batches of a partition, as far as the throttles admit.
 func (g *Group) handleChunkRequest(requester MemberID, req *ChunkRequest) error {
 	if !g.isSourceFor(requester, req.Term) {
 		return nil
 	}
-	if p := g.peer(requester); p.chunkPartition != req.Partition || p.chunkFrom != req.From {
-		p.chunkPartition, p.chunkFrom = req.Partition, req.From
+	served, chunk := &g.peer(requester).served, &Chunk{Serial: req.Serial}
+	maxBytes := g.o.MessageBytes
+	if req.IsPaced {
+		if chunk.Pace, maxBytes = g.paceAsSource(requester, req.Allowance); chunk.Pace.IsHeld {
+			g.send(requester, chunk)
+			return nil
+		}
+	}
+	served.until = g.now + silenceTicks
+	if served.partition != req.Partition || served.from != req.From {
+		served.partition, served.from = req.Partition, req.From
 		if !g.isEstablished() {
 			// The leader's first commit may depend on this transfer, which a new term would set back. Count
 			// the transfer as progress so that the leader does not step down.
@@ -61,20 +71,10 @@ func (g *Group) handleChunkRequest(requester MemberID, req *ChunkRequest) error 
 	if err != nil {
 		return err
 	}
-	chunk := &Chunk{Serial: req.Serial}
-	for _, kind := range kinds {
-		l := r.Log(kind)
-		if l == nil || len(chunk.Batches) > 0 || req.From[kind] >= req.To[kind] {
-			continue
-		}
-		chunk.Kind = kind
-		chunk.Batches, err = l.Read(nil, log.ReadRequest{
-			From: max(req.From[kind], l.Start()), Bound: req.To[kind], MaxBytes: g.o.MessageBytes,
-			MinOne: true,
-		})
-		if err != nil {
-			return err
-		}
+	buffer, err := readChunkBatches(chunk, r, req, maxBytes)
+	defer buffer.Release()
+	if err != nil {
+		return err
 	}
 	for _, kind := range kinds {
 		if chunk.Logs[kind], err = describe(r.Log(kind)); err != nil {
@@ -86,9 +86,33 @@ func (g *Group) handleChunkRequest(requester MemberID, req *ChunkRequest) error 
 			return err
 		}
 	}
-	g.send(requester, chunk)
+	g.sendLimiter().Moved(&served.place, chunk.size())
+	g.send(requester, chunk, buffer)
 	return nil
 }
+
+// readChunkBatches reads the next batches of a request into chunk, staging log first. It reads at
+// least one batch, if there is any. The caller releases the pooled buffer, which may be nil.
+func readChunkBatches(
+	chunk *Chunk, r Replica, req *ChunkRequest, maxBytes int,
+) (buffer *bufpool.Ref, err error) {
+	for _, kind := range kinds {
+		l := r.Log(kind)
+		if l == nil || err != nil || len(chunk.Batches) > 0 || req.From[kind] >= req.To[kind] {
+			continue
+		}
+		buffer.Release()
+		buf := bufpool.Get(int(min(int64(maxBytes), l.Size())))
+		buffer, chunk.Kind = bufpool.NewRef(buf), kind
+		chunk.Batches, err = l.Read(buf[:0], log.ReadRequest{
+			From: max(req.From[kind], l.Start()), Bound: req.To[kind], MaxBytes: maxBytes, MinOne: true,
+		})
+	}
+	return buffer, err
+}
+
+// size returns the bytes that the chunk is charged.
+func (c *Chunk) size() int64 { return int64(len(c.Batches) + len(c.Snapshot.Data)) }
 
 // describe returns the offsets below which l has deleted or compacted data. l may be nil.
 func describe(l *log.Log) (s SourceLog, err error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 
 // This file encodes and decodes messages. A mark is a Raft entry that holds the new end offsets of
@@ -28,6 +29,8 @@ const (
 	kindChunk
 	kindLastEntryRequest
 	kindLastEntryResponse
+	kindPacedChunkRequest
+	kindPacedChunk
 )
 
 // IsUrgent reports whether the message should bypass queued bulk data. Such messages are small, and
@@ -53,7 +56,7 @@ func (m *Message) size() (n int) {
 			}
 		}
 	case *Chunk:
-		n = len(body.Batches) + len(body.Snapshot.Data)
+		n = int(body.size())
 	}
 	return n
 }
@@ -85,10 +88,12 @@ func (m *Message) Encode(head []byte) (parts [][]byte, err error) {
 	case *SnapshotResponse:
 		p = b.Snapshot.appendTo(begin(kindSnapshotResponse, b.Serial))
 	case *ChunkRequest:
-		p = appendEnds(appendEnds(begin(kindChunkRequest, b.Serial, uint64(b.Term), uint64(b.Partition)),
-			b.From), b.To)
+		kind, pace := b.kind()
+		p = appendNumbers(begin(kind, pace...), b.Serial, uint64(b.Term), uint64(b.Partition))
+		p = appendEnds(appendEnds(p, b.From), b.To)
 	case *Chunk:
-		p = appendEnds(begin(kindChunk, b.Serial, uint64(b.Kind)), b.Snapshot.Ends)
+		kind, pace := b.kind()
+		p = appendEnds(appendNumbers(begin(kind, pace...), b.Serial, uint64(b.Kind)), b.Snapshot.Ends)
 		for _, l := range b.Logs {
 			p = appendNumbers(p, uint64(l.First), uint64(l.Start), uint64(l.GapsBelow), uint64(l.Rewrites))
 		}
@@ -105,6 +110,25 @@ func (m *Message) Encode(head []byte) (parts [][]byte, err error) {
 	}
 	parts[0] = p
 	return parts, nil
+}
+
+// kind returns the message kind, and the numbers that a paced message has before its other fields.
+func (b *ChunkRequest) kind() (kind byte, pace []uint64) {
+	if !b.IsPaced {
+		return kindChunkRequest, nil
+	}
+	return kindPacedChunkRequest, []uint64{uint64(b.Allowance)}
+}
+
+func (b *Chunk) kind() (kind byte, pace []uint64) {
+	if b.Pace == nil {
+		return kindChunk, nil
+	}
+	pace = []uint64{0, uint64(b.Pace.Priority), uint64(b.Pace.Written)}
+	if b.Pace.IsHeld {
+		pace[0] = 1
+	}
+	return kindPacedChunk, pace
 }
 
 func appendEnds(p []byte, e Ends) []byte { return appendNumbers(p, uint64(e[0]), uint64(e[1])) }
@@ -133,7 +157,7 @@ func Decode(p []byte) (*Message, error) {
 		return nil, fmt.Errorf("%w: a message of %d bytes", ErrFormat, len(p))
 	}
 	kind := p[1]
-	d, err := beginReading(p, min(max(kind, kindRaft), kindLastEntryResponse))
+	d, err := beginReading(p, min(max(kind, kindRaft), kindPacedChunk))
 	if err != nil {
 		return nil, err
 	}
@@ -154,13 +178,10 @@ func Decode(p []byte) (*Message, error) {
 		}
 	case kindSnapshotResponse:
 		m.Body = &SnapshotResponse{Serial: d.number(), Snapshot: readSnapshot(d)}
-	case kindChunkRequest:
-		m.Body = &ChunkRequest{
-			Serial: d.number(), Term: Term(d.number()), Partition: PartitionID(d.number()),
-			From: d.ends(), To: d.ends(),
-		}
-	case kindChunk:
-		m.Body = readChunk(d)
+	case kindChunkRequest, kindPacedChunkRequest:
+		m.Body = readChunkRequest(d, kind == kindPacedChunkRequest)
+	case kindChunk, kindPacedChunk:
+		m.Body = readChunk(d, kind == kindPacedChunk)
 	case kindLastEntryRequest:
 		m.Body = &LastEntryRequest{Nonce: d.number(), Last: Index(d.number())}
 	default:
@@ -172,8 +193,25 @@ func Decode(p []byte) (*Message, error) {
 	return m, nil
 }
 
-func readChunk(d *reader) *Chunk {
-	b := &Chunk{Serial: d.number(), Kind: progress.LogKind(d.Unsigned(1))}
+func readChunkRequest(d *reader, isPaced bool) *ChunkRequest {
+	b := &ChunkRequest{IsPaced: isPaced}
+	if isPaced {
+		b.Allowance = int64(d.Unsigned(math.MaxInt64))
+	}
+	b.Serial, b.Term, b.Partition = d.number(), Term(d.number()), PartitionID(d.number())
+	b.From, b.To = d.ends(), d.ends()
+	return b
+}
+
+func readChunk(d *reader, isPaced bool) *Chunk {
+	b := &Chunk{}
+	if isPaced {
+		b.Pace = &Pace{
+			IsHeld: d.Unsigned(1) == 1, Priority: throttle.Priority(d.Unsigned(uint64(throttle.Blocking))),
+			Written: int64(d.Unsigned(math.MaxInt64 / 2)),
+		}
+	}
+	b.Serial, b.Kind = d.number(), progress.LogKind(d.Unsigned(1))
 	b.Snapshot.Ends = d.ends()
 	for i := range b.Logs {
 		b.Logs[i] = SourceLog{

@@ -33,7 +33,8 @@ type world struct {
 	// messages.
 	isUnchecked bool
 	replaces    func(later, earlier MemberID) bool
-	prefers     bool // Options.PreferLeaders for nodes that start from now on
+	prefers     bool   // Options.PreferLeaders for nodes that start from now on
+	rates       *rates // if not nil, nodes that start from now on have a throttle
 
 	nodes   []*node // indexed by member ID minus 1
 	desired []MemberID

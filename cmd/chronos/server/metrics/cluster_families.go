@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"math"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -8,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 
 // clusterFamilies have no samples on a single node.
@@ -133,6 +135,26 @@ var clusterFamilies = []family{
 		}),
 	},
 	{
+		"chronos_replica_copy_bytes_total", "Bytes that snapshot transfers have sent or received.",
+		prometheus.CounterValue, "direction",
+		copySamples(func(s throttle.Stats) float64 { return float64(s.Bytes) }),
+	},
+	{
+		"chronos_replica_copy_limit_bytes_per_second", "Current limit of snapshot transfers, whether " +
+			"configured or automatic; +Inf if there is none.", prometheus.GaugeValue, "direction",
+		copySamples(func(s throttle.Stats) float64 {
+			if s.Rate == throttle.Unlimited {
+				return math.Inf(1)
+			}
+			return float64(s.Rate)
+		}),
+	},
+	{
+		"chronos_replica_copies_waiting", "Snapshot transfers that wait for others to finish.",
+		prometheus.GaugeValue, "direction",
+		copySamples(func(s throttle.Stats) float64 { return float64(s.Waiting) }),
+	},
+	{
 		"chronos_peer_sent_bytes_total", "Bytes sent to other brokers.", prometheus.CounterValue, "",
 		clusterValue(func(s Snapshot) int64 { return s.Peers.SentBytes }),
 	},
@@ -184,4 +206,11 @@ func clusterValue(read func(s Snapshot) int64) func(Snapshot) map[string]float64
 		}
 		return map[string]float64{"": float64(read(s))}
 	}
+}
+
+// copySamples builds the read function of a family with a sample for each direction of copies.
+func copySamples(read func(s throttle.Stats) float64) func(Snapshot) map[string]float64 {
+	return clusterSamples(func(r *cluster.Report) map[string]float64 {
+		return map[string]float64{"sent": read(r.Sent), "received": read(r.Received)}
+	})
 }
