@@ -361,7 +361,9 @@ func (s *simulation) recoverIfUndecidable() {
 // end stops all faults and checks that the Raft group reaches the desired membership and commits.
 func (s *simulation) end() {
 	s.tracef("faults stop")
-	s.noFaults, s.drops = true, nil
+	if s.noFaults, s.drops = true, nil; s.rates != nil {
+		s.rates = &rates{300_000, 200_000} // Several copies of all data must fit into the timeout.
+	}
 	for _, n := range s.nodes {
 		n.clockMs, n.isFull = 0, false
 		if !n.isGone && !n.isUp() {
