@@ -140,10 +140,10 @@ func (a *adminCluster) lists(t *testing.T) {
 		}
 	}
 	moved, err := a.admin.AlterPartitionAssignments(testContext(t),
-		kadm.AlterPartitionAssignmentsReq{listedTopic: {0: {3, 1, 2}}, loneTopic: {0: {2}}})
+		kadm.AlterPartitionAssignmentsReq{listedTopic: {0: {3, 1, 2}}, loneTopic: {0: {7}}})
 	if lone := moved[loneTopic][0]; err != nil || moved[listedTopic][0].Err != nil ||
 		!errors.Is(lone.Err, kerr.InvalidReplicaAssignment) ||
-		!strings.Contains(lone.ErrMessage, "cannot be reassigned individually") {
+		!strings.Contains(lone.ErrMessage, "broker 7") {
 		t.Errorf("reassignments: %+v, %v", moved, err)
 	}
 	dirs, err := a.admin.DescribeAllLogDirs(testContext(t), nil)

@@ -28,6 +28,7 @@ type toolbox struct {
 	out *bufio.Scanner
 	// connection has the arguments with which a tool connects, if it does not use broker 1.
 	connection string
+	printed    string // the output of the last tool
 }
 
 // TestKafkaToolsOnACluster checks that Kafka's tools behave as docs/cluster.md describes. Each step
@@ -95,6 +96,7 @@ func (b *toolbox) try(t *testing.T, status, command string, patterns ...string) 
 			fmt.Fprintln(&printed, b.out.Text())
 			continue
 		}
+		b.printed = printed.String()
 		if got != status {
 			return fmt.Errorf("%s ended with %s:\n%s", command, got, &printed)
 		}
@@ -112,31 +114,35 @@ func (b *toolbox) try(t *testing.T, status, command string, patterns ...string) 
 
 func (b *toolbox) wantOutput(t *testing.T, command string, patterns ...string) {
 	t.Helper()
-	if err := b.try(t, "0", command, patterns...); err != nil {
-		t.Error(err)
-	}
+	b.report(t, command, b.try(t, "0", command, patterns...))
 }
 
 func (b *toolbox) wantFailure(t *testing.T, command string, patterns ...string) {
 	t.Helper()
-	if err := b.try(t, "1", command, patterns...); err != nil {
+	b.report(t, command, b.try(t, "1", command, patterns...))
+}
+
+// report fails the test if err is set. Otherwise it logs the output of the command.
+func (b *toolbox) report(t *testing.T, command string, err error) {
+	t.Helper()
+	if err != nil {
 		t.Error(err)
+		return
 	}
+	t.Logf("%s\n%s", command, strings.TrimSpace(b.printed))
 }
 
 // awaitOutput is like wantOutput, but retries while a change propagates between the brokers.
 func (b *toolbox) awaitOutput(t *testing.T, command string, patterns ...string) {
 	t.Helper()
-	if err := harness.Eventually(noticeMax, func() error { return b.try(t, "0", command, patterns...) }); err != nil {
-		t.Error(err)
-	}
+	b.report(t, command, harness.Eventually(noticeMax, func() error { return b.try(t, "0", command, patterns...) }))
 }
 
 func (b *toolbox) brokers(t *testing.T) {
 	b.awaitOutput(t, "ClusterTool list-endpoints", `1 \S+ \d+ r1 unfenced`, `2 \S+ \d+ r2 unfenced`,
 		`3 \S+ \d+ r3 unfenced`)
 	b.wantOutput(t, "ClusterTool cluster-id", `Cluster ID: \S+`)
-	b.wantFailure(t, "ClusterTool unregister --id 2", "cannot be removed")
+	b.wantFailure(t, "ClusterTool unregister --id 2", "cannot be removed", "chronos cluster remove 2")
 	b.awaitOutput(t, "MetadataQuorumCommand describe --status", `LeaderId: [123] `,
 		`CurrentVoters: \[.*"id": 1.*"id": 2.*"id": 3.*CurrentObservers: \[\]`)
 	b.wantOutput(t, "MetadataQuorumCommand describe --replication", "Leader .*Follower .*Follower")
@@ -202,7 +208,7 @@ func (b *toolbox) moves(t *testing.T) {
 	b.wantOutput(t, electPreferred, "Valid replica already elected")
 	b.wantOutput(t, reassign+"--execute"+planOf(t, "3,1,2"), "Successfully started")
 	b.wantOutput(t, reassign+"--verify"+planOf(t, "3,1,2"), "is completed")
-	b.wantFailure(t, reassign+"--execute"+planOf(t, "1,2,3"), "cannot be reassigned individually")
+	b.wantFailure(t, reassign+"--execute"+planOf(t, "1,2"), "use 3 replicas, or 1")
 	const brokerConfigs = "ConfigCommand --describe --entity-type brokers --entity-name 3"
 	b.wantOutput(t, reassign+"--execute --throttle 1000000"+planOf(t, "3,1,2"), "throttle limit was set to 1000000")
 	b.wantOutput(t, brokerConfigs, "leader.replication.throttled.rate=1000000")

@@ -122,6 +122,8 @@ func (s *Service) respondingController(c *call, node int32) int32 {
 type placement struct {
 	leader, epoch             int32
 	replicas, inSync, offline []int32
+	group                     metadata.ReplicaGroupID
+	isMoving                  bool // set only by listedPlacement
 }
 
 // errStaleMetadata closes the connection. Clients then ask another broker, as after a failure.
@@ -146,25 +148,40 @@ func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 	}
 	meta := &t.Partitions[index]
 	if v == nil {
-		return placement{meta.Leader, int32(meta.LeaderEpoch), meta.Replicas, meta.ISR, nil}
+		return placement{
+			leader: meta.Leader, epoch: int32(meta.LeaderEpoch), replicas: meta.Replicas, inSync: meta.ISR,
+		}
 	}
-	g, l := v.Image.ReplicaGroup(meta.Group), v.Leadership(meta.Group)
-	if g == nil { // The view predates the creation of the topic.
-		return placement{leader: -1, epoch: -1}
+	g := v.Image.ReplicaGroup(meta.Group)
+	if g == nil { // A regroup may have happened between the images of t and v.
+		if known := v.Image.TopicByID(t.ID); known != nil && int(index) < len(known.Partitions) {
+			g = v.Image.ReplicaGroup(known.Partitions[index].Group)
+		}
 	}
-	p := placement{leader: l.Node, epoch: int32(l.Term), replicas: g.Nodes()}
+	if g == nil { // The view predates the creation of the partition.
+		return placement{leader: -1, epoch: -1, group: meta.Group}
+	}
+	l := v.Leadership(g.ID)
+	p := placement{leader: l.Node, epoch: int32(l.Term), group: g.ID}
 	if l.Node == cluster.NoNode && l.Term == 0 {
 		p.epoch = -1 // This broker has not seen a leader since it started.
 	}
-	for _, node := range p.replicas {
+	p.setReplicas(v, g.Nodes())
+	return p
+}
+
+// setReplicas sets the replicas, and finds those that are in sync and those that are offline.
+func (p *placement) setReplicas(v *cluster.View, replicas []int32) {
+	inSync := v.Leadership(p.group).InSync
+	p.replicas, p.inSync, p.offline = replicas, nil, nil
+	for _, node := range replicas {
 		switch {
-		case slices.Contains(l.InSync, node) && !v.Hangs(node):
+		case slices.Contains(inSync, node) && !v.Hangs(node):
 			p.inSync = append(p.inSync, node)
 		case !v.IsAlive(node) || v.Hangs(node):
 			p.offline = append(p.offline, node)
 		}
 	}
-	return p
 }
 
 // leaderHint returns the current leader of a partition, to redirect a client. ok is false if no

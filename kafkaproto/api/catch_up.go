@@ -26,6 +26,37 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return explainTimeout(ctx, s.o.Cluster.Sync(ctx))
 }
 
+// recentViewWaitMax limits the wait of recentView for a metadata leader that does not respond.
+const recentViewWaitMax = 2 * time.Second
+
+// recentView is for requests that should see every acknowledged metadata change, but must also work
+// without a quorum. It tries to catch up, and returns the current view, or nil on a single node.
+func (s *Service) recentView(ctx context.Context) *cluster.View {
+	if v := s.view(); v == nil || v.Controller() == cluster.NoNode {
+		return v
+	}
+	ctx, cancel := context.WithTimeout(ctx, recentViewWaitMax)
+	defer cancel()
+	if s.catchUp(ctx) == nil {
+		version := s.o.Replicas.Image().Version()
+		// After a timeout, an older view has to do.
+		_ = s.awaitView(ctx, func(v *cluster.View) bool { return v.Image.Version() >= version })
+	}
+	return s.view()
+}
+
+// awaitView waits until the view of the cluster satisfies isDone, or ctx ends.
+func (s *Service) awaitView(ctx context.Context, isDone func(*cluster.View) bool) error {
+	for changed := s.o.Cluster.Changed(); !isDone(s.view()); changed = s.o.Cluster.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 var errAdminTimeout = refuse(kerr.RequestTimedOut, "other brokers did not respond within the "+
 	"request's timeout; the change may still take effect. Start the brokers that are down, or "+
 	"increase the timeout")

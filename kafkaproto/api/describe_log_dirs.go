@@ -16,7 +16,8 @@ import (
 //   - The data directory is the only log dir. A partition's size is the size of its batches,
 //     including scheduled batches that are not yet due. offset_lag is 0, and there are no future
 //     replicas.
-//   - A broker lists all its replicas, both leaders and followers.
+//   - A broker lists all its replicas, both leaders and followers. A replica that is being added
+//     has the size that has been copied so far.
 //   - A null topic list selects all topics. Unknown topics and partitions are omitted, as in Kafka.
 //   - The protocol has no per-partition error, so an offline partition (for example, a corrupt one)
 //     is reported as a separate log dir: its directory, with KAFKA_STORAGE_ERROR and size -1.
@@ -28,7 +29,8 @@ func (s *Service) describeLogDirs(c *call, r *kmsg.DescribeLogDirsRequest) (Repl
 	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeLogDirsResponse()
 		out.Version = c.Version
-		found := s.o.Replicas.LogDir(wantedLogs(r))
+		found := s.o.Replicas.LogDir(partitionFilter(r.Topics,
+			func(t *kmsg.DescribeLogDirsRequestTopic) (string, []int32) { return t.Topic, t.Partitions }))
 		dir := kmsg.NewDescribeLogDirsResponseDir()
 		dir.Dir = absolute(found.Path)
 		dir.TotalBytes, dir.UsableBytes = found.TotalBytes, found.UsableBytes
@@ -58,14 +60,18 @@ func absolute(path string) string {
 	return path
 }
 
-// wantedLogs returns a predicate that matches the partitions selected by r.
-func wantedLogs(r *kmsg.DescribeLogDirsRequest) func(topic string, index int32) bool {
-	if r.Topics == nil {
+// partitionFilter returns a predicate that matches the partitions in a request's topic list. A null
+// list matches all partitions.
+func partitionFilter[T any](
+	topics []T, fields func(*T) (topic string, indexes []int32),
+) func(topic string, index int32) bool {
+	if topics == nil {
 		return func(string, int32) bool { return true }
 	}
 	requested := map[string][]int32{}
-	for _, t := range r.Topics {
-		requested[t.Topic] = append(requested[t.Topic], t.Partitions...)
+	for i := range topics {
+		topic, indexes := fields(&topics[i])
+		requested[topic] = append(requested[topic], indexes...)
 	}
 	for _, indexes := range requested {
 		slices.Sort(indexes)

@@ -26,8 +26,10 @@ const (
 //     partition of a single node. A request for all partitions omits these, as in Kafka.
 //   - Leadership returns automatically to a preferred replica that has been in sync for two
 //     seconds, and the request waits for that. After the request timeout (at most 30 s) the
-//     partition gets REQUEST_TIMED_OUT. If the preferred replica is not in the ISR, it gets
-//     PREFERRED_LEADER_NOT_AVAILABLE.
+//     partition gets REQUEST_TIMED_OUT. If the preferred replica is not in the ISR, or its broker
+//     is drained or being removed, it gets PREFERRED_LEADER_NOT_AVAILABLE.
+//   - The preferred replica of a moving partition is the first of its target. A request that
+//     follows a reordering therefore waits for the new leader.
 //   - In a cluster, an unclean election gets POLICY_VIOLATION. A request for all partitions lists
 //     the leaderless ones.
 //
@@ -81,13 +83,14 @@ type topicElections struct {
 func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicElections) {
 	ctx, cancel := s.withAdminTimeout(c.ctx, r.TimeoutMillis)
 	defer cancel()
+	s.recentView(ctx) // Another broker may just have acknowledged a reassignment.
 	f := s.newFinder(ctx)
 	for _, t := range r.Topics {
 		topic, errs := f.findEach(t.Topic, t.Partitions)
 		v := s.view()
 		for i, index := range t.Partitions {
 			if errs[i] == nil {
-				errs[i] = checkElection(v, placementOf(v, topic, index), r.ElectionType)
+				errs[i] = checkElection(v, s.listedPlacement(v, topic, index), r.ElectionType)
 			}
 		}
 		all = append(all, topicElections{t.Topic, topic, t.Partitions, errs})
@@ -99,7 +102,7 @@ func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicEl
 	for _, topic := range f.image.Topics() {
 		e := topicElections{name: topic.Name, topic: topic}
 		for index := range int32(len(topic.Partitions)) {
-			p := placementOf(v, topic, index)
+			p := s.listedPlacement(v, topic, index)
 			if v != nil && (p.leader < 0 || r.ElectionType == electionPreferred && !p.isPreferred()) {
 				e.indexes, e.errs = append(e.indexes, index), append(e.errs,
 					checkElection(v, p, r.ElectionType))
@@ -118,6 +121,12 @@ func checkElection(v *cluster.View, p placement, kind int8) error {
 		return errElectionNotNeeded
 	case len(p.replicas) == 0 || !slices.Contains(p.inSync, p.replicas[0]):
 		return errPreferredNotInSync
+	case v.Image.IsBeingRemoved(p.replicas[0]):
+		return refusef(kerr.PreferredLeaderNotAvailable,
+			"the preferred replica is on broker %d, which is being removed", p.replicas[0])
+	case v.Image.IsDrained(p.replicas[0]):
+		return refusef(kerr.PreferredLeaderNotAvailable, "the preferred replica is on broker %d, which "+
+			"is drained; to let it lead again, run chronos cluster drain %[1]d --undo", p.replicas[0])
 	}
 	return errElectionPending
 }
@@ -130,7 +139,7 @@ func (s *Service) updateElections(all []topicElections) (anyPending bool) {
 		for i, index := range e.indexes {
 			switch {
 			case !errors.Is(e.errs[i], errElectionPending):
-			case placementOf(v, e.topic, index).isPreferred():
+			case s.listedPlacement(v, e.topic, index).isPreferred():
 				e.errs[i] = nil
 			default:
 				anyPending = true

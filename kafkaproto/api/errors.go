@@ -26,6 +26,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
@@ -179,6 +180,13 @@ var mappings = []mapping{
 	{cluster.ErrRecoveryRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryInterrupted, kerr.UnknownServerError},
 	{cluster.ErrNoQuorum, kerr.InvalidReplicationFactor}, // as in Kafka with too few live brokers
+	{cluster.ErrTooManyGroups, kerr.PolicyViolation},
+	{cluster.ErrUnknownBroker, kerr.BrokerIDNotRegistered},
+
+	// replication/reassign.
+	{reassign.ErrRefused, kerr.InvalidRequest},
+	{reassign.ErrOverlap, kerr.ReassignmentInProgress},
+	{reassign.ErrNothingRunning, kerr.NoReassignmentInProgress},
 
 	// groups.
 	{groups.ErrOffsetMetadataTooLarge, kerr.OffsetMetadataTooLarge},

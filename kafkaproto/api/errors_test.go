@@ -30,7 +30,7 @@ func TestEveryErrorHasACode(t *testing.T) {
 	for _, pkg := range []string{
 		"log/batch", "log/compression", "log/journal", "log", "groups", "groups/txn",
 		"replication", "replication/datadir", "replication/metadata", "replication/partition",
-		"replication/producers", "replication/validator", "replication/cluster",
+		"replication/producers", "replication/validator", "replication/cluster", "replication/reassign",
 	} {
 		names := sentinels(t, filepath.Join("..", "..", pkg))
 		if len(names) == 0 {

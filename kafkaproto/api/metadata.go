@@ -38,6 +38,7 @@ var errManyTopics = fmt.Errorf("%w: one request can auto-create at most %d topic
 //   - An offline partition is reported with no leader, LEADER_NOT_AVAILABLE and offline replicas,
 //     as after a log directory failure in Kafka. So is every partition of a single node whose disk
 //     is stalled. A leader that cannot commit is not advertised.
+//   - A moving partition lists its target replicas, and then those that are being removed.
 //   - A broker whose metadata is stale because its disk is stalled closes the connection.
 //
 // Version notes:
@@ -309,6 +310,10 @@ func (s *Service) describeTopic(c *call, t *metadata.Topic) kmsg.MetadataRespons
 	out.IsInternal = t.Internal
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	v, byGroup := s.view(), map[metadata.ReplicaGroupID]groupPlacement{}
+	moving := s.reassignments(v)
+	if c.session.isDirect { // The HTTP API derives the replication factor from the replicas.
+		moving = nil
+	}
 	for i := range t.Partitions {
 		at, ok := byGroup[t.Partitions[i].Group]
 		if !ok {
@@ -316,12 +321,15 @@ func (s *Service) describeTopic(c *call, t *metadata.Topic) kmsg.MetadataRespons
 		}
 		if v != nil && !ok {
 			if at.leader != -1 {
-				at.leader, at.outOfService = v.Writable(t.Partitions[i].Group)
+				at.leader, at.outOfService = v.Writable(at.group)
 			}
 			if v.Broker(at.leader) != nil && !s.hasListener(c, v, at.leader) {
 				at.listenerCode, at.leader = c.missingListener(t, at.leader), -1
 			}
 			byGroup[t.Partitions[i].Group] = at
+		}
+		if m, ok := moving[t.Partitions[i].Number]; ok {
+			at.setReplicas(v, m.Replicas) // See listedPlacement.
 		}
 		_, isOffline := slices.BinarySearch(at.outOfService, t.Partitions[i].Number)
 		if isOffline || v == nil && !s.isWritableLocally(t.ID, int32(i)) {

@@ -51,6 +51,10 @@ func describeCommand(request kmsg.Request) string {
 	case *kmsg.AlterPartitionAssignmentsRequest:
 		for _, t := range r.Topics {
 			for _, p := range t.Partitions {
+				if p.Replicas == nil {
+					add("%.*s-%d cancelled", metadata.MaxTopicNameBytes, t.Topic, p.Partition)
+					continue
+				}
 				add("%.*s-%d to brokers %v", metadata.MaxTopicNameBytes, t.Topic, p.Partition, p.Replicas)
 			}
 		}

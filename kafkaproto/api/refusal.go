@@ -109,6 +109,7 @@ var codeLevels = []codeLevel{
 	{kafka: kerr.PreferredLeaderNotAvailable, level: levelClient},
 	{kafka: kerr.ReplicaNotAvailable, level: levelClient},
 	{kafka: kerr.NoReassignmentInProgress, level: levelClient},
+	{kafka: kerr.ReassignmentInProgress, level: levelClient},
 	{kafka: kerr.LogDirNotFound, level: levelClient},
 	{kafka: kerr.MismatchedEndpointType, level: levelClient},
 	{kafka: kerr.UnsupportedEndpointType, level: levelClient},

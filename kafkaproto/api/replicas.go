@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/reassign"
 )
 
 // Origin identifies a connection as the source of batches that have no producer ID.
@@ -89,11 +90,14 @@ type Cluster interface {
 	// AwaitsShards reports whether partitions of the group coordinator, or of the transaction
 	// coordinator, may be moving to this broker.
 	AwaitsShards(ofTransactions bool) bool
+	// Reassigner moves replicas between brokers.
+	Reassigner() *reassign.Service
 }
 
 // Image is an immutable snapshot of the metadata. metadata.Image implements it.
 type Image interface {
 	ClusterID() string
+	Version() metadata.Version
 	// Topic and TopicByID return nil for a topic that does not exist; Topics is ordered by name.
 	Topic(name string) *metadata.Topic
 	TopicByID(id metadata.TopicID) *metadata.Topic
@@ -254,6 +258,8 @@ func (c clusterAdapter) FindCoordinator(key string, isTransaction bool) (int32, 
 }
 
 func (c clusterAdapter) AwaitsShards(ofTransactions bool) bool { return c.awaits(ofTransactions) }
+
+func (c clusterAdapter) Reassigner() *reassign.Service { return c.m.Reassigner() }
 
 func (m manager) NewWatcher(committed bool) Watcher {
 	if committed {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -65,6 +66,8 @@ type Service struct {
 	shortages shortages
 	quotas    *quota.Registry
 	began     time.Time
+
+	lastReassignments atomic.Pointer[imageReassignments] // a cache; see reassignments
 }
 
 // FetchSessions returns the stats of the fetch session cache.

@@ -46,7 +46,7 @@ func (s *Service) removeRaftVoter(c *call, r *kmsg.RemoveRaftVoterRequest) (Repl
 // UnregisterController (key 94) requests the permanent removal of a controller.
 //
 // Behavior:
-//   - Every broker counts as a controller and cannot be removed, so a broker's ID gets
+//   - Every broker counts as a controller until it is removed, so a broker's ID gets
 //     INVALID_REQUEST. Any other ID gets CONTROLLER_ID_NOT_REGISTERED.
 func (s *Service) unregisterController(
 	c *call, r *kmsg.UnregisterControllerRequest,
@@ -55,7 +55,7 @@ func (s *Service) unregisterController(
 	out.Version = c.Version
 	err := refusef(kerr.ControllerIDNotRegistered, "there is no controller %d", r.ControllerID)
 	if v := s.view(); v != nil && v.Broker(r.ControllerID) != nil {
-		err = cannotRemoveBroker(r.ControllerID)
+		err = cannotUnregister(r.ControllerID, "is also a controller")
 	} else if r.ControllerID == s.o.Replicas.NodeID() {
 		err = refusef(kerr.InvalidRequest,
 			"controller %d is the only controller and cannot be unregistered", r.ControllerID)

@@ -79,6 +79,8 @@ func (m image) BrokerConfigs(node int32) map[string]string { return m.brokers[no
 
 func (image) Starts() int32 { return 1 }
 
+func (image) Version() metadata.Version { return 0 }
+
 func (m image) Quotas() map[metadata.QuotaEntity]metadata.Quotas { return m.quotas }
 
 func (m image) Groups() []*metadata.Group {

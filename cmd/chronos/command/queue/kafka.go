@@ -203,14 +203,39 @@ func (a admin) lookAtTopic(ctx context.Context, name string) (current, error) {
 		if err := refused("describe topic", name, t.ErrorCode, nil); err != nil {
 			return c, err
 		}
-		replicas := 0
-		for _, p := range t.Partitions {
-			replicas = max(replicas, len(p.Replicas))
-		}
+		replicas := a.replicationFactor(ctx, name, t.Partitions)
 		c.values[settingPartitions], c.isSet[settingPartitions] = strconv.Itoa(len(t.Partitions)), true
 		c.values[settingReplicas], c.isSet[settingReplicas] = strconv.Itoa(replicas), true
 	}
 	return c, nil
+}
+
+// replicationFactor returns the largest number of replicas that a partition has, not counting those
+// that a running move will remove. Asking for the moves needs Describe on the cluster, so it is
+// done only if a replica is out of sync, as a new one is, and a failure is ignored.
+func (a admin) replicationFactor(
+	ctx context.Context, topic string, partitions []kmsg.MetadataResponseTopicPartition,
+) (factor int) {
+	asked := kmsg.ListPartitionReassignmentsRequestTopic{Topic: topic}
+	for _, p := range partitions {
+		if len(p.ISR) < len(p.Replicas) {
+			asked.Partitions = append(asked.Partitions, p.Partition)
+		}
+	}
+	kept := map[int32]int{}
+	if len(asked.Partitions) > 0 {
+		request := kmsg.NewPtrListPartitionReassignmentsRequest()
+		request.Topics = append(request.Topics, asked)
+		if response, err := request.RequestWith(ctx, a); err == nil && len(response.Topics) > 0 {
+			for _, p := range response.Topics[0].Partitions {
+				kept[p.Partition] = len(p.Replicas) - len(p.RemovingReplicas)
+			}
+		}
+	}
+	for _, p := range partitions {
+		factor = max(factor, cmp.Or(kept[p.Partition], len(p.Replicas)))
+	}
+	return factor
 }
 
 // deadLetterPrefix returns the server's prefix of dead-letter topics. If the server requires none,
