@@ -279,7 +279,8 @@ func (d *clusterOperator) run(words string) (out string, ok bool) {
 	args, to := strings.Fields(words), []string{"--bootstrap", d.at.Addr()}
 	if strings.HasPrefix(words, "schedule put") {
 		to[0] = "--kafka"
-	} else if slices.Contains([]string{"schedule", "clock", "cluster", "doctor"}, args[0]) {
+	} else if slices.Contains([]string{"schedule", "clock", "cluster", "doctor"}, args[0]) &&
+		!strings.HasPrefix(words, "cluster throttle") {
 		to = []string{"--http", d.at.HTTPAddr()}
 	}
 	text, err := exec.CommandContext(testContext(d.t), binary, append(args, to...)...).CombinedOutput()

@@ -100,7 +100,7 @@ func (g *Group) paceAsSource(receiver MemberID, allowance int64) (pace *Pace, ma
 	if pace.Priority == throttle.Blocking {
 		allowance = throttle.NoLimit // The receiver may not know yet.
 	}
-	// A copy that still waits in line on its receiver takes no place here, and postpones no compaction.
+	// A copy that waits in line on its receiver takes no place here, and postpones no compaction.
 	hasBegun := g.now < served.until
 	if allowance > 0 || hasBegun {
 		if !served.hasPlace {
@@ -155,8 +155,8 @@ func (g *Group) chargeChunk(chunk *Chunk) {
 	}
 }
 
-// hasBacklog reports whether the Raft group has written so much during a throttled pass that another
-// pass should fetch it. Otherwise the leader sends those writes as marks, which no throttle limits.
+// hasBacklog reports whether the Raft group has written so much during a throttled pass that
+// another pass should fetch it. Otherwise those writes follow as marks, which no throttle limits.
 func (g *Group) hasBacklog() bool {
 	p := &g.fetch.pace
 	return p.wasHeld && g.now-p.beganAt > electionTicks && p.writtenInPass > int64(g.o.MessageBytes) &&

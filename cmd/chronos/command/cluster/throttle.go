@@ -1,0 +1,325 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+const throttleHelp = `Show or set how fast each broker sends and receives copies of replicas. Copies
+are made when replicas move, and when a disk is replaced.
+
+RATE is one of:
+
+  a size per second   such as 50MiB or 50MB/s. It is granted in addition to what clients write to
+                      the copied partitions, so a copy always ends.
+  auto                the default. Copies run at full speed, but yield to client writes unless
+                      their replica group is at risk.
+  off                 no limit at all.
+
+The rate applies to running copies at once. Without --broker, it replaces the rates of all brokers.
+With --broker, auto makes that broker follow the cluster's rate again. A copy without which a
+replica group has no quorum is never throttled.
+
+The command uses Kafka's configs leader.replication.throttled.rate (send) and
+follower.replication.throttled.rate (receive). Setting them needs feature level 3.`
+
+// throttleTimeout limits the whole command.
+const throttleTimeout = 30 * time.Second
+
+var rateConfigs = []string{metadata.ConfigSendRate, metadata.ConfigReceiveRate}
+
+// throttles is the result of chronos cluster throttle.
+type throttles struct {
+	Cluster throttleRates    `json:"cluster"`
+	Brokers []brokerThrottle `json:"brokers"`
+}
+
+type brokerThrottle struct {
+	Node int32 `json:"node"`
+	throttleRates
+}
+
+type throttleRates struct {
+	Send    throttleRate `json:"send"`
+	Receive throttleRate `json:"receive"`
+}
+
+type throttleRate struct {
+	Mode string `json:"mode"` // auto, off or limit
+	// BytesPerSecond is set if Mode is limit.
+	BytesPerSecond *int64 `json:"bytes_per_second,omitempty"`
+	// Source is where the rate is set: broker or cluster. It is empty if Mode is auto.
+	Source string `json:"source,omitempty"`
+}
+
+func newThrottle(s *remote.Command) *cobra.Command {
+	var bootstrap remote.Broker
+	var rate *string
+	node := int64(metadata.AllBrokers)
+	cmd := s.NewCommand(&cobra.Command{
+		Use:   "throttle [RATE]",
+		Short: "Show or set the rate at which replicas are copied",
+		Long:  throttleHelp,
+		Example: "  chronos cluster throttle\n  chronos cluster throttle 50MiB\n" +
+			"  chronos cluster throttle 10MB/s --broker 4\n  chronos cluster throttle auto",
+		Args: func(_ *cobra.Command, args []string) (err error) {
+			if len(args) > 0 {
+				rate, err = parseRate(strings.Join(args, " ")) // An unquoted "50 MB/s" is two arguments.
+			}
+			return err
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx, cancel := context.WithTimeout(cmd.Context(), throttleTimeout)
+			defer cancel()
+			client, err := bootstrap.NewClient("chronos-cluster")
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			a := throttleAdmin{client.SeedBrokers()[0], bootstrap.Addr}
+			result, err := a.run(ctx, int32(node), len(args) > 0, rate)
+			if err != nil {
+				return err
+			}
+			return printThrottles(s.Printer(cmd), result)
+		},
+	})
+	cmd.Flags().Var(flagvalue.Integer(&node, 0, math.MaxInt32), "broker",
+		"show or set only the rate of the broker with this ID")
+	cmd.Flags().Lookup("broker").DefValue = ""
+	s.AddBootstrapFlags(cmd, &bootstrap)
+	return cmd
+}
+
+// parseRate returns the value of the rate configs. It is nil for auto, which deletes them.
+func parseRate(text string) (*string, error) {
+	size := strings.TrimSpace(text)
+	if strings.HasSuffix(size, "bps") || strings.Contains(strings.ToLower(size), "bit") {
+		return nil, usage.Errorf("the rate %q is in bits; give bytes per second, such as 50MB/s", text)
+	}
+	switch size = strings.ToLower(size); size {
+	case "auto", "default":
+		return nil, nil //nolint:nilnil // A nil value deletes a config.
+	case "off", "none", "unlimited":
+		return new(strconv.FormatInt(metadata.NoRateLimit, 10)), nil
+	}
+	for _, perSecond := range []string{"/s", "/sec", "/second", "ps"} {
+		size = strings.TrimSuffix(size, perSecond)
+	}
+	if strings.TrimRight(size, "kmgi") != size { // 50M and 50Mi
+		size += "b"
+	}
+	var bytes int64
+	if err := flagvalue.Size(&bytes, 0, math.MaxInt64).Set(size); err != nil {
+		return nil, usage.Errorf("invalid rate %q: want bytes per second such as 50MiB or 50MB/s, "+
+			"auto, or off", text)
+	}
+	if bytes < 1000 {
+		return nil, usage.Errorf("the rate %q is below 1KB/s, at which copies would hardly move; add a "+
+			"unit as in 50MiB, or use off for no limit", text)
+	}
+	return new(strconv.FormatInt(bytes, 10)), nil
+}
+
+// throttleAdmin sends all requests to one broker, so that they work while others are down.
+type throttleAdmin struct {
+	broker *kgo.Broker
+	addr   string
+}
+
+// Request implements kmsg.Requestor.
+func (a throttleAdmin) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
+	response, err := a.broker.RetriableRequest(ctx, r)
+	if err != nil && !errors.As(err, new(*kerr.Error)) {
+		err = fmt.Errorf("%s: %w; %w", a.addr, err, remote.ErrNoBroker)
+	}
+	return response, err
+}
+
+// run sets the rate of a broker or of metadata.AllBrokers if sets is true, and returns the rates.
+func (a throttleAdmin) run(
+	ctx context.Context, node int32, sets bool, rate *string,
+) (throttles, error) {
+	nodes, err := a.nodes(ctx)
+	if err != nil {
+		return throttles{}, err
+	}
+	if node != metadata.AllBrokers {
+		if !slices.Contains(nodes, node) {
+			return throttles{}, fmt.Errorf("there is no broker %d; the brokers are %s", node,
+				strings.ReplaceAll(strings.Trim(fmt.Sprint(nodes), "[]"), " ", ", "))
+		}
+		nodes = []int32{node}
+	}
+	current, err := a.describe(ctx, nodes)
+	if err != nil || !sets {
+		return current, err
+	}
+	if err := a.set(ctx, node, rate); err != nil {
+		return current, err
+	}
+	for _, b := range current.Brokers {
+		if node == metadata.AllBrokers && (b.Send.Source == "broker" || b.Receive.Source == "broker") {
+			if err := a.set(ctx, b.Node, nil); err != nil {
+				return current, err
+			}
+		}
+	}
+	return a.describe(ctx, nodes)
+}
+
+// nodes returns the IDs of all brokers, including those that are down.
+func (a throttleAdmin) nodes(ctx context.Context) (nodes []int32, _ error) {
+	request := kmsg.NewPtrDescribeClusterRequest()
+	request.IncludeFencedBrokers = true
+	response, err := request.RequestWith(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range response.Brokers {
+		nodes = append(nodes, b.NodeID)
+	}
+	slices.Sort(nodes)
+	return nodes, kafkaRefusal("list the brokers", response.ErrorCode, response.ErrorMessage)
+}
+
+func (a throttleAdmin) set(ctx context.Context, node int32, rate *string) error {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: resourceName(node),
+	}
+	for _, name := range rateConfigs {
+		config := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: rate}
+		if rate == nil {
+			config.Op = kmsg.IncrementalAlterConfigOpDelete
+		}
+		resource.Configs = append(resource.Configs, config)
+	}
+	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	request.Resources = append(request.Resources, resource)
+	response, err := request.RequestWith(ctx, a)
+	for i := 0; err == nil && i < len(response.Resources); i++ {
+		r := &response.Resources[i]
+		err = kafkaRefusal("set the rate", r.ErrorCode, r.ErrorMessage)
+	}
+	return err
+}
+
+func (a throttleAdmin) describe(ctx context.Context, nodes []int32) (all throttles, _ error) {
+	request := kmsg.NewPtrDescribeConfigsRequest()
+	for _, node := range append([]int32{metadata.AllBrokers}, nodes...) {
+		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: resourceName(node),
+			ConfigNames: rateConfigs,
+		})
+	}
+	response, err := request.RequestWith(ctx, a)
+	if err != nil {
+		return all, err
+	}
+	for _, r := range response.Resources {
+		if err := kafkaRefusal("read the rates", r.ErrorCode, r.ErrorMessage); err != nil {
+			return all, err
+		}
+		rates := throttleRates{
+			rateIn(r.Configs, metadata.ConfigSendRate), rateIn(r.Configs, metadata.ConfigReceiveRate),
+		}
+		if node, err := strconv.ParseInt(r.ResourceName, 10, 32); err == nil {
+			all.Brokers = append(all.Brokers, brokerThrottle{int32(node), rates})
+		} else {
+			all.Cluster = rates
+		}
+	}
+	return all, nil
+}
+
+func resourceName(node int32) string {
+	if node == metadata.AllBrokers {
+		return ""
+	}
+	return strconv.Itoa(int(node))
+}
+
+func rateIn(configs []kmsg.DescribeConfigsResponseResourceConfig, name string) throttleRate {
+	for _, c := range configs {
+		bytes, err := strconv.ParseInt(*cmp.Or(c.Value, new("")), 10, 64)
+		if c.Name != name || err != nil {
+			continue
+		}
+		rate := throttleRate{Mode: "limit", BytesPerSecond: &bytes, Source: "cluster"}
+		if bytes == metadata.NoRateLimit {
+			rate.Mode, rate.BytesPerSecond = "off", nil
+		}
+		if c.Source == kmsg.ConfigSourceDynamicBrokerConfig {
+			rate.Source = "broker"
+		}
+		return rate
+	}
+	return throttleRate{Mode: "auto"}
+}
+
+// kafkaRefusal returns the error of a response, or nil if code is 0.
+func kafkaRefusal(step string, code int16, message *string) error {
+	err := kerr.TypedErrorForCode(code)
+	switch {
+	case err == nil:
+		return nil
+	case message == nil:
+		return fmt.Errorf("cannot %s: %w", step, err)
+	default:
+		return explainedError{fmt.Sprintf("cannot %s: %s", step, output.Graphic(*message)), err}
+	}
+}
+
+// explainedError is a Kafka error with the server's own explanation.
+type explainedError struct {
+	text string
+	code *kerr.Error
+}
+
+// Error returns the explanation.
+func (e explainedError) Error() string { return e.text }
+
+// Unwrap returns the Kafka error.
+func (e explainedError) Unwrap() error { return e.code }
+
+func printThrottles(p *output.Printer, all throttles) error {
+	if p.JSON {
+		return p.Object(all)
+	}
+	rows := [][]string{
+		{"BROKER", "SEND", "RECEIVE"}, {"default", all.Cluster.Send.cell(), all.Cluster.Receive.cell()},
+	}
+	for _, b := range all.Brokers {
+		rows = append(rows, []string{output.NodeCell(b.Node), b.Send.cell(), b.Receive.cell()})
+	}
+	return p.Table(rows)
+}
+
+func (r throttleRate) cell() string {
+	text := r.Mode
+	if r.BytesPerSecond != nil {
+		text = flagvalue.FormatSize(*r.BytesPerSecond) + "/s"
+	}
+	if r.Source == "broker" {
+		text += " (own)"
+	}
+	return text
+}
