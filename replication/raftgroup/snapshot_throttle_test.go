@@ -50,14 +50,14 @@ func (w *world) votes(n *node) bool { return slices.Contains(w.node(1).Status().
 // than the rate and those writes allow, and that it ends about when that is enough.
 func (w *world) copyAtRate(leader, n *node, rate, records int) {
 	stored := leader.storedBytes()
-	for now := 0; !w.votes(n); now++ {
+	for now := 1; !w.votes(n); now++ {
+		w.write(leader, records)
+		w.runTicks(1)
 		allowed := now*rate/throttle.TicksPerSecond + leader.storedBytes() - stored
 		if got := int(n.throttle.Receive.Stats().Bytes); got > allowed+recordBytes ||
 			now > stored*throttle.TicksPerSecond/rate+2*electionTicks {
 			w.fail("%d bytes are copied after %d ticks, of %d that are allowed", got, now, allowed)
 		}
-		w.write(leader, records)
-		w.runTicks(1)
 	}
 }
 
