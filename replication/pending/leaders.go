@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -77,6 +78,24 @@ type request[Q any] struct {
 	Version metadata.Version          `json:"Version"` // the metadata version that the sender used
 	Groups  []metadata.ReplicaGroupID `json:"Groups"`
 	Body    Q                         `json:"What"`
+	// Done lists, in order, the partitions that have responded before a regroup put them into Groups.
+	Done []metadata.PartitionNumber `json:"Done,omitempty"`
+}
+
+// each visits the partitions in the scope that have not responded yet.
+func (q *request[Q]) each(image *metadata.Image, visit func(t *metadata.Topic, index int32)) error {
+	return q.Scope.each(image, func(t *metadata.Topic, index int32) {
+		if _, isDone := slices.BinarySearch(q.Done, t.Partitions[index].Number); !isDone {
+			visit(t, index)
+		}
+	})
+}
+
+// hasDeleted reports whether a regroup has replaced one of the Raft groups, or it was deleted.
+func hasDeleted(image *metadata.Image, groups []metadata.ReplicaGroupID) bool {
+	return slices.ContainsFunc(groups, func(id metadata.ReplicaGroupID) bool {
+		return image.ReplicaGroup(id) == nil && !mutant.On(mutant.RetiredGroupResponds)
+	})
 }
 
 // fanOut is an operation that each leader runs on its own partitions.
@@ -159,7 +178,8 @@ func (c *Cluster) blamedFor(id metadata.ReplicaGroupID) []int32 {
 func (e fanOut[Q, A]) begin(
 	ctx context.Context, c *Cluster, s scope, body Q,
 ) (*gathering[Q, A], error) {
-	g := &gathering[Q, A]{fanOut: e, b: c.broker, request: request[Q]{Scope: s, Body: body}}
+	g := &gathering[Q, A]{fanOut: e, b: c.broker, node: c.node}
+	g.request = request[Q]{Scope: s, Body: body}
 	if g.plan(c.node.Image()) == nil {
 		return g, nil
 	}
@@ -173,6 +193,8 @@ func (e fanOut[Q, A]) begin(
 type gathering[Q, A any] struct {
 	fanOut[Q, A]
 	b       *cluster.Broker
+	node    Node
+	image   *metadata.Image // the metadata that the last plan has used
 	request request[Q]
 	// remaining maps each Raft group that has not responded to the name of one of its partitions, for
 	// the error message.
@@ -187,16 +209,37 @@ type gathering[Q, A any] struct {
 
 func (g *gathering[Q, A]) plan(image *metadata.Image) error {
 	g.request.Version, g.remaining = image.Version(), map[metadata.ReplicaGroupID]string{}
-	return g.request.Scope.each(image, func(t *metadata.Topic, index int32) {
+	g.image = image
+	return g.request.each(image, func(t *metadata.Topic, index int32) {
 		if id := t.Partitions[index].Group; g.remaining[id] == "" {
 			g.remaining[id] = fmt.Sprintf("%s-%d", t.Name, index)
 		}
 	})
 }
 
+// followRegroups plans again if a remaining Raft group no longer exists.
+func (g *gathering[Q, A]) followRegroups() error {
+	image := g.node.Image()
+	if !hasDeleted(image, slices.Collect(maps.Keys(g.remaining))) {
+		return nil
+	}
+	done := slices.Clone(g.request.Done)
+	_ = g.request.each(g.image, func(t *metadata.Topic, index int32) { // The plan had no error.
+		if meta := &t.Partitions[index]; g.remaining[meta.Group] == "" {
+			done = append(done, meta.Number)
+		}
+	})
+	slices.Sort(done)
+	g.request.Done = done
+	return g.plan(image)
+}
+
 // round calls the leaders of the remaining Raft groups. isOver reports that another round is
 // unnecessary or cannot succeed.
 func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
+	if g.err = g.followRegroups(); g.err != nil {
+		return true
+	}
 	view, groups := g.b.View(), map[int32][]metadata.ReplicaGroupID{}
 	for _, id := range slices.Sorted(maps.Keys(g.remaining)) {
 		if node := view.Leadership(id).Node; !slices.Contains(g.skipped, node) {
@@ -256,7 +299,7 @@ func awaitCall[A any](ctx context.Context, call *cluster.Call[A]) (A, error) {
 // serve registers the RPC handler of the operation.
 func (e fanOut[Q, A]) serve(c *Cluster) {
 	e.method().Serve(c.broker, func(ctx context.Context, q *request[Q]) (response A, err error) {
-		n, err := c.confirmLeadership(ctx, q.Scope, q.Version, q.Groups)
+		n, err := confirmLeadership(ctx, c, q)
 		if err != nil {
 			return response, c.toWireError(err)
 		}
@@ -300,22 +343,20 @@ type leaderView struct {
 // confirmLeadership collects the partitions of a request, and confirms the leadership of each Raft
 // group with a quorum. A deposed leader would otherwise report a record as not pending that its
 // successor has accepted.
-func (c *Cluster) confirmLeadership(
-	ctx context.Context, s scope, version metadata.Version, groups []metadata.ReplicaGroupID,
-) (*leaderView, error) {
+func confirmLeadership[Q any](ctx context.Context, c *Cluster, q *request[Q]) (*leaderView, error) {
 	n := &leaderView{
 		Node: c.node, image: c.node.Image(), atOnce: c.pausesAtOnce,
 		parts:  map[metadata.PartitionNumber]*partition.Partition{},
 		epochs: map[*partition.Partition]batch.LeaderEpoch{},
 	}
-	if n.image.Version() < version {
+	if n.image.Version() < q.Version || hasDeleted(n.image, q.Groups) {
 		return nil, errRetry
 	}
 	var firsts []*partition.Partition
 	isMissing, isSeen := false, map[metadata.ReplicaGroupID]bool{}
-	err := s.each(n.image, func(t *metadata.Topic, index int32) {
+	err := q.each(n.image, func(t *metadata.Topic, index int32) {
 		meta := &t.Partitions[index]
-		if _, isAsked := slices.BinarySearch(groups, meta.Group); !isAsked {
+		if _, isAsked := slices.BinarySearch(q.Groups, meta.Group); !isAsked {
 			return
 		}
 		p, err := c.broker.LeaderPartition(t.ID, index)
