@@ -220,7 +220,8 @@ func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 }
 
 // planSlots returns the new slots of a topic, and appends the partitions that must be opened to
-// todo. It closes each partition whose Raft group member was replaced.
+// todo. It closes each partition whose Raft group member was replaced, except that an heir takes
+// over the partitions of a regroup while they are open.
 func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask) {
 	slots := make([]slot, len(t.Partitions))
 	h.mu.RLock()
@@ -235,14 +236,19 @@ func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask
 		if s.member == member && !s.needsReopen() {
 			continue
 		}
+		if siblings[member] == nil {
+			siblings[member] = partition.NewGroupSiblings()
+		}
+		if s.isServed() && member.Succeeds(s.member) {
+			s.member, s.siblings = member, siblings[member]
+			member.Add(s.partition)
+			continue
+		}
 		if s.partition != nil {
 			h.retire(t.ID, int32(i))
 			h.closeReplaced(*s, member)
 		}
-		if siblings[member] == nil {
-			siblings[member] = partition.NewGroupSiblings()
-		}
-		*s = slot{member: member, siblings: siblings[member]}
+		*s = slot{member: member, siblings: siblings[member], incarnation: member.RebuildIncarnation()}
 		todo = append(todo, openTask{t, int32(i), s})
 	}
 	return slots, todo
@@ -252,7 +258,7 @@ func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask
 // rebuilt, its files are discarded. Otherwise next reopens the same files, so all data
 // in the commit journal must be written back to them first.
 func (h *host) closeReplaced(s slot, next *cluster.Member) {
-	if next.RebuildIncarnation() != s.member.RebuildIncarnation() {
+	if !next.IsHeir() && next.RebuildIncarnation() != s.member.RebuildIncarnation() {
 		h.closeDeleted([]slot{s})
 	} else if err := s.partition.Close(); err != nil && s.offline == nil ||
 		errors.Is(err, log.ErrFailed) {
@@ -276,9 +282,12 @@ func (h *host) makeReplicaDirs(todo []openTask) error {
 	if len(todo) == 0 {
 		return nil
 	}
+	if err := h.findInherited(todo); err != nil {
+		return err
+	}
 	var rebuilt []openTask
 	for _, o := range todo {
-		if o.slot.member.RebuildIncarnation() != 0 {
+		if o.slot.incarnation != 0 {
 			if _, err := h.o.FS.Stat(h.dirOf(o)); errors.Is(err, fs.ErrNotExist) {
 				rebuilt = append(rebuilt, o)
 			}
@@ -295,6 +304,26 @@ func (h *host) makeReplicaDirs(todo []openTask) error {
 		}
 	}
 	return h.o.FS.SyncDir(h.o.FS.PathJoin(h.o.DataDir, datadir.Topics))
+}
+
+// findInherited points the slots of heirs to the directories that their partitions already have.
+// Those may be named after the member of any former Raft group.
+func (h *host) findInherited(todo []openTask) error {
+	isInherited := func(o openTask) bool { return o.slot.member.IsHeir() }
+	if !slices.ContainsFunc(todo, isInherited) || mutant.On(mutant.HeirIgnoresDirectories) {
+		return nil
+	}
+	names, err := h.o.FS.List(h.o.FS.PathJoin(h.o.DataDir, datadir.Topics))
+	if err != nil {
+		return fmt.Errorf("list the directories of partitions: %w", err)
+	}
+	present := datadir.Incarnations(names)
+	for _, o := range todo {
+		if found, ok := present[datadir.PartitionDir(o.topic.ID, o.index)]; ok && isInherited(o) {
+			o.slot.incarnation = found
+		}
+	}
+	return nil
 }
 
 // removeFiles removes the index entries of the given partitions, and their directories from all
@@ -335,6 +364,11 @@ func (h *host) linkSiblingsByGroup(t *metadata.Topic, slots []slot) {
 		}
 		s.siblings.SetRemote(h.broker.Remote(t, t.Partitions[i].Group))
 		linkSiblingsTo(s.siblings, own)
+		for _, one := range own {
+			if one.partition != nil {
+				one.partition.SetSiblings(s.siblings) // They differ only after a regroup.
+			}
+		}
 	}
 }
 
@@ -358,7 +392,7 @@ func (h *host) publish(
 		}
 		for k := range was {
 			if was[k].partition != nil && was[k].partition == slots[i][k].partition {
-				slots[i][k] = was[k] // The partition may have gone offline meanwhile.
+				slots[i][k].offline = was[k].offline // The partition may have gone offline meanwhile.
 			}
 		}
 		h.mu.slots[t.ID] = slots[i]

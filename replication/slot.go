@@ -23,6 +23,8 @@ type slot struct {
 	// member is the Raft group member that replicates the partition. In a cluster, an empty slot means
 	// that this broker has no replica.
 	member *cluster.Member
+	// incarnation is the suffix of the replica's directory, or 0.
+	incarnation metadata.DiskIncarnation
 }
 
 func (s slot) isServed() bool { return s.partition != nil && s.offline == nil }
@@ -56,11 +58,7 @@ type openTask struct {
 }
 
 func (m *Manager) dirOf(o openTask) string {
-	dir := m.partitionDir(o.topic.ID, o.index)
-	if o.slot.member == nil {
-		return dir
-	}
-	return datadir.WithIncarnation(dir, o.slot.member.RebuildIncarnation())
+	return datadir.WithIncarnation(m.partitionDir(o.topic.ID, o.index), o.slot.incarnation)
 }
 
 // openSlot opens a partition on a single node, and returns its slot.

@@ -56,6 +56,10 @@
 // accept a write within 30 s after the faults stop, and no broker may report it as healthy for more
 // than 10 s while it accepts none.
 //
+// regroup_test.go adds random splits, merges and moves of Raft groups to those histories, and
+// transactions that span them. It checks the leader epochs of each partition. TestFewRegroups runs
+// fixed seeds, and TestRegroups runs random seeds (-regroup.seeds).
+//
 // The type cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
 // world's node is the leader, and the workload treats a leader change as a crash. Followers run
 // their background jobs, crash, and lose or fill their disks. Messages are dropped, delayed and

@@ -39,6 +39,9 @@ type fleet struct {
 	// frames.
 	drops   func(f *frame) bool
 	isLossy bool
+	// idleTrips is how often the brokers step again in a round when the network has become idle. An RPC that another
+	// RPC makes arrives last, and its read index needs one more step.
+	idleTrips int
 	// staleNames has the addresses that lead to another machine than the one that advertises them.
 	staleNames map[string]*machine
 	// afterRound, if set, checks the invariants.
@@ -406,11 +409,14 @@ func (f *fleet) step(m *machine) {
 // exchange steps the brokers and delivers their frames. It reports whether the network became idle
 // within the given number of trips.
 func (f *fleet) exchange(trips int) bool {
+	idle := 0
 	for range trips {
 		for _, m := range f.machines {
 			f.step(m)
 		}
-		if !f.deliverFrames() {
+		if idle++; f.deliverFrames() {
+			idle = 0
+		} else if idle > f.idleTrips {
 			return true
 		}
 	}

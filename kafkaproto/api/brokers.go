@@ -152,12 +152,7 @@ func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 			leader: meta.Leader, epoch: int32(meta.LeaderEpoch), replicas: meta.Replicas, inSync: meta.ISR,
 		}
 	}
-	g := v.Image.ReplicaGroup(meta.Group)
-	if g == nil { // A regroup may have happened between the images of t and v.
-		if known := v.Image.TopicByID(t.ID); known != nil && int(index) < len(known.Partitions) {
-			g = v.Image.ReplicaGroup(known.Partitions[index].Group)
-		}
-	}
+	g := v.Image.ReplicaGroup(v.GroupOf(t, index))
 	if g == nil { // The view predates the creation of the partition.
 		return placement{leader: -1, epoch: -1, group: meta.Group}
 	}

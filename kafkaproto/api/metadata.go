@@ -315,7 +315,11 @@ func (s *Service) describeTopic(c *call, t *metadata.Topic) kmsg.MetadataRespons
 		moving = nil
 	}
 	for i := range t.Partitions {
-		at, ok := byGroup[t.Partitions[i].Group]
+		var id metadata.ReplicaGroupID
+		if v != nil {
+			id = v.GroupOf(t, int32(i))
+		}
+		at, ok := byGroup[id]
 		if !ok {
 			at.placement = placementOf(v, t, int32(i))
 		}
@@ -326,7 +330,7 @@ func (s *Service) describeTopic(c *call, t *metadata.Topic) kmsg.MetadataRespons
 			if v.Broker(at.leader) != nil && !s.hasListener(c, v, at.leader) {
 				at.listenerCode, at.leader = c.missingListener(t, at.leader), -1
 			}
-			byGroup[t.Partitions[i].Group] = at
+			byGroup[id] = at
 		}
 		if m, ok := moving[t.Partitions[i].Number]; ok {
 			at.setReplicas(v, m.Replicas) // See listedPlacement.

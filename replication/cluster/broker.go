@@ -228,6 +228,9 @@ func (b *Broker) heartbeat() {
 	view := viewOf(b.applied.Load(), b.o.Node, all, now)
 	view.carryOver(b.View())
 	b.elections.Add(view.wonSince(b.view.Swap(view)))
+	if view.isEndingSeals() {
+		b.maintainer.signal()
+	}
 	b.calls.abandon(func(w *pendingCall) bool {
 		n := all[w.node]
 		return now >= w.deadline || n != nil && routeAmong(all, b.o.Node, w.node, now) == NoNode

@@ -66,6 +66,7 @@
 //     maintain.go.
 //   - Raft groups: runner.go, member.go, torn_write.go.
 //   - Leadership and health: view.go, epochs.go, problem.go, readiness.go, report.go, stall.go.
+//   - Splitting and merging Raft groups: seal.go, regroup.go.
 //   - Repair: repair*.go, reopen.go, replica_logs.go.
 //   - Forced recovery after the loss of a quorum: recovery*.go.
 //

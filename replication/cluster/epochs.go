@@ -40,6 +40,7 @@ func (v *View) keepEpochs(older *View) {
 		reached := min(v.majorityTerm(g.ID, g.Members),
 			v.majorityTerm(g.ID, slices.Concat(g.Members, g.Leaving)))
 		l, floor := v.Leadership(g.ID), max(older.leaders[g.ID].Term, reached)
+		floor = max(floor, raftgroup.Term(g.Origin.Term())) // The former groups have reached it.
 		if l.Term >= floor && (l.Node != NoNode || mutant.On(mutant.CandidateTermShown)) {
 			continue
 		}

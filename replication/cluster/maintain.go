@@ -38,6 +38,7 @@ func (b *Broker) maintain() {
 	if v.Controller() == NoNode {
 		return
 	}
+	b.finishSeals()
 	for _, plan := range []maintenancePlan{
 		b.planBrokerUpdate, b.planRebuild, b.planReadmission, planPurges, ifController(planDepartures),
 	} {

@@ -21,7 +21,10 @@ import (
 // get their appends replicated.
 type Member struct {
 	runner
+	id   metadata.ReplicaGroupID
 	self metadata.Member
+	// origin is set only on an heir: a first member of a Raft group that a regroup has created.
+	origin metadata.Origin
 	// rebuild is the incarnation of a member that was rebuilt on the same disk, and otherwise 0. It is
 	// part of the member's directory names.
 	rebuild metadata.DiskIncarnation
@@ -72,6 +75,9 @@ func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options
 	if corruption != nil {
 		m.repair.wasCorruptAtOpen.Store(true)
 		m.Report(corruption)
+	}
+	if err == nil && m.IsHeir() {
+		m.claimPartitions()
 	}
 	return err
 }

@@ -159,6 +159,7 @@ func split(
 func desiredMembership(image *metadata.Image, g *metadata.ReplicaGroup) raftgroup.Membership {
 	d := raftgroup.Membership{
 		Voters: memberIDs(g.Members), Learners: memberIDs(g.Joining), Leaving: memberIDs(g.Leaving),
+		Seal: attemptIn(image, g.ID),
 	}
 	if g.ID == metadata.MetadataGroup {
 		for _, known := range image.Brokers() {

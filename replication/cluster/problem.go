@@ -207,6 +207,11 @@ func (v *View) problemOf(g *metadata.ReplicaGroup, underMinimum int) Problem {
 	l := v.Leadership(g.ID)
 	p := Problem{Cause: v.leaderCause(g.ID), Partitions: g.Partitions}
 	switch offline := v.memberState(l.Node, g.ID).OfflineCount; {
+	case p.Cause != CauseNone && v.Image.IsSealed(g.ID):
+		p.Description, p.IsBrief = "it is paused for a split or merge", !v.isImpairedForLong(g.ID)
+		p = v.explain(p, g, true)
+		p.Remedy = "only the controller ends the pause, so check the metadata group; " + p.Remedy
+		return p
 	case p.Cause != CauseNone:
 		p.Description, p.IsBrief = leaderText(p.Cause, l.Node), !v.isImpairedForLong(g.ID)
 		return v.explain(p, g, true)

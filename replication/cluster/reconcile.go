@@ -30,6 +30,8 @@ type reconcileState struct {
 	failed error // error of the last attempt, which will be retried
 	// desired is the membership that was last passed to each Raft group.
 	desired map[*runner]string
+	// legacies holds the Raft logs of former groups until their heirs are open.
+	legacies map[metadata.ReplicaGroupID]*raftgroup.Legacy
 }
 
 // Open creates the members that the store's image assigns to this broker, lets the host open their
@@ -46,6 +48,7 @@ func (b *Broker) Open(
 		b.notifyChanged()
 	}
 	b.meta, b.reconciling.desired = c, map[*runner]string{}
+	b.reconciling.legacies = map[metadata.ReplicaGroupID]*raftgroup.Legacy{}
 	b.serveRecovery()
 	image, self := store.Image(), b.identity()
 	o := b.groupOptions(metadata.MetadataGroup, image,
@@ -144,6 +147,7 @@ func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
 	}
 	if isAll || hasChanged {
 		errs = append(errs, b.removeUnlistedRaftLogs(image))
+		b.dropLegacies()
 	}
 	b.applyFailed.Store(err != nil)
 	b.applied.Store(image)
@@ -165,6 +169,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 		if _, ok := b.ownMember(image.ReplicaGroup(id)); !ok {
 			delete(b.reconciling.desired, &members[id].runner)
 			err, hasChanged = errors.Join(err, members[id].Close()), true
+			b.keepLegacy(members[id])
 			delete(members, id)
 		}
 	}
@@ -177,6 +182,9 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 			continue
 		}
 		m := NewMember(b.node)
+		if m.id = g.ID; slices.Contains(g.Origin.Heirs(), own) {
+			m.origin = g.Origin
+		}
 		if old != nil {
 			delete(b.reconciling.desired, &old.runner)
 			err = errors.Join(err, m.replace(old, own))
@@ -208,6 +216,7 @@ func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata
 		return err
 	}
 	dir, o := raftLogDir(g.ID, m.rebuild), b.groupOptions(g.ID, image, m.self)
+	b.addInheritance(&o, m, image)
 	// A member that is reopened after a repair may have entries in the commit journal, so its Raft log
 	// must not be replaced.
 	o.SurvivesCorruptLog = !m.repair.isVerified.Load()
@@ -260,7 +269,7 @@ func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
 		number, parseErr := strconv.ParseUint(datadir.WithoutIncarnation(name), 10, 32)
 		id := metadata.ReplicaGroupID(number)
 		if parseErr == nil && id < image.NextReplicaGroup() && b.runnerOf(id) == nil &&
-			datadir.IncarnationOf(name) < image.NextIncarnation() {
+			!b.awaitsHeir(id) && datadir.IncarnationOf(name) < image.NextIncarnation() {
 			err = errors.Join(err, b.disk.FS.RemoveAll(b.disk.FS.PathJoin(dir, name)))
 		}
 	}
@@ -274,6 +283,9 @@ func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
 // setMembership passes the desired membership to a Raft group if it has changed.
 func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
 	desired := desiredMembership(image, g)
+	if mutant.On(mutant.StartIgnoresSeal) && !b.isOpen.Load() {
+		desired.Seal = 0
+	}
 	text := fmt.Sprint(desired)
 	if b.reconciling.desired[r] == text {
 		return nil

@@ -59,6 +59,9 @@ var (
 func (b *Broker) serveRemote() {
 	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*recordid.LookupResult, error) {
 		siblings, known := b.host.Siblings(q.Topic, q.To)
+		if b.Member(q.To) == nil { // A regroup may have replaced the Raft group.
+			return nil, fmt.Errorf("this broker has no member of replica group %d", q.To)
+		}
 		if siblings == nil || known != q.Partitions || q.Lookup == nil {
 			return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
 				known, q.Partitions)
@@ -96,7 +99,7 @@ func (v *View) LeaderOf(t *metadata.Topic, index int32) Leadership {
 	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
 		return Leadership{Node: NoNode}
 	}
-	return v.Leadership(t.Partitions[index].Group)
+	return v.Leadership(v.GroupOf(t, index))
 }
 
 // remote reaches, by RPC, the partitions of a topic that are outside the local Raft group.

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -41,10 +40,8 @@ type runner struct {
 func (r *runner) open(disk Disk, name string, limits Limits, o raftgroup.Options) error {
 	n := r.node
 	o.Host, o.Committer, o.Dir = r.host, n.Committer, disk.FS.PathJoin(disk.Dir, name)
-	o.Log = log.Options{
-		FS: n.FS, Clock: n.Clock, Logger: n.Logger, Journal: n.Journal, Buffers: n.Buffers,
-		Name: name, CleanShutdown: disk.CleanShutdown,
-	}
+	o.Log = raftLogOptions(n, name)
+	o.Log.CleanShutdown = disk.CleanShutdown
 	o.Now = func() clock.UnixMs { return clock.ToMs(n.Clock.Now()) }
 	o.BacklogBytes, o.MarkBytes = limits.BacklogBytes, limits.MarkBytes
 	o.MessageBytes, o.ReserveBytes = limits.MessageBytes, limits.ReserveBytes
@@ -99,7 +96,7 @@ func (r *runner) advance() (wantsCommit bool, err error) {
 	wantsCommit, err = r.Group().Advance()
 	s, prev := r.Status(), &r.owner.lastStatus
 	if s.Term != prev.Term || s.Leader != prev.Leader || s.Leads != prev.Leads ||
-		s.Condition != prev.Condition || s.Changing != prev.Changing ||
+		s.Condition != prev.Condition || s.Changing != prev.Changing || s.Seal != prev.Seal ||
 		!slices.Equal(s.InSync, prev.InSync) {
 		r.onStatus()
 	}

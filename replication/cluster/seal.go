@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -16,14 +17,40 @@ import (
 // Part describes a Raft group that a regroup splits off.
 type Part = metadata.Part
 
-// regroupPauseTicks is the minimum time between two seals of the same partitions, each of which
-// interrupts their clients.
-const regroupPauseTicks ticks = 100
+const (
+	// regroupPauseTicks is the minimum time between two seals of the same partitions, each of which
+	// interrupts their clients.
+	regroupPauseTicks ticks = 100
+	// resignTicks is how long a sealed leader may keep leading, while share groups acknowledge their
+	// records.
+	resignTicks ticks = 30
+	// agreeTicks is how long the members may then take to agree. The leader rebuilds the state of
+	// each partition first, so the time grows by one tick for every partitionsPerTick.
+	agreeTicks        ticks = 20
+	partitionsPerTick       = 200
+)
+
+// SealReport says that a member is sealed, and has applied its last Raft entry.
+type SealReport struct {
+	Attempt  metadata.Version `json:"Attempt"`
+	Term     int32            `json:"Term"`
+	Index    int64            `json:"Index"`
+	IsLeader bool             `json:"IsLeader,omitempty"` // the member is the Raft leader in Term
+}
+
+// validate accepts nil.
+func (r *SealReport) validate() error {
+	if r == nil {
+		return nil
+	}
+	return cmp.Or(validRange("attempt", r.Attempt, 1, math.MaxInt64), validLastEntry(r.Term, r.Index))
+}
 
 // sealTimes records when the views have shown a Raft group in a regroup.
 type sealTimes struct {
 	attempt     metadata.Version // 0 for a Raft group that a regroup has created
 	first, last ticks
+	ledAt       ticks // when its partitions were last seen to lead, at most resignTicks after first
 }
 
 // trackSeals records the seals and the results of regroups. older may be nil.
@@ -46,7 +73,10 @@ func (v *View) trackSeals(older *View) {
 		for _, id := range s.Sources {
 			t := v.seals[id]
 			if t.attempt != s.Attempt {
-				t = sealTimes{attempt: s.Attempt, first: v.madeAt}
+				t = sealTimes{attempt: s.Attempt, first: v.madeAt, ledAt: v.madeAt}
+			}
+			if v.Leadership(id).IsConfirmed {
+				t.ledAt = min(v.madeAt, t.first+resignTicks)
 			}
 			t.last = v.madeAt
 			v.seals[id] = t
@@ -106,6 +136,102 @@ func (v *View) obstacleToSeal(g *metadata.ReplicaGroup) string {
 		return fmt.Sprintf("the members of group %d are changing", g.ID)
 	}
 	return ""
+}
+
+// isEndingSeals reports whether this broker is the controller and some Raft group is sealed.
+func (v *View) isEndingSeals() bool { return len(v.Image.Seals()) > 0 && v.Controller() == v.Self }
+
+// endSeals returns the controller's commands for the seals that can be finished or must be
+// abandoned.
+func (v *View) endSeals(image *metadata.Image) (commands []metadata.Command) {
+	if v.Controller() != v.Self {
+		return nil
+	}
+	for _, s := range image.Seals() {
+		c := metadata.Command{Regroup: v.agreement(image, s)}
+		// Other changes during the seal may have used up the limit on Raft groups.
+		if c.Regroup == nil || checkOutcome(image, s.Sources) != nil {
+			if c.Regroup == nil && !v.isOverdue(image, s) {
+				continue
+			}
+			c = metadata.Command{Unseal: &metadata.Unseal{Group: s.Sources[0]}}
+		}
+		commands = append(commands, c)
+		image, _, _ = metadata.Apply(image, c) // It cannot fail for a seal of this image.
+	}
+	return commands
+}
+
+// agreement returns the command that finishes a seal, or nil until all its sources have agreed.
+func (v *View) agreement(image *metadata.Image, s *metadata.Seal) *metadata.Regroup {
+	c := &metadata.Regroup{}
+	for _, id := range s.Sources {
+		last, ok := v.agreedEntry(image.ReplicaGroup(id), s.Attempt)
+		if !ok {
+			return nil
+		}
+		c.Last = append(c.Last, last)
+	}
+	return c
+}
+
+// agreedEntry returns the entry that every member of g has reported as its last. One report must be
+// from the leader of that entry's term. A leader that has restarted may have sent later marks,
+// which the others can still commit after their reports.
+func (v *View) agreedEntry(
+	g *metadata.ReplicaGroup, attempt metadata.Version,
+) (last metadata.LastEntry, ok bool) {
+	var reports []*SealReport
+	for _, node := range g.Nodes() {
+		r := v.memberState(node, g.ID).Sealed
+		if r != nil && (r.Attempt == attempt || mutant.On(mutant.ReportOfAnyAttempt)) {
+			reports = append(reports, r)
+		}
+	}
+	i := slices.IndexFunc(reports, func(r *SealReport) bool {
+		return r.IsLeader || mutant.On(mutant.RegroupWithoutLeader)
+	})
+	if i < 0 {
+		return last, false
+	}
+	leader, agreeing := reports[i], 0
+	for _, r := range reports {
+		if r.Term == leader.Term && r.Index == leader.Index || mutant.On(mutant.RegroupAtAnyEntry) {
+			agreeing++
+		}
+	}
+	return metadata.LastEntry{Group: g.ID, Term: leader.Term, Index: leader.Index},
+		agreeing == len(g.Members) || mutant.On(mutant.RegroupByMajority) && 2*agreeing > len(g.Members)
+}
+
+// isOverdue reports whether a seal has lasted too long, or waits for a broker that is down.
+func (v *View) isOverdue(image *metadata.Image, s *metadata.Seal) bool {
+	if v.seals[s.Sources[0]].attempt != s.Attempt || mutant.On(mutant.SealNeverEnds) {
+		return false // The view predates the seal.
+	}
+	ledAt, partitions := ticks(0), 0
+	for _, id := range s.Sources {
+		g := image.ReplicaGroup(id)
+		for _, node := range g.Nodes() {
+			if !v.IsAlive(node) && v.memberState(node, id).Sealed == nil {
+				return true
+			}
+		}
+		ledAt, partitions = max(ledAt, v.seals[id].ledAt), partitions+g.Partitions
+	}
+	return v.madeAt >= ledAt+agreeTicks+ticks(partitions/partitionsPerTick)
+}
+
+// GroupOf returns the Raft group of a partition that exists in t. If t is from an image on the
+// other side of a regroup, it returns the Raft group that the partition has in the view.
+func (v *View) GroupOf(t *metadata.Topic, index int32) metadata.ReplicaGroupID {
+	id := t.Partitions[index].Group
+	if v.Image.ReplicaGroup(id) == nil {
+		if own := v.Image.TopicByID(t.ID); own != nil && int(index) < len(own.Partitions) {
+			return own.Partitions[index].Group
+		}
+	}
+	return id
 }
 
 // checkOutcome returns an error if the regroup of the sealed sources would make too many groups.

@@ -71,6 +71,8 @@ type MemberState struct {
 	// CaughtUp and Removed are the fields of the same names in a leader's raftgroup.Status.
 	CaughtUp []metadata.Member `json:"CaughtUp,omitempty"`
 	Removed  []metadata.Member `json:"Removed,omitempty"`
+	// Sealed is the report of a sealed member. Such a member gives neither Term nor Leader.
+	Sealed *SealReport `json:"Sealed,omitempty"`
 	// AwaitsVoters are the brokers that must respond before this member votes again.
 	AwaitsVoters []int32 `json:"AwaitsVoters,omitempty"`
 	// CommitsNothing is set by a leader that has committed no outstanding entry for commitTimeout.
@@ -210,6 +212,7 @@ func (b *Broker) localStatus() *brokerStatus {
 		}
 		state.AwaitsVoters = nodesOf(s.AwaitsVoters)
 		b.addLeaderState(&state, &s)
+		b.addSealState(&state, &s)
 		n.Groups = append(n.Groups, state)
 	})
 	if b.hangs() {

@@ -65,3 +65,14 @@ func IncarnationOf(dir string) metadata.DiskIncarnation {
 	incarnation, _ := strconv.ParseUint(suffix, 10, 32) // The result is 0 without a number.
 	return metadata.DiskIncarnation(incarnation)
 }
+
+// Incarnations maps each of the directory names, without its suffix, to the highest incarnation
+// that it occurs with.
+func Incarnations(names []string) map[string]metadata.DiskIncarnation {
+	found := make(map[string]metadata.DiskIncarnation, len(names))
+	for _, name := range names {
+		stem := WithoutIncarnation(name)
+		found[stem] = max(found[stem], IncarnationOf(name))
+	}
+	return found
+}

@@ -37,7 +37,7 @@ func (v *dirVerification) planBroker(expected *layout, present []string) ([]veri
 		path := fsys.PathJoin(v.o.DataDir, datadir.Topics, subdir)
 		if _, ok := slices.BinarySearch(present, subdir); !ok {
 			absent[raftgroup.PartitionID(p.meta.Number)] = path
-		} else if !slices.Contains(names, expected.groups[p.meta.Group]) {
+		} else if !expected.hasRaftLog(p.meta.Group, names) {
 			_, err := fsys.Stat(fsys.PathJoin(path, log.RecoveryPointName))
 			lost[p.meta.Group] = lost[p.meta.Group] || err == nil
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -18,6 +19,8 @@ type layout struct {
 	partitions map[string]partitionDir
 	// groups has the directory in datadir.Groups for each of the broker's Raft groups.
 	groups map[metadata.ReplicaGroupID]string
+	// sources has the origin of each Raft group in which the broker is an heir of a regroup.
+	sources map[metadata.ReplicaGroupID]metadata.Origin
 	// deleted has the directories of deleted topics, without an incarnation suffix.
 	deleted map[string]bool
 }
@@ -55,15 +58,50 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 			f.deleted[datadir.PartitionDir(t.ID, int32(i))] = true
 		}
 	}
+	// The callers list the same directory, and report if that fails.
+	names, _ := fsys.List(fsys.PathJoin(dataDir, datadir.Topics))
+	present := datadir.Incarnations(names)
+	f.sources = sourcesOf(image, self)
 	for _, t := range image.Topics() {
 		for i := range t.Partitions {
-			if incarnation, ok := suffixes[t.Partitions[i].Group]; ok || !image.IsCluster() {
-				subdir := datadir.WithIncarnation(datadir.PartitionDir(t.ID, int32(i)), incarnation)
+			id, stem := t.Partitions[i].Group, datadir.PartitionDir(t.ID, int32(i))
+			incarnation, ok := suffixes[id]
+			if found, exists := present[stem]; exists && len(f.sources[id]) > 0 {
+				incarnation = found // A regroup does not rename directories.
+			}
+			if ok || !image.IsCluster() {
+				subdir := datadir.WithIncarnation(stem, incarnation)
 				f.partitions[subdir] = partitionDir{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i]}
 			}
 		}
 	}
 	return f, nil
+}
+
+// sourcesOf returns the origins of the Raft groups whose partitions a broker has taken over in a
+// regroup.
+func sourcesOf(
+	image *metadata.Image, self datadir.Identity,
+) map[metadata.ReplicaGroupID]metadata.Origin {
+	sources := map[metadata.ReplicaGroupID]metadata.Origin{}
+	for _, g := range image.ReplicaGroups() {
+		if m, ok := g.ReplicaOn(self.Node); ok && slices.Contains(g.Origin.Heirs(), m) {
+			sources[g.ID] = g.Origin
+		}
+	}
+	return sources
+}
+
+// hasRaftLog reports whether names, the directories in datadir.Groups, include the Raft log of a
+// group or those of the former groups from which the broker will create it.
+func (f *layout) hasRaftLog(id metadata.ReplicaGroupID, names []string) bool {
+	isMissing := func(s metadata.Source) bool {
+		return !slices.ContainsFunc(names, func(name string) bool {
+			return datadir.WithoutIncarnation(name) == fmt.Sprint(s.Group)
+		})
+	}
+	return slices.Contains(names, f.groups[id]) ||
+		len(f.sources[id]) > 0 && !slices.ContainsFunc(f.sources[id], isMissing)
 }
 
 // suffixesOf maps each of a broker's Raft groups to the incarnation suffix of its directories, or

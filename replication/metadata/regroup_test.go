@@ -42,7 +42,7 @@ func groupsOfTopic(m *Image, name string) (groups []ReplicaGroupID) {
 	return groups
 }
 
-func TestARegroupDividesThePartitionsAmongNewGroups(t *testing.T) {
+func TestARegroupDividesThePartitions(t *testing.T) {
 	before := imageToRegroup(t)
 	parts := []Part{{Partitions: []PartitionNumber{5}}, {Partitions: []PartitionNumber{2, 4}, IsTemporary: true}}
 	sealed := afterProposal(t, before, sealOf(parts, 1, 2),

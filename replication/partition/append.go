@@ -77,7 +77,7 @@ func (p *Partition) Append(
 	// resources are released.
 	defer p.node.Validator.Charge(ctx, &st.limits, p.ended)
 	if st.readsRecords() {
-		defer p.siblings.begin()()
+		defer p.siblings().begin()()
 	}
 	if err := p.checkRecords(raw, &st); err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (p *Partition) Append(
 // flow control of its Raft group.
 func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error) {
 	if p.isReplica() {
-		if err := p.group.AwaitRoom(ctx); err != nil {
+		if err := p.group().AwaitRoom(ctx); err != nil {
 			return nil, err
 		}
 	}

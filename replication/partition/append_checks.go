@@ -73,7 +73,7 @@ func (p *Partition) checkHeader(b batch.Batch, st *appendState) error {
 
 // checkInSync returns an error, with Kafka's message, if the ISR is too small.
 func (p *Partition) checkInSync(cfg *metadata.TopicConfig) error {
-	s := p.group.Status()
+	s := p.group().Status()
 	if !s.Leads || min(int(cfg.MinInsyncReplicas), len(s.Voters)) <= len(s.InSync) {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (p *Partition) scanRecords(
 	if err != nil {
 		return sum, nil, err
 	}
-	if sum.Cancels > 0 || sum.ScheduleIDs > 0 && (sum.Recurring > 0 || p.siblings.all() != nil) {
+	if sum.Cancels > 0 || sum.ScheduleIDs > 0 && (sum.Recurring > 0 || p.siblings().all() != nil) {
 		again := r
 		st.scheduleIDs, err = recordid.OfRecords(&again, st.cfg, sum.Recurring > 0)
 	}

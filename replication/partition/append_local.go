@@ -149,7 +149,7 @@ func (s sink) append(
 		}
 	}
 	if p.isReplica() && !p.node.Manual && kind == progress.PartitionLog {
-		_ = p.group.AwaitRoom(context.Background()) // returns at the latest when the leadership ends
+		_ = p.group().AwaitRoom(context.Background()) // returns at the latest when the leadership ends
 	}
 	p.mu.Lock()
 	if err := p.checkWritableLocked(); err != nil {

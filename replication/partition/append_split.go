@@ -209,7 +209,7 @@ func (p *Partition) buildPlainPart(
 	}
 	if part.messageIDs != nil {
 		// Append still holds the ID locks of the whole batch.
-		if err := p.lookUpInSiblings(ctx, b.ProducerID(), &part, p.siblings.all()); err != nil {
+		if err := p.lookUpInSiblings(ctx, b.ProducerID(), &part, p.siblings().all()); err != nil {
 			return err
 		}
 		found, err := p.lookUpRemote(ctx, b, &part, recordid.IgnoreLocks)

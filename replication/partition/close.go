@@ -103,12 +103,11 @@ func (p *Partition) goOffline(err error) {
 	// Report to the Raft group before closing. Once this partition is closed, the topic's other
 	// partitions stop propagating cancellations to it and treat them as complete. That state must not
 	// be replicated to the other members, whose intact replicas still need the cancellations.
-	if mutant.On(mutant.BrokenMarked) {
-		defer p.report(err)
-	} else {
+	if !mutant.On(mutant.BrokenMarked) {
 		p.report(err)
 	}
 	p.fail(offline)
+	p.report(err) // A regroup may have replaced the Raft group meanwhile.
 	p.node.OnOffline(p)
 }
 

@@ -60,7 +60,7 @@ func (p *Partition) inSnapshotTransfer() bool {
 	if !p.isReplica() {
 		return false
 	}
-	s := p.group.Status()
+	s := p.group().Status()
 	// Member conditions are ordered by severity. This matches Copying (receiving a snapshot transfer)
 	// and all worse conditions.
 	return s.IsSource || s.Condition >= raftgroup.Copying

@@ -97,7 +97,7 @@ func (p *Partition) appendError(err error) error {
 // the leader.
 func (p *Partition) report(err error) {
 	if p.isReplica() {
-		p.group.Report(err)
+		p.group().Report(err)
 	}
 }
 

@@ -118,12 +118,13 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 // readAsFollower serves a client that prefers this replica to the leader. A client that is ahead of
 // the replica gets a retriable error, because "out of range" would make it reset its position.
 func (p *Partition) readAsFollower(dst []byte, r FetchRead) ([]byte, FetchState, error) {
-	rebuildSeq, s := p.rebuildSeq.Load(), p.group.Status()
+	rebuildSeq, s := p.rebuildSeq.Load(), p.group().Status()
 	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: batch.LeaderEpoch(s.Term)}
 	state.HighWatermark = p.HighWatermark()
 	state.LastStable = min(p.LastStable(), state.HighWatermark)
 	check := func() error {
-		if rebuildSeq%2 != 0 || p.rebuildSeq.Load() != rebuildSeq || p.resigned.Load() {
+		if rebuildSeq%2 != 0 || p.rebuildSeq.Load() != rebuildSeq || p.resigned.Load() ||
+			s.Seal.Attempt != 0 { // The term of a sealed member must not reach clients.
 			return p.notLeader()
 		}
 		return p.checkOpen()

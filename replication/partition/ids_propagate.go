@@ -215,9 +215,10 @@ func (p *Partition) finishPropagation(
 // committed.
 func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan struct{}) error {
 	// ends may be set despite an error. Wait for those commands before returning the error.
-	ends, sendErr := p.appendToSiblings(propagations)
+	n := p.siblings()
+	ends, sendErr := p.appendToSiblings(n, propagations)
 	sendErr = cmp.Or(sendErr, p.propagateRemote(propagations))
-	others := p.siblings.all()
+	others := n.all()
 	for i, end := range ends {
 		err := others[i].awaitStagingDurable(end, quit)
 		switch {
@@ -235,19 +236,19 @@ func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan st
 // commands in each. It may return offsets together with an error. The caller then retries all
 // commands, which is safe because they are idempotent.
 func (p *Partition) appendToSiblings(
-	propagations []staging.Propagation,
+	n *Siblings, propagations []staging.Propagation,
 ) (ends map[int32]batch.Offset, notOpenErr error) {
 	byPartition := map[int32][]staging.Command{}
 	for _, prop := range propagations {
-		if !p.siblings.isRemote(prop.Partition) {
+		if !n.isRemote(prop.Partition) {
 			byPartition[prop.Partition] = append(byPartition[prop.Partition], prop.Command)
 		}
 	}
-	others := p.siblings.all()
+	others := n.all()
 	ends = map[int32]batch.Offset{}
 	for i, commands := range byPartition {
 		if int(i) < len(others) && others[i] == nil {
-			if err := p.siblings.checkAllOpen(); err != nil {
+			if err := n.checkAllOpen(); err != nil {
 				// Continue with the other partitions, because one of them may be about to deliver.
 				notOpenErr = err
 				continue

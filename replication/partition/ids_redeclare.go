@@ -128,7 +128,7 @@ func (p *Partition) broadcastDeclared(
 		}
 		responses = append(responses, f.Continued)
 	}
-	parts := p.siblings.all()
+	parts := p.siblings().all()
 	if parts == nil {
 		parts = []*Partition{p}
 	}

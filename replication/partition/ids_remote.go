@@ -51,17 +51,17 @@ func (n *Siblings) isRemote(index int32) bool {
 // Raft groups. After a lock conflict it unlocks, waits for the other batch and retries. No ID
 // remains locked after an error.
 func (p *Partition) lockAndLookUpRemote(
-	ctx context.Context, b batch.Batch, st *appendState, all []recordid.Key,
+	ctx context.Context, b batch.Batch, st *appendState, locks *recordid.Locks, all []recordid.Key,
 ) ([]*recordid.LookupResult, error) {
 	for {
-		if !p.siblings.locks.Lock(ctx, p.index, all, p.ended) {
+		if !locks.Lock(ctx, p.index, all, p.ended) {
 			return nil, p.interruptedError(ctx)
 		}
 		found, err := p.lookUpRemote(ctx, b, st, recordid.CheckLocks)
 		if err == nil {
 			return found, nil
 		}
-		p.siblings.locks.Unlock(all)
+		locks.Unlock(all)
 		if errors.Is(err, recordid.ErrBusy) {
 			_, err = p.lookUpRemote(ctx, b, st, recordid.WaitOnly)
 		}
@@ -88,7 +88,7 @@ func (p *Partition) lookUpRemote(
 func (p *Partition) sendLookup(
 	ctx context.Context, l *recordid.Lookup,
 ) ([]*recordid.LookupResult, error) {
-	remote := p.siblings.remote.Load()
+	remote := p.siblings().remote.Load()
 	if remote == nil {
 		return nil, nil
 	}
@@ -150,11 +150,13 @@ func (n *Siblings) HandleLookup(
 	// the leadership before the result is returned.
 	first := parts[i].InEpoch(parts[i].LeaderEpoch())
 	for _, p := range parts {
-		if p != nil && p.checkServing(first.epoch) != nil {
+		// After a regroup the partition may lead again, but with other locks than those of n.
+		if p != nil && (p.checkServing(first.epoch) != nil ||
+			p.siblings() != n && !mutant.On(mutant.RetiredLocksUsed)) {
 			return nil, p.notLeader()
 		}
 	}
-	readIndex := first.p.group.ReadIndex()
+	readIndex := first.p.group().ReadIndex()
 	if l.Declared != nil {
 		continued, err := respondToDeclared(ctx, parts, l.Declared)
 		if err != nil {
@@ -218,7 +220,7 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 func (p *Partition) propagateRemote(propagations []staging.Propagation) error {
 	byPartition := map[int32][]staging.Command{}
 	for _, prop := range propagations {
-		if p.siblings.isRemote(prop.Partition) {
+		if p.siblings().isRemote(prop.Partition) {
 			byPartition[prop.Partition] = append(byPartition[prop.Partition], prop.Command)
 		}
 	}
@@ -236,12 +238,12 @@ func (p *Partition) propagateRemote(propagations []staging.Propagation) error {
 		}()
 	}
 	epoch := p.LeaderEpoch()
-	err := (*p.siblings.remote.Load()).ApplyRemote(ctx, byPartition)
+	err := (*p.siblings().remote.Load()).ApplyRemote(ctx, byPartition)
 	return cmp.Or(p.checkLeader(epoch), p.remoteError(err))
 }
 
 func (p *Partition) releaseRemote(producer batch.ProducerID, at staging.SupersededRef) error {
-	return p.remoteError((*p.siblings.remote.Load()).Release(producer, at))
+	return p.remoteError((*p.siblings().remote.Load()).Release(producer, at))
 }
 
 // remoteError turns any error from another Raft group into a transient error.

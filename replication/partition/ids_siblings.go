@@ -31,13 +31,13 @@ func (p *Partition) lockAndLookUp(
 		return release, nil
 	}
 	var remote []*recordid.LookupResult
-	if p.siblings.all() != nil {
-		if remote, err = p.lockAndLookUpRemote(ctx, b, st, all); err != nil {
+	if n := p.siblings(); n.all() != nil {
+		if remote, err = p.lockAndLookUpRemote(ctx, b, st, n.locks, all); err != nil {
 			return release, err
 		}
-		release = func() { p.siblings.locks.Unlock(all) }
+		release = func() { n.locks.Unlock(all) }
 		// Load the partitions again, because some may have been added during the wait for the locks.
-		err = p.lookUpInSiblings(ctx, b.ProducerID(), st, p.siblings.all())
+		err = p.lookUpInSiblings(ctx, b.ProducerID(), st, p.siblings().all())
 	}
 	if st.txnStaged {
 		p.findIDsInTxn(b, &st.scheduleIDs)
@@ -79,7 +79,7 @@ func (st *appendState) allIDs() []recordid.Key {
 func (p *Partition) lookUpInSiblings(
 	ctx context.Context, producer batch.ProducerID, st *appendState, others []*Partition,
 ) error {
-	return p.siblings.lookUp(ctx, producer, st, others, p)
+	return p.siblings().lookUp(ctx, producer, st, others, p)
 }
 
 // lookUp looks up the IDs of a batch in all of others except p. p is nil if the request comes from

@@ -53,9 +53,11 @@ func (s *Spec) reportRead(ahead, done int) {
 func Open(node *Node, spec Spec) (*Partition, error) {
 	p := &Partition{
 		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number,
-		dir: spec.Dir, node: node, ended: make(chan struct{}), siblings: spec.Siblings,
+		dir: spec.Dir, node: node, ended: make(chan struct{}),
 		declaring: make(chan struct{}, 1),
-		group:     spec.Group,
+	}
+	if p.SetSiblings(spec.Siblings); spec.Group != nil {
+		p.SetGroup(spec.Group)
 	}
 	p.epoch.Store(int32(spec.Meta.LeaderEpoch))
 	p.isLeader.Store(!p.isReplica())

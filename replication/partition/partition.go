@@ -32,11 +32,13 @@ type Partition struct {
 	topic  string
 	index  int32
 	number metadata.PartitionNumber
-	// siblings reaches the topic's other partitions.
-	siblings *Siblings
-	dir      string
-	node     *Node
-	group    RaftGroup // nil on a single node
+	dir    string
+	node   *Node
+
+	// topicSiblings reaches the topic's other partitions. raftGroup is nil on a single node. A regroup
+	// replaces both between two leader epochs.
+	topicSiblings atomic.Pointer[Siblings]
+	raftGroup     atomic.Pointer[RaftGroup]
 
 	// epoch is the leader epoch. On a single node it rises with each start. In a Raft group it is the
 	// epoch in which this node last led. epoch and isLeader are written under mu.
@@ -132,6 +134,19 @@ type stagingState struct {
 	commandSlots chan struct{} // a semaphore of size commandsMax
 	started      sync.Once
 }
+
+// siblings returns the current Siblings. An operation that uses them in several steps must keep the
+// result, because it may outlast its leader epoch.
+func (p *Partition) siblings() *Siblings { return p.topicSiblings.Load() }
+
+// SetSiblings replaces the partition's Siblings. They may change only while it does not lead.
+func (p *Partition) SetSiblings(n *Siblings) { p.topicSiblings.Store(n) }
+
+func (p *Partition) group() RaftGroup { return *p.raftGroup.Load() }
+
+// SetGroup gives a replica that does not lead to another Raft group. The previous one must be
+// closed.
+func (p *Partition) SetGroup(g RaftGroup) { p.raftGroup.Store(&g) }
 
 // Name returns "topic-index", for errors and log lines.
 func (p *Partition) Name() string { return fmt.Sprintf("%s-%d", p.topic, p.index) }

@@ -58,10 +58,13 @@ func (r Probe) ReleaseNext(id batch.ProducerID) error {
 }
 
 // IDLocks returns the topic's record ID locks.
-func (r Probe) IDLocks() *recordid.Locks { return r.p.siblings.locks }
+func (r Probe) IDLocks() *recordid.Locks { return r.p.siblings().locks }
+
+// Siblings returns the partition's current Siblings.
+func (r Probe) Siblings() *Siblings { return r.p.siblings() }
 
 // BeginBatch simulates a batch in flight until end is called.
-func (r Probe) BeginBatch() (end func()) { return r.p.siblings.begin() }
+func (r Probe) BeginBatch() (end func()) { return r.p.siblings().begin() }
 
 // ResetPropagation marks all batches as unpropagated, as after a restart at which the propagation
 // failed.

@@ -36,7 +36,7 @@ type boundsState struct {
 
 // isReplica reports whether the partition belongs to a Raft group, which then advances its high
 // watermarks.
-func (p *Partition) isReplica() bool { return p.group != nil }
+func (p *Partition) isReplica() bool { return p.raftGroup.Load() != nil }
 
 func (p *Partition) id() raftgroup.PartitionID { return raftgroup.PartitionID(p.number) }
 
@@ -60,7 +60,7 @@ func (l Leadership) Confirm(ctx context.Context) error {
 	if !l.p.isReplica() {
 		return nil
 	}
-	return l.await(ctx, l.p.group.ReadIndex())
+	return l.await(ctx, l.p.group().ReadIndex())
 }
 
 func (l Leadership) await(ctx context.Context, c *raftgroup.ReadIndex) error {
@@ -157,7 +157,7 @@ func (p *Partition) Lead() {
 	// The previous leader may have failed before it sampled the append time of its last batches.
 	p.sampleAppendTimeLocked(p.log.End())
 	if p.mu.bounds.committed.HasUnpropagated {
-		p.group.NotifyAppended(p.id(), 0)
+		p.group().NotifyAppended(p.id(), 0)
 	}
 }
 
@@ -176,7 +176,7 @@ func (p *Partition) ResumePropagation() error {
 		return nil
 	}
 	p.node.RequestPropagation(p)
-	_, err := p.appendToSiblings(propagations)
+	_, err := p.appendToSiblings(p.siblings(), propagations)
 	return err
 }
 
@@ -327,7 +327,7 @@ func (p *Partition) proposeBounds(epoch batch.LeaderEpoch, change func(b *bounds
 // publishBoundsLocked asks the Raft group for a new entry, which will carry the current bounds.
 func (p *Partition) publishBoundsLocked() {
 	if p.isReplica() && p.isLeader.Load() {
-		p.group.NotifyAppended(p.id(), 0)
+		p.group().NotifyAppended(p.id(), 0)
 	}
 }
 

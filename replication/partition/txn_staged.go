@@ -83,7 +83,7 @@ func (p *Partition) releaseWhile(
 // either another goroutine has already released the batch, or the clock epoch or leader epoch has
 // changed. The caller then looks up the next unreleased batch again.
 func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
-	defer p.siblings.begin()()
+	defer p.siblings().begin()()
 	epoch := p.LeaderEpoch()
 	now, clockEpoch := p.node.Clock.Stamp()
 	r, unlock, err := p.prepareRelease(base, staging.Commit{
@@ -131,7 +131,7 @@ func (p *Partition) prepareRelease(
 	if err != nil {
 		return r, nil, p.readError(err)
 	}
-	others := p.siblings.all()
+	others := p.siblings().all()
 	if others == nil && !r.info.Recurs || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
 	}
@@ -276,7 +276,7 @@ func (p *Partition) recoverUnreleased(l *log.Log) error {
 // findIDsInTxn sets n.InTxn to the partitions in which the batch's transaction has already used the
 // batch's schedule IDs.
 func (p *Partition) findIDsInTxn(b batch.Batch, n *recordid.Batch) {
-	parts := p.siblings.all()
+	parts := p.siblings().all()
 	if parts == nil {
 		parts = []*Partition{p}
 	}
@@ -328,16 +328,17 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 	if err != nil {
 		return p.readError(err)
 	}
-	others := p.siblings.all()
+	n := p.siblings()
+	others := n.all()
 	for _, e := range earlier {
-		if p.siblings.isRemote(e.Partition) {
+		if n.isRemote(e.Partition) {
 			if err := p.releaseRemote(stored.ProducerID(), e); err != nil {
 				return err
 			}
 			continue
 		}
 		if int(e.Partition) >= len(others) || others[e.Partition] == nil {
-			if err := p.siblings.checkAllOpen(); err != nil {
+			if err := n.checkAllOpen(); err != nil {
 				return err
 			}
 			p.warnUnreachable(e.Partition, errNotOpened)

@@ -37,7 +37,7 @@ func (p *Partition) appendedLocked(
 ) (reached []progress.QueuedAck) {
 	p.countTailLocked(bytes)
 	if p.isReplica() {
-		p.group.NotifyAppended(p.id(), bytes)
+		p.group().NotifyAppended(p.id(), bytes)
 	}
 	if kind == progress.PartitionLog {
 		p.mu.sizes.Push(end, bytes)
@@ -79,7 +79,7 @@ func (p *Partition) queueAckLocked(
 // onFlushed is called by the group commit when a log is durable up to end.
 func (p *Partition) onFlushed(kind progress.LogKind, end batch.Offset) {
 	if p.isReplica() {
-		p.group.Flushed()
+		p.group().Flushed()
 		return
 	}
 	p.mu.Lock()

@@ -70,13 +70,19 @@ func (g *Group) createStale() error {
 	g.marks.resetTo(initialSnapshot(nil))
 	// As during a snapshot transfer, the partitions hold records that no mark covers.
 	g.health.fault, g.copying = StaleDisk, lostLogCopying
+	if err := g.flushFirstRecord(); err != nil {
+		return err
+	}
+	return g.restartRaft()
+}
+
+// flushFirstRecord writes the header and the base snapshot, and waits until they are durable.
+func (g *Group) flushFirstRecord() error {
 	r := g.newRecord()
 	r.base = g.marks.base
 	if _, err := g.raftLog.write(r); err != nil {
 		return err
 	}
-	if _, err := g.raftLog.Flush(); err != nil {
-		return err
-	}
-	return g.restartRaft()
+	_, err := g.raftLog.Flush()
+	return err
 }

@@ -68,6 +68,7 @@
 //   - Messages: message.go, wire.go, validate.go.
 //   - Disk faults: health.go, startup_barrier.go, restored.go, torn_*.go, corrupt_log.go,
 //     tiebreaker.go.
+//   - Splits and merges: regroup.go.
 //   - Forced recovery: summary.go, force.go.
 //
 // DESIGN.md explains the write order, the crash cases and the safety rules. FORMAT.md specifies the

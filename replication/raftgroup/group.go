@@ -81,6 +81,8 @@ type Group struct {
 	copying Index
 	fetch   *fetch
 	pacing  pacing
+
+	regroup regroupState
 }
 
 // Status is a point-in-time description of a member.
@@ -121,6 +123,7 @@ type Status struct {
 	// WrongEpoch is set if startup has found this member corrupt because of a leader epoch. A scrub
 	// of the log cannot find that corruption.
 	WrongEpoch *WrongEpochError
+	Seal       SealStatus
 }
 
 // Status returns the status as of the last Advance. Its slices must not be modified.
@@ -137,6 +140,7 @@ func (g *Group) publish() {
 		Leads: g.leader.leads, Applied: applied.index, Last: g.marks.last(),
 		Voters: applied.voters(), Learners: applied.learners(), Changing: applied.isJoint(),
 		InSync: g.leader.inSync, IsDispensable: g.isDispensable(), WrongEpoch: g.health.wrongEpoch,
+		Seal: g.sealStatus(),
 	}
 	status.CaughtUp, status.Removed = g.leader.members.caughtUp, g.leader.members.removed
 	if status.Term != g.durableVote.term && !mutant.On(mutant.TermPublishedEarly) {
@@ -244,7 +248,9 @@ func (g *Group) processInput() error {
 func (g *Group) handleCommands(in *input) error {
 	if in.desired != nil {
 		g.desired = in.desired
+		g.setSeal(in.desired.seal)
 	}
+	g.greetHeirs()
 	if in.notServing != nil {
 		if g.health.isNotServing = *in.notServing; g.health.isNotServing && g.isLeader() {
 			g.transferToAny(g.successors(g.o.ID))

@@ -69,6 +69,7 @@ func (g *Group) isEstablished() bool {
 // when that is safe, and proposes membership changes and marks.
 func (g *Group) lead() error {
 	g.checkLeadership()
+	g.resignIfSealed()
 	term, c := Term(g.raft.BasicStatus().GetTerm()), g.condition()
 	if !g.isLeader() {
 		return nil
@@ -77,7 +78,7 @@ func (g *Group) lead() error {
 		g.leader.elected, g.leader.progressAt, g.leader.nextTransferAt = term, g.now, 0
 	}
 	switch {
-	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockSkewed:
+	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockSkewed && !g.isSealed():
 		// This member lacks data (Copying or worse), or its partitions have resigned and need a new term
 		// to lead again. In the second case it may win the next election.
 		return g.stepDown()
@@ -91,6 +92,7 @@ func (g *Group) lead() error {
 		return g.stepDown()
 	case !g.isEstablished():
 		return nil
+	case g.isSealed() && (g.leader.term == term || !mutant.On(mutant.SealedLeads)):
 	case !g.leader.leads && c != ClockSkewed && g.replicas.areTruncated() &&
 		len(g.replicas.commits) == 0 &&
 		g.hasIntactQuorum(term):
@@ -108,7 +110,11 @@ func (g *Group) stepDown() error {
 	if !g.isIdle() {
 		return nil
 	}
-	return g.restartRaft()
+	err := g.restartRaft()
+	if err == nil {
+		g.campaignAfterSeal()
+	}
+	return err
 }
 
 func (g *Group) beginLeading(term Term) error {

@@ -30,6 +30,8 @@ type Membership struct {
 	// lower ID is removed unless it is a voter or learner here. A member with a higher ID shows that
 	// the Membership is outdated. With 0, only Options.Replaces allows a removal.
 	IssuedBelow MemberID
+	// Seal, if not 0, keeps the partitions from leading. Status.Seal reports the result.
+	Seal Attempt
 }
 
 // membership is a Membership in the form that the Raft goroutine uses.
@@ -38,6 +40,7 @@ type membership struct {
 	ranks            []MemberID // the voters in order of leader preference, drained ones last
 	leaving, drained []MemberID
 	issuedBelow      MemberID
+	seal             Attempt
 	// matchedBy caches the configuration that was last found to match.
 	matchedBy *pb.ConfState
 }
@@ -48,7 +51,7 @@ func newMembership(m Membership) *membership {
 		voters:   slices.Compact(slices.Sorted(slices.Values(m.Voters))),
 		learners: without(slices.Compact(slices.Sorted(slices.Values(m.Learners))), m.Voters),
 		ranks:    append(preferred, without(m.Voters, preferred)...),
-		leaving:  m.Leaving, drained: m.Drained, issuedBelow: m.IssuedBelow,
+		leaving:  m.Leaving, drained: m.Drained, issuedBelow: m.IssuedBelow, seal: m.Seal,
 	}
 }
 

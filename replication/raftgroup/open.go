@@ -38,7 +38,7 @@ func Open(o Options) (*Group, error) {
 
 func openIntact(o Options) (*Group, error) {
 	// Check before creating the directory, which would make a single node's disk look like a member's.
-	if _, err := o.Log.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := o.Log.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) && o.Inherits == nil {
 		if err := checkNewMember(&o); err != nil {
 			return nil, fmt.Errorf("create the replica group in %s: %w", o.Dir, err)
 		}
@@ -49,6 +49,7 @@ func openIntact(o Options) (*Group, error) {
 // open opens the Raft log and calls load to initialize the member from it.
 func open(o Options, load func(g *Group) error) (*Group, error) {
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
+	g.regroup.seal = o.Seal
 	g.marks.sendBudget, g.tiebreak.allowedAt = g.sendBudget, silenceTicks
 	g.mailbox.wake = make(chan struct{}, 1)
 	g.mailbox.mu.appended = map[PartitionID]struct{}{}
@@ -73,6 +74,9 @@ func (g *Group) recover() error {
 	f, err := g.raftLog.read()
 	if err != nil {
 		return err
+	}
+	if f.base == nil && g.o.Inherits != nil {
+		return g.inherit()
 	}
 	if f.base == nil {
 		return g.create()

@@ -68,6 +68,10 @@ type Options struct {
 	// AdoptsAt, if not 0, makes a sole initial voter treat the existing records of its partitions as
 	// committed. It is the first term, and must exceed all leader epochs in those partitions.
 	AdoptsAt Term
+	// Inherits, if not nil, makes an initial voter continue the partitions of former Raft groups.
+	Inherits *Inheritance
+	// Seal applies until the first SetMembership.
+	Seal Attempt
 	// PreferLeaders makes the order of the voters in SetMembership the order of leader preference.
 	PreferLeaders bool
 	// PrepareTransfer, if not nil, is called repeatedly before a planned transfer of leadership: to

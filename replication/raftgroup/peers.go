@@ -97,6 +97,7 @@ func (g *Group) handleHello(from MemberID, h *Hello) {
 		g.send(from, &RemovalNotice{})
 	}
 	g.askBeforeFirstVote(from)
+	g.handleGreeting(from)
 }
 
 // clockVerdict is the result of comparing the local clock with those of the peers.

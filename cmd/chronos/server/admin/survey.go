@@ -115,7 +115,7 @@ func (c *Client) byLeader(all []partitionID) map[int32][]partitionID {
 	for _, p := range all {
 		if leader := view.LeaderOf(p.topic, p.index).Node; leader != cluster.NoNode {
 			led[leader] = append(led[leader], p)
-		} else if group := view.Image.ReplicaGroup(p.topic.Partitions[p.index].Group); group != nil {
+		} else if group := view.Image.ReplicaGroup(view.GroupOf(p.topic, p.index)); group != nil {
 			for _, node := range group.Nodes() {
 				if !view.IsAlive(node) {
 					c.giveUp(node)

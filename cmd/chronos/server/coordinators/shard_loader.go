@@ -130,7 +130,7 @@ func (s *shardSet) awaits(v *cluster.View) bool {
 		if err != nil {
 			continue // This broker has no replica, so it cannot lead.
 		}
-		group := topic.Partitions[i].Group
+		group := v.GroupOf(topic, i)
 		if p.IsLeader() || v.Leadership(group).Node == v.Self || v.IsElecting(group) {
 			return true
 		}

@@ -108,7 +108,7 @@ func OffsetsOf(replicas *replication.Manager) []TopicOffsets {
 		for index := range t.Partitions {
 			r := &all[i].partitions[index]
 			if view != nil {
-				r.setReplication(view, t.Partitions[index].Group)
+				r.setReplication(view, view.GroupOf(t, int32(index)))
 			}
 			p, err := replicas.Partition(t.ID, int32(index))
 			if err != nil {

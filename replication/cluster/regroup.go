@@ -1,0 +1,170 @@
+package cluster
+
+import (
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/scrub"
+)
+
+// This file has a broker's part in a regroup, which splits or merges Raft groups. The former groups
+// are its sources. The first members of the new groups are the heirs: each takes over the
+// partitions on its disk where they are. seal.go has the controller's decisions.
+
+// attemptIn returns the seal of a Raft group in image, or 0.
+func attemptIn(image *metadata.Image, id metadata.ReplicaGroupID) raftgroup.Attempt {
+	if s := image.SealOf(id); s != nil {
+		return raftgroup.Attempt(s.Attempt)
+	}
+	return 0
+}
+
+// addSealState replaces the term and leader of a sealed member with its report. The member's
+// elections go on, and clients must not see a higher term than the new Raft groups start with.
+func (b *Broker) addSealState(state *MemberState, s *raftgroup.Status) {
+	if s.Seal.Attempt == 0 {
+		return
+	}
+	if !mutant.On(mutant.SealedTermShown) {
+		state.Term, state.Leader = 0, NoNode
+	}
+	m := b.Member(state.Group)
+	if s.Seal.Last.Index > 0 && m != nil && (!m.hasFailed.Load() || len(m.offlinePartitions()) == 0) {
+		state.Sealed = &SealReport{
+			Attempt: metadata.Version(s.Seal.Attempt), Term: int32(s.Seal.Last.Term),
+			Index: int64(s.Seal.Last.Index), IsLeader: s.Seal.IsLeader,
+		}
+	}
+}
+
+// finishSeals ends the seals whose members have agreed or have run out of time. An error is retried
+// with the next view.
+func (b *Broker) finishSeals() {
+	if len(b.View().endSeals(b.store.Image())) == 0 {
+		return
+	}
+	var before *metadata.Image
+	after, err := b.Change(b.ctx, func(image *metadata.Image) ([]metadata.Command, error) {
+		before = image
+		return b.View().endSeals(image), nil
+	})
+	if err != nil {
+		return
+	}
+	for _, s := range before.Seals() {
+		switch id := s.Sources[0]; {
+		case after.ReplicaGroup(id) == nil:
+			b.o.Logger.Info("split or merged replica groups", zap.Any("groups", s.Sources))
+		case !after.IsSealed(id):
+			b.o.Logger.Warn("gave up splitting or merging replica groups, because not all their members "+
+				"responded in time; the groups accept writes again", zap.Any("groups", s.Sources))
+		}
+	}
+}
+
+// IsHeir reports whether the member has taken over the partitions of a regroup. Their directories
+// keep the names that they had in the former Raft groups.
+func (m *Member) IsHeir() bool { return len(m.origin) > 0 }
+
+// Succeeds reports whether the member takes over the open partitions of old.
+func (m *Member) Succeeds(old *Member) bool {
+	return slices.ContainsFunc(m.origin, func(s metadata.Source) bool {
+		return s.Group == old.id && slices.Contains(s.Members, old.self)
+	})
+}
+
+// claimPartitions makes the partitions that an heir has taken over use its Raft group, which must
+// be open. Until then they report their failures to a closed member, so it repeats those reports.
+func (m *Member) claimPartitions() {
+	for _, id := range m.Partitions() {
+		p := m.partition(id)
+		if p.SetGroup(m); p.Offline() != nil {
+			m.Report(p.Offline())
+		}
+	}
+}
+
+// keepLegacy remembers the Raft log of a member that has been closed, so that its heirs need not
+// read it from the disk.
+func (b *Broker) keepLegacy(m *Member) {
+	if g := m.Group(); g != nil {
+		b.reconciling.legacies[m.id] = g.Legacy()
+	}
+}
+
+// addInheritance completes the options of a member for regroups.
+func (b *Broker) addInheritance(o *raftgroup.Options, m *Member, image *metadata.Image) {
+	if o.Seal = attemptIn(image, m.id); !m.IsHeir() {
+		return
+	}
+	o.InitialVoters, o.AdoptsAt = memberIDs(m.origin.Heirs()), 0
+	o.Inherits = &raftgroup.Inheritance{
+		Term:    raftgroup.Term(m.origin.Term()),
+		Sources: func() ([]raftgroup.Source, error) { return b.localSources(m.origin) },
+	}
+}
+
+// localSources returns this broker's member of each source.
+func (b *Broker) localSources(origin metadata.Origin) (sources []raftgroup.Source, err error) {
+	legacies := b.reconciling.legacies
+	for _, s := range origin {
+		own, _ := (&metadata.ReplicaGroup{Members: s.Members}).MemberOn(b.o.Node)
+		if legacies[s.Group] == nil {
+			if legacies[s.Group], err = b.readLegacy(s.Group, own); err != nil {
+				return nil, err
+			}
+		}
+		sources = append(sources, raftgroup.Source{
+			Member: memberID(own), Legacy: legacies[s.Group],
+			Last: raftgroup.EntryID{Term: raftgroup.Term(s.Term), Index: raftgroup.Index(s.Index)},
+		})
+	}
+	return sources, nil
+}
+
+func (b *Broker) readLegacy(
+	id metadata.ReplicaGroupID, own metadata.Member,
+) (*raftgroup.Legacy, error) {
+	name := raftLogDir(id, own.Incarnation)
+	if own.Incarnation == b.identity().Incarnation {
+		name = raftLogDir(id, 0)
+	}
+	dir := b.disk.FS.PathJoin(b.disk.Dir, name)
+	failures := b.failuresIn(replicaLog{Stored: log.StoredIn(b.disk.FS, dir)})
+	if slices.ContainsFunc(failures, scrub.ReadFailure.IsPermanent) {
+		return &raftgroup.Legacy{}, nil
+	}
+	return raftgroup.ReadLegacy(dir, raftLogOptions(b.node, name))
+}
+
+func raftLogOptions(n *partition.Node, name string) log.Options {
+	return log.Options{
+		FS: n.FS, Clock: n.Clock, Logger: n.Logger, Journal: n.Journal, Buffers: n.Buffers, Name: name,
+	}
+}
+
+// awaitsHeir reports whether an heir that is not open yet needs the Raft log of a former group.
+func (b *Broker) awaitsHeir(id metadata.ReplicaGroupID) bool {
+	isSource := func(s metadata.Source) bool { return s.Group == id }
+	for _, m := range *b.members.Load() {
+		if m.Group() == nil && slices.ContainsFunc(m.origin, isSource) {
+			return !mutant.On(mutant.LegacyRemovedEarly)
+		}
+	}
+	return false
+}
+
+// dropLegacies frees the memory of the Raft logs that no heir needs.
+func (b *Broker) dropLegacies() {
+	for id := range b.reconciling.legacies {
+		if !b.awaitsHeir(id) {
+			delete(b.reconciling.legacies, id)
+		}
+	}
+}
