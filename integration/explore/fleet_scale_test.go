@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-var largeBrokers = flag.Int("fleet.brokers", 26, "number of brokers in TestALargeFleet, from 7 to 250")
+var largeBrokers = flag.Int("fleet.brokers", 25, "number of brokers in TestALargeFleet, from 7 to 250")
 
 // largeFleet is a scenario with many more brokers than voters of the metadata.
 type largeFleet struct {
