@@ -111,6 +111,8 @@ func TestBadValuesAreRefused(t *testing.T) {
 		{"a", "storage.size=20GB", "size"},
 		{"a", "security.enabled=no", "enabled"},
 		{"a", "config.peers=1@a:1", "controls the flag --peers"},
+		{"a", "config.--weight=1", "without its leading hyphens"},
+		{"a", "config.topic-defaults.retention.ms=1", "must be one value"},
 		{"a", "env[0].name=CHRONOS_NODE_ID", "controls the flag --node-id"},
 		{"a", nodePort + ",config.listeners=x", "controls the flag --listeners"},
 		{"a", `podLabels.app\.kubernetes\.io/name=x`, "remove it from podLabels"},
@@ -127,6 +129,24 @@ func TestBadValuesAreRefused(t *testing.T) {
 		_, err := h.run("helm", "template", c.release, absolute(t, chart), "--set", "image=x", "--set", c.values)
 		if _, message, _ := strings.Cut(fmt.Sprint(err), "\nError:"); !strings.Contains(message, c.want) {
 			t.Errorf("%s with %s: got %v, want %q", c.release, c.values, err, c.want)
+		}
+	}
+}
+
+// Helm reads the numbers of a values file as floats, which a template prints with an exponent.
+func TestConfigBecomesFlags(t *testing.T) {
+	t.Parallel()
+	need(t, "helm")
+	values := absolute(t, "testdata/everything.yaml")
+	out, err := home(t.TempDir()).run("helm", "template", absolute(t, chart), "--values", values)
+	must(t, err)
+	for _, want := range []string{
+		`"--auto-create-topics=false"`, `"--max-request-bytes=10000000"`,
+		`"--topic-defaults=retention.ms=86400000 cleanup.policy=compact,delete"`,
+		"advertised-listeners: external=broker-11.example.com:443",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the manifests lack %s", want)
 		}
 	}
 }

@@ -227,7 +227,8 @@ func (k *kubelet) tend(r *runningPod) error {
 		if failures++; r.probe(readiness) == nil {
 			failures = 0
 		}
-		if isReady := failures == 0 || r.isReady && failures < readiness.FailureThreshold; isReady != r.isReady {
+		isReady := failures == 0 || r.isReady && failures < readiness.FailureThreshold && !r.hasExited()
+		if isReady != r.isReady {
 			err = k.report(r, isReady)
 		}
 	}

@@ -55,7 +55,8 @@ func checkSecureRelease(t *testing.T, p *controlPlane) {
 	r.awaitProgress()
 	r.checkBudget()
 	r.checkRollingUpdate()
-	r.checkScaling()
+	r.checkScaleUp()
+	r.checkScaleDown()
 	r.awaitProgress()
 	for _, l := range r.loads {
 		l.verify()
@@ -247,8 +248,8 @@ func (r *release) checkTurn(next *runningPod) {
 	}
 }
 
-// checkScaling adds a fourth broker, which must restart no pod.
-func (r *release) checkScaling() {
+// checkScaleUp adds a fourth broker, which must restart no pod.
+func (r *release) checkScaleUp() {
 	t, first := r.t, r.pod(0)
 	r.follow("# Add a broker.", "--wait", "")
 	r.awaitReady(4)
@@ -270,8 +271,20 @@ func (r *release) checkScaling() {
 		defer func() { _ = conn.Close() }()
 		return expect(conn.RemoteAddr().String() == added.ip+":9094", "the port leads to %s", conn.RemoteAddr())
 	})
+}
+
+// checkScaleDown gives the fourth broker replicas, and then takes it out of the cluster again.
+func (r *release) checkScaleDown() {
+	t := r.t
+	r.chronos("cluster", "balance", "--yes")
 	if err := r.upgrade("replicas=3"); !strings.Contains(fmt.Sprint(err), "run chronos cluster remove 3 first") {
 		t.Errorf("lowering replicas without a removal: %v", err)
+	}
+	r.chronos("cluster", "remove", "3", "--yes")
+	await(t, "the removed broker's pod is not ready", func() error { return expect(!r.pod(3).isReady, "it is ready") })
+	r.follow("# Delete the last pod.")
+	if s, err := statusAt(r.pod(0)); err != nil || len(s.Brokers) != 3 {
+		t.Errorf("after the removal, the brokers are %v: %v", s.Brokers, err)
 	}
 }
 

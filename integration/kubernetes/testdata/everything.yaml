@@ -3,8 +3,9 @@ imagePullPolicy: Always
 imagePullSecrets: [{name: registry}]
 replicas: 12
 config:
-  num-partitions: 8
-  topic-defaults: {retention.ms: 86400000}
+  max-request-bytes: 10000000
+  auto-create-topics: false
+  topic-defaults: retention.ms=86400000 cleanup.policy=compact,delete
 env: [{name: GOMAXPROCS, value: "4"}]
 security: {tlsSecret: "1", peerSecret: "2", adminSecret: "3"}
 external:

@@ -10,9 +10,10 @@ imagePullSecrets: [] # as [{name: registry}]
 # Before you lower the number, run chronos cluster remove for each broker that goes.
 replicas: 3
 
-# More flags of chronos serve, as {num-partitions: 8, topic-defaults: {retention.ms: 86400000}}.
+# More flags of chronos serve, written as on the command line, such as
+# {num-partitions: 8, topic-defaults: "retention.ms=86400000 cleanup.policy=delete"}.
 config: {}
-# More environment variables. Their values can use $(POD_NAME) and $(CHRONOS_NODE_ID).
+# More environment variables. Their values and those of config can use $(POD_NAME).
 env: []
 
 security:

@@ -16,6 +16,13 @@
 {{- if ne .Values.external.type "None" }}
   {{- $owned = concat $owned (list "listeners" "advertised-listeners") }}
 {{- end }}
+{{- range $flag, $value := .Values.config }}
+  {{- if not (regexMatch "^[a-z][-a-z]*$" $flag) }}
+    {{- fail (printf "config has the key %q: name a flag without its leading hyphens, as in num-partitions" $flag) }}
+  {{- else if has (kindOf $value) (list "map" "slice" "invalid") }}
+    {{- fail (printf "config.%s must be one value: write it as on the command line, as chronos serve --help shows" $flag) }}
+  {{- end }}
+{{- end }}
 {{- $given := keys .Values.config }}
 {{- range .Values.env }}
   {{- if hasPrefix "CHRONOS_" .name }}

@@ -6,13 +6,11 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "chronosdb.labels" . | nindent 4 }}
 data:
-  {{- if eq .Values.external.type "None" }}
-  chronosdb.yaml: | {{- toYaml .Values.config | nindent 4 }}
-  {{- else }}
+  {{- if ne .Values.external.type "None" }}
   {{- /* Kubernetes cannot add a pod's index to a port, so each pod has a file with its address. */}}
   {{- range $id := until (int .Values.replicas) }}
-  {{- $own := dict "advertised-listeners" (print "external=" (include "chronosdb.externalAddr" (list $ $id))) }}
-  {{ $name }}-{{ $id }}.yaml: | {{- toYaml (merge $own $.Values.config) | nindent 4 }}
+  {{ $name }}-{{ $id }}.yaml: |
+    advertised-listeners: external={{ include "chronosdb.externalAddr" (list $ $id) }}
   {{- end }}
   {{- end }}
   {{- if .Values.security.enabled }}

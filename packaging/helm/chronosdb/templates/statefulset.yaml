@@ -28,8 +28,8 @@ spec:
         {{- toYaml (merge (include "chronosdb.selector" . | fromYaml) .Values.podLabels) | nindent 8 }}
       annotations:
         {{- /* A broker reads its file only at a start, so a change of the file must restart the pods. */}}
-        {{- $settings := list .Values.config (pick .Values.external "type" "host" "port" "firstNodePort") }}
-        {{- toYaml (merge (dict "checksum/config" (toJson $settings | sha256sum)) .Values.podAnnotations) | nindent 8 }}
+        {{- $settings := pick .Values.external "type" "host" "port" "firstNodePort" }}
+        {{- toYaml (merge (dict "checksum/external" (toJson $settings | sha256sum)) .Values.podAnnotations) | nindent 8 }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -68,7 +68,6 @@ spec:
           # The image has no shell. Kubernetes itself replaces $(POD_NAME).
           args:
             - serve
-            - --config=/config/chronos/{{ $isExternal | ternary "$(POD_NAME)" "chronosdb" }}.yaml
             - --data-dir=/data
             - --kafka-addr=0.0.0.0:9092
             - --advertised-addr=$(POD_NAME).{{ $domain }}:9092
@@ -90,6 +89,11 @@ spec:
             {{- end }}
             {{- if $isExternal }}
             - --listeners=external=sasl_ssl://0.0.0.0:9094
+            - --config=/config/chronos/$(POD_NAME).yaml
+            {{- end }}
+            {{- /* In a shared file, a bad flag would also stop the pods that an update has not reached. */}}
+            {{- range $flag, $value := .Values.config }}
+            - {{ printf "--%s=%s" $flag (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
             {{- end }}
           env:
             - name: POD_NAME
