@@ -241,7 +241,8 @@ func (k *kubelet) report(r *runningPod, isReady bool) error {
 	if isReady && passing != nil {
 		passing(r)
 	}
-	k.locked(func() { r.isReady, r.wasReady = isReady, r.wasReady || isReady })
+	k.locked(func() { r.wasReady = r.wasReady || isReady })
+	defer k.locked(func() { r.isReady = isReady }) // A test that sees the flag relies on the API server having it.
 	return k.plane.call("PATCH", k.path("pods/"+r.Metadata.Name+"/status"), fmt.Sprintf(
 		`{"status": {"phase": "Running", "podIP": %q, "podIPs": [{"ip": %[1]q}],
 		"conditions": [{"type": "Ready", "status": %q, "lastTransitionTime": %q}]}}`,

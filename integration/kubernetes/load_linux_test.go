@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	produceInterval = 10 * time.Millisecond
+	produceInterval = 30 * time.Millisecond
 	// scheduleDelay keeps scheduled records pending across the restart of a pod.
 	scheduleDelay = 2 * time.Second
 )
@@ -70,7 +70,7 @@ func (l *load) produce() {
 // awaitProgress waits until more records are acknowledged.
 func (l *load) awaitProgress() {
 	l.t.Helper()
-	goal := l.acked.Load() + 10
+	goal := l.acked.Load() + 6
 	await(l.t, l.topic+" accepts records", func() error {
 		return expect(l.acked.Load() >= goal, "%d records are acknowledged, want %d", l.acked.Load(), goal)
 	})

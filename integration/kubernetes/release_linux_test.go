@@ -56,6 +56,10 @@ func checkSecureRelease(t *testing.T, p *controlPlane) {
 	r.checkBudget()
 	r.checkRollingUpdate()
 	r.checkScaleUp()
+	r.chronos("topic", "create", "wide", "--partitions", "24")
+	r.loads = append(r.loads, startLoad(t, "wide", r.secureClient(externalHost+":30092", "billing", password)...))
+	r.awaitLeader(3)
+	r.awaitProgress()
 	r.checkScaleDown()
 	r.awaitProgress()
 	for _, l := range r.loads {
@@ -171,6 +175,17 @@ func (r *release) awaitProgress() {
 	}
 }
 
+// awaitLeader waits until a broker leads replica groups, and returns them.
+func (r *release) awaitLeader(id int) (led []groupStatus) {
+	r.t.Helper()
+	await(r.t, fmt.Sprintf("broker %d leads a replica group", id), func() error {
+		s, err := statusAt(r.pod(0))
+		led = slices.DeleteFunc(s.Groups, func(g groupStatus) bool { return g.Leader != id })
+		return errors.Join(err, expect(len(led) > 0, "it leads none"))
+	})
+	return led
+}
+
 // mayEvict asks whether kubectl drain could evict a pod now.
 func (r *release) mayEvict(name string) error {
 	return r.plane.call("POST", r.path("pods/"+name+"/eviction?dryRun=All"),
@@ -200,12 +215,7 @@ func (r *release) checkBudget() {
 // the update. Each later pod starts at the address that the previous one has left.
 func (r *release) checkRollingUpdate() {
 	t, old := r.t, []runningPod{r.pod(0), r.pod(1), r.pod(2)}
-	var led []groupStatus
-	await(t, "broker 1 leads a replica group", func() error {
-		s, err := statusAt(old[0])
-		led = slices.DeleteFunc(s.Groups, func(g groupStatus) bool { return g.Leader != 1 })
-		return errors.Join(err, expect(len(led) > 0, "it leads none"))
-	})
+	led := r.awaitLeader(1)
 	var lagging int32
 	r.locked(func() {
 		lagging, r.starting = r.free[0], r.checkTurn
@@ -273,10 +283,9 @@ func (r *release) checkScaleUp() {
 	})
 }
 
-// checkScaleDown gives the fourth broker replicas, and then takes it out of the cluster again.
+// checkScaleDown moves the replicas off the fourth broker, and deletes its pod.
 func (r *release) checkScaleDown() {
 	t := r.t
-	r.chronos("cluster", "balance", "--yes")
 	if err := r.upgrade("replicas=3"); !strings.Contains(fmt.Sprint(err), "run chronos cluster remove 3 first") {
 		t.Errorf("lowering replicas without a removal: %v", err)
 	}
