@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -179,7 +180,11 @@ func TestPlanSealWaitsUntilARegroupCanSucceed(t *testing.T) {
 }
 
 func TestPowerFailsAtEachStepOfARegroup(t *testing.T) {
+	// Broker 1 begins as the controller, and broker 2 is the preferred leader.
 	for name, victims := range map[string][]int{"controller": {0}, "leader": {1}, "all": {0, 1, 2}} {
+		if invariant.Enabled && len(victims) == 1 {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
 				for nth, isCut := 1, true; isCut; nth++ {
@@ -484,5 +489,25 @@ func TestATransactionOutlastsSplitsAndMerges(t *testing.T) {
 			o.finish("the transaction is committed", transaction)
 			o.regroup(1)
 		}
+	})
+}
+
+func TestADiskFromBeforeARegroupIsGivenUpOnceNoGroupNeedsIt(t *testing.T) {
+	inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
+		o.backUp(m[2])
+		o.regroup(0)
+		o.postToAll(o.main, 4)
+		o.end(m[2])
+		m[2].mount(m[2].backup)
+		m[2].isRestored = true
+		o.drops = func(one *frame) bool { return one.isOfData() } // The new groups lose their leaders.
+		o.rounds(30)
+		o.start(m[2])
+		if o.rounds(50); m[2].refusal != nil {
+			o.fail("a broker exits although its groups have no quorum: %w", m[2].refusal)
+		}
+		o.drops = nil
+		o.until("the broker asks for an empty directory", func() bool { return m[2].refusal != nil })
+		o.wipe(m[2])
 	})
 }

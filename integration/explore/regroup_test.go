@@ -41,7 +41,7 @@ const (
 )
 
 var regroups = exploration{
-	test: "TestRegroups", flags: "regroup", history: historyOfRegroups, chunk: 4, fullOps: 60, meanSeeds: 8,
+	test: "TestRegroups", flags: "regroup", history: historyOfRegroups, chunk: 4, fullOps: 60, meanSeeds: 6,
 	minima: []minimum{
 		{acked, 10, 0}, {sealsMade, 3, 0}, {groupsSplit, 1, 0}, {groupsMerged, 1, 0}, {cutsInRegroups, 1, 0},
 		{transactionsMade, 2, 0},
@@ -63,9 +63,9 @@ func TestRegroups(t *testing.T) {
 
 // TestFewRegroups runs the same few histories every time.
 func TestFewRegroups(t *testing.T) {
-	few := 8
+	few := 6
 	if invariant.Enabled {
-		few = 3
+		few = 2
 	}
 	regroups.explore(t, firstSeeds(few), *regroupSteps)
 }

@@ -166,13 +166,14 @@ func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse
 		own, isMember := g.ReplicaOn(node)
 		switch replicas := len(g.AllMembers()); {
 		case !isMember || slices.Contains(g.Joining, own) || mutant.On(mutant.ReplacedAlone):
+		case v.hasQuorumWithout(g, node), v.isRegroupedWithout(image, g, node):
 		case replicas == 1 && g.Partitions > 0:
 			resp.Rejection = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node,
 				g.Partitions,
 				instead)
 			resp.IsFinal = true
 			return true
-		case replicas > 1 && !v.hasQuorumWithout(g, node):
+		case replicas > 1:
 			resp.Delay = fmt.Sprintf("without its old disk, replica group %d has no quorum of in-sync "+
 				"replicas. If they do not return%s", g.ID, instead)
 		}

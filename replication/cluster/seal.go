@@ -234,6 +234,29 @@ func (v *View) GroupOf(t *metadata.Topic, index int32) metadata.ReplicaGroupID {
 	return id
 }
 
+// isRegroupedWithout reports whether g has been replaced or deleted since image, and all newer Raft
+// groups have a quorum without node. A broker with a stale metadata replica never gets a later
+// image, so only the heartbeats of the other members can tell it that.
+func (v *View) isRegroupedWithout(
+	image *metadata.Image, g *metadata.ReplicaGroup, node int32,
+) bool {
+	isOfGroup := func(m MemberState) bool { return m.Group == g.ID }
+	others := slices.DeleteFunc(g.AllMembers(), func(m metadata.Member) bool { return m.Node == node })
+	if len(others) == 0 || slices.ContainsFunc(others, func(m metadata.Member) bool {
+		s := v.Broker(m.Node)
+		return s == nil || !s.IsAlive || s.Version <= image.Version() ||
+			slices.ContainsFunc(s.Members, isOfGroup)
+	}) {
+		return false
+	}
+	for id := range v.leaders {
+		if id >= image.NextReplicaGroup() && !v.hasQuorumWithout(&metadata.ReplicaGroup{ID: id}, node) {
+			return false
+		}
+	}
+	return true
+}
+
 // checkOutcome returns an error if the regroup of the sealed sources would make too many groups.
 func checkOutcome(image *metadata.Image, sources []metadata.ReplicaGroupID) error {
 	c := &metadata.Regroup{}
