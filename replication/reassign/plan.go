@@ -1,6 +1,7 @@
 package reassign
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -54,18 +55,18 @@ func (s *Service) start(ctx context.Context, r request) (plan *Plan, _ error) {
 		l := s.layouts.of(image)
 		c := describe(l, s.broker.View(), measured, r.brokers)
 		moves, same, err := r.plan(l, c)
-		if err != nil {
-			return nil, err
-		}
 		if same != nil {
-			plan = present(l, c, r, unfinishedMoves(l, same))
-			plan.Operation, plan.IsResumed = same.ID, true
-			return nil, nil
-		}
-		if err := checkGroupCount(l, moves); err != nil {
+			moves = unfinishedMoves(l, same)
+		} else if err = cmp.Or(err, checkGroupCount(l, moves)); err != nil {
 			return nil, err
 		}
-		if plan = present(l, c, r, moves); r.isDryRun || len(moves)+len(r.brokers) == 0 {
+		plan = present(l, c, r, moves)
+		// The brokers to remove still lead until the operation starts.
+		plan.Before = placement.Loads(describe(l, s.broker.View(), measured, nil), nil)
+		if same != nil {
+			plan.Operation, plan.IsResumed = same.ID, true
+		}
+		if same != nil || r.isDryRun || len(moves)+len(r.brokers) == 0 {
 			return nil, nil
 		}
 		o := s.newOperation(image, r.kind, moves)
@@ -158,9 +159,7 @@ func unfinishedMoves(l *layout, o *metadata.Operation) (moves []placement.Move) 
 }
 
 func present(l *layout, c placement.Cluster, r request, moves []placement.Move) *Plan {
-	plan := &Plan{
-		Kind: r.kind, Brokers: r.brokers, Before: placement.Loads(c, nil), After: placement.Loads(c, moves),
-	}
+	plan := &Plan{Kind: r.kind, Brokers: r.brokers, After: placement.Loads(c, moves)}
 	splitOff := map[uint32][]metadata.PartitionNumber{}
 	for _, m := range moves {
 		splitOff[m.Group] = append(splitOff[m.Group], convert[metadata.PartitionNumber](m.Partitions)...)
@@ -171,7 +170,8 @@ func present(l *layout, c placement.Cluster, r request, moves []placement.Move) 
 		if numbers == nil {
 			numbers = without(l.partitions[id], splitOff[m.Group])
 		}
-		plan.Moves = append(plan.Moves, PlannedMove{id, l.namesOf(numbers), isSplit, m.From, m.To, m.Bytes})
+		plan.Moves = append(plan.Moves,
+			PlannedMove{id, l.namesOf(numbers), isSplit, m.From, m.To, m.Bytes})
 		plan.Bytes += m.Bytes
 	}
 	return plan
