@@ -16,7 +16,9 @@ import (
 func withSpares(t *testing.T, history func(o *scenario, m []*machine)) {
 	t.Helper()
 	inFleet(t, func(o *scenario, m []*machine) {
-		wide := o.create(m[0], replication.TopicSpec{ID: metadata.TopicID{9}, Name: "wide", Partitions: 30, ReplicationFactor: 3})
+		wide := o.create(m[0], replication.TopicSpec{
+			ID: metadata.TopicID{9}, Name: "wide", Partitions: 30, ReplicationFactor: 3,
+		})
 		o.postToAll(o.main, 4)
 		o.postToAll(wide.ID, 30)
 		o.join()
@@ -60,7 +62,8 @@ func (o *scenario) expectRefusal(request func(s *reassign.Service) (*reassign.Pl
 
 func (o *scenario) progressOf(id metadata.OperationID) reassign.Progress {
 	var all []reassign.Progress
-	if err := o.tryOperation(func(s *reassign.Service) (err error) { all, err = s.Progress(o.ctx()); return err }); err != nil {
+	err := o.tryOperation(func(s *reassign.Service) (err error) { all, err = s.Progress(o.ctx()); return err })
+	if err != nil {
 		o.fail("get the progress: %w", err)
 	}
 	return all[slices.IndexFunc(all, func(p reassign.Progress) bool { return p.ID == id })]
@@ -88,7 +91,8 @@ func TestBadReassignmentsAreRefused(t *testing.T) {
 		o.expectRefusal(settingFactor(o, "main", 6), metadata.ErrInvalidReplicationFactor, "5 brokers")
 
 		o.create(m[0], replication.TopicSpec{
-			ID: metadata.TopicID{8}, Name: "alone", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {5}},
+			ID: metadata.TopicID{8}, Name: "alone", Partitions: -1, ReplicationFactor: -1,
+			Assignment: map[int32][]int32{0: {5}},
 		})
 		o.end(m[4])
 		o.rounds(40)
@@ -103,10 +107,12 @@ func TestAMoveToABrokerThatIsDownWaitsAndCanBeCancelled(t *testing.T) {
 		plan := o.startOperation(moving(o, target("wide", 7, 5, 4, 1)))
 		o.until("the move waits", func() bool { return o.progressOf(plan.Operation).WaitsFor == "broker 5 is down" })
 		o.rounds(10)
-		if p := o.progressOf(plan.Operation); p.State != reassign.StateRunning || p.BytesDone == 0 || 2*p.BytesDone != p.Bytes {
+		p := o.progressOf(plan.Operation)
+		if p.State != reassign.StateRunning || p.BytesDone == 0 || 2*p.BytesDone != p.Bytes {
 			o.fail("with one of two copies complete: %+v", p)
 		}
-		if again := o.startOperation(moving(o, target("wide", 7, 5, 4, 1))); !again.IsResumed || again.Operation != plan.Operation {
+		again := o.startOperation(moving(o, target("wide", 7, 5, 4, 1)))
+		if !again.IsResumed || again.Operation != plan.Operation {
 			o.fail("the same request gets %+v", again)
 		}
 		o.expectRefusal(moving(o, target("wide", 7, 4, 2, 1)), reassign.ErrOverlap, "chronos cluster cancel 1")
@@ -115,12 +121,14 @@ func TestAMoveToABrokerThatIsDownWaitsAndCanBeCancelled(t *testing.T) {
 		o.expectRefusal(removing(o, 5), reassign.ErrOverlap, "operation 1")
 		o.postToAll(metadata.TopicID{9}, 30)
 
-		if err := o.tryOperation(func(s *reassign.Service) error { _, err := s.Cancel(o.ctx(), 0); return err }); err != nil {
+		err := o.tryOperation(func(s *reassign.Service) error { _, err := s.Cancel(o.ctx(), 0); return err })
+		if err != nil {
 			o.fail("cancel: %w", err)
 		}
 		o.comeToRest()
 		o.expectReplicas("wide", 7, before)
-		if p, has := o.progressOf(plan.Operation), len(o.latestImage().ReplicaGroups()); p.State != reassign.StateCancelled || has != groups {
+		p, has := o.progressOf(plan.Operation), len(o.latestImage().ReplicaGroups())
+		if p.State != reassign.StateCancelled || has != groups {
 			o.fail("%+v, and there are %d groups instead of %d", p, has, groups)
 		}
 	})
@@ -179,7 +187,8 @@ func TestABalanceSplitsGroupsAndIsFinal(t *testing.T) {
 				o.fail("the brokers have %v replicas, and the plan was %+v", held, plan.After)
 			}
 		}
-		if p := o.progressOf(plan.Operation); p.State != reassign.StateDone || p.BytesDone != p.Bytes || p.MovesDone != len(plan.Moves) {
+		p := o.progressOf(plan.Operation)
+		if p.State != reassign.StateDone || p.BytesDone != p.Bytes || p.MovesDone != len(plan.Moves) {
 			o.fail("got %+v", p)
 		}
 	})
@@ -192,7 +201,8 @@ func TestTheReplicationFactorOfOneTopicChanges(t *testing.T) {
 			o.comeToRest()
 			o.postToAll(o.main, 4)
 			for index := range int32(4) {
-				if has, other := o.replicasOf("main", index), o.replicasOf("wide", index); len(has) != factor || len(other) != 3 {
+				has, other := o.replicasOf("main", index), o.replicasOf("wide", index)
+				if len(has) != factor || len(other) != 3 {
 					o.fail("main-%d is on %v instead of %d brokers, and wide-%d is on %v", index, has, factor, index, other)
 				}
 			}
@@ -210,7 +220,9 @@ func TestNewPartitionsAvoidABrokerThatIsBeingRemoved(t *testing.T) {
 		plan := o.startOperation(removing(o, 1))
 		o.expectRefusal(moving(o, target("main", 0, 1)), metadata.ErrInvalidReplicaAssignment, "being removed")
 		first := o.latestImage().NextReplicaGroup()
-		late := o.create(m[1], replication.TopicSpec{ID: metadata.TopicID{8}, Name: "late", Partitions: 40, ReplicationFactor: 3})
+		late := o.create(m[1], replication.TopicSpec{
+			ID: metadata.TopicID{8}, Name: "late", Partitions: 40, ReplicationFactor: 3,
+		})
 		for _, g := range o.latestImage().ReplicaGroups() {
 			if g.ID >= first && slices.Contains(g.Nodes(), 1) {
 				o.fail("the new group %+v is on broker 1", g)

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
 
-// This file has the requests that concern the whole cluster. Their plans depend on the load of every
-// broker, so they overlap with any other operation.
+// This file has the requests that concern the whole cluster. Their plans depend on the load of
+// every broker, so they overlap with any other operation.
 
 // metadataReplicasMin is the number of brokers below which the metadata survives no failure.
 const metadataReplicasMin = 3

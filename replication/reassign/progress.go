@@ -114,8 +114,8 @@ type sample struct {
 }
 
 // The speed of an operation is its mean over the last speedWindowMs to twice as long, so that the
-// estimate follows a change of the throttle. If nobody has asked for speedForgottenMs, it is the mean
-// since the start.
+// estimate follows a change of the throttle. If nobody has asked for speedForgottenMs, it is the
+// mean since the start.
 const speedWindowMs, speedForgottenMs = 5_000, 60_000
 
 // speeds holds two samples of each running operation, the older one first.

@@ -46,8 +46,8 @@ func setGroups(groups ...metadata.ReplicaGroup) metadata.Command {
 	return metadata.Command{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: groups}}
 }
 
-// newImage has the topic orders, with the partitions 0 to 3 in group 1 and the partitions 4 and 5 in group 2. The number
-// of each partition equals its index.
+// newImage has the topic orders, with the partitions 0 to 3 in group 1 and the partitions 4 and 5 in group 2. The
+// number of each partition equals its index.
 func newImage(t *testing.T, brokers int32) *metadata.Image {
 	image := apply(t, &metadata.Image{}, metadata.Command{Bootstrap: &metadata.Bootstrap{
 		Level: metadata.FeatureLevel, Broker: metadata.Broker{Node: 1, Incarnation: 1, Weight: 100},
@@ -64,7 +64,9 @@ func newImage(t *testing.T, brokers int32) *metadata.Image {
 	})
 }
 
-func withOperation(t *testing.T, image *metadata.Image, kind metadata.OperationKind, moves ...metadata.Move) *metadata.Image {
+func withOperation(
+	t *testing.T, image *metadata.Image, kind metadata.OperationKind, moves ...metadata.Move,
+) *metadata.Image {
 	o := metadata.Operation{ID: image.NextOperation(), Kind: kind, Moves: moves, PlannedMoves: len(moves), StartedAt: 1000}
 	for _, m := range moves {
 		o.PlannedBytes += m.Bytes
@@ -115,7 +117,8 @@ func TestWithdrawingPartitionsShrinksThePlan(t *testing.T) {
 		t.Errorf("after withdrawing two partitions: %+v", p)
 	}
 	image = apply(t, image, withdraw(image, numbers{0, 2, 3}, 2000)...)
-	if p := progressOf(image.Operation(1), 0); p.State != StateCancelled || p.BytesDone != 0 || p.EndedAt.UnixMilli() != 2000 {
+	if p := progressOf(image.Operation(1), 0); p.State != StateCancelled || p.BytesDone != 0 ||
+		p.EndedAt.UnixMilli() != 2000 {
 		t.Errorf("after withdrawing the rest: %+v", p)
 	}
 }
@@ -148,7 +151,9 @@ func TestAMoveEndsWhenTheClusterHasOutdatedIt(t *testing.T) {
 			[]metadata.Command{{Recover: &metadata.Recover{Lost: []int32{4}}}},
 			StateCancelled,
 		},
-		"a new broker has widened its group": {metadata.Move{Group: 1, To: []int32{2}, ReplicationFactor: 3}, nil, StateCancelled},
+		"a new broker has widened its group": {
+			metadata.Move{Group: 1, To: []int32{2}, ReplicationFactor: 3}, nil, StateCancelled,
+		},
 	} {
 		image := stepOn(t, apply(t, withOperation(t, newImage(t, 4), metadata.OperationMove, c.move), c.then...))
 		if p := progressOf(image.Operation(1), 0); p.State != c.state || len(image.ReplicaGroup(1).AllMembers()) != 3 {
@@ -158,7 +163,8 @@ func TestAMoveEndsWhenTheClusterHasOutdatedIt(t *testing.T) {
 }
 
 func TestARemovalPlansForGroupsThatItsPlanLacks(t *testing.T) {
-	image := apply(t, newImage(t, 4), setOperation(metadata.Operation{ID: 1, Kind: metadata.OperationRemove, Brokers: []int32{3}}))
+	removal := metadata.Operation{ID: 1, Kind: metadata.OperationRemove, Brokers: []int32{3}}
+	image := apply(t, newImage(t, 4), setOperation(removal))
 	o := stepOn(t, image).Operation(1)
 	if len(o.Moves) != 2 || o.PlannedMoves != 2 ||
 		slices.ContainsFunc(o.Moves, func(m metadata.Move) bool { return slices.Contains(m.To, 3) || len(m.To) != 3 }) {

@@ -79,8 +79,8 @@ func running(image *metadata.Image) []*metadata.Operation {
 }
 
 func overlapError(o *metadata.Operation, what string) error {
-	return fmt.Errorf("%w: operation %d (%s) %s; wait for it with chronos cluster operations --watch, "+
-		"or stop it with chronos cluster cancel %d", ErrOverlap, o.ID, o.Kind, what, o.ID)
+	return fmt.Errorf("%w: operation %d (%s) %s; wait for it with chronos cluster operations "+
+		"--watch, or stop it with chronos cluster cancel %d", ErrOverlap, o.ID, o.Kind, what, o.ID)
 }
 
 // ended returns a copy of o that has ended. The copy keeps only the sizes of its unfinished moves.

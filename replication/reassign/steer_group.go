@@ -51,8 +51,8 @@ func (s *step) steerGroup(g *metadata.ReplicaGroup) {
 // isUnneeded reports whether a Raft group has no partitions and should get none. Deleting the empty
 // groups of a removed broker is cheaper than moving them, and needs no quorum in them.
 func isUnneeded(image *metadata.Image, g *metadata.ReplicaGroup) bool {
-	return g.ID != metadata.MetadataGroup && g.Partitions == 0 &&
-		(g.IsTemporary || g.ReplicationFactor == 0 || slices.ContainsFunc(g.Nodes(), image.IsBeingRemoved))
+	return g.ID != metadata.MetadataGroup && g.Partitions == 0 && (g.IsTemporary ||
+		g.ReplicationFactor == 0 || slices.ContainsFunc(g.Nodes(), image.IsBeingRemoved))
 }
 
 // isImpossible reports whether the cluster has changed so that a move no longer makes sense: a
