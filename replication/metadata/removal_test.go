@@ -38,3 +38,45 @@ func TestALevelThatIsNotKnownStopsABroker(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDrainsAndBansSurviveASnapshot(t *testing.T) {
+	first, second := Broker{Node: 1, Incarnation: 1}, Broker{Node: 2, Incarnation: 2}
+	rebuilt, returned := Member{Node: 2, Incarnation: 3}, Broker{Node: 2, Incarnation: 4}
+	image := newImage()
+	apply := func(c Command) {
+		t.Helper()
+		next, _, err := Apply(image, c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		data, err := encodeImage(next, 0)
+		if err == nil {
+			image, _, err = decodeImage(data)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	apply(Command{Bootstrap: &Bootstrap{Level: OperationsLevel, Broker: first}})
+	apply(Command{SetBroker: &SetBroker{Broker: second}})
+	apply(Command{SetReplicaGroups: &SetReplicaGroups{Groups: []ReplicaGroup{{ID: 1, Members: []Member{rebuilt}}}}})
+	apply(Command{SetDrained: &SetDrained{Node: 2, IsDrained: true}})
+	if !image.IsDrained(2) || image.IsDrained(1) {
+		t.Errorf("the drained brokers are %v, want only broker 2", image.drained)
+	}
+	apply(Command{RemoveBrokers: &RemoveBrokers{Nodes: []int32{2}}})
+	if !image.WasRemoved(2) || image.IsDrained(2) {
+		t.Error("broker 2 is not removed, or is still drained")
+	}
+	apply(Command{SetBroker: &SetBroker{Broker: returned}})
+	if image.WasRemoved(2) {
+		t.Error("broker 2 counts as removed after it has joined again")
+	}
+	for member, want := range map[Member]bool{
+		first.Member(): false, second.Member(): true, rebuilt: true, returned.Member(): false,
+	} {
+		if got := image.IsRemoved(member); got != want {
+			t.Errorf("IsRemoved(%v) = %v, want %v", member, got, want)
+		}
+	}
+}
