@@ -190,7 +190,11 @@ func (m *Manager) proposeAll(commands []metadata.Command) ([]metadata.Result, er
 // failed log rejects all appends, so no further write to it is acknowledged.
 func (m *Manager) fail(err error) {
 	m.failOnce.Do(func() {
-		m.o.Logger.Error("data directory failed; no further writes are acknowledged", zap.Error(err))
+		if errors.Is(err, cluster.ErrRefused) { // The broker may have been removed as planned.
+			m.o.Logger.Warn("this broker stops because the cluster no longer accepts it", zap.Error(err))
+		} else {
+			m.o.Logger.Error("data directory failed; no further writes are acknowledged", zap.Error(err))
+		}
 		m.o.OnFailure(err)
 	})
 }

@@ -60,6 +60,10 @@
 // transactions that span them. It checks the leader epochs of each partition. TestFewRegroups runs
 // fixed seeds, and TestRegroups runs random seeds (-regroup.seeds).
 //
+// The mover (fleet_mover_test.go) gives Raft groups random new members, cancels and redirects those
+// changes, and drains and removes brokers, under the same crashes and network faults.
+// TestFewMemberChanges runs fixed seeds, and TestMemberChanges runs random seeds (-mover.seeds).
+//
 // The type cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
 // world's node is the leader, and the workload treats a leader change as a crash. Followers run
 // their background jobs, crash, and lose or fill their disks. Messages are dropped, delayed and

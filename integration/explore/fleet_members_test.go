@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -165,7 +168,9 @@ func TestABrokerLeavesAndReturnsWhileItIsDown(t *testing.T) {
 		d.start(m[2])
 		d.settle()
 		d.until("the returned broker leads", func() bool { return d.leader() == m[2] })
-		d.fill()
+		if d.fill(); d.countLogged("rebuilding") > 0 {
+			d.fail("the broker has returned as the member that was removed")
+		}
 	})
 }
 
@@ -274,7 +279,10 @@ func TestACrashDuringTheDeletionOfAReplica(t *testing.T) {
 			leaver.armCut(nth, anyPath, 0.5, d.rng)
 			d.takeStep()
 			d.rounds(3)
-			hasCrashed = !leaver.isLive()
+			if hasCrashed = !leaver.isLive(); hasCrashed {
+				d.end(leaver)
+				d.wantNoCorruption(leaver)
+			}
 			d.settle()
 			d.stop(leaver)
 			d.wantNoIndexEntries(leaver)
@@ -282,6 +290,18 @@ func TestACrashDuringTheDeletionOfAReplica(t *testing.T) {
 			d.move(d.id, 1, 2, 3)
 		}
 	})
+}
+
+// wantNoCorruption runs chronos log verify on the directory of a stopped broker.
+func (d moved) wantNoCorruption(m *machine) {
+	_, err := inspect.Verify(d.ctx(), inspect.VerifyOptions{FS: m.fs, DataDir: dataDir, OnFinding: func(f log.Finding) {
+		if f.Severity == log.SeverityCorrupt || strings.Contains(f.Err.Error(), "no topic") {
+			d.logf("finding: %s: %v", f.File, f.Err)
+		}
+	}})
+	if err != nil || d.countLogged("finding: ") > 0 {
+		d.fail("the verification of broker %d fails: %v", m.id, err)
+	}
 }
 
 func (d moved) wantNoIndexEntries(m *machine) {

@@ -226,7 +226,8 @@ func (d *mover) awaitBan(m *machine) {
 		d.start(m)
 	}
 	d.until("the removed broker has stopped", func() bool { return !m.isRunning })
-	if want := fmt.Sprintf("broker %d was removed from the cluster", m.id); !strings.Contains(fmt.Sprint(m.refusal), want) {
+	want := fmt.Sprintf("broker %d was removed from the cluster", m.id)
+	if !strings.Contains(fmt.Sprint(m.refusal), want) {
 		d.fail("the removed broker %d stops with %v", m.id, m.refusal)
 	}
 }

@@ -56,6 +56,7 @@
 //   - A proposal takes effect only on the metadata version for which it was planned.
 //   - A partition is deleted only by an explicit command, never because an image lacks it.
 //   - A replica is discarded automatically only if its Raft group can commit without it.
+//   - A replica that moves away is deleted only after its Raft group has durably removed it.
 //
 // # Files
 //
@@ -67,6 +68,7 @@
 //   - Raft groups: runner.go, member.go, torn_write.go.
 //   - Leadership and health: view.go, epochs.go, problem.go, readiness.go, report.go, stall.go.
 //   - Splitting and merging Raft groups: seal.go, regroup.go.
+//   - Member changes, drains and removals: member_change.go, drain.go, removal.go.
 //   - Repair: repair*.go, reopen.go, replica_logs.go.
 //   - Forced recovery after the loss of a quorum: recovery*.go.
 //

@@ -206,7 +206,8 @@ func (v *dirVerification) topics(meta string) (names []string, expected layout, 
 		if expected.isDeleted(name) {
 			v.report(log.Finding{
 				Severity: log.SeverityInfo, File: v.o.FS.PathJoin(dir, name),
-				Err: errors.New("its topic was deleted; it is being removed, or will be at the next start"),
+				Err: fmt.Errorf("%s; it is being removed, or will be at the next start",
+					expected.whyDeleted(name)),
 			})
 		}
 		return expected.isDeleted(name)

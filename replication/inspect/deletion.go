@@ -13,12 +13,15 @@ import (
 const partitionDepthMax = 3
 
 // IsDeleted reports whether a path is partly or entirely gone for a legitimate reason: its topic
-// was deleted, or it is the Raft log of a replica that was rebuilt. Removing a large directory
-// takes a while.
+// was deleted, its replica has moved away, or it is the Raft log of a replica that was rebuilt.
+// Removing a large directory takes a while.
 func IsDeleted(fsys vfs.FS, path string) bool {
 	if fsys.PathBase(fsys.PathDir(path)) == datadir.Groups {
-		_, err := fsys.Stat(path)
-		return errors.Is(err, fs.ErrNotExist)
+		if _, err := fsys.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return true
+		}
+		expected, err := expectedLayout(fsys, fsys.PathDir(fsys.PathDir(path)))
+		return err == nil && expected.left[datadir.WithoutIncarnation(fsys.PathBase(path))]
 	}
 	for range partitionDepthMax {
 		if fsys.PathBase(fsys.PathDir(path)) == datadir.Topics {

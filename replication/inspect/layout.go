@@ -23,6 +23,9 @@ type layout struct {
 	sources map[metadata.ReplicaGroupID]metadata.Origin
 	// deleted has the directories of deleted topics, without an incarnation suffix.
 	deleted map[string]bool
+	// departed has those of the partitions that a broker has no replica of, and left has the names of
+	// their Raft groups. A broker removes such directories after a move.
+	departed, left map[string]bool
 }
 
 // partitionDir identifies the partition that a directory belongs to.
@@ -42,6 +45,7 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 	f := layout{
 		isBroker: isBroker(fsys, dataDir), partitions: map[string]partitionDir{},
 		groups: map[metadata.ReplicaGroupID]string{}, deleted: map[string]bool{},
+		departed: map[string]bool{}, left: map[string]bool{},
 	}
 	image, err := metadata.Inspect(fsys, fsys.PathJoin(dataDir, datadir.Metadata))
 	if err != nil {
@@ -72,6 +76,9 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 			if ok || !image.IsCluster() {
 				subdir := datadir.WithIncarnation(stem, incarnation)
 				f.partitions[subdir] = partitionDir{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i]}
+			} else if len(suffixes) > 0 && image.Level() >= metadata.OperationsLevel {
+				f.departed[datadir.PartitionDir(t.ID, int32(i))] = true
+				f.left[fmt.Sprint(t.Partitions[i].Group)] = true
 			}
 		}
 	}
@@ -124,7 +131,16 @@ func suffixesOf(
 	return suffixes
 }
 
-// isDeleted reports whether a directory in datadir.Topics belongs to a deleted topic.
-func (f *layout) isDeleted(subdir string) bool {
-	return f.deleted[subdir] || f.isBroker && f.deleted[datadir.WithoutIncarnation(subdir)]
+// isDeleted reports whether a directory in datadir.Topics belongs to a deleted topic, or to a
+// replica that has moved away.
+func (f *layout) isDeleted(subdir string) bool { return f.whyDeleted(subdir) != "" }
+
+func (f *layout) whyDeleted(subdir string) string {
+	switch stem := datadir.WithoutIncarnation(subdir); {
+	case f.deleted[subdir] || f.isBroker && f.deleted[stem]:
+		return "its topic was deleted"
+	case f.departed[stem]:
+		return "its replica has moved to another broker"
+	}
+	return ""
 }
