@@ -1,0 +1,12 @@
+// Package moves tests the commands that drain and remove brokers and move replicas, with real
+// processes under the load of package workload.
+//
+// TestGrowAndShrink grows three brokers to five and shrinks them to a different three, while it
+// kills brokers and commands at random. A seed reproduces its choices, but not their timing. These
+// flags make it longer:
+//
+//	go test ./integration/moves -v -run GrowAndShrink -timeout 1h -moves.rounds 5 -moves.kills 4
+//
+// TestRollback builds the last release from the Git history, and is skipped in a clone that lacks
+// that commit.
+package moves
