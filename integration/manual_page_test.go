@@ -16,6 +16,8 @@ type manualStep struct {
 	// output is what the page shows below the command. It is compared only if isShown is set.
 	output  []string
 	isShown bool
+	// numbersVary is set for output such as a plan, whose numbers depend on random IDs.
+	numbersVary bool
 }
 
 // mayFail reports whether the page shows the command ending in an error message.
@@ -26,7 +28,7 @@ func (s manualStep) mayFail() bool {
 // manualSteps returns the commands of a page, except for the blocks that are marked as not run.
 func manualSteps(page string) (steps []manualStep) {
 	var language, indent string
-	var isInside, isSkipped bool
+	var isInside, isSkipped, numbersVary bool
 	for i, raw := range strings.Split(page, "\n") {
 		text, line := strings.TrimSpace(raw), strings.TrimPrefix(raw, indent)
 		last := len(steps) - 1
@@ -38,14 +40,15 @@ func manualSteps(page string) (steps []manualStep) {
 			}
 		case !isInside:
 			isSkipped = strings.HasPrefix(text, "<!-- not run: ")
+			numbersVary = text == "<!-- numbers vary -->"
 		case text == "```":
-			isInside, isSkipped = false, false
+			isInside, isSkipped, numbersVary = false, false, false
 		case isSkipped:
 		case language == "sh":
 			steps[last].command += line + "\n"
 		case language != "console":
 		case strings.HasPrefix(line, "$ "):
-			steps = append(steps, manualStep{line: i + 1, command: line[2:] + "\n", isShown: true})
+			steps = append(steps, manualStep{line: i + 1, command: line[2:] + "\n", isShown: true, numbersVary: numbersVary})
 		case strings.HasSuffix(steps[last].command, "\\\n"):
 			steps[last].command += line + "\n"
 		default:
@@ -63,6 +66,21 @@ var varying = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|\b\d\d:\d\d:\d\d\b|\b
 // withoutVarying replaces the varying parts of a line, and the padding that depends on them.
 func withoutVarying(line string) string {
 	return strings.Join(strings.Fields(varying.ReplaceAllString(line, "*")), " ")
+}
+
+// quantity matches a number or a size, or the change from one to another.
+var quantity = regexp.MustCompile(`\b\d+(\.\d+)?( ([KMGT]i)?B)?\b( -> [\d.]+( ([KMGT]i)?B)?)?`)
+
+// matches reports whether the output of a step is what the page shows.
+func (s manualStep) matches(got []string) bool {
+	if !s.numbersVary {
+		return isOutputAsShown(got, s.output)
+	}
+	lines := func(all []string) []string {
+		text := varying.ReplaceAllString(strings.Join(all, "\n"), "*")
+		return strings.Split(quantity.ReplaceAllString(text, "#"), "\n")
+	}
+	return isOutputAsShown(lines(got), lines(s.output))
 }
 
 // isOutputAsShown compares lines of output. In shown, the line "..." stands for any number of lines.
@@ -98,9 +116,9 @@ four
 five
 '''`, "'''", "```")
 	want := []manualStep{
-		{3, "one \\\n  two\n", []string{"first", "", "second"}, true},
-		{8, "three\n", nil, true},
-		{17, "four\nfive\n", nil, false},
+		{3, "one \\\n  two\n", []string{"first", "", "second"}, true, false},
+		{8, "three\n", nil, true, false},
+		{17, "four\nfive\n", nil, false, false},
 	}
 	if got := manualSteps(page); !slices.EqualFunc(got, want, func(a, b manualStep) bool {
 		return a.line == b.line && a.command == b.command && slices.Equal(a.output, b.output) && a.isShown == b.isShown
@@ -125,5 +143,13 @@ func TestManualOutputComparison(t *testing.T) {
 		if got := isOutputAsShown(strings.Split(c.got, "|"), strings.Split(c.shown, "|")); got != c.want {
 			t.Errorf("%q against %q: %t", c.got, c.shown, got)
 		}
+	}
+}
+
+func TestManualNumbersVaryInOneBlock(t *testing.T) {
+	const block = "```console\n$ plan\n4  0 -> 7  0 B -> 14 MiB\n```\n"
+	steps, got := manualSteps("<!-- numbers vary -->\n"+block+block), []string{"5  3  1.5 KiB"}
+	if !steps[0].matches(got) || steps[1].matches(got) || steps[0].matches([]string{"5  3"}) {
+		t.Errorf("wrong matches of %+v", steps)
 	}
 }

@@ -128,7 +128,7 @@ func runManual(t *testing.T, steps []manualStep) string {
 		}
 		if code := ends[i][1]; code != "0" && !s.mayFail() {
 			t.Errorf("line %d: %sexits with %s:\n%s", s.line, s.command, code, outputs[i])
-		} else if s.isShown && !isOutputAsShown(got, s.output) {
+		} else if s.isShown && !s.matches(got) {
 			t.Errorf("line %d: %sprints:\n%sbut the page shows:\n%s",
 				s.line, s.command, outputs[i], strings.Join(s.output, "\n"))
 		}

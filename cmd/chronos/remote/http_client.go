@@ -184,9 +184,11 @@ func cause(err error) error {
 	return err
 }
 
-// withRemedy adds advice to a response that refuses access.
+// withRemedy adds advice to a response that refuses access or does not know the route.
 func (e *endpoint) withRemedy(p *httpapi.Problem) error {
-	if p.Status == http.StatusUnauthorized {
+	if strings.HasSuffix(p.Type, ":unknown-path") {
+		p.Detail += "; the server may run an older version than this command"
+	} else if p.Status == http.StatusUnauthorized {
 		p.Detail += "; " + e.credentials.loginRemedy()
 	} else if p.Status == http.StatusForbidden && e.isDiscovered() && e.credentials.isAnonymous() {
 		p.Detail = fmt.Sprintf("the broker at %s says: %s; or run the command on a broker's machine, "+

@@ -98,8 +98,7 @@ func brokersReading(c *cluster.Report, serving time.Duration) condition.Reading 
 	r := condition.Reading{
 		Name: "brokers",
 		Remedy: "start the brokers that are down, or repair the network; chronos cluster status shows " +
-			"what" +
-			" is at risk",
+			"what is at risk, and chronos cluster remove removes a broker that is gone for good",
 	}
 	down := c.Down()
 	if len(down) == 0 || serving < heartbeatGrace {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -110,7 +111,10 @@ func operationProblem(err error) error {
 	case errors.Is(err, metadata.ErrInvalidReplicaAssignment),
 		errors.Is(err, metadata.ErrInvalidReplicationFactor):
 		return problemf(kindInvalid, "%v", err)
-	case errors.Is(err, metadata.ErrInvalidConfig), errors.Is(err, cluster.ErrTooManyGroups),
+	case errors.Is(err, metadata.ErrInvalidConfig): // The feature level is too low.
+		return problemf(kindRefused, "%s",
+			strings.TrimPrefix(err.Error(), metadata.ErrInvalidConfig.Error()+": "))
+	case errors.Is(err, cluster.ErrTooManyGroups),
 		errors.Is(err, reassign.ErrRefused), errors.Is(err, reassign.ErrOverlap),
 		errors.Is(err, reassign.ErrNothingRunning):
 		return problemf(kindRefused, "%v", err)
