@@ -3,7 +3,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
 .PHONY: bench-cluster race-peers bench-jobs profile locks cluster test-all clients faults
-.PHONY: demo screenshots
+.PHONY: demo screenshots bench-operate
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
@@ -51,6 +51,9 @@ bench: ## run the benchmark; ARGS=-list names its rows, ARGS='-only REGEXP' sele
 
 bench-cluster: ## benchmark three brokers against three Kafka brokers; needs Java and Maven
 	go run ./integration/bench -only ^cluster/ -kafka -runs 3 -seconds 2 $(ARGS)
+
+bench-operate: ## benchmark moves, drain and balance, one move against Kafka; needs Java and Maven
+	go run ./integration/bench -only ^operate/ -kafka -runs 3 -seconds 3 $(ARGS)
 
 race-peers: ## benchmark one node against Apache Kafka and NATS; needs Java and Maven
 	go run ./integration/bench -only ^peers/ -kafka -nats $(ARGS)

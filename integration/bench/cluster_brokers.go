@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// clusterSize is both the number of brokers and the replication factor.
+// clusterSize is the replication factor, and the number of brokers unless a row sets another.
 const clusterSize = 3
 
 // The timeout and polling interval for a cluster or group to become stable. The timeout allows for
@@ -35,17 +36,19 @@ func freeAddrs(n int) (addrs []string, err error) {
 
 // startCluster starts all brokers concurrently, because none becomes ready without a quorum.
 func (b *bench) startCluster(s server, r row) (*target, error) {
-	peers, err := freeAddrs(clusterSize)
+	peers, err := freeAddrs(cmp.Or(r.brokers, clusterSize))
 	if err != nil {
 		return nil, err
 	}
-	brokers := make([]*target, clusterSize)
+	brokers := make([]*target, len(peers))
 	for i := range brokers {
 		if brokers[i], err = b.prepare(s, r, i+1, peers); err != nil {
 			return nil, err
 		}
 	}
-	t := &target{server: s, addr: brokers[0].addr, dir: brokers[0].dir, brokers: []*target{}}
+	t := &target{
+		server: s, addr: brokers[0].addr, dir: brokers[0].dir, peer: peers[0], brokers: []*target{},
+	}
 	for _, n := range brokers {
 		if n.Process, err = n.launch.Spawn(); err != nil {
 			return nil, errors.Join(err, killAndRemove(t))
@@ -73,7 +76,7 @@ func (t *target) awaitStable(ctx context.Context, topics ...string) (m leaders, 
 			}
 		}
 		for i, n := range t.brokers {
-			if m, err = queryLeaders(n.addr, topics); err != nil {
+			if m, err = queryLeaders(n.addr, len(t.brokers), topics); err != nil {
 				err = fmt.Errorf("the cluster is not stable: node %d: %w", i+1, err)
 				break
 			}
@@ -89,7 +92,7 @@ func (t *target) awaitStable(ctx context.Context, topics ...string) (m leaders, 
 
 // queryLeaders returns the leaders in one broker's metadata, or an error if the cluster is not
 // stable.
-func queryLeaders(addr string, topics []string) (m leaders, err error) {
+func queryLeaders(addr string, brokers int, topics []string) (m leaders, err error) {
 	const version = 9
 	c, err := harness.Dial(addr)
 	if err != nil {
@@ -104,12 +107,12 @@ func queryLeaders(addr string, topics []string) (m leaders, err error) {
 	if err = errors.Join(err, c.Close()); err != nil {
 		return m, err
 	}
-	return stableLeaders(resp.(*kmsg.MetadataResponse))
+	return stableLeaders(resp.(*kmsg.MetadataResponse), brokers)
 }
 
-func stableLeaders(resp *kmsg.MetadataResponse) (l leaders, err error) {
-	if len(resp.Brokers) != clusterSize {
-		return l, fmt.Errorf("the metadata lists %d of %d brokers", len(resp.Brokers), clusterSize)
+func stableLeaders(resp *kmsg.MetadataResponse, brokers int) (l leaders, err error) {
+	if len(resp.Brokers) != brokers {
+		return l, fmt.Errorf("the metadata lists %d of %d brokers", len(resp.Brokers), brokers)
 	}
 	l = leaders{metadata: resp.ControllerID, byNode: map[int32][]int32{}}
 	for _, topic := range resp.Topics {

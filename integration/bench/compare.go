@@ -121,7 +121,7 @@ func (rs *report) verdictTable() *table {
 			rounds = append(rounds, [comparedRuns]float64{ours, other, again})
 		}
 		if len(rounds) > 0 {
-			c := compare(rounds, r.unit == unitRate)
+			c := compare(rounds, r.unit.isHigherBetter())
 			t.add(append([]string{r.name()}, c.cells(r.unit.format)...)...)
 		}
 	}

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"strconv"
 	"time"
@@ -134,7 +132,7 @@ func (b *bench) timeRequest(ctx context.Context, t *target, name, path string, t
 	began := time.Now()
 	cpu, err := busiestCPU(t, func() (err error) {
 		for range times {
-			err = errors.Join(err, t.get(ctx, path))
+			err = errors.Join(err, t.call(ctx, path, nil, nil))
 		}
 		return err
 	})
@@ -150,7 +148,7 @@ func (b *bench) pollConsole(ctx context.Context, t *target, overview, timeline s
 	length := max(24*b.length(), timelinePoll).Truncate(timelinePoll)
 	var inRequests time.Duration
 	poll := func(path string) error {
-		cpu, err := busiestCPU(t, func() error { return t.get(ctx, path) })
+		cpu, err := busiestCPU(t, func() error { return t.call(ctx, path, nil, nil) })
 		inRequests += cpu
 		return err
 	}
@@ -165,23 +163,5 @@ func (b *bench) pollConsole(ctx context.Context, t *target, overview, timeline s
 	})
 	b.record(metricPolling, inRequests.Seconds()/length.Seconds(), unitPercent)
 	b.record("CPU of the whole server", all.Seconds()/length.Seconds(), unitPercent)
-	return err
-}
-
-// get requests a path under /v1/, and discards the response.
-func (t *target) get(ctx context.Context, path string) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+t.web+"/v1/"+path, nil)
-	if err != nil {
-		return err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("GET %s: %s: %.200s", path, response.Status, body)
-	}
 	return err
 }

@@ -24,7 +24,7 @@
 //
 // # Servers
 //
-// Each server (servers.go) is a separate process, or three processes in the cluster rows. Kafka and
+// Each server (servers.go) is a separate process, or several in the rows of a cluster. Kafka and
 // NATS run both with their defaults and with a sync before each acknowledgement. This program also
 // implements two reference servers that show what the machine and the client allow:
 //   - The drop server parses requests and verifies checksums, but stores nothing. It sends

@@ -82,8 +82,8 @@ func (r *result) kafkaGoal(factor float64) (value float64, from string) {
 	return value, from
 }
 
-// goal is a threshold for one metric of the binary under test: a minimum for a rate, and a maximum
-// for any other unit.
+// goal is a threshold for one metric of the binary under test: a minimum if a higher value is
+// better, and otherwise a maximum.
 type goal struct {
 	metric string
 	value  float64
@@ -130,7 +130,7 @@ func (rs *report) checkGoal(r *result, g goal) []string {
 		threshold, basis = r.kafkaGoal(g.value)
 	}
 	verdict := "met"
-	if ours != threshold && (ours < threshold) == (r.unit == unitRate) {
+	if ours != threshold && (ours < threshold) == r.unit.isHigherBetter() {
 		verdict = "MISSED"
 	}
 	return []string{r.name(), r.unit.format(ours), basis, r.unit.format(threshold), verdict}

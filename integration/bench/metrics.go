@@ -42,7 +42,8 @@ type unit int
 
 const (
 	unitCount unit = iota
-	unitRate       // the only unit in which a higher value is better
+	unitRate
+	unitKept // the fraction of a rate that remains
 	unitTime
 	unitMicros
 	unitBytes
@@ -51,6 +52,8 @@ const (
 	unitRatio
 	unitGauge // a gauge is printed only in the table of bottlenecks
 )
+
+func (u unit) isHigherBetter() bool { return u == unitRate || u == unitKept }
 
 func (u unit) format(v float64) string {
 	switch u {
@@ -64,7 +67,7 @@ func (u unit) format(v float64) string {
 		return fmt.Sprintf("%.1f B", v)
 	case unitMegabytes:
 		return fmt.Sprintf("%.0f MB", v/1e6)
-	case unitPercent:
+	case unitPercent, unitKept:
 		return fmt.Sprintf("%.1f %%", 100*v)
 	case unitRatio:
 		return fmt.Sprintf("%.2f", v)

@@ -30,6 +30,7 @@ type options struct {
 		burst, batches int
 	}
 	cluster struct{ partitions, beside, idle, pending, missedMiB int }
+	operate struct{ movedMB, regrouped, drained int }
 	console struct {
 		pending, partitions int
 		keep                string
@@ -73,6 +74,9 @@ func (o *options) register(f *flag.FlagSet) {
 	f.IntVar(&c.idle, "idle-partitions", 10_000, "partitions in the cluster/idle row")
 	f.IntVar(&c.pending, "cluster-pending", 200_000, "records pending when a leader is killed")
 	f.IntVar(&c.missedMiB, "missed-mib", 1024, "MiB that a follower has to catch up on")
+	f.IntVar(&o.operate.movedMB, "moved-mb", 2000, "MB to move; other operate rows use a part of it")
+	f.IntVar(&o.operate.regrouped, "regroup-partitions", 500, "partitions in the regroup row")
+	f.IntVar(&o.operate.drained, "drain-partitions", 10_000, "partitions in the drain row")
 	f.IntVar(&o.console.pending, "console-pending", 10_000_000, "pending records in the console row")
 	f.IntVar(&o.console.partitions, "console-partitions", 5000, "partitions in the console row")
 	f.StringVar(&o.console.keep, "console-keep", "",
@@ -91,7 +95,7 @@ func (o *options) parse(args []string) error {
 	if o.quick || o.profile != "" {
 		o.runs = 1
 	}
-	s, c := &o.schedules, &o.cluster
+	s, c, op := &o.schedules, &o.cluster, &o.operate
 	if o.quick {
 		o.seconds = min(o.seconds, 1)
 		s.pending = intList{min(s.pending[0], 100_000)}
@@ -99,6 +103,8 @@ func (o *options) parse(args []string) error {
 		s.length, s.spread = min(s.length, time.Second), min(s.spread, 2*time.Second)
 		c.partitions, c.beside, c.idle = min(c.partitions, 60), min(c.beside, 100), min(c.idle, 100)
 		c.pending, c.missedMiB = min(c.pending, 10_000), min(c.missedMiB, 16)
+		op.movedMB, op.regrouped = min(op.movedMB, 64), min(op.regrouped, 50)
+		op.drained = min(op.drained, 100)
 		o.console.pending = min(o.console.pending, 100_000)
 		o.console.partitions = min(o.console.partitions, 100)
 	}
@@ -106,7 +112,7 @@ func (o *options) parse(args []string) error {
 	case f.NArg() != 0:
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case min(o.runs, s.burst, s.batches, c.beside, c.idle, c.pending, c.missedMiB) < 1,
-		o.seconds <= 0, min(s.length, s.spread) <= 0:
+		min(op.movedMB, op.regrouped, op.drained) < 1, o.seconds <= 0, min(s.length, s.spread) <= 0:
 		return errors.New("counts, sizes and durations must be greater than 0")
 	case c.partitions < clusterPartitions:
 		return fmt.Errorf("-partitions must be at least %d, so that every broker is a leader",

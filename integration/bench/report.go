@@ -34,7 +34,7 @@ func (r *result) better(one, other float64) float64 {
 	switch {
 	case one == other:
 		return 1
-	case r.unit == unitRate:
+	case r.unit.isHigherBetter():
 		return one / other
 	}
 	return other / one

@@ -13,6 +13,7 @@ const (
 	suitePeers   = "peers/"   // one node, compared with Kafka and NATS
 	suiteNode    = "node/"    // the remaining workloads on one node
 	suiteCluster = "cluster/" // three brokers
+	suiteOperate = "operate/" // moves, drain and balance in a cluster
 	suiteSecure  = "secure/"  // one node with TLS, SCRAM and ACLs
 	suiteJobs    = "jobs/"    // one node as a job queue, compared with BullMQ and asynq
 	suiteConsole = "console/" // the requests of the web console
@@ -40,6 +41,7 @@ type row struct {
 	once      bool          // the row is slow, and runs only once
 	tmpfs     bool          // the data directories are in memory; requires fresh
 	args      []string      // extra flags for chronos; requires fresh
+	brokers   int           // the size of the cluster, if it is not clusterSize; requires fresh
 	extraTime time.Duration // added to the timeout of a run
 	// diskValueBytes, if set, makes each round measure the bare disk, in values of this size.
 	diskValueBytes int
@@ -64,6 +66,7 @@ func (b *bench) rows() (all []row) {
 	add(suitePeers, b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
+	add(suiteOperate, b.operateRows())
 	add(suiteSecure, b.secureRows())
 	add(suiteJobs, b.jobRows())
 	add(suiteConsole, b.consoleRows())

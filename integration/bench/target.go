@@ -35,6 +35,7 @@ type target struct {
 	launch  harness.Launch
 	addr    string    // address for clients
 	web     string    // HTTP address
+	peer    string    // a cluster's address for brokers that join it
 	dir     string    // data directory
 	brokers []*target // a cluster's brokers, indexed by node ID minus 1
 
@@ -120,7 +121,7 @@ func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	if t.brokers != nil {
 		configs[configMinInSync] = new("2")
 	}
-	replicas := int16(len(t.nodes()))
+	replicas := int16(min(len(t.nodes()), clusterSize))
 	_, err = kadm.NewClient(cl).CreateTopic(ctx, int32(spec.partitions), replicas, configs, topic)
 	if err != nil {
 		return "", fmt.Errorf("create %s: %w", topic, err)
