@@ -1,21 +1,27 @@
-// The brokers, their disks and certificates, and the replicas that need attention.
+// The brokers, their disks and certificates, and the replicas that move or need attention.
 
 import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, day, plural, size } from '../lib/numbers.js';
-import { relaxed } from '../lib/page.js';
+import { live, relaxed } from '../lib/page.js';
 import { printable, userText } from '../lib/text.js';
 import { now, relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { balanceButton, brokerButtons, isRunning, operationsCard } from './cluster_operations.js';
+import { isAdministrator } from './users.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {Schemas['BrokerDetail']} Broker */
+/** @typedef {Schemas['ReplicaGroup']['members'][number]} Member */
 
 /** A certificate is marked this long before it expires. */
 const renewalMs = 30 * day;
 
-/** The page shows this many replica groups that have a problem. */
-const problemsMax = 50;
+/** A list shows this many replica groups. */
+const groupsMax = 50;
+
+/** A cluster can drain, remove and balance brokers from this feature level on. */
+const operationsLevel = 3;
 
 /** @type {Record<string, [label: string, tone: ui.Tone]>} */
 const states = {
@@ -54,8 +60,22 @@ function diskOf({ disk }) {
   );
 }
 
-/** @param {Broker[]} brokers */
-function brokersCard(brokers) {
+/**
+ * @param {Broker[]} brokers
+ * @param {Schemas['Cluster']} cluster
+ * @param {boolean} mayChange
+ */
+function brokersCard(brokers, cluster, mayChange) {
+  const flags = new Map(cluster.brokers?.map((b) => [b.node, b]));
+  const state = (/** @type {Broker} */ b) =>
+    ui.row(
+      stateBadge(b.state),
+      b.controller && ui.badge('Controller', 'info'),
+      flags.get(b.node)?.drained && ui.badge('Drained', 'warn'),
+      flags.get(b.node)?.removing && ui.badge('Being removed', 'warn'),
+    );
+  const actions = (/** @type {Broker} */ { node }) =>
+    !flags.get(node)?.removing && brokerButtons(node, !!flags.get(node)?.drained);
   const name = (/** @type {Broker} */ b) =>
     ui.stacked(h('strong', {}, `Broker ${b.node}`), [
       h('span', { class: 'unbroken' }, printable(b.kafka_addr, 32)),
@@ -65,7 +85,7 @@ function brokersCard(brokers) {
     ui.stacked(releaseOf(b.version), b.started_ms && `started ${relative(b.started_ms)}`);
   const list = ui.table(brokers, (b) => b.node, [
     ['Broker', name],
-    ['State', (b) => ui.row(stateBadge(b.state), b.controller && ui.badge('Controller', 'info'))],
+    ['State', (b) => ui.stacked(state(b), mayChange && actions(b))],
     ['Leaders', (b) => count(b.leaders), 'number'],
     ['Replicas', (b) => count(b.replicas), 'number'],
     ['Out of sync', (b) => ui.flagged(b.out_of_sync, 'warn'), 'number'],
@@ -75,21 +95,49 @@ function brokersCard(brokers) {
   return ui.card('Brokers', false, list);
 }
 
+/** @param {Schemas['ReplicaGroup']} g */
+const groupName = (g) =>
+  g.group === 0 ? 'Metadata' : ui.stacked(g.group, plural(g.partitions, 'partition'));
+
+/** @param {Member} m */
+const isMoving = (m) => m.joining || m.leaving;
+
+/** @param {Member} m */
+const isOutOfSync = (m) => !m.in_sync && !isMoving(m);
+
+/** @param {Schemas['ReplicaGroup'][]} groups */
+const shownOf = (groups) =>
+  groups.length > groupsMax && ui.muted(`first ${groupsMax} of ${groups.length} groups`);
+
+/** @param {Schemas['ReplicaGroup'][]} groups */
+function movingCard(groups) {
+  const moving = groups.filter((g) => g.members.some(isMoving));
+  // A leaving replica stops following its leader, which is no cause for concern.
+  const isNotable = (/** @type {Member} */ m) =>
+    m.leaving ? m.state === 'down' : m.state !== 'ok';
+  const brokers = (/** @type {Member[]} */ members) =>
+    members.length > 0
+      ? ui.lines(members.map((m) => [`Broker ${m.node} `, isNotable(m) && stateBadge(m.state)]))
+      : ui.muted('None');
+  const list = ui.table(moving.slice(0, groupsMax), (g) => g.group, [
+    ['Raft group', groupName],
+    ['Replicas', (g) => brokers(g.members.filter((m) => !isMoving(m)))],
+    ['Joining', (g) => brokers(g.members.filter((m) => m.joining))],
+    ['Leaving', (g) => brokers(g.members.filter((m) => m.leaving))],
+  ]);
+  return moving.length > 0 && ui.card('Moving replicas', shownOf(moving), list);
+}
+
 /** @param {Schemas['ReplicaGroup'][]} groups */
 function replicasCard(groups) {
   // A group with a single replica is always at risk, although that replica is in sync.
   const troubled = groups.filter(
-    (g) => !['ok', 'at_risk'].includes(g.state) || g.members.some((m) => !m.in_sync),
+    (g) => !['ok', 'at_risk'].includes(g.state) || g.members.some(isOutOfSync),
   );
   const outOfSync = (/** @type {Schemas['ReplicaGroup']} */ { members }) =>
-    ui.lines(
-      members.filter((m) => !m.in_sync).map((m) => [`Broker ${m.node} `, stateBadge(m.state)]),
-    );
-  const list = ui.table(troubled.slice(0, problemsMax), (g) => g.group, [
-    [
-      'Raft group',
-      (g) => (g.group === 0 ? 'Metadata' : ui.stacked(g.group, plural(g.partitions, 'partition'))),
-    ],
+    ui.lines(members.filter(isOutOfSync).map((m) => [`Broker ${m.node} `, stateBadge(m.state)]));
+  const list = ui.table(troubled.slice(0, groupsMax), (g) => g.group, [
+    ['Raft group', groupName],
     ['State', (g) => stateBadge(g.state)],
     ['Leader', (g) => (g.leader < 0 ? ui.muted('None') : `Broker ${g.leader}`)],
     ['Out of sync', outOfSync],
@@ -101,7 +149,7 @@ function replicasCard(groups) {
   ]);
   return ui.card(
     'Replicas out of sync',
-    troubled.length > problemsMax && ui.muted(`first ${problemsMax} of ${troubled.length} groups`),
+    shownOf(troubled),
     troubled.length > 0 ? list : ui.empty('All replicas are in sync.'),
   );
 }
@@ -133,8 +181,11 @@ function certificatesCard(brokers) {
 }
 
 /** @type {import('../lib/page.js').Page} */
-export async function clusterPage() {
+export async function clusterPage({ session }) {
   const [cluster, list] = await Promise.all([get('/v1/cluster'), get('/v1/brokers')]);
+  const canOperate = (cluster.feature_level ?? 0) >= operationsLevel && cluster.cluster;
+  const operations = canOperate ? (await get('/v1/cluster/operations')).operations : [];
+  const mayChange = canOperate && isAdministrator(session);
   const { brokers } = list;
   const { partitions, groups } = cluster;
   const up = brokers.filter((broker) => broker.state === 'up').length;
@@ -143,6 +194,7 @@ export async function clusterPage() {
     summary: cluster.cluster
       ? `Cluster ${cluster.cluster_id} at feature level ${cluster.feature_level}, seen through broker ${cluster.asked}`
       : 'This server runs as a single node, so its records are not replicated.',
+    actions: mayChange && balanceButton(),
     body: [
       ui.partial(list),
       partitions &&
@@ -167,10 +219,12 @@ export async function clusterPage() {
             tone: partitions.offline + partitions.unwritable > 0 && 'bad',
           },
         ]),
-      brokersCard(brokers),
+      operationsCard(operations, mayChange),
+      brokersCard(brokers, cluster, mayChange),
+      groups && movingCard(groups),
       groups && replicasCard(groups),
       certificatesCard(brokers),
     ],
-    refreshMs: relaxed,
+    refreshMs: operations.some(isRunning) ? live : relaxed,
   };
 }
