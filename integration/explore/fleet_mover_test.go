@@ -44,6 +44,7 @@ type mover struct {
 
 func newMover(o *scenario) *mover {
 	d := &mover{scenario: o, targets: map[metadata.ReplicaGroupID][]int32{}}
+	o.extraExchanges = 2
 	o.afterRound = func() {
 		for _, m := range o.up() {
 			m.broker.SetSteering(nil)

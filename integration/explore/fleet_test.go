@@ -42,6 +42,8 @@ type fleet struct {
 	// idleTrips is how often the brokers step again in a round when the network has become idle. An RPC that another
 	// RPC makes arrives last, and its read index needs one more step.
 	idleTrips int
+	// extraExchanges lets sole voters confirm reads within a round. They send no frame that would continue an exchange.
+	extraExchanges int
 	// staleNames has the addresses that lead to another machine than the one that advertises them.
 	staleNames map[string]*machine
 	// afterRound, if set, checks the invariants.
@@ -436,7 +438,9 @@ func (f *fleet) resumeAll() {
 func (f *fleet) round() {
 	f.passTime(roundTime)
 	f.tick()
-	f.exchange(50)
+	for range 1 + f.extraExchanges {
+		f.exchange(50)
+	}
 	f.resumeAll()
 	for _, m := range f.machines {
 		if m.isRunning && !m.isLive() {

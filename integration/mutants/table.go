@@ -173,6 +173,7 @@ var detectors = []detector{
 	{mutant.RemovedBrokerSought, explorer, "TestNobodyLooksForARemovedBroker"},
 	{mutant.WidenedOntoRemoved, explorer, "TestABrokerThatIsBeingRemovedGetsNoReplicas"},
 	{mutant.DrainedLeaderStays, explorer, "TestADrainedBrokerLeadsOnlyIfItMust"},
+	{mutant.ReadOutlivesVoters, groups, "TestAReadIndexIsConfirmedAfterTheOtherVotersHaveLeft"},
 	{mutant.RecoveryIgnoresLeavers, explorer, "TestRecoveryAtEachCommandOfAMove/1-2-1"},
 	{mutant.RecoveryIgnoresReachable, explorer, "TestRecoveryRefusesAndChangesNothing"},
 	{mutant.RecoveryIgnoresSilent, explorer, "TestRecoveryRefusesAndChangesNothing"},

@@ -31,6 +31,8 @@ const (
 	WidenedOntoRemoved Name = "widened-onto-removed"
 	// DrainedLeaderStays lets a drained broker lead while the preferred successor is down.
 	DrainedLeaderStays Name = "drained-leader-stays"
+	// ReadOutlivesVoters lets a read index request wait for voters that have been removed.
+	ReadOutlivesVoters Name = "read-outlives-voters"
 	// RecoveryIgnoresLeavers restarts a Raft group without looking at its leaving members.
 	RecoveryIgnoresLeavers Name = "recovery-ignores-leavers"
 )
@@ -39,5 +41,5 @@ var ofMembers = []Name{
 	JoinerKeepsIncarnation, JoinerSwappedEarly, LeaverNotOpened, LeavingEmptiedEarly, VoterDemoted,
 	UnissuedMemberRemoved, LeaverNeverReturns, RemovedMemberStays, LeftoversUnswept,
 	RemovalBansNothing, VoterBannedEarly, RemovedBrokerSought, WidenedOntoRemoved, DrainedLeaderStays,
-	RecoveryIgnoresLeavers,
+	ReadOutlivesVoters, RecoveryIgnoresLeavers,
 }

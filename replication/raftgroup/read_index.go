@@ -54,6 +54,12 @@ func (g *Group) ReadIndex() *ReadIndex {
 
 // startReadIndex sends the queued read index request, unless another is in flight.
 func (g *Group) startReadIndex() {
+	// Raft confirms a request only on a heartbeat response, which never comes if all other voters
+	// have been removed since. A sole voter is a quorum.
+	if s := g.marks.applied; g.readIndex != nil && len(s.members.Voters) == 1 && !s.isJoint() &&
+		!mutant.On(mutant.ReadOutlivesVoters) {
+		g.endReadIndex(g.leader.leads)
+	}
 	if g.readIndex != nil {
 		return
 	}
