@@ -396,7 +396,7 @@ var moverOps = []op[*mover]{
 }
 
 var movers = exploration{
-	test: "TestMemberChanges", flags: "mover", history: historyOfAMover, chunk: 4, fullOps: 80, meanSeeds: 8,
+	test: "TestMemberChanges", flags: "mover", history: historyOfAMover, chunk: 4, fullOps: 80, meanSeeds: 40,
 	minima: []minimum{
 		{acked, 15, 1},
 		{memberCommands, 10, 1},
