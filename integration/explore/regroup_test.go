@@ -43,7 +43,11 @@ const (
 var regroups = exploration{
 	test: "TestRegroups", flags: "regroup", history: historyOfRegroups, chunk: 4, fullOps: 60, meanSeeds: 6,
 	minima: []minimum{
-		{acked, 10, 0}, {sealsMade, 3, 0}, {groupsSplit, 1, 0}, {groupsMerged, 1, 0}, {cutsInRegroups, 1, 0},
+		{acked, 10, 0},
+		{sealsMade, 3, 0},
+		{groupsSplit, 1, 0},
+		{groupsMerged, 1, 0},
+		{cutsInRegroups, 1, 0},
 		{transactionsMade, 2, 0},
 	},
 }

@@ -93,6 +93,8 @@ func (m *Member) claimPartitions() {
 // keepLegacy remembers the Raft log of a member that has been closed, so that its heirs need not
 // read it from the disk.
 func (b *Broker) keepLegacy(m *Member) {
+	m.owner.Lock() // A request of a forced recovery may be using the group.
+	defer m.owner.Unlock()
 	if g := m.Group(); g != nil {
 		b.reconciling.legacies[m.id] = g.Legacy()
 	}

@@ -104,6 +104,7 @@ func (b *Broker) repair() {
 		}
 	})
 	maps.DeleteFunc(b.repairs.work, func(r *runner, _ *repairWork) bool { return !open[r] })
+	b.forgetVerifications()
 }
 
 // isLeaving reports whether the local member of a Raft group is leaving it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -154,4 +155,16 @@ func (b *Broker) checkSources(id metadata.ReplicaGroupID, c *sourceCheck) {
 	if isIntact || c.refusals >= refusalsMax {
 		c.intactUntil = b.now() + ticksIn(sourceIntactFor)
 	}
+}
+
+// forgetVerifications drops the requests and results for Raft groups that have left this broker.
+func (b *Broker) forgetVerifications() {
+	b.repairs.mu.Lock()
+	defer b.repairs.mu.Unlock()
+	maps.DeleteFunc(b.repairs.mu.requested, func(id metadata.ReplicaGroupID, _ bool) bool {
+		return b.runnerOf(id) == nil
+	})
+	maps.DeleteFunc(b.repairs.mu.intactUntil, func(id metadata.ReplicaGroupID, _ ticks) bool {
+		return b.runnerOf(id) == nil
+	})
 }

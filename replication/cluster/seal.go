@@ -27,7 +27,7 @@ const (
 	// agreeTicks is how long the members may then take to agree. The leader rebuilds the state of
 	// each partition first, so the time grows by one tick for every partitionsPerTick.
 	agreeTicks        ticks = 20
-	partitionsPerTick       = 200
+	partitionsPerTick int   = 200
 )
 
 // SealReport says that a member is sealed, and has applied its last Raft entry.
@@ -244,7 +244,7 @@ func (v *View) isRegroupedWithout(
 	others := slices.DeleteFunc(g.AllMembers(), func(m metadata.Member) bool { return m.Node == node })
 	if len(others) == 0 || slices.ContainsFunc(others, func(m metadata.Member) bool {
 		s := v.Broker(m.Node)
-		return s == nil || !s.IsAlive || s.Version <= image.Version() ||
+		return s == nil || !s.IsAlive || !s.IsReconciled || s.Version <= image.Version() ||
 			slices.ContainsFunc(s.Members, isOfGroup)
 	}) {
 		return false

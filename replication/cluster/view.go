@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sort"
 	"time"
@@ -214,6 +215,9 @@ func (b *Broker) localStatus() *brokerStatus {
 		b.addLeaderState(&state, &s)
 		b.addSealState(&state, &s)
 		n.Groups = append(n.Groups, state)
+	})
+	maps.DeleteFunc(b.leading, func(id metadata.ReplicaGroupID, _ leaderProgress) bool {
+		return b.runnerOf(id) == nil
 	})
 	if b.hangs() {
 		n.setHung(b.o.Node)

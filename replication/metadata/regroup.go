@@ -213,7 +213,8 @@ func applyRegroup(m *Image, c Regroup) (*Image, Result, error) {
 	return next, Result{}, nil
 }
 
-// addHeir adds a Raft group without partitions. m and its map of Raft groups must not be shared yet.
+// addHeir adds a Raft group without partitions. m and its map of Raft groups must not be shared
+// yet.
 func (m *Image) addHeir(origin Origin, part Part) *ReplicaGroup {
 	g := &ReplicaGroup{
 		ID: m.nextReplicaGroup, Members: origin.Heirs(), InitialMembers: origin.Heirs(),
