@@ -32,7 +32,7 @@ var reassignments = exploration{
 	minima: []minimum{
 		{acked, 10, 0},
 		{operationsStarted, 2, 0},
-		{operationsCancelled, 0.1, 0},
+		{operationsCancelled, 0.3, 0},
 		{targetsChecked, 0.5, 0},
 		{brokersReplaced, 0.3, 0},
 	},
@@ -67,7 +67,7 @@ func historyOfReassignments(seed uint64, ops int) (totals, error) {
 		o.begin(4 + int(seed%2))
 		for range ops {
 			if o.oneIn(4) {
-				oneOf(o.rng, o.requestAnything, o.requestAnything, o.requestAnything, o.moveAndCheck, o.removeAndAdd)()
+				oneOf(o.rng, o.requestAnything, o.requestAnything, o.requestAndCancel, o.moveAndCheck, o.removeAndAdd)()
 			}
 			o.disturb()
 			o.totals[operations]++
@@ -103,8 +103,7 @@ func (o *scenario) randomTargets() (targets []reassign.Target) {
 
 // requestAnything sends a random request to a random broker, and does not wait for the operation.
 func (o *scenario) requestAnything() {
-	targets, kind, counted := o.randomTargets(), o.rng.IntN(7), operationsStarted
-	factor := oneOf(o.rng, 3, 4)
+	targets, kind, factor := o.randomTargets(), o.rng.IntN(6), oneOf(o.rng, 3, 4)
 	o.admin("reassign", func(r *replication.Manager) (err error) {
 		switch s := r.Reassigner(); kind {
 		case 0:
@@ -112,9 +111,6 @@ func (o *scenario) requestAnything() {
 		case 1:
 			_, err = s.SetReplicationFactor(o.ctx(), "main", factor, false)
 		case 2:
-			_, err = s.Cancel(o.ctx(), 0)
-			counted = operationsCancelled
-		case 3:
 			targets[0].Replicas = nil
 			fallthrough
 		default:
@@ -122,7 +118,18 @@ func (o *scenario) requestAnything() {
 		}
 		o.logf("request %d with %v: %v", kind, targets, err)
 		return err
-	}, func() { o.totals[counted]++ })
+	}, func() { o.totals[operationsStarted]++ })
+}
+
+// requestAndCancel cancels all operations within the few rounds that a new one takes.
+func (o *scenario) requestAndCancel() {
+	o.converge()
+	o.requestAnything()
+	o.rounds(1 + o.rng.IntN(8))
+	o.admin("cancel", func(r *replication.Manager) error {
+		_, err := r.Reassigner().Cancel(o.ctx(), 0)
+		return err
+	}, func() { o.totals[operationsCancelled]++ })
 }
 
 // startOperation sends a request to a running broker of a converged fleet, and returns the plan.
