@@ -221,6 +221,24 @@ func TestALeaverIsTakenBackIfTheNewMemberDies(t *testing.T) {
 	})
 }
 
+func TestALeaverIsTakenBackIfTheDiskOfTheNewMemberHangs(t *testing.T) {
+	withMoved(t, 5, []int32{2}, func(d moved, m []*machine) {
+		d.setTarget(d.id, 3)
+		d.takeStep()
+		d.rounds(10)
+		d.withholdMetadata(m[1])
+		d.takeStep()
+		end := m[2].m.StallTimer().Begin()
+		d.until("the disk is known to hang", func() bool { return m[0].broker.View().Hangs(3) })
+		d.rounds(30)
+		d.drops, d.isHeld = nil, false
+		d.setTarget(d.id, 2)
+		d.until("the leaver is back", func() bool { return slices.Equal(d.group().Nodes(), []int32{2}) })
+		end.End()
+		d.settle()
+	})
+}
+
 func TestALeaverThatIsTakenBackTooLateJoinsAgain(t *testing.T) {
 	withMoved(t, 4, []int32{1, 2, 3}, func(d moved, m []*machine) {
 		d.setTarget(d.id, 1, 2, 4)
@@ -343,8 +361,11 @@ func TestADrainedBrokerLeadsOnlyIfItMust(t *testing.T) {
 		d.end(m[1])
 		d.setDrained(m[0], true)
 		d.rounds(30)
-		want := []brokers.LedGroup{{ID: 0, Successor: 3}, {ID: d.id, Partitions: 1, Successor: 3},
-			{ID: alone, Partitions: 1, Successor: brokers.NoNode}}
+		want := []brokers.LedGroup{
+			{ID: 0, Successor: 3},
+			{ID: d.id, Partitions: 1, Successor: 3},
+			{ID: alone, Partitions: 1, Successor: brokers.NoNode},
+		}
 		if led := m[2].broker.View().LedBy(1); !slices.Equal(led, want) {
 			d.fail("before its share groups are ready, the drained broker leads %v", led)
 		}
@@ -434,6 +455,33 @@ func TestRemovalsReplaceMetadataVoters(t *testing.T) {
 			d.wantNoAlarm()
 			d.rejoin(gone...)
 		}
+	})
+}
+
+func TestARemovalWaitsForThreeMetadataVoters(t *testing.T) {
+	withMover(t, 4, func(d *mover, m []*machine) {
+		d.end(m[3])
+		d.rounds(30)
+		d.removing, m[2].mayBeRefused = idsOf(m[2:3]), true
+		d.rounds(50)
+		d.wantVoters(1, 2, 3)
+		d.start(m[3])
+		d.remove(m[2])
+		d.wantVoters(1, 2, 4)
+		d.rejoin(m[2])
+	})
+}
+
+func TestALearnerThatWasDownDuringARemovalIsPromoted(t *testing.T) {
+	withMover(t, 6, func(d *mover, m []*machine) {
+		d.end(m[5])
+		d.rounds(30)
+		d.remove(m[0])
+		d.wantVoters(2, 3, 4, 5)
+		d.start(m[5])
+		d.rounds(60)
+		d.wantVoters(2, 3, 4, 5, 6)
+		d.rejoin(m[0])
 	})
 }
 

@@ -170,6 +170,8 @@ var detectors = []detector{
 	{mutant.LeftoversUnswept, explorer, "TestACrashDuringTheDeletionOfAReplica"},
 	{mutant.RemovalBansNothing, explorer, "TestTheOnlyMetadataVoterIsRemoved"},
 	{mutant.VoterBannedEarly, explorer, "TestTheOnlyMetadataVoterIsRemoved"},
+	{mutant.TooFewVotersLeft, explorer, "TestARemovalWaitsForThreeMetadataVoters"},
+	{mutant.LearnerNeverPromoted, explorer, "TestALearnerThatWasDownDuringARemovalIsPromoted"},
 	{mutant.RemovedBrokerSought, explorer, "TestNobodyLooksForARemovedBroker"},
 	{mutant.WidenedOntoRemoved, explorer, "TestABrokerThatIsBeingRemovedGetsNoReplicas"},
 	{mutant.DrainedLeaderStays, explorer, "TestADrainedBrokerLeadsOnlyIfItMust"},

@@ -25,6 +25,10 @@ const (
 	RemovalBansNothing Name = "removal-bans-nothing"
 	// VoterBannedEarly bans a metadata voter before its Raft group has removed it.
 	VoterBannedEarly Name = "voter-banned-early"
+	// TooFewVotersLeft removes a metadata voter although no learner can replace it.
+	TooFewVotersLeft Name = "too-few-voters-left"
+	// LearnerNeverPromoted leaves the metadata with the voters that were up during a removal.
+	LearnerNeverPromoted Name = "learner-never-promoted"
 	// RemovedBrokerSought keeps sending heartbeats to a removed broker.
 	RemovedBrokerSought Name = "removed-broker-sought"
 	// WidenedOntoRemoved gives new replicas to a broker that is being removed.
@@ -41,5 +45,5 @@ var ofMembers = []Name{
 	JoinerKeepsIncarnation, JoinerSwappedEarly, LeaverNotOpened, LeavingEmptiedEarly, VoterDemoted,
 	UnissuedMemberRemoved, LeaverNeverReturns, RemovedMemberStays, LeftoversUnswept,
 	RemovalBansNothing, VoterBannedEarly, RemovedBrokerSought, WidenedOntoRemoved, DrainedLeaderStays,
-	ReadOutlivesVoters, RecoveryIgnoresLeavers,
+	ReadOutlivesVoters, RecoveryIgnoresLeavers, TooFewVotersLeft, LearnerNeverPromoted,
 }

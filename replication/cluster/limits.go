@@ -45,12 +45,9 @@ func checkRoomForBroker(image *metadata.Image) error {
 // ErrTooManyGroups means that a change would exceed GroupsMax. Nothing was changed.
 var ErrTooManyGroups = errors.New("too many replica groups")
 
-// CheckGroupLimit returns an error that wraps ErrTooManyGroups if image, the result of a planned
-// change, has more Raft groups than the cluster's feature level allows.
-func CheckGroupLimit(image *metadata.Image) error { return CheckGroupGrowth(nil, image) }
-
-// CheckGroupGrowth is CheckGroupLimit, except that a broker may keep the Raft groups that it has in
-// before, which may be nil.
+// CheckGroupGrowth returns an error that wraps ErrTooManyGroups if image, the result of a planned
+// change, has more Raft groups than the cluster's feature level allows. A broker may keep as many
+// as it has in before.
 func CheckGroupGrowth(before, image *metadata.Image) error {
 	if hasSmallLimits(image) {
 		if !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
@@ -64,7 +61,7 @@ func CheckGroupGrowth(before, image *metadata.Image) error {
 	}
 	hosted := GroupsByBroker(image)
 	for _, b := range image.Brokers() {
-		if n := hosted[b.Node]; n > GroupsMax && (before == nil || n > GroupsByBroker(before)[b.Node]) {
+		if n := hosted[b.Node]; n > GroupsMax && n > GroupsByBroker(before)[b.Node] {
 			return fmt.Errorf("%w: broker %d would be in %d, and the limit is %d on each broker",
 				ErrTooManyGroups, b.Node, n, GroupsMax)
 		}

@@ -59,7 +59,7 @@ func TestGroupsAreLimitedPerBrokerFromLevel3(t *testing.T) {
 		}
 		image = mustApply(t, image, full)
 		more := groupsOn(image, c.node, 1)
-		for i, err := range []error{validNext(image, more), CheckGroupLimit(mustApply(t, image, more))} {
+		for i, err := range []error{validNext(image, more), CheckGroupGrowth(image, mustApply(t, image, more))} {
 			if errors.Is(err, ErrTooManyGroups) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%+v, check %d: %v", c, i, err)
 			}

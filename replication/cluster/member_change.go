@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -91,7 +92,9 @@ func (v *View) maySwap(g *metadata.ReplicaGroup, target []int32) bool {
 		case slices.Contains(g.Members, m):
 			kept++
 		case slices.Contains(g.Leaving, m):
-			if !isInSync || !v.awaitsDeadMember(g) || mutant.On(mutant.LeaverNeverReturns) {
+			// While a new member cannot be promoted, the leaving voters stay, and may be taken back.
+			isStuck := v.ObstacleToJoining(g.ID, g.Nodes()) != ""
+			if !isInSync || !isStuck || mutant.On(mutant.LeaverNeverReturns) {
 				return false
 			}
 		case mutant.On(mutant.JoinerSwappedEarly):
@@ -107,13 +110,19 @@ func (v *View) maySwap(g *metadata.ReplicaGroup, target []int32) bool {
 	return isReordering || 2*upToDate > len(target)
 }
 
-// awaitsDeadMember reports whether a new member has died before its promotion. The leaving voters
-// cannot be removed then, so a target may take them back.
-func (v *View) awaitsDeadMember(g *metadata.ReplicaGroup) bool {
-	voters := v.leaderState(g.ID).Voters
-	return slices.ContainsFunc(g.Members, func(m metadata.Member) bool {
-		return !v.IsAlive(m.Node) && !slices.Contains(voters, m.Node)
-	})
+// ObstacleToJoining says why one of the brokers, which does not vote in a Raft group yet, cannot
+// catch up. It returns "" if all can.
+func (v *View) ObstacleToJoining(id metadata.ReplicaGroupID, nodes []int32) string {
+	for _, node := range nodes {
+		switch cause := v.memberCause(node, id); {
+		case slices.Contains(v.leaderState(id).Voters, node):
+		case !v.IsAlive(node):
+			return fmt.Sprintf("broker %d is down", node)
+		case cause == CauseDiskHangs, cause == CauseDiskFull:
+			return v.memberCauseText(cause, node, id)
+		}
+	}
+	return ""
 }
 
 // admit makes nodes the Members of g. A broker that is joining or leaving keeps its replica.

@@ -82,7 +82,9 @@ func (p *placer) nextID() uint32 {
 // explicit assignment, which keeps the Raft group out of automatic placement.
 func (p *placer) makeGroup(nodes []int32, replicas int) metadata.ReplicaGroupID {
 	g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(p.nextID()), ReplicationFactor: replicas}
-	g.Members = membersOn(p.image, &g, nodes)
+	for _, node := range nodes {
+		g.Members = append(g.Members, p.image.Broker(node).Member())
+	}
 	g.InitialMembers = g.Members
 	p.created = append(p.created, g)
 	return g.ID
@@ -250,16 +252,4 @@ func placementBrokers(brokers []*metadata.Broker) []placement.Broker {
 		all[i] = placement.Broker{ID: b.Node, Rack: b.Rack, Weight: b.Weight}
 	}
 	return all
-}
-
-// membersOn returns g's member on each of the nodes, or a new member where g has none.
-func membersOn(image *metadata.Image, g *metadata.ReplicaGroup, nodes []int32) []metadata.Member {
-	members := make([]metadata.Member, len(nodes))
-	for i, node := range nodes {
-		var ok bool
-		if members[i], ok = g.MemberOn(node); !ok {
-			members[i] = image.Broker(node).Member()
-		}
-	}
-	return members
 }

@@ -173,6 +173,9 @@ func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse
 				instead)
 			resp.IsFinal = true
 			return true
+		case len(g.Members) == 1 && len(g.Joining) > 0:
+			resp.Delay = fmt.Sprintf("broker %d has the only complete replica of replica group %d%s, and "+
+				"then run chronos cluster recover to keep what was copied", node, g.ID, instead)
 		case replicas > 1:
 			resp.Delay = fmt.Sprintf("without its old disk, replica group %d has no quorum of in-sync "+
 				"replicas. If they do not return%s", g.ID, instead)

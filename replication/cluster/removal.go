@@ -34,13 +34,40 @@ func (v *View) NextRemoval(image *metadata.Image, nodes []int32) []metadata.Comm
 	if len(kept) == len(g.Members) {
 		return nil
 	}
-	staying := slices.DeleteFunc(stayingBrokers(image), func(b placement.Broker) bool {
-		return slices.Contains(nodes, b.ID)
-	})
-	voters := metadataVoters(len(staying))
-	staying = slices.DeleteFunc(staying, func(b placement.Broker) bool { return !v.canVote(b.ID) })
-	if next, ok := v.NextMembers(image, g, placement.Fill(0, kept, voters, staying)); ok {
+	target, wanted := v.fillVoters(image, kept, nodes)
+	// With fewer voters, the next restart of a broker would stop the metadata.
+	if len(target) < min(wanted, defaultReplicas) && !mutant.On(mutant.TooFewVotersLeft) {
+		return nil
+	}
+	if next, ok := v.NextMembers(image, g, target); ok {
 		return setGroups(next)
+	}
+	return nil
+}
+
+// fillVoters adds running learners to the voters in kept, up to the number that the cluster should
+// have without the brokers in removed. It also returns that number.
+func (v *View) fillVoters(image *metadata.Image, kept, removed []int32) (_ []int32, wanted int) {
+	staying := slices.DeleteFunc(stayingBrokers(image), func(b placement.Broker) bool {
+		return slices.Contains(removed, b.ID)
+	})
+	wanted = metadataVoters(len(staying))
+	staying = slices.DeleteFunc(staying, func(b placement.Broker) bool { return !v.canVote(b.ID) })
+	return placement.Fill(0, kept, wanted, staying), wanted
+}
+
+// planPromotions gives the metadata Raft group the voters that a removal could not, because their
+// brokers were down.
+func planPromotions(image *metadata.Image, v *View) []metadata.Command {
+	g := image.ReplicaGroup(metadata.MetadataGroup)
+	if g == nil || image.Level() < metadata.OperationsLevel || g.IsChanging() ||
+		len(g.Members) >= metadataVoters(image.BrokerCount()) || mutant.On(mutant.LearnerNeverPromoted) {
+		return nil
+	}
+	if target, wanted := v.fillVoters(image, g.Nodes(), nil); len(target) == wanted {
+		if next, ok := v.NextMembers(image, g, target); ok {
+			return setGroups(next)
+		}
 	}
 	return nil
 }

@@ -39,8 +39,7 @@ type Operation struct {
 	PlannedBytes int64        `json:"planned_bytes"`
 	StartedAt    clock.UnixMs `json:"started_at"`
 	EndedAt      clock.UnixMs `json:"ended_at,omitempty"` // 0 while the operation runs
-	// IsCancelled is set from the request to cancel on. The operation ends once its unfinished
-	// replicas have been removed.
+	// IsCancelled is set if the operation has ended before it was complete.
 	IsCancelled bool `json:"cancelled,omitempty"`
 }
 
@@ -124,7 +123,7 @@ func (m *Image) NextOperation() OperationID { return m.lastOperation + 1 }
 // replicas.
 func (m *Image) IsBeingRemoved(node int32) bool {
 	return m.IsLeavingMetadata(node) || slices.ContainsFunc(m.operations, func(o *Operation) bool {
-		return o.IsRunning() && !o.IsCancelled && slices.Contains(o.Brokers, node)
+		return o.IsRunning() && slices.Contains(o.Brokers, node)
 	})
 }
 

@@ -226,3 +226,13 @@ func TestOnlyTheLastEndedOperationsAreKept(t *testing.T) {
 		t.Errorf("got %+v", o)
 	}
 }
+
+func TestTheGroupsThatASealWillCreateAreCounted(t *testing.T) {
+	image := apply(t, newImage(t, 4), metadata.Command{Seal: &metadata.Seal{
+		Sources: []metadata.ReplicaGroupID{1},
+		Parts:   []metadata.Part{{Partitions: numbers{0}, IsTemporary: true}, {Partitions: numbers{1}, IsTemporary: true}},
+	}})
+	if temporary, hosted := countGroups(image); temporary != 2 || hosted[1] != 5 || hosted[4] != 1 {
+		t.Errorf("got %d and %v", temporary, hosted)
+	}
+}

@@ -27,8 +27,8 @@ type step struct {
 	abandoned map[metadata.OperationID]bool
 	// waits says for each operation why one of its moves cannot advance.
 	waits map[metadata.OperationID]string
-	// splits counts the temporary Raft groups, including those that the step adds.
-	splits int
+	// queued holds the operations with a split that waits for other moves to finish.
+	queued map[metadata.OperationID]bool
 }
 
 // steer returns the next step for an image.
@@ -51,21 +51,18 @@ func nextStep(l *layout, v *cluster.View, now clock.UnixMs) *step {
 	s := &step{
 		layout: l, view: v, now: now, next: l.image, edits: map[*metadata.Move]metadata.Move{},
 		abandoned: map[metadata.OperationID]bool{}, waits: map[metadata.OperationID]string{},
+		queued: map[metadata.OperationID]bool{},
 	}
-	groups := l.image.ReplicaGroups()
-	for _, g := range groups {
-		if g.IsTemporary {
-			s.splits++
-		}
-	}
-	for _, g := range groups {
+	for _, g := range l.image.ReplicaGroups() {
 		// An earlier group's merge may have sealed this one.
 		if g.ID != metadata.MetadataGroup && !s.next.IsSealed(g.ID) {
 			s.steerGroup(g)
 		}
 	}
 	for _, o := range running(l.image) {
-		s.steerOperation(o)
+		if s.steerOperation(o); s.queued[o.ID] {
+			s.wait(o, "further moves start when running ones have finished")
+		}
 	}
 	return s
 }
@@ -145,7 +142,7 @@ func (s *step) steerRemoval(o *metadata.Operation) (isRunning bool) {
 		if err := s.add(s.view.NextRemoval(s.next, nodes)...); err != nil {
 			s.wait(o, err.Error())
 		} else if len(s.commands) == 0 {
-			s.wait(o, "the voters of the metadata are being replaced")
+			s.wait(o, "the voters of the metadata are being replaced, which needs three running brokers")
 		}
 		return true
 	}

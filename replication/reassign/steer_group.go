@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// temporaryGroupsMax limits the temporary Raft groups of a cluster. A reassignment with more
-// distinct replica lists proceeds in waves.
+// temporaryGroupsMax is the number of temporary Raft groups from which on no lasting group is
+// split. A reassignment with more distinct replica lists proceeds in waves.
 const temporaryGroupsMax = 128
 
 // steerGroup adds the next change of one Raft group, which is not sealed.
@@ -133,15 +133,13 @@ func (s *step) changeMembers(g *metadata.ReplicaGroup, target []int32, factor in
 }
 
 func (s *step) obstacle(g *metadata.ReplicaGroup, target []int32) string {
-	for _, node := range without(target, g.Nodes()) {
-		if !s.view.IsAlive(node) {
-			return fmt.Sprintf("broker %d is down", node)
-		}
-	}
 	if s.view.LacksQuorum(g.ID) {
 		return fmt.Sprintf("replica group %d has no quorum", g.ID)
 	}
-	return ""
+	if !s.view.Leadership(g.ID).IsConfirmed {
+		return "" // The voters are unknown during an election.
+	}
+	return s.view.ObstacleToJoining(g.ID, target)
 }
 
 func (s *step) setGroup(g metadata.ReplicaGroup) error {
@@ -151,14 +149,22 @@ func (s *step) setGroup(g metadata.ReplicaGroup) error {
 
 // split seals a Raft group in order to give each task a temporary group of its own.
 func (s *step) split(g *metadata.ReplicaGroup, tasks []task) {
-	room := temporaryGroupsMax - s.splits
+	temporary, hosted := countGroups(s.next)
+	room := temporaryGroupsMax - temporary
 	if g.IsTemporary { // Waiting for room could mean waiting for itself.
 		room = max(room, 1)
 	}
-	if room = min(room, s.roomOn(g), len(tasks)); room <= 0 {
-		if s.splits == 0 {
-			s.wait(tasks[0].operation, fmt.Sprintf("one of the brokers %v has reached the limit of %d "+
-				"replica groups", g.Nodes(), cluster.GroupsMax))
+	for _, node := range g.Nodes() {
+		// Each temporary group needs room for a new member on some broker before it can be merged.
+		free := cluster.GroupsMax - hosted[node]
+		room = min(room, free/2, free-spareGroups/2)
+	}
+	if room = min(room, len(tasks)); room <= 0 {
+		for _, t := range tasks {
+			if s.queued[t.operation.ID] = true; temporary == 0 {
+				s.wait(t.operation, fmt.Sprintf("one of the brokers %v has reached the limit of %d "+
+					"replica groups", g.Nodes(), cluster.GroupsMax))
+			}
 		}
 		return
 	}
@@ -169,22 +175,28 @@ func (s *step) split(g *metadata.ReplicaGroup, tasks []task) {
 		}
 	}
 	commands, reason := s.view.PlanSeal(s.next, []metadata.ReplicaGroupID{g.ID}, parts)
-	if len(commands) > 0 && s.add(commands...) == nil {
-		s.splits += room
-	}
+	_ = s.add(commands...) // If it fails, the next step tries again.
 	for _, t := range tasks {
 		s.wait(t.operation, reason)
 	}
 }
 
-// roomOn returns how many more Raft groups the brokers of g may get, leaving half of their room to
-// the members that join them.
-func (s *step) roomOn(g *metadata.ReplicaGroup) int {
-	hosted, room := cluster.GroupsByBroker(s.next), cluster.GroupsMax
-	for _, node := range g.Nodes() {
-		room = min(room, (cluster.GroupsMax-hosted[node]+1)/2)
+// countGroups returns the number of temporary Raft groups, and the number of groups on each broker.
+// Both include the groups that the current seals are about to create.
+func countGroups(image *metadata.Image) (temporary int, hosted map[int32]int) {
+	hosted = cluster.GroupsByBroker(image)
+	for _, g := range image.ReplicaGroups() {
+		if g.IsTemporary {
+			temporary++
+		}
 	}
-	return room
+	for _, seal := range image.Seals() {
+		temporary += len(seal.Parts)
+		for _, node := range image.ReplicaGroup(seal.Sources[0]).Nodes() {
+			hosted[node] += len(seal.Parts)
+		}
+	}
+	return temporary, hosted
 }
 
 // merge merges an idle temporary Raft group, and all others like it, into the smallest lasting

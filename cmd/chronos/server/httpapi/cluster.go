@@ -172,6 +172,8 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 			state = StateDown
 		case m.DiskHangs:
 			state = stateDiskHangs
+		case m.IsLeaving && m.Condition != raftgroup.Corrupt:
+			state = StateOK // It leaves the ISR and stops as planned.
 		case m.Condition >= raftgroup.Corrupt:
 			state = "damaged"
 		case m.Condition == raftgroup.Healthy && !m.IsInSync && g.IsConfirmed:
