@@ -271,11 +271,12 @@ func TestALeaderWithOldMetadataKeepsNewVoters(t *testing.T) {
 				d.isHeld = false
 				old := m[1].broker.Member(d.id)
 				d.until("the new members vote", func() bool { return len(old.Status().Voters) == 5 && !old.Status().Changing })
+				voters := old.Status().Voters
 				self, _ := d.group().MemberOn(2)
 				d.leader().broker.Member(d.id).Group().TransferLeadership(
 					raftgroup.MemberID(self.Incarnation)*10_000_000_000 + 2)
 				d.until("the outdated broker leads", func() bool { return old.Status().Leads })
-				if d.rounds(10); len(old.Status().Voters) != 5 {
+				if d.rounds(10); !slices.Equal(old.Status().Voters, voters) {
 					d.fail("the outdated leader has changed the voters to %v", old.Status().Voters)
 				}
 			})
