@@ -2,7 +2,7 @@ package kubernetes
 
 import (
 	"bytes"
-	"crypto/rand"
+	cryptorand "crypto/rand"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
@@ -38,8 +38,8 @@ type controlPlane struct {
 func startControlPlane(t *testing.T) *controlPlane {
 	need(t, "etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "helm")
 	api, etcd, etcdPeer := freeAddr(t), "http://"+freeAddr(t), "http://"+freeAddr(t)
-	p := &controlPlane{home: home(t.TempDir()), url: "https://" + api, token: rand.Text()}
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	p := &controlPlane{home: home(t.TempDir()), url: "https://" + api, token: cryptorand.Text()}
+	key, err := rsa.GenerateKey(cryptorand.Reader, 2048)
 	must(t, err)
 	for name, data := range map[string][]byte{
 		"kubeconfig":   fmt.Appendf(nil, kubeconfig, p.url, p.token),

@@ -35,6 +35,9 @@ func (b *Broker) Drain(ctx context.Context, node int32, isDrained bool) error {
 
 // UnknownBrokerError returns an error that wraps ErrUnknownBroker and lists the brokers that exist.
 func UnknownBrokerError(image *metadata.Image, node int32) error {
+	if image.WasRemoved(node) {
+		return fmt.Errorf("%w %d: it has already been removed from the cluster", ErrUnknownBroker, node)
+	}
 	var nodes []int32
 	for _, known := range image.Brokers() {
 		nodes = append(nodes, known.Node)

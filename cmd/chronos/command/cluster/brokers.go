@@ -19,6 +19,9 @@ const balanceHelp = `Spread the replicas and leaderships evenly over the brokers
 Run it after you have added brokers. Brokers that are down get no replicas. Partitions whose
 replicas you have chosen yourself do not move.` + operationHelp
 
+const nothingToBalance = "no move would improve the balance; brokers that are down, and " +
+	"partitions whose replicas you have chosen, are left out"
+
 func (s *starter) newRemove() *cobra.Command {
 	yes := false
 	cmd := &cobra.Command{
@@ -53,7 +56,7 @@ func (s *starter) newBalance() *cobra.Command {
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return s.start(cmd, order{
-				path: "/v1/cluster/balance", nothingToDo: "no move would improve the balance",
+				path: "/v1/cluster/balance", nothingToDo: nothingToBalance,
 				body: func(isDryRun bool) any { return httpapi.BalanceRequest{DryRun: isDryRun} },
 			})
 		},

@@ -23,8 +23,8 @@ func (w *watcher) follow(ctx context.Context, p *output.Printer, ids ...int64) e
 		last, err := w.await(ctx, id)
 		switch {
 		case err != nil:
-			return fmt.Errorf("%w; operation %d continues: watch it with chronos cluster operations "+
-				"%[2]d --watch, or stop it with chronos cluster cancel %[2]d", err, id)
+			return fmt.Errorf("%w; operation %d does not depend on this command: watch it with chronos "+
+				"cluster operations %[2]d --watch, or stop it with chronos cluster cancel %[2]d", err, id)
 		case last == nil:
 			failures = append(failures, fmt.Errorf("operation %d has ended, but the cluster no longer "+
 				"knows whether it was cancelled; repeat its command to see what is left", id))

@@ -88,6 +88,8 @@ func newOperations(s *remote.Command, c clock.Clock) *cobra.Command {
 				list.Operations = operations.Running(list.Operations)
 			}
 			switch p := s.Printer(cmd); {
+			case len(list.Operations) == 0 && watch && list.IsStale:
+				return fmt.Errorf("%w, and may have missed an operation; ask another broker", errStale)
 			case len(list.Operations) == 0:
 				return p.Result(list, "no operation is running")
 			case watch:

@@ -125,8 +125,8 @@ func TestOperationCommands(t *testing.T) {
 }
 
 func TestWatchingEndsWithAdvice(t *testing.T) {
-	const advice = "operation 7 continues: watch it with chronos cluster operations 7 --watch, or stop it with " +
-		"chronos cluster cancel 7"
+	const advice = "operation 7 does not depend on this command: watch it with chronos cluster operations 7 --watch, " +
+		"or stop it with chronos cluster cancel 7"
 	for cause, list := range map[string]operations.List{
 		"interrupted": removal("running", 0, ""), "no broker has reported the progress for 2m": {},
 	} {

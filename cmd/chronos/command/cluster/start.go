@@ -45,6 +45,8 @@ type order struct {
 	body        func(isDryRun bool) any
 	nothingToDo string // explains an empty plan
 	question    string // if it is set, a user at a terminal must agree to the plan
+	// needsQuestion, if not nil, says which plans the question is for.
+	needsQuestion func(plan *operations.Plan) bool
 }
 
 // start sends an order, prints the plan, and follows the operation.
@@ -64,7 +66,8 @@ func (s *starter) start(cmd *cobra.Command, o order) error {
 		err = printPlan(&output.Printer{Out: cmd.ErrOrStderr()}, plan)
 	}
 	if err == nil && asks && !plan.IsResumed {
-		if !prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), o.question) {
+		if (o.needsQuestion == nil || o.needsQuestion(plan)) &&
+			!prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), o.question) {
 			return errors.New("nothing was changed: the plan was not confirmed")
 		}
 		plan, err = s.send(cmd, o, false)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -18,8 +20,8 @@ import (
 const moveHelp = `Move partitions of a topic to the brokers in --to, the preferred leader first.
 
 Pending records, IDs and open transactions move with their partition. The list may be longer or
-shorter than the current one, but it cannot have two brokers. chronos cluster balance leaves these
-partitions where you have put them.` + operationHelp
+shorter than the current one, but it cannot have two brokers. At a terminal, a shorter list needs
+confirmation. chronos cluster balance leaves these partitions where you have put them.` + operationHelp
 
 const replicasHelp = `Change the replication factor of a topic. The cluster chooses the brokers.
 
@@ -29,8 +31,8 @@ The factor cannot be 2, because two replicas lose their quorum when either fails
 func TopicCommands(c clock.Clock) []*cobra.Command {
 	s := &starter{Command: new(remote.New(c)), clock: c}
 	all := []*cobra.Command{s.newMove(), s.newReplicas()}
+	commonflag.AcceptYes(all[1].Flags())
 	for _, cmd := range all {
-		commonflag.AcceptYes(cmd.Flags())
 		commonflag.TopicArgument(s.addFlags(cmd), 0)
 	}
 	return all
@@ -45,6 +47,7 @@ func (s *starter) newMove() *cobra.Command {
 		Args:    cobra.ArbitraryArgs, // Some arguments may belong to the lists.
 	}
 	var r httpapi.MoveRequest
+	yes := cmd.Flags().BoolP("yes", "y", false, "do not ask before lowering the number of replicas")
 	lists := listFlags{cmd: cmd}
 	lists.add(&r.Partitions, "partition", "p", "the partitions to move, such as 0,3")
 	lists.add(&r.To, "to", "", "node IDs of the new replicas, the preferred leader first")
@@ -57,15 +60,27 @@ func (s *starter) newMove() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.start(cmd, order{
-			path: "/v1/cluster/move", nothingToDo: "the replicas are already " + replicasCell(r.To),
+		o := order{
+			needsQuestion: dropsReplicas,
+			path:          "/v1/cluster/move", nothingToDo: "the replicas are already " + replicasCell(r.To),
 			body: func(isDryRun bool) any {
 				r.Topic, r.DryRun = args[0], isDryRun
 				return r
 			},
-		})
+		}
+		if !*yes {
+			o.question = "Keep only " + output.CountOf(int64(len(r.To)), "replica") + "?"
+		}
+		return s.start(cmd, o)
 	}
 	return cmd
+}
+
+// dropsReplicas catches a user who takes --to for the target of one replica.
+func dropsReplicas(plan *operations.Plan) bool {
+	return slices.ContainsFunc(plan.Moves, func(m operations.Move) bool {
+		return len(m.To) < len(m.From)
+	})
 }
 
 func (s *starter) newReplicas() *cobra.Command {

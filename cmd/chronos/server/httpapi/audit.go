@@ -27,6 +27,7 @@ func (c *call) audit(message string, fields ...zap.Field) {
 func (c *call) auditFailure(err error) {
 	if p := problemOf(err); !c.isAudited && p.Status >= http.StatusInternalServerError {
 		c.authorizer().Changed(c.caller.Client, c.operation, c.resource,
-			"the command has failed, and may have taken effect: "+p.Detail)
+			fmt.Sprintf("%s %s has failed, and may have taken effect: %s", c.request.Method,
+				c.request.URL.Path, p.Detail))
 	}
 }

@@ -175,13 +175,19 @@ func drainBroker(c *call) (any, error) {
 	return drain, err
 }
 
-// auditPlan records a request that has started an operation. plan is nil after an error.
+// auditPlan records a request that has started an operation. plan is nil after an error. A repeated
+// request is recorded too, because the first one may have failed after it took effect.
 func (c *call) auditPlan(plan *operations.Plan, fields ...zap.Field) {
-	if plan != nil && plan.Operation != 0 && !plan.IsResumed {
-		c.audit("operation started", append([]zap.Field{
-			zap.Int64("id", plan.Operation), zap.String("kind", plan.Kind),
-		}, fields...)...)
+	if plan == nil || plan.Operation == 0 || plan.DryRun {
+		return
 	}
+	message := "operation started"
+	if plan.IsResumed {
+		message = "operation requested again"
+	}
+	c.audit(message, append([]zap.Field{
+		zap.Int64("id", plan.Operation), zap.String("kind", plan.Kind),
+	}, fields...)...)
 }
 
 func removeBrokers(c *call) (any, error) {

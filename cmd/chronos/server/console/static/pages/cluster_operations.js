@@ -132,7 +132,12 @@ function planView({ moves, bytes, before, after }) {
 
 /** @param {Plan} plan */
 function reportOf({ operation, resumed }) {
-  if (!operation) return 'The cluster is balanced, so there is nothing to move.';
+  if (!operation) {
+    return (
+      'No move would improve the balance. Brokers that are down, and partitions whose replicas ' +
+      'were chosen by a user, are left out.'
+    );
+  }
   return `Operation ${operation} ${resumed ? 'is already running' : 'has started'}.`;
 }
 
