@@ -21,7 +21,8 @@ const moveHelp = `Move partitions of a topic to the brokers in --to, the preferr
 
 Pending records, IDs and open transactions move with their partition. The list may be longer or
 shorter than the current one, but it cannot have two brokers. At a terminal, a shorter list needs
-confirmation. chronos cluster balance leaves these partitions where you have put them.` + operationHelp
+confirmation. chronos cluster balance leaves these partitions where you have put them.` +
+	operationHelp
 
 const replicasHelp = `Change the replication factor of a topic. The cluster chooses the brokers.
 

@@ -178,7 +178,7 @@ func drainBroker(c *call) (any, error) {
 // auditPlan records a request that has started an operation. plan is nil after an error. A repeated
 // request is recorded too, because the first one may have failed after it took effect.
 func (c *call) auditPlan(plan *operations.Plan, fields ...zap.Field) {
-	if plan == nil || plan.Operation == 0 || plan.DryRun {
+	if plan == nil || plan.Operation == 0 || plan.IsDryRun {
 		return
 	}
 	message := "operation started"

@@ -52,7 +52,7 @@ func TestDryRunsAndRepeatedOperationsAreNotAudited(t *testing.T) {
 	}
 	x.operations.Plan.IsResumed = true
 	x.expect(x.as("admin", "POST /v1/cluster/balance {}"), 200, `"resumed":true`)
-	wantTexts(t, x.CloseAudit(), "!drain", "!operation started")
+	wantTexts(t, x.CloseAudit(), "!drain", "!operation started", "operation requested again")
 }
 
 func TestInvalidOperationsChangeNothing(t *testing.T) {
