@@ -202,6 +202,10 @@ func (g *Group) inherit() error {
 	} else if err := g.checkReplicas(first.index); err != nil {
 		return err
 	}
+	// The reserve comes first: a member that restarts without one takes its disk for full.
+	if err := g.handleError(g.raftLog.ensureReserve()); err != nil {
+		return err
+	}
 	if err := g.flushFirstRecord(); err != nil {
 		return err
 	}
@@ -210,9 +214,6 @@ func (g *Group) inherit() error {
 	g.replicas.queueAllCommits(first)
 	g.firstElection.isOver = true // All heirs have the same log.
 	g.regroup.ungreeted, g.regroup.isNew = g.otherVoters(g.o.InitialVoters), true
-	if err := g.handleError(g.raftLog.ensureReserve()); err != nil {
-		return err
-	}
 	return g.restartRaft()
 }
 
