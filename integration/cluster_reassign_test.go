@@ -167,7 +167,7 @@ func (r *reassignCluster) wantElection(t *testing.T, want error, message string)
 func checkResult(code int16, message *string, want error, part string) error {
 	got, text := kerr.ErrorForCode(code), *cmp.Or(message, new(""))
 	if !errors.Is(got, want) || !strings.Contains(text, part) {
-		return fmt.Errorf("got %v with the message %q, want %v with %q", got, text, want, part)
+		return fmt.Errorf("got %s with the message %q, want %s with %q", fmt.Sprint(got), text, fmt.Sprint(want), part)
 	}
 	return nil
 }
