@@ -64,6 +64,9 @@
 // changes, and drains and removes brokers, under the same crashes and network faults.
 // TestFewMemberChanges runs fixed seeds, and TestMemberChanges runs random seeds (-mover.seeds).
 //
+// reassign_test.go sends operators' requests instead, and lets the controller carry them out.
+// TestFewReassignments runs fixed seeds, and TestReassignments runs random seeds (-reassign.seeds).
+//
 // The type cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
 // world's node is the leader, and the workload treats a leader change as a crash. Followers run
 // their background jobs, crash, and lose or fill their disks. Messages are dropped, delayed and

@@ -60,15 +60,16 @@
 //
 // # Files
 //
-//   - Lifecycle: broker.go, options.go, identity.go, loop.go.
+//   - Lifecycle: broker.go, options.go, limits.go, identity.go, loop.go.
 //   - Joining and addresses: join.go, register.go, address.go, address_conflict.go, foreign.go.
-//   - Transport: frame.go, rpc.go, remote.go, validate.go.
+//   - Transport: frame.go, heartbeat.go, rpc.go, remote.go, validate.go.
 //   - Metadata: metadata_member.go, change.go, validate_proposal.go, place.go, reconcile.go,
 //     maintain.go.
 //   - Raft groups: runner.go, member.go, torn_write.go.
 //   - Leadership and health: view.go, epochs.go, problem.go, readiness.go, report.go, stall.go.
 //   - Splitting and merging Raft groups: seal.go, regroup.go.
-//   - Member changes, drains and removals: member_change.go, drain.go, removal.go.
+//   - Member changes, drains and removals: member_change.go, drain.go, removal.go. steering.go lets
+//     package reassign drive them.
 //   - Repair: repair*.go, reopen.go, replica_logs.go.
 //   - Forced recovery after the loss of a quorum: recovery*.go.
 //
