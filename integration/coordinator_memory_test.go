@@ -46,6 +46,8 @@ func TestCoordinatorMemoryIsLimited(t *testing.T) {
 	}
 	for i := range requests {
 		joinAndDisconnect(t, s.Addr(), fmt.Sprint("joined-", i))
+		// Without a round trip, a busy server reads many joins at once, and the check would measure their frames.
+		mustCommitOffsets(t, victim, "victim", topic, 1, "")
 	}
 	if refused < requests/2 {
 		t.Errorf("%d of %d commits are refused", refused, requests)
