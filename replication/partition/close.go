@@ -107,7 +107,9 @@ func (p *Partition) goOffline(err error) {
 		p.report(err)
 	}
 	p.fail(offline)
-	p.report(err) // A regroup may have replaced the Raft group meanwhile.
+	if !mutant.On(mutant.BrokenMarked) {
+		p.report(err) // A regroup may have replaced the Raft group meanwhile.
+	}
 	p.node.OnOffline(p)
 }
 
