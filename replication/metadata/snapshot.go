@@ -192,3 +192,12 @@ func (m *Image) restoreCluster(snap *snapshot) {
 	m.seals = snap.Seals
 	m.drained, m.removed = snap.Drained, snap.Removed
 }
+
+// Encode returns the image in the format of a snapshot file, for a backup.
+func (m *Image) Encode() ([]byte, error) { return encodeImage(m, 0) }
+
+// DecodeImage decodes the result of Image.Encode.
+func DecodeImage(data []byte) (*Image, error) {
+	image, _, err := decodeImage(data)
+	return image, err
+}
