@@ -23,6 +23,7 @@ type Command struct {
 	SetCredentials      *SetCredentials      `json:"set_credentials,omitempty"`
 	ChangeACLs          *ChangeACLs          `json:"change_acls,omitempty"`
 	SetBrokerConfigs    *SetBrokerConfigs    `json:"set_broker_configs,omitempty"`
+	FinishRestore       *FinishRestore       `json:"finish_restore,omitempty"`
 
 	Bootstrap        *Bootstrap        `json:"found,omitempty"`
 	Proposal         *Proposal         `json:"proposal,omitempty"`

@@ -26,6 +26,8 @@ type Image struct {
 	starts         int32 // the number of RaiseEpochs commands
 	partitions     int   // the total over all topics
 
+	restore *Restore // nil unless a restore is unfinished
+
 	acls           acl.Set
 	users          table[string, *User]
 	lastUserSerial int64

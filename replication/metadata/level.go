@@ -76,6 +76,8 @@ func LevelOf(commands []Command) (level int, config string) {
 			requireSet(GroupConfigDefs, c.SetGroupConfigs.Set)
 		case c.SetBrokerConfigs != nil && level < ThrottleLevel:
 			level, config = ThrottleLevel, "throttling replication"
+		case c.FinishRestore != nil && level < RestoreLevel:
+			level, config = RestoreLevel, "finishing a restore"
 		case (c.SetCredentials != nil || c.ChangeACLs != nil) && level < SecurityLevel:
 			level, config = SecurityLevel, "changing users or ACLs"
 		case (c.SetOperation != nil || c.SetReplicaGroups.movesReplicas()) && level < OperationsLevel:

@@ -27,6 +27,8 @@ type snapshot struct {
 
 	BrokerConfigs map[int32]map[string]string `json:"broker_configs,omitempty"`
 
+	Restore *Restore `json:"restore,omitempty"`
+
 	ACLs           []acl.Rule `json:"acls,omitempty"`
 	Users          []*User    `json:"users,omitempty"`
 	LastUserSerial int64      `json:"last_user_serial,omitempty"`
@@ -98,6 +100,9 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 	if len(image.brokerConfigs) > 0 {
 		level = max(level, ThrottleLevel)
 	}
+	if image.restore != nil {
+		level = max(level, RestoreLevel)
+	}
 	return encodeSnapshot(snapshot{
 		Applied:        applied,
 		ClusterID:      image.clusterID,
@@ -111,6 +116,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		NextProducerID: image.nextProducerID,
 		Starts:         image.starts,
 		BrokerConfigs:  image.brokerConfigs,
+		Restore:        image.restore,
 
 		ACLs: slices.SortedFunc(image.acls.All(), acl.Compare), Users: image.Users(),
 		LastUserSerial: image.lastUserSerial, SaltSecret: image.saltSecret,
@@ -137,7 +143,7 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	image.clusterID, image.node = snap.ClusterID, snap.Node
 	image.nextPartition = snap.NextPartition
 	image.nextProducerID = snap.NextProducerID
-	image.starts = snap.Starts
+	image.starts, image.restore = snap.Starts, snap.Restore
 	if _, err := ParseConfigs(snap.Defaults); err != nil {
 		return nil, 0, fmt.Errorf("defaults of topics: %w", err)
 	}

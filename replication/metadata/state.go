@@ -39,6 +39,8 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyCredentials(m, *c.SetCredentials)
 	case c.ChangeACLs != nil:
 		return applyACLs(m, *c.ChangeACLs)
+	case c.FinishRestore != nil:
+		return applyFinishRestore(m)
 	case c.RaiseEpochs != nil:
 		return applyRaise(m, *c.RaiseEpochs)
 	case c.AllocateProducerIDs != nil:

@@ -1,0 +1,35 @@
+package metadata
+
+import (
+	"bytes"
+	"testing"
+)
+
+func TestARestoreLastsUntilItIsFinished(t *testing.T) {
+	want := Restore{Backup: "b", TakenAt: 1234, Epoch: 65536}
+	finish := Command{FinishRestore: &FinishRestore{}}
+	hasLevel := func(m *Image) bool {
+		data, err := m.Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return bytes.Contains(data, []byte(`"level":3`))
+	}
+	held := throughSnapshot(t, applyAll(t, newImage().WithRestore(want), create("t", 1, nil)))
+	if got := held.Restore(); got == nil || *got != want || held.IsCluster() || !hasLevel(held) {
+		t.Fatalf("the single node has the restore %+v, and states its level: %v", got, hasLevel(held))
+	}
+	if m := throughSnapshot(t, applyAll(t, held, finish, finish)); m.Restore() != nil || hasLevel(m) {
+		t.Errorf("after the finish the restore is %+v, and the level is stated: %v", m.Restore(), hasLevel(m))
+	}
+	if held.Restore() == nil {
+		t.Error("the finish changed the earlier image")
+	}
+	grown := throughSnapshot(t, applyAll(t, newImage().WithRestore(want), Command{Bootstrap: &bootstrap}))
+	if grown.Restore() == nil || applyAll(t, grown, proposed(0, finish)).Restore() != nil {
+		t.Error("a cluster does not keep the restore exactly until the finish")
+	}
+	if level, _ := LevelOf([]Command{finish}); level != RestoreLevel {
+		t.Errorf("the finish needs level %d", level)
+	}
+}
