@@ -6,7 +6,8 @@ package lockorder
 // Some semaphores are held like locks, but are not checked. They are acquired in this order, while
 // no mutex other than HTTPServing or a Shard is held:
 //
-//  1. a scan slot of the HTTP API, and then a request slot (both before HTTPServing);
+//  1. a scan slot of the HTTP API, and then a request slot (both before HTTPServing), or a buffer
+//     for the batches of a backup;
 //  2. Siblings.Hold, which serializes pausing, resuming and growing a topic (a holder of
 //     ManagerAdmin may only use TryHold);
 //  3. a slot for an operator's command to a partition;

@@ -37,13 +37,17 @@ func CheckEffect(r acl.Rule) error {
 	isWildcard := r.Name == acl.Wildcard && r.Pattern == acl.Literal
 	_, notAddr := netip.ParseAddr(r.Host)
 	_, notRange := netip.ParsePrefix(r.Host)
+	operations := r.Type.Operations()
+	if r.Type == acl.Cluster {
+		operations = append(operations, acl.Read) // It permits backups, which Kafka does not have.
+	}
 	switch {
 	case r.Type == acl.Topic && !isWildcard && !topicCharacters.MatchString(r.Name):
 		return fmt.Errorf("%q matches no topic; want * alone, or one name or prefix of letters, "+
 			"digits, '.', '_' and '-'", r.Name)
-	case r.Operation != acl.All && !slices.Contains(r.Type.Operations(), r.Operation):
+	case r.Operation != acl.All && !slices.Contains(operations, r.Operation):
 		return fmt.Errorf("%s does not apply to a %s; want one of %s", r.Operation,
-			ResourceWords[r.Type], FormatOperations(r.Type.Operations()))
+			ResourceWords[r.Type], FormatOperations(operations))
 	case r.Host != acl.Wildcard && notAddr != nil && notRange != nil:
 		return fmt.Errorf("host %q matches no client; want an IP address or a CIDR range", r.Host)
 	}

@@ -112,9 +112,9 @@ var roles = [...]struct {
 
 // grants holds the flags that describe the ACLs of one user.
 type grants struct {
-	names         [len(roles)][]string
-	monitor, deny bool
-	host          string
+	names                 [len(roles)][]string
+	monitor, backup, deny bool
+	host                  string
 }
 
 func (g *grants) register(flags *pflag.FlagSet) {
@@ -124,6 +124,8 @@ func (g *grants) register(flags *pflag.FlagSet) {
 	}
 	flags.BoolVar(&g.monitor, "monitor", false,
 		"read the metrics, the health and the ACLs (Describe on the cluster)")
+	flags.BoolVar(&g.backup, "backup", false,
+		"take backups, which hold all records and credentials (Read on the cluster)")
 	g.host = acl.Wildcard
 	flags.Var(flagvalue.Text(&g.host, "address"), "host",
 		"IP address or CIDR range of the clients to which the ACLs apply")
@@ -151,6 +153,9 @@ func (g *grants) rules(user string, args []string) (all []acl.Rule, _ error) {
 	}
 	if g.monitor {
 		add(clusterPattern, acl.Describe)
+	}
+	if g.backup {
+		add(clusterPattern, acl.Read)
 	}
 	if len(args) == 1 {
 		return nil, usage.Errorf("%q is incomplete; want OPERATION RESOURCE, such as read topic:orders",

@@ -51,6 +51,8 @@ type API struct {
 	scans chan struct{}
 	// producing limits the memory of produce requests, which take no slots.
 	producing *semaphore.Weighted
+	// batchReads is a semaphore for the reads of backups, which take no slots either.
+	batchReads chan struct{}
 
 	// Each request holds the read lock while it runs, so that Close can wait for all requests.
 	serving struct {
@@ -61,6 +63,7 @@ type API struct {
 		records    Records
 		quota      ProduceQuota
 		admin      *admin.Node
+		backups    Backups
 		operations Operations // nil on a single node
 		isEarly    bool       // only the early routes are served
 	}
@@ -74,6 +77,7 @@ func New(o Options) *API {
 	a := &API{o: o, mux: http.NewServeMux(), slots: make(chan struct{}, requestsMax)}
 	a.scans = make(chan struct{}, max(1, runtime.NumCPU()/2))
 	a.producing = semaphore.NewWeighted(producingBytesMax)
+	a.batchReads = make(chan struct{}, batchReadsMax)
 	a.closing, a.close = context.WithCancel(context.Background())
 	methods := map[string][]string{} // by path
 	for _, r := range routes {
@@ -126,6 +130,9 @@ func methodNotAllowed(known []string) http.Handler {
 	})
 }
 
+// rawResponse is a response that is not JSON.
+type rawResponse interface{ write(http.ResponseWriter) }
+
 // serve returns the handler for one route.
 func (a *API) serve(rt route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -141,8 +148,8 @@ func (a *API) serve(rt route) http.Handler {
 			writeProblem(w, p)
 			return
 		}
-		if document, ok := response.(document); ok {
-			document.write(w)
+		if raw, ok := response.(rawResponse); ok {
+			raw.write(w)
 			return
 		}
 		writeJSON(w, http.StatusOK, "application/json", response)
@@ -155,7 +162,7 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 	if refusal != nil {
 		return nil, refusal
 	}
-	if err := a.guard(r, caller, rt.mutates); err != nil {
+	if err := a.guard(r, caller, rt); err != nil {
 		return nil, err
 	}
 	c := &call{api: a, request: r, writer: w, caller: caller}
@@ -212,7 +219,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 			return nil, a.scanWaitError()
 		}
 	}
-	if !rt.produces { // Producers must not keep operators out.
+	if !rt.produces && !rt.copies { // Producers and backups must not keep operators out.
 		select {
 		case a.slots <- struct{}{}:
 			defer func() { <-a.slots }()
@@ -228,7 +235,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 	}
 	c.schedules, c.shares, c.ctx = a.serving.schedules, a.serving.shares, ctx
 	c.overviews, c.operations = a.serving.overviews, a.serving.operations
-	c.records, c.quota = a.serving.records, a.serving.quota
+	c.records, c.quota, c.backups = a.serving.records, a.serving.quota, a.serving.backups
 	response, err := rt.handle(c)
 	if err != nil && rt.mutates && !rt.produces {
 		c.auditFailure(err)
@@ -259,6 +266,7 @@ type call struct {
 	shares     Shares
 	overviews  Overviews
 	operations Operations
+	backups    Backups
 	records    Records
 	quota      ProduceQuota
 	ctx        context.Context // ends on client disconnect, requestTimeout or Close

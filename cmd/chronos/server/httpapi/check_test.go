@@ -31,6 +31,7 @@ func newSecureNode(t *testing.T, mode authz.Mode) secureNode {
 	x.api.UseRecords(apitest.Records(apitest.AcceptAll), apitest.NoQuota)
 	x.api.UseOverview(newOverviews())
 	x.api.UseOperations(x.operations)
+	x.api.UseBackups(x.backups)
 	x.api.Open(x.schedules, x.shares)
 	return x
 }
@@ -87,6 +88,7 @@ func TestRouteMatrix(t *testing.T) {
 	orders, idle := acl.OfTopic("orders"), acl.OfGroup("idle")
 	change := grant(orders, acl.Write, acl.Read)
 	describe, alter := grant(acl.OfCluster(), acl.Describe), grant(acl.OfCluster(), acl.Alter)
+	backUp := grant(acl.OfCluster(), acl.Read)
 	const job = "/v1/shares/{group}/jobs/{topic}/{partition}/{offset}"
 	seesJob := append(grant(idle, acl.Describe), grant(orders, acl.Read)...)
 	changesJob := append(grant(idle, acl.Read), grant(orders, acl.Read)...)
@@ -145,6 +147,13 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/shares/{group}/limits":  {"", grant(idle, acl.DescribeConfigs), 200, 403, 401},
 		"POST /v1/shares/{group}/limits": {` {"rate_limit":5}`, grant(idle, acl.AlterConfigs), 200, 403, 401},
 
+		"POST /v1/backup/cuts":             {"", backUp, 200, 403, 401},
+		"DELETE /v1/backup/cuts/{id}":      {"", backUp, 200, 403, 401},
+		"POST /v1/backup/cuts/{id}/renew":  {"", backUp, 200, 403, 401},
+		"GET /v1/backup/cuts/{id}/batches": {batchesQuery, backUp, 200, 403, 401},
+		"PUT /v1/backup/last":              {` {"id":"b","taken_at_ms":1}`, backUp, 200, 403, 401},
+		"GET /v1/backup/last":              {"", describe, 200, 403, 401},
+
 		// This node has no Kafka APIs, so the handlers respond with 503. TestPermissionsAcrossBrokers in package
 		// integration shows that the permissions suffice on a real server, and that changes are audited.
 		"GET /v1/topics":                  {"", grant(orders, acl.Describe), 503, 503, 401},
@@ -169,7 +178,7 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/acls/check": {"?principal=User:a&operation=Alter&resource_type=Cluster", describe, 200, 403, 401},
 	}
 	fill := strings.NewReplacer("{topic}", "orders", "{partition}", "0", "{position}", "3.0.0", "{group}", "idle",
-		"{offset}", "2", "{user}", "bob")
+		"{offset}", "2", "{user}", "bob", "{id}", "c1")
 	for _, pattern := range httpapi.Patterns() {
 		t.Run(pattern, func(t *testing.T) {
 			row, ok := matrix[pattern]
@@ -204,7 +213,8 @@ func TestRouteMatrix(t *testing.T) {
 			event := fmt.Sprintf("listener=http principal=User:alice address=127.0.0.1 api=%s operation=%s "+
 				"resource=%s:%s verdict=", pattern, need.Operation, need.Type, need.Name)
 			change := event + "allowed"
-			if row.allowed != 200 || strings.HasPrefix(pattern, "GET") || strings.HasSuffix(pattern, "/records") {
+			if row.allowed != 200 || strings.HasPrefix(pattern, "GET") || strings.HasSuffix(pattern, "/records") ||
+				strings.HasSuffix(pattern, "/renew") {
 				change = "!" + change
 			}
 			wantTexts(t, x.CloseAudit(), event+"denied", change)
@@ -213,7 +223,7 @@ func TestRouteMatrix(t *testing.T) {
 }
 
 func (x secureNode) state() string {
-	text := fmt.Sprint(x.operations.Changes())
+	text := fmt.Sprint(x.operations.Changes(), x.backups.calls.Load())
 	for _, line := range []string{
 		"GET /v1/schedules", "GET /v1/schedules/count", "GET /v1/shares/idle", "GET /v1/shares/idle/jobs",
 		`POST /v1/shares/idle/redrive {"dry_run":true}`,

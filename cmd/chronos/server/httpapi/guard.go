@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -31,7 +32,9 @@ var proxyHeaders = []string{
 //
 // ACLs replace the first rule. The audit mode refuses nothing, so there the rule still applies to
 // anonymous clients. Securing a server would otherwise begin by letting everybody write.
-func (a *API) guard(r *http.Request, c *httpauth.Caller, mutates bool) error {
+//
+// The reads of a backup are guarded like commands, because they reveal all data.
+func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 	if refusal := a.o.Gate.CheckHost(r, c); refusal != nil {
 		return refusal
 	}
@@ -41,11 +44,17 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, mutates bool) error {
 		return problemf(kindForbidden,
 			"host %.100q is not allowed: over a local connection use 127.0.0.1 or localhost", r.Host)
 	}
-	if !mutates {
+	if !rt.mutates && !rt.copies {
 		return nil
 	}
-	if http.NewCrossOriginProtection().Check(r) != nil {
-		return problemf(kindForbidden, "cross-origin write requests are not allowed")
+	kind := "write"
+	if strings.HasPrefix(rt.path, CutsPath) {
+		kind = "backup"
+	}
+	command := *r
+	command.Method = http.MethodPost // Check allows every GET.
+	if http.NewCrossOriginProtection().Check(&command) != nil {
+		return problemf(kindForbidden, "cross-origin %s requests are not allowed", kind)
 	}
 	if r.Header.Get("Origin") != "" && mayBeRebound {
 		return problemf(kindForbidden, "host %.100q is not allowed, to prevent DNS rebinding: in a "+
@@ -55,9 +64,9 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, mutates bool) error {
 		return nil
 	}
 	if !loopback || isProxied(r) {
-		return problemf(kindForbidden, "write requests are accepted from this machine only, and not "+
+		return problemf(kindForbidden, "%s requests are accepted from this machine only, and not "+
 			"through a proxy; start the server with --http-allow-remote-writes to accept them from anyone "+
-			"who can connect")
+			"who can connect", kind)
 	}
 	if !httpauth.IsLoopbackHost(r.Host) {
 		return problemf(kindForbidden, "host %.100q is not a loopback address: over a local connection "+

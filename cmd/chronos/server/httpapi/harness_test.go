@@ -29,6 +29,7 @@ type node struct {
 	schedules  *apitest.Schedules
 	shares     *apitest.Shares
 	operations *apitest.Operations
+	backups    *backups
 	clock      *clock.Manual
 }
 
@@ -55,6 +56,8 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 	x.api.UseOverview(newOverviews())
 	x.operations = apitest.NewOperations()
 	x.api.UseOperations(x.operations)
+	x.backups = new(backups)
+	x.api.UseBackups(x.backups)
 	x.api.Open(x.schedules, x.shares)
 	return x
 }

@@ -847,6 +847,107 @@ paths:
                       moves_done: 2, bytes: 6000000000, bytes_done: 2500000000, time_left_ms: 70000 }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/backup/cuts:
+    post:
+      operationId: takeCut
+      x-permission: Read on the cluster
+      summary: Take a consistent cut of all partitions, from which a backup is read
+      description: >-
+        The brokers keep the cut's data until it is released, or until a minute passes without a renewal.
+        The status is 503 unless every partition has a leader. The audit mode also enforces the
+        permission of the backup routes.
+      responses:
+        "200":
+          description: The cut
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Cut" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/backup/cuts/{id}:
+    parameters:
+      - { $ref: "#/components/parameters/cutInPath" }
+    delete:
+      operationId: releaseCut
+      x-permission: Read on the cluster
+      summary: Let the brokers free the data that they keep for a cut
+      responses:
+        "200":
+          description: An empty object
+          content: { application/json: { schema: { type: object } } }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/backup/cuts/{id}/renew:
+    parameters:
+      - { $ref: "#/components/parameters/cutInPath" }
+    post:
+      operationId: renewCut
+      x-permission: Read on the cluster
+      summary: Keep a cut for another minute
+      description: The status is 410 if a broker no longer has the cut.
+      responses:
+        "200":
+          description: An empty object
+          content: { application/json: { schema: { type: object } } }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/backup/cuts/{id}/batches:
+    parameters:
+      - { $ref: "#/components/parameters/cutInPath" }
+    get:
+      operationId: readBatches
+      x-permission: Read on the cluster
+      summary: Read record batches of one log in a cut
+      description: >-
+        Any broker serves the request. It is restricted to the same clients as a write request. The status
+        is 410 if the cut is gone, and 409 if another batch than the one in after_epoch and after_crc ends
+        at from.
+      parameters:
+        - { name: broker, in: query, required: true, description: The partition's broker in the cut, schema: { type: integer, minimum: 0 } }
+        - { name: topic_id, in: query, required: true, schema: { type: string, pattern: "^[0-9a-fA-F]{32}$" } }
+        - { name: partition, in: query, required: true, schema: { type: integer, minimum: 0 } }
+        - { name: log, in: query, required: true, schema: { type: string, enum: [partition, staging] } }
+        - { name: from, in: query, required: true, description: "The log's start, or the end of a batch", schema: { type: integer, minimum: 0 } }
+        - { name: after_epoch, in: query, description: The leader epoch of the batch that ends at from, schema: { type: integer } }
+        - { name: after_crc, in: query, description: The checksum of that batch, schema: { type: integer, minimum: 0 } }
+        - name: max_bytes
+          in: query
+          description: Limits the response, unless its first batch is larger. A value above the default has no effect
+          schema: { type: integer, minimum: 0, default: 4194304 }
+      responses:
+        "200":
+          description: One or more whole batches, as the log stores them
+          content: { application/octet-stream: {} }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/backup/last:
+    get:
+      operationId: showLastBackup
+      x-permission: Describe on the cluster
+      summary: Show the newest backup that a running broker knows of
+      responses:
+        "200": { $ref: "#/components/responses/LastBackup" }
+        default: { $ref: "#/components/responses/Problem" }
+    put:
+      operationId: recordBackup
+      x-permission: Read on the cluster
+      summary: Tell the brokers that a backup is complete, for their metrics and the console
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [id, taken_at_ms]
+              properties:
+                id: { type: string, pattern: "^[0-9A-Za-z._:-]{1,128}$" }
+                taken_at_ms: { type: integer, minimum: 1, description: That of the backup's cut }
+                bytes: { type: integer, minimum: 0 }
+      responses:
+        "200": { $ref: "#/components/responses/LastBackup" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/overview:
     get:
       operationId: showOverview
@@ -1409,6 +1510,7 @@ components:
       description: "The cookie from POST /v1/session. A write request also needs the header Chronos-Session: 1."
 
   parameters:
+    cutInPath: { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9A-Za-z]{1,64}$" } }
     groupInPath:
       name: group
       in: path
@@ -1546,6 +1648,12 @@ components:
             group: mailers
             paused: false
             limits: { key_ordering: true, rate_limit: 100/s, concurrency_limit: 0, priorities: [] }
+
+    LastBackup:
+      description: The backup. The object is empty if there is none
+      content:
+        application/json:
+          schema: { $ref: "#/components/schemas/LastBackup" }
 
     Drain:
       description: Whether the broker is drained, and what it leads now
@@ -2361,6 +2469,51 @@ components:
         topic: { type: string }
         replication_factor: { type: integer, minimum: 1 }
         dry_run: { $ref: "#/components/schemas/PlanOnly" }
+    LastBackup:
+      type: object
+      properties:
+        backup:
+          type: object
+          required: [id, taken_at_ms, bytes]
+          properties:
+            id: { type: string, description: The backup's name in its store }
+            taken_at_ms: { type: integer, description: The backup has everything that was acknowledged before this time }
+            bytes: { type: integer }
+    Cut:
+      type: object
+      required: [id, cluster_id, taken_at_ms, pause_us, metadata, partitions]
+      properties:
+        id: { type: string }
+        cluster_id: { type: string }
+        taken_at_ms: { type: integer, description: The cut has everything that was acknowledged before this time }
+        pause_us: { type: integer, description: The longest time for which a broker has delayed acknowledgements }
+        metadata: { type: string, contentEncoding: base64, description: "The topics, configs, users with their credentials, and ACLs" }
+        partitions: { type: [array, "null"], items: { $ref: "#/components/schemas/CutPartition" } }
+    CutPartition:
+      type: object
+      required: [topic, topic_id, index, broker, logs]
+      properties:
+        topic: { type: string }
+        topic_id: { type: string }
+        index: { type: integer }
+        broker: { type: integer, description: The broker that keeps the partition's data for this cut }
+        producers: { type: string, contentEncoding: base64, description: The state of the producers at the ends of both logs }
+        logs:
+          description: The partition's log, and then its staging log of scheduled records
+          type: array
+          items:
+            type: object
+            required: [start, end, bytes]
+            properties:
+              start: { type: integer }
+              end: { type: integer }
+              gaps_below: { type: integer, description: Compaction may have removed records below this offset }
+              bytes: { type: integer }
+              last:
+                description: The batch that ends at end
+                type: object
+                required: [epoch, crc]
+                properties: { epoch: { type: integer }, crc: { type: integer } }
     CancelRequest:
       type: object
       additionalProperties: false
@@ -2943,6 +3096,8 @@ components:
             - urn:chronosdb:problem:unauthenticated
             - urn:chronosdb:problem:throttled
             - urn:chronosdb:problem:unknown-broker
+            - urn:chronosdb:problem:cut-gone
+            - urn:chronosdb:problem:diverged
         title: { type: string }
         status: { type: integer }
         detail: { type: string, description: Human-readable cause and remedy }

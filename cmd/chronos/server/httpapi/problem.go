@@ -76,6 +76,9 @@ var (
 	kindUnknownBroker = problemKind{"unknown-broker", "No such broker", http.StatusNotFound}
 	kindUnknownUser   = problemKind{"unknown-user", "No such user", http.StatusNotFound}
 
+	kindCutGone  = problemKind{"cut-gone", "No such cut", http.StatusGone}
+	kindDiverged = problemKind{"diverged", "The log has another history", http.StatusConflict}
+
 	kindUnauthenticated = problemKind{
 		"unauthenticated", "Authentication is required", http.StatusUnauthorized,
 	}
@@ -93,7 +96,7 @@ var (
 		kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
 		kindUnknownJob, kindJobState, kindSearchLimit, kindUnknownRecord, kindUnknownUser,
 		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
-		kindUnknownBroker,
+		kindUnknownBroker, kindCutGone, kindDiverged,
 	}
 )
 

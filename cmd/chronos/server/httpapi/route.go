@@ -16,6 +16,7 @@ type route struct {
 	mutates      bool     // changes state; see guard
 	scans        bool     // scans many records, which is CPU-intensive
 	produces     bool     // stores records, and has the limits of produce.go
+	copies       bool     // sends the batches of a backup, and has the limits of backup.go
 	early        bool     // is also served by a broker that still waits for a quorum
 	document     document // static response that replaces handle
 	check        check    // required
@@ -190,6 +191,21 @@ var routes = []route{
 	{
 		method: "GET", path: "/v1/cluster/operations",
 		check: onCluster(acl.Describe), handle: onBroker(listOperations),
+	},
+	{method: "POST", path: CutsPath, mutates: true, check: mayBackUp, handle: takeCut},
+	{method: "DELETE", path: cutPath, mutates: true, check: mayBackUp, handle: onCut(releaseCut)},
+	{
+		method: "POST", path: cutPath + "/renew", mutates: true,
+		check: mayBackUp, handle: onCut(renewCut),
+	},
+	{
+		method: "GET", path: cutPath + "/batches", query: batchesQuery, copies: true,
+		check: mayBackUp, handle: onCut(readBatches),
+	},
+	{method: "GET", path: LastBackupPath, check: onCluster(acl.Describe), handle: showLastBackup},
+	{
+		method: "PUT", path: LastBackupPath, body: true, mutates: true,
+		check: mayBackUp, handle: recordBackup,
 	},
 	{method: "GET", path: "/v1/overview", check: onOverview, handle: showOverview},
 	{method: "GET", path: "/v1/brokers", check: onCluster(acl.Describe), handle: listBrokers},
