@@ -204,6 +204,7 @@ func (l *Log) install(w *cleanedSegment, run segmentRun) {
 	i := set.find(run.base)
 	list := slices.Concat(set.list[:i:i], []*segment{s}, set.list[i+len(run.segments):])
 	l.set.Store(&segmentSet{list: list})
+	l.keepForFrozenLocked(run.segments)
 	l.mu.rewrites++
 	l.mu.Unlock()
 	for _, old := range run.segments {

@@ -86,6 +86,7 @@
 //	commit*.go, writeback.go, mode.go          group commit and background write-back
 //	idle_confirm.go, pace.go                   confirmation and pacing of commits
 //	read.go, extent.go, scan.go, times.go      reads by offset and by timestamp
+//	frozen.go                                  a view that later changes do not affect, for backups
 //	retention.go, truncate.go                  removal from the start and from the end
 //	compact*.go, rewrite.go                    compaction by key or by the owner's filter
 //	recover*.go, create.go, dir.go             Open, recovery and the data directory lock

@@ -102,6 +102,13 @@ func (l *Log) readSegment(dst []byte, r ReadRequest) (segmentRead, error) {
 	if err != nil {
 		return segmentRead{}, err
 	}
+	return l.readFrom(dst, s, at, end, r)
+}
+
+// readFrom reads batches of a pinned segment that ends at end, beginning at a located boundary.
+func (l *Log) readFrom(
+	dst []byte, s *segment, at boundary, end Offset, r ReadRequest,
+) (_ segmentRead, err error) {
 	if r.SkipEmpty && s.mayHaveGaps() {
 		if at, err = skipEmpty(s, at, min(r.Bound, end)); err != nil || at.offset >= min(r.Bound, end) {
 			return segmentRead{bytes: dst, next: at.offset, exhausted: at.offset == end}, err

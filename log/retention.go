@@ -105,6 +105,7 @@ func (l *Log) raiseStartLocked(to Offset) ([]*segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.set.Store(l.set.Load().from(firstKept))
+	l.keepForFrozenLocked(set.list[:firstKept])
 	return set.list[:firstKept], nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cutter"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -52,8 +53,9 @@ type Manager struct {
 	broker        *cluster.Broker   // nil on a single node
 	leaders       *pending.Cluster  // routes admin operations; nil on a single node
 	reassigner    *reassign.Service // nil on a single node
-	cleanShutdown bool              // the previous run closed every log; constant after Open
-	opened        bool              // Open has succeeded; constant after Open
+	cuts          *cutter.Service
+	cleanShutdown bool // the previous run closed every log; constant after Open
+	opened        bool // Open has succeeded; constant after Open
 
 	retentionGuard atomic.Pointer[RetentionGuard]
 

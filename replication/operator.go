@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cutter"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/reassign"
@@ -142,3 +143,6 @@ func (m *Manager) ClusterReport() *cluster.Report {
 
 // Reassigner returns the service that moves replicas between brokers, or nil on a single node.
 func (m *Manager) Reassigner() *reassign.Service { return m.reassigner }
+
+// Cuts returns the service from which backups read.
+func (m *Manager) Cuts() *cutter.Service { return m.cuts }

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cutter"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -156,6 +157,10 @@ func (m *Manager) serve() {
 	if !m.o.Manual {
 		m.scrubber.Start()
 	}
+	m.cuts = cutter.New(cutter.Options{
+		Node: m.o.NodeID, FS: m.o.FS, DataDir: m.o.DataDir, Clock: m.o.Clock, Logger: m.o.Logger,
+		Broker: m.broker, Hold: &m.node.CommitHold, Image: m.Image, Partition: m.Partition,
+	})
 	if m.opened = true; m.broker != nil {
 		m.leaders = pending.NewCluster(m.broker, m, m.pausesAtOnce())
 		m.reassigner = reassign.New(m.broker, m, m.o.Clock)

@@ -34,6 +34,9 @@ func (m *Manager) closeComponents() error {
 	if m.index != nil {
 		m.index.Interrupt() // This comes first: on a full disk, the jobs may be blocked on the index.
 	}
+	if m.cuts != nil {
+		m.cuts.Close()
+	}
 	if m.scrubber != nil {
 		m.scrubber.Stop()
 	}

@@ -94,6 +94,8 @@ type (
 	// run.
 	CommitNotify one
 
+	// Cuts is held in package cutter while all partitions are frozen for a backup, or are resumed.
+	Cuts one
 	// Partition is partition.Partition.mu. It is held across an append. A group commit notifies the
 	// partition while it holds the locks above, so a log must not be flushed or truncated under this
 	// lock.

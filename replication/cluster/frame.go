@@ -29,6 +29,7 @@ const (
 	frameJoinRequest
 	frameJoinResponse
 	frameRelay
+	frameBulkResponse
 )
 
 const (
@@ -180,6 +181,8 @@ func (b *Broker) handleFrame(
 		return handleJSON(sender, body, func(c *rpcRequest) { b.calls.serve(from, c) })
 	case frameResponse:
 		return handleJSON(sender, body, func(resp *rpcResponse) { b.calls.complete(from, resp) })
+	case frameBulkResponse:
+		return b.handleBulkResponse(from, body, buffer)
 	case frameRelay:
 		return b.relay(sender, body)
 	case frameGroup:

@@ -71,6 +71,7 @@ func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options
 	if corruption != nil {
 		o.AdoptsAt = 0
 	}
+	o.HoldsMarks = func() bool { return m.node.CommitHold.Defers(m) }
 	err := m.open(disk, name, limits, o)
 	if corruption != nil {
 		m.repair.wasCorruptAtOpen.Store(true)
@@ -81,6 +82,9 @@ func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options
 	}
 	return err
 }
+
+// ResumeCommits implements partition.Resumer.
+func (m *Member) ResumeCommits() { m.Flushed() }
 
 // RebuildIncarnation returns the incarnation in the directory names of a rebuilt member, or 0.
 func (m *Member) RebuildIncarnation() metadata.DiskIncarnation { return m.rebuild }

@@ -63,6 +63,7 @@ type (
 		Body   json.RawMessage `json:"Body,omitempty"`
 		Error  string          `json:"Error,omitempty"`
 		Kinds  []string        `json:"Kinds,omitempty"` // the wire names of the matching errors
+		bulk   *Bulk           // replaces Body, unless the response was relayed
 	}
 )
 
@@ -109,7 +110,9 @@ func (m Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, req *Q) (A, 
 		if err == nil {
 			result, err = fn(ctx, req)
 		}
-		if err == nil {
+		if bulk, isBulk := any(result).(Bulk); err == nil && isBulk {
+			resp.bulk = &bulk
+		} else if err == nil {
 			resp.Body, err = exactjson.Marshal(result)
 		}
 		if err != nil {
@@ -193,12 +196,26 @@ func (c *Call[A]) IsRefusedByOlderVersion() bool {
 }
 
 // Wait waits for the response, then decodes and validates it.
-func (c *Call[A]) Wait(ctx context.Context) (result A, err error) {
-	if err := c.b.wait(ctx, c.pending.done, time.Hour); err != nil {
+func (c *Call[A]) Wait(ctx context.Context) (A, error) { return c.WaitFor(ctx, time.Hour) }
+
+// WaitFor is like Wait, but gives up after d. It returns a response that has already arrived even
+// if d is not positive.
+func (c *Call[A]) WaitFor(ctx context.Context, d time.Duration) (result A, err error) {
+	err = c.b.wait(ctx, c.pending.done, max(d, 0))
+	select {
+	case <-c.pending.done:
+		err = c.Err()
+	default:
+		if errors.Is(err, errTimeout) {
+			err = fmt.Errorf("%w: broker %d is too slow", ErrNoResponse, c.pending.node)
+		}
+	}
+	if err != nil {
 		return result, err
 	}
-	if err := c.Err(); err != nil {
-		return result, err
+	if bulk, isBulk := any(&result).(*Bulk); isBulk && c.pending.response.bulk != nil {
+		*bulk = *c.pending.response.bulk
+		return result, nil
 	}
 	if err = exactjson.Unmarshal(c.pending.response.Body, &result); err == nil && c.check != nil {
 		err = c.check(result)
@@ -247,7 +264,7 @@ func (c *calls) serve(from int32, req *rpcRequest) {
 		if resp.Serial = req.Serial; from == c.b.o.Node {
 			c.complete(from, resp)
 		} else {
-			c.b.sendCall(from, frameResponse, resp)
+			c.b.sendResponse(from, resp)
 		}
 	}
 	c.mu.Lock()

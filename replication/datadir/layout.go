@@ -21,6 +21,9 @@ const (
 // Broker is the file that holds a broker's Identity.
 const Broker = "broker"
 
+// LastBackup is the file that describes the newest complete backup.
+const LastBackup = "last-backup"
+
 // A partition's directory has these entries in addition to the files of its partition log.
 const (
 	Staging          = "staging"   // the directory of the staging log

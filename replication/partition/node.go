@@ -60,6 +60,9 @@ type Node struct {
 	RequestIDSave      func(*Partition) // requests a call of SaveIDs
 	RequestPropagation func(*Partition) // requests a call of Propagate
 
+	// CommitHold is begun and ended by the cut of a backup.
+	CommitHold CommitHold
+
 	rejected  rejections
 	activity  activity
 	canceller atomic.Pointer[JobCanceller]

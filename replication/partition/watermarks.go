@@ -95,7 +95,7 @@ func (p *Partition) onFlushed(kind progress.LogKind, end batch.Offset) {
 // is the synced offset on a single node, and the committed offset in a Raft group.
 func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []progress.QueuedAck {
 	before := batch.Offset(p.hw[kind].Load())
-	if end <= before {
+	if end <= before || !p.isReplica() && p.node.CommitHold.Defers(p) {
 		return nil
 	}
 	p.hw[kind].Store(int64(end))

@@ -188,6 +188,10 @@ func (g *Group) propose() {
 		// the report.
 		return
 	}
+	if g.o.HoldsMarks != nil && g.o.HoldsMarks() {
+		// This is checked after deltasOf, so that no mark has a batch that was appended during a hold.
+		return
+	}
 	if len(deltas) == 0 { // The previous mark already covers these appends.
 		g.mailbox.release(st.unmarkedBytes)
 	} else if g.raft.Propose(encodeMark(deltas, st.unmarkedBytes)) != nil {

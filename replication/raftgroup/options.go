@@ -78,6 +78,9 @@ type Options struct {
 	// the preferred member, or away from a drained or leaving one. The transfer waits until it returns
 	// true. It must not block.
 	PrepareTransfer func(term Term) (isReady bool)
+	// HoldsMarks, if not nil, returns true while no mark may be proposed. The host calls Flushed when
+	// that ends. It must not block.
+	HoldsMarks func() bool
 	// Replaces, if not nil, reports whether one member is the replacement of another. A member is then
 	// removed only in favor of its replacement, or by Membership.IssuedBelow, and is never demoted. A
 	// desired membership that drops it otherwise must predate that member, and is ignored.
