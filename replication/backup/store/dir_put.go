@@ -7,9 +7,13 @@ import (
 	"io/fs"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 const (
@@ -23,6 +27,9 @@ const (
 	// guardName is the file whose lock makes PutIfAbsent atomic on a file system without hard links.
 	// It is not an object.
 	guardName = ".guard"
+	// guardTriesMax and guardDelay bound the wait for that lock, which is held only for a rename.
+	guardTriesMax = 3000
+	guardDelay    = 10 * time.Millisecond
 )
 
 func (d *dir) Put(ctx context.Context, key string, data []byte) error {
@@ -101,7 +108,12 @@ func (d *dir) hasSecondName(file string) bool {
 
 // renameUnderGuard is renameIfAbsent for file systems without hard links, such as exFAT.
 func (d *dir) renameUnderGuard(temp, file string) error {
-	guard, err := d.fs.Lock(filepath.Join(d.root, guardName))
+	path := filepath.Join(d.root, guardName)
+	guard, err := d.fs.Lock(path)
+	for try := 1; errors.Is(err, vfs.ErrLocked) && try < guardTriesMax; try++ {
+		<-clock.Real().NewTimer(guardDelay).C() // The holder is another process, on the real clock.
+		guard, err = d.fs.Lock(path)
+	}
 	if err != nil {
 		return err
 	}

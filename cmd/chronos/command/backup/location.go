@@ -17,12 +17,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/backup/store/s3"
 )
 
 // locationHelp is the paragraph about LOCATION in the help of each command that takes one.
-const locationHelp = `LOCATION is a directory on this machine, or s3://BUCKET/PREFIX. The credentials
-for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from an AWS
-profile, or from the role of the pod, container or instance.`
+const locationHelp = `LOCATION is a directory on this machine, or s3://BUCKET/PREFIX.
+The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
+from an AWS profile, or from the role of the pod, container or instance.`
 
 // s3Flags are the settings of an s3:// location. They do not affect a directory.
 type s3Flags struct{ endpoint, region string }
@@ -38,10 +39,13 @@ func (f *s3Flags) register(flags *pflag.FlagSet) {
 func openStore(ctx context.Context, c clock.Clock, text string, f s3Flags) (store.Store, error) {
 	l, err := parseLocation(text)
 	if err != nil {
-		return nil, usage.Errorf("%w", err)
+		return nil, usage.Errorf("%v", err)
 	}
 	if l.bucket != "" {
-		return nil, errors.New("this build cannot reach S3")
+		return s3.Open(ctx, s3.Options{
+			Bucket: l.bucket, Prefix: l.prefix, Endpoint: f.endpoint, Region: f.region,
+			FS: vfs.OS(), Clock: c,
+		})
 	}
 	if info, err := os.Stat(l.dir); err == nil && !info.IsDir() {
 		return nil, usage.Errorf("%s is a file; LOCATION must be the directory of the backups", l.dir)
@@ -90,8 +94,8 @@ func parseLocation(text string) (location, error) {
 		return location{}, errors.New(locationForms + ", not a web address; for storage other than " +
 			"Amazon S3, add --s3-endpoint " + scheme + "://HOST:PORT")
 	case scheme == "gs", scheme == "gcs":
-		return location{}, errors.New("for Google Cloud Storage, mount the bucket and name the " +
-			"directory; " + locationForms)
+		return location{}, errors.New("for Google Cloud Storage, write s3://BUCKET/PREFIX " +
+			"--s3-endpoint https://storage.googleapis.com, and use an HMAC key as the credentials")
 	default:
 		return location{}, fmt.Errorf("%s; mount other storage and name the directory, or write ./ "+
 			"before a directory that begins with %q", locationForms, scheme+":")

@@ -1,0 +1,21 @@
+// Package s3 is a store.Store in a bucket of Amazon S3 or of compatible storage.
+//
+// It relies on this behavior of S3:
+//
+//   - Reads and lists see every finished write and deletion.
+//   - One PUT stores up to 5 GB, whole or not at all. No object of a backup is that large, so there
+//     are no multipart uploads, and an interrupted backup leaves no hidden parts.
+//   - The server refuses an upload that does not match its Content-MD5. Buckets with Object Lock
+//     require a checksum, and compatible servers know this one best. The signature covers the
+//     header, so the body is not hashed a second time for it.
+//   - A PUT with If-None-Match: * fails with 412 if the object exists. It fails with 409 if another
+//     change of the object is in progress, and must then be repeated.
+//   - A request that fails with 500 may have taken effect. It must be repeated, and so must one
+//     that fails with 503 SlowDown, after a growing delay.
+//   - ListObjectsV2 returns at most 1,000 keys a page, in ascending order.
+//   - Without s3:ListBucket, reading a missing object fails with 403 instead of 404. Open lists the
+//     bucket, so it finds that this permission is missing.
+//
+// minio-go signs and sends the requests. This package retries them itself, because the library
+// does not retry a 409 or a response that breaks off.
+package s3

@@ -1,0 +1,171 @@
+package s3
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+)
+
+const (
+	// attemptsMax and the delays let a request outlast a failure of about a minute.
+	attemptsMax = 12
+	// openAttemptsMax is lower, because a first request that fails usually has a wrong setting.
+	openAttemptsMax = 3
+	delayMin        = 200 * time.Millisecond
+	delayMax        = 15 * time.Second
+)
+
+// retry calls try until it succeeds, fails permanently, or has been called attempts times.
+func (b *bucket) retry(ctx context.Context, attempts int, try func() error) error {
+	for attempt := 1; ctx.Err() == nil; attempt++ {
+		err := try()
+		if err == nil || attempt == attempts || !isTransient(err) {
+			return err
+		}
+		b.pause(ctx, attempt)
+	}
+	return ctx.Err()
+}
+
+// pause waits after the given number of consecutive failures, or until ctx is done.
+func (b *bucket) pause(ctx context.Context, failures int) {
+	delay := min(delayMin<<(failures-1), delayMax)
+	timer := b.clock.NewTimer(delay/2 + rand.N(delay/2))
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+}
+
+// responseOf returns the server's error response. Its StatusCode is 0 if err is of another kind.
+func responseOf(err error) minio.ErrorResponse {
+	r, _ := errors.AsType[minio.ErrorResponse](err)
+	return r
+}
+
+func isUntrusted(err error) bool {
+	_, ok := errors.AsType[*tls.CertificateVerificationError](err)
+	return ok
+}
+
+// isTransient reports whether a request that has failed with err may succeed if it is repeated.
+func isTransient(err error) bool {
+	r := responseOf(err)
+	switch r.Code {
+	case "RequestTimeout", "SlowDown", "IncompleteBody", "BadDigest", "OperationAborted",
+		"ConditionalRequestConflict":
+		return true
+	}
+	switch r.StatusCode {
+	case 0:
+		return !isUntrusted(err) && !errors.Is(err, http.ErrSchemeMismatch) &&
+			!errors.Is(err, store.ErrExists) && !errors.Is(err, errNoRanges)
+	case http.StatusRequestTimeout, http.StatusTooManyRequests:
+		return true
+	case http.StatusNotImplemented, http.StatusInsufficientStorage:
+		return false
+	}
+	return r.StatusCode >= http.StatusInternalServerError
+}
+
+// operation is a kind of request, with the IAM action that it needs.
+type operation struct{ verb, action string }
+
+var (
+	opRead   = operation{"read", "s3:GetObject"}
+	opWrite  = operation{"write", "s3:PutObject"}
+	opDelete = operation{"delete", "s3:DeleteObject"}
+	opList   = operation{"list", "s3:ListBucket"}
+)
+
+// fail returns the error of an operation on a key. It says what the user can do about it.
+func (b *bucket) fail(ctx context.Context, op operation, key string, err error) error {
+	switch r := responseOf(err); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		err = ctx.Err()
+	case r.StatusCode != 0:
+		err = b.explainResponse(op, r)
+	case !errors.Is(err, store.ErrExists):
+		err = b.explainConnection(err)
+	}
+	return fmt.Errorf("%s s3://%s/%s%s: %w", op.verb, b.name, b.prefix, key, err)
+}
+
+func (b *bucket) explainResponse(op operation, r minio.ErrorResponse) error {
+	switch r.Code {
+	case "NoSuchKey":
+		return store.ErrNotFound
+	case "NoSuchBucket":
+		return fmt.Errorf("%s has no bucket %q; check the name, or create the bucket", b.endpoint, b.name)
+	case "InvalidAccessKeyId":
+		return fmt.Errorf("%w: %s does not know the access key from %s; check the key and the endpoint",
+			store.ErrDenied, b.endpoint, b.source)
+	case "SignatureDoesNotMatch":
+		return fmt.Errorf("%w: the secret key does not match the access key from %s",
+			store.ErrDenied, b.source)
+	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired":
+		return fmt.Errorf("%w: the session token that goes with %s has expired or is invalid",
+			store.ErrDenied, b.source)
+	case "RequestTimeTooSkewed":
+		return fmt.Errorf("this machine's clock is too far from that of %s; set the clock", b.endpoint)
+	}
+	// A response that is not from S3 has its HTTP status as the code, and a web page as the message.
+	answer := r.Code
+	if !strings.Contains(r.Code, " ") {
+		answer = fmt.Sprintf("%d %s %.300q", r.StatusCode, r.Code, r.Message)
+	}
+	switch {
+	case b.isWrongRegion(r):
+		return fmt.Errorf("the bucket is in the region %s, not %s; use --s3-region %[1]s",
+			r.Region, b.region)
+	case r.StatusCode == http.StatusInsufficientStorage, strings.Contains(r.Code, "QuotaExceeded"):
+		return fmt.Errorf("%w: %s answered %s", store.ErrFull, b.endpoint, answer)
+	case r.StatusCode == http.StatusForbidden, r.StatusCode == http.StatusUnauthorized:
+		return fmt.Errorf("%w: the credentials from %s need the permission %s; %s answered %s",
+			store.ErrDenied, b.source, op.action, b.endpoint, answer)
+	case r.StatusCode == http.StatusPreconditionFailed:
+		return errors.New("the object was replaced while it was being read")
+	case r.StatusCode == http.StatusNotImplemented && op == opWrite:
+		return fmt.Errorf("%s answered %s; backups need storage that supports conditional writes "+
+			"(If-None-Match)", b.endpoint, answer)
+	case b.endpoint.Scheme == "http" && strings.Contains(r.Message, "HTTPS"):
+		return fmt.Errorf("the server expects TLS; use the endpoint https://%s", b.endpoint.Host)
+	case r.Code == "AuthorizationHeaderMalformed", r.Code == "PermanentRedirect":
+		return fmt.Errorf("%s answered %s; check --s3-region, which is %s", b.endpoint, answer, b.region)
+	}
+	return fmt.Errorf("%s answered %s", b.endpoint, answer)
+}
+
+// isWrongRegion reports whether the server has refused a request and named another region.
+func (b *bucket) isWrongRegion(r minio.ErrorResponse) bool {
+	return r.Region != "" && r.Region != b.region && r.StatusCode < http.StatusInternalServerError
+}
+
+func (b *bucket) explainConnection(err error) error {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		err = failed.Err // The caller names the object.
+	}
+	switch {
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return fmt.Errorf("the server does not use TLS; use the endpoint http://%s", b.endpoint.Host)
+	case isUntrusted(err):
+		return fmt.Errorf("%s: %w; for a private certificate authority, set AWS_CA_BUNDLE to its "+
+			"PEM file", b.endpoint, err)
+	case errors.Is(err, errNotS3), errors.Is(err, errNoRanges):
+		return fmt.Errorf("%s: %w", b.endpoint, err)
+	}
+	return fmt.Errorf("cannot reach %s: %w; check the endpoint and the network", b.endpoint, err)
+}

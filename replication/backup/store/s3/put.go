@@ -1,0 +1,116 @@
+package s3
+
+import (
+	"context"
+	"crypto/md5"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+)
+
+// writerHeader holds a random ID of the PutIfAbsent call that has created an object. With it, a
+// call whose response was lost can tell its own object from that of another process.
+const writerHeader = "X-Amz-Meta-Chronos-Writer"
+
+func (b *bucket) Put(ctx context.Context, key string, data []byte) error {
+	if err := store.CheckKey(key); err != nil {
+		return err
+	}
+	sum := contentMD5(data)
+	return b.fail(ctx, opWrite, key, b.retry(ctx, attemptsMax, func() error {
+		return b.upload(ctx, key, data, sum, minio.PutObjectOptions{})
+	}))
+}
+
+func (b *bucket) PutIfAbsent(ctx context.Context, key string, data []byte) error {
+	if err := store.CheckKey(key); err != nil {
+		return err
+	}
+	sum, writer := contentMD5(data), rand.Text()
+	o := minio.PutObjectOptions{UserMetadata: map[string]string{writerHeader: writer}}
+	o.SetMatchETagExcept("*")
+	var op operation
+	err := b.retry(ctx, attemptsMax, func() error {
+		// Reading first also protects the object on a server that ignores the condition, unless two
+		// processes write at the same moment.
+		op = opRead
+		if err := b.checkWriter(ctx, key, writer); responseOf(err).Code != minio.NoSuchKey {
+			return err
+		}
+		op = opWrite
+		err := b.upload(ctx, key, data, sum, o)
+		if responseOf(err).StatusCode != http.StatusPreconditionFailed {
+			return err
+		}
+		// The object is this call's own if an earlier attempt has arrived late.
+		if err := b.checkWriter(ctx, key, writer); responseOf(err).Code != minio.NoSuchKey {
+			return err
+		}
+		return store.ErrExists // It was another writer's, and has been deleted since.
+	})
+	if errors.Is(err, store.ErrExists) {
+		op = opWrite
+	}
+	return b.fail(ctx, op, key, err)
+}
+
+// checkWriter returns nil if writer has created the object, and ErrExists if another has. It uses
+// GET, because the response to a HEAD does not say why it has failed.
+func (b *bucket) checkWriter(ctx context.Context, key, writer string) error {
+	body, _, header, err := b.client.GetObject(ctx, b.name, b.prefix+key, minio.GetObjectOptions{})
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	if header.Get(writerHeader) != writer {
+		return store.ErrExists
+	}
+	return nil
+}
+
+func contentMD5(data []byte) string {
+	sum := md5.Sum(data)
+	return base64.StdEncoding.EncodeToString(sum[:])
+}
+
+// upload sends one PUT request.
+func (b *bucket) upload(
+	ctx context.Context, key string, data []byte, sum string, o minio.PutObjectOptions,
+) error {
+	body := &loan{data: data}
+	defer body.revoke()
+	o.DisableContentSha256 = true
+	size := int64(len(data))
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+key, io.NewSectionReader(body, 0, size), size,
+		sum, "", o)
+	return err
+}
+
+// loan gives a request access to the caller's buffer. After an early response, net/http may go on
+// reading a request's body, when the caller is already using the buffer for something else.
+type loan struct {
+	mu   lockorder.Mutex[lockorder.Leaf]
+	data []byte
+}
+
+func (l *loan) ReadAt(p []byte, off int64) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.data == nil {
+		return 0, io.ErrClosedPipe
+	}
+	return copy(p, l.data[off:]), nil
+}
+
+func (l *loan) revoke() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.data = nil
+}
