@@ -347,6 +347,8 @@ var detectors = []detector{
 	{mutant.RegroupWithoutLeader, "replication/cluster", "TestARegroupNeedsAllMembersAndTheirLeader"},
 	{mutant.HeirLacksLastEntry, groups, "TestAnHeirNeedsTheReportedEntryOnItsDisk"},
 	{mutant.GroupIDReused, "replication/metadata", "TestARegroupDividesThePartitions"},
+	{mutant.CutReadsLiveLog, "replication", "TestACutIsNotChangedByCompactionOrDeletion"},
+	{mutant.CutTrustsOffsets, "replication", "TestACutContinuesOnlyTheSameHistory"},
 	{mutant.AllowBeatsDeny, "replication/metadata/acl", "TestModel"},
 	{mutant.AllowWithoutRule, "replication/metadata/acl", "TestModel"},
 	{mutant.ACLHostIgnored, "replication/metadata/acl", "TestModel"},
