@@ -489,6 +489,7 @@ func (s *Server) openFrontend() error {
 	if s.broker != nil {
 		s.api.UseOperations(s.operations())
 	}
+	s.api.UseBackups(s.replicas.Cuts())
 	s.api.Open(s.replicas, s.shares)
 	s.health.UnreadyWhile(s.unready)
 	s.health.OutOfSyncWhile(s.outOfSync)

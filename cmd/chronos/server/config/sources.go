@@ -31,7 +31,7 @@ const configFileMax = 1 << 20
 // commands read some of them, chronos share work passes some to its jobs, and Kubernetes sets some
 // in every pod if a service's name starts with "chronos".
 var envIgnored = regexp.MustCompile(`^CHRONOS_(REQUIRE_.*|TEST_.*|JOB_.*|BIN|MUTANT)$` +
-	`|^CHRONOS_(BOOTSTRAP|PROFILE)$` +
+	`|^CHRONOS_(BOOTSTRAP|PROFILE|BACKUP_LOCATION)$` +
 	`|^CHRONOS_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT|PORT_\d+_(TCP|UDP)(_.*)?)$`)
 
 // ApplySources sets the flags that were not given on the command line, first from the environment
