@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -26,9 +27,12 @@ const (
 	// responseBytesMax limits the size of a response. It leaves room for the payload of one record in
 	// base64.
 	responseBytesMax = 256 << 20
+	// idleConnectionsMax lets each concurrent request of a backup keep its connection.
+	idleConnectionsMax = 16
 )
 
-func newClient(transport http.RoundTripper) *http.Client {
+func newClient(transport *http.Transport) *http.Client {
+	transport.MaxIdleConnsPerHost = idleConnectionsMax
 	return &http.Client{
 		Transport: transport, Timeout: requestTimeout,
 		// Do not follow redirects. A redirect does not come from the ChronosDB API.
@@ -133,6 +137,46 @@ func (e *endpoint) send(request *http.Request) (*http.Response, error) {
 // Call sends one request and decodes the JSON response. It encodes body as JSON unless body is nil.
 // An error response of the API is returned as *httpapi.Problem.
 func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into any) error {
+	return c.exchange(ctx, method, path, body, func(e *endpoint, response *http.Response) error {
+		text, err := e.readAll(response)
+		if err != nil {
+			return err
+		}
+		if err := json.Unmarshal(text, into); err != nil {
+			return fmt.Errorf("cannot decode the response of %s, which may not be a server of this "+
+				"version: %w", e.addr, err)
+		}
+		return nil
+	})
+}
+
+// Download is like Call for a GET request whose response is binary. It appends the response to dst.
+func (c *HTTPClient) Download(ctx context.Context, path string, dst []byte) ([]byte, error) {
+	result := dst
+	err := c.exchange(ctx, http.MethodGet, path, nil, func(e *endpoint, r *http.Response) error {
+		if r.Header.Get("Content-Type") != httpapi.BatchesMediaType {
+			return fmt.Errorf("%s has not responded with binary data, so it may not be a server of this "+
+				"version", e.addr)
+		}
+		if r.ContentLength < 0 || r.ContentLength > responseBytesMax { // A proxy may drop the length.
+			data, err := e.readAll(r)
+			result = append(dst, data...)
+			return err
+		}
+		result = slices.Grow(dst, int(r.ContentLength))[:len(dst)+int(r.ContentLength)]
+		_, err := io.ReadFull(r.Body, result[len(dst):])
+		return e.readError(err)
+	})
+	if err != nil {
+		return dst, err
+	}
+	return result, nil
+}
+
+// exchange sends one request, and passes a successful response to read.
+func (c *HTTPClient) exchange(
+	ctx context.Context, method, path string, body any, read func(*endpoint, *http.Response) error,
+) error {
 	var sent io.Reader = http.NoBody
 	if body != nil {
 		text, err := json.Marshal(body)
@@ -158,19 +202,27 @@ func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into a
 		return err
 	}
 	defer func() { _ = response.Body.Close() }() // Read errors are handled below.
-	text, err := io.ReadAll(io.LimitReader(response.Body, responseBytesMax))
-	if err != nil {
-		return fmt.Errorf("read the response of %s: %w", e.addr, err)
-	}
 	if response.StatusCode != http.StatusOK {
+		text, err := e.readAll(response)
+		if err != nil {
+			return err
+		}
 		return e.responseError(response, text)
 	}
 	if ms, err := strconv.ParseInt(response.Header.Get(httpapi.TimeHeader), 10, 64); err == nil {
 		c.serverMs.Store(ms)
 	}
-	if err := json.Unmarshal(text, into); err != nil {
-		return fmt.Errorf(
-			"cannot decode the response of %s, which may not be a server of this version: %w", e.addr, err)
+	return read(e, response)
+}
+
+func (e *endpoint) readAll(response *http.Response) ([]byte, error) {
+	text, err := io.ReadAll(http.MaxBytesReader(nil, response.Body, responseBytesMax))
+	return text, e.readError(err)
+}
+
+func (e *endpoint) readError(err error) error {
+	if err != nil {
+		return fmt.Errorf("read the response of %s: %w", e.addr, err)
 	}
 	return nil
 }
