@@ -111,28 +111,20 @@ func newThrottle(s *remote.Command) *cobra.Command {
 
 // parseRate returns the value of the rate configs. It is nil for auto, which deletes them.
 func parseRate(text string) (*string, error) {
-	size := strings.TrimSpace(text)
-	if strings.HasSuffix(size, "bps") || strings.Contains(strings.ToLower(size), "bit") {
-		return nil, usage.Errorf("the rate %q is in bits; give bytes per second, such as 50MB/s", text)
-	}
-	switch size = strings.ToLower(size); size {
+	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "auto", "default":
 		return nil, nil //nolint:nilnil // A nil value deletes a config.
 	case "off", "none", "unlimited":
 		return new(strconv.FormatInt(metadata.NoRateLimit, 10)), nil
 	}
-	for _, perSecond := range []string{"/s", "/sec", "/second", "ps"} {
-		size = strings.TrimSuffix(size, perSecond)
-	}
-	if strings.TrimRight(size, "kmgi") != size { // 50M and 50Mi
-		size += "b"
-	}
-	var bytes int64
-	if err := flagvalue.Size(&bytes, 0, math.MaxInt64).Set(size); err != nil {
+	bytes, err := flagvalue.ParseRate(text)
+	switch {
+	case errors.Is(err, flagvalue.ErrRateInBits):
+		return nil, usage.Errorf("the rate %q is in bits; give bytes per second, such as 50MB/s", text)
+	case err != nil:
 		return nil, usage.Errorf("invalid rate %q: want bytes per second such as 50MiB or 50MB/s, "+
 			"auto, or off", text)
-	}
-	if bytes < 1000 {
+	case bytes < flagvalue.RateMin:
 		return nil, usage.Errorf("the rate %q is below 1KB/s, at which copies would hardly move; add a "+
 			"unit as in 50MiB, or use off for no limit", text)
 	}
