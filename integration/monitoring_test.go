@@ -172,7 +172,7 @@ var (
 	templateLabel = regexp.MustCompile(`(?:\$labels\.|\{\{)(\w+)`)
 	promOperators = []string{"and", "or", "unless", "offset"}
 	// freeLabels have values that users choose.
-	freeLabels = []string{"job", "instance", "topic", "group", "consumergroup"}
+	freeLabels = []string{"job", "instance", "topic", "group", "consumergroup", "backups"}
 )
 
 // exportedSeries has the values of each label of each metric.
@@ -182,7 +182,7 @@ func (e exportedSeries) add(samples harness.Metrics) {
 	for sample := range samples {
 		name, labels, _ := strings.Cut(sample, "{")
 		if e[name] == nil {
-			e[name] = map[string][]string{"job": nil, "instance": nil} // Prometheus adds these.
+			e[name] = map[string][]string{"job": nil, "instance": nil, "backups": nil} // Prometheus adds these.
 		}
 		for _, m := range promMatcher.FindAllStringSubmatch(labels, -1) {
 			if e[name][m[1]] = append(e[name][m[1]], m[3]); m[1] == "le" && !strings.Contains(m[3], ".") {

@@ -103,6 +103,31 @@ groups:
           summary: The disk of {{ $labels.instance }} has returned errors or corrupt data.
           remedy: Run "chronos doctor" to see whether data is still corrupt. Plan to replace the disk.
 
+      # A broker that was down during a backup has an older time, so the newest counts. The time is 0
+      # before the first backup. Give the targets the label backups="none" to turn this alert off.
+      - alert: ChronosDBBackupTooOld
+        expr: |
+          time() - max by (job) (chronos_backup_last_success_timestamp_seconds{backups!="none"} > 0)
+          > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last good backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
+          remedy: >-
+            Read the log of chronosdb-backup.service or of the CronJob, fix the cause, and run
+            "chronos backup create".
+
+      # A server cannot know that it should have backups, so the targets' label says so.
+      - alert: ChronosDBBackupMissing
+        expr: max by (job) (chronos_backup_last_success_timestamp_seconds{backups="required"}) == 0
+        for: 3h
+        labels: {severity: warning}
+        annotations:
+          summary: No backup of {{ $labels.job }} has ever succeeded.
+          remedy: >-
+            Check that chronosdb-backup.timer or the CronJob is enabled, and read its log. A restored
+            cluster needs a new location for its backups.
+
   - name: chronosdb-schedules
     rules:
       - alert: ChronosDBClockJumped

@@ -530,3 +530,48 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 11m, exp_samples: []}
       - {expr: *firing, eval_time: 20m, exp_samples: []}
+
+  - name: ChronosDBBackupTooOld fires once, until the next backup
+    interval: 1m
+    input_series:
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1"}', values: 60x1600 96000x20}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2"}', values: 60x1620}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="3"}', values: 0x1620}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 26h, exp_samples: []}
+      - expr: *firing
+        eval_time: 26h30m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBBackupTooOld", severity="warning", job="c"}'}
+      - {expr: *firing, eval_time: 27h, exp_samples: []}
+
+  - name: ChronosDBBackupTooOld is quiet for a broker that has missed a backup, and without backups
+    interval: 1m
+    input_series:
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1"}', values: 60x1620}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2"}', values: 60x1440 86400x180}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="never", instance="1"}', values: 0x1620}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="once", instance="1", backups="none"}', values: 60x1620}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 27h, exp_samples: []}
+
+  - name: ChronosDBBackupMissing fires once if backups are required
+    interval: 1m
+    input_series:
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1", backups="required"}', values: 0x200}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2", backups="required"}', values: 0x200}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2h, exp_samples: []}
+      - expr: *firing
+        eval_time: 190m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBBackupMissing", severity="warning", job="c"}'}
+
+  - name: ChronosDBBackupMissing is quiet for a new broker, and without the label
+    interval: 1m
+    input_series:
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1", backups="required"}', values: 0x60 3600x140}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2", backups="required"}', values: 0x200}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="never", instance="1"}', values: 0x200}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 190m, exp_samples: []}

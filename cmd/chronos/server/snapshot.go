@@ -27,6 +27,9 @@ func newExporter(s *Server) *metrics.Exporter {
 			TLS: s.access.TLS.State(), Authentications: s.access.Authenticator.Stats(),
 			Denials: s.access.Authorizer.Denials(), FailedHandshakes: s.web.FailedHandshakes(),
 		}
+		if last, ok := s.replicas.Cuts().Last(); ok {
+			all.LastBackup = last.TakenAt
+		}
 		if s.broker != nil {
 			all.Cluster, all.Peers = s.replicas.ClusterReport(), s.peers.Stats()
 			all.Certificates, all.Operations = s.peers.Certificates(), s.operationsProgress()

@@ -35,6 +35,7 @@ type Snapshot struct {
 	Disk         condition.Space // disk of the data directory
 	Stall        time.Duration   // how long that disk has been hanging
 	Now          clock.UnixMs
+	LastBackup   clock.UnixMs    // 0 if there is none
 	Cluster      *cluster.Report // nil on a single node
 	Operations   []operations.Progress
 	Peers        peer.Stats

@@ -257,6 +257,11 @@ var chronosFamilies = []family{
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.Finished) / 1000 }),
 	},
 	{
+		"chronos_backup_last_success_timestamp_seconds", "Time of the data in the newest complete" +
+			" backup that this server knows of; 0 if it knows of none.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.LastBackup) / 1000 }),
+	},
+	{
 		"chronos_repairs_total", "Corrupt or unreadable ranges of segments that were repaired from" +
 			" another replica.", prometheus.CounterValue, "",
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Repairs) }),
