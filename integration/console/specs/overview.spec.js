@@ -43,6 +43,15 @@ test('the overview goes from its first command to figures and charts', async ({ 
   expect(s.queryOf(page)).toEqual({ topic: 'demo' });
 });
 
+test('the overview shows the age of the last backup', async ({ page, server }) => {
+  await open(page, server);
+  await expect(fact(page, 'Last backup')).toHaveText(/^None/);
+  const takenAt = Date.now() - 3 * 3_600_000;
+  await server.api('PUT', 'v1/backup/last', { id: 'first', taken_at_ms: takenAt });
+  await page.reload();
+  await expect(fact(page, 'Last backup')).toHaveText(/^3 h.* ago/);
+});
+
 test('a limit that is reached shows its remedy until it is lifted', async ({ page, deploy }) => {
   const server = await deploy({ flags: ['--max-partitions=20'] });
   await server.chronos('topic create wide --partitions 20');

@@ -1,4 +1,4 @@
-// The overview: health, traffic, lateness, pending records and limits.
+// The overview: health, traffic, lateness, pending records, the last backup and limits.
 
 import { get, pageSize } from '../lib/api.js';
 import { lineChart } from '../lib/charts.js';
@@ -13,6 +13,7 @@ import { releaseOf } from './cluster.js';
 import { noPendingRecords, scheduleButton } from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas['Overview']} Overview */
+/** @typedef {import('../lib/api.js').Schemas['LastBackup']} LastBackup */
 /** @typedef {NonNullable<Overview['traffic']>} Traffic */
 /** @typedef {Traffic['points'][number]} Point */
 
@@ -49,6 +50,42 @@ function deadJobs(visit) {
     () => delete known.dead, // The page of the queues reports the cause.
   );
   return known;
+}
+
+/** The last backup is requested this often, because that asks every broker. */
+const backupMs = 30_000;
+
+/** @type {WeakMap<object, {askedAt: number, last?: LastBackup}>} */
+const lastBackups = new WeakMap();
+
+/**
+ * Returns the newest backup, or undefined if that is not known yet. Like deadJobs, it does not
+ * delay the page.
+ * @param {object} visit
+ */
+function lastBackup(visit) {
+  const known = lastBackups.get(visit) ?? { askedAt: -Infinity };
+  lastBackups.set(visit, known);
+  if (performance.now() - known.askedAt < backupMs) return known.last;
+  known.askedAt = performance.now();
+  get('/v1/backup/last').then(
+    (last) => {
+      const isFirst = known.last === undefined;
+      known.last = last;
+      if (isFirst && current().path === '') refresh();
+    },
+    () => delete known.last,
+  );
+  return known.last;
+}
+
+/** @param {LastBackup | undefined} last */
+function backupFigure(last) {
+  const label = 'Last backup';
+  if (!last) return { label, value: '–', note: 'not known' };
+  if (!last.backup) return { label, value: 'None', note: 'see chronos backup' };
+  const { taken_at_ms: at } = last.backup;
+  return { label, value: relative(at), note: dateTime(at) };
 }
 
 /** @param {Overview} overview */
@@ -115,8 +152,9 @@ function charts(traffic, now) {
 /**
  * @param {Overview} overview
  * @param {ReturnType<typeof deadJobs>} queues
+ * @param {ReturnType<typeof backupFigure> | undefined} backup
  */
-function headlines({ pending, topics_with_pending: topics, traffic }, { dead, isPartial }) {
+function headlines({ pending, topics_with_pending: topics, traffic }, { dead, isPartial }, backup) {
   const recent = traffic?.points.slice(-Math.ceil(recentMs / traffic.step_ms)) ?? [];
   const rate = (/** @type {'produced' | 'scheduled' | 'delivered' | 'consumed'} */ field) =>
     compact(sum(recent.map((point) => point[field])) / Math.max(1, recent.length));
@@ -144,6 +182,7 @@ function headlines({ pending, topics_with_pending: topics, traffic }, { dead, is
       note: ui.link(href(['queues']), 'Show the queues'),
       tone: !!dead && 'bad',
     },
+    backup,
   ]);
 }
 
@@ -203,7 +242,7 @@ export async function overviewPage({ visit }) {
     body: [
       ui.partial(overview),
       health?.conditions.map(conditionNotice),
-      headlines(overview, queues),
+      headlines(overview, queues, health && backupFigure(lastBackup(visit))),
       traffic && charts(traffic, overview.now_ms),
       ui.columns(pendingByTopic(overview), limits && limitsCard(limits)),
     ],
