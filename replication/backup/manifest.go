@@ -1,6 +1,9 @@
 package backup
 
 import (
+	"fmt"
+	"iter"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/cut"
@@ -28,6 +31,9 @@ type Summary struct {
 	// Bytes is the size of all chunks, and NewBytes that of the chunks that this backup has added.
 	Bytes    int64 `json:"bytes"`
 	NewBytes int64 `json:"new_bytes"`
+	// Damage is set by List if the manifest is damaged. Only ID and TakenAt are set then, and TakenAt
+	// is the time in the ID.
+	Damage error `json:"-"`
 }
 
 // Partition is one partition in a backup.
@@ -62,4 +68,22 @@ type Chunk struct {
 	End   batch.Offset `json:"end"`
 	// Last identifies the last batch.
 	Last cut.BatchID `json:"last"`
+}
+
+// Name returns the partition's name as Kafka writes it, such as "orders-3".
+func (p *Partition) Name() string { return fmt.Sprintf("%s-%d", p.Topic, p.Index) }
+
+// chunksOf yields the chunks of both logs of each partition.
+func chunksOf(partitions []Partition) iter.Seq2[*Partition, Chunk] {
+	return func(yield func(*Partition, Chunk) bool) {
+		for i := range partitions {
+			for _, l := range partitions[i].Logs {
+				for _, c := range l.Chunks {
+					if !yield(&partitions[i], c) {
+						return
+					}
+				}
+			}
+		}
+	}
 }

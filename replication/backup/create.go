@@ -1,0 +1,444 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/cut"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+const (
+	// DefaultTimeout is the default of CreateOptions.Timeout.
+	DefaultTimeout = 2 * time.Minute
+	// defaultWorkers is the default number of logs or chunks that a command works on at once.
+	defaultWorkers = 4
+	// cutsMax limits the cuts of one Create, in case each is lost before it is copied.
+	cutsMax = 100
+	// renewEvery lets several renewals fail before a lease expires.
+	renewEvery = cut.Lease / 6
+)
+
+// CreateOptions configure Create. The zero value is valid.
+type CreateOptions struct {
+	// Clock is the real clock by default.
+	Clock clock.Clock
+	// Full reads and stores everything again, so the backup depends on no existing chunk.
+	Full bool
+	// Rate limits the bytes per second that are read from the server. 0 is unlimited.
+	Rate int64
+	// Timeout limits how long Create waits for a cut, for the next bytes of a log, or for a prune.
+	Timeout time.Duration
+	// Workers is the number of logs that are read at once, 4 by default. Each needs memory for two
+	// chunks.
+	Workers int
+	// ChunkBytes lowers the size of chunks from ChunkBytesMax, for tests.
+	ChunkBytes int
+	Lock       LockOptions
+	// OnProgress, if not nil, is called after each read. The calls do not overlap.
+	OnProgress func(Progress)
+	// Wait, if not nil, replaces the clock's timers for pauses, and must let the clock advance. If
+	// Workers is 1 as well, Create starts no goroutine and no timer.
+	Wait func(context.Context, time.Duration) error
+}
+
+// Result describes a backup that Create has completed.
+type Result struct {
+	Summary
+	// ReadBytes is the size of the batches that this call has read from the server, and StoredBytes
+	// that of the chunks that it has written.
+	ReadBytes, StoredBytes int64
+	// Cuts is the number of cuts that were taken. It exceeds 1 if a cut was lost.
+	Cuts int
+	// LongestPause is the longest time for which one of the cuts has delayed acknowledgements.
+	LongestPause time.Duration
+	// Warnings has the problems that do not affect this backup.
+	Warnings []error
+}
+
+// creation is the state of one Create.
+type creation struct {
+	src       cut.Source
+	s         store.Store
+	o         CreateOptions
+	pacer     *pacer
+	meter     meter
+	buffers   chan []byte
+	readBytes int
+	ledger    ledger
+
+	// Only the caller's goroutine changes these fields.
+	marker    marker
+	newestID  string    // the newest backup that existed before the current cut was taken
+	previous  *Manifest // the newest intact backup, or nil
+	clusterID string
+	lock      *lock
+	// stopChores ends the refreshes of the lock and of the progress. It is nil until they start.
+	stopChores func()
+	result     Result
+
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		rate rateLimit
+		// stalls has the time that each log has waited in vain since its last successful read.
+		stalls map[logKey]time.Duration
+	}
+}
+
+type logKey struct {
+	partitionKey
+	kind progress.LogKind
+}
+
+// Create stores a backup of a running server. It reads only what earlier backups and interrupted
+// calls have not stored. If it fails, all earlier backups are unchanged.
+//
+// Errors: ErrForeign, ErrNewerFormat and ErrOtherCluster, before anything is changed; ErrLocked,
+// ErrLockLost, and those of the source and the store.
+func Create(ctx context.Context, src cut.Source, s store.Store, o CreateOptions) (*Result, error) {
+	if o.Rate < 0 || o.Timeout < 0 || o.Workers < 0 || o.ChunkBytes < 0 {
+		return nil, errors.New("the rate, timeout, workers and chunk size must not be negative")
+	}
+	c := newCreation(src, s, o)
+	if err := c.inspect(ctx); err != nil {
+		return nil, err
+	}
+	err := c.run(ctx)
+	if c.stopChores != nil {
+		c.stopChores()
+		c.warn(c.pacer.cleanUp(ctx, func(ctx context.Context) error {
+			if err == nil {
+				return s.Delete(ctx, progressKey)
+			}
+			return c.saveProgress(ctx)
+		}))
+	}
+	if c.lock != nil {
+		c.warn(c.pacer.cleanUp(ctx, c.lock.release))
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := &c.result
+	done := cut.Completed{ID: r.ID, TakenAt: r.TakenAt, Bytes: r.Bytes}
+	err = c.pacer.cleanUp(ctx, func(ctx context.Context) error { return src.Record(ctx, done) })
+	if err != nil {
+		c.warn(fmt.Errorf("the server's metrics and console may not show this backup: %w", err))
+	}
+	r.ReadBytes, r.StoredBytes = c.meter.done(), c.ledger.storedBytes()
+	return r, nil
+}
+
+func newCreation(src cut.Source, s store.Store, o CreateOptions) *creation {
+	if o.Clock == nil {
+		o.Clock = clock.Real()
+	}
+	o.Timeout, o.Workers = cmp.Or(o.Timeout, DefaultTimeout), cmp.Or(o.Workers, defaultWorkers)
+	o.ChunkBytes = min(cmp.Or(o.ChunkBytes, ChunkBytesMax), ChunkBytesMax)
+	c := &creation{
+		src: src, s: s, o: o, meter: newMeter(o.OnProgress), buffers: make(chan []byte, 2*o.Workers),
+		pacer: &pacer{clock: o.Clock, wait: o.Wait, isInline: o.Workers == 1 && o.Wait != nil},
+	}
+	for range cap(c.buffers) {
+		c.buffers <- nil
+	}
+	c.mu.rate = rateLimit{bytesPerSecond: o.Rate, paidUntil: o.Clock.Elapsed()}
+	c.mu.stalls = map[logKey]time.Duration{}
+	c.readBytes = c.mu.rate.readBytes(cut.ReadBytesMax)
+	return c
+}
+
+func (c *creation) warn(err error) {
+	if err != nil {
+		c.result.Warnings = append(c.result.Warnings, err)
+	}
+}
+
+// inspect reads the store's marker and its newest intact backup. It changes nothing.
+func (c *creation) inspect(ctx context.Context) (err error) {
+	if c.marker, err = readMarker(ctx, c.s); err != nil {
+		return err
+	}
+	if !c.marker.exists {
+		if err := refuseForeign(ctx, c.s); err != nil {
+			return err
+		}
+	}
+	entries, err := listManifests(ctx, c.s)
+	if err != nil {
+		return err
+	}
+	for _, e := range slices.Backward(entries) {
+		c.newestID = max(c.newestID, e.id)
+		switch c.previous, err = loadManifest(ctx, c.s, e.id); {
+		case errors.Is(err, ErrDamaged):
+			c.warn(err)
+		case !errors.Is(err, ErrNoBackup):
+			return err
+		}
+	}
+	return nil
+}
+
+// run takes cuts until one is stored completely.
+func (c *creation) run(ctx context.Context) error {
+	for {
+		m, err := c.copyCut(ctx)
+		if err == nil {
+			err = c.commit(ctx, m)
+		}
+		if !errors.Is(err, errNeedsCut) {
+			return err
+		}
+		if c.result.Cuts == cutsMax {
+			return fmt.Errorf("none of %d cuts lasted until it was copied: %w", cutsMax, err)
+		}
+		if err := c.pacer.sleep(ctx, backoff(c.result.Cuts-1)); err != nil {
+			return err
+		}
+	}
+}
+
+// copyCut takes a cut, stores its chunks, and returns its manifest.
+func (c *creation) copyCut(ctx context.Context) (m *Manifest, err error) {
+	var taken *cut.Cut
+	err = c.retry(ctx, cut.ErrUnavailable, func() error {
+		return c.call(ctx, func(ctx context.Context) (err error) {
+			taken, err = c.src.Take(ctx)
+			return err
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("take a cut: %w", err)
+	}
+	defer c.keepLease(ctx, taken.ID)()
+	c.result.Cuts++
+	pause := time.Duration(taken.PauseMicros) * time.Microsecond
+	c.result.LongestPause = max(c.result.LongestPause, pause)
+
+	m = outline(taken, nextID(taken.TakenAt, c.newestID))
+	if err := m.validateTopics(); err != nil {
+		return nil, fmt.Errorf("the server's cut cannot be used: %w", err)
+	}
+	if c.stopChores == nil {
+		err = c.open(ctx, taken.ClusterID)
+	} else {
+		err = checkCluster(c.s, c.clusterID, taken.ClusterID)
+	}
+	if err != nil {
+		return nil, err
+	}
+	jobs := c.plan(taken)
+	if err := c.copyLogs(ctx, taken.ID, jobs); err != nil {
+		return nil, err
+	}
+	m.fill(jobs, c.previous)
+	if err := m.validate(m.ID); err != nil {
+		return nil, fmt.Errorf("the server's cut cannot be used: %w", err)
+	}
+	return m, nil
+}
+
+// keepLease renews a cut until the returned function releases it.
+func (c *creation) keepLease(ctx context.Context, id cut.ID) (release func()) {
+	stop := c.pacer.repeat(ctx, renewEvery, func(ctx context.Context) error {
+		_, err := c.pacer.within(ctx, renewEvery, func(ctx context.Context) error {
+			return c.src.Renew(ctx, id)
+		})
+		return err
+	})
+	return func() {
+		stop()
+		// If this fails, for example because a broker has died, the lease expires by itself.
+		_ = c.pacer.cleanUp(ctx, func(ctx context.Context) error { return c.src.Release(ctx, id) })
+	}
+}
+
+// open claims and locks the store, and then finds out what it has. No prune can change that later.
+func (c *creation) open(ctx context.Context, clusterID string) error {
+	if c.previous != nil {
+		if err := checkCluster(c.s, c.previous.ClusterID, clusterID); err != nil {
+			return err
+		}
+	}
+	if err := claim(ctx, c.s, c.marker, clusterID); err != nil {
+		return err
+	}
+	// The lock stays while Create waits, so that no further prune can start.
+	c.clusterID, c.lock = clusterID, newLock(c.s, createLock)
+	err := c.retry(ctx, ErrLocked, func() error { return c.lock.acquire(ctx, c.o.Lock) })
+	if err != nil {
+		return err
+	}
+	stopRefreshing := c.pacer.repeat(ctx, lockRefreshEvery, c.lock.refresh)
+	if err := c.ledger.open(ctx, c.s, clusterID, c.o.Full); err != nil {
+		stopRefreshing()
+		return err
+	}
+	stopSaving := c.pacer.repeat(ctx, progressSaveEvery, c.saveProgress)
+	c.stopChores = func() {
+		stopSaving()
+		stopRefreshing()
+	}
+	return nil
+}
+
+func (c *creation) saveProgress(ctx context.Context) error {
+	return c.ledger.save(ctx, c.s, c.clusterID, clock.ToMs(c.o.Clock.Now()))
+}
+
+// plan returns two jobs for each partition of the cut, in the order of progress.LogKind.
+func (c *creation) plan(taken *cut.Cut) []*job {
+	var previous map[partitionKey]Partition
+	if c.previous != nil && !c.o.Full {
+		previous = byKey(c.previous.Partitions)
+	}
+	stored, copies := c.ledger.snapshot()
+	planner := planner{stored, int64(c.o.ChunkBytes)}
+	var jobs []*job
+	var expected int64
+	for i := range taken.Partitions {
+		for kind, now := range taken.Partitions[i].Logs {
+			j := &job{partition: &taken.Partitions[i], kind: progress.LogKind(kind)}
+			j.plans = planner.plans(now, copies[j.key()].Logs[kind], previous[j.key()].Logs[kind])
+			j.nextPlan()
+			jobs, expected = append(jobs, j), expected+j.expected
+		}
+	}
+	c.meter.expect(expected)
+	return jobs
+}
+
+// commit writes the manifest, which makes the backup exist.
+func (c *creation) commit(ctx context.Context, m *Manifest) error {
+	data, err := encodeManifest(m)
+	if err != nil {
+		return err
+	}
+	if !mutant.On(mutant.BackupCommitsUnchecked) {
+		if err := c.lock.check(ctx); err != nil {
+			return err
+		}
+		if err := CheckChunks(ctx, c.s, m.Partitions); err != nil {
+			return fmt.Errorf("check the stored chunks (another run stores missing ones again): %w", err)
+		}
+	}
+	if err := c.s.PutIfAbsent(ctx, manifestKey(m.ID), data); errors.Is(err, store.ErrExists) {
+		// A concurrent backup has the ID. Its cut may be newer, so a higher ID needs a new cut.
+		c.newestID = m.ID
+		return fmt.Errorf("%w: %w", errNeedsCut, err)
+	} else if err != nil {
+		return fmt.Errorf("store the manifest: %w", err)
+	}
+	c.result.Summary = m.Summary
+	return c.confirm(ctx, m)
+}
+
+// confirm covers a process that was frozen just before it wrote the manifest. If the lock still
+// exists, every later prune sees the manifest. Otherwise a prune may have deleted chunks.
+func (c *creation) confirm(ctx context.Context, m *Manifest) error {
+	err := c.pacer.cleanUp(ctx, c.lock.check)
+	if !errors.Is(err, ErrLockLost) {
+		c.warn(err)
+		return nil
+	}
+	// A backup that has all its chunks must stay: a prune may have kept it as the only one.
+	if errors.Is(CheckChunks(ctx, c.s, m.Partitions), ErrMissing) {
+		return errors.Join(err, c.s.Delete(ctx, manifestKey(m.ID)))
+	}
+	return fmt.Errorf("backup %s may be incomplete: %w", m.ID, err)
+}
+
+// retry repeats f while it fails with the given error, until the timeout.
+func (c *creation) retry(ctx context.Context, transient error, f func() error) error {
+	began := c.o.Clock.Elapsed()
+	for attempt := 0; ; attempt++ {
+		err := f()
+		if !errors.Is(err, transient) {
+			return err
+		}
+		left := c.o.Timeout - (c.o.Clock.Elapsed() - began)
+		if left <= 0 {
+			return fmt.Errorf("no progress for %v: %w", c.o.Timeout, err)
+		}
+		if err := c.pacer.sleep(ctx, min(left, backoff(attempt))); err != nil {
+			return err
+		}
+	}
+}
+
+// call makes one request to the server. A server that does not answer counts as unavailable.
+func (c *creation) call(ctx context.Context, f func(context.Context) error) error {
+	limit := c.o.Timeout / 2
+	timedOut, err := c.pacer.within(ctx, limit, f)
+	if err != nil && timedOut {
+		return fmt.Errorf("%w: it has not answered within %v", cut.ErrUnavailable, limit)
+	}
+	return err
+}
+
+// charge returns the pause that the rate limit demands after a read.
+func (c *creation) charge(bytes int) time.Duration {
+	now := c.o.Clock.Elapsed()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.rate.charge(bytes, now)
+}
+
+// addStall returns how long a log has waited in vain, in all cuts. The time is kept by log, because
+// new records in other logs would otherwise hide for ever that one log cannot be read.
+func (c *creation) addStall(j *job, d time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := logKey{j.key(), j.kind}
+	c.mu.stalls[key] += d
+	return c.mu.stalls[key]
+}
+
+func (c *creation) clearStall(j *job) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.mu.stalls, logKey{j.key(), j.kind})
+}
+
+// outline returns the manifest of a cut without its logs.
+func outline(taken *cut.Cut, id string) *Manifest {
+	m := &Manifest{Metadata: taken.Metadata, Summary: Summary{
+		ID: id, ClusterID: taken.ClusterID, TakenAt: taken.TakenAt, PartitionCount: len(taken.Partitions),
+	}}
+	for _, p := range taken.Partitions {
+		if p.Index == 0 {
+			m.Topics++
+		}
+		m.Partitions = append(m.Partitions,
+			Partition{Topic: p.Topic, TopicID: p.TopicID, Index: p.Index, Producers: p.Producers})
+	}
+	return m
+}
+
+// fill adds the logs of the finished jobs to an outline. previous may be nil.
+func (m *Manifest) fill(jobs []*job, previous *Manifest) {
+	for i, j := range jobs {
+		m.Partitions[i/len(logNames)].Logs[j.kind] = j.log
+	}
+	known := inventory{}
+	if previous != nil {
+		for _, c := range chunksOf(previous.Partitions) {
+			known[c.SHA256] = c.Bytes
+		}
+	}
+	for _, c := range chunksOf(m.Partitions) {
+		if m.Bytes += c.Bytes; !known.has(c) {
+			m.NewBytes += c.Bytes
+			known[c.SHA256] = c.Bytes
+		}
+	}
+}

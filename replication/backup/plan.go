@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/cut"
+)
+
+// tinyRunMax is the number of tiny chunks at the end of a log at which a backup merges them.
+const tinyRunMax = 32
+
+// planner decides how much of a log a backup can take from earlier copies.
+type planner struct {
+	stored inventory
+	// chunkBytes is the size of a full chunk. The other sizes are fractions of it.
+	chunkBytes int64
+}
+
+// tinyBytes is the size below which chunks are merged: 256 KiB by default.
+func (p planner) tinyBytes() int64 { return p.chunkBytes / 64 }
+
+// plans returns the starts of the log that earlier copies provide, longest first. The last has no
+// chunks. The backup takes the first one whose last batch the server confirms, and reads the rest.
+func (p planner) plans(now cut.Log, earlier ...Log) []Log {
+	var plans []Log
+	for _, old := range earlier {
+		if l := p.continued(now, old); len(l.Chunks) > 0 {
+			plans = append(plans, l)
+		}
+	}
+	slices.SortStableFunc(plans, func(a, b Log) int { return cmp.Compare(b.End, a.End) })
+	return append(plans, emptyCopy(now))
+}
+
+// emptyCopy returns a copy of the log that has nothing yet.
+func emptyCopy(now cut.Log) Log {
+	return Log{Start: now.Start, End: now.Start, GapsBelow: now.GapsBelow}
+}
+
+func (p planner) continued(now cut.Log, old Log) Log {
+	l := Log{Start: max(old.Start, now.Start), GapsBelow: max(old.GapsBelow, now.GapsBelow)}
+	if mutant.On(mutant.BackupForgetsGaps) {
+		l.GapsBelow = now.GapsBelow
+	}
+	chunks := old.Chunks
+	for len(chunks) > 0 && chunks[0].End <= l.Start {
+		chunks = chunks[1:]
+	}
+	if i := slices.IndexFunc(chunks, func(c Chunk) bool { return !p.stored.has(c) }); i >= 0 &&
+		!mutant.On(mutant.BackupReusesMissing) {
+		chunks = chunks[:i]
+	}
+	if old.End < now.End {
+		chunks = p.withoutTinyRun(chunks, l.GapsBelow)
+	}
+	if len(chunks) == 0 || old.End > now.End || p.isBloated(chunks, now) {
+		return emptyCopy(now)
+	}
+	last := chunks[len(chunks)-1]
+	// Compaction removes a record together with the later tombstone or cancellation. If it has passed
+	// the end of the copy, the copy may have the record, and the rest may lack the tombstone.
+	if l.GapsBelow > last.End && !mutant.On(mutant.BackupIgnoresCompaction) {
+		return emptyCopy(now)
+	}
+	if last.End == now.End && last.Last != now.Last && !mutant.On(mutant.BackupIgnoresLastBatch) {
+		return emptyCopy(now)
+	}
+	l.End, l.Chunks = last.End, slices.Clip(chunks)
+	return l
+}
+
+// withoutTinyRun drops a long run of tiny chunks from the end, so that the backup reads their
+// batches again into one chunk. What remains is empty, or ends at or above gapsBelow.
+func (p planner) withoutTinyRun(chunks []Chunk, gapsBelow batch.Offset) []Chunk {
+	keep := len(chunks)
+	for keep > 0 && chunks[keep-1].Bytes < p.tinyBytes() {
+		keep--
+	}
+	for keep > 0 && keep < len(chunks) && chunks[keep-1].End < gapsBelow {
+		keep++
+	}
+	if len(chunks)-keep < tinyRunMax {
+		return chunks
+	}
+	return chunks[:keep]
+}
+
+// isBloated reports whether the chunks are much larger than the log has become through compaction.
+// Each chunk counts 4 KiB more by default, which bounds their number too. The slack is 1 MiB.
+func (p planner) isBloated(chunks []Chunk, now cut.Log) bool {
+	cost := sizeOf(chunks) + int64(len(chunks))*(p.chunkBytes/4096)
+	return cost > 2*now.Bytes+p.chunkBytes/16
+}
+
+func sizeOf(chunks []Chunk) (bytes int64) {
+	for _, c := range chunks {
+		bytes += c.Bytes
+	}
+	return bytes
+}
