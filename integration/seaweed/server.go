@@ -68,12 +68,13 @@ func Start(tb testing.TB) *Server {
 			_ = os.Remove("/tmp/seaweedfs-" + part + "-grpc-" + grpcPort + ".sock")
 		})
 	}
-	launch := harness.Launch{Binary: weed, Args: args, Env: append(s.Env(Keys{}), "HOME="+dir)}
-	process, err := launch.Spawn()
+	// By default a bucket gets seven volumes at once, and a new server takes 15 seconds for that.
+	env := append(s.Env(Keys{}), "HOME="+dir, "WEED_MASTER_VOLUME_GROWTH_COPY_1=1")
+	process, err := harness.Launch{Binary: weed, Args: args, Env: env}.Spawn()
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(func() { process.Kill() })
+	tb.Cleanup(process.Kill)
 	if err := s.createBucket(tb.Context()); err != nil {
 		tb.Fatalf("SeaweedFS has not become ready: %v\n%s", err, process.Logs())
 	}

@@ -174,18 +174,21 @@ func checkBadKeys(t *testing.T, open func() store.Store) {
 	wantList(t, s, "", nil)
 }
 
+// checkOneWinner runs all its races at once, because SeaweedFS makes each loser wait for a second.
 func checkOneWinner(t *testing.T, open func() store.Store) {
-	handles := []store.Store{open(), open(), open(), open(), open(), open()}
-	for round := range 10 {
-		key := fmt.Sprint("locks/", round)
-		errs := make([]error, len(handles))
-		var writers sync.WaitGroup
+	handles := [...]store.Store{open(), open(), open()}
+	var errs [20][len(handles)]error
+	var writers sync.WaitGroup
+	for race := range errs {
 		for i, s := range handles {
-			writers.Go(func() { errs[i] = s.PutIfAbsent(t.Context(), key, []byte{byte(i)}) })
+			writers.Go(func() { errs[race][i] = s.PutIfAbsent(t.Context(), fmt.Sprint("locks/", race), []byte{byte(i)}) })
 		}
-		writers.Wait()
+	}
+	writers.Wait()
+	for race := range errs {
+		key := fmt.Sprint("locks/", race)
 		var winners []byte
-		for i, err := range errs {
+		for i, err := range errs[race] {
 			if err == nil {
 				winners = append(winners, byte(i))
 			} else {

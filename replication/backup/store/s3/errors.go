@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -166,6 +167,12 @@ func (b *bucket) explainConnection(err error) error {
 			"PEM file", b.endpoint, err)
 	case errors.Is(err, errNotS3), errors.Is(err, errNoRanges):
 		return fmt.Errorf("%s: %w", b.endpoint, err)
+	}
+	if op, ok := errors.AsType[*net.OpError](err); b.endpoint.Scheme == "http" &&
+		(!ok || op.Op != "dial") {
+		// Some TLS servers just close a connection that does not begin with a handshake.
+		return fmt.Errorf("cannot reach %s: %w; if the server expects TLS, use the endpoint https://%s",
+			b.endpoint, err, b.endpoint.Host)
 	}
 	return fmt.Errorf("cannot reach %s: %w; check the endpoint and the network", b.endpoint, err)
 }

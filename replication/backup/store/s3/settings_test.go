@@ -1,0 +1,140 @@
+package s3
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+func writeFile(t *testing.T, text string) string {
+	path := filepath.Join(t.TempDir(), "file")
+	must(t, vfs.OS().WriteFileAtomic(path, []byte(text)))
+	return path
+}
+
+// TestSettings only resolves the settings, and contacts no server.
+func TestSettings(t *testing.T) {
+	isolate(t)
+	o := Options{FS: vfs.OS()}
+	want := func(want string) {
+		t.Helper()
+		s, err := loadSettings(o)
+		must(t, err)
+		if got := s.endpoint.String() + " " + s.region; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	want("https://s3.amazonaws.com us-east-1")
+	t.Setenv("AWS_CONFIG_FILE", writeFile(t, "[default]\r\nregion = a\r\nendpoint_url = http://profile.test\r\n"))
+	want("http://profile.test a")
+	t.Setenv("AWS_ENDPOINT_URL", "HTTP://Any.test:9000/\n")
+	t.Setenv("AWS_DEFAULT_REGION", "b")
+	want("http://any.test:9000 b")
+	t.Setenv("AWS_ENDPOINT_URL_S3", "s3.test:9000")
+	t.Setenv("AWS_REGION", "c")
+	want("https://s3.test:9000 c")
+	o.Endpoint = "s3.eu-west-1.amazonaws.com"
+	want("https://s3.eu-west-1.amazonaws.com eu-west-1")
+	o.Endpoint, o.Region = "http://[::1]:1", "d"
+	want("http://[::1]:1 d")
+
+	for endpoint, text := range map[string]string{
+		"https://key:hidden@s3.test": "must not contain credentials",
+		"https://s3.test/bucket":     "must be only https://s3.test;",
+		"s3://bucket":                "must be a URL",
+		"http://":                    "must be a URL",
+	} {
+		_, err := loadSettings(Options{FS: o.FS, Endpoint: endpoint})
+		wantError(t, err, text)
+	}
+}
+
+// startRoles starts a mock of STS and of the container's and the instance's credential services.
+func startRoles(t *testing.T) string {
+	const keys = `{"Code": "Success", "AccessKeyId": %q, "SecretAccessKey": "hidden", "Token": "t", "Expiration": %q}`
+	const future = "2999-01-01T00:00:00Z"
+	mux := http.NewServeMux()
+	mux.Handle("PUT /latest/api/token", reply(200, "token"))
+	mux.Handle("/latest/meta-data/iam/security-credentials/{$}", reply(200, "role"))
+	mux.Handle("/latest/meta-data/iam/security-credentials/role", reply(200, fmt.Sprintf(keys, "instance-key", future)))
+	mux.Handle("/container", reply(200, fmt.Sprintf(keys, "container-key", future)))
+	mux.Handle("POST /sts/", reply(200, `<AssumeRoleWithWebIdentityResponse
+		xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
+		<AccessKeyId>web-key</AccessKeyId><SecretAccessKey>hidden</SecretAccessKey><Expiration>`+future+`</Expiration>
+		</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`))
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// TestOrderOfCredentials adds one source after another, each of which must win over the earlier ones.
+func TestOrderOfCredentials(t *testing.T) {
+	m, roles := newMock(t, httptest.NewServer), startRoles(t)
+	isolate(t)
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", roles+"/")
+	t.Setenv("AWS_ENDPOINT_URL_STS", roles+"/sts/")
+	_, err := Open(t.Context(), m.options())
+	wantError(t, err, "found no credentials")
+	file := writeFile(t, "[default]\naws_access_key_id = default-key\naws_secret_access_key = hidden\n"+
+		"[other]\r\naws_access_key_id=other-key\r\naws_secret_access_key=hidden\r\n")
+	for _, c := range []struct {
+		key string
+		env []string
+	}{
+		{"instance-key", []string{"AWS_EC2_METADATA_DISABLED", ""}},
+		{"container-key", []string{"AWS_CONTAINER_CREDENTIALS_FULL_URI", roles + "/container"}},
+		{"default-key", []string{"AWS_SHARED_CREDENTIALS_FILE", file}},
+		{"other-key", []string{"AWS_PROFILE", "other"}},
+		{"web-key", []string{"AWS_WEB_IDENTITY_TOKEN_FILE", writeFile(t, "token"), "AWS_ROLE_ARN", "role"}},
+		{"env-key", []string{"AWS_ACCESS_KEY_ID", "env-key\n", "AWS_SECRET_ACCESS_KEY", "hidden\r\n"}},
+	} {
+		for i := 0; i < len(c.env); i += 2 {
+			t.Setenv(c.env[i], c.env[i+1])
+		}
+		m.play()
+		_, err := Open(t.Context(), m.options())
+		must(t, err)
+		if got := m.seen()[0].Header.Get("Authorization"); !strings.Contains(got, "Credential="+c.key+"/") {
+			t.Errorf("with %s, the request is signed with %s", c.env[0], got)
+		}
+	}
+}
+
+// TestBrokenCredentials checks that a broken source is named, and is not replaced by a later one.
+func TestBrokenCredentials(t *testing.T) {
+	m, roles := newMock(t, httptest.NewServer), startRoles(t)
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	defer silent.Close()
+	for _, c := range []struct{ name, value, text string }{
+		{"AWS_ACCESS_KEY_ID", "key", "without AWS_SECRET_ACCESS_KEY"},
+		{"AWS_SECRET_ACCESS_KEY", "hidden", "without AWS_ACCESS_KEY_ID"},
+		{"AWS_PROFILE", "typo", `AWS_PROFILE is "typo"`},
+		{"AWS_SHARED_CREDENTIALS_FILE", writeFile(t, "[default]\naws_secret_access_key hidden\n"), "neither [PROFILE]"},
+		{"AWS_SHARED_CREDENTIALS_FILE", writeFile(t, "[default]\naws_access_key_id = key\n"), `profile "default"`},
+		{"AWS_CONFIG_FILE", writeFile(t, "[default]\nrole_arn = role\n"), "has role_arn"},
+		{"AWS_WEB_IDENTITY_TOKEN_FILE", filepath.Join(t.TempDir(), "missing"), "from AWS_WEB_IDENTITY_TOKEN_FILE"},
+		{"AWS_CONTAINER_CREDENTIALS_FULL_URI", roles + "/missing", "from the container's role"},
+		{"AWS_EC2_METADATA_SERVICE_ENDPOINT", silent.URL, "found no credentials"},
+	} {
+		isolate(t)
+		t.Setenv("AWS_ENDPOINT_URL_STS", roles+"/sts/")
+		t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", roles)
+		t.Setenv("AWS_EC2_METADATA_DISABLED", "")
+		t.Setenv(c.name, c.value)
+		o := m.options()
+		if c.value == silent.URL {
+			o.metadataTimeout = 10 * time.Millisecond
+		}
+		_, err := Open(t.Context(), o)
+		wantError(t, err, c.text)
+	}
+	if len(m.seen()) > 0 {
+		t.Error("a request was sent without credentials")
+	}
+}
