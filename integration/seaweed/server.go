@@ -39,7 +39,7 @@ type Server struct {
 }
 
 // Start starts a server, which is killed when the test ends. It skips the test if SeaweedFS is not
-// installed.
+// installed. SeaweedFS delays writes until it is 15 seconds old, so start it first, and only once.
 func Start(tb testing.TB) *Server {
 	tb.Helper()
 	weed, err := exec.LookPath("weed")
@@ -68,7 +68,7 @@ func Start(tb testing.TB) *Server {
 			_ = os.Remove("/tmp/seaweedfs-" + part + "-grpc-" + grpcPort + ".sock")
 		})
 	}
-	// By default a bucket gets seven volumes at once, and a new server takes 15 seconds for that.
+	// By default a bucket gets seven volumes at once, which the tests do not need.
 	env := append(s.Env(Keys{}), "HOME="+dir, "WEED_MASTER_VOLUME_GROWTH_COPY_1=1")
 	process, err := harness.Launch{Binary: weed, Args: args, Env: env}.Spawn()
 	if err != nil {
