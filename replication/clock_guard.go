@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -124,6 +125,21 @@ func (m *Manager) AcceptClock() (jump time.Duration) {
 	}
 	m.wakeSchedules()
 	return jump
+}
+
+// followRestore holds deliveries, retention and expiry exactly while the metadata has an unfinished
+// restore. It must see an image before any partition of that image is opened.
+func (m *Manager) followRestore(image *metadata.Image) {
+	switch r := image.Restore(); {
+	case r != nil && !m.guard.IsHeld():
+		m.guard.Hold(r.TakenAt)
+		m.o.Logger.Warn("the data was restored from a backup; scheduled deliveries and retention are "+
+			"held until you run: chronos restore finish",
+			zap.String("backup", r.Backup), zap.Time("takenAt", r.TakenAt.Time()))
+	case r == nil && m.guard.Release():
+		m.o.Logger.Info("the restore is finished; scheduled deliveries and retention resume")
+		m.wakeSchedules()
+	}
 }
 
 // wakeSchedules makes every schedule read the clock again.

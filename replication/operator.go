@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cutter"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -129,6 +131,65 @@ func (m *Manager) pausesAtOnce() int {
 		return 1
 	}
 	return pausesAtOnceMax
+}
+
+// IsHeld reports whether this node holds deliveries and retention after a restore.
+func (m *Manager) IsHeld() bool { return m.guard.IsHeld() }
+
+// UnfinishedRestore returns the restore for which deliveries are held, or nil. Unlike
+// Image().Restore(), it never returns one that another broker has already finished.
+func (m *Manager) UnfinishedRestore(ctx context.Context) (*metadata.Restore, error) {
+	if m.leaders != nil && m.Image().Restore() != nil {
+		if err := m.leaders.Sync(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return m.Image().Restore(), nil
+}
+
+// CountOverdue counts the restored records that are due at or before asOf. It counts none once the
+// restore is finished.
+func (m *Manager) CountOverdue(ctx context.Context, asOf clock.UnixMs) ([]pending.Overdue, error) {
+	return m.overdue().Count(ctx, asOf)
+}
+
+func (m *Manager) overdue() pending.OverdueRecords {
+	if m.leaders != nil {
+		return m.leaders.Overdue()
+	}
+	return pending.OverdueOn(m, m.pausesAtOnce())
+}
+
+// FinishOptions says what FinishRestore does with overdue records. The zero value delivers them.
+type FinishOptions struct {
+	// Skip skips the records that CountOverdue counts for AsOf. Records that fall due later are
+	// delivered, however long the skip takes. An AsOf in the future means now.
+	Skip bool
+	AsOf clock.UnixMs
+}
+
+// FinishRestore ends the hold after a restore on all brokers, and returns the records that it has
+// skipped. It does nothing if no restore is unfinished. The hold ends only after every partition
+// has skipped its records, so the call can be repeated after any error.
+func (m *Manager) FinishRestore(
+	ctx context.Context, o FinishOptions,
+) (skipped []pending.Overdue, _ error) {
+	if r, err := m.UnfinishedRestore(ctx); r == nil {
+		return nil, err
+	}
+	if now := clock.ToMs(m.Clock().Now()); o.AsOf > now || mutant.On(mutant.SkipIgnoresPreview) {
+		o.AsOf = now
+	}
+	if o.Skip {
+		var err error
+		skipped, err = m.overdue().Skip(ctx, o.AsOf)
+		if err != nil && !mutant.On(mutant.FinishBeforeSkip) {
+			return skipped, err
+		}
+	}
+	return skipped, m.change(false, func(*metadata.Image) (metadata.Command, error) {
+		return metadata.Command{FinishRestore: &metadata.FinishRestore{}}, nil
+	}, func(metadata.Result) { m.followRestore(m.store.Image()) })
 }
 
 // ClusterReport returns the state of the cluster, or nil on a single node.

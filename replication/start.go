@@ -77,6 +77,7 @@ func (m *Manager) openMetadata(ctx context.Context) (err error) {
 		return err
 	}
 	m.image.Store(m.store.Image())
+	m.followRestore(m.store.Image())
 	m.cleanShutdown = m.wasStoppedCleanly() // before this run's first metadata command
 	if m.broker != nil {
 		return m.removeCleanStop()

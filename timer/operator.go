@@ -45,7 +45,7 @@ type CommandFuture struct {
 }
 
 // Wait blocks until the batch is durable and applied to the index, and returns the outcome of each
-// command.
+// operator command in it.
 func (f *CommandFuture) Wait(ctx context.Context) ([]Outcome, error) {
 	select {
 	case <-f.done:
@@ -109,9 +109,7 @@ func (s *commandFutures) register(base Offset) *CommandFuture {
 
 // buffer saves the outcomes of a batch until resolve is called.
 func (s *commandFutures) buffer(base Offset, outcomes []Outcome) {
-	if len(outcomes) > 0 {
-		s.buffered = append(s.buffered, batchOutcomes{base, outcomes})
-	}
+	s.buffered = append(s.buffered, batchOutcomes{base, outcomes})
 }
 
 // resolve completes the futures of the buffered batches. It is called after the index has been

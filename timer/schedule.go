@@ -75,8 +75,8 @@ type Options struct {
 	Index        index.Index
 	Clock        clock.Clock
 	Sink         Sink
-	// ClockTrusted reports whether the clock is currently trusted. Deliveries are suspended while it
-	// returns false. If it is nil, the clock is always trusted.
+	// ClockTrusted reports whether the node may act on the current time. Deliveries are suspended
+	// while it returns false. If it is nil, the clock is always trusted.
 	ClockTrusted func() bool
 
 	TickMs        int        // granularity of wake times; default 1

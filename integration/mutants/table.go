@@ -200,6 +200,15 @@ var detectors = []detector{
 	{mutant.FencedMarkerTrusted, "groups/txn", "TestOnlyTheCurrentCoordinatorTrustsARefusedMarker"},
 	{mutant.ListsStaleIndex, "replication", "TestLookupsSeeAcknowledgedBatches"},
 
+	{mutant.HoldDelivers, "replication", "TestARestoreHoldsDeliveriesUntilItIsFinished"},
+	{mutant.HoldDeletes, "replication", "TestARestoreHoldsRetention"},
+	{mutant.HoldAges, "replication", "TestNothingExpiresWhileARestoreIsUnfinished"},
+	{mutant.SkipTakesNewRecords, "replication", "TestASkipTakesOnlyWhatThePreviewCounted"},
+	{mutant.SkipTakesNewTopics, "replication", "TestASkipTakesOnlyWhatThePreviewCounted"},
+	{mutant.SkipIgnoresPreview, "replication", "TestASkipTakesOnlyWhatThePreviewCounted"},
+	{mutant.SkipIgnoresOffline, "replication", "TestASkipNeedsEveryPartition"},
+	{mutant.FinishBeforeSkip, "replication", "TestASkipIsRepeatedAfterACrash"},
+
 	{mutant.BootstrapIgnoresHeartbeats, "replication", "TestTheFirstBrokerRejoinsWithAnEmptyDisk"},
 	{mutant.MovedNotSought, "replication", "TestAWholeClusterMoves"},
 	{mutant.WrongBrokerKept, "kafkaproto/peer", "TestAConnectionToTheWrongBrokerIsDialledAgain"},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file implements the clock guard. Server time is the time that the guard returns. The clock
@@ -24,6 +25,8 @@ type Guard struct {
 	clock Clock
 	o     GuardOptions
 	view  atomic.Pointer[view] // nil if the guard is disabled
+	// heldAt is the time of Hold, or nil. It applies to a disabled guard too.
+	heldAt atomic.Pointer[UnixMs]
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -162,12 +165,24 @@ func (g *Guard) Read() (now time.Time, running time.Duration) {
 	return now, running
 }
 
-// NowFor implements Clock. The result does not advance while the clock is untrusted, so no data
-// expires.
+// NowFor implements Clock. The result does not advance while the clock is untrusted or held, so no
+// data expires.
 func (g *Guard) NowFor(keep time.Duration) UnixMs {
 	now, _, v := g.readFast()
+	if at := g.heldAt.Load(); at != nil && !mutant.On(mutant.HoldAges) {
+		return v.nowFor(keep, min(ToMs(now), *at))
+	}
 	return v.nowFor(keep, ToMs(now))
 }
+
+// Hold keeps NowFor from passing at until Release. Data that had not expired by then is kept.
+func (g *Guard) Hold(at UnixMs) { g.heldAt.Store(&at) }
+
+// Release ends a Hold, and reports whether there was one.
+func (g *Guard) Release() (wasHeld bool) { return g.heldAt.Swap(nil) != nil }
+
+// IsHeld reports whether a Hold is in effect.
+func (g *Guard) IsHeld() bool { return g.heldAt.Load() != nil }
 
 // Trusts reports whether records that are due at Now may be delivered. That requires a trusted
 // clock, and that all due times affected by a step have been postponed.

@@ -73,5 +73,5 @@ func All() []Name {
 		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
 	}, ofSchedules, ofJobs, ofGroups, ofMembers, ofRecovery, ofScale, ofReplicaFaults, ofIDs, ofHealth,
 		ofRegroups, ofRepairs, ofShares, ofQueues, ofRestoredDisks, ofAddresses, ofSecurity,
-		ofThrottle, ofCuts, ofBackupStores)
+		ofThrottle, ofCuts, ofBackupStores, ofHold)
 }

@@ -13,8 +13,12 @@ const RestoreLevel = 3
 type Restore struct {
 	Backup  string       `json:"backup"`      // the backup's ID
 	TakenAt clock.UnixMs `json:"taken_at_ms"` // the time of the backup's cut
-	// Epoch is above every leader epoch in the restored logs. No later leader has a lower epoch.
+	// Epoch is above every leader epoch in the restored logs. No later leader of a restored partition
+	// has a lower epoch.
 	Epoch batch.LeaderEpoch `json:"epoch"`
+	// NextPartition is the number of the first partition that is created after the restore. The epochs
+	// of such a partition may be below Epoch. WithRestore sets it.
+	NextPartition PartitionNumber `json:"next_partition"`
 }
 
 // Restore returns the restore that is not finished yet, or nil.
@@ -24,7 +28,7 @@ func (m *Image) Restore() *Restore { return m.restore }
 // because a restore writes the snapshot of a stopped server.
 func (m *Image) WithRestore(r Restore) *Image {
 	next := m.clone()
-	next.restore = &r
+	r.NextPartition, next.restore = m.nextPartition, &r
 	return next
 }
 

@@ -6,7 +6,7 @@ import (
 )
 
 func TestARestoreLastsUntilItIsFinished(t *testing.T) {
-	want := Restore{Backup: "b", TakenAt: 1234, Epoch: 65536}
+	want := Restore{Backup: "b", TakenAt: 1234, Epoch: 65536, NextPartition: 1}
 	finish := Command{FinishRestore: &FinishRestore{}}
 	hasLevel := func(m *Image) bool {
 		data, err := m.Encode()

@@ -203,7 +203,7 @@ func (st *appendState) warnings() (warnings []string) {
 
 // admitLocked rejects a batch that would exceed the topic's limit on pending records. A record that
 // replaces a pending record does not count against the limit. A due-now record counts only while
-// deliveries are paused.
+// deliveries are paused, or held after a restore.
 //
 // It returns the number of records that become pending. It returns errCountReplaced if the decision
 // depends on the number of replacements, because looking up thousands of IDs under mu would block
@@ -213,7 +213,7 @@ func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int6
 	pending, to := s.Progress()
 	pending += p.mu.unapplied.Advance(to) + p.mu.producerState.TxnStaged.Pending()
 	more := info.Pending()
-	if !s.IsPaused() {
+	if !s.IsPaused() && !p.node.Clock.IsHeld() {
 		more -= int64(info.DueNow)
 	}
 	added = more

@@ -71,10 +71,10 @@ func (p *Partition) RetentionPoint() batch.Offset {
 }
 
 // retentionPointLocked returns the offset below which retention may delete, which is at most limit.
-// The caller holds work.
+// It deletes nothing while a restore is unfinished. The caller holds work.
 func (p *Partition) retentionPointLocked(c *metadata.TopicConfig, limit batch.Offset) batch.Offset {
 	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
-	if c.CleanupDelete {
+	if c.CleanupDelete && (!p.node.Clock.IsHeld() || mutant.On(mutant.HoldDeletes)) {
 		policy = log.RetentionPolicy{Ms: c.RetentionMs, Bytes: c.RetentionBytes}
 	}
 	// Only durable deliveries may be settled. If a crash kept a settlement and lost its delivery, the

@@ -110,6 +110,10 @@ func (p *Partition) Command(
 	ctx context.Context, commands []staging.Command,
 ) ([]timer.Outcome, error) {
 	s := p.staging.Load()
+	if p.node.Manual && p.isReplica() {
+		// Nothing below waits, and the RPC handlers of a simulation get a context that has ended.
+		ctx = context.WithoutCancel(ctx)
+	}
 	select {
 	case s.commandSlots <- struct{}{}:
 		defer func() { <-s.commandSlots }()

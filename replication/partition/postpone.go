@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -44,8 +45,12 @@ const postponeTimeout = 5 * time.Second
 var errPostponeStalled = fmt.Errorf("%w: the schedule has not applied its commands within %v",
 	ErrStorage, postponeTimeout)
 
-// trustsClock reports whether the clock guard allows this partition to deliver due records.
+// trustsClock reports whether the clock guard allows this partition to deliver due records. It
+// does not while a restore is unfinished.
 func (p *Partition) trustsClock() bool {
+	if p.node.Clock.IsHeld() && !mutant.On(mutant.HoldDelivers) {
+		return false
+	}
 	return p.node.Clock.TrustsAfter(int(p.postponedFor.Load()))
 }
 

@@ -92,6 +92,7 @@ func NewCluster(b *cluster.Broker, n Node, pausesAtOnce int) *Cluster {
 	histogramOp.serve(c)
 	executeOp.serve(c)
 	pauseOp.serve(c)
+	overdueOp.serve(c)
 	return c
 }
 
@@ -228,7 +229,7 @@ func (c *Cluster) Pause(ctx context.Context, topic string, pause bool) error {
 		_, err := pauseOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, pause)
 		if err == nil {
 			// Partitions that are added after this point copy the new state from the existing ones.
-			err = c.sync(ctx)
+			err = c.Sync(ctx)
 		}
 		if err != nil || c.partitionsOf(topic) == had {
 			return err
@@ -269,8 +270,8 @@ func (c *Cluster) PauseNewPartitions(ctx context.Context, topic string, from int
 	return err
 }
 
-// sync waits for the newest metadata.
-func (c *Cluster) sync(ctx context.Context) error {
+// Sync waits for the newest metadata.
+func (c *Cluster) Sync(ctx context.Context) error {
 	err := cluster.ErrNoMetadataQuorum
 	if !c.broker.View().LacksQuorum(metadata.MetadataGroup) {
 		err = c.broker.Sync(ctx)

@@ -183,7 +183,7 @@ func (e fanOut[Q, A]) begin(
 	if g.plan(c.node.Image()) == nil {
 		return g, nil
 	}
-	if err := c.sync(ctx); err != nil { // Another broker may have just created the topic.
+	if err := c.Sync(ctx); err != nil { // Another broker may have just created the topic.
 		return nil, err
 	}
 	return g, g.plan(c.node.Image())

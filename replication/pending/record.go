@@ -55,12 +55,15 @@ func (r *Record) Recurs() bool { return r.Cron != "" || r.Every > 0 }
 
 // NextRuns returns the next few due times, beginning with r.Due.
 func (r *Record) NextRuns(now timer.UnixMs) []timer.UnixMs {
-	rule := staging.Recurrence{
+	return r.rule().Runs(r.Position.Occurrence, r.Due, cmp.Or(r.Scheduled, r.Due), now,
+		cmp.Or(r.Expire, entry.Never))
+}
+
+func (r *Record) rule() staging.Recurrence {
+	return staging.Recurrence{
 		Cron: r.Cron, Tz: r.Tz, Every: r.Every, Count: r.Count, Until: cmp.Or(r.Until, entry.Never),
 		Jitter: r.Jitter,
 	}
-	return rule.Runs(r.Position.Occurrence, r.Due, cmp.Or(r.Scheduled, r.Due), now,
-		cmp.Or(r.Expire, entry.Never))
 }
 
 // errNoLongerPending means that a record was delivered or cancelled, and removed from the staging
