@@ -3,7 +3,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
 .PHONY: bench-cluster race-peers bench-jobs profile locks cluster test-all clients faults
-.PHONY: demo screenshots bench-operate
+.PHONY: demo screenshots bench-operate bench-backup
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
@@ -54,6 +54,9 @@ bench-cluster: ## benchmark three brokers against three Kafka brokers; needs Jav
 
 bench-operate: ## benchmark moves, drain and balance, one move against Kafka; needs Java and Maven
 	go run ./integration/bench -only ^operate/ -kafka -runs 3 -seconds 3 $(ARGS)
+
+bench-backup: ## benchmark backup and restore against cp; needs 45 GB of disk
+	go run ./integration/bench -only ^backup/ -runs 3 -seconds 3 $(ARGS)
 
 race-peers: ## benchmark one node against Apache Kafka and NATS; needs Java and Maven
 	go run ./integration/bench -only ^peers/ -kafka -nats $(ARGS)

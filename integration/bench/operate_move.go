@@ -72,8 +72,8 @@ func (b *bench) runMove(ctx context.Context, t *target) error {
 	return err
 }
 
-// runMoveBeside compares the rate of a producer at full speed while a third of its partitions move
-// with its rate before and after. Unless isUnthrottled is set, the default throttle applies.
+// runMoveBeside measures a producer while a third of its partitions move. Unless isUnthrottled is
+// set, the default throttle applies.
 func (b *bench) runMoveBeside(ctx context.Context, t *target, isUnthrottled bool) error {
 	cl, err := t.client()
 	if err != nil {
@@ -88,6 +88,14 @@ func (b *bench) runMoveBeside(ctx context.Context, t *target, isUnthrottled bool
 	if err != nil {
 		return err
 	}
+	return b.produceBeside(ctx, t, topic, func() error { return reassign(ctx, cl, topic, targets) })
+}
+
+// produceBeside compares the rate of a producer at full speed during an operation with its rate
+// before and after.
+func (b *bench) produceBeside(
+	ctx context.Context, t *target, topic string, operation func() error,
+) error {
 	p, err := b.startProducing(ctx, t, topic, plainCase(movedRecordBytes, clusterPartitions))
 	if err != nil {
 		return err
@@ -103,7 +111,7 @@ func (b *bench) runMoveBeside(ctx context.Context, t *target, isUnthrottled bool
 	idle := func() error { return wait(ctx, b.length()) }
 	err = wait(ctx, b.warmUp())
 	before := measure(idle)
-	during := measure(func() error { return reassign(ctx, cl, topic, targets) })
+	during := measure(operation)
 	after := measure(idle)
 	b.record("before", before.rate(), unitRate)
 	b.record("during", during.rate(), unitRate)
@@ -130,8 +138,6 @@ func turnThrottleOff(ctx context.Context, cl *kgo.Client) error {
 }
 
 // runRegroup splits one partition off a Raft group, by giving it another preferred leader.
-// Meanwhile it writes to all partitions in rounds. The longest time between the ends of two rounds
-// is an upper bound for the pause of any partition.
 func (b *bench) runRegroup(ctx context.Context, t *target) error {
 	const rest = 20 * time.Millisecond
 	topic, cl, all, err := b.newTopicOn(ctx, t, b.operate.regrouped, []int32{1, 2, 3})
@@ -139,6 +145,16 @@ func (b *bench) runRegroup(ctx context.Context, t *target) error {
 		return err
 	}
 	defer cl.Close()
+	return b.recordPause(ctx, cl, all, rest, func() error {
+		return reassign(ctx, cl, topic, map[int32][]int32{0: {2, 1, 3}})
+	})
+}
+
+// recordPause writes to all partitions in rounds, before and during an operation. The longest time
+// between the ends of two rounds is an upper bound for the pause of any partition.
+func (b *bench) recordPause(
+	ctx context.Context, cl *kgo.Client, all []int32, rest time.Duration, operation func() error,
+) error {
 	longestRound := func(do func() error) (longest time.Duration, err error) {
 		done := make(chan error, 1)
 		// The goroutine ends with do, and the loop below waits for it.
@@ -161,9 +177,7 @@ func (b *bench) runRegroup(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	pause, err := longestRound(func() error {
-		return reassign(ctx, cl, topic, map[int32][]int32{0: {2, 1, 3}})
-	})
+	pause, err := longestRound(operation)
 	b.recordTime("longest round before", usual)
 	b.recordTime(metricPause, pause)
 	return err

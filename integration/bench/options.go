@@ -23,6 +23,7 @@ type options struct {
 	list, quick, markdown bool
 	dir, tmpfs            string
 	plot, profile         string
+	backedUpMB            intList
 
 	schedules struct {
 		pending, rates intList
@@ -77,6 +78,8 @@ func (o *options) register(f *flag.FlagSet) {
 	f.IntVar(&o.operate.movedMB, "moved-mb", 2000, "MB to move; other operate rows use a part of it")
 	f.IntVar(&o.operate.regrouped, "regroup-partitions", 500, "partitions in the regroup row")
 	f.IntVar(&o.operate.drained, "drain-partitions", 10_000, "partitions in the drain row")
+	o.backedUpMB = intList{2000, 20_000}
+	f.Var(&o.backedUpMB, "backup-mb", "comma-separated sizes in MB of the backup/copy rows")
 	f.IntVar(&o.console.pending, "console-pending", 10_000_000, "pending records in the console row")
 	f.IntVar(&o.console.partitions, "console-partitions", 5000, "partitions in the console row")
 	f.StringVar(&o.console.keep, "console-keep", "",
@@ -104,7 +107,7 @@ func (o *options) parse(args []string) error {
 		c.partitions, c.beside, c.idle = min(c.partitions, 60), min(c.beside, 100), min(c.idle, 100)
 		c.pending, c.missedMiB = min(c.pending, 10_000), min(c.missedMiB, 16)
 		op.movedMB, op.regrouped = min(op.movedMB, 64), min(op.regrouped, 50)
-		op.drained = min(op.drained, 100)
+		op.drained, o.backedUpMB = min(op.drained, 100), intList{min(o.backedUpMB[0], 64)}
 		o.console.pending = min(o.console.pending, 100_000)
 		o.console.partitions = min(o.console.partitions, 100)
 	}

@@ -14,6 +14,7 @@ const (
 	suiteNode    = "node/"    // the remaining workloads on one node
 	suiteCluster = "cluster/" // three brokers
 	suiteOperate = "operate/" // moves, drain and balance in a cluster
+	suiteBackup  = "backup/"  // backup and restore, on one node and on three brokers
 	suiteSecure  = "secure/"  // one node with TLS, SCRAM and ACLs
 	suiteJobs    = "jobs/"    // one node as a job queue, compared with BullMQ and asynq
 	suiteConsole = "console/" // the requests of the web console
@@ -41,7 +42,7 @@ type row struct {
 	once      bool          // the row is slow, and runs only once
 	tmpfs     bool          // the data directories are in memory; requires fresh
 	args      []string      // extra flags for chronos; requires fresh
-	brokers   int           // the size of the cluster, if it is not clusterSize; requires fresh
+	brokers   int           // the size of the cluster, if it is not the suite's; requires fresh
 	extraTime time.Duration // added to the timeout of a run
 	// diskValueBytes, if set, makes each round measure the bare disk, in values of this size.
 	diskValueBytes int
@@ -67,6 +68,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())
+	add(suiteBackup, b.backupRows())
 	add(suiteSecure, b.secureRows())
 	add(suiteJobs, b.jobRows())
 	add(suiteConsole, b.consoleRows())

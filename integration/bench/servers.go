@@ -96,7 +96,7 @@ func (b *bench) serversFor(r row) []server {
 
 // start starts a server for a row on empty data directories, as one node or as a cluster.
 func (b *bench) start(s server, r row) (*target, error) {
-	if r.suite == suiteCluster && s.name != singleName || r.suite == suiteOperate {
+	if r.suite == suiteCluster && s.name != singleName || r.suite == suiteOperate || r.brokers > 0 {
 		return b.startCluster(s, r)
 	}
 	peers, err := freeAddrs(1)
