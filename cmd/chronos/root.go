@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/bench"
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
@@ -45,7 +46,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),
 		queue.New(c), commands.NewTxn(c), commands.NewClock(c), cluster.New(c), doctor.New(c),
-		logtool.New(), profile.New(), bench.New(c), newVersion())
+		backup.New(c), logtool.New(), profile.New(), bench.New(c), newVersion())
 	root.AddCommand(security.Commands(c)...)
 	root.InitDefaultCompletionCmd("serve")
 	return root

@@ -1,0 +1,96 @@
+package backup
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/backup"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+)
+
+const listHelp = `List the backups in a location, oldest first.
+
+SIZE is the data that a restore reads. Backups share most of it, and NEW is what the previous backup
+did not have. The counts include the internal topics. Only chronos backup verify checks the data.
+The exit code is 1 if the description of a backup is damaged.`
+
+// listed is a backup in JSON output.
+type listed struct {
+	backup.Summary
+	Problem string `json:"problem,omitempty"`
+}
+
+func listedOf(all []backup.Summary) []listed {
+	list := make([]listed, len(all))
+	for i, b := range all {
+		if list[i].Summary = b; b.Damage != nil {
+			list[i].Problem = lineOf(b.Damage)
+		}
+	}
+	return list
+}
+
+func (c *command) newList() *cobra.Command {
+	return c.NewCommand(c.onStore(&cobra.Command{
+		Use:     "list LOCATION",
+		Short:   "List the backups in a location",
+		Long:    listHelp,
+		Example: "  chronos backup list /mnt/backups/chronos",
+	}, "nothing was changed", c.list))
+}
+
+func (c *command) list(cmd *cobra.Command, s store.Store) error {
+	all, err := backup.List(cmd.Context(), s)
+	if err != nil {
+		return err
+	}
+	if err := printList(c.Printer(cmd), s, all); err != nil {
+		return err
+	}
+	var damage []error
+	for _, b := range all {
+		if b.Damage != nil {
+			damage = append(damage, fmt.Errorf("backup %s cannot be restored: %w", b.ID, b.Damage))
+		}
+	}
+	if warn(cmd, damage); len(damage) > 0 {
+		return fmt.Errorf("found damage in %s", count(len(damage), "backup"))
+	}
+	return nil
+}
+
+func printList(p *output.Printer, s store.Store, all []backup.Summary) error {
+	if p.JSON {
+		for _, b := range listedOf(all) {
+			if err := p.Object(b); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if len(all) == 0 {
+		return p.Result(nil, "there are no backups in %s", s)
+	}
+	rows := [][]string{{"ID", "TAKEN", "AGE", "TOPICS", "PARTITIONS", "SIZE", "NEW"}}
+	for _, b := range all {
+		row := []string{b.ID, output.Timestamp(b.TakenAt), ageOf(b, p.Now)}
+		if b.Damage != nil {
+			row = append(row, "-", "-", "damaged", "-")
+		} else {
+			row = append(row, strconv.Itoa(b.Topics), strconv.Itoa(b.PartitionCount),
+				flagvalue.RoundedSize(b.Bytes), flagvalue.RoundedSize(b.NewBytes))
+		}
+		rows = append(rows, row)
+	}
+	return p.Table(rows)
+}
+
+// ageOf formats the age of a backup in whole seconds or more.
+func ageOf(b backup.Summary, now clock.UnixMs) string {
+	return output.Distance(max(0, int64(now-b.TakenAt)) / 1000 * 1000)
+}
