@@ -262,6 +262,7 @@ func TestDescribeConfigsDetails(t *testing.T) {
 		Listeners: listenerAt("h", 1),
 		BrokerConfigs: []api.BrokerConfig{
 			{Name: "log.segment.bytes", Value: "1234567", Type: metadata.ConfigInt, Set: true},
+			{Name: "chronos.schedule.enable", Value: "false", Type: metadata.ConfigBoolean, Set: true},
 		},
 	})
 	if err != nil {
@@ -300,6 +301,9 @@ func TestDescribeConfigsDetails(t *testing.T) {
 			{"log.cleaner.min.cleanable.ratio", "0.5", fallback},
 		}},
 		{"cleanup.policy", "delete", kmsg.ConfigTypeList, false, []synonym{{"log.cleanup.policy", "delete", fallback}}},
+		{"chronos.schedule.enable", "false", kmsg.ConfigTypeBoolean, false, []synonym{
+			{"chronos.schedule.enable", "false", static},
+		}},
 		{"remote.storage.enable", "false", kmsg.ConfigTypeBoolean, true, nil},
 		{"message.format.version", "2.8", kmsg.ConfigTypeString, false, []synonym{
 			{"message.format.version", "2.8", dynamic},

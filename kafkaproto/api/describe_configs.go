@@ -247,7 +247,12 @@ func (s *Service) brokerSynonyms(def *metadata.ConfigDef) (out []configSynonym) 
 			brokerName(def), value, kmsg.ConfigSourceDynamicDefaultBrokerConfig,
 		})
 	}
-	for _, synonym := range def.Synonyms {
+	synonyms := def.Synonyms
+	if len(synonyms) == 0 {
+		// --topic-defaults can also set a config that has no broker-level name.
+		synonyms = []metadata.BrokerSynonym{{Name: def.Name}}
+	}
+	for _, synonym := range synonyms {
 		fallback := synonym.Default
 		for _, c := range s.o.BrokerConfigs {
 			if c.Name != synonym.Name {
