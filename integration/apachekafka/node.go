@@ -54,7 +54,12 @@ const (
 )
 
 // Fetch copies Kafka's jars into dir, and returns the class path.
-func Fetch(dir string) (string, error) {
+func Fetch(dir string) (string, error) { return fetch("pom.xml", dir) }
+
+// FetchMirrorMaker copies the jars of MirrorMaker 2 into dir, and returns the class path.
+func FetchMirrorMaker(dir string) (string, error) { return fetch("mirrormaker.xml", dir) }
+
+func fetch(pom, dir string) (string, error) {
 	root, err := harness.ModuleRoot()
 	if err != nil {
 		return "", err
@@ -62,9 +67,11 @@ func Fetch(dir string) (string, error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", fmt.Errorf("resolve the directory for Kafka's jars: %w", err)
 	}
-	cmd := exec.Command("mvn", "--quiet", "--batch-mode", "-DoutputDirectory="+dir,
+	cmd := exec.Command("mvn", "--quiet", "--batch-mode", "--file", pom, "-DoutputDirectory="+dir,
 		"org.apache.maven.plugins:maven-dependency-plugin:3.9.0:copy-dependencies")
 	cmd.Dir = filepath.Join(root, "integration", "apachekafka")
+	// The optimizing compiler does not pay off in a run of seconds.
+	cmd.Env = append(os.Environ(), "MAVEN_OPTS=-XX:TieredStopAtLevel=1 "+os.Getenv("MAVEN_OPTS"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("fetch Kafka, which needs Maven and Java 17: %w\n%s", err, out)
 	}

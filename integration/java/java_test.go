@@ -64,8 +64,8 @@ func run(t *testing.T, program string, args ...string) {
 // libraries returns the class path of the libraries that Maven downloaded.
 func libraries() string { return filepath.Join(programs.dir, "lib", "*") }
 
-// needPrograms builds the programs on the first call.
-func needPrograms(t *testing.T) {
+// needJava skips or fails the test where the JDK or Maven is missing.
+func needJava(t *testing.T) {
 	t.Helper()
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -73,6 +73,12 @@ func needPrograms(t *testing.T) {
 				tool, err)
 		}
 	}
+}
+
+// needPrograms builds the programs on the first call.
+func needPrograms(t *testing.T) {
+	t.Helper()
+	needJava(t)
 	programs.Do(buildPrograms)
 	if programs.err != nil {
 		t.Fatal(programs.err)
