@@ -204,7 +204,7 @@ func (p *copier) read(ctx context.Context, j *job, dst []byte, r cut.ReadRequest
 			return nil, err
 		}
 		if waited := p.o.Clock.Elapsed() - began; isGone || waited >= min(readPatience, p.o.Timeout) {
-			if p.addStall(j, waited) >= p.o.Timeout {
+			if p.addStall(j, waited+p.pauseBeforeCut()) >= p.o.Timeout {
 				return nil, fmt.Errorf("no progress for %v: %w", p.o.Timeout, err)
 			}
 			return nil, fmt.Errorf("%w: %w", errNeedsCut, err)

@@ -201,11 +201,13 @@ func (c *creation) run(ctx context.Context) error {
 		if c.result.Cuts == cutsMax {
 			return fmt.Errorf("none of %d cuts lasted until it was copied: %w", cutsMax, err)
 		}
-		if err := c.pacer.sleep(ctx, backoff(c.result.Cuts-1)); err != nil {
+		if err := c.pacer.sleep(ctx, c.pauseBeforeCut()); err != nil {
 			return err
 		}
 	}
 }
+
+func (c *creation) pauseBeforeCut() time.Duration { return backoff(c.result.Cuts - 1) }
 
 // copyCut takes a cut, stores its chunks, and returns its manifest.
 func (c *creation) copyCut(ctx context.Context) (m *Manifest, err error) {

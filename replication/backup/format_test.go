@@ -1,0 +1,47 @@
+package backup
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/cut"
+)
+
+var writeFormat = flag.Bool("format.write", false, "write the store of a new format version into testdata")
+
+// TestOldFormats opens a store of each format version. Their files must never change.
+func TestOldFormats(t *testing.T) {
+	open := func(version int) store.Store { return store.NewDir(vfs.OS(), fmt.Sprint("testdata/format", version)) }
+	w := newWorld(t)
+	l := w.orders(0)
+	l.fill(2)
+	l.append(1, 2, 10)
+	l.append(1, 3, 10)
+	l.compact(4)
+	l.deleteBelow(1)
+	w.logAt(logKey{partitionKey{w.image.Topic("orders").ID, 1}, 1}).fill(1)
+	if *writeFormat {
+		_, err := Create(t.Context(), w, open(formatVersion), w.options())
+		w.must(err)
+	}
+	for version := 1; version <= formatVersion; version++ {
+		r, err := Verify(t.Context(), open(version), VerifyOptions{All: true})
+		w.must(err)
+		w.must(r.Err())
+		m, err := Load(t.Context(), open(version), "")
+		w.must(err)
+		equal(t, "summary", m.Summary, Summary{
+			ID: "20300102-030405", ClusterID: "one", TakenAt: 1893553445000, Topics: 1, PartitionCount: 2,
+			Bytes: r.Bytes, NewBytes: r.Bytes,
+		})
+		got := m.Partitions[0].Logs[0]
+		equal(t, "log", cut.Log{
+			Start: got.Start, End: got.End, GapsBelow: got.GapsBelow, Bytes: sizeOf(got.Chunks), Last: got.Chunks[0].Last,
+		}, l.describe())
+		equal(t, "producers", string(m.Partitions[0].Producers), "0")
+		equal(t, "end of the staging log", m.Partitions[1].Logs[1].End, 1)
+	}
+}
