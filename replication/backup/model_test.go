@@ -22,10 +22,14 @@ func (w *world) mutate(r *rand.Rand) {
 	topic := topics[r.IntN(len(topics))]
 	l := w.logAt(logKey{partitionKey{topic.ID, r.Int32N(int32(len(topic.Partitions)))}, progress.LogKind(r.IntN(2))})
 	switch n := r.IntN(100); {
-	case n < 65 || len(l.live) == 0:
+	case n < 60 || len(l.live) == 0:
 		for range 1 + r.IntN(6) {
-			l.append(r.IntN(8), 1+r.IntN(3), []int{0, 0, 5, 40, 150, 600}[r.IntN(6)])
+			l.append(r.IntN(40), 1+r.IntN(3), []int{0, 5, 40, 150, 150, 600}[r.IntN(6)])
 		}
+	case n < 70: // A record disappears together with its tombstone.
+		l.append(l.live[r.IntN(len(l.live))].key, 1, 0)
+		l.fill(1)
+		l.compact(len(l.live))
 	case n < 80:
 		l.compact(1 + r.IntN(len(l.live)))
 	case n < 87:

@@ -74,7 +74,7 @@ func TestPruneRemovesOnlyItsOwnLeftovers(t *testing.T) {
 	equal(t, "objects", fmt.Sprint(w.store.keys("")), fmt.Sprint(want))
 }
 
-func TestPruneKeepsWhatADamagedManifestMayNeed(t *testing.T) {
+func TestPruneWithADamagedManifest(t *testing.T) {
 	w := newWorld(t)
 	ids := w.history(3)
 	key := manifestKey(ids[2])
@@ -149,7 +149,7 @@ func TestAFrozenCreateLeavesNoBrokenBackup(t *testing.T) {
 	}
 }
 
-func TestCreateChecksItsChunksBeforeTheManifest(t *testing.T) {
+func TestCreateChecksItsChunksAtTheEnd(t *testing.T) {
 	w := newWorld(t)
 	ids := w.history(1)
 	w.orders(0).fill(1)
