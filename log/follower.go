@@ -39,18 +39,40 @@ func (l *Log) AppendAsFollower(p []byte, gapsBelow Offset) (end Offset, err erro
 	}
 	for len(p) > 0 {
 		b := batch.Batch(p[:batch.Batch(p).Length()])
-		end = b.LastOffset() + 1
-		// Append one batch at a time, so that segments roll at the same offsets as in the source log.
-		s := appendSummary{offsets: int64(end - l.End()), maxTime: b.MaxTimestamp()}
-		if err := l.prepareAppendLocked(s, len(b), b.LeaderEpoch()); err != nil {
+		// Decide for each batch, so that segments roll at the same offsets as in the source log.
+		if err := l.prepareAppendLocked(l.summaryUpTo(b), len(b), b.LeaderEpoch()); err != nil {
 			return noOffset, err
 		}
-		if err := l.writeLocked(b, end); err != nil {
+		var n int
+		n, end = l.nextWriteLocked(p)
+		if err := l.writeLocked(p[:n], end); err != nil {
 			return noOffset, err
 		}
-		p = p[len(b):]
+		p = p[n:]
 	}
 	return end, nil
+}
+
+// summaryUpTo describes an append that ends with the replicated batch b.
+func (l *Log) summaryUpTo(b batch.Batch) appendSummary {
+	return appendSummary{offsets: int64(b.LastOffset() + 1 - l.End()), maxTime: b.MaxTimestamp()}
+}
+
+// nextWriteLocked returns the length and the end offset of the batches at the start of p that share
+// one write. In an unbuffered log each write is a system call, so it takes all batches that need no
+// new epoch or segment. A segment's first batch is written alone, because it sets the segment's
+// age.
+func (l *Log) nextWriteLocked(p []byte) (n int, end Offset) {
+	first := batch.Batch(p)
+	n, end = first.Length(), first.LastOffset()+1
+	for n < len(p) && l.o.Buffers == nil && l.set.Load().active().size.Load() > 0 {
+		b := batch.Batch(p[n:])
+		if b.LeaderEpoch() != first.LeaderEpoch() || l.mustRollLocked(l.summaryUpTo(b), n+b.Length()) {
+			break
+		}
+		n, end = n+b.Length(), b.LastOffset()+1
+	}
+	return n, end
 }
 
 // checkReplicated verifies that p holds intact batches that may follow offset next, and returns
