@@ -63,9 +63,17 @@ func (m *Manager) storeOptions(isReplicated bool) metadata.StoreOptions {
 
 // openMetadata checks which node owns the directory, loads the metadata, and records that a new run
 // has begun.
-func (m *Manager) openMetadata(ctx context.Context) (err error) {
+func (m *Manager) openMetadata(ctx context.Context) error {
+	restored, err := datadir.ReadFinishedRestore(m.o.FS, m.o.DataDir)
+	if err != nil {
+		return err
+	}
 	if err = m.checkMembership(); err == nil && m.broker != nil {
-		err = m.joinCluster(ctx)
+		err = adviseRestored(restored, m.joinCluster(ctx))
+	}
+	isUntouched := false
+	if err == nil {
+		isUntouched, err = m.claimRestored()
 	}
 	if err == nil {
 		err = m.guardClock()
@@ -78,7 +86,7 @@ func (m *Manager) openMetadata(ctx context.Context) (err error) {
 	}
 	m.image.Store(m.store.Image())
 	m.followRestore(m.store.Image())
-	m.cleanShutdown = m.wasStoppedCleanly() // before this run's first metadata command
+	m.cleanShutdown = isUntouched || m.wasStoppedCleanly() // before this run's first command
 	if m.broker != nil {
 		return m.removeCleanStop()
 	}
@@ -201,9 +209,7 @@ func (m *Manager) beginEpoch() error {
 		}
 	}
 	if node := m.store.Image().Node(); node != m.o.NodeID {
-		return fmt.Errorf(
-			"%w: %s was created for node ID %d, but this node has ID %d; start with --node-id %d",
-			ErrOtherNode, m.o.DataDir, node, m.o.NodeID, node)
+		return m.otherNodeError(node)
 	}
 	if mutant.On(mutant.EpochNotRaised) {
 		return nil
@@ -211,6 +217,37 @@ func (m *Manager) beginEpoch() error {
 	c := metadata.Command{RaiseEpochs: &metadata.RaiseEpochs{Node: m.o.NodeID}}
 	_, err := m.store.Propose(c)
 	return err
+}
+
+func (m *Manager) otherNodeError(owner int32) error {
+	return fmt.Errorf(
+		"%w: %s was created for node ID %d, but this node has ID %d; start with --node-id %d",
+		ErrOtherNode, m.o.DataDir, owner, m.o.NodeID, owner)
+}
+
+// claimRestored ends the time in which a restore may update the directory. It precedes the first
+// write, and follows the checks of the flags, so that a refused start does not use up a standby. It
+// reports whether the logs are as a restore has closed them.
+func (m *Manager) claimRestored() (isUntouched bool, _ error) {
+	r, err := datadir.ReadFinishedRestore(m.o.FS, m.o.DataDir)
+	if r == nil {
+		return false, err
+	}
+	if r.Node != m.o.NodeID {
+		return false, m.otherNodeError(r.Node)
+	}
+	return true, datadir.RemoveRestore(m.o.FS, m.o.DataDir)
+}
+
+// adviseRestored adds the remedy for a restored broker whose peers belong to another cluster.
+func adviseRestored(r *datadir.RestoreState, err error) error {
+	if r == nil || !errors.Is(err, cluster.ErrOtherCluster) {
+		return err
+	}
+	return fmt.Errorf("%w: its peers belong to another cluster than %s, which was restored from "+
+		"backup %s; run chronos restore for all brokers with the same --backup, --topic, --peers and "+
+		"--name, and start none of them with an empty directory before the others run",
+		cluster.ErrRefused, r.ClusterID, r.Backup)
 }
 
 func (m *Manager) makeTopicsDir() error {

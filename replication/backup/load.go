@@ -83,6 +83,9 @@ func Load(ctx context.Context, s store.Store, id string) (*Manifest, error) {
 	return loadManifest(ctx, s, id)
 }
 
+// NewestID returns the ID of the newest backup, without reading its manifest.
+func NewestID(ctx context.Context, s store.Store) (string, error) { return resolveID(ctx, s, "") }
+
 // resolveID returns the ID of an existing backup. An empty ID means the newest.
 func resolveID(ctx context.Context, s store.Store, id string) (string, error) {
 	entries, err := openBackups(ctx, s)

@@ -99,13 +99,19 @@ func ticksIn(d time.Duration) ticks { return ticks((d + tick - 1) / tick) }
 
 func (b *Broker) now() ticks { return ticks(b.ticks.Load()) }
 
+const (
+	// ReserveBytesDefault is the default of Limits.ReserveBytes.
+	ReserveBytesDefault = 1 << 20
+	defaultWeight       = 100
+)
+
 // New returns a broker that has no data directory yet.
 func New(o Options) *Broker {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
-	o.Logger, o.Weight = cmp.Or(o.Logger, zap.NewNop()), cmp.Or(o.Weight, 100)
-	o.Limits.ReserveBytes = cmp.Or(o.Limits.ReserveBytes, 1<<20)
+	o.Logger, o.Weight = cmp.Or(o.Logger, zap.NewNop()), cmp.Or(o.Weight, defaultWeight)
+	o.Limits.ReserveBytes = cmp.Or(o.Limits.ReserveBytes, ReserveBytesDefault)
 	// An empty list becomes nil, so that it equals the list that is read back from the metadata.
 	o.Security.Listeners = append([]metadata.Listener(nil), o.Security.Listeners...)
 	b := &Broker{

@@ -27,6 +27,9 @@ import (
 // ErrRefused means that a broker must not start with these flags and this data directory.
 var ErrRefused = errors.New("this broker cannot join the cluster")
 
+// ErrOtherCluster is the ErrRefused of a broker whose peers belong to another cluster.
+var ErrOtherCluster = fmt.Errorf("%w", ErrRefused)
+
 const (
 	// joinInterval is the pause between rounds of join requests. rejoinRounds is how many rounds a
 	// broker that already has a cluster waits for a response.
@@ -226,7 +229,7 @@ func (b *Broker) checkRejoin(ctx context.Context, self identity) error {
 	return fmt.Errorf("%w: its data directory belongs to cluster %s, but its peers belong to "+
 		"cluster %s; if a peer has lost its disk and bootstrapped a second cluster, stop that peer and "+
 		"keep this directory; otherwise give this broker the right directory, or an empty one",
-		ErrRefused, self.ClusterID, foreign)
+		ErrOtherCluster, self.ClusterID, foreign)
 }
 
 // errInUse is a rejection that Join retries for inUseRounds.

@@ -31,9 +31,11 @@ func securityLevelText(image *metadata.Image) string {
 }
 
 // awaitListeners waits until the metadata has this broker's listeners. If the broker became a
-// leader earlier, the other brokers would respond to its clients with LISTENER_NOT_FOUND.
+// leader earlier, the other brokers would respond to its clients with LISTENER_NOT_FOUND. A
+// restore registers brokers without any listener.
 func (b *Broker) awaitListeners(ctx context.Context) error {
-	if b.o.Security.IsZero() {
+	known := b.store.Image().Broker(b.o.Node)
+	if b.o.Security.IsZero() && (known == nil || len(known.Listeners()) > 0) {
 		return nil
 	}
 	if image := b.store.Image(); !canRecord(image, b.o.Security) {

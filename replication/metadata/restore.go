@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"errors"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -39,4 +41,65 @@ func applyFinishRestore(m *Image) (*Image, Result, error) {
 	next := m.clone()
 	next.restore = nil
 	return next, Result{}, nil
+}
+
+// RestoredCluster describes the node or cluster into which a backup is restored.
+type RestoredCluster struct {
+	Restore Restore
+	Node    int32
+	// Topics refer to Groups. A single node has neither Brokers nor Groups.
+	Topics  []*Topic
+	Brokers []Broker
+	Groups  []ReplicaGroup
+}
+
+// Restored returns the first image of a node or cluster that is restored from the image m. It keeps
+// the settings that do not depend on brokers. It has no cluster ID until FormatCluster is applied.
+func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
+	next := &Image{
+		node: c.Node, groups: m.groups, defaults: m.defaults, quotas: m.quotas,
+		acls: m.acls, users: m.users, lastUserSerial: m.lastUserSerial, saltSecret: m.saltSecret,
+		nextPartition: m.nextPartition, starts: int32(c.Restore.Epoch),
+		// Clients may still use the IDs that were allocated after the backup.
+		nextProducerID: m.nextProducerID + producerIDsSkipped,
+	}
+	if len(c.Brokers) > 0 {
+		next.level, next.version = FeatureLevel, 1
+		for _, b := range c.Brokers {
+			next, _, _ = applyBroker(next, SetBroker{b})
+		}
+		if next, _, err = applyReplicaGroups(next, SetReplicaGroups{c.Groups}); err != nil {
+			return nil, err
+		}
+	}
+	for _, t := range c.Topics {
+		next.put(t)
+		next.countInGroups(t.Partitions, 1)
+	}
+	return next.WithRestore(c.Restore), nil
+}
+
+// RestoredEnd is the offset that the snapshot of CreateStore covers. It is not 0, so that a broker
+// that joins later finds a log without its start, and fetches the snapshot.
+const RestoredEnd batch.Offset = 1
+
+// CreateStore writes a store with the given image into an empty directory. It is not atomic.
+func CreateStore(o StoreOptions, image *Image) error {
+	data, err := encodeImage(image, RestoredEnd)
+	if err != nil {
+		return err
+	}
+	s, err := OpenStore(o)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	if err = s.mu.log.Reset(RestoredEnd); err == nil {
+		err = s.writeSnapshotLocked(data, RestoredEnd)
+	}
+	if err == nil && image.IsCluster() {
+		err = s.mu.file.write(RestoredEnd)
+	}
+	s.mu.Unlock()
+	return errors.Join(err, s.Close())
 }

@@ -187,7 +187,7 @@ func (p *Partition) openLog(
 	if err != nil {
 		return nil, fmt.Errorf("open log of partition %s: %w", p.Name(), err)
 	}
-	setLimits(kind, l, cfg)
+	SetLimits(kind, l, cfg)
 	if err := p.catchUp(kind, l, first, r); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}

@@ -231,12 +231,12 @@ func (p *Partition) SetConfig(c metadata.TopicConfig) {
 func (p *Partition) applySegmentConfig(kind progress.LogKind, l *log.Log) {
 	for applied := (*metadata.TopicConfig)(nil); applied != p.config.Load(); {
 		applied = p.config.Load()
-		setLimits(kind, l, applied)
+		SetLimits(kind, l, applied)
 	}
 }
 
-// setLimits sets the size and age at which a log rolls its segments.
-func setLimits(kind progress.LogKind, l *log.Log, c *metadata.TopicConfig) {
+// SetLimits sets the size and age at which a log rolls its segments.
+func SetLimits(kind progress.LogKind, l *log.Log, c *metadata.TopicConfig) {
 	l.SetTopicLimits(segmentBytes(kind, c), segmentMs(c))
 	l.SetTopicPacing(c.SegmentJitterMs, c.IndexIntervalBytes)
 }

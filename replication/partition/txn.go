@@ -232,11 +232,24 @@ func (p *Partition) rebuildAborted() error {
 // scanAborted finds the aborted transactions whose marker is below an offset. A concurrent
 // compaction is harmless, because the records that it removes need no entry.
 func (p *Partition) scanAborted(below batch.Offset, add func(txnindex.Txn) error) error {
-	var undecided progress.Unstable
-	open := map[batch.ProducerID]batch.Offset{}
-	return eachTransactional(p.log, p.log.Start(), below, func(b batch.Batch) error {
+	return eachAborted(p.log, p.log.Start(), below, add, func() error {
 		if p.closed.Load() {
 			return p.checkOpen() // Stop early, because Close waits for this scan.
+		}
+		return nil
+	})
+}
+
+// eachAborted finds the aborted transactions between two offsets. An error from check ends the
+// scan.
+func eachAborted(
+	l *log.Log, from, to batch.Offset, add func(txnindex.Txn) error, check func() error,
+) error {
+	var undecided progress.Unstable
+	open := map[batch.ProducerID]batch.Offset{}
+	return eachTransactional(l, from, to, func(b batch.Batch) error {
+		if err := check(); err != nil {
+			return err
 		}
 		id, offset := b.ProducerID(), b.BaseOffset()
 		first, isOpen := open[id]

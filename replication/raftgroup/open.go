@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -144,6 +145,41 @@ func (g *Group) create() error {
 		return err
 	}
 	return g.restartRaft()
+}
+
+// FirstState is the state with which all members of a restored Raft group start.
+type FirstState struct {
+	// Term must be above all leader epochs in the partitions' logs.
+	Term             Term
+	Voters, Learners []MemberID
+	Positions        map[PartitionID]Position
+}
+
+// Create durably writes the Raft log of a member whose partitions already have the given positions.
+// Open then treats shorter logs as corrupt. o.Dir must not exist. Create uses only the options ID,
+// Dir, Log and ReserveBytes.
+func Create(o Options, s FirstState) error {
+	o.ensureDefaults()
+	first := initialSnapshot(s.Voters)
+	first.terms[0].term, first.positions = s.Term, s.Positions
+	for _, id := range slices.Sorted(slices.Values(s.Learners)) {
+		first.members.Learners = append(first.members.Learners, uint64(id))
+	}
+	l, err := log.Open(o.Dir, o.Log)
+	if err != nil {
+		return err
+	}
+	own := &raftLog{
+		Log: l, fs: o.Log.FS, reservePath: o.Log.FS.PathJoin(o.Dir, reserveName),
+		reserveBytes: o.ReserveBytes,
+	}
+	_, err = own.write(&record{base: first, keep: first.index, header: header{
+		member: o.ID, term: s.Term, commit: first.index, durable: first.index,
+	}})
+	if err == nil {
+		err = own.ensureReserve()
+	}
+	return errors.Join(err, l.Close())
 }
 
 // checkNewMember fails if the partitions of a new member already have records, because no mark

@@ -1,0 +1,226 @@
+package restore
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/agnivade/levenshtein"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/backup"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/producers"
+)
+
+// layout is what the data directory must contain. It follows from a manifest and the options.
+type layout struct {
+	manifest *backup.Manifest
+	// image is the restored metadata. It has no cluster ID yet.
+	image *metadata.Image
+	// digest is the same on all brokers of one restore, and differs between restores. It has the
+	// format of a cluster ID.
+	digest   string
+	replicas []*replica
+	notes    []string
+}
+
+// replica is a partition that the data directory must have.
+type replica struct {
+	*backup.Partition
+	meta   metadata.PartitionMeta
+	config *metadata.TopicConfig
+
+	// steps has the plan for each log. The zero value writes the log into an empty directory.
+	steps [2]step
+	// isDamaged is set if the partition's directory must be removed first.
+	isDamaged bool
+	// isCurrent is set if the partition's directory needs no change.
+	isCurrent bool
+}
+
+func (p *replica) dirName() string { return datadir.PartitionDir(p.TopicID, p.Index) }
+
+func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
+	source, err := metadata.DecodeImage(m.Metadata)
+	if err != nil {
+		return nil, fmt.Errorf("read the metadata of backup %s: %w", m.ID, err)
+	}
+	epoch, err := cluster.RestoredEpoch(source, newestEpoch(m))
+	if err != nil {
+		return nil, fmt.Errorf("restore backup %s: %w", m.ID, err)
+	}
+	c := metadata.RestoredCluster{
+		Node: o.NodeID, Restore: metadata.Restore{Backup: m.ID, TakenAt: m.TakenAt, Epoch: epoch},
+	}
+	if c.Topics, err = chooseTopics(source, o.Topics); err != nil {
+		return nil, err
+	}
+	if len(o.Peers) > 0 {
+		cluster.PlaceRestored(&c, source, o.Peers)
+	} else {
+		placeOnNode(&c)
+	}
+	l := &layout{manifest: m}
+	if l.image, err = source.Restored(c); err != nil {
+		return nil, err
+	}
+	// Hashing the result also separates brokers whose versions of chronos place partitions
+	// differently.
+	encoded, err := l.image.Encode()
+	if err != nil {
+		return nil, err
+	}
+	sum := sha256.Sum256(fmt.Appendf(encoded, "%q %q", m.ClusterID, o.Name))
+	l.digest, l.notes = base64.RawURLEncoding.EncodeToString(sum[:16]), notesOn(source, l.image)
+	return l, l.addReplicas(o.NodeID)
+}
+
+func newestEpoch(m *backup.Manifest) (newest batch.LeaderEpoch) {
+	for i := range m.Partitions {
+		for _, l := range m.Partitions[i].Logs {
+			if len(l.Chunks) > 0 {
+				newest = max(newest, l.Chunks[len(l.Chunks)-1].Last.Epoch)
+			}
+		}
+	}
+	return newest
+}
+
+// chooseTopics returns copies of the named and the internal topics, or of all if no name is given.
+// Their partitions have only their numbers.
+func chooseTopics(source *metadata.Image, names []string) (chosen []*metadata.Topic, _ error) {
+	for _, name := range names {
+		if source.Topic(name) == nil {
+			return nil, fmt.Errorf("%w: %q; %s", ErrUnknownTopic, name, nearestTopics(source, name))
+		}
+	}
+	for _, old := range source.Topics() {
+		if len(names) > 0 && !old.Internal && !slices.Contains(names, old.Name) {
+			continue
+		}
+		t := *old
+		t.Partitions = make([]metadata.PartitionMeta, len(old.Partitions))
+		for i := range t.Partitions {
+			t.Partitions[i].Number = old.Partitions[i].Number
+		}
+		chosen = append(chosen, &t)
+	}
+	return chosen, nil
+}
+
+// namesShownMax limits the names in a message.
+const namesShownMax = 3
+
+func nearestTopics(source *metadata.Image, name string) string {
+	var names []string
+	distance := map[string]int{}
+	for _, t := range source.Topics() {
+		if !t.Internal {
+			names = append(names, t.Name)
+			distance[t.Name] = levenshtein.ComputeDistance(strings.ToLower(name), strings.ToLower(t.Name))
+		}
+	}
+	if len(names) == 0 {
+		return "the backup has only internal topics"
+	}
+	slices.SortStableFunc(names, func(a, b string) int { return distance[a] - distance[b] })
+	return "the nearest names are " + strings.Join(names[:min(len(names), namesShownMax)], ", ")
+}
+
+func placeOnNode(c *metadata.RestoredCluster) {
+	nodes := []int32{c.Node}
+	for _, t := range c.Topics {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			p.Leader, p.LeaderEpoch, p.Replicas, p.ISR = c.Node, c.Restore.Epoch, nodes, nodes
+		}
+	}
+}
+
+// addReplicas finds the partitions that the image assigns to the node.
+func (l *layout) addReplicas(node int32) error {
+	configs := map[metadata.TopicID]*metadata.TopicConfig{}
+	for t := range l.image.EachTopic() {
+		config, err := t.EffectiveConfig(l.image.Defaults())
+		if err != nil {
+			config = t.Config // The server does the same.
+		}
+		configs[t.ID] = &config
+	}
+	for i := range l.manifest.Partitions {
+		p := &l.manifest.Partitions[i]
+		t := l.image.TopicByID(p.TopicID)
+		if t == nil {
+			continue
+		}
+		meta := t.Partitions[p.Index]
+		if g := l.image.ReplicaGroup(meta.Group); g != nil && !slices.Contains(g.Nodes(), node) {
+			continue
+		}
+		ends := [2]batch.Offset{p.Logs[0].End, p.Logs[1].End}
+		if producers.ResumeReplay(p.Producers).Snapshot.Ends != ends {
+			return fmt.Errorf("the producer snapshot of partition %s in backup %s is corrupt, or does not "+
+				"match its logs; restore another backup", p.Name(), l.manifest.ID)
+		}
+		l.replicas = append(l.replicas, &replica{Partition: p, meta: meta, config: configs[t.ID]})
+	}
+	return nil
+}
+
+// notesOn describes the differences between two images that the operator may not expect.
+func notesOn(source, restored *metadata.Image) (notes []string) {
+	var fewer, deadLetter []string
+	for _, t := range restored.Topics() {
+		g := restored.ReplicaGroup(t.Partitions[0].Group)
+		if g != nil && source.IsCluster() &&
+			len(g.Members) < len(source.ReplicaGroup(source.Topic(t.Name).Partitions[0].Group).Members) {
+			fewer = append(fewer, t.Name)
+		}
+	}
+	for _, g := range restored.Groups() {
+		name := g.Share.DeadLetterTopic
+		if source.Topic(name) != nil && restored.Topic(name) == nil &&
+			!slices.Contains(deadLetter, name) {
+			deadLetter = append(deadLetter, name)
+		}
+	}
+	if len(fewer) > 0 {
+		notes = append(notes, "These topics have fewer replicas than before, because there are too few "+
+			"brokers: "+someOf(fewer)+".")
+	}
+	if len(deadLetter) > 0 {
+		notes = append(notes, "These dead-letter topics are not restored, so create them before their "+
+			"share groups run: "+someOf(deadLetter)+".")
+	}
+	return notes
+}
+
+func someOf(names []string) string {
+	if more := len(names) - namesShownMax; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesShownMax], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
+func (l *layout) result(state *datadir.RestoreState) *Result {
+	r := &Result{
+		Backup: l.manifest.Summary, ClusterID: state.ClusterID, Topics: len(l.image.Topics()),
+		Partitions: len(l.replicas), Notes: l.notes,
+	}
+	for _, p := range l.replicas {
+		r.Bytes += sizeOf(p.Logs[0].Chunks) + sizeOf(p.Logs[1].Chunks)
+	}
+	return r
+}
+
+func sizeOf(chunks []backup.Chunk) (bytes int64) {
+	for i := range chunks {
+		bytes += chunks[i].Bytes
+	}
+	return bytes
+}
