@@ -42,7 +42,7 @@ groups:
       # has the conditions of one server, and the second those that every broker reports.
       - alert: ChronosDBConditionFailing
         expr: |
-          chronos_condition{condition!~"partitions|brokers|metadata_quorum|addresses|disk_stall|offline_partitions|clock|leaderless_partitions|unwritable_partitions|insync_replicas|share_dead_letters|share_unfinished_jobs"} >= 2
+          chronos_condition{condition!~"partitions|brokers|metadata_quorum|addresses|disk_stall|offline_partitions|clock|restore|leaderless_partitions|unwritable_partitions|insync_replicas|share_dead_letters|share_unfinished_jobs"} >= 2
           or max by (job, condition) (chronos_condition{condition=~"partitions|brokers|metadata_quorum|addresses"}) >= 2
         for: 2m
         labels: {severity: critical}
@@ -140,6 +140,16 @@ groups:
             and the server delivers no scheduled records.
           remedy: Correct the clock. If the new time is right, run "chronos clock accept".
 
+      - alert: ChronosDBRestoreUnfinished
+        expr: max by (job) (chronos_condition{condition="restore"}) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.job }} was restored from a backup. It delivers no scheduled records, and
+            retention deletes nothing.
+          remedy: Check the restored data, and then run "chronos restore finish".
+
       # The metric includes the records of paused partitions, so it says nothing about a server that
       # leads one. ChronosDBDeliveriesLate still applies to that server.
       - alert: ChronosDBDeliveriesOverdue
@@ -147,6 +157,7 @@ groups:
           chronos_overdue_seconds > 10
           unless chronos_paused_partitions > 0
           unless chronos_clock_jump_seconds > 0
+          unless on (job, instance) chronos_condition{condition="restore"} > 0
         for: 5m
         labels: {severity: critical}
         annotations:

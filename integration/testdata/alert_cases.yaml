@@ -254,6 +254,28 @@ tests:
       - {expr: *firing, eval_time: 1m, exp_samples: []}
       - {expr: *firing, eval_time: 5m, exp_samples: []}
 
+  - name: ChronosDBRestoreUnfinished fires once and alone
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="restore"}', values: 2x20}
+      - {series: 'chronos_condition{job="c", instance="2", condition="restore"}', values: 2x20}
+      - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 3600+60x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBRestoreUnfinished", severity="critical", job="c"}'}
+
+  - name: ChronosDBRestoreUnfinished is quiet for a restore that is finished soon
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="restore"}', values: 2x10 0x10}
+      - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 3600+60x10 1800 0x9}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - {expr: *firing, eval_time: 11m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
   - name: ChronosDBDeliveriesOverdue fires although another broker has a paused partition
     interval: 1m
     input_series:

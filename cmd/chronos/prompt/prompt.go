@@ -18,11 +18,16 @@ var errNoTerminal = errors.New("there is no terminal to ask for the password")
 
 // Confirm prints a question to out, and reports whether the next line of in agrees.
 func Confirm(ctx context.Context, in io.Reader, out io.Writer, question string) bool {
-	fmt.Fprintf(out, "%s [y/N] ", question)
-	// Without a line, nothing is confirmed.
+	answer := Ask(ctx, in, out, question+" [y/N]")
+	return answer == "y" || answer == "yes"
+}
+
+// Ask prints a question to out, and returns the next line of in, trimmed and in lowercase.
+func Ask(ctx context.Context, in io.Reader, out io.Writer, question string) string {
+	fmt.Fprintf(out, "%s ", question)
+	// Without a line, the answer is empty.
 	line, _ := await(ctx, func() ([]byte, error) { return bufio.NewReader(in).ReadBytes('\n') })
-	line = strings.ToLower(strings.TrimSpace(line))
-	return line == "y" || line == "yes"
+	return strings.ToLower(strings.TrimSpace(line))
 }
 
 // Password reads a line from the terminal without showing it. It does not use the standard input,

@@ -10,7 +10,7 @@ import (
 // clusterConditions lists the health conditions that describe the cluster, and not the broker that
 // reports them.
 var clusterConditions = []string{
-	leaderlessCondition, unwritableCondition, inSyncCondition, metadataCondition,
+	leaderlessCondition, unwritableCondition, inSyncCondition, metadataCondition, restoreCondition,
 	"brokers", "broker_disks", "addresses", "security_settings", "partitions",
 	"share_dropped_jobs", "share_dead_letters", "share_unfinished_jobs", "share_retention",
 }

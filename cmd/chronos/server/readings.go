@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // rejectionWindow is how long a rejection for lack of disk space or file descriptors keeps its
@@ -43,6 +44,7 @@ func (s *Server) startWatcher() *health.Watcher {
 	return health.StartWatcher(func() health.Stats {
 		f := sampler.Get()
 		f.Others = append([]condition.Reading{stallReading(stalls.Stall())}, f.Others...)
+		f.Others = append(f.Others, restoreReading(s.replicas.Image().Restore()))
 		f.Others = append(f.Others, s.shares.Readings()...)
 		f.Others = append(f.Others, s.securityReadings()...)
 		if r := s.replicas.ClusterReport(); r != nil {
@@ -131,6 +133,23 @@ func clockReading(c replication.ClockState) condition.Reading {
 	if c.Jump != 0 {
 		r.Summary += fmt.Sprintf(", by %s", flagvalue.ShortDuration(c.Jump.Abs().Round(time.Second)))
 		r.Level = condition.Failing
+	}
+	return r
+}
+
+// restoreCondition is the name of the condition that restoreReading reports.
+const restoreCondition = "restore"
+
+// restoreReading reports that deliveries are held after a restore. restore may be nil.
+func restoreReading(restore *metadata.Restore) condition.Reading {
+	r := condition.Reading{
+		Name:   restoreCondition,
+		Remedy: "check the restored data, and then run: chronos restore finish",
+	}
+	if restore != nil {
+		r.Level = condition.Failing
+		r.Summary = fmt.Sprintf("deliveries and retention are held: the data was restored from the "+
+			"backup %s, taken at %s", restore.Backup, restore.TakenAt.Time().UTC().Format(time.RFC3339))
 	}
 	return r
 }

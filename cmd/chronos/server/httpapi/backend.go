@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/restores"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/replication"
@@ -16,6 +17,7 @@ import (
 // Schedules is the backend for scheduled records, the clock and the cluster. *replication.Manager
 // implements it and documents the methods.
 type Schedules interface {
+	restores.Replicas
 	ListPending(
 		context.Context, pending.Filter,
 	) (page []pending.Record, next string, err error)

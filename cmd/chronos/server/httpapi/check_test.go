@@ -116,6 +116,8 @@ func TestRouteMatrix(t *testing.T) {
 		"POST /v1/topics/{topic}/records": {` {"value":"x"}`, grant(orders, acl.Write), 200, 403, 401},
 		"POST /v1/topics/{topic}/pause":   {"", grant(orders, acl.Alter), 200, 403, 401},
 		"POST /v1/topics/{topic}/resume":  {"", grant(orders, acl.Alter), 200, 403, 401},
+		"GET /v1/restore":                 {"", describe, 200, 403, 401},
+		"POST /v1/restore/finish":         {` {"overdue":"deliver"}`, alter, 200, 403, 401},
 		"GET /v1/clock":                   {"", describe, 200, 403, 401},
 		"POST /v1/clock/accept":           {"", alter, 200, 403, 401},
 		"POST /v1/clock/advance":          {` {"by":"1h"}`, alter, 409, 403, 401},

@@ -63,6 +63,7 @@ func TestGuard(t *testing.T) {
 				{"DELETE", "/v1/schedules/orders/0/3.0.0", write},
 				{"POST", "/v1/topics/orders/pause", write},
 				{"POST", "/v1/clock/accept", write},
+				{"GET", "/v1/restore", test.read},
 				{"POST", "/v1/backup/cuts", write},
 				{"GET", "/v1/backup/cuts/c1/batches" + batchesQuery, write},
 				{"GET", "/v1/backup/last", test.read},

@@ -643,6 +643,58 @@ paths:
         "200": { $ref: "#/components/responses/Clock" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/restore:
+    get:
+      operationId: showRestore
+      x-permission: Describe on the cluster
+      summary: Show whether deliveries are held after a restore, and count the overdue records
+      description: >-
+        A record is overdue if it came from the backup and is due at or before as_of. The counts are
+        exact, so the response is 503 while a partition is offline or has no leader.
+      parameters:
+        - name: as_of
+          in: query
+          description: The default is the server's time, and the value must not be later
+          schema: { $ref: "#/components/schemas/Moment" }
+      responses:
+        "200":
+          description: The state of the restore
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Restore" }
+              example:
+                held: true
+                backup: 20261124-120000
+                taken_at_ms: 1795521600000
+                as_of_ms: 1795539600000
+                overdue: { one_off: 1200, recurring: 3 }
+                topics: [{ topic: reminders, one_off: 1200, recurring: 3 }]
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/restore/finish:
+    post:
+      operationId: finishRestore
+      x-permission: Alter on the cluster
+      summary: Deliver or skip the overdue records, and resume deliveries and retention on all brokers
+      description: >-
+        The hold ends only after every partition has skipped its records. A skip of millions of
+        records can end with the problem timed-out. Repeat the request after any 503; it continues
+        with the records that are left.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/FinishRestore" }
+            example: { overdue: deliver }
+      responses:
+        "200":
+          description: Deliveries are no longer held
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RestoreFinished" }
+              example: { was_held: true, backup: 20261124-120000, skipped: { one_off: 0, recurring: 0 } }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/cluster:
     get:
       operationId: showCluster
@@ -1708,6 +1760,9 @@ components:
           description: What the caller may do on the cluster. It has all three unless ACLs are enforced
           items: { type: string, x-extensible-enum: [Describe, Alter, Create] }
         authorization: { $ref: "#/components/schemas/Authorization" }
+        unfinished_restore:
+          type: boolean
+          description: Deliveries are held after a restore. Absent otherwise, and without Describe on the cluster
     Authorization:
       type: string
       description: The broker's authorization mode
@@ -2308,6 +2363,57 @@ components:
         accepted_ms: { type: integer, description: The jump that this request accepted; negative if the clock was behind }
         dev: { type: boolean, description: The server runs with --dev; absent otherwise }
         advanced_ms: { type: integer, description: "The sum of all advances, which now includes; absent if it is 0" }
+    Restore:
+      type: object
+      required: [held]
+      properties:
+        held: { type: boolean, description: "Deliveries and retention are held. If false, the other fields are absent" }
+        backup: { type: string, description: The ID of the backup that was restored }
+        taken_at_ms: { type: integer, description: The time of the backup }
+        as_of_ms: { type: integer, description: Pass it as as_of to skip exactly the counted records }
+        overdue:
+          description: The overdue records of all topics, including those that the caller may not describe
+          $ref: "#/components/schemas/RestoredRecords"
+        topics:
+          type: array
+          description: The topics that have overdue records, and that the caller may describe
+          items:
+            type: object
+            required: [topic, one_off, recurring]
+            properties:
+              topic: { type: string }
+              one_off: { type: integer }
+              recurring: { type: integer }
+    RestoredRecords:
+      type: object
+      required: [one_off, recurring]
+      properties:
+        one_off: { type: integer }
+        recurring: { type: integer }
+    FinishRestore:
+      type: object
+      additionalProperties: false
+      required: [overdue]
+      properties:
+        overdue:
+          type: string
+          enum: [deliver, skip]
+          description: >-
+            With deliver, overdue records are delivered in order, and a recurring record catches up
+            with one run. With skip, overdue one-off records are cancelled, and a recurring record
+            goes on with its first run after as_of
+        as_of:
+          description: Only for a skip. Records that are due later are delivered. The default is now
+          $ref: "#/components/schemas/Moment"
+    RestoreFinished:
+      type: object
+      required: [was_held, skipped]
+      properties:
+        was_held: { type: boolean, description: "False if no restore was unfinished, so nothing has changed" }
+        backup: { type: string }
+        skipped:
+          description: The records that this request has skipped. A change of leaders can make the numbers too low
+          $ref: "#/components/schemas/RestoredRecords"
     Advance:
       type: object
       additionalProperties: false

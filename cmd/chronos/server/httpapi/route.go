@@ -207,6 +207,14 @@ var routes = []route{
 		method: "PUT", path: LastBackupPath, body: true, mutates: true,
 		check: mayBackUp, handle: recordBackup,
 	},
+	{
+		method: "GET", path: "/v1/restore", query: []string{"as_of"}, scans: true,
+		check: onCluster(acl.Describe), handle: showRestore,
+	},
+	{
+		method: "POST", path: "/v1/restore/finish", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: finishRestore,
+	},
 	{method: "GET", path: "/v1/overview", check: onOverview, handle: showOverview},
 	{method: "GET", path: "/v1/brokers", check: onCluster(acl.Describe), handle: listBrokers},
 	{method: "GET", path: "/v1/shares", query: sharesQuery, check: onListedGroups, handle: listShares},

@@ -12,12 +12,19 @@ type Session struct {
 	Authorization string `json:"authorization"` // off, audit or enforce
 	// ClusterOperations lists which of Describe, Alter and Create the caller may do on the cluster.
 	ClusterOperations []string `json:"cluster_operations"`
+	// UnfinishedRestore is set while deliveries are held after a restore. It needs Describe on the
+	// cluster.
+	UnfinishedRestore bool `json:"unfinished_restore,omitempty"`
 }
 
 func (c *call) sessionOf(principal string) Session {
 	a, client := c.authorizer(), c.caller.Client
 	client.Principal = principal
-	s := Session{principal, a.IsSuperUser(principal), a.Mode().String(), []string{}}
+	s := Session{
+		Principal: principal, IsSuperUser: a.IsSuperUser(principal), Authorization: a.Mode().String(),
+		ClusterOperations: []string{},
+		UnfinishedRestore: c.schedules.IsHeld() && a.Visible(client, acl.Describe, acl.OfCluster()),
+	}
 	for _, op := range []acl.Operation{acl.Describe, acl.Alter, acl.Create} {
 		if a.Visible(client, op, acl.OfCluster()) {
 			s.ClusterOperations = append(s.ClusterOperations, op.String())

@@ -120,6 +120,17 @@ function showConnection(error) {
   patch(find('#connection'), error !== undefined && notice('bad', 'connection', text));
 }
 
+/** @param {Context['session']} session */
+function showRestore({ unfinished_restore: isHeld = false }) {
+  const text = [
+    h('strong', {}, 'Scheduled deliveries and retention are held after a restore.'),
+    ' To resume them, run ',
+    h('code', {}, 'chronos restore finish'),
+    '.',
+  ];
+  patch(find('#restore'), isHeld && notice('warn', 'restore', text));
+}
+
 /**
  * Loads the current page, and plans the next load.
  * @param {boolean} isPeriodic
@@ -134,6 +145,7 @@ async function load(isPeriodic) {
     const session = await get('/v1/session');
     if (number !== loads) return;
     noteUser(session);
+    showRestore(session);
     if (isStale || shown?.visit !== visit || shown.refreshMs) {
       const [view, kind] = await viewOf(session);
       if (number !== loads) return;

@@ -36,6 +36,7 @@ type Schedules struct {
 		failAt   int
 		failure  error
 		jump     time.Duration // simulated clock jump
+		restore  *metadata.Restore
 	}
 }
 

@@ -1,0 +1,86 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/pending"
+)
+
+func TestFinishCommand(t *testing.T) {
+	const heldAndFailed, heldAndUsage, finished, ok = "held, failed", "held, usage", "finished", "not held"
+	var text strings.Builder
+	for _, c := range []struct {
+		line, answer string // an answer needs a terminal
+		prepare      func(*commandtest.Transcript)
+		want         string
+		left         int // the pending records afterwards
+	}{
+		{"", "", nil, heldAndUsage, 4},
+		{"-o json", "", nil, heldAndUsage, 4},
+		{"--overdue drop", "", nil, heldAndUsage, 4},
+		{"--overdue deliver --as-of 2026-11-24T15:00:00Z", "", nil, heldAndUsage, 4},
+		{"--overdue skip --as-of=", "", nil, heldAndUsage, 4},
+		{"--overdue skip --as-of 2027-01-01T00:00:00Z", "", nil, heldAndFailed, 4},
+		{"--overdue deliver", "", nil, finished, 4},
+		{"--overdue SKIP", "", nil, finished, 1},
+		{"--overdue skip --as-of 2026-11-24T15:00:00Z -o json", "", nil, finished, 2},
+		{"", "Skip\r\n", nil, finished, 1},
+		{"", "deliver\n", nil, finished, 4},
+		{"", "y\n", nil, heldAndFailed, 4},
+		{"--as-of 2026-11-01T00:00:00Z", "y\n", nil, finished, 4},
+		{"--overdue skip", "", timesOutAfter(1), finished, 1},
+		{"--overdue skip", "", timesOutAfter(0), heldAndFailed, 4},
+		{"--overdue skip", "", loseBroker, heldAndFailed, 4},
+		{"--overdue deliver", "", loseBroker, finished, 4},
+		{"", "", nil, ok, 4},
+		{"--overdue skip -o json", "", nil, ok, 4},
+	} {
+		s := commandtest.New(t)
+		s.Schedules.Add(pending.Record{Topic: "orders", Due: s.Due(-3 * time.Hour)})
+		s.Schedules.Add(pending.Record{Topic: "orders", Due: s.Due(-2 * time.Hour), Every: time.Hour})
+		s.Schedules.Add(pending.Record{Topic: "parcels", Due: s.Due(-time.Hour)})
+		s.Schedules.Add(pending.Record{Topic: "parcels", Due: s.Due(time.Hour)})
+		if c.want != ok {
+			s.Schedules.Hold(metadata.Restore{Backup: "20261124-120000", TakenAt: s.Due(-5 * time.Hour)})
+		}
+		if c.prepare != nil {
+			c.prepare(s)
+		}
+		f := finishCommand{remote: new(remote.New(s.Clock)), isInteractive: func() bool { return c.answer != "" }}
+		root, finish := &cobra.Command{Use: "restore"}, f.command()
+		root.AddCommand(finish)
+		root.SetIn(strings.NewReader(c.answer))
+		if err := finish.Flags().Set("http", s.Addr); err != nil {
+			t.Fatal(err)
+		}
+		err := s.Run(root, strings.Fields("finish "+c.line)...)
+		text.Write(s.Text.Bytes())
+
+		isHeld, isUsage := strings.HasPrefix(c.want, "held"), errors.As(err, new(*usage.Error))
+		left, _, listErr := s.Schedules.ListPending(t.Context(), pending.Filter{Partition: -1, Limit: 10})
+		if s.Schedules.IsHeld() != isHeld || (err != nil) != isHeld || isUsage != (c.want == heldAndUsage) ||
+			len(left) != c.left || listErr != nil {
+			t.Errorf("%q, %q: %v, and %d records are left; want %s and %d", c.line, c.answer, err, len(left), c.want, c.left)
+		}
+	}
+	all := commandtest.Transcript{T: t}
+	fmt.Fprint(&all.Text, text.String())
+	all.Golden("finish.txt")
+}
+
+func timesOutAfter(records int) func(*commandtest.Transcript) {
+	return func(s *commandtest.Transcript) { s.Schedules.FailAfter(records, context.DeadlineExceeded) }
+}
+
+func loseBroker(s *commandtest.Transcript) { s.Schedules.Unreachable = []int32{2} }
