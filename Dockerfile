@@ -1,4 +1,5 @@
-# The image has one static binary, with embedded time zones. docs/install.md has the commands.
+# The image has one static binary, with embedded time zones, and the public CAs.
+# docs/install.md has the commands.
 FROM golang:1.26 AS build
 WORKDIR /source
 COPY . .
@@ -6,6 +7,8 @@ RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /out/chronos ./cmd/chro
 
 FROM scratch
 COPY --from=build /out/chronos /chronos
+# Backups verify the certificate of S3 with these CAs.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 ENV CHRONOS_DATA_DIR=/data CHRONOS_KAFKA_ADDR=0.0.0.0:9092 CHRONOS_HTTP_ADDR=0.0.0.0:8080

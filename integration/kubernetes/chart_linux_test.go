@@ -125,6 +125,14 @@ func TestBadValuesAreRefused(t *testing.T) {
 		{"a", balancer, "must contain {id}"},
 		{"a", "security.peerSecret=a-chronosdb-tls", "a CA and a Secret of their own"},
 		{"a", "serviceMonitor.enabled=true", "Prometheus needs a login"},
+		{"a", "backup.enabled=true", `backup.location is ""`},
+		{"a", "backup.enabled=true,backup.location=/backups2", "a directory below /backups"},
+		{"a", "backup.enabled=true,backup.location=/backups/a", "needs a volume"},
+		{"a", "backup.keep=3", "keep"},
+		{"a", "restore.location=s3://b/a", "restore.backup is required"},
+		{"a", "restore.backup=x", "the brokers would start empty"},
+		{"a", "restore.location=bucket,restore.backup=x", `restore.location is "bucket"`},
+		{"a", "restore.location=s3://b/a,restore.backup=x,backup.enabled=true,backup.location=s3://b/a/", "another prefix"},
 	} {
 		_, err := h.run("helm", "template", c.release, absolute(t, chart), "--set", "image=x", "--set", c.values)
 		if _, message, _ := strings.Cut(fmt.Sprint(err), "\nError:"); !strings.Contains(message, c.want) {

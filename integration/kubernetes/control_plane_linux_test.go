@@ -158,18 +158,21 @@ type pod struct {
 	Spec     struct {
 		NodeName        string
 		SecurityContext struct{ RunAsUser, RunAsGroup, FSGroup int }
-		Containers      [1]struct {
-			Args []string
-			Env  []struct {
-				Name, Value string
-				ValueFrom   struct{ FieldRef struct{ FieldPath string } }
-			}
-			Ports                         []containerPort
-			LivenessProbe, ReadinessProbe probe
-			VolumeMounts                  []struct{ Name, MountPath string }
-		}
-		Volumes []volume
+		InitContainers  []containerSpec
+		Containers      [1]containerSpec
+		Volumes         []volume
 	}
+}
+
+type containerSpec struct {
+	Args []string
+	Env  []struct {
+		Name, Value string
+		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+	}
+	Ports                         []containerPort
+	LivenessProbe, ReadinessProbe probe
+	VolumeMounts                  []struct{ Name, MountPath string }
 }
 
 type containerPort struct {
@@ -189,10 +192,13 @@ type volume struct {
 	Secret *struct {
 		SecretName  string
 		DefaultMode os.FileMode
+		Items       []secretItem
 	}
 	ConfigMap             *struct{ Name string }
 	PersistentVolumeClaim *struct{ ClaimName string }
 }
+
+type secretItem struct{ Key, Path string }
 
 type service struct {
 	Metadata metadata

@@ -33,6 +33,7 @@ type kubelet struct {
 	free     []int32           // the unused hosts of network, the last freed first
 	hosts    string            // the content of /etc/hosts
 	routes   map[string]string // maps the addresses that clients dial to those of pods
+	backups  string            // if set, the directory whose content a pod finds in the volume of the backups
 	starting func(*runningPod) // if not nil, is called with mu held before each container starts
 	passing  func(*runningPod) // if not nil, is called before a pod is reported as ready
 }
@@ -145,17 +146,38 @@ func (k *kubelet) takeHost(r *runningPod) {
 	k.free = slices.Delete(k.free, i, i+1)
 }
 
-func (k *kubelet) start(r *runningPod) (err error) {
+// initialize gives a pod its address and its root directory, and runs its init containers.
+func (k *kubelet) initialize(r *runningPod) error {
 	k.takeHost(r)
 	ids := r.Spec.SecurityContext
 	r.container = container{ // The next pod with this name gets the same root, and so the same volume.
 		root: filepath.Join(k.dir, r.Metadata.Name), namespace: k.network.Namespace(r.host),
 		user: ids.RunAsUser, group: ids.RunAsGroup,
 	}
-	r.expand()
-	if err := errors.Join(r.unpack(), k.mountAll(r), r.write("/etc/hosts", []byte(k.hosts), 0o644, 0)); err != nil {
+	err := errors.Join(r.unpack(), r.write("/etc/hosts", []byte(k.hosts), 0o644, 0))
+	for _, spec := range r.Spec.InitContainers {
+		if err == nil {
+			err = k.complete(r, spec)
+		}
+	}
+	return err
+}
+
+// complete runs a container that must exit with code 0.
+func (k *kubelet) complete(r *runningPod, spec containerSpec) error {
+	r.expand(spec)
+	if err := k.mountAll(r, spec); err != nil {
 		return err
 	}
+	_, err := r.exec(append([]string{"/chronos"}, r.args...)...)
+	return err
+}
+
+func (k *kubelet) start(r *runningPod) (err error) {
+	if err := errors.Join(k.initialize(r), k.mountAll(r, r.Spec.Containers[0])); err != nil {
+		return err
+	}
+	r.expand(r.Spec.Containers[0])
 	if k.starting != nil {
 		k.starting(r)
 	}
@@ -172,25 +194,26 @@ func (k *kubelet) start(r *runningPod) (err error) {
 	return nil
 }
 
-// expand resolves the pod's environment, and the references to it in the arguments.
-func (r *runningPod) expand() {
+// expand resolves a container's environment, and the references to it in the arguments.
+func (r *runningPod) expand(spec containerSpec) {
+	r.env, r.args = nil, nil
 	fields := map[string]string{"metadata.name": r.Metadata.Name, "spec.nodeName": r.Spec.NodeName}
 	for key, value := range r.Metadata.Labels {
 		fields["metadata.labels['"+key+"']"] = value
 	}
 	var references []string
-	for _, e := range r.Spec.Containers[0].Env {
+	for _, e := range spec.Env {
 		value := strings.NewReplacer(references...).Replace(e.Value) + fields[e.ValueFrom.FieldRef.FieldPath]
 		r.env, references = append(r.env, e.Name+"="+value), append(references, "$("+e.Name+")", value)
 	}
-	for _, arg := range r.Spec.Containers[0].Args {
+	for _, arg := range spec.Args {
 		r.args = append(r.args, strings.NewReplacer(references...).Replace(arg))
 	}
 }
 
-func (k *kubelet) mountAll(r *runningPod) (err error) {
+func (k *kubelet) mountAll(r *runningPod, spec containerSpec) (err error) {
 	group := r.Spec.SecurityContext.FSGroup
-	for _, mount := range r.Spec.Containers[0].VolumeMounts {
+	for _, mount := range spec.VolumeMounts {
 		var secret struct{ Data map[string][]byte }
 		var config struct{ Data map[string]string }
 		v := r.Spec.Volumes[slices.IndexFunc(r.Spec.Volumes, func(v volume) bool { return v.Name == mount.Name })]
@@ -201,9 +224,15 @@ func (k *kubelet) mountAll(r *runningPod) (err error) {
 			err = errors.Join(err, k.plane.call("GET", k.path("configmaps/"+v.ConfigMap.Name), "", &config))
 		case v.PersistentVolumeClaim != nil:
 			err = errors.Join(err, r.mountVolume(mount.MountPath, group))
+			if v.Name == "backups" && k.backups != "" {
+				_, failed := k.plane.run("cp", "-a", k.backups+"/.", r.path(mount.MountPath))
+				err = errors.Join(err, failed)
+			}
 		}
 		for name, data := range secret.Data {
-			err = errors.Join(err, r.write(mount.MountPath+"/"+name, data, v.Secret.DefaultMode, group))
+			if v.Secret.Items == nil || slices.Contains(v.Secret.Items, secretItem{name, name}) {
+				err = errors.Join(err, r.write(mount.MountPath+"/"+name, data, v.Secret.DefaultMode, group))
+			}
 		}
 		for name, text := range config.Data {
 			err = errors.Join(err, r.write(mount.MountPath+"/"+name, []byte(text), 0o644, group))

@@ -53,6 +53,7 @@ func checkSecureRelease(t *testing.T, p *controlPlane) {
 		r.loads = append(r.loads, startLoad(t, topic, r.secureClient(bootstrap, "billing", password)...))
 	}
 	r.awaitProgress()
+	r.checkSecureBackup()
 	r.checkBudget()
 	r.checkRollingUpdate()
 	r.checkScaleUp()
@@ -67,7 +68,8 @@ func checkSecureRelease(t *testing.T, p *controlPlane) {
 	}
 }
 
-// checkTrialRelease grows one broker without security into three, and then replaces all pods at once.
+// checkTrialRelease grows one broker without security into three, replaces all pods at once, and
+// restores its backup.
 func checkTrialRelease(t *testing.T, p *controlPlane) {
 	r := release{kubelet: startKubelet(t, p, "trial")}
 	p.addNamespace(t, r.namespace)
@@ -78,7 +80,7 @@ func checkTrialRelease(t *testing.T, p *controlPlane) {
 		kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return r.dial(ctx, addr, false) }))
 	l.awaitProgress()
 	first := r.pod(0)
-	must(t, r.upgrade("replicas=3"))
+	must(t, r.upgrade("replicas=3,backup.enabled=true,backup.location=/backups/production,backupStorage.claimName=a"))
 	r.awaitReplaced(first)
 	r.awaitReady(3)
 	r.chronos("cluster", "wait")
@@ -91,6 +93,7 @@ func checkTrialRelease(t *testing.T, p *controlPlane) {
 	r.awaitReady(3)
 	l.awaitProgress()
 	l.verify()
+	r.checkRestore()
 }
 
 // follow runs a block of the manual.

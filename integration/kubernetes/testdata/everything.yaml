@@ -23,3 +23,17 @@ podAnnotations: {example.com/note: "true"}
 podLabels: {team: "42"}
 clusterDomain: k8s.example
 serviceMonitor: {enabled: true, labels: {release: prometheus}, interval: 1m, userSecret: prometheus}
+backup:
+  enabled: true
+  location: s3://example-backups/second
+  schedule: "*/15 * * * *"
+  keepFor: 30d
+  flags: [--rate=100MiB]
+  user: "4"
+  passwordSecret: "5"
+restore: {location: s3://example-backups/first, backup: "6", flags: [--topic=orders]}
+backupStorage:
+  credentialsSecret: s3-keys
+  serviceAccountName: s3-role
+  env: [{name: AWS_REGION, value: eu-west-1}]
+  caSecret: "7"

@@ -74,3 +74,32 @@ serviceMonitor:
   interval: 15s
   # With security: a Secret with the username and password of a user that was created with --monitor.
   userSecret: ""
+
+# A CronJob that creates a backup, and then prunes the old ones.
+backup:
+  enabled: false
+  location: "" # s3://bucket/prefix, or a directory below /backups with backupStorage.claimName
+  schedule: "0 * * * *"
+  keepFor: 7d # the --keep-for of chronos backup prune
+  flags: [] # more flags of chronos backup create, such as [--rate=100MiB]
+  # With security: the job's user, and a Secret with its password. The default is NAME-backup.
+  user: backup
+  passwordSecret: ""
+  resources:
+    requests:
+      cpu: 250m
+      memory: 512Mi
+
+# Fills the empty volumes of a new release from a backup. Clear the location once the brokers are ready.
+restore:
+  location: "" # like backup.location
+  backup: "" # an ID from chronos backup list; required, so that all pods restore the same backup
+  flags: [] # more flags of chronos restore, such as [--topic=orders]
+
+# How the CronJob and a restore reach their locations.
+backupStorage:
+  credentialsSecret: "" # its keys become variables: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  serviceAccountName: "" # instead of the Secret: an existing account that has a role for the bucket
+  env: [] # such as AWS_REGION and AWS_ENDPOINT_URL
+  caSecret: "" # ca.crt, for an endpoint whose certificate is from a private CA
+  claimName: "" # an existing PersistentVolumeClaim, which is mounted at /backups

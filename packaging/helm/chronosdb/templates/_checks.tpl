@@ -66,8 +66,35 @@
   {{- fail "Prometheus needs a login: run chronos user create prometheus --monitor, put username and password into a Secret, and name it in serviceMonitor.userSecret" }}
 {{- end }}
 
-{{- /* A broker that has been removed exits, so a ready pod still holds replicas. */}}
+{{- $locations := dict }}
+{{- if .Values.backup.enabled }}
+  {{- $_ := set $locations "backup" .Values.backup.location }}
+{{- end }}
+{{- with .Values.restore }}
+  {{- if .location }}
+    {{- $_ := set $locations "restore" .location }}
+    {{- if not .backup }}
+      {{- fail "restore.backup is required, so that all pods restore the same backup: set it to an ID from chronos backup list" }}
+    {{- else if and $.Values.backup.enabled (eq (trimSuffix "/" .location) (trimSuffix "/" $.Values.backup.location)) }}
+      {{- fail "a restored cluster has a new cluster ID, and a location holds the backups of one cluster: set backup.location to another prefix or directory than restore.location" }}
+    {{- end }}
+  {{- else if and .backup $.Release.IsInstall }}
+    {{- fail "restore.backup has no effect, and the brokers would start empty: set restore.location, or remove the ID" }}
+  {{- end }}
+{{- end }}
+{{- range $key, $location := $locations }}
+  {{- if not (regexMatch "^(?i:s3)://[^/]|^/backups(/|$)" $location) }}
+    {{- fail (printf "%s.location is %q: set it to s3://BUCKET/PREFIX, or to a directory below /backups" $key $location) }}
+  {{- else if and (hasPrefix "/" $location) (not $.Values.backupStorage.claimName) }}
+    {{- fail (printf "%s.location is a directory, which needs a volume: name a PersistentVolumeClaim in backupStorage.claimName" $key) }}
+  {{- end }}
+{{- end }}
+
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and .Values.restore.location (ne $replicas (dig "spec" "replicas" $replicas $running | int)) }}
+  {{- fail "replicas cannot change while restore.location is set, because a new pod would restore another cluster: clear restore.location first" }}
+{{- end }}
+{{- /* A broker that has been removed exits, so a ready pod still holds replicas. */}}
 {{- range $id := untilStep $replicas (dig "spec" "replicas" 0 $running | int) 1 }}
   {{- range lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $id) | dig "status" "conditions" list }}
     {{- if and (eq .type "Ready") (eq .status "True") }}

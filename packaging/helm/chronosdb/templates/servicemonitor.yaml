@@ -18,6 +18,12 @@ spec:
         - action: replace
           targetLabel: job
           replacement: chronosdb/{{ .Release.Namespace }}/{{ .Release.Name }}
+        {{- if .Values.backup.enabled }}
+        # With this label, the alert rules also report a cluster that has never had a backup.
+        - action: replace
+          targetLabel: backups
+          replacement: required
+        {{- end }}
       {{- if .Values.security.enabled }}
       scheme: https
       tlsConfig:

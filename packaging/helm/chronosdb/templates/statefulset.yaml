@@ -5,8 +5,12 @@
 {{- $secrets := .Values.security.enabled | ternary (list "tls" "peer" "admin") list }}
 {{- $scheme := .Values.security.enabled | ternary "HTTPS" "HTTP" }}
 {{- /* The first three pods bootstrap the cluster and later pods join them, so scaling restarts no pod. */}}
+{{- /* A restore spreads the partitions over all pods, so they are all first members. */}}
+{{- $restore := .Values.restore }}
+{{- $storage := dict "root" . "location" $restore.location "readOnly" true }}
+{{- $nodeID := dict "fieldRef" (dict "fieldPath" "metadata.labels['apps.kubernetes.io/pod-index']") }}
 {{- $peers := list }}
-{{- range $id := until (int (min 3 .Values.replicas)) }}
+{{- range $id := until (int (empty $restore.location | ternary (min 3 .Values.replicas) .Values.replicas)) }}
   {{- $peers = append $peers (printf "%d@%s-%d.%s:9093" $id $name $id $domain) }}
 {{- end -}}
 apiVersion: apps/v1
@@ -61,6 +65,29 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "chronosdb.selector" . | nindent 14 }}
+      {{- /* Kubernetes would keep the account after the restore if the field were only removed. */}}
+      {{- with .Values.backupStorage.serviceAccountName }}
+      serviceAccountName: {{ empty $restore.location | ternary "default" . | quote }}
+      {{- end }}
+      {{- if $restore.location }}
+      initContainers:
+        - name: restore
+          args:
+            - restore
+            - {{ quote $restore.location }}
+            - {{ print "--backup=" $restore.backup | quote }}
+            - --data-dir=/data
+            - --node-id=$(NODE_ID)
+            - --peers={{ join "," $peers }}
+            - --skip-if-started
+            {{- range $restore.flags }}
+            - {{ quote . }}
+            {{- end }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- $env := list (dict "name" "NODE_ID" "valueFrom" $nodeID) }}
+          {{- $mounts := list (dict "name" "data" "mountPath" "/data") }}
+          {{- include "chronosdb.storageContainer" (dict "storage" $storage "env" $env "mounts" $mounts) | nindent 10 }}
+      {{- end }}
       containers:
         - name: chronosdb
           image: {{ .Values.image | quote }}
@@ -86,6 +113,9 @@ spec:
             - --admin-password-file=/secrets/admin/password
             {{- else }}
             - --peer-allow-plaintext
+            {{- if .Values.backup.enabled }}
+            - --http-allow-remote-writes # Without authorization, only localhost could take a backup.
+            {{- end }}
             {{- end }}
             {{- if $isExternal }}
             - --listeners=external=sasl_ssl://0.0.0.0:9094
@@ -99,7 +129,7 @@ spec:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: CHRONOS_NODE_ID
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+              valueFrom: {{ toJson $nodeID }}
             {{- with get (dict "zone" "metadata.labels['topology.kubernetes.io/zone']" "node" "spec.nodeName") .Values.rack }}
             - name: CHRONOS_RACK
               valueFrom: {fieldRef: {fieldPath: {{ quote . }}}}
@@ -148,6 +178,9 @@ spec:
           secret:
             secretName: {{ include "chronosdb.secret" (list $ .) | quote }}
             defaultMode: 288 # 0440
+        {{- end }}
+        {{- if $restore.location }}
+        {{- include "chronosdb.storageVolumes" $storage | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
