@@ -21,6 +21,19 @@ contents:
   - src: packaging/chronosdb.service
     dst: /usr/lib/systemd/system/chronosdb.service
     file_info: {mode: 0644}
+  - src: packaging/chronosdb-backup.service
+    dst: /usr/lib/systemd/system/chronosdb-backup.service
+    file_info: {mode: 0644}
+  - src: packaging/chronosdb-backup.timer
+    dst: /usr/lib/systemd/system/chronosdb-backup.timer
+    file_info: {mode: 0644}
+  - src: packaging/chronosdb-standby.service
+    dst: /usr/lib/systemd/system/chronosdb-standby.service
+    file_info: {mode: 0644}
+  - src: packaging/backup.env
+    dst: /etc/chronosdb/backup.env
+    type: config|noreplace
+    file_info: {mode: 0600}
   - src: packaging/chronosdb.yaml
     dst: /etc/chronosdb/chronosdb.yaml
     type: config|noreplace
@@ -38,5 +51,6 @@ scripts:
 overrides:
   deb:
     depends: [passwd]
+    recommends: [ca-certificates] # for backups to S3
   rpm:
     depends: [shadow-utils]

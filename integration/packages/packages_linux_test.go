@@ -27,6 +27,7 @@ const (
 const (
 	dataDir    = "/var/lib/chronosdb"
 	configFile = "/etc/chronosdb/chronosdb.yaml"
+	backupFile = "/etc/chronosdb/backup.env"
 	manualDir  = "/usr/share/doc/chronosdb"
 	newer      = "99.0.0"
 )
@@ -123,7 +124,7 @@ func newSystem(t *testing.T) *system {
 	s.write("/usr/bin/systemctl", string(double))
 	s.command("rm", "-rf", "/etc/dpkg/dpkg.cfg.d") // Container images tell dpkg to omit manuals.
 	s.command("mkdir", "-p", "/run/systemd/system")
-	t.Cleanup(func() { s.command("systemctl", "stop", "chronosdb") })
+	t.Cleanup(func() { s.command("systemctl", "stop", "chronosdb", "chronosdb-standby") })
 	return s
 }
 
@@ -243,19 +244,24 @@ func TestPackages(t *testing.T) {
 			s.command("systemctl", "enable", "--now", "chronosdb")
 			s.chronos("echo remind | chronos produce reminders --in " + dueIn)
 
+			s.backUp()
+
 			before := s.shell("cat /run/chronosdb.pid")
 			install(second)
 			if s.shell("cat /run/chronosdb.pid") == before {
 				t.Error("the upgrade has not restarted the server")
 			}
-			if !strings.Contains(s.shell("cat "+configFile), s.addr) {
+			if !strings.Contains(s.shell("cat "+configFile), s.addr) || !strings.Contains(s.shell("cat "+backupFile), s.addr) {
 				t.Error("the upgrade has replaced the configuration")
 			}
 			if got := s.consume(); got != "remind" {
 				t.Errorf("read %q after the upgrade, want the scheduled record", got)
 			}
 
+			s.checkStandby()
+
 			s.checkRemoved(remove(m.remove))
+			s.shell("! systemctl is-active chronosdb-standby && ! systemctl is-enabled chronosdb-backup.timer")
 			if m.purge != nil {
 				s.checkRemoved(remove(m.purge))
 			}
@@ -289,9 +295,10 @@ func (s *system) checkInstalled(out string) {
 	const want = `755 root root /usr/bin/chronos
 644 root root /usr/lib/systemd/system/chronosdb.service
 644 root root /etc/chronosdb/chronosdb.yaml
+600 root root /etc/chronosdb/backup.env
 750 chronosdb chronosdb /var/lib/chronosdb`
 	got := s.shell("stat -c '%a %U %G %n' /usr/bin/chronos /usr/lib/systemd/system/chronosdb.service " +
-		configFile + " " + dataDir)
+		configFile + " " + backupFile + " " + dataDir)
 	if got != want {
 		s.t.Errorf("installed are\n%s\nwant\n%s", got, want)
 	}
@@ -299,6 +306,7 @@ func (s *system) checkInstalled(out string) {
 		s.t.Errorf("the installation does not say how to start the server:\n%s", out)
 	}
 	s.shell("! systemctl is-active chronosdb && ! systemctl is-enabled chronosdb")
+	s.shell("! systemctl is-enabled chronosdb-backup.timer && ! systemctl is-enabled chronosdb-standby")
 	if login := s.shell("getent passwd chronosdb"); !strings.HasSuffix(login, "/nologin") {
 		s.t.Errorf("the service user has a login shell: %s", login)
 	}
