@@ -57,7 +57,7 @@ func TestShorthandsAreConsistent(t *testing.T) {
 func TestCommandsHaveTheCommonFlags(t *testing.T) {
 	destructive := []string{
 		"cancel", "move", "now", "reset", "redrive", "delete", "abort", "recover", "upgrade",
-		"drain", "balance", "replicas",
+		"drain", "balance", "replicas", "prune",
 	}
 	eachCommand(newRoot(), func(cmd *cobra.Command) {
 		var want []string

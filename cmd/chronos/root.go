@@ -46,7 +46,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),
 		queue.New(c), commands.NewTxn(c), commands.NewClock(c), cluster.New(c), doctor.New(c),
-		backup.New(c), logtool.New(), profile.New(), bench.New(c), newVersion())
+		backup.New(c), backup.NewRestore(c), logtool.New(), profile.New(), bench.New(c), newVersion())
 	root.AddCommand(security.Commands(c)...)
 	root.InitDefaultCompletionCmd("serve")
 	return root

@@ -1,0 +1,218 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/restore"
+)
+
+const intervalDefault = 30 * time.Second
+
+const restoreHelp = `Write a data directory from a backup. This needs no running server.
+
+The directory must be empty, or come from an earlier restore on which no server has run. If the
+command is interrupted, run it again to resume. Then start chronos serve on the directory. The
+server delivers no scheduled records until you run chronos restore finish.
+
+Without --peers, the directory is for a single node. For a cluster of any size, run the command once
+for each broker, with its --node-id and the same --backup, --peers, --topic and --name.
+
+With --follow, the command keeps the directory at the newest backup, for a standby site.
+
+` + locationHelp
+
+// restoration holds the command line of chronos restore.
+type restoration struct {
+	command
+	o             restore.Options
+	nodeID        int64
+	cluster       config.Cluster
+	topics        []string
+	follows       bool
+	interval      time.Duration
+	skipIfStarted bool
+}
+
+// NewRestore returns the chronos restore command.
+func NewRestore(c clock.Clock) *cobra.Command {
+	r := &restoration{
+		command: command{Command: remote.New(c), clock: c}, o: restore.Options{FS: vfs.OS(), Clock: c},
+		nodeID: config.Default().NodeID, interval: intervalDefault,
+	}
+	cmd := &cobra.Command{
+		Use:   "restore LOCATION --data-dir DIR",
+		Short: "Write a data directory from a backup, or keep a standby directory up to date",
+		Long:  restoreHelp,
+		Example: "  chronos restore /mnt/backups/chronos --data-dir /var/lib/chronosdb\n" +
+			"  chronos restore s3://backups/chronos --data-dir ./rescue --topic orders\n" +
+			"  chronos restore s3://backups/chronos --data-dir /var/lib/chronosdb --follow \\\n" +
+			"    --node-id 2 --peers 1@kafka1:9093,2@kafka2:9093,3@kafka3:9093",
+		Args: r.check,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return explainSignal(cmd.Context(), r.run(cmd, args[0]),
+				"run the same command again to resume")
+		},
+	}
+	r.register(cmd.Flags())
+	cmd.SetFlagErrorFunc(restoreFlagError)
+	cmd.AddCommand(newFinish(&r.Command))
+	return r.NewCommand(cmd)
+}
+
+func (r *restoration) register(flags *pflag.FlagSet) {
+	flags.Var(flagvalue.Directory(&r.o.DataDir), "data-dir",
+		"the directory to write; created if missing (required)")
+	flags.Var(backupID(&r.o.BackupID), "backup", "the backup to restore (default: the newest)")
+	flags.StringArrayVarP(&r.topics, "topic", "t", nil,
+		"restore only this `topic`; may be repeated (default: all topics)")
+	flags.Var(flagvalue.Integer(&r.nodeID, 0, math.MaxInt32), "node-id",
+		"ID of the server that will use the directory")
+	flags.Var(flagvalue.Optional(flagvalue.Text(&r.cluster.Peers, "brokers")), "peers",
+		"all brokers of the new cluster, as 1@host:9093,2@host:9093,3@host:9093")
+	flags.Var(flagvalue.Text(&r.o.Name, "name"), "name",
+		"a name that tells apart two clusters with the same backup and --peers")
+	flags.BoolVar(&r.follows, "follow", false, "keep running, and restore each new backup")
+	flags.Var(flagvalue.Duration(&r.interval, 100*time.Millisecond, 24*time.Hour), "interval",
+		"with --follow, how often to look for a new backup")
+	flags.BoolVar(&r.skipIfStarted, "skip-if-started", false,
+		"succeed without a change if a server has already run on the directory")
+	r.s3.register(flags)
+}
+
+// restoreFlagError is the flag error function of chronos restore and chronos restore finish. Unlike
+// usage.CommandFlagError, it does not take the LOCATION for an unknown subcommand.
+func restoreFlagError(cmd *cobra.Command, err error) error {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	switch words := cmd.Flags().Args(); {
+	case ok && cmd.Name() == "finish" && unknown.GetSpecifiedName() == "data-dir":
+		return usage.Errorf("chronos restore finish takes no --data-dir, because it talks to the " +
+			"running server; to restore from a directory that is called finish, write ./finish")
+	case ok && cmd.HasSubCommands() && len(words) > 0 && isNearFinish(words[0]):
+		return usage.HelpOrNearest(cmd, words)
+	default:
+		return usage.FlagError(cmd.Flags(), err)
+	}
+}
+
+func isNearFinish(word string) bool {
+	return !strings.Contains(word, "/") && usage.Nearest(word, []string{"finish"}) != ""
+}
+
+// check validates the command line, and completes r.o.
+func (r *restoration) check(cmd *cobra.Command, args []string) (err error) {
+	switch has := cmd.Flags().Changed; {
+	case len(args) == 0:
+		return usage.Errorf("chronos restore requires a LOCATION, as in chronos restore /mnt/backups " +
+			"--data-dir DIR; see --help")
+	case !has("data-dir") && isNearFinish(args[0]):
+		return usage.HelpOrNearest(cmd, args)
+	case len(args) > 1 && args[1] == "finish":
+		return usage.Errorf("chronos restore finish takes no LOCATION; it talks to the running server")
+	case len(args) > 1:
+		return usage.Errorf("chronos restore takes one LOCATION; name the target with --data-dir DIR, " +
+			"and a backup with --backup ID")
+	case !has("data-dir"):
+		return usage.Errorf("--data-dir is required; name an empty directory for the restored server")
+	case r.follows && r.o.BackupID != "":
+		return usage.Errorf("--follow always restores the newest backup; leave out --backup or --follow")
+	case has("interval") && !r.follows:
+		return usage.Errorf("--interval applies only to --follow")
+	}
+	for _, list := range r.topics {
+		for topic := range strings.SplitSeq(list, ",") {
+			if topic = strings.TrimSpace(topic); topic == "" {
+				return usage.Errorf("--topic is empty; name a topic, or leave the flag out for all topics")
+			}
+			r.o.Topics = append(r.o.Topics, topic)
+		}
+	}
+	r.o.NodeID = int32(r.nodeID)
+	switch r.o.Peers, err = r.cluster.PeerList(); {
+	case err != nil:
+		return err
+	case len(r.o.Peers) > 0 && !cmd.Flags().Changed("node-id"):
+		return usage.Errorf("--peers requires --node-id, which says for which broker the directory is")
+	case len(r.o.Peers) > 0 && r.o.Peers[r.o.NodeID] == "":
+		return usage.Errorf("--peers does not list --node-id %d; correct one of them", r.nodeID)
+	}
+	return checkApart(args[0], r.o.DataDir)
+}
+
+func (r *restoration) run(cmd *cobra.Command, location string) error {
+	// The location may no longer exist by the time that a restored server restarts.
+	err := restore.CheckTarget(r.o.FS, r.o.DataDir)
+	if errors.Is(err, restore.ErrStarted) && r.skipIfStarted {
+		return r.printStarted(cmd)
+	} else if err != nil {
+		return err
+	}
+	s, err := openStore(cmd.Context(), r.clock, location, r.s3)
+	if err != nil {
+		return err
+	}
+	m := newMeter(cmd, r.clock, "restored")
+	defer m.end()
+	if r.o.OnProgress = m.show; r.follows {
+		err = r.follow(cmd, s, m)
+	} else {
+		err = r.once(cmd, s, m)
+	}
+	if errors.Is(err, restore.ErrInvalid) {
+		return usage.Errorf("%v", err)
+	}
+	return err
+}
+
+func (r *restoration) once(cmd *cobra.Command, s store.Store, m *meter) error {
+	began := r.clock.Elapsed()
+	result, err := restore.Run(cmd.Context(), s, r.o)
+	m.end()
+	if err != nil {
+		return err
+	}
+	return r.printRestored(r.Printer(cmd), result, r.clock.Elapsed()-began)
+}
+
+// follow runs until a signal, which is its normal end, or until a server starts on the directory.
+func (r *restoration) follow(cmd *cobra.Command, s store.Store, m *meter) error {
+	ctx, stop := context.WithCancelCause(cmd.Context())
+	defer stop(nil)
+	fmt.Fprintf(cmd.ErrOrStderr(), "following %s every %s; to take over, stop this command, run %s, "+
+		"and then chronos restore finish\n", s, flagvalue.ShortDuration(r.interval), serveCommand(r.o))
+	err := restore.Follow(ctx, s, r.o, r.interval, func(result *restore.Result, err error) {
+		m.end()
+		if p := r.Printer(cmd); err != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s cannot update %s, and will try again: %s\n",
+				output.Timestamp(p.Now), r.o.DataDir, lineOf(err))
+		} else if err := r.printUpdate(p, result); err != nil {
+			stop(err)
+		}
+	})
+	switch m.end(); {
+	case errors.Is(err, restore.ErrStarted):
+		return r.printStarted(cmd)
+	case cmd.Context().Err() != nil:
+		fmt.Fprintln(cmd.ErrOrStderr(), "stopped; run the same command again to resume")
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	default:
+		return err
+	}
+}
