@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/cut"
 )
 
 const rateDefault = 50 << 20
@@ -61,7 +63,10 @@ func (c *command) create(cmd *cobra.Command, s store.Store, o backup.CreateOptio
 	o.OnProgress, o.Lock = m.show, thisProcess()
 	r, err := backup.Create(cmd.Context(), &source{client: c.Client(), onWait: m.wait}, s, o)
 	m.end()
-	if err != nil {
+	if errors.Is(err, cut.ErrUnavailable) {
+		return fmt.Errorf("%w; check the server with chronos doctor, and run the same command again to "+
+			"resume", err)
+	} else if err != nil {
 		return err
 	}
 	warn(cmd, r.Warnings)

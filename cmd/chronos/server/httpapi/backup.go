@@ -122,7 +122,10 @@ func onCut(handle func(*call, cut.ID) (any, error)) func(*call) (any, error) {
 
 func takeCut(c *call) (any, error) {
 	taken, err := c.backups.Take(c.ctx)
-	if err != nil {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, problemf(kindTimedOut, "the brokers have not agreed on a cut within %s; the cluster "+
+			"may lack a quorum", requestTimeout)
+	} else if err != nil {
 		return nil, cutProblem(err)
 	}
 	c.audit("cut taken for a backup", zap.String("cut", string(taken.ID)),
