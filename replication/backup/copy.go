@@ -219,7 +219,15 @@ func (p *copier) read(ctx context.Context, j *job, dst []byte, r cut.ReadRequest
 // takeBuffer waits for an empty buffer. A reader holds at most one, so the others are free or
 // belong to uploads, which return them.
 func (p *copier) takeBuffer(j *job) []byte {
-	buf := <-p.buffers
+	var buf []byte
+	// A new buffer is the last choice, because its page faults cost as much as the copy.
+	select {
+	case buf = <-p.buffers:
+	default:
+		if p.bufferCount.Add(1) > int64(cap(p.buffers)) {
+			buf = <-p.buffers
+		}
+	}
 	if size := int(min(int64(p.o.ChunkBytes), max(0, j.source().Bytes))); cap(buf) < size {
 		return make([]byte, 0, min(p.o.ChunkBytes, 2*size))
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -71,9 +72,12 @@ type creation struct {
 	o         CreateOptions
 	pacer     *pacer
 	meter     meter
-	buffers   chan []byte
 	readBytes int
 	ledger    ledger
+	// buffers has the free buffers. Its capacity limits how many are allocated, which bufferCount
+	// counts until it passes that limit.
+	buffers     chan []byte
+	bufferCount atomic.Int64
 
 	// Only the caller's goroutine changes these fields.
 	marker    marker
@@ -146,9 +150,6 @@ func newCreation(src cut.Source, s store.Store, o CreateOptions) *creation {
 	c := &creation{
 		src: src, s: s, o: o, meter: newMeter(o.OnProgress), buffers: make(chan []byte, 2*o.Workers),
 		pacer: &pacer{clock: o.Clock, wait: o.Wait, isInline: o.Workers == 1 && o.Wait != nil},
-	}
-	for range cap(c.buffers) {
-		c.buffers <- nil
 	}
 	c.mu.rate = rateLimit{bytesPerSecond: o.Rate, paidUntil: o.Clock.Elapsed()}
 	c.mu.stalls = map[logKey]time.Duration{}
