@@ -114,6 +114,8 @@ func TestHelpVersionCompletion(t *testing.T) {
 		{"completion bash", "bash completion"},
 		{"completion fish", "fish completion"},
 		{"__complete serve --fs", "--fsync-mode"},
+		{"__complete backup p", "prune"},
+		{"__complete restore /mn", ":0\n"}, // The shell completes the path.
 	} {
 		code, stdout, stderr := run(t, command(t, strings.Fields(test.args)...))
 		if code != 0 || !strings.Contains(stdout, test.want) {

@@ -64,6 +64,8 @@ func NewRestore(c clock.Clock) *cobra.Command {
 			"  chronos restore s3://backups/chronos --data-dir /var/lib/chronosdb --follow \\\n" +
 			"    --node-id 2 --peers 1@kafka1:9093,2@kafka2:9093,3@kafka3:9093",
 		Args: r.check,
+		// Without this, a command that has subcommands does not complete paths.
+		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return explainSignal(cmd.Context(), r.run(cmd, args[0]),
 				"run the same command again to resume")
@@ -193,8 +195,8 @@ func (r *restoration) once(cmd *cobra.Command, s store.Store, m *meter) error {
 func (r *restoration) follow(cmd *cobra.Command, s store.Store, m *meter) error {
 	ctx, stop := context.WithCancelCause(cmd.Context())
 	defer stop(nil)
-	fmt.Fprintf(cmd.ErrOrStderr(), "following %s every %s; to take over, stop this command, run %s, "+
-		"and then chronos restore finish\n", s, flagvalue.ShortDuration(r.interval), serveCommand(r.o))
+	fmt.Fprintf(cmd.ErrOrStderr(), "following %s every %s; %s\n", s,
+		flagvalue.ShortDuration(r.interval), takeoverAdvice(r.o))
 	err := restore.Follow(ctx, s, r.o, r.interval, func(result *restore.Result, err error) {
 		m.end()
 		if p := r.Printer(cmd); err != nil {

@@ -90,6 +90,16 @@ func nextSteps(o restore.Options, backupID string) (steps []string) {
 		"Review the overdue records, and resume deliveries:"+indent+"chronos restore finish")
 }
 
+// takeoverAdvice says how to put a standby directory into service.
+func takeoverAdvice(o restore.Options) string {
+	stop := "stop this command"
+	if len(o.Peers) > 1 {
+		stop += " on all brokers, restore each once more with the same --backup"
+	}
+	return fmt.Sprintf("to take over, %s, run %s, and then chronos restore finish", stop,
+		serveCommand(o))
+}
+
 // serveCommand returns the command line that starts a server on a restored directory.
 func serveCommand(o restore.Options) string {
 	line := "chronos serve --data-dir " + shellWord(o.DataDir)
