@@ -38,6 +38,7 @@ systemctl() {
 sudo() {
 	case $1 in
 	apt) systemctl stop && systemctl start ;; # An upgrade restarts the service. Package packages runs the real apt.
+	chown) ;; # All commands run as one user.
 	systemctl | chronos | mkdir | cp | mv) "$@" ;;
 	*) echo "the test does not run: sudo $1"; return 1 ;;
 	esac
