@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -119,16 +120,23 @@ func (r *runner) build(ctx context.Context, faults []mutant.Name) error {
 			dirs[h.dir] = true
 		}
 	}
-	for dir := range dirs {
-		err := goCommand(ctx, "test", "-tags", "mutants", "-c", "-o", r.testBinary(dir), "./"+dir)
-		if err != nil {
-			return err
-		}
-	}
 	if len(dirs) == 0 {
 		return nil
 	}
-	return goCommand(ctx, "build", "-tags", "mutants", "-o", r.server(), "./cmd/chronos")
+	// Debug information accounts for much of the link time.
+	flags := []string{"-tags", "mutants", "-ldflags=-w", "-o"}
+	// The server comes first, so that the concurrent builds find its packages in the cache.
+	if err := goCommand(ctx, "build", append(flags, r.server(), "./cmd/chronos")); err != nil {
+		return err
+	}
+	var group errgroup.Group
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for dir := range dirs {
+		args := slices.Concat([]string{"-c"}, flags, []string{r.testBinary(dir), "./" + dir})
+		// group.Wait below waits for this goroutine.
+		group.Go(func() error { return goCommand(ctx, "test", args) })
+	}
+	return group.Wait()
 }
 
 func (r *runner) testBinary(dir string) string {
@@ -218,7 +226,7 @@ func (r *runner) test(ctx context.Context, h detector) (verdict, []byte) {
 		names[i] = "^" + name + "$"
 	}
 	cmd := exec.CommandContext(ctx, r.testBinary(h.dir), "-test.v", "-test.count=1",
-		"-test.run", strings.Join(names, "/"), "-test.timeout", testMax.String())
+		"-test.failfast", "-test.run", strings.Join(names, "/"), "-test.timeout", testMax.String())
 	cmd.Dir = h.dir
 	cmd.Env = append(os.Environ(), "CHRONOS_MUTANT="+string(h.fault), "CHRONOS_BIN="+r.server())
 	out, _ := cmd.CombinedOutput() // The verdict is parsed from the output.
@@ -246,7 +254,8 @@ func verdictOf(out, test string) verdict {
 	return unclear
 }
 
-func goCommand(ctx context.Context, args ...string) error {
+func goCommand(ctx context.Context, verb string, args []string) error {
+	args = append([]string{verb}, args...)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	if err := cmd.Run(); err != nil {
