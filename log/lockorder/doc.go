@@ -22,6 +22,6 @@
 //   - Waiting for a channel or another goroutine while holding a lock is not detected.
 //
 // The race detector and the build tags invariants and locks select a checking build. The tag locks
-// (make locks) enables nothing else. The tag invariants also enables Pebble's checks, which abort
+// (make test) enables nothing else. The tag invariants also enables Pebble's checks, which abort
 // every test that abandons an index to simulate a crash.
 package lockorder
