@@ -68,7 +68,9 @@ func buildClients(t *testing.T) string {
 	dir := t.TempDir()
 	var builds errgroup.Group
 	// Both builds end by themselves; Wait below waits for them.
-	builds.Go(func() error { return runIn(t, "../clients", "go", "test", "-c", "-o", dir+"/clients.test") })
+	builds.Go(func() error {
+		return runIn(t, "../clients", "go", "test", "-c", "-ldflags=-w", "-o", dir+"/clients.test")
+	})
 	builds.Go(func() error { return runIn(t, "../java", "mvn", "-q", "-B", "-Doutput="+dir, "process-classes") })
 	_, err := harness.Binary()
 	if err = errors.Join(err, builds.Wait()); err != nil {

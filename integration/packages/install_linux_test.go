@@ -10,6 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
+// quickCompiler lets the compiler trade memory for CPU time.
+const quickCompiler = "GOGC=400"
+
 // TestGoInstall installs the server by its module path from a private clone, as the manual
 // describes, and runs the README's first example. Go accepts the module only if it has no replace
 // directives and all its file names are portable.
@@ -37,7 +40,7 @@ func TestGoInstall(t *testing.T) {
 		// Use a temporary module cache, and take the dependencies from the user's cache.
 		"GOMODCACHE="+t.TempDir(), "GOSUMDB=off",
 		"GOPROXY=file://"+filepath.Join(strings.TrimSpace(string(cache)), "cache", "download"),
-		"GOFLAGS="+buildFlags+" -modcacherw", "CGO_ENABLED=0", "GOBIN="+bin)
+		"GOFLAGS="+buildFlags+" -modcacherw", quickCompiler, "CGO_ENABLED=0", "GOBIN="+bin)
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
