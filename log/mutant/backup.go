@@ -10,6 +10,8 @@ const (
 	CutUnconfirmed Name = "cut-unconfirmed"
 	// CutByOldMetadata leaves out the partitions that were created just before the cut.
 	CutByOldMetadata Name = "cut-by-old-metadata"
+	// CutDropsDeletedTopic leaves out a topic that was deleted just after the cut.
+	CutDropsDeletedTopic Name = "cut-drops-deleted-topic"
 	// CutReadsLiveLog reads the current segments instead of those of the cut.
 	CutReadsLiveLog Name = "cut-reads-live-log"
 	// CutTrustsOffsets continues an earlier backup without comparing its last batch.
@@ -18,5 +20,5 @@ const (
 
 var ofCuts = []Name{
 	CutHoldsNothing, CutOutlivesHold, CutUnconfirmed, CutByOldMetadata, CutReadsLiveLog,
-	CutTrustsOffsets,
+	CutTrustsOffsets, CutDropsDeletedTopic,
 }

@@ -69,26 +69,59 @@ func (s *Service) take(ctx context.Context, c *cut.Cut) error {
 	if s.o.Broker == nil {
 		collect = s.collectOnNode
 	}
+	if err := s.sync(ctx); err != nil {
+		return err
+	}
+	atHold := s.o.Image()
 	parts, err := collect(ctx, c.ID)
 	if err != nil {
 		return err
 	}
 	// The metadata must be at least as new as the cut. It then has every partition that a transaction
 	// in the cut has written to, and every producer ID in the logs.
-	if s.o.Broker != nil {
-		if err := s.o.Broker.Sync(ctx); err != nil {
-			return err
-		}
+	if err := s.sync(ctx); err != nil {
+		return err
 	}
 	image := s.o.Image()
 	if mutant.On(mutant.CutByOldMetadata) {
-		image = before
+		image, atHold = before, before
+	}
+	if err := checkNoneDeleted(atHold, image, parts); err != nil {
+		return err
 	}
 	if err := assemble(c, image, parts); err != nil {
 		return err
 	}
 	c.Metadata, err = image.Encode()
 	return err
+}
+
+// sync fetches the newest metadata.
+func (s *Service) sync(ctx context.Context) error {
+	if s.o.Broker == nil {
+		return nil
+	}
+	return s.o.Broker.Sync(ctx)
+}
+
+// checkNoneDeleted fails if a topic was deleted during a cut. A client may have copied its records
+// elsewhere after the holds, and the backup would then have neither the topic nor the copies.
+func checkNoneDeleted(atHold, image *metadata.Image, parts []resumeResponse) error {
+	names := map[metadata.TopicID]string{}
+	for t := range atHold.EachTopic() {
+		names[t.ID] = t.Name
+	}
+	for _, part := range parts {
+		for _, p := range part.Partitions {
+			names[p.TopicID] = p.Topic
+		}
+	}
+	for id, name := range names {
+		if image.TopicByID(id) == nil && !mutant.On(mutant.CutDropsDeletedTopic) {
+			return fmt.Errorf("%w: topic %s was deleted during the cut", cut.ErrUnavailable, name)
+		}
+	}
+	return nil
 }
 
 func (s *Service) collectOnNode(ctx context.Context, id cut.ID) ([]resumeResponse, error) {
@@ -105,9 +138,6 @@ func (s *Service) collectOnNode(ctx context.Context, id cut.ID) ([]resumeRespons
 func (s *Service) collectInCluster(ctx context.Context, id cut.ID) ([]resumeResponse, error) {
 	b := s.o.Broker
 	// Producers should not be paused for a cut that cannot succeed.
-	if err := b.Sync(ctx); err != nil {
-		return nil, err
-	}
 	nodes, err := leaders(s.o.Image(), b.View())
 	if err != nil {
 		return nil, err
