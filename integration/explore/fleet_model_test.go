@@ -43,7 +43,7 @@ func (l *message) String() string {
 		l.id, l.due.Format("04:05.0"))
 }
 
-func (l *message) batch(now time.Time, producer batch.ProducerID) batch.Batch {
+func (l *message) record(now time.Time) batch.RecordFields {
 	r := batch.RecordFields{TimestampMs: clock.ToMs(now), Value: []byte(l.value)}
 	add := func(key, value string) {
 		if value != "" {
@@ -56,6 +56,11 @@ func (l *message) batch(now time.Time, producer batch.ProducerID) batch.Batch {
 	add(batch.HeaderScheduleID, l.scheduleID)
 	add(batch.HeaderScheduleCancel, l.cancels)
 	add(batch.HeaderMessageID, l.id)
+	return r
+}
+
+func (l *message) batch(now time.Time, producer batch.ProducerID) batch.Batch {
+	r := l.record(now)
 	options := batch.BuilderOptions{BaseTimestamp: r.TimestampMs, ProducerID: producer}
 	if producer == batch.NoProducerID {
 		options = options.NoProducer()

@@ -39,6 +39,8 @@ type fleet struct {
 	// frames.
 	drops   func(f *frame) bool
 	isLossy bool
+	// delays, if set, reports whether it has taken a frame that it will put back into the network later.
+	delays func(f frame) bool
 	// idleTrips is how often the brokers step again in a round when the network has become idle. An RPC that another
 	// RPC makes arrives last, and its read index needs one more step.
 	idleTrips int
@@ -91,6 +93,8 @@ type frame struct {
 type task struct {
 	on     *machine // nil: a client
 	isDone bool
+	// isStalled keeps the task from running, like a goroutine that the scheduler neglects.
+	isStalled bool
 	*coroutine
 }
 
@@ -427,7 +431,7 @@ func (f *fleet) exchange(trips int) bool {
 
 func (f *fleet) resumeAll() {
 	for _, t := range slices.Clone(f.tasks) {
-		if !t.isDone {
+		if !t.isDone && !t.isStalled {
 			f.resume(t)
 		}
 	}
@@ -474,6 +478,9 @@ func (f *fleet) deliverFrames() (any bool) {
 	sent := f.network
 	f.network = nil
 	for _, one := range sent {
+		if f.delays != nil && f.delays(one) {
+			continue
+		}
 		if f.isLossy && f.oneIn(20) {
 			f.network = append(f.network, one) // duplicated or delayed
 			if f.oneIn(2) {

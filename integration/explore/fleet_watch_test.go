@@ -50,6 +50,8 @@ type partitionOf struct {
 	index int32
 }
 
+func (at partitionOf) String() string { return fmt.Sprintf("%x-%d", at.topic[:3], at.index) }
+
 // probe tries to write to one partition throughout an incident.
 type probe struct {
 	nextAt, ackedAt time.Time

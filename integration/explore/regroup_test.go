@@ -166,7 +166,7 @@ func (o *regrouper) transact(first, second int32, between func()) *task {
 			o.events++
 			l.sent = o.events
 			o.logf("sends %s in a transaction", l)
-			o.insist(l.index, func(p *partition.Partition) (*progress.Ack, error) {
+			o.insist(partitionOf{o.main, l.index}, func(p *partition.Partition) (*progress.Ack, error) {
 				ctx, cancel := context.WithCancel(o.ctx())
 				cancel()
 				return p.Append(ctx, slices.Clone(raw), partition.AppendOptions{Transactional: true})
@@ -176,7 +176,7 @@ func (o *regrouper) transact(first, second int32, between func()) *task {
 			between()
 		}
 		for _, index := range []int32{second, first} {
-			o.insist(index, func(p *partition.Partition) (*progress.Ack, error) {
+			o.insist(partitionOf{o.main, index}, func(p *partition.Partition) (*progress.Ack, error) {
 				return p.EndTransaction(producers.TxnMarker{ProducerID: producer, Commit: true})
 			})
 			between()
@@ -200,31 +200,38 @@ func (l *message) transactional(now time.Time, producer batch.ProducerID, sequen
 	return raw
 }
 
-// insist repeats a write to a partition of the main topic until it is acknowledged.
-func (o *regrouper) insist(index int32, write func(p *partition.Partition) (*progress.Ack, error)) {
+// insist repeats a write until it is acknowledged. It gives up only if the topic is being deleted.
+func (o *scenario) insist(
+	at partitionOf, write func(p *partition.Partition) (*progress.Ack, error),
+) (_ progress.AppendResult, isAcked bool) {
 	for attempt := 1; ; attempt++ {
 		var ack *progress.Ack
 		var err error
-		survived := o.call(o.leaderOf(o.main, index), func(r *replication.Manager) {
+		m := o.leaderOf(at.topic, at.index)
+		survived := o.call(m, func(r *replication.Manager) {
 			var p *partition.Partition
-			if p, err = r.Partition(o.main, index); err == nil {
+			if p, err = r.Partition(at.topic, at.index); err == nil {
 				ack, err = write(p)
 			}
 			for i := 0; err == nil && !isDone(ack) && i < 40; i++ {
-				err = r.CommitOnce()
+				err = o.await(m)
 			}
 		})
 		if survived && err == nil && isDone(ack) {
-			if _, err = ack.Result(); err == nil {
-				return
+			var result progress.AppendResult
+			if result, err = ack.Result(); err == nil {
+				return result, true
 			}
 		}
 		isKind := func(kind error) bool { return errors.Is(err, kind) }
 		if survived && err != nil && !isKind(partition.ErrReleasing) && !slices.ContainsFunc(retriable, isKind) {
-			o.fail("a write of a transaction to main-%d is refused: %w", index, err)
+			o.fail("a write to %s is refused: %w", at, err)
+		}
+		if _, isDeleting := o.deleted[at.topic]; isDeleting {
+			return progress.AppendResult{}, false
 		}
 		if attempt%20 == 0 {
-			o.logf("a write of a transaction to main-%d still fails: %v", index, err)
+			o.logf("a write to %s still fails: %v", at, err)
 		}
 		for range 1 + o.rng.IntN(10) {
 			_ = o.await(nil)
