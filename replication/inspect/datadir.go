@@ -65,6 +65,9 @@ func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedDir, error) {
 	if err := log.InspectFormat(o.FS, o.DataDir); err != nil {
 		return nil, err
 	}
+	if _, err := datadir.ReadFinishedRestore(o.FS, o.DataDir); err != nil {
+		return nil, err
+	}
 	jobs, err := v.plan()
 	if err != nil {
 		return nil, err

@@ -109,6 +109,10 @@ func TestPowerFailureAtEveryOperation(t *testing.T) {
 				if _, err := tryNode(t, fs, next.at); !errors.Is(err, datadir.ErrRestoreUnfinished) {
 					t.Fatalf("a node starts on an unfinished restore with %v", err)
 				}
+				_, err := inspect.Verify(t.Context(), inspect.VerifyOptions{FS: fs, DataDir: dataDir})
+				if !errors.Is(err, datadir.ErrRestoreUnfinished) {
+					t.Fatalf("the verification of an unfinished restore ends with %v", err)
+				}
 				if before.id != "" { // An update no longer needs the store.
 					_, err := Run(t.Context(), unreachable, Options{FS: fs, DataDir: dataDir, Workers: 1})
 					if err == nil || !strings.Contains(err.Error(), "is now complete") {
@@ -301,4 +305,94 @@ func TestDamagedChunksAreNamed(t *testing.T) {
 	check(h.store.Put(ctx, c.Key(), intact))
 	must(h.restore(disk, ""))
 	h.want(disk, s)
+}
+
+// TestCompactionBetweenBackups removes a record together with its tombstone and a pending record
+// together with its delivery, after the standby has copied them.
+func TestCompactionBetweenBackups(t *testing.T) {
+	h, disk := newHistory(t, 1), vfs.NewCrash(1)
+	churn := func() {
+		for i := range 30 {
+			h.send("compacted", 0, fmt.Sprintf("other=%02000d", i))
+			h.send("plain", 0, fmt.Sprintf("k=%02000d", i), "chronos-schedule-delay=1s")
+		}
+		h.advance(time.Minute)
+		h.CompactAll()
+		h.CleanStaging()
+	}
+	h.send("compacted", 0, "kept=1")
+	h.send("compacted", 0, "deleted=1")
+	h.send("compacted", 0, "last=1") // The batch at the standby's end stays the same.
+	h.send("plain", 0, "k=pending", "chronos-schedule-delay=30s")
+	h.grow(0)
+	h.send("compacted", 0, "deleted=")
+	churn()
+	churn()
+	h.grow(0)
+	// This backup ends with a batch that the next compaction keeps.
+	h.send("compacted", 0, "unique=1")
+	h.grow(0)
+	h.send("compacted", 0, "kept=2")
+	churn()
+	h.grow(0)
+	for _, i := range []int{0, 1, 2, 3, 2, 0} {
+		must(h.restore(disk, h.backups[i].id))
+		h.want(disk, h.backups[i])
+	}
+}
+
+func TestALogWithAnotherHistoryIsWrittenAgain(t *testing.T) {
+	h, disk := newHistory(t, 1), vfs.NewCrash(1)
+	h.send("plain", 0, "k=shared")
+	earlier := h.fs.CrashClone(1, nil)
+	h.send("plain", 0, "k=lost")
+	h.grow(0)
+	must(h.restore(disk, ""))
+	check(h.Close())
+	h.node = must(tryNode(t, earlier, h.clock.Now()))
+	h.send("plain", 0, "k=other")
+	h.send("plain", 0, "k=later")
+	s := h.grow(0)
+	must(h.restore(disk, ""))
+	h.want(disk, s)
+}
+
+func TestAStandbyDoesNotKeepCompactedRecordsForever(t *testing.T) {
+	want := &backup.Log{End: 100, GapsBelow: 50, Chunks: []backup.Chunk{{Bytes: 1 << 20}}}
+	for bytes, keeps := range map[int64]bool{2 << 20: true, 4 << 20: false} {
+		if mayKeep(localLog{end: 90, bytes: bytes}, want, false) != keeps {
+			t.Errorf("a local log of %d bytes is kept: %v", bytes, !keeps)
+		}
+	}
+}
+
+// TestPowerFailureOfABroker checks that an update which ends at any operation can be completed to
+// the files of an undisturbed restore.
+func TestPowerFailureOfABroker(t *testing.T) {
+	h, disk := newHistory(t, 1), vfs.NewCrash(1)
+	run := func(fs vfs.FS) {
+		must(Run(t.Context(), h.store, Options{
+			FS: fs, DataDir: dataDir, Peers: map[int32]string{0: "a.test:1"}, Workers: 1, ReserveBytes: 16,
+		}))
+	}
+	describe := func(fs *vfs.Crash) string {
+		fs = fs.CrashClone(0, nil)
+		return files(fs, dataDir+"/groups") + files(fs, dataDir+"/metadata") + string(must(fs.ReadFile(dataDir+"/broker")))
+	}
+	h.grow(3)
+	run(disk)
+	before := describe(disk)
+	id := h.grow(3).id
+	cuts := cutsDuring(disk, run)
+	after := describe(disk)
+	for i, fs := range cuts {
+		if state := must(datadir.ReadRestore(fs, dataDir)); state.IsComplete {
+			if got := describe(fs); got != map[bool]string{false: before, true: after}[state.Backup == id] {
+				t.Fatalf("power failure %d leaves an incomplete restore of %s", i, state.Backup)
+			}
+		}
+		if run(fs); describe(fs) != after {
+			t.Fatalf("the restore after power failure %d has other files", i)
+		}
+	}
 }

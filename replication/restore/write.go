@@ -172,10 +172,6 @@ func (r *run) appendChunks(
 ) error {
 	var checkpoints errgroup.Group
 	checkpoints.SetLimit(1)
-	checkpoint := func() error {
-		defer l.CloseUnused()
-		return l.Checkpoint()
-	}
 	unsynced := 0
 	err := r.chunks.each(ctx, all, func(c backup.Chunk, data []byte) (err error) {
 		if _, data, err = splitAt(data, l.End()); err == nil {
@@ -188,9 +184,9 @@ func (r *run) appendChunks(
 			return nil
 		}
 		if unsynced = 0; r.o.Workers == 1 {
-			return checkpoint()
+			return l.Checkpoint()
 		}
-		checkpoints.Go(checkpoint)
+		checkpoints.Go(l.Checkpoint)
 		return nil
 	})
 	return errors.Join(err, checkpoints.Wait())
