@@ -251,9 +251,17 @@ func splitAt(batches []byte, at batch.Offset) (last batch.Batch, rest []byte, _ 
 	return last, batches, nil
 }
 
+// manifestFile is the JSON form of a manifest among the downloads.
+type manifestFile struct {
+	Summary    backup.Summary     `json:"summary"`
+	Metadata   []byte             `json:"metadata"`
+	Partitions []backup.Partition `json:"partitions"`
+}
+
 // saveManifest adds the manifest to the downloads, which then suffice to finish the update.
 func (f *fetcher) saveManifest(ctx context.Context) error {
-	data, err := json.Marshal(f.manifest)
+	m := f.manifest
+	data, err := json.Marshal(manifestFile{m.Summary, m.Metadata, m.Partitions})
 	if err != nil {
 		return fmt.Errorf("encode the manifest: %w", err)
 	}
@@ -261,7 +269,7 @@ func (f *fetcher) saveManifest(ctx context.Context) error {
 }
 
 // savedManifest returns what saveManifest has stored, or nil.
-func savedManifest(ctx context.Context, downloads store.Store) (m *backup.Manifest, _ error) {
+func savedManifest(ctx context.Context, downloads store.Store) (*backup.Manifest, error) {
 	file, err := downloads.Get(ctx, manifestKey)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
@@ -269,8 +277,9 @@ func savedManifest(ctx context.Context, downloads store.Store) (m *backup.Manife
 	if err != nil {
 		return nil, err
 	}
+	var m manifestFile
 	if err := errors.Join(json.NewDecoder(file).Decode(&m), file.Close()); err != nil {
 		return nil, fmt.Errorf("read the manifest in %s: %w", downloads, err)
 	}
-	return m, nil
+	return &backup.Manifest{Summary: m.Summary, Metadata: m.Metadata, Partitions: m.Partitions}, nil
 }

@@ -245,6 +245,9 @@ func TestAnySize(t *testing.T) {
 			if size == 7 && r.Partitions == len(must(backup.Load(t.Context(), from, "")).Partitions) {
 				t.Errorf("one of seven brokers has all partitions: %+v", r)
 			}
+			if strings.Contains(fmt.Sprint(r.Notes), "plain (1 instead of 3)") != (size < 3) {
+				t.Errorf("%d brokers get the notes %q", size, r.Notes)
+			}
 			s.start(s.nodes()...)
 			s.awaitInSync(0)
 			m := s.broker(size - 1).m

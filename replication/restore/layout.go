@@ -177,9 +177,9 @@ func notesOn(source, restored *metadata.Image) (notes []string) {
 	var fewer, deadLetter []string
 	for _, t := range restored.Topics() {
 		g := restored.ReplicaGroup(t.Partitions[0].Group)
-		if g != nil && source.IsCluster() &&
-			len(g.Members) < len(source.ReplicaGroup(source.Topic(t.Name).Partitions[0].Group).Members) {
-			fewer = append(fewer, t.Name)
+		wanted := cluster.ReplicationFactorOf(source, source.Topic(t.Name))
+		if g != nil && len(g.Members) < wanted {
+			fewer = append(fewer, fmt.Sprintf("%s (%d instead of %d)", t.Name, len(g.Members), wanted))
 		}
 	}
 	for _, g := range restored.Groups() {
@@ -190,8 +190,8 @@ func notesOn(source, restored *metadata.Image) (notes []string) {
 		}
 	}
 	if len(fewer) > 0 {
-		notes = append(notes, "These topics have fewer replicas than before, because there are too few "+
-			"brokers: "+someOf(fewer)+".")
+		notes = append(notes, "There are too few brokers for the replication factor of these topics, so "+
+			"they have fewer replicas: "+someOf(fewer)+".")
 	}
 	if len(deadLetter) > 0 {
 		notes = append(notes, "These dead-letter topics are not restored, so create them before their "+

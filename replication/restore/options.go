@@ -90,19 +90,19 @@ func (o *Options) prepare() error {
 
 // Result describes a complete restore.
 type Result struct {
-	Backup backup.Summary `json:"backup"`
+	Backup backup.Summary
 	// ClusterID is the ID of the restored node or cluster.
-	ClusterID string `json:"cluster_id"`
+	ClusterID string
 	// Topics counts the restored topics, including the internal ones.
-	Topics int `json:"topics"`
+	Topics int
 	// Partitions and Bytes describe the share of this data directory.
-	Partitions int   `json:"partitions"`
-	Bytes      int64 `json:"bytes"`
+	Partitions int
+	Bytes      int64
 	// FetchedBytes is the size of the chunks that this run has read from the store.
-	FetchedBytes int64 `json:"fetched_bytes"`
+	FetchedBytes int64
 	// IsUpdate is set if the directory had an earlier restore, and IsUnchanged if that was this one.
-	IsUpdate    bool `json:"update"`
-	IsUnchanged bool `json:"unchanged"`
+	IsUpdate    bool
+	IsUnchanged bool
 	// Notes are sentences for the operator about what differs from the source.
-	Notes []string `json:"notes,omitempty"`
+	Notes []string
 }
