@@ -45,12 +45,16 @@ type CommandFuture struct {
 }
 
 // Wait blocks until the batch is durable and applied to the index, and returns the outcome of each
-// operator command in it.
+// operator command in it. It returns an available result even if ctx has ended.
 func (f *CommandFuture) Wait(ctx context.Context) ([]Outcome, error) {
 	select {
 	case <-f.done:
-		return f.outcomes, f.err
 	case <-ctx.Done():
+	}
+	select {
+	case <-f.done:
+		return f.outcomes, f.err
+	default:
 		return nil, ctx.Err()
 	}
 }

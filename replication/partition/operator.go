@@ -110,15 +110,13 @@ func (p *Partition) Command(
 	ctx context.Context, commands []staging.Command,
 ) ([]timer.Outcome, error) {
 	s := p.staging.Load()
-	if p.node.Manual && p.isReplica() {
-		// Nothing below waits, and the RPC handlers of a simulation get a context that has ended.
-		ctx = context.WithoutCancel(ctx)
-	}
-	select {
-	case s.commandSlots <- struct{}{}:
-		defer func() { <-s.commandSlots }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if !p.node.Manual { // The RPC handlers of a simulation get a context that has already ended.
+		select {
+		case s.commandSlots <- struct{}{}:
+			defer func() { <-s.commandSlots }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
 	future, err := p.appendCommands(s, commands)
 	if err != nil {
