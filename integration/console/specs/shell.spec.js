@@ -205,3 +205,17 @@ test('the console outlasts a server that is killed', async ({ page, server }) =>
     expect(stored.value).toBe('typed before');
   });
 });
+
+test('a banner shows an unfinished restore until it is finished', async ({ page, server }) => {
+  let isHeld = true;
+  await page.route('**/v1/session', async (route) => {
+    const response = await route.fetch();
+    const json = { ...(await response.json()), unfinished_restore: isHeld };
+    await route.fulfill({ response, json });
+  });
+  await open(page, server, '#/pending');
+  await expect(page.locator('#restore')).toContainText('chronos restore finish');
+  isHeld = false;
+  await expect(page.locator('#restore')).toBeEmpty();
+  await page.unrouteAll({ behavior: 'wait' });
+});

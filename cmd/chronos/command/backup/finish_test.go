@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
@@ -77,6 +81,50 @@ func TestFinishCommand(t *testing.T) {
 	all := commandtest.Transcript{T: t}
 	fmt.Fprint(&all.Text, text.String())
 	all.Golden("finish.txt")
+}
+
+// A paused topic keeps a due record pending, so the record is overdue without a wait.
+func TestFinishSkipsTheRecordsOfARealRestore(t *testing.T) {
+	n, dir, target := startNode(t, t.TempDir()), t.TempDir(), t.TempDir()
+	call := func(n *node, method, path string) string {
+		request, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.addr+path, nil)
+		check(t, err)
+		response, err := http.DefaultClient.Do(request)
+		check(t, err)
+		body, err := io.ReadAll(response.Body)
+		check(t, errors.Join(err, response.Body.Close()))
+		if response.StatusCode != http.StatusOK {
+			t.Fatalf("%s %s: %s: %s", method, path, response.Status, body)
+		}
+		return string(body)
+	}
+	schedule := func(n *node, value string) {
+		check(t, n.client.ProduceSync(t.Context(), &kgo.Record{
+			Topic: "orders", Value: []byte(value),
+			Headers: []kgo.RecordHeader{{Key: batch.HeaderScheduleDelay, Value: []byte("0")}},
+		}).FirstErr())
+	}
+	n.produce("orders", "plain")
+	call(n, "POST", "/v1/topics/orders/pause")
+	schedule(n, "restored")
+	id := n.backUp(dir).ID
+	expect(t, "restore "+dir+" --data-dir "+target, 0)
+
+	n = startNode(t, target)
+	call(n, "POST", "/v1/topics/orders/resume")
+	schedule(n, "new")
+	call(n, "GET", "/health/ready")
+	if health := call(n, "GET", "/health/details"); !strings.Contains(health, "chronos restore finish") {
+		t.Errorf("the health does not show the hold: %s", health)
+	}
+	finish := "restore finish --http " + n.addr
+	expect(t, finish, 2, id, "1 one-off and 0 recurring")
+	expect(t, finish+" --overdue skip", 0, "skipped 1 one-off")
+	expect(t, finish, 0, notHeld)
+	n.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {0: kgo.NewOffset().At(1)}})
+	if records := n.client.PollRecords(t.Context(), 1).Records(); string(records[0].Value) != "new" {
+		t.Errorf("the first delivery is %q", records[0].Value)
+	}
 }
 
 func timesOutAfter(records int) func(*commandtest.Transcript) {
