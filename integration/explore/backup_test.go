@@ -38,10 +38,21 @@ const (
 )
 
 var backups = exploration{
-	test: "TestBackups", flags: "backup", history: historyOfBackups, chunk: 3, fullOps: 4, meanSeeds: 6,
+	test: "TestBackups", flags: "backup", history: historyOfBackups, chunk: 2, fullOps: 4, meanSeeds: 20,
 	minima: []minimum{
 		{backupsTaken, 4, 4},
-		{restoresChecked, 5, 5},
+		{restoresChecked, 4, 4},
+		{acksInCuts, 50, 0},
+		{failedCuts, 1, 0},
+		{faultsInCuts, 0.5, 0},
+		{shrunkInBackups, 0.25, 0},
+		{continuedElsewhere, 0.25, 0},
+		{interruptedRestores, 1, 0},
+		{openTransactions, 1, 0},
+		{halfMarked, 0.5, 0},
+		{compactedRecords, 30, 0},
+		{cleanedLogs, 3, 0},
+		{deliveries, 80, 0},
 	},
 }
 
@@ -60,11 +71,12 @@ func TestBackups(t *testing.T) {
 
 // TestFewBackups runs the same few histories every time.
 func TestFewBackups(t *testing.T) {
-	few := 9
+	e, few := backups, 3
+	e.meanSeeds = 3 // Random seeds may all be single nodes, but these are not.
 	if invariant.Enabled {
-		few = 2
+		few = 1
 	}
-	backups.explore(t, firstSeeds(few), *backupSteps)
+	e.explore(t, firstSeeds(few), *backupSteps)
 }
 
 func historyOfBackups(seed uint64, ops int) (totals, error) {

@@ -74,6 +74,19 @@
 // and clones of their disks are started as single nodes. TestFewClusters runs fixed seeds, and
 // TestClusters runs random seeds (-cluster.seeds).
 //
+// # Backups
+//
+// A site (site*_test.go) is a fleet or a single node whose clients' writes and reads are all
+// recorded in logical time. A client (backup_source_test.go) backs it up while the requests of each
+// cut are delayed, brokers fail, and logs shrink. The transaction coordinator has goroutines, so a
+// client makes its writes instead.
+//
+// Each backup is restored on one, three or five machines, and a standby site follows all of them.
+// backup_restored_test.go checks that a backup with one write also has every write that was
+// acknowledged before that one began. It then ends the transactions and the restore, and checks
+// that each record takes effect exactly once. TestFewBackups runs fixed seeds, and TestBackups runs
+// random seeds (-backup.seeds). backup_rules_test.go has a short history for each rule of the cut.
+//
 // # Directed tests
 //
 // Directed tests use a node without random faults. They measure how much a start reads, and run

@@ -83,11 +83,11 @@ func (s *Service) take(ctx context.Context, c *cut.Cut) error {
 		return err
 	}
 	image := s.o.Image()
-	if mutant.On(mutant.CutByOldMetadata) {
-		image, atHold = before, before
-	}
 	if err := checkNoneDeleted(atHold, image, parts); err != nil {
 		return err
+	}
+	if mutant.On(mutant.CutByOldMetadata) {
+		image = before
 	}
 	if err := assemble(c, image, parts); err != nil {
 		return err
