@@ -39,12 +39,23 @@ func PrepareCluster(tb testing.TB, dirs []string, args ...string) *Cluster {
 	return c
 }
 
-func (c *Cluster) bootstrapArgs(node int, args []string) []string {
+// PrepareSingle is like PrepareCluster, but configures a single node, which has no peer address.
+func PrepareSingle(tb testing.TB, args ...string) *Cluster {
+	tb.Helper()
+	return &Cluster{tb: tb, Brokers: []*Server{Prepare(tb, Options{Args: argsOf(1, args)})}}
+}
+
+// Peers returns the value of --peers for all brokers.
+func (c *Cluster) Peers() string {
 	var peers []string
 	for i, addr := range c.PeerAddrs {
 		peers = append(peers, fmt.Sprintf("%d@%s", i+1, addr))
 	}
-	own := BrokerArgs(node, c.PeerAddrs[node-1], "--peers", strings.Join(peers, ","))
+	return strings.Join(peers, ",")
+}
+
+func (c *Cluster) bootstrapArgs(node int, args []string) []string {
+	own := BrokerArgs(node, c.PeerAddrs[node-1], "--peers", c.Peers())
 	return append(own, argsOf(node, args)...)
 }
 

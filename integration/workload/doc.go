@@ -1,6 +1,7 @@
 // Package workload runs a mixed load on the brokers of a test: plain and scheduled records,
 // schedule IDs, message IDs, a consumer group, transactions and a share group. World.Verify
 // compares the responses that the clients received with the final contents of each replica.
+// Restored does the same for a cluster that was restored from a backup.
 //
 // Each failure message starts with the letter of the oracle (invariant) that was violated:
 //

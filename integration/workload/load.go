@@ -102,6 +102,7 @@ func MemberOptions(group string, more ...kgo.Opt) []kgo.Opt {
 // Client returns a client with ClientOptions, which closes when the test ends.
 func (w *World) Client(more ...kgo.Opt) *kgo.Client {
 	w.Helper()
+	more = append([]kgo.Opt{kgo.WithContext(w.clientsCtx)}, more...)
 	cl, err := kgo.NewClient(ClientOptions(w.Addrs(), more...)...)
 	w.Must(err)
 	w.Cleanup(cl.CloseAllowingRebalance)
@@ -179,6 +180,7 @@ func (w *World) sendWithIDs(cl *kgo.Client, n int) {
 	if n%3 == 1 {
 		dueMs = DueIn(Ahead)
 		endKey = w.Tracker.add(replacement, dueMs, there)
+		w.Tracker.change(endKey, func(e *entry) { e.replaces = &key })
 		end = RecordOf(Events, there, endKey, dueMs, HeaderID, id)
 	}
 	if w.sendNow(cl, endKey, end) {
@@ -298,6 +300,8 @@ func (w *World) newCopier(ctx context.Context) (*kgo.GroupTransactSession, error
 
 func (w *World) copyOnce(session *kgo.GroupTransactSession, n int) (isCommitted bool, err error) {
 	ctx := w.Ctx
+	// kgo does not abandon a request in flight.
+	defer context.AfterFunc(w.clientsCtx, session.Client().Close)()
 	fetches := session.PollFetches(ctx)
 	w.checkFetchErrors(fetches)
 	if fetches.NumRecords() == 0 {

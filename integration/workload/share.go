@@ -60,7 +60,12 @@ func (w *World) StartSharers() {
 		}
 		return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 	}))
-	h := &shareHistory{jobs: map[recordKey]job{}, isAcked: map[int32]bool{}}
+	w.joinSharers(map[recordKey]job{})
+}
+
+// joinSharers starts a member of the share group, which already knows the given jobs.
+func (w *World) joinSharers(jobs map[recordKey]job) {
+	h := &shareHistory{jobs: jobs, isAcked: map[int32]bool{}}
 	cl := w.Client(kgo.ShareGroup(sharers), kgo.ConsumeTopics(Events), kgo.WithContext(w.Ctx),
 		kgo.ShareAckCallback(h.onAcks))
 	w.shares = h

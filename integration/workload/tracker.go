@@ -43,8 +43,9 @@ type entry struct {
 	offset     int64 // offset in the acknowledgement; -1 if not recorded
 	// mayEnd is set before a cancellation or replacement is sent. endedMs is the time of its
 	// acknowledgement.
-	mayEnd  bool
-	endedMs int64
+	mayEnd   bool
+	endedMs  int64
+	replaces *history.Key // nil unless the record is a replacement
 }
 
 type recordKey struct {

@@ -39,6 +39,8 @@ type World struct {
 	// senders produce new events. others are the consumers and watchers, which keep running until all
 	// events are consumed.
 	senders, others *LoopGroup
+	clientsCtx      context.Context // ends with Abandon
+	dropClients     context.CancelFunc
 
 	rng struct {
 		sync.Mutex
@@ -52,18 +54,31 @@ func New(t *testing.T, seed uint64, timeout time.Duration) *World {
 	w := &World{
 		T: t, Timeout: timeout, Tracker: newTracker(), senders: NewLoopGroup(), others: NewLoopGroup(),
 	}
+	w.clientsCtx, w.dropClients = context.WithCancel(context.Background())
 	w.Ctx, w.rng.Rand = w.others.ctx, rand.New(rand.NewPCG(seed, 0))
 	return w
 }
 
 // Connect creates the workload's topics in a cluster that was started with Flags.
 func (w *World) Connect(c *harness.Cluster) {
-	w.Cluster = c
-	w.Admin = kadm.NewClient(w.Client())
-	w.Admin.SetTimeoutMillis(int32(2 * RequestTimeout.Milliseconds()))
+	w.Attach(c)
 	w.Create(Events)
 	w.Create(copies)
 	w.AwaitInSync()
+}
+
+// Abandon is like End, but the clients then close without waiting for brokers that are gone.
+func (w *World) Abandon() {
+	w.others.cancel()
+	w.dropClients()
+	w.End()
+}
+
+// Attach connects to a cluster that was started with Flags, and creates no topic.
+func (w *World) Attach(c *harness.Cluster) {
+	w.Cluster = c
+	w.Admin = kadm.NewClient(w.Client())
+	w.Admin.SetTimeoutMillis(int32(2 * RequestTimeout.Milliseconds()))
 }
 
 func (w *World) upTo(n int32) int32 {
@@ -83,6 +98,7 @@ func (w *World) End() {
 	for _, violation := range w.Tracker.violations {
 		w.Error(violation)
 	}
+	w.Tracker.violations = nil
 }
 
 // Must ends the test if err is not nil.
