@@ -1,6 +1,7 @@
 package log
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,6 +21,9 @@ type Frozen struct {
 	// Start, End, GapsBelow and Bytes are the values that the log had.
 	Start, End, GapsBelow Offset
 	Bytes                 int64
+	// Generation is empty unless the log has compaction gaps. Two views with the same generation have
+	// the same batches at the offsets that both cover.
+	Generation string
 
 	log         *Log
 	set         *segmentSet
@@ -37,6 +41,12 @@ func (l *Log) Freeze() *Frozen {
 	f := &Frozen{
 		Start: l.Start(), End: l.End(), GapsBelow: l.GapsBelow(), Bytes: set.sizeBytes(),
 		log: l, set: set, truncations: l.truncations.Load(),
+	}
+	if f.GapsBelow > f.Start {
+		if l.mu.instance == "" {
+			l.mu.instance = rand.Text()
+		}
+		f.Generation = fmt.Sprintf("%s-%d-%d", l.mu.instance, l.mu.rewrites, f.truncations)
 	}
 	l.mu.frozen = append(l.mu.frozen, f)
 	return f

@@ -77,6 +77,7 @@ type Log struct {
 		journaled    journalUsage  // the log's entries in the commit journal
 		epochsDirty  bool          // the epochs file is stale; see Options.EpochsWithBatches
 		rewrites     int64         // see Rewrites
+		instance     string        // identifies this Open in Frozen.Generation; set on first use
 		frozen       []*Frozen     // not released yet; their owner bounds their number
 		detached     bool          // the log is closed and needs no journal entries
 		failed       error         // the first fatal write or sync error

@@ -79,6 +79,13 @@ func TestACutIsNotChangedByCompactionOrDeletion(t *testing.T) {
 				t.Fatal(err)
 			}
 			for i, c := range cuts {
+				// Cuts of one generation agree wherever they overlap.
+				if l := c.Partitions[0].Logs[0]; i > 0 && l.Generation != "" {
+					if prev := cuts[i-1].Partitions[0].Logs[0]; prev.Generation == l.Generation && prev.Start == l.Start &&
+						!bytes.HasPrefix(want[i], want[i-1]) {
+						t.Fatalf("seed %d: cut %d has the generation of its predecessor, but other batches", seed, i)
+					}
+				}
 				if got := n.readWholeCut(c, rng); !bytes.Equal(got, want[i]) {
 					t.Fatalf("seed %d: cut %d has %d bytes that differ from the log's %d", seed, i, len(got), len(want[i]))
 				}
@@ -172,7 +179,7 @@ func TestAHoldDelaysAcknowledgementsInEachFsyncMode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.node.CommitHold.Begin()
+		n.node.CommitHold.Begin("hold")
 		plain, staged := n.append(n.batch(-1, -1, rec{value: "a"})), n.append(n.batch(-1, -1, rec{"b", at(1000)}))
 		n.idle()
 		for _, ack := range []*progress.Ack{plain, staged} {
@@ -182,8 +189,11 @@ func TestAHoldDelaysAcknowledgementsInEachFsyncMode(t *testing.T) {
 			default:
 			}
 		}
+		if n.node.CommitHold.Begin("other") || n.node.CommitHold.End("other") {
+			t.Fatal("another cut has taken over the hold")
+		}
 		n.wantValues()
-		n.node.CommitHold.End()
+		n.node.CommitHold.End("hold")
 		n.wantAck(plain, 0)
 		n.wantAck(staged, -1)
 		n.wantValues("a")

@@ -186,6 +186,24 @@ func TestASkipTakesOnlyWhatThePreviewCounted(t *testing.T) {
 	}
 }
 
+func TestASkipLeavesTheBacklogOfAPausedTopic(t *testing.T) {
+	n := startNode(t)
+	n.schedule("held", batch.HeaderScheduleDelay, "1m")
+	pause := func(isPaused bool) {
+		if err := n.part().Pause(t.Context(), isPaused); err != nil {
+			t.Fatal(err)
+		}
+		n.idle()
+	}
+	pause(true)
+	n.restoreAfter(time.Hour)
+	n.finishRestore(n.wantOverdue("[]"), "[]")
+	n.passTime(time.Second)
+	n.wantValues()
+	pause(false)
+	n.wantValues("held")
+}
+
 func TestASkipAsOfTheFutureSkipsOnlyWhatIsDue(t *testing.T) {
 	n := startNode(t)
 	n.schedule("future", batch.HeaderScheduleDelay, "2h")

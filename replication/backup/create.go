@@ -311,7 +311,8 @@ func (c *creation) plan(taken *cut.Cut) []*job {
 	for i := range taken.Partitions {
 		for kind, now := range taken.Partitions[i].Logs {
 			j := &job{partition: &taken.Partitions[i], kind: progress.LogKind(kind)}
-			j.plans = planner.plans(now, copies[j.key()].Logs[kind], previous[j.key()].Logs[kind])
+			j.plans = planner.plans(now, earlierLog(copies[j.key()], j.partition, j.kind),
+				earlierLog(previous[j.key()], j.partition, j.kind))
 			j.nextPlan()
 			jobs, expected = append(jobs, j), expected+j.expected
 		}
@@ -430,7 +431,9 @@ func outline(taken *cut.Cut, id string) *Manifest {
 // fill adds the logs of the finished jobs to an outline. previous may be nil.
 func (m *Manifest) fill(jobs []*job, previous *Manifest) {
 	for i, j := range jobs {
-		m.Partitions[i/len(logNames)].Logs[j.kind] = j.log
+		l := j.log
+		l.Generation = ""
+		m.Partitions[i/len(logNames)].Logs[j.kind] = l
 	}
 	known := inventory{}
 	if previous != nil {

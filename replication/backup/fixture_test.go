@@ -140,6 +140,7 @@ type modelLog struct {
 	start, gapsBelow batch.Offset
 	highestStart     batch.Offset // of all replicas
 	epoch            batch.LeaderEpoch
+	compactions      int
 }
 
 func (l *modelLog) end() batch.Offset {
@@ -191,6 +192,7 @@ func (l *modelLog) compact(n int) {
 	}
 	l.gapsBelow = max(l.gapsBelow, l.live[n-1].end())
 	l.live = append(kept, l.live[n:]...)
+	l.compactions++
 }
 
 // failOver changes to a replica that has the first n batches, and has not deleted or compacted any.
@@ -202,6 +204,9 @@ func (l *modelLog) failOver(n int) {
 
 func (l *modelLog) describe() cut.Log {
 	d := cut.Log{Start: l.start, End: l.end(), GapsBelow: l.gapsBelow}
+	if l.gapsBelow > l.start {
+		d.Generation = fmt.Sprint(l.epoch, "-", l.compactions)
+	}
 	for _, b := range l.live {
 		if b.end() > l.start {
 			d.Bytes, d.Last = d.Bytes+int64(len(b.Batch)), cut.IDOf(b.Batch)

@@ -1,9 +1,12 @@
 package backup
 
 import (
+	"context"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cut"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 func TestABackupReadsOnlyWhatIsNew(t *testing.T) {
@@ -43,6 +46,46 @@ func TestCompactionBeyondTheEarlierBackup(t *testing.T) {
 	l.fill(1)
 	l.compact(len(l.live))
 	equal(t, "bytes read", w.create().ReadBytes, l.describe().Bytes)
+}
+
+func TestACompactedLogResumesUntilItIsCompactedAgain(t *testing.T) {
+	for _, isCompactedAgain := range []bool{false, true} {
+		w := newWorld(t)
+		l := w.orders(0)
+		l.append(1, 1, 180)
+		l.fill(39)
+		l.compact(len(l.live))
+		ctx, cancel := context.WithCancel(t.Context())
+		w.onRead(func(n int) error {
+			if n == 7 {
+				cancel()
+			}
+			return nil
+		})
+		_, err := Create(ctx, w, w.store, w.options())
+		cancel()
+		wantError(t, err, context.Canceled)
+		w.heal()
+		if l.append(1, 1, 0); isCompactedAgain {
+			l.fill(1)
+			l.compact(len(l.live))
+		}
+		r := w.create()
+		equal(t, "is read whole", r.ReadBytes == r.Bytes, isCompactedAgain)
+		w.checkAll()
+	}
+}
+
+func TestAForgottenAbortEndsTheEarlierCopy(t *testing.T) {
+	snapshot := func(abortedEnd batch.Offset) []byte {
+		at := producers.NewReplay()
+		at.Snapshot.Ends, at.Snapshot.AbortedEnd = [2]batch.Offset{100, 0}, abortedEnd
+		return producers.EncodeSnapshot(at.State, at.Snapshot)
+	}
+	old := Partition{Producers: snapshot(22), Logs: [2]Log{{End: 100}}}
+	for now, want := range map[batch.Offset]batch.Offset{0: 0, 22: 100, 50: 100} {
+		equal(t, "end of the copy", earlierLog(old, &cut.Partition{Producers: snapshot(now)}, 0).End, want)
+	}
 }
 
 func TestAnotherHistoryIsReadWhole(t *testing.T) {

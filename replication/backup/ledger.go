@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 const (
@@ -115,7 +116,9 @@ func (g *ledger) add(j *job, position int, c Chunk, wasUploaded bool) {
 		j.log.Chunks, j.log.End = append(j.log.Chunks, next), next.End
 		p := g.mu.copies[j.key()]
 		p.Topic, p.TopicID, p.Index = j.partition.Topic, j.partition.TopicID, j.partition.Index
-		p.Logs[j.kind] = j.log
+		if p.Logs[j.kind] = j.log; j.kind == progress.PartitionLog {
+			p.Producers = j.partition.Producers
+		}
 		g.mu.copies[j.key()] = p
 		g.mu.changes++
 	}

@@ -53,6 +53,8 @@ type Log struct {
 	End   batch.Offset `json:"end"`
 	// GapsBelow is the offset below which compaction may have removed records.
 	GapsBelow batch.Offset `json:"gaps_below,omitempty"`
+	// Generation is set only in the progress, if all chunks come from that cut.Log.Generation.
+	Generation string `json:"generation,omitempty"`
 	// Chunks is in offset order, and is empty if Start equals End. The first chunk ends above Start,
 	// and may have batches below it. The last chunk ends at End.
 	Chunks []Chunk `json:"chunks,omitempty"`

@@ -7,6 +7,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cut"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // tinyRunMax is the number of tiny chunks at the end of a log at which a backup merges them.
@@ -35,15 +37,31 @@ func (p planner) plans(now cut.Log, earlier ...Log) []Log {
 	return append(plans, emptyCopy(now))
 }
 
+// earlierLog returns a log of an earlier copy of the partition, or an empty one if the partition
+// has forgotten an aborted transaction. That happens if it loses its producer snapshot after
+// compaction has removed the records. The copy may still have them, and a restore would show them.
+func earlierLog(old Partition, now *cut.Partition, kind progress.LogKind) Log {
+	abortedEnd := func(snapshot []byte) batch.Offset {
+		return producers.ResumeReplay(snapshot).Snapshot.AbortedEnd
+	}
+	if kind == progress.PartitionLog && abortedEnd(old.Producers) > abortedEnd(now.Producers) {
+		return Log{}
+	}
+	return old.Logs[kind]
+}
+
 // emptyCopy returns a copy of the log that has nothing yet.
 func emptyCopy(now cut.Log) Log {
-	return Log{Start: now.Start, End: now.Start, GapsBelow: now.GapsBelow}
+	return Log{Start: now.Start, End: now.Start, GapsBelow: now.GapsBelow, Generation: now.Generation}
 }
 
 func (p planner) continued(now cut.Log, old Log) Log {
 	l := Log{Start: max(old.Start, now.Start), GapsBelow: max(old.GapsBelow, now.GapsBelow)}
 	if mutant.On(mutant.BackupForgetsGaps) {
 		l.GapsBelow = now.GapsBelow
+	}
+	if old.Generation == now.Generation {
+		l.Generation = now.Generation
 	}
 	chunks := old.Chunks
 	for len(chunks) > 0 && chunks[0].End <= l.Start {
@@ -61,8 +79,9 @@ func (p planner) continued(now cut.Log, old Log) Log {
 	}
 	last := chunks[len(chunks)-1]
 	// Compaction removes a record together with the later tombstone or cancellation. If it has passed
-	// the end of the copy, the copy may have the record, and the rest may lack the tombstone.
-	if l.GapsBelow > last.End && !mutant.On(mutant.BackupIgnoresCompaction) {
+	// the end of the copy, the copy may have the record, and the rest may lack the tombstone. That
+	// cannot happen to an interrupted copy of the same generation.
+	if l.GapsBelow > last.End && l.Generation == "" && !mutant.On(mutant.BackupIgnoresCompaction) {
 		return emptyCopy(now)
 	}
 	if last.End == now.End && last.Last != now.Last && !mutant.On(mutant.BackupIgnoresLastBatch) {

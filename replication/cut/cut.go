@@ -86,6 +86,9 @@ type Log struct {
 	GapsBelow batch.Offset `json:"gaps_below,omitempty"`
 	// Bytes is the size of the log's segments. It may include batches below Start.
 	Bytes int64 `json:"bytes"`
+	// Generation is set for a compacted log. It stays the same until the log is compacted again, or is
+	// read from another replica or process.
+	Generation string `json:"generation,omitempty"`
 	// Last identifies the batch that ends at End. It is zero if the log is empty.
 	Last BatchID `json:"last,omitzero"`
 }

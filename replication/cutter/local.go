@@ -36,7 +36,6 @@ type localCuts struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Cuts]
 		cuts     []*localCut // the most recently used one is last
-		holding  *localCut   // the cut for which commits are held, or nil
 		isClosed bool
 	}
 }
@@ -73,28 +72,17 @@ func (l *localCuts) hold(_ context.Context, req *cutRequest) (token string, _ er
 	if known := l.findLocked(req.Cut); known != nil {
 		return known.token, nil
 	}
-	if l.mu.isClosed || l.mu.holding != nil {
-		return "", fmt.Errorf("%w: node %d is stopping, or is taking another cut", cut.ErrUnavailable,
-			l.o.Node)
-	}
 	if len(l.mu.cuts) == cutsMax {
 		l.dropLocked(l.mu.cuts[0])
 	}
 	c := &localCut{id: req.Cut, token: rand.Text()}
-	l.mu.cuts, l.mu.holding = append(l.mu.cuts, c), c
+	if l.mu.isClosed || !l.o.Hold.Begin(c.token) {
+		return "", fmt.Errorf("%w: node %d is stopping, or is taking another cut", cut.ErrUnavailable,
+			l.o.Node)
+	}
+	l.mu.cuts = append(l.mu.cuts, c)
 	_, c.heldAt = l.o.Clock.Read()
 	c.timer = l.o.Clock.AfterFunc(holdMax, func() { l.expire(c) })
-	l.o.Hold.Begin()
-	if err := l.freeze(c, topics); err != nil {
-		l.dropLocked(c)
-		return "", err
-	}
-	return c.token, nil
-}
-
-// freeze adds the partitions that this node leads to c. It watches the time itself, because the
-// timer cannot end the hold while the caller has the lock.
-func (l *localCuts) freeze(c *localCut, topics []*metadata.Topic) error {
 	for _, t := range topics {
 		for i := range int32(len(t.Partitions)) {
 			if p, err := l.o.Partition(t.ID, i); err == nil {
@@ -102,27 +90,19 @@ func (l *localCuts) freeze(c *localCut, topics []*metadata.Topic) error {
 					c.frozen = append(c.frozen, frozenPartition{partitionKey{t.ID, i}, f})
 				}
 			}
-			if _, now := l.o.Clock.Read(); now-c.heldAt > holdMax {
-				return l.tooSlowError()
-			}
 		}
 	}
-	return nil
+	return c.token, nil
 }
 
-func (l *localCuts) tooSlowError() error {
-	return fmt.Errorf("%w: node %d has resumed its commits, because the cut took longer than %v",
-		cut.ErrUnavailable, l.o.Node, holdMax)
-}
-
-// expire ends a cut whose hold or lease has run out.
+// expire ends a cut whose hold or lease has run out. It ends the hold before it takes the lock,
+// whose holder may be waiting for one partition's disk.
 func (l *localCuts) expire(c *localCut) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.holding == c && mutant.On(mutant.CutOutlivesHold) {
-		l.o.Hold.End()
+	if l.o.Hold.End(c.token) && mutant.On(mutant.CutOutlivesHold) {
 		return
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.dropLocked(c)
 }
 
@@ -130,11 +110,11 @@ func (l *localCuts) expire(c *localCut) {
 func (l *localCuts) endHold(req *resumeRequest) (c *localCut, pause time.Duration, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if c = l.mu.holding; c == nil || c.id != req.Cut || c.token != req.Token {
-		return nil, 0, l.tooSlowError()
+	if c = l.findLocked(req.Cut); c == nil || c.token != req.Token ||
+		!l.o.Hold.End(c.token) && !mutant.On(mutant.CutOutlivesHold) {
+		return nil, 0, fmt.Errorf("%w: node %d has resumed its commits, because the cut took longer "+
+			"than %v", cut.ErrUnavailable, l.o.Node, holdMax)
 	}
-	l.mu.holding = nil
-	l.o.Hold.End()
 	c.timer.Reset(cut.Lease)
 	_, now := l.o.Clock.Read()
 	return c, now - c.heldAt, nil
@@ -194,6 +174,7 @@ func describeLog(f *log.Frozen) (cut.Log, error) {
 	if f.Start == f.End {
 		return l, nil
 	}
+	l.Generation = f.Generation
 	header, err := f.Header(f.End - 1)
 	if err == nil {
 		l.Bytes, l.Last = f.Bytes, cut.IDOf(header)
@@ -269,10 +250,7 @@ func (l *localCuts) removeLocked(c *localCut) {
 
 // dropLocked ends a cut with its hold, if it has one. It may be called twice.
 func (l *localCuts) dropLocked(c *localCut) {
-	if l.mu.holding == c {
-		l.mu.holding = nil
-		l.o.Hold.End()
-	}
+	l.o.Hold.End(c.token)
 	c.timer.Stop()
 	l.removeLocked(c)
 	for _, f := range c.frozen {

@@ -69,6 +69,12 @@ func (s *Service) take(ctx context.Context, c *cut.Cut) error {
 	if s.o.Broker == nil {
 		collect = s.collectOnNode
 	}
+	if b := s.o.Broker; b != nil {
+		// Without a quorum, this names the partitions at once, whereas sync would wait.
+		if _, err := leaders(before, b.View()); err != nil {
+			return err
+		}
+	}
 	if err := s.sync(ctx); err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -32,8 +31,9 @@ type RestoreState struct {
 	Node      int32  `json:"node"`
 	// Digest identifies the backup together with the options that shape the result.
 	Digest string `json:"digest"`
-	// Newest is the time of the newest backup from which the logs may have batches.
-	Newest clock.UnixMs `json:"newest_ms"`
+	// Newest is the highest ID of a backup from which the logs may have batches. Later backups have
+	// higher IDs, even if the server's clock was set back.
+	Newest string `json:"newest"`
 }
 
 // ReadRestore returns the state of the restore in a data directory, or nil if there is none.

@@ -26,6 +26,7 @@ type CommitHold struct {
 	isOn atomic.Bool // written under mu
 	mu   struct {
 		lockorder.Mutex[lockorder.Leaf]
+		owner string // the token of the current hold, or ""
 		// deferred has at most one entry for each partition or Raft group. order makes End deterministic.
 		deferred map[Resumer]struct{}
 		order    []Resumer
@@ -35,24 +36,34 @@ type CommitHold struct {
 // Resumer is a partition or a Raft group whose commit can be deferred.
 type Resumer interface{ ResumeCommits() }
 
-// Begin starts the hold.
-func (h *CommitHold) Begin() {
+// Begin starts a hold, which a unique token identifies. It returns false during another hold.
+func (h *CommitHold) Begin(token string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.deferred = map[Resumer]struct{}{}
+	if h.mu.owner != "" {
+		return false
+	}
+	h.mu.owner, h.mu.deferred = token, map[Resumer]struct{}{}
 	h.isOn.Store(!mutant.On(mutant.CutHoldsNothing))
+	return true
 }
 
-// End ends the hold, and resumes the commits that it has deferred.
-func (h *CommitHold) End() {
+// End ends a hold, and resumes the commits that it has deferred. It returns false if that hold had
+// already ended.
+func (h *CommitHold) End(token string) bool {
 	h.mu.Lock()
+	if h.mu.owner != token {
+		h.mu.Unlock()
+		return false
+	}
 	h.isOn.Store(false)
 	deferred := h.mu.order
-	h.mu.deferred, h.mu.order = nil, nil
+	h.mu.owner, h.mu.deferred, h.mu.order = "", nil, nil
 	h.mu.Unlock()
 	for _, r := range deferred {
 		r.ResumeCommits()
 	}
+	return true
 }
 
 // Defers reports whether r must not commit now. If so, End will resume it.

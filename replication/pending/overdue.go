@@ -224,7 +224,8 @@ func (q *overdueRequest) unfinished(
 			if err := strict.updateIndex(ctx, part); err != nil {
 				return nil, err
 			}
-			if part.Schedule().Summary().Next(dues.Earliest, false) <= q.AsOf {
+			// The records of a paused topic were held back on purpose, and stay so after the restore.
+			if !part.IsPaused() && part.Schedule().Summary().Next(dues.Earliest, false) <= q.AsOf {
 				parts = append(parts, part)
 			}
 		}

@@ -69,3 +69,15 @@ func TestFollow(t *testing.T) {
 		}
 	})
 }
+
+func TestAStandbyFollowsAServerWhoseClockWasSetBack(t *testing.T) {
+	h, o := newHistory(t, 1), Options{FS: vfs.NewCrash(1), DataDir: dataDir}
+	check(o.prepare())
+	for range 2 {
+		id := h.backUp(h.store)
+		if r := must(restoreNext(t.Context(), h.store, &o, true)); r.Backup.ID != id {
+			t.Fatalf("the standby has backup %s, want %s", r.Backup.ID, id)
+		}
+		h.clock.Set(h.clock.Now().Add(-24 * time.Hour))
+	}
+}

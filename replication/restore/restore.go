@@ -130,7 +130,7 @@ func (r *run) inspect(onlyForward bool) (_ *Result, err error) {
 		return nil, err
 	}
 	m, before := r.manifest, r.before
-	r.isClean, r.isOlder = before.IsComplete, m.TakenAt < before.Newest
+	r.isClean, r.isOlder = before.IsComplete, m.ID < before.Newest
 	switch {
 	case before.Source != m.ClusterID:
 		return nil, fmt.Errorf("%w: backup %s is of cluster %s, but %s was restored from cluster %s; "+
@@ -222,7 +222,7 @@ func (r *run) write(ctx context.Context) (*Result, error) {
 	m, fsys, dir := r.manifest, r.o.FS, r.o.DataDir
 	state := &datadir.RestoreState{
 		Backup: m.ID, Source: m.ClusterID, ClusterID: r.digest, Node: r.o.NodeID, Digest: r.digest,
-		Newest: m.TakenAt,
+		Newest: m.ID,
 	}
 	if !r.image.IsCluster() {
 		state.ClusterID = cluster.NewClusterID()
@@ -239,7 +239,7 @@ func (r *run) write(ctx context.Context) (*Result, error) {
 		func() error { return r.writeMetadata(state.ClusterID) },
 		func() error { return fsys.SyncDir(dir) },
 		func() error {
-			state.IsComplete, state.Newest = true, m.TakenAt
+			state.IsComplete, state.Newest = true, m.ID
 			return state.Write(fsys, dir)
 		},
 		func() error { return fsys.RemoveAll(r.path(datadir.Downloads)) },

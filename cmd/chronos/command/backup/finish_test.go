@@ -83,7 +83,7 @@ func TestFinishCommand(t *testing.T) {
 	all.Golden("finish.txt")
 }
 
-// A paused topic keeps a due record pending, so the record is overdue without a wait.
+// A paused topic keeps a due record pending, so the record is overdue without a wait once the topic is resumed.
 func TestFinishSkipsTheRecordsOfARealRestore(t *testing.T) {
 	n, dir, target := startNode(t, t.TempDir()), t.TempDir(), t.TempDir()
 	call := func(n *node, method, path string) string {

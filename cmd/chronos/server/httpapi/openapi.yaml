@@ -2615,6 +2615,7 @@ components:
               end: { type: integer }
               gaps_below: { type: integer, description: Compaction may have removed records below this offset }
               bytes: { type: integer }
+              generation: { type: string, description: Changes whenever a compacted log is rewritten }
               last:
                 description: The batch that ends at end
                 type: object
