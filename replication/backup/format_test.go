@@ -40,6 +40,7 @@ func TestOldFormats(t *testing.T) {
 		got := m.Partitions[0].Logs[0]
 		equal(t, "log", cut.Log{
 			Start: got.Start, End: got.End, GapsBelow: got.GapsBelow, Bytes: sizeOf(got.Chunks), Last: got.Chunks[0].Last,
+			Generation: l.describe().Generation, // A manifest does not have it.
 		}, l.describe())
 		equal(t, "producers", string(m.Partitions[0].Producers), "0")
 		equal(t, "end of the staging log", m.Partitions[1].Logs[1].End, 1)
