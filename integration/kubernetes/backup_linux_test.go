@@ -125,12 +125,15 @@ func TestOnlyBackupAndRestoreReachTheStorage(t *testing.T) {
 	spec, job := set.Spec.Template.Spec, render("cronjob.yaml")
 	afterwards := render("statefulset.yaml", "--set", "restore.location=")
 	for _, word := range []string{"s3-keys", "AWS_REGION", "/secrets/storage-ca"} {
-		if !strings.Contains(fmt.Sprint(spec["initContainers"]), word) || strings.Count(job, word) < 2 {
-			t.Errorf("the restore, or a container of the job, lacks %s", word)
+		if !strings.Contains(fmt.Sprint(spec["initContainers"]), word) || !strings.Contains(job, word) {
+			t.Errorf("the restore, or the job, lacks %s", word)
 		}
 		if strings.Contains(fmt.Sprint(spec["containers"])+afterwards, word) {
 			t.Errorf("a broker has %s", word)
 		}
+	}
+	if !strings.Contains(job, `"--keep-for=`) {
+		t.Error("the job does not prune")
 	}
 	if spec["serviceAccountName"] != "s3-role" || !strings.Contains(job, "s3-role") ||
 		!strings.Contains(afterwards, `serviceAccountName: "default"`) {

@@ -143,7 +143,10 @@ func (v inventory) check(partitions []Partition) error {
 		problems = append(problems[:namesShownMax],
 			fmt.Errorf("%d more chunks are missing or damaged; \"chronos backup verify\" names all", more))
 	}
-	return errors.Join(problems...)
+	if len(problems) == 0 {
+		return nil
+	}
+	return errorList(problems)
 }
 
 // CheckChunks lists the store's chunks, and fails if one that the partitions need is missing or has

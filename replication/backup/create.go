@@ -46,6 +46,8 @@ type CreateOptions struct {
 	Lock       LockOptions
 	// OnProgress, if not nil, is called after each read. The calls do not overlap.
 	OnProgress func(Progress)
+	// OnLocked, if not nil, is called repeatedly while Create waits for a prune. The error names it.
+	OnLocked func(error)
 	// Wait, if not nil, replaces the clock's timers for pauses, and must let the clock advance. If
 	// Workers is 1 as well, Create starts no goroutine and no timer.
 	Wait func(context.Context, time.Duration) error
@@ -106,7 +108,8 @@ type logKey struct {
 // calls have not stored. If it fails, all earlier backups are unchanged.
 //
 // Errors: ErrForeign, ErrNewerFormat and ErrOtherCluster, before anything is changed; ErrLocked,
-// ErrLockLost, and those of the source and the store.
+// ErrLockLost, and those of the source and the store. A store that is certainly too small gives
+// store.ErrFull before anything is changed.
 func Create(ctx context.Context, src cut.Source, s store.Store, o CreateOptions) (*Result, error) {
 	if o.Rate < 0 || o.Timeout < 0 || o.Workers < 0 || o.ChunkBytes < 0 {
 		return nil, errors.New("the rate, timeout, workers and chunk size must not be negative")
@@ -232,7 +235,7 @@ func (c *creation) copyCut(ctx context.Context) (m *Manifest, err error) {
 		return nil, fmt.Errorf("the server's cut cannot be used: %w", err)
 	}
 	if c.stopChores == nil {
-		err = c.open(ctx, taken.ClusterID)
+		err = c.open(ctx, taken)
 	} else {
 		err = checkCluster(c.s, c.clusterID, taken.ClusterID)
 	}
@@ -266,18 +269,28 @@ func (c *creation) keepLease(ctx context.Context, id cut.ID) (release func()) {
 }
 
 // open claims and locks the store, and then finds out what it has. No prune can change that later.
-func (c *creation) open(ctx context.Context, clusterID string) error {
+func (c *creation) open(ctx context.Context, taken *cut.Cut) error {
+	clusterID := taken.ClusterID
 	if c.previous != nil {
 		if err := checkCluster(c.s, c.previous.ClusterID, clusterID); err != nil {
 			return err
 		}
+	}
+	if err := c.checkSpace(ctx, taken); err != nil {
+		return err
 	}
 	if err := claim(ctx, c.s, c.marker, clusterID); err != nil {
 		return err
 	}
 	// The lock stays while Create waits, so that no further prune can start.
 	c.clusterID, c.lock = clusterID, newLock(c.s, createLock)
-	err := c.retry(ctx, ErrLocked, func() error { return c.lock.acquire(ctx, c.o.Lock) })
+	err := c.retry(ctx, ErrLocked, func() error {
+		err := c.lock.acquire(ctx, c.o.Lock)
+		if errors.Is(err, ErrLocked) && c.o.OnLocked != nil {
+			c.o.OnLocked(err)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -379,12 +392,13 @@ func (c *creation) retry(ctx context.Context, transient error, f func() error) e
 	}
 }
 
-// call makes one request to the server. A server that does not answer counts as unavailable.
+// call makes one request to the server. A server that does not respond counts as unavailable.
 func (c *creation) call(ctx context.Context, f func(context.Context) error) error {
 	limit := c.o.Timeout / 2
 	timedOut, err := c.pacer.within(ctx, limit, f)
 	if err != nil && timedOut {
-		return fmt.Errorf("%w: it has not answered within %v", cut.ErrUnavailable, limit)
+		return fmt.Errorf("%w: it has not responded within %v, probably because the cluster has no "+
+			"quorum or a partition has no leader", cut.ErrUnavailable, limit)
 	}
 	return err
 }

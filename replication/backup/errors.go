@@ -54,6 +54,17 @@ func (e *ChunkError) Error() string {
 // Unwrap returns Err.
 func (e *ChunkError) Unwrap() error { return e.Err }
 
+// errorList is like the result of errors.Join, but its errors stay apart on one line.
+type errorList []error
+
+// Error separates the errors with semicolons.
+func (l errorList) Error() string {
+	return strings.ReplaceAll(errors.Join(l...).Error(), "\n", "; ")
+}
+
+// Unwrap returns the errors.
+func (l errorList) Unwrap() []error { return l }
+
 func joinSome(names []string) string {
 	if more := len(names) - namesShownMax; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesShownMax], ", "), more)

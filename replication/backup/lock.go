@@ -84,7 +84,12 @@ func (l *lock) acquire(ctx context.Context, o LockOptions) error {
 	if err != nil {
 		return fmt.Errorf("encode the lock: %w", err)
 	}
-	if err = l.s.Put(ctx, l.name+lockSuffix, owner); err != nil {
+	err = l.s.Put(ctx, l.name+lockSuffix, owner)
+	if errors.Is(err, store.ErrFull) && l.kind == pruneLock {
+		// An empty file needs no data block, so a full disk can still be pruned.
+		err = l.s.Put(ctx, l.name+lockSuffix, nil)
+	}
+	if err != nil {
 		return fmt.Errorf("lock the location: %w", err)
 	}
 	return l.excludeOthers(ctx, o)
@@ -130,9 +135,13 @@ func (l *lock) removeIfStale(
 		return removeLock(ctx, l.s, name)
 	}
 	command, _, _ := strings.Cut(strings.TrimPrefix(name, lockPrefix), "-")
-	return fmt.Errorf("%w: \"chronos backup %s\" (process %d on host %q) has locked %s; "+
+	process := "an unknown process"
+	if owner != (Owner{}) {
+		process = fmt.Sprintf("process %d on host %q", owner.PID, owner.Host)
+	}
+	return fmt.Errorf("%w: \"chronos backup %s\" (%s) has locked %s; "+
 		"try again when it has finished; if it was killed, its lock expires in %v", ErrLocked,
-		command, owner.PID, owner.Host, l.s, (lockStaleAfter - age).Round(time.Second))
+		command, process, l.s, (lockStaleAfter - age).Round(time.Second))
 }
 
 func readOwner(ctx context.Context, s store.Store, name string) (Owner, error) {
@@ -153,7 +162,7 @@ func removeLock(ctx context.Context, s store.Store, name string) error {
 
 // refresh keeps the lock from becoming stale.
 func (l *lock) refresh(ctx context.Context) error {
-	return l.s.Put(ctx, l.name+refreshSuffix, []byte("\n"))
+	return l.s.Put(ctx, l.name+refreshSuffix, nil)
 }
 
 // check succeeds if no conflicting process has started its work since the lock was acquired. Such a
@@ -163,7 +172,7 @@ func (l *lock) check(ctx context.Context) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return fmt.Errorf("%w: another process has removed it, because this one had not refreshed it "+
 			"for %v; run the command again", ErrLockLost, lockStaleAfter)
-	} else if err != nil {
+	} else if err != nil && !errors.Is(err, ErrDamaged) { // A lock without an owner counts too.
 		return fmt.Errorf("check the lock: %w", err)
 	}
 	return nil

@@ -124,8 +124,11 @@ func TestCreateWaitsForAKilledPrune(t *testing.T) {
 	w.must(newLock(w.store, pruneLock).acquire(t.Context(), LockOptions{Owner: Owner{"there", 2}}))
 	o := w.options()
 	o.Lock.IsDead = func(o Owner) bool { return o.Host == "here" }
+	var waitedFor error
+	o.OnLocked = func(err error) { waitedFor = err }
 	_, err := w.try(o)
 	wantError(t, err, ErrLocked, "backup prune", "expires in 3m0s")
+	wantError(t, waitedFor, ErrLocked, `process 2 on host "there"`)
 	o.Timeout = lockStaleAfter
 	equal(t, "cuts", w.createWith(o).Cuts, 1)
 	equal(t, "locks", len(w.store.keys(lockPrefix)), 0)

@@ -48,7 +48,7 @@ type Options struct {
 	NodeID int32
 	// Peers has the peer address of every broker, including this one. It is empty for a single node.
 	Peers map[int32]string
-	// Name tells apart clusters that are restored from the same backup with the same peers.
+	// Name distinguishes clusters that are restored from the same backup with the same peers.
 	Name string
 	// Workers is the number of chunks that are fetched, and held in memory, at once; default 8. With
 	// 1, everything happens on the caller's goroutine.

@@ -30,11 +30,14 @@ func inspectTarget(fsys vfs.FS, dir string) (*datadir.RestoreState, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the data directory %s: %w", dir, err)
 	}
-	state, err := datadir.ReadRestore(fsys, dir)
-	if err != nil {
-		return nil, err
-	}
 	has := func(name string) bool { return slices.Contains(names, name) }
+	// A restore writes FORMAT first. Without it, an entry with the state's name is a foreign file.
+	var state *datadir.RestoreState
+	if has("FORMAT") {
+		if state, err = datadir.ReadRestore(fsys, dir); err != nil {
+			return nil, err
+		}
+	}
 	// Only a server creates the index. An older version does so without removing the restore's state.
 	if has("FORMAT") && (has(datadir.Index) ||
 		state == nil && (has(datadir.Metadata) || has(datadir.Broker))) {

@@ -80,7 +80,7 @@ backup:
   enabled: false
   location: "" # s3://bucket/prefix, or a directory below /backups with backupStorage.claimName
   schedule: "0 * * * *"
-  keepFor: 7d # the --keep-for of chronos backup prune
+  keepFor: 7d # the --keep-for of chronos backup create
   flags: [] # more flags of chronos backup create, such as [--rate=100MiB]
   # With security: the job's user, and a Secret with its password. The default is NAME-backup.
   user: backup

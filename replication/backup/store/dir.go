@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"math"
 	"path/filepath"
 	"slices"
 
@@ -38,6 +39,18 @@ func NewDir(fs vfs.FS, path string) Store {
 
 func (d *dir) String() string { return d.root }
 
+// FreeBytes implements Limited. The root need not exist yet.
+func (d *dir) FreeBytes() (free int64, ok bool) {
+	at := d.root
+	usage, err := d.fs.GetDiskUsage(at)
+	for errors.Is(err, fs.ErrNotExist) && at != filepath.Dir(at) {
+		at = filepath.Dir(at)
+		usage, err = d.fs.GetDiskUsage(at)
+	}
+	// Some network file systems report no size at all.
+	return int64(min(usage.AvailBytes, math.MaxInt64)), err == nil && usage.TotalBytes > 0
+}
+
 // do runs an operation on the file of an object, and describes its failure.
 func (d *dir) do(ctx context.Context, verb, key string, op func(file string) error) error {
 	if err := CheckKey(key); err != nil {
@@ -58,7 +71,10 @@ func (d *dir) do(ctx context.Context, verb, key string, op func(file string) err
 func fileError(verb, file string, err error) error {
 	switch {
 	case vfs.IsNoSpace(err):
-		return fmt.Errorf("%s %s: %w: %w", verb, file, ErrFull, err)
+		if inner, ok := errors.AsType[*fs.PathError](err); ok {
+			err = inner.Err // Its path is that of the temporary file.
+		}
+		return fmt.Errorf("%s %s: %w (%w)", verb, file, ErrFull, err)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, unix.EROFS):
 		return fmt.Errorf("%s %s: %w: %w", verb, file, ErrDenied, err)
 	}

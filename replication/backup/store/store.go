@@ -45,3 +45,9 @@ type Object struct {
 	// Modified is the time of the last Put, by the store's clock.
 	Modified time.Time
 }
+
+// Limited is a Store that can report its free space.
+type Limited interface {
+	// FreeBytes returns the space that is left for new objects. ok is false if that is unknown.
+	FreeBytes() (free int64, ok bool)
+}

@@ -24,6 +24,9 @@ ACLs of the whole cluster, as they were at one instant. Producers are paused for
 The command copies only what earlier backups in LOCATION lack, and yet each backup can be restored
 on its own. If the command is interrupted, run it again to resume.
 
+With --keep or --keep-for, the command then prunes LOCATION like chronos backup prune. It also
+prunes if LOCATION is too full for the backup, but still fails.
+
 With authorization, the user needs Read on the cluster: chronos acl create USER --backup. Without
 it, run the command on a broker's machine. A backup is not encrypted, so protect its location.`
 
@@ -39,6 +42,8 @@ type created struct {
 
 func (c *command) newCreate() *cobra.Command {
 	o := backup.CreateOptions{Clock: c.clock, Rate: rateDefault, Timeout: backup.DefaultTimeout}
+	retention := backup.PruneOptions{Clock: c.clock}
+	var keep int64
 	cmd := &cobra.Command{
 		Use:   "create LOCATION",
 		Short: "Back up a running server or cluster",
@@ -53,20 +58,48 @@ func (c *command) newCreate() *cobra.Command {
 	flags.BoolVar(&o.Full, "full", false, "copy everything again, even what LOCATION already has")
 	flags.Var(flagvalue.Duration(&o.Timeout, time.Second, 24*time.Hour), "timeout",
 		"give up after this long without progress, as when a partition has no leader")
+	flags.Var(keepCount(&keep), "keep", "then prune, and keep this many of the newest backups")
+	flags.Var(keepTime(&retention.KeepFor), "keep-for",
+		"then prune, and keep the backups of this last period, such as 30d")
 	return c.NewHTTPCommand(c.onStore(cmd,
 		"earlier backups are unchanged; run the same command again to resume",
-		func(cmd *cobra.Command, s store.Store) error { return c.create(cmd, s, o) }))
+		func(cmd *cobra.Command, s store.Store) error {
+			retention.Keep = int(keep)
+			return c.pruneAfter(cmd, s, retention, c.create(cmd, s, o))
+		}))
+}
+
+// pruneAfter prunes after a backup that has succeeded or did not fit, and returns the errors of
+// both. After any other failure the old backups stay: they may even be those of another cluster.
+func (c *command) pruneAfter(
+	cmd *cobra.Command, s store.Store, o backup.PruneOptions, createErr error,
+) error {
+	if o.Keep == 0 && o.KeepFor == 0 || createErr != nil && !errors.Is(createErr, store.ErrFull) {
+		return createErr
+	}
+	switch err := c.prune(cmd, s, o); {
+	case err == nil, createErr != nil && errors.Is(err, backup.ErrNoBackup):
+		return createErr
+	case createErr != nil:
+		return fmt.Errorf("%w; the prune has failed too: %w", createErr, err)
+	default:
+		return fmt.Errorf("the backup is complete, but the prune has failed: %w", err)
+	}
 }
 
 func (c *command) create(cmd *cobra.Command, s store.Store, o backup.CreateOptions) error {
 	m, began := newMeter(cmd, c.clock, "copied"), c.clock.Elapsed()
-	o.OnProgress, o.Lock = m.show, thisProcess()
+	o.OnProgress, o.OnLocked, o.Lock = m.show, m.wait, thisProcess()
 	r, err := backup.Create(cmd.Context(), &source{client: c.Client(), onWait: m.wait}, s, o)
 	m.end()
-	if errors.Is(err, cut.ErrUnavailable) {
+	switch {
+	case errors.Is(err, cut.ErrUnavailable):
 		return fmt.Errorf("%w; check the server with chronos doctor, and run the same command again to "+
 			"resume", err)
-	} else if err != nil {
+	case errors.Is(err, store.ErrFull):
+		return fmt.Errorf("%w; free some space or run chronos backup prune, and run the same command "+
+			"again to resume; earlier backups are unchanged", err)
+	case err != nil:
 		return err
 	}
 	warn(cmd, r.Warnings)

@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/restore"
 )
@@ -88,7 +89,7 @@ func (r *restoration) register(flags *pflag.FlagSet) {
 	flags.Var(flagvalue.Optional(flagvalue.Text(&r.cluster.Peers, "brokers")), "peers",
 		"all brokers of the new cluster, as 1@host:9093,2@host:9093,3@host:9093")
 	flags.Var(flagvalue.Text(&r.o.Name, "name"), "name",
-		"a name that tells apart two clusters with the same backup and --peers")
+		"a name that distinguishes two clusters with the same backup and --peers")
 	flags.BoolVar(&r.follows, "follow", false, "keep running, and restore each new backup")
 	flags.Var(flagvalue.Duration(&r.interval, 100*time.Millisecond, 24*time.Hour), "interval",
 		"with --follow, how often to look for a new backup")
@@ -178,7 +179,16 @@ func (r *restoration) run(cmd *cobra.Command, location string) error {
 	if errors.Is(err, restore.ErrInvalid) {
 		return usage.Errorf("%v", err)
 	}
-	return err
+	return explainDamage(err)
+}
+
+// explainDamage adds the remedy to an error about a chunk or a manifest.
+func explainDamage(err error) error {
+	if !errors.Is(err, backup.ErrMissing) && !errors.Is(err, backup.ErrDamaged) {
+		return err
+	}
+	return fmt.Errorf("%w; run chronos backup verify --all, then restore an intact backup with "+
+		"--backup, or the intact topics with --topic", err)
 }
 
 func (r *restoration) once(cmd *cobra.Command, s store.Store, m *meter) error {
@@ -201,7 +211,7 @@ func (r *restoration) follow(cmd *cobra.Command, s store.Store, m *meter) error 
 		m.end()
 		if p := r.Printer(cmd); err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s cannot update %s, and will try again: %s\n",
-				output.Timestamp(p.Now), r.o.DataDir, lineOf(err))
+				output.Timestamp(p.Now), r.o.DataDir, lineOf(explainDamage(err)))
 		} else if err := r.printUpdate(p, result); err != nil {
 			stop(err)
 		}

@@ -86,8 +86,12 @@ func nextSteps(o restore.Options, backupID string) (steps []string) {
 			"--node-id and with --backup %s.", backupID))
 		start = "Start each broker. Add your usual settings, such as addresses and --peer-cert:"
 	}
-	return append(steps, start+indent+serveCommand(o),
-		"Review the overdue records, and resume deliveries:"+indent+"chronos restore finish")
+	finish := "Review the overdue records, and resume deliveries:"
+	if len(o.Topics) > 0 {
+		finish = "If this is a spare node for a rescue, copy the records and do not finish the restore." +
+			"\n   Otherwise review the overdue records, and resume deliveries:"
+	}
+	return append(steps, start+indent+serveCommand(o), finish+indent+"chronos restore finish")
 }
 
 // takeoverAdvice says how to put a standby directory into service.

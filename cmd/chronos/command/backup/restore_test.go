@@ -20,7 +20,7 @@ func TestRestoreAndFinish(t *testing.T) {
 	second := n.backUp(dir).ID
 	restore := "restore " + dir + " --data-dir " + target
 	expect(t, restore+" --backup "+first+" -t orders,parcels", 0, "restored backup "+first, "2 topics",
-		"chronos serve --data-dir "+target+"\n", "chronos restore finish\n")
+		"chronos serve --data-dir "+target+"\n", "chronos restore finish\n", "do not finish the restore")
 	if r := expectJSON[restored](t, restore+" --topic orders", 0); r.Backup.ID != second || r.Topics != 1 {
 		t.Errorf("%+v", r)
 	}
@@ -56,14 +56,23 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 	refused("", "not empty", "notes.txt")
 	refused(" --skip-if-started", "not empty")
 	check(t, os.Remove(filepath.Join(target, "notes.txt")))
+	state := filepath.Join(target, "restore")
+	for _, contents := range []string{"mine", "{}"} {
+		write(t, state, contents)
+		refused("", "not empty", `"restore"`)
+	}
+	check(t, os.Remove(state))
+	check(t, os.Mkdir(state, 0o700))
+	refused("", "not empty", `"restore"`)
+	check(t, os.Remove(state))
 
 	chunk, contents := fileWith(t, dir, "precious")
 	write(t, chunk, contents[1:])
 	refused("", filepath.Base(chunk), "orders-0")
 	check(t, os.Remove(chunk))
-	refused("", filepath.Base(chunk), "orders-0", "missing")
+	refused("", filepath.Base(chunk), "orders-0", "missing", damageRemedy)
 	write(t, chunk, strings.Replace(contents, "precious", "Precious", 1))
-	expect(t, "restore "+dir+" --data-dir "+t.TempDir(), 1, filepath.Base(chunk), "orders-0")
+	expect(t, "restore "+dir+" --data-dir "+t.TempDir(), 1, filepath.Base(chunk), "orders-0", damageRemedy)
 	write(t, filepath.Join(dir, "chronos-backup.json"), `{"format":99}`)
 	refused("", "use a newer release")
 }

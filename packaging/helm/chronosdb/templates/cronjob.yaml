@@ -60,18 +60,12 @@ spec:
           {{ $key }}: {{ toJson . }}
           {{- end }}
           {{- end }}
-          # The image has no shell. As an init container, create must succeed before prune starts.
-          initContainers:
+          containers:
             - name: create
-              args: {{ concat (list "backup" "create" $backup.location) $backup.flags | toJson }}
+              args: {{ concat (list "backup" "create" $backup.location (print "--keep-for=" $backup.keepFor)) $backup.flags | toJson }}
               resources: {{ toJson $backup.resources }}
               {{- $env := list (dict "name" "XDG_CONFIG_HOME" "value" "/config") }}
               {{- include "chronosdb.storageContainer" (dict "storage" $storage "env" $env "mounts" $mounts) | nindent 14 }}
-          containers:
-            - name: prune
-              args: {{ list "backup" "prune" $backup.location (print "--keep-for=" $backup.keepFor) | toJson }}
-              resources: {{ toJson $backup.resources }}
-              {{- include "chronosdb.storageContainer" (dict "storage" $storage "env" list "mounts" list) | nindent 14 }}
           volumes:
             - name: config
               configMap: {name: {{ $name }}-backup}

@@ -167,7 +167,7 @@ func (b *bucket) Delete(ctx context.Context, key string) error {
 	}
 	return b.fail(ctx, opDelete, key, b.retry(ctx, attemptsMax, func() error {
 		err := b.client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{})
-		// Amazon always answers 204, but some compatible servers answer 200 or 404.
+		// Amazon always returns 204, but some compatible servers return 200 or 404.
 		if r := responseOf(err); r.Code == minio.NoSuchKey || r.StatusCode == http.StatusOK {
 			return nil
 		}

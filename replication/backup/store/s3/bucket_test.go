@@ -67,7 +67,7 @@ func TestTransientFailuresAreRetried(t *testing.T) {
 	}
 
 	m.play(slices.Repeat([]http.HandlerFunc{refuse(503, "SlowDown")}, attemptsMax+1)...)
-	wantError(t, s.Put(t.Context(), "a", nil), "write s3://bucket/a: "+m.URL+" answered 503 SlowDown")
+	wantError(t, s.Put(t.Context(), "a", nil), "write s3://bucket/a: "+m.URL+" returned 503 SlowDown")
 	if got := len(m.seen()); got != attemptsMax {
 		t.Errorf("Put gave up after %d requests, want %d", got, attemptsMax)
 	}

@@ -124,30 +124,31 @@ func (b *bucket) explainResponse(op operation, r minio.ErrorResponse) error {
 		return fmt.Errorf("this machine's clock is too far from that of %s; set the clock", b.endpoint)
 	}
 	// A response that is not from S3 has its HTTP status as the code, and a web page as the message.
-	answer := r.Code
+	response := r.Code
 	if !strings.Contains(r.Code, " ") {
-		answer = fmt.Sprintf("%d %s %.300q", r.StatusCode, r.Code, r.Message)
+		response = fmt.Sprintf("%d %s %.300q", r.StatusCode, r.Code, r.Message)
 	}
 	switch {
 	case b.isWrongRegion(r):
 		return fmt.Errorf("the bucket is in the region %s, not %s; use --s3-region %[1]s",
 			r.Region, b.region)
 	case r.StatusCode == http.StatusInsufficientStorage, strings.Contains(r.Code, "QuotaExceeded"):
-		return fmt.Errorf("%w: %s answered %s", store.ErrFull, b.endpoint, answer)
+		return fmt.Errorf("%w: %s returned %s", store.ErrFull, b.endpoint, response)
 	case r.StatusCode == http.StatusForbidden, r.StatusCode == http.StatusUnauthorized:
-		return fmt.Errorf("%w: the credentials from %s need the permission %s; %s answered %s",
-			store.ErrDenied, b.source, op.action, b.endpoint, answer)
+		return fmt.Errorf("%w: the credentials from %s need the permission %s; %s returned %s",
+			store.ErrDenied, b.source, op.action, b.endpoint, response)
 	case r.StatusCode == http.StatusPreconditionFailed:
 		return errors.New("the object was replaced while it was being read")
 	case r.StatusCode == http.StatusNotImplemented && op == opWrite:
-		return fmt.Errorf("%s answered %s; backups need storage that supports conditional writes "+
-			"(If-None-Match)", b.endpoint, answer)
+		return fmt.Errorf("%s returned %s; backups need storage that supports conditional writes "+
+			"(If-None-Match)", b.endpoint, response)
 	case b.endpoint.Scheme == "http" && strings.Contains(r.Message, "HTTPS"):
 		return fmt.Errorf("the server expects TLS; use the endpoint https://%s", b.endpoint.Host)
 	case r.Code == "AuthorizationHeaderMalformed", r.Code == "PermanentRedirect":
-		return fmt.Errorf("%s answered %s; check --s3-region, which is %s", b.endpoint, answer, b.region)
+		return fmt.Errorf("%s returned %s; check --s3-region, which is %s",
+			b.endpoint, response, b.region)
 	}
-	return fmt.Errorf("%s answered %s", b.endpoint, answer)
+	return fmt.Errorf("%s returned %s", b.endpoint, response)
 }
 
 // isWrongRegion reports whether the server has refused a request and named another region.

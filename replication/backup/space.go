@@ -1,0 +1,61 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/cut"
+)
+
+// checkSpace fails with store.ErrFull if a cut certainly does not fit. It changes nothing.
+func (c *creation) checkSpace(ctx context.Context, taken *cut.Cut) error {
+	limited, ok := c.s.(store.Limited)
+	if !ok {
+		return nil
+	}
+	free, ok := limited.FreeBytes()
+	if !ok || leastNewBytes(taken, c.previous, nil) <= free {
+		return nil
+	}
+	stored, err := listChunks(ctx, c.s)
+	if err != nil {
+		return err
+	}
+	if needed := leastNewBytes(taken, c.previous, stored); needed > free {
+		const mib = 1 << 20
+		return fmt.Errorf("%w: the backup needs at least %d MiB in %s, and %d MiB are free",
+			store.ErrFull, (needed+mib-1)/mib, c.s, free/mib)
+	}
+	return nil
+}
+
+// leastNewBytes returns a lower bound for the bytes that a backup of the cut adds to the stored
+// chunks. previous may be nil.
+func leastNewBytes(taken *cut.Cut, previous *Manifest, stored inventory) (needed int64) {
+	var earlier map[partitionKey]Partition
+	if previous != nil {
+		earlier = byKey(previous.Partitions)
+	}
+	counted := map[cut.Log]bool{}   // Equal logs share their chunks.
+	isReusable := map[string]bool{} // by checksum, for the chunks of the previous backup
+	for _, p := range taken.Partitions {
+		for kind, now := range p.Logs {
+			old := earlier[partitionKey{p.TopicID, p.Index}].Logs[kind]
+			// The size may include batches below the start, and batches that the earlier copy may omit.
+			isExact := now.Start == 0 && old.Start == 0 && old.GapsBelow <= now.GapsBelow
+			if isExact && !counted[now] {
+				needed, counted[now] = needed+now.Bytes, true
+			}
+			for _, c := range old.Chunks {
+				isReusable[c.SHA256] = isReusable[c.SHA256] || isExact
+			}
+		}
+	}
+	for sum, bytes := range stored {
+		if reusable, isKnown := isReusable[sum]; reusable || !isKnown {
+			needed -= bytes
+		}
+	}
+	return needed
+}
