@@ -108,7 +108,7 @@ groups:
       - alert: ChronosDBBackupTooOld
         expr: |
           time() - max by (job) (chronos_backup_last_success_timestamp_seconds{backups!="none"} > 0)
-          > 26 * 3600
+          > 3 * 3600
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -556,26 +556,26 @@ tests:
   - name: ChronosDBBackupTooOld fires once, until the next backup
     interval: 1m
     input_series:
-      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1"}', values: 60x1600 96000x20}
-      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2"}', values: 60x1620}
-      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="3"}', values: 0x1620}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1"}', values: 60x220 13200x20}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2"}', values: 60x240}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="3"}', values: 0x240}
     promql_expr_test:
-      - {expr: *firing, eval_time: 26h, exp_samples: []}
+      - {expr: *firing, eval_time: 3h, exp_samples: []}
       - expr: *firing
-        eval_time: 26h30m
+        eval_time: 3h30m
         exp_samples:
           - {value: 1, labels: '{alertname="ChronosDBBackupTooOld", severity="warning", job="c"}'}
-      - {expr: *firing, eval_time: 27h, exp_samples: []}
+      - {expr: *firing, eval_time: 4h, exp_samples: []}
 
   - name: ChronosDBBackupTooOld is quiet for a broker that has missed a backup, and without backups
     interval: 1m
     input_series:
-      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1"}', values: 60x1620}
-      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2"}', values: 60x1440 86400x180}
-      - {series: 'chronos_backup_last_success_timestamp_seconds{job="never", instance="1"}', values: 0x1620}
-      - {series: 'chronos_backup_last_success_timestamp_seconds{job="once", instance="1", backups="none"}', values: 60x1620}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="1"}', values: 60x240}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="c", instance="2"}', values: 60x120 7200x120}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="never", instance="1"}', values: 0x240}
+      - {series: 'chronos_backup_last_success_timestamp_seconds{job="once", instance="1", backups="none"}', values: 60x240}
     promql_expr_test:
-      - {expr: *firing, eval_time: 27h, exp_samples: []}
+      - {expr: *firing, eval_time: 4h, exp_samples: []}
 
   - name: ChronosDBBackupMissing fires once if backups are required
     interval: 1m
