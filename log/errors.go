@@ -74,7 +74,8 @@ type CorruptError struct {
 // Error returns the file, the position, the cause and the remedy.
 func (e *CorruptError) Error() string {
 	return fmt.Sprintf(
-		"%s is corrupt at byte %d: %v; restore it from a backup or replica (nothing was truncated)",
+		"%s is corrupt at byte %d: %v; use a replica, or restore a backup to a new data directory "+
+			"(nothing was truncated)",
 		e.File, e.Position, e.Err)
 }
 

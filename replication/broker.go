@@ -118,7 +118,8 @@ func (m *Manager) adviseBroker(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; but this is a broker: if other brokers have replicas, do not restore a "+
-		"backup; move the directory away and start with an %s, which is rebuilt from them", err, advice)
+		"backup or an old copy; move the directory away and start with an %s, which is rebuilt from them",
+		err, advice)
 }
 
 // adviseFormat adds the remedy to an error about the file FORMAT of a broker. That file has no

@@ -38,7 +38,8 @@ type CorruptError struct {
 
 // Error names the file and the byte, and what to do.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s is corrupt at byte %d: %v; restore it from a backup, nothing was truncated",
+	return fmt.Sprintf("%s is corrupt at byte %d: %v; restore a backup to a new data directory "+
+		"(nothing was truncated)",
 		e.File, e.Position, e.Err)
 }
 

@@ -46,7 +46,7 @@ const (
 		"recover"
 	remedyInvestigate = "check the network between the brokers, their disks and their logs"
 
-	remedyRestored = "if the brokers were restored from backups, run chronos cluster recover"
+	remedyRestored = "if the disks were restored from copies, run chronos cluster recover"
 )
 
 var remedies = map[Cause]string{
@@ -282,7 +282,7 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 		return slices.Index(Causes, c) < slices.Index(Causes, CauseDiskFull)
 	}
 	// One lost member can prevent an election if others are not voters yet or were restored from
-	// backups. A learner keeps reporting the last leader, which then counts as unconfirmed.
+	// copies. A learner keeps reporting the last leader, which then counts as unconfirmed.
 	p.Cause = found[0]
 	hasNoLeader := p.Cause == CauseNoLeader || p.Cause == CauseUnconfirmed
 	if isLoss(p.Cause) || hasNoLeader && slices.ContainsFunc(found, isLoss) {

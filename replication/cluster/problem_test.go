@@ -87,7 +87,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"one follower bad":   {prepare: func(s *fixture) { s.set(raftgroup.Corrupt, 2) }},
 		"leader unreachable": {prepare: func(s *fixture) { s.all[1].aliveUntil = 0 }},
 		"no leader":          {leaderless(func(*fixture) {}), CauseNoLeader, "network", false, true},
-		"restored voters":    {leaderless(func(*fixture) {}), CauseNoLeader, "restored from backups", false, true},
+		"restored voters":    {leaderless(func(*fixture) {}), CauseNoLeader, "restored from copies", false, true},
 		"two down": {
 			leaderless(func(s *fixture) { s.all[1].aliveUntil, s.all[2].aliveUntil = 0, 0 }),
 			CauseBrokersDown, "chronos cluster recover", true, true,

@@ -277,8 +277,8 @@ func (s *stuckGroup) source() int32 {
 func (s *stuckGroup) metadataSource() (int32, error) {
 	source := s.source()
 	if source == NoNode {
-		return source, refusef("no surviving broker has a usable replica of the metadata; restore a" +
-			" broker's data directory from a backup")
+		return source, refusef("no surviving broker has a usable replica of the metadata; put back" +
+			" a copy of a broker's data directory, or restore a backup to a new cluster")
 	}
 	for _, other := range slices.Sorted(maps.Keys(s.summaries)) {
 		if other != source && s.shortfalls[source][other].IsCommitted {

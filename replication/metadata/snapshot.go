@@ -134,7 +134,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	snap, err := decodeSnapshot(data)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w; restore it from a backup", err)
+		return nil, 0, fmt.Errorf("%w; restore a backup to a new data directory", err)
 	}
 	if err := checkLevel(snap.Level); err != nil {
 		return nil, 0, err

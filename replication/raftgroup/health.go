@@ -79,7 +79,7 @@ func (g *Group) setFault(c Condition, why error) {
 		g.o.Logger.Error("this member's data is corrupt; it still votes, but does not replicate or "+
 			"lead until it is repaired or rebuilt", zap.Error(why))
 	case StaleDisk:
-		g.o.Logger.Error("this member's disk is stale (wiped or restored from a backup), or a recovery "+
+		g.o.Logger.Error("this member's disk is stale (wiped or restored from a copy), or a recovery "+
 			"was interrupted; it does not participate until it is rebuilt or chronos cluster recover has "+
 			"run", zap.Error(why))
 	default:

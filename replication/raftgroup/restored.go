@@ -137,7 +137,7 @@ func (g *Group) detectDivergence(leader MemberID, theirs EntryID) bool {
 	}
 	g.setFault(StaleDisk,
 		fmt.Errorf("entry %d is committed locally in term %d, but leader %d has it in "+
-			"term %d: the other disks were restored from backups",
+			"term %d: the other disks were restored from copies",
 			theirs.Index, own, leader, theirs.Term))
 	return true
 }

@@ -77,7 +77,7 @@ func (s *setup) load() error {
 		return usage.Errorf("%v; DIR must be a directory that chronos secure has written", err)
 	}
 	if json.Unmarshal(data, s) != nil || s.Founders < 1 || s.Founders > len(s.Hosts) {
-		return usage.Errorf("%s is corrupt; restore it from a backup", s.path(setupFile))
+		return usage.Errorf("%s is corrupt; replace it with an intact copy", s.path(setupFile))
 	}
 	return nil
 }

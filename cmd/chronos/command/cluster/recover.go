@@ -30,7 +30,7 @@ the cluster, and cannot return with their data directories.`
 const clusterRecoverHelp = `Restart the replica groups that have permanently lost their quorum.
 
 List the brokers whose disks are lost in --lost, and start all other brokers. After a restore of all
-brokers from backups, leave --lost out. The broker at --http does not have to be ready.
+data directories from copies, leave --lost out. The broker at --http does not have to be ready.
 
 The command shows a plan first. Each group restarts from its best surviving replica, so records that
 only the lost brokers had are lost. The lost brokers are removed, and stop if they return. If the
