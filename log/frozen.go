@@ -18,15 +18,15 @@ var ErrFrozenLost = errors.New("the log was closed or truncated after it was fro
 // compaction continue, and do not change it. A segment that they remove keeps its disk space and a
 // file descriptor until Release. Other segments cost nothing. A Frozen is safe for concurrent use.
 type Frozen struct {
-	// Start, End, GapsBelow and Bytes are the values that the log had.
+	// Start, End and GapsBelow are the offsets that the log had. The owner may raise Start.
 	Start, End, GapsBelow Offset
-	Bytes                 int64
 	// Generation is empty unless the log has compaction gaps. Two views with the same generation have
 	// the same batches at the offsets that both cover.
 	Generation string
 
 	log         *Log
 	set         *segmentSet
+	bytes       int64 // of all segments in set
 	truncations int64
 	kept        []*segment // pinned after their removal from the log; guarded by Log.mu
 	keptBytes   atomic.Int64
@@ -39,7 +39,7 @@ func (l *Log) Freeze() *Frozen {
 	defer l.mu.Unlock()
 	set := l.set.Load()
 	f := &Frozen{
-		Start: l.Start(), End: l.End(), GapsBelow: l.GapsBelow(), Bytes: set.sizeBytes(),
+		Start: l.Start(), End: l.End(), GapsBelow: l.GapsBelow(), bytes: set.sizeBytes(),
 		log: l, set: set, truncations: l.truncations.Load(),
 	}
 	if f.GapsBelow > f.Start {
@@ -102,6 +102,20 @@ func (f *Frozen) Read(dst []byte, from Offset, maxBytes int) ([]byte, error) {
 		return dst, err
 	}
 	return got.bytes, nil
+}
+
+// Size returns the size of the batches that end above Start. There must be one.
+func (f *Frozen) Size() (bytes int64, _ error) {
+	i := f.set.find(f.Start)
+	bytes = f.bytes - f.set.upTo(i).sizeBytes()
+	if f.set.list[i].base == f.Start {
+		return bytes, nil
+	}
+	err := f.visit(f.Start, func(_ *segment, at boundary, _ Offset) error {
+		bytes -= at.pos
+		return nil
+	})
+	return bytes, err
 }
 
 // Header returns the header of the first batch that ends above o.

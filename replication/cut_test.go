@@ -47,8 +47,8 @@ func (n *node) readWholeCut(c *cut.Cut, rng *rand.Rand) (all []byte) {
 			from, last = batch.Batch(got).LastOffset()+1, new(cut.IDOf(got))
 		}
 	}
-	if last != nil && *last != l.Last {
-		n.t.Fatalf("the cut names %v as its last batch, but that is %v", l.Last, *last)
+	if last != nil && *last != l.Last || int64(len(all)) != l.Bytes {
+		n.t.Fatalf("the cut describes %+v, but has %d bytes that end with %v", l, len(all), last)
 	}
 	return all
 }

@@ -55,6 +55,12 @@ func (b *bench) backupRows() (rows []row) {
 	return rows
 }
 
+// otherStorage returns a location whose writes do not compete with those of the server, as those to
+// another machine would not.
+func (b *bench) otherStorage() string {
+	return filepath.Join(b.tmpfs, filepath.Base(b.dir)+"-backups")
+}
+
 // backUp runs chronos backup create, and returns its peak memory.
 func (b *bench) backUp(ctx context.Context, t *target, dir string, args ...string) (int64, error) {
 	all := append([]string{"backup", "create", dir, "--bootstrap", t.nodes()[0].addr}, args...)
@@ -91,7 +97,7 @@ func runCommand(ctx context.Context, program string, args ...string) (peak int64
 // runBesideBackup compares the rate of a producer at full speed during a backup at the default rate
 // with its rate before and after. The backup has more to copy than it can, and is killed.
 func (b *bench) runBesideBackup(ctx context.Context, t *target) error {
-	dir := filepath.Join(b.dir, "backups")
+	dir := b.otherStorage()
 	defer os.RemoveAll(dir)
 	topic, err := t.newTopic(ctx, topicSpec{partitions: clusterPartitions})
 	if err != nil {
@@ -109,7 +115,7 @@ func (b *bench) runBesideBackup(ctx context.Context, t *target) error {
 
 // runBackupPause measures the longest round of writes to all partitions during several backups.
 func (b *bench) runBackupPause(ctx context.Context, t *target) error {
-	dir := filepath.Join(b.dir, "backups")
+	dir := b.otherStorage()
 	defer os.RemoveAll(dir)
 	topic, err := b.newWarmTopic(ctx, t, pausePartitions)
 	if err != nil {

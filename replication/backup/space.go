@@ -42,13 +42,13 @@ func leastNewBytes(taken *cut.Cut, previous *Manifest, stored inventory) (needed
 	for _, p := range taken.Partitions {
 		for kind, now := range p.Logs {
 			old := earlier[partitionKey{p.TopicID, p.Index}].Logs[kind]
-			// The size may include batches below the start, and batches that the earlier copy may omit.
-			isExact := now.Start == 0 && old.Start == 0 && old.GapsBelow <= now.GapsBelow
+			// A continued copy omits the batches that an earlier leader has deleted or compacted.
+			isExact := old.Start <= now.Start && old.GapsBelow <= now.GapsBelow
 			if isExact && !counted[now] {
 				needed, counted[now] = needed+now.Bytes, true
 			}
 			for _, c := range old.Chunks {
-				isReusable[c.SHA256] = isReusable[c.SHA256] || isExact
+				isReusable[c.SHA256] = isReusable[c.SHA256] || isExact && c.End > now.Start
 			}
 		}
 	}

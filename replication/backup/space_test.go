@@ -56,6 +56,10 @@ func TestCreateRefusesADirectoryThatIsTooSmall(t *testing.T) {
 func TestOnlyCertainBytesCount(t *testing.T) {
 	whole, trimmed := cut.Log{End: 9, Bytes: 100}, cut.Log{Start: 8, End: 9, Bytes: 5000}
 	taken := &cut.Cut{Partitions: []cut.Partition{{Logs: [2]cut.Log{whole, trimmed}}, {Index: 1, Logs: [2]cut.Log{whole}}}}
-	previous := &Manifest{Partitions: []Partition{{Logs: [2]Log{1: {Chunks: []Chunk{{SHA256: "trimmed"}}}}}}}
-	equal(t, "bytes", leastNewBytes(taken, previous, inventory{"trimmed": 5000, "orphan": 30}), 70)
+	old := Log{Chunks: []Chunk{{SHA256: "deleted", End: 8}, {SHA256: "kept", End: 9}}}
+	previous := &Manifest{Partitions: []Partition{{Logs: [2]Log{1: old}}}}
+	stored := inventory{"deleted": 9000, "kept": 4000, "orphan": 30}
+	equal(t, "bytes", leastNewBytes(taken, previous, stored), 1070)
+	previous.Partitions[0].Logs[1].GapsBelow = 9 // An earlier leader has compacted more.
+	equal(t, "bytes without the compacted log", leastNewBytes(taken, previous, stored), 70)
 }

@@ -32,7 +32,7 @@ func RestoredEpoch(image *metadata.Image, newest batch.LeaderEpoch) (batch.Leade
 		}
 	}
 	for _, g := range image.ReplicaGroups() {
-		term = max(term, g.AdoptTerm, int32(g.Origin.Term()))
+		term = max(term, g.AdoptTerm, g.Origin.Term())
 	}
 	if term > math.MaxInt32-2*termGap {
 		return 0, fmt.Errorf("the leader epoch %d leaves no room for later ones", term)

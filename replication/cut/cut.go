@@ -84,7 +84,7 @@ type Log struct {
 	End   batch.Offset `json:"end"`
 	// GapsBelow is the offset below which compaction may have removed records.
 	GapsBelow batch.Offset `json:"gaps_below,omitempty"`
-	// Bytes is the size of the log's segments. It may include batches below Start.
+	// Bytes is the size of the batches that end above Start.
 	Bytes int64 `json:"bytes"`
 	// Generation is set for a compacted log. It stays the same until the log is compacted again, or is
 	// read from another replica or process.

@@ -177,7 +177,8 @@ func describeLog(f *log.Frozen) (cut.Log, error) {
 	l.Generation = f.Generation
 	header, err := f.Header(f.End - 1)
 	if err == nil {
-		l.Bytes, l.Last = f.Bytes, cut.IDOf(header)
+		l.Last = cut.IDOf(header)
+		l.Bytes, err = f.Size()
 	}
 	return l, err
 }

@@ -14,7 +14,7 @@ const TempSuffix = ".tmp"
 // CheckKey returns an error unless key is a relative path that stays inside a store.
 func CheckKey(key string) error {
 	if key == "." || !fs.ValidPath(key) || strings.ContainsAny(key, "\\\x00") {
-		return fmt.Errorf("invalid object key %q: it must be a relative path without . or ..", key)
+		return fmt.Errorf("invalid object key %q: it must be a relative path without dot elements", key)
 	}
 	return nil
 }

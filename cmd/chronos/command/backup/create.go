@@ -14,7 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cut"
 )
 
-const rateDefault = 50 << 20
+// rateDefault costs producers less than a tenth of their throughput, even if they saturate a disk
+// of 300 MB/s.
+const rateDefault = 20 << 20
 
 const createHelp = `Back up a running server or cluster.
 

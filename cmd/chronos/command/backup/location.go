@@ -142,7 +142,7 @@ func parseBucket(text string) (location, error) {
 	}
 	prefix := strings.Join(strings.FieldsFunc(path, func(r rune) bool { return r == '/' }), "/")
 	if prefix != "" && store.CheckKey(prefix) != nil {
-		return location{}, fmt.Errorf(`the prefix %q must be UTF-8, without \ or the elements . and ..`,
+		return location{}, fmt.Errorf(`the prefix %q must be UTF-8, without \, "." or ".." in it`,
 			prefix)
 	}
 	return location{bucket: bucket, prefix: prefix}, nil

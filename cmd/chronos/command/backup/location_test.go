@@ -39,7 +39,7 @@ func TestParseLocation(t *testing.T) {
 		"s3//bucket":                       "as s3://BUCKET/PREFIX",
 		"s3a://bucket":                     "as s3://BUCKET/PREFIX",
 		"s3:///prefix":                     "has no bucket",
-		"s3://bucket/a/../b":               "the elements . and ..",
+		"s3://bucket/a/../b":               `"." or ".."`,
 		"s3://key:hidden/x@bucket/a":       "must not contain credentials",
 		"s3://bucket?secret=hidden":        "takes no ?parameters",
 		"s3://storage.test:9000/bucket":    "--s3-endpoint",
