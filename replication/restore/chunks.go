@@ -29,8 +29,8 @@ type fetcher struct {
 	buffers    chan []byte
 	onProgress func(backup.Progress)
 
-	mu struct {
-		lockorder.Mutex[lockorder.Leaf]
+	mu struct { // held during onProgress, which may print and take a leaf lock
+		lockorder.Mutex[lockorder.Files]
 		downloaded map[string]bool // by SHA-256
 		progress   backup.Progress
 	}
