@@ -31,7 +31,7 @@ func TestServeHelpGroupsEveryFlag(t *testing.T) {
 
 func TestUnrelatedNamesGetNoSuggestion(t *testing.T) {
 	for line, want := range map[string]string{
-		"backup":                    `unknown command "backup"; see chronos --help`,
+		"migrate":                   `unknown command "migrate"; see chronos --help`,
 		"--version":                 "unknown flag --version; see --help",
 		"consume orders --group g":  "unknown flag --group; see --help",
 		"serve --log-format=xml":    `--log-format "xml": want one of auto, console, json`,

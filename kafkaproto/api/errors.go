@@ -104,6 +104,7 @@ var mappings = []mapping{
 	{log.ErrCorrupt, kerr.KafkaStorageError},
 	{log.ErrUnreadable, kerr.KafkaStorageError},
 	{log.ErrTruncated, kerr.KafkaStorageError},
+	{log.ErrFrozenLost, kerr.KafkaStorageError},
 
 	// log/batch: invalid batches from clients.
 	{batch.ErrTooLarge, kerr.MessageTooLarge},
@@ -148,6 +149,7 @@ var mappings = []mapping{
 	{partition.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
 	{partition.ErrStorage, kerr.KafkaStorageError},
 	{datadir.ErrInconsistent, kerr.KafkaStorageError},
+	{datadir.ErrRestoreUnfinished, kerr.KafkaStorageError},
 	// A partition closes when its topic is deleted or the server shuts down. The client refreshes its
 	// metadata to find out which happened.
 	{partition.ErrClosed, kerr.NotLeaderForPartition},
@@ -176,6 +178,7 @@ var mappings = []mapping{
 	// replication/cluster. After a timeout, the operation may still take effect.
 	{cluster.ErrNoMetadataQuorum, kerr.RequestTimedOut},
 	{cluster.ErrNoResponse, kerr.RequestTimedOut},
+	{cluster.ErrOtherCluster, kerr.UnknownServerError},
 	{cluster.ErrRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryInterrupted, kerr.UnknownServerError},

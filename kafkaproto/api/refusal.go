@@ -198,6 +198,7 @@ var fileErrors = []error{
 	log.ErrOffsetOutOfRange, log.ErrNoSpace, log.ErrFailed, log.ErrClosed, log.ErrCorrupt,
 	log.ErrUnreadable, log.ErrStaleEpoch, log.ErrTooLarge, log.ErrBadBatch, log.ErrBadFilter,
 	log.ErrNotReplayed, log.ErrFormatNewer, log.ErrFormatUnknown, log.ErrTruncated, log.ErrNoPatch,
+	log.ErrFrozenLost,
 	journal.ErrClosed, journal.ErrFailed, journal.ErrNoSpace, journal.ErrFull, journal.ErrTooLarge,
 	journal.ErrCorrupt, journal.ErrNotRecovered,
 	metadata.ErrCorruptCommand, metadata.ErrCorruptSnapshot,
