@@ -124,7 +124,10 @@ func newSystem(t *testing.T) *system {
 	s.write("/usr/bin/systemctl", string(double))
 	s.command("rm", "-rf", "/etc/dpkg/dpkg.cfg.d") // Container images tell dpkg to omit manuals.
 	s.command("mkdir", "-p", "/run/systemd/system")
-	t.Cleanup(func() { s.command("systemctl", "stop", "chronosdb", "chronosdb-standby") })
+	t.Cleanup(func() { // The test may have removed the units.
+		s.shell("for unit in chronosdb chronosdb-standby; do " +
+			"[ ! -e /usr/lib/systemd/system/$unit.service ] || systemctl stop $unit; done")
+	})
 	return s
 }
 
