@@ -72,6 +72,7 @@ var detectors = []detector{
 	{mutant.HWAheadOfFlushed, explorer, fewHistories},
 	{mutant.JournalRecycledEarly, "log/journal", "TestModel"},
 	{mutant.JournalRecycledEarly, crashExplorer, fewPoints},
+	{mutant.JournalGrownUnsynced, "log/journal", "TestACrashWhileAFileGrows"},
 	{mutant.GenerationIgnored, "log/journal", "TestModel"},
 	{mutant.GenerationIgnored, crashExplorer, fewPoints},
 	{mutant.CompactionUnsynced, "log", "TestCompactionCrashedAtEveryOperation"},

@@ -2,10 +2,10 @@
 // directory. One write and one fdatasync make a group commit of any number of logs durable. Package
 // log writes the data back to the segments later.
 //
-// A [Journal] is a few files of equal size that are filled in turn and recycled. A new file is
-// first filled with zeros. Overwriting blocks that are already allocated and written saves 0.1 ms
-// per fdatasync, because the file system has no metadata to commit. All writes use direct I/O, in
-// multiples of 4 KiB.
+// A [Journal] is a few files that are filled in turn and recycled. A new file is first filled with
+// zeros. Overwriting blocks that are already allocated and written saves 0.1 ms per fdatasync,
+// because the file system has no metadata to commit. All writes use direct I/O, in multiples of
+// 4 KiB. A new journal has two small files, and gets more and larger ones under load (growth.go).
 //
 // # Terms
 //
@@ -46,6 +46,7 @@
 // # Crash recovery
 //
 //   - A crash while a file is created leaves it without a valid header. Open removes it.
+//   - A crash while a file is extended leaves it longer than its header says. Recovered removes it.
 //   - A crash while a header is written leaves at least one of its two copies intact, with the old
 //     or the new generation. A generation is used only after both copies are durable.
 //   - A crash while a record is written leaves a torn tail, which is not replayed.

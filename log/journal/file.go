@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -14,7 +15,7 @@ type file struct {
 	path string
 	slot uint32
 	log  vfs.LogFile
-	size int64 // size when opened
+	size int64 // size when opened or last filled
 
 	header     header
 	mismatched bool     // the header copies differ, as after an interrupted writeHeader
@@ -41,17 +42,20 @@ func parseFileName(name string) (slot uint32, ok bool) {
 // zeros is the buffer with which new files are filled.
 var zeros = vfs.AlignedBuffer(1 << 20)
 
-// fill writes zeros to the entire file and syncs it, which also detects a full disk early.
+// fill extends the file to size with zeros and syncs it, which also detects a full disk early.
 func (f *file) fill(size int64) error {
-	for pos := int64(0); pos < size; pos += int64(len(zeros)) {
+	for pos := f.size; pos < size; pos += int64(len(zeros)) {
 		n := min(size-pos, int64(len(zeros)))
 		if err := f.log.WriteDirect(zeros[:n], pos); err != nil {
 			return fmt.Errorf("fill %s: %w", f.path, err)
 		}
 	}
-	if err := f.log.Sync(); err != nil {
-		return fmt.Errorf("sync %s: %w", f.path, err)
+	if !mutant.On(mutant.JournalGrownUnsynced) {
+		if err := f.log.Sync(); err != nil {
+			return fmt.Errorf("sync %s: %w", f.path, err)
+		}
 	}
+	f.size = size
 	return nil
 }
 
@@ -87,9 +91,10 @@ func (f *file) reset(h header) {
 	f.header, f.pos, f.last = h, firstRecord, 0
 }
 
-// usable reports whether the file has the configured size, and so can be recycled.
+// usable reports whether the file has a size that the options allow, and so can be recycled. A file
+// that is longer than its header says was being extended, and may have holes.
 func (f *file) usable(o *Options) bool {
-	return f.header.fileBytes == o.FileBytes && f.size == o.FileBytes
+	return f.size == f.header.fileBytes && f.size >= o.FileBytesMin && f.size <= o.FileBytes
 }
 
 // loadHeader reads the newest intact copy of the header. ok is false if there is none.

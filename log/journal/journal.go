@@ -29,8 +29,9 @@ type Journal struct {
 	commit struct { // serializes commits
 		lockorder.Mutex[lockorder.JournalCommit]
 		current     *file
-		buf         []byte // aligned for direct I/O
-		unconfirmed bool   // Commit has succeeded since the last Confirm
+		load        fileLoad // of the current file
+		buf         []byte   // aligned for direct I/O
+		unconfirmed bool     // Commit has succeeded since the last Confirm
 	}
 
 	mu struct { // not held during I/O, except by Recovered, which runs alone
@@ -51,6 +52,9 @@ type Journal struct {
 		released   Sequence
 		generation uint64 // the highest generation assigned
 		preparing  bool   // a file is being created or recycled
+		fileBytes  int64  // the size of the next file; see growth.go
+		// awaitsRelease is set while prepareLoop waits for a light file's release and creates no file.
+		awaitsRelease bool
 		// shortage is set when preparing a file ran out of space or descriptors. Release clears it, and
 		// so does a commit that needs a file.
 		shortage  bool
@@ -64,7 +68,7 @@ type Journal struct {
 
 // CommitBytesMax is how many bytes of entries fit one commit.
 func (j *Journal) CommitBytesMax() int {
-	return int(min(RecordBytesMax, j.o.FileBytes-firstRecord-recordHeaderBytes))
+	return int(min(RecordBytesMax, j.o.FileBytesMin-firstRecord-recordHeaderBytes))
 }
 
 // EntryBytes returns how much an entry adds to a commit, for the sum that CommitBytesMax bounds.
@@ -159,12 +163,16 @@ func (j *Journal) writeOwned(entries []Entry, body int) (Sequence, error) {
 		return 0, j.fail(err)
 	}
 	f.pos += size
+	j.commit.load.add(entries)
 	j.counters.bodyBytes.Add(int64(body))
 	j.counters.writtenBytes.Add(size)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	f.last = sequence
 	j.mu.next = sequence + 1
+	if 2*f.pos > f.header.fileBytes {
+		j.stopAwaitingLocked()
+	}
 	return sequence, nil
 }
 
@@ -201,11 +209,13 @@ func (j *Journal) fileFor(size int64) (*file, recordHeader, error) {
 	if f := j.commit.current; f != nil {
 		j.commit.current = nil
 		j.mu.full = append(j.mu.full, f)
+		j.adaptLocked(f)
 		j.freeLocked()
 		j.mu.changed.Broadcast() // Wake prepareLoop: the file may already be free.
 	}
 	if len(j.mu.ready) == 0 {
 		j.counters.waits.Add(1)
+		j.stopAwaitingLocked()
 		if err := j.waitLocked(); err != nil {
 			return nil, recordHeader{}, err
 		}

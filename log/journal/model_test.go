@@ -21,6 +21,7 @@ type model struct {
 	last     Sequence
 	released Sequence
 	next     int64
+	grows    bool // the files start smaller than their limit
 	crashes  int
 	recycled int64
 }
@@ -33,7 +34,7 @@ func TestModel(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			m := &model{
 				rng: rand.New(rand.NewPCG(seed, 1)), fs: newFS(t, seed),
-				commits: map[Sequence][]string{},
+				commits: map[Sequence][]string{}, grows: seed%2 == 1,
 			}
 			for range 12 {
 				m.run(t)
@@ -68,6 +69,10 @@ func (m *model) run(t *testing.T) {
 		}()
 	}
 	o := testOptions(m.faulty)
+	if m.grows {
+		// A lower limit removes the large files, so that the journal grows again in a later run.
+		o.FileBytesMin, o.FileBytes = o.FileBytes, o.FileBytes*int64(1+m.rng.IntN(4))
+	}
 	var err error
 	if m.j, err = Open(o); err != nil {
 		m.expectCrash(t, err)

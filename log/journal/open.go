@@ -186,6 +186,10 @@ func (j *Journal) Recovered() error {
 	}
 	j.mu.shortage = false
 	j.mu.free = slices.Clone(j.mu.files)
+	j.mu.fileBytes = j.o.FileBytesMin
+	for _, f := range j.mu.files {
+		j.mu.fileBytes = max(j.mu.fileBytes, f.size) // A journal that has grown keeps its size.
+	}
 	if prepared, err := j.prepareLocked(); err != nil {
 		return err
 	} else if !prepared {
@@ -204,7 +208,7 @@ func (j *Journal) Recovered() error {
 	return nil
 }
 
-// prune removes the files whose size differs from Options.FileBytes, and the oldest files beyond
+// prune removes the files whose size the options do not allow, and the oldest files beyond
 // FilesMax. All records are released at this point, and prune first records that in the
 // clean-shutdown file. Otherwise recovery would report the removed records as lost, and removing
 // the last file would lose the next sequence. No other goroutine uses the journal yet.

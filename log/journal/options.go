@@ -12,6 +12,8 @@ import (
 const (
 	// FileBytesDefault is Options.FileBytes when it is 0.
 	FileBytesDefault = 32 << 20
+	// FileBytesMinDefault is Options.FileBytesMin when it is 0, unless FileBytes is less.
+	FileBytesMinDefault = 4 << 20
 	// FilesMaxDefault is Options.FilesMax when it is 0.
 	FilesMaxDefault = 8
 	// RecordBytesMax bounds one commit record. A smaller file bounds it further: see
@@ -31,8 +33,12 @@ type Options struct {
 	FS  vfs.FS // FS holds the files. Required.
 	Dir string // Dir is the journal's directory, created if missing. Required.
 
-	FileBytes int64 // FileBytes is the size of each file, a multiple of 4096. Default: 32 MiB.
-	FilesMax  int   // FilesMax bounds the number of files. Default: 8.
+	// FileBytes is the size to which the files grow under load, a multiple of 4096. Default: 32 MiB.
+	FileBytes int64
+	// FileBytesMin is the size of a new journal's files, a multiple of 4096. Default: 4 MiB, or
+	// FileBytes if that is less.
+	FileBytesMin int64
+	FilesMax     int // FilesMax bounds the number of files. Default: 8.
 	// Manual creates and recycles files inside Commit instead of in the background. It is for tests.
 	Manual bool
 	// Salt returns a file's next salt; tests make it repeatable. Default: random.
@@ -45,6 +51,9 @@ type Options struct {
 func (o *Options) EnsureDefaults() {
 	if o.FileBytes == 0 {
 		o.FileBytes = FileBytesDefault
+	}
+	if o.FileBytesMin == 0 {
+		o.FileBytesMin = min(FileBytesMinDefault, o.FileBytes)
 	}
 	if o.FilesMax == 0 {
 		o.FilesMax = FilesMaxDefault
@@ -65,6 +74,10 @@ func (o *Options) Validate() error {
 	if !validFileBytes(o.FileBytes) {
 		return fmt.Errorf("journal: FileBytes is %d; use a multiple of %d from %d to %d, or 0 for the"+
 			" default", o.FileBytes, blockBytes, fileBytesMin, fileBytesMax)
+	}
+	if !validFileBytes(o.FileBytesMin) || o.FileBytesMin > o.FileBytes {
+		return fmt.Errorf("journal: FileBytesMin is %d; use a multiple of %d from %d to %d, or 0 for"+
+			" the default", o.FileBytesMin, blockBytes, fileBytesMin, o.FileBytes)
 	}
 	if o.FilesMax < filesMin || o.FilesMax > filesMax {
 		return fmt.Errorf("journal: FilesMax is %d; use %d to %d, or 0 for the default", o.FilesMax,

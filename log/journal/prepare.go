@@ -14,7 +14,8 @@ func (j *Journal) prepareLoop() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for !j.mu.closed && j.mu.failed == nil {
-		if len(j.mu.ready) > 0 || j.mu.preparing || !j.canPrepareLocked() {
+		if len(j.mu.ready) > 0 || j.mu.preparing || !j.canPrepareLocked() ||
+			j.mu.awaitsRelease && len(j.mu.free) == 0 {
 			j.mu.changed.Wait()
 			continue
 		}
@@ -43,8 +44,8 @@ func (j *Journal) prepareLocked() (bool, error) {
 	}
 	j.mu.generation++
 	h := header{
-		generation: j.mu.generation, salt: j.o.Salt(), fileBytes: j.o.FileBytes, minSequence: j.mu.next,
-		released: j.mu.released,
+		generation: j.mu.generation, salt: j.o.Salt(), fileBytes: j.mu.fileBytes,
+		minSequence: j.mu.next, released: j.mu.released,
 	}
 	slot := j.freeSlotLocked()
 	j.mu.preparing = true
@@ -66,7 +67,7 @@ func (j *Journal) prepareLocked() (bool, error) {
 	case vfs.IsShortage(err) && (f == nil || !errors.Is(err, errSyncFailed)):
 		j.mu.shortage = true
 		if len(j.mu.files) == 0 {
-			return false, fmt.Errorf("%w: %d bytes are needed: %w", ErrNoSpace, j.o.FileBytes, err)
+			return false, fmt.Errorf("%w: %d bytes are needed: %w", ErrNoSpace, j.mu.fileBytes, err)
 		}
 		j.o.Logger.Warn(
 			"cannot prepare a commit journal file: out of disk space, file descriptors or memory",
@@ -97,7 +98,10 @@ func (j *Journal) prepare(f *file, h header, slot uint32) (*file, header, error)
 		f, err := j.makeFile(h)
 		return f, h, err
 	}
-	h.slot = f.slot
+	if err := j.grow(f, h.fileBytes); err != nil {
+		return nil, h, err
+	}
+	h.slot, h.fileBytes = f.slot, f.size
 	if err := f.writeHeader(h); err != nil {
 		return nil, h, err
 	}
@@ -109,7 +113,7 @@ func (j *Journal) prepare(f *file, h header, slot uint32) (*file, header, error)
 // file or an incomplete one, which the next Open removes.
 func (j *Journal) makeFile(h header) (*file, error) {
 	fs := j.o.FS
-	f := &file{path: fs.PathJoin(j.o.Dir, fileName(h.slot)), slot: h.slot, size: h.fileBytes}
+	f := &file{path: fs.PathJoin(j.o.Dir, fileName(h.slot)), slot: h.slot}
 	var err error
 	if f.log, err = fs.OpenLog(f.path); err != nil {
 		return nil, err

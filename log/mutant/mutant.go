@@ -37,6 +37,8 @@ const (
 	HWAheadOfFlushed Name = "hw-ahead-of-flushed"
 	// JournalRecycledEarly reuses a file of the commit journal that is still needed.
 	JournalRecycledEarly Name = "journal-recycled-early"
+	// JournalGrownUnsynced writes the header of a journal file before its new size is durable.
+	JournalGrownUnsynced Name = "journal-grown-unsynced"
 	// GenerationIgnored accepts a stale record from an earlier use of a journal file.
 	GenerationIgnored Name = "generation-ignored"
 	// SegmentUnsynced releases journal files without syncing the segments.
@@ -69,7 +71,8 @@ func All() []Name {
 		NoFsync, AckBeforeFsync, NoDirSync, NoGate, DueNowBeforeStagingHW, NoDedupe, NoMessageIDs,
 		DuplicateBeforeDurable, NoSettlements, IndexAboveHW, EpochNotRaised, ReplayFromZero,
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
-		RecoveryPointAhead, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
+		JournalGrownUnsynced, RecoveryPointAhead, CompactionUnsynced, CleaningForgets,
+		CleaningTrustsIndex,
 		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
 	}, ofSchedules, ofJobs, ofGroups, ofMembers, ofRecovery, ofScale, ofReplicaFaults, ofIDs, ofHealth,
 		ofRegroups, ofRepairs, ofShares, ofQueues, ofRestoredDisks, ofAddresses, ofSecurity,

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// devJournalBytes is the journal size with --dev. A server allocates its journal when it starts.
+// devJournalBytes is the journal size with --dev, which keeps a temporary directory small.
 const devJournalBytes = 16 << 20
 
 // devDefaults holds the defaults that --dev changes, so that members join their groups quickly. A
