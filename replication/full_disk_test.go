@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -45,7 +46,8 @@ func TestFullDiskWithoutReservation(t *testing.T) {
 		refused := 0
 		for i := 0; i < 10_000 && refused < 100; i++ {
 			if err := put(); err != nil {
-				if !errors.Is(err, partition.ErrStorage) && !vfs.IsNoSpace(err) {
+				// A commit gets log.ErrNoSpace if the journal fills up and cannot be released.
+				if !errors.Is(err, partition.ErrStorage) && !vfs.IsNoSpace(err) && !errors.Is(err, log.ErrNoSpace) {
 					t.Fatalf("refused with %v", err)
 				}
 				refused++
