@@ -62,7 +62,7 @@
 //
 //   - Lifecycle: broker.go, options.go, limits.go, identity.go, loop.go.
 //   - Joining and addresses: join.go, register.go, address.go, address_conflict.go, foreign.go.
-//   - Transport: frame.go, heartbeat.go, rpc.go, remote.go, validate.go.
+//   - Transport: frame.go, commit_delay.go, heartbeat.go, rpc.go, remote.go, validate.go.
 //   - Metadata: metadata_member.go, change.go, validate_proposal.go, place.go, reconcile.go,
 //     maintain.go.
 //   - Raft groups: runner.go, member.go, torn_write.go.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -72,6 +73,9 @@ func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options
 		o.AdoptsAt = 0
 	}
 	o.HoldsMarks = func() bool { return m.node.CommitHold.Defers(m) }
+	if !m.node.Manual {
+		o.Transport = newCommitDelayer(o.Transport, clock.Real(), &m.owner)
+	}
 	err := m.open(disk, name, limits, o)
 	if corruption != nil {
 		m.repair.wasCorruptAtOpen.Store(true)

@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
+)
+
+// commitDelay is the longest time for which a busy leader withholds an empty append.
+const commitDelay = 3 * time.Millisecond
+
+// commitDelayer is a Transport that halves the messages of a busy Raft group.
+//
+// After each commit, Raft sends its followers an append without entries, and they respond to it.
+// The next append with entries has the commit index too. So while such appends are less than
+// commitDelay apart, the delayer withholds an empty append, and drops it when the next append to
+// that follower is sent. To Raft this is a late or a lost message, and no producer waits for it.
+type commitDelayer struct {
+	next  raftgroup.Transport
+	clock clock.Clock
+	owner sync.Locker // guards the fields below; the caller of Send holds it
+
+	// followers has the recipients of appends since the timer last fired: at most the group's members.
+	followers map[raftgroup.MemberID]*delayedFollower
+	timer     clock.Timer
+}
+
+// delayedFollower is a commitDelayer's state for one recipient.
+type delayedFollower struct {
+	appendedAt time.Duration      // the running time at the last append with entries
+	isBusy     bool               // that append came within commitDelay of the one before
+	withheld   *raftgroup.Message // an empty append, which has no buffers to release
+}
+
+func newCommitDelayer(next raftgroup.Transport, c clock.Clock, owner sync.Locker) *commitDelayer {
+	d := &commitDelayer{
+		next: next, clock: c, owner: owner, followers: map[raftgroup.MemberID]*delayedFollower{},
+	}
+	d.timer = c.AfterFunc(time.Hour, d.flush)
+	d.timer.Stop()
+	return d
+}
+
+// Send implements raftgroup.Transport.
+func (d *commitDelayer) Send(m *raftgroup.Message) {
+	body, ok := m.Body.(*raftgroup.Raft)
+	if !ok || body.GetType() != pb.MsgApp {
+		d.next.Send(m)
+		return
+	}
+	_, now := d.clock.Read()
+	f := d.followers[m.To]
+	if f == nil {
+		f = &delayedFollower{appendedAt: now - commitDelay}
+		d.followers[m.To] = f
+	}
+	left := f.appendedAt + commitDelay - now
+	f.withheld = nil
+	switch {
+	case len(body.GetEntries()) > 0:
+		f.appendedAt, f.isBusy = now, left > 0
+	case f.isBusy && left > 0:
+		f.withheld = m
+		d.timer.Reset(left)
+		return
+	}
+	d.next.Send(m)
+}
+
+// flush sends the withheld appends, because no other append has followed in time.
+func (d *commitDelayer) flush() {
+	d.owner.Lock()
+	defer d.owner.Unlock()
+	for _, f := range d.followers {
+		if f.withheld != nil {
+			d.next.Send(f.withheld)
+		}
+	}
+	clear(d.followers)
+}
