@@ -412,8 +412,8 @@ func (g *Group) batchesOf(
 }
 
 const (
-	// readAheadMin is the minimum size of a read from a partition's log.
-	readAheadMin = 4 << 10
+	// A read from a partition's log has at least the size of its whole mark, within these bounds.
+	readAheadMin, readAheadMax = 256, 4 << 10
 	// readBufferMax caps the initial buffer, which is sized from the mark's estimate and can grow.
 	readBufferMax = 64 << 20
 )
@@ -424,9 +424,10 @@ func (g *Group) loadMark(m *mark) (loadedMark, error) {
 	}
 	bytes := make(MarkBatches, len(m.deltas))
 	size := int(min(m.batchBytes, readBufferMax))
-	buf := bufpool.Get(size + readAheadMin)[:0]
+	ahead := min(max(size, readAheadMin), readAheadMax)
+	buf := bufpool.Get(size + ahead)[:0]
 	buffer := bufpool.NewRef(buf)
-	readSize := max(size/len(m.deltas), readAheadMin)
+	readSize := max(size/len(m.deltas), ahead)
 	for i := range m.deltas {
 		s := &m.deltas[i]
 		if g.o.Host.IsDeleted(s.partition) {
