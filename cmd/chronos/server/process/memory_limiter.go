@@ -27,7 +27,8 @@ const (
 )
 
 // MemoryLimiter keeps the Go runtime's soft memory limit at softLimitBytes, or higher if the live
-// heap requires it. It also returns memory to the operating system when the server becomes idle.
+// heap requires it. It also returns memory to the operating system when the server becomes idle,
+// and makes collections rarer under a steady load, unless GOGC is set.
 type MemoryLimiter struct {
 	stop context.CancelFunc
 	done chan struct{}
@@ -54,6 +55,12 @@ func StartMemoryLimiter(clk clock.Clock) *MemoryLimiter {
 
 func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
 	var idle idleHeap
+	percent, setsPercent := gcPercentDefault, os.Getenv("GOGC") == ""
+	defer func() {
+		if percent != gcPercentDefault {
+			debug.SetGCPercent(gcPercentDefault)
+		}
+	}()
 	t := clk.NewTimer(adjustInterval)
 	defer t.Stop()
 	for {
@@ -64,6 +71,12 @@ func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
 		}
 		m := readMemory()
 		debug.SetMemoryLimit(softLimitFor(m, container))
+		// The first sample includes the start of the server, which is no load.
+		next := steadyGCPercent(m.live, m.allocated-idle.allocated)
+		if setsPercent && idle.allocated > 0 && next != percent {
+			percent = next
+			debug.SetGCPercent(percent)
+		}
 		if idle.sample(m.allocated, m.heap-m.live) {
 			runtime.GC() // Unused sync.Pool entries take two collections to free.
 			debug.FreeOSMemory()
