@@ -3,6 +3,7 @@ package idfilter
 import (
 	"hash/maphash"
 	"math/bits"
+	"slices"
 )
 
 const (
@@ -15,6 +16,8 @@ const (
 	blockBytes  = 32
 	blocksMin   = 1 << 10
 	blocksMax   = BytesMax / blockBytes
+	// loadsAtOnce is the number of blocks per layer that AddNew brings into the cache together.
+	loadsAtOnce = 64
 )
 
 // Filter is a blocked Bloom filter. An ID sets one bit in each of the eight words of one block
@@ -24,6 +27,7 @@ const (
 type Filter struct {
 	layers []layer // new IDs go into the last layer
 	blocks int     // total over all layers
+	loaded uint32  // keeps the compiler from removing the loads of AddNew
 }
 
 type layer struct {
@@ -86,6 +90,28 @@ func (f *Filter) AddHash(h uint64) {
 	for i, salt := range salts {
 		b[i] |= 1 << (uint32(h) * salt >> 27)
 	}
+}
+
+// AddNew adds the hashes that the filter lacks, and returns their number. A reused ID thus consumes
+// capacity only once. It is several times faster than single calls on a large filter, because the
+// processor waits for the blocks of many hashes at once.
+func (f *Filter) AddNew(hashes []uint64) (added int64) {
+	for chunk := range slices.Chunk(hashes, loadsAtOnce) {
+		var loaded uint32
+		for i := range f.layers {
+			for _, h := range chunk {
+				loaded |= f.layers[i].block(h)[0]
+			}
+		}
+		f.loaded = loaded
+		for _, h := range chunk {
+			if !f.HasHash(h) {
+				f.AddHash(h)
+				added++
+			}
+		}
+	}
+	return added
 }
 
 // Has reports whether the ID may have been added. There are no false negatives.

@@ -13,8 +13,12 @@ const (
 	// quickly.
 	idReadsMin = 16_384
 	idReadsPer = 4
+	// idReadsAtOnce is the number of IDs after which LoadIDFilter checks for a shutdown.
+	idReadsAtOnce = 1 << 19
 	// idDeletesMin is the minimum number of deleted IDs before a filter is rebuilt.
 	idDeletesMin = 65_536
+	// hashesPerAdd is the number of stored IDs that are added to a filter together.
+	hashesPerAdd = 256
 )
 
 // idFilters holds an in-memory Bloom filter of the schedule IDs of each partition. Nearly every
@@ -89,22 +93,20 @@ func (n *idFilter) mark(hashes []uint64, marks []bool) (found bool) {
 
 // update adds the IDs of a change to the filters. It must be called before the change is committed.
 func (n *idFilter) update(ids []IDMapping) {
+	hashes := make([]uint64, 0, len(ids))
+	for i := range ids {
+		if !ids[i].Deleted {
+			hashes = append(hashes, idfilter.Hash(ids[i].ID))
+		}
+	}
 	n.Lock()
 	defer n.Unlock()
-	for i := range ids {
-		if ids[i].Deleted {
-			n.deleted++
-			continue
-		}
-		// A reused ID must consume capacity only once.
-		if n.ready != nil && !n.ready.Has(ids[i].ID) {
-			n.ready.Add(ids[i].ID)
-			n.added++
-		}
-		if n.next != nil && !n.next.Has(ids[i].ID) {
-			n.next.Add(ids[i].ID)
-			n.nextAdded++
-		}
+	n.deleted += int64(len(ids) - len(hashes))
+	if n.ready != nil {
+		n.added += n.ready.AddNew(hashes)
+	}
+	if n.next != nil {
+		n.nextAdded += n.next.AddNew(hashes)
 	}
 }
 
@@ -133,13 +135,13 @@ func (n *idFilter) grow(ix *Pebble, p PartitionNumber, limit int) error {
 	if err != nil {
 		return err
 	}
-	more := it.First()
-	for ; more && limit > 0; more = it.Next() {
-		limit--
-		if id := string(it.Key()[spaceKeyBytes:]); !n.next.Has(id) { // update may have added it
-			n.next.Add(id)
-			n.nextAdded++
+	hashes, more := make([]uint64, 0, hashesPerAdd), it.First()
+	for more && limit > 0 {
+		for hashes = hashes[:0]; more && len(hashes) < min(limit, hashesPerAdd); more = it.Next() {
+			hashes = append(hashes, idfilter.HashBytes(it.Key()[spaceKeyBytes:]))
 		}
+		limit -= len(hashes)
+		n.nextAdded += n.next.AddNew(hashes) // update may have added some.
 	}
 	if more {
 		n.from = append(n.from[:0], it.Key()...)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math"
 	"sync"
 	"sync/atomic"
 
@@ -256,7 +255,10 @@ func (ix *Pebble) LoadIDFilter(p PartitionNumber, ids int64) error {
 	filter := ix.filters.of(p, true)
 	filter.startBuild(p, ids)
 	for filter.needsBuild() {
-		if err := ix.readIDs(filter, p, math.MaxInt); err != nil {
+		if !ix.isServing() {
+			return nil // Shutdown must not wait. Lookups work without the filter.
+		}
+		if err := ix.readIDs(filter, p, idReadsAtOnce); err != nil {
 			return err
 		}
 	}
