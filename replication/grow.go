@@ -51,6 +51,9 @@ func (m *Manager) AddPartitions(
 	if err := siblings.DisableFastPath(ctx); err != nil {
 		return nil, fmt.Errorf("wait for the topic's appends in progress: %w", err)
 	}
+	if err := m.securePause(ctx, spec.ID); err != nil {
+		return nil, err
+	}
 	m.admin.Lock()
 	defer m.admin.Unlock()
 	commands, _, err := m.planGrowth(m.store.Image(), spec)
@@ -81,6 +84,33 @@ func (m *Manager) AddPartitions(
 	m.pauseNewPartitions(all, all)
 	m.image.Store(m.store.Image())
 	return r.Topic, offline
+}
+
+// securePause makes sure that pauseNewPartitions sees a topic's pause, both now and at a start
+// after a crash. A recovering schedule knows only the pause that its index had stored.
+func (m *Manager) securePause(ctx context.Context, id metadata.TopicID) error {
+	t := m.Image().TopicByID(id)
+	if t == nil {
+		return nil // planGrowth reports it.
+	}
+	all := m.partitionsOf(t)
+	if err := awaitSchedules(ctx, all); err != nil {
+		return fmt.Errorf("wait for the recovery of the topic's schedules: %w", err)
+	}
+	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) {
+		return nil
+	}
+	return m.index.Flush()
+}
+
+// awaitSchedules waits until none of the partitions has a recovering schedule.
+func awaitSchedules(ctx context.Context, all []*partition.Partition) error {
+	for _, p := range all {
+		if err := p.AwaitSchedule(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // growInCluster implements AddPartitions on a broker.
@@ -203,8 +233,16 @@ const pauseNewTimeout = 5 * time.Second
 // in all is paused, it pauses each candidate whose staging log is empty. If a crash or a full disk
 // prevents that, the next start or the next leader does it.
 func (m *Manager) pauseNewPartitions(all, candidates []*partition.Partition) {
-	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) || len(candidates) > 0 &&
+	isPaused := func() bool { return slices.ContainsFunc(all, (*partition.Partition).IsPaused) }
+	if !isPaused() || !slices.ContainsFunc(candidates, (*partition.Partition).IsStagingEmpty) ||
 		!candidates[0].IsLeader() {
+		return
+	}
+	// A recovering schedule may not have read the end of the pause yet. If its recovery fails, the
+	// pause is the safer guess.
+	early, cancelEarly := context.WithTimeout(context.Background(), pauseNewTimeout)
+	defer cancelEarly()
+	if awaitSchedules(early, all) == nil && !isPaused() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pauseNewTimeout)

@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -187,7 +188,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		FsyncMode: m.o.FsyncMode, SegmentBytes: m.o.SegmentBytes, DedupTTL: m.o.DedupTTL,
 		TickMs: m.o.TickMs, WheelSize: m.o.WheelSize, Manual: m.o.Manual,
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
-		Validator: validator.New(m.o.Clock),
+		Validator: validator.New(m.o.Clock), Recoveries: timer.NewRecoveries(),
 		OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnFirstAppend: m.keeper.markDirty, OnTail: m.keeper.addTail,
 		RequestCheckpoint: m.keeper.requestCheckpoint,

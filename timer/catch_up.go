@@ -111,6 +111,9 @@ func (c *catchUpReplay) replayDeliveries() error {
 
 // stagingBatch replays one batch of the staging log.
 func (c *catchUpReplay) stagingBatch(b batch.Batch) error {
+	if err := c.s.checkInterrupted(); err != nil {
+		return err
+	}
 	switch b.Kind() {
 	case batch.KindStaged:
 		if err := c.staged(b); err != nil {
@@ -202,6 +205,9 @@ func (c *catchUpReplay) settlement(b batch.Batch) error {
 
 // deliveredBatch replays one delivery batch.
 func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
+	if err := c.s.checkInterrupted(); err != nil {
+		return err
+	}
 	c.current = deliveryInfoOf(b)
 	defer func() { c.current = deliveryInfo{} }()
 	err := staging.EachDelivered(b, func(d staging.Delivered) error {

@@ -69,6 +69,7 @@
 //	delivery_time.go, redeclare.go       the next run of a recurring record
 //	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries
 //	recover.go, catch_up.go, rebuild.go  recovery
+//	recover_later.go                     a catch-up that runs while the node serves
 //	replica.go                           the leader and follower roles
 //	settle.go, delivery_scan.go          settlements, and finding deliveries in the log
 //	cleaning.go, relocate.go             reclaiming space in the staging log

@@ -13,6 +13,12 @@ import (
 // either in the index or in a batch that is not applied yet. hashes must come from
 // staging.HashIDString. The caller must prevent concurrent appends of these IDs to this partition.
 func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) error {
+	if s.IsRecovering() { // The fence lacks the IDs of the batches that the catch-up has yet to read.
+		for i := range ids {
+			fn(i)
+		}
+		return nil
+	}
 	if s.quotedIDs.Load() {
 		return s.eachPendingOrQuotedID(ids, fn)
 	}

@@ -394,7 +394,11 @@ func (h *optionsHistory) read() map[entry.Position]consumedRun {
 
 // powerCut simulates a crash, which may lose unflushed data.
 func (h *optionsHistory) powerCut(keep float64) {
+	if h.count.crashes%2 == 1 {
+		h.opts.Recoveries = withoutOpenWork()
+	}
 	h.crash(keep, h.rng)
+	h.opts.Recoveries = nil
 	h.afterCrash()
 }
 

@@ -139,18 +139,27 @@ func (s *Schedule) ReadPending(e entry.Entry) (staging.Record, error) {
 // Delivering reports for each entry whether its delivery is in flight, or is committed while the
 // next occurrence is still unknown. It waits for the current step.
 func (s *Schedule) Delivering(entries []entry.Entry) []bool {
-	s.step.Lock()
-	defer s.step.Unlock()
 	out := make([]bool, len(entries))
 	for i, e := range entries {
-		out[i] = e.Flags.Has(entry.Committed) || s.step.inFlight[e.Position] != nil ||
-			s.step.window.IsInFlight(e.Key)
+		out[i] = e.Flags.Has(entry.Committed)
+	}
+	if s.IsRecovering() { // The catch-up holds the step lock, and no delivery is in flight.
+		return out
+	}
+	s.step.Lock()
+	defer s.step.Unlock()
+	for i, e := range entries {
+		out[i] = out[i] || s.step.inFlight[e.Position] != nil || s.step.window.IsInFlight(e.Key)
 	}
 	return out
 }
 
 // IsPaused reports whether an operator has paused deliveries, as of the last step.
 func (s *Schedule) IsPaused() bool { return s.stats.paused.Load() }
+
+// MayBePaused is like IsPaused, but is also true while a pause may be in the batches that a
+// recovering schedule has yet to read.
+func (s *Schedule) MayBePaused() bool { return s.IsRecovering() || s.IsPaused() }
 
 // Dump calls fn for every entry of the schedule's index, in order: for tests and tools. No step may
 // run meanwhile.

@@ -28,7 +28,16 @@ func (s *Schedule) recoverAll() error {
 		return err
 	}
 	s.step.endAtStart = s.partitionLog.End()
-	return s.recover(ends{s.stagingLog.End(), s.partitionLog.End()})
+	to := ends{s.stagingLog.End(), s.partitionLog.End()}
+	found, ok, err := s.index.Load(s.partition)
+	if err != nil {
+		return err
+	}
+	if ok && !s.isAhead(found) && !s.o.Recoveries.admit(catchUpWork(found, to)) {
+		s.postponeRecovery(found, to)
+		return nil
+	}
+	return s.recoverFrom(found, ok, to)
 }
 
 // recover brings the index up to the high watermarks and prepares the first step. It is safe to
@@ -38,6 +47,11 @@ func (s *Schedule) recover(to ends) error {
 	if err != nil {
 		return err
 	}
+	return s.recoverFrom(found, ok, to)
+}
+
+// recoverFrom is recover for the result of Index.Load.
+func (s *Schedule) recoverFrom(found index.Applied, ok bool, to ends) (err error) {
 	switch {
 	case !ok: // The partition is new, the index was lost, or a rebuild was interrupted.
 		err = s.rebuild(to)

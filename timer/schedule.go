@@ -28,6 +28,19 @@ type UnixMs = clock.UnixMs
 // Offset is an offset in the staging log or in the partition log.
 type Offset = batch.Offset
 
+// These errors may be wrapped with details. Test for them with errors.Is.
+var (
+	// ErrFenced means that a delivery was not appended, because one of its records was cancelled or
+	// replaced while the batch was being built. It is unrelated to Kafka's fencing by epoch.
+	ErrFenced = errors.New("a record of the delivery was cancelled or replaced")
+	// ErrSettled means that the record is no longer pending and has been removed from the staging log.
+	ErrSettled = errors.New("record is no longer pending and was removed from the staging log")
+	// ErrNotLeader means that this replica is not the partition's leader.
+	ErrNotLeader = errors.New("this node does not lead the partition")
+	// ErrClosed means that the schedule or its index was closed.
+	ErrClosed = index.ErrClosed
+)
+
 // Sink appends the batches that a schedule produces. Both methods set the base offset and leader
 // epoch of b in place, and return the new log end offset. b is only valid during the call. The
 // methods run under the step lock, so they must not wait for a step.
@@ -101,6 +114,10 @@ type Options struct {
 	// Replicated indicates that the ends of the logs may be uncommitted. Open then skips recovery.
 	// Follow supplies the committed offsets, and Lead starts the deliveries.
 	Replicated bool
+
+	// Recoveries bounds the catch-up work of Open, for all schedules that share it. The first step
+	// does a catch-up that exceeds the bound: see IsRecovering. If it is nil, there is no bound.
+	Recoveries *Recoveries
 
 	Totals *Totals // optional; several schedules may share it
 	Logger *zap.Logger
@@ -203,6 +220,8 @@ type Schedule struct {
 	stop    chan struct{} // closed by Close
 	stopped chan struct{} // closed when the loop exits; nil without a loop
 	closing sync.Once
+	// recovered is closed when a postponed catch-up has finished. It is nil if Open did not postpone.
+	recovered chan struct{}
 
 	settling lockorder.Mutex[lockorder.ScheduleSettling] // one Settle at a time
 	cleaning struct {                                    // one Clean at a time
@@ -240,6 +259,7 @@ type Schedule struct {
 		deferred          *deferredSet
 		holds             holds
 		endAtStart        Offset      // partition-log end when this leader started
+		recoverTo         ends        // target of a postponed catch-up
 		leaderSpans       leaderSpans // delivery periods of earlier leaders
 		// inFlight tracks the in-flight records that have schedule options or were moved in flight.
 		// withOptions lists the records with options in builder.
@@ -265,7 +285,8 @@ type Schedule struct {
 	}
 }
 
-// Open recovers the schedule from the index and the two logs. It delivers nothing yet.
+// Open recovers the schedule from the index and the two logs, within the bound of
+// Options.Recoveries. It delivers nothing yet.
 func Open(o Options) (*Schedule, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -377,7 +398,8 @@ func (s *Schedule) NextDue() (UnixMs, bool) {
 func (s *Schedule) Pending() int64 { return s.stats.pending.Load() }
 
 // Progress returns the number of pending records and the staging offset up to which they were
-// counted.
+// counted. While the schedule is recovering, it returns an upper bound for the logs that Open
+// found, and offset 0.
 func (s *Schedule) Progress() (pending int64, applied Offset) {
 	s.progress.Lock()
 	defer s.progress.Unlock()
@@ -392,8 +414,11 @@ func (s *Schedule) Stats() Stats { return s.stats.snapshot() }
 
 // Checkpoint stores the applied offsets in the index. If flush is set it also flushes the index, so
 // that the next recovery starts at those offsets. The partition calls it when it checkpoints its
-// logs.
+// logs. It does nothing while the schedule is recovering, because the catch-up stores its progress.
 func (s *Schedule) Checkpoint(flush bool) error {
+	if s.IsRecovering() {
+		return nil
+	}
 	s.step.Lock()
 	defer s.step.Unlock()
 	if err := s.checkpointLocked(); err != nil {
@@ -408,7 +433,7 @@ func (s *Schedule) Checkpoint(flush bool) error {
 func (s *Schedule) checkpointLocked() error {
 	st := &s.step
 	switch {
-	case st.failed != nil, st.role == roleIdle:
+	case st.failed != nil, st.role == roleIdle, s.IsRecovering():
 		return st.failed
 	case st.role == roleFollower:
 		if _, err := s.catchUpAgain(); err != nil {

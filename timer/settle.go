@@ -68,6 +68,9 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 // that result from them. These commands then precede the settlement, so they survive any crash that
 // the settlement survives. ready is false if the commands cannot be appended now.
 func (s *Schedule) commitUpTo(upTo Offset) (ready bool, err error) {
+	if s.IsRecovering() {
+		return false, nil
+	}
 	s.step.Lock()
 	defer s.step.Unlock()
 	if s.step.failed != nil {

@@ -13,6 +13,10 @@ import (
 // that are due soon, and delivers the due records. If worked is true, another step may find more to
 // do. An error is permanent, and the partition must go offline.
 func (s *Schedule) Step() (worked bool, err error) {
+	if s.IsRecovering() {
+		err := s.finishRecovery()
+		return !s.IsRecovering(), err
+	}
 	s.step.Lock()
 	defer s.step.Unlock()
 	st := &s.step

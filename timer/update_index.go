@@ -38,6 +38,9 @@ func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
 
 // updateTo is UpdateIndex up to a staging offset.
 func (s *Schedule) updateTo(ctx context.Context, to Offset) error {
+	if err := s.AwaitRecovery(ctx); err != nil {
+		return err
+	}
 	if s.hasApplied(to) {
 		return nil
 	}

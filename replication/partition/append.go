@@ -372,7 +372,7 @@ func (p *Partition) stageLocked(
 		FindSuperseded: recordid.RefsOf(st.scheduleIDs.Superseded),
 		Running:        st.scheduleIDs.Running,
 		Split:          true,
-		InlineDue:      st.inlineDueNow && !p.staging.Load().schedule.IsPaused(),
+		InlineDue:      st.inlineDueNow && !p.staging.Load().schedule.MayBePaused(),
 
 		JitterSeed:      uint64(p.number)<<40 + p.mu.stagedBatches,
 		CheckExtensions: p.node.CheckQueueLevel,

@@ -62,7 +62,7 @@ func (p *Partition) finishAttempt(
 	case stepBuildPlainPart:
 		err = p.buildPlainPart(ctx, b, st, a.stagedBase)
 	case stepCountReplaced:
-		err = p.countReplaced(st)
+		err = p.countReplaced(ctx, st)
 	case stepHandleWriteError:
 		err = p.appendError(err)
 	}

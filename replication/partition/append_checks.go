@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -207,13 +208,14 @@ func (st *appendState) warnings() (warnings []string) {
 //
 // It returns the number of records that become pending. It returns errCountReplaced if the decision
 // depends on the number of replacements, because looking up thousands of IDs under mu would block
-// all other appends.
+// all other appends. It does the same if the decision must wait for the schedule's recovery.
 func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int64, err error) {
 	s := p.staging.Load().schedule
+	isEstimate := s.IsRecovering() // Progress then returns an upper bound.
 	pending, to := s.Progress()
 	pending += p.mu.unapplied.Advance(to) + p.mu.producerState.TxnStaged.Pending()
 	more := info.Pending()
-	if !s.IsPaused() && !p.node.Clock.IsHeld() {
+	if !s.MayBePaused() && !p.node.Clock.IsHeld() {
 		more -= int64(info.DueNow)
 	}
 	added = more
@@ -221,7 +223,7 @@ func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int6
 	if more <= 0 || more <= limit && pending <= limit-more {
 		return added, nil
 	}
-	if len(info.ScheduleIDs) > 0 && !st.counted {
+	if isEstimate || len(info.ScheduleIDs) > 0 && !st.counted {
 		return 0, errCountReplaced
 	}
 	more -= st.replaces
@@ -248,7 +250,10 @@ func (p *Partition) reject(err error, info *staging.Info, st *appendState) attem
 }
 
 // countReplaced counts the pending records that have one of the batch's schedule IDs.
-func (p *Partition) countReplaced(st *appendState) error {
+func (p *Partition) countReplaced(ctx context.Context, st *appendState) error {
+	if err := p.AwaitSchedule(ctx); err != nil {
+		return err
+	}
 	st.replaces, st.counted = 0, true
 	for id := range st.idsToCount {
 		replaced, err := p.staging.Load().schedule.PendingByID(id)

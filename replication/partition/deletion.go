@@ -196,6 +196,9 @@ const settleTriesMax = 256
 // The error is log.ErrOffsetOutOfRange for an offset above the high watermark, ErrUndeletable,
 // ErrNotSettled, ErrStorage, ErrNotLeader, ErrClosed, *OfflineError or ctx.Err().
 func (p *Partition) DeleteRecords(ctx context.Context, before batch.Offset) (batch.Offset, error) {
+	if err := p.AwaitSchedule(ctx); err != nil { // A recovering schedule settles nothing.
+		return 0, err
+	}
 	p.work.Lock()
 	defer p.work.Unlock()
 	if err := p.checkServing(p.LeaderEpoch()); err != nil {

@@ -108,7 +108,7 @@ func (n *Siblings) lookUp(
 			continue
 		}
 		if len(scheduled) > 0 {
-			if err := q.findScheduleIDs(scheduled, hashes, &st.scheduleIDs); err != nil {
+			if err := q.findScheduleIDs(ctx, scheduled, hashes, &st.scheduleIDs); err != nil {
 				return err
 			}
 		}
@@ -123,10 +123,18 @@ func (n *Siblings) lookUp(
 
 // findScheduleIDs adds to n the IDs that may have a pending record in this partition. n belongs to
 // a batch for another partition.
-func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *recordid.Batch) error {
+func (p *Partition) findScheduleIDs(
+	ctx context.Context, ids []string, hashes []uint64, n *recordid.Batch,
+) error {
 	s := p.staging.Load()
 	if s == nil {
 		return nil
+	}
+	if !s.schedule.MayGuess(len(ids)) {
+		// If this partition closes instead, the lookup reports every ID, which is safe.
+		if err := p.AwaitSchedule(ctx); err != nil && !p.closed.Load() {
+			return err
+		}
 	}
 	var before entry.Position
 	err := s.schedule.EachPendingID(ids, hashes, func(i int) {

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -37,6 +38,8 @@ type Node struct {
 	Buffers   *log.Buffers     // shared with Committer; nil in periodic fsync mode
 	Index     *index.Pebble
 	Validator *validator.Validator
+
+	Recoveries *timer.Recoveries
 
 	// CommitOnce runs one commit in manual mode, where a wait for a commit would otherwise never end.
 	CommitOnce func() error

@@ -311,6 +311,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		OnRebuild:      spec.reportRead,
 		OnFailure:      p.scheduleFailed,
 		Replicated:     p.isReplica(),
+		Recoveries:     p.node.Recoveries,
 		Totals:         &p.node.activity.deliveries,
 		Logger:         p.Logger(), Manual: p.node.Manual,
 	})

@@ -46,6 +46,23 @@ func (p *Partition) IsPaused() bool {
 	return s != nil && s.IsPaused()
 }
 
+// AwaitSchedule waits until the partition's schedule, if it has one, has finished its recovery. See
+// timer.Schedule.IsRecovering.
+func (p *Partition) AwaitSchedule(ctx context.Context) error {
+	s := p.Schedule()
+	if s == nil {
+		return nil
+	}
+	switch err := s.AwaitRecovery(ctx); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil, p.closed.Load():
+		return p.interruptedError(ctx)
+	default:
+		return fmt.Errorf("%w: partition %s: %w; retry the request", ErrStorage, p.Name(), err)
+	}
+}
+
 // UpdateIndex makes every acknowledged batch visible to lookups in the schedule. If id is not
 // empty, only the batches with that schedule ID are guaranteed to be visible. The partition must
 // have a schedule. See timer.Schedule.UpdateIndex.

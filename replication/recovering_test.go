@@ -1,0 +1,138 @@
+package replication
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// backlogRecords is more than the schedules catch up on before a node serves.
+const backlogRecords = 34_000
+
+// crashWithBacklog flushes the index, and runs before. It then stages backlogRecords in partition
+// 0 that are due in a day, and cuts the power. The index has lost both.
+func (n *node) crashWithBacklog(before func()) {
+	n.t.Helper()
+	n.sendAcked(0, "indexed", "chronos-schedule-delay=24h")
+	if err := n.index.Flush(); err != nil {
+		n.t.Fatal(err)
+	}
+	before()
+	for range backlogRecords / 500 {
+		n.append(n.batch(-1, -1, slices.Repeat([]rec{{"", at(86_400_000)}}, 500)...))
+	}
+	n.commitAcked()
+	n.powerCut()
+	n.wantRecovering(true)
+}
+
+// commitAcked commits and propagates without a step of any schedule, and expects the acks.
+func (n *node) commitAcked(acks ...*progress.Ack) {
+	n.t.Helper()
+	if err := n.CommitOnce(); err != nil {
+		n.t.Fatal(err)
+	}
+	n.propagator.serveRequests()
+	for i, ack := range acks {
+		if !ack.IsDone() {
+			n.t.Fatalf("batch %d is not acknowledged", i)
+		}
+	}
+}
+
+func (n *node) wantRecovering(want bool) {
+	n.t.Helper()
+	if got := n.at(0).Schedule().IsRecovering(); got != want {
+		n.t.Fatalf("the schedule is recovering: %v, want %v", got, want)
+	}
+}
+
+// A recovering partition accepts records, cancellations and replacements, also through another
+// partition, although its index lacks the records that they refer to.
+func TestIDsApplyWhileRecovering(t *testing.T) {
+	for _, crashesAgain := range []bool{false, true} {
+		n := startWide(t, 2)
+		n.crashWithBacklog(func() {
+			n.sendAcked(0, "delivered", "chronos-schedule-delay=0s", "chronos-schedule-id=delivered")
+			for _, id := range []string{"a", "b", "c", "d", "e", "kept"} {
+				n.sendAcked(0, id, inAMinute, "chronos-schedule-id="+id)
+			}
+			n.sendAcked(0, "", "chronos-schedule-cancel=e")
+		})
+		n.clock.Advance(2 * time.Minute)
+		n.commitAcked(
+			n.sendTo(0, "plain"),
+			n.sendTo(0, "", "chronos-schedule-cancel=a"),
+			n.sendTo(1, "", "chronos-schedule-cancel=b"),
+			n.sendTo(0, "c2", inAMinute, "chronos-schedule-id=c"),
+			n.sendTo(1, "d2", inAMinute, "chronos-schedule-id=d"))
+		if err := errors.Join(n.at(0).Checkpoint(nil), n.Retain()); err != nil {
+			t.Fatal(err)
+		}
+		n.wantAll("delivered", "plain")
+		n.wantRecovering(true)
+		if crashesAgain {
+			n.powerCut()
+		}
+		n.clock.Advance(time.Minute)
+		n.idle()
+		n.wantAll("c2", "d2", "delivered", "kept", "plain")
+		if got := n.at(0).Schedule().Pending(); got != backlogRecords+1 {
+			t.Fatalf("%d records are pending", got)
+		}
+	}
+}
+
+func TestPauseHoldsWhileRecovering(t *testing.T) {
+	n := startNode(t)
+	n.crashWithBacklog(func() {
+		if err := n.PauseTopic(t.Context(), "t", true); err != nil {
+			t.Fatal(err)
+		}
+	})
+	n.append(n.batch(-1, -1, rec{"overdue", at(-5)}, rec{value: "plain"}))
+	n.grow(2)
+	n.sendAcked(1, "due", "chronos-schedule-delay=0s")
+	n.wantAll("plain")
+}
+
+// These requests need the whole index, so they wait for the catch-up.
+func TestRequestsAwaitRecovery(t *testing.T) {
+	t.Run("lookup", func(t *testing.T) {
+		n := startNode(t)
+		n.crashWithBacklog(func() { n.sendAcked(0, "v", inAMinute, "chronos-schedule-id=a") })
+		if got := n.list(pending.Filter{Topic: "t", Partition: -1, ID: "a"}, 10); len(got) != 1 {
+			t.Fatalf("found %d records", len(got))
+		}
+	})
+	t.Run("deletion", func(t *testing.T) {
+		n := startNode(t)
+		n.crashWithBacklog(func() { n.sendAcked(0, "delivered", "chronos-schedule-delay=0s") })
+		if start, err := n.part().DeleteRecords(t.Context(), 1); start != 1 || err != nil {
+			t.Fatalf("DeleteRecords = %d, %v", start, err)
+		}
+		n.powerCut()
+		n.idle()
+		n.wantValues()
+	})
+	t.Run("limit", func(t *testing.T) {
+		const delivered = 3 // The estimate counts these records as pending.
+		n := startWithConfigs(t, metadata.ConfigScheduleMaxPending, strconv.Itoa(backlogRecords+delivered+2))
+		n.crashWithBacklog(func() { n.appendAcked(n.batch(-1, -1, slices.Repeat([]rec{{"", at(0)}}, delivered)...)) })
+		n.commitAcked(n.sendTo(0, "within the estimate", inAMinute))
+		n.wantRecovering(true)
+		for range delivered {
+			n.sendTo(0, "within the limit", inAMinute)
+		}
+		if err := n.stage("beyond the limit"); !errors.Is(err, partition.ErrTooManyPending) {
+			t.Fatalf("got %v, want ErrTooManyPending", err)
+		}
+	})
+}

@@ -1,0 +1,133 @@
+package timer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+)
+
+// countingIndex counts the lookups and the written operations of all schedules that use it.
+type countingIndex struct {
+	index.Index
+	operations int
+	onLookup   func()
+}
+
+func (c *countingIndex) Apply(p index.PartitionNumber, change *index.Change) error {
+	c.operations += change.Len()
+	return c.Index.Apply(p, change)
+}
+
+func (c *countingIndex) LookupID(p index.PartitionNumber, id string) (entry.Key, bool, error) {
+	if c.operations++; c.onLookup != nil {
+		c.onLookup()
+	}
+	return c.Index.LookupID(p, id)
+}
+
+// withoutOpenWork returns limits under which Open postpones every catch-up.
+func withoutOpenWork() *Recoveries {
+	r := NewRecoveries()
+	r.workLeft.Store(0)
+	return r
+}
+
+// stageNamed stages n records with schedule IDs, which are due in a second.
+func (w *fixture) stageNamed(n int) {
+	w.t.Helper()
+	records := make([]clientRecord, n)
+	for i := range records {
+		id := valueOf(w.nextValue)
+		w.nextValue++
+		w.due[id] = testNow + 1000
+		records[i] = clientRecord{Value: id, Headers: []batch.Header{
+			tsHeader(w.due[id]), header(batch.HeaderScheduleID, id),
+		}}
+	}
+	for chunk := range slices.Chunk(records, 500) {
+		w.stageWith(testNow, chunk...)
+	}
+	w.commit()
+}
+
+// The work of Open has one bound for the whole node, however far the indexes are behind.
+func TestOpenDoesBoundedWork(t *testing.T) {
+	const partitions, operationsPerRecord = 8, 3 // a lookup, an entry and an ID mapping
+	for _, behind := range []int{openWorkMax / 3, openWorkMax + 1} {
+		t.Run(fmt.Sprint(behind), func(t *testing.T) {
+			w := newFixture(t, Options{})
+			empty := w.s.Applied()
+			w.stageNamed(behind)
+			counted := &countingIndex{Index: w.index}
+			o := w.s.o
+			o.Index, o.Recoveries = counted, NewRecoveries()
+			var last *Schedule
+			for i := range partitions { // The partitions read the same logs.
+				o.Partition = index.PartitionNumber(10 + i)
+				w.must(w.index.Apply(o.Partition, &index.Change{Applied: &empty}))
+				var err error
+				last, err = Open(o)
+				w.must(err)
+			}
+			if want := openWorkMax / behind * behind * operationsPerRecord; counted.operations != want {
+				t.Fatalf("Open did %d index operations, want %d", counted.operations, want)
+			}
+			w.must(last.AwaitRecovery(t.Context()))
+			if last.Pending() != int64(behind) {
+				t.Fatalf("%d records are pending after the catch-up, want %d", last.Pending(), behind)
+			}
+		})
+	}
+}
+
+// Deliveries that the index has not applied count as work too, and are not repeated.
+func TestOpenPostponesDeliveries(t *testing.T) {
+	w := newFixture(t, Options{})
+	w.stageNamed(100)
+	w.idle()
+	w.must(w.s.Checkpoint(true))
+	w.advance(1000)
+	w.idle()
+	w.opts.Recoveries = withoutOpenWork()
+	w.crash(0, nil)
+	settlement, to, err := w.s.Settle(w.partitionLog.End())
+	if !w.s.IsRecovering() || settlement != nil || to != 0 || err != nil {
+		t.Fatalf("recovering: %v; settled to %d: %v", w.s.IsRecovering(), to, err)
+	}
+	w.idle()
+	w.check()
+	w.checkIndex()
+}
+
+// A catch-up that Close or a read error interrupts continues later.
+func TestPostponedCatchUpIsInterrupted(t *testing.T) {
+	w := newFixture(t, Options{Recoveries: withoutOpenWork()})
+	w.must(w.s.Checkpoint(true))
+	w.stageNamed(1500)
+	w.crash(0, nil)
+
+	counted := &countingIndex{Index: w.index}
+	counted.onLookup = func() { w.s.closing.Do(func() { close(w.s.stop) }) }
+	w.s.index = counted
+	if w.runOnce() || counted.operations != 500 {
+		t.Fatalf("a closing schedule did %d index operations, want those of one batch", counted.operations)
+	}
+	w.restart()
+
+	w.disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Err: errors.Join(vfs.ErrUnreadable, vfs.ErrIO)})
+	if err := w.s.UpdateIndex(context.Background(), "7"); !errors.Is(err, ErrIndexBehind) {
+		t.Fatalf("UpdateIndex during a read error = %v", err)
+	}
+	w.disk.Clear()
+	w.advance(1000)
+	w.idle()
+	w.check()
+	w.checkIndex()
+}
