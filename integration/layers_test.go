@@ -22,7 +22,7 @@ var layers = map[string]int{
 	"log/clock": 0, "log/vfs": 0, "log/invariant": 0, "log/lockorder": 0, "log/mutant": 0,
 	"log/compression": 0, "log/bufpool": 0, "log/exactjson": 0,
 
-	"log/batch": 1, "log/journal": 1, "timer/wheel": 1, "timer/recur": 1, "timer/varint": 1,
+	"log/batch": 1, "log/journal": 1, "timer/wheel": 1, "timer/recur": 1, "timer/varint": 1, "timer/alarm": 1,
 	"log": 2, "timer/entry": 2,
 
 	"timer/dues":    3,

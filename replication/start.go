@@ -21,6 +21,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -189,6 +190,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		TickMs: m.o.TickMs, WheelSize: m.o.WheelSize, Manual: m.o.Manual,
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
 		Validator: validator.New(m.o.Clock), Recoveries: timer.NewRecoveries(),
+		Alarms:    alarm.NewSet(m.guard),
 		OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnFirstAppend: m.keeper.markDirty, OnTail: m.keeper.addTail,
 		RequestCheckpoint: m.keeper.requestCheckpoint,

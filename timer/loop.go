@@ -4,15 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file has the goroutine that runs the steps. A step is one round of the schedule's work, and
 // runs under the step lock.
-
-// sleepMax limits one sleep while records are pending. Timers measure elapsed time, which stops
-// while the machine is suspended. Due times use the wall clock, which can also jump forward.
-const sleepMax = time.Second
 
 // Start starts the goroutine that runs steps until Close. It does nothing if Options.Manual is set.
 // It must be called only once.
@@ -43,13 +41,15 @@ func (s *Schedule) loop() {
 func (s *Schedule) sleep() bool {
 	var timer <-chan time.Time
 	if at := s.wakeAt(); at != entry.Never {
-		wait := at.Time().Sub(s.o.Clock.Now())
-		if wait > sleepMax || at.Sub(0) == 1<<63-1 {
-			wait = sleepMax
+		if now := s.o.Clock.Now(); at > clock.ToMs(now).Add(alarm.Lead) {
+			s.o.Alarms.Add(s.wake, at, clock.ToMs(now))
+			defer s.o.Alarms.Remove(s.wake)
+		} else {
+			// Timers measure elapsed time, so a longer sleep would miss a change of the wall clock.
+			t := s.o.Clock.NewTimer(min(max(at.Time().Sub(now), 0), alarm.Interval))
+			defer t.Stop()
+			timer = t.C()
 		}
-		t := s.o.Clock.NewTimer(max(wait, 0))
-		defer t.Stop()
-		timer = t.C()
 	}
 	select {
 	case <-s.wake:

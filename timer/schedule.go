@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -119,7 +120,8 @@ type Options struct {
 	// does a catch-up that exceeds the bound: see IsRecovering. If it is nil, there is no bound.
 	Recoveries *Recoveries
 
-	Totals *Totals // optional; several schedules may share it
+	Alarms *alarm.Set // optional; schedules that share it also share one timer while they are idle
+	Totals *Totals    // optional; several schedules may share it
 	Logger *zap.Logger
 	Manual bool // no loop: the caller calls Step
 }
@@ -157,6 +159,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.Clock == nil {
 		o.Clock = clock.Real()
+	}
+	if o.Alarms == nil {
+		o.Alarms = alarm.NewSet(o.Clock)
 	}
 	if o.ClockTrusted == nil {
 		o.ClockTrusted = func() bool { return true }

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -40,6 +41,7 @@ type Node struct {
 	Validator *validator.Validator
 
 	Recoveries *timer.Recoveries
+	Alarms     *alarm.Set
 
 	// CommitOnce runs one commit in manual mode, where a wait for a commit would otherwise never end.
 	CommitOnce func() error

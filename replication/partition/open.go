@@ -312,6 +312,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		OnFailure:      p.scheduleFailed,
 		Replicated:     p.isReplica(),
 		Recoveries:     p.node.Recoveries,
+		Alarms:         p.node.Alarms,
 		Totals:         &p.node.activity.deliveries,
 		Logger:         p.Logger(), Manual: p.node.Manual,
 	})
