@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -97,7 +98,8 @@ func (m *Manager) securePause(ctx context.Context, id metadata.TopicID) error {
 	if err := awaitSchedules(ctx, all); err != nil {
 		return fmt.Errorf("wait for the recovery of the topic's schedules: %w", err)
 	}
-	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) {
+	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) ||
+		mutant.On(mutant.PauseUnflushed) {
 		return nil
 	}
 	return m.index.Flush()

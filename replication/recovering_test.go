@@ -103,6 +103,21 @@ func TestPauseHoldsWhileRecovering(t *testing.T) {
 	n.wantAll("plain")
 }
 
+// A start pauses the new partitions that a crash has left unpaused, and does not wait for a catch-up
+// to find out whether the topic is paused.
+func TestPauseOfAGrownTopicIsKnownAtTheStart(t *testing.T) {
+	n := startNode(t)
+	n.crashWithBacklog(func() {
+		if err := n.PauseTopic(t.Context(), "t", true); err != nil {
+			t.Fatal(err)
+		}
+		n.grow(2)
+	})
+	if !n.at(0).IsPaused() {
+		t.Fatal("the recovering partition does not know of the pause")
+	}
+}
+
 // These requests need the whole index, so they wait for the catch-up.
 func TestRequestsAwaitRecovery(t *testing.T) {
 	t.Run("lookup", func(t *testing.T) {

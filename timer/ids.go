@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -13,7 +14,8 @@ import (
 // either in the index or in a batch that is not applied yet. hashes must come from
 // staging.HashIDString. The caller must prevent concurrent appends of these IDs to this partition.
 func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) error {
-	if s.IsRecovering() { // The fence lacks the IDs of the batches that the catch-up has yet to read.
+	// The fence lacks the IDs of the batches that a recovering schedule has yet to read.
+	if s.IsRecovering() && !mutant.On(mutant.RecoveringTrustsIndex) {
 		for i := range ids {
 			fn(i)
 		}

@@ -131,3 +131,32 @@ func TestPostponedCatchUpIsInterrupted(t *testing.T) {
 	w.check()
 	w.checkIndex()
 }
+
+// The loop runs the catch-up while others wait for it, and then releases the waiting producers.
+func TestLoopFinishesRecovery(t *testing.T) {
+	w := newFixture(t, Options{Recoveries: withoutOpenWork()})
+	w.must(w.s.Checkpoint(true))
+	w.stageNamed(100)
+	w.crash(0, nil)
+	o, done := w.s.o, make(chan Offset, 1)
+	o.Manual, o.OnNowDone = false, func(to, _ Offset) { done <- to }
+	s, err := Open(o)
+	w.must(err)
+	w.s = s
+	if !s.MayGuess(guessesMax) || s.MayGuess(1) {
+		t.Fatal("the guesses are not bounded")
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := s.UpdateIndex(ended, "7"); !errors.Is(err, ErrIndexBehind) {
+		t.Fatalf("UpdateIndex before the catch-up = %v", err)
+	}
+	s.Start()
+	w.must(s.UpdateIndex(t.Context(), "7"))
+	if _, ok, err := s.LookupID("7"); !ok || err != nil || !s.MayGuess(1) {
+		t.Fatalf("after the catch-up, the lookup gives %v, %v", ok, err)
+	}
+	if to := <-done; to != w.staging.End() {
+		t.Fatalf("producers are released up to offset %d", to)
+	}
+}

@@ -84,6 +84,8 @@ var detectors = []detector{
 	{mutant.CleaningTrustsIndex, explorer, fewHistories},
 	{mutant.CleaningTakesTxnStaged, "timer", "TestCleaningDuringTransactionCommit"},
 	{mutant.CleaningTakesTxnStaged, "replication", "TestTxnStagedHistories"},
+	{mutant.RecoveringTrustsIndex, "replication", "TestIDsApplyWhileRecovering"},
+	{mutant.PauseUnflushed, "replication", "TestPauseOfAGrownTopicIsKnownAtTheStart"},
 	{mutant.ReleaseForgotten, "replication", "TestInterruptedCommit"},
 	{mutant.IDsByPartition, "replication", "TestScheduleIDIsTopicWide"},
 	{mutant.PropagationForgotten, "replication", "TestPropagationSurvivesPowerCut"},

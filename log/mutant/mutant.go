@@ -53,6 +53,10 @@ const (
 	CleaningForgets Name = "cleaning-forgets"
 	// CleaningTrustsIndex cleans the staging log based on index entries that are not durable.
 	CleaningTrustsIndex Name = "cleaning-trusts-index"
+	// RecoveringTrustsIndex looks up schedule IDs in an index that has not caught up after a crash.
+	RecoveringTrustsIndex Name = "recovering-trusts-index"
+	// PauseUnflushed adds partitions to a paused topic while its pause is not durable in the index.
+	PauseUnflushed Name = "pause-unflushed"
 	// CleaningTakesTxnStaged removes the scheduled records of open transactions from the staging log.
 	CleaningTakesTxnStaged Name = "cleaning-takes-held"
 	// ReleaseForgotten forgets after a crash which batches a transaction's commit had already
@@ -72,7 +76,7 @@ func All() []Name {
 		DuplicateBeforeDurable, NoSettlements, IndexAboveHW, EpochNotRaised, ReplayFromZero,
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
 		JournalGrownUnsynced, RecoveryPointAhead, CompactionUnsynced, CleaningForgets,
-		CleaningTrustsIndex,
+		CleaningTrustsIndex, RecoveringTrustsIndex, PauseUnflushed,
 		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
 	}, ofSchedules, ofJobs, ofGroups, ofMembers, ofRecovery, ofScale, ofReplicaFaults, ofIDs, ofHealth,
 		ofRegroups, ofRepairs, ofShares, ofQueues, ofRestoredDisks, ofAddresses, ofSecurity,
