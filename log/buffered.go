@@ -25,6 +25,9 @@ func (l *Log) bufferLocked(s *segment, p []byte) error {
 	if err := l.reserveLocked(s, pos+int64(len(p))); err != nil {
 		return err
 	}
+	if c := s.tail.chunk; c != nil && c.isSmall() && pos+int64(len(p)) > c.pos+int64(len(c.buf)) {
+		s.tail.chunk = nil // It ends inside a block, where an append must not change chunks.
+	}
 	for len(p) > 0 {
 		c := s.tail.chunk
 		if c == nil {
@@ -54,7 +57,13 @@ const chunkShare = 4
 // the first chunk of an append: later chunks start at a block boundary or find the block in memory.
 func (l *Log) addChunkLocked(s *segment, pos, n int64) (*chunk, error) {
 	from := alignDown(pos)
-	c := l.o.Buffers.newChunk(max(pos-from+n, l.dirtyBytes.Load()/chunkShare))
+	size, dirty := pos-from+n, l.dirtyBytes.Load()
+	if dirty > 0 || size > smallChunkBytesMax {
+		size = max(size, dirty/chunkShare, chunkBytesMin)
+	} else if size > smallChunkBytesMin {
+		size = smallChunkBytesMax
+	}
+	c := l.o.Buffers.newChunk(size)
 	c.pos, c.from, c.fill = from, pos, pos
 	if carry := c.buf[:pos-from]; len(carry) > 0 {
 		err := readFull(s, carry, from)

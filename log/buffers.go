@@ -313,7 +313,7 @@ func (b *Buffers) excess(high, low float64) int64 {
 // newChunk returns an empty chunk of about n bytes. The chunk may be smaller than n, in which case
 // the caller needs another one.
 func (b *Buffers) newChunk(n int64) *chunk {
-	n = min(max(n, chunkBytesMin), chunkBytesMax)
+	n = min(max(n, smallChunkBytesMin), chunkBytesMax)
 	if n > chunkBytesMax/2 {
 		n = chunkBytesMax // chunks of this size use huge pages
 	}
@@ -331,13 +331,16 @@ func (b *Buffers) newChunk(n int64) *chunk {
 }
 
 // classMin is the size class of the smallest chunk. A class is the base-2 logarithm of the size.
-const classMin = 13
+const classMin = 10
 
 // newMemory returns memory of the given size class, from the pool if possible.
 func (b *Buffers) newMemory(class int) *chunkMemory {
 	pool := &b.pools[class-classMin]
 	if p, ok := pool.Get().(*chunkMemory); ok {
 		return p
+	}
+	if 1<<class <= smallChunkBytesMax {
+		return &chunkMemory{bytes: make([]byte, 1<<class)}
 	}
 	if 1<<class == chunkBytesMax {
 		select {

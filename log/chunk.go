@@ -15,6 +15,14 @@ const (
 	chunkBytesMax = 1 << 20
 )
 
+// A log without dirty memory starts with a small chunk if its append fits into one. Tens of
+// thousands of quiet logs then stay within the memory limit, and need no write-back before their
+// checkpoints. A small chunk is shorter than a block, and its memory is not aligned.
+const (
+	smallChunkBytesMin = 1 << 10
+	smallChunkBytesMax = 2 << 10
+)
+
 // chunkMemory is the backing memory of a chunk. It is reused for later chunks of the same size.
 type chunkMemory struct {
 	bytes []byte          // aligned for direct I/O
@@ -65,10 +73,17 @@ func (c *chunk) release() {
 // bytes returns the chunk's data for the file range [lo, hi).
 func (c *chunk) bytes(lo, hi int64) []byte { return c.buf[lo-c.pos : hi-c.pos] }
 
+func (c *chunk) isSmall() bool { return len(c.buf) <= smallChunkBytesMax }
+
 // blocks returns the data of a sealed chunk up to file position to, in whole blocks. Bytes after
 // the end of the data are zeroed.
 func (c *chunk) blocks(to int64) []byte {
 	n := alignUp(to - c.pos)
+	if c.isSmall() {
+		block := vfs.AlignedBuffer(int(n))
+		copy(block, c.buf[:c.fill-c.pos])
+		return block
+	}
 	if used := c.fill - c.pos; used < n {
 		clear(c.buf[used:n])
 	}
