@@ -45,6 +45,7 @@
 //
 // # Memory
 //
-// Entries are allocated in slabs of 4,096 and linked by 32-bit indexes. If T has no pointers, the
-// garbage collector does not scan the slabs, even with millions of entries.
+// Entries are allocated in slabs of 4,096 and linked by 32-bit indexes. The first slab starts small
+// and grows. If T has no pointers, the garbage collector does not scan the slabs, even with
+// millions of entries.
 package wheel

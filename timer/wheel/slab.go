@@ -16,6 +16,9 @@ const noLink link = 0
 const (
 	slabBits  = 12
 	slabNodes = 1 << slabBits
+	// firstSlabNodes is the initial size of the first slab, which doubles up to slabNodes. A node can
+	// have tens of thousands of wheels with a few entries each.
+	firstSlabNodes = 8
 	// slabsKept is the number of slabs that an empty wheel retains, to avoid reallocating them if it
 	// often runs empty.
 	slabsKept = 16
@@ -39,7 +42,7 @@ type slab[T any] struct {
 
 func (s *slab[T]) at(l link) *node[T] { return &s.slabs[l>>slabBits][l&(slabNodes-1)] }
 
-// alloc returns an unused node.
+// alloc returns an unused node. It may move the other nodes.
 func (s *slab[T]) alloc() link {
 	if l := s.free; l != noLink {
 		s.free = s.at(l).next
@@ -51,8 +54,13 @@ func (s *slab[T]) alloc() link {
 	invariant.Check(s.used <= nodesMax, "wheel has more than %d entries", uint64(nodesMax))
 	l := link(s.used)
 	s.used++
-	if int(l>>slabBits) == len(s.slabs) {
+	switch {
+	case len(s.slabs) == 0:
+		s.slabs = append(s.slabs, make([]node[T], firstSlabNodes))
+	case int(l>>slabBits) == len(s.slabs):
 		s.slabs = append(s.slabs, make([]node[T], slabNodes))
+	case l < slabNodes && int(l) == len(s.slabs[0]):
+		s.slabs[0] = append(make([]node[T], 0, 2*l), s.slabs[0]...)[:2*l]
 	}
 	return l
 }
@@ -77,6 +85,9 @@ func (s *slab[T]) shrink(inUse int) {
 }
 
 func (s *slab[T]) bytes() int64 {
+	if len(s.slabs) == 0 {
+		return 0
+	}
 	var n node[T]
-	return int64(len(s.slabs)) * slabNodes * int64(unsafe.Sizeof(n))
+	return int64(len(s.slabs[0])+(len(s.slabs)-1)*slabNodes) * int64(unsafe.Sizeof(n))
 }

@@ -105,7 +105,10 @@ func New(maxEntries, slots, tickMs int) *Window {
 // Reset discards all entries that are not in flight and sets the time to now. low is a lower bound
 // of the keys in the index.
 func (w *Window) Reset(now UnixMs, low entry.Key) {
-	w.wheel = wheel.New[slot](w.slots)
+	// An empty wheel can be reused unless the time moves back, which saves one for each new schedule.
+	if w.wheel == nil || w.wheel.Len() > 0 || now < w.now {
+		w.wheel = wheel.New[slot](w.slots)
+	}
 	w.wheel.Advance(now, nil)
 	w.now = now
 	w.ready, w.head, w.sorted = w.ready[:0], 0, true
