@@ -14,7 +14,7 @@ import (
 // openDirect opens a second descriptor for a file, with O_DIRECT. It returns errNoDirect if the
 // file system does not support that.
 func openDirect(name string) (*os.File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|unix.O_DIRECT|unix.O_CLOEXEC, filePerm)
+	f, err := openPlain(name, unix.O_RDWR|unix.O_DIRECT)
 	if errors.Is(err, unix.EINVAL) {
 		return nil, errNoDirect
 	}

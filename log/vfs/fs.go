@@ -72,7 +72,12 @@ func readFile(fs pebblevfs.FS, name string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
-	if info.Size() > ReadFileBytesMax {
+	return readAll(f, name, info.Size())
+}
+
+// readAll reads an open file of the given size, up to ReadFileBytesMax.
+func readAll(f io.Reader, name string, size int64) ([]byte, error) {
+	if size > ReadFileBytesMax {
 		return nil, fmt.Errorf("read %s: over %d bytes: %w", name, ReadFileBytesMax, ErrTooLarge)
 	}
 	data, err := io.ReadAll(io.LimitReader(f, ReadFileBytesMax)) // it may be growing

@@ -24,8 +24,22 @@ type osFS struct{ pebblevfs.FS }
 // the same group read them.
 const filePerm = 0o640
 
+// openPlain opens a regular file or a directory. os.OpenFile would spend four more system calls on
+// an attempt to add it to the poller, which matters when a start opens 200,000 files.
+func openPlain(name string, flags int) (*os.File, error) {
+	for {
+		fd, err := unix.Open(name, flags|unix.O_CLOEXEC, filePerm)
+		if err == nil {
+			return os.NewFile(uintptr(fd), name), nil
+		}
+		if !errors.Is(err, unix.EINTR) {
+			return nil, pathError("open", name, err)
+		}
+	}
+}
+
 func (osFS) OpenLog(name string) (LogFile, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|unix.O_CLOEXEC, filePerm)
+	f, err := openPlain(name, unix.O_RDWR|unix.O_CREAT)
 	if err != nil {
 		return nil, err
 	}
@@ -36,9 +50,29 @@ func (osFS) OpenLog(name string) (LogFile, error) {
 	return &osLogFile{f: f, raw: raw}, nil
 }
 
+func (osFS) List(dir string) ([]string, error) {
+	d, err := openPlain(dir, unix.O_RDONLY|unix.O_DIRECTORY)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	return d.Readdirnames(-1)
+}
+
 func (fs osFS) SyncDir(dir string) error { return syncDir(fs, dir) }
 
-func (fs osFS) ReadFile(name string) ([]byte, error) { return readFile(fs, name) }
+func (osFS) ReadFile(name string) ([]byte, error) {
+	f, err := openPlain(name, unix.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	return readAll(f, name, info.Size())
+}
 
 func (fs osFS) WriteFileAtomic(name string, data []byte) error {
 	return writeFileAtomic(fs, name, data)

@@ -298,7 +298,9 @@ func (p *Pool) List(dir string) ([]string, error) {
 func (p *Pool) SyncDir(dir string) error { return syncDir(p, dir) }
 
 // ReadFile returns the content of a small file.
-func (p *Pool) ReadFile(name string) ([]byte, error) { return readFile(p, name) }
+func (p *Pool) ReadFile(name string) ([]byte, error) {
+	return withEviction(p, func() ([]byte, error) { return p.FS.ReadFile(name) })
+}
 
 // WriteFileAtomic replaces a small file.
 func (p *Pool) WriteFileAtomic(name string, data []byte) error {
