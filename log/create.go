@@ -47,7 +47,7 @@ func (r *recovery) syncUntouchedDir() error {
 	}
 	fs, parent := r.l.o.FS, r.l.o.FS.PathDir(r.l.dir)
 	dirs := []string{r.l.dir, parent, fs.PathDir(parent)}
-	if r.l.o.DirState != DirUnknown {
+	if r.l.o.DirState == DirDurable {
 		dirs = dirs[:1]
 	}
 	for _, dir := range dirs {
@@ -73,6 +73,10 @@ func (r *recovery) openUntouched() error {
 	r.publish()
 	return nil
 }
+
+// HasFiles reports whether the log's files exist durably. If they do not, the next append creates
+// and syncs them.
+func (l *Log) HasFiles() bool { return !l.flushing.file.needsDirSync.Load() }
 
 // makeFilesLocked creates the first segment and the synced recovery-point file of an untouched log.
 // The caller syncs the directory before anything is appended. A shortage is harmless: the next
@@ -100,7 +104,7 @@ func (l *Log) initErrorLocked(err error) error {
 
 // isEmpty reports whether there is nothing to scan. That includes one empty segment without a
 // recovery state or leader epochs. A crash during the first append leaves this, because the epochs
-// file is written last.
+// file is written after the other two.
 func (r *recovery) isEmpty() (bool, error) {
 	if r.hasState || r.epochsKnown || len(r.segments) != 1 || r.segments[0].base != 0 {
 		return len(r.segments) == 0, nil

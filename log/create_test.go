@@ -1,6 +1,8 @@
 package log
 
 import (
+	"bytes"
+	"errors"
 	"math/rand/v2"
 	"testing"
 
@@ -124,7 +126,8 @@ func firstAppendWith(t *testing.T, fault vfs.Fault) (rejected bool) {
 func TestPowerCutWithinTheFirstAppend(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range 20 {
+	for round := range 20 {
+		limit := LeaderEpoch(round % 2 * 2) // with and without a leader-epochs file
 		disk := vfs.NewCrash(seed)
 		if err := disk.MkdirAll(testDir, 0o755); err != nil {
 			t.Fatal(err)
@@ -133,7 +136,9 @@ func TestPowerCutWithinTheFirstAppend(t *testing.T) {
 			t.Fatal(err)
 		}
 		faulty := vfs.NewFaulty(disk)
-		l := mustOpen(t, testOptions(faulty))
+		o := testOptions(faulty)
+		o.EpochLimit = limit
+		l := mustOpen(t, o)
 		var cuts []*vfs.Crash
 		faulty.Add(vfs.Fault{Before: func(string) {
 			cuts = append(cuts, disk.CrashClone(rng.Float64(), rng))
@@ -144,7 +149,7 @@ func TestPowerCutWithinTheFirstAppend(t *testing.T) {
 		for i, cut := range cuts {
 			lines, logs := observer.New(zap.ErrorLevel)
 			o := testOptions(cut)
-			o.Logger = zap.New(lines)
+			o.Logger, o.EpochLimit = zap.New(lines), limit
 			l := mustOpen(t, o)
 			if end := l.End(); end > 1 || end == 0 && i == len(cuts)-1 || logs.Len() > 0 {
 				t.Errorf("crash %d of %d: the log ends at %d, and logged %v", i+1, len(cuts), end, logs.All())
@@ -153,6 +158,83 @@ func TestPowerCutWithinTheFirstAppend(t *testing.T) {
 			mustClose(t, l)
 		}
 		faulty.Clear()
+		mustClose(t, l)
+	}
+}
+
+// TestEpochLimit flips the epoch of a batch that the leader-epochs file does not cover yet. Open
+// must learn the real epochs, and must not adopt one that would make it reject all appends.
+func TestEpochLimit(t *testing.T) {
+	for _, hasFile := range []bool{false, true} {
+		disk := vfs.NewCrash(1)
+		o := testOptions(disk)
+		o.EpochLimit = 4
+		l := mustOpen(t, o)
+		var last int64
+		for e := range LeaderEpoch(3) {
+			last = l.Size()
+			if _, _, err := l.Append(buildBatch(t, 1, 1, 40, 1000), e); err != nil {
+				t.Fatal(err)
+			}
+			if e == 0 && hasFile {
+				if err := l.Checkpoint(); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		mustFlush(t, l)
+		o.FS = disk.Crash(0, nil)
+		_, err := Verify(testDir, VerifyOptions{FS: o.FS, OnFinding: func(f Finding) {
+			t.Errorf("with a file: %v; finding before the first checkpoint of an epoch: %+v", hasFile, f)
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f, err := o.FS.OpenLog(segmentPath(o.FS, testDir, 0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		const epochPosition = 12
+		_, err = f.WriteAt([]byte{0x10}, last+epochPosition)
+		if err := errors.Join(err, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		lines, logs := observer.New(zap.WarnLevel)
+		o.Logger = zap.New(lines)
+		l = mustOpen(t, o)
+		if l.EpochAt(0) != 0 || l.EpochAt(1) != 1 || l.LastEpoch() != 1 || logs.Len() > 0 {
+			t.Errorf("with a file: %v; the history is %v, and Open logged %v", hasFile, *l.epochs.Load(), logs.All())
+		}
+		if _, _, err := l.Append(buildBatch(t, 1, 1, 40, 1000), 3); err != nil {
+			t.Error(err)
+		}
+		mustClose(t, l)
+	}
+}
+
+// TestQuietLogUsesLittleMemory appends until the log has outgrown its small chunk, with and without
+// write-backs in between.
+func TestQuietLogUsesLittleMemory(t *testing.T) {
+	for _, flushes := range []bool{false, true} {
+		disk := vfs.NewCrash(1)
+		o := Options{FS: disk, Buffers: testBuffers(t, 1)}
+		l := mustOpen(t, o)
+		mustAppend(t, l, 3)
+		if dirty := o.Buffers.Stats().DirtyBytes; dirty > smallChunkBytesMin {
+			t.Errorf("%d bytes of batches use %d bytes of memory", l.Size(), dirty)
+		}
+		for l.Size() < 3*vfs.DirectAlign {
+			if mustAppend(t, l, 2); flushes {
+				mustFlush(t, l)
+			}
+		}
+		checkDense(t, l)
+		want := readAll(t, l)
+		mustFlush(t, l)
+		l = mustOpen(t, Options{FS: disk.Crash(0, nil)})
+		if !bytes.Equal(readAll(t, l), want) {
+			t.Errorf("with flushes: %v; the segment differs from what was appended", flushes)
+		}
 		mustClose(t, l)
 	}
 }

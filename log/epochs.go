@@ -167,9 +167,9 @@ func (l *Log) SetEpoch(e LeaderEpoch) error {
 }
 
 // enterEpochLocked starts epoch e if it is new. The epoch becomes durable before its first batch,
-// or with it if Options.EpochsWithBatches is set, because a follower that truncates by epoch must
-// find it after any crash. Syncing under l.mu is acceptable because it happens once per leadership.
-// For an untouched log, enterEpochLocked first creates the files.
+// or with it if the options allow that, because a follower that truncates by epoch must find it
+// after any crash. Syncing under l.mu is acceptable because it happens once per leadership. For an
+// untouched log, enterEpochLocked first creates the files.
 func (l *Log) enterEpochLocked(e LeaderEpoch) error {
 	history, first := l.epochs.Load(), l.flushing.file.needsDirSync.Load()
 	if e == history.last() && !first {
@@ -185,19 +185,22 @@ func (l *Log) enterEpochLocked(e LeaderEpoch) error {
 			return err
 		}
 	}
-	var err error
+	isNew, hasFile := e > history.last(), !first && len(*history) > 0
+	defers := l.o.EpochLimit > 0 || l.o.EpochsWithBatches && hasFile
 	next := history.since(l.Start()).with(e, l.End())
+	var err error
 	switch {
-	case e == history.last():
-		err = l.initErrorLocked(l.o.FS.SyncDir(l.dir))
-	case l.o.EpochsWithBatches && !first && len(*history) > 0: // the epochs file exists
-		l.epochs.Store(&next)
-		l.mu.epochsDirty = true
-	default:
+	case isNew && !defers:
 		err = l.storeEpochsLocked(next)
+	case first:
+		err = l.initErrorLocked(l.o.FS.SyncDir(l.dir))
 	}
 	if err != nil {
 		return err
+	}
+	if isNew && defers {
+		l.epochs.Store(&next)
+		l.mu.epochsDirty = true
 	}
 	l.flushing.file.needsDirSync.Store(false) // A first append has synced the directory above.
 	return nil

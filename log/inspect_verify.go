@@ -223,6 +223,8 @@ func (v *verification) readEpochs() {
 	switch {
 	case isNotExist(err) && (len(v.bases) == 0 || v.state.flushed == v.state.start):
 		// A log that has never held a record has no leader epoch.
+	case isNotExist(err) && v.sum.HasRecoveryState && v.state.recovery.offset <= v.bases[0]:
+		// With Options.EpochLimit, the first checkpoint creates the file.
 	case err != nil:
 		v.report(SeverityDerived, path, 0,
 			fmt.Errorf("%w; the next startup rebuilds the file from the batches", err))

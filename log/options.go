@@ -69,6 +69,11 @@ type Options struct {
 	// start an epoch with the single sync of a group commit. The owner must itself ensure that no
 	// epoch is reused, as a Raft group does.
 	EpochsWithBatches bool
+	// EpochLimit, if positive, defers the leader-epochs file in the same way for a log that is not
+	// replicated, and also defers its creation. The owner asserts that it has durably recorded a
+	// leader epoch of EpochLimit-1, and that no batch has a higher one. Open treats a higher epoch as
+	// corruption, and does not adopt it.
+	EpochLimit LeaderEpoch
 
 	Logger *zap.Logger // Logger receives a message for every repair. Default: no logging.
 	// OnRecover is called during Open for every recovered batch from the recovery point on, once and
@@ -88,6 +93,9 @@ const (
 	DirDurable
 	// DirEmpty means that the directory is durable and empty.
 	DirEmpty
+	// DirInDurableParent means that the directory may be missing or not durable, but that its parent
+	// is durable.
+	DirInDurableParent
 )
 
 // EnsureDefaults sets every zero field to its default.

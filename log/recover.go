@@ -93,9 +93,10 @@ type recovery struct {
 	// durable.
 	confirmed journal.Sequence
 
-	epochs      epochs
-	epochsKnown bool // whether the epochs file was intact
-	newEpochs   bool // whether the epochs file must be rewritten
+	epochs        epochs
+	hasEpochsFile bool
+	epochsKnown   bool // whether the epochs file was intact
+	newEpochs     bool // whether the epochs file must be rewritten
 
 	next    Offset // the offset that must come next in the scan
 	changed bool   // whether files were truncated, removed or rewritten

@@ -11,10 +11,12 @@ import (
 func (r *recovery) recoverEpochs() error {
 	l := r.l
 	if !r.epochsKnown && len(r.segments) > 0 && r.next > r.segments[0].base {
-		// A crash cannot cause this, because the file is created before the first append and replaced
-		// atomically. It was deleted or corrupted. Epochs without records cannot be restored.
-		l.o.Logger.Warn("the leader-epochs file is missing or corrupt; rebuilding it from the batches",
-			zap.String("dir", l.dir))
+		// The file is created before the recovery point first advances, and is replaced atomically.
+		// Otherwise it was deleted or corrupted. Epochs without records cannot be restored.
+		if r.hasEpochsFile || r.state.recovery.offset > r.segments[0].base {
+			l.o.Logger.Warn("the leader-epochs file is missing or corrupt; rebuilding it from the batches",
+				zap.String("dir", l.dir))
+		}
 		if err := r.epochsFromBatches(); err != nil {
 			return err
 		}
@@ -49,7 +51,7 @@ func (r *recovery) epochsFromBatches() error {
 			if !ok {
 				break
 			}
-			if e := h.LeaderEpoch(); e > r.epochs.last() {
+			if e := h.LeaderEpoch(); e > r.epochs.last() && r.isPossible(e) {
 				r.epochs = r.epochs.with(e, h.BaseOffset())
 			}
 		}
@@ -57,7 +59,15 @@ func (r *recovery) epochsFromBatches() error {
 	return nil
 }
 
-// learnsEpochs reports whether a batch may legitimately have a newer epoch than the file. If the
-// file is written before the first batch of each epoch, a newer epoch is corruption, which the CRC
-// does not detect. Adopting that epoch would make the log reject every append.
-func (r *recovery) learnsEpochs() bool { return r.l.o.EpochsWithBatches || len(r.epochs) == 0 }
+// learnsEpoch reports whether a batch may legitimately have epoch e, which is newer than the file's.
+// If the file is written before the first batch of each epoch, a newer epoch is corruption, which
+// the CRC does not detect. Adopting that epoch would make the log reject every append.
+func (r *recovery) learnsEpoch(e LeaderEpoch) bool {
+	o := &r.l.o
+	return (o.EpochsWithBatches || o.EpochLimit > 0 || len(r.epochs) == 0) && r.isPossible(e)
+}
+
+// isPossible reports whether Options.EpochLimit allows a batch to have epoch e.
+func (r *recovery) isPossible(e LeaderEpoch) bool {
+	return r.l.o.EpochLimit <= 0 || e < r.l.o.EpochLimit
+}

@@ -26,11 +26,13 @@ func (r *recovery) load() error {
 	if r.untouched = r.l.o.DirState == DirEmpty; r.untouched {
 		return nil
 	}
-	if err := makeDir(fs, dir); err != nil {
-		return err
-	}
 	names, err := fs.List(dir)
-	if err != nil {
+	if isNotExist(err) {
+		r.untouched = true
+		if err := makeDir(fs, dir); err != nil || r.l.o.DirState == DirInDurableParent {
+			return err // makeDir has synced the parent
+		}
+	} else if err != nil {
 		return fmt.Errorf("list: %w", wrapReadError(err))
 	}
 	if r.untouched = !slices.ContainsFunc(names, isLogFile); r.untouched {
@@ -39,6 +41,8 @@ func (r *recovery) load() error {
 	if err := r.loadState(); err != nil {
 		return err
 	}
+	r.hasEpochsFile = slices.Contains(names, epochsName)
+	r.hasUnreplayed = slices.Contains(names, unreplayedName)
 	if r.epochs, r.epochsKnown, err = loadEpochs(fs, dir); err != nil {
 		return err
 	}
@@ -69,10 +73,18 @@ func (r *recovery) loadState() (err error) {
 
 // findSegments fills r.segments from a directory listing, oldest first.
 func (r *recovery) findSegments(names []string) {
+	slices.Sort(names)
 	for _, name := range names {
-		if base, ok := parseSegmentName(name); ok {
-			r.segments = append(r.segments, r.newSegment(base))
+		base, ok := parseSegmentName(name)
+		if !ok {
+			continue
 		}
+		s := r.newSegment(base)
+		for _, t := range []*table{s.index, s.times} {
+			_, exists := slices.BinarySearch(names, r.l.o.FS.PathBase(t.path))
+			t.mu.loaded = !exists // An index without a file is known to be empty.
+		}
+		r.segments = append(r.segments, s)
 	}
 	slices.SortFunc(r.segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
 }

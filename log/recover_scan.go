@@ -254,7 +254,7 @@ func (r *recovery) accept(s *segment, b batch.Batch, pos int64) error {
 	if _, ok := r.redo[s.base]; !ok && (!r.hasState || b.LastOffset() >= r.state.flushed) {
 		r.redo[s.base] = pos
 	}
-	if e := b.LeaderEpoch(); r.epochsKnown && e > r.epochs.last() && r.learnsEpochs() {
+	if e := b.LeaderEpoch(); r.epochsKnown && e > r.epochs.last() && r.learnsEpoch(e) {
 		// Only the batch recorded this epoch; see Options.EpochsWithBatches.
 		r.epochs, r.newEpochs = r.epochs.lowerTo(r.next).with(e, r.next), true
 	}

@@ -97,6 +97,9 @@ func (r *recovery) replayEntries(fn func(s journal.Sequence, e journal.Entry) er
 func (r *recovery) replaySaved(fn func(s journal.Sequence, e journal.Entry) error) (
 	journal.Saved, error,
 ) {
+	if !r.hasUnreplayed {
+		return journal.Saved{}, nil
+	}
 	l, fnErr := r.l, error(nil) // the first error of fn
 	saved, err := journal.ReplaySaved(l.o.FS, l.unreplayedPath(), r.state.journalFrom,
 		func(s journal.Sequence, e journal.Entry) error {

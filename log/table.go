@@ -101,7 +101,6 @@ func (t *table) loadLocked() error {
 func (t *table) reset(entries int, below func(e entry) bool) (bool, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.loaded = false
 	if err := t.loadLocked(); err != nil {
 		return false, err
 	}

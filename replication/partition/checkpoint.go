@@ -3,6 +3,8 @@ package partition
 import (
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -103,11 +105,11 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 			return err
 		}
 	}
-	if _, err := p.log.Flush(); err != nil {
+	if err := flushTo(p.log, at.Ends[progress.PartitionLog]); err != nil {
 		return err
 	}
 	if s != nil {
-		if _, err := s.log.Flush(); err != nil {
+		if err := flushTo(s.log, at.Ends[progress.Staging]); err != nil {
 			return err
 		}
 	}
@@ -132,6 +134,15 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 	p.mu.checkpointedEnds = at.Ends
 	p.mu.Unlock()
 	return nil
+}
+
+// flushTo makes l durable below end. It costs no sync if a group commit has already done that.
+func flushTo(l *log.Log, end batch.Offset) error {
+	if l.FlushedEnd() >= end {
+		return nil
+	}
+	_, err := l.Flush()
+	return err
 }
 
 // takeSnapshot encodes the producer state. On a leader that state reflects the log end offsets, and

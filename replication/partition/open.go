@@ -160,12 +160,17 @@ func (p *Partition) openLog(
 	if kind == progress.Staging {
 		dir, name = p.node.FS.PathJoin(p.dir, datadir.Staging), name+"/"+datadir.Staging
 	}
-	dirState := log.DirUnknown // A crash may have interrupted the creation of a staging directory.
+	// A crash may have interrupted the creation of a staging directory.
+	dirState := log.DirInDurableParent
 	switch {
 	case spec.Empty:
 		dirState = log.DirEmpty
 	case kind == progress.PartitionLog:
 		dirState = log.DirDurable
+	}
+	var epochLimit batch.LeaderEpoch
+	if !p.isReplica() {
+		epochLimit = p.LeaderEpoch() + 1 // The metadata has made the epoch durable.
 	}
 	cfg := p.config.Load()
 	first := batch.Offset(math.MaxInt64) // the first offset that log.Open has replayed
@@ -174,7 +179,7 @@ func (p *Partition) openLog(
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers,
 		Name: name, DirState: dirState, CleanShutdown: spec.CleanShutdown,
-		EpochsWithBatches: p.isReplica(),
+		EpochsWithBatches: p.isReplica(), EpochLimit: epochLimit,
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())
 			spec.reportRead(0, len(b))

@@ -284,7 +284,7 @@ func (p *Partition) participantOf(kind progress.LogKind) *log.CommitParticipant 
 
 // Logger returns a logger that adds the topic and partition to every line.
 func (p *Partition) Logger() *zap.Logger {
-	return p.node.Logger.With(zap.String("topic", p.topic), zap.Int32("partition", p.index))
+	return p.node.Logger.WithLazy(zap.String("topic", p.topic), zap.Int32("partition", p.index))
 }
 
 // endsLocked returns the ends of both logs.
