@@ -24,7 +24,8 @@ import (
 //
 // Behavior:
 //   - The reader goroutine appends the batches in request order, so a client may have several
-//     requests in flight. The reply is parked until the batches are durable.
+//     requests in flight. The reply is parked until the batches are durable. Appends to different
+//     partitions overlap if they wait for the disk, and all end before the handler returns.
 //   - Each partition entry must hold exactly one batch with magic 2. The batch is validated by
 //     package batch and against the topic's configs. A rejected record is reported with its index
 //     and a message.
@@ -51,7 +52,6 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 	p.response.Version = c.Version
 	p.response.Topics = make([]kmsg.ProduceResponseTopic, len(r.Topics))
 	image := s.o.Replicas.Image()
-	var failed error
 	batches := 0
 	for i := range r.Topics {
 		batches += len(r.Topics[i].Partitions)
@@ -64,6 +64,7 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 		checks, txnErr = s.joinTxn(c, image, r)
 	}
 	byID := c.Version >= produceTopicIDs
+	defer c.session.origin.Wait() // Even after a panic, no append may outlive the request's buffer.
 	for i := range r.Topics {
 		t, out := &r.Topics[i], &p.response.Topics[i]
 		out.Topic, out.TopicID = t.Topic, t.TopicID
@@ -75,7 +76,7 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 		for j := range t.Partitions {
 			ack, err := Ack(nil), topicErr
 			o := partition.AppendOptions{
-				Origin: c.session.origin, AllReplicas: r.Acks == acksAll,
+				Origin: c.session.origin, Overlap: batches > 1, AllReplicas: r.Acks == acksAll,
 				Transactional: r.TransactionID != nil, EpochPerTxn: c.Version >= produceAdds,
 			}
 			if len(checks) > 0 {
@@ -87,19 +88,19 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 			if err == nil {
 				ack, err = s.append(c, topic, &t.Partitions[j], o)
 			}
-			p.add(responseIndex{i, j}, t.Partitions[j].Partition, ack)
-			if err != nil {
-				failed = err
-				p.refuse(responseIndex{i, j}, err)
-			}
+			p.add(responseIndex{i, j}, t.Partitions[j].Partition)
+			p.appended(responseIndex{i, j}, ack, err)
 		}
+	}
+	for i, a := range c.session.origin.Wait() {
+		p.appended(p.overlapping[i], a.Ack, a.Err)
 	}
 	if r.Acks != 0 {
 		return p, nil
 	}
-	if failed != nil {
+	if p.failed != nil {
 		return nil, fmt.Errorf("%w: acks is 0, so the error is reported by closing the connection: %w",
-			ErrRefused, failed)
+			ErrRefused, p.failed)
 	}
 	return nil, nil //nolint:nilnil // acks=0 gets no response.
 }
@@ -208,6 +209,8 @@ type produceReply struct {
 	timeout  time.Duration
 	// recordErrors counts the per-record errors in the response.
 	recordErrors int
+	overlapping  []responseIndex // the appends whose results come from Origin.Wait
+	failed       error           // the error of the last batch that was not appended
 }
 
 type indexedAck struct {
@@ -215,14 +218,24 @@ type indexedAck struct {
 	ack Ack
 }
 
-// add initializes a partition's entry in the response. ack is nil if the batch was rejected.
-func (p *produceReply) add(at responseIndex, index int32, ack Ack) {
+// add initializes a partition's entry in the response.
+func (p *produceReply) add(at responseIndex, index int32) {
 	out := p.at(at)
 	out.Default()
 	out.Partition = index
 	out.BaseOffset, out.LogAppendTime, out.LogStartOffset = -1, -1, -1
-	if ack != nil {
+}
+
+// appended records the result of one append.
+func (p *produceReply) appended(at responseIndex, ack Ack, err error) {
+	switch {
+	case err == nil:
 		p.acks = append(p.acks, indexedAck{at, ack})
+	case errors.Is(err, partition.ErrOverlapping):
+		p.overlapping = append(p.overlapping, at)
+	default:
+		p.failed = err
+		p.refuse(at, err)
 	}
 }
 

@@ -26,6 +26,9 @@ import (
 type AppendOptions struct {
 	// Origin is the client connection. It orders the batches of producers that have no producer ID.
 	Origin *Origin
+	// Overlap lets an append that must wait for the disk return ErrOverlapping, and continue in the
+	// background. The caller must then call Origin.Wait before it reuses the batch's memory.
+	Overlap bool
 	// AllReplicas (acks=all) rejects the batch if the ISR is smaller than min.insync.replicas. As in
 	// Kafka, the requirement is capped at the number of replicas.
 	AllReplicas bool
@@ -63,6 +66,7 @@ type AppendOptions struct {
 func (p *Partition) Append(
 	ctx context.Context, raw batch.Batch, o AppendOptions,
 ) (*progress.Ack, error) {
+	o.Origin.await(p)
 	// Validate the batch and choose its log.
 	st := appendState{
 		kind: progress.PartitionLog, epoch: p.LeaderEpoch(), options: &o, cfg: p.config.Load(),
@@ -94,17 +98,37 @@ func (p *Partition) Append(
 	if err != nil {
 		return nil, err
 	}
+	// Get the connection's gate before taking mu, because evicting old gates locks other partitions.
+	if b.ProducerID() < 0 && o.Origin != nil {
+		st.originGate = o.Origin.gate(p, st.epoch)
+	}
+	if p.shouldOverlap(b, &st) && p.overlap(ctx, b, &st) {
+		return nil, ErrOverlapping
+	}
+	return p.appendPrepared(ctx, b, &st)
+}
+
+// appendPrepared is the part of Append that follows the validation, and that can wait for the disk.
+// It does not use the Origin.
+func (p *Partition) appendPrepared(
+	ctx context.Context, b batch.Batch, st *appendState,
+) (*progress.Ack, error) {
+	if st.kind == progress.Staging {
+		if _, err := p.ensureStaging(); err != nil {
+			return nil, err
+		}
+	}
 
 	// Look up the batch's IDs in the whole topic. The lookup may read the disk, so it runs without mu.
 	// Buffer memory is reserved afterwards, because an append must not hold memory while it waits for
 	// ID locks.
-	release, err := p.lockIDs(ctx, b, &st)
+	release, err := p.lockIDs(ctx, b, st)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 	if len(st.scheduleIDs.Running) > 0 {
-		defer p.endUnusedHolds(ctx, b, &st)
+		defer p.endUnusedHolds(ctx, b, st)
 	}
 	if st.messageIDs != nil {
 		if err := p.lookUpMessageIDs(ctx, st.messageIDs); err != nil {
@@ -113,19 +137,15 @@ func (p *Partition) Append(
 	}
 
 	// Reserve buffer memory before taking mu, because the goroutines that free memory need mu.
-	size := len(b)
-	if st.kind == progress.Staging {
-		size = max(size, st.limits.InflatedBytes) // The staging log stores records uncompressed.
-	}
-	done, err := p.reserve(ctx, size)
+	done, err := p.reserve(ctx, st.storedBytes(b))
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 
-	ack, err := p.checkAndAppend(ctx, b, &st)
+	ack, err := p.checkAndAppend(ctx, b, st)
 	if err == nil && st.cancelMs != 0 {
-		ack = p.cancelJobs(ack, &st)
+		ack = p.cancelJobs(ack, st)
 	}
 	return ack, err
 }
@@ -163,10 +183,9 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 func (p *Partition) checkAndAppend(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (*progress.Ack, error) {
-	// Get the connection's gate before taking mu, because evicting old gates locks other partitions.
-	gate := &producers.Gate{}
-	if b.ProducerID() < 0 && st.options.Origin != nil {
-		gate = st.options.Origin.gate(p, st.epoch)
+	gate := st.originGate
+	if gate == nil {
+		gate = &producers.Gate{}
 	}
 	for {
 		p.mu.Lock()

@@ -30,6 +30,8 @@ type appendState struct {
 	options *AppendOptions
 	cfg     *metadata.TopicConfig
 	limits  validator.Limits
+	// originGate is the connection's gate. It is nil if the batch has a producer ID or no origin.
+	originGate *producers.Gate
 	// hasScheduleHeaders is set for any control header except a message ID. That includes
 	// cancellations.
 	hasScheduleHeaders bool
@@ -155,14 +157,20 @@ func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, st *appendSt
 	}
 }
 
-// prepare does the work that needs no lock. It converts a plain batch to its stored form, or
-// creates the staging log for a batch that needs it.
+// prepare converts a plain batch to its stored form.
 func (p *Partition) prepare(b batch.Batch, st *appendState) (batch.Batch, error) {
 	if st.kind == progress.PartitionLog {
 		return p.node.Validator.Convert(b, st.cfg, st.messageIDs != nil, &st.limits)
 	}
-	_, err := p.ensureStaging()
-	return b, err
+	return b, nil
+}
+
+// storedBytes returns about how many bytes the prepared batch b adds to the logs.
+func (st *appendState) storedBytes(b batch.Batch) int {
+	if st.kind == progress.Staging {
+		return max(len(b), st.limits.InflatedBytes) // The staging log stores records uncompressed.
+	}
+	return len(b)
 }
 
 // result builds the produce response for an appended batch, including any warnings.
@@ -276,48 +284,4 @@ func (r *rejections) count(err error) {
 	} else {
 		r.invalid.Add(1)
 	}
-}
-
-// originGatesMax bounds the gates of one connection. At the bound, the gates that are open or
-// belong to closed partitions are evicted. Each remaining gate has a batch in flight, and the
-// connection's own limits bound those.
-const originGatesMax = 1024
-
-// Origin represents one client connection. It holds the gates of a producer that has no producer
-// ID, and so no entry in the producer state. Only the goroutine that calls Append for the
-// connection may use it.
-type Origin struct {
-	gates map[*Partition]*originGate // allocated on first use
-}
-
-// originGate is a gate that is valid for one leader epoch. In a later epoch, the offsets that it
-// waits for may have been truncated.
-type originGate struct {
-	producers.Gate
-	epoch batch.LeaderEpoch
-}
-
-// NewOrigin returns the origin of a new connection.
-func NewOrigin() *Origin { return new(Origin) }
-
-// gate returns the connection's gate for a partition, and creates it if necessary.
-func (o *Origin) gate(p *Partition, epoch batch.LeaderEpoch) *producers.Gate {
-	g := o.gates[p]
-	if g == nil || g.epoch != epoch {
-		if len(o.gates) >= originGatesMax {
-			for other, state := range o.gates {
-				m := other.watermarks()
-				isOpen := state.IsOpen(progress.PartitionLog, m) && state.IsOpen(progress.Staging, m)
-				if other.closed.Load() || other.checkLeader(state.epoch) != nil || isOpen {
-					delete(o.gates, other)
-				}
-			}
-		}
-		g = &originGate{epoch: epoch}
-		if o.gates == nil {
-			o.gates = map[*Partition]*originGate{}
-		}
-		o.gates[p] = g
-	}
-	return &g.Gate
 }

@@ -68,6 +68,7 @@ type Node struct {
 	// CommitHold is begun and ended by the cut of a backup.
 	CommitHold CommitHold
 
+	overlaps  atomic.Int32 // running appends that overlap: see origin.go
 	rejected  rejections
 	activity  activity
 	canceller atomic.Pointer[JobCanceller]

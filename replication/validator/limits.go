@@ -52,6 +52,9 @@ func LimitsOfAccepted(whole Limits) Limits {
 	}
 }
 
+// IsCharged reports whether the batch has exceeded its allowance: see Charge.
+func (l *Limits) IsCharged() bool { return l.cost != nil }
+
 // exceed raises the limits from the allowance to the maximum, and charges all further work to c.
 func (l *Limits) exceed(c *cost) {
 	l.inflatedMax, l.headers, l.cost = max(l.inflatedMax, InflatedBytesMax),
