@@ -58,7 +58,7 @@ type AppendOptions struct {
 //
 // Append blocks while the producer's previous batch is uncommitted in the other log (the gate), and
 // while the write buffers are full. ctx ends these waits. Append modifies the header of raw in
-// place. The caller may reuse raw after Append returns.
+// place. The caller may reuse raw after Append returns, unless the error is ErrOverlapping.
 //
 // The error is ErrNotEnoughReplicas, ErrNoTransactionalID, ErrStorage, ErrNotLeader, ErrClosed or
 // *OfflineError, or it comes from ctx, batch.CheckFromClient, staging.Stage or the packages
