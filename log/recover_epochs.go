@@ -59,7 +59,7 @@ func (r *recovery) epochsFromBatches() error {
 	return nil
 }
 
-// learnsEpoch reports whether a batch may legitimately have epoch e, which is newer than the file's.
+// learnsEpoch reports whether a batch may legitimately have epoch e, which is not in the file yet.
 // If the file is written before the first batch of each epoch, a newer epoch is corruption, which
 // the CRC does not detect. Adopting that epoch would make the log reject every append.
 func (r *recovery) learnsEpoch(e LeaderEpoch) bool {

@@ -112,7 +112,8 @@ func startOverlapping(t *testing.T, partitions int32) *overlapFixture {
 		}
 	})
 	n.Manager = m
-	if n.topic, err = m.CreateTopic(TopicSpec{Name: "t", Partitions: partitions, ReplicationFactor: -1}, false); err != nil {
+	n.topic, err = m.CreateTopic(TopicSpec{Name: "t", Partitions: partitions, ReplicationFactor: -1}, false)
+	if err != nil {
 		t.Fatal(err)
 	}
 	f.parts = m.partitionsOf(n.topic)
