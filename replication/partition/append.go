@@ -69,7 +69,7 @@ func (p *Partition) Append(
 	o.Origin.await(p)
 	// Validate the batch and choose its log.
 	st := appendState{
-		kind: progress.PartitionLog, epoch: p.LeaderEpoch(), options: &o, cfg: p.config.Load(),
+		kind: progress.PartitionLog, epoch: p.LeaderEpoch(), options: o, cfg: p.config.Load(),
 	}
 	if err := p.checkLeader(st.epoch); err != nil {
 		return nil, err

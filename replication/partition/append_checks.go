@@ -27,7 +27,7 @@ import (
 type appendState struct {
 	kind    progress.LogKind
 	epoch   batch.LeaderEpoch // the leader epoch when the batch arrived
-	options *AppendOptions
+	options AppendOptions
 	cfg     *metadata.TopicConfig
 	limits  validator.Limits
 	// originGate is the connection's gate. It is nil if the batch has a producer ID or no origin.
