@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -300,22 +298,13 @@ func (m *Manager) openSlots(todo []openTask) {
 	if !m.cleanShutdown { // There is nothing to read after a clean shutdown.
 		progress.tails = func(done map[string]bool) int64 { return tailsOf(&m.o, dirs, done) }
 	}
-	var group errgroup.Group
-	group.SetLimit(openParallelMax)
-	if m.o.Manual {
-		group.SetLimit(1)
-	}
-	for i, o := range todo {
-		group.Go(func() error {
-			read := &partitionRead{all: progress}
-			m.openInto(o, partition.Spec{CleanShutdown: m.cleanShutdown && !m.opened, OnRead: read.onRead})
-			if !m.opened {
-				progress.done(dirs[i], read.bytes)
-			}
-			return nil
-		})
-	}
-	_ = group.Wait() // Failures are stored in the slots.
+	m.inParallel(len(todo), openParallelMax, func(i int) { // Failures are stored in the slots.
+		read := &partitionRead{all: progress}
+		spec := partition.Spec{CleanShutdown: m.cleanShutdown && !m.opened, OnRead: read.onRead}
+		if m.openInto(todo[i], spec); !m.opened {
+			progress.done(dirs[i], read.bytes)
+		}
+	})
 	for _, o := range todo {
 		if p := o.slot.partition; p != nil {
 			// The partition may have failed already, while takeOffline could not find its slot.

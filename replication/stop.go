@@ -2,8 +2,8 @@ package replication
 
 import (
 	"errors"
-
-	"golang.org/x/sync/errgroup"
+	"sync"
+	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 )
@@ -114,19 +114,28 @@ func (m *Manager) closePartitions() error {
 // errors.
 func (m *Manager) eachSlot(all []slot, fn func(s slot) error) []error {
 	errs := make([]error, len(all))
-	var group errgroup.Group
-	group.SetLimit(closeParallelMax)
-	if m.o.Manual {
-		group.SetLimit(1)
-	}
-	for i, s := range all {
-		if s.partition != nil {
-			group.Go(func() error {
-				errs[i] = fn(s)
-				return nil
-			})
+	m.inParallel(len(all), closeParallelMax, func(i int) {
+		if all[i].partition != nil {
+			errs[i] = fn(all[i])
 		}
-	}
-	_ = group.Wait() // the errors are in errs
+	})
 	return errs
+}
+
+// inParallel calls do for 0 to n-1 on up to limit goroutines, or on one in manual mode, and waits
+// for them. Each goroutine makes many calls, because growing a new stack for each is expensive.
+func (m *Manager) inParallel(n, limit int, do func(i int)) {
+	if m.o.Manual {
+		limit = 1
+	}
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(n, limit) {
+		workers.Go(func() {
+			for i := next.Add(1); i <= int64(n); i = next.Add(1) {
+				do(int(i - 1))
+			}
+		})
+	}
+	workers.Wait()
 }
