@@ -50,7 +50,7 @@ bench: ## run the benchmark; ARGS=-list names its rows, ARGS='-only REGEXP' sele
 	go run ./integration/bench $(ARGS)
 
 bench-cluster: ## benchmark three brokers against three Kafka brokers; needs Java and Maven
-	go run ./integration/bench -only ^cluster/ -kafka -runs 3 -seconds 2 $(ARGS)
+	go run ./integration/bench -only ^cluster/ -kafka $(ARGS)
 
 bench-operate: ## benchmark moves, drain and balance, one move against Kafka; needs Java and Maven
 	go run ./integration/bench -only ^operate/ -kafka -runs 3 -seconds 3 $(ARGS)
@@ -58,8 +58,8 @@ bench-operate: ## benchmark moves, drain and balance, one move against Kafka; ne
 bench-backup: ## benchmark backup and restore against cp; needs 45 GB of disk
 	go run ./integration/bench -only ^backup/ -runs 3 -seconds 3 $(ARGS)
 
-race-peers: ## benchmark one node against Apache Kafka and NATS; needs Java and Maven
-	go run ./integration/bench -only ^peers/ -kafka -nats $(ARGS)
+race-peers: ## benchmark one node against Apache Kafka; ARGS=-nats adds NATS; needs Java and Maven
+	go run ./integration/bench -only ^peers/ -kafka $(ARGS)
 
 bench-jobs: ## benchmark share groups against BullMQ and asynq; needs redis-server and npm
 	go run ./integration/bench -only ^jobs/ -redis $(ARGS)

@@ -59,6 +59,9 @@ func Fetch(dir string) (string, error) { return fetch("pom.xml", dir) }
 // FetchMirrorMaker copies the jars of MirrorMaker 2 into dir, and returns the class path.
 func FetchMirrorMaker(dir string) (string, error) { return fetch("mirrormaker.xml", dir) }
 
+// FetchTools copies the jars of Kafka's command-line tools into dir, and returns the class path.
+func FetchTools(dir string) (string, error) { return fetch("tools.xml", dir) }
+
 func fetch(pom, dir string) (string, error) {
 	root, err := harness.ModuleRoot()
 	if err != nil {

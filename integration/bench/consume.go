@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// consumeRates estimates the records consumed per second, by value size. It sizes the topic so that
-// reading it takes about the length of a run.
-var consumeRates = map[int]float64{1024: 500_000, 100: 2_000_000}
+// consumeRecords is the size of the topic for each second of a run, by value size.
+var consumeRecords = map[int]float64{1024: 200_000, 100: 800_000}
 
-// runConsume measures one consumer that reads values of the given size from the page cache.
+// runConsume measures a consumer of values of the given size that have been read before, so that a
+// server can have them in the page cache.
 func (b *bench) runConsume(ctx context.Context, t *target, size int) (err error) {
-	records := int(consumeRates[size] * b.seconds)
+	records := int(consumeRecords[size] * b.seconds)
 	if t.brokers != nil { // Three replicas take long to write.
 		records /= 2
 	}
@@ -24,7 +24,7 @@ func (b *bench) runConsume(ctx context.Context, t *target, size int) (err error)
 	case kindNATS:
 		s, err = b.natsConsume(ctx, t, size)
 	case kindDrop:
-		s, err = consume(ctx, t, cannedTopic(size), records)
+		s, err = b.consumeRepeatedly(ctx, t, cannedTopic(size), records)
 	default:
 		s, err = b.fillAndConsume(ctx, t, size, records)
 	}
@@ -32,8 +32,8 @@ func (b *bench) runConsume(ctx context.Context, t *target, size int) (err error)
 	return err
 }
 
-// fillAndConsume fills a new topic, reads it once to warm the page cache, and measures a second
-// read.
+// fillAndConsume fills a new topic, reads it once to warm the page cache, and measures further
+// reads.
 func (b *bench) fillAndConsume(ctx context.Context, t *target, size, records int) (sample, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true, forever: true})
 	if err != nil {
@@ -46,8 +46,23 @@ func (b *bench) fillAndConsume(ctx context.Context, t *target, size, records int
 	if _, err := consume(ctx, t, topic, records); err != nil {
 		return sample{}, fmt.Errorf("warm the page cache: %w", err)
 	}
-	s, err := consume(ctx, t, topic, records)
+	s, err := b.consumeRepeatedly(ctx, t, topic, records)
 	return s, errors.Join(err, t.deleteTopic(ctx, topic))
+}
+
+// consumeRepeatedly reads a topic with one new consumer after another, for the length of a run.
+func (b *bench) consumeRepeatedly(
+	ctx context.Context, t *target, topic string, records int,
+) (all sample, _ error) {
+	before, err := t.usage()
+	for began := time.Now(); err == nil && time.Since(began) < b.length(); {
+		var s sample
+		s, err = consume(ctx, t, topic, records)
+		all.records, all.elapsed = all.records+s.records, all.elapsed+s.elapsed
+	}
+	after, afterErr := t.usage()
+	all.used = after.minus(before)
+	return all, errors.Join(err, afterErr)
 }
 
 // consume reads the given number of records from the start of a topic. Timing starts after the

@@ -25,8 +25,9 @@
 // # Servers
 //
 // Each server (servers.go) is a separate process, or several in the rows of a cluster. Kafka and
-// NATS run both with their defaults and with a sync before each acknowledgement. This program also
-// implements two reference servers that show what the machine and the client allow:
+// NATS run with their defaults, and under -synced also with a sync before each acknowledgement.
+// This program also implements two reference servers that show what the machine and the client
+// allow:
 //   - The drop server parses requests and verifies checksums, but stores nothing. It sends
 //     consumers the same in-memory batch repeatedly.
 //   - The timer server wakes at each due time, syncs, and sends. It is the lower bound for

@@ -17,12 +17,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// diskCommits is the number of synced writes in measureDisk. Each is as large as a produce request,
-// which makes 256 MiB in total.
-const diskCommits = 16
+// The limits of measureDisk, in synced writes. Each write is as large as a produce request, 16 MiB.
+const (
+	diskCommitsMax    = 512
+	diskOverwritesMax = 16
+)
 
 // measureDisk returns the bytes per second of synced direct writes without a server, first to newly
-// allocated blocks and then to the same blocks again.
+// allocated blocks and then to some of the same blocks again. The first part lasts as long as a
+// run, because many disks sustain only half the speed of a short burst.
 func (b *bench) measureDisk() (fresh, overwrite float64, err error) {
 	path := filepath.Join(b.dir, "disk-alone")
 	file, err := vfs.OS().OpenLog(path)
@@ -31,24 +34,25 @@ func (b *bench) measureDisk() (fresh, overwrite float64, err error) {
 	}
 	defer func() { err = errors.Join(err, file.Close(), os.Remove(path)) }()
 	memory := vfs.NewHugeBuffer()
-	defer runtime.KeepAlive(memory)
+	defer memory.Free()
 	// Write real data, because a virtual disk may skip zeros.
 	for rest, all := memory.Bytes(), slices.Concat(b.contents(1024)...); len(rest) > 0; {
 		rest = rest[copy(rest, all):]
 	}
 	commit := slices.Repeat([][]byte{memory.Bytes()}, load.RequestBytes/vfs.HugeBytes)
-	if err := file.Allocate(0, diskCommits*load.RequestBytes); err != nil {
-		return 0, 0, err
-	}
+	commits := int64(diskCommitsMax)
 	for _, rate := range []*float64{&fresh, &overwrite} {
-		began := time.Now()
-		for i := range int64(diskCommits) {
-			err := errors.Join(file.WriteDirectAll(commit, i*load.RequestBytes), file.SyncData())
+		began, done := time.Now(), int64(0)
+		for ; done < commits && time.Since(began) < b.length(); done++ {
+			at := done * load.RequestBytes
+			err := errors.Join(file.Allocate(at, load.RequestBytes), file.WriteDirectAll(commit, at),
+				file.SyncData())
 			if err != nil {
 				return 0, 0, fmt.Errorf("measure the disk: %w", err)
 			}
 		}
-		*rate = diskCommits * load.RequestBytes / time.Since(began).Seconds()
+		*rate = float64(done*load.RequestBytes) / time.Since(began).Seconds()
+		commits = min(done, diskOverwritesMax)
 	}
 	return fresh, overwrite, nil
 }

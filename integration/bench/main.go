@@ -30,6 +30,8 @@ type bench struct {
 	values map[int][][]byte // cached record values, by size
 	nats   string           // path of the NATS binary; empty until it is built
 	kafka  string           // Kafka's class path; empty until the jars are fetched
+	// kafkaTools is the class path of Kafka's command-line tools, once they are fetched.
+	kafkaTools string
 	// drivers has the command lines of the drivers of BullMQ and asynq, once they are prepared.
 	drivers map[string][]string
 

@@ -36,7 +36,7 @@ func (b *bench) runFootprint(ctx context.Context, t *target) error {
 		return err
 	}
 	all, allErr := t.diskBytes()
-	b.recordSize("disk usage", all)
+	b.recordSize(metricDisk, all)
 	dir := "topics"
 	if t.kind == kindNATS {
 		dir = "jetstream"

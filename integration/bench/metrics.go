@@ -17,6 +17,7 @@ const (
 	metricP99          = "p99"
 	metricMax          = "max"
 	metricResident     = "resident memory"
+	metricDisk         = "disk usage"
 	metricPeak         = "peak memory"
 	metricTime         = "time"
 	metricRecovery     = "serving after SIGKILL"

@@ -16,7 +16,7 @@ type options struct {
 	only                  []*regexp.Regexp
 	bin, against          string
 	withKafka, withNATS   bool
-	withRedis             bool
+	withRedis, withSynced bool
 	driverFlags           string
 	runs                  int
 	seconds               float64
@@ -50,11 +50,12 @@ func (o *options) register(f *flag.FlagSet) {
 	f.StringVar(&o.against, "against", "", "compare with this chronos binary and no other server")
 	f.BoolVar(&o.withKafka, "kafka", false, "include Apache Kafka; needs Java and Maven")
 	f.BoolVar(&o.withNATS, "nats", false, "include NATS, built from integration/nats")
+	f.BoolVar(&o.withSynced, "synced", false, "also run Kafka and NATS with a sync for each write")
 	f.BoolVar(&o.withRedis, "redis", false, "include BullMQ and asynq; needs redis-server and npm")
 	f.StringVar(&o.driverFlags, "redis-tuning", "",
 		"flags that override the tuning of BullMQ and asynq, such as '--workers 4 --concurrency 64'")
-	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 5, or 6 with -against)")
-	f.Float64Var(&o.seconds, "seconds", 2.5, "length of one run in seconds, without the warm-up")
+	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 3, or 6 with -against)")
+	f.Float64Var(&o.seconds, "seconds", 5, "length of one run in seconds, without the warm-up")
 	f.BoolVar(&o.quick, "quick", false, "one run of at most 1 s at small sizes; results are rough")
 	f.BoolVar(&o.markdown, "markdown", false, "print the tables as Markdown")
 	f.StringVar(&o.dir, "dir", "", "a directory on the disk to measure (default: $TMPDIR)")
@@ -94,7 +95,7 @@ func (o *options) parse(args []string) error {
 	if o.against != "" {
 		o.runs = cmp.Or(o.runs, 2*comparedRuns) // one full cycle of runOrder
 	}
-	o.runs = cmp.Or(o.runs, 5)
+	o.runs = cmp.Or(o.runs, 3)
 	if o.quick || o.profile != "" {
 		o.runs = 1
 	}

@@ -51,7 +51,7 @@ func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error 
 	b.recordTime("accepted and indexed in", time.Since(began))
 	idleErr := b.awaitIdle(ctx, t)
 	disk, err := t.diskBytes()
-	b.recordSize("disk usage", disk)
+	b.recordSize(metricDisk, disk)
 	if err = errors.Join(idleErr, err, b.recordMemory(t, "")); err != nil {
 		return err
 	}

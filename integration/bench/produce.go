@@ -89,7 +89,7 @@ func (b *bench) measureProduce(ctx context.Context, t *target, topic string, c p
 	defer p.Client.Close()
 	began := time.Now()
 	before, err := t.usage()
-	err = errors.Join(err, wait(ctx, b.warmUp()+b.length()), p.Finish(ctx))
+	err = errors.Join(err, wait(ctx, b.length()), p.Finish(ctx))
 	s := sample{records: float64(p.Acked()), elapsed: time.Since(began)}
 	after, afterErr := t.usage()
 	s.used = after.minus(before)

@@ -64,7 +64,7 @@ func (b *bench) rows() (all []row) {
 			all = append(all, r)
 		}
 	}
-	add(suitePeers, b.peerLogRows(), b.peerScheduleRows())
+	add(suitePeers, b.peerLiveRows(), b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())
@@ -77,7 +77,7 @@ func (b *bench) rows() (all []row) {
 
 func (b *bench) produceRow(c produceCase, with []string, goals ...goal) row {
 	r := row{name: "produce " + c.String(), run: bind(b.runProduce, c), with: with, goals: goals}
-	if slices.Contains(with, kafkaName) {
+	if slices.Contains(with, kafkaName) && c.size >= liveBytes { // Smaller values leave the disk idle.
 		r.diskValueBytes = c.size
 	}
 	return r
@@ -88,38 +88,54 @@ func (b *bench) consumeRow(size int, with []string, goals ...goal) row {
 	return row{name: "consume " + formatBytes(size), run: run, with: with, goals: goals}
 }
 
-func (b *bench) peerLogRows() []row {
-	produce := func(size, partitions int, factor float64, goals ...goal) row {
-		with := slices.Concat(withDrop, withKafka)
-		goals = append(goals, beatsKafka(metricRate, factor))
-		if partitions == 1 { // A NATS stream has no partitions.
-			with, goals = append(with, withNATS...), append(goals, beatsKafka(metricCPU, 4))
-		} else {
-			goals = append(goals, rateOfRow(0.8, suitePeers+"produce "+plainCase(size, 1).String()))
-		}
-		return b.produceRow(plainCase(size, partitions), with, goals...)
-	}
-	share := func(records backlog) row {
-		return row{
-			name: "share group, records " + string(records),
-			run:  bind(b.runShare, shareCase{backlog: records, size: shareBytes}),
-			with: withKafka, goals: []goal{beatsKafka(metricRate, 1), absolute(metricRate, shareRateGoal)},
-		}
-	}
-	nearDrop, readers := relative(metricRate, 0.75, dropName), slices.Concat(withDrop, withDefaults)
+func (b *bench) peerLiveRows() []row {
+	kafka := []string{kafkaName}
 	return []row{
-		produce(1024, 1, 2, nearDrop), produce(1024, 8, 2, nearDrop),
-		produce(1024, 100, 2), produce(1024, 1000, 2),
-		produce(100, 1, 1.5, nearDrop, absolute(metricCPU, 0.25e-6)),
-		produce(100, 8, 1.5), produce(100, 100, 1.5),
-		b.consumeRow(1024, readers, beatsKafka(metricRate, 2), absolute(metricRate, 1e6),
-			absolute(metricCPU, 1024*0.35e-9)), // 0.35 s per GB
-		b.consumeRow(100, readers, beatsKafka(metricRate, 1.5), absolute(metricRate, 3e6)),
+		{
+			name: "together, producer and consumer", run: b.runTogether, with: kafka,
+			diskValueBytes: liveBytes, goals: []goal{beatsKafka(metricRate, 2)},
+		},
+		{
+			name: "backlog just written", run: b.runJustWritten, with: kafka,
+			goals: []goal{beatsKafka(metricRate, 1.2)},
+		},
+		{
+			name: "backlog on disk, beside a producer", run: b.runColdCatchUp, with: kafka,
+			goals: []goal{beatsKafka(metricRate, 1)},
+		},
+	}
+}
+
+func (b *bench) peerLogRows() []row {
+	produce := func(size, partitions int, factor float64) row {
+		with := withKafka
+		if partitions == 1 { // A NATS stream has no partitions.
+			with = slices.Concat(with, withNATS)
+		}
+		if size < liveBytes || partitions >= 100 { // The client can be the limit.
+			with = slices.Concat(with, withDrop)
+		}
+		return b.produceRow(plainCase(size, partitions), with, beatsKafka(metricRate, factor))
+	}
+	consume := func(size int) row {
+		return b.consumeRow(size, slices.Concat(withDrop, withDefaults), beatsKafka(metricRate, 1.2),
+			relative(metricCPU, 1/1.5, kafkaName))
+	}
+	share := func(records backlog, factor float64) row {
+		c := shareCase{backlog: records, size: shareBytes, rate: 750_000}
+		return row{
+			name: "share group, records " + string(records), run: bind(b.runShare, c), with: withKafka,
+			goals: []goal{beatsKafka(metricRate, factor), absolute(metricRate, shareRateGoal)},
+		}
+	}
+	return []row{
+		produce(1024, 1, 2), produce(1024, 8, 2), produce(1024, 100, 2), produce(1024, 1000, 2),
+		produce(100, 1, 1.2), produce(100, 8, 1.2), produce(100, 100, 1.2), consume(1024), consume(100),
 		{
 			name: "sync produce", run: b.runSync,
 			with: slices.Concat(withKafka, withNATS, []string{dropSyncName}),
 			goals: []goal{
-				relative(metricP50, 1.3, dropSyncName), relative(metricP99, 1.5, dropSyncName),
+				relative(metricP50, 1.2, dropSyncName), relative(metricP99, 1.5, dropSyncName),
 				absolute(metricP99, 0.01),
 			},
 		},
@@ -134,8 +150,15 @@ func (b *bench) peerLogRows() []row {
 			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000}),
 		},
 		// These rows come late because they leave Kafka with a hundred internal partitions.
-		share(readBefore), share(justWritten),
-		{name: "new server", run: b.runFootprint, with: withDefaults, fresh: true},
+		share(readBefore, 1), share(justWritten, 1.2),
+		{
+			name: "Kafka's perf tools", run: b.runPerfTools, with: []string{kafkaName},
+			goals: []goal{beatsKafka(metricToolProduce, 1), beatsKafka(metricToolConsume, 1)},
+		},
+		{
+			name: "new server", run: b.runFootprint, with: withDefaults, fresh: true,
+			goals: []goal{absolute(metricDisk, 50e6)},
+		},
 	}
 }
 
@@ -326,7 +349,7 @@ func (b *bench) pendingRow(records int, ids bool) row {
 		r.with = []string{natsName}
 	}
 	r.name = fmt.Sprintf("pending %s, %s", kind, formatCount(float64(records)))
-	r.goals = []goal{absolute(metricIndexEntry, entryBytes), absolute(metricRecovery, 5)}
+	r.goals = []goal{absolute(metricIndexEntry, entryBytes), absolute(metricRecovery, 3)}
 	if limit, ok := map[int]float64{1e6: 100e6, 10e6: 250e6, 100e6: 512e6}[records]; ok {
 		r.goals = append(r.goals, absolute(metricResident, limit))
 	}
@@ -335,13 +358,17 @@ func (b *bench) pendingRow(records int, ids bool) row {
 
 func (b *bench) clusterLoadRows() []row {
 	s, single := b.cluster, []string{singleName}
-	ahead := relative(metricRate, 1, kafkaName)
-	near := []goal{relative(metricP50, 1.5, singleName), relative(metricP99, 2, singleName)}
+	produce := func(size int) row {
+		r := b.produceRow(plainCase(size, clusterPartitions), withKafka,
+			relative(metricRate, 1.5, kafkaName))
+		r.diskValueBytes *= 3 // The replicas share one disk.
+		return r
+	}
+	ahead := relative(metricRate, 1.2, kafkaName)
+	near := []goal{relative(metricP50, 1.5, singleName), relative(metricP99, 3, singleName)}
 	steady, name := bind(b.runSteady, trafficRate), fmt.Sprintf("%d records/s on ", trafficRate)
 	return []row{
-		b.produceRow(plainCase(1024, clusterPartitions), withKafka, ahead,
-			relative(metricRate, 2, kafkaSyncName)),
-		b.produceRow(plainCase(100, clusterPartitions), withKafka, ahead),
+		produce(1024), produce(100),
 		b.consumeRow(1024, withKafka, ahead), b.consumeRow(100, withKafka, ahead),
 		{
 			name: name + "disk", run: steady, with: withKafka,

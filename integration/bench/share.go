@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,14 +38,16 @@ const (
 type shareCase struct {
 	backlog   backlog
 	size      int
-	keys      int // the number of distinct keys, or 0 for records without keys
+	rate      float64 // the expected records per second, which sizes the backlog; 0 for a default
+	keys      int     // the number of distinct keys, or 0 for records without keys
 	isOrdered bool
 }
 
 // runShare fills a new topic and measures how fast a new share group consumes it. Every record must
 // be delivered exactly once.
 func (b *bench) runShare(ctx context.Context, t *target, c shareCase) error {
-	perPartition := max(int(2*shareRateGoal*b.seconds), shareRecordsMin) / sharePartitions
+	records := int(cmp.Or(c.rate, 2*shareRateGoal) * b.seconds)
+	perPartition := max(records, shareRecordsMin) / sharePartitions
 	topic, err := t.newShareTopic(ctx, sharePartitions, 0)
 	if err != nil {
 		return err

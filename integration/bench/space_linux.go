@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -22,14 +23,21 @@ func freeBytes(dir string) (int64, error) {
 // evictFromCache drops the clean pages of all files in dir from the page cache.
 func evictFromCache(dir string) error {
 	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() {
-			return err
+		if err == nil && entry.Type().IsRegular() {
+			err = evictFile(path)
 		}
-		f, err := os.Open(path)
-		if err != nil {
-			return err
+		if errors.Is(err, fs.ErrNotExist) { // A running server has deleted it.
+			return nil
 		}
-		defer f.Close()
-		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+		return err
 	})
+}
+
+func evictFile(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 }
