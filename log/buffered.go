@@ -2,6 +2,7 @@ package log
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -10,11 +11,13 @@ import (
 // appended bytes, and a write-back makes dirty chunks durable in their segment file. Until then,
 // committed bytes are durable only in the commit journal, the node's shared write-ahead log.
 
-// A segment preallocates disk space in steps that double between these bounds. A busy log thus
-// makes few system calls, and an idle log wastes little space.
+// A segment preallocates disk space in steps that double from reserveStepMin, up to reserveStepMax
+// or 1/reserveShare of its size, whichever is more. An idle log thus wastes little space. A busy
+// log rarely preallocates, which matters because the file system makes it wait for a running write.
 const (
 	reserveStepMin = 64 << 10
 	reserveStepMax = 4 << 20
+	reserveShare   = 16
 )
 
 // bufferLocked copies stamped batches into the segment's chunks. On error it has appended nothing.
@@ -66,7 +69,7 @@ func (l *Log) addChunkLocked(s *segment, pos, n int64) (*chunk, error) {
 	c := l.o.Buffers.newChunk(size)
 	c.pos, c.from, c.fill = from, pos, pos
 	if carry := c.buf[:pos-from]; len(carry) > 0 {
-		err := readFull(s, carry, from)
+		err := l.readLastBlock(s, carry, from)
 		if l.lastBlockFails.Store(err != nil); err != nil {
 			l.o.Buffers.drop(s, c)
 			c.release()
@@ -77,6 +80,35 @@ func (l *Log) addChunkLocked(s *segment, pos, n int64) (*chunk, error) {
 	s.tail.chunk = c
 	l.dirtyBytes.Add(int64(len(c.buf)))
 	return c, nil
+}
+
+// lastBlock is a copy of the partial block at the end of a segment, which the next chunk starts
+// with. A large commit evicts its own chunks from the cache. Without the copy, the next append to
+// each of its logs would wait for a read, behind the writes of the following commit.
+type lastBlock struct {
+	seg         *segment
+	end         int64 // file position after the bytes
+	truncations int64
+	bytes       []byte
+}
+
+// keepLastBlock copies the partial block at the end of a chunk that is about to become clean. The
+// caller holds l.flushing.
+func (l *Log) keepLastBlock(s *segment, c *chunk) {
+	l.lastBlock.Store(&lastBlock{
+		seg: s, end: c.fill, truncations: l.truncations.Load(),
+		bytes: slices.Clone(c.bytes(alignDown(c.fill), c.fill)),
+	})
+}
+
+// readLastBlock fills p with the end of the segment, which starts at the block boundary pos.
+func (l *Log) readLastBlock(s *segment, p []byte, pos int64) error {
+	b := l.lastBlock.Swap(nil)
+	if b == nil || b.seg != s || b.end != pos+int64(len(p)) || b.truncations != l.truncations.Load() {
+		return readFull(s, p, pos)
+	}
+	copy(p, b.bytes)
+	return nil
 }
 
 // CannotAppend reports whether appends fail because the log's last block cannot be read.
@@ -93,7 +125,8 @@ func (l *Log) reserveLocked(s *segment, to int64) error {
 	if err != nil {
 		return l.handleErrorLocked(fmt.Errorf("append to segment %s: %w", s.path, err))
 	}
-	s.tail.step = min(max(2*s.tail.step, reserveStepMin), reserveStepMax)
+	stepMax := max(reserveStepMax, alignDown(to/reserveShare))
+	s.tail.step = min(max(2*s.tail.step, reserveStepMin), stepMax)
 	// Do not preallocate beyond the segment size limit.
 	ahead := min(from+s.tail.step, alignUp(l.mu.segmentBytes))
 	err = f.Allocate(from, max(to, ahead)-from)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/bits"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -18,8 +17,9 @@ import (
 
 // The defaults of BuffersOptions.
 const (
-	dirtyBytesMaxDefault  = 64 << 20
-	recentBytesMaxDefault = 16 << 20
+	dirtyBytesMaxDefault    = 64 << 20
+	recentBytesMaxDefault   = 16 << 20
+	consumerBytesMaxDefault = 64 << 20
 )
 
 // BuffersOptions configures Buffers. The zero value of each field means its default.
@@ -29,6 +29,9 @@ type BuffersOptions struct {
 	// RecentBytesMax limits the memory of chunks that have been written back and are cached for
 	// readers. Default: 16 MiB.
 	RecentBytesMax int64
+	// ConsumerBytesMax limits the further memory that is used only while consumers read large
+	// amounts: for chunks that they have yet to read, and for read-ahead. Default: 64 MiB.
+	ConsumerBytesMax int64
 }
 
 // EnsureDefaults sets every zero field to its default.
@@ -38,6 +41,9 @@ func (o *BuffersOptions) EnsureDefaults() {
 	}
 	if o.RecentBytesMax == 0 {
 		o.RecentBytesMax = recentBytesMaxDefault
+	}
+	if o.ConsumerBytesMax == 0 {
+		o.ConsumerBytesMax = consumerBytesMaxDefault
 	}
 }
 
@@ -50,6 +56,10 @@ func (o *BuffersOptions) Validate() error {
 	if o.RecentBytesMax < 0 {
 		return fmt.Errorf("log: RecentBytesMax is %d; use a positive number, or 0 for the default",
 			o.RecentBytesMax)
+	}
+	if o.ConsumerBytesMax < 0 {
+		return fmt.Errorf("log: ConsumerBytesMax is %d; use a positive number, or 0 for the default",
+			o.ConsumerBytesMax)
 	}
 	return nil
 }
@@ -64,9 +74,12 @@ func (o *BuffersOptions) Validate() error {
 type Buffers struct {
 	o BuffersOptions
 	// pools holds free *chunkMemory by size class. The garbage collector empties idle pools.
-	pools     [16]sync.Pool
-	lowMemory chan struct{} // signals that dirty memory is nearing its limit
-	needHuge  chan struct{} // signals that no huge page was ready for a chunk
+	pools       [16]sync.Pool
+	lowMemory   chan struct{} // signals that dirty memory is nearing its limit
+	needHuge    chan int      // receives a chunk size that had no huge page ready
+	needsExpiry chan struct{} // signals that memory is held for consumers
+	toLoad      chan *window  // windows for the loaders
+	readSpeed   readSpeed
 
 	// shortage is the reason why appends are temporarily rejected, or nil. It is set under mu.
 	shortage atomic.Pointer[error]
@@ -81,6 +94,13 @@ type Buffers struct {
 		throttled  []chan struct{} // closed when dirtyBytes is within its limit
 		dropped    int             // entries of cached whose chunk was dropped
 		shutErr    error
+
+		servesConsumers bool              // the goroutines that load and expire are running
+		windows         []*window         // the read-ahead of all logs
+		windowCount     int64             // these windows, and removed ones that are still referenced
+		spare           []*vfs.HugeBuffer // memory of earlier windows
+		addedWindow     bool              // a window was added since the last expire
+		oldestAtExpiry  *chunk            // the first of cached at the last expire
 	}
 }
 
@@ -92,12 +112,6 @@ const (
 	chunkCached
 	chunkDropped
 )
-
-// cachedChunk is a clean chunk that is kept for readers. Eviction is FIFO across all logs.
-type cachedChunk struct {
-	seg   *segment
-	chunk *chunk
-}
 
 // reservation is an append's request for memory.
 type reservation struct {
@@ -112,7 +126,10 @@ func NewBuffers(o BuffersOptions) (*Buffers, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	return &Buffers{o: o, lowMemory: make(chan struct{}, 1), needHuge: make(chan struct{}, 1)}, nil
+	return &Buffers{
+		o: o, lowMemory: make(chan struct{}, 1), needHuge: make(chan int, 1),
+		needsExpiry: make(chan struct{}, 1), toLoad: make(chan *window, o.ConsumerBytesMax/windowBytes),
+	}, nil
 }
 
 // Reserve blocks until n more bytes may be appended. This bounds memory when the disk is slower
@@ -315,7 +332,7 @@ func (b *Buffers) excess(high, low float64) int64 {
 func (b *Buffers) newChunk(n int64) *chunk {
 	n = min(max(n, smallChunkBytesMin), chunkBytesMax)
 	if n > chunkBytesMax/2 {
-		n = chunkBytesMax // chunks of this size use huge pages
+		n = chunkBytesMax
 	}
 	memory := b.newMemory(bits.Len64(uint64(n)) - 1)
 	c := &chunk{buffers: b, memory: memory, buf: memory.bytes}
@@ -333,6 +350,10 @@ func (b *Buffers) newChunk(n int64) *chunk {
 // classMin is the size class of the smallest chunk. A class is the base-2 logarithm of the size.
 const classMin = 10
 
+// hugeChunkBytesMin is the size from which chunks are parts of huge pages. One chunk keeps its
+// whole page mapped, so smaller chunks, which can stay dirty for a long time, would waste too much.
+const hugeChunkBytesMin = 128 << 10
+
 // newMemory returns memory of the given size class, from the pool if possible.
 func (b *Buffers) newMemory(class int) *chunkMemory {
 	pool := &b.pools[class-classMin]
@@ -342,9 +363,9 @@ func (b *Buffers) newMemory(class int) *chunkMemory {
 	if 1<<class <= smallChunkBytesMax {
 		return &chunkMemory{bytes: make([]byte, 1<<class)}
 	}
-	if 1<<class == chunkBytesMax {
+	if 1<<class >= hugeChunkBytesMin {
 		select {
-		case b.needHuge <- struct{}{}:
+		case b.needHuge <- 1 << class:
 		default:
 		}
 	}
@@ -357,63 +378,30 @@ func (b *Buffers) newMemory(class int) *chunkMemory {
 func (b *Buffers) prefaultLoop(stop <-chan struct{}) {
 	for {
 		select {
-		case <-b.needHuge:
-			b.addHuge()
+		case size := <-b.needHuge:
+			b.addHuge(size)
 		case <-stop:
 			return
 		}
 	}
 }
 
-// addHuge allocates and touches one huge page, and adds it to the pool in chunk-sized pieces.
-func (b *Buffers) addHuge() {
+// addHuge allocates and touches one huge page, and adds it to the pool in pieces of a chunk size.
+func (b *Buffers) addHuge(size int) {
 	huge := vfs.NewHugeBuffer()
 	clear(huge.Bytes())
-	for rest := huge.Bytes(); len(rest) > 0; rest = rest[chunkBytesMax:] {
-		b.free(&chunkMemory{bytes: rest[:chunkBytesMax:chunkBytesMax], huge: huge})
+	for rest := huge.Bytes(); len(rest) > 0; rest = rest[size:] {
+		b.free(&chunkMemory{bytes: rest[:size:size], huge: huge})
 	}
 }
 
-// free returns the memory of an unreferenced chunk to its pool. Maximum-size memory in normal pages
-// was only a substitute for a huge page, and is not pooled.
+// free returns the memory of an unreferenced chunk to its pool. Large memory in normal pages was
+// only a substitute for a huge page, and is not pooled.
 func (b *Buffers) free(memory *chunkMemory) {
-	if len(memory.bytes) == chunkBytesMax && memory.huge == nil {
+	if len(memory.bytes) >= hugeChunkBytesMin && memory.huge == nil {
 		return
 	}
 	b.pools[bits.Len64(uint64(len(memory.bytes)-1))-classMin].Put(memory)
-}
-
-// markClean moves written-back chunks from the dirty memory to the cache, and evicts the oldest
-// cached chunks if the cache exceeds its limit.
-func (b *Buffers) markClean(s *segment, chunks []*chunk) {
-	b.mu.Lock()
-	for _, c := range chunks {
-		if c.state != chunkDirty {
-			continue // dropped with its segment
-		}
-		c.state = chunkCached
-		b.mu.dirtyBytes -= int64(len(c.buf))
-		b.mu.recent += int64(len(c.buf))
-		b.mu.cached = append(b.mu.cached, cachedChunk{s, c})
-	}
-	var evicted []cachedChunk
-	for b.mu.recent > b.o.RecentBytesMax && len(b.mu.cached) > 0 {
-		k := b.mu.cached[0]
-		b.mu.cached = b.mu.cached[1:]
-		if k.chunk.state == chunkDropped {
-			b.mu.dropped--
-		}
-		if k.chunk.state == chunkCached {
-			k.chunk.state = chunkDropped
-			b.mu.recent -= int64(len(k.chunk.buf))
-			evicted = append(evicted, k)
-		}
-	}
-	b.admitLocked()
-	b.mu.Unlock()
-	for _, k := range evicted {
-		k.seg.dropChunk(k.chunk)
-	}
 }
 
 // drop removes a chunk, dirty or clean, from its segment and from the memory accounting.
@@ -424,7 +412,8 @@ func (b *Buffers) drop(s *segment, c *chunk) {
 		b.mu.dirtyBytes -= int64(len(c.buf))
 	case chunkCached:
 		b.mu.recent -= int64(len(c.buf))
-		b.mu.dropped++
+		c.state = chunkDropped
+		b.forgetDroppedLocked()
 	case chunkDropped:
 		// The goroutine that evicted the chunk may not have removed it from the segment yet. Remove it
 		// here, because an append can follow a truncation immediately.
@@ -433,12 +422,6 @@ func (b *Buffers) drop(s *segment, c *chunk) {
 		return
 	}
 	c.state = chunkDropped
-	if 2*b.mu.dropped > len(b.mu.cached) {
-		b.mu.cached = slices.DeleteFunc(b.mu.cached, func(k cachedChunk) bool {
-			return k.chunk.state == chunkDropped
-		})
-		b.mu.dropped = 0
-	}
 	b.admitLocked()
 	b.mu.Unlock()
 	s.dropChunk(c)
@@ -447,7 +430,7 @@ func (b *Buffers) drop(s *segment, c *chunk) {
 // BuffersStats describes the current memory use of Buffers.
 type BuffersStats struct {
 	DirtyBytes    int64 // DirtyBytes is the memory of chunks that await write-back.
-	RecentBytes   int64 // RecentBytes is the memory of chunks cached for readers.
+	RecentBytes   int64 // RecentBytes is the memory of chunks and windows cached for readers.
 	ReservedBytes int64 // ReservedBytes is reserved by appends in progress.
 	Waiting       int   // Waiting counts the blocked Reserve calls.
 }
@@ -457,7 +440,7 @@ func (b *Buffers) Stats() BuffersStats {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return BuffersStats{
-		DirtyBytes: b.mu.dirtyBytes, RecentBytes: b.mu.recent, ReservedBytes: b.mu.reserved,
-		Waiting: len(b.mu.waiting),
+		DirtyBytes: b.mu.dirtyBytes, RecentBytes: b.mu.recent + b.mu.windowCount*windowBytes,
+		ReservedBytes: b.mu.reserved, Waiting: len(b.mu.waiting),
 	}
 }

@@ -159,6 +159,26 @@ func chunkAt(list []*chunk, pos int64) int {
 	return sort.Search(len(list), func(i int) bool { return list[i].from > pos }) - 1
 }
 
+// acquireChunks pins and returns the chunks that hold the positions [from, to). It returns nil if
+// some of those bytes are only in the file.
+func (s *segment) acquireChunks(from, to int64) []*chunk {
+	list := s.chunks()
+	first := chunkAt(list, from)
+	if first < 0 {
+		return nil
+	}
+	list = list[first : chunkAt(list, to-1)+1]
+	for i, c := range list {
+		if !c.acquire() {
+			for _, acquired := range list[:i] {
+				acquired.release()
+			}
+			return nil
+		}
+	}
+	return list
+}
+
 // readAt works like io.ReaderAt. It reads from chunks where possible and from the file otherwise,
 // and takes no lock that an append or a sync holds. The caller must pin the segment and must not
 // read beyond a size that it loaded before the call.
@@ -174,6 +194,18 @@ func (s *segment) readAt(p []byte, pos int64) (int, error) {
 	return n, nil
 }
 
+// readWritten reads bytes that have left the chunks, from windows or from the file.
+func (s *segment) readWritten(p []byte, pos int64) (int, error) {
+	if n := s.copyFromWindows(p, pos); n > 0 {
+		return n, nil
+	}
+	f, err := s.file()
+	if err != nil {
+		return 0, err
+	}
+	return f.ReadAt(p, pos)
+}
+
 // readPiece reads from one chunk, or from the file up to the first chunk.
 func (s *segment) readPiece(p []byte, pos int64) (int, error) {
 	list := s.chunks()
@@ -182,11 +214,7 @@ func (s *segment) readPiece(p []byte, pos int64) (int, error) {
 		p = p[:min(int64(len(p)), list[i+1].from-pos)]
 	}
 	if i < 0 {
-		f, err := s.file()
-		if err != nil {
-			return 0, err
-		}
-		return f.ReadAt(p, pos)
+		return s.readWritten(p, pos)
 	}
 	c := list[i]
 	if !c.acquire() {

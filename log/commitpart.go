@@ -201,6 +201,9 @@ func (p *commitPart) markDurable(seq journal.Sequence) {
 	defer p.log.mu.Unlock()
 	p.log.mu.journaled.durable = seq
 	p.inJournal = true
+	if !p.direct {
+		p.log.mu.inJournalTo = endPosition{p.to, p.log.truncations.Load()}
+	}
 }
 
 // postpone ends a part that could not be written because of a transient error. A later commit

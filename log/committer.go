@@ -149,6 +149,11 @@ func NewCommitter(o CommitterOptions) *Committer {
 	if o.Journal != nil {
 		c.running.Go(c.writeBackLoop)
 		c.running.Go(func() { c.o.Buffers.prefaultLoop(c.stop) })
+		c.o.Buffers.serveConsumers()
+		c.running.Go(c.expiryLoop)
+		for range windowLoaders {
+			c.running.Go(func() { c.o.Buffers.loadLoop(c.stop) })
+		}
 	}
 	return c
 }

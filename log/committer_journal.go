@@ -19,6 +19,10 @@ import (
 // larger commit writes several records.
 const recordBytesMax = 4 << 20
 
+// directParallelMax is how many logs a commit writes and syncs concurrently. Concurrent syncs share
+// one flush of the disk's cache.
+const directParallelMax = 64
+
 // fullRetriesMax limits how often a commit retries when the journal is full. Each retry follows the
 // release of a journal file, and only this committer can fill that file again.
 const fullRetriesMax = 1000
@@ -179,7 +183,7 @@ func (g *groupCommit) notifyFlushed(participant *CommitParticipant, end Offset) 
 	}
 }
 
-// startDirect starts writing the direct parts to their segments, commitParallelMax at a time.
+// startDirect starts writing the direct parts to their segments, directParallelMax at a time.
 func (g *groupCommit) startDirect() {
 	if len(g.direct) == 0 {
 		return
@@ -200,7 +204,7 @@ func (g *groupCommit) startDirect() {
 		write()
 		return
 	}
-	for range min(commitParallelMax, len(g.direct)) {
+	for range min(directParallelMax, len(g.direct)) {
 		g.writers.Go(write) // exits when work is empty; commitGroup waits for it
 	}
 }

@@ -46,7 +46,8 @@ func (c *Committer) handleShortage(err error) {
 // exists, and rejects appends if there is no space for it.
 func (c *Committer) resumeAfterShortage() {
 	shortage := c.o.Buffers.shortageErr()
-	if shortage != nil && !c.writeBackLogs(c.dirtiestLogs(math.MaxInt64), 0) || c.failure() != nil {
+	if shortage != nil && !c.writeBackLogs(c.dirtiestLogs(math.MaxInt64), writeBackGoal{}) ||
+		c.failure() != nil {
 		return
 	}
 	hasBallast := c.o.Journal.KeepBallast(c.o.Buffers.ballastBytes())

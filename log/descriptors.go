@@ -7,6 +7,7 @@ import "github.com/chronosdb/chronosdb/log/vfs"
 // written or read. A closed file is reopened on its next use. The log's owner calls CloseUnused
 // periodically, and every checkpoint calls it too.
 func (l *Log) CloseUnused() {
+	l.lastBlock.Store(nil) // An idle log should not keep this memory either.
 	for _, s := range l.set.Load().list {
 		if s.wasUnused() {
 			l.closeUnused(s, 0)

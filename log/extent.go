@@ -16,6 +16,10 @@ type Extent struct {
 	first       Offset
 	at, end     boundary // the unread range
 	truncations int64    // value of Log.truncations when the extent was created
+	firstPos    int64    // position of the first batch
+	chunks      []*chunk // pinned; if not nil, they hold all the bytes that are left
+	chunkPos    int64    // position up to which Prepared has returned the chunks' bytes
+	window      *window  // holds the bytes that Prepared returned last; may be nil
 }
 
 // Extent locates the batches that Read would return for r. It returns nil, and the caller must use
@@ -46,7 +50,10 @@ func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
 		return nil
 	}
 	s.hint.Store(&end)
-	return &Extent{log: l, seg: s, first: at.offset, at: at, end: end, truncations: truncations}
+	l.expectConsumer(at.offset)
+	return &Extent{
+		log: l, seg: s, first: at.offset, firstPos: at.pos, at: at, end: end, truncations: truncations,
+	}
 }
 
 // extentBounds returns the start and end of the requested batches in a pinned segment. ok is false
@@ -90,7 +97,7 @@ func (l *Log) extentBounds(s *segment, r ReadRequest, bytesMin int64) (at, end b
 func (e *Extent) Offsets() (first, end Offset) { return e.first, e.end.offset }
 
 // Bytes returns how many bytes are left to be read.
-func (e *Extent) Bytes() int { return int(e.end.pos - e.at.pos) }
+func (e *Extent) Bytes() int { return int(e.end.pos - max(e.at.pos, e.chunkPos)) }
 
 // Next appends at least one complete batch to dst, validated as in Read. It reads few enough bytes
 // to stay in the CPU cache. On error it returns dst unchanged. The error is ErrTruncated if the log
@@ -109,9 +116,70 @@ func (e *Extent) Next(dst []byte) ([]byte, error) {
 		return dst, e.seg.corrupt(e.at.pos, fmt.Errorf("%w: no batch ends by byte %d, offset %d",
 			batch.ErrCorrupt, e.end.pos, e.end.offset))
 	}
-	e.at = run.at
-	e.log.counters.readBytes.Add(n)
+	e.advance(run.at)
 	return p[:len(dst)+int(n)], nil
+}
+
+// Prepared returns the next bytes without copying them, if they are in memory and known to be
+// valid. Otherwise it returns nil, and the caller uses Next. The bytes may end within a batch, and
+// the next call then continues it, unless the log was truncated. They must not be changed, and are
+// valid until the next call of Prepared or Release.
+func (e *Extent) Prepared() []byte {
+	e.releaseWindow()
+	if e.chunks == nil {
+		e.chunks, e.chunkPos = e.seg.acquireChunks(e.at.pos, e.end.pos), e.at.pos
+	}
+	if e.chunks == nil {
+		e.log.readAhead(e.seg, e.at, e.end.pos)
+		e.window = e.seg.windowAt(e.at.pos)
+	}
+	switch {
+	case e.log.truncations.Load() != e.truncations:
+		return nil
+	case e.chunks != nil:
+		return e.nextOfChunks()
+	case e.window != nil:
+		return e.nextOfWindow()
+	}
+	return nil
+}
+
+// nextOfChunks returns the extent's bytes in the next chunk. Their batches were validated before
+// they were appended, and have been in memory since.
+func (e *Extent) nextOfChunks() []byte {
+	from, i := e.chunkPos, chunkAt(e.chunks, e.chunkPos)
+	if i+1 < len(e.chunks) {
+		e.chunkPos = e.chunks[i+1].from
+	} else {
+		e.chunkPos = e.end.pos
+		e.advance(e.end)
+	}
+	return e.chunks[i].bytes(from, e.chunkPos)
+}
+
+func (e *Extent) nextOfWindow() []byte {
+	w, to := e.window, e.window.to
+	if e.end.pos < to.pos {
+		to = e.end
+	}
+	p := w.batches[e.at.pos-w.from.pos : to.pos-w.from.pos]
+	e.advance(to)
+	return p
+}
+
+// advance marks the batches up to a boundary as read.
+func (e *Extent) advance(to boundary) {
+	e.log.counters.readBytes.Add(to.pos - e.at.pos)
+	e.log.expectConsumer(to.offset)
+	e.seg.dropWindows(e.at.pos-windowBytes, to.pos)
+	e.at = to
+}
+
+func (e *Extent) releaseWindow() {
+	if e.window != nil {
+		e.log.o.Buffers.releaseWindow(e.window)
+		e.window = nil
+	}
 }
 
 // read reads up to readPieceBytes and then completes the last batch, so that no bytes are read
@@ -141,5 +209,16 @@ func (e *Extent) read(run *batchRun, dst []byte) ([]byte, error) {
 	return p, nil
 }
 
-// Release unpins the segment. It must be called exactly once.
-func (e *Extent) Release() { e.seg.release() }
+// Release unpins the segment. It must be called exactly once. If the whole extent was read, the log
+// starts to read the following batches ahead.
+func (e *Extent) Release() {
+	e.releaseWindow()
+	for _, c := range e.chunks {
+		c.release()
+	}
+	if e.Bytes() == 0 && e.log.truncations.Load() == e.truncations {
+		// The next extent is about as long. Locating its end needs the header of one more batch.
+		e.log.readAhead(e.seg, e.end, e.end.pos+(e.end.pos-e.firstPos)+1)
+	}
+	e.seg.release()
+}

@@ -278,15 +278,10 @@ func (l *Log) syncSegment(s *segment) error {
 // recorded end.
 func (l *Log) publishFlush(w *flushWork) error {
 	w.fsyncs = len(w.segments)
+	written := writtenRange{log: l, first: l.flushing.file.state.flushed, end: w.at.offset}
 	journalFrom := l.markSynced(w.at.position())
 	for _, s := range w.segments {
-		for _, c := range s.chunks {
-			c.clean = true
-			l.dirtyBytes.Add(-int64(len(c.buf)))
-		}
-		if len(s.chunks) > 0 {
-			l.o.Buffers.markClean(s.segment, s.chunks)
-		}
+		l.markClean(s.segment, s.chunks, written)
 	}
 	l.counters.flushes.Add(1)
 	l.counters.flushedBytes.Store(w.appended)

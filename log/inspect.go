@@ -71,6 +71,8 @@ type inspectedFile struct {
 
 var _ vfs.LogFile = (*inspectedFile)(nil)
 
+func (f *inspectedFile) ReadDirect(p []byte, off int64) (int, error) { return f.ReadAt(p, off) }
+
 func (f *inspectedFile) WriteAt([]byte, int64) (int, error)   { return 0, errReadOnly }
 func (f *inspectedFile) WriteDirect([]byte, int64) error      { return errReadOnly }
 func (f *inspectedFile) WriteDirectAll([][]byte, int64) error { return errReadOnly }

@@ -97,22 +97,24 @@ func (l *Log) journalNeeds(upTo journal.Sequence) bool {
 	return !l.mu.detached && l.mu.journaled.needs(upTo)
 }
 
-// beginWriteBack writes the log's dirty chunks without syncing them. If upTo is not 0, it writes
-// only if a journal entry at or below upTo awaits write-back. On success it returns with l.flushing
-// held, and writeBack.finish unlocks it.
-func (l *Log) beginWriteBack(upTo journal.Sequence) (*writeBack, error) {
+// beginWriteBack writes the dirty chunks that the goal requires, without syncing them. On success
+// it returns with l.flushing held, and writeBack.finish unlocks it.
+func (l *Log) beginWriteBack(goal writeBackGoal) (_ *writeBack, err error) {
 	l.flushing.Lock()
-	wb := &writeBack{log: l, upTo: upTo, before: l.dirtyBytes.Load()}
-	if upTo > 0 {
+	wb := &writeBack{log: l, upTo: goal.upTo, before: l.dirtyBytes.Load()}
+	isDone := false
+	switch {
+	case goal.maySpill:
+		isDone, err = l.spillLocked()
+	case goal.upTo > 0: // finish may still have to sync the recovery state
 		l.mu.Lock()
-		needed := l.mu.journaled.needsWriteBack(upTo)
+		isDone = !l.mu.journaled.needsWriteBack(goal.upTo)
 		l.mu.Unlock()
-		if !needed {
-			return wb, nil // finish may still have to sync the recovery state
-		}
 	}
-	var err error
-	if wb.work, err = l.beginFlushLocked(flushOptions{}); err != nil {
+	if err == nil && !isDone {
+		wb.work, err = l.beginFlushLocked(flushOptions{})
+	}
+	if err != nil {
 		l.flushing.Unlock()
 		return nil, err
 	}
@@ -123,7 +125,7 @@ func (l *Log) beginWriteBack(upTo journal.Sequence) (*writeBack, error) {
 type writeBack struct {
 	log    *Log
 	upTo   journal.Sequence
-	work   *flushWork // nil if no data had to be written
+	work   *flushWork // nil if no data has to be synced
 	before int64      // the log's dirty memory at the start
 }
 

@@ -28,6 +28,7 @@ type Log struct {
 	start      atomic.Int64                  // stored under flushing
 	recovery   atomic.Pointer[recoveryPoint] // stored under flushing
 	dirtyBytes atomic.Int64                  // memory of the chunks that await write-back
+	lastBlock  atomic.Pointer[lastBlock]     // stored under flushing; may be nil or outdated
 	// lastBlockFails is set if the last append failed because the segment's last block was unreadable.
 	lastBlockFails atomic.Bool
 	flushed        atomic.Int64               // lowered only by Truncate and Reset
@@ -36,6 +37,10 @@ type Log struct {
 	end            atomic.Int64               // stored under mu
 	set            atomic.Pointer[segmentSet] // stored under mu
 	epochs         atomic.Pointer[epochs]     // stored under mu
+
+	// consumerAt is the offset that the most recent consumer will read next; see ReadRequest.Consumer.
+	// It holds that offset plus one, so that zero means no consumer.
+	consumerAt atomic.Int64
 
 	// truncations is a sequence lock for readers. Truncate and Reset increment it before and after
 	// they change readable bytes, so it is odd during the change.
@@ -75,6 +80,7 @@ type Log struct {
 		sealedBytes  int64         // bytes appended between Open and sealedAt
 		syncedTo     position      // the segment files are durable up to here
 		journaled    journalUsage  // the log's entries in the commit journal
+		inJournalTo  endPosition   // end of the last commit that was copied into the journal
 		epochsDirty  bool          // the epochs file is stale; see Options.EpochsWithBatches
 		rewrites     int64         // see Rewrites
 		instance     string        // identifies this Open in Frozen.Generation; set on first use

@@ -175,7 +175,7 @@ func TestConcurrentWriteBacksDoNotDeadlock(t *testing.T) {
 			var both sync.WaitGroup
 			for _, logs := range [][]*Log{n.logs, back} {
 				both.Go(func() {
-					if !n.c.writeBackLogs(logs, 0) {
+					if !n.c.writeBackLogs(logs, writeBackGoal{}) {
 						t.Error("a write-back failed")
 					}
 				})

@@ -149,6 +149,9 @@ type ReadRequest struct {
 	// SkipEmpty skips leading batches that compaction has emptied. Some clients cannot advance past a
 	// response without records.
 	SkipEmpty bool
+	// Consumer says that the next read is likely to continue where this one ends. The log then keeps
+	// those batches in memory, or reads them ahead.
+	Consumer bool
 }
 
 // RetentionPolicy determines how much of a log is retained. A negative value means unlimited.

@@ -64,11 +64,14 @@ func (l *Log) read(dst []byte, r ReadRequest) ([]byte, error) {
 	bound := min(r.Bound, end)
 	left, one := r.MaxBytes, r.MinOne
 	before := len(dst)
+	if r.Consumer {
+		l.expectConsumer(r.From)
+	}
 	for next := r.From; next < bound; {
 		n := len(dst)
 		got, err := l.readSegment(dst, ReadRequest{
 			From: next, Bound: bound, MaxBytes: left, MinOne: one,
-			SkipEmpty: r.SkipEmpty && n == before,
+			SkipEmpty: r.SkipEmpty && n == before, Consumer: r.Consumer,
 		})
 		if err != nil {
 			return dst, err
@@ -143,9 +146,23 @@ func (l *Log) readFrom(
 	next := run.at
 	s.hint.Store(&next)
 	used := int(next.pos - at.pos)
+	if r.Consumer {
+		l.followConsumer(s, at, next)
+	}
 	return segmentRead{
 		bytes: p[:len(dst)+used], next: next.offset, exhausted: next.offset == end,
 	}, nil
+}
+
+// followConsumer prepares for the next read of a consumer that has just read [from, next) of a
+// pinned segment.
+func (l *Log) followConsumer(s *segment, from, next boundary) {
+	l.expectConsumer(next.offset)
+	// A share group may read its last batch again, so the window of that batch stays.
+	s.dropWindows(from.pos-readAheadBytesMax, from.pos)
+	if n := next.pos - from.pos; n >= readAheadFromBytes {
+		l.readAhead(s, next, next.pos+n+windowBytes)
+	}
 }
 
 // skipEmpty advances at past the batches that compaction has left without records.
@@ -183,6 +200,8 @@ type batchRun struct {
 	// epochs is the history that the batches' leader epochs must match. If it is nil, they are not
 	// checked.
 	epochs epochs
+	// validTo is the position up to which the bytes came from windows, which have checked the CRCs.
+	validTo int64
 }
 
 // epochsToCheck returns the epoch history of a replicated log, and nil for other logs. The CRC does
@@ -208,17 +227,23 @@ func (e epochs) check(b batch.Batch) error {
 func (r *batchRun) read(dst []byte, n int64) ([]byte, error) {
 	p := slices.Grow(dst, int(n))
 	from, end := r.at.pos, r.at.pos+n
+	r.validTo = from
 	for pos, ended := from, false; pos < end && !ended; {
 		k := min(readPieceBytes, end-pos)
 		p = p[:len(p)+int(k)]
-		if err := readFull(r.seg, p[len(p)-int(k):], pos); err != nil {
-			if ioErr := (*readError)(nil); errors.As(err, &ioErr) {
-				return dst, err
-			}
-			return dst, r.seg.corrupt(pos, err)
+		piece := p[len(p)-int(k):]
+		if r.validTo == pos {
+			copied := r.seg.copyFromWindows(piece, pos)
+			piece, r.validTo = piece[copied:], pos+int64(copied)
 		}
 		pos += k
-		var err error
+		err := readFull(r.seg, piece, pos-int64(len(piece)))
+		if ioErr := (*readError)(nil); errors.As(err, &ioErr) {
+			return dst, err
+		}
+		if err != nil {
+			return dst, r.seg.corrupt(pos-k, err)
+		}
 		if ended, err = r.check(p[len(dst)+int(r.at.pos-from):]); err != nil {
 			return dst, r.seg.corrupt(r.at.pos, err)
 		}
@@ -237,7 +262,9 @@ func (r *batchRun) check(p []byte) (ended bool, err error) {
 			}
 			return false, nil
 		}
-		if err == nil {
+		if err == nil && r.at.pos+int64(len(b)) <= r.validTo {
+			err = r.seg.checkNext(b, r.at.offset)
+		} else if err == nil {
 			err = checkBatch(r.seg, b, r.at.offset)
 		}
 		if err != nil {

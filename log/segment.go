@@ -2,6 +2,7 @@ package log
 
 import (
 	"fmt"
+	"math"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -45,6 +46,7 @@ type segment struct {
 
 	hint      atomic.Pointer[boundary] // where the last read ended; checked before use
 	chunkList atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none
+	ahead     atomic.Pointer[Buffers]  // holds the segment's windows; nil if it never had any
 
 	repair lockorder.Mutex[lockorder.SegmentRepair] // serializes index rebuilds
 
@@ -122,6 +124,7 @@ func (s *segment) release() {
 		return
 	}
 	s.dropChunks()
+	s.dropWindows(0, math.MaxInt64)
 	s.open.Lock()
 	defer s.open.Unlock()
 	if s.open.file != nil {

@@ -29,7 +29,7 @@ const (
 	// commit to one of these logs may wait for the whole batch.
 	writeBackBatchMax = 128
 	// syncParallelMax is how many logs are synced concurrently, so that they share disk flushes.
-	syncParallelMax = 16
+	syncParallelMax = 64
 )
 
 // writeBackLoop is the goroutine that writes dirty chunks to their segment files. It works when
@@ -79,7 +79,7 @@ func (c *Committer) writeBackForMemory() {
 		if len(logs) == 0 {
 			return // the dirty memory is already being written back
 		}
-		if !c.writeBackLogs(logs, 0) {
+		if !c.writeBackLogs(logs, writeBackGoal{maySpill: true}) {
 			return // the next request for memory triggers a retry
 		}
 		select {
@@ -131,7 +131,7 @@ func (c *Committer) releaseJournal(upTo journal.Sequence) bool {
 			logs = append(logs, l)
 		}
 	}
-	if !c.writeBackLogs(logs, upTo) {
+	if !c.writeBackLogs(logs, writeBackGoal{upTo: upTo}) {
 		return false
 	}
 	c.o.Journal.Release(upTo)
@@ -175,29 +175,36 @@ func (l *Log) isDetached() bool {
 	return l.mu.detached
 }
 
-// writeBackLogs writes back the given logs. If upTo is 0, it writes all their dirty data. Otherwise
-// it does only the work that makes journal entries up to upTo unnecessary. It writes many logs
-// before it syncs the first, so that the file system can make them durable together.
+// writeBackGoal says what a write-back must achieve. The zero value makes all dirty data durable.
+type writeBackGoal struct {
+	// upTo, if not 0, limits the work to making the journal entries up to this sequence unnecessary.
+	upTo journal.Sequence
+	// maySpill says that freeing most of a log's dirty memory is enough, which needs no sync.
+	maySpill bool
+}
+
+// writeBackLogs writes back the given logs. It writes many logs before it syncs the first, so that
+// the file system can make them durable together.
 //
 // It returns false if any log failed, and the caller must then release no journal entries. An error
 // that is not transient fails the committer.
-func (c *Committer) writeBackLogs(logs []*Log, upTo journal.Sequence) bool {
+func (c *Committer) writeBackLogs(logs []*Log, goal writeBackGoal) bool {
 	ok := true
 	for some := range slices.Chunk(logs, writeBackBatchMax) {
-		ok = c.writeBackBatch(some, upTo) && ok
+		ok = c.writeBackBatch(some, goal) && ok
 	}
 	return ok
 }
 
 // writeBackBatch writes all the given logs and then syncs them. See writeBackLogs.
-func (c *Committer) writeBackBatch(logs []*Log, upTo journal.Sequence) bool {
+func (c *Committer) writeBackBatch(logs []*Log, goal writeBackGoal) bool {
 	c.writingBack.Lock()
 	defer c.writingBack.Unlock()
 	var failed atomic.Bool
 	writeBacks := make([]*writeBack, len(logs))
 	c.each(len(logs), commitParallelMax, func(i int) {
 		var err error
-		writeBacks[i], err = logs[i].beginWriteBack(upTo)
+		writeBacks[i], err = logs[i].beginWriteBack(goal)
 		if c.writeBackFailed(logs[i], err) {
 			failed.Store(true)
 		}

@@ -70,6 +70,8 @@ var detectors = []detector{
 	{mutant.ScheduleLevelUnchecked, "timer/staging", "TestOnlyExtendedRecurrencesNeedTheNewFormat"},
 	{mutant.HWAheadOfFlushed, "replication", "TestAckWaitsForTheFlush"},
 	{mutant.HWAheadOfFlushed, explorer, fewHistories},
+	{mutant.WindowNotValidated, "log", "TestReadAheadServesNoCorruptByte"},
+	{mutant.WindowOutlivesTruncation, "log", "TestReadAheadEndsWithATruncation"},
 	{mutant.JournalRecycledEarly, "log/journal", "TestModel"},
 	{mutant.JournalRecycledEarly, crashExplorer, fewPoints},
 	{mutant.JournalGrownUnsynced, "log/journal", "TestACrashWhileAFileGrows"},

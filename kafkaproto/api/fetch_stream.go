@@ -110,10 +110,16 @@ func (s *stream) fill(records *partition.Extent) (err error) {
 			}
 		}
 		began := s.w.Clock.Now()
-		if s.part, err = records.Next(s.part); err != nil {
-			return fmt.Errorf("%w: %w", ErrUnfinished, err)
+		prepared := records.Prepared()
+		if prepared == nil {
+			if s.part, err = records.Next(s.part); err != nil {
+				return fmt.Errorf("%w: %w", ErrUnfinished, err)
+			}
 		}
 		s.w.uncharged += s.w.Clock.Now().Sub(began)
+		if err := s.add(prepared); err != nil {
+			return err
+		}
 	}
 	return nil
 }

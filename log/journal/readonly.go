@@ -19,6 +19,8 @@ func (r readOnly) Size() (int64, error) {
 	return info.Size(), nil
 }
 
+func (r readOnly) ReadDirect(p []byte, off int64) (int, error) { return r.ReadAt(p, off) }
+
 func (r readOnly) reject(what string) error {
 	return fmt.Errorf("%s of a read-only file: %w", what, fs.ErrPermission)
 }

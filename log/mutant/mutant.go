@@ -80,5 +80,5 @@ func All() []Name {
 		CleaningTakesTxnStaged, ReleaseForgotten, IDsByPartition, PropagationForgotten,
 	}, ofSchedules, ofJobs, ofGroups, ofMembers, ofRecovery, ofScale, ofReplicaFaults, ofIDs, ofHealth,
 		ofRegroups, ofRepairs, ofShares, ofQueues, ofRestoredDisks, ofAddresses, ofSecurity,
-		ofThrottle, ofCuts, ofBackupStores, ofHold)
+		ofThrottle, ofCuts, ofBackupStores, ofHold, ofReadAhead)
 }

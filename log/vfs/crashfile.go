@@ -130,6 +130,14 @@ func (f *crashFile) WriteDirect(p []byte, off int64) error {
 	return f.checkLocked("write", true)
 }
 
+// ReadDirect is ReadAt for aligned ranges.
+func (f *crashFile) ReadDirect(p []byte, off int64) (int, error) {
+	if err := checkDirect(f.path, p, off); err != nil {
+		return 0, err
+	}
+	return f.ReadAt(p, off)
+}
+
 // WriteDirectAll calls WriteDirect for each buffer.
 func (f *crashFile) WriteDirectAll(bufs [][]byte, off int64) error {
 	return writeDirectEach(f, bufs, off)

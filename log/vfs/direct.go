@@ -35,11 +35,11 @@ func writeDirectEach(f LogFile, bufs [][]byte, off int64) error {
 	return nil
 }
 
-// checkDirect rejects a misaligned direct write, so that every FS behaves like a real disk.
+// checkDirect rejects misaligned direct I/O, so that every FS behaves like a real disk.
 func checkDirect(name string, p []byte, off int64) error {
 	memory := int64(uintptr(unsafe.Pointer(unsafe.SliceData(p))))
 	if off < 0 || (off|int64(len(p))|memory)&(DirectAlign-1) != 0 {
-		return pathError("write", name, fmt.Errorf("direct write of %d bytes at %d: not aligned to"+
+		return pathError("access", name, fmt.Errorf("direct I/O of %d bytes at %d: not aligned to"+
 			" %d bytes: %w", len(p), off, DirectAlign, unix.EINVAL))
 	}
 	return nil

@@ -149,6 +149,11 @@ type faultyLog struct {
 
 var _ LogFile = (*faultyLog)(nil)
 
+// ReadDirect reads at off, bypassing the page cache.
+func (l *faultyLog) ReadDirect(p []byte, off int64) (int, error) {
+	return l.read(p, func(p []byte) (int, error) { return l.inner.ReadDirect(p, off) })
+}
+
 // WriteDirect bypasses the page cache. A partial write consists of whole pages.
 func (l *faultyLog) WriteDirect(p []byte, off int64) error {
 	if err := checkDirect(l.path, p, off); err != nil {

@@ -38,6 +38,9 @@ type FS interface {
 type LogFile interface {
 	io.ReaderAt
 	io.WriterAt
+	// ReadDirect is like ReadAt, but bypasses the page cache where WriteDirect does. It needs the same
+	// alignment.
+	ReadDirect(p []byte, off int64) (int, error)
 	// WriteDirect writes with direct I/O, bypassing the page cache. It falls back to WriteAt if the
 	// file system lacks direct I/O or no second file descriptor is available. Position, length and
 	// memory must be aligned to DirectAlign; see AlignedBuffer. Like WriteAt, it is coherent with

@@ -106,7 +106,7 @@ type osLogFile struct {
 	f   *os.File
 	raw syscall.RawConn // keeps the descriptor open for as long as a sync runs
 
-	direct struct { // a second descriptor, opened at the first direct write
+	direct struct { // a second descriptor, opened at the first direct read or write
 		lockorder.Mutex[lockorder.Leaf]
 		file        *os.File
 		unsupported bool // the file system does not support direct I/O
@@ -146,6 +146,23 @@ func (l *osLogFile) Size() (int64, error) {
 		return 0, err
 	}
 	return info.Size(), nil
+}
+
+func (l *osLogFile) ReadDirect(p []byte, off int64) (int, error) {
+	if err := checkDirect(l.f.Name(), p, off); err != nil {
+		return 0, err
+	}
+	n := 0
+	f, err := l.directFile()
+	if err == nil {
+		n, err = f.ReadAt(p, off)
+	}
+	// EINVAL can also mean that the read has reached an end of the file that is not aligned.
+	if errors.Is(err, errNoDirect) || errors.Is(err, errNoFD) || errors.Is(err, unix.EINVAL) {
+		k, err := l.f.ReadAt(p[n:], off+int64(n))
+		return n + k, err
+	}
+	return n, err
 }
 
 func (l *osLogFile) WriteDirect(p []byte, off int64) error {

@@ -226,11 +226,22 @@ func (f *pooledFile) WriteAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// reserveDirectFD counts the second descriptor that the first direct write opens.
+// reserveDirectFD counts the second descriptor that the first direct read or write opens.
 func (f *pooledFile) reserveDirectFD() {
 	if !f.direct.Load() && f.direct.CompareAndSwap(false, true) {
 		f.pool.reserve(1)
 	}
+}
+
+// ReadDirect reads at off, bypassing the page cache.
+func (f *pooledFile) ReadDirect(p []byte, off int64) (int, error) {
+	file, err := f.acquire()
+	if err != nil {
+		return 0, err
+	}
+	defer f.release()
+	f.reserveDirectFD()
+	return file.ReadDirect(p, off)
 }
 
 // WriteDirect bypasses the page cache.

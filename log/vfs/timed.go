@@ -193,6 +193,12 @@ func (f *timedLogFile) Close() error {
 	return f.inner.Close()
 }
 
+// ReadDirect implements LogFile.
+func (f *timedLogFile) ReadDirect(p []byte, off int64) (int, error) {
+	defer f.timer.Begin().End()
+	return f.inner.ReadDirect(p, off)
+}
+
 // WriteDirect implements LogFile.
 func (f *timedLogFile) WriteDirect(p []byte, off int64) error {
 	defer f.timer.Begin().End()

@@ -70,6 +70,14 @@ func (e *Extent) Next(dst []byte) ([]byte, error) {
 	return out, nil
 }
 
+// Prepared returns the next batches if they are ready in memory; see log.Extent.Prepared.
+func (e *Extent) Prepared() []byte {
+	if e.p.checkOpen() != nil {
+		return nil // Next returns the error.
+	}
+	return e.Extent.Prepared()
+}
+
 // Read appends complete batches to dst, from r.From up to the high watermark. An offset between the
 // high watermark and the log end returns no batches. An offset outside the log returns
 // log.ErrOffsetOutOfRange, together with a valid FetchState.
@@ -186,6 +194,7 @@ func (p *Partition) findBatches(dst []byte, r FetchRead, bound batch.Offset) (fo
 	found, err := foundBatches{dst: dst, start: len(dst)}, error(nil)
 	request := log.ReadRequest{
 		From: r.From, Bound: bound, MaxBytes: r.MaxBytes, MinOne: r.MinOne, SkipEmpty: true,
+		Consumer: true,
 	}
 	if r.ExtentBytesMin > 0 {
 		found.extent = p.log.Extent(request, r.ExtentBytesMin)
