@@ -91,7 +91,7 @@ func (m *Manager) closeComponents() error {
 
 // closeParallelMax bounds how many partitions are closed concurrently. Each close needs a few
 // syncs, and concurrent syncs cost a file system little more than one.
-const closeParallelMax = 32
+const closeParallelMax = 64
 
 // closePartitions closes every partition that was opened. It ignores the errors of offline
 // partitions, whose failure has already been reported.

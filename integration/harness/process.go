@@ -16,7 +16,7 @@ import (
 // should reach them.
 const (
 	readyMax      = 30 * time.Second
-	stopMax       = 30 * time.Second
+	stopMax       = 60 * time.Second
 	healthEvery   = 5 * time.Millisecond
 	healthTimeout = 2 * time.Second
 	scrapeTimeout = 20 * time.Second // allows for a server under full load
