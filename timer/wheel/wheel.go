@@ -3,6 +3,7 @@ package wheel
 import (
 	"math"
 	"math/bits"
+	"slices"
 	"unsafe"
 
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -40,13 +41,14 @@ type Wheel[T any] struct {
 	far   bucket // beyond the coarse level when inserted
 
 	// fine holds due times in (now, now+255], each in bucket due mod 256: one due per bucket.
-	fine     [fineBuckets]bucket
+	fine     []bucket
 	fineBits [fineBuckets / 64]uint64
 
 	// coarse holds due times of the blocks after now's own, up to len(coarse)-1 of them, each in
 	// bucket block mod len(coarse): one block per bucket.
 	coarse     []bucket
 	coarseBits []uint64
+	blocks     int // len(coarse), once the first Add has allocated both levels
 }
 
 // bucket is a list of entries.
@@ -64,23 +66,20 @@ func New[T any](slots int) *Wheel[T] {
 	}
 	blocks := max(min(slots, SlotsMax), 2*fineBuckets) - 1
 	blocks = 1 << bits.Len(uint(blocks)) >> blockBits
-	w := &Wheel[T]{
+	return &Wheel[T]{
 		ready:      bucket{min: never},
 		far:        bucket{min: never},
-		coarse:     make([]bucket, blocks),
 		coarseBits: make([]uint64, (blocks+63)/64),
+		blocks:     blocks,
 	}
-	for i := range w.fine {
-		w.fine[i].min = never
-	}
-	for i := range w.coarse {
-		w.coarse[i].min = never
-	}
-	return w
 }
 
 // Add puts v into the wheel. An entry that is due already is returned by the next Advance.
 func (w *Wheel[T]) Add(due UnixMs, v T) {
+	if w.fine == nil { // Most wheels of a node with many partitions never get an entry.
+		w.fine = slices.Repeat([]bucket{{min: never}}, fineBuckets)
+		w.coarse = slices.Repeat([]bucket{{min: never}}, w.blocks)
+	}
 	l := w.slab.alloc()
 	n := w.slab.at(l)
 	n.due, n.value = due, v
@@ -110,7 +109,7 @@ func (w *Wheel[T]) insert(l link, n *node[T]) {
 }
 
 func (w *Wheel[T]) coarseBucket(due UnixMs) int {
-	return int(due>>blockBits) & (len(w.coarse) - 1)
+	return int(due>>blockBits) & (w.blocks - 1)
 }
 
 // Advance moves the wheel to now, removes every entry with due <= now, and appends these entries to
@@ -218,7 +217,7 @@ func (w *Wheel[T]) Len() int { return w.len }
 
 // Bytes returns the memory that the wheel occupies, in bytes.
 func (w *Wheel[T]) Bytes() int64 {
-	fixed := unsafe.Sizeof(*w) + uintptr(len(w.coarse))*unsafe.Sizeof(bucket{}) +
+	fixed := unsafe.Sizeof(*w) + uintptr(len(w.fine)+len(w.coarse))*unsafe.Sizeof(bucket{}) +
 		uintptr(len(w.coarseBits))*unsafe.Sizeof(uint64(0))
 	return int64(fixed) + w.slab.bytes()
 }
@@ -228,7 +227,7 @@ func (w *Wheel[T]) Bytes() int64 {
 func (w *Wheel[T]) DropFrom(from UnixMs) (n int, earliest UnixMs) {
 	before := w.len
 	earliest = min(w.dropFrom(&w.ready, from), w.dropFrom(&w.far, from))
-	earliest = min(earliest, w.dropLevel(w.fine[:], w.fineBits[:], from))
+	earliest = min(earliest, w.dropLevel(w.fine, w.fineBits[:], from))
 	earliest = min(earliest, w.dropLevel(w.coarse, w.coarseBits, from))
 	w.slab.shrink(w.len)
 	return before - w.len, earliest

@@ -190,7 +190,7 @@ func TestSlotsAreRoundedUp(t *testing.T) {
 		{65537, 512},
 		{math.MaxInt, SlotsMax / 256},
 	} {
-		if got := len(New[int](tt.slots).coarse); got != tt.blocks {
+		if got := New[int](tt.slots).blocks; got != tt.blocks {
 			t.Errorf("New(%d) has %d coarse buckets, want %d", tt.slots, got, tt.blocks)
 		}
 	}
