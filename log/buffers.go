@@ -67,7 +67,7 @@ func (o *BuffersOptions) Validate() error {
 // Buffers manages the chunk memory of all logs of a node. Buffered logs write with direct I/O, so
 // Buffers takes the place of the page cache.
 //
-// A chunk is dirty until it has been written back to its segment file. It then stays cached for
+// A chunk is dirty until it has been written to its segment file. It then stays cached for
 // readers until newer chunks evict it. Dirty and cached memory have separate limits. When dirty
 // memory nears its limit, Buffers wakes the Committer's write-back goroutine, and at the limit
 // Reserve blocks producers.

@@ -13,8 +13,8 @@
 //   - The commit journal (package log/journal) is a write-ahead log that all logs of a node share.
 //     A journal record holds entries of many logs, so one fdatasync makes all of them durable.
 //   - A commit makes appended batches durable. It is unrelated to a Raft or offset commit.
-//   - A chunk is a memory buffer for a byte range of a segment. It is dirty until a write-back has
-//     written it to the segment file and synced the file.
+//   - A chunk is a memory buffer for a byte range of a segment. It is dirty until it has been
+//     written to the segment file. A write-back also syncs that file, and a spill does not.
 //   - The recovery state is the start offset, the recovery point and the flushed end of a log. It
 //     is stored in the small recovery-point file. A checkpoint advances the recovery point.
 //   - A shortage is a lack of disk space, file descriptors or kernel memory. It is transient.
@@ -52,7 +52,8 @@
 // # Goroutines and locks
 //
 // A Log has no goroutines. A Committer runs one that commits and, if it has a journal, one for
-// write-back and one that prepares huge pages. The main locks of a Log, in acquisition order, are:
+// write-back, one that prepares huge pages, two that read ahead for consumers, and one that frees
+// their memory. The main locks of a Log, in acquisition order, are:
 //
 //   - compacting, held for a whole Compact or Rewrite;
 //   - swapping, held while segments are replaced or removed;
@@ -81,8 +82,10 @@
 //	recovery_point.go, epochs.go               the recovery-point and leader-epochs files
 //	segment.go, cursor.go, table.go, index.go  one segment and its two indexes
 //	chunk.go, buffers.go, buffered.go          segment bytes in memory
+//	recent.go, readahead.go                    bytes that are kept or read ahead for consumers
 //	append.go, follower.go                     leader and follower appends; Reset
 //	flush.go, journaled.go, shortage.go        write-back and checkpoints of one log
+//	spill.go                                   freeing dirty memory without a sync
 //	commit*.go, writeback.go, mode.go          group commit and background write-back
 //	idle_confirm.go, pace.go                   confirmation and pacing of commits
 //	read.go, extent.go, scan.go, times.go      reads by offset and by timestamp
