@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,33 +19,31 @@ import (
 const (
 	metricToolProduce = "produce"
 	metricToolConsume = "consume"
-
-	// toolRate estimates the records per second of the tools, to size a run.
-	toolRate = 150_000
 )
 
 // perfTool is one of Kafka's load generators.
 type perfTool struct {
 	class, metric string
 	args          []string
+	expected      float64 // records per second, to size a run
 	// rate finds the records per second in the tool's summary, which is its last line.
 	rate *regexp.Regexp
 }
 
 var perfTools = []perfTool{
 	{
-		class: "ProducerPerformance", metric: metricToolProduce,
+		class: "ProducerPerformance", metric: metricToolProduce, expected: 50_000,
 		args: []string{"--throughput", "-1", "--record-size", strconv.Itoa(liveBytes)},
 		rate: regexp.MustCompile(`records sent, ([\d.]+) records/sec.*\s*$`),
 	},
 	{
 		// The last column leaves out the time for joining the group.
-		class: "ConsumerPerformance", metric: metricToolConsume,
+		class: "ConsumerPerformance", metric: metricToolConsume, expected: 350_000,
 		args: []string{"--timeout", "60000"}, rate: regexp.MustCompile(`, ([\d.]+)\s*$`),
 	},
 }
 
-// runPerfTools fills a topic with kafka-producer-perf-test, and reads it with
+// runPerfTools writes to a topic with kafka-producer-perf-test, and reads it with
 // kafka-consumer-perf-test.
 func (b *bench) runPerfTools(ctx context.Context, t *target) (err error) {
 	if !b.withKafka {
@@ -56,8 +55,16 @@ func (b *bench) runPerfTools(ctx context.Context, t *target) (err error) {
 		}
 	}
 	return withLiveTopic(ctx, t, func(topic string) error {
-		records := int(toolRate * b.seconds)
+		stored := 0
 		for _, tool := range perfTools {
+			records := int(tool.expected * b.seconds)
+			if stored > 0 { // The consumer is faster, and needs more records for a run.
+				more := fillSpec{records: records - stored, size: liveBytes, evenly: true}
+				if err := b.fill(ctx, t, topic, more); err != nil {
+					return err
+				}
+			}
+			stored = records
 			if err := b.runPerfTool(ctx, t, tool, topic, records); err != nil {
 				return fmt.Errorf("%s: %w", tool.class, err)
 			}
@@ -81,8 +88,9 @@ func (b *bench) runPerfTool(
 		return fmt.Errorf("%w\n%s", err, out)
 	}
 	found := tool.rate.FindSubmatch(out)
-	if found == nil {
-		return fmt.Errorf("its output has no rate:\n%s", out)
+	// The consumer prints a warning if it has not read all records.
+	if found == nil || bytes.Contains(out, []byte("WARNING")) {
+		return fmt.Errorf("its output has a warning or no rate:\n%s", out)
 	}
 	rate, err := strconv.ParseFloat(string(found[1]), 64)
 	b.record(tool.metric, rate, unitRate)
