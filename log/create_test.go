@@ -238,3 +238,28 @@ func TestQuietLogUsesLittleMemory(t *testing.T) {
 		mustClose(t, l)
 	}
 }
+
+// TestDeferredEpochsOnAFullDisk crashes before the first checkpoint, and opens the log on a disk that
+// has no space for the leader-epochs file. The log must serve its records, and write the file later.
+func TestDeferredEpochsOnAFullDisk(t *testing.T) {
+	disk := vfs.NewCrash(1)
+	o := testOptions(disk)
+	o.EpochLimit = 4
+	l := mustOpen(t, o)
+	if _, _, err := l.Append(buildBatch(t, 1, 1, 40, 1000), 3); err != nil {
+		t.Fatal(err)
+	}
+	mustFlush(t, l)
+	full := vfs.NewFaulty(disk.Crash(0, nil))
+	full.SetFree(0)
+	o.FS = full
+	l = mustOpen(t, o)
+	if len(readAll(t, l)) == 0 || l.epochs.Load().last() != 3 {
+		t.Errorf("the log ends at %d, with the epochs %v", l.End(), *l.epochs.Load())
+	}
+	full.SetFree(1 << 30)
+	mustClose(t, l)
+	if _, err := full.Stat(full.PathJoin(testDir, epochsName)); err != nil {
+		t.Errorf("the checkpoint did not write the file: %v", err)
+	}
+}

@@ -71,8 +71,8 @@ type Options struct {
 	EpochsWithBatches bool
 	// EpochLimit, if positive, defers the leader-epochs file in the same way for a log that is not
 	// replicated, and also defers its creation. The owner asserts that it has durably recorded a
-	// leader epoch of EpochLimit-1, and that no batch has a higher one. Open treats a higher epoch as
-	// corruption, and does not adopt it.
+	// leader epoch of EpochLimit-1, and that no batch has a higher one. A higher epoch in a batch is
+	// corrupt, so Open leaves it out of the epoch history.
 	EpochLimit LeaderEpoch
 
 	Logger *zap.Logger // Logger receives a message for every repair. Default: no logging.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // recoverEpochs publishes the leader epoch history, with its start offsets clamped to the recovered
@@ -28,7 +30,12 @@ func (r *recovery) recoverEpochs() error {
 		return nil
 	}
 	path := l.o.FS.PathJoin(l.dir, epochsName)
-	if err := l.o.FS.WriteFileAtomic(path, r.epochs.encode()); err != nil {
+	err := l.o.FS.WriteFileAtomic(path, r.epochs.encode())
+	if vfs.IsShortage(err) {
+		// A full disk must not prevent startup. The next checkpoint writes the file before it advances
+		// the recovery point, and until then each Open finds the epochs in the batches.
+		l.mu.epochsDirty = true
+	} else if err != nil {
 		return fmt.Errorf("store leader epochs: %w", err)
 	}
 	return nil
