@@ -32,8 +32,7 @@ func (b *bench) runConsume(ctx context.Context, t *target, size int) (err error)
 	return err
 }
 
-// fillAndConsume fills a new topic, reads it once to warm the page cache, and measures further
-// reads.
+// fillAndConsume fills a new topic, warms the page cache, and measures further reads.
 func (b *bench) fillAndConsume(ctx context.Context, t *target, size, records int) (sample, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true, forever: true})
 	if err != nil {
@@ -43,11 +42,24 @@ func (b *bench) fillAndConsume(ctx context.Context, t *target, size, records int
 		return sample{}, err
 	}
 	flushDisk()
-	if _, err := consume(ctx, t, topic, records); err != nil {
-		return sample{}, fmt.Errorf("warm the page cache: %w", err)
+	if err := warmPageCache(ctx, t, topic, records); err != nil {
+		return sample{}, err
 	}
 	s, err := b.consumeRepeatedly(ctx, t, topic, records)
 	return s, errors.Join(err, t.deleteTopic(ctx, topic))
+}
+
+// warmPageCache reads a topic until the page cache has it. That takes two reads for chronos, whose
+// first consumer bypasses the page cache.
+func warmPageCache(ctx context.Context, t *target, topic string, records int) error {
+	_, err := consume(ctx, t, topic, records)
+	if err == nil && t.kind == kindChronos {
+		_, err = consume(ctx, t, topic, records)
+	}
+	if err != nil {
+		return fmt.Errorf("warm the page cache: %w", err)
+	}
+	return nil
 }
 
 // consumeRepeatedly reads a topic with one new consumer after another, for the length of a run.

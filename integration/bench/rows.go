@@ -88,6 +88,14 @@ func (b *bench) consumeRow(size int, with []string, goals ...goal) row {
 	return row{name: "consume " + formatBytes(size), run: run, with: with, goals: goals}
 }
 
+func (b *bench) shareRow(records backlog, factor float64) row {
+	c := shareCase{backlog: records, size: shareBytes, rate: 750_000}
+	return row{
+		name: "share group, records " + string(records), run: bind(b.runShare, c), with: withKafka,
+		goals: []goal{beatsKafka(metricRate, factor), absolute(metricRate, shareRateGoal)},
+	}
+}
+
 func (b *bench) peerLiveRows() []row {
 	kafka := []string{kafkaName}
 	return []row{
@@ -119,14 +127,7 @@ func (b *bench) peerLogRows() []row {
 	}
 	consume := func(size int) row {
 		return b.consumeRow(size, slices.Concat(withDrop, withDefaults), beatsKafka(metricRate, 1.2),
-			relative(metricCPU, 1/1.5, kafkaName))
-	}
-	share := func(records backlog, factor float64) row {
-		c := shareCase{backlog: records, size: shareBytes, rate: 750_000}
-		return row{
-			name: "share group, records " + string(records), run: bind(b.runShare, c), with: withKafka,
-			goals: []goal{beatsKafka(metricRate, factor), absolute(metricRate, shareRateGoal)},
-		}
+			relative(metricCPU, 0.67, kafkaName))
 	}
 	return []row{
 		produce(1024, 1, 2), produce(1024, 8, 2), produce(1024, 100, 2), produce(1024, 1000, 2),
@@ -150,7 +151,7 @@ func (b *bench) peerLogRows() []row {
 			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000}),
 		},
 		// These rows come late because they leave Kafka with a hundred internal partitions.
-		share(readBefore, 1), share(justWritten, 1.2),
+		b.shareRow(justWritten, 1.2),
 		{
 			name: "Kafka's perf tools", run: b.runPerfTools, with: []string{kafkaName},
 			goals: []goal{beatsKafka(metricToolProduce, 1), beatsKafka(metricToolConsume, 1)},
@@ -288,6 +289,7 @@ func (b *bench) groupRows() []row {
 			name: fmt.Sprintf("rebalance of %d members", rebalanceMembers), run: b.runRebalance,
 			fresh: true, once: true, goals: []goal{absolute(metricTime, 3)},
 		},
+		b.shareRow(readBefore, 1),
 		{name: "push", run: b.runPush, goals: []goal{absolute(metricRate, pushRateGoal)}},
 		{
 			name: "redelivery", run: b.runRedelivery, fresh: true,

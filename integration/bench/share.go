@@ -83,8 +83,8 @@ func (b *bench) measureShare(
 	}
 	flushDisk()
 	if c.backlog == readBefore {
-		if _, err := consume(ctx, t, topic, f.records); err != nil {
-			return sample{}, fmt.Errorf("warm the page cache: %w", err)
+		if err := warmPageCache(ctx, t, topic, f.records); err != nil {
+			return sample{}, err
 		}
 	}
 	if err := g.awaitAssigned(ctx, sharePartitions); err != nil {
