@@ -141,9 +141,9 @@ func (l *Log) reserveLocked(s *segment, to int64) error {
 	return nil
 }
 
-// dirtyChunks returns the chunks below position limit that have not been written back. They are
-// sealed, and the last one ends at limit. The caller holds Log.flushing, which keeps them in
-// memory.
+// dirtyChunks returns the chunks below position limit that have not been written back. If limit
+// is where a chunk was sealed, the last one ends there. The caller holds Log.flushing, which keeps
+// them in memory.
 func (s *segment) dirtyChunks(limit int64) []*chunk {
 	list := s.chunks()
 	i := 0

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/bits"
+	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -79,7 +80,9 @@ type Buffers struct {
 	needHuge    chan int      // receives a chunk size that had no huge page ready
 	needsExpiry chan struct{} // signals that memory is held for consumers
 	toLoad      chan *window  // windows for the loaders
-	readSpeed   readSpeed
+	// hugePages counts the mapped pages of chunks. It is a separate object, so that the pages\'
+	// cleanups do not keep the Buffers reachable.
+	hugePages *atomic.Int64
 
 	// shortage is the reason why appends are temporarily rejected, or nil. It is set under mu.
 	shortage atomic.Pointer[error]
@@ -129,6 +132,7 @@ func NewBuffers(o BuffersOptions) (*Buffers, error) {
 	return &Buffers{
 		o: o, lowMemory: make(chan struct{}, 1), needHuge: make(chan int, 1),
 		needsExpiry: make(chan struct{}, 1), toLoad: make(chan *window, o.ConsumerBytesMax/windowBytes),
+		hugePages: new(atomic.Int64),
 	}, nil
 }
 
@@ -363,13 +367,20 @@ func (b *Buffers) newMemory(class int) *chunkMemory {
 	if 1<<class <= smallChunkBytesMax {
 		return &chunkMemory{bytes: make([]byte, 1<<class)}
 	}
-	if 1<<class >= hugeChunkBytesMin {
+	if 1<<class >= hugeChunkBytesMin && b.mayMapHuge() {
 		select {
 		case b.needHuge <- 1 << class:
 		default:
 		}
 	}
 	return &chunkMemory{bytes: vfs.AlignedBuffer(1 << class)}
+}
+
+// mayMapHuge reports whether chunks may get another huge page. A few live chunks can keep many
+// pages mapped, so the pages are limited to one and a half times the memory of all chunks.
+func (b *Buffers) mayMapHuge() bool {
+	chunkBytes := b.o.DirtyBytesMax + b.o.RecentBytesMax + b.o.ConsumerBytesMax
+	return b.hugePages.Load()*vfs.HugeBytes < chunkBytes+chunkBytes/2
 }
 
 // prefaultLoop prepares huge pages for chunks until stop is closed. The first access to a huge page
@@ -390,15 +401,17 @@ func (b *Buffers) prefaultLoop(stop <-chan struct{}) {
 func (b *Buffers) addHuge(size int) {
 	huge := vfs.NewHugeBuffer()
 	clear(huge.Bytes())
+	b.hugePages.Add(1)
+	runtime.AddCleanup(huge, func(pages *atomic.Int64) { pages.Add(-1) }, b.hugePages)
 	for rest := huge.Bytes(); len(rest) > 0; rest = rest[size:] {
 		b.free(&chunkMemory{bytes: rest[:size:size], huge: huge})
 	}
 }
 
 // free returns the memory of an unreferenced chunk to its pool. Large memory in normal pages was
-// only a substitute for a huge page, and is not pooled.
+// only a substitute for a huge page, and is not pooled while more of those can be mapped.
 func (b *Buffers) free(memory *chunkMemory) {
-	if len(memory.bytes) >= hugeChunkBytesMin && memory.huge == nil {
+	if len(memory.bytes) >= hugeChunkBytesMin && memory.huge == nil && b.mayMapHuge() {
 		return
 	}
 	b.pools[bits.Len64(uint64(len(memory.bytes)-1))-classMin].Put(memory)

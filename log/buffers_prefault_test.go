@@ -28,3 +28,23 @@ func TestLargeChunksGetHugePages(t *testing.T) {
 		runtime.Gosched()
 	}
 }
+
+// TestHugePagesAreBounded keeps one chunk of each page alive, as quiet logs do after a burst.
+func TestHugePagesAreBounded(t *testing.T) {
+	b, err := NewBuffers(BuffersOptions{DirtyBytesMax: 2 << 20, RecentBytesMax: 1 << 20, ConsumerBytesMax: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages := map[any]bool{}
+	for range 200 {
+		if huge := b.newChunk(hugeChunkBytesMin).memory.huge; huge != nil {
+			pages[huge] = true
+		}
+		if len(b.needHuge) > 0 {
+			b.addHuge(<-b.needHuge)
+		}
+	}
+	if len(pages) == 0 || len(pages) > 3 {
+		t.Errorf("chunks keep %d huge pages mapped, want 1 to 3", len(pages))
+	}
+}

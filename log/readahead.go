@@ -3,7 +3,6 @@ package log
 import (
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -12,6 +11,10 @@ import (
 // This file reads ahead for consumers that lag behind the chunks in memory. A consumer requests,
 // receives and decodes in turn. While it decodes one response, background goroutines read and
 // validate the batches of the next one.
+//
+// Windows bypass the page cache, because filling it can cost as much CPU as the rest of a fetch,
+// and most bytes are read only once. Only the first consumer of a range gets windows. Later ones
+// read through the page cache and share it, so any number of consumers costs two reads of the disk.
 
 const (
 	// windowBytes is the memory of one window.
@@ -72,7 +75,7 @@ func (l *Log) readAhead(s *segment, at boundary, to int64) {
 			at = end
 			continue
 		}
-		if !hasRoom || !b.readSpeed.allowsWindow() {
+		if !hasRoom || at.pos < s.readAheadTo.Load() {
 			return
 		}
 		limit := min(inFile, alignDown(at.pos)+windowBytes)
@@ -119,10 +122,9 @@ func (w *window) read() ([]byte, bool) {
 		return nil, false
 	}
 	first := alignDown(w.from.pos)
-	p, began := w.memory.Bytes()[:alignUp(w.to.pos)-first], w.log.o.Clock.Now()
+	p := w.memory.Bytes()[:alignUp(w.to.pos)-first]
 	// A read that ends at the end of the file returns an error, so only the count matters.
 	n, _ := f.ReadDirect(p, first)
-	w.log.o.Buffers.readSpeed.observe(len(p), w.log.o.Clock.Now().Sub(began))
 	return p[w.from.pos-first : w.to.pos-first], first+int64(n) >= w.to.pos
 }
 
@@ -194,6 +196,7 @@ func (b *Buffers) addWindow(w *window) {
 	}
 	w.refs = 2
 	w.seg.ahead.Store(b)
+	w.seg.readAheadTo.Store(max(w.seg.readAheadTo.Load(), w.to.pos))
 	b.mu.windows = append(b.mu.windows, w)
 	b.mu.windowCount++
 	b.mu.addedWindow = true
@@ -283,36 +286,4 @@ func (b *Buffers) loadLoop(stop <-chan struct{}) {
 			return
 		}
 	}
-}
-
-const (
-	// directWindowTimeMax is the average time for reading a window up to which a disk counts as fast.
-	// With windowLoaders concurrent reads, this is about 800 MB/s.
-	directWindowTimeMax = 5 * time.Millisecond
-	// readSpeedSamples is the weight of the average against one new measurement.
-	readSpeedSamples = 16
-	// directProbeEvery is the share of requested windows that is read while the disk counts as slow,
-	// to notice when it becomes fast.
-	directProbeEvery = 32
-)
-
-// readSpeed decides whether the logs read ahead. Windows bypass the page cache, because filling it
-// can cost as much CPU as the rest of a fetch. That suits only a fast disk. A slow or busy disk is
-// the bottleneck itself, so consumers then read through the page cache, which they share.
-type readSpeed struct {
-	average atomic.Int64 // nanoseconds for a direct read of windowBytes
-	refused atomic.Int64 // windows requested while the disk counted as slow
-}
-
-func (r *readSpeed) allowsWindow() bool {
-	return time.Duration(r.average.Load()) <= directWindowTimeMax ||
-		r.refused.Add(1)%directProbeEvery == 0
-}
-
-// observe records a direct read of n bytes. It limits the effect of a single stall. Concurrent
-// calls may lose a measurement, which does not matter.
-func (r *readSpeed) observe(n int, took time.Duration) {
-	sample := min(int64(took)*windowBytes/int64(n), 4*int64(directWindowTimeMax))
-	average := r.average.Load()
-	r.average.Store(average + (sample-average)/readSpeedSamples)
 }

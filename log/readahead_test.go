@@ -8,15 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// consumedLog returns a log that reads ahead, but has no goroutines. Its clock stands still, so its
-// disk counts as fast.
+// consumedLog returns a log that reads ahead, but has no goroutines.
 func consumedLog(t *testing.T, fs vfs.FS, o BuffersOptions) (*Log, *Buffers) {
 	t.Helper()
 	b, err := NewBuffers(o)
@@ -24,7 +21,7 @@ func consumedLog(t *testing.T, fs vfs.FS, o BuffersOptions) (*Log, *Buffers) {
 		t.Fatal(err)
 	}
 	b.serveConsumers()
-	l := mustOpen(t, Options{FS: fs, Buffers: b, SegmentBytes: 12 << 20, Clock: clock.NewManual(time.Unix(1, 0))})
+	l := mustOpen(t, Options{FS: fs, Buffers: b, SegmentBytes: 12 << 20})
 	t.Cleanup(func() {
 		mustClose(t, l)
 		loadQueued(b)
@@ -227,7 +224,7 @@ func TestReadAheadIsBounded(t *testing.T) {
 	l, b := consumedLog(t, vfs.NewCrash(1), BuffersOptions{RecentBytesMax: 1, ConsumerBytesMax: limit})
 	appendLarge(t, l, 55, "x")
 	mustFlush(t, l)
-	for from := Offset(40); from >= 0; from -= 10 {
+	for from := Offset(0); from <= 40; from += 20 {
 		if _, _, err := fetch(t, l, from, 1<<20); err != nil {
 			t.Fatal(err)
 		}
@@ -240,29 +237,26 @@ func TestReadAheadIsBounded(t *testing.T) {
 	}
 }
 
-func TestASlowDiskIsReadThroughThePageCache(t *testing.T) {
+// TestLaterConsumersShareThePageCache checks that a range gets windows, which bypass the page cache,
+// only once.
+func TestLaterConsumersShareThePageCache(t *testing.T) {
 	t.Parallel()
-	var r readSpeed
-	allowed := func(took time.Duration, of int) (n int) {
-		for range of {
-			if r.allowsWindow() {
-				r.observe(windowBytes, took)
-				n++
+	l, b := consumedLog(t, vfs.NewCrash(1), BuffersOptions{RecentBytesMax: 1})
+	want := appendLarge(t, l, 40, "x")
+	mustFlush(t, l)
+	for consumer := range 2 {
+		var all []byte
+		fromWindows := 0
+		for from := Offset(0); from < l.End(); loadQueued(b) {
+			got, prepared, err := fetch(t, l, from, 1<<20)
+			if err != nil {
+				t.Fatal(err)
 			}
+			all, from, fromWindows = append(all, got...), offsetAfter(t, got), fromWindows+prepared
 		}
-		return n
-	}
-	allowed(time.Millisecond, 100)
-	allowed(time.Minute, 1)
-	if n := allowed(time.Millisecond, 100); n != 100 {
-		t.Errorf("after one stall, a fast disk got %d of 100 windows", n)
-	}
-	if n := allowed(16*time.Millisecond, 1000); n < 10 || n > 50 {
-		t.Errorf("a slow disk got %d of 1,000 windows", n)
-	}
-	allowed(time.Millisecond, 1000)
-	if n := allowed(time.Millisecond, 100); n != 100 {
-		t.Errorf("a disk that is fast again got %d of 100 windows", n)
+		if !bytes.Equal(all, want) || (fromWindows > 0) != (consumer == 0) {
+			t.Errorf("consumer %d got %d of %d bytes, %d of them from windows", consumer, len(all), len(want), fromWindows)
+		}
 	}
 }
 
@@ -278,7 +272,7 @@ func TestConcurrentConsumersGetTheLog(t *testing.T) {
 	}
 	b.serveConsumers()
 	l, err := Open(t.TempDir(), Options{
-		FS: vfs.OS(), Buffers: b, SegmentBytes: 7 << 20, Clock: clock.NewManual(time.Unix(1, 0)),
+		FS: vfs.OS(), Buffers: b, SegmentBytes: 7 << 20,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -326,6 +320,34 @@ func TestConcurrentConsumersGetTheLog(t *testing.T) {
 	for i := range got {
 		if !bytes.Equal(got[i], want) {
 			t.Errorf("consumer %d got %d bytes that are not the %d of the log", i, len(got[i]), len(want))
+		}
+	}
+}
+
+// TestWindowsEndWithTheirSegment removes a segment while one extent holds a window of it, and other
+// windows are still queued.
+func TestWindowsEndWithTheirSegment(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(l *Log) error{
+		"compaction": func(l *Log) error { _, err := compactAll(l); return err },
+		"retention":  func(l *Log) error { return l.AdvanceStart(l.End()) },
+	} {
+		l, b := consumedLog(t, vfs.NewCrash(1), BuffersOptions{RecentBytesMax: 1})
+		want := appendLarge(t, l, 40, "x")
+		if err := errors.Join(l.Roll(), l.Checkpoint()); err != nil {
+			t.Fatal(err)
+		}
+		e := l.Extent(ReadRequest{Bound: l.End(), MaxBytes: 5 << 20}, 1)
+		first := e.Prepared()
+		if err := change(l); err != nil {
+			t.Fatal(err)
+		}
+		if len(first) == 0 || !bytes.HasPrefix(want, first) || len(readAll(t, l)) > 2*testBatchBytes {
+			t.Errorf("%s changed the %d bytes in use, or the log still serves removed batches", name, len(first))
+		}
+		e.Release()
+		if loadQueued(b); b.Stats().RecentBytes > 0 || e.seg.refs.Load() > 0 {
+			t.Errorf("after %s, %d bytes are held, or the segment is pinned", name, b.Stats().RecentBytes)
 		}
 	}
 }

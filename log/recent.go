@@ -3,8 +3,6 @@ package log
 import (
 	"slices"
 	"time"
-
-	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // This file keeps chunks in memory after their write-back, so that consumers near the end of a log
@@ -122,11 +120,14 @@ func (b *Buffers) requestExpiry() {
 // It reports whether memory is still held for consumers.
 func (b *Buffers) expire() (isHeld bool) {
 	b.mu.Lock()
-	var unused []*vfs.HugeBuffer
-	if !b.mu.addedWindow {
-		unused, b.mu.spare = b.mu.spare, nil
+	// Spare memory stays while windows are being added, as far as it fits into the limit.
+	keep := 0
+	if b.mu.addedWindow {
+		room := (b.o.ConsumerBytesMax - b.consumerBytesLocked()) / windowBytes
+		keep = min(len(b.mu.spare), int(max(room, 0)))
 	}
-	b.mu.addedWindow = false
+	unused := slices.Clone(b.mu.spare[keep:])
+	b.mu.spare, b.mu.addedWindow = slices.Delete(b.mu.spare, keep, len(b.mu.spare)), false
 	b.dropWindowsLocked(func(w *window) bool { return w.idle })
 	for _, w := range b.mu.windows {
 		w.idle = true

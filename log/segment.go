@@ -47,6 +47,8 @@ type segment struct {
 	hint      atomic.Pointer[boundary] // where the last read ended; checked before use
 	chunkList atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none
 	ahead     atomic.Pointer[Buffers]  // holds the segment's windows; nil if it never had any
+	// readAheadTo is the highest position at which a window has ended. It is stored under Buffers.mu.
+	readAheadTo atomic.Int64
 
 	repair lockorder.Mutex[lockorder.SegmentRepair] // serializes index rebuilds
 

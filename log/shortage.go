@@ -53,7 +53,7 @@ func (l *Log) handleErrorLocked(err error) error {
 }
 
 // requeue marks the segments of a failed flush dirty again, so that a later flush retries them. No
-// data is lost, because chunks stay in memory until their segment is synced. The caller holds
+// data is lost, because its chunks stay in memory until their segment is synced. The caller holds
 // l.flushing.
 func (l *Log) requeue(w *flushWork) {
 	l.mu.Lock()

@@ -79,7 +79,8 @@ func (c *Committer) writeBackForMemory() {
 		if len(logs) == 0 {
 			return // the dirty memory is already being written back
 		}
-		if !c.writeBackLogs(logs, writeBackGoal{maySpill: true}) {
+		// The ballast covers a replay of the dirty memory, but not of spilled bytes as well.
+		if !c.writeBackLogs(logs, writeBackGoal{maySpill: !c.o.Journal.WantsBallast()}) {
 			return // the next request for memory triggers a retry
 		}
 		select {

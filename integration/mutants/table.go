@@ -70,6 +70,7 @@ var detectors = []detector{
 	{mutant.ScheduleLevelUnchecked, "timer/staging", "TestOnlyExtendedRecurrencesNeedTheNewFormat"},
 	{mutant.HWAheadOfFlushed, "replication", "TestAckWaitsForTheFlush"},
 	{mutant.HWAheadOfFlushed, explorer, fewHistories},
+	{mutant.SpillsUncommitted, "log", "TestSpillFreesMemoryWithoutASync"},
 	{mutant.WindowNotValidated, "log", "TestReadAheadServesNoCorruptByte"},
 	{mutant.WindowOutlivesTruncation, "log", "TestReadAheadEndsWithATruncation"},
 	{mutant.JournalRecycledEarly, "log/journal", "TestModel"},
