@@ -65,10 +65,24 @@ func (d *commitDelayer) Send(m *raftgroup.Message) {
 		f.appendedAt, f.isBusy = now, left > 0
 	case f.isBusy && left > 0:
 		f.withheld = m
-		d.timer.Reset(left)
+		d.armTimer(now)
 		return
 	}
 	d.next.Send(m)
+}
+
+// armTimer sets the timer to the earliest deadline of a withheld append, so that a busy follower
+// cannot postpone the append for another one.
+func (d *commitDelayer) armTimer(now time.Duration) {
+	left := commitDelay
+	for _, f := range d.followers {
+		if f.withheld != nil {
+			left = min(left, f.appendedAt+commitDelay-now)
+		}
+	}
+	if left > 0 { // Otherwise the timer has expired, and flush is about to run.
+		d.timer.Reset(left)
+	}
 }
 
 // flush sends the withheld appends, because no other append has followed in time.

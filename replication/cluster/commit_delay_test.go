@@ -29,6 +29,7 @@ func TestCommitDelayer(t *testing.T) {
 		{"the newest empty append is sent once", "AAaa.......", "0 1 3"},
 		{"a late empty append does not wait", "AA...a", "0 1 5"},
 		{"followers are separate", "ABABabA...", "0 1 2 3 6 5"},
+		{"a busy follower does not delay another", "ABABb.Aa.A.", "0 1 2 3 6 9 4"},
 		{"a heartbeat neither waits nor replaces", "AAah...", "0 1 3 2"},
 	} {
 		var sent sentNames
