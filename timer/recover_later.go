@@ -28,7 +28,8 @@ const (
 	// recoveringMax bounds the catch-ups that run at once, because each buffers a large change.
 	recoveringMax = 4
 	// guessesMax bounds the IDs that the recovering schedules of a node report as possibly pending to
-	// other partitions. Each such answer costs a command in the staging log.
+	// other partitions. Each such answer costs two commands in the staging log, because the ID may
+	// also be stored in quotes.
 	guessesMax = 1 << 18
 )
 
@@ -37,6 +38,7 @@ const (
 type Recoveries struct {
 	workLeft, guessesLeft atomic.Int64
 	running               chan struct{} // semaphore
+	hasPostponed          atomic.Bool
 }
 
 // NewRecoveries returns the limits for one start of a node.
@@ -78,6 +80,12 @@ func catchUpWork(found index.Applied, to ends) int64 {
 // SettledTo and the applied staging offset stay at zero, so that nothing is deleted from either
 // log.
 func (s *Schedule) postponeRecovery(found index.Applied, to ends) {
+	// Thousands of partitions may have a short catch-up each, so only the first of those is logged.
+	isFirst := !s.o.Recoveries.hasPostponed.Swap(true)
+	if work := catchUpWork(found, to); isFirst || work > openWorkMax {
+		s.logger.Info("the schedule index catches up with the logs in the background; "+
+			"the partition delivers no scheduled records until then", zap.Int64("records", work))
+	}
 	s.recovered, s.step.recoverTo = make(chan struct{}), to
 	s.quotedIDs.Store(true) // An older version may have written the unread batches.
 	s.nowDone.Store(int64(min(found.DueNowFrom, found.Staging)))
@@ -105,7 +113,7 @@ func (s *Schedule) IsRecovering() bool {
 }
 
 // AwaitRecovery waits until IsRecovering is false. A Manual schedule runs the catch-up instead. The
-// error is ErrClosed, or ErrIndexBehind if ctx ends first.
+// error is ErrClosed, the error that has failed the schedule, or ErrIndexBehind if ctx ends first.
 func (s *Schedule) AwaitRecovery(ctx context.Context) error {
 	if s.o.Manual && s.IsRecovering() {
 		if err := s.finishRecovery(); err != nil {
@@ -121,6 +129,8 @@ func (s *Schedule) AwaitRecovery(ctx context.Context) error {
 	select {
 	case <-s.recovered:
 		return nil
+	case <-s.failed:
+		return s.step.failed
 	case <-s.stop:
 		return ErrClosed
 	case <-ctx.Done():
@@ -129,7 +139,7 @@ func (s *Schedule) AwaitRecovery(ctx context.Context) error {
 }
 
 // MayGuess reports whether another partition may look up n IDs without AwaitRecovery. While the
-// schedule is recovering, EachPendingID reports every ID, and the other partition sends a command
+// schedule is recovering, EachPendingID reports every ID, and the other partition sends commands
 // for each. In a topic with many partitions, that would multiply the writes of a bulk load.
 func (s *Schedule) MayGuess(n int) bool {
 	return !s.IsRecovering() || take(&s.o.Recoveries.guessesLeft, int64(n))
@@ -178,7 +188,8 @@ func (s *Schedule) finishRecovery() error {
 // errClosing ends a postponed catch-up early. It is never returned to callers.
 var errClosing = errors.New("the schedule is closing")
 
-// checkInterrupted keeps Close from waiting for the rest of a postponed catch-up.
+// checkInterrupted ends a postponed catch-up at its next staged batch or delivery batch once Close
+// is called. Close still waits for finishRelocation, findDueNow and a run of plain batches.
 func (s *Schedule) checkInterrupted() error {
 	if s.isStopping() && s.IsRecovering() {
 		return errClosing

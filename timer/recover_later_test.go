@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -158,5 +161,50 @@ func TestLoopFinishesRecovery(t *testing.T) {
 	}
 	if to := <-done; to != w.staging.End() {
 		t.Fatalf("producers are released up to offset %d", to)
+	}
+}
+
+// watchedContext reports when a goroutine begins to wait for it.
+type watchedContext struct {
+	context.Context
+	onWait func()
+}
+
+func (c watchedContext) Done() <-chan struct{} {
+	c.onWait()
+	return c.Context.Done()
+}
+
+// A catch-up that will never finish wakes those who wait for it.
+func TestUnfinishedRecoveryWakesWaiters(t *testing.T) {
+	for _, want := range []error{log.ErrCorrupt, ErrClosed} {
+		t.Run(want.Error(), func(t *testing.T) {
+			w := newFixture(t, Options{Recoveries: withoutOpenWork()})
+			w.must(w.s.Checkpoint(true))
+			w.stageNamed(100)
+			w.crash(0, nil)
+			o := w.s.o
+			o.Manual = false
+			s, err := Open(o)
+			w.must(err)
+			w.s = s
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			waiting, woken := make(chan struct{}), make(chan error, 1)
+			go func() { woken <- s.AwaitRecovery(watchedContext{ctx, sync.OnceFunc(func() { close(waiting) })}) }()
+			<-waiting
+			if errors.Is(want, ErrClosed) {
+				w.must(s.Close())
+			} else {
+				w.must(w.fs.FlipBit("/p/staging/00000000000000000000.log", 100, 0))
+				s.Start()
+			}
+			if err := <-woken; !errors.Is(err, want) {
+				t.Fatalf("the waiter got %v", err)
+			}
+			if err := s.UpdateIndex(ctx, "7"); !errors.Is(err, want) {
+				t.Fatalf("a later lookup got %v", err)
+			}
+		})
 	}
 }

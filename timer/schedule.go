@@ -227,6 +227,8 @@ type Schedule struct {
 	closing sync.Once
 	// recovered is closed when a postponed catch-up has finished. It is nil if Open did not postpone.
 	recovered chan struct{}
+	// failed is closed when the schedule fails. step.failed may then be read without the lock.
+	failed chan struct{}
 
 	settling lockorder.Mutex[lockorder.ScheduleSettling] // one Settle at a time
 	cleaning struct {                                    // one Clean at a time
@@ -305,6 +307,7 @@ func Open(o Options) (*Schedule, error) {
 		logger: o.Logger.With(zap.Uint64("partition_number", uint64(o.Partition))),
 		wake:   make(chan struct{}, 1),
 		stop:   make(chan struct{}),
+		failed: make(chan struct{}),
 		fence:  newFence(),
 
 		summary: o.Index.Summary(o.Partition),
@@ -468,6 +471,7 @@ func (s *Schedule) failLocked(err error) error {
 	if s.step.failed == nil {
 		s.step.failed = fmt.Errorf("schedule of partition %d: %w", s.partition, err)
 		s.futures.close(s.step.failed)
+		close(s.failed)
 	}
 	return s.step.failed
 }
