@@ -87,8 +87,9 @@ func (m *Manager) AddPartitions(
 	return r.Topic, offline
 }
 
-// securePause makes sure that pauseNewPartitions sees a topic's pause, both now and at a start
-// after a crash. A recovering schedule knows only the pause that its index had stored.
+// securePause makes sure that pauseNewPartitions sees whether a topic is paused, both now and at a
+// start after a crash. A recovering schedule knows only the state that its index had stored, which
+// may lack a pause or the end of one.
 func (m *Manager) securePause(ctx context.Context, id metadata.TopicID) error {
 	t := m.Image().TopicByID(id)
 	if t == nil {
@@ -98,8 +99,8 @@ func (m *Manager) securePause(ctx context.Context, id metadata.TopicID) error {
 	if err := awaitSchedules(ctx, all); err != nil {
 		return fmt.Errorf("wait for the recovery of the topic's schedules: %w", err)
 	}
-	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) ||
-		mutant.On(mutant.PauseUnflushed) {
+	hasSchedule := func(p *partition.Partition) bool { return p.Schedule() != nil }
+	if !slices.ContainsFunc(all, hasSchedule) || mutant.On(mutant.PauseUnflushed) {
 		return nil
 	}
 	return m.index.Flush()

@@ -58,6 +58,8 @@ type Metrics struct {
 	Commits          log.CommitterStats
 	Buffers          log.BuffersStats // zero in periodic mode
 	Journal          journal.Stats    // zero in periodic mode
+
+	RecoveringPartitions int // partitions whose schedule index is catching up after the start
 }
 
 // Counts holds the counters of all logs since startup, including logs that have been closed.
@@ -217,6 +219,9 @@ func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition, countsPendi
 	addStats(&s.Schedules, one.Schedule)
 	if one.Schedule.Paused {
 		s.PausedPartitions++
+	}
+	if p.IsRecovering() {
+		s.RecoveringPartitions++
 	}
 }
 

@@ -26,7 +26,9 @@ import (
 // Open locks and recovers a data directory, and starts to serve its partitions. A partition with
 // corruption below its flushed end stays offline, with an error that names the file and position.
 // The other partitions are served. If the shared schedule index is corrupt, Open returns
-// index.ErrFailed, and the next Open rebuilds the index from the logs.
+// index.ErrFailed, and the next Open rebuilds the index from the logs. A schedule that catches up
+// in the background may find either kind of corruption after Open has returned. A corrupt index is
+// then reported to Options.OnFailure.
 func Open(o Options) (*Manager, error) { return OpenContext(context.Background(), o) }
 
 // OpenContext is like Open, but a broker stops waiting for its cluster when ctx ends.

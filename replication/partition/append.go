@@ -137,11 +137,10 @@ func (p *Partition) appendPrepared(
 	}
 
 	// Reserve buffer memory before taking mu, because the goroutines that free memory need mu.
-	done, err := p.reserve(ctx, st.storedBytes(b))
-	if err != nil {
+	if st.unreserve, err = p.reserve(ctx, st.storedBytes(b)); err != nil {
 		return nil, err
 	}
-	defer done()
+	defer st.releaseBuffer()
 
 	ack, err := p.checkAndAppend(ctx, b, st)
 	if err == nil && st.cancelMs != 0 {
@@ -372,12 +371,14 @@ func (p *Partition) queueBatchAckLocked(
 }
 
 // stageLocked builds the staged part of a batch. It decides the due time and the effect of each
-// record. These decisions are stored, so a replay does not make them again.
+// record. These decisions are stored, so a replay does not make them again. The error is
+// errRecovering if the place of a due-now record depends on a pause that may still be unread.
 func (p *Partition) stageLocked(
 	b batch.Batch, st *appendState, now clock.UnixMs,
 ) (batch.Batch, staging.Info, error) {
 	defer p.node.Validator.Inflate(b, st.limits)()
-	cfg := st.cfg
+	cfg, schedule := st.cfg, p.staging.Load().schedule
+	isRecovering := schedule.IsRecovering()
 	plan := staging.Plan{
 		Now:            now,
 		ClockEpoch:     st.clockEpoch,
@@ -386,12 +387,12 @@ func (p *Partition) stageLocked(
 		LogAppendTime:  cfg.LogAppendTime,
 		Names:          validator.ControlNames(cfg),
 		WantIDs:        cfg.ScheduleMaxPending < math.MaxInt64,
-		QuotedIDs:      p.staging.Load().schedule.HasQuotedIDs(),
+		QuotedIDs:      schedule.HasQuotedIDs(),
 		Transactional:  st.txnStaged,
 		FindSuperseded: recordid.RefsOf(st.scheduleIDs.Superseded),
 		Running:        st.scheduleIDs.Running,
 		Split:          true,
-		InlineDue:      st.inlineDueNow && !p.staging.Load().schedule.MayBePaused(),
+		InlineDue:      st.inlineDueNow && !isRecovering && !schedule.IsPaused(),
 
 		JitterSeed:      uint64(p.number)<<40 + p.mu.stagedBatches,
 		CheckExtensions: p.node.CheckQueueLevel,
@@ -409,6 +410,9 @@ func (p *Partition) stageLocked(
 		plan.Fates = st.fates
 	}
 	staged, info, err := staging.Stage(nil, b, plan)
+	if isRecovering && st.inlineDueNow && info.DueNow > 0 {
+		return nil, info, errRecovering
+	}
 	p.trackUntrustedLocked(&info)
 	st.cronWarning = info.Warning
 	return staged, info, err

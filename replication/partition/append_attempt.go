@@ -32,6 +32,7 @@ const (
 	stepNone             unlockedStep = iota
 	stepAnnounce                      // request a group commit for the appended batch
 	stepAwaitWatermark                // wait until an earlier append is committed or delivered
+	stepAwaitRecovery                 // wait until the schedule has finished its recovery
 	stepLookUpIDs                     // repeat a lookup of message IDs that has become stale
 	stepOpenStaging                   // create the staging log, to record dropped duplicates
 	stepBuildPlainPart                // extract the unscheduled records of a split batch
@@ -41,6 +42,9 @@ const (
 
 // finishAttempt runs the unlocked step of a. The caller must not hold mu. If the result is neither
 // an ack nor an error, the caller makes another attempt.
+//
+// A wait that may last as long as the schedule's recovery gives up the reserved write buffer, which
+// the appends to all other partitions need.
 func (p *Partition) finishAttempt(
 	ctx context.Context, b batch.Batch, st *appendState, a *attempt,
 ) (*progress.Ack, error) {
@@ -50,11 +54,17 @@ func (p *Partition) finishAttempt(
 	case stepAnnounce:
 		p.notifyAppended(a.kind, a.reached)
 	case stepAwaitWatermark:
+		if p.IsRecovering() { // The gate may wait for a delivery.
+			st.releaseBuffer()
+		}
 		select {
 		case <-a.moved:
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
+	case stepAwaitRecovery:
+		st.releaseBuffer()
+		err = p.AwaitSchedule(ctx)
 	case stepLookUpIDs:
 		err = p.lookUpMessageIDs(ctx, a.ids)
 	case stepOpenStaging:
@@ -62,9 +72,12 @@ func (p *Partition) finishAttempt(
 	case stepBuildPlainPart:
 		err = p.buildPlainPart(ctx, b, st, a.stagedBase)
 	case stepCountReplaced:
-		err = p.countReplaced(ctx, st)
+		err = p.countReplaced(st)
 	case stepHandleWriteError:
 		err = p.appendError(err)
+	}
+	if err == nil && st.unreserve == nil {
+		st.unreserve, err = p.reserve(ctx, st.storedBytes(b))
 	}
 	return a.ack, err
 }

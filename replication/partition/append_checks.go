@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -38,6 +37,8 @@ type appendState struct {
 	txnStaged          bool         // the batch is transactional and has control headers
 	mixed              bool         // the batch has both scheduled and plain records
 	inlineDueNow       bool         // due-now records may stay in the plain part
+	isRelease          bool         // a committing transaction releases the batch
+	unreserve          func()       // returns the reserved write buffer; nil if none is reserved
 	split              splitBatch   // used only if the batch is split
 	messageIDs         *dedup.Query // nil if no record has a message ID
 	scheduleIDs        recordid.Batch
@@ -173,6 +174,14 @@ func (st *appendState) storedBytes(b batch.Batch) int {
 	return len(b)
 }
 
+// releaseBuffer returns the batch's reservation of write buffer, if it has one.
+func (st *appendState) releaseBuffer() {
+	if st.unreserve != nil {
+		st.unreserve()
+		st.unreserve = nil
+	}
+}
+
 // result builds the produce response for an appended batch, including any warnings.
 func (st *appendState) result(e *producers.Entry, logStart batch.Offset) progress.AppendResult {
 	r := e.Result(logStart)
@@ -216,7 +225,7 @@ func (st *appendState) warnings() (warnings []string) {
 //
 // It returns the number of records that become pending. It returns errCountReplaced if the decision
 // depends on the number of replacements, because looking up thousands of IDs under mu would block
-// all other appends. It does the same if the decision must wait for the schedule's recovery.
+// all other appends. It returns errRecovering if the decision needs the exact pending count.
 func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int64, err error) {
 	s := p.staging.Load().schedule
 	isEstimate := s.IsRecovering() // Progress then returns an upper bound.
@@ -231,7 +240,10 @@ func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int6
 	if more <= 0 || more <= limit && pending <= limit-more {
 		return added, nil
 	}
-	if isEstimate || len(info.ScheduleIDs) > 0 && !st.counted {
+	if isEstimate {
+		return 0, errRecovering
+	}
+	if len(info.ScheduleIDs) > 0 && !st.counted {
 		return 0, errCountReplaced
 	}
 	more -= st.replaces
@@ -246,9 +258,15 @@ func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int6
 // errCountReplaced tells the caller to run countReplaced without mu, and then to retry.
 var errCountReplaced = errors.New("the number of records that the batch replaces is not known yet")
 
-// reject counts a rejected batch. errCountReplaced is not a rejection: the decision depends on how
-// many pending records the batch replaces, so the attempt is repeated once that is known.
+// errRecovering tells the caller to wait for the schedule's recovery without mu, and then to retry.
+var errRecovering = errors.New("the schedule is recovering")
+
+// reject counts a rejected batch. errRecovering and errCountReplaced are not rejections: the
+// attempt is repeated once the facts for the decision are known.
 func (p *Partition) reject(err error, info *staging.Info, st *appendState) attempt {
+	if errors.Is(err, errRecovering) {
+		return attempt{next: stepAwaitRecovery}
+	}
 	if errors.Is(err, errCountReplaced) {
 		st.idsToCount = info.ScheduleIDs
 		return attempt{next: stepCountReplaced}
@@ -258,10 +276,7 @@ func (p *Partition) reject(err error, info *staging.Info, st *appendState) attem
 }
 
 // countReplaced counts the pending records that have one of the batch's schedule IDs.
-func (p *Partition) countReplaced(ctx context.Context, st *appendState) error {
-	if err := p.AwaitSchedule(ctx); err != nil {
-		return err
-	}
+func (p *Partition) countReplaced(st *appendState) error {
 	st.replaces, st.counted = 0, true
 	for id := range st.idsToCount {
 		replaced, err := p.staging.Load().schedule.PendingByID(id)

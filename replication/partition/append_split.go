@@ -27,7 +27,8 @@ import (
 //
 // A record that is already due keeps its place in the plain part, unless deliveries are paused or
 // the clock is untrusted. If it has options besides its due time, such as a schedule ID, the
-// schedule delivers it, and the plain part waits for that delivery.
+// schedule delivers it, and the plain part waits for that delivery. A recovering schedule does not
+// know yet whether deliveries are paused, so a batch with such records waits for the recovery.
 //
 // A message ID takes effect when its own record is appended. The IDs of the plain part are
 // therefore checked again just before that part is appended.

@@ -108,7 +108,7 @@ func (n *Siblings) lookUp(
 			continue
 		}
 		if len(scheduled) > 0 {
-			if err := q.findScheduleIDs(ctx, scheduled, hashes, &st.scheduleIDs); err != nil {
+			if err := q.findScheduleIDs(ctx, scheduled, hashes, st); err != nil {
 				return err
 			}
 		}
@@ -121,16 +121,17 @@ func (n *Siblings) lookUp(
 	return nil
 }
 
-// findScheduleIDs adds to n the IDs that may have a pending record in this partition. n belongs to
-// a batch for another partition.
+// findScheduleIDs adds to st the IDs that may have a pending record in this partition. st belongs
+// to a batch for another partition.
 func (p *Partition) findScheduleIDs(
-	ctx context.Context, ids []string, hashes []uint64, n *recordid.Batch,
+	ctx context.Context, ids []string, hashes []uint64, st *appendState,
 ) error {
-	s := p.staging.Load()
+	s, n := p.staging.Load(), &st.scheduleIDs
 	if s == nil {
 		return nil
 	}
-	if !s.schedule.MayGuess(len(ids)) {
+	// A release always guesses, because consumers and a shutdown wait for its commit marker.
+	if !s.schedule.MayGuess(len(ids)) && !st.isRelease {
 		// If this partition closes instead, the lookup reports every ID, which is safe.
 		if err := p.AwaitSchedule(ctx); err != nil && !p.closed.Load() {
 			return err

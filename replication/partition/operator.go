@@ -46,6 +46,12 @@ func (p *Partition) IsPaused() bool {
 	return s != nil && s.IsPaused()
 }
 
+// IsRecovering reports whether the partition has a schedule that is recovering.
+func (p *Partition) IsRecovering() bool {
+	s := p.Schedule()
+	return s != nil && s.IsRecovering()
+}
+
 // AwaitSchedule waits until the partition's schedule, if it has one, has finished its recovery. See
 // timer.Schedule.IsRecovering.
 func (p *Partition) AwaitSchedule(ctx context.Context) error {
@@ -58,6 +64,8 @@ func (p *Partition) AwaitSchedule(ctx context.Context) error {
 		return nil
 	case ctx.Err() != nil, p.closed.Load():
 		return p.interruptedError(ctx)
+	case errors.Is(err, log.ErrCorrupt):
+		return p.readError(err) // The schedule's loop may not have taken the partition offline yet.
 	default:
 		return fmt.Errorf("%w: partition %s: %w; retry the request", ErrStorage, p.Name(), err)
 	}

@@ -135,7 +135,7 @@ func (p *Partition) prepareRelease(
 	if others == nil && !r.info.Recurs || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
 	}
-	st := &appendState{}
+	st := &appendState{isRelease: true}
 	if st.scheduleIDs, err = recordid.OfStaged(r.batch, r.info.Recurs); err != nil {
 		return r, nil, p.readError(err)
 	}

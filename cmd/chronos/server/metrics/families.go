@@ -440,6 +440,11 @@ var chronosFamilies = []family{
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.PausedPartitions) }),
 	},
 	{
+		"chronos_recovering_partitions", "Partitions that deliver no scheduled records until their " +
+			"schedule index has caught up after a start.", prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.RecoveringPartitions) }),
+	},
+	{
 		"chronos_clock_jump_seconds", "Size of the clock jump that has paused all scheduled " +
 			"deliveries; 0 if the clock is trusted.", prometheus.GaugeValue, "",
 		scalar(func(s Snapshot) float64 { return s.Replicas.Clock.Jump.Seconds() }),
