@@ -54,11 +54,14 @@ const (
 // is idempotent: a record that is no longer pending is not an error. If ctx ends first, the outcome
 // is unknown.
 //
-// The error is ErrInvalidDue, metadata.ErrUnknownTopic, ctx.Err(), or ErrUnknownPartition,
-// ErrStorage, ErrClosed or *OfflineError of package partition.
+// The error is ErrInvalidDue, ErrUnavailable, metadata.ErrUnknownTopic, ctx.Err(), or
+// ErrUnknownPartition, ErrStorage, ErrClosed or *OfflineError of package partition.
 func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 	if o.Op < Cancel || o.Op > Now {
 		return Result{}, fmt.Errorf("unknown operation %d on a pending record", o.Op)
+	}
+	if err := awaitRecovery(ctx, n, o.Topic, o.Partition); err != nil {
+		return Result{}, err
 	}
 	for range executeTriesMax {
 		part, e, err := find(n, o.Topic, o.Partition, o.Position)

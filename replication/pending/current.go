@@ -73,3 +73,17 @@ func updatedPartitions(
 	}
 	return parts, nil
 }
+
+// awaitRecovery waits until a partition's schedule has caught up after a start. Until then, its
+// index may lack a record that was listed before the restart, and a command would wrongly report
+// that the record is not pending.
+func awaitRecovery(ctx context.Context, n Node, topic string, index int32) error {
+	parts, err := partitionsIn(n, topic, max(index, 0))
+	if err != nil || len(parts) == 0 || !parts[0].IsRecovering() {
+		return err
+	}
+	strict := Filter{ForCommand: true}
+	ctx, cancel := strict.withTimeout(ctx)
+	defer cancel()
+	return strict.updateIndex(ctx, parts[0])
+}
