@@ -71,6 +71,9 @@ type Options struct {
 	// recovery must read. At the limit, the logs with the longest tails are checkpointed. The default
 	// is 1 GiB.
 	TailBytesMax int64
+	// OpenCatchUpMax limits the records that Open replays into the schedule index; default 32,768.
+	// The schedules that exceed it catch up in the background.
+	OpenCatchUpMax int64
 	// CompactionInterval is how long the cleaner sleeps when there is nothing to compact; default 15
 	// seconds, like Kafka's log.cleaner.backoff.ms.
 	CompactionInterval time.Duration

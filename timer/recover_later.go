@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -19,8 +20,8 @@ import (
 // gives only answers that hold whatever the unread batches contain.
 
 const (
-	// openWorkMax bounds the catch-up work, in records, that all schedules of a node together do in
-	// Open.
+	// openWorkMax is the default bound of the catch-up work, in records, that all schedules of a node
+	// together do in Open.
 	openWorkMax = 32_768
 	// filterReadsWork is the work of the stored IDs that a partition's first change reads into its ID
 	// filter.
@@ -41,10 +42,11 @@ type Recoveries struct {
 	hasPostponed          atomic.Bool
 }
 
-// NewRecoveries returns the limits for one start of a node.
-func NewRecoveries() *Recoveries {
+// NewRecoveries returns the limits for one start of a node. workMax bounds the catch-up work of all
+// calls of Open, in records; 0 means 32,768.
+func NewRecoveries(workMax int64) *Recoveries {
 	r := &Recoveries{running: make(chan struct{}, recoveringMax)}
-	r.workLeft.Store(openWorkMax)
+	r.workLeft.Store(cmp.Or(workMax, openWorkMax))
 	r.guessesLeft.Store(guessesMax)
 	return r
 }

@@ -37,7 +37,7 @@ func (c *countingIndex) LookupID(p index.PartitionNumber, id string) (entry.Key,
 
 // withoutOpenWork returns limits under which Open postpones every catch-up.
 func withoutOpenWork() *Recoveries {
-	r := NewRecoveries()
+	r := NewRecoveries(0)
 	r.workLeft.Store(0)
 	return r
 }
@@ -70,7 +70,7 @@ func TestOpenDoesBoundedWork(t *testing.T) {
 			w.stageNamed(behind)
 			counted := &countingIndex{Index: w.index}
 			o := w.s.o
-			o.Index, o.Recoveries = counted, NewRecoveries()
+			o.Index, o.Recoveries = counted, NewRecoveries(0)
 			var last *Schedule
 			for i := range partitions { // The partitions read the same logs.
 				o.Partition = index.PartitionNumber(10 + i)

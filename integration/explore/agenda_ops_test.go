@@ -304,6 +304,9 @@ func (p *planner) idle() {
 		return
 	}
 	for _, c := range counts {
+		if p.partition(c.Partition).IsRecovering() {
+			continue // Its count may be out of date until its first step.
+		}
 		least, most := p.models[c.Partition].Pending()
 		leastOnce, mostOnce := p.once.Pending(c.Partition)
 		least, most = least+leastOnce, most+mostOnce
