@@ -344,7 +344,7 @@ func (m *nodeModel) truncate(n *nodeLog) {
 		return
 	}
 	n.batches = n.batches[:keep]
-	n.started, n.cut = n.start, -1
+	n.started, n.cut = min(start, cut), -1
 	if n.log.End() != cut {
 		m.fail("%s ends at %d after truncation to %d", n.name, n.log.End(), cut)
 	}
