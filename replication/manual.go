@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -109,7 +110,11 @@ func (m *Manager) CheckIndex(scratch string) (err error) {
 	}
 	defer func() { err = errors.Join(err, rebuilt.Close(), m.o.FS.RemoveAll(scratch)) }()
 	for _, p := range m.partitions() {
-		if err := p.CheckIndex(rebuilt); err != nil {
+		err := p.AwaitSchedule(context.Background()) // Until then, the index may lag behind the logs.
+		if err == nil {
+			err = p.CheckIndex(rebuilt)
+		}
+		if err != nil {
 			return fmt.Errorf("index of partition %s: %w", p.Name(), err)
 		}
 	}

@@ -151,6 +151,7 @@ func (p *Partition) overlap(ctx context.Context, b batch.Batch, from *appendStat
 		o.latest = map[*Partition]*Overlapped{}
 	}
 	o.overlapped, o.latest[p] = append(o.overlapped, a), a
+	// The goroutine ends with the append, which ctx can interrupt. The Origin waits for a.done.
 	go func() {
 		defer close(a.done)
 		defer p.node.overlaps.Add(-1)
