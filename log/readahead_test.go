@@ -232,7 +232,13 @@ func TestReadAheadIsBounded(t *testing.T) {
 			t.Fatalf("%d bytes were read ahead", b.Stats().RecentBytes)
 		}
 	}
-	if !b.expire() || !b.expire() || b.expire() || b.Stats().RecentBytes > 0 || len(b.mu.spare) > 0 {
+	// The calls mark the windows as idle, drop them, and free their memory.
+	for call, want := range []bool{true, true, false} {
+		if isHeld := b.expire(); isHeld != want {
+			t.Errorf("call %d of expire returned %v", call+1, isHeld)
+		}
+	}
+	if b.Stats().RecentBytes > 0 || len(b.mu.spare) > 0 {
 		t.Errorf("%d bytes and %d spare windows remain", b.Stats().RecentBytes, len(b.mu.spare))
 	}
 }
