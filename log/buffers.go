@@ -80,7 +80,7 @@ type Buffers struct {
 	needHuge    chan int      // receives a chunk size that had no huge page ready
 	needsExpiry chan struct{} // signals that memory is held for consumers
 	toLoad      chan *window  // windows for the loaders
-	// hugePages counts the mapped pages of chunks. It is a separate object, so that the pages\'
+	// hugePages counts the mapped pages of chunks. It is a separate object, so that the pages'
 	// cleanups do not keep the Buffers reachable.
 	hugePages *atomic.Int64
 
