@@ -27,7 +27,7 @@ func TestHeartbeatErrors(t *testing.T) {
 		w.join(joinRequest("g", b))
 		w.wantState("g", CompletingRebalance)
 		beat("g", b, 2, nil)
-		w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: a}, {MemberID: b}}})
+		w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: a}, {MemberID: b}}}).Get()
 		w.wantState("g", Empty)
 		beat("g", a, 2, ErrUnknownMember)
 	})
@@ -358,24 +358,24 @@ func TestLeaderDiesBeforeItAssigns(t *testing.T) {
 
 func TestLeave(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
-		r := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: "m"}}})
+		r := w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: "m"}}}).Get()
 		wantErr(t, r.Err, nil)
 		wantErr(t, r.Members[0].Err, ErrUnknownMember) // there is no group
 		members := w.stable("g", 3)
 		pending := joinRequest("g", "")
 		pending.RequireKnownMember = true
 		id := w.join(pending).Get().MemberID
-		r = w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: id}}})
+		r = w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: id}}}).Get()
 		wantErr(t, r.Err, nil)
 		wantErr(t, r.Members[0].Err, nil)
 		w.wantState("g", Stable) // a pending member has no assignment
 
-		r = w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
+		r = w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 			{MemberID: "x"},
 			{MemberID: members[0].MemberID},
 			{InstanceID: ptr("i")},
 			{MemberID: members[1].MemberID, InstanceID: ptr("i")},
-		}})
+		}}).Get()
 		wantErr(t, r.Err, nil)
 		want := []error{ErrUnknownMember, nil, ErrUnknownMember, ErrUnknownMember}
 		for i := range want {
@@ -387,9 +387,9 @@ func TestLeave(t *testing.T) {
 
 		// The waiting join of a leaving member gets a response.
 		parked := w.join(joinRequest("g", members[1].MemberID))
-		w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
+		w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 			{MemberID: members[1].MemberID}, {MemberID: members[2].MemberID},
-		}})
+		}}).Get()
 		wantErr(t, parked.Get().Err, ErrUnknownMember)
 		w.WaitIdle()
 		w.wantState("g", Empty)

@@ -100,9 +100,9 @@ func wantFenced(w *harness, old JoinResponse, instance *string) {
 	j := joinRequest("g", old.MemberID)
 	j.InstanceID = instance
 	wantErr(w.T, w.join(j).Get().Err, ErrFencedInstanceID)
-	l := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
+	l := w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 		{MemberID: old.MemberID, InstanceID: instance},
-	}})
+	}}).Get()
 	wantErr(w.T, l.Members[0].Err, ErrFencedInstanceID)
 }
 
@@ -217,7 +217,7 @@ func TestOnlyAbsentStaticMembers(t *testing.T) {
 		d := w.join(joinRequest("g", ""))
 		w.Advance(6 * time.Second)
 		w.syncAll("g", []JoinResponse{c.Get(), d.Get()})
-		w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: d.Get().MemberID}}})
+		w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: d.Get().MemberID}}}).Get()
 		w.wantState("g", PreparingRebalance)
 		w.Advance(30 * time.Second)
 		w.wantState("g", PreparingRebalance)
@@ -229,9 +229,9 @@ func TestOnlyAbsentStaticMembers(t *testing.T) {
 func TestLeaveByInstance(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {
 		staticGroup(w, 2)
-		r := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
+		r := w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{
 			{InstanceID: ptr("i1")}, {InstanceID: ptr("i1")},
-		}})
+		}}).Get()
 		wantErr(t, r.Members[0].Err, nil)
 		wantErr(t, r.Members[1].Err, ErrUnknownMember)
 		w.wantState("g", PreparingRebalance)

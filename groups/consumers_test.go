@@ -206,7 +206,7 @@ func TestGroupsChangeTheirType(t *testing.T) {
 		r := commitRequest("g", 7)
 		r.MemberID, r.Generation = classic.MemberID, classic.Generation
 		wantErr(t, w.commit(r).Get().Err, nil)
-		w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: classic.MemberID}}})
+		w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: classic.MemberID}}}).Get()
 
 		w.consuming("g", "a")
 		w.Restart()

@@ -186,19 +186,27 @@ func (c *Coordinator) Heartbeat(r HeartbeatRequest) error {
 	return err
 }
 
-// Leave handles LeaveGroup, which removes members immediately.
-func (c *Coordinator) Leave(r LeaveRequest) (resp LeaveResponse) {
+// Leave handles LeaveGroup, which removes members immediately. If that changes the stored state, it
+// replies when the write has completed, so that the next coordinator does not restore the members.
+//
+// A failed write is an error only if this broker has lost the shard. Otherwise the coordinator
+// retries the write, because members must be able to leave while the disk is full.
+func (c *Coordinator) Leave(r LeaveRequest, reply func(LeaveResponse)) {
 	if err := c.update(r.GroupID, func(fx *effects, g *group) error {
-		if g == nil {
-			resp = rejectLeave(r.Members, ErrUnknownMember)
-			return nil
+		resp := rejectLeave(r.Members, ErrUnknownMember)
+		if g != nil {
+			resp = g.leave(fx, r.Members)
 		}
-		resp = g.leave(fx, r.Members)
+		fx.RespondAfterWrites(func(err error) {
+			if errors.Is(err, ErrNotCoordinator) {
+				resp = LeaveResponse{Err: err}
+			}
+			reply(resp)
+		})
 		return nil
 	}); err != nil {
-		return LeaveResponse{Err: err}
+		reply(LeaveResponse{Err: err})
 	}
-	return resp
 }
 
 // Commit handles OffsetCommit. It replies when the offsets are durable.

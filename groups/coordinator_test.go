@@ -103,7 +103,7 @@ func everyRequest(w *harness, want error) {
 		beat = nil // heartbeats succeed while the shard loads
 	}
 	wantErr(t, w.C.Heartbeat(HeartbeatRequest{GroupID: "g"}), beat)
-	wantErr(t, w.C.Leave(LeaveRequest{GroupID: "g"}).Err, want)
+	wantErr(t, w.leave(LeaveRequest{GroupID: "g"}).Get().Err, want)
 	wantErr(t, w.commit(commitRequest("g", 1)).Get().Err, want)
 	wantErr(t, w.C.Fetch(FetchRequest{GroupID: "g"}).Err, want)
 	wantErr(t, deleteGroup(w, "g").Get(), want)

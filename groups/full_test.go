@@ -70,7 +70,7 @@ func TestFullServer(t *testing.T) {
 			wantErr(t, members[i].Err, nil)
 		}
 		w.syncAll("old", members)
-		leave := w.C.Leave(LeaveRequest{GroupID: "old", Members: []LeaveMember{{MemberID: members[1].MemberID}}})
+		leave := w.leave(LeaveRequest{GroupID: "old", Members: []LeaveMember{{MemberID: members[1].MemberID}}}).Get()
 		wantErr(t, leave.Members[0].Err, nil)
 
 		newcomers := func() []error {

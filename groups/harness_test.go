@@ -143,6 +143,10 @@ func (w *harness) sync(r SyncRequest) *response[SyncResponse] {
 	return coordinatortest.Send(w.T, w.C.Sync, r)
 }
 
+func (w *harness) leave(r LeaveRequest) *response[LeaveResponse] {
+	return coordinatortest.Send(w.T, w.C.Leave, r)
+}
+
 func (w *harness) commit(r CommitRequest) *response[CommitResponse] {
 	return coordinatortest.Send(w.T, w.C.Commit, r)
 }

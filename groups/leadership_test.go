@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
 // leaderLog is the harness's log during one leader epoch.
@@ -92,4 +95,41 @@ func TestShareOverviewsNeedTheConfirmedLeader(t *testing.T) {
 		l.isReplaced.Store(true)
 		wantErr(t, ask(0), ErrNotCoordinator)
 	})
+}
+
+// The next coordinator must not restore a member whose LeaveGroup was acknowledged. That member
+// would block the deletion of the group, and delay the next rebalance until its session expired.
+func TestLeaveWaitsForItsWrite(t *testing.T) {
+	for _, protocol := range []string{"classic", "consumer"} {
+		leave := func(w *harness) *response[LeaveResponse] {
+			a, b := classicPair(w)
+			if protocol == "consumer" {
+				wantErr(w.T, w.beat("g", "new", consumer.JoinEpoch).Get().Err, nil)
+			}
+			w.log.Hold()
+			left := w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: a.id}, {MemberID: b.id}}})
+			left.WantParked()
+			return left
+		}
+		for outcome, finish := range map[string]func(*memLog){
+			"durable": (*memLog).Heal, "full disk": func(l *memLog) { l.Lose(syscall.ENOSPC) },
+		} {
+			t.Run(protocol+", "+outcome, func(t *testing.T) {
+				withHarness(t, withTopics, func(w *harness) {
+					left := leave(w)
+					finish(w.log)
+					wantErr(w.T, errors.Join(left.Get().Err, left.Get().Members[0].Err), nil)
+				})
+			})
+		}
+		t.Run(protocol+", deposed", func(t *testing.T) {
+			withHarness(t, func(o *Options) { withTopics(o); clustered(o) }, func(w *harness) {
+				l := w.lead()
+				left := leave(w)
+				l.knowsReplaced.Store(true)
+				w.C.Resign(0)
+				wantErr(w.T, left.Get().Err, ErrNotCoordinator)
+			})
+		})
+	}
 }

@@ -201,7 +201,7 @@ func (m *migrationModel) leave(c *migrationClient) {
 	if c.modern {
 		m.w.C.ConsumerHeartbeat("g", consumerBeat(c.id, consumer.LeaveEpoch), func(consumer.HeartbeatResponse) {})
 	} else {
-		m.w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: c.id}}})
+		m.w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: c.id}}}, func(LeaveResponse) {})
 	}
 	*c = migrationClient{}
 }

@@ -116,7 +116,7 @@ func TestRollingUpgrade(t *testing.T) {
 		r.Generation--
 		wantErr(t, w.commit(r).Get().Err, ErrIllegalGeneration)
 
-		left := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: a.id}, {MemberID: b.id}}})
+		left := w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: a.id}, {MemberID: b.id}}}).Get()
 		wantErr(t, errors.Join(left.Err, left.Members[0].Err, left.Members[1].Err), nil)
 		if got := w.beat("g", "new", got.MemberEpoch).Get(); got.Assignment.Count() != 4 {
 			t.Errorf("the last one has %v", got.Assignment)
@@ -236,7 +236,7 @@ func TestManyMembersLeaveAtOnce(t *testing.T) {
 			leave = append(leave, LeaveMember{MemberID: r.MemberID})
 		}
 		before := w.log.size()
-		left := w.C.Leave(LeaveRequest{GroupID: "g", Members: leave[:30]})
+		left := w.leave(LeaveRequest{GroupID: "g", Members: leave[:30]}).Get()
 		for _, m := range left.Members {
 			wantErr(t, m.Err, nil)
 		}
@@ -259,12 +259,14 @@ func TestMembersLeaveDuringADowngrade(t *testing.T) {
 		w.log.Hold()
 		before := w.log.size()
 		w.beat("g", "old", consumer.LeaveEpoch).WantParked()
+		var leaves []*response[LeaveResponse]
 		for _, id := range ids[1:] {
-			left := w.C.Leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: id}}})
-			wantErr(t, left.Members[0].Err, nil)
+			leaves = append(leaves, w.leave(LeaveRequest{GroupID: "g", Members: []LeaveMember{{MemberID: id}}}))
 		}
 		w.log.Heal()
-		w.WaitIdle()
+		for _, left := range leaves {
+			wantErr(t, left.Get().Members[0].Err, nil)
+		}
 		w.wantListed("g", "PreparingRebalance", "classic")
 		if n := w.log.size() - before; n > 20*len(ids) {
 			t.Errorf("%d records are stored", n)

@@ -264,7 +264,7 @@ func (m *model) leave(a *actor) {
 	if a.id == "" || a.join != nil || a.sync != nil {
 		return
 	}
-	m.w.C.Leave(LeaveRequest{GroupID: a.group, Members: []LeaveMember{{MemberID: a.id}}})
+	m.w.C.Leave(LeaveRequest{GroupID: a.group, Members: []LeaveMember{{MemberID: a.id}}}, func(LeaveResponse) {})
 	a.id, a.gen, a.lead = "", -1, nil
 }
 

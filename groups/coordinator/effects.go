@@ -59,6 +59,21 @@ func (fx *Effects) NowFor(keep time.Duration) clock.UnixMs { return fx.clock.Now
 // Respond schedules f to run after the shard's lock is released.
 func (fx *Effects) Respond(f func()) { fx.responses = append(fx.responses, f) }
 
+// RespondAfterWrites is like Respond, but f also waits for the writes that the transition has
+// queued so far. It receives the error of the last one.
+func (fx *Effects) RespondAfterWrites(f func(err error)) {
+	if len(fx.writes) == 0 {
+		fx.Respond(func() { f(nil) })
+		return
+	}
+	last := &fx.writes[len(fx.writes)-1]
+	onComplete := last.OnComplete
+	last.OnComplete = func(fx *Effects, err error) {
+		onComplete(fx, err)
+		fx.Respond(func() { f(err) })
+	}
+}
+
 // Store queues a write. Writes are appended in the order in which they are queued.
 func (fx *Effects) Store(w Write) { fx.writes = append(fx.writes, w) }
 

@@ -227,9 +227,9 @@ func (s *coordinatorSpy) Heartbeat(r groups.HeartbeatRequest) error {
 	return s.Groups.Heartbeat(r)
 }
 
-func (s *coordinatorSpy) Leave(r groups.LeaveRequest) groups.LeaveResponse {
+func (s *coordinatorSpy) Leave(r groups.LeaveRequest, reply func(groups.LeaveResponse)) {
 	s.changes++
-	return s.Groups.Leave(r)
+	s.Groups.Leave(r, reply)
 }
 
 func (s *coordinatorSpy) DeleteGroup(id string, reply func(error)) {

@@ -11,6 +11,10 @@ const leaveMany = 3
 
 // LeaveGroup (key 13) removes members from their group immediately.
 //
+// Behavior:
+//   - If the request changes the stored state, as when the last member leaves, the reply is parked
+//     until the change is durable.
+//
 // Version notes:
 //   - v0-2: one member, whose error is the top-level error; v3: multiple members, each with an
 //     error
@@ -25,10 +29,17 @@ func (s *Service) leaveGroup(c *call, r *kmsg.LeaveGroupRequest) (Reply, error) 
 			MemberID: m.MemberID, InstanceID: m.InstanceID, Reason: orEmpty(m.Reason),
 		})
 	}
-	a := s.o.Groups.Leave(in)
+	p, group := newPromise(int64(len(in.Members))*elementBytes), r.Group
+	s.o.Groups.Leave(in, func(response groups.LeaveResponse) {
+		p.resolve(leaveResponse(c, group, response))
+	})
+	return p, nil
+}
+
+func leaveResponse(c *call, group string, a groups.LeaveResponse) kmsg.Response {
 	out := kmsg.NewPtrLeaveGroupResponse()
 	out.Version = c.Version
-	about := aboutGroup(r.Group)
+	about := aboutGroup(group)
 	out.ErrorCode = c.codeOf(a.Err, about)
 	for _, m := range a.Members {
 		member := kmsg.NewLeaveGroupResponseMember()
@@ -39,5 +50,5 @@ func (s *Service) leaveGroup(c *call, r *kmsg.LeaveGroupRequest) (Reply, error) 
 		}
 		out.Members = append(out.Members, member)
 	}
-	return ready{out, int64(len(out.Members)) * elementBytes}, nil
+	return out
 }

@@ -175,7 +175,7 @@ type Groups interface {
 	Join(r groups.JoinRequest, reply func(groups.JoinResponse))
 	Sync(r groups.SyncRequest, reply func(groups.SyncResponse))
 	Heartbeat(r groups.HeartbeatRequest) error
-	Leave(r groups.LeaveRequest) groups.LeaveResponse
+	Leave(r groups.LeaveRequest, reply func(groups.LeaveResponse))
 	Commit(r groups.CommitRequest, reply func(groups.CommitResponse))
 	CommitInTransaction(r groups.TxnCommitRequest, reply func(groups.CommitResponse))
 	Fetch(r groups.FetchRequest) groups.FetchResponse

@@ -159,7 +159,7 @@ func (g *Groups) Sync(r groups.SyncRequest, reply func(groups.SyncResponse)) {
 func (g *Groups) Heartbeat(groups.HeartbeatRequest) error { return g.failure() }
 
 // Leave implements api.Groups: a member called "stranger" is not known.
-func (g *Groups) Leave(r groups.LeaveRequest) groups.LeaveResponse {
+func (g *Groups) Leave(r groups.LeaveRequest, reply func(groups.LeaveResponse)) {
 	a := groups.LeaveResponse{Err: g.failure()}
 	for _, m := range r.Members {
 		var err error
@@ -170,7 +170,7 @@ func (g *Groups) Leave(r groups.LeaveRequest) groups.LeaveResponse {
 			MemberID: m.MemberID, InstanceID: m.InstanceID, Err: err,
 		})
 	}
-	return a
+	reply(a)
 }
 
 // Commit implements api.Groups.
