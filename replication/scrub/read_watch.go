@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"syscall"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
@@ -103,10 +104,14 @@ func (w *ReadWatch) readAgain(failure ReadFailure) error {
 }
 
 // isReadError reports whether an error of a read is the fault of the disk.
+//
+// EINVAL is not. A direct read stops at the unaligned end of a file, and os.File continues there.
+// The kernel refuses that position if the file has grown in the meantime.
 func isReadError(err error) bool {
-	return err != nil && !vfs.IsShortage(err) && !slices.ContainsFunc(
-		[]error{io.EOF, fs.ErrNotExist, fs.ErrClosed, fs.ErrInvalid, vfs.ErrCrashed, vfs.ErrTooLarge},
-		func(harmless error) bool { return errors.Is(err, harmless) })
+	return err != nil && !vfs.IsShortage(err) && !slices.ContainsFunc([]error{
+		io.EOF, fs.ErrNotExist, fs.ErrClosed, fs.ErrInvalid, syscall.EINVAL, vfs.ErrCrashed,
+		vfs.ErrTooLarge,
+	}, func(harmless error) bool { return errors.Is(err, harmless) })
 }
 
 // record remembers a read error that the disk has caused, and returns it wrapped in
