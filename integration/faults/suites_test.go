@@ -37,10 +37,13 @@ func (w *world) runSuites(binary string) {
 		"transaction": func(topic string) int32 { return w.Coordinator(harness.TxnCoordinator, topic) },
 	}
 	kills, lines := map[string]int{}, bufio.NewScanner(out)
+	var report []string // the suites' output, without librdkafka's connection logs
 	for lines.Scan() {
 		request, isRequest := strings.CutPrefix(lines.Text(), "please ")
 		if !isRequest {
-			w.Log(lines.Text())
+			if w.Log(lines.Text()); !strings.HasPrefix(lines.Text(), "%") {
+				report = append(report, lines.Text())
+			}
 			continue
 		}
 		w.reviveAll()
@@ -58,7 +61,10 @@ func (w *world) runSuites(binary string) {
 		w.Must(err)
 	}
 	w.Must(lines.Err())
-	w.Check(cmd.Wait())
+	// The test ends here, so that this failure is the last thing that it reports.
+	if err := cmd.Wait(); err != nil {
+		w.Fatalf("the suites have failed: %v\n%s", err, strings.Join(report, "\n"))
+	}
 	if w.LogStep("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
 		w.Error("not each kind of leader was killed")
 	}
@@ -95,7 +101,8 @@ func (w *world) awaitStable() {
 }
 
 // checkStable checks that a broker has loaded its groups, lists only live brokers, and reports each
-// live preferred replica as the leader.
+// live preferred replica as the leader. All live brokers must be in sync, because a new leader is
+// listed before it serves, and until then it is the only replica in the ISR.
 func checkStable(addr string, living []int32) error {
 	groups, err := harness.RoundTrip[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(),
 		workload.RequestTimeout)
@@ -117,6 +124,11 @@ func checkStable(addr string, living []int32) error {
 		for _, p := range t.Partitions {
 			if !slices.Contains(living, p.Leader) || p.Leader != p.Replicas[0] && slices.Contains(living, p.Replicas[0]) {
 				return fmt.Errorf("%d leads partition %d of %s, of %v", p.Leader, p.Partition, *t.Topic, p.Replicas)
+			}
+			if slices.ContainsFunc(p.Replicas, func(node int32) bool {
+				return slices.Contains(living, node) && !slices.Contains(p.ISR, node)
+			}) {
+				return fmt.Errorf("partition %d of %s has the ISR %v, of %v", p.Partition, *t.Topic, p.ISR, p.Replicas)
 			}
 		}
 	}
