@@ -189,8 +189,9 @@ func (c *Coordinator) Heartbeat(r HeartbeatRequest) error {
 // Leave handles LeaveGroup, which removes members immediately. If that changes the stored state, it
 // replies when the write has completed, so that the next coordinator does not restore the members.
 //
-// A failed write is an error only if this broker has lost the shard. Otherwise the coordinator
-// retries the write, because members must be able to leave while the disk is full.
+// A failed write is an error only if this broker has lost the shard. Otherwise the request
+// succeeds, so that members can leave while the disk is full, and the coordinator retries the
+// write. If it stops first, the restored members time out.
 func (c *Coordinator) Leave(r LeaveRequest, reply func(LeaveResponse)) {
 	if err := c.update(r.GroupID, func(fx *effects, g *group) error {
 		resp := rejectLeave(r.Members, ErrUnknownMember)

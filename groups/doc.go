@@ -24,7 +24,8 @@
 // acknowledged and becomes visible only when its record is durable. The changes are applied in log
 // order, so a replay rebuilds the same state. As in Kafka, a rebalance in progress is not stored.
 // After a restart a group is Stable or Empty, and its members resume with their next heartbeat.
-// The last member's LeaveGroup is acknowledged when the empty generation is durable.
+// A LeaveGroup that empties the group waits for the write of the empty generation; see
+// Coordinator.Leave.
 //
 // # Transactions
 //

@@ -12,8 +12,8 @@ const leaveMany = 3
 // LeaveGroup (key 13) removes members from their group immediately.
 //
 // Behavior:
-//   - If the request changes the stored state, as when the last member leaves, the reply is parked
-//     until the change is durable.
+//   - If the request changes the stored state, as when it empties the group, the reply is parked
+//     until the write has completed. groups.Coordinator.Leave describes a failed write.
 //
 // Version notes:
 //   - v0-2: one member, whose error is the top-level error; v3: multiple members, each with an
@@ -29,7 +29,11 @@ func (s *Service) leaveGroup(c *call, r *kmsg.LeaveGroupRequest) (Reply, error) 
 			MemberID: m.MemberID, InstanceID: m.InstanceID, Reason: orEmpty(m.Reason),
 		})
 	}
-	p, group := newPromise(int64(len(in.Members))*elementBytes), r.Group
+	var held int64
+	for _, m := range in.Members {
+		held += elementBytes + int64(len(m.MemberID)+len(orEmpty(m.InstanceID)))
+	}
+	p, group := newPromise(held), r.Group
 	s.o.Groups.Leave(in, func(response groups.LeaveResponse) {
 		p.resolve(leaveResponse(c, group, response))
 	})

@@ -170,7 +170,7 @@ func (g *Groups) Leave(r groups.LeaveRequest, reply func(groups.LeaveResponse)) 
 			MemberID: m.MemberID, InstanceID: m.InstanceID, Err: err,
 		})
 	}
-	reply(a)
+	g.respond(func() { reply(a) })
 }
 
 // Commit implements api.Groups.

@@ -105,8 +105,8 @@ func (w *ReadWatch) readAgain(failure ReadFailure) error {
 
 // isReadError reports whether an error of a read is the fault of the disk.
 //
-// EINVAL is not. A direct read stops at the unaligned end of a file, and os.File continues there.
-// The kernel refuses that position if the file has grown in the meantime.
+// EINVAL does not indicate a disk fault. A direct read stops at the unaligned end of a file, and
+// os.File continues there. The kernel refuses that position if the file has grown in the meantime.
 func isReadError(err error) bool {
 	return err != nil && !vfs.IsShortage(err) && !slices.ContainsFunc([]error{
 		io.EOF, fs.ErrNotExist, fs.ErrClosed, fs.ErrInvalid, syscall.EINVAL, vfs.ErrCrashed,
