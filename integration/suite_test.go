@@ -169,7 +169,8 @@ func createNamedTopic(
 	}
 }
 
-// dial opens a raw connection that closes with the test.
+// dial opens a raw connection that closes with the test. Like a real client, it sends ApiVersions
+// at once, because the server closes a connection that is silent for its first ten seconds.
 func dial(t *testing.T, addr string) *harness.Conn {
 	t.Helper()
 	c, err := harness.Dial(addr)
@@ -177,6 +178,9 @@ func dial(t *testing.T, addr string) *harness.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
+	if _, err := c.Do(kmsg.NewPtrApiVersionsRequest()); err != nil {
+		t.Fatal(err)
+	}
 	return c
 }
 
