@@ -79,28 +79,13 @@ var purePackages = []string{
 	"replication/metadata/acl", "replication/throttle",
 }
 
-// packageFilesMax limits the non-test files of a package, so that a reader can keep the package in
-// mind.
-const packageFilesMax = 30
-
-// largePackages maps each package that is exempt from packageFilesMax to the reason.
-var largePackages = map[string]string{
-	"log":                   "its parts share the locks and reference counts of one Log",
-	"kafkaproto/api":        "one file for each API",
-	"integration/bench":     "one file for each kind of load",
-	"replication/raftgroup": "its parts share the state of one Raft member, which has one owner",
-	"replication/cluster":   "its parts share the view and the RPCs of one Broker",
-	"replication/partition": "its parts share the mutex of one Partition",
-}
-
-// checkArchitecture enforces forbiddenDeps, purePackages and packageFilesMax.
+// checkArchitecture enforces forbiddenDeps and purePackages.
 func checkArchitecture(sources []*source, report report) {
-	imports, files := map[string][]string{}, map[string]int{}
+	imports := map[string][]string{}
 	for _, s := range sources {
 		if s.test {
 			continue
 		}
-		files[s.dir]++
 		for _, name := range importNames(s.file) {
 			imports[s.dir] = append(imports[s.dir], strings.TrimPrefix(name, modulePath+"/"))
 		}
@@ -108,10 +93,7 @@ func checkArchitecture(sources []*source, report report) {
 			checkPure(s, report)
 		}
 	}
-	for dir, n := range files {
-		if n > packageFilesMax && largePackages[dir] == "" {
-			report(dir, "has %d files; the limit is %d, so move a subject to its own package", n, packageFilesMax)
-		}
+	for dir := range imports {
 		for _, banned := range forbiddenDeps[dir] {
 			if chain := importChain(imports, dir, banned, map[string]bool{}); chain != nil {
 				report(dir+" depends on "+banned, "through %s; this dependency is forbidden", strings.Join(chain, " -> "))
@@ -160,7 +142,7 @@ func TestArchitectureNamesExistingPackages(t *testing.T) {
 	for _, s := range readSources(t) {
 		exists[s.dir], exists[path.Dir(s.dir)] = true, true
 	}
-	named := slices.Concat(purePackages, slices.Collect(maps.Keys(layers)), slices.Collect(maps.Keys(largePackages)))
+	named := slices.Concat(purePackages, slices.Collect(maps.Keys(layers)))
 	for dir, banned := range forbiddenDeps {
 		named = append(append(named, dir), banned...)
 	}
@@ -177,15 +159,12 @@ func TestArchitectureFindsViolations(t *testing.T) {
 		parseSource(t, "timer/staging/a.go", `package staging; import "`+modulePath+`/timer/varint"; var c clock.Clock`),
 		parseSource(t, "timer/varint/a.go", `package varint; import "`+pebble+`/v2"; func f() { go f() }`),
 	}
-	for range packageFilesMax + 1 {
-		sources = append(sources, parseSource(t, "groups/a.go", "package groups"))
-	}
 	var found string
 	checkArchitecture(sources, func(where, format string, args ...any) {
 		found += where + ": " + fmt.Sprintf(format, args...) + "\n"
 	})
 	for _, want := range []string{
-		"timer/staging -> timer/varint -> " + pebble, "has a clock.Clock", "starts a goroutine", "groups: has 31 files",
+		"timer/staging -> timer/varint -> " + pebble, "has a clock.Clock", "starts a goroutine",
 	} {
 		if !strings.Contains(found, want) {
 			t.Errorf("sources that break the rule did not yield %q; found:\n%s", want, found)

@@ -263,12 +263,29 @@ func checkLines(s *source, report report) {
 	if s.test {
 		limit = testColumnsMax
 	}
+	literals := s.literalWidths()
 	for i, line := range lines {
-		width := utf8.RuneCount(line) + (tabColumns-1)*bytes.Count(line, []byte("\t"))
+		width := utf8.RuneCount(line) + (tabColumns-1)*bytes.Count(line, []byte("\t")) - literals[i+1]
 		if width > limit {
 			report(fmt.Sprintf("%s:%d", s.name, i+1), "is %d columns wide; wrap at %d", width, limit)
 		}
 	}
+}
+
+// literalWidths returns the width of the longest string literal on each line. The column limit
+// ignores it, because a search does not find a message that is split over lines.
+func (s *source) literalWidths() map[int]int {
+	widths := make(map[int]int)
+	ast.Inspect(s.file, func(n ast.Node) bool {
+		if literal, ok := n.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+			for i, part := range strings.Split(literal.Value, "\n") {
+				line := s.line(literal.Pos()) + i
+				widths[line] = max(widths[line], utf8.RuneCountInString(part))
+			}
+		}
+		return true
+	})
+	return widths
 }
 
 func checkFunctions(s *source, report report) {
@@ -474,7 +491,7 @@ func Bare() {
 	os.Remove("x")
 	_ = sync.Mutex{}
 	fmt.Println("` + strings.Repeat("w", lineColumnsMax) + `")
-	panic(1)
+	panic(` + strings.Repeat("w", lineColumnsMax) + `)
 	os.Exit(1)
 ` + strings.Repeat("\n", fileLinesMax) + "}\n"
 	s := parseSource(t, "log/util.go", text)
@@ -491,6 +508,9 @@ func Bare() {
 	checkExportedDocs(s, report)
 	checkGoroutines(s, report)
 	all := strings.Join(found, "\n")
+	if n := strings.Count(all, "columns wide"); n != 1 {
+		t.Errorf("%d lines are reported as too wide; want the long name, and not the long string", n)
+	}
 	for _, want := range []string{
 		"attached package comments", "name the file after its subject", "split it by subject",
 		"columns wide", "extract smaller functions", "imports log: use zap", "import downwards only",
