@@ -15,7 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 )
 

@@ -3,16 +3,16 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench"
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/doctor"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
-	"github.com/chronosdb/chronosdb/cmd/chronos/doctor"
-	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/security"
 	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
-	"github.com/chronosdb/chronosdb/cmd/chronos/security"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 // Produce rates, in records per second, that even a busy machine reaches. They determine the lead

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )

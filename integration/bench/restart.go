@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 // Parameters for probing a restarted server.

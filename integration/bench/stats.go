@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 // median returns the middle value, or the mean of the two middle values. The slice must not be

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 // timerArgument, as the first argument, makes this program run the timer server.

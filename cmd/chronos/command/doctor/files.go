@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"

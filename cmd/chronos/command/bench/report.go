@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bench/load"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 )
