@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/security"
-	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 )
 
 // progress returns a progress bar on standard error, or nil if a bar would interfere with the

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/sharejob"
-	"github.com/chronosdb/chronosdb/cmd/chronos/commonflag"
-	"github.com/chronosdb/chronosdb/cmd/chronos/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"

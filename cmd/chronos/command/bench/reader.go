@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
-	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 )
 
 // tally checks the records of a run as they arrive.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
-	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 )
 
 // report is the result of a run, and its JSON output. A workload sets only what it measures.

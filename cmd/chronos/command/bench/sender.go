@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
-	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 )
 
 const (

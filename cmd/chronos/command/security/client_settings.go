@@ -7,8 +7,8 @@ import (
 	"unicode"
 	"unicode/utf16"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
 )
 
 // clientSettings holds the lines of the configuration files of Java and of librdkafka.

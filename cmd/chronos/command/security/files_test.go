@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"gopkg.in/yaml.v3"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 

@@ -3,7 +3,7 @@ package condition
 import (
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 )
 
 // Level is the severity of a condition. The metric chronos_condition exports the numeric values, so

@@ -7,8 +7,8 @@ import (
 	"mime"
 	"net/http"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bom"
-	"github.com/chronosdb/chronosdb/cmd/chronos/strictjson"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bom"
-	"github.com/chronosdb/chronosdb/cmd/chronos/strictjson"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 

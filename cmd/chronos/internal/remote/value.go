@@ -5,9 +5,9 @@ import (
 	"io"
 	"os"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
-	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 )
 
 // valueBytesMax limits the size of a value that ReadValue reads. No server accepts a larger

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/strictjson"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 )
 
 // recordJSON is the JSON form of a record. Bytes that are not valid UTF-8 are encoded in base64.

@@ -8,8 +8,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/bom"
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 )
 

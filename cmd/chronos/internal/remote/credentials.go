@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
-	"github.com/chronosdb/chronosdb/cmd/chronos/profile"
-	"github.com/chronosdb/chronosdb/cmd/chronos/prompt"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/prompt"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
 )
 
 // Brokers returns a value for a list of Kafka addresses. It accepts the forms that Kafka settings
