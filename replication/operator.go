@@ -6,8 +6,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/backup/cutter"
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/cutter"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/reassign"

@@ -10,9 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/backup/restore"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
-	"github.com/chronosdb/chronosdb/replication/restore"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 

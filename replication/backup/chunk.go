@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/cut"
 )
 
 // ChunkBytesMax limits the size of a chunk, unless it consists of one larger batch.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/cut"
 )
 
 var writeFormat = flag.Bool("format.write", false, "write the store of a new format version into testdata")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/seeds"
-	"github.com/chronosdb/chronosdb/replication/cut"
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/cut"
 )
 
 // checkSpace fails with store.ErrFull if a cut certainly does not fit. It changes nothing.

@@ -19,8 +19,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
+	"github.com/chronosdb/chronosdb/replication/backup/restore"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/restore"
 )
 
 const intervalDefault = 30 * time.Second

@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/restore"
+	"github.com/chronosdb/chronosdb/replication/backup/restore"
 )
 
 // restored is the JSON output of chronos restore, and of each update with --follow.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/replication/cut"
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 )
 
 // source is a cut.Source that calls the HTTP API. It stays with one broker until that broker fails,

@@ -3,6 +3,6 @@
 //
 // Any broker can coordinate a cut (take.go). Each leader holds its commits for a moment, and keeps
 // the segments of its partitions (local.go). The broker that a client talks to relays its reads
-// (read.go). last.go remembers the newest complete backup. ../backup/DESIGN.md explains why a cut
+// (read.go). last.go remembers the newest complete backup. ../DESIGN.md explains why a cut
 // is consistent.
 package cutter

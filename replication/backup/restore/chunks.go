@@ -12,8 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/backup"
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/cut"
 )
 
 // manifestKey names the copy of the manifest among the downloads.
