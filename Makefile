@@ -38,7 +38,7 @@ race: ## run the tests under the race detector
 
 locks: ## run the server's own tests in a build that checks the order of locks
 	go test -tags locks -short -count=1 -timeout 10m $(ARGS) \
-		./log ./log/lockorder ./timer/... ./replication/... ./groups/... ./kafkaproto/... ./cmd/...
+		./log ./log/base/lockorder ./timer/... ./replication/... ./groups/... ./kafkaproto/... ./cmd/...
 
 lint: ## check formatting and run the linters
 	.ci/lint

@@ -3,8 +3,8 @@ package groups
 import (
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
 // classicGroup is the state machine of the classic rebalance protocol (JoinGroup and SyncGroup). It

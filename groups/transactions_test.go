@@ -9,8 +9,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 const zombie, producer batch.ProducerID = 6, 7

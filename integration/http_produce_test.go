@@ -18,7 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // httpRecord is a record in a produce request.

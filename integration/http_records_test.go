@@ -17,7 +17,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // adminSite sends requests to the servers of a deployment in turn, so most reach a broker that is not the leader.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // Parameters of TestKillWhileDue.

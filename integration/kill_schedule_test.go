@@ -16,7 +16,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // Control headers for schedule IDs and recurrence.

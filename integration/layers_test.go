@@ -17,10 +17,10 @@ import (
 // layers gives the layer of each directory. An unlisted directory is in the layer of its parent. A
 // package may import from a lower layer, or from its own layer within the same top-level directory.
 var layers = map[string]int{
-	"log/seeds": -1, "log/garble": -1,
+	"log/base/seeds": -1, "log/base/garble": -1,
 
-	"log/clock": 0, "log/vfs": 0, "log/invariant": 0, "log/lockorder": 0, "log/mutant": 0,
-	"log/compression": 0, "log/bufpool": 0, "log/exactjson": 0,
+	"log/clock": 0, "log/vfs": 0, "log/base/invariant": 0, "log/base/lockorder": 0, "log/mutant": 0,
+	"log/compression": 0, "log/base/bufpool": 0, "log/base/exactjson": 0,
 
 	"log/batch": 1, "log/journal": 1, "timer/wheel": 1, "timer/recur": 1, "timer/varint": 1, "timer/alarm": 1,
 	"log": 2, "timer/entry": 2,

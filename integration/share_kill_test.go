@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 var shareKills = flag.Int("share.kills", 4, "how often TestKillUnderRetriesAndLetters kills")

@@ -78,7 +78,7 @@ var bans = []ban{
 		pkg: "sync", name: regexp.MustCompile(`^(RW)?Mutex$`),
 		instead: "use a lockorder.Mutex, whose rank gives its position in the global lock order",
 		allowed: []string{ // Most of these packages contain test doubles.
-			"log/lockorder", "integration", "log/clock", "log/vfs", "groups/coordinatortest",
+			"log/base/lockorder", "integration", "log/clock", "log/vfs", "groups/coordinatortest",
 			"kafkaproto/apitest", "cmd/chronos/server/httpapi/apitest",
 		},
 	},
@@ -364,7 +364,7 @@ func checkCalls(s *source, report report) {
 				return true
 			}
 			where := fmt.Sprintf("%s:%d", s.name, s.line(n.Pos()))
-			if f.Name == "panic" && !within(s.dir, []string{"log/invariant"}) {
+			if f.Name == "panic" && !within(s.dir, []string{"log/base/invariant"}) {
 				report(where, "panic: use invariant.Check for bugs, and return an error for external failures")
 			}
 			if f.Name == "print" || f.Name == "println" {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // bufferClasses are the sizes of pooled buffers. The 1 MiB class fits a produce request with a

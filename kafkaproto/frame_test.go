@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 // nopPeer is a framePeer without deadlines.

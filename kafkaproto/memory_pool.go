@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // evictInterval is the minimum time between two scans for slow clients that hold a pool's memory.

@@ -55,10 +55,10 @@ func lowerLayerOnStack() string {
 }
 
 // isLowerLayer reports whether function belongs to a package whose state a panic could leave partly
-// updated. log/batch is stateless, and log/invariant panics only on behalf of its caller.
+// updated. log/batch is stateless, and log/base/invariant panics only on behalf of its caller.
 func isLowerLayer(function string) bool {
 	path, ok := strings.CutPrefix(function, module)
-	if !ok || strings.HasPrefix(path, "log/batch.") || strings.HasPrefix(path, "log/invariant.") {
+	if !ok || strings.HasPrefix(path, "log/batch.") || strings.HasPrefix(path, "log/base/invariant.") {
 		return false
 	}
 	for _, layer := range [...]string{"log", "timer", "groups", "replication"} {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // acceptRetryMin and acceptRetryMax bound the backoff after a failed accept. If file descriptors

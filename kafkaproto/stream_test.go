@@ -19,8 +19,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/partition"

@@ -5,8 +5,8 @@ import (
 	"hash/fnv"
 	"math"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // This file implements group commit. To commit means to make appended batches durable, and is

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 	"golang.org/x/sys/unix"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // modelDisk returns the end time of a commit, given its start time.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 

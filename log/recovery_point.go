@@ -8,8 +8,8 @@ import (
 	"io"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Batches calls fn in order for every batch that contains an offset in [from, to), after checking

@@ -9,7 +9,7 @@ import (
 	"sort"
 	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 

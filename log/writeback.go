@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // This file schedules write-backs. A chunk is a memory buffer for appended bytes, and a write-back

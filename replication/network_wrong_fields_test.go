@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/garble"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/garble"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"

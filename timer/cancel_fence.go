@@ -3,7 +3,7 @@ package timer
 import (
 	"encoding/binary"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )

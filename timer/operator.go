@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 

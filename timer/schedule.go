@@ -11,10 +11,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/entry"

@@ -18,7 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 const (

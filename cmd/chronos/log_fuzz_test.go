@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 const (

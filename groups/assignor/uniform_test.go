@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // spec is the input of an assignor.

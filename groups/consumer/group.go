@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // Group is one consumer group. It is not safe for concurrent use.

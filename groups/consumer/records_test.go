@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // The expected bytes are literals derived from Kafka's message definitions.

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Shard owns the entities of one partition of the internal topic.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 func offsetsOf(all ...batch.Offset) (set Offsets) {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // failureBytesMax limits the memory of all failures, and failureBytes is the overhead of each.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // countedMax limits the groups that have their own counters. Further groups share the counters of

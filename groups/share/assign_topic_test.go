@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // Assignments stay sticky while members join and leave and the topic grows, and every member still

@@ -13,9 +13,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 // flat is a state with one span for each record.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 // dense is a model of a state with one element for each offset.

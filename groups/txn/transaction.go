@@ -8,8 +8,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
 // transaction holds the state of one transactional ID and its waiting requests. The shard's lock

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"

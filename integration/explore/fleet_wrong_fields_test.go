@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/garble"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/garble"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // garbleFrames puts a wrong field into the body of RPC frames that contain one of the texts, with a probability of

@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (

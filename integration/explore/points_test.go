@@ -3,7 +3,7 @@ package explore
 import (
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 const (

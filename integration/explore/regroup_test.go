@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/workload"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 func TestDrainLastsThroughRestarts(t *testing.T) {

@@ -22,7 +22,7 @@ type seeded struct {
 
 func (s seeded) String() string { return s.dir + " " + s.name }
 
-// sharedFlag is the flag that package log/seeds defines.
+// sharedFlag is the flag that package log/base/seeds defines.
 const sharedFlag = "random.seed"
 
 // suite indexes the test files of one package.
@@ -157,7 +157,7 @@ func (s *suite) addFunction(d *ast.FuncDecl) {
 }
 
 // hasSeedParam reports whether a function literal has a parameter named seed. Helpers such as
-// coordinatortest call such functions with seeds from log/seeds.
+// coordinatortest call such functions with seeds from log/base/seeds.
 func hasSeedParam(f *ast.FuncLit) bool {
 	return slices.ContainsFunc(f.Type.Params.List, func(p *ast.Field) bool {
 		return slices.ContainsFunc(p.Names, func(n *ast.Ident) bool { return n.Name == "seed" })

@@ -13,7 +13,7 @@ func TestEveryRandomTestTakesASeed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, test := range unseeded {
-		t.Errorf("%s uses the global generator of math/rand/v2; use seeds.New(t) from log/seeds, or a flag whose name ends "+
+		t.Errorf("%s uses the global generator of math/rand/v2; use seeds.New(t) from log/base/seeds, or a flag whose name ends "+
 			"in seed", test)
 	}
 	for _, want := range []seeded{

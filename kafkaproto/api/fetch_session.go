@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // modelSession is the model's state for one session.

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 // consumer is a client with a fetch session, as KIP-227 describes it.

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 const (

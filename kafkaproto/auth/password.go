@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 const (

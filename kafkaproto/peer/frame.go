@@ -9,7 +9,7 @@ import (
 	"io"
 	"net"
 
-	"github.com/chronosdb/chronosdb/log/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 )
 
 const (

@@ -3,7 +3,7 @@ package quota
 import (
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 

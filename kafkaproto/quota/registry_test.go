@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 

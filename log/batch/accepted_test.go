@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 // messageIDBatch builds a batch of records that have these headers, written as name=value; id stands

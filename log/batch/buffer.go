@@ -3,7 +3,7 @@ package batch
 import (
 	"sync"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // maxPooledBytes is the largest buffer that is returned to the pool, so that one huge batch does

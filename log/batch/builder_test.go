@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 // TestBuilderMatchesKmsg compares the Builder's output with franz-go's, byte for byte.

@@ -3,7 +3,7 @@ package batch
 import (
 	"encoding/binary"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // Marker ends the transaction of a producer in one partition. It is the only record of a control

@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 func controlHeader(name string) []kmsg.Header {

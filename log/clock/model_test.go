@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // machine simulates a computer that is suspended and rebooted, and whose clock is sometimes wrong.

@@ -10,7 +10,7 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // Crash is an in-memory file system that simulates power failures.

@@ -9,7 +9,7 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // crashFile is an open file or directory of a Crash, for Pebble and for logs.

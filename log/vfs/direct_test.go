@@ -14,7 +14,7 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // pages returns n aligned pages, each filled with its own byte, from first on.

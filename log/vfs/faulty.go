@@ -11,8 +11,8 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // unlimited is the free space of a disk whose size is not simulated.

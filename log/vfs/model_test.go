@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // idBytes is the size of the ID at the start of every test file. The ID is synced at creation and

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/varint"

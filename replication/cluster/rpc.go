@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/exactjson"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/exactjson"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // ErrNoResponse means that an RPC got no usable response. The other broker may still have executed

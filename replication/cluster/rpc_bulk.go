@@ -6,7 +6,7 @@ import (
 	"errors"
 	"math"
 
-	"github.com/chronosdb/chronosdb/log/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"

@@ -3,8 +3,8 @@ package metadata
 import (
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/log/base/exactjson"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/exactjson"
 )
 
 // Command is one change of the metadata. Exactly one of its fields is set.

@@ -6,8 +6,8 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/base/exactjson"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/exactjson"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 

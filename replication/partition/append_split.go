@@ -3,9 +3,9 @@ package partition
 import (
 	"context"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"

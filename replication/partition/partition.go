@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/txnindex"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -26,7 +26,7 @@ import (
 // It owns the partition log, the optional staging log, and the state derived from them. mu orders
 // the appends to both logs and guards the producer state and the queues of acks. Fetches do not
 // take mu: the watermarks and leadership flags that they need are atomics, which are written under
-// mu. Slow jobs have separate locks, so that they do not block appends. The package log/lockorder
+// mu. Slow jobs have separate locks, so that they do not block appends. The package log/base/lockorder
 // defines the order of all these locks.
 type Partition struct {
 	topic  string

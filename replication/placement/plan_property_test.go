@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 const randomTopics = 4

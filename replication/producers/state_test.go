@@ -7,9 +7,9 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )

@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
 // noUnstable is greater than every offset. It means that no transaction holds back the last stable

@@ -3,8 +3,8 @@ package progress
 import (
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // isolation is Kafka's isolation level, which decides how far a consumer may read.

@@ -3,7 +3,7 @@ package raftgroup
 import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/chronosdb/chronosdb/log/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/throttle"

@@ -2,8 +2,8 @@ package raftgroup
 
 import (
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/bufpool"
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 

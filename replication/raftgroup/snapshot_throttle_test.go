@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/replication/throttle"
 )
 

@@ -3,7 +3,7 @@ package recordid
 import (
 	"context"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // Kind distinguishes the two namespaces of record IDs.

@@ -1,7 +1,7 @@
 package dedup
 
 import (
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 

@@ -3,7 +3,7 @@ package index
 import (
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 

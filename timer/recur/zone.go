@@ -5,7 +5,7 @@ import (
 	"time"
 	_ "time/tzdata" // A container without zone files has to know the zones too.
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 const (

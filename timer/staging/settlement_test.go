@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 

@@ -3,7 +3,7 @@ package wheel
 import (
 	"unsafe"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // link is the index of a node in the slabs. It is half the size of a pointer, and the garbage

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // bucketOf names the bucket of an entry, as in the example in the package documentation.

@@ -24,9 +24,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const produceHelp = `Send records to a topic. Each line of standard input, or each FILE, becomes the

@@ -18,8 +18,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/failuretag"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // This file simulates the brokers of a worker in the fake time of package synctest. The simulation

@@ -2,7 +2,7 @@ package authtest
 
 import (
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 

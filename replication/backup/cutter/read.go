@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/cluster"

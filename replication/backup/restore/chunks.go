@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/backup/store"

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 

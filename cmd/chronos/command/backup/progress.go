@@ -10,8 +10,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/backup"
 )
 

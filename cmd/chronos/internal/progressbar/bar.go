@@ -6,8 +6,8 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Options configures a Bar.

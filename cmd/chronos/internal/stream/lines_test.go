@@ -10,7 +10,7 @@ import (
 	"testing/iotest"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
-	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // TestLines checks that lines are returned complete and are not overwritten later, however the

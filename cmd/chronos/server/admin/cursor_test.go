@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 func TestCursorFitsAURLOrAsksForAPartition(t *testing.T) {

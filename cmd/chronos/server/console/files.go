@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 //go:embed static

@@ -3,8 +3,8 @@ package health
 import (
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // stalledTimeout is how long a Sampler waits for a new read while the disk hangs.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 

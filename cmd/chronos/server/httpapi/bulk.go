@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )

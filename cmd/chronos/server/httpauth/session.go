@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 const (

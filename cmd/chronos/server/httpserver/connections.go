@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // connections limits the number of open HTTP connections, because each uses a file descriptor that

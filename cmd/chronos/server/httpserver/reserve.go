@@ -6,7 +6,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // reservedFDs is the number of file descriptors reserved for HTTP, so that an operator can still

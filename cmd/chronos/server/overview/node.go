@@ -9,8 +9,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )

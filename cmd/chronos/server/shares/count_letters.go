@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 const (

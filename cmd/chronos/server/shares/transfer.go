@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // This file is the worker's side of the relay. relay.go describes the protocol.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
-	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
 // The relay is a process that copies the commands' output to the worker's own, and keeps its end.

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // processGroup is the ID of a command's process group.

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"regexp"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // Reflection does not reveal the order of type declarations, so the order is parsed from the

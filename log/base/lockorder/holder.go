@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // hold records a held lock and the call site that acquired it.
@@ -71,7 +71,7 @@ func (h *holder) check(taken hold) {
 	}
 	for _, held := range h.mu.holds[from:] {
 		if len(held) > 0 {
-			invariant.Unreachable("lock order: %v is taken while %v is held; see log/lockorder/ranks.go",
+			invariant.Unreachable("lock order: %v is taken while %v is held; see log/base/lockorder/ranks.go",
 				taken, held[0])
 		}
 	}
