@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
@@ -31,7 +30,7 @@ func (n *node) jobOptions() map[string]string {
 			if err != nil || !ok {
 				return err
 			}
-			o := job.Read(rec)
+			o := batch.ReadJobOptions(rec)
 			if !b.HasJobOptions() {
 				o.Deadline = 0
 			}
@@ -64,7 +63,7 @@ func TestDueNowRecordsCarryTheirJobOptions(t *testing.T) {
 			b := n.txnWithHeaders(5, 0, nil,
 				headers(batch.HeaderScheduleExpireTs, deadline),
 				headers(batch.HeaderScheduleID, `"named"`, batch.HeaderScheduleDelay, "0"),
-				headers(batch.HeaderScheduleDelay, "0", job.HeaderName, "stale", job.HeaderDeadline, "1"))
+				headers(batch.HeaderScheduleDelay, "0", batch.HeaderJobName, "stale", batch.HeaderJobDeadline, "1"))
 			if inTxn {
 				n.inTxn(b)
 				n.end(5, 0, true)
@@ -210,7 +209,7 @@ func TestChangedJobOptionsKeepTheRuns(t *testing.T) {
 		t.Errorf("the run was moved to %d, and is due at %d without its jitter", moved, got.Due)
 	}
 	n.advance(time.Hour)
-	if _, got := n.runs(job.HeaderOverlap); !slices.Equal(got, []string{"wait", "skip", ""}) {
+	if _, got := n.runs(batch.HeaderJobOverlap); !slices.Equal(got, []string{"wait", "skip", ""}) {
 		t.Errorf("the runs have the policies %q", got)
 	}
 }
@@ -226,7 +225,7 @@ func TestJitterAndOverlapInATransaction(t *testing.T) {
 		n.end(5, 0, true)
 		n.idle()
 		got := n.job()
-		if got.Overlap != job.Skip || got.Jitter.Window != time.Hour || got.Due != nominal.Add(got.Jitter.Offset) {
+		if got.Overlap != batch.OverlapSkip || got.Jitter.Window != time.Hour || got.Due != nominal.Add(got.Jitter.Offset) {
 			t.Errorf("after the commit the job is %+v", got)
 		}
 	})

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -31,7 +30,7 @@ type modelRecord struct {
 	first   UnixMs // requested due time of the first occurrence
 	count   int
 	jitter  UnixMs // length of the jitter window; due and first include the offset once it is drawn
-	overlap job.Overlap
+	overlap batch.Overlap
 	removed bool // a later record or command removed this record
 	commandEffects
 	*sentCommand // set if this is an operator command
@@ -108,11 +107,11 @@ func (h *optionsHistory) checkJobOptions(b batch.Batch) {
 	wantsMark := false
 	for rec, ok, err := r.Next(); ok || err != nil; rec, ok, err = r.Next() {
 		h.must(err)
-		got, a := job.Read(rec), h.byName[string(rec.Value)]
+		got, a := batch.ReadJobOptions(rec), h.byName[string(rec.Value)]
 		if a == nil || string(got.Name) != a.id || got.Deadline != a.expire || got.Overlap != a.overlap {
 			h.t.Fatalf("record %+v is delivered with the job options %+v", a, got)
 		}
-		wantsMark = wantsMark || a.expire > 0 || a.overlap != job.Allow
+		wantsMark = wantsMark || a.expire > 0 || a.overlap != batch.OverlapAllow
 	}
 	if b.HasJobOptions() != wantsMark {
 		h.t.Fatalf("a batch reports job options: %v, want %v", b.HasJobOptions(), wantsMark)
@@ -135,9 +134,9 @@ func (h *optionsHistory) write() {
 			add(batch.HeaderMessageID, "%s", a.value)
 		}
 		if h.rng.IntN(4) == 0 { // A consumer has forwarded the record with all its headers.
-			add(job.HeaderName, "stale")
-			add(job.HeaderDeadline, "1")
-			add(job.HeaderOverlap, "skip")
+			add(batch.HeaderJobName, "stale")
+			add(batch.HeaderJobDeadline, "1")
+			add(batch.HeaderJobOverlap, "skip")
 		}
 		if h.rng.IntN(6) == 0 {
 			a.cancel = h.anID()
@@ -165,7 +164,7 @@ func (h *optionsHistory) write() {
 		}
 		switch h.rng.IntN(5) {
 		case 0:
-			a.overlap = job.Overlap(h.rng.IntN(3))
+			a.overlap = batch.Overlap(h.rng.IntN(3))
 			add(batch.HeaderScheduleOverlap, "%s", a.overlap)
 			a.every = UnixMs(100 + h.rng.IntN(900))
 			add(batch.HeaderScheduleEvery, "%d", a.every)

@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -188,8 +187,8 @@ func TestAHotKeyDoesNotStallOtherKeys(t *testing.T) {
 func TestOverlapPolicies(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
-		wait, skip := jobSpec{name: "w", overlap: job.Wait}, jobSpec{name: "s", overlap: job.Skip}
-		p.deliver(wait, skip, wait, skip, jobSpec{name: "other", overlap: job.Skip}, jobSpec{name: "s"})
+		wait, skip := jobSpec{name: "w", overlap: batch.OverlapWait}, jobSpec{name: "s", overlap: batch.OverlapSkip}
+		p.deliver(wait, skip, wait, skip, jobSpec{name: "other", overlap: batch.OverlapSkip}, jobSpec{name: "s"})
 		m.fetch(9, "0-1:1 4-5:1")
 		p.deliver(skip) // No fetch sees this run before the earlier one has finished.
 		m.ack(ledger.Accept, 0, 1)
@@ -274,7 +273,7 @@ func TestFinishedRunsDoNotExhaustTheMemory(t *testing.T) {
 		m, runs := w.joined(1)[0], make([]jobSpec, 1000)
 		m.n.d.LeaveMemory(64 << 10)
 		for i := range runs {
-			runs[i] = jobSpec{name: fmt.Sprint(i), overlap: job.Skip}
+			runs[i] = jobSpec{name: fmt.Sprint(i), overlap: batch.OverlapSkip}
 		}
 		w.parts[0].deliver(runs...)
 		for first := batch.Offset(0); first < 1000; first += 100 {

@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -73,14 +72,14 @@ func (p *partition) produce(records int) {
 type jobSpec struct {
 	key, name string
 	deadline  time.Time
-	overlap   job.Overlap
+	overlap   batch.Overlap
 }
 
 // deliver appends a batch as scheduled delivery would.
 func (p *partition) deliver(jobs ...jobSpec) {
 	now := clock.ToMs(time.Now())
 	o := batch.BuilderOptions{BaseOffset: p.end, BaseTimestamp: now, Attributes: batch.AttrDelivery}.NoProducer()
-	if slices.ContainsFunc(jobs, func(j jobSpec) bool { return !j.deadline.IsZero() || j.overlap != job.Allow }) {
+	if slices.ContainsFunc(jobs, func(j jobSpec) bool { return !j.deadline.IsZero() || j.overlap != batch.OverlapAllow }) {
 		o = o.WithJobOptions()
 	}
 	b := batch.NewBuilder(o)
@@ -90,13 +89,13 @@ func (p *partition) deliver(jobs ...jobSpec) {
 			f.Headers = append(f.Headers, batch.Header{Key: name, Value: fmt.Append(nil, value)})
 		}
 		if j.name != "" {
-			add(job.HeaderName, j.name)
+			add(batch.HeaderJobName, j.name)
 		}
 		if !j.deadline.IsZero() {
-			add(job.HeaderDeadline, j.deadline.UnixMilli())
+			add(batch.HeaderJobDeadline, j.deadline.UnixMilli())
 		}
-		if j.overlap != job.Allow {
-			add(job.HeaderOverlap, j.overlap)
+		if j.overlap != batch.OverlapAllow {
+			add(batch.HeaderJobOverlap, j.overlap)
 			add(batch.HeaderPosition, fmt.Sprintf("1.%d.%d", j.overlap, p.end+batch.Offset(i)))
 		}
 		must(0, b.Append(f))

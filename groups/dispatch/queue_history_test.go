@@ -16,7 +16,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -192,9 +191,9 @@ func (h *queueHistory) produce(p *partition) {
 		case 0:
 			s.deadline = time.Now().Add(time.Duration(h.rng.IntN(8000)) * time.Millisecond)
 		case 1:
-			s.key, s.overlap = "", job.Wait
+			s.key, s.overlap = "", batch.OverlapWait
 		case 2:
-			s.overlap = job.Skip
+			s.overlap = batch.OverlapSkip
 		case 3, 4, 5, 6:
 			s.name = fmt.Sprint("id ", h.rng.IntN(3))
 		}
@@ -345,7 +344,7 @@ func (h *queueHistory) acknowledge(j *queueJob, a ledger.Ack, closes bool) func(
 		case a.Types[0] != ledger.Release:
 			j.isGone = true
 			for _, next := range later {
-				if next != nil && j.overlap == job.Skip && next.overlap == job.Skip {
+				if next != nil && j.overlap == batch.OverlapSkip && next.overlap == batch.OverlapSkip {
 					next.skippedAt = claims
 				}
 			}
@@ -357,7 +356,7 @@ func (h *queueHistory) acknowledge(j *queueJob, a ledger.Ack, closes bool) func(
 
 // sharesKey reports whether two jobs of a partition must run in order.
 func (h *queueHistory) sharesKey(a, b *queueJob) bool {
-	return h.settings.OrdersByKey && a.key != "" && a.key == b.key || a.overlap == job.Wait && b.overlap == job.Wait
+	return h.settings.OrdersByKey && a.key != "" && a.key == b.key || a.overlap == batch.OverlapWait && b.overlap == batch.OverlapWait
 }
 
 func (h *queueHistory) mayBeFinished(j *queueJob) bool {
@@ -365,13 +364,13 @@ func (h *queueHistory) mayBeFinished(j *queueJob) bool {
 }
 
 func (h *queueHistory) mayBeSkipped(j *queueJob) bool {
-	return j.overlap == job.Skip && j.deliveries == 0 && slices.ContainsFunc(h.jobs[j.part][:j.offset],
-		func(old *queueJob) bool { return old != nil && old.overlap == job.Skip })
+	return j.overlap == batch.OverlapSkip && j.deliveries == 0 && slices.ContainsFunc(h.jobs[j.part][:j.offset],
+		func(old *queueJob) bool { return old != nil && old.overlap == batch.OverlapSkip })
 }
 
 func (h *queueHistory) delivered(m *member, j *queueJob, count int16) {
 	for _, other := range h.all(func(other *queueJob) bool { return other.part == j.part }) {
-		isRun := j.overlap == job.Skip && other.overlap == job.Skip
+		isRun := j.overlap == batch.OverlapSkip && other.overlap == batch.OverlapSkip
 		switch {
 		case !isRun && !h.sharesKey(j, other):
 		case other.isRunning():

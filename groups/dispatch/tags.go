@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 )
 
 // This file derives the tags of records, by which a ledger orders, expires and cancels them. Tags
@@ -58,7 +57,7 @@ func tagOf(
 		t.Key = hashOf(keySeed, r.Key)
 	}
 	if b.HasJobOptions() || in.Names && b.IsDelivery() {
-		o := job.Read(r)
+		o := batch.ReadJobOptions(r)
 		if in.Names && len(o.Name) > 0 {
 			t.Name, t.At = hashOf(nameSeed, o.Name), b.Timestamp(r)
 		}
@@ -76,14 +75,14 @@ func tagOf(
 
 // addOverlap applies the overlap policy of a recurring record. Its schedule ID identifies it even
 // after it has been declared again. With "wait", a record key that already orders the runs is kept.
-func addOverlap(t *ledger.Tag, o job.Options) {
+func addOverlap(t *ledger.Tag, o batch.JobOptions) {
 	series := hashOf(seriesSeed, o.Series)
 	if len(o.Name) > 0 {
 		series = hashOf(nameSeed, o.Name)
 	}
-	if o.Overlap == job.Skip {
+	if o.Overlap == batch.OverlapSkip {
 		t.Series = series
-	} else if o.Overlap == job.Wait && t.Key == 0 {
+	} else if o.Overlap == batch.OverlapWait && t.Key == 0 {
 		t.Key = series
 	}
 }

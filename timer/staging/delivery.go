@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -76,7 +75,7 @@ func (d *DeliveryBuilder) Add(
 	}
 	d.count++
 	d.max = max(d.max, timestamp)
-	d.hasJobOptions = d.hasJobOptions || options.HasExpire() || options.Recur.Overlap != job.Allow
+	d.hasJobOptions = d.hasJobOptions || options.HasExpire() || options.Recur.Overlap != batch.OverlapAllow
 	return true, nil
 }
 
@@ -155,15 +154,15 @@ func (d *DeliveryBuilder) headers(
 func appendJobHeaders(dst []byte, count int, options *ScheduleOptions) ([]byte, int) {
 	if len(options.ID) > 0 {
 		// An older version may have stored the ID with its quotes.
-		dst = appendBytes(appendText(dst, job.HeaderName), batch.WithoutQuotes(options.ID))
+		dst = appendBytes(appendText(dst, batch.HeaderJobName), batch.WithoutQuotes(options.ID))
 		count++
 	}
 	if options.HasExpire() {
-		dst = appendNumberHeader(dst, job.HeaderDeadline, int64(options.Expire))
+		dst = appendNumberHeader(dst, batch.HeaderJobDeadline, int64(options.Expire))
 		count++
 	}
-	if policy := options.Recur.Overlap; policy != job.Allow {
-		dst = appendText(appendText(dst, job.HeaderOverlap), policy.String())
+	if policy := options.Recur.Overlap; policy != batch.OverlapAllow {
+		dst = appendText(appendText(dst, batch.HeaderJobOverlap), policy.String())
 		count++
 	}
 	return dst, count
@@ -171,7 +170,7 @@ func appendJobHeaders(dst []byte, count int, options *ScheduleOptions) ([]byte, 
 
 // dropHeader reports whether a producer's header is omitted from the delivered record.
 func dropHeader(key []byte, control bool) bool {
-	if job.IsHeader(key) {
+	if batch.IsJobHeader(key) {
 		return !mutant.On(mutant.StaleJobHeadersKept)
 	}
 	if !control {

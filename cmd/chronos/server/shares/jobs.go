@@ -13,7 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -256,7 +255,7 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 		content, err = l.letters.content(one)
 	}
 	if content != nil {
-		o := job.Read(*content)
+		o := batch.ReadJobOptions(*content)
 		j.Summary = Summary{Key: content.Key, ScheduleID: o.Name, Deadline: o.Deadline}
 	}
 	if err != nil || !hasKey(l.q.Key, j.Summary.Key) {

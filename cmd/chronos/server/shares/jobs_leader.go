@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -42,7 +41,7 @@ type Summary struct {
 func summaryOf(b batch.Batch, r batch.Record) Summary {
 	s := Summary{Key: bytes.Clone(r.Key), Timestamp: b.Timestamp(r)}
 	if b.IsDelivery() || b.HasJobOptions() {
-		o := job.Read(r)
+		o := batch.ReadJobOptions(r)
 		s.ScheduleID, s.Deadline = bytes.Clone(o.Name), o.Deadline
 	}
 	return s

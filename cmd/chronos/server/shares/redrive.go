@@ -15,7 +15,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/batch/job"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -243,7 +242,7 @@ func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected
 
 func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic) redriveRecord {
 	fields := deadletter.Copy(r, deadletter.ID(s.group, s.p.key, l.at), s.n.now())
-	options := job.Read(r)
+	options := batch.ReadJobOptions(r)
 	hasOptions := len(options.Name) > 0 || options.Deadline != 0
 	// With the topic's custom due-time header, the scheduler would deliver the record in a new batch,
 	// which all groups receive and which has no job options.
