@@ -222,8 +222,8 @@ func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 }
 
 // planSlots returns the new slots of a topic, and appends the partitions that must be opened to
-// todo. It closes each partition whose Raft group member was replaced, except that an heir takes
-// over the partitions of a regroup while they are open.
+// todo. It closes each partition whose Raft group member was replaced, except that a successor
+// takes over the partitions of a regroup while they are open.
 func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask) {
 	slots := make([]slot, len(t.Partitions))
 	h.mu.RLock()
@@ -260,7 +260,7 @@ func (h *host) planSlots(t *metadata.Topic, todo []openTask) ([]slot, []openTask
 // rebuilt, its files are discarded. Otherwise next reopens the same files, so all data
 // in the commit journal must be written back to them first.
 func (h *host) closeReplaced(s slot, next *cluster.Member) {
-	if !next.IsHeir() && next.RebuildIncarnation() != s.member.RebuildIncarnation() {
+	if !next.IsSuccessor() && next.RebuildIncarnation() != s.member.RebuildIncarnation() {
 		h.closeDeleted([]slot{s})
 	} else if err := s.partition.Close(); err != nil && s.offline == nil ||
 		errors.Is(err, log.ErrFailed) {
@@ -308,11 +308,11 @@ func (h *host) makeReplicaDirs(todo []openTask) error {
 	return h.o.FS.SyncDir(h.o.FS.PathJoin(h.o.DataDir, datadir.Topics))
 }
 
-// findInherited points the slots of heirs to the directories that their partitions already have.
-// Those may be named after the member of any former Raft group.
+// findInherited points the slots of successors to the directories that their partitions already
+// have. Those may be named after the member of any former Raft group.
 func (h *host) findInherited(todo []openTask) error {
-	isInherited := func(o openTask) bool { return o.slot.member.IsHeir() }
-	if !slices.ContainsFunc(todo, isInherited) || mutant.On(mutant.HeirIgnoresDirectories) {
+	isInherited := func(o openTask) bool { return o.slot.member.IsSuccessor() }
+	if !slices.ContainsFunc(todo, isInherited) || mutant.On(mutant.SuccessorIgnoresDirectories) {
 		return nil
 	}
 	names, err := h.o.FS.List(h.o.FS.PathJoin(h.o.DataDir, datadir.Topics))

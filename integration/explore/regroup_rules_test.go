@@ -294,52 +294,52 @@ func TestABrokerDiesAfterItsReportAndMissesLaterChanges(t *testing.T) {
 			}
 		})
 		o.withoutRebuild(func() { o.regroup() })
-		if heirs := o.groupOf(2).Origin; len(heirs) != 2 {
-			o.fail("the groups were not merged: %+v", heirs)
+		if successors := o.groupOf(2).Origin; len(successors) != 2 {
+			o.fail("the groups were not merged: %+v", successors)
 		}
 	})
 }
 
-// stopBeforeHeirsOpen regroups while m cannot create Raft logs, and then kills it.
-func (o *regrouper) stopBeforeHeirsOpen(m *machine) {
+// stopBeforeSuccessorsOpen regroups while m cannot create Raft logs, and then kills it.
+func (o *regrouper) stopBeforeSuccessorsOpen(m *machine) {
 	next := m.m.Image().NextReplicaGroup()
 	isNew := func(path string) bool { return strings.Contains(path, fmt.Sprint("/groups/", next)) }
 	m.disk.Add(vfs.Fault{Op: vfs.OpMkdir, If: isNew, Err: vfs.ErrNoSpace})
 	o.regroup(0)
 	if o.rounds(3); m.broker.Member(next).Group() != nil {
-		o.fail("the heir has opened")
+		o.fail("the successor has opened")
 	}
 	o.postToAll(o.main, 1)
 	o.end(m)
 }
 
-func TestAnHeirStartsFromTheRaftLogsOnItsDisk(t *testing.T) {
+func TestASuccessorStartsFromTheRaftLogsOnItsDisk(t *testing.T) {
 	inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
 		o.withoutRebuild(func() {
-			o.stopBeforeHeirsOpen(m[2])
+			o.stopBeforeSuccessorsOpen(m[2])
 			o.wantVerified(m[2])
 		})
 	})
 }
 
-func TestAnHeirWithShorterLogsIsRebuilt(t *testing.T) {
+func TestASuccessorWithShorterLogsIsRebuilt(t *testing.T) {
 	inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
-		o.stopBeforeHeirsOpen(m[2])
+		o.stopBeforeSuccessorsOpen(m[2])
 		m[2].check(m[2].fs.RemoveAll(dataDir + "/topics/" + datadir.PartitionDir(o.main, 2)))
 		o.converge()
-		if own, _ := o.groupOf(2).MemberOn(3); slices.Contains(o.groupOf(2).Origin.Heirs(), own) {
+		if own, _ := o.groupOf(2).MemberOn(3); slices.Contains(o.groupOf(2).Origin.Successors(), own) {
 			o.fail("the member was not rebuilt")
 		}
 	})
 }
 
-func TestAnHeirWithoutTheFormerRaftLogIsRebuilt(t *testing.T) {
+func TestASuccessorWithoutTheFormerRaftLogIsRebuilt(t *testing.T) {
 	inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
 		old := o.groupOf(1).ID
-		o.stopBeforeHeirsOpen(m[2])
+		o.stopBeforeSuccessorsOpen(m[2])
 		m[2].check(m[2].fs.RemoveAll(fmt.Sprint(dataDir, "/groups/", old)))
 		o.converge()
-		if own, _ := o.groupOf(2).MemberOn(3); slices.Contains(o.groupOf(2).Origin.Heirs(), own) {
+		if own, _ := o.groupOf(2).MemberOn(3); slices.Contains(o.groupOf(2).Origin.Successors(), own) {
 			o.fail("the member was not rebuilt")
 		}
 	})

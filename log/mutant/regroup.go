@@ -26,25 +26,28 @@ const (
 	SealNeverEnds Name = "seal-never-ends"
 	// SealedTermShown reports the terms of sealed members in heartbeats.
 	SealedTermShown Name = "sealed-term-shown"
-	// HeirTakesOwnEnds starts a new Raft group at the ends of the member's own logs.
-	HeirTakesOwnEnds Name = "heir-takes-own-ends"
-	// HeirLacksLastEntry starts a new Raft group from a Raft log that lacks the agreed entry.
-	HeirLacksLastEntry Name = "heir-lacks-last-entry"
-	// LegacyRemovedEarly removes the Raft log of a former group before its heirs have opened.
-	LegacyRemovedEarly Name = "legacy-removed-early"
-	// HeirIgnoresDirectories looks for inherited partitions under the heir's own incarnation.
-	HeirIgnoresDirectories Name = "heir-ignores-directories"
+	// SuccessorTakesOwnEnds starts a new Raft group at the ends of the member's own logs.
+	SuccessorTakesOwnEnds Name = "successor-takes-own-ends"
+	// SuccessorLacksLastEntry starts a new Raft group from a Raft log that lacks the agreed entry.
+	SuccessorLacksLastEntry Name = "successor-lacks-last-entry"
+	// SourceRaftLogRemovedEarly removes the Raft log of a former group before its successors have
+	// opened.
+	SourceRaftLogRemovedEarly Name = "source-raft-log-removed-early"
+	// SuccessorIgnoresDirectories looks for inherited partitions under the successor's own
+	// incarnation.
+	SuccessorIgnoresDirectories Name = "successor-ignores-directories"
 	// RetiredLocksUsed serves an ID lookup with the locks of a Raft group that no longer exists.
 	RetiredLocksUsed Name = "retired-locks-used"
 	// RetiredGroupResponds treats a Raft group that no longer exists as one without pending records.
 	RetiredGroupResponds Name = "retired-group-responds"
-	// RecoveryEmptiesHeirs restarts a Raft group empty whose surviving heir has not opened it yet.
-	RecoveryEmptiesHeirs Name = "recovery-empties-heirs"
+	// RecoveryEmptiesSuccessors restarts a Raft group empty whose surviving successor has not opened
+	// it yet.
+	RecoveryEmptiesSuccessors Name = "recovery-empties-successors"
 )
 
 var ofRegroups = []Name{
 	ChangeKeepsSeal, SealDuringChange, RegroupTakesFirstTerm, GroupIDReused, RegroupByMajority,
 	RegroupAtAnyEntry, RegroupWithoutLeader, ReportOfAnyAttempt, SealedLeads, StartIgnoresSeal,
-	SealNeverEnds, SealedTermShown, HeirTakesOwnEnds, HeirLacksLastEntry, LegacyRemovedEarly,
-	HeirIgnoresDirectories, RetiredLocksUsed, RetiredGroupResponds, RecoveryEmptiesHeirs,
+	SealNeverEnds, SealedTermShown, SuccessorTakesOwnEnds, SuccessorLacksLastEntry, SourceRaftLogRemovedEarly,
+	SuccessorIgnoresDirectories, RetiredLocksUsed, RetiredGroupResponds, RecoveryEmptiesSuccessors,
 }

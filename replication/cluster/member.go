@@ -24,7 +24,7 @@ type Member struct {
 	runner
 	id   metadata.ReplicaGroupID
 	self metadata.Member
-	// origin is set only on an heir: a first member of a Raft group that a regroup has created.
+	// origin is set only on a successor: a first member of a Raft group that a regroup has created.
 	origin metadata.Origin
 	// rebuild is the incarnation of a member that was rebuilt on the same disk, and otherwise 0. It is
 	// part of the member's directory names.
@@ -81,7 +81,7 @@ func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options
 		m.repair.wasCorruptAtOpen.Store(true)
 		m.Report(corruption)
 	}
-	if err == nil && m.IsHeir() {
+	if err == nil && m.IsSuccessor() {
 		m.claimPartitions()
 	}
 	return err

@@ -30,8 +30,8 @@ type reconcileState struct {
 	failed error // error of the last attempt, which will be retried
 	// desired is the membership that was last passed to each Raft group.
 	desired map[*runner]string
-	// legacies holds the Raft logs of former groups until their heirs are open.
-	legacies map[metadata.ReplicaGroupID]*raftgroup.Legacy
+	// sourceRaftLogs holds the Raft logs of former groups until their successors are open.
+	sourceRaftLogs map[metadata.ReplicaGroupID]*raftgroup.SourceRaftLog
 }
 
 // Open creates the members that the store's image assigns to this broker, lets the host open their
@@ -48,7 +48,7 @@ func (b *Broker) Open(
 		b.notifyChanged()
 	}
 	b.meta, b.reconciling.desired = c, map[*runner]string{}
-	b.reconciling.legacies = map[metadata.ReplicaGroupID]*raftgroup.Legacy{}
+	b.reconciling.sourceRaftLogs = map[metadata.ReplicaGroupID]*raftgroup.SourceRaftLog{}
 	b.serveRecovery()
 	image, self := store.Image(), b.identity()
 	o := b.groupOptions(metadata.MetadataGroup, image,
@@ -147,7 +147,7 @@ func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
 	}
 	if isAll || hasChanged {
 		errs = append(errs, b.removeUnlistedRaftLogs(image))
-		b.dropLegacies()
+		b.dropSourceRaftLogs()
 	}
 	b.applyFailed.Store(err != nil)
 	b.applied.Store(image)
@@ -169,7 +169,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 		if _, ok := b.ownMember(image.ReplicaGroup(id)); !ok {
 			delete(b.reconciling.desired, &members[id].runner)
 			err, hasChanged = errors.Join(err, members[id].Close()), true
-			b.keepLegacy(members[id])
+			b.keepSourceRaftLog(members[id])
 			delete(members, id)
 		}
 	}
@@ -182,7 +182,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 			continue
 		}
 		m := NewMember(b.node)
-		if m.id = g.ID; slices.Contains(g.Origin.Heirs(), own) {
+		if m.id = g.ID; slices.Contains(g.Origin.Successors(), own) {
 			m.origin = g.Origin
 		}
 		if old != nil {
@@ -269,7 +269,7 @@ func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
 		number, parseErr := strconv.ParseUint(datadir.WithoutIncarnation(name), 10, 32)
 		id := metadata.ReplicaGroupID(number)
 		if parseErr == nil && id < image.NextReplicaGroup() && b.runnerOf(id) == nil &&
-			!b.awaitsHeir(id) && datadir.IncarnationOf(name) < image.NextIncarnation() {
+			!b.awaitsSuccessor(id) && datadir.IncarnationOf(name) < image.NextIncarnation() {
 			err = errors.Join(err, b.disk.FS.RemoveAll(b.disk.FS.PathJoin(dir, name)))
 		}
 	}

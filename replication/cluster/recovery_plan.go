@@ -136,18 +136,18 @@ func (c *clusterSurvey) findStuck() {
 			// Ignore a member that is about to be rebuilt.
 			return !slices.Contains(listed, summary.Member)
 		})
-		if workingLeader(s.summaries) == NoNode && c.isImpaired(s) && !c.hasUnopenedHeir(s) {
+		if workingLeader(s.summaries) == NoNode && c.isImpaired(s) && !c.hasUnopenedSuccessor(s) {
 			c.stuck = append(c.stuck, s)
 		}
 	}
 }
 
-// hasUnopenedHeir reports whether a survivor has the partitions of a Raft group, but has not
+// hasUnopenedSuccessor reports whether a survivor has the partitions of a Raft group, but has not
 // applied the regroup that created the group. A plan would overlook that replica. If the group is
 // stuck, a second recovery restarts it after this one has restored the metadata.
-func (c *clusterSurvey) hasUnopenedHeir(s *stuckGroup) bool {
-	return !mutant.On(mutant.RecoveryEmptiesHeirs) &&
-		slices.ContainsFunc(s.Origin.Heirs(), func(m metadata.Member) bool {
+func (c *clusterSurvey) hasUnopenedSuccessor(s *stuckGroup) bool {
+	return !mutant.On(mutant.RecoveryEmptiesSuccessors) &&
+		slices.ContainsFunc(s.Origin.Successors(), func(m metadata.Member) bool {
 			return c.brokers[m.Node] != nil && s.summaries[m.Node] == nil &&
 				slices.Contains(s.AllMembers(), m)
 		})

@@ -14,8 +14,8 @@ import (
 )
 
 // This file has a broker's part in a regroup, which splits or merges Raft groups. The former groups
-// are its sources. The first members of the new groups are the heirs: each takes over the
-// partitions on its disk where they are. seal.go has the controller's decisions.
+// are its sources. The first members of the new groups are the successor members: each takes over
+// the partitions on its disk where they are. seal.go has the controller's decisions.
 
 // attemptIn returns the seal of a Raft group in image, or 0.
 func attemptIn(image *metadata.Image, id metadata.ReplicaGroupID) raftgroup.Attempt {
@@ -68,9 +68,9 @@ func (b *Broker) finishSeals() {
 	}
 }
 
-// IsHeir reports whether the member has taken over the partitions of a regroup. Their directories
-// keep the names that they had in the former Raft groups.
-func (m *Member) IsHeir() bool { return len(m.origin) > 0 }
+// IsSuccessor reports whether the member has taken over the partitions of a regroup. Their
+// directories keep the names that they had in the former Raft groups.
+func (m *Member) IsSuccessor() bool { return len(m.origin) > 0 }
 
 // Succeeds reports whether the member takes over the open partitions of old.
 func (m *Member) Succeeds(old *Member) bool {
@@ -79,8 +79,9 @@ func (m *Member) Succeeds(old *Member) bool {
 	})
 }
 
-// claimPartitions makes the partitions that an heir has taken over use its Raft group, which must
-// be open. Until then they report their failures to a closed member, so it repeats those reports.
+// claimPartitions makes the partitions that a successor has taken over use its Raft group, which
+// must be open. Until then they report their failures to a closed member, so it repeats those
+// reports.
 func (m *Member) claimPartitions() {
 	for _, id := range m.Partitions() {
 		p := m.partition(id)
@@ -90,22 +91,22 @@ func (m *Member) claimPartitions() {
 	}
 }
 
-// keepLegacy remembers the Raft log of a member that has been closed, so that its heirs need not
-// read it from the disk.
-func (b *Broker) keepLegacy(m *Member) {
+// keepSourceRaftLog remembers the Raft log of a member that has been closed, so that its successors
+// need not read it from the disk.
+func (b *Broker) keepSourceRaftLog(m *Member) {
 	m.owner.Lock() // A request of a forced recovery may be using the group.
 	defer m.owner.Unlock()
 	if g := m.Group(); g != nil {
-		b.reconciling.legacies[m.id] = g.Legacy()
+		b.reconciling.sourceRaftLogs[m.id] = g.SourceRaftLog()
 	}
 }
 
 // addInheritance completes the options of a member for regroups.
 func (b *Broker) addInheritance(o *raftgroup.Options, m *Member, image *metadata.Image) {
-	if o.Seal = attemptIn(image, m.id); !m.IsHeir() {
+	if o.Seal = attemptIn(image, m.id); !m.IsSuccessor() {
 		return
 	}
-	o.InitialVoters, o.AdoptsAt = memberIDs(m.origin.Heirs()), 0
+	o.InitialVoters, o.AdoptsAt = memberIDs(m.origin.Successors()), 0
 	o.Inherits = &raftgroup.Inheritance{
 		Term:    raftgroup.Term(m.origin.Term()),
 		Sources: func() ([]raftgroup.Source, error) { return b.localSources(m.origin) },
@@ -114,25 +115,25 @@ func (b *Broker) addInheritance(o *raftgroup.Options, m *Member, image *metadata
 
 // localSources returns this broker's member of each source.
 func (b *Broker) localSources(origin metadata.Origin) (sources []raftgroup.Source, err error) {
-	legacies := b.reconciling.legacies
+	sourceRaftLogs := b.reconciling.sourceRaftLogs
 	for _, s := range origin {
 		own, _ := (&metadata.ReplicaGroup{Members: s.Members}).MemberOn(b.o.Node)
-		if legacies[s.Group] == nil {
-			if legacies[s.Group], err = b.readLegacy(s.Group, own); err != nil {
+		if sourceRaftLogs[s.Group] == nil {
+			if sourceRaftLogs[s.Group], err = b.readSourceRaftLog(s.Group, own); err != nil {
 				return nil, err
 			}
 		}
 		sources = append(sources, raftgroup.Source{
-			Member: memberID(own), Legacy: legacies[s.Group],
+			Member: memberID(own), RaftLog: sourceRaftLogs[s.Group],
 			Last: raftgroup.EntryID{Term: raftgroup.Term(s.Term), Index: raftgroup.Index(s.Index)},
 		})
 	}
 	return sources, nil
 }
 
-func (b *Broker) readLegacy(
+func (b *Broker) readSourceRaftLog(
 	id metadata.ReplicaGroupID, own metadata.Member,
-) (*raftgroup.Legacy, error) {
+) (*raftgroup.SourceRaftLog, error) {
 	name := raftLogDir(id, own.Incarnation)
 	if own.Incarnation == b.identity().Incarnation {
 		name = raftLogDir(id, 0)
@@ -140,9 +141,9 @@ func (b *Broker) readLegacy(
 	dir := b.disk.FS.PathJoin(b.disk.Dir, name)
 	failures := b.failuresIn(replicaLog{Stored: log.StoredIn(b.disk.FS, dir)})
 	if slices.ContainsFunc(failures, scrub.ReadFailure.IsPermanent) {
-		return &raftgroup.Legacy{}, nil
+		return &raftgroup.SourceRaftLog{}, nil
 	}
-	return raftgroup.ReadLegacy(dir, raftLogOptions(b.node, name))
+	return raftgroup.ReadSourceRaftLog(dir, raftLogOptions(b.node, name))
 }
 
 func raftLogOptions(n *partition.Node, name string) log.Options {
@@ -151,22 +152,23 @@ func raftLogOptions(n *partition.Node, name string) log.Options {
 	}
 }
 
-// awaitsHeir reports whether an heir that is not open yet needs the Raft log of a former group.
-func (b *Broker) awaitsHeir(id metadata.ReplicaGroupID) bool {
+// awaitsSuccessor reports whether a successor that is not open yet needs the Raft log of a former
+// group.
+func (b *Broker) awaitsSuccessor(id metadata.ReplicaGroupID) bool {
 	isSource := func(s metadata.Source) bool { return s.Group == id }
 	for _, m := range *b.members.Load() {
 		if m.Group() == nil && slices.ContainsFunc(m.origin, isSource) {
-			return !mutant.On(mutant.LegacyRemovedEarly)
+			return !mutant.On(mutant.SourceRaftLogRemovedEarly)
 		}
 	}
 	return false
 }
 
-// dropLegacies frees the memory of the Raft logs that no heir needs.
-func (b *Broker) dropLegacies() {
-	for id := range b.reconciling.legacies {
-		if !b.awaitsHeir(id) {
-			delete(b.reconciling.legacies, id)
+// dropSourceRaftLogs frees the memory of the Raft logs that no successor needs.
+func (b *Broker) dropSourceRaftLogs() {
+	for id := range b.reconciling.sourceRaftLogs {
+		if !b.awaitsSuccessor(id) {
+			delete(b.reconciling.sourceRaftLogs, id)
 		}
 	}
 }

@@ -19,7 +19,7 @@ type layout struct {
 	partitions map[string]partitionDir
 	// groups has the directory in datadir.Groups for each of the broker's Raft groups.
 	groups map[metadata.ReplicaGroupID]string
-	// sources has the origin of each Raft group in which the broker is an heir of a regroup.
+	// sources has the origin of each Raft group in which the broker is a successor of a regroup.
 	sources map[metadata.ReplicaGroupID]metadata.Origin
 	// deleted has the directories of deleted topics, without an incarnation suffix.
 	deleted map[string]bool
@@ -92,7 +92,7 @@ func sourcesOf(
 ) map[metadata.ReplicaGroupID]metadata.Origin {
 	sources := map[metadata.ReplicaGroupID]metadata.Origin{}
 	for _, g := range image.ReplicaGroups() {
-		if m, ok := g.ReplicaOn(self.Node); ok && slices.Contains(g.Origin.Heirs(), m) {
+		if m, ok := g.ReplicaOn(self.Node); ok && slices.Contains(g.Origin.Successors(), m) {
 			sources[g.ID] = g.Origin
 		}
 	}

@@ -56,8 +56,8 @@ type Source struct {
 // Origin lists the sources of a Raft group. It is empty unless a regroup has created the group.
 type Origin []Source
 
-// Heirs returns the first voters of the Raft group. They adopt the logs on their brokers.
-func (o Origin) Heirs() []Member {
+// Successors returns the first voters of the Raft group. They adopt the logs on their brokers.
+func (o Origin) Successors() []Member {
 	if len(o) == 0 {
 		return nil
 	}
@@ -205,7 +205,7 @@ func applyRegroup(m *Image, c Regroup) (*Image, Result, error) {
 	if mutant.On(mutant.GroupIDReused) {
 		next.nextReplicaGroup = ReplicaGroupID(len(next.replicaGroups))
 	}
-	rest := next.addHeir(origin, Part{nil, first.IsTemporary, first.ReplicationFactor})
+	rest := next.addSuccessorGroup(origin, Part{nil, first.IsTemporary, first.ReplicationFactor})
 	for _, id := range s.Sources {
 		next.redirectMoves(id, rest.ID)
 	}
@@ -213,11 +213,11 @@ func applyRegroup(m *Image, c Regroup) (*Image, Result, error) {
 	return next, Result{}, nil
 }
 
-// addHeir adds a Raft group without partitions. m and its map of Raft groups must not be shared
-// yet.
-func (m *Image) addHeir(origin Origin, part Part) *ReplicaGroup {
+// addSuccessorGroup adds a Raft group without partitions. m and its map of Raft groups must not be
+// shared yet.
+func (m *Image) addSuccessorGroup(origin Origin, part Part) *ReplicaGroup {
 	g := &ReplicaGroup{
-		ID: m.nextReplicaGroup, Members: origin.Heirs(), InitialMembers: origin.Heirs(),
+		ID: m.nextReplicaGroup, Members: origin.Successors(), InitialMembers: origin.Successors(),
 		AdoptTerm: origin.Term(), Origin: origin,
 		IsTemporary: part.IsTemporary, ReplicationFactor: part.ReplicationFactor,
 	}
@@ -248,7 +248,7 @@ func (m *Image) divide(s *Seal, origin Origin, rest *ReplicaGroup) {
 			g := rest
 			if k, ok := partOf[p.Number]; ok {
 				if groups[k] == nil {
-					groups[k] = m.addHeir(origin, s.Parts[k])
+					groups[k] = m.addSuccessorGroup(origin, s.Parts[k])
 				}
 				g = groups[k]
 			}

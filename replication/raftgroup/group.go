@@ -250,7 +250,7 @@ func (g *Group) handleCommands(in *input) error {
 		g.desired = in.desired
 		g.setSeal(in.desired.seal)
 	}
-	g.greetHeirs()
+	g.greetSuccessors()
 	if in.notServing != nil {
 		if g.health.isNotServing = *in.notServing; g.health.isNotServing && g.isLeader() {
 			g.transferToAny(g.successors(g.o.ID))

@@ -14,8 +14,8 @@ import (
 
 // A regroup replaces Raft groups, its sources, with new ones on the same brokers. The members of a
 // source are sealed first: Raft goes on, but no partition leads. The first members of a new Raft
-// group, its heirs, then start from the positions in the Raft logs that the sources have left on
-// the same disk.
+// group, the successor members, then start from the positions in the Raft logs that the sources
+// have left on the same disk.
 //
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 // A position is a partition's end offsets plus its bounds, such as the log start offset.
@@ -39,8 +39,8 @@ type regroupState struct {
 	seal Attempt
 	// needsNewTerm is set on a Raft leader whose partitions have resigned for a seal that has ended.
 	needsNewTerm bool
-	// ungreeted lists the other heirs that a new heir has not heard from. isNew is set until its
-	// first Advance.
+	// ungreeted lists the other successors that a new successor has not heard from. isNew is set until
+	// its first Advance.
 	ungreeted []MemberID
 	isNew     bool
 }
@@ -94,9 +94,9 @@ func (g *Group) sealStatus() (s SealStatus) {
 	return s
 }
 
-// Legacy is what the closed member of a source leaves to the heirs on its disk. The zero value
+// SourceRaftLog is the Raft log from which the successor members of a source start. The zero value
 // stands for a Raft log that is missing or corrupt.
-type Legacy struct {
+type SourceRaftLog struct {
 	member MemberID
 	fault  Condition
 	// base and marks are the durable part of the Raft log. base is nil if the marks do not describe
@@ -105,17 +105,17 @@ type Legacy struct {
 	marks []*mark
 }
 
-// Legacy returns the legacy of a member that has been closed.
-func (g *Group) Legacy() *Legacy {
+// SourceRaftLog returns the Raft log of a member that has been closed.
+func (g *Group) SourceRaftLog() *SourceRaftLog {
 	l := &g.marks
 	if g.copying > 0 || g.tiebreak.lacksBatches || g.durable < l.base.index {
-		return &Legacy{}
+		return &SourceRaftLog{}
 	}
-	return &Legacy{g.o.ID, g.health.fault, l.base, l.list[:min(g.durable, l.last())-l.base.index]}
+	return &SourceRaftLog{g.o.ID, g.health.fault, l.base, l.list[:min(g.durable, l.last())-l.base.index]}
 }
 
-// ReadLegacy reads the legacy of a member from its Raft log in dir, which must not be open.
-func ReadLegacy(dir string, o log.Options) (*Legacy, error) {
+// ReadSourceRaftLog reads the Raft log of a member in dir, which must not be open.
+func ReadSourceRaftLog(dir string, o log.Options) (*SourceRaftLog, error) {
 	var f replayedLog
 	var l *log.Log
 	_, err := o.FS.Stat(dir)
@@ -128,25 +128,25 @@ func ReadLegacy(dir string, o log.Options) (*Legacy, error) {
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist), isCorruption(err), errors.Is(err, ErrFormat), f.copying > 0:
-		return &Legacy{}, nil
+		return &SourceRaftLog{}, nil
 	case err != nil:
 		return nil, fmt.Errorf("read the Raft log of a former replica group in %s: %w", dir, err)
 	}
-	return &Legacy{f.member, f.fault, f.base, f.marks}, nil
+	return &SourceRaftLog{f.member, f.fault, f.base, f.marks}, nil
 }
 
 // Source is the local member of a source.
 type Source struct {
 	Member MemberID
 	// Last is the entry that all members of the source have reported as their last.
-	Last   EntryID
-	Legacy *Legacy
+	Last    EntryID
+	RaftLog *SourceRaftLog
 }
 
 // positions returns the positions at the entry Last. ok is false if this disk lacks that entry, and
 // so is not the disk that has reported it.
 func (s *Source) positions() (positions map[PartitionID]Position, ok bool) {
-	l := s.Legacy
+	l := s.RaftLog
 	if l.base == nil || l.member != s.Member || l.fault >= StaleDisk {
 		return nil, false
 	}
@@ -157,10 +157,10 @@ func (s *Source) positions() (positions map[PartitionID]Position, ok bool) {
 			at.apply(m)
 		}
 	}
-	return at.positions, at.termAt(s.Last.Index) == s.Last.Term || mutant.On(mutant.HeirLacksLastEntry)
+	return at.positions, at.termAt(s.Last.Index) == s.Last.Term || mutant.On(mutant.SuccessorLacksLastEntry)
 }
 
-// Inheritance makes an initial voter an heir.
+// Inheritance makes an initial voter a successor.
 type Inheritance struct {
 	// Term is the first term. It must be the highest term of any source.
 	Term Term
@@ -168,8 +168,8 @@ type Inheritance struct {
 	Sources func() ([]Source, error)
 }
 
-// inherit creates an heir. Its first record is durable on return, so that the caller may remove the
-// Raft logs of the sources.
+// inherit creates a successor. Its first record is durable on return, so that the caller may remove
+// the Raft logs of the sources.
 func (g *Group) inherit() error {
 	sources, err := g.o.Inherits.Sources()
 	if err != nil {
@@ -185,14 +185,14 @@ func (g *Group) inherit() error {
 			return g.createStale()
 		}
 		for id, at := range positions {
-			if r := g.o.Host.Replica(id); r != nil && mutant.On(mutant.HeirTakesOwnEnds) {
+			if r := g.o.Host.Replica(id); r != nil && mutant.On(mutant.SuccessorTakesOwnEnds) {
 				at.Ends = endsOf(r)
 			}
-			if !g.o.Host.IsDeleted(id) { // That includes the partitions of other heirs.
+			if !g.o.Host.IsDeleted(id) { // That includes the partitions of other successors.
 				first.positions[id] = at
 			}
 		}
-		isCorrupt = isCorrupt || sources[i].Legacy.fault == Corrupt
+		isCorrupt = isCorrupt || sources[i].RaftLog.fault == Corrupt
 	}
 	g.marks.resetTo(first)
 	g.marks.term, g.durableVote.term = first.term(), first.term()
@@ -212,22 +212,22 @@ func (g *Group) inherit() error {
 	// The partitions may have stayed open, and may not have finished resigning.
 	g.replicas.follow = true
 	g.replicas.queueAllCommits(first)
-	g.firstElection.isOver = true // All heirs have the same log.
+	g.firstElection.isOver = true // All successors have the same log.
 	g.regroup.ungreeted, g.regroup.isNew = g.otherVoters(g.o.InitialVoters), true
 	return g.restartRaft()
 }
 
-// greetHeirs sends a new heir's first Hellos without waiting for a tick. They open the startup
-// barriers of the other heirs.
-func (g *Group) greetHeirs() {
+// greetSuccessors sends a new successor's first Hellos without waiting for a tick. They open the
+// startup barriers of the other successors.
+func (g *Group) greetSuccessors() {
 	if g.regroup.isNew {
 		g.regroup.isNew = false
 		g.sendHellos()
 	}
 }
 
-// handleGreeting responds to the first Hello of another heir, which may have opened too late for
-// this member's Hello and its request for a vote.
+// handleGreeting responds to the first Hello of another successor, which may have opened too late
+// for this member's Hello and its request for a vote.
 func (g *Group) handleGreeting(from MemberID) {
 	r := &g.regroup
 	if !slices.Contains(r.ungreeted, from) {

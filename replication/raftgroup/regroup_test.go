@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-func TestAnHeirNeedsTheReportedEntryOnItsDisk(t *testing.T) {
+func TestASuccessorNeedsTheReportedEntryOnItsDisk(t *testing.T) {
 	markAt := func(term, index uint64, end Offset) *mark {
 		return &mark{
 			entry:  &pb.Entry{Term: &term, Index: &index},
@@ -19,19 +19,19 @@ func TestAnHeirNeedsTheReportedEntryOnItsDisk(t *testing.T) {
 	compacted.apply(list[1])
 	compacted.apply(&mark{entry: list[2].entry})
 	for name, c := range map[string]struct {
-		legacy Legacy
-		want   bool
+		raftLog SourceRaftLog
+		want    bool
 	}{
-		"the last entry":      {Legacy{1, Healthy, base, list[:2]}, true},
-		"an earlier entry":    {Legacy{1, Healthy, base, list}, true},
-		"a compacted entry":   {Legacy{1, Healthy, compacted, nil}, true},
-		"a shorter log":       {Legacy{1, Healthy, base, list[:1]}, false},
-		"another term":        {Legacy{1, Healthy, base, []*mark{list[0], markAt(3, 3, 20)}}, false},
-		"another incarnation": {Legacy{2, Healthy, base, list}, false},
-		"a stale disk":        {Legacy{1, StaleDisk, base, list}, false},
-		"no Raft log":         {Legacy{}, false},
+		"the last entry":      {SourceRaftLog{1, Healthy, base, list[:2]}, true},
+		"an earlier entry":    {SourceRaftLog{1, Healthy, base, list}, true},
+		"a compacted entry":   {SourceRaftLog{1, Healthy, compacted, nil}, true},
+		"a shorter log":       {SourceRaftLog{1, Healthy, base, list[:1]}, false},
+		"another term":        {SourceRaftLog{1, Healthy, base, []*mark{list[0], markAt(3, 3, 20)}}, false},
+		"another incarnation": {SourceRaftLog{2, Healthy, base, list}, false},
+		"a stale disk":        {SourceRaftLog{1, StaleDisk, base, list}, false},
+		"no Raft log":         {SourceRaftLog{}, false},
 	} {
-		positions, ok := (&Source{Member: 1, Last: EntryID{2, 3}, Legacy: &c.legacy}).positions()
+		positions, ok := (&Source{Member: 1, Last: EntryID{2, 3}, RaftLog: &c.raftLog}).positions()
 		if ok != c.want || ok && positions[1].Ends != (Ends{20, 0}) {
 			t.Errorf("%s: got %v, %v", name, positions, ok)
 		}
