@@ -16,7 +16,7 @@ import (
 func TestKcatPassesHeadersOn(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.placeholderPattern, func(t *testing.T) {
+		t.Run(codec.name, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			words := createTopic(t, addr, 1)
@@ -28,7 +28,7 @@ func TestKcatPassesHeadersOn(t *testing.T) {
 				return harness.Kcat(t, addr, "", "-C", "-t", topic, "-e", "-q", "-f", format).Stdout
 			}
 			line, headers, _ := strings.Cut(strings.TrimSpace(read(lines, "%s\t%h\n")), "\t")
-			args := []string{"-P", "-t", words, "-z", codec.placeholderPattern}
+			args := []string{"-P", "-t", words, "-z", codec.name}
 			for _, h := range strings.Split(headers, ",") {
 				args = append(args, "-H", h)
 			}

@@ -31,15 +31,15 @@ func TestKcatLists(t *testing.T) {
 func TestKcatCodecs(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.placeholderPattern, func(t *testing.T) {
+		t.Run(codec.name, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)
 			line := "key:" + compressible + "\n"
 			wrote := harness.Kcat(t, addr, strings.Repeat(line, 5),
-				"-P", "-t", topic, "-K:", "-z", codec.placeholderPattern, "-d", "msg", "-H", "mine=kept")
+				"-P", "-t", topic, "-K:", "-z", codec.name, "-d", "msg", "-H", "mine=kept")
 			if strings.Contains(wrote.Stderr, "not compressing") {
-				t.Errorf("kcat did not compress with %s:\n%s", codec.placeholderPattern, wrote.Stderr)
+				t.Errorf("kcat did not compress with %s:\n%s", codec.name, wrote.Stderr)
 			}
 			for _, b := range storedBatches(t, addr, topic, 5) {
 				if got := kgo.CompressionCodecType(b.Attributes & harness.CodecBits); got != codec.code {

@@ -22,7 +22,7 @@ func TestKgoCodecs(t *testing.T) {
 	t.Parallel()
 	const count = 50
 	for _, codec := range codecs {
-		t.Run(codec.placeholderPattern, func(t *testing.T) {
+		t.Run(codec.name, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)

@@ -25,7 +25,7 @@ const fence = "300"
 func TestMixedBatches(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.placeholderPattern, func(t *testing.T) {
+		t.Run(codec.name, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)

@@ -36,19 +36,19 @@ const (
 // cleanupMethods are the ways to remove delivered records from the partition log. The configs in
 // begin turn the cleanup on, and those in end turn it off.
 var cleanupMethods = []struct {
-	placeholderPattern string
-	configs            []string // initial topic configs
-	begin              []kadm.AlterConfig
-	end                []kadm.AlterConfig
+	name    string
+	configs []string // initial topic configs
+	begin   []kadm.AlterConfig
+	end     []kadm.AlterConfig
 }{
 	{
-		placeholderPattern: "retention",
-		configs:            []string{"retention.ms", "-1"},
-		begin:              []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("1")}},
-		end:                []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("-1")}},
+		name:    "retention",
+		configs: []string{"retention.ms", "-1"},
+		begin:   []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("1")}},
+		end:     []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("-1")}},
 	},
 	{
-		placeholderPattern: "compaction",
+		name: "compaction",
 		configs: []string{
 			"cleanup.policy", "compact", "min.cleanable.dirty.ratio", "0.001",
 			"min.compaction.lag.ms", "9000000000000000",
@@ -66,7 +66,7 @@ var cleanupMethods = []struct {
 // delivered again, and one must still be pending.
 func TestNoRedeliveryAfterCleanup(t *testing.T) {
 	for _, by := range cleanupMethods {
-		t.Run(by.placeholderPattern, func(t *testing.T) {
+		t.Run(by.name, func(t *testing.T) {
 			t.Parallel()
 			s := harness.Start(t, harness.Options{Args: []string{
 				"--retention-check-interval", "100ms", "--compaction-check-interval", "100ms",

@@ -18,9 +18,9 @@ var positionForm = regexp.MustCompile(`^\d+\.\d+\.\d+$`)
 
 // scheduleForms lists the header formats for a due time or a delay.
 var scheduleForms = []struct {
-	placeholderPattern string
-	header             func(due time.Time) kgo.RecordHeader
-	delay              time.Duration // 0 if the header has an absolute due time
+	name   string
+	header func(due time.Time) kgo.RecordHeader
+	delay  time.Duration // 0 if the header has an absolute due time
 }{
 	{"ts in ms", tsHeader(func(due time.Time) []byte {
 		return strconv.AppendInt(nil, due.UnixMilli(), 10)
@@ -57,7 +57,7 @@ func delayHeader(value string) func(time.Time) kgo.RecordHeader {
 func TestKgoSchedules(t *testing.T) {
 	t.Parallel()
 	for _, form := range scheduleForms {
-		t.Run(form.placeholderPattern, func(t *testing.T) {
+		t.Run(form.name, func(t *testing.T) {
 			t.Parallel()
 			addr := sharedAddr(t)
 			topic := createTopic(t, addr, 1)

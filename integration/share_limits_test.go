@@ -159,7 +159,7 @@ func (m *rawMember) fetchOffsets(r *kmsg.ShareFetchRequest) (words string, offse
 func TestShareLargeBatchesAreCutDown(t *testing.T) {
 	t.Parallel()
 	for _, codec := range codecs {
-		t.Run(codec.placeholderPattern, func(t *testing.T) {
+		t.Run(codec.name, func(t *testing.T) {
 			q := newRawQueue(t, sharedAddr(t))
 			for range 2 {
 				b := q.batchOf(200, 500)

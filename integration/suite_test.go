@@ -37,9 +37,9 @@ const (
 
 // codecs are the five codecs of Kafka, by the names that kcat uses.
 var codecs = []struct {
-	placeholderPattern string
-	code               kgo.CompressionCodecType
-	kgo                kgo.CompressionCodec
+	name string
+	code kgo.CompressionCodecType
+	kgo  kgo.CompressionCodec
 }{
 	{"none", kgo.CodecNone, kgo.NoCompression()},
 	{"gzip", kgo.CodecGzip, kgo.GzipCompression()},
