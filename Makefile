@@ -2,7 +2,7 @@
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
-.PHONY: bench-cluster race-peers bench-jobs profile locks cluster test-all clients faults
+.PHONY: bench-cluster race-peers bench-jobs profile cluster test-all clients faults
 .PHONY: demo screenshots bench-operate bench-backup
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
@@ -35,10 +35,6 @@ test-all: test ## also run the long suites: simulations, crashes, Java, quick st
 
 race: ## run the tests under the race detector
 	go test -race -count=1 -timeout 30m $(ARGS) ./...
-
-locks: ## run the server's own tests in a build that checks the order of locks
-	go test -tags locks -short -count=1 -timeout 10m $(ARGS) \
-		./log ./log/base/lockorder ./timer/... ./replication/... ./groups/... ./kafkaproto/... ./cmd/...
 
 lint: ## check formatting and run the linters
 	.ci/lint

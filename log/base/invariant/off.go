@@ -1,7 +1,7 @@
-//go:build !race && !invariants
+//go:build !race && !assertions
 
 package invariant
 
 // Enabled reports whether the expensive checks run: under the race detector and with the build tag
-// invariants.
+// assertions.
 const Enabled = false

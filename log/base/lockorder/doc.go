@@ -21,7 +21,7 @@
 //     goroutine identities, so a new goroutine would otherwise inherit the lock.
 //   - Waiting for a channel or another goroutine while holding a lock is not detected.
 //
-// The race detector and the build tags invariants and locks select a checking build. The tag locks
-// (make test) enables nothing else. The tag invariants also enables Pebble's checks, which abort
-// every test that abandons an index to simulate a crash.
+// The race detector and the build tag assertions, which `make test` uses, select a checking build.
+// The tag is not called invariants, because that would also enable Pebble's checks. They are
+// random, and abort every test that abandons an index to simulate a crash.
 package lockorder

@@ -1,4 +1,4 @@
-//go:build (race || invariants || locks) && (amd64 || arm64)
+//go:build (race || assertions) && (amd64 || arm64)
 
 package lockorder
 

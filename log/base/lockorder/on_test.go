@@ -1,4 +1,4 @@
-//go:build race || invariants || locks
+//go:build race || assertions
 
 package lockorder
 
