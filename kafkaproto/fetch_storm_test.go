@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -33,8 +33,6 @@ const (
 	stormFetchers   = 6
 	stormSteps      = 200
 )
-
-var stormSeed = flag.Uint64("storm.seed", 0, "random seed for TestFetchStorm")
 
 // pace counts the fetchers' steps, so that other goroutines can pace their work by them.
 type pace struct {
@@ -112,11 +110,7 @@ func TestFetchStorm(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &storm{t: t, seed: *stormSeed, m: m, server: server, pace: newPace()}
-	if s.seed == 0 {
-		s.seed = uint64(time.Now().UnixNano())
-	}
-	t.Logf("rerun with -run TestFetchStorm -storm.seed=%d", s.seed)
+	s := &storm{t: t, seed: seeds.New(t), m: m, server: server, pace: newPace()}
 	served := make(chan error, 1)
 	// Serve returns after Drain below, and the test waits for it.
 	go func() { served <- server.Serve() }()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/compression"
@@ -36,16 +37,11 @@ func runCompactions(t *testing.T, rewrites bool) (sum compactionTotals, n int) {
 	if *compactSeed != 0 {
 		return runCompaction(t, *compactSeed, rewrites), 1
 	}
-	first := rand.Uint64() | 1
-	t.Logf("first seed %d", first)
-	n = *compactHistories
-	if testing.Short() {
-		n /= 6
-	}
-	for i := range n {
-		sum.add(runCompaction(t, first+uint64(i), rewrites))
+	for seed := range seeds.Many(*compactHistories) {
+		n++
+		sum.add(runCompaction(t, seed, rewrites))
 		if t.Failed() {
-			t.Fatalf("rerun with -run %s -compact.seed=%d", t.Name(), first+uint64(i))
+			t.Fatalf("rerun with -run %s -compact.seed=%d", t.Name(), seed)
 		}
 	}
 	t.Logf("%+v", sum)

@@ -265,7 +265,7 @@ type followerHistory struct {
 }
 
 func TestFollowerHistories(t *testing.T) {
-	for seed := range seeds.Fresh(60) {
+	for seed := range seeds.Many(60) {
 		h := &followerHistory{t: t, rng: rand.New(rand.NewPCG(seed, 1)), crashed: vfs.NewCrash(seed), epoch: 1}
 		for step := range 150 {
 			err := error(nil)

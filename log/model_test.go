@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -27,15 +28,9 @@ func TestModel(t *testing.T) {
 		runHistory(t, *modelSeed)
 		return
 	}
-	first := rand.Uint64() | 1
-	t.Logf("first seed %d", first)
-	n := *modelHistories
-	if testing.Short() {
-		n /= 8
-	}
-	for i := range n {
-		if runHistory(t, first+uint64(i)); t.Failed() {
-			t.Fatalf("rerun with -run TestModel -model.seed=%d", first+uint64(i))
+	for seed := range seeds.Many(*modelHistories) {
+		if runHistory(t, seed); t.Failed() {
+			t.Fatalf("rerun with -run TestModel -model.seed=%d", seed)
 		}
 	}
 }

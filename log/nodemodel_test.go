@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -27,15 +28,9 @@ func TestNodeModel(t *testing.T) {
 		runNode(t, *nodeSeed)
 		return
 	}
-	first := rand.Uint64() | 1
-	t.Logf("first seed %d", first)
-	n := *nodeHistories
-	if testing.Short() {
-		n /= 8
-	}
-	for i := range n {
-		if runNode(t, first+uint64(i)); t.Failed() {
-			t.Fatalf("rerun with -run TestNodeModel -node.seed=%d", first+uint64(i))
+	for seed := range seeds.Many(*nodeHistories) {
+		if runNode(t, seed); t.Failed() {
+			t.Fatalf("rerun with -run TestNodeModel -node.seed=%d", seed)
 		}
 	}
 }

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"flag"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -291,15 +293,12 @@ func (s *history) verify() {
 }
 
 func TestRandomHistories(t *testing.T) {
-	seeds := []uint64{*crashSeed}
+	chosen := []uint64{*crashSeed}
 	if *crashSeed == 0 {
-		seeds = nil
-		for range 60 {
-			seeds = append(seeds, rand.Uint64())
-		}
+		chosen = slices.Collect(seeds.Many(60))
 	}
 	var crashes, rebuilds, aged, delivered, cleanings int
-	for _, seed := range seeds {
+	for _, seed := range chosen {
 		ok := t.Run("", func(t *testing.T) {
 			t.Logf("seed %d (run it alone with -timer.seed)", seed)
 			s := newHistory(t, seed)

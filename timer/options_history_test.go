@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -525,16 +526,13 @@ func (h *optionsHistory) quiesce() {
 }
 
 func TestRandomOptionsHistories(t *testing.T) {
-	seeds := []uint64{*optionsSeed}
+	chosen := []uint64{*optionsSeed}
 	if *optionsSeed == 0 {
-		seeds = nil
-		for range *optionsHistories {
-			seeds = append(seeds, rand.Uint64()|1)
-		}
+		chosen = slices.Collect(seeds.Many(*optionsHistories))
 	}
 	var sum struct{ crashes, rebuilds, expired, repeated, aged, delivered, cleanings, runs int }
 	outcomes := map[string]int{}
-	for _, seed := range seeds {
+	for _, seed := range chosen {
 		ok := t.Run("", func(t *testing.T) {
 			t.Logf("seed %d (run it alone with -timer.terms.seed)", seed)
 			h := newOptionsHistory(t, seed)

@@ -11,7 +11,7 @@ import (
 // after the flag that reproduces it.
 func Histories(t *testing.T, n int, play func(t *testing.T, seed uint64)) (played int) {
 	t.Helper()
-	for seed := range seeds.Fresh(n) {
+	for seed := range seeds.Many(n) {
 		t.Run(fmt.Sprint("-random.seed=", seed), func(t *testing.T) { play(t, seed) })
 		played++
 	}

@@ -22,7 +22,7 @@ func offsetsOf(all ...batch.Offset) (set Offsets) {
 }
 
 func TestOffsetsAgainstABitmap(t *testing.T) {
-	for seed := range seeds.Fresh(200) {
+	for seed := range seeds.Many(200) {
 		rng, set, has := rand.New(rand.NewPCG(seed, 0)), Offsets{}, [70]bool{}
 		for range rng.IntN(12) {
 			first := rng.IntN(60)
@@ -161,7 +161,7 @@ func (h *history) step() {
 }
 
 func TestRedriveHistories(t *testing.T) {
-	for seed := range seeds.Fresh(2000) {
+	for seed := range seeds.Many(2000) {
 		h := &history{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: 1, dedupMs: []int64{0, 5000, 90_000}[seed%3]}
 		for range 60 {
 			h.step()

@@ -137,9 +137,14 @@ func remindAfter14Days(t *testing.T) {
 	f.wantValues(f.client(kgo.ConsumeTopics(topic)), "reminder")
 }
 
+func TestReminder(t *testing.T) { remindAfter14Days(t) }
+
 // TestReminderTakesUnderASecond includes the start and the stop of the server. It repeats a slow
 // attempt, because other processes may have had the CPU.
 func TestReminderTakesUnderASecond(t *testing.T) {
+	if testing.Short() {
+		t.Skip("asserts a speed")
+	}
 	for range 20 {
 		began := time.Now()
 		if !t.Run("attempt", remindAfter14Days) || time.Since(began) < time.Second {

@@ -101,7 +101,7 @@ func TestPoints(t *testing.T) {
 		return
 	}
 	began := time.Now()
-	sum := runSeeds(t, randomSeeds(*seedsFlag), pointFraction)
+	sum := runSeeds(t, manySeeds(*seedsFlag), pointFraction)
 	t.Logf("%v: %s", time.Since(began), sum.String())
 	if !t.Failed() {
 		checkMinima(t, &sum)
@@ -114,7 +114,7 @@ func TestEveryPoint(t *testing.T) {
 	if *seedFlag != 0 {
 		t.Skip("one seed is run by TestPoints")
 	}
-	seeds := randomSeeds(max(2, *seedsFlag/everyPointOf))
+	seeds := manySeeds(max(2, *seedsFlag/everyPointOf))
 	t.Logf("seeds %d", seeds)
 	sum := runSeeds(t, seeds, 1)
 	t.Log(sum.String())

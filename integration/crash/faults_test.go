@@ -45,7 +45,7 @@ const (
 
 // TestEveryFault replays each history many times, and fails a different file operation each time.
 func TestEveryFault(t *testing.T) {
-	seeds := randomSeeds(faultHistories)
+	seeds := manySeeds(faultHistories)
 	if *seedFlag != 0 {
 		seeds = []uint64{*seedFlag}
 	}

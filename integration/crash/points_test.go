@@ -2,9 +2,10 @@ package crash
 
 import (
 	"fmt"
-	"math/rand/v2"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -144,11 +145,4 @@ func firstOf(errs ...error) error {
 	return nil
 }
 
-// randomSeeds returns n seeds.
-func randomSeeds(n int) []uint64 {
-	seeds := make([]uint64, n)
-	for i := range seeds {
-		seeds[i] = rand.Uint64()
-	}
-	return seeds
-}
+func manySeeds(n int) []uint64 { return slices.Collect(seeds.Many(n)) }

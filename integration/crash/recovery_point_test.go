@@ -20,7 +20,7 @@ const (
 // the segments and the journal. The histories omit truncations, because only the recovery-point
 // file records them.
 func TestCorruptRecoveryPoints(t *testing.T) {
-	seeds := randomSeeds(recoveryPointHistories)
+	seeds := manySeeds(recoveryPointHistories)
 	if *seedFlag != 0 {
 		seeds = []uint64{*seedFlag}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 var (
@@ -86,7 +87,7 @@ func TestHistories(t *testing.T) {
 		histories.runHere(t, *seedFlag, *opsFlag)
 		return
 	}
-	histories.explore(t, randomSeeds(*seedsFlag), *opsFlag)
+	histories.explore(t, slices.Collect(seeds.Many(*seedsFlag)), *opsFlag)
 }
 
 // TestHistoriesOnABadDisk explores histories with I/O errors and a full disk. An I/O error may end
@@ -96,7 +97,7 @@ func TestHistoriesOnABadDisk(t *testing.T) {
 		historiesOnABadDisk.runHere(t, *seedFlag, *opsFlag)
 		return
 	}
-	historiesOnABadDisk.explore(t, randomSeeds(*seedsFlag/badDiskShare), *opsFlag)
+	historiesOnABadDisk.explore(t, slices.Collect(seeds.Many(*seedsFlag/badDiskShare)), *opsFlag)
 }
 
 // TestFewHistories runs fixed seeds in a few seconds. It almost always detects each mutant that

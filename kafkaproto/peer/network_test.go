@@ -207,7 +207,7 @@ func TestCloseSendsWhatIsQueuedAndLeaksNothing(t *testing.T) {
 		if !strings.Contains(stacks, "peer.(*") {
 			return
 		}
-		if time.Since(began) > time.Second {
+		if time.Since(began) > testTimeout {
 			t.Fatal(stacks)
 		}
 	}

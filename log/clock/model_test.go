@@ -307,11 +307,7 @@ func (w *guardWorld) end() {
 // TestGuardModel injects random clock faults and checks the guard's guarantees: no delay ends
 // early, no data expires early, and nothing stays blocked once the clock is corrected or accepted.
 func TestGuardModel(t *testing.T) {
-	count := 600
-	if testing.Short() {
-		count = 100
-	}
-	for seed := range seeds.Fresh(count) {
+	for seed := range seeds.Many(600) {
 		w := &guardWorld{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: &machine{trueTime: 1_766_000_000 * time.Second}}
 		w.logf("seed %d", seed)
 		w.start(nil)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -46,7 +47,7 @@ type history struct {
 // TestHistories repeatedly compacts random transactional logs up to the first open transaction, and
 // checks the records that a read_committed consumer would see.
 func TestHistories(t *testing.T) {
-	first, n := rand.Uint64(), 1000
+	first, n := seeds.New(t), 1000
 	if *historySeed != 0 {
 		first, n = *historySeed, 1
 	}

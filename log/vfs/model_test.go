@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
@@ -295,11 +294,7 @@ func (m *modelTest) adopt(c *Crash) {
 func TestRandomModel(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
-	runs := uint64(30)
-	if invariant.Enabled { // the race detector takes ten times as long
-		runs = 5
-	}
-	for run := range runs {
+	for run := range uint64(seeds.Count(30)) {
 		rng := rand.New(rand.NewPCG(seed, run))
 		m := &modelTest{t: t, rng: rng, dirs: []string{"/a", "/b", "/c"}}
 		c := NewCrash(rng.Uint64())

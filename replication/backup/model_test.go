@@ -49,7 +49,7 @@ func (w *world) mutate(r *rand.Rand) {
 
 // TestModel runs backups and prunes with failures, while the server changes and loses cuts.
 func TestModel(t *testing.T) {
-	for seed := range seeds.Fresh(8) {
+	for seed := range seeds.Many(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w, r := newWorld(t), rand.New(rand.NewPCG(seed, 0))
 			for range 30 {

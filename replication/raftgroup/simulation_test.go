@@ -21,7 +21,7 @@ var simulations = flag.Int("group.seeds", 60, "number of seeds that TestSimulati
 func TestSimulation(t *testing.T) {
 	// With fresh seeds, a count of a few events can be missed by chance. TestFewSimulations demands those.
 	const smallestDemand = 5
-	simulateAll(t, seeds.Fresh(*simulations), smallestDemand)
+	simulateAll(t, seeds.Many(*simulations), smallestDemand)
 }
 
 // TestFewSimulations runs a fixed set of seeds, in which every kind of event must occur.

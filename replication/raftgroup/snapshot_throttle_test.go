@@ -202,7 +202,7 @@ func TestSnapshotWaitsForItsBatches(t *testing.T) {
 
 // TestThrottledSimulation runs the random faults of TestSimulation with a rate that holds most copies back.
 func TestThrottledSimulation(t *testing.T) {
-	for seed := range seeds.Fresh(*simulations / 6) {
+	for seed := range seeds.Many(*simulations / 6) {
 		simulateWith(t, seed, &rates{20_000, 15_000})
 	}
 }

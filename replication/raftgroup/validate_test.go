@@ -97,7 +97,7 @@ var wrongFieldSeeds = flag.Int("group.wrong", 30, "number of seeds that TestWron
 // changes and snapshot transfers. A mutated message can look valid, so progress is not required. No
 // member may panic or fail, either immediately or after a restart.
 func TestWrongFields(t *testing.T) {
-	for seed := range seeds.Fresh(*wrongFieldSeeds) {
+	for seed := range seeds.Many(*wrongFieldSeeds) {
 		inWorld(t, seed, 3, func(w *world) {
 			w.want(1, 2, 3)
 			w.write(w.elect(1), 8)

@@ -4,9 +4,11 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/dedup"
@@ -288,15 +290,12 @@ func (h *history) step() {
 // TestModel compares a Tracker with a map over random appends, crashes, index losses and clock
 // advances. No new ID may be dropped, and no ID may be accepted twice within its TTL.
 func TestModel(t *testing.T) {
-	seeds := []uint64{*seedFlag}
+	chosen := []uint64{*seedFlag}
 	if *seedFlag == 0 {
-		seeds = nil
-		for range 150 {
-			seeds = append(seeds, rand.Uint64())
-		}
+		chosen = slices.Collect(seeds.Many(150))
 	}
 	var duplicates, crashes, replayed, waits, stale, expired int
-	for _, seed := range seeds {
+	for _, seed := range chosen {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		h := &history{
 			T: t, rng: rng, fs: vfs.NewCrash(seed), now: 1_800_000_000_000,

@@ -1,11 +1,12 @@
 package recur
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 func TestDaysKeepTheirTimeOfDay(t *testing.T) {
@@ -61,8 +62,7 @@ func TestDaysKeepTheirTimeOfDay(t *testing.T) {
 // The test compares intervals of a day or a week with the equivalent cron expressions, in zones
 // with unusual transitions.
 func TestDayIntervalsMatchEquivalentCron(t *testing.T) {
-	seed := cmp.Or(*oracleSeed, rand.Uint64())
-	t.Logf("seed %d (run it alone with -recur.seed)", seed)
+	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	zones := []string{
 		"Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Pacific/Apia", "Africa/Casablanca",

@@ -1,7 +1,6 @@
 package recur
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -9,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 func TestExtensions(t *testing.T) {
@@ -214,7 +215,7 @@ func randomYears(rng *rand.Rand, zone *time.Location) (from, to time.Time) {
 }
 
 func TestExtensionsAgainstTheOracle(t *testing.T) {
-	seed := cmp.Or(*oracleSeed, rand.Uint64())
+	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	for _, name := range oracleZones {

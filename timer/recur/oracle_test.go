@@ -2,19 +2,18 @@ package recur
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // The oracle is a brute-force implementation. It visits each minute or second of a few days, gets
 // the local time from package time, and applies the documented rules literally.
-
-var oracleSeed = flag.Uint64("recur.seed", 0, "the seed of the tests against the oracle")
 
 // field is one field of a random cron expression, with its text and matching values.
 type field struct {
@@ -190,7 +189,7 @@ func farFromChanges(zone *time.Location, at time.Time, step time.Duration) time.
 }
 
 func TestNextAgainstTheOracle(t *testing.T) {
-	seed := cmp.Or(*oracleSeed, rand.Uint64())
+	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	rounds, found := 200, 0

@@ -1,24 +1,28 @@
 package seeds
 
 import (
+	"cmp"
 	"flag"
+	"hash/crc32"
 	"iter"
-	"math/rand/v2"
 	"testing"
 )
 
-// random is the seed from the command line, or 0 to let each test choose.
-var random = flag.Uint64("random.seed", 0,
-	"the seed of random tests that have no flag of their own")
+// random is the seed from the command line, or 0 for the fixed seeds.
+var random = flag.Uint64("random.seed", 0, "the first seed of random tests; 0 uses the fixed seeds")
 
-// New returns a random seed, or the value of -random.seed. If the test fails, it logs the command
-// that reproduces the failure.
+const (
+	// manyFrom keeps the seeds of Many apart from those of First.
+	manyFrom = 1_000_000
+	// shortDivisor is the factor by which -short reduces a count.
+	shortDivisor = 8
+)
+
+// New returns a seed that depends only on the test's name, or the value of -random.seed. If the
+// test fails, it logs the command that reproduces the failure.
 func New(t testing.TB) uint64 {
 	t.Helper()
-	s := *random
-	for s == 0 {
-		s = rand.Uint64()
-	}
+	s := cmp.Or(*random, uint64(crc32.ChecksumIEEE([]byte(t.Name()))))
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("again: go test -run '^%s$' -random.seed=%d", t.Name(), s)
@@ -27,17 +31,20 @@ func New(t testing.TB) uint64 {
 	return s
 }
 
-// Fresh yields n consecutive seeds, starting at a random seed or at -random.seed. It always yields
-// all n, so that assertions about the runs as a whole also hold when a failure is reproduced.
-func Fresh(n int) iter.Seq[uint64] {
-	first := *random
-	for first == 0 {
-		first = rand.Uint64()
+// Count returns how many of its n histories or steps a test runs: all, or a part with -short.
+func Count(n int) int {
+	if testing.Short() {
+		return (n + shortDivisor - 1) / shortDivisor
 	}
-	return from(first, uint64(n))
+	return n
 }
 
-// First yields n consecutive seeds, starting at 0 or at -random.seed.
+// Many yields Count(n) consecutive seeds, starting at a fixed seed or at -random.seed. It yields
+// all of them in both cases, so that assertions about the runs as a whole also hold when a failure
+// is reproduced.
+func Many(n int) iter.Seq[uint64] { return from(cmp.Or(*random, manyFrom), uint64(Count(n))) }
+
+// First yields n consecutive seeds, even with -short, starting at 0 or at -random.seed.
 func First(n uint64) iter.Seq[uint64] { return from(*random, n) }
 
 func from(first, n uint64) iter.Seq[uint64] {
