@@ -6,7 +6,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // expire deletes the offsets whose retention has passed. It also deletes an empty group that has no
@@ -252,7 +251,7 @@ func (g *group) forgetTopic(fx *effects, name string, id TopicID) {
 // the group was not loaded when the topic was deleted, or if a crash lost their tombstones.
 func (g *group) forgetDeletedTopics(fx *effects) {
 	topics := g.env.o.Topics()
-	if topics == (noTopics{}) || mutant.On(mutant.DeletedOffsetsLoaded) {
+	if topics == (noTopics{}) {
 		return
 	}
 	keys := g.offsets.keys(func(k topicPartition) bool {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -139,9 +138,6 @@ func openSwapDir(fs vfs.FS, dir string) (*swapDir, error) {
 func (d *swapDir) close() { _ = d.file.Close() } // nothing was written through it
 
 func (d *swapDir) sync() error {
-	if mutant.On(mutant.NoDirSync) {
-		return nil
-	}
 	if err := d.fsync(); err != nil {
 		return fmt.Errorf("sync directory %s: %w", d.path, err)
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -211,9 +210,6 @@ func (w *cleanedSegment) write() error {
 
 func (w *cleanedSegment) sync() error {
 	w.dirty = 0
-	if mutant.On(mutant.CompactionUnsynced) {
-		return nil
-	}
 	if err := w.file.SyncData(); err != nil {
 		return &cleanedError{fmt.Errorf("fdatasync %s: %w", w.seg.path, err)}
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -59,8 +58,7 @@ func IsTransient(err error) bool {
 // shortage or a fatal error. The caller should retry later.
 func IsReadError(err error) bool {
 	return errors.Is(err, ErrUnreadable) && !errors.Is(err, ErrCorrupt) &&
-		!errors.Is(err, ErrFailed) && !errors.Is(err, vfs.ErrCrashed) && !vfs.IsShortage(err) &&
-		!mutant.On(mutant.ReadErrorIsFinal)
+		!errors.Is(err, ErrFailed) && !errors.Is(err, vfs.ErrCrashed) && !vfs.IsShortage(err)
 }
 
 // CorruptError identifies bytes in a file that differ from what was written and synced. It wraps

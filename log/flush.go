@@ -7,7 +7,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -75,16 +74,12 @@ func (l *Log) beginFlushLocked(o flushOptions) (*flushWork, error) {
 		w.idle = true // nothing was appended since the last flush
 		return w, nil
 	}
-	err = l.injectEarlyState()
 	for i := range w.segments {
-		if err == nil {
-			err = l.writeBackSegment(&w.segments[i])
+		if err := l.writeBackSegment(&w.segments[i]); err != nil {
+			l.requeue(w)
+			w.release()
+			return nil, l.handleError(err)
 		}
-	}
-	if err != nil {
-		l.requeue(w)
-		w.release()
-		return nil, l.handleError(err)
 	}
 	return w, nil
 }
@@ -121,17 +116,6 @@ func (l *Log) syncWork(w *flushWork) error {
 	// Sync the directory before any record in a new segment is acknowledged. A crash could otherwise
 	// lose the file's directory entry.
 	return wrapSyncError(l.o.FS.SyncDir(l.dir))
-}
-
-// injectEarlyState is a deliberate bug for mutation testing. It declares the journal entries
-// unnecessary before the segments have their data. It does nothing unless the mutant is enabled.
-func (l *Log) injectEarlyState() error {
-	if !mutant.On(mutant.RecoveryPointAhead) || !l.journaling() {
-		return nil
-	}
-	state := l.flushing.file.state
-	state.journalFrom = l.journalEnd()
-	return l.flushing.file.write(state, true)
 }
 
 // flushWork is the part of the log that one flush makes durable.
@@ -255,9 +239,6 @@ func (l *Log) writeBackSegment(s *flushSegment) error {
 
 // syncSegment makes the written bytes of a segment durable.
 func (l *Log) syncSegment(s *segment) error {
-	if mutant.On(mutant.NoFsync) || (l.journaling() && mutant.On(mutant.SegmentUnsynced)) {
-		return nil
-	}
 	f, err := s.file()
 	if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // ErrFrozenLost means that the batches of a Frozen are no longer available.
@@ -90,9 +89,6 @@ func (f *Frozen) Release() {
 // Log.Read does.
 func (f *Frozen) Read(dst []byte, from Offset, maxBytes int) ([]byte, error) {
 	r := ReadRequest{From: from, Bound: f.End, MaxBytes: maxBytes, MinOne: true}
-	if mutant.On(mutant.CutReadsLiveLog) {
-		return f.log.Read(dst, r)
-	}
 	var got segmentRead
 	err := f.visit(from, func(s *segment, at boundary, end Offset) (err error) {
 		got, err = f.log.readFrom(dst, s, at, end, r)

@@ -7,7 +7,6 @@ import (
 	"io"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // ErrNoPatch means that no other replica can replace the corrupt batches. The other replicas'
@@ -82,15 +81,15 @@ func (t *storedSegment) fit(at boundary, fetched []byte) (patch []byte, next Off
 		if err := t.check(b, at); err != nil {
 			return nil, next, fmt.Errorf("%w: %v", ErrNoPatch, err.Error())
 		}
-		if t.contradictsEpochs(b) && !mutant.On(mutant.PatchOfOtherHistory) {
+		if t.contradictsEpochs(b) {
 			return nil, next, fmt.Errorf("%w: offset %d has a different leader epoch", ErrNoPatch, at.offset)
 		}
 		patch, at = append(patch, b...), boundaryAfter(b, at)
 		following, isEnd := t.resumesAt(at)
-		if !isEnd && !mutant.On(mutant.PatchOverruns) {
+		if !isEnd {
 			continue
 		}
-		if !t.matchesEpoch(b, local, following) && !mutant.On(mutant.PatchOfOtherHistory) {
+		if !t.matchesEpoch(b, local, following) {
 			return nil, next, fmt.Errorf("%w: the leader epoch of offset %d is unknown", ErrNoPatch,
 				b.BaseOffset())
 		}
@@ -103,8 +102,7 @@ func (t *storedSegment) fit(at boundary, fetched []byte) (patch []byte, next Off
 // corrupt local batch. Replicas compact independently, so if either side is compacted, the local
 // bytes must resemble b.
 func (t *storedSegment) hasContentOf(b batch.Batch, local []byte) bool {
-	if !t.mayHaveGaps() && b.Count() == int(b.LastOffsetDelta())+1 ||
-		mutant.On(mutant.PatchOfOtherCompaction) {
+	if !t.mayHaveGaps() && b.Count() == int(b.LastOffsetDelta())+1 {
 		return true
 	}
 	return local != nil && looksLike(b, local)

@@ -7,7 +7,6 @@ import (
 	"sort"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // No CRC covers a batch's leader epoch, and Open learns the newest epochs from the batches after
@@ -21,7 +20,7 @@ import (
 // The caller must not append to or truncate the log meanwhile, and must reopen it afterwards. The
 // batch is written before the history, so a call after a crash in between completes the repair.
 func (s Stored) CorrectEpoch(at Offset, fetch func(from Offset) []byte) (bool, error) {
-	if s.l == nil || mutant.On(mutant.WrongEpochKept) {
+	if s.l == nil {
 		return false, nil
 	}
 	history := *s.l.epochs.Load()

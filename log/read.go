@@ -7,7 +7,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // rereadsMax limits how often a read restarts because of a concurrent truncation or compaction. It
@@ -208,7 +207,7 @@ type batchRun struct {
 // not cover a batch's leader epoch, and a follower that accepted a corrupt epoch could reject all
 // later batches.
 func (l *Log) epochsToCheck() epochs {
-	if !l.o.EpochsWithBatches || mutant.On(mutant.WrongEpochSent) {
+	if !l.o.EpochsWithBatches {
 		return nil
 	}
 	return *l.epochs.Load()

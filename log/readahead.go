@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -51,7 +50,7 @@ type window struct {
 // covers reports whether the window is valid and contains a position of s.
 func (w *window) covers(s *segment, pos int64) bool {
 	return w.seg == s && w.from.pos <= pos && pos < w.to.pos &&
-		(w.truncations == w.log.truncations.Load() || mutant.On(mutant.WindowOutlivesTruncation))
+		w.truncations == w.log.truncations.Load()
 }
 
 // readAhead requests windows for a pinned segment, from boundary at up to position to, for as long
@@ -105,12 +104,11 @@ func (w *window) load() {
 	defer w.seg.release()
 	w.memory = w.log.o.Buffers.windowMemory()
 	p, ok := w.read()
-	run := batchRun{seg: w.seg, at: w.from, bound: w.to.offset, epochs: w.log.epochsToCheck()}
-	if ok {
-		_, err := run.check(p)
-		ok = err == nil && run.at == w.to || mutant.On(mutant.WindowNotValidated)
+	if !ok {
+		return
 	}
-	if ok {
+	run := batchRun{seg: w.seg, at: w.from, bound: w.to.offset, epochs: w.log.epochsToCheck()}
+	if _, err := run.check(p); err == nil && run.at == w.to {
 		w.batches = p
 	}
 }

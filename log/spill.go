@@ -1,7 +1,5 @@
 package log
 
-import "github.com/chronosdb/chronosdb/log/mutant"
-
 // This file frees dirty memory without a sync. To spill means to write chunks to their segment file
 // while the commit journal still keeps their bytes durable. With many logs, each has little dirty
 // memory, and a sync for each piece would take several times the disk operations of the write. One
@@ -39,7 +37,7 @@ func (l *Log) takeSpill() (_ *segment, chunks []*chunk, _ writtenRange) {
 	}
 	memory := int64(0)
 	for _, c := range s.dirtyChunks(to.pos) {
-		if c.fill <= to.pos || mutant.On(mutant.SpillsUncommitted) {
+		if c.fill <= to.pos {
 			chunks, memory = append(chunks, c), memory+int64(len(c.buf))
 		}
 	}

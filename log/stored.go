@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -180,7 +179,7 @@ func (t *storedSegment) batchAt(at boundary) (batch.Batch, error) {
 	if err == nil {
 		err = t.check(b, at)
 	}
-	if err == nil && t.contradictsEpochs(b) && !mutant.On(mutant.ScrubIgnoresEpochs) {
+	if err == nil && t.contradictsEpochs(b) {
 		err = wrongEpoch(b)
 	}
 	if err != nil {

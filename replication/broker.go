@@ -14,7 +14,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -215,7 +214,7 @@ func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 	for _, t := range topics {
 		h.configure(t)
 	}
-	if hasClosed || isAll && !mutant.On(mutant.LeftoversUnswept) {
+	if hasClosed || isAll {
 		err = errors.Join(err, h.removeDeparted(image))
 	}
 	return errors.Join(err, h.removeDeleted(image, old, removed))
@@ -312,7 +311,7 @@ func (h *host) makeReplicaDirs(todo []openTask) error {
 // have. Those may be named after the member of any former Raft group.
 func (h *host) findInherited(todo []openTask) error {
 	isInherited := func(o openTask) bool { return o.slot.member.IsSuccessor() }
-	if !slices.ContainsFunc(todo, isInherited) || mutant.On(mutant.SuccessorIgnoresDirectories) {
+	if !slices.ContainsFunc(todo, isInherited) {
 		return nil
 	}
 	names, err := h.o.FS.List(h.o.FS.PathJoin(h.o.DataDir, datadir.Topics))

@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -100,7 +99,7 @@ func (m *Manager) securePause(ctx context.Context, id metadata.TopicID) error {
 		return fmt.Errorf("wait for the recovery of the topic's schedules: %w", err)
 	}
 	hasSchedule := func(p *partition.Partition) bool { return p.Schedule() != nil }
-	if !slices.ContainsFunc(all, hasSchedule) || mutant.On(mutant.PauseUnflushed) {
+	if !slices.ContainsFunc(all, hasSchedule) {
 		return nil
 	}
 	return m.index.Flush()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cutter"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -177,13 +176,13 @@ func (m *Manager) FinishRestore(
 	if r, err := m.UnfinishedRestore(ctx); r == nil {
 		return nil, err
 	}
-	if now := clock.ToMs(m.Clock().Now()); o.AsOf > now || mutant.On(mutant.SkipIgnoresPreview) {
+	if now := clock.ToMs(m.Clock().Now()); o.AsOf > now {
 		o.AsOf = now
 	}
 	if o.Skip {
 		var err error
 		skipped, err = m.overdue().Skip(ctx, o.AsOf)
-		if err != nil && !mutant.On(mutant.FinishBeforeSkip) {
+		if err != nil {
 			return skipped, err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/cutter"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -213,9 +212,6 @@ func (m *Manager) beginEpoch() error {
 	}
 	if node := m.store.Image().Node(); node != m.o.NodeID {
 		return m.otherNodeError(node)
-	}
-	if mutant.On(mutant.EpochNotRaised) {
-		return nil
 	}
 	c := metadata.Command{RaiseEpochs: &metadata.RaiseEpochs{Node: m.o.NodeID}}
 	_, err := m.store.Propose(c)

@@ -2,10 +2,8 @@ package timer
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -70,14 +68,11 @@ func (s *Schedule) newCatchUpReplay(found index.Applied, to ends) *catchUpReplay
 // run replays the staging log before the partition log, so that each delivery finds the entry to
 // remove.
 func (c *catchUpReplay) run() error {
-	steps := []func() error{c.replayStagingLog, c.replayDeliveries}
-	if c.incremental && mutant.On(mutant.DeliveryBeforeStaging) {
-		slices.Reverse(steps)
+	if err := c.replayStagingLog(); err != nil {
+		return err
 	}
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
+	if err := c.replayDeliveries(); err != nil {
+		return err
 	}
 	c.s.step.applied = c.applied
 	return nil
@@ -86,9 +81,6 @@ func (c *catchUpReplay) run() error {
 // replayStagingLog applies the staging-log batches that the index lacks.
 func (c *catchUpReplay) replayStagingLog() error {
 	from := max(c.loaded.Staging, c.stagingLog.Start())
-	if mutant.On(mutant.ReplayFromZero) {
-		from = c.stagingLog.Start()
-	}
 	if err := c.stagingLog.Batches(from, c.to.staging, c.stagingBatch); err != nil {
 		return err
 	}

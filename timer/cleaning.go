@@ -12,7 +12,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -263,7 +262,7 @@ func (c *cleaner) loadRetained() {
 		c.keep.Producers = c.r.Producers()
 	}
 	c.keep.OpenFrom = staging.MaxOffset
-	if c.r.OpenFrom != nil && !mutant.On(mutant.CleaningTakesTxnStaged) {
+	if c.r.OpenFrom != nil {
 		c.keep.OpenFrom = c.r.OpenFrom()
 	}
 }
@@ -295,12 +294,7 @@ func (c *cleaner) end() {
 
 // flushIndex makes the index durable. Recovery from an older index would need batches that the pass
 // deletes.
-func (c *cleaner) flushIndex() error {
-	if mutant.On(mutant.CleaningTrustsIndex) {
-		return nil
-	}
-	return c.index.Flush()
-}
+func (c *cleaner) flushIndex() error { return c.index.Flush() }
 
 // paceEntries is the number of index entries scanned between calls to Pace.
 const paceEntries = 4096
@@ -345,7 +339,7 @@ func (c *cleaner) scanPending(snapshot index.Snapshot) (err error) {
 
 // appendStates appends the record states to the staging log and clears the list.
 func (c *cleaner) appendStates(states *staging.States) (err error) {
-	if c.r.Append == nil || mutant.On(mutant.CleaningForgets) {
+	if c.r.Append == nil {
 		states.Records = states.Records[:0]
 		return nil
 	}

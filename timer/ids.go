@@ -1,7 +1,6 @@
 package timer
 
 import (
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -15,7 +14,7 @@ import (
 // staging.HashIDString. The caller must prevent concurrent appends of these IDs to this partition.
 func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) error {
 	// The fence lacks the IDs of the batches that a recovering schedule has yet to read.
-	if s.IsRecovering() && !mutant.On(mutant.RecoveringTrustsIndex) {
+	if s.IsRecovering() {
 		for i := range ids {
 			fn(i)
 		}

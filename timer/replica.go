@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/window"
@@ -105,7 +104,7 @@ func (s *Schedule) Forget() error {
 func (s *Schedule) CatchUp() error {
 	s.step.Lock()
 	defer s.step.Unlock()
-	if s.step.failed != nil || s.step.role != roleFollower || mutant.On(mutant.LeadBeforeApplied) {
+	if s.step.failed != nil || s.step.role != roleFollower {
 		return s.step.failed
 	}
 	_, err := s.catchUpAgain()

@@ -15,7 +15,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -330,13 +329,7 @@ func Open(o Options) (*Schedule, error) {
 }
 
 // wall returns the wall-clock time, rounded down to milliseconds.
-func (s *Schedule) wall() UnixMs {
-	now := clock.ToMs(s.o.Clock.Now())
-	if mutant.On(mutant.DeliverEarly) {
-		now++
-	}
-	return now
-}
+func (s *Schedule) wall() UnixMs { return clock.ToMs(s.o.Clock.Now()) }
 
 // Advance reports the high watermarks of both logs. Values lower than earlier ones are ignored. It
 // never blocks, and wakes the loop only if a step has work to do, so unscheduled traffic causes no

@@ -5,7 +5,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -55,7 +54,7 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 	if err != nil && !errors.Is(err, errStopScan) {
 		return nil, from, err
 	}
-	if len(delivered) == 0 || mutant.On(mutant.NoSettlements) {
+	if len(delivered) == 0 {
 		raise(&s.settledTo, settledTo)
 		return nil, settledTo, nil
 	}

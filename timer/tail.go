@@ -7,7 +7,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -108,9 +107,6 @@ func (s *Schedule) tailPause() time.Duration {
 // at a batch that requires the buffered changes to be written first.
 func (s *Schedule) tailStaging(bound Offset) (more bool, err error) {
 	st := &s.step
-	if mutant.On(mutant.DueNowBeforeStagingHW) || mutant.On(mutant.IndexAboveHW) {
-		bound = s.stagingLog.End()
-	}
 	// Due and in-flight entries cannot be evicted. If they fill the window, for example on a full
 	// disk, new batches wait in the staging log.
 	if st.applied.Staging >= bound || st.window.IsFull() || s.tailPause() > 0 {
@@ -178,9 +174,6 @@ func (s *Schedule) applyBatch(b batch.Batch) error {
 // commitDeliveries applies the deliveries that the partition log's high watermark has passed.
 func (s *Schedule) commitDeliveries(highWatermark Offset) error {
 	st := &s.step
-	if mutant.On(mutant.IndexAboveHW) {
-		highWatermark = s.partitionLog.End()
-	}
 	if highWatermark < st.window.NextCommit() {
 		// No delivery has committed. The new offset is stored with the next index change.
 		st.applied.PartitionLog = max(st.applied.PartitionLog, highWatermark)

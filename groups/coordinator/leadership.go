@@ -3,8 +3,6 @@ package coordinator
 import (
 	"context"
 	"fmt"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // In a cluster, a shard runs on the leader of its partition. Each leader epoch gets a new Shard
@@ -44,7 +42,8 @@ func (r *Runtime[E]) Resign(partition int32) {
 // could return stale data.
 func (r *Runtime[E]) Confirmed(id string, read func()) error {
 	s := r.ShardFor(id)
-	if read(); !r.o.Clustered || mutant.On(mutant.CoordinatorUnconfirmed) {
+	read()
+	if !r.o.Clustered {
 		return nil
 	}
 	if s.leaderLog == nil || s.leaderLog.Confirm(s.ctx) != nil {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file tracks which dead letters a group has finished with. A step of a redrive claims its
@@ -78,7 +77,7 @@ func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 			return p, ErrDone
 		}
 		if slices.ContainsFunc(p.Claims, func(other Claim) bool {
-			return other.isLive(now) && other.Offsets.Has(s.first) && !mutant.On(mutant.DropIgnoresClaim)
+			return other.isLive(now) && other.Offsets.Has(s.first)
 		}) {
 			return p, ErrClaimed
 		}
@@ -89,7 +88,7 @@ func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 	}
 	next.Claims = slices.DeleteFunc(next.Claims, func(old Claim) bool {
 		return old.ID == c.Release || next.Done.covers(old.Offsets) ||
-			!old.isLive(now) && (!old.IsSelective || mutant.On(mutant.RedriveClaimForgotten))
+			!old.isLive(now) && !old.IsSelective
 	})
 	// A change that ends a claim only moves its offsets to Done, so it always fits.
 	_, before := p.Stored()

@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/flow"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -256,8 +255,7 @@ func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 	}
 	g.awaitLocked(ctx, func() bool {
 		return !slices.ContainsFunc(c.outcomes, func(o Outcome) bool {
-			return o.acked.isPending() && !mutant.On(mutant.ShareAckBeforeDurable) ||
-				o.acquired.isPending() && !mutant.On(mutant.ShareSentBeforeDurable)
+			return o.acked.isPending() || o.acquired.isPending()
 		})
 	})
 	at = g.d.now()
@@ -291,16 +289,15 @@ func (g *group) awaitLocked(ctx context.Context, cond func() bool) {
 // finishOutcomeLocked completes the result for one partition. It starts the lock timeouts of the
 // acquired records if the response can deliver them, and otherwise rolls the acquisition back.
 func (c *Call) finishOutcomeLocked(o *Outcome, canRespond bool, at ledger.Moment) {
-	if q := o.acked.queue; q != nil && q.durableSerial < o.acked.serial &&
-		!mutant.On(mutant.ShareAckBeforeDurable) {
+	if q := o.acked.queue; q != nil && q.durableSerial < o.acked.serial {
 		o.AckErr = cmp.Or(q.dropErr, fmt.Errorf("%w after %v", ErrNotStored, storeWaitMax))
 	}
 	q := o.acquired.queue
 	if q == nil {
 		return
 	}
-	isDurable := q.durableSerial >= o.acquired.serial || mutant.On(mutant.ShareSentBeforeDurable)
-	isAdmitted := q.refusedSerial < o.firstSerial || mutant.On(mutant.ShareRefusalIgnored)
+	isDurable := q.durableSerial >= o.acquired.serial
+	isAdmitted := q.refusedSerial < o.firstSerial
 	if c.g.refreshLocked(q, at) == nil && isDurable && isAdmitted && canRespond && !c.session.isEnded {
 		q.ledger.Send(c.session.owner, o.Acquired, at)
 		c.session.sentAt = at.Running

@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file writes failed records to the dead-letter topic. A queue is the state of one partition
@@ -94,9 +93,6 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 	}
 	task := &deadLetterTask{g: g, q: q, settings: q.settings, dead: q.ledger.Dead(lettersMax)}
 	change := changeRef{q, q.targetSerial()}
-	if mutant.On(mutant.ShareDeadLetterEarly) {
-		return task
-	}
 	g.reconcileLocked(q, at)
 	if g.awaitLocked(g.d.ctx, func() bool {
 		return !change.isPending()
@@ -210,11 +206,7 @@ func (w *letterBuilder) add(r batch.Record, omitted string) {
 	if d.Phase == share.Rejected {
 		l.Message = deadletter.Rejected
 	}
-	stateEpoch := w.q.stateEpoch
-	if mutant.On(mutant.ShareDeadLetterIDVaries) {
-		stateEpoch = w.q.token
-	}
-	id := deadletter.ID(stateEpoch, d.Offset)
+	id := deadletter.ID(w.q.stateEpoch, d.Offset)
 	fields := l.Fields(r, id, w.now)
 	if w.isKeyed {
 		fields.Key = []byte(id)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -76,7 +75,7 @@ func (c *Call) available(
 
 // isSuspended reports whether q must deliver nothing. The caller holds group.mu.
 func (g *group) isSuspended(q *queue) bool {
-	return q.settings.IsPaused && !mutant.On(mutant.SharePauseIgnored) || g.d.isQuiesced(q.partition)
+	return q.settings.IsPaused || g.d.isQuiesced(q.partition)
 }
 
 // PollResult tells the caller of Poll whether to acquire records, wait or respond.
@@ -305,9 +304,6 @@ func (a *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
 	if a.buffer, aborted, err = q.log.Read(a.buffer, r.from, r.bytes, r.readsCommitted); err != nil {
 		a.buffer = a.buffer[:before]
 		return o, err
-	}
-	if mutant.On(mutant.ShareAbortedSent) {
-		aborted = nil
 	}
 	return offerOf(a.buffer[before:], r, aborted, a.c.g.id)
 }

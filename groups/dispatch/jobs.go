@@ -13,7 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file serves the commands for single jobs, at the partition's leader. A command opens the
@@ -253,7 +252,7 @@ func (d *Dispatcher) tryCommand(
 		return err
 	}
 	result := f(g, q)
-	if q.dropErr != nil || mutant.On(mutant.ShareCommandBeforeDurable) {
+	if q.dropErr != nil {
 		return cmp.Or(q.dropErr, result)
 	}
 	q.wake()

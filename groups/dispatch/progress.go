@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file renews acquisition locks automatically. Clients fetch hundreds of records at once, from
@@ -38,7 +37,7 @@ type Progress struct {
 func (g *group) progressLocked(s *session, heldFor, lock time.Duration, at ledger.Moment) {
 	s.busyUntil = 0
 	isDue := min(heldFor, at.Running-s.renewedAt) >= lock/renewalsPerLock
-	if !isDue && !s.hasMoreLocal || mutant.On(mutant.ShareProgressIgnored) {
+	if !isDue && !s.hasMoreLocal {
 		return
 	}
 	if s.hasMoreLocal = s.holdsSince(at.Running - heldFor); isDue || !s.hasMoreLocal {

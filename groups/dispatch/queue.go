@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // tokenCheckAfter is the time without a request to the coordinator after which a queue checks that
@@ -141,7 +140,7 @@ func (d *Dispatcher) Visit(group string, p share.Partition) error {
 	if err != nil {
 		return err
 	}
-	q.isVisited, q.deadLettersStalled = !mutant.On(mutant.ShareVisitIgnored), false
+	q.isVisited, q.deadLettersStalled = true, false
 	g.checkTokenLocked(q, at)
 	g.reconcileLocked(q, at)
 	return nil

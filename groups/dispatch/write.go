@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file loads and stores the state of queues at the group coordinator. A queue is the state of
@@ -194,7 +193,7 @@ func (g *group) handleResponse(
 			verdict = response.Changes[i]
 		}
 		isDone = isDone && verdict != share.Retry
-		if verdict != share.Granted && !mutant.On(mutant.ShareLostStartsForgotten) {
+		if verdict != share.Granted {
 			q.starts += x.starts[i] // The limits are checked again with the next change.
 		} else if x.starts[i] > 0 && response.Flow != nil && response.Flow.IsRefused {
 			q.refusedSerial = x.Changes[i].Serial
@@ -267,10 +266,7 @@ func (g *group) handleVerdictLocked(
 	case share.Retry:
 		// The change may be stored, lost or still in flight. Sending the full state with a higher serial
 		// number is correct in all three cases.
-		q.needsSnapshot, q.needsCheck = serial > 0 && !mutant.On(mutant.ShareLostChangeForgotten), true
-		if serial > 0 && mutant.On(mutant.ShareLostChangeForgotten) {
-			q.serial--
-		}
+		q.needsSnapshot, q.needsCheck = serial > 0, true
 		g.scheduleWriteLocked(q)
 	default:
 		g.dropLocked(q, fmt.Errorf("%w: its state was reset or claimed by another leader", ErrFenced))

@@ -6,8 +6,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 const (
@@ -54,9 +52,8 @@ type Group struct {
 func (c *Controller) Advise(r *Report, g Group, now time.Time) (a Advice) {
 	b := c.register(r, now)
 	c.refill(r.Rate, now)
-	overRate := r.Rate > 0 && float64(r.Starts) > c.tokens && !mutant.On(mutant.ShareRateUnchecked)
-	overConcurrency := r.Concurrency > 0 && g.Running > r.Concurrency &&
-		!mutant.On(mutant.ShareConcurrencyUnchecked)
+	overRate := r.Rate > 0 && float64(r.Starts) > c.tokens
+	overConcurrency := r.Concurrency > 0 && g.Running > r.Concurrency
 	if a.IsRefused = r.Starts > 0 && (overRate || overConcurrency); !a.IsRefused && r.Rate > 0 {
 		c.tokens -= float64(r.Starts)
 	}
@@ -117,9 +114,6 @@ func (c *Controller) free(l Limits, running int) int {
 // leader that has waited longest, so that a leader cannot keep the slots that its own jobs free.
 func (c *Controller) distribute(free int) {
 	queue := slices.SortedFunc(maps.Values(c.brokers), func(a, b *broker) int {
-		if mutant.On(mutant.SharePermitsUnshared) {
-			return b.reportedAt.Compare(a.reportedAt)
-		}
 		return cmp.Compare(a.turn, b.turn)
 	})
 	for _, b := range queue {

@@ -4,8 +4,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 const (
@@ -70,7 +68,7 @@ func (g *Gate) Shares(p *Policy, ready []TopicID, records int, now time.Duration
 	}
 	rivals := slices.Clone(ready)
 	for _, id := range g.advice.Ready {
-		if len(p.Topics) > 0 && !slices.Contains(ready, id) && !mutant.On(mutant.SharePriorityLocal) {
+		if len(p.Topics) > 0 && !slices.Contains(ready, id) {
 			rivals = append(rivals, id)
 		}
 	}
@@ -81,10 +79,10 @@ func (g *Gate) Shares(p *Policy, ready []TopicID, records int, now time.Duration
 	shares, window := map[TopicID]int{}, max(float64(records)/max(weights, 1), 1)
 	for _, id := range ready {
 		switch {
-		case p.isWeighted() && !mutant.On(mutant.ShareWeightsIgnored):
+		case p.isWeighted():
 			g.window = max(g.window, window)
 			shares[id] = max(int((least+window-g.lead(p, id))*p.weight(id)+roundingSlack), 0)
-		case p.isWeighted(), p.rank(id) == top, mutant.On(mutant.SharePriorityIgnored):
+		case p.rank(id) == top:
 			shares[id] = records
 		}
 	}

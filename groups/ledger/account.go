@@ -3,7 +3,6 @@ package ledger
 import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Counts holds the record counters for metrics. Unlike share.Totals, they are not stored.
@@ -119,9 +118,7 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 		}
 	}
 	if start > l.next {
-		if !mutant.On(mutant.ShareRetentionUncounted) {
-			l.countDropped(l.next, start-1, share.DropRetention, at)
-		}
+		l.countDropped(l.next, start-1, share.DropRetention, at)
 		l.next, l.isDirty = start, true
 	}
 	if l.totals.Dropped == before {

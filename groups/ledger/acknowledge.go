@@ -7,7 +7,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // AckType is the type of an acknowledgement, numbered as in the Kafka protocol.
@@ -196,7 +195,7 @@ func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool
 		l.move(e, share.Done, 0, 0)
 	case Release:
 		l.counts.Released++
-		if mayBeUnstarted && !mutant.On(mutant.ShareCloseCounts) {
+		if mayBeUnstarted {
 			e.releasedOnClose, l.isDirty = true, true
 			return false
 		}
@@ -207,9 +206,6 @@ func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool
 	case Renew:
 		// Lock deadlines are not stored, but the write makes a deposed leader notice that it is fenced.
 		l.isDirty = true
-		if mutant.On(mutant.ShareRenewalIgnored) {
-			return false
-		}
 		l.renew(e, at)
 	default:
 		l.drop(e, share.DropRejected, at)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Demand describes the records that a fetch still wants. Acquire updates it.
@@ -43,14 +42,8 @@ func (l *Ledger) credit(w *Demand) int {
 	if free < min(w.MinCredit, fairShare*3/4) {
 		return 0
 	}
-	if mutant.On(mutant.ShareCreditUnshared) {
-		free = l.rules.LocksMax
-	}
 	if w.HasPermits {
 		free = min(free, w.Permits)
-	}
-	if mutant.On(mutant.ShareLocksUnbounded) {
-		return free
 	}
 	return min(free, l.rules.LocksMax-l.locks)
 }
@@ -71,9 +64,7 @@ func (l *Ledger) HasReady(w *Demand, end batch.Offset) bool {
 
 // isSuspect reports whether the record is suspected of crashing or hanging its worker. A suspect is
 // delivered alone, so that no other record is blamed.
-func (e *entry) isSuspect() bool {
-	return e.phase == share.Suspect && !mutant.On(mutant.SharePoisonNotIsolated)
-}
+func (e *entry) isSuspect() bool { return e.phase == share.Suspect }
 
 // Availability describes the records that a member could acquire now.
 type Availability struct {
@@ -204,7 +195,7 @@ func (l *Ledger) skip(from, end batch.Offset, at Moment) {
 func (t *acquisition) acquireRetries(first, last batch.Offset) bool {
 	for rest := t.l.from(first); len(rest) > 0 && rest[0].offset <= last; rest = rest[1:] {
 		e := &rest[0]
-		if !e.isReady() && (e.phase != share.Acquired || !mutant.On(mutant.ShareLockIgnored)) {
+		if !e.isReady() {
 			continue
 		}
 		tag := t.tags.at(e.offset)
@@ -321,8 +312,6 @@ func (l *Ledger) RenewSince(h Owner, since time.Duration, at Moment) (hasRenewed
 func (l *Ledger) Rollback(h Owner, ranges []Range) { l.eachUnsent(h, ranges, l.rollback) }
 
 func (l *Ledger) rollback(e *entry) {
-	if !mutant.On(mutant.ShareUnsentCounts) {
-		e.count--
-	}
+	e.count--
 	l.move(e, e.prevPhase, 0, 0)
 }

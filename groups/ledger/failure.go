@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A delivery that is neither accepted nor rejected either fails or is interrupted. A failure counts
@@ -21,9 +20,9 @@ func (l *Ledger) fail(e *entry, phase share.Phase, at Moment) {
 		e.count = min(count, l.rules.DeliveryLimit-1)
 	}
 	switch {
-	case e.count >= l.rules.DeliveryLimit && !mutant.On(mutant.ShareLimitIgnored):
+	case e.count >= l.rules.DeliveryLimit:
 		l.giveUp(e, share.Exhausted, at)
-	case backoff.FirstMs == 0 || mutant.On(mutant.ShareBackoffSkipped):
+	case backoff.FirstMs == 0:
 		l.move(e, phase, 0, 0)
 	default:
 		// Add 1 ms because Now is rounded down and a retry must never be early.
@@ -33,7 +32,7 @@ func (l *Ledger) fail(e *entry, phase share.Phase, at Moment) {
 
 // delay makes a record that awaits a retry wait for at least d.
 func (l *Ledger) delay(e *entry, d time.Duration, at Moment) {
-	if d > 0 && e.phase.AwaitsRetry() && !mutant.On(mutant.ShareRetryAfterIgnored) {
+	if d > 0 && e.phase.AwaitsRetry() {
 		l.move(e, e.phase, 0, max(e.until, int64(at.Now)+1+min(d, RetryAfterMax).Milliseconds()))
 	}
 }
@@ -99,7 +98,7 @@ func (l *Ledger) deliveryCount(e *entry) int16 {
 
 // giveUp marks a record as dead, or drops it if the group writes no dead letters.
 func (l *Ledger) giveUp(e *entry, phase share.Phase, at Moment) {
-	if l.rules.WritesDeadLetters && !mutant.On(mutant.ShareDeadLetterSkipped) {
+	if l.rules.WritesDeadLetters {
 		l.move(e, phase, 0, 0)
 	} else {
 		l.drop(e, reasonOf(phase), at)
@@ -151,8 +150,7 @@ func (d Departure) mayHaveStarted(e *entry) bool {
 // suspect, and is delivered alone to find out whether it is the cause.
 func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 	first, _ := l.FirstSent(h)
-	for i := 0; i < len(l.entries) && l.held[h] > 0 &&
-		!mutant.On(mutant.ShareDepartedKeepsRecords); i++ {
+	for i := 0; i < len(l.entries) && l.held[h] > 0; i++ {
 		e := &l.entries[i]
 		switch {
 		case e.phase != share.Acquired || e.owner != h:
@@ -160,7 +158,7 @@ func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 		case e.until == never:
 			l.rollback(e)
 			continue
-		case d.HasOldest && e.sentAt == first && d.mayHaveStarted(e), mutant.On(mutant.ShareAllBlamed):
+		case d.HasOldest && e.sentAt == first && d.mayHaveStarted(e):
 			if e.ending, d.HasOldest = endFailed, false; d.IsClustered {
 				e.ending = endFailedCluster
 			}
@@ -170,7 +168,7 @@ func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 		default:
 			e.ending = endOrphaned
 		}
-		if e.isExclusive && !d.IsOrderly && !mutant.On(mutant.ShareDisconnectEndsExclusive) {
+		if e.isExclusive && !d.IsOrderly {
 			l.updateCounts(e, -1)
 			e.owner = Departed
 			l.updateCounts(e, 1)
@@ -189,9 +187,7 @@ func (l *Ledger) abandonCurrent(e *entry, at Moment, d Departure) {
 		l.interrupt(e, share.Orphaned)
 		return
 	default:
-		if l.failUnacked(e, at); e.phase.AwaitsRetry() && mutant.On(mutant.ShareCrashSkipsBackoff) {
-			l.move(e, e.phase, 0, 0)
-		}
+		l.failUnacked(e, at)
 	}
 	if !e.phase.AwaitsRetry() || e.count+1 < l.rules.DeliveryLimit {
 		return

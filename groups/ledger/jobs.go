@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file lets operators inspect and control single records.
@@ -78,7 +77,7 @@ func (l *Ledger) loadJob(offset batch.Offset, mayBeBlocked bool) (*entry, error)
 	switch {
 	case phase == share.Done:
 		return nil, fmt.Errorf("%w: offset %d is finished", ErrUnknownJob, offset)
-	case phase == share.Acquired && !mutant.On(mutant.ShareHeldJobChanged):
+	case phase == share.Acquired:
 		return nil, fmt.Errorf("%w: a worker holds offset %d; try again when its attempt has ended",
 			ErrJobState, offset)
 	case phase.IsDead():
@@ -171,7 +170,7 @@ func (l *Ledger) Cancel(byName map[uint64]Cancellation, isDryRun bool, at Moment
 			continue
 		}
 		c, ok := byName[n.hash]
-		if !ok || n.at >= c.Before && !mutant.On(mutant.ShareCancelReachesLater) {
+		if !ok || n.at >= c.Before {
 			continue
 		}
 		for span := range l.unfinished(n.offset, n.offset+1) {

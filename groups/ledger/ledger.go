@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // entryBytes is the size of an entry.
@@ -55,8 +54,7 @@ func (e *entry) isReady() bool { return e.phase.AwaitsRetry() && e.until == 0 }
 
 // isHeldBy reports whether h has acquired the record and the response has been sent.
 func (e *entry) isHeldBy(h Owner) bool {
-	return e.phase == share.Acquired && e.until != never &&
-		(e.owner == h || mutant.On(mutant.ShareOwnerUnchecked))
+	return e.phase == share.Acquired && e.until != never && e.owner == h
 }
 
 // Ledger tracks the unfinished records of one partition for one share group. Records that are
@@ -102,7 +100,7 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 		next: min(state.Next, end), isDirty: state.Next > end, lockEnd: never, firstDue: never,
 		ages: []age{{0, at.Running}}, deadlines: map[batch.Offset]clock.UnixMs{},
 	}
-	if grant.Totals != nil && !mutant.On(mutant.ShareTotalsForgotten) {
+	if grant.Totals != nil {
 		l.totals = *grant.Totals
 	}
 	l.setParked(state.With(share.State{Next: l.next}))
@@ -111,19 +109,11 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	l.load(l.parked.Acquired())
 	for i := range l.entries {
 		e := &l.entries[i]
-		if mutant.On(mutant.ShareCountForgotten) {
-			e.count = 0
-		} else if mutant.On(mutant.ShareHandoverCounts) {
-			e.count++
-		}
-		if e.isExclusive && !mutant.On(mutant.ShareHandoverEndsExclusive) {
+		if e.isExclusive {
 			l.renew(e, at) // The previous leader may have renewed the lock until now.
 		} else {
 			l.interrupt(e, share.Orphaned)
 		}
-	}
-	if mutant.On(mutant.ShareBackoffForgotten) {
-		l.load(l.parked.Due(never, readyMax))
 	}
 	l.Tick(at)
 	return l
@@ -168,7 +158,7 @@ func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 		// The record is dropped when it is read after its deadline, and keeps its key until then.
 		until = min(until, int64(deadline)+1)
 	}
-	if to == share.Done || to.IsDead() || mutant.On(mutant.ShareRetryFreesKey) && until != 0 {
+	if to == share.Done || to.IsDead() {
 		l.index.finish(e.offset, l.next)
 	}
 	l.updateCounts(e, -1)
@@ -275,7 +265,7 @@ func (e *entry) span() share.Span {
 	if e.phase == share.Acquired && e.isExclusive {
 		span.Due |= share.FlagExclusive
 	}
-	if e.phase == share.Acquired && e.isCancelled && !mutant.On(mutant.ShareCancelForgotten) {
+	if e.phase == share.Acquired && e.isCancelled {
 		span.Due |= share.FlagCancelled
 	}
 	return span

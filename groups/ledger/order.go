@@ -6,7 +6,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file applies the tags of records: it blocks a record behind an earlier one with the same
@@ -31,7 +30,7 @@ func (l *Ledger) IsBackedUp() bool { return l.blocked >= blockedEntriesMax }
 
 // ObserveEnd tells the ledger where the log ends, which decides what overlaps a run that finishes.
 func (l *Ledger) ObserveEnd(end func() batch.Offset) {
-	if x := &l.index; len(x.series) > 0 && !mutant.On(mutant.ShareBacklogNotSkipped) {
+	if x := &l.index; len(x.series) > 0 {
 		x.logEnd = end()
 		x.forgetSeries(l.next)
 	}
@@ -50,7 +49,7 @@ func (l *Ledger) ForgetFinishedRuns() bool {
 }
 
 func (t *Tag) isExpired(at Moment) bool {
-	return t != nil && t.Deadline != 0 && at.Now > t.Deadline && !mutant.On(mutant.ShareExpiryIgnored)
+	return t != nil && t.Deadline != 0 && at.Now > t.Deadline
 }
 
 // admit passes the record at l.next, and returns its phase: Released, Blocked, or Done if it was
@@ -67,10 +66,10 @@ func (l *Ledger) admit(t *Tag, at Moment) (_ share.Phase, ok bool) {
 	case t.isExpired(at):
 		l.countDropped(t.Offset, t.Offset, share.DropExpired, at)
 		return share.Done, true
-	case l.index.overlaps(t) && !mutant.On(mutant.ShareOverlapIgnored):
+	case l.index.overlaps(t):
 		l.countDropped(t.Offset, t.Offset, share.DropOverlap, at)
 		return share.Done, true
-	case l.index.add(t, !mutant.On(mutant.ShareKeyIgnored)):
+	case l.index.add(t, true):
 		return share.Blocked, true
 	}
 	return share.Released, true
@@ -176,15 +175,14 @@ func (l *Ledger) Scan(o Offer) (mustWait bool) {
 		return false
 	}
 	for span, e := range l.unfinished(o.From, min(o.End, x.scanTo)) {
-		if span.Phase == share.Acquired && e.isExclusive && !o.has(e.offset) &&
-			!mutant.On(mutant.ShareDeletedKeyFreed) {
+		if span.Phase == share.Acquired && e.isExclusive && !o.has(e.offset) {
 			x.scanFrom = e.offset
 			return true
 		}
-		isBlocked := span.Phase == share.Blocked
-		if span.Phase.IsDead() || !isBlocked && mutant.On(mutant.ShareKeysForgotten) {
+		if span.Phase.IsDead() {
 			continue
 		}
+		isBlocked := span.Phase == share.Blocked
 		for offset := span.First; offset <= span.Last; offset++ {
 			if t := tags.at(offset); (t == nil || !x.add(t, isBlocked)) && isBlocked {
 				x.unblocked = append(x.unblocked, offset)

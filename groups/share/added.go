@@ -5,7 +5,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A partition that is added to a topic after the group began to read the topic starts at offset 0,
@@ -27,7 +26,7 @@ func (g *Group) initialCount(topic assignor.TopicID) int32 {
 
 func (g *Group) isAdded(p Partition) bool {
 	count := g.initialCount(p.Topic)
-	return count > 0 && p.Index >= count && !mutant.On(mutant.ShareAddedStartsLate)
+	return count > 0 && p.Index >= count
 }
 
 // partitionCount returns 0 for a topic that does not exist.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // sharersMin is the minimum number of members per partition, if the topic has that many
@@ -37,7 +36,7 @@ func assignTopic(t assignor.Topic, previous [][]int32) [][]int32 {
 	}
 	for i := range previous {
 		for _, p := range previous[i] {
-			if p >= 0 && p < t.Partitions && !mutant.On(mutant.ShareAssignmentNotSticky) {
+			if p >= 0 && p < t.Partitions {
 				s.give(i, p)
 			}
 		}

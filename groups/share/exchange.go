@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Partition identifies a topic partition.
@@ -197,15 +196,15 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, is
 		return Grant{StateEpoch: newToken(), FencingToken: newToken()}
 	case s == nil:
 		return Grant{State: State{Next: c.Start}, StateEpoch: newToken(), FencingToken: newToken()}
-	case c.LeaderEpoch < s.leaderEpoch && !mutant.On(mutant.ShareOldLeaderClaims):
+	case c.LeaderEpoch < s.leaderEpoch:
 		return Grant{Verdict: Fenced}
-	case c.LeaderEpoch == s.leaderEpoch && c.Number < s.claim && !mutant.On(mutant.ShareLateClaimWins):
+	case c.LeaderEpoch == s.leaderEpoch && c.Number < s.claim:
 		return Grant{Verdict: Retry}
 	case c.LeaderEpoch <= s.leaderEpoch, s.leaderEpoch == batch.NoLeaderEpoch:
 		return Grant{State: s.State, StateEpoch: s.stateEpoch, FencingToken: newToken()}
 	case c.PrevEpoch == nil || c.PrevEpoch.Epoch != s.leaderEpoch:
 		return Grant{Verdict: NeedsEpochEnd, PrevEpoch: s.leaderEpoch}
-	case c.PrevEpoch.End < 0, c.PrevEpoch.End >= s.Next, mutant.On(mutant.ShareLossUnseen):
+	case c.PrevEpoch.End < 0, c.PrevEpoch.End >= s.Next:
 		return Grant{State: s.State, StateEpoch: s.stateEpoch, FencingToken: newToken()}
 	default:
 		// The log was truncated by a power loss in the periodic sync mode, or by the loss of its only
@@ -222,10 +221,9 @@ func (g *Group) checkChange(c *Change) Verdict {
 	switch s := g.partitions[c.Partition]; {
 	case s != nil && s.inFlight > 0:
 		return Retry
-	case s == nil, s.token != c.FencingToken && !mutant.On(mutant.ShareFencingIgnored):
+	case s == nil, s.token != c.FencingToken:
 		return Fenced
-	case c.Serial == 0, c.Serial == s.serial+1, c.IsSnapshot && c.Serial > s.serial,
-		mutant.On(mutant.ShareSerialIgnored):
+	case c.Serial == 0, c.Serial == s.serial+1, c.IsSnapshot && c.Serial > s.serial:
 		return Granted
 	default:
 		return Retry // The change is stale, or its predecessor was lost.

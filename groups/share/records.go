@@ -10,7 +10,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // The record type is in the first two bytes of the key. These values are far above Kafka's, so that
@@ -220,7 +219,7 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	}
 	if slot > 0 {
 		s.deltaKeys |= 1 << slot
-		if next.token != s.token || next.serial != s.serial+1 || mutant.On(mutant.ShareDeltasUnread) {
+		if next.token != s.token || next.serial != s.serial+1 {
 			return nil
 		}
 		next.State = s.With(next.State)

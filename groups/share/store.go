@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // storedPartition holds the durable state of a partition and tracks its writes.
@@ -101,7 +100,7 @@ func (g *Group) beginWrite(p Partition, next *version, records ...consumer.Recor
 // durable, all claims and changes of the partition have to wait.
 func (g *Group) repeatFailed(writes []Write, p Partition) []Write {
 	s := g.partitions[p]
-	if s == nil || s.failed == nil || s.inFlight > 0 || mutant.On(mutant.ShareFailedSliceForgotten) {
+	if s == nil || s.failed == nil || s.inFlight > 0 {
 		return writes
 	}
 	s.inFlight++

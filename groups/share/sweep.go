@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A large state does not fit into one snapshot record. Instead, each write stores its delta
@@ -43,14 +42,10 @@ func (s State) isLarge() bool { return s.spans > snapshotSpansMax }
 
 // after returns the sweep position after a slice that ends at end, in a state that ends at next.
 func (w sweep) after(end, next batch.Offset) sweep {
-	switch {
-	case end < next:
+	if end < next {
 		return sweep{end, w.key + 2}
-	case mutant.On(mutant.ShareSweepKeysShared):
-		return sweep{}
-	default:
-		return sweep{0, 1 - w.key%2}
 	}
+	return sweep{0, 1 - w.key%2}
 }
 
 // slice returns up to the given number of spans, starting at from. The result's Next is the end of

@@ -1,10 +1,6 @@
 package txn
 
-import (
-	"slices"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
-)
+import "slices"
 
 // Scheduled records, cancellations and message IDs are staged in their partition, and take effect
 // when the commit marker arrives there. A commit must therefore not succeed before those markers
@@ -25,7 +21,7 @@ func (t *transaction) recordStaged(fx *effects, r *PartitionsRequest) {
 // assumeStaged treats all partitions of a loaded transaction as staged, because the previous
 // coordinator's reports are lost. It excludes the offsets topic, which never stages batches.
 func (t *transaction) assumeStaged() {
-	if t.state != Ongoing && t.state != PrepareCommit || mutant.On(mutant.StagedForgottenOnLoad) {
+	if t.state != Ongoing && t.state != PrepareCommit {
 		return
 	}
 	offsets := t.c.o.GroupPartition("").Topic
@@ -35,7 +31,7 @@ func (t *transaction) assumeStaged() {
 
 // awaitsMarkers reports whether the transaction is committed but has not taken full effect yet.
 func (t *transaction) awaitsMarkers() bool {
-	return t.state == PrepareCommit && len(t.staged) > 0 && !mutant.On(mutant.CommitBeforeMarkers)
+	return t.state == PrepareCommit && len(t.staged) > 0
 }
 
 // awaitStagedMarkers waits for the markers of the partitions that may have staged batches, and lets
@@ -47,7 +43,7 @@ func (t *transaction) awaitStagedMarkers(
 		return nil, nil
 	}
 	left, rejected, reason := t.awaitMarkers(writes)
-	if rejected && !mutant.On(mutant.FencedMarkerTrusted) {
+	if rejected {
 		// A partition also refuses the marker of a coordinator that has been replaced. The marker of
 		// its successor may not be durable yet, so only the current coordinator may trust a refusal.
 		if err := t.c.run.Confirmed(t.id, func() {}); err != nil {

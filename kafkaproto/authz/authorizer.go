@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -85,7 +84,7 @@ func (a *Authorizer) Authorize(c audit.Client, op acl.Operation, res acl.Resourc
 // Require is like Authorize, but also enforces a denial in the audit mode. It guards changes of
 // users and ACLs, which would otherwise let a client grant itself rights for later.
 func (a *Authorizer) Require(c audit.Client, op acl.Operation, res acl.Resource) bool {
-	return a.check(c, op, res, a.Mode() == Enforce || !mutant.On(mutant.AuditModeGrants))
+	return a.check(c, op, res, true)
 }
 
 // Visible reports whether a list may include a resource. It audits nothing.
@@ -156,9 +155,7 @@ func (a *Authorizer) check(c audit.Client, op acl.Operation, res acl.Resource, e
 	if enforce {
 		verdict = audit.Denied
 	}
-	if !mutant.On(mutant.DenialUnaudited) {
-		a.o.Audit.Denial(c, verdict, op, res, a.reason(false, rule))
-	}
+	a.o.Audit.Denial(c, verdict, op, res, a.reason(false, rule))
 	return !enforce
 }
 

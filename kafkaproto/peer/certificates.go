@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // reloadEvery is the time between two reads of the certificate files.
@@ -86,11 +85,7 @@ func (c *Certificates) Authorities() []*x509.Certificate {
 
 func (c *Certificates) config() *tls.Config { return c.files.Value().config }
 
-func (c *Certificates) reload(now time.Time, logger *zap.Logger) {
-	if !mutant.On(mutant.CertificatesKept) {
-		c.files.Reload(now, logger)
-	}
-}
+func (c *Certificates) reload(now time.Time, logger *zap.Logger) { c.files.Reload(now, logger) }
 
 // reloadCertificates runs until Close.
 func (n *Network) reloadCertificates() {

@@ -6,8 +6,6 @@ import (
 	"net"
 
 	"go.uber.org/zap"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A host name may temporarily resolve to the wrong broker, and the connection would stay open after
@@ -61,7 +59,7 @@ func readIntroduction(r io.Reader) (text []byte, ok bool) {
 // isWrongBroker reports whether k is connected to a broker other than the one expected at addr.
 func (n *Network) isWrongBroker(addr string, k *link) bool {
 	text := k.introduction.Load()
-	if text == nil || n.identity == nil || mutant.On(mutant.WrongBrokerKept) {
+	if text == nil || n.identity == nil {
 		return false
 	}
 	isExpected, err := n.identity.Reached(addr, *text)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file implements the clock guard. Server time is the time that the guard returns. The clock
@@ -169,7 +168,7 @@ func (g *Guard) Read() (now time.Time, running time.Duration) {
 // data expires.
 func (g *Guard) NowFor(keep time.Duration) UnixMs {
 	now, _, v := g.readFast()
-	if at := g.heldAt.Load(); at != nil && !mutant.On(mutant.HoldAges) {
+	if at := g.heldAt.Load(); at != nil {
 		return v.nowFor(keep, min(ToMs(now), *at))
 	}
 	return v.nowFor(keep, ToMs(now))

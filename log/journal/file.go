@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -50,10 +49,8 @@ func (f *file) fill(size int64) error {
 			return fmt.Errorf("fill %s: %w", f.path, err)
 		}
 	}
-	if !mutant.On(mutant.JournalGrownUnsynced) {
-		if err := f.log.Sync(); err != nil {
-			return fmt.Errorf("sync %s: %w", f.path, err)
-		}
+	if err := f.log.Sync(); err != nil {
+		return fmt.Errorf("sync %s: %w", f.path, err)
 	}
 	f.size = size
 	return nil

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -339,8 +338,7 @@ func (j *Journal) Release(upTo Sequence) {
 func (j *Journal) freeLocked() {
 	for len(j.mu.full) > 0 {
 		f := j.mu.full[0]
-		early := mutant.On(mutant.JournalRecycledEarly) && len(j.mu.ready) == 0
-		if f.last > j.mu.released && !early {
+		if f.last > j.mu.released {
 			return
 		}
 		j.mu.free = append(j.mu.free, f)

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Sequence is the number of a commit record, starting at 1.
@@ -50,9 +48,7 @@ func putRecordHeader(p []byte, h recordHeader, salt uint64) {
 // recordCRC covers the salt and everything of a record but its checksum.
 func recordCRC(p []byte, salt uint64) uint32 {
 	var s [8]byte
-	if !mutant.On(mutant.GenerationIgnored) {
-		binary.BigEndian.PutUint64(s[:], salt)
-	}
+	binary.BigEndian.PutUint64(s[:], salt)
 	crc := crc32.Update(0, castagnoli, s[:])
 	crc = crc32.Update(crc, castagnoli, p[:4])
 	return crc32.Update(crc, castagnoli, p[8:])
@@ -74,10 +70,9 @@ func decodeRecordHeader(p []byte, f header, position int64) (recordHeader, bool)
 		entries:    int(be.Uint32(p[32:])),
 		unreleased: be.Uint32(p[36:]),
 	}
-	sameGeneration := h.generation == f.generation || mutant.On(mutant.GenerationIgnored)
 	fits := h.bodyBytes <= RecordBytesMax && position+recordBytes(h.bodyBytes) <= f.fileBytes
 	validSequence := h.sequence > 0 && uint64(h.unreleased) < uint64(h.sequence)
-	return h, sameGeneration && h.position == position && validSequence && fits &&
+	return h, h.generation == f.generation && h.position == position && validSequence && fits &&
 		(h.entries > 0 || h.bodyBytes == 0) && h.entries <= h.bodyBytes/entryHeaderBytes
 }
 

@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // tmpSuffix is the suffix of WriteFileAtomic's temporary file. A crash can leave the file behind;
@@ -15,9 +13,6 @@ const tmpSuffix = ".tmp"
 
 // syncDir is SyncDir for every FS.
 func syncDir(fs pebblevfs.FS, dir string) error {
-	if mutant.On(mutant.NoDirSync) {
-		return nil
-	}
 	d, err := fs.OpenDir(dir)
 	if err != nil {
 		return fmt.Errorf("sync directory %s: %w", dir, err)
@@ -57,9 +52,6 @@ func writeFileAtomic(fs pebblevfs.FS, name string, data []byte) error {
 	if err := fs.Rename(tmp, name); err != nil {
 		_ = fs.Remove(tmp)
 		return fmt.Errorf("replace %s: %w", name, errors.Join(err, d.Close()))
-	}
-	if mutant.On(mutant.NoDirSync) {
-		return d.Close()
 	}
 	return syncOpenDir(d, dir)
 }

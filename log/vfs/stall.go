@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 const (
@@ -78,7 +77,7 @@ func (t *StallTimer) Tick(d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.now += d
-	if t.synced.Swap(false) && !mutant.On(mutant.SlowDiskHangs) {
+	if t.synced.Swap(false) {
 		t.mu.syncedAt = t.mu.now
 	}
 	single, oldest := t.ageSlots()

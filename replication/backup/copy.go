@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -110,7 +109,7 @@ type cursor struct {
 
 func newCursor(j *job, buf []byte) cursor {
 	at := cursor{from: j.log.End, position: len(j.log.Chunks), buf: buf}
-	if at.position > 0 && !mutant.On(mutant.BackupIgnoresDivergence) {
+	if at.position > 0 {
 		last := j.log.Chunks[at.position-1].Last
 		at.after = &last
 	}

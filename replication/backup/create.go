@@ -11,7 +11,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -340,13 +339,11 @@ func (c *creation) commit(ctx context.Context, m *Manifest) error {
 	if err != nil {
 		return err
 	}
-	if !mutant.On(mutant.BackupCommitsUnchecked) {
-		if err := c.lock.check(ctx); err != nil {
-			return err
-		}
-		if err := CheckChunks(ctx, c.s, m.Partitions); err != nil {
-			return fmt.Errorf("check the stored chunks (another run stores missing ones again): %w", err)
-		}
+	if err := c.lock.check(ctx); err != nil {
+		return err
+	}
+	if err := CheckChunks(ctx, c.s, m.Partitions); err != nil {
+		return fmt.Errorf("check the stored chunks (another run stores missing ones again): %w", err)
 	}
 	if err := c.s.PutIfAbsent(ctx, manifestKey(m.ID), data); errors.Is(err, store.ErrExists) {
 		// A concurrent backup has the ID. Its cut may be newer, so a higher ID needs a new cut.

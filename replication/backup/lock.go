@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 )
 
@@ -112,7 +111,7 @@ func (l *lock) excludeOthers(ctx context.Context, o LockOptions) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(refreshed)) {
 		isCreate := strings.HasPrefix(name, lockPrefix+string(createLock))
-		if name == l.name || isCreate && (l.kind == createLock || mutant.On(mutant.PruneIgnoresLocks)) {
+		if name == l.name || isCreate && l.kind == createLock {
 			continue
 		}
 		if err := l.removeIfStale(ctx, name, l.writtenAt.Sub(refreshed[name]), o); err != nil {

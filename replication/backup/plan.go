@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -57,9 +56,6 @@ func emptyCopy(now cut.Log) Log {
 
 func (p planner) continued(now cut.Log, old Log) Log {
 	l := Log{Start: max(old.Start, now.Start), GapsBelow: max(old.GapsBelow, now.GapsBelow)}
-	if mutant.On(mutant.BackupForgetsGaps) {
-		l.GapsBelow = now.GapsBelow
-	}
 	if old.Generation == now.Generation {
 		l.Generation = now.Generation
 	}
@@ -67,8 +63,7 @@ func (p planner) continued(now cut.Log, old Log) Log {
 	for len(chunks) > 0 && chunks[0].End <= l.Start {
 		chunks = chunks[1:]
 	}
-	if i := slices.IndexFunc(chunks, func(c Chunk) bool { return !p.stored.has(c) }); i >= 0 &&
-		!mutant.On(mutant.BackupReusesMissing) {
+	if i := slices.IndexFunc(chunks, func(c Chunk) bool { return !p.stored.has(c) }); i >= 0 {
 		chunks = chunks[:i]
 	}
 	if old.End < now.End {
@@ -81,10 +76,10 @@ func (p planner) continued(now cut.Log, old Log) Log {
 	// Compaction removes a record together with the later tombstone or cancellation. If it has passed
 	// the end of the copy, the copy may have the record, and the rest may lack the tombstone. That
 	// cannot happen to an interrupted copy of the same generation.
-	if l.GapsBelow > last.End && l.Generation == "" && !mutant.On(mutant.BackupIgnoresCompaction) {
+	if l.GapsBelow > last.End && l.Generation == "" {
 		return emptyCopy(now)
 	}
-	if last.End == now.End && last.Last != now.Last && !mutant.On(mutant.BackupIgnoresLastBatch) {
+	if last.End == now.End && last.Last != now.Last {
 		return emptyCopy(now)
 	}
 	l.End, l.Chunks = last.End, slices.Clip(chunks)

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 )
 
@@ -125,9 +124,6 @@ func (p *pruning) run(ctx context.Context) error {
 	if p.o.DryRun {
 		return nil
 	}
-	if mutant.On(mutant.PruneChunksFirst) {
-		first, chunks = chunks, first
-	}
 	if err := p.delete(ctx, first); err != nil {
 		return err
 	}
@@ -181,9 +177,7 @@ func (p *pruning) selectBackups(ctx context.Context) error {
 		if m.Damage != nil {
 			r.Warnings = append(r.Warnings, fmt.Errorf("no chunk is deleted until backup %s is pruned or "+
 				"its manifest is deleted, because it may need any of them: %w", e.id, m.Damage))
-			if !mutant.On(mutant.PruneIgnoresDamage) {
-				clear(p.unneeded)
-			}
+			clear(p.unneeded)
 		} else if m.Damage = stored.check(m.Partitions); m.Damage != nil {
 			r.Warnings = append(r.Warnings, fmt.Errorf("backup %s is incomplete: %w", e.id, m.Damage))
 		} else {
@@ -218,7 +212,7 @@ func (p *pruning) keepProgress(ctx context.Context) (isResumable bool, err error
 
 func (p *pruning) delete(ctx context.Context, keys []string) error {
 	for some := range slices.Chunk(keys, deletesPerCheck) {
-		if err := p.lock.check(ctx); err != nil && !mutant.On(mutant.PruneOutlivesLock) {
+		if err := p.lock.check(ctx); err != nil {
 			return err
 		}
 		var group errgroup.Group

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A heartbeat carries the peer address of its sender, so one heartbeat in either direction
@@ -52,7 +51,7 @@ func (b *Broker) addrOf(node int32) string {
 // search returns every other address at which a missing broker might be: the seeds, the address in
 // the metadata, and the addresses that other brokers report. Only the heartbeat loop calls it.
 func (b *Broker) search(all map[int32]*brokerStatus, now ticks) []string {
-	if now < b.contacts.nextSearch || mutant.On(mutant.MovedNotSought) {
+	if now < b.contacts.nextSearch {
 		return nil
 	}
 	b.contacts.nextSearch = now + searchTicks

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -17,7 +16,7 @@ import (
 // sets it. All are empty if they share none.
 func sharedAddress(a, b *metadata.Broker) (kind, addr, flag string) {
 	switch {
-	case a.Node == b.Node || mutant.On(mutant.AddressShared):
+	case a.Node == b.Node:
 	case a.PeerAddr == b.PeerAddr:
 		return "peer", a.PeerAddr, "--advertised-peer-addr"
 	default:

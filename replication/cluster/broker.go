@@ -225,7 +225,7 @@ func (b *Broker) heartbeat() {
 	now, own, image := b.now(), b.localStatus(), b.store.Image()
 	b.mu.Lock()
 	maps.DeleteFunc(b.mu.statuses, func(node int32, n *brokerStatus) bool {
-		return isForgotten(image, node) && image.IsBanned(n.disk)
+		return image.WasRemoved(node) && image.IsBanned(n.disk)
 	})
 	all := maps.Clone(b.mu.statuses)
 	b.mu.Unlock()

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -215,7 +214,7 @@ func (b *Broker) submit(
 	if err != nil {
 		return false, timeoutAsNoQuorum(err, "the change may or may not have been committed")
 	}
-	return winner.ID == p.ID || mutant.On(mutant.ConflictReportedAsSuccess), nil
+	return winner.ID == p.ID, nil
 }
 
 // proposing holds this broker's outstanding proposal, and the proposal that won the same version.

@@ -3,7 +3,6 @@ package cluster
 import (
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -21,7 +20,7 @@ const lowerTermTicks ticks = 300
 // group.
 func (l Leadership) isBetterThan(o Leadership) bool {
 	switch hasLeader := l.Node != NoNode; {
-	case hasLeader != (o.Node != NoNode) && !mutant.On(mutant.CandidateTermShown):
+	case hasLeader != (o.Node != NoNode):
 		return hasLeader
 	case l.Term != o.Term:
 		return l.Term > o.Term
@@ -41,7 +40,7 @@ func (v *View) keepEpochs(older *View) {
 			v.majorityTerm(g.ID, slices.Concat(g.Members, g.Leaving)))
 		l, floor := v.Leadership(g.ID), max(older.leaders[g.ID].Term, reached)
 		floor = max(floor, raftgroup.Term(g.Origin.Term())) // The former groups have reached it.
-		if l.Term >= floor && (l.Node != NoNode || mutant.On(mutant.CandidateTermShown)) {
+		if l.Term >= floor && l.Node != NoNode {
 			continue
 		}
 		if l.IsConfirmed {

@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -108,7 +107,7 @@ func (n *brokerStatus) isAlive(now ticks) bool { return n != nil && now < n.aliv
 // abbreviates consecutive node IDs, so that only a missing broker adds to the size. An older broker
 // would ignore the abbreviations, and conclude that the sender does not hear those brokers.
 func (n *brokerStatus) setReachable(level int, nodes []int32) {
-	if level < metadata.ScaleLevel && !mutant.On(mutant.RunsSentEarly) {
+	if level < metadata.ScaleLevel {
 		n.Reachable = nodes
 		return
 	}

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -57,8 +56,7 @@ func banReason(image *metadata.Image, disk metadata.Member) string {
 	case image.IsBanned(disk):
 		return fmt.Sprintf("broker %d was removed from the cluster; to add it again, move its data"+
 			" directory away, and start it with an empty one and --join", disk.Node)
-	case image.IsRemoved(disk) && (known == nil || known.Incarnation >= image.RecoveryIncarnation()) &&
-		!mutant.On(mutant.RemovedBrokerReturns):
+	case image.IsRemoved(disk) && (known == nil || known.Incarnation >= image.RecoveryIncarnation()):
 		return fmt.Sprintf("broker %d was declared lost and removed from the cluster; move its data"+
 			" directory away, and start it with an empty one and --join", disk.Node)
 	case known != nil && known.Incarnation > disk.Incarnation:

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -147,12 +146,10 @@ func (b *Broker) mayBootstrap(round int) bool {
 // it has joined. With --join, only brokers of the seeds' cluster are recorded. They get join
 // requests too, because the seeds may be unable to change the metadata.
 func (b *Broker) recordDiscovered(from identity, addr string) {
-	if from.ClusterID == "" || b.identity().ClusterID != "" ||
-		mutant.On(mutant.BootstrapIgnoresHeartbeats) {
+	if from.ClusterID == "" || b.identity().ClusterID != "" {
 		return
 	}
-	if len(b.o.Join) > 0 &&
-		(from.ClusterID != clusterAmong(b.joinResponses()) || mutant.On(mutant.JoinAsksSeedsOnly)) {
+	if len(b.o.Join) > 0 && from.ClusterID != clusterAmong(b.joinResponses()) {
 		return
 	}
 	b.contacts.mu.Lock()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -25,9 +24,7 @@ const (
 )
 
 // hasSmallLimits reports whether an older broker may still be part of the cluster.
-func hasSmallLimits(image *metadata.Image) bool {
-	return image.Level() < metadata.ScaleLevel && !mutant.On(mutant.LimitsIgnoreLevel)
-}
+func hasSmallLimits(image *metadata.Image) bool { return image.Level() < metadata.ScaleLevel }
 
 // checkRoomForBroker returns an error if the cluster cannot have one more broker.
 func checkRoomForBroker(image *metadata.Image) error {

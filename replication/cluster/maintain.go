@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -85,7 +84,7 @@ func (b *Broker) stopUnlessNeeded() {
 	isSpare := leader.IsConfirmed && leader.Term >= s.Term && (own == nil ||
 		v.hasQuorumWithout(own, b.o.Node) && !isDiskNeeded(image, v, b.o.Node, &joinResponse{}))
 	switch {
-	case isSpare || mutant.On(mutant.NeededBrokerExits):
+	case isSpare:
 		b.node.OnFailure(fmt.Errorf("%w: its replica of the metadata is %s; start it with an empty data"+
 			" directory, which is rebuilt from the other brokers", ErrRefused, s.Condition))
 	case !b.meta.maintenance.isStayLogged && b.now() >= b.meta.maintenance.usableAt+electionTicks:
@@ -120,8 +119,7 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 		if awaitsForce(g, m.Status()) {
 			continue
 		}
-		if v.hasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) ||
-			mutant.On(mutant.RebuildWithoutPeers) {
+		if v.hasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) {
 			rebuilt := metadata.Member{Node: b.o.Node, Incarnation: image.NextIncarnation()}
 			return setGroups(withMember(g, rebuilt))
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -147,7 +146,7 @@ func (m *Member) IsDeleted(id raftgroup.PartitionID) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	_, has := m.mu.partitions[id]
-	return !has && (id < m.mu.nextID || mutant.On(mutant.UnknownIsDeleted))
+	return !has && id < m.mu.nextID
 }
 
 // IsOffline implements raftgroup.Host.
@@ -165,7 +164,7 @@ func (m *Member) awaitsPartition() bool {
 	defer m.mu.RUnlock()
 	for id, p := range m.mu.partitions {
 		if p == nil && m.mu.corrupt[id].err == nil {
-			return !mutant.On(mutant.UnreadableIsMissing)
+			return true
 		}
 	}
 	return false

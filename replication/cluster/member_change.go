@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -48,9 +47,6 @@ func (v *View) changeReplicas(image *metadata.Image, g *metadata.ReplicaGroup, t
 		// A broker has one replica of a group, so a leaving one must be gone before it joins again.
 		if _, has := g.ReplicaOn(node); !has && len(g.Leaving) <= leavingMax {
 			joiner := metadata.Member{Node: node, Incarnation: image.NextIncarnation()}
-			if mutant.On(mutant.JoinerKeepsIncarnation) {
-				joiner = image.Broker(node).Member()
-			}
 			g.Joining = append(g.Joining, joiner)
 		}
 	}
@@ -67,8 +63,7 @@ const leavingMax = ReplicasMax
 // hasLeft reports whether a leaving member may stop and delete its files. A member whose disk has
 // been replaced has already stopped.
 func (v *View) hasLeft(image *metadata.Image, id metadata.ReplicaGroupID, m metadata.Member) bool {
-	return slices.Contains(v.leaderState(id).Removed, m) || banReason(image, m) != "" ||
-		mutant.On(mutant.LeavingEmptiedEarly)
+	return slices.Contains(v.leaderState(id).Removed, m) || banReason(image, m) != ""
 }
 
 // leaderState returns the last report of a Raft group's leader. It is empty without a leader.
@@ -94,11 +89,9 @@ func (v *View) maySwap(g *metadata.ReplicaGroup, target []int32) bool {
 		case slices.Contains(g.Leaving, m):
 			// While a new member cannot be promoted, the leaving voters stay, and may be taken back.
 			isStuck := v.ObstacleToJoining(g.ID, g.Nodes()) != ""
-			if !isInSync || !isStuck || mutant.On(mutant.LeaverNeverReturns) {
+			if !isInSync || !isStuck {
 				return false
 			}
-		case mutant.On(mutant.JoinerSwappedEarly):
-			isCaughtUp = true
 		case !isCaughtUp:
 			return false
 		}
@@ -195,7 +188,7 @@ func desiredMembership(image *metadata.Image, g *metadata.ReplicaGroup) raftgrou
 func (b *Broker) planReadmission(image *metadata.Image, _ *View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
-		if m == nil || mutant.On(mutant.RemovedMemberStays) {
+		if m == nil {
 			continue
 		}
 		for _, removed := range membersOf(m.Status().Removed) {

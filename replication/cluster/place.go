@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -155,9 +154,6 @@ func (p *placer) acceptsPartitions(g *metadata.ReplicaGroup) bool {
 // canPlaceIn reports whether a Raft group accepts writes, or will after an election. The caller
 // passes the voters because the Raft group may be newer than the view.
 func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
-	if mutant.On(mutant.PlacedWithoutQuorum) {
-		return true
-	}
 	if v.isImpairedForLong(id) {
 		return false
 	}

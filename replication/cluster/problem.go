@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -127,8 +126,6 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 		return CauseCommitsNothing
 	case leader.Condition == raftgroup.DiskFull:
 		return CauseDiskFull
-	case mutant.On(mutant.IdleLeaderTrusted):
-		return CauseNone
 	}
 	// An idle leader does not notice that its followers could not store a write, so check them here.
 	able := 0

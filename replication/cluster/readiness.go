@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -53,8 +52,7 @@ func (v *View) trackCatchUp(older *View) {
 // CatchingUp returns the sorted Raft groups that keep this broker from being ready after startup.
 func (v *View) CatchingUp() (groups []metadata.ReplicaGroupID) {
 	for _, id := range slices.Sorted(maps.Keys(v.goals)) {
-		isLed := v.Leadership(id).Node != NoNode || v.IsElecting(id)
-		if isLed && !mutant.On(mutant.ReadyBeforeInSync) {
+		if v.Leadership(id).Node != NoNode || v.IsElecting(id) {
 			groups = append(groups, id)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -85,12 +84,8 @@ func (b *Broker) groupOptions(
 	if g == nil {
 		return o
 	}
-	first := g.InitialMembers
-	if mutant.On(mutant.BootstrapFromCurrentMembers) {
-		first = g.Members
-	}
-	if slices.Contains(first, self) {
-		o.InitialVoters = memberIDs(first)
+	if slices.Contains(g.InitialMembers, self) {
+		o.InitialVoters = memberIDs(g.InitialMembers)
 	}
 	if len(o.InitialVoters) == 1 {
 		o.AdoptsAt = raftgroup.Term(g.AdoptTerm)
@@ -176,9 +171,8 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 	for _, g := range image.ReplicaGroups() {
 		own, ok := b.ownMember(g)
 		old := members[g.ID]
-		if !ok || g.ID == metadata.MetadataGroup || old != nil && old.self == own &&
-			!old.repair.reopens.Load() ||
-			mutant.On(mutant.LeaverNotOpened) && slices.Contains(g.Leaving, own) {
+		if !ok || g.ID == metadata.MetadataGroup ||
+			old != nil && old.self == own && !old.repair.reopens.Load() {
 			continue
 		}
 		m := NewMember(b.node)
@@ -283,9 +277,6 @@ func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
 // setMembership passes the desired membership to a Raft group if it has changed.
 func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
 	desired := desiredMembership(image, g)
-	if mutant.On(mutant.StartIgnoresSeal) && !b.isOpen.Load() {
-		desired.Seal = 0
-	}
 	text := fmt.Sprint(desired)
 	if b.reconciling.desired[r] == text {
 		return nil

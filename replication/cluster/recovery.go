@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -83,7 +82,7 @@ func (b *Broker) Recover(ctx context.Context, r RecoveryRequest) (*RecoveryPlan,
 func (r *RecoveryRequest) check(plan *RecoveryPlan) error {
 	switch {
 	case plan.IsEmpty():
-	case r.PlanID != plan.ID && !mutant.On(mutant.RecoveryAnyPlan):
+	case r.PlanID != plan.ID:
 		return refusef("the plan has changed since it was shown; run chronos cluster recover again")
 	case plan.EmptiesPartitions() && !r.AcceptEmpty:
 		return refusef("some partitions have no surviving replica; add --accept-empty to restart them" +
@@ -228,7 +227,7 @@ func planUpgrade(image *metadata.Image, v *View, lost ...int32) ([]metadata.Comm
 	}
 	for _, known := range image.Brokers() {
 		switch s := v.Broker(known.Node); {
-		case mutant.On(mutant.UpgradeIgnoresSilent), slices.Contains(lost, known.Node):
+		case slices.Contains(lost, known.Node):
 		case s == nil || !s.IsAlive:
 			return nil, refusef(
 				"broker %d is down; start it, or name it in --lost if it is permanently lost",

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -85,7 +84,7 @@ func (c *clusterSurvey) checkBrokers() error {
 	for _, node := range c.survivors() {
 		inv := c.brokers[node]
 		for _, lost := range c.lost {
-			if slices.Contains(inv.Reachable, lost) && !mutant.On(mutant.RecoveryIgnoresReachable) {
+			if slices.Contains(inv.Reachable, lost) {
 				return refuseReachable(lost, node)
 			}
 		}
@@ -95,8 +94,7 @@ func (c *clusterSurvey) checkBrokers() error {
 		}
 	}
 	for _, known := range c.image.Brokers {
-		if c.brokers[known.Node] == nil && !slices.Contains(c.lost, known.Node) &&
-			!mutant.On(mutant.RecoveryIgnoresSilent) {
+		if c.brokers[known.Node] == nil && !slices.Contains(c.lost, known.Node) {
 			return refusef("broker %d does not respond; start it, or name it in --lost if it is "+
 				"permanently lost", known.Node)
 		}
@@ -129,9 +127,6 @@ func (c *clusterSurvey) findStuck() {
 		}
 		s := &stuckGroup{ReplicaGroup: g, summaries: c.summariesOf(g.ID)}
 		listed := memberIDs(g.AllMembers())
-		if mutant.On(mutant.RecoveryIgnoresLeavers) {
-			listed = memberIDs(g.Members)
-		}
 		maps.DeleteFunc(s.summaries, func(_ int32, summary *raftgroup.Summary) bool {
 			// Ignore a member that is about to be rebuilt.
 			return !slices.Contains(listed, summary.Member)
@@ -146,11 +141,10 @@ func (c *clusterSurvey) findStuck() {
 // applied the regroup that created the group. A plan would overlook that replica. If the group is
 // stuck, a second recovery restarts it after this one has restored the metadata.
 func (c *clusterSurvey) hasUnopenedSuccessor(s *stuckGroup) bool {
-	return !mutant.On(mutant.RecoveryEmptiesSuccessors) &&
-		slices.ContainsFunc(s.Origin.Successors(), func(m metadata.Member) bool {
-			return c.brokers[m.Node] != nil && s.summaries[m.Node] == nil &&
-				slices.Contains(s.AllMembers(), m)
-		})
+	return slices.ContainsFunc(s.Origin.Successors(), func(m metadata.Member) bool {
+		return c.brokers[m.Node] != nil && s.summaries[m.Node] == nil &&
+			slices.Contains(s.AllMembers(), m)
+	})
 }
 
 // isImpaired reports whether a Raft group has a member that is lost or cannot vote. Other reasons
@@ -250,8 +244,7 @@ func (s *stuckGroup) score(node int32) (score int) {
 	}
 	summary := s.summaries[node]
 	hasLostRaftLog := summary.Condition == raftgroup.StaleDisk && summary.Last == 0
-	if summary.IsIntact ||
-		hasLostRaftLog && hasAll > 0 && !mutant.On(mutant.RecoveryNeedsRaftLog) {
+	if summary.IsIntact || hasLostRaftLog && hasAll > 0 {
 		score = 4
 	}
 	return score + hasCommitted + hasAll
@@ -264,9 +257,6 @@ func (s *stuckGroup) source() int32 {
 		if summary := s.summaries[node]; summary.IsUsable && (best == NoNode ||
 			cmp.Or(s.score(node)-s.score(best), compareLogs(summary, s.summaries[best])) > 0) {
 			best = node
-		}
-		if best != NoNode && mutant.On(mutant.RecoveryTakesAnySurvivor) {
-			break
 		}
 	}
 	return best

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -160,9 +159,6 @@ func (b *Broker) reachableSurvivors(lost []int32) ([]int32, error) {
 	}
 	nodes = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(nodes, maps.Keys(all)))))
 	nodes = slices.DeleteFunc(nodes, func(node int32) bool { return b.routeTo(node) == NoNode })
-	if mutant.On(mutant.RecoveryIgnoresReachable) {
-		nodes = slices.DeleteFunc(nodes, func(node int32) bool { return slices.Contains(lost, node) })
-	}
 	for _, node := range nodes {
 		if slices.Contains(lost, node) {
 			return nil, refuseReachable(node, b.o.Node)

@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -23,12 +22,7 @@ import (
 // with a lower epoch than they have seen.
 const termGap = 1 << 16
 
-func termAbove(term int32) int32 {
-	if mutant.On(mutant.EpochsGoBack) {
-		return term + 1
-	}
-	return term + termGap
-}
+func termAbove(term int32) int32 { return term + termGap }
 
 // registration returns the metadata record that describes this broker.
 func (b *Broker) registration(incarnation metadata.DiskIncarnation) metadata.Broker {
@@ -165,7 +159,7 @@ func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse
 	for _, g := range image.ReplicaGroups() {
 		own, isMember := g.ReplicaOn(node)
 		switch replicas := len(g.AllMembers()); {
-		case !isMember || slices.Contains(g.Joining, own) || mutant.On(mutant.ReplacedAlone):
+		case !isMember || slices.Contains(g.Joining, own):
 		case v.hasQuorumWithout(g, node), v.isRegroupedWithout(image, g, node):
 		case replicas == 1 && g.Partitions > 0:
 			resp.Rejection = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node,

@@ -6,7 +6,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -31,9 +30,7 @@ func (b *Broker) addSealState(state *MemberState, s *raftgroup.Status) {
 	if s.Seal.Attempt == 0 {
 		return
 	}
-	if !mutant.On(mutant.SealedTermShown) {
-		state.Term, state.Leader = 0, NoNode
-	}
+	state.Term, state.Leader = 0, NoNode
 	m := b.Member(state.Group)
 	if s.Seal.Last.Index > 0 && m != nil && (!m.hasFailed.Load() || len(m.offlinePartitions()) == 0) {
 		state.Sealed = &SealReport{
@@ -158,7 +155,7 @@ func (b *Broker) awaitsSuccessor(id metadata.ReplicaGroupID) bool {
 	isSource := func(s metadata.Source) bool { return s.Group == id }
 	for _, m := range *b.members.Load() {
 		if m.Group() == nil && slices.ContainsFunc(m.origin, isSource) {
-			return !mutant.On(mutant.SourceRaftLogRemovedEarly)
+			return true
 		}
 	}
 	return false

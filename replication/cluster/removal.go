@@ -3,7 +3,6 @@ package cluster
 import (
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -36,7 +35,7 @@ func (v *View) NextRemoval(image *metadata.Image, nodes []int32) []metadata.Comm
 	}
 	target, wanted := v.fillVoters(image, kept, nodes)
 	// With fewer voters, the next restart of a broker would stop the metadata.
-	if len(target) < min(wanted, defaultReplicas) && !mutant.On(mutant.TooFewVotersLeft) {
+	if len(target) < min(wanted, defaultReplicas) {
 		return nil
 	}
 	if next, ok := v.NextMembers(image, g, target); ok {
@@ -61,7 +60,7 @@ func (v *View) fillVoters(image *metadata.Image, kept, removed []int32) (_ []int
 func planPromotions(image *metadata.Image, v *View) []metadata.Command {
 	g := image.ReplicaGroup(metadata.MetadataGroup)
 	if g == nil || image.Level() < metadata.OperationsLevel || g.IsChanging() ||
-		len(g.Members) >= metadataVoters(image.BrokerCount()) || mutant.On(mutant.LearnerNeverPromoted) {
+		len(g.Members) >= metadataVoters(image.BrokerCount()) {
 		return nil
 	}
 	if target, wanted := v.fillVoters(image, g.Nodes(), nil); len(target) == wanted {
@@ -107,7 +106,7 @@ func planDepartures(image *metadata.Image, v *View) []metadata.Command {
 	g := *old
 	var gone []metadata.Member
 	gone, g.Leaving = split(old.Leaving, func(m metadata.Member) bool {
-		return v.hasLeft(image, g.ID, m) || mutant.On(mutant.VoterBannedEarly)
+		return v.hasLeft(image, g.ID, m)
 	})
 	if len(gone) == 0 {
 		return nil
@@ -127,7 +126,7 @@ func hasReplicas(image *metadata.Image, node int32) bool {
 // stayingBrokers returns the brokers that may get new replicas.
 func stayingBrokers(image *metadata.Image) []placement.Broker {
 	return placementBrokers(slices.DeleteFunc(image.Brokers(), func(b *metadata.Broker) bool {
-		return image.IsBeingRemoved(b.Node) && !mutant.On(mutant.WidenedOntoRemoved)
+		return image.IsBeingRemoved(b.Node)
 	}))
 }
 
@@ -141,15 +140,10 @@ func metadataVoters(brokers int) int { return min((brokers-1)/2*2+1, metadataVot
 // configuredPeers returns the node IDs in Options.Peers, except those that have been removed.
 func (b *Broker) configuredPeers() (nodes []int32) {
 	for node := range b.o.Peers {
-		if !b.isOpen.Load() || !isForgotten(b.store.Image(), node) {
+		if !b.isOpen.Load() || !b.store.Image().WasRemoved(node) {
 			nodes = append(nodes, node)
 		}
 	}
 	slices.Sort(nodes)
 	return nodes
-}
-
-// isForgotten reports whether a broker must no longer look for a node ID.
-func isForgotten(image *metadata.Image, node int32) bool {
-	return image.WasRemoved(node) && !mutant.On(mutant.RemovedBrokerSought)
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/scrub"
@@ -118,7 +117,7 @@ func (b *Broker) isLeaving(id metadata.ReplicaGroupID) bool {
 // Removed), once another replica is verified intact. No repair can help such a member, but the
 // other replicas can still repair their batches from its files.
 func (b *Broker) verifySourceOfStale(id metadata.ReplicaGroupID, r *runner, w *repairWork) {
-	isSafe := w.source.isIntact(b.now()) || mutant.On(mutant.StaleDroppedUnverified)
+	isSafe := w.source.isIntact(b.now())
 	if !isSafe {
 		b.checkSources(id, &w.source)
 	}
@@ -370,7 +369,7 @@ func (b *Broker) fallBack(id metadata.ReplicaGroupID, r *runner, w *repairWork) 
 		return
 	}
 	// Verification may have repaired the source, so retry the repair once more before a rebuild.
-	isSafe := w.source.isIntact(b.now()) || mutant.On(mutant.SourceUnverified)
+	isSafe := w.source.isIntact(b.now())
 	if !isSafe {
 		if b.checkSources(id, &w.source); w.source.isIntact(b.now()) {
 			w.retryAt = 0

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -184,29 +183,27 @@ func (v *View) agreedEntry(
 	var reports []*SealReport
 	for _, node := range g.Nodes() {
 		r := v.memberState(node, g.ID).Sealed
-		if r != nil && (r.Attempt == attempt || mutant.On(mutant.ReportOfAnyAttempt)) {
+		if r != nil && r.Attempt == attempt {
 			reports = append(reports, r)
 		}
 	}
-	i := slices.IndexFunc(reports, func(r *SealReport) bool {
-		return r.IsLeader || mutant.On(mutant.RegroupWithoutLeader)
-	})
+	i := slices.IndexFunc(reports, func(r *SealReport) bool { return r.IsLeader })
 	if i < 0 {
 		return last, false
 	}
 	leader, agreeing := reports[i], 0
 	for _, r := range reports {
-		if r.Term == leader.Term && r.Index == leader.Index || mutant.On(mutant.RegroupAtAnyEntry) {
+		if r.Term == leader.Term && r.Index == leader.Index {
 			agreeing++
 		}
 	}
 	return metadata.LastEntry{Group: g.ID, Term: leader.Term, Index: leader.Index},
-		agreeing == len(g.Members) || mutant.On(mutant.RegroupByMajority) && 2*agreeing > len(g.Members)
+		agreeing == len(g.Members)
 }
 
 // isOverdue reports whether a seal has lasted too long, or waits for a broker that is down.
 func (v *View) isOverdue(image *metadata.Image, s *metadata.Seal) bool {
-	if v.seals[s.Sources[0]].attempt != s.Attempt || mutant.On(mutant.SealNeverEnds) {
+	if v.seals[s.Sources[0]].attempt != s.Attempt {
 		return false // The view predates the seal.
 	}
 	ledAt, partitions := ticks(0), 0

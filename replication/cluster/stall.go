@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -43,7 +42,7 @@ type stallFilter struct {
 
 // Send implements raftgroup.Transport.
 func (t stallFilter) Send(m *raftgroup.Message) {
-	if t.stalls.Stall() > 0 && !mutant.On(mutant.HungBrokerLeads) {
+	if t.stalls.Stall() > 0 {
 		m.Release()
 		return
 	}

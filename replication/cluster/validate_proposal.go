@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -30,7 +29,7 @@ func validProposal(image *metadata.Image, p *metadata.Proposal) error {
 	}
 	before := image
 	err := validRange("length of the proposal id", len(p.ID), 0, wordBytesMax)
-	for i := 0; err == nil && i < len(p.Commands) && !mutant.On(mutant.ProposalUnchecked); i++ {
+	for i := 0; err == nil && i < len(p.Commands); i++ {
 		if err = validCommand(image, p.Commands[i]); err == nil {
 			image, _, err = metadata.Apply(image, p.Commands[i])
 		}

@@ -6,8 +6,6 @@ import (
 	"iter"
 	"maps"
 	"slices"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 type (
@@ -198,7 +196,7 @@ func (c *SetReplicaGroups) movesReplicas() bool {
 }
 
 func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
-	if c.After != m.version && !mutant.On(mutant.ProposalAnyVersion) {
+	if c.After != m.version {
 		return m, Result{}, fmt.Errorf(
 			"%w: the proposal is for version %d, but the current version is %d", ErrVersionConflict, c.After,
 			m.version)

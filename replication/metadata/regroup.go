@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A regroup splits or merges Raft groups that are on the same brokers. Seal stops their writes, and
@@ -69,9 +67,6 @@ func (o Origin) Term() (term int32) {
 	for _, s := range o {
 		term = max(term, s.Term)
 	}
-	if mutant.On(mutant.RegroupTakesFirstTerm) && len(o) > 0 {
-		return o[0].Term
-	}
 	return term
 }
 
@@ -111,9 +106,7 @@ func (m *Image) supersede(g *ReplicaGroup) {
 	if old := m.replicaGroups[g.ID]; old != nil {
 		g.Partitions, g.Origin = old.Partitions, old.Origin
 	}
-	if !mutant.On(mutant.ChangeKeepsSeal) {
-		m.unseal(g.ID)
-	}
+	m.unseal(g.ID)
 }
 
 func applySeal(m *Image, c Seal) (*Image, Result, error) {
@@ -145,7 +138,7 @@ func (m *Image) checkSources(ids []ReplicaGroupID) error {
 		switch g := m.replicaGroups[id]; {
 		case m.IsSealed(id) || slices.Contains(ids[:i], id):
 			return fmt.Errorf("group %d is already being regrouped", id)
-		case len(g.Joining)+len(g.Leaving) > 0 && !mutant.On(mutant.SealDuringChange):
+		case len(g.Joining)+len(g.Leaving) > 0:
 			return fmt.Errorf("the members of group %d are changing", id)
 		case !slices.Equal(brokersOf(id), brokersOf(ids[0])):
 			return fmt.Errorf("groups %d and %d are on different brokers", ids[0], id)
@@ -201,9 +194,6 @@ func applyRegroup(m *Image, c Regroup) (*Image, Result, error) {
 	for _, last := range c.Last {
 		origin = append(origin, Source{last, m.replicaGroups[last.Group].Members})
 		delete(next.replicaGroups, last.Group)
-	}
-	if mutant.On(mutant.GroupIDReused) {
-		next.nextReplicaGroup = ReplicaGroupID(len(next.replicaGroups))
 	}
 	rest := next.addSuccessorGroup(origin, Part{nil, first.IsTemporary, first.ReplicationFactor})
 	for _, id := range s.Sources {

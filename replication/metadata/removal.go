@@ -3,8 +3,6 @@ package metadata
 import (
 	"maps"
 	"slices"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file takes brokers out of service: by a drain, a removal or a disaster recovery.
@@ -74,7 +72,7 @@ func (m *Image) WasRemoved(node int32) bool {
 
 // IsBanned reports whether a member was on a broker that RemoveBrokers has removed.
 func (m *Image) IsBanned(member Member) bool {
-	return member.Incarnation < m.removed[member.Node] && !mutant.On(mutant.RemovalBansNothing)
+	return member.Incarnation < m.removed[member.Node]
 }
 
 // The lost brokers may have committed changes that no survivor has. A disaster recovery therefore
@@ -98,12 +96,10 @@ func applyRecover(m *Image, c Recover) (*Image, Result, error) {
 	next := m.withoutBrokers(c.Lost)
 	next.cancelOperations()
 	next.level = max(next.level, RecoveryLevel)
-	if !mutant.On(mutant.RecoveryReusesIDs) {
-		next.lastIncarnation += incarnationsSkipped
-		next.nextReplicaGroup += replicaGroupsSkipped
-		next.nextPartition += partitionsSkipped
-		next.nextProducerID += producerIDsSkipped
-	}
+	next.lastIncarnation += incarnationsSkipped
+	next.nextReplicaGroup += replicaGroupsSkipped
+	next.nextPartition += partitionsSkipped
+	next.nextProducerID += producerIDsSkipped
 	next.recoveryIncarnation = next.NextIncarnation()
 	return next, Result{}, nil
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // In a cluster a Raft group replicates the command log, so the log may end with uncommitted
@@ -57,7 +56,7 @@ func (s *Store) Commit(end batch.Offset, onApplied func(p *Proposal)) error {
 	image, err := s.replay(s.Image(), s.mu.applied, end, func(p *Proposal) {
 		accepted = append(accepted, p)
 	})
-	if err == nil && !mutant.On(mutant.ImageVolatile) {
+	if err == nil {
 		err = s.mu.file.write(end)
 	}
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
@@ -237,7 +236,7 @@ func (p *Partition) checkSequenceLocked(b batch.Batch, st *appendState) (*produc
 
 // passGateLocked appends a new batch if its producer's gate is open.
 func (p *Partition) passGateLocked(b batch.Batch, st *appendState, gate *producers.Gate) attempt {
-	isOpen := gate.IsOpen(st.kind, p.watermarksLocked()) || mutant.On(mutant.NoGate)
+	isOpen := gate.IsOpen(st.kind, p.watermarksLocked())
 	if st.mixed && b.ProducerID() < 0 {
 		// Both parts of the batch share one group commit, so the gate must be open for both logs.
 		isOpen = isOpen && gate.IsOpen(progress.PartitionLog, p.watermarksLocked())
@@ -280,8 +279,8 @@ func (p *Partition) appendNewLocked(b batch.Batch, st *appendState, gate *produc
 	p.trackRecordsLocked(st, &w)
 	ack := p.trackProducerLocked(b, st, &w, gate)
 	p.countProduced(b, w.info.Pending())
-	reached := p.queueBatchAckLocked(ack, st.kind, &w)
-	reached = append(reached, p.appendedLocked(st.kind, len(w.stored), w.end)...)
+	p.queueBatchAckLocked(ack, st.kind, &w)
+	reached := p.appendedLocked(st.kind, len(w.stored), w.end)
 	if len(reached) == 0 && st.isOneCommit(b) {
 		return attempt{} // appendPlainPart requests one group commit for both parts.
 	}
@@ -352,22 +351,18 @@ func (p *Partition) trackProducerLocked(
 }
 
 // queueBatchAckLocked queues an ack until the high watermark passes its batch. If the batch
-// replaces or cancels records in other partitions, the ack also waits for that propagation. The
-// result has the acks that can be completed at once.
-func (p *Partition) queueBatchAckLocked(
-	ack *progress.Ack, kind progress.LogKind, w *written,
-) (reached []progress.QueuedAck) {
+// replaces or cancels records in other partitions, the ack also waits for that propagation.
+func (p *Partition) queueBatchAckLocked(ack *progress.Ack, kind progress.LogKind, w *written) {
 	waiting := progress.QueuedAck{WaitOffset: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
 	switch {
 	case w.info.Supersedes:
 		p.queuePropagationLocked(w.stored, w.base, waiting)
-		return nil
 	case ack == nil: // The batch is acknowledged with its plain part.
-		return nil
 	case w.info.Duplicates > 0: // The originals may not have been propagated yet.
-		return p.queueAfterPropagationLocked(kind, waiting)
+		p.queueAfterPropagationLocked(kind, waiting)
+	default:
+		p.queueAckLocked(kind, waiting)
 	}
-	return p.queueAckLocked(kind, waiting)
 }
 
 // stageLocked builds the staged part of a batch. It decides the due time and the effect of each
@@ -424,7 +419,7 @@ func (p *Partition) duplicateAckLocked(e *producers.Entry) *progress.Ack {
 	if e.Ack == nil && e.Kind == progress.Staging && e.Replayed {
 		e.Ack = p.replayedAckLocked(e)
 	}
-	if e.Ack != nil && !mutant.On(mutant.DuplicateBeforeDurable) {
+	if e.Ack != nil {
 		return e.Ack
 	}
 	ack := progress.NewAck(e.Result(p.LogStart()))

@@ -109,8 +109,8 @@ func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, e
 	if b.IsControl() && (unpropagated || int64(staged) > p.hw[progress.Staging].Load()) {
 		kind, w = progress.Staging, progress.QueuedAck{WaitOffset: staged, ThenOffset: end, Ack: ack}
 	}
-	reached := p.queueAfterPropagationLocked(kind, w)
-	reached = append(reached, p.appendedLocked(progress.PartitionLog, len(b), end)...)
+	p.queueAfterPropagationLocked(kind, w)
+	reached := p.appendedLocked(progress.PartitionLog, len(b), end)
 	p.mu.Unlock()
 
 	p.notifyAppended(progress.PartitionLog, reached)

@@ -160,8 +160,8 @@ func (p *Partition) appendPlainLocked(
 	if w.ThenOffset > 0 {
 		queue = progress.Staging
 	}
-	reached := p.queueAfterPropagationLocked(queue, w)
-	reached = append(reached, p.appendedLocked(part.kind, len(stored), end)...)
+	p.queueAfterPropagationLocked(queue, w)
+	reached := p.appendedLocked(part.kind, len(stored), end)
 	return attempt{ack: w.Ack, next: stepAnnounce, kind: part.kind, reached: reached}
 }
 

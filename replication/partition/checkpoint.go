@@ -5,7 +5,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -93,14 +92,9 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 	if data == nil {
 		return nil
 	}
-	if mutant.On(mutant.IDsUncommitted) {
-		if err := p.ids.Save(dedup.Ends(at.Ends)); err != nil {
-			return err
-		}
-	}
 	// The batches that the producer snapshot covers must be durable before the snapshot is. In a Raft
 	// group they must also be committed, so that they are never truncated.
-	if p.isReplica() && !p.highWatermarks().Covers(at.Ends) && !mutant.On(mutant.SnapshotUncommitted) {
+	if p.isReplica() && !p.highWatermarks().Covers(at.Ends) {
 		if ok, err := p.awaitCommit(at.Ends, quit); !ok || err != nil {
 			return err
 		}

@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -103,13 +102,9 @@ func (p *Partition) goOffline(err error) {
 	// Report to the Raft group before closing. Once this partition is closed, the topic's other
 	// partitions stop propagating cancellations to it and treat them as complete. That state must not
 	// be replicated to the other members, whose intact replicas still need the cancellations.
-	if !mutant.On(mutant.BrokenMarked) {
-		p.report(err)
-	}
+	p.report(err)
 	p.fail(offline)
-	if !mutant.On(mutant.BrokenMarked) {
-		p.report(err) // A regroup may have replaced the Raft group meanwhile.
-	}
+	p.report(err) // A regroup may have replaced the Raft group meanwhile.
 	p.node.OnOffline(p)
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -74,7 +73,7 @@ func (p *Partition) RetentionPoint() batch.Offset {
 // It deletes nothing while a restore is unfinished. The caller holds work.
 func (p *Partition) retentionPointLocked(c *metadata.TopicConfig, limit batch.Offset) batch.Offset {
 	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
-	if c.CleanupDelete && (!p.node.Clock.IsHeld() || mutant.On(mutant.HoldDeletes)) {
+	if c.CleanupDelete && !p.node.Clock.IsHeld() {
 		policy = log.RetentionPolicy{Ms: c.RetentionMs, Bytes: c.RetentionBytes}
 	}
 	// Only durable deliveries may be settled. If a crash kept a settlement and lost its delivery, the
@@ -91,7 +90,7 @@ func (p *Partition) settleBelow(to batch.Offset, quit <-chan struct{}) (bool, er
 		return false, err
 	}
 	s := p.staging.Load()
-	if s == nil || mutant.On(mutant.NoSettlements) {
+	if s == nil {
 		return true, nil
 	}
 	return p.settle(s, to, quit)

@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -44,7 +43,7 @@ func (h *CommitHold) Begin(token string) bool {
 		return false
 	}
 	h.mu.owner, h.mu.deferred = token, map[Resumer]struct{}{}
-	h.isOn.Store(!mutant.On(mutant.CutHoldsNothing))
+	h.isOn.Store(true)
 	return true
 }
 
@@ -159,9 +158,6 @@ func (f *Frozen) BeginConfirm() {
 // same epoch after BeginConfirm.
 func (f *Frozen) Confirm(ctx context.Context) error {
 	p := f.Partition
-	if mutant.On(mutant.CutUnconfirmed) {
-		return nil
-	}
 	if f.readIndex != nil && !f.readIndex.IsConfirmed() {
 		if err := p.InEpoch(f.epoch).await(ctx, f.readIndex); err != nil {
 			return err

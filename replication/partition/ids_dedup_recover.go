@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -63,7 +62,7 @@ func (p *Partition) recoverIDs(
 	if !ahead && from[partitionLog] >= ends[partitionLog] && from[staged] >= ends[staged] {
 		return nil
 	}
-	if p.node.KnowsConfigs() || mutant.On(mutant.IDsByOldTTL) {
+	if p.node.KnowsConfigs() {
 		// Expired IDs can be skipped only if the config is current, because the TTL may have been raised.
 		sc.skipsExpired, from[partitionLog] = true, max(from[partitionLog], sc.times.expired())
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -133,14 +132,12 @@ func (p *Partition) propagateReady(quit <-chan struct{}) error {
 
 // queueAfterPropagationLocked queues an ack until the high watermark reaches it. An ack for the
 // staging log also waits until all earlier batches are propagated.
-func (p *Partition) queueAfterPropagationLocked(
-	kind progress.LogKind, w progress.QueuedAck,
-) []progress.QueuedAck {
+func (p *Partition) queueAfterPropagationLocked(kind progress.LogKind, w progress.QueuedAck) {
 	if kind == progress.Staging && len(p.mu.unpropagated) > 0 {
 		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{base: w.WaitOffset, ack: w})
-		return nil
+		return
 	}
-	return p.queueAckLocked(kind, w)
+	p.queueAckLocked(kind, w)
 }
 
 // awaitPropagated waits until all staged batches below end are propagated.
@@ -324,7 +321,7 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 // recoverUnpropagated scans the staging log, starting at from, for batches that may not have been
 // propagated before a crash or a leader change.
 func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
-	if l == nil || from >= l.End() || mutant.On(mutant.PropagationForgotten) {
+	if l == nil || from >= l.End() {
 		return nil
 	}
 	var buf []byte

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -151,8 +150,7 @@ func (n *Siblings) HandleLookup(
 	first := parts[i].InEpoch(parts[i].LeaderEpoch())
 	for _, p := range parts {
 		// After a regroup the partition may lead again, but with other locks than those of n.
-		if p != nil && (p.checkServing(first.epoch) != nil ||
-			p.siblings() != n && !mutant.On(mutant.RetiredLocksUsed)) {
+		if p != nil && (p.checkServing(first.epoch) != nil || p.siblings() != n) {
 			return nil, p.notLeader()
 		}
 	}
@@ -171,7 +169,7 @@ func (n *Siblings) HandleLookup(
 	}
 	waits := mayWait || l.LockMode == recordid.WaitOnly
 	switch {
-	case l.LockMode == recordid.IgnoreLocks, mutant.On(mutant.LookupIgnoresLocks):
+	case l.LockMode == recordid.IgnoreLocks:
 	case n.locks.AwaitFree(ctx, st.allIDs(), waits):
 	case waits:
 		return nil, ctx.Err()

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/dedup"
@@ -306,9 +305,6 @@ func (n *Siblings) checkAllOpen() error {
 
 // all returns the topic's partitions, or nil while the single-partition fast path applies.
 func (n *Siblings) all() []*Partition {
-	if mutant.On(mutant.IDsByPartition) {
-		return nil
-	}
 	if parts := n.parts.Load(); parts != nil && (len(*parts) > 1 || n.fastPath.IsDisabled()) {
 		return *parts
 	}

@@ -26,8 +26,8 @@ import (
 // It owns the partition log, the optional staging log, and the state derived from them. mu orders
 // the appends to both logs and guards the producer state and the queues of acks. Fetches do not
 // take mu: the watermarks and leadership flags that they need are atomics, which are written under
-// mu. Slow jobs have separate locks, so that they do not block appends. The package log/base/lockorder
-// defines the order of all these locks.
+// mu. Slow jobs have separate locks, so that they do not block appends. The package
+// log/base/lockorder defines the order of all these locks.
 type Partition struct {
 	topic  string
 	index  int32

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -48,7 +47,7 @@ var errPostponeStalled = fmt.Errorf("%w: the schedule has not applied its comman
 // trustsClock reports whether the clock guard allows this partition to deliver due records. It
 // does not while a restore is unfinished.
 func (p *Partition) trustsClock() bool {
-	if p.node.Clock.IsHeld() && !mutant.On(mutant.HoldDelivers) {
+	if p.node.Clock.IsHeld() {
 		return false
 	}
 	return p.node.Clock.TrustsAfter(int(p.postponedFor.Load()))

@@ -6,7 +6,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -267,7 +266,6 @@ func (p *Partition) applyMessageIDs(kind progress.LogKind, b batch.Batch) error 
 	p.mu.Lock()
 	sc := idScanner{times: p.idTimesLocked(), found: p.mu.idsFrom}
 	p.mu.Unlock()
-	sc.skipsExpired = mutant.On(mutant.IDsByOldTTL)
 	if f.appendedBy != 0 && kind == progress.PartitionLog {
 		sc.times.now = min(sc.times.now, f.appendedBy)
 	}
@@ -308,7 +306,7 @@ func (p *Partition) isOldAppend(
 	kind progress.LogKind, b batch.Batch, id string, appended clock.UnixMs,
 ) (bool, error) {
 	switch {
-	case kind == progress.PartitionLog || mutant.On(mutant.IDsSetBack):
+	case kind == progress.PartitionLog:
 		return false, nil
 	case b.Kind() == batch.KindMessageIDs:
 		return true, nil

@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -137,9 +136,7 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 		if err != nil {
 			return p.readError(err)
 		}
-		if nowDone = s.schedule.NowDone(); mutant.On(mutant.DueNowForgotten) {
-			nowDone = s.log.End()
-		}
+		nowDone = s.schedule.NowDone()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,9 +195,7 @@ func (p *Partition) Resign() {
 	led := p.isLeader.Swap(false)
 	if led {
 		p.resigned.Store(true)
-		if !mutant.On(mutant.DeposedKeepsWaiters) {
-			p.wakeWaitersLocked()
-		}
+		p.wakeWaitersLocked()
 	}
 	p.mu.Unlock()
 	if !led {
@@ -231,11 +226,8 @@ func (p *Partition) Follow() error {
 	p.mu.unapplied, p.mu.sizes, p.mu.unpropagated = progress.Unapplied{}, progress.Sizes{}, nil
 	p.mu.untrusted, p.mu.appendTimes = untrustedRange{},
 		slices.Clone(p.mu.bounds.committed.AppendTimes)
-	producerState := p.mu.producerState
 	p.mu.Unlock()
-	if !mutant.On(mutant.DeposedKeepsIDs) {
-		p.ids.Truncate(dedup.Ends(committed))
-	}
+	p.ids.Truncate(dedup.Ends(committed))
 	r, err := p.beginReplay(false)
 	if err == nil && !p.hasSnapshotFor(r) {
 		err = p.lostSnapshot()
@@ -245,9 +237,6 @@ func (p *Partition) Follow() error {
 	}
 	if err != nil {
 		return p.readError(err)
-	}
-	if mutant.On(mutant.DeposedKeepsProducers) {
-		p.mu.producerState, p.following.replay.State = producerState, producerState
 	}
 	p.resigned.Store(false)
 	return nil
@@ -283,10 +272,8 @@ func (p *Partition) position() raftgroup.Position {
 	}
 	s.proposed.UnpropagatedFrom = p.resumeOffsetLocked()
 	s.proposed.HasUnpropagated = s.proposed.UnpropagatedFrom != staging.MaxOffset
-	if !mutant.On(mutant.AppendTimesUnshared) {
-		s.proposed.AppendTimes = p.mu.appendTimes
-		s.proposed.AppendedBy = p.appendedByLocked(s.proposed.AppendedBy)
-	}
+	s.proposed.AppendTimes = p.mu.appendTimes
+	s.proposed.AppendedBy = p.appendedByLocked(s.proposed.AppendedBy)
 	var buf [64]byte
 	if text := s.proposed.Append(buf[:0]); string(text) != s.proposedText {
 		s.proposedText = string(text)
@@ -389,9 +376,6 @@ func ignoreNotCheckpointed(err error) error {
 // anyway, and so includes the settlements and record states that replace the removed data. The
 // caller holds work.
 func (p *Partition) checkpointUpToLocked(quit <-chan struct{}, upTo raftgroup.Ends) error {
-	if mutant.On(mutant.DropBeforeCheckpoint) {
-		return nil
-	}
 	if err := p.checkpointLocked(quit); err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
@@ -236,9 +235,7 @@ func (p *Partition) replayTxnStaged(l *log.Log, from, to batch.Offset) error {
 	err := l.Headers(max(from, l.Start()), to, func(b batch.Batch, _ int) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if !producers.IsReleased(b) || !mutant.On(mutant.ReleaseForgotten) {
-			p.mu.producerState.TxnStaged.Add(b, 0)
-		}
+		p.mu.producerState.TxnStaged.Add(b, 0)
 		return nil
 	})
 	if err != nil {
@@ -375,7 +372,7 @@ func (p *Partition) releaseBefore(
 // partition. The coordinator then delays the commit response until this partition has written its
 // marker.
 func (p *Partition) reportStaging(b batch.Batch, st *appendState) error {
-	if !st.txnStaged || st.options.BeforeStaging == nil || mutant.On(mutant.StagedUnreported) {
+	if !st.txnStaged || st.options.BeforeStaging == nil {
 		return nil
 	}
 	p.mu.Lock()
@@ -413,14 +410,13 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		First: b.BaseSequence(), Last: b.LastSequence(),
 		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsSplit(),
 	}
-	var reached []progress.QueuedAck
 	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
-		reached = p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})
+		p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})
 	}
 	p.mu.producerState.Accept(b, entry, false, now)
 	p.countProduced(b, info.Pending())
-	reached = append(reached, p.appendedLocked(progress.Staging, len(stored), end)...)
+	reached := p.appendedLocked(progress.Staging, len(stored), end)
 	return attempt{ack: entry.Ack, next: stepAnnounce, kind: progress.Staging, reached: reached}
 }
 

@@ -3,7 +3,6 @@ package partition
 import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
@@ -42,7 +41,7 @@ func (p *Partition) appendedLocked(
 	if kind == progress.PartitionLog {
 		p.mu.sizes.Push(end, bytes)
 	}
-	if p.node.FsyncMode == log.Periodic || mutant.On(mutant.HWAheadOfFlushed) {
+	if p.node.FsyncMode == log.Periodic {
 		return p.advanceLocked(kind, end)
 	}
 	return nil
@@ -66,14 +65,8 @@ func (p *Partition) requestCommit(kind progress.LogKind) {
 }
 
 // queueAckLocked queues an ack until the high watermark of its log reaches it.
-func (p *Partition) queueAckLocked(
-	kind progress.LogKind, w progress.QueuedAck,
-) []progress.QueuedAck {
-	if mutant.On(mutant.AckBeforeFsync) {
-		return []progress.QueuedAck{w}
-	}
+func (p *Partition) queueAckLocked(kind progress.LogKind, w progress.QueuedAck) {
 	p.mu.acks[kind].Push(w)
-	return nil
 }
 
 // onFlushed is called by the group commit when a log is durable up to end.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -37,9 +36,6 @@ func (f *Filter) withTimeout(ctx context.Context) (context.Context, context.Canc
 
 // updateIndex brings a partition's index up to date for the filter. ctx comes from withTimeout.
 func (f *Filter) updateIndex(ctx context.Context, part *partition.Partition) error {
-	if mutant.On(mutant.ListsStaleIndex) {
-		return nil
-	}
 	err := part.UpdateIndex(ctx, f.ID)
 	isBehind := errors.Is(err, timer.ErrIndexBehind)
 	switch {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -94,7 +93,7 @@ func (q *request[Q]) each(image *metadata.Image, visit func(t *metadata.Topic, i
 // hasDeleted reports whether a regroup has replaced one of the Raft groups, or it was deleted.
 func hasDeleted(image *metadata.Image, groups []metadata.ReplicaGroupID) bool {
 	return slices.ContainsFunc(groups, func(id metadata.ReplicaGroupID) bool {
-		return image.ReplicaGroup(id) == nil && !mutant.On(mutant.RetiredGroupResponds)
+		return image.ReplicaGroup(id) == nil
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
@@ -208,13 +207,12 @@ func (q *overdueRequest) unfinished(
 	defer cancel()
 	for _, t := range n.Image().Topics() {
 		for i := range t.Partitions {
-			if t.Partitions[i].Number >= restore.NextPartition && !mutant.On(mutant.SkipTakesNewTopics) {
+			if t.Partitions[i].Number >= restore.NextPartition {
 				continue
 			}
 			part, err := n.Partition(t.ID, int32(i))
 			switch {
-			case errors.Is(err, partition.ErrNotLeader), // Another broker responds for it.
-				err != nil && mutant.On(mutant.SkipIgnoresOffline):
+			case errors.Is(err, partition.ErrNotLeader): // Another broker responds for it.
 				continue
 			case err != nil:
 				return nil, err
@@ -250,7 +248,7 @@ func (q *overdueRequest) scan(
 		case limit < 0:
 			result.Next = e.Key
 			return false
-		case e.Epoch < epoch || mutant.On(mutant.SkipTakesNewRecords):
+		case e.Epoch < epoch:
 			result.HasFound = true
 			visit(e)
 		}

@@ -74,7 +74,7 @@ func mayHaveIDs(kind progress.LogKind, b batch.Batch) bool {
 
 // addToState applies the header of a batch that the snapshot does not cover.
 func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
-	if b.ProducerID() < 0 || kind == progress.Staging && IsReleased(b) {
+	if b.ProducerID() < 0 || kind == progress.Staging && isReleased(b) {
 		// A batch that a commit has released is already known by its txn-staged original.
 		return
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compaction"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -74,9 +73,6 @@ func (ps *State) Check(b batch.Batch) (*Entry, error) {
 		return nil, nil
 	}
 	known, err := s.check(b)
-	if mutant.On(mutant.NoDedupe) && (known == nil || !known.IsSplit) {
-		return nil, nil
-	}
 	if known == nil && err == nil && ps.inTxn(b.ProducerID()) && !b.IsTransactional() {
 		err = fmt.Errorf("%w: producer %d sent a non-transactional batch while its transaction is open",
 			ErrInvalidTxnState, b.ProducerID())

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // txnState is the state of a producer's transactions in the partition log.
@@ -98,8 +97,7 @@ func (ps *State) CheckMarker(m TxnMarker) error {
 // leader.
 func (ps *State) isRetry(m TxnMarker) bool {
 	s := ps.byID[m.ProducerID]
-	return s.txn.markerEnd > 0 && len(s.entries) == 0 && !ps.InTransaction(m.ProducerID, s.epoch) &&
-		!mutant.On(mutant.MarkerRepeatRefused)
+	return s.txn.markerEnd > 0 && len(s.entries) == 0 && !ps.InTransaction(m.ProducerID, s.epoch)
 }
 
 // CheckBegin decides whether a transactional batch may begin a transaction, if none is open.

@@ -59,7 +59,7 @@ func (h *TxnStaged) Add(b batch.Batch, pending int64) {
 		}
 		t.batches = append(t.batches, b.BaseOffset())
 		h.count(t, pending)
-	case IsReleased(b) && t != nil:
+	case isReleased(b) && t != nil:
 		t.released = int(b.BaseSequence()) + 1 // see staging.Release
 		h.count(t, -pending)
 	}
@@ -79,8 +79,8 @@ func (h *TxnStaged) count(t *stagedTxn, pending int64) {
 	h.pending += pending
 }
 
-// IsReleased reports whether a batch of the staging log is the released form of a txn-staged batch.
-func IsReleased(b batch.Batch) bool {
+// isReleased reports whether a batch of the staging log is the released form of a txn-staged batch.
+func isReleased(b batch.Batch) bool {
 	return b.Kind() == batch.KindStaged && b.IsTransactional()
 }
 

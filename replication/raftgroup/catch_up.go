@@ -5,8 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Raft limits the number of messages in flight to a follower, but does not know the size of the
@@ -39,7 +37,7 @@ func (g *Group) catchUpWindow() int64 {
 // sendBudget returns how many more bytes may be sent to the follower whose next index is next. Raft
 // does not tell its storage which follower a read is for, so the index identifies the follower.
 func (g *Group) sendBudget(next Index) (budget int64) {
-	if next > g.marks.commit || mutant.On(mutant.CatchUpUnbounded) {
+	if next > g.marks.commit {
 		return math.MaxInt64 // BacklogBytes bounds the marks that are not committed.
 	}
 	window, found := g.catchUpWindow(), false

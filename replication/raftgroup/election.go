@@ -4,8 +4,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Raft replaces a silent leader with an arbitrary voter after one to two seconds. This file speeds
@@ -75,8 +73,7 @@ func (g *Group) handOver(voters []MemberID) (found bool) {
 // drained, and reports whether one can take over.
 func (g *Group) handOverIfDrained() (found bool) {
 	d := g.desired
-	if d == nil || !slices.Contains(d.drained, g.o.ID) || g.isChanging() ||
-		mutant.On(mutant.DrainedLeaderStays) {
+	if d == nil || !slices.Contains(d.drained, g.o.ID) || g.isChanging() {
 		return false
 	}
 	return g.handOver(slices.DeleteFunc(g.successors(g.o.ID), func(id MemberID) bool {

@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file handles incoming messages and a follower's appends. A mark is a Raft entry that holds
@@ -51,7 +50,7 @@ func (g *Group) handleMessage(m *Message) error {
 		return fmt.Errorf("%w: member %d sends messages of version %d; run the same version everywhere",
 			ErrFormat, m.From, m.Version)
 	}
-	if err := g.validate(m); err != nil && !mutant.On(mutant.MessagesUnchecked) {
+	if err := g.validate(m); err != nil {
 		return err
 	}
 	g.observePeer(m)
@@ -213,9 +212,6 @@ func (g *Group) appendMarks(list []*mark, bytes []MarkBatches) (accepted []*mark
 	}
 	for i, m := range list {
 		if err := g.appendBatches(m, bytes[i]); err != nil {
-			if mutant.On(mutant.RaftBeforeBytes) {
-				return append(accepted, &mark{entry: m.entry}), nil
-			}
 			for k := range m.deltas {
 				g.replicas.truncate[m.deltas[k].partition] = struct{}{}
 			}

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A forced recovery restarts a Raft group that has lost its quorum, in a new term T. It has two
@@ -177,10 +176,8 @@ func (l *raftLog) writeSkipping(r *record) error {
 	if err != nil {
 		return fmt.Errorf("encode a Raft log record: %w", err)
 	}
-	if !mutant.On(mutant.RecoveryKeepsCount) {
-		binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], countSkipped-1)
-		b.SealCRC()
-	}
+	binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], countSkipped-1)
+	b.SealCRC()
 	_, _, err = l.Append(b, 0)
 	return err
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file has a member's state and main loop. A mark is a Raft entry that holds the new end
@@ -143,7 +142,7 @@ func (g *Group) publish() {
 		Seal: g.sealStatus(),
 	}
 	status.CaughtUp, status.Removed = g.leader.members.caughtUp, g.leader.members.removed
-	if status.Term != g.durableVote.term && !mutant.On(mutant.TermPublishedEarly) {
+	if status.Term != g.durableVote.term {
 		// Clients remember the highest leader epoch that they have seen, and ignore lower ones.
 		status.Term, status.Leader = g.durableVote.term, 0
 	}
@@ -272,7 +271,7 @@ func (g *Group) tick() error {
 	g.now++
 	// A member that may not lead still ticks Raft, and maySend drops its vote requests. Without ticks
 	// it would never time out a dead leader, and would refuse to vote for a new one.
-	if c := g.condition(); c < StaleDisk && (c < Copying || !mutant.On(mutant.UnhealthyNotTicked)) {
+	if g.condition() < StaleDisk {
 		g.raft.Tick()
 	}
 	if g.raft.BasicStatus().Lead != raft.None {
@@ -299,16 +298,12 @@ func (g *Group) tick() error {
 // restartRaft recreates the RawNode from the marks, as a follower without a leader. It is used to
 // step down, and after marks are truncated or replaced. Raft must have no pending Ready.
 func (g *Group) restartRaft() error {
-	applied := g.marks.applied.index
-	if mutant.On(mutant.MembersNotReplayed) {
-		applied = g.marks.commit
-	}
 	logger, err := zap.NewStdLogAt(g.o.Logger, zap.DebugLevel)
 	if err != nil {
 		return err
 	}
 	g.raft, err = raft.NewRawNode(&raft.Config{
-		ID: uint64(g.o.ID), Storage: &g.marks, Applied: uint64(applied),
+		ID: uint64(g.o.ID), Storage: &g.marks, Applied: uint64(g.marks.applied.index),
 		ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks, PreVote: true, CheckQuorum: true,
 		MaxSizePerMsg: uint64(g.o.MessageBytes), MaxInflightMsgs: inflightMax,
 		MaxCommittedSizePerReady: math.MaxUint64,

@@ -10,7 +10,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -45,8 +44,7 @@ func (g *Group) condition() Condition {
 		return ClockSkewed
 	case g.now < h.fullUntil:
 		return DiskFull
-	case h.isNotServing, g.torn != nil,
-		g.now < h.unreadableUntil && !mutant.On(mutant.UnreadableLeaderStays):
+	case h.isNotServing, g.torn != nil, g.now < h.unreadableUntil:
 		return NotServing
 	}
 	return Healthy
@@ -203,7 +201,7 @@ func (g *Group) observePeer(m *Message) {
 	g.barrier.stopAwaiting(m.From)
 	p := g.peer(m.From)
 	p.aliveUntil, p.condition, p.count = g.now+silenceTicks, m.Condition, max(p.count, m.Count)
-	if own := g.raftLog.FlushedEnd(); m.Seen > own && !mutant.On(mutant.OldDiskTrusted) {
+	if own := g.raftLog.FlushedEnd(); m.Seen > own {
 		g.setFault(StaleDisk, fmt.Errorf(
 			"member %d has seen %d records in this member's Raft log, but the log has only %d", m.From,
 			m.Seen, own))

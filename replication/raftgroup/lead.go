@@ -16,8 +16,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // This file has the leader's side of replication. A mark is a Raft entry that holds the new end
@@ -61,8 +59,7 @@ func (g *Group) isLeader() bool { return g.raft.BasicStatus().RaftState == raft.
 // term. All entries that it had when it was elected are then committed.
 func (g *Group) isEstablished() bool {
 	s := g.raft.BasicStatus()
-	return s.RaftState == raft.StateLeader &&
-		(Term(s.GetTerm()) == g.marks.applied.term() || mutant.On(mutant.LeadBeforeCommit))
+	return s.RaftState == raft.StateLeader && Term(s.GetTerm()) == g.marks.applied.term()
 }
 
 // lead does the Raft leader's work. It steps down if it cannot serve, makes the partitions leaders
@@ -92,7 +89,7 @@ func (g *Group) lead() error {
 		return g.stepDown()
 	case !g.isEstablished():
 		return nil
-	case g.isSealed() && (g.leader.term == term || !mutant.On(mutant.SealedLeads)):
+	case g.isSealed():
 	case !g.leader.leads && c != ClockSkewed && g.replicas.areTruncated() &&
 		len(g.replicas.commits) == 0 &&
 		g.hasIntactQuorum(term):
@@ -152,7 +149,7 @@ func (g *Group) resign(why string) {
 	}
 	g.o.Host.Resign()
 	g.leader = leaderState{term: g.leader.term, elected: g.leader.elected, change: g.leader.change}
-	g.replicas.follow, g.replicas.truncateAll = true, !mutant.On(mutant.DeposedKeepsTail)
+	g.replicas.follow, g.replicas.truncateAll = true, true
 	g.endReadIndex(false)
 	g.mailbox.takeAppended(nil)
 	g.mailbox.release(math.MaxInt64)
@@ -172,7 +169,7 @@ func (g *Group) resignIfStuck() {
 // leadership transfer. The partitions then stay in unmarked, and the next call retries.
 func (g *Group) propose() {
 	st := &g.leader
-	if !st.leads || g.isChanging() && !mutant.On(mutant.MarksDuringChange) {
+	if !st.leads || g.isChanging() {
 		return
 	}
 	appended, bytes := g.mailbox.takeAppended(st.unmarked)
@@ -183,7 +180,7 @@ func (g *Group) propose() {
 		return
 	}
 	deltas := g.deltasOf(st.unmarked)
-	if g.mailbox.hasCorruption() && !mutant.On(mutant.BrokenMarked) {
+	if g.mailbox.hasCorruption() {
 		// The bounds may come from a partition that has just gone offline. The next processInput handles
 		// the report.
 		return
@@ -209,11 +206,6 @@ func (g *Group) deltasOf(partitions []PartitionID) []partitionDelta {
 			continue
 		}
 		before, now := g.marks.newest[id], r.Position()
-		if mutant.On(mutant.PairTorn) &&
-			now.Ends[progress.PartitionLog] > before.Ends[progress.PartitionLog] {
-			now.Ends[progress.Staging] = before.Ends[progress.Staging]
-			g.NotifyAppended(id, 0)
-		}
 		s := partitionDelta{partition: id, from: before.Ends, to: now.Ends}
 		if now.Bounds != before.Bounds {
 			s.bounds = now.Bounds
@@ -250,7 +242,7 @@ func (g *Group) tickLeader() {
 	if g.marks.applied.index == g.marks.last() && len(st.unmarked) == 0 {
 		st.progressAt = g.now
 	}
-	if g.now-st.progressAt > stallTicks && !mutant.On(mutant.StalledLeaderStays) {
+	if g.now-st.progressAt > stallTicks {
 		// A quorum responds to heartbeats but stores no entries. Resigning releases background jobs that
 		// wait for a commit, which would otherwise block other Raft groups.
 		g.resign("timeout waiting for a quorum to commit")
@@ -271,8 +263,7 @@ func (g *Group) tickLeader() {
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		// The receiver of a snapshot may have crashed. Raft sends it no more entries until the transfer
 		// is reported as failed.
-		isOver := p.State == tracker.StateSnapshot && g.now >= g.peer(MemberID(id)).copyingUntil
-		if isOver && !mutant.On(mutant.TransferUnreported) {
+		if p.State == tracker.StateSnapshot && g.now >= g.peer(MemberID(id)).copyingUntil {
 			g.raft.ReportSnapshot(id, raft.SnapshotFailure)
 		}
 	})
@@ -321,8 +312,7 @@ func (g *Group) updateISR() {
 		switch other := g.peer(MemberID(id)); {
 		case Index(p.Match) >= enough:
 			other.inSyncUntil = g.now + LagTicks
-		case (!other.isAlive(g.now) || other.condition == NotServing) &&
-			!mutant.On(mutant.ReturnerInSync):
+		case !other.isAlive(g.now) || other.condition == NotServing:
 			other.inSyncUntil = 0 // The grace period is for slow followers, not absent ones.
 		}
 	})
@@ -463,7 +453,7 @@ func readIntact(dst []byte, l *log.Log, from, to Offset, readSize int) (_ []byte
 		}
 	}
 	// Check after the read: a log advances this offset before it drops any data.
-	if from < droppedBelow(l) && !mutant.On(mutant.MarksOutliveBytes) {
+	if from < droppedBelow(l) {
 		return dst, errDropped
 	}
 	return dst, err

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file has the methods through which other goroutines pass input to a member. A mark is a Raft
@@ -146,7 +145,7 @@ func (g *Group) AwaitRoom(ctx context.Context) error {
 	mu := &g.mailbox.mu
 	for {
 		mu.Lock()
-		if mu.backlog < g.o.BacklogBytes || mutant.On(mutant.BacklogUnbounded) {
+		if mu.backlog < g.o.BacklogBytes {
 			mu.Unlock()
 			return nil
 		}

@@ -7,8 +7,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
@@ -122,10 +120,8 @@ func (l *marks) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	var entries []*pb.Entry
 	size := uint64(0)
 	for _, m := range l.after(Index(lo) - 1)[:hi-lo] {
-		if !mutant.On(mutant.MessagesByMarks) {
-			size += uint64(m.batchBytes)
-		}
-		if size += uint64(m.raftLogBytes()); size > maxSize && len(entries) > 0 {
+		size += uint64(m.batchBytes) + uint64(m.raftLogBytes())
+		if size > maxSize && len(entries) > 0 {
 			break
 		}
 		entries = append(entries, m.entry)

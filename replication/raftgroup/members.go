@@ -4,8 +4,6 @@ import (
 	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file changes the membership of a Raft group. A mark is a Raft entry that holds the new end
@@ -75,9 +73,7 @@ func (g *Group) changeMembers() {
 	if s.isJoint() {
 		// Raft can leave a joint configuration automatically, but drops that proposal during a leadership
 		// transfer.
-		if !mutant.On(mutant.JointLeftToRaft) {
-			g.proposeChange(&pb.ConfChangeV2{})
-		}
+		g.proposeChange(&pb.ConfChangeV2{})
 		return
 	}
 	if g.desired == nil || g.desired.matchedBy == s.members {
@@ -92,12 +88,7 @@ func (g *Group) changeMembers() {
 		return
 	}
 	change := &pb.ConfChangeV2{Transition: pb.ConfChangeTransitionJointExplicit.Enum()}
-	if mutant.On(mutant.JointLeftToRaft) {
-		change.Transition = pb.ConfChangeTransitionJointImplicit.Enum()
-	}
-	if !mutant.On(mutant.VoterBeforeTransfer) {
-		addChanges(change, pb.ConfChangeAddLearnerNode, without(all, s.all()))
-	}
+	addChanges(change, pb.ConfChangeAddLearnerNode, without(all, s.all()))
 	addChanges(change, pb.ConfChangeRemoveNode, without(s.learners(), all))
 	if len(change.Changes) == 0 {
 		g.changeVoters(change)
@@ -115,7 +106,7 @@ func (g *Group) isStaleMembership(all []MemberID) bool {
 		return true
 	}
 	dropped := slices.Concat(without(s.voters(), g.desired.voters), without(s.learners(), all))
-	return g.o.Replaces != nil && !mutant.On(mutant.StaleMembershipApplied) &&
+	return g.o.Replaces != nil &&
 		slices.ContainsFunc(dropped, func(old MemberID) bool { return !g.isRetired(old, all) })
 }
 
@@ -123,9 +114,9 @@ func (g *Group) isStaleMembership(all []MemberID) bool {
 // members that it wants. A voter that it wants as a learner has been promoted by newer metadata.
 func (g *Group) isRetired(old MemberID, all []MemberID) bool {
 	if slices.Contains(all, old) {
-		return mutant.On(mutant.VoterDemoted)
+		return false
 	}
-	return old < g.desired.issuedBelow || mutant.On(mutant.UnissuedMemberRemoved) ||
+	return old < g.desired.issuedBelow ||
 		slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Replaces(id, old) })
 }
 
@@ -139,7 +130,7 @@ func (g *Group) changeVoters(change *pb.ConfChangeV2) {
 		desired = append(without(voters, removing), adding...)
 	}
 	isReady := countOf(adding, g.isCaughtUp) == len(adding) && isMajority(desired, g.isCaughtUp)
-	if !isReady && !mutant.On(mutant.VoterBeforeTransfer) {
+	if !isReady {
 		return
 	}
 	if slices.Contains(removing, g.o.ID) {
@@ -190,11 +181,7 @@ func addChanges(change *pb.ConfChangeV2, t pb.ConfChangeType, ids []MemberID) {
 func (g *Group) isRemovalDurable(id MemberID) bool {
 	s := g.marks.applied
 	at, wasRemoved := s.removedAt(id)
-	switch {
-	case mutant.On(mutant.JoinerRemoved) && s.index > 0 && !s.has(id),
-		mutant.On(mutant.RemovedEarly) && wasRemoved:
-		return true
-	case !wasRemoved || s.isJoint():
+	if !wasRemoved || s.isJoint() {
 		return false
 	}
 	return isMajority(s.voters(), func(voter MemberID) bool {

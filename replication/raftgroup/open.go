@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -95,17 +94,14 @@ func (g *Group) recover() error {
 	l.term, l.vote, g.durableVote = f.term, f.vote, f.previousVote
 	g.barrier.awaitsUnknown = true
 	g.tiebreak.lacksBatches = f.fault == Corrupt && f.copying > 0
-	if !mutant.On(mutant.CommitVolatile) {
-		l.commit = max(l.commit, f.commit)
-	}
+	l.commit = max(l.commit, f.commit)
 	g.copying, g.durable = f.copying, l.last()
 	for _, c := range f.counts {
 		g.peers[c.id] = &peer{count: c.count}
 	}
 	// A member that has accepted marks without their batches (as a tiebreaker) stays corrupt: its logs
 	// may have the right end offsets but other records.
-	if f.fault == Corrupt && !g.tiebreak.lacksBatches &&
-		(g.o.IsVerified && !mutant.On(mutant.VerdictKept) || mutant.On(mutant.VerdictDropped)) {
+	if f.fault == Corrupt && !g.tiebreak.lacksBatches && g.o.IsVerified {
 		f.fault, g.needsHeader = Healthy, true
 	}
 	if f.fault != Healthy {
@@ -209,12 +205,12 @@ func checkNewMember(o *Options) error {
 func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
 	keep, missingErr := g.lastWithBatches()
-	if missingErr != nil && keep < durable && !mutant.On(mutant.CorruptionTakenForTornTail) {
+	if missingErr != nil && keep < durable {
 		errors.As(missingErr, &g.health.wrongEpoch)
 		g.setFault(Corrupt, missingErr)
 		return nil
 	}
-	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
+	if keep = max(keep, l.base.index); keep < l.last() {
 		if err := recordTornBatches(g.o.Log.FS, g.o.Dir, l.idOf(l.last())); err != nil {
 			return err
 		}
@@ -228,9 +224,7 @@ func (g *Group) checkReplicas(durable Index) error {
 		g.setFault(Corrupt, err)
 		return nil
 	}
-	if !mutant.On(mutant.StartKeepsTail) {
-		g.replicas.truncateAll = true
-	}
+	g.replicas.truncateAll = true
 	return nil
 }
 
@@ -243,6 +237,7 @@ func (g *Group) lastWithBatches() (Index, error) {
 		r := g.o.Host.Replica(id)
 		switch {
 		case g.skipsPartition(id):
+			return nil
 		case r == nil:
 			return fmt.Errorf("partition %d is missing", id)
 		case r.IsBlank():
@@ -250,10 +245,8 @@ func (g *Group) lastWithBatches() (Index, error) {
 		case !endsOf(r).Covers(want):
 			return fmt.Errorf("the logs of partition %d end at %d, expected at least %d", id, endsOf(r),
 				want)
-		case !mutant.On(mutant.WrongEpochLearned):
-			return checkEpochs(id, r, want, term)
 		}
-		return nil
+		return checkEpochs(id, r, want, term)
 	}
 	for id, at := range l.base.positions {
 		if err := lacks(id, at.Ends, l.base.term()); err != nil {
@@ -317,9 +310,7 @@ func (g *Group) raiseCommit() error {
 				continue
 			}
 			delete(snapshotEnds, s.partition)
-			if !mutant.On(mutant.CheckpointIgnored) {
-				l.commit = max(l.commit, m.index())
-			}
+			l.commit = max(l.commit, m.index())
 		}
 	}
 	for id, ends := range snapshotEnds {

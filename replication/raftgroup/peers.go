@@ -4,8 +4,6 @@ import (
 	"slices"
 
 	"go.uber.org/zap"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 const (
@@ -127,7 +125,7 @@ func (g *Group) checkClock() {
 	}
 	verdict := clockOK
 	switch {
-	case 2*(faster+slower) <= alive || mutant.On(mutant.ClockUnchecked):
+	case 2*(faster+slower) <= alive:
 	case 2*max(faster, slower) > alive+1:
 		verdict = clockSkewed
 	default:

@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -65,7 +64,7 @@ func (l *raftLog) write(r *record) (Offset, error) {
 		return 0, fmt.Errorf("encode a Raft log record: %w", err)
 	}
 	at, _, err := l.Append(l.batch, 0)
-	if log.IsTransient(err) && l.hasReserve && !mutant.On(mutant.ReserveUnused) {
+	if log.IsTransient(err) && l.hasReserve {
 		if err := l.fs.Remove(l.reservePath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, fmt.Errorf("release the space reserved for the Raft log: %w", err)
 		}

@@ -3,8 +3,6 @@ package raftgroup
 import (
 	"bytes"
 	"encoding/binary"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // ReadIndex is a pending check, by Raft's read index protocol, that a quorum still accepts this
@@ -56,8 +54,7 @@ func (g *Group) ReadIndex() *ReadIndex {
 func (g *Group) startReadIndex() {
 	// Raft confirms a request only on a heartbeat response, which never comes if all other voters
 	// have been removed since. A sole voter is a quorum.
-	if s := g.marks.applied; g.readIndex != nil && len(s.members.Voters) == 1 && !s.isJoint() &&
-		!mutant.On(mutant.ReadOutlivesVoters) {
+	if s := g.marks.applied; g.readIndex != nil && len(s.members.Voters) == 1 && !s.isJoint() {
 		g.endReadIndex(g.leader.leads)
 	}
 	if g.readIndex != nil {
@@ -66,8 +63,8 @@ func (g *Group) startReadIndex() {
 	if g.readIndex = g.mailbox.takeReadIndex(); g.readIndex == nil {
 		return
 	}
-	if !g.leader.leads || mutant.On(mutant.ReadUnconfirmed) {
-		g.endReadIndex(g.leader.leads)
+	if !g.leader.leads {
+		g.endReadIndex(false)
 		return
 	}
 	g.readIndexSeq++

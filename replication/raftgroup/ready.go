@@ -7,7 +7,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file persists and applies Raft's output. A mark is a Raft entry that holds the new end
@@ -109,7 +108,7 @@ func (g *Group) finishWrite() error {
 		g.durable, g.durableCommit = g.marks.last(), g.marks.commit
 	}
 	vote := ballot{g.marks.term, g.marks.vote}
-	if (r.repeats || vote != g.durableVote) && !r.isRepeated && !mutant.On(mutant.VoteWrittenOnce) {
+	if (r.repeats || vote != g.durableVote) && !r.isRepeated {
 		return g.repeatHeader(r)
 	}
 	g.write, g.durableVote = nil, vote
@@ -232,11 +231,6 @@ func (g *Group) apply(entries []*pb.Entry) error {
 		l.applied.apply(m)
 		g.replicas.queueCommit(m, l.applied)
 		g.onApplied(m)
-	}
-	if mutant.On(mutant.LeaseCommits) && g.leader.leads {
-		for _, m := range l.after(l.applied.index) {
-			g.replicas.queueCommit(m, &RaftSnapshot{positions: l.newest})
-		}
 	}
 	return g.commitReplicas()
 }

@@ -9,7 +9,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A regroup replaces Raft groups, its sources, with new ones on the same brokers. The members of a
@@ -111,7 +110,8 @@ func (g *Group) SourceRaftLog() *SourceRaftLog {
 	if g.copying > 0 || g.tiebreak.lacksBatches || g.durable < l.base.index {
 		return &SourceRaftLog{}
 	}
-	return &SourceRaftLog{g.o.ID, g.health.fault, l.base, l.list[:min(g.durable, l.last())-l.base.index]}
+	durable := l.list[:min(g.durable, l.last())-l.base.index]
+	return &SourceRaftLog{g.o.ID, g.health.fault, l.base, durable}
 }
 
 // ReadSourceRaftLog reads the Raft log of a member in dir, which must not be open.
@@ -157,7 +157,7 @@ func (s *Source) positions() (positions map[PartitionID]Position, ok bool) {
 			at.apply(m)
 		}
 	}
-	return at.positions, at.termAt(s.Last.Index) == s.Last.Term || mutant.On(mutant.SuccessorLacksLastEntry)
+	return at.positions, at.termAt(s.Last.Index) == s.Last.Term
 }
 
 // Inheritance makes an initial voter a successor.
@@ -185,9 +185,6 @@ func (g *Group) inherit() error {
 			return g.createStale()
 		}
 		for id, at := range positions {
-			if r := g.o.Host.Replica(id); r != nil && mutant.On(mutant.SuccessorTakesOwnEnds) {
-				at.Ends = endsOf(r)
-			}
 			if !g.o.Host.IsDeleted(id) { // That includes the partitions of other successors.
 				first.positions[id] = at
 			}

@@ -7,8 +7,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Raft guarantees that every leader has all committed entries. A majority whose disks were restored
@@ -23,7 +21,7 @@ import (
 // an entry that a live peer has applied. That peer may be a learner or have a stale disk itself.
 func (g *Group) candidateLacksCommit(m *pb.Message) bool {
 	t := m.GetType()
-	if t != pb.MsgPreVote && t != pb.MsgVote || mutant.On(mutant.VoteIgnoresCommit) {
+	if t != pb.MsgPreVote && t != pb.MsgVote {
 		return false
 	}
 	for id, p := range g.peers {
@@ -90,7 +88,7 @@ func (g *Group) recordLastEntry(from MemberID, last EntryID) {
 // held for later, because unlike a pre-vote it is not retried soon.
 func (g *Group) awaitsNewerLog(m *pb.Message) bool {
 	f, t := &g.firstElection, m.GetType()
-	if f.isOver || t != pb.MsgPreVote && t != pb.MsgVote || mutant.On(mutant.FirstVoteToAnyLog) {
+	if f.isOver || t != pb.MsgPreVote && t != pb.MsgVote {
 		return false
 	}
 	if f.since == 0 {
@@ -123,16 +121,14 @@ func (g *Group) awaitsStartingVoters() bool {
 			return p != nil && p.isAlive(g.now) && p.condition == c
 		})
 	}
-	return hasVoter(NotServing) && !hasVoter(DiskFull) && g.now >= g.health.unreadableUntil &&
-		!mutant.On(mutant.NewestLogResigns)
+	return hasVoter(NotServing) && !hasVoter(DiskFull) && g.now >= g.health.unreadableUntil
 }
 
 // detectDivergence reports whether the leader's entry conflicts with a locally committed entry, and
 // if so marks this member StaleDisk. A term of 0 means unknown.
 func (g *Group) detectDivergence(leader MemberID, theirs EntryID) bool {
 	own := g.marks.termOf(theirs.Index)
-	if theirs.Index > g.marks.commit || own == 0 || theirs.Term == 0 || own == theirs.Term ||
-		mutant.On(mutant.OtherHistoryFollows) {
+	if theirs.Index > g.marks.commit || own == 0 || theirs.Term == 0 || own == theirs.Term {
 		return false
 	}
 	g.setFault(StaleDisk,

@@ -4,7 +4,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -168,7 +167,7 @@ func (g *Group) handleSnapshotResponse(from MemberID, resp *SnapshotResponse) er
 func (g *Group) lastShared(s *RaftSnapshot) Index {
 	l := &g.marks
 	i := l.last()
-	for i > l.commit && (!l.has(i, s.termAt(i)) || mutant.On(mutant.TransferDropsMarks)) {
+	for i > l.commit && !l.has(i, s.termAt(i)) {
 		i--
 	}
 	return i
@@ -298,9 +297,6 @@ func (f *fetch) resetStaleLogs(id PartitionID, r Replica, chunk *Chunk) (emptied
 		name, source := logName{id, kind}, chunk.Logs[kind]
 		rewrites, wasReset := f.resetLogs[name]
 		missesCompacted := ends[kind] < source.GapsBelow && (!wasReset || rewrites != source.Rewrites)
-		if mutant.On(mutant.TransferKeepsOldPart) {
-			missesCompacted = missesCompacted && ends[kind] == 0 && !wasReset
-		}
 		// A crash during Reset can leave an arbitrary start offset. The source's producer snapshot covers
 		// only data that the source has dropped, so the local log must not lack more than that.
 		// Compaction gaps at the source do not make up for a missing prefix here.
@@ -339,7 +335,7 @@ func (g *Group) finishFetch() error {
 			}
 		}
 	}
-	if len(w.targets) == 0 || mutant.On(mutant.SnapshotBeforeBatches) {
+	if len(w.targets) == 0 {
 		return g.installSnapshot()
 	}
 	g.raftLog.participant.Dirty()

@@ -4,7 +4,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // This file is the leader's side of a snapshot transfer, by which a member catches up when the Raft
@@ -29,8 +28,6 @@ func (g *Group) handleSnapshotRequest(requester MemberID, req *SnapshotRequest) 
 	switch {
 	case !g.isSourceFor(requester, req.Term):
 		return nil
-	case mutant.On(mutant.TransferStale):
-		g.send(requester, &SnapshotResponse{Serial: req.Serial, Snapshot: l.base.clone()})
 	case req.Committed <= l.applied.index:
 		g.send(requester, &SnapshotResponse{Serial: req.Serial, Snapshot: l.applied.clone()})
 	case !g.isIdle():

@@ -1,9 +1,6 @@
 package raftgroup
 
-import (
-	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/throttle"
-)
+import "github.com/chronosdb/chronosdb/replication/throttle"
 
 // This file connects both sides of a snapshot transfer to their brokers' throttles. The receiver
 // states its allowance in each request, and the source sends the lesser of that and its own. If
@@ -84,7 +81,7 @@ func (g *Group) priorityOf(receiver MemberID) throttle.Priority {
 	s := g.marks.applied
 	voters := s.voters()
 	switch n := countOf(voters, stores); {
-	case !s.hasQuorum(stores) && !mutant.On(mutant.QuorumThrottled):
+	case !s.hasQuorum(stores):
 		return throttle.Blocking
 	case n < len(voters) && 2*(n-1) <= len(voters):
 		return throttle.AtRisk
@@ -110,10 +107,10 @@ func (g *Group) paceAsSource(receiver MemberID, allowance int64) (pace *Pace, ma
 		allowance = min(allowance, own)
 	}
 	served.written, pace.IsHeld = pace.Written, allowance == 0
-	if hasBegun && !mutant.On(mutant.HeldCopyLetsCompact) {
+	if hasBegun {
 		served.until = g.now + silenceTicks
 	}
-	if allowance == throttle.NoLimit || mutant.On(mutant.ThrottleKeepsChunkSize) {
+	if allowance == throttle.NoLimit {
 		return pace, g.o.MessageBytes
 	}
 	return pace, int(min(allowance, int64(g.o.MessageBytes/pacedChunkDivisor)))
@@ -159,6 +156,5 @@ func (g *Group) chargeChunk(chunk *Chunk) {
 // another pass should fetch it. Otherwise those writes follow as marks, which no throttle limits.
 func (g *Group) hasBacklog() bool {
 	p := &g.fetch.pace
-	return p.wasHeld && g.now-p.beganAt > electionTicks && p.writtenInPass > int64(g.o.MessageBytes) &&
-		!mutant.On(mutant.BacklogUnthrottled)
+	return p.wasHeld && g.now-p.beganAt > electionTicks && p.writtenInPass > int64(g.o.MessageBytes)
 }

@@ -4,8 +4,6 @@ import (
 	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A member may start with a restored or wiped disk that has lost a vote. Only a peer that has seen
@@ -35,15 +33,7 @@ type startupBarrier struct {
 const heldMax = 2 * MembersMax
 
 func (g *Group) initBarrier() {
-	if !mutant.On(mutant.BarrierSkipped) {
-		g.barrier.unheard = without(g.marks.possibleMembers(), []MemberID{g.o.ID})
-	}
-	if mutant.On(mutant.LearnerAwaitsOnlyVoters) {
-		voters := g.marks.decidingVoters()
-		if !slices.Contains(voters, g.o.ID) {
-			g.barrier.unheard = voters
-		}
-	}
+	g.barrier.unheard = without(g.marks.possibleMembers(), []MemberID{g.o.ID})
 }
 
 // possibleMembers returns every ID that may currently be a member. At startup no mark is applied,
@@ -52,9 +42,6 @@ func (g *Group) initBarrier() {
 // the end of the joint configuration is known to be committed.
 func (l *marks) possibleMembers() []MemberID {
 	ids := l.base.all()
-	if mutant.On(mutant.BarrierFromSnapshot) {
-		return ids
-	}
 	removing := without(ids, slices.Concat(l.base.voters(), l.base.learners()))
 	for _, m := range l.list {
 		change, err := m.change()
@@ -96,7 +83,7 @@ func (b *startupBarrier) holdsBack(m *pb.Message) bool {
 // Only early campaigns need this check, because the election timeout is at least barrierTicks.
 func (g *Group) soleVoterMustWait() bool {
 	b := &g.barrier
-	return (len(b.unheard) > 0 || b.awaitsUnknown) && !mutant.On(mutant.SoleVoterSkipsBarrier) &&
+	return (len(b.unheard) > 0 || b.awaitsUnknown) &&
 		slices.Equal(g.marks.applied.voters(), []MemberID{g.o.ID})
 }
 
@@ -105,8 +92,7 @@ func (g *Group) soleVoterMustWait() bool {
 // and it knows no peers to wait for.
 func (g *Group) asksJoinerToVote(m *pb.Message) bool {
 	t := m.GetType()
-	return (t == pb.MsgPreVote || t == pb.MsgVote) && g.marks.last() == 0 &&
-		!mutant.On(mutant.JoinerVotes)
+	return (t == pb.MsgPreVote || t == pb.MsgVote) && g.marks.last() == 0
 }
 
 // releaseHeld handles the held messages once all peers have been heard from or the wait has timed

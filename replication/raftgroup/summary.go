@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A forced recovery restarts a Raft group that has lost its quorum from one of the survivors, the
@@ -86,7 +85,7 @@ func (g *Group) Summary() Summary {
 		Applied:          l.applied.index,
 		HasPendingChange: slices.ContainsFunc(l.after(l.applied.index), addsVoter),
 	}
-	if l.applied.isJoint() && !mutant.On(mutant.RecoveryIgnoresOutgoing) {
+	if l.applied.isJoint() {
 		s.Quorums = append(s.Quorums, memberIDs(l.applied.members.VotersOutgoing))
 	}
 	hasRecords, isBlank := false, false
@@ -207,7 +206,7 @@ func tailsAt(r Replica, ends Ends) (tails [2]Tail) {
 // batchSum returns a checksum of the batch that holds an offset. It returns 0 if retention or
 // compaction may have changed that batch, or if the batch cannot be read.
 func batchSum(l *log.Log, offset Offset) (sum uint32) {
-	if l == nil || offset < droppedBelow(l) || mutant.On(mutant.RecoveryComparesEnds) {
+	if l == nil || offset < droppedBelow(l) {
 		return 0
 	}
 	_ = l.Headers(offset, offset+1, func(h batch.Batch, _ int) error {

@@ -6,8 +6,6 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // A corrupt voter cannot store batches. If the intact voters are not a quorum, the Raft group could
@@ -50,7 +48,7 @@ func (g *Group) isReachable(id MemberID) bool { return id == g.o.ID || g.peer(id
 // knownMembers returns the applied configuration. A member that has lost its Raft log has none, and
 // uses the desired voters instead.
 func (g *Group) knownMembers() *RaftSnapshot {
-	if g.isStaleWithoutVoters() && g.desired != nil && !mutant.On(mutant.LostLogIndispensable) {
+	if g.isStaleWithoutVoters() && g.desired != nil {
 		return initialSnapshot(g.desired.voters)
 	}
 	return g.marks.applied
@@ -76,7 +74,7 @@ func (g *Group) needsTiebreakers() bool {
 // resign itself keeps the Raft leadership. But partitions lead at most once per term, so Group.lead
 // then steps down, and the winner of the next election continues with tiebreakers.
 func (g *Group) tickTiebreak() {
-	if !g.needsTiebreakers() || mutant.On(mutant.NoTiebreakers) {
+	if !g.needsTiebreakers() {
 		g.tiebreak.allowedAt = g.now + silenceTicks
 	} else if g.now >= g.tiebreak.allowedAt {
 		g.resign("the intact voters are not a quorum")
@@ -98,8 +96,7 @@ func (g *Group) sendToTiebreaker(m *pb.Message) {
 	// Send only synced marks. The leader may be the only intact voter, and if it lost a mark in a
 	// crash, a tiebreaker with that mark would never vote for it again. Raft retries after a
 	// heartbeat.
-	if Index(m.GetIndex())+Index(len(m.GetEntries())) > g.durable &&
-		!mutant.On(mutant.TiebreakerAhead) {
+	if Index(m.GetIndex())+Index(len(m.GetEntries())) > g.durable {
 		return
 	}
 	if g.tiebreak.usedInTerm = Term(m.GetTerm()); m.GetType() == pb.MsgSnap {
@@ -111,7 +108,7 @@ func (g *Group) sendToTiebreaker(m *pb.Message) {
 // hasIntactQuorum reports whether a quorum has the batches of all committed marks. A commit implies
 // that, unless tiebreakers were used in this term.
 func (g *Group) hasIntactQuorum(term Term) bool {
-	if g.tiebreak.usedInTerm != term || mutant.On(mutant.TiebreakersHoldBytes) {
+	if g.tiebreak.usedInTerm != term {
 		return true
 	}
 	var complete []MemberID
@@ -162,8 +159,7 @@ func (g *Group) isDispensable() bool {
 	switch {
 	case g.health.fault == Corrupt && applied.term() == Term(status.GetTerm()):
 		leader = MemberID(status.Lead)
-	case g.health.fault == StaleDisk && g.now < g.tiebreak.leaderUntil &&
-		!mutant.On(mutant.OutdatedIndispensable):
+	case g.health.fault == StaleDisk && g.now < g.tiebreak.leaderUntil:
 		leader, neededIndex = g.tiebreak.leader, g.marks.last()
 	}
 	if g.now < g.tiebreak.allowedAt || leader == 0 || leader == g.o.ID ||

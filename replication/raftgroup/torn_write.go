@@ -10,8 +10,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 	"go.uber.org/zap"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Startup cannot distinguish a write that a crash interrupted from a finished write that was
@@ -83,7 +81,7 @@ func (g *Group) peerKind(id MemberID) PeerKind {
 // loadTornWrite begins the restriction if the Raft log's directory has the torn file.
 func (g *Group) loadTornWrite() error {
 	fileExists, bound, err := readTornFile(g.o.Log.FS, g.o.Dir)
-	if err != nil || !fileExists || mutant.On(mutant.TornWriteForgotten) {
+	if err != nil || !fileExists {
 		return err
 	}
 	var nonce [8]byte
@@ -145,11 +143,11 @@ func (g *Group) requestLastEntries() {
 // of acknowledged records, but it knows no entry for them. It does not respond, so that the
 // requester waits for a leader or a forced recovery.
 func (g *Group) handleLastEntryRequest(from MemberID, r *LastEntryRequest) error {
-	if g.hasLostRaftLog() && !mutant.On(mutant.LostLogReportsEmpty) {
+	if g.hasLostRaftLog() {
 		return nil
 	}
 	hasLostEntries := false
-	if g.isLeader() && !mutant.On(mutant.LostEntriesCounted) {
+	if g.isLeader() {
 		g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 			hasLostEntries = hasLostEntries || MemberID(id) == from && Index(p.Match) > r.Last
 		})
@@ -196,7 +194,7 @@ func (g *Group) checkTornWrite() error {
 	awaited := slices.DeleteFunc(voters, func(id MemberID) bool {
 		return t.responses[id] != nil || g.peerKind(id) == PeerExempt
 	})
-	if len(awaited) == 0 || mutant.On(mutant.TornWriteAsksOne) && len(t.responses) > 0 {
+	if len(awaited) == 0 {
 		t.lowerBound(newest)
 	}
 	own := g.marks.idOf(g.durable)
@@ -239,6 +237,5 @@ func (g *Group) refusesVote(m *pb.Message) bool {
 		return false
 	}
 	candidate := EntryID{Term(m.GetLogTerm()), Index(m.GetIndex())}
-	return g.torn.bound == nil ||
-		candidate.isBefore(*g.torn.bound) && !mutant.On(mutant.TornWriteVotesLow)
+	return g.torn.bound == nil || candidate.isBefore(*g.torn.bound)
 }

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/throttle"
 )
@@ -38,7 +37,7 @@ const (
 func (m *Message) IsUrgent() bool {
 	switch body := m.Body.(type) {
 	case *Raft:
-		return body.GetType() != pb.MsgApp && !mutant.On(mutant.HeartbeatsBehindBytes)
+		return body.GetType() != pb.MsgApp
 	case *SnapshotResponse, *Chunk:
 		return false
 	default:

@@ -11,7 +11,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // progressName is the JSON file in the data directory that holds the progress. If it is missing, a
@@ -48,7 +47,7 @@ func (p *pass) load() bool {
 	if log.IsTransient(err) && !slices.ContainsFunc(p.o.FS.Failures(), ReadFailure.IsPermanent) {
 		return false
 	}
-	if err == nil && !mutant.On(mutant.ScrubStartsOver) {
+	if err == nil {
 		err = json.Unmarshal(data, &p.saved)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

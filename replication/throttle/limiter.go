@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Priority says how urgently a Raft group needs a copy. The values are sent between brokers.
@@ -101,9 +100,7 @@ func (l *Limiter) Ask(c *Copy, priority Priority, written int64) (allowance int6
 	case s.isFree(c):
 		return NoLimit
 	}
-	if !mutant.On(mutant.ThrottleIgnoresWrites) {
-		c.credit += written
-	}
+	c.credit += written
 	c.settle()
 	return max(0, c.tokens+c.credit)
 }
@@ -116,7 +113,7 @@ func (l *Limiter) Moved(c *Copy, bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.moved += bytes
-	if c.unused = 0; c.isListed && !l.mu.isFree(c) && !mutant.On(mutant.ThrottleUncharged) {
+	if c.unused = 0; c.isListed && !l.mu.isFree(c) {
 		c.tokens -= bytes
 		c.settle()
 	}
@@ -145,8 +142,7 @@ func (s *limiter) remove(isOver func(*Copy) bool) {
 }
 
 func (s *limiter) isFree(c *Copy) bool {
-	return s.rate == Unlimited || c.priority == Blocking ||
-		c.priority == AtRisk && s.isAutomatic && !mutant.On(mutant.AtRiskYields)
+	return s.rate == Unlimited || c.priority == Blocking || c.priority == AtRisk && s.isAutomatic
 }
 
 // schedule decides which copies run. A copy that leaves its allowance unused keeps running but
@@ -154,15 +150,12 @@ func (s *limiter) isFree(c *Copy) bool {
 // for one that is itself waiting, which rules out a deadlock between brokers.
 func (s *limiter) schedule() {
 	slices.SortFunc(s.line, func(a, b *Copy) int {
-		if mutant.On(mutant.AtRiskWaitsInLine) {
-			return cmp.Compare(a.arrival, b.arrival)
-		}
 		return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.arrival, b.arrival))
 	})
 	taken := 0
 	for _, c := range s.line {
-		c.runs = taken < RunningMax || c.priority == Blocking || mutant.On(mutant.CopiesUnbounded)
-		if c.runs && (c.unused < patienceTicks || mutant.On(mutant.StalledCopyKeepsPlace)) {
+		c.runs = taken < RunningMax || c.priority == Blocking
+		if c.runs && c.unused < patienceTicks {
 			taken++
 		}
 	}
@@ -172,10 +165,8 @@ func (l *Limiter) tick(rate, automatic Rate) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.mu.limiter
-	if len(s.line) == 0 || !mutant.On(mutant.RateFixedAtStart) {
-		if s.rate, s.isAutomatic = rate, rate == Automatic; s.isAutomatic {
-			s.rate = automatic
-		}
+	if s.rate, s.isAutomatic = rate, rate == Automatic; s.isAutomatic {
+		s.rate = automatic
 	}
 	for _, c := range s.line {
 		c.silent++

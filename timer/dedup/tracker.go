@@ -7,7 +7,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
@@ -191,9 +190,6 @@ func (m *Tracker) Check(
 			p = location{appended: q.stored[i]}
 		}
 		q.duplicate[i] = q.repeated[i] || q.isRemote(i) || isLive(p.appended, now, ttlMs)
-		if mutant.On(mutant.NoMessageIDs) {
-			q.duplicate[i] = false
-		}
 		if q.duplicate[i] {
 			v.Duplicates++
 			v.Originals[p.log] = max(v.Originals[p.log], p.end)

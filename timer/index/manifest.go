@@ -8,8 +8,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/record"
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // checkManifest returns an error unless every record of the database's manifest is intact.
@@ -19,7 +17,7 @@ import (
 // A record torn by a crash is indistinguishable from a corrupt one and also causes a rebuild.
 func checkManifest(fs pebblevfs.FS, dir string) error {
 	found, err := pebble.Peek(dir, fs)
-	if err != nil || !found.Exists || mutant.On(mutant.ManifestUnchecked) {
+	if err != nil || !found.Exists {
 		return err
 	}
 	f, err := fs.Open(found.ManifestFilename)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/recur"
 )
 
@@ -94,7 +93,7 @@ func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitt
 
 // checkLevel rejects a decision that some broker of the cluster may be unable to read.
 func (d *Decision) checkLevel(r *Recurrence, p *Plan) error {
-	if !d.isExtended || p.CheckExtensions == nil || mutant.On(mutant.ScheduleLevelUnchecked) {
+	if !d.isExtended || p.CheckExtensions == nil {
 		return nil
 	}
 	err := p.CheckExtensions()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/recur"
 )
@@ -49,7 +48,7 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 		return true
 	})
 	// Without these options, the digest must equal the one that an older broker computes.
-	if (c.Overlap != batch.OverlapAllow || c.Jitter != 0) && !mutant.On(mutant.JobOptionsUncompared) {
+	if c.Overlap != batch.OverlapAllow || c.Jitter != 0 {
 		content.Write(fmt.Appendf(nil, "%s %d", c.Overlap, c.Jitter))
 	}
 	d.Content = fmt.Sprintf("%x", content.Sum(nil))
@@ -183,8 +182,7 @@ func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
 		return d.setOptions(*options)
 	}
 	d.Due, options.Recur.Count = job.Due, job.Left
-	if jitter := &options.Recur.Jitter; jitter.Window == job.Jitter.Window &&
-		!mutant.On(mutant.JitterDrawnAgain) {
+	if jitter := &options.Recur.Jitter; jitter.Window == job.Jitter.Window {
 		*jitter = job.Jitter
 	} else if !job.IsMoved {
 		d.Due = d.Due.Add(jitter.Offset - job.Jitter.Offset)

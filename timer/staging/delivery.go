@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -171,7 +170,7 @@ func appendJobHeaders(dst []byte, count int, options *ScheduleOptions) ([]byte, 
 // dropHeader reports whether a producer's header is omitted from the delivered record.
 func dropHeader(key []byte, control bool) bool {
 	if batch.IsJobHeader(key) {
-		return !mutant.On(mutant.StaleJobHeadersKept)
+		return true
 	}
 	if !control {
 		return string(key) == batch.HeaderPosition
@@ -215,7 +214,7 @@ func (d *DeliveryBuilder) Build(
 		d.packed, p = packed, packed
 		f.attributes |= int16(codec)
 	}
-	if f = f.noProducer(); d.hasJobOptions && !mutant.On(mutant.JobOptionsUnmarked) {
+	if f = f.noProducer(); d.hasJobOptions {
 		f.sequence = batch.BuilderOptions{}.WithJobOptions().BaseSequence
 	}
 	return f.seal(p), nil

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/recur"
 	"github.com/chronosdb/chronosdb/timer/varint"
@@ -93,16 +92,7 @@ func (r Recurrence) Next(n entry.Occurrence, before, now UnixMs) (due UnixMs, ok
 	}
 	// The rule and the end time apply to times without the jitter.
 	offset := UnixMs(r.Jitter.Offset.Milliseconds())
-	if !mutant.On(mutant.JitterAccumulates) {
-		before -= offset
-	}
-	if !mutant.On(mutant.JitterTakenForLateness) {
-		now -= offset
-	}
-	due, ok = rule.NextAfterDelivery(before, now)
-	if mutant.On(mutant.JitterPassesUntil) {
-		ok = ok && due+offset <= r.Until
-	}
+	due, ok = rule.NextAfterDelivery(before-offset, now-offset)
 	return due + offset, ok && due <= r.Until, nil
 }
 

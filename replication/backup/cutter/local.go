@@ -13,7 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -98,9 +97,7 @@ func (l *localCuts) hold(_ context.Context, req *cutRequest) (token string, _ er
 // expire ends a cut whose hold or lease has run out. It ends the hold before it takes the lock,
 // whose holder may be waiting for one partition's disk.
 func (l *localCuts) expire(c *localCut) {
-	if l.o.Hold.End(c.token) && mutant.On(mutant.CutOutlivesHold) {
-		return
-	}
+	l.o.Hold.End(c.token)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dropLocked(c)
@@ -110,8 +107,7 @@ func (l *localCuts) expire(c *localCut) {
 func (l *localCuts) endHold(req *resumeRequest) (c *localCut, pause time.Duration, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if c = l.findLocked(req.Cut); c == nil || c.token != req.Token ||
-		!l.o.Hold.End(c.token) && !mutant.On(mutant.CutOutlivesHold) {
+	if c = l.findLocked(req.Cut); c == nil || c.token != req.Token || !l.o.Hold.End(c.token) {
 		return nil, 0, fmt.Errorf("%w: node %d has resumed its commits, because the cut took longer "+
 			"than %v", cut.ErrUnavailable, l.o.Node, holdMax)
 	}

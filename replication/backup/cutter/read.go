@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -79,7 +78,7 @@ func (s *Service) readLocal(dst []byte, r *cut.ReadRequest) ([]byte, error) {
 
 // checkContinues returns ErrDiverged unless the batch that ends at r.From is the expected one.
 func checkContinues(l *log.Frozen, r *cut.ReadRequest) error {
-	if r.After == nil || mutant.On(mutant.CutTrustsOffsets) {
+	if r.After == nil {
 		return nil
 	}
 	header, err := l.Header(r.From - 1)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -65,13 +64,13 @@ func (s *Service) Take(ctx context.Context) (*cut.Cut, error) {
 }
 
 func (s *Service) take(ctx context.Context, c *cut.Cut) error {
-	before, collect := s.o.Image(), s.collectInCluster
+	collect := s.collectInCluster
 	if s.o.Broker == nil {
 		collect = s.collectOnNode
 	}
 	if b := s.o.Broker; b != nil {
 		// Without a quorum, this names the partitions at once, whereas sync would wait.
-		if _, err := leaders(before, b.View()); err != nil {
+		if _, err := leaders(s.o.Image(), b.View()); err != nil {
 			return err
 		}
 	}
@@ -91,9 +90,6 @@ func (s *Service) take(ctx context.Context, c *cut.Cut) error {
 	image := s.o.Image()
 	if err := checkNoneDeleted(atHold, image, parts); err != nil {
 		return err
-	}
-	if mutant.On(mutant.CutByOldMetadata) {
-		image = before
 	}
 	if err := assemble(c, image, parts); err != nil {
 		return err
@@ -123,7 +119,7 @@ func checkNoneDeleted(atHold, image *metadata.Image, parts []resumeResponse) err
 		}
 	}
 	for id, name := range names {
-		if image.TopicByID(id) == nil && !mutant.On(mutant.CutDropsDeletedTopic) {
+		if image.TopicByID(id) == nil {
 			return fmt.Errorf("%w: topic %s was deleted during the cut", cut.ErrUnavailable, name)
 		}
 	}

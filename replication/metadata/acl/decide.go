@@ -4,8 +4,6 @@ import (
 	"net/netip"
 	"sort"
 	"strings"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // Decide reports whether a principal at an address may perform an operation. It also returns the
@@ -15,10 +13,10 @@ func (s Set) Decide(
 ) (allowed bool, rule *Rule) {
 	q := query{addr: addr.Unmap().WithZone(""), op: op, resource: res}
 	q.search(s, principal)
-	if q.deny != nil && (q.allow == nil || !mutant.On(mutant.AllowBeatsDeny)) {
+	if q.deny != nil {
 		return false, q.deny
 	}
-	return q.allow != nil || mutant.On(mutant.AllowWithoutRule), q.allow
+	return q.allow != nil, q.allow
 }
 
 // AllowsSome reports whether the principal has an Allow of op on resources of a type, which no Deny
@@ -71,9 +69,6 @@ func (q *query) searchPrefixes(list entries, name string) {
 		}
 		q.consider(e)
 		list = list[:len(list)-1]
-		if mutant.On(mutant.LongestPrefixOnly) && len(list) > 0 && list[len(list)-1].Name != e.Name {
-			return
-		}
 	}
 }
 
@@ -96,7 +91,7 @@ func commonPrefix(a, b string) string {
 func (q *query) consider(e *entry) {
 	switch {
 	case !q.appliesTo(e):
-	case !e.Covers(q.resource.Name) && !mutant.On(mutant.LiteralMatchesPrefix):
+	case !e.Covers(q.resource.Name):
 	case q.isPrefix && e.Pattern == Literal && e.Name != Wildcard:
 	case e.Permission == Deny && q.deny == nil:
 		q.deny = &e.Rule
@@ -107,9 +102,9 @@ func (q *query) consider(e *entry) {
 
 // appliesTo reports whether a rule matches the query's address and operation.
 func (q *query) appliesTo(e *entry) bool {
-	if e.Host != Wildcard && !e.hosts.Contains(q.addr) && !mutant.On(mutant.ACLHostIgnored) {
+	if e.Host != Wildcard && !e.hosts.Contains(q.addr) {
 		return false
 	}
 	return e.Operation == q.op || e.Operation == All ||
-		(e.Permission == Allow || mutant.On(mutant.DenyImplies)) && e.Operation.implies(q.op)
+		e.Permission == Allow && e.Operation.implies(q.op)
 }
