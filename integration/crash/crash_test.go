@@ -131,7 +131,7 @@ const (
 )
 
 // TestFewPoints is a quick check that runs the same histories every time. It must fail for each
-// mutant in log/mutant that affects the log's durability.
+// mutant in integration/mutants that affects the log's durability.
 func TestFewPoints(t *testing.T) {
 	seeds := make([]uint64, 60)
 	for i := range seeds {

@@ -1,12 +1,40 @@
-// Command mutants checks that the tests can detect bugs. It enables each fault that package
-// log/mutant defines, and requires a named test to fail.
+// Command mutants checks that the tests can detect bugs. A mutant is a deliberate bug, such as a
+// missing fsync. The command enables each mutant in turn, and requires its tests to fail. Run it in
+// the repository root.
 //
-// Each package is built once with the build tag mutants, so that a build error cannot count as a
-// detection. Each test first runs without a fault and must pass. It then runs up to five times with
-// each of its faults, and must report a failure once. A skip, a timeout or an earlier crash of the
-// test binary does not count.
+// # The catalog
 //
-// If a test does not pass without a fault, or has no result with one, its entire output goes to
-// stderr, including the seed. Tests that run the server find its binary, built with the same tag,
-// through CHRONOS_BIN.
+// The files in the directory catalog describe the mutants:
+//
+//	mutant allow-without-rule
+//	> It allows a request that no rule matches.
+//	test replication/metadata/acl TestModel
+//	edit replication/metadata/acl/decide.go
+//	- return q.allow != nil, q.allow
+//	+ return q.allow != nil || mutant.On("allow-without-rule"), q.allow
+//
+// A mutant may have several tests and several edits. A test is a directory and a name, which is
+// TestA/b for a subtest. A line that begins with # is a comment.
+//
+// An edit removes its - lines, adds its + lines, and keeps its = lines, which only locate it. The
+// - and = lines together must match exactly one run of whole lines in the file. Indentation, blank
+// lines and comment lines are ignored. While its switch is off, an edit must change no behavior.
+//
+// Every edit is matched against the unchanged file, and only one may remove a given line. Mutants
+// that change the same line therefore share one edit, which has the switches of all of them.
+//
+// # A run
+//
+// All edits are applied to temporary copies, which go build -overlay compiles in place of the
+// originals, with the caller's GOFLAGS. Each package is built once, so a build error cannot count
+// as a detection. The environment variable CHRONOS_MUTANT then turns on one switch. Package mutant
+// exists only in the overlay, so a file in the repository that imports it does not compile.
+//
+// Each test first runs without a mutant and must pass. It then runs up to five times with each of
+// its mutants, and must report a failure once. A skip, a timeout or an earlier crash of the test
+// binary does not count.
+//
+// If a test does not pass without a mutant, or has no result with one, its entire output goes to
+// stderr, including the seed. Tests that run the server find its binary, built with the same
+// overlay, through CHRONOS_BIN.
 package main

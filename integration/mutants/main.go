@@ -12,12 +12,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"text/tabwriter"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // testMax is the timeout of one test, far above its normal duration. A mutant that hangs the test
@@ -42,11 +40,12 @@ const (
 )
 
 func main() {
-	only := flag.String("only", "", "try only this fault, and print the output of its tests")
+	only := flag.String("only", "", "try only these comma-separated mutants")
+	verbose := flag.Bool("v", false, "print the output of every test")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	survivors, err := run(ctx, *only)
+	survivors, err := run(ctx, *only, *verbose)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "mutants:", err)
 		os.Exit(1)
@@ -56,52 +55,46 @@ func main() {
 	}
 }
 
-// run tries every fault, prints the results, and returns the number of missed detections.
-func run(ctx context.Context, only string) (survivors int, err error) {
+// run tries the chosen mutants, prints the results, and returns the number of missed detections.
+func run(ctx context.Context, only string, verbose bool) (survivors int, err error) {
+	all, err := readCatalog()
+	if err != nil {
+		return 0, err
+	}
+	chosen, err := choose(all, only)
+	if err != nil {
+		return 0, err
+	}
+	var rows []detector
+	for _, m := range chosen {
+		if len(m.detectors) == 0 {
+			return 0, fmt.Errorf("the catalog names no test for %s", m.name)
+		}
+		rows = append(rows, m.detectors...)
+	}
 	bin, err := os.MkdirTemp("", "chronos-mutants-")
 	if err != nil {
 		return 0, err
 	}
 	defer os.RemoveAll(bin)
-	r := &runner{bin: bin, verbose: only != ""}
-	faults := mutant.All()
-	if only != "" {
-		faults = []mutant.Name{mutant.Name(only)}
-	}
-	if err := r.build(ctx, faults); err != nil {
+	// The overlay always has all mutants, because some share an edit, and so that builds are cached.
+	overlay, err := writeOverlay(bin, all)
+	if err != nil {
 		return 0, err
 	}
-	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "fault\ttest\twithout it\twith it\t")
-	var rows []detector
-	for _, fault := range faults {
-		found := detectorsFor(fault)
-		if rows = append(rows, found...); len(found) == 0 {
-			fmt.Fprintf(table, "%s\tno test is named in integration/mutants/table.go\t\t\t%s\n",
-				fault, survives)
-			survivors++
-		}
+	r := &runner{bin: bin, verbose: verbose}
+	if err := r.build(ctx, overlay, rows); err != nil {
+		return 0, err
 	}
-	lines, noticed := r.tryAll(ctx, rows)
+	missed := r.tryAll(ctx, rows)
 	if err := ctx.Err(); err != nil {
-		return survivors, err
+		return 0, err
 	}
-	for i, line := range lines {
-		if fmt.Fprintln(table, line); !noticed[i] {
-			survivors++
-		}
+	fmt.Printf("mutants: %d faults tried, %d not noticed\n", len(chosen), len(missed))
+	for _, line := range missed {
+		fmt.Println(line)
 	}
-	if err := table.Flush(); err != nil {
-		return survivors, err
-	}
-	fmt.Printf("mutants: %d faults tried, %d not noticed\n", len(faults), survivors)
-	return survivors, nil
-}
-
-func detectorsFor(fault mutant.Name) []detector {
-	return slices.DeleteFunc(slices.Clone(detectors), func(h detector) bool {
-		return h.fault != fault
-	})
+	return len(missed), nil
 }
 
 // runner holds the test binaries, and the result of each test without a fault.
@@ -111,20 +104,14 @@ type runner struct {
 	baseline sync.Map // from a detector without its fault to a func() verdict that runs it once
 }
 
-// build compiles the server, and a test binary for each package that has a detector for one of the
-// faults.
-func (r *runner) build(ctx context.Context, faults []mutant.Name) error {
+// build compiles the server, and a test binary for each package that has one of the detectors.
+func (r *runner) build(ctx context.Context, overlay string, rows []detector) error {
 	dirs := make(map[string]bool)
-	for _, fault := range faults {
-		for _, h := range detectorsFor(fault) {
-			dirs[h.dir] = true
-		}
-	}
-	if len(dirs) == 0 {
-		return nil
+	for _, h := range rows {
+		dirs[h.dir] = true
 	}
 	// Debug information accounts for much of the link time.
-	flags := []string{"-tags", "mutants", "-ldflags=-w", "-o"}
+	flags := []string{"-overlay", overlay, "-ldflags=-w", "-o"}
 	// The server comes first, so that the concurrent builds find its packages in the cache.
 	if err := goCommand(ctx, "build", append(flags, r.server(), "./cmd/chronos")); err != nil {
 		return err
@@ -132,7 +119,8 @@ func (r *runner) build(ctx context.Context, faults []mutant.Name) error {
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for dir := range dirs {
-		args := slices.Concat([]string{"-c"}, flags, []string{r.testBinary(dir), "./" + dir})
+		// Vet cannot run on package mutant, which has no directory.
+		args := slices.Concat([]string{"-c", "-vet=off"}, flags, []string{r.testBinary(dir), "./" + dir})
 		// group.Wait below waits for this goroutine.
 		group.Go(func() error { return goCommand(ctx, "test", args) })
 	}
@@ -145,25 +133,33 @@ func (r *runner) testBinary(dir string) string {
 
 func (r *runner) server() string { return filepath.Join(r.bin, "chronos") }
 
-// tryAll tries the rows, testsAtOnce at a time, and returns their results in the same order.
-func (r *runner) tryAll(ctx context.Context, rows []detector) (lines []string, noticed []bool) {
-	lines, noticed = make([]string, len(rows)), make([]bool, len(rows))
+// tryAll tries the rows, testsAtOnce at a time, and prints each result. It returns the results of
+// the tests that missed their fault.
+func (r *runner) tryAll(ctx context.Context, rows []detector) []string {
+	missed := make([]string, len(rows))
+	var done atomic.Int32
 	var group errgroup.Group
 	group.SetLimit(testsAtOnce)
 	for i, h := range rows {
 		// group.Wait below waits for this goroutine.
 		group.Go(func() error {
-			if ctx.Err() == nil {
-				lines[i], noticed[i] = r.try(ctx, h)
+			if ctx.Err() != nil {
+				return nil
+			}
+			start := time.Now()
+			line, noticed := r.try(ctx, h)
+			fmt.Printf("%3d/%d %5.1fs %s\n", done.Add(1), len(rows), time.Since(start).Seconds(), line)
+			if !noticed {
+				missed[i] = line
 			}
 			return nil
 		})
 	}
 	_ = group.Wait() // No goroutine returns an error.
-	return lines, noticed
+	return slices.DeleteFunc(missed, func(line string) bool { return line == "" })
 }
 
-// try runs one test without and with its fault, and returns its line of the result table.
+// try runs one test without and with its fault, and returns a line that describes the result.
 func (r *runner) try(ctx context.Context, h detector) (line string, noticed bool) {
 	plain := h
 	plain.fault = ""
@@ -184,7 +180,8 @@ func (r *runner) try(ctx context.Context, h detector) (line string, noticed bool
 		dumpOutput(h, out)
 	}
 	o := outcomeOf(before, after)
-	line = fmt.Sprintf("%s\t%s %s\t%s\t%s\t%s", h.fault, h.dir, h.test, before, after, o)
+	line = fmt.Sprintf("%s: %s %s (without it: %s, with it: %s): %s",
+		h.fault, h.dir, h.test, before, after, o)
 	return line, o == noticedFault
 }
 
@@ -228,7 +225,7 @@ func (r *runner) test(ctx context.Context, h detector) (verdict, []byte) {
 	cmd := exec.CommandContext(ctx, r.testBinary(h.dir), "-test.v", "-test.count=1",
 		"-test.failfast", "-test.run", strings.Join(names, "/"), "-test.timeout", testMax.String())
 	cmd.Dir = h.dir
-	cmd.Env = append(os.Environ(), "CHRONOS_MUTANT="+string(h.fault), "CHRONOS_BIN="+r.server())
+	cmd.Env = append(os.Environ(), "CHRONOS_MUTANT="+h.fault, "CHRONOS_BIN="+r.server())
 	out, _ := cmd.CombinedOutput() // The verdict is parsed from the output.
 	if r.verbose {
 		fmt.Printf("--- CHRONOS_MUTANT=%s %s %s\n%s\n", h.fault, h.dir, h.test, out)
@@ -255,6 +252,7 @@ func verdictOf(out, test string) verdict {
 }
 
 func goCommand(ctx context.Context, verb string, args []string) error {
+	fmt.Println("building", args[len(args)-1])
 	args = append([]string{verb}, args...)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr

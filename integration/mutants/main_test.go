@@ -35,7 +35,7 @@ func TestOutcomes(t *testing.T) {
 			var line string
 			var noticed bool
 			stderr := stderrOf(t, func() { line, noticed = r.try(context.Background(), h) })
-			if !strings.HasSuffix(line, "\t"+string(c.want)) || noticed != (c.want == noticedFault) {
+			if !strings.HasSuffix(line, ": "+string(c.want)) || noticed != (c.want == noticedFault) {
 				t.Errorf("line %q, noticed %v; want %s", line, noticed, c.want)
 			}
 			if printed := strings.Contains(stderr, c.without) || strings.Contains(stderr, c.with); printed != c.printed {

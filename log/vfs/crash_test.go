@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 func testRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 7)) }
@@ -423,19 +421,6 @@ func TestLockedFileDoesNotSurviveACrash(t *testing.T) {
 	}
 	if _, err := LockDir(c.Crash(1, nil), "/", Holder{Pid: 3}); err != nil {
 		t.Fatalf("lock after the crash: %v", err)
-	}
-}
-
-// TestNoDirSync checks that the NoDirSync mutant loses data. Run it with -tags mutants.
-func TestNoDirSync(t *testing.T) {
-	t.Setenv("CHRONOS_MUTANT", string(mutant.NoDirSync))
-	if !mutant.On(mutant.NoDirSync) {
-		t.Skip("needs -tags mutants")
-	}
-	c := NewCrash(1)
-	script(t, c, "atomic /a one")
-	if got := tree(t, c.Crash(0, nil), "/"); got != "" {
-		t.Errorf("with the fault on, the crash leaves %q", got)
 	}
 }
 

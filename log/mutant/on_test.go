@@ -1,5 +1,0 @@
-//go:build mutants
-
-package mutant
-
-const withTag = true
