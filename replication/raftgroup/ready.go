@@ -53,7 +53,9 @@ func (g *Group) beginWrite() error {
 	switch {
 	case g.raft.HasReady():
 		r.ready = new(g.raft.Ready())
-		r.syncs = r.syncs || r.ready.MustSync
+		// Raft requires no sync for a new commit index, so such records would accumulate without limit.
+		unsynced := g.raftLog.End() - g.raftLog.FlushedEnd()
+		r.syncs = r.syncs || r.ready.MustSync || unsynced+1 >= lostRecordsMax
 		if err := g.handleReady(r.ready); err != nil {
 			return err
 		}

@@ -26,9 +26,9 @@ import (
 //
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 
-// lostRecordsMax is the number of Raft log records that one torn write is assumed to have held.
-// Peers may have seen them in Message.Count, so the member pads its log with this many records. If
-// more are missing, the peers report its disk as stale.
+// lostRecordsMax limits the Raft log records that share one sync, and that a torn write can
+// therefore lose. Peers may have seen them in Message.Count, so the member pads its log with this
+// many records. If more are missing, the peers report its disk as stale.
 const lostRecordsMax = 8
 
 // EntryID identifies an entry of the Raft log.

@@ -245,3 +245,30 @@ func TestATermIsPublishedOnceItIsDurable(t *testing.T) {
 		})
 	}
 }
+
+// TestACorruptWriteOfManyCommitIndexes lets a leader commit marks one by one between two ticks.
+// Each new commit index is a Raft log record for which Raft requires no sync. If one write held all
+// of them, its loss would exceed the padding, and the peers would report the disk as stale.
+func TestACorruptWriteOfManyCommitIndexes(t *testing.T) {
+	for marks := lostRecordsMax - 1; marks <= 2*lostRecordsMax+1; marks++ {
+		withLeader(t, 3, func(w *world, leader *node) {
+			var acks []*Message
+			w.drops = dropIf(pb.MsgAppResp, func(m *Message) bool { acks = append(acks, m); return true })
+			for range marks {
+				w.must(leader, leader.parts[0].produce(partitionLog, 10))
+				w.settle()
+			}
+			for _, m := range acks { // Later acknowledgements, which cover all marks, are still dropped.
+				leader.Receive(m)
+				w.settle()
+			}
+			w.drops = nil
+			w.runTicks(2 * heartbeatTicks) // The records are synced, and the peers learn their number.
+			if w.cutPower(leader, 0); !w.flipLastWrite(leader) {
+				w.fail("the last write cannot be flipped")
+			}
+			w.must(leader, leader.open())
+			w.mustCommit(1, 2, 3)
+		})
+	}
+}
