@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"go.uber.org/zap"
@@ -326,7 +327,9 @@ func (p *replay) sync() error {
 	if err := p.trimSealed(); err != nil {
 		return err
 	}
-	for _, s := range p.wrote {
+	// A fixed order lets a seed determine which syncs precede a simulated power failure.
+	for _, base := range slices.Sorted(maps.Keys(p.wrote)) {
+		s := p.wrote[base]
 		f, err := s.file()
 		if err != nil {
 			return err
