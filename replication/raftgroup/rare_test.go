@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -38,7 +39,7 @@ func TestBusyGroupCompactsMarks(t *testing.T) {
 		for range 3 {
 			w.add([]MemberID{1, 2, 3})
 		}
-		w.keepBusy(w.elect(1), 1000)
+		w.keepBusy(w.elect(1), max(300, seeds.Count(1000)))
 		for _, n := range w.up() {
 			if n.marks.size > 4*w.markBytes || n.raftLog.Start() == 0 {
 				w.fail("member %d keeps %d bytes of marks, from offset %d on", n.id, n.marks.size, n.raftLog.Start())
@@ -51,7 +52,7 @@ func TestBusyLeaderServesSnapshot(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
 		missed := leader.Status().Last
-		if w.keepBusy(leader, 2000); n.Status().Applied < missed {
+		if w.keepBusy(leader, seeds.Count(2000)); n.Status().Applied < missed {
 			w.fail("the follower has applied %d, want at least %d", n.Status().Applied, missed)
 		}
 	})

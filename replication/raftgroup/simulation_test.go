@@ -31,6 +31,28 @@ func TestFewSimulations(t *testing.T) { simulateAll(t, seeds.First(50), 0) }
 // first snapshot. That voter has not lost its Raft log, so it must respond to a member with a torn write.
 func TestTornWriteBesideAnEarlyBackup(t *testing.T) { simulate(t, 3184549244522722249) }
 
+// TestSeedsThatHaveFailed runs the other seeds with which TestSimulation has ever failed.
+func TestSeedsThatHaveFailed(t *testing.T) {
+	for _, seed := range []uint64{
+		662445168204615656, 783665557577194599, 2505610380833697833, 10820747119060791175,
+		12111230901021770795, 16691358219394416985,
+	} {
+		simulate(t, seed)
+	}
+}
+
+// TestASeedDeterminesTheRun fails if the order of a map, a goroutine or an unseeded random number
+// affects a simulation.
+func TestASeedDeterminesTheRun(t *testing.T) {
+	for seed := range seeds.Many(*simulations / 12) {
+		limits := []*rates{nil, {20_000, 15_000}}[seed%2]
+		a, b := simulateWith(t, seed, limits), simulateWith(t, seed, limits)
+		if !slices.Equal(a.trace, b.trace) || a.rng.Uint64() != b.rng.Uint64() {
+			t.Errorf("seed %d: two runs differ", seed)
+		}
+	}
+}
+
 // simulateAll runs one simulation for each seed. It checks that each kind of event has occurred often enough, unless
 // fewer than smallestDemand events of that kind are required.
 func simulateAll(t *testing.T, all iter.Seq[uint64], smallestDemand float64) {
@@ -40,6 +62,9 @@ func simulateAll(t *testing.T, all iter.Seq[uint64], smallestDemand float64) {
 		runs++
 		for name, n := range simulate(t, seed) {
 			totals[name] += n
+		}
+		if testing.Short() {
+			break // The seeds that have failed before provide more runs.
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
@@ -66,10 +91,10 @@ type simulation struct {
 
 func simulate(t *testing.T, seed uint64) map[string]int {
 	t.Helper()
-	return simulateWith(t, seed, nil)
+	return simulateWith(t, seed, nil).totals
 }
 
-func simulateWith(t *testing.T, seed uint64, limits *rates) map[string]int {
+func simulateWith(t *testing.T, seed uint64, limits *rates) *world {
 	t.Helper()
 	return inWorld(t, seed, []int{3, 3, 3, 5, 1}[seed%5], func(w *world) {
 		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, faultInterval: 40 << w.rng.IntN(3)}
@@ -84,7 +109,7 @@ func simulateWith(t *testing.T, seed uint64, limits *rates) map[string]int {
 			s.step()
 		}
 		s.end()
-	}).totals
+	})
 }
 
 func (s *simulation) oneIn(n int) bool { return s.rng.IntN(n) == 0 }

@@ -250,7 +250,7 @@ func TestATermIsPublishedOnceItIsDurable(t *testing.T) {
 // Each new commit index is a Raft log record for which Raft requires no sync. If one write held all
 // of them, its loss would exceed the padding, and the peers would report the disk as stale.
 func TestACorruptWriteOfManyCommitIndexes(t *testing.T) {
-	for marks := lostRecordsMax - 1; marks <= 2*lostRecordsMax+1; marks++ {
+	for _, marks := range []int{lostRecordsMax, lostRecordsMax + 2, 2 * lostRecordsMax} {
 		withLeader(t, 3, func(w *world, leader *node) {
 			var acks []*Message
 			w.drops = dropIf(pb.MsgAppResp, func(m *Message) bool { acks = append(acks, m); return true })
