@@ -455,7 +455,7 @@ func (a *adminCluster) files(t *testing.T) {
 		t.Errorf("log verify does not report the corruption:\n%s", out)
 	}
 	out = inspectFiles(t, false, "doctor", "--data-dir", dir)
-	if !strings.Contains(out, segments[0]+" is corrupt at byte 0") || !strings.Contains(out, "A lost or damaged disk") {
+	if !strings.Contains(out, segments[0]+" is corrupt at byte 0") || !strings.Contains(out, "A lost or corrupt disk") {
 		t.Errorf("the doctor says:\n%s", out)
 	}
 }

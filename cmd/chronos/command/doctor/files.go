@@ -42,7 +42,7 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 		OnFinding: func(f log.Finding) {
 			c, ok := fileCondition(f)
 			if notBroker == nil && f.Severity == log.SeverityCorrupt {
-				c.Remedy = "see \"A lost or damaged disk\" in the manual; if other brokers have replicas, " +
+				c.Remedy = "see \"A lost or corrupt disk\" in the manual; if other brokers have replicas, " +
 					"this " +
 					"broker is rebuilt from them"
 			}
