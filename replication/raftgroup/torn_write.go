@@ -92,7 +92,7 @@ func (g *Group) loadTornWrite() error {
 	}
 	// A sole voter cannot get the entries back, so it does not pad its log. A learner that has seen
 	// the entries must be able to report the disk as stale.
-	if bound != nil || len(g.otherVoters(g.marks.decidingVoters())) == 0 {
+	if bound != nil || slices.Equal(g.marks.decidingVoters(), []MemberID{g.o.ID}) {
 		return nil
 	}
 	for range lostRecordsMax {

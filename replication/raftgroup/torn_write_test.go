@@ -272,3 +272,22 @@ func TestACorruptWriteOfManyCommitIndexes(t *testing.T) {
 		})
 	}
 }
+
+// TestAJoinerLosesItsLastWrite covers a member that knows no voters before its first snapshot. It
+// is not a sole voter, so it must pad its log.
+func TestAJoinerLosesItsLastWrite(t *testing.T) {
+	withLeader(t, 3, func(w *world, leader *node) {
+		n := w.add(nil)
+		w.drops = func(m *Message) bool { _, isChunk := m.Body.(*Chunk); return isChunk }
+		w.want(1, 2, 3, 4)
+		w.until("the leader has seen the last write", func() bool {
+			return n.copying > 0 && leader.peer(4).count == n.raftLog.End()
+		})
+		if w.cutPower(n, 0); !w.flipLastWrite(n) {
+			w.fail("the last write cannot be flipped")
+		}
+		w.drops = nil
+		w.must(n, n.open())
+		w.mustCommit(1, 2, 3, 4)
+	})
+}
