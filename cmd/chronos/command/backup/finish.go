@@ -14,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/prompt"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/restores"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -76,9 +75,10 @@ func (f *finishCommand) parseFlags(cmd *cobra.Command) (choice, path string, _ e
 	choice = strings.ToLower(strings.TrimSpace(f.overdue))
 	hasAsOf := cmd.Flags().Changed("as-of")
 	switch {
-	case cmd.Flags().Changed("overdue") && choice != restores.Deliver && choice != restores.Skip:
+	case cmd.Flags().Changed("overdue") &&
+		choice != httpapi.DeliverOverdue && choice != httpapi.SkipOverdue:
 		return "", "", usage.Errorf("--overdue is %.40q; write deliver or skip", f.overdue)
-	case hasAsOf && choice == restores.Deliver:
+	case hasAsOf && choice == httpapi.DeliverOverdue:
 		return "", "", usage.Errorf("--as-of limits a skip; leave it out, or write --overdue skip")
 	case !hasAsOf:
 		return choice, restorePath, nil
@@ -98,17 +98,18 @@ func (f *finishCommand) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	p, client := f.remote.Printer(cmd), f.remote.Client()
-	var status restores.Status
+	var status httpapi.RestoreStatus
 	err = client.Call(cmd.Context(), "GET", path, nil, &status)
 	switch isUncounted := isProblem(err, "unavailable") || isProblem(err, "timed-out"); {
-	case isUncounted && choice == restores.Deliver: // Delivering loses nothing, so it needs no count.
+	case isUncounted && choice == httpapi.DeliverOverdue:
+		// Delivering loses nothing, so it needs no count.
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot count the overdue records: %v\n", err)
 	case err != nil:
 		return fmt.Errorf("cannot count the overdue records, so nothing was done: %w", err)
 	case !status.Held && choice == "":
 		return p.Result(status, notHeld)
 	case !status.Held:
-		return p.Result(restores.Finished{}, notHeld)
+		return p.Result(httpapi.FinishResponse{}, notHeld)
 	case choice == "" || !p.JSON:
 		p.Now = client.ServerTime(p.Now)
 		if err := printRestore(p, &status); err != nil {
@@ -120,8 +121,8 @@ func (f *finishCommand) run(cmd *cobra.Command, _ []string) error {
 			return err
 		}
 	}
-	var finished restores.Finished
-	if choice == restores.Skip {
+	var finished httpapi.FinishResponse
+	if choice == httpapi.SkipOverdue {
 		finished, err = f.skip(cmd, status)
 	} else {
 		finished, err = f.post(cmd.Context(), httpapi.FinishRequest{Overdue: choice})
@@ -133,7 +134,7 @@ func (f *finishCommand) run(cmd *cobra.Command, _ []string) error {
 }
 
 // ask returns the user's choice.
-func (f *finishCommand) ask(cmd *cobra.Command, status *restores.Status) (string, error) {
+func (f *finishCommand) ask(cmd *cobra.Command, status *httpapi.RestoreStatus) (string, error) {
 	if !f.isInteractive() {
 		return "", usage.Errorf("nothing was done; run either "+
 			"\"chronos restore finish --overdue deliver\" or %q", skipLine(status))
@@ -141,13 +142,13 @@ func (f *finishCommand) ask(cmd *cobra.Command, status *restores.Status) (string
 	in, out := cmd.InOrStdin(), cmd.ErrOrStderr()
 	if status.Overdue.Total() == 0 {
 		if prompt.Confirm(cmd.Context(), in, out, "Resume deliveries and retention?") {
-			return restores.Deliver, nil
+			return httpapi.DeliverOverdue, nil
 		}
 		return "", errors.New("nothing was done: deliveries are still held")
 	}
 	answer := prompt.Ask(cmd.Context(), in, out, "Type deliver to deliver the overdue records, skip "+
 		"to drop them, or nothing to decide later:")
-	if answer != restores.Deliver && answer != restores.Skip {
+	if answer != httpapi.DeliverOverdue && answer != httpapi.SkipOverdue {
 		return "", errors.New("nothing was done, because the answer was neither deliver nor skip: " +
 			"deliveries are still held")
 	}
@@ -155,13 +156,13 @@ func (f *finishCommand) ask(cmd *cobra.Command, status *restores.Status) (string
 }
 
 // skipLine returns the command line that skips exactly the counted records.
-func skipLine(status *restores.Status) string {
+func skipLine(status *httpapi.RestoreStatus) string {
 	return "chronos restore finish --overdue skip --as-of " + output.Timestamp(status.AsOfMs)
 }
 
 func (f *finishCommand) post(
 	ctx context.Context, r httpapi.FinishRequest,
-) (finished restores.Finished, _ error) {
+) (finished httpapi.FinishResponse, _ error) {
 	err := f.remote.Client().Call(ctx, "POST", restorePath+"/finish", r, &finished)
 	return finished, err
 }
@@ -169,9 +170,11 @@ func (f *finishCommand) post(
 // skip skips the counted records. The server ends a long request with a timeout, so skip repeats
 // it for as long as the number of overdue records falls.
 func (f *finishCommand) skip(
-	cmd *cobra.Command, counted restores.Status,
-) (restores.Finished, error) {
-	r := httpapi.FinishRequest{Overdue: restores.Skip, AsOf: new(httpapi.Timestamp(counted.AsOfMs))}
+	cmd *cobra.Command, counted httpapi.RestoreStatus,
+) (httpapi.FinishResponse, error) {
+	r := httpapi.FinishRequest{
+		Overdue: httpapi.SkipOverdue, AsOf: new(httpapi.Timestamp(counted.AsOfMs)),
+	}
 	for left := *counted.Overdue; ; {
 		finished, err := f.post(cmd.Context(), r)
 		if err == nil {
@@ -179,7 +182,7 @@ func (f *finishCommand) skip(
 			finished.Skipped.Recurring += counted.Overdue.Recurring - left.Recurring
 			return finished, nil
 		}
-		var now restores.Status
+		var now httpapi.RestoreStatus
 		if !isProblem(err, "timed-out") ||
 			f.remote.Client().Call(cmd.Context(), "GET", countPath(counted.AsOfMs), nil, &now) != nil ||
 			!now.Held || now.Overdue.Total() >= left.Total() {
@@ -196,7 +199,7 @@ func isProblem(err error, kind string) bool {
 	return errors.As(err, &p) && strings.HasSuffix(p.Type, ":"+kind)
 }
 
-func printRestore(p *output.Printer, s *restores.Status) error {
+func printRestore(p *output.Printer, s *httpapi.RestoreStatus) error {
 	if p.JSON {
 		return p.Object(s)
 	}
@@ -205,13 +208,13 @@ func printRestore(p *output.Printer, s *restores.Status) error {
 		taken += " (" + output.Distance(age) + " ago)"
 	}
 	rows := [][]string{{"TOPIC", "ONE-OFF", "RECURRING"}}
-	add := func(name string, c restores.Counts) {
+	add := func(name string, c httpapi.OverdueCounts) {
 		rows = append(rows,
 			[]string{name, strconv.FormatInt(c.OneOff, 10), strconv.FormatInt(c.Recurring, 10)})
 	}
 	hidden := *s.Overdue
 	for _, t := range s.Topics {
-		add(output.NameCell(t.Topic), t.Counts)
+		add(output.NameCell(t.Topic), t.OverdueCounts)
 		hidden.OneOff, hidden.Recurring = hidden.OneOff-t.OneOff, hidden.Recurring-t.Recurring
 	}
 	if hidden.Total() > 0 {
@@ -224,16 +227,16 @@ func printRestore(p *output.Printer, s *restores.Status) error {
 	}), p.Section(rows), p.Result(nil, ""))
 }
 
-func countsText(c restores.Counts) string {
+func countsText(c httpapi.OverdueCounts) string {
 	return fmt.Sprintf("%d one-off and %s", c.OneOff, output.CountOf(c.Recurring, "recurring record"))
 }
 
-func printFinished(p *output.Printer, finished restores.Finished, choice string) error {
+func printFinished(p *output.Printer, finished httpapi.FinishResponse, choice string) error {
 	const resumed = "the restore is finished: deliveries and retention have resumed"
 	switch {
 	case !finished.WasHeld:
 		return p.Result(finished, notHeld)
-	case choice == restores.Skip:
+	case choice == httpapi.SkipOverdue:
 		return p.Result(finished, "skipped %s\n%s", countsText(finished.Skipped), resumed)
 	default:
 		return p.Result(finished, resumed)

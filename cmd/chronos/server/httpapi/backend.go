@@ -4,20 +4,19 @@ import (
 	"context"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/restores"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// Schedules is the backend for scheduled records, the clock and the cluster. *replication.Manager
-// implements it and documents the methods.
+// Schedules is the backend for scheduled records, the clock, restores and the cluster.
+// *replication.Manager implements it and documents the methods.
 type Schedules interface {
-	restores.Replicas
 	ListPending(
 		context.Context, pending.Filter,
 	) (page []pending.Record, next string, err error)
@@ -39,6 +38,10 @@ type Schedules interface {
 	PauseTopic(ctx context.Context, topic string, pause bool) error
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)
+	IsHeld() bool
+	UnfinishedRestore(ctx context.Context) (*metadata.Restore, error)
+	CountOverdue(ctx context.Context, asOf timer.UnixMs) ([]pending.Overdue, error)
+	FinishRestore(ctx context.Context, o replication.FinishOptions) ([]pending.Overdue, error)
 	ClusterReport() *cluster.Report
 	Broker() *cluster.Broker
 }

@@ -7,16 +7,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/restores"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/timer"
 )
-
-// This file has the routes of the two states in which a server holds all deliveries: an untrusted
-// clock, and an unfinished restore.
 
 // TimeHeader is the response header that holds the server's time in Unix milliseconds. Clients
 // compute the time until a record is due from it, because their own clocks may differ.
@@ -114,80 +107,4 @@ func (c *call) clockResponse() ClockResponse {
 		response.Dev, response.AdvancedMs = true, dev.Advanced().Milliseconds()
 	}
 	return response
-}
-
-// FinishRequest is the body of POST /v1/restore/finish.
-type FinishRequest struct {
-	Overdue string `json:"overdue"` // restores.Deliver or restores.Skip
-	// AsOf limits a skip to the records that are due at or before it. The default is now.
-	AsOf *Timestamp `json:"as_of,omitempty"`
-}
-
-func (*FinishRequest) restrictions() []string { return []string{"as_of"} }
-
-// asOfAheadMax is how far as_of may be in the future. It may come from another broker's clock.
-const asOfAheadMax = time.Minute
-
-// overdueAsOf returns the time up to which restored records are overdue. It is never after now.
-func (c *call) overdueAsOf(given *timestamp) (timer.UnixMs, error) {
-	now := c.schedules.ClockState().Server
-	if given == nil {
-		return now, nil
-	}
-	asOf := timer.UnixMs(*given)
-	if asOf > now.Add(asOfAheadMax) {
-		return 0, invalidf("as_of is %s, which is after the server's time, %s; only records that are "+
-			"already due are overdue", FormatTimestamp(asOf), FormatTimestamp(now))
-	}
-	return min(asOf, now), nil
-}
-
-func showRestore(c *call) (any, error) {
-	text, err := c.query.text("as_of", false)
-	given := timeParam(text, "as_of", &err)
-	if err != nil {
-		return nil, err
-	}
-	asOf, err := c.overdueAsOf(given)
-	if err != nil {
-		return nil, err
-	}
-	return restores.Show(c.ctx, c.schedules, asOf, func(topic string) bool {
-		return c.seesTopic(acl.Describe, topic)
-	})
-}
-
-// finishRestore ends the hold after a restore. It has no effect if deliveries are not held.
-func finishRestore(c *call) (any, error) {
-	var r FinishRequest
-	switch err := readBody(c.request, &r); {
-	case err != nil:
-		return nil, err
-	case r.Overdue != restores.Deliver && r.Overdue != restores.Skip:
-		return nil, invalidf(`overdue is %.40q; set it to "deliver" or "skip"`, r.Overdue)
-	case r.Overdue == restores.Deliver && r.AsOf != nil:
-		return nil, invalidf(`as_of limits a skip; leave it out, or set overdue to "skip"`)
-	}
-	asOf, err := c.overdueAsOf(r.AsOf)
-	if err != nil {
-		return nil, err
-	}
-	o := replication.FinishOptions{Skip: r.Overdue == restores.Skip, AsOf: asOf}
-	finished, err := restores.Finish(c.ctx, c.schedules, o)
-	fields := []zap.Field{
-		zap.String("backup", finished.Backup), zap.String("overdue", r.Overdue),
-		zap.String("as_of", FormatTimestamp(asOf)), zap.Int64("skipped", finished.Skipped.Total()),
-	}
-	switch {
-	case err == nil && !finished.WasHeld:
-		c.audit("no restore to finish")
-	case err == nil:
-		c.audit("restore finished", fields...)
-	case finished.Skipped.Total() > 0:
-		c.audit("finish of a restore interrupted", fields...)
-	}
-	if errors.Is(err, cluster.ErrNoMetadataQuorum) || errors.Is(err, cluster.ErrNoResponse) {
-		return nil, problemf(kindUnavailable, "%v; %s", err, outcomeUnknown)
-	}
-	return finished, err
 }
