@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/resetplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
@@ -200,6 +201,13 @@ func (r *groupReset) list(
 func (r *groupReset) moves(
 	group string, committed kadm.OffsetResponses, l resetOffsets,
 ) ([]groupMove, error) {
+	var to resetplan.Target
+	switch r.targets()[0] {
+	case "to-offset":
+		to.Offset = &r.offset
+	case "shift-by":
+		to.Shift = &r.shift
+	}
 	var all []groupMove
 	for _, end := range l.end.Offsets().Sorted() {
 		from, hasFrom := committed.Lookup(end.Topic, end.Partition)
@@ -208,7 +216,7 @@ func (r *groupReset) moves(
 			continue
 		}
 		start, _ := l.start.Lookup(end.Topic, end.Partition)
-		target, hasTarget := l.target.Lookup(end.Topic, end.Partition)
+		target, _ := l.target.Lookup(end.Topic, end.Partition)
 		listed, _ := l.end.Lookup(end.Topic, end.Partition)
 		switch err := cmp.Or(listed.Err, start.Err, target.Err); {
 		case errors.Is(err, kerr.UnknownTopicOrPartition):
@@ -216,21 +224,18 @@ func (r *groupReset) moves(
 		case err != nil:
 			return nil, fmt.Errorf("%s-%d: %w", end.Topic, end.Partition, err)
 		}
-		m := groupMove{Group: group, Topic: end.Topic, Partition: end.Partition, To: r.offset}
+		m := groupMove{Group: group, Topic: end.Topic, Partition: end.Partition}
 		if hasFrom && from.At >= 0 {
 			m.From = &from.At
 		}
-		switch {
-		case hasTarget:
-			m.To = target.Offset
-		case r.flags.Changed("shift-by") && m.From == nil:
+		if to.Shift != nil && m.From == nil {
 			return nil, commandErrorf(
 				"group %s has no committed offset to shift in %s-%d; use one of the --to flags",
 				output.Visible(&group, nil), end.Topic, end.Partition)
-		case r.flags.Changed("shift-by"):
-			m.To = *m.From + r.shift
 		}
-		m.To = max(start.Offset, min(m.To, end.At))
+		m.To = to.In(resetplan.Partition{
+			Start: start.Offset, End: end.At, Listed: target.Offset, Committed: from.At,
+		})
 		all = append(all, m)
 	}
 	if len(all) == 0 {

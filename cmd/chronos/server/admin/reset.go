@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/resetplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -43,6 +44,7 @@ func (c *Client) Reset(ctx context.Context, id string, r shares.Reset) ([]shares
 	if err != nil {
 		return nil, err
 	}
+	target := resetplan.Target{Offset: (*int64)(r.Offset)}
 	moves := make([]shares.Move, len(selected))
 	for i, p := range selected {
 		s := states[p]
@@ -50,10 +52,10 @@ func (c *Client) Reset(ctx context.Context, id string, r shares.Reset) ([]shares
 			return nil, errorf(Unavailable, "the offsets of partition %s-%d are unknown, because %s; "+
 				"nothing was changed, so try again", p.topic.Name, p.index, c.outage())
 		}
-		moves[i] = shares.Move{Topic: p.topic.Name, Index: p.index, From: -1, To: s.At}
-		if r.Offset != nil {
-			moves[i].To = max(s.Start, min(*r.Offset, s.End))
-		}
+		to := target.In(resetplan.Partition{
+			Start: int64(s.Start), End: int64(s.End), Listed: int64(s.At),
+		})
+		moves[i] = shares.Move{Topic: p.topic.Name, Index: p.index, From: -1, To: batch.Offset(to)}
 		if old := g.partitions[partitionName{p.topic.Name, p.index}]; old != nil && old.Committed != nil {
 			moves[i].From = batch.Offset(*old.Committed)
 		}
