@@ -110,7 +110,7 @@ func TestHelpVersionCompletion(t *testing.T) {
 		{"", "serve"},
 		{"--help", "chronos-schedule-delay"},
 		{"serve --help", "--fsync-mode batch|every_event|periodic"},
-		{"version", "chronos "},
+		{"version", "chronos " + version + ", "},
 		{"completion bash", "bash completion"},
 		{"completion fish", "fish completion"},
 		{"__complete serve --fs", "--fsync-mode"},

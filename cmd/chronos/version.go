@@ -2,36 +2,56 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// versionText describes the build of this binary. It uses the module version and the version
-// control information that the Go toolchain recorded, if any.
+// version is the version of ChronosDB. packaging/build reads this line, and a test requires the
+// Helm chart to agree with it.
+const version = "0.4.0"
+
+// pseudoVersion matches the time and the commit in the module version of an untagged commit.
+var pseudoVersion = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)
+
+// versionText describes the build of this binary.
 func versionText() string {
-	version, commit, changed := "development build", "", ""
-	info, ok := debug.ReadBuildInfo()
-	if ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		version = info.Main.Version
+	commit := ""
+	if info, ok := debug.ReadBuildInfo(); ok {
+		commit = commitText(info)
 	}
-	if ok {
-		for _, setting := range info.Settings {
-			switch {
-			case setting.Key == "vcs.revision":
-				commit += ", commit " + setting.Value[:min(12, len(setting.Value))]
-			case setting.Key == "vcs.time":
-				commit += " of " + setting.Value
-			case setting.Key == "vcs.modified" && setting.Value == "true":
-				changed = " with local changes"
-			}
+	return fmt.Sprintf("chronos %s%s, %s %s/%s", version, commit,
+		runtime.Version(), runtime.GOOS, runtime.GOARCH)
+}
+
+// commitText describes the commit that the Go toolchain recorded. It is empty if there is none.
+func commitText(info *debug.BuildInfo) string {
+	var commit, date, changed string
+	// go install MODULE@COMMIT records the commit only in the module's version.
+	if found := pseudoVersion.FindStringSubmatch(info.Main.Version); found != nil {
+		if at, err := time.Parse("20060102150405", found[1]); err == nil {
+			commit, date = found[2], " of "+at.Format(time.RFC3339)
 		}
 	}
-	return fmt.Sprintf("chronos %s%s%s, %s %s/%s", version, commit, changed,
-		runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	for _, setting := range info.Settings {
+		switch {
+		case setting.Key == "vcs.revision":
+			commit = setting.Value
+		case setting.Key == "vcs.time":
+			date = " of " + setting.Value
+		case setting.Key == "vcs.modified" && setting.Value == "true":
+			changed = " with local changes"
+		}
+	}
+	if commit == "" {
+		return ""
+	}
+	return fmt.Sprintf(", commit %.12s%s%s", commit, date, changed)
 }
 
 func newVersion() *cobra.Command {

@@ -44,6 +44,7 @@ func TestGoInstall(t *testing.T) {
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
+	checkVersion(t, bin)
 	checkFirstExample(t, bin)
 }
 
@@ -55,6 +56,7 @@ func TestGoInstallInAClone(t *testing.T) {
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
+	checkVersion(t, bin)
 	startInstalled(t, bin)
 }
 
