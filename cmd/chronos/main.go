@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/spf13/cobra"
+
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker/shell"
 )
@@ -17,6 +19,7 @@ const (
 )
 
 func main() {
+	cobra.EnableCommandSorting = false // The help lists commands in the order of their registration.
 	if shell.RunHelper() {
 		return
 	}

@@ -43,11 +43,20 @@ func newRoot() *cobra.Command {
 	root.SetFlagErrorFunc(usage.CommandFlagError)
 	usage.SimplifyHelp(root)
 	c := clock.Real()
-	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
-		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),
-		queue.New(c), commands.NewTxn(c), commands.NewClock(c), cluster.New(c), doctor.New(c),
-		backup.New(c), backup.NewRestore(c), logtool.New(), profile.New(), bench.New(c), newVersion())
-	root.AddCommand(security.Commands(c)...)
+	group := func(title string, members ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, cmd := range members {
+			cmd.GroupID = title
+		}
+		root.AddCommand(members...)
+	}
+	group("Basics", newServe(), commands.NewProduce(c), commands.NewConsume(c), schedule.New(c))
+	group("Topics and consumers", commands.NewTopic(c), commands.NewGroup(c), commands.NewTxn(c))
+	group("Job queues", queue.New(c), commands.NewShare(c))
+	group("Operations", cluster.New(c), backup.New(c), backup.NewRestore(c), commands.NewClock(c))
+	group("Diagnostics", doctor.New(c), logtool.New(), bench.New(c))
+	group("Security", security.Commands(c)...)
+	root.AddCommand(profile.New(), newVersion())
 	root.InitDefaultCompletionCmd("serve")
 	return root
 }

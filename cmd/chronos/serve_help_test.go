@@ -65,3 +65,35 @@ func TestHelpHasNoGoTypesOrDoubledDefaults(t *testing.T) {
 	expect(t, nil, "doctor --help", 0, "(default 127.0.0.1:8080)\n")
 	expect(t, nil, "produce --help", 0, "retriable error (default 30)\n")
 }
+
+func TestRootHelpGroupsTheCommands(t *testing.T) {
+	_, help, _ := run(t, command(t, "--help"))
+	for _, want := range []string{
+		`\[command\]\n\nBasics:\n  serve .*\n  produce .*\n  consume .*\n  schedule .*\n\n`,
+		`\nAdditional Commands:\n(  (profile|version|completion|help) .*\n)+\n`,
+	} {
+		if !regexp.MustCompile(want).MatchString(help) {
+			t.Errorf("nothing matches %s in\n%s", want, help)
+		}
+	}
+}
+
+func TestHelpShowsSwitchesWithoutValues(t *testing.T) {
+	eachCommand(newRoot(), func(cmd *cobra.Command) {
+		cmd.InitDefaultHelpFlag()
+		help := cmd.UsageString()
+		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
+			if flag.Hidden || flag.NoOptDefVal != "true" {
+				return
+			}
+			name := "--" + flag.Name
+			if !strings.Contains(help, name+"  ") && !strings.Contains(help, name+"\n") {
+				t.Errorf("%s shows a value after %s", cmd.CommandPath(), name)
+			}
+			if flag.DefValue == "true" && !strings.Contains(help, name+"=false") {
+				t.Errorf("%s does not say how to turn %s off", cmd.CommandPath(), name)
+			}
+		})
+	})
+	expect(t, nil, "version --help=false", 0, "chronos "+version)
+}

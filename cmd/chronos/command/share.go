@@ -50,9 +50,9 @@ func NewShare(c clock.Clock) *cobra.Command {
 	jobs := sharejob.Parent{
 		Command: &s.Command, Request: s.request, OneGroup: cobra.MatchAll(oneGroup, namedGroups),
 	}
+	cmd.AddCommand(s.newList(), s.newDescribe(), s.newConfig(), s.newReset())
 	cmd.AddCommand(jobs.Commands()...)
-	cmd.AddCommand(s.newList(), s.newDescribe(), s.newConfig(), s.newReset(), s.newRedrive(),
-		s.newWork(), s.newPush())
+	cmd.AddCommand(s.newRedrive(), s.newWork(), s.newPush())
 	return cmd
 }
 

@@ -1,6 +1,10 @@
 package usage
 
-import "github.com/spf13/cobra"
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+)
 
 // HelpOrNearest is the RunE function of a command that only has subcommands. Without arguments it
 // prints the help. For an unknown subcommand it returns an error that points out a near miss.
@@ -12,12 +16,13 @@ func HelpOrNearest(cmd *cobra.Command, args []string) error {
 		Suggest(args[0], CommandNames(cmd), "%q", "see "+cmd.CommandPath()+" --help"))
 }
 
-// CommandNames returns the names of a command's subcommands.
+// CommandNames returns the sorted names of a command's subcommands.
 func CommandNames(of *cobra.Command) []string {
 	var names []string
 	for _, command := range of.Commands() {
 		names = append(names, command.Name())
 	}
+	slices.Sort(names)
 	return names
 }
 

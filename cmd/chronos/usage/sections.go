@@ -66,7 +66,11 @@ func flagHelp(flag *pflag.Flag) string {
 	if flag.NoOptDefVal == "" {
 		line += " " + flag.Value.Type()
 	}
-	words := strings.Fields(flag.Usage)
+	description := flag.Usage
+	if flag.NoOptDefVal != "" && flag.DefValue == "true" {
+		description += "; --" + flag.Name + "=false turns this off"
+	}
+	words := strings.Fields(description)
 	if d := flag.DefValue; d != "" && d != "0" && d != "false" {
 		words = append(words, "(default "+d+")")
 	}
@@ -86,7 +90,8 @@ var plainTypes = map[string]string{
 	"int16": "int", "int32": "int", "uint16": "int", "int32Slice": "ints", "stringArray": "string",
 }
 
-// shownValue is a flag value whose type has another name in the help.
+// shownValue is a flag value whose type has another name in the help. It also hides the method
+// IsBoolFlag, for which pflag would print [=true|false] after a switch.
 type shownValue struct {
 	pflag.Value
 	name string
@@ -105,7 +110,7 @@ func SimplifyHelp(root *cobra.Command) {
 			name := flag.Value.Type()
 			if flag.DefValue == "[]" || strings.Contains(flag.Usage, "(default") {
 				flag.DefValue = ""
-			} else if plainTypes[name] == "" {
+			} else if plainTypes[name] == "" && name != "bool" {
 				return
 			}
 			flag.Value = shownValue{flag.Value, cmp.Or(plainTypes[name], name)}
