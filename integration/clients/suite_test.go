@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/IBM/sarama"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // testMax is the timeout of one test. Tests wait for events, so it only ends a test that would
@@ -88,7 +90,7 @@ func each(t *testing.T, test func(t *testing.T, c client)) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			if c.produce == nil {
-				missing(t, "%s is not built in: it needs CGO_ENABLED=1 and a C compiler", c.name)
+				harness.Missing(t, "%s is not built in: it needs CGO_ENABLED=1 and a C compiler", c.name)
 			}
 			test(t, c)
 		})
