@@ -50,7 +50,7 @@ func (a Aux) Apply(c *AuxChange) error {
 	if err := a.ix.check(); err != nil {
 		return err
 	}
-	b := a.ix.db.NewBatch()
+	b := dbOf(a.ix).NewBatch()
 	var k []byte
 	for i := range c.Set {
 		k = a.auxKey(k[:0], c.Set[i].Key)
@@ -64,11 +64,7 @@ func (a Aux) Apply(c *AuxChange) error {
 			return a.ix.handleError("remove", err)
 		}
 	}
-	return a.commit(b)
-}
-
-func (a Aux) commit(b *pebble.Batch) error {
-	return a.ix.handleError("commit", a.ix.commit(b))
+	return a.ix.handleError("commit", commit(a.ix, b))
 }
 
 // Scan calls fn for each pair in key order, starting at from, until fn returns false. Both slices
@@ -79,7 +75,7 @@ func (a Aux) Scan(from []byte, fn func(key, value []byte) bool) error {
 	}
 	lower := a.auxKey(nil, from)
 	upper := endOfSpace(spaceAux, a.p)
-	it, err := a.ix.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := dbOf(a.ix).NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return a.ix.handleError("scan", err)
 	}

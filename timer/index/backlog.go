@@ -2,8 +2,6 @@ package index
 
 import (
 	"sync/atomic"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // pollBytes is the number of bytes written between checks of the backlog. A check acquires the
@@ -28,7 +26,7 @@ func (l *backlog) needsPoll() bool {
 }
 
 // poll reads the number of L0 sublevels from the database.
-func (l *backlog) poll(db *pebble.DB) {
+func (l *backlog) poll(ix *Pebble) {
 	l.written.Store(0)
-	l.large.Store(db.Metrics().Levels[0].Sublevels >= sublevelsBusy)
+	l.large.Store(dbOf(ix).Metrics().Levels[0].Sublevels >= sublevelsBusy)
 }

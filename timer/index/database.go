@@ -3,6 +3,7 @@ package index
 import (
 	"errors"
 	"fmt"
+	"io"
 	"runtime"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -21,7 +22,7 @@ type database struct {
 	ix          *Pebble
 	lease       *lease
 	compactions *compactions
-	db          *pebble.DB // set after a successful open
+	db          io.Closer // set after a successful open; see dbOf
 
 	failed  chan struct{} // closed with the first failure
 	failure struct {      // held only briefly
@@ -29,6 +30,13 @@ type database struct {
 		err error
 	}
 }
+
+// dbOf returns the open database.
+//
+// No field or method that an exported type leads to may mention a DB, Batch, Reader or Options of
+// Pebble. The compiler would instantiate all of Pebble's generic types again in each package above
+// this one, which costs minutes in a build of the tests.
+func dbOf(ix *Pebble) *pebble.DB { return ix.database.db.(*pebble.DB) }
 
 // openDatabase opens or creates the database in the index directory. After a failure, the database
 // can no longer access the directory.
@@ -39,7 +47,7 @@ func openDatabase(ix *Pebble) (*database, error) {
 	}
 	var db *pebble.DB
 	err := d.guard(func() (err error) {
-		o := d.options()
+		o := optionsOf(d)
 		if err = checkManifest(o.FS, ix.dir); err == nil {
 			db, err = pebble.Open(ix.dir, o)
 		}
@@ -57,7 +65,7 @@ func openDatabase(ix *Pebble) (*database, error) {
 	return d, nil
 }
 
-func (d *database) options() *pebble.Options {
+func optionsOf(d *database) *pebble.Options {
 	o := &pebble.Options{
 		FS:                          retryFS{d.lease, d},
 		Logger:                      pebbleLogger{d},

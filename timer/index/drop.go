@@ -31,7 +31,7 @@ func (ix *Pebble) dropUsed(p PartitionNumber, spaces ...byte) error {
 	}
 	var used []byte
 	for _, space := range spaces {
-		it, err := ix.db.NewIter(&pebble.IterOptions{
+		it, err := dbOf(ix).NewIter(&pebble.IterOptions{
 			LowerBound: spaceKey(space, p), UpperBound: endOfSpace(space, p),
 		})
 		if err != nil {
@@ -52,11 +52,11 @@ func (ix *Pebble) dropUsed(p PartitionNumber, spaces ...byte) error {
 
 // drop atomically deletes the partition's keys in the given keyspaces.
 func (ix *Pebble) drop(p PartitionNumber, spaces ...byte) error {
-	b := ix.db.NewBatch()
+	b := dbOf(ix).NewBatch()
 	for _, space := range spaces {
 		if err := b.DeleteRange(spaceKey(space, p), endOfSpace(space, p), nil); err != nil {
 			return ix.handleError("drop", err)
 		}
 	}
-	return ix.handleError("drop", ix.commit(b))
+	return ix.handleError("drop", commit(ix, b))
 }

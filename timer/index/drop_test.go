@@ -14,7 +14,7 @@ func TestDropOfNothingWritesNothing(t *testing.T) {
 	if err := errors.Join(ix.Drop(1), ix.Aux(1).Drop(), ix.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	if written := ix.db.Metrics().Levels[0].TablesFlushed; written != 0 {
+	if written := dbOf(ix).Metrics().Levels[0].TablesFlushed; written != 0 {
 		t.Errorf("%d tables were written", written)
 	}
 	if err := ix.Close(); err != nil {
@@ -29,9 +29,9 @@ func TestDropsDeleteOnlyTheirKeyspaces(t *testing.T) {
 	left := [][]byte{all, {spaceAux}, all, schedule, nil, all}
 	for p := range left {
 		for _, space := range all {
-			b := ix.db.NewBatch()
+			b := dbOf(ix).NewBatch()
 			err := b.Set(spaceKey(space, PartitionNumber(p)), nil, nil)
-			if err := errors.Join(err, ix.commit(b)); err != nil {
+			if err := errors.Join(err, commit(ix, b)); err != nil {
 				t.Fatal(err)
 			}
 		}

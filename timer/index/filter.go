@@ -42,11 +42,11 @@ func isUnfiltered(key []byte) bool { return len(key) > 0 && key[0] == spaceEntri
 // find is like get, but faster for keys that are usually absent. Unlike Pebble's Get, it also uses
 // the filters of the lowest level, which holds nearly all keys.
 func (ix *Pebble) find(k []byte, fn func(v []byte) error) error {
-	return ix.findIn(ix.db, k, fn)
+	return findIn(ix, dbOf(ix), k, fn)
 }
 
 // findIn runs find on the database or a snapshot.
-func (ix *Pebble) findIn(r pebble.Reader, k []byte, fn func(v []byte) error) error {
+func findIn(ix *Pebble, r pebble.Reader, k []byte, fn func(v []byte) error) error {
 	it, err := r.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
 		return ix.handleError("look up", err)

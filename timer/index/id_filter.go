@@ -129,7 +129,7 @@ func (n *idFilter) grow(ix *Pebble, p PartitionNumber, limit int) error {
 		// Size the first layer for twice the live IDs, because more layers slow down lookups.
 		n.startBuild(p, 2*max(n.added-n.deleted, 0))
 	}
-	it, err := ix.db.NewIter(&pebble.IterOptions{
+	it, err := dbOf(ix).NewIter(&pebble.IterOptions{
 		LowerBound: n.from, UpperBound: endOfSpace(spaceIDs, p),
 	})
 	if err != nil {

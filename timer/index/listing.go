@@ -17,7 +17,7 @@ func (ix *Pebble) ListIDs(
 	}
 	lower := appendIDKey(nil, p, max(prefix, from))
 	upper := endOfSpace(spaceIDs, p)
-	it, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := dbOf(ix).NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return nil, ix.handleError("scan schedule IDs", err)
 	}
@@ -36,5 +36,5 @@ func (ix *Pebble) DiskBytes() int64 {
 	if ix.check() != nil {
 		return 0
 	}
-	return int64(ix.db.Metrics().DiskSpaceUsage())
+	return int64(dbOf(ix).Metrics().DiskSpaceUsage())
 }

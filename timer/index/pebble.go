@@ -60,8 +60,7 @@ type Pebble struct {
 	backlog   backlog
 	filters   idFilters
 	summaries summaries
-	database  *database  // does not change after Open
-	db        *pebble.DB // same as database.db
+	database  *database // does not change after Open
 
 	serving   chan struct{} // closed when Open succeeds
 	closing   chan struct{} // closed by Interrupt
@@ -166,7 +165,7 @@ func (ix *Pebble) open() error {
 	if err != nil {
 		return err
 	}
-	ix.database, ix.db = d, d.db
+	ix.database = d
 	return nil
 }
 
@@ -196,7 +195,7 @@ func (ix *Pebble) Load(p PartitionNumber) (Applied, bool, error) {
 	}
 	var k [spaceKeyBytes]byte
 	putSpaceKey(k[:], spaceApplied, p)
-	v, closer, err := ix.db.Get(k[:])
+	v, closer, err := dbOf(ix).Get(k[:])
 	if errors.Is(err, pebble.ErrNotFound) {
 		return Applied{}, false, nil
 	}
@@ -272,16 +271,16 @@ func (ix *Pebble) Override(
 	if err := ix.check(); err != nil {
 		return Override{}, false, err
 	}
-	return ix.overrideIn(ix.db, p, first)
+	return overrideIn(ix, dbOf(ix), p, first)
 }
 
 // overrideIn looks up a due-time override in the database or a snapshot.
-func (ix *Pebble) overrideIn(
-	r pebble.Reader, p PartitionNumber, first entry.Position,
+func overrideIn(
+	ix *Pebble, r pebble.Reader, p PartitionNumber, first entry.Position,
 ) (ov Override, ok bool, err error) {
 	var k [overrideKeyBytes]byte
 	putOverrideKey(k[:], p, first)
-	err = ix.findIn(r, k[:], func(v []byte) (err error) {
+	err = findIn(ix, r, k[:], func(v []byte) (err error) {
 		ok = true
 		ov, err = overrideOf(first, v)
 		return err
@@ -291,7 +290,7 @@ func (ix *Pebble) overrideIn(
 
 // get calls fn with the value of a key, if it is there.
 func (ix *Pebble) get(k []byte, fn func(v []byte) error) error {
-	v, closer, err := ix.db.Get(k)
+	v, closer, err := dbOf(ix).Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
 	}
@@ -306,7 +305,7 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if err := ix.check(); err != nil {
 		return err
 	}
-	b := ix.db.NewBatchWithSize(256 + (len(c.Add)+len(c.Remove))*EntryBytesUsual)
+	b := dbOf(ix).NewBatchWithSize(256 + (len(c.Add)+len(c.Remove))*EntryBytesUsual)
 	var k, to [entryKeyBytesMax]byte
 	if c.RemoveFrom.Less(c.RemoveTo) {
 		from, to := appendEntryKey(k[:0], p, c.RemoveFrom), appendEntryKey(to[:0], p, c.RemoveTo)
@@ -339,11 +338,11 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 		}
 	}
 	if len(c.IDs) == 0 {
-		return ix.handleError("commit", ix.Summary(p).commit(b, c))
+		return ix.handleError("commit", commitCounted(ix.Summary(p), b, c))
 	}
 	filter := ix.filters.of(p, true)
 	filter.update(c.IDs)
-	if err := ix.Summary(p).commit(b, c); err != nil || !filter.needsBuild() {
+	if err := commitCounted(ix.Summary(p), b, c); err != nil || !filter.needsBuild() {
 		return ix.handleError("commit", err)
 	}
 	return ix.readIDs(filter, p, max(ix.filters.readsMin, idReadsPer*len(c.IDs)))
@@ -358,7 +357,7 @@ func (ix *Pebble) readIDs(filter *idFilter, p PartitionNumber, limit int) error 
 
 // commit commits and closes b. It runs under database.guard, because a write that waits for
 // memtable space would block forever if a failure has ended the flush goroutine.
-func (ix *Pebble) commit(b *pebble.Batch) error {
+func commit(ix *Pebble, b *pebble.Batch) error {
 	ix.backlog.wrote(b.Len())
 	return ix.database.guard(func() error {
 		return errors.Join(b.Commit(pebble.NoSync), b.Close())
@@ -371,7 +370,7 @@ func (ix *Pebble) IsBehind() bool {
 	if ix.check() != nil || !ix.backlog.needsPoll() {
 		return false
 	}
-	err := ix.database.guard(func() error { ix.backlog.poll(ix.db); return nil })
+	err := ix.database.guard(func() error { ix.backlog.poll(ix); return nil })
 	return err == nil && ix.backlog.large.Load()
 }
 
@@ -434,12 +433,12 @@ func (ix *Pebble) Scan(
 	if err := ix.check(); err != nil {
 		return err
 	}
-	return ix.scanIn(ix.db, p, from, limit, fn)
+	return scanIn(ix, dbOf(ix), p, from, limit, fn)
 }
 
 // scanIn runs Scan on the database or a snapshot.
-func (ix *Pebble) scanIn(
-	r pebble.Reader, p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool,
+func scanIn(
+	ix *Pebble, r pebble.Reader, p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool,
 ) error {
 	it, err := r.NewIter(&pebble.IterOptions{
 		LowerBound: appendEntryKey(nil, p, from), UpperBound: endOfSpace(spaceEntries, p),
@@ -472,7 +471,7 @@ func (ix *Pebble) Flush() error {
 	// AsyncFlush needs the guard, because it can wait for a flush goroutine that a failure has ended.
 	var flushed <-chan struct{}
 	err := ix.database.guard(func() (err error) {
-		flushed, err = ix.db.AsyncFlush()
+		flushed, err = dbOf(ix).AsyncFlush()
 		return err
 	})
 	if err != nil {
@@ -504,7 +503,7 @@ func (ix *Pebble) Close() error {
 	}
 	ix.closed.Store(true)
 	if err == nil {
-		err = ix.database.guard(ix.db.Close)
+		err = ix.database.guard(dbOf(ix).Close)
 		if err != nil {
 			err = fmt.Errorf("close schedule index %s: %w", ix.dir, err)
 		}

@@ -20,7 +20,7 @@ func (ix *Pebble) Snapshot(p PartitionNumber) (Snapshot, error) {
 	if err := ix.check(); err != nil {
 		return nil, err
 	}
-	return &snapshot{ix: ix, p: p, db: ix.db.NewSnapshot()}, nil
+	return &snapshot{ix: ix, p: p, db: dbOf(ix).NewSnapshot()}, nil
 }
 
 // Scan calls fn with every entry.
@@ -28,7 +28,7 @@ func (s *snapshot) Scan(fn func(e entry.Entry) bool) error {
 	if err := s.ix.check(); err != nil {
 		return err
 	}
-	return s.ix.scanIn(s.db, s.p, entry.MinKey, math.MaxInt, fn)
+	return scanIn(s.ix, s.db, s.p, entry.MinKey, math.MaxInt, fn)
 }
 
 // Override returns a record's due-time override.
@@ -36,7 +36,7 @@ func (s *snapshot) Override(first entry.Position) (Override, bool, error) {
 	if err := s.ix.check(); err != nil {
 		return Override{}, false, err
 	}
-	return s.ix.overrideIn(s.db, s.p, first)
+	return overrideIn(s.ix, s.db, s.p, first)
 }
 
 // Close releases the snapshot.

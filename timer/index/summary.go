@@ -153,11 +153,11 @@ func (s *Summary) reset(drop func() error) error {
 	return drop()
 }
 
-// commit commits the batch of a change, and updates the summary.
-func (s *Summary) commit(b *pebble.Batch, c *Change) error {
+// commitCounted commits the batch of a change, and updates the summary.
+func commitCounted(s *Summary, b *pebble.Batch, c *Change) error {
 	s.gate <- struct{}{}
 	defer s.leave()
-	if err := s.ix.commit(b); err != nil {
+	if err := commit(s.ix, b); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -184,7 +184,7 @@ func (ix *Pebble) storeSummaries() error {
 	if err := ix.check(); err != nil {
 		return err
 	}
-	b := ix.db.NewBatch()
+	b := dbOf(ix).NewBatch()
 	for _, s := range ix.summaries.list() {
 		var v []byte
 		s.locked(func() {
@@ -203,7 +203,7 @@ func (ix *Pebble) storeSummaries() error {
 	if b.Empty() {
 		return b.Close()
 	}
-	return ix.handleError("store the summaries", ix.commit(b))
+	return ix.handleError("store the summaries", commit(ix, b))
 }
 
 // Complete reads the entries that the summary does not cover yet. If ctx ends first, it returns no
@@ -300,7 +300,7 @@ func (s *Summary) Last() (last UnixMs, err error) {
 	if keep {
 		defer s.leave()
 	}
-	it, err := s.ix.db.NewIter(&pebble.IterOptions{
+	it, err := dbOf(s.ix).NewIter(&pebble.IterOptions{
 		LowerBound: spaceKey(spaceEntries, s.p), UpperBound: endOfSpace(spaceEntries, s.p),
 	})
 	if err != nil {
