@@ -356,7 +356,8 @@ func (h *queueHistory) acknowledge(j *queueJob, a ledger.Ack, closes bool) func(
 
 // sharesKey reports whether two jobs of a partition must run in order.
 func (h *queueHistory) sharesKey(a, b *queueJob) bool {
-	return h.settings.OrdersByKey && a.key != "" && a.key == b.key || a.overlap == batch.OverlapWait && b.overlap == batch.OverlapWait
+	return h.settings.OrdersByKey && a.key != "" && a.key == b.key ||
+		a.overlap == batch.OverlapWait && b.overlap == batch.OverlapWait
 }
 
 func (h *queueHistory) mayBeFinished(j *queueJob) bool {

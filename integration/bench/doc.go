@@ -11,7 +11,8 @@
 // A workload puts a load on a running server once, checks the outcome, and records metrics. A row
 // names a workload, the servers to compare chronos with, and the goals for the metrics. All rows
 // are listed in rows.go. To add a measurement, write a workload and add a row. The producer, its
-// records and the client options come from cmd/chronos/command/bench/load, which chronos bench also uses.
+// records and the client options come from cmd/chronos/command/bench/load, which chronos bench also
+// uses.
 //
 // The driver (driver.go) measures each selected row in rounds. A round runs the workload once on
 // every server, because rates on a shared machine are comparable only within the same minute. The

@@ -53,7 +53,8 @@ func ReadJobOptions(r Record) (o JobOptions) {
 }
 
 // IsJobHeader reports whether ReadJobOptions takes a job option from a header of this name.
-// Delivery removes such headers from the produced record, because they describe an earlier delivery.
+// Delivery removes such headers from the produced record, because they describe an earlier
+// delivery.
 func IsJobHeader(name []byte) bool {
 	switch string(name) {
 	case HeaderJobName, HeaderJobDeadline, HeaderJobOverlap:

@@ -438,7 +438,8 @@ func (ix *Pebble) Scan(
 
 // scanIn runs Scan on the database or a snapshot.
 func scanIn(
-	ix *Pebble, r pebble.Reader, p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool,
+	ix *Pebble, r pebble.Reader, p PartitionNumber, from entry.Key, limit int,
+	fn func(e entry.Entry) bool,
 ) error {
 	it, err := r.NewIter(&pebble.IterOptions{
 		LowerBound: appendEntryKey(nil, p, from), UpperBound: endOfSpace(spaceEntries, p),

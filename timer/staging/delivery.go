@@ -74,7 +74,8 @@ func (d *DeliveryBuilder) Add(
 	}
 	d.count++
 	d.max = max(d.max, timestamp)
-	d.hasJobOptions = d.hasJobOptions || options.HasExpire() || options.Recur.Overlap != batch.OverlapAllow
+	d.hasJobOptions = d.hasJobOptions || options.HasExpire() ||
+		options.Recur.Overlap != batch.OverlapAllow
 	return true, nil
 }
 
