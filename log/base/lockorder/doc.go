@@ -10,7 +10,7 @@
 //
 // In a normal build Mutex is an alias of sync.Mutex. A checking build records the locks of each
 // goroutine. It panics if a goroutine acquires a lock while it holds one of the same or a later
-// rank, and prints both ranks and call sites. The check needs no contention, so a test finds a
+// rank, and prints both ranks. The check needs no contention, so a test finds a
 // wrong order without running into the deadlock.
 //
 //   - A read lock counts like a write lock, because a waiting writer blocks new readers.

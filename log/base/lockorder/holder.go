@@ -4,12 +4,17 @@ package lockorder
 
 import (
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
 	"sync"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
+
+// recordsSites is off by default, because finding the call sites takes a third of a simulation's
+// time. The stack trace of a violation usually shows both.
+var recordsSites = os.Getenv("CHRONOS_TEST_LOCK_SITES") != ""
 
 // hold records a held lock and the call site that acquired it.
 type hold struct {
@@ -21,11 +26,16 @@ type hold struct {
 // newHold is called by the method that takes the lock.
 func newHold[R Rank](lock any) hold {
 	h := hold{level: levelOf[R](), lock: lock}
-	runtime.Callers(3, h.pc[:])
+	if recordsSites {
+		runtime.Callers(3, h.pc[:])
+	}
 	return h
 }
 
 func (h hold) String() string {
+	if h.pc[0] == 0 {
+		return h.level.name + " (CHRONOS_TEST_LOCK_SITES=1 shows where)"
+	}
 	at, _ := runtime.CallersFrames([]uintptr{h.pc[0]}).Next()
 	return fmt.Sprintf("%s (%s:%d)", h.level.name, at.File, at.Line)
 }

@@ -78,6 +78,8 @@ func TestOrder(t *testing.T) {
 }
 
 func TestPanicNamesBothLocksAndCallSites(t *testing.T) {
+	defer func(was bool) { recordsSites = was }(recordsSites)
+	recordsSites = true
 	var partition Mutex[Partition]
 	var log struct{ Mutex[Log] }
 	log.Lock()
