@@ -207,3 +207,43 @@ func TestBrokersScheduleFinalAttemptsApart(t *testing.T) {
 		t.Errorf("a single node delays the record until %d", due)
 	}
 }
+
+// The run at offset 1 is appended before the one at offset 0 finishes, and the one at 2 afterwards.
+func TestAnOverlappingRunIsSkippedWhileTheIndexIsRebuilt(t *testing.T) {
+	ordered := rules
+	ordered.OrdersByKey = true
+	for cause, reset := range map[string]func(*Ledger){
+		"cancellation": (*Ledger).TrackNames,
+		"ordering":     func(l *Ledger) { l.Configure(ordered) },
+	} {
+		for _, order := range [][]string{
+			{"finish", "reset", "scan"}, {"reset", "finish", "scan"}, {"reset", "scan", "finish"},
+		} {
+			l, w := open(share.State{}, end, rules), Demand{Owner: 1, Records: 9}
+			offer := func(first, last batch.Offset) Offer {
+				o := Offer{From: first, End: last + 1, Runs: []Run{{first, last, true}}, Inspection: l.Inspection()}
+				for offset := first; offset <= last; offset++ {
+					o.Tags = append(o.Tags, Tag{Offset: offset, Series: 1})
+				}
+				return o
+			}
+			l.Send(1, l.Acquire(nil, &w, offer(0, 0), Moment{}), Moment{})
+			l.ObserveEnd(func() batch.Offset { return 2 })
+			for _, step := range order {
+				switch step {
+				case "reset":
+					reset(l)
+				case "scan":
+					l.Scan(offer(0, 1))
+				case "finish":
+					if err := ack(l, 1, 0, 0, Accept); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			if got := l.Acquire(nil, &w, offer(1, 2), Moment{}); !slices.Equal(got, []Range{{2, 2, 1}}) {
+				t.Errorf("%s, %v: got %v, want only offset 2", cause, order, got)
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"maps"
 	"slices"
 	"sort"
 
@@ -133,18 +134,21 @@ func (l *Ledger) trimIndex(start batch.Offset) {
 	}
 }
 
-// resetIndex empties the index, which then lacks all unfinished records. It keeps what it knows of
-// finished runs, which a scan could not restore.
+// resetIndex removes the keys and names from the index, which then needs a scan. It keeps the runs,
+// because the scan cannot restore one that finishes before the scan reaches it.
 func (l *Ledger) resetIndex() {
 	old := l.index
 	l.index = index{
 		holdings: map[batch.Offset]holding{}, chains: map[uint64]chain{}, series: map[uint64]series{},
-		finishedSeries: old.finishedSeries, tracksNames: old.tracksNames,
+		finishedSeries: old.finishedSeries, logEnd: old.logEnd, tracksNames: old.tracksNames,
 		scanFrom: l.start(), scanTo: l.next,
 		needsKeys: l.rules.OrdersByKey || l.blocked > 0 || l.parked.Stats(never).Blocked > 0,
 	}
-	for _, end := range old.finishedSeries {
-		l.index.series[end.series] = series{skipBelow: end.skipBelow}
+	maps.Copy(l.index.series, old.series)
+	for offset, h := range old.holdings {
+		if h.series != 0 {
+			l.index.holdings[offset] = holding{series: h.series}
+		}
 	}
 }
 
