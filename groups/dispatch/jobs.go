@@ -253,7 +253,7 @@ func (d *Dispatcher) tryCommand(
 	}
 	result := f(g, q)
 	if q.dropErr != nil {
-		return cmp.Or(q.dropErr, result)
+		return q.dropErr
 	}
 	q.wake()
 	q.needsCheck = true
