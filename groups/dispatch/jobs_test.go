@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -152,12 +153,12 @@ func TestRetentionAndCompactionPassAKeyOn(t *testing.T) {
 	})
 }
 
-// One key has a million jobs, between which other keys keep arriving.
+// One key has a million jobs (fewer with -short), between which other keys keep arriving.
 func TestAHotKeyDoesNotStallOtherKeys(t *testing.T) {
 	withHarness(t, ordered(), func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
-		hot := slices.Repeat(keyed("h"), 10_000)
-		for i := range 100 {
+		hot, batches := slices.Repeat(keyed("h"), 10_000), seeds.Count(100)
+		for i := range batches {
 			p.deliver(append(hot, jobSpec{key: fmt.Sprint(i)})...)
 		}
 		drain := func(want int) {
@@ -173,8 +174,8 @@ func TestAHotKeyDoesNotStallOtherKeys(t *testing.T) {
 				}
 			}
 		}
-		drain(100)
-		if s := w.state(p); s.Stats(0).Blocked != 999_999 || s.Bytes() > 10<<10 {
+		drain(batches)
+		if s := w.state(p); s.Stats(0).Blocked != int64(batches*len(hot)-1) || s.Bytes() > 10<<10 {
 			t.Errorf("the state has %+v in %d bytes", s.Stats(0), s.Bytes())
 		}
 		w.nodes[0].crash()

@@ -81,8 +81,16 @@ func isStarved(started [2]float64) bool {
 	return min(started[0], started[1]) < (started[0]+started[1])/10
 }
 
+// middleIfShort returns all cases, or only the middle one with -short.
+func middleIfShort[T any](cases []T) []T {
+	if testing.Short() {
+		return []T{cases[len(cases)/2]}
+	}
+	return cases
+}
+
 func TestRateLimitIsUsedAndShared(t *testing.T) {
-	for _, rate := range []float64{4, 100, 1500} {
+	for _, rate := range middleIfShort([]float64{4, 100, 1500}) {
 		withHarness(t, defaults(), func(w *harness) {
 			w.policy.Rate = rate
 			c := &crew{records: 20, jobTime: 5 * time.Millisecond}
@@ -95,7 +103,7 @@ func TestRateLimitIsUsedAndShared(t *testing.T) {
 }
 
 func TestConcurrencyLimitIsUsedAndShared(t *testing.T) {
-	for _, limit := range []int{1, 3, 10} {
+	for _, limit := range middleIfShort([]int{1, 3, 10}) {
 		s := defaults()
 		s.LimitsConcurrency = true
 		withHarness(t, s, func(w *harness) {
@@ -111,10 +119,11 @@ func TestConcurrencyLimitIsUsedAndShared(t *testing.T) {
 }
 
 func TestWeightsHoldAcrossBrokers(t *testing.T) {
-	for _, c := range []struct {
+	cases := []struct {
 		records int
 		limits  flow.Limits
-	}{{1, flow.Limits{}}, {10, flow.Limits{}}, {10, flow.Limits{Rate: 100}}} {
+	}{{1, flow.Limits{}}, {10, flow.Limits{}}, {10, flow.Limits{Rate: 100}}}
+	for _, c := range middleIfShort(cases) {
 		withHarness(t, defaults(), func(w *harness) {
 			w.prioritize(3, 1)
 			w.policy.Limits = c.limits
