@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
 
@@ -85,12 +83,10 @@ func (c *Certificates) Authorities() []*x509.Certificate {
 
 func (c *Certificates) config() *tls.Config { return c.files.Value().config }
 
-func (c *Certificates) reload(now time.Time, logger *zap.Logger) { c.files.Reload(now, logger) }
-
 // reloadCertificates runs until Close.
 func (n *Network) reloadCertificates() {
 	for n.pause(n.ctx, reloadEvery); !n.isClosing(); n.pause(n.ctx, reloadEvery) {
-		n.o.TLS.reload(n.o.Clock.Now(), n.o.Logger)
+		n.o.TLS.files.Reload(n.o.Clock.Now(), n.o.Logger)
 	}
 }
 

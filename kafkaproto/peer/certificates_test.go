@@ -58,7 +58,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		"expired":            {stale.cert, stale.key, oldCA.cert},
 	} {
 		files.Store(&bad)
-		certificates.reload(time.Now(), zap.NewNop())
+		certificates.files.Reload(time.Now(), zap.NewNop())
 		s := certificates.State()
 		if certificates.config() != before || s.ReloadErr == nil || !strings.Contains(s.ReloadErr.Error(), want) {
 			t.Errorf("want the old certificates and %q, got %+v", want, s)
