@@ -11,10 +11,12 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // The estimates in package memory must match the real heap usage of groups.
 func TestAccountFollowsTheHeap(t *testing.T) {
+	seeds.Long(t)
 	for _, tt := range []struct {
 		name   string
 		groups int

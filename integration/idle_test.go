@@ -13,7 +13,6 @@ import (
 // TestIdleCostsNothing parks a thousand fetches and schedules one record an hour ahead. The server
 // must use almost no CPU, and a plain record must still wake the fetches.
 func TestIdleCostsNothing(t *testing.T) {
-	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("reads CPU time from /proc, which only Linux has")
 	}

@@ -17,7 +17,6 @@ import (
 // TestServeStartsQuickly checks that the server is ready within a second. Other tests share the
 // machine, so the fastest of a few starts counts.
 func TestServeStartsQuickly(t *testing.T) {
-	t.Parallel()
 	const tries, limit = 5, time.Second
 	s := harness.Start(t, harness.Options{})
 	best := s.Process().ReadyAfter()

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -208,6 +209,7 @@ func dialSmallBuffer(t *testing.T, addr net.Addr) net.Conn {
 // megabytes, seconds apart. Under memory pressure, a client that reads at four times the minimum
 // rate must not be evicted for those pauses. A client that stops reading must be.
 func TestSteadyReader(t *testing.T) {
+	seeds.Long(t)
 	h := newHarness(t, Options{})
 	defer func() { _ = h.server.Close() }()
 	h.topic("large")

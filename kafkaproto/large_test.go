@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -36,6 +37,7 @@ func TestBuffersAreCharged(t *testing.T) {
 
 // The pool keeps a bounded amount of idle large buffers, whatever their sizes.
 func TestIdleBuffersAreBounded(t *testing.T) {
+	seeds.Long(t)
 	var p bufferPool
 	var used [][]byte
 	for _, size := range bufferClasses {

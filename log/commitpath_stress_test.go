@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -200,6 +201,7 @@ func (s *stress) checkCrash(fs *vfs.Crash, acked []Offset, keep float64, rng *ra
 
 // TestCommitPathStress runs the commit path with goroutines, in both modes that use a journal.
 func TestCommitPathStress(t *testing.T) {
+	seeds.Long(t)
 	for _, mode := range []Mode{Batch, EveryEvent} {
 		t.Run(mode.String(), func(t *testing.T) { runStress(t, mode) })
 	}

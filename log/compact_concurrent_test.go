@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -67,7 +68,7 @@ func TestReadsWithChangeAtEveryOperation(t *testing.T) {
 			hits := 0
 			// During these operations the reader holds no lock that the change needs.
 			for _, at := range []vfs.Fault{{Op: vfs.OpRead}, {Op: vfs.OpOpen, Glob: "*index"}} {
-				for at.Nth = 1; lookupDuringChange(t, what+" during "+change, at, lookup, act); at.Nth++ {
+				for at.Nth = 1; lookupDuringChange(t, what+" during "+change, at, lookup, act); at.Nth += seeds.Stride() {
 					hits++
 				}
 			}

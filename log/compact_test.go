@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -175,7 +176,7 @@ func crashAtEveryOperation(t *testing.T, compact func(l *Log) (RewriteResult, er
 	if l.Segments() != 5 || len(final) > 30 {
 		t.Fatalf("%d segments, %d records are left", l.Segments(), len(final))
 	}
-	for nth := 1; nth <= ops; nth++ {
+	for nth := 1; nth <= ops; nth += seeds.Stride() {
 		for _, keep := range []float64{0, 0.5, 1} {
 			rng := rand.New(rand.NewPCG(uint64(nth), 7))
 			l, crash, faulty, o := swapLog(t, 1)

@@ -129,6 +129,7 @@ func closeByCheckpoints(t *testing.T, l *Log) {
 // shortened at both ends, and while its unused files are closed continuously. No read may hit a
 // closed file.
 func TestReadsDuringCloseUnused(t *testing.T) {
+	seeds.Long(t)
 	t.Parallel()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -173,7 +174,7 @@ func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 	in := newInspected(t)
 	for _, name := range in.names("") {
 		intact := in.files[name]
-		for i := range intact {
+		for i := 0; i < len(intact); i += seeds.Stride() {
 			position, every := int64(i), 1
 			switch {
 			case name == recoveryPointName:
@@ -227,7 +228,7 @@ func TestVerifyFindsTruncatedFiles(t *testing.T) {
 	in := newInspected(t)
 	for _, name := range in.names(logSuffix) {
 		intact := in.files[name]
-		for at := 0; at < len(intact); at += 777 {
+		for at := 0; at < len(intact); at += 777 * seeds.Stride() {
 			in.want(fmt.Sprintf("truncation to %d bytes", at), name, intact[:at], batchHolding(intact, int64(at)))
 			start := batchHolding(intact, int64(at))
 			in.want(fmt.Sprintf("truncation at batch boundary %d", start), name, intact[:start], start)
@@ -235,7 +236,7 @@ func TestVerifyFindsTruncatedFiles(t *testing.T) {
 	}
 	for _, name := range in.names(indexSuffix, timesSuffix) {
 		intact := in.files[name]
-		for at := range intact {
+		for at := 0; at < len(intact); at += seeds.Stride() {
 			in.want(fmt.Sprintf("truncation to %d bytes", at), name, intact[:at], -1)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -92,6 +93,7 @@ func repairFrom(t *testing.T, s Stored, sources ...*Log) error {
 }
 
 func TestEveryFlippedByteIsFoundAndPatched(t *testing.T) {
+	seeds.Long(t)
 	batches := inEpochs(t, 1, 2, 2)
 	source, intact := replicaOf(t, vfs.NewCrash(1), batches...), slices.Concat(batches...)
 	for _, isOpen := range []bool{true, false} {

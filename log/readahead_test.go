@@ -269,6 +269,7 @@ func TestLaterConsumersShareThePageCache(t *testing.T) {
 // TestConcurrentConsumersGetTheLog runs consumers with random fetch sizes beside appends, loaders and
 // expiry, on the real file system.
 func TestConcurrentConsumersGetTheLog(t *testing.T) {
+	seeds.Long(t)
 	t.Parallel()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)

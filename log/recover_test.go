@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -520,7 +521,7 @@ func TestIndexCorruption(t *testing.T) {
 		if !strings.HasSuffix(name, indexSuffix) && !strings.HasSuffix(name, timesSuffix) {
 			continue
 		}
-		for range 6 {
+		for range seeds.Count(6) {
 			at := copyFS(fs)
 			corruptFile(t, at, testDir+"/"+name, rng)
 			l := mustOpen(t, testOptions(at))

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -175,7 +176,7 @@ func TestUnreadableLogSavesEntries(t *testing.T) {
 // saves journal entries, and of the Open that replays them.
 func TestUnreplayedSurvivesAnyCrash(t *testing.T) {
 	for _, keep := range []float64{0, 0.5, 1} {
-		for nth := 1; ; nth++ {
+		for nth := 1; ; nth += seeds.Stride() {
 			disk, want := killedNode(t)
 			corruptRecoveryFile(t, disk, 0xff)
 			var after *vfs.Crash

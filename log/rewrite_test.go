@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -141,7 +142,7 @@ func TestRewriteCrashedAtEveryOperation(t *testing.T) {
 	}
 	ops := int(faulty.Ops(vfs.OpAny) - before)
 	halfway := 0
-	for nth := 1; nth <= ops; nth++ {
+	for nth := 1; nth <= ops; nth += seeds.Stride() {
 		for _, keep := range []float64{0, 0.5, 1} {
 			l, crash, faulty, o := swapLog(t, 1)
 			var after *vfs.Crash

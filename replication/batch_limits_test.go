@@ -57,6 +57,7 @@ func (n *node) setHeaderScan(value string) {
 // TestBombIsRejectedWithItsCause also covers a batch that is decompressed only to convert it to the
 // topic's codec.
 func TestBombIsRejectedWithItsCause(t *testing.T) {
+	seeds.Long(t)
 	zeros := make([]byte, validator.InflatedBytesMax)
 	// Snappy does not compress well enough to build a bomb.
 	for _, codec := range []compression.Codec{compression.Gzip, compression.Lz4, compression.Zstd} {
@@ -87,6 +88,7 @@ func TestBombIsRejectedWithItsCause(t *testing.T) {
 // TestStoredBombStaysReadable covers batches that were stored without the decompression limit being
 // checked.
 func TestStoredBombStaysReadable(t *testing.T) {
+	seeds.Long(t)
 	n := startNode(t)
 	b := n.packed(compression.Zstd, 0, make([]byte, validator.InflatedBytesMax), []byte("last"))
 	n.setHeaderScan("false")
@@ -127,6 +129,7 @@ func logLines(rng *rand.Rand, n int) (lines [][]byte) {
 // TestLogTextIsNotABomb checks that the most compressible realistic data is accepted at the highest
 // compression levels.
 func TestLogTextIsNotABomb(t *testing.T) {
+	seeds.Long(t)
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	beats := make([][]byte, 50_000)
 	for i := range beats {
@@ -178,6 +181,7 @@ func TestLargestRecordOfACompressedBatch(t *testing.T) {
 
 // TestWellCompressedBatchIsAccepted sends such a batch down each path that decompresses it again.
 func TestWellCompressedBatchIsAccepted(t *testing.T) {
+	seeds.Long(t)
 	for name, c := range map[string]struct {
 		codec   compression.Codec
 		size    int

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -289,6 +290,7 @@ func TestCompactedDeliveriesStayDelivered(t *testing.T) {
 // TestCompactionWithoutFDs fails each file open of a compaction in turn. The compaction must
 // succeed later, and the partition must stay online.
 func TestCompactionWithoutFDs(t *testing.T) {
+	seeds.Long(t)
 	for nth := 1; ; nth++ {
 		n := startNode(t)
 		n.compacted()

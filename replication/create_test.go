@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 	"golang.org/x/sys/unix"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -37,6 +38,7 @@ func syncsOf(disk *vfs.Faulty, do func()) int64 {
 // partitions. It covers creating 100 topics, and clean restarts with empty and with idle
 // partitions.
 func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
+	seeds.Long(t)
 	n, disk, failures := startFaulty(t)
 	const fewMax = 30
 	if syncs := syncsOf(disk, func() {

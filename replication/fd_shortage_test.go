@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -43,6 +44,7 @@ func TestIndexWithoutFDs(t *testing.T) {
 // TestFDShortageAtEachOpen fails each file open in turn. Batches may be rejected and deliveries
 // delayed, but the node must not fail or lose a record.
 func TestFDShortageAtEachOpen(t *testing.T) {
+	seeds.Long(t)
 	hits := int64(0)
 	for nth := 1; nth <= 60; nth++ {
 		n := startNode(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -63,6 +64,7 @@ func whileDeleting(t *testing.T, check func(p *partition.Partition) error) {
 // TestFetchStateIsConsistent checks that log start <= last stable offset <= high watermark holds in
 // every response, despite concurrent appends and deletions.
 func TestFetchStateIsConsistent(t *testing.T) {
+	seeds.Long(t)
 	whileDeleting(t, func(p *partition.Partition) error {
 		_, s, err := p.Read(nil, partition.FetchRead{From: p.LogEnd(), CurrentEpoch: -1, LastFetchedEpoch: -1})
 		if errors.Is(err, log.ErrOffsetOutOfRange) {
@@ -78,6 +80,7 @@ func TestFetchStateIsConsistent(t *testing.T) {
 // TestOffsetsWhileRecordsAreDeleted checks that a concurrent deletion does not fail an offset
 // lookup.
 func TestOffsetsWhileRecordsAreDeleted(t *testing.T) {
+	seeds.Long(t)
 	whileDeleting(t, func(p *partition.Partition) error {
 		for _, ts := range []int64{partition.EarliestTimestamp, partition.MaxTimestamp, 0} {
 			if _, err := p.OffsetForTime(ts, false); err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -16,6 +17,7 @@ import (
 // btrfs, ZFS). The node must reject writes without failing, restart on the full disk, even after a
 // power cut, and resume when space is freed. No acknowledged record may be lost.
 func TestFullDiskWithoutReservation(t *testing.T) {
+	seeds.Long(t)
 	for _, cut := range []bool{false, true} {
 		n := startNode(t)
 		var failures []error

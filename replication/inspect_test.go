@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -275,6 +276,7 @@ func TestVerifyDuringTopicChanges(t *testing.T) {
 // TestVerifyDuringSlowDeletion deletes a topic at each file operation of Verify in turn, and
 // removes only some of its files.
 func TestVerifyDuringSlowDeletion(t *testing.T) {
+	seeds.Long(t)
 	for _, gone := range []string{".log", log.RecoveryPointName} {
 		for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpList, vfs.OpStat} {
 			hits := 0
@@ -416,7 +418,7 @@ func TestVerifyReportsEveryCorruptFile(t *testing.T) {
 		case kind == "recovery-point":
 			step = 2 * 512 // only the magic of both slots; package log tests the other bytes
 		}
-		for i := 0; i < len(whole); i += step {
+		for i := 0; i < len(whole); i += step * seeds.Stride() {
 			changed := slices.Clone(whole)
 			changed[i] ^= 0x10
 			v.put(path, changed)

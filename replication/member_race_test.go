@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -164,6 +165,7 @@ func (c *runningTrio) disturb() {
 // TestRunningMembers checks that every acknowledged record appears exactly once, despite leader
 // changes and retries.
 func TestRunningMembers(t *testing.T) {
+	seeds.Long(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	c := &runningTrio{t: t, ctx: ctx, acked: make(chan struct{}, 1)}

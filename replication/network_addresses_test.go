@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -92,6 +93,7 @@ func TestASecondClusterIsReportedOnBothSides(t *testing.T) {
 }
 
 func TestAWholeClusterMoves(t *testing.T) {
+	seeds.Long(t)
 	for name, join := range map[string]func(n int) []int{
 		"all name all":      func(int) []int { return []int{11, 12, 13, 14, 15} },
 		"all name one":      func(int) []int { return []int{15} },

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/garble"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -66,7 +67,7 @@ func (p *process) work(ctx context.Context, round int) {
 // FuzzWrongFields garbles the frames between working brokers. No broker may panic or exit, and each
 // must be able to restart from its disk.
 func FuzzWrongFields(f *testing.F) {
-	for seed := range uint64(3) {
+	for seed := range uint64(seeds.Count(3)) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, seed uint64) {

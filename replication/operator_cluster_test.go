@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -141,6 +142,7 @@ func awaitView(ctx context.Context, t *testing.T, b *peerBroker, cond func() boo
 // responds. The next leader finds no record, but the operator must not be told that nothing was
 // done.
 func TestCommandOutcomeUnknownAfterFailover(t *testing.T) {
+	seeds.Long(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)

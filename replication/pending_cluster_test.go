@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -68,6 +69,7 @@ func (all *threeBrokers) fillModel(ctx context.Context, t *testing.T) replicatio
 // TestPendingQueriesSpanTheCluster checks the model through every broker. It then makes one broker
 // act like an older version, and finally isolates it.
 func TestPendingQueriesSpanTheCluster(t *testing.T) {
+	seeds.Long(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)

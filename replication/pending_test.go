@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -126,6 +127,7 @@ func TestAPageReadsABoundedNumber(t *testing.T) {
 
 // TestAPageReadsBoundedBytes checks that large records end a page early.
 func TestAPageReadsBoundedBytes(t *testing.T) {
+	seeds.Long(t)
 	const records, bytes = 80, 1_000_000
 	n := startNode(t)
 	n.set(metadata.ConfigInternalSegmentBytes, "100000000")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -283,6 +284,7 @@ func (n *node) interruptSkip(p *partition.Partition, o FinishOptions) (left int6
 }
 
 func TestASkipIsRepeatedAfterACrash(t *testing.T) {
+	seeds.Long(t)
 	n := startNode(t)
 	n.scheduleMany(n.part(), 40_000)
 	n.idle()
@@ -330,6 +332,7 @@ func TestASkipNeedsEveryPartition(t *testing.T) {
 }
 
 func TestAClusterHoldsAndSkipsAcrossLeaders(t *testing.T) {
+	seeds.Long(t)
 	c := startTrio(t)
 	c.leader.scheduleMany(c.leader.part(), 40_000)
 	c.leader.schedule("after the preview", batch.HeaderScheduleDelay, "61m")

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -18,6 +19,7 @@ import (
 // TestControllerWithHungDisk blocks every disk operation, so the goroutines of the Raft groups
 // block too.
 func TestControllerWithHungDisk(t *testing.T) {
+	seeds.Long(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	all := startThreeBrokers(ctx, t)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/bounds"
@@ -267,7 +268,7 @@ func TestScheduleAndMessageIDsAreSeparate(t *testing.T) {
 // schedule and cancel a few IDs in any partition, between commits, schedule steps, checkpoints and
 // power cuts.
 func TestRandomIDHistories(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range uint64(seeds.Count(60)) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			h := &idHistory{
 				node: startWide(t, 3), rnd: rand.New(rand.NewPCG(seed, 11)), states: map[string]*idState{},

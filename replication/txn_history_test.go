@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -20,7 +21,7 @@ import (
 
 var (
 	txnSeed  = flag.Uint64("txn.seed", 0, "run only the history of transactions of this seed")
-	txnSeeds = flag.Uint64("txn.seeds", 18, "how many histories of transactions to run")
+	txnSeeds = flag.Int("txn.seeds", 18, "how many histories of transactions to run")
 )
 
 // modelBatch is an appended batch in the model.
@@ -63,7 +64,7 @@ type txnHistory struct {
 // write, retention, compaction and lost files. A read_committed consumer must see exactly the
 // committed transactions, in order.
 func TestTransactionHistories(t *testing.T) {
-	first, last := uint64(1), *txnSeeds
+	first, last := uint64(1), uint64(seeds.Count(*txnSeeds))
 	if *txnSeed != 0 {
 		first, last = *txnSeed, *txnSeed
 	}

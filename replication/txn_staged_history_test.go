@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
@@ -27,7 +28,7 @@ import (
 
 var (
 	heldSeed  = flag.Uint64("held.seed", 0, "run only the history of scheduling transactions of this seed")
-	heldSeeds = flag.Uint64("held.seeds", 40, "how many of these histories to run")
+	heldSeeds = flag.Int("held.seeds", 40, "how many of these histories to run")
 )
 
 // stagedTxnHistory schedules records in transactions, with power cuts at any write. The producers
@@ -111,11 +112,14 @@ func TestTxnStagedHistoriesOfAGroup(t *testing.T) { runStagedTxnHistories(t, tru
 func runStagedTxnHistories(t *testing.T, isReplicated bool) {
 	t.Helper()
 	split := 0
-	first, last := uint64(1), *heldSeeds
-	if *heldSeed != 0 {
-		first, last = *heldSeed, *heldSeed
+	chosen := []uint64{216} // This seed has failed, and so has seed 2.
+	for i := range seeds.Count(*heldSeeds) {
+		chosen = append(chosen, uint64(i+1))
 	}
-	for seed := first; seed <= last; seed++ {
+	if *heldSeed != 0 {
+		chosen = []uint64{*heldSeed}
+	}
+	for _, seed := range chosen {
 		h := startStagedTxnHistory(t, seed, isReplicated)
 		for range 150 {
 			h.step()
@@ -139,7 +143,7 @@ func runStagedTxnHistories(t *testing.T, isReplicated bool) {
 			h.trio.close()
 		}
 	}
-	if *heldSeed == 0 && uint64(split) < *heldSeeds {
+	if *heldSeed == 0 && split < seeds.Count(*heldSeeds) {
 		t.Fatalf("only %d batches without a transaction had records of both kinds", split)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -45,6 +46,7 @@ func TestWatchOfDeletedPartition(t *testing.T) {
 // TestWatcherMissesNothing races fetches that read, register and wait against appends. No wakeup
 // may be lost in any interleaving.
 func TestWatcherMissesNothing(t *testing.T) {
+	seeds.Long(t)
 	for _, mode := range []log.Mode{log.Batch, log.Periodic} {
 		m, err := Open(Options{DataDir: "/data", FS: vfs.NewCrash(1), FsyncMode: mode})
 		if err != nil {

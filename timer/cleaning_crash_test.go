@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -38,6 +39,7 @@ func busyHistory(t *testing.T) *optionsHistory {
 // TestCleaningCrashedAtEveryOperation cuts the power at each file operation of a pass in turn. The
 // recovered index must equal a rebuilt one, and deliveries must continue correctly.
 func TestCleaningCrashedAtEveryOperation(t *testing.T) {
+	seeds.Long(t)
 	keeps := []float64{0, 0.5, 1}
 	n, relocating, missed := 0, 0, 0
 	// Background work of the index makes the number of operations vary between passes.

@@ -326,7 +326,7 @@ func TestRandomHistories(t *testing.T) {
 	}
 	t.Logf("%d crashes, %d rebuilds, %d cleanings, %d delivered, %d of them aged out", crashes,
 		rebuilds, cleanings, delivered, aged)
-	if *crashSeed == 0 && (crashes < 100 || cleanings < 50 || aged < 1000 || delivered < 20_000) {
+	if *crashSeed == 0 && !testing.Short() && (crashes < 100 || cleanings < 50 || aged < 1000 || delivered < 20_000) {
 		t.Fatal("the histories covered too few events")
 	}
 }

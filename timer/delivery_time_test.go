@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
@@ -61,6 +62,7 @@ func (b *burst) read() {
 // crash, whether or not their next due time was written, and however many crashes occur. The run
 // that falls into an outage is delivered late.
 func TestCrashDuringBurstSkipsNoRun(t *testing.T) {
+	seeds.Long(t)
 	for steps := range 8 {
 		for _, again := range []int{0, 1, 2, 3, 4, 6} { // steps until a second crash, or 0 for none
 			for _, lost := range []bool{false, true} {

@@ -567,13 +567,16 @@ func TestRandomOptionsHistories(t *testing.T) {
 		}
 	}
 	t.Logf("%+v %v", sum, outcomes)
+	if *optionsSeed != 0 || testing.Short() {
+		return // The minima are those of the full count.
+	}
 	for _, outcome := range requiredOutcomes {
-		if *optionsSeed == 0 && outcomes[outcome] < 4 {
+		if outcomes[outcome] < 4 {
 			t.Errorf("%q happened %d times", outcome, outcomes[outcome])
 		}
 	}
-	if *optionsSeed == 0 && (sum.crashes < 300 || sum.expired < 50 || sum.repeated < 500 || sum.runs < 500 ||
-		sum.aged < 500 || sum.cleanings < 100) {
+	if sum.crashes < 300 || sum.expired < 50 || sum.repeated < 500 || sum.runs < 500 ||
+		sum.aged < 500 || sum.cleanings < 100 {
 		t.Fatal("the histories covered too few events")
 	}
 }

@@ -33,6 +33,7 @@ const (
 // that applies the operations in acknowledgement order. Brokers restart in the middle of
 // transactions.
 func TestOperationsOnOneIDKeepTheirOrder(t *testing.T) {
+	seeds.Long(t)
 	for name, brokers := range map[string]int{"single node": 1, "cluster": 3} {
 		t.Run(name, func(t *testing.T) {
 			h := newOrderHistory(t, brokers, seeds.New(t))

@@ -16,7 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 )
 
 // startWithRecords starts a server and fills its data directory with plain, pending and delivered
@@ -105,7 +104,7 @@ func TestLogCommands(t *testing.T) {
 	if code != 0 || !strings.Contains(stdout, "damage=0") || !strings.Contains(stderr, "note: process") {
 		t.Errorf("verify while a server runs: exit %d\n%s%s", code, stdout, stderr)
 	}
-	if code, took := r.stop(t, syscall.SIGTERM); code != 0 || took > server.DrainTimeout {
+	if code, took := r.stop(t, syscall.SIGTERM); code != 0 || isSlowStop(took) {
 		t.Fatalf("exit %d", code)
 	}
 	before := contents(t, dir)

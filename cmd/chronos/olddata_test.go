@@ -23,6 +23,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -34,6 +35,7 @@ import (
 // Each archive in testdata is named after the commit that wrote it. After a format change, add an
 // archive with TestWriteOldData and keep the existing ones.
 func TestOldData(t *testing.T) {
+	seeds.Long(t)
 	files, err := filepath.Glob(filepath.Join("testdata", "data-*.tar.zst"))
 	if err != nil || len(files) == 0 {
 		t.Fatal("there is no old data directory: ", err)
@@ -42,6 +44,7 @@ func TestOldData(t *testing.T) {
 		commit := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(file), "data-"), ".tar.zst")
 		for name, lost := range map[string]string{"whole": "", "without its index": "index"} {
 			t.Run(commit+" "+name, func(t *testing.T) {
+				t.Parallel()
 				w := newOldFixture(t, file)
 				if lost != "" {
 					if err := os.RemoveAll(filepath.Join(w.dir, lost)); err != nil {

@@ -9,6 +9,7 @@ import (
 	"unsafe"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -46,6 +47,7 @@ func ack(l *Ledger, h Owner, first, last batch.Offset, types ...AckType) error {
 
 // Every record fails and waits at least an hour for its retry.
 func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
+	seeds.Long(t)
 	r := rules
 	r.Backoff = Backoff{FirstMs: 3_600_000, Factor: 1, Jitter: 1}
 	l := open(share.State{}, end, r)

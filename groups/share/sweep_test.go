@@ -57,7 +57,7 @@ func TestPagedStatesMatchTheirModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	var model dense
 	var s State
-	for range 200 {
+	for range seeds.Count(200) {
 		before := s
 		s = s.With(model.change(rng, rng.IntN(100), 1<<rng.IntN(12)))
 		first, now := rng.IntN(len(model)/4+1), clock.UnixMs(rng.IntN(1100))
@@ -102,6 +102,7 @@ func largeFixture(rng *rand.Rand) (s *fixture, model dense) {
 // A replay restores a large state across sweeps, claims and restarts, however far compaction has
 // progressed.
 func TestAReplayFindsALargeState(t *testing.T) {
+	seeds.Long(t)
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	s, model := largeFixture(rng)
 	for range 50 {

@@ -7,11 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // TestJobPeers runs each row of the peers once, at a small size. The workloads check that every job
 // runs once and not early.
 func TestJobPeers(t *testing.T) {
+	seeds.Long(t)
 	for _, s := range servers {
 		if s.kind != kindRedis {
 			continue

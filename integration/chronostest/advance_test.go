@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/chronostest"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 const (
@@ -142,9 +143,7 @@ func TestReminder(t *testing.T) { remindAfter14Days(t) }
 // TestReminderTakesUnderASecond includes the start and the stop of the server. It repeats a slow
 // attempt, because other processes may have had the CPU.
 func TestReminderTakesUnderASecond(t *testing.T) {
-	if testing.Short() {
-		t.Skip("asserts a speed")
-	}
+	seeds.Long(t)
 	for range 20 {
 		began := time.Now()
 		if !t.Run("attempt", remindAfter14Days) || time.Since(began) < time.Second {

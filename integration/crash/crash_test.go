@@ -140,3 +140,6 @@ func TestFewPoints(t *testing.T) {
 	sum := runSeeds(t, seeds, pointFraction)
 	t.Log(sum.String())
 }
+
+// TestSeedsThatHaveFailed is a part of make test. Add every seed with which a history fails.
+func TestSeedsThatHaveFailed(t *testing.T) { runSeeds(t, []uint64{16317466613136896415}, 1) }

@@ -69,7 +69,7 @@ func buildClients(t *testing.T) string {
 	var builds errgroup.Group
 	// Both builds end by themselves; Wait below waits for them.
 	builds.Go(func() error {
-		return runIn(t, "../clients", "go", "test", "-c", "-ldflags=-w", "-o", dir+"/clients.test")
+		return runIn(t, "../clients", "env", "CGO_ENABLED=1", "go", "test", "-c", "-o", dir+"/clients.test")
 	})
 	builds.Go(func() error { return runIn(t, "../java", "mvn", "-q", "-B", "-Doutput="+dir, "process-classes") })
 	_, err := harness.Binary()

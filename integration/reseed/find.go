@@ -145,7 +145,7 @@ func (s *suite) addFunction(d *ast.FuncDecl) {
 		case *ast.Ident:
 			s.calls[name] = append(s.calls[name], n.Name)
 		case *ast.SelectorExpr:
-			if selected(n, "seeds") != "" {
+			if slices.Contains([]string{"New", "Many", "First"}, selected(n, "seeds")) {
 				s.calls[name] = append(s.calls[name], sharedFlag)
 			}
 			if f := selected(n, "rand"); f != "" && !strings.HasPrefix(f, "New") && ast.IsExported(f) {

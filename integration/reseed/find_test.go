@@ -20,6 +20,7 @@ func TestEveryRandomTestTakesASeed(t *testing.T) {
 		{"log", "TestModel", "model.seed"},
 		{"integration/explore", "TestAgenda", "agenda.seed"},
 		{"integration/explore", "TestHistories", "explore.seed"},
+		{"replication", "TestTransactionHistories", "txn.seed"},
 		{"log", "TestReadPieces", sharedFlag},
 	} {
 		if !slices.Contains(found, want) {

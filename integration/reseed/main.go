@@ -72,7 +72,11 @@ func build(ctx context.Context, bin string, tests []*trial) error {
 			continue
 		}
 		built[t.dir] = true
-		if err := goCommand(ctx, "test", "-c", "-o", binary(bin, t.dir), "./"+t.dir); err != nil {
+		args := []string{"test", "-c", "-o", binary(bin, t.dir)}
+		if !strings.HasPrefix(t.dir, "integration") { // Each test is built as in make test-all.
+			args = append(args, "-tags", "assertions")
+		}
+		if err := goCommand(ctx, append(args, "./"+t.dir)...); err != nil {
 			return err
 		}
 	}

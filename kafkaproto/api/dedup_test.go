@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // eachList calls do for each non-empty array in a request, except byte arrays.
@@ -74,6 +76,7 @@ var notDeduplicated = map[string]bool{
 
 // TestDuplicatesDoNotGrowResponse repeats each list of each request and checks the response size.
 func TestDuplicatesDoNotGrowResponse(t *testing.T) {
+	seeds.Long(t)
 	const times = 1000
 	lists := 0
 	for _, a := range newFixture(t).service.List() {

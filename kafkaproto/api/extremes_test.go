@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // fill sets every field of a message, gives each list two elements, and adds an unknown tag.
@@ -72,6 +74,7 @@ func codesIn(v reflect.Value) (codes []int16) {
 // TestSmallestAndLargestMessages sends an empty and a fully populated request for every API and
 // version. Each response must have the request's version and exactly the errors that Kafka returns.
 func TestSmallestAndLargestMessages(t *testing.T) {
+	seeds.Long(t)
 	for _, a := range newFixture(t).service.List() {
 		for full, want := range map[bool][]*kerr.Error{false: smallestCodes[a.Name], true: largestCodes[a.Name]} {
 			var got []*kerr.Error

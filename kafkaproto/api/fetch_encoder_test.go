@@ -140,7 +140,7 @@ func TestFetchEncoderAgreesWithKmsg(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := generator{func() byte { return byte(rng.Uint32()) }}
 	for version := int16(4); version <= 18; version++ {
-		for range 200 {
+		for range seeds.Count(200) {
 			if want, got := c.encodeBoth(version); !bytes.Equal(want, got) {
 				t.Fatalf("seed %d, version %d: kmsg has\n%s", seed, version, firstDifference(want, got))
 			}

@@ -214,7 +214,7 @@ func TestFetchSessionSkipsOverlongNames(t *testing.T) {
 // TestFetchSessionAgreesWithFullFetches runs random histories against an incremental consumer and a
 // sessionless consumer. Both must see the same partition state.
 func TestFetchSessionAgreesWithFullFetches(t *testing.T) {
-	for seed := range seeds.First(60) {
+	for seed := range seeds.First(uint64(seeds.Count(60))) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		version := []int16{7, 11, 12, 13, 18}[rng.IntN(5)]
 		c, ids, names := sessionFixture(t, version)

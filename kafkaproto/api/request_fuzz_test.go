@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -228,6 +229,7 @@ func hostile(key, version int16, size int) [][]byte {
 // TestDecodeAmplification checks that hostile requests allocate no more memory than they are
 // charged.
 func TestDecodeAmplification(t *testing.T) {
+	seeds.Long(t)
 	const size = 32 << 10
 	b, _ := drainingFixture(t)
 	var charged int64

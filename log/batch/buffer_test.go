@@ -10,7 +10,7 @@ import (
 // TestReturnedBufferIsPoisoned reads released buffers through a stale slice.
 func TestReturnedBufferIsPoisoned(t *testing.T) {
 	if !invariant.Enabled {
-		t.Skip("buffers are only poisoned with -tags invariants or -race")
+		t.Skip("buffers are only poisoned with -tags assertions or -race")
 	}
 	for _, n := range []int{0, 1, 2, 3, 1000, 1 << 16, maxPooledBytes + 1} {
 		p := make([]byte, n/2, n)

@@ -307,7 +307,8 @@ func (w *guardWorld) end() {
 // TestGuardModel injects random clock faults and checks the guard's guarantees: no delay ends
 // early, no data expires early, and nothing stays blocked once the clock is corrected or accepted.
 func TestGuardModel(t *testing.T) {
-	for seed := range seeds.Many(600) {
+	const hasFailed = 3838602269
+	for _, seed := range append(slices.Collect(seeds.Many(600)), hasFailed) {
 		w := &guardWorld{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: &machine{trueTime: 1_766_000_000 * time.Second}}
 		w.logf("seed %d", seed)
 		w.start(nil)

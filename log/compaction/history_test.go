@@ -47,7 +47,7 @@ type history struct {
 // TestHistories repeatedly compacts random transactional logs up to the first open transaction, and
 // checks the records that a read_committed consumer would see.
 func TestHistories(t *testing.T) {
-	first, n := seeds.New(t), 1000
+	first, n := seeds.New(t), seeds.Count(1000)
 	if *historySeed != 0 {
 		first, n = *historySeed, 1
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"path"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 // TestCorruptConfirmedRecordIsDetected flips bits and zeroes blocks in the last commit and in its
@@ -41,14 +43,14 @@ func TestCorruptConfirmedRecordIsDetected(t *testing.T) {
 				}
 				rewrite(t, fs, name, pos, old)
 			}
-			for pos := r.Position; pos < r.Position+r.Bytes; pos += 1 + pos%3 {
+			for pos := r.Position; pos < r.Position+r.Bytes; pos += int64(seeds.Stride()) + pos%3 {
 				try(pos, []byte{intact[pos] ^ 1<<(pos%8)})
 			}
 			for pos := r.Position; pos < r.Position+r.Bytes; pos += blockBytes {
 				try(pos, make([]byte, blockBytes))
 			}
 		}
-		if refused[next-2] < 50 || refused[next-1] > 0 {
+		if refused[next-2] < seeds.Count(50) || refused[next-1] > 0 {
 			t.Errorf("sizes %d: refused %v", sizes, refused)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -176,7 +177,7 @@ func TestBitFlipAnywhere(t *testing.T) {
 			o := testOptions(h.fs)
 			tried := 0
 			for name, p := range h.files(t) {
-				for pos := range p {
+				for pos := 0; pos < len(p); pos += seeds.Stride() {
 					if in := pos % blockBytes; in > 130 && in%211 != 0 && in < blockBytes-2 {
 						continue
 					}
@@ -187,7 +188,7 @@ func TestBitFlipAnywhere(t *testing.T) {
 					tried++
 				}
 			}
-			if v := h.replay(t, o); tried < 500 || v.corrupt != nil || v.missing != nil {
+			if v := h.replay(t, o); tried < seeds.Count(500) || v.corrupt != nil || v.missing != nil {
 				t.Fatalf("%d flips; after undoing them: %+v", tried, v)
 			}
 		})
@@ -231,7 +232,7 @@ func TestTornAnywhere(t *testing.T) {
 	name := path.Base(at.File)
 	intact := h.files(t)[name][at.Position : at.Position+at.Bytes]
 	used := recordHeaderBytes + 2*(entryHeaderBytes+1) + 9000 + 20
-	for n := 0; n <= len(intact); n += 1 {
+	for n := 0; n <= len(intact); n += seeds.Stride() {
 		torn := make([]byte, len(intact))
 		copy(torn, intact[:n])
 		rewrite(t, h.fs, name, at.Position, torn)

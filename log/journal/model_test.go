@@ -30,7 +30,7 @@ type model struct {
 // with the successful commits.
 func TestModel(t *testing.T) {
 	crashes, recycled := 0, int64(0)
-	for seed := range seeds.First(150) {
+	for seed := range seeds.First(uint64(seeds.Count(150))) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			m := &model{
 				rng: rand.New(rand.NewPCG(seed, 1)), fs: newFS(t, seed),
@@ -43,7 +43,7 @@ func TestModel(t *testing.T) {
 			recycled += m.recycled
 		})
 	}
-	if !t.Failed() && (crashes < 900 || recycled < 1000) {
+	if !t.Failed() && (crashes < seeds.Count(900) || recycled < int64(seeds.Count(1000))) {
 		t.Errorf("insufficient coverage: only %d crashes and %d recycled files", crashes, recycled)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -35,7 +36,7 @@ type history struct {
 
 // TestHistories randomly ends transactions, saves, trims, cuts the power and corrupts the file.
 func TestHistories(t *testing.T) {
-	first, last := uint64(1), uint64(120)
+	first, last := uint64(1), uint64(seeds.Count(120))
 	if *historySeed != 0 {
 		first, last = *historySeed, *historySeed
 	}

@@ -109,7 +109,7 @@ func TestPebbleSurvivesCrashes(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	lost := 0
-	for run := range uint64(25) {
+	for run := range uint64(seeds.Count(25)) {
 		rng := rand.New(rand.NewPCG(seed, run))
 		fsys := NewCrash(rng.Uint64())
 		keys := 0

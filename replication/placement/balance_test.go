@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 var sizes = []int{1, 2, 3, 4, 5, 10, 100, 1000}
@@ -109,6 +111,7 @@ func TestBalance(t *testing.T) {
 }
 
 func TestTopicsOfOnePartitionAreBalanced(t *testing.T) {
+	seeds.Long(t)
 	for _, n := range sizes {
 		brokers := cluster(n, 0, 100, 200)
 		pool, leaders := MoreGroups(nil, 3, brokers, 0), make([]int, n)
@@ -174,6 +177,7 @@ func movedLeaders(n, perTopic, topics int) float64 {
 }
 
 func TestLittleMoves(t *testing.T) {
+	seeds.Long(t)
 	t.Log("percent between n and n+1 brokers: ideal; members, in 3 racks; leaders of 1 x 10,000, of 1,000 x 1")
 	for _, n := range sizes {
 		ideal := 1 / float64(n+1)

@@ -62,7 +62,7 @@ func shuffled[T any](r *rand.Rand, items []T) []T {
 func forRandomClusters(
 	t *testing.T, plan func(Cluster, uint64) ([]Move, error), check func(Cluster, uint64, []Move, error),
 ) {
-	for seed := range seeds.First(500) {
+	for seed := range seeds.First(uint64(seeds.Count(500))) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		c := randomCluster(r)
 		moves, err := plan(c, seed)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/dues"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -166,7 +167,7 @@ func (m *summaryModel) check() {
 }
 
 func TestSummaryMatchesTheEntries(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(seeds.Count(6)) {
 		m := newSummaryModel(t, seed)
 		m.change(5000)
 		for range 60 {

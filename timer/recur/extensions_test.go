@@ -218,7 +218,8 @@ func TestExtensionsAgainstTheOracle(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 2))
-	for _, name := range oracleZones {
+	for i := 0; i < len(oracleZones); i += seeds.Stride() {
+		name := oracleZones[i]
 		zone, err := time.LoadLocation(name)
 		if err != nil {
 			t.Fatal(err)

@@ -192,10 +192,7 @@ func TestNextAgainstTheOracle(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	rounds, found := 200, 0
-	if testing.Short() {
-		rounds = 60
-	}
+	rounds, found := seeds.Count(200), 0
 	for round := range rounds {
 		name := oracleZones[rng.IntN(len(oracleZones))]
 		zone, err := time.LoadLocation(name)

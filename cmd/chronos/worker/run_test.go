@@ -320,7 +320,7 @@ func TestOutageCostsFewAttempts(t *testing.T) {
 // TestRandomFaults checks that every job gets done, and that the worker keeps its rules, while
 // locks, connections and leaders are lost.
 func TestRandomFaults(t *testing.T) {
-	for seed := range seeds.First(40) {
+	for seed := range seeds.First(uint64(seeds.Count(40))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			simulate(t, 1+2*rng.IntN(2), 1+rng.IntN(12), func(s *simulation) {

@@ -11,12 +11,8 @@ import (
 // random is the seed from the command line, or 0 for the fixed seeds.
 var random = flag.Uint64("random.seed", 0, "the first seed of random tests; 0 uses the fixed seeds")
 
-const (
-	// manyFrom keeps the seeds of Many apart from those of First.
-	manyFrom = 1_000_000
-	// shortDivisor is the factor by which -short reduces a count.
-	shortDivisor = 8
-)
+// manyFrom keeps the seeds of Many apart from those of First.
+const manyFrom = 1_000_000
 
 // New returns a seed that depends only on the test's name, or the value of -random.seed. If the
 // test fails, it logs the command that reproduces the failure.
@@ -25,18 +21,10 @@ func New(t testing.TB) uint64 {
 	s := cmp.Or(*random, uint64(crc32.ChecksumIEEE([]byte(t.Name()))))
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("again: go test -run '^%s$' -random.seed=%d", t.Name(), s)
+			t.Logf("again: go test -tags assertions -short=%t -run '^%s$' -random.seed=%d", testing.Short(), t.Name(), s)
 		}
 	})
 	return s
-}
-
-// Count returns how many of its n histories or steps a test runs: all, or a part with -short.
-func Count(n int) int {
-	if testing.Short() {
-		return (n + shortDivisor - 1) / shortDivisor
-	}
-	return n
 }
 
 // Many yields Count(n) consecutive seeds, starting at a fixed seed or at -random.seed. It yields

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
@@ -21,7 +22,7 @@ import (
 // TestUpdatesMatchTheSource moves one directory through the backups of a random history, first in
 // order and then at random. After each update it must behave like the source after a power failure.
 func TestUpdatesMatchTheSource(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(seeds.Count(6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h, standby := newHistory(t, seed), vfs.NewCrash(seed)
 			update := func(s snapshot) {
@@ -98,7 +99,8 @@ func TestPowerFailureAtEveryOperation(t *testing.T) {
 			}
 		}
 		cuts := cutsDuring(disk, func(fs vfs.FS) { must(h.restore(fs, next.id)) })
-		for _, fs := range cuts {
+		for i := 0; i < len(cuts); i += seeds.Stride() {
+			fs := cuts[i]
 			switch state := must(datadir.ReadRestore(fs, dataDir)); {
 			case state == nil && before.id == "":
 			case state.IsComplete && state.Backup == next.id:
@@ -369,6 +371,7 @@ func TestAStandbyDoesNotKeepCompactedRecordsForever(t *testing.T) {
 // TestPowerFailureOfABroker checks that an update which ends at any operation can be completed to
 // the files of an undisturbed restore.
 func TestPowerFailureOfABroker(t *testing.T) {
+	seeds.Long(t)
 	h, disk := newHistory(t, 1), vfs.NewCrash(1)
 	run := func(fs vfs.FS) {
 		must(Run(t.Context(), h.store, Options{

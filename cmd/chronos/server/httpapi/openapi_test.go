@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
@@ -263,5 +264,16 @@ func TestSpecReferences(t *testing.T) {
 // CheckSchema validates JSON against a schema in openapi.yaml.
 func CheckSchema(t *testing.T, component string, text []byte) {
 	t.Helper()
-	loadSpec(t).check(t, component, text)
+	sharedSpec.Lock()
+	defer sharedSpec.Unlock()
+	if sharedSpec.apiSpec == nil {
+		sharedSpec.apiSpec = loadSpec(t)
+	}
+	sharedSpec.check(t, component, text)
+}
+
+// sharedSpec is loaded once, because hundreds of responses are checked against it.
+var sharedSpec struct {
+	sync.Mutex
+	*apiSpec
 }

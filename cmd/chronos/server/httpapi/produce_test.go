@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -83,6 +84,7 @@ func TestRefusedProduceRequests(t *testing.T) {
 // TestProducersHaveTheirOwnLimit fills the memory for produce requests with requests that wait for
 // their leader.
 func TestProducersHaveTheirOwnLimit(t *testing.T) {
+	seeds.Long(t)
 	x := newNode(t, 0, false)
 	entered, release := make(chan struct{}), make(chan struct{})
 	x.api.UseRecords(apitest.Records(func(r ingest.Request) (ingest.Result, error) {

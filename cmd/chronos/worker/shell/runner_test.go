@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -217,6 +218,7 @@ func TestChildHoldsOnlyTheOutputThatItHasOpen(t *testing.T) {
 
 // TestConcurrentJobsKeepTheirLinesWhole reads slowly, so that the commands fill their pipes.
 func TestConcurrentJobsKeepTheirLinesWhole(t *testing.T) {
+	seeds.Long(t)
 	const jobs, lines = 4, 3000
 	read, write := newPipe(t)
 	r := newRunner(t, fmt.Sprintf(`l=$(printf %%099d $CHRONOS_JOB_OFFSET); i=0

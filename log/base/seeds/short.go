@@ -1,0 +1,28 @@
+package seeds
+
+import "testing"
+
+// shortFactor is how much less work a test does with -short. It is a prime, so that a stride falls
+// on every bit of a byte and on every byte of a block.
+const shortFactor = 13
+
+// Stride returns the distance between the positions that an exhaustive test tries: 1, or more with
+// -short.
+func Stride() int {
+	if testing.Short() {
+		return shortFactor
+	}
+	return 1
+}
+
+// Count returns how many of its n histories or steps a test runs: all, or a part with -short.
+func Count(n int) int { return (n + Stride() - 1) / Stride() }
+
+// Long skips a test with -short. It is for tests that assert a speed, and for tests that take
+// seconds and have no smaller form.
+func Long(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("make test-all runs this")
+	}
+}
