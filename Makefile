@@ -5,6 +5,9 @@
 .PHONY: bench-cluster race-peers bench-jobs profile cluster test-all clients faults
 .PHONY: demo screenshots bench-operate bench-backup
 
+# With -trimpath, all builds and all clones share one build cache.
+export GOFLAGS := $(shell go env GOFLAGS) -trimpath
+
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
 build: ## build the server as bin/chronos
@@ -27,14 +30,14 @@ screenshots: build ## save the console's pages with that data in bin/screenshots
 	@.ci/console install
 	@exec node integration/console/demo/main.js shoot $(ARGS)
 
-test: ## run the quick tests; needs only Go, and lists what it skips
+test: ## run the quick tests; needs only Go
 	@.ci/test quick $(ARGS)
 
-test-all: test ## also run the long suites: simulations, crashes, Java, quick starts, packages, browser
-	@.ci/test long $(ARGS)
+test-all: test ## also run larger counts, simulations, crashes, Java, quick starts, packages, browser
+	@.ci/test units simulations fleets servers sharers libraries packages kubernetes browser $(ARGS)
 
-race: ## run the tests under the race detector
-	go test -race -count=1 -timeout 30m $(ARGS) ./...
+race: ## run the server's quick tests under the race detector
+	@.ci/test race $(ARGS)
 
 lint: ## check formatting and run the linters
 	.ci/lint
@@ -74,14 +77,13 @@ compact: ## compact 2 GB of log with a bound on the heap; needs 5 GB of disk
 	go test ./log -count=1 -timeout 30m -v -run TestCompactionOfALargeLog -compact.large 2048 $(ARGS)
 
 clients: ## run six client libraries against three brokers, which are killed in turn
-	go test ./integration/faults -count=1 -timeout 15m -v -run TestClients -faults.clients $(ARGS)
-	go test ./integration/sharers -count=1 -timeout 15m -v -sharers.all $(ARGS)
+	@.ci/test clients $(ARGS)
 
 faults: ## kill, freeze, corrupt and partition three brokers in network namespaces; needs root
-	go test ./integration/faults -count=1 -timeout 60m -v -run TestRows -faults.all $(ARGS)
+	@.ci/test faults $(ARGS)
 
 mutants: ## inject known bugs; a specific test must fail for each
-	go run ./integration/mutants $(ARGS)
+	@.ci/test mutants $(ARGS)
 
 soak: ## run the server under mixed load for ten minutes, checking for leaks and losses
 	go run ./integration/soak $(ARGS)
@@ -90,4 +92,4 @@ guard: ## run misbehaving clients beside an ordinary one, which must not be affe
 	go run ./integration/guard $(ARGS)
 
 explore: ## run every test that takes a seed with fresh ones, for FOR (default 10m), as FOR=1h
-	go run ./integration/reseed -for $(or $(FOR),10m) $(ARGS)
+	@.ci/test seeds -for $(or $(FOR),10m) $(ARGS)
