@@ -32,9 +32,8 @@ const (
 	newer      = "99.0.0"
 )
 
-// buildFlags has -trimpath to share the build cache with packaging/build, and omits debug
-// information.
-const buildFlags = "-trimpath -ldflags=-w"
+// buildFlags matches .ci/goenv, so that these builds share its build cache.
+const buildFlags = "-trimpath -gcflags=all=-dwarf=false -ldflags=-w"
 
 var debian = flag.String("packages.system", "/", "root directory of the Debian system to install in")
 
