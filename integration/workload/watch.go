@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -145,11 +146,26 @@ func (w *World) watchOffsets() {
 	}
 }
 
+// fetchOffsets also works after the group's coordinator has gone for good. For OffsetFetch, kgo
+// forgets a coordinator only when that broker responds, so it takes a new client to find the next.
+func (w *World) fetchOffsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
+	reported, err := w.Admin.FetchOffsets(ctx, group)
+	if !errors.Is(err, syscall.ECONNREFUSED) {
+		return reported, err
+	}
+	admin, err := kadm.NewOptClient(ClientOptions(w.seedAddrs)...)
+	if err != nil {
+		return nil, err
+	}
+	defer admin.Close()
+	return admin.FetchOffsets(ctx, group)
+}
+
 // OffsetsOf returns a group's committed offsets in the events topic, by partition.
 func (w *World) OffsetsOf(group string) (map[int32]int64, error) {
 	ctx, cancel := context.WithTimeout(w.Ctx, 3*RequestTimeout)
 	defer cancel()
-	reported, err := w.Admin.FetchOffsets(ctx, group)
+	reported, err := w.fetchOffsets(ctx, group)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, nil
 	}

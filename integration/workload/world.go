@@ -46,6 +46,8 @@ type World struct {
 		sync.Mutex
 		*rand.Rand
 	}
+
+	seedAddrs []string // does not change when brokers join, so any goroutine may read it
 }
 
 // New returns a world without brokers. A seed reproduces the workload's choices, but not its
@@ -76,7 +78,7 @@ func (w *World) Abandon() {
 
 // Attach connects to a cluster that was started with Flags, and creates no topic.
 func (w *World) Attach(c *harness.Cluster) {
-	w.Cluster = c
+	w.Cluster, w.seedAddrs = c, c.Addrs()
 	w.Admin = kadm.NewClient(w.Client())
 	w.Admin.SetTimeoutMillis(int32(2 * RequestTimeout.Milliseconds()))
 }
