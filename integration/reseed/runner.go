@@ -20,6 +20,7 @@ type trial struct {
 	seeds   int
 	invalid int  // runs that printed invalidRun
 	skipped bool // the test skipped itself and is not run again
+	failed  bool // the test is not run again
 	spent   time.Duration
 }
 
@@ -48,7 +49,7 @@ func (r *runner) next() (t *trial) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, other := range r.mu.trials {
-		if !other.skipped && !r.mu.busy[other] && (t == nil || other.spent < t.spent) {
+		if !other.skipped && !other.failed && !r.mu.busy[other] && (t == nil || other.spent < t.spent) {
 			t = other
 		}
 	}
@@ -58,10 +59,9 @@ func (r *runner) next() (t *trial) {
 	return t
 }
 
-// run runs the given number of test processes in parallel, until ctx ends or a test fails.
+// run runs the given number of test processes in parallel, until ctx ends. It prints each
+// failure at once, and goes on with the other tests.
 func (r *runner) run(ctx context.Context, processes int) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var wg sync.WaitGroup
 	for range processes {
 		// Each goroutine ends with ctx, and is awaited below.
@@ -72,16 +72,22 @@ func (r *runner) run(ctx context.Context, processes int) error {
 					return
 				}
 				if err := r.try(ctx, t, rand.Uint64()>>1|1); err != nil {
-					cancel(err)
+					fmt.Fprintln(os.Stderr, "reseed:", err)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	if err := context.Cause(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		return err
+	var failures []error
+	for _, t := range r.mu.trials {
+		if t.failed {
+			failures = append(failures, fmt.Errorf("%s has failed; its seed is above", t))
+		}
 	}
-	return nil
+	if errors.Is(ctx.Err(), context.Canceled) {
+		failures = append(failures, ctx.Err())
+	}
+	return errors.Join(failures...)
 }
 
 // try runs a test with one seed. A run that ctx interrupts is not a failure.
@@ -103,7 +109,8 @@ func (r *runner) try(ctx context.Context, t *trial, seed uint64) error {
 	case err != nil && bytes.Contains(out, []byte(invalidRun)):
 		t.invalid++
 	case err != nil:
-		return fmt.Errorf("%s failed: %w\n%s\nto reproduce: go test ./%s -count=1 -run '%s' %s",
+		t.failed = true
+		return fmt.Errorf("%s failed: %w\n%s\nto reproduce: go test -tags assertions ./%s -count=1 -run '%s' %s",
 			t, err, out, t.dir, test, value)
 	case bytes.Contains(out, []byte("--- SKIP: "+t.name+" ")):
 		t.skipped = true

@@ -27,3 +27,11 @@ func TestInvalidRunIsNotAFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailureStopsOnlyItsTest(t *testing.T) {
+	trials := []*trial{{seeded: seeded{dir: ".", name: "TestA"}}, {seeded: seeded{dir: ".", name: "TestB"}}}
+	err := newRunner(t.TempDir(), trials).run(t.Context(), 1) // Both fail, because their binary is missing.
+	if err == nil || !trials[0].failed || !trials[1].failed {
+		t.Errorf("run returned %v after %+v and %+v", err, trials[0], trials[1])
+	}
+}
