@@ -26,6 +26,8 @@ const (
 	lengthAt, framingBytes, headBytes = 8, 12, 21
 	// rebuildLog is part of the line that a broker logs when it rebuilds a corrupt replica.
 	rebuildLog = "rebuilding it from the leader"
+	// repairLog is part of the line that it logs when it replaces only the corrupt batches.
+	repairLog = "were repaired from another replica"
 )
 
 // files returns the non-empty files in a broker's data directory that match the patterns.
@@ -127,9 +129,9 @@ func (w *world) flipInBatch(data []byte) {
 	b[headBytes+upTo(w, len(b)-headBytes)] ^= 1 << upTo(w, 8)
 }
 
-// awaitRebuild reads the corrupt replica until it has been rebuilt. Without a read, the broker
+// awaitRepair reads the corrupt replica until it has been repaired. Without a read, the broker
 // might not detect the corruption.
-func (w *world) awaitRebuild(node int32) {
+func (w *world) awaitRepair(node int32) {
 	w.Helper()
 	started := time.Now()
 	w.Await(func() error {
@@ -137,18 +139,18 @@ func (w *world) awaitRebuild(node int32) {
 		return err
 	})
 	w.Await(func() error {
-		if !strings.Contains(w.Broker(node).Logs(), rebuildLog) {
-			return fmt.Errorf("broker %d serves the partition, but its log lacks: %s", node, rebuildLog)
+		if !strings.Contains(w.Broker(node).Logs(), repairLog) {
+			return fmt.Errorf("broker %d serves the partition, but its log lacks: %s", node, repairLog)
 		}
 		return nil
 	})
-	w.LogStep("broker %d has rebuilt its replica after %s", node, time.Since(started).Round(time.Millisecond))
+	w.LogStep("broker %d has repaired its replica after %s", node, time.Since(started).Round(time.Millisecond))
 }
 
 func zeroBlock(w *world) {
 	node := w.Leader(workload.Events, 0)
 	w.corruptSegment(node, func(data []byte) { clear(data[blockBytes : 2*blockBytes]) })
-	w.awaitRebuild(node)
+	w.awaitRepair(node)
 	w.AwaitHealthy()
 	w.killAndRestart(othersThan(node)[0])
 }
@@ -159,13 +161,13 @@ func flipThenLead(w *world) {
 	node := w.Leader(workload.Events, 0)
 	w.corruptSegment(node, w.flipInBatch)
 	w.Await(func() error {
-		if leader := w.Leader(workload.Events, 0); leader != node && !strings.Contains(w.Broker(node).Logs(), rebuildLog) {
+		if leader := w.Leader(workload.Events, 0); leader != node && !strings.Contains(w.Broker(node).Logs(), repairLog) {
 			return fmt.Errorf("broker %d leads, not %d", leader, node)
 		}
 		return nil
 	})
 	w.Must(workload.OracleError("V", w.reread(*timeout)))
-	w.awaitRebuild(node)
+	w.awaitRepair(node)
 }
 
 // flipAndKill corrupts one replica and kills another, which leaves one intact replica running. The
@@ -183,7 +185,7 @@ func flipAndKill(w *world) {
 		w.Errorf("L: broker %d logged '%s' while only one other replica was running", corrupted, rebuildLog)
 	}
 	w.Broker(killed).Up()
-	w.awaitRebuild(corrupted)
+	w.awaitRepair(corrupted)
 }
 
 // reread consumes partition 0 of events up to the committed offset of the readers group. The
