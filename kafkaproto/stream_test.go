@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -211,10 +212,10 @@ func TestStreamedResponsesAreComplete(t *testing.T) {
 // returns an error code.
 func TestStreamedResponseCorruption(t *testing.T) {
 	whileStreaming(t, [][]int{repeated(8, 600_000)}, func(t *testing.T, s *streaming) {
-		var segment string
-		s.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Before: func(path string) { segment = path }})
+		var segment atomic.Pointer[string] // Several goroutines read ahead.
+		s.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.log", Before: func(path string) { segment.Store(&path) }})
 		p, length := s.startFetch()
-		f, err := s.fs.OpenLog(segment)
+		f, err := s.fs.OpenLog(*segment.Load())
 		if err != nil {
 			t.Fatal(err)
 		}
