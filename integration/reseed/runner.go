@@ -48,7 +48,9 @@ const invalidRun = "invalid run: "
 func (r *runner) next() (t *trial) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, other := range r.mu.trials {
+	// The order is random, so that short runs do not all omit the same tests.
+	for _, i := range rand.Perm(len(r.mu.trials)) {
+		other := r.mu.trials[i]
 		if !other.skipped && !other.failed && !r.mu.busy[other] && (t == nil || other.spent < t.spent) {
 			t = other
 		}
