@@ -19,6 +19,8 @@ type cleaner struct {
 	throttle *throttler
 	quit     chan struct{}
 	done     sync.WaitGroup
+
+	isDiskShort bool // at the last check
 }
 
 func newCleaner(m *Manager) *cleaner {
@@ -72,9 +74,18 @@ func (c *cleaner) sweepIDs() {
 	}
 }
 
-// cleanStaging cleans each staging log that has enough finished records.
+// cleanStaging cleans each staging log that has enough finished records. It also gives up the
+// sorted copies of scheduled records while the disk is nearly full.
 func (c *cleaner) cleanStaging() {
+	wasShort := c.isDiskShort
+	isShort, mustDrop := c.m.node.Schedules.CheckDisk(c.m.o.FS, c.m.o.DataDir)
+	c.isDiskShort = isShort
 	for _, p := range c.m.partitions() {
+		if s := p.Schedule(); s != nil && mustDrop {
+			s.DropCopies()
+		} else if s != nil && !isShort && (wasShort || s.Stats().UnsortedBytes > 0) {
+			s.Wake()
+		}
 		if err := p.CleanStaging(c.throttle.wait, c.quit); err != nil {
 			p.JobFailed("cleaning of the staging log", err)
 		}

@@ -262,6 +262,9 @@ func addStats(sum *timer.Stats, one timer.Stats) {
 	sum.Pending += one.Pending
 	sum.WindowLength += one.WindowLength
 	sum.WindowBytes += one.WindowBytes
+	sum.LoadedBytes += one.LoadedBytes
+	sum.SortedBytes += one.SortedBytes
+	sum.UnsortedBytes += one.UnsortedBytes
 	sum.InFlight += one.InFlight
 	addCounters(sum, one)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer"
 )
 
 // Options configure a Manager. A zero field means its default.
@@ -74,6 +75,8 @@ type Options struct {
 	// OpenCatchUpMax limits the records that Open replays into the schedule index; default 32,768.
 	// The schedules that exceed it catch up in the background.
 	OpenCatchUpMax int64
+	// ScheduleLimits is the memory budget of all schedules.
+	ScheduleLimits timer.Limits
 	// CompactionInterval is how long the cleaner sleeps when there is nothing to compact; default 15
 	// seconds, like Kafka's log.cleaner.backoff.ms.
 	CompactionInterval time.Duration

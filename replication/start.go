@@ -189,7 +189,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		TickMs: m.o.TickMs, WheelSize: m.o.WheelSize, Manual: m.o.Manual,
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
 		Validator: validator.New(m.o.Clock), Recoveries: timer.NewRecoveries(m.o.OpenCatchUpMax),
-		Alarms:    alarm.NewSet(m.guard),
+		Alarms: alarm.NewSet(m.guard), Schedules: timer.NewResources(m.o.ScheduleLimits),
 		OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnFirstAppend: m.keeper.markDirty, OnTail: m.keeper.addTail,
 		RequestCheckpoint: m.keeper.requestCheckpoint,

@@ -1,8 +1,12 @@
 package timer
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -26,18 +30,7 @@ type applier struct {
 	index index.Index
 	p     index.PartitionNumber
 
-	add []entry.Entry
-	// internalFlags counts how often entryDropped or entryStays was set on an entry of add.
-	internalFlags   int
-	update          map[entry.Position]entry.Entry    // indexed entries whose flags change
-	remove          []entry.Key                       // keys to delete from the index
-	removeRecurring []entry.Key                       // the recurring records in remove
-	removed         map[entry.Position]bool           // removals that get has to see
-	freed           int64                             // total size of the records in remove
-	ids             map[string]idChange               // buffered changes of schedule IDs
-	overrides       map[entry.Position]index.Override // due-time overrides, by first position
-	// added locates the entries in add that have schedule options or were moved.
-	added   map[entry.Position]int
+	changeBuffer
 	count   outcomeCounts
 	paused  bool  // set and cleared by pause and resume commands
 	lookups int64 // number of ID lookups in the index
@@ -65,11 +58,39 @@ type applier struct {
 	// onDueNowDone, if set, is called when a producer no longer needs to wait for a due-now record of
 	// an earlier batch.
 	onDueNowDone func(o Offset)
+	// onStaged, if set, is called for each new record. The bytes are valid only during the call.
+	onStaged func(e entry.Entry, appended UnixMs, record []byte)
+	// deferred, if set, may return an indexed entry from memory.
+	deferred func(k entry.Key) (e entry.Entry, ok bool)
 
 	base   Offset // base offset of the current staged batch, or noBase
 	dueNow int    // due-now records in that batch
 	// dueNowAt is the latest due time of those records, which is their append time.
 	dueNowAt UnixMs
+}
+
+// changeBuffer holds the changes that are not in the index yet. It is empty between two steps.
+type changeBuffer struct {
+	add []entry.Entry
+	// internalFlags counts how often entryDropped or entryStays was set on an entry of add.
+	internalFlags   int
+	update          map[entry.Position]entry.Entry    // indexed entries whose flags change
+	remove          []entry.Key                       // keys to delete from the index
+	removeRecurring []entry.Key                       // the recurring records in remove
+	removed         map[entry.Position]bool           // removals that get has to see
+	freed           int64                             // total size of the records in remove
+	ids             map[string]idChange               // buffered changes of schedule IDs
+	overrides       map[entry.Position]index.Override // due-time overrides, by first position
+	// added locates the entries in add that have schedule options or were moved.
+	added map[entry.Position]int
+}
+
+func newChangeBuffer() changeBuffer {
+	return changeBuffer{
+		update: map[entry.Position]entry.Entry{}, removed: map[entry.Position]bool{},
+		ids: map[string]idChange{}, added: map[entry.Position]int{},
+		overrides: map[entry.Position]index.Override{},
+	}
 }
 
 // idChange is a buffered update or deletion of the mapping from a schedule ID to a key.
@@ -86,11 +107,7 @@ type outcomeCounts struct {
 }
 
 func newApplier(ix index.Index, p index.PartitionNumber) *applier {
-	ap := &applier{index: ix, p: p, base: noBase}
-	ap.update, ap.removed = map[entry.Position]entry.Entry{}, map[entry.Position]bool{}
-	ap.ids, ap.added = map[string]idChange{}, map[entry.Position]int{}
-	ap.overrides = map[entry.Position]index.Override{}
-	return ap
+	return &applier{index: ix, p: p, base: noBase, changeBuffer: newChangeBuffer()}
 }
 
 // applyStaged applies a staged batch and returns the number of its due-now records, whose delivery
@@ -103,6 +120,9 @@ func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
 		e, d, ok, err := w.Next()
 		if err != nil || !ok {
 			return ap.dueNow, err
+		}
+		if ap.onStaged != nil && d.Action == staging.ActionDeliver {
+			ap.onStaged(e, d.Appended, b[e.At:][:e.Length])
 		}
 		state, known := ap.states.Of(e.Position)
 		switch {
@@ -224,6 +244,11 @@ func (ap *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
 	if e, ok := ap.update[k.Position]; ok {
 		return e, e.Key == k, nil
 	}
+	if ap.deferred != nil {
+		if e, ok := ap.deferred(k); ok {
+			return e, true, nil
+		}
+	}
 	return ap.index.Get(ap.p, k)
 }
 
@@ -332,38 +357,34 @@ func (ap *applier) commitPlain(e entry.Entry) {
 	ap.untracked = true
 }
 
-// unmapID deletes the mapping of a schedule ID if it still points to position p.
-func (ap *applier) unmapID(id string, p entry.Position) error {
-	mapping, known := ap.ids[id]
-	if !known {
-		var ok bool
-		var err error
-		ap.lookups++
-		if mapping.key, ok, err = ap.index.LookupID(ap.p, id); err != nil || !ok {
-			return err
-		}
+// unmapID deletes the mapping of a finished record's schedule ID. It needs no lookup, which would be
+// a random read: an entry that loses its ID is removed, or gets the flag CancelledInFlight.
+func (ap *applier) unmapID(id string, e entry.Entry) {
+	if id == "" || e.Flags.Has(entry.CancelledInFlight) {
+		return
 	}
-	if !mapping.deleted && mapping.key.Position == p {
-		ap.ids[id] = idChange{deleted: true}
+	if invariant.Enabled {
+		other, ok, _ := ap.lookupID(id)
+		invariant.Check(!ok || other.Position == e.Position, "record %s ends the ID %q of record %s",
+			e.Position, id, other.Position)
 	}
-	return nil
+	ap.ids[id] = idChange{deleted: true}
 }
 
 // commitWithOptions applies the committed delivery of an entry that has schedule options. A
 // recurring entry stays in the index to wait for its next due time, unless it was cancelled or
 // replaced in flight. Any other entry is removed.
-func (ap *applier) commitWithOptions(e entry.Entry, id string, cancelled bool) error {
+func (ap *applier) commitWithOptions(e entry.Entry, id string, cancelled bool) {
 	if e.Flags.Has(entry.Recurs) && !cancelled {
 		e.Flags |= entry.Committed
 		e.Flags &^= entry.DueNow
 		ap.setFlags(e)
-		return nil
+		return
 	}
 	ap.drop(e)
-	if id == "" {
-		return nil
+	if !cancelled {
+		ap.unmapID(id, e)
 	}
-	return ap.unmapID(id, e.Position)
 }
 
 // length returns the number of buffered index operations.
@@ -409,6 +430,13 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 	for _, ov := range ap.overrides {
 		c.Overrides = append(c.Overrides, ov)
 	}
+	// The index inserts sorted keys with far fewer comparisons.
+	entry.Sort(c.Add)
+	entry.Sort(c.Update[stays:])
+	slices.SortFunc(c.IDs, func(a, b index.IDMapping) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(c.Overrides, func(a, b index.Override) int {
+		return cmp.Compare(a.Key.Offset, b.Key.Offset)
+	})
 	ap.add, ap.remove, ap.freed, ap.untracked = ap.add[:0], ap.remove[:0], 0, false
 	clear(ap.overrides)
 	clear(ap.update)

@@ -77,10 +77,8 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 	if c.Op == staging.OpExpire {
 		ap.count.expired++
 	}
-	if id == "" {
-		return nil
-	}
-	return ap.unmapID(id, c.Key.Position)
+	ap.unmapID(id, e)
+	return nil
 }
 
 // applyPropagated applies a cancellation or replacement that another partition accepted. The
@@ -120,11 +118,12 @@ func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 	case c.Op == staging.OpMove:
 		return ap.move(e, c)
 	}
-	return ap.cancelEntry(e, string(c.ID))
+	return ap.cancelEntry(e, string(c.ID)), nil
 }
 
 // cancelEntry cancels a record on behalf of an operator.
-func (ap *applier) cancelEntry(e entry.Entry, id string) (Outcome, error) {
+func (ap *applier) cancelEntry(e entry.Entry, id string) Outcome {
+	ap.unmapID(id, e)
 	done := true
 	if ap.mayDrop(e) {
 		ap.releaseDueNow(e)
@@ -135,17 +134,12 @@ func (ap *applier) cancelEntry(e entry.Entry, id string) (Outcome, error) {
 		e.Flags |= entry.CancelledInFlight
 		ap.setFlags(e)
 	}
-	if id != "" {
-		if err := ap.unmapID(id, e.Position); err != nil {
-			return 0, err
-		}
-	}
 	if !done {
 		ap.count.noOps++
-		return OutcomeDelivering, nil
+		return OutcomeDelivering
 	}
 	ap.count.cancelled++
-	return OutcomeDone, nil
+	return OutcomeDone
 }
 
 // move changes a record's due time, even if its delivery is in flight or committed. A replay of the

@@ -1,8 +1,6 @@
 package timer
 
 import (
-	"errors"
-
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -242,7 +240,8 @@ func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
 		return true, nil
 	}
 	if e.Flags.Has(entry.CancelledInFlight) {
-		return true, c.applier.commitWithOptions(e, "", true) // The ID is already unmapped or reused.
+		c.applier.commitWithOptions(e, "", true) // The ID is already unmapped or reused.
+		return true, nil
 	}
 	d, err := c.s.decisionAt(e)
 	if err != nil {
@@ -260,7 +259,8 @@ func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
 		}
 		c.s.deferReplayed(e, r, k.Due)
 	}
-	return true, errors.Join(err, c.applier.commitWithOptions(e, string(options.ID), false))
+	c.applier.commitWithOptions(e, string(options.ID), false)
+	return true, err
 }
 
 // findDueNow restores the tracking of pending due-now records. Besides the batches just replayed,

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/sorted"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -382,6 +383,10 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	last := &c.s.cleaning.last
 	bytes, _ := c.s.sealedBelow(c.to)
 	last.overhead, last.at, last.full = max(0, bytes-c.pendingBytes), c.s.wall(), c.full
+	c.copies.Trim(c.to, func(r sorted.Range) int {
+		return int(c.pendingIn(log.SealedSegment{Base: r.From, End: r.To}))
+	})
+	c.s.wakeLoop()
 	res.Done = true
 	return nil
 }

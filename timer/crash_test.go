@@ -35,7 +35,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	rng := rand.New(rand.NewPCG(seed, 99))
 	windowMax := []int{0, 50, 500}[rng.IntN(3)]
 	return &history{
-		fixture: newFixture(t, Options{WindowMax: windowMax}), rng: rng,
+		fixture: newFixture(t, Options{WindowMax: windowMax, Resources: resourcesFor(seed)}), rng: rng,
 		durable: make(map[string]UnixMs), staged: make(map[string]UnixMs),
 		aged: make(map[string]bool),
 	}

@@ -6,6 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 	"github.com/chronosdb/chronosdb/timer/window"
@@ -112,8 +113,24 @@ func (ds *deferredSet) release(to Offset, fn func(e entry.Entry)) {
 	}
 }
 
+// deferredAt implements applier.deferred. It finds a delivered recurring record whose command has
+// been appended, which saves a lookup for each run.
+func (s *Schedule) deferredAt(k entry.Key) (entry.Entry, bool) {
+	d, ok := s.step.deferred.entries[k.Position]
+	if !ok || !d.sent || d.op != staging.OpNext || d.Key != k {
+		return entry.Entry{}, false
+	}
+	d.Flags = d.Flags&^entry.DueNow | entry.Committed
+	if invariant.Enabled {
+		stored, _, err := s.index.Get(s.partition, k)
+		invariant.Check(err != nil || stored == d.Entry, "deferred entry %#v is stored as %#v", d.Entry,
+			stored)
+	}
+	return d.Entry, true
+}
+
 // commandsMax limits the commands that one step appends, as a single batch.
-const commandsMax = 16_384
+const commandsMax = 1024
 
 // sendCommands appends the commands that deferred entries are waiting for.
 func (s *Schedule) sendCommands() (worked bool, err error) {

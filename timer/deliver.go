@@ -31,8 +31,8 @@ type delivery struct {
 }
 
 // deliver appends one batch of due records to the partition log. worked is false if no record is
-// due or delivery is not possible now.
-func (s *Schedule) deliver() (worked bool, err error) {
+// due or delivery is not possible now. It subtracts the cost of the records from quota.
+func (s *Schedule) deliver(quota *int) (worked bool, err error) {
 	st := &s.step
 	now := s.wall()
 	if !s.maySend() || s.mustWait(now) {
@@ -40,17 +40,21 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	}
 
 	// Build a batch from as many due records as fit.
-	due := st.window.Due(now, deliveryRecordsMax)
-	if len(due) == 0 {
+	due := st.window.Due(now, *quota)
+	if due = due[:affordable(due, *quota)]; len(due) == 0 {
 		return false, nil
 	}
+	// With half of the share, one batch can be built while another commits.
+	fair := max(s.shares.flight.Limit()/2, s.limits.FlightBytes/leastBatchPart)
 	d := delivery{
 		now: now, stamp: max(now, s.LastDeliveryMs()),
-		limit: min(s.o.MaxBatchBytes(), MaxBatchBytesDefault),
+		limit: min(s.o.MaxBatchBytes(), MaxBatchBytesDefault, fair),
 	}
 	err = s.buildDelivery(&d, due)
+	for i := range d.deferred + len(d.entries) {
+		*quota -= costOf(&due[i])
+	}
 	if log.IsTransient(err) {
-		st.readAhead.drop()
 		s.retryLater(now, err)
 		return false, nil
 	}
@@ -78,13 +82,30 @@ func (s *Schedule) deliver() (worked bool, err error) {
 		s.retryLater(now, err)
 		return false, nil
 	case errors.Is(err, ErrFenced):
-		st.readAhead.drop()
 		return true, nil // The next attempt leaves out the fenced records.
 	case err != nil:
 		return false, fmt.Errorf("append a delivery of %d records: %w", len(d.entries), err)
 	}
 	s.recordSent(&d, end)
 	return true, nil
+}
+
+// costOf returns the work of a delivery, in units of one small record without schedule options.
+func costOf(e *entry.Entry) int {
+	const bytesPerUnit, optionsUnits = 512, 3
+	cost := 1 + int(e.Length)/bytesPerUnit
+	if e.Flags.Has(entry.HasOptions) {
+		cost += optionsUnits
+	}
+	return cost
+}
+
+// affordable returns the number of leading entries that use up the quota.
+func affordable(due []entry.Entry, quota int) (n int) {
+	for ; n < len(due) && quota > 0; n++ {
+		quota -= costOf(&due[n])
+	}
+	return n
 }
 
 // buildDelivery adds as many due records to d as fit. Entries can only leave the window from the
@@ -96,7 +117,7 @@ func (s *Schedule) buildDelivery(d *delivery, due []entry.Entry) error {
 	hasPositions := s.fence.hasPositions()
 	var c candidate
 	for i := range due {
-		if err := s.examine(&c, due[i:], d.now, hasPositions); err != nil {
+		if err := s.examine(&c, due[i:], d, hasPositions); err != nil {
 			return s.diagnose(due[i], err)
 		}
 		if c.verdict != verdictDeliver {
@@ -131,16 +152,16 @@ type candidate struct {
 // examine fills c for due[0], and reads ahead for the other entries. hasPositions tells it whether
 // the fence has to be checked for the record's position.
 func (s *Schedule) examine(
-	c *candidate, due []entry.Entry, now UnixMs, hasPositions bool,
+	c *candidate, due []entry.Entry, d *delivery, hasPositions bool,
 ) (err error) {
-	st, e := &s.step, &due[0]
+	e := &due[0]
 	if hasPositions {
 		if until, ok := s.fence.blocked(hashPosition(e.Position)); ok {
 			c.verdict, c.options = verdictFence, optionsRecord{until: until}
 			return nil
 		}
 	}
-	if c.record, err = st.readAhead.peek(s.stagingLog, due, st.applied.Staging); err != nil {
+	if c.record, err = s.recordOf(due, d.limit); err != nil {
 		return err
 	}
 	if c.decision, err = checkEntry(c.record, e); err != nil {
@@ -152,16 +173,38 @@ func (s *Schedule) examine(
 	}
 	c.verdict = verdictDeliver
 	if err == nil && e.Flags.Has(entry.HasOptions) {
-		c.options, c.verdict, err = s.classify(*e, &c.decision, now)
+		c.options, c.verdict, err = s.classify(*e, &c.decision, d.now)
 	}
 	return err
+}
+
+// recordOf returns the record of due[0]. If it was not loaded ahead, recordOf reads it, together
+// with the next records that are missing in a batch of the given size.
+func (s *Schedule) recordOf(due []entry.Entry, size int) ([]byte, error) {
+	r := &s.step.reader
+	if record := r.find(due[0].Key); record != nil {
+		return record, nil
+	}
+	if record := s.readAhead.get(due[0].Position); record != nil {
+		return record, nil
+	}
+	r.entries = append(r.entries[:0], due[0])
+	for i := 1; i < len(due) && size > 0; i++ {
+		if size -= int(due[i].Length); s.readAhead.get(due[i].Position) == nil {
+			r.entries = append(r.entries, due[i])
+		}
+	}
+	if err := r.read(s.storage, s.step.applied.Staging); err != nil {
+		r.drop(readBytesMax)
+		return nil, err
+	}
+	return r.find(due[0].Key), nil
 }
 
 // recordAdded saves the options and the due time of the record that was added to the batch at index
 // at. They are needed when the delivery commits.
 func (s *Schedule) recordAdded(c *candidate, e *entry.Entry, at int) {
 	st := &s.step
-	st.readAhead.pop()
 	if e.Flags.Has(entry.HasOptions) {
 		c.options.at = at
 		st.withOptions = append(st.withOptions, c.options)
@@ -199,11 +242,9 @@ func (s *Schedule) recordSent(d *delivery, end Offset) {
 	s.trackInFlight(d.entries, deliveryInfo{
 		known: true, at: d.now, base: end - Offset(len(d.entries)), epoch: thisLeader,
 	})
+	s.readAhead.release(d.entries)
 	st.window.Send(end, st.late)
-	st.builder.Shrink(2 * MaxBatchBytesDefault)
-	if !st.window.HasReady() {
-		st.readAhead.drop()
-	}
+	s.shares.flight.Hold(st.window.InFlightBytes())
 }
 
 // checkEntry verifies the record that an entry points at.
@@ -217,7 +258,10 @@ func checkEntry(rec []byte, e *entry.Entry) (staging.Decision, error) {
 }
 
 // maySend reports whether the memory limit allows another delivery in flight.
-func (s *Schedule) maySend() bool { return s.step.window.MaySend(len(s.step.deferred.entries)) }
+func (s *Schedule) maySend() bool {
+	w := s.step.window
+	return w.MaySend(len(s.step.deferred.entries)) && w.InFlightBytes() < s.shares.flight.Limit()
+}
 
 // mustWait reports whether the backoff that retryLater started is still running.
 func (s *Schedule) mustWait(now UnixMs) bool {

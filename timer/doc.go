@@ -36,7 +36,7 @@
 //     commands are applied, and committed deliveries are removed.
 //  2. It loads the index entries that are due soon into the window, which keeps them in a timing
 //     wheel.
-//  3. It reads the due records from the staging log and passes them to the [Sink] in batches.
+//  3. It passes the due records, which were loaded in the background, to the [Sink] in batches.
 //  4. It appends commands that expire records or set the next due time of recurring records.
 //
 // A follower only updates its index, with the same code as crash recovery.
@@ -64,7 +64,10 @@
 //
 //	schedule.go, loop.go, step.go        Schedule, its goroutine, and one step
 //	tail.go, apply*.go                   applying the logs to the index
-//	deliver.go, readahead.go, record.go  reading records and building deliveries
+//	deliver.go                           building deliveries
+//	record.go, record_reader.go          reading one record, and many
+//	readahead.go, sort.go                loading records ahead, and copying them in due order
+//	resources.go, throttle.go            the node's budget, and slowing down producers
 //	record_options.go, deferred.go       records that have an ID, expire or recur
 //	delivery_time.go, redeclare.go       the next run of a recurring record
 //	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries

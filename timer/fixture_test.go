@@ -25,12 +25,13 @@ import (
 // fixture is one partition on an in-memory file system, with real logs, a real index, a manually
 // stepped schedule and a manual clock. It implements Sink.
 type fixture struct {
-	t     testing.TB
-	fs    *vfs.Crash
-	disk  *vfs.Faulty // wraps fs; used by the logs and the index
-	clock *clock.Manual
-	opts  Options
-	epoch batch.LeaderEpoch
+	t      testing.TB
+	fs     *vfs.Crash
+	disk   *vfs.Faulty // wraps fs; used by the logs and the index
+	clock  *clock.Manual
+	opts   Options
+	limits Limits
+	epoch  batch.LeaderEpoch
 
 	staging, partitionLog *log.Log
 	index                 *index.Pebble
@@ -50,11 +51,20 @@ type fixture struct {
 	due        map[string]UnixMs // due times of all staged records, by value
 }
 
+// smallLimits makes a history of a few hundred records reach every limit.
+var smallLimits = Limits{Entries: 64, AheadBytes: 4096, FlightBytes: 4096, Unapplied: 16, SortBytes: 4096, LeadMs: 120}
+
+// resourcesFor gives every other seed the small limits.
+func resourcesFor(seed uint64) *Resources { return NewResources([]Limits{{}, smallLimits}[seed%2]) }
+
 func newFixture(t testing.TB, opts Options) *fixture {
 	t.Helper()
 	w := &fixture{
 		t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(testNow.Time()), opts: opts,
 		due: make(map[string]UnixMs), idsFrom: math.MaxInt64, overridden: make(map[entry.Position]bool),
+	}
+	if opts.Resources != nil {
+		w.limits = opts.Resources.limits
 	}
 	w.open()
 	t.Cleanup(func() { w.close() })
@@ -93,6 +103,7 @@ func (w *fixture) openSchedule() {
 	o := w.opts
 	o.Partition, o.Staging, o.PartitionLog, o.Index = 5, w.staging, w.partitionLog, overrideSpy{w.index, w.overridden}
 	o.Clock, o.Sink, o.Manual = w.clock, w, true
+	o.FS, o.SortedDir, o.Resources = w.disk, "/p/sorted", NewResources(w.limits)
 	o.OnNowDone = func(done, _ Offset) { w.done = append(w.done, done) }
 	if w.s != nil {
 		o.LastDeliveryMs = w.s.LastDeliveryMs()
@@ -364,7 +375,7 @@ func (w *fixture) checkIndex() {
 		staging: w.staging, partitionLog: w.partitionLog, index: w.index,
 	}
 	o := w.s.o
-	o.Partition, o.Sink = 6, other
+	o.Partition, o.Sink, o.FS, o.Resources = 6, other, nil, nil
 	w.must(w.index.Drop(6))
 	s, err := Open(o)
 	w.must(err)

@@ -74,7 +74,7 @@ func (s *Schedule) isStopping() bool {
 func (s *Schedule) wakeAt() UnixMs {
 	s.step.Lock()
 	defer s.step.Unlock()
-	return s.step.wakeAt
+	return min(s.step.wakeAt, s.step.loadAt)
 }
 
 // notIdle is below every staging offset.

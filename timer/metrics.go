@@ -33,6 +33,10 @@ type Stats struct {
 	Replaced     int64  // records replaced through their schedule ID since Open
 	Expired      int64  // records dropped at their expiry since Open
 	InFlight     int64  // entries delivered but not below the partition log's high watermark
+	LoadedBytes  int64  // memory of the records that are loaded before their due time
+	// SortedBytes is the size of the sorted copies, and UnsortedBytes estimates the size of the
+	// records that still need one.
+	SortedBytes, UnsortedBytes int64
 	// LatenessCount is a non-cumulative histogram over LatenessBucketsMs, with a final overflow
 	// bucket. Lateness runs from a record's due time, or its append time if that is later, until the
 	// schedule sees the delivery below the high watermark.

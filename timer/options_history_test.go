@@ -60,6 +60,7 @@ func newOptionsHistory(t *testing.T, seed uint64) *optionsHistory {
 	}
 	h.fixture = newFixture(t, Options{
 		WindowMax: []int{0, 20, 200}[rng.IntN(3)], ClockTrusted: func() bool { return !h.untrusted },
+		Resources: resourcesFor(seed),
 	})
 	h.fixture.onDeliver = h.checkDelivery
 	h.fixture.onBatch = h.checkJobOptions

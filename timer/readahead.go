@@ -1,212 +1,216 @@
 package timer
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
-	"slices"
+	"bytes"
+	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/timer/budget"
+	"github.com/chronosdb/chronosdb/timer/dues"
 	"github.com/chronosdb/chronosdb/timer/entry"
-	"github.com/chronosdb/chronosdb/timer/index"
-	"github.com/chronosdb/chronosdb/timer/staging"
 )
+
+// This file loads records into memory shortly before they are due, so that a delivery does not wait
+// for the disk. A step is one round of the schedule's work. The window holds the index entries that
+// are due soon in memory.
 
 const (
-	// aheadRecordsMax and aheadBytesMax limit the read-ahead buffer.
-	aheadRecordsMax = 8192
-	aheadBytesMax   = 2 << 20
-	// readBytesMax limits one read of the staging log.
-	readBytesMax = 1 << 20
-	// readGapMax is the largest gap between two records that a single read spans. Reading that many
-	// bytes costs about as much as a second read.
-	readGapMax = 64 << 10
+	// loadedOverhead is the memory that a loaded record takes besides its bytes.
+	loadedOverhead = 96
+	// loadsPerLead is how often records are loaded within Limits.LeadMs, and retriesPerLead how often
+	// while memory is short.
+	loadsPerLead, retriesPerLead = 3, 12
+	// warmEntriesMax limits the index entries that one load reads into the caches.
+	warmEntriesMax = 4096
 )
 
-// readAhead buffers the next records to be delivered. It reads them in staging-log order, combining
-// nearby records into one read, and returns them in delivery order. Records that do not fit into
-// one delivery stay buffered for the next. The buffers are reused.
+// readAhead holds the bytes of records that are due soon. Only the window and the fence decide what
+// is delivered, so a record that is cancelled after it was loaded is merely never asked for.
 type readAhead struct {
-	arena   []byte        // record bytes
-	records []aheadRecord // in delivery order; records[next:] are unused
-	next    int
+	share     *budget.Share
+	isLoading atomic.Bool
+	warmedTo  entry.Key // owned by the running load
 
-	buf   []byte  // scratch: one read
-	order []int32 // scratch: entry indexes sorted by staging offset
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		records map[entry.Position]loadedRecord
+		next    entry.Key // the records below it have been loaded, if memory allowed
+		retryAt UnixMs    // earliest time of the next load
+		sweptAt UnixMs
+		resets  int // lets a load detect that it is out of date
+	}
 }
 
-// aheadRecord locates a record in the arena.
-type aheadRecord struct {
-	key      entry.Key
-	from, to int
+type loadedRecord struct {
+	due   UnixMs
+	bytes []byte
 }
 
-// peek returns the record of entries[0], and reads ahead for the other entries. The bytes are valid
-// until the next call.
-func (r *readAhead) peek(stagingLog *log.Log, entries []entry.Entry, bound Offset) ([]byte, error) {
-	for r.next < len(r.records) {
-		rec := &r.records[r.next]
-		if rec.key == entries[0].Key {
-			return r.arena[rec.from:rec.to], nil
-		}
-		// An earlier entry has arrived since the last read. This is rare, so refill the whole buffer.
-		if entries[0].Key.Less(rec.key) {
-			break
-		}
-		r.next++
-	}
-	if err := r.read(stagingLog, readTogether(entries), bound); err != nil {
-		return nil, err
-	}
-	r.next = 0
-	return r.arena[r.records[0].from:r.records[0].to], nil
+// room returns the memory that is left for more records.
+func (r *readAhead) room() int { return r.share.Limit() - r.share.Held() }
+
+// keep copies a record into memory, and returns false if it does not fit.
+func (r *readAhead) keep(k entry.Key, record []byte) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.keepLocked(k, record)
 }
 
-// pop consumes the record that peek returned.
-func (r *readAhead) pop() { r.next++ }
-
-// readTogether returns the prefix of entries that fits the read-ahead limits.
-func readTogether(entries []entry.Entry) []entry.Entry {
-	n, bytes := 0, 0
-	for n < len(entries) && n < aheadRecordsMax && (n == 0 || bytes < aheadBytesMax) {
-		bytes += int(entries[n].Length)
-		n++
+func (r *readAhead) keepLocked(k entry.Key, record []byte) bool {
+	if _, ok := r.mu.records[k.Position]; ok || len(record)+loadedOverhead > r.room() {
+		return ok
 	}
-	return entries[:n]
+	if r.mu.records == nil {
+		r.mu.records = map[entry.Position]loadedRecord{}
+	}
+	r.mu.records[k.Position] = loadedRecord{k.Due, bytes.Clone(record)}
+	r.share.Hold(r.share.Held() + len(record) + loadedOverhead)
+	return true
 }
 
-// read reads the records of all entries.
-func (r *readAhead) read(stagingLog *log.Log, entries []entry.Entry, bound Offset) error {
-	r.arena, r.records, r.order = r.arena[:0], r.records[:0], r.order[:0]
-	for i, e := range entries {
-		r.records = append(r.records, aheadRecord{key: e.Key})
-		r.order = append(r.order, int32(i))
+// get returns a loaded record, or nil.
+func (r *readAhead) get(p entry.Position) []byte {
+	if r.share.Held() == 0 {
+		return nil
 	}
-	inOrder := func(a, b int32) int { return cmp.Compare(entries[a].Offset, entries[b].Offset) }
-	if !slices.IsSortedFunc(r.order, inOrder) {
-		slices.SortFunc(r.order, inOrder)
-	}
-	for left := r.order; len(left) > 0; {
-		n, batches := neighbors(entries, left)
-		var err error
-		if !batches {
-			err = r.readWithin(stagingLog, entries, left[:n])
-			batches = errors.Is(err, errRelocated)
-		}
-		if batches {
-			n, err = r.readBatches(stagingLog, entries, left[:n], bound)
-		}
-		if err != nil {
-			r.drop()
-			return err
-		}
-		left = left[n:]
-	}
-	return nil
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.records[p].bytes
 }
 
-// neighbors returns how many leading entries of order are close enough for one read, and whether
-// they span several staged batches. It estimates distances across batches from the record size.
-func neighbors(entries []entry.Entry, order []int32) (n int, batches bool) {
-	first := &entries[order[0]]
-	before, bytes := first, int64(first.Length)
-	for n = 1; n < len(order); n++ {
-		e := &entries[order[n]]
-		gap := int64(e.Offset-before.Offset-1) * int64(e.Length)
-		if e.Base() == before.Base() {
-			gap = int64(e.At) - int64(before.At) - int64(before.Length)
-		}
-		bytes += gap + int64(e.Length)
-		if gap < 0 || gap > readGapMax || bytes > readBytesMax {
-			break
-		}
-		batches = batches || e.Base() != before.Base()
-		before = e
+// release frees the records of a delivery.
+func (r *readAhead) release(delivered []entry.Entry) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range delivered {
+		r.removeLocked(delivered[i].Position)
 	}
-	return n, batches
 }
 
-// keep copies a record into the arena.
-func (r *readAhead) keep(i int32, rec []byte) {
-	from := len(r.arena)
-	r.arena = append(r.arena, rec...)
-	r.records[i].from, r.records[i].to = from, len(r.arena)
+func (r *readAhead) removeLocked(p entry.Position) {
+	if record, ok := r.mu.records[p]; ok {
+		r.share.Hold(r.share.Held() - len(record.bytes) - loadedOverhead)
+		if delete(r.mu.records, p); len(r.mu.records) == 0 {
+			r.mu.records = nil // A map does not shrink.
+		}
+	}
 }
 
-// readBatches reads whole batches in one request and extracts the entries' records. It returns the
-// number of entries covered.
-func (r *readAhead) readBatches(
-	stagingLog *log.Log, entries []entry.Entry, order []int32, bound Offset,
-) (n int, err error) {
-	first := &entries[order[0]]
-	r.buf, err = stagingLog.Read(r.buf[:0], log.ReadRequest{
-		From: first.Offset, Bound: bound, MaxBytes: readBytesMax, MinOne: true,
+// sweep frees the records that were cancelled, moved or expired. No pending record is due before
+// nextDue. It does so once for each lead time, and before the schedule falls asleep.
+func (r *readAhead) sweep(now, nextDue, lead UnixMs) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now < r.mu.sweptAt+lead && nextDue <= now+lead {
+		return
+	}
+	r.mu.sweptAt = now
+	for p, record := range r.mu.records {
+		if record.due < nextDue {
+			r.removeLocked(p)
+		}
+	}
+}
+
+// reset frees all records. It accompanies each reset of the window.
+func (r *readAhead) reset() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.records, r.mu.next, r.mu.retryAt, r.mu.sweptAt = nil, entry.MinKey, 0, 0
+	r.mu.resets++
+	r.share.Hold(0)
+}
+
+// nextLoadAt returns when records have to be loaded, or entry.Never. The caller has the step lock.
+func (s *Schedule) nextLoadAt() UnixMs {
+	st, r, lead := &s.step, &s.readAhead, s.limits.LeadMs
+	nextDue := st.window.NextDue()
+	if st.role != roleLeader || st.suspended || st.rewinding || nextDue == entry.Never ||
+		r.isLoading.Load() {
+		return entry.Never
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return max(max(nextDue, r.mu.next.Due, 0)-lead+lead/loadsPerLead, r.mu.retryAt)
+}
+
+// planLoad returns the job that loads the next records, or nil. The caller has the step lock.
+func (s *Schedule) planLoad() (job func()) {
+	r := &s.readAhead
+	if s.wall() < s.nextLoadAt() {
+		return nil
+	}
+	r.isLoading.Store(true)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	from, resets, frontier := r.mu.next, r.mu.resets, s.step.window.Frontier()
+	return func() {
+		defer s.wakeLoop()
+		defer r.isLoading.Store(false)
+		s.inTurn(s.o.Resources.loads, func() {
+			s.loadRecords(from, resets)
+			s.warmIndex(frontier)
+		})
+	}
+}
+
+// loadRecords loads records from the given key on, without the step lock. It leaves overdue records
+// to the steps, which also report the error of a record that cannot be read.
+func (s *Schedule) loadRecords(from entry.Key, resets int) {
+	r, now, lead := &s.readAhead, s.wall(), s.limits.LeadMs
+	b := spareBuffers.Get().(*borrowed)
+	defer spareBuffers.Put(b)
+	reader := &b.scratch.reader
+	defer reader.drop(readBytesMax)
+	next, room, retryAt := entry.FirstKeyAt(now+lead+1), r.room(), now
+	from, left := entry.Max(from, entry.FirstKeyAt(now+1)), readBytesMax
+	err := s.index.Scan(s.partition, from, readBytesMax, func(e entry.Entry) bool {
+		size := int(e.Length) + loadedOverhead
+		switch {
+		case !e.Key.Less(next):
+			return false
+		case left <= 0:
+			next = e.Key
+			return false
+		case size > s.limits.AheadBytes/2 || !dues.AwaitsDelivery(e.Flags) || r.get(e.Position) != nil:
+			left -= loadedOverhead
+			return true
+		case size > room:
+			next, retryAt = e.Key, now+lead/retriesPerLead+1
+			return false
+		}
+		reader.entries, room, left = append(reader.entries, e), room-size, left-size
+		return true
 	})
-	if err != nil {
-		return 0, fmt.Errorf("read staging offset %d: %w", first.Offset, err)
+	if err == nil {
+		_ = reader.read(s.storage, s.watermarks().staging)
 	}
-	for rest := r.buf; len(rest) > 0 && n < len(order); {
-		b, after, err := batch.Next(rest)
-		if err != nil {
-			return 0, fmt.Errorf("read staging offset %d: %w", first.Offset, err)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.resets != resets {
+		return
+	}
+	r.mu.next, r.mu.retryAt = next, retryAt
+	for k, record := range reader.unused {
+		if !r.keepLocked(k, record) { // Other schedules have taken the memory.
+			r.mu.next, r.mu.retryAt = k, now+lead/retriesPerLead+1
+			return
 		}
-		find := staging.NewFinder(b)
-		for ; n < len(order) && entries[order[n]].Base() == b.BaseOffset(); n++ {
-			e := &entries[order[n]]
-			rec := find.Record(e)
-			if rec == nil {
-				return 0, badEntry(e)
-			}
-			r.keep(order[n], rec)
-		}
-		rest = after
-	}
-	if n == 0 {
-		return 0, badEntry(first)
-	}
-	return n, nil
-}
-
-// readWithin reads several records of one staged batch as one byte range. It returns errRelocated
-// if a record is not at the byte position in its entry.
-func (r *readAhead) readWithin(
-	stagingLog *log.Log, entries []entry.Entry, order []int32,
-) (err error) {
-	first, last := &entries[order[0]], &entries[order[len(order)-1]]
-	at, n := int(first.At), int(last.At)+int(last.Length)-int(first.At)
-	r.buf, err = stagingLog.ReadWithin(r.buf[:0], first.Base(), at, n)
-	if errors.Is(err, log.ErrOffsetOutOfRange) || err == nil && len(r.buf) != n {
-		return errRelocated
-	}
-	if err != nil {
-		return fmt.Errorf("read staging offset %d: %w", first.Offset, err)
-	}
-	for _, i := range order {
-		from := int(entries[i].At) - at
-		rec := r.buf[from : from+int(entries[i].Length)]
-		if !staging.IsAt(&entries[i], rec) {
-			return errRelocated
-		}
-		r.keep(i, rec)
-	}
-	return nil
-}
-
-// drop discards the buffered records and frees oversized buffers.
-func (r *readAhead) drop() {
-	r.records, r.next = r.records[:0], 0
-	if cap(r.buf) > 2*readBytesMax {
-		r.buf = nil
-	}
-	if cap(r.arena) > 2*aheadBytesMax {
-		r.arena = nil
 	}
 }
 
-// badEntry returns the error for an index entry that does not point at its record.
-func badEntry(e *entry.Entry) error {
-	return fmt.Errorf("%w: corrupt entry %s due %d: the %d bytes at byte %d of the staged batch at "+
-		"offset %d are not its record",
-		index.ErrFailed, e.Position, e.Due, e.Length, e.At, e.Base())
+// warmIndex reads the entries that the window will load next, so that the step finds them in the
+// caches.
+func (s *Schedule) warmIndex(frontier entry.Key) {
+	r := &s.readAhead
+	horizon := s.wall() + UnixMs(s.o.WheelSlots*s.o.TickMs) + s.limits.LeadMs
+	if r.warmedTo = entry.Max(r.warmedTo, frontier); r.warmedTo.Due > horizon {
+		r.warmedTo = entry.FirstKeyAt(horizon) // The clock may have gone back.
+		return
+	}
+	// An error fails the index, which the next step notices.
+	_ = s.index.Scan(s.partition, r.warmedTo, warmEntriesMax, func(e entry.Entry) bool {
+		r.warmedTo = e.Key
+		return e.Due <= horizon
+	})
 }

@@ -68,6 +68,7 @@ func (s *Schedule) recoverFrom(found index.Applied, ok bool, to ends) (err error
 		return err
 	}
 	s.quotedIDs.Store(quoted)
+	s.sorting.mustCount.Store(true)
 	s.Advance(s.step.applied.Staging, s.step.applied.PartitionLog)
 	s.initStep()
 	return nil
@@ -106,6 +107,7 @@ func (s *Schedule) initStep() {
 	st.applier = newApplier(s.index, s.partition)
 	st.applier.onDrop, st.applier.onDueNowDone = s.dropFromMemory, s.releaseDueNow
 	st.applier.onMove, st.applier.paused = s.rekey, st.applied.Paused
+	st.applier.onStaged, st.applier.deferred = s.noteStaged, s.deferredAt
 	if st.role == roleFollower {
 		s.publishAsFollower()
 		return
@@ -119,15 +121,16 @@ func (s *Schedule) initStep() {
 // write the result to the index in large changes.
 type replay struct {
 	storage
-	s       *Schedule
-	applier *applier
-	to      ends          // offsets at which the replay stops
-	applied index.Applied // progress including the changes so far
-	change  index.Change  // scratch
+	s         *Schedule
+	applier   *applier
+	to        ends          // offsets at which the replay stops
+	applied   index.Applied // progress including the changes so far
+	change    index.Change  // scratch
+	changeMax int           // operations of one change
 }
 
 func (s *Schedule) newReplay(from index.Applied, to ends) replay {
-	return replay{storage: s.storage, s: s, to: to, applied: from}
+	return replay{storage: s.storage, s: s, to: to, applied: from, changeMax: recoverOperationsMax}
 }
 
 // initApplier gives the replay its own applier, which has no callbacks into the in-memory state.
@@ -137,7 +140,7 @@ func (r *replay) initApplier() {
 }
 
 // isFull reports whether enough operations are buffered for one change.
-func (r *replay) isFull() bool { return r.applier.length() >= recoverOperationsMax }
+func (r *replay) isFull() bool { return r.applier.length() >= r.changeMax }
 
 // nextChange moves the buffered operations into a change, which the caller must apply.
 func (r *replay) nextChange() *index.Change {
@@ -149,8 +152,6 @@ func (r *replay) nextChange() *index.Change {
 	r.s.step.follower.removed += len(c.Remove)
 	// A deferred entry may have been moved to a lower key.
 	r.applied.Low = entry.Min(r.applied.Low, r.s.step.deferred.low)
-	// The index inserts sorted entries faster.
-	entry.Sort(c.Add)
 	if len(c.Add) > 0 {
 		r.applied.Low = entry.Min(r.applied.Low, c.Add[0].Key)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // This file moves a long catch-up from Open to the schedule's first step, so that the node serves
-// meanwhile. Producers do not wait for the index, so it can be any distance behind at a crash.
+// meanwhile. The index has no write-ahead log, so it can be far behind after a crash.
 // Until the catch-up ends, the schedule is said to be recovering. It then delivers nothing, and
 // gives only answers that hold whatever the unread batches contain.
 

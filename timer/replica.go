@@ -81,10 +81,12 @@ func (s *Schedule) resetMemory() {
 	st.window = window.New(s.o.WindowMax, s.o.WheelSlots, s.o.TickMs)
 	st.deferred, st.inFlight = newDeferredSet(), map[entry.Position]*inFlightRecord{}
 	st.dueNow, st.dueNowUncommitted = window.Outstanding{}, window.Outstanding{}
-	st.readAhead.drop()
+	s.readAhead.reset()
+	s.shares.entries.Hold(0)
+	s.shares.flight.Hold(0)
 	st.drops, st.follower = nil, follower{}
 	st.rewinding, st.stalled, st.retryAt, st.backoff, st.tailAt = false, false, 0, 0, 0
-	st.wakeAt = entry.Never
+	st.wakeAt, st.loadAt = entry.Never, entry.Never
 }
 
 // Forget drops the partition's index and leaves the schedule neither leader nor follower until
@@ -97,6 +99,7 @@ func (s *Schedule) Forget() error {
 	s.settledTo.Store(0)
 	s.setWatermarks(ends{})
 	s.publishAsFollower()
+	s.DropCopies()
 	return s.index.Drop(s.partition)
 }
 
@@ -157,7 +160,7 @@ func (s *Schedule) catchUpAgain() (worked bool, err error) {
 		return false, nil
 	}
 	c := s.newCatchUpReplay(st.applied, to)
-	c.applier, c.incremental = st.applier, true
+	c.applier, c.incremental, c.changeMax = st.applier, true, index.ChangeOperationsMax
 	if err = c.run(); err == nil {
 		err = s.refreshLow()
 	}
@@ -171,6 +174,7 @@ func (s *Schedule) catchUpAgain() (worked bool, err error) {
 			return !ds.has(p)
 		})
 	}
+	s.shrinkMaps()
 	s.publishAsFollower()
 	return true, nil
 }

@@ -15,10 +15,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
-	"github.com/chronosdb/chronosdb/timer/staging"
+	"github.com/chronosdb/chronosdb/timer/sorted"
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
@@ -63,17 +64,18 @@ const (
 	MaxBatchBytesDefault = 1 << 20
 
 	// tailBytesMax limits the staged bytes that one step applies.
-	tailBytesMax = 4 << 20
+	tailBytesMax = 2 << 20
 	// tailPace is the time charged per index operation while the index has a compaction backlog, which
 	// gives 50,000 operations per second. Pauses up to tailSlack are skipped, so slower producers are
 	// not delayed.
 	tailPace  = 20 * time.Microsecond
 	tailSlack = 2 * time.Millisecond
-	// deliveriesMax limits the delivery batches of one step, so that progress such as NowDone is
-	// published regularly during a burst.
-	deliveriesMax = 16
-	// deliveryRecordsMax bounds the records of one delivery batch.
-	deliveryRecordsMax = 32_768
+	// stepQuota limits the deliveries of one step to a few milliseconds of work, in the units of
+	// costOf. Each batch adds batchCost.
+	stepQuota, batchCost = 2048, 8
+	// leastBatchPart is the divisor of Limits.FlightBytes that gives the size which a delivery batch
+	// may always have.
+	leastBatchPart = 512
 
 	// After a transient error, the retry delay starts at retryFirstMs and doubles up to retryMaxMs.
 	retryFirstMs UnixMs = 100
@@ -119,6 +121,12 @@ type Options struct {
 	// does a catch-up that exceeds the bound: see IsRecovering. If it is nil, there is no bound.
 	Recoveries *Recoveries
 
+	// Resources is shared by the schedules of a node. If it is nil, the schedule has its own.
+	Resources *Resources
+	// SortedDir is the directory in FS for sorted copies of the records. Without FS there are none.
+	FS        vfs.FS
+	SortedDir string
+
 	Alarms *alarm.Set // optional; schedules that share it also share one timer while they are idle
 	Totals *Totals    // optional; several schedules may share it
 	Logger *zap.Logger
@@ -129,6 +137,9 @@ type Options struct {
 func (o *Options) EnsureDefaults() {
 	if o.Totals == nil {
 		o.Totals = &Totals{}
+	}
+	if o.Resources == nil {
+		o.Resources = NewResources(Limits{})
 	}
 	if o.TickMs == 0 {
 		o.TickMs = TickMsDefault
@@ -186,9 +197,10 @@ func (o *Options) Validate() error {
 	return nil
 }
 
-// storage groups the logs and the index of a schedule.
+// storage groups the logs, the sorted copies and the index of a schedule.
 type storage struct {
 	stagingLog, partitionLog *log.Log
+	copies                   *sorted.Store
 	index                    index.Index
 	partition                index.PartitionNumber
 }
@@ -205,6 +217,12 @@ type Schedule struct {
 	o       Options
 	logger  *zap.Logger
 	summary *index.Summary
+	limits  *Limits
+	shares  shares
+
+	readAhead readAhead
+	sorting   sorting
+	jobs      sync.WaitGroup // at most one load and one sort
 
 	quotedIDs atomic.Bool // set when the index is recovered
 
@@ -247,9 +265,13 @@ type Schedule struct {
 		// and otherwise notIdle. nextDelivery is a lower bound of the next delivery's time.
 		idleAt       Offset
 		nextDelivery UnixMs
+		// These fields serve AwaitIndex. moved is nil unless a producer waits.
+		isLeader, isStuck bool
+		moved             chan struct{}
 	}
 	step struct { // the step lock, held for a whole step including I/O, and the state it guards
 		lockorder.Mutex[lockorder.ScheduleStep]
+		scratch
 		failed            error // first error; every later step returns it
 		role              role
 		follower          follower
@@ -257,10 +279,7 @@ type Schedule struct {
 		window            *window.Window
 		dueNow            window.Outstanding // due-now records not yet delivered
 		dueNowUncommitted window.Outstanding // due-now records without a committed delivery
-		builder           staging.DeliveryBuilder
-		readAhead         readAhead
-		late              []UnixMs     // scratch: LateFrom of the records in builder
-		change            index.Change // scratch
+		selector          sorted.Selector
 		applier           *applier
 		deferred          *deferredSet
 		holds             holds
@@ -268,13 +287,11 @@ type Schedule struct {
 		recoverTo         ends        // target of a postponed catch-up
 		leaderSpans       leaderSpans // delivery periods of earlier leaders
 		// inFlight tracks the in-flight records that have schedule options or were moved in flight.
-		// withOptions lists the records with options in builder.
-		inFlight    map[entry.Position]*inFlightRecord
-		withOptions []optionsRecord   // scratch
-		sending     []entry.Entry     // entries of the batch being appended
-		drops       []entry.Entry     // loaded CancelledInFlight entries to remove
-		touched     *touched          // nil except during cleaning
-		command     []staging.Command // scratch
+		inFlight     map[entry.Position]*inFlightRecord
+		sending      []entry.Entry // entries of the batch being appended
+		drops        []entry.Entry // loaded CancelledInFlight entries to remove
+		touched      *touched      // nil except during cleaning
+		hasLargeMaps bool          // see shrinkMaps
 		// hasCleaned is set once cleaning in this process has stored a relocation (see relocate.go). A
 		// relocation in the index is then not a leftover of a crash.
 		hasCleaned bool
@@ -286,6 +303,7 @@ type Schedule struct {
 		retryAt   UnixMs // earliest retry after a transient error
 		backoff   UnixMs // last retry delay in ms; 0 after a successful delivery
 		wakeAt    UnixMs // time of the next step, or entry.Never to wait for Advance
+		loadAt    UnixMs // time at which a step has to start a load of records
 		// tailAt is the Clock.Elapsed time until which tailing is throttled. See tailPace.
 		tailAt time.Duration
 	}
@@ -313,6 +331,9 @@ func Open(o Options) (*Schedule, error) {
 		stepped: make(chan struct{}, 1),
 		futures: newCommandFutures(),
 	}
+	s.limits, s.shares = &o.Resources.limits, o.Resources.join()
+	s.readAhead.share, s.step.selector = s.shares.ahead, s.newSelector()
+	s.openCopies()
 	s.lastMs.Store(int64(o.LastDeliveryMs))
 	s.step.Lock()
 	defer s.step.Unlock()
@@ -323,6 +344,7 @@ func Open(o Options) (*Schedule, error) {
 		return s, nil
 	}
 	if err := s.recoverAll(); err != nil {
+		s.shares.leave()
 		return nil, fmt.Errorf("open the schedule of partition %d: %w", o.Partition, err)
 	}
 	return s, nil
@@ -411,7 +433,12 @@ func (s *Schedule) Progress() (pending int64, applied Offset) {
 func (s *Schedule) LastDeliveryMs() UnixMs { return UnixMs(s.lastMs.Load()) }
 
 // Stats returns a snapshot of the counters.
-func (s *Schedule) Stats() Stats { return s.stats.snapshot() }
+func (s *Schedule) Stats() Stats {
+	stats := s.stats.snapshot()
+	stats.LoadedBytes = int64(s.shares.ahead.Held())
+	stats.SortedBytes, stats.UnsortedBytes = s.copies.Bytes(), s.unsorted()
+	return stats
+}
 
 // Checkpoint stores the applied offsets in the index. If flush is set it also flushes the index, so
 // that the next recovery starts at those offsets. The partition calls it when it checkpoints its
@@ -465,6 +492,7 @@ func (s *Schedule) failLocked(err error) error {
 		s.step.failed = fmt.Errorf("schedule of partition %d: %w", s.partition, err)
 		s.futures.close(s.step.failed)
 		close(s.failed)
+		s.wakeProducers(false)
 	}
 	return s.step.failed
 }
@@ -478,8 +506,11 @@ func (s *Schedule) Close() error {
 		if s.stopped != nil {
 			<-s.stopped
 		}
+		s.jobs.Wait()
 		s.step.Lock()
 		defer s.step.Unlock()
+		defer s.shares.leave()
+		defer s.wakeProducers(false)
 		if s.step.failed == nil {
 			err = s.checkpointLocked()
 			s.step.failed = ErrClosed

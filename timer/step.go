@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"github.com/chronosdb/chronosdb/timer/budget"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -18,11 +19,59 @@ func (s *Schedule) Step() (worked bool, err error) {
 		return !s.IsRecovering(), err
 	}
 	s.step.Lock()
+	isLong := s.step.failed == nil && s.hasLongStep()
+	s.step.Unlock()
+	if isLong {
+		s.inTurn(s.o.Resources.steps, func() { worked, err = s.stepOnce(true) })
+	} else {
+		worked, err = s.stepOnce(false)
+	}
+	if err == nil {
+		s.startJobs()
+	}
+	return worked, err
+}
+
+// inTurn runs work in its turn, unless the schedule closes first.
+func (s *Schedule) inTurn(turns *budget.Turns, work func()) {
+	if s.o.Manual {
+		work()
+		return
+	}
+	turns.Do(s.stop, work)
+}
+
+// startJobs starts the background work that is needed now. A Manual schedule waits for it.
+func (s *Schedule) startJobs() {
+	s.step.Lock()
+	jobs := [...]func(){s.planSort(), s.planLoad()}
+	s.step.loadAt = s.nextLoadAt()
+	s.step.Unlock()
+	for _, job := range jobs {
+		switch {
+		case job == nil:
+		case s.o.Manual:
+			job()
+		default:
+			s.jobs.Go(job) // It ends with stop, and Close waits for it.
+		}
+	}
+}
+
+func (s *Schedule) stepOnce(isLong bool) (worked bool, err error) {
+	s.step.Lock()
 	defer s.step.Unlock()
 	st := &s.step
 	if st.failed != nil {
 		return false, st.failed
 	}
+	usualBytes := shortBytesMax / 4
+	if isLong {
+		usualBytes = MaxBatchBytesDefault
+		defer s.borrowBuffers()()
+	}
+	defer st.builder.Shrink(2 * usualBytes)
+	defer st.reader.drop(usualBytes)
 	if st.role == roleLeader {
 		worked, err = s.stepLocked()
 	} else {
@@ -41,6 +90,7 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 	if st.window.MustRewind(now) {
 		st.rewinding = true
 	}
+	st.window.SetShare(s.shares.entries.Limit())
 	st.window.Advance(now)
 	worked, err = s.tail()
 	if err != nil {
@@ -56,26 +106,23 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 			return worked, nil
 		}
 		st.window.Reset(now, st.applied.Low)
+		s.readAhead.reset()
 		st.rewinding = false
 		s.stats.rewinds.Add(1)
 		worked = true
 	}
-	for range deliveriesMax {
-		if st.suspended {
-			break
-		}
+	for quota := stepQuota; quota > 0 && !st.suspended; quota -= batchCost {
 		loaded, err := s.load(now)
 		if err != nil {
 			return worked, err
 		}
-		delivered, err := s.deliver()
+		delivered, err := s.deliver(&quota)
 		if err != nil {
 			return worked, err
 		}
-		if !loaded && !delivered {
+		if worked = worked || loaded || delivered; !delivered {
 			break
 		}
-		worked = true
 	}
 	commanded, err := s.sendCommands()
 	if err != nil {
@@ -127,9 +174,13 @@ func (s *Schedule) load(now UnixMs) (worked bool, err error) {
 func (s *Schedule) publish(now UnixMs, worked bool) {
 	st := &s.step
 	st.window.Shrink()
+	s.shrinkMaps()
 	s.publishNowDone(now)
 	s.publishPending()
 	nextDue := st.window.NextDue()
+	s.readAhead.sweep(now, nextDue, s.limits.LeadMs)
+	s.shares.entries.Hold(st.window.Len() + len(st.deferred.entries))
+	s.shares.flight.Hold(st.window.InFlightBytes())
 	s.stats.nextDue.Store(int64(nextDue))
 	s.stats.windowLength.Store(int64(st.window.Len()))
 	s.stats.windowBytes.Store(st.window.Bytes())
@@ -153,9 +204,25 @@ func (s *Schedule) publishPending() {
 	s.stats.pending.Store(pending)
 	s.stats.pendingBytes.Store(st.applied.PendingBytes)
 	s.progress.Lock()
+	isLeader := st.role == roleLeader
+	hasChanged := s.progress.applied != st.applied.Staging || s.progress.isLeader != isLeader
 	s.progress.pending, s.progress.applied = pending, st.applied.Staging
 	s.progress.low = st.applied.Low
 	s.progress.Unlock()
+	if hasChanged {
+		s.wakeProducers(isLeader)
+	}
+}
+
+// shrinkMaps frees the memory that a burst has left in the maps, once they are empty.
+func (s *Schedule) shrinkMaps() {
+	st := &s.step
+	n := len(st.inFlight) + len(st.deferred.entries)
+	st.hasLargeMaps = st.hasLargeMaps || n > shortRecordsMax
+	if st.hasLargeMaps && n == 0 && !st.window.HasReady() {
+		st.deferred, st.inFlight = newDeferredSet(), map[entry.Position]*inFlightRecord{}
+		st.hasLargeMaps = false
+	}
 }
 
 // nextWake returns when a step has something to do if nothing new arrives.

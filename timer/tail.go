@@ -60,8 +60,6 @@ func (s *Schedule) applyBuffered(before index.Applied) (worked bool, err error) 
 	st.applier.moveTo(c, &st.applied)
 	st.touched.track(c)
 	s.stats.count(&st.applier.count)
-	// The index inserts sorted entries with far fewer comparisons.
-	entry.Sort(c.Add)
 	for i := range c.Add {
 		s.arrive(c.Add[i])
 	}
@@ -213,7 +211,8 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 			Entry: f.Entry, cachedOptions: f.cachedOptions, op: staging.OpNext,
 		})
 	}
-	return st.applier.commitWithOptions(f.Entry, f.id, f.cancelled)
+	st.applier.commitWithOptions(f.Entry, f.id, f.cancelled)
+	return nil
 }
 
 // arrive passes a newly indexed entry to the window, or defers it if it waits for its next due

@@ -27,6 +27,7 @@ const LastBackup = "last-backup"
 // A partition's directory has these entries in addition to the files of its partition log.
 const (
 	Staging          = "staging"   // the directory of the staging log
+	Sorted           = "sorted"    // the directory of the sorted copies of scheduled records
 	ProducerSnapshot = "producers" // a file
 )
 

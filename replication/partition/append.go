@@ -113,7 +113,11 @@ func (p *Partition) appendPrepared(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (*progress.Ack, error) {
 	if st.kind == progress.Staging {
-		if _, err := p.ensureStaging(); err != nil {
+		s, err := p.ensureStaging()
+		if err == nil {
+			err = s.schedule.AwaitIndex(ctx)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

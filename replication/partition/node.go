@@ -41,6 +41,7 @@ type Node struct {
 	Validator *validator.Validator
 
 	Recoveries *timer.Recoveries
+	Schedules  *timer.Resources
 	Alarms     *alarm.Set
 
 	// CommitOnce runs one commit in manual mode, where a wait for a commit would otherwise never end.

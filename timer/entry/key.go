@@ -45,6 +45,14 @@ func Min(a, b Key) Key {
 	return a
 }
 
+// Max returns the greater key.
+func Max(a, b Key) Key {
+	if a.Less(b) {
+		return b
+	}
+	return a
+}
+
 // FirstKeyAt returns the smallest key with the given due time.
 func FirstKeyAt(due UnixMs) Key { return Key{Due: due, Position: MinKey.Position} }
 

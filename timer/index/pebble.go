@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -305,7 +306,7 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if err := ix.check(); err != nil {
 		return err
 	}
-	b := dbOf(ix).NewBatchWithSize(256 + (len(c.Add)+len(c.Remove))*EntryBytesUsual)
+	b := dbOf(ix).NewBatchWithSize(256 + (c.Len()+len(c.IDs))*EntryBytesUsual)
 	var k, to [entryKeyBytesMax]byte
 	if c.RemoveFrom.Less(c.RemoveTo) {
 		from, to := appendEntryKey(k[:0], p, c.RemoveFrom), appendEntryKey(to[:0], p, c.RemoveTo)
@@ -342,7 +343,9 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	}
 	filter := ix.filters.of(p, true)
 	filter.update(c.IDs)
-	if err := commitCounted(ix.Summary(p), b, c); err != nil || !filter.needsBuild() {
+	// Deliveries only delete IDs. They need no filter, and must not wait for the reads that build it.
+	adds := slices.ContainsFunc(c.IDs, func(m IDMapping) bool { return !m.Deleted })
+	if err := commitCounted(ix.Summary(p), b, c); err != nil || !adds || !filter.needsBuild() {
 		return ix.handleError("commit", err)
 	}
 	return ix.readIDs(filter, p, max(ix.filters.readsMin, idReadsPer*len(c.IDs)))

@@ -1,7 +1,9 @@
 package recur
 
 import (
+	"hash/maphash"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	cron "github.com/netresearch/go-cron"
@@ -40,6 +42,29 @@ const star = 1 << 63
 // Parse parses a cron expression or the output of EveryDays in the named time zone. An empty zone
 // means UTC. Any error is an *Error.
 func Parse(text, zone string) (Cron, error) {
+	slot := &recent[maphash.Comparable(recentSeed, [2]string{text, zone})%uint64(len(recent))]
+	if p := slot.Load(); p != nil && p.text == text && p.zone == zone {
+		return p.cron, nil
+	}
+	c, err := parse(text, zone)
+	if err == nil {
+		slot.Store(&parsedCron{strings.Clone(text), strings.Clone(zone), c})
+	}
+	return c, err
+}
+
+// recent caches results of Parse, because a million records may share a few expressions.
+var (
+	recent     [1024]atomic.Pointer[parsedCron]
+	recentSeed = maphash.MakeSeed()
+)
+
+type parsedCron struct {
+	text, zone string
+	cron       Cron
+}
+
+func parse(text, zone string) (Cron, error) {
 	if grid, ok := parseDays(text); ok {
 		location, err := zoneOf(zone)
 		return Cron{grid: grid, zone: location}, err

@@ -38,6 +38,8 @@ type slot struct {
 // grows too large.
 type Window struct {
 	max  int    // entry limit, enforced through Evict and IsFull
+	fill int    // number of entries up to which loads fill the window
+	most int    // upper bound of max and fill
 	span UnixMs // how far ahead of now entries are loaded
 	tick UnixMs // granularity of wake times
 
@@ -53,10 +55,11 @@ type Window struct {
 	removed      map[entry.Key]tombstone // lazy deletions from the wheel and ready
 	removedReady bool                    // some tombstone refers to a ready entry
 
-	flights  []sentBatch // flights[first:] is live, oldest first
-	first    int
-	inFlight int      // entries in flights
-	spare    [][]Sent // reusable buffers of committed batches
+	flights       []sentBatch // flights[first:] is live, oldest first
+	first         int
+	inFlight      int      // entries in flights
+	inFlightBytes int      // size of their staged records
+	spare         [][]Sent // reusable buffers of committed batches
 
 	frontier    entry.Key
 	unloadedLow entry.Key // lower bound of the keys not loaded; MaxKey if there are none
@@ -95,11 +98,22 @@ const (
 // New returns an empty window for up to maxEntries entries that looks slots*tickMs milliseconds
 // ahead.
 func New(maxEntries, slots, tickMs int) *Window {
-	w := &Window{max: maxEntries, slots: slots, tick: UnixMs(tickMs)}
+	w := &Window{most: maxEntries, slots: slots, tick: UnixMs(tickMs)}
+	w.SetShare(maxEntries)
 	w.span = UnixMs(slots) * w.tick
 	w.removed = map[entry.Key]tombstone{}
 	w.Reset(0, entry.MaxKey)
 	return w
+}
+
+// shareMin is the number of entries that a window may always load.
+const shareMin = 16
+
+// SetShare sets how many entries the window loads. It may hold twice as many, so that a share that
+// fluctuates causes no evictions.
+func (w *Window) SetShare(entries int) {
+	w.fill = min(max(entries, shareMin), w.most)
+	w.max = min(2*w.fill, w.most)
 }
 
 // Reset discards all entries that are not in flight and sets the time to now. low is a lower bound
@@ -123,6 +137,20 @@ func (w *Window) readyLen() int { return len(w.ready) - w.head }
 // HasReady reports whether any entry is due at the wheel's time.
 func (w *Window) HasReady() bool { return w.readyLen() > 0 }
 
+// HasMoreReadyThan reports whether the due entries exceed a number or a total size.
+func (w *Window) HasMoreReadyThan(entries, bytes int) bool {
+	if w.readyLen() > entries {
+		return true
+	}
+	for i := w.head; i < len(w.ready); i++ {
+		bytes -= int(w.ready[i].Length)
+	}
+	return bytes < 0
+}
+
+// Frontier returns the key from which the next load reads.
+func (w *Window) Frontier() entry.Key { return w.frontier }
+
 // Now returns the wheel's time.
 func (w *Window) Now() UnixMs { return w.now }
 
@@ -143,20 +171,27 @@ func (w *Window) Bytes() int64 {
 	return b + int64(w.inFlight)*int64(unsafe.Sizeof(Sent{}))
 }
 
-// idleBytesMax is the memory that an empty window may retain.
-const idleBytesMax = 1 << 20
+// A window may retain idleBytesMax, the buckets of its wheel, and entryBytesMax for each entry.
+const idleBytesMax, entryBytesMax = 64 << 10, 1024
 
-// Shrink frees the large buffers of an empty window. Otherwise every partition that ever had a
-// burst would retain its peak memory.
+// Shrink frees the buffers that are much larger than the entries need. Otherwise every partition
+// that ever had a burst would retain its peak memory.
 func (w *Window) Shrink() {
-	if w.Len() > 0 || w.Bytes() <= idleBytesMax {
+	if w.Bytes() <= int64(idleBytesMax+w.slots/8+entryBytesMax*w.Len()) {
 		return
 	}
-	w.ready, w.head, w.sorted, w.items, w.spare = nil, 0, true, nil, nil
-	w.removed, w.removedReady = map[entry.Key]tombstone{}, false
-	w.flights, w.first = nil, 0
+	w.ready, w.head = append([]entry.Entry(nil), w.ready[w.head:]...), 0
+	w.items, w.spare = nil, nil
+	if w.Len() == 0 {
+		w.removed, w.removedReady = map[entry.Key]tombstone{}, false
+		w.flights, w.first = nil, 0
+	}
+	waiting := w.wheel.Advance(entry.Never, nil)
 	w.wheel = wheel.New[slot](w.slots)
 	w.wheel.Advance(w.now, nil)
+	for _, item := range waiting {
+		w.wheel.Add(item.Due, item.Value)
+	}
 }
 
 // Arrive offers a newly indexed entry. An entry at or above the frontier is left for a later load.
@@ -193,6 +228,9 @@ func (w *Window) pushReady(e entry.Entry) {
 		w.ready, w.head, w.sorted = w.ready[:0], 0, true
 	} else if w.sorted && e.Key.Less(w.ready[len(w.ready)-1].Key) {
 		w.sorted = false
+	}
+	if len(w.ready) == cap(w.ready) && w.head > len(w.ready)/4 {
+		w.ready, w.head = w.ready[:copy(w.ready, w.ready[w.head:])], 0
 	}
 	w.ready = append(w.ready, e)
 }
@@ -330,6 +368,7 @@ func (w *Window) Send(end Offset, lateFrom []UnixMs) {
 	for i, from := range lateFrom {
 		e := &w.ready[w.head+i]
 		f.entries = append(f.entries, Sent{e.Key, from, e.Length, e.Flags})
+		w.inFlightBytes += int(e.Length)
 	}
 	w.head += len(lateFrom)
 	w.inFlight += len(lateFrom)
@@ -349,6 +388,7 @@ func (w *Window) Commit(highWatermark Offset, fn func(f Sent)) {
 	for w.first < len(w.flights) && w.flights[w.first].end <= highWatermark {
 		f := &w.flights[w.first]
 		for _, e := range f.entries {
+			w.inFlightBytes -= int(e.Length)
 			fn(e)
 		}
 		w.inFlight -= len(f.entries)
@@ -365,6 +405,9 @@ func (w *Window) Commit(highWatermark Offset, fn func(f Sent)) {
 
 // InFlight returns the number of entries that are sent but not committed.
 func (w *Window) InFlight() int { return w.inFlight }
+
+// InFlightBytes returns the size of their staged records.
+func (w *Window) InFlightBytes() int { return w.inFlightBytes }
 
 // IsInFlight reports whether the entry with key k is sent but not committed.
 func (w *Window) IsInFlight(k entry.Key) bool { return w.sentBatchOf(k) != nil }
@@ -452,8 +495,8 @@ func (w *Window) Low() entry.Key {
 	return low
 }
 
-// loadMax bounds the entries of one load.
-const loadMax = 65_536
+// loadMax bounds the entries of one load, during which the schedule delivers nothing.
+const loadMax = 2048
 
 // Load describes the range of the index to load next.
 type Load struct {
@@ -468,11 +511,11 @@ func (w *Window) NextLoad(now UnixMs) (l Load, ok bool) {
 	if w.unloadedLow.Due > now+w.span/2 || w.unloadedLow == entry.MaxKey || !w.hasSpace() {
 		return l, false
 	}
-	return Load{From: w.frontier, Horizon: now + w.span, Limit: min(w.max-w.Len(), loadMax)}, true
+	return Load{From: w.frontier, Horizon: now + w.span, Limit: min(w.fill-w.Len(), loadMax)}, true
 }
 
 // hasSpace reports whether enough space is free to justify an index seek.
-func (w *Window) hasSpace() bool { return w.Len() <= w.max/2 }
+func (w *Window) hasSpace() bool { return w.Len() <= w.fill/2 }
 
 // Loaded advances the frontier after count entries were loaded. last is the key of the last one, if
 // any. next is the first key beyond the horizon, or entry.MaxKey at the end of the index.

@@ -1,0 +1,130 @@
+package timer
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/timer/budget"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// This file divides a node's memory and CPUs among its schedules. A step is one round of a
+// schedule's work. The window holds the index entries that are due soon in memory.
+
+// Limits is the memory budget of all schedules of a node. The zero value stands for the defaults.
+// Tests set all fields to small values.
+type Limits struct {
+	Entries     int // entries in the windows
+	AheadBytes  int // records that are loaded before they are due
+	FlightBytes int // deliveries that are not committed; any other append may wait behind them
+	Unapplied   int // staged records that the index lacks, before producers wait
+	SortBytes   int // records that are being sorted, which is also the size of a sorted file
+	// LeadMs is how long before their due time records are loaded.
+	LeadMs UnixMs
+}
+
+var defaultLimits = Limits{
+	Entries: 262_144, AheadBytes: 32 << 20, FlightBytes: 8 << 20, Unapplied: 65_536,
+	SortBytes: 32 << 20, LeadMs: 3000,
+}
+
+const (
+	// A step is long, and waits for its turn, if it has more records or more due bytes than this.
+	shortRecordsMax = 64
+	shortBytesMax   = 64 << 10
+	// longStepsMax and loadsMax bound the long steps and the loads that run at once while others are
+	// blocked. Each has a few MiB of buffers.
+	longStepsMax, stepPatience = 16, 100 * time.Millisecond
+	loadsMax, loadPatience     = 8, 200 * time.Millisecond
+)
+
+// Resources holds what the schedules of a node share. It is safe for concurrent use.
+type Resources struct {
+	limits                            Limits
+	entries, ahead, flight, unapplied *budget.Pool
+	steps, loads, sorts               *budget.Turns
+	isDiskShort                       atomic.Bool // see CheckDisk
+}
+
+// NewResources returns the resources of one node.
+func NewResources(l Limits) *Resources {
+	if l == (Limits{}) {
+		l = defaultLimits
+	}
+	cpus := runtime.GOMAXPROCS(0)
+	return &Resources{
+		limits:  l,
+		entries: budget.NewPool(l.Entries), ahead: budget.NewPool(l.AheadBytes),
+		flight: budget.NewPool(l.FlightBytes), unapplied: budget.NewPool(l.Unapplied),
+		steps: budget.NewTurns(cpus, longStepsMax, stepPatience),
+		loads: budget.NewTurns(max(cpus/2, 1), loadsMax, loadPatience),
+		sorts: budget.NewTurns(1, 1, 0),
+	}
+}
+
+// shares is one schedule's part of the Resources.
+type shares struct{ entries, ahead, flight, unapplied *budget.Share }
+
+func (r *Resources) join() shares {
+	return shares{r.entries.Join(), r.ahead.Join(), r.flight.Join(), r.unapplied.Join()}
+}
+
+func (s shares) leave() {
+	for _, share := range []*budget.Share{s.entries, s.ahead, s.flight, s.unapplied} {
+		share.Leave()
+	}
+}
+
+// scratch has the buffers whose content does not outlive a step. A long step borrows them, so that
+// a thousand schedules do not each keep those of their largest step.
+type scratch struct {
+	builder     staging.DeliveryBuilder
+	reader      recordReader
+	late        []UnixMs        // LateFrom of the records in builder
+	withOptions []optionsRecord // the records with schedule options in builder
+	change      index.Change
+	command     []staging.Command
+}
+
+type borrowed struct {
+	scratch scratch
+	buffer  changeBuffer
+}
+
+var spareBuffers = sync.Pool{New: func() any { return &borrowed{buffer: newChangeBuffer()} }}
+
+// borrowBuffers replaces the step's buffers with large ones, until giveBack is called.
+func (s *Schedule) borrowBuffers() (giveBack func()) {
+	st, ap, b := &s.step, s.step.applier, spareBuffers.Get().(*borrowed)
+	swap := func() {
+		st.scratch, b.scratch = b.scratch, st.scratch
+		ap.changeBuffer, b.buffer = b.buffer, ap.changeBuffer
+	}
+	swap()
+	return func() {
+		isEmpty := ap.length() == 0 // After an error, the applier is not used again.
+		if swap(); isEmpty {
+			spareBuffers.Put(b)
+		}
+	}
+}
+
+// hasLongStep reports whether the next step has much to do. The caller has the step lock.
+func (s *Schedule) hasLongStep() bool {
+	st, to := &s.step, s.watermarks()
+	records := int(to.staging-st.applied.Staging) + len(st.deferred.entries)
+	if st.role != roleLeader {
+		return st.role == roleFollower &&
+			records+int(to.partitionLog-st.applied.PartitionLog) > shortRecordsMax
+	}
+	now := s.wall()
+	records += st.window.InFlight()
+	if _, loads := st.window.NextLoad(now); loads && !st.suspended {
+		records += int(st.applied.Pending)
+	}
+	st.window.Advance(now)
+	return st.window.HasMoreReadyThan(shortRecordsMax-records, shortBytesMax)
+}
