@@ -117,6 +117,7 @@ func (c *conn) serve() {
 	err := c.beginLogin()
 	if err == nil {
 		err = c.readLoop()
+		c.session.Drain()
 	}
 	if failure := c.loginErrorOf(err); failure != nil && !c.forceClosed.Swap(true) {
 		c.auditLogin(failure, err)

@@ -144,7 +144,7 @@ func TestCommitBlockedAcrossClockStepIsPostponed(t *testing.T) {
 	n.inTxn(n.txnWithHeaders(5, 0, headers(
 		batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1h")))
 	n.idle()
-	locks, names := partition.NewProbe(n.at(0)).IDLocks(), []recordid.Key{{Kind: recordid.ScheduleID, ID: "reminder-7"}}
+	locks, names := partition.NewProbe(n.at(0)).IDLocks(), recordid.Hashes([]string{"reminder-7"})
 	if !locks.Lock(t.Context(), 1, names, nil) {
 		t.Fatal("the ID is already locked")
 	}

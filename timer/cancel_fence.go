@@ -95,6 +95,25 @@ func (f *fence) isHalfFull() bool {
 	return len(f.mu.queue)-f.mu.first > fenceMax/2
 }
 
+func (f *fence) size() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.mu.ends)
+}
+
+// hashes returns all blocked hashes. ok is false after an overflow.
+func (f *fence) hashes() (all []uint64, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.overflowEnd > 0 {
+		return nil, false
+	}
+	for _, e := range f.mu.queue[f.mu.first:] {
+		all = append(all, e.hash)
+	}
+	return all, true
+}
+
 // hasPositions reports whether records without an ID may be blocked.
 func (f *fence) hasPositions() bool {
 	f.mu.Lock()

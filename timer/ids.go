@@ -61,6 +61,33 @@ func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 	return nil
 }
 
+// ScanIDs returns the hashes of up to limit indexed schedule IDs, starting at from. If from is
+// empty, it adds those of the batches that are not applied yet. next is empty at the end. ok is
+// false if the hashes might not cover all IDs that have a pending record.
+func (s *Schedule) ScanIDs(from string, limit int) (hashes []uint64, next string, ok bool) {
+	ok = !s.IsRecovering()
+	if ok && from == "" {
+		// Read the fence first, because IDs move from the fence to the index.
+		hashes, ok = s.fence.hashes()
+	}
+	if !ok {
+		return nil, "", false
+	}
+	ids, err := s.index.ListIDs(s.partition, "", from, limit+1)
+	if len(ids) > limit {
+		ids, next = ids[:limit], ids[limit]
+	}
+	for _, id := range ids {
+		if hashes = append(hashes, staging.HashIDString(id)); len(id) > 1 && id[0] == '"' {
+			hashes = append(hashes, staging.HashIDString(id[1:len(id)-1])) // It may be a quoted ID.
+		}
+	}
+	return hashes, next, err == nil
+}
+
+// CountIDs estimates the number of schedule IDs, on the assumption that every record has one.
+func (s *Schedule) CountIDs() int64 { return s.Pending() + int64(s.fence.size()) }
+
 // LookupID returns the pending record with exactly the given schedule ID.
 func (s *Schedule) LookupID(id string) (e entry.Entry, ok bool, err error) {
 	return s.pendingAt(func() (entry.Key, bool, error) { return s.index.LookupID(s.partition, id) })

@@ -131,6 +131,9 @@ func NewSession(clientHost string) *Session {
 	}
 }
 
+// Drain waits until the batches of the connection's earlier requests are appended or rejected.
+func (s *Session) Drain() { s.origin.Drain() }
+
 // call is the context of one request: its header and its connection.
 type call struct {
 	s       *Service
@@ -230,6 +233,9 @@ func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Re
 	}
 	c := &call{s: s, ctx: ctx, session: session, client: session.Client, Header: h}
 	c.client.ClientID, c.client.API = h.ClientID, r.name
+	if !mayPipeline(request) {
+		session.Drain()
+	}
 	reply, err := s.dispatch(r, c, request)
 	if err != nil {
 		return Response{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)

@@ -40,6 +40,7 @@ type Broker struct {
 	cancel context.CancelFunc
 	ticks  atomic.Int64
 	calls  calls
+	rounds rounds
 
 	contacts contacts
 	pace     heartbeatPace
@@ -125,8 +126,9 @@ func New(o Options) *Broker {
 	b.mu.joinResponses, b.mu.statuses = map[int32]*joinResponse{}, map[int32]*brokerStatus{}
 	b.mu.changed = make(chan struct{})
 	b.calls.b, b.calls.mu.serial = b, binary.BigEndian.Uint64([]byte(rand.Text()))>>12
-	b.calls.mu.handlers, b.calls.mu.pending = map[string]func([]byte) *rpcResponse{},
+	b.calls.mu.handlers, b.calls.mu.pending = map[string]func(*rpcRequest) *rpcResponse{},
 		map[uint64]*pendingCall{}
+	b.rounds.b, b.rounds.mu.next = b, map[int32]*round{}
 	return b
 }
 

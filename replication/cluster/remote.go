@@ -58,15 +58,15 @@ var (
 // serveRemote registers the RPCs that partitions in other Raft groups call.
 func (b *Broker) serveRemote() {
 	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*recordid.LookupResult, error) {
-		siblings, known := b.host.Siblings(q.Topic, q.To)
-		if b.Member(q.To) == nil { // A regroup may have replaced the Raft group.
-			return nil, fmt.Errorf("this broker has no member of replica group %d", q.To)
-		}
-		if siblings == nil || known != q.Partitions || q.Lookup == nil {
-			return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
-				known, q.Partitions)
+		siblings, err := b.siblingsOf(q.Topic, q.Partitions, q.To)
+		if err != nil || q.Lookup == nil {
+			return nil, cmp.Or(err, errors.New("the request has no lookup"))
 		}
 		return siblings.HandleLookup(ctx, q.Lookup, q.From < q.To)
+	})
+	roundMethod.Serve(b, func(_ context.Context, q *Bulk) (*roundResponse, error) {
+		lookups, err := decodeLookups(q.Data)
+		return b.respondTo(lookups), err
 	})
 	applyMethod.Serve(b, func(ctx context.Context, q *applyRequest) (struct{}, error) {
 		p, err := b.LeaderPartition(q.Topic, q.Partition)
@@ -82,6 +82,22 @@ func (b *Broker) serveRemote() {
 		}
 		return struct{}{}, err
 	})
+}
+
+// siblingsOf returns a topic's partitions in one Raft group, for a lookup whose sender knows the
+// given number of partitions.
+func (b *Broker) siblingsOf(
+	topic metadata.TopicID, partitions int, id metadata.ReplicaGroupID,
+) (*partition.Siblings, error) {
+	siblings, known := b.host.Siblings(topic, id)
+	if b.Member(id) == nil { // A regroup may have replaced the Raft group.
+		return nil, fmt.Errorf("this broker has no member of replica group %d", id)
+	}
+	if siblings == nil || known != partitions {
+		return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
+			known, partitions)
+	}
+	return siblings, nil
 }
 
 // LeaderPartition returns a partition that this broker leads, or an error.
@@ -127,21 +143,35 @@ func (r *remote) Has(index int32) bool {
 	return uint(index) >= uint(len(r.topic.Partitions)) || r.topic.Partitions[index].Group != r.local
 }
 
-// Lookup implements partition.RemotePartitions.
+// Exists implements partition.RemotePartitions.
+func (r *remote) Exists() bool { return len(r.others) > 0 }
+
+// Lookup implements partition.RemotePartitions. A Raft group for which the rounds give no result
+// gets an RPC of its own, which may wait, and in which the leader confirms itself.
 func (r *remote) Lookup(
 	ctx context.Context, l *recordid.Lookup,
 ) (all []*recordid.LookupResult, err error) {
+	if l.Declared != nil || l.LockMode == recordid.WaitOnly || !r.Exists() {
+		all = make([]*recordid.LookupResult, len(r.others))
+	} else if all, err = r.lookUpInRounds(ctx, l); err != nil || !slices.Contains(all, nil) {
+		return all, err
+	}
 	v, calls := r.b.View(), make([]*Call[*recordid.LookupResult], len(r.others))
 	for i, id := range r.others {
-		calls[i] = lookupMethod.Begin(r.b, v.Leadership(id).Node,
-			&lookupRequest{r.topic.ID, len(r.topic.Partitions), r.local, id, l})
+		if all[i] == nil {
+			calls[i] = lookupMethod.Begin(r.b, v.Leadership(id).Node,
+				&lookupRequest{r.topic.ID, len(r.topic.Partitions), r.local, id, l})
+		}
 	}
-	for _, c := range calls {
+	for i, c := range calls {
+		if c == nil {
+			continue
+		}
 		found, err := c.Wait(ctx)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, cmp.Or(found, &recordid.LookupResult{}))
+		all[i] = cmp.Or(found, &recordid.LookupResult{})
 	}
 	return all, nil
 }

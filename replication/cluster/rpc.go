@@ -57,6 +57,7 @@ type (
 		Serial uint64          `json:"Serial"`
 		Method string          `json:"Verb"`
 		Body   json.RawMessage `json:"Body"`
+		Data   []byte          `json:"Data,omitempty"` // replaces Body if the request is a Bulk
 	}
 	rpcResponse struct {
 		Serial uint64          `json:"Serial"`
@@ -72,7 +73,7 @@ type calls struct {
 	b  *Broker
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		handlers map[string]func(body []byte) *rpcResponse
+		handlers map[string]func(call *rpcRequest) *rpcResponse
 		pending  map[uint64]*pendingCall
 		serial   uint64 // starts at random, so responses to an earlier process do not match
 		serving  int
@@ -93,7 +94,7 @@ type pendingCall struct {
 func (m Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, req *Q) (A, error)) {
 	b.calls.mu.Lock()
 	defer b.calls.mu.Unlock()
-	b.calls.mu.handlers[m.Name] = func(body []byte) *rpcResponse {
+	b.calls.mu.handlers[m.Name] = func(call *rpcRequest) *rpcResponse {
 		ctx, cancel := context.WithTimeout(b.ctx, cmp.Or(m.Timeout, callTimeout))
 		defer cancel()
 		if b.o.Await != nil {
@@ -102,7 +103,12 @@ func (m Method[Q, A]) Serve(b *Broker, fn func(ctx context.Context, req *Q) (A, 
 			cancel()
 		}
 		req, resp := new(Q), &rpcResponse{}
-		err := exactjson.Unmarshal(body, req)
+		var err error
+		if bulk, isBulk := any(req).(*Bulk); isBulk {
+			bulk.Data = call.Data
+		} else {
+			err = exactjson.Unmarshal(call.Body, req)
+		}
 		if err == nil && m.CheckRequest != nil {
 			err = m.CheckRequest(req)
 		}
@@ -137,15 +143,26 @@ type Call[A any] struct {
 
 // Begin sends a request to a broker, which may be the local one. It never blocks.
 func (m Method[Q, A]) Begin(b *Broker, node int32, req *Q) *Call[A] {
-	pending := &pendingCall{node: node, done: make(chan struct{})}
-	pending.deadline = b.now() + ticksIn(cmp.Or(m.Timeout, callTimeout)+time.Second)
-	if body, err := exactjson.Marshal(req); err != nil {
-		pending.response = &rpcResponse{Error: err.Error()}
-		close(pending.done)
+	c := m.newCall(b, node)
+	m.send(c, req)
+	return c
+}
+
+// newCall returns a call that can be waited for before its request is known.
+func (m Method[Q, A]) newCall(b *Broker, node int32) *Call[A] {
+	return &Call[A]{b, &pendingCall{node: node, done: make(chan struct{})}, m.Errors, m.CheckResponse}
+}
+
+func (m Method[Q, A]) send(c *Call[A], req *Q) {
+	c.pending.deadline = c.b.now() + ticksIn(cmp.Or(m.Timeout, callTimeout)+time.Second)
+	if bulk, isBulk := any(req).(*Bulk); isBulk {
+		c.b.calls.begin(c.pending, &rpcRequest{Method: m.Name, Data: bulk.Data})
+	} else if body, err := exactjson.Marshal(req); err != nil {
+		c.pending.response = &rpcResponse{Error: err.Error()}
+		close(c.pending.done)
 	} else {
-		b.calls.begin(pending, &rpcRequest{Method: m.Name, Body: body})
+		c.b.calls.begin(c.pending, &rpcRequest{Method: m.Name, Body: body})
 	}
-	return &Call[A]{b, pending, m.Errors, m.CheckResponse}
 }
 
 // Call sends a request and waits for the response.
@@ -204,13 +221,18 @@ func (c *Call[A]) WaitFor(ctx context.Context, d time.Duration) (result A, err e
 	err = c.b.wait(ctx, c.pending.done, max(d, 0))
 	select {
 	case <-c.pending.done:
-		err = c.Err()
+		return c.result()
 	default:
 		if errors.Is(err, errTimeout) {
 			err = fmt.Errorf("%w: broker %d is too slow", ErrNoResponse, c.pending.node)
 		}
+		return result, err
 	}
-	if err != nil {
+}
+
+// result decodes and validates the response. It may be called only after Done is closed.
+func (c *Call[A]) result() (result A, err error) {
+	if err := c.Err(); err != nil {
 		return result, err
 	}
 	if bulk, isBulk := any(&result).(*Bulk); isBulk && c.pending.response.bulk != nil {
@@ -275,7 +297,7 @@ func (c *calls) serve(from int32, req *rpcRequest) {
 	}
 	c.mu.Unlock()
 	if !isAccepted || !c.b.spawn(func() {
-		reply(fn(req.Body))
+		reply(fn(req))
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.mu.serving--

@@ -13,6 +13,8 @@ import (
 // Bulk is the response of an RPC that returns megabytes. It travels as raw bytes, because JSON
 // would cost more CPU time than the rest of the transfer. The receiver releases Buffer, which may
 // be nil, when it no longer needs Data.
+//
+// A request can be a Bulk too. It is sent as JSON, but is scanned once instead of four times.
 type Bulk struct {
 	Data   []byte       `json:"Data"`
 	Buffer *bufpool.Ref `json:"-"`

@@ -48,7 +48,7 @@ func TestErrorsAreIdentifiedByWireName(t *testing.T) {
 	method.Serve(m.b, func(context.Context, *struct{}) (struct{}, error) {
 		return struct{}{}, fmt.Errorf("context: %w", sent)
 	})
-	reply := m.b.calls.mu.handlers[method.Name]([]byte("{}"))
+	reply := m.b.calls.mu.handlers[method.Name](&rpcRequest{Body: []byte("{}")})
 	if !slices.Equal(reply.Kinds, []string{"fixed"}) {
 		t.Errorf("sent %q, want the wire name", reply.Kinds)
 	}

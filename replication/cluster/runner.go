@@ -81,6 +81,7 @@ func (r *runner) run() {
 		case <-r.quit:
 			return
 		case <-g.Woken():
+			r.node.YieldToAppends()
 			if _, err := r.advance(); err != nil {
 				r.host.Resign()
 				r.node.OnFailure(fmt.Errorf("member of a replica group: %w", err))

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -25,9 +26,13 @@ import (
 type AppendOptions struct {
 	// Origin is the client connection. It orders the batches of producers that have no producer ID.
 	Origin *Origin
-	// Overlap lets an append that must wait for the disk return ErrOverlapping, and continue in the
-	// background. The caller must then call Origin.Wait before it reuses the batch's memory.
+	// Overlap lets an append that must wait for the disk or for other brokers return ErrOverlapping,
+	// and continue in the background. The caller must then call Origin.Wait before it reuses the
+	// batch's memory.
 	Overlap bool
+	// Pipeline lets an append that must wait for other brokers return at once, and continue with a
+	// copy of the batch. The Ack then reports any error. See Origin.Drain.
+	Pipeline bool
 	// AllReplicas (acks=all) rejects the batch if the ISR is smaller than min.insync.replicas. As in
 	// Kafka, the requirement is capped at the number of replicas.
 	AllReplicas bool
@@ -65,7 +70,6 @@ type AppendOptions struct {
 func (p *Partition) Append(
 	ctx context.Context, raw batch.Batch, o AppendOptions,
 ) (*progress.Ack, error) {
-	o.Origin.await(p)
 	// Validate the batch and choose its log.
 	st := appendState{
 		kind: progress.PartitionLog, epoch: p.LeaderEpoch(), options: o, cfg: p.config.Load(),
@@ -101,10 +105,7 @@ func (p *Partition) Append(
 	if b.ProducerID() < 0 && o.Origin != nil {
 		st.originGate = o.Origin.gate(p, st.epoch)
 	}
-	if p.shouldOverlap(b, &st) && p.overlap(ctx, b, &st) {
-		return nil, ErrOverlapping
-	}
-	return p.appendPrepared(ctx, b, &st)
+	return p.appendInOrder(ctx, b, &st)
 }
 
 // appendPrepared is the part of Append that follows the validation, and that can wait for the disk.
@@ -146,6 +147,7 @@ func (p *Partition) appendPrepared(
 	defer st.releaseBuffer()
 
 	ack, err := p.checkAndAppend(ctx, b, st)
+	st.stagedBuffer.Release()
 	if err == nil && st.cancelMs != 0 {
 		ack = p.cancelJobs(ack, st)
 	}
@@ -369,6 +371,9 @@ func (p *Partition) queueBatchAckLocked(ack *progress.Ack, kind progress.LogKind
 	}
 }
 
+// decisionBytesUsual is the room for what staging adds to a record. A batch may outgrow it.
+const decisionBytesUsual = 64
+
 // stageLocked builds the staged part of a batch. It decides the due time and the effect of each
 // record. These decisions are stored, so a replay does not make them again. The error is
 // errRecovering if the place of a due-now record depends on a pause that may still be unread.
@@ -408,7 +413,9 @@ func (p *Partition) stageLocked(
 		st.fates = make([]staging.Fate, b.Count())
 		plan.Fates = st.fates
 	}
-	staged, info, err := staging.Stage(nil, b, plan)
+	buffer := bufpool.Get(st.storedBytes(b) + b.Count()*decisionBytesUsual)
+	staged, info, err := staging.Stage(buffer[:0], b, plan)
+	st.stagedBuffer = bufpool.NewRef(buffer)
 	if isRecovering && st.inlineDueNow && info.DueNow > 0 {
 		return nil, info, errRecovering
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -31,6 +32,8 @@ type appendState struct {
 	limits  validator.Limits
 	// originGate is the connection's gate. It is nil if the batch has a producer ID or no origin.
 	originGate *producers.Gate
+	// previous is the connection's overlapping append that this one must follow, or nil.
+	previous *Overlapped
 	// hasScheduleHeaders is set for any control header except a message ID. That includes
 	// cancellations.
 	hasScheduleHeaders bool
@@ -39,10 +42,12 @@ type appendState struct {
 	inlineDueNow       bool         // due-now records may stay in the plain part
 	isRelease          bool         // a committing transaction releases the batch
 	unreserve          func()       // returns the reserved write buffer; nil if none is reserved
+	stagedBuffer       *bufpool.Ref // holds the staged part until the append ends; may be nil
 	split              splitBatch   // used only if the batch is split
 	messageIDs         *dedup.Query // nil if no record has a message ID
 	scheduleIDs        recordid.Batch
-	stagedIDs          []uint64 // hashes of the schedule IDs that this call has appended
+	keys               []recordid.Key // caches allIDs
+	stagedIDs          []uint64       // hashes of the schedule IDs that this call has appended
 	// fates is what the latest staging has decided, if the caller wants receipts.
 	fates []staging.Fate
 	// replaces is the number of pending records that the batch replaces. It is computed from

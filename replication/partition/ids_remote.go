@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -21,7 +22,9 @@ import (
 type RemotePartitions interface {
 	// Has reports whether a partition belongs to another Raft group, or is not yet known to this node.
 	Has(index int32) bool
-	// Lookup calls Siblings.HandleLookup in each of the other Raft groups.
+	// Exists reports whether the topic has other Raft groups.
+	Exists() bool
+	// Lookup calls Siblings.TryLookup or HandleLookup in each of the other Raft groups.
 	Lookup(ctx context.Context, l *recordid.Lookup) ([]*recordid.LookupResult, error)
 	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
 	ApplyRemote(ctx context.Context, commands map[int32][]staging.Command) error
@@ -41,14 +44,19 @@ func NewGroupSiblings() *Siblings {
 // SetRemote provides access to the other Raft groups. It must be called before Set.
 func (n *Siblings) SetRemote(remote RemotePartitions) { n.remote.Store(&remote) }
 
+func (n *Siblings) hasRemote() bool {
+	remote := n.remote.Load()
+	return remote != nil && (*remote).Exists()
+}
+
 func (n *Siblings) isRemote(index int32) bool {
 	remote := n.remote.Load()
 	return remote != nil && (*remote).Has(index)
 }
 
 // lockAndLookUpRemote locks the IDs of a batch in this Raft group, and looks them up in the other
-// Raft groups. After a lock conflict it unlocks, waits for the other batch and retries. No ID
-// remains locked after an error.
+// Raft groups. After a lock conflict it unlocks, waits for the other batch and retries. It
+// succeeds only when st.previous has ended. No ID remains locked after an error.
 func (p *Partition) lockAndLookUpRemote(
 	ctx context.Context, b batch.Batch, st *appendState, locks *recordid.Locks, all []recordid.Key,
 ) ([]*recordid.LookupResult, error) {
@@ -57,10 +65,14 @@ func (p *Partition) lockAndLookUpRemote(
 			return nil, p.interruptedError(ctx)
 		}
 		found, err := p.lookUpRemote(ctx, b, st, recordid.CheckLocks)
-		if err == nil {
+		// The connection's previous batch may be waiting, through other batches, for these locks.
+		if err == nil && (st.previous == nil || locks.HoldUntil(all, st.previous.done)) {
 			return found, nil
 		}
 		locks.Unlock(all)
+		if err == nil {
+			st.previous.wait()
+		}
 		if errors.Is(err, recordid.ErrBusy) {
 			_, err = p.lookUpRemote(ctx, b, st, recordid.WaitOnly)
 		}
@@ -139,29 +151,63 @@ func mergeRefs(
 func (n *Siblings) HandleLookup(
 	ctx context.Context, l *recordid.Lookup, mayWait bool,
 ) (*recordid.LookupResult, error) {
-	parts := n.all()
-	i := slices.IndexFunc(parts, func(p *Partition) bool { return p != nil })
-	if i < 0 || len(l.Header) != batch.HeaderBytes {
-		return nil, fmt.Errorf("%w: no partition of the topic is open on this broker",
-			ErrUnknownPartition)
+	first, err := n.leadership(l)
+	if err != nil {
+		return nil, err
 	}
 	// A deposed leader would miss the IDs that its successor has accepted, so a quorum must confirm
 	// the leadership before the result is returned.
+	readIndex := first.p.group().ReadIndex()
+	found := &recordid.LookupResult{}
+	if l.Declared != nil {
+		found.Continued, err = respondToDeclared(ctx, n.all(), l.Declared)
+	} else {
+		found, err = n.runLookup(ctx, first, l, mayWait)
+	}
+	if err != nil || l.LockMode == recordid.WaitOnly {
+		return found, err
+	}
+	return found, first.await(ctx, readIndex)
+}
+
+// TryLookup is like HandleLookup, but waits only for the disk's reads. It returns nil if it fails
+// or would have to wait. The result counts only if a quorum confirms the leader of term.
+func (n *Siblings) TryLookup(l *recordid.Lookup, term raftgroup.Term) *recordid.LookupResult {
+	first, err := n.leadership(l)
+	if err != nil || raftgroup.Term(first.epoch) != term {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	found, err := n.runLookup(ctx, first, l, false)
+	if err != nil || first.p.checkLeader(first.epoch) != nil {
+		return nil
+	}
+	return found
+}
+
+// leadership checks that all local partitions can serve a lookup, and returns the first.
+func (n *Siblings) leadership(l *recordid.Lookup) (Leadership, error) {
+	parts := n.all()
+	i := slices.IndexFunc(parts, func(p *Partition) bool { return p != nil })
+	if i < 0 || len(l.Header) != batch.HeaderBytes {
+		return Leadership{}, fmt.Errorf("%w: no partition of the topic is open on this broker",
+			ErrUnknownPartition)
+	}
 	first := parts[i].InEpoch(parts[i].LeaderEpoch())
 	for _, p := range parts {
 		// After a regroup the partition may lead again, but with other locks than those of n.
 		if p != nil && (p.checkServing(first.epoch) != nil || p.siblings() != n) {
-			return nil, p.notLeader()
+			return first, p.notLeader()
 		}
 	}
-	readIndex := first.p.group().ReadIndex()
-	if l.Declared != nil {
-		continued, err := respondToDeclared(ctx, parts, l.Declared)
-		if err != nil {
-			return nil, err
-		}
-		return &recordid.LookupResult{Continued: continued}, first.await(ctx, readIndex)
-	}
+	return first, nil
+}
+
+// runLookup checks the locks on the IDs of another Raft group's batch, and then the partitions.
+func (n *Siblings) runLookup(
+	ctx context.Context, first Leadership, l *recordid.Lookup, mayWait bool,
+) (*recordid.LookupResult, error) {
 	st := &appendState{cfg: first.p.config.Load(), txnStaged: l.IsTxnStaged}
 	st.scheduleIDs.Scheduled, st.scheduleIDs.Cancelled = l.Scheduled, l.Cancelled
 	if len(l.MessageIDs) > 0 {
@@ -186,17 +232,21 @@ func (n *Siblings) HandleLookup(
 	if l.IsTxnStaged {
 		findInTxn(l.Header, &st.scheduleIDs, n.all(), nil)
 	}
-	return st.lookupResult(), first.await(ctx, readIndex)
+	return st.lookupResult(), nil
 }
 
 // lookupResult converts the findings of a lookup into its response. An ID that occurs twice in the
 // batch is reported once.
 func (st *appendState) lookupResult() *recordid.LookupResult {
 	n := &st.scheduleIDs
-	f := &recordid.LookupResult{
-		Superseded: map[int][]staging.SupersededRef{}, InTxn: map[int][]staging.SupersededRef{},
-		Offline: n.Offline,
+	f := &recordid.LookupResult{Offline: n.Offline}
+	if st.messageIDs != nil {
+		f.Duplicates = st.messageIDs.Remote()
 	}
+	if len(n.Superseded)+len(n.InTxn) == 0 {
+		return f
+	}
+	f.Superseded, f.InTxn = map[int][]staging.SupersededRef{}, map[int][]staging.SupersededRef{}
 	for i, id := range n.All() {
 		if refs, ok := n.Superseded[id]; ok {
 			f.Superseded[i] = refs
@@ -206,9 +256,6 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 		}
 		delete(n.Superseded, id)
 		delete(n.InTxn, id)
-	}
-	if st.messageIDs != nil {
-		f.Duplicates = st.messageIDs.Remote()
 	}
 	return f
 }

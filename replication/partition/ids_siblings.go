@@ -34,7 +34,7 @@ func (p *Partition) lockAndLookUp(
 		if remote, err = p.lockAndLookUpRemote(ctx, b, st, n.locks, all); err != nil {
 			return release, err
 		}
-		release = func() { n.locks.Unlock(all) }
+		release = func() { n.unlock(all) }
 		// Load the partitions again, because some may have been added during the wait for the locks.
 		err = p.lookUpInSiblings(ctx, b.ProducerID(), st, p.siblings().all())
 	}
@@ -52,26 +52,32 @@ func (p *Partition) lockAndLookUp(
 	return release, nil
 }
 
-// allIDs returns the schedule IDs and message IDs of a batch.
+// allIDs returns the keys of a batch's scheduled IDs, cancelled IDs and message IDs, in that order.
 func (st *appendState) allIDs() []recordid.Key {
-	scheduled := st.scheduleIDs.All()
-	n := len(scheduled)
-	if st.messageIDs != nil {
-		n += len(st.messageIDs.IDs())
-	}
-	if n == 0 {
-		return nil
-	}
-	all := make([]recordid.Key, 0, n)
-	for _, id := range scheduled {
-		all = append(all, recordid.Key{Kind: recordid.ScheduleID, ID: id})
-	}
-	if st.messageIDs != nil {
-		for _, id := range st.messageIDs.IDs() {
-			all = append(all, recordid.Key{Kind: recordid.MessageID, ID: id})
+	if st.keys == nil {
+		if st.keys = recordid.Hashes(st.scheduleIDs.All()); st.messageIDs != nil {
+			st.keys = append(st.keys, st.messageIDs.Hashes()...)
 		}
 	}
-	return all
+	return st.keys
+}
+
+// candidates returns the IDs of a batch that a local partition may have. messageIDs has indexes in
+// st.messageIDs.
+func (n *Siblings) candidates(st *appendState) (scheduleIDs []string, messageIDs []int) {
+	all := st.scheduleIDs.All()
+	for _, i := range n.currentSummary().Candidates(st.allIDs()) {
+		switch {
+		case i >= len(all):
+			messageIDs = append(messageIDs, i-len(all))
+		case st.txnStaged && i < len(st.scheduleIDs.Scheduled):
+			// Nothing is replaced or cancelled before the commit. The lookup only serves the warning about
+			// a cancellation without a target.
+		default:
+			scheduleIDs = append(scheduleIDs, all[i])
+		}
+	}
+	return scheduleIDs, messageIDs
 }
 
 // lookUpInSiblings looks up the IDs of a batch in the topic's other local partitions.
@@ -89,12 +95,7 @@ func (n *Siblings) lookUp(
 	if err := n.checkAllOpen(); err != nil {
 		return err
 	}
-	scheduled := st.scheduleIDs.All()
-	if st.txnStaged {
-		// Nothing is replaced or cancelled before the commit. The lookup only serves the warning about a
-		// cancellation without a target.
-		scheduled = st.scheduleIDs.Cancelled
-	}
+	scheduled, messageIDs := n.candidates(st)
 	hashes := recordid.Hashes(scheduled)
 	for i, q := range others {
 		if q != nil && q == p || q == nil && n.isRemote(int32(i)) {
@@ -111,8 +112,8 @@ func (n *Siblings) lookUp(
 				return err
 			}
 		}
-		if st.messageIDs != nil {
-			if err := q.findMessageIDs(ctx, producer, st); err != nil {
+		if len(messageIDs) > 0 {
+			if err := q.findMessageIDs(ctx, producer, st, messageIDs); err != nil {
 				return err
 			}
 		}
@@ -154,11 +155,11 @@ func (p *Partition) findScheduleIDs(
 // has. A duplicate may be dropped only after its original is committed and propagated, so the
 // function waits for both.
 func (p *Partition) findMessageIDs(
-	ctx context.Context, producer batch.ProducerID, st *appendState,
+	ctx context.Context, producer batch.ProducerID, st *appendState, indexes []int,
 ) error {
 	ttlMs := st.cfg.DedupTTLMs
-	res, err := p.ids.LookupRemote(st.messageIDs, producer, p.node.Clock.NowFor(durationOfMs(ttlMs)),
-		ttlMs)
+	res, err := p.ids.LookupRemote(st.messageIDs, indexes, producer,
+		p.node.Clock.NowFor(durationOfMs(ttlMs)), ttlMs)
 	if err != nil {
 		return p.lookupError(err)
 	}
@@ -235,6 +236,7 @@ type Siblings struct {
 	// a file descriptor is available. Its IDs are unknown until then.
 	notOpenErr atomic.Pointer[OfflineError]
 	fastPath   *recordid.FastPath
+	summary    atomic.Pointer[siblingSummary] // nil until the next lookup
 	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
 	// single node.
 	remote atomic.Pointer[RemotePartitions]

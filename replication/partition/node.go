@@ -69,7 +69,7 @@ type Node struct {
 	// CommitHold is begun and ended by the cut of a backup.
 	CommitHold CommitHold
 
-	overlaps  atomic.Int32 // running appends that overlap: see origin.go
+	overlaps  atomic.Int32 // the used part of overlapBudget
 	rejected  rejections
 	activity  activity
 	canceller atomic.Pointer[JobCanceller]

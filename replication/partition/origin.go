@@ -3,10 +3,16 @@ package partition
 import (
 	"context"
 	"errors"
+	"runtime"
+	"slices"
+	"sync"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
 )
 
 // This file has the state that appends keep for one client connection. A producer's gate blocks a
@@ -16,14 +22,19 @@ import (
 // creates its files, and a split batch with a producer ID, whose staged part is committed first. A
 // request can have thousands of these. They overlap: each continues on its own goroutine while the
 // caller validates the next batch, so that they share disk flushes and group commits.
+//
+// A batch that looks up its IDs on other brokers overlaps too, so that the lookups share a round
+// trip. It may be pipelined, which means that it also overlaps with the connection's next requests.
+// The batches for one partition look up their IDs at the same time, but are appended in order.
 
 const (
-	// overlapsMax bounds the overlapping appends of a node, each of which can block a thread in a
-	// sync. At the bound, an append runs on its caller's goroutine.
-	overlapsMax = 64
 	// overlapBytesMax bounds the memory of an overlapping append. A larger batch gains little, because
-	// it shares its syncs among many bytes.
+	// it shares its waits among many bytes.
 	overlapBytesMax = 256 << 10
+	// overlapBudget bounds the bytes of a node's overlapping appends. At the bound, an append runs on
+	// its caller's goroutine. One that can block a thread in a sync counts as overlapBytesMax, and any
+	// other as at least overlapBytesMin, for its goroutine.
+	overlapBudget, overlapBytesMin = 64 * overlapBytesMax, 16 << 10
 )
 
 // ErrOverlapping is the result of an Append that continues in the background. Origin.Wait returns
@@ -36,12 +47,19 @@ var ErrOverlapping = errors.New("the append continues in the background")
 const originGatesMax = 1024
 
 // Origin represents one client connection. It holds the gates of a producer that has no producer
-// ID, and so no entry in the producer state. It also holds the overlapping appends of the current
-// request. Only the goroutine that calls Append for the connection may use it.
+// ID, and so no entry in the producer state. It also holds the connection's overlapping appends.
+// Only the goroutine that calls Append for the connection may call its exported methods.
 type Origin struct {
 	gates      map[*Partition]*originGate // allocated on first use
 	overlapped []*Overlapped              // since the last Wait; the request's size bounds it
-	latest     map[*Partition]*Overlapped // each partition's last element of overlapped
+	running    sync.WaitGroup             // the overlapping appends, including pipelined ones
+
+	// mu has the running appends, which remove themselves. overlapBudget bounds the maps.
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		latest map[*Partition]*Overlapped
+		byID   map[recordid.Key]*Overlapped
+	}
 }
 
 // originGate is a gate that is valid for one leader epoch. In a later epoch, the offsets that it
@@ -60,7 +78,7 @@ func (o *Origin) gate(p *Partition, epoch batch.LeaderEpoch) *producers.Gate {
 	if g == nil || g.epoch != epoch {
 		if len(o.gates) >= originGatesMax {
 			for other, state := range o.gates {
-				if o.isAppending(other) {
+				if o.latestTo(other) != nil { // That append uses the gate.
 					continue
 				}
 				m := other.watermarks()
@@ -97,65 +115,184 @@ func (o *Origin) Wait() []*Overlapped {
 	for _, a := range all {
 		<-a.done
 	}
-	o.overlapped, o.latest = nil, nil
+	o.overlapped = nil
 	return all
 }
 
-// await waits for the overlapping append to p, so that the batches of one partition stay in order.
-// o may be nil.
-func (o *Origin) await(p *Partition) {
-	if o != nil && o.latest[p] != nil {
-		<-o.latest[p].done
+// Drain waits until all pipelined batches are appended or rejected. o may be nil.
+func (o *Origin) Drain() {
+	if o != nil {
+		o.running.Wait()
 	}
 }
 
-// isAppending reports whether an overlapping append to p is running, and so uses the gate.
-func (o *Origin) isAppending(p *Partition) bool {
-	a := o.latest[p]
-	if a == nil {
-		return false
-	}
-	select {
-	case <-a.done:
-		return false
-	default:
-		return true
+// wait waits until the append has ended. a may be nil.
+func (a *Overlapped) wait() {
+	if a != nil {
+		<-a.done
 	}
 }
 
-// shouldOverlap reports whether the append of a prepared batch will wait for the disk, and may do
-// so in the background. A batch with IDs may not, because the batches of a request compete for an
-// ID in their order. A charged batch may not, because its sender must wait.
-func (p *Partition) shouldOverlap(b batch.Batch, st *appendState) bool {
-	if !st.options.Overlap || st.options.Origin == nil || p.node.Manual {
-		return false
+// latestTo returns the last running append to p, or nil. It ends after all earlier ones.
+func (o *Origin) latestTo(p *Partition) *Overlapped {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.latest[p]
+}
+
+// sharing returns the running appends that have one of the IDs.
+func (o *Origin) sharing(keys []recordid.Key) (all []*Overlapped) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, key := range keys {
+		if a := o.mu.byID[key]; a != nil {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+func (o *Origin) begin(p *Partition, keys []recordid.Key) *Overlapped {
+	a := &Overlapped{done: make(chan struct{})}
+	o.running.Add(1)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.latest == nil {
+		o.mu.latest, o.mu.byID = map[*Partition]*Overlapped{}, map[recordid.Key]*Overlapped{}
+	}
+	o.mu.latest[p] = a
+	for _, key := range keys {
+		o.mu.byID[key] = a
+	}
+	return a
+}
+
+func (o *Origin) end(a *Overlapped, p *Partition, keys []recordid.Key) {
+	defer o.running.Done()
+	defer close(a.done)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.latest[p] == a {
+		delete(o.mu.latest, p)
+	}
+	if len(o.mu.latest) == 0 {
+		o.mu.latest, o.mu.byID = nil, nil // An idle connection keeps no memory.
+	}
+	for _, key := range keys {
+		delete(o.mu.byID, key)
+	}
+}
+
+// appendInOrder appends a prepared batch after the connection's earlier batches for the same
+// partition, and after those with one of its IDs. If it would wait, it may overlap instead.
+func (p *Partition) appendInOrder(
+	ctx context.Context, b batch.Batch, st *appendState,
+) (*progress.Ack, error) {
+	o := st.options.Origin
+	if o == nil {
+		return p.appendPrepared(ctx, b, st)
+	}
+	for _, earlier := range o.sharing(st.allIDs()) {
+		if earlier.wait(); st.cancelMs != 0 {
+			st.cancelMs = clock.ToMs(p.node.Clock.Now()) // The earlier batch must not be spared.
+		}
+	}
+	looksUp := len(st.allIDs()) > 0 && p.siblings().hasRemote()
+	if st.previous = o.latestTo(p); !looksUp {
+		st.previous.wait()
+	}
+	isPipelined := looksUp && st.options.Pipeline
+	if isPipelined || st.options.Overlap {
+		if cost := p.overlapCost(b, st, looksUp); cost > 0 {
+			if p.node.overlaps.Add(cost) <= overlapBudget {
+				return p.overlap(ctx, b, st, cost, isPipelined)
+			}
+			p.node.overlaps.Add(-cost)
+		}
+	}
+	return p.appendPrepared(ctx, b, st)
+}
+
+// overlapCost returns a batch's share of overlapBudget, or 0 if its append should not overlap. A
+// charged batch may not, because its sender must wait. Nor may one with IDs on a single node, where
+// it may have to stay registered with the fast path.
+func (p *Partition) overlapCost(b batch.Batch, st *appendState, looksUp bool) int32 {
+	if p.node.Manual || st.storedBytes(b) > overlapBytesMax || st.limits.IsCharged() ||
+		!looksUp && len(st.allIDs()) > 0 {
+		return 0
 	}
 	waits := !p.log.HasFiles() && (st.kind == progress.PartitionLog || st.mixed)
 	if st.kind == progress.Staging {
 		s := p.staging.Load()
 		waits = waits || s == nil || !s.log.HasFiles() || st.mixed && b.ProducerID() >= 0
 	}
-	return waits && st.storedBytes(b) <= overlapBytesMax && !st.limits.IsCharged() &&
-		st.messageIDs == nil && st.cancelMs == 0 && len(st.scheduleIDs.All()) == 0
+	switch {
+	case waits:
+		return overlapBytesMax
+	case looksUp: // The IDs of a compressed batch can take more memory than the batch.
+		return int32(max(st.storedBytes(b), st.limits.InflatedBytes, overlapBytesMin))
+	}
+	return 0
 }
 
-// overlap continues an append on a new goroutine, which Origin.Wait waits for. It returns false if
-// the node has too many of them.
-func (p *Partition) overlap(ctx context.Context, b batch.Batch, from *appendState) bool {
-	if p.node.overlaps.Add(1) > overlapsMax {
-		p.node.overlaps.Add(-1)
-		return false
+// overlap continues an append on a new goroutine, which returns cost to the node's budget.
+func (p *Partition) overlap(
+	ctx context.Context, b batch.Batch, from *appendState, cost int32, isPipelined bool,
+) (*progress.Ack, error) {
+	st, o := *from, from.options.Origin
+	a := o.begin(p, st.allIDs())
+	if isPipelined {
+		b = slices.Clone(b)
 	}
-	st, o, a := *from, from.options.Origin, &Overlapped{done: make(chan struct{})}
-	if o.latest == nil {
-		o.latest = map[*Partition]*Overlapped{}
-	}
-	o.overlapped, o.latest[p] = append(o.overlapped, a), a
-	// The goroutine ends with the append, which ctx can interrupt. The Origin waits for a.done.
-	go func() {
-		defer close(a.done)
-		defer p.node.overlaps.Add(-1)
+	run := func() {
 		a.Ack, a.Err = p.appendPrepared(ctx, b, &st)
+		st.previous.wait() // The next batch waits only for this one, even if it has failed.
+		p.node.overlaps.Add(-cost)
+		o.end(a, p, st.allIDs())
+		b, st = nil, appendState{} // They no longer count toward the budget.
+	}
+	if !isPipelined {
+		o.overlapped = append(o.overlapped, a)
+		// The goroutine ends with the append, which ctx can interrupt. Origin.Wait waits for it.
+		go run()
+		return nil, ErrOverlapping
+	}
+	ack := progress.NewAck(progress.AppendResult{})
+	// The goroutine ends with the batch's commit, or with ctx. Origin.Drain waits for its append.
+	go func() {
+		run()
+		ack.CompleteWith(a.outcome(ctx))
 	}()
-	return true
+	return ack, nil
+}
+
+// outcome waits for the commit of an append that has ended.
+func (a *Overlapped) outcome(ctx context.Context) (progress.AppendResult, error) {
+	if a.Err != nil {
+		return progress.AppendResult{}, a.Err
+	}
+	select {
+	case <-a.Ack.Done():
+		return a.Ack.Result()
+	case <-ctx.Done():
+		return progress.AppendResult{}, ctx.Err()
+	}
+}
+
+// yieldsMax bounds the turns that YieldToAppends gives away.
+const yieldsMax = 8
+
+// YieldToAppends lets the overlapping appends run that are ready to. A response from another broker
+// wakes many of them, and the first one wakes its Raft group, which Go would run next. That batch
+// would then get a Raft entry and a sync on each replica to itself.
+func (n *Node) YieldToAppends() {
+	for range yieldsMax {
+		before := n.overlaps.Load()
+		if before == 0 {
+			return
+		}
+		if runtime.Gosched(); n.overlaps.Load() >= before {
+			return
+		}
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/bounds"
@@ -227,7 +228,9 @@ func (p *Partition) applyBatch(
 	f, end := &p.following.followerState, b.LastOffset()+1
 	hasNewIDs := end > f.idsAt[kind] && (kind == progress.Staging || b.HasMessageIDs())
 	if kind == progress.PartitionLog && b.Count() > 0 && (hasNewIDs || b.IsControl()) {
-		if b, err = readFullBatch(p.log, nil, b); err != nil {
+		buffer := bufpool.Get(b.Length())
+		defer bufpool.NewRef(buffer).Release()
+		if b, err = readFullBatch(p.log, buffer[:0], b); err != nil {
 			return err
 		}
 	}

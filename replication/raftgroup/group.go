@@ -39,6 +39,8 @@ type Group struct {
 
 	// failed is the fatal error that stopped the member, possibly in the middle of a step.
 	failed error
+	// isClosed is set by Close. The member may then be opened again, and vote, as another Group.
+	isClosed bool
 	// write is the write in flight, or nil. No input is processed until it is durable.
 	write *readyWrite
 	// durable is the last index whose mark and batches are synced. durableCommit is the synced commit
@@ -134,6 +136,7 @@ func (g *Group) Status() Status {
 
 func (g *Group) publish() {
 	s, applied := g.raft.BasicStatus(), g.marks.applied
+	g.publishStanding(&s)
 	status := Status{
 		Condition: g.condition(), Term: Term(s.GetTerm()), Leader: MemberID(s.Lead),
 		Leads: g.leader.leads, Applied: applied.index, Last: g.marks.last(),
@@ -360,6 +363,7 @@ func (g *Group) newRecord() *record {
 func (g *Group) Close() error {
 	g.resign("the member is shutting down")
 	g.mailbox.close()
+	g.isClosed = true
 	g.publish()
 	if err := g.raftLog.close(); err != nil && !errors.Is(err, log.ErrClosed) {
 		return fmt.Errorf("close the Raft log: %w", err)

@@ -21,6 +21,7 @@ type mailbox struct {
 	wake chan struct{} // capacity 1
 	// rewrites is set by RewriteRaftLog and cleared by compactMarks.
 	rewrites atomic.Bool
+	standing atomic.Pointer[Standing] // nil if the member confirms no leader
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]

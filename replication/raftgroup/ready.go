@@ -86,6 +86,7 @@ func (g *Group) handleReady(ready *raft.Ready) error {
 		}
 		l.add(m)
 	}
+	g.publishStanding(new(g.raft.BasicStatus()))
 	for _, s := range ready.ReadStates {
 		g.handleReadState(s.RequestCtx)
 	}

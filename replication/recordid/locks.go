@@ -2,23 +2,14 @@ package recordid
 
 import (
 	"context"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
-// Kind distinguishes the two namespaces of record IDs.
-type Kind uint8
-
-const (
-	ScheduleID Kind = iota // chronos-schedule-id, which identifies a pending record
-	MessageID              // chronos-message-id, which is used for deduplication
-)
-
-// Key is a record ID together with its namespace.
-type Key struct {
-	Kind Kind
-	ID   string
-}
+// Key is the hash of a schedule ID or a message ID: see Hashes. Two IDs with the same key only make
+// their batches wait for each other.
+type Key = uint64
 
 // Locks decides which partition of a topic may accept an ID at the moment. A batch holds its locks
 // from before its lookup in the other partitions until after its append. Of two batches with the
@@ -32,6 +23,8 @@ type Locks struct {
 		lockorder.Mutex[lockorder.Leaf]
 		held  map[Key]lock
 		freed chan struct{} // closed at the next Unlock; nil if no batch waits
+		// contended is closed when a lock next becomes wanted. It is nil if HoldUntil has not asked.
+		contended chan struct{}
 	}
 }
 
@@ -76,11 +69,46 @@ const noPartition = -1
 // AwaitFree waits until the current holders of the keys have released them. If wait is false, it
 // only reports whether the keys are free.
 func (l *Locks) AwaitFree(ctx context.Context, keys []Key, wait bool) bool {
+	if l.areFree(keys) {
+		return true
+	}
 	if wait && !l.Lock(ctx, noPartition, keys, nil) || !wait && l.tryLock(noPartition, keys) != nil {
 		return false
 	}
 	l.Unlock(keys)
 	return true
+}
+
+// HoldUntil lets the holder of the keys wait until done is closed. It returns false if another
+// batch wants one of them first. The caller must then unlock, which rules out a deadlock.
+func (l *Locks) HoldUntil(keys []Key, done <-chan struct{}) bool {
+	for {
+		select {
+		case <-done:
+			return true
+		default:
+		}
+		l.mu.Lock()
+		isWanted := slices.ContainsFunc(keys, func(key Key) bool { return l.mu.held[key].wanted })
+		if l.mu.contended == nil {
+			l.mu.contended = make(chan struct{})
+		}
+		contended := l.mu.contended
+		l.mu.Unlock()
+		if isWanted {
+			return false
+		}
+		select {
+		case <-done:
+		case <-contended:
+		}
+	}
+}
+
+func (l *Locks) areFree(keys []Key) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !slices.ContainsFunc(keys, func(key Key) bool { return l.mu.held[key].records > 0 })
 }
 
 // tryLock acquires all the keys and returns nil, or acquires none and returns a channel to wait on.
@@ -93,6 +121,10 @@ func (l *Locks) tryLock(partition int32, keys []Key) (freed <-chan struct{}) {
 			held.wanted = true
 			l.mu.held[key] = held
 			l.unlockLocked(keys[:i])
+			if l.mu.contended != nil {
+				close(l.mu.contended)
+				l.mu.contended = nil
+			}
 			if l.mu.freed == nil {
 				l.mu.freed = make(chan struct{})
 			}

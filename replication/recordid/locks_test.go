@@ -5,7 +5,7 @@ import "testing"
 // TestSharedLockDoesNotStarveOtherPartition checks that overlapping batches for one partition
 // cannot hold an ID forever while another partition waits for it.
 func TestSharedLockDoesNotStarveOtherPartition(t *testing.T) {
-	l, x := NewLocks(), []Key{{ScheduleID, "x"}}
+	l, x := NewLocks(), Hashes([]string{"x"})
 	for range 2 {
 		if l.tryLock(0, x) != nil {
 			t.Fatal("two batches for one partition do not share the lock")

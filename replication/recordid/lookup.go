@@ -4,7 +4,9 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"slices"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/staging"
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
@@ -47,6 +49,32 @@ type Lookup struct {
 	Declared *Declared `json:"Declared,omitempty"`
 }
 
+// AppendTo appends the binary form of l, which has no Declared.
+func (l *Lookup) AppendTo(p []byte) []byte {
+	var isTxnStaged byte
+	if l.IsTxnStaged {
+		isTxnStaged = 1
+	}
+	p = append(append(p, byte(l.LockMode), isTxnStaged, byte(len(l.Header))), l.Header...)
+	for _, ids := range []IDs{l.Scheduled, l.Cancelled, l.MessageIDs} {
+		list := ids.encode()
+		p = append(binary.AppendUvarint(p, uint64(len(list))), list...)
+	}
+	return p
+}
+
+// ReadLookup reads what AppendTo has written. The caller checks d for a failure.
+func ReadLookup(d *varint.Reader) *Lookup {
+	l := &Lookup{
+		LockMode: LockMode(d.Unsigned(uint64(IgnoreLocks))), IsTxnStaged: d.Unsigned(1) == 1,
+		Header: d.Text(batch.HeaderBytes),
+	}
+	for _, ids := range []*IDs{&l.Scheduled, &l.Cancelled, &l.MessageIDs} {
+		d.Require(ids.decode(d.Text(uint64(d.Len()))))
+	}
+	return l
+}
+
 // LookupResult is the response to a Lookup. The keys of its maps are indexes into the concatenation
 // of Scheduled and Cancelled.
 type LookupResult struct {
@@ -57,28 +85,52 @@ type LookupResult struct {
 	Continued  *Continued                      `json:"Continued,omitempty"`
 }
 
+// IsEmpty reports whether the lookup has found nothing.
+func (r *LookupResult) IsEmpty() bool {
+	return len(r.Superseded)+len(r.InTxn)+len(r.Duplicates)+len(r.Offline) == 0 && r.Continued == nil
+}
+
 // IDs is a list of IDs in an RPC. It has its own encoding, because an ID may contain bytes that a
 // JSON string cannot.
 type IDs []string
 
 // MarshalText implements encoding.TextMarshaler.
 func (ids IDs) MarshalText() ([]byte, error) {
-	var p []byte
-	for _, id := range ids {
-		p = append(binary.AppendUvarint(p, uint64(len(id))), id...)
-	}
-	return base64.StdEncoding.AppendEncode(nil, p), nil
+	return base64.StdEncoding.AppendEncode(nil, ids.encode()), nil
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (ids *IDs) UnmarshalText(text []byte) error {
 	p, err := base64.StdEncoding.AppendDecode(nil, text)
-	d := varint.NewReader(p)
-	for *ids = nil; d.Len() > 0 && !d.Failed(); {
-		*ids = append(*ids, string(d.Text(uint64(d.Len()))))
-	}
-	if err == nil && d.Failed() {
+	if err == nil && !ids.decode(p) {
 		err = errors.New("the list of IDs is truncated")
 	}
 	return err
+}
+
+func (ids IDs) encode() []byte {
+	size := len(ids)
+	for _, id := range ids {
+		size += len(id)
+	}
+	p := make([]byte, 0, size)
+	for _, id := range ids {
+		p = append(binary.AppendUvarint(p, uint64(len(id))), id...)
+	}
+	return p
+}
+
+// decode reverses encode. The IDs share one allocation.
+func (ids *IDs) decode(p []byte) (ok bool) {
+	d, count := varint.NewReader(p), 0
+	for ; d.Len() > 0 && !d.Failed(); count++ {
+		d.Text(uint64(d.Len()))
+	}
+	d, *ids = varint.NewReader(p), slices.Grow(IDs(nil), count)
+	for text := string(p); len(*ids) < count; {
+		size := len(d.Text(uint64(d.Len())))
+		end := len(p) - d.Len()
+		*ids = append(*ids, text[end-size:end])
+	}
+	return d.IsDone()
 }

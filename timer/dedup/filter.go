@@ -24,6 +24,18 @@ func (s *sharedFilter) mayHave(hashes []uint64, marks []bool) (found bool) {
 	return found
 }
 
+// narrow returns those of the indexes in hashes whose IDs the store may hold.
+func (s *sharedFilter) narrow(hashes []uint64, indexes []int) (kept []int) {
+	s.RLock()
+	defer s.RUnlock()
+	for _, i := range indexes {
+		if s.f == nil || s.f.HasHash(hashes[i]) {
+			kept = append(kept, i)
+		}
+	}
+	return kept
+}
+
 func (s *sharedFilter) bytes() int64 {
 	s.RLock()
 	defer s.RUnlock()

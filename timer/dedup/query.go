@@ -15,7 +15,6 @@ type Query struct {
 	repeated []bool   // the ID occurs earlier in this batch
 	live     []bool   // Check found the stored ID live, so Lookup skips it
 	remote   []bool   // the ID is live in another partition; nil if none is
-	maybe    []bool   // scratch for LookupRemote
 	saves    uint64   // the tracker's save count before the last Lookup
 
 	duplicate []bool // result of Check
@@ -40,11 +39,11 @@ func NewQuery(ids []string) *Query {
 	if n == 1 {
 		return q
 	}
-	seen := make(map[string]struct{}, n)
+	seen := newSlots(n)
 	for i, id := range ids {
-		before := len(seen)
-		seen[id] = struct{}{}
-		q.repeated[i] = len(seen) == before
+		slot := seen.find(q.hashes[i], func(k int) bool { return ids[k] == id })
+		q.repeated[i] = !slot.isFree()
+		slot.set(q.hashes[i], i)
 	}
 	return q
 }

@@ -1,24 +1,27 @@
 package dedup
 
-import "github.com/chronosdb/chronosdb/log/batch"
+import (
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/idfilter"
+)
 
 // A message ID is unique within a topic, but each partition tracks only its own IDs. An append
 // therefore also queries the trackers of the other partitions. The caller prevents concurrent
 // appends of the same IDs there, so the results stay valid until the batch is in its log.
 
-// LookupRemote is called on the tracker of another partition than the batch's. It marks in q the
-// IDs that are live in that partition. It sets only Claimed and Originals in the result. It may
-// read the disk, so the caller should hold no lock.
+// LookupRemote is called on the tracker of another partition than the batch's. Of the IDs at the
+// given indexes, it marks in q those that are live in that partition. It sets only Claimed and
+// Originals in the result. It may read the disk, so the caller should hold no lock.
 func (m *Tracker) LookupRemote(
-	q *Query, producer batch.ProducerID, now UnixMs, ttlMs int64,
+	q *Query, indexes []int, producer batch.ProducerID, now UnixMs, ttlMs int64,
 ) (v Result, err error) {
-	if v = m.lookupRemoteInMemory(q, producer, now, ttlMs); v.Claimed != "" || m.ids.Load() == 0 {
+	v = m.lookupRemoteInMemory(q, indexes, producer, now, ttlMs)
+	if v.Claimed != "" || m.ids.Load() == 0 {
 		return v, nil
 	}
-	if q.maybe == nil {
-		q.maybe = make([]bool, len(q.ids))
-	}
-	if !m.filter.mayHave(q.hashes, q.maybe) {
+	if indexes = m.filter.narrow(q.hashes, indexes); len(indexes) == 0 {
 		return v, nil
 	}
 	var found UnixMs
@@ -27,12 +30,12 @@ func (m *Tracker) LookupRemote(
 		return err
 	}
 	key := append(make([]byte, 0, len(idPrefix)+IDBytesMax), idPrefix...)
-	for i, id := range q.ids {
-		if !q.maybe[i] || q.repeated[i] || q.isRemote(i) {
+	for _, i := range indexes {
+		if q.repeated[i] || q.isRemote(i) {
 			continue
 		}
 		found = never
-		if _, err := m.store.Get(append(key, id...), decode); err != nil {
+		if _, err := m.store.Get(append(key, q.ids[i]...), decode); err != nil {
 			return v, err
 		}
 		if isLive(found, now, ttlMs) {
@@ -45,14 +48,15 @@ func (m *Tracker) LookupRemote(
 // lookupRemoteInMemory is the in-memory part of LookupRemote. It must run before the store is read,
 // because IDs move from memory to the store.
 func (m *Tracker) lookupRemoteInMemory(
-	q *Query, producer batch.ProducerID, now UnixMs, ttlMs int64,
+	q *Query, indexes []int, producer batch.ProducerID, now UnixMs, ttlMs int64,
 ) (v Result) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.unsaved == 0 && len(m.mu.claims.owners) == 0 {
 		return v
 	}
-	for i, id := range q.ids {
+	for _, i := range indexes {
+		id := q.ids[i]
 		if q.repeated[i] {
 			continue
 		}
@@ -69,6 +73,37 @@ func (m *Tracker) lookupRemoteInMemory(
 		}
 	}
 	return v
+}
+
+// ScanIDs returns the hashes of up to limit stored IDs, starting at from. If from is empty, it adds
+// those of the claimed and unsaved IDs. next is empty at the end. ok is false after a read error.
+func (m *Tracker) ScanIDs(from string, limit int) (hashes []uint64, next string, ok bool) {
+	if from == "" {
+		hashes = m.unsavedHashes() // This comes first, because IDs move from memory to the store.
+	}
+	err := m.store.Scan([]byte(idPrefix+from), func(key, _ []byte) bool {
+		if limit--; limit < 0 {
+			next = string(key[len(idPrefix):])
+		} else {
+			hashes = append(hashes, idfilter.HashBytes(key[len(idPrefix):]))
+		}
+		return limit >= 0
+	})
+	return hashes, next, err == nil
+}
+
+func (m *Tracker) unsavedHashes() (hashes []uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id := range m.mu.claims.owners {
+		hashes = append(hashes, idfilter.Hash(id))
+	}
+	for _, g := range append(slices.Clip(m.mu.sealed), m.mu.active) {
+		for i := range g.len() {
+			hashes = append(hashes, idfilter.Hash(g.id(i)))
+		}
+	}
+	return hashes
 }
 
 // Remote returns the indexes of the IDs that are live in another partition.
@@ -93,3 +128,6 @@ func (q *Query) isRemote(i int) bool { return q.remote != nil && q.remote[i] }
 
 // IDs returns the IDs of the batch.
 func (q *Query) IDs() []string { return q.ids }
+
+// Hashes returns the idfilter.Hash of each ID.
+func (q *Query) Hashes() []uint64 { return q.hashes }

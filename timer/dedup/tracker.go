@@ -1,7 +1,6 @@
 package dedup
 
 import (
-	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -53,49 +52,6 @@ type Tracker struct {
 	ids, bytes atomic.Int64 // copies of the counts in saving.state
 	latest     atomic.Int64 // latest append time
 }
-
-// generation holds the IDs of consecutive appends, which are saved together.
-type generation struct {
-	ids  map[string]location
-	ends Ends // log end offsets when the generation was sealed
-	// filter rules out absent IDs faster than a map lookup. It is nil while the generation is small.
-	filter *idfilter.Filter
-}
-
-// filteredIDs is the size at which a generation gets a filter, which needs at least 32 KiB.
-const filteredIDs = 1024
-
-// find returns the location of an ID. hash is its idfilter.Hash.
-func (g *generation) find(id string, hash uint64) (p location, ok bool) {
-	if g.filter != nil && !g.filter.HasHash(hash) {
-		return p, false
-	}
-	p, ok = g.ids[id]
-	return p, ok
-}
-
-// add adds an ID.
-func (g *generation) add(id string, p location) {
-	g.ids[id] = p
-	switch {
-	case g.filter != nil:
-		g.filter.Add(id)
-	case len(g.ids) == filteredIDs:
-		g.filter = idfilter.New(generationIDs)
-		for id := range g.ids {
-			g.filter.Add(id)
-		}
-	}
-}
-
-// location describes the latest record with a given ID.
-type location struct {
-	appended UnixMs
-	end      batch.Offset // end offset of the record's batch
-	log      Log
-}
-
-func newGeneration() *generation { return &generation{ids: map[string]location{}} }
 
 // Open returns a Tracker for the store. The caller then replays the logs from SavedEnds.
 func Open(store Store) (*Tracker, error) {
@@ -254,13 +210,13 @@ func (m *Tracker) Add(ids []string, log Log, end batch.Offset, now UnixMs) (full
 	defer m.mu.Unlock()
 	p := location{appended: now, end: end, log: log}
 	active := m.mu.active
-	before := len(active.ids)
+	before := active.len()
 	for _, id := range ids {
 		active.add(id, p)
 	}
-	m.mu.unsaved += len(active.ids) - before
+	m.mu.unsaved += active.len() - before
 	m.latest.Store(max(m.latest.Load(), int64(now)))
-	return len(active.ids) >= generationIDs
+	return active.isFull()
 }
 
 // Seal closes the active generation. ends holds the current log end offsets.
@@ -281,10 +237,10 @@ func (m *Tracker) Truncate(to Ends) {
 	defer m.mu.Unlock()
 	m.mu.unsaved, m.mu.claims = 0, newClaims()
 	for _, g := range append(slices.Clip(m.mu.sealed), m.mu.active, m.mu.saved) {
-		maps.DeleteFunc(g.ids, func(_ string, p location) bool { return p.end > to[p.log] })
+		g.truncate(to)
 		g.ends = Ends{min(g.ends[0], to[0]), min(g.ends[1], to[1])}
 		if g != m.mu.saved {
-			m.mu.unsaved += len(g.ids)
+			m.mu.unsaved += g.len()
 		}
 	}
 	if m.mu.spaceFreed != nil {
@@ -325,8 +281,8 @@ func (m *Tracker) Save(durable Ends) error {
 		}
 		m.mu.Lock()
 		m.mu.sealed = slices.Delete(m.mu.sealed, 0, 1)
-		m.mu.unsaved -= len(g.ids)
-		if len(g.ids) > 0 {
+		m.mu.unsaved -= g.len()
+		if g.len() > 0 {
 			m.mu.saved = g
 			m.mu.saves++
 		}
@@ -341,18 +297,19 @@ func (m *Tracker) Save(durable Ends) error {
 // saveLocked writes a sealed generation to the store. The caller holds m.saving.
 func (m *Tracker) saveLocked(g *generation) error {
 	s := &m.saving
-	if len(g.ids) == 0 && (!s.exists || s.state.savedEnds.covers(g.ends)) {
+	if g.len() == 0 && (!s.exists || s.state.savedEnds.covers(g.ends)) {
 		return nil // Store nothing for a partition without IDs.
 	}
 	// After a restart, a follower's store may be ahead of the offsets that it knows to be committed.
 	next, had := s.state, s.state.savedEnds
 	next.savedEnds = Ends{max(had[0], g.ends[0]), max(had[1], g.ends[1])}
 	// The store inserts sorted keys with far fewer comparisons.
-	ids := slices.Sorted(maps.Keys(g.ids))
-	c := newWriter(len(ids))
+	sorted := g.sorted()
+	c := newWriter(len(sorted))
 	m.filter.Lock()
-	for _, id := range ids {
-		c.add(id, g.ids[id].appended)
+	for _, e := range sorted {
+		id := g.id(e.index)
+		c.add(id, g.location(e.index).appended)
 		next.count(id, 1)
 		m.trackStoredLocked(id)
 	}

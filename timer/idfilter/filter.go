@@ -14,9 +14,10 @@ const (
 	// of about 0.1%.
 	idsPerBlock = 16
 	blockBytes  = 32
-	blocksMin   = 1 << 10
-	blocksMax   = BytesMax / blockBytes
-	// loadsAtOnce is the number of blocks per layer that AddNew brings into the cache together.
+	// The first layer may be small, because a node can have thousands of filters with few IDs.
+	blocksMin, laterBlocksMin = 1 << 7, 1 << 10
+	blocksMax                 = BytesMax / blockBytes
+	// loadsAtOnce is the number of blocks per layer that are brought into the cache together.
 	loadsAtOnce = 64
 )
 
@@ -27,7 +28,7 @@ const (
 type Filter struct {
 	layers []layer // new IDs go into the last layer
 	blocks int     // total over all layers
-	loaded uint32  // keeps the compiler from removing the loads of AddNew
+	loaded uint32  // keeps the compiler from removing the reads of load
 }
 
 type layer struct {
@@ -82,7 +83,7 @@ func (f *Filter) Add(id string) { f.AddHash(Hash(id)) }
 // AddHash adds an ID by its hash.
 func (f *Filter) AddHash(h uint64) {
 	if len(f.layers) == 0 || f.layers[len(f.layers)-1].free == 0 {
-		f.grow(3 * f.blocks)
+		f.grow(max(3*f.blocks, min(len(f.layers), 1)*laterBlocksMin))
 	}
 	last := &f.layers[len(f.layers)-1]
 	last.free = max(last.free-1, 0)
@@ -97,13 +98,7 @@ func (f *Filter) AddHash(h uint64) {
 // processor waits for the blocks of many hashes at once.
 func (f *Filter) AddNew(hashes []uint64) (added int64) {
 	for chunk := range slices.Chunk(hashes, loadsAtOnce) {
-		var loaded uint32
-		for i := range f.layers {
-			for _, h := range chunk {
-				loaded |= f.layers[i].block(h)[0]
-			}
-		}
-		f.loaded = loaded
+		f.load(chunk)
 		for _, h := range chunk {
 			if !f.HasHash(h) {
 				f.AddHash(h)
@@ -112,6 +107,31 @@ func (f *Filter) AddNew(hashes []uint64) (added int64) {
 		}
 	}
 	return added
+}
+
+// Matches returns the indexes of the hashes that may have been added. Like AddNew, it is faster
+// than single calls, and needs exclusive access.
+func (f *Filter) Matches(hashes []uint64) (indexes []int) {
+	for i, h := range hashes {
+		if i%loadsAtOnce == 0 {
+			f.load(hashes[i:min(i+loadsAtOnce, len(hashes))])
+		}
+		if f.HasHash(h) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// load brings the blocks of the hashes into the processor's cache.
+func (f *Filter) load(hashes []uint64) {
+	var loaded uint32
+	for i := range f.layers {
+		for _, h := range hashes {
+			loaded |= f.layers[i].block(h)[0]
+		}
+	}
+	f.loaded = loaded
 }
 
 // Has reports whether the ID may have been added. There are no false negatives.
@@ -127,13 +147,10 @@ func (f *Filter) HasHash(h uint64) bool {
 	return false
 }
 
+// hasBits tests four bits at a time, because a branch on each one would be unpredictable.
 func hasBits(b *[blockBytes / 4]uint32, h uint32) bool {
-	for i, salt := range salts {
-		if b[i]&(1<<(h*salt>>27)) == 0 {
-			return false
-		}
-	}
-	return true
+	bit := func(i int) uint32 { return b[i] >> (h * salts[i] >> 27) }
+	return bit(0)&bit(1)&bit(2)&bit(3)&1 != 0 && bit(4)&bit(5)&bit(6)&bit(7)&1 != 0
 }
 
 // Bytes returns the filter's memory usage.
