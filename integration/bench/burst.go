@@ -42,7 +42,7 @@ func (b *bench) runBurst(ctx context.Context, t *target) error {
 		return err
 	}
 	began := time.Now()
-	late, err := readLateness(ctx, t, topic, l.records)
+	late, err := readLateness(ctx, t, topic, l.records, nil)
 	if err != nil {
 		return errors.Join(err, traffic.abandon())
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/chronosdb/chronosdb/integration/bench/volume"
 )
 
 // errSkipped is returned by a workload that cannot run here. It does not fail the benchmark.
@@ -82,14 +84,13 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 		// A verdict needs several independent runs, and perf records until its server exits.
 		r.fresh, r.once, r.diskValueBytes = true, false, 0
 	}
-	if r.tmpfs {
-		defer func(disk string) {
-			err = errors.Join(err, os.RemoveAll(b.dir))
-			b.dir = disk
-		}(b.dir)
-		if b.dir, err = os.MkdirTemp(b.tmpfs, "chronos-bench-"); err != nil {
-			return fmt.Errorf("create a directory under -tmpfs: %w", err)
+	if r.tmpfs || r.volumeBytes > 0 {
+		dir, remove, dirErr := b.newRowDir(r)
+		if dirErr != nil {
+			return dirErr
 		}
+		defer func(disk string) { b.dir, err = disk, errors.Join(err, remove()) }(b.dir)
+		b.dir = dir
 	}
 	b.report.stalls = append(b.report.stalls, stallFraction(b.warmUp()))
 	for _, s := range servers {
@@ -115,6 +116,23 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 		}
 	}
 	return nil
+}
+
+// newRowDir creates a working directory on tmpfs or on a new volume, as the row requires.
+func (b *bench) newRowDir(r row) (dir string, remove func() error, err error) {
+	if r.tmpfs {
+		if dir, err = os.MkdirTemp(b.tmpfs, "chronos-bench-"); err != nil {
+			return "", nil, fmt.Errorf("create a directory under -tmpfs: %w", err)
+		}
+		return dir, func() error { return os.RemoveAll(dir) }, nil
+	}
+	if dir, err = os.MkdirTemp(b.dir, "volume-"); err != nil {
+		return "", nil, err
+	}
+	if remove, err = volume.Mount(dir, r.volumeBytes); errors.Is(err, volume.ErrUnavailable) {
+		err = fmt.Errorf("%w: %w", errSkipped, err)
+	}
+	return dir, remove, err
 }
 
 // runOnce runs a row's workload once on one server, and leaves the results in b.metrics.

@@ -25,7 +25,7 @@ func TestRowsAreConsistent(t *testing.T) {
 		if got, err := selectRows(all, only); err != nil || len(got) != 1 {
 			t.Errorf("%q selects %q, %v; want one row", r.name, rowNames(got), err)
 		}
-		if (r.tmpfs || r.args != nil || r.brokers > 0) && !r.fresh {
+		if (r.tmpfs || r.volumeBytes > 0 || r.args != nil || r.brokers > 0) && !r.fresh {
 			t.Errorf("%s configures its server, so it must set fresh", r.name)
 		}
 		for _, g := range r.goals {

@@ -90,8 +90,9 @@ type goal struct {
 	// If server is set, the threshold is value times that server's median. If row is also set, the
 	// median is taken from that row.
 	server, row string
-	capped      bool // the threshold is computed by kafkaGoal
-	worst       bool // the highest value of all runs is checked instead of the median
+	floor       float64 // the lowest threshold that a server's median can give
+	capped      bool    // the threshold is computed by kafkaGoal
+	worst       bool    // the highest value of all runs is checked instead of the median
 }
 
 func absolute(metric string, value float64) goal { return goal{metric: metric, value: value} }
@@ -124,7 +125,9 @@ func (rs *report) checkGoal(r *result, g goal) []string {
 		if base == nil || len(base.values[g.server]) == 0 {
 			return []string{r.name(), r.unit.format(ours), basis, "", "not measured"}
 		}
-		threshold *= base.values.median(g.server)
+		if threshold *= base.values.median(g.server); threshold < g.floor {
+			threshold, basis = g.floor, "the floor of "+basis
+		}
 	}
 	if g.capped {
 		threshold, basis = r.kafkaGoal(g.value)

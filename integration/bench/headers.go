@@ -1,8 +1,6 @@
 package main
 
 import (
-	"encoding/binary"
-	"encoding/hex"
 	"math/rand/v2"
 	"time"
 
@@ -28,22 +26,11 @@ func dueAhead() func() headerList {
 	return func() headerList { return load.DueHeader(from + rng.Int64N(24*3600*1000)) }
 }
 
-// idBytes is the length of a schedule ID or message ID.
-const idBytes = 16
-
-// recordID maps a number to a unique ID. It scrambles the order, because real IDs are often random.
-func recordID(i uint64) []byte {
-	var raw [idBytes / 2]byte
-	binary.BigEndian.PutUint64(raw[:], i*0x9e3779b97f4a7c15)
-	return hex.AppendEncode(nil, raw[:])
-}
-
-// messageIDs returns a generator that gives each record a unique message ID.
-func messageIDs() func() headerList {
-	i := uint64(0)
+// messageIDs returns a generator that gives each record a message ID, numbered from last+1.
+func messageIDs(last int) func() headerList {
 	return func() headerList {
-		i++
-		return headerList{{Key: headerMessageID, Value: recordID(i)}}
+		last++
+		return headerList{{Key: headerMessageID, Value: load.RecordID(uint64(last))}}
 	}
 }
 
@@ -64,6 +51,6 @@ func scheduleIDs(last int) func() headerList {
 	due := dueAhead()
 	return func() headerList {
 		last++
-		return append(due(), kgo.RecordHeader{Key: headerID, Value: recordID(uint64(last))})
+		return append(due(), kgo.RecordHeader{Key: headerID, Value: load.RecordID(uint64(last))})
 	}
 }

@@ -113,7 +113,7 @@ func measureLateness(
 	if err != nil {
 		return latencyStats{}, err
 	}
-	late, err := readLateness(ctx, t, topic, l.records)
+	late, err := readLateness(ctx, t, topic, l.records, nil)
 	if err != nil {
 		return late, err
 	}
@@ -136,9 +136,14 @@ func (b *bench) fillDue(
 	})
 }
 
+// deliveryCheck checks a delivered record, and the due time that the server states for it.
+type deliveryCheck func(r *kgo.Record, due time.Time) error
+
 // readLateness consumes the given number of records from the start of a topic and summarizes their
-// lateness.
-func readLateness(ctx context.Context, t *target, topic string, records int) (latencyStats, error) {
+// lateness. The check may be nil.
+func readLateness(
+	ctx context.Context, t *target, topic string, records int, check deliveryCheck,
+) (latencyStats, error) {
 	cl, err := t.client(kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -154,7 +159,11 @@ func readLateness(ctx context.Context, t *target, topic string, records int) (la
 			return latencyStats{}, fmt.Errorf("read %d of %d: %w", len(late), records, err)
 		}
 		for it := fetches.RecordIter(); !it.Done(); {
-			d, err := lateness(it.Next(), last)
+			r := it.Next()
+			d, err := lateness(r, last)
+			if err == nil && check != nil {
+				err = check(r, last.Add(-d))
+			}
 			if err != nil {
 				return latencyStats{}, err
 			}

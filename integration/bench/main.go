@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/chronosdb/chronosdb/integration/bench/volume"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -21,6 +22,7 @@ const dropArgument = "drop"
 // roles are the helper processes that this program can act as, selected by its first argument.
 var roles = map[string]func(args []string) error{
 	dropArgument: dropMain, timerArgument: timerMain, trafficArgument: trafficMain,
+	volume.Argument: volume.Serve,
 }
 
 // bench holds the state of one invocation of the benchmark.
@@ -35,9 +37,10 @@ type bench struct {
 	// drivers has the command lines of the drivers of BullMQ and asynq, once they are prepared.
 	drivers map[string][]string
 
-	shared  map[string]*target // servers that keep running between runs, by name
-	metrics []metric           // recorded by the current run
-	report  report
+	shared   map[string]*target // servers that keep running between runs, by name
+	metrics  []metric           // recorded by the current run
+	report   report
+	profiles int // the number of profiles recorded so far
 }
 
 func newBench() *bench {
@@ -73,8 +76,6 @@ func run() error {
 	case b.list:
 		fmt.Fprintln(b.out, rowNames(rows))
 		return nil
-	case b.profile != "" && len(rows) > 1:
-		return fmt.Errorf("-profile needs exactly one row; select one of:\n%s", rowNames(rows))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -30,9 +30,10 @@ type options struct {
 		length, spread time.Duration
 		burst, batches int
 	}
-	cluster struct{ partitions, beside, idle, pending, missedMiB int }
-	operate struct{ movedMB, regrouped, drained int }
-	console struct {
+	reminders reminderOptions
+	cluster   struct{ partitions, beside, idle, pending, missedMiB int }
+	operate   struct{ movedMB, regrouped, drained int }
+	console   struct {
 		pending, partitions int
 		keep                string
 	}
@@ -61,8 +62,10 @@ func (o *options) register(f *flag.FlagSet) {
 	f.StringVar(&o.dir, "dir", "", "a directory on the disk to measure (default: $TMPDIR)")
 	f.StringVar(&o.tmpfs, "tmpfs", "/dev/shm", "a directory in memory, for the tmpfs rows")
 	f.StringVar(&o.plot, "plot", "", "draw the comparison with Kafka and NATS into this SVG file")
-	f.StringVar(&o.profile, "profile", "", "profile one run of one row with perf, into this file")
+	f.StringVar(&o.profile, "profile", "",
+		"profile one run of each row with perf, into this `file`, then file.2 and so on")
 
+	o.reminders.register(f)
 	s, c := &o.schedules, &o.cluster
 	s.pending, s.rates = intList{1_000_000, 10_000_000}, intList{1_000, 50_000}
 	f.Var(&s.pending, "pending", "comma-separated record counts of the node/pending rows")
@@ -102,6 +105,7 @@ func (o *options) parse(args []string) error {
 	s, c, op := &o.schedules, &o.cluster, &o.operate
 	if o.quick {
 		o.seconds = min(o.seconds, 1)
+		o.reminders.shrink()
 		s.pending = intList{min(s.pending[0], 100_000)}
 		s.burst, s.batches = min(s.burst, 100_000), min(s.batches, 50)
 		s.length, s.spread = min(s.length, time.Second), min(s.spread, 2*time.Second)
@@ -116,6 +120,7 @@ func (o *options) parse(args []string) error {
 	case f.NArg() != 0:
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case min(o.runs, s.burst, s.batches, c.beside, c.idle, c.pending, c.missedMiB) < 1,
+		!o.reminders.isValid(),
 		min(op.movedMB, op.regrouped, op.drained) < 1, o.seconds <= 0, min(s.length, s.spread) <= 0:
 		return errors.New("counts, sizes and durations must be greater than 0")
 	case c.partitions < clusterPartitions:

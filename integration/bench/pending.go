@@ -94,7 +94,7 @@ func (b *bench) awaitIdle(ctx context.Context, t *target) error {
 // awaitPending waits until the server reports exactly the given number of pending records. The
 // server acknowledges a record once it is durable, and indexes it by due time afterwards.
 func (b *bench) awaitPending(ctx context.Context, t *target, records int) error {
-	const pendingMax, perRecord = 30 * time.Second, 5 * time.Microsecond
+	const pendingMax, perRecord = 30 * time.Second, timeoutPerPending
 	const pollEvery = 50 * time.Millisecond
 	timeout := pendingMax + time.Duration(records)*perRecord
 	for deadline := time.Now().Add(timeout); ; {

@@ -19,6 +19,7 @@ type fillSpec struct {
 	size    int
 	headers func() headerList
 	evenly  bool // use round-robin partitioning
+	byKey   bool // partition by the key that assign sets
 	// assign, if set, chooses the partition and the key of record i.
 	assign func(i int, r *kgo.Record)
 }
@@ -28,7 +29,7 @@ func (b *bench) fill(ctx context.Context, t *target, topic string, f fillSpec) e
 	opts := []kgo.Opt{
 		kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
 	}
-	if f.assign != nil {
+	if f.assign != nil && !f.byKey {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	} else if f.evenly {
 		opts = append(opts, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))

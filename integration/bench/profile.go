@@ -9,35 +9,66 @@ import (
 	"strings"
 )
 
-// runProfiled runs a workload while perf records the server, and then kills the server. Unlike
-// pprof, perf also samples the kernel, where most of a record's CPU time is spent.
-func (b *bench) runProfiled(ctx context.Context, r row, t *target) error {
+// recording is a running perf record, which exits with the processes that it records.
+type recording struct {
+	perf       *exec.Cmd
+	file, pids string
+	stderr     strings.Builder
+}
+
+func (b *bench) startRecording(ctx context.Context, nodes []*target) (*recording, error) {
 	var pids []string
-	for _, n := range t.nodes() {
+	for _, n := range nodes {
 		pids = append(pids, strconv.Itoa(n.Pid()))
 	}
-	var stderr strings.Builder
-	perf := exec.CommandContext(ctx, "perf", "record", "-g", "--freq", "999", "--output", b.profile,
-		"--pid", strings.Join(pids, ","))
-	perf.Stderr = &stderr
-	if err := perf.Start(); err != nil {
-		return fmt.Errorf("start perf (Debian: linux-perf): %w", err)
+	r := &recording{file: b.profile, pids: strings.Join(pids, ",")}
+	if b.profiles++; b.profiles > 1 {
+		r.file += "." + strconv.Itoa(b.profiles)
 	}
-	err := errors.Join(b.runWorkload(ctx, r, t), killAndRemove(t)) // perf exits with the server.
-	if perfErr := perf.Wait(); perfErr != nil {
-		err = errors.Join(err, fmt.Errorf("perf record: %w\n%s", perfErr, &stderr))
+	r.perf = exec.CommandContext(ctx, "perf", "record", "-g", "--freq", "999", "--output", r.file,
+		"--no-buildid", "--pid", r.pids)
+	r.perf.Stderr = &r.stderr
+	if err := r.perf.Start(); err != nil {
+		return nil, fmt.Errorf("start perf (Debian: linux-perf): %w", err)
 	}
-	if err != nil {
+	return r, nil
+}
+
+// runProfiled runs a workload while perf records the server, and then kills the server. Unlike
+// pprof, perf also samples the kernel, where most of a record's CPU time is spent. A restarted node
+// gets a profile of its own.
+func (b *bench) runProfiled(ctx context.Context, r row, t *target) error {
+	var all []*recording
+	record := func(nodes ...*target) error {
+		started, err := b.startRecording(ctx, nodes)
+		if err == nil {
+			all = append(all, started)
+		}
 		return err
 	}
-	fmt.Fprintf(b.out, "Server processes, for perf report --pid: %s\n", strings.Join(pids, ", "))
-	return b.printProfile(ctx)
+	if err := record(t.nodes()...); err != nil {
+		return err
+	}
+	for _, n := range t.nodes() {
+		n.restarted = record
+	}
+	err := errors.Join(b.runWorkload(ctx, r, t), killAndRemove(t))
+	for i, p := range all {
+		if perfErr := p.perf.Wait(); perfErr != nil {
+			err = errors.Join(err, fmt.Errorf("perf record: %w\n%s", perfErr, &p.stderr))
+		}
+		if err == nil {
+			fmt.Fprintf(b.out, "\n%s, start %d, processes %s\n", r.name, i+1, p.pids)
+			err = b.printProfile(ctx, p.file)
+		}
+	}
+	return err
 }
 
 // printProfile prints the CPU profile by binary and by function.
-func (b *bench) printProfile(ctx context.Context) error {
+func (b *bench) printProfile(ctx context.Context, file string) error {
 	for _, by := range []string{"dso", "symbol"} {
-		out, err := exec.CommandContext(ctx, "perf", "report", "--input", b.profile, "--stdio", "--quiet",
+		out, err := exec.CommandContext(ctx, "perf", "report", "--input", file, "--stdio", "--quiet",
 			"--no-children", "--call-graph", "none", "--percent-limit", "1", "--sort", by).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("perf report: %w\n%s", err, out)
@@ -47,6 +78,6 @@ func (b *bench) printProfile(ctx context.Context) error {
 			fmt.Fprintln(b.out, strings.TrimRight(line, " -\n")) // Trim empty columns.
 		}
 	}
-	fmt.Fprintf(b.out, "\nFor the call graph, run: perf report --input %s\n", b.profile)
+	fmt.Fprintf(b.out, "\nFor the call graph, run: perf report --input %s\n", file)
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
 // The suites. A row's name starts with its suite, so -only can select a whole suite.
@@ -18,6 +20,9 @@ const (
 	suiteSecure  = "secure/"  // one node with TLS, SCRAM and ACLs
 	suiteJobs    = "jobs/"    // one node as a job queue, compared with BullMQ and asynq
 	suiteConsole = "console/" // the requests of the web console
+
+	suiteReminders = "reminders/" // scheduled records and IDs as applications use them
+	suiteStalls    = "stalls/"    // the log on the emulated volume
 )
 
 // clusterPartitions makes each of three brokers the leader of two partitions.
@@ -46,6 +51,8 @@ type row struct {
 	extraTime time.Duration // added to the timeout of a run
 	// diskValueBytes, if set, makes each round measure the bare disk, in values of this size.
 	diskValueBytes int
+	// volumeBytes, if set, puts the data on an emulated volume of this size; requires fresh.
+	volumeBytes int64
 }
 
 // Common values of row.with.
@@ -66,6 +73,8 @@ func (b *bench) rows() (all []row) {
 	}
 	add(suitePeers, b.peerLiveRows(), b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
+	add(suiteReminders, b.scatteredRows(), b.idRows(), b.nineOClockRows())
+	add(suiteStalls, b.stallRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())
 	add(suiteBackup, b.backupRows())
@@ -219,10 +228,7 @@ func (b *bench) produceRows() (rows []row) {
 		}
 	}
 	for _, partitions := range []int{1, 8} {
-		c := plainCase(scheduleBytes, partitions)
-		add(c.withHeaders("message IDs", messageIDs))
-		add(c.withHeaders("half scheduled", halfScheduled))
-		add(c.withHeaders("scheduled with IDs", func() func() headerList { return scheduleIDs(0) }))
+		add(plainCase(scheduleBytes, partitions).withHeaders("half scheduled", halfScheduled))
 	}
 	c := plainCase(scheduleBytes, 8).withHeaders("scheduled", dueAhead)
 	add(c)
@@ -346,7 +352,7 @@ func (b *bench) pendingRow(records int, ids bool) row {
 	}
 	kind, entryBytes := "plain", 24.0
 	if ids {
-		kind, entryBytes = "with IDs", 40+idBytes
+		kind, entryBytes = "with IDs", 40+load.IDBytes
 	} else if records <= 1e6 { // NATS keeps all schedules in memory.
 		r.with = []string{natsName}
 	}

@@ -41,3 +41,21 @@ func evictFile(path string) error {
 	defer f.Close()
 	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 }
+
+// readDevice returns the counters of the block device that holds dir. It returns false if there is
+// no such device, as with tmpfs.
+func readDevice(dir string) (c deviceCounters, ok bool) {
+	const sectorBytes = 512
+	var s unix.Stat_t
+	if unix.Stat(dir, &s) != nil {
+		return c, false
+	}
+	path := fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(s.Dev), unix.Minor(s.Dev))
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return c, false
+	}
+	var reads, read, written, other float64
+	_, err = fmt.Sscan(string(raw), &reads, &other, &read, &other, &other, &other, &written)
+	return deviceCounters{reads, read * sectorBytes, written * sectorBytes}, err == nil
+}

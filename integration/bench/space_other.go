@@ -7,3 +7,6 @@ func freeBytes(string) (int64, error) { return 0, nil }
 
 // evictFromCache does nothing on this platform.
 func evictFromCache(string) error { return nil }
+
+// readDevice finds no device on this platform.
+func readDevice(string) (deviceCounters, bool) { return deviceCounters{}, false }

@@ -38,7 +38,7 @@ func (b *bench) runSync(ctx context.Context, t *target) error {
 	flushDisk()
 	value := b.contents(syncValueBytes)[0]
 	before, beforeErr := t.usage()
-	l, err := b.timeCalls(func() error {
+	l, err := timeCalls(b.length(), func() error {
 		return cl.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr()
 	})
 	after, afterErr := t.usage()
@@ -58,17 +58,17 @@ func (b *bench) timeAppends(dir string) (latencyStats, error) {
 		return latencyStats{}, err
 	}
 	page := make([]byte, syncAppendBytes)
-	l, err := b.timeCalls(func() error {
+	l, err := timeCalls(b.length(), func() error {
 		_, err := file.Write(page)
 		return errors.Join(err, dataSync(file))
 	})
 	return l, errors.Join(err, file.Close())
 }
 
-// timeCalls repeats call for the length of a run, and returns its latency after the warm-up.
-func (b *bench) timeCalls(call func() error) (latencyStats, error) {
+// timeCalls repeats call for the given time, and returns its latency after the warm-up.
+func timeCalls(length time.Duration, call func() error) (latencyStats, error) {
 	var took []time.Duration
-	for end := time.Now().Add(b.length()); time.Now().Before(end) || len(took) < 2*syncCallsMin; {
+	for end := time.Now().Add(length); time.Now().Before(end) || len(took) < 2*syncCallsMin; {
 		start := time.Now()
 		if err := call(); err != nil {
 			return latencyStats{}, err

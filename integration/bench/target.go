@@ -39,7 +39,8 @@ type target struct {
 	dir     string    // data directory
 	brokers []*target // a cluster's brokers, indexed by node ID minus 1
 
-	security *security // nil for plaintext
+	security  *security                    // nil for plaintext
+	restarted func(nodes ...*target) error // if set, start calls it with the new process
 
 	topic     int    // number of topics created so far
 	longTopic string // the topic that the long log rows keep growing
@@ -48,10 +49,13 @@ type target struct {
 // start starts or restarts the process and waits until it is ready.
 func (t *target) start() error {
 	p, err := t.launch.Start()
-	if err == nil {
-		t.Process = p
+	if err != nil {
+		return err
 	}
-	return err
+	if t.Process = p; t.restarted != nil {
+		return t.restarted(t)
+	}
+	return nil
 }
 
 // nodes returns the brokers of a cluster, or the single server itself.

@@ -18,13 +18,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // trafficArgument, as the first argument, makes this program generate steady traffic.
 const trafficArgument = "traffic"
 
-// The default rate and the value size of steady traffic, which consists of unscheduled records.
+// The default rate and the value size of steady traffic.
 const (
 	trafficRate  = 1000 // records per second
 	trafficBytes = 100
@@ -42,13 +43,32 @@ type timings struct {
 	Received []timing `json:"received"`
 }
 
+// check fails if a record arrived early or twice. The traffic process itself fails if one is lost.
+func (m timings) check() error {
+	seen := make(map[int64]bool, len(m.Received))
+	for _, r := range m.Received {
+		if r.Took < 0 {
+			return fmt.Errorf("a record of the steady traffic arrived %s early", -r.Took)
+		} else if seen[r.At] {
+			return errors.New("a record of the steady traffic arrived twice")
+		}
+		seen[r.At] = true
+	}
+	return nil
+}
+
 // trafficMain produces to a topic at a steady rate and consumes from it, until stdin is closed. Its
-// arguments are a Kafka address, the topic and the rate. It prints one line when it is ready, and
-// the timings at the end. Latency is measured from the planned send time, so a stall counts for
-// every record that it delays.
+// arguments are a Kafka address, the topic, the rate and a delay. It prints one line when it is
+// ready, and the timings at the end. Latency is measured from the planned send time, so a stall
+// counts for every record that it delays. With a delay other than 0, the records are scheduled, and
+// their arrival is measured from the due time.
 func trafficMain(args []string) error {
-	if len(args) != 3 {
-		return fmt.Errorf("want a Kafka address, a topic and a rate, got %q", args)
+	if len(args) != 4 {
+		return fmt.Errorf("want a Kafka address, a topic, a rate and a delay, got %q", args)
+	}
+	delay, err := time.ParseDuration(args[3])
+	if err != nil {
+		return err
 	}
 	rate, err := strconv.Atoi(args[2])
 	if err != nil || rate < 1 {
@@ -70,7 +90,7 @@ func trafficMain(args []string) error {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		close(closed)
 	}()
-	tr := &traffic{cl: cl, step: time.Second / time.Duration(rate)}
+	tr := &traffic{cl: cl, step: time.Second / time.Duration(rate), delay: delay}
 	if err := tr.begin(ctx); err != nil {
 		return err
 	}
@@ -94,9 +114,10 @@ func trafficMain(args []string) error {
 
 // traffic is one producer and one consumer.
 type traffic struct {
-	cl   *kgo.Client
-	step time.Duration // interval between records
-	mu   struct {
+	cl    *kgo.Client
+	step  time.Duration // interval between records
+	delay time.Duration // from sending a record to its due time; 0 if it is not scheduled
+	mu    struct {
 		sync.Mutex
 		timings
 		failed error
@@ -137,6 +158,17 @@ func trafficRecord(at time.Time) *kgo.Record {
 	return &kgo.Record{Value: value}
 }
 
+// record returns the record to send at the given time.
+func (tr *traffic) record(at time.Time) *kgo.Record {
+	if tr.delay == 0 {
+		return trafficRecord(at)
+	}
+	due := at.Add(tr.delay).Truncate(time.Millisecond)
+	r := trafficRecord(due)
+	r.Headers = load.DueHeader(due.UnixMilli())
+	return r
+}
+
 // pace produces and consumes until the channel is closed, and returns the number of records sent.
 func (tr *traffic) pace(ctx context.Context, closed <-chan struct{}) (sent int, err error) {
 	poll, stop := context.WithCancel(ctx)
@@ -157,7 +189,7 @@ func (tr *traffic) pace(ctx context.Context, closed <-chan struct{}) (sent int, 
 		if err := sleepUntil(next); err != nil {
 			return sent, err
 		}
-		tr.cl.Produce(ctx, trafficRecord(next), func(_ *kgo.Record, err error) {
+		tr.cl.Produce(ctx, tr.record(next), func(_ *kgo.Record, err error) {
 			took := time.Since(next)
 			tr.mu.Lock()
 			defer tr.mu.Unlock()
@@ -275,6 +307,13 @@ func between(all []timing, from, to time.Time) (latencyStats, bool) {
 
 // startTraffic starts steady traffic on a new topic.
 func startTraffic(ctx context.Context, t *target, rate int) (*clientProcess, error) {
+	return startDelayedTraffic(ctx, t, rate, 0)
+}
+
+// startDelayedTraffic is like startTraffic, but schedules each record with the given delay.
+func startDelayedTraffic(
+	ctx context.Context, t *target, rate int, delay time.Duration,
+) (*clientProcess, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
 		return nil, err
@@ -283,7 +322,7 @@ func startTraffic(ctx context.Context, t *target, rate int) (*clientProcess, err
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
-	return startClient(ctx, self, trafficArgument, t.addr, topic, strconv.Itoa(rate))
+	return startClient(ctx, self, trafficArgument, t.addr, topic, strconv.Itoa(rate), delay.String())
 }
 
 // startNatsTraffic starts steady traffic on NATS.

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
+)
+
+// The metrics of the reminders suite that have goals.
+const (
+	metricReads      = "disk reads per record"
+	metricReadBytes  = "bytes read per byte delivered"
+	metricOtherTimer = "another topic's timers, p99"
+	metricLateness   = "lateness"
+)
+
+// reminderOptions holds the sizes of the reminders suite.
+type reminderOptions struct {
+	scattered, large, dueRate int
+	crons, cronPartitions     int
+	bulkIDs                   int
+	lead, loadTime            time.Duration
+}
+
+func (o *reminderOptions) register(f *flag.FlagSet) {
+	f.IntVar(&o.scattered, "scattered", 1_000_000, "records in the scattered rows")
+	f.IntVar(&o.large, "scattered-large", 10_000_000, "records in the large scattered row")
+	f.IntVar(&o.dueRate, "scattered-rate", 10_000, "records due per second in the scattered rows")
+	f.DurationVar(&o.lead, "lead", 30*time.Second,
+		"time from the cold start to the first due time in the scattered rows")
+	f.DurationVar(&o.loadTime, "load-time", 0,
+		"time allowed for loading a scattered or nine o'clock row (default: estimate it from a sample)")
+	f.IntVar(&o.crons, "crons", 1_000_000, "records in the nine o'clock rows")
+	f.IntVar(&o.cronPartitions, "cron-partitions", 1000, "partitions in the wide nine o'clock row")
+	f.IntVar(&o.bulkIDs, "bulk-ids", 4_000_000, "records in the rows that follow a load of IDs")
+}
+
+// shrink applies -quick.
+func (o *reminderOptions) shrink() {
+	o.scattered, o.large = min(o.scattered, 20_000), min(o.large, 50_000)
+	o.crons, o.cronPartitions = min(o.crons, 20_000), min(o.cronPartitions, 50)
+	o.bulkIDs, o.lead = min(o.bulkIDs, 50_000), min(o.lead, 2*time.Second)
+}
+
+func (o *reminderOptions) isValid() bool {
+	return min(o.scattered, o.large, o.dueRate, o.crons, o.cronPartitions, o.bulkIDs) > 0 &&
+		o.lead > 0 && o.loadTime >= 0
+}
+
+func (b *bench) scatteredRows() []row {
+	const inMemory = "scattered on tmpfs"
+	const largeDuePercent = 12 // two minutes at the default size and rate
+	o := b.reminders
+	scattered := func(name string, records, soon int, goals ...goal) row {
+		return row{
+			name: name, run: bind(b.runScattered, scatteredCase{records, max(1, soon)}), goals: goals,
+			fresh: true, once: true,
+			extraTime: o.lead + o.loadTime + leadFor(soon, o.dueRate) +
+				4*time.Duration(records)*timeoutPerPending,
+		}
+	}
+	punctual := goal{
+		metric: metricP99, value: 3, server: chronosName, row: suiteReminders + inMemory, floor: 0.01,
+	}
+	soon := o.scattered / load.ScatterOneIn
+	tmpfs := scattered(inMemory, o.scattered, soon)
+	tmpfs.tmpfs = true
+	onVolume := scattered("scattered on the volume", o.scattered, soon, punctual)
+	onVolume.volumeBytes = volumeSpareBytes + scatteredCopies*int64(o.scattered)*load.ScatterBytes
+	return []row{
+		tmpfs, scattered("scattered on the local disk", o.scattered, soon), onVolume,
+		scattered("scattered, large", o.large, o.large*largeDuePercent/100, punctual,
+			absolute(metricReads, 0.1), absolute(metricReadBytes, 3)),
+	}
+}
+
+// idRows compares records with each kind of ID with plain records, which run just before them.
+func (b *bench) idRows() (rows []row) {
+	add := func(name string, brokers int, factor float64, run func(idCase) workload) {
+		for _, partitions := range []int{clusterPartitions, 96} {
+			prefix := fmt.Sprintf("%s, %s, ", name, partitionCount(partitions))
+			for _, kind := range []idKind{withoutIDs, withScheduleIDs, withMessageIDs} {
+				r := row{
+					name: prefix + string(kind), run: run(idCase{kind, partitions}), fresh: true,
+					brokers: brokers,
+				}
+				if kind != withoutIDs {
+					r.goals = []goal{rateOfRow(factor, suiteReminders+prefix+string(withoutIDs))}
+				}
+				rows = append(rows, r)
+			}
+		}
+	}
+	add("one at a time", clusterSize, 0.7, func(c idCase) workload { return bind(b.runCallers, c) })
+	bulk := func(c idCase) workload { return bind(b.runBulk, c) }
+	add("bulk, one node", 0, 0.4, bulk)
+	add("bulk, three brokers", clusterSize, 0.4, bulk)
+	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
+	return append(rows, row{
+		name: "after a load of IDs, a delay of 50 ms", run: b.runDelayAfterLoad,
+		fresh: true, once: true, extraTime: extra, goals: []goal{absolute(metricLateness, 0.7)},
+	}, row{
+		name: "after a load of IDs, SIGKILL", run: b.runKillAfterLoad,
+		fresh: true, once: true, extraTime: extra, goals: []goal{absolute(metricDelivered, 2)},
+	})
+}
+
+func (b *bench) nineOClockRows() []row {
+	const prefix, baseline, partitions = "nine o'clock, ", "plain delays", 12
+	o := b.reminders
+	nine := func(name string, c nineCase, goals ...goal) row {
+		return row{
+			name: prefix + name, run: bind(b.runNineOClock, c), goals: goals, fresh: true, once: true,
+			extraTime: o.loadTime + time.Duration(o.crons)*timeoutPerPending,
+		}
+	}
+	memory, fair := absolute(metricPeak, 500e6), absolute(metricOtherTimer, 0.05)
+	return []row{
+		nine(baseline, nineCase{partitions, false}),
+		nine("crons", nineCase{partitions, true},
+			rateOfRow(0.5, suiteReminders+prefix+baseline), memory, fair),
+		nine("wide, crons in "+partitionCount(o.cronPartitions), nineCase{o.cronPartitions, true},
+			memory, fair),
+	}
+}

@@ -1,0 +1,184 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
+)
+
+// Parameters of the workloads with IDs.
+const (
+	callerCount   = 64
+	callerClients = 8
+	idValueBytes  = 200
+)
+
+// idKind says which ID each record has.
+type idKind string
+
+const (
+	withoutIDs      idKind = "plain"
+	withScheduleIDs idKind = "schedule IDs"
+	withMessageIDs  idKind = "message IDs"
+)
+
+type idCase struct {
+	kind       idKind
+	partitions int
+}
+
+// headers returns a generator of headers. Generators with different numbers share no ID.
+func (c idCase) headers(number int) func() headerList {
+	switch last := number << 32; c.kind {
+	case withScheduleIDs:
+		return scheduleIDs(last)
+	case withMessageIDs:
+		return messageIDs(last)
+	default:
+		return func() headerList { return nil }
+	}
+}
+
+// newIDTopic creates a topic, and writes one record of the case to each partition.
+func (b *bench) newIDTopic(ctx context.Context, t *target, c idCase) (string, error) {
+	topic, err := t.newTopic(ctx, topicSpec{partitions: c.partitions, schedules: true})
+	if err != nil {
+		return "", err
+	}
+	return topic, b.fill(ctx, t, topic,
+		fillSpec{records: c.partitions, size: idValueBytes, headers: c.headers(0), evenly: true})
+}
+
+// checkIDTopic waits for the index, and checks that a topic from newIDTopic has gained exactly the
+// acknowledged records.
+func (b *bench) checkIDTopic(
+	ctx context.Context, t *target, topic string, c idCase, acked int64,
+) error {
+	total := c.partitions + int(acked)
+	if c.kind == withScheduleIDs {
+		return b.checkCounts(ctx, t, topic, 0, total)
+	}
+	return b.checkCounts(ctx, t, topic, total, 0)
+}
+
+// runCallers measures callers that each wait for the acknowledgement of one record at a time.
+func (b *bench) runCallers(ctx context.Context, t *target, c idCase) error {
+	topic, err := b.newIDTopic(ctx, t, c)
+	if err != nil {
+		return err
+	}
+	clients := make([]*kgo.Client, callerClients)
+	for i := range clients {
+		clients[i], err = t.client(kgo.DefaultProduceTopic(topic),
+			kgo.ProducerBatchCompression(kgo.NoCompression()))
+		if err != nil {
+			return err
+		}
+		defer clients[i].Close()
+	}
+	var acked atomic.Int64
+	var stop atomic.Bool
+	callers, calling := errgroup.WithContext(ctx)
+	values := b.contents(idValueBytes)
+	for caller := range callerCount {
+		cl, headers := clients[caller%callerClients], c.headers(1+caller)
+		// The goroutine ends when stop is set, and callers.Wait waits for it.
+		callers.Go(func() error {
+			for i := caller; !stop.Load(); i += callerCount {
+				r := &kgo.Record{Key: numberedKey(i), Value: values[i%len(values)], Headers: headers()}
+				if err := cl.ProduceSync(calling, r).FirstErr(); err != nil {
+					return err
+				}
+				acked.Add(1)
+			}
+			return nil
+		})
+	}
+	s, err := b.measure(ctx, t, func() float64 { return float64(acked.Load()) })
+	stop.Store(true)
+	if err := errors.Join(err, callers.Wait()); err != nil {
+		return err
+	}
+	b.recordThroughput(s)
+	return b.checkIDTopic(ctx, t, topic, c, acked.Load())
+}
+
+// runBulk measures one producer at full speed. The time ends when the index has caught up.
+func (b *bench) runBulk(ctx context.Context, t *target, c idCase) error {
+	topic, err := b.newIDTopic(ctx, t, c)
+	if err != nil {
+		return err
+	}
+	cl, err := roundRobinClient(t, topic)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	p := &load.Producer{Client: cl, Values: b.contents(idValueBytes), Headers: c.headers(1)}
+	before, err := t.usage()
+	began := time.Now()
+	p.Start(ctx)
+	if err := errors.Join(err, wait(ctx, b.length()), p.Finish(ctx)); err != nil {
+		return err
+	}
+	b.record("acknowledged", float64(p.Acked())/time.Since(began).Seconds(), unitRate)
+	err = b.checkIDTopic(ctx, t, topic, c, p.Acked())
+	after, afterErr := t.usage()
+	used := after.minus(before)
+	b.recordThroughput(sample{records: float64(p.Acked()), elapsed: used.wall, used: used})
+	return errors.Join(err, afterErr)
+}
+
+// loadIDs writes pending records with IDs to one partition, and then a record that is due after
+// probeLead. It does not wait for the index.
+func (b *bench) loadIDs(ctx context.Context, t *target) (topic string, err error) {
+	c, began := pendingCase{records: b.reminders.bulkIDs, ids: true}, time.Now()
+	if topic, err = b.fillNew(ctx, t, c.spec(c.records, 0)); err != nil {
+		return "", err
+	}
+	b.recordTime("acknowledged in", time.Since(began))
+	return topic, produceDue(ctx, t, topic, "after the load", probeLead)
+}
+
+// runDelayAfterLoad measures the lateness of a short delay that follows a bulk load.
+func (b *bench) runDelayAfterLoad(ctx context.Context, t *target) error {
+	topic, err := b.loadIDs(ctx, t)
+	if err != nil {
+		return err
+	}
+	late, err := readLateness(ctx, t, topic, 1, nil)
+	if err != nil {
+		return err
+	}
+	b.recordTime(metricLateness, late.max)
+	return b.checkCounts(ctx, t, topic, 1, b.reminders.bulkIDs)
+}
+
+// runKillAfterLoad kills the server right after a bulk load, and measures the time until it has
+// delivered one record from before the kill and one from after it.
+func (b *bench) runKillAfterLoad(ctx context.Context, t *target) error {
+	topic, err := b.loadIDs(ctx, t)
+	if err != nil {
+		return err
+	}
+	t.Kill()
+	began := time.Now()
+	if err := t.start(); err != nil {
+		return err
+	}
+	b.recordTime("ready after SIGKILL", time.Since(began))
+	if err := produceDue(ctx, t, topic, "after the start", probeLead); err != nil {
+		return err
+	}
+	if _, err := readLateness(ctx, t, topic, 2, nil); err != nil {
+		return err
+	}
+	b.recordTime(metricDelivered, time.Since(began))
+	return b.checkCounts(ctx, t, topic, 2, b.reminders.bulkIDs)
+}
