@@ -22,11 +22,29 @@ import (
 const (
 	// roundBytesMax is the size at which a round is sent without lingering.
 	roundBytesMax = 16 << 10
-	// With crowdMin lookups in progress or in the last rounds, the next rounds linger for
-	// lingerTrips round trips, but at most for lingerMax. Fewer lookups would not repay the delay.
-	crowdMin, lingerTrips = 3, 3
-	lingerMax             = 5 * time.Millisecond
+	// With crowdMin lookups in progress or in the last rounds, the next rounds linger. Fewer lookups
+	// would not repay the delay.
+	crowdMin = 3
+	// Rounds linger for lingerFactor times their usual time in queues, but at most for lingerMax.
+	lingerFactor, lingerMax = 4, 8 * time.Millisecond
 )
+
+// roundTrips estimates how long rounds wait for busy brokers. Lingering saves work for those, but
+// cannot shorten the delay of the network.
+type roundTrips struct {
+	mean    time.Duration // a moving average
+	fastest time.Duration // rises slowly, in case the network changes
+}
+
+func (t *roundTrips) add(took time.Duration) {
+	took = min(took, t.fastest+lingerMax)
+	t.mean += (took - t.mean) / 8
+	t.fastest = min(took, t.fastest+(took-t.fastest)/1024)
+}
+
+func (t *roundTrips) linger() time.Duration {
+	return min(lingerFactor*max(t.mean-t.fastest, 0), lingerMax)
+}
 
 var roundMethod = Method[Bulk, *roundResponse]{
 	Name: "look up IDs", CheckResponse: validRoundResponse,
@@ -42,8 +60,8 @@ type rounds struct {
 		// lookups counts the batches that wait for rounds, joined those in next, and sent those in the
 		// last rounds.
 		lookups, joined, sent int
-		isLingering           bool          // a goroutine is about to send next
-		roundTrip             time.Duration // a moving average
+		isLingering           bool // a goroutine is about to send next
+		trips                 roundTrips
 	}
 }
 
@@ -82,7 +100,7 @@ func (rs *rounds) join(nodes []int32, lookup []byte) []share {
 		r.lookups++
 		isDue = isDue || len(r.request.Data) >= roundBytesMax
 	}
-	lingers, linger := !isDue && !mu.isLingering, min(lingerTrips*mu.roundTrip, lingerMax)
+	lingers, linger := !isDue && !mu.isLingering, mu.trips.linger()
 	mu.isLingering = mu.isLingering || lingers
 	mu.Unlock()
 	if isDue {
@@ -136,7 +154,7 @@ func (rs *rounds) wait(ctx context.Context, r *round) (*roundResponse, error) {
 		_, now := rs.b.o.Clock.Read()
 		rs.mu.Lock()
 		defer rs.mu.Unlock()
-		rs.mu.roundTrip += (min(now-r.sentAt, lingerMax) - rs.mu.roundTrip) / 8
+		rs.mu.trips.add(now - r.sentAt)
 	})
 	return r.response, nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -50,5 +51,16 @@ func TestRoundFormat(t *testing.T) {
 	}
 	if json.Unmarshal([]byte(`"AQID"`), &got) == nil {
 		t.Error("a truncated standing is accepted")
+	}
+}
+
+func TestRoundsLingerOnlyUnderLoad(t *testing.T) {
+	var distant, busy roundTrips
+	for i := range time.Duration(10_000) {
+		distant.add(20 * time.Millisecond)
+		busy.add(i % 10 * time.Millisecond)
+	}
+	if distant.linger() > lingerMax/100 || busy.linger() != lingerMax {
+		t.Errorf("rounds linger for %v on a slow network, and for %v under load", distant.linger(), busy.linger())
 	}
 }
