@@ -110,9 +110,6 @@ func (c *Committer) backOff() bool {
 	if !c.sleepFor(shortageRetry) {
 		return false
 	}
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	c.Wake()
 	return true
 }

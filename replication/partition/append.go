@@ -174,6 +174,9 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 			return func() {}, err
 		}
 	}
+	if !p.node.Buffers.Fits(n) {
+		p.node.Committer.Wake() // The request may have deferred the commit of its earlier batches.
+	}
 	done, err = p.node.Buffers.Reserve(ctx, n)
 	if err != nil && ctx.Err() == nil {
 		err = p.appendError(err)

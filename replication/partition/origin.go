@@ -50,6 +50,8 @@ const originGatesMax = 1024
 // ID, and so no entry in the producer state. It also holds the connection's overlapping appends.
 // Only the goroutine that calls Append for the connection may call its exported methods.
 type Origin struct {
+	deferred deferredCommit
+
 	gates      map[*Partition]*originGate // allocated on first use
 	overlapped []*Overlapped              // since the last Wait; the request's size bounds it
 	running    sync.WaitGroup             // the overlapping appends, including pipelined ones
@@ -106,11 +108,13 @@ type Overlapped struct {
 }
 
 // Wait waits for the appends that have returned ErrOverlapping since the previous Wait, and returns
-// their results in the order of the calls. o may be nil.
+// their results in the order of the calls. It also starts the request's commit. o may be nil.
 func (o *Origin) Wait() []*Overlapped {
 	if o == nil {
 		return nil
 	}
+	o.startCommit()
+	defer o.startCommit() // for the appends that are still running
 	all := o.overlapped
 	for _, a := range all {
 		<-a.done
