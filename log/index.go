@@ -80,58 +80,91 @@ func (l *Log) locateByIndex(s *segment, o, end Offset) (boundary, error) {
 func (l *Log) rebuildTables(s *segment) error {
 	s.repair.Lock()
 	defer s.repair.Unlock()
-	// Appends update the indexes of the active segment, so they must wait for its rebuild. This
-	// happens only if an index file becomes corrupt while it is in use.
+	// Appends and commits continue during the scan. Each pass reads what was appended during the
+	// previous one.
+	scan := newIndexScan(s)
+	for range rebuildPasses {
+		if err := scan.advance(l); err != nil {
+			return err
+		}
+	}
+	// Appends update the indexes of the active segment, so they must wait for the replacement.
 	l.mu.Lock()
 	if s != l.set.Load().active() {
 		l.mu.Unlock()
-		return l.rebuildFromHeaders(s)
+		return l.finishRebuild(scan)
 	}
 	defer l.mu.Unlock()
-	return l.rebuildFromHeaders(s)
+	return l.finishRebuild(scan)
 }
 
-// rebuildFromHeaders implements rebuildTables. The caller must prevent appends to s.
-func (l *Log) rebuildFromHeaders(s *segment) error {
-	end := l.endOf(s)
-	c := newCursor(s, boundary{offset: s.base}, end)
-	index, times, maxTime, err := collectEntries(c, l.o.IndexIntervalBytes)
-	if err != nil {
+// rebuildPasses is how often a rebuild catches up with the appends before it blocks them. The few
+// batches that remain are normally still in memory.
+const rebuildPasses = 3
+
+// finishRebuild scans the rest of a segment and replaces its indexes. The caller must prevent
+// appends to the segment.
+func (l *Log) finishRebuild(scan *indexScan) error {
+	if err := scan.advance(l); err != nil {
 		return err
 	}
-	times = append(times, entry{key: int64(maxTime), value: uint32(end - s.base)})
-	if err := s.index.replace(index); err != nil {
+	s := scan.seg
+	last := entry{key: int64(scan.maxTime), value: uint32(l.endOf(s) - s.base)}
+	if err := s.index.replace(scan.index); err != nil {
 		return err
 	}
-	if err := s.times.replace(times); err != nil {
+	if err := s.times.replace(append(scan.times, last)); err != nil {
 		return err
 	}
-	s.maxTime.Store(int64(maxTime))
+	s.maxTime.Store(int64(scan.maxTime))
 	s.maxKnown.Store(true)
 	l.counters.indexRebuilds.Add(1)
 	return nil
 }
 
-// collectEntries scans all headers, and returns the entries of both indexes and the greatest
-// timestamp.
-func collectEntries(c *cursor, intervalBytes int64) (index, times []entry, _ UnixMs, _ error) {
-	base, indexed, timesKey, maxTime := c.at.offset, int64(0), noTime, noTime
+// indexScan collects the entries of both indexes from a segment's batch headers.
+type indexScan struct {
+	seg          *segment
+	at           boundary // the first batch that has not been scanned
+	indexed      int64    // position of the newest entry
+	maxTime      UnixMs
+	index, times []entry
+}
+
+func newIndexScan(s *segment) *indexScan {
+	return &indexScan{seg: s, at: boundary{offset: s.base}, maxTime: noTime}
+}
+
+// advance scans up to the segment's current end.
+func (x *indexScan) advance(l *Log) error {
+	c := newCursor(x.seg, x.at, l.endOf(x.seg))
 	for {
 		h, at, ok, err := c.next()
 		if err != nil || !ok {
-			return index, times, maxTime, err
+			return err
 		}
-		if at.pos-indexed >= intervalBytes {
-			indexed = at.pos
-			index = append(index, entry{key: int64(h.BaseOffset()), value: uint32(at.pos)})
-			if maxTime > timesKey {
-				timesKey = maxTime
-				rel := uint32(h.BaseOffset() - base)
-				times = append(times, entry{key: int64(maxTime), value: rel})
-			}
+		if at.pos-x.indexed >= l.o.IndexIntervalBytes {
+			x.indexed = at.pos
+			rel := uint32(h.BaseOffset() - x.seg.base)
+			x.index = append(x.index, entry{key: int64(h.BaseOffset()), value: uint32(at.pos)})
+			x.times = append(x.times, entry{key: int64(x.maxTime), value: rel})
 		}
-		maxTime = max(maxTime, h.MaxTimestamp())
+		x.at, x.maxTime = c.at, max(x.maxTime, h.MaxTimestamp())
 	}
+}
+
+// findPoint is like pointAt, but returns the end of the log, from memory, for an offset at or above
+// it. The caller holds l.swapping, and no lock that a commit needs.
+func (l *Log) findPoint(o Offset) (p recoveryPoint, isEnd bool, err error) {
+	l.mu.Lock()
+	if isEnd, err = o >= l.End(), l.writableLocked(); isEnd && err == nil {
+		p, err = l.endPointLocked()
+	}
+	l.mu.Unlock()
+	if !isEnd && err == nil {
+		p, err = l.pointAt(o)
+	}
+	return p, isEnd, err
 }
 
 // pointAt returns the batch boundary at or below o as a recovery point.
@@ -227,7 +260,8 @@ func (l *Log) maxTimeBefore(s *segment, o Offset) (UnixMs, error) {
 		return noTime, err
 	}
 	from := s.base + Offset(e.value)
-	if from >= o {
+	// An index from an older version has no entries after the segment's greatest timestamp.
+	if from >= o || s.maxKnown.Load() && e.key == s.maxTime.Load() {
 		return UnixMs(e.key), nil
 	}
 	return l.maxTimeBetween(s, from, o, UnixMs(e.key))

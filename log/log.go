@@ -56,7 +56,8 @@ type Log struct {
 	compacting lockorder.Mutex[lockorder.LogCompacting] // serializes Compact and Rewrite
 
 	// swapping is held while segments are replaced or removed, until their files are deleted: by a
-	// compaction swap, AdvanceStart, Truncate and Reset. Commits never wait for it.
+	// compaction swap, AdvanceStart, Truncate and Reset. CheckpointTo holds it to exclude those.
+	// Commits never wait for it.
 	swapping struct {
 		lockorder.Mutex[lockorder.LogSwapping]
 		state  compactionState

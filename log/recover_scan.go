@@ -161,7 +161,7 @@ func (r *recovery) resume(s *segment, pos int64) error {
 	// that follows a gap as being beyond the segment.
 	s.end.Store(int64(r.next))
 	defer s.end.Store(int64(noOffset))
-	return r.l.rebuildFromHeaders(s)
+	return r.l.finishRebuild(newIndexScan(s))
 }
 
 // scanSegment accepts the intact, consecutive batches from position pos on. corruption describes

@@ -67,7 +67,6 @@ type segment struct {
 	tail struct {
 		firstTime UnixMs // greatest timestamp of the first batch, or noTime
 		indexed   int64  // position of the newest index entry
-		timesKey  UnixMs // greatest timestamp in the time index, or noTime
 		dirty     bool   // the segment is in Log.mu.dirty
 		zeroTail  bool   // the file has zeros after its last batch
 		chunk     *chunk // receives the next append; nil if a new chunk is needed
@@ -102,7 +101,7 @@ func newSegment(fs vfs.FS, dir string, base Offset) *segment {
 	s.refs.Store(1)
 	s.end.Store(int64(noOffset))
 	s.maxTime.Store(int64(noTime))
-	s.tail.firstTime, s.tail.timesKey = noTime, noTime
+	s.tail.firstTime = noTime
 	return s
 }
 
@@ -233,19 +232,14 @@ func (s *segment) observeLocked(h batch.Batch, pos, intervalBytes int64) error {
 	return nil
 }
 
-// addEntriesLocked adds a batch boundary to the offset index, and to the time index if the greatest
-// timestamp has increased.
+// addEntriesLocked adds a batch boundary to both indexes. The time index gets an entry even if the
+// greatest timestamp has not increased, because a lookup scans the headers between two entries.
 func (s *segment) addEntriesLocked(base Offset, pos int64) error {
 	if err := s.index.add(entry{key: int64(base), value: uint32(pos)}); err != nil {
 		return err
 	}
 	s.tail.indexed = pos
-	t := UnixMs(s.maxTime.Load())
-	if t <= s.tail.timesKey {
-		return nil
-	}
-	s.tail.timesKey = t
-	return s.times.add(entry{key: int64(t), value: uint32(base - s.base)})
+	return s.times.add(entry{key: s.maxTime.Load(), value: uint32(base - s.base)})
 }
 
 // sealLocked seals the segment at offset end. It adds a final time index entry for that offset,

@@ -51,7 +51,7 @@ type table struct {
 	removed  atomic.Bool // the segment is deleted; opening the file would recreate it
 	replaced atomic.Bool // the segment was compacted; the path may belong to its replacement
 
-	mu struct { // held during writes and syncs of the file, but not during searches
+	mu struct { // held during writes of the file, but not during searches or an fdatasync
 		lockorder.Mutex[lockorder.Files]
 		loaded        bool    // whether stored is known
 		stored        int     // entries in the file
@@ -185,24 +185,33 @@ func (t *table) spillLocked() error {
 	return nil
 }
 
-// sync makes all entries durable. It reports whether it did anything.
+// sync makes the entries durable that were added before the call. It reports whether it did
+// anything. Appends can add entries during the fdatasync. Calls must not overlap.
 func (t *table) sync() (bool, error) {
+	if changed, err := t.beginSync(); !changed || err != nil {
+		return false, err
+	}
+	err := t.withFile(func(f vfs.LogFile) error { return wrapSyncError(f.SyncData()) })
+	if err != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.mu.unsynced = true
+	}
+	return err == nil, err
+}
+
+// beginSync brings the file up to date, and reports whether it needs a sync.
+func (t *table) beginSync() (bool, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.mu.unsynced {
 		return false, nil
 	}
-	if err := t.spillLocked(); err != nil {
-		return false, err
+	err := t.spillLocked()
+	if err == nil && t.mu.needsTruncate {
+		size := int64(t.mu.stored) * entryBytes
+		err = t.withFile(func(f vfs.LogFile) error { return f.Truncate(size) })
 	}
-	err := t.withFile(func(f vfs.LogFile) error {
-		if t.mu.needsTruncate {
-			if err := f.Truncate(int64(t.mu.stored) * entryBytes); err != nil {
-				return err
-			}
-		}
-		return wrapSyncError(f.SyncData())
-	})
 	if err != nil {
 		return false, err
 	}

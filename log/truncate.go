@@ -25,19 +25,20 @@ import (
 func (l *Log) Truncate(to Offset) error {
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
+	if to < l.Start() {
+		return l.outOfRange(to)
+	}
+	// Read the disk before blocking commits. The point stays valid while l.swapping is held.
+	cut, isEnd, err := l.findPoint(to)
+	if err != nil {
+		return err
+	}
 	l.committing.Lock()
 	defer l.committing.Unlock()
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if to >= l.End() {
+	if isEnd {
 		return l.truncateEpochs(l.End())
-	}
-	if to < l.Start() {
-		return l.outOfRange(to)
-	}
-	cut, err := l.pointAt(to)
-	if err != nil {
-		return err
 	}
 	// Open the files before changing anything, because the truncation cannot stop halfway if file
 	// descriptors run out.
@@ -232,7 +233,6 @@ func (l *Log) resumeLocked(s *segment, p recoveryPoint) {
 	s.tail.chunk, s.tail.reserved, s.tail.step = nil, 0, 0
 	// Force an index entry for the next batch, wherever the last entry is. An extra entry is harmless.
 	s.tail.indexed = p.pos - l.o.IndexIntervalBytes
-	s.tail.timesKey = noTime
 	if p.pos == 0 {
 		s.tail.indexed = 0
 	}

@@ -194,6 +194,10 @@ func (p *Partition) checkAndAppend(
 	if gate == nil {
 		gate = &producers.Gate{}
 	}
+	p.logOf(st.kind).WarmLastBlock()
+	if st.mixed {
+		p.log.WarmLastBlock()
+	}
 	for {
 		p.mu.Lock()
 		a := p.tryAppendLocked(b, st, gate)
