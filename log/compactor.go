@@ -114,7 +114,7 @@ func (c *compactor) prepareRecoveryState(to Offset) (Offset, error) {
 	l := c.l
 	l.committing.Lock()
 	defer l.committing.Unlock()
-	l.flushing.Lock()
+	l.lockFlushing()
 	defer l.flushing.Unlock()
 	if _, err := l.flushLocked(flushOptions{}); err != nil {
 		return to, err

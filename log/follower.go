@@ -146,7 +146,7 @@ func (l *Log) Reset(start Offset) error {
 	defer l.swapping.Unlock()
 	l.committing.Lock()
 	defer l.committing.Unlock()
-	l.flushing.Lock()
+	l.lockFlushing()
 	defer l.flushing.Unlock()
 	if start < 0 {
 		return l.outOfRange(start)

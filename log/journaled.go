@@ -97,22 +97,32 @@ func (l *Log) journalNeeds(upTo journal.Sequence) bool {
 	return !l.mu.detached && l.mu.journaled.needs(upTo)
 }
 
+// needsWriteBack reports whether a journal entry at or below upTo has not been written back.
+func (l *Log) needsWriteBack(upTo journal.Sequence) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.journaled.needsWriteBack(upTo)
+}
+
 // beginWriteBack writes the dirty chunks that the goal requires, without syncing them. On success
 // it returns with l.flushing held, and writeBack.finish unlocks it.
 func (l *Log) beginWriteBack(goal writeBackGoal) (_ *writeBack, err error) {
-	l.flushing.Lock()
 	wb := &writeBack{log: l, upTo: goal.upTo, before: l.dirtyBytes.Load()}
+	if goal.upTo > 0 && l.needsWriteBack(goal.upTo) {
+		if err := l.spillInSteps(); err != nil {
+			return nil, err
+		}
+	}
+	l.flushing.Lock()
 	isDone := false
 	switch {
 	case goal.maySpill:
 		isDone, err = l.spillLocked()
 	case goal.upTo > 0: // finish may still have to sync the recovery state
-		l.mu.Lock()
-		isDone = !l.mu.journaled.needsWriteBack(goal.upTo)
-		l.mu.Unlock()
+		isDone = !l.needsWriteBack(goal.upTo)
 	}
 	if err == nil && !isDone {
-		wb.work, err = l.beginFlushLocked(flushOptions{})
+		wb.work, err = l.beginFlushLocked(flushOptions{limiter: l.o.Buffers.limiter()})
 	}
 	if err != nil {
 		l.flushing.Unlock()

@@ -168,7 +168,7 @@ func (l *Log) Close() error {
 	}
 	l.committing.Lock()
 	defer l.committing.Unlock()
-	l.flushing.Lock()
+	l.lockFlushing()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -122,7 +122,12 @@ func (w *window) read() ([]byte, bool) {
 	first := alignDown(w.from.pos)
 	p := w.memory.Bytes()[:alignUp(w.to.pos)-first]
 	// A read that ends at the end of the file returns an error, so only the count matters.
-	n, _ := f.ReadDirect(p, first)
+	n := 0
+	_ = w.log.o.Buffers.limiter().Do(len(p), func(from, to int) error {
+		got, err := f.ReadDirect(p[from:to], first+int64(from))
+		n += got
+		return err
+	})
 	return p[w.from.pos-first : w.to.pos-first], first+int64(n) >= w.to.pos
 }
 

@@ -71,7 +71,7 @@ func (l *Log) AdvanceStart(to Offset) error {
 func (l *Log) raiseStartLocked(to Offset) ([]*segment, error) {
 	l.committing.Lock()
 	defer l.committing.Unlock()
-	l.flushing.Lock()
+	l.lockFlushing()
 	defer l.flushing.Unlock()
 	if to <= l.Start() {
 		return nil, nil

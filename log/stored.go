@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -52,7 +53,8 @@ type storedSegment struct {
 
 	hasIndex  bool
 	disk      *vfs.Uncached
-	window    []byte // bytes of the file from windowPos on
+	limiter   *background.Limiter // nil except in a scrub
+	window    []byte              // bytes of the file from windowPos on
 	windowPos int64
 }
 
@@ -153,8 +155,8 @@ func (s Stored) findInDir(from Offset) (*storedSegment, error) {
 func (t *storedSegment) read(pos, n int64) (p []byte, err error) {
 	if pos < t.windowPos || pos+n > t.windowPos+int64(len(t.window)) {
 		t.windowPos = pos
-		if t.window, err = t.disk.Read(pos, max(n, min(scanBlockBytes, t.size-pos))); err != nil {
-			t.window, err = t.disk.Read(pos, n) // The bad sector may be in the read-ahead only.
+		if t.window, err = t.readDisk(pos, max(n, min(scanBlockBytes, t.size-pos))); err != nil {
+			t.window, err = t.readDisk(pos, n) // The bad sector may be in the read-ahead only.
 		}
 		if err != nil {
 			return nil, &readError{fmt.Errorf("read segment %s at byte %d: %w", t.path, pos, err)}
@@ -165,6 +167,17 @@ func (t *storedSegment) read(pos, n int64) (p []byte, err error) {
 		}
 	}
 	return t.window[pos-t.windowPos:][:n:n], nil
+}
+
+// readDisk returns n bytes at a position, or fewer if the file ends.
+func (t *storedSegment) readDisk(pos, n int64) ([]byte, error) {
+	p := make([]byte, 0, n)
+	err := t.limiter.Do(int(n), func(from, to int) error {
+		piece, err := t.disk.Read(pos+int64(from), int64(to-from))
+		p = append(p, piece...)
+		return err
+	})
+	return p, err
 }
 
 // batchAt reads and validates the batch at boundary at.
@@ -259,6 +272,9 @@ type Scrubbed struct {
 func (s Stored) Scrub(from Offset, bytesMax int64) (Scrubbed, error) {
 	done := Scrubbed{Next: from, SegmentEnd: math.MaxInt64}
 	err := s.withSegment(from, func(t *storedSegment) error {
+		if s.l != nil {
+			t.limiter = s.l.o.Buffers.limiter()
+		}
 		at, err := t.walk(func(b batch.Batch) bool {
 			done.Bytes += int64(len(b))
 			return done.Bytes < bytesMax || !t.hasIndex

@@ -35,7 +35,7 @@ func (l *Log) Truncate(to Offset) error {
 	}
 	l.committing.Lock()
 	defer l.committing.Unlock()
-	l.flushing.Lock()
+	l.lockFlushing()
 	defer l.flushing.Unlock()
 	if isEnd {
 		return l.truncateEpochs(l.End())

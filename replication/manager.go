@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -38,6 +39,7 @@ type Manager struct {
 	index         *index.Pebble
 	journal       *journal.Journal // nil in periodic mode
 	buffers       *log.Buffers     // nil in periodic mode
+	background    *background.Limiter
 	committer     *log.Committer
 	node          *partition.Node
 	failOnce      sync.Once

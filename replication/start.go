@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/background"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/cutter"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -45,6 +47,7 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	}
 	m := &Manager{o: o, dir: dir, broker: o.Broker, reads: scrub.WatchReads(o.FS)}
 	m.o.FS = vfs.WithStallTimer(m.reads)
+	m.background = background.NewLimiter(clock.Real())
 	if err := m.open(ctx); err != nil {
 		return nil, errors.Join(m.adviseBroker(err), m.closeComponents())
 	}

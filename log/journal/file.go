@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -42,10 +43,13 @@ func parseFileName(name string) (slot uint32, ok bool) {
 var zeros = vfs.AlignedBuffer(1 << 20)
 
 // fill extends the file to size with zeros and syncs it, which also detects a full disk early.
-func (f *file) fill(size int64) error {
+func (f *file) fill(size int64, limiter *background.Limiter) error {
 	for pos := f.size; pos < size; pos += int64(len(zeros)) {
 		n := min(size-pos, int64(len(zeros)))
-		if err := f.log.WriteDirect(zeros[:n], pos); err != nil {
+		err := limiter.Do(int(n), func(from, to int) error {
+			return f.log.WriteDirect(zeros[from:to], pos+int64(from))
+		})
+		if err != nil {
 			return fmt.Errorf("fill %s: %w", f.path, err)
 		}
 	}

@@ -73,7 +73,7 @@ func (j *Journal) grow(f *file, size int64) error {
 	if size <= f.size {
 		return nil
 	}
-	err := f.fill(size)
+	err := f.fill(size, j.o.Background)
 	if !vfs.IsShortage(err) {
 		return err
 	}

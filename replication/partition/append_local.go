@@ -77,6 +77,7 @@ func (a *localAppend) notify(p *Partition) {
 // appendLocal appends to the partition log.
 func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, error) {
 	p := l.p
+	p.log.WarmLastBlock()
 	p.mu.Lock()
 	err := p.checkWritableInLocked(l.epoch)
 	if err == nil && a.before != nil {
@@ -150,6 +151,9 @@ func (s sink) append(
 	}
 	if p.isReplica() && !p.node.Manual && kind == progress.PartitionLog {
 		_ = p.group().AwaitRoom(context.Background()) // returns at the latest when the leadership ends
+	}
+	if l := p.logs()[kind]; l != nil {
+		l.WarmLastBlock()
 	}
 	p.mu.Lock()
 	if err := p.checkWritableLocked(); err != nil {
