@@ -137,6 +137,27 @@ func TestWorkloadsOnATemporaryTopic(t *testing.T) {
 	f.wantTopics()
 }
 
+func TestScatteredDeliversAPartOfItsRecords(t *testing.T) {
+	f := start(t)
+	r := f.report("schedule --scattered -n 300 --in 0s", "")
+	if r.Accepted.Records != 300 || r.Delivered.Records != 30 || r.Partitions != 12 || r.ValueBytes != 1024 {
+		t.Errorf("got %+v, want 30 of 300 records of 1 KiB in 12 partitions", r)
+	}
+	r = f.report("schedule --scattered -n 300 --in 0s --duration 7ms --partitions 1 --size 5", "")
+	if r.Accepted.Records != 300 || r.Delivered.Records != 70 || r.Partitions != 1 || r.ValueBytes != 5 {
+		t.Errorf("got %+v, want 70 of 300 records of 5 bytes in 1 partition", r)
+	}
+	f.wantTopics()
+}
+
+func TestARecordDueAfterTheRunDoesNotHideALoss(t *testing.T) {
+	counts := &tally{want: 1, later: 9, isSoon: func(i int) bool { return i == 0 }}
+	counts.add(&kgo.Record{Key: stamp{sequence: 9}.encode()}, time.Time{})
+	if got := *counts.faults(); got != (faults{Lost: 1, Early: 1}) {
+		t.Errorf("got %+v, want one lost and one early record", got)
+	}
+}
+
 func TestAnExistingTopicIsKept(t *testing.T) {
 	f := start(t)
 	f.create("orders", nil)
@@ -213,6 +234,7 @@ func TestFlagsWithoutEffectAreRejected(t *testing.T) {
 	f := start(t)
 	for _, line := range []string{
 		"produce -t a --partitions 2", "consume -t a --size 1", "schedule --rate 0 --duration 1s", "produce a",
+		"schedule -t a --scattered",
 	} {
 		var usageErr *usage.Error
 		if _, _, err := f.run(t.Context(), line); !errors.As(err, &usageErr) {

@@ -1,12 +1,14 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -29,6 +31,12 @@ const (
 	defaultBytesMax = 256 << 20       // lowers defaultCount for large values
 	defaultDuration = 3 * time.Second // of a run with a rate
 	defaultDueRate  = 10_000
+)
+
+// Defaults of --scattered. The lead leaves time for the load and for a restart of the server.
+const (
+	scatteredCount = 1_000_000
+	scatteredLead  = 2 * time.Minute
 )
 
 const benchHelp = `Measure the throughput and latency of a running server.
@@ -54,7 +62,13 @@ const scheduleHelp = `Measure how fast the server accepts scheduled records, and
 The producer sends all records as fast as it can. The first record is due after --in, and the
 others follow at --rate. Lateness is the time from a record's due time to its arrival at the
 consumer. It compares this machine's clock with the server's, so synchronize the two clocks.
-With --topic the records are delivered to that topic, even after Ctrl-C.`
+With --topic the records are delivered to that topic, even after Ctrl-C.
+
+With --scattered the records resemble reminders, which tests the server's disk. They have schedule
+IDs and incompressible values. Every tenth is due at a random time, at --rate on average, and the
+others stay pending until the topic is deleted. --duration changes how many are due. The defaults
+become --count 1000000 --size 1KiB --partitions 12 --in 2m. For a cold cache, wait until the
+records are accepted. Then stop the server, drop its machine's page cache, and start it again.`
 
 // options holds the flags of one subcommand.
 type options struct {
@@ -63,6 +77,7 @@ type options struct {
 	partitions, replicas int64
 	duration, in         time.Duration
 	timeout              time.Duration
+	scattered            bool
 }
 
 // records returns the number of records to send. A duration with a rate becomes a number of
@@ -81,6 +96,28 @@ func (o options) records() int64 {
 		return min(limit, max(1, o.rate*duration.Milliseconds()/1000))
 	}
 	return limit
+}
+
+// applyScatteredDefaults sets the options whose flags were not given.
+func (o *options) applyScatteredDefaults(cmd *cobra.Command) {
+	o.count = cmp.Or(o.count, scatteredCount)
+	if !cmd.Flags().Changed("size") {
+		o.size = load.ScatterBytes
+	}
+	if !cmd.Flags().Changed("partitions") {
+		o.partitions = load.ScatterPartitions
+	}
+	if !cmd.Flags().Changed("in") {
+		o.in = scatteredLead
+	}
+}
+
+// dueRecords returns the number of records that fall due during a run of chronos bench schedule.
+func (o options) dueRecords() int64 {
+	if o.scattered && o.duration == 0 {
+		return max(1, o.count/load.ScatterOneIn)
+	}
+	return o.records()
 }
 
 // dialer creates a client of the server that the command line names.
@@ -140,7 +177,8 @@ func newSchedule(c clock.Clock) *cobra.Command {
 		Short: "Measure the accept rate and lateness of scheduled records",
 		Long:  scheduleHelp,
 		Example: "  chronos bench schedule --rate 50000 --duration 10s --in 5s\n" +
-			"  chronos bench schedule --rate 0 -n 1000000 --in 10s",
+			"  chronos bench schedule --rate 0 -n 1000000 --in 10s\n" +
+			"  chronos bench schedule --scattered",
 	})
 	cmd.Flags().Var(flagvalue.Integer(&o.rate, 0, rateMax), "rate",
 		"records due per second; 0 makes all records due at once")
@@ -148,6 +186,8 @@ func newSchedule(c clock.Clock) *cobra.Command {
 		"time over which the records are due, unless --count is reached first")
 	cmd.Flags().Var(flagvalue.Duration(&o.in, 0, durationMax), "in",
 		"time from the start until the first record is due")
+	cmd.Flags().BoolVar(&o.scattered, "scattered", false,
+		"send reminders with IDs, of which a tenth fall due in random order")
 	return cmd
 }
 
@@ -162,6 +202,9 @@ func newWorkload(c clock.Clock, o *options, work workload, cmd *cobra.Command) *
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := o.check(cmd); err != nil {
 			return err
+		}
+		if o.scattered {
+			o.applyScatteredDefaults(cmd)
 		}
 		r := &run{options: *o, clock: c, dial: dial, screen: cmd.ErrOrStderr()}
 		result, err := r.execute(cmd.Context(), work)
@@ -193,6 +236,9 @@ func newWorkload(c clock.Clock, o *options, work workload, cmd *cobra.Command) *
 // check rejects flags that would have no effect.
 func (o options) check(cmd *cobra.Command) error {
 	unused := []string{"partitions", "replicas"}
+	if o.scattered { // It would leave most of its records pending for days.
+		unused = append(unused, "scattered")
+	}
 	if cmd.Name() == "consume" {
 		unused = append(unused, "size")
 	}

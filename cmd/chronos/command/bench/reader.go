@@ -20,7 +20,10 @@ import (
 type tally struct {
 	run  uint32
 	due  dueTime // nil if the records are not scheduled
-	want int64   // the number of records that were sent
+	want int64   // the number of records that must arrive
+	// later is the number of other records, which are due after the run. isSoon tells the two apart.
+	later  int64
+	isSoon func(sequence int) bool
 
 	seen                      big.Int // one bit for each sequence number
 	unique, duplicated, early int64
@@ -31,7 +34,7 @@ type tally struct {
 // add counts a record that arrived at the given time. It ignores the records of other producers.
 func (t *tally) add(record *kgo.Record, at time.Time) {
 	key, ok := decodeStamp(record.Key)
-	if !ok || key.run != t.run || int64(key.sequence) >= t.want {
+	if !ok || key.run != t.run || int64(key.sequence) >= t.want+t.later {
 		return
 	}
 	i := int(key.sequence)
@@ -40,6 +43,10 @@ func (t *tally) add(record *kgo.Record, at time.Time) {
 		return
 	}
 	t.seen.SetBit(&t.seen, i, 1)
+	if t.later > 0 && !t.isSoon(i) {
+		t.early++
+		return
+	}
 	t.unique++
 	if t.due == nil {
 		return

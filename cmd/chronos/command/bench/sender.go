@@ -53,9 +53,10 @@ type sender struct {
 	producer load.Producer
 	start    offsets // the topic's end offsets before the first record
 
-	pace   int64         // records per second; 0 means as fast as possible
-	length time.Duration // when to stop; 0 means after the producer's limit
-	due    dueTime       // nil if the records are not scheduled
+	pace    int64         // records per second; 0 means as fast as possible
+	length  time.Duration // when to stop; 0 means after the producer's limit
+	due     dueTime       // nil if the records are not scheduled
+	scatter *load.Scatter // generates the values and headers with --scattered
 
 	began, took time.Duration
 	latency     load.Histogram
@@ -68,7 +69,11 @@ func (r *run) newSender(ctx context.Context) (*sender, error) {
 	if err != nil {
 		return nil, err
 	}
-	client, err := r.dial(append(load.ClientOptions(), load.RoundRobin(r.topic)...)...)
+	opts := append(load.ClientOptions(), load.RoundRobin(r.topic)...)
+	if r.scattered { // In turn, every tenth record would reach only some of the partitions.
+		opts = append(opts, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
+	}
+	client, err := r.dial(opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +147,9 @@ func (s *sender) prepare(ctx context.Context, i int, record *kgo.Record) error {
 		s.producer.Stop()
 	}
 	record.Key = stamp{run: s.run.id, sequence: uint32(i), sent: sent}.encode()
-	if s.due != nil {
+	if s.scatter != nil {
+		s.scatter.Prepare(i, record)
+	} else if s.due != nil {
 		record.Headers = load.DueHeader(s.due(i).UnixMilli())
 	}
 	return nil

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -110,6 +111,22 @@ func (r *run) consumeExisting(ctx context.Context) (*report, error) {
 	return result, nil
 }
 
+// planDueTimes gives the sender its due times. It returns the tally that expects them, and the
+// first of them in Unix milliseconds.
+func (r *run) planDueTimes(s *sender) (t *tally, first int64) {
+	t = &tally{run: r.id, want: r.dueRecords()}
+	first = r.clock.Now().Add(r.in).UnixMilli()
+	due := func(i int) int64 { return load.DueTime(first, i, int(r.rate)) }
+	if r.scattered {
+		s.scatter = load.NewScatter(int(r.count), int(t.want), int(r.rate), int(r.size))
+		s.scatter.First, s.producer.Limit, due = first, int(r.count), s.scatter.Due
+		t.later, t.isSoon = r.count-t.want, s.scatter.IsSoon
+	}
+	s.due = func(i int) time.Time { return time.UnixMilli(due(i)) }
+	t.due = s.due
+	return t, first
+}
+
 // schedule measures a producer of scheduled records and the lateness of their delivery. The
 // consumer runs from the start, because the first records of a long run are due before the last
 // are sent.
@@ -124,12 +141,21 @@ func (r *run) schedule(ctx context.Context) (*report, error) {
 		return nil, err
 	}
 	defer in.client.Close()
-	first := r.clock.Now().Add(r.in).UnixMilli()
-	s.due = func(i int) time.Time { return time.UnixMilli(load.DueTime(first, i, int(r.rate))) }
-	t := &tally{run: r.id, due: s.due, want: int64(s.producer.Limit)}
+	t, first := r.planDueTimes(s)
+	label := "delivering"
+	if r.scattered {
+		label = "" // A bar would overwrite the notice.
+	}
 	group, both := errgroup.WithContext(ctx)
-	group.Go(func() error { return s.send(both, "") })
-	group.Go(func() error { return in.collect(both, t, "delivering", r.in) })
+	group.Go(func() error {
+		err := s.send(both, "")
+		if left := time.UnixMilli(first).Sub(r.clock.Now()); err == nil && r.scattered && left > 0 {
+			fmt.Fprintf(r.screen, "All records are accepted, and the first is due in %s.\n",
+				left.Round(time.Second))
+		}
+		return err
+	})
+	group.Go(func() error { return in.collect(both, t, label, r.in) })
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}

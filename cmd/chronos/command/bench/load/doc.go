@@ -2,6 +2,6 @@
 // benchmark driver in integration/bench, so that both put the same load on a server.
 //
 // ClientOptions tunes a Kafka client for throughput. A Producer sends the records that Values and
-// DueHeader generate. Quantile computes exact percentiles of a slice, and a Histogram approximates
-// them in constant memory.
+// DueHeader generate, or the reminders of a Scatter. Quantile computes exact percentiles of a
+// slice, and a Histogram approximates them in constant memory.
 package load

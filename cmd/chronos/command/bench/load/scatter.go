@@ -22,8 +22,8 @@ const (
 	// The records that stay pending are due between laterMin and laterMin+laterRange after the rest.
 	laterMin   = 24 * time.Hour
 	laterRange = 6 * 24 * time.Hour
-	// noiseBytes is the number of random bytes from which values are cut. It is so far above a
-	// batch that the values of one batch rarely overlap.
+	// noiseBytes is the size of the random data from which values are cut. It is much larger than a
+	// batch, so the values of one batch rarely overlap.
 	noiseBytes = 32 << 20
 )
 
