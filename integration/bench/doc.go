@@ -10,9 +10,9 @@
 //
 // A workload puts a load on a running server once, checks the outcome, and records metrics. A row
 // names a workload, the servers to compare chronos with, and the goals for the metrics. All rows
-// are listed in rows.go. To add a measurement, write a workload and add a row. The producer, its
-// records and the client options come from cmd/chronos/command/bench/load, which chronos bench also
-// uses.
+// are reached from rows.go. To add a measurement, write a workload and add a row. The producer,
+// its records and the client options come from cmd/chronos/command/bench/load, which chronos bench
+// also uses.
 //
 // The driver (driver.go) measures each selected row in rounds. A round runs the workload once on
 // every server, because rates on a shared machine are comparable only within the same minute. The
@@ -36,6 +36,8 @@
 //
 // BullMQ and asynq are libraries. Their server is Redis, which syncs before each response, and a
 // separate program generates their load (jobs_peers.go).
+//
+// A row can keep its data on tmpfs, or on the emulated cloud disk of package volume.
 //
 // In the secure rows, the servers require TLS and SCRAM, and enforce ACLs (security.go).
 //

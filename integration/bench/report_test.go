@@ -77,6 +77,7 @@ func TestReportShowsALoss(t *testing.T) {
 }
 
 func TestGoalVerdicts(t *testing.T) {
+	floored := goal{metric: metricP99, value: 3, server: singleName, floor: 10}
 	for _, c := range []struct {
 		goal   goal
 		values series
@@ -87,6 +88,9 @@ func TestGoalVerdicts(t *testing.T) {
 		{relative(metricRate, 1, kafkaName), series{chronosName: {19}}, "not measured"},
 		{relative(metricP50, 1.5, singleName), series{chronosName: {14}, singleName: {10}}, "met"},
 		{relative(metricP50, 1.5, singleName), series{chronosName: {16}, singleName: {10}}, "MISSED"},
+		{floored, series{chronosName: {9}, singleName: {1}}, "met"},
+		{floored, series{chronosName: {11}, singleName: {1}}, "MISSED"},
+		{floored, series{chronosName: {11}, singleName: {4}}, "met"},
 		{absolute(metricAcked, 3), series{chronosName: {1, 2, 9}}, "met"},
 		{inEveryRun(metricFailed, 0), series{chronosName: {0, 0, 0}}, "met"},
 		{inEveryRun(metricFailed, 0), series{chronosName: {0, 0, 1}}, "MISSED"},
