@@ -54,10 +54,11 @@ func (b *bench) runProfiled(ctx context.Context, r row, t *target) error {
 	}
 	err := errors.Join(b.runWorkload(ctx, r, t), killAndRemove(t))
 	for i, p := range all {
-		if perfErr := p.perf.Wait(); perfErr != nil {
+		if perfErr := p.perf.Wait(); perfErr != nil && i == 0 {
 			err = errors.Join(err, fmt.Errorf("perf record: %w\n%s", perfErr, &p.stderr))
-		}
-		if err == nil {
+		} else if perfErr != nil { // A restarted node may be gone before perf has attached to it.
+			fmt.Fprintf(b.out, "\n%s, start %d, has no profile: %v\n%s", r.name, i+1, perfErr, &p.stderr)
+		} else if err == nil {
 			fmt.Fprintf(b.out, "\n%s, start %d, processes %s\n", r.name, i+1, p.pids)
 			err = b.printProfile(ctx, p.file)
 		}
