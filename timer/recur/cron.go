@@ -46,7 +46,7 @@ func Parse(text, zone string) (Cron, error) {
 	if p := slot.Load(); p != nil && p.text == text && p.zone == zone {
 		return p.cron, nil
 	}
-	c, err := parse(text, zone)
+	c, err := parseUncached(text, zone)
 	if err == nil {
 		slot.Store(&parsedCron{strings.Clone(text), strings.Clone(zone), c})
 	}
@@ -64,7 +64,7 @@ type parsedCron struct {
 	cron       Cron
 }
 
-func parse(text, zone string) (Cron, error) {
+func parseUncached(text, zone string) (Cron, error) {
 	if grid, ok := parseDays(text); ok {
 		location, err := zoneOf(zone)
 		return Cron{grid: grid, zone: location}, err
