@@ -232,5 +232,6 @@ func (s *Schedule) idleIfDeposed(err error) bool {
 		return false
 	}
 	s.step.role, s.step.wakeAt = roleIdle, entry.Never
+	s.wakeProducers(false)
 	return true
 }
