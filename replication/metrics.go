@@ -155,6 +155,20 @@ func (m *Manager) Metrics() Metrics {
 // Activity returns the node's record counts. Unlike Metrics, it visits no partition.
 func (m *Manager) Activity() partition.Activity { return m.node.Activity() }
 
+// Backlog returns the name and the backlog of the partition whose deliveries are furthest behind,
+// among those that this node leads. Retries is the sum over all of them.
+func (m *Manager) Backlog() (name string, worst timer.Backlog) {
+	for _, p := range m.partitions() {
+		if s := m.countedSchedule(p); s != nil {
+			b := s.Backlog()
+			if worst.Retries += b.Retries; b.Overdue > worst.Overdue {
+				name, worst.Overdue, worst.Bottleneck = p.Name(), b.Overdue, b.Bottleneck
+			}
+		}
+	}
+	return name, worst
+}
+
 // countedSchedule returns a partition's schedule, or nil. In a cluster only the leader counts
 // pending records, so that a sum over all brokers counts each record once.
 func (m *Manager) countedSchedule(p *partition.Partition) *timer.Schedule {

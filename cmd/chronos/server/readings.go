@@ -71,10 +71,12 @@ func (s *Server) collectHealth() health.Stats {
 		f.Limits[i].Refused = fds && f.Limits[i].Name == process.FDCondition
 	}
 	scrubbed := s.replicas.ScrubReport()
+	partition, backlog := s.replicas.Backlog()
 	f.Others = []condition.Reading{
 		readErrorsReading(scrubbed), corruptionReading(scrubbed, s.replicas.Broker() != nil),
 		clockReading(s.replicas.ClockState()),
 		offlineReading(s.replicas.OfflinePartitions()),
+		s.backlog.reading(partition, backlog, now),
 	}
 	return f
 }

@@ -1,0 +1,54 @@
+package timer
+
+import "time"
+
+// Bottleneck is the likely reason why a schedule has overdue records.
+type Bottleneck int
+
+// If several bottlenecks apply, a Backlog has the last of them.
+const (
+	BottleneckRate      Bottleneck = iota // more records are due than the node can deliver
+	BottleneckIndex                       // producers outrun the index
+	BottleneckUnsorted                    // many records have no sorted copy yet
+	BottleneckDiskSpace                   // the disk is too full for those copies
+	BottleneckCommits                     // uncommitted deliveries use up the schedule's share
+	BottleneckRecovery                    // the index is catching up after a start
+)
+
+// Backlog describes how far a leader's deliveries are behind.
+type Backlog struct {
+	// Overdue is the time since the oldest undelivered record fell due. It is 0 while deliveries are
+	// suspended.
+	Overdue    time.Duration
+	Bottleneck Bottleneck
+	Retries    int64 // see Stats.Retries
+}
+
+// unsortedPart is the divisor of the pending bytes above which unsorted records explain a backlog.
+// The newest records of a busy partition are always unsorted.
+const unsortedPart = 10
+
+// Backlog never waits for a step, so it also reports a step that hangs.
+func (s *Schedule) Backlog() Backlog {
+	b := Backlog{Retries: s.stats.retries.Load()}
+	next, now := UnixMs(s.stats.nextDue.Load()), s.wall()
+	if next >= now || s.IsPaused() || !s.o.ClockTrusted() {
+		return b
+	}
+	b.Overdue = now.Sub(max(next, 0))
+	isUnsorted := s.unsorted() > s.stats.pendingBytes.Load()/unsortedPart
+	switch {
+	case s.IsRecovering():
+		b.Bottleneck = BottleneckRecovery
+	case s.shares.flight.Held() >= s.shares.flight.Limit(),
+		int(s.stats.inFlight.Load()) > s.shares.entries.Limit()/2: // The window then loads no entries.
+		b.Bottleneck = BottleneckCommits
+	case isUnsorted && s.o.Resources.isDiskShort.Load():
+		b.Bottleneck = BottleneckDiskSpace
+	case isUnsorted:
+		b.Bottleneck = BottleneckUnsorted
+	case s.IsIndexBehind():
+		b.Bottleneck = BottleneckIndex
+	}
+	return b
+}
