@@ -298,6 +298,7 @@ func TestRandomHistories(t *testing.T) {
 		chosen = slices.Collect(seeds.Many(60))
 	}
 	var crashes, rebuilds, aged, delivered, cleanings int
+	var paths reached
 	for _, seed := range chosen {
 		ok := t.Run("", func(t *testing.T) {
 			t.Logf("seed %d (run it alone with -timer.seed)", seed)
@@ -314,6 +315,7 @@ func TestRandomHistories(t *testing.T) {
 			if n := s.s.Pending(); n != 0 {
 				t.Fatalf("%d pending at the end", n)
 			}
+			paths.add(s.reached)
 			crashes += s.crashes
 			rebuilds += s.rebuilds
 			cleanings += s.cleanings
@@ -326,7 +328,11 @@ func TestRandomHistories(t *testing.T) {
 	}
 	t.Logf("%d crashes, %d rebuilds, %d cleanings, %d delivered, %d of them aged out", crashes,
 		rebuilds, cleanings, delivered, aged)
-	if *crashSeed == 0 && !testing.Short() && (crashes < 100 || cleanings < 50 || aged < 1000 || delivered < 20_000) {
+	if *crashSeed != 0 || testing.Short() {
+		return // The minima are those of the full count.
+	}
+	paths.check(t)
+	if crashes < 100 || cleanings < 50 || aged < 1000 || delivered < 20_000 {
 		t.Fatal("the histories covered too few events")
 	}
 }

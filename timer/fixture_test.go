@@ -48,6 +48,7 @@ type fixture struct {
 	idsFrom    Offset // CleanRequest.IDsFrom
 	done       []Offset
 	nextValue  int
+	reached    reached
 	due        map[string]UnixMs // due times of all staged records, by value
 }
 
@@ -56,6 +57,27 @@ var smallLimits = Limits{Entries: 64, AheadBytes: 4096, FlightBytes: 4096, Unapp
 
 // resourcesFor gives every other seed the small limits.
 func resourcesFor(seed uint64) *Resources { return NewResources([]Limits{{}, smallLimits}[seed%2]) }
+
+// reached counts the deliveries that were made with records loaded ahead, after a read of sorted
+// copies, and with the window too full for a load.
+type reached struct{ loaded, sorted, limited int }
+
+func (r *reached) note(w *fixture) {
+	r.loaded += min(w.s.shares.ahead.Held(), 1)
+	r.sorted += int(min(w.disk.BytesReadUnder(sortedDir), 1))
+	r.limited += min(2*w.s.step.window.Len()/w.s.shares.entries.Limit(), 1)
+}
+
+func (r *reached) add(o reached) {
+	*r = reached{r.loaded + o.loaded, r.sorted + o.sorted, r.limited + o.limited}
+}
+
+func (r *reached) check(t *testing.T) {
+	t.Helper()
+	if t.Logf("%+v", *r); min(r.loaded, r.sorted, r.limited) == 0 {
+		t.Error("the histories did not reach all limits")
+	}
+}
 
 func newFixture(t testing.TB, opts Options) *fixture {
 	t.Helper()
@@ -166,6 +188,7 @@ func (w *fixture) Deliver(b batch.Batch, allowed func() bool) (Offset, error) {
 		return 0, err
 	}
 	now := clock.ToMs(w.clock.Now())
+	w.reached.note(w)
 	records := readAll(w.t, b)
 	if w.onBatch != nil {
 		w.onBatch(b)

@@ -533,6 +533,7 @@ func TestRandomOptionsHistories(t *testing.T) {
 	}
 	var sum struct{ crashes, rebuilds, expired, repeated, aged, delivered, cleanings, runs int }
 	outcomes := map[string]int{}
+	var paths reached
 	for _, seed := range chosen {
 		ok := t.Run("", func(t *testing.T) {
 			t.Logf("seed %d (run it alone with -timer.terms.seed)", seed)
@@ -551,6 +552,7 @@ func TestRandomOptionsHistories(t *testing.T) {
 			if n := h.s.Pending(); n != 0 {
 				t.Fatalf("%d pending at the end", n)
 			}
+			paths.add(h.reached)
 			sum.crashes += h.count.crashes
 			sum.rebuilds += h.count.rebuilds
 			sum.cleanings += h.count.cleanings
@@ -571,6 +573,7 @@ func TestRandomOptionsHistories(t *testing.T) {
 	if *optionsSeed != 0 || testing.Short() {
 		return // The minima are those of the full count.
 	}
+	paths.check(t)
 	for _, outcome := range requiredOutcomes {
 		if outcomes[outcome] < 4 {
 			t.Errorf("%q happened %d times", outcome, outcomes[outcome])

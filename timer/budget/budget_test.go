@@ -1,0 +1,59 @@
+package budget
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestGreedyMembersGetEqualShares(t *testing.T) {
+	const total, members = 100_000, 100
+	p, rng := NewPool(total), rand.New(rand.NewPCG(1, 1))
+	var all []*Share
+	for range members {
+		all = append(all, p.Join())
+	}
+	if got := all[0].Limit(); got != total/2 {
+		t.Errorf("the only busy member may hold %d", got)
+	}
+	for range 100 * members {
+		s := all[rng.IntN(members)]
+		if s.Hold(s.Limit()); p.Used() >= 2*total {
+			t.Fatalf("the members hold %d", p.Used())
+		}
+	}
+	for _, s := range all {
+		if s.Held() != total/members {
+			t.Fatalf("a member holds %d", s.Held())
+		}
+		s.Leave()
+	}
+	if got := p.Join().Limit(); got != total || p.Used() != 0 {
+		t.Errorf("a sole member may hold %d, and %d are in use", got, p.Used())
+	}
+}
+
+func TestTurnsBoundBlockedWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns, stop, blocked := NewTurns(2, 4, time.Second), make(chan struct{}), make(chan struct{})
+		var started atomic.Int64
+		want := func(n int64) {
+			t.Helper()
+			if synctest.Wait(); started.Load() != n {
+				t.Errorf("%d pieces have started, want %d", started.Load(), n)
+			}
+		}
+		for range 6 {
+			go turns.Do(stop, func() { started.Add(1); <-blocked })
+		}
+		want(2)
+		<-time.After(time.Hour)
+		want(4)
+		close(stop)
+		want(4)
+		close(blocked)
+		want(4)
+	})
+}
