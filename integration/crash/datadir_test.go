@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -40,8 +42,16 @@ type dataNode struct {
 }
 
 func openManager(fs vfs.FS) (*replication.Manager, error) {
+	return openWithClock(fs, clock.NewManual(time.UnixMilli(startMs)))
+}
+
+func openWithClock(fs vfs.FS, c clock.Clock) (*replication.Manager, error) {
 	return replication.Open(replication.Options{
-		DataDir: nodePath, FS: fs, Clock: clock.NewManual(time.UnixMilli(startMs)), Manual: true,
+		DataDir: nodePath, FS: fs, Clock: c, Manual: true,
+		// With these limits, a few scheduled records get sorted copies.
+		ScheduleLimits: timer.Limits{
+			Entries: 64, AheadBytes: 4096, FlightBytes: 4096, Unapplied: 16, SortBytes: 32 << 10, LeadMs: 120,
+		},
 	})
 }
 
@@ -86,7 +96,7 @@ func newDataNode(t *testing.T) *dataNode {
 func appendNumbered(p *partition.Partition, id batch.ProducerID, sequence int32) error {
 	r := harness.Record(fmt.Sprintf("record %d", sequence))
 	if sequence%3 == 2 {
-		r = harness.Record("later", "chronos-schedule-delay", "10h")
+		r = harness.Record(fmt.Sprint("later ", sequence), "chronos-schedule-delay", fmt.Sprint(10-sequence%2, "h"))
 	}
 	b := harness.PlainBatch(startMs, []kmsg.Record{r}...)
 	b.ProducerID, b.Epoch, b.Sequence = int64(id), 0, sequence
@@ -146,6 +156,8 @@ func kindOf(name string) string {
 	case strings.HasPrefix(rest, "index/"):
 		return "index " + strings.TrimRight(strings.TrimSuffix(path.Base(rest), path.Ext(rest)), "-0123456789") +
 			path.Ext(rest)
+	case strings.Contains(rest, "/sorted/"):
+		return sortedKind
 	case strings.HasPrefix(rest, "topics/"):
 		return "topics " + strings.TrimLeft(path.Base(rest), "0123456789")
 	default:
@@ -177,6 +189,47 @@ func TestDataDirCorruption(t *testing.T) {
 	}
 	if len(kinds) < kindsMin {
 		t.Errorf("%d kinds of file, want at least %d", len(kinds), kindsMin)
+	}
+}
+
+const sortedKind = "sorted copies"
+
+// TestSortedCopyCorruption flips bits throughout a sorted file. The node must deliver the same bytes.
+func TestSortedCopyCorruption(t *testing.T) {
+	d := newDataNode(t)
+	names := filesBelow(t, d.fs, nodePath)
+	i := slices.IndexFunc(names, func(name string) bool { return kindOf(name) == sortedKind })
+	if i < 0 {
+		t.Fatal("the node has no sorted copies")
+	}
+	deliver := func(fs vfs.FS) (all []byte) {
+		disk, now := vfs.NewFaulty(fs), clock.NewManual(time.UnixMilli(startMs))
+		m, err := openWithClock(disk, now)
+		must(t, err)
+		for _, step := range []time.Duration{9*time.Hour - time.Millisecond, time.Millisecond, time.Hour} {
+			now.Advance(step)
+			must(t, m.RunUntilIdle())
+		}
+		if n, read := m.Metrics().Pending, disk.BytesReadUnder(names[i]); n > 0 || read == 0 {
+			t.Fatalf("%d records are pending, and %d bytes of %s were read", n, read, names[i])
+		}
+		for p := range int32(nodePartitions) {
+			served, err := readPartition(m, d.topic, p)
+			must(t, err)
+			all = append(all, served...)
+		}
+		must(t, m.Close())
+		return all
+	}
+	want := deliver(d.fs.CrashClone(1, nil))
+	data, err := readFile(d.fs, names[i])
+	must(t, err)
+	for at := 0; at < len(bytes.TrimRight(data, "\x00")); at += 3 {
+		fs := d.fs.CrashClone(1, nil)
+		must(t, flip(fs, names[i], int64(at), at%8))
+		if !bytes.Equal(deliver(fs), want) {
+			t.Errorf("a flipped bit in byte %d of %s changes the deliveries", at, names[i])
+		}
 	}
 }
 

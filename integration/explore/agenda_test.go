@@ -46,6 +46,8 @@ var agendas = exploration{
 		{startCrashes, 0.1, 0},
 		{recreations, 0.1, 0},
 		{cleanings, 0.1, 0},
+		{sortedWrites, 2, 0},
+		{sortedReads, 2, 0},
 	},
 }
 

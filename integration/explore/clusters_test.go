@@ -37,6 +37,8 @@ var clusters = exploration{
 		{replicasCompared, 1, 0},
 		{probes, 0.5, 0},
 		{deliveries, 30, 0},
+		{sortedWrites, 2, 0},
+		{sortedReads, 2, 0},
 	},
 }
 

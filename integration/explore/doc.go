@@ -19,6 +19,9 @@
 //   - An exploration (exploration_test.go) runs a workload with many seeds. It fails if the
 //     histories contain too few faults or deliveries to be meaningful.
 //
+// Two seeds in five give the schedules tiny limits (schedule_limits_test.go), so that faults also
+// hit sorted copies, records that are loaded ahead, and exhausted shares.
+//
 // # Workloads
 //
 // In the traffic workload (traffic*_test.go), producers with and without IDs send plain, scheduled

@@ -30,6 +30,7 @@ const roundTime = 100 * time.Millisecond
 // fleet is a simulated cluster of complete brokers and their network. Every blocking operation runs
 // as a task. Only one task runs at a time, so the seed determines the history.
 type fleet struct {
+	seed     uint64
 	rng      *rand.Rand
 	now      time.Time // the true time
 	machines []*machine
@@ -110,7 +111,7 @@ func newFleet(seed uint64) *fleet {
 	core, logs := observer.New(zap.InfoLevel)
 	f := &fleet{
 		rng: rand.New(rand.NewPCG(seed, 7)), now: time.UnixMilli(1_700_000_000_000), logger: zap.New(core), logs: logs,
-		totals: totals{},
+		totals: totals{}, seed: seed,
 	}
 	f.limits = brokers.Limits{
 		MarkBytes: oneOf(f.rng, 2<<10, 16<<10, 0), MessageBytes: 8 << 10, ReserveBytes: 4 << 10,
@@ -183,6 +184,7 @@ func (f *fleet) add() *machine {
 	m.node = newNode(f.rng.Uint64(), replication.Options{
 		NodeID: m.id, Clock: m.clock, JournalBytes: 8 * 64 << 10, WheelSize: 512, MaxClockJump: time.Minute,
 		Logger: f.logger.With(zap.Int32("broker", m.id)), ScrubInterval: f.scrubEvery,
+		ScheduleLimits: scheduleLimitsOf(f.seed),
 	})
 	f.machines = append(f.machines, m)
 	return m

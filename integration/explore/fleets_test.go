@@ -35,6 +35,8 @@ var fleets = exploration{
 		{corruptReplicas, 0.2, 0},
 		{grownSingles, 0.1, 0},
 		{idsVerified, 1, 0},
+		{sortedWrites, 0.2, 0},
+		{sortedReads, 0.2, 0},
 	},
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -94,7 +95,8 @@ func (n *node) exit() {
 func (n *node) endProcess() *powerCut {
 	n.proc.end()
 	if n.m != nil {
-		_ = n.m.Close() // this ends its goroutines
+		// Close ends its goroutines. The caller may be waiting for a commit under another node's locks.
+		lockorder.Detached(func() { _ = n.m.Close() })
 		n.m = nil
 	}
 	if cut := n.cutOff(); cut != nil {

@@ -90,6 +90,7 @@ func (l *processFS) Link(from, to string) error {
 }
 
 func (l *processFS) Rename(from, to string) error {
+	countIfSorted(&sortedFiles.writes, to)
 	return l.do(func() error { return l.FS.Rename(from, to) })
 }
 

@@ -58,6 +58,8 @@ var histories = exploration{
 		{indexChecks, 2, 0},
 		{stepsBack, 5, 0},
 		{cleanings, 1, 0},
+		{sortedWrites, 0.5, 0},
+		{sortedReads, 0.5, 0},
 	},
 }
 

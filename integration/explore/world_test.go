@@ -70,6 +70,7 @@ func newWorld(seed uint64, load workload, h hazards) *world {
 		TickMs:       oneOf(w.rng, 1, 1, 10),
 		WheelSize:    oneOf(w.rng, 0, 256), // With 256 ticks, most pending records are not in memory.
 	})
+	w.options.ScheduleLimits = scheduleLimitsOf(seed)
 	if seed%4 == 3 {
 		w.options.OpenCatchUpMax = 1 // Nearly every catch-up then runs after the start.
 	}
