@@ -7,6 +7,6 @@
 //
 //	go test ./integration/moves -v -run GrowAndShrink -timeout 1h -moves.rounds 5 -moves.kills 4
 //
-// TestRollback builds the last release from the Git history, and is skipped in a clone that lacks
-// that commit.
+// TestRollback and TestReleasedRemindersAreSortedAndDelivered each build a release from the Git
+// history, and are skipped in a clone that lacks its commit.
 package moves

@@ -15,9 +15,9 @@ import (
 // releasedCommit is the last release. It supports feature level 2.
 const releasedCommit = "c27d181fe16fb5ee3993dd022fb364e57d43e7a8"
 
-// buildReleased returns the path of the released server. It keeps the binary in the user's cache
+// buildReleased returns the path of a released server. It keeps the binary in the user's cache
 // directory, because the build takes longer than the test.
-func buildReleased(t *testing.T) string {
+func buildReleased(t *testing.T, commit string) string {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -28,7 +28,7 @@ func buildReleased(t *testing.T) string {
 	if err != nil {
 		cache = t.TempDir()
 	}
-	path := filepath.Join(cache, "chronosdb-tools", "chronos-"+releasedCommit[:7])
+	path := filepath.Join(cache, "chronosdb-tools", "chronos-"+commit[:7])
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
@@ -43,7 +43,7 @@ func buildReleased(t *testing.T) string {
 		}
 		return nil
 	}
-	if err := run(root, "git", "archive", "--output", filepath.Join(dir, "source.tar"), releasedCommit); err != nil {
+	if err := run(root, "git", "archive", "--output", filepath.Join(dir, "source.tar"), commit); err != nil {
 		harness.Skip(t, "this needs Git and a clone with its full history: %v", err)
 	}
 	must(run(dir, "tar", "-xf", "source.tar"))
@@ -56,7 +56,7 @@ func buildReleased(t *testing.T) string {
 // the next upgrade and chronos cluster upgrade may replicas move.
 func TestRollback(t *testing.T) {
 	t.Parallel()
-	released := buildReleased(t)
+	released := buildReleased(t, releasedCommit)
 	w := &world{workload.New(t, seeds.New(t), *timeout)}
 	current, err := harness.Binary()
 	w.Must(err)

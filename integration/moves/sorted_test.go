@@ -1,0 +1,170 @@
+package moves
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+)
+
+// unsortedCommit is the last release that writes no sorted copies of scheduled records.
+const unsortedCommit = "3b3168f74e8da75b604e279c4d5c17eca16a015f"
+
+const (
+	reminderCount = 1_000_000
+	// reminderPatience bounds each phase of the test.
+	reminderPatience = 5 * time.Minute
+)
+
+// reminders is a single node with one topic of scattered records.
+type reminders struct {
+	*testing.T
+	s       *harness.Server
+	current string // path of this version's binary
+}
+
+// TestReleasedRemindersAreSortedAndDelivered takes a million pending records from the release to this
+// version, back, and forth again. The topic is paused until then, so the machine's speed does not matter.
+func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this writes a million records")
+	}
+	released := buildReleased(t, unsortedCommit)
+	current, err := harness.Binary()
+	r := reminders{t, harness.Prepare(t, harness.Options{}), current}
+	r.must(err)
+	r.s.UseBinary(released)
+	r.s.Up()
+	r.ask("topic", "create", "reminders", "--partitions", "4")
+	r.ask("schedule", "pause", "reminders")
+	r.produce()
+
+	r.restartAs(current)
+	r.await("chronos_sorted_bytes", func(n float64) bool { return n > 100*reminderCount })
+	r.await("chronos_unsorted_bytes", func(n float64) bool { return n == 0 })
+	r.ask("backup", "create", t.TempDir())
+	r.s.Stop()
+	for _, binary := range []string{current, released} {
+		r.run(binary, "log", "verify", "--data-dir", r.s.DataDir())
+		r.run(binary, "log", "dump", "--count", "1", r.s.DataDir())
+	}
+	r.restartAs(released)
+	if len(r.sortedFiles()) == 0 {
+		t.Fatal("the directory has no sorted files")
+	}
+
+	r.restartAs(current)
+	r.ask("schedule", "resume", "reminders")
+	r.consume()
+	r.ask("topic", "delete", "reminders")
+	r.must(harness.Eventually(reminderPatience, func() error {
+		if left := r.sortedFiles(); len(left) > 0 {
+			return fmt.Errorf("the deleted topic has left %v", left)
+		}
+		return nil
+	}))
+}
+
+func (r reminders) must(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r reminders) run(binary string, args ...string) {
+	r.Helper()
+	cmd := exec.CommandContext(r.Context(), binary, args...)
+	cmd.Env = append(cmd.Environ(), "CHRONOS_BOOTSTRAP="+r.s.Addr())
+	if out, err := cmd.CombinedOutput(); err != nil {
+		r.Fatalf("%s: %v: %s", cmd, err, out)
+	}
+}
+
+func (r reminders) ask(args ...string) { r.run(r.current, args...) }
+
+func (r reminders) sortedFiles() []string {
+	names, err := filepath.Glob(filepath.Join(r.s.DataDir(), datadir.Topics, "*", datadir.Sorted, "*"))
+	r.must(err)
+	return names
+}
+
+func (r reminders) await(metric string, isReached func(n float64) bool) {
+	r.Helper()
+	r.must(harness.Eventually(reminderPatience, func() error {
+		n, err := r.s.Metrics().Sum(metric)
+		if r.must(err); !isReached(n) {
+			return fmt.Errorf("%s is %v", metric, n)
+		}
+		return nil
+	}))
+}
+
+func (r reminders) restartAs(binary string) {
+	if r.s.Process() != nil {
+		r.s.Stop()
+	}
+	r.s.UseBinary(binary)
+	r.s.Up()
+	r.await("chronos_pending_records", func(n float64) bool { return n == reminderCount })
+}
+
+func (r reminders) client(more ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append(more, kgo.SeedBrokers(r.s.Addr()), kgo.DefaultProduceTopic("reminders"))...)
+	r.must(err)
+	return c
+}
+
+func reminderValue(i int) string { return fmt.Sprintf("%050d", i) }
+
+func (r reminders) produce() {
+	c := r.client()
+	defer c.Close()
+	first := kgo.AbortingFirstErrPromise(c)
+	for i := range reminderCount {
+		record := kgo.KeyStringRecord(strconv.Itoa(i), reminderValue(i))
+		record.Headers = []kgo.RecordHeader{
+			{Key: batch.HeaderScheduleID, Value: record.Key},
+			{Key: batch.HeaderScheduleDelay, Value: fmt.Appendf(nil, "%dms", 4000+i*3821%10_000)},
+		}
+		c.Produce(r.Context(), record, first.Promise())
+	}
+	r.must(first.Err())
+}
+
+// consume reads the topic after its last delivery, and expects each record once.
+func (r reminders) consume() {
+	r.await("chronos_pending_records", func(n float64) bool { return n == 0 })
+	c := r.client(kgo.ConsumeTopics("reminders"))
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(r.Context(), reminderPatience)
+	defer cancel()
+	seen, unread := make([]bool, reminderCount), map[int32]int64{}
+	for n := 0; n < reminderCount; {
+		fetches := c.PollFetches(ctx)
+		r.must(fetches.Err())
+		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+			for _, record := range p.Records {
+				i, err := strconv.Atoi(string(record.Key))
+				if err != nil || seen[i] || string(record.Value) != reminderValue(i) {
+					r.Fatalf("record %q is repeated, or has the wrong value %q", record.Key, record.Value)
+				}
+				seen[i], n, unread[p.Partition] = true, n+1, p.HighWatermark-record.Offset-1
+			}
+		})
+	}
+	for partition, n := range unread {
+		if n > 0 {
+			r.Errorf("partition %d has %d further records", partition, n)
+		}
+	}
+}
