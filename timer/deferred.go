@@ -21,7 +21,7 @@ import (
 // cancellation has been applied, or it waits for the command that expires it or sets its next due
 // time. The entries remain in the index. The step lock guards the set.
 type deferredSet struct {
-	entries     map[entry.Position]deferredEntry
+	entries     map[entry.Position]*deferredEntry
 	low         entry.Key        // lower bound of the entries' keys
 	fenced      int              // number of fenced entries
 	needCommand []entry.Position // entries whose command is not appended yet
@@ -40,7 +40,7 @@ type deferredEntry struct {
 }
 
 func newDeferredSet() *deferredSet {
-	return &deferredSet{entries: map[entry.Position]deferredEntry{}, low: entry.MaxKey}
+	return &deferredSet{entries: map[entry.Position]*deferredEntry{}, low: entry.MaxKey}
 }
 
 // put adds an entry unless its position is already in the set.
@@ -48,7 +48,7 @@ func (ds *deferredSet) put(e deferredEntry) {
 	if _, ok := ds.entries[e.Position]; ok {
 		return
 	}
-	ds.entries[e.Position] = e
+	ds.entries[e.Position] = &e
 	ds.low = entry.Min(ds.low, e.Key)
 	if e.delivery.known {
 		ds.awaitingNext.Add(e.delivery.base, 1)
@@ -85,6 +85,18 @@ func (ds *deferredSet) remove(p entry.Position) bool {
 	return true
 }
 
+// raiseLow makes low exact if that is cheap compared with the removals just made. During a burst
+// the set is never empty, and the index can only delete a range below low.
+func (ds *deferredSet) raiseLow(removed int) {
+	const visitsPerRemoval = 8
+	if len(ds.entries) < visitsPerRemoval*removed {
+		ds.low = entry.MaxKey
+		for _, e := range ds.entries {
+			ds.low = entry.Min(ds.low, e.Key)
+		}
+	}
+}
+
 // rekey updates the key of a recurring record that was moved after its delivery. It returns false
 // if the record is not waiting for its next due time.
 func (ds *deferredSet) rekey(moved entry.Entry) bool {
@@ -93,7 +105,6 @@ func (ds *deferredSet) rekey(moved entry.Entry) bool {
 		return false
 	}
 	e.Entry = moved
-	ds.entries[moved.Position] = e
 	ds.low = entry.Min(ds.low, moved.Key)
 	return true
 }
@@ -120,13 +131,13 @@ func (s *Schedule) deferredAt(k entry.Key) (entry.Entry, bool) {
 	if !ok || !d.sent || d.op != staging.OpNext || d.Key != k {
 		return entry.Entry{}, false
 	}
-	d.Flags = d.Flags&^entry.DueNow | entry.Committed
+	e := d.Entry
+	e.Flags = e.Flags&^entry.DueNow | entry.Committed
 	if invariant.Enabled {
 		stored, _, err := s.index.Get(s.partition, k)
-		invariant.Check(err != nil || stored == d.Entry, "deferred entry %#v is stored as %#v", d.Entry,
-			stored)
+		invariant.Check(err != nil || stored == e, "deferred entry %#v is stored as %#v", e, stored)
 	}
-	return d.Entry, true
+	return e, true
 }
 
 // commandsMax limits the commands that one step appends, as a single batch.
@@ -146,7 +157,7 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 		if !ok || e.sent {
 			continue // The record was cancelled or replaced, or its command is already appended.
 		}
-		c, err := s.commandFor(&e, now)
+		c, err := s.commandFor(e, now)
 		if log.IsTransient(err) {
 			s.retryLater(now, err)
 			return false, nil
@@ -166,15 +177,26 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 			return false, fmt.Errorf("append %d commands: %w", len(st.command), err)
 		}
 		for i := range st.command {
-			p := st.command[i].Key.Position
-			e := st.deferred.entries[p]
-			e.sent = true
-			st.deferred.entries[p] = e
+			st.deferred.entries[st.command[i].Key.Position].sent = true
 		}
 	}
 	st.deferred.needCommand = st.deferred.needCommand[:copy(st.deferred.needCommand,
 		st.deferred.needCommand[n:])]
 	return true, nil
+}
+
+// deliveredRun is all that the next due time of a recurring record depends on.
+type deliveredRun struct {
+	rule                 staging.Recurrence
+	occurrence           entry.Occurrence
+	scheduled, delivered UnixMs
+}
+
+// lastRun caches one next due time, which the records of a burst often share.
+type lastRun struct {
+	run     deliveredRun
+	next    UnixMs
+	hasNext bool
 }
 
 // commandFor builds the command that expires a deferred record, ends it, or sets its next due time.
@@ -197,16 +219,22 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 			return staging.Command{}, err
 		}
 	}
-	due, ok, err := e.recur.Next(e.Occurrence+1, e.scheduled, delivered)
+	run, last := deliveredRun{e.recur, e.Occurrence, e.scheduled, delivered}, &s.step.lastRun
+	var err error
+	if run != last.run {
+		last.run = run
+		last.next, last.hasNext, err = e.recur.Next(e.Occurrence+1, e.scheduled, delivered)
+	}
 	if err != nil {
+		*last = lastRun{}
 		// The rule was valid when the record was accepted, so the time zone database must have changed.
 		s.logger.Error("cannot compute the next due time of a recurring record; ending its recurrence",
 			zap.Stringer("position", e.Position), zap.Error(err))
 	}
-	if !ok {
+	if !last.hasNext {
 		c.Op = staging.OpEnd
 	}
-	c.Due = due
+	c.Due = last.next
 	return c, nil
 }
 

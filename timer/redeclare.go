@@ -145,8 +145,8 @@ func (s *Schedule) nextRun(
 	delivered := s.wall()
 	if flight != nil {
 		delivered = flight.delivery.at
-	} else if info := s.step.deferred.entries[e.Position].delivery; info.known {
-		delivered = info.at
+	} else if d := s.step.deferred.entries[e.Position]; d != nil && d.delivery.known {
+		delivered = d.delivery.at
 	}
 	next.Occurrence++
 	next.Due, ok, _ = r.Next(next.Occurrence, scheduled, delivered) // An error ends the job.
@@ -216,7 +216,7 @@ func (s *Schedule) releaseHolds() {
 			continue
 		}
 		delete(st.holds.ends, p)
-		if e := st.deferred.entries[p]; e.until == untilHoldEnds {
+		if e := st.deferred.entries[p]; e != nil && e.until == untilHoldEnds {
 			st.deferred.remove(p)
 			st.window.Arrive(e.Entry)
 		}

@@ -149,7 +149,6 @@ func (s *Schedule) relocateInMemory(e entry.Entry) {
 	st := &s.step
 	if deferred, ok := st.deferred.entries[e.Position]; ok {
 		deferred.At = e.At
-		st.deferred.entries[e.Position] = deferred
 		return
 	}
 	if f := st.inFlight[e.Position]; f != nil {

@@ -37,8 +37,8 @@ const (
 	shortBytesMax   = 64 << 10
 	// longStepsMax and loadsMax bound the long steps and the loads that run at once while others are
 	// blocked. Each has a few MiB of buffers.
-	longStepsMax, stepPatience = 16, 100 * time.Millisecond
-	loadsMax, loadPatience     = 8, 200 * time.Millisecond
+	longStepsMax, stepPatience = 16, 25 * time.Millisecond
+	loadsMax, loadPatience     = 8, 50 * time.Millisecond
 )
 
 // Resources holds what the schedules of a node share. It is safe for concurrent use.
@@ -59,7 +59,7 @@ func NewResources(l Limits) *Resources {
 		limits:  l,
 		entries: budget.NewPool(l.Entries), ahead: budget.NewPool(l.AheadBytes),
 		flight: budget.NewPool(l.FlightBytes), unapplied: budget.NewPool(l.Unapplied),
-		steps: budget.NewTurns(cpus, longStepsMax, stepPatience),
+		steps: budget.NewTurns(max(cpus-1, 1), longStepsMax, stepPatience),
 		loads: budget.NewTurns(max(cpus/2, 1), loadsMax, loadPatience),
 		sorts: budget.NewTurns(1, 1, 0),
 	}
@@ -87,6 +87,7 @@ type scratch struct {
 	withOptions []optionsRecord // the records with schedule options in builder
 	change      index.Change
 	command     []staging.Command
+	lastRun     lastRun
 }
 
 type borrowed struct {
@@ -125,6 +126,5 @@ func (s *Schedule) hasLongStep() bool {
 	if _, loads := st.window.NextLoad(now); loads && !st.suspended {
 		records += int(st.applied.Pending)
 	}
-	st.window.Advance(now)
-	return st.window.HasMoreReadyThan(shortRecordsMax-records, shortBytesMax)
+	return st.window.HasMoreDueThan(now, shortRecordsMax-records, shortBytesMax)
 }

@@ -23,7 +23,7 @@ type Key struct {
 // MinKey and MaxKey are lower and upper bounds of all record keys.
 var (
 	MinKey = Key{Due: math.MinInt64}
-	MaxKey = Key{math.MaxInt64, Position{math.MaxInt32, math.MaxInt64, math.MaxInt32}}
+	MaxKey = Key{math.MaxInt64, Position{math.MaxInt64, math.MaxInt32, math.MaxInt32}}
 )
 
 // Compare orders keys by due time, then position.

@@ -16,8 +16,9 @@ type Occurrence int32
 // Position uniquely identifies a delivery. It is never reused, because the leader epoch increases
 // at every start and a staging offset is assigned only once per epoch.
 type Position struct {
-	Epoch      batch.LeaderEpoch `json:"Epoch"`  // leader epoch of the staged batch
+	// The fields are in an order without padding, in which a map hashes them in one piece.
 	Offset     batch.Offset      `json:"Offset"` // offset in the staging log
+	Epoch      batch.LeaderEpoch `json:"Epoch"`  // leader epoch of the staged batch
 	Occurrence Occurrence        `json:"Occurrence"`
 }
 

@@ -75,7 +75,7 @@ func optionsOf(d *database) *pebble.Options {
 		MemTableStopWritesThreshold: memTablesMax,
 		CacheSize:                   cacheBytes,
 		MaxOpenFiles:                filesMax,
-		L0CompactionThreshold:       sublevelsCompact,
+		L0CompactionThreshold:       2 * sublevelsCompact, // Pebble starts at half of this.
 		L0StopWritesThreshold:       sublevelsMax,
 		EventListener: &pebble.EventListener{
 			BackgroundError: d.backgroundError,

@@ -2,6 +2,7 @@ package index
 
 import (
 	"errors"
+	"runtime"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -25,13 +26,23 @@ func (f fileFilter) MayContain(t pebble.FilterType, filter, key []byte) bool {
 
 // NewWriter implements pebble.FilterPolicy.
 func (f fileFilter) NewWriter(t pebble.FilterType) pebble.FilterWriter {
-	return fileFilterWriter{f.FilterPolicy.NewWriter(t)}
+	return &fileFilterWriter{FilterWriter: f.FilterPolicy.NewWriter(t)}
 }
 
-type fileFilterWriter struct{ pebble.FilterWriter }
+type fileFilterWriter struct {
+	pebble.FilterWriter
+	keys int
+}
 
-// AddKey adds a key to the filter unless it is an entry key.
-func (w fileFilterWriter) AddKey(key []byte) {
+// yieldKeys is the number of keys that a flush or compaction writes in about a millisecond.
+const yieldKeys = 1024
+
+// AddKey adds a key to the filter unless it is an entry key. It is our only code that a flush or
+// compaction calls regularly, so it also yields the CPU, which they would hold for 10 to 20 ms.
+func (w *fileFilterWriter) AddKey(key []byte) {
+	if w.keys++; w.keys%yieldKeys == 0 {
+		runtime.Gosched()
+	}
 	if !isUnfiltered(key) {
 		w.FilterWriter.AddKey(key)
 	}

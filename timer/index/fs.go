@@ -46,7 +46,30 @@ func (f retryFS) Create(
 	if err != nil {
 		return nil, err // Do not wrap a nil file, because Pebble closes every non-nil file.
 	}
-	return retryFile{file, f.d, name}, nil
+	if file.Fd() == pebblevfs.InvalidFd { // The file is in memory.
+		return retryFile{file, f.d, name}, nil
+	}
+	return &pacedFile{File: retryFile{file, f.d, name}}, nil
+}
+
+// pacedBytes is how much of a new file is on its way to the disk at once.
+const pacedBytes = 256 << 10
+
+// pacedFile keeps a flush or compaction from delaying commits and deliveries. Pebble itself leaves
+// the last megabyte of each file to its sync.
+type pacedFile struct {
+	pebblevfs.File
+	written int64
+}
+
+// Write starts to write each piece to the disk when the previous one has arrived.
+func (f *pacedFile) Write(p []byte) (int, error) {
+	n, err := f.File.Write(p)
+	before := f.written / pacedBytes
+	if f.written += int64(n); err == nil && f.written/pacedBytes > before {
+		_, err = f.SyncTo(f.written / pacedBytes * pacedBytes)
+	}
+	return n, err
 }
 
 // Open calls FS.Open with retries. Failed reads of the file are retried too.

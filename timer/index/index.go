@@ -148,7 +148,7 @@ func (r Relocation) IsNone() bool { return r.From >= r.To }
 
 // rangeRemovesMin is the number of removals at which a range deletion becomes cheaper than point
 // deletions.
-const rangeRemovesMin = 1024
+const rangeRemovesMin = 256
 
 // MergeRemovals replaces the removals below to with one deletion of [from, to), if there are many.
 // from and to are the old and new Applied.Low. Thousands of adjacent tombstones would slow down

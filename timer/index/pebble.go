@@ -33,7 +33,7 @@ const (
 	// lower value would rewrite random IDs too often, and the filters let lookups skip most sublevels.
 	// IsBehind returns true at sublevelsBusy, and all writes stall at sublevelsMax. The limits are
 	// high so that recovery can write at full speed and compact later.
-	sublevelsCompact = 6
+	sublevelsCompact = 12
 	sublevelsBusy    = 128
 	sublevelsMax     = 256
 

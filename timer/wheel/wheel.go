@@ -212,6 +212,23 @@ func (w *Wheel[T]) Next() (UnixMs, bool) {
 	return next, true
 }
 
+// NextExceeds reports whether more than n entries are due at the time that Next returns. It does
+// not count those of the far bucket.
+func (w *Wheel[T]) NextExceeds(n int) bool {
+	next, _ := w.Next()
+	if w.len == 0 {
+		return n < 0
+	}
+	for _, b := range [...]bucket{w.fine[next&(fineBuckets-1)], w.coarse[w.coarseBucket(next)]} {
+		for l := b.head; b.min == next && l != noLink && n >= 0; l = w.slab.at(l).next {
+			if w.slab.at(l).due == next {
+				n--
+			}
+		}
+	}
+	return n < 0
+}
+
 // Len returns the number of entries.
 func (w *Wheel[T]) Len() int { return w.len }
 

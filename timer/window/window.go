@@ -137,9 +137,13 @@ func (w *Window) readyLen() int { return len(w.ready) - w.head }
 // HasReady reports whether any entry is due at the wheel's time.
 func (w *Window) HasReady() bool { return w.readyLen() > 0 }
 
-// HasMoreReadyThan reports whether the due entries exceed a number or a total size.
-func (w *Window) HasMoreReadyThan(entries, bytes int) bool {
-	if w.readyLen() > entries {
+// HasMoreDueThan reports whether the entries that are due at now exceed a number or a total size.
+// It advances the wheel, unless that would be much work.
+func (w *Window) HasMoreDueThan(now UnixMs, entries, bytes int) bool {
+	if next, ok := w.wheel.Next(); ok && next <= now && w.wheel.NextExceeds(entries) {
+		return true
+	}
+	if w.Advance(now); w.readyLen() > entries {
 		return true
 	}
 	for i := w.head; i < len(w.ready); i++ {
