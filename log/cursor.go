@@ -155,7 +155,11 @@ type scanner struct {
 	buf  []byte
 	lo   int // buf[lo:hi] are the bytes at pos
 	hi   int
+	try  tryRead // optional
 }
+
+// tryRead fills p in a special way, or returns false to have it read in the usual one.
+type tryRead func(s *segment, p []byte, pos int64) bool
 
 // scanBlockBytes is a scanner's read size. The buffer grows beyond it only for a larger batch.
 const scanBlockBytes = 1 << 20
@@ -206,8 +210,10 @@ func (s *scanner) fill(n int) error {
 	s.buf = s.buf[:cap(s.buf)]
 	want := min(int64(len(s.buf)-s.hi), s.size-s.pos-int64(s.hi))
 	p := s.buf[s.hi : s.hi+int(want)]
-	if err := readFull(s.seg, p, s.pos+int64(s.hi)); err != nil {
-		return err
+	if at := s.pos + int64(s.hi); s.try == nil || !s.try(s.seg, p, at) {
+		if err := readFull(s.seg, p, at); err != nil {
+			return err
+		}
 	}
 	s.hi += int(want)
 	return nil

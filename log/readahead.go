@@ -115,20 +115,10 @@ func (w *window) load() {
 
 // read reads the window's range from the file, and reports whether it got all of it.
 func (w *window) read() ([]byte, bool) {
-	f, err := w.seg.file()
-	if err != nil {
-		return nil, false
-	}
 	first := alignDown(w.from.pos)
 	p := w.memory.Bytes()[:alignUp(w.to.pos)-first]
-	// A read that ends at the end of the file returns an error, so only the count matters.
-	n := 0
-	_ = w.log.o.Buffers.limiter().Do(len(p), func(from, to int) error {
-		got, err := f.ReadDirect(p[from:to], first+int64(from))
-		n += got
-		return err
-	})
-	return p[w.from.pos-first : w.to.pos-first], first+int64(n) >= w.to.pos
+	n := w.log.readInBackground(w.seg, p, first)
+	return p[w.from.pos-first : w.to.pos-first], first+n >= w.to.pos
 }
 
 // windowAt returns the loaded window that contains pos, or nil. It waits until the window has been

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // Batches calls fn in order for every batch that contains an offset in [from, to), after checking
@@ -14,8 +15,48 @@ import (
 // returned. The range is clamped to the log's end, and is read 1 MiB at a time. A concurrent
 // Truncate must not remove any part of the range.
 func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
+	return l.batches(from, to, nil, fn)
+}
+
+// BatchesInBackground is Batches for a long scan that no client waits for. It reads under the limit
+// for background I/O, and leaves the page cache alone.
+func (l *Log) BatchesInBackground(from, to Offset, fn func(b batch.Batch) error) error {
+	if l.o.Buffers == nil { // Such a log has its batches in the page cache.
+		return l.Batches(from, to, fn)
+	}
+	var block []byte
+	return l.batches(from, to, func(s *segment, p []byte, pos int64) bool {
+		first, end := alignDown(pos), pos+int64(len(p))
+		if chunkAt(s.chunks(), end-1) >= 0 {
+			return false
+		}
+		size := int(alignUp(end) - first)
+		if size > len(block) {
+			block = vfs.AlignedBuffer(size)
+		}
+		return first+l.readInBackground(s, block[:size], first) >= end &&
+			copy(p, block[pos-first:]) == len(p)
+	}, fn)
+}
+
+// readInBackground reads an aligned range of a segment's file with direct I/O, and returns the
+// number of bytes read. A read that reaches the end of the file fails, so only that number matters.
+func (l *Log) readInBackground(s *segment, p []byte, pos int64) (n int64) {
+	f, err := s.file()
+	if err != nil {
+		return 0
+	}
+	_ = l.o.Buffers.limiter().Do(len(p), func(from, to int) error {
+		got, err := f.ReadDirect(p[from:to], pos+int64(from))
+		n += int64(got)
+		return err
+	})
+	return n
+}
+
+func (l *Log) batches(from, to Offset, try tryRead, fn func(b batch.Batch) error) error {
 	return l.eachSegment(from, to, func(s *segment, at boundary, end Offset) (Offset, error) {
-		sc := &scanner{seg: s, pos: at.pos, size: s.size.Load()}
+		sc := &scanner{seg: s, pos: at.pos, size: s.size.Load(), try: try}
 		epochs := l.epochsToCheck()
 		for at.offset < end {
 			b, err := sc.next()

@@ -357,8 +357,8 @@ func (ap *applier) commitPlain(e entry.Entry) {
 	ap.untracked = true
 }
 
-// unmapID deletes the mapping of a finished record's schedule ID. It needs no lookup, which would be
-// a random read: an entry that loses its ID is removed, or gets the flag CancelledInFlight.
+// unmapID deletes the mapping of a finished record's schedule ID. It needs no lookup, which would
+// be a random read: an entry that loses its ID is removed, or gets the flag CancelledInFlight.
 func (ap *applier) unmapID(id string, e entry.Entry) {
 	if id == "" || e.Flags.Has(entry.CancelledInFlight) {
 		return

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -124,8 +125,9 @@ type Options struct {
 	// Resources is shared by the schedules of a node. If it is nil, the schedule has its own.
 	Resources *Resources
 	// SortedDir is the directory in FS for sorted copies of the records. Without FS there are none.
-	FS        vfs.FS
-	SortedDir string
+	FS         vfs.FS
+	SortedDir  string
+	Background *background.Limiter // optional; paces the writes of the copies
 
 	Alarms *alarm.Set // optional; schedules that share it also share one timer while they are idle
 	Totals *Totals    // optional; several schedules may share it

@@ -194,7 +194,8 @@ func (s *Schedule) sortRange(r sorted.Range, size int) (end Offset, err error) {
 	s.progress.Lock()
 	low, voids, selector := s.progress.low, s.sorting.voids.Load(), s.newSelector()
 	s.progress.Unlock()
-	err = s.stagingLog.Batches(max(r.From, s.stagingLog.Start()), r.To, func(in batch.Batch) error {
+	from := max(r.From, s.stagingLog.Start())
+	err = s.stagingLog.BatchesInBackground(from, r.To, func(in batch.Batch) error {
 		switch {
 		case s.isStopping():
 			return ErrClosed
@@ -224,11 +225,11 @@ func (s *Schedule) sortRange(r sorted.Range, size int) (end Offset, err error) {
 	return r.To, err
 }
 
-func (s *Schedule) paceWrite(_ int, write func() error) error {
+func (s *Schedule) paceWrite(bytes int, write func(from, to int) error) error {
 	if s.isStopping() {
 		return ErrClosed
 	}
-	return write()
+	return s.o.Background.Do(bytes, write)
 }
 
 // DropCopies deletes the sorted files. The schedule writes them again if the disk has space.
@@ -242,9 +243,9 @@ func (s *Schedule) DropCopies() {
 const reserveBytesMax = 10 << 30
 
 // CheckDisk keeps sorted copies from taking the space that records need. The reserve is a tenth of
-// the disk that holds dir. If less than twice the reserve is free, isShort is set, and no copies are
-// written until another call finds more. If less than the reserve is free, mustDrop tells the caller
-// to call DropCopies for all schedules.
+// the disk that holds dir. If less than twice the reserve is free, isShort is set, and no copies
+// are written until another call finds more. If less than the reserve is free, mustDrop tells the
+// caller to call DropCopies for all schedules.
 func (r *Resources) CheckDisk(fsys vfs.FS, dir string) (isShort, mustDrop bool) {
 	if usage, err := fsys.GetDiskUsage(dir); err == nil {
 		reserve := min(usage.TotalBytes/10, reserveBytesMax)

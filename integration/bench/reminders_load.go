@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // timedLoad is a load that must be indexed some time before its first record is due.
@@ -28,10 +29,11 @@ type timedLoad struct {
 
 // loaded describes a finished timedLoad.
 type loaded struct {
-	topic  string
-	first  time.Time     // the first due time, a whole second
-	took   time.Duration // until all records were indexed
-	before deviceCounters
+	topic   string
+	first   time.Time     // the first due time, a whole second
+	indexed time.Duration // until all records were indexed
+	took    time.Duration // until they were also sorted
+	before  deviceCounters
 }
 
 // loadInTime writes a load to a new topic of a single node, and waits until it is indexed.
@@ -92,10 +94,29 @@ func (b *bench) loadOnce(
 	if err == nil {
 		err = b.awaitPending(inTime, t, l.partitions+l.records)
 	}
+	if done.indexed = time.Since(began); err == nil {
+		err = awaitSorted(inTime, t)
+	}
 	if done.took = time.Since(began); ctx.Err() == nil && inTime.Err() != nil {
 		return done, overrun{done.took - allowed}
 	}
 	return done, err
+}
+
+// awaitSorted waits for the background work for which real reminders leave hours or days.
+func awaitSorted(ctx context.Context, t *target) error {
+	for {
+		m, err := harness.Scrape(t.web)
+		if err != nil {
+			return err
+		}
+		if left, _ := m.Sum("chronos_unsorted_bytes"); left == 0 { // An older server has no such metric.
+			return nil
+		}
+		if err := wait(ctx, 200*time.Millisecond); err != nil {
+			return err
+		}
+	}
 }
 
 // newStagedTopic creates a topic with one pending record in each partition, so that the creation of

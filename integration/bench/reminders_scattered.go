@@ -42,7 +42,8 @@ func (b *bench) runScattered(ctx context.Context, t *target, c scatteredCase) er
 	if err != nil {
 		return err
 	}
-	b.record("load rate", float64(c.records)/l.took.Seconds(), unitRate)
+	b.record("load rate", float64(c.records)/l.indexed.Seconds(), unitRate)
+	b.record("load rate with sorting", float64(c.records)/l.took.Seconds(), unitRate)
 	start := l.first.Add(-lead)
 	if err := wait(ctx, time.Until(start)-stopTime); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -34,11 +35,12 @@ type Node struct {
 	WheelSize    int
 	Manual       bool
 
-	Committer *log.Committer
-	Journal   *journal.Journal // shared with Committer; nil in periodic fsync mode
-	Buffers   *log.Buffers     // shared with Committer; nil in periodic fsync mode
-	Index     *index.Pebble
-	Validator *validator.Validator
+	Committer  *log.Committer
+	Journal    *journal.Journal // shared with Committer; nil in periodic fsync mode
+	Buffers    *log.Buffers     // shared with Committer; nil in periodic fsync mode
+	Background *background.Limiter
+	Index      *index.Pebble
+	Validator  *validator.Validator
 
 	Recoveries *timer.Recoveries
 	Schedules  *timer.Resources

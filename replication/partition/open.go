@@ -320,6 +320,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		Resources:      p.node.Schedules,
 		FS:             p.node.FS,
 		SortedDir:      p.node.FS.PathJoin(p.dir, datadir.Sorted),
+		Background:     p.node.Background,
 		Alarms:         p.node.Alarms,
 		Totals:         &p.node.activity.deliveries,
 		Logger:         p.Logger(), Manual: p.node.Manual,

@@ -8,7 +8,7 @@ import (
 
 func TestPositionText(t *testing.T) {
 	for _, p := range []Position{
-		{0, 0, 0}, {1, 2, 3}, {math.MaxInt32, math.MaxInt64, math.MaxInt32},
+		{0, 0, 0}, {1, 2, 3}, {math.MaxInt64, math.MaxInt32, math.MaxInt32},
 	} {
 		got, err := ParsePosition([]byte(p.String()))
 		if err != nil || got != p {

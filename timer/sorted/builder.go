@@ -16,8 +16,8 @@ const (
 	headerBytes = 8 // the length and the checksum of the set of offsets
 	slotBytes   = 4 // a byte position in the table
 	sumBytes    = 4 // the checksum before a copy
-	// writeBytes is the size of one write. A commit may have to wait for one.
-	writeBytes = 256 << 10
+	// writeBytes is the size of the largest write.
+	writeBytes = 1 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -133,9 +133,11 @@ func (s *Store) Bytes() (n int64) {
 	return n
 }
 
-// Put stores the copies of a range, in place of the files that end within it. It passes each write
-// to pace, which runs it or returns an error.
-func (s *Store) Put(r Range, b *Builder, pace func(bytes int, write func() error) error) error {
+// Pace writes n bytes by calling write for aligned pieces of them, or returns an error.
+type Pace func(n int, write func(from, to int) error) error
+
+// Put stores the copies of a range, in place of the files that end within it.
+func (s *Store) Put(r Range, b *Builder, pace Pace) error {
 	f := &file{Range: r, records: len(b.copies), bytes: len(b.data)}
 	if err := s.write(b, pace); err != nil {
 		s.warn(s.fs.Remove(s.path(unfinished)))
@@ -150,7 +152,7 @@ func (s *Store) Put(r Range, b *Builder, pace func(bytes int, write func() error
 	return nil
 }
 
-func (s *Store) write(b *Builder, pace func(bytes int, write func() error) error) (err error) {
+func (s *Store) write(b *Builder, pace Pace) (err error) {
 	if err := s.fs.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
@@ -166,7 +168,9 @@ func (s *Store) write(b *Builder, pace func(bytes int, write func() error) error
 		return err
 	}
 	err = b.encode(func(piece []byte, at int64) error {
-		return pace(len(piece), func() error { return out.WriteDirect(piece, at) })
+		return pace(len(piece), func(from, to int) error {
+			return out.WriteDirect(piece[from:to], at+int64(from))
+		})
 	})
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 // families lists all metrics except the histograms and the Go runtime and process metrics.
 var families = slices.Concat(chronosFamilies, clusterFamilies, conditionFamilies, shareFamilies,
+	preparationFamilies,
 	securityFamilies, kafkaFamilies)
 
 // chronosFamilies covers requests, storage, scheduling and the coordinators.
@@ -484,23 +485,6 @@ var chronosFamilies = []family{
 			ids := s.Replicas.MessageIDs
 			return map[string]float64{"disk": float64(ids.Bytes), "memory": float64(ids.FilterBytes)}
 		},
-	},
-	{
-		"chronos_near_bytes", "Memory used to track scheduled records that are due soon.",
-		prometheus.GaugeValue, "",
-		scalar(func(s Snapshot) float64 {
-			return float64(s.Replicas.Schedules.WindowBytes + s.Replicas.Schedules.LoadedBytes)
-		}),
-	},
-	{
-		"chronos_sorted_bytes", "Disk space of the copies of scheduled records in due order.",
-		prometheus.GaugeValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.SortedBytes) }),
-	},
-	{
-		"chronos_unsorted_bytes", "Estimated size of the scheduled records that wait to be sorted.",
-		prometheus.GaugeValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.UnsortedBytes) }),
 	},
 	{
 		"chronos_groups", "Consumer groups by state.", prometheus.GaugeValue, "state",
