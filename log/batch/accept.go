@@ -2,6 +2,7 @@ package batch
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/compression"
 )
@@ -12,7 +13,11 @@ type AcceptOptions struct {
 	Level        compression.Level // Level is the compression level.
 	Attributes   int16             // Attributes are bits to set, such as AttrMessageIDs.
 	InflateLimit int               // InflateLimit bounds the decompressed size of the input.
+	Buffer       []byte            // Buffer receives the result if it fits: see AcceptedBytes.
 }
+
+// AcceptedBytes estimates the size of the batch that AcceptMessageIDs returns for b.
+func AcceptedBytes(b Batch) int { return len(b) + b.Count()*acceptedBytes }
 
 // AcceptMessageIDs returns a copy of b for the partition log, in which every record with its own
 // message ID also has a HeaderMessageAccepted. These records get attrAccepted, so their IDs remain
@@ -28,7 +33,7 @@ func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error
 	defer r.Close()
 	capacity := HeaderBytes + len(r.Records()) + b.Count()*acceptedBytes
 	if o.Codec == compression.None {
-		out = append(make([]byte, 0, capacity), b[:HeaderBytes]...)
+		out = append(slices.Grow(o.Buffer[:0], capacity), b[:HeaderBytes]...)
 		if out, err = appendAcceptedRecords(out, &r); err != nil {
 			return nil, 0, err
 		}
@@ -40,7 +45,7 @@ func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error
 			return nil, 0, err
 		}
 		added = len(*buf) - len(r.Records())
-		out = append(make([]byte, 0, HeaderBytes+len(b)), b[:HeaderBytes]...)
+		out = append(slices.Grow(o.Buffer[:0], len(b)), b[:HeaderBytes]...)
 		if out, err = compression.CompressLevel(out, o.Codec, o.Level, *buf); err != nil {
 			return nil, 0, err
 		}
@@ -62,21 +67,25 @@ func appendAcceptedRecords(dst []byte, r *Reader) ([]byte, error) {
 		if err != nil || !ok {
 			return dst, err
 		}
+		var digestBuf [2 * digestLetters]byte
+		if id, ok := rec.Headers.soleMessageID(); ok {
+			dst = appendAcceptedRecord(dst, &rec, digestOf(id).append(digestBuf[:0]))
+			continue
+		}
 		id, ok := rec.OwnMessageID()
 		if !ok {
 			dst = append(dst, r.Raw()...)
 			continue
 		}
-		var digestBuf [2 * digestLetters]byte
 		digests := rec.Headers.appendDigests(digestBuf[:0], id)
 		rec.Headers, scratch = rec.Headers.withoutAccepted(scratch)
-		dst = appendAcceptedRecord(dst, rec, digests)
+		dst = appendAcceptedRecord(dst, &rec, digests)
 	}
 }
 
 // appendAcceptedRecord appends rec with attrAccepted and an accepted header that holds digests. The
 // caller has removed any earlier accepted headers.
-func appendAcceptedRecord(dst []byte, rec Record, digests []byte) []byte {
+func appendAcceptedRecord(dst []byte, rec *Record, digests []byte) []byte {
 	headers := rec.Headers.Count + 1
 	size := 1 + varlongLen(rec.TimestampDelta) + varlongLen(int64(rec.OffsetDelta)) +
 		bytesLen(rec.Key) + bytesLen(rec.Value) + varlongLen(int64(headers)) +

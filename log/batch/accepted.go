@@ -40,10 +40,11 @@ type digest uint64
 func digestOf(id []byte) digest { return digest(xxhash.Sum64(bytes.Trim(id, `"`)) >> 16) }
 
 func (d digest) append(dst []byte) []byte {
-	for shift := 4 * (digestLetters - 1); shift >= 0; shift -= 4 {
-		dst = append(dst, 'a'+byte(d>>shift&0xf))
+	var letters [digestLetters]byte
+	for i := range letters {
+		letters[digestLetters-1-i], d = 'a'+byte(d&0xf), d>>4
 	}
-	return dst
+	return append(dst, letters[:]...)
 }
 
 // nextDigest reads the digest at the start of a header's value.
@@ -65,6 +66,9 @@ func nextDigest(v []byte) (d digest, ok bool) {
 func IsAcceptedHeader(name []byte) bool {
 	if len(name) != len(HeaderMessageAccepted) {
 		return false
+	}
+	if string(name) == HeaderMessageAccepted {
+		return true
 	}
 	for i, c := range name {
 		switch want := HeaderMessageAccepted[i]; {
@@ -146,6 +150,21 @@ func (r Record) OwnMessageID() (id []byte, ok bool) {
 		}
 	}
 	return nil, false
+}
+
+// soleMessageID returns the message ID of a record that has just one, and no accepted header.
+func (h RawHeaders) soleMessageID() (id []byte, ok bool) {
+	at, ids := 0, 0
+	for range h.Count {
+		var name, value []byte
+		if name, value, at = headerAt(h.Bytes, at); at < 0 || IsAcceptedHeader(name) {
+			return nil, false
+		}
+		if isMessageID(name) {
+			id, ids = value, ids+1
+		}
+	}
+	return id, ids == 1
 }
 
 // AppendAccepted appends the encoded accepted header for a record with headers h and own message ID

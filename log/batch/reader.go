@@ -18,6 +18,8 @@ type Reader struct {
 	pos, end  int   // pos and end frame the current record in records.
 	lastDelta int32 // lastDelta is the current record's offset delta.
 	err       error // err is the first error; Next repeats it.
+
+	scheduleIDs, messageIDs []string // see ListedIDs
 }
 
 // NewReader opens a batch that CheckFromClient or CheckStored has passed. limit bounds

@@ -151,7 +151,7 @@ func endReason(end, due UnixMs) string {
 func ParseControl(r Record, names ControlNames) (c Control, present bool, err error) {
 	at := 0
 	first := names.firstByte()
-	seen := seenHeaders{names: names}
+	var seen seenHeaders
 	var accepted acceptedIDs
 	for i := range r.Headers.Count {
 		var name, value []byte
@@ -161,11 +161,18 @@ func ParseControl(r Record, names ControlNames) (c Control, present bool, err er
 		if len(name) == 0 || name[0]|caseBit != controlFirstByte && name[0] != first {
 			continue
 		}
-		if !names.Match(name) || isMessageID(name) && accepted.isCopy(r, value) {
+		kind := names.usualKind(name)
+		if kind == 0 {
+			if !names.Match(name) {
+				continue
+			}
+			kind = names.kindOf(name)
+		}
+		if kind == kindMessageID && accepted.isCopy(r, value) {
 			continue
 		}
 		present = true
-		if err := c.apply(name, value, &seen); err != nil {
+		if err := c.apply(kind, name, value, &seen); err != nil {
 			return Control{}, true, err
 		}
 	}
@@ -180,8 +187,7 @@ func ParseControl(r Record, names ControlNames) (c Control, present bool, err er
 }
 
 // apply parses one control header into c.
-func (c *Control) apply(name, value []byte, seen *seenHeaders) error {
-	kind := seen.names.kindOf(name)
+func (c *Control) apply(kind controlKind, name, value []byte, seen *seenHeaders) error {
 	if kind == 0 {
 		return reject(name, unknownReason(string(name)))
 	}

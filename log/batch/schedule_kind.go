@@ -46,9 +46,19 @@ func (names ControlNames) kindOf(name []byte) controlKind {
 	return kind
 }
 
+// usualKind returns the kind of an enabled control header in its canonical spelling. For any other
+// name it returns 0, and the slower Match and kindOf must decide.
+func (names ControlNames) usualKind(name []byte) controlKind {
+	kind := canonicalKind(name)
+	if kind == kindMessageID && names.NoMessageIDs || kind != kindMessageID && names.NoSchedules ||
+		string(name) == names.Ts {
+		return 0
+	}
+	return kind
+}
+
 // seenHeaders tracks the control headers parsed so far in one record.
 type seenHeaders struct {
-	names ControlNames
 	kinds controlKind
 	time  []byte // time is the name of the kindTime header, as the producer spelled it.
 }
@@ -80,7 +90,7 @@ func (s *seenHeaders) nameOf(kinds controlKind) string {
 
 // check rejects conflicting headers, and headers that require a missing header.
 func (s *seenHeaders) check() error {
-	if s.kinds&^(kindTs|kindDelay) == 0 {
+	if s.kinds&^(kindTs|kindDelay|kindID|kindMessageID) == 0 {
 		return nil // The common case.
 	}
 	for _, c := range contradictions {

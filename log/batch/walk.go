@@ -53,7 +53,12 @@ type ControlSummary struct {
 //
 // Other errors: *RecordError that wraps ErrInvalid, ErrInvalid.
 func (r *Reader) Walk(names ControlNames, headers int) (ControlSummary, error) {
+	return r.walk(names, headers, false)
+}
+
+func (r *Reader) walk(names ControlNames, headers int, listsIDs bool) (ControlSummary, error) {
 	w := walker{names: names, first: names.firstByte(), headersLeft: cmp.Or(headers, math.MaxInt)}
+	w.scheduleIDs.isOn, w.messageIDs.isOn = listsIDs, listsIDs
 	w.sum = ControlSummary{Bytes: len(r.records), FirstControl: -1, FirstNullKey: -1}
 	if err := w.records(r.records, r.b.count()); err != nil {
 		if w.headersLeft < 0 {
@@ -64,6 +69,7 @@ func (r *Reader) Walk(names ControlNames, headers int) (ControlSummary, error) {
 	if r.b.count() == 0 {
 		return w.sum, nil
 	}
+	r.scheduleIDs, r.messageIDs = w.scheduleIDs.ids, w.messageIDs.ids
 	base := r.b.BaseTimestamp()
 	w.sum.MinTimestamp = base + UnixMs(w.minDelta)
 	w.sum.MaxTimestamp = base + UnixMs(w.maxDelta)
@@ -83,10 +89,13 @@ type walker struct {
 	minDelta, maxDelta int64
 	guessed            int // guessed counts the plain headers checked for a NameGuess.
 	headersLeft        int // headersLeft is negative once there were too many.
+
+	scheduleIDs, messageIDs idList
 }
 
 // records walks over p, which must hold exactly count records.
 func (w *walker) records(p []byte, count int) error {
+	w.sum.Records = count
 	at := 0
 	for i := range count {
 		n, body := varint(p, at)
@@ -105,7 +114,6 @@ func (w *walker) records(p []byte, count int) error {
 	if at != len(p) {
 		return invalid("%d bytes follow the %d records", len(p)-at, count)
 	}
-	w.sum.Records = count
 	return nil
 }
 
@@ -184,7 +192,7 @@ func (w *walker) headers(p []byte, at, index int) bool {
 	if w.headersLeft -= int(n); w.headersLeft < 0 {
 		return false
 	}
-	schedules, messageID, first, headers := false, false, w.first, at
+	found, first, headers := foundHeaders{}, w.first, at
 	for range n {
 		if at >= len(p) {
 			return false
@@ -198,20 +206,12 @@ func (w *walker) headers(p []byte, at, index int) bool {
 		}
 		from := at
 		at += int(size >> 1)
-		// The first byte rules out most names. For an empty name this reads the value's length instead,
-		// which is harmless because match then returns false.
-		if c := p[from]; (c|caseBit == controlFirstByte || c == first) && w.match(p[from:at]) {
-			if isMessageID(p[from:at]) {
-				messageID = true
-			} else {
-				schedules = true
-				w.countHeader(p[from:at])
-			}
-		}
+		nameEnd := at
 		size = uint32(p[at])
 		if at++; size >= 0x80 {
 			size, at = uvarint(p, at-1)
 		}
+		valueAt := at
 		switch {
 		case at < 0:
 			return false
@@ -221,27 +221,51 @@ func (w *walker) headers(p []byte, at, index int) bool {
 		default:
 			at += int(size >> 1)
 		}
+		// The first byte rules out most names. For an empty name this reads the value's length instead,
+		// which is harmless because an empty name matches nothing.
+		if c := p[from]; c|caseBit == controlFirstByte || c == first {
+			w.header(p[from:nameEnd], p[valueAt:at], index, &found)
+		}
 	}
 	if w.headersLeft < 0 {
 		return false
 	}
-	if messageID {
+	if found.messageID && found.accepted {
+		w.messageIDs.giveUp()
 		// A message ID copied from an accepted record is a plain header.
-		_, messageID = Record{
+		_, found.messageID = Record{
 			Attributes: int8(p[0]), Headers: RawHeaders{Count: int(n), Bytes: p[headers:]},
 		}.OwnMessageID()
 	}
-	if schedules || messageID {
-		w.control(index, schedules, messageID)
+	if found.schedules || found.messageID {
+		w.control(index, found.schedules, found.messageID)
 	}
 	return at == len(p)
 }
 
-// countHeader counts a schedule ID, cancel or recurrence header.
-func (w *walker) countHeader(header []byte) {
-	switch w.names.kindOf(header) {
+// foundHeaders says which kinds of header a record has.
+type foundHeaders struct{ schedules, messageID, accepted bool }
+
+// header examines a header that may be a control header.
+func (w *walker) header(name, value []byte, index int, found *foundHeaders) {
+	kind := w.names.usualKind(name)
+	if kind == 0 {
+		found.accepted = found.accepted || IsAcceptedHeader(name)
+		if !w.match(name) {
+			return
+		}
+		if kind = w.names.kindOf(name); isMessageID(name) {
+			kind = kindMessageID
+		}
+	}
+	found.schedules = found.schedules || kind != kindMessageID
+	switch kind {
+	case kindMessageID:
+		found.messageID = true
+		w.messageIDs.add(value, index, w.sum.Records)
 	case kindID:
 		w.sum.ScheduleIDs++
+		w.scheduleIDs.add(value, index, w.sum.Records)
 	case kindCancel:
 		w.sum.Cancels++
 	case kindCron, kindEvery:

@@ -113,6 +113,7 @@ func (p *Partition) Append(
 func (p *Partition) appendPrepared(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (*progress.Ack, error) {
+	defer st.copyBuffer.Release()
 	if st.kind == progress.Staging {
 		s, err := p.ensureStaging()
 		if err == nil {

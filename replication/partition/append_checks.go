@@ -43,6 +43,8 @@ type appendState struct {
 	isRelease          bool         // a committing transaction releases the batch
 	unreserve          func()       // returns the reserved write buffer; nil if none is reserved
 	stagedBuffer       *bufpool.Ref // holds the staged part until the append ends; may be nil
+	isCopy             bool         // the prepared batch does not use the caller's memory
+	copyBuffer         *bufpool.Ref // holds that copy until the append ends; may be nil
 	split              splitBatch   // used only if the batch is split
 	messageIDs         *dedup.Query // nil if no record has a message ID
 	scheduleIDs        recordid.Batch
@@ -125,8 +127,8 @@ func (p *Partition) checkRecords(b batch.Batch, st *appendState) error {
 	return validator.CheckTimestamps(p.node.Clock, times, st.cfg, now)
 }
 
-// scanRecords reads every record to summarize the control headers. It makes further passes only to
-// collect schedule IDs and message IDs.
+// scanRecords reads every record to summarize the control headers. It makes further passes only for
+// cancellations, recurring records, and IDs that the first pass could not list.
 func (p *Partition) scanRecords(
 	b batch.Batch, st *appendState,
 ) (sum batch.ControlSummary, ids *dedup.Query, err error) {
@@ -139,7 +141,7 @@ func (p *Partition) scanRecords(
 	}
 	if sum.Cancels > 0 || sum.ScheduleIDs > 0 && (sum.Recurring > 0 || p.siblings().all() != nil) {
 		again := r
-		st.scheduleIDs, err = recordid.OfRecords(&again, st.cfg, sum.Recurring > 0)
+		st.scheduleIDs, err = recordid.OfRecords(&again, st.cfg, &sum)
 	}
 	if err == nil && sum.MessageIDs > 0 {
 		ids, err = validator.MessageIDs(&r, sum.MessageIDs)
@@ -165,10 +167,15 @@ func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, st *appendSt
 
 // prepare converts a plain batch to its stored form.
 func (p *Partition) prepare(b batch.Batch, st *appendState) (batch.Batch, error) {
-	if st.kind == progress.PartitionLog {
-		return p.node.Validator.Convert(b, st.cfg, st.messageIDs != nil, &st.limits)
+	if st.kind != progress.PartitionLog {
+		return b, nil
 	}
-	return b, nil
+	var buffer []byte
+	if st.messageIDs != nil {
+		buffer = bufpool.Get(batch.AcceptedBytes(b))
+		st.isCopy, st.copyBuffer = true, bufpool.NewRef(buffer)
+	}
+	return p.node.Validator.Convert(buffer, b, st.cfg, st.messageIDs != nil, &st.limits)
 }
 
 // storedBytes returns about how many bytes the prepared batch b adds to the logs.

@@ -224,7 +224,7 @@ func (p *Partition) buildPlainPart(
 	}
 	st.split.ids = part.messageIDs
 	hasIDs := part.messageIDs != nil || b.IsTransactional() && st.messageIDs != nil
-	st.split.plain, err = p.node.Validator.Convert(plain, st.cfg, hasIDs, &part.limits)
+	st.split.plain, err = p.node.Validator.Convert(nil, plain, st.cfg, hasIDs, &part.limits)
 	return err
 }
 

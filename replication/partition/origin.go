@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"slices"
 	"sync"
 
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -245,8 +245,9 @@ func (p *Partition) overlap(
 ) (*progress.Ack, error) {
 	st, o := *from, from.options.Origin
 	a := o.begin(p, st.allIDs())
-	if isPipelined {
-		b = slices.Clone(b)
+	if isPipelined && !st.isCopy {
+		b = append(bufpool.Get(len(b))[:0], b...)
+		st.copyBuffer = bufpool.NewRef(b)
 	}
 	run := func() {
 		a.Ack, a.Err = p.appendPrepared(ctx, b, &st)

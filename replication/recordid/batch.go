@@ -33,11 +33,18 @@ func (n *Batch) All() []string {
 	return append(n.Scheduled[:len(n.Scheduled):len(n.Scheduled)], n.Cancelled...)
 }
 
-// OfRecords reads the schedule IDs that a produced batch schedules and cancels. recurs must be set
-// if the batch has a recurring record.
-func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig, recurs bool) (n Batch, err error) {
-	if recurs {
-		n.Declarations = staging.Declarations{}
+// OfRecords reads the schedule IDs that a produced batch schedules and cancels. sum is the result
+// of the walk over r.
+func OfRecords(
+	r *batch.Reader, cfg *metadata.TopicConfig, sum *batch.ControlSummary,
+) (n Batch, err error) {
+	recurs := sum.Recurring > 0
+	listed, _ := r.ListedIDs()
+	if listed != nil && !recurs && sum.Cancels == 0 {
+		return Batch{Scheduled: listed}, nil
+	}
+	if n.Scheduled = listed; recurs {
+		n.Declarations = make(staging.Declarations, len(listed))
 	}
 	for {
 		rec, ok, err := r.Next()
@@ -51,7 +58,7 @@ func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig, recurs bool) (n Batch
 		if err != nil {
 			return n, &batch.RecordError{Index: r.Index(), Err: err}
 		}
-		if control.ID != nil {
+		if control.ID != nil && listed == nil {
 			n.Scheduled = append(n.Scheduled, string(control.ID))
 		}
 		if control.Cancel != nil {

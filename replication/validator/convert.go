@@ -15,19 +15,20 @@ import (
 // returned as it is. Every produced batch or plain part passes through Convert.
 //
 // If the codec changes, the size limit is checked again. The added headers do not count towards it.
+// The result may use the memory of buffer, which may be nil.
 func (v *Validator) Convert(
-	b batch.Batch, cfg *metadata.TopicConfig, hasIDs bool, limits *Limits,
+	buffer []byte, b batch.Batch, cfg *metadata.TopicConfig, hasIDs bool, limits *Limits,
 ) (batch.Batch, error) {
-	converted, err := v.convert(b, cfg, hasIDs, *limits)
+	converted, err := v.convert(buffer, b, cfg, hasIDs, *limits)
 	if limits.cost == nil && errors.Is(err, compression.ErrBomb) { // No Walk has measured the batch.
 		limits.exceed(new(cost))
-		return v.convert(b, cfg, hasIDs, *limits)
+		return v.convert(buffer, b, cfg, hasIDs, *limits)
 	}
 	return converted, err
 }
 
 func (v *Validator) convert(
-	b batch.Batch, cfg *metadata.TopicConfig, hasIDs bool, limits Limits,
+	buffer []byte, b batch.Batch, cfg *metadata.TopicConfig, hasIDs bool, limits Limits,
 ) (converted batch.Batch, err error) {
 	codec, level, fixed := cfg.Codec()
 	if !fixed {
@@ -40,6 +41,7 @@ func (v *Validator) convert(
 	added := 0
 	if hasIDs {
 		o := batch.AcceptOptions{Codec: codec, Level: level, InflateLimit: StoredBytesMax}
+		o.Buffer = buffer
 		if !b.IsTransactional() { // Recovery finds a transaction's message IDs in the staging log.
 			o.Attributes = batch.AttrMessageIDs
 		}

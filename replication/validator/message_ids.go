@@ -17,6 +17,9 @@ var errTooManyIDs = &batch.ControlError{
 // MessageIDs collects the message IDs of the batch that r reads. It returns a *batch.RecordError
 // for an invalid ID, or if there are more than dedup.BatchMax.
 func MessageIDs(r *batch.Reader, count int) (*dedup.Query, error) {
+	if _, ids := r.ListedIDs(); ids != nil && len(ids) <= dedup.BatchMax {
+		return dedup.NewQuery(ids), nil
+	}
 	var text []byte
 	ends := make([]int, 0, min(count, dedup.BatchMax))
 	err := eachMessageID(r, func(id []byte) error {

@@ -54,7 +54,7 @@ func (v *Validator) Walk(
 	usual := min(limits.inflatedMax, inflatedUsualBytes)
 	release = v.Inflate(b, Limits{InflatedBytes: usual})
 	if err = r.Reset(b, usual); err == nil {
-		sum, err = r.Walk(ControlNames(cfg), limits.headers)
+		sum, err = r.WalkIDs(ControlNames(cfg), limits.headers)
 	}
 	if errors.Is(err, compression.ErrBomb) {
 		r.Close()
@@ -79,12 +79,12 @@ func (v *Validator) walkLarge(
 		return sum, release, err
 	}
 	if len(r.Records()) <= limits.inflatedMax {
-		if sum, err = r.Walk(ControlNames(cfg), limits.headers); !errors.Is(err, compression.ErrBomb) {
+		if sum, err = r.WalkIDs(ControlNames(cfg), limits.headers); !errors.Is(err, compression.ErrBomb) {
 			return sum, release, err
 		}
 	}
 	limits.exceed(c)
-	sum, err = r.Walk(ControlNames(cfg), limits.headers)
+	sum, err = r.WalkIDs(ControlNames(cfg), limits.headers)
 	return sum, release, err
 }
 

@@ -14,7 +14,7 @@ import (
 // record's action, due time and options.
 
 // decide validates the control headers of one record of src, and determines its action, due time
-// and schedule options. It may set info.Warning.
+// and schedule options. It may set info.Warning. The decision is valid until the next call.
 func decide(rec batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, error) {
 	d := Decision{
 		Action:    ActionDeliver,
@@ -88,7 +88,10 @@ func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitt
 	} else if isRelative(c) {
 		d.setClockEpoch(p.ClockEpoch)
 	}
-	return d.setOptions(*options)
+	if err = d.setOptionsIn(p.scratch, options); d.options != nil {
+		p.scratch = d.options
+	}
+	return err
 }
 
 // checkLevel rejects a decision that some broker of the cluster may be unable to read.

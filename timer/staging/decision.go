@@ -74,11 +74,14 @@ type Decision struct {
 }
 
 // setOptions encodes the schedule options into a decision under construction.
-func (d *Decision) setOptions(opts ScheduleOptions) error {
+func (d *Decision) setOptions(opts ScheduleOptions) error { return d.setOptionsIn(nil, &opts) }
+
+// setOptionsIn is like setOptions, but uses the memory of scratch.
+func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 	if opts.isNone() {
 		return nil
 	}
-	d.options = opts.append(nil)
+	d.options = opts.append(scratch[:0])
 	if d.isExtended = opts.Recur.extension() != ""; d.isExtended {
 		d.options = opts.Recur.appendExtension(d.options)
 	}

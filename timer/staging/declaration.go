@@ -2,7 +2,9 @@ package staging
 
 import (
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
+	"strconv"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -27,16 +29,44 @@ func (d Declaration) Continues(earlier Declaration) bool {
 	return d.Rule == earlier.Rule && (d.First == entry.Never || d.First == earlier.First)
 }
 
+// ruleDigest computes Declaration.Rule. Brokers of different versions compare the digests of a
+// declaration, so the bytes that they cover must never change.
+func ruleDigest(c *batch.Control) string {
+	p := append(strconv.AppendInt(make([]byte, 0, 128), int64(c.Every), 10), ' ')
+	p = append(appendQuoted(p, c.Cron), ' ')
+	p = append(appendQuoted(p, c.Tz), ' ')
+	p = append(strconv.AppendInt(p, int64(c.Count), 10), ' ')
+	p = append(strconv.AppendBool(p, c.HasUntil), ' ')
+	return hexOf(sha256.Sum256(strconv.AppendInt(p, int64(c.Until), 10)))
+}
+
+// appendQuoted is like strconv.AppendQuote, but faster for text that needs no escapes.
+func appendQuoted(dst, text []byte) []byte {
+	for _, c := range text {
+		if c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return strconv.AppendQuote(dst, string(text))
+		}
+	}
+	return append(append(append(dst, '"'), text...), '"')
+}
+
+func hexOf(sum [sha256.Size]byte) string {
+	var text [2 * sha256.Size]byte
+	hex.Encode(text[:], sum[:])
+	return string(text[:])
+}
+
 func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Declaration, error) {
-	rule := fmt.Appendf(nil, "%d %q %q %d %t %d", c.Every, c.Cron, c.Tz, c.Count, c.HasUntil, c.Until)
-	d := Declaration{Rule: fmt.Sprintf("%x", sha256.Sum256(rule)), First: entry.Never}
+	d := Declaration{Rule: ruleDigest(c), First: entry.Never}
 	if c.HasTs {
 		d.First = c.Due
 	}
+	var scratch [sha256.Size]byte
 	content := sha256.New()
 	add := func(key, value []byte) {
 		for _, p := range [...][]byte{key, value} {
-			content.Write(fmt.Appendf(nil, "%t %d ", p == nil, len(p)))
+			prefix := append(strconv.AppendBool(scratch[:0], p == nil), ' ')
+			content.Write(append(strconv.AppendInt(prefix, int64(len(p)), 10), ' '))
 			content.Write(p)
 		}
 	}
@@ -51,7 +81,7 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	if c.Overlap != batch.OverlapAllow || c.Jitter != 0 {
 		content.Write(fmt.Appendf(nil, "%s %d", c.Overlap, c.Jitter))
 	}
-	d.Content = fmt.Sprintf("%x", content.Sum(nil))
+	d.Content = hexOf([sha256.Size]byte(content.Sum(scratch[:0])))
 	return d, err
 }
 

@@ -55,6 +55,8 @@ type Plan struct {
 	InlineDue bool
 	// Fates, unless it is nil, has an element for each record. Stage fills them in.
 	Fates []Fate
+
+	scratch []byte // holds the options of the current decision
 }
 
 // Info summarizes the decisions for a batch.
