@@ -58,6 +58,7 @@ func (s *Service) Charge(
 		return 0 // Otherwise all logins would share the quota of ANONYMOUS, and pay for their delays.
 	}
 	client := quota.ClientOf(session.Client.Principal, a.ClientID)
+	took += session.origin.TakeWork() // Pipelined appends are charged with a later request.
 	a.throttle = s.chargeQuota(metadata.QuotaRequestPercentage, client, 100*took.Seconds())
 	if a.Key == produceKey {
 		a.throttle = max(a.throttle,

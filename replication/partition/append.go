@@ -109,14 +109,15 @@ func (p *Partition) Append(
 }
 
 // appendPrepared is the part of Append that follows the validation, and that can wait for the disk.
-// It does not use the Origin.
+// It may run on another goroutine than the connection's.
 func (p *Partition) appendPrepared(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (*progress.Ack, error) {
 	defer st.copyBuffer.Release()
 	if st.kind == progress.Staging {
 		s, err := p.ensureStaging()
-		if err == nil {
+		if err == nil && s.schedule.IsIndexBehind() {
+			st.options.Origin.startCommit()
 			err = s.schedule.AwaitIndex(ctx)
 		}
 		if err != nil {
@@ -201,7 +202,9 @@ func (p *Partition) checkAndAppend(
 	}
 	for {
 		p.mu.Lock()
+		began := st.beginWork()
 		a := p.tryAppendLocked(b, st, gate)
+		st.endWork(began)
 		p.mu.Unlock()
 		if ack, err := p.finishAttempt(ctx, b, st, &a); ack != nil || err != nil {
 			return ack, err

@@ -43,6 +43,7 @@ type appendState struct {
 	isRelease          bool         // a committing transaction releases the batch
 	unreserve          func()       // returns the reserved write buffer; nil if none is reserved
 	stagedBuffer       *bufpool.Ref // holds the staged part until the append ends; may be nil
+	isPipelined        bool         // the append continues after its request's handler has returned
 	isCopy             bool         // the prepared batch does not use the caller's memory
 	copyBuffer         *bufpool.Ref // holds that copy until the append ends; may be nil
 	split              splitBatch   // used only if the batch is split

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
@@ -51,6 +53,7 @@ const originGatesMax = 1024
 // Only the goroutine that calls Append for the connection may call its exported methods.
 type Origin struct {
 	deferred deferredCommit
+	worked   atomic.Int64 // the nanoseconds that TakeWork returns next
 
 	gates      map[*Partition]*originGate // allocated on first use
 	overlapped []*Overlapped              // since the last Wait; the request's size bounds it
@@ -127,6 +130,31 @@ func (o *Origin) Wait() []*Overlapped {
 func (o *Origin) Drain() {
 	if o != nil {
 		o.running.Wait()
+	}
+}
+
+// TakeWork returns the time that pipelined appends have spent on deduplicating, staging and copying
+// records since the last call. Their waits do not count, because many of them wait at the same
+// time. o may be nil.
+func (o *Origin) TakeWork() time.Duration {
+	if o == nil {
+		return 0
+	}
+	return time.Duration(o.worked.Swap(0))
+}
+
+// beginWork and endWork enclose the work that TakeWork reports. They use the real clock, because
+// they measure the use of a processor.
+func (st *appendState) beginWork() (began time.Duration) {
+	if st.isPipelined {
+		began = clock.Real().Elapsed()
+	}
+	return began
+}
+
+func (st *appendState) endWork(began time.Duration) {
+	if st.isPipelined {
+		st.options.Origin.worked.Add(int64(clock.Real().Elapsed() - began))
 	}
 }
 
@@ -244,6 +272,7 @@ func (p *Partition) overlap(
 	ctx context.Context, b batch.Batch, from *appendState, cost int32, isPipelined bool,
 ) (*progress.Ack, error) {
 	st, o := *from, from.options.Origin
+	st.isPipelined = isPipelined
 	a := o.begin(p, st.allIDs())
 	if isPipelined && !st.isCopy {
 		b = append(bufpool.Get(len(b))[:0], b...)

@@ -128,3 +128,6 @@ func dump(s *timer.Schedule) ([]entry.Entry, error) {
 	})
 	return all, err
 }
+
+// DefersCommit reports whether a connection has yet to start the commit of its appends.
+func (Probe) DefersCommit(o *Origin) bool { return o.deferred.Load() != nil }
