@@ -33,7 +33,7 @@
 //
 // A control header is a record header that instructs the broker: the chronos-schedule-* headers
 // schedule a record, and chronos-message-id deduplicates it. Control headers are unrelated to
-// Kafka's control batches. ParseControl is their only parser.
+// Kafka's control batches. ParseControl parses them, and WalkIDs only lists their IDs.
 //
 // The package keeps no state except pools of buffers, and reads no clock. It is safe for concurrent
 // use as long as goroutines do not share values.

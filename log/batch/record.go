@@ -66,6 +66,15 @@ func (h RawHeaders) Get(name string) (value []byte, ok bool) {
 
 // headerAt returns the header at p[i:] and the position after it, or badVarint.
 func headerAt(p []byte, i int) (key, value []byte, next int) {
+	// Most headers have two lengths of one byte each, which are not negative.
+	const longOrNegative = 0x81
+	if i < len(p) && p[i]&longOrNegative == 0 {
+		if k := i + 1 + int(p[i]>>1); k < len(p) && p[k]&longOrNegative == 0 {
+			if next = k + 1 + int(p[k]>>1); next <= len(p) {
+				return p[i+1 : k : k], p[k+1 : next : next], next
+			}
+		}
+	}
 	n, i := varint(p, i)
 	if i < 0 || n < 0 || int(n) > len(p)-i {
 		return nil, nil, badVarint
