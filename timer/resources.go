@@ -37,7 +37,7 @@ const (
 	shortBytesMax   = 64 << 10
 	// longStepsMax and loadsMax bound the long steps and the loads that run at once while others are
 	// blocked. Each has a few MiB of buffers.
-	longStepsMax, stepPatience = 16, 25 * time.Millisecond
+	longStepsMax, stepPatience = 16, 40 * time.Millisecond
 	loadsMax, loadPatience     = 8, 50 * time.Millisecond
 )
 

@@ -21,10 +21,11 @@ func (s *Schedule) Step() (worked bool, err error) {
 	s.step.Lock()
 	isLong := s.step.failed == nil && s.hasLongStep()
 	s.step.Unlock()
-	if isLong {
-		s.inTurn(s.o.Resources.steps, func() { worked, err = s.stepOnce(true) })
+	run := func() { worked, err = s.stepOnce(isLong) }
+	if isLong && !s.o.Manual {
+		s.o.Resources.steps.DoAfter(s.stop, func() { s.index.AwaitRoom(s.stop) }, run)
 	} else {
-		worked, err = s.stepOnce(false)
+		run()
 	}
 	if err == nil {
 		s.startJobs()

@@ -22,7 +22,11 @@ func NewTurns(usual, most int, patience time.Duration) *Turns {
 }
 
 // Do runs work in its turn, unless stop is closed first.
-func (t *Turns) Do(stop <-chan struct{}, work func()) {
+func (t *Turns) Do(stop <-chan struct{}, work func()) { t.DoAfter(stop, func() {}, work) }
+
+// DoAfter is like Do, but begins the turn with await, however long that takes. It is for a wait
+// that all later pieces would have too.
+func (t *Turns) DoAfter(stop <-chan struct{}, await, work func()) {
 	select {
 	case t.admitted <- struct{}{}:
 		defer func() { <-t.admitted }()
@@ -34,6 +38,7 @@ func (t *Turns) Do(stop <-chan struct{}, work func()) {
 	case <-stop:
 		return
 	}
+	await()
 	next := func() { <-t.running }
 	overrun := clock.Real().AfterFunc(t.patience, next) // Work does not depend on the node's clock.
 	defer func() {

@@ -30,3 +30,28 @@ func (l *backlog) poll(ix *Pebble) {
 	l.written.Store(0)
 	l.large.Store(dbOf(ix).Metrics().Levels[0].Sublevels >= sublevelsBusy)
 }
+
+func (d *database) setFlush(next *chan struct{}) {
+	if ended := d.flush.Swap(next); ended != nil {
+		close(*ended)
+	}
+}
+
+// AwaitRoom implements Index. It leaves the last memtable to small changes.
+func (ix *Pebble) AwaitRoom(stop <-chan struct{}) {
+	d := ix.database
+	flush := d.flush.Load()
+	if flush == nil || ix.check() != nil {
+		return
+	}
+	var used uint64
+	err := d.guard(func() error { used = dbOf(ix).Metrics().MemTable.Size; return nil })
+	if err != nil || used < memTablesMax*memTableBytes {
+		return
+	}
+	select {
+	case <-*flush:
+	case <-d.failed:
+	case <-stop:
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
@@ -23,6 +24,8 @@ type database struct {
 	lease       *lease
 	compactions *compactions
 	db          io.Closer // set after a successful open; see dbOf
+	// flush is closed when the running flush ends. It is nil if none runs.
+	flush atomic.Pointer[chan struct{}]
 
 	failed  chan struct{} // closed with the first failure
 	failure struct {      // held only briefly
@@ -80,6 +83,8 @@ func optionsOf(d *database) *pebble.Options {
 		EventListener: &pebble.EventListener{
 			BackgroundError: d.backgroundError,
 			DataCorruption:  d.dataCorruption,
+			FlushBegin:      func(pebble.FlushInfo) { d.setFlush(new(make(chan struct{}))) },
+			FlushEnd:        func(pebble.FlushInfo) { d.setFlush(nil) },
 		},
 	}
 	o.Experimental.CompactionScheduler = d.compactions

@@ -105,6 +105,8 @@ type Index interface {
 	// IsBehind reports whether the index has a compaction backlog. Callers should then throttle the
 	// changes that can wait, so that urgent changes do not stall.
 	IsBehind() bool
+	// AwaitRoom waits while a large change could stall all others, or until stop is closed.
+	AwaitRoom(stop <-chan struct{})
 	// Scan calls fn for up to limit entries in key order, starting at from, until fn returns false.
 	Scan(p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool) error
 	// Get returns the entry with key k, if it exists.
