@@ -151,7 +151,7 @@ func (f *fence) release(to Offset) {
 }
 
 // fenceIdleMax is the largest queue capacity that an empty fence retains.
-const fenceIdleMax = 1 << 12
+const fenceIdleMax = 256
 
 // blocked reports whether the record with the given ID hash or position hash must not be delivered.
 // until is the staging offset that the index must reach to learn the record's outcome.

@@ -129,6 +129,9 @@ func (s *Schedule) nextLoadAt() UnixMs {
 		r.isLoading.Load() {
 		return entry.Never
 	}
+	if nextDue < st.window.Now()-lead/loadsPerLead { // Later records would only take memory.
+		return entry.Never
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return max(max(nextDue, r.mu.next.Due, 0)-lead+lead/loadsPerLead, r.mu.retryAt)
@@ -140,9 +143,13 @@ func (s *Schedule) planLoad() (job func()) {
 	if s.wall() < s.nextLoadAt() {
 		return nil
 	}
-	r.isLoading.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.room() < r.share.Held()/8 { // So little is not worth a search of the index.
+		r.mu.retryAt = s.wall() + s.limits.LeadMs/retriesPerLead + 1
+		return nil
+	}
+	r.isLoading.Store(true)
 	from, resets, frontier := r.mu.next, r.mu.resets, s.step.window.Frontier()
 	return func() {
 		defer s.wakeLoop()

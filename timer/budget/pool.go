@@ -4,8 +4,8 @@ import "sync/atomic"
 
 // Pool is an amount that several members share. No member waits for another, so one that is stuck
 // cannot stop the rest. A member may hold half of what the others leave, and at least an equal part
-// of the pool. Busy members therefore converge on equal amounts, and all members together hold less
-// than twice the pool. It is safe for concurrent use.
+// of the pool. Busy members therefore converge on equal amounts, and a fixed set of members holds
+// less than twice the pool. It is safe for concurrent use.
 type Pool struct {
 	total         int64
 	used, members atomic.Int64

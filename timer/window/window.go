@@ -176,12 +176,21 @@ func (w *Window) Bytes() int64 {
 }
 
 // A window may retain idleBytesMax, the buckets of its wheel, and entryBytesMax for each entry.
-const idleBytesMax, entryBytesMax = 64 << 10, 1024
+const idleBytesMax, entryBytesMax = 8 << 10, 256
 
 // Shrink frees the buffers that are much larger than the entries need. Otherwise every partition
 // that ever had a burst would retain its peak memory.
 func (w *Window) Shrink() {
-	if w.Bytes() <= int64(idleBytesMax+w.slots/8+entryBytesMax*w.Len()) {
+	idle := int64(idleBytesMax + w.slots/8)
+	if w.wheel.Bytes() > idle+int64(entryBytesMax*w.wheel.Len()) {
+		waiting := w.wheel.Advance(entry.Never, nil)
+		w.wheel, w.items = wheel.New[slot](w.slots), nil
+		w.wheel.Advance(w.now, nil)
+		for _, item := range waiting {
+			w.wheel.Add(item.Due, item.Value)
+		}
+	}
+	if w.Bytes() <= idle+int64(entryBytesMax*w.Len()) {
 		return
 	}
 	w.ready, w.head = append([]entry.Entry(nil), w.ready[w.head:]...), 0
@@ -189,12 +198,6 @@ func (w *Window) Shrink() {
 	if w.Len() == 0 {
 		w.removed, w.removedReady = map[entry.Key]tombstone{}, false
 		w.flights, w.first = nil, 0
-	}
-	waiting := w.wheel.Advance(entry.Never, nil)
-	w.wheel = wheel.New[slot](w.slots)
-	w.wheel.Advance(w.now, nil)
-	for _, item := range waiting {
-		w.wheel.Add(item.Due, item.Value)
 	}
 }
 
