@@ -13,14 +13,12 @@ import (
 
 // cleaner removes expired message IDs, removes finished records from staging logs, and compacts
 // partition logs, the dirtiest first. Like Kafka's LogCleaner with one thread, it works on one
-// partition at a time. It runs one goroutine, which the Manager owns.
+// partition at a time. The Manager owns its goroutines.
 type cleaner struct {
 	m        *Manager
 	throttle *throttler
 	quit     chan struct{}
 	done     sync.WaitGroup
-
-	isDiskShort bool // at the last check
 }
 
 func newCleaner(m *Manager) *cleaner {
@@ -35,8 +33,9 @@ func (c *cleaner) start() {
 	if c.m.o.Manual {
 		return
 	}
-	// stop ends this goroutine and waits for it.
+	// stop ends these goroutines and waits for them.
 	c.done.Go(c.run)
+	c.done.Go(c.watchDisk)
 }
 
 func (c *cleaner) stop() {
@@ -74,18 +73,43 @@ func (c *cleaner) sweepIDs() {
 	}
 }
 
-// cleanStaging cleans each staging log that has enough finished records. It also gives up the
-// sorted copies of scheduled records while the disk is nearly full.
-func (c *cleaner) cleanStaging() {
-	wasShort := c.isDiskShort
+// watchDisk has a goroutine of its own, because a compaction can take hours.
+func (c *cleaner) watchDisk() {
+	check := clock.Real().NewTimer(diskInterval)
+	defer check.Stop()
+	for {
+		select {
+		case <-c.quit:
+			return
+		case <-check.C():
+			c.checkDisk()
+			check.Reset(diskInterval)
+		}
+	}
+}
+
+const diskInterval = 5 * time.Second
+
+// checkDisk gives up the sorted copies of scheduled records while the disk is nearly full, and has
+// them written again afterwards.
+func (c *cleaner) checkDisk() {
+	wasShort := c.m.node.Schedules.IsDiskShort()
 	isShort, mustDrop := c.m.node.Schedules.CheckDisk(c.m.o.FS, c.m.o.DataDir)
-	c.isDiskShort = isShort
+	if !mustDrop && (isShort || !wasShort) {
+		return
+	}
 	for _, p := range c.m.partitions() {
 		if s := p.Schedule(); s != nil && mustDrop {
 			s.DropCopies()
-		} else if s != nil && !isShort && (wasShort || s.Stats().UnsortedBytes > 0) {
+		} else if s != nil {
 			s.Wake()
 		}
+	}
+}
+
+// cleanStaging cleans each staging log that has enough finished records.
+func (c *cleaner) cleanStaging() {
+	for _, p := range c.m.partitions() {
 		if err := p.CleanStaging(c.throttle.wait, c.quit); err != nil {
 			p.JobFailed("cleaning of the staging log", err)
 		}

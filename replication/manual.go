@@ -80,7 +80,10 @@ func (m *Manager) CompactAll() { m.cleaner.compactAll() }
 
 // CleanStaging cleans each staging log that has enough finished records. It requires
 // Options.Manual.
-func (m *Manager) CleanStaging() { m.cleaner.cleanStaging() }
+func (m *Manager) CleanStaging() {
+	m.cleaner.checkDisk()
+	m.cleaner.cleanStaging()
+}
 
 // SweepIDs removes expired message IDs in each partition whose sweep is due. It requires
 // Options.Manual.

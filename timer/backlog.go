@@ -17,8 +17,8 @@ const (
 
 // Backlog describes how far a leader's deliveries are behind.
 type Backlog struct {
-	// Overdue is the time since the oldest undelivered record fell due. It is 0 while deliveries are
-	// suspended.
+	// Overdue is the time since the oldest undelivered record fell due. A record that the index
+	// lacks counts as due. It is 0 while deliveries are suspended.
 	Overdue    time.Duration
 	Bottleneck Bottleneck
 	Retries    int64 // see Stats.Retries
@@ -32,14 +32,17 @@ const unsortedPart = 10
 func (s *Schedule) Backlog() Backlog {
 	b := Backlog{Retries: s.stats.retries.Load()}
 	next, now := UnixMs(s.stats.nextDue.Load()), s.wall()
-	if next >= now || s.IsPaused() || !s.o.ClockTrusted() {
+	overdue, unread := now.Sub(min(max(next, 0), now)), s.unappliedFor()
+	if max(overdue, unread) == 0 || s.IsPaused() || !s.o.ClockTrusted() {
 		return b
 	}
-	b.Overdue = now.Sub(max(next, 0))
+	b.Overdue = max(overdue, unread)
 	isUnsorted := s.unsorted() > s.stats.pendingBytes.Load()/unsortedPart
 	switch {
 	case s.IsRecovering():
 		b.Bottleneck = BottleneckRecovery
+	case unread > overdue:
+		b.Bottleneck = BottleneckIndex
 	case s.shares.flight.Held() >= s.shares.flight.Limit(),
 		int(s.stats.inFlight.Load()) > s.shares.entries.Limit()/2: // The window then loads no entries.
 		b.Bottleneck = BottleneckCommits
@@ -51,4 +54,16 @@ func (s *Schedule) Backlog() Backlog {
 		b.Bottleneck = BottleneckIndex
 	}
 	return b
+}
+
+// unappliedFor returns for how long the index has lacked a batch that an earlier call found
+// committed.
+func (s *Schedule) unappliedFor() time.Duration {
+	p, now := &s.progress, s.o.Clock.Elapsed()
+	p.Lock()
+	defer p.Unlock()
+	if p.applied >= p.awaited {
+		p.awaited, p.awaitedAt = Offset(s.stagingHW.Load()), now
+	}
+	return now - p.awaitedAt
 }

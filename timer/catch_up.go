@@ -50,6 +50,8 @@ type catchUpReplay struct {
 	current deliveryInfo  // the delivery batch being replayed
 	dueNow  []entry.Entry // due-now entries of the replayed batches
 
+	unread []replayedDelivery // of the current batch
+
 	filterLoaded bool
 	// incremental is set when a follower continues from its previous catch-up. The schedule then
 	// already tracks the due-now and deferred records, and the replay updates them.
@@ -215,6 +217,9 @@ func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
 		_, err = c.applyDelivery(k)
 		return err
 	})
+	if err == nil {
+		err = c.finishDeliveries()
+	}
 	if err != nil {
 		return err
 	}
@@ -243,24 +248,60 @@ func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
 		c.applier.commitWithOptions(e, "", true) // The ID is already unmapped or reused.
 		return true, nil
 	}
-	d, err := c.s.decisionAt(e)
-	if err != nil {
-		return true, err
+	c.unread = append(c.unread, replayedDelivery{e, k.Due})
+	if c.current.known {
+		return true, nil // deliveredBatch reads the records of its batch together.
 	}
+	return true, c.finishDeliveries()
+}
+
+// replayedDelivery is a delivery whose effect depends on the record's schedule options.
+type replayedDelivery struct {
+	entry.Entry
+	deliveredFor UnixMs
+}
+
+// finishDeliveries reads the records of c.unread, and applies their deliveries.
+func (c *catchUpReplay) finishDeliveries() error {
+	b := spareBuffers.Get().(*borrowed)
+	defer spareBuffers.Put(b)
+	r := &b.scratch.reader
+	defer r.drop(readBytesMax)
+	for i := range c.unread {
+		r.entries = append(r.entries, c.unread[i].Entry)
+	}
+	_ = r.read(c.storage, c.to.staging) // decisionAt reports the error of each record.
+	for i, u := range c.unread {
+		d, err := staging.CheckRecord(r.at(i))
+		if err != nil {
+			d, err = c.s.decisionAt(u.Entry)
+		}
+		if err == nil {
+			err = c.finishDelivery(u.Entry, u.deliveredFor, &d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	c.unread = c.unread[:0]
+	return nil
+}
+
+func (c *catchUpReplay) finishDelivery(e entry.Entry, due UnixMs, d *staging.Decision) error {
 	options, err := d.Options()
 	if err != nil {
-		return true, err
+		return err
 	}
 	if e.Flags.Has(entry.Recurs) && c.current.known {
 		r := cachedOptions{id: string(options.ID), recur: options.Recur, delivery: c.current}
 		if !e.Flags.Has(entry.Moved) {
-			r.scheduled, err = c.s.scheduledFor(e, &d)
+			r.scheduled, err = c.s.scheduledFor(e, d)
 			r.known = true
 		}
-		c.s.deferReplayed(e, r, k.Due)
+		c.s.deferReplayed(e, r, due)
 	}
 	c.applier.commitWithOptions(e, string(options.ID), false)
-	return true, err
+	return err
 }
 
 // findDueNow restores the tracking of pending due-now records. Besides the batches just replayed,

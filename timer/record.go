@@ -48,14 +48,9 @@ func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) 
 	return rec, d, err
 }
 
-// decisionAt reads a record's decision, the header with its due time and options, from its sorted
-// copy or the staging log.
+// decisionAt reads a record's decision, the header with its due time and options, from the staging
+// log.
 func (s *Schedule) decisionAt(e entry.Entry) (staging.Decision, error) {
-	var copied []byte
-	s.copies.Read([]entry.Entry{e}, []int32{0}, func(_ int32, b []byte) { copied = bytes.Clone(b) })
-	if copied != nil {
-		return staging.CheckRecord(copied)
-	}
 	_, d, err := s.readRecord(&e)
 	return d, err
 }

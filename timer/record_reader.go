@@ -45,13 +45,16 @@ func (r *recordReader) find(k entry.Key) []byte {
 	if r.next == len(r.records) || r.entries[r.next].Key != k {
 		return nil
 	}
-	return r.arena[r.records[r.next].from:r.records[r.next].to]
+	return r.at(r.next)
 }
+
+// at returns the record of entries[i], which is empty if it could not be read.
+func (r *recordReader) at(i int) []byte { return r.arena[r.records[i].from:r.records[i].to] }
 
 // unused iterates over the records that have been read, and that find has not passed.
 func (r *recordReader) unused(yield func(k entry.Key, record []byte) bool) {
 	for i := r.next; i < len(r.records); i++ {
-		if at := r.records[i]; at.to > 0 && !yield(r.entries[i].Key, r.arena[at.from:at.to]) {
+		if r.records[i].to > 0 && !yield(r.entries[i].Key, r.at(i)) {
 			return
 		}
 	}

@@ -123,8 +123,10 @@ func (s *Schedule) hasLongStep() bool {
 	}
 	now := s.wall()
 	records += st.window.InFlight()
-	if _, loads := st.window.NextLoad(now); loads && !st.suspended {
-		records += int(st.applied.Pending)
+	// A load is bounded, and must not make the timers that are in the window wait for a turn.
+	if l, loads := st.window.NextLoad(now); loads && !st.suspended && st.window.Len() == 0 {
+		_, soon := s.summary.Estimate(l.From.Due, l.Horizon)
+		records += int(soon)
 	}
 	return st.window.HasMoreDueThan(now, shortRecordsMax-records, shortBytesMax)
 }

@@ -220,3 +220,31 @@ func TestBacklogNamesItsBottleneck(t *testing.T) {
 	isTrusted = true
 	want(false, 0)
 }
+
+func TestBacklogCountsWhatTheIndexLacks(t *testing.T) {
+	w := newFixture(t, Options{})
+	w.stage(50)
+	w.commit()
+	w.s.Backlog()
+	w.advance(60_000)
+	if b := w.s.Backlog(); b.Overdue != time.Minute || b.Bottleneck != BottleneckIndex {
+		t.Errorf("without a step: %+v, want a minute for the index", b)
+	}
+	if w.idle(); w.s.Backlog().Overdue != 0 {
+		t.Errorf("after the delivery: %+v", w.s.Backlog())
+	}
+}
+
+func TestLoadOfOneTimerIsShort(t *testing.T) {
+	w := newFixture(t, Options{})
+	w.stage(append(slices.Repeat([]UnixMs{3_600_000}, 1000), 100_000)...)
+	w.idle()
+	if w.advance(90_000); w.s.hasLongStep() {
+		t.Error("one timer waits for a turn, because many are pending for later")
+	}
+	w.advance(10_000)
+	w.idle()
+	if w.advance(3_490_000); !w.s.hasLongStep() {
+		t.Error("the load of a burst takes no turn")
+	}
+}

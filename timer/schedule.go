@@ -111,6 +111,9 @@ type Options struct {
 	// OnRebuild reports the progress of an index rebuild. The first call passes the total bytes to
 	// read, and each later call passes the bytes just read.
 	OnRebuild func(total, read int)
+	// AwaitSink, if set, waits until Sink.Deliver would not block for other replicas. A schedule calls
+	// it before it takes a turn, which it would keep from others during that wait.
+	AwaitSink func()
 	// OnFailure is called once when the loop stops because a step failed.
 	OnFailure func(err error)
 
@@ -267,6 +270,9 @@ type Schedule struct {
 		// and otherwise notIdle. nextDelivery is a lower bound of the next delivery's time.
 		idleAt       Offset
 		nextDelivery UnixMs
+		// See unappliedFor.
+		awaited   Offset
+		awaitedAt time.Duration
 		// These fields serve AwaitIndex. moved is nil unless a producer waits.
 		isLeader, isStuck bool
 		moved             chan struct{}

@@ -27,6 +27,8 @@ const (
 	// Less than a whole file is sorted only if it grows by less than 1/quietPart within sortPause.
 	// That is the case after a bulk load, and after four minutes of a steady one.
 	sortPause, quietPart = 2 * time.Second, 128
+	// readsPerFile limits the log that one sort of new records reads, in multiples of a file's size.
+	readsPerFile = 8
 	// sortRetry is the pause after an error.
 	sortRetry = time.Minute
 )
@@ -87,7 +89,9 @@ func (s *Schedule) planSort() (job func()) {
 		so.next.Store(int64(s.copies.End()))
 		so.unsorted.Store(s.pendingBytesFrom(s.copies.End()))
 	}
-	if st.applied.Pending == 0 {
+	// A few scattered records are not worth reading a long stretch of the log.
+	if st.applied.Pending == 0 ||
+		s.unsorted() == 0 && s.pendingBytesFrom(Offset(so.next.Load())) > int64(s.limits.SortBytes) {
 		so.unsorted.Store(0)
 	}
 	// Records that are not scattered are passed without a read. An empty file then notes the progress,
@@ -151,6 +155,14 @@ func (s *Schedule) pause(d time.Duration) {
 // sortOnce writes one file: of new records if isRipe is set, and otherwise in place of old files.
 func (s *Schedule) sortOnce(isRipe bool) error {
 	so := &s.sorting
+	if s.o.Resources.IsDiskShort() { // Only the node's own check ends that, and wakes the schedules.
+		return nil
+	}
+	defer func(voids int64) {
+		if so.voids.Load() != voids {
+			s.DropCopies()
+		}
+	}(so.voids.Load())
 	if isShort, _ := s.o.Resources.CheckDisk(s.o.FS, s.o.FS.PathDir(s.o.SortedDir)); isShort {
 		return nil
 	}
@@ -192,14 +204,15 @@ func (s *Schedule) sortRange(r sorted.Range, size int) (end Offset, err error) {
 	defer spareBuilders.Put(b)
 	b.Reset(min(size, s.limits.SortBytes) / 32 * 33) // The checksums and the last batch need room.
 	s.progress.Lock()
-	low, voids, selector := s.progress.low, s.sorting.voids.Load(), s.newSelector()
+	low, selector := s.progress.low, s.newSelector()
 	s.progress.Unlock()
-	from := max(r.From, s.stagingLog.Start())
+	from, isNew, read := max(r.From, s.stagingLog.Start()), r.From >= s.copies.End(), 0
 	err = s.stagingLog.BatchesInBackground(from, r.To, func(in batch.Batch) error {
+		defer func() { read += len(in) }()
 		switch {
 		case s.isStopping():
 			return ErrClosed
-		case b.Bytes() >= s.limits.SortBytes:
+		case b.Bytes() >= s.limits.SortBytes, isNew && read > readsPerFile*s.limits.SortBytes:
 			r.To = in.BaseOffset()
 			return errStopScan
 		case in.Kind() != batch.KindStaged:
@@ -218,9 +231,6 @@ func (s *Schedule) sortRange(r sorted.Range, size int) (end Offset, err error) {
 	})
 	if err == nil || errors.Is(err, errStopScan) {
 		err = s.copies.Put(r, b, s.paceWrite)
-	}
-	if s.sorting.voids.Load() != voids {
-		s.DropCopies()
 	}
 	return r.To, err
 }
@@ -254,3 +264,6 @@ func (r *Resources) CheckDisk(fsys vfs.FS, dir string) (isShort, mustDrop bool) 
 	r.isDiskShort.Store(isShort)
 	return isShort, mustDrop
 }
+
+// IsDiskShort returns isShort of the last CheckDisk.
+func (r *Resources) IsDiskShort() bool { return r.isDiskShort.Load() }

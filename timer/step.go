@@ -20,9 +20,13 @@ func (s *Schedule) Step() (worked bool, err error) {
 	}
 	s.step.Lock()
 	isLong := s.step.failed == nil && s.hasLongStep()
+	delivers := s.step.role == roleLeader && s.step.window.HasReady()
 	s.step.Unlock()
 	run := func() { worked, err = s.stepOnce(isLong) }
 	if isLong && !s.o.Manual {
+		if delivers && s.o.AwaitSink != nil {
+			s.o.AwaitSink()
+		}
 		s.o.Resources.steps.DoAfter(s.stop, func() { s.index.AwaitRoom(s.stop) }, run)
 	} else {
 		run()

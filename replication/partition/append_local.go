@@ -130,6 +130,13 @@ func (s sink) Deliver(b batch.Batch, allowed func() bool) (batch.Offset, error) 
 	return s.append(progress.PartitionLog, b, allowed, nil)
 }
 
+// awaitGroup waits for the flow control of a Raft group, at most until the leadership ends.
+func (s sink) awaitGroup() {
+	if s.p.isReplica() && !s.p.node.Manual {
+		_ = s.p.group().AwaitRoom(context.Background())
+	}
+}
+
 // Command appends a command of the schedule to the staging log.
 func (s sink) Command(b batch.Batch) (batch.Offset, error) {
 	return s.append(progress.Staging, b, nil, nil)
@@ -149,8 +156,8 @@ func (s sink) append(
 			return 0, p.appendError(err)
 		}
 	}
-	if p.isReplica() && !p.node.Manual && kind == progress.PartitionLog {
-		_ = p.group().AwaitRoom(context.Background()) // returns at the latest when the leadership ends
+	if kind == progress.PartitionLog {
+		s.awaitGroup()
 	}
 	if l := p.logs()[kind]; l != nil {
 		l.WarmLastBlock()

@@ -46,7 +46,7 @@ func (ix *Pebble) AwaitRoom(stop <-chan struct{}) {
 	}
 	var used uint64
 	err := d.guard(func() error { used = dbOf(ix).Metrics().MemTable.Size; return nil })
-	if err != nil || used < memTablesMax*memTableBytes {
+	if err != nil || used <= (memTablesMax-1)*memTableBytes {
 		return
 	}
 	select {

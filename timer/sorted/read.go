@@ -75,6 +75,11 @@ var fileReaders = sync.Pool{New: func() any { return &fileReader{} }}
 func (s *Store) readFile(
 	f *file, entries []entry.Entry, order []int32, found func(i int32, record []byte),
 ) error {
+	if c := f.contents.Load(); c != nil && !slices.ContainsFunc(order, func(i int32) bool {
+		return c.offsets.Contains(uint64(entries[i].Offset))
+	}) {
+		return nil
+	}
 	opened, err := s.fs.Open(s.path(f.name()), pebblevfs.RandomReadsOption)
 	if err != nil {
 		return err
