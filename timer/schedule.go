@@ -73,7 +73,7 @@ const (
 	tailSlack = 2 * time.Millisecond
 	// stepQuota limits the deliveries of one step to a few milliseconds of work, in the units of
 	// costOf. Each batch adds batchCost.
-	stepQuota, batchCost = 2048, 8
+	stepQuota, batchCost = 2048, 128
 	// leastBatchPart is the divisor of Limits.FlightBytes that gives the size which a delivery batch
 	// may always have.
 	leastBatchPart = 512
@@ -127,6 +127,7 @@ type Options struct {
 
 	// Resources is shared by the schedules of a node. If it is nil, the schedule has its own.
 	Resources *Resources
+	Topic     string // the schedules of a topic share their turns
 	// SortedDir is the directory in FS for sorted copies of the records. Without FS there are none.
 	FS         vfs.FS
 	SortedDir  string

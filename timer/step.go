@@ -27,7 +27,7 @@ func (s *Schedule) Step() (worked bool, err error) {
 		if delivers && s.o.AwaitSink != nil {
 			s.o.AwaitSink()
 		}
-		s.o.Resources.steps.DoAfter(s.stop, func() { s.index.AwaitRoom(s.stop) }, run)
+		s.o.Resources.steps.Do(s.o.Topic, s.stop, func() { s.index.AwaitRoom(s.stop) }, run)
 	} else {
 		run()
 	}
@@ -43,7 +43,7 @@ func (s *Schedule) inTurn(turns *budget.Turns, work func()) {
 		work()
 		return
 	}
-	turns.Do(s.stop, work)
+	turns.Do(s.o.Topic, s.stop, func() {}, work)
 }
 
 // startJobs starts the background work that is needed now. A Manual schedule waits for it.

@@ -321,6 +321,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		FS:             p.node.FS,
 		SortedDir:      p.node.FS.PathJoin(p.dir, datadir.Sorted),
 		Background:     p.node.Background,
+		Topic:          p.topic,
 		Alarms:         p.node.Alarms,
 		Totals:         &p.node.activity.deliveries,
 		Logger:         p.Logger(), Manual: p.node.Manual,

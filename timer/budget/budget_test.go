@@ -2,6 +2,7 @@ package budget
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -46,7 +47,7 @@ func TestTurnsBoundBlockedWork(t *testing.T) {
 			}
 		}
 		for range 6 {
-			go turns.Do(stop, func() { started.Add(1); <-blocked })
+			go turns.Do("", stop, func() {}, func() { started.Add(1); <-blocked })
 		}
 		want(2)
 		<-time.After(time.Hour)
@@ -55,5 +56,24 @@ func TestTurnsBoundBlockedWork(t *testing.T) {
 		want(4)
 		close(blocked)
 		want(4)
+	})
+}
+
+func TestTopicsAlternate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns, ran := NewTurns(1, 4, time.Second), make(chan string)
+		topics := append(slices.Repeat([]string{"burst"}, 100), "other")
+		for _, topic := range topics {
+			go turns.Do(topic, nil, func() {}, func() { ran <- topic })
+			synctest.Wait()
+		}
+		for i := range topics {
+			if <-ran == "other" && i > 2 {
+				t.Errorf("the other topic waited for %d pieces", i)
+			}
+		}
+		if synctest.Wait(); len(turns.mu.lines) > 0 {
+			t.Errorf("%d lines are left", len(turns.mu.lines))
+		}
 	})
 }

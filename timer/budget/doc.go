@@ -1,3 +1,3 @@
 // Package budget divides a node's memory and CPUs among its schedules. A [Pool] tells each schedule
-// how much it may hold, and [Turns] admits long pieces of work in the order of their arrival.
+// how much it may hold, and [Turns] lets long pieces of work alternate.
 package budget
