@@ -30,7 +30,7 @@ func (l *Log) Truncate(to Offset) error {
 	}
 	// Read the disk before blocking commits. The point stays valid while l.swapping is held.
 	cut, isEnd, err := l.findPoint(to)
-	if err != nil {
+	if err != nil && !isEnd { // A closed log may be asked to remove nothing.
 		return err
 	}
 	l.committing.Lock()
