@@ -52,3 +52,24 @@ func TestSummaryEndsWithTheLeadership(t *testing.T) {
 	n.sendAcked(1, "duplicate", messageID)
 	n.wantAll("a", "b")
 }
+
+func TestSummaryLearnsOfAReopenedPartition(t *testing.T) {
+	n := startWide(t, 3)
+	n.sendTo(2, "first", inAMinute, fmt.Sprint(scheduleID, 1))
+	n.idle()
+	n.restart()
+	n.idle()
+	siblings := partition.NewProbe(n.at(0)).Siblings()
+	for _, last := range []*partition.Partition{nil, n.at(2)} {
+		siblings.Set([]*partition.Partition{n.at(0), n.at(1), last}, nil)
+		for range 5 {
+			n.sendTo(0, "", cancel) // Each lookup continues the scan.
+		}
+	}
+	n.sendTo(1, "second", inAMinute, fmt.Sprint(scheduleID, 1))
+	n.idle()
+	n.advance(time.Minute)
+	if got := n.all(); !slices.Equal(got, []string{"second"}) {
+		t.Errorf("consumers see %q", got)
+	}
+}
