@@ -21,7 +21,7 @@ import (
 // concurrent request could name another topic between the check and the change.
 func (c *call) guardDeadLetters(a alteration) replication.ConfigChange {
 	change, authorizer := a.change(), c.s.o.Authorizer
-	if authorizer.Mode() == authz.Off || authorizer.IsSuperUser(c.client.Principal) ||
+	if authorizer.Mode() == authz.Off || authorizer.IsExempt(c.client) ||
 		!slices.ContainsFunc(a.ops, func(op configOp) bool {
 			return op.name == metadata.ConfigDeadLetterTopic || op.name == metadata.ConfigDeadLetterCopy
 		}) {

@@ -18,6 +18,7 @@ const textBytesMax = 8192
 // Client identifies the sender of a request.
 type Client struct {
 	Principal string // such as "User:alice"
+	Groups    acl.Groups
 	Addr      netip.Addr
 	Listener  string
 	ClientID  string

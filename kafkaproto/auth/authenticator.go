@@ -35,7 +35,7 @@ type Authenticator struct {
 	newNonce func() string
 	admin    atomic.Pointer[admin]
 	decoys   atomic.Pointer[decoyFormats]
-	keys     *keySet // nil without OAuth
+	issuers  []*Issuer
 	verified passwordCache
 	limiter  limiter
 	pool     pool
@@ -64,7 +64,7 @@ func New(o Options) (*Authenticator, error) {
 		if err := o.OAuth.Validate(); err != nil {
 			return nil, err
 		}
-		a.keys = newKeySet(o)
+		a.issuers = []*Issuer{{a: a, o: *o.OAuth, keys: newKeySet(o)}}
 	}
 	return a, nil
 }
@@ -78,8 +78,8 @@ func (a *Authenticator) Stats() (s Stats) {
 	if admin := a.admin.Load(); admin != nil {
 		s.ReloadErr = admin.reloadErr
 	}
-	if a.keys != nil {
-		s.KeysErr = a.keys.current.Load().err
+	for _, i := range a.issuers {
+		s.KeysErr = i.keys.current.Load().err
 	}
 	return s
 }

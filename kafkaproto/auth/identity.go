@@ -24,7 +24,8 @@ const principalPrefix = "User:"
 
 // Identity is an authenticated client.
 type Identity struct {
-	Principal string // such as "User:billing"
+	Principal string     // such as "User:billing"
+	Groups    acl.Groups // from a claim of the token; empty for other mechanisms
 	Mechanism string
 	Expires   time.Time // the expiry of the token; zero for other mechanisms
 

@@ -3,7 +3,6 @@ package auth
 import (
 	"context"
 	"crypto"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,8 +24,6 @@ const (
 	fetchInterval = time.Second
 	// retryInterval is the time from a failed fetch to the next one.
 	retryInterval = 5 * time.Second
-	fetchTimeout  = 5 * time.Second
-	jwksBytesMax  = 1 << 20
 )
 
 // keySet caches the issuer's public keys. oidc.RemoteKeySet does not fit: it has no limit on its
@@ -57,7 +54,10 @@ func newKeySet(o Options) *keySet {
 // KeepKeysFresh fetches the issuer's keys at once, and again whenever they are stale or a fetch has
 // failed, until ctx ends. Without OAuth it returns at once.
 func (a *Authenticator) KeepKeysFresh(ctx context.Context) {
-	for s := a.keys; s != nil && ctx.Err() == nil; wait(ctx, a.o.Clock, fetchInterval) {
+	if len(a.issuers) == 0 {
+		return
+	}
+	for s := a.issuers[0].keys; ctx.Err() == nil; wait(ctx, a.o.Clock, fetchInterval) {
 		if last := s.current.Load(); last.err != nil || s.age(last) >= keysFreshFor {
 			s.fetchAfter(ctx, ctx, last.number)
 		}
@@ -118,25 +118,21 @@ func (f *fetchedKeys) matching(id string) (keys []crypto.PublicKey) {
 	return keys
 }
 
+func (f *fetchedKeys) verify(signed *jose.JSONWebSignature) ([]byte, error) {
+	for _, key := range f.matching(signed.Signatures[0].Header.KeyID) {
+		if payload, err := signed.Verify(key); err == nil {
+			return payload, nil
+		}
+	}
+	return nil, invalidToken("no key of the issuer verifies the token's signature")
+}
+
 func (s *keySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
-	roots, err := s.o.OAuth.roots()
-	if err != nil {
-		return nil, err
-	}
-	client := http.Client{
-		Timeout: fetchTimeout,
-		Transport: &http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots},
-			DisableKeepAlives: true,
-		},
-		// A redirect could lead to a host or a scheme that the operator has not approved.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.o.OAuth.JWKSURL, nil)
 	if err != nil {
 		return nil, err
 	}
-	response, err := client.Do(request)
+	response, err := s.o.OAuth.httpClient().Do(request)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +141,7 @@ func (s *keySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
 		return nil, fmt.Errorf("the response has HTTP status %d; the URL must return the keys "+
 			"without a redirect or a login", response.StatusCode)
 	}
-	return parseKeys(io.LimitReader(response.Body, jwksBytesMax))
+	return parseKeys(response.Body)
 }
 
 // base64Padding matches a number of a key that is padded. RFC 7518 forbids it, but issuers do it.

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -31,6 +30,10 @@ type OAuth struct {
 	// These are required. Audience is a list with commas, of which a token must have one.
 	Issuer, Audience, JWKSURL string
 	PrincipalClaim            string // "sub" if empty
+	// GroupsClaim is the claim with the user's groups. If it is empty, users have no groups.
+	GroupsClaim string
+	// Prefix comes before the name of each user and group.
+	Prefix string
 	// CA returns the content of --oauth-ca. It is called for each fetch of the keys. If it is nil,
 	// the system's authorities are trusted.
 	CA func() ([]byte, error)
@@ -80,7 +83,7 @@ func (a *Authenticator) Token(ctx context.Context, addr netip.Addr, jwt string) 
 func (a *Authenticator) verifyToken(
 	ctx context.Context, t *attempt, jwt string,
 ) (id Identity, err error) {
-	if a.keys == nil {
+	if len(a.issuers) == 0 {
 		return id, refused("this server does not accept tokens")
 	}
 	if len(jwt) > tokenBytesMax {
@@ -90,10 +93,10 @@ func (a *Authenticator) verifyToken(
 	if err != nil { // The parser's error may quote the token.
 		return id, invalidToken("the token is not a JWT with an asymmetric signature")
 	}
-	payload, err := verifySignature(ctx, t, signed, a.keys.current.Load())
+	payload, err := verifySignature(ctx, t, signed, a.issuers[0].keys.current.Load())
 	if err != nil && !t.leftQueue { // The issuer may have published a key since the last fetch.
 		var keys *fetchedKeys
-		if keys, err = a.keys.renewed(ctx); err == nil {
+		if keys, err = a.issuers[0].keys.renewed(ctx); err == nil {
 			payload, err = verifySignature(ctx, t, signed, keys)
 		}
 	}
@@ -112,12 +115,8 @@ func verifySignature(
 		return nil, invalidToken("the token's key ID is not among the keys at --oauth-jwks-url")
 	}
 	err = t.compute(ctx, func() (err error) {
-		for _, key := range keys {
-			if payload, err = signed.Verify(key); err == nil {
-				return nil
-			}
-		}
-		return invalidToken("no key at --oauth-jwks-url verifies the token's signature")
+		payload, err = from.verify(signed)
+		return err
 	})
 	return payload, err
 }
@@ -153,13 +152,10 @@ func (a *Authenticator) verifyClaims(
 			"the token has the audience %q, but --oauth-audience is %q", token.Audience, o.Audience))
 	}
 	var claims map[string]any
-	err = token.Claims(&claims)
-	claim := cmp.Or(o.PrincipalClaim, "sub")
-	name, ok := claims[claim].(string)
-	if err != nil || !ok {
-		return Identity{}, refused(fmt.Sprintf("the token has no claim %q with a user name", claim))
+	if err = token.Claims(&claims); err != nil {
+		return Identity{}, invalidToken("the claims are not a JSON object")
 	}
-	id, err := a.external(name, OAuthBearer)
+	id, err := a.issuers[0].Identity(claims)
 	id.Expires = token.Expiry
 	return id, err
 }

@@ -56,7 +56,7 @@ func TestTokens(t *testing.T) {
 		{with("aud", nil), "audience"},
 		{with("azp", nil), "no claim"},
 		{with("azp", 7), "no claim"},
-		{with("azp", ""), "reserved"},
+		{with("azp", ""), "no claim"},
 		{with("azp", "admin"), "reserved"},
 		{with("azp", "ANONYMOUS"), "reserved"},
 		{with("azp", "*"), "reserved"},

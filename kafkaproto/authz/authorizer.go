@@ -63,9 +63,18 @@ func (a *Authorizer) Mode() Mode {
 	return a.o.Mode
 }
 
-// IsSuperUser reports whether a principal is exempt from the ACLs.
+// IsSuperUser reports whether a principal is in the list of super users. IsExempt checks a client.
 func (a *Authorizer) IsSuperUser(principal string) bool {
 	return a != nil && slices.Contains(a.o.SuperUsers, principal)
+}
+
+// IsExempt reports whether a client is a super user, by its name or through a group.
+func (a *Authorizer) IsExempt(c audit.Client) bool {
+	return a.IsSuperUser(c.Principal) || a != nil && slices.ContainsFunc(a.o.SuperUsers, c.Groups.Has)
+}
+
+func subjectOf(c audit.Client) acl.Client {
+	return acl.Client{Principal: c.Principal, Groups: c.Groups, Addr: c.Addr}
 }
 
 // Denials counts the audited denials, including those that the audit mode did not enforce.
@@ -102,8 +111,8 @@ func (a *Authorizer) Holds(c audit.Client, op acl.Operation, res acl.Resource) b
 
 // HoldsSome is like Holds, for at least one resource of a type.
 func (a *Authorizer) HoldsSome(c audit.Client, op acl.Operation, t acl.ResourceType) bool {
-	return a.Mode() == Off || a.IsSuperUser(c.Principal) ||
-		a.o.ACLs().AllowsSome(c.Principal, c.Addr, op, t)
+	return a.Mode() == Off || a.IsExempt(c) ||
+		a.o.ACLs().AllowsSome(subjectOf(c), op, t)
 }
 
 // AuthorizeIdempotentWrite checks that a client may write to some topic, or has IdempotentWrite on
@@ -139,10 +148,10 @@ func (a *Authorizer) Changed(c audit.Client, op acl.Operation, res acl.Resource,
 }
 
 func (a *Authorizer) decide(c audit.Client, op acl.Operation, res acl.Resource) (bool, *acl.Rule) {
-	if a.Mode() == Off || a.IsSuperUser(c.Principal) {
+	if a.Mode() == Off || a.IsExempt(c) {
 		return true, nil
 	}
-	return a.o.ACLs().Decide(c.Principal, c.Addr, op, res)
+	return a.o.ACLs().Decide(subjectOf(c), op, res)
 }
 
 func (a *Authorizer) check(c audit.Client, op acl.Operation, res acl.Resource, enforce bool) bool {

@@ -1,42 +1,63 @@
 package acl
 
 import (
+	"iter"
 	"net/netip"
 	"sort"
 	"strings"
 )
 
-// Decide reports whether a principal at an address may perform an operation. It also returns the
-// deciding rule, or nil if no rule matches. It does not allocate.
-func (s Set) Decide(
-	principal string, addr netip.Addr, op Operation, res Resource,
-) (allowed bool, rule *Rule) {
-	q := query{addr: addr.Unmap().WithZone(""), op: op, resource: res}
-	q.search(s, principal)
+// Client is the subject of a decision. The rules of its principal, of its groups and of Everyone
+// apply to it alike.
+type Client struct {
+	Principal string
+	Groups    Groups
+	Addr      netip.Addr
+}
+
+// Decide reports whether a client may perform an operation. It also returns the deciding rule, or
+// nil if no rule matches. It does not allocate.
+func (s Set) Decide(c Client, op Operation, res Resource) (allowed bool, rule *Rule) {
+	q := query{addr: c.Addr.Unmap().WithZone(""), op: op, resource: res}
+	q.search(s, c)
 	if q.deny != nil {
 		return false, q.deny
 	}
 	return q.allow != nil, q.allow
 }
 
-// AllowsSome reports whether the principal has an Allow of op on resources of a type, which no Deny
+// AllowsSome reports whether the client has an Allow of op on resources of a type, which no Deny
 // covers entirely. It corresponds to Kafka's authorizeByResourceType.
-func (s Set) AllowsSome(principal string, addr netip.Addr, op Operation, t ResourceType) bool {
-	for _, list := range [...]entries{s.byPrincipal[principal], s.byPrincipal[Everyone]} {
+func (s Set) AllowsSome(c Client, op Operation, t ResourceType) bool {
+	for list := range s.rulesOf(c) {
 		for _, e := range list {
-			q := query{addr: addr.Unmap().WithZone(""), op: op, resource: Resource{t, e.Name}}
+			q := query{addr: c.Addr.Unmap().WithZone(""), op: op, resource: Resource{t, e.Name}}
 			if e.Type != t || e.Permission != Allow || !q.appliesTo(e) {
 				continue
 			}
 			if q.isPrefix = e.Pattern == Prefixed; !q.isPrefix && e.Name == Wildcard {
 				q.resource.Name = "" // Only a Deny of the wildcard covers the wildcard.
 			}
-			if q.search(s, principal); q.deny == nil {
+			if q.search(s, c); q.deny == nil {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// rulesOf yields the lists of rules that apply to a client.
+func (s Set) rulesOf(c Client) iter.Seq[entries] {
+	return func(yield func(entries) bool) {
+		if !yield(s.byPrincipal[c.Principal]) || !yield(s.byPrincipal[Everyone]) {
+			return
+		}
+		for principal := range c.Groups.Principals() {
+			if list := s.byPrincipal[principal]; list != nil && !yield(list) {
+				return
+			}
+		}
+	}
 }
 
 // query is the state of one search for matching rules.
@@ -48,8 +69,8 @@ type query struct {
 	allow, deny *Rule
 }
 
-func (q *query) search(s Set, principal string) {
-	for _, list := range [...]entries{s.byPrincipal[principal], s.byPrincipal[Everyone]} {
+func (q *query) search(s Set, c Client) {
+	for list := range s.rulesOf(c) {
 		q.searchPrefixes(list, q.resource.Name)
 		q.searchPrefixes(list, Wildcard)
 	}

@@ -74,7 +74,7 @@ func TestModel(t *testing.T) {
 				principal, op := pick(rng, "User:a", "User:b", Anonymous), operation()
 				addr := pick(rng, "127.0.0.1", "::ffff:127.0.0.2", "::1%lo")
 				res := Resource{pick(rng, Topic, Group), pick(rng, "", randomName(rng), randomName(rng)+"a", randomName(rng))}
-				got, rule := set.Decide(principal, netip.MustParseAddr(addr), op, res)
+				got, rule := set.Decide(Client{Principal: principal, Addr: netip.MustParseAddr(addr)}, op, res)
 				if got != modelAllows(model, principal, addr, op, res) {
 					t.Fatalf("seed %d: %s at %s, %s on %s: got %v by rule %v", seed, principal, addr, op, res, got, rule)
 				}
@@ -106,8 +106,9 @@ func TestAllowsSome(t *testing.T) {
 		{writeRule(Allow, Literal, "*"), writeRule(Deny, Literal, "*"), false},
 	} {
 		set := NewSet(c.allow, c.deny)
-		if set.AllowsSome("User:a", netip.Addr{}, Write, Topic) != c.want ||
-			set.AllowsSome("User:b", netip.Addr{}, Write, Topic) || set.AllowsSome("User:a", netip.Addr{}, Write, Group) {
+		if set.AllowsSome(Client{Principal: "User:a"}, Write, Topic) != c.want ||
+			set.AllowsSome(Client{Principal: "User:b"}, Write, Topic) ||
+			set.AllowsSome(Client{Principal: "User:a"}, Write, Group) {
 			t.Errorf("%v and %v: want %v, for this principal and type only", c.allow, c.deny, c.want)
 		}
 	}
@@ -146,7 +147,7 @@ func BenchmarkDecide(b *testing.B) {
 		b.Run(fmt.Sprint("users=", users), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if ok, _ := set.Decide("User:0", netip.IPv6Loopback(), Write, OfTopic("topic-5000")); !ok {
+				if ok, _ := set.Decide(Client{Principal: "User:0", Addr: netip.IPv6Loopback()}, Write, OfTopic("topic-5000")); !ok {
 					b.Fatal("denied")
 				}
 			}

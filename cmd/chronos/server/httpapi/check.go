@@ -125,7 +125,7 @@ func (c *call) refusalOf(err error) error {
 // would otherwise read that no record is pending.
 func (c *call) restrict(t acl.ResourceType, op acl.Operation) error {
 	a := c.authorizer()
-	if a.Mode() == authz.Enforce && !a.IsSuperUser(c.caller.Principal) {
+	if a.Mode() == authz.Enforce && !a.IsExempt(c.caller.Client) {
 		c.allows = func(name string) bool { return c.sees(op, acl.Resource{Type: t, Name: name}) }
 	}
 	if c.caller.IsAnonymous() && !a.HoldsSome(c.caller.Client, op, t) {
