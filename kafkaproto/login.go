@@ -77,6 +77,7 @@ func (c *conn) adoptIdentity() error {
 	default:
 		c.identity.Store(id)
 		c.listener.reauthentications.Add(1)
+		c.auditSuccess(id)
 	}
 	return nil
 }
@@ -93,7 +94,18 @@ func (c *conn) finishLogin(id *auth.Identity) error {
 		return err
 	}
 	c.listener.logins.Add(1)
+	if id != nil {
+		c.auditSuccess(id)
+	}
 	return nil
+}
+
+// auditSuccess writes the audit line of a login or a reauthentication.
+func (c *conn) auditSuccess(id *auth.Identity) {
+	client := c.anonymous
+	client.Principal = id.Principal
+	client.ClientID, _ = c.senderOf(nil)
+	c.s.o.Audit.Login(client, id.Mechanism)
 }
 
 // loginErrorOf returns the login failure that the reader's final error amounts to, or nil. A client

@@ -34,6 +34,9 @@ const (
 	Denied      Verdict = "denied"
 	WouldDeny   Verdict = "would_deny"
 	loginFailed Verdict = "login_failed"
+	loggedIn    Verdict = "login"
+	recordsRead Verdict = "read"
+	omitted     Verdict = "omitted"
 )
 
 // Options configures a Log.
@@ -41,6 +44,8 @@ type Options struct {
 	// Path is the file of the audit log. If it is empty, the lines go to Logger.
 	Path   string
 	Broker int32
+	// Access turns on the lines of Login and Read.
+	Access bool
 	// Logger also receives the lines that cannot be written to the file. Its level does not apply.
 	Logger *zap.Logger
 	Clock  clock.Clock
@@ -51,6 +56,7 @@ type Log struct {
 	o               Options
 	file            *file // nil without Options.Path
 	logins, denials *clientlog.Log
+	accesses        *accesses // nil without Options.Access
 }
 
 // Open returns a Log, which the caller closes.
@@ -65,6 +71,9 @@ func Open(o Options) (*Log, error) {
 	}
 	l.logins = clientlog.NewFunc(l.writeLimited, o.Clock)
 	l.denials = clientlog.NewFunc(l.writeLimited, o.Clock)
+	if o.Access {
+		l.startAccesses()
+	}
 	return l, nil
 }
 
@@ -75,6 +84,10 @@ func (l *Log) Close() {
 	}
 	l.logins.Close()
 	l.denials.Close()
+	if s := l.accesses; s != nil {
+		s.stopOnce.Do(func() { close(s.stop) })
+		<-s.ended
+	}
 	if l.file != nil {
 		l.file.close()
 	}
@@ -122,7 +135,7 @@ func eventOf(c Client, v Verdict, cause string) clientlog.Event {
 // writeLimited writes one line that represents a number of events.
 func (l *Log) writeLimited(e clientlog.Event, times int64) {
 	if e.Message == clientlog.DroppedMessage {
-		e.Message, e.Cause = "omitted", e.Message
+		e.Message, e.Cause = string(omitted), e.Message
 	}
 	fields := l.fields(e)
 	if times > 1 {

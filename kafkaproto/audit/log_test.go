@@ -16,7 +16,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
-var alice = Client{"User:alice", netip.MustParseAddr("::ffff:127.0.0.1"), "apps", "a\nb", "DeleteTopics"}
+var alice = Client{
+	Principal: "User:alice", Addr: netip.MustParseAddr("::ffff:127.0.0.1"), Listener: "apps", ClientID: "a\nb",
+	API: "DeleteTopics",
+}
 
 func change(l *Log) { l.Change(alice, acl.Delete, acl.OfTopic("t"), "super user", "delete topic") }
 
