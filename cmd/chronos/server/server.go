@@ -24,6 +24,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
@@ -91,6 +92,7 @@ type Server struct {
 	stopReloads  func() // nil without security settings
 	peerTLS      *peer.Certificates
 	endpoints    []endpoint
+	gate         *httpauth.Gate
 	api          *httpapi.API
 	web          *httpserver.Server
 	peers        *peer.Network // nil on a single node, like broker
@@ -203,6 +205,7 @@ func (s *Server) open(ctx context.Context) error {
 		return err
 	}
 	if s.broker != nil {
+		s.gate.JoinCluster(s.broker)
 		s.api.OpenEarly(s.replicas)
 	}
 	if err := s.awaitCluster(ctx); err != nil {
@@ -278,16 +281,16 @@ func (s *Server) openWeb() error {
 		}
 		return fmt.Errorf("%w; choose another address with --http-addr", err)
 	}
-	gate := s.access.NewGate()
+	s.gate = s.access.NewGate()
 	api := httpapi.Options{
-		Gate: gate, AllowRemoteWrites: s.config.HTTPRemoteWrites, Logger: s.logger.Named("api"),
+		Gate: s.gate, AllowRemoteWrites: s.config.HTTPRemoteWrites, Logger: s.logger.Named("api"),
 	}
 	if s.config.Dev {
 		api.DevClock = s
 	}
 	s.api = httpapi.New(api)
 	s.web = httpserver.Start(listener, httpserver.Options{
-		Gate: gate, TLS: s.access.HTTPS(),
+		Gate: s.gate, TLS: s.access.HTTPS(),
 		Health: s.health, Metrics: s.registry, API: http.HandlerFunc(s.serveAPI),
 		ConnectionsMax: httpserver.ConnectionsFor(s.config.HTTPConnections),
 		Logger:         s.logger.Named("http"),

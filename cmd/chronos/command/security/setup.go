@@ -202,6 +202,8 @@ func (s *setup) config(index int) string {
 	set("tls-key", s.installed(host, serverStem+".key"))
 	set("http-addr", hostPort(listen, s.HTTPPort))
 	set("http-protocol", "https")
+	set("http-hsts", "8760h")
+	set("audit-access", "on")
 	comment("Clients with a password.")
 	set("kafka-addr", hostPort(listen, s.KafkaPort))
 	set("advertised-addr", hostPort(host, s.KafkaPort))

@@ -54,6 +54,7 @@ type Control struct {
 	Audit         *audit.Log
 
 	o       Options
+	oidc    *httpauth.OIDC                         // nil without --oidc-client-id
 	current atomic.Pointer[func() *metadata.Image] // nil until UseMetadata
 
 	stopFetching context.CancelFunc // nil without security settings
@@ -66,7 +67,9 @@ func Open(o Options) (*Control, error) {
 	if !o.Config.UsesSecurity() {
 		return c, nil
 	}
-	for _, open := range []func() error{c.openTLS, c.openAuthenticator, c.openAuthorizer} {
+	for _, open := range []func() error{
+		c.openTLS, c.openAuthenticator, c.openOIDC, c.openAuthorizer,
+	} {
 		if err := open(); err != nil {
 			return nil, usage.Errorf("%v", err)
 		}
@@ -112,6 +115,7 @@ func (c *Control) openAuthorizer() (err error) {
 	s := &c.o.Config.Security
 	c.Audit, err = audit.Open(audit.Options{
 		Path: s.AuditLog, Broker: int32(c.o.Config.NodeID), Logger: c.o.Logger, Clock: c.o.Clock,
+		Access: s.AuditsAccess(),
 	})
 	if err != nil {
 		return err
@@ -134,6 +138,7 @@ func (c *Control) NewGate() *httpauth.Gate {
 	return httpauth.New(httpauth.Options{
 		Authenticator: c.Authenticator, Authorizer: c.Authorizer, Audit: c.Audit, Proxies: proxies,
 		Insecure: settings.Security.Insecure, Hosts: hosts, Clock: c.o.Clock,
+		Node: int32(settings.NodeID), OIDC: c.oidc, HSTS: settings.Security.HSTS,
 	})
 }
 

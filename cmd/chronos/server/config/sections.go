@@ -23,7 +23,7 @@ var HelpSections = []usage.Section{
 	}},
 	{Title: "Authentication and authorization", Flags: []string{
 		"admin-password-file", "sasl-mechanisms", "max-reauth", "oauth-*", "authorization",
-		"super-users", "http-proxies", "audit-log",
+		"super-users", "http-proxies", "audit-*", "oidc-*",
 	}},
 	{Title: "Connections and requests", Flags: []string{
 		"max-connections*", "connections-max-idle", "max-request-bytes", "fetch-max-bytes", "http-*",

@@ -33,6 +33,10 @@ type Security struct {
 	HTTPProxies   string
 	AuditLog      string
 	Insecure      bool
+
+	OIDC        OIDC
+	HSTS        time.Duration // 0 sends no header
+	AuditAccess string        // see AuditsAccess
 }
 
 // OAuth holds the settings for bearer tokens.
@@ -83,6 +87,7 @@ func (s *Security) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Duration(&s.MaxReauth, 0, reauthMax), "max-reauth",
 		"time after which a SASL client must authenticate again; 0 is unlimited")
 	s.OAuth.register(f)
+	s.registerConsole(f)
 	f.Var(flagvalue.Optional(flagvalue.OneOf(&s.Authorization, "off", "audit", "enforce")),
 		"authorization", "whether ACLs apply; audit only logs what enforce would deny (default: off "+
 			"if no\nlistener authenticates, and enforce if all do)")
@@ -91,7 +96,7 @@ func (s *Security) register(f *pflag.FlagSet) {
 	f.Var(optionalText(&s.HTTPProxies, networksKind), "http-proxies",
 		"reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted")
 	f.Var(optionalText(&s.AuditLog, "file"), "audit-log",
-		"file for failed logins, denials and changes (default: the server's log)")
+		"file for logins, denials, changes and reads (default: the server's log)")
 }
 
 func (o *OAuth) register(f *pflag.FlagSet) {

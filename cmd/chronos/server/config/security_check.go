@@ -19,7 +19,8 @@ import (
 func (c *Config) checkSecurity() error {
 	_, proxiesErr := c.Security.ProxyList()
 	return cmp.Or(c.checkListeners(), c.checkTLS(), c.checkOAuth(), c.checkSASL(),
-		c.Security.checkSuperUsers(), proxiesErr, c.checkAuthorization(), c.checkExposure())
+		c.Security.checkSuperUsers(), proxiesErr, c.checkAuthorization(), c.checkExposure(),
+		c.checkOIDC())
 }
 
 func (c *Config) checkTLS() error {
@@ -75,7 +76,7 @@ func (c *Config) checkOAuth() error {
 	case o.CA != "" && strings.HasPrefix(strings.ToLower(o.JWKSURL), "http://"):
 		return usage.Errorf("--oauth-ca has no effect, because --oauth-jwks-url does not use HTTPS; " +
 			"change the URL, or remove --oauth-ca")
-	case !c.accepts(auth.OAuthBearer):
+	case !c.accepts(auth.OAuthBearer) && c.Security.OIDC.ClientID == "":
 		return usage.Errorf("--oauth-issuer has no effect, because no listener offers OAUTHBEARER; set " +
 			"--kafka-protocol sasl_ssl and check --sasl-mechanisms, or remove all --oauth flags")
 	}

@@ -146,7 +146,9 @@ func (a *API) serve(rt route) http.Handler {
 			if p.Status == http.StatusInternalServerError {
 				a.o.Logger.Error("a request failed", zap.String("path", r.URL.Path), zap.Error(err))
 			}
-			if p.Status == http.StatusUnauthorized {
+			if p.Status == http.StatusUnauthorized && r.Header.Get(httpauth.AuthorizationHeader) != "" {
+				p.Status = http.StatusForbidden // After a 401, a browser forgets a proxy's password.
+			} else if p.Status == http.StatusUnauthorized {
 				httpauth.Challenge(w, r)
 			}
 			writeProblem(w, p)
@@ -223,7 +225,8 @@ func (a *API) run(c *call, rt route) (any, error) {
 			return nil, a.scanWaitError()
 		}
 	}
-	if !rt.produces && !rt.copies { // Producers and backups must not keep operators out.
+	// Producers, backups and a slow identity provider must not keep operators out.
+	if !rt.produces && !rt.copies && !rt.logsIn {
 		select {
 		case a.slots <- struct{}{}:
 			defer func() { <-a.slots }()
@@ -242,8 +245,11 @@ func (a *API) run(c *call, rt route) (any, error) {
 	c.records, c.quota, c.backups = a.serving.records, a.serving.quota, a.serving.backups
 	c.restores = a.serving.restores
 	response, err := rt.handle(c)
-	if err != nil && rt.mutates && !rt.produces {
+	if err != nil && rt.isCommand() {
 		c.auditFailure(err)
+	}
+	if err == nil && rt.reveals {
+		c.auditRead(response)
 	}
 	if !a.serving.isEarly {
 		c.writer.Header().Set(TimeHeader, strconv.FormatInt(int64(c.schedules.ClockState().Now), 10))

@@ -3,10 +3,13 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 // audit records an executed command in the server's log and in the audit log. The fields must not
@@ -29,5 +32,35 @@ func (c *call) auditFailure(err error) {
 		c.authorizer().Changed(c.caller.Client, c.operation, c.resource,
 			fmt.Sprintf("%s %s has failed, and may have taken effect: %s", c.request.Method,
 				c.request.URL.Path, p.Detail))
+	}
+}
+
+// auditRead records who gets a response with keys or values. It names the topics of the records,
+// which the request need not have named, or else the resource of the route's check.
+func (c *call) auditRead(response any) {
+	var topics []string
+	addJob := func(j Job) {
+		if topics = append(topics, j.Topic); j.DeadLetter != nil {
+			topics = append(topics, j.DeadLetter.Topic)
+		}
+	}
+	log := c.api.o.Gate.Audit()
+	switch r := response.(type) {
+	case Page:
+		for _, s := range r.Schedules {
+			topics = append(topics, s.Topic)
+		}
+	case JobPage:
+		for _, j := range r.Jobs {
+			addJob(j)
+		}
+	case Job:
+		addJob(r)
+	default:
+		log.Read(c.caller.Client, c.resource)
+	}
+	slices.Sort(topics)
+	for _, topic := range slices.Compact(topics) {
+		log.Read(c.caller.Client, acl.OfTopic(topic))
 	}
 }

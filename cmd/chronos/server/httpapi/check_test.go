@@ -102,6 +102,8 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/session":                 {"", nil, 200, 200, 200},
 		"POST /v1/session":                {"", nil, 200, 200, 401},
 		"DELETE /v1/session":              {"", nil, 200, 200, 200},
+		"POST /v1/oidc-login":             {" {}", nil, 409, 409, 409},
+		"POST /v1/oidc-callback":          {" {}", nil, 409, 409, 409},
 		"GET /v1/schedules":               {"?topic=orders", grant(orders, acl.Read), 200, 403, 401},
 		"GET /v1/schedules/count":         {"?topic=orders", grant(orders, acl.Describe), 200, 403, 401},
 		"GET /v1/schedules/histogram":     {"?topic=orders", grant(orders, acl.Describe), 200, 403, 401},

@@ -1717,8 +1717,9 @@ paths:
       x-permission: None
       summary: Exchange a password or a token for a session cookie
       description: >-
-        Only this broker knows the session. It ends after eight hours, when the password changes,
-        when the token expires, or when the broker stops. If authorization is off, the response is 409.
+        The session is valid at every broker. It ends after eight hours, when the password changes,
+        when the token expires, or when this broker stops. If authorization is off, the response is 409.
+        Behind a proxy with its own login, send the credentials in the header Chronos-Authorization.
       security: [{ password: [] }, { token: [] }]
       responses:
         "200": { $ref: "#/components/responses/Session" }
@@ -1726,7 +1727,59 @@ paths:
     delete:
       operationId: logOut
       x-permission: None
-      summary: End the session, and delete its cookie
+      summary: End the session at every broker, and delete its cookie
+      responses:
+        "200": { $ref: "#/components/responses/Session" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/oidc-login:
+    post:
+      operationId: beginOIDCLogin
+      x-permission: None
+      summary: Begin an OpenID Connect login
+      description: >-
+        Sets a cookie that is valid for 15 minutes, and returns the identity provider's URL to which
+        the browser goes next. Without --oidc-client-id, the response is 409.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [redirect_url]
+              properties:
+                redirect_url: { type: string, description: "The console's address, which must be in --oidc-redirect-urls" }
+      responses:
+        "200":
+          description: The authorization request
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/OIDCLogin" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/oidc-callback:
+    post:
+      operationId: finishOIDCLogin
+      x-permission: None
+      summary: Exchange the identity provider's code for a session cookie
+      description: >-
+        The body has the query parameters with which the provider has sent the browser back. The
+        request needs the cookie from /v1/oidc-login, and may go to any broker. It succeeds only once.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [state]
+              properties:
+                state: { type: string }
+                code: { type: string }
+                iss: { type: string }
+                error: { type: string }
+                error_description: { type: string }
       responses:
         "200": { $ref: "#/components/responses/Session" }
         default: { $ref: "#/components/responses/Problem" }
@@ -1962,6 +2015,7 @@ components:
       required: [principal, super_user, authorization, cluster_operations]
       properties:
         principal: { type: string }
+        groups: { type: array, items: { type: string }, description: "The user's groups from the identity provider, without Group:" }
         super_user: { type: boolean }
         cluster_operations:
           type: array
@@ -1971,6 +2025,12 @@ components:
         unfinished_restore:
           type: boolean
           description: Deliveries are held after a restore. Absent otherwise, and without Describe on the cluster
+        oidc: { type: boolean, description: The server has an OpenID Connect login. Absent otherwise }
+    OIDCLogin:
+      type: object
+      required: [url]
+      properties:
+        url: { type: string }
     Authorization:
       type: string
       description: The broker's authorization mode

@@ -18,11 +18,16 @@ type route struct {
 	produces     bool     // stores records, and has the limits of produce.go
 	copies       bool     // carries the data of a backup, and limits its own concurrency
 	restores     bool     // has the body limit of topic_restore.go
+	reveals      bool     // the response has keys or values of records, so the audit log names the reader
+	logsIn       bool     // starts or ends a session, and may wait for another broker or a provider
 	early        bool     // is also served by a broker that still waits for a quorum
 	document     document // static response that replaces handle
 	check        check    // required
 	handle       func(*call) (any, error)
 }
+
+// isCommand reports whether the audit log records the route's requests as changes.
+func (r route) isCommand() bool { return r.mutates && !r.produces && !r.logsIn }
 
 func (r route) bodyBytesMax() int64 {
 	if r.produces {
@@ -50,7 +55,7 @@ var filterQuery = []string{
 var routes = []route{
 	{method: "GET", path: "/v1/openapi.yaml", check: anyone, document: openAPISpec},
 	{
-		method: "GET", path: "/v1/schedules", query: filterQuery, scans: true,
+		method: "GET", path: "/v1/schedules", query: filterQuery, scans: true, reveals: true,
 		check: onQueriedTopics(acl.Read), handle: listSchedules,
 	},
 	{
@@ -78,7 +83,7 @@ var routes = []route{
 		query: []string{"topic", "partition", "id", "id_base64"},
 		check: onQueriedTopics(acl.Read), handle: countCancellableJobs,
 	},
-	{method: "GET", path: schedulePath, check: onTopic(acl.Read), handle: getSchedule},
+	{method: "GET", path: schedulePath, reveals: true, check: onTopic(acl.Read), handle: getSchedule},
 	{
 		method: "DELETE", path: schedulePath, mutates: true,
 		check: onTopic(changesRecords...), handle: cancelSchedule,
@@ -124,11 +129,11 @@ var routes = []route{
 		check: onTopic(acl.AlterConfigs), handle: viaAdmin(changeConfigs),
 	},
 	{
-		method: "GET", path: topicPath + "/records", query: recordsQuery,
+		method: "GET", path: topicPath + "/records", query: recordsQuery, reveals: true,
 		check: onTopic(acl.Read), handle: viaAdmin(listRecords),
 	},
 	{
-		method: "GET", path: topicPath + "/records/{partition}/{offset}",
+		method: "GET", path: topicPath + "/records/{partition}/{offset}", reveals: true,
 		check: onTopic(acl.Read), handle: viaAdmin(showRecord),
 	},
 	{
@@ -206,7 +211,7 @@ var routes = []route{
 		check: mayBackUp, handle: onCut(renewCut),
 	},
 	{
-		method: "GET", path: cutPath + "/batches", query: batchesQuery, copies: true,
+		method: "GET", path: cutPath + "/batches", query: batchesQuery, copies: true, reveals: true,
 		check: mayBackUp, handle: onCut(readBatches),
 	},
 	{method: "GET", path: LastBackupPath, check: onCluster(acl.Describe), handle: showLastBackup},
@@ -263,11 +268,11 @@ var routes = []route{
 		check: onGroup(acl.Read), handle: redriveShare,
 	},
 	{
-		method: "GET", path: sharePath + "/jobs", query: jobsQuery, scans: true,
+		method: "GET", path: sharePath + "/jobs", query: jobsQuery, scans: true, reveals: true,
 		check: onJobs, handle: listJobs,
 	},
 	{
-		method: "GET", path: jobPath, query: jobQuery, scans: true,
+		method: "GET", path: jobPath, query: jobQuery, scans: true, reveals: true,
 		check: onJob(acl.Describe), handle: showJob,
 	},
 	{
@@ -331,8 +336,23 @@ var routes = []route{
 		check: onCluster(acl.Alter), handle: viaAdmin(deleteACLs),
 	},
 	{method: "GET", path: "/v1/session", early: true, check: anyone, handle: showSession},
-	{method: "POST", path: "/v1/session", mutates: true, early: true, check: anyone, handle: logIn},
-	{method: "DELETE", path: "/v1/session", mutates: true, early: true, check: anyone, handle: logOut},
+	{
+		method: "POST", path: "/v1/session", mutates: true, logsIn: true, early: true,
+		check: anyone, handle: logIn,
+	},
+	{
+		method: "DELETE", path: "/v1/session", mutates: true, logsIn: true, early: true,
+		check: anyone, handle: logOut,
+	},
+	// These paths lie directly below /v1, because that directory becomes the path of their cookies.
+	{
+		method: "POST", path: "/v1/oidc-login", body: true, mutates: true, logsIn: true, early: true,
+		check: anyone, handle: beginOIDC,
+	},
+	{
+		method: "POST", path: "/v1/oidc-callback", body: true, mutates: true, logsIn: true, early: true,
+		check: anyone, handle: finishOIDC,
+	},
 	{
 		method: "GET", path: "/v1/acls/check", query: verdictQuery,
 		check: onCluster(acl.Describe), handle: explainACLs,

@@ -2,6 +2,8 @@
 // certificates as the Kafka listeners.
 //
 // A Gate finds the client's address behind trusted proxies (proxy.go), verifies its credentials
-// (gate.go), keeps the sessions of browsers (session.go), and detects DNS rebinding (host.go). The
+// (gate.go), keeps the sessions of browsers (session.go), asks other brokers for theirs (home.go),
+// runs the console's OpenID Connect login (oidc.go), and detects DNS rebinding (host.go). The
 // routes of packages httpapi and httpserver declare which ACLs the resulting Caller needs.
+// DESIGN.md has the invariants of sessions and logins.
 package httpauth

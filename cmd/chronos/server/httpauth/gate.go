@@ -2,9 +2,12 @@ package httpauth
 
 import (
 	"cmp"
+	"crypto/rand"
 	"net/http"
 	"net/netip"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
@@ -12,6 +15,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
+
+// AuthorizationHeader lets the console work behind a proxy that has its own login, for which the
+// browser fills in Authorization. It has credentials in the same form and replaces that header, or
+// one of these words:
+//
+//   - "none" ignores Authorization.
+//   - "inherit" uses Authorization, unless the request has a session.
+const AuthorizationHeader = "Chronos-Authorization"
 
 // listenerName is the listener of HTTP requests in the audit log.
 const listenerName = "http"
@@ -29,22 +40,38 @@ type Options struct {
 	// Hosts lists the server's own host names, with or without a port. See Gate.CheckHost.
 	Hosts []string
 	Clock clock.Clock // ends sessions; the default is the system clock
+	// Node is the broker's node ID, which its cookies carry.
+	Node int32
+	OIDC *OIDC         // nil without an OpenID Connect login
+	HSTS time.Duration // see Gate.WithHSTS
 }
 
 // Gate authenticates HTTP requests. It is safe for concurrent use.
 type Gate struct {
 	o        Options
 	sessions sessions
+	callHome atomic.Pointer[homeCaller] // nil until JoinCluster
+
+	provider *provider // nil without Options.OIDC
+	process  string    // random; tells the login attempts of this process from those of earlier ones
+	spent    spentAttempts
 }
 
 // New returns a Gate without sessions.
 func New(o Options) *Gate {
 	o.Clock = cmp.Or(o.Clock, clock.Real())
-	return &Gate{o: o}
+	g := &Gate{o: o, process: rand.Text()}
+	if o.OIDC != nil {
+		g.provider = &provider{o: o.OIDC, clock: o.Clock, calls: make(chan struct{}, providerCallsMax)}
+	}
+	return g
 }
 
 // Authorizer returns the authorizer for the gate's callers.
 func (g *Gate) Authorizer() *authz.Authorizer { return g.o.Authorizer }
+
+// Audit returns the audit log, which may be nil.
+func (g *Gate) Audit() *audit.Log { return g.o.Audit }
 
 // Caller is the sender of a request.
 type Caller struct {
@@ -57,7 +84,7 @@ func (c *Caller) IsAnonymous() bool { return c.Principal == acl.Anonymous }
 
 // Identify authenticates a request by its Authorization header, its session cookie or its client
 // certificate, whichever comes first in that order. A request without any of them is anonymous.
-// With a refusal, Identify also returns an anonymous caller.
+// With a refusal, Identify also returns an anonymous caller. See also AuthorizationHeader.
 //
 // If authorization is off, credentials are ignored, because they may be meant for a proxy.
 func (g *Gate) Identify(r *http.Request) (*Caller, *Refusal) {
@@ -69,23 +96,23 @@ func (g *Gate) Identify(r *http.Request) (*Caller, *Refusal) {
 	if refusal != nil || g.o.Authorizer.Mode() == authz.Off {
 		return c, refusal
 	}
-	id, hasSession := g.sessionOf(r)
-	hasHeader := r.Header.Get("Authorization") != ""
+	header, id, hasSession := g.credentialsOf(r)
+	var mechanism string
 	var err error
 	switch {
-	case (hasHeader || hasSession) && !g.acceptsSecrets(r):
-		g.o.Audit.LoginFailed(c.Client, "credentials were sent without TLS")
-		return c, refusef(http.StatusForbidden, "credentials are accepted without TLS only from the "+
-			"server's machine and from --http-proxies; start the server with --http-protocol https")
-	case hasHeader:
-		id, err = g.verifyHeader(r, addr)
+	case (header != "" || hasSession) && !g.acceptsSecrets(r):
+		return c, g.refuseWithoutTLS(c)
+	case header != "":
+		id, mechanism, err = g.verifyHeader(r, addr, header)
 	case hasSession && !isRead(r) && r.Header.Get(SessionHeader) == "":
 		g.o.Audit.LoginFailed(c.Client, "a session cookie was sent without "+SessionHeader)
 		return c, refusef(http.StatusForbidden,
 			"a write request with a session cookie also needs the header %s: 1", SessionHeader)
 	case hasSession:
+		mechanism = "session"
 	case r.TLS != nil && len(r.TLS.VerifiedChains) > 0 && !g.IsFromProxy(r):
 		// A proxy's certificate would give the proxy's permissions to all of its clients.
+		mechanism = auth.MutualTLS
 		id, err = g.o.Authenticator.Certificate(r.TLS.VerifiedChains[0][0])
 	default:
 		return c, nil
@@ -93,10 +120,29 @@ func (g *Gate) Identify(r *http.Request) (*Caller, *Refusal) {
 	if err != nil {
 		return c, g.loginFailed(c.Client, err)
 	}
-	if c.Principal = id.Principal; hasHeader {
+	if c.Principal, c.Groups = id.Principal, id.Groups; header != "" {
 		c.login = &id
 	}
+	g.o.Audit.Login(c.Client, mechanism)
 	return c, nil
+}
+
+// credentialsOf returns the header that authenticates a request, or else its session, or neither.
+func (g *Gate) credentialsOf(r *http.Request) (header string, id auth.Identity, hasSession bool) {
+	own, standard := r.Header.Get(AuthorizationHeader), r.Header.Get("Authorization")
+	if header = cmp.Or(own, standard); header != "" && own != "none" && own != "inherit" {
+		return header, id, false
+	}
+	if id, hasSession = g.sessionOf(r); !hasSession && own == "inherit" {
+		return standard, id, false
+	}
+	return "", id, hasSession
+}
+
+func (g *Gate) refuseWithoutTLS(c *Caller) *Refusal {
+	g.o.Audit.LoginFailed(c.Client, "credentials were sent without TLS")
+	return refusef(http.StatusForbidden, "credentials are accepted without TLS only from the "+
+		"server's machine and from --http-proxies; start the server with --http-protocol https")
 }
 
 func isRead(r *http.Request) bool {
@@ -112,15 +158,20 @@ func (g *Gate) acceptsSecrets(r *http.Request) bool {
 var errBadHeader = refusef(http.StatusUnauthorized, "the Authorization header is not valid; send "+
 	"Basic with USER:PASSWORD in base64, or Bearer with a token")
 
-func (g *Gate) verifyHeader(r *http.Request, addr netip.Addr) (auth.Identity, error) {
-	if user, password, ok := r.BasicAuth(); ok {
-		return g.o.Authenticator.Password(r.Context(), addr, user, password)
+// verifyHeader also returns the header's scheme, for the audit log.
+func (g *Gate) verifyHeader(
+	r *http.Request, addr netip.Addr, header string,
+) (id auth.Identity, scheme string, err error) {
+	parser := http.Request{Header: http.Header{"Authorization": {header}}}
+	if user, password, ok := parser.BasicAuth(); ok {
+		id, err = g.o.Authenticator.Password(r.Context(), addr, user, password)
+		return id, "Basic", err
 	}
-	words := strings.Fields(r.Header.Get("Authorization"))
-	if len(words) == 2 && strings.EqualFold(words[0], "Bearer") {
-		return g.o.Authenticator.Token(r.Context(), addr, words[1])
+	if words := strings.Fields(header); len(words) == 2 && strings.EqualFold(words[0], "Bearer") {
+		id, err = g.o.Authenticator.Token(r.Context(), addr, words[1])
+		return id, "Bearer", err
 	}
-	return auth.Identity{}, errBadHeader
+	return id, "", errBadHeader
 }
 
 func (g *Gate) loginFailed(c audit.Client, err error) *Refusal {

@@ -3,12 +3,14 @@ package httpauth
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 const (
@@ -24,18 +26,18 @@ const (
 	sessionsPerUserMax = 32
 )
 
-// sessionKey is the hash of a cookie's value, so the duration of a lookup reveals no cookie.
-type sessionKey [sha256.Size]byte
+// cookieKey is the hash of a cookie's value, so the duration of a lookup reveals no cookie.
+type cookieKey [sha256.Size]byte
 
-func keyOf(value string) sessionKey { return sha256.Sum256([]byte(value)) }
+func keyOf(value string) cookieKey { return sha256.Sum256([]byte(value)) }
 
 type session struct {
-	key      sessionKey
+	key      cookieKey
 	identity auth.Identity
 	ends     time.Time
 }
 
-// sessions holds the sessions of this broker.
+// sessions holds the sessions that have started at this broker.
 type sessions struct {
 	lockorder.Mutex[lockorder.Leaf]
 	all []*session // oldest first; at most sessionsMax
@@ -58,13 +60,8 @@ func (s *sessions) add(added *session, now time.Time) {
 	s.all = append(s.all, added)
 }
 
-// find returns the session that the cookie of r names, or nil.
-func (s *sessions) find(r *http.Request) *session {
-	cookie, err := r.Cookie(SessionCookie)
-	if err != nil {
-		return nil
-	}
-	key := keyOf(cookie.Value)
+// find returns a session, or nil.
+func (s *sessions) find(key cookieKey) *session {
 	s.Lock()
 	defer s.Unlock()
 	if i := slices.IndexFunc(s.all, func(one *session) bool { return one.key == key }); i >= 0 {
@@ -73,25 +70,41 @@ func (s *sessions) find(r *http.Request) *session {
 	return nil
 }
 
-// remove ends a session, which may be nil.
-func (s *sessions) remove(ended *session) {
+func (s *sessions) remove(key cookieKey) {
 	s.Lock()
 	defer s.Unlock()
-	s.all = slices.DeleteFunc(s.all, func(one *session) bool { return one == ended })
+	s.all = slices.DeleteFunc(s.all, func(one *session) bool { return one.key == key })
 }
 
-// sessionOf returns the identity of the request's session. The cookie of an ended session counts as
-// absent, because a browser keeps sending it.
-func (g *Gate) sessionOf(r *http.Request) (id auth.Identity, ok bool) {
-	s := g.sessions.find(r)
+// ownSession returns the identity of a session of this broker, unless the session has ended.
+func (g *Gate) ownSession(key cookieKey) (id auth.Identity, ok bool) {
+	s := g.sessions.find(key)
 	if s == nil {
 		return id, false
 	}
 	if !g.o.Clock.Now().Before(s.ends) || !g.o.Authenticator.PasswordUnchanged(s.identity) {
-		g.sessions.remove(s)
+		g.sessions.remove(key)
 		return id, false
 	}
 	return s.identity, true
+}
+
+func cookieValue(r *http.Request, name string) string {
+	if cookie, err := r.Cookie(name); err == nil {
+		return cookie.Value
+	}
+	return ""
+}
+
+// sessionOf returns the identity of the request's session. The cookie of an ended session counts as
+// absent, because a browser keeps sending it. So does one whose home does not respond, which lets
+// the user log in again at a broker that does.
+func (g *Gate) sessionOf(r *http.Request) (auth.Identity, bool) {
+	s, err := g.askHome(r.Context(), cookieValue(r, SessionCookie), homeRequest{Operation: findSession})
+	if err != nil || !s.IsValid {
+		return auth.Identity{}, false
+	}
+	return auth.Identity{Principal: s.Principal, Groups: acl.NewGroups(s.Groups...)}, true
 }
 
 // LogIn starts a session and sets its cookie. It requires a password or a token, so that a stolen
@@ -101,29 +114,49 @@ func (g *Gate) LogIn(w http.ResponseWriter, r *http.Request, c *Caller) *Refusal
 		return refusef(http.StatusUnauthorized,
 			"a login needs a password or a token in the Authorization header")
 	}
-	now, value := g.o.Clock.Now(), rand.Text()
-	s := &session{key: keyOf(value), identity: *c.login, ends: now.Add(sessionLifetime)}
-	if expires := c.login.Expires; !expires.IsZero() && expires.Before(s.ends) {
-		s.ends = expires
-	}
-	g.sessions.remove(g.sessions.find(r))
-	g.sessions.add(s, now)
-	g.setCookie(w, r, value, int(s.ends.Sub(now).Seconds()))
+	g.startSession(w, r, *c.login)
 	return nil
 }
 
-// LogOut ends the request's session, if it has one, and deletes the cookie.
-func (g *Gate) LogOut(w http.ResponseWriter, r *http.Request) {
-	g.sessions.remove(g.sessions.find(r))
-	g.setCookie(w, r, "", -1)
+// startSession replaces the request's session, if it has one.
+func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, id auth.Identity) {
+	_ = g.endSession(r) // The user may be logging in because the earlier session's home is down.
+	now, value := g.o.Clock.Now(), fmt.Sprintf("%d.%s", g.o.Node, rand.Text())
+	s := &session{key: keyOf(value), identity: id, ends: now.Add(sessionLifetime)}
+	if !id.Expires.IsZero() && id.Expires.Before(s.ends) {
+		s.ends = id.Expires
+	}
+	g.sessions.add(s, now)
+	g.setCookie(w, r, SessionCookie, value, s.ends.Sub(now))
+}
+
+func (g *Gate) endSession(r *http.Request) error {
+	_, err := g.askHome(r.Context(), cookieValue(r, SessionCookie), homeRequest{Operation: endSession})
+	return err
+}
+
+// LogOut ends the request's session at all brokers, if it has one, and deletes the cookie.
+func (g *Gate) LogOut(w http.ResponseWriter, r *http.Request) *Refusal {
+	g.setCookie(w, r, SessionCookie, "", 0)
+	if err := g.endSession(r); err != nil {
+		return refusef(http.StatusServiceUnavailable, "this browser is logged out, but a copy of its "+
+			"cookie may stay valid until the session expires: %v", err)
+	}
+	return nil
 }
 
 // setCookie sets no Path, so a browser limits the cookie to the directory of the login request:
 // /v1, after any prefix that a proxy has stripped. Other applications and clusters behind the same
 // proxy then neither receive nor overwrite the cookie.
-func (g *Gate) setCookie(w http.ResponseWriter, r *http.Request, value string, seconds int) {
+func (g *Gate) setCookie(
+	w http.ResponseWriter, r *http.Request, name, value string, lifetime time.Duration,
+) {
+	seconds := int(lifetime.Seconds())
+	if seconds <= 0 {
+		seconds = -1 // deletes the cookie
+	}
 	http.SetCookie(w, &http.Cookie{
-		Name: SessionCookie, Value: value, MaxAge: seconds,
+		Name: name, Value: value, MaxAge: seconds,
 		HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: g.isHTTPS(r),
 	})
 }

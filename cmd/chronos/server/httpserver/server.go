@@ -63,7 +63,7 @@ func Start(l net.Listener, o Options) *Server {
 	s := &Server{
 		listener: l, connections: open, handshakes: handshakes,
 		server: &http.Server{
-			Handler:           newMux(&o),
+			Handler:           o.Gate.WithHSTS(newMux(&o)),
 			MaxHeaderBytes:    headerBytesMax,
 			ReadHeaderTimeout: headerTimeout,
 			ReadTimeout:       headerTimeout,

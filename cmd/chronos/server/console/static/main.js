@@ -1,9 +1,10 @@
 // Loads the page that the URL names, refreshes it, and recovers when the server has been away.
 
-import { Problem, get, messageOf } from './lib/api.js';
+import { Problem, getSession, messageOf } from './lib/api.js';
 import { closeDialogs } from './lib/dialog.js';
 import { find, h, patch } from './lib/dom.js';
 import { current, href, refreshEvent } from './lib/location.js';
+import { finishLogin } from './lib/oidc.js';
 import { live, relaxed } from './lib/page.js';
 import { printable } from './lib/text.js';
 import { empty, linkButton, notice, row } from './lib/widgets.js';
@@ -142,7 +143,7 @@ async function load(isPeriodic) {
   isStale ||= !isPeriodic;
   try {
     // This request also notices a lost server or an ended session on a page that does not refresh.
-    const session = await get('/v1/session');
+    const session = await getSession();
     if (number !== loads) return;
     noteUser(session);
     showRestore(session);
@@ -178,4 +179,4 @@ window.addEventListener(refreshEvent, () => load(false));
 document.addEventListener('visibilitychange', () => document.hidden || load(true));
 
 showSidebar(undefined);
-load(false);
+finishLogin().then(() => load(false));

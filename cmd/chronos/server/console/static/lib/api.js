@@ -18,6 +18,12 @@ import { setServerTime } from './time.js';
 /** A request may wait this long. The server's own timeout is shorter. */
 const timeoutMs = 30_000;
 
+/**
+ * Says what the server does with an Authorization header that the browser or a proxy has added.
+ * @type {'inherit' | 'none'}
+ */
+let authorization = 'inherit';
+
 /** A request that the server has refused or could not complete. */
 export class Problem extends Error {
   /**
@@ -80,6 +86,7 @@ async function request(method, url, body, headers) {
     method,
     headers: {
       'Chronos-Session': '1',
+      'Chronos-Authorization': authorization,
       ...(body === undefined ? {} : { 'Content-Type': 'application/json' }),
       ...headers,
     },
@@ -91,7 +98,9 @@ async function request(method, url, body, headers) {
   const json = await response.json().catch(() => undefined);
   if (response.ok && json !== undefined) return json;
   if (typeof json?.detail === 'string') {
-    throw new Problem(response.status, String(json.type).replace(/.*:/, ''), json.detail);
+    const kind = String(json.type).replace(/.*:/, '');
+    // The server spares the console the status 401, at which a browser forgets a proxy's password.
+    throw new Problem(kind === 'unauthenticated' ? 401 : response.status, kind, json.detail);
   }
   // The response comes from a proxy, or it was cut off.
   if (response.ok || response.status >= 500) throw unreachable();
@@ -125,6 +134,15 @@ export const post = async (path, params = {}, body, headers) =>
  * @returns {Promise<ResponseOf<Paths[P]['delete']>>}
  */
 export const remove = async (path, params = {}) => request('DELETE', urlOf(path, params));
+
+/** Returns the session. Credentials that the server refuses here are meant for a proxy. */
+export function getSession() {
+  return get('/v1/session').catch((/** @type {unknown} */ error) => {
+    if (!(error instanceof Problem && error.status === 401)) throw error;
+    authorization = 'none';
+    return get('/v1/session');
+  });
+}
 
 /**
  * Resolves to undefined if the caller may not make a request that the page can do without.

@@ -4,8 +4,9 @@ import { post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { errorSlot, field, input, submitting } from '../lib/forms.js';
 import { current, go, refresh, withQuery } from '../lib/location.js';
-import { base64Of } from '../lib/text.js';
-import { empty, link } from '../lib/widgets.js';
+import { beginLogin, forgetLoginFailure, loginFailure } from '../lib/oidc.js';
+import { base64Of, printable } from '../lib/text.js';
+import { empty, link, notice } from '../lib/widgets.js';
 
 /**
  * Returns what a page about security shows on a server without authorization.
@@ -20,6 +21,18 @@ export function withoutAuthorization(title) {
   return { title, body: h('div', { class: 'card' }, body) };
 }
 
+function singleSignOn() {
+  const failure = loginFailure();
+  return h(
+    'form',
+    { class: 'card form login', onsubmit: submitting(beginLogin), 'data-key': 'oidc' },
+    failure !== '' &&
+      h('div', { role: 'alert' }, notice('bad', 'failure', printable(failure, 1000))),
+    errorSlot(),
+    h('button', { class: 'button primary' }, 'Log in with single sign-on'),
+  );
+}
+
 /** @type {import('../lib/page.js').Page} */
 export async function loginPage({ query, session }) {
   if (session.authorization === 'off') return withoutAuthorization('Log in');
@@ -29,10 +42,11 @@ export async function loginPage({ query, session }) {
       .trim()
       .replace(/^bearer\s+/i, '');
     if (/[^!-~]/.test(token)) throw new Error('a token has no spaces or special characters');
-    const Authorization = usesToken
+    const credentials = usesToken
       ? `Bearer ${token}`
       : `Basic ${base64Of(`${values('user').trim()}:${values('password')}`)}`;
-    await post('/v1/session', {}, undefined, { Authorization });
+    await post('/v1/session', {}, undefined, { 'Chronos-Authorization': credentials });
+    forgetLoginFailure();
     if (current().path === 'login') go('#/');
     else refresh();
   });
@@ -50,16 +64,20 @@ export async function loginPage({ query, session }) {
   const other = usesToken
     ? link(withQuery({ login: '' }), 'Use a password instead')
     : link(withQuery({ login: 'token' }), 'Use a token instead');
+  const form = h(
+    'form',
+    { class: 'card form login', onsubmit, 'data-key': usesToken ? 'token' : 'password' },
+    fields,
+    errorSlot(),
+    h('button', { class: session.oidc ? 'button' : 'button primary' }, 'Log in'),
+    other,
+  );
+  const ways = session.oidc
+    ? "Use your organization's account, or the credentials of a Kafka client."
+    : 'Use the same credentials as for a Kafka client.';
   return {
     title: 'Log in',
-    summary: 'Use the same credentials as for a Kafka client. Your ACLs decide what you can see.',
-    body: h(
-      'form',
-      { class: 'card form login', onsubmit, 'data-key': usesToken ? 'token' : 'password' },
-      fields,
-      errorSlot(),
-      h('button', { class: 'button primary' }, 'Log in'),
-      other,
-    ),
+    summary: `${ways} Your ACLs decide what you can see.`,
+    body: [session.oidc === true && singleSignOn(), form],
   };
 }

@@ -1,0 +1,89 @@
+package config
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+)
+
+// OIDC holds the settings of the console's OpenID Connect login, which ClientID turns on.
+type OIDC struct {
+	ClientID, SecretFile string
+	RedirectURLs         string
+	Issuer               string // the first issuer of tokens if empty
+	Scopes               string // see ScopeList
+}
+
+const hstsMax = 2 * 365 * 24 * time.Hour
+
+func (s *Security) registerConsole(f *pflag.FlagSet) {
+	o := &s.OIDC
+	f.Var(optionalText(&o.ClientID, "name"), "oidc-client-id",
+		"client ID of the console at the identity provider; turns on its OpenID Connect login")
+	f.Var(optionalText(&o.SecretFile, "file"), "oidc-client-secret-file",
+		"file with the secret of --oidc-client-id (default: a public client)")
+	f.Var(optionalText(&o.RedirectURLs, flagvalue.ListKind), "oidc-redirect-urls",
+		"addresses at which browsers open the console, as registered with the identity provider")
+	f.Var(optionalText(&o.Issuer, "url"), "oidc-issuer",
+		"which of the issuers of tokens the console's users log in with (default: the first)")
+	f.Var(optionalText(&o.Scopes, flagvalue.ListKind), "oidc-scopes",
+		"scopes that the console requests besides openid (default: profile and email)")
+	f.Var(flagvalue.Duration(&s.HSTS, 0, hstsMax), "http-hsts",
+		"how long browsers must use HTTPS for all ports of the console's host name; 0 sends no\n"+
+			"Strict-Transport-Security header")
+	f.Var(flagvalue.Optional(flagvalue.OneOf(&s.AuditAccess, "on", "off")), "audit-access",
+		"whether the audit log has successful logins, and reads of records over HTTP (default: on\n"+
+			"with --audit-log)")
+}
+
+// AuditsAccess reports whether the audit log has successful logins and reads.
+func (s *Security) AuditsAccess() bool {
+	return s.AuditAccess == "on" || (s.AuditAccess == "" && s.AuditLog != "")
+}
+
+// RedirectList returns the URLs in --oidc-redirect-urls.
+func (o *OIDC) RedirectList() []string { return splitAt(o.RedirectURLs, ",") }
+
+// ScopeList returns the scopes to request. Providers' manuals separate them with spaces.
+func (o *OIDC) ScopeList() []string {
+	if o.Scopes == "" {
+		return []string{"openid", "profile", "email"}
+	}
+	given := strings.Fields(strings.ReplaceAll(o.Scopes, ",", " "))
+	return append([]string{"openid"},
+		slices.DeleteFunc(given, func(scope string) bool { return scope == "openid" })...)
+}
+
+func (c *Config) checkOIDC() error {
+	o := &c.Security.OIDC
+	switch {
+	case *o == OIDC{}:
+		return nil
+	case o.ClientID == "" || len(o.RedirectList()) == 0:
+		return usage.Errorf("the console's OpenID Connect login needs --oidc-client-id and " +
+			"--oidc-redirect-urls; give both, or remove all --oidc flags")
+	case c.Authorization() == authz.Off:
+		return usage.Errorf("--oidc-client-id has no effect, because authorization is off; set " +
+			"--authorization enforce, or remove all --oidc flags")
+	}
+	for _, text := range o.RedirectList() {
+		u, err := url.Parse(text)
+		if err != nil || u.Hostname() == "" || u.User != nil || strings.ContainsAny(text, "?#") {
+			return usage.Errorf("--oidc-redirect-urls has %q; want the console's address without ? or #, "+
+				"such as https://chronos.example/", text)
+		}
+		isLocal := u.Scheme == "http" && flagvalue.IsLoopback(u.Hostname())
+		if u.Scheme != "https" && !isLocal {
+			return usage.Errorf("--oidc-redirect-urls has %q, which must start with https:// unless its "+
+				"host is on loopback", text)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,251 @@
+package httpauth
+
+import (
+	"context"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const (
+	// providerCallsMax limits the logins that talk to the provider at once. auth.Issuer.HTTPClient
+	// limits the time and the size of each response.
+	providerCallsMax = 16
+	// providerTimeout limits one step of a login, including its wait for a turn.
+	providerTimeout = 15 * time.Second
+	// discoveryFreshFor is how long the provider's endpoints are cached.
+	discoveryFreshFor = 5 * time.Minute
+)
+
+// providerError is a refusal with details that only the audit log gets.
+type providerError struct {
+	*Refusal
+	cause     error  // may be nil
+	principal string // empty unless the provider has named the user
+}
+
+// Error returns the text for the audit log.
+func (e *providerError) Error() string {
+	if e.cause == nil {
+		return e.Message
+	}
+	return fmt.Sprintf("%s: %v", e.Message, e.cause)
+}
+
+const seeAuditLog = "; the server's audit log has the cause"
+
+func unusable(what string, cause error) error {
+	return &providerError{
+		Refusal: refusef(http.StatusServiceUnavailable, "%s%s", what, seeAuditLog), cause: cause,
+	}
+}
+
+// provider is the client of an OpenID Connect provider.
+type provider struct {
+	o          *OIDC
+	clock      clock.Clock
+	calls      chan struct{} // a semaphore
+	discovered atomic.Pointer[discovery]
+}
+
+// discovery is what the provider's discovery document says. It is immutable.
+type discovery struct {
+	*oidc.Provider
+	endpoint oauth2.Endpoint
+	staleAt  time.Duration // in running time
+}
+
+// call runs fn with a context that makes go-oidc and oauth2 use the issuer's bounded client.
+func (p *provider) call(ctx context.Context, fn func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
+	defer cancel()
+	select {
+	case p.calls <- struct{}{}:
+		defer func() { <-p.calls }()
+		return fn(oidc.ClientContext(ctx, p.o.Issuer.HTTPClient()))
+	case <-ctx.Done():
+		return refusef(http.StatusServiceUnavailable,
+			"%d other logins are waiting for the identity provider; try again", providerCallsMax)
+	}
+}
+
+// discover returns the provider's endpoints.
+func (p *provider) discover(ctx context.Context) (*discovery, error) {
+	const failure = "the server cannot read the identity provider's configuration"
+	_, now := p.clock.Read()
+	if d := p.discovered.Load(); d != nil && now < d.staleAt {
+		return d, nil
+	}
+	found, err := oidc.NewProvider(ctx, p.o.Issuer.URL())
+	if err != nil {
+		return nil, unusable(failure, err)
+	}
+	d := &discovery{Provider: found, endpoint: found.Endpoint(), staleAt: now + discoveryFreshFor}
+	var offered struct {
+		Methods []string `json:"token_endpoint_auth_methods_supported"`
+	}
+	if err := errors.Join(found.Claims(&offered), p.checkEndpoints(d)); err != nil {
+		return nil, unusable(failure, err)
+	}
+	// Left to itself, oauth2 would send a refused code a second time, in the other style.
+	d.endpoint.AuthStyle = oauth2.AuthStyleInHeader
+	if p.o.Secret == nil || slices.Contains(offered.Methods, "client_secret_post") {
+		d.endpoint.AuthStyle = oauth2.AuthStyleInParams
+	}
+	p.discovered.Store(d)
+	return d, nil
+}
+
+// checkEndpoints keeps the secret, the code and the user's password from travelling without TLS.
+func (p *provider) checkEndpoints(d *discovery) error {
+	endpoints := []string{d.endpoint.AuthURL, d.endpoint.TokenURL}
+	if info := d.UserInfoEndpoint(); info != "" {
+		endpoints = append(endpoints, info)
+	}
+	issuer, err := url.Parse(p.o.Issuer.URL())
+	isLocal := err == nil && IsLoopbackHost(issuer.Host)
+	for _, endpoint := range endpoints {
+		u, err := url.Parse(endpoint)
+		if err == nil && isLocal && u.Scheme == "http" && IsLoopbackHost(u.Host) {
+			continue
+		}
+		if err != nil || u.Scheme != "https" {
+			return fmt.Errorf("the endpoint %.200q does not use HTTPS", endpoint)
+		}
+	}
+	return nil
+}
+
+func (p *provider) config(d *discovery, redirect string) *oauth2.Config {
+	return &oauth2.Config{
+		ClientID: p.o.ClientID, Endpoint: d.endpoint, RedirectURL: redirect, Scopes: p.o.Scopes,
+	}
+}
+
+// loginURL returns the authorization request of an attempt.
+func (p *provider) loginURL(ctx context.Context, a attempt, redirect string) (string, error) {
+	var target string
+	err := p.call(ctx, func(ctx context.Context) error {
+		d, err := p.discover(ctx)
+		if err == nil {
+			target = p.config(d, redirect).AuthCodeURL(a.state(), oidc.Nonce(a.nonce()),
+				oauth2.S256ChallengeOption(a.verifier()))
+		}
+		return err
+	})
+	return target, err
+}
+
+// redeem exchanges the code of an attempt for the user's identity, and then forgets the tokens.
+func (p *provider) redeem(
+	ctx context.Context, a attempt, redirect, code string,
+) (id auth.Identity, err error) {
+	err = p.call(ctx, func(ctx context.Context) error {
+		d, err := p.discover(ctx)
+		if err != nil {
+			return err
+		}
+		token, err := p.exchange(ctx, p.config(d, redirect), a, code)
+		if err != nil {
+			return err
+		}
+		claims, err := p.verify(ctx, token, a)
+		if err != nil {
+			return &providerError{Refusal: rejectf("the ID token is not valid" + seeAuditLog), cause: err}
+		}
+		id, err = p.identify(ctx, d, token, claims)
+		return err
+	})
+	return id, err
+}
+
+func (p *provider) exchange(
+	ctx context.Context, config *oauth2.Config, a attempt, code string,
+) (_ *oauth2.Token, err error) {
+	if p.o.Secret != nil {
+		if config.ClientSecret, err = p.o.Secret(); err != nil {
+			return nil, unusable("the server cannot read its client secret", err)
+		}
+	}
+	token, err := config.Exchange(ctx, code, oauth2.VerifierOption(a.verifier()))
+	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+		// The rest of the response may quote the request, which has the secret.
+		if refused.ErrorCode != "" {
+			return nil, rejectf("the identity provider has refused the code with the error %.60q; log in "+
+				"again, or check --oidc-client-id and --oidc-client-secret-file", refused.ErrorCode)
+		}
+		err = fmt.Errorf("the response has HTTP status %d", refused.Response.StatusCode)
+	}
+	if err != nil {
+		return nil, unusable("the server cannot get a token from the identity provider", err)
+	}
+	return token, nil
+}
+
+// verify returns the claims of the ID token, if the issuer has signed it for this attempt.
+func (p *provider) verify(
+	ctx context.Context, token *oauth2.Token, a attempt,
+) (claims map[string]any, _ error) {
+	raw, _ := token.Extra("id_token").(string)
+	if raw == "" {
+		return nil, errors.New("the response has no id_token")
+	}
+	verified, err := oidc.NewVerifier(p.o.Issuer.URL(), p.o.Issuer, &oidc.Config{
+		ClientID: p.o.ClientID, Now: p.clock.Now,
+		SupportedSigningAlgs: []string{
+			oidc.RS256, oidc.RS384, oidc.RS512, oidc.PS256, oidc.PS384, oidc.PS512,
+			oidc.ES256, oidc.ES384, oidc.ES512, oidc.EdDSA,
+		},
+	}).Verify(ctx, raw)
+	if err == nil {
+		err = verified.Claims(&claims)
+	}
+	switch party, hasParty := claims["azp"].(string); {
+	case err != nil:
+		return nil, err
+	case subtle.ConstantTimeCompare([]byte(verified.Nonce), []byte(a.nonce())) != 1:
+		return nil, errors.New("its nonce belongs to another login")
+	case hasParty && party != p.o.ClientID:
+		return nil, fmt.Errorf("it was issued to the client %.200q", party)
+	}
+	return claims, nil
+}
+
+// identify turns the claims of an ID token into a user. A provider may keep the name and the groups
+// for its UserInfo endpoint, and a login without its groups would escape their Deny rules.
+func (p *provider) identify(
+	ctx context.Context, d *discovery, token *oauth2.Token, claims map[string]any,
+) (auth.Identity, error) {
+	if p.o.Issuer.HasAllClaims(claims) || d.UserInfoEndpoint() == "" {
+		return p.o.Issuer.Identity(claims)
+	}
+	all := map[string]any{}
+	info, err := d.UserInfo(ctx, oauth2.StaticTokenSource(token))
+	if subject, _ := claims["sub"].(string); err == nil && (subject == "" || info.Subject != subject) {
+		err = errors.New("the response describes another user")
+	}
+	if err == nil {
+		err = info.Claims(&all)
+	}
+	if err != nil {
+		// go-oidc quotes the response, which may quote the access token.
+		err = errors.New(strings.ReplaceAll(err.Error(), token.AccessToken, "TOKEN"))
+		return auth.Identity{}, unusable("the ID token lacks the user's name or groups, and the "+
+			"provider's UserInfo endpoint has failed", err)
+	}
+	maps.Copy(all, claims)
+	return p.o.Issuer.Identity(all)
+}
