@@ -11,7 +11,7 @@ import (
 type ShareOverview struct {
 	ID         string
 	Members    int
-	Subscribed []string // the topics of its members
+	Subscribed []string // the topics that its members subscribe to and may read
 	Partitions []share.Progress
 }
 

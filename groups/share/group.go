@@ -74,6 +74,9 @@ type Group struct {
 type member struct {
 	id, rackID, clientID, clientHost string
 	topics                           []string // sorted
+	// denied lists the topics that the member could not read at its last heartbeat. Subscribing needs
+	// only Describe, so such a topic neither gets a start offset nor has its retention held.
+	denied []string
 	// previousEpoch is the epoch that the member sends if it missed the last response.
 	epoch, previousEpoch int32
 	target               assignor.Assignment
@@ -127,6 +130,8 @@ type HeartbeatRequest struct {
 	TopicNames  []string // nil if unchanged
 
 	ClientID, ClientHost string
+	// MayRead reports whether the client may read a topic. It must not block. Nil allows all topics.
+	MayRead func(topic string) bool
 }
 
 // HeartbeatResponse is a ShareGroupHeartbeat response.
@@ -257,10 +262,16 @@ func (g *Group) update(m *member, r *HeartbeatRequest) {
 	if r.TopicNames != nil {
 		m.topics = slices.Compact(slices.Sorted(slices.Values(r.TopicNames)))
 	}
+	m.denied = nil
+	for _, name := range m.topics {
+		if r.MayRead != nil && !r.MayRead(name) {
+			m.denied = append(m.denied, name)
+		}
+	}
 	if !slices.Equal(m.topics, before.topics) {
 		g.raiseEpoch()
 	} else if m.clientID == before.clientID && m.clientHost == before.clientHost &&
-		m.rackID == before.rackID {
+		m.rackID == before.rackID && slices.Equal(m.denied, before.denied) {
 		return
 	}
 	g.unsaved[m.id] = struct{}{}
@@ -316,15 +327,22 @@ func (g *Group) isSubscribed(topics consumer.Topics, id assignor.TopicID) bool {
 func (m *member) subscribesTo(topics consumer.Topics, id assignor.TopicID) bool {
 	name, exists := topics.Name(id)
 	_, found := slices.BinarySearch(m.topics, name)
-	return exists && found
+	return exists && found && m.mayRead(name)
 }
 
-// Subscribed returns the topics that members subscribe to, in no order.
+func (m *member) mayRead(topic string) bool {
+	_, isDenied := slices.BinarySearch(m.denied, topic)
+	return !isDenied
+}
+
+// Subscribed returns the topics that members subscribe to and may read, in no order.
 func (g *Group) Subscribed() []string {
 	names := map[string]struct{}{}
 	for _, m := range g.members {
 		for _, name := range m.topics {
-			names[name] = struct{}{}
+			if m.mayRead(name) {
+				names[name] = struct{}{}
+			}
 		}
 	}
 	return slices.Collect(maps.Keys(names))

@@ -41,7 +41,8 @@ func newValue() []byte { return kbin.AppendInt16(make([]byte, 0, 96), valueVersi
 
 func (g *Group) memberRecord(id string) consumer.Record {
 	r, m := consumer.Record{Key: kbin.AppendString(g.key(kindMember), id)}, g.members[id]
-	if m == nil {
+	// The record cannot say that a topic is denied, so such a member rejoins at the next coordinator.
+	if m == nil || len(m.denied) > 0 {
 		return r
 	}
 	r.Value = kbin.AppendInt32(kbin.AppendInt32(newValue(), m.epoch), m.previousEpoch)

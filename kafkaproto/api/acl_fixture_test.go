@@ -203,6 +203,7 @@ type coordinatorSpy struct {
 	api.Groups
 	api.Shares
 	changes int
+	mayRead func(string) bool // of the last share heartbeat
 	begun   *dispatch.Request
 }
 
@@ -244,6 +245,7 @@ func (s *coordinatorSpy) DeleteOffsets(r groups.DeleteOffsetsRequest, reply func
 
 func (s *coordinatorSpy) ShareHeartbeat(id string, r share.HeartbeatRequest, reply func(share.HeartbeatResponse)) {
 	s.changes++
+	s.mayRead = r.MayRead
 	s.Groups.ShareHeartbeat(id, r, reply)
 }
 

@@ -439,3 +439,12 @@ func TestCollisionDoesNotNameOtherTopic(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+func TestAShareHeartbeatTellsTheCoordinatorWhatItsClientMayRead(t *testing.T) {
+	b := newACLFixture(t, authz.Enforce)
+	b.grant("Read group g", "Describe topic t", "Read topic own")
+	b.do(&kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}})
+	if may := b.spy.mayRead; may == nil || may("t") || !may("own") {
+		t.Error("the coordinator cannot tell Describe from Read")
+	}
+}

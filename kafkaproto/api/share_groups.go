@@ -42,6 +42,9 @@ func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatReques
 		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, RackID: r.RackID,
 		TopicNames: r.SubscribedTopicNames, ClientID: c.ClientID, ClientHost: "/" + c.session.clientHost,
 	}
+	if s.enforces() {
+		in.MayRead = func(topic string) bool { return c.may(acl.Read, acl.OfTopic(topic)) }
+	}
 	p, group := newPromise(in.Bytes()), r.GroupID
 	respond := func(a share.HeartbeatResponse) { p.resolve(shareHeartbeat(c, group, in.MemberID, a)) }
 	if strings.TrimSpace(group) == "" {
