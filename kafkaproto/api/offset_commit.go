@@ -67,6 +67,7 @@ func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, err
 	p := newPromise(held)
 	s.o.Groups.Commit(in, func(a groups.CommitResponse) {
 		codes.fill(c, a)
+		c.auditCommit("offsets set from outside the group", in.GroupID, in.MemberID, in.Topics, a)
 		p.resolve(out)
 	})
 	return p, nil

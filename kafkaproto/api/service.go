@@ -124,6 +124,7 @@ type Session struct {
 	origin     *Origin
 	clientHost string
 	login      login
+	resets     resetLines
 	isDirect   bool // the session has no connection; see Service.Do
 	// countsFromNoOffset follows from the client software that ApiVersions has named.
 	countsFromNoOffset bool

@@ -70,6 +70,8 @@ func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Repl
 	p := newPromise(held)
 	s.o.Groups.CommitInTransaction(in, func(a groups.CommitResponse) {
 		codes.fill(c, a)
+		c.auditCommit("offsets set from outside the group in a transaction",
+			in.GroupID, in.MemberID, in.Topics, a)
 		if a.Err != nil {
 			codes.fillAll(c.logError(txnCommitCode(a.Err, c.Version), a.Err, aboutGroup(in.GroupID)))
 		}
