@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,6 +32,9 @@ the next run. The dead letters remain in the dead-letter topic.
 --key, --dead-from, --dead-to, --topic, --partition and --offset select some of the dead jobs. The
 last three refer to the original record, as chronos share jobs shows it. The other dead jobs stay,
 and no later redrive sends the selected ones again.
+
+With authorization, records go only to the topics that the group reads, or to the one that --topic
+names. The command stops at a dead letter that names another topic, because it may be forged.
 
 Dead letters of other groups are skipped. A dead letter counts as lost if its original topic was
 deleted, or if it has no copy of the record and the original was deleted. The server logs each one.`
@@ -120,9 +124,17 @@ func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 		r.body.Cursor, r.body.Until = a.NextCursor, a.Until
 		r.sum.Topic, r.sum.Until, r.sum.Others = a.Topic, a.Until, r.sum.Others+a.Others
 		*r.sum.Matched += *cmp.Or(a.Matched, new(int64))
+		r.sum.Targets = a.Targets
 	}
-	return p.Result(r.sum, "would redrive: %s from %s\nnothing was sent: --dry-run",
-		output.CountOf(*r.sum.Matched, "record"), output.Graphic(r.sum.Topic))
+	return p.Result(r.sum, "would redrive: %s from %s\n%s",
+		output.CountOf(*r.sum.Matched, "record"), output.Graphic(r.sum.Topic), r.dryRunEnd())
+}
+
+func (r *redrive) dryRunEnd() (text string) {
+	if len(r.sum.Targets) > 0 {
+		text = "records can go to: " + output.Graphic(strings.Join(r.sum.Targets, ", ")) + "\n"
+	}
+	return text + "nothing was sent: --dry-run"
 }
 
 func (r *redrive) run(cmd *cobra.Command, args []string) error {
@@ -145,11 +157,11 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if r.dryRun {
-		return p.Result(r.sum, "%s left to process in %s, including any of other groups\n"+
-			"nothing was sent: --dry-run", output.CountOf(r.sum.Left, "dead-letter record"),
-			output.Graphic(r.sum.Topic))
+		return p.Result(r.sum, "%s left to process in %s, including any of other groups\n%s",
+			output.CountOf(r.sum.Left, "dead-letter record"), output.Graphic(r.sum.Topic), r.dryRunEnd())
 	}
 	total := r.sum.Left
+	r.sum.Targets = nil
 	if r.limit > 0 {
 		total = min(total, r.limit)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -365,6 +366,8 @@ type Redriven struct {
 	// Only a redrive with a filter has these fields.
 	Matched    *int64 `json:"matched,omitempty"` // in a dry run
 	NextCursor string `json:"next_cursor,omitempty"`
+
+	Targets []string `json:"targets,omitempty"` // in a dry run, unless authorization is off
 }
 
 func (b *Redrive) filter() (shares.Filter, error) {
@@ -423,10 +426,15 @@ func redriveShare(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	options.May = c.mayUseTopic
+	options.May, options.OwnTopicsOnly = c.mayUseTopic, c.authorizer().Mode() != authz.Off
 	r, err := c.shares.Redrive(c.ctx, c.group(), options)
 	err = c.refusalOf(err)
-	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until, nil, r.Next}
+	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until, nil, r.Next, nil}
+	for _, topic := range r.Targets {
+		if body.DryRun && c.seesTopic(acl.Describe, topic) {
+			a.Targets = append(a.Targets, topic)
+		}
+	}
 	if body.DryRun && !options.IsEmpty() {
 		a.Matched = &r.Matched
 	}

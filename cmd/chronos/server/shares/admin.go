@@ -240,17 +240,23 @@ func (n *Node) SourceTopics(ctx context.Context, group string) (topics []string,
 	if errors.Is(err, share.ErrNotShareGroup) {
 		return nil, nil
 	}
-	image := n.o.Replicas.Image()
-	for _, p := range known.Partitions {
-		if topic := topicOf(image, p.Partition); topic != nil {
-			topics = append(topics, topic.Name)
-		}
-	}
+	topics = topicsWithState(n.o.Replicas.Image(), known.Partitions)
 	for _, m := range known.Members {
 		topics = append(topics, m.TopicNames...)
 	}
 	slices.Sort(topics)
 	return slices.Compact(topics), err
+}
+
+// topicsWithState returns the sorted names of the partitions' topics that still exist.
+func topicsWithState(image *metadata.Image, all []share.Progress) (topics []string) {
+	for _, p := range all {
+		if topic := topicOf(image, p.Partition); topic != nil {
+			topics = append(topics, topic.Name)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
 }
 
 // CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.

@@ -54,6 +54,9 @@ type Redrive struct {
 	// forge the headers that name a dead letter's source, so each dead letter also needs Write on its
 	// source topic, and Read if the original record is fetched from there.
 	May TopicCheck
+	// OwnTopicsOnly refuses a dead letter whose source is neither a topic that the group has state in,
+	// nor the topic of the filter. An administrator would otherwise pass every check for a forged one.
+	OwnTopicsOnly bool
 }
 
 // Redriven is the result of a Redrive call.
@@ -67,6 +70,8 @@ type Redriven struct {
 	Left  int64
 	Until []batch.Offset
 	Next  string // set if there is a filter, and Left is not 0
+	// Targets lists the topics that may get records. It is set only with Redrive.OwnTopicsOnly.
+	Targets []string
 }
 
 // redriveRun is the state of one Redrive call. Limit counts down.
@@ -96,6 +101,11 @@ func (n *Node) Redrive(ctx context.Context, group string, o Redrive) (Redriven, 
 	}
 	o.Limit = min(o.Limit, RedriveMax)
 	r := redriveRun{d, o, Redriven{Topic: d.topic}}
+	if o.OwnTopicsOnly && o.Topic != "" {
+		r.Targets = []string{o.Topic}
+	} else if o.OwnTopicsOnly {
+		r.Targets = topicsWithState(n.o.Replicas.Image(), known.Partitions)
+	}
 	for i := range d.partitions {
 		p := &d.partitions[i]
 		end := p.end
@@ -190,6 +200,10 @@ func (s *redriveStep) add(l *letter) error {
 	case !isSelected:
 		s.endRun(l.at)
 		return nil
+	case s.o.OwnTopicsOnly && topic != nil && !slices.Contains(s.Targets, topic.Name):
+		return fmt.Errorf("%w: the dead letter at offset %d of %s-%d names the topic %s, which the "+
+			"group does not read; drop the job if it is forged, or else redrive with --topic %[5]s",
+			ErrRefused, l.at, s.topic, s.p.key.Index, topic.Name)
 	case s.o.DryRun:
 		s.Matched++
 	case topic == nil || content == nil:
