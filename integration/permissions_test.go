@@ -30,6 +30,8 @@ func TestPermissionsAcrossBrokers(t *testing.T) {
 		{"former author", aclCluster.testFormerAuthor},
 		{"reset", aclCluster.testReset},
 		{"forged dead letter", aclCluster.testForgedDeadLetter},
+		{"foreign redrive", aclCluster.testForeignRedrive},
+		{"own password", aclCluster.testOwnPassword},
 		{"dead jobs", aclCluster.testDeadJobs},
 		{"control headers", aclCluster.testControlHeaders},
 		{"produce", aclCluster.testProduce},
@@ -159,6 +161,7 @@ func (c aclCluster) testForgedDeadLetter() {
 	c.createTopic("payments", 1)
 	c.createTopic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true")
 	c.createQueue("jobs")
+	c.expect("admin", `POST /v1/shares/jobs/reset {"to":"latest","topic":"payments"}`, "200 OK")
 	c.must(c.produce(c.admin, "payments", 0, "paid"))
 	c.createUser("forger", "Read group jobs", "Write topic jobs", "Write topic dlq.jobs")
 	forger := c.client("forger")

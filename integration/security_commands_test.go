@@ -223,9 +223,13 @@ func (w *workstation) revokeACLs() {
 }
 
 func (w *workstation) revokeUser() {
-	w.expect(0, "user password billing --password-file - -o json", `{"user":"billing"}`)
+	w.write("short", "äöüäöüäöüäöüäö")
+	w.expect(1, "user password billing --password-file short", "requires 15 characters")
+	w.expect(1, "user change-password --password-file short --profile billing", "requires 15 characters")
+	w.expect(0, "user change-password --save-password own --profile billing", "the password of billing")
 	w.expect(1, "topic list --profile billing", "authentication failed")
-	w.write("pw", "hello")
+	w.write("pw", "a long enough password")
+	w.expect(0, "user password billing --password-file pw -o json", `{"user":"billing"}`)
 	w.expect(0, "acl create billing --deny --read orders.private", "Deny")
 	w.expect(0, "user delete billing --dry-run -o json", `"pending":[{"topic":"invoices","records":1}]`)
 

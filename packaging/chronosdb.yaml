@@ -7,3 +7,6 @@ data-dir: /var/lib/chronosdb
 # kafka-addr: 0.0.0.0:9092
 # advertised-addr: this-machine.example:9092
 # http-addr: 127.0.0.1:8080
+
+# This port serves Prometheus and KEDA. It shows health, metrics and lag, and no records.
+# metrics-addr: 0.0.0.0:9404

@@ -107,6 +107,7 @@ func TestBadValuesAreRefused(t *testing.T) {
 		{strings.Repeat("a", 41), "", "choose a release name"},
 		{"a", "replicas=2", "set 3 or more"},
 		{"a", "replicas=0", "replicas"},
+		{"a", "metricsPort=8080", "metricsPort"},
 		{"a", "replica=5", "replica"},
 		{"a", "storage.size=20GB", "size"},
 		{"a", "security.enabled=no", "enabled"},

@@ -149,9 +149,15 @@ func (s *Service) configsOfBroker(r *kmsg.DescribeConfigsRequestResource) ([]con
 }
 
 // publicConfigs are the broker configs that every user's commands must be able to read: the address
-// of the HTTP API, and the prefix of dead-letter topics. Like the addresses in a Metadata response,
-// they need no permission.
-var publicConfigs = []string{"chronos.http.listener", metadata.DeadLetterPrefixConfig}
+// of the HTTP API, the prefix of dead-letter topics, and the length of passwords. Like the
+// addresses in a Metadata response, they need no permission.
+var publicConfigs = []string{
+	"chronos.http.listener", metadata.DeadLetterPrefixConfig, PasswordLengthConfig,
+}
+
+// PasswordLengthConfig is the broker config with the fewest characters of a new password. A client
+// must apply it, because AlterUserScramCredentials carries only a hash.
+const PasswordLengthConfig = "chronos.password.min.length"
 
 func asksOnlyForPublicConfig(r *kmsg.DescribeConfigsRequestResource) bool {
 	return r.ResourceType == kmsg.ConfigResourceTypeBroker && len(r.ConfigNames) == 1 &&

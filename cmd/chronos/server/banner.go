@@ -25,6 +25,8 @@ type banner struct {
 	web     net.Addr
 	tls     *certs.Store // nil without TLS
 	version string
+
+	monitoring *httpserver.Server // nil without --metrics-addr
 }
 
 func (b banner) print(w io.Writer) {
@@ -33,6 +35,10 @@ func (b banner) print(w io.Writer) {
 	web := b.config.Security.HTTPProtocol + "://" + advertisedFor("", b.web.String(), b.web)
 	fmt.Fprintf(w, "health, metrics and schedules: %s/health %[1]s/metrics %[1]s/v1/schedules\n", web)
 	fmt.Fprintf(w, "console: %s/\n", web)
+	if m := b.monitoring; m != nil {
+		fmt.Fprintf(w, "health and metrics alone: %s://%s/metrics\n", b.config.Security.HTTPProtocol,
+			advertisedFor("", m.Addr().String(), m.Addr()))
+	}
 	if b.config.UsesSecurity() {
 		for _, e := range b.kafka {
 			fmt.Fprintf(w, "listener %s: %s://%s, advertised as %s; %s\n", e.Name, e.Protocol, e.bound,
@@ -126,12 +132,10 @@ func (b banner) httpWarning() string {
 	switch s := &b.config.Security; {
 	case httpserver.IsLoopback(b.web):
 	case b.config.Authorization() != authz.Enforce:
-		may := "read metrics and the records of every topic"
-		if b.config.HTTPRemoteWrites {
-			may += ", produce, cancel and move records, and create and delete topics"
+		if may := anonymousAccess(b.config); may != "" {
+			return fmt.Sprintf("%s is open to other machines and there is no authentication: anyone who "+
+				"can connect can %s", b.web, may)
 		}
-		return fmt.Sprintf("%s is open to other machines and there is no authentication: anyone who "+
-			"can connect can %s", b.web, may)
 	case s.UsesHTTPS():
 	case s.Insecure:
 		return fmt.Sprintf("%s accepts passwords and tokens from other machines without encryption; "+

@@ -38,7 +38,9 @@ func (s *Server) openKafkaForHTTP() {
 	s.api.UseAdmin(admin.Open(admin.Options{
 		Replicas: s.replicas, Kafka: s.kafka.Do, Authorizer: s.access.Authorizer, Clock: s.clock,
 		OffsetsTopic: coordinators.OffsetsTopic, ChargeFetched: s.kafka.ChargeFetched,
-		Coordinator: func(group string) (int32, error) { return s.coordinators.Find(group, false) },
+		AdminUser:         s.config.Security.AdminUser(),
+		PasswordMinLength: int(s.config.Security.PasswordMinLength),
+		Coordinator:       func(group string) (int32, error) { return s.coordinators.Find(group, false) },
 	}))
 }
 

@@ -40,6 +40,8 @@ func flagCases(dir string) []flagCase {
 		{"kafka-addr", "localhost:0", "config.KafkaAddr", "localhost:0", "PLAINTEXT://localhost:0"},
 		{"http-addr", "localhost:0", "config.HTTPAddr", "localhost:0", boundHTTPAddr},
 		{"http-allow-remote-writes", "true", "api.o.AllowRemoteWrites", true, ""},
+		{"http-allow-remote-reads", "false", "api.o.LocalReads", true, ""},
+		{"metrics-addr", "localhost:0", "monitoring.connections.max", 9, ""},
 		{"http-max-connections", "9", "web.connections.max", 9, ""},
 		{"advertised-addr", "b.test:1", "kafka.o.Listeners.0.Advertised", "b.test:1", "PLAINTEXT://b.test:1"},
 		{"node-id", "7", "replicas.o.NodeID", 7, "7"},

@@ -49,6 +49,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		f.Others = append(f.Others, topicRestoreReading(s.replicas.Image()))
 		f.Others = append(f.Others, s.shares.Readings()...)
 		f.Others = append(f.Others, s.securityReadings()...)
+		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()))
 		if r := s.replicas.ClusterReport(); r != nil {
 			_, now := s.clock.Read()
 			f.Others = append(f.Others, clusterReadings(r, now-began)...)

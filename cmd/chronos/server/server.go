@@ -95,7 +95,8 @@ type Server struct {
 	gate         *httpauth.Gate
 	api          *httpapi.API
 	web          *httpserver.Server
-	peers        *peer.Network // nil on a single node, like broker
+	monitoring   *httpserver.Server // nil without --metrics-addr
+	peers        *peer.Network      // nil on a single node, like broker
 	broker       *cluster.Broker
 	replicas     *replication.Manager
 	memory       *memory.Account // shared by both coordinators
@@ -284,18 +285,20 @@ func (s *Server) openWeb() error {
 	s.gate = s.access.NewGate()
 	api := httpapi.Options{
 		Gate: s.gate, AllowRemoteWrites: s.config.HTTPRemoteWrites, Logger: s.logger.Named("api"),
+		LocalReads: s.config.HTTPLocalReads,
 	}
 	if s.config.Dev {
 		api.DevClock = s
 	}
 	s.api = httpapi.New(api)
-	s.web = httpserver.Start(listener, httpserver.Options{
+	web := httpserver.Options{
 		Gate: s.gate, TLS: s.access.HTTPS(),
 		Health: s.health, Metrics: s.registry, API: http.HandlerFunc(s.serveAPI),
 		ConnectionsMax: httpserver.ConnectionsFor(s.config.HTTPConnections),
 		Logger:         s.logger.Named("http"),
-	})
-	return nil
+	}
+	s.web = httpserver.Start(listener, web)
+	return s.openMonitoring(web)
 }
 
 // checkDataDirLock returns an error that names the process that has locked the data directory. It
@@ -502,6 +505,7 @@ func (s *Server) openFrontend() error {
 func (s *Server) announce(took time.Duration) {
 	b := banner{
 		config: s.config, kafka: s.endpoints, web: s.web.Addr(), tls: s.access.TLS, version: s.o.Version,
+		monitoring: s.monitoring,
 	}
 	b.print(s.o.Banner)
 	s.logger.Info("serving",
@@ -559,6 +563,9 @@ func (s *Server) close() error {
 	}
 	if s.peers != nil {
 		s.peers.Close()
+	}
+	if s.monitoring != nil {
+		s.monitoring.Close()
 	}
 	if s.web != nil {
 		s.web.Close()

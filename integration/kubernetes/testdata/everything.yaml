@@ -22,6 +22,7 @@ priorityClassName: high
 podAnnotations: {example.com/note: "true"}
 podLabels: {team: "42"}
 clusterDomain: k8s.example
+metricsPort: 9404
 serviceMonitor: {enabled: true, labels: {release: prometheus}, interval: 1m, userSecret: prometheus}
 backup:
   enabled: true

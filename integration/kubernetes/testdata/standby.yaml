@@ -1,6 +1,7 @@
 image: chronosdb:test
 replicas: 4
 updateStrategy: {type: OnDelete}
+metricsPort: 9404
 serviceMonitor: {enabled: true, userSecret: prometheus}
 backup: {enabled: true, location: s3://example-backups/second}
 restore: {location: s3://example-backups/first, name: site-b}

@@ -89,6 +89,9 @@ updateStrategy: {} # {type: OnDelete}, or {rollingUpdate: {partition: 2}} to upd
 
 clusterDomain: cluster.local
 
+# A port for Prometheus and KEDA, such as 9404, that serves only health, metrics and lag. 0 is none.
+metricsPort: 0
+
 # A ServiceMonitor for the Prometheus Operator.
 serviceMonitor:
   enabled: false

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
@@ -66,6 +67,20 @@ func promptTwice() (string, error) {
 
 // apply gives the user a new password. It returns the password if the command must print it.
 func (s *passwordSource) apply(cmd *cobra.Command, a admin, user string) (toPrint string, _ error) {
+	return s.save(cmd, func(password string) error {
+		least, err := a.accounts().PasswordMinLength(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if err := accounts.CheckLength(password, least); err != nil {
+			return err
+		}
+		return a.accounts().SetPassword(cmd.Context(), user, password)
+	})
+}
+
+// save passes the new password to set. It returns the password if the command must print it.
+func (s *passwordSource) save(cmd *cobra.Command, set func(string) error) (string, error) {
 	password, err := s.read(cmd)
 	if err == nil && s.saveTo != "" { // The file comes first, so that its failure changes nothing.
 		err = createFile(s.saveTo, []byte(password+"\n"), secretMode)
@@ -73,7 +88,7 @@ func (s *passwordSource) apply(cmd *cobra.Command, a admin, user string) (toPrin
 	if err != nil {
 		return "", usage.Errorf("%v", err)
 	}
-	if err := a.accounts().SetPassword(cmd.Context(), user, password); err != nil {
+	if err := set(password); err != nil {
 		if s.saveTo != "" {
 			_ = os.Remove(s.saveTo) // The file would only block the next attempt.
 		}

@@ -198,6 +198,7 @@ func (s *setup) config(index int) string {
 	}
 	set("authorization", "enforce")
 	set("admin-password-file", s.installed(host, passwordFile))
+	set("password-min-length", "15")
 	set("tls-cert", s.installed(host, serverStem+".crt"))
 	set("tls-key", s.installed(host, serverStem+".key"))
 	set("http-addr", hostPort(listen, s.HTTPPort))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -160,6 +161,30 @@ func (c *command) newUserPassword() *cobra.Command {
 		}
 		return c.Printer(cmd).Result(saved, "changed: the password of %s%s", visible(saved.User),
 			saved.passwordLine())
+	})
+	source.register(cmd.Flags())
+	return cmd
+}
+
+func (c *command) newUserChangePassword() *cobra.Command {
+	var source passwordSource
+	cmd := c.NewHTTPCommand(&cobra.Command{
+		Use:     "change-password",
+		Short:   "Change your own password, which needs no permission",
+		Example: "  chronos user change-password --profile alice --prompt",
+		Args:    usage.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			var saved savedUser
+			saved.Password, err = source.save(cmd, func(password string) error {
+				return c.Client().Call(cmd.Context(), "POST", httpapi.OwnPasswordPath,
+					httpapi.OwnPassword{Password: password}, &saved)
+			})
+			if err != nil {
+				return err
+			}
+			return c.Printer(cmd).Result(saved, "changed: the password of %s; update your profile%s",
+				visible(saved.User), saved.passwordLine())
+		},
 	})
 	source.register(cmd.Flags())
 	return cmd

@@ -61,19 +61,28 @@ func (c Client) DescribeUsers(
 // SetPassword stores the password for both SCRAM mechanisms. Unlike Kafka, the server accepts both
 // in one request, so a failure cannot leave the old password valid for one of them.
 func (c Client) SetPassword(ctx context.Context, user, password string) error {
+	r, err := PasswordRequest(user, password)
+	if err != nil {
+		return err
+	}
+	return c.alterUser(ctx, r)
+}
+
+// PasswordRequest returns the request that gives a user a password for all SCRAM mechanisms.
+func PasswordRequest(user, password string) (*kmsg.AlterUserSCRAMCredentialsRequest, error) {
 	r := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	for _, m := range []metadata.Mechanism{metadata.SCRAMSHA256, metadata.SCRAMSHA512} {
 		salt := make([]byte, auth.SaltBytes)
 		_, _ = rand.Read(salt) // Read never fails.
 		salted, err := pbkdf2.Key(m.Hash(), password, salt, auth.Iterations, m.Hash()().Size())
 		if err != nil {
-			return err
+			return nil, err
 		}
 		r.Upsertions = append(r.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
 			Name: user, Mechanism: int8(m), Iterations: auth.Iterations, Salt: salt, SaltedPassword: salted,
 		})
 	}
-	return c.alterUser(ctx, r)
+	return r, nil
 }
 
 // DeleteUser deletes the credentials of a user. all must be the mechanisms that the user has.

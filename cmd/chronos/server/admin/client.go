@@ -50,7 +50,10 @@ type Options struct {
 	// Coordinator returns the broker that coordinates a group. It creates OffsetsTopic if necessary.
 	Coordinator  func(group string) (int32, error)
 	OffsetsTopic string
-	Clock        clock.Clock
+	// AdminUser is the user of the password file, if there is one.
+	AdminUser         string
+	PasswordMinLength int
+	Clock             clock.Clock
 }
 
 // Node serves the HTTP clients of one server, and the other brokers. It is safe for concurrent use.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -72,10 +73,8 @@ func (c *Client) SaveUser(ctx context.Context, p Password) (SavedUser, error) {
 	if err != nil {
 		return SavedUser{}, errorf(Invalid, "user is empty, or has white space at an end")
 	}
-	// The commands and the server read passwords from files, so a password must fit into one.
-	if parsed, err := auth.ParsePasswordFile([]byte(p.Password)); err != nil || parsed != p.Password {
-		return SavedUser{}, errorf(Invalid,
-			"password must be one line of text that is not blank and has no control characters")
+	if err := c.checkPassword(p.Password); err != nil {
+		return SavedUser{}, err
 	}
 	existing, err := c.accounts().DescribeUsers(ctx, name)
 	if err != nil {
@@ -86,6 +85,41 @@ func (c *Client) SaveUser(ctx context.Context, p Password) (SavedUser, error) {
 			"a user with a colon in its name cannot log in to HTTP; choose another name")
 	}
 	return SavedUser{name, len(existing) == 0}, c.accounts().SetPassword(ctx, name, p.Password)
+}
+
+func (c *Client) checkPassword(password string) error {
+	// The commands and the server read passwords from files, so a password must fit into one.
+	if parsed, err := auth.ParsePasswordFile([]byte(password)); err != nil || parsed != password {
+		return errorf(Invalid,
+			"password must be one line of text that is not blank and has no control characters")
+	}
+	if err := accounts.CheckLength(password, c.n.o.PasswordMinLength); err != nil {
+		return errorf(Invalid, "%v", err)
+	}
+	return nil
+}
+
+// ChangeOwnPassword changes the password of the caller, who has just proved the current one. It
+// needs no permission, so it cannot use the Kafka API.
+func (c *Client) ChangeOwnPassword(password string) (SavedUser, error) {
+	name := strings.TrimPrefix(c.caller.Principal, accounts.UserPrefix)
+	if name == c.n.o.AdminUser || c.n.o.Replicas.Image().User(name) == nil {
+		return SavedUser{}, errorf(Refused, "%.100q is not a stored user; the password of admin is in "+
+			"each broker's --admin-password-file", name)
+	}
+	if err := c.checkPassword(password); err != nil {
+		return SavedUser{}, err
+	}
+	r, err := accounts.PasswordRequest(name, password)
+	if err != nil {
+		return SavedUser{}, err
+	}
+	change := metadata.SetCredentials{Name: name}
+	for _, u := range r.Upsertions {
+		change.Set = append(change.Set,
+			metadata.NewCredential(metadata.Mechanism(u.Mechanism), u.Iterations, u.Salt, u.SaltedPassword))
+	}
+	return SavedUser{User: name}, c.n.o.Replicas.SetCredentials(change)
 }
 
 // DeleteUser deletes a user and its Allow ACLs, which a later user of that name would inherit. The

@@ -88,6 +88,13 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 	d := Default()
 	flags, defaults, given := c.flags(), d.flags(), strings.Fields(c.given)
 	out := slices.Concat(c.listenerConfigs(), fixedShareConfigs())
+	if length := c.Security.PasswordMinLength; length > 0 {
+		out = append(out, api.BrokerConfig{
+			Name: api.PasswordLengthConfig, Type: metadata.ConfigInt, Set: true,
+			Value: strconv.FormatInt(length, 10),
+			Doc:   "The fewest characters of a new password (--password-min-length).",
+		})
+	}
 	for _, row := range flagConfigs() {
 		f := flags.Lookup(row.flag)
 		doc := strings.ReplaceAll(f.Usage, "\n", " ")

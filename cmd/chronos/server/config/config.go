@@ -28,6 +28,8 @@ type Config struct {
 	KafkaAddr        string // host:port to listen on for Kafka clients, or Off
 	HTTPAddr         string // host:port to listen on for /health, /metrics and the HTTP API
 	HTTPRemoteWrites bool   // the HTTP API accepts writes from other machines
+	HTTPLocalReads   bool   // the HTTP API shows other machines only what monitoring needs
+	MetricsAddr      string // host:port to listen on for monitoring alone; none if empty
 	HTTPConnections  int64  // maximum number of open HTTP connections
 	AdvertisedAddr   string // host:port for clients; derived from KafkaAddr if empty
 	AutoCreateTopics bool
@@ -164,6 +166,7 @@ func (c *Config) Register(f *pflag.FlagSet) {
 		"accept HTTP writes (such as produce, cancel, move and pause) from other machines;\na "+
 			"local reverse proxy that adds no X-Forwarded-For may allow them anyway: see docs/security.md")
 	f.Lookup("http-allow-remote-writes").NoOptDefVal = "true"
+	c.registerMonitoring(f)
 	f.Var(flagvalue.Integer(&c.HTTPConnections, httpserver.ConnectionsMin, httpConnsMax),
 		"http-max-connections",
 		"maximum open HTTP connections; at the limit, the longest-idle connection is closed")

@@ -6,7 +6,8 @@ import "github.com/chronosdb/chronosdb/cmd/chronos/usage"
 // flags that most servers need.
 var HelpSections = []usage.Section{
 	{Title: "General", Flags: []string{
-		"data-dir", "kafka-addr", "http-addr", "advertised-addr", "config", "dev", "log-*", "help",
+		"data-dir", "kafka-addr", "http-addr", "metrics-addr", "advertised-addr", "config", "dev",
+		"log-*", "help",
 	}},
 	{Title: "Topics", Flags: []string{
 		"auto-create-topics", "num-partitions", "max-partitions", "topic-defaults",
@@ -22,7 +23,8 @@ var HelpSections = []usage.Section{
 		"kafka-protocol", "listeners", "advertised-listeners", "http-protocol", "tls-*", "insecure",
 	}},
 	{Title: "Authentication and authorization", Flags: []string{
-		"admin-password-file", "sasl-mechanisms", "max-reauth", "oauth-*", "authorization",
+		"admin-password-file", "password-min-length",
+		"sasl-mechanisms", "max-reauth", "oauth-*", "authorization",
 		"super-users", "http-proxies", "audit-*", "oidc-*",
 	}},
 	{Title: "Connections and requests", Flags: []string{

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
@@ -27,6 +28,7 @@ type Security struct {
 	OAuth             OAuth
 	MaxReauth         time.Duration // 0 is unlimited
 	AdminPasswordFile string
+	PasswordMinLength int64 // in characters
 
 	SuperUsers    string
 	Authorization string // follows from the listeners if empty; see Config.Authorization
@@ -81,6 +83,8 @@ func (s *Security) register(f *pflag.FlagSet) {
 	f.Lookup("insecure").NoOptDefVal = "true"
 	f.Var(optionalText(&s.AdminPasswordFile, "file"), "admin-password-file",
 		"file with the password of the super user admin")
+	f.Var(flagvalue.Integer(&s.PasswordMinLength, 0, accounts.GeneratedLength), "password-min-length",
+		"fewest characters of a new password that chronos user or the HTTP API sets")
 	f.Var(optionalText(&s.Mechanisms, flagvalue.ListKind), "sasl-mechanisms",
 		"SASL mechanisms to offer (default: SCRAM-SHA-256 and SCRAM-SHA-512, PLAIN with TLS or on\n"+
 			"loopback, and OAUTHBEARER with --oauth-issuer)")

@@ -213,7 +213,7 @@ func describeGroup(c *call, a *admin.Client) (any, error) {
 }
 
 func resetGroup(c *call, a *admin.Client) (any, error) {
-	c.isAudited = false // OffsetCommit audits nothing, because consumers use it too.
+	c.isAudited = false // OffsetCommit leaves the line to this route.
 	return c.reset(a.Reset, "consumer group reset")
 }
 

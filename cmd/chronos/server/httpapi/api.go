@@ -34,7 +34,10 @@ type Options struct {
 	// AllowRemoteWrites also accepts anonymous commands from other machines. It has no effect if
 	// ACLs are enforced.
 	AllowRemoteWrites bool
-	Logger            *zap.Logger // logs each command
+	// LocalReads refuses anonymous requests of other machines that could reveal data. It has no effect
+	// if ACLs are enforced.
+	LocalReads bool
+	Logger     *zap.Logger // logs each command
 	// DevClock is nil unless the server runs with --dev.
 	DevClock DevClock
 	// Gate identifies and authorizes clients. The default has authorization off.
@@ -100,6 +103,23 @@ func New(o Options) *API {
 // ServeHTTP handles a request for a path under /v1/.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mux.ServeHTTP(w, keepGroupEscaped(r))
+}
+
+// Monitoring returns a handler for /v1/ that serves only the routes for lag.
+func (a *API) Monitoring() http.Handler {
+	mux := http.NewServeMux()
+	for _, r := range routes {
+		if r.monitors {
+			mux.Handle(r.method+" "+r.path, a.serve(r))
+		}
+	}
+	mux.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
+		writeProblem(w, problemf(kindUnknownPath, "this is the server's --metrics-addr, whose only "+
+			"routes are GET /v1/shares/GROUP and GET /v1/groups/GROUP; use its --http-addr"))
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mux.ServeHTTP(w, keepGroupEscaped(r))
+	})
 }
 
 // Open starts to serve all routes from the given backends.

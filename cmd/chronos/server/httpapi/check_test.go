@@ -182,6 +182,7 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/users":                   {"", describe, 503, 403, 401},
 		"POST /v1/users":                  {" {}", alter, 503, 403, 401},
 		"DELETE /v1/users/{user}":         {"", alter, 503, 403, 401},
+		"POST /v1/password":               {" {}", nil, 403, 403, 401}, // This client sends no password.
 		"GET /v1/acls":                    {"", describe, 503, 403, 401},
 		"POST /v1/acls":                   {" {}", alter, 503, 403, 401},
 		"POST /v1/acls/delete":            {" {}", alter, 503, 403, 401},
@@ -219,7 +220,7 @@ func TestRouteMatrix(t *testing.T) {
 			}
 			x.expect(x.as("alice", line), row.allowed)
 			x.expect(x.as("admin", line), row.allowed)
-			if row.denied != 403 {
+			if row.denied != 403 || row.needs == nil {
 				return
 			}
 			need := row.needs[0]

@@ -44,6 +44,10 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 		return problemf(kindForbidden,
 			"host %.100q is not allowed: over a local connection use 127.0.0.1 or localhost", r.Host)
 	}
+	if a.keepsLocal(c, rt) && (!loopback || isProxied(r) || !httpauth.IsLoopbackHost(r.Host)) {
+		return problemf(kindForbidden, "the server runs with --http-allow-remote-reads=false, so it "+
+			"accepts this request only from its own machine, and not through a proxy")
+	}
 	if !rt.mutates && !rt.copies {
 		return nil
 	}
@@ -73,6 +77,15 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 			"use 127.0.0.1 or localhost, or start the server with --http-allow-remote-writes", r.Host)
 	}
 	return nil
+}
+
+// keepsLocal reports whether --http-allow-remote-reads=false applies to a request. It covers
+// commands too, because their filters and responses reveal records.
+func (a *API) keepsLocal(c *httpauth.Caller, rt route) bool {
+	revealsNothing := rt.monitors || rt.produces || rt.document != nil || rt.logsIn ||
+		rt.path == "/v1/session"
+	return a.o.LocalReads && !revealsNothing && c.IsAnonymous() &&
+		a.o.Gate.Authorizer().Mode() != authz.Enforce
 }
 
 func isProxied(r *http.Request) bool {

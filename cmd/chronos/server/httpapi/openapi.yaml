@@ -1612,6 +1612,28 @@ paths:
               schema: { $ref: "#/components/schemas/SavedUser" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/password:
+    post:
+      operationId: changeOwnPassword
+      x-permission: None, but the request needs the caller's current password
+      summary: Change the caller's own password
+      description: >-
+        The request must use Basic authentication. If authorization is off, or the caller is not a
+        stored user, the response is 409.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/OwnPassword" }
+            example: { password: correct horse battery staple }
+      responses:
+        "200":
+          description: The password is durable
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/SavedUser" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/users/{user}:
     parameters:
       - { name: user, in: path, required: true, description: Percent-encoded like a group ID, schema: { type: string } }
@@ -2230,6 +2252,12 @@ components:
       properties:
         user: { type: string, minLength: 1 }
         password: { type: string, minLength: 1, description: One line without control characters }
+    OwnPassword:
+      type: object
+      required: [password]
+      additionalProperties: false
+      properties:
+        password: { type: string, description: The new password }
     SavedUser:
       type: object
       required: [user, created]
@@ -3388,6 +3416,10 @@ components:
         until: { type: array, items: { type: integer }, description: Pass this value in the next request }
         matched: { type: integer, description: The dead letters that this step of a dry run with a filter has selected }
         next_cursor: { type: string, description: Present if there is a filter and left is above 0 }
+        targets:
+          type: array
+          items: { type: string }
+          description: In a dry run with authorization on, the topics that may get records and that the caller may describe
     JobPage:
       type: object
       required: [jobs]

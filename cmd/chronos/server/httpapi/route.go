@@ -20,6 +20,7 @@ type route struct {
 	restores     bool     // has the body limit of topic_restore.go
 	reveals      bool     // the response has keys or values of records, so the audit log names the reader
 	logsIn       bool     // starts or ends a session, and may wait for another broker or a provider
+	monitors     bool     // shows only lag, and is also served at --metrics-addr
 	early        bool     // is also served by a broker that still waits for a quorum
 	document     document // static response that replaces handle
 	check        check    // required
@@ -258,7 +259,10 @@ var routes = []route{
 	{method: "GET", path: "/v1/overview", check: onOverview, handle: showOverview},
 	{method: "GET", path: "/v1/brokers", check: onCluster(acl.Describe), handle: listBrokers},
 	{method: "GET", path: "/v1/shares", query: sharesQuery, check: onListedGroups, handle: listShares},
-	{method: "GET", path: sharePath, check: onGroup(acl.Describe), handle: describeShare},
+	{
+		method: "GET", path: sharePath, monitors: true,
+		check: onGroup(acl.Describe), handle: describeShare,
+	},
 	{
 		method: "POST", path: sharePath + "/reset", body: true, mutates: true,
 		check: onGroup(acl.Read), handle: resetShare,
@@ -304,7 +308,7 @@ var routes = []route{
 		check: onListedGroups, handle: viaAdmin(listGroups),
 	},
 	{
-		method: "GET", path: groupsPrefix + "{group}", query: pageQuery,
+		method: "GET", path: groupsPrefix + "{group}", query: pageQuery, monitors: true,
 		check: onGroup(acl.Describe), handle: viaAdmin(describeGroup),
 	},
 	{
@@ -322,6 +326,10 @@ var routes = []route{
 	{
 		method: "DELETE", path: usersPrefix + "{user}", mutates: true,
 		check: onCluster(acl.Alter), handle: viaAdmin(deleteUser),
+	},
+	{
+		method: "POST", path: OwnPasswordPath, body: true, mutates: true,
+		check: withPassword, handle: viaAdmin(changeOwnPassword),
 	},
 	{
 		method: "GET", path: "/v1/acls", query: searchQuery,

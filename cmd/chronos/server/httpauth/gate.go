@@ -82,6 +82,11 @@ type Caller struct {
 // IsAnonymous reports whether the caller has not authenticated.
 func (c *Caller) IsAnonymous() bool { return c.Principal == acl.Anonymous }
 
+// HasPassword reports whether the request itself carries the caller's password.
+func (c *Caller) HasPassword() bool {
+	return c.login != nil && c.login.Mechanism != auth.OAuthBearer
+}
+
 // Identify authenticates a request by its Authorization header, its session cookie or its client
 // certificate, whichever comes first in that order. A request without any of them is anonymous.
 // With a refusal, Identify also returns an anonymous caller. See also AuthorizationHeader.

@@ -28,6 +28,9 @@ func routes(o *Options) []route {
 		ErrorLog:            zap.NewStdLog(o.Logger),
 	})
 	pages := console.Handler(http.HandlerFunc(serveIndex))
+	if o.MonitorsOnly {
+		pages = http.HandlerFunc(serveMonitoringIndex)
+	}
 	return []route{
 		{"GET /{$}", unchecked, pages},
 		{"GET " + console.FilesPath, unchecked, pages},
@@ -53,6 +56,10 @@ func newMux(o *Options) *http.ServeMux {
 func serveIndex(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprint(w, "ChronosDB: see /health, /metrics and /v1/openapi.yaml; "+
 		"Kafka clients connect to another port. Open this address in a browser for the console.\n")
+}
+
+func serveMonitoringIndex(w http.ResponseWriter, _ *http.Request) {
+	fmt.Fprint(w, "ChronosDB: see /health and /metrics; the console and the API have another port.\n")
 }
 
 func unchecked(_ *Options, next http.Handler) http.Handler { return next }

@@ -48,6 +48,8 @@ type Options struct {
 	Gate *httpauth.Gate
 	// TLS makes the server use HTTPS. It must not require a client certificate.
 	TLS *tls.Config
+	// MonitorsOnly leaves out the console.
+	MonitorsOnly bool
 }
 
 // Start serves on the listener in the background, and takes ownership of the listener.

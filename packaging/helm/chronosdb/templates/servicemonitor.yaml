@@ -11,7 +11,7 @@ spec:
     matchLabels: {{- include "chronosdb.selector" . | nindent 6 }}
       app.kubernetes.io/component: brokers
   endpoints:
-    - port: http
+    - port: {{ if and .Values.metricsPort (not (include "chronosdb.isStandby" .)) }}metrics{{ else }}http{{ end }}
       interval: {{ .Values.serviceMonitor.interval }}
       # The alert rules need one job for each cluster, with a name that begins with chronosdb.
       relabelings:

@@ -11,6 +11,9 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: http, port: 8080, targetPort: http}
+    {{- with .Values.metricsPort }}
+    - {name: metrics, port: {{ int . }}, targetPort: metrics}
+    {{- end }}
 ---
 # This Service gives each pod its name. Brokers must find each other before they are ready.
 apiVersion: v1
@@ -28,6 +31,9 @@ spec:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: peer, port: 9093, targetPort: peer}
     - {name: http, port: 8080, targetPort: http}
+    {{- with .Values.metricsPort }}
+    - {name: metrics, port: {{ int . }}, targetPort: metrics}
+    {{- end }}
 {{- $external := .Values.external }}
 {{- range $id := until (eq $external.type "None" | ternary 0 (int .Values.replicas)) }}
 ---

@@ -82,6 +82,9 @@ spec:
             - --kafka-addr=0.0.0.0:9092
             - --advertised-addr=$(POD_NAME).{{ $domain }}:9092
             - --http-addr=0.0.0.0:8080
+            {{- with .Values.metricsPort }}
+            - --metrics-addr=0.0.0.0:{{ int . }}
+            {{- end }}
             - --peer-addr=0.0.0.0:9093
             - --advertised-peer-addr=$(POD_NAME).{{ $domain }}:9093
             - --peers={{ join "," $peers }}
@@ -129,6 +132,9 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: peer, containerPort: 9093}
             - {name: http, containerPort: 8080}
+            {{- with .Values.metricsPort }}
+            - {name: metrics, containerPort: {{ int . }}}
+            {{- end }}
             {{- if $isExternal }}
             - {name: external, containerPort: 9094}
             {{- end }}

@@ -1,0 +1,97 @@
+package server
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+)
+
+func configWithFlags(t *testing.T, line string) config.Config {
+	t.Helper()
+	c, flags := config.Default(), pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	c.Register(flags)
+	if err := flags.Parse(strings.Fields(line)); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestMonitoringRevealsNoRecords(t *testing.T) {
+	s := newServer(Options{Config: configWithFlags(t, "--kafka-addr 127.0.0.1:0 --http-addr 127.0.0.1:0 --journal-size 64MiB "+
+		"--metrics-addr 127.0.0.1:0 --http-allow-remote-reads=No --http-allow-remote-writes --data-dir "+t.TempDir())})
+	t.Cleanup(func() { _ = s.Close() })
+	if err := s.open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	const local, proxied, monitor = "local", "proxied", "monitor"
+	for _, step := range []struct{ from, request, want string }{
+		{proxied, `POST /v1/topics/pay/records {"value":"card"}`, "200 OK"},
+		{local, `POST /v1/shares/q/reset {"topic":"pay","to":"earliest"}`, "200 OK"},
+		{local, `POST /v1/groups/g/reset {"topic":"pay","to":"earliest"}`, "200 OK"},
+		{local, "GET /v1/topics/pay/records", `"card"`},
+		{proxied, "GET /v1/topics/pay/records", "--http-allow-remote-reads=false"},
+		{proxied, "GET /v1/schedules", "403 Forbidden"},
+		{proxied, "GET /v1/shares/q/jobs", "403 Forbidden"},
+		{proxied, `POST /v1/schedules/cancel {"topic":"pay"}`, "403 Forbidden"},
+		{proxied, "POST /v1/backup/cuts", "403 Forbidden"},
+		{proxied, "GET /v1/shares/q", `"runnable":1`},
+		{proxied, "GET /metrics", "chronos_pending_records"},
+		{monitor, "GET /v1/shares/q", `"runnable":1`},
+		{monitor, "GET /v1/groups/g", `"lag":1`},
+		{monitor, "GET /metrics", "chronos_pending_records"},
+		{monitor, "GET /health/live", "200 OK"},
+		{monitor, "GET /", "another port"},
+		{monitor, "GET /v1/topics/pay/records", "404 Not Found"},
+		{monitor, "GET /v1/shares/q/jobs", "404 Not Found"},
+		{monitor, `POST /v1/topics/pay/records {"value":"card"}`, "404 Not Found"},
+		{monitor, `POST /v1/shares/q/pause`, "404 Not Found"},
+	} {
+		words, addr := append(strings.Fields(step.request), ""), s.web.Addr()
+		if step.from == monitor {
+			addr = s.monitoring.Addr()
+		}
+		r, _ := http.NewRequestWithContext(t.Context(), words[0], "http://"+addr.String()+words[1], strings.NewReader(words[2]))
+		if r.Header.Set("Content-Type", "application/json"); step.from == proxied {
+			r.Header.Set("X-Forwarded-For", "192.0.2.7")
+		}
+		r.Close = true
+		response, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(response.Body)
+		_ = response.Body.Close()
+		got := response.Status + string(body)
+		if !strings.Contains(got, step.want) || step.from != local && strings.Contains(got, `"card"`) {
+			t.Errorf("%s, %s: got %.300s, want %s", step.from, step.request, got, step.want)
+		}
+	}
+}
+
+// The test binds none of these addresses.
+func TestAnHTTPPortThatIsMoreOpenThanKafkaIsReported(t *testing.T) {
+	const open = "--http-addr 0.0.0.0:1 "
+	for line, want := range map[string]bool{
+		"":                                       false,
+		"--metrics-addr 0.0.0.0:2":               false,
+		open:                                     true,
+		open + "--kafka-addr 192.0.2.1:2":        true,
+		open + "--kafka-addr 0.0.0.0:2":          false,
+		open + "--http-allow-remote-reads=false": false,
+		open + "--http-allow-remote-reads=false --http-allow-remote-writes":             true,
+		open + "--kafka-addr :2 --kafka-protocol sasl_ssl":                              false,
+		open + "--kafka-addr :2 --kafka-protocol sasl_ssl --authorization audit":        true,
+		"--http-addr 192.0.2.1:1 --kafka-addr 192.0.2.1:2 --http-allow-remote-writes=1": false,
+	} {
+		c := configWithFlags(t, line)
+		if r := exposureReading(&c, tcp(t, c.HTTPAddr)); (r.Level == condition.Near) != want {
+			t.Errorf("%s: %+v", line, r)
+		}
+	}
+}
