@@ -182,7 +182,7 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /v1/users":                   {"", describe, 503, 403, 401},
 		"POST /v1/users":                  {" {}", alter, 503, 403, 401},
 		"DELETE /v1/users/{user}":         {"", alter, 503, 403, 401},
-		"POST /v1/password":               {" {}", nil, 403, 403, 401}, // This client sends no password.
+		"POST /v1/password":               {" {}", nil, 403, 403, 401}, // alice has a token.
 		"GET /v1/acls":                    {"", describe, 503, 403, 401},
 		"POST /v1/acls":                   {" {}", alter, 503, 403, 401},
 		"POST /v1/acls/delete":            {" {}", alter, 503, 403, 401},
@@ -219,6 +219,9 @@ func TestRouteMatrix(t *testing.T) {
 				t.Errorf("a refused request has changed\n%s\nto\n%s", before, after)
 			}
 			x.expect(x.as("alice", line), row.allowed)
+			if pattern == "POST /v1/password" {
+				row.allowed = 503 // The administrator has a password.
+			}
 			x.expect(x.as("admin", line), row.allowed)
 			if row.denied != 403 || row.needs == nil {
 				return
