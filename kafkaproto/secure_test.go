@@ -71,7 +71,7 @@ func newSecured(t *testing.T, o secureOptions) *secured {
 	s := &secured{ca: ca, logs: logs}
 	s.image.Store(&metadata.Image{})
 	o.Logger = zap.New(core)
-	o.Audit, err = audit.Open(audit.Options{Logger: o.Logger})
+	o.Audit, err = audit.Open(audit.Options{Logger: o.Logger, Access: true})
 	noError(t, err)
 	rules, err := certs.ParseRules(certs.CommonNameRule)
 	noError(t, err)

@@ -171,7 +171,7 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	const ofTLS = "see TestBrokersWithCertificatesTalkTLS"
 	rows := map[string]string{"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS}
 	rows["dev"] = "see package chronostest"
-	for _, tc := range slices.Concat(brokerFlagCases, securityFlagCases) {
+	for _, tc := range slices.Concat(brokerFlagCases, consoleFlagCases, securityFlagCases) {
 		rows[tc.name] = tc.value
 	}
 	for _, tc := range all {
