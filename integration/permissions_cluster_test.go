@@ -27,9 +27,9 @@ type aclCluster struct {
 	security *harness.Security
 }
 
-func startACLCluster(t *testing.T) aclCluster {
+func startACLCluster(t *testing.T, args ...string) aclCluster {
 	c := aclCluster{t: t, security: harness.NewSecurity(t)}
-	c.Cluster = c.security.StartCluster(3)
+	c.Cluster = c.security.StartCluster(3, args...)
 	c.admin = c.client("admin")
 	return c
 }
@@ -57,7 +57,9 @@ func (c aclCluster) send(s *harness.Server, user, line string) (response string)
 		r, err := http.NewRequestWithContext(c.t.Context(), words[0], "https://"+s.HTTPAddr()+words[1],
 			strings.NewReader(words[2]))
 		c.must(err)
-		if r.Header.Set("Content-Type", "application/json"); user != "" {
+		if r.Header.Set("Content-Type", "application/json"); strings.HasPrefix(user, "Bearer ") {
+			r.Header.Set("Authorization", user)
+		} else if user != "" {
 			r.SetBasicAuth(user, everyUsersPassword)
 		}
 		got, err := client.Do(r)

@@ -106,7 +106,7 @@ func TestSecurityCommands(t *testing.T) {
 	w, issuer := newWorkstation(t), authtest.NewIssuer(t)
 	w.expect(0, "secure ./sec --host localhost"+secureFlags, "current profile: localhost")
 	w.serve("localhost", "--oauth-issuer "+issuer.URL+" --oauth-jwks-url "+issuer.JWKSURL+
-		" --oauth-audience "+authtest.Audience)
+		" --oauth-groups-claim groups --oauth-audience "+authtest.Audience)
 	w.expect(0, "cluster wait", "the server is ready")
 	created := w.expect(0, "user create billing --write invoices --read orders.* --group billing", "sasl.password=")
 	_, password, _ := strings.Cut(created, "sasl.password=")
@@ -115,6 +115,7 @@ func TestSecurityCommands(t *testing.T) {
 	w.asAdministrator()
 	w.withFewRights()
 	w.withCertificateAndToken(issuer)
+	w.withGroups(issuer)
 	w.withWrongSettings()
 	t.Run("kcat uses the printed settings", func(t *testing.T) {
 		_, settings, _ := strings.Cut(created, "librdkafka clients\n")

@@ -315,7 +315,7 @@ func TestTokenLimitsSession(t *testing.T) {
 	p := s.connectSASL()
 	for _, validFor := range []time.Duration{time.Hour, 3 * time.Hour} {
 		got := time.Duration(p.authenticate(bearer(issuer, validFor)).SessionLifetimeMillis) * time.Millisecond
-		if want := min(validFor, 2*time.Hour); got.Round(time.Hour) != want || got > want {
+		if want := min(validFor+30*time.Second, 2*time.Hour); got < want-20*time.Second || got > want {
 			t.Errorf("the session lasts %v, want %v", got, want)
 		}
 		p.expectUser("app")

@@ -56,7 +56,8 @@ func newACLFixture(t *testing.T, mode authz.Mode, changes ...func(*api.Options))
 	t.Cleanup(b.closeLogs)
 	b.grant()
 	b.authorizer = authz.New(authz.Options{
-		Mode: mode, SuperUsers: []string{root}, Audit: auditLog, ACLs: func() acl.Set { return *b.acls.Load() },
+		Mode: mode, SuperUsers: []string{root, "Group:roots"}, Audit: auditLog,
+		ACLs: func() acl.Set { return *b.acls.Load() },
 	})
 	b.fixture = newFixture(t, append(changes, func(o *api.Options) {
 		b.spy = &coordinatorSpy{Groups: o.Groups, Shares: o.Shares}
@@ -72,7 +73,8 @@ func (b *aclFixture) as(principal string) *aclFixture {
 	return b
 }
 
-// grant replaces all ACLs with rules for alice, such as "Read topic t" or "deny Alter cluster".
+// grant replaces all ACLs with rules for alice, such as "Read topic t" or "deny Alter cluster". A rule
+// that ends in " for Group:x" is for that principal instead.
 func (b *aclFixture) grant(texts ...string) {
 	var rules []acl.Rule
 	for _, text := range texts {
@@ -83,6 +85,9 @@ func (b *aclFixture) grant(texts ...string) {
 
 func ruleForAlice(text string) acl.Rule {
 	r := acl.Rule{Pattern: acl.Literal, Principal: alice, Host: "*", Permission: acl.Allow}
+	if rest, principal, ok := strings.Cut(text, " for "); ok {
+		text, r.Principal = rest, principal
+	}
 	text, denies := strings.CutPrefix(text, "deny ")
 	if denies {
 		r.Permission = acl.Deny

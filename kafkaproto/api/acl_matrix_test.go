@@ -148,13 +148,33 @@ func (m matrixCell) run(t *testing.T) {
 			rules = append(rules, "deny ClusterAction cluster")
 		}
 		m.checkDenied(fresh(authz.Enforce, rules...), need)
+		for i, rule := range rules { // The Deny of a group wins over the user's own Allow.
+			if strings.HasPrefix(rule, "deny ") {
+				rules[i] += " for Group:banned"
+			}
+		}
+		m.checkDenied(fresh(authz.Enforce, rules...).memberOf("team", "banned"), need)
 	}
+	var ofTeam []string
+	for _, need := range m.needs {
+		ofTeam = append(ofTeam, need+" for Group:team", "deny "+need+" for Group:banned")
+	}
+	for _, group := range []string{"team", "roots"} {
+		b = fresh(authz.Enforce, ofTeam...).memberOf("other", group)
+		b.expect(m.request(b), allowed...)
+	}
+	m.checkDenied(fresh(authz.Enforce, ofTeam...).memberOf("other"), m.needs[0])
 	b = fresh(authz.Audit)
 	if slices.Contains([]string{"CreateAcls", "DeleteAcls", "AlterUserScramCredentials"}, m.name) {
 		m.checkDenied(b, m.needs[0])
 	} else if b.expect(m.request(b), allowed...); b.authorizer.Denials() == 0 {
 		t.Error("audit mode did not report the missing permission")
 	}
+}
+
+func (b *aclFixture) memberOf(groups ...string) *aclFixture {
+	b.session.Client.Groups = acl.NewGroups(groups...)
+	return b
 }
 
 func (m matrixCell) request(b *aclFixture) kmsg.Request { return b.request(m.key, m.version) }

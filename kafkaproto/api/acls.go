@@ -6,8 +6,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.uber.org/zap/zapcore"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -84,10 +86,27 @@ func (s *Service) createACLs(c *call, r *kmsg.CreateACLsRequest) (Reply, error) 
 		for i := range out.Results {
 			if err := cmp.Or(invalid[i], failed); err != nil {
 				out.Results[i].ErrorCode, out.Results[i].ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
+			} else {
+				out.Results[i].ErrorMessage = c.warnOfPrincipal(r.Creations[i].Principal)
 			}
 		}
 		return out, nil
 	}}, nil
+}
+
+// warnOfPrincipal logs and returns a warning if an ACL for the principal can match no client. Kafka
+// stores such an ACL too. Its clients ignore a message without an error code, and ours show it.
+func (c *call) warnOfPrincipal(principal string) *string {
+	err := c.s.o.Authenticator.CheckPrincipal(principal)
+	if err == nil {
+		return nil
+	}
+	warning := fmt.Sprintf("the ACLs of %q have no effect: %v", principal, err)
+	c.s.o.ClientLog.Report(clientlog.Event{
+		Message: "an ACL has no effect", Client: c.logClient(), API: c.client.API, Cause: warning,
+		Level: zapcore.WarnLevel, Resource: clientlog.NoResource,
+	})
+	return &warning
 }
 
 // DeleteAcls (key 31) atomically deletes the ACLs that any valid filter selects. An ACL appears in

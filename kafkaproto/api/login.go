@@ -140,6 +140,7 @@ func (s *Service) stepLogin(ctx context.Context, session *Session, token []byte)
 	if l.identity == nil {
 		session.Client.Principal = id.Principal
 	}
+	session.Client.Groups = id.Groups // A new token replaces the groups of the previous one.
 	l.identity, l.endsAt = &id, s.sessionEnd(id)
 	return reply, nil
 }

@@ -25,15 +25,20 @@ const (
 	queueTimeMax = 8 * time.Second
 )
 
-// pool limits the CPU time of expensive checks. Both channels are semaphores.
+// pool limits the CPU time of expensive checks. All channels are semaphores.
 type pool struct {
 	slots     chan struct{}
 	throttled chan struct{} // an attempt from a throttled address acquires this first
+	// throttledTokens replaces throttled for tokens, so that none waits behind guessed passwords.
+	throttledTokens chan struct{}
 }
 
 func newPool() pool {
 	slots := max(1, runtime.GOMAXPROCS(0)/coresPerSlot)
-	return pool{slots: make(chan struct{}, slots), throttled: make(chan struct{}, 1)}
+	return pool{
+		slots: make(chan struct{}, slots), throttled: make(chan struct{}, 1),
+		throttledTokens: make(chan struct{}, 1),
+	}
 }
 
 // attempt is one check of a client's credentials.
@@ -45,8 +50,8 @@ type attempt struct {
 	// leftQueue means that the attempt ended without getting a slot. That counts against the address,
 	// because having to queue tells the client that its password is not the cached one.
 	leftQueue bool
-	// isGenuine means that the issuer has signed the token. Its failure is then no guess.
-	isGenuine bool
+	// isNoGuess means that the issuer has signed the token, or that its issuer is unknown.
+	isNoGuess bool
 }
 
 // attempt runs check under the rate limit of addr, counts the result, and delays a failure.
@@ -69,6 +74,7 @@ func (a *Authenticator) tokenAttempt(
 	ctx context.Context, addr netip.Addr, check func(*attempt) (Identity, error),
 ) (Identity, error) {
 	t := a.begin(addr)
+	t.pool.throttled = t.pool.throttledTokens
 	id, err := a.run(ctx, addr, t, check)
 	if err != nil && t.throttled {
 		a.throttled.Add(1)
@@ -88,7 +94,7 @@ func (a *Authenticator) run(
 	t.began = runningTime(t.clock)
 	id, err := a.count(check(t))
 	if err != nil && (t.leftQueue || !FailureOf(err).Temporary) {
-		if !t.isGenuine {
+		if !t.isNoGuess {
 			a.limiter.addFailure(addr, runningTime(t.clock))
 		}
 		wait(ctx, t.clock, t.began+failureDelay-runningTime(t.clock))

@@ -23,6 +23,7 @@ type Options struct {
 	// AdminPassword returns the content of --admin-password-file.
 	AdminPassword func() ([]byte, error)
 	OAuth         *OAuth
+	MoreIssuers   []*OAuth // ignored without OAuth
 	Rules         certs.Rules
 	Clock         clock.Clock
 	Logger        *zap.Logger
@@ -37,6 +38,8 @@ type Authenticator struct {
 	decoys   atomic.Pointer[decoyFormats]
 	issuers  []*Issuer
 	verified passwordCache
+	tokens   tokenCache
+	regulars regulars
 	limiter  limiter
 	pool     pool
 
@@ -60,11 +63,13 @@ func New(o Options) (*Authenticator, error) {
 			return nil, err
 		}
 	}
-	if o.OAuth != nil {
-		if err := o.OAuth.Validate(); err != nil {
+	if o.OAuth == nil {
+		return a, nil
+	}
+	for _, issuer := range append([]*OAuth{o.OAuth}, o.MoreIssuers...) {
+		if err := a.addIssuer(issuer); err != nil {
 			return nil, err
 		}
-		a.issuers = []*Issuer{{a: a, o: *o.OAuth, keys: newKeySet(o)}}
 	}
 	return a, nil
 }
@@ -79,7 +84,7 @@ func (a *Authenticator) Stats() (s Stats) {
 		s.ReloadErr = admin.reloadErr
 	}
 	for _, i := range a.issuers {
-		s.KeysErr = i.keys.current.Load().err
+		s.KeysErr = cmp.Or(s.KeysErr, i.keys.current.Load().err)
 	}
 	return s
 }

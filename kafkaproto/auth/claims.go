@@ -55,7 +55,7 @@ func (i *Issuer) groupNames(claims map[string]any) (all []string, _ error) {
 			if strings.ContainsFunc(name, unicode.IsControl) {
 				return nil, refused("a group name contains a control character")
 			}
-			if name == "" {
+			if name == "" || name == acl.Wildcard {
 				continue
 			}
 			name, err := i.qualified("group", name)
@@ -111,8 +111,8 @@ func textsOf(claim any) (texts []string, ok bool) {
 	return texts, true
 }
 
-// itemsOf splits a setting at its commas. A released setting is one name, which may contain commas,
-// so the whole of it comes first.
+// itemsOf splits a setting at its commas. One name may itself contain commas, so the whole setting
+// comes first.
 func itemsOf(list string) (items []string) {
 	if strings.Contains(list, ",") {
 		items = append(items, list)

@@ -27,7 +27,7 @@ type Identity struct {
 	Principal string     // such as "User:billing"
 	Groups    acl.Groups // from a claim of the token; empty for other mechanisms
 	Mechanism string
-	Expires   time.Time // the expiry of the token; zero for other mechanisms
+	Expires   time.Time // the expiry of the token plus clockSkew; zero for other mechanisms
 
 	// These fields describe the account at the time of a password login.
 	serial     int64

@@ -6,9 +6,13 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 const (
@@ -21,8 +25,37 @@ const (
 // Issuer is an identity provider whose tokens are accepted. It is safe for concurrent use.
 type Issuer struct {
 	a    *Authenticator
-	o    OAuth
+	o    *OAuth
 	keys *keySet
+}
+
+// addIssuer checks the options of an issuer, by themselves and against the earlier issuers.
+func (a *Authenticator) addIssuer(o *OAuth) error {
+	for _, earlier := range a.issuers {
+		if err := o.checkApart(earlier.o); err != nil {
+			return err
+		}
+	}
+	a.issuers = append(a.issuers, &Issuer{a: a, o: o, keys: newKeySet(a.o, o)})
+	return o.Validate()
+}
+
+// CheckPrincipal returns why an ACL for the principal can match no client, or nil. a may be nil.
+func (a *Authenticator) CheckPrincipal(principal string) error {
+	name, isGroup := strings.CutPrefix(principal, acl.GroupPrefix)
+	switch {
+	case strings.HasPrefix(principal, acl.UserPrefix):
+		return nil
+	case !isGroup:
+		return errors.New("a principal must begin with User: or Group:, in this letter case")
+	case name == acl.Wildcard:
+		return errors.New("Group:* is not a wildcard; User:* matches all clients")
+	case a == nil || !slices.ContainsFunc(a.issuers, func(i *Issuer) bool {
+		return i.o.GroupsClaim != "" && strings.HasPrefix(name, i.o.Prefix)
+	}):
+		return errors.New("no token can name this group; start the server with --oauth-groups-claim")
+	}
+	return nil
 }
 
 // Issuers returns the configured issuers. That of --oauth-issuer comes first.
@@ -42,17 +75,16 @@ func (i *Issuer) VerifySignature(ctx context.Context, jwt string) ([]byte, error
 	if err != nil { // The parser's error may quote the token.
 		return nil, errors.New("the token is not a JWT with an asymmetric signature")
 	}
-	payload, err := i.keys.current.Load().verify(signed)
-	if err != nil {
+	if _, err = i.keys.current.Load().verify(signed); err != nil {
 		var keys *fetchedKeys
 		if keys, err = i.keys.renewed(ctx); err == nil {
-			payload, err = keys.verify(signed)
+			_, err = keys.verify(signed)
 		}
 	}
 	if err != nil {
 		return nil, errors.New(FailureOf(err).Cause)
 	}
-	return payload, nil
+	return signed.UnsafePayloadWithoutVerification(), nil
 }
 
 func (o *OAuth) httpClient() *http.Client {

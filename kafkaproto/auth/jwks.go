@@ -3,12 +3,9 @@ package auth
 import (
 	"context"
 	"crypto"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"regexp"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +27,7 @@ const (
 // fetches, and keeps a withdrawn key until a signature fails.
 type keySet struct {
 	o        Options
+	issuer   *OAuth
 	fetching chan struct{} // a semaphore, whose holder may replace current
 	started  atomic.Int64  // the number of fetches that have started
 	current  atomic.Pointer[fetchedKeys]
@@ -45,19 +43,24 @@ type fetchedKeys struct {
 	err     error
 }
 
-func newKeySet(o Options) *keySet {
-	s := &keySet{o: o, fetching: make(chan struct{}, 1)}
+func newKeySet(o Options, issuer *OAuth) *keySet {
+	s := &keySet{o: o, issuer: issuer, fetching: make(chan struct{}, 1)}
 	s.current.Store(&fetchedKeys{endedAt: runningTime(o.Clock) - keysFreshFor})
 	return s
 }
 
-// KeepKeysFresh fetches the issuer's keys at once, and again whenever they are stale or a fetch has
-// failed, until ctx ends. Without OAuth it returns at once.
+// KeepKeysFresh fetches each issuer's keys at once, and again whenever they are stale or a fetch
+// has failed, until ctx ends. Without OAuth it returns at once.
 func (a *Authenticator) KeepKeysFresh(ctx context.Context) {
-	if len(a.issuers) == 0 {
-		return
+	var running sync.WaitGroup
+	for _, i := range a.issuers {
+		running.Go(func() { i.keys.keepFresh(ctx) })
 	}
-	for s := a.issuers[0].keys; ctx.Err() == nil; wait(ctx, a.o.Clock, fetchInterval) {
+	running.Wait()
+}
+
+func (s *keySet) keepFresh(ctx context.Context) {
+	for ; ctx.Err() == nil; wait(ctx, s.o.Clock, fetchInterval) {
 		if last := s.current.Load(); last.err != nil || s.age(last) >= keysFreshFor {
 			s.fetchAfter(ctx, ctx, last.number)
 		}
@@ -97,11 +100,14 @@ func (s *keySet) fetchAfter(ctx, fetchCtx context.Context, number int64) {
 		return
 	}
 	next.number = s.started.Add(1)
-	keys, err := s.fetch(fetchCtx)
+	keys, err := s.issuer.fetchKeys(fetchCtx)
+	if err != nil {
+		err = fmt.Errorf("issuer %s: %w", s.issuer.Issuer, err)
+	}
 	if err == nil {
 		next.keys = keys
 	} else if next.err == nil && fetchCtx.Err() == nil {
-		s.o.Logger.Warn("the keys at --oauth-jwks-url cannot be fetched; only tokens that are signed "+
+		s.o.Logger.Warn("the keys of a token issuer cannot be fetched; only tokens that are signed "+
 			"with a cached key are accepted", zap.Int("cached_keys", len(next.keys)), zap.Error(err))
 	}
 	next.err, next.endedAt = err, runningTime(s.o.Clock)
@@ -118,52 +124,17 @@ func (f *fetchedKeys) matching(id string) (keys []crypto.PublicKey) {
 	return keys
 }
 
-func (f *fetchedKeys) verify(signed *jose.JSONWebSignature) ([]byte, error) {
+// verify returns the key that has signed a token.
+func (f *fetchedKeys) verify(signed *jose.JSONWebSignature) (crypto.PublicKey, error) {
 	for _, key := range f.matching(signed.Signatures[0].Header.KeyID) {
-		if payload, err := signed.Verify(key); err == nil {
-			return payload, nil
+		if _, err := signed.Verify(key); err == nil {
+			return key, nil
 		}
 	}
 	return nil, invalidToken("no key of the issuer verifies the token's signature")
 }
 
-func (s *keySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.o.OAuth.JWKSURL, nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := s.o.OAuth.httpClient().Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the response has HTTP status %d; the URL must return the keys "+
-			"without a redirect or a login", response.StatusCode)
-	}
-	return parseKeys(response.Body)
-}
-
-// base64Padding matches a number of a key that is padded. RFC 7518 forbids it, but issuers do it.
-var base64Padding = regexp.MustCompile(`("[nexy]"\s*:\s*"[\w-]+)=+"`)
-
-// parseKeys returns the public signing keys of a key set, and skips all other keys (RFC 7517).
-func parseKeys(r io.Reader) (keys []jose.JSONWebKey, _ error) {
-	var set struct {
-		Keys []json.RawMessage `json:"keys"`
-	}
-	if err := json.NewDecoder(r).Decode(&set); err != nil {
-		return nil, fmt.Errorf("the response is not a JSON Web Key Set of at most 1 MiB: %w", err)
-	}
-	if set.Keys == nil {
-		return nil, errors.New(`the response has no field "keys"; give the issuer's jwks_uri`)
-	}
-	for _, text := range set.Keys {
-		var key jose.JSONWebKey
-		text = base64Padding.ReplaceAll(text, []byte(`${1}"`))
-		if key.UnmarshalJSON(text) == nil && key.IsPublic() && (key.Use == "" || key.Use == "sig") {
-			keys = append(keys, key)
-		}
-	}
-	return keys, nil
+func (f *fetchedKeys) has(key crypto.PublicKey) bool {
+	k, ok := key.(interface{ Equal(crypto.PublicKey) bool })
+	return ok && slices.ContainsFunc(f.keys, func(own jose.JSONWebKey) bool { return k.Equal(own.Key) })
 }

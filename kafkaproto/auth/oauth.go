@@ -1,60 +1,103 @@
 package auth
 
 import (
-	"context"
+	"bytes"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
-
-	"github.com/coreos/go-oidc/v3/oidc"
-	"github.com/go-jose/go-jose/v4"
+	"unicode"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
 
-const tokenBytesMax = 64 << 10
-
-// algorithms has only asymmetric algorithms. With HMAC, anybody could sign with the public key.
-var algorithms = []jose.SignatureAlgorithm{
-	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512,
-	jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
-}
-
-// OAuth says which tokens are accepted.
+// OAuth says which tokens of one issuer are accepted. A list is separated by commas.
 type OAuth struct {
-	// These are required. Audience is a list with commas, of which a token must have one.
-	Issuer, Audience, JWKSURL string
-	PrincipalClaim            string // "sub" if empty
-	// GroupsClaim is the claim with the user's groups. If it is empty, users have no groups.
+	// These are required. A token must have one audience of the list.
+	Issuer, Audience string
+	// JWKSURL is the URL of the keys. If it is empty, the issuer's discovery document names it.
+	JWKSURL string
+	// PrincipalClaim lists claims, and the first that a token has names the user. It is "sub" if empty.
+	PrincipalClaim string
+	// GroupsClaim lists the claims with the user's groups. If it is empty, users have no groups.
 	GroupsClaim string
-	// Prefix comes before the name of each user and group.
+	// Prefix comes before the name of each user and group. Only the first issuer has none.
 	Prefix string
-	// CA returns the content of --oauth-ca. It is called for each fetch of the keys. If it is nil,
-	// the system's authorities are trusted.
-	CA func() ([]byte, error)
+	// Scope lists the scopes that a token must have.
+	Scope string
+	// Strict refuses ID tokens, and tokens whose nbf is more than clockSkew ahead.
+	Strict bool
+
+	// These functions return the contents of files, and are called for each fetch. Each may be nil.
+	CA          func() ([]byte, error) // replaces the system's authorities
+	BearerToken func() ([]byte, error) // is sent for the discovery document and the keys
+	Keys        func() ([]byte, error) // replaces JWKSURL
 }
 
-// Validate returns an error that names the flag to change.
-func (o *OAuth) Validate() error {
-	if o.Issuer == "" || o.Audience == "" || o.JWKSURL == "" {
-		return errors.New("--oauth-issuer, --oauth-audience and --oauth-jwks-url must be given together")
+// setting returns the name of one of the issuer's settings, for a message.
+func (o *OAuth) setting(key string) string {
+	if o.Prefix == "" {
+		return "--oauth-" + key
 	}
-	u, err := url.Parse(o.JWKSURL)
+	return fmt.Sprintf("the %s of %s in --oauth-more-issuers", key, o.Issuer)
+}
+
+// Validate reads the files, and returns an error that names the flag to change.
+func (o *OAuth) Validate() error {
+	switch {
+	case o.Issuer == "" || o.Audience == "":
+		return errors.New("--oauth-issuer and --oauth-audience must be given together")
+	case o.Keys != nil:
+		_, err := o.keysOfFile()
+		return err
+	case o.JWKSURL == "":
+		if err := checkURL(o.Issuer); err != nil {
+			return fmt.Errorf("%s %w; its keys can then not be discovered, so change it or give %s",
+				o.setting("issuer"), err, o.setting("jwks-url"))
+		}
+	default:
+		if err := checkURL(o.JWKSURL); err != nil {
+			return fmt.Errorf("%s %w", o.setting("jwks-url"), err)
+		}
+	}
+	if _, err := o.bearerToken(); err != nil {
+		return err
+	}
+	_, err := o.roots()
+	return err
+}
+
+// checkURL returns an error, without a subject, unless a response from the URL can be trusted.
+func checkURL(text string) error {
+	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" {
-		return errors.New("--oauth-jwks-url is not a URL; give the issuer's jwks_uri, with https://")
+		return errors.New("is not a URL with https://")
 	}
 	host := u.Hostname()
 	isLoopback := strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 	if u.Scheme != "https" && (u.Scheme != "http" || !isLoopback) {
-		return errors.New("--oauth-jwks-url must start with https:// unless its host is on loopback")
+		return errors.New("must start with https:// unless its host is on loopback")
 	}
-	_, err = o.roots()
-	return err
+	return nil
+}
+
+// checkApart returns an error unless o's tokens and names are distinct from an earlier issuer's.
+func (o *OAuth) checkApart(earlier *OAuth) error {
+	switch {
+	case o.Issuer == earlier.Issuer:
+		return fmt.Errorf("--oauth-more-issuers repeats the issuer %s; give it once, with a list of "+
+			"audiences", o.Issuer)
+	case o.Prefix == "":
+		return fmt.Errorf("%s in --oauth-more-issuers needs a prefix for its users and groups, such "+
+			`as "k8s:"`, o.Issuer)
+	case earlier.Prefix != "" &&
+		(strings.HasPrefix(o.Prefix, earlier.Prefix) || strings.HasPrefix(earlier.Prefix, o.Prefix)):
+		return fmt.Errorf("--oauth-more-issuers has the prefixes %q and %q, so one issuer could name "+
+			"the users of another; change one", earlier.Prefix, o.Prefix)
+	}
+	return nil
 }
 
 func (o *OAuth) roots() (*x509.CertPool, error) {
@@ -63,103 +106,27 @@ func (o *OAuth) roots() (*x509.CertPool, error) {
 	}
 	text, err := o.CA()
 	if err != nil {
-		return nil, fmt.Errorf("--oauth-ca cannot be read: %w", err)
+		return nil, fmt.Errorf("%s cannot be read: %w", o.setting("ca"), err)
 	}
 	authorities, err := certs.ParseCertificates(text)
 	if err != nil {
-		return nil, fmt.Errorf("--oauth-ca %w", err)
+		return nil, fmt.Errorf("%s %w", o.setting("ca"), err)
 	}
 	return certs.Pool(authorities), nil
 }
 
-// Token checks the signature, issuer, audience and validity period of a JSON Web Token (JWT). It
-// blocks for the delays that the package comment describes, and while it fetches the issuer's keys.
-func (a *Authenticator) Token(ctx context.Context, addr netip.Addr, jwt string) (Identity, error) {
-	return a.tokenAttempt(ctx, addr, func(t *attempt) (Identity, error) {
-		return a.verifyToken(ctx, t, jwt)
-	})
-}
-
-func (a *Authenticator) verifyToken(
-	ctx context.Context, t *attempt, jwt string,
-) (id Identity, err error) {
-	if len(a.issuers) == 0 {
-		return id, refused("this server does not accept tokens")
+// bearerToken returns "" if the issuer needs none.
+func (o *OAuth) bearerToken() (string, error) {
+	if o.BearerToken == nil {
+		return "", nil
 	}
-	if len(jwt) > tokenBytesMax {
-		return id, invalidToken("the token is too large")
-	}
-	signed, err := jose.ParseSignedCompact(jwt, algorithms)
-	if err != nil { // The parser's error may quote the token.
-		return id, invalidToken("the token is not a JWT with an asymmetric signature")
-	}
-	payload, err := verifySignature(ctx, t, signed, a.issuers[0].keys.current.Load())
-	if err != nil && !t.leftQueue { // The issuer may have published a key since the last fetch.
-		var keys *fetchedKeys
-		if keys, err = a.issuers[0].keys.renewed(ctx); err == nil {
-			payload, err = verifySignature(ctx, t, signed, keys)
-		}
+	text, err := o.BearerToken()
+	if text = bytes.TrimSpace(text); err == nil &&
+		(len(text) == 0 || bytes.ContainsFunc(text, unicode.IsSpace)) {
+		err = errors.New("the file must hold one token and nothing else")
 	}
 	if err != nil {
-		return id, err
+		return "", fmt.Errorf("%s cannot be used: %w", o.setting("jwks-token-file"), err)
 	}
-	t.isGenuine = true
-	return a.verifyClaims(ctx, jwt, signed.Signatures[0].Header.Algorithm, payload)
-}
-
-func verifySignature(
-	ctx context.Context, t *attempt, signed *jose.JSONWebSignature, from *fetchedKeys,
-) (payload verifiedPayload, err error) {
-	keys := from.matching(signed.Signatures[0].Header.KeyID)
-	if len(keys) == 0 {
-		return nil, invalidToken("the token's key ID is not among the keys at --oauth-jwks-url")
-	}
-	err = t.compute(ctx, func() (err error) {
-		payload, err = from.verify(signed)
-		return err
-	})
-	return payload, err
-}
-
-// verifiedPayload is the payload of a token whose signature is correct.
-type verifiedPayload []byte
-
-// VerifySignature implements oidc.KeySet.
-func (p verifiedPayload) VerifySignature(context.Context, string) ([]byte, error) { return p, nil }
-
-// accepts reports whether a token's audience is one of the list, or the whole of it.
-func (o *OAuth) accepts(audience string) bool {
-	isListed := func(item string) bool { return strings.TrimSpace(item) == audience }
-	return audience == o.Audience ||
-		audience != "" && slices.ContainsFunc(strings.Split(o.Audience, ","), isListed)
-}
-
-func (a *Authenticator) verifyClaims(
-	ctx context.Context, jwt, algorithm string, payload verifiedPayload,
-) (Identity, error) {
-	o := a.o.OAuth
-	token, err := oidc.NewVerifier(o.Issuer, payload, &oidc.Config{
-		SkipClientIDCheck: true, SupportedSigningAlgs: []string{algorithm}, Now: a.o.Clock.Now,
-	}).Verify(ctx, jwt)
-	if _, ok := errors.AsType[*oidc.TokenExpiredError](err); ok {
-		return Identity{}, refused("the token has expired, or has no exp claim")
-	}
-	if err != nil {
-		return Identity{}, invalidToken("invalid token: " + err.Error())
-	}
-	if !slices.ContainsFunc(token.Audience, o.accepts) {
-		return Identity{}, invalidToken(fmt.Sprintf(
-			"the token has the audience %q, but --oauth-audience is %q", token.Audience, o.Audience))
-	}
-	var claims map[string]any
-	if err = token.Claims(&claims); err != nil {
-		return Identity{}, invalidToken("the claims are not a JSON object")
-	}
-	id, err := a.issuers[0].Identity(claims)
-	id.Expires = token.Expiry
-	return id, err
-}
-
-func invalidToken(cause string) error {
-	return &Failure{Cause: cause, message: "invalid token; the server's audit log has the cause"}
+	return string(text), nil
 }

@@ -38,7 +38,7 @@ func TestTokens(t *testing.T) {
 	}
 	good := with("sub", "ignored")
 	id, err := f.login(oauth.Auth{Zid: "app", Token: good, Extensions: map[string]string{"a": "b"}}.AsMechanism())
-	if err != nil || id.Principal != "User:app" || id.Expires.Unix() != expires || !f.Exists(id) {
+	if err != nil || id.Principal != "User:app" || id.Expires.Unix() != expires+30 || !f.Exists(id) {
 		t.Errorf("got %+v, %v", id, err)
 	}
 	f.wantCause(errorOf(f.login(oauth.Auth{Zid: "other", Token: good}.AsMechanism())), "authorization ID")
@@ -48,10 +48,10 @@ func TestTokens(t *testing.T) {
 		return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"`+algorithm+`"}`)) + "." + parts[1] + "."
 	}
 	for _, c := range []struct{ token, cause string }{
-		{with("exp", f.clock.Now().Unix()-1), "expired"},
+		{with("exp", f.clock.Now().Unix()-31), "expired"},
 		{with("exp", nil), "no exp"},
 		{with("nbf", expires), "nbf"},
-		{with("iss", "other"), "different provider"},
+		{with("iss", "other"), `the issuer "other"`},
 		{with("aud", "other"), "audience"},
 		{with("aud", nil), "audience"},
 		{with("azp", nil), "no claim"},
@@ -65,7 +65,7 @@ func TestTokens(t *testing.T) {
 		{signedWith("none"), "asymmetric"},
 		{signedWith("HS256") + parts[2], "asymmetric"},
 		{parts[0] + "." + strings.Split(with("azp", "other"), ".")[1] + "." + parts[2], "signature"},
-		{authtest.NewIssuer(t).Token("app", time.Unix(expires, 0)), "key ID"},
+		{authtest.NewIssuer(t).Sign(map[string]any{"iss": o.Issuer}), "key ID"},
 	} {
 		err := f.tokenErr(c.token)
 		f.wantCause(err, c.cause)
@@ -243,7 +243,7 @@ func TestPaddedKeys(t *testing.T) {
 
 func TestInvalidOAuthOptions(t *testing.T) {
 	for url, want := range map[string]string{
-		"": "together", "file:///keys": "not a URL", "http://keys.invalid": "https://", "ftp://localhost": "https://",
+		"": "be discovered", "keys": "not a URL", "http://keys.invalid": "https://", "ftp://localhost": "https://",
 		"http://localhost@keys.invalid": "https://",
 	} {
 		_, err := auth.New(auth.Options{OAuth: &auth.OAuth{Issuer: "i", Audience: "a", JWKSURL: url}})

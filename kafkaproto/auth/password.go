@@ -29,9 +29,10 @@ func (a *Authenticator) Password(
 	}
 	digest := mac(sha256.New, mac(sha256.New, a.secret, acc.storedKeys()), password)
 	if hit, contested := a.verified.check(user, digest, runningTime(a.o.Clock)); hit && !contested {
+		a.regulars.add(addr, user)
 		return a.count(acc.identity(Plain), nil)
 	}
-	return a.attempt(ctx, addr, func(t *attempt) (Identity, error) {
+	return a.passwordAttempt(ctx, addr, user, func(t *attempt) (Identity, error) {
 		isCached := func() bool {
 			hit, _ := a.verified.check(user, digest, runningTime(a.o.Clock))
 			return hit

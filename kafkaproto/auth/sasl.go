@@ -40,12 +40,13 @@ func (e *Exchange) Step(ctx context.Context, token []byte) (reply []byte, done b
 	case e.mechanism == OAuthBearer:
 		e.identity, err = e.bearer(ctx, message)
 	case e.scram != nil:
-		e.identity, err = e.a.attempt(ctx, e.addr, func(*attempt) (_ Identity, err error) {
+		check := func(*attempt) (_ Identity, err error) {
 			if response, err = e.scram.verify(message); err != nil {
 				return Identity{}, err
 			}
 			return e.a.confirm(e.scram.account, e.mechanism)
-		})
+		}
+		e.identity, err = e.a.passwordAttempt(ctx, e.addr, e.scram.account.name, check)
 	default:
 		if e.scram, err = e.a.challenge(e.mechanism, message); err == nil {
 			return []byte(e.scram.serverFirst), false, nil

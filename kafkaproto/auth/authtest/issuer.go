@@ -40,6 +40,10 @@ func NewIssuer(t testing.TB) *Issuer {
 	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{i.key.Load().Public()}})
 	})
+	const discovery = "GET /.well-known/openid-configuration"
+	mux.HandleFunc(discovery, func(w http.ResponseWriter, _ *http.Request) {
+		respond(w, map[string]string{"issuer": i.URL, "jwks_uri": i.JWKSURL})
+	})
 	mux.HandleFunc("POST /token", func(w http.ResponseWriter, r *http.Request) {
 		client, _, _ := r.BasicAuth()
 		token := i.Token(cmp.Or(client, r.FormValue("client_id")), clock.Real().Now().Add(time.Hour))
@@ -60,7 +64,7 @@ func respond(w http.ResponseWriter, body any) {
 
 // OAuth returns the options that accept this issuer's tokens.
 func (i *Issuer) OAuth() *auth.OAuth {
-	return &auth.OAuth{Issuer: i.URL, Audience: Audience, JWKSURL: i.JWKSURL}
+	return &auth.OAuth{Issuer: i.URL, Audience: Audience, JWKSURL: i.JWKSURL, GroupsClaim: "groups"}
 }
 
 // Rotate replaces the signing key, and withdraws the old key.
@@ -74,8 +78,10 @@ func (i *Issuer) RotateTo(id string) {
 }
 
 // Token returns a token that is valid until expires, rounded down to a second.
-func (i *Issuer) Token(subject string, expires time.Time) string {
-	return i.Sign(map[string]any{"iss": i.URL, "aud": Audience, "sub": subject, "exp": expires.Unix()})
+func (i *Issuer) Token(subject string, expires time.Time, groups ...string) string {
+	return i.Sign(map[string]any{
+		"iss": i.URL, "aud": Audience, "sub": subject, "exp": expires.Unix(), "groups": groups,
+	})
 }
 
 // Sign returns a token with exactly the given claims.

@@ -28,12 +28,12 @@ var hostsOf = map[string][]string{
 }
 
 // modelAllows applies Kafka's rules by a scan, and shares no code with the index.
-func modelAllows(rules map[Rule]bool, principal, addr string, op Operation, res Resource) (allowed bool) {
+func modelAllows(rules map[Rule]bool, principals []string, addr string, op Operation, res Resource) (allowed bool) {
 	impliedBy := map[Operation][]Operation{Describe: {Read, Write, Delete, Alter}, DescribeConfigs: {AlterConfigs}}
 	for r := range rules {
 		covers := r.Pattern == Literal && (r.Name == "*" || r.Name == res.Name) ||
 			r.Pattern == Prefixed && strings.HasPrefix(res.Name, r.Name)
-		if !covers || r.Type != res.Type || r.Principal != principal && r.Principal != "User:*" ||
+		if !covers || r.Type != res.Type || !slices.Contains(principals, r.Principal) && r.Principal != "User:*" ||
 			!slices.Contains(hostsOf[addr], r.Host) {
 			continue
 		}
@@ -57,7 +57,8 @@ func TestModel(t *testing.T) {
 			earlier, before := set, slices.SortedFunc(set.All(), Compare)
 			for range 2 {
 				used = append(used, Rule{
-					pick(rng, Topic, Group), randomName(rng), pick(rng, Literal, Prefixed), pick(rng, "User:a", "User:b", Everyone),
+					pick(rng, Topic, Group), randomName(rng), pick(rng, Literal, Prefixed),
+					pick(rng, "User:a", "User:b", Everyone, "Group:a", "Group:ab", "Group:*"),
 					pick(rng, "*", "*", "*", "127.0.0.1", "127.0.0.0/24", "::ffff:127.0.0.1", "0:0:0:0:0:0:0:1", "localhost"),
 					pick(rng, All, operation(), operation()), pick(rng, Allow, Allow, Deny),
 				})
@@ -74,9 +75,13 @@ func TestModel(t *testing.T) {
 				principal, op := pick(rng, "User:a", "User:b", Anonymous), operation()
 				addr := pick(rng, "127.0.0.1", "::ffff:127.0.0.2", "::1%lo")
 				res := Resource{pick(rng, Topic, Group), pick(rng, "", randomName(rng), randomName(rng)+"a", randomName(rng))}
-				got, rule := set.Decide(Client{Principal: principal, Addr: netip.MustParseAddr(addr)}, op, res)
-				if got != modelAllows(model, principal, addr, op, res) {
-					t.Fatalf("seed %d: %s at %s, %s on %s: got %v by rule %v", seed, principal, addr, op, res, got, rule)
+				groups, principals := pick(rng, nil, []string{"a"}, []string{"ab", "b"}, []string{"ab", "a"}), []string{principal}
+				for _, name := range groups {
+					principals = append(principals, "Group:"+name)
+				}
+				got, rule := set.Decide(Client{principal, NewGroups(groups...), netip.MustParseAddr(addr)}, op, res)
+				if got != modelAllows(model, principals, addr, op, res) {
+					t.Fatalf("seed %d: %s at %s, %s on %s: got %v by rule %v", seed, principals, addr, op, res, got, rule)
 				}
 			}
 		}
@@ -110,6 +115,10 @@ func TestAllowsSome(t *testing.T) {
 			set.AllowsSome(Client{Principal: "User:b"}, Write, Topic) ||
 			set.AllowsSome(Client{Principal: "User:a"}, Write, Group) {
 			t.Errorf("%v and %v: want %v, for this principal and type only", c.allow, c.deny, c.want)
+		}
+		c.allow.Principal, c.deny.Principal = "Group:x", "Group:y"
+		if NewSet(c.allow, c.deny).AllowsSome(Client{Groups: NewGroups("x", "y")}, Write, Topic) != c.want {
+			t.Errorf("%v and %v: want %v", c.allow, c.deny, c.want)
 		}
 	}
 }

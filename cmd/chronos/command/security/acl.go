@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
@@ -24,7 +23,8 @@ import (
 
 const aclArguments = `
 
-USER       a name, ANONYMOUS for clients that have not logged in, or '*' for all clients
+USER       a name, ANONYMOUS for clients that have not logged in, '*' for all clients, or
+           Group:NAME for the users whose token names that group
 OPERATION  read, write, create, delete, alter, describe, describe-configs, alter-configs,
            cluster-action, idempotent-write or all; create and delete take several, as in read,write
 RESOURCE   topic:NAME, group:NAME, transactional-id:NAME or cluster
@@ -50,11 +50,12 @@ func (s *aclSelection) parse(cmd *cobra.Command, args []string) (err error) {
 	if len(args) == 0 {
 		return usage.Errorf("%s requires a USER", cmd.CommandPath())
 	}
-	if s.user, err = accounts.ParseUser(args[0]); err != nil {
+	principal, err := parsePrincipal(args[0])
+	if err != nil {
 		return err
 	}
 	s.hasOperations = len(args) > 1
-	switch s.named, err = s.rules(s.user, args[1:]); {
+	switch s.named, err = s.rules(principal, args[1:]); {
 	case err != nil:
 		return err
 	case s.all && (len(s.named) > 0 || cmd.Flags().Changed("deny") || cmd.Flags().Changed("host")):
@@ -74,6 +75,7 @@ func (c *command) newACLCreate() *cobra.Command {
 		Short: "Allow or deny operations",
 		Long:  "Allow or deny operations. Creating an existing ACL is not an error." + aclArguments,
 		Example: "  chronos acl create billing --read 'orders.*' --group billing\n" +
+			"  chronos acl create Group:analysts --read 'orders.*'\n" +
 			"  chronos acl create ops alter,delete 'topic:*'\n" +
 			"  chronos acl create billing all topic:orders.private --deny",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -82,9 +84,14 @@ func (c *command) newACLCreate() *cobra.Command {
 			}
 			return checkEffects(s.named)
 		},
-	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		if err := a.accounts().CreateACLs(cmd.Context(), s.named); err != nil {
+	}, func(cmd *cobra.Command, a admin, args []string) error {
+		s.setPrincipal(a.granteeOf(cmd.Context(), args[0]))
+		warnings, err := a.accounts().CreateACLs(cmd.Context(), s.named)
+		if err != nil {
 			return err
+		}
+		for _, warning := range warnings {
+			cmd.PrintErrln("warning:", output.Graphic(warning))
 		}
 		return c.Printer(cmd).Result(map[string]any{"acls": listACLs(s.named)}, "%s",
 			strings.Join(aclLines("created", s.named), "\n"))
@@ -96,7 +103,6 @@ func (c *command) newACLCreate() *cobra.Command {
 }
 
 func (c *command) newACLList() *cobra.Command {
-	var principal *string
 	var resource string
 	var pattern acl.Rule
 	cmd := c.newAdminCommand(&cobra.Command{
@@ -110,12 +116,16 @@ func (c *command) newACLList() *cobra.Command {
 			if err != nil || len(args) == 0 {
 				return err
 			}
-			user, err := accounts.ParseUser(args[0])
-			principal = new(userPrefix + user)
+			_, err = parsePrincipal(args[0])
 			return cmp.Or(err, oneArgument("USER at most")(cmd, args))
 		},
-	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		rules, err := a.accounts().DescribeACLs(cmd.Context(), principal)
+	}, func(cmd *cobra.Command, a admin, args []string) (err error) {
+		var rules []acl.Rule
+		if len(args) > 0 {
+			_, rules, err = a.aclsOf(cmd.Context(), args[0])
+		} else {
+			rules, err = a.accounts().DescribeACLs(cmd.Context(), nil)
+		}
 		if err != nil {
 			return err
 		}
@@ -153,11 +163,12 @@ func (c *command) newACLDelete() *cobra.Command {
 			"  chronos acl delete billing all topic:orders.private --deny\n" +
 			"  chronos acl delete billing --all --dry-run",
 		Args: s.parse,
-	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		stored, err := a.accounts().DescribeACLs(cmd.Context(), new(userPrefix+s.user))
+	}, func(cmd *cobra.Command, a admin, args []string) error {
+		principal, stored, err := a.aclsOf(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
+		s.setPrincipal(principal)
 		rules, err := s.among(stored)
 		if err != nil {
 			return err
@@ -240,7 +251,7 @@ func (s *aclSelection) confirm(cmd *cobra.Command, rules []acl.Rule) error {
 var errDenied = errors.New("the operation is denied")
 
 func (c *command) newACLCheck() *cobra.Command {
-	host := ""
+	host, groups := "", []string(nil)
 	cmd := c.NewHTTPCommand(&cobra.Command{
 		Use:   "check USER OPERATION RESOURCE",
 		Short: "Show whether a user may perform an operation, and which ACL decides",
@@ -248,7 +259,7 @@ func (c *command) newACLCheck() *cobra.Command {
 			"The exit code is 0 only if the operation is allowed. chronos acl --help has the syntax.",
 		Example: "  chronos acl check billing write topic:invoices --host 10.0.0.7",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			query, err := checkQuery(args, host)
+			query, err := checkQuery(args, host, groups)
 			if err != nil {
 				return err
 			}
@@ -264,15 +275,17 @@ func (c *command) newACLCheck() *cobra.Command {
 	})
 	cmd.Flags().Var(flagvalue.Text(&host, "address"), "host",
 		"IP address of the user's client (default: your address, as the server sees it)")
+	cmd.Flags().StringArrayVar(&groups, "member-of", nil,
+		"a `group` that the user's token names; may be repeated")
 	return cmd
 }
 
 // checkQuery converts the command line of chronos acl check to the query of its HTTP request.
-func checkQuery(args []string, host string) (string, error) {
+func checkQuery(args []string, host string, groups []string) (string, error) {
 	if len(args) != 3 {
 		return "", usage.Errorf("chronos acl check requires USER OPERATION RESOURCE")
 	}
-	user, userErr := accounts.ParseUser(args[0])
+	principal, userErr := parsePrincipal(args[0])
 	op, opErr := parseOperation(args[1])
 	r, err := parseResource(args[2])
 	if err := cmp.Or(userErr, opErr, err); err != nil {
@@ -282,8 +295,11 @@ func checkQuery(args []string, host string) (string, error) {
 		return "", usage.Errorf("chronos acl check takes one operation and one resource, not a pattern")
 	}
 	query := url.Values{
-		"principal": {userPrefix + user}, "operation": {op.String()},
+		"principal": {principal}, "operation": {op.String()},
 		"resource_type": {r.Type.String()}, "resource": {r.Name},
+	}
+	if len(groups) > 0 {
+		query.Set("member_of", strings.Join(groups, "\n"))
 	}
 	if _, err := netip.ParseAddr(host); err == nil {
 		query.Set("host", host)

@@ -131,10 +131,10 @@ func (g *grants) register(flags *pflag.FlagSet) {
 		"IP address or CIDR range of the clients to which the ACLs apply")
 }
 
-// rules returns the user's ACLs for the flags and for the arguments OPERATIONS RESOURCE..., if any.
-func (g *grants) rules(user string, args []string) (all []acl.Rule, _ error) {
+// rules returns the ACLs for the flags and for the arguments OPERATIONS RESOURCE..., if any.
+func (g *grants) rules(principal string, args []string) (all []acl.Rule, _ error) {
 	add := func(r acl.Rule, operations ...acl.Operation) {
-		r.Principal, r.Host, r.Permission = userPrefix+user, g.host, acl.Allow
+		r.Principal, r.Host, r.Permission = principal, g.host, acl.Allow
 		if g.deny { // Denying the other operations of a role would affect the user's other roles.
 			r.Permission, operations = acl.Deny, operations[:1]
 		}

@@ -77,7 +77,7 @@ func (c *command) newUserCreate() *cobra.Command {
 			"  chronos user create prometheus --monitor --save-password prometheus.password",
 		Args: oneUser(&user),
 	}, func(cmd *cobra.Command, a admin, _ []string) error {
-		rules, err := g.rules(user, nil)
+		rules, err := g.rules(userPrefix+user, nil)
 		if err := errors.Join(err, checkEffects(rules)); err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (c *command) newUserCreate() *cobra.Command {
 		if saved.Password, err = source.apply(cmd, a, user); err != nil {
 			return err
 		}
-		if err := a.accounts().CreateACLs(cmd.Context(), rules); err != nil {
+		if _, err := a.accounts().CreateACLs(cmd.Context(), rules); err != nil {
 			return fmt.Errorf("user %s was created without all its ACLs, so delete it and try again: %w",
 				visible(user), err)
 		}

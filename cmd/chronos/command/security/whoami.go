@@ -16,7 +16,7 @@ var modeNotes = map[string]string{
 func (c *command) newWhoami() *cobra.Command {
 	return c.NewHTTPCommand(&cobra.Command{
 		Use:     "whoami",
-		Short:   "Show the principal that the server sees for your credentials",
+		Short:   "Show the principal and the groups that the server sees for your credentials",
 		Example: "  chronos whoami\n  chronos whoami --profile billing",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -27,6 +27,9 @@ func (c *command) newWhoami() *cobra.Command {
 			principal := visible(s.Principal)
 			if s.IsSuperUser {
 				principal += " (super user)"
+			}
+			for _, group := range s.Groups {
+				principal += "\ngroup          " + visible(group)
 			}
 			return c.Printer(cmd).Result(s, "principal      %s\nauthorization  %s%s", principal,
 				visible(s.Authorization), modeNotes[s.Authorization])

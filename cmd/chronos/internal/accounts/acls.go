@@ -76,8 +76,8 @@ func (c Client) DescribeACLs(ctx context.Context, principal *string) (all []acl.
 	return all, c.ErrorOf(response.ErrorCode, response.ErrorMessage)
 }
 
-// CreateACLs stores the rules. It skips those that exist.
-func (c Client) CreateACLs(ctx context.Context, rules []acl.Rule) error {
+// CreateACLs stores the rules. It skips those that exist. It returns the broker's warnings.
+func (c Client) CreateACLs(ctx context.Context, rules []acl.Rule) (warnings []string, _ error) {
 	for some := range slices.Chunk(rules, ACLsAtOnce) {
 		request := kmsg.NewPtrCreateACLsRequest()
 		for _, r := range some {
@@ -90,15 +90,18 @@ func (c Client) CreateACLs(ctx context.Context, rules []acl.Rule) error {
 		}
 		response, err := request.RequestWith(ctx, c.Broker)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for _, result := range response.Results {
 			if err := c.ErrorOf(result.ErrorCode, result.ErrorMessage); err != nil {
-				return fmt.Errorf("create ACLs: %w", err)
+				return nil, fmt.Errorf("create ACLs: %w", err)
+			}
+			if text := result.ErrorMessage; text != nil && *text != "" {
+				warnings = append(warnings, *text)
 			}
 		}
 	}
-	return nil
+	return slices.Compact(warnings), nil
 }
 
 // DeleteACLs deletes exactly the given rules. Each filter has all its fields set, so it cannot

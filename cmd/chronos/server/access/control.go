@@ -101,12 +101,7 @@ func (c *Control) openAuthenticator() (err error) {
 	if o.Rules, err = certs.ParseRules(s.PrincipalRules); err != nil {
 		return fmt.Errorf("--tls-principal-rules: %w", err)
 	}
-	if s.OAuth.Issuer != "" {
-		o.OAuth = &auth.OAuth{
-			Issuer: s.OAuth.Issuer, Audience: s.OAuth.Audience, JWKSURL: s.OAuth.JWKSURL,
-			PrincipalClaim: s.OAuth.PrincipalClaim, CA: readerOf(s.OAuth.CA),
-		}
-	}
+	o.OAuth, o.MoreIssuers = issuersOf(&s.OAuth)
 	c.Authenticator, err = auth.New(o)
 	return err
 }
@@ -161,6 +156,9 @@ func (c *Control) UseMetadata(current func() *metadata.Image) error {
 			"--authorization off", c.o.Config.DataDir)
 	}
 	c.current.Store(&current)
+	if c.Authorizer.Mode() != authz.Off {
+		c.warnOfIdleACLs()
+	}
 	if c.Authorizer.Mode() != authz.Off && !c.hasUsableSuperUser() {
 		c.o.Logger.Warn("no super user can log in to create users and ACLs; add " +
 			"--admin-password-file, because --super-users does not create a user")

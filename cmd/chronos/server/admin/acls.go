@@ -38,7 +38,8 @@ type ACLs struct {
 
 // CreatedACLs counts the ACLs of a request that did not exist.
 type CreatedACLs struct {
-	Created int `json:"created"`
+	Created  int      `json:"created"`
+	Warnings []string `json:"warnings,omitempty"` // about ACLs that can match no client
 }
 
 // DeletedACLs counts the ACLs of a request that existed.
@@ -137,8 +138,9 @@ func (c *Client) CreateACLs(ctx context.Context, all ACLs) (CreatedACLs, error) 
 	if err != nil {
 		return CreatedACLs{}, err
 	}
-	created := CreatedACLs{len(rules) - c.countStored(rules)}
-	return created, c.accounts().CreateACLs(ctx, rules)
+	created := CreatedACLs{Created: len(rules) - c.countStored(rules)}
+	created.Warnings, err = c.accounts().CreateACLs(ctx, rules)
+	return created, err
 }
 
 // DeleteACLs deletes all ACLs of a request or none.

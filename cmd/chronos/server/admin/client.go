@@ -165,13 +165,14 @@ var kafkaMethod = cluster.Method[kafkaRequest, kafkaResponse]{
 }
 
 type kafkaRequest struct {
-	Principal string `json:"Principal"`
-	Addr      string `json:"Addr"`
-	Listener  string `json:"Listener"`
-	Route     string `json:"Route"`
-	Key       int16  `json:"Key"`
-	Version   int16  `json:"Version"`
-	Body      []byte `json:"Body"`
+	Principal string   `json:"Principal"`
+	Addr      string   `json:"Addr"`
+	Listener  string   `json:"Listener"`
+	Route     string   `json:"Route"`
+	Key       int16    `json:"Key"`
+	Version   int16    `json:"Version"`
+	Body      []byte   `json:"Body"`
+	Groups    []string `json:"Groups,omitempty"` // those of the principal
 }
 
 type kafkaResponse struct {
@@ -182,6 +183,7 @@ func (n *Node) serveKafka(ctx context.Context, q *kafkaRequest) (kafkaResponse, 
 	addr, _ := netip.ParseAddr(q.Addr) // Without an address, only ACLs for all hosts match.
 	caller := audit.Client{
 		Principal: q.Principal, Addr: addr, Listener: q.Listener, ClientID: clientID, API: q.Route,
+		Groups: acl.NewGroups(q.Groups...),
 	}
 	response, err := n.o.Kafka(ctx,
 		api.DirectRequest{Client: caller, Key: q.Key, Version: q.Version, Body: q.Body})
@@ -218,7 +220,7 @@ func (b brokerClient) Request(ctx context.Context, r kmsg.Request) (kmsg.Respons
 	}
 	encoded, err := callPeer(ctx, b.c, kafkaMethod, b.node, &kafkaRequest{
 		caller.Principal, caller.Addr.String(), caller.Listener, caller.API, r.Key(), r.GetVersion(),
-		body,
+		body, caller.Groups.Names(),
 	})
 	if err != nil {
 		return nil, err

@@ -41,13 +41,6 @@ type Security struct {
 	AuditAccess string        // see AuditsAccess
 }
 
-// OAuth holds the settings for bearer tokens.
-type OAuth struct {
-	Issuer, Audience, JWKSURL string
-	CA                        string // path of a PEM file
-	PrincipalClaim            string
-}
-
 const reauthMax = 365 * 24 * time.Hour
 
 func defaultSecurity() Security {
@@ -101,18 +94,6 @@ func (s *Security) register(f *pflag.FlagSet) {
 		"reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted")
 	f.Var(optionalText(&s.AuditLog, "file"), "audit-log",
 		"file for logins, denials, changes and reads (default: the server's log)")
-}
-
-func (o *OAuth) register(f *pflag.FlagSet) {
-	f.Var(optionalText(&o.Issuer, "url"), "oauth-issuer", "issuer (iss) that a token must have")
-	f.Var(optionalText(&o.Audience, "name"), "oauth-audience",
-		"audiences, separated by commas, of which a token's aud must have one")
-	f.Var(optionalText(&o.JWKSURL, "url"), "oauth-jwks-url",
-		"URL of the issuer's public keys; it must use HTTPS or a loopback address")
-	f.Var(optionalText(&o.CA, "file"), "oauth-ca",
-		"CA certificates for --oauth-jwks-url, in PEM (default: those of the system)")
-	f.Var(flagvalue.Text(&o.PrincipalClaim, "name"), "oauth-principal-claim",
-		"claim of a token that holds the user name")
 }
 
 // UsesHTTPS reports whether the HTTP listener uses TLS.

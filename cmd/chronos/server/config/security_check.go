@@ -63,26 +63,6 @@ func (c *Config) accepts(mechanisms ...string) bool {
 		c.hasListener(func(l Listener) bool { return slices.ContainsFunc(l.Mechanisms, isListed) })
 }
 
-func (c *Config) checkOAuth() error {
-	const required = "--oauth-issuer, --oauth-audience and --oauth-jwks-url"
-	o := c.Security.OAuth
-	switch isSet := o != defaultSecurity().OAuth; {
-	case !isSet && slices.Contains(c.Security.mechanismList(), auth.OAuthBearer):
-		return usage.Errorf("OAUTHBEARER needs %s; give them, or remove it from --sasl-mechanisms",
-			required)
-	case !isSet:
-	case o.Issuer == "" || o.Audience == "" || o.JWKSURL == "":
-		return usage.Errorf("OAuth needs %s; give all three, or remove all --oauth flags", required)
-	case o.CA != "" && strings.HasPrefix(strings.ToLower(o.JWKSURL), "http://"):
-		return usage.Errorf("--oauth-ca has no effect, because --oauth-jwks-url does not use HTTPS; " +
-			"change the URL, or remove --oauth-ca")
-	case !c.accepts(auth.OAuthBearer) && c.Security.OIDC.ClientID == "":
-		return usage.Errorf("--oauth-issuer has no effect, because no listener offers OAUTHBEARER; set " +
-			"--kafka-protocol sasl_ssl and check --sasl-mechanisms, or remove all --oauth flags")
-	}
-	return nil
-}
-
 func (c *Config) checkSASL() error {
 	s := &c.Security
 	known := []string{auth.SCRAMSHA256, auth.SCRAMSHA512, auth.Plain, auth.OAuthBearer}
@@ -109,16 +89,20 @@ func (c *Config) checkSASL() error {
 }
 
 // secondPrincipal matches a principal that follows another without a semicolon.
-var secondPrincipal = regexp.MustCompile(`[,\s]User:`)
+var secondPrincipal = regexp.MustCompile(`[,\s]User:|[,\s]Group:`)
 
 func (s *Security) checkSuperUsers() error {
 	for _, principal := range s.SuperUserList() {
-		switch name, ok := strings.CutPrefix(principal, "User:"); {
-		case !ok || name == "" || name[0] == ' ':
-			return usage.Errorf("--super-users has %q; write each principal as User:NAME", principal)
+		switch kind, name, _ := strings.Cut(principal, ":"); {
+		case kind != "User" && kind != "Group" || name == "" || name[0] == ' ':
+			return usage.Errorf("--super-users has %q; write each principal as User:NAME or Group:NAME",
+				principal)
 		case name == "*":
-			return usage.Errorf("--super-users does not support User:*; name each user, or set " +
-				"--authorization off")
+			return usage.Errorf("--super-users does not support %s; name each user, or set "+
+				"--authorization off", principal)
+		case kind == "Group" && !s.OAuth.hasGroups():
+			return usage.Errorf("--super-users has %q, but no token can name a group; give "+
+				"--oauth-groups-claim", principal)
 		case secondPrincipal.MatchString(name):
 			return usage.Errorf("--super-users has %q; separate principals with semicolons", principal)
 		}

@@ -54,8 +54,14 @@ type item struct {
 func applyValue(flags *pflag.FlagSet, path string, key, value *yaml.Node) error {
 	flag := flags.Lookup(key.Value)
 	c, isCollection := collections[flag.Value.Type()]
+	if value = resolved(value); flag.Value.Type() == issuersKind && !isScalar(value) {
+		var err error
+		if value, err = issuersAsScalar(value); err != nil {
+			return usage.Errorf("%s:%d: key %q: %v", path, key.Line, key.Value, err)
+		}
+	}
 	var items []item
-	switch value = resolved(value); {
+	switch {
 	case isScalar(value):
 		items = []item{{value.Value, key.Line}}
 	case !isCollection:

@@ -258,7 +258,9 @@ type Verdict struct {
 	Reason  string `json:"reason"` // the deciding ACL, or why none decides
 }
 
-var verdictQuery = []string{"principal", "host", "operation", "resource_type", "resource"}
+var verdictQuery = []string{
+	"principal", "member_of", "host", "operation", "resource_type", "resource",
+}
 
 // explainACLs reports whether a principal may perform an operation, and why.
 func explainACLs(c *call) (any, error) {
@@ -268,6 +270,11 @@ func explainACLs(c *call) (any, error) {
 		return nil, invalidf("principal is %.100q; want a type and a name, as in User:alice",
 			client.Principal)
 	}
+	groups := strings.Split(q.Get("member_of"), "\n") // A name may contain commas.
+	for i, name := range groups {
+		groups[i] = strings.TrimPrefix(name, acl.GroupPrefix)
+	}
+	client.Groups = acl.NewGroups(groups...)
 	if q.Has("host") {
 		addr, err := netip.ParseAddr(q.Get("host"))
 		if err != nil {

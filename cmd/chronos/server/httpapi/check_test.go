@@ -38,10 +38,10 @@ func newSecureNode(t *testing.T, mode authz.Mode) secureNode {
 }
 
 // as builds a local request from a line with the method, the target and an optional body.
-func (x secureNode) as(user, line string) *http.Request {
+func (x secureNode) as(user, line string, groups ...string) *http.Request {
 	words := append(strings.SplitN(line, " ", 3), "")
 	r := request(words[0], words[1], words[2])
-	r.Header.Set("Authorization", x.Header(user))
+	r.Header.Set("Authorization", x.Header(user, groups...))
 	return r
 }
 
@@ -79,6 +79,17 @@ func allBut(denied acl.Rule) []acl.Rule {
 	denied.Permission = acl.Deny
 	return slices.Concat([]acl.Rule{denied}, grant(acl.OfCluster(), acl.All), grant(acl.OfTopic("*"), acl.All),
 		grant(acl.OfGroup("*"), acl.All))
+}
+
+// ofGroup returns the rules, with those of one permission given to a group.
+func ofGroup(name string, p acl.Permission, rules []acl.Rule) (all []acl.Rule) {
+	for _, r := range rules {
+		if r.Permission == p {
+			r.Principal = acl.GroupPrefix + name
+		}
+		all = append(all, r)
+	}
+	return all
 }
 
 // TestRouteMatrix shows for each route that the listed permissions suffice, and that each of them
@@ -209,7 +220,11 @@ func TestRouteMatrix(t *testing.T) {
 				}
 				x.SetACLs(rules...)
 				x.expect(x.as("alice", line), row.denied, "!Deny")
+				x.SetACLs(ofGroup("banned", acl.Deny, rules)...)
+				x.expect(x.as("alice", line, "team", "banned"), row.denied, "!Deny")
 			}
+			x.SetACLs(ofGroup("team", acl.Allow, row.needs)...)
+			x.expect(x.as("alice", line, "other"), row.denied)
 			x.SetACLs(row.needs...)
 			x.expect(x.as("", line), row.anonymous)
 			invalid := x.as("", line)
@@ -223,6 +238,9 @@ func TestRouteMatrix(t *testing.T) {
 				row.allowed = 503 // The administrator has a password.
 			}
 			x.expect(x.as("admin", line), row.allowed)
+			x.SetACLs(ofGroup("team", acl.Allow, row.needs)...)
+			x.expect(x.as("bob", line, "other", "team"), row.allowed)
+			x.expect(x.as("bob", line, "admins"), row.allowed)
 			if row.denied != 403 || row.needs == nil {
 				return
 			}

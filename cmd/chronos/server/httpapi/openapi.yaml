@@ -1813,6 +1813,7 @@ paths:
       summary: Show whether a principal may perform an operation, and which ACL decides
       parameters:
         - { name: principal, in: query, required: true, description: "As in User:alice", schema: { type: string } }
+        - { name: member_of, in: query, description: "The user's groups, one on each line", schema: { type: string } }
         - { name: host, in: query, description: An IP address; the caller's by default, schema: { type: string } }
         - name: operation
           in: query
@@ -2309,6 +2310,7 @@ components:
       required: [created]
       properties:
         created: { type: integer, description: The ACLs that did not exist before }
+        warnings: { type: array, items: { type: string }, description: About principals that can match no client }
     DeletedACLs:
       type: object
       required: [deleted]

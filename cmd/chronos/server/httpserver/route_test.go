@@ -51,7 +51,10 @@ func TestRouteMatrix(t *testing.T) {
 	s := apitest.NewSecurity(t, authz.Enforce)
 	scraper := apitest.Allow("ANONYMOUS", acl.Describe, acl.OfCluster())
 	scraper.Host = "192.0.2.7"
-	s.SetACLs(scraper, apitest.Allow("alice", acl.Describe, acl.OfCluster()))
+	alice := apitest.Allow("alice", acl.Describe, acl.OfCluster())
+	team, banned := alice, alice
+	team.Principal, banned.Principal, banned.Permission = "Group:team", "Group:banned", acl.Deny
+	s.SetACLs(scraper, alice, team, banned)
 	secure, open := secureOptions(s), secureOptions(apitest.NewSecurity(t, authz.Off))
 	for _, rt := range routes(secure) {
 		if _, ok := matrix[rt.pattern]; !ok || rt.check == nil {
@@ -70,6 +73,8 @@ func TestRouteMatrix(t *testing.T) {
 		}{
 			{"allowed", "127.0.0.1", secure, as(s.Header("alice")), row.allowed, row.namesTopic},
 			{"denied", "127.0.0.1", secure, as(s.Header("bob")), row.denied, false},
+			{"allowed group", "127.0.0.1", secure, as(s.Header("bob", "team")), row.allowed, row.namesTopic},
+			{"denied group", "127.0.0.1", secure, as(s.Header("alice", "banned")), row.denied, false},
 			{"anonymous", "127.0.0.1", secure, nil, row.anonymous, false},
 			{"invalid credentials", "127.0.0.1", secure, as("Basic ?"), row.anonymous, false},
 			{"scraper", "192.0.2.7", secure, nil, row.allowed, row.namesTopic},

@@ -49,7 +49,7 @@ func NewSecurity(t testing.TB, mode authz.Mode) *Security {
 	s.close = sync.OnceFunc(s.Audit.Close)
 	t.Cleanup(s.close)
 	s.Authorizer = authz.New(authz.Options{
-		Mode: mode, SuperUsers: []string{"User:admin"}, Audit: s.Audit,
+		Mode: mode, SuperUsers: []string{"User:admin", "Group:admins"}, Audit: s.Audit,
 		ACLs: func() acl.Set { return *s.acls.Load() },
 	})
 	s.Authenticator, err = auth.New(auth.Options{
@@ -74,15 +74,15 @@ func Allow(user string, op acl.Operation, r acl.Resource) acl.Rule {
 }
 
 // Header returns the Authorization header of a user, or "" for the user "". A token is valid for an
-// hour.
-func (s *Security) Header(user string) string {
+// hour, and names the groups.
+func (s *Security) Header(user string, groups ...string) string {
 	switch user {
 	case "":
 		return ""
 	case auth.AdminUser:
 		return Basic(user, s.AdminPassword)
 	}
-	return "Bearer " + s.issuer.Token(user, clock.Real().Now().Add(time.Hour))
+	return "Bearer " + s.issuer.Token(user, clock.Real().Now().Add(time.Hour), groups...)
 }
 
 // Basic returns the Authorization header for a password.
