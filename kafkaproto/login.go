@@ -2,6 +2,7 @@ package kafkaproto
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -55,7 +56,8 @@ func (c *conn) beginLogin() error {
 	if protocol.UsesSASL() {
 		return nil
 	}
-	chains := c.tls.conn.ConnectionState().VerifiedChains
+	state := c.tls.conn.ConnectionState()
+	chains := state.VerifiedChains
 	if len(chains) == 0 { // The listener does not ask for a certificate.
 		return c.finishLogin(nil)
 	}
@@ -64,6 +66,11 @@ func (c *conn) beginLogin() error {
 		return api.RejectedCredentials(err)
 	}
 	c.session.Client.Principal = id.Principal
+	clients := c.s.o.TLS.Clients()
+	clients.Add(c.nc, state, func(cause error) {
+		c.forceClose(&api.LoginError{Kind: api.SessionEnded, Cause: cause.Error()})
+	})
+	context.AfterFunc(c.ctx, func() { clients.Remove(c.nc) })
 	return c.finishLogin(&id)
 }
 

@@ -70,10 +70,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A certificate of {{ $labels.instance }} expires within 14 days, or its new files cannot
-            be used ({{ $labels.condition }}).
+            A certificate of {{ $labels.instance }} expires within 14 days, or its certificate files
+            or revocation lists need attention ({{ $labels.condition }}).
           remedy: >-
             Replace the files that "chronos doctor" names. The server reloads them without a restart.
+
+      # The conditions watch only the CAs that are known to be in use, which a restart forgets.
+      - alert: ChronosDBCAExpiring
+        expr: |
+          min by (job, flag, subject) (chronos_ca_expiry_timestamp_seconds) - time() < 14 * 86400
+          unless on (job) chronos_condition{condition=~"tls_certificate|peer_certificate"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The CA {{ $labels.subject }} in {{ $labels.flag }} expires within 14 days, or has expired.
+          remedy: Replace the certificates that it has issued, and then remove it from the file.
 
   - name: chronosdb-storage
     rules:

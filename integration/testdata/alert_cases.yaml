@@ -170,6 +170,24 @@ tests:
       - {expr: *firing, eval_time: 2m, exp_samples: []}
       - {expr: *firing, eval_time: 20m, exp_samples: []}
 
+  - name: ChronosDBCAExpiring fires once for all brokers
+    interval: 1m
+    input_series:
+      - {series: 'chronos_ca_expiry_timestamp_seconds{job="c", instance="1", flag="--peer-ca", subject="CN=a"}', values: 86400x20}
+      - {series: 'chronos_ca_expiry_timestamp_seconds{job="c", instance="2", flag="--peer-ca", subject="CN=a"}', values: 86400x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBCAExpiring", severity="warning", job="c", flag="--peer-ca", subject="CN=a"}'}
+
+  - name: ChronosDBCAExpiring is quiet for a CA that lasts another month
+    interval: 1m
+    input_series:
+      - {series: 'chronos_ca_expiry_timestamp_seconds{job="c", instance="1", flag="--peer-ca", subject="CN=a"}', values: 2592000x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+
   - name: ChronosDBPartitionsOffline fires
     interval: 1m
     input_series:

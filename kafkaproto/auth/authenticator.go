@@ -91,11 +91,9 @@ func (a *Authenticator) Stats() (s Stats) {
 
 // Certificate returns the identity of a client certificate that the TLS handshake has verified.
 func (a *Authenticator) Certificate(leaf *x509.Certificate) (Identity, error) {
-	subject := certs.Subject(leaf)
-	name, ok := a.o.Rules.Apply(subject)
-	if !ok {
-		return a.count(Identity{}, refused(fmt.Sprintf(
-			"no rule of --tls-principal-rules matches the certificate subject %q", subject)))
+	name, err := a.o.Rules.NameOf(leaf)
+	if err != nil {
+		return a.count(Identity{}, refused(err.Error()))
 	}
 	return a.count(a.external(name, MutualTLS))
 }

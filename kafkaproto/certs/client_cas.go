@@ -50,8 +50,12 @@ func (s *Store) find(c *x509.Certificate) *clientCA {
 	return nil
 }
 
-// noteUse records the CA on which a client relies. Of several, that is the last to expire.
-func (s *Store) noteUse(state tls.ConnectionState) error {
+// admit refuses a revoked certificate, and records the CA on which a client relies. Of several,
+// that is the last to expire.
+func (s *Store) admit(state tls.ConnectionState) error {
+	if err := s.revoked.Check(state.VerifiedChains); err != nil {
+		return err
+	}
 	var roots []*x509.Certificate
 	for _, chain := range state.VerifiedChains {
 		roots = append(roots, chain[len(chain)-1])
@@ -72,15 +76,24 @@ func (s *Store) clientCAs() (all []*x509.Certificate) {
 	return all
 }
 
-func (s *Store) parseClientCA(file File, now time.Time) ([]*x509.Certificate, error) {
-	authorities, err := ParseCertificates(file.Text)
+// IsClientCA reports whether a CA of --tls-client-ca has the key of c. s may be nil.
+func (s *Store) IsClientCA(c *x509.Certificate) bool { return s != nil && HasKeyOf(s.clientCAs(), c) }
+
+func (s *Store) parseClientCA(
+	file File, passwords Passwords, now time.Time,
+) ([]*x509.Certificate, error) {
+	text, err := passwords.OpenAuthorities(file)
+	if err != nil {
+		return nil, err
+	}
+	authorities, err := ParseCertificates(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s %w", file.Name, err)
 	}
 	if err := checkSeparate(file.Name, authorities, s.peerCAs()); err != nil {
 		return nil, err
 	}
-	if s.o.PeerChain != nil {
+	if s.o.PeerChain != nil && s.files != nil { // At the start, package peer reports a shared CA.
 		if err := checkOutside(file.Name, authorities, s.o.PeerChain()); err != nil {
 			return nil, err
 		}
@@ -132,6 +145,11 @@ func checkOutside(name string, clientCAs, peerChain []*x509.Certificate) error {
 		}
 	}
 	return nil
+}
+
+// HasKeyOf reports whether one of the certificates has the key of c.
+func HasKeyOf(all []*x509.Certificate, c *x509.Certificate) bool {
+	return slices.ContainsFunc(all, func(other *x509.Certificate) bool { return haveOneKey(other, c) })
 }
 
 // haveOneKey also recognizes a CA in a renewed or cross-signed certificate.

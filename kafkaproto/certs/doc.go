@@ -4,6 +4,10 @@
 // which package peer also uses for the certificates between brokers. Rules are Kafka's
 // ssl.principal.mapping.rules. An Authority issues certificates.
 //
+// Passwords convert PKCS #12 files and encrypted keys to plain PEM. Revocations hold the revocation
+// lists of a flag. Connections hold the open connections whose certificates each reload checks
+// again. A Policy limits versions and cipher suites.
+//
 // The package opens no files and starts no goroutines. The caller supplies a function that reads a
 // file, and calls Reload periodically. Polling also notices a replaced symbolic link, which is how
 // Kubernetes updates a secret.

@@ -104,7 +104,7 @@ func pemBlocks(text []byte, kind, tool string) ([]*pem.Block, error) {
 	case other != "":
 		return nil, fmt.Errorf("holds a %s and no %s; check which file goes with which flag",
 			other, kind)
-	case len(text) > 1 && text[0] == 0x30 && (text[1] >= 0x80 || int(text[1]) == len(text)-2):
+	case isDER(text):
 		return nil, fmt.Errorf("seems to be DER, not PEM; convert it with: "+
 			"openssl %s -inform DER -in FILE -out FILE.pem", tool)
 	case bytes.Contains(text, []byte("-\x00-\x00-\x00")):
@@ -113,6 +113,10 @@ func pemBlocks(text []byte, kind, tool string) ([]*pem.Block, error) {
 		return nil, fmt.Errorf("holds no complete PEM block; give a file with the lines -----BEGIN "+
 			"%s----- and -----END %[1]s-----", kind)
 	}
+}
+
+func isDER(text []byte) bool {
+	return len(text) > 1 && text[0] == 0x30 && (text[1] >= 0x80 || int(text[1]) == len(text)-2)
 }
 
 // ParseCertificates returns the certificates of a PEM file, at least one. An error is worded to
@@ -137,7 +141,7 @@ func checkKey(text []byte) error {
 	if err != nil {
 		return err
 	}
-	if strings.Contains(blocks[0].Type+blocks[0].Headers["Proc-Type"], "ENCRYPTED") {
+	if isEncrypted(blocks[0]) {
 		return errors.New("is encrypted; remove the passphrase with: " +
 			"openssl pkey -in FILE -out PLAIN.pem")
 	}

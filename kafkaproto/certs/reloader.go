@@ -2,6 +2,7 @@ package certs
 
 import (
 	"bytes"
+	"crypto/x509"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -10,13 +11,37 @@ import (
 	"go.uber.org/zap"
 )
 
-// File is the content of a PEM file.
+// File is the content of a file.
 type File struct {
 	Name string // identifies the file in errors
 	Text []byte
 }
 
-// State describes the certificates in use. It is immutable.
+// readNamed reads the file of a flag.
+func readNamed(readFile func(path string) ([]byte, error), flag, path string) (File, error) {
+	text, err := readFile(path)
+	if err != nil {
+		return File{}, fmt.Errorf("%s cannot be read: %w", flag, err)
+	}
+	return File{Name: flag + " " + path, Text: text}, nil
+}
+
+// Expiry is the end of a CA certificate, or the next update of a revocation list.
+type Expiry struct {
+	Flag, Name string
+	Serial     string // tells a renewed CA from its predecessor; empty for a list
+	Time       time.Time
+}
+
+// ExpiriesOf returns the expiry of each CA in the file of a flag.
+func ExpiriesOf(flag string, authorities []*x509.Certificate) (all []Expiry) {
+	for _, c := range authorities {
+		all = append(all, Expiry{flag, c.Subject.String(), fmt.Sprintf("%X", c.SerialNumber), c.NotAfter})
+	}
+	return all
+}
+
+// State describes the certificates in use. It is immutable once it has been returned.
 type State struct {
 	// Expires is the time of the first expiry that makes connections fail. Subject identifies the
 	// certificate that expires then, and Flag is the flag that names its file.
@@ -26,12 +51,20 @@ type State struct {
 	IsPartial bool
 	// ReloadErr says why the files on disk are not in use; nil if they are.
 	ReloadErr error
+	// Warnings are the other problems that need an operator.
+	Warnings []string
+	// Authorities has each trusted CA, and Lists each revocation list that has a next update.
+	Authorities, Lists []Expiry
 }
 
-// Reloader holds the value that was parsed from the last valid version of some PEM files. Only one
+// Warn adds a warning. It does not change the State of which s is a copy.
+func (s *State) Warn(text string) { s.Warnings = append(slices.Clip(s.Warnings), text) }
+
+// Reloader holds the value that was parsed from the last valid version of some files. Only one
 // goroutine at a time may call Reload. The other methods are safe for concurrent use.
 type Reloader[T any] struct {
-	kind    string
+	loadedText, keptText string // log messages
+
 	read    func() ([]File, error)
 	parse   func([]File, time.Time) (T, State, error)
 	current atomic.Pointer[version[T]]
@@ -53,7 +86,11 @@ func NewReloader[T any](
 	if err != nil {
 		return nil, err
 	}
-	r := &Reloader[T]{kind: kind, read: read, parse: parse}
+	r := &Reloader[T]{
+		loadedText: "the " + kind + " certificates were reloaded",
+		keptText:   "the " + kind + " certificate files cannot be used; the old certificates stay in use",
+		read:       read, parse: parse,
+	}
 	if err := r.activate(files, now); err != nil {
 		return nil, err
 	}
@@ -70,11 +107,12 @@ func (r *Reloader[T]) State() *State { return &r.current.Load().state }
 func (r *Reloader[T]) Reload(now time.Time, logger *zap.Logger) {
 	isNew, err := r.load(now)
 	v := *r.current.Load()
-	if isNew {
-		logger.Info("the "+r.kind+" certificates were reloaded", zap.Time("expires", v.state.Expires))
+	if isNew && v.state.Expires.IsZero() {
+		logger.Info(r.loadedText)
+	} else if isNew {
+		logger.Info(r.loadedText, zap.Time("expires", v.state.Expires))
 	} else if err != nil && fmt.Sprint(v.state.ReloadErr) != err.Error() {
-		logger.Warn("the "+r.kind+" certificate files cannot be used; the old certificates stay in use",
-			zap.Error(err))
+		logger.Warn(r.keptText, zap.Error(err))
 	}
 	v.state.ReloadErr = err
 	r.current.Store(&v)

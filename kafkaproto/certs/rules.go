@@ -23,7 +23,11 @@ var (
 
 // Rules map the subject of a client certificate to a user name, like Kafka's
 // ssl.principal.mapping.rules. The zero value keeps the whole subject.
-type Rules struct{ list []rule }
+type Rules struct {
+	// PrefersSPIFFE applies the rules to the SPIFFE ID of a certificate that has one.
+	PrefersSPIFFE bool
+	list          []rule
+}
 
 // rule is one entry of Rules. The zero value is DEFAULT.
 type rule struct {

@@ -13,17 +13,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
+const passwordFlag = "--tls-password-file"
+
 // Options configure a Store.
 type Options struct {
 	// CertFiles and KeyFiles are the paths of --tls-cert and --tls-key, in matching order. A client
 	// gets the first certificate that covers the host it asks for (SNI), or else the first of all.
+	// If KeyFiles is empty, each certificate file also has its key.
 	CertFiles, KeyFiles []string
 	// ClientCAFile is the path of --tls-client-ca. If it is empty, no client is asked for a
 	// certificate.
 	ClientCAFile string
+	// PasswordFile is the path of --tls-password-file, and CRLFiles are those of --tls-crl. Both are
+	// optional.
+	PasswordFile string
+	CRLFiles     []string
+	Policy       Policy
 	// PeerCAs returns the certificates of --peer-ca. It may be nil.
 	PeerCAs func() []*x509.Certificate
-	// PeerChain returns this broker's verified peer certificate and its issuers. It may be nil.
+	// PeerChain returns this broker's peer certificate and those of its issuers that a reload must not
+	// make a client CA. It may be nil.
 	PeerChain func() []*x509.Certificate
 	// Hosts are the advertised hosts of the TLS listeners. A reload must not lose one.
 	Hosts    []string
@@ -45,19 +54,22 @@ const (
 
 // Store holds the certificates of the client listeners and of HTTPS.
 type Store struct {
-	o     Options
-	files *Reloader[*configs] // nil until Open has parsed the files
+	o       Options
+	files   *Reloader[*configs] // nil until Open has parsed the files
+	revoked *Revocations        // nil without CRLFiles
+	clients Connections
 }
 
 // configs are the parsed files of a Store.
 type configs struct {
 	byPolicy  [RequiredClientCert + 1]*tls.Config
+	chains    []serverChain
 	clientCAs []*clientCA
 }
 
 // Open reads and checks the files. An error names the flag and the file to change.
 func Open(o Options) (*Store, error) {
-	if len(o.CertFiles) == 0 || len(o.CertFiles) != len(o.KeyFiles) {
+	if len(o.CertFiles) == 0 || (len(o.KeyFiles) > 0 && len(o.CertFiles) != len(o.KeyFiles)) {
 		return nil, fmt.Errorf("--tls-cert names %d files and --tls-key names %d; give one key for "+
 			"each certificate, in the same order", len(o.CertFiles), len(o.KeyFiles))
 	}
@@ -67,15 +79,29 @@ func Open(o Options) (*Store, error) {
 	if s.files, err = NewReloader("TLS", s.read, s.parse, o.Clock.Now()); err != nil {
 		return nil, err
 	}
+	if len(o.CRLFiles) > 0 {
+		s.revoked, err = OpenRevocations("--tls-crl", o.CRLFiles, o.ReadFile, s.clientCAs, o.Clock.Now())
+		if err != nil {
+			return nil, err
+		}
+	}
+	for _, note := range o.Policy.notes {
+		o.Logger.Warn(note)
+	}
 	return s, nil
 }
 
-// Reload uses the files for new connections if they have changed and are valid. It does nothing if
-// s is nil. Only one goroutine at a time may call it.
+// Reload uses the files for new connections if they have changed and are valid, and ends the
+// Clients whose certificates are refused. It does nothing if s is nil. Only one goroutine at a time
+// may call it.
 func (s *Store) Reload() {
-	if s != nil {
-		s.files.Reload(s.o.Clock.Now(), s.o.Logger)
+	if s == nil {
+		return
 	}
+	now := s.o.Clock.Now()
+	s.files.Reload(now, s.o.Logger)
+	s.revoked.Reload(now, s.o.Logger)
+	s.clients.Sweep(func(c *Connection) error { return s.recheck(c, now) })
 }
 
 // State describes the certificates in use. It returns nil if s is nil.
@@ -84,6 +110,7 @@ func (s *Store) State() *State {
 		return nil
 	}
 	state, now := *s.files.State(), s.o.Clock.Now()
+	s.revoked.Describe(&state, now)
 	if now.After(state.Expires) { // This affects all clients, so one CA's expiry must not hide it.
 		return &state
 	}
@@ -116,46 +143,76 @@ func (s *Store) ServerConfig(policy ClientPolicy) *tls.Config {
 	}}
 }
 
-// read returns each certificate followed by its key, and then the client CA if there is one.
-func (s *Store) read() ([]File, error) {
-	type source struct{ flag, path string }
-	var sources []source
-	for i, path := range s.o.CertFiles {
-		sources = append(sources, source{"--tls-cert", path}, source{"--tls-key", s.o.KeyFiles[i]})
-	}
-	if s.HasClientCA() {
-		sources = append(sources, source{"--tls-client-ca", s.o.ClientCAFile})
-	}
-	var files []File
-	for _, from := range sources {
-		text, err := s.o.ReadFile(from.path)
-		if err != nil {
-			return nil, fmt.Errorf("%s cannot be read: %w", from.flag, err)
+// read returns the passwords, each certificate followed by its key, and the client CA. A file that
+// is not configured is empty.
+func (s *Store) read() (files []File, err error) {
+	add := func(flag, path string) {
+		var f File
+		if path != "" && err == nil {
+			f, err = readNamed(s.o.ReadFile, flag, path)
 		}
-		files = append(files, File{Name: from.flag + " " + from.path, Text: text})
+		files = append(files, f)
 	}
-	return files, nil
+	add(passwordFlag, s.o.PasswordFile)
+	for i, path := range s.o.CertFiles {
+		if add("--tls-cert", path); len(s.o.KeyFiles) > 0 {
+			add("--tls-key", s.o.KeyFiles[i])
+		} else {
+			cert := files[len(files)-1]
+			files = append(files, File{Name: cert.Name + ", without --tls-key,", Text: cert.Text})
+		}
+	}
+	add("--tls-client-ca", s.o.ClientCAFile)
+	return files, err
+}
+
+// parsePair returns the certificate at an index of CertFiles, as it is sent to clients.
+func (s *Store) parsePair(
+	i int, cert, key File, passwords Passwords, now time.Time,
+) (pair tls.Certificate, chain serverChain, _ error) {
+	certText, keyText, err := passwords.OpenPair(cert, key)
+	if err != nil {
+		return pair, chain, err
+	}
+	pair, given, err := ParseKeyPair(cert.Name, certText, key.Name, keyText)
+	if err != nil {
+		return pair, chain, err
+	}
+	if chain, err = newServerChain(cert.Name, given, now); err != nil {
+		return pair, chain, err
+	}
+	if s.files != nil && !chain.mayReplace(s.files.Value().chains[i]) {
+		return pair, chain, CheckDates(cert.Name, chain.gap, now)
+	}
+	pair.Certificate = nil
+	for _, c := range chain.sent {
+		pair.Certificate = append(pair.Certificate, c.Raw)
+	}
+	return pair, chain, s.o.Policy.checkKey(cert.Name, pair)
 }
 
 func (s *Store) parse(files []File, now time.Time) (_ *configs, state State, _ error) {
-	// A resumed session would skip the client's certificate, whose CA may have been removed since.
+	// A resumed session would skip the client's certificate, which may have been revoked since.
 	base := &tls.Config{
-		MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
+		MinVersion: max(tls.VersionTLS12, s.o.Policy.minVersion), CipherSuites: s.o.Policy.suites,
+		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 	}
-	var chains [][]*x509.Certificate
+	passwords := Passwords{Flag: passwordFlag, Text: files[0].Text}
+	var chains []serverChain
 	for i := range s.o.CertFiles {
-		cert, key := files[2*i], files[2*i+1]
-		pair, chain, err := ParseKeyPair(cert.Name, cert.Text, key.Name, key.Text)
+		cert, key := files[1+2*i], files[2+2*i]
+		pair, chain, err := s.parsePair(i, cert, key, passwords, now)
 		if err != nil {
 			return nil, state, err
 		}
-		if err := checkServerChain(cert.Name, chain, now); err != nil {
-			return nil, state, err
+		if chain.gap != nil {
+			state.Warn(fmt.Sprintf("%s has the expired certificate %q, which is left out; remove it if "+
+				"clients trust that CA directly, and otherwise renew it", cert.Name, chain.gap.Subject))
 		}
-		state.noteExpiry("--tls-cert", slices.MinFunc(chain, byExpiry))
+		state.noteExpiry("--tls-cert", slices.MinFunc(chain.sent, byExpiry))
 		base.Certificates, chains = append(base.Certificates, pair), append(chains, chain)
 	}
-	all := &configs{byPolicy: [...]*tls.Config{base, base.Clone(), base.Clone()}}
+	all := &configs{byPolicy: [...]*tls.Config{base, base.Clone(), base.Clone()}, chains: chains}
 	for _, host := range s.o.Hosts {
 		if s.files != nil && s.Covers(host) && !all.covers(host) {
 			return nil, state, fmt.Errorf("--tls-cert is not valid for the advertised host %s any more, "+
@@ -163,42 +220,26 @@ func (s *Store) parse(files []File, now time.Time) (_ *configs, state State, _ e
 		}
 	}
 	if s.HasClientCA() {
-		authorities, err := s.parseClientCA(files[len(files)-1], now)
+		authorities, err := s.parseClientCA(files[len(files)-1], passwords, now)
 		if err != nil {
 			return nil, state, err
 		}
 		// While a CA is being replaced, the file also holds the old CA, whose expiry is expected. State
 		// adds the CAs that clients still use.
 		state.noteExpiry("--tls-client-ca", slices.MaxFunc(authorities, byExpiry))
-		all.clientCAs = s.track(authorities)
+		all.clientCAs, state.Authorities = s.track(authorities), ExpiriesOf("--tls-client-ca", authorities)
 		optional, required := all.byPolicy[OptionalClientCert], all.byPolicy[RequiredClientCert]
 		optional.ClientAuth, optional.ClientCAs = tls.VerifyClientCertIfGiven, Pool(authorities)
 		required.ClientAuth, required.ClientCAs = tls.RequireAndVerifyClientCert, Pool(authorities)
-		optional.VerifyConnection, required.VerifyConnection = s.noteUse, s.noteUse
+		optional.VerifyConnection, required.VerifyConnection = s.admit, s.admit
 	}
 	for i, chain := range chains {
-		if s.passesAsPeer(chain, now) {
+		if s.passesAsPeer(chain.sent, now) {
 			s.o.Logger.Warn("--tls-cert is signed by --peer-ca, so its key also gives access to the peer "+
 				"port; use a separate authority for --peer-ca", zap.String("file", s.o.CertFiles[i]))
 		}
 	}
 	return all, state, nil
-}
-
-// checkServerChain detects problems for which every client would reject the chain.
-func checkServerChain(name string, chain []*x509.Certificate, now time.Time) error {
-	for _, c := range chain {
-		if err := CheckDates(name, c, now); err != nil {
-			return err
-		}
-	}
-	usages := chain[0].ExtKeyUsage
-	if len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) &&
-		!slices.Contains(usages, x509.ExtKeyUsageAny) {
-		return fmt.Errorf("%s is not a server certificate; issue it with extendedKeyUsage=serverAuth",
-			name)
-	}
-	return nil
 }
 
 func (s *Store) passesAsPeer(chain []*x509.Certificate, now time.Time) bool {

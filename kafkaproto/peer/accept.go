@@ -87,6 +87,7 @@ func (n *Network) serveInbound(raw net.Conn, receive func([]byte) error) {
 	n.handshaking = slices.DeleteFunc(n.handshaking, func(c net.Conn) bool { return c == raw })
 	n.mu.Unlock()
 	if conn != nil {
+		defer n.watch(raw, conn)()
 		n.readInOrder(t, raw, func() { n.logInboundError(raw.RemoteAddr(), n.readFrames(conn, receive)) })
 	}
 	n.mu.Lock()

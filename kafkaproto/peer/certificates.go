@@ -6,7 +6,10 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
@@ -14,8 +17,9 @@ import (
 // reloadEvery is the time between two reads of the certificate files.
 const reloadEvery = 2 * time.Second
 
-// Files are the contents of --peer-cert, --peer-key and --peer-ca, in this order.
-type Files [3][]byte
+// Files are the contents of --peer-cert, --peer-key, --peer-ca and --peer-password-file, in this
+// order.
+type Files [4][]byte
 
 // Certificates are the TLS files of a broker. A Network reads them again while it runs, and uses
 // the last valid set for new connections.
@@ -23,13 +27,21 @@ type Certificates struct {
 	files   *certs.Reloader[*credentials]
 	clients *certs.Store // may be nil
 	host    string       // at which the other brokers dial this one; may be empty
+
+	names   []string            // of --peer-names; empty permits all
+	shared  []*x509.Certificate // the client CAs that were in the broker's own chain at the start
+	revoked *certs.Revocations  // may be nil
+	open    certs.Connections
+	// checkedAt is the time of the last reload.
+	checkedAt atomic.Pointer[time.Time]
 }
 
 // credentials are the parsed Files.
 type credentials struct {
 	config      *tls.Config
 	authorities []*x509.Certificate
-	chain       []*x509.Certificate // the broker's certificate, and all its verified issuers
+	chains      [][]*x509.Certificate // verified
+	chain       []*x509.Certificate   // the broker's certificate, and all its verified issuers
 }
 
 // CertificateState describes the chain from the broker's certificate to its CA.
@@ -43,25 +55,34 @@ func LoadCertificates(read func() (Files, error), now time.Time) (*Certificates,
 			{Name: "--peer-cert", Text: f[0]},
 			{Name: "--peer-key", Text: f[1]},
 			{Name: "--peer-ca", Text: f[2]},
+			{Name: "--peer-password-file", Text: f[3]},
 		}, err
 	}
 	c := &Certificates{}
 	parse := func(f []certs.File, now time.Time) (*credentials, certs.State, error) {
-		loaded, state, err := loadTLS(f[0].Text, f[1].Text, f[2].Text, now)
+		passwords := certs.Passwords{Flag: f[3].Name, Text: f[3].Text}
+		cert, key, pairErr := passwords.OpenPair(f[0], f[1])
+		ca, caErr := passwords.OpenAuthorities(f[2])
+		if err := cmp.Or(pairErr, caErr); err != nil {
+			return nil, certs.State{}, err
+		}
+		loaded, state, err := loadTLS(cert, key, ca, now)
 		if err != nil {
 			return nil, state, err
 		}
 		loaded.config.VerifyConnection = func(peer tls.ConnectionState) error {
-			return c.clients.CheckPeerChain(slices.Concat(peer.VerifiedChains...))
+			return c.admit(peer.VerifiedChains)
 		}
+		state.Authorities = certs.ExpiriesOf("--peer-ca", loaded.authorities)
 		return loaded, state, cmp.Or(c.clients.CheckPeerCAs(loaded.authorities),
-			c.clients.CheckPeerChain(loaded.chain), c.checkHost(loaded.chain[0]))
+			c.checkOwnName(loaded.chain[0]), c.admit(loaded.chains), c.checkHost(loaded.chain[0]))
 	}
 	files, err := certs.NewReloader("peer", readNamed, parse, now)
 	if err != nil {
 		return nil, err
 	}
 	c.files = files
+	c.checkedAt.Store(&now)
 	return c, nil
 }
 
@@ -74,7 +95,7 @@ func (c *Certificates) KeepHost(host string) {
 }
 
 func (c *Certificates) checkHost(renewed *x509.Certificate) error {
-	if c.host == "" || c.Chain()[0].VerifyHostname(c.host) != nil ||
+	if c.host == "" || c.files.Value().chain[0].VerifyHostname(c.host) != nil ||
 		renewed.VerifyHostname(c.host) == nil {
 		return nil
 	}
@@ -82,21 +103,14 @@ func (c *Certificates) checkHost(renewed *x509.Certificate) error {
 		"brokers would reject it; issue a certificate for that host", c.host)
 }
 
-// ExcludeClients refuses each peer whose chain has a client CA of the store, and makes a reload
-// refuse a --peer-ca that trusts one. It must be called before a Network uses c. Both c and clients
-// may be nil.
-func (c *Certificates) ExcludeClients(clients *certs.Store) {
-	if c != nil {
-		c.clients = clients
-	}
-}
-
 // State returns the certificates in use, or nil if c is nil.
 func (c *Certificates) State() *CertificateState {
 	if c == nil {
 		return nil
 	}
-	return c.files.State()
+	state := *c.files.State()
+	c.describeAdmission(&state, c.checkedAt.Load().UTC())
+	return &state
 }
 
 // Authorities returns the certificates of --peer-ca that are in use, or nil if c is nil.
@@ -107,12 +121,13 @@ func (c *Certificates) Authorities() []*x509.Certificate {
 	return c.files.Value().authorities
 }
 
-// Chain returns the broker's certificate and its verified issuers, or nil if c is nil.
+// Chain returns the broker's certificate and those of its verified issuers that must not become
+// client CAs, or nil if c is nil.
 func (c *Certificates) Chain() []*x509.Certificate {
 	if c == nil {
 		return nil
 	}
-	return c.files.Value().chain
+	return c.guarded(c.files.Value().chain)
 }
 
 func (c *Certificates) config() *tls.Config { return c.files.Value().config }
@@ -120,8 +135,15 @@ func (c *Certificates) config() *tls.Config { return c.files.Value().config }
 // reloadCertificates runs until Close.
 func (n *Network) reloadCertificates() {
 	for n.pause(n.ctx, reloadEvery); !n.isClosing(); n.pause(n.ctx, reloadEvery) {
-		n.o.TLS.files.Reload(n.o.Clock.Now(), n.o.Logger)
+		n.o.TLS.reload(n.o.Clock.Now(), n.o.Logger)
 	}
+}
+
+func (c *Certificates) reload(now time.Time, logger *zap.Logger) {
+	c.checkedAt.Store(&now)
+	c.files.Reload(now, logger)
+	c.revoked.Reload(now, logger)
+	c.open.Sweep(func(peer *certs.Connection) error { return c.admit(peer.Chains) })
 }
 
 // expiryOf returns the first certificate to expire in the longest-lived of the verified chains.

@@ -34,9 +34,11 @@ type link struct {
 func (n *Network) newLink(ctx context.Context, addr string, raw, conn net.Conn) *link {
 	k := &link{raw: raw, conn: conn, ended: make(chan struct{}), wrongBroker: make(chan struct{}, 1)}
 	k.frames.out = k.write
+	forget := n.watch(raw, conn)
 	// Both goroutines end with the connection, and close waits for them.
 	k.watchers.Go(k.awaitEnd)
 	k.watchers.Go(func() {
+		defer forget()
 		stalled := n.awaitStall(ctx, addr, k)
 		_ = raw.Close()
 		if stalled && n.logLimiter.allow(addr, "stall") {

@@ -12,9 +12,9 @@ import (
 )
 
 // loadTLS builds a mutual TLS 1.3 configuration from three PEM files: this broker's certificate
-// followed by any intermediates, its key, and one or more CA certificates. Any certificate that
-// chains to one of the CAs is accepted as a peer. The dialer also verifies the host name. An error
-// names the flag of the invalid file.
+// followed by any intermediates, its key, and one or more CA certificates. It accepts any
+// certificate that chains to one of the CAs, so the caller adds Certificates.admit. The dialer also
+// verifies the host name. An error names the flag of the invalid file.
 func loadTLS(cert, key, ca []byte, now time.Time) (*credentials, certs.State, error) {
 	pair, chain, err := certs.ParseKeyPair("--peer-cert", cert, "--peer-key", key)
 	if err != nil {
@@ -40,7 +40,7 @@ func loadTLS(cert, key, ca []byte, now time.Time) (*credentials, certs.State, er
 		// Small first records help browsers; here they would only cost system calls.
 		DynamicRecordSizingDisabled: true,
 	}
-	return &credentials{config, authorities, slices.Concat(verified...)}, expiryOf(verified), nil
+	return &credentials{config, authorities, verified, slices.Concat(verified...)}, expiryOf(verified), nil
 }
 
 // checkChain detects problems for which other brokers would reject this broker's certificate. It
@@ -48,11 +48,6 @@ func loadTLS(cert, key, ca []byte, now time.Time) (*credentials, certs.State, er
 func checkChain(
 	chain, authorities []*x509.Certificate, now time.Time,
 ) ([][]*x509.Certificate, error) {
-	for _, c := range chain {
-		if err := certs.CheckDates("--peer-cert", c, now); err != nil {
-			return nil, err
-		}
-	}
 	leaf := chain[0]
 	o := x509.VerifyOptions{
 		Roots: certs.Pool(authorities), Intermediates: certs.Pool(chain[1:]), CurrentTime: now,
@@ -60,6 +55,12 @@ func checkChain(
 	}
 	verified, err := leaf.Verify(o)
 	if err != nil {
+		// An expired certificate matters only if no path avoids it.
+		for _, c := range chain {
+			if err := certs.CheckDates("--peer-cert", c, now); err != nil {
+				return nil, err
+			}
+		}
 		for _, c := range authorities {
 			dates := certs.CheckDates("--peer-ca", c, now)
 			if dates != nil && chain[len(chain)-1].CheckSignatureFrom(c) == nil {

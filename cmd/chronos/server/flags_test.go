@@ -169,7 +169,10 @@ func TestEveryFlagOfABrokerIsUsed(t *testing.T) {
 func TestEveryFlagIsUsed(t *testing.T) {
 	all, file := flagCases(t.TempDir()), ""
 	const ofTLS = "see TestBrokersWithCertificatesTalkTLS"
-	rows := map[string]string{"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS}
+	rows := map[string]string{
+		"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS, "peer-password-file": ofTLS,
+		"peer-crl": ofTLS, "peer-names": ofTLS,
+	}
 	rows["dev"] = "see package chronostest"
 	for _, tc := range slices.Concat(brokerFlagCases, consoleFlagCases, securityFlagCases) {
 		rows[tc.name] = tc.value

@@ -51,6 +51,15 @@ func certificateReading(name, whose string, c *certs.State, now time.Time) condi
 	if c.ReloadErr != nil {
 		r.Summary += fmt.Sprintf(", and the files on disk cannot be used: %v", c.ReloadErr)
 	}
+	if len(c.Warnings) > 0 {
+		problems := c.Warnings
+		if r.Summary != "" {
+			problems = slices.Concat([]string{r.Summary}, problems)
+		} else {
+			r.Remedy = "correct what is named; the broker reloads files without a restart"
+		}
+		r.Level, r.Summary = max(r.Level, condition.Near), strings.Join(problems, "; ")
+	}
 	return r
 }
 

@@ -1,7 +1,11 @@
 package server
 
 import (
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
 	"errors"
+	"math/big"
 	"os"
 	"strings"
 	"testing"
@@ -28,6 +32,11 @@ var securityFlagCases = []flagCase{
 	{"tls-cert", "crt", "kafka.o.TLS.o.CertFiles.0", "crt", ""},
 	{"tls-key", "key", "kafka.o.TLS.o.KeyFiles.0", "key", ""},
 	{"tls-client-ca", "ca", "kafka.o.TLS.o.ClientCAFile", "ca", ""},
+	{"tls-password-file", "password", "kafka.o.TLS.o.PasswordFile", "password", ""},
+	{"tls-crl", "crl", "kafka.o.TLS.o.CRLFiles.0", "crl", ""},
+	{"tls-min-version", "1.3", "kafka.o.TLS.o.Policy.minVersion", 0x0304, ""},
+	{"tls-cipher-suites", "ECDHE-RSA-AES128-GCM-SHA256", "kafka.o.TLS.o.Policy.suites.0", 0xc02f, ""},
+	{"tls-principal", "spiffe", "kafka.o.Authenticator.o.Rules.PrefersSPIFFE", true, ""},
 	{"tls-principal-rules", "DEFAULT", "config.Security.PrincipalRules", "DEFAULT", ""},
 	{"insecure", "true", "api.o.Gate.o.Insecure", true, ""},
 	{"admin-password-file", "password", "kafka.o.AdminUser", "admin", ""},
@@ -66,7 +75,14 @@ func secureServer(t *testing.T, more string) *Server {
 		Usage: certs.Peer, Name: "server", Hosts: []string{"127.0.0.1"}, Now: time.Now(), ValidFor: time.Hour,
 	})
 	utf16 := []byte("\xff\xfep\x00w\x00\r\x00\n\x00")
-	for name, data := range map[string][]byte{"ca": ca.Cert, "crt": pair.Cert, "key": pair.Key, "password": utf16} {
+	signer, signerErr := ca.TLS()
+	crl, crlErr := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
+		Number: big.NewInt(1), NextUpdate: time.Now().Add(time.Hour),
+	}, signer.Leaf, signer.PrivateKey.(crypto.Signer))
+	err = errors.Join(err, signerErr, crlErr)
+	for name, data := range map[string][]byte{
+		"ca": ca.Cert, "crt": pair.Cert, "key": pair.Key, "password": utf16, "crl": crl,
+	} {
 		err = errors.Join(err, os.WriteFile(name, data, 0o600))
 	}
 	c, flags := config.Default(), pflag.NewFlagSet("serve", pflag.ContinueOnError)
@@ -113,6 +129,9 @@ func TestUnusableSecurityFilesNameTheirFlag(t *testing.T) {
 		"--tls-cert key", "--tls-key missing", "--tls-client-ca key", "--tls-principal-rules RULE:(/x/",
 		"--admin-password-file .", "--admin-password-file key", "--oauth-ca missing", "--audit-log missing/audit.log",
 		"--oauth-jwks-url http://login.test", "--peer-ca ca --peer-cert crt --peer-key key",
+		"--tls-crl ca", "--tls-password-file missing", "--peer-crl key --peer-ca ca --peer-cert crt --peer-key key",
+		"--peer-names b.test --peer-ca ca --peer-cert crt --peer-key key",
+		"--peer-password-file missing --peer-ca ca --peer-cert crt --peer-key key",
 	} {
 		err := secureServer(t, line).openAccess()
 		if err == nil || !strings.Contains(err.Error(), strings.Fields(line)[0]) {

@@ -292,7 +292,7 @@ func (s *Server) openWeb() error {
 	}
 	s.api = httpapi.New(api)
 	web := httpserver.Options{
-		Gate: s.gate, TLS: s.access.HTTPS(),
+		Gate: s.gate, TLS: s.access.HTTPS(), Certificates: s.access.TLS,
 		Health: s.health, Metrics: s.registry, API: http.HandlerFunc(s.serveAPI),
 		ConnectionsMax: httpserver.ConnectionsFor(s.config.HTTPConnections),
 		Logger:         s.logger.Named("http"),

@@ -201,10 +201,13 @@ func (s *setup) config(index int) string {
 	set("password-min-length", "15")
 	set("tls-cert", s.installed(host, serverStem+".crt"))
 	set("tls-key", s.installed(host, serverStem+".key"))
+	set("tls-min-version", "1.3")
+	set("tls-cipher-suites", certs.StrictSuites) // in case the operator lowers the version
 	set("http-addr", hostPort(listen, s.HTTPPort))
 	set("http-protocol", "https")
 	set("http-hsts", "8760h")
 	set("audit-access", "on")
+	set("oauth-strict", "true")
 	comment("Clients with a password.")
 	set("kafka-addr", hostPort(listen, s.KafkaPort))
 	set("advertised-addr", hostPort(host, s.KafkaPort))

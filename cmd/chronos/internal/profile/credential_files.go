@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
 
 // readText returns the text of a credential as UTF-8, without a byte order mark.
@@ -59,8 +60,18 @@ func ReadSecretFile(path string) (string, error) { return readFile(path, ReadSec
 // TLSConfig reads the CA certificate and the client certificate.
 func (s *Security) TLSConfig() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	passwords := certs.Passwords{Flag: "--cert-password-file"}
+	if s.CertPasswordFile != "" {
+		var err error
+		if passwords.Text, err = ReadTextFile(s.CertPasswordFile); err != nil {
+			return nil, err
+		}
+	}
 	if s.CA != "" {
 		text, err := ReadTextFile(s.CA)
+		if err == nil {
+			text, err = passwords.OpenAuthorities(certs.File{Name: "--ca " + s.CA, Text: text})
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -72,16 +83,9 @@ func (s *Security) TLSConfig() (*tls.Config, error) {
 	if s.Cert == "" {
 		return config, nil
 	}
-	keyFile := cmp.Or(s.Key, s.Cert)
-	chain, chainErr := ReadTextFile(s.Cert)
-	key, keyErr := ReadTextFile(keyFile)
-	if err := cmp.Or(chainErr, keyErr); err != nil {
-		return nil, err
-	}
-	pair, err := tls.X509KeyPair(chain, key)
+	pair, err := s.keyPair(passwords)
 	if err != nil {
-		return nil, fmt.Errorf("certificate %s with key %s: %w; --cert and --cert-key must name a "+
-			"certificate and its unencrypted key, in PEM", s.Cert, keyFile, err)
+		return nil, err
 	}
 	// With config.Certificates, the certificate of another CA would be left out, and an HTTP request
 	// would silently become anonymous.
@@ -89,6 +93,24 @@ func (s *Security) TLSConfig() (*tls.Config, error) {
 		return &pair, nil
 	}
 	return config, nil
+}
+
+func (s *Security) keyPair(passwords certs.Passwords) (pair tls.Certificate, err error) {
+	cert, key := certs.File{Name: "--cert " + s.Cert}, certs.File{Name: "--cert-key " + s.Key}
+	if cert.Text, err = ReadTextFile(s.Cert); err != nil {
+		return pair, err
+	}
+	if s.Key == "" {
+		key = certs.File{Name: cert.Name + ", without --cert-key,", Text: cert.Text}
+	} else if key.Text, err = ReadTextFile(s.Key); err != nil {
+		return pair, err
+	}
+	certText, keyText, err := passwords.OpenPair(cert, key)
+	if err != nil {
+		return pair, err
+	}
+	pair, _, err = certs.ParseKeyPair(cert.Name, certText, key.Name, keyText)
+	return pair, err
 }
 
 // prepare checks the settings of chronos profile set and their files. It does not read the token

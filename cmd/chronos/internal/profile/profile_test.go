@@ -130,7 +130,7 @@ func TestCredentials(t *testing.T) {
 		"--user u --password-file empty": "is empty",
 		"--user u --password-file two":   "one line",
 		"--ca pw":                        "no certificate in PEM",
-		"--cert pw":                      "its unencrypted key",
+		"--cert pw":                      "no complete PEM block",
 	} {
 		if got := run("set a --bootstrap x " + flags); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 			t.Errorf("%s printed %q, want %q", flags, got, want)

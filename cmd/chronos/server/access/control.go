@@ -30,8 +30,9 @@ import (
 const (
 	// ReloadInterval is the time between calls of Control.Reload.
 	ReloadInterval = 5 * time.Second
-	// fileBytesMax limits a certificate, key or password file. It allows for a system's CA bundle.
-	fileBytesMax = 4 << 20
+	// fileBytesMax limits a certificate, key or password file. It allows for a revocation list with
+	// half a million entries.
+	fileBytesMax = 32 << 20
 )
 
 // Options configures a Control. All fields are required.
@@ -83,8 +84,10 @@ func Open(o Options) (*Control, error) {
 
 func (c *Control) openTLS() (err error) {
 	if s := &c.o.Config.Security; s.Certs != "" {
+		policy, _ := s.TLS.Policy() // Check has validated it.
 		c.TLS, err = certs.Open(certs.Options{
 			CertFiles: s.CertFiles(), KeyFiles: s.KeyFiles(), ClientCAFile: s.ClientCA,
+			PasswordFile: s.TLS.PasswordFile, CRLFiles: s.TLS.CRLFiles(), Policy: policy,
 			PeerCAs: c.o.PeerCAs, PeerChain: c.o.PeerChain, Hosts: c.o.TLSHosts,
 			ReadFile: readFile, Clock: c.o.Clock, Logger: c.o.Logger.Named("tls"),
 		})
@@ -101,6 +104,7 @@ func (c *Control) openAuthenticator() (err error) {
 	if o.Rules, err = certs.ParseRules(s.PrincipalRules); err != nil {
 		return fmt.Errorf("--tls-principal-rules: %w", err)
 	}
+	o.Rules.PrefersSPIFFE = s.TLS.PrefersSPIFFE()
 	o.OAuth, o.MoreIssuers = issuersOf(&s.OAuth)
 	c.Authenticator, err = auth.New(o)
 	return err
@@ -212,7 +216,8 @@ func readerOf(path string) func() ([]byte, error) {
 	return func() ([]byte, error) { return readFile(path) }
 }
 
-// readFile returns the text of a file in UTF-8. It refuses a pipe, which could block a reload.
+// readFile converts text with a byte order mark to UTF-8. DER and PKCS #12 never start with one.
+// It refuses a pipe, which could block a reload.
 func readFile(path string) ([]byte, error) {
 	switch info, err := os.Stat(path); {
 	case err != nil:

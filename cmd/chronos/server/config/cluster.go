@@ -2,21 +2,17 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
@@ -26,7 +22,8 @@ type Cluster struct {
 	Peers, Join                  string // unparsed lists; see PeerList and JoinList
 	Rack                         string
 	Weight                       int64
-	Cert, Key, CA                string // paths of PEM files
+	Cert, Key, CA                string // paths
+	TLS                          PeerTLS
 	AllowPlaintext, AcceptLoss   bool
 }
 
@@ -51,10 +48,12 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Integer(&c.Weight, 1, cluster.WeightMax), "weight",
 		"relative weight of this broker in the placement of new partitions")
 	f.Var(optionalText(&c.Cert, "file"), "peer-cert",
-		"this broker's certificate for mutual TLS, in PEM")
-	f.Var(optionalText(&c.Key, "file"), "peer-key", "private key for --peer-cert, in PEM")
+		"this broker's certificate for mutual TLS, in PEM or PKCS #12")
+	f.Var(optionalText(&c.Key, "file"), "peer-key",
+		"private key for --peer-cert (default: in the same file)")
 	f.Var(optionalText(&c.CA, "file"), "peer-ca",
-		"CA certificate that signs the brokers' certificates, in PEM")
+		"CA certificate that signs the brokers' certificates, in PEM or PKCS #12")
+	c.TLS.register(f)
 	f.Var(flagvalue.Boolean(&c.AllowPlaintext), "peer-allow-plaintext",
 		"connect to brokers on other machines without TLS; anyone who can reach --peer-addr\ncan then "+
 			"act as a broker")
@@ -123,7 +122,7 @@ func (c *Config) AdvertisedPeerAddr() string {
 func (c *Config) checkCluster() error {
 	k := &c.Cluster
 	if !k.IsEnabled() {
-		if k.Peers+k.Join+k.AdvertisedPeerAddr+k.Cert+k.Key+k.CA != "" {
+		if k.Peers+k.Join+k.AdvertisedPeerAddr+k.Cert+k.Key+k.CA != "" || k.TLS != (PeerTLS{}) {
 			return usage.Errorf("cluster flags require --peer-addr; set it to the address on which this " +
 				"broker listens for other brokers")
 		}
@@ -146,13 +145,11 @@ func (c *Config) checkCluster() error {
 		slices.Contains(slices.Collect(maps.Values(peers)), c.AdvertisedPeerAddr()):
 		return usage.Errorf("--peers lists this broker's address %s with another ID than its "+
 			"--node-id %d; correct one of them", c.AdvertisedPeerAddr(), c.NodeID)
-	case (k.Cert == "") != (k.Key == "") || (k.Cert == "") != (k.CA == ""):
-		return usage.Errorf("--peer-cert, --peer-key and --peer-ca go together; give all three")
 	case checkReachable("", c.AdvertisedPeerAddr()) != nil:
 		return usage.Errorf("other brokers cannot connect to %s; set --advertised-peer-addr",
 			c.AdvertisedPeerAddr())
 	}
-	return c.checkPlaintext()
+	return cmp.Or(k.checkTLS(), c.checkPlaintext())
 }
 
 // checkPlaintext rejects a non-loopback peer IP address unless TLS is configured or plaintext is
@@ -165,25 +162,4 @@ func (c *Config) checkPlaintext() error {
 	}
 	return usage.Errorf("brokers on other machines need TLS: give --peer-cert, --peer-key and" +
 		" --peer-ca, or, in a network that you trust, --peer-allow-plaintext")
-}
-
-// LoadTLS loads the peer certificates. It returns nil if TLS is not configured.
-func (c *Cluster) LoadTLS(now time.Time) (*peer.Certificates, error) {
-	if c.Cert == "" {
-		return nil, nil //nolint:nilnil // No certificates are no error.
-	}
-	certificates, err := peer.LoadCertificates(c.readTLS, now)
-	if err != nil {
-		return nil, usage.Errorf("%v", err)
-	}
-	return certificates, nil
-}
-
-func (c *Cluster) readTLS() (files peer.Files, err error) {
-	for i, file := range [][2]string{{"cert", c.Cert}, {"key", c.Key}, {"ca", c.CA}} {
-		if files[i], err = os.ReadFile(file[1]); err != nil {
-			return files, fmt.Errorf("--peer-%s: %w", file[0], err)
-		}
-	}
-	return files, nil
 }

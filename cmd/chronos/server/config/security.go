@@ -21,7 +21,8 @@ type Security struct {
 	KafkaProtocol, HTTPProtocol    string
 	Listeners, AdvertisedListeners string
 
-	Certs, Keys, ClientCA string // paths of PEM files
+	Certs, Keys, ClientCA string // paths
+	TLS                   TLS
 	PrincipalRules        string
 
 	Mechanisms        string
@@ -63,13 +64,16 @@ func (s *Security) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.OneOf(&s.HTTPProtocol, "http", "https"), "http-protocol",
 		"protocol of --http-addr")
 	f.Var(optionalText(&s.Certs, filesKind), "tls-cert",
-		"certificate chains for all TLS listeners and HTTPS, in PEM; the client's SNI selects one")
+		"certificate chains for all TLS listeners and HTTPS, in PEM or PKCS #12; the client's SNI\n"+
+			"selects one")
 	f.Var(optionalText(&s.Keys, filesKind), "tls-key",
-		"private keys for --tls-cert, in PEM and in the same order")
+		"private keys for --tls-cert, in the same order (default: in the same files)")
 	f.Var(optionalText(&s.ClientCA, "file"), "tls-client-ca",
-		"CA certificates for mutual TLS, in PEM; ssl listeners then require a client certificate")
+		"CA certificates for mutual TLS, in PEM or PKCS #12; ssl listeners then require a\n"+
+			"client certificate")
 	f.Var(optionalText(&s.PrincipalRules, rulesKind), "tls-principal-rules",
 		"Kafka's ssl.principal.mapping.rules (default: the user name is the whole subject)")
+	s.TLS.register(f)
 	f.Var(flagvalue.Boolean(&s.Insecure), "insecure",
 		"allow other machines to use listeners without encryption or authentication, and to send\n"+
 			"credentials over plain HTTP")

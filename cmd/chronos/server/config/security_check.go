@@ -36,7 +36,7 @@ func (c *Config) checkTLS() error {
 	takesCertificates := c.hasListener(func(l Listener) bool { return l.Protocol == api.SSL }) ||
 		s.UsesHTTPS() && c.Authorization() != authz.Off
 	switch certs, keys := len(s.CertFiles()), len(s.KeyFiles()); {
-	case certs != keys:
+	case keys > 0 && certs != keys:
 		return usage.Errorf("--tls-cert and --tls-key name different numbers of files (%d and %d); "+
 			"give one key for each certificate, in the same order", certs, keys)
 	case certs == 0 && user != "":
@@ -52,7 +52,7 @@ func (c *Config) checkTLS() error {
 		return usage.Errorf("--tls-principal-rules has no effect without client certificates; give " +
 			"--tls-client-ca, or remove the rules")
 	}
-	return nil
+	return s.checkTLSOptions()
 }
 
 // accepts reports whether a client can authenticate with the credentials of one of the mechanisms.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
+	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
 
 // Limits of the HTTP server. Probes, scrapes and operators send few and small requests.
@@ -48,6 +49,8 @@ type Options struct {
 	Gate *httpauth.Gate
 	// TLS makes the server use HTTPS. It must not require a client certificate.
 	TLS *tls.Config
+	// Certificates ends the connections of clients whose certificates it refuses. It may be nil.
+	Certificates *certs.Store
 	// MonitorsOnly leaves out the console.
 	MonitorsOnly bool
 }
@@ -74,6 +77,7 @@ func Start(l net.Listener, o Options) *Server {
 			ErrorLog:          errorLog,
 			ConnState: func(conn net.Conn, state http.ConnState) {
 				endHandshake(conn, state)
+				o.watchCertificate(conn, state)
 				open.onStateChange(conn, state)
 			},
 		},

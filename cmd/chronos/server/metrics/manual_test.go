@@ -87,7 +87,10 @@ func fullSnapshot() Snapshot {
 		},
 	}
 	s.Security.TLS, s.Kafka.Listeners = &certs.State{}, []kafkaproto.ListenerStats{{Name: "default"}}
-	s.Certificates = &peer.CertificateState{}
+	s.Certificates = &peer.CertificateState{
+		Authorities: []certs.Expiry{{Flag: "--peer-ca", Name: "CN=a,O=b", Serial: "1"}},
+		Lists:       []certs.Expiry{{Flag: "--peer-crl", Name: "CN=a,O=b"}},
+	}
 	s.Cluster = &cluster.Report{
 		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true}},
 		Groups: []cluster.GroupReport{{
