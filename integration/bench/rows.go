@@ -211,6 +211,7 @@ func (b *bench) secureRows() []row {
 			name: "single records on tmpfs", run: b.runSync, with: []string{noACLsName},
 			fresh: true, tmpfs: true, goals: []goal{relative(metricP50, 1+aclCostMax, noACLsName)},
 		},
+		b.reconnectRow(),
 	}
 }
 
