@@ -7,7 +7,7 @@ import (
 )
 
 // unusedIssuer has a port to which nothing can connect.
-const unusedIssuer = "https://127.0.0.1:0"
+const unusedIssuer = "https://127.0.0.1:0/console"
 
 // consoleFlagCases holds the cases for the flags of the console's login and of its audit.
 var consoleFlagCases = []flagCase{

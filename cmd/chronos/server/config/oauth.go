@@ -182,7 +182,7 @@ func (c *Config) checkOAuth() error {
 	case !isSet:
 	case o.Issuer == "" || o.Audience == "":
 		return usage.Errorf("OAuth needs %s; give both, or remove all --oauth flags", required)
-	case !c.accepts(auth.OAuthBearer):
+	case !c.accepts(auth.OAuthBearer) && c.Security.OIDC.ClientID == "":
 		return usage.Errorf("--oauth-issuer has no effect, because no listener offers OAUTHBEARER; set " +
 			"--kafka-protocol sasl_ssl and check --sasl-mechanisms, or remove all --oauth flags")
 	}

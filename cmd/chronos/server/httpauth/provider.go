@@ -101,8 +101,10 @@ func (p *provider) discover(ctx context.Context) (*discovery, error) {
 		return nil, unusable(failure, err)
 	}
 	// Left to itself, oauth2 would send a refused code a second time, in the other style.
+	// Basic is the method that a client has by default, and some providers accept only that one.
 	d.endpoint.AuthStyle = oauth2.AuthStyleInHeader
-	if p.o.Secret == nil || slices.Contains(offered.Methods, "client_secret_post") {
+	lacksBasic := len(offered.Methods) > 0 && !slices.Contains(offered.Methods, "client_secret_basic")
+	if p.o.Secret == nil || lacksBasic {
 		d.endpoint.AuthStyle = oauth2.AuthStyleInParams
 	}
 	p.discovered.Store(d)
