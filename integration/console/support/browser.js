@@ -45,6 +45,8 @@ export class Watch {
   problems = [];
   /** @type {string[]} the URLs of the consoles that the browser may open */
   sites = [];
+  /** @type {string[]} the URLs of the identity providers to which the browser may go */
+  providers = [];
 
   /** @param {BrowserContext} context */
   async attach(context) {
@@ -68,6 +70,7 @@ export class Watch {
     const ownRoute = /^($|[?#]|v1\/|console\/)/;
     return (
       url.startsWith('blob:') || // a download of bytes that the page already has
+      this.providers.some((provider) => url.startsWith(provider)) ||
       this.sites.some((site) => url.startsWith(site) && ownRoute.test(url.slice(site.length)))
     );
   }

@@ -1,4 +1,4 @@
-// A reverse proxy that serves one server below a path prefix, which it strips.
+// A reverse proxy that serves servers below a path prefix, which it strips.
 
 import { once } from 'node:events';
 import http from 'node:http';
@@ -10,17 +10,18 @@ const prefix = '/tools/chronos/';
  * Listens on a free loopback port.
  * @param {http.RequestListener} listener
  */
-export async function listen(listener) {
-  const server = http.createServer(listener).listen(0, '127.0.0.1');
+export async function listen(listener, host = '127.0.0.1') {
+  const server = http.createServer(listener).listen(0, host);
   await once(server, 'listening');
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
   const close = () => server.close().closeAllConnections();
-  return { origin: `http://127.0.0.1:${port}`, close };
+  return { origin: `http://${host}:${port}`, close };
 }
 
 /**
  * Starts the proxy. Like a real one, it responds with 502 while the server is down.
- * @param {string} target the server's URL, without TLS
+ * @param {string | (() => string)} target the server's URL without TLS, or a function that chooses
+ *   one for each request
  * @param {(route: string, response: http.ServerResponse) => boolean} [intercept]
  *   may respond in the server's place, and then returns true
  */
@@ -34,7 +35,8 @@ export async function startProxy(target, intercept) {
       'x-forwarded-for': request.socket.remoteAddress ?? '',
       'x-forwarded-proto': 'http',
     };
-    const forwarded = http.request(target, { method: request.method, path: `/${route}`, headers });
+    const url = typeof target === 'string' ? target : target();
+    const forwarded = http.request(url, { method: request.method, path: `/${route}`, headers });
     forwarded.on('response', (reply) => {
       pipeline(reply, response.writeHead(reply.statusCode ?? 502, reply.headers), () => {});
     });

@@ -1,6 +1,6 @@
 // The ACLs.
 
-import { get, pageSize, post } from '../lib/api.js';
+import { get, messageOf, pageSize, post } from '../lib/api.js';
 import { ask } from '../lib/dialog.js';
 import { h } from '../lib/dom.js';
 import { checkbox, field, input, searchFilter, select } from '../lib/forms.js';
@@ -38,7 +38,8 @@ function aclsOf(values) {
   const principal = values('principal').trim();
   const type = values('type');
   const common = {
-    principal: `User:${principal.replace(/^user:/i, '')}`,
+    principal:
+      (/^group:/i.test(principal) ? 'Group:' : 'User:') + principal.replace(/^(user|group):/i, ''),
     host: values('host').trim() || '*',
     permission: values('permission'),
     resource_type: type,
@@ -61,7 +62,11 @@ function addACLs() {
     title: 'Add ACLs',
     body: [
       ui.columns(
-        field('User', input('principal', { required: true }), '* means every user.'),
+        field(
+          'User',
+          input('principal', { required: true }),
+          '* means every user, and Group:NAME a group of the identity provider.',
+        ),
         field('Permission', select('permission', ['Allow', 'Deny'])),
         field('Resource type', select('type', resourceTypes)),
         field('Resource name', input('resource'), '* means all. The cluster needs no name.'),
@@ -77,8 +82,9 @@ function addACLs() {
     ],
     confirm: 'Add ACLs',
     async run(values) {
-      const { created } = await post('/v1/acls', {}, { acls: aclsOf(values) });
-      return `Added ${plural(created, 'ACL')}.`;
+      const { created, warnings = [] } = await post('/v1/acls', {}, { acls: aclsOf(values) });
+      const notes = warnings.map((warning) => printable(messageOf(warning), 500));
+      return [`Added ${plural(created, 'ACL')}.`, ...notes].join(' ');
     },
   });
 }
