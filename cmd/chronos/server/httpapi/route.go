@@ -18,7 +18,7 @@ type route struct {
 	produces     bool     // stores records, and has the limits of produce.go
 	copies       bool     // carries the data of a backup, and limits its own concurrency
 	restores     bool     // has the body limit of topic_restore.go
-	reveals      bool     // the response has keys or values of records, so the audit log names the reader
+	reveals      bool     // returns keys or values of records, so its readers are audited
 	logsIn       bool     // starts or ends a session, and may wait for another broker or a provider
 	monitors     bool     // shows only lag, and is also served at --metrics-addr
 	early        bool     // is also served by a broker that still waits for a quorum

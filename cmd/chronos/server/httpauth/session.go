@@ -100,7 +100,8 @@ func cookieValue(r *http.Request, name string) string {
 // absent, because a browser keeps sending it. So does one whose home does not respond, which lets
 // the user log in again at a broker that does.
 func (g *Gate) sessionOf(r *http.Request) (auth.Identity, bool) {
-	s, err := g.askHome(r.Context(), cookieValue(r, SessionCookie), homeRequest{Operation: findSession})
+	value := cookieValue(r, SessionCookie)
+	s, err := g.askHome(r.Context(), value, homeRequest{Operation: findSession})
 	if err != nil || !s.IsValid {
 		return auth.Identity{}, false
 	}
