@@ -136,5 +136,6 @@ func (f *fetchedKeys) verify(signed *jose.JSONWebSignature) (crypto.PublicKey, e
 
 func (f *fetchedKeys) has(key crypto.PublicKey) bool {
 	k, ok := key.(interface{ Equal(crypto.PublicKey) bool })
-	return ok && slices.ContainsFunc(f.keys, func(own jose.JSONWebKey) bool { return k.Equal(own.Key) })
+	isSame := func(own jose.JSONWebKey) bool { return k.Equal(own.Key) }
+	return ok && slices.ContainsFunc(f.keys, isSame)
 }

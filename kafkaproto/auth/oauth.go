@@ -19,7 +19,7 @@ type OAuth struct {
 	Issuer, Audience string
 	// JWKSURL is the URL of the keys. If it is empty, the issuer's discovery document names it.
 	JWKSURL string
-	// PrincipalClaim lists claims, and the first that a token has names the user. It is "sub" if empty.
+	// PrincipalClaim lists claims, and the first that a token has names the user; "sub" if empty.
 	PrincipalClaim string
 	// GroupsClaim lists the claims with the user's groups. If it is empty, users have no groups.
 	GroupsClaim string
